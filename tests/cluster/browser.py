@@ -10,6 +10,7 @@ protocol, https://chromedevtools.github.io/devtools-protocol/). It can reach not
 this machine, and b.requests has what its page asked for.
 """
 import base64
+import contextlib
 import fcntl
 import json
 import os
@@ -66,6 +67,7 @@ class Browser:
         before, self.session = self.tab, None
         self.requests = []  # URLs
         self.errors = []  # exceptions in the page
+        self.pages = 0  # that the tab has gone to
         self.tab = self.call("Target.createTarget", url="about:blank")["targetId"]
         if before:
             self.call("Target.closeTarget", targetId=before)
@@ -117,6 +119,8 @@ class Browser:
             self.requests.append(about["request"]["url"])
         elif event == "Runtime.exceptionThrown":
             self.errors.append(about["exceptionDetails"])
+        elif event == "Page.frameNavigated" and about["frame"]["url"] != "about:blank":
+            self.pages += 1
 
     # ---- The page ---------------------------------------------------------------
 
@@ -125,7 +129,18 @@ class Browser:
                   deviceScaleFactor=1, mobile=width < 600)
         self.call("Emulation.setEmulatedMedia", features=[
             {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}])
-        self.call("Page.navigate", url=url)
+        with self.next_page():
+            self.call("Page.navigate", url=url)
+
+    @contextlib.contextmanager
+    def next_page(self):
+        """Around whatever leaves the page: waits until the next one has replaced it. Before that,
+        the old page may answer a script, or the script is lost with it."""
+        before = self.pages
+        yield
+        deadline = time.monotonic() + 60 * harness.SLOWNESS
+        while self.pages == before:
+            self.receive(deadline, "the wait for the next page")
 
     def run(self, script):
         """The value of a JavaScript expression."""

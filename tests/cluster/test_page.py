@@ -192,7 +192,8 @@ class TestToken(PageTest):
         self.browser.open(url_of(node))
         self.wait_text("h1", "leads")  # the tab still has it
         self.assertEqual([u for u in self.browser.requests if "token" in u or token in u], [])
-        self.browser.run("document.getElementById('forget').click()")
+        with self.browser.next_page():
+            self.browser.run("document.getElementById('forget').click()")
         self.wait_text("h1", "asks for a token")
 
 
