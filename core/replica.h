@@ -268,6 +268,9 @@ int replica_publish_left(struct replica *r);
 struct baton *replica_baton(const struct replica *r);
 int replica_stop_clients(struct replica *r);
 
+/* As fence_client_writes. From any thread, while the fence is given away. */
+bool replica_client_writes(const struct replica *r);
+
 /* They will not be: nobody finds them any more. Somebody may still be writing behind them. */
 int replica_forget_left(struct replica *r);
 

@@ -25,6 +25,11 @@ static int read_frame(struct replica *r, uint32_t frame, struct wal_frame *f)
 
 /* ---- Who writes ------------------------------------------------------------------ */
 
+bool replica_client_writes(const struct replica *r)
+{
+    return r->impl != NULL && fence_client_writes(&r->impl->fence);
+}
+
 struct baton *replica_baton(const struct replica *r)
 {
     return r->impl != NULL ? r->impl->fence.baton : NULL;

@@ -77,8 +77,10 @@ struct wire_blob
 /* Ask for the write lock. timeout_ms 0: only if it is free now. fresh: SQLite
  * will retry with a new read snapshot if told that it is busy, so the daemon
  * may answer FLO_STALE to get an old snapshot out of the WAL. Answer: GRANT or
- * RESULT (FLO_BUSY, FLO_FULL, FLO_NOLEADER, FLO_DESYNCED, FLO_STALE, …). */
+ * RESULT (FLO_BUSY, FLO_FULL, FLO_NOLEADER, FLO_DESYNCED, FLO_STALE, …). FLO_BUSY with txid
+ * WIRE_IN_USE: another client is in a write transaction, so the lock is not about to be free. */
 #define WIRE_LOCK(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
+#define WIRE_IN_USE UINT64_MAX
 
 /* grant names this grant on this node; the holder takes the write fence and
  * finds the same number there (core/fence.h) before it touches the WAL. held is
@@ -192,7 +194,9 @@ struct wire_blob
 /* The leader took this grant back (it lasted too long, or leadership ended). */
 #define WIRE_REVOKED(F) F(u64, term) F(u64, grant)
 
-/* Somebody else waits for the lock that this grant has. Since version 2. */
+/* Somebody else waits for the lock that this grant has. Since version 2. With a request number,
+ * the answer is RESULT: FLO_BUSY if a client is writing under the grant, else FLO_OK. Older
+ * releases do not answer. */
 #define WIRE_WANTED(F) F(u64, term) F(u64, grant)
 
 /* Read index. Answer: READ_INDEX_IS or RESULT. Before it answers the leader has a

@@ -150,6 +150,17 @@ static void confirm(struct node *n, uint32_t from, const struct wire_msg *m)
     peers_send(n->peers, from, &answer);
 }
 
+static void wanted(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
+
+    groups_wanted(n, m->wanted.term, m->wanted.grant);
+    if (m->request != 0) {
+        answer.result.code = (uint32_t)(txns_use_grant(n, m->wanted.grant) ? FLO_BUSY : FLO_OK);
+        peers_send(n->peers, from, &answer);
+    }
+}
+
 static void resync_order(struct node *n, uint32_t from,
                          const struct wire_msg *m)
 {
@@ -183,7 +194,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             learn(n, m);
             break;
         case MSG_WANTED:
-            groups_wanted(n, m->wanted.term, m->wanted.grant);
+            wanted(n, from, m);
             break;
         case MSG_REVOKED:
             txns_revoked(n, m->revoked.term, m->revoked.grant);

@@ -97,15 +97,14 @@ static int cancel_lock(struct client *c, uint64_t request,
 }
 
 /* One LOCK request, to its answer: FLO_OK with *grant, or why not. */
-static int request_lock(struct replicated *r, int64_t deadline,
-                        struct wire_msg *answer, bool *interrupted)
+static int request_lock(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     struct wire_msg m = {.type = MSG_LOCK};
     int64_t now, until;
     int rc;
 
     r->client.once = standin_possible(r);
-    rc = client_connect(&r->client, deadline);
+    rc = client_connect(&r->client, r->deadline);
     if (rc != FLO_OK) {
         return rc;
     }
@@ -113,9 +112,9 @@ static int request_lock(struct replicated *r, int64_t deadline,
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     now = client_now();
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
-    m.lock.timeout_ms = deadline > now && !r->only_free ? (uint32_t)(deadline - now) : 0;
+    m.lock.timeout_ms = r->deadline > now && !r->only_free ? (uint32_t)(r->deadline - now) : 0;
     m.lock.fresh = lock_can_retry(r);
-    until = m.lock.timeout_ms > 0 ? deadline + ANSWER_SLACK_MS : now + FREE_MS;
+    until = m.lock.timeout_ms > 0 ? r->deadline + ANSWER_SLACK_MS : now + FREE_MS;
     rc = client_send(&r->client, &m);
     if (rc == FLO_OK) {
         rc = receive_patiently(r, m.request, answer, until, interrupted);
@@ -130,6 +129,9 @@ static int request_lock(struct replicated *r, int64_t deadline,
         answer->result.code != FLO_OK) {
         replicated_error(r, 0, "%s: %s", flo_strerror((int)answer->result.code),
                          answer->result.text);
+        if (r->only_free && answer->result.txid == WIRE_IN_USE) {
+            r->deadline = client_now(); /* that writer's commit would make the snapshot old */
+        }
         return (int)answer->result.code;
     }
     return rc == FLO_OK ? FLO_PROTOCOL : rc;
@@ -143,23 +145,21 @@ static bool daemon_is_away(const struct replicated *r, int rc)
 
 /* A connection that ended while it was idle is no failure yet: the daemon was there again since,
  * or has made room for other clients. */
-static int request_lock_again(struct replicated *r, int64_t deadline,
-                              struct wire_msg *answer, bool *interrupted)
+static int request_lock_again(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     bool connected = r->client.frames.fd >= 0;
-    int rc = request_lock(r, deadline, answer, interrupted);
+    int rc = request_lock(r, answer, interrupted);
 
     if (rc == FLO_IO && connected && !*interrupted) {
-        rc = request_lock(r, deadline, answer, interrupted);
+        rc = request_lock(r, answer, interrupted);
     }
     return rc;
 }
 
 /* From the daemon; without one, as its stand-in. */
-static int lock_anywhere(struct replicated *r, int64_t deadline,
-                         struct wire_msg *answer, bool *interrupted)
+static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
-    int rc = request_lock_again(r, deadline, answer, interrupted);
+    int rc = request_lock_again(r, answer, interrupted);
 
     if (rc == FLO_OK) {
         standin_not_needed(r);
@@ -168,7 +168,7 @@ static int lock_anywhere(struct replicated *r, int64_t deadline,
         return rc;
     }
     r->asked_to_share = false;
-    rc = standin_lock(r, deadline, &answer->grant.grant, &answer->grant.txid,
+    rc = standin_lock(r, r->deadline, &answer->grant.grant, &answer->grant.txid,
                       interrupted);
     *interrupted = rc != FLO_OK && (*interrupted || lock_busy_timeout(r) < 0);
     answer->grant.held = answer->grant.grant;
@@ -184,17 +184,16 @@ static bool is_unknown_file(struct replicated *r)
 }
 
 /* Ask until granted, the deadline, or an error that will not pass. */
-static int wait_for_grant(struct replicated *r, int64_t deadline,
-                          struct wire_msg *answer, bool *interrupted)
+static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     int pause = RETRY_FIRST_MS;
 
     for (;;) {
-        int rc = lock_anywhere(r, deadline, answer, interrupted);
-        int64_t left = deadline - client_now();
+        int rc = lock_anywhere(r, answer, interrupted);
+        int64_t left = r->deadline - client_now();
 
         if (rc == FLO_NOTFOUND && is_unknown_file(r)) {
-            rc = first_make_known(r, deadline);
+            rc = first_make_known(r, r->deadline);
             rc = rc == FLO_OK ? FLO_BUSY : rc;
         }
         if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted) {
@@ -314,18 +313,17 @@ void lock_send_release(struct replicated *r, uint64_t grant, uint32_t linger)
 
 /* A grant, and the fence with its number. A grant whose fence is not there was
  * taken back on its way here. */
-static int grant_with_fence(struct replicated *r, int64_t deadline,
-                            struct wire_msg *answer, bool *interrupted)
+static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     int rc;
 
     do {
-        rc = share_take(r, deadline, answer);
+        rc = share_take(r, r->deadline, answer);
         if (rc != FLO_LOST) {
             *interrupted = rc == FLO_BUSY && lock_busy_timeout(r) < 0;
             return rc;
         }
-        rc = wait_for_grant(r, deadline, answer, interrupted);
+        rc = wait_for_grant(r, answer, interrupted);
         if (rc != FLO_OK) {
             return rc;
         }
@@ -338,7 +336,7 @@ static int grant_with_fence(struct replicated *r, int64_t deadline,
             lock_send_release(r, answer->grant.grant, 0);
         }
     } while (rc != FLO_OK && rc != FLO_FILES && !*interrupted &&
-             client_now() < deadline);
+             client_now() < r->deadline);
     return rc;
 }
 
@@ -356,14 +354,14 @@ static int check_files_or_release(struct replicated *r, uint64_t grant)
     return rc;
 }
 
-static int lock_cluster(struct replicated *r, int64_t deadline)
+static int lock_cluster(struct replicated *r)
 {
     struct wire_msg answer;
     bool interrupted = false;
     int rc;
 
     memset(&r->txn, 0, sizeof r->txn);
-    rc = grant_with_fence(r, deadline, &answer, &interrupted);
+    rc = grant_with_fence(r, &answer, &interrupted);
     if (rc != FLO_OK) {
         share_came(r);
     }
@@ -429,7 +427,7 @@ int lock_wait(struct replicated *r)
 
     if (rc == SQLITE_OK) {
         sqlite3_mutex_enter(r->mutex);
-        rc = lock_cluster(r, r->deadline);
+        rc = lock_cluster(r);
         sqlite3_mutex_leave(r->mutex);
         buffer_leave(entered);
     }

@@ -111,7 +111,7 @@ static void on_lock(struct txn *t, int rc, const char *text)
     struct wire_msg m = {.type = MSG_GRANT, .request = s->lock_request};
 
     if (rc != FLO_OK) {
-        session_result(s, s->lock_request, rc, 0, text);
+        session_result(s, s->lock_request, rc, t->in_use ? WIRE_IN_USE : 0, text);
         return;
     }
     s->wrote = true;

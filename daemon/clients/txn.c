@@ -241,6 +241,20 @@ bool txns_have_grant(const struct node *n, uint64_t grant)
     return t != NULL;
 }
 
+/* The fence knows: a client's RELEASE may still be unread in its socket. */
+bool txns_use_grant(const struct node *n, uint64_t grant)
+{
+    for (const struct db *db = n->dbs; db != NULL; db = db->next) {
+        const struct txn *t = db->writer;
+
+        if (t != NULL && t->leader_grant == grant) {
+            return (t->state == TXN_HELD || t->state == TXN_COLLECT) &&
+                   replica_client_writes(&db->replica);
+        }
+    }
+    return false;
+}
+
 void txns_revoked(struct node *n, uint64_t term, uint64_t grant)
 {
     for (struct txn *t = n->txns; t != NULL; t = t->next) {

@@ -89,6 +89,7 @@ struct txn
 
     uint64_t deadline; /* of LOCK; uv_now() */
     bool try_only;     /* LOCK with timeout 0 */
+    bool in_use;       /* it was refused with WIRE_IN_USE */
     bool fresh;        /* may be answered FLO_STALE */
     bool shares;       /* the lock of its database's group */
     bool is_awaited;   /* it was told of the group's grant, and has not written yet */
@@ -160,6 +161,9 @@ bool txns_writing(const struct node *n);
 
 /* Has a transaction this lock of the leader's? */
 bool txns_have_grant(const struct node *n, uint64_t grant);
+
+/* Is a client writing under it? Not if its transaction is proposed: the lock is free soon then. */
+bool txns_use_grant(const struct node *n, uint64_t grant);
 
 /* REVOKED from the leader. */
 void txns_revoked(struct node *n, uint64_t term, uint64_t grant);

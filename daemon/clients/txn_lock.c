@@ -237,6 +237,7 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
     }
     if (m != NULL && m->type == MSG_RESULT) {
         rc = (int)m->result.code;
+        t->in_use = rc == FLO_BUSY && m->result.txid == WIRE_IN_USE;
     }
     if (rc == FLO_NOTLEADER || rc == FLO_NOLEADER) {
         if (t->try_only) {
@@ -284,7 +285,7 @@ static void enter_queue(struct txn *t, struct db *db)
 {
     t->db = db;
     t->revoked = t->cancelled = t->released = false;
-    t->committed = t->stuck = t->open = false;
+    t->committed = t->stuck = t->open = t->in_use = false;
     t->leader_grant = 0;
     txn_enter(t, TXN_QUEUED);
 }

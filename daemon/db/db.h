@@ -38,6 +38,7 @@
 #include "daemon/base/worker.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/scrub.h"
+#include "daemon/members/peers.h"
 
 /* Remembered, so that an unknown outcome can be told: a minute's worth of busy
  * writers. 1 MiB, of which the system gives what was written. */
@@ -58,7 +59,6 @@ struct group;
 struct resync;
 struct db_adoption;
 struct db_bring;
-struct peer_request;
 
 #define DB_AHEAD "ahead of the log" /* why it is DESYNCED */
 
@@ -182,6 +182,7 @@ struct db
 
     /* the leader's part */
     struct lockq lockq;
+    struct peer_request probe; /* is the lock's holder writing? */
     struct proposed *proposed; /* leader.c: the proposal under way */
     struct db_record *ring_head, *ring_tail; /* recent records, for grants */
     size_t ring_bytes;

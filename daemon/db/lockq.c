@@ -157,7 +157,8 @@ void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
                                 .deadline = now + (timeout_ms > LOCKQ_LEAST_MS
                                                        ? timeout_ms
                                                        : LOCKQ_LEAST_MS),
-                                .txid = txid};
+                                .txid = txid,
+                                .only_free = timeout_ms == 0};
     struct lock_waiter *w;
 
     if (lockq_try(q, node, request, txid, now)) {
@@ -174,6 +175,24 @@ void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
     }
     *w = asked;
     push(q, w);
+}
+
+void lockq_in_use(struct lockq *q)
+{
+    struct lock_waiter *prev = NULL, *w;
+
+    /* Marked first: this does not apply to those that ask from within refused(). */
+    for (w = q->head; w != NULL; w = w->next) {
+        w->in_use = w->only_free;
+    }
+    while ((w = prev != NULL ? prev->next : q->head) != NULL) {
+        if (w->in_use) {
+            refuse(q, take_after(q, prev), FLO_BUSY);
+            prev = NULL;
+        } else {
+            prev = w;
+        }
+    }
 }
 
 void lockq_cancel(struct lockq *q, uint32_t node, uint64_t request)

@@ -21,6 +21,8 @@ struct lock_waiter
     uint64_t request;  /* the request number that the answer must carry */
     uint64_t deadline; /* ms */
     uint64_t txid;     /* position of the asking replica */
+    bool only_free;    /* it asked with a timeout of 0 */
+    bool in_use;       /* it is being refused by lockq_in_use */
     struct lock_waiter *next;
 };
 
@@ -55,13 +57,17 @@ struct lockq
 bool lockq_try(struct lockq *q, uint32_t node, uint64_t request, uint64_t txid,
                uint64_t now);
 
-/* Everybody waits at least this long, whatever the timeout: a release and the next
+/* Everybody waits at least this long, or until lockq_in_use: a release and the next
  * request come over different connections, and may be read in the wrong order. */
 #define LOCKQ_LEAST_MS 10
 
 /* Ask for the lock, and wait for it. Refused with FLO_BUSY when the time is up. */
 void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
                unsigned timeout_ms, uint64_t txid, uint64_t now);
+
+/* The holder was seen writing after the last request with a timeout of 0 came. So none of these
+ * has overtaken a release: they are refused with FLO_BUSY. */
+void lockq_in_use(struct lockq *q);
 
 /* The waiter gave up: refused with FLO_BUSY. No-op when not there. */
 void lockq_cancel(struct lockq *q, uint32_t node, uint64_t request);

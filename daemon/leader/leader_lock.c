@@ -62,17 +62,36 @@ void leader_reply_stale(struct db *db, uint32_t to, uint64_t request)
           "too far behind: resync first");
 }
 
-/* Somebody waits: the holder may share the lock, and keep it while nobody else wants it. */
-static void say_wanted(const struct db *db)
+static void probed(struct peer_request *r, const struct wire_msg *m, int rc)
+{
+    struct db *db = r->data;
+
+    (void)rc;
+    if (m != NULL && m->type == MSG_RESULT && m->result.code == FLO_BUSY) {
+        lockq_in_use(&db->lockq);
+    }
+}
+
+/* Somebody waits: the holder may share the lock, and keep it while nobody else wants it.
+ * probes: the holder is also asked whether its client is writing. */
+static void say_wanted(struct db *db, bool probes)
 {
     const struct lockq *q = &db->lockq;
     const struct node *n = db->node;
     const struct peer *holder = peers_find(n->peers, q->holder_node);
     struct wire_msg m = {.type = MSG_WANTED};
 
-    if (q->holder_node == n->settings.id || (holder != NULL && holder->version >= 2)) {
-        m.wanted.term = n->leader->ready_term;
-        m.wanted.grant = q->holder;
+    if (q->holder_node != n->settings.id && (holder == NULL || holder->version < 2)) {
+        return;
+    }
+    m.wanted.term = n->leader->ready_term;
+    m.wanted.grant = q->holder;
+    if (probes) {
+        peers_forget(n->peers, &db->probe);
+        db->probe.data = db;
+        db->probe.cb = probed;
+        peers_request(n->peers, &db->probe, q->holder_node, &m);
+    } else {
         peers_send(n->peers, q->holder_node, &m);
     }
 }
@@ -87,7 +106,7 @@ static void send_grant(struct db *db, const struct lock_waiter *w)
     m.peer_grant.checksum = db->fsm.checksum;
     peers_send(db->node->peers, w->node, &m);
     if (db->lockq.head != NULL) {
-        say_wanted(db);
+        say_wanted(db, false);
     }
 }
 
@@ -115,7 +134,7 @@ static void refused(struct lockq *q, const struct lock_waiter *w, int rc)
     struct db *db = q->data;
     wire_str text;
 
-    leader_reply(db->node->leader, w->node, w->request, rc, db->fsm.txid,
+    leader_reply(db->node->leader, w->node, w->request, rc, w->in_use ? WIRE_IN_USE : db->fsm.txid,
           rc == FLO_BUSY ? db_why_locked(db, text)
           : rc == FLO_BUFFER_FULL ? flo_strerror(rc) : "");
 }
@@ -170,10 +189,16 @@ static void ask(struct leader *l, struct db *db, uint32_t from,
     wire_str text;
 
     if (m->peer_lock.held == 0) {
+        bool only_free = m->peer_lock.timeout_ms == 0;
+
+        if (only_free) {
+            peers_forget(l->node->peers, &db->probe); /* its answer is older than this request */
+        }
         lockq_ask(&db->lockq, from, m->request, m->peer_lock.timeout_ms,
                   m->peer_lock.txid, now);
-        if (db->lockq.holder != 0 && db->lockq.n_waiters == 1) {
-            say_wanted(db);
+        if (db->lockq.holder != 0 && db->lockq.head != NULL &&
+            (only_free || db->lockq.n_waiters == 1)) {
+            say_wanted(db, only_free);
         }
     } else if (!lockq_try(&db->lockq, from, m->request, m->peer_lock.txid, now)) {
         leader_reply(l, from, m->request, FLO_BUSY, db->fsm.txid, db_why_locked(db, text));

@@ -66,6 +66,7 @@ void leader_proposer_gone(struct db *db, uint32_t id)
 void leader_db_close(struct db *db)
 {
     lockq_clear(&db->lockq, FLO_NOTFOUND);
+    peers_forget(db->node->peers, &db->probe);
     if (db->proposed != NULL) {
         proposed_detach(db->proposed);
     }

@@ -137,6 +137,30 @@ class Worker:
             self.connections[name].execute(statement)
         return time.monotonic() - begun
 
+    def refusals(self, name, sql, times):
+        """Execute it so many times; the seconds that each SQLITE_BUSY took."""
+        seconds = []
+        for _ in range(times):
+            begun = time.monotonic()
+            try:
+                self.connections[name].execute(sql)
+            except sqlite3.OperationalError as e:
+                if e.sqlite_errorcode != sqlite3.SQLITE_BUSY:
+                    raise
+                seconds.append(time.monotonic() - begun)
+        return seconds
+
+    def take_turns(self, names, read, write, times):
+        """These connections read, write and roll back, each right after the one before it; the
+        seconds that each refusal took."""
+        seconds = []
+        for name in names * times:
+            self.sql(name, "BEGIN")
+            self.sql(name, read)
+            seconds += self.refusals(name, write, 1)
+            self.sql(name, "ROLLBACK")
+        return seconds
+
     def die_during(self, name, statements, delay):
         """Run the statements; SIGKILL this process delay seconds after the
         start of the first, wherever it is then. Answers if it was too quick."""

@@ -1,6 +1,8 @@
 #!/usr/bin/python3
 """A refused write has its reason in last_error: SQLite has one text for all SQLITE_BUSY."""
+import itertools
 import signal
+import statistics
 
 import harness
 from harness import BUSY, BUSY_SNAPSHOT, TOOBIG, wait_for
@@ -48,6 +50,39 @@ class TestRefusals(harness.ClusterTest):
         wait_for("the leader to step down", lambda: self.node.http("/status")[1]["leader"] is None)
         for client in (patient, hasty):
             self.assert_refused(client, BUSY, "busy: no leader: is there a majority of nodes?")
+
+
+class TestOtherNodes(harness.ClusterTest):
+    env = harness.PATIENT
+
+    def setUp(self):
+        super().setUp()
+        self.client(1).sql("CREATE TABLE t(n)")
+        self.cluster.wait_converged(self.database)
+
+    def test_a_writer_is_not_waited_for(self):
+        """Without a busy timeout, or after a read. A wait in the leader's queue takes 10 ms."""
+        for here, there in itertools.permutations(self.cluster, 2):
+            with there.client(self.database) as writer, here.client(self.database) as client:
+                client.open(here.db(self.database), timeout=0, name="hasty")
+                client.sql("BEGIN")
+                client.sql("SELECT * FROM t")
+                writer.sql("BEGIN IMMEDIATE")
+                for name in ("hasty", "main"):
+                    seconds = client.call("refusals", name, "INSERT INTO t VALUES (1)", 50)
+                    harness.figure(f"node {here.id} beside a writer on {there.id}, {name}: "
+                                   f"refused in {statistics.median(seconds) * 1e6:.0f} us")
+                    self.assertEqual(len(seconds), 50)
+                    self.assertLess(min(seconds), 0.008)
+
+    def test_a_writer_that_has_ended_refuses_nobody(self):
+        """Its node may not have heard of the end yet: the next one waits 100 ms for that."""
+        client = self.client(1)
+        for node in self.cluster:
+            client.open(node.db(self.database), name=node.id)
+        seconds = client.call("take_turns", [1, 2, 3, 2, 1, 3], "SELECT * FROM t", "DELETE FROM t", 100,
+                              limit=60)
+        self.assertEqual([s for s in seconds if s < 0.098], [])
 
 
 class TestReadsFirst(harness.ClusterTest):

@@ -188,6 +188,23 @@ static void no_timeout_hardly_any_wait(void **state)
     assert_int_equal(f->q.n_waiters, 0);
 }
 
+/* A holder that is seen writing ends the wait of those without a timeout, and of nobody else. */
+static void in_use_ends_the_least_wait(void **state)
+{
+    struct fixture *f = *state;
+
+    ask(f, 1, 1, 0);
+    ask(f, 2, 2, 0);
+    ask(f, 3, 3, 1);
+    ask(f, 2, 4, 0);
+    lockq_in_use(&f->q);
+    assert_refused(f, 1, 2, 2, FLO_BUSY);
+    assert_refused(f, 2, 2, 4, FLO_BUSY);
+    release(f);
+    assert_said(f, 3, 'g', 3, 3);
+    assert_int_equal(f->q.n_waiters, 0);
+}
+
 /* At most LOCKQ_MAX wait; the next one is refused, and those keep their turn. */
 static void queue_is_bounded(void **state)
 {
@@ -1043,6 +1060,7 @@ int main(void)
         T(granted_when_free),
         T(first_come_first_served),
         T(no_timeout_hardly_any_wait),
+        T(in_use_ends_the_least_wait),
         T(queue_is_bounded),
         T(paused),
         T(paused_and_cleared),
