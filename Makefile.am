@@ -80,7 +80,7 @@ sqliteext_PROGRAMS = ext/flotilla.so
 extension_sources = \
     ext/buffer.c ext/buffer.h \
     ext/commit.c ext/connection.c \
-    ext/first.c ext/first_pages.c ext/first_wal.c \
+    ext/first.c ext/first_lock.c ext/first_pages.c ext/first_wal.c \
     ext/flotilla.c ext/internal.h \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
     ext/functions.c \

@@ -290,8 +290,7 @@ int replica_settle(struct replica *r, const struct txn_builder *b);
 /* Make page 1 of an empty database with these properties, as a transaction
  * with txid 1 to be proposed (WIRE_INIT). PRISTINE only. Changes nothing. */
 int replica_make_first(struct replica *r, uint32_t page_size, int auto_vacuum,
-                       int encoding, uint64_t commit_id, uint32_t origin,
-                       struct txn_builder *b);
+                       uint64_t commit_id, uint32_t origin, struct txn_builder *b);
 
 /* ---- Content that others made ----------------------------------------------------
  * A SUSPECT replica of content that the cluster does not have. */

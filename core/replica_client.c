@@ -1,6 +1,5 @@
 /* Taking over what a client of this node wrote into the WAL, once raft has committed it; and the
  * first transaction of all. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -162,43 +161,27 @@ int replica_settle(struct replica *r, const struct txn_builder *b)
 
 /* ---- The first transaction -------------------------------------------------------------- */
 
-/* SQLite makes the page, in memory; WAL mode is two bytes of it. Writing a
- * user_version of 0 makes it, and nothing else: schema cookie and format stay 0
- * as in any new database, and so does the encoding, which SQLite writes down
- * with the first table, as the connection that makes it wants. */
-static int make_page_1(uint32_t page_size, int auto_vacuum, int encoding,
-                       uint8_t *image)
+/* As SQLite makes it, in WAL mode: https://www.sqlite.org/fileformat2.html#the_database_header
+ * Schema cookie, format and encoding are 0: SQLite writes them with the first table. */
+static void make_page_1(uint32_t page_size, int auto_vacuum, uint8_t *image)
 {
-    static const char *const names[] = {"UTF-8", "UTF-16le", "UTF-16be"};
-    sqlite3 *db = NULL;
-    sqlite3_int64 bytes = 0;
-    unsigned char *copy;
-    char sql[256];
-    int rc = sqlite3_open_v2(":memory:", &db,
-                             SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, NULL);
+    static const char magic[] = "SQLite format 3";
+    static const uint8_t versions_and_fractions[] = {2, 2, 0, 64, 32, 32};
 
-    snprintf(sql, sizeof sql,
-             "PRAGMA page_size=%u; PRAGMA auto_vacuum=%d; "
-             "PRAGMA encoding='%s'; PRAGMA user_version=0",
-             page_size, auto_vacuum, names[encoding - 1]);
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_exec(db, sql, NULL, NULL, NULL);
-    }
-    copy = rc == SQLITE_OK ? sqlite3_serialize(db, "main", &bytes, 0) : NULL;
-    if (copy != NULL && bytes == page_size) {
-        memcpy(image, copy, page_size);
-        image[18] = image[19] = 2;
-    } else if (rc == SQLITE_OK) {
-        rc = SQLITE_NOMEM;
-    }
-    sqlite3_free(copy);
-    (void)sqlite3_close(db);
-    return sqlite_error(rc, NULL);
+    memset(image, 0, page_size);
+    memcpy(image, magic, sizeof magic);
+    image[16] = (uint8_t)(page_size >> 8);
+    image[17] = (uint8_t)(page_size >> 16); /* 65536 is written as 1 */
+    memcpy(image + 18, versions_and_fractions, sizeof versions_and_fractions);
+    store_u32_be(image + 28, 1);                /* pages */
+    store_u32_be(image + 52, auto_vacuum != 0); /* the largest root page */
+    store_u32_be(image + 64, auto_vacuum == 2); /* incremental */
+    image[100] = 0x0d;                          /* a table's leaf, */
+    image[105] = (uint8_t)(page_size >> 8);     /* whose cells begin at its end */
 }
 
 int replica_make_first(struct replica *r, uint32_t page_size, int auto_vacuum,
-                       int encoding, uint64_t commit_id, uint32_t origin,
-                       struct txn_builder *b)
+                       uint64_t commit_id, uint32_t origin, struct txn_builder *b)
 {
     struct record head = {.kind = RECORD_TRANSACTION,
                           .txid = 1,
@@ -210,8 +193,7 @@ int replica_make_first(struct replica *r, uint32_t page_size, int auto_vacuum,
     int rc;
 
     *b = (struct txn_builder){0};
-    if (!page_size_valid(page_size) || auto_vacuum < 0 || auto_vacuum > 2 ||
-        encoding < 1 || encoding > 3) {
+    if (!page_size_valid(page_size) || auto_vacuum < 0 || auto_vacuum > 2) {
         return FLO_INVALID;
     }
     if (r->state != REPLICA_PRISTINE) {
@@ -222,9 +204,7 @@ int replica_make_first(struct replica *r, uint32_t page_size, int auto_vacuum,
     rc = image != NULL ? txn_builder_init(b, &head, (size_t)page_size * 2 + 4096)
                        : FLO_NOMEM;
     if (rc == FLO_OK) {
-        rc = make_page_1(page_size, auto_vacuum, encoding, image);
-    }
-    if (rc == FLO_OK) {
+        make_page_1(page_size, auto_vacuum, image);
         rc = txn_builder_page(b, 1, image, NULL);
     }
     if (rc == FLO_OK) {

@@ -69,7 +69,10 @@ struct wire_blob
 
 /* First write to an empty database: commit page 1 with these properties.
  * page_size 512..65536; auto_vacuum 0..2; encoding 1..3 as in SQLite's header.
- * Answer: RESULT; FLO_EXISTS when it has pages already. */
+ * Answer: RESULT; FLO_EXISTS when it has pages already, FLO_LOST when another has the write lock.
+ *
+ * A daemon that says WIRE_LOCKS_NEW (see SHARE) grants the lock before that, at txid 0. The holder
+ * unlocks the fence and sends INIT in place of RELEASE: the lock is kept for its next LOCK. */
 #define WIRE_INIT(F) \
     F(str, db) F(u32, page_size) F(u8, auto_vacuum) F(u8, encoding) \
     F(u32, timeout_ms)
@@ -107,9 +110,10 @@ struct wire_blob
 /* As LOCK, from a client that may write behind transactions which are not committed yet. If
  * the baton is open then (core/fence.h), the grant is good for all who know it, as often as
  * they like, until it is closed. A daemon that understands this says so behind its WELCOME:
- * RESULT, request 0, txid WIRE_SHARES. */
+ * RESULT, request 0, txid WIRE_SHARES or more. */
 #define WIRE_SHARE(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
 #define WIRE_SHARES 1
+#define WIRE_LOCKS_NEW 2
 
 /* Under a shared grant, transaction txid was left to be committed (core/replica.h), and the
  * fence was unlocked. last_frame 0: nothing was written, but what others wrote was read, up to

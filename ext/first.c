@@ -8,13 +8,13 @@
  * transaction. It is let do so, in a temporary file that nobody else sees:
  *
  *   xLock RESERVED         granted; nothing has happened yet
- *   the journal's header   is written before the first page, and names the page size: now
- *                          the database is made on all nodes (OPEN, INIT), with an empty
- *                          page 1, and the cluster's write lock is had. SQLITE_BUSY from
- *                          here is to SQLite as if from xLock
+ *   the journal's header   is written before the first page: now the cluster's write lock
+ *                          is taken (first_lock.c). SQLITE_BUSY from here is to SQLite as
+ *                          if from xLock
  *   xWrite                 pages, to the temporary file
- *   SQLITE_FCNTL_SYNC      all pages are there: they are written to the WAL as frames,
- *                          and committed as any transaction (walfile.c)
+ *   SQLITE_FCNTL_SYNC      all pages are there: the database gets an empty page 1 and a
+ *                          WAL, to which they are written as frames, and committed as any
+ *                          transaction (first_wal.c)
  *   xUnlock NONE           the next transaction finds a database in WAL mode
  *
  * So page size, encoding, auto_vacuum and all that a first transaction may do, also
@@ -35,21 +35,12 @@
 #include "core/error.h"
 #include "core/posfile.h"
 #include "core/replica.h"
-#include "core/wal.h"
 
-#define MAKE_MS 2000 /* to make it, for a connection that waits for no lock */
 #define FILE_MS 2000 /* for a file that the cluster knows and is not here */
 #define AGAIN_MS 10
 #define TEMPORARY                                                             \
     (SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_EXCLUSIVE |     \
      SQLITE_OPEN_DELETEONCLOSE)
-
-struct first
-{
-    struct first_pages pages; /* what SQLite has written */
-    bool changed;        /* since the last commit */
-    uint64_t txid;       /* the position that it is the content of */
-};
 
 /* ---- Files --------------------------------------------------------------------------- */
 
@@ -108,8 +99,7 @@ bool first_is_empty(struct replicated *r)
            (r->under->xFileSize(r->file, &size) == SQLITE_OK && size == 0);
 }
 
-/* It is there now. */
-static int take_file(struct replicated *r)
+int first_take_file(struct replicated *r)
 {
     sqlite3_file *f;
     int flags = r->open_flags &
@@ -125,67 +115,7 @@ static int take_file(struct replicated *r)
     return rc;
 }
 
-/* ---- Asking the daemon ------------------------------------------------------------------ */
-
-/* One request; what is wrong is remembered. */
-static int ask_once(struct replicated *r, struct wire_msg *m, int64_t deadline)
-{
-    struct wire_msg answer;
-    const char *text = r->client.error;
-    int rc;
-
-    r->client.once = false;
-    rc = client_call(&r->client, m, &answer, deadline + ANSWER_SLACK_MS);
-    if (rc == FLO_OK) {
-        rc = answer.type == MSG_RESULT ? (int)answer.result.code : FLO_PROTOCOL;
-        text = answer.type == MSG_RESULT ? answer.result.text : "";
-    }
-    if (rc != FLO_OK && rc != FLO_EXISTS) {
-        replicated_error(r, 0, "the database could not be made: %s%s%s",
-                         flo_strerror(rc), text[0] != '\0' ? ": " : "", text);
-    }
-    return rc == FLO_EXISTS ? FLO_OK : rc;
-}
-
-/* Until it is done, the deadline, or an error that will not pass. */
-static int ask(struct replicated *r, struct wire_msg *m, uint32_t *timeout_ms,
-               int64_t deadline)
-{
-    for (;;) {
-        int64_t left = deadline - client_now();
-        int rc;
-
-        *timeout_ms = left > 0 ? (uint32_t)left : 0;
-        rc = ask_once(r, m, deadline);
-        left = deadline - client_now();
-        if (rc == FLO_OK || !lock_transient(rc) || left <= 0) {
-            return rc;
-        }
-        client_sleep(AGAIN_MS < left ? AGAIN_MS : (int)left);
-    }
-}
-
-int first_make_known(struct replicated *r, int64_t deadline)
-{
-    struct wire_msg m = {.type = MSG_OPEN};
-
-    snprintf(m.open.db, sizeof m.open.db, "%s", r->db);
-    m.open.create = 1;
-    return ask(r, &m, &m.open.timeout_ms, deadline);
-}
-
-/* With a page 1 that says that it is empty. */
-static int make_everywhere(struct replicated *r, uint32_t page_size,
-                           int64_t deadline)
-{
-    struct wire_msg m = {.type = MSG_INIT};
-    int rc = first_make_known(r, deadline);
-
-    snprintf(m.init.db, sizeof m.init.db, "%s", r->db);
-    m.init.page_size = page_size;
-    m.init.encoding = SQLITE_UTF8;
-    return rc == FLO_OK ? ask(r, &m, &m.init.timeout_ms, deadline) : rc;
-}
+/* ---- Looking ------------------------------------------------------------------------------ */
 
 /* Does the cluster have it? Without a daemon nobody can say so. If it does not, there is an
  * empty file afterwards: the daemon may make one where this process may not. */
@@ -204,8 +134,6 @@ static bool is_known(struct replicated *r)
            answer.result.code != FLO_NOTFOUND;
 }
 
-/* ---- Looking ------------------------------------------------------------------------------ */
-
 bool first_was_known(const struct replicated *r)
 {
     char *pos = sqlite3_mprintf("%s-pos", r->path);
@@ -215,12 +143,17 @@ bool first_was_known(const struct replicated *r)
     return was_known;
 }
 
-/* The daemon is away, or of a release that makes none. Another user's file would be in its way. */
-static void make_file(const struct replicated *r)
+bool first_owns_directory(const struct replicated *r)
 {
     struct stat dir;
 
-    if (stat(r->dir, &dir) == 0 && dir.st_uid == geteuid() && !first_was_known(r)) {
+    return stat(r->dir, &dir) == 0 && dir.st_uid == geteuid();
+}
+
+/* The daemon is away, or of a release that makes none. */
+static void make_file(const struct replicated *r)
+{
+    if (first_owns_directory(r) && !first_was_known(r)) {
         replica_make_file(r->path);
     }
 }
@@ -242,7 +175,7 @@ int first_find_file(struct replicated *r)
         }
         client_sleep(AGAIN_MS);
     }
-    return has_content(r->path) ? take_file(r) : SQLITE_OK;
+    return has_content(r->path) ? first_take_file(r) : SQLITE_OK;
 }
 
 int first_look(struct replicated *r)
@@ -255,80 +188,7 @@ int first_look(struct replicated *r)
     return rc == SQLITE_OK ? lock_check_files(r) : rc;
 }
 
-/* ---- The lock ------------------------------------------------------------------------------- */
-
-/* lock.c reads where the WAL ends. */
-static int map_index(struct replicated *r)
-{
-    void volatile *p = NULL;
-    int rc = r->under->xShmMap(r->file, 0, WAL_REGION_BYTES, 0, &p);
-
-    index_open(&r->index, &p, false);
-    return rc == SQLITE_OK && p == NULL ? SQLITE_BUSY : rc;
-}
-
-static void let_go(struct replicated *r)
-{
-    if (r->write != WRITE_NONE) {
-        lock_write_release(r);
-    }
-    if (r->index.shared != NULL) {
-        index_close(&r->index);
-        r->under->xShmUnmap(r->file, 0);
-    }
-}
-
-/* Asking again is safe, whatever the outcome was: the second one finds it made. */
-static int make_code(int flo)
-{
-    return flo == FLO_UNKNOWN ? SQLITE_BUSY
-           : flo == FLO_TOOBIG ? SQLITE_CANTOPEN /* max-databases */
-                               : lock_sqlite_code(flo);
-}
-
-static int make(struct replicated *r, uint32_t page_size)
-{
-    int64_t deadline = r->timeout_ms > 0 ? r->deadline : client_now() + MAKE_MS;
-    int rc;
-
-    sqlite3_mutex_enter(r->mutex);
-    rc = make_everywhere(r, page_size, deadline);
-    sqlite3_mutex_leave(r->mutex);
-    if (rc == FLO_OK) {
-        return r->absent ? take_file(r) : SQLITE_OK;
-    }
-    rc = make_code(rc);
-    lock_attempt_failed(r, rc);
-    return rc;
-}
-
-/* The cluster's write lock, with the database where this transaction began. */
-static int take_lock(struct replicated *r, uint32_t page_size)
-{
-    struct first *s = r->first;
-    int rc;
-
-    if (r->write == WRITE_CLUSTER) {
-        return SQLITE_OK;
-    }
-    rc = lock_attempt_begin(r);
-    if (rc == SQLITE_OK && s->txid == 0) {
-        rc = make(r, page_size);
-        s->txid = rc == SQLITE_OK ? 1 : 0;
-    }
-    rc = rc == SQLITE_OK ? map_index(r) : rc;
-    rc = rc == SQLITE_OK ? lock_first(r) : rc;
-    r->txn.wrote = true; /* nobody keeps it for a retry */
-    if (rc == SQLITE_OK &&
-        (r->txn.txid != s->txid || r->txn.page_size != page_size)) {
-        replicated_error(r, 0, "another connection wrote the first transaction");
-        rc = SQLITE_BUSY_SNAPSHOT;
-    }
-    if (rc != SQLITE_OK) {
-        let_go(r);
-    }
-    return rc;
-}
+/* ---- SQLite's locks ------------------------------------------------------------------------- */
 
 /* SQLite takes the file to be locked still. If somebody else has it for longer, SQLite
  * hears SQLITE_BUSY, and begins anew. */
@@ -384,7 +244,7 @@ int first_begin(struct replicated *r)
 
 void first_unlock(struct replicated *r, int level)
 {
-    let_go(r);
+    first_lock_release(r);
     if (level == SQLITE_LOCK_NONE) {
         first_free(r);
     }
@@ -443,7 +303,7 @@ static int journal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at
     int rc = SQLITE_OK;
 
     if (j->db->first != NULL && page_size != 0) { /* zeros: journal_mode=persist, at its end */
-        rc = take_lock(j->db, page_size);
+        rc = first_lock(j->db, page_size);
     }
     return rc == SQLITE_OK ? j->under->xWrite(f, p, n, at) : rc;
 }
@@ -508,10 +368,13 @@ int first_commit(struct replicated *r)
         return SQLITE_OK;
     }
     rc = first_size(r, &bytes);
+    if (rc == SQLITE_OK && bytes == 0) {
+        return SQLITE_OK; /* SQLite syncs after a rollback, too */
+    }
     rc = rc == SQLITE_OK ? page_size_of(r, &page_size) : rc;
-    rc = rc == SQLITE_OK ? take_lock(r, page_size) : rc;
+    rc = rc == SQLITE_OK ? first_lock_to_commit(r, page_size) : rc;
     rc = rc == SQLITE_OK ? first_write_wal(r, &published) : rc;
-    let_go(r);
+    first_lock_release(r);
     if (rc == SQLITE_OK) {
         s->changed = false;
         s->txid = r->commit_txid;

@@ -14,20 +14,48 @@
 /* Are written at once: SQLite's VFS takes no more than 128 KiB. */
 #define RUN_BYTES 65536
 
-/* Where SQLite's database header has the versions to write and to read: 2 is WAL. */
-#define VERSIONS_AT 18
+/* In SQLite's database header. */
+#define VERSIONS_AT 18 /* to write and to read: 2 is WAL */
+#define COOKIE_AT 40   /* counts the changes of the schema */
+#define USER_VERSION_AT 60
+#define APPLICATION_ID_AT 68
 
-/* path stays the caller's until it is closed. */
-static int open_wal(struct replicated *r, const char *path, sqlite3_file **out)
+/* The caller frees *path after the file is closed, also after an error. */
+static int open_wal(struct replicated *r, const char **path, sqlite3_file **out)
 {
-    int rc = first_open_file(path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_WAL, NULL, out);
+    char *name = sqlite3_mprintf("%s-wal", r->path);
 
-    if (rc == SQLITE_OK) {
-        rc = wal_take(*out, r);
-        if (rc != SQLITE_OK) {
-            first_close_file(*out);
-        }
+    *path = name != NULL ? sqlite3_create_filename(name, "", "", 0, NULL) : NULL;
+    sqlite3_free(name);
+    return *path != NULL
+               ? first_open_file(*path, SQLITE_OPEN_READWRITE | SQLITE_OPEN_WAL, NULL, out)
+               : SQLITE_NOMEM;
+}
+
+int first_wal_is_blank(struct replicated *r, bool *is_blank)
+{
+    uint8_t header[APPLICATION_ID_AT + 4];
+    struct wal_index_hdr h;
+    const char *path = NULL;
+    sqlite3_file *wal = NULL;
+    int rc;
+
+    if (!wal_index_read(r->index.shared, &h)) {
+        return SQLITE_BUSY; /* not while the lock is ours */
     }
+    if (h.mx_frame == 0) {
+        rc = r->under->xRead(r->file, header, sizeof header, 0);
+    } else { /* if there is only one page, the last frame has it */
+        sqlite3_int64 at = wal_frame_offset(h.mx_frame, r->txn.page_size) + WAL_FRAME_HEADER;
+
+        rc = open_wal(r, &path, &wal);
+        rc = rc == SQLITE_OK ? wal->pMethods->xRead(wal, header, sizeof header, at) : rc;
+        first_close_file(wal);
+        sqlite3_free_filename(path);
+    }
+    *is_blank = rc == SQLITE_OK && h.n_page <= 1 && load_u32_be(header + COOKIE_AT) == 0 &&
+                load_u32_be(header + USER_VERSION_AT) == 0 &&
+                load_u32_be(header + APPLICATION_ID_AT) == 0;
     return rc;
 }
 
@@ -193,26 +221,19 @@ static bool publish(struct replicated *r, const struct chain *c, uint32_t n_page
 
 int first_write_wal(struct replicated *r, bool *published)
 {
-    char *name = sqlite3_mprintf("%s-wal", r->path);
     const char *path = NULL;
     sqlite3_int64 bytes = 0;
     struct chain c = {0};
-    uint32_t n_pages;
-    int rc = name != NULL ? first_size(r, &bytes) : SQLITE_NOMEM;
+    int rc = first_size(r, &bytes);
+    uint32_t n_pages = (uint32_t)(bytes / r->txn.page_size);
 
-    n_pages = (uint32_t)(bytes / r->txn.page_size);
-    if (rc == SQLITE_OK) {
-        path = sqlite3_create_filename(name, "", "", 0, NULL);
-        rc = path != NULL ? open_wal(r, path, &c.wal) : SQLITE_NOMEM;
-    }
-    if (rc == SQLITE_OK) {
-        rc = write_frames(r, &c, n_pages);
-        first_close_file(c.wal);
-    }
+    rc = rc == SQLITE_OK ? open_wal(r, &path, &c.wal) : rc;
+    rc = rc == SQLITE_OK ? wal_take(c.wal, r) : rc;
+    rc = rc == SQLITE_OK ? write_frames(r, &c, n_pages) : rc;
+    first_close_file(c.wal);
     if (rc == SQLITE_OK) {
         *published = publish(r, &c, n_pages);
     }
     sqlite3_free_filename(path);
-    sqlite3_free(name);
     return rc;
 }

@@ -31,10 +31,9 @@
 #define HOST_MUTEX_ROUTINES(R)                                                               \
     R(mutex_alloc) R(mutex_enter) R(mutex_free) R(mutex_leave) R(mutex_try)
 
-/* Null before 3.39: callers ask for the version first. The extension has the code that calls
- * serialize, and never runs it. */
+/* Null before 3.39: callers ask for the version first. */
 #if SQLITE_VERSION_NUMBER >= 3039000
-#define HOST_ROUTINES_3_39(R) R(db_name) R(serialize)
+#define HOST_ROUTINES_3_39(R) R(db_name)
 #else
 #define HOST_ROUTINES_3_39(R)
 #endif

@@ -7,7 +7,8 @@
  *   registry.c    the replicated files that are open
  *   replicated.c  methods of a replicated database file
  *   options.c     its PRAGMAs and URI options
- *   first.c       the first transaction of a database that is not there yet
+ *   first.c       the first transaction of a database that is not there yet, with
+ *                 first_lock.c, first_pages.c and first_wal.c
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
  *   commit.c      COMMIT, and how it ended
  *   share.c       transactions that are committed together with others'
@@ -292,9 +293,11 @@ int first_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
  * made, or waited for. SQLITE_CANTOPEN: it is missing on this node only. */
 int first_find_file(struct replicated *r);
 
-/* Have the cluster know its name; under r->mutex. If the file has content that a program
- * without the extension wrote, the daemon adopts it. FLO_* */
-int first_make_known(struct replicated *r, int64_t deadline);
+/* The file of a database that was absent has something now: read that one. */
+int first_take_file(struct replicated *r);
+
+/* May this process make the database's files? Another user's would be in the daemon's way. */
+bool first_owns_directory(const struct replicated *r);
 
 /* Is there the position file of a replica? Where that is deleted it goes last. */
 bool first_was_known(const struct replicated *r);
@@ -346,7 +349,31 @@ int first_pages_truncate(struct first_pages *p, sqlite3_int64 size);
 int first_pages_size(struct first_pages *p, sqlite3_int64 *size);
 void first_pages_close(struct first_pages *p);
 
+/* ---- first_lock.c -------------------------------------------------------------- */
+
+struct first
+{
+    struct first_pages pages; /* what SQLite has written */
+    bool changed;        /* since the last commit */
+    uint64_t txid;       /* the position that it is the content of */
+};
+
+/* Have the cluster know its name; under r->mutex. If the file has content that a program
+ * without the extension wrote, the daemon adopts it. FLO_* */
+int first_make_known(struct replicated *r, int64_t deadline);
+
+/* Have the cluster's write lock, with the database where this transaction began. SQLITE_BUSY:
+ * SQLite asks again, where it would. */
+int first_lock(struct replicated *r, uint32_t page_size);
+
+/* The same, and the database has a WAL. The caller releases it, also after an error. */
+int first_lock_to_commit(struct replicated *r, uint32_t page_size);
+void first_lock_release(struct replicated *r);
+
 /* ---- first_wal.c --------------------------------------------------------------- */
+
+/* With the write lock: has the database nothing but an empty page 1? */
+int first_wal_is_blank(struct replicated *r, bool *is_blank);
 
 /* Write its pages into the WAL, and have them committed. *published: readers find them there
  * already; else the daemon sees to it. */
@@ -475,7 +502,7 @@ void lock_keep(struct replicated *r);
 
 /* Outside of a WAL: the lock for a database that nobody has written to. SQLITE_OK:
  * r->txn is that of the grant. SQLITE_BUSY: SQLite asks again, where it would. */
-int lock_first(struct replicated *r);
+int lock_first(struct replicated *r, bool has_read);
 
 /* The busy timeout of the connection; -1: interrupted. */
 int lock_busy_timeout(struct replicated *r);

@@ -103,7 +103,7 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     int64_t now, until;
     int rc;
 
-    r->client.once = standin_possible(r);
+    r->client.once = r->index.shared != NULL && standin_possible(r); /* it needs a WAL */
     rc = client_connect(&r->client, r->deadline);
     if (rc != FLO_OK) {
         return rc;
@@ -137,8 +137,7 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     return rc == FLO_OK ? FLO_PROTOCOL : rc;
 }
 
-/* Is the daemon away, or does it send us away? */
-static bool daemon_is_away(const struct replicated *r, int rc)
+bool lock_daemon_is_away(const struct replicated *r, int rc)
 {
     return (rc == FLO_IO && r->client.frames.fd < 0) || rc == FLO_SHUTDOWN;
 }
@@ -164,7 +163,7 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
     if (rc == FLO_OK) {
         standin_not_needed(r);
     }
-    if (*interrupted || !daemon_is_away(r, rc) || !r->client.once) {
+    if (*interrupted || !lock_daemon_is_away(r, rc) || !r->client.once) {
         return rc;
     }
     r->asked_to_share = false;
@@ -405,10 +404,16 @@ static void explain_stale(struct replicated *r)
                      "roll it back and begin again");
 }
 
+/* Has a commit arrived here since the transaction read? A first one finds out by its grant. */
+static bool is_overtaken(const struct replicated *r)
+{
+    return r->first == NULL && !index_is_published(&r->index, r->read_index);
+}
+
 /* Is it known here already that the lock cannot be had in time? */
 static int refuse_at_once(struct replicated *r, bool has_read)
 {
-    if (has_read && !index_is_published(&r->index, r->read_index)) {
+    if (has_read && is_overtaken(r)) {
         explain_stale(r);
         return SQLITE_BUSY_SNAPSHOT;
     }
@@ -447,10 +452,20 @@ static int lock_wait_if_free(struct replicated *r)
         r->deadline = end < asked + PASSING_MS ? end : asked + PASSING_MS;
         rc = lock_wait(r);
         now = client_now();
-    } while (rc == SQLITE_BUSY && now - asked >= FREE_MS / 2 && now < end &&
-             index_is_published(&r->index, r->read_index));
+    } while (rc == SQLITE_BUSY && now - asked >= FREE_MS / 2 && now < end && !is_overtaken(r));
     r->only_free = false;
     return rc;
+}
+
+/* Wait where SQLite would. */
+static int lock_or_refuse(struct replicated *r, bool has_read)
+{
+    int rc = refuse_at_once(r, has_read);
+
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    return has_read ? lock_wait_if_free(r) : lock_wait(r);
 }
 
 /* Its daemon sees whether this process works, but not into every container; and a
@@ -472,12 +487,13 @@ void lock_keep(struct replicated *r)
     }
 }
 
-int lock_first(struct replicated *r)
+int lock_first(struct replicated *r, bool has_read)
 {
     int rc;
 
+    r->bounced = false;
     buffer_limit(r);
-    rc = lock_wait(r);
+    rc = lock_or_refuse(r, has_read);
     if (!r->bounced) {
         lock_attempt_failed(r, rc);
     }
@@ -540,10 +556,7 @@ int lock_write(struct replicated *r)
     rc = lock_attempt_begin(r);
     buffer_limit(r);
     if (rc == SQLITE_OK) {
-        rc = refuse_at_once(r, has_read);
-        if (rc == SQLITE_OK) {
-            rc = has_read ? lock_wait_if_free(r) : lock_wait(r);
-        }
+        rc = lock_or_refuse(r, has_read);
         if (r->bounced) {
             r->retry = lock_retry(r, BOUNCE_MS);
             r->retry_since = client_now();
@@ -564,11 +577,16 @@ int lock_write(struct replicated *r)
     return rc;
 }
 
-void lock_give_back(struct replicated *r, uint32_t linger_ms)
+void lock_leave_fence(struct replicated *r)
 {
     r->write = WRITE_NONE;
     say_writing(r, false);
-    lock_drop_fence(r); /* before RELEASE: the daemon takes it back then */
+    lock_drop_fence(r);
+}
+
+void lock_give_back(struct replicated *r, uint32_t linger_ms)
+{
+    lock_leave_fence(r); /* before RELEASE: the daemon takes it back then */
     sqlite3_mutex_enter(r->mutex);
     lock_send_release(r, r->txn.grant, linger_ms);
     sqlite3_mutex_leave(r->mutex);

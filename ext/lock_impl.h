@@ -26,6 +26,12 @@ int lock_wait(struct replicated *r);
 /* Nothing was written, or all is committed. For linger_ms the lock is kept for this connection. */
 void lock_give_back(struct replicated *r, uint32_t linger_ms);
 
+/* The first half of that: the daemon is not told. */
+void lock_leave_fence(struct replicated *r);
+
+/* A request ended with rc: is the daemon away, or does it send us away? */
+bool lock_daemon_is_away(const struct replicated *r, int rc);
+
 /* r->fence is open, and this process's. FLO_OK; or as fence_open. */
 int lock_fence_ready(struct replicated *r);
 void lock_drop_fence(struct replicated *r);

@@ -401,11 +401,17 @@ static int open_free_replica(struct replicated *r, struct standin *s,
 
 /* A leader is looked for first, so that the files are not kept from a daemon
  * that comes back while there is none. */
+static int find_leader(struct standin *s, int64_t deadline)
+{
+    int64_t soon = client_now() + LEADER_MS;
+
+    return guest_connect(&s->guest, soon < deadline ? soon : deadline);
+}
+
 static int find_leader_and_open(struct replicated *r, struct standin *s,
                                 int64_t deadline)
 {
-    int64_t soon = client_now() + LEADER_MS;
-    int rc = guest_connect(&s->guest, soon < deadline ? soon : deadline);
+    int rc = find_leader(s, deadline);
 
     return rc == FLO_OK ? open_free_replica(r, s, deadline) : rc;
 }
@@ -475,6 +481,51 @@ int standin_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
         *grant = s->grant.grant;
         *txid = s->grant.txid;
     }
+    return rc;
+}
+
+/* ---- Page 1 ----------------------------------------------------------------------- */
+
+/* If the cluster has one already, it comes with the lock. */
+static int commit_page_1(struct replicated *r, struct standin *s, uint32_t page_size,
+                         int64_t deadline)
+{
+    int rc = standin_claim(r, s, 0, deadline);
+
+    rc = rc == FLO_OK ? rc : standin_ask_lock(s, r->db, 0, deadline, apply_entry);
+    if (rc != FLO_OK || s->grant.txid > 0) {
+        return rc;
+    }
+    rc = replica_make_first(&s->replica, page_size, 0, (uint64_t)now_us(), s->guest.self.node,
+                            &s->txn);
+    rc = rc == FLO_OK ? standin_propose(s, deadline) : rc;
+    if (rc == FLO_OK) {
+        const struct buf *record = &s->txn.records[0];
+
+        rc = apply_entry(s, (struct wire_blob){record->data, (uint32_t)record->len});
+    }
+    return rc;
+}
+
+int standin_init(struct replicated *r, uint32_t page_size, int64_t deadline)
+{
+    struct standin *s = standin_of(r);
+    int rc;
+
+    if (s == NULL) {
+        return FLO_NOMEM;
+    }
+    s->committed = false;
+    rc = find_leader(s, deadline);
+    rc = rc == FLO_OK ? standin_open(r, s, OPEN_ALONE, deadline) : rc;
+    if (rc == FLO_OK && s->replica.state == REPLICA_PRISTINE) {
+        inside = true; /* SQLite makes the files */
+        rc = commit_page_1(r, s, page_size, deadline);
+        inside = false;
+    }
+    standin_give_lock_back(s);
+    standin_close(s);
+    standin_drop_records(s);
     return rc;
 }
 

@@ -47,6 +47,10 @@ bool standin_possible(struct replicated *r);
 int standin_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
                  uint64_t *txid, bool *interrupted);
 
+/* As INIT, for a first transaction whose daemon has gone: the replica has a page 1 afterwards.
+ * The lock is not kept. */
+int standin_init(struct replicated *r, uint32_t page_size, int64_t deadline);
+
 /* The daemon gave the lock: it is back, if it was away. */
 void standin_not_needed(struct replicated *r);
 

@@ -244,7 +244,11 @@ static void rest_all(struct node *n)
         return;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        db_rest(db);
+        if (txns_keep(db)) {
+            db_wake(db); /* a first transaction waits for its page 1 */
+        } else {
+            db_rest(db);
+        }
     }
 }
 

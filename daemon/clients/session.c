@@ -254,7 +254,8 @@ static void handle_hello(struct session *s, const struct wire_msg *q)
     snprintf(m.welcome.cluster, sizeof m.welcome.cluster, "%s",
              n->settings.cluster);
     link_send(&s->link, &m);
-    session_result(s, 0, FLO_OK, WIRE_SHARES, ""); /* an older client drops it */
+    /* An older client drops it. */
+    session_result(s, 0, FLO_OK, txns_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES, "");
     session_tell_lame_duck(s);
 }
 

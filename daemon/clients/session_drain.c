@@ -58,7 +58,7 @@ void sessions_tell(struct node *n, bool lame_duck)
 bool session_is_busy(const struct session *s)
 {
     return s->op != OP_NONE || s->job_running || s->drop != NULL ||
-           (s->txn != NULL && s->txn->state != TXN_IDLE);
+           (s->txn != NULL && (s->txn->state != TXN_IDLE || s->txn->kept != NULL));
 }
 
 uint32_t sessions_users(const struct node *n)

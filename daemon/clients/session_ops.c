@@ -12,6 +12,7 @@
 #include "core/replica.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session_impl.h"
+#include "daemon/clients/txn.h"
 #include "daemon/db/adopt.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
@@ -289,7 +290,7 @@ struct make_job
     struct session *s;
     struct db *db;
     uint32_t page_size;
-    uint8_t auto_vacuum, encoding;
+    uint8_t auto_vacuum;
     uint64_t commit_id;
     struct txn_builder builder;
     int rc;
@@ -304,22 +305,26 @@ static void make_run(struct job *job)
         return;
     }
     j->rc = replica_make_first(&j->db->replica, j->page_size, j->auto_vacuum,
-                               j->encoding, j->commit_id,
-                               j->s->owner->node->settings.id,
-                               &j->builder);
+                               j->commit_id, j->s->owner->node->settings.id, &j->builder);
 }
 
+/* The leader's grant that this session keeps across its INIT; or 0. */
+static uint64_t kept_grant(const struct session *s)
+{
+    return s->txn != NULL && s->txn->kept != NULL ? s->txn->leader_grant : 0;
+}
+
+/* After FLO_LOST the client asks again: the other one may roll back, and leave no page 1. */
 static void initialised(struct proposal *p, int rc, uint64_t txid)
 {
     struct session *s = p->data;
 
-    if (rc == FLO_OK || rc == FLO_LOST) {
-        /* Lost: another client was first. Its page 1 comes all the same. */
-        s->op_txid = rc == FLO_OK ? txid : 1;
+    if (rc == FLO_OK) {
+        s->op_txid = txid;
         s->op = OP_WAIT;
         session_op_check(s);
     } else {
-        op_end(s, rc, 0, "");
+        op_end(s, rc, 0, rc == FLO_LOST ? "another transaction holds the write lock" : "");
     }
 }
 
@@ -345,6 +350,9 @@ static void make_done(struct job *job)
         *p = (struct proposal){.node = s->owner->node,
                                .records = &s->record,
                                .n_records = 1,
+                               .grant = kept_grant(s),
+                               .all = kept_grant(s) != 0,
+                               .keep = kept_grant(s) != 0,
                                .txid = 1,
                                .commit_id = j->commit_id,
                                .data = s,
@@ -372,7 +380,6 @@ static void make_first(struct session *s, struct db *db,
     j->db = db;
     j->page_size = m->init.page_size;
     j->auto_vacuum = m->init.auto_vacuum;
-    j->encoding = m->init.encoding;
     j->commit_id = uv_hrtime() | 1;
     s->op = OP_MAKE;
     s->job_running = true;
@@ -388,7 +395,10 @@ void session_init(struct session *s, const struct wire_msg *m)
     }
     s->wrote = true;
     db = db_find(s->owner->node, s->op_db);
-    if (s->owner->node->refuses) {
+    if (s->txn != NULL) {
+        txn_keep_for_init(s->txn, db);
+    }
+    if (s->owner->node->refuses && kept_grant(s) == 0) {
         op_end(s, FLO_SHUTDOWN, 0, "this node is draining");
     } else if (db == NULL) {
         op_end(s, session_no_db(s), 0,

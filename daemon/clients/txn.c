@@ -133,6 +133,7 @@ void txn_abandon(struct txn *t)
     t->orphan = true;
     t->data = NULL;
     group_client_gone(t);
+    txn_keep_no_more(t);
     switch (t->state) {
         case TXN_IDLE:
             destroy(t);
@@ -214,6 +215,7 @@ void txns_take_back(struct node *n)
 
     for (struct txn *t = n->txns; t != NULL; t = next) {
         next = t->next;
+        txn_keep_no_more(t);
         if ((t->state == TXN_HELD || t->state == TXN_LINGER ||
              t->state == TXN_PUBLISH) && !group_close(t)) {
             txn_takeback(t);
@@ -224,7 +226,7 @@ void txns_take_back(struct node *n)
 bool txns_writing(const struct node *n)
 {
     for (const struct txn *t = n->txns; t != NULL; t = t->next) {
-        if (t->state != TXN_IDLE && t->state != TXN_QUEUED) {
+        if (t->kept != NULL || (t->state != TXN_IDLE && t->state != TXN_QUEUED)) {
             return true;
         }
     }
@@ -295,6 +297,9 @@ void txns_db_closed(struct db *db)
     group_abort(db);
     for (struct txn *t = db->node->txns; t != NULL; t = next) {
         next = t->next;
+        if (t->kept == db) {
+            txn_keep_no_more(t);
+        }
         if (t->db != db) {
             continue;
         }

@@ -12,6 +12,10 @@
  *   TAKEBACK --raft committed it meanwhile--> SETTLE
  *   TAKEBACK, SETTLE --the fence is ours--> IDLE
  *
+ * The first one of a database keeps the leader's grant while page 1 is committed:
+ *
+ *   HELD --INIT--> TAKEBACK --> IDLE --LOCK--> QUEUED --at once--> CATCHUP
+ *
  * One that shares the lock with others (group.h):
  *
  *   IDLE --SHARE--> QUEUED --the group has the lock--> IDLE
@@ -101,6 +105,7 @@ struct txn
     struct peer_request ask;
     uint64_t leader_term, leader_grant;
     uint32_t leader_id;
+    const struct db *kept; /* whose grant it keeps for its next LOCK; or NULL */
     struct position base; /* where the grant says the database is */
     struct db_waiter wait;     /* while CATCHUP */
     uint64_t moved_at; /* uv_now(); the replica's last move, while CATCHUP */
@@ -140,6 +145,14 @@ void txn_release(struct txn *t, uint64_t grant, unsigned linger_ms);
 /* The client does not want a large COMMIT or LEFT any more: it is answered with FLO_BUSY,
  * if it is not proposed yet. */
 void txn_interrupt(struct txn *t);
+
+/* Can a lock outlast the commit of page 1? Not under a leader of the first release. */
+bool txns_lock_new(const struct node *n);
+
+/* INIT: if t holds the lock of db, which has no pages, the replica comes back to the daemon, and
+ * the leader's grant is kept until t's next LOCK, RELEASE or end. */
+void txn_keep_for_init(struct txn *t, const struct db *db);
+bool txns_keep(const struct db *db);
 
 /* Those that wait ask the leader, in the order in which they came: one is ready
  * (maybe another one), or a link came up. */

@@ -92,6 +92,9 @@ void txn_refuse(struct txn *t, int rc, const char *text);
 
 void txn_tell_leader_released(struct txn *t);
 
+/* Give back a grant that txn_keep_for_init has kept, if there is one. */
+void txn_keep_no_more(struct txn *t);
+
 /* CATCHUP: if the lock has been of no use here for a while, let others have it. */
 void txn_give_way(struct txn *t);
 

@@ -133,7 +133,6 @@ static void give(struct txn *t)
     }
 }
 
-/* PRISTINE has no WAL to write to: WIRE_INIT comes first. */
 static void catch_up(struct txn *t)
 {
     struct db *db = t->db;
@@ -168,13 +167,10 @@ static void waited(struct db_waiter *w)
     }
 }
 
-static void granted(struct txn *t, uint32_t leader, const struct wire_msg *m)
+/* The lock is ours, with the database at base. */
+static void await_replica(struct txn *t, struct position base)
 {
-    t->stale = false;
-    t->leader_id = leader;
-    t->leader_term = m->peer_grant.term;
-    t->leader_grant = m->peer_grant.grant;
-    t->base = (struct position){m->peer_grant.txid, m->peer_grant.checksum};
+    t->base = base;
     txn_enter(t, TXN_CATCHUP);
     t->moved_at = txn_now(t);
     waiting_remove(t->node->waiting, t, txn_now(t));
@@ -182,6 +178,15 @@ static void granted(struct txn *t, uint32_t leader, const struct wire_msg *m)
     t->wait.cb = waited;
     db_wait(t->db, &t->wait);
     catch_up(t);
+}
+
+static void granted(struct txn *t, uint32_t leader, const struct wire_msg *m)
+{
+    t->stale = false;
+    t->leader_id = leader;
+    t->leader_term = m->peer_grant.term;
+    t->leader_grant = m->peer_grant.grant;
+    await_replica(t, (struct position){m->peer_grant.txid, m->peer_grant.checksum});
 }
 
 /* The last writer here keeps the fence though its transaction is over, or this node
@@ -297,6 +302,21 @@ void txn_lock_for_group(struct txn *t, struct db *db, uint64_t deadline)
     txn_ask(t);
 }
 
+/* Page 1 is here, and the lock was kept meanwhile. Also on a node that drains or stood still: to
+ * the client it is the same transaction, and the leader judges its COMMIT. */
+static int resume(struct txn *t, struct db *db)
+{
+    uint64_t grant = t->leader_grant;
+
+    t->kept = NULL;
+    t->shares = t->stale = false;
+    enter_queue(t, db);
+    t->leader_grant = grant;
+    uv_timer_start(t->timer, lock_timeout, t->deadline - txn_now(t), 0);
+    await_replica(t, db->applied);
+    return FLO_OK;
+}
+
 int txn_lock(struct txn *t, struct db *db, unsigned timeout_ms, bool fresh, bool shares)
 {
     struct node *n = t->node;
@@ -313,6 +333,10 @@ int txn_lock(struct txn *t, struct db *db, unsigned timeout_ms, bool fresh, bool
     t->fresh = fresh;
     t->shares = shares;
     t->deadline = txn_now(t) + (t->try_only ? TRY_MS : timeout_ms);
+    if (t->kept == db && !t->revoked && db->applied.txid == 1) {
+        return resume(t, db);
+    }
+    txn_keep_no_more(t);
     enter_queue(t, db);
     if (n->refuses) {
         txn_refuse(t, FLO_SHUTDOWN, "this node is draining");
@@ -404,5 +428,43 @@ void txn_claim(struct txn *t)
     if (t->leader_term != t->node->view.term &&
         !(t->on_end != NULL && group_is_committing(t))) {
         txn_ask_for_more(t);
+    }
+}
+
+/* ---- Keeping it while page 1 is committed ---------------------------------------- */
+
+bool txns_lock_new(const struct node *n)
+{
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        if (!n->peers->list[i].gone && n->peers->list[i].version == 1) {
+            return false;
+        }
+    }
+    return true;
+}
+
+void txn_keep_for_init(struct txn *t, const struct db *db)
+{
+    if (t->state == TXN_HELD && t->db == db && t->base.txid == 0) {
+        t->kept = !t->revoked && txns_lock_new(t->node) ? db : NULL;
+        txn_takeback(t);
+    }
+}
+
+bool txns_keep(const struct db *db)
+{
+    const struct txn *t = db->node->txns;
+
+    while (t != NULL && t->kept != db) {
+        t = t->next;
+    }
+    return t != NULL;
+}
+
+void txn_keep_no_more(struct txn *t)
+{
+    if (t->kept != NULL) {
+        t->kept = NULL;
+        txn_tell_leader_released(t);
     }
 }

@@ -133,7 +133,7 @@ void txn_takeback(struct txn *t)
 {
     uv_timer_stop(t->timer); /* it may have lingered */
     txn_stop_asking(t); /* a new leader's confirmation is of no use any more */
-    if (!t->committed) {
+    if (!t->committed && t->kept == NULL) {
         txn_tell_leader_released(t);
     }
     t->since = txn_now(t);
@@ -150,6 +150,7 @@ void txn_release(struct txn *t, uint64_t grant, unsigned linger_ms)
     if (t->grant != grant) {
         return;
     }
+    txn_keep_no_more(t);
     switch (t->state) {
         case TXN_HELD:
             if (linger_ms > 0 && !t->revoked && !t->stale && !t->built) {

@@ -1,10 +1,14 @@
 #!/usr/bin/python3
 """What a program does first with a new database: opening makes its file, the first transaction may
 have any size and come from anywhere, and the connection that wrote it works on."""
+import contextlib
+import os
+import signal
+import sqlite3
 import subprocess
 
 import harness
-from harness import EXTENSION, PYTHON
+from harness import BUSY, BUSY_SNAPSHOT, EXTENSION, PYTHON, wait_for
 
 # The connection that writes the first transaction, by {first}, is used again when the daemon has
 # copied the WAL into the file: it is empty then, and SQLite takes it for none.
@@ -69,6 +73,103 @@ class TestFirstTransaction(harness.ClusterTest):
                     capture_output=True, text=True, timeout=60 * harness.SLOWNESS,
                     env=harness.child_environment(sanitized_extension=True))
                 self.assertEqual((done.returncode, done.stderr), (0, ""))
+
+
+class TestFirstLock(harness.ClusterTest):
+    """A first transaction has the write lock from its beginning, and leaves nothing before COMMIT."""
+    env = {**harness.PATIENT, "FLOTILLA_MAX_TRANSACTION_MS": "120000"}
+
+    def cases(self, *cases):
+        """Each with a database of its own."""
+        name = self.database
+        for number, case in enumerate(cases):
+            self.database = f"{name}-{number}"
+            yield case
+
+    def begin(self, node):
+        client = self.client(node)
+        for sql in ("PRAGMA page_size=8192", "BEGIN IMMEDIATE", "CREATE TABLE t AS SELECT 1 AS n"):
+            client.sql(sql)
+        return client
+
+    def test_a_rollback_fixes_nothing(self):
+        spills = "CREATE TABLE u AS SELECT zeroblob(5000000)"
+        wanted = {"page_size": 1024, "encoding": "UTF-16be", "auto_vacuum": 2}
+        for sql, node in self.cases(("SELECT 1", 1), ("CREATE TABLE u(n)", 2), (spills, 3)):
+            first = self.client(1)
+            first.call("how_long", "main", ["BEGIN IMMEDIATE", sql, "ROLLBACK"])
+            self.assertEqual(self.cluster[1].db(self.database).stat().st_size, 0)
+            second = self.client(node)
+            for name, value in wanted.items():
+                second.sql(f"PRAGMA {name}='{value}'")
+            second.sql("CREATE TABLE t(n)")
+            self.cluster.assert_same_bytes(self, self.database)
+            reader = self.plain(1)
+            self.assertEqual({name: reader.one(f"PRAGMA {name}") for name in wanted}, wanted)
+
+    def test_a_second_writer_waits_for_its_end(self):
+        leader, (follower, other) = self.cluster.leader(), self.cluster.followers()
+        pairs = [(leader, leader), (leader, follower), (follower, leader), (follower, other)]
+        for here, there, end in self.cases(*[(*p, e) for p in pairs for e in ("COMMIT", "ROLLBACK")]):
+            first, second = self.begin(here), self.client(there, timeout=60)
+            second.send("sql", "main", "BEGIN IMMEDIATE")
+            self.assertTrue(second.waiting(0.2))
+            first.sql(end)
+            second.receive()
+            self.assertEqual(second.one("SELECT count(*) FROM sqlite_schema"), int(end == "COMMIT"))
+            second.sql("CREATE TABLE u(n)")
+            second.sql("COMMIT")
+            self.assertEqual(second.one("PRAGMA page_size"), 8192 if end == "COMMIT" else 4096)
+
+    def test_a_second_writer_that_has_read_does_not_wait(self):
+        first = self.begin(1)
+        for node in (1, 2):
+            second = self.client(node, timeout=3600)
+            second.sql("BEGIN")
+            second.sql("SELECT * FROM sqlite_schema")
+            self.assert_sql_fails([BUSY], lambda: second.sql("CREATE TABLE u(n)", limit=5))
+        first.sql("COMMIT")
+
+    def test_it_outlives_its_daemon_and_the_leader(self):
+        def restart(node):
+            node.kill()
+            node.start(wait=False)
+        for fault in self.cases(restart, lambda node: node.kill(), lambda _: self.cluster.leader().kill()):
+            node = self.cluster.followers()[0]
+            client = self.begin(node)
+            fault(node)
+            client.sql("COMMIT")
+            client.sql("INSERT INTO t VALUES (2)")
+            self.revive()
+            self.cluster.assert_same_bytes(self, self.database)
+            self.wait_rows(node, 2)
+            self.assertEqual(list(node.dir.glob(f"{self.database}*kept*")), [])
+
+    def test_a_daemon_that_stops_waits_for_it(self):
+        node, other = self.cluster.followers()
+        first, second = self.begin(node), self.client(other, timeout=60)
+        second.send("sql", "main", "BEGIN IMMEDIATE")
+        os.kill(node.pid(), signal.SIGTERM)
+        wait_for("the drain", lambda: first.one("SELECT lame_duck FROM flotilla_status") == "finishing")
+        first.sql("COMMIT")
+        second.receive()
+        self.assertEqual(second.sql("SELECT n FROM t"), [(1,)])
+        wait_for("the daemon to end", lambda: not node.pid())
+
+    def test_a_file_that_was_adopted_meanwhile_is_not_overwritten(self):
+        for write, read in self.cases(("CREATE TABLE t AS SELECT 7", "SELECT * FROM t"),
+                                      ("CREATE VIEW v AS SELECT 7", "SELECT * FROM v"),
+                                      ("PRAGMA user_version=7", "PRAGMA user_version")):
+            late = self.client(1)
+            late.sql("BEGIN")
+            late.sql("SELECT * FROM sqlite_schema")
+            with contextlib.closing(sqlite3.connect(self.cluster[2].db(self.database))) as made:
+                made.execute(write)
+            self.wait_rows(1, 7, read)
+            self.assert_sql_fails([BUSY_SNAPSHOT], lambda: late.sql("CREATE TABLE u(n)"))
+            late.sql("ROLLBACK")
+            late.sql("CREATE TABLE u(n)")
+            self.assertEqual(late.one(read), 7)
 
 
 class TestOpening(harness.ClusterTest):

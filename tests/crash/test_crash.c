@@ -764,7 +764,7 @@ static void make_world(struct world *w, uint32_t page_size)
     new_dir(p);
     w->page_size = page_size;
     must_ok(replica_open(&r, a, "app", 1000), &r, "open");
-    must_ok(replica_make_first(&r, page_size, 0, 1, 9, 1, &w->txn[0]), &r,
+    must_ok(replica_make_first(&r, page_size, 0, 9, 1, &w->txn[0]), &r,
             "make_first");
     apply_txn(&r, &w->txn[0]);
     w->pos[1] = r.position;

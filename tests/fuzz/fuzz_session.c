@@ -86,6 +86,12 @@ int txn_lock(struct txn *t, struct db *db, unsigned timeout_ms, bool fresh, bool
     return timeout_ms % 3 == 1 ? FLO_BUSY : FLO_OK;
 }
 
+bool txns_lock_new(const struct node *n)
+{
+    (void)n;
+    return true;
+}
+
 void txn_cancel(struct txn *t)
 {
     t->state = TXN_IDLE;

@@ -30,7 +30,7 @@ void commit_first(struct db *db)
 {
     struct txn_builder b;
 
-    assert_int_equal(replica_make_first(&db->replica, 4096, 0, 1, 7, 2, &b), FLO_OK);
+    assert_int_equal(replica_make_first(&db->replica, 4096, 0, 7, 2, &b), FLO_OK);
     commit_part(db, &b, 0);
     txn_builder_close(&b);
 }

@@ -446,7 +446,7 @@ static int set_up(void **state)
              tmp != NULL ? tmp : "/tmp");
     assert_non_null(mkdtemp(dir));
     assert_int_equal(replica_open(&r, dir, "app", 0), FLO_OK);
-    assert_int_equal(replica_make_first(&r, PAGE, 0, 1, 9, 1, &txns[0]),
+    assert_int_equal(replica_make_first(&r, PAGE, 0, 9, 1, &txns[0]),
                      FLO_OK);
     assert_int_equal(replica_drop(&r), FLO_OK);
     assert_int_equal(record_decode(txns[0].records[0].data,
@@ -780,7 +780,7 @@ static int op_remake(void)
 static int op_first(void)
 {
     struct txn_builder b;
-    int rc = replica_make_first(&rep, PAGE, 0, 1, 9, 1, &b);
+    int rc = replica_make_first(&rep, PAGE, 0, 9, 1, &b);
 
     txn_builder_close(&b);
     return rc == FLO_OK ? apply(1) : rc;

@@ -66,8 +66,8 @@ static void test_committed_and_proposed_again(void **state)
     struct fixture *f = *state;
     struct txn_builder mine, others;
 
-    assert_int_equal(replica_make_first(&f->db->replica, 4096, 0, 1, 7, 2, &mine), FLO_OK);
-    assert_int_equal(replica_make_first(&f->db->replica, 4096, 0, 1, 8, 2, &others), FLO_OK);
+    assert_int_equal(replica_make_first(&f->db->replica, 4096, 0, 7, 2, &mine), FLO_OK);
+    assert_int_equal(replica_make_first(&f->db->replica, 4096, 0, 8, 2, &others), FLO_OK);
     f->db->fsm.txid = 1;
     db_note_outcome(f->db, 1, 7);
     assert_int_equal(propose(f->n, &mine), FLO_OK);

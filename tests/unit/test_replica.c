@@ -643,7 +643,7 @@ static void first_transaction(struct replica *r, struct replica *other,
     struct txn_builder b;
 
     assert_int_equal(
-        replica_make_first(r, page_size, auto_vacuum, 1, 9, 1, &b), FLO_OK);
+        replica_make_first(r, page_size, auto_vacuum, 9, 1, &b), FLO_OK);
     apply_records(r, &b);
     if (other != NULL) {
         apply_records(other, &b);
@@ -1002,7 +1002,7 @@ static void record_chain(struct fixture *f, uint32_t page_size)
     open_ok(&pair.a, f->a);
     open_ok(&pair.b, f->b);
     assert_int_equal(
-        replica_make_first(&pair.a, page_size, 0, 1, 9, 1, &chain.txn[0]),
+        replica_make_first(&pair.a, page_size, 0, 9, 1, &chain.txn[0]),
         FLO_OK);
     chain.n = 1;
     chain.pos[1] = (struct position){1, chain.txn[0].head.after};

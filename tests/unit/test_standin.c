@@ -150,7 +150,7 @@ static void make_replicas(void)
     sqlite3 *db;
 
     assert_int_equal(replica_open(&r, dir, "app", 0), FLO_OK);
-    assert_int_equal(replica_make_first(&r, PAGE, 0, 1, 7, 2, &b), FLO_OK);
+    assert_int_equal(replica_make_first(&r, PAGE, 0, 7, 2, &b), FLO_OK);
     assert_int_equal(record_decode(b.records[0].data, b.records[0].len, &rec), FLO_OK);
     assert_int_equal(replica_apply(&r, &rec), FLO_OK);
     leader.files = r.position;
