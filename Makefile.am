@@ -699,6 +699,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_terminal.py \
     tests/cluster/test_refusals.py \
     tests/cluster/test_commands.py \
+    tests/cluster/test_compatible.py \
     tests/cluster/test_startup.py
 CLUSTER_TESTS = $(PLAIN_CLUSTER_TESTS) $(OTHER_CLUSTER_TESTS)
 
