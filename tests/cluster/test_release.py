@@ -1,9 +1,12 @@
 #!/usr/bin/python3
 """From the releases that are out there to this one, and from the first of them to encryption, node
 by node and under load: the released programs are built from git, and no operation of their clients
-fails."""
+fails. And every name that a program could use with a release is still there."""
+import itertools
+import re
 import subprocess
 import unittest
+from unittest import mock
 
 import harness
 from rollout import Rollout
@@ -23,7 +26,8 @@ git archive "$commit" | tar -x -C "$released.part"
 cd "$released.part"
 ./autogen.sh
 ./configure CFLAGS=-O0
-make -j2 daemon/flotillad ext/flotilla.so
+make -j2 daemon/flotillad ext/flotilla.so cli/flotilla
+rm -rf "$released"
 mv "$released.part" "$released\""""
 
 
@@ -37,7 +41,9 @@ def has_history(commit):
 
 
 def build_released(commit):
-    if not released(commit).exists():
+    if not has_history(commit):
+        raise unittest.SkipTest(f"git does not have {commit} here")
+    if not (released(commit) / "cli" / "flotilla").exists():
         done = subprocess.run(["sh", "-c", BUILD, "build", commit, released(commit)],
                               cwd=harness.SOURCE, text=True, stdout=subprocess.PIPE,
                               stderr=subprocess.STDOUT, timeout=600)
@@ -49,8 +55,6 @@ class ReleasedTest(UpgradeTest):
 
     @classmethod
     def setUpClass(cls):
-        if not has_history(cls.commit):
-            raise unittest.SkipTest(f"git does not have {cls.commit} here")
         build_released(cls.commit)
         cls.env = {"FLOTILLAD": str(released(cls.commit) / "daemon" / "flotillad")}
         super().setUpClass()
@@ -177,6 +181,124 @@ class TestLargeTransactions(ReleasedTest):
         for node in self.cluster:
             self.wait_rows(node, 150, seconds=60)
         self.cluster.assert_same_bytes(self, self.database)
+
+
+def shape(value, path=""):
+    """The path of every member of a JSON document, and its type unless it is null."""
+    children = (value.items() if isinstance(value, dict) else
+                [("[]", v) for v in value] if isinstance(value, list) else [])
+    own = {path} if value is None else {path, f"{path}: {type(value).__name__}"}
+    return own.union(*(shape(v, f"{path}/{k}") for k, v in children))
+
+
+def programs_of(build):
+    return mock.patch.multiple(harness, DAEMON=build / "daemon" / "flotillad",
+                               CLI=build / "cli" / "flotilla", EXTENSION=build / "ext" / "flotilla.so")
+
+
+def output(cluster, *arguments):
+    done = cluster.cli(*arguments)
+    if done.returncode != 0:  # a node may lag for a moment: for wait_for, "not yet"
+        raise LookupError(f"{arguments}: exit {done.returncode}\n{done.stdout}{done.stderr}")
+    return done.stdout
+
+
+class TestNamesOfTheFirst(unittest.TestCase):
+    """A cluster of the release and one of this build get the same questions. This build may answer
+    with more, but not with less."""
+    commit = FIRST
+
+    @classmethod
+    def setUpClass(cls):
+        build_released(cls.commit)
+        cls.clusters = {}
+        for build in (released(cls.commit), harness.BUILD):
+            with programs_of(build):
+                cluster = cls.clusters[build] = harness.Cluster(env={"FLOTILLA_KV": "kv"})
+                cls.addClassCleanup(programs_of(build)(cluster.stop))
+                with cluster[1].client(timeout=30.0) as c:
+                    c.sql("CREATE TABLE t(x)")
+                cluster.wait_converged()
+
+    def assert_kept(self, ask, questions):
+        """ask(cluster, question) returns a set. Some members are there only in some states, so both
+        clusters are asked again until they agree."""
+        def kept():
+            old, new = (programs_of(build)(ask)(cluster, question)
+                        for build, cluster in self.clusters.items())
+            if old - new:
+                raise LookupError(f"missing: {sorted(old - new)}")
+            return old
+        for question in questions:
+            with self.subTest(question):
+                harness.wait_for(f"all that {self.commit} answers", kept, 30)
+
+    def test_sql_functions_columns_and_options(self):
+        """Columns keep their places, too, for SELECT *. flotilla_encoding() was internal."""
+        def ask(cluster, sql):
+            with cluster[1].client() as c:
+                return set(c.sql(sql))
+        self.assert_kept(ask, [
+            "SELECT name, narg, flags FROM pragma_function_list "
+            "WHERE name GLOB 'flotilla*' AND name <> 'flotilla_encoding'",
+            "SELECT m.name, c.cid, c.name, c.type FROM pragma_module_list m, pragma_table_info(m.name) c "
+            "WHERE m.name GLOB 'flotilla*'",
+            *(f"PRAGMA flotilla_{o}" for o in ("read", "commit_timeout", "buffer_timeout", "buffer_size"))])
+
+    def test_settings_and_their_defaults(self):
+        """Except for the limit on a transaction's size, which was lifted."""
+        def ask(_, flags):
+            text = subprocess.check_output([harness.DAEMON, *flags.split()], text=True, env={}, timeout=60)
+            return set(re.findall(r"^max_transaction =|^\w+ = .*;|(?<=  )--[a-z-]+", text, re.M))
+        self.assert_kept(ask, ["--help", "--print-config --dir d --id 1 --members 1=127.0.0.1:7400"])
+
+    def test_commands_and_their_flags(self):
+        """--socket and --target have newer names in the help, and are tried below."""
+        def ask(cluster, command):
+            text = output(cluster, *command.split(), "--help")
+            return {"--help", "--socket", "--target", *re.findall(r"--[a-z-]+", text)}
+        listed = programs_of(released(self.commit))(output)(self.clusters[harness.BUILD], "--help")
+        self.assert_kept(ask, ["cluster start", "cluster stop", *re.findall(r"^  (\S+)  ", listed, re.M)])
+
+    def test_json_of_the_commands(self):
+        numbers = itertools.count()
+        def ask(cluster, command):
+            line = command.format(follower=cluster.followers()[0].id, new=next(numbers))
+            document = harness.parse(output(cluster, *line.split(), "--output", "json").encode())
+            # Databases are keys, and each import makes another.
+            return {path for path in shape(document) if "imported" not in path}
+        self.assert_kept(ask, [
+            "cluster start", "cluster status", "cluster sync-status", "member list", "watch --count 1",
+            "verify --pages --database app", "cluster resync --target {follower}",
+            "drain --node {follower} --off", "backup app copy --force", "verify --db copy,copy",
+            "import copy imported{new} --socket run/node1", "transfer --target {follower}",
+            "flood --count 4 --concurrency 1 --history history", "verify --history history"])
+
+    def test_http_documents_and_status_codes(self):
+        def ask(cluster, request):
+            method, path = request.split()
+            found = set()
+            for role, node in (("leader", cluster.leader()), ("follower", cluster.followers()[0])):
+                status, document = node.http(path, method)
+                found |= shape(document, f"{role} {status} ")
+                if status >= 400:
+                    found.add(f"{role} {document['error']['code']}")
+            return {path for path in found if "imported" not in path}
+        self.assert_kept(ask, [
+            "GET /status", "GET /_raft/health", "GET /_raft/sync-status", "GET /_raft/members",
+            "GET /_raft/resync_stats", "GET /_db/app/pages?at=x", "GET /_db/none/backup", "GET /api/kv",
+            "GET /api/kv?limit=0", "POST /status", "POST /_raft/force-resync?target=9",
+            "POST /_raft/transfer?to=9", "POST /_raft/members/remove?id=9", "POST /_raft/lame-duck?off"])
+
+    def test_metrics_with_their_types_and_labels(self):
+        def ask(cluster, path):
+            text = re.sub(r'\b(?!result=|le=)(\w+)="[^"]*"', r"\1", cluster.leader().http(path)[1])
+            return set(re.findall(r"^# TYPE .*|^flotilla_\S+", text, re.M))
+        self.assert_kept(ask, ["/metrics"])
+
+
+class TestNamesOfTheSecond(TestNamesOfTheFirst):
+    commit = SECOND
 
 
 if __name__ == "__main__":
