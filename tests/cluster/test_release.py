@@ -51,12 +51,14 @@ def build_released(commit):
 
 
 class ReleasedTest(UpgradeTest):
+    """Nodes stay upgraded for the rest of a class: a test that needs old ones has its own."""
     commit = FIRST
+    env = {}
 
     @classmethod
     def setUpClass(cls):
         build_released(cls.commit)
-        cls.env = {"FLOTILLAD": str(released(cls.commit) / "daemon" / "flotillad")}
+        cls.env = {**cls.env, "FLOTILLAD": str(released(cls.commit) / "daemon" / "flotillad")}
         super().setUpClass()
 
     def setUp(self):
@@ -143,6 +145,10 @@ class TestFromTheSecond(ReleasedTest):
             self.client(node).sql("INSERT INTO t VALUES ('new', ?)", node.id)
         self.cluster.assert_same_bytes(self, self.database)
 
+
+class TestSnapshotsOfTheSecond(ReleasedTest):
+    commit = SECOND
+
     def test_a_snapshot_of_each_is_understood_by_the_other(self):
         """The newest node is down until the others' logs begin behind what it has."""
         late, *others = self.cluster
@@ -157,6 +163,35 @@ class TestFromTheSecond(ReleasedTest):
             old.start()
             self.cluster.wait_healthy()
             self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestBesideTheFirst(ReleasedTest):
+    env = harness.PATIENT
+
+    def test_old_and_new_make_databases(self):
+        """Each extension on each daemon, under each leader, while a second writer waits."""
+        old, new, _ = self.cluster
+        self.change(new, harness.DAEMON)
+        extensions = (harness.EXTENSION, self.current_extension)
+        cases = itertools.product((old, new), ((old, new), (new, old)), extensions, extensions)
+        for number, (leader, nodes, *loaded) in enumerate(cases):
+            self.cluster.make_lead(leader)
+            name, clients = f"new{number}", []
+            for node, harness.EXTENSION in zip(nodes, loaded):
+                clients.append(self.client(node, name, timeout=30.0))
+            first, second = clients
+            first.sql("BEGIN IMMEDIATE")
+            first.sql("CREATE TABLE t(n)")
+            second.send("sql", "main", "CREATE TABLE u(n)")
+            self.assertTrue(second.waiting(0.1))
+            first.sql("COMMIT")
+            second.receive()
+            self.assertEqual(second.one("SELECT count(*) FROM sqlite_schema"), 2)
+            self.cluster.wait_converged(name)
+
+
+class TestBesideTheSecond(TestBesideTheFirst):
+    commit = SECOND
 
 
 class TestLargeTransactions(ReleasedTest):
