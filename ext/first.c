@@ -72,7 +72,7 @@ static bool exists(const char *path)
     return access(path, F_OK) == 0;
 }
 
-static bool has_content(const char *path)
+bool first_has_content(const char *path)
 {
     struct stat st;
 
@@ -84,7 +84,7 @@ int first_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
 {
     static const char nothing[] = "/dev/null\0"; /* a name ends with two */
 
-    *absent = exists(path) ? access(path, R_OK) == 0 && !has_content(path)
+    *absent = exists(path) ? access(path, R_OK) == 0 && !first_has_content(path)
                            : (flags & SQLITE_OPEN_CREATE) != 0;
     flags &= ~(SQLITE_OPEN_CREATE | SQLITE_OPEN_EXCLUSIVE);
     return *absent ? first_open_file(nothing, flags & ~SQLITE_OPEN_URI, out_flags, out)
@@ -175,7 +175,7 @@ int first_find_file(struct replicated *r)
         }
         client_sleep(AGAIN_MS);
     }
-    return has_content(r->path) ? first_take_file(r) : SQLITE_OK;
+    return first_has_content(r->path) ? first_take_file(r) : SQLITE_OK;
 }
 
 int first_look(struct replicated *r)

@@ -25,6 +25,7 @@
 #include "core/error.h"
 
 #define CALL_MS 5000
+#define AGAIN_MS 10
 #define HERE_MS 2000 /* until what is committed is readable here */
 #define WAIT_MS_MAX 3600000
 #define DROP_MS 30000 /* the daemon's own limits are 5 s for the lock, and a commit */
@@ -218,6 +219,8 @@ static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
         sqlite3_result_text(ctx, text, -1, SQLITE_TRANSIENT);
     } else if (rc != FLO_NOTFOUND) {
         result_message(ctx, daemon_missing(r, rc));
+    } else if (first_is_empty(r)) { /* new, and not one that was dropped */
+        sqlite3_result_text(ctx, "0:0000000000000000", -1, SQLITE_STATIC);
     }
     sqlite3_mutex_leave(r->mutex);
 }
@@ -244,9 +247,35 @@ static void leader_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     sqlite3_mutex_leave(r->mutex);
 }
 
+/* As call_result. A new database is unknown to this node until its first write arrives. */
+static int wait_for_txid(sqlite3_context *ctx, struct replicated *r, uint64_t txid, int64_t ms,
+                         wire_str text)
+{
+    struct wire_msg m = {.type = MSG_WAIT, .wait.txid = txid};
+    int64_t deadline = client_now() + ms;
+
+    snprintf(m.wait.db, sizeof m.wait.db, "%s", r->db);
+    for (;;) {
+        int code;
+
+        m.wait.timeout_ms = (uint32_t)ms;
+        code = call_result(ctx, r, &m, (int)ms + CLIENT_GRACE_MS, text);
+        if (code != FLO_NOTFOUND || !first_is_empty(r)) {
+            return code;
+        }
+        if (txid == 0) {
+            return FLO_OK;
+        }
+        client_sleep(ms < AGAIN_MS ? (int)ms : AGAIN_MS);
+        ms = deadline - client_now();
+        if (ms <= 0) {
+            return FLO_TIMEOUT;
+        }
+    }
+}
+
 static void wait_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
-    struct wire_msg m = {.type = MSG_WAIT};
     struct replicated *r;
     sqlite3_int64 ms = n > 1 ? sqlite3_value_int64(v[1]) : CALL_MS;
     wire_str text;
@@ -263,10 +292,7 @@ static void wait_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     if (r == NULL) {
         return;
     }
-    snprintf(m.wait.db, sizeof m.wait.db, "%s", r->db);
-    m.wait.txid = (uint64_t)sqlite3_value_int64(v[0]);
-    m.wait.timeout_ms = (uint32_t)ms;
-    code = call_result(ctx, r, &m, (int)ms + CLIENT_GRACE_MS, text);
+    code = wait_for_txid(ctx, r, (uint64_t)sqlite3_value_int64(v[0]), ms, text);
     if (code == FLO_OK || code == FLO_TIMEOUT || code == FLO_BUSY) {
         sqlite3_result_int(ctx, code == FLO_OK);
     } else if (code > 0) {

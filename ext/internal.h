@@ -302,6 +302,9 @@ bool first_owns_directory(const struct replicated *r);
 /* Is there the position file of a replica? Where that is deleted it goes last. */
 bool first_was_known(const struct replicated *r);
 
+/* Is there a file, and not an empty one? */
+bool first_has_content(const char *path);
+
 /* Is there nothing yet that SQLite could read? */
 bool first_is_empty(struct replicated *r);
 

@@ -87,7 +87,9 @@ static int confirm(struct replicated *r, int64_t deadline)
     return rc;
 }
 
-int lock_confirm_read(struct replicated *r)
+/* SQLite would repeat SQLITE_BUSY, a hundred times for a read lock, and wait anew each time; so
+ * a failure is SQLITE_LOCKED. */
+static int confirm_in_time(struct replicated *r)
 {
     int ms = lock_busy_timeout(r);
     int rc;
@@ -105,7 +107,8 @@ int lock_confirm_read(struct replicated *r)
         replicated_error(r, SQLITE_BUSY, "a linearizable read could not be "
                          "confirmed: %s", flo_strerror(rc));
     }
-    return lock_sqlite_code(rc);
+    rc = lock_sqlite_code(rc);
+    return (rc & 0xff) == SQLITE_BUSY ? SQLITE_LOCKED : rc;
 }
 
 /* Does this statement read one of our tables, and nothing else? SQLite's program names the virtual
@@ -147,6 +150,11 @@ static bool asks_us_only(struct replicated *r)
     return sql != NULL && strcasestr(sql, "flotilla_") != NULL && reads_ours_only(*r->pdb, sql);
 }
 
+int lock_confirm_read(struct replicated *r)
+{
+    return asks_us_only(r) ? SQLITE_OK : confirm_in_time(r);
+}
+
 void lock_read_schema(struct replicated *r)
 {
     if (r->linearizable) {
@@ -158,10 +166,7 @@ void lock_read_schema(struct replicated *r)
 
 /* Before a read transaction's lock. When the replica moved while we waited,
  * SQLite finds its header outdated and comes back at once: it is not made to
- * wait for a second confirmation then.
- *
- * SQLite takes SQLITE_BUSY for a read lock as "try again", a hundred times, and
- * would end with SQLITE_PROTOCOL; so a failure is SQLITE_LOCKED here. */
+ * wait for a second confirmation then. */
 static int confirm_before_lock(struct replicated *r)
 {
     uint8_t before[INDEX_HEADER], after[INDEX_HEADER];
@@ -175,9 +180,9 @@ static int confirm_before_lock(struct replicated *r)
         return SQLITE_OK;
     }
     index_copy(&r->index, before);
-    rc = lock_confirm_read(r);
-    if ((rc & 0xff) == SQLITE_BUSY) {
-        return SQLITE_LOCKED;
+    rc = confirm_in_time(r);
+    if (rc != SQLITE_OK) {
+        return rc;
     }
     index_refresh(&r->index);
     index_copy(&r->index, after);

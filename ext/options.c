@@ -1,6 +1,6 @@
 /* The options of a replicated database, by PRAGMA and in its URI; and PRAGMAs that
  * would make it something else, which change nothing. */
-#include "ext/internal.h"
+#include "ext/lock_impl.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -115,12 +115,28 @@ static int pragma_option(struct replicated *r, char **args)
     return rc;
 }
 
+/* SQLite wrote the first transaction with a rollback journal, and learns of the WAL when it next
+ * reads. If it cannot read now, it names the mode that it knows. */
+static void show_wal(struct replicated *r)
+{
+    const char *schema = lock_schema_of(r);
+    char *sql;
+
+    if (r->wal != NULL || r->first != NULL || r->commit_txid == 0 || schema == NULL) {
+        return;
+    }
+    sql = sqlite3_mprintf("PRAGMA \"%w\".schema_version", schema);
+    (void)sqlite3_exec(*r->pdb, sql, NULL, NULL, NULL);
+    sqlite3_free(sql);
+}
+
 /* args: [0] out: answer or message, [1] name, [2] value or NULL. */
 int options_pragma(struct replicated *r, char **args)
 {
     const char *name = args[1], *value = args[2];
 
     if (sqlite3_stricmp(name, "journal_mode") == 0) {
+        show_wal(r);
         /* An empty database says "delete" and becomes a WAL database with its
          * first write, of which setting the mode is one, as in SQLite. */
         return value == NULL || sqlite3_stricmp(value, "wal") == 0

@@ -352,13 +352,17 @@ static int keep_wal_short(struct replicated *r, struct standin *s)
 
 /* Is the WAL's WRITE lock free? The daemon has it for as long as it has the
  * replica, also while a client that it has granted the lock to is on its way to
- * the fence: which must not be touched then. */
+ * the fence: which must not be touched then. A connection that has not read the WAL yet cannot
+ * tell, and finds out by opening the replica. */
 static bool files_are_free(struct replicated *r)
 {
     const sqlite3_io_methods *m = r->under;
-    int rc = m->xShmLock(r->file, 0, 1,
-                         SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE);
+    int rc;
 
+    if (r->index.shared == NULL) {
+        return true;
+    }
+    rc = m->xShmLock(r->file, 0, 1, SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE);
     if (rc == SQLITE_OK) {
         m->xShmLock(r->file, 0, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
     }
@@ -584,18 +588,44 @@ static int read_and_level(struct replicated *r, struct standin *s,
     return rc == FLO_OK ? FLO_TIMEOUT : rc;
 }
 
+static int skip_entry(void *arg, struct wire_blob bytes)
+{
+    (void)arg;
+    (void)bytes;
+    return FLO_OK;
+}
+
+/* There is no replica with pages here, and making one is left to the daemon. That will do only if
+ * the leader has no pages, either. */
+static int confirm_empty(struct replicated *r, struct standin *s, int64_t deadline)
+{
+    uint64_t reached = 0;
+    int rc = find_leader(s, deadline);
+
+    if (rc == FLO_OK) {
+        rc = guest_read(&s->guest, r->db, 0, deadline, skip_entry, NULL, &reached);
+    }
+    return reached > 0 ? FLO_DESYNCED : rc;
+}
+
 int standin_read(struct replicated *r, uint64_t txid, int64_t deadline)
 {
     struct standin *s = standin_of(r);
+    bool lacks_pages = txid > 0; /* if there is no replica here */
     int rc;
 
     if (s == NULL) {
         return FLO_NOMEM;
     }
     for (;;) {
-        rc = find_leader_and_open(r, s, deadline);
+        bool is_empty = first_is_empty(r) && !first_has_content(r->path);
+
+        rc = is_empty ? FLO_NOTFOUND : find_leader_and_open(r, s, deadline);
         if (rc == FLO_OK) {
             rc = read_and_level(r, s, txid, deadline);
+        } else if (rc == FLO_NOTFOUND) {
+            rc = lacks_pages ? FLO_TIMEOUT : confirm_empty(r, s, deadline);
+            lacks_pages = lacks_pages || rc == FLO_DESYNCED;
         }
         standin_close(s);
         if (!lock_transient(rc) || client_now() >= deadline) {

@@ -190,6 +190,62 @@ class TestOpening(harness.ClusterTest):
         self.cluster.wait_converged(self.database)
         self.assertTrue(self.cluster[2].db(self.database).exists())
 
+    def test_the_journal_mode_is_wal_after_the_first_write(self):
+        client = self.client(1)
+        client.sql("CREATE TABLE t(n)")
+        self.assertEqual(client.one("PRAGMA journal_mode"), "wal")
+
+    def test_it_has_a_position_and_can_be_waited_for(self):
+        waiter = self.client(2)
+        self.assertEqual(waiter.sql("SELECT flotilla_position(), flotilla_wait(0), flotilla_wait(1, 50)"),
+                         [("0:0000000000000000", 1, 0)])
+        waiter.send("sql", "main", "SELECT flotilla_wait(2, 60000)")
+        self.assertTrue(waiter.waiting(0.1))
+        self.client(1).sql("CREATE TABLE t(n)")
+        self.assertEqual(waiter.receive(), [(1,)])
+        self.assertEqual(waiter.sql("SELECT * FROM t"), [])
+
+
+class TestLinearizable(harness.ClusterTest):
+    """A database that is empty on this node may have been written to elsewhere."""
+    env = harness.PATIENT
+    TABLES = "SELECT name FROM sqlite_schema"
+
+    def setUp(self):
+        super().setUp()
+        self.node, self.other = self.cluster.followers()
+        self.reader = self.client(self.node, timeout=30)
+        self.reader.sql("PRAGMA flotilla_read=linearizable")
+        self.assertEqual(self.reader.sql(self.TABLES), [])
+
+    def assert_not_confirmed(self):
+        self.reader.sql("PRAGMA busy_timeout=300")
+        self.assert_sql_fails([sqlite3.SQLITE_LOCKED], lambda: self.reader.sql(self.TABLES))
+        self.assertIn("could not be confirmed", self.reader.one("SELECT last_error FROM flotilla_client"))
+        self.reader.sql("PRAGMA busy_timeout=30000")
+
+    def test_without_its_daemon_it_is_never_stale(self):
+        self.node.kill()
+        self.assertEqual(self.reader.sql(self.TABLES), [])
+        self.client(self.other).sql("CREATE TABLE t(n)")
+        self.assert_not_confirmed()
+        self.assertEqual(self.reader.one("SELECT flotilla_wait(2, 50)"), 0)
+        self.node.start()
+        self.assertEqual(self.reader.sql(self.TABLES), [("t",)])
+
+    def test_pages_that_came_before_the_daemon_died_are_brought_up_to_date(self):
+        writer = self.client(self.other)
+        writer.sql("CREATE TABLE t(n)")
+        self.cluster.wait_converged(self.database)
+        self.node.kill()
+        writer.sql("CREATE TABLE u(n)")
+        self.assertEqual(self.reader.sql(self.TABLES), [("t",), ("u",)])
+
+    def test_without_a_majority_it_is_refused(self):
+        self.cluster.leader().kill()
+        self.other.kill()
+        self.assert_not_confirmed()
+
 
 if __name__ == "__main__":
     harness.main()
