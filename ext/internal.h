@@ -181,6 +181,7 @@ struct replicated
     int timeout_ms;     /* the connection's busy timeout at the last attempt */
     int64_t deadline;   /* and when that attempt ends */
     bool only_free;     /* a lock that somebody has is not waited for */
+    bool in_use;        /* and the daemon has said that somebody writes with it */
     struct transaction txn;
 
     uint64_t commit_txid; /* last commit attempt; 0: none */

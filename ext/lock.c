@@ -10,9 +10,9 @@
  *
  * A transaction that has read does not wait for another writer, whose commit would make its
  * snapshot old: SQLite refuses it at once, and the thread that waits may be the one that would
- * commit. It waits for PASSING_MS at most, for one that writes nothing. But a lock that is free
- * and only not here yet it waits for as others do: what the daemon does then, with what this very
- * client has written, or with the WAL, makes no snapshot old.
+ * commit. The fence tells of such a writer on this node, WIRE_IN_USE of one on another. For all
+ * else it waits as others do: an election, a restart, or what the daemon does with the WAL makes
+ * no snapshot old.
  *
  * No request outlives a call: giving up sends CANCEL and waits for its effect,
  * so a grant never lies about unused. (A grant that crosses the CANCEL is
@@ -54,7 +54,6 @@
 #define RETRY_FIRST_MS 10
 #define FREE_MS 1250 /* to be given a lock that is free; a busy one is told soon */
 #define KEEP_MS 1000
-#define PASSING_MS LINGER_MS /* a lock that nobody writes with is free by then */
 
 /* ---- Waiting for an answer ----------------------------------------------- */
 
@@ -129,9 +128,7 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
         answer->result.code != FLO_OK) {
         replicated_error(r, 0, "%s: %s", flo_strerror((int)answer->result.code),
                          answer->result.text);
-        if (r->only_free && answer->result.txid == WIRE_IN_USE) {
-            r->deadline = client_now(); /* that writer's commit would make the snapshot old */
-        }
+        r->in_use = answer->result.txid == WIRE_IN_USE && r->only_free;
         return (int)answer->result.code;
     }
     return rc == FLO_OK ? FLO_PROTOCOL : rc;
@@ -195,7 +192,7 @@ static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *i
             rc = first_make_known(r, r->deadline);
             rc = rc == FLO_OK ? FLO_BUSY : rc;
         }
-        if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted) {
+        if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted || r->in_use) {
             return rc;
         }
         client_sleep(pause < left ? pause : (int)left);
@@ -439,21 +436,23 @@ int lock_wait(struct replicated *r)
     return rc;
 }
 
-/* For a transaction that has read. That somebody else has the lock is said at once; so when an
- * answer took long, nobody had it, and it is worth while to ask again. */
+/* For a transaction that has read: until another one is seen writing. */
 static int lock_wait_if_free(struct replicated *r)
 {
-    int64_t end = r->deadline, asked, now;
+    int64_t end = r->deadline, now = client_now();
     int rc;
 
     r->only_free = true;
     do {
-        asked = client_now();
-        r->deadline = end < asked + PASSING_MS ? end : asked + PASSING_MS;
+        r->deadline = end < now + SLICE_MS ? end : now + SLICE_MS;
         rc = lock_wait(r);
         now = client_now();
-    } while (rc == SQLITE_BUSY && now - asked >= FREE_MS / 2 && now < end && !is_overtaken(r));
-    r->only_free = false;
+        if (rc != SQLITE_BUSY || r->in_use || now < r->deadline || now >= end) {
+            break;
+        }
+        rc = lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : refuse_at_once(r, true);
+    } while (rc == SQLITE_OK);
+    r->only_free = r->in_use = false;
     return rc;
 }
 

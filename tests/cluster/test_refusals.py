@@ -76,13 +76,27 @@ class TestOtherNodes(harness.ClusterTest):
                     self.assertLess(min(seconds), 0.008)
 
     def test_a_writer_that_has_ended_refuses_nobody(self):
-        """Its node may not have heard of the end yet: the next one waits 100 ms for that."""
+        """Its node may not have heard of the end yet."""
         client = self.client(1)
         for node in self.cluster:
             client.open(node.db(self.database), name=node.id)
         seconds = client.call("take_turns", [1, 2, 3, 2, 1, 3], "SELECT * FROM t", "DELETE FROM t", 100,
                               limit=60)
-        self.assertEqual([s for s in seconds if s < 0.098], [])
+        self.assertEqual(seconds, [])
+
+    def test_an_election_refuses_nobody(self):
+        """Nobody has written, so the snapshot is still good."""
+        leader, (node, other) = self.cluster.leader(), self.cluster.followers()
+        client = self.client(node, timeout=60)
+        client.sql("BEGIN")
+        client.sql("SELECT * FROM t")
+        other.kill()
+        leader.kill()
+        client.send("sql", "main", "INSERT INTO t VALUES (1)")
+        self.assertTrue(client.waiting(0.5))
+        other.start()
+        client.receive()
+        client.sql("COMMIT")
 
 
 class TestReadsFirst(harness.ClusterTest):

@@ -299,7 +299,7 @@ static void *let_go_at_once(void *arg)
     return arg;
 }
 
-/* But a lock that nobody in sight writes with is worth a moment: it may only be lent. */
+/* But a lock that nobody in sight writes with is waited for: it may only be lent. */
 static void test_upgrade_waits_for_a_lock_that_is_lent(void **state)
 {
     sqlite3 *db = app_with_rows(1);
@@ -307,12 +307,13 @@ static void test_upgrade_waits_for_a_lock_that_is_lent(void **state)
     int64_t t = now_ms();
 
     (void)state;
-    ok(db, "PRAGMA busy_timeout=60000; BEGIN; SELECT * FROM t");
+    ok(db, "PRAGMA busy_timeout=300; BEGIN; SELECT * FROM t");
     fake->hold_lock = 1;
     assert_int_equal(run(db, "INSERT INTO t(b) VALUES(1)"), SQLITE_BUSY);
-    assert_in_range(now_ms() - t, 100, 30000);
+    assert_in_range(now_ms() - t, 300, 29000);
+    ok(db, "PRAGMA busy_timeout=20000");
     start_when_waiting(&thread, let_go_at_once, NULL);
-    ok_in_grace(db, "INSERT INTO t(b) VALUES(1)", 100);
+    ok(db, "INSERT INTO t(b) VALUES(1)");
     pthread_join(thread, NULL);
     ok(db, "COMMIT");
     assert_usable(db, 2);
