@@ -45,7 +45,8 @@ proc suite_cluster {} {
 # A path that was never used before. A cluster holds 256 databases; before that is
 # reached, run.py names the next one.
 proc suite_new_path {} {
-  set name "t[pid]-[incr ::suite_count].db"
+  # A busy machine uses a pid again while the cluster still runs.
+  set name "t[pid][clock seconds]-[incr ::suite_count].db"
   if {$::suite_mode eq "wal"} { return $::env(SUITE_FILES)/$name }
   for {set i 0} {$i < 600} {incr i} {
     set dir [suite_cluster]
