@@ -303,11 +303,15 @@ class TestVerdicts(LoadTest):
     def test_operations_that_wait_longer_than_they_may_are_failed(self):
         process = self.begin("flood", "--busy-timeout", "300", *ENDLESS)
         self.wait_row(process, 1)
+        # Else all may be in one shared COMMIT, which the busy timeout does not end.
+        holder = self.client(self.cluster.leader(), timeout=30.0)
+        holder.sql("BEGIN IMMEDIATE")
         for n in self.cluster.followers():  # no majority
             os.kill(n.pid(), signal.SIGSTOP)
         time.sleep(1.2)  # not a wait: how long the majority is away
         for n in self.cluster:
             os.kill(n.pid(), signal.SIGCONT)
+        holder.sql("ROLLBACK")
         reader = self.plain(1)
         rows = "SELECT count(*) FROM load_item"
         before = reader.one(rows)

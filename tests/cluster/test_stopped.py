@@ -70,14 +70,16 @@ class TestStopped(harness.ClusterTest):
         programs or bad pages, and has all that was committed soon after it woke."""
         writers = [self.start_writing(node, k << 20) for k, node in enumerate(self.cluster, 1)]
         writes, beside = [], 0
-        for n in range(1, self.rounds + 1):
+        for n in range(1, 4 * self.rounds + 1):
             write, finished = self.commit(victim(), n, self.random.uniform(0, 0.3))
             writes.append(write)
             beside += finished
+            if n >= self.rounds and beside > 0:  # whether a stop hits a commit is chance
+                break
         for c in writers:
             c.kill(signal.SIGUSR1)
             writes += [w[:2] for w in c.receive(60)]
-        harness.figure(f"{len(writes)} writes; {beside} of {self.rounds} large ones were finished "
+        harness.figure(f"{len(writes)} writes; {beside} of {n} large ones were finished "
                        "without the daemon, which was stopped")
         self.assertGreater(beside, 0, "it was never stopped in a commit")
         self.cluster.wait_healthy()
