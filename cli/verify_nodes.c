@@ -53,6 +53,7 @@ struct verify
     struct targets t;
     struct fetch f[MEMBERS_MAX]; /* the newest /status of each */
     bool fetched;
+    uint64_t sampled_ms; /* when all of them had answered; 0: not all have */
     long long id[MEMBERS_MAX];
     bool pages;
     unsigned timeout_s;
@@ -97,6 +98,7 @@ static int sample(struct verify *v)
             rc = CLI_UNREACHABLE;
         }
     }
+    v->sampled_ms = rc == CLI_OK ? now_ms() : 0;
     return rc;
 }
 
@@ -140,7 +142,7 @@ static int check_nodes(struct verify *v)
 
 static void read_places(const struct verify *v, struct database *d)
 {
-    uint64_t now = now_ms(), newest = 0;
+    uint64_t now = v->sampled_ms, newest = 0;
 
     for (unsigned i = 0; i < v->t.n; i++) {
         json_t *x = json_database(v->f[i].json, d->name);
@@ -245,7 +247,8 @@ static int judge_database(struct verify *v, struct database *d)
     uint64_t deadline = now_ms() + (uint64_t)v->timeout_s * 1000;
 
     for (bool first = true;; first = false) {
-        int rc = sample(v);
+        /* A status lists all databases: one for each would take quadratic time. */
+        int rc = first && v->sampled_ms != 0 ? CLI_OK : sample(v);
 
         if (rc != CLI_OK) {
             return d->contradicted ? CLI_OK : rc;
