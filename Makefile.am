@@ -458,6 +458,7 @@ UNIT_TESTS = \
     tests/unit/test_page_compare \
     tests/unit/test_parcel \
     tests/unit/test_plain_text \
+    tests/unit/test_touched \
     tests/unit/test_proposal \
     tests/unit/test_raft_guard \
     tests/unit/test_samples \

@@ -90,13 +90,15 @@ struct paced_file
 static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 at)
 {
     struct paced_file *p = (struct paced_file *)f->pMethods;
+    int64_t bytes;
     int rc;
 
     if (!replica_write_begin(p->im)) {
         return SQLITE_BUSY;
     }
+    bytes = at + n > p->im->left_bytes ? at + n : p->im->left_bytes;
     rc = p->under->xWrite(f, data, n, at);
-    replica_write_end(p->im);
+    replica_write_end(p->im, rc == SQLITE_OK ? bytes : -1);
     if (rc == SQLITE_OK && pace_wrote(&p->pace, (uint64_t)at, (uint64_t)n) != FLO_OK) {
         rc = SQLITE_IOERR_FSYNC;
     }
@@ -112,7 +114,23 @@ static int paced_truncate(sqlite3_file *f, sqlite3_int64 size)
         return SQLITE_BUSY;
     }
     rc = p->under->xTruncate(f, size);
-    replica_write_end(p->im);
+    replica_write_end(p->im, rc == SQLITE_OK ? size : -1);
+    return rc;
+}
+
+static int paced_lock(sqlite3_file *f, int offset, int n, int flags)
+{
+    struct paced_file *p = (struct paced_file *)f->pMethods;
+    bool is_checkpoint = offset == WAL_LOCK_CHECKPOINT, locks = (flags & SQLITE_SHM_LOCK) != 0;
+    int rc;
+
+    if (is_checkpoint && !locks) {
+        replica_checkpoint_locks(p->im, false);
+    }
+    rc = p->under->xShmLock(f, offset, n, flags);
+    if (is_checkpoint && locks && rc == SQLITE_OK) {
+        replica_checkpoint_locks(p->im, true);
+    }
     return rc;
 }
 
@@ -137,6 +155,7 @@ static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
     pace_begin_open(&p.pace, im->path);
     p.methods.xWrite = paced_write;
     p.methods.xTruncate = paced_truncate;
+    p.methods.xShmLock = paced_lock;
     f->pMethods = &p.methods;
     rc = sqlite3_wal_checkpoint_v2(im->ckpt, "main", SQLITE_CHECKPOINT_PASSIVE, frames, copied);
     f->pMethods = p.under;

@@ -110,6 +110,7 @@ struct replica_impl
     /* replica_touched.c: the database file as we have left it */
     uint64_t stamp;          /* 0: not known */
     bool writing;            /* we are, at this moment */
+    bool copying;            /* our checkpoint has the lock, and was the last to have it */
     int64_t left_bytes;      /* its size then, */
     uint32_t left_copied_to; /* and the last frame that was copied into it */
     uint64_t checked_stamp;  /* when its pages began to be compared, */
@@ -324,7 +325,12 @@ int replica_uncover(struct replica *r, uint64_t deadline_ms);
 void replica_checkpoint_begins(struct replica_impl *im);
 void replica_checkpoint_ends(struct replica_impl *im);
 bool replica_write_begin(struct replica_impl *im);
-void replica_write_end(struct replica_impl *im);
+
+/* bytes: the size that our write leaves; -1: not known. */
+void replica_write_end(struct replica_impl *im, int64_t bytes);
+
+/* Our checkpoint has taken SQLite's lock for it, or is about to release it. */
+void replica_checkpoint_locks(struct replica_impl *im, bool locks);
 
 /* ---- replica_client.c --------------------------------------------------------- */
 

@@ -4,7 +4,7 @@
  * and the time of its last change are noted (the stamp) whenever we have written to it:
  *
  *   before each write of a checkpoint   the stamp is as noted? Else the checkpoint stops
- *   after it                            the stamp is noted
+ *   after it                            the stamp is noted, if the size is what that write leaves
  *
  * Another stamp than the noted one is a suspicion only: a `touch` changes it, too, and so
  * does another program's checkpoint. Then the pages are compared with their hashes; those
@@ -106,6 +106,18 @@ void replica_checkpoint_ends(struct replica_impl *im)
     posfile_set_stamp(&im->pos, noted(im));
 }
 
+/* SQLite says how far it is going to copy before it writes. If we then stop it, that must not look
+ * like another program's checkpoint, which would explain a new size. */
+void replica_checkpoint_locks(struct replica_impl *im, bool locks)
+{
+    bool copying = locks && (copied_to(im) == im->left_copied_to || noted(im) == stamp_now(im));
+
+    if (!locks && im->copying) {
+        im->left_copied_to = copied_to(im);
+    }
+    __atomic_store_n(&im->copying, copying, __ATOMIC_SEQ_CST);
+}
+
 bool replica_write_begin(struct replica_impl *im)
 {
     if (noted(im) != 0 && noted(im) != stamp_now(im)) {
@@ -115,9 +127,13 @@ bool replica_write_begin(struct replica_impl *im)
     return true;
 }
 
-void replica_write_end(struct replica_impl *im)
+void replica_write_end(struct replica_impl *im, int64_t bytes)
 {
-    note(im, stamp_now(im));
+    uint64_t stamp = stamp_now(im);
+
+    if (bytes < 0 || noted(im) == 0 || size_now(im) == bytes) {
+        note(im, stamp);
+    }
     __atomic_store_n(&im->writing, false, __ATOMIC_SEQ_CST);
 }
 
@@ -186,7 +202,11 @@ static bool copied_beyond(const struct replica_impl *im)
 /* Without a checkpoint by another program that would explain it. */
 static bool has_other_size(const struct replica_impl *im)
 {
-    return size_now(im) != im->left_bytes && copied_to(im) == im->left_copied_to;
+    bool differs = size_now(im) != im->left_bytes;
+    uint32_t copied = copied_to(im);
+
+    return differs &&
+           (__atomic_load_n(&im->copying, __ATOMIC_SEQ_CST) || copied == im->left_copied_to);
 }
 
 static int check_page(struct replica *r, uint32_t pgno, uint8_t *image)
@@ -451,7 +471,8 @@ static int sort_out(struct replica *r, bool *restored)
     if (right && !is_content_alone(r)) {
         rc = replica_keep_alone(r);
     }
-    if (rc == FLO_OK && right && emptied) { /* SQLite would remove the WAL beside it */
+    /* SQLite removes the WAL beside an empty file, and may have done so while cp had emptied it. */
+    if (rc == FLO_OK && right && (emptied || !replica_in_place(r))) {
         end_index(r->impl);
         rc = replica_restore(r, kept, sizeof kept);
         *restored = rc == FLO_OK;
@@ -459,6 +480,8 @@ static int sort_out(struct replica *r, bool *restored)
         set_wal_aside(r->impl);
     } else if (!right && is_whole_alone(r->impl)) {
         rc = drop_wal(r);
+    } else if (!right && !replica_in_place(r)) {
+        rc = mark_as_wal_mode(r->impl);
     }
     return rc;
 }

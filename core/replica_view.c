@@ -155,8 +155,15 @@ static int lock_view(struct replica_view_impl *vi,
 static int open_files(struct replica *r, struct replica_view *v)
 {
     struct replica_view_impl *vi = v->impl;
+    sqlite3_int64 bytes = 0;
     int rc = connection_open(r->impl->path, 100, &vi->db);
 
+    if (rc == SQLITE_OK) {
+        rc = r->impl->dbf->pMethods->xFileSize(r->impl->dbf, &bytes);
+    }
+    if (rc == SQLITE_OK && bytes == 0) { /* to read it, SQLite would remove the WAL */
+        return replica_error(r, FLO_IO, "%s: another program has emptied it", r->impl->path);
+    }
     if (rc == SQLITE_OK) {
         rc = connection_query(vi->db, "PRAGMA schema_version", NULL, 0);
     }

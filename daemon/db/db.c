@@ -637,7 +637,7 @@ void db_moved(struct db *db)
     if (db->state == DB_IS_DROPPED) {
         return;
     }
-    if (db->state != DB_IS_DESYNCED &&
+    if (db->state != DB_IS_DESYNCED && !(db->overwritten && db->state == DB_IS_OPENING) &&
         (db->replica.state == REPLICA_GOOD ||
          db->replica.state == REPLICA_PRISTINE)) {
         db->why[0] = '\0';

@@ -161,6 +161,18 @@ class TestCopied(OverwrittenTest):
             self.overwrite(node, "head -c 100000 /dev/urandom > $f-wal")
             self.assert_right(node, reader)
 
+    def test_cp_and_the_wal_is_gone(self):
+        """SQLite removes it if anybody opens the database at the moment when cp has emptied it."""
+        node = self.cluster.followers()[0]
+        self.client(node).sql("PRAGMA user_version = 1")
+        idle = self.plain(node)
+        idle.sql("BEGIN")  # all pages stay in the WAL
+        idle.sql("SELECT * FROM sqlite_schema")
+        backup = self.fill()
+        self.overwrite(node, "cp $backup $f; rm $f-wal", backup=backup)
+        self.assert_right(node, self.plain(node))
+        self.assert_whole(backup, self.kept(node)[0])
+
     def test_all_files_of_another_node(self):
         """Of an earlier moment."""
         self.fill()
@@ -181,11 +193,14 @@ class TestCopied(OverwrittenTest):
         node = self.cluster.followers()[0]
         self.c.sql("INSERT INTO t(v) SELECT hex(randomblob(3000)) FROM t LIMIT 1000")
         wait_for("the WAL to be started over", lambda: rot.wal_frames(node.db(self.database)) < 500)
-        self.c.sql("UPDATE t SET v = 'newer' WHERE id = 1")
-        self.cluster.wait_converged(self.database)
         self.c.close()  # it would keep the wal-index, and so what of the WAL still counts
         for sig in (signal.SIGTERM, signal.SIGKILL):
-            node.kill(sig)
+            with node.plain(self.database) as reader, node.client(self.database) as writer:
+                reader.sql("BEGIN")  # else the WAL is emptied a second after the write
+                reader.sql("SELECT count(*) FROM t")
+                writer.sql("UPDATE t SET v = ? WHERE id = 1", sig.name)
+                self.cluster.wait_converged(self.database)
+                node.kill(sig)
             bash("test -s $f-wal; cp $backup $f", f=node.db(self.database), backup=backup)
             node.start()
             self.wait_back(node)
@@ -208,9 +223,10 @@ class TestUnderWay(OverwrittenTest):
             bash(ZEROS, f=node.db(self.database))
             c.sql("INSERT INTO t(v) VALUES ('after')")
             self.assert_sql_fails([harness.BUSY], lambda: c.sql("COMMIT"))
+            self.wait_noticed(node)
             c.sql("ROLLBACK")
-        self.wait_noticed(node)
         self.wait_back(node)
+        self.assertEqual(self.events(node, "files_overwritten"), 1, "its end made the replica good")
         with node.plain(self.database) as reader:
             self.assertEqual(reader.one("SELECT count(*) FROM t"), ROWS)
             self.assert_right(node, reader)
@@ -240,12 +256,19 @@ class TestUnderWay(OverwrittenTest):
             c.database = self.database
             c.start()
         node = self.cluster.followers()[0]
-        for times in range(1, 4):
+
+        def copy_until_noticed(times):
+            """Below a WAL that has every page, a copy changes no content and may pass for a touch."""
+            if self.events(node, "files_overwritten") >= times:
+                return True
+            bash("sqlite3 $backup 'INSERT INTO t(v) VALUES (zeroblob(9000))'", backup=backup)
             bash("$cli backup --force --dir $dir $name $copy > /dev/null & cp $backup $f; "
                  "wait $! || true",  # this node may have been asked for it
                  cli=harness.CLI, dir=self.cluster.dir, name=self.database, copy=copy,
                  backup=backup, f=node.db(self.database))
-            self.wait_noticed(node, times)
+            return False
+        for times in range(1, 4):
+            wait_for("it to be noticed", lambda: copy_until_noticed(times))
             wait_for("it to be over", lambda: harness.own_database(
                 node, self.database)["state"] == "good")
         for c in clients:
