@@ -538,6 +538,9 @@ int lock_write(struct replicated *r)
     int rc;
 
     if (r->read_locks == 0) {
+        if (r->parked != PARK_NONE) {
+            lock_write_release(r); /* the daemon needs the fence to make the index readable */
+        }
         return lock_local(r);
     }
     if (r->parked != PARK_NONE) {

@@ -66,6 +66,14 @@ class OverwrittenTest(rot.RotTest):
     def wait_noticed(self, node, times=1):
         wait_for("it to be noticed", lambda: self.events(node, "files_overwritten") >= times, 2)
 
+    def is_busy(self, node):
+        with harness.Client(node.db(self.database), extension=False, timeout=0) as c:
+            try:
+                c.sql("SELECT count(*) FROM t")
+            except harness.SqlError as e:
+                return e.primary == harness.BUSY
+        return False
+
     def assert_right(self, node, reader):
         """For a connection that has been open all the time, and on all nodes."""
         self.assertEqual(reader.one("PRAGMA integrity_check"), "ok")
@@ -124,14 +132,6 @@ class TestCopied(OverwrittenTest):
             self.wait_back(node)
             self.assert_right(node, reader)
         self.assert_whole(backup, self.kept(node)[0])
-
-    def is_busy(self, node):
-        with harness.Client(node.db(self.database), extension=False, timeout=0) as c:
-            try:
-                c.sql("SELECT count(*) FROM t")
-            except harness.SqlError as e:
-                return e.primary == harness.BUSY
-        return False
 
     def test_another_database(self):
         """With pages of another size."""
@@ -230,6 +230,28 @@ class TestUnderWay(OverwrittenTest):
         with node.plain(self.database) as reader:
             self.assertEqual(reader.one("SELECT count(*) FROM t"), ROWS)
             self.assert_right(node, reader)
+
+    def test_a_client_that_has_the_lock_and_cannot_read_gives_it_back(self):
+        """Else it waits for the repair, and the repair for it."""
+        self.fill()
+        node = self.cluster.followers()[0]
+        self.into_the_file(node)
+        holder, late = self.client(self.cluster.leader()), self.client(node, timeout=60)
+
+        def waiting(n):
+            return f"\nflotilla_waiting {n}\n" in node.http("/metrics")[1]
+        holder.sql("BEGIN IMMEDIATE")
+        late.send("sql", "main", "BEGIN IMMEDIATE")
+        wait_for("its request", lambda: waiting(1))
+        late.kill(signal.SIGSTOP)
+        holder.sql("INSERT INTO t(v) VALUES ('makes its snapshot old')")
+        holder.sql("COMMIT")
+        wait_for("its grant", lambda: waiting(0))
+        self.cluster.wait_converged(self.database)
+        bash(ZEROS, f=node.db(self.database))
+        wait_for("readers to wait", lambda: self.is_busy(node))
+        late.kill(signal.SIGCONT)
+        self.wait_back(node)
 
     def test_other_files_that_are_mapped(self):
         """The daemon has them in its memory, and lives on when they are cut off."""
