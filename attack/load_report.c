@@ -1,9 +1,10 @@
 /* What a run has to tell, as text or as JSON. Latencies are those of operations
  * that were done, waiting and trying again included.
  *
- * The longest time without a write: between two successful writes (or the
- * beginning and the first), as far as some write was under way in it. Pauses of
- * bursts, in which nobody wants to write, do not count. */
+ * A time without a write begins as soon as a write is under way after the last
+ * successful one, whatever its outcome. It ends with the next success, or with
+ * the run's last write. So pauses of bursts do not count, unless they follow a
+ * failure. */
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdlib.h>
@@ -86,6 +87,7 @@ void load_count(const struct load *d, int verb, struct load_numbers *n)
 struct span
 {
     int64_t start_ns, end_ns;
+    bool done;
 };
 
 static int by_end(const void *x, const void *y)
@@ -95,7 +97,7 @@ static int by_end(const void *x, const void *y)
     return (a->end_ns > b->end_ns) - (a->end_ns < b->end_ns);
 }
 
-/* Writes that were done, by their end. Malloc'd. */
+/* Writes that have ended, by their end. Malloc'd. */
 static struct span *writes_of(const struct load *d, size_t *n)
 {
     struct span *list = must(malloc((n_records(d) + 1) * sizeof *list));
@@ -105,9 +107,9 @@ static struct span *writes_of(const struct load *d, size_t *n)
         for (uint64_t k = 0; k < d->shared->result[i].n; k++) {
             const struct load_record *r = &d->shared->result[i].records[k];
 
-            if (r->verb != LOAD_READ && r->end_ns != 0 &&
-                r->outcome == OUTCOME_OK) {
-                list[(*n)++] = (struct span){r->start_ns, r->end_ns};
+            if (r->verb != LOAD_READ && r->end_ns != 0) {
+                list[(*n)++] = (struct span){r->start_ns, r->end_ns,
+                                             r->outcome == OUTCOME_OK};
             }
         }
     }
@@ -122,14 +124,15 @@ static double longest_gap_ms(const struct load *d)
 {
     size_t n;
     struct span *w = writes_of(d, &n);
-    int64_t earliest = INT64_MAX, longest = 0;
+    int64_t earliest = INT64_MAX, until = 0, longest = 0;
 
     for (size_t i = n; i-- > 0;) {
         int64_t before = i > 0 ? w[i - 1].end_ns : d->begin_ns, from;
 
+        until = w[i].done || i == n - 1 ? w[i].end_ns : until;
         earliest = w[i].start_ns < earliest ? w[i].start_ns : earliest;
         from = earliest > before ? earliest : before;
-        longest = w[i].end_ns - from > longest ? w[i].end_ns - from : longest;
+        longest = until - from > longest ? until - from : longest;
     }
     free(w);
     return (double)longest / 1e6;

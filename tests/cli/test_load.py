@@ -326,6 +326,21 @@ class TestVerdicts(LoadTest):
         # None that was failed is there, and all that were done are.
         self.assertEqual(self.verdict(report, "register")["verdict"], "valid")
 
+    def test_a_time_in_which_every_write_fails_is_one_without_a_write(self):
+        """Though no single write waits that long, and none succeeds afterwards."""
+        process = self.begin("flood", "--busy-timeout", "100", "--history", "h", *ENDLESS)
+        self.wait_row(process, 1)
+        holder = self.client(self.cluster.leader(), timeout=30.0)
+        holder.sql("BEGIN IMMEDIATE")
+        time.sleep(1.2)  # not a wait: how long nobody can write
+        report = self.end(process)
+        writes = [o for o in self.history() if o["f"] == "write"]
+        last_done = max(o["end_ns"] for o in writes if o["outcome"] == "ok")
+        later = [o for o in writes if o["start_ns"] > last_done]
+        failing_ms = (max(o["end_ns"] for o in later) - min(o["start_ns"] for o in later)) / 1e6
+        self.assertGreater(len(later), 8, "some client has failed twice")
+        self.assertGreaterEqual(report["longest_without_write_ms"], failing_ms - 0.001)
+
     def test_a_node_that_does_not_catch_up_is_named(self):
         follower = self.cluster.followers()[0]
         process = self.begin("flood", "--timeout", "2", *ENDLESS)
