@@ -56,6 +56,14 @@ struct conn
     bool outdated; /* it began with an older certificate */
 };
 
+/* MHD has one certificate for each server. */
+struct tls_server
+{
+    struct tls_server *older;
+    struct server *server;
+    struct pass *pass;
+};
+
 struct http
 {
     struct http_request *suspended;
@@ -64,13 +72,12 @@ struct http
     struct kv *kv; /* NULL: not served */
     struct arrivals *arrivals;
     struct server *plain;
-    struct server *tls; /* NULL: nobody has asked for it yet */
-    struct server *old; /* with an older certificate; ends with its last connection */
-    struct pass *pass, *old_pass; /* their certificates */
+    struct tls_server *tls; /* the newest; NULL until somebody asks for TLS. Older ones
+                             * end with their last connection */
     const struct caller *arriving; /* which MHD is told of just now */
     uv_getaddrinfo_t lookup;
     char machine[256];
-    uv_timer_t sweep; /* runs while there are connections */
+    uv_timer_t sweep; /* runs while there are connections or older servers */
     struct conn *conns;
     unsigned n_conns;
     unsigned n_closing;
@@ -251,12 +258,9 @@ enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Re
 
 static void for_each_server(const struct http *h, void (*what)(struct server *s))
 {
-    struct server *const all[] = {h->plain, h->tls, h->old};
-
-    for (unsigned i = 0; i < 3; i++) {
-        if (all[i] != NULL) {
-            what(all[i]);
-        }
+    what(h->plain);
+    for (const struct tls_server *t = h->tls; t != NULL; t = t->older) {
+        what(t->server);
     }
 }
 
@@ -327,6 +331,36 @@ static void end_statements(struct http *h)
     }
 }
 
+/* Takes it out of the list. */
+static void stop_tls_server(struct http *h, struct tls_server **at)
+{
+    struct tls_server *t = *at;
+
+    *at = t->older;
+    h->n_closing++;
+    server_stop(t->server, on_closed, h);
+    pass_drop(t->pass);
+    free(t);
+}
+
+static void stop_unused_tls_servers(struct http *h)
+{
+    for (struct tls_server *t = h->tls; t != NULL && t->older != NULL;) {
+        if (server_connections(t->older->server) == 0) {
+            stop_tls_server(h, &t->older);
+        } else {
+            t = t->older;
+        }
+    }
+}
+
+static void stop_sweep_if_idle(struct http *h)
+{
+    if (h->conns == NULL && (h->tls == NULL || h->tls->older == NULL)) {
+        uv_timer_stop(&h->sweep);
+    }
+}
+
 /* Shutting the socket down makes MHD see its end, and close it. */
 static void on_sweep(uv_timer_t *timer)
 {
@@ -341,16 +375,8 @@ static void on_sweep(uv_timer_t *timer)
     }
     end_statements(h);
     for_each_server(h, server_run);
-    if (h->old != NULL && server_connections(h->old) == 0) {
-        h->n_closing++;
-        server_stop(h->old, on_closed, h);
-        pass_drop(h->old_pass);
-        h->old = NULL;
-        h->old_pass = NULL;
-    }
-    if (h->conns == NULL && h->old == NULL) {
-        uv_timer_stop(&h->sweep);
-    }
+    stop_unused_tls_servers(h);
+    stop_sweep_if_idle(h);
 }
 
 /* Who has moved nothing for longest makes room, so that there is always some. */
@@ -394,10 +420,12 @@ static void conn_open(struct http *h, struct MHD_Connection *c, void **context)
     conn->next = h->conns;
     if (h->conns != NULL) {
         h->conns->prev = conn;
-    } else {
-        uv_timer_start(&h->sweep, on_sweep, every, every);
     }
     h->conns = conn;
+    /* Starting it again would let frequent connections put it off for ever. */
+    if (!uv_is_active((uv_handle_t *)&h->sweep)) {
+        uv_timer_start(&h->sweep, on_sweep, every, every);
+    }
 }
 
 static void conn_close(struct http *h, struct conn *conn)
@@ -413,9 +441,7 @@ static void conn_close(struct http *h, struct conn *conn)
     h->n_conns--;
     if (!h->stopping) {
         arrivals_hold(h->arrivals, false);
-        if (h->conns == NULL && h->old == NULL) {
-            uv_timer_stop(&h->sweep);
-        }
+        stop_sweep_if_idle(h);
     }
     free(conn);
 }
@@ -444,25 +470,29 @@ static const struct server_calls *calls_of(struct http *h, struct server_calls *
     return calls;
 }
 
-/* The server with the certificate that counts now. */
+/* The server with the current certificate. NULL: out of memory or descriptors. */
 static struct server *tls_server(struct http *h)
 {
     struct pass *pass = h->node->credentials->pass;
     struct server_calls calls;
+    struct tls_server *t;
 
-    if (h->tls != NULL && h->pass != pass && h->old == NULL) {
-        h->old = h->tls;
-        h->old_pass = h->pass;
-        h->tls = NULL;
-        for (struct conn *conn = h->conns; conn != NULL; conn = conn->next) {
-            conn->outdated = conn->caller.tls;
-        }
+    if (h->tls != NULL && h->tls->pass == pass) {
+        return h->tls->server;
     }
-    if (h->tls == NULL) {
-        h->tls = server_start(h->loop, calls_of(h, &calls), &pass->bundle);
-        h->pass = h->tls != NULL ? pass_take(pass) : NULL;
+    t = calloc(1, sizeof *t);
+    if (t == NULL ||
+        (t->server = server_start(h->loop, calls_of(h, &calls), &pass->bundle)) == NULL) {
+        free(t);
+        return NULL;
     }
-    return h->tls;
+    t->pass = pass_take(pass);
+    t->older = h->tls;
+    h->tls = t;
+    for (struct conn *conn = h->conns; conn != NULL; conn = conn->next) {
+        conn->outdated = conn->caller.tls;
+    }
+    return t->server;
 }
 
 /* MHD takes it up in its next run. */
@@ -650,16 +680,11 @@ void http_stop(struct http *h, void (*cb)(void *data), void *data)
     uv_cancel((uv_req_t *)&h->lookup);
     h->stop_cb = cb;
     h->stop_data = data;
-    h->n_closing += 3 + (h->tls != NULL) + (h->old != NULL);
+    h->n_closing += 3;
     arrivals_close(h->arrivals, on_closed, h);
     uv_close((uv_handle_t *)&h->sweep, sweep_closed);
     server_stop(h->plain, on_closed, h);
-    if (h->tls != NULL) {
-        server_stop(h->tls, on_closed, h);
+    while (h->tls != NULL) {
+        stop_tls_server(h, &h->tls);
     }
-    if (h->old != NULL) {
-        server_stop(h->old, on_closed, h);
-    }
-    pass_drop(h->pass);
-    pass_drop(h->old_pass);
 }

@@ -178,6 +178,15 @@ class TestNodes(SecureTest):
     def term(self):
         return self.cluster.leader().http("/status")[1]["term"]
 
+    def connect_tls(self, node):
+        return self.trusting().wrap_socket(socket.create_connection(("127.0.0.1", node.http_port), 20),
+                                           server_hostname="127.0.0.1")
+
+    def assert_has_the_newest_certificate(self, node, tls):
+        until = ssl.cert_time_to_seconds(tls.getpeercert()["notAfter"])
+        self.assertIn(f"flotilla_certificate_expires_seconds {int(until)}",
+                      node.http("/metrics")[1].splitlines())
+
     def test_openssl_without_a_certificate(self):
         node, term = self.cluster[1], self.term()
         done = subprocess.run(["openssl", "s_client", "-connect", f"127.0.0.1:{node.port}",
@@ -337,13 +346,32 @@ class TestNodes(SecureTest):
             self.assertEqual("certificate of node 1 expires in 9 days" in
                              self.cluster.cli("status").stdout, days == "10")
             client.sql("INSERT INTO t VALUES (1)")
-            context = self.trusting()
-            with socket.create_connection(("127.0.0.1", node.http_port)) as s, \
-                    context.wrap_socket(s, server_hostname="127.0.0.1") as tls:
-                until = ssl.cert_time_to_seconds(tls.getpeercert()["notAfter"])
-            metrics = node.http("/metrics")[1]
-            self.assertIn(f"flotilla_certificate_expires_seconds {int(until)}", metrics)
+            with self.connect_tls(node) as tls:
+                self.assert_has_the_newest_certificate(node, tls)
         self.assertEqual(node.pid(), pid)
+
+    def test_each_new_certificate_is_shown_while_older_ones_are_in_use(self):
+        node = self.cluster[1]
+        for _ in range(4):
+            tls = self.connect_tls(node)
+            self.addCleanup(tls.close)
+            self.assert_has_the_newest_certificate(node, tls)
+            install(self, node, self.cluster.dir / "authority.pem")
+
+    def test_an_old_certificate_is_let_go_while_a_monitor_polls(self):
+        """Each certificate in use costs a descriptor: that of its server."""
+        node = self.cluster[2]
+
+        def servers():
+            node.http("/livez")
+            return [os.readlink(fd) for fd in pathlib.Path(f"/proc/{node.pid()}/fd").iterdir()
+                    ].count("anon_inode:[eventpoll]")
+
+        self.connect_tls(node).close()
+        before = wait_for("its descriptors", servers)
+        install(self, node, self.cluster.dir / "authority.pem")
+        self.connect_tls(node).close()
+        wait_for("the old server to end", lambda: servers() <= before)
 
     def test_an_older_connection_ends_with_its_next_answer(self):
         """Whatever it asks for: else it would go on with the old certificate."""
