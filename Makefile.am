@@ -588,6 +588,7 @@ tests_unit_test_faults_LDFLAGS = $(AM_LDFLAGS) \
     $(wrap)malloc $(wrap)calloc $(wrap)realloc $(wrap)posix_fallocate \
     $(wrap)mmap $(wrap)mremap $(wrap)pwrite $(wrap)ftruncate $(wrap)fsync \
     $(wrap)fdatasync $(wrap)sync_file_range $(wrap)statvfs
+tests_unit_test_owner_of_LDFLAGS = $(AM_LDFLAGS) $(wrap)fopen $(wrap)fopen64
 tests_unit_test_spread_LDFLAGS = $(AM_LDFLAGS) $(wrap)fdatasync $(wrap)sync_file_range
 tests_unit_test_store_LDFLAGS = $(AM_LDFLAGS) $(wrap)syscall $(wrap)pwrite
 tests_unit_test_standin_LDADD = ext/libextension.a $(LDADD)

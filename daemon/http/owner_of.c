@@ -1,7 +1,8 @@
 /* Whose connection is it? See owner_of.h.
  *
  * Asked by netlink (sock_diag(7)), for the one connection. Where that is not to be had, as in
- * some containers, /proc/net/tcp has the same for all of them. */
+ * some containers, /proc/net/tcp has the same for all of them. Reading that table takes tens of
+ * milliseconds on a busy machine. */
 #include "daemon/http/owner_of.h"
 
 #include <arpa/inet.h>
@@ -11,6 +12,7 @@
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <pwd.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/fsuid.h>
@@ -66,6 +68,10 @@ bool connection_is_local(const struct sockaddr_storage *from, const struct socka
 
 /* ---- Asking the kernel ------------------------------------------------------------------------ */
 
+/* Netlink says ENOENT both for a connection that is gone and on a kernel that cannot look one
+ * up. Once it has found one, its word is final. */
+static atomic_bool netlink_works;
+
 struct question
 {
     struct nlmsghdr head;
@@ -87,6 +93,7 @@ static bool read_answer(int fd, uid_t *owner)
     if (n < (ssize_t)NLMSG_LENGTH(sizeof *m) || answer.head.nlmsg_type != SOCK_DIAG_BY_FAMILY) {
         return false;
     }
+    netlink_works = true;
     *owner = m->idiag_uid;
     return m->idiag_inode != 0;
 }
@@ -162,7 +169,8 @@ bool owner_by_table(const struct sockaddr_storage *from, const struct sockaddr_s
 bool connection_owner(const struct sockaddr_storage *from, const struct sockaddr_storage *to,
                       uid_t *owner)
 {
-    return owner_by_netlink(from, to, owner) || owner_by_table(from, to, owner);
+    return owner_by_netlink(from, to, owner) ||
+           (!netlink_works && owner_by_table(from, to, owner));
 }
 
 /* ---- The list of users --------------------------------------------------------------------------- */

@@ -10,10 +10,24 @@
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <pwd.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "daemon/http/owner_of.h"
+
+static unsigned tables_read;
+
+/* The linker sends both names of fopen() here. */
+FILE *__real_fopen(const char *path, const char *mode);
+FILE *__wrap_fopen(const char *path, const char *mode);
+FILE *__wrap_fopen64(const char *path, const char *mode) __attribute__((alias("__wrap_fopen")));
+
+FILE *__wrap_fopen(const char *path, const char *mode)
+{
+    tables_read += strncmp(path, "/proc/net/tcp", 13) == 0;
+    return __real_fopen(path, mode);
+}
 
 struct pair
 {
@@ -108,6 +122,27 @@ static void test_closed_at_once(void **state)
     close_pair(&p);
 }
 
+/* After a flood, hundreds of closed connections wait to be looked up, and all others behind them. */
+static void test_closed_connections_cost_no_table(void **state)
+{
+    uid_t owner;
+    struct pair p;
+    bool has_netlink;
+
+    (void)state;
+    connect_pair(&p, AF_INET);
+    has_netlink = owner_by_netlink(&p.from, &p.to, &owner);
+    close_pair(&p);
+    if (!has_netlink) {
+        skip();
+    }
+    tables_read = 0;
+    assert_false(connection_owner(&p.from, &p.to, &owner));
+    assert_int_equal(tables_read, 0);
+    assert_false(owner_by_table(&p.from, &p.to, &owner));
+    assert_int_equal(tables_read, 1);
+}
+
 static void test_another_machine(void **state)
 {
     struct sockaddr_in from = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(0xc0000201)};
@@ -142,6 +177,7 @@ int main(void)
         cmocka_unit_test(test_ipv4),
         cmocka_unit_test(test_ipv6),
         cmocka_unit_test(test_closed_at_once),
+        cmocka_unit_test(test_closed_connections_cost_no_table),
         cmocka_unit_test(test_another_machine),
         cmocka_unit_test(test_who_is_trusted),
     };
