@@ -86,7 +86,7 @@ extension_sources = \
     ext/functions.c \
     ext/guest.c ext/guest.h ext/guest_connect.c ext/guest_impl.h \
     ext/index.c ext/index.h ext/share.c ext/standin_left.c ext/turn.c ext/turn.h \
-    ext/join.c \
+    ext/file_mutex.c ext/join.c \
     ext/lock.c ext/lock_impl.h \
     ext/lock_attempt.c ext/lock_read.c ext/lock_reserve.c \
     ext/options.c ext/pager.c \
@@ -516,7 +516,7 @@ tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)
 
 check_PROGRAMS = $(UNIT_TESTS) $(CRASH_TESTS) \
     tests/cluster/next/flotillad tests/cluster/later/flotillad \
-    tests/cluster/guest tests/cluster/syncspy.so
+    tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so
 
 # For test_upgrade.py: a node of the next release, which still speaks this one's
 # protocol, and one of a release that does not any more. Compiled anew is what
@@ -540,6 +540,9 @@ tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_guest_SOURCES = tests/cluster/guest.c \
     core/frames.c core/frames.h ext/guest.c ext/guest.h ext/guest_connect.c ext/guest_impl.h
 tests_cluster_guest_LDADD = $(CORE_LIBS)
+
+tests_cluster_one_cache_SOURCES = tests/cluster/one_cache.c
+tests_cluster_one_cache_LDADD = $(CORE_LIBS) -lpthread
 
 tests_cluster_syncspy_so_SOURCES = tests/cluster/syncspy.c
 tests_cluster_syncspy_so_CFLAGS = $(WARN_CFLAGS) -fPIC

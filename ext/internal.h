@@ -3,7 +3,8 @@
  *   flotilla.c    entry point, auto-extension
  *   host_sqlite.c the routines of the host's SQLite
  *   vfs.c         every open of the process comes through it: which files are ours
- *   join.c        connections that were open before the extension was loaded
+ *   join.c        connections that were open before the extension was loaded, with
+ *                 file_mutex.c
  *   registry.c    the replicated files that are open
  *   replicated.c  methods of a replicated database file
  *   options.c     its PRAGMAs and URI options
@@ -258,16 +259,25 @@ void replicated_error(struct replicated *r, int log_code, const char *format,
  * *error, the caller's to free, says why not and what to do. */
 int join_connection(sqlite3 *db, char **error);
 
+/* ---- file_mutex.c -------------------------------------------------------------- */
+
+/* Call run while no other thread uses f, the file of this schema, and return its result.
+ * SQLITE_OK without a call: another thread has made f ours. run must not open a connection, nor
+ * use another schema. */
+int file_mutex_run(sqlite3 *db, const char *schema, sqlite3_file *f,
+                   int (*run)(sqlite3_file *f, void *data), void *data);
+
 /* ---- replicated.c, walfile.c: methods ---------------------------------------- */
 
 /* Why this file, with that path, cannot be a replicated database; or NULL. */
 const char *replicated_obstacle(const sqlite3_file *real, const char *path);
 
 /* Make SQLite's file f that of a replicated database, with the real one behind it,
- * which may be f itself. SQLITE_OK: *out, which f owns from here on, with real.
+ * which may be f itself. joined: the connection that had it open before the loading, or NULL.
+ * SQLITE_OK: *out, which f owns from here on, with real.
  * SQLITE_CANTOPEN, SQLITE_NOMEM: both are as they were. */
 int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
-                    int flags, struct replicated **out);
+                    int flags, sqlite3 *joined, struct replicated **out);
 
 /* Is this one of ours? */
 bool replicated_is_ours(const sqlite3_file *f);
@@ -496,7 +506,7 @@ bool lock_skip_pause(void);
 /* If reads are linearizable: have the connection know the schema. It needs that for any statement,
  * also for one that asks our tables why nothing can be read; and will read it anew, confirmed, if
  * it has changed. */
-void lock_read_schema(struct replicated *r);
+void lock_read_schema(const struct replicated *r, sqlite3 *db);
 
 /* The connection reads no more: what was kept for it goes back. */
 void lock_reserve_end(struct replicated *r);

@@ -4,6 +4,9 @@
  * Their files are taken over between two transactions. SQLite has told the real VFS at
  * the opening what it would have told us: connection.c knows it, too.
  *
+ * With a shared cache, other threads use the same file, and may be loading the extension as
+ * well. So it is taken over under the cache's mutex (file_mutex.c).
+ *
  * Where that cannot be done, loading fails, since the connection would write to one node
  * only. */
 #include "ext/internal.h"
@@ -72,41 +75,51 @@ static bool shares_cache(sqlite3 *db)
     return part < all;
 }
 
-/* The file is used for other connections, too, in their threads. SQLite says where to find the
- * one that it works for when one more opens the cache (SQLITE_FCNTL_PDB). Without that, none can
- * be asked for anything. */
+/* Which connection is the file used for? If there are several, SQLite says where to find the
+ * current one whenever one more opens the cache (SQLITE_FCNTL_PDB). Until this is known, none is
+ * asked for anything. Not under the cache's mutex, which opening takes, too. */
 static void learn_who_uses_it(sqlite3 *db, const char *schema, struct replicated *r)
 {
     int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_SHAREDCACHE;
     sqlite3_vfs *v = NULL;
-    sqlite3 *another = NULL;
+    sqlite3 *another = NULL, **unknown = NULL;
 
-    r->pdb = NULL;
+    if (!shares_cache(db)) { /* but one may be opening it just now */
+        __atomic_compare_exchange_n(&r->pdb, &unknown, &r->joined, false, __ATOMIC_SEQ_CST,
+                                    __ATOMIC_SEQ_CST);
+        return;
+    }
     r->shared = true;
     (void)sqlite3_file_control(db, schema, SQLITE_FCNTL_VFS_POINTER, &v);
     (void)sqlite3_open_v2(r->path, &another, flags, v->zName);
     (void)sqlite3_close(another);
 }
 
-static int take(sqlite3 *db, const char *schema, sqlite3_file *f,
-                const char *path)
+struct joining
 {
-    int flags = SQLITE_OPEN_MAIN_DB |
-                (sqlite3_db_readonly(db, schema) == 1 ? SQLITE_OPEN_READONLY
-                                                      : SQLITE_OPEN_READWRITE);
-    struct replicated *r;
-    int rc = replicated_take(f, f, path, flags, &r);
+    sqlite3 *db;
+    const char *schema, *path;
+    const char *why;          /* it cannot be taken over; or NULL */
+    struct replicated *taken; /* or NULL */
+};
 
+static int take(sqlite3_file *f, void *data)
+{
+    struct joining *j = data;
+    int flags = SQLITE_OPEN_MAIN_DB |
+                (sqlite3_db_readonly(j->db, j->schema) == 1 ? SQLITE_OPEN_READONLY
+                                                            : SQLITE_OPEN_READWRITE);
+    struct replicated *r;
+    int rc;
+
+    j->why = obstacle(j->db, j->schema, f, j->path);
+    rc = j->why == NULL ? replicated_take(f, f, j->path, flags, j->db, &r) : SQLITE_ERROR;
     if (rc != SQLITE_OK) {
         return rc;
     }
-    r->joined = db;
-    r->pdb = &r->joined;
-    r->busy = connection_busy_handler(db, r->joined_busy) ? r->joined_busy : NULL;
-    if (shares_cache(db)) {
-        learn_who_uses_it(db, schema, r);
-    }
-    return take_wal(db, schema, r);
+    j->taken = r;
+    r->busy = connection_busy_handler(j->db, r->joined_busy) ? r->joined_busy : NULL;
+    return take_wal(j->db, j->schema, r);
 }
 
 /* A file that is replicated, and is not ours yet? */
@@ -121,20 +134,22 @@ static bool has_to_join(const sqlite3_file *f, const char *path)
 
 static int join_schema(sqlite3 *db, const char *schema, char **error)
 {
-    const char *path = sqlite3_db_filename(db, schema), *why;
+    struct joining j = {.db = db, .schema = schema, .path = sqlite3_db_filename(db, schema)};
     sqlite3_file *f = NULL;
     int rc;
 
     (void)sqlite3_file_control(db, schema, SQLITE_FCNTL_FILE_POINTER, &f);
-    if (path == NULL || !has_to_join(f, path)) {
+    if (j.path == NULL || !has_to_join(f, j.path)) {
         return SQLITE_OK;
     }
-    why = obstacle(db, schema, f, path);
-    rc = why == NULL ? take(db, schema, f, path) : SQLITE_ERROR;
+    rc = file_mutex_run(db, schema, f, take, &j);
+    if (j.taken != NULL) {
+        learn_who_uses_it(db, schema, j.taken);
+    }
     if (rc != SQLITE_OK) {
         *error = sqlite3_mprintf("flotilla: %s cannot be replicated on this "
-                                 "connection: %s", path,
-                                 why != NULL ? why : sqlite3_errstr(rc));
+                                 "connection: %s", j.path,
+                                 j.why != NULL ? j.why : sqlite3_errstr(rc));
     }
     return rc == SQLITE_OK ? SQLITE_OK : SQLITE_ERROR;
 }

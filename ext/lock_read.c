@@ -150,17 +150,25 @@ static bool asks_us_only(struct replicated *r)
     return sql != NULL && strcasestr(sql, "flotilla_") != NULL && reads_ours_only(*r->pdb, sql);
 }
 
-int lock_confirm_read(struct replicated *r)
+/* Of the thread, not of the file: others that share its cache go on confirming their reads. */
+static _Thread_local bool reads_schema;
+
+static bool needs_no_confirming(struct replicated *r)
 {
-    return asks_us_only(r) ? SQLITE_OK : confirm_in_time(r);
+    return reads_schema || asks_us_only(r);
 }
 
-void lock_read_schema(struct replicated *r)
+int lock_confirm_read(struct replicated *r)
+{
+    return needs_no_confirming(r) ? SQLITE_OK : confirm_in_time(r);
+}
+
+void lock_read_schema(const struct replicated *r, sqlite3 *db)
 {
     if (r->linearizable) {
-        r->linearizable = false;
-        (void)sqlite3_exec(*r->pdb, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
-        r->linearizable = true;
+        reads_schema = true;
+        (void)sqlite3_exec(db, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
+        reads_schema = false;
     }
 }
 
@@ -176,7 +184,7 @@ static int confirm_before_lock(struct replicated *r)
         r->skip_confirm = false;
         return SQLITE_OK;
     }
-    if (asks_us_only(r)) {
+    if (needs_no_confirming(r)) {
         return SQLITE_OK;
     }
     index_copy(&r->index, before);

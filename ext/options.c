@@ -40,7 +40,7 @@ static int take_read_level(struct replicated *r, const char *value,
     }
     r->linearizable = linearizable;
     if (linearizable && r->pdb != NULL) {
-        lock_read_schema(r);
+        lock_read_schema(r, *r->pdb);
     }
     return SQLITE_OK;
 }

@@ -322,7 +322,7 @@ static int file_control(sqlite3_file *f, int op, void *arg)
     (void)lock_normally(r); /* the first transaction ends: it is to unlock the file */
     switch (op) {
     case SQLITE_FCNTL_PDB: /* for each connection that opens it */
-        if (r->pdb != NULL) {
+        if (r->pdb != NULL || r->joined != NULL) {
             r->shared = true;
         }
         r->pdb = arg;
@@ -425,7 +425,7 @@ static int set_paths(struct replicated *r, const char *path)
 }
 
 int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
-                    int flags, struct replicated **out)
+                    int flags, sqlite3 *joined, struct replicated **out)
 {
     const char *why = replicated_obstacle(real, path);
     struct replicated *r;
@@ -443,6 +443,7 @@ int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
     r->under = real->pMethods;
     r->methods = methods_over(r->under);
     r->open_flags = flags;
+    r->joined = joined;
     r->exclusive = pager_locking_mode(f, path);
     r->readonly = (flags & SQLITE_OPEN_READONLY) != 0;
     r->commit_timeout_ms = COMMIT_TIMEOUT_MS;
@@ -452,7 +453,7 @@ int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
         free_all(r);
         return SQLITE_NOMEM;
     }
-    f->pMethods = &r->methods;
+    __atomic_store_n(&f->pMethods, &r->methods, __ATOMIC_SEQ_CST); /* see file_mutex.c */
     registry_add(r);
     *out = r;
     return SQLITE_OK;

@@ -96,7 +96,7 @@ static int open_database(const char *path, sqlite3_file *f, int flags,
     if (rc != SQLITE_OK) {
         return rc;
     }
-    rc = replicated_take(f, file, path, flags, &r);
+    rc = replicated_take(f, file, path, flags, NULL, &r);
     if (rc != SQLITE_OK) {
         file->pMethods->xClose(file);
         sqlite3_free(file);
@@ -270,6 +270,10 @@ int vfs_register(vfs_loader *load, vfs_loader **other)
     if (real == NULL) {
         rc = hook_default();
     }
+    /* Asked again: another thread may have been loading the extension, too. */
+    if (rc == SQLITE_OK && sqlite3_vfs_find("flotilla") == NULL) {
+        rc = register_names();
+    }
     registry_leave();
-    return rc == SQLITE_OK && there == NULL ? register_names() : rc;
+    return rc;
 }

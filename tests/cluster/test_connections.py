@@ -170,6 +170,18 @@ class TestSharedCache(harness.ClusterTest):
             self.assertEqual((done.returncode, done.stderr), (0, ""))
             self.assertEqual(c.sql("SELECT n FROM t ORDER BY n"), [(n,) for n in range(4 * rows)])
 
+    def test_threads_that_share_a_cache_load_the_extension_at_once(self):
+        """Only one takes the file over, and nobody uses it meanwhile."""
+        node, rounds = self.cluster[1], 120
+        c = self.client(node)
+        c.sql("CREATE TABLE t(n)")
+        done = subprocess.run(
+            [harness.BUILD / "tests/cluster/one_cache", node.db(self.database), harness.EXTENSION,
+             str(rounds)], capture_output=True, text=True, timeout=120 * harness.SLOWNESS,
+            env=harness.child_environment())
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.assertEqual(c.sql("SELECT n FROM t ORDER BY n"), [(n,) for n in range(4 * rounds)])
+        self.cluster.assert_same_bytes(self, self.database)
 
     def test_a_writer_beside_a_reader_of_its_cache_keeps_nobody_out(self):
         """Its snapshot is stale, and SQLite does not ask again while the other reads."""
