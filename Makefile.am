@@ -57,6 +57,7 @@ core_libcore_a_SOURCES = \
     core/replica_view.c \
     core/secure.c core/secure.h \
     core/textfile.c core/textfile.h \
+    core/tripwire.c core/tripwire.h \
     core/txn_builder.c core/txn_builder.h \
     core/wal.c core/wal.h \
     core/wire.c core/wire.h

@@ -17,6 +17,7 @@
 #include "core/buf.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
+#include "core/tripwire.h"
 #include "core/wal.h"
 
 /* The salts and mxFrame of a WAL, in one word. */
@@ -85,7 +86,15 @@ struct paced_file
     const sqlite3_io_methods *under;
     struct replica_impl *im;
     struct pace pace;
+    struct tripwire wire;
 };
+
+/* The wire first: whatever happens before it is set changes the stamp. */
+static bool write_begin(struct paced_file *p)
+{
+    tripwire_set(&p->wire, p->pace.fd);
+    return replica_write_begin(p->im);
+}
 
 static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 at)
 {
@@ -93,12 +102,12 @@ static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 a
     int64_t bytes;
     int rc;
 
-    if (!replica_write_begin(p->im)) {
+    if (!write_begin(p)) {
         return SQLITE_BUSY;
     }
     bytes = at + n > p->im->left_bytes ? at + n : p->im->left_bytes;
     rc = p->under->xWrite(f, data, n, at);
-    replica_write_end(p->im, rc == SQLITE_OK ? bytes : -1);
+    replica_write_end(p->im, rc == SQLITE_OK ? bytes : -1, tripwire_is_cut(&p->wire));
     if (rc == SQLITE_OK && pace_wrote(&p->pace, (uint64_t)at, (uint64_t)n) != FLO_OK) {
         rc = SQLITE_IOERR_FSYNC;
     }
@@ -110,11 +119,11 @@ static int paced_truncate(sqlite3_file *f, sqlite3_int64 size)
     struct paced_file *p = (struct paced_file *)f->pMethods;
     int rc;
 
-    if (!replica_write_begin(p->im)) {
+    if (!write_begin(p)) {
         return SQLITE_BUSY;
     }
     rc = p->under->xTruncate(f, size);
-    replica_write_end(p->im, rc == SQLITE_OK ? size : -1);
+    replica_write_end(p->im, rc == SQLITE_OK ? size : -1, tripwire_is_cut(&p->wire));
     return rc;
 }
 
@@ -161,6 +170,7 @@ static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
     f->pMethods = p.under;
     rc = rc == SQLITE_OK ? FLO_OK : checkpoint_error(im, rc, p.pace.lost);
     replica_checkpoint_ends(im);
+    tripwire_close(&p.wire);
     pace_end(&p.pace);
     return rc;
 }

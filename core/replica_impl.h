@@ -326,8 +326,9 @@ void replica_checkpoint_begins(struct replica_impl *im);
 void replica_checkpoint_ends(struct replica_impl *im);
 bool replica_write_begin(struct replica_impl *im);
 
-/* bytes: the size that our write leaves; -1: not known. */
-void replica_write_end(struct replica_impl *im, int64_t bytes);
+/* bytes: the size that our write leaves; -1: not known. emptied: somebody has done that since the
+ * checkpoint began. */
+void replica_write_end(struct replica_impl *im, int64_t bytes, bool emptied);
 
 /* Our checkpoint has taken SQLite's lock for it, or is about to release it. */
 void replica_checkpoint_locks(struct replica_impl *im, bool locks);

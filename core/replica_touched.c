@@ -5,6 +5,7 @@
  *
  *   before each write of a checkpoint   the stamp is as noted? Else the checkpoint stops
  *   after it                            the stamp is noted, if the size is what that write leaves
+ *                                       and nobody has emptied the file (core/tripwire.h)
  *
  * Another stamp than the noted one is a suspicion only: a `touch` changes it, too, and so
  * does another program's checkpoint. Then the pages are compared with their hashes; those
@@ -16,9 +17,10 @@
  * The WAL may still have what is gone from the database file, and be the last that does: so it
  * is looked at before it is emptied. It is not to be read with somebody's copy below it.
  *
- * Limits: who puts back the time of the last change is not seen, nor is, before Linux 6.13,
- * who writes within the same clock tick as we do. That is found like a corrupt page. What is
- * copied below a WAL that has all of the content, while nobody has the files open, is lost. */
+ * Limits: a program that puts back the time of the last change is not seen. Nor is one that
+ * neither empties the file nor changes its size, if it writes only during a write of ours: before
+ * Linux 6.13, in the same clock tick. That is found like a corrupt page. What is copied below a
+ * WAL that has all of the content, while nobody has the files open, is lost. */
 #define _GNU_SOURCE
 #include <sched.h>
 #include <stddef.h>
@@ -34,6 +36,7 @@
 
 #define MODE_AT 18     /* in the database's header */
 #define LOOKS_MAX 1000 /* at a file that we are just writing to */
+#define STAMP_OF_NO_FILE 2 /* those of files are odd */
 
 /* ---- The stamp ----------------------------------------------------------------- */
 
@@ -127,11 +130,13 @@ bool replica_write_begin(struct replica_impl *im)
     return true;
 }
 
-void replica_write_end(struct replica_impl *im, int64_t bytes)
+void replica_write_end(struct replica_impl *im, int64_t bytes, bool emptied)
 {
     uint64_t stamp = stamp_now(im);
 
-    if (bytes < 0 || noted(im) == 0 || size_now(im) == bytes) {
+    if (emptied) {
+        __atomic_store_n(&im->stamp, STAMP_OF_NO_FILE, __ATOMIC_SEQ_CST);
+    } else if (bytes < 0 || noted(im) == 0 || size_now(im) == bytes) {
         note(im, stamp);
     }
     __atomic_store_n(&im->writing, false, __ATOMIC_SEQ_CST);

@@ -1,11 +1,12 @@
-/* Another program writes to a replica's file just when we do something with it. All pages are in
- * the WAL, so only the file's size can tell. */
+/* Another program writes to a replica's file just when we do something with it. Where all pages
+ * are in the WAL, only the file's size can tell. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -20,10 +21,18 @@
 static struct replica rep;
 static char dir[32], path[64];
 
+static void apply(struct txn_builder *b)
+{
+    struct record rec;
+
+    assert_int_equal(record_decode(b->records[0].data, b->records[0].len, &rec), FLO_OK);
+    assert_int_equal(replica_apply(&rep, &rec), FLO_OK);
+    txn_builder_close(b);
+}
+
 static int set_up(void **state)
 {
     struct txn_builder b;
-    struct record rec;
 
     (void)state;
     snprintf(dir, sizeof dir, "/tmp/flotilla-touched-XXXXXX");
@@ -31,9 +40,7 @@ static int set_up(void **state)
     snprintf(path, sizeof path, "%s/app.db", dir);
     assert_int_equal(replica_open(&rep, dir, "app", 1000), FLO_OK);
     assert_int_equal(replica_make_first(&rep, PAGE, 0, 1, 1, &b), FLO_OK);
-    assert_int_equal(record_decode(b.records[0].data, b.records[0].len, &rec), FLO_OK);
-    assert_int_equal(replica_apply(&rep, &rec), FLO_OK);
-    txn_builder_close(&b);
+    apply(&b);
     return 0;
 }
 
@@ -74,15 +81,70 @@ static ssize_t write_and_be_overwritten(int fd, const void *data, size_t n, off_
     return written;
 }
 
-static void within_a_write_of_a_checkpoint(void **state)
+static void replace_pwrite(ssize_t (*with)(int, const void *, size_t, off_t))
 {
     sqlite3_vfs *v = sqlite3_vfs_find("unix");
     const char *call = v->xGetSystemCall(v, "pwrite64") != NULL ? "pwrite64" : "pwrite";
 
+    assert_int_equal(v->xSetSystemCall(v, call, (sqlite3_syscall_ptr)with), SQLITE_OK);
+}
+
+static void within_a_write_of_a_checkpoint(void **state)
+{
     (void)state;
-    assert_int_equal(v->xSetSystemCall(v, call, (sqlite3_syscall_ptr)write_and_be_overwritten),
-                     SQLITE_OK);
+    replace_pwrite(write_and_be_overwritten);
     assert_noticed_after_a_checkpoint();
+}
+
+/* One more page, and a checkpoint. False: that did not come to its end. */
+static bool grow(ssize_t (*checkpoint_writes)(int, const void *, size_t, off_t))
+{
+    struct record head = {.kind = RECORD_TRANSACTION,
+                          .db = "app",
+                          .txid = rep.position.txid + 1,
+                          .before = rep.position.checksum,
+                          .commit_id = rep.position.txid + 1,
+                          .origin = 1,
+                          .page_size = PAGE,
+                          .n_pages = rep.n_pages + 1};
+    struct txn_builder b;
+    uint8_t image[PAGE];
+    bool done = false;
+
+    memset(image, 'x', sizeof image);
+    assert_int_equal(txn_builder_init(&b, &head, 4 * PAGE), FLO_OK);
+    assert_int_equal(txn_builder_page(&b, head.n_pages, image, NULL), FLO_OK);
+    assert_int_equal(txn_builder_finish(&b, head.before ^ page_hash(head.n_pages, image, PAGE)),
+                     FLO_OK);
+    apply(&b);
+    replace_pwrite(checkpoint_writes);
+    assert_int_equal(replica_checkpoint(&rep, &done), FLO_OK);
+    return done;
+}
+
+/* A whole cp of an earlier state, which has page 1 only. */
+static ssize_t be_overwritten_and_write(int fd, const void *data, size_t n, off_t at)
+{
+    sqlite3_vfs *v = sqlite3_vfs_find("unix");
+    uint8_t backup[PAGE];
+
+    assert_int_equal(pread(fd, backup, PAGE, 0), PAGE);
+    assert_int_equal(truncate(path, 0), 0);
+    assert_int_equal(pwrite(fd, backup, PAGE, 0), PAGE);
+    assert_int_equal(v->xSetSystemCall(v, NULL, NULL), SQLITE_OK);
+    return pwrite(fd, data, n, at);
+}
+
+/* Size and time are then just what our write would have left. */
+static void within_a_write_that_makes_the_file_longer(void **state)
+{
+    (void)state;
+    assert_true(grow(pwrite));
+    assert_true(grow(pwrite));
+    assert_false(replica_is_touched(&rep));
+    assert_false(grow(be_overwritten_and_write));
+    assert_true(replica_is_touched(&rep));
+    assert_int_equal(replica_check_touched(&rep, 60000), FLO_CORRUPT);
 }
 
 static void a_view_of_an_emptied_file_leaves_the_wal(void **state)
@@ -100,6 +162,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(before_a_checkpoint, set_up, tear_down),
         cmocka_unit_test_setup_teardown(within_a_write_of_a_checkpoint, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(within_a_write_that_makes_the_file_longer, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(a_view_of_an_emptied_file_leaves_the_wal, set_up,
                                         tear_down),
     };
