@@ -279,6 +279,9 @@ const char *replicated_obstacle(const sqlite3_file *real, const char *path);
 int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
                     int flags, sqlite3 *joined, struct replicated **out);
 
+/* Between transactions: if descriptors are getting scarce, close those that can be opened again. */
+void replicated_spare_descriptors(struct replicated *r);
+
 /* Is this one of ours? */
 bool replicated_is_ours(const sqlite3_file *f);
 

@@ -45,6 +45,25 @@ static bool lock_normally(struct replicated *r)
     return was_exclusive;
 }
 
+/* A process may have as many connections as with plain SQLite, which needs no descriptors for the
+ * daemon and the fence. When their numbers are high, as the lowest that is free is always taken,
+ * those of a connection that does nothing are closed. Its next write opens them again. */
+void replicated_spare_descriptors(struct replicated *r)
+{
+    int highest = r->fence.fd > r->client.frames.fd ? r->fence.fd : r->client.frames.fd;
+    struct rlimit limit;
+
+    if (highest < DESCRIPTORS_LEAST || r->retry ||
+        getrlimit(RLIMIT_NOFILE, &limit) != 0 || (rlim_t)highest < limit.rlim_cur / 4) {
+        return;
+    }
+    sqlite3_mutex_enter(r->mutex);
+    client_disconnect(&r->client);
+    fence_close(&r->fence);
+    r->shared_grant = 0;
+    sqlite3_mutex_leave(r->mutex);
+}
+
 /* ---- Plain methods ------------------------------------------------------------ */
 
 /* Last: the real file points to its path for as long as it is open. */
@@ -157,6 +176,9 @@ static int file_unlock(sqlite3_file *f, int level)
         first_unlock(r, level);
     }
     r->locked = r->locked && level != SQLITE_LOCK_NONE;
+    if (!r->locked && r->write == WRITE_NONE) { /* a database without a WAL yet */
+        replicated_spare_descriptors(r);
+    }
     return r->under->xUnlock(r->file, level);
 }
 
@@ -212,25 +234,6 @@ static int shm_map(sqlite3_file *f, int region, int size, int extend,
     return rc;
 }
 
-/* A process may have as many connections as with plain SQLite, which needs no descriptors for the
- * daemon and the fence. When their numbers are high, as the lowest that is free is always taken,
- * those of a connection that does nothing are closed. Its next write opens them again. */
-static void spare_descriptors(struct replicated *r)
-{
-    int highest = r->fence.fd > r->client.frames.fd ? r->fence.fd : r->client.frames.fd;
-    struct rlimit limit;
-
-    if (highest < DESCRIPTORS_LEAST || r->retry ||
-        getrlimit(RLIMIT_NOFILE, &limit) != 0 || (rlim_t)highest < limit.rlim_cur / 4) {
-        return;
-    }
-    sqlite3_mutex_enter(r->mutex);
-    client_disconnect(&r->client);
-    fence_close(&r->fence);
-    r->shared_grant = 0;
-    sqlite3_mutex_leave(r->mutex);
-}
-
 static int shm_unlock(struct replicated *r, int offset, int n, int flags)
 {
     int rc;
@@ -254,7 +257,7 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
     }
     rc = r->under->xShmLock(r->file, offset, n, flags);
     if (r->read_locks == 0 && r->write == WRITE_NONE) {
-        spare_descriptors(r);
+        replicated_spare_descriptors(r);
     }
     return rc;
 }

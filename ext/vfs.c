@@ -108,8 +108,10 @@ static int open_database(const char *path, sqlite3_file *f, int flags,
     if (rc != SQLITE_OK) {
         f->pMethods->xClose(f);
         f->pMethods = NULL;
+        return rc;
     }
-    return rc;
+    replicated_spare_descriptors(r);
+    return SQLITE_OK;
 }
 
 static int open_wal(const char *path, struct replicated *db, sqlite3_file *f,

@@ -111,12 +111,12 @@ class Worker:
 
     def open_many(self, path, sql, most, descriptors):
         """Connections that execute it, and stay open: how many there can be, at most so many,
-        in a process that may have that many descriptors."""
+        in a process that may have that many descriptors. A {} in the path is their number."""
         resource.setrlimit(resource.RLIMIT_NOFILE, (descriptors, descriptors))
         many = []
         try:
             while len(many) < most:
-                many.append(sqlite3.connect(path, isolation_level=None))
+                many.append(sqlite3.connect(path.format(len(many)), isolation_level=None))
                 many[-1].execute(sql)
         except sqlite3.OperationalError:
             pass

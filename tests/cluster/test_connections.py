@@ -52,11 +52,10 @@ class TestMany(harness.ClusterTest):
         super().setUp()
         self.client(1).sql("CREATE TABLE t(n)")
 
-    def open_many(self, path, most, descriptors, **options):
+    def open_many(self, path, most, descriptors, sql="INSERT INTO t VALUES (1)", **options):
         client = harness.Client(**options)
         self.clients.append(client)
-        return client.call("open_many", str(path), "INSERT INTO t VALUES (1)", most, descriptors,
-                           limit=60)
+        return client.call("open_many", str(path), sql, most, descriptors, limit=60)
 
     def test_more_connections_than_max_clients_while_most_do_nothing(self):
         self.assertEqual(self.open_many(self.cluster[1].db(self.database), 70, 4096), 70)
@@ -71,6 +70,13 @@ class TestMany(harness.ClusterTest):
         here = self.open_many(self.cluster[1].db(self.database), 1000, 512)
         harness.figure(f"connections with 512 descriptors: {here}, plain SQLite {there}")
         self.assertGreater(here, 0.75 * there)
+
+    def test_nearly_as_many_new_databases_as_with_plain_sqlite(self):
+        """Far more than max-databases, which counts those that were written to."""
+        for name, sql in ("opened", "SELECT 1"), ("read", "SELECT * FROM sqlite_schema"):
+            there = self.open_many(self.cluster.dir / f"{name}{{}}.db", 1000, 512, sql, extension=False)
+            here = self.open_many(self.cluster[1].db(f"{name}{{}}"), 1000, 512, sql)
+            self.assertGreater(here, 0.75 * there, name)
 
 
 class TestForked(harness.ClusterTest):
