@@ -21,7 +21,8 @@
 
 #define WATCHED_MS 200
 #define LOOK_MS 8
-#define ROUNDS 5 /* a busy machine may keep the processor from one for so long */
+#define ROUNDS 5
+#define STARVED_MS 120000 /* a busy machine may keep the processor from a process for long */
 
 /* ======== fixture =========================================================== */
 
@@ -79,10 +80,9 @@ static bool works(pid_t pid, void (*meanwhile)(void))
     return does;
 }
 
-static unsigned rounds_of_work(void (*what)(void), int sig)
+static pid_t start(void (*what)(void))
 {
     pid_t pid = fork();
-    unsigned n = 0;
 
     if (pid == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
@@ -90,6 +90,24 @@ static unsigned rounds_of_work(void (*what)(void), int sig)
         _exit(1);
     }
     usleep(50000); /* it starts */
+    return pid;
+}
+
+static uint64_t cpu_ms(pid_t pid)
+{
+    struct timespec t;
+    clockid_t clock;
+
+    assert_int_equal(clock_getcpuclockid(pid, &clock), 0);
+    assert_int_equal(clock_gettime(clock, &t), 0);
+    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
+}
+
+static unsigned rounds_of_work(void (*what)(void), int sig)
+{
+    pid_t pid = start(what);
+    unsigned n = 0;
+
     kill(pid, sig);
     for (unsigned i = 0; i < ROUNDS; i++) {
         n += works(pid, NULL);
@@ -138,10 +156,23 @@ static void wait_for_disk_in_a_thread(void)
 
 /* ======== tests ================================================================ */
 
+/* Only those rounds count in which the machine let it compute for a tenth of the time. */
 static void one_that_computes_works(void **state)
 {
+    uint64_t deadline = now_ms() + STARVED_MS;
+    pid_t pid = start(spin);
+    bool was_seen = false;
+
     (void)state;
-    assert_true(rounds_of_work(spin, 0) > 0);
+    for (unsigned counted = 0; counted < ROUNDS && !was_seen && now_ms() < deadline;) {
+        uint64_t begun = now_ms(), had = cpu_ms(pid);
+
+        was_seen = works(pid, NULL);
+        counted += (cpu_ms(pid) - had) * 10 >= now_ms() - begun;
+    }
+    kill(pid, SIGKILL);
+    waitpid(pid, NULL, 0);
+    assert_true(was_seen);
 }
 
 static void one_that_waits_for_its_disk_works(void **state)
