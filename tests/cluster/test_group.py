@@ -218,6 +218,7 @@ class TestGroup(harness.ClusterTest):
         late.kill(signal.SIGCONT)
         late.receive(30)
         later.receive(30)
+        self.cluster.wait_converged(self.database)  # the holder reads on another node
         self.assertEqual(holder.sql("SELECT n FROM t WHERE n > 0 ORDER BY rowid"), [(1,), (2,)])
 
     def lock_waiters(self):
