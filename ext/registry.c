@@ -91,12 +91,12 @@ struct replicated *registry_owner_of(const char *path, bool is_wal)
 
 /* ---- What a connection means ---------------------------------------------------------- */
 
-/* The main database of a connection if it is one of ours. */
-static struct replicated *main_of(sqlite3 *db)
+/* The database with that name, if it is one of ours. */
+static struct replicated *named(sqlite3 *db, const char *schema)
 {
     sqlite3_file *f = NULL;
 
-    if (sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &f) !=
+    if (sqlite3_file_control(db, schema, SQLITE_FCNTL_FILE_POINTER, &f) !=
             SQLITE_OK || f == NULL || !replicated_is_ours(f)) {
         return NULL;
     }
@@ -105,24 +105,40 @@ static struct replicated *main_of(sqlite3 *db)
 
 bool replicated_is_main(sqlite3 *db)
 {
-    return main_of(db) != NULL;
+    return named(db, "main") != NULL;
 }
 
-struct replicated *replicated_of(sqlite3 *db)
+/* SQLite before 3.39 does not tell the names of what is attached. This misses a shared cache
+ * that another connection has used since. */
+static struct replicated *oldest_used_by(sqlite3 *db)
 {
-    struct replicated *r = main_of(db), *oldest = NULL;
+    struct replicated *oldest = NULL;
 
-    if (r != NULL) {
-        return r;
-    }
     registry_enter();
-    for (r = registry; r != NULL; r = r->next) {
+    for (struct replicated *r = registry; r != NULL; r = r->next) {
         if (r->pdb != NULL && *r->pdb == db) {
             oldest = r; /* the list is newest first */
         }
     }
     registry_leave();
     return oldest;
+}
+
+struct replicated *replicated_of(sqlite3 *db)
+{
+    struct replicated *r = named(db, "main");
+
+#if SQLITE_VERSION_NUMBER >= 3039000
+    if (sqlite3_libversion_number() >= 3039000) {
+        const char *schema;
+
+        for (int i = 2; r == NULL && (schema = sqlite3_db_name(db, i)) != NULL; i++) {
+            r = named(db, schema);
+        }
+        return r;
+    }
+#endif
+    return r != NULL ? r : oldest_used_by(db);
 }
 
 void replicated_error(struct replicated *r, int log_code, const char *format,

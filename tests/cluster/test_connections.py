@@ -189,6 +189,19 @@ class TestSharedCache(harness.ClusterTest):
         self.assertEqual(c.sql("SELECT n FROM t ORDER BY n"), [(n,) for n in range(4 * rounds)])
         self.cluster.assert_same_bytes(self, self.database)
 
+    def test_an_attached_cache_is_found_whoever_used_it_last(self):
+        """Python prepares a statement once, and only preparing this one touches the cache."""
+        c = self.client(1)
+        c.sql("CREATE TABLE t(n)")
+        position = c.one("SELECT flotilla_position()")
+        for name in "ab":
+            c.open("file::memory:", name=name, uri=True)
+            c.sql("ATTACH ':memory:' AS local", connection=name)
+            c.sql(f"ATTACH 'file:{self.cluster[1].db(self.database)}?cache=shared' AS n",
+                  connection=name)
+        for name in "abab":
+            self.assertEqual(c.sql("SELECT flotilla_position()", connection=name), [(position,)])
+
     def test_a_writer_beside_a_reader_of_its_cache_keeps_nobody_out(self):
         """Its snapshot is stale, and SQLite does not ask again while the other reads."""
         c, other = self.client(1), self.client(2, timeout=2.0)
