@@ -169,6 +169,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/proposal.c daemon/members/proposal.h \
     daemon/members/voters.c daemon/members/voters.h \
     daemon/db/adopt.c daemon/db/adopt.h daemon/db/backup.c daemon/db/backup.h \
+    daemon/db/catch_up.c daemon/db/catch_up.h \
     daemon/db/db.c daemon/db/db.h daemon/db/db_adopt.c daemon/db/db_ahead.c daemon/db/db_apply.c \
     daemon/db/db_bring.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \

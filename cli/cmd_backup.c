@@ -1,7 +1,7 @@
 /* flotilla backup: copy a database into an ordinary SQLite file, or to standard output.
  *
- *   1. ask all nodes for /status; take a follower whose replica is good, else
- *      the leader
+ *   1. ask all nodes for /status; of those whose replica is good, take the follower
+ *      that is furthest, else the leader, else one that is cut off
  *   2. GET /_db/NAME/backup into FILE.partial, at the speed of disk and net
  *   3. check: as long as announced, and sound (quick_check)
  *   4. fsync, rename to FILE, fsync the directory
@@ -60,6 +60,7 @@ struct copy
     uint64_t total, n;
     unsigned long long txid;
     char checksum[17];
+    bool may_be_old; /* the node could not make sure that it has the newest transactions */
     char refusal[ERROR_BYTES_MAX + 1]; /* the body of an error */
     size_t refusal_n;
     char error[CURL_ERROR_SIZE];
@@ -75,14 +76,22 @@ static bool has_good(json_t *status, const char *name)
     return strcmp(json_text(json_database(status, name), "state", ""), "good") == 0;
 }
 
-/* 0: cannot; 1: the leader; 2: a follower. */
+/* 0: cannot; 1: it knows no leader; 2: the leader; 3: a follower. */
 static int rank(json_t *status, const struct args *a, const char *name)
 {
     if (status == NULL || !has_good(status, name) ||
         (a->node != 0 && json_number(status, "node_id", 0) != a->node)) {
         return 0;
     }
-    return json_flag(status, "is_leader") ? 1 : 2;
+    if (json_flag(status, "is_leader")) {
+        return 2;
+    }
+    return json_number(status, "leader.id", 0) != 0 ? 3 : 1;
+}
+
+static unsigned long long txid_of(json_t *status, const char *name)
+{
+    return strtoull(json_text(json_database(status, name), "txid", "0"), NULL, 10);
 }
 
 static int nobody(const struct targets *t, const struct fetch *f,
@@ -116,6 +125,7 @@ static int choose_node(struct copy *c, const struct args *a)
     struct fetch f[MEMBERS_MAX];
     struct targets t;
     const char *name;
+    unsigned long long furthest = 0;
     int best = 0;
     int rc = targets_find(&t, a);
 
@@ -132,8 +142,9 @@ static int choose_node(struct copy *c, const struct args *a)
     for (unsigned i = 0; i < t.n; i++) {
         int r = rank(f[i].json, a, c->db);
 
-        if (r > best) {
+        if (r > best || (r > 0 && r == best && txid_of(f[i].json, c->db) > furthest)) {
             best = r;
+            furthest = txid_of(f[i].json, c->db);
             free(c->http);
             c->http = format("%s", t.http[i]);
         }
@@ -240,6 +251,7 @@ static size_t on_header(char *line, size_t size, size_t n, void *arg)
     static const char txid[] = "X-Flotilla-Txid:";
     static const char sum[] = "X-Flotilla-Checksum:";
     static const char length[] = "Content-Length:";
+    static const char unsure[] = "X-Flotilla-Current: unknown";
     struct copy *c = arg;
     char *text = format("%.*s", (int)(size * n), line);
 
@@ -249,6 +261,8 @@ static size_t on_header(char *line, size_t size, size_t n, void *arg)
         sscanf(text + sizeof sum - 1, " %16[0-9a-f]", c->checksum);
     } else if (strncasecmp(text, length, sizeof length - 1) == 0) {
         c->total = strtoull(text + sizeof length - 1, NULL, 10);
+    } else if (strncasecmp(text, unsure, sizeof unsure - 1) == 0) {
+        c->may_be_old = true;
     }
     free(text);
     return size * n;
@@ -459,6 +473,11 @@ static int run(struct copy *c, const struct args *a)
     rc = transfer(c);
     if (rc == CLI_OK) {
         rc = finish(c, a);
+    }
+    if (rc == CLI_OK && c->may_be_old) {
+        complain("warning: the copy ends at transaction %llu, and later ones may be committed: "
+                 "%s reaches no majority or is far behind; see '%s status'",
+                 c->txid, c->http, cli_program);
     }
     if (rc != CLI_OK && c->partial != NULL) {
         unlink(c->partial);

@@ -1,5 +1,7 @@
 /* Backups; see backup.h.
  *
+ *  - catch up, if that is wanted. Without a majority, or on a node that stays behind, the
+ *    backup is made all the same: it may be the last copy that can be had
  *  - begin: a view of the replica is opened by its worker, again at each tick
  *    while a commit is being settled
  *  - read: the batch is handed out; when it is used up, the next one is read in
@@ -26,6 +28,7 @@
 #include "core/wal.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"
 #include "daemon/db/held_view.h"
 
@@ -42,7 +45,9 @@ struct backup
     bool released; /* by the caller */
     void (*wake)(void *data);
     void *data;
-    uint64_t began_at; /* uv_now() */
+    uint64_t began_at; /* uv_now(): when it was asked for, or had caught up */
+    struct catch_up catch_up;
+    bool catching_up, current;
 
     struct held_view held;
     bool viewed;
@@ -152,7 +157,8 @@ static void begin_reading(struct backup *b)
     b->info = (struct backup_info){.position = view->position,
                                    .page_size = view->page_size,
                                    .n_pages = view->n_pages,
-                                   .bytes = (uint64_t)view->n_pages * line};
+                                   .bytes = (uint64_t)view->n_pages * line,
+                                   .current = b->current};
     wake(b);
     step(b);
 }
@@ -429,7 +435,9 @@ int backup_begin(struct node *n, const char *name, struct backup_want want,
     b->began_at = b->credit_at = now(b);
     b->next = n->backups;
     n->backups = b;
-    if (may_open(b)) {
+    b->catching_up = want.current;
+    b->catch_up.since = now(b);
+    if (!b->catching_up && may_open(b)) {
         open_view(b);
     }
     *out = b;
@@ -443,9 +451,24 @@ static bool is_opening(const struct backup *b)
     return b->rc == FLO_OK && !b->released && !b->held.busy && !b->viewed;
 }
 
+static bool still_catches_up(struct backup *b)
+{
+    if (b->catching_up) {
+        enum catch_up_result result = catch_up_look(&b->catch_up, b->db);
+
+        b->catching_up = result == CATCH_UP_WAITS;
+        b->current = result == CATCH_UP_DONE;
+        b->began_at = now(b);
+    }
+    return b->catching_up;
+}
+
 /* A view is opened when the time has come for it. */
 static void look(struct backup *b)
 {
+    if (still_catches_up(b)) {
+        return;
+    }
     if (may_open(b)) {
         open_view(b);
     } else if (b->want.exact && b->db->applied.txid > b->want.txid) {

@@ -9,7 +9,7 @@
  * The XOR of all lines is the position's checksum, if nothing is damaged. The
  * stored page hashes are not looked at, and nothing is repaired.
  *
- *   WAITING --the replica is at the txid that was asked for--> OPENING
+ *   WAITING --the replica has caught up, or is at the txid that was asked for--> OPENING
  *   OPENING --the replica's worker has a view--> READING --all read, or given
  *      |                                            |      back--> ENDED
  *      +--------not GOOD, closed, too long busy-----+------------> ENDED
@@ -48,8 +48,9 @@ struct backup;
 
 struct backup_want
 {
-    bool hashes; /* not the file */
-    bool exact;  /* as of txid, not of now */
+    bool hashes;  /* not the file */
+    bool current; /* wait for what was committed before the request (catch_up.h) */
+    bool exact;   /* as of txid, not of now */
     uint64_t txid;
 };
 
@@ -60,6 +61,7 @@ struct backup_info
     struct position position;
     uint32_t page_size, n_pages;
     uint64_t bytes; /* to be read */
+    bool current;   /* it has all that was committed before the request, for certain */
 };
 
 /* Begin. wake(data) is called on the loop, never from inside this call or

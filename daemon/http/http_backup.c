@@ -5,7 +5,8 @@
  *   - the request begins a backup and is suspended until its view is open
  *   - called again, it queues a reply of page_size × n_pages bytes, which names
  *     the position in X-Flotilla-Txid (decimal) and X-Flotilla-Checksum (16
- *     hexadecimal digits), and X-Flotilla-Page-Size
+ *     hexadecimal digits), and X-Flotilla-Page-Size. Of a file, X-Flotilla-Current
+ *     says whether it has all that was committed before the request
  *   - MHD asks for the body piece by piece, when the socket has taken the piece
  *     before; it is suspended whenever the next batch is not read yet
  *
@@ -110,6 +111,9 @@ static void add_headers(struct MHD_Response *r, const struct backup_info *info,
     MHD_add_response_header(r, "X-Flotilla-Checksum", text);
     snprintf(text, sizeof text, "%u", info->page_size);
     MHD_add_response_header(r, "X-Flotilla-Page-Size", text);
+    if (!hashes) {
+        MHD_add_response_header(r, "X-Flotilla-Current", info->current ? "yes" : "unknown");
+    }
 }
 
 static enum MHD_Result reply(struct http_request *req,
@@ -149,7 +153,7 @@ static int read_at(struct MHD_Connection *c, struct backup_want *want)
 enum MHD_Result http_backup(struct http_request *req, const char *name,
                             bool hashes)
 {
-    struct backup_want want = {.hashes = hashes};
+    struct backup_want want = {.hashes = hashes, .current = !hashes};
     struct backup_info info;
     int rc = hashes ? read_at(req->c, &want) : FLO_OK;
 

@@ -631,6 +631,14 @@ class TestDrain(CliTest):
         self.assert_one_line(err, self.http(2), "does not answer any more")
 
 
+class TestBackup(CliTest):
+
+    def test_it_asks_the_follower_that_is_furthest(self):
+        self.start(FAKE_BEHIND="2")
+        _, err = self.cli("backup", "app", "copy.db", code=REFUSED)  # the fake has no backups
+        self.assert_one_line(err, f"{self.http(3)} refused")
+
+
 class TestVerify(CliTest):
 
     def history(self, *operations, name="h.jsonl"):

@@ -6,6 +6,7 @@ import http.client
 import json
 import pathlib
 import re
+import select
 import signal
 import socket
 import sqlite3
@@ -358,6 +359,69 @@ class TestRotten(BackupTest):
         self.assertIn("page_corrupt", node.log())
         wait_for("the repair", lambda: self.get(node)[0] == 200, 20)
         self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestCurrent(BackupTest):
+    """A backup has what was committed before it was asked for, or says that it may not."""
+    env = {**BackupTest.env, "FLOTILLA_MAX_TRANSACTION_MS": "500"}
+
+    def setUp(self):
+        super().setUp()
+        self.writer = self.client(self.cluster.leader(), timeout=30.0)
+        self.writer.sql("CREATE TABLE t(n)")
+        self.cluster.wait_converged(self.database)
+        self.path = self.file("copy")
+
+    def hold_back(self, node):
+        """A stopped client keeps this node's replica without the row. Returns the client."""
+        c = self.client(node)
+        c.sql("BEGIN IMMEDIATE")
+        c.kill(signal.SIGSTOP)
+        self.addCleanup(c.kill)
+        self.writer.sql("INSERT INTO t VALUES (1)")
+        return c
+
+    def ask(self, node):
+        c = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=60)
+        self.addCleanup(c.close)
+        c.request("GET", f"/_db/{self.database}/backup")
+        return c
+
+    def assert_answer(self, c, rows, current):
+        r = c.getresponse()
+        self.path.write_bytes(r.read())
+        self.assertEqual((r.status, r.headers["X-Flotilla-Current"]), (200, current))
+        self.assertEqual(query(self.path, "SELECT n FROM t"), rows)
+
+    def command_warns(self):
+        done = self.cluster.cli("backup", self.database, str(self.path), "--force",
+                                "--dir", str(self.cluster.dir))
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertEqual(query(self.path, "SELECT n FROM t"), [(1,)])
+        return "later ones may be committed" in done.stderr
+
+    def test_a_node_that_is_behind_catches_up_first(self):
+        node = self.cluster.followers()[0]
+        stopped = self.hold_back(node)
+        c = self.ask(node)
+        self.assertEqual(select.select([c.sock], [], [], 1)[0], [], "it did not wait")
+        stopped.kill()
+        self.assert_answer(c, [(1,)], "yes")
+
+    def test_one_that_stays_behind_says_so(self):
+        node = self.cluster.followers()[0]
+        self.hold_back(node)
+        self.assertFalse(self.command_warns())  # it takes another node
+        self.assert_answer(self.ask(node), [], "unknown")
+
+    def test_without_a_majority_it_is_made_and_says_so(self):
+        self.writer.sql("INSERT INTO t VALUES (1)")
+        self.cluster.wait_converged(self.database)
+        node, other = self.cluster.followers()
+        for gone in self.cluster.leader(), other:
+            gone.kill()
+        self.assertTrue(self.command_warns())
+        self.assert_answer(self.ask(node), [(1,)], "unknown")
 
 
 class TestCommandBackup(BackupTest):

@@ -1,0 +1,25 @@
+/* See catch_up.h. */
+#include "daemon/db/catch_up.h"
+
+#include "daemon/base/node.h"
+#include "daemon/db/db.h"
+#include "daemon/members/committed.h"
+
+enum catch_up_result catch_up_look(struct catch_up *c, const struct db *db)
+{
+    struct node *n = db->node;
+    uint64_t waited = uv_now(n->loop) - c->since;
+
+    if (!c->has_index) {
+        c->has_index = committed_after(n->committed, c->since, &c->index);
+    }
+    if (c->has_index && !c->has_txid && raft_last_applied(&n->raft) >= c->index) {
+        c->has_txid = true;
+        c->txid = db->fsm.txid;
+    }
+    if (c->has_txid && db->applied.txid >= c->txid) {
+        return CATCH_UP_DONE;
+    }
+    return waited < (c->has_index ? CATCH_UP_MS : CATCH_UP_CONFIRM_MS) ? CATCH_UP_WAITS
+                                                                       : CATCH_UP_GAVE_UP;
+}
