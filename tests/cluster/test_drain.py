@@ -291,6 +291,7 @@ class TestPhases(DrainTest):
         c = self.client(node)
         c.sql("CREATE TABLE t(x)")
         c.sql("INSERT INTO t VALUES (1)")
+        self.cluster.wait_converged(self.database)
         held = lambda: any("/app-lock" in p or f"{self.database}.db-fence" in p
                            for p in open_files(node))
         self.assertTrue(held())

@@ -22,6 +22,7 @@ class TestGroup(harness.ClusterTest):
         with self.client(self.leader) as c:
             c.sql("CREATE TABLE t(n UNIQUE)")
             c.sql("INSERT INTO t VALUES (0)")
+        self.cluster.wait_converged(self.database)
 
     def writers(self, n, node=None):
         """Clients that have shared the lock already."""
