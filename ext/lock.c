@@ -453,6 +453,7 @@ static int lock_wait_if_free(struct replicated *r)
         rc = lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : refuse_at_once(r, true);
     } while (rc == SQLITE_OK);
     r->only_free = r->in_use = false;
+    r->deadline = end; /* a first transaction has more to wait for */
     return rc;
 }
 

@@ -171,6 +171,23 @@ class TestFirstLock(harness.ClusterTest):
             late.sql("CREATE TABLE u(n)")
             self.assertEqual(late.one(read), 7)
 
+    def test_one_that_has_read_keeps_its_busy_timeout_after_a_slow_grant(self):
+        """It asks for the lock in short slices of time. What follows the grant has all the rest."""
+        leader, node = self.cluster.leader(), self.cluster.followers()[0]
+        self.addCleanup(leader.kill, signal.SIGCONT)
+        for _ in self.cases(*range(3)):
+            late = self.client(node, timeout=30)
+            late.sql("BEGIN")
+            late.sql("SELECT * FROM sqlite_schema")
+            with contextlib.closing(sqlite3.connect(leader.db(self.database))) as made:
+                made.execute("PRAGMA user_version=7")
+            self.wait_rows(node, 7, "PRAGMA user_version")
+            leader.kill(signal.SIGSTOP)
+            late.send("sql", "main", "CREATE TABLE u(n)", ())
+            self.assertTrue(late.waiting(0.3))
+            leader.kill(signal.SIGCONT)
+            self.assert_sql_fails([BUSY_SNAPSHOT], late.receive)
+
 
 class TestOpening(harness.ClusterTest):
     """As SQLite does it: programs look for the file, and others open it without making it."""
