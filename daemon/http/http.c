@@ -166,12 +166,16 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     *req = (struct http_request){.http = h, .node = h->node, .c = c};
     *data = req; /* completed() frees it */
     req->refused = http_judge(req, caller, path, method);
+    req->role = ROLE_ADMIN;
+    while (http_access(req, caller, req->role) != ACCESS_OK) {
+        req->role--;
+    }
     if (kv != NULL && req->refused == ACCESS_OK) {
         req->kv = kv_job_new(kv);
         if (req->kv == NULL) {
             return MHD_NO;
         }
-        req->kv->may_write = http_access(req, caller, ROLE_WRITE) == ACCESS_OK;
+        req->kv->may_write = req->role >= ROLE_WRITE;
     }
     return announces_too_much(req) ? refuse_body(req) : MHD_YES;
 }

@@ -51,6 +51,7 @@ struct http_request
     struct MHD_Connection *c;
     enum access refused; /* judged at its head */
     bool stranger;       /* may not ask for the status */
+    enum role role;      /* the caller's; for the database that the path names, if any */
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
     struct http_drop *drop; /* http_drop.c's */
