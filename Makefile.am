@@ -120,6 +120,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
     daemon/base/manual.c daemon/base/manual.h \
     daemon/base/owner.c daemon/base/owner.h \
+    daemon/base/owner_of.c daemon/base/owner_of.h \
     daemon/base/node.c daemon/base/node.h \
     daemon/base/rate.h \
     daemon/base/samples.c daemon/base/samples.h \
@@ -130,6 +131,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/settings_values.c \
     daemon/base/status.c daemon/base/status.h \
     daemon/base/usable.c daemon/base/usable.h \
+    daemon/base/user.c daemon/base/user.h \
     daemon/base/watchdog.c daemon/base/watchdog.h \
     daemon/base/worker.c daemon/base/worker.h \
     daemon/journal/begin.c daemon/journal/begin.h \
@@ -221,7 +223,6 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
     daemon/http/http_routes.c daemon/http/http_routes.h \
-    daemon/http/owner_of.c daemon/http/owner_of.h \
     daemon/http/server.c daemon/http/server.h \
     daemon/http/status_checks.c \
     daemon/http/status_json.c daemon/http/status_json.h \
@@ -471,6 +472,7 @@ UNIT_TESTS = \
     tests/unit/test_store \
     tests/unit/test_transport \
     tests/unit/test_trust \
+    tests/unit/test_user \
     tests/unit/test_wal \
     tests/unit/test_watch \
     tests/unit/test_watchdog \

@@ -16,9 +16,9 @@
 #include "core/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
+#include "daemon/base/owner_of.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
-#include "daemon/members/members.h"
 
 /* ---- Tokens ---------------------------------------------------------------------------------- */
 
@@ -65,35 +65,22 @@ void access_host(const char *address, char *out, size_t size)
     }
 }
 
-static bool ends_with(const char *s, const char *end)
+/* A browser that calls an address has connected to it, so no DNS was in play. From another machine
+ * it may be that of a router which forwards the port. */
+static bool is_our_address(const char *name, const struct caller *caller)
 {
-    size_t n = strlen(s), m = strlen(end);
+    struct sockaddr_storage called = {0};
+    char own[INET6_ADDRSTRLEN] = "";
 
-    return n >= m && strcasecmp(s + n - m, end) == 0;
-}
-
-bool access_private_host(const char *host)
-{
-    /* RFC 6761, 6762, 8375, and ICANN's resolution on .internal */
-    static const char *const domains[] = {".localhost", ".local", ".internal", ".home.arpa",
-                                          ".test"};
-    char name[256];
-    unsigned char ip[16];
-
-    access_host(host, name, sizeof name);
-    if (name[0] == '\0') {
+    if (uv_ip4_addr(name, 0, (struct sockaddr_in *)&called) != 0 &&
+        uv_ip6_addr(name, 0, (struct sockaddr_in6 *)&called) != 0) {
         return false;
     }
-    if (inet_pton(AF_INET, name, ip) == 1 || inet_pton(AF_INET6, name, ip) == 1 ||
-        strchr(name, '.') == NULL) {
+    if (caller == NULL || !caller->local || connection_end_is_loopback(&called)) {
         return true;
     }
-    for (size_t i = 0; i < sizeof domains / sizeof domains[0]; i++) {
-        if (ends_with(name, domains[i])) {
-            return true;
-        }
-    }
-    return false;
+    (void)uv_ip_name((const struct sockaddr *)&caller->from, own, sizeof own);
+    return strcmp(name, own + (strncmp(own, "::ffff:", 7) == 0 ? 7 : 0)) == 0;
 }
 
 static bool same_host(const char *name, const char *address)
@@ -138,29 +125,21 @@ static bool in_certificate(const struct credentials *c, const char *name)
 
 /* Does this node go by that name? A page of another site that was made to lead here has its own
  * site's. */
-static bool is_our_host(const struct http_request *req, const char *host)
+static bool is_our_host(const struct http_request *req, const struct caller *caller,
+                        const char *host)
 {
     const struct node *n = req->node;
-    const struct members *m = n->members;
+    const struct member *self = settings_self(&n->settings);
     char name[256], own[HOST_NAME_MAX + 1] = "";
 
-    if (access_private_host(host)) {
-        return true;
-    }
     access_host(host, name, sizeof name);
     gethostname(own, sizeof own - 1);
-    if (name[0] == '\0') {
-        return false;
-    }
-    for (unsigned i = 0; m != NULL && i < m->n; i++) {
-        if (same_host(name, m->list[i].rec.address)) {
-            return true;
-        }
-    }
-    return strcasecmp(name, own) == 0 || strcasecmp(name, http_machine_name(req->http)) == 0 ||
-           same_host(name, n->settings.http) ||
-           same_host(name, n->settings.listen) || is_listed(name, n->settings.http_names) ||
-           in_certificate(n->credentials, name);
+    return name[0] != '\0' &&
+           (is_our_address(name, caller) || strcasecmp(name, "localhost") == 0 ||
+            strcasecmp(name, own) == 0 || strcasecmp(name, http_machine_name(req->http)) == 0 ||
+            (self != NULL && same_host(name, self->address)) ||
+            same_host(name, n->settings.http) || same_host(name, n->settings.listen) ||
+            is_listed(name, n->settings.http_names) || in_certificate(n->credentials, name));
 }
 
 /* ---- The judgement -------------------------------------------------------------------------------- */
@@ -203,56 +182,86 @@ static bool is_forwarded(struct MHD_Connection *c)
            header(c, "Via") != NULL;
 }
 
-static enum access judge_token(const struct credentials *c, const char *text, enum role needed)
+/* A role, and why it is no higher one. */
+struct rights
+{
+    enum role role;
+    enum access limit;
+};
+
+static struct rights rights_by_token(const struct credentials *c, const char *text)
 {
     struct token t;
-    int rc = token_check(&c->pass->bundle.secrets, text, time(NULL), &t);
 
-    switch (rc) {
+    switch (token_check(&c->pass->bundle.secrets, text, time(NULL), &t)) {
         case FLO_OK:
-            return t.role < needed ? ACCESS_ROLE : ACCESS_OK;
+            return (struct rights){t.role, ACCESS_ROLE};
         case FLO_TIMEOUT:
-            return ACCESS_TOKEN_OLD;
+            return (struct rights){ROLE_NONE, ACCESS_TOKEN_OLD};
         case FLO_LOST:
-            return ACCESS_TOKEN_REVOKED;
+            return (struct rights){ROLE_NONE, ACCESS_TOKEN_REVOKED};
         default:
-            return ACCESS_TOKEN_BAD;
+            return (struct rights){ROLE_NONE, ACCESS_TOKEN_BAD};
     }
 }
 
-enum access http_access(struct http_request *req, const struct caller *caller, enum role needed)
+static struct rights rights_without_token(const struct http_request *req,
+                                          const struct caller *caller, const char *database)
 {
     const struct credentials *c = req->node->credentials;
-    bool encrypts = c != NULL && c->pass != NULL;
+    bool has_tokens = c != NULL && c->pass != NULL, required = has_tokens && c->tls_only;
     const char *host = header(req->c, "Host");
-    char token[TOKEN_BYTES];
-    enum access rc;
+    enum role role = ROLE_NONE;
 
-    if (needed == ROLE_NONE) {
-        return ACCESS_OK;
+    if (host != NULL && is_browser(req->c) && !is_our_host(req, caller, host)) {
+        return (struct rights){ROLE_NONE, ACCESS_HOST};
     }
-    if (of_other_site(req->c, needed)) {
-        return ACCESS_OTHER_SITE;
+    if (!required && http_is_on_network(req->http)) {
+        return (struct rights){ROLE_ADMIN, ACCESS_OK};
     }
-    if (encrypts && c->tls_only && (caller == NULL || (!caller->tls && !caller->local))) {
-        return ACCESS_PLAIN;
+    /* Until tokens are required, a proxy has no other rights to lend than its own. */
+    if (caller != NULL && caller->known && !(required && is_forwarded(req->c))) {
+        role = user_role(&caller->user, req->node->settings.dir, database);
     }
-    if (encrypts && access_token(header(req->c, "Authorization"), token)) {
-        rc = judge_token(c, token, needed);
-        sodium_memzero(token, sizeof token);
-        /* No page can have a good one, so that its host does not matter. Before tokens are asked
-         * for, it may be a password that is meant for a proxy. */
-        if (rc == ACCESS_OK || c->tls_only) {
-            return rc;
-        }
+    return (struct rights){role, role != ROLE_NONE ? ACCESS_GROUP
+                                 : has_tokens      ? ACCESS_TOKEN_MISSING
+                                                   : ACCESS_USER};
+}
+
+static struct rights rights_of(const struct http_request *req, const struct caller *caller,
+                               const char *database)
+{
+    const struct credentials *c = req->node->credentials;
+    struct rights shown, own;
+    char token[TOKEN_BYTES];
+
+    if (c == NULL || c->pass == NULL) {
+        return rights_without_token(req, caller, database);
     }
-    if (host != NULL && is_browser(req->c) && !is_our_host(req, host)) {
-        return ACCESS_HOST;
+    if (c->tls_only && (caller == NULL || (!caller->tls && !caller->local))) {
+        return (struct rights){ROLE_NONE, ACCESS_PLAIN};
     }
-    if (!encrypts || !c->tls_only || (caller->trusted && !is_forwarded(req->c))) {
-        return ACCESS_OK;
+    if (!access_token(header(req->c, "Authorization"), token)) {
+        return rights_without_token(req, caller, database);
     }
-    return ACCESS_TOKEN_MISSING;
+    shown = rights_by_token(c, token); /* no page can have a good one, so the Host does not matter */
+    sodium_memzero(token, sizeof token);
+    if (c->tls_only) {
+        return shown;
+    }
+    /* Until tokens are required, it may be a password that is meant for a proxy. */
+    own = rights_without_token(req, caller, database);
+    return own.role > shown.role ? own : shown;
+}
+
+enum access http_access(struct http_request *req, const struct caller *caller, enum role needed,
+                        const char *database)
+{
+    struct rights r = of_other_site(req->c, needed) ? (struct rights){ROLE_NONE, ACCESS_OTHER_SITE}
+                                                    : rights_of(req, caller, database);
+
+    req->role = r.role;
+    return r.role >= needed ? ACCESS_OK : r.limit;
 }
 
 /* ---- Saying why not -------------------------------------------------------------------------------- */
@@ -279,6 +288,14 @@ static const struct refusal
     [ACCESS_TOKEN_REVOKED] = {MHD_HTTP_UNAUTHORIZED, "token_revoked", "that token was revoked"},
     [ACCESS_ROLE] = {MHD_HTTP_FORBIDDEN, "role_too_low",
                      "that token's role may not ask this; doc/security.md lists the roles"},
+    [ACCESS_GROUP] = {MHD_HTTP_FORBIDDEN, "not_permitted",
+                      "the group of the node's directory may read and write a database as its "
+                      "file's mode allows; orders are for root, the directory's owner, and admin "
+                      "tokens"},
+    [ACCESS_USER] = {MHD_HTTP_FORBIDDEN, "not_permitted",
+                     "without a certificate this node answers only root, and the owner and the "
+                     "group of its directory: ask as one of them, or give the node a certificate "
+                     "and show a token"},
 };
 
 enum MHD_Result http_refuse(struct http_request *req)

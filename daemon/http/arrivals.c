@@ -1,22 +1,21 @@
 /* Connections that are new; see arrivals.h.
  *
- *  - without a certificate there is nothing to find out: they go on at once
- *  - else the first byte is awaited, and looked at without taking it away
- *  - of one that is local, a thread asks the kernel whose it is; and, of users that are not the
- *    daemon's, whether they are in its group. That list may be on another machine that does not
- *    answer: few threads wait for it, as others need theirs, and who is ours goes on meanwhile */
+ *  - with a certificate, the first byte is awaited, and looked at without taking it away
+ *  - if the connection is local, a thread asks the kernel for its user
+ *  - if that is not the daemon's user, another thread looks up the user's groups. The list of
+ *    users may be on another machine that does not answer; root and the daemon's user never wait
+ *    for it */
 #include "daemon/http/arrivals.h"
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "daemon/base/credentials.h"
 #include "daemon/base/descriptors.h"
+#include "daemon/base/owner_of.h"
 #include "daemon/base/rate.h"
-#include "daemon/http/owner_of.h"
 
 #define TLS_FIRST_BYTE 0x16
 #define SILENT_MS 10000
@@ -39,9 +38,7 @@ struct arrival
     enum stage stage;
     uv_work_t work; /* asks */
     bool working;
-    uid_t user;
-    bool known; /* that is its user */
-    bool gone;  /* its end is under way */
+    bool gone; /* its end is under way */
 };
 
 struct arrivals
@@ -58,6 +55,7 @@ struct arrivals
     unsigned working[N_STAGES]; /* on threads */
     unsigned refs;
     struct rate handshakes;
+    bool held; /* see arrivals_hold() */
     bool closing;
     void (*closed)(void *data);
     void *closed_data;
@@ -121,14 +119,12 @@ static void hand_over(struct arrival *x)
 static void ask(uv_work_t *work)
 {
     struct arrival *x = work->data;
-    struct stat st;
+    struct caller *c = &x->caller;
 
     if (x->stage == WHOSE) {
-        x->known = connection_owner(&x->caller.from, &x->to, &x->user);
-        x->caller.trusted = x->known && owner_is_ours(x->user);
+        c->known = connection_owner(&c->from, &x->to, &c->user.id);
     } else {
-        x->caller.trusted = stat(x->owner->credentials->dir, &st) == 0 &&
-                            owner_in_group(x->user, st.st_gid);
+        user_find_groups(&c->user);
     }
 }
 
@@ -146,7 +142,7 @@ static void ask_next(struct arrivals *a, enum stage stage)
 {
     struct arrival *next = NULL;
 
-    if (a->working[stage] == threads[stage] || a->closing) {
+    if (a->working[stage] == threads[stage] || a->held || a->closing) {
         return;
     }
     for (struct arrival *x = a->list; x != NULL; x = x->next) {
@@ -169,13 +165,25 @@ static void answered(uv_work_t *work, int status)
     a->working[stage]--;
     if (status != 0 || x->gone || a->closing) {
         refuse(x);
-    } else if (stage == WHOSE && x->known && !x->caller.trusted) {
+    } else if (stage == IN_GROUP || !x->caller.known || user_is_ours(x->caller.user.id)) {
+        hand_over(x);
+    } else if (a->n[IN_GROUP] < ASKED_MAX) {
         move_on(x, IN_GROUP);
         ask_next(a, IN_GROUP);
     } else {
-        hand_over(x);
+        refuse(x);
     }
     ask_next(a, stage);
+}
+
+static void identify(struct arrival *x)
+{
+    if (x->caller.local) {
+        move_on(x, WHOSE);
+        ask_next(x->owner, WHOSE);
+    } else {
+        hand_over(x);
+    }
 }
 
 static void first_byte(uv_poll_t *poll, int status, int events)
@@ -192,14 +200,10 @@ static void first_byte(uv_poll_t *poll, int status, int events)
     }
     uv_poll_stop(poll);
     c->tls = byte == TLS_FIRST_BYTE;
-    if ((c->tls && !rate_allows(&a->handshakes, ARRIVALS_TLS_PER_S, uv_now(a->loop))) ||
-        (c->local && a->n[WHOSE] + a->n[IN_GROUP] >= ASKED_MAX)) {
+    if (c->tls && !rate_allows(&a->handshakes, ARRIVALS_TLS_PER_S, uv_now(a->loop))) {
         refuse(x);
-    } else if (c->local) {
-        move_on(x, WHOSE);
-        ask_next(a, WHOSE);
     } else {
-        hand_over(x);
+        identify(x);
     }
 }
 
@@ -235,8 +239,13 @@ static void wait_for_it(struct arrivals *a, const struct caller *c)
     a->list = x;
     a->refs++;
     x->poll.data = x;
+    a->n[SILENT]++;
+    if (a->credentials == NULL || a->credentials->pass == NULL) {
+        identify(x);
+        return;
+    }
     uv_poll_start(&x->poll, UV_READABLE, first_byte);
-    if (++a->n[SILENT] > ARRIVALS_MAX) {
+    if (a->n[SILENT] > ARRIVALS_MAX) {
         end_oldest(a);
     }
 }
@@ -247,7 +256,7 @@ static void on_connection(uv_poll_t *poll, int status, int events)
 
     (void)status;
     (void)events;
-    for (int i = 0; i < ACCEPT_AT_ONCE && uv_is_active((uv_handle_t *)poll); i++) {
+    for (int i = 0; i < ACCEPT_AT_ONCE && !a->held && a->n[WHOSE] < ASKED_MAX; i++) {
         struct caller c = {.from_n = sizeof c.from};
 
         c.fd = accept4(a->listening, (struct sockaddr *)&c.from, &c.from_n,
@@ -257,8 +266,6 @@ static void on_connection(uv_poll_t *poll, int status, int events)
         }
         if (descriptors_are_low("http")) {
             close(c.fd);
-        } else if (a->credentials == NULL || a->credentials->pass == NULL) {
-            a->take(a->data, &c);
         } else {
             wait_for_it(a, &c);
         }
@@ -280,10 +287,13 @@ static void on_sweep(uv_timer_t *timer)
 
 void arrivals_hold(struct arrivals *a, bool full)
 {
+    a->held = full;
     if (full) {
         uv_poll_stop(&a->poll);
     } else if (!uv_is_active((uv_handle_t *)&a->poll)) {
         uv_poll_start(&a->poll, UV_READABLE, on_connection);
+        ask_next(a, WHOSE);
+        ask_next(a, IN_GROUP);
     }
 }
 

@@ -11,6 +11,8 @@
 #include <sys/socket.h>
 #include <uv.h>
 
+#include "daemon/base/user.h"
+
 #define ARRIVALS_MAX 64
 #define ARRIVALS_TLS_PER_S 100
 
@@ -23,8 +25,9 @@ struct caller
     struct sockaddr_storage from;
     socklen_t from_n;
     bool tls;
-    bool local;   /* both ends are on this machine */
-    bool trusted; /* and it is root's, the daemon's user's, or one of its group's */
+    bool local; /* both ends are on this machine */
+    bool known; /* and the kernel has named the user */
+    struct user user;
 };
 
 /* listening: a socket, which is closed with the arrivals. take owns c->fd from then on. NULL: out

@@ -34,6 +34,7 @@
 #include "core/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
+#include "daemon/base/owner_of.h"
 #include "daemon/db/backup.h"
 #include "daemon/http/access.h"
 #include "daemon/http/arrivals.h"
@@ -77,6 +78,7 @@ struct http
     const struct caller *arriving; /* which MHD is told of just now */
     uv_getaddrinfo_t lookup;
     char machine[256];
+    bool on_network;
     uv_timer_t sweep; /* runs while there are connections or older servers */
     struct conn *conns;
     unsigned n_conns;
@@ -166,11 +168,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     *req = (struct http_request){.http = h, .node = h->node, .c = c};
     *data = req; /* completed() frees it */
     req->refused = http_judge(req, caller, path, method);
-    req->role = ROLE_ADMIN;
-    while (http_access(req, caller, req->role) != ACCESS_OK) {
-        req->role--;
-    }
-    if (kv != NULL && req->refused == ACCESS_OK) {
+    if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
         req->kv = kv_job_new(kv);
         if (req->kv == NULL) {
             return MHD_NO;
@@ -577,6 +575,19 @@ static int listen_on(const char *address, int *fd, char *errmsg,
     return FLO_OK;
 }
 
+static bool is_on_network(int fd)
+{
+    struct sockaddr_storage own = {0};
+    socklen_t n = sizeof own;
+
+    return getsockname(fd, (struct sockaddr *)&own, &n) == 0 && !connection_end_is_loopback(&own);
+}
+
+bool http_is_on_network(const struct http *h)
+{
+    return h->on_network;
+}
+
 const char *http_machine_name(const struct http *h)
 {
     return h->machine;
@@ -623,6 +634,7 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
     if (rc != FLO_OK) {
         goto failed;
     }
+    new->on_network = is_on_network(fd);
     new->plain = server_start(loop, calls_of(new, &calls), NULL);
     new->arrivals = new->plain != NULL
                         ? arrivals_start(loop, fd, n->credentials, arrived, new)

@@ -54,6 +54,9 @@ struct node;
 int http_start(struct http **h, uv_loop_t *loop, struct node *n,
                const char *address, char *errmsg, size_t errmsg_n);
 
+/* Does it listen on another address than loopback? */
+bool http_is_on_network(const struct http *h);
+
 /* The full name of this machine, as its resolver has it; "": it has none, or is still asked. */
 const char *http_machine_name(const struct http *h);
 

@@ -119,7 +119,7 @@ struct exchange
     struct MHD_Connection *c;
     const struct node_status *s;
     const char *rest; /* of the path, where a route takes one */
-    bool stranger;
+    enum role role;
 };
 
 static const char no_leader_text[] =
@@ -186,7 +186,7 @@ static enum MHD_Result get_history(const struct exchange *x)
 
 static enum detail detail_of(const struct exchange *x)
 {
-    return asked(x, "verbose") ? ALL_CHECKS : x->stranger ? YES_OR_NO : WHAT_FAILS;
+    return asked(x, "verbose") ? ALL_CHECKS : x->role < ROLE_MONITOR ? YES_OR_NO : WHAT_FAILS;
 }
 
 static enum MHD_Result get_live(const struct exchange *x)
@@ -498,16 +498,15 @@ enum access http_judge(struct http_request *req, const struct caller *caller, co
     char name[DB_NAME_MAX + 1], allow[64];
     const char *rest;
     const struct route *r = route_of(path, method, &rest, name, allow);
-    enum role needed = r != NULL ? r->role : ROLE_NONE;
     const struct exchange x = {.c = req->c};
-    enum access monitor;
 
-    if (r == NULL || needed != ROLE_NONE) {
-        return http_access(req, caller, needed);
+    if (r == NULL) {
+        return ACCESS_OK; /* everybody may learn that there is no such route */
     }
-    monitor = http_access(req, caller, ROLE_MONITOR);
-    req->stranger = monitor != ACCESS_OK; /* told yes or no, and no more */
-    return asked(&x, "verbose") ? monitor : ACCESS_OK;
+    if (r->role == ROLE_NONE && asked(&x, "verbose")) {
+        return http_access(req, caller, ROLE_MONITOR, "");
+    }
+    return http_access(req, caller, r->role, r->serve == key_value ? req->node->settings.kv : name);
 }
 
 static enum MHD_Result wrong_method(struct MHD_Connection *c, const char *allow)
@@ -527,7 +526,7 @@ static enum MHD_Result answer_from_status(const struct route *r, const char *res
 {
     struct node *n = req->node;
     struct MHD_Connection *c = req->c;
-    struct exchange x = {.node = n, .c = c, .rest = rest, .stranger = req->stranger};
+    struct exchange x = {.node = n, .c = c, .rest = rest, .role = req->role};
     struct node_status s;
     enum MHD_Result result;
     int rc = node_status_get(n, &s);

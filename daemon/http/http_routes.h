@@ -18,7 +18,9 @@ enum access {
     ACCESS_TOKEN_BAD,
     ACCESS_TOKEN_OLD,
     ACCESS_TOKEN_REVOKED,
-    ACCESS_ROLE
+    ACCESS_ROLE,
+    ACCESS_GROUP,
+    ACCESS_USER
 };
 
 /* How an enum flo_error that a function refuses with is told; a table of them
@@ -50,7 +52,6 @@ struct http_request
     struct node *node;
     struct MHD_Connection *c;
     enum access refused; /* judged at its head */
-    bool stranger;       /* may not ask for the status */
     enum role role;      /* the caller's; for the database that the path names, if any */
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */

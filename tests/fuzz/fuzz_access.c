@@ -2,7 +2,7 @@
  * which: 0 Authorization, 1 Host.
  *
  *  - a token is good only if it is, byte for byte, what token_make() makes
- *  - a name below a domain that somebody can register is never taken for a private one */
+ *  - a name is taken whole or not at all, never cut to what might be one of the node's */
 #include <sodium.h>
 #include <string.h>
 
@@ -26,16 +26,15 @@ static void check_token(const char *header)
 
 static void check_host(const char *header)
 {
-    char host[256], name[INPUT_MAX + 32];
+    char host[256];
+    size_t n = strlen(header);
 
     access_host(header, host, sizeof host);
     REQUIRE(strlen(host) < sizeof host);
-    if (strspn(header, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-._") ==
-        strlen(header)) {
-        snprintf(name, sizeof name, "%s.example.com:7401", header);
-        REQUIRE(!access_private_host(name));
+    if (strpbrk(header, ":[") == NULL && host[0] != '\0') {
+        REQUIRE(strlen(host) == n - (header[n - 1] == '.'));
+        REQUIRE(strncmp(host, header, strlen(host)) == 0);
     }
-    (void)access_private_host(header);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)

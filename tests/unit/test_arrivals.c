@@ -17,8 +17,8 @@
 #include <unistd.h>
 
 #include "daemon/base/credentials.h"
+#include "daemon/base/owner_of.h"
 #include "daemon/http/arrivals.h"
-#include "daemon/http/owner_of.h"
 
 #define LIMIT_MS 10000
 #define STRANGER 1234
@@ -50,17 +50,15 @@ bool connection_owner(const struct sockaddr_storage *from, const struct sockaddr
     return true;
 }
 
-bool owner_is_ours(uid_t owner)
+bool user_is_ours(uid_t id)
 {
-    return owner == 0;
+    return id == 0;
 }
 
-bool owner_in_group(uid_t owner, gid_t group)
+void user_find_groups(struct user *u)
 {
-    (void)group;
-    assert_int_equal(owner, STRANGER);
+    assert_int_equal(u->id, STRANGER);
     sem_wait(&list_answers);
-    return false;
 }
 
 /* ---- Both ends ------------------------------------------------------------------------------ */
@@ -69,7 +67,7 @@ static void take(void *data, const struct caller *c)
 {
     (void)data;
     n_taken++;
-    n_trusted += c->trusted;
+    n_trusted += c->known && user_is_ours(c->user.id);
     close(c->fd);
 }
 

@@ -9,12 +9,11 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
-#include <pwd.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "daemon/http/owner_of.h"
+#include "daemon/base/owner_of.h"
 
 static unsigned tables_read;
 
@@ -153,22 +152,9 @@ static void test_another_machine(void **state)
     memcpy(&a, &from, sizeof from);
     memcpy(&b, &to, sizeof to);
     assert_false(connection_is_local(&a, &b));
-}
-
-/* "games" is a user of every Debian, with a group of its own. */
-static void test_who_is_trusted(void **state)
-{
-    const struct passwd *games = getpwnam("games");
-
-    (void)state;
-    assert_true(owner_is_ours(0));
-    assert_true(owner_is_ours(geteuid()));
-    if (games == NULL) {
-        skip();
-    }
-    assert_false(owner_is_ours(games->pw_uid));
-    assert_true(owner_in_group(games->pw_uid, games->pw_gid));
-    assert_false(owner_in_group(games->pw_uid, games->pw_gid + 1));
+    from.sin_addr.s_addr = htonl(0x7f000005); /* any user may choose one of 127/8 */
+    memcpy(&a, &from, sizeof from);
+    assert_true(connection_is_local(&a, &b));
 }
 
 int main(void)
@@ -179,7 +165,6 @@ int main(void)
         cmocka_unit_test(test_closed_at_once),
         cmocka_unit_test(test_closed_connections_cost_no_table),
         cmocka_unit_test(test_another_machine),
-        cmocka_unit_test(test_who_is_trusted),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -6,6 +6,8 @@
 #include <sys/socket.h>
 #include <sys/types.h>
 
+bool connection_end_is_loopback(const struct sockaddr_storage *end);
+
 /* Do both ends belong to this machine? */
 bool connection_is_local(const struct sockaddr_storage *from, const struct sockaddr_storage *to);
 
@@ -19,12 +21,5 @@ bool owner_by_netlink(const struct sockaddr_storage *from, const struct sockaddr
                       uid_t *owner);
 bool owner_by_table(const struct sockaddr_storage *from, const struct sockaddr_storage *to,
                     uid_t *owner);
-
-/* Root, or this process's user. */
-bool owner_is_ours(uid_t owner);
-
-/* Is that user in the group? Asks the system's list of users, which may be far away, or not there:
- * not on the loop, and not on many threads at once. */
-bool owner_in_group(uid_t owner, gid_t group);
 
 #endif

@@ -3,19 +3,16 @@
  * Asked by netlink (sock_diag(7)), for the one connection. Where that is not to be had, as in
  * some containers, /proc/net/tcp has the same for all of them. Reading that table takes tens of
  * milliseconds on a busy machine. */
-#include "daemon/http/owner_of.h"
+#include "daemon/base/owner_of.h"
 
 #include <arpa/inet.h>
-#include <grp.h>
 #include <linux/inet_diag.h>
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
-#include <pwd.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/fsuid.h>
 #include <sys/time.h>
 #include <unistd.h>
 
@@ -54,6 +51,18 @@ static struct end plain_end(const struct sockaddr_storage *a)
     return e;
 }
 
+bool connection_end_is_loopback(const struct sockaddr_storage *end)
+{
+    struct end e;
+
+    if (end->ss_family != AF_INET && end->ss_family != AF_INET6) {
+        return false;
+    }
+    e = plain_end(end);
+    return e.family == AF_INET ? ntohl(e.ip[0]) >> 24 == IN_LOOPBACKNET
+                               : IN6_IS_ADDR_LOOPBACK((struct in6_addr *)e.ip);
+}
+
 bool connection_is_local(const struct sockaddr_storage *from, const struct sockaddr_storage *to)
 {
     struct end a, b;
@@ -63,7 +72,8 @@ bool connection_is_local(const struct sockaddr_storage *from, const struct socka
     }
     a = plain_end(from);
     b = plain_end(to);
-    return a.family == b.family && memcmp(a.ip, b.ip, sizeof a.ip) == 0;
+    return connection_end_is_loopback(from) || connection_end_is_loopback(to) ||
+           (a.family == b.family && memcmp(a.ip, b.ip, sizeof a.ip) == 0);
 }
 
 /* ---- Asking the kernel ------------------------------------------------------------------------ */
@@ -171,32 +181,4 @@ bool connection_owner(const struct sockaddr_storage *from, const struct sockaddr
 {
     return owner_by_netlink(from, to, owner) ||
            (!netlink_works && owner_by_table(from, to, owner));
-}
-
-/* ---- The list of users --------------------------------------------------------------------------- */
-
-bool owner_is_ours(uid_t owner)
-{
-    return owner == 0 || owner == geteuid() || owner == (uid_t)setfsuid((uid_t)-1);
-}
-
-bool owner_in_group(uid_t owner, gid_t group)
-{
-    struct passwd user, *found = NULL;
-    gid_t groups[128];
-    char text[4096];
-    int n = 128;
-
-    if (getpwuid_r(owner, &user, text, sizeof text, &found) != 0 || found == NULL) {
-        return false;
-    }
-    if (getgrouplist(user.pw_name, user.pw_gid, groups, &n) < 0) {
-        n = 128; /* there are more; these are looked at */
-    }
-    for (int i = 0; i < n; i++) {
-        if (groups[i] == group) {
-            return true;
-        }
-    }
-    return false;
 }

@@ -1,0 +1,159 @@
+/* What the node's files let a user do; see user.h.
+ *
+ * Only root may ask the kernel in another user's name, so its rule (acl(5)) is repeated here. No
+ * file is opened: closing a database would drop this process's locks. */
+#include "daemon/base/user.h"
+
+#include <endian.h>
+#include <errno.h>
+#include <grp.h>
+#include <linux/posix_acl.h>
+#include <linux/posix_acl_xattr.h>
+#include <pwd.h>
+#include <stdio.h>
+#include <sys/fsuid.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "core/dirfile.h"
+
+#define ACL_ENTRIES_MAX 128 /* a longer list lets only the file's owner in */
+
+/* ---- Who it is ------------------------------------------------------------------------------- */
+
+bool user_is_ours(uid_t id)
+{
+    return id == 0 || id == geteuid() || id == (uid_t)setfsuid((uid_t)-1);
+}
+
+void user_find_groups(struct user *u)
+{
+    struct passwd entry, *found = NULL;
+    char text[4096];
+    int n = USER_GROUPS_MAX;
+
+    u->n_groups = 0;
+    if (getpwuid_r(u->id, &entry, text, sizeof text, &found) == 0 && found != NULL) {
+        (void)getgrouplist(entry.pw_name, entry.pw_gid, u->groups, &n); /* as many as fit */
+        u->n_groups = n < USER_GROUPS_MAX ? (unsigned)n : USER_GROUPS_MAX;
+    }
+}
+
+bool user_of_socket(struct user *u, int fd, const char *dir)
+{
+    char path[DIRFILE_PATH_BYTES];
+    struct ucred peer;
+    struct stat st;
+    socklen_t n = sizeof peer;
+
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &n) != 0) {
+        return false;
+    }
+    u->id = peer.uid;
+    u->n_groups = 0;
+    if (user_is_ours(u->id)) {
+        return true;
+    }
+    n = (USER_GROUPS_MAX - 2) * sizeof u->groups[0];
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERGROUPS, u->groups, &n) == 0) {
+        u->n_groups = n / sizeof u->groups[0];
+    }
+    u->groups[u->n_groups++] = peer.gid;
+    /* The kernel has let this user connect. That proves the socket's group even where it cannot
+     * be seen from here, as from another user namespace. */
+    dirfile_path(dir, "flotilla.sock", path);
+    if (stat(path, &st) == 0 && (st.st_mode & S_IWOTH) == 0) {
+        u->groups[u->n_groups++] = st.st_gid;
+    }
+    return true;
+}
+
+/* ---- What a file allows ------------------------------------------------------------------------ */
+
+static bool in_group(const struct user *u, gid_t group)
+{
+    for (unsigned i = 0; i < u->n_groups; i++) {
+        if (u->groups[i] == group) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The ACL_READ, ACL_WRITE and ACL_EXECUTE that a file gives to this user by name or by a group;
+ * -1: the user is one of the others. */
+static int given(const struct user *u, const char *path, const struct stat *st)
+{
+    struct
+    {
+        struct posix_acl_xattr_header head;
+        struct posix_acl_xattr_entry entries[ACL_ENTRIES_MAX];
+    } acl;
+    int mask = (int)(st->st_mode >> 3) & 7, bits = -1;
+    ssize_t n;
+
+    if (u->id == st->st_uid) {
+        return (int)(st->st_mode >> 6) & 7;
+    }
+    n = getxattr(path, "system.posix_acl_access", &acl, sizeof acl);
+    if (n < (ssize_t)sizeof acl.head) {
+        return n < 0 && errno == ERANGE ? 0 : in_group(u, st->st_gid) ? mask : -1;
+    }
+    for (size_t i = 0; i < ((size_t)n - sizeof acl.head) / sizeof acl.entries[0]; i++) {
+        unsigned tag = le16toh(acl.entries[i].e_tag), id = le32toh(acl.entries[i].e_id);
+        int allowed = le16toh(acl.entries[i].e_perm) & mask;
+
+        if (tag == ACL_USER && id == u->id) {
+            return allowed;
+        }
+        if ((tag == ACL_GROUP_OBJ && in_group(u, st->st_gid)) ||
+            (tag == ACL_GROUP && in_group(u, id))) {
+            bits = (bits < 0 ? 0 : bits) | allowed;
+        }
+    }
+    return bits;
+}
+
+static enum role role_for_database(const struct user *u, const char *dir, const char *database)
+{
+    char path[DIRFILE_PATH_BYTES];
+    struct stat st;
+    int bits;
+
+    snprintf(path, sizeof path, "%s/%s.db", dir, database);
+    if (stat(path, &st) != 0) {
+        /* The group may make databases. A lost file may have been closed, but -pos has its mode. */
+        snprintf(path, sizeof path, "%s/%s.db-pos", dir, database);
+        if (stat(path, &st) != 0) {
+            return errno == ENOENT ? ROLE_WRITE : ROLE_MONITOR;
+        }
+    }
+    bits = given(u, path, &st);
+    if (bits < 0) {
+        bits = (int)st.st_mode & 7;
+    }
+    return (bits & ACL_READ) == 0 ? ROLE_MONITOR : (bits & ACL_WRITE) == 0 ? ROLE_READ : ROLE_WRITE;
+}
+
+enum role user_role(const struct user *u, const char *dir, const char *database)
+{
+    struct stat st;
+    int bits;
+
+    if (user_is_ours(u->id)) {
+        return ROLE_ADMIN;
+    }
+    if (stat(dir, &st) != 0) {
+        return ROLE_NONE;
+    }
+    if (u->id == st.st_uid) {
+        return ROLE_ADMIN;
+    }
+    bits = given(u, dir, &st);
+    if (bits < 0 || (bits & ACL_EXECUTE) == 0) {
+        return ROLE_NONE;
+    }
+    return database[0] != '\0' ? role_for_database(u, dir, database) : ROLE_MONITOR;
+}
