@@ -117,6 +117,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/channel.c daemon/base/channel.h \
     daemon/base/credentials.c daemon/base/credentials.h \
     daemon/base/descriptors.c daemon/base/descriptors.h \
+    daemon/base/fair.c daemon/base/fair.h \
     daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
     daemon/base/manual.c daemon/base/manual.h \
     daemon/base/owner.c daemon/base/owner.h \
@@ -440,6 +441,7 @@ UNIT_TESTS = \
     tests/unit/test_copies \
     tests/unit/test_drain \
     tests/unit/test_entry \
+    tests/unit/test_fair \
     tests/unit/test_fence \
     tests/unit/test_format1 \
     tests/unit/test_guest \
@@ -705,6 +707,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_quiet.py \
     tests/cluster/test_security.py \
     tests/cluster/test_settings.py \
+    tests/cluster/test_strangers.py \
     tests/cluster/test_terminal.py \
     tests/cluster/test_refusals.py \
     tests/cluster/test_commands.py \

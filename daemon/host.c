@@ -296,7 +296,9 @@ static void guest_refused(void *data, uint32_t id, int rc)
 {
     struct node *n = data;
 
-    guests_refused(n->guests, id, rc);
+    (void)id;
+    (void)rc;
+    n->counters.guest_refused++;
 }
 
 static int fail(struct node *n, const char *what, const char *why)

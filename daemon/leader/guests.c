@@ -91,30 +91,6 @@ static bool is_time(const struct guests *g, uint64_t *said_at)
     return true;
 }
 
-static const char *refusal_hint(int rc)
-{
-    switch (rc) {
-        case FLO_BUSY:
-            return "too many guest links, or that node is not introduced yet; "
-                   "the client tries again";
-        case FLO_IDENTITY:
-            return "a client uses the directory of a node that is no member, "
-                   "or that was wiped";
-        default:
-            return "has that application loaded the extension of this release?";
-    }
-}
-
-void guests_refused(struct guests *g, uint32_t member, int rc)
-{
-    g->node->counters.guest_refused++;
-    if (!is_time(g, &note_of(g, member)->refused_at)) {
-        return;
-    }
-    log_warn("guest_refused", "member=%u reason=%s hint=%s", member,
-             log_quote(flo_strerror(rc)), log_quote(refusal_hint(rc)));
-}
-
 /* ---- Sending ------------------------------------------------------------- */
 
 /* Say who leads, unless that is this node (and is not served), or unknown, or one

@@ -50,7 +50,7 @@ struct guest_link;
 struct guest_note
 {
     uint32_t member; /* 0: all that have no place of their own */
-    uint64_t opened_at, refused_at; /* uv_now(); 0: never */
+    uint64_t opened_at; /* uv_now(); 0: never */
 };
 
 struct guests
@@ -72,9 +72,6 @@ int guests_check(const struct guests *g);
 /* A channel whose handshake is done; this module's now. */
 void guests_accept(struct guests *g, uint32_t member, struct channel *channel,
                    uint16_t version);
-
-/* The transport refused one: counted, with a line per node and minute. */
-void guests_refused(struct guests *g, uint32_t member, int rc);
 
 /* Send to the link of that number. FLO_NOLEADER: it is gone. Else
  * link_send's. */

@@ -9,6 +9,7 @@
 #include "core/address.h"
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "daemon/base/fair.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/identity.h"
@@ -256,12 +257,14 @@ void members_init(struct members *m, struct node *n)
 
 /* ---- Judging ---------------------------------------------------------------------- */
 
-static int refuse(struct known_member *k, uint64_t identity)
+/* Without certificates, anybody can knock with one made-up identity after the other. */
+static int refuse(struct known_member *k, uint64_t identity, uint64_t now)
 {
-    if (k->refused == identity) {
+    if (k->refused == identity || now < k->quiet_until) {
         return FLO_IDENTITY; /* said already */
     }
     k->refused = identity;
+    k->quiet_until = now + FAIR_LOG_MS;
     if (k->rec.removed) {
         log_warn("member_removed", "peer=%" PRIu32 " hint=%s", k->rec.id,
                  log_quote("a node that was removed knocks: stop it, or add it "
@@ -317,7 +320,7 @@ int members_check(struct members *m, uint32_t id, uint64_t identity)
         return first_sight(m, k, identity);
     }
     if (k->rec.removed || k->rec.identity != identity) {
-        return refuse(k, identity);
+        return refuse(k, identity, uv_now(m->node->loop));
     }
     return FLO_OK;
 }
@@ -352,6 +355,7 @@ static void learn(struct members *m, const struct member_record *rec,
     k->rec = *rec;
     k->index = index;
     k->refused = 0;
+    k->quiet_until = 0;
     k->knocking = 0;
 }
 

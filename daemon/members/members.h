@@ -46,6 +46,7 @@ struct known_member
     char reached[MEMBER_ADDRESS_MAX + 1]; /* where it answered last; "": nowhere yet */
     uint64_t index;           /* of its record in raft's log; 0: none yet */
     uint64_t refused;  /* the last wrong identity that was logged, 0: none */
+    uint64_t quiet_until; /* uv_now(): no other one is logged before */
     uint64_t knocking; /* who wants to be introduced as it, 0: nobody */
 };
 

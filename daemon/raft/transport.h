@@ -13,8 +13,9 @@
  * log one line that names the reason.
  *
  * Limits: a handshake must be complete within 5 s; at most 64 connections may
- * be in their handshake at once. TCP_NODELAY, keepalive and TCP_USER_TIMEOUT
- * are set on every connection. */
+ * be in their handshake at once, and 100 a second may begin TLS. These budgets
+ * and the log are shared among addresses (daemon/base/fair.h). TCP_NODELAY,
+ * keepalive and TCP_USER_TIMEOUT are set on every connection. */
 #ifndef FLOTILLA_TRANSPORT_H
 #define FLOTILLA_TRANSPORT_H
 
@@ -45,6 +46,7 @@ struct transport_hooks
     int (*check_guest)(void *data, uint32_t id);
     void (*guest_accepted)(void *data, uint32_t id, struct channel *channel,
                            uint16_t version);
+    /* For counting: the transport logs it. May be NULL. */
     void (*guest_refused)(void *data, uint32_t id, int rc);
     /* Where to look for a node, attempt after attempt; NULL: it is no member. */
     const char *(*address_of)(void *data, uint32_t id, unsigned attempt);

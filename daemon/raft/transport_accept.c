@@ -7,13 +7,13 @@
  * - Answer with 16 bytes and hand the channel to raft (kind 1), to the peers
  *   (kind 2) or to the guests (kinds 4 and 5), or close it (kind 3).
  *
- * Failure modes: it is refused by TLS or by judge(): the answer names the error,
- * and each side logs one line per peer and reason, until the reason changes.
- * Something that is no node, or the oldest of more than HANDSHAKES_MAX at once:
- * closed without an answer, one line in 10 s for all of them. Who speaks HTTP has
- * mistaken the port, and is told the right one. */
+ * Failure modes: it is refused by TLS or by judge(): the answer names the error.
+ * It is no node, or has to make room as more than HANDSHAKES_MAX are under way:
+ * it is closed without an answer. A caller that speaks HTTP has mistaken the port,
+ * and is told the right one. All of these are logged as conn_may_log() allows. */
 #include "daemon/raft/transport_impl.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,6 +26,13 @@
 #define TLS_PER_S 100 /* each costs some time of the processor, and members connect rarely */
 #define GUESTS_PER_S 2000 /* all clients of a node may come at once, and cost less */
 #define HTTP_READS_MAX 128 /* of the rest of a request, so that the answer gets through */
+
+struct verdict
+{
+    const char *reason; /* of a refusal; a literal, or NULL */
+    struct secure *secure; /* of a guest that encrypts; owned */
+    uint8_t answer[ANSWER_BYTES + SECURE_PROOF_BYTES]; /* if it is let in */
+};
 
 /* ---- Who may come in ------------------------------------------------------- */
 
@@ -62,22 +69,35 @@ static int judge_proof(const struct conn *conn, const char **reason)
     return FLO_OK;
 }
 
-/* The one place where a connection becomes trusted. */
-static int judge(const struct conn *conn, const char **reason)
+static int judge_key(struct conn *conn, struct verdict *v)
+{
+    v->secure = guest_seal_accept(&pass_of(conn->impl->t)->bundle.secrets, &conn->hello,
+                                  conn->bytes, conn->bytes + HELLO_BYTES, v->answer,
+                                  v->answer + ANSWER_BYTES);
+    conn->has_key = v->secure != NULL;
+    return conn->has_key ? FLO_OK : FLO_IDENTITY;
+}
+
+/* The one place where a connection becomes trusted. The hooks remember and log what they are
+ * told, so they hear of it only after its certificate or key was checked. */
+static int judge(struct conn *conn, struct verdict *v)
 {
     struct transport_impl *impl = conn->impl;
     const struct transport *t = impl->t;
     const struct hello *h = &conn->hello;
-    int rc = handshake_judge_hello(h, t->id, t->cluster, reason);
+    int rc = handshake_judge_hello(h, t->id, t->cluster, &v->reason);
 
     if (rc == FLO_OK) {
-        rc = judge_proof(conn, reason);
+        rc = judge_proof(conn, &v->reason);
+    }
+    if (rc == FLO_OK && h->kind == HANDSHAKE_SECURE_GUEST) {
+        rc = judge_key(conn, v);
     }
     if (rc != FLO_OK) {
         return rc;
     }
     if (handshake_of_guest(h) && t->hooks.check_guest == NULL) {
-        *reason = "no guest links are taken here";
+        v->reason = "no guest links are taken here";
         return FLO_PROTOCOL;
     }
     if (t->hooks.heard_of != NULL && !handshake_of_guest(h)) {
@@ -91,66 +111,89 @@ static int judge(const struct conn *conn, const char **reason)
         rc = FLO_BUSY;
     }
     if (rc == FLO_IDENTITY) {
-        *reason = "its directory is not the one known under its node number";
+        v->reason = "its directory is not the one known under its node number";
     }
     return rc; /* FLO_BUSY: a matter of milliseconds while starting */
 }
 
 /* ---- Saying why not --------------------------------------------------------- */
 
-static void address_of(const struct conn *conn, char out[INET6_ADDRSTRLEN])
+bool conn_may_log(const struct conn *conn, const char *what)
 {
-    struct sockaddr_storage from = {0};
-    int n = sizeof from;
+    struct notes *notes = &conn->impl->notes;
+    uint64_t now = uv_now(conn->impl->t->loop);
+    uint32_t node = conn->tls != NULL ? tls_peer(conn->tls)
+                    : conn->has_key   ? conn->hello.sender
+                                      : 0;
 
-    if (uv_tcp_getpeername((uv_tcp_t *)conn->channel->stream, (struct sockaddr *)&from, &n) != 0 ||
-        uv_ip_name((struct sockaddr *)&from, out, INET6_ADDRSTRLEN) != 0) {
-        snprintf(out, INET6_ADDRSTRLEN, "?");
+    assert(conn->incoming);
+    if (node != 0) {
+        return fair_log_allows(&notes->proven, (struct source){SOURCE_NODE, node}, what, node, now);
     }
+    return fair_log_allows(&notes->strangers, conn->source, what, conn->hello.sender, now);
 }
 
 static void log_garbage(const struct conn *conn)
 {
-    if (notes_may_log_stranger(&conn->impl->notes, "garbage")) {
+    if (conn_may_log(conn, "garbage")) {
         log_warn("handshake_garbage",
-                 "hint=\"something that is no Flotilla node connects to %s\"",
-                 log_quote(conn->impl->listen));
+                 "addr=%s hint=\"something that is no Flotilla node connects to %s\"",
+                 conn->address, log_quote(conn->impl->listen));
     }
 }
 
-static void log_refused(struct conn *conn, int rc, const char *reason)
+static const char *guest_hint(int rc)
+{
+    switch (rc) {
+        case FLO_BUSY:
+            return "too many guest links, or that node is not introduced yet; "
+                   "the client tries again";
+        case FLO_IDENTITY:
+            return "a client uses the directory of a node that is no member, "
+                   "or that was wiped";
+        default:
+            return "has that application loaded the extension of this release?";
+    }
+}
+
+static void log_refused_guest(const struct conn *conn, int rc)
 {
     const struct transport_hooks *hooks = &conn->impl->t->hooks;
-    const struct hello *h = &conn->hello;
-    char address[ADDRESS_BYTES + 1];
 
-    if (handshake_of_guest(h) && hooks->guest_refused != NULL) {
-        hooks->guest_refused(hooks->data, h->sender, rc);
-        return;
+    if (hooks->guest_refused != NULL) {
+        hooks->guest_refused(hooks->data, conn->hello.sender, rc);
     }
-    if (reason == NULL ||
-        !notes_is_news(&conn->impl->notes, h->sender, false, reason)) {
-        return;
+    if (conn_may_log(conn, flo_strerror(rc))) {
+        log_warn("guest_refused", "member=%u reason=%s from=%s hint=%s", conn->hello.sender,
+                 log_quote(flo_strerror(rc)), conn->address, log_quote(guest_hint(rc)));
     }
-    snprintf(address, sizeof address, "%.*s", ADDRESS_BYTES, h->address);
-    log_warn("peer_refused",
-             "peer=%u addr=%s error=%s reason=%s hint=\"%s\"",
-             h->sender, log_quote(address), log_quote(flo_strerror(rc)),
-             log_quote(reason),
-             rc == FLO_OPENLY ? "see 'flotilla cert node'"
-                              : "compare --members, --cluster and --id of both nodes");
+}
+
+static void log_refused(const struct conn *conn, int rc, const char *reason)
+{
+    const struct hello *h = &conn->hello;
+    char claimed[ADDRESS_BYTES + 1];
+
+    if (handshake_of_guest(h)) {
+        log_refused_guest(conn, rc);
+    } else if (reason != NULL && conn_may_log(conn, reason)) {
+        snprintf(claimed, sizeof claimed, "%.*s", ADDRESS_BYTES, h->address);
+        log_warn("peer_refused", "peer=%u addr=%s error=%s reason=%s from=%s hint=\"%s\"",
+                 h->sender, log_quote(claimed), log_quote(flo_strerror(rc)), log_quote(reason),
+                 conn->address,
+                 rc == FLO_OPENLY ? "see 'flotilla cert node'"
+                                  : "compare --members, --cluster and --id of both nodes");
+    }
 }
 
 /* One that TLS did not let in has said no more than its certificate does. */
 void conn_incoming_ended(struct conn *conn)
 {
     const char *why = conn->tls != NULL ? tls_why(conn->tls) : NULL;
-    char address[INET6_ADDRSTRLEN];
 
-    if (why != NULL && notes_may_log_stranger(&conn->impl->notes, why)) {
-        address_of(conn, address);
-        log_warn("peer_refused", "peer=%u addr=%s reason=%s hint=%s", tls_peer(conn->tls), address,
-                 log_quote(why), log_quote(tls_hint(conn->tls)));
+    if (why != NULL && conn_may_log(conn, why)) {
+        log_warn("peer_refused", "peer=%u addr=%s reason=%s hint=%s", tls_peer(conn->tls),
+                 conn->address, log_quote(why), log_quote(tls_hint(conn->tls)));
     }
     conn_finish(conn, why != NULL ? FLO_IDENTITY : FLO_IO);
 }
@@ -183,7 +226,8 @@ static void hand_over(struct conn *conn)
                                 handshake_version(&h));
         return;
     }
-    notes_is_news(&impl->notes, h.sender, false, NULL);
+    fair_log_forget(&impl->notes.strangers, h.sender);
+    fair_log_forget(&impl->notes.proven, h.sender);
     if (encrypted) {
         notes_speaks_tls(&impl->notes, h.sender);
     }
@@ -199,26 +243,19 @@ static void hand_over(struct conn *conn)
 
 /* It is taken when it has sent something that only its directory's key makes: what somebody
  * recorded and sends again does not get so far. */
-static int encrypt_guest(struct conn *conn, uint8_t answer[ANSWER_BYTES + SECURE_PROOF_BYTES])
+static void encrypt_guest(struct conn *conn, struct verdict *v)
 {
-    struct secure *s = guest_seal_accept(&pass_of(conn->impl->t)->bundle.secrets, &conn->hello,
-                                         conn->bytes, conn->bytes + HELLO_BYTES, answer,
-                                         answer + ANSWER_BYTES);
-    int rc;
+    int rc = channel_send(conn->channel, v->answer, sizeof v->answer);
 
-    if (s == NULL) {
-        return FLO_IDENTITY;
+    if (rc == FLO_OK) {
+        rc = channel_seal(conn->channel, &guest_seal, v->secure, NULL, 0);
+        v->secure = NULL;
     }
-    rc = channel_send(conn->channel, answer, ANSWER_BYTES + SECURE_PROOF_BYTES);
-    if (rc != FLO_OK) {
-        guest_seal.free(s);
-        return rc;
-    }
-    rc = channel_seal(conn->channel, &guest_seal, s, NULL, 0);
     if (rc == FLO_OK) {
         conn_read(conn, conn->n_read + 1, hand_over);
+    } else {
+        conn_finish(conn, rc);
     }
-    return rc;
 }
 
 static void refuse(struct conn *conn, int rc, const char *reason)
@@ -233,26 +270,30 @@ static void refuse(struct conn *conn, int rc, const char *reason)
 
 static void judge_and_answer(struct conn *conn)
 {
-    uint8_t answer[ANSWER_BYTES + SECURE_PROOF_BYTES];
-    const char *reason = NULL;
-    int rc = judge(conn, &reason);
+    struct verdict v = {0};
+    int rc;
 
-    encode_answer(conn, rc, answer);
-    if (rc == FLO_OK && conn->hello.kind == HANDSHAKE_SECURE_GUEST) {
-        rc = encrypt_guest(conn, answer);
-        if (rc == FLO_OK) {
-            return;
-        }
-    }
+    encode_answer(conn, FLO_OK, v.answer);
+    rc = judge(conn, &v);
     if (rc != FLO_OK) {
-        refuse(conn, rc, reason);
-    } else if (channel_send(conn->channel, answer, ANSWER_BYTES) != FLO_OK) {
+        refuse(conn, rc, v.reason);
+    } else if (conn->hello.kind == HANDSHAKE_SECURE_GUEST) {
+        encrypt_guest(conn, &v);
+    } else if (channel_send(conn->channel, v.answer, ANSWER_BYTES) != FLO_OK) {
         conn_finish(conn, FLO_IO);
     } else if (conn->hello.kind == HANDSHAKE_PROBE) {
         conn_finish(conn, FLO_OK);
     } else {
         hand_over(conn);
     }
+    if (v.secure != NULL) {
+        guest_seal.free(v.secure);
+    }
+}
+
+static bool may_spend(const struct conn *conn, struct fair_rate *rate, unsigned per_second)
+{
+    return fair_rate_allows(rate, per_second, conn->source, uv_now(conn->impl->t->loop));
 }
 
 static void hello_is_there(struct conn *conn)
@@ -262,7 +303,7 @@ static void hello_is_there(struct conn *conn)
         conn_finish(conn, FLO_PROTOCOL);
     } else if (conn->hello.kind != HANDSHAKE_SECURE_GUEST || conn->tls != NULL) {
         judge_and_answer(conn);
-    } else if (rate_allows(&conn->impl->guest_rate, GUESTS_PER_S, uv_now(conn->impl->t->loop))) {
+    } else if (may_spend(conn, &conn->impl->guest_rate, GUESTS_PER_S)) {
         conn_read(conn, HELLO_BYTES + SECURE_PROOF_BYTES, judge_and_answer);
     } else {
         conn_finish(conn, FLO_BUSY);
@@ -276,7 +317,7 @@ void conn_incoming_tls(struct conn *conn)
     if (pass_of(conn->impl->t) == NULL) {
         conn->hello = (struct hello){.version = HANDSHAKE_VERSION, .oldest = HANDSHAKE_OLDEST};
         refuse(conn, FLO_PROTOCOL, NULL);
-    } else if (!rate_allows(&conn->impl->tls_rate, TLS_PER_S, uv_now(conn->impl->t->loop))) {
+    } else if (!may_spend(conn, &conn->impl->tls_rate, TLS_PER_S)) {
         channel_send(conn->channel, tls_busy, sizeof tls_busy);
         conn_finish(conn, FLO_BUSY);
     } else if (conn_begin_tls(conn, 0) != FLO_OK) {
@@ -347,24 +388,40 @@ void conn_incoming_http(struct conn *conn)
 
 /* ---- Coming in -------------------------------------------------------------------- */
 
-/* Over the limit: who has been silent for longest makes room, and members, which say who
- * they are at once, get in. */
-static void end_oldest(struct transport_impl *impl)
+static void find_source(struct conn *conn)
 {
-    struct conn *oldest = NULL;
+    struct sockaddr_storage from = {0};
+    int n = sizeof from;
 
-    for (struct conn *c = impl->conns; c != NULL; c = c->next) {
-        oldest = c->incoming && !c->finished ? c : oldest;
+    if (uv_tcp_getpeername((uv_tcp_t *)conn->channel->stream, (struct sockaddr *)&from, &n) != 0 ||
+        uv_ip_name((struct sockaddr *)&from, conn->address, sizeof conn->address) != 0) {
+        snprintf(conn->address, sizeof conn->address, "?");
     }
-    if (notes_may_log_stranger(&impl->notes, "full")) {
+    conn->source = source_of_address(&from);
+}
+
+/* Over the limit, the address with the most handshakes loses its oldest. */
+static void take_seat(struct conn *conn)
+{
+    struct fair_seats *seats = &conn->impl->incoming;
+    const struct fair_seat *over;
+    struct conn *oldest;
+
+    conn->seat.data = conn;
+    fair_seat_take(seats, &conn->seat, conn->source);
+    over = fair_seat_over(seats, HANDSHAKES_MAX);
+    if (over == NULL) {
+        return;
+    }
+    oldest = over->data;
+    assert(oldest != conn);
+    if (conn_may_log(oldest, "full")) {
         log_warn("handshakes_full",
-                 "limit=%d hint=\"many connections that say nothing: close the port to all but "
-                 "the members\"",
-                 HANDSHAKES_MAX);
+                 "limit=%d addr=%s hint=\"many connections that say nothing: close the port to "
+                 "all but the members\"",
+                 HANDSHAKES_MAX, oldest->address);
     }
-    if (oldest != NULL) {
-        conn_finish(oldest, FLO_TIMEOUT);
-    }
+    conn_finish(oldest, FLO_TIMEOUT);
 }
 
 void transport_on_connection(uv_stream_t *listener, int status)
@@ -373,11 +430,11 @@ void transport_on_connection(uv_stream_t *listener, int status)
     struct conn *conn;
 
     if (status < 0) {
-        log_warn("accept_failed", "error=%s", log_quote(uv_strerror(status)));
+        if (fair_log_allows(&impl->notes.strangers, (struct source){SOURCE_UNKNOWN, 0}, "accept", 0,
+                            uv_now(impl->t->loop))) {
+            log_warn("accept_failed", "error=%s", log_quote(uv_strerror(status)));
+        }
         return;
-    }
-    if (impl->n_incoming >= HANDSHAKES_MAX) {
-        end_oldest(impl);
     }
     conn = conn_new(impl, true);
     if (conn == NULL) {
@@ -388,6 +445,8 @@ void transport_on_connection(uv_stream_t *listener, int status)
         conn_finish(conn, FLO_IO);
         return;
     }
+    find_source(conn);
+    take_seat(conn);
     conn_set_options(conn->channel);
     conn_start_deadline(conn);
     conn_read(conn, HELLO_BYTES, hello_is_there);

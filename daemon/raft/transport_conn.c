@@ -38,7 +38,6 @@ struct conn *conn_new(struct transport_impl *impl, bool incoming)
     }
     impl->conns = conn;
     impl->refs++;
-    impl->n_incoming += incoming;
     uv_timer_init(impl->t->loop, &conn->deadline);
     conn->deadline.data = conn;
     conn->refs = 1;
@@ -103,7 +102,7 @@ void conn_finish(struct conn *conn, int status)
     assert(!conn->finished);
     conn->finished = true;
     conn->status = status;
-    conn->impl->n_incoming -= conn->incoming;
+    fair_seat_leave(&conn->impl->incoming, &conn->seat);
     conn_close_channel(conn);
     if (conn->looking_up) {
         uv_cancel((uv_req_t *)&conn->lookup);
@@ -127,9 +126,9 @@ static void on_deadline(uv_timer_t *timer)
 {
     struct conn *conn = timer->data;
 
-    if (conn->incoming && notes_may_log_stranger(&conn->impl->notes, "timeout")) {
-        log_warn("handshake_timeout", "received=%zu wanted=%zu", conn->n_read,
-                 conn->n_wanted);
+    if (conn->incoming && conn_may_log(conn, "timeout")) {
+        log_warn("handshake_timeout", "addr=%s received=%zu wanted=%zu", conn->address,
+                 conn->n_read, conn->n_wanted);
     }
     conn_finish(conn, FLO_TIMEOUT);
 }

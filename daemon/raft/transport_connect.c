@@ -6,8 +6,8 @@
  *   other side's identity, and hand the channel over.
  *
  * Failure modes: no such host, no address that connects, an answer that is late
- * or none: the request gets its error. The other side refuses us: one line per
- * peer and reason, here and there. The transport is closed: requests end with
+ * or none: the request gets its error. The other side refuses us: a line in the
+ * log, here and there. The transport is closed: requests end with
  * FLO_SHUTDOWN. */
 #include "daemon/raft/transport_impl.h"
 
@@ -24,7 +24,10 @@ static const char compare_hint[] =
 
 static void log_refused_outgoing(struct conn *conn, int rc, const char *reason, const char *hint)
 {
-    if (notes_is_news(&conn->impl->notes, conn->peer, true, reason)) {
+    const struct source peer = {SOURCE_NODE, conn->peer};
+
+    if (fair_log_allows(&conn->impl->notes.outgoing, peer, reason, conn->peer,
+                        uv_now(conn->impl->t->loop))) {
         log_warn("peer_refused_us",
                  "peer=%u addr=%s error=%s reason=%s hint=%s",
                  conn->peer, log_quote(conn->address),
@@ -78,7 +81,7 @@ static void answer_is_there(struct conn *conn)
         conn_finish(conn, rc);
         return;
     }
-    notes_is_news(&conn->impl->notes, conn->peer, true, NULL);
+    fair_log_forget(&conn->impl->notes.outgoing, conn->peer);
     if (conn->tls != NULL) {
         notes_speaks_tls(&conn->impl->notes, conn->peer);
     }

@@ -4,7 +4,7 @@
  *   transport_conn.c     the life of a connection in its handshake
  *   transport_accept.c   connections that come in: judged and answered
  *   transport_connect.c  connections that go out: name, address, hello, answer
- *   transport_notes.c    saying things once
+ *   transport_notes.c    what is remembered about others
  *   tls.c, guest_seal.c  what encrypts them
  *   core/handshake.c     the bytes
  *
@@ -20,7 +20,7 @@
 #include "core/handshake.h"
 #include "core/secure.h"
 #include "daemon/base/credentials.h"
-#include "daemon/base/rate.h"
+#include "daemon/base/fair.h"
 #include "daemon/base/settings.h"
 #include "daemon/raft/tls.h"
 #include "daemon/raft/transport.h"
@@ -37,9 +37,9 @@ struct transport_impl
     transport_raft_cb raft_cb; /* NULL until raft takes them */
     void *raft_data;
     struct conn *conns;          /* all that are not freed yet */
-    unsigned n_incoming;         /* in their handshake */
-    struct rate tls_rate;        /* of those that begin with TLS */
-    struct rate guest_rate;      /* of guests that encrypt */
+    struct fair_seats incoming;  /* in their handshake */
+    struct fair_rate tls_rate;   /* of those that begin with TLS */
+    struct fair_rate guest_rate; /* of guests that encrypt */
     struct notes notes;
     unsigned refs; /* conns, listeners, and the closing timer */
     uv_timer_t closing_timer;
@@ -63,8 +63,13 @@ struct conn
     size_t n_read, n_wanted;
     void (*complete)(struct conn *conn); /* called when so much has come */
     uint8_t bytes[HELLO_BYTES + SECURE_PROOF_BYTES + 1];
-    struct hello hello; /* incoming */
-    unsigned n_ignored; /* incoming, HTTP: reads since the answer */
+    char address[ADDRESS_MAX + 1]; /* of the other side; incoming: without a port */
+    /* incoming only */
+    struct fair_seat seat;
+    struct source source;
+    struct hello hello;
+    bool has_key;       /* a guest that has shown the key of the directory that it names */
+    unsigned n_ignored; /* HTTP: reads since the answer */
     /* outgoing only */
     bool openly; /* the other side does not speak TLS */
     int status; /* enum flo_error, for the request */
@@ -74,8 +79,8 @@ struct conn
     struct addrinfo *next_address;
     uv_connect_t connect;
     struct transport_connect *req; /* NULL once called */
-    char address[ADDRESS_MAX + 1];
 };
+
 /* ---- transport.c ---- */
 
 /* A conn or a handle is gone. */
@@ -122,6 +127,9 @@ void conn_incoming_http(struct conn *conn);
 
 /* The other side ended it, or is none that TLS lets in. */
 void conn_incoming_ended(struct conn *conn);
+
+/* May a line about it be logged now? what: as for fair_log_allows. */
+bool conn_may_log(const struct conn *conn, const char *what);
 
 /* ---- transport_connect.c ---- */
 

@@ -57,9 +57,8 @@ class TestGarbage(harness.ClusterTest):
         self.wait_rows(1, 1)
         super().tearDown()
 
-    def tcp_socket(self, port):
-        s = socket.create_connection(("127.0.0.1", port), timeout=10 * harness.SLOWNESS)
-        return s
+    def tcp_socket(self, port, source="127.0.0.1"):
+        return socket.create_connection(("127.0.0.1", port), 10 * harness.SLOWNESS, (source, 0))
 
     def send_until_closed(self, s, data):
         """Send, then read until the other side closes; what it said."""
@@ -124,12 +123,13 @@ class TestGarbage(harness.ClusterTest):
         node = self.cluster[1]
         for kind in (1, 2, 9):
             hello = struct.pack("<4sHBBIIQQ", b"FLOH", 1, kind, 0, 2, 1, 12345, 6789)
-            said = self.send_until_closed(self.tcp_socket(node.port), hello.ljust(128, b"\0"))
+            said = self.send_until_closed(self.tcp_socket(node.port, "127.0.0.2"),
+                                          hello.ljust(128, b"\0"))
             if said:
                 magic, _, code, _ = struct.unpack("<4sHHQ", said[:16])
                 self.assertEqual(magic, b"FLOA")
                 self.assertNotEqual(code, 0)
-        # Each reason once, however often it comes.
+        # The first of them: an address has one line in 10 s.
         wait_for("a line that says so", lambda: "belongs to another cluster" in node.log())
 
     def test_http_requests_over_the_limits_are_refused(self):

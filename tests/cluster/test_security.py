@@ -70,8 +70,9 @@ class SecureTest(harness.ClusterTest):
         return context
 
     def wait_log(self, node, *words):
+        """A peer that has just had a line gets its next one with an attempt 10 s later."""
         wait_for(f"{words} in the log of node {node.id}",
-                 lambda: any(all(w in line for w in words) for line in node.log().splitlines()))
+                 lambda: any(all(w in line for w in words) for line in node.log().splitlines()), 30)
 
 
 class TestHttp(SecureTest):
@@ -190,6 +191,7 @@ class TestNodes(SecureTest):
     def test_openssl_without_a_certificate(self):
         node, term = self.cluster[1], self.term()
         done = subprocess.run(["openssl", "s_client", "-connect", f"127.0.0.1:{node.port}",
+                               "-bind", "127.0.0.2:0",  # each address has one line in 10 s
                                "-CAfile", str(self.cluster.dir / "authority.pem"), "-ign_eof"],
                               stdin=subprocess.DEVNULL, capture_output=True, text=True,
                               timeout=30 * harness.SLOWNESS)
@@ -212,7 +214,7 @@ class TestNodes(SecureTest):
             context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
             while time.monotonic() < end:
                 try:
-                    with socket.create_connection(("127.0.0.1", port), 5) as s:
+                    with socket.create_connection(("127.0.0.1", port), 5, ("127.0.0.3", 0)) as s:
                         made.append(port)
                         if tls:
                             context.wrap_socket(s).close()

@@ -29,10 +29,12 @@ static int setup(void **state)
 {
     (void)state;
     static const struct node_hooks hooks = {.member_left = member_left};
+    static uv_loop_t loop; /* only its clock is read */
 
     memset(&host, 0, sizeof host);
     host_connect(&host);
     host.node.hooks = &hooks;
+    host.node.loop = &loop;
     snprintf(host.node.settings.dir, sizeof host.node.settings.dir, "/tmp/members-XXXXXX");
     assert_non_null(mkdtemp(host.node.settings.dir));
     host.node.settings.id = 1;

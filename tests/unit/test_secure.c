@@ -291,6 +291,7 @@ static void assert_refused(const char *here, const char *there)
     ssize_t n;
 
     assert_true(log >= 0 && stderr_was >= 0);
+    a.t.impl->notes = b.t.impl->notes = (struct notes){0}; /* or the next line is due in 10 s */
     dup2(log, STDERR_FILENO);
     rc = connect_to_a();
     do { /* until the other side has heard of it */
@@ -422,23 +423,11 @@ static void test_many_handshakes(void **state)
     (void)state;
     certify(&a, ours, 1, false);
     certify(&b, ours, 2, false);
-    a.t.impl->tls_rate = (struct rate){.left = -1000, .at = uv_now(&loop)};
+    a.t.impl->tls_rate = (struct fair_rate){.spent = 1e6, .at = uv_now(&loop)};
     assert_int_equal(connect_to_a(), FLO_BUSY);
-    a.t.impl->tls_rate = (struct rate){0};
+    a.t.impl->tls_rate = (struct fair_rate){0};
     assert_int_equal(connect_to_a(), FLO_OK);
     wait_for(&a.n_accepted, 1);
-}
-
-static void test_rate(void **state)
-{
-    struct rate r = {0};
-    unsigned allowed = 0;
-
-    (void)state;
-    for (uint64_t now = 1000; now < 3000; now++) {
-        allowed += rate_allows(&r, 50, now) + rate_allows(&r, 50, now);
-    }
-    assert_in_range(allowed, 149, 150); /* 50 at once, and 50 in each second */
 }
 
 /* ---- Guests ---------------------------------------------------------------------------------------- */
@@ -543,7 +532,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_the_other_has_a_certificate, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_never_openly_again, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_many_handshakes, set_up, tear_down),
-        cmocka_unit_test(test_rate),
         cmocka_unit_test_setup_teardown(test_nobody_without_one, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_strangers_certificates, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_not_who_we_look_for, set_up, tear_down),
