@@ -123,7 +123,6 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/owner.c daemon/base/owner.h \
     daemon/base/owner_of.c daemon/base/owner_of.h \
     daemon/base/node.c daemon/base/node.h \
-    daemon/base/rate.h \
     daemon/base/samples.c daemon/base/samples.h \
     daemon/base/settings.c daemon/base/settings.h daemon/base/settings_impl.h \
     daemon/base/settings_file.c daemon/base/settings_names.c \

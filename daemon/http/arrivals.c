@@ -1,12 +1,17 @@
-/* Connections that are new; see arrivals.h.
+/* Connections that are new; see arrivals.h. Each passes those of these stages that apply to it:
  *
- *  - with a certificate, the first byte is awaited, and looked at without taking it away
- *  - if the connection is local, a thread asks the kernel for its user
- *  - if that is not the daemon's user, another thread looks up the user's groups. The list of
- *    users may be on another machine that does not answer; root and the daemon's user never wait
- *    for it */
+ *   WHOSE     if it is local, a thread asks the kernel for its user. Until then it cannot be
+ *             counted against anybody, so none is turned away: the next ones wait in the kernel
+ *   SILENT    with a certificate, the first byte is awaited, and looked at without taking it away
+ *   IN_GROUP  if it is another user's than the daemon's, a second thread looks up the groups. The
+ *             list of users may be on another machine that does not answer; root and the daemon's
+ *             user never wait for it
+ *   READY     it waits until the server has room
+ *
+ * After WHOSE it has a seat, which it may lose to a source that holds fewer. */
 #include "daemon/http/arrivals.h"
 
+#include <assert.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdlib.h>
@@ -15,17 +20,14 @@
 #include "daemon/base/credentials.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/owner_of.h"
-#include "daemon/base/rate.h"
 
 #define TLS_FIRST_BYTE 0x16
 #define SILENT_MS 10000
+#define SWEEP_MS (SILENT_MS / 4)
 #define ACCEPT_AT_ONCE 16 /* then others have their turn */
-#define ASKED_MAX 256    /* that wait for an answer */
+#define ASKED_MAX 64      /* in WHOSE */
 
-enum stage { SILENT, WHOSE, IN_GROUP, N_STAGES };
-
-/* Threads for each. */
-static const unsigned threads[N_STAGES] = {[WHOSE] = 1, [IN_GROUP] = 1};
+enum stage { WHOSE, SILENT, IN_GROUP, READY, N_STAGES };
 
 struct arrival
 {
@@ -33,6 +35,7 @@ struct arrival
     struct arrivals *owner;
     struct caller caller;
     struct sockaddr_storage to;
+    struct fair_seat seat;
     uint64_t since;
     uv_poll_t poll; /* for the first byte */
     enum stage stage;
@@ -45,17 +48,16 @@ struct arrivals
 {
     uv_loop_t *loop;
     const struct credentials *credentials;
-    void (*take)(void *data, const struct caller *c);
-    void *data;
+    struct arrivals_calls calls;
     int listening;
     uv_poll_t poll;
     uv_timer_t sweep;
     struct arrival *list; /* the newest first */
-    unsigned n[N_STAGES];       /* of them */
-    unsigned working[N_STAGES]; /* on threads */
+    unsigned n[N_STAGES];   /* of them */
+    bool working[N_STAGES]; /* its thread */
     unsigned refs;
-    struct rate handshakes;
-    bool held; /* see arrivals_hold() */
+    struct fair_seats seats;
+    struct fair_rate handshakes;
     bool closing;
     void (*closed)(void *data);
     void *closed_data;
@@ -90,6 +92,7 @@ static void end(struct arrival *x)
     }
     *at = x->next;
     x->owner->n[x->stage]--;
+    fair_seat_leave(&x->owner->seats, &x->seat);
     uv_close((uv_handle_t *)&x->poll, poll_closed);
 }
 
@@ -99,90 +102,58 @@ static void refuse(struct arrival *x)
 
     if (x->working) {
         x->gone = true; /* the thread looks at it still */
+        fair_seat_leave(&x->owner->seats, &x->seat);
         return;
     }
     end(x); /* before the number can be somebody else's */
     close(fd);
 }
 
-static void hand_over(struct arrival *x)
-{
-    struct arrivals *a = x->owner;
-    const struct caller c = x->caller;
-
-    end(x);
-    a->take(a->data, &c);
-}
-
-/* ---- Whose is it? ---------------------------------------------------------------------------- */
-
-static void ask(uv_work_t *work)
-{
-    struct arrival *x = work->data;
-    struct caller *c = &x->caller;
-
-    if (x->stage == WHOSE) {
-        c->known = connection_owner(&c->from, &x->to, &c->user.id);
-    } else {
-        user_find_groups(&c->user);
-    }
-}
-
 static void move_on(struct arrival *x, enum stage stage)
 {
+    assert(stage > x->stage);
     x->owner->n[x->stage]--;
     x->owner->n[stage]++;
     x->stage = stage;
 }
 
-static void answered(uv_work_t *work, int status);
-
-/* The oldest first. */
-static void ask_next(struct arrivals *a, enum stage stage)
+static struct arrival *oldest_in(const struct arrivals *a, enum stage stage)
 {
-    struct arrival *next = NULL;
+    struct arrival *oldest = NULL;
 
-    if (a->working[stage] == threads[stage] || a->held || a->closing) {
-        return;
-    }
     for (struct arrival *x = a->list; x != NULL; x = x->next) {
-        next = x->stage == stage && !x->working ? x : next;
+        oldest = x->stage == stage ? x : oldest;
     }
-    if (next != NULL) {
-        next->work.data = next;
-        next->working = uv_queue_work(a->loop, &next->work, ask, answered) == 0;
-        a->working[stage] += next->working;
-    }
+    return oldest;
 }
 
-static void answered(uv_work_t *work, int status)
+/* ---- The stages, from the last to the first -------------------------------------------------- */
+
+static void ask_next(struct arrivals *a, enum stage stage);
+
+/* False: it has to wait. */
+static bool offer(struct arrival *x)
 {
-    struct arrival *x = work->data;
     struct arrivals *a = x->owner;
-    enum stage stage = x->stage;
+    const struct caller c = x->caller;
 
-    x->working = false;
-    a->working[stage]--;
-    if (status != 0 || x->gone || a->closing) {
-        refuse(x);
-    } else if (stage == IN_GROUP || !x->caller.known || user_is_ours(x->caller.user.id)) {
-        hand_over(x);
-    } else if (a->n[IN_GROUP] < ASKED_MAX) {
-        move_on(x, IN_GROUP);
-        ask_next(a, IN_GROUP);
-    } else {
-        refuse(x);
+    assert(x->stage == READY);
+    if (!a->calls.make_room(a->calls.data, c.source)) {
+        return false;
     }
-    ask_next(a, stage);
+    end(x);
+    a->calls.take(a->calls.data, &c);
+    return true;
 }
 
-static void identify(struct arrival *x)
+static void find_groups(struct arrival *x)
 {
-    if (x->caller.local) {
-        move_on(x, WHOSE);
-        ask_next(x->owner, WHOSE);
+    if (x->caller.known && !user_is_ours(x->caller.user.id)) {
+        move_on(x, IN_GROUP);
+        ask_next(x->owner, IN_GROUP);
     } else {
-        hand_over(x);
+        move_on(x, READY);
+        offer(x);
     }
 }
 
@@ -200,25 +171,95 @@ static void first_byte(uv_poll_t *poll, int status, int events)
     }
     uv_poll_stop(poll);
     c->tls = byte == TLS_FIRST_BYTE;
-    if (c->tls && !rate_allows(&a->handshakes, ARRIVALS_TLS_PER_S, uv_now(a->loop))) {
+    if (c->tls &&
+        !fair_rate_allows(&a->handshakes, ARRIVALS_TLS_PER_S, c->source, uv_now(a->loop))) {
         refuse(x);
     } else {
-        identify(x);
+        find_groups(x);
+    }
+}
+
+/* A local user can choose among millions of addresses, and can hide from the kernel's answer by
+ * closing the socket first. So all local connections without a user count as one source. */
+static struct source source_of(const struct caller *c)
+{
+    return c->known   ? (struct source){SOURCE_USER, c->user.id}
+           : c->local ? (struct source){SOURCE_UNKNOWN, 0}
+                      : source_of_address(&c->from);
+}
+
+static void take_seat(struct arrival *x)
+{
+    struct arrivals *a = x->owner;
+    const struct fair_seat *over;
+
+    x->caller.source = source_of(&x->caller);
+    x->seat.data = x;
+    fair_seat_take(&a->seats, &x->seat, x->caller.source);
+    over = fair_seat_over(&a->seats, ARRIVALS_MAX);
+    if (over != NULL) {
+        assert(over != &x->seat);
+        refuse(over->data);
+    }
+    if (a->credentials != NULL && a->credentials->pass != NULL) {
+        move_on(x, SILENT);
+        uv_poll_start(&x->poll, UV_READABLE, first_byte);
+    } else {
+        find_groups(x);
+    }
+}
+
+/* ---- The threads ----------------------------------------------------------------------------- */
+
+static void on_connection(uv_poll_t *poll, int status, int events);
+
+static void ask(uv_work_t *work)
+{
+    struct arrival *x = work->data;
+    struct caller *c = &x->caller;
+
+    if (x->stage == WHOSE) {
+        c->known = connection_owner(&c->from, &x->to, &c->user.id);
+    } else {
+        user_find_groups(&c->user);
+    }
+}
+
+static void answered(uv_work_t *work, int status)
+{
+    struct arrival *x = work->data;
+    struct arrivals *a = x->owner;
+    enum stage stage = x->stage;
+
+    x->working = a->working[stage] = false;
+    if (status != 0 || x->gone) {
+        refuse(x);
+    } else if (stage == WHOSE) {
+        take_seat(x);
+    } else {
+        move_on(x, READY);
+        offer(x);
+    }
+    if (a->closing) {
+        return;
+    }
+    ask_next(a, stage);
+    if (!uv_is_active((uv_handle_t *)&a->poll)) {
+        uv_poll_start(&a->poll, UV_READABLE, on_connection);
+    }
+}
+
+static void ask_next(struct arrivals *a, enum stage stage)
+{
+    struct arrival *x = a->working[stage] ? NULL : oldest_in(a, stage);
+
+    if (x != NULL) {
+        x->work.data = x;
+        x->working = a->working[stage] = uv_queue_work(a->loop, &x->work, ask, answered) == 0;
     }
 }
 
 /* ---- All of them ----------------------------------------------------------------------------- */
-
-/* Who has been silent for longest makes room. */
-static void end_oldest(struct arrivals *a)
-{
-    struct arrival *oldest = NULL;
-
-    for (struct arrival *x = a->list; x != NULL; x = x->next) {
-        oldest = x->stage == SILENT ? x : oldest;
-    }
-    refuse(oldest);
-}
 
 static void wait_for_it(struct arrivals *a, const struct caller *c)
 {
@@ -239,14 +280,11 @@ static void wait_for_it(struct arrivals *a, const struct caller *c)
     a->list = x;
     a->refs++;
     x->poll.data = x;
-    a->n[SILENT]++;
-    if (a->credentials == NULL || a->credentials->pass == NULL) {
-        identify(x);
-        return;
-    }
-    uv_poll_start(&x->poll, UV_READABLE, first_byte);
-    if (a->n[SILENT] > ARRIVALS_MAX) {
-        end_oldest(a);
+    a->n[WHOSE]++;
+    if (x->caller.local) {
+        ask_next(a, WHOSE);
+    } else {
+        take_seat(x);
     }
 }
 
@@ -256,9 +294,13 @@ static void on_connection(uv_poll_t *poll, int status, int events)
 
     (void)status;
     (void)events;
-    for (int i = 0; i < ACCEPT_AT_ONCE && !a->held && a->n[WHOSE] < ASKED_MAX; i++) {
+    for (int i = 0; i < ACCEPT_AT_ONCE; i++) {
         struct caller c = {.from_n = sizeof c.from};
 
+        if (a->n[WHOSE] == ASKED_MAX) {
+            uv_poll_stop(poll); /* until the next answer */
+            return;
+        }
         c.fd = accept4(a->listening, (struct sockaddr *)&c.from, &c.from_n,
                        SOCK_NONBLOCK | SOCK_CLOEXEC);
         if (c.fd < 0) {
@@ -279,26 +321,23 @@ static void on_sweep(uv_timer_t *timer)
 
     for (struct arrival *x = a->list; x != NULL; x = next) {
         next = x->next;
-        if (!x->working && uv_now(a->loop) - x->since > SILENT_MS) {
+        if (x->stage != READY && !x->working && uv_now(a->loop) - x->since > SILENT_MS) {
             refuse(x);
         }
     }
+    while (a->n[READY] > 0 && offer(oldest_in(a, READY))) {
+    }
 }
 
-void arrivals_hold(struct arrivals *a, bool full)
+void arrivals_offer_again(struct arrivals *a)
 {
-    a->held = full;
-    if (full) {
-        uv_poll_stop(&a->poll);
-    } else if (!uv_is_active((uv_handle_t *)&a->poll)) {
-        uv_poll_start(&a->poll, UV_READABLE, on_connection);
-        ask_next(a, WHOSE);
-        ask_next(a, IN_GROUP);
+    if (a->n[READY] > 0) {
+        uv_timer_start(&a->sweep, on_sweep, 0, SWEEP_MS);
     }
 }
 
 struct arrivals *arrivals_start(uv_loop_t *loop, int listening, const struct credentials *c,
-                                void (*take)(void *data, const struct caller *c), void *data)
+                                const struct arrivals_calls *calls)
 {
     struct arrivals *a = calloc(1, sizeof *a);
 
@@ -309,12 +348,11 @@ struct arrivals *arrivals_start(uv_loop_t *loop, int listening, const struct cre
     a->loop = loop;
     a->listening = listening;
     a->credentials = c;
-    a->take = take;
-    a->data = data;
+    a->calls = *calls;
     a->refs = 2;
     a->poll.data = a->sweep.data = a;
     uv_timer_init(loop, &a->sweep);
-    uv_timer_start(&a->sweep, on_sweep, SILENT_MS / 4, SILENT_MS / 4);
+    uv_timer_start(&a->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
     uv_unref((uv_handle_t *)&a->sweep);
     uv_poll_start(&a->poll, UV_READABLE, on_connection);
     return a;

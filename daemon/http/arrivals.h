@@ -1,9 +1,9 @@
 /* Connections to the HTTP port, from accept() to the first byte: does it begin with TLS, and, on
  * this machine, whose is it? Then libmicrohttpd gets them.
  *
- * Limits, which hold before anybody has said who he is: HTTP_CONNECTIONS_MAX in all, of which
- * ARRIVALS_MAX may be silent (the oldest makes room); ARRIVALS_TLS_PER_S handshakes a second, as
- * they cost time of the processor. Loop thread only. */
+ * Limits, which hold before a caller has shown a token: ARRIVALS_MAX may wait here, and
+ * ARRIVALS_TLS_PER_S a second may begin TLS, which costs processor time. Both are shared among
+ * sources (daemon/base/fair.h). Loop thread only. */
 #ifndef FLOTILLA_ARRIVALS_H
 #define FLOTILLA_ARRIVALS_H
 
@@ -11,9 +11,10 @@
 #include <sys/socket.h>
 #include <uv.h>
 
+#include "daemon/base/fair.h"
 #include "daemon/base/user.h"
 
-#define ARRIVALS_MAX 64
+#define ARRIVALS_MAX 256
 #define ARRIVALS_TLS_PER_S 100
 
 struct credentials;
@@ -28,15 +29,22 @@ struct caller
     bool local; /* both ends are on this machine */
     bool known; /* and the kernel has named the user */
     struct user user;
+    struct source source; /* the user if it is local, else the address */
 };
 
-/* listening: a socket, which is closed with the arrivals. take owns c->fd from then on. NULL: out
- * of memory. */
-struct arrivals *arrivals_start(uv_loop_t *loop, int listening, const struct credentials *c,
-                                void (*take)(void *data, const struct caller *c), void *data);
+struct arrivals_calls
+{
+    void *data;
+    bool (*make_room)(void *data, struct source source); /* false: the connection has to wait */
+    void (*take)(void *data, const struct caller *c);    /* owns c->fd from then on */
+};
 
-/* While it is full, nobody is let in: they wait in the kernel. */
-void arrivals_hold(struct arrivals *a, bool full);
+/* listening: a socket, which is closed with the arrivals. calls are copied. NULL: out of memory. */
+struct arrivals *arrivals_start(uv_loop_t *loop, int listening, const struct credentials *c,
+                                const struct arrivals_calls *calls);
+
+/* There may be room now: the connections that wait are offered again, never from within. */
+void arrivals_offer_again(struct arrivals *a);
 
 /* closed: later, once. */
 void arrivals_close(struct arrivals *a, void (*closed)(void *data), void *data);

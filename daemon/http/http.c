@@ -45,7 +45,8 @@
 /* A body that goes on for so long after its 413 is due is cut off. */
 #define BODY_ABORT_MAX (1u << 20)
 #define SWEEP_MS 1000
-#define HTTP_CONNECTIONS_SPARE 16
+#define BACKLOG (2 * HTTP_CONNECTIONS_MAX)
+#define NO_DEADLINE UINT64_MAX
 
 unsigned http_deadline_ms = 30000;
 
@@ -53,7 +54,7 @@ struct conn
 {
     struct conn *prev, *next;
     struct caller caller;
-    uint64_t deadline_ms;
+    struct fair_seat seat; /* its rank is the deadline, so the longest idle gives way first */
     bool outdated; /* it began with an older certificate */
 };
 
@@ -81,7 +82,7 @@ struct http
     bool on_network;
     uv_timer_t sweep; /* runs while there are connections or older servers */
     struct conn *conns;
-    unsigned n_conns;
+    struct fair_seats seats; /* of those that we have not hung up on */
     unsigned n_closing;
     bool stopping;
     void (*stop_cb)(void *data);
@@ -203,6 +204,9 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
     if (req == NULL) {
         return begin(cls, c, path, method, data);
     }
+    if (req->left) {
+        return MHD_NO;
+    }
     if (n > 0) {
         *upload_n = 0;
         return take_body(req, upload, n);
@@ -216,7 +220,7 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
 static void push_deadline(struct http *h, struct conn *conn)
 {
     if (conn != NULL) {
-        conn->deadline_ms = uv_now(h->loop) + http_deadline_ms;
+        conn->seat.rank = uv_now(h->loop) + http_deadline_ms;
     }
 }
 
@@ -274,7 +278,7 @@ void http_suspend(struct http_request *req)
 
     assert(!req->suspended);
     if (conn != NULL) {
-        conn->deadline_ms = UINT64_MAX;
+        conn->seat.rank = NO_DEADLINE;
     }
     req->suspended = true;
     req->prev = NULL;
@@ -363,16 +367,30 @@ static void stop_sweep_if_idle(struct http *h)
     }
 }
 
-/* Shutting the socket down makes MHD see its end, and close it. */
+/* Shutting the socket down makes MHD see its end in the next run, and close it. */
+static void hang_up(struct http *h, struct conn *conn)
+{
+    struct http_request *req = h->suspended;
+
+    while (req != NULL && conn_of(req->c) != conn) {
+        req = req->next;
+    }
+    if (req != NULL) {
+        req->left = true;
+        http_resume(req);
+    }
+    shutdown(conn->caller.fd, SHUT_RDWR);
+    fair_seat_leave(&h->seats, &conn->seat);
+}
+
 static void on_sweep(uv_timer_t *timer)
 {
     struct http *h = timer->data;
     uint64_t now = uv_now(h->loop);
 
     for (struct conn *conn = h->conns; conn != NULL; conn = conn->next) {
-        if (now >= conn->deadline_ms) {
-            shutdown(conn->caller.fd, SHUT_RDWR);
-            conn->deadline_ms = UINT64_MAX;
+        if (now >= conn->seat.rank) {
+            hang_up(h, conn);
         }
     }
     end_statements(h);
@@ -381,21 +399,25 @@ static void on_sweep(uv_timer_t *timer)
     stop_sweep_if_idle(h);
 }
 
-/* Who has moved nothing for longest makes room, so that there is always some. */
-static void make_room(struct http *h)
+/* The source that holds most gives up its longest idle connection. It loses a request under way
+ * only to a source that holds fewer; its own newcomer waits instead (false). */
+static bool make_room(void *data, struct source source)
 {
-    struct conn *idle = NULL;
+    struct http *h = data;
+    struct fair_seat newcomer = {.rank = NO_DEADLINE - 1};
+    const struct fair_seat *over;
 
-    for (struct conn *conn = h->conns; conn != NULL; conn = conn->next) {
-        if (conn->deadline_ms != UINT64_MAX &&
-            (idle == NULL || conn->deadline_ms <= idle->deadline_ms)) {
-            idle = conn;
-        }
+    fair_seat_take(&h->seats, &newcomer, source);
+    over = fair_seat_over(&h->seats, HTTP_CONNECTIONS_MAX);
+    fair_seat_leave(&h->seats, &newcomer);
+    if (over == &newcomer) {
+        return false;
     }
-    if (idle != NULL) {
-        idle->deadline_ms = 0;
-        uv_timer_start(&h->sweep, on_sweep, 0, SWEEP_MS);
+    if (over != NULL) {
+        hang_up(h, over->data);
+        for_each_server(h, server_run);
     }
+    return true;
 }
 
 static void conn_open(struct http *h, struct MHD_Connection *c, void **context)
@@ -415,9 +437,8 @@ static void conn_open(struct http *h, struct MHD_Connection *c, void **context)
     if (h->arriving != NULL && h->arriving->fd == info->connect_fd) {
         conn->caller = *h->arriving;
     }
-    if (h->n_conns++ >= HTTP_CONNECTIONS_MAX - HTTP_CONNECTIONS_SPARE) {
-        make_room(h);
-    }
+    conn->seat.data = conn;
+    fair_seat_take(&h->seats, &conn->seat, conn->caller.source);
     push_deadline(h, conn);
     conn->next = h->conns;
     if (h->conns != NULL) {
@@ -440,9 +461,9 @@ static void conn_close(struct http *h, struct conn *conn)
     if (conn->next != NULL) {
         conn->next->prev = conn->prev;
     }
-    h->n_conns--;
+    fair_seat_leave(&h->seats, &conn->seat);
     if (!h->stopping) {
-        arrivals_hold(h->arrivals, false);
+        arrivals_offer_again(h->arrivals);
         stop_sweep_if_idle(h);
     }
     free(conn);
@@ -512,7 +533,6 @@ static void arrived(void *data, const struct caller *c)
         server_run(s);
     }
     h->arriving = NULL;
-    arrivals_hold(h->arrivals, h->n_conns >= HTTP_CONNECTIONS_MAX);
 }
 
 /* ---- Start and stop ------------------------------------------------------ */
@@ -530,7 +550,7 @@ static int try_listen(const struct addrinfo *ai)
     }
     setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
     if (bind(fd, ai->ai_addr, ai->ai_addrlen) == 0 &&
-        listen(fd, HTTP_CONNECTIONS_MAX) == 0) {
+        listen(fd, BACKLOG) == 0) {
         return fd;
     }
     saved = errno;
@@ -621,6 +641,7 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
                const char *address, char *errmsg, size_t errmsg_n)
 {
     struct http *new = calloc(1, sizeof *new);
+    const struct arrivals_calls door = {.data = new, .make_room = make_room, .take = arrived};
     struct server_calls calls;
     int fd, rc;
 
@@ -637,7 +658,7 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
     new->on_network = is_on_network(fd);
     new->plain = server_start(loop, calls_of(new, &calls), NULL);
     new->arrivals = new->plain != NULL
-                        ? arrivals_start(loop, fd, n->credentials, arrived, new)
+                        ? arrivals_start(loop, fd, n->credentials, &door)
                         : NULL;
     if (new->arrivals == NULL) {
         close(fd);

@@ -31,7 +31,7 @@
 
 #include "daemon/base/status.h"
 
-#define HTTP_CONNECTIONS_MAX 256 /* further ones wait to be accepted */
+#define HTTP_CONNECTIONS_MAX 256 /* shared among sources; see make_room() */
 #define HTTP_BODY_MAX (64u << 10) /* but for /api/kv and SQL; 413 over it */
 #define HTTP_CONNECTION_MEMORY (32u << 10) /* headers, buffers; 431 over it */
 #define HTTP_TARGET_MAX ADDRESS_MAX

@@ -59,7 +59,7 @@ struct http_request
     struct kv_job *kv;     /* http_kv.c's; NULL: it is for another path */
     int kv_rc;             /* why its body could not be kept */
     bool suspended;
-    bool left;             /* the client has gone, while it was suspended */
+    bool left;             /* its connection has ended while it was suspended */
     struct http_request *prev, *next; /* of those suspended */
 };
 

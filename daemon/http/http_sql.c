@@ -88,9 +88,6 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
 
 enum MHD_Result http_sql(struct http_request *req, const char *name)
 {
-    if (req->left) {
-        return MHD_NO;
-    }
     if (req->kv == NULL) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down", "",
                               "this node does not take SQL now: ask another node");

@@ -15,11 +15,14 @@
 
 #define AT_ONCE_MAX 16 /* then a pause of 1 ms */
 #define IDLE_S 30u /* MHD's own timeout, from the last byte */
+#define CONNECTIONS_MAX (HTTP_CONNECTIONS_MAX + 16) /* some are on their way out */
 #define PRIORITIES "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2"
 
 struct server
 {
+    uv_loop_t *loop;
     struct MHD_Daemon *mhd;
+    struct fair_log log;
     uv_poll_t poll;
     uv_timer_t timer; /* MHD's timeout */
     uv_idle_t again;  /* one of 0 */
@@ -82,18 +85,23 @@ unsigned server_connections(const struct server *s)
 static void on_mhd_log(void *cls, const char *fmt, va_list ap)
     __attribute__((format(printf, 2, 0)));
 
-/* What MHD complains of is the client's doing: not worth more than debug. */
+/* What MHD complains of is the client's doing: not worth more than debug. It does not say
+ * which client, so all share one line in 10 s. */
 static void on_mhd_log(void *cls, const char *fmt, va_list ap)
 {
+    struct server *s = cls;
     char line[256];
 
-    (void)cls;
+    if (!fair_log_allows(&s->log, (struct source){SOURCE_UNKNOWN, 0}, fmt, 0, uv_now(s->loop))) {
+        return;
+    }
     vsnprintf(line, sizeof line, fmt, ap);
     line[strcspn(line, "\r\n")] = '\0';
     log_debug("http", "message=%s", log_quote(line));
 }
 
-static struct MHD_Daemon *start_mhd(const struct server_calls *calls, const struct bundle *b)
+static struct MHD_Daemon *start_mhd(struct server *s, const struct server_calls *calls,
+                                    const struct bundle *b)
 {
     struct MHD_OptionItem tls[] = {
         {MHD_OPTION_HTTPS_MEM_CERT, 0, b != NULL ? b->certificate : NULL},
@@ -104,8 +112,8 @@ static struct MHD_Daemon *start_mhd(const struct server_calls *calls, const stru
     return MHD_start_daemon(
         MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_USE_ERROR_LOG | MHD_ALLOW_SUSPEND_RESUME |
             (b != NULL ? MHD_USE_TLS : 0),
-        0, NULL, NULL, calls->answer, calls->data, MHD_OPTION_EXTERNAL_LOGGER, on_mhd_log, NULL,
-        MHD_OPTION_CONNECTION_LIMIT, HTTP_CONNECTIONS_MAX, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+        0, NULL, NULL, calls->answer, calls->data, MHD_OPTION_EXTERNAL_LOGGER, on_mhd_log, s,
+        MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)HTTP_CONNECTION_MEMORY, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S,
         MHD_OPTION_NOTIFY_COMPLETED, calls->completed, calls->data, MHD_OPTION_NOTIFY_CONNECTION,
         calls->connection, calls->data, MHD_OPTION_STRICT_FOR_CLIENT, 1, MHD_OPTION_ARRAY,
@@ -121,7 +129,8 @@ struct server *server_start(uv_loop_t *loop, const struct server_calls *calls,
     if (s == NULL) {
         return NULL;
     }
-    s->mhd = start_mhd(calls, bundle);
+    s->loop = loop;
+    s->mhd = start_mhd(s, calls, bundle);
     info = s->mhd != NULL ? MHD_get_daemon_info(s->mhd, MHD_DAEMON_INFO_EPOLL_FD) : NULL;
     /* The only step that can fail comes first: a handle could only be closed later. */
     if (info == NULL || uv_poll_init(loop, &s->poll, info->epoll_fd) != 0) {

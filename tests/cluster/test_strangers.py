@@ -4,22 +4,29 @@ connections, and find their own lines in the log.
 
 Everything is aimed at nodes that the test started, on 127.0.0.1, from other loopback addresses."""
 import contextlib
+import ctypes
+import http.client
 import itertools
+import os
 import re
+import select
+import signal
 import socket
 import ssl
 import struct
 import threading
+import unittest
 
 import harness
 from harness import wait_for
 from test_security import SecureTest
 
 TLS_BYTE = b"\x16"
+LIVEZ = b"GET /livez HTTP/1.1\r\nHost: localhost\r\n\r\n"
 PEER, GUEST, SECURE_GUEST = 2, 4, 5
 CLUSTER = 0xB59A8DCB67AF3CCB  # XXH3 of "flotilla"
 
-addresses = (f"127.0.{n // 250}.{n % 250 + 2}" for n in itertools.count())
+addresses = (f"127.0.{n // 250 % 250}.{n % 250 + 2}" for n in itertools.count())
 
 
 def hello(kind, sender, to=1, cluster=CLUSTER, identity=7, version=1):
@@ -30,6 +37,24 @@ def hello(kind, sender, to=1, cluster=CLUSTER, identity=7, version=1):
 
 def connect(port, source):
     return socket.create_connection(("127.0.0.1", port), 20 * harness.SLOWNESS, (source, 0))
+
+
+def is_served(s):
+    """One more request on a connection that stays open."""
+    with contextlib.suppress(OSError):
+        s.sendall(LIVEZ)
+        answer = http.client.HTTPResponse(s)
+        answer.begin()
+        return bool(answer.read())
+    return False
+
+
+def have_news(sockets):
+    """Those on which an answer or the end has come."""
+    poll = select.poll()
+    for s in sockets:
+        poll.register(s, select.POLLIN)
+    return len(poll.poll(0))
 
 
 def say(s, data):
@@ -89,12 +114,12 @@ class StrangersTest(SecureTest):
         harness.figure(f"{good} of {n} handshakes beside a flood")
         return good
 
-    def lines_during(self, work):
+    def lines_during(self, work, kind="level=(?:warn|error)"):
         """The lines that work() causes, and the number of 10 s periods that it touched."""
         before = len(self.node.log())
         with harness.Timed() as t:
             work()
-        lines = re.findall(r"level=(?:warn|error).*", self.node.log()[before:])
+        lines = re.findall(f"{kind}.*", self.node.log()[before:])
         harness.figure(f"{len(lines)} lines in {t.seconds:.1f} s")
         return lines, 1 + int((t.seconds + 1) / 10)
 
@@ -168,6 +193,81 @@ class TestCrowd(StrangersTest):
             s.sendall(hello(PEER, 9, to=2))
             self.assertEqual(s.recv(4), b"FLOA")
         self.assertRegex(self.node.log()[before:], "peer_refused peer=9 .*another node number")
+
+
+@unittest.skipUnless(os.geteuid() == 0, "only root can be another user")
+class TestHttpPort(StrangersTest):
+    """All connections are local, so they are counted by user. unit/test_arrivals has addresses."""
+    env = {"FLOTILLA_KV": "kv", "FLOTILLA_KV_QUEUE": "1000", "FLOTILLA_KV_TIMEOUT": "600s",
+           "FLOTILLA_LOG_LEVEL": "debug"}
+
+    def as_root(self):
+        return connect(self.node.http_port, "127.0.0.1")
+
+    def as_user(self, user=60001):
+        """From a new address each time. A socket belongs to its thread's user for files."""
+        ctypes.CDLL(None).setfsuid(user)
+        try:
+            return connect(self.node.http_port, next(addresses))
+        finally:
+            ctypes.CDLL(None).setfsuid(0)
+
+    def test_a_flood_leaves_handshakes_for_others(self):
+        with self.flood([lambda u=u: self.as_user(u) for u in (60001, 60002, 60003)]):
+            self.assertEqual(self.handshakes(self.as_root), 10)
+
+    def test_silent_connections_push_out_only_their_own(self):
+        slow = self.keep(self.as_root())
+        silent = [self.keep(self.as_user()) for _ in range(300)]
+        wait_for("some to be closed", lambda: have_news(silent))
+        self.assertTrue(is_served(slow))
+
+    def test_idle_connections_push_out_only_their_own(self):
+        mine = [self.keep(self.as_root()) for _ in range(20)]
+        self.assertTrue(all(map(is_served, mine)))
+        for _ in range(300):
+            self.assertTrue(is_served(self.keep(self.as_user())))
+        self.assertEqual(sum(map(is_served, mine)), 20)
+
+    def test_one_user_alone_may_have_all_connections(self):
+        theirs = [self.keep(self.as_user()) for _ in range(256)]
+        for _ in range(2):
+            self.assertEqual(sum(map(is_served, theirs)), 256)
+
+    def test_requests_under_way_give_way_only_to_others(self):
+        """256 wait for a worker that is stopped, and four more of the same user for room."""
+        wait_for("the worker", lambda: self.node.http("/api/kv")[0] == 200)
+        worker = int(re.findall(r"event=kv_worker_started .*pid=(\d+)", self.node.log())[-1])
+        request = ("GET /api/kv HTTP/1.1\r\nHost: localhost\r\n"
+                   f"Authorization: Bearer {self.token('read')}\r\n\r\n").encode()
+        theirs = [self.keep(self.as_user()) for _ in range(256)]
+        self.assertTrue(all(map(is_served, theirs)))
+        os.kill(worker, signal.SIGSTOP)
+        try:
+            for s in theirs:
+                s.sendall(request)
+            for _ in range(4):
+                theirs.append(self.keep(self.as_user()))
+                theirs[-1].sendall(request)
+            other = self.keep(self.as_user(60002))  # waits for its groups behind all of them
+            self.assertTrue(is_served(other))
+            wait_for("one to give way", lambda: have_news(theirs))
+            self.assertEqual(have_news(theirs), 1)
+        finally:
+            os.kill(worker, signal.SIGCONT)
+        for s in theirs[:256]:
+            s.close()
+        for s in theirs[256:]:
+            self.assertEqual(s.recv(12), b"HTTP/1.1 200")
+
+    def test_garbage_does_not_fill_the_debug_log(self):
+        def garbage():
+            for i in range(50):
+                say(self.as_user(), b"GET / HTTP/9.%d\r\n\r\n" % i)
+                say(self.as_user(), b"GET / HTTP/1.1\r\nno colon\r\n\r\n")
+
+        lines, periods = self.lines_during(garbage, "event=http ")
+        self.assertLessEqual(len(lines), 2 * periods)  # with TLS and without
 
 
 class TestWithoutCertificates(StrangersTest):

@@ -2,7 +2,8 @@
  * is silent makes room, who speaks gets through, and a list of users that does not answer holds
  * nobody up who does not need it.
  *
- * Whose a connection is, and who is in the group, is said here instead of by the system. */
+ * Whose a connection is, and who is in the group, is said here instead of by the system. Addresses
+ * from REMOTE on stand for other machines. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -22,6 +23,7 @@
 
 #define LIMIT_MS 10000
 #define STRANGER 1234
+#define REMOTE (INADDR_LOOPBACK + 0x10000)
 
 static uv_loop_t loop;
 static uv_timer_t ticker;
@@ -30,7 +32,7 @@ static struct sockaddr_in address;
 static struct pass certificate;
 static struct credentials credentials = {.dir = "/tmp", .pass = &certificate};
 static unsigned n_taken, n_trusted;
-static bool closed;
+static bool closed, full;
 
 /* ---- The system --------------------------------------------------------------------------- */
 
@@ -39,7 +41,8 @@ static sem_t list_answers;
 
 bool connection_is_local(const struct sockaddr_storage *from, const struct sockaddr_storage *to)
 {
-    return from->ss_family == to->ss_family;
+    (void)to;
+    return ntohl(((const struct sockaddr_in *)from)->sin_addr.s_addr) < REMOTE;
 }
 
 bool connection_owner(const struct sockaddr_storage *from, const struct sockaddr_storage *to,
@@ -63,6 +66,12 @@ void user_find_groups(struct user *u)
 
 /* ---- Both ends ------------------------------------------------------------------------------ */
 
+static bool make_room(void *data, struct source source)
+{
+    (void)data;
+    return !full || source.kind != SOURCE_USER;
+}
+
 static void take(void *data, const struct caller *c)
 {
     (void)data;
@@ -78,12 +87,13 @@ static void on_tick(uv_timer_t *timer)
 
 static int set_up(void **state)
 {
+    static const struct arrivals_calls calls = {.make_room = make_room, .take = take};
     socklen_t n = sizeof address;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
 
     (void)state;
     n_taken = n_trusted = 0;
-    closed = false;
+    closed = full = false;
     memset(is_strangers, 0, sizeof is_strangers);
     sem_init(&list_answers, 0, 0);
     address = (struct sockaddr_in){.sin_family = AF_INET,
@@ -95,7 +105,7 @@ static int set_up(void **state)
         getsockname(fd, (struct sockaddr *)&address, &n) != 0) {
         return -1;
     }
-    arrivals = arrivals_start(&loop, fd, &credentials, take, NULL);
+    arrivals = arrivals_start(&loop, fd, &credentials, &calls);
     return arrivals != NULL ? 0 : -1;
 }
 
@@ -116,12 +126,13 @@ static int tear_down(void **state)
 }
 
 /* says: its first byte; 0: it is silent. */
-static int client(char says, bool stranger)
+static int client_at(uint32_t ip, char says, bool stranger)
 {
-    struct sockaddr_in own;
+    struct sockaddr_in own = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(ip)};
     socklen_t n = sizeof own;
     int fd = socket(AF_INET, SOCK_STREAM, 0);
 
+    assert_int_equal(bind(fd, (struct sockaddr *)&own, n), 0);
     assert_int_equal(connect(fd, (struct sockaddr *)&address, sizeof address), 0);
     assert_int_equal(getsockname(fd, (struct sockaddr *)&own, &n), 0);
     is_strangers[ntohs(own.sin_port)] = stranger;
@@ -129,6 +140,11 @@ static int client(char says, bool stranger)
         assert_int_equal(write(fd, &says, 1), 1);
     }
     return fd;
+}
+
+static int client(char says, bool stranger)
+{
+    return client_at(INADDR_LOOPBACK, says, stranger);
 }
 
 static void wait_for(const unsigned *n, unsigned want)
@@ -182,6 +198,40 @@ static void test_the_oldest_silent_one_makes_room(void **state)
     close(last);
 }
 
+static void test_an_address_pushes_out_only_its_own(void **state)
+{
+    int slow = client_at(REMOTE, 0, false), fd[ARRIVALS_MAX + 1];
+
+    (void)state;
+    for (unsigned i = 0; i <= ARRIVALS_MAX; i++) {
+        fd[i] = client_at(REMOTE + 1 + i % 3, i == ARRIVALS_MAX ? 'G' : 0, false);
+    }
+    wait_for(&n_taken, 1);
+    assert_int_equal(write(slow, "G", 1), 1);
+    wait_for(&n_taken, 2);
+    for (unsigned i = 0; i <= ARRIVALS_MAX; i++) {
+        close(fd[i]);
+    }
+    close(slow);
+}
+
+static void test_one_that_waits_for_room_holds_up_no_other(void **state)
+{
+    int waits, other;
+
+    (void)state;
+    full = true;
+    waits = client('G', false);
+    other = client_at(REMOTE, 'G', false);
+    wait_for(&n_taken, 1);
+    assert_int_equal(n_trusted, 0);
+    full = false;
+    arrivals_offer_again(arrivals);
+    wait_for(&n_trusted, 1);
+    close(waits);
+    close(other);
+}
+
 static void test_no_answer_from_the_list_of_users(void **state)
 {
     int fd[100], mine;
@@ -209,6 +259,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_many_at_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_the_oldest_silent_one_makes_room, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_an_address_pushes_out_only_its_own, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_one_that_waits_for_room_holds_up_no_other, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_no_answer_from_the_list_of_users, set_up, tear_down),
     };
 
