@@ -68,6 +68,7 @@ trust_libtrust_a_SOURCES = \
     trust/bundle.c trust/bundle.h \
     trust/issue.c trust/issue.h \
     trust/pem.c trust/pem.h \
+    trust/guest_keys.c trust/guest_keys.h \
     trust/secret.c trust/secret.h \
     trust/token.c trust/token.h
 
@@ -123,6 +124,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/owner.c daemon/base/owner.h \
     daemon/base/owner_of.c daemon/base/owner_of.h \
     daemon/base/node.c daemon/base/node.h \
+    daemon/base/private_files.c daemon/base/private_files.h \
     daemon/base/samples.c daemon/base/samples.h \
     daemon/base/settings.c daemon/base/settings.h daemon/base/settings_impl.h \
     daemon/base/settings_file.c daemon/base/settings_names.c \
@@ -159,6 +161,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/transport.c daemon/raft/transport.h \
     daemon/raft/transport_accept.c daemon/raft/transport_conn.c \
     daemon/raft/transport_connect.c daemon/raft/transport_impl.h \
+    daemon/raft/transport_user.c \
     daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
     daemon/members/committed.c daemon/members/committed.h \
     daemon/members/encryption.c daemon/members/encryption.h \
@@ -207,6 +210,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/drain.c daemon/clients/drain.h \
     daemon/clients/node_status.c daemon/clients/node_status.h \
     daemon/clients/session.c daemon/clients/session.h \
+    daemon/clients/session_access.c \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \
     daemon/clients/session_ops.c \
     daemon/clients/group.c daemon/clients/group.h \

@@ -19,6 +19,7 @@
 #include "core/error.h"
 #include "core/nodefile.h"
 #include "trust/bundle.h"
+#include "trust/guest_keys.h"
 #include "trust/issue.h"
 #include "trust/secret.h"
 
@@ -234,17 +235,14 @@ static int check_authority(const struct bundle *b, const char *path)
 
 /* The daemon does it, too, but may be away for long: clients of its directory show the key to other
  * nodes then. */
-static int write_guest_key(const struct bundle *b, uint64_t identity, const char *dir,
-                           const struct stat *st)
+static int write_guest_keys(const struct bundle *b, uint64_t identity, const char *dir)
 {
-    char *path = format("%s/%s", dir, GUEST_KEY_FILE), text[GUEST_KEY_TEXT_BYTES];
-    int rc;
-
-    secret_print_for_guests(b->secrets.bytes[0], b->node, identity, text);
-    rc = write_for_node(path, text, st, 0640);
-    sodium_memzero(text, sizeof text);
-    free(path);
-    return rc;
+    if (guest_keys_update(dir, b->secrets.bytes[0], b->node, identity) != FLO_OK) {
+        complain("%s/%s: %s; run this as root, or as the directory's owner", dir, GUEST_KEY_FILE,
+                 strerror(errno));
+        return CLI_REFUSED;
+    }
+    return CLI_OK;
 }
 
 /* The daemon's user owns its directory, and has to own the key. */
@@ -263,7 +261,7 @@ static int install(const struct bundle *b, const char *from, const char *dir)
         rc = rc == CLI_OK ? check_authority(b, path) : rc;
         rc = rc == CLI_OK ? read_private(from, &text) : rc;
         if (rc == CLI_OK) {
-            rc = identity != 0 ? write_guest_key(b, identity, dir, &st) : CLI_OK;
+            rc = identity != 0 ? write_guest_keys(b, identity, dir) : CLI_OK;
             rc = rc == CLI_OK ? write_for_node(path, text, &st, 0600) : rc;
             issue_forget(text);
         }

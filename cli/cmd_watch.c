@@ -219,7 +219,7 @@ static void fill_node(struct snapshot_node *n, const struct fetch *f)
 {
     n->reachable = f->code == 200 && json_is_object(f->json);
     n->status = n->reachable ? json_incref(f->json) : NULL;
-    snprintf(n->error, sizeof n->error, "%s",
+    snprintf(n->error, sizeof n->error, "%.*s", (int)sizeof n->error - 1,
              f->code != 0 ? "it does not answer like a node" : f->error);
 }
 

@@ -49,7 +49,8 @@ int dirfile_write(const char *dir, const char *file, const char *text)
 
     dirfile_path(dir, file, path);
     snprintf(tmp, sizeof tmp, "%s.new", path);
-    fd = open(tmp, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0640);
+    (void)unlink(tmp); /* it may be a link */
+    fd = open(tmp, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0640);
     if (fd < 0) {
         return FLO_IO;
     }

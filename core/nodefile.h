@@ -37,6 +37,8 @@
 
 /* With certificates only (daemon/base/credentials.h). */
 #define GUEST_KEY_FILE "guest.key"
+#define DATABASE_KEY_SUFFIX ".db-key"
+#define NO_STRANGERS_FILE "no-strangers" /* directories of b32abfb and 29291c4 lack it */
 #define TLS_ONLY_FILE "tls-only"
 
 #define MEMBERS_MAX 9        /* of a cluster, at one time */

@@ -139,6 +139,10 @@ int replica_clear(struct replica *r, const char *dir, const char *name,
  * replaced them; what is open is still all there. */
 bool replica_in_place(const struct replica *r);
 
+/* Owner: if somebody has changed the mode or the group of the database file, give them to the files
+ * beside it. False, once for each change: this process may not. */
+bool replica_follow_mode(struct replica *r);
+
 /* Owner, fence in hand, nothing else under way: then make them anew, with the same content
  * at the same position. What somebody put in their place is set aside: kept, or "". After
  * an error r is as it was, or closed (impl is NULL): then they are there, and are to be

@@ -1,8 +1,8 @@
 /* Who may use a replica's files: their owner and their group, as far as the node's
  * directory lets them in. See replica_impl.h.
  *
- * SQLite gives -wal and -shm the mode of the database file, whatever the umask says, so
- * that file is made with the right one. */
+ * The database file decides. It is made with the right mode, whatever the umask says, and the
+ * files beside it follow when somebody changes its mode or its group. */
 #include <errno.h>
 #include <fcntl.h>
 #include <string.h>
@@ -46,6 +46,46 @@ void replica_claim(const struct replica_impl *im)
         let_group_write(path);
     }
     (void)mark_set(im->path);
+}
+
+bool replica_spread_mode(struct replica_impl *im)
+{
+    char path[PATH_BYTES + 8];
+    struct stat st;
+    mode_t mode;
+    bool all = true;
+
+    if (stat(im->path, &st) != 0) {
+        return true;
+    }
+    im->mode = st.st_mode & 0777;
+    im->group = st.st_gid;
+    mode = im->mode | S_IRUSR | S_IWUSR; /* the daemon must not lock itself out */
+    for (int i = 1; i < REPLICA_FILES; i++) {
+        replica_path(im, replica_suffixes[i], path);
+        if (lstat(path, &st) != 0 || !S_ISREG(st.st_mode)) {
+            continue;
+        }
+        if (st.st_gid != im->group && lchown(path, (uid_t)-1, im->group) != 0) {
+            all = false;
+        }
+        if ((st.st_mode & 0777) != mode && fchmodat(AT_FDCWD, path, mode, AT_SYMLINK_NOFOLLOW) != 0) {
+            all = false;
+        }
+    }
+    return all;
+}
+
+bool replica_follow_mode(struct replica *r)
+{
+    struct replica_impl *im = r->impl;
+    struct stat st;
+
+    if (stat(im->path, &st) != 0 || (uint64_t)st.st_ino != im->inodes[0] ||
+        ((st.st_mode & 0777) == im->mode && st.st_gid == im->group)) {
+        return true;
+    }
+    return replica_spread_mode(im);
 }
 
 int replica_denied(struct replica *r, int rc)

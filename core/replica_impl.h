@@ -30,6 +30,7 @@
 #define FLOTILLA_REPLICA_IMPL_H
 
 #include <sqlite3.h>
+#include <sys/types.h>
 
 #include "core/clock.h"
 #include "core/fence.h"
@@ -39,6 +40,7 @@
 #include "core/wal.h"
 
 #define PATH_BYTES 1024
+#define KEPT_MODE 0600 /* of a copy that is set aside: nobody knows whose text it has */
 
 /* What the names of a replica's files end with: "", "-wal", … */
 #define REPLICA_FILES 5
@@ -105,7 +107,8 @@ struct replica_impl
 {
     char path[PATH_BYTES]; /* of the database; the others are made from it */
     uint64_t inodes[REPLICA_FILES]; /* as opened; replica_restore.c */
-    unsigned mode;                  /* of the database file */
+    mode_t mode;                    /* of the database file */
+    gid_t group;
 
     /* replica_touched.c: the database file as we have left it */
     uint64_t stamp;          /* 0: not known */
@@ -185,6 +188,10 @@ void replica_set_base(struct replica *r, uint64_t hash);
  * read, since older releases left the files to their owner. Before the position is
  * stored, as that names the file's times. */
 void replica_claim(const struct replica_impl *im);
+
+/* Note the mode and the group of the database file, and give them to the files beside it. False:
+ * this process may not. */
+bool replica_spread_mode(struct replica_impl *im);
 
 /* The replica could not be opened: if a file is somebody else's, say whose. Returns rc. */
 int replica_denied(struct replica *r, int rc);

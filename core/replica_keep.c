@@ -97,6 +97,9 @@ static int copy_database(const struct keep *k)
     sqlite3 *to = NULL;
     int rc = sqlite_error(connection_open(k->source, KEEP_WAIT_MS, &from), NULL);
 
+    if (rc == FLO_OK && mknod(k->part, S_IFREG | KEPT_MODE, 0) != 0) {
+        rc = flo_file_error(errno);
+    }
     if (rc == FLO_OK) {
         rc = sqlite_error(connection_open(k->part, 0, &to), NULL);
     }
@@ -156,7 +159,7 @@ static int copy_wal(int from, int to, uint8_t *piece)
 
 static int create(const char *path)
 {
-    return open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0660);
+    return open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, KEPT_MODE);
 }
 
 /* rc: of writing to it. */

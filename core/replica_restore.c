@@ -23,6 +23,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/mark.h"
 #include "core/replica_impl.h"
 
 #define OPEN_WAIT_MS 500
@@ -41,9 +42,7 @@ static uint64_t inode_of(const struct replica_impl *im, const char *suffix)
 
 void replica_note_files(struct replica *r)
 {
-    struct stat st;
-
-    r->impl->mode = stat(r->impl->path, &st) == 0 ? st.st_mode & 0777 : 0660;
+    (void)replica_spread_mode(r->impl);
     for (int i = 0; i < REPLICA_FILES; i++) {
         r->impl->inodes[i] = inode_of(r->impl, replica_suffixes[i]);
     }
@@ -202,11 +201,14 @@ int replica_restore(struct replica *r, char kept[], size_t n)
         return write_error(r, ENOSPC);
     }
     replica_path(r->impl, "-new", path);
-    fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0660);
+    fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) {
         return write_error(r, errno);
     }
-    (void)fchmod(fd, r->impl->mode);
+    /* The mode must not open it to another group than the one that it was meant for. */
+    (void)fchmod(fd, fchown(fd, (uid_t)-1, r->impl->group) == 0 ? r->impl->mode
+                                                               : r->impl->mode & ~(mode_t)S_IRWXG);
+    (void)mark_set(path); /* or replica_claim() would give it the mode of a new one */
     rc = r->state == REPLICA_GOOD ? write_pages(r, fd) : FLO_OK;
     rc = rc != FLO_OK ? rc : set_aside(r, kept, n);
     rc = rc != FLO_OK ? rc : take_place(r, fd, path);

@@ -362,7 +362,9 @@ static void set_wal_aside(const struct replica_impl *im)
 
     replica_path(im, "-wal", wal);
     snprintf(kept, sizeof kept, "%s.kept-wal", im->path);
-    (void)rename(wal, kept);
+    if (rename(wal, kept) == 0) {
+        (void)chmod(kept, KEPT_MODE);
+    }
 }
 
 /* What cannot be used again goes, and with it what others have open. An emptied file would

@@ -245,6 +245,13 @@ static int check_identity(void *data, uint32_t id, uint64_t identity)
     return members_check(n->members, id, identity);
 }
 
+static int knows_identity(void *data, uint32_t id, uint64_t identity)
+{
+    const struct node *n = data;
+
+    return members_know(n->members, id, identity);
+}
+
 static const char *address_of(void *data, uint32_t id, unsigned attempt)
 {
     const struct node *n = data;
@@ -285,11 +292,11 @@ static int check_guest(void *data, uint32_t id)
 }
 
 static void guest_accepted(void *data, uint32_t id, struct channel *channel,
-                           uint16_t version)
+                           uint16_t version, const struct guest_scope *scope)
 {
     struct node *n = data;
 
-    guests_accept(n->guests, id, channel, version);
+    guests_accept(n->guests, id, channel, version, scope);
 }
 
 static void guest_refused(void *data, uint32_t id, int rc)
@@ -319,7 +326,7 @@ static int start_credentials(struct node *n)
     if (credentials_open(c, n->fresh, why) != FLO_OK) {
         return fail(n, n->settings.dir, why);
     }
-    return 0;
+    return encryption_check(n) == FLO_OK ? 0 : 2;
 }
 
 static int start_transport(struct node *n)
@@ -327,6 +334,7 @@ static int start_transport(struct node *n)
     const struct settings *s = &n->settings;
     struct transport_hooks hooks = {.data = n,
                                     .check_identity = check_identity,
+                                    .knows_identity = knows_identity,
                                     .heard_of = heard_of,
                                     .peer_accepted = peer_accepted,
                                     .check_guest = check_guest,
@@ -343,6 +351,7 @@ static int start_transport(struct node *n)
 
     if (rc == FLO_OK) {
         n->transport->credentials = n->credentials;
+        n->transport->other_users = encryption_other_users(n);
         n->transport->http = s->http;
         rc = transport_bind(n->transport);
     }

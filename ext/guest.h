@@ -63,6 +63,7 @@ struct guest_member
 struct guest
 {
     const char *dir; /* borrowed from the owner */
+    const char *database; /* the same; NULL: it is for any */
     struct frames frames;
     int connect_ms; /* GUEST_CONNECT_MS; tests change it */
     int grace_ms;   /* GUEST_GRACE_MS, for the answer to a CANCEL; tests, too */
@@ -70,6 +71,7 @@ struct guest
     struct identity_file self;    /* of the directory; node 0: not read yet */
     uint8_t key[SECURE_KEY_BYTES]; /* the directory's, to encrypt with */
     bool has_key;
+    bool key_of_database; /* it opens that database only */
     bool tls_only; /* nothing is said without it */
     struct guest_member *members; /* owned; live ones, this node among them */
     unsigned n_members;

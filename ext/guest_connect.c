@@ -90,16 +90,27 @@ static int read_self(const struct guest *g, struct identity_file *self)
     return rc == FLO_OK ? identity_parse(text, self) : rc;
 }
 
-/* Without the file, or with one that cannot be read, there is none. */
-static void read_key(struct guest *g)
+static bool read_key_file(struct guest *g, const char *file)
 {
-    char text[2 * SECURE_KEY_BYTES + 2], path[DIRFILE_PATH_BYTES];
+    char text[2 * SECURE_KEY_BYTES + 2];
     size_t n = 0;
 
-    g->has_key = dirfile_read(g->dir, GUEST_KEY_FILE, text, sizeof text) == FLO_OK &&
-                 sodium_hex2bin(g->key, sizeof g->key, text, 2 * SECURE_KEY_BYTES, NULL, &n,
-                                NULL) == 0 &&
-                 n == sizeof g->key;
+    return dirfile_read(g->dir, file, text, sizeof text) == FLO_OK &&
+           sodium_hex2bin(g->key, sizeof g->key, text, 2 * SECURE_KEY_BYTES, NULL, &n, NULL) == 0 &&
+           n == sizeof g->key;
+}
+
+/* A user who may not read the key for all databases may have that of this one. */
+static void read_key(struct guest *g)
+{
+    char path[DIRFILE_PATH_BYTES];
+
+    g->has_key = read_key_file(g, GUEST_KEY_FILE);
+    g->key_of_database = false;
+    if (!g->has_key && g->database != NULL) {
+        snprintf(path, sizeof path, "%s" DATABASE_KEY_SUFFIX, g->database);
+        g->has_key = g->key_of_database = read_key_file(g, path);
+    }
     dirfile_path(g->dir, TLS_ONLY_FILE, path);
     g->tls_only = access(path, F_OK) == 0;
 }
@@ -272,16 +283,19 @@ static int open_link(struct guest *g, struct guest_member *m, int64_t deadline)
 /* Send the hello; encrypted: with an offer behind it. */
 static int send_hello(struct guest *g, const struct guest_member *m, struct secure *secure)
 {
-    const struct hello h = {.version = HANDSHAKE_VERSION,
-                            .oldest = HANDSHAKE_OLDEST,
-                            .kind = secure != NULL ? HANDSHAKE_SECURE_GUEST : HANDSHAKE_GUEST,
-                            .sender = g->self.node,
-                            .to = m->id,
-                            .cluster = handshake_cluster(g->self.cluster),
-                            .identity = g->self.identity};
+    struct hello h = {.version = HANDSHAKE_VERSION,
+                      .oldest = HANDSHAKE_OLDEST,
+                      .kind = secure != NULL ? HANDSHAKE_SECURE_GUEST : HANDSHAKE_GUEST,
+                      .sender = g->self.node,
+                      .to = m->id,
+                      .cluster = handshake_cluster(g->self.cluster),
+                      .identity = g->self.identity};
     uint8_t hello[HELLO_BYTES + SECURE_PROOF_BYTES];
     size_t n = HELLO_BYTES;
 
+    if (g->key_of_database) {
+        snprintf(h.address, sizeof h.address, "%s", g->database);
+    }
     handshake_encode_hello(&h, hello);
     if (secure != NULL) {
         secure_offer(secure, g->key, hello, hello + HELLO_BYTES);

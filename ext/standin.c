@@ -47,6 +47,7 @@ struct standin *standin_of(struct replicated *r)
         }
         s->pid = this_process();
         guest_init(&s->guest, r->dir);
+        s->guest.database = r->db;
         r->standin = s;
     }
     return s;

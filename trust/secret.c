@@ -2,6 +2,7 @@
 #include "trust/secret.h"
 
 #include <sodium.h>
+#include <string.h>
 
 #include "core/buf.h"
 
@@ -32,14 +33,15 @@ void secret_for_guests(const uint8_t secret[SECRET_BYTES], uint32_t node, uint64
     sodium_memzero(all, sizeof all);
 }
 
-void secret_print_for_guests(const uint8_t secret[SECRET_BYTES], uint32_t node, uint64_t identity,
-                             char text[GUEST_KEY_TEXT_BYTES])
+void secret_for_database(const uint8_t all[SECRET_BYTES], const char *database,
+                         uint8_t key[SECRET_BYTES])
 {
-    uint8_t key[SECRET_BYTES];
+    crypto_generichash_state state;
 
-    secret_for_guests(secret, node, identity, key);
-    sodium_bin2hex(text, GUEST_KEY_TEXT_BYTES, key, sizeof key);
-    text[2 * SECRET_BYTES] = '\n';
-    text[2 * SECRET_BYTES + 1] = '\0';
-    sodium_memzero(key, sizeof key);
+    /* The prefix keeps it apart from the proofs that are made with the same key. */
+    crypto_generichash_init(&state, all, SECRET_BYTES, SECRET_BYTES);
+    crypto_generichash_update(&state, (const uint8_t *)"database ", 9);
+    crypto_generichash_update(&state, (const uint8_t *)database, strlen(database));
+    crypto_generichash_final(&state, key, SECRET_BYTES);
+    sodium_memzero(&state, sizeof state);
 }

@@ -25,9 +25,8 @@ void secret_for_tokens(const uint8_t secret[SECRET_BYTES], uint8_t key[SECRET_BY
 void secret_for_guests(const uint8_t secret[SECRET_BYTES], uint32_t node, uint64_t identity,
                        uint8_t key[SECRET_BYTES]);
 
-/* The same as its file has it, guest.key in the directory: 64 hexadecimal digits, and a newline. */
-#define GUEST_KEY_TEXT_BYTES (2 * SECRET_BYTES + 2)
-void secret_print_for_guests(const uint8_t secret[SECRET_BYTES], uint32_t node, uint64_t identity,
-                             char text[GUEST_KEY_TEXT_BYTES]);
+/* The key of whoever may write one database there; all: secret_for_guests(). */
+void secret_for_database(const uint8_t all[SECRET_BYTES], const char *database,
+                         uint8_t key[SECRET_BYTES]);
 
 #endif

@@ -18,6 +18,7 @@
 #include "core/error.h"
 #include "core/nodefile.h"
 #include "daemon/base/log.h"
+#include "trust/guest_keys.h"
 
 #define LOOK_MS 1000
 #define DAY_S 86400
@@ -77,20 +78,9 @@ static int check_owner(const struct credentials *c, const struct bundle *b, char
     return FLO_IDENTITY;
 }
 
-static int write_guest_key(const struct credentials *c, const struct bundle *b, char *why)
+static int write_guest_keys(const struct credentials *c, const struct pass *p)
 {
-    char text[GUEST_KEY_TEXT_BYTES], old[GUEST_KEY_TEXT_BYTES + 1];
-    int rc = FLO_OK;
-
-    secret_print_for_guests(b->secrets.bytes[0], c->node, c->identity, text);
-    if (dirfile_read(c->dir, GUEST_KEY_FILE, old, sizeof old) != FLO_OK || strcmp(old, text) != 0) {
-        rc = dirfile_write(c->dir, GUEST_KEY_FILE, text);
-    }
-    if (rc != FLO_OK) {
-        snprintf(why, BUNDLE_WHY_BYTES, "%.250s/%s: %s", c->dir, GUEST_KEY_FILE, strerror(errno));
-    }
-    sodium_memzero(text, sizeof text);
-    return rc;
+    return guest_keys_update(c->dir, p->bundle.secrets.bytes[0], c->node, c->identity);
 }
 
 /* FLO_NOTFOUND: there is no file. */
@@ -113,8 +103,10 @@ static int pass_read(const struct credentials *c, struct pass **out, char *why)
     if (rc == FLO_OK) {
         rc = make_tls(p, why);
     }
-    if (rc == FLO_OK) {
-        rc = write_guest_key(c, &p->bundle, why);
+    /* A group that the daemon is not in costs that database its key, and no more: see looked(). */
+    if (rc == FLO_OK && write_guest_keys(c, p) != FLO_OK && errno != EPERM) {
+        snprintf(why, BUNDLE_WHY_BYTES, "%.250s/%s: %s", c->dir, GUEST_KEY_FILE, strerror(errno));
+        rc = FLO_IO;
     }
     if (rc != FLO_OK) {
         pass_drop(p);
@@ -140,6 +132,8 @@ struct look
     struct stat before, now;
     bool changed;
     int rc;
+    int keys_error;      /* errno of writing the guests' keys */
+    struct pass *in_use; /* a reference; may be NULL */
     struct pass *pass;
     char why[BUNDLE_WHY_BYTES];
 };
@@ -168,6 +162,9 @@ static void look(uv_work_t *work)
     l->changed = !same_file(&l->before, &l->now);
     if (l->changed) {
         l->rc = pass_read(l->owner, &l->pass, l->why);
+    }
+    if (l->pass == NULL && l->in_use != NULL) { /* a database's mode may have changed */
+        l->keys_error = write_guest_keys(l->owner, l->in_use) != FLO_OK ? errno : 0;
     }
 }
 
@@ -202,6 +199,13 @@ static void looked(uv_work_t *work, int status)
     struct credentials *c = l->owner;
 
     c->look = NULL;
+    pass_drop(l->in_use);
+    if (l->keys_error != 0 && l->keys_error != c->keys_error) {
+        log_warn("guest_keys_not_written", "reason=%s hint=\"applications may be unable to write "
+                 "while this daemon is down: it needs room on the disk, and to be in the group of "
+                 "each database\"", log_quote(strerror(l->keys_error)));
+    }
+    c->keys_error = l->keys_error;
     if (status == 0 && l->changed && !c->closing) {
         take(c, l);
     } else {
@@ -235,10 +239,12 @@ static void on_timer(uv_timer_t *timer)
     }
     l->owner = c;
     l->before = c->seen;
+    l->in_use = c->pass != NULL ? pass_take(c->pass) : NULL;
     l->work.data = l;
     if (uv_queue_work(timer->loop, &l->work, look, looked) == 0) {
         c->look = l;
     } else {
+        pass_drop(l->in_use);
         free(l);
     }
 }

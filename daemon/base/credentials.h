@@ -6,8 +6,8 @@
  *   "tls-only", too  nothing else any more. A node that has the file before it is in a cluster
  *                    has this from the beginning
  *
- * "guest.key" is derived from it: what a client of this directory shows to other nodes while its
- * own is away (core/secure.h). Who may use the databases may read it. */
+ * The keys that clients of this directory show to other nodes while its daemon is away are derived
+ * from it, and kept up to date here (trust/guest_keys.h). */
 #ifndef FLOTILLA_CREDENTIALS_H
 #define FLOTILLA_CREDENTIALS_H
 
@@ -44,6 +44,7 @@ struct credentials
     void *data;
     struct stat seen;           /* the file, when it was read whole */
     char why[BUNDLE_WHY_BYTES]; /* why it could not be read since; said once */
+    int keys_error;             /* errno of writing the guests' keys; said once */
     int64_t warned_at; /* that it expires; seconds */
     uv_timer_t timer;
     struct look *look; /* on a thread; NULL: none */

@@ -52,6 +52,9 @@ const struct setting settings_table[] = {
      "host:port for HTTP; default: this member's host, one port above", FIXED},
     {"http-names", STRING, TEXT(http_names), "", 0, 0,
      "names, separated by commas, that browsers may call this node by, beside its addresses", LIVE},
+    {"insecure", SWITCH, AT(insecure), 0, "no", 0, 0,
+     "without a certificate, listen on the network all the same: whoever reaches the ports can "
+     "read and change everything", FIXED},
     {"heartbeat", MS, AT(heartbeat_ms), 0, "50", 10, 60000,
      "interval of the leader's heartbeats", FIXED},
     {"election", MS, AT(election_ms), 0, "500", 40, 600000,

@@ -40,6 +40,7 @@ struct settings
     bool join;                       /* --join: no bootstrap; false */
     bool new_cluster;                /* --new-cluster: not all members must be
                                         there to begin one; false */
+    bool insecure;                   /* --insecure: strangers may come in; false */
     char recover[64];                /* --recover show|TOKEN; "": start */
     uint32_t heartbeat_ms;           /* 50 */
     uint32_t election_ms;            /* 500; at least 4 × heartbeat */

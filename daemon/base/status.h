@@ -162,7 +162,7 @@ struct encryption_status
 {
     bool certificate; /* it has one, and encrypts with whoever can */
     bool required;    /* and speaks to nobody without */
-    bool open; /* it speaks to strangers without, beyond its own machine */
+    bool open; /* it speaks to strangers without */
     int64_t expires_ms; /* UTC; 0: no certificate */
 };
 

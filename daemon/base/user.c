@@ -82,45 +82,46 @@ static bool in_group(const struct user *u, gid_t group)
     return false;
 }
 
-/* The ACL_READ, ACL_WRITE and ACL_EXECUTE that a file gives to this user by name or by a group;
- * -1: the user is one of the others. */
-static int given(const struct user *u, const char *path, const struct stat *st)
+/* wanted: of ACL_READ, ACL_WRITE and ACL_EXECUTE. */
+static bool allows(const struct user *u, const char *path, const struct stat *st, unsigned wanted)
 {
     struct
     {
         struct posix_acl_xattr_header head;
         struct posix_acl_xattr_entry entries[ACL_ENTRIES_MAX];
     } acl;
-    int mask = (int)(st->st_mode >> 3) & 7, bits = -1;
+    unsigned mask = (st->st_mode & S_IRWXG) >> 3;
+    bool is_other = true;
     ssize_t n;
 
     if (u->id == st->st_uid) {
-        return (int)(st->st_mode >> 6) & 7;
+        return (st->st_mode >> 6 & wanted) == wanted;
     }
-    n = getxattr(path, "system.posix_acl_access", &acl, sizeof acl);
+    n = mask != 0 ? getxattr(path, "system.posix_acl_access", &acl, sizeof acl) : 0;
+    if (n < 0 && errno == ERANGE) {
+        return false;
+    }
     if (n < (ssize_t)sizeof acl.head) {
-        return n < 0 && errno == ERANGE ? 0 : in_group(u, st->st_gid) ? mask : -1;
+        return ((in_group(u, st->st_gid) ? mask : st->st_mode) & wanted) == wanted;
     }
     for (size_t i = 0; i < ((size_t)n - sizeof acl.head) / sizeof acl.entries[0]; i++) {
         unsigned tag = le16toh(acl.entries[i].e_tag), id = le32toh(acl.entries[i].e_id);
-        int allowed = le16toh(acl.entries[i].e_perm) & mask;
+        bool enough = (le16toh(acl.entries[i].e_perm) & mask & wanted) == wanted;
+        bool by_group = (tag == ACL_GROUP_OBJ && in_group(u, st->st_gid)) ||
+                        (tag == ACL_GROUP && in_group(u, id));
 
-        if (tag == ACL_USER && id == u->id) {
-            return allowed;
+        if ((tag == ACL_USER && id == u->id) || (by_group && enough)) {
+            return enough;
         }
-        if ((tag == ACL_GROUP_OBJ && in_group(u, st->st_gid)) ||
-            (tag == ACL_GROUP && in_group(u, id))) {
-            bits = (bits < 0 ? 0 : bits) | allowed;
-        }
+        is_other = is_other && !by_group;
     }
-    return bits;
+    return is_other && (st->st_mode & wanted) == wanted;
 }
 
 static enum role role_for_database(const struct user *u, const char *dir, const char *database)
 {
     char path[DIRFILE_PATH_BYTES];
     struct stat st;
-    int bits;
 
     snprintf(path, sizeof path, "%s/%s.db", dir, database);
     if (stat(path, &st) != 0) {
@@ -130,17 +131,14 @@ static enum role role_for_database(const struct user *u, const char *dir, const 
             return errno == ENOENT ? ROLE_WRITE : ROLE_MONITOR;
         }
     }
-    bits = given(u, path, &st);
-    if (bits < 0) {
-        bits = (int)st.st_mode & 7;
-    }
-    return (bits & ACL_READ) == 0 ? ROLE_MONITOR : (bits & ACL_WRITE) == 0 ? ROLE_READ : ROLE_WRITE;
+    return allows(u, path, &st, ACL_READ | ACL_WRITE) ? ROLE_WRITE
+           : allows(u, path, &st, ACL_READ)           ? ROLE_READ
+                                                      : ROLE_MONITOR;
 }
 
 enum role user_role(const struct user *u, const char *dir, const char *database)
 {
     struct stat st;
-    int bits;
 
     if (user_is_ours(u->id)) {
         return ROLE_ADMIN;
@@ -151,8 +149,8 @@ enum role user_role(const struct user *u, const char *dir, const char *database)
     if (u->id == st.st_uid) {
         return ROLE_ADMIN;
     }
-    bits = given(u, dir, &st);
-    if (bits < 0 || (bits & ACL_EXECUTE) == 0) {
+    st.st_mode &= ~(mode_t)S_IRWXO; /* a directory that everybody may enter gives nobody a role */
+    if (!allows(u, dir, &st, ACL_EXECUTE)) {
         return ROLE_NONE;
     }
     return database[0] != '\0' ? role_for_database(u, dir, database) : ROLE_MONITOR;

@@ -267,6 +267,9 @@ static void on_message(struct link *l, const struct wire_msg *m)
         link_close(l, FLO_PROTOCOL);
         return;
     }
+    if (!session_permits(s, m)) {
+        return;
+    }
     if (s->txn != NULL) {
         s->txn->watch.spoke = true;
     }

@@ -1,6 +1,6 @@
 /* What the parts of the session module share: session.c (connections and write
  * transactions), session_ops.c (requests that wait), session_tables.c (rows for
- * the virtual tables, admin verbs). */
+ * the virtual tables, admin verbs), session_access.c (what a client may ask). */
 #ifndef FLOTILLA_SESSION_IMPL_H
 #define FLOTILLA_SESSION_IMPL_H
 
@@ -38,6 +38,7 @@ struct session
     uint32_t pid;
     uint32_t said_pid; /* as it knows itself */
     uint32_t seen_pid; /* 0: it is in another pid namespace, and pid what it says */
+    char writable[DB_NAME_MAX + 1]; /* the last database that its user was allowed to write */
     struct txn *txn; /* on its own once abandoned */
     uint64_t lock_request, commit_request;
     uint64_t alive_at; /* uv_now(): the client was told so */
@@ -94,6 +95,9 @@ void session_tell_lame_duck(struct session *s);
 
 /* The same: does its client notice when it ends? */
 bool session_is_busy(const struct session *s);
+
+/* session_access.c: may its user ask this? False: the request was refused, and answered. */
+bool session_permits(struct session *s, const struct wire_msg *m);
 
 /* session_tables.c */
 void session_table(struct session *s, const struct wire_msg *m);

@@ -2,7 +2,7 @@
  * mv of all of them, on one node.
  *
  *  - each LOOK_MS a look whether they are where they were opened; and whether somebody has
- *    written to them, which is db_overwritten.c's
+ *    written to them, which is db_overwritten.c's; and whether their mode has changed
  *  - no: nothing more is applied to them; the client that has the fence ends
  *  - the worker writes the content to new files, out of the old ones that are open here
  *    (core/replica_restore.c): no other node is needed, and a cluster of one has none
@@ -100,8 +100,13 @@ static void restore(struct db *db)
 static void look_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
-    const struct replica *r = &j->db->replica;
+    struct replica *r = &j->db->replica;
 
+    if (r->impl != NULL && !replica_follow_mode(r)) {
+        log_warn("mode_not_followed", "db=%s hint=\"the files beside it keep their old group or "
+                 "mode, which this daemon may not change: as root, change all of %s.db* alike\"",
+                 j->db->name, j->db->name);
+    }
     j->rc = r->impl == NULL             ? FLO_OK
             : replica_is_overwritten(r) ? FLO_CORRUPT
             : replica_is_touched(r)     ? FLO_MISMATCH

@@ -112,12 +112,17 @@ static void check_encryption(struct checks *c, const struct node_status *s)
     if (c->detail != ALL_CHECKS) {
         return;
     }
-    check(c, "encryption", !e->open, '!',
-          e->certificate ? "not required yet: whoever reaches this node's ports can read and change "
-                           "everything; see 'flotilla cert require'"
-                         : "none: whoever reaches this node's ports can read and change everything; "
-                           "see 'flotilla cert --help'",
-          NULL);
+    if (e->open || e->required) {
+        check(c, "encryption", e->required, '!',
+              e->certificate ? "not required yet: whoever reaches this node's ports can read and "
+                               "change everything; see 'flotilla cert require'"
+                             : "none: whoever reaches this node's ports can read and change "
+                               "everything; see 'flotilla cert --help'",
+              NULL);
+    } else if (c->cb == NULL) {
+        fprintf(c->f, "[+]encryption %s: this node listens on loopback only, and serves the owner "
+                "and the group of its directory\n", e->certificate ? "not required" : "none");
+    }
     if (e->certificate) {
         if (days < 0) {
             snprintf(why, sizeof why, "has expired: " RENEW);

@@ -115,10 +115,10 @@ int journal_replace(struct journal *j, const char *dir, const struct journal_con
     int rc;
 
     snprintf(begun, sizeof begun, "%s.new", dir);
-    rc = mkdir(begun, 0750);
+    rc = mkdir(begun, 0700);
     if (rc != 0 && errno == EEXIST) {
         /* Of a replacement that was cut short: it may be the old log. */
-        rc = set_aside(begun, dir, kind, kept, kept_size) == FLO_OK ? mkdir(begun, 0750) : -1;
+        rc = set_aside(begun, dir, kind, kept, kept_size) == FLO_OK ? mkdir(begun, 0700) : -1;
     }
     if (rc != 0) {
         rc = flo_file_error(errno);

@@ -491,7 +491,7 @@ int format1_read(const char *dir, format1_covers covers, struct journal_content 
 
 static int write_door(int dir, const uint8_t *bytes, size_t n)
 {
-    int fd = openat(dir, "metadata.new", O_WRONLY | O_CREAT | O_CLOEXEC, 0640);
+    int fd = openat(dir, "metadata.new", O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
     int rc = FLO_OK;
 
     if (fd < 0) {

@@ -114,7 +114,7 @@ static int open_begun(struct journal *j)
     if (renameat(j->dir, JOURNAL_ROOM, j->dir, JOURNAL_BEGUN) != 0 && errno != ENOENT) {
         return -1;
     }
-    return openat(j->dir, JOURNAL_BEGUN, O_RDWR | O_CREAT | O_CLOEXEC | O_DSYNC, 0640);
+    return openat(j->dir, JOURNAL_BEGUN, O_RDWR | O_CREAT | O_CLOEXEC | O_DSYNC, 0600);
 }
 
 int journal_open_direct(const struct journal *j, const char *name)
@@ -247,7 +247,7 @@ int journal_prepare(int dir, uint64_t bytes)
     if (faccessat(dir, JOURNAL_ROOM, F_OK, 0) == 0) {
         return FLO_OK;
     }
-    fd = openat(dir, JOURNAL_ZEROS, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0640);
+    fd = openat(dir, JOURNAL_ZEROS, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) {
         return flo_file_error(errno);
     }

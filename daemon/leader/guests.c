@@ -15,6 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/entry.h"
 #include "core/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/descriptors.h"
@@ -26,6 +27,8 @@
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/raft/transport.h"
+#include "trust/guest_keys.h"
 
 #define NOTE_QUIET_MS 60000
 #define LOOK_MS 1000
@@ -41,6 +44,8 @@ struct guest_link
     struct guest_link *prev, *next;
     uint32_t number;
     uint32_t member;
+    struct guest_scope scope;
+    char permitted[DB_NAME_MAX + 1]; /* the last database that was found in its scope */
     uint64_t greet_by;  /* uv_now(); 0: it was greeted */
     uint64_t active_at; /* last message, or answer */
     uint64_t due[DUE_KINDS]; /* request numbers; 0: none */
@@ -238,15 +243,83 @@ static void tell_outcome(struct guest_link *l, const struct wire_msg *m)
                 db != NULL ? "" : "no such database");
 }
 
+/* Several records must all be of one database, or the leader refuses them. */
+static const char *database_of_records(struct wire_blob records, struct record *first)
+{
+    struct cursor c = cursor_of(records.data, records.len);
+    const void *bytes;
+    size_t n;
+
+    return entry_next(&c, &bytes, &n) == FLO_OK && record_decode(bytes, n, first) == FLO_OK
+               ? first->db
+               : "";
+}
+
+/* NULL: the message is about an earlier one of this link, or shows no content. */
+static const char *database_of(const struct wire_msg *m, struct record *first)
+{
+    switch (m->type) {
+        case MSG_PEER_LOCK:
+            return m->peer_lock.db;
+        case MSG_GUEST_READ:
+            return m->guest_read.db;
+        case MSG_PROPOSE:
+            return database_of_records(m->propose.record, first);
+        case MSG_PROPOSE_ALL:
+            return database_of_records(m->propose_all.records, first);
+        case MSG_PARCEL:
+            return m->parcel.db;
+        case MSG_RESYNC_BEGIN:
+            return m->resync_begin.db;
+        default:
+            return NULL;
+    }
+}
+
+static int check_scope(struct guest_link *l, const struct wire_msg *m)
+{
+    struct node *n = l->owner->node;
+    struct record first;
+    const struct db *db;
+    const char *name;
+
+    if (l->scope.database[0] == '\0' && !l->scope.of_group) {
+        return FLO_OK;
+    }
+    name = database_of(m, &first);
+    if (name == NULL || (name[0] != '\0' && strcmp(name, l->permitted) == 0)) {
+        return FLO_OK;
+    }
+    if (!db_name_valid(name) ||
+        (l->scope.database[0] != '\0' && strcmp(name, l->scope.database) != 0)) {
+        return FLO_INVALID;
+    }
+    db = db_find(n, name);
+    if (db == NULL) {
+        return FLO_OK; /* the leader says that it is unknown */
+    }
+    if (l->scope.of_group && !database_is_for_group(n->settings.dir, name)) {
+        return db->state == DB_IS_OPENING ? FLO_BUSY : FLO_INVALID; /* it may have no file yet */
+    }
+    snprintf(l->permitted, sizeof l->permitted, "%s", db->name);
+    return FLO_OK;
+}
+
 static void on_message(struct link *link, const struct wire_msg *m)
 {
     struct guest_link *l = link->data;
     struct node *n = l->owner->node;
+    int rc;
 
     if (n->closing) {
         return;
     }
     l->active_at = now(l->owner);
+    rc = check_scope(l, m);
+    if (rc != FLO_OK) {
+        send_result(l, m->request, rc, 0, "permission denied: this user may not write that database");
+        return;
+    }
     switch (m->type) {
         case MSG_PEER_LOCK:
             if (is_taken(l, DUE_LOCK, m->request)) {
@@ -350,7 +423,7 @@ int guests_check(const struct guests *g)
 }
 
 void guests_accept(struct guests *g, uint32_t member, struct channel *channel,
-                   uint16_t version)
+                   uint16_t version, const struct guest_scope *scope)
 {
     struct guest_link *l = guests_check(g) == FLO_OK ? calloc(1, sizeof *l)
                                                      : NULL;
@@ -361,6 +434,7 @@ void guests_accept(struct guests *g, uint32_t member, struct channel *channel,
     }
     l->owner = g;
     l->member = member;
+    l->scope = *scope;
     l->number = g->next_number++;
     l->active_at = now(g);
     l->greet_by = now(g) + GREET_MS;

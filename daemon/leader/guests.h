@@ -16,6 +16,7 @@
  *     PAGES_ACK                        member's
  *   OUTCOME                       -->  answered from the chain, as a session's
  *
+ * A request for a database outside of the link's scope (transport.h) is refused.
  * Anything else ends it, with one line in the log. To leader.c and resync.c a
  * guest link is a number that no node has, and that is never used twice while
  * the process lives; peers_send() routes what is said to such a number here.
@@ -45,6 +46,7 @@
 struct channel;
 struct node;
 struct guest_link;
+struct guest_scope;
 
 /* When a line about that node's guests was last written. */
 struct guest_note
@@ -71,7 +73,7 @@ int guests_check(const struct guests *g);
 
 /* A channel whose handshake is done; this module's now. */
 void guests_accept(struct guests *g, uint32_t member, struct channel *channel,
-                   uint16_t version);
+                   uint16_t version, const struct guest_scope *scope);
 
 /* Send to the link of that number. FLO_NOLEADER: it is gone. Else
  * link_send's. */

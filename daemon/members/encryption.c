@@ -1,12 +1,16 @@
 /* How a cluster comes to encrypt; see encryption.h. */
 #include "daemon/members/encryption.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/address.h"
+#include "core/dirfile.h"
 #include "core/error.h"
+#include "core/nodefile.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
@@ -48,13 +52,52 @@ static bool is_required(const struct credentials *c)
     return c->pass != NULL && c->tls_only;
 }
 
+static const char *members_port(const struct settings *s)
+{
+    return s->listen[0] != '\0' ? s->listen : settings_self(s)->address;
+}
+
 static bool is_open(const struct node *n)
 {
     const struct settings *s = &n->settings;
-    const char *listen = s->listen[0] != '\0' ? s->listen : settings_self(s)->address;
 
     return !is_required(n->credentials) &&
-           !(address_is_loopback(listen) && address_is_loopback(s->http));
+           (s->insecure || !address_is_loopback(members_port(s)) || !address_is_loopback(s->http));
+}
+
+/* Made by a release that let strangers in without being asked to? */
+static bool is_old_installation(const struct node *n)
+{
+    char path[DIRFILE_PATH_BYTES];
+
+    dirfile_path(n->settings.dir, NO_STRANGERS_FILE, path);
+    return access(path, F_OK) != 0 && errno == ENOENT;
+}
+
+int encryption_check(struct node *n)
+{
+    const struct settings *s = &n->settings;
+
+    if (!is_open(n) || s->insecure || is_old_installation(n)) {
+        return FLO_OK;
+    }
+    snprintf(n->errmsg, sizeof n->errmsg,
+             "%.80s is on the network, and whoever reaches it could read and change everything. "
+             "%s; see %.150s. On a network that you trust, set insecure (--insecure) instead",
+             address_is_loopback(s->http) ? members_port(s) : s->http,
+             n->credentials->pass != NULL
+                 ? "Start it with insecure until 'flotilla cert require' has closed the cluster"
+                 : "Give this node a certificate: 'flotilla cert node', then 'flotilla cert install'",
+             manual_page("security.md"));
+    return FLO_OPENLY;
+}
+
+enum other_users encryption_other_users(const struct node *n)
+{
+    if (n->settings.insecure || !address_is_loopback(members_port(&n->settings))) {
+        return OTHERS_ARE_ANYTHING;
+    }
+    return is_old_installation(n) ? OTHERS_ARE_MEMBERS : OTHERS_ARE_GUESTS;
 }
 
 static void warn_of_strangers(const struct node *n)

@@ -17,6 +17,7 @@
 #include "core/nodefile.h"
 #include "daemon/base/manual.h"
 #include "daemon/base/node.h"
+#include "daemon/base/private_files.h"
 #include "daemon/base/usable.h"
 
 #define LOCK_WAIT_MS 2000
@@ -93,7 +94,10 @@ static int make_identity(struct node *n)
             return fail(n, n->settings.dir, "no random numbers");
         }
     } while (n->identity == 0);
-    if (write_identity(n, false) != FLO_OK) {
+    if (dirfile_write(n->settings.dir, NO_STRANGERS_FILE,
+                      "Without a certificate, this node lets strangers in only with the setting "
+                      "insecure.\n") != FLO_OK ||
+        write_identity(n, false) != FLO_OK) {
         return fail(n, n->settings.dir, strerror(errno));
     }
     n->fresh = true;
@@ -144,9 +148,10 @@ int identity_open(struct node *n)
         return rc;
     }
     dirfile_path(n->settings.dir, "raft", path);
-    if (mkdir(path, 0750) != 0 && errno != EEXIST) {
+    if (mkdir(path, 0700) != 0 && errno != EEXIST) {
         return fail(n, path, strerror(errno));
     }
+    private_files_close(n->settings.dir);
     rc = dirfile_read(n->settings.dir, IDENTITY_FILE, text, sizeof text);
     if (rc == FLO_NOTFOUND) {
         rc = make_identity(n);
@@ -160,14 +165,14 @@ int identity_open(struct node *n)
 
 void identity_undo(struct node *n)
 {
-    static const char *const files[] = {IDENTITY_FILE, "flotilla.lock"};
+    static const char *const files[] = {IDENTITY_FILE, NO_STRANGERS_FILE, "flotilla.lock"};
     char path[DIRFILE_PATH_BYTES];
 
     dirfile_path(n->settings.dir, "raft", path);
     if (!n->fresh || rmdir(path) != 0) { /* not empty: raft has begun */
         return;
     }
-    for (unsigned i = 0; i < 2; i++) {
+    for (size_t i = 0; i < sizeof files / sizeof files[0]; i++) {
         dirfile_path(n->settings.dir, files[i], path);
         unlink(path);
     }

@@ -325,6 +325,16 @@ int members_check(struct members *m, uint32_t id, uint64_t identity)
     return FLO_OK;
 }
 
+int members_know(const struct members *m, uint32_t id, uint64_t identity)
+{
+    const struct known_member *k = members_live(m, id);
+
+    if (k != NULL && k->rec.identity == 0) {
+        return FLO_BUSY;
+    }
+    return k != NULL && k->rec.identity == identity ? FLO_OK : FLO_IDENTITY;
+}
+
 bool members_admit(const struct members *m, uint32_t id, const char *accepted,
                    const char **label)
 {

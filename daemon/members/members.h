@@ -91,6 +91,9 @@ bool members_formed(const struct members *m);
  * that is seen for the first time. */
 int members_check(struct members *m, uint32_t id, uint64_t identity);
 
+/* The same without believing or remembering anything: FLO_BUSY until its identity is known. */
+int members_know(const struct members *m, uint32_t id, uint64_t identity);
+
 /* Somebody says that it is that node, and where it is reached. Only counts if the file may
  * have lost it, and raft's configuration on this disk has it. */
 void members_heard_of(struct members *m, uint32_t id, const char *address);

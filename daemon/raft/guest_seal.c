@@ -38,14 +38,16 @@ struct secure *guest_seal_accept(const struct secrets *secrets, const struct hel
                                  uint8_t accept[SECURE_PROOF_BYTES])
 {
     struct secure *s = malloc(sizeof *s);
-    uint8_t key[SECRET_BYTES];
+    uint8_t all[SECRET_BYTES], one[SECRET_BYTES];
     bool good = false;
 
     for (unsigned i = 0; s != NULL && i < secrets->n && !good; i++) {
-        secret_for_guests(secrets->bytes[i], h->sender, h->identity, key);
-        good = secure_accept(s, key, hello, offer, answer, accept);
+        secret_for_guests(secrets->bytes[i], h->sender, h->identity, all);
+        secret_for_database(all, h->address, one);
+        good = secure_accept(s, h->address[0] != '\0' ? one : all, hello, offer, answer, accept);
     }
-    sodium_memzero(key, sizeof key);
+    sodium_memzero(all, sizeof all);
+    sodium_memzero(one, sizeof one);
     if (s != NULL && !good) {
         forget(s);
         s = NULL;

@@ -23,10 +23,26 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "core/wire.h"
 #include "daemon/base/channel.h"
 
 struct credentials;
 struct transport;
+
+/* What other users of this machine than root and the daemon's may be, without encryption. Unless
+ * they may be anything, they are told no identity, and must know the one that they claim. */
+enum other_users {
+    OTHERS_ARE_GUESTS,
+    OTHERS_ARE_MEMBERS, /* too: a tunnel, or a daemon of another user */
+    OTHERS_ARE_ANYTHING
+};
+
+/* The databases that a guest may use; zeroed: all. */
+struct guest_scope
+{
+    char database[DB_NAME_MAX + 1]; /* the one that its key opens */
+    bool of_group;                  /* those that the directory's group may write */
+};
 
 struct transport_hooks
 {
@@ -34,6 +50,9 @@ struct transport_hooks
     /* May this node take part under this number with this directory identity?
      * Called for both directions. FLO_OK; FLO_BUSY: not yet; FLO_IDENTITY. */
     int (*check_identity)(void *data, uint32_t id, uint64_t identity);
+    /* The same for another user, of whom nothing is remembered: FLO_BUSY while the node's
+     * identity is not known. NULL: it never is. */
+    int (*knows_identity)(void *data, uint32_t id, uint64_t identity);
     /* Who comes in says this of itself; nothing is proven yet. May be NULL. */
     void (*heard_of)(void *data, uint32_t id, const char *address);
     /* A peer link came in, which speaks that version of core/wire.h. The channel
@@ -45,7 +64,7 @@ struct transport_hooks
      * taken. */
     int (*check_guest)(void *data, uint32_t id);
     void (*guest_accepted)(void *data, uint32_t id, struct channel *channel,
-                           uint16_t version);
+                           uint16_t version, const struct guest_scope *scope);
     /* For counting: the transport logs it. May be NULL. */
     void (*guest_refused)(void *data, uint32_t id, int rc);
     /* Where to look for a node, attempt after attempt; NULL: it is no member. */
@@ -65,6 +84,7 @@ struct transport
     uint64_t identity;
     char address[96];  /* what we tell others */
     const struct credentials *credentials; /* NULL: never encrypted */
+    enum other_users other_users;
     const char *http; /* where HTTP is, for who mistakes this port for it; NULL: not told */
     char errmsg[384];
     unsigned handshake_ms; /* 5000, for either side; tests lower it */

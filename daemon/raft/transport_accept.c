@@ -1,7 +1,7 @@
 /* Connections that come in.
  *
  * - transport_on_connection: accept it, start its deadline, read 128 bytes, which
- *   TLS may be around.
+ *   TLS may be around. Without encryption, ask the kernel whose connection it is.
  * - judge() them: version, kind, cluster, addressee, identity. This is the one
  *   place where a connection becomes trusted.
  * - Answer with 16 bytes and hand the channel to raft (kind 1), to the peers
@@ -78,6 +78,29 @@ static int judge_key(struct conn *conn, struct verdict *v)
     return conn->has_key ? FLO_OK : FLO_IDENTITY;
 }
 
+/* Has neither a certificate, a key nor the kernel vouched for it? */
+static bool is_of_other_user(const struct conn *conn)
+{
+    return conn->impl->t->other_users != OTHERS_ARE_ANYTHING && conn->tls == NULL &&
+           !conn->has_key && !conn->is_ours;
+}
+
+/* An identity is in files that only the group of a node's directory can read. */
+static int judge_other_user(const struct conn *conn, const char **reason)
+{
+    const struct transport *t = conn->impl->t;
+    const struct hello *h = &conn->hello;
+    int rc = t->hooks.knows_identity != NULL
+                 ? t->hooks.knows_identity(t->hooks.data, h->sender, h->identity)
+                 : FLO_BUSY;
+
+    if (handshake_of_guest(h) || (rc == FLO_OK && t->other_users == OTHERS_ARE_MEMBERS)) {
+        return rc;
+    }
+    *reason = "another user of this machine runs it: give both nodes certificates, or set insecure";
+    return FLO_OPENLY;
+}
+
 /* The one place where a connection becomes trusted. The hooks remember and log what they are
  * told, so they hear of it only after its certificate or key was checked. */
 static int judge(struct conn *conn, struct verdict *v)
@@ -92,6 +115,9 @@ static int judge(struct conn *conn, struct verdict *v)
     }
     if (rc == FLO_OK && h->kind == HANDSHAKE_SECURE_GUEST) {
         rc = judge_key(conn, v);
+    }
+    if (rc == FLO_OK && is_of_other_user(conn)) {
+        rc = judge_other_user(conn, &v->reason);
     }
     if (rc != FLO_OK) {
         return rc;
@@ -203,10 +229,11 @@ void conn_incoming_ended(struct conn *conn)
 static void encode_answer(const struct conn *conn, int rc, uint8_t bytes[ANSWER_BYTES])
 {
     uint16_t version = handshake_version(&conn->hello);
+    bool tell = rc == FLO_OK || !is_of_other_user(conn);
     const struct answer a = {.version = version != 0 ? version
                                                      : HANDSHAKE_VERSION,
                              .code = (uint16_t)rc,
-                             .identity = conn->impl->t->identity};
+                             .identity = tell ? conn->impl->t->identity : 0};
 
     handshake_encode_answer(&a, bytes);
 }
@@ -217,13 +244,14 @@ static void hand_over(struct conn *conn)
     const struct transport *t = impl->t;
     const struct hello h = conn->hello;
     bool encrypted = conn->tls != NULL;
+    struct guest_scope scope = {.of_group = is_of_other_user(conn)};
     struct channel *channel = conn_release(conn);
     char sender[48];
 
     conn_finish(conn, FLO_OK);
     if (handshake_of_guest(&h)) {
-        t->hooks.guest_accepted(t->hooks.data, h.sender, channel,
-                                handshake_version(&h));
+        snprintf(scope.database, sizeof scope.database, "%.*s", DB_NAME_MAX, h.address);
+        t->hooks.guest_accepted(t->hooks.data, h.sender, channel, handshake_version(&h), &scope);
         return;
     }
     fair_log_forget(&impl->notes.strangers, h.sender);
@@ -298,9 +326,14 @@ static bool may_spend(const struct conn *conn, struct fair_rate *rate, unsigned 
 
 static void hello_is_there(struct conn *conn)
 {
+    const struct credentials *c = conn->impl->t->credentials;
+
     if (!handshake_decode_hello(conn->bytes, &conn->hello)) {
         log_garbage(conn);
         conn_finish(conn, FLO_PROTOCOL);
+    } else if (conn->hello.kind != HANDSHAKE_SECURE_GUEST && is_of_other_user(conn) &&
+               (c == NULL || !c->tls_only)) {
+        conn_find_user(conn, judge_and_answer);
     } else if (conn->hello.kind != HANDSHAKE_SECURE_GUEST || conn->tls != NULL) {
         judge_and_answer(conn);
     } else if (may_spend(conn, &conn->impl->guest_rate, GUESTS_PER_S)) {

@@ -107,6 +107,9 @@ void conn_finish(struct conn *conn, int status)
     if (conn->looking_up) {
         uv_cancel((uv_req_t *)&conn->lookup);
     }
+    if (conn->asking) {
+        uv_cancel((uv_req_t *)&conn->question.work);
+    }
     uv_close((uv_handle_t *)&conn->deadline, on_deadline_closed);
 }
 

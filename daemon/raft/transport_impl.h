@@ -48,11 +48,18 @@ struct transport_impl
     void *close_data;
 };
 
+struct user_question
+{
+    uv_work_t work;
+    struct sockaddr_storage from, to;
+    bool is_ours; /* the answer */
+};
+
 struct conn
 {
     struct transport_impl *impl;
     struct conn *prev, *next;
-    unsigned refs; /* open handles and the lookup */
+    unsigned refs; /* open handles, the lookup and the question */
     bool incoming;
     bool finished; /* handed over or failed; only cleaning up is left */
     enum handshake_kind kind;
@@ -69,6 +76,9 @@ struct conn
     struct source source;
     struct hello hello;
     bool has_key;       /* a guest that has shown the key of the directory that it names */
+    struct user_question question;
+    bool asking;
+    bool is_ours;       /* the kernel says that it is root's, or the daemon's user's */
     unsigned n_ignored; /* HTTP: reads since the answer */
     /* outgoing only */
     bool openly; /* the other side does not speak TLS */
@@ -113,6 +123,11 @@ struct channel *conn_release(struct conn *conn);
 
 /* Tell whoever asked for an outgoing connection; exactly once. */
 void conn_report(struct conn *conn, struct channel *channel);
+
+/* ---- transport_user.c ---- */
+
+/* Set is_ours, then call complete, unless the conn has finished meanwhile. */
+void conn_find_user(struct conn *conn, void (*complete)(struct conn *conn));
 
 /* ---- transport_accept.c ---- */
 

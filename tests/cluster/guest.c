@@ -3,7 +3,7 @@
  * stdout. Its replica is a model in memory: pages, and the checksum over their
  * hashes; what comes over the link is applied to it and checked.
  *
- *   guest DIRECTORY
+ *   guest DIRECTORY [DB]             DB: whose key it shows, if it cannot read guest.key
  *
  *   members                          who it knows
  *   prefer ID                        as if that node had led last
@@ -486,11 +486,12 @@ int main(int argc, char **argv)
 {
     char line[512];
 
-    if (argc != 2) {
+    if (argc != 2 && argc != 3) {
         fprintf(stderr, "usage: guest DIRECTORY\n");
         return 2;
     }
     guest_init(&g, argv[1]);
+    g.database = argv[2];
     while (fgets(line, sizeof line, stdin) != NULL) {
         char *w[WORDS], *save = NULL;
         int n = 0, rc;

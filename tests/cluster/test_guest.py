@@ -24,10 +24,10 @@ CERTAINLY_NOT = {LOST, NOTLEADER}
 class Guest:
     """tests/cluster/guest on a directory."""
 
-    def __init__(self, directory):
-        self.process = subprocess.Popen([str(GUEST), str(directory)], stdin=subprocess.PIPE,
-                                        stdout=subprocess.PIPE, text=True, bufsize=1,
-                                        env=harness.child_environment())
+    def __init__(self, directory, *database, program=GUEST, **options):
+        self.process = subprocess.Popen([str(program), str(directory), *database],
+                                        stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+                                        bufsize=1, env=harness.child_environment(), **options)
         harness.started_processes.append(self.process)
 
     def send(self, *words):

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 """Who gets in, and who does not: certificates between nodes, tokens and pages of other sites on
-the HTTP port; and a cluster that moves to all that while it is used.
+the HTTP port; the users of a node's machine; and a cluster that moves to all that while it is used.
 
-Everything is aimed at nodes that the test started, on 127.0.0.1."""
+Everything is aimed at nodes that the test started, on this machine."""
 import base64
+import ctypes
 import http.client
 import json
 import os
@@ -12,6 +13,7 @@ import re
 import shutil
 import socket
 import ssl
+import struct
 import subprocess
 import threading
 import time
@@ -22,7 +24,8 @@ import urllib.request
 import harness
 from harness import wait_for
 from rollout import Rollout
-from test_guest import IDENTITY, NOLEADER, OK, Guest
+from test_guest import GUEST, IDENTITY, NOLEADER, OK, Guest
+from test_users import SUFFIXES, mode, public_directory
 
 # The kernel tells whose a connection is, and tests may run as root. Who forwards for others
 # is nobody special.
@@ -156,6 +159,24 @@ class TestHttp(SecureTest):
             program = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-H", f"Host: {name}",
                        f"http://127.0.0.1:{node.http_port}/status"]
             self.assertEqual(subprocess.run(program, capture_output=True, text=True).stdout, "200")
+
+    def test_a_browser_may_use_the_nodes_own_names_only(self):
+        node = self.cluster[3]
+
+        def refused(name):
+            host = f"{name}:{node.http_port}"
+            answers = [ask(node, "/status", headers={"Host": host, **browser}) for browser in
+                       ({"Origin": f"http://{host}"}, {"Accept-Language": "en"})]
+            self.assertEqual(answers[0], answers[1])
+            return code_of(answers[0]) == "unknown_host"
+
+        others = ["evil", "evil.local", "evil.internal", "evil.test", "evil.home.arpa",
+                  "evil.localhost", "localhost.evil.example", "192.0.2.1"]
+        own = ["127.0.0.1", "[::1]", "localhost", "LOCALHOST.", socket.gethostname()]
+        self.assertEqual([name for name in others + own if refused(name)], others)
+        node.kill(harness.signal.SIGTERM)
+        node.start(more_flags=["--http-names", "evil.local,192.0.2.1"])
+        self.assertEqual([name for name in others if not refused(name)], ["evil.local", "192.0.2.1"])
 
     @unittest.skipUnless(shutil.which("chromium"), "needs chromium")
     def test_a_browser(self):
@@ -469,6 +490,313 @@ class TestNames(unittest.TestCase):
                     self.assertRaises(harness.SqlError, c.sql, "CREATE TABLE t(x)")
                 else:
                     c.sql("CREATE TABLE t(x)")
+
+
+# Over TCP the groups of a user come from the list of users, so the member needs an account.
+GROUP = 65534
+USERS = {"root": {},
+         "owner": {"user": 61001, "group": 61001, "extra_groups": []},
+         "member": {"user": 65534, "group": GROUP, "extra_groups": []},
+         "other": {"user": 61003, "group": 61003, "extra_groups": []}}
+INVALID, OPENLY = 16, 25
+SECRET = "the text of a closed database"
+
+
+def wire_text(text):
+    return struct.pack("<H", len(text)) + text.encode()
+
+
+class TestUsers(SecureTest):
+    """Root, the owner of the nodes' directories, a member of their group and another user try
+    files, socket, HTTP and the members' port. The group may write the database "open", read
+    "shown", and do neither with "closed"."""
+
+    by_hand = True
+    certificates = True
+    MODES = {"closed": 0o600, "shown": 0o640, "open": 0o660}
+
+    @classmethod
+    def setUpClass(cls):
+        if os.geteuid() != 0:
+            raise unittest.SkipTest("other users take root")
+        base = public_directory()
+        shutil.copy(GUEST, base)
+        cls.cluster = harness.Cluster(3, harness.PATIENT, directory=base, by_hand=True)
+        cls.commands = {}
+        for n in cls.cluster:
+            os.chown(n.dir, USERS["owner"]["user"], GROUP)
+            n.dir.chmod(0o2755)  # the files themselves keep others out
+            n.log_path = cls.cluster.dir / f"node{n.id}.log"
+            if cls.certificates:
+                authority = cls.cluster.dir / "authority.pem"
+                cls.cluster.cli("cert", "node", f"{n.id}=127.0.0.1", "--authority", str(authority))
+                n.certify()
+            cls.commands[n.id] = ["setpriv", "--reuid=61001", "--regid=61001", f"--groups={GROUP}",
+                                  str(base / "flotillad"), *n.argv[1:], "--kv", "closed"]
+            n.argv = cls.commands[n.id]
+        cls.cluster.start_all()
+        for name, bits in cls.MODES.items():
+            with cls.cluster[1].client(name, timeout=20) as c:
+                c.sql("CREATE TABLE t(x)")
+                c.sql("INSERT INTO t VALUES (?)", SECRET if name == "closed" else name)
+            cls.chmod(name, bits)
+
+    @classmethod
+    def chmod(cls, database, bits):
+        """Only the database's own file; the others follow."""
+        cls.cluster.wait_converged(database)
+        for n in cls.cluster:
+            n.db(database).chmod(bits)
+        for n in cls.cluster:
+            wait_for(f"the files beside {database}.db to have its mode",
+                     lambda n=n: {mode(f"{n.db(database)}{s}") for s in SUFFIXES} == {bits})
+            if cls.certificates:
+                wait_for("the keys to follow", lambda n=n: mode(n.dir / "guest.key") == 0o600 and
+                         (n.dir / f"{database}.db-key").exists() == (bits == 0o660))
+
+    def revive(self):
+        for n in self.cluster:
+            if not n.pid():
+                n.argv = self.commands[n.id]
+        super().revive()
+
+    def run_as(self, who, *command, **options):
+        return subprocess.run(list(map(str, command)), capture_output=True, cwd="/", check=False,
+                              timeout=60 * harness.SLOWNESS, **USERS[who], **options)
+
+    def application(self, database, node=1):
+        client = harness.Client()
+        self.clients.append(client)
+        client.call("become", 61002, [GROUP])  # without an account, as in a container
+        client.open(self.cluster[node].db(database), timeout=20)
+        return client
+
+    def allowed(self, method, path, sql=None):
+        """The users whom HTTP does not refuse."""
+        def status(who):
+            return self.run_as(who, "curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-X", method,
+                               *(["-d", json.dumps({"sql": sql})] if sql else []),
+                               f"http://127.0.0.1:{self.cluster[1].http_port}{path}").stdout
+        codes = {who: int(status(who)) for who in USERS}
+        self.assertLess(codes["root"], 300 if sql else 500, codes)
+        self.assertEqual(len({code for code in codes.values() if code not in (401, 403)}), 1, codes)
+        return [who for who, code in codes.items() if code not in (401, 403)]
+
+    def test_http(self):
+        admins, group = ["root", "owner"], ["root", "owner", "member"]
+        self.assertEqual(self.allowed("GET", "/readyz"), list(USERS))
+        for path in ("/status", "/metrics", "/readyz?verbose"):
+            self.assertEqual(self.allowed("GET", path), group, path)
+        for name, readers, writers in (("open", group, group), ("shown", group, admins),
+                                       ("closed", admins, admins)):
+            with self.subTest(name):
+                self.assertEqual(self.allowed("GET", f"/_db/{name}/backup"), readers)
+                self.assertEqual(self.allowed("GET", f"/_db/{name}/pages"), readers)
+                self.assertEqual(self.allowed("POST", f"/_db/{name}/sql", "SELECT * FROM t"), readers)
+                self.assertEqual(self.allowed("POST", f"/_db/{name}/sql", "INSERT INTO t VALUES (1)"),
+                                 writers)
+        self.assertEqual(self.allowed("GET", "/api/kv"), admins)
+        for method, path, role in routes():
+            if role == "admin" and "encryption" not in path and "transfer" not in path:
+                path = path.replace("*", "nosuch") + ("nosuch" if path.endswith("/") else "")
+                path += "?off" if path.endswith("lame-duck") else ""
+                self.assertEqual(self.allowed(method, path), admins, path)
+
+    def test_another_source_address_is_the_same_user(self):
+        url = f"http://127.0.0.1:{self.cluster[1].http_port}/status"
+        for who, served in (("root", True), ("other", False)):
+            done = self.run_as(who, "curl", "-sf", "--interface", "127.0.0.9", url)
+            self.assertEqual(done.returncode, 0 if served else 22)
+
+    def test_files(self):
+        """A closed database's text is in no file that the group or others can read."""
+        node = self.cluster[2]
+        (node.dir / "raft.damaged-1").mkdir(0o750)  # as an older release left them
+        (node.dir / "raft").chmod(0o2750)
+        for old in ("raft.damaged-1/journal", "closed.db.kept-20260101T000000Z"):
+            (node.dir / old).write_text(SECRET)
+            (node.dir / old).chmod(0o660)
+            for made in (node.dir / old, node.dir / "raft.damaged-1"):
+                os.chown(made, USERS["owner"]["user"], GROUP)
+        node.kill(harness.signal.SIGTERM)
+        self.revive()
+
+        def found(who):
+            done = self.run_as(who, "grep", "-rlaF", SECRET, node.dir, text=True)
+            return {pathlib.Path(f).relative_to(node.dir).parts[0] for f in done.stdout.split()}
+
+        self.assertLess({"raft", "raft.damaged-1", "closed.db.kept-20260101T000000Z"}, found("owner"))
+        self.assertEqual((found("member"), found("other")), (set(), set()))
+
+    def test_a_replaced_file_comes_back_with_its_mode_and_the_copy_is_closed(self):
+        node, other = self.cluster[3], self.cluster.base / "other.db"
+        with harness.Client(other, extension=False) as c:
+            c.sql("CREATE TABLE other(x)")
+        os.chown(other, USERS["owner"]["user"], GROUP)
+        other.chmod(0o666)
+        other.rename(node.db("shown"))
+        self.wait_log(node, "database_kept", "db=shown")
+        self.cluster.wait_converged("shown")
+        wait_for("its files", lambda: {mode(f"{node.db('shown')}{s}") for s in SUFFIXES} == {0o640})
+        self.assertEqual([mode(f) for f in node.dir.glob("shown.db.kept-2*")], [0o600])
+
+    def test_a_database_is_opened_to_the_group_again(self):
+        self.client(1).sql("CREATE TABLE t(x)")
+        self.chmod(self.database, 0o600)
+        self.assertRaises(harness.SqlError, lambda: self.application(self.database).sql("SELECT * FROM t"))
+        self.chmod(self.database, 0o660)
+        self.application(self.database).sql("INSERT INTO t VALUES (1)")
+
+    def ask_socket(self, who, kind, body):
+        """The text of the answer to one message, without the extension and its checks."""
+        def message(kind, request, body):
+            return struct.pack("<IHHQ", len(body), kind, 1, request) + body
+
+        with socket.socket(socket.AF_UNIX) as s, s.makefile("rb") as answers:
+            done = self.run_as(who, harness.PYTHON, "-c", "import socket, sys; socket.socket(fileno="
+                               "int(sys.argv[1])).connect(sys.argv[2])", s.fileno(),
+                               self.cluster[1].dir / "flotilla.sock", pass_fds=[s.fileno()])
+            if done.returncode != 0:
+                return done.stderr
+            s.settimeout(20 * harness.SLOWNESS)
+            s.sendall(message(2, 1, struct.pack("<I", 0) + wire_text("test")) + message(kind, 2, body))
+            while True:
+                n, _, _, request = struct.unpack("<IHHQ", answers.read(16))
+                answer = answers.read(n)
+                if request == 2:
+                    return answer
+
+    def test_socket(self):
+        def refused(kind, body):
+            return [who for who in USERS if b"permission denied" in self.ask_socket(who, kind, body).lower()]
+
+        init, lock, admin, share, left = 5, 6, 16, 19, 20
+        for name in self.MODES:
+            for kind, rest in ((lock, struct.pack("<IB", 0, 0)), (share, struct.pack("<IB", 0, 0)),
+                               (init, struct.pack("<IBBI", 4096, 0, 1, 5000)), (left, bytes(28))):
+                self.assertEqual(refused(kind, wire_text(name) + rest),
+                                 ["other"] if name == "open" else ["member", "other"], (name, kind))
+        self.assertEqual(refused(admin, wire_text("resync") + wire_text("9")), ["member", "other"])
+
+    def test_an_application_drops_only_what_it_may_write(self):
+        c = self.application(self.database)
+        c.sql("CREATE TABLE t(x)")
+        for order in ("flotilla_drop('closed')", "flotilla_drop('shown')", "flotilla_resync('2')"):
+            self.assertRaisesRegex(harness.SqlError, "permission denied", c.sql, f"SELECT {order}")
+        self.assertEqual(self.application("shown").one("SELECT x FROM t"), "shown")
+        c.sql("SELECT flotilla_drop(?)", self.database)
+        wait_for("it to be gone", lambda: not any(n.db(self.database).exists() for n in self.cluster))
+
+    def guest(self, who, directory, *database):
+        guest = Guest(directory, *database, program=self.cluster.base / "guest", **USERS[who])
+        self.addCleanup(guest.close)
+        return guest
+
+    def test_a_member_of_the_group_gets_no_more_through_another_node(self):
+        """As its applications do while their daemon is down."""
+        for who in ("member", "owner"):
+            guest = self.guest(who, self.cluster[1].dir, "open")
+            self.assertEqual(guest("connect", 10000)["rc"], OK)
+            for name in ("open", "closed", "shown"):
+                expected = OK if who == "owner" or name == "open" else INVALID
+                for order in (["resync", name, "all"], ["read", name, 5000],
+                              ["lock", name, 5000, 10000]):
+                    answer = guest(*order)
+                    self.assertEqual(answer["rc"], expected, (who, order, answer))
+                guest("release")
+
+    def test_applications_write_while_their_daemon_is_down(self):
+        before, reader = self.application("open", 3), self.application("shown", 3)
+        self.cluster.wait_converged("open")
+        self.cluster[3].kill()
+        for c in (before, self.application("open", 3), self.client(3, "closed", timeout=20)):
+            c.sql("INSERT INTO t VALUES (2)")
+        for c in (reader, self.application("shown", 3)):
+            self.assertEqual(c.one("SELECT x FROM t"), "shown")
+
+    def hello(self, who, kind, identity):
+        """(code, identity) with which node 1 answers a user who claims to be node 2."""
+        hash64 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+        hash64.restype = ctypes.c_uint64
+        hello = struct.pack("<4sHBBIIQQ", b"FLOH", 3, kind, 1, 2, 1,
+                            hash64(b"flotilla", ctypes.c_size_t(8)), identity).ljust(192, b"\0")
+        done = self.run_as(who, harness.PYTHON, "-c", "import socket, sys; s = socket.create_connection("
+                           "('127.0.0.1', int(sys.argv[1]))); s.sendall(sys.stdin.buffer.read()); "
+                           "sys.stdout.buffer.write(s.recv(16))", self.cluster[1].port,
+                           input=hello[:192 if kind == 5 else 128])
+        return struct.unpack("<6xHQ", done.stdout)
+
+    def identity(self, number):
+        members = self.cluster[1].http("/status")[1]["members"]
+        return int(next(m["identity"] for m in members if m["id"] == number), 16)
+
+    def test_the_members_port(self):
+        """Other users learn no identity there, and knowing one does not make them a member."""
+        for kind in range(1, 6):
+            code, told = self.hello("other", kind, 1)
+            self.assertTrue(code != OK and told == 0, (kind, code, told))
+        for kind in (1, 2, 3):
+            self.assertEqual(self.hello("member", kind, self.identity(2)), (OPENLY, 0))
+        self.assertEqual(self.hello("owner", 3, self.identity(2))[0], OPENLY if self.certificates else OK)
+
+    def test_readyz_says_whether_it_encrypts(self):
+        self.assertIn("[+]encryption ok" if self.certificates else "[+]encryption none",
+                      self.cluster[1].http("/readyz?verbose")[1])
+
+
+class TestUsersWithoutCertificates(TestUsers):
+    certificates = False
+
+    def test_an_old_installation_keeps_members_of_other_users(self):
+        """Such as a tunnel. They must know the identity that they claim."""
+        node = self.cluster[1]
+        (node.dir / "no-strangers").rename(node.dir / "kept")
+        node.kill(harness.signal.SIGTERM)
+        self.revive()
+        (node.dir / "kept").rename(node.dir / "no-strangers")
+        self.assertEqual(self.hello("other", 3, 1), (OPENLY, 0))
+        self.assertEqual(self.hello("other", 3, self.identity(2))[0], OK)
+        node.kill(harness.signal.SIGTERM)
+
+
+class TestOnTheNetwork(unittest.TestCase):
+    """A node without a certificate that listens on all addresses."""
+
+    def setUp(self):
+        self.cluster = harness.Cluster(1, by_hand=True)
+        self.addCleanup(self.cluster.stop)
+        self.node = self.cluster[1]
+        self.node.log_path = self.cluster.dir / "node1.log"
+        self.argv = self.node.argv
+
+    def start(self, *flags, wait=True):
+        self.node.argv = self.argv
+        self.node.log_path.unlink(missing_ok=True)
+        self.node.start(wait=wait, more_flags=flags)
+
+    def assert_does_not_start(self, *flags):
+        self.start(*flags, wait=False)
+        self.assertEqual(self.node.process.wait(20 * harness.SLOWNESS), 2)
+        self.assertRegex(self.node.log(), "is on the network.*flotilla cert node.*--insecure")
+
+    def assert_runs_and_warns(self, *flags):
+        self.start(*flags)
+        self.assertIn("[!]encryption none", self.node.http("/readyz?verbose")[1])
+        self.assertIn("event=not_encrypted", self.node.log())
+        self.node.kill(harness.signal.SIGTERM)
+
+    def test_a_new_installation_needs_the_setting_at_every_start(self):
+        for flags in (["--http", f"0.0.0.0:{self.node.http_port}"],
+                      ["--listen", f"0.0.0.0:{self.node.port}"]):
+            self.assert_does_not_start(*flags)
+            self.assert_does_not_start(*flags)  # the first attempt made it no old installation
+            self.assert_runs_and_warns(*flags, "--insecure")
+
+    def test_an_old_installation_goes_on(self):
+        self.start()
+        self.node.kill(harness.signal.SIGTERM)
+        (self.node.dir / "no-strangers").unlink()
+        self.assert_runs_and_warns("--http", f"0.0.0.0:{self.node.http_port}")
 
 
 class TestMove(SecureTest):

@@ -102,9 +102,10 @@ static int check_guest(void *data, uint32_t id)
     return ((struct side *)data)->guest_rc;
 }
 
-static void guest_accepted(void *data, uint32_t id, struct channel *channel,
-                           uint16_t version)
+static void guest_accepted(void *data, uint32_t id, struct channel *channel, uint16_t version,
+                           const struct guest_scope *scope)
 {
+    assert_false(scope->of_group);
     peer_accepted(data, id, channel, version);
     ((struct side *)data)->n_guests++;
 }

@@ -64,9 +64,9 @@ static enum role kernel_says(const struct user *u)
         if (setgroups(u->n_groups, u->groups) != 0 || setgid(GROUP) != 0 || setuid(u->id) != 0) {
             _exit(ROLE_NONE);
         }
-        _exit(access(file, R_OK) != 0   ? ROLE_MONITOR
-              : access(file, W_OK) != 0 ? ROLE_READ
-                                        : ROLE_WRITE);
+        _exit(access(file, R_OK | W_OK) == 0 ? ROLE_WRITE
+              : access(file, R_OK) == 0      ? ROLE_READ
+                                             : ROLE_MONITOR);
     }
     assert_int_equal(waitpid(child, &status, 0), child);
     return (enum role)WEXITSTATUS(status);

@@ -1,0 +1,87 @@
+/* What a client may ask through the socket: no more than the files allow its user
+ * (daemon/base/user.h).
+ *
+ *   take a database's write lock, write its first page, drop it   whoever may write its file
+ *   any other order                                               root and the directory's owner
+ *   everything else, which shows no content                       whoever can connect */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/base/channel.h"
+#include "daemon/base/user.h"
+#include "daemon/clients/session_impl.h"
+#include "daemon/db/db.h"
+
+static enum role role_of(const struct session *s, const char *database)
+{
+    const char *dir = s->owner->node->settings.dir;
+    struct user u;
+    uv_os_fd_t fd;
+
+    if (uv_fileno((const uv_handle_t *)s->link.channel->stream, &fd) != 0 ||
+        !user_of_socket(&u, fd, dir)) {
+        return ROLE_NONE;
+    }
+    return user_role(&u, dir, database);
+}
+
+static bool may_write(struct session *s, const struct wire_msg *m, const char *database)
+{
+    wire_str text;
+
+    /* What is no name is refused by the request itself, with a better reason. */
+    if (!db_name_valid(database) || role_of(s, database) >= ROLE_WRITE) {
+        return true;
+    }
+    snprintf(text, sizeof text, "permission denied: this user may not write %.63s.db; see its "
+                                "owner, group and mode", database);
+    session_result(s, m->request, FLO_INVALID, 0, text);
+    return false;
+}
+
+/* Like an open file, a session keeps the right that it had at first. So no commit waits for the
+ * check. */
+static bool may_go_on_writing(struct session *s, const struct wire_msg *m, const char *database)
+{
+    if (strcmp(s->writable, database) == 0) {
+        return true;
+    }
+    if (!may_write(s, m, database)) {
+        return false;
+    }
+    if (db_find(s->owner->node, database) != NULL) {
+        snprintf(s->writable, sizeof s->writable, "%.*s", DB_NAME_MAX, database);
+    }
+    return true;
+}
+
+static bool may_order(struct session *s, const struct wire_msg *m)
+{
+    if (strcmp(m->admin.verb, "drop") == 0) {
+        return may_write(s, m, m->admin.arg);
+    }
+    if (role_of(s, "") == ROLE_ADMIN) {
+        return true;
+    }
+    session_result(s, m->request, FLO_INVALID, 0,
+                   "permission denied: orders are for root and the owner of the node's directory");
+    return false;
+}
+
+bool session_permits(struct session *s, const struct wire_msg *m)
+{
+    switch (m->type) {
+        case MSG_LOCK:
+        case MSG_SHARE:
+            return may_go_on_writing(s, m, m->lock.db);
+        case MSG_LEFT:
+            return may_go_on_writing(s, m, m->left.db);
+        case MSG_INIT:
+            return may_write(s, m, m->init.db);
+        case MSG_ADMIN:
+            return may_order(s, m);
+        default:
+            return true;
+    }
+}

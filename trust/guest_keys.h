@@ -1,0 +1,26 @@
+/* The keys in a node's directory with which its applications write through other nodes while its
+ * daemon is away (core/secure.h). A key is readable only by users who may write all that it opens:
+ *
+ *   guest.key      opens every database. The directory's group may read it as long as it may write
+ *                  every database.
+ *   NAME.db-key    opens that database. Exists only while guest.key is closed to the group, and
+ *                  only for a database that its own group may write.
+ *
+ * Each holds 64 hexadecimal digits and a newline. */
+#ifndef FLOTILLA_GUEST_KEYS_H
+#define FLOTILLA_GUEST_KEYS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "trust/secret.h"
+
+/* May the group of the node's files read and write that database? */
+bool database_is_for_group(const char *dir, const char *database);
+
+/* Make the files match the secret and the modes of the databases; writes only what differs. Files
+ * that root writes belong to the directory's owner. FLO_IO, with errno. */
+int guest_keys_update(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,
+                      uint64_t identity);
+
+#endif
