@@ -28,6 +28,14 @@ int dirfile_make_directory(const char *dir)
     return 0;
 }
 
+bool dirfile_give_group(int fd, gid_t group)
+{
+    struct stat st;
+
+    /* A service's filter of system calls may refuse fchown() even if it would change nothing. */
+    return (fstat(fd, &st) == 0 && st.st_gid == group) || fchown(fd, (uid_t)-1, group) == 0;
+}
+
 static int sync_directory(const char *dir)
 {
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

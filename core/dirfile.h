@@ -2,7 +2,9 @@
 #ifndef FLOTILLA_DIRFILE_H
 #define FLOTILLA_DIRFILE_H
 
+#include <stdbool.h>
 #include <stddef.h>
+#include <sys/types.h>
 
 #define DIRFILE_PATH_BYTES 600
 
@@ -21,5 +23,8 @@ int dirfile_write(const char *dir, const char *file, const char *text);
 /* The content, NUL-terminated. FLO_NOTFOUND, FLO_IO, FLO_TOOBIG when it does
  * not fit. */
 int dirfile_read(const char *dir, const char *file, char *out, size_t max);
+
+/* False, with errno: the file keeps another group. */
+bool dirfile_give_group(int fd, gid_t group);
 
 #endif

@@ -22,6 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/dirfile.h"
 #include "core/error.h"
 #include "core/mark.h"
 #include "core/replica_impl.h"
@@ -206,8 +207,7 @@ int replica_restore(struct replica *r, char kept[], size_t n)
         return write_error(r, errno);
     }
     /* The mode must not open it to another group than the one that it was meant for. */
-    (void)fchmod(fd, fchown(fd, (uid_t)-1, r->impl->group) == 0 ? r->impl->mode
-                                                               : r->impl->mode & ~(mode_t)S_IRWXG);
+    (void)fchmod(fd, r->impl->mode & (dirfile_give_group(fd, r->impl->group) ? 0777 : 0707));
     (void)mark_set(path); /* or replica_claim() would give it the mode of a new one */
     rc = r->state == REPLICA_GOOD ? write_pages(r, fd) : FLO_OK;
     rc = rc != FLO_OK ? rc : set_aside(r, kept, n);

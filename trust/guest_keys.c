@@ -89,10 +89,11 @@ static bool set_owner(int fd, const char *dir, gid_t group)
 {
     struct stat st;
 
-    if (geteuid() != 0) {
-        return fchown(fd, (uid_t)-1, group) == 0;
+    if (geteuid() == 0) {
+        return stat(dir, &st) == 0 &&
+               fchown(fd, st.st_uid, group != ANY_GROUP ? group : st.st_gid) == 0;
     }
-    return stat(dir, &st) == 0 && fchown(fd, st.st_uid, group != ANY_GROUP ? group : st.st_gid) == 0;
+    return group == ANY_GROUP || dirfile_give_group(fd, group);
 }
 
 static int replace(const char *dir, const char *path, const char *text, mode_t mode, gid_t group)
