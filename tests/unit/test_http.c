@@ -848,6 +848,7 @@ static void test_live_and_ready(void **state)
     a = ask(*state, "GET", "/readyz", NULL, 0);
     assert_int_equal(a->code, 200);
     assert_string_equal(a->body, "ok\n");
+    fake.encryption.required = true;
     a = ask(*state, "GET", "/readyz?verbose", NULL, 0);
     assert_string_equal(a->body, "[+]raft ok\n[+]leader ok\n"
                                  "[+]database app ok\n[+]disk ok\n[+]encryption ok\n"
