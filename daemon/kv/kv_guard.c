@@ -97,13 +97,41 @@ static int judge(void *data, int action, const char *a, const char *b,
     }
 }
 
+static void refuse_call(sqlite3_context *ctx, int n, sqlite3_value **v)
+{
+    const struct kv_refused *f = sqlite3_user_data(ctx);
+
+    (void)n;
+    (void)v;
+    judge_function(f->guard, f->name);
+    sqlite3_result_error(ctx, f->guard->why, -1);
+}
+
+/* A function is known by its name and its number of arguments. All of these take one or two. */
+static int replace_functions(struct kv_guard *g, sqlite3 *db)
+{
+    int rc = SQLITE_OK;
+
+    _Static_assert(sizeof functions / sizeof functions[0] == KV_GUARD_FUNCTIONS, "one for each");
+    for (size_t i = 0; i < KV_GUARD_FUNCTIONS; i++) {
+        g->refused[i] = (struct kv_refused){.guard = g, .name = functions[i]};
+        for (int n = 1; rc == SQLITE_OK && n <= 2; n++) {
+            rc = sqlite3_create_function(db, functions[i], n, SQLITE_UTF8, &g->refused[i],
+                                         refuse_call, NULL, NULL);
+        }
+    }
+    return rc;
+}
+
 int kv_guard_on(struct kv_guard *g, sqlite3 *db)
 {
+    int rc = replace_functions(g, db);
+
     g->why[0] = '\0';
     sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_LOAD_EXTENSION, 0, NULL);
     sqlite3_limit(db, SQLITE_LIMIT_ATTACHED, 0);
-    return sqlite3_set_authorizer(db, judge, g);
+    return rc == SQLITE_OK ? sqlite3_set_authorizer(db, judge, g) : rc;
 }
 
 void kv_guard_off(sqlite3 *db)
