@@ -31,6 +31,7 @@
 #include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"
 #include "daemon/db/held_view.h"
+#include "daemon/db/upkeep.h"
 
 #define PAGE_MAX 65536 /* SQLite's largest */
 
@@ -157,6 +158,7 @@ static void begin_reading(struct backup *b)
     b->info = (struct backup_info){.position = view->position,
                                    .page_size = view->page_size,
                                    .n_pages = view->n_pages,
+                                   .mode = b->held.mode,
                                    .bytes = (uint64_t)view->n_pages * line,
                                    .current = b->current};
     wake(b);
@@ -352,14 +354,20 @@ int backup_info(const struct backup *b, struct backup_info *out)
 
 /* ---- Beginning ----------------------------------------------------------- */
 
-static unsigned count(const struct node *n, bool hashes, bool released)
+static unsigned count(const struct node *n, struct backup_want kind, bool released)
 {
     unsigned k = 0;
 
     for (const struct backup *b = n->backups; b != NULL; b = b->next) {
-        k += b->want.hashes == hashes && b->released == released ? 1 : 0;
+        k += b->want.hashes == kind.hashes && b->want.admin == kind.admin &&
+             b->released == released;
     }
     return k;
+}
+
+static bool must_yield(const struct db *db, struct backup_want want)
+{
+    return !want.admin && upkeep_wal_crowds_disk(db->node->upkeep, db);
 }
 
 static int check_begin(const struct node *n, const struct db *db,
@@ -377,7 +385,10 @@ static int check_begin(const struct node *n, const struct db *db,
     if (want.exact && db->applied.txid > want.txid) {
         return FLO_MISMATCH;
     }
-    return count(n, want.hashes, false) < BACKUPS_MAX ? FLO_OK : FLO_BUSY;
+    if (must_yield(db, want)) {
+        return FLO_FULL;
+    }
+    return count(n, want, false) < BACKUPS_MAX ? FLO_OK : FLO_BUSY;
 }
 
 static struct backup *backup_new(struct backup_want want)
@@ -410,7 +421,7 @@ static bool is_there(const struct backup *b)
 static bool may_open(const struct backup *b)
 {
     return is_there(b) &&
-           count(b->node, b->want.hashes, true) < BACKUPS_CLOSING_MAX;
+           count(b->node, b->want, true) < BACKUPS_CLOSING_MAX;
 }
 
 int backup_begin(struct node *n, const char *name, struct backup_want want,
@@ -523,6 +534,8 @@ void backup_tick(struct node *n)
         }
         if (b->db->state != DB_IS_GOOD) {
             fail(b, FLO_DESYNCED);
+        } else if (must_yield(b->db, b->want)) {
+            fail(b, FLO_FULL);
         } else if (is_opening(b)) {
             look(b);
         } else if (too_slow(b)) {

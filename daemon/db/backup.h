@@ -22,7 +22,9 @@
  * hashes (8 bytes per page). While it lasts, this node's WAL is not restarted, and a
  * desynced replica is not repaired; so whoever stops reading must be cut off, which is
  * for the caller to do; one who reads slowly is when the WAL has become long
- * (db_view_too_slow). Loop thread; pages are read and checked in the background. */
+ * (db_view_too_slow), and any but an administrator when it threatens to fill the disk
+ * (upkeep_wal_crowds_disk). Loop thread;
+ * pages are read and checked in the background. */
 #ifndef FLOTILLA_BACKUP_H
 #define FLOTILLA_BACKUP_H
 
@@ -37,8 +39,9 @@ struct node;
 struct db;
 struct backup;
 
-#define BACKUPS_MAX 2 /* of a node at once; as many again of hashes */
-#define BACKUPS_CLOSING_MAX 16 /* views nobody reads any more; as many of hashes */
+/* Of a node, for each kind: files and hashes, of administrators and of others. */
+#define BACKUPS_MAX 2          /* at once */
+#define BACKUPS_CLOSING_MAX 16 /* views nobody reads any more */
 #define BACKUP_BATCH (256u << 10)
 #define BACKUP_OPEN_MS 10000
 #define BACKUP_WAIT_MS 3000 /* for the txid that was asked for */
@@ -49,6 +52,7 @@ struct backup;
 struct backup_want
 {
     bool hashes;  /* not the file */
+    bool admin;   /* an administrator asks */
     bool current; /* wait for what was committed before the request (catch_up.h) */
     bool exact;   /* as of txid, not of now */
     uint64_t txid;
@@ -60,6 +64,7 @@ struct backup_info
 {
     struct position position;
     uint32_t page_size, n_pages;
+    unsigned mode;  /* permission bits of the database file; 0: not known */
     uint64_t bytes; /* to be read */
     bool current;   /* it has all that was committed before the request, for certain */
 };
@@ -68,7 +73,7 @@ struct backup_info
  * backup_read, when backup_info or backup_read may have news, and not after
  * backup_end. FLO_NOTFOUND; FLO_BUSY: BACKUPS_MAX run; FLO_DESYNCED: the replica
  * is not good; FLO_MISMATCH: it is beyond the txid that was asked for;
- * FLO_SHUTDOWN; FLO_NOMEM. */
+ * FLO_FULL: upkeep_wal_crowds_disk; FLO_SHUTDOWN; FLO_NOMEM. */
 int backup_begin(struct node *n, const char *name, struct backup_want want,
                  void (*wake)(void *data), void *data, struct backup **out);
 

@@ -3,6 +3,8 @@
 
 #include <assert.h>
 #include <stddef.h>
+#include <stdio.h>
+#include <sys/stat.h>
 
 #include "core/error.h"
 #include "daemon/base/node.h"
@@ -36,6 +38,12 @@ static void post(struct held_view *h, struct worker *w,
 
 static int open_work(struct held_view *h)
 {
+    const struct settings *settings = &h->db->node->settings;
+    char path[sizeof settings->dir + DB_NAME_MAX + 8];
+    struct stat s;
+
+    snprintf(path, sizeof path, "%s/%s.db", settings->dir, h->db->name);
+    h->mode = stat(path, &s) == 0 ? s.st_mode & 0777 : 0;
     return replica_view_open_part(&h->db->replica, 1, h->n_hashes, &h->view);
 }
 

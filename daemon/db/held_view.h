@@ -18,6 +18,7 @@ struct db;
 struct held_view
 {
     struct replica_view view;
+    unsigned mode; /* the database file's permission bits then; 0: not known */
     bool open;
     bool busy; /* a job is under way: begin no other */
     int rc;    /* of the last job */

@@ -68,6 +68,13 @@ bool upkeep_handing_over(const struct upkeep *u);
 /* Is there space for more of raft's log, or for pages by resync? */
 bool upkeep_has_room(const struct upkeep *u);
 
+/* The free disk space above min_free; UINT64_MAX while it is not known. */
+uint64_t upkeep_spare_bytes(const struct upkeep *u);
+
+/* Is db's WAL overdue for a restart, and larger than the space that the disk can still spare? Then
+ * readers that are no administrators must let go of it, before writes fail. */
+bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db);
+
 /* Are entries of raft's log taken from a leader? */
 bool upkeep_takes_entries(const struct upkeep *u);
 

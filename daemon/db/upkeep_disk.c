@@ -151,6 +151,16 @@ bool upkeep_has_room(const struct upkeep *u)
     return !u->disk_tight;
 }
 
+uint64_t upkeep_spare_bytes(const struct upkeep *u)
+{
+    uint64_t least = u->node->settings.min_free_bytes;
+
+    if (!u->disk_known) {
+        return UINT64_MAX;
+    }
+    return u->free_bytes > least ? u->free_bytes - least : 0;
+}
+
 static bool should_not_lead(const struct upkeep *u)
 {
     return u->disk_low || u->log_full;

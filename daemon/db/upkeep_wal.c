@@ -14,7 +14,8 @@
  * always new frames when a checkpoint ends; so from CHECKPOINT_FRAMES_URGENT on
  * the worker checkpoints the rest itself, while nothing else can append, and
  * restarts the WAL in the same job; when readers are in the way it insists a
- * little (insist()). A reader that stays longer lets the WAL grow.
+ * little (insist()). A reader that stays longer lets the WAL grow; one over HTTP, until
+ * upkeep_wal_crowds_disk.
  *
  * Where readers always overlap, there comes no moment without any. Those that began after the
  * checkpoint read the database file alone, and would not notice; but SQLite refuses them a
@@ -328,6 +329,12 @@ bool upkeep_begins_wal(struct db *db)
     }
     db->wal_is_due = false;
     return is_due;
+}
+
+bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db)
+{
+    return db->wal_frames >= CHECKPOINT_FRAMES_URGENT &&
+           (uint64_t)db->wal_frames * db->page_size > upkeep_spare_bytes(u);
 }
 
 void upkeep_wal(struct db *db)

@@ -6,7 +6,8 @@
  *   - called again, it queues a reply of page_size × n_pages bytes, which names
  *     the position in X-Flotilla-Txid (decimal) and X-Flotilla-Checksum (16
  *     hexadecimal digits), and X-Flotilla-Page-Size. Of a file, X-Flotilla-Current
- *     says whether it has all that was committed before the request
+ *     says whether it has all that was committed before the request, and
+ *     X-Flotilla-Mode has its permission bits on this node (4 octal digits)
  *   - MHD asks for the body piece by piece, when the socket has taken the piece
  *     before; it is suspended whenever the next batch is not read yet
  *
@@ -31,6 +32,7 @@ static const struct http_refusal refusals[] = {
     {FLO_NOTFOUND, MHD_HTTP_NOT_FOUND, "not_found"},
     {FLO_MISMATCH, MHD_HTTP_CONFLICT, "passed"},
     {FLO_BUSY, MHD_HTTP_SERVICE_UNAVAILABLE, "busy"},
+    {FLO_FULL, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long"},
     {FLO_DESYNCED, MHD_HTTP_SERVICE_UNAVAILABLE, "not_good"},
     {FLO_TIMEOUT, MHD_HTTP_SERVICE_UNAVAILABLE, "not_reached"},
     {FLO_SHUTDOWN, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down"},
@@ -50,6 +52,9 @@ static const char *explain(int rc)
         case FLO_BUSY:
             return "two of these run here already, or a transaction is in the "
                    "way: try again, or ask another node";
+        case FLO_FULL:
+            return "this database's WAL threatens to fill this node's disk, and "
+                   "cannot start over while it is read: try again, or ask another node";
         case FLO_DESYNCED:
             return "this node's replica is opened or repaired now: ask another "
                    "node";
@@ -114,6 +119,10 @@ static void add_headers(struct MHD_Response *r, const struct backup_info *info,
     if (!hashes) {
         MHD_add_response_header(r, "X-Flotilla-Current", info->current ? "yes" : "unknown");
     }
+    if (!hashes && info->mode != 0) {
+        snprintf(text, sizeof text, "%04o", info->mode);
+        MHD_add_response_header(r, "X-Flotilla-Mode", text);
+    }
 }
 
 static enum MHD_Result reply(struct http_request *req,
@@ -153,10 +162,14 @@ static int read_at(struct MHD_Connection *c, struct backup_want *want)
 enum MHD_Result http_backup(struct http_request *req, const char *name,
                             bool hashes)
 {
-    struct backup_want want = {.hashes = hashes, .current = !hashes};
+    struct backup_want want = {
+        .hashes = hashes, .admin = req->role == ROLE_ADMIN, .current = !hashes};
     struct backup_info info;
     int rc = hashes ? read_at(req->c, &want) : FLO_OK;
 
+    if (req->left) {
+        return MHD_NO;
+    }
     if (rc == FLO_OK && req->backup == NULL) {
         rc = backup_begin(req->node, name, want, on_wake, req, &req->backup);
     }

@@ -308,7 +308,7 @@ static void test_slow_backup(void **state)
     commit_first(f->db);
     run_all(f->db);
     f->n->background_running = true;
-    assert_int_equal(backup_begin(f->n, "app", (struct backup_want){0}, wake,
+    assert_int_equal(backup_begin(f->n, "app", (struct backup_want){.admin = true}, wake,
                                   &woken, &b),
                      FLO_OK);
     run_all(f->db);
