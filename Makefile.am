@@ -200,7 +200,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/moved.c daemon/leader/moved.h \
     daemon/kv/kv.c daemon/kv/kv.h daemon/kv/kv_entry.c daemon/kv/kv_entry.h \
     daemon/kv/kv_guard.c daemon/kv/kv_guard.h \
-    daemon/kv/kv_impl.h daemon/kv/kv_process.c \
+    daemon/kv/kv_impl.h daemon/kv/kv_limits.c daemon/kv/kv_limits.h daemon/kv/kv_process.c \
     daemon/kv/kv_query.c daemon/kv/kv_query.h daemon/kv/kv_read.c \
     daemon/kv/kv_sql.c daemon/kv/kv_sql.h daemon/kv/kv_sql_impl.h \
     daemon/kv/kv_value.c daemon/kv/kv_value.h \
@@ -692,6 +692,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_lifecycle.py \
     tests/cluster/test_kv.py \
     tests/cluster/test_sql.py \
+    tests/cluster/test_roles.py \
     tests/cluster/test_group.py \
     tests/cluster/test_adopt.py \
     tests/cluster/test_clients.py \

@@ -82,9 +82,11 @@ void node_close(struct node *n)
         kv_close(n->kv, NULL, NULL);
         n->kv = NULL;
     }
-    if (n->sql != NULL) {
-        kv_close(n->sql, NULL, NULL);
-        n->sql = NULL;
+    for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
+        if (n->sql[r] != NULL) {
+            kv_close(n->sql[r], NULL, NULL);
+            n->sql[r] = NULL;
+        }
     }
     raft_close(&n->raft, raft_closed);
 }
@@ -481,7 +483,7 @@ static void start_signals(struct node *n)
     node_is_alive(n);
 }
 
-/* SQL over HTTP, for all databases. Its worker is started when somebody asks. */
+/* SQL over HTTP, for all databases. Workers are started when somebody asks. */
 static int start_sql(struct node *n)
 {
     const struct settings *s = &n->settings;
@@ -489,14 +491,19 @@ static int start_sql(struct node *n)
     struct kv_options o = {.program = "/proc/self/exe",
                            .path = path,
                            .name = KV_ANY_DATABASE,
-                           .on_demand = true,
+                           .sql = true,
                            .node = s->id,
                            .log_level = s->log_level,
                            .queue_max = SQL_QUEUE_MAX,
                            .body_max = SQL_BODY_MAX};
 
     snprintf(path, sizeof path, "%s/" KV_ANY_DATABASE, s->dir);
-    return kv_start(&n->sql, n->loop, &o) == FLO_OK ? 0 : fail(n, "SQL over HTTP", "out of memory");
+    for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
+        if (kv_start(&n->sql[r], n->loop, &o) != FLO_OK) {
+            return fail(n, "SQL over HTTP", "out of memory");
+        }
+    }
+    return 0;
 }
 
 /* The worker is a client of the sessions: after them. */

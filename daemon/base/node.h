@@ -31,6 +31,7 @@
 #include "daemon/base/settings.h"
 #include "daemon/base/status.h"
 #include "daemon/base/worker.h"
+#include "trust/token.h"
 
 struct db;
 struct node;
@@ -147,8 +148,8 @@ struct node
     struct leader *leader;
     struct guests *guests;
 
-    struct kv *kv;  /* NULL: without --kv */
-    struct kv *sql; /* statements that come over HTTP */
+    struct kv *kv;                  /* NULL: without --kv */
+    struct kv *sql[ROLE_ADMIN + 1]; /* SQL over HTTP, by role; NULL below ROLE_READ */
 
     struct sessions *sessions;
     struct txn *txns;

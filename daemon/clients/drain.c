@@ -254,6 +254,16 @@ static void rest_all(struct node *n)
 
 /* ---- Phases ------------------------------------------------------------ */
 
+static bool http_requests_open(const struct node *n)
+{
+    bool open = kv_busy(n->kv);
+
+    for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
+        open = open || kv_busy(n->sql[r]);
+    }
+    return open;
+}
+
 static struct drain_facts facts_of(struct node *n)
 {
     return (struct drain_facts){
@@ -261,7 +271,7 @@ static struct drain_facts facts_of(struct node *n)
         .users = sessions_users(n) > 0,
         .successor = voters_successor(n) != 0,
         .writing = txns_writing(n) || n->proposals != NULL ||
-                   (n->exits && (kv_busy(n->kv) || kv_busy(n->sql))) ||
+                   (n->exits && http_requests_open(n)) ||
                    (n->exits && raft_state(&n->raft) == RAFT_LEADER &&
                     locks_held(n)),
         .open = any_open(n),
@@ -293,7 +303,9 @@ static void enter(struct node *n, enum drain_phase phase)
             txns_refuse_waiting(n);
             if (d->exits) {
                 kv_drain(n->kv);
-                kv_drain(n->sql);
+                for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
+                    kv_drain(n->sql[r]);
+                }
             }
             break;
         case DRAIN_LETTING_GO:

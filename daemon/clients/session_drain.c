@@ -25,8 +25,12 @@ void session_tell_lame_duck(struct session *s)
 static bool is_own(const struct session *s)
 {
     const struct node *n = s->owner->node;
+    bool own = kv_has_worker(n->kv, s->pid);
 
-    return s->pid != 0 && (s->pid == kv_pid(n->kv) || s->pid == kv_pid(n->sql));
+    for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
+        own = own || kv_has_worker(n->sql[r], s->pid);
+    }
+    return own;
 }
 
 /* The first of the list that is not gone and not our own, from s on. */

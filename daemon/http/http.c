@@ -148,10 +148,10 @@ static struct conn *conn_of(struct MHD_Connection *c)
 }
 
 /* The service that a request with a body is for; NULL: none. */
-static struct kv *service_of(const struct http *h, const char *path)
+static struct kv *service_of(const struct http *h, const char *path, enum role role)
 {
     return http_kv_path(path)    ? h->kv
-           : http_sql_path(path) ? h->node->sql
+           : http_sql_path(path) ? h->node->sql[role]
                                  : NULL;
 }
 
@@ -161,7 +161,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     const struct conn *conn = conn_of(c);
     const struct caller *caller = conn != NULL ? &conn->caller : NULL;
     struct http_request *req = calloc(1, sizeof *req);
-    struct kv *kv = service_of(h, path);
+    struct kv *kv;
 
     if (req == NULL) {
         return MHD_NO;
@@ -169,6 +169,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     *req = (struct http_request){.http = h, .node = h->node, .c = c};
     *data = req; /* completed() frees it */
     req->refused = http_judge(req, caller, path, method);
+    kv = service_of(h, path, req->role);
     if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
         req->kv = kv_job_new(kv);
         if (req->kv == NULL) {
@@ -319,20 +320,23 @@ void http_progress(struct http_request *req)
 
 static void on_closed(void *data);
 
-/* While a connection is suspended, MHD does not see that its client has gone. Statements end then;
- * what else was begun for a client is done all the same. */
-static void end_statements(struct http *h)
+/* While a connection is suspended, MHD does not see that its client has gone. Statements and
+ * backups end then; what else was begun for a client is done all the same. */
+static void look_at_suspended(struct http *h)
 {
     struct http_request *next;
 
     for (struct http_request *req = h->suspended; req != NULL; req = next) {
         const struct conn *conn = conn_of(req->c);
         struct pollfd p = {.fd = conn != NULL ? conn->caller.fd : -1, .events = POLLRDHUP};
+        bool sql = req->kv != NULL && req->kv->request.op == KV_SQL;
 
         next = req->next;
-        if (req->kv != NULL && req->kv->request.op == KV_SQL && poll(&p, 1, 0) > 0) {
+        if ((sql || req->backup != NULL) && poll(&p, 1, 0) > 0) {
             req->left = true;
             http_resume(req);
+        } else if (sql) {
+            http_sql_look(req);
         }
     }
 }
@@ -393,7 +397,7 @@ static void on_sweep(uv_timer_t *timer)
             hang_up(h, conn);
         }
     }
-    end_statements(h);
+    look_at_suspended(h);
     for_each_server(h, server_run);
     stop_unused_tls_servers(h);
     stop_sweep_if_idle(h);

@@ -135,6 +135,9 @@ enum MHD_Result http_kv_refuse(struct http_request *req, unsigned status, const 
 bool http_sql_path(const char *path);
 enum MHD_Result http_sql(struct http_request *req, const char *name);
 
+/* Each second while it is suspended: a reader whose snapshot has become too costly is ended. */
+void http_sql_look(struct http_request *req);
+
 /* http.c: send r, which is the caller's no more. To a connection that began with an older
  * certificate it is the last. */
 enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Response *r);

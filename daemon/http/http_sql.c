@@ -1,14 +1,16 @@
 /* POST /_db/NAME/sql: statements for one database, as one transaction. From HTTP to a kv_job, and
  * back, as http_kv.c does it for the key-value API; doc/http-sql.md shows bodies and answers.
  *
- * The route needs the role read, and so every request begins as one that reads. One that turns out
- * to write goes on as a writer, if its client may write (kv.h). */
+ * Each role has a service of its own, and the limits below. There, every request begins as one that
+ * reads. One that turns out to write goes on as a writer, if its client may write (kv.h). */
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "core/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/kv/kv.h"
 
@@ -68,6 +70,50 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
     return a->field == NULL ? MHD_YES : MHD_NO;
 }
 
+/* ---- Limits ---------------------------------------------------------------------------------- */
+
+static const struct kv_limits limits[] = {
+    [ROLE_READ] = {.memory_mib = 128, .length_mib = 64, .temp_mib = 256, .nice = 10},
+    [ROLE_WRITE] = {.memory_mib = 256, .length_mib = 128, .temp_mib = 1024, .lock_ms = 10000},
+    [ROLE_ADMIN] = {.memory_mib = 256},
+};
+
+static const char text_wal[] =
+    "this database's WAL has grown too long on this node, and cannot start over while it is read: "
+    "try again with a shorter query, or ask another node";
+
+/* Temporary files may be on the node's disk. All slots of a role get at most what it can spare. */
+static struct kv_limits limits_of(const struct http_request *req)
+{
+    uint64_t share_mib = (upkeep_spare_bytes(req->node->upkeep) >> 20) / KV_SLOTS;
+    struct kv_limits l = limits[req->role];
+
+    assert(req->role >= ROLE_READ);
+    if (l.temp_mib > share_mib) {
+        l.temp_mib = share_mib > 0 ? (uint32_t)share_mib : 1;
+    }
+    return l;
+}
+
+/* A snapshot keeps the WAL from being started over. Roles that write are not stopped for that:
+ * their writes begin as reads, and they can fill the disk anyway. */
+static bool must_yield(const struct http_request *req, const struct db *db, uint64_t age_ms)
+{
+    return req->role == ROLE_READ &&
+           (upkeep_wal_crowds_disk(req->node->upkeep, db) || db_view_too_slow(db, age_ms, 0));
+}
+
+void http_sql_look(struct http_request *req)
+{
+    struct kv_job *job = req->kv;
+    const struct db *db = db_find(req->node, job->request.id);
+    uint64_t submitted_at = job->deadline - job->timeout_ms;
+
+    if (db != NULL && must_yield(req, db, uv_now(req->node->loop) - submitted_at)) {
+        kv_job_end(job, "wal_too_long", text_wal);
+    }
+}
+
 /* ---- Requests -------------------------------------------------------------------------------- */
 
 static enum MHD_Result submit(struct http_request *req, const char *name)
@@ -78,6 +124,7 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     job->class = KV_LOCAL;
     job->timeout_ms = TIMEOUT_DEFAULT_S * 1000;
     job->request.op = KV_SQL;
+    job->request.limits = limits_of(req);
     strcpy(job->request.id, name); /* valid: it fits */
     MHD_get_connection_values(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &a);
     if (a.field != NULL) {
@@ -88,6 +135,8 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
 
 enum MHD_Result http_sql(struct http_request *req, const char *name)
 {
+    const struct db *db;
+
     if (req->kv == NULL) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down", "",
                               "this node does not take SQL now: ask another node");
@@ -99,9 +148,13 @@ enum MHD_Result http_sql(struct http_request *req, const char *name)
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded", "",
                               "too many bodies wait here; nothing was written");
     }
-    if (db_find(req->node, name) == NULL) {
+    db = db_find(req->node, name);
+    if (db == NULL) {
         return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",
                               "this node knows no such database; /status names those it knows");
+    }
+    if (must_yield(req, db, 0)) {
+        return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", "", text_wal);
     }
     return submit(req, name);
 }

@@ -23,6 +23,8 @@ static const char text_shutdown[] =
     "this node stops; nothing was written: ask another node";
 static const char text_full[] =
     "too many requests wait here; nothing was written";
+static const char text_no_room[] =
+    "too many answers wait here for clients that read them slowly: try again";
 static const char text_late[] =
     "the requests before it took all its time; nothing was written";
 static const char text_down[] =
@@ -76,6 +78,12 @@ static void finish_error(struct kv_job *job, unsigned status, const char *code,
 {
     set_error(job, status, code, text);
     finish(job);
+}
+
+/* Callers that may only read have their own, so that they cannot use up that of writers. */
+static uint64_t *budget(const struct kv_job *job)
+{
+    return &job->kv->bytes[job->may_write];
 }
 
 /* What a slot had under way is not known to be done or not. */
@@ -151,7 +159,7 @@ static void send_slot(struct kv *kv, unsigned i)
     }
     s->sent = true;
     s->deadline = s->job->deadline;
-    kv_process_send(kv->worker, &frame);
+    kv_process_send(*kv_worker_of(kv, i), &frame);
 }
 
 static void fill_slots(struct kv *kv, enum kv_class c)
@@ -162,6 +170,9 @@ static void fill_slots(struct kv *kv, enum kv_class c)
         struct kv_slot *s = &kv->slots[i];
         struct kv_job *job = kv->queues[c].first;
 
+        if (!kv_process_ready(*kv_worker_of(kv, i))) {
+            continue;
+        }
         if (s->job == NULL && !s->orphan && job != NULL) {
             unlink_job(&kv->queues[c], job);
             s->job = job;
@@ -175,15 +186,12 @@ static void fill_slots(struct kv *kv, enum kv_class c)
 
 static void dispatch(struct kv *kv)
 {
-    if (!kv->ready || kv->worker->dying) {
-        return;
-    }
     for (enum kv_class c = KV_LOCAL; c < KV_CLASSES; c++) {
         fill_slots(kv, c);
     }
 }
 
-/* ---- The worker ---------------------------------------------------------- */
+/* ---- The workers --------------------------------------------------------- */
 
 static int take_body(struct kv_job *job, struct wire_blob body)
 {
@@ -196,7 +204,7 @@ static int take_body(struct kv_job *job, struct wire_blob body)
         memcpy(copy, body.data, body.len);
     }
     job->answer.body = (struct wire_blob){copy, body.len};
-    job->kv->bytes += body.len;
+    *budget(job) += body.len;
     return FLO_OK;
 }
 
@@ -212,23 +220,35 @@ static bool goes_on_as_writer(struct kv_job *job, const struct kv_answer *a)
     return true;
 }
 
-int kv_answered(struct kv *kv, const struct kv_answer *a)
+static void take_answer(struct kv_job *job, const struct kv_answer *a)
 {
+    if (job->class != KV_WRITE && a->body.len > 0 && *budget(job) > KV_MEMORY_MAX) {
+        finish_error(job, 503, "overloaded", text_no_room);
+        return;
+    }
+    job->answer = *a;
+    job->answer.body = (struct wire_blob){0};
+    if (take_body(job, a->body) != FLO_OK) {
+        /* A write was done, and its entry can be asked for. */
+        finish_lost(job);
+    } else {
+        finish(job);
+    }
+}
+
+int kv_answered(struct kv_process *p, const struct kv_answer *a)
+{
+    struct kv *kv = p->kv;
     struct kv_slot *s = &kv->slots[a->slot];
     struct kv_job *job = s->job;
 
-    if (!s->sent || (job == NULL && !s->orphan)) {
+    if (*kv_worker_of(kv, a->slot) != p || !s->sent || (job == NULL && !s->orphan)) {
         return FLO_PROTOCOL;
     }
     *s = (struct kv_slot){0};
+    p->worked_at = uv_now(kv->loop);
     if (job != NULL && !goes_on_as_writer(job, a)) {
-        job->answer = *a;
-        if (take_body(job, a->body) != FLO_OK) {
-            /* A write was done, and its entry can be asked for. */
-            finish_lost(job);
-        } else {
-            finish(job);
-        }
+        take_answer(job, a);
     }
     dispatch(kv);
     return FLO_OK;
@@ -254,12 +274,16 @@ static void give_up_slots(struct kv *kv, bool all)
     }
 }
 
-void kv_worker_down(struct kv *kv)
+void kv_worker_down(struct kv_process *p)
 {
-    kv->ready = false;
+    struct kv *kv = p->kv;
+
     for (unsigned i = 0; i < KV_SLOTS; i++) {
         struct kv_slot *s = &kv->slots[i];
 
+        if (*kv_worker_of(kv, i) != p) {
+            continue;
+        }
         s->orphan = false;
         if (s->job != NULL && s->sent && s->job->request.op == KV_SQL) {
             struct kv_job *job = s->job;
@@ -300,15 +324,15 @@ static void expire_slots(struct kv *kv, uint64_t now)
     for (unsigned i = 0; i < KV_SLOTS; i++) {
         struct kv_slot *s = &kv->slots[i];
         struct kv_job *job = s->job;
+        struct kv_process *p = *kv_worker_of(kv, i);
 
         if (job != NULL && !s->sent && now >= job->deadline) {
             *s = (struct kv_slot){0};
             finish_lost(job);
-        } else if (s->sent && now >= s->deadline + kv_hang_ms && !kv->worker->dying) {
-            log_error("kv_worker_hung", "pid=%d slot=%u hint=%s",
-                      kv->worker->process.pid, i,
+        } else if (s->sent && now >= s->deadline + kv_hang_ms && !p->dying) {
+            log_error("kv_worker_hung", "pid=%d slot=%u hint=%s", p->process.pid, i,
                       log_quote("it is killed and started again"));
-            kv_process_kill(kv->worker);
+            kv_process_kill(p);
         }
     }
 }
@@ -327,40 +351,48 @@ static void on_timer_closed(uv_handle_t *handle)
 
 static void close_rest(struct kv *kv, uint64_t now)
 {
-    if (kv->worker == NULL) {
+    if (!kv_process_any(kv)) {
         if (!kv->timer_closed) {
             kv->timer_closed = true;
             uv_close((uv_handle_t *)&kv->timer, on_timer_closed);
         }
     } else if (now >= kv->kill_at) {
         kv->kill_at = UINT64_MAX;
-        kv_process_kill(kv->worker);
+        kv_process_each(kv, kv_process_kill);
     }
 }
 
-static bool has_work(const struct kv *kv)
+/* SQL: start a worker for each request of the class that waits, and end those that are idle. */
+static void adjust_workers(struct kv *kv, enum kv_class c, uint64_t now)
 {
+    unsigned first = kv_first_slot(c);
+    uint32_t waiting = kv->queues[c].n;
+
+    for (unsigned i = first; i < first + kv_n_slots(c); i++) {
+        struct kv_process *p = kv->workers[i];
+
+        if (kv->slots[i].sent || (p != NULL && p->dying)) {
+            continue;
+        }
+        if (waiting > 0) {
+            waiting--;
+            if (p == NULL) {
+                kv_process_start(kv, i);
+            }
+        } else if (p != NULL && now - p->worked_at >= kv_idle_ms) {
+            kv_process_leave(p);
+        }
+    }
+}
+
+static uint32_t n_queued(const struct kv *kv)
+{
+    uint32_t n = 0;
+
     for (enum kv_class c = KV_LOCAL; c < KV_CLASSES; c++) {
-        if (kv->queues[c].n > 0) {
-            return true;
-        }
+        n += kv->queues[c].n;
     }
-    for (unsigned i = 0; i < KV_SLOTS; i++) {
-        if (kv->slots[i].job != NULL || kv->slots[i].orphan) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Without a worker, there is nothing to look after until the next request. */
-static void rest(struct kv *kv, uint64_t now)
-{
-    if (kv->worker == NULL) {
-        uv_timer_stop(&kv->timer);
-    } else if (!kv->worker->dying && now - kv->worked_at >= kv_idle_ms) {
-        kv_process_leave(kv->worker);
-    }
+    return n;
 }
 
 static void on_tick(uv_timer_t *timer)
@@ -377,15 +409,19 @@ static void on_tick(uv_timer_t *timer)
     if (kv->draining && now >= kv->drain_until) {
         give_up_slots(kv, true);
     }
-    if (kv->o.on_demand && !has_work(kv)) {
-        rest(kv, now);
+    dispatch(kv);
+    if (!kv->o.sql) {
+        if (kv->workers[0] == NULL && !kv->draining) {
+            kv_process_start(kv, 0);
+        }
         return;
     }
-    kv->worked_at = now;
-    if (kv->worker == NULL && !kv->draining && now >= kv->restart_at) {
-        kv_process_start(kv);
+    for (enum kv_class c = KV_LOCAL; c < KV_CLASSES; c++) {
+        adjust_workers(kv, c, now);
     }
-    dispatch(kv);
+    if (!kv_process_any(kv) && n_queued(kv) == 0) {
+        uv_timer_stop(&kv->timer); /* until the next request */
+    }
 }
 
 /* ---- Jobs ---------------------------------------------------------------- */
@@ -405,11 +441,12 @@ struct kv_job *kv_job_new(struct kv *kv)
 /* What cannot be said now, its deadline ends. */
 static void cancel(struct kv *kv, uint8_t slot)
 {
+    struct kv_process *p = *kv_worker_of(kv, slot);
     struct buf frame;
 
     buf_init(&frame, KV_FRAME_MAX);
-    if (!kv->worker->dying && kv_encode_cancel(&frame, slot) == FLO_OK) {
-        kv_process_send(kv->worker, &frame);
+    if (!p->dying && kv_encode_cancel(&frame, slot) == FLO_OK) {
+        kv_process_send(p, &frame);
     }
     buf_close(&frame);
 }
@@ -427,15 +464,27 @@ static void leave_slot(struct kv_job *job)
     }
 }
 
-void kv_job_free(struct kv_job *job)
+static void withdraw(struct kv_job *job)
 {
     if (job->queued) {
         unlink_job(&job->kv->queues[job->class], job);
     } else if (job->pending) {
         leave_slot(job);
     }
+}
+
+void kv_job_end(struct kv_job *job, const char *code, const char *message)
+{
+    assert(job->pending && job->class != KV_WRITE);
+    withdraw(job);
+    finish_error(job, 503, code, message);
+}
+
+void kv_job_free(struct kv_job *job)
+{
+    withdraw(job);
     job->kv->open -= job->submitted ? 1 : 0;
-    job->kv->bytes -= job->body.len + job->answer.body.len;
+    *budget(job) -= job->body.len + job->answer.body.len;
     free((void *)(uintptr_t)job->answer.body.data);
     buf_close(&job->key);
     buf_close(&job->body);
@@ -449,26 +498,29 @@ int kv_job_body(struct kv_job *job, const void *data, size_t n)
     if (n > job->body.max - job->body.len) {
         return FLO_TOOBIG;
     }
-    if (job->kv->bytes + n > KV_MEMORY_MAX) {
+    if (*budget(job) + n > KV_MEMORY_MAX) {
         return FLO_BUSY;
     }
     rc = buf_append(&job->body, data, n);
     if (rc == FLO_OK) {
-        job->kv->bytes += n;
+        *budget(job) += n;
     }
     return rc;
 }
 
 /* Why it cannot even wait; NULL: it can. */
-static const char *why_not(const struct kv *kv, enum kv_class c)
+static const char *why_not(const struct kv_job *job)
 {
+    const struct kv *kv = job->kv;
+
     if (kv->draining) {
         return text_shutdown;
     }
-    if (kv->worker == NULL && kv->failures > KV_FAILURES_MAX) {
+    if (!kv_process_any(kv) && kv->failures > KV_FAILURES_MAX &&
+        uv_now(kv->loop) < kv->restart_at) {
         return text_down;
     }
-    if (kv->queues[c].n >= kv->o.queue_max || kv->bytes > KV_MEMORY_MAX) {
+    if (kv->queues[job->class].n >= kv->o.queue_max || *budget(job) > KV_MEMORY_MAX) {
         return text_full;
     }
     return NULL;
@@ -477,7 +529,7 @@ static const char *why_not(const struct kv *kv, enum kv_class c)
 bool kv_submit(struct kv_job *job)
 {
     struct kv *kv = job->kv;
-    const char *why = why_not(kv, job->class);
+    const char *why = why_not(job);
 
     job->submitted = true;
     kv->open++;
@@ -530,17 +582,26 @@ int kv_start(struct kv **kv, uv_loop_t *loop, const struct kv_options *o)
     }
     uv_timer_init(loop, &new->timer);
     new->timer.data = new;
-    if (!o->on_demand) {
+    if (!o->sql) {
         uv_timer_start(&new->timer, on_tick, 0, TICK_MS);
     }
     *kv = new;
     return FLO_OK;
 }
 
-void kv_drain(struct kv *kv)
+static void tell_stop(struct kv_process *p)
 {
     struct buf frame;
 
+    buf_init(&frame, KV_FRAME_MAX);
+    if (!p->dying && kv_encode_stop(&frame) == FLO_OK) {
+        kv_process_send(p, &frame);
+    }
+    buf_close(&frame);
+}
+
+void kv_drain(struct kv *kv)
+{
     if (kv == NULL || kv->draining) {
         return;
     }
@@ -555,12 +616,7 @@ void kv_drain(struct kv *kv)
         }
     }
     give_up_slots(kv, false);
-    buf_init(&frame, KV_FRAME_MAX);
-    if (kv->worker != NULL && !kv->worker->dying &&
-        kv_encode_stop(&frame) == FLO_OK) {
-        kv_process_send(kv->worker, &frame);
-    }
-    buf_close(&frame);
+    kv_process_each(kv, tell_stop);
 }
 
 bool kv_busy(const struct kv *kv)
@@ -577,33 +633,25 @@ void kv_close(struct kv *kv, void (*cb)(void *data), void *data)
     kv->close_data = data;
     kv->kill_at = uv_now(kv->loop) + KV_EXIT_MS;
     uv_timer_start(&kv->timer, on_tick, 0, TICK_MS);
-    if (kv->worker != NULL) {
-        kv_process_leave(kv->worker);
-    }
-}
-
-uint32_t kv_pid(const struct kv *kv)
-{
-    return kv != NULL && kv->worker != NULL ? (uint32_t)kv->worker->process.pid : 0;
+    kv_process_each(kv, kv_process_leave);
 }
 
 void kv_status_get(const struct kv *kv, struct kv_status *s)
 {
+    const struct kv_process *p = kv->workers[0];
+
     *s = (struct kv_status){.enabled = true};
     snprintf(s->database, sizeof s->database, "%s", kv->name);
-    s->ready = kv->ready;
+    s->ready = p != NULL && p->ready && !p->ended;
     snprintf(s->why, sizeof s->why, "%s",
-             kv->ready ? ""
-             : kv->worker == NULL ? "the worker is not running" : kv->why);
-    s->pid = kv_pid(kv);
+             s->ready ? "" : p == NULL ? "the worker is not running" : kv->why);
+    s->pid = p != NULL ? (uint32_t)p->process.pid : 0;
     s->restarts = kv->restarts;
     s->served = kv->served;
     s->refused = kv->refused;
     s->unknown = kv->unknown;
     s->failed = kv->failed;
-    for (enum kv_class c = KV_LOCAL; c < KV_CLASSES; c++) {
-        s->queued += kv->queues[c].n;
-    }
+    s->queued = n_queued(kv);
     for (unsigned i = 0; i < KV_SLOTS; i++) {
         s->running += kv->slots[i].job != NULL;
     }

@@ -1,11 +1,13 @@
-/* Requests of the key-value API, or for SQL, between HTTP and the worker process.
+/* Requests of the key-value API, or for SQL, between HTTP and worker processes.
  *
  *   http_kv.c --kv_submit--> queue of its class --> slot --frame--> worker
  *   http_kv.c <----done----- answer <-------------------frame------ worker
  *
- * A node has two of these services, each with a worker of its own, so that no
- * statement takes memory or time from the key-value API: that one, with --kv;
- * and SQL for all databases (kv_query.h), whose worker is there on demand.
+ * A node has several of these services, which share nothing. The key-value API
+ * (--kv) has one worker for all its slots. SQL (kv_query.h) has a service for
+ * each role, so that no role fills the slots, queues or memory of another; and
+ * a worker for each slot, started on demand, so that a statement can be limited
+ * and killed without touching any other.
  *
  * The daemon must not open the replica through SQLite (a close() would drop its
  * locks), nor may its loop wait, so the SQL runs in a process of its own
@@ -19,17 +21,19 @@
  *   it is not ready       requests wait: a database cannot be made without a
  *                         majority
  *   it cannot be started  after KV_FAILURES_MAX times requests are refused at
- *                         once
+ *                         once, until the next attempt is due
  *   it hangs              kv_hang_ms after a request's deadline it is killed
  *   too many requests     more than kv-queue of a class wait, or KV_MEMORY_MAX
- *                         bytes of bodies and answers: 503 at once
+ *                         bytes of bodies and answers: 503 at once. Callers that
+ *                         may write have as many bytes again for themselves
  *   the deadline passes   503 if it was never sent, or only reads; else 504
  *   SQL                   is never given to a second worker: what was under way
  *                         when the first one died gets 504, or 503 if it only
  *                         read. A statement that turns out to write moves from
  *                         a reader's queue to the writers', if it may. When its
  *                         client goes, it is ended
- *   on demand, and idle   for kv_idle_ms: the worker ends
+ *   a statement is stuck  its worker answers for it, and is killed
+ *   idle, for SQL         for kv_idle_ms: the worker ends
  *   the daemon stops      what waits gets 503; what is under way is waited for,
  *                         and gets 504 after KV_DRAIN_MS
  *
@@ -61,7 +65,7 @@ struct kv_options
     const char *program; /* started as the worker; "/proc/self/exe" */
     const char *path;    /* of the database, or KV_ANY_DATABASE of a directory; copied */
     const char *name;    /* its name; copied */
-    bool on_demand;      /* a worker runs only while there is something to do */
+    bool sql;            /* not the key-value API */
     uint32_t node;
     enum log_level log_level;
     uint32_t timeout_ms; /* from submission to answer, unless the job has its own */
@@ -77,7 +81,7 @@ struct kv_job
     struct kv_request request; /* blobs and numbers are filled in there */
     struct buf key, body;      /* what its blobs are */
     uint32_t timeout_ms;       /* 0: as all */
-    bool may_write;            /* SQL of a reader's class may move to KV_WRITE */
+    bool may_write;            /* the caller's role; set before kv_job_body */
     void (*done)(void *data);  /* NULL: nobody waits any more */
     void *data;
     bool answered;
@@ -96,10 +100,10 @@ int kv_start(struct kv **kv, uv_loop_t *loop, const struct kv_options *o);
  * there. kv_busy: not all replies have been sent yet. For these three, NULL is a
  * service with nothing to do. */
 void kv_drain(struct kv *kv);
-uint32_t kv_pid(const struct kv *kv); /* of the worker; 0: none runs */
+bool kv_has_worker(const struct kv *kv, uint32_t pid);
 bool kv_busy(const struct kv *kv);
 
-/* End the worker; cb (may be NULL) when it is gone and kv freed. No job may be
+/* End the workers; cb (may be NULL) when they are gone and kv freed. No job may be
  * left: stop the HTTP server first. */
 void kv_close(struct kv *kv, void (*cb)(void *data), void *data);
 
@@ -114,6 +118,9 @@ int kv_job_body(struct kv_job *job, const void *data, size_t n);
 
 /* True: done will be called, from the loop. False: the answer is there. */
 bool kv_submit(struct kv_job *job);
+
+/* End a pending job that has not begun to write, with a 503. done is called from here. */
+void kv_job_end(struct kv_job *job, const char *code, const char *message);
 
 uint64_t kv_body_max(const struct kv *kv);
 void kv_status_get(const struct kv *kv, struct kv_status *s);

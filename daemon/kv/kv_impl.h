@@ -1,5 +1,5 @@
 /* What the parts of the key-value service share: kv.c (jobs, queues, slots),
- * kv_process.c (the worker process). */
+ * kv_process.c (the worker processes). */
 #ifndef FLOTILLA_KV_IMPL_H
 #define FLOTILLA_KV_IMPL_H
 
@@ -9,14 +9,17 @@
 struct kv_process
 {
     struct kv *kv;
+    struct kv_process **place; /* in kv->workers */
     uv_process_t process;
     uv_pipe_t pipe;
     struct buf in;
     unsigned n_handles; /* not closed yet */
+    bool ready;         /* it has said so */
     bool dying;         /* it was told to go, or to be killed, or has ended */
     bool ended;         /* its number may be another's now */
     bool left;          /* it ends because it was told to */
     uint64_t started_at;
+    uint64_t worked_at; /* its slot had something to do then */
 };
 
 struct kv_slot
@@ -42,18 +45,16 @@ struct kv
     char name[DB_NAME_MAX + 1];
     struct kv_options o;
 
-    struct kv_process *worker; /* NULL: none runs */
-    bool ready;   /* and then it runs */
-    wire_str why; /* it is not */
+    struct kv_process *workers[KV_SLOTS]; /* see kv_worker_of; NULL: none runs */
+    wire_str why;                         /* the key-value API's is not ready */
     unsigned failures;
     uint64_t restart_at;
-    uint64_t worked_at; /* on demand: it had something to do then */
 
     struct kv_slot slots[KV_SLOTS];
     struct kv_queue queues[KV_CLASSES];
     uint64_t next_write;
-    uint64_t bytes; /* of bodies and answers */
-    uint32_t open;  /* submitted, and their replies not sent yet */
+    uint64_t bytes[2]; /* of bodies and answers, by may_write */
+    uint32_t open;     /* submitted, and their replies not sent yet */
 
     uint64_t restarts, served, refused, unknown, failed;
 
@@ -64,21 +65,30 @@ struct kv
     void *close_data;
 };
 
+/* The place of the process that does this slot's requests. For SQL each slot has its own. */
+static inline struct kv_process **kv_worker_of(struct kv *kv, unsigned slot)
+{
+    return &kv->workers[kv->o.sql ? slot : 0];
+}
+
 /* ---- kv.c ---- */
 
-/* From the worker. FLO_PROTOCOL: nobody asked that. */
-int kv_answered(struct kv *kv, const struct kv_answer *a);
+/* From a worker. FLO_PROTOCOL: nobody asked that. */
+int kv_answered(struct kv_process *p, const struct kv_answer *a);
 
 /* A worker is ready: give it what the last one did not finish, and what waits.
  * Or: it is gone. Before it is ready it gets nothing, so that what has only
  * waited for it is certainly not done. */
 void kv_worker_up(struct kv *kv);
-void kv_worker_down(struct kv *kv);
+void kv_worker_down(struct kv_process *p);
 
 /* ---- kv_process.c ---- */
 
-/* Start one. On a failure the next attempt's time is set. */
-void kv_process_start(struct kv *kv);
+/* Start the one for that slot, unless it is too early after a failure. */
+void kv_process_start(struct kv *kv, unsigned slot);
+
+/* Does it take requests? p may be NULL. */
+bool kv_process_ready(const struct kv_process *p);
 
 /* Send frames; takes the buffer. */
 void kv_process_send(struct kv_process *p, struct buf *frames);
@@ -86,5 +96,9 @@ void kv_process_send(struct kv_process *p, struct buf *frames);
 /* Close its stream, at which it ends by itself; or kill it. */
 void kv_process_leave(struct kv_process *p);
 void kv_process_kill(struct kv_process *p);
+
+/* Has the service any, ready or not? Do something to each. */
+bool kv_process_any(const struct kv *kv);
+void kv_process_each(struct kv *kv, void (*what)(struct kv_process *p));
 
 #endif

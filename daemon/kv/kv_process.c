@@ -1,4 +1,4 @@
-/* The key-value worker as the daemon sees it: starting it, its stream, its end.
+/* A worker as the daemon sees it: starting it, its stream, its end.
  *
  * It is this same program (/proc/self/exe, so also after an upgrade has
  * replaced the file), with one end of a socketpair as descriptor 3. Its two
@@ -7,6 +7,7 @@
  * nonsense gets it killed: what follows is the same as if it had died. */
 #include "daemon/kv/kv_impl.h"
 
+#include <assert.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -76,9 +77,11 @@ static void on_alloc(uv_handle_t *handle, size_t hint, uv_buf_t *out)
     *out = uv_buf_init((char *)p->in.data + p->in.len, READ_SIZE);
 }
 
-static void take_state(struct kv *kv, const struct kv_frame *f)
+static void take_state(struct kv_process *p, const struct kv_frame *f)
 {
-    kv->ready = f->ready;
+    struct kv *kv = p->kv;
+
+    p->ready = f->ready;
     memcpy(kv->why, f->why, sizeof kv->why);
     if (f->ready) {
         log_info("kv_ready", "db=%s", kv->name);
@@ -88,17 +91,34 @@ static void take_state(struct kv *kv, const struct kv_frame *f)
     }
 }
 
-static int take_frame(struct kv *kv, const struct kv_frame *f)
+/* The statement is to blame, not the process, so the next one starts without a pause. */
+static void end_stuck(struct kv_process *p)
+{
+    log_info("sql_worker_replaced", "pid=%d reason=%s", p->process.pid,
+             log_quote("its statement could not be interrupted"));
+    p->left = true;
+    kv_process_kill(p);
+}
+
+static int take_frame(struct kv_process *p, const struct kv_frame *f)
 {
     switch (f->type) {
         case KV_ANSWER:
-            return kv_answered(kv, &f->answer);
+            if (f->answer.stuck) {
+                end_stuck(p);
+            }
+            return kv_answered(p, &f->answer);
         case KV_STATE:
-            take_state(kv, f);
+            take_state(p, f);
             return FLO_OK;
         default:
             return FLO_PROTOCOL;
     }
+}
+
+bool kv_process_ready(const struct kv_process *p)
+{
+    return p != NULL && p->ready && !p->dying;
 }
 
 static int take_frames(struct kv_process *p)
@@ -110,7 +130,7 @@ static int take_frames(struct kv_process *p)
     while (rc == FLO_OK && n > 0) {
         rc = kv_decode(p->in.data + at, p->in.len - at, &f, &n);
         if (rc == FLO_OK && n > 0) {
-            rc = take_frame(p->kv, &f);
+            rc = take_frame(p, &f);
             at += n;
         }
     }
@@ -143,8 +163,8 @@ static void on_closed(uv_handle_t *handle)
     if (--p->n_handles > 0) {
         return;
     }
-    if (p->kv->worker == p) {
-        p->kv->worker = NULL;
+    if (p->place != NULL) {
+        *p->place = NULL;
     }
     buf_close(&p->in);
     free(p);
@@ -201,7 +221,7 @@ static void on_exit_cb(uv_process_t *process, int64_t code, int sig)
     }
     close_pipe(p);
     uv_close((uv_handle_t *)&p->process, on_closed);
-    kv_worker_down(kv);
+    kv_worker_down(p);
 }
 
 /* ---- The start ----------------------------------------------------------- */
@@ -236,7 +256,7 @@ static struct kv_process *process_new(struct kv *kv)
 
     if (p != NULL) {
         p->kv = kv;
-        p->started_at = uv_now(kv->loop);
+        p->started_at = p->worked_at = uv_now(kv->loop);
         p->n_handles = 2;
         p->process.data = p;
         buf_init(&p->in, KV_FRAME_MAX + KV_FRAME_HEADER + READ_SIZE);
@@ -246,11 +266,17 @@ static struct kv_process *process_new(struct kv *kv)
     return p;
 }
 
-void kv_process_start(struct kv *kv)
+void kv_process_start(struct kv *kv, unsigned slot)
 {
-    struct kv_process *p = process_new(kv);
-    int rc = p != NULL ? spawn(p) : UV_ENOMEM;
+    struct kv_process *p;
+    int rc;
 
+    assert(*kv_worker_of(kv, slot) == NULL);
+    if (uv_now(kv->loop) < kv->restart_at) {
+        return;
+    }
+    p = process_new(kv);
+    rc = p != NULL ? spawn(p) : UV_ENOMEM;
     if (rc != 0) {
         log_error("kv_worker_not_started", "error=%s restart_in_ms=%d",
                   log_quote(uv_strerror(rc)), (int)back_off(kv, 0));
@@ -260,8 +286,40 @@ void kv_process_start(struct kv *kv)
         }
         return;
     }
-    kv->worker = p;
+    p->place = kv_worker_of(kv, slot);
+    *p->place = p;
     kv->why[0] = '\0';
     log_info("kv_worker_started", "db=%s pid=%d", kv->name, p->process.pid);
     uv_read_start((uv_stream_t *)&p->pipe, on_alloc, on_read);
+}
+
+/* ---- All of a service ---------------------------------------------------- */
+
+bool kv_process_any(const struct kv *kv)
+{
+    for (unsigned i = 0; i < KV_SLOTS; i++) {
+        if (kv->workers[i] != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void kv_process_each(struct kv *kv, void (*what)(struct kv_process *p))
+{
+    for (unsigned i = 0; i < KV_SLOTS; i++) {
+        if (kv->workers[i] != NULL) {
+            what(kv->workers[i]);
+        }
+    }
+}
+
+bool kv_has_worker(const struct kv *kv, uint32_t pid)
+{
+    for (unsigned i = 0; kv != NULL && i < KV_SLOTS; i++) {
+        if (kv->workers[i] != NULL && (uint32_t)kv->workers[i]->process.pid == pid) {
+            return true;
+        }
+    }
+    return false;
 }

@@ -3,11 +3,13 @@
 
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "daemon/kv/kv_entry.h"
 #include "daemon/kv/kv_guard.h"
+#include "daemon/kv/kv_limits.h"
 #include "daemon/kv/kv_sql_impl.h"
 #include "daemon/kv/kv_value.h"
 #include "daemon/kv/kv_worker.h"
@@ -15,6 +17,7 @@
 #define LOOK_EVERY 1000 /* instructions of SQLite's machine */
 #define TAIL_MAX 512    /* what follows the last row */
 #define COMMIT_MORE_MS 5000 /* that a COMMIT may take beyond the deadline */
+#define ABANDONED (-1)      /* in statements_until */
 
 /* One attempt. */
 struct run
@@ -23,8 +26,11 @@ struct run
     const struct kv_query *q;
     struct kv_answer *a;
     struct kv_guard guard;
+    struct kv_limits limits;
     int64_t deadline;
+    int64_t end; /* of the statements: the deadline, or that of the write lock */
     bool writes;
+    bool commits; /* the statements are done */
     bool refused; /* a is the answer, whatever SQLite says */
     int n_params; /* that the statements use */
 };
@@ -222,7 +228,7 @@ static int on_progress(void *data)
 {
     const struct run *x = data;
 
-    return kv_now() >= x->deadline || atomic_load(&x->k->cancelled) ||
+    return kv_now() >= x->end || atomic_load(&x->k->cancelled) ||
            atomic_load(x->k->stopping);
 }
 
@@ -234,10 +240,9 @@ static int open_database(struct run *x, const struct kv_request *r)
     int rc;
 
     snprintf(path, sizeof path, "%.*s%s.db", n, x->k->path, r->id);
-    rc = sqlite3_open_v2(path, &db,
-                         (x->writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) |
-                             SQLITE_OPEN_NOMUTEX,
-                         NULL);
+    rc = kv_limits_open(path, &db,
+                        (x->writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) |
+                            SQLITE_OPEN_NOMUTEX);
     kv_set_db(x->k, db);
     if (rc == SQLITE_OK) {
         sqlite3_busy_timeout(db, kv_left_ms(x->deadline));
@@ -272,6 +277,7 @@ static int finish(struct run *x)
     char end[TAIL_MAX] = "]}\n";
     int rc = printed(x, buf_reserve(&k->body, sizeof end));
 
+    x->commits = true;
     if (rc == SQLITE_OK) {
         sqlite3_progress_handler(k->db, 0, NULL, NULL);
         rc = x->writes ? kv_commit(k, x->deadline) : kv_exec(k, "COMMIT");
@@ -286,21 +292,44 @@ static int finish(struct run *x)
     return rc == SQLITE_OK ? put(x, end) : rc;
 }
 
+/* The transaction has begun, and the time with the write lock counts from now. */
+static int run_guarded(struct run *x)
+{
+    struct kv_sql *k = x->k;
+    int64_t lock_end = kv_now() + x->limits.lock_ms;
+    int rc = kv_guard_on(&x->guard, k->db);
+
+    if (x->writes && x->limits.lock_ms != 0 && lock_end < x->deadline) {
+        x->end = lock_end;
+        k->lock_ms = x->limits.lock_ms;
+    }
+    atomic_store(&k->statements_until, x->end);
+    rc = rc == SQLITE_OK ? run_statements(x) : rc;
+    if (atomic_exchange(&k->statements_until, 0) == ABANDONED) {
+        for (;;) {
+            pause(); /* the caller was told that nothing is written */
+        }
+    }
+    kv_guard_off(k->db);
+    return rc;
+}
+
 static int attempt(struct run *x, const struct kv_request *r)
 {
     struct kv_sql *k = x->k;
-    int rc = open_database(x, r);
+    int rc;
 
     k->body.len = 0;
-    x->refused = false;
+    k->lock_ms = 0;
+    x->end = x->deadline;
+    x->refused = x->commits = false;
     x->n_params = 0;
+    rc = open_database(x, r);
     if (rc == SQLITE_OK) {
         rc = kv_note_error(k, kv_exec(k, x->writes ? "BEGIN IMMEDIATE" : "BEGIN"));
     }
     if (rc == SQLITE_OK) {
-        rc = kv_guard_on(&x->guard, k->db);
-        rc = rc == SQLITE_OK ? run_statements(x) : rc;
-        kv_guard_off(k->db);
+        rc = run_guarded(x);
     }
     if (rc == SQLITE_OK) {
         rc = finish(x);
@@ -311,16 +340,39 @@ static int attempt(struct run *x, const struct kv_request *r)
 
 /* ---- The answer ---------------------------------------------------------- */
 
-static void explain_interrupt(struct run *x)
+static void explain_interrupt(const struct kv_sql *k, int64_t end, struct kv_answer *a)
 {
-    if (kv_now() >= x->deadline) {
-        refuse(x, 400, "timeout", "",
-               "it was not done in its time, and was ended; nothing was written: ask for "
-               "less, or give it more time");
+    wire_str message;
+
+    if (kv_now() < end) {
+        kv_answer_error(a, 503, "shutting_down", "",
+                        "this node stops; nothing was written: ask another node");
+    } else if (k->lock_ms != 0) {
+        snprintf(message, sizeof message,
+                 "this role may hold a database's write lock for %g s, so the transaction was "
+                 "rolled back; nothing was written: split it into smaller ones, or use a token of "
+                 "the role admin", k->lock_ms / 1000.0);
+        kv_answer_error(a, 400, "timeout", "", message);
     } else {
-        refuse(x, 503, "shutting_down", "",
-               "this node stops; nothing was written: ask another node");
+        kv_answer_error(a, 400, "timeout", "",
+                        "it was not done in its time, and was ended; nothing was written: ask for "
+                        "less, or give it more time");
     }
+}
+
+static void over_limit(struct run *x, uint32_t mib, const char *what, const char *hint)
+{
+    wire_str message;
+
+    snprintf(message, sizeof message,
+             "this request may use %u MiB %s, and needs more; nothing was written: %s", mib, what,
+             hint);
+    refuse(x, 500, "sql_error", "", message);
+}
+
+static void out_of_memory(struct run *x)
+{
+    over_limit(x, x->limits.memory_mib, "of memory", "send or ask for less at a time");
 }
 
 /* Nothing was written. */
@@ -330,9 +382,21 @@ static void explain(struct run *x, int rc)
         refuse(x, 400, "not_allowed", "", x->guard.why);
         return;
     }
+    if (kv_limits_temp_refused()) {
+        over_limit(x, x->limits.temp_mib, "of temporary files",
+                   "sort or group fewer rows, or add an index. The limit is lower while the "
+                   "node's disk is nearly full");
+        return;
+    }
+    if (rc == SQLITE_TOOBIG && !x->commits && x->limits.length_mib != 0) {
+        over_limit(x, x->limits.length_mib, "for one text, blob or row",
+                   x->writes ? "use shorter values. The node's max-transaction may be the cause, too"
+                             : "use shorter values");
+        return;
+    }
     switch (rc & 0xff) {
         case SQLITE_INTERRUPT:
-            explain_interrupt(x);
+            explain_interrupt(x->k, x->end, x->a);
             return;
         case SQLITE_BUSY:
         case SQLITE_LOCKED:
@@ -344,9 +408,7 @@ static void explain(struct run *x, int rc)
             refuse(x, 503, "disk_full", "", "a disk is full; nothing was written");
             return;
         case SQLITE_NOMEM:
-            refuse(x, 500, "sql_error", "",
-                   "all statements together may use 256 MiB of memory, and this would need more; "
-                   "nothing was written");
+            out_of_memory(x);
             return;
         default:
             refuse(x, 500, "sql_error", "", x->k->error);
@@ -371,13 +433,18 @@ void kv_query(struct kv_sql *k, const struct kv_request *r,
               struct kv_answer *a)
 {
     struct kv_query q;
-    struct run x = {.k = k, .q = &q, .a = a, .deadline = kv_now() + r->timeout_ms,
+    struct run x = {.k = k, .q = &q, .a = a, .limits = r->limits,
+                    .deadline = kv_now() + r->timeout_ms,
                     .writes = kv_class_of_slot(k->slot) == KV_WRITE};
     int rc;
 
     memset(a, 0, sizeof *a);
     a->slot = k->slot;
+    kv_limits_set(&r->limits);
     if (!kv_query_parse(r->body, &q, a)) {
+        if (kv_limits_json_refused()) {
+            out_of_memory(&x);
+        }
         return;
     }
     atomic_store(&k->until, x.deadline + COMMIT_MORE_MS);
@@ -392,4 +459,18 @@ void kv_query(struct kv_sql *k, const struct kv_request *r,
     atomic_store(&k->until, 0);
     answer(&x, rc);
     json_decref(q.json);
+}
+
+bool kv_query_abandon(struct kv_sql *k, int64_t given_up_at, struct kv_answer *a)
+{
+    long long end = atomic_load(&k->statements_until);
+    int64_t due = given_up_at != 0 && given_up_at < end ? given_up_at : end;
+
+    if (end <= 0 || kv_now() < due + KV_STUCK_MS ||
+        !atomic_compare_exchange_strong(&k->statements_until, &end, ABANDONED)) {
+        return false;
+    }
+    *a = (struct kv_answer){.slot = k->slot, .stuck = true};
+    explain_interrupt(k, end, a);
+    return true;
 }

@@ -12,7 +12,7 @@
  *
  * Limits: the request's time, after which what runs is ended, and a COMMIT some
  * seconds later; KV_RESULT_MAX bytes of answer, and beyond it an error instead of a
- * part; KV_QUERY_MEMORY_MAX for all that run at once. */
+ * part; and the request's struct kv_limits. */
 #ifndef FLOTILLA_KV_QUERY_H
 #define FLOTILLA_KV_QUERY_H
 
@@ -20,7 +20,7 @@
 
 #include "daemon/kv/kv_sql.h"
 
-#define KV_QUERY_MEMORY_MAX (256 << 20)
+#define KV_STUCK_MS 1000 /* for a statement to notice that it must end */
 
 /* What was asked; both borrowed from json. */
 struct kv_query
@@ -37,5 +37,11 @@ bool kv_query_parse(struct wire_blob raw, struct kv_query *q,
 /* Do it; as kv_sql_run. */
 void kv_query(struct kv_sql *k, const struct kv_request *r,
               struct kv_answer *a);
+
+/* For another thread. SQLite cannot be interrupted within one call of a function, such as LIKE on
+ * long texts. If k's statements should have ended KV_STUCK_MS ago, at their time or at given_up_at
+ * (0: nobody gave them up), this takes the request away and returns true. Then a is its answer,
+ * and kv_query neither commits nor returns: the process must be killed. */
+bool kv_query_abandon(struct kv_sql *k, int64_t given_up_at, struct kv_answer *a);
 
 #endif

@@ -51,6 +51,8 @@ struct kv_sql
     const atomic_bool *stopping; /* give up what waits */
     atomic_bool cancelled; /* give up this one: nobody waits for it any more */
     atomic_llong until;    /* or at that time, also in COMMIT; 0: there is none */
+    atomic_llong statements_until; /* while those of SQL run; see kv_query_abandon */
+    uint32_t lock_ms;              /* the limit that ends them then; 0: the deadline */
     struct buf body;             /* of the last answer */
     char error[256]; /* what SQLite said when something failed last */
 };

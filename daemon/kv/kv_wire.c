@@ -96,6 +96,11 @@ int kv_encode_request(struct buf *out, const struct kv_request *r)
     PUT(buf_put_u64(out, r->after))
     PUT(buf_put_u32(out, r->timeout_ms))
     PUT(buf_put_u64(out, r->write))
+    PUT(buf_put_u32(out, r->limits.memory_mib))
+    PUT(buf_put_u32(out, r->limits.length_mib))
+    PUT(buf_put_u32(out, r->limits.temp_mib))
+    PUT(buf_put_u32(out, r->limits.lock_ms))
+    PUT(buf_put_u32(out, r->limits.nice))
     PUT(wire_put_str(out, r->id))
     PUT(put_blob(out, r->key))
     PUT(put_blob(out, r->body))
@@ -109,6 +114,7 @@ int kv_encode_answer(struct buf *out, const struct kv_answer *a)
 
     PUT(buf_put_u8(out, a->slot))
     PUT(buf_put_u16(out, a->status))
+    PUT(buf_put_u8(out, a->stuck))
     PUT(wire_put_str(out, a->code))
     PUT(wire_put_str(out, a->field))
     PUT(wire_put_str(out, a->id))
@@ -166,6 +172,11 @@ static bool get_request(struct cursor *c, struct kv_request *r)
     r->after = cursor_u64(c);
     r->timeout_ms = cursor_u32(c);
     r->write = cursor_u64(c);
+    r->limits.memory_mib = cursor_u32(c);
+    r->limits.length_mib = cursor_u32(c);
+    r->limits.temp_mib = cursor_u32(c);
+    r->limits.lock_ms = cursor_u32(c);
+    r->limits.nice = cursor_u32(c);
     wire_get_str(c, r->id);
     r->key = get_blob(c);
     r->body = get_blob(c);
@@ -175,14 +186,18 @@ static bool get_request(struct cursor *c, struct kv_request *r)
 
 static bool get_answer(struct cursor *c, struct kv_answer *a)
 {
+    uint8_t stuck;
+
     a->slot = cursor_u8(c);
     a->status = cursor_u16(c);
+    stuck = cursor_u8(c);
+    a->stuck = stuck != 0;
     wire_get_str(c, a->code);
     wire_get_str(c, a->field);
     wire_get_str(c, a->id);
     wire_get_str(c, a->message);
     a->body = get_blob(c);
-    return a->slot < KV_SLOTS && a->status >= 200 && a->status <= 599;
+    return a->slot < KV_SLOTS && a->status >= 200 && a->status <= 599 && stuck <= 1;
 }
 
 static bool get_state(struct cursor *c, struct kv_frame *f)

@@ -11,13 +11,15 @@
  *              12  u64  after     (LIST: seq)
  *              20  u32  timeout_ms
  *              24  u64  write     (a number that no other write has)
- *              32  str  id        (u16 length, at most 255 bytes)
+ *              32  u32  five times: struct kv_limits (SQL)
+ *              52  str  id        (u16 length, at most 255 bytes)
  *                  blob key       (u32 length, bytes)
  *                  blob body      of the HTTP request
  *
  *   2 ANSWER    5  u8   slot
  *               6  u16  HTTP status
- *               8  str  code      (an error's; else empty)
+ *               8  u8   1: the worker is stuck, and must be killed
+ *               9  str  code      (an error's; else empty)
  *                  str  field     (of what is wrong in the request, or empty)
  *                  str  id        (of the entry, or empty)
  *                  str  message
@@ -47,7 +49,7 @@
 #define KV_FRAME_MAX (8u << 20)
 #define KV_FRAME_HEADER 4
 
-/* Connections of the worker. Writers that wait must not stop readers, nor
+/* Connections of a service. Writers that wait must not stop readers, nor
  * readers that wait for the leader those who do not: each kind has its own. */
 enum kv_class { KV_LOCAL, KV_LINEARIZABLE, KV_WRITE, KV_CLASSES };
 #define KV_LOCAL_SLOTS 2
@@ -62,6 +64,14 @@ enum kv_op { KV_LIST = 1, KV_GET, KV_POST, KV_PUT, KV_DELETE, KV_SQL };
 
 enum kv_type { KV_REQUEST = 1, KV_ANSWER, KV_STATE, KV_STOP, KV_CANCEL };
 
+/* What a request for SQL may use, besides its time. 0: no limit. */
+struct kv_limits
+{
+    uint32_t memory_mib, length_mib, temp_mib; /* see kv_limits.h */
+    uint32_t lock_ms; /* from getting the write lock to the end of the statements */
+    uint32_t nice;    /* added to the daemon's nice value */
+};
+
 struct kv_request
 {
     enum kv_op op;
@@ -72,6 +82,7 @@ struct kv_request
     uint64_t after;
     uint32_t timeout_ms;
     uint64_t write;
+    struct kv_limits limits;
     wire_str id;
     struct wire_blob key, body;
 };
@@ -80,6 +91,7 @@ struct kv_answer
 {
     uint8_t slot;
     uint16_t status;
+    bool stuck; /* the statement could not be interrupted: it ends with its process */
     wire_str code, field, id, message;
     struct wire_blob body;
 };

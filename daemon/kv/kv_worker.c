@@ -10,8 +10,9 @@
  *
  * A slot has at most one request; the queue is the daemon's. Each slot opens
  * its connection when the process starts; the first one that writes makes the
- * table, and what it came to is told in STATE. The worker for SQL has neither:
- * each request opens its own connection (kv_query.h).
+ * table, and what it came to is told in STATE. A worker for SQL has neither:
+ * each request opens its own connection (kv_query.h). It has one slot, so a
+ * statement that is stuck can be ended with the process.
  *
  * How it ends: at the end of the stream, which is how the daemon stops it and
  * how the daemon's own death looks; and by SIGKILL when the thread that started
@@ -25,6 +26,7 @@
 
 #include <assert.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <libgen.h>
 #include <poll.h>
 #include <pthread.h>
@@ -33,6 +35,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/resource.h>
 #include <sys/socket.h>
 #include <time.h>
 #include <unistd.h>
@@ -42,13 +45,14 @@
 #include "daemon/base/log.h"
 #include "daemon/base/owner.h"
 #include "daemon/kv/kv_entry.h"
+#include "daemon/kv/kv_limits.h"
 #include "daemon/kv/kv_query.h"
 #include "daemon/kv/kv_sql.h"
 
 #define OPEN_MS 1000       /* one attempt to open while idle */
 #define OPEN_PAUSE_MS 200  /* between two of them */
 #define INTERRUPT_MS 50    /* while there is something to interrupt */
-#define LOOK_MS 1000       /* for SQL whose time is over */
+#define LOOK_MS 200        /* for SQL whose time is over */
 #define READ_SIZE (64u << 10)
 
 struct slot
@@ -58,6 +62,7 @@ struct slot
     pthread_t thread;
     pthread_cond_t news;
     struct buf frame; /* the request, until it is answered; else empty */
+    int64_t given_up_at; /* the main thread's: since when it interrupts; 0: it does not */
 };
 
 struct worker_process
@@ -68,6 +73,8 @@ struct worker_process
     bool leaving;
     bool any; /* SQL for any database, instead of the key-value API */
     int told; /* STATE: -1 nothing yet, 0, 1 */
+    int nice; /* as it was started */
+    unsigned n_slots;
     struct slot slots[KV_SLOTS];
 };
 
@@ -180,6 +187,10 @@ static void serve(struct slot *s)
 
     assert(rc == FLO_OK && n == s->frame.len); /* main thread looked at it */
     (void)rc;
+    if (f.request.limits.nice != 0) {
+        /* Of this thread only: the main thread must get its turn to end the statement. */
+        setpriority(PRIO_PROCESS, 0, s->w->nice + (int)f.request.limits.nice);
+    }
     kv_sql_run(&s->sql, &f.request, &a);
     /* The slot is free before the daemon can know it. */
     pthread_mutex_lock(&s->w->lock);
@@ -210,14 +221,23 @@ static void *slot_main(void *arg)
 
 /* ---- Reading ------------------------------------------------------------- */
 
+static struct slot *slot_of(struct worker_process *w, uint8_t number)
+{
+    return &w->slots[w->any ? 0 : number];
+}
+
 static bool put_request(struct worker_process *w, const struct kv_request *r,
                         const uint8_t *frame, size_t n)
 {
-    struct slot *s = &w->slots[r->slot];
+    struct slot *s = slot_of(w, r->slot);
     bool ok;
 
     pthread_mutex_lock(&w->lock);
     ok = s->frame.len == 0 && buf_append(&s->frame, frame, n) == FLO_OK;
+    if (ok && w->any) {
+        s->sql.slot = r->slot;
+    }
+    s->given_up_at = 0;
     atomic_store(&s->sql.cancelled, false);
     pthread_cond_signal(&s->news);
     pthread_mutex_unlock(&w->lock);
@@ -234,7 +254,7 @@ static bool take_frame(struct worker_process *w, const struct kv_frame *f,
             atomic_store(&w->stopping, true);
             return true;
         case KV_CANCEL:
-            atomic_store(&w->slots[f->slot].sql.cancelled, true);
+            atomic_store(&slot_of(w, f->slot)->sql.cancelled, true);
             return true;
         default:
             return false;
@@ -261,27 +281,43 @@ static bool take_frames(struct worker_process *w, struct buf *in)
     return true;
 }
 
-static bool is_to_end(struct slot *s)
+static bool is_busy(struct slot *s)
 {
-    long long until = atomic_load(&s->sql.until);
     bool busy;
 
     pthread_mutex_lock(&s->w->lock);
     busy = s->frame.len > 0;
     pthread_mutex_unlock(&s->w->lock);
-    return busy && (atomic_load(&s->sql.cancelled) || (until != 0 && kv_now() >= until));
+    return busy;
 }
 
-/* Interrupt what is to be given up. Returns how long to wait until the next look. */
+static bool is_to_end(struct slot *s)
+{
+    long long until = atomic_load(&s->sql.until);
+
+    return atomic_load(&s->sql.cancelled) || (until != 0 && kv_now() >= until);
+}
+
+/* Interrupt what is to be given up, and answer for a statement that is stuck. Returns how long to
+ * wait until the next look. */
 static int interrupt_slots(struct worker_process *w)
 {
-    bool stopping = atomic_load(&w->stopping);
-    int wait_ms = stopping ? INTERRUPT_MS : w->any ? LOOK_MS : -1;
+    int wait_ms = -1;
 
-    for (unsigned i = 0; i < KV_SLOTS; i++) {
-        if (stopping || is_to_end(&w->slots[i])) {
-            kv_sql_interrupt(&w->slots[i].sql);
+    for (unsigned i = 0; i < w->n_slots; i++) {
+        struct slot *s = &w->slots[i];
+        struct kv_answer a;
+        bool busy = is_busy(s);
+
+        if (atomic_load(&w->stopping) || (busy && is_to_end(s))) {
+            kv_sql_interrupt(&s->sql);
+            s->given_up_at = s->given_up_at != 0 ? s->given_up_at : kv_now();
             wait_ms = INTERRUPT_MS;
+        } else if (busy && w->any) {
+            wait_ms = LOOK_MS;
+        }
+        if (kv_query_abandon(&s->sql, s->given_up_at, &a)) {
+            send_answer(w, &a);
         }
     }
     return wait_ms;
@@ -345,6 +381,17 @@ static void leave_parent(int parent)
     closefrom(KV_WORKER_FD + 1);
 }
 
+/* When the machine runs out of memory, the kernel shall take a statement rather than the daemon. */
+static void die_first(void)
+{
+    int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+
+    if (fd >= 0) {
+        dprintf(fd, "1000");
+        close(fd);
+    }
+}
+
 static void start_slots(struct worker_process *w, const char *path,
                         uint32_t node)
 {
@@ -352,7 +399,7 @@ static void start_slots(struct worker_process *w, const char *path,
 
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    for (unsigned i = 0; i < KV_SLOTS; i++) {
+    for (unsigned i = 0; i < w->n_slots; i++) {
         struct slot *s = &w->slots[i];
 
         s->w = w;
@@ -372,14 +419,14 @@ static void stop_slots(struct worker_process *w)
 {
     pthread_mutex_lock(&w->lock);
     w->leaving = true;
-    for (unsigned i = 0; i < KV_SLOTS; i++) {
+    for (unsigned i = 0; i < w->n_slots; i++) {
         if (w->slots[i].frame.len > 0 || w->slots[i].sql.db == NULL) {
             _exit(0);
         }
         pthread_cond_signal(&w->slots[i].news);
     }
     pthread_mutex_unlock(&w->lock);
-    for (unsigned i = 0; i < KV_SLOTS; i++) {
+    for (unsigned i = 0; i < w->n_slots; i++) {
         pthread_join(w->slots[i].thread, NULL);
         kv_sql_close(&w->slots[i].sql);
         buf_close(&w->slots[i].frame);
@@ -437,15 +484,20 @@ int kv_worker_main(int argc, char **argv, kv_extension extension)
     log_init((unsigned)atoi(argv[3]), (enum log_level)atoi(argv[4]));
     snprintf(dir, sizeof dir, "%s", argv[2]);
     snprintf(name, sizeof name, "%s", argv[2]);
+    w.any = strcmp(basename(name), KV_ANY_DATABASE) == 0;
+    w.n_slots = w.any ? 1 : KV_SLOTS;
+    w.nice = getpriority(PRIO_PROCESS, 0);
+    if (w.any) {
+        die_first();
+        kv_limits_count_json();
+    }
     owner_follow(dirname(dir));
     if (!load_extension(extension)) {
         log_error("kv_extension_failed", "by=%s", KV_WORKER_NAME);
         return 1;
     }
-    w.any = strcmp(basename(name), KV_ANY_DATABASE) == 0;
     start_slots(&w, argv[2], (uint32_t)atoi(argv[3]));
     if (w.any) {
-        sqlite3_hard_heap_limit64(KV_QUERY_MEMORY_MAX);
         tell_state(&w, true, "");
     }
     if (!read_all(&w)) {

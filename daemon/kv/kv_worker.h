@@ -7,7 +7,7 @@
  * with one end of a socketpair as descriptor 3, on which kv_wire.h is spoken.
  * DATABASE is the path of the one with the API's table, or "DIRECTORY/" and
  * KV_ANY_DATABASE, which no database can be called: that worker takes SQL, for
- * each database there. */
+ * each database there, and all its requests are for one slot. */
 #ifndef FLOTILLA_KV_WORKER_H
 #define FLOTILLA_KV_WORKER_H
 

@@ -78,9 +78,9 @@ class SqlTest(harness.ClusterTest):
                 return e.code, json.loads(e.read())
 
     def cpu(self, node):
-        """Seconds that the node's worker has used."""
-        stat = pathlib.Path(f"/proc/{worker_pids(self.cluster[node])[0]}/stat").read_text()
-        return int(stat.rsplit(")", 1)[1].split()[11]) / os.sysconf("SC_CLK_TCK")
+        """Seconds that the node's workers have used."""
+        stats = [pathlib.Path(f"/proc/{pid}/stat").read_text() for pid in worker_pids(self.cluster[node])]
+        return sum(int(s.rsplit(")", 1)[1].split()[11]) for s in stats) / os.sysconf("SC_CLK_TCK")
 
     def token(self, role):
         done = self.cluster.cli("token", role, "test")
@@ -110,7 +110,7 @@ class TestAnswers(SqlTest):
             self.assertEqual(self.run_sql("--node", n, "-o", "csv", rows),
                              "id,x\n1,from 1\n2,from 2\n")  # Python makes \n of \r\n
         for node in self.cluster:
-            self.assertEqual(len(worker_pids(node)), 1)
+            self.assertEqual(len(worker_pids(node)), 2)  # one has read, one has written
         self.cluster.assert_same_bytes(self, self.database)
 
     def test_the_same_as_the_sqlite3_shell(self):
@@ -266,7 +266,7 @@ class TestOutcomes(SqlTest):
         self.assertIn("was ended", self.run_sql("--timeout", "1", FOR_EVER, code=REFUSED))
         self.assertLess(time.monotonic() - begun, 10 * harness.SLOWNESS)
         clients = [self.start_sql("--node", "1", "--timeout", "600", FOR_EVER) for _ in range(3)]
-        used = self.cpu(1) if worker_pids(self.cluster[1]) else 0
+        used = self.cpu(1)
         wait_for("them to run", lambda: self.cpu(1) > used + 0.3)
         for c in clients:
             c.kill()

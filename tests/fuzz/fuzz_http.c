@@ -24,6 +24,7 @@
 #include "daemon/db/backup.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/kv/kv.h"
 #include "daemon/kv/kv_sql.h"
 #include "daemon/leader/membership.h"
@@ -212,6 +213,27 @@ void kv_job_free(struct kv_job *job)
 int kv_job_body(struct kv_job *job, const void *data, size_t n)
 {
     return buf_append(&job->body, data, n);
+}
+
+void kv_job_end(struct kv_job *job, const char *code, const char *message)
+{
+    (void)job;
+    (void)code;
+    (void)message;
+    REQUIRE(false);
+}
+
+uint64_t upkeep_spare_bytes(const struct upkeep *u)
+{
+    (void)u;
+    return UINT64_MAX;
+}
+
+bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db)
+{
+    (void)u;
+    (void)db;
+    return false;
 }
 
 static bool is_uuid(const char *id)
@@ -414,7 +436,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         mhd = server(&h);
         h.kv = &service;
         h.node = &node;
-        node.sql = &service;
+        node.sql[ROLE_READ] = node.sql[ROLE_WRITE] = node.sql[ROLE_ADMIN] = &service;
         REQUIRE(mhd != NULL);
     }
     input = data;

@@ -35,6 +35,7 @@
 #include "daemon/db/backup.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
 #include "daemon/leader/membership.h"
@@ -110,6 +111,19 @@ struct db *db_find(struct node *n, const char *name)
     (void)n;
     (void)name;
     return NULL;
+}
+
+uint64_t upkeep_spare_bytes(const struct upkeep *u)
+{
+    (void)u;
+    return UINT64_MAX;
+}
+
+bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db)
+{
+    (void)u;
+    (void)db;
+    return false;
 }
 
 int db_order_adoption(struct node *n, const char *name, char *text, size_t text_n)

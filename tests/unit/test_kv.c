@@ -230,6 +230,8 @@ static char dir[64];
 static char path[96];
 static atomic_bool stopping;
 static struct kv_sql a_sql, b_sql; /* two slots that write */
+static struct kv_limits limits;    /* of ask() */
+static uint32_t ask_ms;
 
 static int setup(void **state)
 {
@@ -239,6 +241,8 @@ static int setup(void **state)
     (void)state;
     memset(&bad.fail, 0, sizeof bad.fail);
     bad.failed = bad.asked = 0;
+    limits = (struct kv_limits){0};
+    ask_ms = 300;
     snprintf(path, sizeof path, "%s/%d.db", dir, number++);
     assert_int_equal(sqlite3_open(path, &db), SQLITE_OK);
     assert_int_equal(sqlite3_exec(db, "PRAGMA journal_mode = wal", NULL, NULL,
@@ -270,7 +274,8 @@ static unsigned ask(struct kv_sql *k, enum kv_op op, const char *id,
                            .slot = k->slot,
                            .again = again,
                            .limit = 100,
-                           .timeout_ms = 300,
+                           .timeout_ms = ask_ms,
+                           .limits = limits,
                            .write = number};
 
     snprintf(r.id, sizeof r.id, "%s", id);
@@ -498,6 +503,9 @@ static void test_another_table(void **state)
 
 /* ---- SQL ----------------------------------------------------------------- */
 
+#define FOR_EVER \
+    "WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c) SELECT count(*) FROM c"
+
 static char any[96];
 static char name[16]; /* of the test's database */
 
@@ -589,7 +597,8 @@ static void test_refused_sql(void **state)
         "DETACH main", "SELECT load_extension('x')", "PRAGMA journal_mode = delete", "PRAGMA wal_checkpoint",
         "PRAGMA locking_mode = exclusive", "PRAGMA writable_schema = 1", "PRAGMA query_only = 0",
         "PRAGMA temp_store_directory = '/tmp'", "PRAGMA hard_heap_limit = 0",
-        "PRAGMA foreign_keys = on", "PRAGMA database_list"};
+        "PRAGMA foreign_keys = on", "PRAGMA database_list", "SELECT * FROM pragma_database_list",
+        "PRAGMA temp_store = memory", "PRAGMA flotilla_buffer_size = 1", "SELECT flotilla_drop('x')"};
 
     (void)state;
     for (size_t i = 0; i < 2 * sizeof refused / sizeof refused[0]; i++) {
@@ -628,13 +637,45 @@ static void test_limits_of_sql(void **state)
     int64_t begun = kv_now();
 
     (void)state;
-    assert_int_equal(query(0, "{\"sql\":\"WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 "
-                              "FROM c) SELECT count(*) FROM c\"}"), 400);
+    assert_int_equal(query(0, "{\"sql\":\"" FOR_EVER "\"}"), 400);
     assert_string_equal(got.code, "timeout");
     assert_in_range(kv_now() - begun, 300, 5000);
     unlink(path);
     assert_int_equal(query(4, "{\"sql\":\"CREATE TABLE t(a)\"}"), 500);
     assert_int_equal(access(path, F_OK), -1);
+}
+
+/* Temporary files count together, and for one request only. Each of these has about 3 MiB. */
+static void test_temporary_files(void **state)
+{
+#define MATERIALIZED(name) name " AS MATERIALIZED (SELECT zeroblob(5000) || x AS b FROM c)"
+#define WITH "WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 FROM c LIMIT 1000), "
+    static const char one_file[] =
+        "{\"sql\":\"" WITH MATERIALIZED("a") " SELECT count(b) FROM a\"}";
+    static const char three_files[] =
+        "{\"sql\":\"" WITH MATERIALIZED("a") ", " MATERIALIZED("d") ", " MATERIALIZED("e")
+        " SELECT 1 FROM a, d, e LIMIT 1\"}";
+
+    (void)state;
+    ask_ms = 60000;
+    assert_int_equal(query(0, three_files), 200);
+    limits.temp_mib = 6;
+    assert_int_equal(query(0, three_files), 500);
+    assert_non_null(strstr(got.message, "6 MiB of temporary files"));
+    assert_int_equal(query(0, one_file), 200);
+}
+
+/* The time with the write lock is limited; that of a request which only reads is not. */
+static void test_lock_limit(void **state)
+{
+    (void)state;
+    limits.lock_ms = 1;
+    assert_int_equal(query(0, "{\"sql\":\"" FOR_EVER "\"}"), 400);
+    assert_non_null(strstr(got.message, "not done in its time"));
+    ask_ms = 60000;
+    assert_int_equal(query(4, "{\"sql\":\"CREATE TABLE t(a); " FOR_EVER "\"}"), 400);
+    assert_non_null(strstr(got.message, "write lock for 0.001 s"));
+    assert_int_equal(query(0, "{\"sql\":\"SELECT * FROM t\"}"), 500);
 }
 
 static unsigned insert_with_unknown(int outcome)
@@ -666,9 +707,9 @@ static uv_loop_t loop;
 static struct kv *kv;
 static struct kv_status status;
 
-static void start_as(const char *how, uint32_t timeout_ms, bool on_demand)
+static void start_as(const char *how, uint32_t timeout_ms, bool sql)
 {
-    struct kv_options o = {.on_demand = on_demand,
+    struct kv_options o = {.sql = sql,
                            .program = "/proc/self/exe", .path = how,
                            .name = "kv", .node = 3, .log_level = LOG_ERROR,
                            .timeout_ms = timeout_ms, .queue_max = 2,
@@ -698,17 +739,23 @@ static void stop(void)
     assert_int_equal(uv_loop_close(&loop), 0);
 }
 
-static struct kv_job *job(enum kv_class class, enum kv_op op, const char *body)
+static struct kv_job *job_of(bool may_write, enum kv_class class, enum kv_op op, const char *body)
 {
     struct kv_job *j = kv_job_new(kv);
 
     assert_non_null(j);
+    j->may_write = may_write;
     j->class = class;
     j->request.op = op;
     j->request.limit = 10;
     snprintf(j->request.id, sizeof j->request.id, "an-id");
     assert_int_equal(kv_job_body(j, body, strlen(body)), FLO_OK);
     return j;
+}
+
+static struct kv_job *job(enum kv_class class, enum kv_op op, const char *body)
+{
+    return job_of(class == KV_WRITE, class, op, body);
 }
 
 /* Run the loop until the worker takes requests: what is submitted then is its
@@ -962,24 +1009,29 @@ static void test_memory(void **state)
     stop();
 }
 
-static struct kv_job *sql_job(enum kv_class class, const char *sql)
+static struct kv_job *sql_job(bool may_write, const char *sql)
 {
     char body[256];
     struct kv_job *j;
 
     snprintf(body, sizeof body, "{\"sql\":\"%s\"}", sql);
-    j = job(class, KV_SQL, body);
+    j = job_of(may_write, KV_LOCAL, KV_SQL, body);
     snprintf(j->request.id, sizeof j->request.id, "%.*s",
              (int)strcspn(strrchr(path, '/') + 1, "."), strrchr(path, '/') + 1);
     return j;
 }
 
+static uint32_t first_pid(void)
+{
+    kv_status_get(kv, &status);
+    return status.pid;
+}
+
 static unsigned submit_sql(const char *sql, bool may_write)
 {
-    struct kv_job *j = sql_job(KV_LOCAL, sql);
+    struct kv_job *j = sql_job(may_write, sql);
     unsigned code;
 
-    j->may_write = may_write;
     code = submit(j);
     kv_job_free(j);
     return code;
@@ -994,13 +1046,13 @@ static void test_on_demand(void **state)
     start_as(any, 5000, true);
     kv_idle_ms = 100;
     assert_int_equal(uv_run(&loop, UV_RUN_NOWAIT), 0); /* not even a timer */
-    assert_int_equal(kv_pid(kv), 0);
+    assert_int_equal(first_pid(), 0);
     for (unsigned i = 0; i < 2; i++) {
         assert_int_equal(submit_sql("CREATE TABLE IF NOT EXISTS t(a)", true), 200);
         assert_int_equal(submit_sql("INSERT INTO t VALUES (1)", false), KV_WRITES);
-        assert_int_not_equal(kv_pid(kv), 0);
+        assert_true(kv_has_worker(kv, first_pid()));
         uv_run(&loop, UV_RUN_DEFAULT); /* until nothing is left to do */
-        assert_int_equal(kv_pid(kv), 0);
+        assert_int_equal(first_pid(), 0);
     }
     kv_status_get(kv, &status);
     assert_int_equal(status.restarts, 0);
@@ -1017,16 +1069,65 @@ static void test_cancel(void **state)
     start_as(any, 60000, true);
     assert_int_equal(submit_sql("SELECT 1", false), 200);
     for (unsigned i = 0; i < KV_LOCAL_SLOTS; i++) {
-        jobs[i] = sql_job(KV_LOCAL, "WITH RECURSIVE c(x) AS (VALUES(1) UNION ALL SELECT x + 1 "
-                                    "FROM c) SELECT count(*) FROM c");
+        jobs[i] = sql_job(false, FOR_EVER);
         assert_true(kv_submit(jobs[i]));
     }
-    kv_status_get(kv, &status);
-    assert_int_equal(status.running, KV_LOCAL_SLOTS);
+    do {
+        uv_run(&loop, UV_RUN_ONCE);
+        kv_status_get(kv, &status);
+    } while (status.running < KV_LOCAL_SLOTS);
     for (unsigned i = 0; i < KV_LOCAL_SLOTS; i++) {
         kv_job_free(jobs[i]);
     }
     assert_int_equal(submit_sql("SELECT 1", false), 200);
+    stop();
+}
+
+/* Answers that nobody fetches have a limit, also for requests that wait already. */
+static void test_answers_have_a_limit(void **state)
+{
+    enum { N = KV_MEMORY_MAX / 6000000 + 2 };
+    struct kv_job *jobs[N];
+
+    (void)state;
+    snprintf(any, sizeof any, "%s/" KV_ANY_DATABASE, dir);
+    start_as(any, 60000, true);
+    for (unsigned i = 0; i < N - 2; i++) {
+        jobs[i] = sql_job(false, "SELECT zeroblob(3000000)");
+        assert_int_equal(submit(jobs[i]), 200);
+    }
+    for (unsigned i = N - 2; i < N; i++) {
+        jobs[i] = sql_job(false, "SELECT zeroblob(3000000)");
+        assert_true(kv_submit(jobs[i]));
+    }
+    assert_int_equal(await(jobs[N - 2]) + await(jobs[N - 1]), 200 + 503);
+    for (unsigned i = 0; i < N; i++) {
+        kv_job_free(jobs[i]);
+    }
+    stop();
+}
+
+/* Workers that have failed often are tried again for a later request. */
+static void test_sql_comes_back(void **state)
+{
+    struct kv_job *j;
+    bool waits = false;
+
+    (void)state;
+    start_as(":dies", 60000, true);
+    for (unsigned i = 0; i <= KV_FAILURES_MAX; i++) {
+        j = job(KV_LOCAL, KV_SQL, "");
+        assert_int_equal(submit(j), 503);
+        kv_job_free(j);
+    }
+    uv_run(&loop, UV_RUN_DEFAULT);
+    for (int64_t until = kv_now() + 20000; !waits && kv_now() < until; usleep(10000)) {
+        uv_update_time(&loop);
+        j = job(KV_LOCAL, KV_SQL, "");
+        waits = kv_submit(j);
+        kv_job_free(j);
+    }
+    assert_true(waits);
     stop();
 }
 
@@ -1070,6 +1171,10 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_unknown_outcome_of_sql, setup, teardown),
         cmocka_unit_test_setup_teardown(test_on_demand, setup, teardown),
         cmocka_unit_test_setup_teardown(test_cancel, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_temporary_files, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_lock_limit, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_answers_have_a_limit, setup, teardown),
+        cmocka_unit_test(test_sql_comes_back),
         cmocka_unit_test(test_sql_is_not_repeated),
         cmocka_unit_test_setup_teardown(test_worker, setup, teardown),
         cmocka_unit_test(test_worker_dies),
