@@ -320,8 +320,16 @@ void http_progress(struct http_request *req)
 
 static void on_closed(void *data);
 
+/* Once a backup is being sent, a client that has gone shows in the next write. */
+static bool backup_waits(const struct http_request *req)
+{
+    struct backup_info info;
+
+    return req->backup != NULL && backup_info(req->backup, &info) == FLO_STALE;
+}
+
 /* While a connection is suspended, MHD does not see that its client has gone. Statements and
- * backups end then; what else was begun for a client is done all the same. */
+ * backups that wait end then; what else was begun for a client is done all the same. */
 static void look_at_suspended(struct http *h)
 {
     struct http_request *next;
@@ -332,7 +340,7 @@ static void look_at_suspended(struct http *h)
         bool sql = req->kv != NULL && req->kv->request.op == KV_SQL;
 
         next = req->next;
-        if ((sql || req->backup != NULL) && poll(&p, 1, 0) > 0) {
+        if ((sql || backup_waits(req)) && poll(&p, 1, 0) > 0) {
             req->left = true;
             http_resume(req);
         } else if (sql) {

@@ -167,9 +167,6 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
     struct backup_info info;
     int rc = hashes ? read_at(req->c, &want) : FLO_OK;
 
-    if (req->left) {
-        return MHD_NO;
-    }
     if (rc == FLO_OK && req->backup == NULL) {
         rc = backup_begin(req->node, name, want, on_wake, req, &req->backup);
     }
