@@ -332,6 +332,7 @@ static int restart_locked(struct replica *r, wal_region *index)
     slot = replica_slot(r, r->position, r->n_pages, &h);
     slot.base = im->base;
     replica_store_pending(r, &slot);
+    replica_wal_starts_over(im);
     /* First: frames of the new WAL must never count as copied. Killed after
      * this, the old ones are copied once more. */
     wal_index_set_backfill(index, 0, 0);

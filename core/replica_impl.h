@@ -340,6 +340,9 @@ void replica_write_end(struct replica_impl *im, int64_t bytes, bool emptied);
 /* Our checkpoint has taken SQLite's lock for it, or is about to release it. */
 void replica_checkpoint_locks(struct replica_impl *im, bool locks);
 
+/* Before the index forgets how far the WAL was copied, which may be what explains a new size. */
+void replica_wal_starts_over(struct replica_impl *im);
+
 /* ---- replica_client.c --------------------------------------------------------- */
 
 /* Has the client published what replica_collect was last called for, whatever that said? Then

@@ -36,6 +36,7 @@
 
 #define MODE_AT 18     /* in the database's header */
 #define LOOKS_MAX 1000 /* at a file that we are just writing to */
+#define COPIED_BY_ANOTHER UINT32_MAX /* in left_copied_to: its checkpoint explains any size */
 #define STAMP_OF_NO_FILE 2 /* those of files are odd */
 
 /* ---- The stamp ----------------------------------------------------------------- */
@@ -119,6 +120,13 @@ void replica_checkpoint_locks(struct replica_impl *im, bool locks)
         im->left_copied_to = copied_to(im);
     }
     __atomic_store_n(&im->copying, copying, __ATOMIC_SEQ_CST);
+}
+
+void replica_wal_starts_over(struct replica_impl *im)
+{
+    if (copied_to(im) != im->left_copied_to) {
+        im->left_copied_to = COPIED_BY_ANOTHER;
+    }
 }
 
 bool replica_write_begin(struct replica_impl *im)
@@ -214,6 +222,21 @@ static bool has_other_size(const struct replica_impl *im)
            (__atomic_load_n(&im->copying, __ATOMIC_SEQ_CST) || copied == im->left_copied_to);
 }
 
+/* Another program's checkpoint says how far it copies, changes the size, and then says that it is
+ * done. Until then the size that we see is not the one that it leaves. */
+static void note_after_check(struct replica_impl *im)
+{
+    uint32_t copied = copied_to(im);
+    wal_region *index;
+    bool under_way = copied != im->left_copied_to &&
+                     shm_region(im->dbf, 0, false, &index) == FLO_OK &&
+                     wal_index_backfill(index) < copied;
+
+    im->left_bytes = size_now(im);
+    im->left_copied_to = under_way ? COPIED_BY_ANOTHER : copied;
+    __atomic_store_n(&im->stamp, im->checked_stamp, __ATOMIC_SEQ_CST);
+}
+
 static int check_page(struct replica *r, uint32_t pgno, uint8_t *image)
 {
     bool in_wal;
@@ -255,7 +278,7 @@ int replica_check_touched(struct replica *r, unsigned ms)
     if (rc == FLO_OK && has_other_size(im)) {
         rc = FLO_CORRUPT;
     } else if (rc == FLO_OK) {
-        note(im, im->checked_stamp);
+        note_after_check(im);
         posfile_set_stamp(&im->pos, im->checked_stamp);
     }
     if (rc != FLO_TIMEOUT && rc != FLO_BUSY) {

@@ -96,8 +96,7 @@ static void within_a_write_of_a_checkpoint(void **state)
     assert_noticed_after_a_checkpoint();
 }
 
-/* One more page, and a checkpoint. False: that did not come to its end. */
-static bool grow(ssize_t (*checkpoint_writes)(int, const void *, size_t, off_t))
+static void add_page(void)
 {
     struct record head = {.kind = RECORD_TRANSACTION,
                           .db = "app",
@@ -109,7 +108,6 @@ static bool grow(ssize_t (*checkpoint_writes)(int, const void *, size_t, off_t))
                           .n_pages = rep.n_pages + 1};
     struct txn_builder b;
     uint8_t image[PAGE];
-    bool done = false;
 
     memset(image, 'x', sizeof image);
     assert_int_equal(txn_builder_init(&b, &head, 4 * PAGE), FLO_OK);
@@ -117,6 +115,14 @@ static bool grow(ssize_t (*checkpoint_writes)(int, const void *, size_t, off_t))
     assert_int_equal(txn_builder_finish(&b, head.before ^ page_hash(head.n_pages, image, PAGE)),
                      FLO_OK);
     apply(&b);
+}
+
+/* One more page, and a checkpoint. False: that did not come to its end. */
+static bool grow(ssize_t (*checkpoint_writes)(int, const void *, size_t, off_t))
+{
+    bool done = false;
+
+    add_page();
     replace_pwrite(checkpoint_writes);
     assert_int_equal(replica_checkpoint(&rep, &done), FLO_OK);
     return done;
@@ -147,6 +153,50 @@ static void within_a_write_that_makes_the_file_longer(void **state)
     assert_int_equal(replica_check_touched(&rep, 60000), FLO_CORRUPT);
 }
 
+static void checkpoint_as_another_program(ssize_t (*writes)(int, const void *, size_t, off_t))
+{
+    sqlite3 *db;
+
+    for (int i = 0; i < 3; i++) {
+        add_page();
+    }
+    replace_pwrite(writes);
+    assert_int_equal(sqlite3_open(path, &db), SQLITE_OK);
+    assert_int_equal(sqlite3_exec(db, "PRAGMA wal_checkpoint", NULL, NULL, NULL), SQLITE_OK);
+    assert_int_equal(sqlite3_close(db), SQLITE_OK);
+    assert_true(replica_is_touched(&rep));
+}
+
+static ssize_t write_and_be_checked(int fd, const void *data, size_t n, off_t at)
+{
+    ssize_t written = pwrite(fd, data, n, at);
+
+    replace_pwrite(pwrite);
+    assert_int_equal(replica_check_touched(&rep, 60000), FLO_OK);
+    return written;
+}
+
+static void another_programs_checkpoint_goes_on_after_a_check(void **state)
+{
+    (void)state;
+    checkpoint_as_another_program(write_and_be_checked);
+    assert_int_equal(replica_check_touched(&rep, 60000), FLO_OK);
+    add_page();
+    assert_int_equal(truncate(path, COPY_BYTES), 0); /* nothing explains that any more */
+    assert_int_equal(replica_check_touched(&rep, 60000), FLO_CORRUPT);
+}
+
+static void the_wal_starts_over_after_another_programs_checkpoint(void **state)
+{
+    bool done;
+
+    (void)state;
+    checkpoint_as_another_program(pwrite);
+    assert_int_equal(replica_checkpoint(&rep, &done), FLO_OK);
+    assert_int_equal(replica_restart_wal(&rep), FLO_OK);
+    assert_int_equal(replica_check_touched(&rep, 60000), FLO_OK);
+}
+
 static void a_view_of_an_emptied_file_leaves_the_wal(void **state)
 {
     struct replica_view view;
@@ -164,6 +214,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(within_a_write_of_a_checkpoint, set_up, tear_down),
         cmocka_unit_test_setup_teardown(within_a_write_that_makes_the_file_longer, set_up,
                                         tear_down),
+        cmocka_unit_test_setup_teardown(another_programs_checkpoint_goes_on_after_a_check, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(the_wal_starts_over_after_another_programs_checkpoint,
+                                        set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_view_of_an_emptied_file_leaves_the_wal, set_up,
                                         tear_down),
     };
