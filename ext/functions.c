@@ -371,6 +371,23 @@ static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     }
 }
 
+/* Whoever may write a database can put an order into its schema, for a user with more rights to
+ * run. SQLITE_DIRECTONLY does not cover CHECK constraints in every version of SQLite. */
+static bool is_called_by_name(sqlite3 *db, const char *verb)
+{
+    char name[32];
+
+    snprintf(name, sizeof name, "flotilla_%s", verb);
+    for (sqlite3_stmt *s = sqlite3_next_stmt(db, NULL); s != NULL; s = sqlite3_next_stmt(db, s)) {
+        const char *sql = sqlite3_stmt_busy(s) ? sqlite3_sql(s) : NULL;
+
+        if (sql != NULL && strcasestr(sql, name) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* An order to the cluster; says what came of it. */
 static void give_order(sqlite3_context *ctx, const char *verb, const char *argument,
                        int ms)
@@ -381,6 +398,11 @@ static void give_order(sqlite3_context *ctx, const char *verb, const char *argum
     int code;
 
     if (r == NULL) {
+        return;
+    }
+    if (!is_called_by_name(sqlite3_context_db_handle(ctx), verb)) {
+        snprintf(text, sizeof text, "unsafe use of flotilla_%s(): the schema may not call it", verb);
+        sqlite3_result_error(ctx, text, -1);
         return;
     }
     snprintf(m.admin.verb, sizeof m.admin.verb, "%s", verb);

@@ -479,10 +479,10 @@ class TestNames(unittest.TestCase):
     def test_a_strangers_file_in_a_directory_of_everybody(self):
         """As in /tmp: it makes nobody wait for a daemon. In a directory of their own, what they
         put there counts."""
-        for mode, replicated in ((0o1777, False), (0o755, True)):
+        for bits, replicated in ((0o1777, False), (0o755, True)):
             directory = pathlib.Path(harness.make_directory()) / "d"
             directory.mkdir()
-            directory.chmod(mode)
+            directory.chmod(bits)
             (directory / "flotilla.id").touch()
             os.chown(directory / "flotilla.id", 65534, 65534)
             with harness.Client(directory / "x.db", timeout=0.5) as c:
@@ -686,6 +686,13 @@ class TestUsers(SecureTest):
         self.assertEqual(self.application("shown").one("SELECT x FROM t"), "shown")
         c.sql("SELECT flotilla_drop(?)", self.database)
         wait_for("it to be gone", lambda: not any(n.db(self.database).exists() for n in self.cluster))
+
+    def test_an_application_cannot_leave_an_order_for_root_to_run(self):
+        for n, order in enumerate(("flotilla_drop('closed')", "flotilla_resync('2')")):
+            name = f"{self.database}{n}"
+            with self.assertRaisesRegex(harness.SqlError, "unsafe use"):  # newer SQLite: at once
+                self.application(name).sql(f"CREATE TABLE t(x CHECK ({order} IS NOT NULL))")
+                self.client(1, name).sql("INSERT INTO t VALUES (1)")
 
     def guest(self, who, directory, *database):
         guest = Guest(directory, *database, program=self.cluster.base / "guest", **USERS[who])
