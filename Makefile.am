@@ -301,6 +301,7 @@ cli_flotilla_CPPFLAGS = $(AM_CPPFLAGS) -DFLOTILLA_EXTDIR=\"$(sqliteextdir)\" $(E
 cli_flotilla_SOURCES = $(attack_sources) \
     cli/args.c cli/cli.h \
     cli/authority.c cli/authority.h \
+    cli/backup_mode.c cli/backup_mode.h \
     cli/check.c cli/check.h \
     cli/cmd_backup.c \
     cli/cmd_cert.c \
@@ -319,6 +320,7 @@ cli_flotilla_SOURCES = $(attack_sources) \
     cli/cmd_verify.c \
     cli/cmd_watch.c \
     cli/fetch.c cli/fetch.h \
+    cli/files.c cli/files.h \
     cli/import_copy.c cli/import_node.c cli/import_run.c \
     cli/import_show.c cli/import_source.c cli/import.h \
     cli/large_text.c cli/large_text.h \
@@ -339,6 +341,7 @@ cli_flotilla_SOURCES = $(attack_sources) \
     cli/start_directories.c cli/start_report.c cli/start.h \
     cli/targets.c cli/targets.h \
     cli/text.c \
+    cli/trusted.c cli/trusted.h \
     cli/undecided.c cli/undecided.h \
     cli/verdicts.c cli/verdicts.h \
     cli/verify_nodes.c cli/verify_nodes.h \
@@ -590,8 +593,8 @@ tests_unit_test_spread_SOURCES = tests/unit/test_spread.c \
 tests_unit_test_page_compare_SOURCES = tests/unit/test_page_compare.c \
     cli/page_compare.c cli/text.c
 tests_unit_test_watch_SOURCES = tests/unit/test_watch.c \
-    cli/authority.c cli/fetch.c cli/large_text.c cli/login.c cli/snapshot.c \
-    cli/text.c cli/watch_text.c
+    cli/authority.c cli/fetch.c cli/files.c cli/large_text.c cli/login.c \
+    cli/snapshot.c cli/text.c cli/trusted.c cli/watch_text.c
 
 tests_unit_test_history_LDADD = attack/history/libhistory.a $(LDADD)
 tests_unit_test_history_random_LDADD = attack/history/libhistory.a $(LDADD)
@@ -714,6 +717,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_strangers.py \
     tests/cluster/test_terminal.py \
     tests/cluster/test_refusals.py \
+    tests/cluster/test_command_trust.py \
     tests/cluster/test_commands.py \
     tests/cluster/test_compatible.py \
     tests/cluster/test_startup.py

@@ -209,7 +209,7 @@ int load_args_layout(const struct load_args *a, const char *command,
     if (a->nodes != NULL) {
         return layout_of_nodes(a, command, l, t);
     }
-    rc = layout_read(l, dir);
+    rc = layout_read(l, dir, layout_option(a->dir));
     if (rc == -1) {
         complain("no cluster in %s: say where with --dir DIR, or make one with "
                  "'%s cluster start'",

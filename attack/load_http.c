@@ -29,10 +29,8 @@
 
 #include "attack/load.h"
 #include "cli/fetch.h"
-#include "cli/login.h"
 
 #define AGAIN_MS 50
-#define CONNECT_MS 2000L
 #define ANSWER_MS 15000L /* longer than a node's own limit */
 #define BODY_MAX (1u << 20)
 #define VALUE_MAX (LOAD_BODY + 32)
@@ -103,14 +101,9 @@ struct load_http *load_http_open(const struct load *d)
     h->d = d;
     h->curl = must(curl_easy_init());
     h->body = must(strdup(""));
-    curl_easy_setopt(h->curl, CURLOPT_NOPROXY, "*");
-    curl_easy_setopt(h->curl, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(h->curl, CURLOPT_PROTOCOLS_STR, "http,https");
-    curl_easy_setopt(h->curl, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS);
     curl_easy_setopt(h->curl, CURLOPT_TIMEOUT_MS, ANSWER_MS);
     curl_easy_setopt(h->curl, CURLOPT_WRITEFUNCTION, on_data);
     curl_easy_setopt(h->curl, CURLOPT_WRITEDATA, h);
-    curl_easy_setopt(h->curl, CURLOPT_USERAGENT, "flotilla");
     return h;
 }
 
@@ -119,17 +112,6 @@ void load_http_close(struct load_http *h)
     curl_easy_cleanup(h->curl);
     free(h->body);
     free(h);
-}
-
-static char *url_of(const struct load_http *h, const struct load_op *op,
-                    const char *id)
-{
-    char *path = op->verb == LOAD_CREATE ? format("/api/kv")
-                                         : format("/api/kv/%s", id);
-    char *url = fetch_url(h->d->t.http[op->node - 1], path);
-
-    free(path);
-    return url;
 }
 
 /* The document that it sends; malloc'd. NULL: none. */
@@ -162,20 +144,20 @@ static struct curl_slist *headers_of(const struct load_op *op, const char *id)
 
 /* The status; 0: the request did not get there; LOAD_NO_ANSWER. why: then. */
 static long request(struct load_http *h, const struct load_op *op,
-                    char why[CURL_ERROR_SIZE])
+                    char why[FETCH_ERROR_BYTES])
 {
     static const char *const methods[] = {"POST", "GET", "PUT", "DELETE"};
     char *id = id_of(h->d, op->key);
-    char *url = url_of(h, op, id), *sent = document(h, op);
+    const char *http = h->d->t.http[op->node - 1];
+    char *path = op->verb == LOAD_CREATE ? format("/api/kv") : format("/api/kv/%s", id);
+    char *sent = document(h, op);
     struct curl_slist *headers = headers_of(op, id);
     long code = LOAD_NO_ANSWER;
     CURLcode rc;
 
     h->n = 0;
     h->body[0] = why[0] = '\0';
-    curl_easy_setopt(h->curl, CURLOPT_ERRORBUFFER, why);
-    curl_easy_setopt(h->curl, CURLOPT_URL, url);
-    login_prepare(h->curl, url);
+    fetch_prepare(h->curl, http, path, why);
     if (sent != NULL) {
         curl_easy_setopt(h->curl, CURLOPT_POSTFIELDS, sent);
     } else {
@@ -186,13 +168,14 @@ static long request(struct load_http *h, const struct load_op *op,
     rc = curl_easy_perform(h->curl);
     if (rc == CURLE_OK) {
         curl_easy_getinfo(h->curl, CURLINFO_RESPONSE_CODE, &code);
-    } else if (rc == CURLE_COULDNT_CONNECT) {
-        code = 0;
+    } else {
+        fetch_explain(h->curl, http, rc, why);
+        code = rc == CURLE_COULDNT_CONNECT || rc == CURLE_SSL_CONNECT_ERROR ? 0 : code;
     }
     curl_easy_setopt(h->curl, CURLOPT_HTTPHEADER, NULL);
     curl_slist_free_all(headers);
     free(sent);
-    free(url);
+    free(path);
     free(id);
     return code;
 }
@@ -262,7 +245,7 @@ void load_http_do(struct load_http *h, const struct load_op *op,
                   struct load_record *r, char *error, size_t n)
 {
     int64_t until_ns = r->start_ns + h->d->plan->busy_ms * 1000000ll;
-    char why[CURL_ERROR_SIZE];
+    char why[FETCH_ERROR_BYTES];
 
     for (;;) {
         int64_t begin_ns = load_now_ns();

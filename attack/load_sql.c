@@ -208,8 +208,8 @@ static int resolve(struct load_sql *s)
 
 /* ---- One operation ------------------------------------------------------- */
 
-static void bind(struct load_sql *s, const struct load_op *op,
-                 sqlite3_stmt *stmt, const unsigned char *body)
+static void bind_op(struct load_sql *s, const struct load_op *op,
+                    sqlite3_stmt *stmt, const unsigned char *body)
 {
     sqlite3_bind_int64(stmt, 1, s->d->shared->run);
     if (op->verb != LOAD_COUNT) {
@@ -291,7 +291,7 @@ void load_sql_do(struct load_sql *s, const struct load_op *op,
     int left;
 
     load_body(op->value, body);
-    bind(s, op, stmt, body);
+    bind_op(s, op, stmt, body);
     for (;;) {
         int rc = attempt(s, op, stmt, r);
 

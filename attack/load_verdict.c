@@ -17,6 +17,7 @@
  * node 1, and that on another node where it is another one. A value that two
  * nodes agree on is written down once. */
 #include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <sqlite3.h>
 #include <stdlib.h>
@@ -24,6 +25,7 @@
 
 #include "attack/load.h"
 #include "cli/fetch.h"
+#include "cli/files.h"
 #include "core/error.h"
 
 #define POLL_MS 100
@@ -487,8 +489,14 @@ static void judge_file(struct load *d, FILE *f, const char *name)
 static void judge_history(struct load *d, const struct load_rows *rows)
 {
     const char *name = d->plan->history;
-    FILE *f = name != NULL ? fopen(name, "w+e") : tmpfile();
+    int fd = name != NULL ? file_open(name, O_RDWR | O_TRUNC, 0644) : -1;
+    FILE *f;
 
+    if (name != NULL && fd < 0) {
+        verdict_undecided(load_verdict(d, "register"), "%s cannot be written", name);
+        return;
+    }
+    f = name != NULL ? fdopen(fd, "w+") : tmpfile();
     if (f != NULL) {
         write_history(f, d, rows);
     }

@@ -9,52 +9,18 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "cli/files.h"
+#include "cli/trusted.h"
 #include "core/error.h"
 #include "trust/bundle.h"
 #include "trust/issue.h"
 
 /* ---- Private files ------------------------------------------------------------------------ */
 
-static char *directory_of(const char *path)
-{
-    const char *slash = strrchr(path, '/');
-
-    return slash == NULL ? format(".") : format("%.*s", (int)(slash - path) + (slash == path), path);
-}
-
-/* Ours, root's, or of whose directory it is. */
-static bool is_trusted(const char *path, const struct stat *file)
-{
-    char *dir = directory_of(path);
-    struct stat in;
-    bool trusted = file->st_uid == geteuid() || file->st_uid == 0 ||
-                   (stat(dir, &in) == 0 && file->st_uid == in.st_uid);
-
-    free(dir);
-    return trusted;
-}
-
-int read_private(const char *path, char **text)
-{
-    struct stat st;
-
-    if (stat(path, &st) == 0 && !is_trusted(path, &st)) {
-        complain("%s: it belongs to a stranger (uid %u), and is not used", path,
-                 (unsigned)st.st_uid);
-        return CLI_USAGE;
-    }
-    if (stat(path, &st) == 0 && (st.st_mode & 077) != 0) {
-        complain("%s: others than its owner may read it, and it has a key: run chmod 600 %s", path,
-                 path);
-        return CLI_USAGE;
-    }
-    return read_text(path, text);
-}
-
-int read_text(const char *path, char **text)
+/* Takes fd over. */
+static int read_all(int fd, const char *path, char **text)
 {
     char *bytes = must(malloc(BUNDLE_BYTES_MAX));
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
     ssize_t n = fd >= 0 ? read(fd, bytes, BUNDLE_BYTES_MAX - 1) : -1;
 
     if (n < 0) {
@@ -75,47 +41,43 @@ int read_text(const char *path, char **text)
     return CLI_OK;
 }
 
-static bool write_all(int fd, const char *text, const struct stat *dir, mode_t mode)
+int read_text(const char *path, char **text)
 {
-    size_t n = strlen(text);
-
-    return (dir == NULL || geteuid() != 0 || fchown(fd, dir->st_uid, dir->st_gid) == 0) &&
-           fchmod(fd, mode) == 0 && write(fd, text, n) == (ssize_t)n && fsync(fd) == 0;
+    return read_all(open(path, O_RDONLY | O_CLOEXEC), path, text);
 }
 
-int write_for_node(const char *path, const char *text, const struct stat *dir, mode_t mode)
+int read_private(const char *path, const char *option, char **text)
 {
-    char *beside = format("%s.new", path);
-    int fd, rc = CLI_OK;
+    int fd = trusted_open(path, option);
+    struct stat st;
 
-    unlink(beside);
-    fd = open(beside, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    if (fd < 0 || !write_all(fd, text, dir, mode) || rename(beside, path) != 0) {
-        complain("%s: %s", path, strerror(errno));
-        unlink(beside);
-        rc = CLI_USAGE;
+    if (fd < 0) {
+        return CLI_USAGE;
     }
-    if (fd >= 0) {
+    if (fstat(fd, &st) == 0 && (st.st_mode & 077) != 0) {
+        complain("%s: others than its owner may read it, and it has a key: run chmod 600 %s", path,
+                 path);
         close(fd);
+        return CLI_USAGE;
     }
-    free(beside);
-    return rc;
+    return read_all(fd, path, text);
 }
 
 int write_private(const char *path, const char *text)
 {
-    return write_for_node(path, text, NULL, 0600);
+    return file_replace(path, text, 0600, NULL);
 }
 
 /* ---- Authorities ------------------------------------------------------------------------------ */
 
-int authority_get(const char *path, const char *cluster, char **text, bool *made)
+int authority_get(const char *path, const char *option, const char *cluster, char **text,
+                  bool *made)
 {
     char why[BUNDLE_WHY_BYTES];
     int rc;
 
     if (access(path, F_OK) == 0 || errno != ENOENT) {
-        return read_private(path, text);
+        return read_private(path, option, text);
     }
     if (issue_authority(cluster, text, why) != FLO_OK) {
         complain("%s", why);
@@ -129,7 +91,7 @@ int authority_get(const char *path, const char *cluster, char **text, bool *made
     return rc;
 }
 
-int authority_rotate(const char *path)
+int authority_rotate(const char *path, const char *option)
 {
     static const char *const steps[] = {
         ("step 1 of 3: the new authority is trusted, and the old one signs\n"
@@ -144,7 +106,7 @@ int authority_rotate(const char *path)
          "Now make and install the certificates of all nodes anew")};
     char *before, *after, why[BUNDLE_WHY_BYTES];
     unsigned step = 0;
-    int rc = read_private(path, &before);
+    int rc = read_private(path, option, &before);
 
     if (rc != CLI_OK) {
         return rc;

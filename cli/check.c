@@ -2,9 +2,11 @@
  * function only the application knows: the message says how to do without. */
 #include "cli/check.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "cli/cli.h"
+#include "cli/fetch.h"
 
 int check_database(sqlite3 *db, const char *name)
 {
@@ -30,15 +32,20 @@ int check_database(sqlite3 *db, const char *name)
 
 int check_file(const char *path)
 {
+    char *encoded = url_encode(path);
+    /* So SQLite neither makes nor uses a -wal, -shm or -journal beside it. */
+    char *uri = format("file:%s?immutable=1", encoded);
     sqlite3 *db = NULL;
     int code = CLI_REFUSED;
 
-    if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READONLY, NULL) != SQLITE_OK) {
+    if (sqlite3_open_v2(uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, NULL) != SQLITE_OK) {
         complain("%s: %s", path,
                  db != NULL ? sqlite3_errmsg(db) : "out of memory");
     } else {
         code = check_database(db, path);
     }
     (void)sqlite3_close(db);
+    free(uri);
+    free(encoded);
     return code;
 }

@@ -140,6 +140,9 @@ extern bool cli_quiet;
 /* A malloc'd string. */
 char *format(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
+/* "a" of "a/b", "." of "b"; malloc'd. */
+char *directory_of(const char *path);
+
 void *must(void *p); /* ends the program when p is NULL */
 
 /* As fprintf, for text that others wrote: names, paths, messages. Like complaints and tables, it

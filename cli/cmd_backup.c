@@ -4,11 +4,11 @@
  *      that is furthest, else the leader, else one that is cut off
  *   2. GET /_db/NAME/backup into FILE.partial, at the speed of disk and net
  *   3. check: as long as announced, and sound (quick_check)
- *   4. fsync, rename to FILE, fsync the directory
+ *   4. give it its mode (backup_mode.h), fsync, rename to FILE, fsync the directory
  *
  * To standard output the bytes go as they come, and the exit code says whether they are all.
  * Of a file: whatever fails, FILE is not touched and FILE.partial is removed; one that a
- * killed run left is written over. A lock on it keeps two runs apart. Limits:
+ * killed run left is replaced. A lock on it keeps two runs apart. Limits:
  * 2 s to connect, STALL_S without a byte; memory does not grow with the size. */
 #include <curl/curl.h>
 #include <errno.h>
@@ -20,8 +20,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "cli/backup_mode.h"
 #include "cli/check.h"
-#include "cli/login.h"
 #include "cli/progress.h"
 #include "cli/status_databases.h"
 #include "cli/targets.h"
@@ -55,6 +55,8 @@ struct copy
     char *partial; /* owned; NULL: it goes to standard output */
     unsigned stall_s;
     char *http;    /* the node's; owned */
+    char *replica; /* the database's file on this machine; owned, or NULL */
+    mode_t mode;   /* of the node's file */
     int fd;
     long code; /* HTTP status */
     uint64_t total, n;
@@ -63,7 +65,7 @@ struct copy
     bool may_be_old; /* the node could not make sure that it has the newest transactions */
     char refusal[ERROR_BYTES_MAX + 1]; /* the body of an error */
     size_t refusal_n;
-    char error[CURL_ERROR_SIZE];
+    char error[FETCH_ERROR_BYTES];
     int write_errno;
     CURL *curl;
     struct progress progress;
@@ -120,12 +122,25 @@ static int nobody(const struct targets *t, const struct fetch *f,
     return CLI_REFUSED;
 }
 
+/* That of node `id` if the directory is a cluster's; else the directory is a node's own. */
+static char *replica_here(const char *home, long long id, const char *db)
+{
+    char *path = format("%s/node%lld/%s.db", home, id, db);
+
+    if (access(path, F_OK) != 0) {
+        free(path);
+        path = format("%s/%s.db", home, db);
+    }
+    return path;
+}
+
 static int choose_node(struct copy *c, const struct args *a)
 {
     struct fetch f[MEMBERS_MAX];
     struct targets t;
     const char *name;
     unsigned long long furthest = 0;
+    unsigned at = 0;
     int best = 0;
     int rc = targets_find(&t, a);
 
@@ -145,9 +160,12 @@ static int choose_node(struct copy *c, const struct args *a)
         if (r > best || (r > 0 && r == best && txid_of(f[i].json, c->db) > furthest)) {
             best = r;
             furthest = txid_of(f[i].json, c->db);
-            free(c->http);
-            c->http = format("%s", t.http[i]);
+            at = i;
         }
+    }
+    c->http = format("%s", t.http[at]);
+    if (t.home != NULL) {
+        c->replica = replica_here(t.home, json_number(f[at].json, "node_id", 0), c->db);
     }
     rc = best > 0 ? CLI_OK : nobody(&t, f, c, a);
     targets_forget(&t, f);
@@ -184,25 +202,46 @@ static int check_free(const struct copy *c, bool force)
     return CLI_OK;
 }
 
+/* Only the run that holds the lock of the file at that name removes or renames it. */
+static bool lock(int fd, const char *path)
+{
+    struct stat held, named;
+
+    return flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, &held) == 0 && lstat(path, &named) == 0 &&
+           held.st_dev == named.st_dev && held.st_ino == named.st_ino;
+}
+
+/* What a killed run left, or somebody planted. False: another backup writes it. */
+static bool remove_stale(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    bool stale = fd < 0 || lock(fd, path);
+
+    if (stale && (fd >= 0 || errno == ELOOP)) {
+        unlink(path);
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return stale;
+}
+
 static int open_partial(struct copy *c)
 {
     if (c->partial == NULL) {
         c->fd = STDOUT_FILENO;
         return CLI_OK;
     }
-    c->fd = open(c->partial, O_RDWR | O_CREAT | O_CLOEXEC, 0644);
-    if (c->fd < 0) {
-        complain("%s: %s", c->partial, strerror(errno));
-        return CLI_REFUSED;
+    if (remove_stale(c->partial)) {
+        c->fd = open(c->partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+        if (c->fd < 0) {
+            complain("%s: %s%s", c->partial, strerror(errno),
+                     errno == EEXIST ? ", and you may not remove it: choose another FILE" : "");
+            return CLI_REFUSED;
+        }
     }
-    if (flock(c->fd, LOCK_EX | LOCK_NB) != 0) {
+    if (c->fd < 0 || !lock(c->fd, c->partial)) {
         complain("%s: another backup writes it", c->partial);
-        close(c->fd);
-        c->fd = -1;
-        return CLI_REFUSED;
-    }
-    if (ftruncate(c->fd, 0) != 0) {
-        complain("%s: %s", c->partial, strerror(errno));
         return CLI_REFUSED;
     }
     return CLI_OK;
@@ -210,9 +249,7 @@ static int open_partial(struct copy *c)
 
 static int sync_directory(const char *path)
 {
-    const char *slash = strrchr(path, '/');
-    char *dir = slash == NULL ? format(".")
-                              : format("%.*s", (int)(slash - path + 1), path);
+    char *dir = directory_of(path);
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     int rc = fd >= 0 && fsync(fd) == 0 ? CLI_OK : CLI_REFUSED;
 
@@ -251,6 +288,7 @@ static size_t on_header(char *line, size_t size, size_t n, void *arg)
     static const char txid[] = "X-Flotilla-Txid:";
     static const char sum[] = "X-Flotilla-Checksum:";
     static const char length[] = "Content-Length:";
+    static const char mode[] = "X-Flotilla-Mode:";
     static const char unsure[] = "X-Flotilla-Current: unknown";
     struct copy *c = arg;
     char *text = format("%.*s", (int)(size * n), line);
@@ -261,6 +299,8 @@ static size_t on_header(char *line, size_t size, size_t n, void *arg)
         sscanf(text + sizeof sum - 1, " %16[0-9a-f]", c->checksum);
     } else if (strncasecmp(text, length, sizeof length - 1) == 0) {
         c->total = strtoull(text + sizeof length - 1, NULL, 10);
+    } else if (strncasecmp(text, mode, sizeof mode - 1) == 0) {
+        c->mode = (mode_t)strtoul(text + sizeof mode - 1, NULL, 8);
     } else if (strncasecmp(text, unsure, sizeof unsure - 1) == 0) {
         c->may_be_old = true;
     }
@@ -315,22 +355,15 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
     return n;
 }
 
-static void configure(struct copy *c, const char *url)
+static void configure(struct copy *c, const char *path)
 {
-    curl_easy_setopt(c->curl, CURLOPT_URL, url);
-    curl_easy_setopt(c->curl, CURLOPT_NOPROXY, "*");
-    curl_easy_setopt(c->curl, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(c->curl, CURLOPT_PROTOCOLS_STR, "http,https");
-    curl_easy_setopt(c->curl, CURLOPT_CONNECTTIMEOUT_MS, FETCH_CONNECT_MS);
+    fetch_prepare(c->curl, c->http, path, c->error);
     curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
     curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_TIME, (long)c->stall_s);
-    curl_easy_setopt(c->curl, CURLOPT_ERRORBUFFER, c->error);
     curl_easy_setopt(c->curl, CURLOPT_HEADERFUNCTION, on_header);
     curl_easy_setopt(c->curl, CURLOPT_HEADERDATA, c);
     curl_easy_setopt(c->curl, CURLOPT_WRITEFUNCTION, on_data);
     curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, c);
-    curl_easy_setopt(c->curl, CURLOPT_USERAGENT, "flotilla");
-    login_prepare(c->curl, url);
 }
 
 static int judge(struct copy *c, CURLcode rc)
@@ -343,8 +376,8 @@ static int judge(struct copy *c, CURLcode rc)
         return CLI_REFUSED;
     }
     if (rc != CURLE_OK) {
-        complain("%s: %s, after %llu of %llu bytes; run it again", c->http,
-                 c->error[0] != '\0' ? c->error : curl_easy_strerror(rc),
+        fetch_explain(c->curl, c->http, rc, c->error);
+        complain("%s: %s, after %llu of %llu bytes; run it again", c->http, c->error,
                  (unsigned long long)c->n, (unsigned long long)c->total);
         return rc == CURLE_COULDNT_CONNECT        ? CLI_UNREACHABLE
                : rc == CURLE_OPERATION_TIMEDOUT ? CLI_TIMEOUT
@@ -370,17 +403,15 @@ static int judge(struct copy *c, CURLcode rc)
 static int transfer(struct copy *c)
 {
     char *path = format("/_db/%s/backup", c->db);
-    char *url = fetch_url(c->http, path);
     CURLcode rc;
     int code;
 
     c->curl = must(curl_easy_init());
-    configure(c, url);
+    configure(c, path);
     rc = curl_easy_perform(c->curl);
     progress_end(&c->progress);
     code = judge(c, rc);
     curl_easy_cleanup(c->curl);
-    free(url);
     free(path);
     return code;
 }
@@ -393,7 +424,8 @@ static int finish(struct copy *c, const struct args *a)
         return CLI_OK;
     }
     rc = a->no_check ? CLI_OK : check_file(c->partial);
-
+    /* Where a file system has no modes, it fails, and nothing is lost. */
+    (void)fchmod(c->fd, backup_mode(c->fd, c->mode, c->replica));
     if (rc == CLI_OK && fsync(c->fd) != 0) {
         complain("%s: %s", c->partial, strerror(errno));
         rc = CLI_REFUSED;
@@ -507,7 +539,7 @@ static int read_words(struct copy *c, const struct args *a)
 
 int cmd_backup(int argc, char **argv)
 {
-    struct copy c = {.fd = -1, .stall_s = STALL_S};
+    struct copy c = {.fd = -1, .mode = 0600, .stall_s = STALL_S};
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_WHERE | ARG_NODE | ARG_FORCE | ARG_NO_CHECK | ARG_TIMEOUT |
@@ -528,5 +560,6 @@ int cmd_backup(int argc, char **argv)
     free(c.db);
     free(c.partial);
     free(c.http);
+    free(c.replica);
     return rc;
 }

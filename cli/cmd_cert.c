@@ -14,6 +14,7 @@
 
 #include "cli/authority.h"
 #include "cli/fetch.h"
+#include "cli/files.h"
 #include "cli/targets.h"
 #include "core/dirfile.h"
 #include "core/error.h"
@@ -60,6 +61,12 @@ static const char usage[] =
     "                    'flotilla cluster start' made (default ./run)\n"
     "  --nodes LIST      HTTP addresses of all its nodes\n";
 
+/* See trusted.h. */
+static const char *authority_option(const struct args *a)
+{
+    return a->authority != NULL ? NULL : "--authority";
+}
+
 /* ---- node ------------------------------------------------------------------------------- */
 
 struct order
@@ -105,7 +112,7 @@ static int make_node(const struct args *a, struct order *o)
     const char *cluster = a->cluster != NULL ? a->cluster : "flotilla";
     char named[64] = "?";
     bool made = false;
-    int rc = authority_get(authority, cluster, &text, &made);
+    int rc = authority_get(authority, authority_option(a), cluster, &text, &made);
 
     if (rc != CLI_OK) {
         return rc;
@@ -259,10 +266,10 @@ static int install(const struct bundle *b, const char *from, const char *dir)
     } else {
         rc = check_directory(b, dir, &identity);
         rc = rc == CLI_OK ? check_authority(b, path) : rc;
-        rc = rc == CLI_OK ? read_private(from, &text) : rc;
+        rc = rc == CLI_OK ? read_private(from, NULL, &text) : rc;
         if (rc == CLI_OK) {
             rc = identity != 0 ? write_guest_keys(b, identity, dir) : CLI_OK;
-            rc = rc == CLI_OK ? write_for_node(path, text, &st, 0600) : rc;
+            rc = rc == CLI_OK ? file_replace(path, text, 0600, &st) : rc;
             issue_forget(text);
         }
     }
@@ -338,6 +345,9 @@ static int check_all_named(const struct targets *t)
             }
         }
     }
+    if (rc != CLI_OK) {
+        targets_complain(t, f);
+    }
     targets_forget(t, f);
     return rc;
 }
@@ -388,7 +398,8 @@ static int run_require(const struct args *a)
 
 static int run_rotate(const struct args *a)
 {
-    return authority_rotate(a->authority != NULL ? a->authority : AUTHORITY_FILE);
+    return authority_rotate(a->authority != NULL ? a->authority : AUTHORITY_FILE,
+                            authority_option(a));
 }
 
 /* ---- The command --------------------------------------------------------------------------------- */

@@ -92,7 +92,7 @@ static int plan(struct start *s, const struct args *a,
                 const struct layout *asked)
 {
     const char *dir = a->dir != NULL ? a->dir : LAYOUT_DIR;
-    int rc = layout_read(&s->l, dir);
+    int rc = layout_read(&s->l, dir, s->option);
 
     s->fresh = rc == -1;
     if (s->fresh) {
@@ -396,6 +396,7 @@ static int run(struct start *s, const struct args *a)
     if (s->flotillad == NULL) {
         return CLI_USAGE;
     }
+    s->option = layout_option(a->dir);
     rc = start_open_dir(s, a->dir != NULL ? a->dir : LAYOUT_DIR);
     if (rc != CLI_OK) {
         return rc;

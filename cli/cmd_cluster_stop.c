@@ -180,7 +180,7 @@ int cmd_cluster_stop(int argc, char **argv)
         return CLI_USAGE;
     }
     dir = a.dir != NULL ? a.dir : LAYOUT_DIR;
-    rc = layout_read(&s.l, dir);
+    rc = layout_read(&s.l, dir, layout_option(a.dir));
     if (rc == -1) {
         complain("no cluster in %s; say where with --dir", dir);
         return CLI_USAGE;

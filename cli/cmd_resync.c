@@ -20,6 +20,7 @@
 #include <string.h>
 
 #include "cli/leader.h"
+#include "cli/login.h"
 #include "cli/progress.h"
 #include "cli/undecided.h"
 
@@ -105,13 +106,15 @@ static char *whom_to_ask(const struct resync *r)
     const char *address = json_text(m, "address", "");
     const char *colon = strrchr(address, ':');
     unsigned port;
-    char *http;
+    char *guess, *http;
 
     if (colon == NULL || !parse_number(colon + 1, 1, 65534, &port)) {
         return format("%s", r->http);
     }
-    http = format("%.*s:%u", (int)(colon - address), address, port + 1);
-    if (!is_node(http, json_number(m, "id", 0))) {
+    guess = format("%.*s:%u", (int)(colon - address), address, port + 1);
+    http = login_follow(r->http, guess);
+    free(guess);
+    if (http == NULL || !is_node(http, json_number(m, "id", 0))) {
         free(http);
         http = format("%s", r->http);
     }
@@ -172,7 +175,7 @@ static int judge_answer(struct resync *r, const struct fetch *f, char **next)
     }
     if (f->code == 409 && http != NULL && strcmp(http, r->http) != 0 &&
         strcmp(json_text(f->json, "error.code", ""), "not_leader") == 0) {
-        *next = format("%s", http);
+        *next = login_follow(r->http, http);
     }
     complain("%s refused (HTTP %ld): %s", r->http, f->code,
              json_text(f->json, "error.message", "no reason given"));

@@ -23,7 +23,10 @@ static const char usage[] =
     "\n"
     "Print a token: who shows it to a node may do what its role allows, on every\n"
     "node. Use it as \"Authorization: Bearer TOKEN\", or as a password with any user\n"
-    "name.\n"
+    "name. Keep it off command lines, which all users see in ps:\n"
+    "\n"
+    "  (umask 077; echo \"Authorization: Bearer $(flotilla token read NAME)\" > auth)\n"
+    "  curl -H @auth --cacert flotilla-ca.pem https://HOST:7401/status\n"
     "\n"
     "  monitor  health, status, metrics\n"
     "  read     also backups, SQL that reads, and the key-value API's GET\n"
@@ -65,10 +68,15 @@ static char *secret_file(const struct args *a)
     return file;
 }
 
+static int read_secret_file(const struct args *a, const char *file, char **text)
+{
+    return read_private(file, a->authority != NULL || a->dir != NULL ? NULL : "--authority", text);
+}
+
 static int read_secrets(const struct args *a, struct secrets *s)
 {
     char *file = secret_file(a), *text;
-    int rc = read_private(file, &text);
+    int rc = read_secret_file(a, file, &text);
 
     if (rc == CLI_OK) {
         if (pem_secrets(text, s) != FLO_OK) {
@@ -91,7 +99,7 @@ static int revoke_name(const struct args *a)
 
     if (strstr(file, AUTHORITY_FILE) == NULL && a->authority == NULL) {
         complain("token revoke: say where the cluster's authority is with --authority");
-    } else if (read_private(file, &text) == CLI_OK) {
+    } else if (read_secret_file(a, file, &text) == CLI_OK) {
         longer = format("%s%s", text, strstr(text, line) == NULL ? line : "");
         if (pem_secrets(longer, &s) != FLO_OK) {
             complain("%s: no file of a cluster's authority, or %d names are revoked already: see "

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "cli/fetch.h"
+#include "cli/files.h"
 #include "cli/verdicts.h"
 #include "cli/verify_nodes.h"
 #include "core/error.h"
@@ -174,12 +175,16 @@ static int verify_databases(const struct args *a, struct verdicts *all)
     const char *files[PARTS_MAX];
     char *copy = must(strdup(a->db));
     unsigned n = split(copy, files);
+    int rc = n > 0 ? CLI_OK : bad_list("--db");
 
-    if (n > 0) {
+    for (unsigned i = 0; rc == CLI_OK && i < n; i++) {
+        rc = file_check_beside(files[i]) ? CLI_OK : CLI_REFUSED;
+    }
+    if (rc == CLI_OK) {
         check_databases(files, n, verdicts_new(all));
     }
     free(copy);
-    return n > 0 ? CLI_OK : bad_list("--db");
+    return rc;
 }
 
 /* ---- Results ------------------------------------------------------------ */

@@ -1,7 +1,6 @@
 /* HTTP requests to nodes through libcurl's multi interface; see fetch.h. */
 #include "cli/fetch.h"
 
-#include <curl/curl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -10,27 +9,55 @@
 #include "cli/login.h"
 #include "core/plain_text.h"
 
-char *fetch_url(const char *base, const char *path)
+void fetch_prepare(CURL *c, const char *base, const char *path, char *error)
 {
     size_t n = strlen(base);
+    char *url;
 
     while (n > 0 && base[n - 1] == '/') {
         n--;
     }
-    return format("%s%.*s%s", strstr(base, "://") != NULL ? "" : login_scheme(base),
-                  (int)n, base, path);
+    url = format("%s%.*s%s", login_scheme(base), (int)n, base, path);
+    curl_easy_setopt(c, CURLOPT_URL, url);
+    curl_easy_setopt(c, CURLOPT_NOPROXY, "*");
+    curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
+    curl_easy_setopt(c, CURLOPT_PROTOCOLS_STR, "http,https");
+    curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT_MS, FETCH_CONNECT_MS);
+    curl_easy_setopt(c, CURLOPT_ERRORBUFFER, error);
+    curl_easy_setopt(c, CURLOPT_USERAGENT, "flotilla");
+    login_prepare(c, base);
+    free(url);
+}
+
+void fetch_explain(CURL *c, const char *base, CURLcode rc, char *error)
+{
+    long os_error = 0;
+    char *better;
+
+    curl_easy_getinfo(c, CURLINFO_OS_ERRNO, &os_error);
+    if (rc == CURLE_COULDNT_CONNECT && os_error != 0) {
+        /* "Connection refused" says more than curl's "Couldn't connect to server". */
+        snprintf(error, FETCH_ERROR_BYTES, "%s", strerror((int)os_error));
+    } else if (error[0] == '\0') {
+        snprintf(error, FETCH_ERROR_BYTES, "%s", curl_easy_strerror(rc));
+    }
+    better = login_explain(base, rc, error);
+    if (better != NULL) {
+        snprintf(error, FETCH_ERROR_BYTES, "%s", better);
+    }
+    free(better);
 }
 
 void fetch_init(struct fetch *f, const char *base, const char *path)
 {
-    *f = (struct fetch){.guessed = strstr(base, "://") == NULL};
-    f->url = fetch_url(base, path);
+    *f = (struct fetch){.base = format("%s", base), .path = format("%s", path)};
     f->body = must(strdup(""));
 }
 
 void fetch_close(struct fetch *f)
 {
-    free(f->url);
+    free(f->base);
+    free(f->path);
     free(f->body);
     json_decref(f->json);
     *f = (struct fetch){0};
@@ -55,18 +82,11 @@ static CURL *prepare(struct fetch *f, long limit_ms)
 {
     CURL *c = must(curl_easy_init());
 
-    curl_easy_setopt(c, CURLOPT_URL, f->url);
+    fetch_prepare(c, f->base, f->path, f->error);
     curl_easy_setopt(c, CURLOPT_PRIVATE, f);
-    curl_easy_setopt(c, CURLOPT_NOPROXY, "*");
-    curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(c, CURLOPT_PROTOCOLS_STR, "http,https");
-    curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT_MS, FETCH_CONNECT_MS);
     curl_easy_setopt(c, CURLOPT_TIMEOUT_MS, limit_ms);
-    curl_easy_setopt(c, CURLOPT_ERRORBUFFER, f->error);
     curl_easy_setopt(c, CURLOPT_WRITEFUNCTION, on_data);
     curl_easy_setopt(c, CURLOPT_WRITEDATA, f);
-    curl_easy_setopt(c, CURLOPT_USERAGENT, "flotilla");
-    login_prepare(c, f->url);
     if (f->post) {
         curl_easy_setopt(c, CURLOPT_POSTFIELDS, f->data != NULL ? f->data : "");
     }
@@ -74,26 +94,6 @@ static CURL *prepare(struct fetch *f, long limit_ms)
         curl_easy_setopt(c, CURLOPT_CUSTOMREQUEST, f->method);
     }
     return c;
-}
-
-/* "Connection refused" says more than curl's "Couldn't connect to server". */
-static void explain(CURL *c, CURLcode rc, struct fetch *f)
-{
-    long error = 0;
-
-    curl_easy_getinfo(c, CURLINFO_OS_ERRNO, &error);
-    if (rc == CURLE_COULDNT_CONNECT && error != 0) {
-        snprintf(f->error, sizeof f->error, "%s", strerror((int)error));
-    } else if (f->error[0] == '\0') {
-        snprintf(f->error, sizeof f->error, "%s", curl_easy_strerror(rc));
-    }
-}
-
-/* There TLS begins, and ends for want of a certificate. Asked openly, the port says what it is. An
- * order is not given twice. */
-static bool is_members_port(CURLcode rc, const struct fetch *f)
-{
-    return rc == CURLE_RECV_ERROR && f->n == 0 && !f->post && f->method == NULL;
 }
 
 /* Takes v over. No string of it does anything to a terminal, wherever it is shown. */
@@ -137,9 +137,8 @@ static void finish(CURL *c, CURLcode rc)
     curl_easy_getinfo(c, CURLINFO_REQUEST_SIZE, &sent);
     f->unsent = rc != CURLE_OK && sent == 0;
     f->timed_out = rc == CURLE_OPERATION_TIMEDOUT;
-    f->not_tls = rc == CURLE_SSL_CONNECT_ERROR || is_members_port(rc, f);
     if (rc != CURLE_OK) {
-        explain(c, rc, f);
+        fetch_explain(c, f->base, rc, f->error);
         return;
     }
     curl_easy_getinfo(c, CURLINFO_RESPONSE_CODE, &f->code);
@@ -173,7 +172,7 @@ void fetch_all(struct fetch *f, unsigned n)
     fetch_all_unless(f, n, total_ms, -1);
 }
 
-static bool run(struct fetch *f, unsigned n, long limit_ms, int fd)
+bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd)
 {
     bool go_on = true;
     CURLM *multi = must(curl_multi_init());
@@ -200,32 +199,6 @@ static bool run(struct fetch *f, unsigned n, long limit_ms, int fd)
     }
     curl_multi_cleanup(multi);
     free(easy);
-    return go_on;
-}
-
-/* A node that has no certificate yet is asked openly, and shown no token. */
-static void ask_openly(struct fetch *f, long limit_ms, int fd)
-{
-    char *url = format("http%s", f->url + 5);
-
-    free(f->url);
-    f->url = url;
-    f->error[0] = '\0';
-    run(f, 1, limit_ms, fd);
-    if (f->code != 0 && f->code != 403) { /* else it encrypts, and only that handshake failed */
-        login_note_open(f->url);
-    }
-}
-
-bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd)
-{
-    bool go_on = run(f, n, limit_ms, fd);
-
-    for (unsigned i = 0; go_on && i < n; i++) {
-        if (f[i].not_tls && f[i].guessed) {
-            ask_openly(&f[i], limit_ms, fd);
-        }
-    }
     return go_on;
 }
 

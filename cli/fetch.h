@@ -1,10 +1,12 @@
 /* HTTP requests to nodes, all of a list at once.
  *
  * Every request has a limit: 2 s to connect, 5 s in all, 16 MiB of answer.
- * Proxies from the environment are not used, and redirects not followed. */
+ * Proxies from the environment are not used, and redirects not followed. login.h says which
+ * requests are encrypted; none is ever repeated without. */
 #ifndef FLOTILLA_CLI_FETCH_H
 #define FLOTILLA_CLI_FETCH_H
 
+#include <curl/curl.h>
 #include <jansson.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -12,6 +14,7 @@
 #define FETCH_CONNECT_MS 2000L
 #define FETCH_TOTAL_MS 5000L
 #define FETCH_BYTES_MAX (16u << 20)
+#define FETCH_ERROR_BYTES 512
 
 /* How -o json prints. */
 #define JSON_DUMP_FLAGS (JSON_INDENT(2) | JSON_REAL_PRECISION(9) | json_ascii())
@@ -21,8 +24,7 @@ size_t json_ascii(void);
 
 struct fetch
 {
-    char *url; /* owned */
-    bool guessed; /* whether it is http or https was not said */
+    char *base, *path; /* owned */
     bool post;
     const char *data; /* a POST's body, borrowed; NULL: none */
     const char *method; /* NULL: GET, or POST */
@@ -30,8 +32,7 @@ struct fetch
     long code;       /* HTTP status; 0: no answer, see error */
     bool timed_out;
     bool unsent; /* there was no answer, and nothing of the request had left */
-    bool not_tls; /* https was tried, and that is no server for it */
-    char error[256]; /* why there was no answer */
+    char error[FETCH_ERROR_BYTES]; /* why there was no answer */
     char *body;      /* owned, NUL-terminated; "" when there was none */
     size_t n;
     json_t *json; /* owned; NULL when the body is not JSON. Unless verbatim, its strings are plain
@@ -52,8 +53,10 @@ void fetch_close(struct fetch *f);
  * there is something to read from fd (-1: none). */
 bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd);
 
-/* The URL of fetch_init; malloc'd. */
-char *fetch_url(const char *base, const char *path);
+/* For callers that run a request themselves: what all requests have in common. error holds
+ * FETCH_ERROR_BYTES; if the request fails, fetch_explain leaves the reason there. */
+void fetch_prepare(CURL *c, const char *base, const char *path, char *error);
+void fetch_explain(CURL *c, const char *base, CURLcode rc, char *error);
 
 /* Percent-encode what is not plain in a query; malloc'd. */
 char *url_encode(const char *s);

@@ -68,15 +68,18 @@ static bool is_wanted(const struct search *s, const char *dir)
 
 /* ---- Where it may be ----------------------------------------------------- */
 
-/* CLI_OK: s->found. -1: that is no place for a node. */
-static int look_in(struct search *s, const char *place)
+/* CLI_OK: s->found. -1: that is no place for a node. option: see trusted.h. */
+static int look_in(struct search *s, const char *place, const char *option)
 {
     struct layout l = {.nodes = 0};
-    int rc = layout_read(&l, place);
+    int rc = layout_read(&l, place, option);
     bool own = rc == -1 && own_node_is(place);
 
     if (rc != CLI_OK && !own) {
         return rc;
+    }
+    if (own && !own_node_trusted(place, option)) {
+        return CLI_USAGE;
     }
     for (unsigned i = 1; i <= (own ? 1 : l.nodes); i++) {
         free(s->found);
@@ -112,10 +115,11 @@ static int look_around(struct search *s)
     char *named = dir_of_config(own_node_config());
     char *installed = dir_of_config(own_node_installed());
     const char *const places[] = {named, ".", LAYOUT_DIR, installed};
+    const char *const options[] = {NULL, "--dir", "--dir", NULL};
     int rc = -1;
 
     for (unsigned i = 0; i < 4 && rc != CLI_OK && (rc == -1 || s->members != NULL); i++) {
-        rc = places[i] != NULL ? look_in(s, places[i]) : -1;
+        rc = places[i] != NULL ? look_in(s, places[i], options[i]) : -1;
     }
     free(named);
     free(installed);
@@ -177,7 +181,7 @@ static int find_node(struct search *s, const struct args *a)
     if (dir == NULL && (a->nodes != NULL || targets_are_given())) {
         return find_member(s, a);
     }
-    rc = dir != NULL ? look_in(s, dir) : look_around(s);
+    rc = dir != NULL ? look_in(s, dir, NULL) : look_around(s);
     if (rc == -1) {
         complain("no cluster in %s: say where with --dir DIR, which may be a node's own directory",
                  dir != NULL ? dir : LAYOUT_DIR);

@@ -8,8 +8,19 @@
 #include <stdlib.h>
 
 #include "cli/cli.h"
+#include "cli/files.h"
 #include "cli/import.h"
 #include "core/wire.h"
+
+/* The node's user could have root write over any database of the machine. */
+static int check_replica(const struct import_into *into)
+{
+    char *path = format("%s/%s.db", into->dir, into->name);
+    int rc = file_check_for_writing(path) && file_check_beside(path) ? CLI_OK : CLI_REFUSED;
+
+    free(path);
+    return rc;
+}
 
 static int run(struct source *s, const struct args *a, const char *command, import_ask *ask,
                struct import_into *into)
@@ -22,6 +33,9 @@ static int run(struct source *s, const struct args *a, const char *command, impo
     if (rc == CLI_OK) {
         rc = import_find_node(a, &dir);
         into->dir = dir;
+    }
+    if (rc == CLI_OK) {
+        rc = check_replica(into);
     }
     if (rc == CLI_OK && ask != NULL) {
         rc = ask(into, a);

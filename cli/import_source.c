@@ -12,6 +12,7 @@
 
 #include "cli/check.h"
 #include "cli/cli.h"
+#include "cli/files.h"
 #include "core/replica.h"
 
 #define BUSY_MS 5000
@@ -77,7 +78,10 @@ static int check_file_type(const struct source *s)
     if (stat(s->path, &st) != 0) {
         return refuse(s, "cannot be read");
     }
-    return S_ISREG(st.st_mode) ? CLI_OK : refuse(s, "not a file");
+    if (!S_ISREG(st.st_mode)) {
+        return refuse(s, "not a file");
+    }
+    return file_check_beside(s->path) ? CLI_OK : CLI_REFUSED;
 }
 
 static int begin(struct source *s)

@@ -3,11 +3,13 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#include "cli/files.h"
+#include "cli/trusted.h"
 
 static int bad_file(const char *path, const char *why)
 {
@@ -16,10 +18,10 @@ static int bad_file(const char *path, const char *why)
     return CLI_USAGE;
 }
 
-static int read_json(struct layout *l, const char *path)
+static int read_json(struct layout *l, int fd, const char *path)
 {
     json_error_t error;
-    json_t *v = json_load_file(path, JSON_REJECT_DUPLICATES, &error);
+    json_t *v = json_loadfd(fd, JSON_REJECT_DUPLICATES, &error);
     json_int_t nodes = json_integer_value(json_object_get(v, "nodes"));
     json_int_t port = json_integer_value(json_object_get(v, "base_port"));
     bool proxied = json_is_true(json_object_get(v, "proxied"));
@@ -37,7 +39,7 @@ static int read_json(struct layout *l, const char *path)
     return CLI_OK;
 }
 
-int layout_read(struct layout *l, const char *dir)
+int layout_read(struct layout *l, const char *dir, const char *option)
 {
     char *path = NULL;
     int rc;
@@ -49,9 +51,14 @@ int layout_read(struct layout *l, const char *dir)
         complain("%s: %s", dir, strerror(errno));
         return CLI_USAGE;
     }
-    path = format("%s/cluster.json", l->dir);
+    path = format("%s/cluster.json", dir);
     if (access(path, R_OK) == 0) {
-        rc = read_json(l, path);
+        int fd = trusted_open(path, option);
+
+        rc = fd >= 0 ? read_json(l, fd, path) : CLI_USAGE;
+        if (fd >= 0) {
+            close(fd);
+        }
     } else if (errno == ENOENT) {
         rc = -1;
     } else {
@@ -65,24 +72,18 @@ int layout_read(struct layout *l, const char *dir)
 int layout_write(const struct layout *l)
 {
     char *path = format("%s/cluster.json", l->dir);
-    char *tmp = format("%s/cluster.json.new", l->dir);
-    json_t *v = must(json_pack("{s:i, s:i}", "nodes", (int)l->nodes,
-                               "base_port", (int)l->base_port));
-    int rc = CLI_OK;
+    char *text = format("{\n  \"nodes\": %u,\n  \"base_port\": %u%s\n}\n", l->nodes, l->base_port,
+                        l->proxied ? ",\n  \"proxied\": true" : "");
+    int rc = file_replace(path, text, 0644, NULL);
 
-    if (l->proxied) {
-        json_object_set_new(v, "proxied", json_true());
-    }
-    if (json_dump_file(v, tmp, JSON_INDENT(2)) != 0 ||
-        rename(tmp, path) != 0) {
-        complain("%s: %s; choose another with --dir", path, strerror(errno));
-        unlink(tmp);
-        rc = CLI_USAGE;
-    }
-    json_decref(v);
     free(path);
-    free(tmp);
+    free(text);
     return rc;
+}
+
+const char *layout_option(const char *named)
+{
+    return named != NULL ? NULL : "--dir";
 }
 
 unsigned layout_port(const struct layout *l, unsigned i)

@@ -30,9 +30,12 @@ struct layout
 };
 
 /* Read DIR/cluster.json. CLI_OK; CLI_USAGE when it cannot be used, after a
- * complaint; -1, silently, when there is none. */
-int layout_read(struct layout *l, const char *dir);
+ * complaint; -1, silently, when there is none. option: see trusted.h. */
+int layout_read(struct layout *l, const char *dir, const char *option);
 int layout_write(const struct layout *l);
+
+/* That option for the value of --dir, which is NULL if it was not given. */
+const char *layout_option(const char *named);
 
 /* Malloc'd strings. */
 char *layout_node_dir(const struct layout *l, unsigned i);

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/login.h"
 #include "cli/targets.h"
 
 static const char sync_path[] = "/_raft/sync-status";
@@ -44,16 +45,15 @@ static const struct fetch *newest_leader(const struct fetch *f, unsigned n)
     return best;
 }
 
-static const char *hint(const struct fetch *f, unsigned n)
+/* Malloc'd; NULL: nobody knows a leader. */
+static char *hint(const struct fetch *f, unsigned n)
 {
-    for (unsigned i = 0; i < n; i++) {
-        const char *http = json_text(f[i].json, "leader.http", NULL);
+    char *http = NULL;
 
-        if (http != NULL) {
-            return http;
-        }
+    for (unsigned i = 0; http == NULL && i < n; i++) {
+        http = login_follow(f[i].base, json_text(f[i].json, "leader.http", NULL));
     }
-    return NULL;
+    return http;
 }
 
 static int follow_hint(const char *where, char **http, json_t **sync)
@@ -79,15 +79,19 @@ static int choose(const struct targets *t, const struct fetch *f, char **http,
                   json_t **sync)
 {
     const struct fetch *leader = newest_leader(f, t->n);
-    const char *where = hint(f, t->n);
+    char *where;
 
     if (leader != NULL) {
         *http = format("%s", t->http[leader - f]);
         *sync = json_incref(leader->json);
         return CLI_OK;
     }
+    where = hint(f, t->n);
     if (where != NULL) {
-        return follow_hint(where, http, sync);
+        int rc = follow_hint(where, http, sync);
+
+        free(where);
+        return rc;
     }
     if (targets_complain(t, f) == 0) {
         return CLI_UNREACHABLE;

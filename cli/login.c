@@ -1,6 +1,7 @@
-/* What to show to nodes that encrypt; see login.h. */
+/* Encryption and tokens of the command's requests; see login.h. */
 #include "cli/login.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -8,6 +9,8 @@
 
 #include "cli/authority.h"
 #include "cli/cli.h"
+#include "cli/layout.h"
+#include "cli/trusted.h"
 #include "core/address.h"
 #include "core/error.h"
 #include "core/nodefile.h"
@@ -17,23 +20,16 @@
 #include "trust/token.h"
 
 #define DAY_S 86400
-#define INSTALLED_DIR "/var/lib/flotilla"
+#define OR_CHOOSE_PLAIN "if the node has no certificate yet, name it as http://HOST:PORT in --nodes"
 
-static const char *first_dir;
 static struct
 {
     bool looked;
-    char *authorities;        /* PEM; NULL: none known */
+    char *source;            /* the file that shows that there are certificates; NULL: none */
+    char *authorities;       /* PEM; NULL: none known */
     char token[TOKEN_BYTES]; /* "": none */
-    bool given;               /* in the environment */
-    char *open[MEMBERS_MAX];  /* HOST:PORT of nodes that do not encrypt */
-    unsigned n_open;
+    bool open_here;          /* loopback addresses are asked in plain text */
 } login;
-
-void login_look_in(const char *dir)
-{
-    first_dir = dir;
-}
 
 /* ---- Finding it -------------------------------------------------------------------------- */
 
@@ -52,6 +48,18 @@ static char *only_certificates(const char *text)
     return all;
 }
 
+static bool has_known_authority(const char *text)
+{
+    gnutls_datum_t block;
+
+    while ((block = pem_next(&text, PEM_CERTIFICATE)).size > 0) {
+        if (memmem(login.authorities, strlen(login.authorities), block.data, block.size) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Valid until tomorrow, for clocks that differ. */
 static void make_token(const struct secrets *s)
 {
@@ -63,107 +71,226 @@ static void make_token(const struct secrets *s)
     }
 }
 
-static bool take_file(const char *dir, const char *name)
+static void set_source(const char *path)
 {
-    char *path = format("%s/%s", dir, name), *text = NULL;
-    struct secrets s;
-    bool found = false;
-
-    if (access(path, R_OK) == 0 && read_private(path, &text) == CLI_OK) {
-        found = pem_secrets(text, &s) == FLO_OK;
-        if (found) {
-            login.authorities = only_certificates(text);
-            make_token(&s);
-        }
-        issue_forget(text);
-    }
-    free(path);
-    return found;
+    free(login.source);
+    login.source = format("%s", path);
 }
 
-static void take_environment(void)
+static int take_environment(void)
 {
     const char *token = getenv("FLOTILLA_TOKEN"), *file = getenv("FLOTILLA_CACERT");
     char *text;
 
-    if (token != NULL && token[0] != '\0') {
-        snprintf(login.token, sizeof login.token, "%s", token);
-        login.given = true;
+    snprintf(login.token, sizeof login.token, "%s", token != NULL ? token : "");
+    if (file == NULL || file[0] == '\0') {
+        return CLI_OK;
     }
-    if (file != NULL && file[0] != '\0' && read_text(file, &text) == CLI_OK) {
-        free(login.authorities);
+    if (read_text(file, &text) == CLI_OK) {
         login.authorities = only_certificates(text);
         issue_forget(text);
     }
+    if (login.authorities == NULL || login.authorities[0] == '\0') {
+        complain("FLOTILLA_CACERT=%s gives no certificate: set it to the public part of the "
+                 "cluster's " AUTHORITY_FILE, file);
+        return CLI_USAGE;
+    }
+    set_source(file);
+    return CLI_OK;
 }
 
-static void look(void)
+/* No authority is known yet. -1: look further. */
+static int take_authority(const char *path, const char *option)
 {
-    const char *const dirs[] = {first_dir, ".", INSTALLED_DIR};
-    bool found = false;
+    struct secrets s;
+    char *text;
+    int rc = -1;
 
-    login.looked = true;
-    for (unsigned i = 0; i < 3 && !found; i++) {
-        found = dirs[i] != NULL &&
-                (take_file(dirs[i], AUTHORITY_FILE) || take_file(dirs[i], BUNDLE_FILE));
+    if (access(path, F_OK) != 0) {
+        return -1;
     }
-    take_environment();
+    set_source(path);
+    if (access(path, R_OK) != 0) {
+        return -1;
+    }
+    if (read_private(path, option, &text) != CLI_OK) {
+        return CLI_USAGE;
+    }
+    if (pem_secrets(text, &s) == FLO_OK) {
+        login.authorities = only_certificates(text);
+        if (login.token[0] == '\0') {
+            make_token(&s);
+        }
+        rc = CLI_OK;
+    }
+    issue_forget(text);
+    return rc;
+}
+
+/* The user has chosen the authority. The secret of another cluster must not be used: these nodes
+ * would get an administrator's token for that one. -1: look further. */
+static int take_token(const char *path, const char *option)
+{
+    struct secrets s;
+    char *text = NULL;
+
+    cli_quiet = true;
+    if (login.token[0] == '\0' && read_private(path, option, &text) == CLI_OK &&
+        has_known_authority(text) && pem_secrets(text, &s) == FLO_OK) {
+        make_token(&s);
+    }
+    cli_quiet = false;
+    issue_forget(text);
+    return login.token[0] != '\0' ? CLI_OK : -1;
+}
+
+/* -1: look further. */
+static int look_in(const char *dir, const char *option)
+{
+    static const char *const names[] = {AUTHORITY_FILE, BUNDLE_FILE, "node1/" BUNDLE_FILE};
+    int rc = -1;
+
+    for (size_t i = 0; rc == -1 && i < sizeof names / sizeof names[0]; i++) {
+        char *path = format("%s/%s", dir, names[i]);
+
+        rc = login.authorities == NULL ? take_authority(path, option) : take_token(path, option);
+        free(path);
+    }
+    return rc;
+}
+
+/* Is it certain that no node there has that file? home is a node's directory, or a cluster's. */
+static bool no_node_has(const char *home, const char *name)
+{
+    bool none = access(home, X_OK) == 0;
+
+    for (unsigned i = 0; none && i <= MEMBERS_MAX; i++) {
+        char *path = i == 0 ? format("%s/%s", home, name) : format("%s/node%u/%s", home, i, name);
+
+        none = access(path, F_OK) != 0 && errno == ENOENT;
+        free(path);
+    }
+    return none;
+}
+
+int login_find(const char *home, const char *option)
+{
+    static const char variables[] = "FLOTILLA_CACERT, and set FLOTILLA_TOKEN";
+    bool given;
+    int rc;
+
+    if (login.looked) {
+        return CLI_OK;
+    }
+    login.looked = true;
+    if (take_environment() != CLI_OK) {
+        return CLI_USAGE;
+    }
+    given = login.authorities != NULL || login.token[0] != '\0';
+    login.open_here = home != NULL && no_node_has(home, given ? BUNDLE_FILE : TLS_ONLY_FILE);
+    rc = home != NULL ? look_in(home, option) : -1;
+    if (rc == -1) {
+        rc = look_in(".", variables);
+    }
+    if (rc == -1 && home == NULL) {
+        rc = look_in(LAYOUT_DIR, variables);
+        /* These are not its nodes, and it says nothing about other clusters of this machine. */
+        login.open_here = rc == CLI_OK && !given;
+    }
+    if (rc == -1) {
+        rc = look_in(INSTALLED_DIR, NULL);
+    }
+    return rc == -1 ? CLI_OK : rc;
 }
 
 /* ---- Using it -------------------------------------------------------------------------------- */
 
-static bool is_open(const char *address)
+static bool is_url(const char *base)
 {
-    for (unsigned i = 0; i < login.n_open; i++) {
-        size_t n = strlen(login.open[i]);
-
-        if (strncmp(address, login.open[i], n) == 0 && (address[n] == '/' || address[n] == '\0')) {
-            return true;
-        }
-    }
-    return false;
+    return strstr(base, "://") != NULL;
 }
 
-void login_note_open(const char *url)
+static bool needs_protection(const char *base)
 {
-    const char *address = strstr(url, "://") + 3;
-
-    if (login.n_open < MEMBERS_MAX && !is_open(address)) {
-        login.open[login.n_open++] = format("%.*s", (int)strcspn(address, "/"), address);
-    }
+    return !is_url(base) && !(login.open_here && address_is_loopback(base)) &&
+           (login.source != NULL || login.token[0] != '\0');
 }
 
-/* On this machine the kernel says who is asking, so that it takes a token only for those whom the
- * node does not know. */
-const char *login_scheme(const char *address)
+static bool is_encrypted(const char *base)
 {
-    if (!login.looked) {
-        look();
-    }
-    return login.authorities != NULL && (login.given || !address_is_loopback(address)) &&
-                   !is_open(address)
-               ? "https://"
-               : "http://";
+    return strncasecmp(base, "https://", 8) == 0 ||
+           (needs_protection(base) && login.authorities != NULL);
 }
 
-void login_prepare(CURL *c, const char *url)
+const char *login_scheme(const char *base)
 {
-    bool encrypted = strncmp(url, "https:", 6) == 0;
-    struct curl_blob blob;
+    return is_url(base) ? "" : is_encrypted(base) ? "https://" : "http://";
+}
 
-    if (!login.looked) {
-        look();
-    }
+/* curl is connected, and has sent nothing yet. The group of a node's directory may not read its
+ * certificate, and needs none for a connection that stays on this machine. */
+static int without_authority_cb(void *arg, char *remote, char *local, int remote_port,
+                                int local_port)
+{
+    bool stays_here = strcmp(remote, local) == 0 || address_is_loopback(remote);
+
+    (void)arg, (void)remote_port, (void)local_port;
+    return stays_here && login.token[0] == '\0' ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
+}
+
+/* What does not apply is unset: the handle may have served another node before. */
+void login_prepare(CURL *c, const char *base)
+{
+    bool encrypted = is_encrypted(base), shows_token = encrypted && login.token[0] != '\0';
+
+    curl_easy_setopt(c, CURLOPT_HTTPAUTH, shows_token ? CURLAUTH_BEARER : CURLAUTH_BASIC);
+    curl_easy_setopt(c, CURLOPT_XOAUTH2_BEARER, shows_token ? login.token : NULL);
+    curl_easy_setopt(c, CURLOPT_PREREQFUNCTION,
+                     needs_protection(base) && !encrypted ? without_authority_cb : NULL);
     if (encrypted && login.authorities != NULL) {
-        blob = (struct curl_blob){.data = login.authorities, .len = strlen(login.authorities),
-                                  .flags = CURL_BLOB_COPY};
+        struct curl_blob blob = {.data = login.authorities, .len = strlen(login.authorities),
+                                 .flags = CURL_BLOB_COPY};
+        const char *address = is_url(base) ? base + strlen("https://") : base;
+
         curl_easy_setopt(c, CURLOPT_CAINFO_BLOB, &blob);
+        curl_easy_setopt(c, CURLOPT_CAPATH, NULL); /* else the system's authorities count, too */
         /* A certificate need not have the name "localhost"; only nodes have one of this authority. */
-        curl_easy_setopt(c, CURLOPT_SSL_VERIFYHOST,
-                         address_is_loopback(url + strlen("https://")) ? 0L : 2L);
+        curl_easy_setopt(c, CURLOPT_SSL_VERIFYHOST, address_is_loopback(address) ? 0L : 2L);
     }
-    if (login.token[0] != '\0' && encrypted) {
-        curl_easy_setopt(c, CURLOPT_HTTPAUTH, CURLAUTH_BEARER);
-        curl_easy_setopt(c, CURLOPT_XOAUTH2_BEARER, login.token);
+}
+
+char *login_follow(const char *from, const char *address)
+{
+    char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
+
+    if (address == NULL || address_split(address, host, port) != FLO_OK ||
+        strpbrk(host, "/@") != NULL) {
+        return NULL;
     }
+    return format("%s%s", is_encrypted(from) && !is_encrypted(address) ? "https://" : "", address);
+}
+
+char *login_explain(const char *base, CURLcode rc, const char *error)
+{
+    if (rc == CURLE_ABORTED_BY_CALLBACK && login.token[0] != '\0') {
+        return format("not asked: FLOTILLA_TOKEN is set, but no authority is known to check the node "
+                      "with: set FLOTILLA_CACERT; " OR_CHOOSE_PLAIN);
+    }
+    if (rc == CURLE_ABORTED_BY_CALLBACK) {
+        return format("not asked: the cluster has certificates, but you cannot use %s: set "
+                      "FLOTILLA_CACERT and FLOTILLA_TOKEN; " OR_CHOOSE_PLAIN, login.source);
+    }
+    if (rc == CURLE_PEER_FAILED_VERIFICATION) {
+        return format("its certificate is not accepted (%s), by the authority of %s: renew it, or "
+                      "name another authority with FLOTILLA_CACERT", error,
+                      login.authorities != NULL ? login.source : "this system");
+    }
+    if (is_encrypted(base) && strstr(error, "certificate required") != NULL) {
+        return format("this is a node's port for its peers: HTTP is usually one port above");
+    }
+    if (rc == CURLE_SSL_CONNECT_ERROR) {
+        return format("TLS failed (%s), and nothing is sent without it: try again, or " OR_CHOOSE_PLAIN,
+                      error);
+    }
+    return NULL;
 }

@@ -1,10 +1,18 @@
-/* What this command shows to nodes that encrypt, and asks of them.
+/* Whether a request is encrypted, whom the command trusts, and which token it shows.
  *
- * The token is the one in FLOTILLA_TOKEN, or is made on the spot, by whoever can read a file with
- * the cluster's secret: the cluster's in --dir, authority.pem here, or the node's own. The same
- * file, or FLOTILLA_CACERT, says who signs for the cluster. It is shown encrypted only: while a
- * node of this machine is down, anybody may listen in its place. Its own machine's root, user and
- * group need none. */
+ * The token is the one in FLOTILLA_TOKEN, or is made on the spot from a file with the cluster's
+ * secret. The same file, or FLOTILLA_CACERT, says who signs for the cluster. A token is never sent
+ * in plain text.
+ *
+ * All is decided before a node is asked, so nobody on the network has a say. A node's address, its
+ * `base`, is HOST:PORT or a URL. The first line that applies counts:
+ *
+ *   the user gave a URL                                       as the URL says
+ *   loopback, and the cluster's directory shows it is open    plain text
+ *   an authority is known                                     TLS, or failure
+ *   a token is given, but no authority                        failure
+ *   there is a certificate that the user may not read         plain text, to this machine only
+ *   nothing is known                                          plain text */
 #ifndef FLOTILLA_CLI_LOGIN_H
 #define FLOTILLA_CLI_LOGIN_H
 
@@ -13,16 +21,23 @@
 /* Whom its own tokens are for. */
 #define LOGIN_NAME "flotilla"
 
-/* Look there first; before the first request. */
-void login_look_in(const char *dir);
+/* Before the first request; later calls change nothing. home: the directory of the cluster or of
+ * one of its nodes, NULL if none is known; option: see trusted.h. CLI_OK, or CLI_USAGE after a
+ * complaint. */
+int login_find(const char *home, const char *option);
 
-/* "https://" or "http://", for an address without either. */
-const char *login_scheme(const char *address);
+/* What to put before it: "https://", "http://", or "" if it is a URL. */
+const char *login_scheme(const char *base);
 
-/* What that URL leads to does not encrypt: so it is "http://" from now on. */
-void login_note_open(const char *url);
+/* Before each request to it. */
+void login_prepare(CURL *c, const char *base);
 
-/* Before a request to that URL. */
-void login_prepare(CURL *c, const char *url);
+/* The base for an address that the node at `from` has named: no less protected than that one.
+ * Malloc'd; NULL if the address is NULL, or is not HOST:PORT. */
+char *login_follow(const char *from, const char *address);
+
+/* If the request to it failed for one of the reasons above: the cause, and what to do; malloc'd.
+ * Else NULL. error: curl's words. */
+char *login_explain(const char *base, CURLcode rc, const char *error);
 
 #endif

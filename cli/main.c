@@ -96,10 +96,29 @@ static int cmd_cluster(int argc, char **argv)
     return dispatch(argc, argv, "cluster ", cluster_commands);
 }
 
+/* A URL may have a token as its password, and ps shows the arguments to all users. The command goes
+ * on with a copy; the kernel's is overwritten. */
+static void hide_passwords(char **argument)
+{
+    char *shown = *argument, *at = shown;
+
+    while ((at = strstr(at, "://")) != NULL) {
+        size_t n = strcspn(at += 3, "@/, ");
+
+        if (at[n] == '@') {
+            *argument = *argument == shown ? format("%s", shown) : *argument;
+            memset(at, 'x', n);
+        }
+    }
+}
+
 int main(int argc, char **argv)
 {
     int rc;
 
+    for (int i = 1; i < argc; i++) {
+        hide_passwords(&argv[i]);
+    }
     if (argc > 0 && argv[0][0] != '\0') {
         cli_program = argv[0];
     }

@@ -10,13 +10,13 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/trusted.h"
 #include "core/address.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/textfile.h"
 
 #define CONFIG_FILE "/etc/flotilla/flotillad.conf"
-#define INSTALLED_DIR "/var/lib/flotilla"
 
 /* ---- The directory ------------------------------------------------------- */
 
@@ -33,6 +33,18 @@ bool own_node_is(const char *dir)
 {
     return strlen(dir) < DIRFILE_PATH_BYTES - 32 && is_readable(dir, IDENTITY_FILE) &&
            is_readable(dir, PEERS_FILE);
+}
+
+bool own_node_trusted(const char *dir, const char *option)
+{
+    char *path = format("%s/%s", dir, PEERS_FILE);
+    int fd = trusted_open(path, option);
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    free(path);
+    return fd >= 0;
 }
 
 static unsigned port_of(const char *address)

@@ -9,6 +9,9 @@
 /* Is that a node's own directory, which we may read? */
 bool own_node_is(const char *dir);
 
+/* May the command believe what it says? False after a complaint. option: see trusted.h. */
+bool own_node_trusted(const char *dir, const char *option);
+
 /* All members that the node in that directory knows. CLI_OK, or CLI_USAGE after a complaint. */
 int own_node_targets(struct targets *t, const char *dir);
 

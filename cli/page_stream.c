@@ -14,7 +14,6 @@
 
 #include "cli/cli.h"
 #include "cli/fetch.h"
-#include "cli/login.h"
 #include "cli/progress.h"
 
 #define STALL_S 30L
@@ -26,8 +25,8 @@ struct stream
     unsigned i;
     CURL *curl;
     struct stream_answer *answer;
-    char *url; /* owned */
-    char error[CURL_ERROR_SIZE];
+    const char *http;
+    char error[FETCH_ERROR_BYTES];
     char refusal[1024]; /* the body of an error */
     size_t refusal_n;
     bool answered, paused, done;
@@ -119,26 +118,19 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
 
 /* ---- Requests ------------------------------------------------------------ */
 
-static void prepare(struct stream *s)
+static void prepare(struct stream *s, const char *path)
 {
     CURL *c = s->curl = must(curl_easy_init());
 
-    curl_easy_setopt(c, CURLOPT_URL, s->url);
+    fetch_prepare(c, s->http, path, s->error);
     curl_easy_setopt(c, CURLOPT_PRIVATE, s);
     curl_easy_setopt(c, CURLOPT_NOBODY, s->all->whole ? 0L : 1L);
-    curl_easy_setopt(c, CURLOPT_NOPROXY, "*");
-    curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
-    curl_easy_setopt(c, CURLOPT_PROTOCOLS_STR, "http,https");
-    curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT_MS, FETCH_CONNECT_MS);
     curl_easy_setopt(c, CURLOPT_LOW_SPEED_LIMIT, 1L);
     curl_easy_setopt(c, CURLOPT_LOW_SPEED_TIME, STALL_S);
-    curl_easy_setopt(c, CURLOPT_ERRORBUFFER, s->error);
     curl_easy_setopt(c, CURLOPT_HEADERFUNCTION, on_header);
     curl_easy_setopt(c, CURLOPT_HEADERDATA, s);
     curl_easy_setopt(c, CURLOPT_WRITEFUNCTION, on_data);
     curl_easy_setopt(c, CURLOPT_WRITEDATA, s);
-    curl_easy_setopt(c, CURLOPT_USERAGENT, "flotilla");
-    login_prepare(c, s->url);
 }
 
 /* For an answer to HEAD, which has no text of its own. */
@@ -166,7 +158,8 @@ static void ended(struct stream *s, CURLcode rc)
 {
     s->done = true;
     if (rc != CURLE_OK) {
-        failed(s, s->error[0] != '\0' ? s->error : curl_easy_strerror(rc));
+        fetch_explain(s->curl, s->http, rc, s->error);
+        failed(s, s->error);
     } else if (s->answer->code != 200) {
         explain_refusal(s);
     } else if (s->all->comparing && !compare_complete(s->all->cmp, s->i)) {
@@ -312,16 +305,15 @@ bool stream_compare(char *const *http, unsigned n, const char *db,
         s->all = &all;
         s->i = i;
         s->answer = &answers[i];
-        s->url = fetch_url(http[i], path);
+        s->http = http[i];
+        prepare(s, path);
         free(path);
-        prepare(s);
         curl_multi_add_handle(multi, s->curl);
     }
     run(&all, multi, txid);
     for (unsigned i = 0; i < n; i++) {
         curl_multi_remove_handle(multi, all.s[i].curl);
         curl_easy_cleanup(all.s[i].curl);
-        free(all.s[i].url);
     }
     curl_multi_cleanup(multi);
     if (all.failed && all.comparing) {

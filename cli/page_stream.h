@@ -7,6 +7,7 @@
 #ifndef FLOTILLA_CLI_PAGE_STREAM_H
 #define FLOTILLA_CLI_PAGE_STREAM_H
 
+#include "cli/fetch.h"
 #include "cli/page_compare.h"
 
 #define STREAM_ANSWER_MS 15000 /* daemon/db/backup.h waits up to 13 s */
@@ -16,7 +17,7 @@ struct stream_answer
     long code; /* HTTP status; 0: no answer */
     uint64_t txid, checksum, bytes;
     uint32_t page_size;
-    char error[300]; /* what went wrong, "" if nothing did */
+    char error[FETCH_ERROR_BYTES]; /* what went wrong, "" if nothing did */
 };
 
 /* With whole: pages too, into cmp, which is the caller's to close if true comes

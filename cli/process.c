@@ -12,6 +12,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "cli/files.h"
+
 #ifndef FLOTILLA_EXTDIR
 #define FLOTILLA_EXTDIR "/usr/lib/sqlite3"
 #endif
@@ -314,23 +316,11 @@ pid_t node_process(const struct layout *l, unsigned i, const char *flotillad)
 
 int pid_file_write(const char *path, pid_t pid)
 {
-    char *tmp = format("%s.new", path);
-    FILE *f = fopen(tmp, "we");
-    int rc = -1;
+    char *text = format("%d\n", (int)pid);
+    int rc = file_replace(path, text, 0644, NULL);
 
-    if (f != NULL) {
-        bool written = fprintf(f, "%d\n", (int)pid) > 0;
-
-        if (fclose(f) == 0 && written) {
-            rc = rename(tmp, path);
-        }
-    }
-    if (rc != 0) {
-        complain("%s: %s", path, strerror(errno));
-        unlink(tmp);
-    }
-    free(tmp);
-    return rc;
+    free(text);
+    return rc == CLI_OK ? 0 : -1;
 }
 
 void node_forget(const struct layout *l, unsigned i)
@@ -349,6 +339,7 @@ static void become(const char *program, char *const *args, int log,
     int null = open("/dev/null", O_RDONLY | O_CLOEXEC);
     int error;
 
+    unsetenv("FLOTILLA_TOKEN"); /* it has no use for it, and `ps e` would show it for months */
     if (setsid() >= 0 && null >= 0 && dup2(null, 0) >= 0 &&
         dup2(log, 1) >= 0 && dup2(log, 2) >= 0) {
         execv(program, args);
@@ -415,7 +406,7 @@ static pid_t start_node(const struct layout *l, unsigned i,
 /* What root makes belongs to the directory's owner, who starts the node the next time. */
 static int open_log(const struct layout *l, unsigned i, const char *path)
 {
-    int log = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0666);
+    int log = file_open(path, O_WRONLY | O_APPEND, 0640);
     char *dir = layout_node_dir(l, i);
     struct stat st;
 
@@ -435,7 +426,6 @@ pid_t node_spawn(const struct layout *l, unsigned i, const char *flotillad)
     pid_t pid = -1;
 
     if (log < 0) {
-        complain("%s: %s", path, strerror(errno));
         free(path);
         free(pid_file);
         return -1;

@@ -13,6 +13,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "cli/files.h"
 #include "cli/process.h"
 
 #define NAME "flotilla-faultproxy"
@@ -150,13 +151,13 @@ static pid_t spawn(const struct layout *l, const char *program)
 {
     char *log_file = file_of(l, "proxy.log"), *pid_file;
     char **args = arguments(l, program);
-    int log = open(log_file, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0666);
+    int log = file_open(log_file, O_WRONLY | O_TRUNC, 0640);
     pid_t pid = log >= 0 ? process_start(program, args, log) : -1;
 
     pid_file = file_of(l, "proxy.pid");
-    if (pid < 0) {
-        complain("%s: %s", log < 0 ? log_file : program, strerror(errno));
-    } else if (pid_file_write(pid_file, pid) != 0) {
+    if (log >= 0 && pid < 0) {
+        complain("%s: %s", program, strerror(errno));
+    } else if (pid > 0 && pid_file_write(pid_file, pid) != 0) {
         kill(pid, SIGTERM);
         pid = -1;
     }

@@ -7,6 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "cli/fetch.h"
 #include "core/address.h"
 #include "core/nodefile.h"
 
@@ -18,7 +19,7 @@ struct snapshot_node
     char http[ADDRESS_MAX + 16];
     unsigned id; /* 0: not known yet */
     bool reachable;
-    char error[128];
+    char error[FETCH_ERROR_BYTES];
     json_t *status; /* owned; its last one, also while it cannot be reached */
 };
 

@@ -11,6 +11,7 @@
 struct start
 {
     struct layout l;
+    const char *option; /* see trusted.h */
     bool fresh; /* there was no cluster.json */
     bool made;  /* nor its directory */
     bool authority_made; /* by this call */

@@ -10,7 +10,9 @@
 #include <unistd.h>
 
 #include "cli/authority.h"
+#include "cli/files.h"
 #include "cli/start.h"
+#include "cli/trusted.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "trust/bundle.h"
@@ -39,7 +41,7 @@ int start_leave_out(struct start *s, unsigned i, int rc)
 
 static int make_dir(const char *path, bool of_node, bool *made)
 {
-    int rv = of_node ? dirfile_make_directory(path) : mkdir(path, 0777);
+    int rv = of_node ? dirfile_make_directory(path) : mkdir(path, 0755);
 
     if (rv == 0) {
         *made = true;
@@ -76,6 +78,9 @@ int start_open_dir(struct start *s, const char *dir)
     if (rc != CLI_OK) {
         return rc;
     }
+    if (!trusted_directory(dir, s->option)) {
+        return CLI_USAGE;
+    }
     s->lock = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (s->lock < 0) {
         complain("%s: %s; choose another with --dir", dir, strerror(errno));
@@ -95,7 +100,8 @@ int start_make_dirs(struct start *s)
     for (unsigned i = 1; rc == CLI_OK && i <= s->l.nodes; i++) {
         char *dir = layout_node_dir(&s->l, i);
 
-        rc = start_leave_out(s, i, make_dir(dir, true, &s->node[i].made));
+        rc = make_dir(dir, true, &s->node[i].made);
+        rc = start_leave_out(s, i, rc == CLI_OK && !file_check_owner(dir) ? CLI_USAGE : rc);
         free(dir);
     }
     return rc;
@@ -126,7 +132,7 @@ static int write_to_node(const struct start *s, unsigned i, const char *path, co
     bool found = stat(dir, &st) == 0;
 
     free(dir);
-    return write_for_node(path, text, found ? &st : NULL, 0600);
+    return file_replace(path, text, 0600, found ? &st : NULL);
 }
 
 static int make_certificate(const struct start *s, unsigned i, const char *authority)
@@ -155,7 +161,7 @@ int start_make_certificates(struct start *s)
     int rc = CLI_OK;
 
     if (s->fresh || access(path, F_OK) == 0) {
-        rc = authority_get(path, start_cluster_name(), &text, &s->authority_made);
+        rc = authority_get(path, s->option, start_cluster_name(), &text, &s->authority_made);
         for (unsigned i = 1; rc == CLI_OK && i <= s->l.nodes; i++) {
             rc = s->node[i].bad ? CLI_OK : start_leave_out(s, i, make_certificate(s, i, text));
         }

@@ -9,6 +9,8 @@
 #define TAIL_LINES 5
 #define ASK_MS 2000L /* they are on this machine: one that hangs is not well */
 
+/* In plain text, as there is no login_find(): nothing secret is asked, and the answers must not
+ * depend on a token or an authority that the environment has for another cluster. */
 void start_fetch(const struct start *s, struct fetch *f, const char *path,
                  long limit_ms)
 {

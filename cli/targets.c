@@ -7,6 +7,7 @@
 #include "cli/layout.h"
 #include "cli/login.h"
 #include "cli/own_node.h"
+#include "core/address.h"
 
 static const char help[] =
     "\n"
@@ -41,13 +42,17 @@ static int targets_of_list(struct targets *t, const char *list, const char *whos
 }
 
 /* A cluster's directory, or a node's own; -1: neither. */
-static int targets_of_dir(struct targets *t, const char *dir)
+static int targets_of_dir(struct targets *t, const char *dir, const char *option)
 {
-    struct layout l;
-    int rc = layout_read(&l, dir);
+    struct layout l = {.nodes = 0};
+    int rc = layout_read(&l, dir, option);
 
     if (rc == -1 && own_node_is(dir)) {
-        return own_node_targets(t, dir);
+        rc = own_node_trusted(dir, option) ? own_node_targets(t, dir) : CLI_USAGE;
+    }
+    if (rc == CLI_OK) {
+        t->home = format("%s", dir);
+        t->option = option;
     }
     for (unsigned i = 1; rc == CLI_OK && i <= l.nodes; i++) {
         t->id[t->n] = i;
@@ -60,12 +65,8 @@ static int targets_of_dir(struct targets *t, const char *dir)
 
 static int targets_of_config(struct targets *t, const char *file)
 {
-    char *dir = NULL;
-    int rc = own_node_configured(t, file, &dir);
-
-    login_look_in(dir); /* it stays until the end */
     t->source = format("%s", file);
-    return rc;
+    return own_node_configured(t, file, &t->home);
 }
 
 /* -1: there is none. */
@@ -75,8 +76,7 @@ static int targets_of_place(struct targets *t)
     int rc = -1;
 
     for (unsigned i = 0; i < 2 && rc == -1; i++) {
-        login_look_in(dirs[i]);
-        rc = targets_of_dir(t, dirs[i]);
+        rc = targets_of_dir(t, dirs[i], "--dir");
         if (rc != -1) {
             t->source = format("%s", i == 0 ? "this directory" : dirs[i]);
         }
@@ -84,20 +84,56 @@ static int targets_of_place(struct targets *t)
     return rc;
 }
 
-/* Who has just started a cluster here may mean that one. */
+/* ./run is only looked at here: if it cannot be used, it has no nodes. */
+static void targets_of_run(struct targets *run)
+{
+    bool was_quiet = cli_quiet;
+
+    cli_quiet = true;
+    (void)targets_of_dir(run, LAYOUT_DIR, "--dir");
+    cli_quiet = was_quiet;
+}
+
+/* Is one of them at that loopback address, under whatever name? */
+static bool include(const struct targets *t, const char *loopback)
+{
+    for (unsigned i = 0; i < t->n; i++) {
+        const char *port = strrchr(t->http[i], ':');
+
+        if (address_is_loopback(t->http[i]) && port != NULL &&
+            strcmp(port, strrchr(loopback, ':')) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Addresses alone name no directory, unless they are those of the cluster in ./run. */
+static void find_home(struct targets *t)
+{
+    struct targets run = {0};
+
+    targets_of_run(&run);
+    for (unsigned i = 0; t->home == NULL && i < run.n; i++) {
+        if (include(t, run.http[i])) {
+            t->home = format("%s", run.home);
+            t->option = run.option;
+        }
+    }
+    targets_close(&run);
+}
+
+/* A user who has just started a cluster here may mean that one. */
 static void mention_other(const struct targets *t)
 {
-    struct targets here = {0};
-    bool other = targets_of_dir(&here, LAYOUT_DIR) == CLI_OK;
+    struct targets run = {0};
 
-    for (unsigned i = 0; i < t->n; i++) {
-        other = other && strcmp(t->http[i], here.http[0]) != 0;
-    }
-    targets_close(&here);
-    if (other) {
+    targets_of_run(&run);
+    if (run.n > 0 && !include(t, run.http[0])) {
         complain("these are the nodes of %s; for the cluster in " LAYOUT_DIR
                  " add --dir " LAYOUT_DIR, t->source);
     }
+    targets_close(&run);
 }
 
 /* NULL: there is none. */
@@ -125,7 +161,6 @@ static int targets_default(struct targets *t)
         return rc == -1 && installed != NULL ? targets_of_config(t, installed) : rc;
     }
     if (list != NULL) {
-        login_look_in(LAYOUT_DIR);
         t->source = format("FLOTILLA_NODES");
         rc = targets_of_list(t, list, "FLOTILLA_NODES");
     } else {
@@ -143,22 +178,25 @@ int targets_find(struct targets *t, const struct args *a)
     int rc;
 
     *t = (struct targets){0};
-    login_look_in(dir != NULL ? dir : LAYOUT_DIR);
     if ((a->nodes != NULL && dir != NULL) || (a->dir != NULL && a->socket != NULL)) {
         complain("give --dir or --nodes, not both");
         return CLI_USAGE;
     }
     if (a->nodes != NULL) {
-        return targets_of_list(t, a->nodes, "--nodes");
+        rc = targets_of_list(t, a->nodes, "--nodes");
+    } else {
+        rc = dir != NULL ? targets_of_dir(t, dir, NULL) : targets_default(t);
     }
-    rc = dir != NULL ? targets_of_dir(t, dir) : targets_default(t);
     if (rc == -1) {
         complain("no cluster in %s: say where with --dir DIR or --nodes "
                  "HOST:PORT,…, or make one with '%s cluster start'",
                  dir != NULL ? dir : LAYOUT_DIR, cli_program);
         return CLI_USAGE;
     }
-    return rc;
+    if (rc == CLI_OK && t->home == NULL) {
+        find_home(t);
+    }
+    return rc == CLI_OK ? login_find(t->home, t->option) : rc;
 }
 
 void targets_help(void)
@@ -195,6 +233,7 @@ void targets_close(struct targets *t)
         free(t->http[i]);
     }
     free(t->source);
+    free(t->home);
     *t = (struct targets){0};
 }
 

@@ -12,6 +12,8 @@ struct targets
     char *http[MEMBERS_MAX];  /* owned */
     unsigned id[MEMBERS_MAX]; /* 0: not known */
     char *source; /* who named them, if not the user: "./run"; owned, or NULL */
+    char *home;   /* the directory of their cluster, or of one of them; owned, or NULL */
+    const char *option; /* of home: see trusted.h */
 };
 
 /* Those that the user names: --nodes, or --dir (--socket is the same): a cluster's directory or a

@@ -85,6 +85,13 @@ char *format(const char *fmt, ...)
     return must(n < 0 ? NULL : s);
 }
 
+char *directory_of(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+
+    return slash == NULL ? format(".") : format("%.*s", (int)(slash - path) + (slash == path), path);
+}
+
 char *format_bytes(uint64_t n)
 {
     static const char *const units[] = {"KiB", "MiB", "GiB", "TiB", "PiB",

@@ -287,9 +287,9 @@ class TestMembersPort(CommandTest):
         for command in (["sync-status"], ["backup", "app", "-"], ["drop", "app", "--yes"]):
             self.assertIn(self.address(1),
                           self.run_cli(*command, "--nodes", port, code=REFUSED)[1])
-        # With a token of its own, the command begins with TLS.
-        self.assertIn(self.address(1), self.run_cli("status", "--nodes", port, code=REFUSED,
-                                                    FLOTILLA_TOKEN="x")[0])
+        # With a token of its own, the command speaks only TLS.
+        self.assertIn("port for its peers", self.run_cli("status", "--nodes", port, code=3,
+                                                         FLOTILLA_TOKEN="x")[0])
 
 
 if __name__ == "__main__":

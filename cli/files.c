@@ -1,0 +1,129 @@
+/* Writing files where others may have planted links; see files.h. */
+#include "cli/files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cli/cli.h"
+#include "cli/trusted.h"
+
+/* ---- New files ---------------------------------------------------------------------------- */
+
+static bool give_to_node(int fd, mode_t mode, const struct stat *dir)
+{
+    return (geteuid() != 0 || fchown(fd, dir->st_uid, dir->st_gid) == 0) && fchmod(fd, mode) == 0;
+}
+
+int file_replace(const char *path, const char *text, mode_t mode, const struct stat *node_dir)
+{
+    char *beside = format("%s.new", path);
+    size_t n = strlen(text);
+    int fd, rc = CLI_USAGE;
+
+    unlink(beside);
+    fd = open(beside, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, node_dir != NULL ? 0600 : mode);
+    if (fd < 0 && errno == EEXIST) {
+        complain("%s is in the way, and you may not remove it: use a directory of your own", beside);
+    } else if (fd < 0 || (node_dir != NULL && !give_to_node(fd, mode, node_dir)) ||
+               write(fd, text, n) != (ssize_t)n || fsync(fd) != 0 || rename(beside, path) != 0) {
+        complain("%s: %s", path, strerror(errno));
+        unlink(beside);
+    } else {
+        rc = CLI_OK;
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    free(beside);
+    return rc;
+}
+
+/* ---- Files that are there ----------------------------------------------------------------- */
+
+static bool is_link(const char *path, const struct stat *st)
+{
+    bool yes = S_ISLNK(st->st_mode) || (S_ISREG(st->st_mode) && st->st_nlink > 1);
+
+    if (yes) {
+        complain("%s is a %s link, and writing to it would change another file: remove it, or "
+                 "replace it with a copy", path, S_ISLNK(st->st_mode) ? "symbolic" : "hard");
+    }
+    return yes;
+}
+
+static bool is_planted(const char *path, const struct stat *st)
+{
+    char *dir = directory_of(path);
+    struct stat in;
+    bool yes = !trusted_user(st->st_uid) && stat(dir, &in) == 0 && st->st_uid != in.st_uid &&
+               (in.st_mode & S_IWOTH) != 0;
+
+    if (yes) {
+        complain("%s was put there by another user (uid %u): remove it, or use a directory of your "
+                 "own", path, (unsigned)st->st_uid);
+    }
+    free(dir);
+    return yes;
+}
+
+bool file_check_for_writing(const char *path)
+{
+    struct stat st;
+
+    return lstat(path, &st) != 0 || !(is_link(path, &st) || is_planted(path, &st));
+}
+
+bool file_check_owner(const char *path)
+{
+    struct stat st;
+
+    return lstat(path, &st) != 0 || !is_planted(path, &st);
+}
+
+/* It is judged once it is open, so that nobody can swap it, and truncated only then. O_NONBLOCK
+ * keeps a FIFO from making open() wait. */
+int file_open(const char *path, int flags, mode_t mode)
+{
+    int fd = open(path, (flags & ~O_TRUNC) | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, mode);
+    int error = errno;
+    struct stat st;
+
+    if (fd < 0) {
+        if (file_check_for_writing(path)) {
+            complain("%s: %s", path, strerror(error));
+        }
+        return -1;
+    }
+    if (fstat(fd, &st) != 0 || is_link(path, &st) || is_planted(path, &st)) {
+        close(fd);
+        return -1;
+    }
+    if (fcntl(fd, F_SETFL, flags) != 0 ||
+        ((flags & O_TRUNC) != 0 && S_ISREG(st.st_mode) && ftruncate(fd, 0) != 0)) {
+        complain("%s: %s", path, strerror(errno));
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+bool file_check_beside(const char *database)
+{
+    static const char *const suffixes[] = {"-wal", "-shm", "-journal"};
+    char *real = realpath(database, NULL); /* as SQLite does */
+    struct stat db, st;
+    bool there = real != NULL && stat(real, &db) == 0, good = true;
+
+    for (size_t i = 0; there && good && i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        char *path = format("%s%s", real, suffixes[i]);
+
+        good = lstat(path, &st) != 0 ||
+               !(is_link(path, &st) || (st.st_uid != db.st_uid && is_planted(path, &st)));
+        free(path);
+    }
+    free(real);
+    return good;
+}

@@ -1,0 +1,29 @@
+/* Whose files the command believes.
+ *
+ * cluster.json, authority.pem and a node's files decide where requests and tokens go, and which
+ * processes are started and stopped. So:
+ *
+ *   named by the user   the file belongs to the user, to root, or to the owner of its directory
+ *   merely found        file and directory belong to the user or to root, and nobody else can
+ *                       change them. INSTALLED_DIR counts as named: only root can make it
+ *
+ * `option` is NULL for what the user named; else it is the way to name it, for the complaint:
+ * "--dir". */
+#ifndef FLOTILLA_CLI_TRUSTED_H
+#define FLOTILLA_CLI_TRUSTED_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#define INSTALLED_DIR "/var/lib/flotilla"
+
+/* Open it for reading. A descriptor, or -1 after a complaint. */
+int trusted_open(const char *path, const char *option);
+
+/* False after a complaint. */
+bool trusted_directory(const char *dir, const char *option);
+
+/* Is that the user who runs the command, or root? */
+bool trusted_user(uid_t user);
+
+#endif
