@@ -147,7 +147,7 @@ static int take_token(const char *path, const char *option)
 /* -1: look further. */
 static int look_in(const char *dir, const char *option)
 {
-    static const char *const names[] = {AUTHORITY_FILE, BUNDLE_FILE, "node1/" BUNDLE_FILE};
+    static const char *const names[] = {AUTHORITY_FILE, BUNDLE_FILE, ("node1/" BUNDLE_FILE)};
     int rc = -1;
 
     for (size_t i = 0; rc == -1 && i < sizeof names / sizeof names[0]; i++) {
