@@ -169,7 +169,7 @@ static long request(struct load_http *h, const struct load_op *op,
     if (rc == CURLE_OK) {
         curl_easy_getinfo(h->curl, CURLINFO_RESPONSE_CODE, &code);
     } else {
-        fetch_explain(h->curl, http, rc, why);
+        fetch_explain(h->curl, rc, why);
         code = rc == CURLE_COULDNT_CONNECT || rc == CURLE_SSL_CONNECT_ERROR ? 0 : code;
     }
     curl_easy_setopt(h->curl, CURLOPT_HTTPHEADER, NULL);

@@ -376,7 +376,7 @@ static int judge(struct copy *c, CURLcode rc)
         return CLI_REFUSED;
     }
     if (rc != CURLE_OK) {
-        fetch_explain(c->curl, c->http, rc, c->error);
+        fetch_explain(c->curl, rc, c->error);
         complain("%s: %s, after %llu of %llu bytes; run it again", c->http, c->error,
                  (unsigned long long)c->n, (unsigned long long)c->total);
         return rc == CURLE_COULDNT_CONNECT        ? CLI_UNREACHABLE

@@ -29,7 +29,7 @@ void fetch_prepare(CURL *c, const char *base, const char *path, char *error)
     free(url);
 }
 
-void fetch_explain(CURL *c, const char *base, CURLcode rc, char *error)
+void fetch_explain(CURL *c, CURLcode rc, char *error)
 {
     long os_error = 0;
     char *better;
@@ -41,7 +41,7 @@ void fetch_explain(CURL *c, const char *base, CURLcode rc, char *error)
     } else if (error[0] == '\0') {
         snprintf(error, FETCH_ERROR_BYTES, "%s", curl_easy_strerror(rc));
     }
-    better = login_explain(base, rc, error);
+    better = login_explain(rc, error);
     if (better != NULL) {
         snprintf(error, FETCH_ERROR_BYTES, "%s", better);
     }
@@ -128,6 +128,16 @@ static json_t *made_plain(json_t *v)
     return plain;
 }
 
+/* A node whose certificate was accepted asks for ours only on its members' port. In plain text
+ * that port would have refused the request with these words, and the address. */
+static void refuse_as_members_port(struct fetch *f)
+{
+    f->code = 400;
+    f->json = must(json_pack("{s:{s:s, s:s}}", "error", "code", "members_port", "message",
+                             "this port is for the members of the cluster; the node's HTTP is "
+                             "usually one port above"));
+}
+
 static void finish(CURL *c, CURLcode rc)
 {
     struct fetch *f = NULL;
@@ -137,8 +147,12 @@ static void finish(CURL *c, CURLcode rc)
     curl_easy_getinfo(c, CURLINFO_REQUEST_SIZE, &sent);
     f->unsent = rc != CURLE_OK && sent == 0;
     f->timed_out = rc == CURLE_OPERATION_TIMEDOUT;
+    if (rc == CURLE_RECV_ERROR && strstr(f->error, "certificate required") != NULL) {
+        refuse_as_members_port(f);
+        return;
+    }
     if (rc != CURLE_OK) {
-        fetch_explain(c, f->base, rc, f->error);
+        fetch_explain(c, rc, f->error);
         return;
     }
     curl_easy_getinfo(c, CURLINFO_RESPONSE_CODE, &f->code);

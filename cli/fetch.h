@@ -56,7 +56,7 @@ bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd);
 /* For callers that run a request themselves: what all requests have in common. error holds
  * FETCH_ERROR_BYTES; if the request fails, fetch_explain leaves the reason there. */
 void fetch_prepare(CURL *c, const char *base, const char *path, char *error);
-void fetch_explain(CURL *c, const char *base, CURLcode rc, char *error);
+void fetch_explain(CURL *c, CURLcode rc, char *error);
 
 /* Percent-encode what is not plain in a query; malloc'd. */
 char *url_encode(const char *s);

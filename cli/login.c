@@ -194,8 +194,6 @@ int login_find(const char *home, const char *option)
     }
     if (rc == -1 && home == NULL) {
         rc = look_in(LAYOUT_DIR, variables);
-        /* These are not its nodes, and it says nothing about other clusters of this machine. */
-        login.open_here = rc == CLI_OK && !given;
     }
     if (rc == -1) {
         rc = look_in(INSTALLED_DIR, NULL);
@@ -270,7 +268,7 @@ char *login_follow(const char *from, const char *address)
     return format("%s%s", is_encrypted(from) && !is_encrypted(address) ? "https://" : "", address);
 }
 
-char *login_explain(const char *base, CURLcode rc, const char *error)
+char *login_explain(CURLcode rc, const char *error)
 {
     if (rc == CURLE_ABORTED_BY_CALLBACK && login.token[0] != '\0') {
         return format("not asked: FLOTILLA_TOKEN is set, but no authority is known to check the node "
@@ -284,9 +282,6 @@ char *login_explain(const char *base, CURLcode rc, const char *error)
         return format("its certificate is not accepted (%s), by the authority of %s: renew it, or "
                       "name another authority with FLOTILLA_CACERT", error,
                       login.authorities != NULL ? login.source : "this system");
-    }
-    if (is_encrypted(base) && strstr(error, "certificate required") != NULL) {
-        return format("this is a node's port for its peers: HTTP is usually one port above");
     }
     if (rc == CURLE_SSL_CONNECT_ERROR) {
         return format("TLS failed (%s), and nothing is sent without it: try again, or " OR_CHOOSE_PLAIN,

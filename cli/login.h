@@ -36,8 +36,8 @@ void login_prepare(CURL *c, const char *base);
  * Malloc'd; NULL if the address is NULL, or is not HOST:PORT. */
 char *login_follow(const char *from, const char *address);
 
-/* If the request to it failed for one of the reasons above: the cause, and what to do; malloc'd.
+/* If a request failed for one of the reasons above: the cause, and what to do; malloc'd.
  * Else NULL. error: curl's words. */
-char *login_explain(const char *base, CURLcode rc, const char *error);
+char *login_explain(CURLcode rc, const char *error);
 
 #endif

@@ -158,7 +158,7 @@ static void ended(struct stream *s, CURLcode rc)
 {
     s->done = true;
     if (rc != CURLE_OK) {
-        fetch_explain(s->curl, s->http, rc, s->error);
+        fetch_explain(s->curl, rc, s->error);
         failed(s, s->error);
     } else if (s->answer->code != 200) {
         explain_refusal(s);

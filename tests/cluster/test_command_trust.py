@@ -154,12 +154,12 @@ class TestPlainText(TrustTest):
         middle = self.listen()
         with_authority = self.another_authority()
         for cwd, env in ((self.here, {"FLOTILLA_CACERT": self.authority}), (with_authority, {}),
-                         (self.cluster[1].dir, {})):
+                         (self.cluster[1].dir, {}), (self.cluster.base, {})):
             for host in ("127.0.0.1", ELSEWHERE):
                 with self.subTest(cwd=cwd, host=host):
                     self.cli("sql", "app", "SELECT 1", "--nodes", f"{host}:{middle.server_port}",
                              code=UNREACHABLE, cwd=cwd, **env)
-        self.assertEqual((middle.plain, middle.handshakes), ([], 6))
+        self.assertEqual((middle.plain, middle.handshakes), ([], 8))
 
     def test_a_listener_in_the_place_of_a_stopped_node_gets_nothing(self):
         node = self.cluster[1]
@@ -221,9 +221,6 @@ class TestPlainText(TrustTest):
         self.assertTrue([r for r in secure.encrypted if "/api/kv" in r and "Bearer" in r])
         self.assertTrue([r for r in bare.plain if "/api/kv" in r])
         self.assertEqual([r for r in bare.plain if "Authorization" in r], [])
-
-    def test_the_cluster_in_run_says_nothing_about_another_on_this_machine(self):
-        self.cli("sql", "app", "SELECT 1", "--nodes", self.listen().address, cwd=self.cluster.base)
 
     def test_a_cluster_whose_authority_was_taken_away_is_still_asked(self):
         self.authority.rename(self.here / "kept")

@@ -283,13 +283,10 @@ class TestMembersPort(CommandTest):
 
     def test_the_commands_show_it(self):
         port = f"127.0.0.1:{self.cluster[1].port}"
-        self.assertIn(self.address(1), self.run_cli("status", "--nodes", port, code=REFUSED)[0])
-        for command in (["sync-status"], ["backup", "app", "-"], ["drop", "app", "--yes"]):
-            self.assertIn(self.address(1),
-                          self.run_cli(*command, "--nodes", port, code=REFUSED)[1])
-        # With a token of its own, the command speaks only TLS.
-        self.assertIn("port for its peers", self.run_cli("status", "--nodes", port, code=3,
-                                                         FLOTILLA_TOKEN="x")[0])
+        for address, told in ((port, "one port above"), (f"http://{port}", self.address(1))):
+            self.assertIn(told, self.run_cli("status", "--nodes", address, code=REFUSED)[0])
+            for command in (["sync-status"], ["backup", "app", "-"], ["drop", "app", "--yes"]):
+                self.assertIn(told, self.run_cli(*command, "--nodes", address, code=REFUSED)[1])
 
 
 if __name__ == "__main__":

@@ -602,6 +602,17 @@ class TestUsers(SecureTest):
                 path += "?off" if path.endswith("lame-duck") else ""
                 self.assertEqual(self.allowed(method, path), admins, path)
 
+    def test_a_backup_has_no_more_than_the_mode_of_its_database(self):
+        directory = self.cluster.base / "backups"
+        directory.mkdir()
+        os.chown(directory, 0, GROUP)
+        directory.chmod(0o2755)
+        for name, bits in self.MODES.items():
+            done = self.run_as("root", harness.CLI, "backup", name, directory / name, "--dir",
+                               self.cluster[1].dir, umask=0, env=harness.child_environment())
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertEqual(mode(directory / name), bits)
+
     def test_another_source_address_is_the_same_user(self):
         url = f"http://127.0.0.1:{self.cluster[1].http_port}/status"
         for who, served in (("root", True), ("other", False)):
