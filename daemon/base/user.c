@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "core/dirfile.h"
+#include "core/nodefile.h"
 
 #define ACL_ENTRIES_MAX 128 /* a longer list lets only the file's owner in */
 
@@ -52,6 +53,7 @@ bool user_of_socket(struct user *u, int fd, const char *dir)
         return false;
     }
     u->id = peer.uid;
+    u->at_socket = true;
     u->n_groups = 0;
     if (user_is_ours(u->id)) {
         return true;
@@ -136,6 +138,23 @@ static enum role role_for_database(const struct user *u, const char *dir, const 
                                                       : ROLE_MONITOR;
 }
 
+/* The group is that of the directory, or of the files in it. What everybody may do gives nobody a
+ * role. */
+static bool is_of_group(const struct user *u, const char *dir, struct stat st)
+{
+    char path[DIRFILE_PATH_BYTES];
+
+    if (!allows(u, dir, &st, ACL_EXECUTE)) {
+        return false;
+    }
+    st.st_mode &= ~(mode_t)S_IRWXO;
+    if (allows(u, dir, &st, ACL_EXECUTE)) {
+        return true;
+    }
+    dirfile_path(dir, IDENTITY_FILE, path);
+    return stat(path, &st) == 0 && in_group(u, st.st_gid) && allows(u, path, &st, ACL_READ);
+}
+
 enum role user_role(const struct user *u, const char *dir, const char *database)
 {
     struct stat st;
@@ -149,8 +168,7 @@ enum role user_role(const struct user *u, const char *dir, const char *database)
     if (u->id == st.st_uid) {
         return ROLE_ADMIN;
     }
-    st.st_mode &= ~(mode_t)S_IRWXO; /* a directory that everybody may enter gives nobody a role */
-    if (!allows(u, dir, &st, ACL_EXECUTE)) {
+    if (!u->at_socket && !is_of_group(u, dir, st)) {
         return ROLE_NONE;
     }
     return database[0] != '\0' ? role_for_database(u, dir, database) : ROLE_MONITOR;

@@ -18,6 +18,7 @@
 struct user
 {
     uid_t id;
+    bool at_socket; /* has connected to it, so the directory lets this user in */
     unsigned n_groups;
     gid_t groups[USER_GROUPS_MAX];
 };

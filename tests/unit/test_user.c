@@ -26,7 +26,9 @@
 #define TEAM 61005
 
 static char dir[32], file[64];
-static const struct user member = {MEMBER, 1, {GROUP}}, of_team = {MEMBER, 2, {GROUP, TEAM}};
+static const struct user member = {.id = MEMBER, .n_groups = 1, .groups = {GROUP}};
+static const struct user of_team = {.id = MEMBER, .n_groups = 2, .groups = {GROUP, TEAM}};
+static const struct user other = {.id = MEMBER, .n_groups = 1, .groups = {TEAM}};
 
 static int set_up(void **state)
 {
@@ -129,9 +131,26 @@ static void test_the_directory_says_who_has_a_role(void **state)
     assert_int_equal(user_role(&(struct user){.id = OWNER}, dir, ""), ROLE_ADMIN);
     assert_int_equal(user_role(&member, dir, ""), ROLE_MONITOR);
     assert_int_equal(user_role(&member, dir, "new"), ROLE_WRITE);
-    assert_int_equal(user_role(&(struct user){MEMBER, 1, {TEAM}}, dir, "new"), ROLE_NONE);
+    assert_int_equal(user_role(&other, dir, "new"), ROLE_NONE);
     assert_int_equal(chmod(dir, 0700), 0);
     assert_int_equal(user_role(&member, dir, "new"), ROLE_NONE);
+}
+
+/* As when only the owner of a directory was changed, and everybody may enter it. */
+static void test_the_files_may_have_another_group_than_the_directory(void **state)
+{
+    (void)state;
+    give_directory_away();
+    assert_int_equal(user_role(&(struct user){.id = MEMBER, .at_socket = true}, dir, ""),
+                     ROLE_MONITOR);
+    snprintf(file, sizeof file, "%s/flotilla.id", dir);
+    assert_int_equal(mknod(file, S_IFREG, 0), 0);
+    assert_int_equal(chmod(file, 0644), 0);
+    assert_int_equal(user_role(&other, dir, ""), ROLE_NONE);
+    assert_int_equal(chown(file, OWNER, TEAM), 0);
+    assert_int_equal(user_role(&other, dir, ""), ROLE_MONITOR);
+    assert_int_equal(chmod(dir, 0750), 0);
+    assert_int_equal(user_role(&other, dir, ""), ROLE_NONE);
 }
 
 /* "games" is a user of every Debian, with a group of its own. */
@@ -159,6 +178,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_the_role_for_a_database_is_what_the_kernel_allows,
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_the_directory_says_who_has_a_role, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_the_files_may_have_another_group_than_the_directory,
+                                        set_up, tear_down),
         cmocka_unit_test(test_groups_come_from_the_list_of_users),
     };
 
