@@ -640,7 +640,7 @@ tests_sim_sim_SOURCES = \
     $(extension_sources)
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     clock_gettime getrandom fsync unlink stat statvfs _exit baton_wait \
-    activity_look fsm_init guest_members lockq_release \
+    activity_look fsm_init guest_members lockq_release session_permits \
     openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

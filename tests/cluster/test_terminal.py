@@ -127,7 +127,7 @@ class TestNodesThatForge(harness.ClusterTest):
     def test_the_live_screen(self):
         """It has escape sequences of its own, and none of theirs."""
         servers = self.forge_all()
-        nodes = ",".join(f"127.0.0.1:{s.server_port}" for s in servers)
+        nodes = ",".join(f"http://127.0.0.1:{s.server_port}" for s in servers)
         for s in servers:
             s.spared = ADDRESSES
         main, other = pty.openpty()
@@ -149,7 +149,7 @@ class TestNodesThatForge(harness.ClusterTest):
 
     def test_every_command(self):
         servers = self.forge_all()
-        nodes = ",".join(f"127.0.0.1:{s.server_port}" for s in servers)
+        nodes = ",".join(f"http://127.0.0.1:{s.server_port}" for s in servers)
         shown = ""
         for spared, refuses in (ADDRESSES, True), (TELLING, True), (TELLING, False):
             for s in servers:

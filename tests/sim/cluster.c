@@ -73,6 +73,7 @@ static void settings_for(int i, struct settings *s)
     s->buffer_size = 1000;
     s->drain_grace_ms = (uint32_t)rnd_below(500);
     s->drain_duration_ms = (uint32_t)rnd_below(1000);
+    s->insecure = true; /* its network has no strangers */
     s->log_level = LOG_INFO;
 }
 

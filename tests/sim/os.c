@@ -30,6 +30,8 @@
 #include "ext/guest.h"
 #include "tests/sim/sim.h"
 
+struct session;
+
 #define SECTOR 512
 #define WALL_EPOCH 1790000000
 
@@ -57,6 +59,7 @@ int __wrap_stat(const char *path, struct stat *st);
 int __wrap_statvfs(const char *path, struct statvfs *st);
 int __wrap_guest_members(struct guest *g);
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now);
+bool __wrap_session_permits(struct session *s, const struct wire_msg *m);
 void __wrap__exit(int code);
 int __real_unlink(const char *path);
 int __real_stat(const char *path, struct stat *st);
@@ -534,4 +537,12 @@ void os_proc_died(struct proc *p)
             __real_close(fd);
         }
     }
+}
+
+/* Simulated sockets have no user that the kernel could name. All clients are the owner's. */
+bool __wrap_session_permits(struct session *s, const struct wire_msg *m)
+{
+    (void)s;
+    (void)m;
+    return true;
 }
