@@ -34,11 +34,11 @@ core_libcore_a_SOURCES = \
     core/fence.c core/fence.h \
     core/frames.c core/frames.h \
     core/handshake.c core/handshake.h \
-    core/mark.c core/mark.h \
+    core/replica_xattr.c core/replica_xattr.h \
     core/newfile.c core/newfile.h \
     core/nodefile.c core/nodefile.h \
     core/pages.c core/pages.h \
-    core/pace.c core/pace.h \
+    core/write_throttle.c core/write_throttle.h \
     core/parcel.c core/parcel.h \
     core/plain_text.c core/plain_text.h \
     core/position.c core/position.h \
@@ -47,11 +47,11 @@ core_libcore_a_SOURCES = \
     core/replica.c core/replica.h core/replica_impl.h \
     core/replica_access.c \
     core/replica_append.c core/replica_apply.c core/replica_attach.c \
-    core/replica_bring.c \
+    core/replica_seed.c \
     core/replica_checkpoint.c core/replica_make.c \
     core/replica_client.c core/replica_collect.c core/replica_files.c \
     core/replica_keep.c \
-    core/replica_left.c core/this_process.c core/this_process.h \
+    core/replica_pending.c core/this_process.c core/this_process.h \
     core/replica_mend.c core/replica_open.c core/replica_remove.c \
     core/replica_restore.c core/replica_touched.c \
     core/replica_view.c \
@@ -80,21 +80,21 @@ trust_libtrust_a_SOURCES = \
 sqliteextdir = $(libdir)/sqlite3
 sqliteext_PROGRAMS = ext/flotilla.so
 extension_sources = \
-    ext/buffer.c ext/buffer.h \
-    ext/commit.c ext/connection.c \
-    ext/first.c ext/first_lock.c ext/first_pages.c ext/first_wal.c \
+    ext/wait_limit.c ext/wait_limit.h \
+    ext/commit.c ext/sqlite_private.c \
+    ext/create.c ext/create_lock.c ext/create_pages.c ext/create_wal.c \
     ext/flotilla.c ext/internal.h \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
     ext/functions.c \
-    ext/guest.c ext/guest.h ext/guest_connect.c ext/guest_impl.h \
-    ext/index.c ext/index.h ext/share.c ext/standin_left.c ext/turn.c ext/turn.h \
+    ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
+    ext/index.c ext/index.h ext/group_commit.c ext/failover_pending.c ext/turn.c ext/turn.h \
     ext/file_mutex.c ext/join.c \
     ext/lock.c ext/lock_impl.h \
     ext/lock_attempt.c ext/lock_read.c ext/lock_reserve.c \
     ext/options.c ext/pager.c \
     ext/registry.c \
     ext/replicated.c \
-    ext/standin.c ext/standin.h ext/standin_commit.c ext/standin_impl.h \
+    ext/failover.c ext/failover.h ext/failover_commit.c ext/failover_impl.h \
     ext/vfs.c \
     ext/vtab.c \
     ext/walfile.c
@@ -163,33 +163,33 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/transport_connect.c daemon/raft/transport_impl.h \
     daemon/raft/transport_user.c \
     daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
-    daemon/members/committed.c daemon/members/committed.h \
+    daemon/members/read_index.c daemon/members/read_index.h \
     daemon/members/encryption.c daemon/members/encryption.h \
-    daemon/members/founding.c daemon/members/founding.h \
-    daemon/members/history.c daemon/members/history.h \
+    daemon/members/bootstrap.c daemon/members/bootstrap.h \
+    daemon/members/log_divergence.c daemon/members/log_divergence.h \
     daemon/members/home.c daemon/members/home.h \
     daemon/members/identity.c daemon/members/identity.h \
     daemon/members/members.c daemon/members/members.h \
     daemon/members/peers.c daemon/members/peers.h \
     daemon/members/proposal.c daemon/members/proposal.h \
     daemon/members/voters.c daemon/members/voters.h \
-    daemon/db/adopt.c daemon/db/adopt.h daemon/db/backup.c daemon/db/backup.h \
+    daemon/db/new_files.c daemon/db/new_files.h daemon/db/backup.c daemon/db/backup.h \
     daemon/db/catch_up.c daemon/db/catch_up.h \
-    daemon/db/db.c daemon/db/db.h daemon/db/db_adopt.c daemon/db/db_ahead.c daemon/db/db_apply.c \
-    daemon/db/db_bring.c daemon/db/db_copies.c daemon/db/db_copies.h \
+    daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
+    daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
     daemon/db/db_remove.c daemon/db/db_restore.c \
     daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
     daemon/db/lockq.c daemon/db/lockq.h \
     daemon/db/parcels.c daemon/db/parcels.h \
-    daemon/db/spread.c daemon/db/spread.h \
-    daemon/db/spread_impl.h daemon/db/spread_send.c \
+    daemon/db/parcel_replicate.c daemon/db/parcel_replicate.h \
+    daemon/db/parcel_replicate_impl.h daemon/db/parcel_send.c \
     daemon/db/resync.c daemon/db/resync.h daemon/db/resync_internal.h \
     daemon/db/resync_plan.c daemon/db/resync_records.c daemon/db/resync_source.c \
     daemon/db/scrub.c daemon/db/scrub.h daemon/db/upkeep.c daemon/db/upkeep.h \
-    daemon/db/upkeep_disk.c daemon/db/upkeep_impl.h daemon/db/upkeep_log.c \
-    daemon/db/upkeep_wal.c \
-    daemon/leader/guests.c daemon/leader/guests.h \
+    daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
+    daemon/db/checkpoint.c \
+    daemon/leader/client_links.c daemon/leader/client_links.h \
     daemon/leader/inquiry.c daemon/leader/inquiry.h \
     daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \
     daemon/leader/leader_lock.c daemon/leader/leader_parcel.c \
@@ -437,7 +437,7 @@ UNIT_TESTS = \
     tests/unit/test_ext_waiting \
     tests/unit/test_faults \
     tests/unit/test_resync \
-    tests/unit/test_bring \
+    tests/unit/test_seed \
     tests/unit/test_db \
     tests/unit/test_db_closed \
     tests/unit/test_db_files \
@@ -450,7 +450,7 @@ UNIT_TESTS = \
     tests/unit/test_fair \
     tests/unit/test_fence \
     tests/unit/test_format1 \
-    tests/unit/test_guest \
+    tests/unit/test_leader_link \
     tests/unit/test_history \
     tests/unit/test_history_random \
     tests/unit/test_http \
@@ -460,7 +460,7 @@ UNIT_TESTS = \
     tests/unit/test_leader \
     tests/unit/test_link \
     tests/unit/test_lockq \
-    tests/unit/test_mark \
+    tests/unit/test_replica_xattr \
     tests/unit/test_members \
     tests/unit/test_messages \
     tests/unit/test_newfile \
@@ -475,8 +475,8 @@ UNIT_TESTS = \
     tests/unit/test_samples \
     tests/unit/test_secure \
     tests/unit/test_settings \
-    tests/unit/test_spread \
-    tests/unit/test_standin \
+    tests/unit/test_parcel_replicate \
+    tests/unit/test_failover \
     tests/unit/test_store \
     tests/unit/test_transport \
     tests/unit/test_trust \
@@ -537,7 +537,7 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     core/entry.c core/handshake.c core/wire.c \
     daemon/clients/node_status.c daemon/members/voters.c \
     daemon/raft/transport_accept.c daemon/raft/transport_connect.c \
-    ext/functions.c ext/guest_connect.c
+    ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
     -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=4 -DENTRY_FORMAT=3
@@ -550,7 +550,7 @@ tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.
 tests_cluster_guest_SOURCES = tests/cluster/guest.c \
-    core/frames.c core/frames.h ext/guest.c ext/guest.h ext/guest_connect.c ext/guest_impl.h
+    core/frames.c core/frames.h ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h
 tests_cluster_guest_LDADD = $(CORE_LIBS)
 
 tests_cluster_one_cache_SOURCES = tests/cluster/one_cache.c
@@ -573,8 +573,8 @@ tests_unit_test_history_random_SOURCES = tests/unit/test_history_random.c \
     tests/unit/effort.h
 tests_unit_test_replica_SOURCES = tests/unit/test_replica.c tests/unit/effort.h
 
-tests_unit_test_guest_SOURCES = tests/unit/test_guest.c \
-    core/frames.c ext/guest.c ext/guest_connect.c
+tests_unit_test_leader_link_SOURCES = tests/unit/test_leader_link.c \
+    core/frames.c ext/leader_link.c ext/leader_link_connect.c
 tests_unit_test_journal_SOURCES = tests/unit/test_journal.c \
     tests/unit/journal_model.c tests/unit/journal_model.h
 node_fixture = tests/unit/node_fixture.c tests/unit/node_fixture.h \
@@ -588,7 +588,7 @@ tests_unit_test_db_ring_SOURCES = tests/unit/test_db_ring.c $(db_fixture)
 tests_unit_test_leader_SOURCES = tests/unit/test_leader.c $(node_fixture)
 tests_unit_test_resync_SOURCES = tests/unit/test_resync.c \
     tests/unit/fake_worker.c tests/unit/fake_worker.h
-tests_unit_test_spread_SOURCES = tests/unit/test_spread.c \
+tests_unit_test_parcel_replicate_SOURCES = tests/unit/test_parcel_replicate.c \
     tests/unit/fake_worker.c tests/unit/fake_worker.h
 tests_unit_test_page_compare_SOURCES = tests/unit/test_page_compare.c \
     cli/page_compare.c cli/text.c
@@ -604,11 +604,11 @@ tests_unit_test_faults_LDFLAGS = $(AM_LDFLAGS) \
     $(wrap)mmap $(wrap)mremap $(wrap)pwrite $(wrap)ftruncate $(wrap)fsync \
     $(wrap)fdatasync $(wrap)sync_file_range $(wrap)statvfs
 tests_unit_test_owner_of_LDFLAGS = $(AM_LDFLAGS) $(wrap)fopen $(wrap)fopen64
-tests_unit_test_spread_LDFLAGS = $(AM_LDFLAGS) $(wrap)fdatasync $(wrap)sync_file_range
+tests_unit_test_parcel_replicate_LDFLAGS = $(AM_LDFLAGS) $(wrap)fdatasync $(wrap)sync_file_range
 tests_unit_test_store_LDFLAGS = $(AM_LDFLAGS) $(wrap)syscall $(wrap)pwrite
-tests_unit_test_standin_LDADD = ext/libextension.a $(LDADD)
-tests_unit_test_standin_LDFLAGS = $(AM_LDFLAGS) $(wrap)guest_members $(wrap)guest_connect \
-    $(wrap)guest_lock $(wrap)guest_read $(wrap)guest_resync
+tests_unit_test_failover_LDADD = ext/libextension.a $(LDADD)
+tests_unit_test_failover_LDFLAGS = $(AM_LDFLAGS) $(wrap)leader_link_members $(wrap)leader_link_connect \
+    $(wrap)leader_link_lock $(wrap)leader_link_read $(wrap)leader_link_resync
 
 # A crash at every write: see tests/crash/README.md. What the linker wraps are
 # the steps of tests/crash/faultfs.h.
@@ -640,7 +640,7 @@ tests_sim_sim_SOURCES = \
     $(extension_sources)
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     clock_gettime getrandom fsync unlink stat statvfs _exit baton_wait \
-    activity_look fsm_init guest_members lockq_release session_permits \
+    activity_look fsm_init leader_link_members lockq_release session_permits \
     openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

@@ -28,8 +28,8 @@
  *   u64 before         checksum before it
  *   u64 after          checksum after it
  *   u64 commit_id      random, chosen by the client; tells outcomes apart. 0 if no
- *                      client wrote it (daemon/db/db_adopt.c). "PART" in the upper
- *                      half: more of an adopted file follows (core/replica_bring.c)
+ *                      client wrote it (daemon/db/log_reset.c). "PART" in the upper
+ *                      half: more of an adopted file follows (core/replica_seed.c)
  *   u32 origin         node the client was on
  *   u32 page_size
  *   u32 n_pages        size of the database after it, in pages
@@ -121,7 +121,7 @@ struct record
 };
 
 /* Transactions that are not the last of a database's way into the cluster
- * (core/replica_bring.c) have a commit id by which they are told from others. */
+ * (core/replica_seed.c) have a commit id by which they are told from others. */
 #define COMMIT_ID_PART ((uint64_t)0x50415254 << 32) /* "PART" */
 
 static inline uint64_t commit_id_of_part(uint64_t id)

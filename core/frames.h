@@ -1,5 +1,5 @@
 /* Wire messages (core/wire.h) over a socket, for who has no event loop: what
- * the connection to the own daemon (client.h) and a guest link (guest.h)
+ * the connection to the own daemon (client.h) and a guest link (leader_link.h)
  * share.
  *
  * The socket does not block: every wait is a poll() with what is left of the

@@ -76,7 +76,7 @@ int parcel_create(struct parcel *p, const char *dir, const char *db, uint64_t co
     }
     p->fd = fd;
     p->written = 0;
-    pace_begin(&p->pace, path, fd);
+    throttle_begin(&p->throttle, path, fd);
     atomic_store(&p->bytes, 0);
     return FLO_OK;
 }
@@ -96,7 +96,7 @@ int parcel_write(struct parcel *p, const void *data, size_t n)
             return flo_file_error(errno);
         }
         if (done > 0) {
-            int rc = pace_wrote(&p->pace, p->written, (uint64_t)done);
+            int rc = throttle_wrote(&p->throttle, p->written, (uint64_t)done);
 
             if (rc != FLO_OK) {
                 return rc;
@@ -113,7 +113,7 @@ int parcel_write(struct parcel *p, const void *data, size_t n)
 int parcel_sync(struct parcel *p, const char *dir)
 {
     char path[PARCEL_PATH_BYTES];
-    int fd, rc = p->pace.lost;
+    int fd, rc = p->throttle.lost;
 
     if (rc == FLO_OK && fdatasync(p->fd) != 0) {
         rc = flo_file_error(errno);
@@ -131,7 +131,7 @@ int parcel_sync(struct parcel *p, const char *dir)
 
 void parcel_close(struct parcel *p)
 {
-    pace_end(&p->pace);
+    throttle_end(&p->throttle);
     if (p->fd > 0) {
         close(p->fd);
     }

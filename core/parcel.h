@@ -15,7 +15,7 @@
 #include <stdint.h>
 
 #include "core/entry.h"
-#include "core/pace.h"
+#include "core/write_throttle.h"
 
 #define PARCEL_DIRECTORY "parcels"
 #define PARCEL_PATH_BYTES 1152
@@ -26,7 +26,7 @@ struct parcel
     uint64_t txid, commit_id; /* set by the builder before there are bytes */
     int fd; /* owned; 0: none */
     uint64_t written;
-    struct pace pace;
+    struct throttle throttle;
     atomic_ullong bytes; /* what others may read */
     atomic_bool unwanted; /* set by any thread: parcel_write fails with FLO_BUSY */
 };

@@ -247,11 +247,11 @@ void replica_use_parcel(struct replica *r, struct parcel *parcel, const char *di
  * id where the salt belongs: no recovery takes it for committed. All else is as SQLite wrote
  * it, and the frames are in the wal-index, behind the published ones. */
 
-#define REPLICA_LEFT_MAX 64 /* that are committed together */
+#define REPLICA_PENDING_MAX 64 /* that are committed together */
 
 struct baton;
 
-struct replica_left
+struct replica_pending
 {
     uint64_t txid, commit_id;
     uint32_t last_frame;
@@ -260,11 +260,11 @@ struct replica_left
 /* Read what was left behind the last commit, up to the transaction that ends with this
  * frame: *last. The records in b are those of all of them, of which the first has all pages,
  * and the others none. Else as replica_collect. */
-int replica_collect_left(struct replica *r, uint32_t last_frame, uint32_t origin,
-                         uint64_t max_bytes, struct txn_builder *b, struct replica_left *last);
+int replica_collect_pending(struct replica *r, uint32_t last_frame, uint32_t origin,
+                         uint64_t max_bytes, struct txn_builder *b, struct replica_pending *last);
 
 /* They are committed: publish them, while others may write behind them. */
-int replica_publish_left(struct replica *r);
+int replica_publish_pending(struct replica *r);
 
 /* The baton in the fence; NULL: there is none. Whoever opens it to several clients stops them
  * before the fence is taken back: nobody else writes then, and what was left stays. FLO_BUSY:
@@ -276,10 +276,10 @@ int replica_stop_clients(struct replica *r);
 bool replica_client_writes(const struct replica *r);
 
 /* They will not be: nobody finds them any more. Somebody may still be writing behind them. */
-int replica_forget_left(struct replica *r);
+int replica_forget_pending(struct replica *r);
 
-/* Those that are in the WAL, whoever wrote them: REPLICA_LEFT_MAX at most. FLO_NOTFOUND. */
-int replica_find_left(struct replica *r, struct replica_left *left, unsigned *n);
+/* Those that are in the WAL, whoever wrote them: REPLICA_PENDING_MAX at most. FLO_NOTFOUND. */
+int replica_find_pending(struct replica *r, struct replica_pending *left, unsigned *n);
 
 /* Has the client published the transaction in b, which was collected from it? It
  * does that only when it knows that it is committed. The fence is ours again. b NULL: the

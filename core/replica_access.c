@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
-#include "core/mark.h"
+#include "core/replica_xattr.h"
 #include "core/replica_impl.h"
 
 #define MODE (S_IRUSR | S_IWUSR | S_IRGRP | S_IWGRP)
@@ -38,14 +38,14 @@ void replica_claim(const struct replica_impl *im)
 {
     char path[PATH_BYTES + 8];
 
-    if (mark_has(im->path)) {
+    if (replica_xattr_has(im->path)) {
         return;
     }
     for (int i = 0; i < REPLICA_FILES; i++) {
         replica_path(im, replica_suffixes[i], path);
         let_group_write(path);
     }
-    (void)mark_set(im->path);
+    (void)replica_xattr_set(im->path);
 }
 
 bool replica_spread_mode(struct replica_impl *im)

@@ -175,7 +175,7 @@ void append_abort(struct replica *r)
     struct append *a = &r->impl->app;
 
     free(a->buf);
-    pace_end(&a->pace);
+    throttle_end(&a->throttle);
     page_list_close(&a->pages);
     *a = (struct append){0};
 }
@@ -198,10 +198,10 @@ static void pace_frame(struct replica *r, uint64_t at)
 
     if (a->pages.n == PACED_FRAMES) {
         replica_path(r->impl, "-wal", path);
-        pace_begin_open(&a->pace, path);
+        throttle_begin_open(&a->throttle, path);
     }
     if (a->pages.n >= PACED_FRAMES) {
-        int lost = pace_wrote(&a->pace, at, WAL_FRAME_HEADER + (uint64_t)r->page_size);
+        int lost = throttle_wrote(&a->throttle, at, WAL_FRAME_HEADER + (uint64_t)r->page_size);
 
         if (lost != FLO_OK) {
             (void)replica_note_lost(r->impl, lost); /* for the next replica_sync */

@@ -8,7 +8,7 @@
  *
  * A sync that failed is not simply tried again: Linux may have marked the pages clean
  * that it could not write, and would say yes. The same if it was sync_file_range that
- * failed (core/pace.h). So the position file notes it, for whoever opens the replica next,
+ * failed (core/write_throttle.h). So the position file notes it, for whoever opens the replica next,
  * too. The owner then writes frames and position file once more, and has all frames copied
  * into the database file again. What is in no frame any more was synced before the WAL was
  * started over. */
@@ -85,14 +85,14 @@ struct paced_file
     sqlite3_io_methods methods; /* first */
     const sqlite3_io_methods *under;
     struct replica_impl *im;
-    struct pace pace;
+    struct throttle throttle;
     struct tripwire wire;
 };
 
 /* The wire first: whatever happens before it is set changes the stamp. */
 static bool write_begin(struct paced_file *p)
 {
-    tripwire_set(&p->wire, p->pace.fd);
+    tripwire_set(&p->wire, p->throttle.fd);
     return replica_write_begin(p->im);
 }
 
@@ -108,7 +108,7 @@ static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 a
     bytes = at + n > p->im->left_bytes ? at + n : p->im->left_bytes;
     rc = p->under->xWrite(f, data, n, at);
     replica_write_end(p->im, rc == SQLITE_OK ? bytes : -1, tripwire_is_cut(&p->wire));
-    if (rc == SQLITE_OK && pace_wrote(&p->pace, (uint64_t)at, (uint64_t)n) != FLO_OK) {
+    if (rc == SQLITE_OK && throttle_wrote(&p->throttle, (uint64_t)at, (uint64_t)n) != FLO_OK) {
         rc = SQLITE_IOERR_FSYNC;
     }
     return rc;
@@ -161,17 +161,17 @@ static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
     int rc;
 
     replica_checkpoint_begins(im);
-    pace_begin_open(&p.pace, im->path);
+    throttle_begin_open(&p.throttle, im->path);
     p.methods.xWrite = paced_write;
     p.methods.xTruncate = paced_truncate;
     p.methods.xShmLock = paced_lock;
     f->pMethods = &p.methods;
     rc = sqlite3_wal_checkpoint_v2(im->ckpt, "main", SQLITE_CHECKPOINT_PASSIVE, frames, copied);
     f->pMethods = p.under;
-    rc = rc == SQLITE_OK ? FLO_OK : checkpoint_error(im, rc, p.pace.lost);
+    rc = rc == SQLITE_OK ? FLO_OK : checkpoint_error(im, rc, p.throttle.lost);
     replica_checkpoint_ends(im);
     tripwire_close(&p.wire);
-    pace_end(&p.pace);
+    throttle_end(&p.throttle);
     return rc;
 }
 

@@ -92,7 +92,7 @@ static bool frame_fits(struct collected *c, uint32_t frame, const struct wal_fra
         return false;
     }
     if (were_left && f->commit != 0) {
-        return replica_note_left(c, frame, f);
+        return replica_note_pending(c, frame, f);
     }
     c->unfinished |= memcmp(f->salt, c->salt, sizeof f->salt) != 0;
     return frame_plausible(f, c->salt);
@@ -301,7 +301,7 @@ static int build(struct replica *r, struct frame_ref *refs, struct run *run, uin
     if (rc == FLO_OK && b != NULL) {
         rc = txn_builder_finish(b, sum);
     }
-    if (b != NULL && b->has_parcel && b->parcel->pace.lost != FLO_OK) {
+    if (b != NULL && b->has_parcel && b->parcel->throttle.lost != FLO_OK) {
         return replica_error(r, rc, "%s: the disk has lost a part of the parcel: check it",
                              r->name);
     }

@@ -10,8 +10,8 @@
  *   replica_apply.c       records and resync through replica_append
  *   replica_collect.c     what a client wrote, read as a transaction
  *   replica_client.c      and taken over once it is committed
- *   replica_left.c        what clients wrote and left to be published
- *   replica_bring.c       transactions that take a file's content to the others
+ *   replica_pending.c        what clients wrote and left to be published
+ *   replica_seed.c       transactions that take a file's content to the others
  *   replica_keep.c        a copy beside it, before something else takes its place
  *   replica_mend.c        frame headers that SQLite left unfinished
  *   replica_checkpoint.c  sync, checkpoint, WAL restart
@@ -34,7 +34,7 @@
 
 #include "core/clock.h"
 #include "core/fence.h"
-#include "core/pace.h"
+#include "core/write_throttle.h"
 #include "core/posfile.h"
 #include "core/replica.h"
 #include "core/wal.h"
@@ -76,7 +76,7 @@ struct append
     uint8_t *buf;    /* owned; frame header and page */
     uint8_t *before; /* behind it: room for a page */
     struct page_list pages; /* one entry per frame, in frame order */
-    struct pace pace; /* of a long one */
+    struct throttle throttle; /* of a long one */
     uint64_t txid;
     uint64_t after;
     uint32_t n_pages;
@@ -97,7 +97,7 @@ struct collected
     uint8_t salt[8];
     struct page_list pages; /* ascending */
     struct page_list holes; /* grown pages without a frame */
-    struct replica_left left[REPLICA_LEFT_MAX];
+    struct replica_pending left[REPLICA_PENDING_MAX];
     unsigned n_left; /* 0: a client waits for it, and publishes it */
     bool unfinished; /* of those that were left, a frame's header lacks its salt */
     uint32_t cksum[2]; /* of the last frame */
@@ -184,7 +184,7 @@ void replica_set_base(struct replica *r, uint64_t hash);
 
 /* ---- replica_access.c -------------------------------------------------------- */
 
-/* Once for each database file: mark it (core/mark.h), and let its group write what it can
+/* Once for each database file: mark it (core/replica_xattr.h), and let its group write what it can
  * read, since older releases left the files to their owner. Before the position is
  * stored, as that names the file's times. */
 void replica_claim(const struct replica_impl *im);
@@ -353,10 +353,10 @@ int replica_find_published(struct replica *r, struct wal_index_hdr *h);
 /* What was collected is published with header h. */
 int replica_adopt(struct replica *r, struct wal_index_hdr *h);
 
-/* ---- replica_left.c ----------------------------------------------------------- */
+/* ---- replica_pending.c ----------------------------------------------------------- */
 
 /* One more that was left ends with this frame. False: they are too many. */
-bool replica_note_left(struct collected *c, uint32_t frame, const struct wal_frame *f);
+bool replica_note_pending(struct collected *c, uint32_t frame, const struct wal_frame *f);
 
 /* ---- replica_mend.c ----------------------------------------------------------- */
 

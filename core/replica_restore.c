@@ -24,7 +24,7 @@
 
 #include "core/dirfile.h"
 #include "core/error.h"
-#include "core/mark.h"
+#include "core/replica_xattr.h"
 #include "core/replica_impl.h"
 
 #define OPEN_WAIT_MS 500
@@ -208,7 +208,7 @@ int replica_restore(struct replica *r, char kept[], size_t n)
     }
     /* The mode must not open it to another group than the one that it was meant for. */
     (void)fchmod(fd, r->impl->mode & (dirfile_give_group(fd, r->impl->group) ? 0777 : 0707));
-    (void)mark_set(path); /* or replica_claim() would give it the mode of a new one */
+    (void)replica_xattr_set(path); /* or replica_claim() would give it the mode of a new one */
     rc = r->state == REPLICA_GOOD ? write_pages(r, fd) : FLO_OK;
     rc = rc != FLO_OK ? rc : set_aside(r, kept, n);
     rc = rc != FLO_OK ? rc : take_place(r, fd, path);

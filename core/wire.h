@@ -118,7 +118,7 @@ struct wire_blob
 /* Under a shared grant, transaction txid was left to be committed (core/replica.h), and the
  * fence was unlocked. last_frame 0: nothing was written, but what others wrote was read, up to
  * txid. Answer: RESULT when that is decided, and published here. */
-#define WIRE_LEFT(F) \
+#define WIRE_PENDING(F) \
     F(str, db) F(u64, grant) F(u64, txid) F(u64, commit_id) F(u32, last_frame)
 
 /* Wait until the local replica has applied txid. Answer: RESULT. */
@@ -234,7 +234,7 @@ struct wire_blob
 #define WIRE_PARCEL_OFF(F) F(str, db) F(u64, commit_id)
 
 /* ---- Guest -> leader ------------------------------------------------------ */
-/* A guest link (daemon/leader/guests.h) begins with WELCOME or RESULT FLO_NOTLEADER,
+/* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
  * and txid its number; "" and 0: not known. */
 
@@ -263,7 +263,7 @@ struct wire_blob
     M(IMPORT, import, 17)                     \
     M(LAME_DUCK, lame_duck, 18)               \
     M(SHARE, share, 19)                       \
-    M(LEFT, left, 20)                         \
+    M(PENDING, pending, 20)                   \
     M(PROGRESS, progress, 32)                 \
     M(PEER_LOCK, peer_lock, 33)               \
     M(PEER_GRANT, peer_grant, 34)             \

@@ -255,7 +255,7 @@ static int snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[],
         return RAFT_BUSY;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        /* A closed one is opened for it: upkeep_log.c waits, drain.c sees. */
+        /* A closed one is opened for it: compaction.c waits, drain.c sees. */
         if (!db->dropped && db->state != DB_IS_GOOD &&
             db->state != DB_IS_CLOSED && !db_is_durable_part(db)) {
             return RAFT_BUSY;

@@ -85,7 +85,7 @@ static void changed(struct node *n)
         peers_leader_is(n->peers, v.term);
         proposals_kick(n);
         txns_kick(n);
-        guests_greet(n->guests);
+        client_links_greet(n->client_links);
         peers_announce(n->peers); /* nothing more will be claimed from here */
     }
     sessions_kick(n);
@@ -303,12 +303,12 @@ static bool takes_entries(const struct node *n)
 
 static int answer_guest(struct node *n, uint32_t to, const struct wire_msg *m)
 {
-    return guests_send(n->guests, to, m);
+    return client_links_send(n->client_links, to, m);
 }
 
 static void member_left(struct node *n, uint32_t id)
 {
-    guests_cut(n->guests, id);
+    client_links_cut(n->client_links, id);
 }
 
 /* ---- Databases ---------------------------------------------------------------- */

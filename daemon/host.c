@@ -73,10 +73,10 @@ void node_close(struct node *n)
         next = db->next;
         db_close(db);
     }
-    adopt_close(n->adopt);
+    new_files_close(n->new_files);
     peers_close(n->peers);
     parcels_close(n->parcels);
-    guests_close(n->guests);
+    client_links_close(n->client_links);
     http_stop(n->http, NULL, NULL);
     if (n->kv != NULL) {
         kv_close(n->kv, NULL, NULL);
@@ -169,10 +169,10 @@ static void tick(uv_timer_t *timer)
     db_remove_unknown(n);
     drops_tick(n);
     leader_tick(n->leader);
-    guests_tick(n->guests);
+    client_links_tick(n->client_links);
     members_tick(n->members);
-    founding_tick(n->founding);
-    history_tick(n->history);
+    bootstrap_tick(n->bootstrap);
+    log_divergence_tick(n->log_divergence);
     membership_tick(n->membership);
     moved_tick(n->moved);
     proposals_tick(n);
@@ -184,7 +184,7 @@ static void tick(uv_timer_t *timer)
     backup_tick(n);
     upkeep_tick(n->upkeep);
     scrub_tick(n->scrub);
-    adopt_tick(n->adopt);
+    new_files_tick(n->new_files);
     node_changed(n);
     drain_tick(n);
     samples_tick(n);
@@ -216,7 +216,7 @@ static void contradicted(void *data)
 {
     const struct node *n = data;
 
-    history_contradicted(n->history);
+    log_divergence_contradicted(n->log_divergence);
 }
 
 static void before_snapshot(void *data)
@@ -290,7 +290,7 @@ static int check_guest(void *data, uint32_t id)
     struct node *n = data;
 
     (void)id;
-    return guests_check(n->guests);
+    return client_links_check(n->client_links);
 }
 
 static void guest_accepted(void *data, uint32_t id, struct channel *channel,
@@ -298,7 +298,7 @@ static void guest_accepted(void *data, uint32_t id, struct channel *channel,
 {
     struct node *n = data;
 
-    guests_accept(n->guests, id, channel, version, scope);
+    client_links_accept(n->client_links, id, channel, version, scope);
 }
 
 static void guest_refused(void *data, uint32_t id, int rc)
@@ -392,7 +392,7 @@ static uint64_t recent_from(const struct journal_content *c)
     return c->first + i;
 }
 
-/* Without a log, it gets its configuration from the leader, or by founding.h. */
+/* Without a log, it gets its configuration from the leader, or by bootstrap.h. */
 static int open_log(struct node *n)
 {
     const struct settings *s = &n->settings;
@@ -401,10 +401,10 @@ static int open_log(struct node *n)
     int rc;
 
     snprintf(dir, sizeof dir, "%s/raft", s->dir);
-    rc = founding_members(s, &conf);
+    rc = bootstrap_members(s, &conf);
     if (rc == FLO_OK) {
         rc = backend_open(n->backend, n->loop, dir, n->transport,
-                          founding_at_once(s) ? &conf : NULL, fsm_covers);
+                          bootstrap_at_once(s) ? &conf : NULL, fsm_covers);
         n->recent_from = recent_from(&n->backend->content);
         n->log_format = newest_format(&n->backend->content);
     }
@@ -449,7 +449,7 @@ static int start_raft(struct node *n)
         return fail(n, "raft", raft_errmsg(&n->raft));
     }
     n->raft_started = true;
-    founding_start(n->founding, n);
+    bootstrap_start(n->bootstrap, n);
     if (raft_last_index(&n->raft) == 0) {
         n->must_join = true; /* waits to be added; members.c sees when it was */
         return 0;
@@ -543,11 +543,11 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     }
     n->next_grant = (n->next_grant & 0x7fffffffffff0000u) | 1;
     leader_init(n->leader, n);
-    guests_init(n->guests, n);
+    client_links_init(n->client_links, n);
     membership_init(n->membership, n);
     moved_init(n->moved, n);
-    history_init(n->history, n);
-    committed_init(n->committed, n);
+    log_divergence_init(n->log_divergence, n);
+    read_index_init(n->read_index, n);
     upkeep_init(n->upkeep, n);
     scrub_init(n->scrub, n);
     if (identity_open(n) != FLO_OK) {
@@ -555,7 +555,7 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     }
     members_init(n->members, n);
     if (start_credentials(n) != 0 || start_transport(n) != 0 || start_background(n) != 0 ||
-        adopt_start(n->adopt, n) != FLO_OK || parcels_start(n->parcels, n) != FLO_OK) {
+        new_files_start(n->new_files, n) != FLO_OK || parcels_start(n->parcels, n) != FLO_OK) {
         return 2;
     }
     if (http_start(&n->http, loop, n, s->http, n->errmsg, sizeof n->errmsg) !=

@@ -17,17 +17,17 @@
 #include "daemon/clients/drain.h"
 #include "daemon/clients/txn.h"
 #include "daemon/clients/waiting.h"
-#include "daemon/db/adopt.h"
+#include "daemon/db/new_files.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/scrub.h"
 #include "daemon/db/upkeep.h"
-#include "daemon/leader/guests.h"
+#include "daemon/leader/client_links.h"
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
 #include "daemon/leader/moved.h"
-#include "daemon/members/committed.h"
-#include "daemon/members/founding.h"
-#include "daemon/members/history.h"
+#include "daemon/members/read_index.h"
+#include "daemon/members/bootstrap.h"
+#include "daemon/members/log_divergence.h"
 #include "daemon/members/home.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -45,17 +45,17 @@ struct host
     struct members members;
     struct membership membership;
     struct moved moved;
-    struct founding founding;
+    struct bootstrap bootstrap;
     struct home home;
-    struct history history;
-    struct committed committed;
+    struct log_divergence log_divergence;
+    struct read_index read_index;
     struct peers peers;
-    struct adopt adopt;
+    struct new_files new_files;
     struct parcels parcels;
     struct scrub scrub;
     struct upkeep upkeep;
     struct leader leader;
-    struct guests guests;
+    struct client_links client_links;
     struct waiting waiting;
     struct drain drain;
 };
@@ -72,17 +72,17 @@ static inline void host_connect(struct host *h)
     h->node.members = &h->members;
     h->node.membership = &h->membership;
     h->node.moved = &h->moved;
-    h->node.founding = &h->founding;
+    h->node.bootstrap = &h->bootstrap;
     h->node.home = &h->home;
-    h->node.history = &h->history;
-    h->node.committed = &h->committed;
+    h->node.log_divergence = &h->log_divergence;
+    h->node.read_index = &h->read_index;
     h->node.peers = &h->peers;
-    h->node.adopt = &h->adopt;
+    h->node.new_files = &h->new_files;
     h->node.parcels = &h->parcels;
     h->node.scrub = &h->scrub;
     h->node.upkeep = &h->upkeep;
     h->node.leader = &h->leader;
-    h->node.guests = &h->guests;
+    h->node.client_links = &h->client_links;
     h->node.waiting = &h->waiting;
     h->node.drain = &h->drain;
 }

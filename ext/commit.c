@@ -1,6 +1,6 @@
 /* COMMIT: a transaction that is in the WAL is committed by the cluster, and how it ended.
  *
- * By the daemon, or in its place when it is away (standin.h). If the connection is lost
+ * By the daemon, or in its place when it is away (failover.h). If the connection is lost
  * while the answer is awaited, the daemon, perhaps a new one, is asked for the outcome. We
  * still have the fence, so nobody has touched the WAL.
  */
@@ -151,9 +151,9 @@ static int commit_in_its_place(struct replicated *r)
     int64_t deadline = client_now() + least;
     int rc = FLO_BUSY;
 
-    if (standin_possible(r)) {
-        r->standing_in = true;
-        rc = standin_take_over(r, last_frame(t), load_u32_be(t->header + 4),
+    if (failover_possible(r)) {
+        r->in_failover = true;
+        rc = failover_take_over(r, last_frame(t), load_u32_be(t->header + 4),
                                t->header, deadline);
     }
     if (rc == FLO_OK || rc == FLO_UNKNOWN || !t->asked) {
@@ -166,7 +166,7 @@ static int commit_standing_in(struct replicated *r)
 {
     const struct transaction *t = &r->txn;
 
-    return commit_code(standin_commit(r, last_frame(t),
+    return commit_code(failover_commit(r, last_frame(t),
                                       load_u32_be(t->header + 4), t->header,
                                       commit_deadline(r, last_frame(t))));
 }
@@ -177,8 +177,8 @@ static int commit_beside(struct replicated *r, int64_t deadline)
 {
     const struct transaction *t = &r->txn;
 
-    return standin_possible(r)
-               ? standin_beside(r, last_frame(t), load_u32_be(t->header + 4),
+    return failover_possible(r)
+               ? failover_beside(r, last_frame(t), load_u32_be(t->header + 4),
                                 t->header, deadline)
                : FLO_UNKNOWN;
 }
@@ -309,7 +309,7 @@ static int send_commit(struct replicated *r)
     m.commit.n_pages = load_u32_be(r->txn.header + 4);
     m.commit.header = (struct wire_blob){r->txn.header, FRAME_HEADER};
     sqlite3_mutex_enter(r->mutex);
-    if (r->standing_in) {
+    if (r->in_failover) {
         code = commit_standing_in(r);
     } else if (client_send(&r->client, &m) == FLO_OK) {
         code = await_commit(r, m.request);

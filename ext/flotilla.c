@@ -23,7 +23,7 @@ static int connection_opened(sqlite3 *db, char **error,
 {
     (void)error;
     (void)api;
-    if (standin_inside()) {
+    if (failover_inside()) {
         return SQLITE_OK;
     }
     functions_register(db);

@@ -19,7 +19,7 @@
  * whole, and unlocked. Other locks may be held by threads that the child does not
  * have: none is taken, nothing is allocated or freed. vfork(), posix_spawn() and
  * system() run none of this; their descriptors end with exec(). */
-#include "ext/standin_impl.h"
+#include "ext/failover_impl.h"
 
 #include <pthread.h>
 #include <unistd.h>
@@ -29,9 +29,9 @@
 #include "core/replica_impl.h"
 #include "core/this_process.h"
 
-static void let_go_of_standin(struct standin *s)
+static void let_go_of_failover(struct failover *s)
 {
-    frames_drop(&s->guest.frames);
+    frames_drop(&s->link.frames);
     if (s->open) {
         fence_close(&s->replica.impl->fence);
     }
@@ -44,8 +44,8 @@ static void in_child(void)
     for (r = registry_first(); r != NULL; r = r->next) {
         fence_close(&r->fence);
         frames_drop(&r->client.frames);
-        if (r->standin != NULL) {
-            let_go_of_standin(r->standin);
+        if (r->failover != NULL) {
+            let_go_of_failover(r->failover);
         }
     }
     registry_leave();
@@ -53,7 +53,7 @@ static void in_child(void)
 
 /* To the kernel the WAL's WRITE lock is the parent's; to this process's SQLite it is
  * held here, by a connection that nobody uses any more. */
-static void unlock_wal(struct standin *s)
+static void unlock_wal(struct failover *s)
 {
     struct replica_impl *im = s->replica.impl;
 
@@ -69,7 +69,7 @@ void fork_prepare_open(void)
 
     registry_enter();
     for (r = registry_first(); r != NULL; r = r->next) {
-        struct standin *s = r->standin;
+        struct failover *s = r->failover;
         if (s != NULL && s->pid != this_process() && s->open) {
             s->open = false;
             unlock_wal(s);

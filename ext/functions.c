@@ -78,7 +78,7 @@ static struct replicated *database_of(sqlite3_context *ctx)
 }
 
 /* Without a daemon: the code, if the stand-in can tell it. */
-static bool ask_standin(struct replicated *r, const struct wire_msg *m,
+static bool ask_failover(struct replicated *r, const struct wire_msg *m,
                         int64_t deadline, int *code)
 {
     if (!r->client.once || r->write == WRITE_CLUSTER) {
@@ -86,10 +86,10 @@ static bool ask_standin(struct replicated *r, const struct wire_msg *m,
     }
     switch (m->type) {
     case MSG_WAIT:
-        *code = standin_read(r, m->wait.txid, deadline);
+        *code = failover_read(r, m->wait.txid, deadline);
         return true;
     case MSG_OUTCOME:
-        *code = standin_outcome(r, m->outcome.txid, m->outcome.commit_id,
+        *code = failover_outcome(r, m->outcome.txid, m->outcome.commit_id,
                                 deadline);
         return true;
     default:
@@ -106,7 +106,7 @@ static int call_once(struct replicated *r, struct wire_msg *m, int64_t deadline,
 
     *code = 0;
     text[0] = '\0';
-    r->client.once = standin_possible(r);
+    r->client.once = failover_possible(r);
     rc = client_call(&r->client, m, &answer, deadline);
     if (rc == FLO_OK && answer.type != MSG_RESULT) {
         rc = FLO_PROTOCOL;
@@ -116,7 +116,7 @@ static int call_once(struct replicated *r, struct wire_msg *m, int64_t deadline,
         memcpy(text, answer.result.text, sizeof answer.result.text);
     }
     *stood_in = (rc == FLO_IO || *code == FLO_SHUTDOWN) &&
-                ask_standin(r, m, deadline, code);
+                ask_failover(r, m, deadline, code);
     return *stood_in ? FLO_OK : rc;
 }
 
@@ -219,7 +219,7 @@ static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
         sqlite3_result_text(ctx, text, -1, SQLITE_TRANSIENT);
     } else if (rc != FLO_NOTFOUND) {
         result_message(ctx, daemon_missing(r, rc));
-    } else if (first_is_empty(r)) { /* new, and not one that was dropped */
+    } else if (create_is_empty(r)) { /* new, and not one that was dropped */
         sqlite3_result_text(ctx, "0:0000000000000000", -1, SQLITE_STATIC);
     }
     sqlite3_mutex_leave(r->mutex);
@@ -260,7 +260,7 @@ static int wait_for_txid(sqlite3_context *ctx, struct replicated *r, uint64_t tx
 
         m.wait.timeout_ms = (uint32_t)ms;
         code = call_result(ctx, r, &m, (int)ms + CLIENT_GRACE_MS, text);
-        if (code != FLO_NOTFOUND || !first_is_empty(r)) {
+        if (code != FLO_NOTFOUND || !create_is_empty(r)) {
             return code;
         }
         if (txid == 0) {

@@ -8,20 +8,20 @@
  *   registry.c    the replicated files that are open
  *   replicated.c  methods of a replicated database file
  *   options.c     its PRAGMAs and URI options
- *   first.c       the first transaction of a database that is not there yet, with
- *                 first_lock.c, first_pages.c and first_wal.c
+ *   create.c       the first transaction of a database that is not there yet, with
+ *                 create_lock.c, create_pages.c and create_wal.c
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
  *   commit.c      COMMIT, and how it ended
- *   share.c       transactions that are committed together with others'
+ *   group_commit.c       transactions that are committed together with others'
  *   lock.c        how it gets the cluster's write lock, with lock_attempt.c
  *                 (waiting), lock_read.c (reads) and lock_reserve.c (both)
  *   index.c       the wal-index as SQLite sees it
- *   connection.c  what a connection does not tell: its timeout, its busy handler
+ *   sqlite_private.c  what a connection does not tell: its timeout, its busy handler
  *   pager.c       the locking mode that SQLite's pager has for a file
- *   buffer.c      how many may wait for the lock at once
+ *   wait_limit.c      how many may wait for the lock at once
  *   client.c      the unix socket
  *   fork.c        what a forked child must let go of
- *   standin*.c    doing without the daemon, through guest.c
+ *   failover*.c    doing without the daemon, through guest.c
  *   functions.c   SQL functions     vtab.c  virtual tables
  *
  * HOW A FILE IS OURS. The real VFS keeps its state in the sqlite3_file that SQLite
@@ -50,10 +50,10 @@
 #include <stdint.h>
 
 #include "core/fence.h"
-#include "core/pace.h"
+#include "core/write_throttle.h"
 #include "core/client.h"
 #include "ext/index.h"
-#include "ext/standin.h"
+#include "ext/failover.h"
 
 #ifndef FLOTILLA_VERSION /* from configure */
 #define FLOTILLA_VERSION "0.1.0"
@@ -87,7 +87,7 @@ struct transaction
     uint32_t blank;     /* the first frame whose header has no checksum yet; or 0 */
     bool lost;          /* the grant is gone: every commit is refused */
     bool asked;         /* COMMIT was sent, and not answered */
-    bool shares;        /* the lock, with others: see share.c */
+    bool shares;        /* the lock, with others: see group_commit.c */
     bool after_death;   /* the last one with the fence was killed in the middle of it */
     uint64_t behind;    /* the last of theirs that is not committed yet; or 0 */
     bool left;          /* its commit frame is out, to be committed with theirs */
@@ -130,8 +130,8 @@ struct replicated
     char db[DB_NAME_MAX + 1];
     struct wal_file *wal; /* open now, or NULL */
     bool locked;          /* the database file, SHARED at least */
-    struct first *first;  /* owned; while the database is not there yet */
-    bool absent;          /* its file is empty, or not there either: see first.c */
+    struct create *create;  /* owned; while the database is not there yet */
+    bool absent;          /* its file is empty, or not there either: see create.c */
     int open_flags;       /* as SQLite gave them */
     uint8_t *exclusive;   /* SQLite's locking mode for it; or NULL: see pager.c */
 
@@ -142,8 +142,8 @@ struct replicated
     void *joined_busy[2];
     sqlite3_mutex *mutex;
     struct client client;
-    struct standin *standin; /* owned; NULL until first needed */
-    bool standing_in;        /* this transaction goes through it */
+    struct failover *failover; /* owned; NULL until first needed */
+    bool in_failover;        /* this transaction goes through it */
     struct fence fence;
     pid_t fence_pid;
     bool readonly;
@@ -200,7 +200,7 @@ struct wal_file
     sqlite3_file *file;
     struct replicated *db; /* outlives it */
     bool header_written;   /* the next sync is a real one */
-    struct pace pace;      /* of a long transaction */
+    struct throttle throttle;      /* of a long transaction */
 };
 
 /* ---- vfs.c ------------------------------------------------------------------- */
@@ -296,63 +296,63 @@ int options_pragma(struct replicated *r, char **args);
 /* Those in the URI; an error is in SQLite's log. */
 int options_of_uri(struct replicated *r, const char *path);
 
-/* ---- first.c --------------------------------------------------------------------- */
+/* ---- create.c --------------------------------------------------------------------- */
 
 /* Open the real file of a database: *out, on the heap. *absent: it has nothing yet, or is not
  * there, and *out is one to read nothing from. */
-int first_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
+int create_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
                bool *absent);
 
 /* Take the file of a database that was absent, if it has something now. If there is none, it is
  * made, or waited for. SQLITE_CANTOPEN: it is missing on this node only. */
-int first_find_file(struct replicated *r);
+int create_find_file(struct replicated *r);
 
 /* The file of a database that was absent has something now: read that one. */
-int first_take_file(struct replicated *r);
+int create_take_file(struct replicated *r);
 
 /* May this process make the database's files? Another user's would be in the daemon's way. */
-bool first_owns_directory(const struct replicated *r);
+bool create_owns_directory(const struct replicated *r);
 
 /* Is there the position file of a replica? Where that is deleted it goes last. */
-bool first_was_known(const struct replicated *r);
+bool create_was_known(const struct replicated *r);
 
 /* Is there a file, and not an empty one? */
-bool first_has_content(const char *path);
+bool create_has_content(const char *path);
 
 /* Is there nothing yet that SQLite could read? */
-bool first_is_empty(struct replicated *r);
+bool create_is_empty(struct replicated *r);
 
 /* xLock SHARED on an empty database: its file may have come meanwhile. */
-int first_look(struct replicated *r);
+int create_look(struct replicated *r);
 
 /* xLock RESERVED outside of a WAL. On an empty file: SQLite's first transaction begins
  * here. */
-int first_begin(struct replicated *r);
+int create_begin(struct replicated *r);
 
 /* The lock is let go, down to SHARED or NONE. */
-void first_unlock(struct replicated *r, int level);
-void first_free(struct replicated *r);
+void create_unlock(struct replicated *r, int level);
+void create_free(struct replicated *r);
 
 /* What SQLite writes to the database and reads from it meanwhile. */
-int first_read(struct replicated *r, void *p, int n, sqlite3_int64 at);
-int first_write(struct replicated *r, const void *p, int n, sqlite3_int64 at);
-int first_truncate(struct replicated *r, sqlite3_int64 size);
-int first_size(struct replicated *r, sqlite3_int64 *size);
+int create_read(struct replicated *r, void *p, int n, sqlite3_int64 at);
+int create_write(struct replicated *r, const void *p, int n, sqlite3_int64 at);
+int create_truncate(struct replicated *r, sqlite3_int64 size);
+int create_size(struct replicated *r, sqlite3_int64 *size);
 
 /* SQLITE_FCNTL_SYNC: all of it was written. Commit it. */
-int first_commit(struct replicated *r);
+int create_commit(struct replicated *r);
 
 /* Its rollback journal. */
-int first_open_journal(struct replicated *r, sqlite3_file *f, int *out_flags);
+int create_open_journal(struct replicated *r, sqlite3_file *f, int *out_flags);
 
 /* A file on the heap, of the default VFS. */
-int first_open_file(const char *path, int flags, int *out_flags, sqlite3_file **out);
-void first_close_file(sqlite3_file *f);
+int create_open_file(const char *path, int flags, int *out_flags, sqlite3_file **out);
+void create_close_file(sqlite3_file *f);
 
-/* ---- first_pages.c ------------------------------------------------------------- */
+/* ---- create_pages.c ------------------------------------------------------------- */
 
 /* Zeroed: nothing was written. */
-struct first_pages
+struct create_pages
 {
     sqlite3_file *file; /* owned */
     uint8_t *run;       /* owned; n bytes for `at` that are not in the file yet */
@@ -360,43 +360,43 @@ struct first_pages
     sqlite3_int64 at;
 };
 
-int first_pages_write(struct first_pages *p, const void *data, int n, sqlite3_int64 at);
-int first_pages_read(struct first_pages *p, void *data, int n, sqlite3_int64 at);
-int first_pages_truncate(struct first_pages *p, sqlite3_int64 size);
-int first_pages_size(struct first_pages *p, sqlite3_int64 *size);
-void first_pages_close(struct first_pages *p);
+int create_pages_write(struct create_pages *p, const void *data, int n, sqlite3_int64 at);
+int create_pages_read(struct create_pages *p, void *data, int n, sqlite3_int64 at);
+int create_pages_truncate(struct create_pages *p, sqlite3_int64 size);
+int create_pages_size(struct create_pages *p, sqlite3_int64 *size);
+void create_pages_close(struct create_pages *p);
 
-/* ---- first_lock.c -------------------------------------------------------------- */
+/* ---- create_lock.c -------------------------------------------------------------- */
 
-struct first
+struct create
 {
-    struct first_pages pages; /* what SQLite has written */
+    struct create_pages pages; /* what SQLite has written */
     bool changed;        /* since the last commit */
     uint64_t txid;       /* the position that it is the content of */
 };
 
 /* Have the cluster know its name; under r->mutex. If the file has content that a program
  * without the extension wrote, the daemon adopts it. FLO_* */
-int first_make_known(struct replicated *r, int64_t deadline);
+int create_make_known(struct replicated *r, int64_t deadline);
 
 /* Have the cluster's write lock, with the database where this transaction began. SQLITE_BUSY:
  * SQLite asks again, where it would. */
-int first_lock(struct replicated *r, uint32_t page_size);
+int create_lock(struct replicated *r, uint32_t page_size);
 
 /* The same, and the database has a WAL. The caller releases it, also after an error. */
-int first_lock_to_commit(struct replicated *r, uint32_t page_size);
-void first_lock_release(struct replicated *r);
+int create_lock_to_commit(struct replicated *r, uint32_t page_size);
+void create_lock_release(struct replicated *r);
 
-/* ---- first_wal.c --------------------------------------------------------------- */
+/* ---- create_wal.c --------------------------------------------------------------- */
 
 /* With the write lock: has the database nothing but an empty page 1? */
-int first_wal_is_blank(struct replicated *r, bool *is_blank);
+int create_wal_is_blank(struct replicated *r, bool *is_blank);
 
 /* Write its pages into the WAL, and have them committed. *published: readers find them there
  * already; else the daemon sees to it. */
-int first_write_wal(struct replicated *r, bool *published);
+int create_write_wal(struct replicated *r, bool *published);
 
-/* ---- connection.c ------------------------------------------------------------------ */
+/* ---- sqlite_private.c ------------------------------------------------------------------ */
 
 /* Once, when the extension is loaded. */
 void connection_learn(void);
@@ -457,7 +457,7 @@ void commit_answered(struct replicated *r, const struct wire_msg *answer, int co
 /* It ended with this SQLite code. */
 void commit_count(struct replicated *r, int code);
 
-/* ---- share.c ------------------------------------------------------------------- */
+/* ---- group_commit.c ------------------------------------------------------------------- */
 
 /* The statement that this connection runs; NULL: none, or several. */
 sqlite3_stmt *share_running(sqlite3 *db);
@@ -519,7 +519,7 @@ void lock_keep(struct replicated *r);
 
 /* Outside of a WAL: the lock for a database that nobody has written to. SQLITE_OK:
  * r->txn is that of the grant. SQLITE_BUSY: SQLite asks again, where it would. */
-int lock_first(struct replicated *r, bool has_read);
+int lock_create(struct replicated *r, bool has_read);
 
 /* The busy timeout of the connection; -1: interrupted. */
 int lock_busy_timeout(struct replicated *r);

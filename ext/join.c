@@ -2,7 +2,7 @@
  * then load, is how most hosts do it.
  *
  * Their files are taken over between two transactions. SQLite has told the real VFS at
- * the opening what it would have told us: connection.c knows it, too.
+ * the opening what it would have told us: sqlite_private.c knows it, too.
  *
  * With a shared cache, other threads use the same file, and may be loading the extension as
  * well. So it is taken over under the cache's mutex (file_mutex.c).
@@ -13,7 +13,7 @@
 
 #include <string.h>
 
-#include "core/mark.h"
+#include "core/replica_xattr.h"
 #include "core/wal.h"
 
 /* Why this one cannot be taken over, or NULL. */
@@ -128,7 +128,7 @@ static bool has_to_join(const sqlite3_file *f, const char *path)
     const char *base;
 
     return f != NULL && f->pMethods != NULL && !replicated_is_ours(f) &&
-           (vfs_in_node_directory(path, &base) || mark_astray(path)) &&
+           (vfs_in_node_directory(path, &base) || replica_xattr_astray(path)) &&
            !sqlite3_uri_boolean(path, "immutable", 0);
 }
 

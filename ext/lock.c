@@ -29,7 +29,7 @@
  * daemon for LINGER_MS if a busy handler may retry.
  *
  * SHARED. A statement that commits by itself asks with SHARE, and then takes turns with the
- * others of this node without asking again (share.c, turn.c). From the second one on the
+ * others of this node without asking again (group_commit.c, turn.c). From the second one on the
  * connection has the lock before such a statement begins to read: its snapshot is not stale.
  *
  * RESERVED. A transaction that has read may find that somebody wrote since. If that happens to a
@@ -46,7 +46,7 @@
 
 #include "core/error.h"
 #include "core/this_process.h"
-#include "ext/buffer.h"
+#include "ext/wait_limit.h"
 
 #define LINGER_MS BUSY_SLEEP_MS
 #define SLICE_MS 100          /* how often sqlite3_interrupt() is looked for */
@@ -102,7 +102,7 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     int64_t now, until;
     int rc;
 
-    r->client.once = r->index.shared != NULL && standin_possible(r); /* it needs a WAL */
+    r->client.once = r->index.shared != NULL && failover_possible(r); /* it needs a WAL */
     rc = client_connect(&r->client, r->deadline);
     if (rc != FLO_OK) {
         return rc;
@@ -158,17 +158,17 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
     int rc = request_lock_again(r, answer, interrupted);
 
     if (rc == FLO_OK) {
-        standin_not_needed(r);
+        failover_not_needed(r);
     }
     if (*interrupted || !lock_daemon_is_away(r, rc) || !r->client.once) {
         return rc;
     }
     r->asked_to_share = false;
-    rc = standin_lock(r, r->deadline, &answer->grant.grant, &answer->grant.txid,
+    rc = failover_lock(r, r->deadline, &answer->grant.grant, &answer->grant.txid,
                       interrupted);
     *interrupted = rc != FLO_OK && (*interrupted || lock_busy_timeout(r) < 0);
     answer->grant.held = answer->grant.grant;
-    r->standing_in = rc == FLO_OK;
+    r->in_failover = rc == FLO_OK;
     return rc;
 }
 
@@ -176,7 +176,7 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
  * was dropped? */
 static bool is_unknown_file(struct replicated *r)
 {
-    return !first_was_known(r) && lock_check_files(r) == SQLITE_OK;
+    return !create_was_known(r) && lock_check_files(r) == SQLITE_OK;
 }
 
 /* Ask until granted, the deadline, or an error that will not pass. */
@@ -189,7 +189,7 @@ static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *i
         int64_t left = r->deadline - client_now();
 
         if (rc == FLO_NOTFOUND && is_unknown_file(r)) {
-            rc = first_make_known(r, r->deadline);
+            rc = create_make_known(r, r->deadline);
             rc = rc == FLO_OK ? FLO_BUSY : rc;
         }
         if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted || r->in_use) {
@@ -295,9 +295,9 @@ void lock_send_release(struct replicated *r, uint64_t grant, uint32_t linger)
 {
     struct wire_msg m = {.type = MSG_RELEASE};
 
-    if (r->standing_in) {
-        r->standing_in = false;
-        standin_end(r);
+    if (r->in_failover) {
+        r->in_failover = false;
+        failover_end(r);
         return;
     }
     m.release.grant = grant;
@@ -404,7 +404,7 @@ static void explain_stale(struct replicated *r)
 /* Has a commit arrived here since the transaction read? A first one finds out by its grant. */
 static bool is_overtaken(const struct replicated *r)
 {
-    return r->first == NULL && !index_is_published(&r->index, r->read_index);
+    return r->create == NULL && !index_is_published(&r->index, r->read_index);
 }
 
 /* Is it known here already that the lock cannot be had in time? */
@@ -425,13 +425,13 @@ static int refuse_at_once(struct replicated *r, bool has_read)
 int lock_wait(struct replicated *r)
 {
     int64_t entered = client_now();
-    int rc = buffer_enter(r);
+    int rc = wait_limit_enter(r);
 
     if (rc == SQLITE_OK) {
         sqlite3_mutex_enter(r->mutex);
         rc = lock_cluster(r);
         sqlite3_mutex_leave(r->mutex);
-        buffer_leave(entered);
+        wait_limit_leave(entered);
     }
     return rc;
 }
@@ -475,7 +475,7 @@ void lock_keep(struct replicated *r)
     struct wire_msg m = {.type = MSG_CANCEL};
     int64_t now = client_now();
 
-    if (now - r->kept_at < KEEP_MS || r->standing_in) {
+    if (now - r->kept_at < KEEP_MS || r->in_failover) {
         return;
     }
     r->kept_at = now;
@@ -487,12 +487,12 @@ void lock_keep(struct replicated *r)
     }
 }
 
-int lock_first(struct replicated *r, bool has_read)
+int lock_create(struct replicated *r, bool has_read)
 {
     int rc;
 
     r->bounced = false;
-    buffer_limit(r);
+    wait_limit_apply(r);
     rc = lock_or_refuse(r, has_read);
     if (!r->bounced) {
         lock_attempt_failed(r, rc);
@@ -517,7 +517,7 @@ bool lock_ahead(struct replicated *r)
     started = client_now();
     rc = lock_attempt_begin(r);
     again = rc == SQLITE_OK;
-    buffer_limit(r);
+    wait_limit_apply(r);
     while (again) {
         r->bounced = false;
         rc = lock_wait(r);
@@ -557,7 +557,7 @@ int lock_write(struct replicated *r)
     r->bounced = false;
     has_read = !lock_retried_by_sqlite(r);
     rc = lock_attempt_begin(r);
-    buffer_limit(r);
+    wait_limit_apply(r);
     if (rc == SQLITE_OK) {
         rc = lock_or_refuse(r, has_read);
         if (r->bounced) {
@@ -599,7 +599,7 @@ int lock_write_release(struct replicated *r)
 {
     bool linger = r->write == WRITE_CLUSTER && !r->txn.wrote &&
                   r->parked == PARK_NONE && lock_snapshot_is_stale(r) &&
-                  !r->standing_in && lock_retried_by_sqlite(r);
+                  !r->in_failover && lock_retried_by_sqlite(r);
 
     r->parked = PARK_NONE;
     if (r->write == WRITE_LOCAL) {

@@ -1,7 +1,7 @@
 /* How long an attempt to get a lock may wait, and who does the waiting.
  *
  * SQLite does not tell a VFS its busy timeout T, so it is found out for each attempt
- * (connection.c), and we wait here for up to T, in the leader's queue. When that was
+ * (sqlite_private.c), and we wait here for up to T, in the leader's queue. When that was
  * not enough, SQLite would call its busy handler, which knows nothing of our waiting: it
  * sleeps 1, 2, 5 … 100 ms, T in all, and has the call repeated after each. So the
  * handler is used up here before SQLITE_BUSY is returned: it is called until it gives

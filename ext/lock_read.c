@@ -72,7 +72,7 @@ static int confirm(struct replicated *r, int64_t deadline)
     snprintf(m.read.db, sizeof m.read.db, "%s", r->db);
     do {
         m.read.timeout_ms = left > 0 ? (uint32_t)left : 0;
-        r->client.once = standin_possible(r);
+        r->client.once = failover_possible(r);
         rc = client_call(&r->client, &m, &answer, deadline + ANSWER_SLACK_MS);
         if (rc == FLO_OK) {
             rc = answer.type == MSG_RESULT ? (int)answer.result.code
@@ -81,7 +81,7 @@ static int confirm(struct replicated *r, int64_t deadline)
         if ((rc != FLO_IO && rc != FLO_SHUTDOWN) || !r->client.once) {
             return rc;
         }
-        rc = standin_read(r, 0, deadline);
+        rc = failover_read(r, 0, deadline);
         left = deadline - client_now();
     } while (rc == FLO_BUSY && left > 0);
     return rc;

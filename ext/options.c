@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "ext/buffer.h"
+#include "ext/wait_limit.h"
 
 /* ---- Options ------------------------------------------------------------------------ */
 
@@ -60,11 +60,11 @@ static int option_number(const char *name, const char *value, int most, int *n,
 
 static int option_buffer_size(const char *name, const char *value, char **text)
 {
-    int n = (int)buffer_size();
+    int n = (int)wait_limit_size();
     int rc = option_number(name, value, BUFFER_SIZE_MAX, &n, text);
 
     if (rc == SQLITE_OK && value != NULL) {
-        buffer_set_size((unsigned)n);
+        wait_limit_set_size((unsigned)n);
     }
     return rc;
 }
@@ -122,7 +122,7 @@ static void show_wal(struct replicated *r)
     const char *schema = lock_schema_of(r);
     char *sql;
 
-    if (r->wal != NULL || r->first != NULL || r->commit_txid == 0 || schema == NULL) {
+    if (r->wal != NULL || r->create != NULL || r->commit_txid == 0 || schema == NULL) {
         return;
     }
     sql = sqlite3_mprintf("PRAGMA \"%w\".schema_version", schema);

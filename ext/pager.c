@@ -8,7 +8,7 @@
  *
  * So it is put back where SQLite has it. That is a byte of its Pager, which lies at the same
  * distance before the Pager's sqlite3_file in each connection of a build, and is found out at
- * loading, as in connection.c: the PRAGMA changes it on a connection made for that.
+ * loading, as in sqlite_private.c: the PRAGMA changes it on a connection made for that.
  *
  * A file that another VFS opens, in front of the default one, is not the Pager's. The path,
  * which SQLite has behind its file, is at another distance then, and the mode is left alone.

@@ -6,7 +6,7 @@
  *
  *   xLock RESERVED, EXCLUSIVE     rollback journals, checkpoint on close,
  *                                 leaving WAL mode: SQLITE_BUSY. But a database that
- *                                 is empty is begun so: first.c
+ *                                 is empty is begun so: create.c
  *   xShmLock CHECKPOINT           checkpoints by the application: SQLITE_BUSY
  *   xShmLock READ(1..4) at once   restarting the WAL: SQLITE_BUSY
  *   xShmLock WRITE                becomes the cluster's write lock (lock.c)
@@ -18,14 +18,14 @@
 #include <sys/resource.h>
 
 #include "core/error.h"
-#include "ext/buffer.h"
+#include "ext/wait_limit.h"
 
 #define SHM_WRITE 0
 #define SHM_CHECKPOINT 1
 #define SHM_READ_0 3
 #define SHM_COUNT 8
 #define DESCRIPTORS_LEAST 64 /* so many are never too many */
-/* With these SQLite writes its first transaction without the journal that first.c has
+/* With these SQLite writes its first transaction without the journal that create.c has
  * to see: SQLITE_IOCAP_ATOMIC to SQLITE_IOCAP_ATOMIC64K, and batches. */
 #define ATOMIC_WRITES (0x1ff | SQLITE_IOCAP_BATCH_ATOMIC)
 
@@ -69,8 +69,8 @@ void replicated_spare_descriptors(struct replicated *r)
 /* Last: the real file points to its path for as long as it is open. */
 static void free_all(struct replicated *r)
 {
-    standin_free(r);
-    first_free(r);
+    failover_free(r);
+    create_free(r);
     fence_close(&r->fence);
     client_close(&r->client);
     sqlite3_mutex_free(r->mutex);
@@ -106,7 +106,7 @@ static int file_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
     if (r->write == WRITE_CLUSTER) {
         lock_keep(r);
     }
-    return r->first != NULL ? first_read(r, p, n, at)
+    return r->create != NULL ? create_read(r, p, n, at)
                             : r->under->xRead(r->file, p, n, at);
 }
 
@@ -114,8 +114,8 @@ static int file_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 {
     struct replicated *r = self(f);
 
-    if (r->first != NULL) {
-        return first_write(r, p, n, at);
+    if (r->create != NULL) {
+        return create_write(r, p, n, at);
     }
     replicated_error(r, SQLITE_IOERR_WRITE, "writing past the WAL is refused");
     return SQLITE_IOERR_WRITE;
@@ -125,8 +125,8 @@ static int file_truncate(sqlite3_file *f, sqlite3_int64 size)
 {
     struct replicated *r = self(f);
 
-    if (r->first != NULL) {
-        return first_truncate(r, size);
+    if (r->create != NULL) {
+        return create_truncate(r, size);
     }
     replicated_error(r, SQLITE_IOERR_TRUNCATE,
                      "truncating the file is refused");
@@ -144,7 +144,7 @@ static int file_size(sqlite3_file *f, sqlite3_int64 *size)
 {
     struct replicated *r = self(f);
 
-    return r->first != NULL ? first_size(r, size)
+    return r->create != NULL ? create_size(r, size)
                             : r->under->xFileSize(r->file, size);
 }
 
@@ -157,10 +157,10 @@ static int file_lock(sqlite3_file *f, int level)
         return SQLITE_SCHEMA; /* to write: SQLite runs the statement again, as is normal */
     }
     if (level != SQLITE_LOCK_SHARED) {
-        return first_begin(r);
+        return create_begin(r);
     }
-    if (first_is_empty(r)) {
-        rc = first_look(r);
+    if (create_is_empty(r)) {
+        rc = create_look(r);
     }
     registry_note_use(r); /* SQLite opens its WAL next, if it has not yet */
     rc = rc == SQLITE_OK ? r->under->xLock(r->file, level) : rc;
@@ -172,8 +172,8 @@ static int file_unlock(sqlite3_file *f, int level)
 {
     struct replicated *r = self(f);
 
-    if (r->first != NULL) {
-        first_unlock(r, level);
+    if (r->create != NULL) {
+        create_unlock(r, level);
     }
     r->locked = r->locked && level != SQLITE_LOCK_NONE;
     if (!r->locked && r->write == WRITE_NONE) { /* a database without a WAL yet */
@@ -210,7 +210,7 @@ static int file_fetch(sqlite3_file *f, sqlite3_int64 at, int n, void **p)
     struct replicated *r = self(f);
 
     *p = NULL; /* SQLite reads instead */
-    return r->first != NULL ? SQLITE_OK : r->under->xFetch(r->file, at, n, p);
+    return r->create != NULL ? SQLITE_OK : r->under->xFetch(r->file, at, n, p);
 }
 
 static int file_unfetch(sqlite3_file *f, sqlite3_int64 at, void *p)
@@ -346,7 +346,7 @@ static int file_control(sqlite3_file *f, int op, void *arg)
     case SQLITE_FCNTL_COMMIT_PHASETWO:
         return share_outcome(r);
     case SQLITE_FCNTL_SYNC:
-        return r->first != NULL ? first_commit(r) : SQLITE_OK;
+        return r->create != NULL ? create_commit(r) : SQLITE_OK;
     default:
         return real_control(r, op, arg);
     }

@@ -1,4 +1,4 @@
-/* Whose turn it is, among the clients of this node that share a grant (share.c).
+/* Whose turn it is, among the clients of this node that share a grant (group_commit.c).
  *
  * They hand the fence on among themselves, without a word to the daemon. The one that has it wakes
  * the next one, which is awake by the time that it is unlocked: to wake a process takes as long

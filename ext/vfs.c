@@ -19,7 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "core/mark.h"
+#include "core/replica_xattr.h"
 #include "core/replica.h"
 
 static sqlite3_vfs *real; /* the default; written once, under registry_enter() */
@@ -92,7 +92,7 @@ static int open_database(const char *path, sqlite3_file *f, int flags,
 
     f->pMethods = NULL;
     fork_prepare_open();
-    rc = first_open(path, flags, out_flags, &file, &absent);
+    rc = create_open(path, flags, out_flags, &file, &absent);
     if (rc != SQLITE_OK) {
         return rc;
     }
@@ -103,7 +103,7 @@ static int open_database(const char *path, sqlite3_file *f, int flags,
         return rc;
     }
     r->absent = absent;
-    rc = absent ? first_find_file(r) : SQLITE_OK;
+    rc = absent ? create_find_file(r) : SQLITE_OK;
     rc = rc == SQLITE_OK ? options_of_uri(r, path) : rc;
     if (rc != SQLITE_OK) {
         f->pMethods->xClose(f);
@@ -140,7 +140,7 @@ static int hook_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
         vfs_in_node_directory(path, &base)) {
         return open_database(path, f, flags, out_flags);
     }
-    if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) && mark_astray(path)) {
+    if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) && replica_xattr_astray(path)) {
         sqlite3_log(SQLITE_CANTOPEN, "flotilla: %s: %s", path, VFS_ASTRAY);
         f->pMethods = NULL;
         return SQLITE_CANTOPEN;
@@ -152,7 +152,7 @@ static int hook_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
         return open_wal(path, db, f, flags, out_flags);
     }
     if (db != NULL && (flags & SQLITE_OPEN_CREATE)) {
-        return first_open_journal(db, f, out_flags);
+        return create_open_journal(db, f, out_flags);
     }
     return vfs_open_real(path, f, flags, out_flags);
 }
@@ -170,7 +170,7 @@ bool vfs_sees(sqlite3 *db, const char *schema)
 /* ---- The other functions --------------------------------------------------------------- */
 
 /* A replica's files are the daemon's: SQLite deletes a WAL when it believes that
- * nobody needs it any more, and a journal that was never there (first.c). */
+ * nobody needs it any more, and a journal that was never there (create.c). */
 static int hook_delete(sqlite3_vfs *v, const char *path, int sync_dir)
 {
     const char *base;

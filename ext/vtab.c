@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "core/error.h"
-#include "ext/buffer.h"
+#include "ext/wait_limit.h"
 
 #define TABLE_CLIENT 0 /* not asked of the daemon */
 #define TABLE_MS 5000
@@ -170,7 +170,7 @@ static bool hear_lame_duck(struct replicated *r)
 /* The process's, the same in all rows. */
 static int put_buffer(struct buf *b)
 {
-    struct buffer_counters c = buffer_counters();
+    struct wait_limit_counters c = wait_limit_counters();
     int rc = put_number(b, c.waiting);
 
     rc |= put_number(b, c.longest_ms);

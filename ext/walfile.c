@@ -19,7 +19,7 @@
  *
  * When COMMIT fails, the header is dropped and xWrite returns the error; SQLite
  * rolls back, and the next writer overwrites the frames. When the connection is
- * lost, we finish in the daemon's place (standin.h); or else the daemon,
+ * lost, we finish in the daemon's place (failover.h); or else the daemon,
  * perhaps a new one, is asked for the outcome. We still have the fence, so nobody
  * has touched the WAL: if the transaction turns out committed, it is published as
  * if nothing had happened.
@@ -117,19 +117,19 @@ static void pace(struct wal_file *w, uint64_t at, uint64_t n)
     if ((at - WAL_HEADER) / (FRAME_HEADER + t->page_size) < (uint64_t)t->first + PACED_FRAMES) {
         return;
     }
-    if (w->pace.fd == 0) {
+    if (w->throttle.fd == 0) {
         snprintf(path, sizeof path, "%s-wal", w->db->path);
-        pace_begin_open(&w->pace, path);
+        throttle_begin_open(&w->throttle, path);
     }
-    lost = pace_wrote(&w->pace, at, n);
+    lost = throttle_wrote(&w->throttle, at, n);
     if (lost != FLO_OK) { /* others may have written it, and a daemon that starts is not told */
         snprintf(path, sizeof path, "%s-pos", w->db->path);
         posfile_note_lost(path, lost);
-        pace_end(&w->pace);
+        throttle_end(&w->throttle);
     }
 }
 
-/* A page behind its header; or several whole frames (first.c). */
+/* A page behind its header; or several whole frames (create.c). */
 static int write_pages(struct wal_file *w, const void *p, int n, sqlite3_int64 at)
 {
     int before = n == (int)w->db->txn.page_size ? FRAME_HEADER : 0;
@@ -329,7 +329,7 @@ static int wal_close(sqlite3_file *f)
     struct wal_file *w = self(f);
 
     f->pMethods = w->under;
-    pace_end(&w->pace);
+    throttle_end(&w->throttle);
     if (w->db->wal == w) {
         w->db->wal = NULL;
     }

@@ -116,10 +116,10 @@ struct node
     struct members *members;
     struct membership *membership;
     struct moved *moved;
-    struct founding *founding;
+    struct bootstrap *bootstrap;
     struct home *home;
-    struct history *history;
-    struct committed *committed;
+    struct log_divergence *log_divergence;
+    struct read_index *read_index;
     struct peers *peers;
     struct proposal *proposals;
     struct leader_view view;
@@ -138,7 +138,7 @@ struct node
     uint64_t next_look;
     struct timespec looked_at; /* the directory's time then */
     struct drop *drops; /* drop.h */
-    struct adopt *adopt;
+    struct new_files *new_files;
     struct backup *backups;
     struct scrub *scrub;
     struct upkeep *upkeep;
@@ -146,7 +146,7 @@ struct node
     struct parcels *parcels;
 
     struct leader *leader;
-    struct guests *guests;
+    struct client_links *client_links;
 
     struct kv *kv;                  /* NULL: without --kv */
     struct kv *sql[ROLE_ADMIN + 1]; /* SQL over HTTP, by role; NULL below ROLE_READ */

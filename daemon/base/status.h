@@ -70,7 +70,7 @@ struct db_status
     uint64_t lacks; /* undecided: transactions that were committed and are not in it */
 };
 
-/* A file in the node's directory that the cluster does not have; adopt.h. */
+/* A file in the node's directory that the cluster does not have; new_files.h. */
 struct file_status
 {
     char name[DB_NAME_MAX + 40]; /* of the file */

@@ -33,7 +33,7 @@
  *    dropped, and the replica is resynced when it opens, as always
  *  - raft's log is compacted as ever: the manifest is made, and before it may
  *    replace any part of the log every replica has to have all of it, fsync'd
- *    (upkeep_log.c). That needs a breath, too. So a record is never only in a
+ *    (compaction.c). That needs a breath, too. So a record is never only in a
  *    log that is gone and in a replica that does not have it
  *  - what a client brought to a replica itself is found when it opens: records
  *    at or below its position are skipped, their checksums compared

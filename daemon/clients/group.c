@@ -7,7 +7,7 @@
  *    committed, and the lock given back
  *
  * Failure modes: the lock is refused (so are all that wait); a client is killed (what it had
- * written is written over by the next, ext/share.c); one is stuck in its statement (the lock
+ * written is written over by the next, ext/group_commit.c); one is stuck in its statement (the lock
  * is kept as for any other, and what the others have left is committed beside it). */
 #include <stdlib.h>
 
@@ -343,11 +343,11 @@ static int late_outcome(const struct db *db, const struct wire_msg *m)
 {
     int rc;
 
-    if (m->left.txid > db->applied.txid) {
-        return db->group != NULL && m->left.txid <= db->group->unknown_txid ? FLO_UNKNOWN
+    if (m->pending.txid > db->applied.txid) {
+        return db->group != NULL && m->pending.txid <= db->group->unknown_txid ? FLO_UNKNOWN
                                                                             : FLO_LOST;
     }
-    rc = db_outcome(db, m->left.txid, m->left.commit_id);
+    rc = db_outcome(db, m->pending.txid, m->pending.commit_id);
     return rc == FLO_NOTFOUND ? FLO_LOST : rc;
 }
 
@@ -356,17 +356,17 @@ void group_left(struct txn *t, struct db *db, const struct wire_msg *m)
     struct group *g = db->group;
 
     t->committed_at = uv_hrtime();
-    if (g == NULL || g->state == GROUP_SHUT || g->lost || g->own->grant != m->left.grant ||
-        m->left.txid <= db->applied.txid) {
+    if (g == NULL || g->state == GROUP_SHUT || g->lost || g->own->grant != m->pending.grant ||
+        m->pending.txid <= db->applied.txid) {
         int rc = late_outcome(db, m);
 
         txn_count_commit(t, rc);
-        t->on_commit(t, rc, m->left.txid);
+        t->on_commit(t, rc, m->pending.txid);
         return;
     }
     t->db = db;
-    t->txid = m->left.txid;
-    t->last_frame = m->left.last_frame;
+    t->txid = m->pending.txid;
+    t->last_frame = m->pending.last_frame;
     txn_enter(t, TXN_LEFT);
     g->waits_since = g->left == NULL ? now(g) : g->waits_since;
     g->left_at = now(g);

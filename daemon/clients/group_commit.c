@@ -35,7 +35,7 @@ static void forget_run(struct job *job)
 {
     struct txn_job *j = (struct txn_job *)job;
 
-    (void)replica_forget_left(j->replica); /* else they are not told in time, either */
+    (void)replica_forget_pending(j->replica); /* else they are not told in time, either */
 }
 
 static void forget_done(struct job *job)
@@ -72,7 +72,7 @@ static void publish_run(struct job *job)
 {
     struct txn_job *j = (struct txn_job *)job;
 
-    j->rc = replica_publish_left(j->replica);
+    j->rc = replica_publish_pending(j->replica);
 }
 
 static void publish_done(struct job *job)
@@ -211,9 +211,9 @@ static void propose(struct group *g)
 /* The clients that have left the rest are dead, or have not said so yet. */
 static int find_end(struct txn_job *j)
 {
-    struct replica_left left[REPLICA_LEFT_MAX];
+    struct replica_pending left[REPLICA_PENDING_MAX];
     unsigned n;
-    int rc = replica_find_left(j->replica, left, &n);
+    int rc = replica_find_pending(j->replica, left, &n);
 
     j->last_frame = rc == FLO_OK ? left[n - 1].last_frame : 0;
     return rc;
@@ -232,7 +232,7 @@ static void collect_run(struct job *job)
         }
     }
     most = txn_offer_parcel(j);
-    j->rc = replica_collect_left(j->replica, j->last_frame, g->db->node->settings.id, most,
+    j->rc = replica_collect_pending(j->replica, j->last_frame, g->db->node->settings.id, most,
                                  &g->builder, &g->last);
     txn_close_parcel(j);
 }
@@ -273,7 +273,7 @@ static void collect_done(struct job *job)
 /* The last of these that fits into one record with those before, or the first of all. */
 static uint32_t last_that_fits(const struct group *g)
 {
-    uint64_t most = g->db->applied.txid + REPLICA_LEFT_MAX;
+    uint64_t most = g->db->applied.txid + REPLICA_PENDING_MAX;
     uint32_t end = g->db->wal_frames + RECORD_BYTES_TARGET / g->db->page_size, last = 0;
 
     for (const struct txn *t = g->left; t != NULL && t->txid <= most; t = t->next_left) {

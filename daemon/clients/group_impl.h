@@ -32,7 +32,7 @@ struct group
 
     /* What is being committed: */
     bool committing;
-    struct replica_left last; /* up to this one */
+    struct replica_pending last; /* up to this one */
     struct txn_builder builder;
     struct buf records; /* all of its records, if they are those of several */
     struct proposal proposal;

@@ -12,17 +12,17 @@
 #include "daemon/clients/session.h"
 #include "daemon/clients/group.h"
 #include "daemon/clients/txn.h"
-#include "daemon/db/spread.h"
+#include "daemon/db/parcel_replicate.h"
 #include "daemon/clients/waiting.h"
-#include "daemon/db/adopt.h"
+#include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_copies.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/kv/kv.h"
-#include "daemon/leader/guests.h"
+#include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/encryption.h"
-#include "daemon/members/founding.h"
+#include "daemon/members/bootstrap.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
@@ -54,15 +54,15 @@ static void fill_db(const struct db *db, struct db_status *d)
     d->lock_waiters = db->lockq.n_waiters;
     if (db->lockq.holder != 0) {
         d->lock_holder =
-            guests_member(db->node->guests, db->lockq.holder_node);
+            client_links_member(db->node->client_links, db->lockq.holder_node);
         d->lock_held_ms = uv_now(db->node->loop) - db->lockq.holder_since;
     }
     if (db->writer != NULL && db->writer->leader_grant != 0) {
         d->lock_pid = db->writer->pid;
     }
-    (void)spread_progress(db->node, db->name, &d->large);
+    (void)replication_progress(db->node, db->name, &d->large);
     d->queued_bytes = db->pending_bytes;
-    d->adopting = db->bring != NULL || db->unfinished != NULL;
+    d->adopting = db->seed != NULL || db->unfinished != NULL;
     d->scrub_last_ms = db->scrub.last_ms;
     d->scrub_round_pages = db->scrub.round_pages;
     d->scrub_pages = db->scrub.pages;
@@ -229,7 +229,7 @@ static void fill_ready(const struct node *n, struct node_status *s)
                !members_formed(n->members)) {
         snprintf(why, max, "waiting to be added: flotilla member add %u=%.100s",
                  n->settings.id, settings_self(&n->settings)->address);
-    } else if (founding_waits(n->founding, missing, sizeof missing)) {
+    } else if (bootstrap_waits(n->bootstrap, missing, sizeof missing)) {
         snprintf(why, max, "a new cluster begins when all members are there; missing: %s",
                  missing);
     } else if (n->view.id == 0) {
@@ -316,7 +316,7 @@ int node_status_get(struct node *n, struct node_status *s)
     s->free_bytes = n->upkeep->free_bytes;
     s->disk_low = n->upkeep->disk_low;
     s->n_clients = sessions_count(n);
-    s->n_guests = n->guests->n;
+    s->n_guests = n->client_links->n;
     s->live = !n->closing;
     s->resync = n->resync_stats;
     s->counters = n->counters;
@@ -331,7 +331,7 @@ int node_status_get(struct node *n, struct node_status *s)
         fill_raft(n, s);
     }
     rc = fill_databases(n, s);
-    s->n_files = adopt_status(n->adopt, s->files);
+    s->n_files = new_files_status(n->new_files, s->files);
     for (unsigned i = 0; rc == FLO_OK && i < n->members->n; i++) {
         const struct member_record *rec = &n->members->list[i].rec;
         if (!rec->removed && s->n_members < STATUS_MEMBERS_MAX) {

@@ -26,8 +26,8 @@
 #include "daemon/clients/group.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/clients/txn.h"
-#include "daemon/db/adopt.h"
-#include "daemon/db/spread.h"
+#include "daemon/db/new_files.h"
+#include "daemon/db/parcel_replicate.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
 #include "daemon/members/proposal.h"
@@ -128,7 +128,7 @@ static void on_commit(struct txn *t, int rc, uint64_t txid)
 
     if (rc == FLO_TOOBIG) {
         snprintf(text, sizeof text,
-                 "%s", spread_possible(t->node) || t->node->settings.max_transaction_bytes != 0
+                 "%s", replication_possible(t->node) || t->node->settings.max_transaction_bytes != 0
                      ? "the transaction is larger than max-transaction: write less at a time, "
                        "or raise it"
                      : "the transaction is larger than 64 MiB, and a node of an older release is "
@@ -176,7 +176,7 @@ static void handle_lock(struct session *s, const struct wire_msg *m)
     wire_str text = "";
 
     if (rc == FLO_OK && db == NULL) {
-        rc = adopt_explain(s->owner->node->adopt, m->lock.db, text, sizeof text);
+        rc = new_files_explain(s->owner->node->new_files, m->lock.db, text, sizeof text);
         rc = rc == FLO_NOTFOUND ? session_no_db(s) : rc;
     }
     if (rc == FLO_OK && s->txn->state != TXN_IDLE &&
@@ -217,7 +217,7 @@ static void handle_commit(struct session *s, const struct wire_msg *m)
 
 static void handle_left(struct session *s, const struct wire_msg *m)
 {
-    struct db *db = db_find(s->owner->node, m->left.db);
+    struct db *db = db_find(s->owner->node, m->pending.db);
     int rc = db != NULL ? ensure_txn(s) : FLO_NOTFOUND;
 
     s->commit_request = m->request;
@@ -287,7 +287,7 @@ static void on_message(struct link *l, const struct wire_msg *m)
         case MSG_SHARE:
             handle_lock(s, m);
             break;
-        case MSG_LEFT:
+        case MSG_PENDING:
             handle_left(s, m);
             break;
         case MSG_CANCEL:

@@ -75,8 +75,8 @@ bool session_permits(struct session *s, const struct wire_msg *m)
         case MSG_LOCK:
         case MSG_SHARE:
             return may_go_on_writing(s, m, m->lock.db);
-        case MSG_LEFT:
-            return may_go_on_writing(s, m, m->left.db);
+        case MSG_PENDING:
+            return may_go_on_writing(s, m, m->pending.db);
         case MSG_INIT:
             return may_write(s, m, m->init.db);
         case MSG_ADMIN:

@@ -13,7 +13,7 @@
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/clients/txn.h"
-#include "daemon/db/adopt.h"
+#include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
@@ -129,7 +129,7 @@ static void open_timed_out(struct session *s, const struct db *db)
     wire_str text = "";
 
     if (db == NULL || db->state == DB_IS_SUSPECT) {
-        (void)adopt_explain(s->owner->node->adopt, s->op_db, text, sizeof text);
+        (void)new_files_explain(s->owner->node->new_files, s->op_db, text, sizeof text);
         op_end(s, FLO_BUSY, 0, text);
     } else {
         op_end(s, FLO_TIMEOUT, 0, "timed out: this node cannot open its files");
@@ -256,7 +256,7 @@ static void make_file(struct session *s)
 static void open_unknown(struct session *s, const struct wire_msg *m)
 {
     wire_str text;
-    int rc = adopt_explain(s->owner->node->adopt, s->op_db, text, sizeof text);
+    int rc = new_files_explain(s->owner->node->new_files, s->op_db, text, sizeof text);
 
     if (rc == FLO_BUSY) {
         s->op = OP_OPEN;

@@ -70,7 +70,7 @@ struct txn_pages
     struct txn_builder builder;
     struct parcel parcel;  /* what is too large for raft's log; the worker's */
     bool filling;          /* the worker does that */
-    struct spread *spread; /* it is on its way to the others */
+    struct replication *spread; /* it is on its way to the others */
     void (*on_spread)(struct txn *t, int rc);
 };
 

@@ -1,5 +1,5 @@
 /* A client's write transaction that is too large for raft's log: its pages go into a parcel,
- * and a majority gets that before the transaction is proposed; see daemon/db/spread.h.
+ * and a majority gets that before the transaction is proposed; see daemon/db/parcel_replicate.h.
  *
  * Failure modes: it is refused, or its client gives up: the parcel is thrown away everywhere.
  * Whether it was committed is not known: parcels.c keeps it until that is decided. */
@@ -10,7 +10,7 @@
 #include "daemon/clients/group.h"
 #include "daemon/clients/txn_impl.h"
 #include "daemon/db/parcels.h"
-#include "daemon/db/spread.h"
+#include "daemon/db/parcel_replicate.h"
 
 uint64_t txn_offer_parcel(struct txn_job *j)
 {
@@ -38,12 +38,12 @@ static bool may_be_committed(const struct txn *t)
     return t->stale;
 }
 
-static void end_spread(const struct txn *t, struct spread *s)
+static void end_spread(const struct txn *t, struct replication *s)
 {
     if (may_be_committed(t)) {
-        spread_leave(s);
+        replication_leave(s);
     } else {
-        spread_cancel(s);
+        replication_cancel(s);
     }
 }
 
@@ -72,7 +72,7 @@ void txn_begin_filling(struct txn *t, struct txn_job *j)
     }
     atomic_store(&t->pages->parcel.unwanted, false);
     atomic_store(&t->pages->parcel.bytes, 0);
-    j->may_be_large = spread_possible(t->node);
+    j->may_be_large = replication_possible(t->node);
     t->pages->filling = j->may_be_large;
 }
 
@@ -82,14 +82,14 @@ void txn_spread_early(struct txn *t)
 
     if (p != NULL && p->filling && p->spread == NULL && atomic_load(&p->parcel.bytes) > 0) {
         parcels_note(t->node->parcels, t->db->name, p->parcel.txid, p->parcel.commit_id);
-        p->spread = spread_begin_early(t->node, t->db->name, &p->parcel);
+        p->spread = replication_begin_early(t->node, t->db->name, &p->parcel);
     }
 }
 
 void txn_spread(struct txn *t, const struct txn_builder *b, int rc,
                 void (*then)(struct txn *t, int rc))
 {
-    struct spread *s;
+    struct replication *s;
 
     txn_spread_early(t); /* if there was no tick since */
     s = t->pages->spread;
@@ -99,7 +99,7 @@ void txn_spread(struct txn *t, const struct txn_builder *b, int rc,
     }
     if (rc == FLO_OK && b->has_parcel && s != NULL) {
         t->pages->on_spread = then;
-        spread_filled(s, b->parcel_bytes, t, spread_done);
+        replication_filled(s, b->parcel_bytes, t, spread_done);
         return;
     }
     t->pages->spread = NULL;
@@ -111,7 +111,7 @@ void txn_spread(struct txn *t, const struct txn_builder *b, int rc,
 
 bool txn_end_spread(struct txn *t)
 {
-    struct spread *s = t->pages == NULL || t->pages->filling ? NULL : t->pages->spread;
+    struct replication *s = t->pages == NULL || t->pages->filling ? NULL : t->pages->spread;
 
     if (s != NULL) {
         t->pages->spread = NULL;

@@ -24,7 +24,7 @@ static void back_run(struct job *job)
 
     j->rc = replica_take_fence(j->replica);
     if (j->rc == FLO_OK && !j->settle) {
-        /* By another way than through this node: ext/standin.h. */
+        /* By another way than through this node: ext/failover.h. */
         j->settle = replica_is_published(j->replica, b);
     }
     if (j->rc == FLO_OK) {

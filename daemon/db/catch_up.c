@@ -3,7 +3,7 @@
 
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
-#include "daemon/members/committed.h"
+#include "daemon/members/read_index.h"
 
 enum catch_up_result catch_up_look(struct catch_up *c, const struct db *db)
 {
@@ -11,7 +11,7 @@ enum catch_up_result catch_up_look(struct catch_up *c, const struct db *db)
     uint64_t waited = uv_now(n->loop) - c->since;
 
     if (!c->has_index) {
-        c->has_index = committed_after(n->committed, c->since, &c->index);
+        c->has_index = read_index_after(n->read_index, c->since, &c->index);
     }
     if (c->has_index && !c->has_txid && raft_last_applied(&n->raft) >= c->index) {
         c->has_txid = true;

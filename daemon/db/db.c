@@ -11,12 +11,12 @@
 #include "core/newfile.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
-#include "daemon/db/adopt.h"
+#include "daemon/db/new_files.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/db_copies.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/parcels.h"
-#include "daemon/db/spread.h"
+#include "daemon/db/parcel_replicate.h"
 #include "daemon/db/resync.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
@@ -84,7 +84,7 @@ void db_set_state(struct db *db, enum db_state state)
         return;
     }
     db->state = state;
-    db_bring_end(db);
+    db_seed_end(db);
     log_info("replica_state", "db=%s state=%s txid=%llu why=%s", db->name,
              db_state_name(db), (unsigned long long)db->applied.txid,
              log_quote(state == DB_IS_DESYNCED ? db->why : ""));
@@ -119,7 +119,7 @@ const char *db_state_name(const struct db *db)
                    : db->overwritten      ? "overwritten"
                                           : "opening";
         case DB_IS_SUSPECT:
-            return db->bring != NULL        ? "adopting"
+            return db->seed != NULL        ? "adopting"
                    : db->copies[0] != '\0' ? "undecided"
                                             : "suspect";
         case DB_IS_GOOD:
@@ -153,7 +153,7 @@ enum db_health db_health(const struct db *db)
         case DB_IS_RESYNCING:
             return DB_DESYNCED;
         case DB_IS_SUSPECT: /* it may yet be found in the log */
-            return db->node->replayed && !db->applying && db->bring == NULL
+            return db->node->replayed && !db->applying && db->seed == NULL
                        ? DB_DESYNCED
                        : DB_UNKNOWN;
         case DB_IS_OPENING:
@@ -168,7 +168,7 @@ const char *db_why_locked(const struct db *db, wire_str text)
 {
     struct large_status large;
 
-    if (!spread_progress(db->node, db->name, &large) &&
+    if (!replication_progress(db->node, db->name, &large) &&
         !parcels_progress(db->node->parcels, db->name, &large)) {
         return "another transaction holds the write lock";
     }
@@ -180,9 +180,9 @@ const char *db_why_locked(const struct db *db, wire_str text)
 
 const char *db_why_busy(const struct db *db, wire_str text)
 {
-    const char *kept = adopt_kept(db->node->adopt, db->name);
+    const char *kept = new_files_kept(db->node->new_files, db->name);
 
-    if (db->bring != NULL || db_is_coming(db)) {
+    if (db->seed != NULL || db_is_coming(db)) {
         return "the database is being adopted: its pages are on their way to all nodes";
     }
     if (db->state == DB_IS_GOOD) {
@@ -320,7 +320,7 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
 
 static void open_start(struct db *db)
 {
-    if (db_must_wait(db) || adopt_has_open(db->node->adopt, db->name)) {
+    if (db_must_wait(db) || new_files_has_open(db->node->new_files, db->name)) {
         db->retry_at = now(db);
         return;
     }
@@ -516,7 +516,7 @@ static void close_when_unused(struct db *db)
 static void shut(struct db *db)
 {
     db->state = DB_IS_DROPPED;
-    db_bring_end(db);
+    db_seed_end(db);
     resync_db_close(db);
     backup_db_close(db);
     db->node->hooks->db_closed(db);
@@ -606,10 +606,10 @@ void db_replayed(struct db *db)
     if (db->state == DB_IS_SUSPECT && !db->applying) {
         if (db->applied.checksum == db->fsm.checksum) {
             db_identify(db, db->fsm.txid);
-        } else if (db->pending_head == NULL && !db_adopt(db) && !db_bring(db)) {
+        } else if (db->pending_head == NULL && !db_reset_log(db) && !db_seed(db)) {
             db_undecided(db);
         }
-    } else if (db_adopt(db)) {
+    } else if (db_reset_log(db)) {
         return;
     } else if (db->state == DB_IS_GOOD && !db->applying &&
                db->writer == NULL && db->pending_head == NULL) {

@@ -12,7 +12,7 @@
  *      |          ^  ^-----------+ failed
  *      +-----> SUSPECT  (its checksum is looked for in the log's replay; if no
  *                        node has what the log says, it waits until the log
- *                        follows one of the copies, db_adopt.c)
+ *                        follows one of the copies, log_reset.c)
  *
  *   GOOD --db_rest, nothing uses it--> CLOSED --db_wake--> OPENING
  *
@@ -57,8 +57,8 @@ struct node;
 struct txn;
 struct group;
 struct resync;
-struct db_adoption;
-struct db_bring;
+struct log_reset;
+struct db_seed;
 
 #define DB_AHEAD "ahead of the log" /* why it is DESYNCED */
 
@@ -148,7 +148,7 @@ struct db
     unsigned n_views;      /* open replica_views: resync sources, backups */
     bool checkpointing;
     bool checkpoint_failing; /* logged */
-    bool wal_bouncing; /* upkeep_wal.c: readers are asked to leave the WAL */
+    bool wal_bouncing; /* checkpoint.c: readers are asked to leave the WAL */
     bool wal_is_due;   /* the same: the next write is to begin a new one */
     uint64_t quiet_txid, quiet_since; /* the same: nothing was written; uv_now() */
     uint64_t retry_at; /* disk full, or files locked: apply again then; 0: not */
@@ -161,9 +161,9 @@ struct db
     uint32_t served_to;       /* source side: the last target, how often in a row, until when */
     unsigned served;
     uint64_t served_at;
-    struct db_adoption *adoption; /* db_adopt.c: under way */
+    struct log_reset *log_reset; /* log_reset.c: under way */
     const char *unfinished; /* OPENING: why the file that is there is waited for */
-    struct db_bring *bring; /* db_bring.c: under way */
+    struct db_seed *seed; /* seed.c: under way */
     uint64_t part_at; /* uv_now() when the log had a part of what another node
                          brings, which is not the last; 0: it had not */
     uint64_t adopt_until; /* uv_now(): by then it is to be, as ordered; 0: no order */

@@ -4,7 +4,7 @@
  * copies. */
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
-#include "daemon/members/committed.h"
+#include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 
 #define AHEAD_MS 200 /* ordinarily the log has it by then */
@@ -27,7 +27,7 @@ void db_check_ahead(struct db *db)
     struct node *n = db->node;
     uint64_t now = uv_now(n->loop), committed;
 
-    if (db_adopt(db)) {
+    if (db_reset_log(db)) {
         return;
     }
     if (db->state != DB_IS_GOOD || db->applying || db->writer != NULL ||
@@ -39,7 +39,7 @@ void db_check_ahead(struct db *db)
     } else if (leader_has_it(db, db->ahead_since + AHEAD_MS)) {
         db->proven = true;
     } else if (n->view.ready && now > db->ahead_since + AHEAD_MS &&
-               committed_after(n->committed, db->ahead_since, &committed) &&
+               read_index_after(n->read_index, db->ahead_since, &committed) &&
                raft_last_applied(&n->raft) >= committed) {
         db_desync(db, DB_AHEAD);
     }

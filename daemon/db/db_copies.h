@@ -4,7 +4,7 @@
  * are repaired from it. It may be that none has: the files were changed with plain
  * SQLite while the nodes were down. Then the database is undecided:
  *
- *   all members heard of, all copies the same    the leader adopts it (db_adopt.c)
+ *   all members heard of, all copies the same    the leader adopts it (log_reset.c)
  *   otherwise                                    it waits: for who is not there yet,
  *                                                or for an order that says which one
  *                                                is right

@@ -4,9 +4,9 @@
  *   db_apply.c     what raft committed, on its way to the replica
  *   db_ahead.c     a replica that has more than the log
  *   db_entry.c     a replica of another history than the log's
- *   db_adopt.c     a replica that the log has to follow
+ *   log_reset.c     a replica that the log has to follow
  *   db_empty.c     transactions without a page
- *   db_bring.c     one whose content goes to the others
+ *   seed.c     one whose content goes to the others
  *   db_remove.c    whose the files are, and their end
  *   db_restore.c   files that somebody else removed
  *   db_overwritten.c   or wrote to */
@@ -62,16 +62,16 @@ void db_note_entry(struct db *db);
 /* Is there no other node that it could be repaired from? */
 bool db_is_only_copy(const struct db *db);
 
-/* If raft's log has to follow this replica (db_adopt.c), have it do so. True: that is
+/* If raft's log has to follow this replica (log_reset.c), have it do so. True: that is
  * under way, or is tried again by the next call. */
-bool db_adopt(struct db *db);
+bool db_reset_log(struct db *db);
 
 /* SUSPECT: if the cluster has nothing yet, or a part of this content, the others get it.
  * True: that is under way, or is tried again by the next call. */
-bool db_bring(struct db *db);
+bool db_seed(struct db *db);
 
 /* It is not SUSPECT any more, or goes away. */
-void db_bring_end(struct db *db);
+void db_seed_end(struct db *db);
 
 /* A database without files, which opens none. */
 int db_new(struct node *n, const char *name, struct db **out);

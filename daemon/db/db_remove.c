@@ -24,7 +24,7 @@
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
-#include "daemon/db/adopt.h"
+#include "daemon/db/new_files.h"
 #include "daemon/db/db_impl.h"
 
 #define OPEN_WAIT_MS 500 /* for fence and WRITE lock; then again */
@@ -249,7 +249,7 @@ static void look_done(struct job *job)
 
     n->looking = false;
     for (unsigned i = 0; i < l->n && !n->closing; i++) {
-        if (!has_object(n, l->names[i]) && !adopt_takes(n->adopt, l->names[i])) {
+        if (!has_object(n, l->names[i]) && !new_files_takes(n->new_files, l->names[i])) {
             remove_left(n, l->names[i]);
         }
     }

@@ -9,7 +9,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
-#include "daemon/members/committed.h"
+#include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
 
@@ -153,7 +153,7 @@ static void ask_index(struct drop *d)
 {
     if (ms_left(d) == 0) { /* nobody tells; but it is in the log */
         end(d, FLO_OK, "it was removed; the nodes follow the log to there");
-    } else if (committed_after(d->node->committed, d->deadline - SPREAD_MS, &d->index)) {
+    } else if (read_index_after(d->node->read_index, d->deadline - SPREAD_MS, &d->index)) {
         d->state = DROP_SPREAD;
     }
 }

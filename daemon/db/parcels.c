@@ -19,7 +19,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
-#include "daemon/db/spread.h"
+#include "daemon/db/parcel_replicate.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
@@ -311,14 +311,14 @@ void parcels_drop(struct parcels *p, const char *db, uint64_t commit_id)
         atomic_store(&k->file.unwanted, true);
         k->unwanted = true;
     }
-    spread_forget(p->node, db, commit_id);
+    replication_forget(p->node, db, commit_id);
 }
 
 void parcels_handle(struct parcels *p, uint32_t from, const struct wire_msg *m)
 {
     if (m->type == MSG_PARCEL) {
         take_piece(p, from, m);
-    } else if (!spread_is_reading(p->node, m->parcel_off.db, m->parcel_off.commit_id)) {
+    } else if (!replication_is_reading(p->node, m->parcel_off.db, m->parcel_off.commit_id)) {
         parcels_drop(p, m->parcel_off.db, m->parcel_off.commit_id);
     }
 }
@@ -411,7 +411,7 @@ static bool is_useless(const struct kept_parcel *k, const struct db *db)
 
     return k->unwanted ||
            (n->replayed && (db == NULL || (is_overtaken(db, k->txid, k->commit_id) &&
-                                           !spread_is_reading(n, k->db, k->commit_id))));
+                                           !replication_is_reading(n, k->db, k->commit_id))));
 }
 
 static void look(struct kept_parcel *k)
@@ -424,7 +424,7 @@ static void look(struct kept_parcel *k)
     }
     if (is_useless(k, db)) {
         delete(k, NULL);
-    } else if (!n->replayed || spread_is_reading(n, k->db, k->commit_id)) {
+    } else if (!n->replayed || replication_is_reading(n, k->db, k->commit_id)) {
         k->heard_at = now(k->of);
     } else if (db->fsm.txid >= k->txid) {
         if (db->state == DB_IS_GOOD && db->applied.txid >= k->txid && !db->checkpointing) {

@@ -22,7 +22,7 @@
 
 struct db;
 struct node;
-struct spread;
+struct replication;
 struct wire_msg;
 
 struct parcels
@@ -32,7 +32,7 @@ struct parcels
     bool running;
     struct kept_parcel *list; /* owned */
     struct arrival *spares;   /* owned; for the next pieces */
-    struct spread *spreads;   /* spread.c's */
+    struct replication *spreads;   /* parcel_replicate.c's */
 };
 
 /* Find those that are there. FLO_NOMEM. */

@@ -1,9 +1,9 @@
 /* The upkeep's turns; see upkeep.h. upkeep_tick comes from the node's timer and
  * asks each part whether there is something to do:
  *
- *   upkeep_disk.c  free space; leadership goes to where there is some
- *   upkeep_log.c   when raft compacts its log, and fsyncs before it does
- *   upkeep_wal.c   checkpoints, and starting WALs over
+ *   disk_space.c  free space; leadership goes to where there is some
+ *   compaction.c   when raft compacts its log, and fsyncs before it does
+ *   checkpoint.c   checkpoints, and starting WALs over
  *
  * What is slow runs on the node's background worker, one job at a time, or on
  * a replica's own. A background job on a replica counts as a view

@@ -26,7 +26,7 @@ struct upkeep_wal_note;
 #define DISK_TRANSFER_MS 5000
 #define ENTRY_SIZES 8192 /* also: entries between snapshots at most */
 #define TRAILING_MIN 4   /* entries that stay in the log, however large */
-#define LOG_FULL_SNAPSHOTS 16 /* times snapshot_bytes; see upkeep_log.c */
+#define LOG_FULL_SNAPSHOTS 16 /* times snapshot_bytes; see compaction.c */
 
 struct upkeep
 {

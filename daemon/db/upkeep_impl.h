@@ -1,6 +1,6 @@
-/* What the parts of the upkeep share: upkeep_disk.c (free space, who leads when
- * there is little), upkeep_log.c (raft's log, and durability before its
- * snapshots), upkeep_wal.c (checkpoints). upkeep.c calls them in turn. */
+/* What the parts of the upkeep share: disk_space.c (free space, who leads when
+ * there is little), compaction.c (raft's log, and durability before its
+ * snapshots), checkpoint.c (checkpoints). upkeep.c calls them in turn. */
 #ifndef FLOTILLA_UPKEEP_IMPL_H
 #define FLOTILLA_UPKEEP_IMPL_H
 

@@ -1,5 +1,5 @@
 /* POST /_raft/force-resync?from=NODE&db=NAME: of all copies of a database that were
- * changed while the nodes were down, NODE's is right (db_adopt.c). Only the node that has
+ * changed while the nodes were down, NODE's is right (log_reset.c). Only the node that has
  * it can make raft's log follow it; /status shows how it goes on. */
 #include <stdio.h>
 #include <stdlib.h>

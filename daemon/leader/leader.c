@@ -20,7 +20,7 @@
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
-#include "daemon/leader/guests.h"
+#include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 
 /* How long the lock waits for who held it, when its leader or its node went. A
@@ -250,7 +250,7 @@ static bool is_silent(const struct leader *l, const struct peer *peer)
 }
 
 /* A process that hangs keeps its connections. Nobody waits that long for a lock that
- * lies with it; its client may claim it by another way (ext/standin.h). */
+ * lies with it; its client may claim it by another way (ext/failover.h). */
 static void look_for_silence(struct leader *l, const struct peer *peer)
 {
     bool silent = is_silent(l, peer);

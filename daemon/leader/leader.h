@@ -59,7 +59,7 @@ void leader_changed(struct leader *l);
 bool leader_serves(const struct leader *l);
 
 /* PEER_LOCK, CANCEL, PROPOSE, PROPOSE_ALL, PEER_RELEASE, READ_INDEX from member `from`; or,
- * with GUEST_READ instead of READ_INDEX, from a guest link (guests.h), to which
+ * with GUEST_READ instead of READ_INDEX, from a guest link (client_links.h), to which
  * all that it lacks is sent before the answer, or FLO_STALE. */
 void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m);
 

@@ -10,7 +10,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/db_copies.h"
 #include "daemon/db/upkeep.h"
-#include "daemon/leader/guests.h"
+#include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/voters.h"
 

@@ -11,8 +11,8 @@
 #include "core/error.h"
 #include "daemon/db/db.h"
 #include "daemon/db/parcels.h"
-#include "daemon/db/spread.h"
-#include "daemon/leader/guests.h"
+#include "daemon/db/parcel_replicate.h"
+#include "daemon/leader/client_links.h"
 
 struct relay
 {
@@ -20,7 +20,7 @@ struct relay
     struct leader *leader;
     uint32_t from;
     uint64_t request, term, grant;
-    struct spread *spread;
+    struct replication *spread;
     struct record name; /* without its images, which it has none of */
     size_t n;
     uint8_t bytes[]; /* the record */
@@ -42,7 +42,7 @@ void leader_take_parcel(struct leader *l, uint32_t from, const struct wire_msg *
 {
     if (!leader_leads(l)) {
         leader_reply(l, from, m->request, FLO_NOTLEADER, 0, "");
-    } else if (!spread_possible(l->node)) {
+    } else if (!replication_possible(l->node)) {
         leader_reply(l, from, m->request, FLO_TOOBIG, 0, "a node of an older release is a member");
     } else if (!renew(l, m->parcel.db, from)) {
         leader_reply(l, from, m->request, FLO_LOST, 0, "");
@@ -101,7 +101,7 @@ void leader_cancel_parcel(struct leader *l, uint32_t from, uint64_t request)
     }
     if (r != NULL) {
         take_out(r);
-        spread_cancel(r->spread);
+        replication_cancel(r->spread);
         refuse(r, FLO_BUSY);
         free(r);
     }
@@ -143,7 +143,7 @@ void leader_bring_parcel(struct leader *l, uint32_t from, const struct wire_msg 
         l->relays = r;
     }
     if (r != NULL) {
-        r->spread = spread_begin(l->node, name, r, brought);
+        r->spread = replication_begin(l->node, name, r, brought);
     }
     if (r == NULL || r->spread == NULL) {
         if (r != NULL) {

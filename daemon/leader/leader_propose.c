@@ -8,7 +8,7 @@
 #include "core/buf.h"
 #include "core/error.h"
 #include "daemon/db/db.h"
-#include "daemon/leader/guests.h"
+#include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/voters.h"
 

@@ -137,7 +137,7 @@ void peers_leader_is(struct peers *p, uint64_t term);
 void peers_forget(struct peers *p, struct peer_request *r);
 
 /* Send without waiting; the answer to a request has its number in m->request.
- * to may be a guest link's number (guests.h). FLO_NOLEADER when not connected. */
+ * to may be a guest link's number (client_links.h). FLO_NOLEADER when not connected. */
 int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m);
 
 /* What a member is sent in between goes out together. */

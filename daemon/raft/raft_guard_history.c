@@ -5,7 +5,7 @@
  * copies of different moments, and this one has the later copy, compacted beyond where the two
  * histories part. libraft 0.22.1 then stops for good (read: checkLogMatchingProperty returns -1),
  * or rejects the leader's entries until that one's log is compacted as far as its own. So such a
- * message is dropped, and the node begins anew (daemon/members/history.h). */
+ * message is dropped, and the node begins anew (daemon/members/log_divergence.h). */
 #include "daemon/raft/raft_guard_impl.h"
 
 static bool differs(const struct raft_guard *g, raft_index index, raft_term term)

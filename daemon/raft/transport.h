@@ -59,7 +59,7 @@ struct transport_hooks
      * is now the callee's. */
     void (*peer_accepted)(void *data, uint32_t id, struct channel *channel,
                           uint16_t version);
-    /* A guest link (guests.h) from a client of that node's directory, which
+    /* A guest link (client_links.h) from a client of that node's directory, which
      * check_identity knows: FLO_OK, or FLO_BUSY: too many. NULL: none is
      * taken. */
     int (*check_guest)(void *data, uint32_t id);

@@ -1,4 +1,4 @@
-/* A client of a node's directory that speaks over a guest link (ext/guest.h),
+/* A client of a node's directory that speaks over a guest link (ext/leader_link.h),
  * for test_guest.py: one command a line on stdin, one line of JSON for each on
  * stdout. Its replica is a model in memory: pages, and the checksum over their
  * hashes; what comes over the link is applied to it and checked.
@@ -39,7 +39,7 @@
 #include "core/txn_builder.h"
 #include "core/error.h"
 #include "core/position.h"
-#include "ext/guest.h"
+#include "ext/leader_link.h"
 
 #define LINKS_MAX 300
 #define USER_VERSION 60 /* in page 1, big-endian */
@@ -157,8 +157,8 @@ static int on_page(void *arg, uint32_t page_size, uint32_t pgno,
 
 /* ---- Commands ------------------------------------------------------------ */
 
-static struct guest g;
-static struct guest_grant grant;
+static struct leader_link g;
+static struct leader_grant grant;
 static uint64_t commit_id;
 static char more[256]; /* of the answer, ", …" */
 
@@ -169,7 +169,7 @@ static int64_t in(int ms)
 
 static int lock(const char *db, uint32_t timeout_ms, int deadline_ms)
 {
-    int rc = guest_lock(&g, db, timeout_ms, model.at.txid, in(deadline_ms),
+    int rc = leader_link_lock(&g, db, timeout_ms, model.at.txid, in(deadline_ms),
                         on_entry, NULL, &grant);
 
     if (rc == FLO_OK && model.page_size != 0 &&
@@ -228,7 +228,7 @@ static int commit(const char *db, uint32_t value, bool all)
     }
     rc = build(&b, db, value, all);
     if (rc == FLO_OK) {
-        rc = guest_propose(&g, &grant, b.records, b.n_records, in(10000),
+        rc = leader_link_propose(&g, &grant, b.records, b.n_records, in(10000),
                            &txid);
     }
     if (rc == FLO_OK) {
@@ -280,7 +280,7 @@ static int resync(const char *db, bool all)
 {
     uint64_t *hashes = malloc((model.n_pages + 1) * sizeof *hashes);
     uint32_t n = all ? 0 : model.n_pages;
-    struct guest_end end;
+    struct link_resync_end end;
     int rc;
 
     for (uint32_t i = 0; i < n; i++) {
@@ -290,7 +290,7 @@ static int resync(const char *db, bool all)
         model.n_pages = model.page_size = 0;
         model.sum = 0;
     }
-    rc = guest_resync(&g, db, model.page_size, n, hashes, in(30000), on_page,
+    rc = leader_link_resync(&g, db, model.page_size, n, hashes, in(30000), on_page,
                       NULL, &end);
     free(hashes);
     if (rc == FLO_OK) {
@@ -303,14 +303,14 @@ static int resync(const char *db, bool all)
 
 static int more_links(unsigned n)
 {
-    static struct guest list[LINKS_MAX];
+    static struct leader_link list[LINKS_MAX];
     unsigned i;
     int rc = FLO_OK;
 
     for (i = 0; i < n && i < LINKS_MAX && rc == FLO_OK; i++) {
-        guest_init(&list[i], g.dir);
+        leader_link_init(&list[i], g.dir);
         list[i].leader = g.leader;
-        rc = guest_connect(&list[i], in(2000));
+        rc = leader_link_connect(&list[i], in(2000));
     }
     snprintf(more, sizeof more, ", \"links\": %u", i - (rc != FLO_OK));
     return rc;
@@ -320,13 +320,13 @@ static int more_links(unsigned n)
  * leader keeps the grant for 100 ms only. */
 static int renew_link(void)
 {
-    struct guest fresh;
+    struct leader_link fresh;
     int rc;
 
-    guest_init(&fresh, g.dir);
+    leader_link_init(&fresh, g.dir);
     fresh.leader = g.leader;
-    rc = guest_connect(&fresh, in(10000));
-    guest_close(&g);
+    rc = leader_link_connect(&fresh, in(10000));
+    leader_link_close(&g);
     g = fresh;
     return rc;
 }
@@ -339,21 +339,21 @@ static int fork_and_use(const char *db)
     pid_t pid = fork();
 
     if (pid == 0) {
-        rc = guest_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
+        rc = leader_link_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
                         &reached);
-        if (rc == FLO_IO && guest_connect(&g, in(5000)) == FLO_OK) {
-            rc = guest_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
+        if (rc == FLO_IO && leader_link_connect(&g, in(5000)) == FLO_OK) {
+            rc = leader_link_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
                             &reached) == FLO_OK
                      ? 100
                      : 101;
         }
-        guest_close(&g);
+        leader_link_close(&g);
         _exit(rc);
     }
     waitpid(pid, &status, 0);
     snprintf(more, sizeof more, ", \"child\": %d",
              WIFEXITED(status) ? WEXITSTATUS(status) : -1);
-    return guest_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
+    return leader_link_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
                       &reached);
 }
 
@@ -407,7 +407,7 @@ static int run(char *w[WORDS], int n)
 
 #define IS(name, least) (strcmp(w[0], name) == 0 && n > least)
     if (IS("members", 0)) {
-        rc = guest_members(&g);
+        rc = leader_link_members(&g);
         list_members();
         return rc;
     }
@@ -417,7 +417,7 @@ static int run(char *w[WORDS], int n)
         return FLO_OK;
     }
     if (IS("connect", 1)) {
-        return guest_connect(&g, in(atoi(w[1])));
+        return leader_link_connect(&g, in(atoi(w[1])));
     }
     if (IS("lock", 3)) {
         if (n > 4) {
@@ -441,25 +441,25 @@ static int run(char *w[WORDS], int n)
         }
     }
     if (IS("claim", 2) || IS("reclaim", 2)) {
-        return guest_claim(
+        return leader_link_claim(
             &g, w[1], n > 3 ? strtoull(w[3], NULL, 10) : grant.grant,
             model.at.txid, in(atoi(w[2])), in(atoi(w[2])), &grant);
     }
     if (IS("release", 0)) {
-        guest_release(&g, &grant);
+        leader_link_release(&g, &grant);
         return FLO_OK;
     }
     if (IS("read", 2)) {
         if (n > 3) {
             model.at.txid = strtoull(w[3], NULL, 10);
         }
-        rc = guest_read(&g, w[1], model.at.txid, in(atoi(w[2])), on_entry,
+        rc = leader_link_read(&g, w[1], model.at.txid, in(atoi(w[2])), on_entry,
                         NULL, &reached);
         snprintf(more, sizeof more, ", \"reached\": %" PRIu64, reached);
         return rc;
     }
     if (IS("outcome", 4)) {
-        return guest_outcome(&g, w[1], strtoull(w[2], NULL, 10),
+        return leader_link_outcome(&g, w[1], strtoull(w[2], NULL, 10),
                              strtoull(w[3], NULL, 10), in(atoi(w[4])));
     }
     if (IS("resync", 1)) {
@@ -490,7 +490,7 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: guest DIRECTORY\n");
         return 2;
     }
-    guest_init(&g, argv[1]);
+    leader_link_init(&g, argv[1]);
     g.database = argv[2];
     while (fgets(line, sizeof line, stdin) != NULL) {
         char *w[WORDS], *save = NULL;
@@ -514,7 +514,7 @@ int main(int argc, char **argv)
                more);
         fflush(stdout);
     }
-    guest_close(&g);
+    leader_link_close(&g);
     free(model.pages);
     return 0;
 }

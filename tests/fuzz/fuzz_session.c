@@ -51,7 +51,7 @@ struct db *db_find(struct node *n, const char *name)
     return strcmp(name, "app") == 0 ? &the_db : NULL;
 }
 
-int adopt_explain(struct adopt *a, const char *name, char *text, size_t n)
+int new_files_explain(struct new_files *a, const char *name, char *text, size_t n)
 {
     (void)a;
     (void)name;
@@ -102,7 +102,7 @@ void txn_interrupt(struct txn *t)
     REQUIRE(t->node != NULL);
 }
 
-bool spread_possible(const struct node *n)
+bool replication_possible(const struct node *n)
 {
     (void)n;
     return true;
@@ -134,7 +134,7 @@ bool group_is_possible(const struct db *db)
 void group_left(struct txn *t, struct db *db, const struct wire_msg *m)
 {
     REQUIRE(db == &the_db && t->state == TXN_IDLE);
-    t->on_commit(t, m->left.commit_id % 2 == 0 ? FLO_LOST : FLO_OK, m->left.txid);
+    t->on_commit(t, m->pending.commit_id % 2 == 0 ? FLO_LOST : FLO_OK, m->pending.txid);
 }
 
 void txn_release(struct txn *t, uint64_t grant, unsigned linger_ms)

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
-#include "daemon/members/committed.h"
+#include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 #include "tests/unit/fake_worker.h"
 #include "tests/unit/node_fixture.h"
@@ -37,7 +37,7 @@ int setup(void **state)
     f->n->settings.replica_queue_bytes = 1 << 20;
     f->n->settings.max_transaction_bytes = 1 << 20;
     f->n->peers->node = f->n;
-    committed_init(f->n->committed, f->n);
+    read_index_init(f->n->read_index, f->n);
     assert_int_equal(db_create(f->n, "app", &f->db), FLO_OK);
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_GOOD);

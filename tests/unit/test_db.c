@@ -15,7 +15,7 @@
 #include "daemon/db/backup.h"
 #include "daemon/db/resync.h"
 #include "daemon/db/scrub.h"
-#include "daemon/members/committed.h"
+#include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 #include "tests/unit/commits.h"
 #include "tests/unit/fake_worker.h"
@@ -226,11 +226,11 @@ static void test_ahead_of_raft(void **state)
             f->loop.time += 1000;
             db_retry(f->db);
             assert_int_equal(f->db->state, DB_IS_GOOD); /* it may yet come */
-            f->n->committed->since = uv_now(&f->loop);
-            f->n->committed->index = f->n->raft.last_applied + 1;
+            f->n->read_index->since = uv_now(&f->loop);
+            f->n->read_index->index = f->n->raft.last_applied + 1;
             db_retry(f->db);
             assert_int_equal(f->db->state, DB_IS_GOOD);
-            f->n->committed->index--; /* the log has all, and it is not there */
+            f->n->read_index->index--; /* the log has all, and it is not there */
             db_retry(f->db);
             assert_int_equal(f->db->state, DB_IS_DESYNCED);
             assert_string_equal(f->db->why, "ahead of the log");

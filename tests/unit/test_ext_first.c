@@ -26,7 +26,7 @@ static long bytes_of(const char *name)
     return stat(path, &st) == 0 ? (long)st.st_size : -1;
 }
 
-static void first_write(const char *before, const char *sql)
+static void create_write(const char *before, const char *sql)
 {
     sqlite3 *db = open_app();
     int tries = 1;
@@ -52,33 +52,33 @@ static void first_write(const char *before, const char *sql)
 static void test_first_autocommit(void **state)
 {
     (void)state;
-    first_write("", "CREATE TABLE t(a)");
+    create_write("", "CREATE TABLE t(a)");
     assert_int_equal(fake->init_page_size, 4096);
 }
 
 static void test_first_immediate(void **state)
 {
     (void)state;
-    first_write("", "BEGIN IMMEDIATE; CREATE TABLE t(a); COMMIT");
+    create_write("", "BEGIN IMMEDIATE; CREATE TABLE t(a); COMMIT");
 }
 
 static void test_first_deferred(void **state)
 {
     (void)state;
-    first_write("", "BEGIN; CREATE TABLE t(a); COMMIT");
+    create_write("", "BEGIN; CREATE TABLE t(a); COMMIT");
 }
 
 static void test_first_exclusive_without_timeout(void **state)
 {
     (void)state;
-    first_write("PRAGMA busy_timeout=0",
+    create_write("PRAGMA busy_timeout=0",
                 "BEGIN EXCLUSIVE; CREATE TABLE t(a); COMMIT");
 }
 
 static void test_first_without_timeout(void **state)
 {
     (void)state;
-    first_write("PRAGMA busy_timeout=0", "CREATE TABLE t(a)");
+    create_write("PRAGMA busy_timeout=0", "CREATE TABLE t(a)");
 }
 
 /* As the application's first write wants it, on another connection, too. */
@@ -87,7 +87,7 @@ static void test_first_properties(void **state)
     sqlite3 *db;
 
     (void)state;
-    first_write("PRAGMA page_size=1024; PRAGMA encoding='UTF-16be'",
+    create_write("PRAGMA page_size=1024; PRAGMA encoding='UTF-16be'",
                 "PRAGMA auto_vacuum=incremental; CREATE TABLE t(a)");
     db = open_app();
     assert_int_equal(number(db, "PRAGMA page_size"), 1024);
@@ -100,20 +100,20 @@ static void test_first_properties(void **state)
 static void test_first_journal_mode(void **state)
 {
     (void)state;
-    first_write("", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)");
+    create_write("", "PRAGMA journal_mode=WAL; CREATE TABLE t(a)");
 }
 
 /* Most migration tools look first. */
 static void test_first_after_read(void **state)
 {
     (void)state;
-    first_write("BEGIN; SELECT * FROM sqlite_schema", "CREATE TABLE t(a); COMMIT");
+    create_write("BEGIN; SELECT * FROM sqlite_schema", "CREATE TABLE t(a); COMMIT");
 }
 
 static void test_first_after_read_without_timeout(void **state)
 {
     (void)state;
-    first_write("PRAGMA busy_timeout=0; BEGIN; SELECT * FROM sqlite_schema",
+    create_write("PRAGMA busy_timeout=0; BEGIN; SELECT * FROM sqlite_schema",
                 "CREATE TABLE t(a); COMMIT");
 }
 

@@ -1075,7 +1075,7 @@ static void test_keep_sync_fails(void **state)
 
 /* ---- Much at once: written to the disk a little at a time ---------------------------------- */
 
-#define MUCH 4000 /* pages; core/pace.h waits for those of some hundred KiB */
+#define MUCH 4000 /* pages; core/write_throttle.h waits for those of some hundred KiB */
 
 /* Page 1 stays. */
 static int resync_much(void)

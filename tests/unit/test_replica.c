@@ -268,7 +268,7 @@ static struct
     void (*unlocked)(void);
     enum stage die_at;
     bool leaves;    /* it does not ask, but leaves its transactions to be published */
-    struct replica_left left[REPLICA_LEFT_MAX];
+    struct replica_pending left[REPLICA_PENDING_MAX];
     unsigned n_left;
     bool committed; /* in this transaction */
     bool held;
@@ -381,7 +381,7 @@ static void double_barrier(sqlite3_file *f)
 
 static int double_leave(sqlite3_file *f, uint32_t last_frame)
 {
-    struct replica_left *left = &client.left[client.n_left++];
+    struct replica_pending *left = &client.left[client.n_left++];
 
     left->last_frame = last_frame;
     left->commit_id = 0x1122334455667700u + client.n_left;
@@ -880,29 +880,29 @@ static void commit_left(struct fixture *f, bool away)
     uint64_t txid = pair.a.position.txid;
     struct wal_index_hdr as_sqlite_made_it = published(&pair.a);
     struct wal_index_hdr h;
-    struct replica_left last;
+    struct replica_pending last;
     struct txn_builder b;
     unsigned n = client.n_left;
 
     assert_left_is_not_recovered(f);
     if (away) {
-        struct replica_left found[REPLICA_LEFT_MAX];
+        struct replica_pending found[REPLICA_PENDING_MAX];
         h = pair.a.impl->hdr; /* nobody has seen more than this yet */
         assert_int_equal(replica_publish(&pair.a, &h), FLO_OK);
         replica_close(&pair.a);
         assert_int_equal(replica_open_away(&pair.a, f->a, "app", 0), FLO_OK);
-        assert_int_equal(replica_find_left(&pair.a, found, &n), FLO_OK);
+        assert_int_equal(replica_find_pending(&pair.a, found, &n), FLO_OK);
         assert_int_equal(n, client.n_left);
         for (unsigned i = 0; i < n; i++) {
             assert_int_equal(found[i].last_frame, client.left[i].last_frame);
             assert_true(found[i].commit_id == client.left[i].commit_id);
         }
     }
-    assert_int_equal(replica_collect_left(&pair.a, client.left[n - 1].last_frame, 1,
+    assert_int_equal(replica_collect_pending(&pair.a, client.left[n - 1].last_frame, 1,
                                           64 << 20, &b, &last), FLO_OK);
     assert_int_equal(b.n_records, b.head.n_fragments + n - 1);
     apply_records(&pair.b, &b);
-    assert_int_equal(replica_publish_left(&pair.a), FLO_OK);
+    assert_int_equal(replica_publish_pending(&pair.a), FLO_OK);
     assert_int_equal(pair.a.position.txid, txid + n);
     assert_int_equal(last.txid, txid + n);
     assert_true(last.commit_id == client.left[n - 1].commit_id);

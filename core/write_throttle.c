@@ -1,0 +1,100 @@
+/* Writing much; see write_throttle.h. */
+#include "core/write_throttle.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/error.h"
+
+#define STEP_BYTES (256u << 10)
+#define FLUSH_BYTES (2u << 20)
+
+static int find_descriptor(const char *path)
+{
+    struct stat wanted, s;
+    DIR *d = stat(path, &wanted) == 0 ? opendir("/proc/self/fd") : NULL;
+    struct dirent *e;
+    int found = -1;
+
+    while (d != NULL && found < 0 && (e = readdir(d)) != NULL) {
+        int fd = atoi(e->d_name);
+
+        if (e->d_name[0] != '.' && fd != dirfd(d) && fstat(fd, &s) == 0 &&
+            s.st_ino == wanted.st_ino && s.st_dev == wanted.st_dev) {
+            found = fd;
+        }
+    }
+    if (d != NULL) {
+        closedir(d);
+    }
+    return found;
+}
+
+void throttle_begin(struct throttle *p, const char *path, int fd)
+{
+    char copy[PATH_MAX];
+
+    throttle_end(p);
+    snprintf(copy, sizeof copy, "%s", path);
+    *p = (struct throttle){.fd = fd,
+                       .folder = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+}
+
+void throttle_begin_open(struct throttle *p, const char *path)
+{
+    throttle_begin(p, path, find_descriptor(path));
+}
+
+/* Where the system or the file system cannot do this, nothing is lost: the next sync does it. */
+static void note(struct throttle *p, int rv)
+{
+    if (rv != 0 && errno != ENOSYS && errno != EINVAL && errno != EPERM && errno != EOPNOTSUPP) {
+        p->lost = flo_file_error(errno);
+    }
+}
+
+/* To sync the folder empties the disk's cache, and waits for nothing else of the file. */
+static void flush(struct throttle *p, uint64_t n)
+{
+    p->unflushed += n;
+    if (p->unflushed >= FLUSH_BYTES && p->folder >= 0) {
+        note(p, fdatasync(p->folder));
+        p->unflushed = 0;
+    }
+}
+
+int throttle_wrote(struct throttle *p, uint64_t at, uint64_t n)
+{
+    if (at != p->to) {
+        p->from = p->begun = at;
+    }
+    p->to = at + n;
+    if (p->fd < 0 || p->to - p->from < STEP_BYTES) {
+        return p->lost;
+    }
+    note(p, sync_file_range(p->fd, (off_t)p->from, (off_t)(p->to - p->from),
+                            SYNC_FILE_RANGE_WRITE));
+    if (p->from > p->begun) {
+        note(p, sync_file_range(p->fd, (off_t)p->begun, (off_t)(p->from - p->begun),
+                                SYNC_FILE_RANGE_WAIT_BEFORE));
+        flush(p, p->from - p->begun);
+    }
+    p->begun = p->from;
+    p->from = p->to;
+    return p->lost;
+}
+
+void throttle_end(struct throttle *p)
+{
+    if (p->folder > 0) {
+        close(p->folder);
+    }
+    *p = (struct throttle){0};
+}

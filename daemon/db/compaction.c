@@ -1,0 +1,284 @@
+/* raft's log: when it is compacted, and what must be durable before.
+ *
+ *  - when its entries since the last snapshot are many bytes, raft's threshold
+ *    is set to 1, so that it takes a snapshot with the next one
+ *  - raft's snapshot is a manifest (fsm.c): each replica applies up to what it
+ *    says, is fsync'd in the background, and only then raft may write it and
+ *    drop entries (raft_guard_snapshot_go)
+ *
+ * Failure modes: a sync fails: one line, and none succeeds until what it may have lost
+ * is written again (checkpoint.c); or a replica is desynced, or behind:
+ * the snapshot waits and the log grows until it is repaired, which each tick
+ * looks for; from LOG_FULL_SNAPSHOTS times snapshot_bytes on nothing more is taken
+ * from the leader, and leadership is given away; if nobody can have it, writers are
+ * refused from twice that on. A database that is dropped meanwhile is not waited for. Out of
+ * memory while the manifest's databases are listed stops the node: leaving one
+ * out would lose what it committed. */
+#include "daemon/db/upkeep_impl.h"
+
+#include <assert.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "core/error.h"
+#include "core/replica.h"
+#include "daemon/base/log.h"
+#include "daemon/db/db.h"
+#include "daemon/members/peers.h"
+#include "daemon/raft/raft_guard.h"
+
+/* ---- Log compaction ---------------------------------------------------------- */
+
+/* After so many bytes of entries. */
+static uint64_t snapshot_bytes(const struct upkeep *u)
+{
+    return u->node->settings.snapshot_bytes / (u->disk_low ? 8 : 1);
+}
+
+/* How many of the newest entries stay in the log: half of snapshot_bytes, so
+ * that a follower that is a little behind needs no resync. */
+static unsigned trailing(const struct upkeep *u)
+{
+    uint64_t room = snapshot_bytes(u) / 2;
+    uint64_t known = u->n_entries < ENTRY_SIZES ? u->n_entries : ENTRY_SIZES;
+    unsigned n = 0;
+
+    while (n < known) {
+        uint64_t size = u->sizes[(u->n_entries - 1 - n) % ENTRY_SIZES];
+        if (n >= TRAILING_MIN && size > room) {
+            break;
+        }
+        room -= size < room ? size : room;
+        n++;
+    }
+    return n > TRAILING_MIN ? n : TRAILING_MIN;
+}
+
+static void set_threshold(struct upkeep *u, unsigned threshold)
+{
+    if (u->threshold != threshold) {
+        u->threshold = threshold;
+        raft_set_snapshot_threshold(&u->node->raft, threshold);
+    }
+}
+
+static uint64_t full_bytes(const struct upkeep *u)
+{
+    const struct settings *s = &u->node->settings;
+
+    return LOG_FULL_SNAPSHOTS * s->snapshot_bytes + settings_logged_max(s);
+}
+
+bool upkeep_log_is_over(const struct upkeep *u)
+{
+    return u->bytes_since_snapshot > 2 * full_bytes(u);
+}
+
+/* A log that cannot be compacted, since a replica here cannot be synced or repaired
+ * (a client that stands still has it, or the disk does not answer), stays in memory
+ * as a whole. From here on no more of it is taken: like one whose disk is full, this
+ * node falls behind alone. */
+static void judge_log(struct upkeep *u)
+{
+    bool full = u->bytes_since_snapshot > full_bytes(u);
+
+    if (full == u->log_full) {
+        return;
+    }
+    u->log_full = full;
+    upkeep_announce(u);
+    if (full) {
+        log_error("log_full", "bytes=%llu hint=%s",
+                  (unsigned long long)u->bytes_since_snapshot,
+                  log_quote("raft's log cannot be compacted here, this node takes "
+                            "no more of it and falls behind: a stuck client, or "
+                            "a disk that does not answer?"));
+    } else {
+        log_info("log_full_over", "bytes=%llu",
+                 (unsigned long long)u->bytes_since_snapshot);
+    }
+}
+
+/* Also without a further entry: when one snapshot is written the next may be due, or
+ * when the disk is found to be low; and a node that takes no more entries gets none. */
+void upkeep_log_tick(struct upkeep *u)
+{
+    struct node *n = u->node;
+    bool due = u->bytes_since_snapshot >= snapshot_bytes(u) ||
+               u->entries_since_snapshot >= ENTRY_SIZES;
+
+    /* raft reads the trailing count when a snapshot begins and once more when
+     * it is written: it must not change in between. */
+    if (due && u->threshold != 1 && !raft_guard_taking_snapshot(n->guard)) {
+        u->trailing = trailing(u);
+        raft_set_snapshot_trailing(&n->raft, u->trailing);
+        set_threshold(u, 1);
+    } else if (!due) {
+        set_threshold(u, UINT_MAX);
+    }
+}
+
+void upkeep_entry(struct upkeep *u, size_t bytes)
+{
+    u->sizes[u->n_entries % ENTRY_SIZES] =
+        bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
+    u->n_entries++;
+    u->bytes_since_snapshot += bytes;
+    upkeep_wrote(u, bytes);
+    u->entries_since_snapshot++;
+    judge_log(u);
+    upkeep_log_tick(u);
+}
+
+void upkeep_snapshot_taken(struct upkeep *u)
+{
+    u->bytes_since_snapshot = 0;
+    u->entries_since_snapshot = 0;
+    judge_log(u);
+    set_threshold(u, UINT_MAX);
+}
+
+/* ---- Durability before a snapshot ---------------------------------------------- */
+
+enum sync_state { SYNC_WAITING, SYNC_RUNNING, SYNC_DONE };
+
+/* One database that the manifest names. By name: it may be dropped meanwhile;
+ * db is valid while the job runs, because that counts as a view. */
+struct upkeep_sync
+{
+    struct upkeep_sync *next;
+    struct job job;
+    struct node *node;
+    struct db *db;
+    char name[DB_NAME_MAX + 1];
+    uint64_t txid;
+    enum sync_state state;
+    bool failed; /* logged */
+    int rc;
+};
+
+static void sync_run(struct job *job)
+{
+    struct upkeep_sync *s = (struct upkeep_sync *)
+        ((char *)job - offsetof(struct upkeep_sync, job));
+
+    s->rc = replica_sync(&s->db->replica);
+}
+
+static void sync_failed(struct upkeep_sync *s)
+{
+    if (!s->failed) {
+        log_error("replica_sync_failed", "db=%s reason=%s hint=%s", s->name,
+                  log_quote(flo_strerror(s->rc)),
+                  log_quote("raft's log grows until it works: check the disk"));
+    }
+    s->failed = true;
+    s->state = SYNC_WAITING;
+}
+
+static void sync_done(struct job *job)
+{
+    struct upkeep_sync *s = (struct upkeep_sync *)
+        ((char *)job - offsetof(struct upkeep_sync, job));
+    struct upkeep *u = s->node->upkeep;
+
+    s->db->n_views--;
+    s->db = NULL;
+    if (s->rc != FLO_OK) {
+        sync_failed(s); /* the next tick tries again */
+        return;
+    }
+    s->state = SYNC_DONE;
+    upkeep_sync_step(u);
+}
+
+/* Was it dropped since the manifest was made (and made anew, maybe)? */
+static bool gone(const struct upkeep_sync *s, const struct db *db)
+{
+    return db == NULL || db->state == DB_IS_DROPPED || db->fsm.txid < s->txid;
+}
+
+static void sync_look(struct upkeep_sync *s)
+{
+    struct node *n = s->node;
+    struct db *db;
+
+    if (s->state != SYNC_WAITING) {
+        return;
+    }
+    db = db_find(n, s->name);
+    if (gone(s, db) || s->txid == 0 || db_is_durable_part(db)) {
+        s->state = SYNC_DONE;
+        return;
+    }
+    if (db->state != DB_IS_GOOD || db->applied.txid < s->txid ||
+        db->checkpointing) {
+        return;
+    }
+    s->state = SYNC_RUNNING;
+    s->db = db;
+    db->n_views++;
+    s->job.run = sync_run;
+    s->job.done = sync_done;
+    worker_post(&n->background, &s->job);
+}
+
+void upkeep_syncs_free(struct upkeep *u)
+{
+    while (u->syncs != NULL) {
+        struct upkeep_sync *next = u->syncs->next;
+        assert(u->syncs->state != SYNC_RUNNING);
+        free(u->syncs);
+        u->syncs = next;
+    }
+}
+
+void upkeep_sync_step(struct upkeep *u)
+{
+    bool done = true;
+
+    if (!u->snapshot_waiting || u->node->closing) {
+        return;
+    }
+    for (struct upkeep_sync *s = u->syncs; s != NULL; s = s->next) {
+        sync_look(s);
+        done = done && s->state == SYNC_DONE;
+    }
+    if (done) {
+        u->snapshot_waiting = false;
+        upkeep_syncs_free(u);
+        raft_guard_snapshot_go(u->node->guard);
+    }
+}
+
+static struct upkeep_sync *sync_new(const struct db *db)
+{
+    struct upkeep_sync *s = calloc(1, sizeof *s);
+
+    if (s == NULL) {
+        log_error("out_of_memory", "db=%s hint=%s", db->name,
+                  log_quote("the node stops; give it more memory"));
+        abort();
+    }
+    s->node = db->node;
+    s->txid = db->fsm.txid;
+    snprintf(s->name, sizeof s->name, "%s", db->name);
+    return s;
+}
+
+void upkeep_before_snapshot(struct upkeep *u)
+{
+    assert(!u->snapshot_waiting); /* raft takes one at a time */
+    u->snapshot_waiting = true;
+    for (struct db *db = u->node->dbs; db != NULL; db = db->next) {
+        if (db->state != DB_IS_DROPPED) {
+            struct upkeep_sync *s = sync_new(db);
+            s->next = u->syncs;
+            u->syncs = s;
+        }
+    }
+    for (struct upkeep_sync *s = u->syncs; s != NULL; s = s->next) {
+        sync_look(s);
+    }
+}

@@ -1,0 +1,36 @@
+/* See read_index.h. It is the question of a linearizable read.
+ *
+ * Failure modes: no leader, or one of the past, or no majority: it is asked again. */
+#include "daemon/members/read_index.h"
+
+#include "daemon/base/node.h"
+
+static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
+{
+    struct read_index *c = r->data;
+
+    (void)rc;
+    if (m != NULL && m->type == MSG_READ_INDEX_IS) {
+        c->index = m->read_index_is.index;
+        c->since = c->asked_at;
+    }
+}
+
+bool read_index_after(struct read_index *c, uint64_t after, uint64_t *index)
+{
+    struct wire_msg m = {.type = MSG_READ_INDEX};
+    uint64_t now = uv_now(c->node->loop);
+
+    if (c->since <= after && c->question.number == 0 && now > after && c->node->view.id != 0) {
+        c->asked_at = now;
+        c->question = (struct peer_request){.data = c, .cb = answered};
+        peers_ask_leader(c->node->peers, &c->question, &m);
+    }
+    *index = c->index;
+    return c->since > after;
+}
+
+void read_index_init(struct read_index *c, struct node *n)
+{
+    *c = (struct read_index){.node = n};
+}

@@ -1,0 +1,386 @@
+/* The first transaction of a database that is not there yet.
+ *
+ * Opening a name that nobody has written to makes an empty file on this node, as SQLite does, and
+ * nothing on others. SQLite is given /dev/null to read for as long as it is empty, so that no
+ * reader's lock is in the way when the daemon writes to it.
+ *
+ * To SQLite an empty database is one with a rollback journal, and so it writes the first
+ * transaction. It is let do so, in a temporary file that nobody else sees:
+ *
+ *   xLock RESERVED         granted; nothing has happened yet
+ *   the journal's header   is written before the first page: now the cluster's write lock
+ *                          is taken (create_lock.c). SQLITE_BUSY from here is to SQLite as
+ *                          if from xLock
+ *   xWrite                 pages, to the temporary file
+ *   SQLITE_FCNTL_SYNC      all pages are there: the database gets an empty page 1 and a
+ *                          WAL, to which they are written as frames, and committed as any
+ *                          transaction (create_wal.c)
+ *   xUnlock NONE           the next transaction finds a database in WAL mode
+ *
+ * So page size, encoding, auto_vacuum and all that a first transaction may do, also
+ * after it has read, are SQLite's own. Between the commit and xUnlock the connection goes
+ * on in the temporary file, if other statements of it still read, and may commit again.
+ *
+ * Failure modes: somebody else was first: SQLITE_BUSY, and SQLite starts over or tells
+ * the application. The process dies: nothing, or an empty database, is left. */
+#include "ext/lock_impl.h"
+
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/buf.h"
+#include "core/error.h"
+#include "core/posfile.h"
+#include "core/replica.h"
+
+#define FILE_MS 2000 /* for a file that the cluster knows and is not here */
+#define AGAIN_MS 10
+#define TEMPORARY                                                             \
+    (SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_EXCLUSIVE |     \
+     SQLITE_OPEN_DELETEONCLOSE)
+
+/* ---- Files --------------------------------------------------------------------------- */
+
+/* On the heap. */
+int create_open_file(const char *path, int flags, int *out_flags,
+                    sqlite3_file **out)
+{
+    sqlite3_file *f = sqlite3_malloc64(vfs_file_size());
+    int rc = f != NULL ? vfs_open_real(path, f, flags, out_flags) : SQLITE_NOMEM;
+
+    if (rc != SQLITE_OK) {
+        sqlite3_free(f);
+        return rc;
+    }
+    *out = f;
+    return SQLITE_OK;
+}
+
+void create_close_file(sqlite3_file *f)
+{
+    if (f != NULL) {
+        f->pMethods->xClose(f);
+        sqlite3_free(f);
+    }
+}
+
+static bool exists(const char *path)
+{
+    return access(path, F_OK) == 0;
+}
+
+bool create_has_content(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) == 0 && st.st_size > 0;
+}
+
+int create_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
+               bool *absent)
+{
+    static const char nothing[] = "/dev/null\0"; /* a name ends with two */
+
+    *absent = exists(path) ? access(path, R_OK) == 0 && !create_has_content(path)
+                           : (flags & SQLITE_OPEN_CREATE) != 0;
+    flags &= ~(SQLITE_OPEN_CREATE | SQLITE_OPEN_EXCLUSIVE);
+    return *absent ? create_open_file(nothing, flags & ~SQLITE_OPEN_URI, out_flags, out)
+                   : create_open_file(path, flags, out_flags, out);
+}
+
+bool create_is_empty(struct replicated *r)
+{
+    sqlite3_int64 size = 0;
+
+    return r->absent ||
+           (r->under->xFileSize(r->file, &size) == SQLITE_OK && size == 0);
+}
+
+int create_take_file(struct replicated *r)
+{
+    sqlite3_file *f;
+    int flags = r->open_flags &
+                ~(SQLITE_OPEN_CREATE | SQLITE_OPEN_EXCLUSIVE | SQLITE_OPEN_URI);
+    int rc = create_open_file(r->path, flags, NULL, &f);
+
+    if (rc == SQLITE_OK) {
+        create_close_file(r->file);
+        r->file = f;
+        r->under = f->pMethods;
+        r->absent = false;
+    }
+    return rc;
+}
+
+/* ---- Looking ------------------------------------------------------------------------------ */
+
+/* Does the cluster have it? Without a daemon nobody can say so. If it does not, there is an
+ * empty file afterwards: the daemon may make one where this process may not. */
+static bool is_known(struct replicated *r)
+{
+    struct wire_msg m = {.type = MSG_OPEN}, answer;
+    int rc;
+
+    snprintf(m.open.db, sizeof m.open.db, "%s", r->db);
+    m.open.timeout_ms = FILE_MS;
+    r->client.once = true;
+    sqlite3_mutex_enter(r->mutex);
+    rc = client_call(&r->client, &m, &answer, client_now() + FILE_MS);
+    sqlite3_mutex_leave(r->mutex);
+    return rc == FLO_OK && answer.type == MSG_RESULT &&
+           answer.result.code != FLO_NOTFOUND;
+}
+
+bool create_was_known(const struct replicated *r)
+{
+    char *pos = sqlite3_mprintf("%s-pos", r->path);
+    bool was_known = pos == NULL || posfile_look(pos) == POSFILE_CLUSTER;
+
+    sqlite3_free(pos);
+    return was_known;
+}
+
+bool create_owns_directory(const struct replicated *r)
+{
+    struct stat dir;
+
+    return stat(r->dir, &dir) == 0 && dir.st_uid == geteuid();
+}
+
+/* The daemon is away, or of a release that makes none. */
+static void make_file(const struct replicated *r)
+{
+    if (create_owns_directory(r) && !create_was_known(r)) {
+        replica_make_file(r->path);
+    }
+}
+
+/* A file that the cluster has, and that is missing here, is on its way. */
+int create_find_file(struct replicated *r)
+{
+    int64_t deadline = client_now() + FILE_MS;
+
+    if (!exists(r->path) && !is_known(r)) {
+        make_file(r);
+        return SQLITE_OK;
+    }
+    while (!exists(r->path)) {
+        if (client_now() >= deadline) {
+            replicated_error(r, SQLITE_CANTOPEN, "its file is missing on this "
+                             "node, and comes back from the others: try again");
+            return SQLITE_CANTOPEN;
+        }
+        client_sleep(AGAIN_MS);
+    }
+    return create_has_content(r->path) ? create_take_file(r) : SQLITE_OK;
+}
+
+int create_look(struct replicated *r)
+{
+    int rc = r->linearizable ? lock_confirm_read(r) : SQLITE_OK;
+
+    if (rc == SQLITE_OK && r->absent) {
+        rc = create_find_file(r);
+    }
+    return rc == SQLITE_OK ? lock_check_files(r) : rc;
+}
+
+/* ---- SQLite's locks ------------------------------------------------------------------------- */
+
+/* SQLite takes the file to be locked still. If somebody else has it for longer, SQLite
+ * hears SQLITE_BUSY, and begins anew. */
+static void share_again(struct replicated *r)
+{
+    int64_t deadline = client_now() + FILE_MS;
+
+    while (r->under->xLock(r->file, SQLITE_LOCK_SHARED) != SQLITE_OK &&
+           client_now() < deadline) {
+        client_sleep(1);
+    }
+}
+
+/* Not empty, and no WAL: a file that a program without the extension has made. The
+ * daemon adopts it, for which nobody may have it open in a transaction. */
+static int have_adopted(struct replicated *r)
+{
+    int rc;
+
+    if (r->wal != NULL) {
+        return SQLITE_BUSY; /* a checkpoint, when SQLite closes it */
+    }
+    rc = lock_attempt_begin(r);
+    if (rc == SQLITE_OK && lock_retried_by_sqlite(r)) {
+        r->under->xUnlock(r->file, SQLITE_LOCK_NONE);
+        sqlite3_mutex_enter(r->mutex);
+        rc = create_make_known(r, r->deadline);
+        sqlite3_mutex_leave(r->mutex);
+        if (rc != FLO_OK) {
+            lock_attempt_failed(r, SQLITE_BUSY);
+        }
+        share_again(r);
+    }
+    return rc == SQLITE_INTERRUPT ? rc : SQLITE_BUSY;
+}
+
+int create_begin(struct replicated *r)
+{
+    if (r->create != NULL) {
+        return SQLITE_OK;
+    }
+    if (r->readonly || !create_is_empty(r)) {
+        return have_adopted(r);
+    }
+    r->create = sqlite3_malloc(sizeof *r->create);
+    if (r->create == NULL) {
+        return SQLITE_NOMEM;
+    }
+    memset(r->create, 0, sizeof *r->create);
+    r->under->xUnlock(r->file, SQLITE_LOCK_NONE); /* the daemon writes to it now */
+    return SQLITE_OK;
+}
+
+void create_unlock(struct replicated *r, int level)
+{
+    create_lock_release(r);
+    if (level == SQLITE_LOCK_NONE) {
+        create_free(r);
+    }
+}
+
+void create_free(struct replicated *r)
+{
+    if (r->create != NULL) {
+        create_pages_close(&r->create->pages);
+        sqlite3_free(r->create);
+        r->create = NULL;
+    }
+}
+
+/* ---- Its pages ------------------------------------------------------------------------------- */
+
+int create_read(struct replicated *r, void *p, int n, sqlite3_int64 at)
+{
+    return create_pages_read(&r->create->pages, p, n, at);
+}
+
+int create_write(struct replicated *r, const void *p, int n, sqlite3_int64 at)
+{
+    r->create->changed = true;
+    return create_pages_write(&r->create->pages, p, n, at);
+}
+
+int create_truncate(struct replicated *r, sqlite3_int64 size)
+{
+    return create_pages_truncate(&r->create->pages, size);
+}
+
+int create_size(struct replicated *r, sqlite3_int64 *size)
+{
+    return create_pages_size(&r->create->pages, size);
+}
+
+/* ---- Its journal ------------------------------------------------------------------------------ */
+
+/* In its header, which is the first that is written; the magic number comes when the
+ * journal is synced. https://www.sqlite.org/fileformat2.html#the_rollback_journal */
+#define JOURNAL_PAGE_SIZE_AT 24
+
+struct journal
+{
+    sqlite3_io_methods methods; /* first */
+    const sqlite3_io_methods *under;
+    struct replicated *db;
+};
+
+static int journal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
+{
+    struct journal *j = (struct journal *)f->pMethods;
+    uint32_t page_size = at == 0 && n >= JOURNAL_PAGE_SIZE_AT + 4
+                             ? load_u32_be((const uint8_t *)p + JOURNAL_PAGE_SIZE_AT) : 0;
+    int rc = SQLITE_OK;
+
+    if (j->db->create != NULL && page_size != 0) { /* zeros: journal_mode=persist, at its end */
+        rc = create_lock(j->db, page_size);
+    }
+    return rc == SQLITE_OK ? j->under->xWrite(f, p, n, at) : rc;
+}
+
+static int journal_close(sqlite3_file *f)
+{
+    struct journal *j = (struct journal *)f->pMethods;
+
+    f->pMethods = j->under;
+    sqlite3_free(j);
+    return f->pMethods->xClose(f);
+}
+
+int create_open_journal(struct replicated *r, sqlite3_file *f, int *out_flags)
+{
+    struct journal *j;
+    int rc;
+
+    if (r->create == NULL) {
+        sqlite3_log(SQLITE_CANTOPEN, "flotilla: %s: a replicated database has "
+                    "no rollback journal", r->path);
+        return SQLITE_CANTOPEN;
+    }
+    j = sqlite3_malloc(sizeof *j);
+    if (j == NULL) {
+        return SQLITE_NOMEM;
+    }
+    rc = vfs_open_real(NULL, f, TEMPORARY | SQLITE_OPEN_TEMP_JOURNAL, out_flags);
+    if (rc != SQLITE_OK) {
+        sqlite3_free(j);
+        return rc;
+    }
+    *j = (struct journal){.methods = *f->pMethods, .under = f->pMethods, .db = r};
+    j->methods.xWrite = journal_write;
+    j->methods.xClose = journal_close;
+    f->pMethods = &j->methods;
+    return SQLITE_OK;
+}
+
+/* ---- The commit -------------------------------------------------------------------------------- */
+
+/* SQLite was not asked to keep a journal that would have told it. */
+static int page_size_of(struct replicated *r, uint32_t *out)
+{
+    uint8_t header[18];
+    int rc = create_read(r, header, sizeof header, 0);
+
+    *out = load_u16_be(header + 16);
+    *out = *out == 1 ? 65536 : *out;
+    return rc;
+}
+
+int create_commit(struct replicated *r)
+{
+    struct create *s = r->create;
+    sqlite3_int64 bytes = 0;
+    uint32_t page_size;
+    bool published = false;
+    int rc;
+
+    if (!s->changed) {
+        return SQLITE_OK;
+    }
+    rc = create_size(r, &bytes);
+    if (rc == SQLITE_OK && bytes == 0) {
+        return SQLITE_OK; /* SQLite syncs after a rollback, too */
+    }
+    rc = rc == SQLITE_OK ? page_size_of(r, &page_size) : rc;
+    rc = rc == SQLITE_OK ? create_lock_to_commit(r, page_size) : rc;
+    rc = rc == SQLITE_OK ? create_write_wal(r, &published) : rc;
+    create_lock_release(r);
+    if (rc == SQLITE_OK) {
+        s->changed = false;
+        s->txid = r->commit_txid;
+    }
+    if (rc == SQLITE_OK && !published) {
+        wait_until_here(r, s->txid, (uint64_t)bytes); /* the next transaction reads it there */
+    }
+    return rc;
+}

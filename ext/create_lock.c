@@ -1,0 +1,223 @@
+/* The write lock of a database's first transaction (create.c).
+ *
+ * Frames need a WAL, and a WAL needs a page 1, which fixes the page size for good. So page 1 is
+ * made only when the transaction commits:
+ *
+ *   it begins    OPEN   the cluster knows the name, and has a lock for it
+ *                LOCK   granted at txid 0
+ *   it commits   INIT   an empty page 1 is transaction 1; the daemon keeps the lock meanwhile
+ *                LOCK   granted at once, at txid 1
+ *
+ * A daemon that cannot keep the lock (see WIRE_LOCKS_NEW) gets INIT when the transaction begins.
+ *
+ * Failure modes: somebody else has written first: SQLITE_BUSY_SNAPSHOT. The daemon dies: the
+ * client commits page 1 in its place, or waits for the next one; in both cases it queues for the
+ * lock again. */
+#include "ext/lock_impl.h"
+
+#include <stdio.h>
+
+#include "core/error.h"
+#include "core/wal.h"
+
+#define MAKE_MS 2000 /* to make it, for a connection that waits for no lock */
+#define AGAIN_MS 10
+
+/* ---- Asking the daemon ------------------------------------------------------------------ */
+
+/* One request; what is wrong is remembered. stands_in: an INIT can do without the daemon. */
+static int ask_once(struct replicated *r, struct wire_msg *m, bool stands_in, int64_t deadline)
+{
+    struct wire_msg answer;
+    const char *text = r->client.error;
+    int rc;
+
+    r->client.once = stands_in;
+    rc = client_call(&r->client, m, &answer, deadline + ANSWER_SLACK_MS);
+    if (rc == FLO_OK) {
+        rc = answer.type == MSG_RESULT ? (int)answer.result.code : FLO_PROTOCOL;
+        text = answer.type == MSG_RESULT ? answer.result.text : "";
+    }
+    if (stands_in && lock_daemon_is_away(r, rc)) {
+        rc = failover_init(r, m->init.page_size, deadline);
+    }
+    if (rc != FLO_OK && rc != FLO_EXISTS) {
+        replicated_error(r, 0, "the database could not be made: %s%s%s",
+                         flo_strerror(rc), text[0] != '\0' ? ": " : "", text);
+    }
+    return rc == FLO_EXISTS ? FLO_OK : rc;
+}
+
+/* Until it is done, the deadline, or an error that will not pass. Asking again is safe, whatever
+ * the outcome was: the second request finds it done. */
+static int ask(struct replicated *r, struct wire_msg *m, uint32_t *timeout_ms, bool stands_in,
+               int64_t deadline)
+{
+    for (;;) {
+        int64_t left = deadline - client_now();
+        int rc;
+
+        *timeout_ms = left > 0 ? (uint32_t)left : 0;
+        rc = ask_once(r, m, stands_in, deadline);
+        left = deadline - client_now();
+        if (!(lock_transient(rc) || rc == FLO_UNKNOWN) || left <= 0) {
+            return rc;
+        }
+        client_sleep(AGAIN_MS < left ? AGAIN_MS : (int)left);
+    }
+}
+
+int create_make_known(struct replicated *r, int64_t deadline)
+{
+    struct wire_msg m = {.type = MSG_OPEN};
+
+    snprintf(m.open.db, sizeof m.open.db, "%s", r->db);
+    m.open.create = 1;
+    return ask(r, &m, &m.open.timeout_ms, false, deadline);
+}
+
+static int64_t make_deadline(const struct replicated *r)
+{
+    return r->timeout_ms > 0 ? r->deadline : r->deadline + MAKE_MS;
+}
+
+static int make_code(struct replicated *r, int flo)
+{
+    int rc = flo == FLO_TOOBIG ? SQLITE_CANTOPEN /* max-databases */ : lock_sqlite_code(flo);
+
+    lock_attempt_failed(r, rc);
+    return rc;
+}
+
+static int make_name(struct replicated *r)
+{
+    int rc;
+
+    sqlite3_mutex_enter(r->mutex);
+    rc = create_make_known(r, make_deadline(r));
+    sqlite3_mutex_leave(r->mutex);
+    return make_code(r, rc);
+}
+
+/* Or find that somebody has made it. holds: we have the lock, and are to keep it. */
+static int make_page_1(struct replicated *r, uint32_t page_size, bool holds)
+{
+    struct wire_msg m = {.type = MSG_INIT};
+    int rc;
+
+    snprintf(m.init.db, sizeof m.init.db, "%s", r->db);
+    m.init.page_size = page_size;
+    m.init.encoding = SQLITE_UTF8;
+    sqlite3_mutex_enter(r->mutex);
+    rc = ask(r, &m, &m.init.timeout_ms,
+             holds && create_owns_directory(r) && failover_possible(r), make_deadline(r));
+    sqlite3_mutex_leave(r->mutex);
+    if (rc == FLO_OK) {
+        r->create->txid = 1;
+    }
+    return make_code(r, rc);
+}
+
+/* ---- The lock ---------------------------------------------------------------------------- */
+
+/* lock.c reads where the WAL ends. If nobody has the files open the index is blank, until whoever
+ * grants the lock has opened them. */
+static int map_index(struct replicated *r)
+{
+    void volatile *p = NULL;
+    int rc = r->absent ? create_take_file(r) : SQLITE_OK;
+
+    rc = rc == SQLITE_OK ? r->under->xShmMap(r->file, 0, WAL_REGION_BYTES, 1, &p) : rc;
+    index_open(&r->index, &p, false);
+    return rc == SQLITE_OK && p == NULL ? SQLITE_BUSY : rc;
+}
+
+void create_lock_release(struct replicated *r)
+{
+    if (r->write != WRITE_NONE) {
+        lock_give_back(r, 0);
+        r->txn.held = false;
+    }
+    if (r->index.shared != NULL) {
+        index_close(&r->index);
+        r->under->xShmUnmap(r->file, 0);
+    }
+}
+
+static int overtaken(struct replicated *r)
+{
+    replicated_error(r, 0, "another connection wrote the first transaction");
+    return SQLITE_BUSY_SNAPSHOT;
+}
+
+/* The lock of a database that has pages, if they are what this transaction began with. */
+static int lock_with_pages(struct replicated *r, uint32_t page_size, bool has_read)
+{
+    bool is_same;
+    int rc = map_index(r);
+
+    rc = rc == SQLITE_OK ? lock_create(r, has_read) : rc;
+    is_same = r->txn.txid == r->create->txid && r->txn.page_size == page_size;
+    if (rc == SQLITE_OK && is_same && r->txn.txid == 1) {
+        rc = create_wal_is_blank(r, &is_same); /* a small adopted file is transaction 1, too */
+    }
+    return rc == SQLITE_OK && !is_same ? overtaken(r) : rc;
+}
+
+static int lock_without_pages(struct replicated *r, uint32_t page_size, bool has_read)
+{
+    int rc = make_name(r);
+
+    if (rc == SQLITE_OK && r->client.locks_new) {
+        rc = lock_create(r, has_read);
+        if (rc != SQLITE_OK || r->txn.txid == 0) {
+            return rc;
+        }
+        if (r->txn.txid > 1) {
+            return overtaken(r);
+        }
+        create_lock_release(r); /* it may have an empty page 1 only */
+    }
+    rc = rc == SQLITE_OK ? make_page_1(r, page_size, false) : rc;
+    return rc == SQLITE_OK ? lock_with_pages(r, page_size, has_read) : rc;
+}
+
+int create_lock(struct replicated *r, uint32_t page_size)
+{
+    bool has_read = !lock_retried_by_sqlite(r);
+    int rc;
+
+    if (r->write == WRITE_CLUSTER) {
+        return SQLITE_OK;
+    }
+    rc = lock_attempt_begin(r);
+    if (rc == SQLITE_OK) {
+        rc = r->create->txid == 0 ? lock_without_pages(r, page_size, has_read)
+                                 : lock_with_pages(r, page_size, has_read);
+    }
+    if (rc != SQLITE_OK) {
+        create_lock_release(r);
+    }
+    return rc;
+}
+
+int create_lock_to_commit(struct replicated *r, uint32_t page_size)
+{
+    int rc = create_lock(r, page_size);
+    uint64_t grant = r->txn.grant;
+
+    if (rc != SQLITE_OK || r->create->txid > 0) {
+        return rc;
+    }
+    /* This is part of COMMIT, which outlasts an election whatever the busy timeout is. */
+    r->deadline = client_now() + r->commit_timeout_ms;
+    lock_leave_fence(r);
+    rc = make_page_1(r, page_size, true);
+    rc = rc == SQLITE_OK ? lock_with_pages(r, page_size, false) : rc;
+    if (rc != SQLITE_OK && r->write == WRITE_NONE) {
+        sqlite3_mutex_enter(r->mutex);
+        lock_send_release(r, grant, 0);
+        sqlite3_mutex_leave(r->mutex);
+    }
+    return rc;
+}

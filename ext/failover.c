@@ -1,0 +1,650 @@
+/* Standing in for the daemon; see failover.h.
+ *
+ * A replica is open here from the lock to the end of the transaction, no longer:
+ * a process that dies lets go of it, and one that goes on does not keep it from
+ * others.
+ *
+ * Failure modes: the files are held by a daemon that hangs, or are of no known
+ * position: FLO_BUSY and FLO_DESYNCED, which are waited out like a daemon's. */
+#include "ext/failover_impl.h"
+
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "core/error.h"
+#include "core/this_process.h"
+#include "ext/lock_impl.h"
+
+#define FILES_MS 50       /* for fence and WRITE lock; then look for a daemon */
+#define NEXT_MS 25        /* for who is next; it may have been stopped */
+#define LEADER_MS 100     /* to find a leader; then look for a daemon */
+#define WAL_FRAMES_MAX 4000 /* then it is begun anew: no daemon does it */
+#define WAL_AGAIN_MS 200    /* between two attempts at that */
+#define LEVEL_ATTEMPTS 3
+
+static _Thread_local bool inside;
+
+bool failover_inside(void)
+{
+    return inside;
+}
+
+/* ---- Its life -------------------------------------------------------------------- */
+
+struct failover *failover_of(struct replicated *r)
+{
+    struct failover *s = r->failover;
+
+    if (s != NULL && s->pid != this_process()) {
+        s = NULL; /* the parent's; what it has open, it has */
+    }
+    if (s == NULL) {
+        s = calloc(1, sizeof *s);
+        if (s == NULL) {
+            return NULL;
+        }
+        s->pid = this_process();
+        leader_link_init(&s->link, r->dir);
+        s->link.database = r->db;
+        r->failover = s;
+    }
+    return s;
+}
+
+/* Reads files: with a daemon there, the first answer will do. */
+bool failover_possible(struct replicated *r)
+{
+    struct failover *s = failover_of(r);
+
+    if (s == NULL || r->readonly) {
+        return false;
+    }
+    if (r->client.frames.fd < 0 || !s->looked) {
+        s->looked = true;
+        s->possible = leader_link_members(&s->link) == FLO_OK;
+    }
+    return s->possible;
+}
+
+void failover_close(struct failover *s)
+{
+    if (s->open) {
+        s->open = false; /* first: see fork.c */
+        replica_close(&s->replica);
+    }
+}
+
+void failover_free(struct replicated *r)
+{
+    struct failover *s = r->failover;
+
+    r->failover = NULL;
+    if (s == NULL || s->pid != this_process()) {
+        return;
+    }
+    failover_close(s);
+    failover_drop_records(s);
+    leader_link_close(&s->link);
+    free(s);
+}
+
+/* ---- The replica ------------------------------------------------------------------ */
+
+static int open_files(struct replicated *r, struct failover *s,
+                      enum failover_open how, unsigned ms)
+{
+    switch (how) {
+        case OPEN_ALONE:
+            return replica_open(&s->replica, r->dir, r->db, ms);
+        case OPEN_AWAY:
+            return replica_open_away(&s->replica, r->dir, r->db, ms);
+        case OPEN_BESIDE:
+            return replica_open_beside(&s->replica, r->dir, r->db, r->txn.txid);
+    }
+    return FLO_INVALID;
+}
+
+int failover_open(struct replicated *r, struct failover *s, enum failover_open how,
+                 int64_t deadline)
+{
+    int64_t left = deadline - client_now();
+    unsigned ms = left < 0 ? 0 : left < FILES_MS ? (unsigned)left : FILES_MS;
+    int rc;
+
+    failover_close(s);
+    inside = true;
+    rc = open_files(r, s, how, ms);
+    inside = false;
+    s->open = rc == FLO_OK;
+    if (rc != FLO_OK && rc != FLO_BUSY) {
+        replicated_error(r, 0, "standing in: %s", s->replica.errmsg);
+    }
+    return rc;
+}
+
+int failover_decode(const struct failover *s, struct wire_blob bytes,
+                   struct record *rec)
+{
+    int rc = record_decode(bytes.data, bytes.len, rec);
+
+    if (rc == FLO_OK && (rec->kind != RECORD_TRANSACTION ||
+                         strcmp(rec->db, s->replica.name) != 0)) {
+        rc = FLO_PROTOCOL;
+    }
+    return rc;
+}
+
+/* What the replica lacks. */
+static int apply_entry(void *arg, struct wire_blob bytes)
+{
+    struct failover *s = arg;
+    struct record rec;
+    int rc = failover_decode(s, bytes, &rec);
+
+    if (rc == FLO_OK) {
+        rc = replica_apply(&s->replica, &rec);
+    }
+    return rc == FLO_DUPLICATE ? FLO_OK : rc;
+}
+
+static int take_page(void *arg, uint32_t page_size, uint32_t pgno,
+                     const uint8_t *image)
+{
+    struct failover *s = arg;
+
+    return page_size == s->replica.page_size
+               ? replica_replace_page(&s->replica, pgno, image)
+               : FLO_MISMATCH;
+}
+
+/* The leader does not remember as far back as this replica is: get the pages in
+ * which it differs. Without pages of its own its files would be made anew, under
+ * the connection that this is done for: that is left to the daemon.
+ *
+ * The leader's own files may be behind this replica, and readers here must not see it go
+ * back. least: the last commit, for a replica that does not know its own position. */
+static int level_by_pages(struct failover *s, uint64_t least, int64_t deadline)
+{
+    struct replica *rep = &s->replica;
+    bool known = rep->state == REPLICA_GOOD;
+    struct link_resync_end end;
+    int rc;
+
+    if (replica_hashes(rep) == NULL) {
+        return FLO_DESYNCED;
+    }
+    rc = replica_replace_begin(rep, rep->page_size);
+    if (rc == FLO_OK) {
+        rc = leader_link_resync(&s->link, rep->name, rep->page_size, rep->n_pages,
+                          replica_hashes(rep), deadline, take_page, s, &end);
+    }
+    if (rc == FLO_OK && (known ? end.txid > rep->position.txid : end.txid >= least)) {
+        return replica_replace_commit(
+            rep, end.n_pages, (struct position){end.txid, end.checksum});
+    }
+    replica_replace_abort(rep);
+    return rc == FLO_OK && !known ? FLO_BUSY : rc;
+}
+
+static uint64_t position_to_name(const struct failover *s)
+{
+    return s->replica.state == REPLICA_GOOD ? s->replica.position.txid : 0;
+}
+
+/* ---- What flotilla_client shows ---------------------------------------------------- */
+
+static int64_t now_us(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (int64_t)t.tv_sec * 1000000 + t.tv_nsec / 1000;
+}
+
+/* The first lock through another node is the swap; a later one is a write. */
+static void count_swap(struct replicated *r, struct failover *s, int rc,
+                       int64_t begun)
+{
+    struct counters *c = &r->counters;
+    uint64_t us = (uint64_t)(now_us() - begun);
+
+    if (rc != FLO_OK) {
+        atomic_fetch_add(&c->swaps_failed, rc != FLO_BUSY && rc != FLO_STALE);
+        return;
+    }
+    atomic_store(&c->swapped_to, s->link.leader);
+    if (atomic_exchange(&c->swapped, true)) {
+        return;
+    }
+    atomic_fetch_add(&c->swaps, 1);
+    atomic_store(&c->swap_last_us, us);
+    if (us > atomic_load(&c->swap_worst_us)) {
+        atomic_store(&c->swap_worst_us, us);
+    }
+    sqlite3_log(SQLITE_NOTICE, "flotilla: %s.db: the daemon in %s is away; "
+                "writes go through node %u", r->db, r->dir, s->link.leader);
+}
+
+void failover_not_needed(struct replicated *r)
+{
+    if (atomic_exchange(&r->counters.swapped, false)) {
+        sqlite3_log(SQLITE_NOTICE, "flotilla: %s.db: the daemon in %s is back",
+                    r->db, r->dir);
+    }
+}
+
+/* ---- The lock --------------------------------------------------------------------- */
+
+static uint32_t ms_left(int64_t deadline)
+{
+    int64_t left = deadline - client_now();
+
+    return left > 0 ? (uint32_t)left : 0;
+}
+
+int failover_ask_lock(struct failover *s, const char *db, uint64_t txid,
+                     int64_t deadline, link_entry_cb *on_entry)
+{
+    int rc = leader_link_connect(&s->link, deadline);
+
+    if (rc == FLO_OK) {
+        rc = leader_link_lock(&s->link, db, ms_left(deadline), txid, deadline,
+                        on_entry, s, &s->grant);
+    }
+    s->granted = rc == FLO_OK;
+    return rc;
+}
+
+void failover_give_lock_back(struct failover *s)
+{
+    if (s->granted && !s->committed) {
+        leader_link_release(&s->link, &s->grant);
+    }
+    s->granted = false;
+}
+
+static bool is_at(const struct replica *rep, const struct leader_grant *g)
+{
+    return rep->state == REPLICA_GOOD && rep->position.txid == g->txid &&
+           rep->position.checksum == g->checksum;
+}
+
+/* Content of no known position is looked for in the log; what follows is applied. */
+static int recognize(void *arg, struct wire_blob bytes)
+{
+    struct failover *s = arg;
+    struct replica *rep = &s->replica;
+    struct record rec;
+    int rc = failover_decode(s, bytes, &rec);
+
+    if (rc == FLO_OK && rep->state == REPLICA_GOOD) {
+        return apply_entry(arg, bytes);
+    }
+    if (rc == FLO_OK && rec.fragment + 1 == rec.n_fragments) {
+        (void)replica_identify(rep, (struct position){rec.txid, rec.after});
+    }
+    return rc;
+}
+
+/* A client that committed beside a daemon that hung could not note the position: if the
+ * daemon died, the log has it. What else is of no known position is made that of the
+ * leader's. */
+static int level_unknown(struct failover *s, int64_t deadline)
+{
+    struct replica *rep = &s->replica;
+    uint64_t committed = 0;
+    int rc;
+
+    if (rep->state == REPLICA_GOOD || rep->state == REPLICA_PRISTINE) {
+        return FLO_OK;
+    }
+    rc = leader_link_connect(&s->link, deadline);
+    if (rc == FLO_OK) {
+        rc = leader_link_read(&s->link, rep->name, rep->was_at, deadline, recognize, s, &committed);
+    }
+    if (rc != FLO_OK && rc != FLO_STALE) {
+        return rc;
+    }
+    return rep->state == REPLICA_GOOD ? FLO_OK : level_by_pages(s, committed, deadline);
+}
+
+/* Lock, and the replica where it says. */
+static int lock_and_level(struct replicated *r, struct failover *s,
+                          int64_t deadline)
+{
+    int rc = level_unknown(s, deadline);
+
+    rc = rc == FLO_OK ? FLO_STALE : rc;
+    for (int i = 0; i < LEVEL_ATTEMPTS && rc == FLO_STALE; i++) {
+        rc = failover_ask_lock(s, r->db, position_to_name(s), deadline, apply_entry);
+        if (rc == FLO_STALE) {
+            rc = level_by_pages(s, 0, deadline);
+            rc = rc == FLO_OK ? FLO_STALE : rc; /* and ask again */
+        }
+    }
+    if (rc == FLO_OK && !is_at(&s->replica, &s->grant)) {
+        rc = FLO_DESYNCED;
+    }
+    return rc == FLO_STALE ? FLO_DESYNCED : rc;
+}
+
+/* Nobody else keeps it short meanwhile. All of it can be brought to the database
+ * file; but the writer itself reads from it, so it is sent away once, and comes back reading
+ * the file alone. One that cannot retry would be refused its write after that. */
+static int keep_wal_short(struct replicated *r, struct failover *s)
+{
+    bool done = false, bounced = s->wal_bounced;
+
+    s->wal_bounced = false;
+    if (s->replica.wal_frames <= WAL_FRAMES_MAX || !lock_can_retry(r) ||
+        client_now() - s->wal_at < WAL_AGAIN_MS) {
+        return FLO_OK;
+    }
+    if (replica_checkpoint(&s->replica, &done) != FLO_OK || !done ||
+        replica_restart_wal_now(&s->replica) != FLO_BUSY || bounced) {
+        s->wal_at = client_now();
+        return FLO_OK; /* or another time */
+    }
+    s->wal_bounced = true;
+    return FLO_STALE;
+}
+
+/* Is the WAL's WRITE lock free? The daemon has it for as long as it has the
+ * replica, also while a client that it has granted the lock to is on its way to
+ * the fence: which must not be touched then. A connection that has not read the WAL yet cannot
+ * tell, and finds out by opening the replica. */
+static bool files_are_free(struct replicated *r)
+{
+    const sqlite3_io_methods *m = r->under;
+    int rc;
+
+    if (r->index.shared == NULL) {
+        return true;
+    }
+    rc = m->xShmLock(r->file, 0, 1, SQLITE_SHM_LOCK | SQLITE_SHM_EXCLUSIVE);
+    if (rc == SQLITE_OK) {
+        m->xShmLock(r->file, 0, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
+    }
+    return rc == SQLITE_OK;
+}
+
+/* Others of this directory may stand in, too, one transaction after the other, and one
+ * that never pauses would always be there first. So one of those that wait is next. */
+static bool wait_for_files(struct replicated *r, int64_t deadline)
+{
+    int64_t begun = client_now();
+    bool next = false;
+
+    for (;;) {
+        int64_t now = client_now();
+
+        next = next || fence_try_next(&r->fence) == FLO_OK;
+        if ((next || now >= begun + NEXT_MS) && files_are_free(r)) {
+            return true;
+        }
+        if (now >= begun + FILES_MS || now >= deadline) {
+            return false;
+        }
+        client_sleep(1);
+    }
+}
+
+static int open_free_replica(struct replicated *r, struct failover *s,
+                             int64_t deadline)
+{
+    int rc = lock_fence_ready(r);
+
+    if (rc == FLO_OK) {
+        rc = wait_for_files(r, deadline) ? failover_open(r, s, OPEN_ALONE, deadline)
+                                         : FLO_BUSY;
+        fence_leave_next(&r->fence);
+    }
+    return rc;
+}
+
+/* A leader is looked for first, so that the files are not kept from a daemon
+ * that comes back while there is none. */
+static int find_leader(struct failover *s, int64_t deadline)
+{
+    int64_t soon = client_now() + LEADER_MS;
+
+    return leader_link_connect(&s->link, soon < deadline ? soon : deadline);
+}
+
+static int find_leader_and_open(struct replicated *r, struct failover *s,
+                                int64_t deadline)
+{
+    int rc = find_leader(s, deadline);
+
+    return rc == FLO_OK ? open_free_replica(r, s, deadline) : rc;
+}
+
+static int lock_here(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    int rc = find_leader_and_open(r, s, deadline);
+
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    s->committed = false;
+    rc = keep_wal_short(r, s);
+    if (rc == FLO_OK) {
+        rc = lock_and_level(r, s, deadline);
+    }
+    if (rc == FLO_OK) {
+        rc = replica_give_fence(&s->replica, s->grant.grant);
+    }
+    if (rc != FLO_OK) {
+        failover_give_lock_back(s);
+        failover_close(s);
+    }
+    return rc;
+}
+
+/* Back, and in service: a lame duck says so right after the connection is made,
+ * so that is looked at the next time. */
+static bool daemon_is_back(struct replicated *r)
+{
+    if (r->client.frames.fd < 0) {
+        (void)client_connect(&r->client, client_now());
+        return false;
+    }
+    client_listen(&r->client);
+    return r->client.frames.fd >= 0 && !r->client.lame_duck;
+}
+
+/* While it waits in the leader's queue: by the application, or by a daemon that is
+ * back and needs the files. */
+static bool is_interrupted(void *arg)
+{
+    struct replicated *r = arg;
+
+    r->failover->interrupted = lock_busy_timeout(r) < 0;
+    return r->failover->interrupted || daemon_is_back(r);
+}
+
+int failover_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
+                 uint64_t *txid, bool *interrupted)
+{
+    struct failover *s = failover_of(r);
+    int64_t begun = now_us();
+    int rc;
+
+    if (s == NULL) {
+        return FLO_NOMEM;
+    }
+    s->interrupted = false;
+    s->link.interrupted = is_interrupted;
+    s->link.interrupted_arg = r;
+    rc = lock_here(r, s, deadline);
+    s->link.interrupted = NULL;
+    *interrupted = s->interrupted;
+    count_swap(r, s, rc, begun);
+    if (rc == FLO_OK) {
+        *grant = s->grant.grant;
+        *txid = s->grant.txid;
+    }
+    return rc;
+}
+
+/* ---- Page 1 ----------------------------------------------------------------------- */
+
+/* If the cluster has one already, it comes with the lock. */
+static int commit_page_1(struct replicated *r, struct failover *s, uint32_t page_size,
+                         int64_t deadline)
+{
+    int rc = failover_claim(r, s, 0, deadline);
+
+    rc = rc == FLO_OK ? rc : failover_ask_lock(s, r->db, 0, deadline, apply_entry);
+    if (rc != FLO_OK || s->grant.txid > 0) {
+        return rc;
+    }
+    rc = replica_make_first(&s->replica, page_size, 0, (uint64_t)now_us(), s->link.self.node,
+                            &s->txn);
+    rc = rc == FLO_OK ? failover_propose(s, deadline) : rc;
+    if (rc == FLO_OK) {
+        const struct buf *record = &s->txn.records[0];
+
+        rc = apply_entry(s, (struct wire_blob){record->data, (uint32_t)record->len});
+    }
+    return rc;
+}
+
+int failover_init(struct replicated *r, uint32_t page_size, int64_t deadline)
+{
+    struct failover *s = failover_of(r);
+    int rc;
+
+    if (s == NULL) {
+        return FLO_NOMEM;
+    }
+    s->committed = false;
+    rc = find_leader(s, deadline);
+    rc = rc == FLO_OK ? failover_open(r, s, OPEN_ALONE, deadline) : rc;
+    if (rc == FLO_OK && s->replica.state == REPLICA_PRISTINE) {
+        inside = true; /* SQLite makes the files */
+        rc = commit_page_1(r, s, page_size, deadline);
+        inside = false;
+    }
+    failover_give_lock_back(s);
+    failover_close(s);
+    failover_drop_records(s);
+    return rc;
+}
+
+/* ---- The end ---------------------------------------------------------------------- */
+
+void failover_end(struct replicated *r)
+{
+    struct failover *s = r->failover;
+    int rc = FLO_OK;
+
+    if (s == NULL || s->pid != this_process() || !s->open) {
+        return;
+    }
+    rc = replica_take_fence(&s->replica);
+    if (rc == FLO_OK && s->committed) {
+        rc = replica_settle(&s->replica, &s->txn);
+    }
+    if (rc != FLO_OK) {
+        replicated_error(r, 0, "standing in: %s: %s; whoever opens the replica "
+                         "next finds its position by its pages",
+                         flo_strerror(rc), s->replica.errmsg);
+    }
+    failover_give_lock_back(s);
+    failover_close(s);
+    failover_drop_records(s);
+}
+
+/* ---- Reading ---------------------------------------------------------------------- */
+
+static int read_and_level(struct replicated *r, struct failover *s,
+                          uint64_t txid, int64_t deadline)
+{
+    uint64_t reached = 0;
+    int rc = level_unknown(s, deadline);
+
+    while (rc == FLO_OK && client_now() < deadline) {
+        rc = leader_link_connect(&s->link, deadline);
+        if (rc == FLO_OK) {
+            rc = leader_link_read(&s->link, r->db, position_to_name(s), deadline,
+                            apply_entry, s, &reached);
+        }
+        if (rc == FLO_OK && s->replica.position.txid >= reached &&
+            s->replica.position.txid >= txid) {
+            return FLO_OK;
+        }
+        if (rc == FLO_STALE) {
+            /* The pages are of no position that a majority has confirmed: it is
+             * asked again. */
+            rc = level_by_pages(s, 0, deadline);
+        }
+        if (rc == FLO_OK) {
+            client_sleep(FAILOVER_AGAIN_MS); /* it is not committed yet */
+            rc = daemon_is_back(r) ? FLO_BUSY : FLO_OK;
+        }
+    }
+    return rc == FLO_OK ? FLO_TIMEOUT : rc;
+}
+
+static int skip_entry(void *arg, struct wire_blob bytes)
+{
+    (void)arg;
+    (void)bytes;
+    return FLO_OK;
+}
+
+/* There is no replica with pages here, and making one is left to the daemon. That will do only if
+ * the leader has no pages, either. */
+static int confirm_empty(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    uint64_t reached = 0;
+    int rc = find_leader(s, deadline);
+
+    if (rc == FLO_OK) {
+        rc = leader_link_read(&s->link, r->db, 0, deadline, skip_entry, NULL, &reached);
+    }
+    return reached > 0 ? FLO_DESYNCED : rc;
+}
+
+int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
+{
+    struct failover *s = failover_of(r);
+    bool lacks_pages = txid > 0; /* if there is no replica here */
+    int rc;
+
+    if (s == NULL) {
+        return FLO_NOMEM;
+    }
+    for (;;) {
+        bool is_empty = create_is_empty(r) && !create_has_content(r->path);
+
+        rc = is_empty ? FLO_NOTFOUND : find_leader_and_open(r, s, deadline);
+        if (rc == FLO_OK) {
+            rc = read_and_level(r, s, txid, deadline);
+        } else if (rc == FLO_NOTFOUND) {
+            rc = lacks_pages ? FLO_TIMEOUT : confirm_empty(r, s, deadline);
+            lacks_pages = lacks_pages || rc == FLO_DESYNCED;
+        }
+        failover_close(s);
+        if (!lock_transient(rc) || client_now() >= deadline) {
+            return rc;
+        }
+        if (daemon_is_back(r)) {
+            return FLO_BUSY;
+        }
+        client_sleep(FAILOVER_AGAIN_MS);
+    }
+}
+
+int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,
+                    int64_t deadline)
+{
+    struct failover *s = failover_of(r);
+
+    return s != NULL ? leader_link_outcome(&s->link, r->db, txid, commit_id,
+                                     deadline)
+                     : FLO_UNKNOWN;
+}

@@ -1,0 +1,97 @@
+/* A client that stands in for its node's daemon: while that is away, the process
+ * that wants to write does what the daemon would do, for one transaction at a
+ * time and with the daemon's own code (core/replica.h), and commits through the
+ * cluster's leader (ext/leader_link.h).
+ *
+ *   the daemon                          the client stands in
+ *   ---------------------------------   ------------------------------------
+ *   has fence and WRITE lock            takes them: failover_lock
+ *   asks the leader for the lock        asks the leader for the lock
+ *   applies the ENTRYs before it        applies the ENTRYs before it
+ *   gives the fence to the client       gives the fence to itself
+ *         … SQLite writes frames …            … SQLite writes frames …
+ *   collects and proposes               collects and proposes: failover_commit
+ *         … SQLite publishes …                … SQLite publishes …
+ *   takes the fence back, settles       the same, and lets go: failover_end
+ *
+ * So whoever comes next, the daemon or another client, finds the files as after
+ * any transaction. Two clients of a directory exclude each other by fence and
+ * WRITE lock, and keep a daemon that comes back waiting no longer than for one
+ * transaction.
+ *
+ * What began with the daemon ends without it: a client that holds the lock when
+ * the connection breaks takes over at its COMMIT (failover_take_over), with the
+ * same commit id, which no leader commits twice. If the daemon hangs instead, with
+ * the files in its hands, the client does what it can without them, once the
+ * cluster has another leader: it reads its own frames and commits (failover_beside).
+ * The daemon finds that out when it wakes.
+ *
+ * Thread rule: under the mutex of the replicated file, as the client. All
+ * functions return enum flo_error. */
+#ifndef FLOTILLA_EXT_FAILOVER_H
+#define FLOTILLA_EXT_FAILOVER_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+struct replicated;
+struct failover;
+
+/* Is there anybody else to go to? Reads the directory's member list. */
+bool failover_possible(struct replicated *r);
+
+/* Have the write lock, with the replica at the position of the grant and the
+ * fence given to number *grant. FLO_BUSY: the files are somebody else's now, or
+ * the lock was not had by the deadline, or sqlite3_interrupt() was called
+ * (*interrupted). Others: as leader_link_lock. */
+int failover_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
+                 uint64_t *txid, bool *interrupted);
+
+/* As INIT, for a first transaction whose daemon has gone: the replica has a page 1 afterwards.
+ * The lock is not kept. */
+int failover_init(struct replicated *r, uint32_t page_size, int64_t deadline);
+
+/* The daemon gave the lock: it is back, if it was away. */
+void failover_not_needed(struct replicated *r);
+
+/* The frames up to last_frame are in the WAL, the header of the last is given.
+ * FLO_OK: committed. FLO_LOST: certainly not. FLO_UNKNOWN. */
+int failover_commit(struct replicated *r, uint32_t last_frame, uint32_t n_pages,
+                   const uint8_t header[24], int64_t deadline);
+
+/* The same for a transaction whose lock a daemon gave that has gone, whether it
+ * has been told to commit it or not. The fence is ours, by r->fence. */
+int failover_take_over(struct replicated *r, uint32_t last_frame,
+                      uint32_t n_pages, const uint8_t header[24],
+                      int64_t deadline);
+
+/* The same for what we and others have left to be committed (group_commit.c), if that is still to be
+ * done. The fence is ours. FLO_BUSY: the files are somebody else's. */
+int failover_take_over_pending(struct replicated *r, int64_t deadline);
+
+/* The daemon has been told to commit it, and does not answer: has the cluster a
+ * leader elsewhere that knows the outcome, or gives us the lock which the daemon has
+ * lost? Then commit through that one. FLO_OK: committed; FLO_LOST: certainly not.
+ * Anything else: the daemon's answer counts, and this may be tried again. */
+int failover_beside(struct replicated *r, uint32_t last_frame, uint32_t n_pages,
+                   const uint8_t header[24], int64_t deadline);
+
+/* The transaction is over, and r->fence unlocked. Nothing if not standing in. */
+void failover_end(struct replicated *r);
+
+/* Bring the replica to txid; 0: to all that is committed now, confirmed by a
+ * majority. FLO_BUSY before the deadline: the daemon is back, and to be asked. */
+int failover_read(struct replicated *r, uint64_t txid, int64_t deadline);
+
+/* Was it committed? FLO_OK, FLO_NOTFOUND: certainly not, FLO_UNKNOWN. */
+int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,
+                    int64_t deadline);
+
+/* Does this thread open a database for itself? Its connections get nothing of
+ * what the extension gives to applications. */
+bool failover_inside(void);
+
+/* At xClose. */
+void failover_free(struct replicated *r);
+
+#endif
