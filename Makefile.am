@@ -178,7 +178,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
     daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
-    daemon/db/db_remove.c daemon/db/db_restore.c \
+    daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c \
     daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
     daemon/db/lockq.c daemon/db/lockq.h \
     daemon/db/parcels.c daemon/db/parcels.h \
@@ -441,6 +441,7 @@ UNIT_TESTS = \
     tests/unit/test_db \
     tests/unit/test_db_closed \
     tests/unit/test_db_files \
+    tests/unit/test_db_owner \
     tests/unit/test_db_parts \
     tests/unit/test_db_ring \
     tests/unit/test_checks \

@@ -205,7 +205,7 @@ static bool any_open(const struct node *n)
 {
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
         if (db->state == DB_IS_GOOD || db->state == DB_IS_OPENING ||
-            (db->state == DB_IS_CLOSED && db->applying)) {
+            (db->state == DB_IS_CLOSED && db->owner == DB_FOR_REST)) {
             return true;
         }
     }

@@ -101,6 +101,7 @@ static void give_done(struct job *job)
          * untouched to it, as the foreign write is noticed only once. */
         db_desync(db, "foreign write");
         db->writer = NULL;
+        db_done(db, DB_FOR_WRITER);
         txn_refuse(t, FLO_DESYNCED, "a program without the extension wrote here");
         return;
     }
@@ -139,7 +140,7 @@ static void catch_up(struct txn *t)
     wire_str why;
 
     db_pump(db); /* what came ahead of the grant */
-    if (db->writer != NULL || db->applying || db->pending_head != NULL) {
+    if (!db_may_claim(db, DB_FOR_WRITER)) {
         if (db->state == DB_IS_GOOD) {
             return; /* told again when it moves */
         }
@@ -150,7 +151,7 @@ static void catch_up(struct txn *t)
         return;
     } else if (!position_equal(db->applied, t->base)) {
         txn_refuse(t, FLO_BUSY, "the grant was taken back");
-    } else {
+    } else if (db_claim(db, DB_FOR_WRITER)) {
         stop_waiting(t);
         give(t);
     }
@@ -196,7 +197,7 @@ void txn_give_way(struct txn *t)
 {
     struct db *db = t->db;
 
-    if (db->writer == t || db->applying ||
+    if (db->writer == t || db_has_job(db) ||
         txn_now(t) - t->moved_at < GIVE_WAY_MS) {
         return;
     }

@@ -74,6 +74,7 @@ static void back_later(struct txn *t)
     }
     if (t->node->closing) {
         t->db->writer = NULL;
+        db_done(t->db, DB_FOR_WRITER);
         txn_drop_records(t);
         end(t);
         return;
@@ -91,6 +92,7 @@ static void back_finish(struct txn *t, int rc)
         log_info("client_released", "db=%s pid=%u", db->name, t->pid);
     }
     db->writer = NULL;
+    db_done(db, DB_FOR_WRITER);
     if (t->built && !t->committed) {
         db_given_up(db, &t->pages->builder);
     }

@@ -125,11 +125,14 @@ static struct wal_job *wal_job_new(struct db *db, void (*run)(struct job *),
     return j;
 }
 
-static bool wal_idle(const struct db *db)
+static bool node_runs(const struct db *db)
 {
-    return db->state == DB_IS_GOOD && !db->dropped && !db->resting &&
-           !db->node->closing &&
-           db->node->background_running;
+    return !db->node->closing && db->node->background_running;
+}
+
+static bool may_checkpoint(const struct db *db)
+{
+    return node_runs(db) && db_may_read(db, DB_READER_CHECKPOINT);
 }
 
 /* Copy what is left, and begin anew. Nothing is appended meanwhile. */
@@ -187,18 +190,9 @@ static void checkpoint_result(struct db *db, int rc)
     }
 }
 
-/* What waited for the worker goes on. */
-static void worker_free(struct db *db)
-{
-    db->applying = false;
-    if (db->state == DB_IS_GOOD) {
-        db_moved(db);
-    }
-}
-
 /* Only readers of the WAL are in the way. Those that wait for the write lock are sent
  * away, and come back reading the database file alone; the others end. Until
- * then nothing is granted or applied here (db->applying is still set), for
+ * then nothing is granted or applied here (the restart is the owner), for
  * RESTART_TRIES pauses at most. */
 static void insist(struct db *db, struct wal_job *j)
 {
@@ -215,14 +209,14 @@ static void restart_done(struct job *job)
     struct upkeep_wal_note **link = note_find(db->node->upkeep, db->name);
 
     db->wal_frames = j->wal_frames;
+    db_done(db, DB_FOR_WAL_RESTART);
     if (j->urgent && j->rc == FLO_BUSY && !j->unread && !j->insist && db->replica.has_fence &&
-        wal_idle(db)) {
+        node_runs(db) && db_claim(db, DB_FOR_WAL_RESTART)) {
         insist(db, j);
         return;
     }
     db->wal_bouncing = false;
     db->wal_is_due = j->urgent && j->unread;
-    db->checkpointing = false;
     db->node->counters.checkpoints += j->complete ? 1 : 0;
     if (j->rc != FLO_BUSY) {
         checkpoint_result(db, j->rc);
@@ -236,23 +230,29 @@ static void restart_done(struct job *job)
         db_desync(db, "lost by the disk");
     }
     free(j);
-    worker_free(db);
+    if (db->state == DB_IS_GOOD) {
+        db_moved(db); /* what waited for the worker goes on */
+    }
 }
 
-/* db->checkpointing is set already. */
-static void restart_post(struct db *db)
+/* False: not now. */
+static bool restart_post(struct db *db)
 {
-    struct wal_job *j = wal_job_new(db, restart_run, restart_done);
+    struct wal_job *j;
 
+    if (!node_runs(db) || !db_claim(db, DB_FOR_WAL_RESTART)) {
+        return false;
+    }
+    j = wal_job_new(db, restart_run, restart_done);
     if (j == NULL) {
-        db->checkpointing = false;
-        return;
+        db_done(db, DB_FOR_WAL_RESTART);
+        return false;
     }
     /* The snapshot's fsync may be running in the background: one of the two at
      * a time. */
-    j->urgent = db->wal_frames >= CHECKPOINT_FRAMES_URGENT && db->n_views == 0;
-    db->applying = true;
+    j->urgent = db->wal_frames >= CHECKPOINT_FRAMES_URGENT && db->n_readers == 0;
     worker_post(&db->worker, &j->job);
+    return true;
 }
 
 static void checkpoint_run(struct job *job)
@@ -270,7 +270,7 @@ static void checkpoint_done(struct job *job)
     bool try = j->complete || db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
 
     free(j);
-    db->n_views--;
+    db_read_end(db, DB_READER_CHECKPOINT);
     if (rc != FLO_OK) {
         checkpoint_result(db, rc);
         try = false;
@@ -278,16 +278,10 @@ static void checkpoint_done(struct job *job)
         db->node->counters.checkpoints++;
     }
     if (try && db->wal_frames < CHECKPOINT_FRAMES) {
-        db->checkpointing = false;
         checkpoint_result(db, FLO_OK);
-        return;
+    } else if (!try || !restart_post(db)) {
+        note_retry(db, try);
     }
-    if (try && wal_idle(db) && db->writer == NULL && !db->applying) {
-        restart_post(db);
-        return;
-    }
-    db->checkpointing = false;
-    note_retry(db, try);
 }
 
 static void checkpoint_post(struct db *db)
@@ -297,8 +291,7 @@ static void checkpoint_post(struct db *db)
     if (j == NULL) {
         return;
     }
-    db->checkpointing = true;
-    db->n_views++;
+    db_read_begin(db, DB_READER_CHECKPOINT);
     worker_post(&db->node->background, &j->job);
 }
 
@@ -306,15 +299,14 @@ static void checkpoint_post(struct db *db)
 static bool write_again(struct db *db)
 {
     const struct upkeep_wal_note *note = *note_find(db->node->upkeep, db->name);
-    int lost = db->applying ? FLO_OK : replica_lost(&db->replica);
+    int lost = db_has_job(db) ? FLO_OK : replica_lost(&db->replica);
 
     if (lost == FLO_OK) {
         return false;
     }
     checkpoint_result(db, lost);
-    if (db->writer == NULL && (note == NULL || now(db->node) >= note->until)) {
-        db->checkpointing = true;
-        restart_post(db);
+    if (note == NULL || now(db->node) >= note->until) {
+        (void)restart_post(db);
     }
     return true;
 }
@@ -341,17 +333,12 @@ void upkeep_wal(struct db *db)
 {
     const struct upkeep_wal_note *note;
 
-    if (db->checkpointing || !wal_idle(db) || write_again(db) ||
-        db->wal_frames < CHECKPOINT_FRAMES) {
+    if (!may_checkpoint(db) || write_again(db) || db->wal_frames < CHECKPOINT_FRAMES) {
         return;
     }
     note = *note_find(db->node->upkeep, db->name);
-    if (note != NULL && note->restart_due) {
-        if (db->writer == NULL && !db->applying) {
-            db->checkpointing = true;
-            restart_post(db);
-            return;
-        }
+    if (note != NULL && note->restart_due && restart_post(db)) {
+        return;
     }
     if (note == NULL || db->wal_frames >= note->frames ||
         now(db->node) >= note->until) {
@@ -364,8 +351,7 @@ static bool is_quiet(struct db *db)
 {
     uint64_t at = now(db->node);
 
-    if (db->applied.txid != db->quiet_txid || db->writer != NULL ||
-        db->applying || db->pending_head != NULL) {
+    if (db->applied.txid != db->quiet_txid || !db_is_idle(db) || db->pending_head != NULL) {
         db->quiet_txid = db->applied.txid;
         db->quiet_since = at;
     }
@@ -376,8 +362,7 @@ static void fold(struct db *db)
 {
     const struct upkeep_wal_note *note;
 
-    if (!is_quiet(db) || db->checkpointing || !wal_idle(db) ||
-        replica_is_folded(&db->replica)) {
+    if (!is_quiet(db) || !may_checkpoint(db) || replica_is_folded(&db->replica)) {
         return;
     }
     note = *note_find(db->node->upkeep, db->name);

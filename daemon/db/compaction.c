@@ -144,7 +144,7 @@ void upkeep_snapshot_taken(struct upkeep *u)
 enum sync_state { SYNC_WAITING, SYNC_RUNNING, SYNC_DONE };
 
 /* One database that the manifest names. By name: it may be dropped meanwhile;
- * db is valid while the job runs, because that counts as a view. */
+ * db is valid while the job runs, because that is a reader. */
 struct upkeep_sync
 {
     struct upkeep_sync *next;
@@ -183,7 +183,7 @@ static void sync_done(struct job *job)
         ((char *)job - offsetof(struct upkeep_sync, job));
     struct upkeep *u = s->node->upkeep;
 
-    s->db->n_views--;
+    db_read_end(s->db, DB_READER_SYNC);
     s->db = NULL;
     if (s->rc != FLO_OK) {
         sync_failed(s); /* the next tick tries again */
@@ -212,13 +212,12 @@ static void sync_look(struct upkeep_sync *s)
         s->state = SYNC_DONE;
         return;
     }
-    if (db->state != DB_IS_GOOD || db->applied.txid < s->txid ||
-        db->checkpointing) {
+    if (db->applied.txid < s->txid || !db_may_read(db, DB_READER_SYNC)) {
         return;
     }
     s->state = SYNC_RUNNING;
     s->db = db;
-    db->n_views++;
+    db_read_begin(db, DB_READER_SYNC);
     s->job.run = sync_run;
     s->job.done = sync_done;
     worker_post(&n->background, &s->job);

@@ -153,7 +153,7 @@ enum db_health db_health(const struct db *db)
         case DB_IS_RESYNCING:
             return DB_DESYNCED;
         case DB_IS_SUSPECT: /* it may yet be found in the log */
-            return db->node->replayed && !db->applying && db->seed == NULL
+            return db->node->replayed && db->owner == DB_NOBODY && db->seed == NULL
                        ? DB_DESYNCED
                        : DB_UNKNOWN;
         case DB_IS_OPENING:
@@ -267,8 +267,8 @@ static void open_done(struct job *job)
     int rc = j->rc;
 
     db->unfinished = j->unfinished;
+    db_done(db, db->owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
     free(j);
-    db->applying = false;
     if (db->dropped || db->node->closing) {
         return;
     }
@@ -318,13 +318,13 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
     return j;
 }
 
-static void open_start(struct db *db)
+void db_open(struct db *db)
 {
-    if (db_must_wait(db) || new_files_has_open(db->node->new_files, db->name)) {
+    if (db_must_wait(db) || new_files_has_open(db->node->new_files, db->name) ||
+        !db_claim(db, DB_FOR_OPEN)) {
         db->retry_at = now(db);
         return;
     }
-    db->applying = true;
     worker_post(&db->worker, &open_job(db, open_run)->job);
 }
 
@@ -336,9 +336,10 @@ static void reopen_run(struct job *job)
 
 void db_reopen(struct db *db)
 {
-    db_set_state(db, DB_IS_OPENING);
-    db->applying = true;
-    worker_post(&db->worker, &open_job(db, reopen_run)->job);
+    if (db_claim(db, DB_FOR_REOPEN)) {
+        db_set_state(db, DB_IS_OPENING);
+        worker_post(&db->worker, &open_job(db, reopen_run)->job);
+    }
 }
 
 struct db *db_find(struct node *n, const char *name)
@@ -380,7 +381,6 @@ int db_new(struct node *n, const char *name, struct db **out)
         return rc;
     }
     db->worker.data = db;
-    db->worker_running = true;
     n->hooks->db_opened(db);
     scrub_db_init(db);
     db->next = n->dbs;
@@ -399,7 +399,7 @@ int db_create_at(struct node *n, const char *name, uint64_t created, bool exact,
     if (rc == FLO_OK) {
         (*out)->created = created;
         (*out)->created_exact = exact;
-        open_start(*out);
+        db_open(*out);
     }
     return rc;
 }
@@ -427,7 +427,7 @@ static void rest_done(struct job *job)
     struct db *db = j->db;
 
     free(j);
-    db->applying = false;
+    db_done(db, DB_FOR_REST);
     db_tell(db);
 }
 
@@ -443,10 +443,8 @@ void db_rest(struct db *db)
         db_pump(db); /* closing would forget what it has of a transaction */
         return;
     }
-    if (db->state == DB_IS_GOOD && !db->applying && db->writer == NULL &&
-        !db->displaced && db->n_views == 0 && !db->checkpointing && db->resync == NULL) {
+    if (db_claim(db, DB_FOR_REST)) {
         db->applied_open = false;
-        db->applying = true;
         db_set_state(db, DB_IS_CLOSED); /* nobody posts another job from here */
         worker_post(&db->worker, &db_job_new(db, rest_run, rest_done)->job);
     }
@@ -454,10 +452,10 @@ void db_rest(struct db *db)
 
 void db_wake(struct db *db)
 {
-    if (db->state == DB_IS_CLOSED && !db->applying) {
+    if (db->state == DB_IS_CLOSED && db->owner == DB_NOBODY) {
         db->why[0] = '\0';
         db_set_state(db, DB_IS_OPENING);
-        open_start(db);
+        db_open(db);
     }
     if (db->state != DB_IS_CLOSED && db->resting) {
         db->resting = false;
@@ -506,9 +504,7 @@ static void close_done(struct job *job)
 
 static void close_when_unused(struct db *db)
 {
-    if (db->worker_running && db->n_views == 0 && db->writer == NULL &&
-        !db->checkpointing && (!db->leaving || db->node->closing)) {
-        db->worker_running = false;
+    if ((!db->leaving || db->node->closing) && db_claim(db, DB_FOR_END)) {
         worker_post(&db->worker, &db_job_new(db, close_run, close_done)->job);
     }
 }
@@ -568,17 +564,10 @@ void db_retry(struct db *db)
         return;
     }
     db->retry_at = 0;
-    if (db->state == DB_IS_OPENING && !db->applying) {
-        open_start(db);
+    if (db_may_claim(db, DB_FOR_OPEN)) {
+        db_open(db);
     } else {
         db_pump(db);
-    }
-}
-
-static void restored_suspect(struct db *db, struct position p)
-{
-    if (db->applied.checksum == p.checksum && !db->applying) {
-        db_identify(db, p.txid);
     }
 }
 
@@ -593,29 +582,30 @@ void db_restored(struct db *db, struct position p, uint32_t n_pages,
     if (page_size != 0) {
         db->page_size = page_size;
     }
-    if (db->state == DB_IS_SUSPECT) {
-        restored_suspect(db, p);
-    } else {
+    if (db->state != DB_IS_SUSPECT) {
         db_check_gap(db);
+    } else if (db->applied.checksum == p.checksum) {
+        db_identify(db, p.txid);
     }
+}
+
+/* Is the replica behind the log, with nothing on its way that would bring it there? */
+static bool is_left_behind(const struct db *db)
+{
+    return db_is_idle(db) && db->pending_head == NULL && db->applied.txid < db->fsm.txid;
 }
 
 void db_replayed(struct db *db)
 {
     db->strayed |= db->state == DB_IS_GOOD && db_has_strayed(db);
-    if (db->state == DB_IS_SUSPECT && !db->applying) {
+    if (db_may_claim(db, DB_FOR_IDENTIFY)) {
         if (db->applied.checksum == db->fsm.checksum) {
             db_identify(db, db->fsm.txid);
         } else if (db->pending_head == NULL && !db_reset_log(db) && !db_seed(db)) {
             db_undecided(db);
         }
-    } else if (db_reset_log(db)) {
-        return;
-    } else if (db->state == DB_IS_GOOD && !db->applying &&
-               db->writer == NULL && db->pending_head == NULL) {
-        if (db->applied.txid < db->fsm.txid) {
-            db_desync(db, "log compacted");
-        }
+    } else if (!db_reset_log(db) && is_left_behind(db)) {
+        db_desync(db, "log compacted");
     }
 }
 
@@ -647,8 +637,7 @@ void db_moved(struct db *db)
     backup_moved(db);
     upkeep_wal(db);
     db_pump(db);
-    if (db->state == DB_IS_GOOD && db->pending_head == NULL && !db->applying &&
-        db->writer == NULL && db->applied.txid < db->fsm.txid) {
+    if (is_left_behind(db)) {
         db_desync(db, "fell behind"); /* entries were dropped meanwhile */
     }
     db_tell(db);

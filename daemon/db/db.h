@@ -21,8 +21,8 @@
  * daemon and bring the replica forward themselves. What raft commits meanwhile
  * waits in pending; what the replica has by then is skipped when it opens.
  *
- * and beside it `writer`: the local write transaction that has the fence. While
- * there is one, nothing is applied: pending grows. pending is bounded in
+ * In any state the replica has at most one owner (db_owner.h). While that is a
+ * local write transaction, nothing is applied: pending grows. pending is bounded in
  * bytes; beyond that its content is dropped and the replica is DESYNCED, to be
  * brought forward by resync. Loop thread only; the replica itself is the
  * worker's while a job runs. */
@@ -36,6 +36,7 @@
 #include "core/entry.h"
 #include "core/replica.h"
 #include "daemon/base/worker.h"
+#include "daemon/db/db_owner.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/scrub.h"
 #include "daemon/members/peers.h"
@@ -57,7 +58,6 @@ struct node;
 struct txn;
 struct group;
 struct resync;
-struct log_reset;
 struct db_seed;
 
 #define DB_AHEAD "ahead of the log" /* why it is DESYNCED */
@@ -128,14 +128,15 @@ struct db
     char why[96]; /* of DESYNCED: "diverged", "log compacted", … */
     struct replica replica;
     struct worker worker;
-    bool worker_running;
+    enum db_owner owner; /* db_owner.c alone changes these three */
+    unsigned n_readers;
+    bool checkpointing; /* one of the readers is DB_READER_CHECKPOINT */
     struct position applied; /* the loop's copy of replica.position */
     struct db_reached reached;
     uint32_t n_pages, wal_frames;
     struct db_record *pending_head, *pending_tail;
     size_t pending_bytes;
     uint64_t pending_txid; /* newest complete transaction in pending or applied */
-    bool applying; /* an apply job is under way */
     bool applied_open; /* the last record applied was not its transaction's */
     bool resting;      /* to be CLOSED: nothing more is begun */
     uint64_t rest_at;  /* uv_now() since when */
@@ -145,8 +146,6 @@ struct db
                            replica is there and free; 0: txn_give_way was not needed */
     size_t own_records; /* of writer's transaction that raft committed so far */
     struct resync *resync; /* target side, while RESYNCING */
-    unsigned n_views;      /* open replica_views: resync sources, backups */
-    bool checkpointing;
     bool checkpoint_failing; /* logged */
     bool wal_bouncing; /* checkpoint.c: readers are asked to leave the WAL */
     bool wal_is_due;   /* the same: the next write is to begin a new one */
@@ -161,7 +160,6 @@ struct db
     uint32_t served_to;       /* source side: the last target, how often in a row, until when */
     unsigned served;
     uint64_t served_at;
-    struct log_reset *log_reset; /* log_reset.c: under way */
     const char *unfinished; /* OPENING: why the file that is there is waited for */
     struct db_seed *seed; /* seed.c: under way */
     uint64_t part_at; /* uv_now() when the log had a part of what another node
@@ -215,11 +213,12 @@ void db_drop(struct db *db);
  * has replayed its log; at a tick. */
 void db_remove_unknown(struct node *n);
 
-/* Close everything without deleting; node_stop waits for n->n_workers == 0. */
+/* Close everything without deleting. To be called again while the replica has an owner or
+ * readers; node_stop waits for n->n_workers == 0. */
 void db_close(struct db *db);
 
 /* raft committed this record (bytes are copied): it waits for db_pump, unless it belongs to
- * `writer`, which publishes it itself. */
+ * the writer, which publishes it itself. */
 void db_committed(struct db *db, const struct record *rec, const void *bytes,
                   size_t n);
 
@@ -269,8 +268,8 @@ void db_pump(struct db *db);
 /* Called at each tick: open or apply again after a failure. */
 void db_retry(struct db *db);
 
-/* Close the files of a GOOD one that nothing uses, and open them again: they are not
- * what they were. */
+/* Close the files, and open them again: they are not what they were. Does nothing unless
+ * the replica can be claimed for that. */
 void db_reopen(struct db *db);
 
 /* Does another node bring the content of this database, and is not done? Nobody is to

@@ -30,8 +30,7 @@ void db_check_ahead(struct db *db)
     if (db_reset_log(db)) {
         return;
     }
-    if (db->state != DB_IS_GOOD || db->applying || db->writer != NULL ||
-        db->applied.txid <= db->fsm.txid ||
+    if (!db_is_idle(db) || db->applied.txid <= db->fsm.txid ||
         db->applied.txid != db->ahead_txid) {
         db->proven |= n->replayed && db->applied.txid <= db->fsm.txid;
         db->ahead_txid = db->applied.txid;

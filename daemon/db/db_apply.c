@@ -299,7 +299,7 @@ static void apply_done(struct job *job)
     struct db_job *j = (struct db_job *)job;
     struct db *db = j->db;
 
-    db->applying = false;
+    db_done(db, DB_FOR_APPLY);
     db_refresh(db);
     if (!db->dropped && db->state != DB_IS_DROPPED) {
         db->applied_open = j->rc == FLO_OK && ends_open(j->records);
@@ -351,17 +351,15 @@ static struct db_record *take_pending(struct db *db)
 
 static void pump_good(struct db *db)
 {
-    struct db_job *j;
-
     if (awaits_parcel(db)) {
         db->retry_at = now(db) + RETRY_MS; /* or as soon as it is here: parcels.c */
-        return;
+    } else if (db_claim(db, DB_FOR_APPLY)) {
+        struct db_job *j = db_job_new(db, apply_run, apply_done);
+
+        j->records = take_pending(db);
+        j->begins_wal = upkeep_begins_wal(db);
+        worker_post(&db->worker, &j->job);
     }
-    j = db_job_new(db, apply_run, apply_done);
-    j->records = take_pending(db);
-    j->begins_wal = upkeep_begins_wal(db);
-    db->applying = true;
-    worker_post(&db->worker, &j->job);
 }
 
 /* It need not wait for the pages of what does not follow. */
@@ -384,7 +382,7 @@ void db_check_gap(struct db *db)
     bool gap = db->pending_head != NULL ? db->pending_head->txid > have + 1
                                         : db->fsm.txid > have;
 
-    if (db->state != DB_IS_GOOD || db->applying || db->writer != NULL) {
+    if (!db_is_idle(db)) {
         return;
     }
     if (gap) {
@@ -410,7 +408,7 @@ static void identify_done(struct job *job)
     struct db_job *j = (struct db_job *)job;
     struct db *db = j->db;
 
-    db->applying = false;
+    db_done(db, DB_FOR_IDENTIFY);
     db_refresh(db);
     if (!db->dropped && db->state == DB_IS_SUSPECT) {
         if (j->rc == FLO_OK) {
@@ -427,11 +425,12 @@ static void identify_done(struct job *job)
 
 void db_identify(struct db *db, uint64_t txid)
 {
-    struct db_job *j = db_job_new(db, identify_run, identify_done);
+    if (db_claim(db, DB_FOR_IDENTIFY)) {
+        struct db_job *j = db_job_new(db, identify_run, identify_done);
 
-    j->identity = (struct position){txid, db->applied.checksum};
-    db->applying = true;
-    worker_post(&db->worker, &j->job);
+        j->identity = (struct position){txid, db->applied.checksum};
+        worker_post(&db->worker, &j->job);
+    }
 }
 
 /* Look for the content's checksum in the chain; what does not know it was
@@ -457,14 +456,15 @@ static void pump_suspect(struct db *db)
 
 void db_pump(struct db *db)
 {
-    if ((db->resting && !db->applied_open) || db->writer != NULL || db->displaced ||
-        db->applying || db->pending_head == NULL ||
-        now(db) < db->retry_at) {
+    if (db->pending_head == NULL || now(db) < db->retry_at || !db_may_claim(db, DB_FOR_APPLY)) {
+        return;
+    }
+    if (db->resting && !db->applied_open) { /* it only ends the transaction that it has begun */
         return;
     }
     if (db->state == DB_IS_GOOD) {
         pump_good(db);
-    } else if (db->state == DB_IS_SUSPECT) {
+    } else {
         pump_suspect(db);
     }
 }
@@ -510,8 +510,7 @@ static void enqueue(struct db *db, const struct record *rec, const void *bytes,
 /* Does the local replica contradict the chain? */
 static bool diverged(const struct db *db, const struct record *rec)
 {
-    return db->state == DB_IS_GOOD && !db->applying && db->writer == NULL &&
-           contradicts(db->applied, rec);
+    return db_is_idle(db) && contradicts(db->applied, rec);
 }
 
 static void advance(struct db *db, const struct record *rec)
@@ -548,7 +547,7 @@ void db_committed(struct db *db, const struct record *rec, const void *bytes,
                   size_t n)
 {
     bool last = record_is_last(rec);
-    bool own = db->writer != NULL && db->node->hooks->db_is_own(db, rec);
+    bool own = db->owner == DB_FOR_WRITER && db->node->hooks->db_is_own(db, rec);
 
     if (!extends_chain(db, rec)) {
         return;
@@ -599,7 +598,7 @@ void db_learn(struct db *db, const struct record *rec, const void *bytes,
         db_note_outcome(db, rec->txid, rec->commit_id);
     }
     /* Only whole transactions that come next: fragments take raft's way. */
-    if (db->writer == NULL && rec->txid == have + 1 && rec->n_fragments == 1) {
+    if (db->owner != DB_FOR_WRITER && rec->txid == have + 1 && rec->n_fragments == 1) {
         enqueue(db, rec, bytes, n);
     }
 }

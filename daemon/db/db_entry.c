@@ -55,7 +55,7 @@ void db_note_entry(struct db *db)
 {
     struct db_reached *r = &db->reached;
 
-    if (db->state != DB_IS_GOOD || db->applying || db->displaced || db->applied.txid == 0) {
+    if (db->state != DB_IS_GOOD || db_has_job(db) || db->displaced || db->applied.txid == 0) {
         return;
     }
     if (!r->waits && r->txid != db->fsm.txid && follows(db)) {

@@ -1,15 +1,16 @@
 /* What the parts of the database module share:
  *
- *   db.c           its life, its state, who waits for it
- *   db_apply.c     what raft committed, on its way to the replica
- *   db_ahead.c     a replica that has more than the log
- *   db_entry.c     a replica of another history than the log's
- *   log_reset.c     a replica that the log has to follow
- *   db_empty.c     transactions without a page
- *   seed.c     one whose content goes to the others
- *   db_remove.c    whose the files are, and their end
- *   db_restore.c   files that somebody else removed
- *   db_overwritten.c   or wrote to */
+ *   db.c              its life, its state, who waits for it
+ *   db_owner.c        who may use the replica, and when
+ *   db_apply.c        what raft committed, on its way to the replica
+ *   db_ahead.c        a replica that has more than the log
+ *   db_entry.c        a replica of another history than the log's
+ *   log_reset.c       a replica that the log has to follow
+ *   db_empty.c        transactions without a page
+ *   seed.c            a replica whose content goes to the other nodes
+ *   db_remove.c       which database the files belong to, and how they are deleted
+ *   db_restore.c      files that somebody else removed
+ *   db_overwritten.c  files that somebody else wrote to */
 #ifndef FLOTILLA_DB_IMPL_H
 #define FLOTILLA_DB_IMPL_H
 
@@ -76,6 +77,9 @@ void db_seed_end(struct db *db);
 /* A database without files, which opens none. */
 int db_new(struct node *n, const char *name, struct db **out);
 
+/* OPENING, with the files closed: open them, now or at a later tick. */
+void db_open(struct db *db);
+
 /* On the worker, in this job: open the files, if they are this database's. FLO_EXISTS: they
  * are of a later one of its name, which raft's log will come to. */
 int db_open_files(struct db *db, const struct db_job *j);
@@ -106,7 +110,7 @@ void db_undecided(struct db *db);
 /* A DESYNCED one that somebody changed waits, too, if there is no good copy any more. */
 void db_reconsider(struct db *db);
 
-/* The suspect content is that of txid. */
+/* The suspect content is that of txid. Does nothing unless the replica can be claimed for that. */
 void db_identify(struct db *db, uint64_t txid);
 
 #endif

@@ -99,7 +99,7 @@ static void let_go_done(struct job *job)
 
     db->copied = rc == FLO_OK && j->copied;
     free(j);
-    db->applying = false;
+    db_done(db, DB_FOR_LET_GO);
     if (db->state != DB_IS_OPENING) {
         return;
     }
@@ -113,7 +113,7 @@ static void let_go_done(struct job *job)
     if (db->replica.impl != NULL) {
         db_moved(db);
     } else {
-        db_reopen(db);
+        db_open(db);
     }
 }
 
@@ -141,13 +141,11 @@ static void hide_done(struct job *job)
 
 void db_await_writer(struct db *db)
 {
-    if (db->looking || db->applying || now(db) < db->look_at) {
+    if (db->looking || db_has_job(db) || now(db) < db->look_at) {
         return;
     }
     db->look_at = now(db) + LOOK_MS;
-    if (now(db) - db->written_at >= QUIET_MS && db->writer == NULL && !db->checkpointing &&
-        db->n_views == 0) {
-        db->applying = true;
+    if (now(db) - db->written_at >= QUIET_MS && db_claim(db, DB_FOR_LET_GO)) {
         worker_post(&db->worker, &db_job_new(db, let_go_run, let_go_done)->job);
     } else {
         db->looking = true;

@@ -164,7 +164,7 @@ void db_remove_files(struct db *db, bool open)
 {
     struct db_job *j;
 
-    if (!db->leaving || db->removing || !db->worker_running ||
+    if (!db->leaving || db->removing || db->owner == DB_FOR_END ||
         now(db) < db->retry_at) {
         return;
     }

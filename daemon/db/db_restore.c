@@ -62,7 +62,7 @@ static void restore_done(struct job *job)
     struct db *db = j->db;
     int rc = j->rc;
 
-    db->applying = false;
+    db_done(db, DB_FOR_RESTORE);
     if (j->kept[0] != '\0') {
         log_warn("database_kept", "db=%s file=%s hint=%s", db->name, j->kept,
                  log_quote("somebody put another file in the place of this database: "
@@ -88,9 +88,7 @@ static void restore_done(struct job *job)
 
 static void restore(struct db *db)
 {
-    if (!db->applying && db->writer == NULL && !db->checkpointing &&
-        db->n_views == 0 && db->resync == NULL) {
-        db->applying = true;
+    if (db_claim(db, DB_FOR_RESTORE)) {
         worker_post(&db->worker, &db_job_new(db, restore_run, restore_done)->job);
     }
 }

@@ -54,7 +54,7 @@ static void opened(struct job *job)
     h->busy = false;
     h->open = h->rc == FLO_OK;
     if (!h->open) {
-        h->db->n_views--;
+        db_read_end(h->db, DB_READER_VIEW);
     }
     h->done(h);
 }
@@ -64,7 +64,7 @@ void held_view_open(struct held_view *h, struct db *db, uint32_t n_hashes,
 {
     h->db = db;
     h->n_hashes = n_hashes;
-    db->n_views++;
+    db_read_begin(db, DB_READER_VIEW);
     post(h, &db->worker, open_work, opened, done);
 }
 
@@ -113,7 +113,7 @@ static void closed(struct job *job)
 
     h->busy = false;
     h->open = false;
-    h->db->n_views--;
+    db_read_end(h->db, DB_READER_VIEW);
     h->done(h);
 }
 

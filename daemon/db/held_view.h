@@ -1,6 +1,6 @@
 /* A view of a replica that somebody reads over many steps: a backup, or the source of a
  * resync. The database's worker opens it; it is read and closed in the background, one
- * job at a time. db->n_views is counted from before it is opened until after it is
+ * job at a time. It is a reader (db_owner.h) from before it is opened until after it is
  * closed, so the database cannot go away meanwhile.
  *
  * Loop thread, except held_view_page. Zeros are one that is not open. */

@@ -46,7 +46,7 @@ struct log_reset
 {
     struct job job;
     struct peer_request ask;
-    struct db *db; /* stays: this counts as a view */
+    struct db *db; /* stays: this is a reader */
     const char *why;
     struct position end;
     uint64_t txid; /* proposed */
@@ -72,8 +72,7 @@ static void finish(struct log_reset *a, int rc)
         db->adopt_until = 0;
     }
     db->resync_after = uv_now(db->node->loop) + (rc != FLO_OK ? RETRY_MS : 0);
-    db->log_reset = NULL;
-    db->n_views--;
+    db_read_end(db, DB_READER_VIEW);
     free(a);
 }
 
@@ -121,7 +120,7 @@ static void sync_done(struct job *job)
     struct log_reset *a = (struct log_reset *)job;
     struct db *db = a->db;
 
-    db->applying = false;
+    db_done(db, DB_FOR_LOG_RESET);
     if (a->rc == FLO_OK && db->state != DB_IS_DROPPED &&
         db->fsm.txid < a->end.txid) {
         go_on(a);
@@ -135,6 +134,7 @@ static void start(struct db *db, uint64_t txid, const char *why)
     struct log_reset *a = calloc(1, sizeof *a);
 
     if (a == NULL) {
+        db_done(db, DB_FOR_LOG_RESET);
         return;
     }
     a->db = db;
@@ -142,9 +142,7 @@ static void start(struct db *db, uint64_t txid, const char *why)
     a->end = (struct position){txid, db->applied.checksum};
     a->job.run = sync_run;
     a->job.done = sync_done;
-    db->log_reset = a;
-    db->n_views++;
-    db->applying = true;
+    db_read_begin(db, DB_READER_VIEW); /* also keeps a second reset from starting */
     worker_post(&db->worker, &a->job);
 }
 
@@ -208,9 +206,8 @@ bool db_reset_log(struct db *db)
                           ? reason(db)
                           : NULL;
 
-    if (why != NULL && !db->applying && db->writer == NULL &&
-        db->pending_head == NULL && db->log_reset == NULL && !db->checkpointing &&
-        db->n_views == 0 && n->view.ready && uv_now(n->loop) >= db->resync_after) {
+    if (why != NULL && n->view.ready && uv_now(n->loop) >= db->resync_after &&
+        db_claim(db, DB_FOR_LOG_RESET)) {
         start(db, ahead ? db->applied.txid : db->fsm.txid + 1, why);
     }
     return why != NULL;
@@ -256,8 +253,7 @@ void db_reconsider(struct db *db)
 {
     struct db_copies c;
 
-    if (db->resync != NULL || db->applying || db->writer != NULL ||
-        db->replica.state != REPLICA_SUSPECT ||
+    if (db->owner != DB_NOBODY || db->replica.state != REPLICA_SUSPECT ||
         db->replica.position.txid != 0 || /* not hashed since */
         !db->node->view.ready ||
         uv_now(db->node->loop) < db->resync_after) {

@@ -192,9 +192,7 @@ static struct adopt_file merge(struct new_files *a, const struct found *f)
 /* Known to be empty, with a file of 0 bytes; and somebody wrote to that. */
 static void look_at_known(struct db *db)
 {
-    if (db->node->settings.adopt && db->state == DB_IS_GOOD &&
-        db->applied.txid == 0 && !db->applying &&
-        db->writer == NULL && db->n_views == 0 && !db->checkpointing &&
+    if (db->node->settings.adopt && db->applied.txid == 0 && db_may_claim(db, DB_FOR_REOPEN) &&
         replica_is_overtaken(&db->replica)) {
         db_reopen(db);
     }

@@ -1,7 +1,7 @@
 /* What the parts of bringing a parcel to the others share:
  *
- *   parcel_replicate.c        who has it, and when that is enough
- *   parcel_send.c   its pieces, to one member */
+ *   parcel_replicate.c  who has it, and when that is enough
+ *   parcel_send.c       its pieces, to one member */
 #ifndef FLOTILLA_PARCEL_REPLICATE_IMPL_H
 #define FLOTILLA_PARCEL_REPLICATE_IMPL_H
 

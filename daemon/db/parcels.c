@@ -374,7 +374,7 @@ static void delete_done(struct job *job)
     k->n_jobs--;
     k->deleting = false;
     if (k->synced_db != NULL) {
-        k->synced_db->n_views--;
+        db_read_end(k->synced_db, DB_READER_SYNC);
         k->synced_db = NULL;
     }
     if (k->rc != FLO_OK && k->of->running) {
@@ -394,7 +394,7 @@ static void delete(struct kept_parcel *k, struct db *db)
 {
     k->synced_db = db;
     if (db != NULL) {
-        db->n_views++;
+        db_read_begin(db, DB_READER_SYNC);
     }
     k->n_jobs++;
     k->deleting = true;
@@ -427,10 +427,11 @@ static void look(struct kept_parcel *k)
     } else if (!n->replayed || replication_is_reading(n, k->db, k->commit_id)) {
         k->heard_at = now(k->of);
     } else if (db->fsm.txid >= k->txid) {
-        if (db->state == DB_IS_GOOD && db->applied.txid >= k->txid && !db->checkpointing) {
+        if (db->applied.txid >= k->txid && db_may_read(db, DB_READER_SYNC)) {
             delete(k, db);
         }
-    } else if (now(k->of) - k->heard_at > SILENT_MS && n->view.ready && db->writer == NULL) {
+    } else if (now(k->of) - k->heard_at > SILENT_MS && n->view.ready &&
+               db->owner != DB_FOR_WRITER) {
         decide(k, db);
     }
 }

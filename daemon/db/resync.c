@@ -124,6 +124,7 @@ static struct resync *detach(struct resync *rs)
 {
     assert(rs->n_jobs == 0);
     rs->db->resync = NULL;
+    db_done(rs->db, DB_FOR_RESYNC);
     free(rs->hashes);
     rs->hashes = NULL;
     return rs;
@@ -542,6 +543,7 @@ static void start(struct db *db, uint32_t source)
     struct resync *rs = calloc(1, sizeof *rs);
 
     if (rs == NULL) {
+        db_done(db, DB_FOR_RESYNC);
         db->resync_after = now(db->node) + RESYNC_RETRY_MS;
         return;
     }
@@ -567,13 +569,9 @@ static void start(struct db *db, uint32_t source)
     worker_post(&db->worker, &rs->job);
 }
 
-/* Nothing may use the replica but the resync: no writer, no job, no background
- * job, no view (begin may make the files anew). */
 static bool startable(const struct db *db)
 {
-    return db->state == DB_IS_DESYNCED && !db->dropped && db->resync == NULL &&
-           db->writer == NULL && !db->applying && !db->checkpointing &&
-           db->n_views == 0 && upkeep_has_room(db->node->upkeep) &&
+    return db_may_claim(db, DB_FOR_RESYNC) && upkeep_has_room(db->node->upkeep) &&
            now(db->node) >= db->resync_after;
 }
 
@@ -607,7 +605,7 @@ void resync_tick(struct node *n)
         } else if (startable(db) && !n->closing && !n->exits &&
                    count_targets(n) < RESYNC_TARGETS_MAX) {
             uint32_t source = resync_pick_source(db);
-            if (source != 0) {
+            if (source != 0 && db_claim(db, DB_FOR_RESYNC)) {
                 start(db, source);
             }
         }

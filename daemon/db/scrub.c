@@ -15,7 +15,7 @@
  * The rate is paid afterwards: each batch takes from the credit, which grows
  * with time, up to a tenth of a second's worth. A checkpoint, an fsync for
  * raft's snapshot or a resync of the same database goes first, because nothing
- * is started while anything counts as a view of it; and of those that come while
+ * is started while it has any other reader; and of those that come while
  * a view is open, all but a short batch is in front of nobody. An open view
  * keeps the WAL from being started over; so a view whose turn in the background
  * would come after a checkpoint of its own database is closed unread.
@@ -106,7 +106,7 @@ static void post(struct scrub *s, struct worker *w, void (*run)(struct job *),
 
 static void release(struct scrub *s)
 {
-    s->db->n_views--;
+    db_read_end(s->db, DB_READER_PAGE_CHECK);
     s->db = NULL;
 }
 
@@ -243,8 +243,7 @@ static void open_done(struct job *job)
     if (s->rc != FLO_OK) {
         open_failed(s);
         release(s);
-    } else if (s->db->state == DB_IS_GOOD && !s->db->checkpointing &&
-               !s->node->closing) {
+    } else if (db_may_read(s->db, DB_READER_PAGE_CHECK) && !s->node->closing) {
         post(s, &s->node->background, read_run, read_done);
     } else {
         post(s, &s->db->worker, close_run, close_done);
@@ -265,9 +264,10 @@ static void earn(struct scrub *s)
     }
 }
 
+/* All other readers go first. */
 static bool startable(const struct scrub *s, const struct db *db)
 {
-    return db->state == DB_IS_GOOD && !db->checkpointing && db->n_views == 0 &&
+    return db_may_read(db, DB_READER_PAGE_CHECK) && db->n_readers == 0 &&
            now(s) >= db->scrub.due_at;
 }
 
@@ -299,7 +299,7 @@ static void start(struct scrub *s)
         return;
     }
     s->db = db;
-    db->n_views++;
+    db_read_begin(db, DB_READER_PAGE_CHECK);
     s->first = s->at = db->scrub.done + 1;
     s->bytes = 0;
     s->corrupt = 0;

@@ -38,7 +38,7 @@ struct scrub
     int64_t credit;     /* bytes that may be read now, times 1000 */
     uint64_t credit_at; /* uv_now(): when it was last brought up to date */
 
-    struct db *db; /* whose batch is under way, or NULL; n_views keeps it */
+    struct db *db; /* whose batch is under way, or NULL; as a reader */
     struct job job;
 
     /* The job's, while db is not NULL. */

@@ -137,7 +137,7 @@ static void make_done(struct job *job)
     struct db *db = b->db;
 
     b->making = false;
-    db->applying = false;
+    db_done(db, DB_FOR_SEED);
     db_refresh(db);
     if (b->over) {
         txn_builder_close(&b->part);
@@ -156,14 +156,12 @@ static void make_done(struct job *job)
 
 /* ---- From part to part --------------------------------------------------------------- */
 
-/* The replica is free, and the log has not all of it. */
+/* The log has not all of it, and the next part is due. */
 static bool may_make(const struct db_seed *b)
 {
     const struct db *db = b->db;
 
-    return !b->making && !b->proposal.active && !db->applying &&
-           db->pending_head == NULL && db->state == DB_IS_SUSPECT &&
-           b->at.checksum != db->applied.checksum &&
+    return !b->proposal.active && b->at.checksum != db->applied.checksum &&
            now(db) >= b->quiet_until && !db_is_coming(db) &&
            (!b->synced || may_propose(b)); /* the first tells whose content it is */
 }
@@ -172,7 +170,7 @@ static void go_on(struct db_seed *b)
 {
     struct db *db = b->db;
 
-    if (!may_make(b)) {
+    if (!may_make(b) || !db_claim(db, DB_FOR_SEED)) {
         return; /* the next tick looks again */
     }
     if (b->at.txid < db->fsm.txid || b->at.txid == 0) {
@@ -180,7 +178,6 @@ static void go_on(struct db_seed *b)
         b->n_pages = db->fsm_pages;
     }
     b->making = true;
-    db->applying = true;
     b->job.run = make_run;
     b->job.done = make_done;
     worker_post(&db->worker, &b->job);

@@ -2,14 +2,12 @@
  * asks each part whether there is something to do:
  *
  *   disk_space.c  free space; leadership goes to where there is some
- *   compaction.c   when raft compacts its log, and fsyncs before it does
- *   checkpoint.c   checkpoints, and starting WALs over
+ *   compaction.c  when raft compacts its log, and fsyncs before it does
+ *   checkpoint.c  checkpoints, and starting WALs over
  *
  * What is slow runs on the node's background worker, one job at a time, or on
- * a replica's own. A background job on a replica counts as a view
- * (db->n_views), which keeps the database from being closed, and as
- * checkpointing where it must exclude others of its kind; a job on the
- * replica's worker as applying.
+ * a replica's own. A background job is a reader of its replica, and a job of the
+ * replica's worker is its owner (db_owner.h).
  *
  * Failure modes: none here; each part names its own. All of them are tried
  * again by a later tick. While the node closes nothing new is started. */

@@ -76,7 +76,7 @@ void commit_next(struct db *db)
 
 bool is_current(const struct db *db)
 {
-    return db->state == DB_IS_GOOD && !db->applying && db->pending_head == NULL &&
+    return db_is_idle(db) && db->pending_head == NULL &&
            db->applied.txid == db->fsm.txid;
 }
 

@@ -49,6 +49,8 @@ void end_db(struct db *db)
 {
     db_close(db);
     run_all(db);
+    db_close(db); /* as the next tick does, if a job was the owner */
+    run_all(db);
     assert_non_null(db->worker.close_cb);
     db->worker.close_cb(&db->worker);
 }

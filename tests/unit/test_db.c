@@ -40,7 +40,7 @@ static void test_snapshot_during_apply(void **state)
     struct fixture *f = *state;
 
     commit_first(f->db);
-    assert_true(f->db->applying);
+    assert_int_equal(f->db->owner, DB_FOR_APPLY);
     db_restored(f->db, (struct position){5, 0x1234}, 1, 4096);
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_DESYNCED);
@@ -256,7 +256,7 @@ static void test_resync_to_an_earlier_transaction(void **state)
     db_moved(f->db);
     assert_true(is_current(f->db));
     commit_next(f->db);
-    assert_true(f->db->applying);
+    assert_int_equal(f->db->owner, DB_FOR_APPLY);
 }
 
 /* Another node is there, in this state of health. */
@@ -312,7 +312,7 @@ static void test_slow_backup(void **state)
                                   &woken, &b),
                      FLO_OK);
     run_all(f->db);
-    assert_int_equal(f->db->n_views, 1);
+    assert_int_equal(f->db->n_readers, 1);
     woken = 0;
     f->loop.time += VIEW_GRACE_MS + 1;
     backup_tick(f->n);
@@ -322,7 +322,7 @@ static void test_slow_backup(void **state)
     assert_int_equal(woken, 1);
     assert_int_equal(backup_read(b, &woken, 1), -1);
     assert_true(fake_worker_run(&f->n->background) && fake_worker_end(&f->n->background));
-    assert_int_equal(f->db->n_views, 0);
+    assert_int_equal(f->db->n_readers, 0);
     backup_end(b);
 }
 

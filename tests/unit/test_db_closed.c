@@ -115,13 +115,13 @@ static void test_rest_waits_for_users(void **state)
 
     commit_first(f->db);
     run_all(f->db);
-    f->db->n_views++;
+    db_read_begin(f->db, DB_READER_VIEW);
     db_rest(f->db);
     commit_next(f->db);
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_GOOD);
     assert_int_equal(f->db->applied.txid, 1);
-    f->db->n_views--;
+    db_read_end(f->db, DB_READER_VIEW);
     close_files(f->db);
     open_files(f->db);
     assert_int_equal(f->db->applied.txid, 2);

@@ -140,9 +140,11 @@ static void test_given_up_in_the_middle(void **state)
     run_all(f->db);
     make_long(f->db, f->db->fsm, &pages.builder);
     t.commit_id = pages.builder.head.commit_id;
+    assert_true(db_claim(f->db, DB_FOR_WRITER));
     f->db->writer = &t;
     commit_part(f->db, &pages.builder, 0);
     f->db->writer = NULL;
+    db_done(f->db, DB_FOR_WRITER);
     db_given_up(f->db, &pages.builder);
     run_all(f->db);
     assert_int_equal(f->db->applied.txid, 1);

@@ -12,7 +12,7 @@
  * of a kind vanish or are damaged; a byte of a database file is changed; a
  * database is closed after exactly k steps. What the fakes check by themselves:
  * the window, the sizes of messages, that a source's view is open only while
- * n_views says so.
+ * n_readers says so.
  *
  * Prints its seed; FLOTILLA_SEED=n replays. */
 #include <setjmp.h>
@@ -397,7 +397,7 @@ static bool all_idle(void)
     bool idle = possible() == 0;
 
     for (uint32_t id = 1; id <= NODES; id++) {
-        idle = idle && resync_idle(&w->host[id].node) && w->db[id].n_views == 0 &&
+        idle = idle && resync_idle(&w->host[id].node) && w->db[id].n_readers == 0 &&
                w->db[id].resync == NULL;
     }
     return idle;
@@ -1058,31 +1058,25 @@ static void never_backwards(void **state)
     assert_int_equal(newest(2)->source, 3);
 }
 
-/* While a transaction, a job, a checkpoint or a view uses the replica, a resync
+/* While a transaction, a job or a reader uses the replica, a resync
  * waits for it. */
 static void waits_for_the_replica(void **state)
 {
-    struct txn *writer = (struct txn *)w;
     struct db *db = &w->db[2];
 
     (void)state;
     one_diverged(20);
-    db->writer = writer;
+    db->owner = DB_FOR_WRITER; /* since before it was desynced */
     tick(20);
     assert_int_equal(db->state, DB_IS_DESYNCED);
-    db->writer = NULL;
-    db->applying = true;
+    db->owner = DB_FOR_APPLY;
     tick(20);
     assert_int_equal(db->state, DB_IS_DESYNCED);
-    db->applying = false;
-    db->checkpointing = true;
+    db_done(db, DB_FOR_APPLY);
+    db_read_begin(db, DB_READER_VIEW);
     tick(20);
     assert_int_equal(db->state, DB_IS_DESYNCED);
-    db->checkpointing = false;
-    db->n_views = 1;
-    tick(20);
-    assert_int_equal(db->state, DB_IS_DESYNCED);
-    db->n_views = 0;
+    db_read_end(db, DB_READER_VIEW);
     tick(20);
     assert_int_equal(db->state, DB_IS_RESYNCING);
 }
@@ -1408,7 +1402,7 @@ static void scrub_closed_at_each_step(void **state)
         scrubbed(4096, 150);
         tick(1000);
         run_steps(k);
-        in_the_middle += w->db[1].n_views > 0 ? 1 : 0;
+        in_the_middle += w->db[1].n_readers > 0 ? 1 : 0;
         resync_db_close(&w->db[1]);
         w->db[1].state = DB_IS_DROPPED;
         w->db[1].dropped = true;
@@ -1479,7 +1473,7 @@ static void stalled_target(void **state)
         step();
     }
     run_steps(100);
-    assert_true(w->db[1].n_views > 0);
+    assert_true(w->db[1].n_readers > 0);
     w->in_flight = 0;
     tick(RESYNC_STALL_MS);
     run_until(settled);
