@@ -42,6 +42,9 @@ static int open_work(struct held_view *h)
     char path[sizeof settings->dir + DB_NAME_MAX + 8];
     struct stat s;
 
+    if (h->db->replica.impl == NULL) {
+        return FLO_DESYNCED; /* the job before this one has closed the files */
+    }
     snprintf(path, sizeof path, "%s/%s.db", settings->dir, h->db->name);
     h->mode = stat(path, &s) == 0 ? s.st_mode & 0777 : 0;
     return replica_view_open_part(&h->db->replica, 1, h->n_hashes, &h->view);

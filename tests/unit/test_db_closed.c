@@ -9,6 +9,7 @@
 
 #include "core/error.h"
 #include "core/replica.h"
+#include "daemon/db/held_view.h"
 #include "tests/unit/commits.h"
 
 /* A closed replica lets the files go: somebody else can open them. */
@@ -127,6 +128,26 @@ static void test_rest_waits_for_users(void **state)
     assert_int_equal(f->db->applied.txid, 2);
 }
 
+static void view_opened(struct held_view *h)
+{
+    (void)h;
+}
+
+/* The last hashes of a resync may reach its source just after that has closed the files. */
+static void test_no_view_while_closed(void **state)
+{
+    struct fixture *f = *state;
+    struct held_view h = {0};
+
+    commit_first(f->db);
+    run_all(f->db);
+    close_files(f->db);
+    held_view_open(&h, f->db, UINT32_MAX, view_opened);
+    run_all(f->db);
+    assert_int_equal(h.rc, FLO_DESYNCED);
+    assert_int_equal(f->db->n_readers, 0);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -137,6 +158,7 @@ int main(void)
         T(test_bounded_while_closed),
         T(test_snapshot_while_closed),
         T(test_rest_waits_for_users),
+        T(test_no_view_while_closed),
     };
 #undef T
 
