@@ -57,7 +57,7 @@ int __wrap_fsync(int fd);
 int __wrap_unlink(const char *path);
 int __wrap_stat(const char *path, struct stat *st);
 int __wrap_statvfs(const char *path, struct statvfs *st);
-int __wrap_leader_link_members(struct guest *g);
+int __wrap_leader_link_members(struct leader_link *g);
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now);
 bool __wrap_session_permits(struct session *s, const struct wire_msg *m);
 void __wrap__exit(int code);
@@ -268,7 +268,7 @@ int __wrap_stat(const char *path, struct stat *st)
 
 /* Clients here do not stand in for a daemon that is away: the links of guests
  * are TCP, which this model has between daemons only. */
-int __wrap_leader_link_members(struct guest *g)
+int __wrap_leader_link_members(struct leader_link *g)
 {
     (void)g;
     return FLO_NOTFOUND;
