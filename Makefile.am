@@ -49,6 +49,7 @@ core_libcore_a_SOURCES = \
     core/replica_append.c core/replica_apply.c core/replica_attach.c \
     core/replica_seed.c \
     core/replica_checkpoint.c core/replica_make.c \
+    core/commit_rules.c core/commit_rules.h \
     core/replica_client.c core/replica_collect.c core/replica_files.c \
     core/replica_keep.c \
     core/replica_pending.c core/this_process.c core/this_process.h \
@@ -87,7 +88,7 @@ extension_sources = \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
     ext/functions.c \
     ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
-    ext/index.c ext/index.h ext/group_commit.c ext/failover_pending.c ext/turn.c ext/turn.h \
+    ext/index.c ext/index.h ext/group_commit.c ext/turn.c ext/turn.h \
     ext/file_mutex.c ext/join.c \
     ext/lock.c ext/lock_impl.h \
     ext/lock_attempt.c ext/lock_read.c ext/lock_reserve.c \
@@ -206,21 +207,18 @@ daemon_libdaemon_a_SOURCES = \
     daemon/kv/kv_value.c daemon/kv/kv_value.h \
     daemon/kv/kv_wire.c daemon/kv/kv_wire.h \
     daemon/kv/kv_worker.c daemon/kv/kv_worker.h daemon/kv/kv_write.c \
-    daemon/clients/activity.c daemon/clients/activity.h \
+    daemon/writers/activity.c daemon/writers/activity.h \
+    daemon/writers/commit.c daemon/writers/commit_parcel.c \
+    daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
+    daemon/writers/lease_renew.c daemon/writers/loan.c \
+    daemon/writers/turn.c daemon/writers/turn.h \
     daemon/clients/drain.c daemon/clients/drain.h \
     daemon/clients/node_status.c daemon/clients/node_status.h \
     daemon/clients/session.c daemon/clients/session.h \
     daemon/clients/session_access.c \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \
     daemon/clients/session_ops.c \
-    daemon/clients/group.c daemon/clients/group.h \
-    daemon/clients/group_commit.c daemon/clients/group_impl.h \
-    daemon/clients/session_tables.c daemon/clients/txn.c daemon/clients/txn.h \
-    daemon/clients/txn_commit.c daemon/clients/txn_impl.h \
-    daemon/clients/txn_parcel.c \
-    daemon/clients/txn_lock.c daemon/clients/txn_renew.c \
-    daemon/clients/txn_takeback.c \
-    daemon/clients/waiting.c daemon/clients/waiting.h \
+    daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c \
@@ -458,7 +456,9 @@ UNIT_TESTS = \
     tests/unit/test_journal \
     tests/unit/test_keep \
     tests/unit/test_kv \
+    tests/unit/test_commit_rules \
     tests/unit/test_leader \
+    tests/unit/test_lease \
     tests/unit/test_link \
     tests/unit/test_lockq \
     tests/unit/test_replica_xattr \
@@ -587,6 +587,7 @@ tests_unit_test_db_files_SOURCES = tests/unit/test_db_files.c $(db_fixture)
 tests_unit_test_db_parts_SOURCES = tests/unit/test_db_parts.c $(db_fixture)
 tests_unit_test_db_ring_SOURCES = tests/unit/test_db_ring.c $(db_fixture)
 tests_unit_test_leader_SOURCES = tests/unit/test_leader.c $(node_fixture)
+tests_unit_test_lease_SOURCES = tests/unit/test_lease.c $(db_fixture)
 tests_unit_test_resync_SOURCES = tests/unit/test_resync.c \
     tests/unit/fake_worker.c tests/unit/fake_worker.h
 tests_unit_test_parcel_replicate_SOURCES = tests/unit/test_parcel_replicate.c \
@@ -698,6 +699,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_sql.py \
     tests/cluster/test_roles.py \
     tests/cluster/test_group.py \
+    tests/cluster/test_pipeline.py \
     tests/cluster/test_adopt.py \
     tests/cluster/test_clients.py \
     tests/cluster/test_corruption.py \

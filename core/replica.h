@@ -39,6 +39,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "core/commit_rules.h"
 #include "core/entry.h"
 #include "core/position.h"
 #include "core/txn_builder.h"
@@ -222,7 +223,7 @@ bool replica_has_long_tail(const struct replica *r);
 
 /* Read the frames (mxFrame, last_frame] that the client wrote; the last one's
  * 24-byte header is in `header` because it is not in the file yet; NULL: the
- * transaction was left, see below, and its id is in the file. Builds the
+ * transaction is pending, see below, and its id is in the file. Builds the
  * records of txid position.txid + 1 with the given origin and commit_id, one
  * image per page (last frame wins), all page hashes and the checksum after.
  * Works while the fence is away; changes nothing. b is initialised here and
@@ -241,33 +242,37 @@ int replica_collect(struct replica *r, uint32_t last_frame, uint32_t n_pages,
  * stays in memory. dir: the node's directory, borrowed; NULL: it gets no name. */
 void replica_use_parcel(struct replica *r, struct parcel *parcel, const char *dir);
 
-/* ---- Transactions that clients have left -------------------------------------------
- * A client may leave it to us to publish what it has written, so that the next one can
- * write behind it meanwhile. The header of its last frame is in the file then, with a commit
- * id where the salt belongs: no recovery takes it for committed. All else is as SQLite wrote
- * it, and the frames are in the wal-index, behind the published ones. */
-
-#define REPLICA_PENDING_MAX 64 /* that are committed together */
+/* ---- Pending transactions ------------------------------------------------------------
+ * A client may let somebody else publish what it has written, so that the next one can write
+ * behind it meanwhile. The header of its last frame is in the file then, with a commit id where
+ * the salt belongs: no recovery takes it for committed. All else is as SQLite wrote it, and the
+ * frames are in the wal-index, behind the published ones. */
 
 struct baton;
+struct sqlite3_file;
 
 struct replica_pending
 {
-    uint64_t txid, commit_id;
-    uint32_t last_frame;
+    struct commit_batch batch;
+    uint32_t last_frames[COMMIT_BATCH_MAX];
 };
 
-/* Read what was left behind the last commit, up to the transaction that ends with this
- * frame: *last. The records in b are those of all of them, of which the first has all pages,
- * and the others none. Else as replica_collect. */
+/* Read the pending transactions up to the one that ends with this frame. The records in b are
+ * those of all of them: the first has all pages, and the others none. batch says which they are;
+ * it is empty after an error. Else as replica_collect. */
 int replica_collect_pending(struct replica *r, uint32_t last_frame, uint32_t origin,
-                         uint64_t max_bytes, struct txn_builder *b, struct replica_pending *last);
+                            uint64_t max_bytes, struct txn_builder *b, struct commit_batch *batch);
 
 /* They are committed: publish them, while others may write behind them. */
 int replica_publish_pending(struct replica *r);
 
+/* For a client, through its own files: do the frames (before, last] change the schema? True also
+ * if they cannot be read. */
+bool replica_changes_schema(struct sqlite3_file *db, struct sqlite3_file *wal, uint32_t page_size,
+                            uint32_t before, uint32_t last);
+
 /* The baton in the fence; NULL: there is none. Whoever opens it to several clients stops them
- * before the fence is taken back: nobody else writes then, and what was left stays. FLO_BUSY:
+ * before the fence is taken back: nobody else writes then, and what is pending stays. FLO_BUSY:
  * one of them is writing. */
 struct baton *replica_baton(const struct replica *r);
 int replica_stop_clients(struct replica *r);
@@ -275,16 +280,16 @@ int replica_stop_clients(struct replica *r);
 /* As fence_client_writes. From any thread, while the fence is given away. */
 bool replica_client_writes(const struct replica *r);
 
-/* They will not be: nobody finds them any more. Somebody may still be writing behind them. */
+/* The pending transactions will not be committed: nobody finds them any more. Somebody may still
+ * be writing behind them. */
 int replica_forget_pending(struct replica *r);
 
-/* Those that are in the WAL, whoever wrote them: REPLICA_PENDING_MAX at most. FLO_NOTFOUND. */
-int replica_find_pending(struct replica *r, struct replica_pending *left, unsigned *n);
+/* Those that are in the WAL, whoever wrote them: as many as a batch has room for. FLO_NOTFOUND. */
+int replica_find_pending(struct replica *r, struct replica_pending *found);
 
-/* Has the client published the transaction in b, which was collected from it? It
- * does that only when it knows that it is committed. The fence is ours again. b NULL: the
- * one that it asked for last, though replica_collect failed. */
-bool replica_is_published(struct replica *r, const struct txn_builder *b);
+/* Has the client published the transaction that replica_collect was last called for, whatever that
+ * said? It does so only when it knows that it is committed. The fence is ours again. */
+bool replica_is_published(struct replica *r);
 
 /* The transaction in b was committed by raft, and the fence is ours again:
  * record it if the client published it, else apply it from the records.

@@ -48,11 +48,11 @@ static int find_published(struct replica *r, const struct txn_builder *b,
     return replica_find_published(r, h);
 }
 
-bool replica_is_published(struct replica *r, const struct txn_builder *b)
+bool replica_is_published(struct replica *r)
 {
     struct wal_index_hdr h;
 
-    return r->has_fence && find_published(r, b, &h) == FLO_OK;
+    return r->has_fence && replica_find_published(r, &h) == FLO_OK;
 }
 
 /* Pages that the transaction defines as zero and the client has no frame for:
@@ -66,7 +66,7 @@ static int fill_holes(struct replica *r)
     if (c->holes.n == 0) {
         return FLO_OK;
     }
-    if (c->n_left > 0) {
+    if (c->pending.batch.n > 0) {
         return FLO_BUSY; /* somebody may be writing there */
     }
     rc = append_begin(r);
@@ -97,7 +97,7 @@ int replica_adopt(struct replica *r, struct wal_index_hdr *h)
     struct collected *c = &im->col;
     struct position p = {.txid = c->txid, .checksum = c->after};
     /* A client that publishes it may still have changed them since. */
-    int rc = c->n_left == 0 || c->unfinished ? replica_mend(r, c->first_frame, h) : FLO_OK;
+    int rc = c->pending.batch.n == 0 || c->unfinished ? replica_mend(r, c->first_frame, h) : FLO_OK;
 
     if (rc != FLO_OK) {
         return rc; /* asked again, or the replica is repaired by resync */

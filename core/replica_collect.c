@@ -81,18 +81,18 @@ static int load_frame(struct replica *r, uint32_t frame, const uint8_t *header,
     return rc;
 }
 
-/* Is it one of a transaction that ends where the client said? Of those that were left, each
+/* Is it one of a transaction that ends where the client said? A pending transaction
  * ends with a commit id instead of the salt. */
 static bool frame_fits(struct collected *c, uint32_t frame, const struct wal_frame *f,
-                       bool were_left)
+                       bool are_pending)
 {
     bool last = frame == c->last_frame;
 
-    if (f->commit != (last ? c->n_pages : were_left ? f->commit : 0)) {
+    if (f->commit != (last ? c->n_pages : are_pending ? f->commit : 0)) {
         return false;
     }
-    if (were_left && f->commit != 0) {
-        return replica_note_pending(c, frame, f);
+    if (are_pending && f->commit != 0) {
+        return replica_note_pending(&c->pending, frame, f);
     }
     c->unfinished |= memcmp(f->salt, c->salt, sizeof f->salt) != 0;
     return frame_plausible(f, c->salt);
@@ -307,7 +307,7 @@ static int build(struct replica *r, struct frame_ref *refs, struct run *run, uin
     }
     if (rc == FLO_OK && !r->impl->beside) {
         c->after = sum;
-        c->txid += c->n_left > 0 ? c->n_left - 1 : 0;
+        c->txid += c->pending.batch.n > 0 ? c->pending.batch.n - 1 : 0;
         store_collected(r);
         c->valid = true;
     }
@@ -338,7 +338,8 @@ static int begin_collect(struct replica *r, uint32_t last_frame, uint32_t n_page
     page_list_close(&c->holes);
     c->valid = false;
     c->txid = r->position.txid + 1;
-    c->n_left = 0;
+    c->pending.batch.txid = c->txid;
+    c->pending.batch.n = 0;
     c->unfinished = false;
     c->first_frame = r->impl->hdr.mx_frame + 1;
     c->last_frame = last_frame;
@@ -393,7 +394,7 @@ static int read_frames(struct replica *r, const uint8_t *header, struct record *
 
     rc = rc == FLO_OK && refs != NULL && page != NULL ? load_refs(r, header, refs) : FLO_NOMEM;
     if (rc == FLO_OK && b != NULL) {
-        head->commit_id = header == NULL ? r->impl->col.left[0].commit_id : head->commit_id;
+        head->commit_id = header == NULL ? r->impl->col.pending.batch.ids[0] : head->commit_id;
         rc = txn_builder_init(b, head, max_bytes);
     }
     if (rc == FLO_OK && b != NULL) {

@@ -10,8 +10,8 @@
  *   replica_apply.c       records and resync through replica_append
  *   replica_collect.c     what a client wrote, read as a transaction
  *   replica_client.c      and taken over once it is committed
- *   replica_pending.c        what clients wrote and left to be published
- *   replica_seed.c       transactions that take a file's content to the others
+ *   replica_pending.c     what clients wrote, for others to publish
+ *   replica_seed.c        transactions that take a file's content to the others
  *   replica_keep.c        a copy beside it, before something else takes its place
  *   replica_mend.c        frame headers that SQLite left unfinished
  *   replica_checkpoint.c  sync, checkpoint, WAL restart
@@ -97,9 +97,8 @@ struct collected
     uint8_t salt[8];
     struct page_list pages; /* ascending */
     struct page_list holes; /* grown pages without a frame */
-    struct replica_pending left[REPLICA_PENDING_MAX];
-    unsigned n_left; /* 0: a client waits for it, and publishes it */
-    bool unfinished; /* of those that were left, a frame's header lacks its salt */
+    struct replica_pending pending; /* none: a client waits for it, and publishes it */
+    bool unfinished; /* a frame's header lacks its salt */
     uint32_t cksum[2]; /* of the last frame */
 };
 
@@ -355,8 +354,8 @@ int replica_adopt(struct replica *r, struct wal_index_hdr *h);
 
 /* ---- replica_pending.c ----------------------------------------------------------- */
 
-/* One more that was left ends with this frame. False: they are too many. */
-bool replica_note_pending(struct collected *c, uint32_t frame, const struct wal_frame *f);
+/* One more pending transaction ends with this frame. False: they are too many. */
+bool replica_note_pending(struct replica_pending *p, uint32_t frame, const struct wal_frame *f);
 
 /* ---- replica_mend.c ----------------------------------------------------------- */
 

@@ -1,5 +1,5 @@
-/* Transactions that clients have written, and left to be published once they are committed;
- * see replica.h.
+/* Pending transactions: clients have written them, and others publish them once they are
+ * committed; see replica.h.
  *
  * To publish them is to write the salts, and one wal-index header. The salts are written from
  * the last to the first: a recovery that comes in between stops at the first, and finds
@@ -10,7 +10,8 @@
 #include "core/error.h"
 #include "core/replica_impl.h"
 
-#define SALT_AT 8 /* in a frame's header */
+#define SALT_AT 8    /* in a frame's header */
+#define COOKIE_AT 40 /* in page 1: counts the changes of the schema */
 
 static int read_frame(struct replica *r, uint32_t frame, struct wal_frame *f)
 {
@@ -44,23 +45,20 @@ int replica_stop_clients(struct replica *r)
 
 /* ---- Collecting ------------------------------------------------------------------ */
 
-bool replica_note_pending(struct collected *c, uint32_t frame, const struct wal_frame *f)
+bool replica_note_pending(struct replica_pending *p, uint32_t frame, const struct wal_frame *f)
 {
-    struct replica_pending *l = &c->left[c->n_left];
-
-    if (c->n_left == REPLICA_PENDING_MAX) {
+    if (p->batch.n == COMMIT_BATCH_MAX) {
         return false;
     }
-    *l = (struct replica_pending){.txid = c->txid + c->n_left, .last_frame = frame};
-    memcpy(&l->commit_id, f->salt, sizeof l->commit_id);
-    c->n_left++;
+    p->last_frames[p->batch.n] = frame;
+    memcpy(&p->batch.ids[p->batch.n++], f->salt, sizeof f->salt);
     return true;
 }
 
 int replica_collect_pending(struct replica *r, uint32_t last_frame, uint32_t origin,
-                         uint64_t max_bytes, struct txn_builder *b, struct replica_pending *last)
+                            uint64_t max_bytes, struct txn_builder *b, struct commit_batch *batch)
 {
-    const struct collected *c = &r->impl->col;
+    const struct commit_batch *found = &r->impl->col.pending.batch;
     struct wal_frame f;
     int rc = read_frame(r, last_frame, &f);
 
@@ -68,13 +66,35 @@ int replica_collect_pending(struct replica *r, uint32_t last_frame, uint32_t ori
     if (rc == FLO_OK) {
         rc = replica_collect(r, last_frame, f.commit, NULL, 0, origin, max_bytes, b);
     }
-    for (unsigned i = 1; i < c->n_left && rc == FLO_OK; i++) {
-        rc = txn_builder_follow(b, c->left[i].commit_id);
+    for (unsigned i = 1; i < found->n && rc == FLO_OK; i++) {
+        rc = txn_builder_follow(b, found->ids[i]);
     }
-    if (rc == FLO_OK) {
-        *last = c->left[c->n_left - 1];
-    }
+    *batch = rc == FLO_OK ? *found : (struct commit_batch){0};
     return rc;
+}
+
+bool replica_changes_schema(sqlite3_file *db, sqlite3_file *wal, uint32_t page_size,
+                            uint32_t before, uint32_t last)
+{
+    uint32_t frames[2] = {0, 0};
+    uint8_t cookies[2][4];
+
+    if (wal_find(db, 1, before + 1, last, &frames[0]) != FLO_OK ||
+        (frames[0] != 0 && wal_find(db, 1, 1, before, &frames[1]) != FLO_OK)) {
+        return true;
+    }
+    if (frames[0] == 0) {
+        return false;
+    }
+    for (int i = 0; i < 2; i++) {
+        sqlite3_file *f = frames[i] != 0 ? wal : db;
+        int64_t at = frames[i] != 0 ? wal_frame_offset(frames[i], page_size) + WAL_FRAME_HEADER : 0;
+
+        if (f->pMethods->xRead(f, cookies[i], sizeof cookies[i], at + COOKIE_AT) != SQLITE_OK) {
+            return true;
+        }
+    }
+    return memcmp(cookies[0], cookies[1], sizeof cookies[0]) != 0;
 }
 
 /* ---- Publishing ------------------------------------------------------------------ */
@@ -85,10 +105,10 @@ static int write_salts(struct replica *r)
     sqlite3_file *wal = r->impl->walf;
     int rc = SQLITE_OK;
 
-    for (unsigned i = c->n_left; i-- > 0 && rc == SQLITE_OK;) {
+    for (unsigned i = c->pending.batch.n; i-- > 0 && rc == SQLITE_OK;) {
         rc = wal->pMethods->xWrite(
             wal, c->salt, sizeof c->salt,
-            wal_frame_offset(c->left[i].last_frame, r->page_size) + SALT_AT);
+            wal_frame_offset(c->pending.last_frames[i], r->page_size) + SALT_AT);
     }
     return sqlite_error(rc, wal);
 }
@@ -124,7 +144,7 @@ static struct wal_index_hdr index_header(const struct replica *r)
     struct wal_index_hdr h = r->impl->hdr;
 
     h.big_endian = h.mx_frame != 0 ? h.big_endian : wal_native_big_endian();
-    h.change += c->n_left;
+    h.change += c->pending.batch.n;
     h.mx_frame = c->last_frame;
     h.n_page = c->n_pages;
     wal_index_set_page_size(&h, r->page_size);
@@ -138,7 +158,7 @@ int replica_publish_pending(struct replica *r)
     struct wal_index_hdr h = index_header(r);
     int rc = FLO_INVALID;
 
-    if (r->impl->col.valid && r->impl->col.n_left > 0) {
+    if (r->impl->col.valid && r->impl->col.pending.batch.n > 0) {
         rc = r->impl->away ? enter_frames(r) : FLO_OK;
     }
     if (rc == FLO_OK) {
@@ -195,22 +215,20 @@ static bool chain_next(struct replica *r, uint32_t frame, struct wal_header *h, 
     return f->pgno != 0 && memcmp(f->cksum, h->cksum, sizeof f->cksum) == 0;
 }
 
-int replica_find_pending(struct replica *r, struct replica_pending *left, unsigned *n)
+int replica_find_pending(struct replica *r, struct replica_pending *found)
 {
     uint8_t *buf = malloc(WAL_FRAME_HEADER + (size_t)r->page_size);
     struct wal_header h = {0};
     struct wal_frame f;
+    uint32_t frame = r->impl->hdr.mx_frame + 1;
     int rc = buf != NULL ? chain_begin(r, &h) : FLO_NOMEM;
 
-    *n = 0;
-    for (uint32_t frame = r->impl->hdr.mx_frame + 1;
-         rc == FLO_OK && *n < REPLICA_PENDING_MAX && chain_next(r, frame, &h, buf, &f); frame++) {
-        if (f.commit != 0) {
-            left[*n].txid = r->position.txid + *n + 1;
-            left[*n].last_frame = frame;
-            memcpy(&left[(*n)++].commit_id, f.salt, sizeof f.salt);
-        }
+    found->batch.txid = r->position.txid + 1;
+    found->batch.n = 0;
+    while (rc == FLO_OK && chain_next(r, frame, &h, buf, &f) &&
+           (f.commit == 0 || replica_note_pending(found, frame, &f))) {
+        frame++;
     }
     free(buf);
-    return rc == FLO_OK && *n == 0 ? FLO_NOTFOUND : rc;
+    return rc == FLO_OK && found->batch.n == 0 ? FLO_NOTFOUND : rc;
 }

@@ -2,10 +2,10 @@
 #include "core/entry.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
-#include "daemon/clients/group.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/resync.h"
 #include "daemon/host.h"
+#include "daemon/writers/lease.h"
 
 /* ---- Who leads -------------------------------------------------------------------- */
 
@@ -84,7 +84,7 @@ static void changed(struct node *n)
     if (news && v.ready) {
         peers_leader_is(n->peers, v.term);
         proposals_kick(n);
-        txns_kick(n);
+        leases_kick(n);
         client_links_greet(n->client_links);
         peers_announce(n->peers); /* nothing more will be claimed from here */
     }
@@ -103,7 +103,7 @@ static void look_for_stall(struct node *n)
         ran_ms = (node_cpu_ns() - n->alive_cpu_ns) / 1000000;
         node_is_alive(n);
         leader_stood_still(n->leader, still_ms, ran_ms);
-        txns_stood_still(n);
+        leases_stood_still(n);
     }
 }
 
@@ -125,14 +125,14 @@ static void learn(struct node *n, const struct wire_msg *m)
     }
 }
 
-/* A grant that nobody waits for any more. It stays if a transaction has that lock: it claimed it
+/* A grant that nobody waits for any more. It stays if a lease has that lock: it claimed it
  * twice, as the leader changed, and waits for the second answer only. */
 static void return_grant(struct node *n, uint32_t from,
                          const struct wire_msg *grant)
 {
     struct wire_msg m = {.type = MSG_PEER_RELEASE};
 
-    if (txns_have_grant(n, grant->peer_grant.grant)) {
+    if (leases_have(n, grant->peer_grant.grant)) {
         return;
     }
     m.peer_release.term = grant->peer_grant.term;
@@ -153,10 +153,10 @@ static void confirm(struct node *n, uint32_t from, const struct wire_msg *m)
 static void wanted(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
+    bool in_use = leases_wanted(n, m->wanted.term, m->wanted.grant);
 
-    groups_wanted(n, m->wanted.term, m->wanted.grant);
     if (m->request != 0) {
-        answer.result.code = (uint32_t)(txns_use_grant(n, m->wanted.grant) ? FLO_BUSY : FLO_OK);
+        answer.result.code = (uint32_t)(in_use ? FLO_BUSY : FLO_OK);
         peers_send(n->peers, from, &answer);
     }
 }
@@ -197,7 +197,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             wanted(n, from, m);
             break;
         case MSG_REVOKED:
-            txns_revoked(n, m->revoked.term, m->revoked.grant);
+            leases_revoked(n, m->revoked.term, m->revoked.grant);
             break;
         case MSG_RESYNC_BEGIN:
         case MSG_RESYNC_HASHES:
@@ -321,24 +321,7 @@ static void db_opened(struct db *db)
 static void db_closed(struct db *db)
 {
     leader_db_close(db);
-    txns_db_closed(db);
-}
-
-static bool db_is_own(const struct db *db, const struct record *rec)
-{
-    return txn_is_own(db->writer, rec) || group_is_own(db, rec);
-}
-
-static void db_own_applied(struct db *db, const struct record *rec)
-{
-    if (group_is_own(db, rec)) {
-        group_applied(db, rec);
-        return;
-    }
-    proposal_moved(&db->writer->proposal, rec->fragment + 1);
-    if (record_is_last(rec)) {
-        txn_applied(db->writer, rec);
-    }
+    lease_db_closed(db);
 }
 
 const struct node_hooks host_hooks = {.changed = changed,
@@ -353,7 +336,6 @@ const struct node_hooks host_hooks = {.changed = changed,
                                       .member_left = member_left,
                                       .db_opened = db_opened,
                                       .db_closed = db_closed,
-                                      .db_is_own = db_is_own,
-                                      .db_own_applied = db_own_applied,
-                                      .db_send_back = txns_bounce,
+                                      .db_applied = lease_applied,
+                                      .db_send_back = lease_send_back,
                                       .drained = node_close};

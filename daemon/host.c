@@ -19,7 +19,7 @@
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/manual.h"
-#include "daemon/clients/group.h"
+#include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/drop.h"
@@ -177,8 +177,8 @@ static void tick(uv_timer_t *timer)
     moved_tick(n->moved);
     proposals_tick(n);
     sessions_tick(n);
-    txns_kick(n);
-    txns_renew(n);
+    leases_kick(n);
+    leases_renew(n);
     parcels_tick(n->parcels);
     resync_tick(n);
     backup_tick(n);
@@ -194,7 +194,7 @@ static void raft_moved(void *data)
 {
     node_changed(data);
     proposals_go_on(data);
-    groups_go_on(data);
+    leases_go_on(data);
 }
 
 static bool admit(void *data, raft_id id, const char *accepted,

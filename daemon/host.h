@@ -15,8 +15,7 @@
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/drain.h"
-#include "daemon/clients/txn.h"
-#include "daemon/clients/waiting.h"
+#include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/scrub.h"
@@ -56,7 +55,6 @@ struct host
     struct upkeep upkeep;
     struct leader leader;
     struct client_links client_links;
-    struct waiting waiting;
     struct drain drain;
 };
 
@@ -83,7 +81,6 @@ static inline void host_connect(struct host *h)
     h->node.upkeep = &h->upkeep;
     h->node.leader = &h->leader;
     h->node.client_links = &h->client_links;
-    h->node.waiting = &h->waiting;
     h->node.drain = &h->drain;
 }
 

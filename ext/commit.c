@@ -1,11 +1,14 @@
-/* COMMIT: a transaction that is in the WAL is committed by the cluster, and how it ended.
+/* The client's side of a commit (core/commit_rules.h): it asks its daemon, and waits for the answer.
  *
- * By the daemon, or in its place when it is away (failover.h). If the connection is lost
- * while the answer is awaited, the daemon, perhaps a new one, is asked for the outcome. We
- * still have the fence, so nobody has touched the WAL.
- */
+ *  - a held transaction: COMMIT, from the write of its commit frame (walfile.c)
+ *  - a pending one: PENDING, when SQLite lets go of the write lock (group_commit.c)
+ *
+ * Failure modes: the daemon is gone: the client goes on without it (failover.h), or learns the
+ * outcome from the next one. Nobody touches the WAL meanwhile: the client has the fence, or a lock
+ * on its file. The daemon hangs: a held transaction is committed beside it. */
 #include "ext/internal.h"
 
+#include <assert.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <sys/random.h>
@@ -17,13 +20,10 @@
 #include "ext/lock_impl.h"
 
 #define OUTCOME_MS 2000 /* least time spent on finding out */
-#define OUTCOME_PAUSE_MS 20
-/* A daemon that has not answered a COMMIT for so long may hang. Less than it takes
- * to elect another leader, which does not keep the lock for long. */
+/* A daemon that has not answered for so long may hang. Less than it takes to elect another leader,
+ * which does not keep the lock for long. */
 #define SILENT_MS 100
 #define SILENT_AGAIN_MS 20
-
-/* ---- The outcome of a commit ----------------------------------------------------- */
 
 /* Never 0, and never the same in two processes: a forked child begins anew. A multiple of an
  * odd number that mixes well does not come again before 2^64 others. */
@@ -49,15 +49,16 @@ static uint64_t random_id(void)
     return id;
 }
 
-void commit_begin(struct replicated *r)
+void commit_name(struct replicated *r)
 {
     r->commit_id = random_id();
     r->commit_txid = r->txn.txid + 1;
 }
 
-/* What a RESULT to COMMIT means. A code that no daemon of this protocol sends
- * says nothing about the outcome. */
-int commit_code(int flo)
+/* ---- The outcome ------------------------------------------------------------------------- */
+
+/* What an outcome means for SQLite. A code that no daemon of this protocol sends says nothing. */
+static int sqlite_code(int flo)
 {
     switch (flo) {
     case FLO_OK:
@@ -88,198 +89,145 @@ int commit_code(int flo)
     }
 }
 
-int commit_ask_outcome(struct replicated *r)
+int commit_code_interrupted(struct replicated *r, int code)
+{
+    return (code & 0xff) == SQLITE_BUSY && lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : code;
+}
+
+static int count(struct replicated *r, int code)
+{
+    r->commit_is_unknown = code == FLOTILLA_SQLITE_UNKNOWN;
+    if (code == SQLITE_OK) {
+        atomic_store(&r->counters.last_txid, r->commit_txid);
+        atomic_fetch_add(&r->counters.commits, 1);
+    } else if (r->commit_is_unknown) {
+        atomic_fetch_add(&r->counters.unknown, 1);
+        replicated_error(r, code, "the outcome of commit %llu:%016llx is unknown; ask "
+                         "flotilla_committed()", (unsigned long long)r->commit_txid,
+                         (unsigned long long)r->commit_id);
+    } else {
+        atomic_fetch_add(&r->counters.busy, code == SQLITE_BUSY || code == SQLITE_BUSY_SNAPSHOT);
+    }
+    return code;
+}
+
+/* FLO_OK; FLO_NOTFOUND: certainly not committed; FLO_UNKNOWN. */
+static int ask_daemon(struct replicated *r)
 {
     struct wire_msg m = {.type = MSG_OUTCOME}, answer;
     int rc;
 
     snprintf(m.outcome.db, sizeof m.outcome.db, "%s", r->db);
-    m.outcome.txid = r->commit_txid;
-    m.outcome.commit_id = r->commit_id;
+    m.outcome.txid = r->txn.asked_txid;
+    m.outcome.commit_id = r->txn.asked_id;
     rc = client_call(&r->client, &m, &answer, client_now());
     return rc == FLO_OK && answer.type == MSG_RESULT &&
                    (answer.result.code == FLO_OK || answer.result.code == FLO_NOTFOUND)
                ? (int)answer.result.code : FLO_UNKNOWN;
 }
 
-/* Ask until somebody knows, or time is up. */
-static int find_outcome(struct replicated *r)
-{
-    int least = r->timeout_ms > OUTCOME_MS ? r->timeout_ms : OUTCOME_MS;
-    int64_t deadline = client_now() + least;
-
-    do {
-        int rc = commit_ask_outcome(r);
-
-        if (rc != FLO_UNKNOWN) {
-            return rc;
-        }
-        client_sleep(OUTCOME_PAUSE_MS);
-    } while (client_now() < deadline);
-    return FLO_UNKNOWN;
-}
-
-static int outcome_code(int rc)
-{
-    return rc == FLO_OK ? SQLITE_OK
-           : rc == FLO_NOTFOUND ? SQLITE_BUSY : FLOTILLA_SQLITE_UNKNOWN;
-}
-
-/* ---- Without the daemon ----------------------------------------------------------- */
-
-static uint32_t last_frame(const struct transaction *t)
-{
-    return (uint32_t)((t->held_at - WAL_HEADER) /
-                      (FRAME_HEADER + t->page_size) + 1);
-}
-
-/* The daemon gives up when nothing moves for its own commit-timeout; a large
- * transaction may move for long. */
-int64_t commit_deadline(const struct replicated *r, uint32_t last_frame)
-{
-    uint64_t bytes = ((uint64_t)last_frame - r->txn.first) * r->txn.page_size;
-
-    return client_now() + r->commit_timeout_ms + (int64_t)(bytes / BYTES_PER_MS);
-}
-
-/* The daemon that gave the lock is gone: finish in its place, or learn from the
- * next one what became of it. */
-static int commit_in_its_place(struct replicated *r)
+/* There is no answer that counts. A daemon that has closed the connection may be gone, or only
+ * have made room; or there is a new one. */
+static int find_outcome(struct replicated *r, bool may_be_gone)
 {
     const struct transaction *t = &r->txn;
     int least = r->timeout_ms > OUTCOME_MS ? r->timeout_ms : OUTCOME_MS;
-    int64_t deadline = client_now() + least;
-    int rc = FLO_BUSY;
-
-    if (failover_possible(r)) {
-        r->in_failover = true;
-        rc = failover_take_over(r, last_frame(t), load_u32_be(t->header + 4),
-                               t->header, deadline);
-    }
-    if (rc == FLO_OK || rc == FLO_UNKNOWN || !t->asked) {
-        return commit_code(rc);
-    }
-    return outcome_code(rc == FLO_LOST ? FLO_NOTFOUND : find_outcome(r));
-}
-
-static int commit_standing_in(struct replicated *r)
-{
-    const struct transaction *t = &r->txn;
-
-    return commit_code(failover_commit(r, last_frame(t),
-                                      load_u32_be(t->header + 4), t->header,
-                                      commit_deadline(r, last_frame(t))));
-}
-
-/* ---- Through the daemon ----------------------------------------------------------- */
-
-static int commit_beside(struct replicated *r, int64_t deadline)
-{
-    const struct transaction *t = &r->txn;
-
-    return failover_possible(r)
-               ? failover_beside(r, last_frame(t), load_u32_be(t->header + 4),
-                                t->header, deadline)
-               : FLO_UNKNOWN;
-}
-
-void commit_answered(struct replicated *r, const struct wire_msg *answer, int code)
-{
-    if (code != SQLITE_OK) {
-        replicated_error(r, 0, "commit: %s: %s", flo_strerror((int)answer->result.code),
-                         answer->result.text);
-    } else if (answer->result.txid != 0) {
-        r->commit_txid = answer->result.txid;
-    }
-}
-
-void commit_cancel(struct replicated *r, uint64_t request)
-{
-    struct wire_msg m = {.type = MSG_CANCEL};
-
-    m.cancel.cancelled = request;
-    if (lock_busy_timeout(r) < 0) {
-        (void)client_send(&r->client, &m); /* lost: whoever waits for the answer sees it */
-    }
-}
-
-int commit_code_interrupted(struct replicated *r, int code)
-{
-    return (code & 0xff) == SQLITE_BUSY && lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : code;
-}
-
-/* Wait for the daemon's word. It says now and then that it works; while it is silent, look for
- * another way: the answer is then what the daemon would have said. */
-static int await_answer(struct replicated *r, uint64_t request,
-                        struct wire_msg *answer)
-{
-    int64_t deadline = commit_deadline(r, last_frame(&r->txn));
-    int silent_ms = SILENT_MS;
+    int64_t deadline = client_now() + (t->shares ? r->commit_timeout_ms : least);
 
     for (;;) {
-        int64_t until = client_now() + silent_ms;
-        int rc = client_receive(&r->client, request, answer,
-                                until < deadline ? until : deadline);
+        int rc = may_be_gone && failover_possible(r) ? failover_commit(r, deadline)
+                 : t->in_doubt                       ? FLO_UNKNOWN
+                                                     : FLO_BUSY;
 
-        if (rc != FLO_TIMEOUT || client_now() >= deadline) {
+        rc = rc == FLO_UNKNOWN ? ask_daemon(r) : rc;
+        if (rc != FLO_UNKNOWN || client_now() >= deadline) {
             return rc;
         }
-        commit_cancel(r, request);
-        if (client_now() - r->client.heard_at < SILENT_MS) {
-            continue;
-        }
-        rc = commit_beside(r, deadline);
-        if (rc == FLO_OK || rc == FLO_LOST) {
-            r->txn.asked = false; /* it is known now */
-            *answer = (struct wire_msg){.type = MSG_RESULT};
-            answer->result.code = (uint32_t)rc;
-            return FLO_OK;
-        }
-        silent_ms = SILENT_AGAIN_MS;
+        r->txn.in_doubt = true;
+        client_sleep(t->shares ? 1 : SILENT_AGAIN_MS); /* others wait for the fence in turn */
     }
 }
 
-/* The answer to a COMMIT that was sent: an SQLite code. */
-static int await_commit(struct replicated *r, uint64_t request)
+/* Wait for the daemon's answer, in slices, so that sqlite3_interrupt() ends a large commit. The
+ * daemon says now and then that it works; while it is silent, look for another way. FLO_DUPLICATE:
+ * that has led to *outcome. */
+static int receive(struct replicated *r, struct wire_msg *answer, int *outcome)
 {
-    struct wire_msg answer;
-    int code, rc = await_answer(r, request, &answer);
+    struct wire_msg cancel = {.type = MSG_CANCEL};
+    const struct transaction *t = &r->txn;
 
-    if (rc == FLO_OK && answer.type == MSG_RESULT) {
-        code = commit_code((int)answer.result.code);
-        if (code != SQLITE_OK && r->txn.asked) {
-            code = outcome_code(find_outcome(r)); /* it was proposed beside it, too */
+    cancel.cancel.cancelled = t->request;
+    for (int ms = SILENT_MS;;) {
+        int64_t soon = client_now() + ms;
+        int rc = client_receive(&r->client, t->request, answer, soon < t->until ? soon : t->until);
+
+        if (rc != FLO_TIMEOUT || client_now() >= t->until) {
+            return rc;
         }
-        commit_answered(r, &answer, code);
-        return code;
+        if (lock_busy_timeout(r) < 0) {
+            (void)client_send(&r->client, &cancel); /* lost: so is the answer */
+        }
+        if (!t->shares && client_now() - r->client.heard_at >= SILENT_MS) {
+            *outcome = failover_possible(r) ? failover_commit_beside(r, t->until) : FLO_UNKNOWN;
+            if (*outcome != FLO_UNKNOWN) {
+                return FLO_DUPLICATE;
+            }
+            ms = SILENT_AGAIN_MS;
+        }
     }
+}
+
+/* The outcome of what ask() has asked. Under r->mutex. */
+static int await_outcome(struct replicated *r)
+{
+    struct transaction *t = &r->txn;
+    struct wire_msg answer;
+    int outcome = FLO_UNKNOWN;
+    int rc = t->request != 0 ? receive(r, &answer, &outcome) : FLO_IO;
+
     if (rc == FLO_TIMEOUT) { /* it is alive, and does not know */
         client_disconnect(&r->client);
-        return FLOTILLA_SQLITE_UNKNOWN;
     }
-    r->txn.asked = true;
-    return commit_in_its_place(r);
+    if (rc == FLO_TIMEOUT || rc == FLO_DUPLICATE) {
+        return outcome;
+    }
+    if (rc != FLO_OK || answer.type != MSG_RESULT) {
+        /* Whoever finds a pending transaction commits it, also if no daemon has heard of it. */
+        t->in_doubt = t->in_doubt || t->request != 0 || t->shares;
+        return find_outcome(r, true);
+    }
+    outcome = (int)answer.result.code;
+    if (outcome != FLO_OK && t->in_doubt) { /* it was proposed beside the daemon, too */
+        outcome = find_outcome(r, false);
+    }
+    if (outcome != FLO_OK && t->last_frame != 0) {
+        replicated_error(r, 0, "commit: %s: %s", flo_strerror((int)answer.result.code),
+                         answer.result.text);
+    }
+    return outcome;
 }
 
-void commit_count(struct replicated *r, int code)
+/* ---- Asking ------------------------------------------------------------------------------ */
+
+/* Of its own transaction, which ends with last_frame; or, with 0, of the last one that it has read.
+ * The daemon gives up when nothing moves for its own commit-timeout; a large transaction may move
+ * for long. */
+static void prepare(struct replicated *r, uint32_t last_frame)
 {
-    if (code == SQLITE_OK) {
-        r->commit_state = COMMIT_OK;
-        atomic_store(&r->counters.last_txid, r->commit_txid);
-        atomic_fetch_add(&r->counters.commits, 1);
-    } else if (code == FLOTILLA_SQLITE_UNKNOWN) {
-        r->commit_state = COMMIT_UNKNOWN;
-        atomic_fetch_add(&r->counters.unknown, 1);
-        replicated_error(r, FLOTILLA_SQLITE_UNKNOWN,
-                         "the outcome of commit %llu:%016llx is unknown; ask "
-                         "flotilla_committed()",
-                         (unsigned long long)r->commit_txid,
-                         (unsigned long long)r->commit_id);
-    } else {
-        r->commit_state = COMMIT_NOT;
-        atomic_fetch_add(&r->counters.busy, code == SQLITE_BUSY ||
-                                            code == SQLITE_BUSY_SNAPSHOT);
-    }
+    struct transaction *t = &r->txn;
+    uint64_t bytes = last_frame != 0 ? ((uint64_t)last_frame - t->first) * t->page_size : 0;
+
+    assert(last_frame > t->first || (last_frame == 0 && t->behind != 0));
+    t->last_frame = last_frame;
+    t->asked_txid = last_frame != 0 ? r->commit_txid : t->txid;
+    t->asked_id = last_frame != 0 ? r->commit_id : t->behind;
+    t->until = client_now() + r->commit_timeout_ms + (int64_t)(bytes / BYTES_PER_MS);
+}
+
+/* What was not sent whole was not understood. Under r->mutex. */
+static void ask(struct replicated *r, struct wire_msg *m)
+{
+    r->txn.request = client_send(&r->client, m) == FLO_OK ? m->request : 0;
 }
 
 /* SQLite makes the wal-index longer only when the commit frame is written. On a
@@ -287,8 +235,8 @@ void commit_count(struct replicated *r, int code)
 static int make_room_in_index(struct replicated *r)
 {
     volatile void *region;
-    int rc = r->under->xShmMap(r->file, (int)wal_region_of(last_frame(&r->txn)),
-                               WAL_REGION_BYTES, 1, &region);
+    int rc = r->under->xShmMap(r->file, (int)wal_region_of(r->txn.last_frame), WAL_REGION_BYTES, 1,
+                               &region);
 
     if (rc != SQLITE_OK) {
         replicated_error(r, rc, "commit: no room for a longer %s.db-shm; "
@@ -297,39 +245,66 @@ static int make_room_in_index(struct replicated *r)
     return rc == SQLITE_IOERR_SHMSIZE ? SQLITE_FULL : rc;
 }
 
-/* By the daemon, or in its place. An SQLite code. */
-static int send_commit(struct replicated *r)
+int commit_held(struct replicated *r, uint32_t last_frame)
 {
     struct wire_msg m = {.type = MSG_COMMIT};
+    struct transaction *t = &r->txn;
     int code;
 
-    m.commit.grant = r->txn.grant;
+    assert(t->held && !t->shares && !t->committed && !t->lost);
+    commit_name(r);
+    prepare(r, last_frame);
+    m.commit.grant = t->grant;
     m.commit.commit_id = r->commit_id;
-    m.commit.last_frame = last_frame(&r->txn);
-    m.commit.n_pages = load_u32_be(r->txn.header + 4);
-    m.commit.header = (struct wire_blob){r->txn.header, FRAME_HEADER};
-    sqlite3_mutex_enter(r->mutex);
-    if (r->in_failover) {
-        code = commit_standing_in(r);
-    } else if (client_send(&r->client, &m) == FLO_OK) {
-        code = await_commit(r, m.request);
-    } else { /* not sent whole, so not understood */
-        code = commit_in_its_place(r);
-    }
-    sqlite3_mutex_leave(r->mutex);
-    return commit_code_interrupted(r, code);
-}
-
-int commit_transaction(struct replicated *r)
-{
-    int code;
-
-    commit_begin(r);
+    m.commit.last_frame = last_frame;
+    m.commit.n_pages = load_u32_be(t->header + 4);
+    m.commit.header = (struct wire_blob){t->header, FRAME_HEADER};
     code = make_room_in_index(r);
     if (code == SQLITE_OK) {
-        code = send_commit(r);
+        sqlite3_mutex_enter(r->mutex);
+        if (!r->in_failover) {
+            ask(r, &m);
+        }
+        code = sqlite_code(r->in_failover ? failover_commit(r, t->until) : await_outcome(r));
+        sqlite3_mutex_leave(r->mutex);
+        code = commit_code_interrupted(r, code);
     }
-    r->txn.lost = code != SQLITE_OK;
-    commit_count(r, code);
-    return code;
+    t->lost = code != SQLITE_OK;
+    return count(r, code);
+}
+
+void commit_pending(struct replicated *r, uint32_t last_frame)
+{
+    struct wire_msg m = {.type = MSG_PENDING};
+    struct transaction *t = &r->txn;
+
+    assert(t->shares && !t->awaited);
+    prepare(r, last_frame);
+    snprintf(m.pending.db, sizeof m.pending.db, "%s", r->db);
+    m.pending.grant = t->grant;
+    m.pending.txid = t->asked_txid;
+    m.pending.commit_id = t->asked_id;
+    m.pending.last_frame = last_frame;
+    t->awaited = true;
+    sqlite3_mutex_enter(r->mutex);
+    ask(r, &m);
+    sqlite3_mutex_leave(r->mutex);
+}
+
+int commit_await(struct replicated *r)
+{
+    struct transaction *t = &r->txn;
+    int rc;
+
+    if (t->awaited) {
+        t->awaited = false;
+        sqlite3_mutex_enter(r->mutex);
+        rc = await_outcome(r);
+        fence_know_outcome(&r->fence);
+        sqlite3_mutex_leave(r->mutex);
+        t->outcome = t->last_frame != 0 ? count(r, sqlite_code(rc))
+                     : rc == FLO_OK     ? SQLITE_OK
+                                        : SQLITE_BUSY; /* what it has read may never have been */
+    }
+    return t->outcome;
 }

@@ -92,36 +92,31 @@ void failover_free(struct replicated *r)
 
 /* ---- The replica ------------------------------------------------------------------ */
 
-static int open_files(struct replicated *r, struct failover *s,
-                      enum failover_open how, unsigned ms)
+static int opened(struct replicated *r, struct failover *s, int rc)
 {
-    switch (how) {
-        case OPEN_ALONE:
-            return replica_open(&s->replica, r->dir, r->db, ms);
-        case OPEN_AWAY:
-            return replica_open_away(&s->replica, r->dir, r->db, ms);
-        case OPEN_BESIDE:
-            return replica_open_beside(&s->replica, r->dir, r->db, r->txn.txid);
-    }
-    return FLO_INVALID;
-}
-
-int failover_open(struct replicated *r, struct failover *s, enum failover_open how,
-                 int64_t deadline)
-{
-    int64_t left = deadline - client_now();
-    unsigned ms = left < 0 ? 0 : left < FILES_MS ? (unsigned)left : FILES_MS;
-    int rc;
-
-    failover_close(s);
-    inside = true;
-    rc = open_files(r, s, how, ms);
     inside = false;
     s->open = rc == FLO_OK;
     if (rc != FLO_OK && rc != FLO_BUSY) {
         replicated_error(r, 0, "standing in: %s", s->replica.errmsg);
     }
     return rc;
+}
+
+int failover_open(struct replicated *r, struct failover *s, bool has_fence, int64_t deadline)
+{
+    int64_t left = deadline - client_now();
+    unsigned ms = left < 0 ? 0 : left < FILES_MS ? (unsigned)left : FILES_MS;
+
+    failover_close(s);
+    inside = true;
+    return opened(r, s, (has_fence ? replica_open_away : replica_open)(&s->replica, r->dir, r->db, ms));
+}
+
+int failover_open_beside(struct replicated *r, struct failover *s)
+{
+    failover_close(s);
+    inside = true;
+    return opened(r, s, replica_open_beside(&s->replica, r->dir, r->db, r->txn.txid));
 }
 
 int failover_decode(const struct failover *s, struct wire_blob bytes,
@@ -259,7 +254,7 @@ int failover_ask_lock(struct failover *s, const char *db, uint64_t txid,
 
 void failover_give_lock_back(struct failover *s)
 {
-    if (s->granted && !s->committed) {
+    if (s->granted) {
         leader_link_release(&s->link, &s->grant);
     }
     s->granted = false;
@@ -397,7 +392,7 @@ static int open_free_replica(struct replicated *r, struct failover *s,
     int rc = lock_fence_ready(r);
 
     if (rc == FLO_OK) {
-        rc = wait_for_files(r, deadline) ? failover_open(r, s, OPEN_ALONE, deadline)
+        rc = wait_for_files(r, deadline) ? failover_open(r, s, false, deadline)
                                          : FLO_BUSY;
         fence_leave_next(&r->fence);
     }
@@ -428,7 +423,6 @@ static int lock_here(struct replicated *r, struct failover *s, int64_t deadline)
     if (rc != FLO_OK) {
         return rc;
     }
-    s->committed = false;
     rc = keep_wal_short(r, s);
     if (rc == FLO_OK) {
         rc = lock_and_level(r, s, deadline);
@@ -503,7 +497,7 @@ static int commit_page_1(struct replicated *r, struct failover *s, uint32_t page
     }
     rc = replica_make_first(&s->replica, page_size, 0, (uint64_t)now_us(), s->link.self.node,
                             &s->txn);
-    rc = rc == FLO_OK ? failover_propose(s, deadline) : rc;
+    rc = rc == FLO_OK ? failover_propose_once(s, deadline) : rc;
     if (rc == FLO_OK) {
         const struct buf *record = &s->txn.records[0];
 
@@ -520,9 +514,8 @@ int failover_init(struct replicated *r, uint32_t page_size, int64_t deadline)
     if (s == NULL) {
         return FLO_NOMEM;
     }
-    s->committed = false;
     rc = find_leader(s, deadline);
-    rc = rc == FLO_OK ? failover_open(r, s, OPEN_ALONE, deadline) : rc;
+    rc = rc == FLO_OK ? failover_open(r, s, false, deadline) : rc;
     if (rc == FLO_OK && s->replica.state == REPLICA_PRISTINE) {
         inside = true; /* SQLite makes the files */
         rc = commit_page_1(r, s, page_size, deadline);
@@ -553,6 +546,7 @@ void failover_end(struct replicated *r)
                          "next finds its position by its pages",
                          flo_strerror(rc), s->replica.errmsg);
     }
+    s->committed = false;
     failover_give_lock_back(s);
     failover_close(s);
     failover_drop_records(s);

@@ -20,10 +20,10 @@
  * transaction.
  *
  * What began with the daemon ends without it: a client that holds the lock when
- * the connection breaks takes over at its COMMIT (failover_take_over), with the
+ * the connection breaks takes over at its COMMIT (failover_commit), with the
  * same commit id, which no leader commits twice. If the daemon hangs instead, with
  * the files in its hands, the client does what it can without them, once the
- * cluster has another leader: it reads its own frames and commits (failover_beside).
+ * cluster has another leader: it reads its own frames and commits (failover_commit_beside).
  * The daemon finds that out when it wakes.
  *
  * Thread rule: under the mutex of the replicated file, as the client. All
@@ -54,27 +54,15 @@ int failover_init(struct replicated *r, uint32_t page_size, int64_t deadline);
 /* The daemon gave the lock: it is back, if it was away. */
 void failover_not_needed(struct replicated *r);
 
-/* The frames up to last_frame are in the WAL, the header of the last is given.
- * FLO_OK: committed. FLO_LOST: certainly not. FLO_UNKNOWN. */
-int failover_commit(struct replicated *r, uint32_t last_frame, uint32_t n_pages,
-                   const uint8_t header[24], int64_t deadline);
+/* Commit what r->txn has asked for, whose lock failover_lock gave or a daemon that is gone. Returns
+ * the outcome: FLO_UNKNOWN also while the files are somebody else's; then it may be called again. */
+int failover_commit(struct replicated *r, int64_t deadline);
 
-/* The same for a transaction whose lock a daemon gave that has gone, whether it
- * has been told to commit it or not. The fence is ours, by r->fence. */
-int failover_take_over(struct replicated *r, uint32_t last_frame,
-                      uint32_t n_pages, const uint8_t header[24],
-                      int64_t deadline);
-
-/* The same for what we and others have left to be committed (group_commit.c), if that is still to be
- * done. The fence is ours. FLO_BUSY: the files are somebody else's. */
-int failover_take_over_pending(struct replicated *r, int64_t deadline);
-
-/* The daemon has been told to commit it, and does not answer: has the cluster a
- * leader elsewhere that knows the outcome, or gives us the lock which the daemon has
- * lost? Then commit through that one. FLO_OK: committed; FLO_LOST: certainly not.
- * Anything else: the daemon's answer counts, and this may be tried again. */
-int failover_beside(struct replicated *r, uint32_t last_frame, uint32_t n_pages,
-                   const uint8_t header[24], int64_t deadline);
+/* The daemon has been told to commit a held transaction, and does not answer: has the cluster a
+ * leader elsewhere that knows the outcome, or gives us the lock which the daemon has lost? Then
+ * commit through that one. FLO_OK: committed; FLO_LOST: certainly not. FLO_UNKNOWN: the daemon's
+ * answer counts, and this may be tried again. */
+int failover_commit_beside(struct replicated *r, int64_t deadline);
 
 /* The transaction is over, and r->fence unlocked. Nothing if not standing in. */
 void failover_end(struct replicated *r);

@@ -1,33 +1,42 @@
-/* Standing in for the daemon: the commit; see failover.h.
+/* A client without its daemon drives a commit (core/commit_rules.h) with blocking calls.
  *
- * Outcomes. A proposal whose answer does not come is neither repeated blindly
- * nor given up: resolve() connects to the next leader and asks for the lock
- * again. With the lock, nobody else's transaction can come, so the position that
- * it is granted at, and the entries on the way there, tell:
+ * A leader takes a guest's proposal only under the write lock. So where the daemon would send its
+ * proposal again, the client asks for the lock again, and sees on the way what the log has.
  *
- *   our txid is there, and ours       committed
- *   our txid is there, not ours       certainly not
- *   not there                         propose again, under this grant: what was
- *                                     proposed before cannot come any more
- *   entries do not reach back so far, OUTCOME, or nobody knows
- *   or the lock is refused            */
+ * A held transaction is the client's own. Pending ones are in the WAL: the first of their clients
+ * that has the fence commits and publishes all, and the others learn the outcome from the leader. */
 #include "ext/failover_impl.h"
+
+#include <assert.h>
 
 #include "core/error.h"
 #include "ext/lock_impl.h"
 
-#define CLAIM_MS 200 /* for the leader to see that the daemon is gone */
+#define CLAIM_MS 200  /* for the leader to see that the daemon is gone */
 #define BESIDE_MS 500 /* for a commit beside a daemon that may answer, too */
 #define MAX_TRANSACTION (64u << 20) /* if no daemon has told its limit */
 
-uint64_t failover_offer_parcel(const struct replicated *r, struct failover *s)
+static int64_t within(int ms, int64_t deadline)
 {
-    uint64_t limit = r->client.max_transaction_bytes;
-    bool is_taken = s->link.frames.version >= 3; /* by this leader, and most likely the next */
-
-    replica_use_parcel(&s->replica, is_taken ? &s->parcel : NULL, NULL);
-    return limit != 0 ? limit : is_taken ? UINT64_MAX : MAX_TRANSACTION;
+    return client_now() + ms < deadline ? client_now() + ms : deadline;
 }
+
+/* Asking again would change nothing. */
+static bool is_final(int rc)
+{
+    return rc == FLO_FULL || rc == FLO_TOOBIG || rc == FLO_INVALID || rc == FLO_CORRUPT ||
+           rc == FLO_NOMEM;
+}
+
+/* Has the application interrupted a commit that is its own, and cannot be committed any more? */
+static bool is_given_up(void *arg)
+{
+    struct replicated *r = arg;
+
+    return !r->txn.shares && !r->failover->commit.in_doubt && lock_busy_timeout(r) < 0;
+}
+
+/* ---- Collecting -------------------------------------------------------------------------- */
 
 void failover_drop_records(struct failover *s)
 {
@@ -35,82 +44,49 @@ void failover_drop_records(struct failover *s)
     parcel_close(&s->parcel);
 }
 
-/* Interrupted by the application, when nothing is proposed that could still be committed? */
-static bool is_given_up(void *arg)
+/* The held transaction, or the first n pending ones. */
+static int collect(struct replicated *r, struct failover *s, unsigned n, struct commit_batch *batch)
 {
-    struct replicated *r = arg;
+    const struct transaction *t = &r->txn;
+    bool takes_parcels = s->link.frames.version >= 3; /* this leader, and most likely the next */
+    uint64_t most = r->client.max_transaction_bytes;
 
-    return !r->txn.asked && lock_busy_timeout(r) < 0;
-}
-
-/* From now on, that ends what is waited for. */
-static void heed_interrupts(struct replicated *r, bool heed)
-{
-    r->failover->link.interrupted = heed ? is_given_up : NULL;
-    r->failover->link.interrupted_arg = r;
-}
-
-static int send_parcel(struct failover *s, int64_t deadline)
-{
-    struct record name;
-    int rc = record_decode(s->txn.records[0].data, s->txn.records[0].len, &name);
-
-    rc = rc == FLO_OK ? leader_link_send_parcel(&s->link, &name, s->parcel.fd, deadline) : rc;
-    return failover_is_final(rc) || rc == FLO_LOST ? rc : FLO_NOTLEADER; /* not proposed */
-}
-
-int failover_propose(struct failover *s, int64_t deadline)
-{
-    uint64_t txid;
-    int rc = s->txn.has_parcel ? send_parcel(s, deadline) : FLO_OK;
-
-    if (rc == FLO_OK) {
-        rc = (s->txn.head.n_fragments > 1 ? leader_link_propose : leader_link_propose_all)(
-            &s->link, &s->grant, s->txn.records, s->txn.n_records, deadline, &txid);
-        s->granted = s->granted && rc != FLO_OK;
-    }
-    return rc;
-}
-
-static int collect(struct replicated *r, struct failover *s,
-                   uint32_t last_frame, uint32_t n_pages,
-                   const uint8_t header[24])
-{
-    uint64_t most;
-
+    most = most != 0 ? most : takes_parcels ? UINT64_MAX : MAX_TRANSACTION;
     failover_drop_records(s);
-    most = failover_offer_parcel(r, s);
-    return replica_collect(&s->replica, last_frame, n_pages, header, r->commit_id,
-                           s->link.self.node, most, &s->txn);
-}
-
-/* What became of our txid, as entries on the way to a grant tell. */
-static int look_for_ours(void *arg, struct wire_blob bytes)
-{
-    struct failover *s = arg;
-    struct record rec;
-    int rc = failover_decode(s, bytes, &rec);
-
-    if (rc == FLO_OK && rec.txid == s->txn.head.txid) {
-        s->committed = rec.commit_id == s->txn.head.commit_id;
+    replica_use_parcel(&s->replica, takes_parcels ? &s->parcel : NULL, NULL);
+    *batch = (struct commit_batch){t->asked_txid, 1, {t->asked_id}};
+    if (!t->shares) {
+        return replica_collect(&s->replica, t->last_frame, load_u32_be(t->header + 4), t->header,
+                               t->asked_id, s->link.self.node, most, &s->txn);
     }
-    return rc;
+    return s->pending.batch.n == 0
+               ? FLO_LOST /* its frames are gone */
+               : replica_collect_pending(&s->replica, s->pending.last_frames[n - 1],
+                                         s->link.self.node, most, &s->txn, batch);
 }
+
+/* A transaction of more than one record goes alone. */
+static void prepare(struct replicated *r, struct failover *s)
+{
+    struct commit_batch batch;
+    int rc = collect(r, s, s->commit.batch.n, &batch);
+
+    if (rc == FLO_OK && batch.n > 1 && (s->txn.has_parcel || s->txn.n_records > batch.n)) {
+        rc = collect(r, s, 1, &batch);
+    }
+    commit_collected(&s->commit, &batch, rc);
+}
+
+/* ---- The leader -------------------------------------------------------------------------- */
 
 int failover_claim(struct replicated *r, struct failover *s, uint64_t txid, int64_t deadline)
 {
-    int64_t soon;
-    uint64_t held = r->txn.claim;
-    int rc;
+    int rc = r->txn.claim != 0 ? leader_link_connect(&s->link, deadline) : FLO_LOST;
 
-    if (held == 0) {
-        return FLO_LOST;
-    }
-    rc = leader_link_connect(&s->link, deadline);
-    soon = client_now() + CLAIM_MS;
-    soon = soon < deadline ? soon : deadline;
     if (rc == FLO_OK) {
-        rc = leader_link_claim(&s->link, r->db, held, txid, soon, soon, &s->grant);
+        int64_t soon = within(CLAIM_MS, deadline);
+
+        rc = leader_link_claim(&s->link, r->db, r->txn.claim, txid, soon, soon, &s->grant);
     }
     s->granted = rc == FLO_OK;
     if (rc == FLO_OK || rc == FLO_LOST || rc == FLO_BUSY) {
@@ -119,142 +95,240 @@ int failover_claim(struct replicated *r, struct failover *s, uint64_t txid, int6
     return rc;
 }
 
-bool failover_is_final(int rc)
+static int see_entry(void *arg, struct wire_blob bytes)
 {
-    return rc == FLO_OK || rc == FLO_FULL || rc == FLO_TOOBIG ||
-           rc == FLO_INVALID || rc == FLO_CORRUPT || rc == FLO_NOMEM;
+    struct failover *s = arg;
+    struct record rec;
+    int rc = failover_decode(s, bytes, &rec);
+
+    if (rc == FLO_OK && record_is_last(&rec)) {
+        commit_saw(&s->commit, rec.txid, rec.commit_id);
+    }
+    return rc;
+}
+
+/* Have the lock. True: it is ours, and the commit is still to be decided. */
+static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    uint64_t at = s->replica.position.txid;
+    int rc = s->granted ? FLO_OK : failover_claim(r, s, at, deadline);
+
+    if (rc != FLO_OK) {
+        rc = failover_ask_lock(s, r->db, at, deadline, see_entry);
+    }
+    if (rc == FLO_OK) {
+        commit_locked(&s->commit, s->grant.txid);
+    } else if (rc == FLO_STALE || is_final(rc)) { /* stale: more was written than it has kept */
+        commit_give_up(&s->commit, rc == FLO_STALE ? FLO_LOST : rc);
+    }
+    return rc == FLO_OK && s->commit.state != COMMIT_DECIDED;
+}
+
+/* A grant or a link that is gone is no verdict on the transaction: the lock may be had again. */
+static void propose(struct failover *s, int64_t deadline)
+{
+    struct record name;
+    uint64_t txid;
+    int rc = FLO_OK;
+
+    assert(s->granted && s->commit.state == COMMIT_READY);
+    if (s->txn.has_parcel) {
+        rc = record_decode(s->txn.records[0].data, s->txn.records[0].len, &name);
+        rc = rc == FLO_OK ? leader_link_send_parcel(&s->link, &name, s->parcel.fd, deadline) : rc;
+    }
+    if (rc == FLO_OK) {
+        commit_sent(&s->commit);
+        rc = (s->commit.batch.n > 1 ? leader_link_propose_all : leader_link_propose)(
+            &s->link, &s->grant, s->txn.records, s->txn.n_records, deadline, &txid);
+        commit_answered(&s->commit,
+                        rc == FLO_OK || rc == FLO_UNKNOWN || is_final(rc) ? rc : FLO_NOTLEADER);
+        s->granted = rc != FLO_OK;
+    } else if (is_final(rc)) {
+        commit_give_up(&s->commit, rc);
+    }
+}
+
+int failover_propose_once(struct failover *s, int64_t deadline)
+{
+    struct commit_batch batch = {s->txn.head.txid, 1, {s->txn.head.commit_id}};
+
+    commit_begin(&s->commit);
+    commit_collected(&s->commit, &batch, FLO_OK);
+    propose(s, deadline);
+    commit_give_up(&s->commit, FLO_BUSY);
+    commit_end(&s->commit);
+    return s->commit.outcome;
+}
+
+/* Drive the commit that has begun until it is DECIDED, with one leader after the other. */
+static int decide(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    struct commit *c = &s->commit;
+
+    for (;;) {
+        if (c->state == COMMIT_WRITTEN && (!c->in_doubt || lock(r, s, deadline))) {
+            prepare(r, s);
+        }
+        if (c->state == COMMIT_READY && lock(r, s, deadline)) {
+            propose(s, deadline);
+        }
+        if (is_given_up(r) || client_now() >= deadline) {
+            commit_give_up(c, FLO_BUSY);
+        }
+        if (c->state == COMMIT_DECIDED) {
+            return c->outcome;
+        }
+        leader_link_disconnect(&s->link);
+        s->granted = false;
+        client_sleep(FAILOVER_AGAIN_MS);
+    }
 }
 
 /* What the leader remembers, without the lock. */
 static int ask_outcome(struct replicated *r, struct failover *s, int64_t deadline)
 {
-    int rc = leader_link_outcome(&s->link, r->db, s->txn.head.txid,
-                           s->txn.head.commit_id, deadline);
+    int rc = leader_link_outcome(&s->link, r->db, r->txn.asked_txid, r->txn.asked_id, deadline);
 
     return rc == FLO_NOTFOUND ? FLO_LOST : rc;
 }
 
-/* FLO_OK, FLO_LOST: it is decided; or, with the lock ours now (s->granted), it is
- * not proposed yet. Anything else: ask again. */
-static int look(struct replicated *r, struct failover *s, int64_t deadline)
+/* Count it, and keep the reason; returns rc. */
+static int report(struct replicated *r, const struct failover *s, int rc)
 {
-    uint64_t before = s->txn.head.txid - 1;
-    int rc = failover_claim(r, s, before, deadline);
-
-    if (rc == FLO_OK) {
-        return FLO_OK;
-    }
-    s->committed = false;
-    rc = failover_ask_lock(s, r->db, before, deadline, look_for_ours);
-    if (rc == FLO_STALE) {
-        return ask_outcome(r, s, deadline);
-    }
-    if (r->txn.asked && rc != FLO_OK && failover_is_final(rc)) {
-        /* No lock for want of space, say: that tells nothing of what was proposed. */
-        return ask_outcome(r, s, client_now());
-    }
-    if (rc != FLO_OK || s->grant.txid == before) {
-        return rc == FLO_NOTFOUND ? FLO_NOTLEADER : rc; /* it has no such db yet */
-    }
-    leader_link_release(&s->link, &s->grant);
-    s->granted = false;
-    return s->committed ? FLO_OK : FLO_LOST;
-}
-
-bool failover_again(struct failover *s, int64_t deadline)
-{
-    if (client_now() >= deadline) {
-        return false;
-    }
-    leader_link_disconnect(&s->link);
-    s->granted = false;
-    client_sleep(FAILOVER_AGAIN_MS);
-    return true;
-}
-
-/* Until it is known: look, propose if it is not there, look again. With the lock
- * there is nothing to look for. */
-static int resolve(struct replicated *r, struct failover *s, int64_t deadline)
-{
-    for (;;) {
-        int rc = s->granted ? FLO_OK : look(r, s, deadline);
-
-        if (rc == FLO_LOST) {
-            return rc;
-        }
-        if (rc == FLO_OK && s->granted) {
-            r->txn.asked = false; /* with the lock that is known */
-            rc = failover_propose(s, deadline);
-            r->txn.asked = rc == FLO_UNKNOWN;
-        }
-        if (failover_is_final(rc)) {
-            return rc;
-        }
-        if (is_given_up(r) || !failover_again(s, deadline)) {
-            return r->txn.asked ? FLO_UNKNOWN : FLO_BUSY;
-        }
-    }
-}
-
-int failover_finish(struct replicated *r, struct failover *s, int rc)
-{
-    s->committed = rc == FLO_OK;
     atomic_fetch_add(&r->counters.swapped_writes, rc == FLO_OK);
-    if (rc != FLO_OK) {
-        replicated_error(r, 0, "commit without the daemon: %s%s%s",
-                         flo_strerror(rc), s->link.error[0] != '\0' ? ": " : "",
-                         s->link.error);
+    if (rc != FLO_OK && rc != FLO_UNKNOWN) {
+        replicated_error(r, 0, "commit without the daemon: %s%s%s", flo_strerror(rc),
+                         s->link.error[0] != '\0' ? ": " : "", s->link.error);
     }
     return rc;
 }
 
-int failover_commit(struct replicated *r, uint32_t last_frame, uint32_t n_pages,
-                   const uint8_t header[24], int64_t deadline)
+/* ---- A held transaction ------------------------------------------------------------------ */
+
+/* The lock comes before the files: the leader does not keep it for long. */
+static int take_over(struct replicated *r, struct failover *s, int64_t deadline)
 {
-    struct failover *s = r->failover;
-    int rc = collect(r, s, last_frame, n_pages, header);
+    int rc;
 
-    heed_interrupts(r, true);
-    rc = rc == FLO_OK ? resolve(r, s, deadline) : rc;
-    heed_interrupts(r, false);
-    return failover_finish(r, s, rc);
-}
-
-int failover_take_over(struct replicated *r, uint32_t last_frame,
-                      uint32_t n_pages, const uint8_t header[24],
-                      int64_t deadline)
-{
-    struct failover *s = failover_of(r);
-    int rc = FLO_NOMEM;
-
-    if (s == NULL) {
-        return rc;
-    }
-    s->committed = false;
-    heed_interrupts(r, true);
-    /* Before the files: the leader does not keep it for long. If this does not
-     * work, resolve() finds out what that means. */
-    (void)failover_claim(r, s, r->txn.txid, deadline);
-    while ((rc = failover_open(r, s, OPEN_AWAY, deadline)) == FLO_BUSY &&
-           client_now() < deadline && !is_given_up(r)) {
+    r->in_failover = true;
+    (void)failover_claim(r, s, r->txn.txid, deadline); /* else decide() finds out why */
+    while ((rc = failover_open(r, s, true, deadline)) == FLO_BUSY && client_now() < deadline &&
+           !is_given_up(r)) {
         client_sleep(FAILOVER_AGAIN_MS);
     }
-    if (rc == FLO_OK && (s->replica.state != REPLICA_GOOD ||
-                         s->replica.position.txid != r->txn.txid)) {
+    if (rc == FLO_OK &&
+        (s->replica.state != REPLICA_GOOD || s->replica.position.txid != r->txn.txid)) {
+        failover_close(s);
         rc = FLO_DESYNCED;
     }
-    if (rc == FLO_OK) {
-        rc = collect(r, s, last_frame, n_pages, header);
-    }
-    if (rc != FLO_OK) {
-        failover_give_lock_back(s);
-    }
-    rc = rc == FLO_OK ? resolve(r, s, deadline) : rc;
-    heed_interrupts(r, false);
-    return failover_finish(r, s, rc);
+    return rc;
 }
 
-/* ---- Beside a daemon that hangs --------------------------------------------------- */
+/* SQLite publishes it; failover_end records that, by the records. */
+static int finish_held(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    struct commit_batch batch = {r->txn.asked_txid, 1, {r->txn.asked_id}};
+    int rc;
+
+    if (r->txn.in_doubt) {
+        commit_resume(&s->commit, &batch);
+    } else {
+        commit_begin(&s->commit);
+    }
+    s->link.interrupted = is_given_up;
+    s->link.interrupted_arg = r;
+    rc = s->open ? FLO_OK : take_over(r, s, deadline);
+    if (rc != FLO_OK) {
+        commit_give_up(&s->commit, rc);
+    }
+    rc = decide(r, s, deadline);
+    s->link.interrupted = NULL;
+    commit_end(&s->commit);
+    failover_give_lock_back(s);
+    rc = rc == FLO_UNKNOWN && s->open ? ask_outcome(r, s, deadline) : rc;
+    s->committed = rc == FLO_OK && (s->txn.n_records > 0 || collect(r, s, 1, &batch) == FLO_OK);
+    return rc;
+}
+
+/* ---- Pending transactions ---------------------------------------------------------------- */
+
+/* Those that are next in the WAL, if the one that we wait for is among them or behind them. Else
+ * that one alone, without frames: the daemon has given it up, and it may be committed or not. */
+static void resume_pending(struct replicated *r, struct failover *s)
+{
+    const struct transaction *t = &r->txn;
+    struct commit_batch *found = &s->pending.batch, own = {t->asked_txid, 1, {t->asked_id}};
+    bool any = replica_find_pending(&s->replica, &s->pending) == FLO_OK;
+    uint64_t i = t->asked_txid - found->txid;
+
+    if (!any || (i < found->n ? found->ids[i] != t->asked_id : found->n < COMMIT_BATCH_MAX)) {
+        found->n = 0;
+    }
+    commit_resume(&s->commit, found->n > 0 ? found : &own);
+}
+
+/* One batch. True: the next one is due. *outcome: of the transaction that we wait for. */
+static bool finish_batch(struct replicated *r, struct failover *s, int64_t deadline, int *outcome)
+{
+    struct commit *c = &s->commit;
+    struct commit_batch batch;
+    bool goes_on = false;
+    int rc;
+
+    failover_drop_records(s);
+    resume_pending(r, s);
+    rc = decide(r, s, deadline);
+    if (rc == FLO_OK) {
+        *outcome = commit_has(c, r->txn.asked_txid, r->txn.asked_id) ? FLO_OK : *outcome;
+        goes_on = (s->txn.n_records > 0 || collect(r, s, c->batch.n, &batch) == FLO_OK) &&
+                  replica_publish_pending(&s->replica) == FLO_OK;
+    } else if (rc != FLO_UNKNOWN &&
+               (s->pending.batch.n == 0 || replica_forget_pending(&s->replica) == FLO_OK)) {
+        *outcome = commit_outcome_of(c, r->txn.asked_txid);
+    }
+    commit_end(c);
+    if (s->grant.txid != s->replica.position.txid) {
+        failover_give_lock_back(s);
+    }
+    return goes_on;
+}
+
+/* A late client that looks for its grant in the fence must not find it. */
+static int finish_pending(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    int outcome = FLO_UNKNOWN;
+    bool goes_on;
+
+    if (fence_try_lock(&r->fence) != FLO_OK) {
+        return FLO_UNKNOWN;
+    }
+    goes_on = fence_set(&r->fence, 0) == FLO_OK && failover_open(r, s, true, deadline) == FLO_OK;
+    if (!goes_on) {
+        fence_unlock(&r->fence);
+        return FLO_UNKNOWN;
+    }
+    while (goes_on && s->replica.state == REPLICA_GOOD &&
+           s->replica.position.txid < r->txn.asked_txid) {
+        goes_on = finish_batch(r, s, deadline, &outcome);
+    }
+    failover_give_lock_back(s);
+    failover_close(s);
+    failover_drop_records(s);
+    fence_unlock(&r->fence);
+    return outcome == FLO_UNKNOWN ? ask_outcome(r, s, deadline) : outcome;
+}
+
+int failover_commit(struct replicated *r, int64_t deadline)
+{
+    struct failover *s = failover_of(r);
+
+    if (s == NULL) {
+        return r->txn.in_doubt ? FLO_UNKNOWN : FLO_NOMEM;
+    }
+    return report(r, s, (r->txn.shares ? finish_pending : finish_held)(r, s, deadline));
+}
+
+/* ---- Beside a daemon that hangs ---------------------------------------------------------- */
 
 /* One round over the other nodes, and one question. */
 static int claim_elsewhere(struct replicated *r, struct failover *s)
@@ -266,70 +340,30 @@ static int claim_elsewhere(struct replicated *r, struct failover *s)
     s->link.elsewhere = false;
     if (rc == FLO_OK) {
         rc = leader_link_claim(&s->link, r->db, r->txn.claim, r->txn.txid, 0,
-                         client_now() + GUEST_GLANCE_MS, &s->grant);
+                               client_now() + GUEST_GLANCE_MS, &s->grant);
     }
     s->granted = rc == FLO_OK;
-    if (s->granted) {
-        r->txn.claim = s->grant.grant;
-    }
+    r->txn.claim = s->granted ? s->grant.grant : r->txn.claim;
     return rc;
 }
 
-/* The database has moved: by this very transaction? */
-static int outcome_elsewhere(struct replicated *r, struct failover *s)
-{
-    int rc = leader_link_outcome(&s->link, r->db, r->commit_txid, r->commit_id,
-                           client_now() + GUEST_GLANCE_MS);
-
-    return rc == FLO_NOTFOUND ? FLO_LOST : rc;
-}
-
-static int collect_beside(struct replicated *r, struct failover *s,
-                          uint32_t last_frame, uint32_t n_pages,
-                          const uint8_t header[24], int64_t deadline)
-{
-    int rc = failover_open(r, s, OPEN_BESIDE, deadline);
-
-    if (rc == FLO_OK) {
-        rc = collect(r, s, last_frame, n_pages, header);
-        failover_close(s);
-    }
-    return rc;
-}
-
-/* The daemon may have woken, and propose it as well. So its answer is looked for again
- * soon, and what is not committed this way yet may still be the other way. The
- * lock is not given back then, but left for the next claim. */
-static int propose_beside(struct replicated *r, struct failover *s,
-                          int64_t deadline)
-{
-    int64_t soon = client_now() + BESIDE_MS;
-    int rc = failover_propose(s, soon < deadline ? soon : deadline);
-
-    r->txn.asked = r->txn.asked || rc == FLO_UNKNOWN;
-    return rc == FLO_LOST ? FLO_BUSY : rc;
-}
-
-int failover_beside(struct replicated *r, uint32_t last_frame, uint32_t n_pages,
-                   const uint8_t header[24], int64_t deadline)
+/* The daemon may wake, and propose it as well. So there is one short attempt, and then the daemon's
+ * answer is looked for again. The lock is not given back, but left for the next claim. */
+int failover_commit_beside(struct replicated *r, int64_t deadline)
 {
     struct failover *s = failover_of(r);
-    int rc;
+    struct commit_batch batch;
+    int rc = s != NULL && r->txn.claim != 0 ? claim_elsewhere(r, s) : FLO_UNKNOWN;
 
-    if (s == NULL || r->txn.claim == 0) {
-        return FLO_UNKNOWN;
+    if (rc != FLO_OK) { /* lost: the database has moved, maybe by this very transaction */
+        return rc == FLO_LOST ? ask_outcome(r, s, client_now() + GUEST_GLANCE_MS) : FLO_UNKNOWN;
     }
-    s->committed = false;
-    rc = claim_elsewhere(r, s);
-    if (rc == FLO_LOST) {
-        return outcome_elsewhere(r, s);
-    }
-    if (rc != FLO_OK) {
-        return rc;
-    }
-    rc = collect_beside(r, s, last_frame, n_pages, header, deadline);
+    rc = failover_open_beside(r, s);
+    rc = rc == FLO_OK ? collect(r, s, 1, &batch) : rc;
+    failover_close(s);
     if (rc == FLO_OK) {
-        rc = propose_beside(r, s, deadline);
+        rc = failover_propose_once(s, within(BESIDE_MS, deadline));
+        r->txn.in_doubt = r->txn.in_doubt || rc == FLO_UNKNOWN;
     } else if (rc != FLO_BUSY) {
         r->txn.claim = 0; /* or it would be claimed again and again, of no use */
     }
@@ -338,5 +372,5 @@ int failover_beside(struct replicated *r, uint32_t last_frame, uint32_t n_pages,
         s->granted = false;
     }
     failover_drop_records(s);
-    return failover_finish(r, s, rc);
+    return report(r, s, rc) == FLO_OK ? FLO_OK : FLO_UNKNOWN;
 }

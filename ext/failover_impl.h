@@ -1,8 +1,7 @@
-/* What the parts of standing in share:
+/* What the parts of failover share:
  *
  *   failover.c          the replica, the lock, the end, reading
- *   failover_commit.c   the commit
- *   failover_pending.c     of what several clients have left */
+ *   failover_commit.c   the commit */
 #ifndef FLOTILLA_EXT_FAILOVER_IMPL_H
 #define FLOTILLA_EXT_FAILOVER_IMPL_H
 
@@ -24,26 +23,23 @@ struct failover
     bool open;
     struct leader_grant grant;
     bool granted;
-    struct txn_builder txn; /* from collect on */
-    struct parcel parcel;   /* its pages, if they are many */
-    bool committed;
+    struct commit commit;
+    struct replica_pending pending; /* as they were found in the WAL */
+    struct txn_builder txn;         /* from collect on */
+    struct parcel parcel;           /* its pages, if they are many */
+    bool committed;                 /* a held transaction is, and SQLite publishes it */
     bool interrupted; /* while it waited for the lock, by sqlite3_interrupt() */
-    struct replica_pending left[REPLICA_PENDING_MAX]; /* failover_pending.c */
-    unsigned n_left, n_committed; /* of them */
-    bool overtaken;               /* somebody else has written instead */
     int64_t wal_at;   /* the last attempt to begin the WAL anew */
     bool wal_bounced; /* the writer was sent to take a fresh snapshot for it */
 };
 
-/* How core/replica.h opens it. */
-enum failover_open { OPEN_ALONE, OPEN_AWAY, OPEN_BESIDE };
-
 /* NULL: out of memory. */
 struct failover *failover_of(struct replicated *r);
 
-/* Waits for the files a moment, until the deadline at most. */
-int failover_open(struct replicated *r, struct failover *s, enum failover_open how,
-                 int64_t deadline);
+/* Waits for the files a moment, until the deadline at most. has_fence: by r->fence, and what was
+ * written under it stays. */
+int failover_open(struct replicated *r, struct failover *s, bool has_fence, int64_t deadline);
+int failover_open_beside(struct replicated *r, struct failover *s);
 void failover_close(struct failover *s);
 
 /* A record of this database; anything else is FLO_PROTOCOL. */
@@ -59,23 +55,10 @@ void failover_give_lock_back(struct failover *s);
  * nothing to claim any more. */
 int failover_claim(struct replicated *r, struct failover *s, uint64_t txid, int64_t deadline);
 
-/* Before the pages of a transaction are collected: where many of them go. How many bytes may
- * they have? */
-uint64_t failover_offer_parcel(const struct replicated *r, struct failover *s);
-
-/* To the leader, under the grant. */
-int failover_propose(struct failover *s, int64_t deadline);
+/* One attempt to commit s->txn under the grant. Its outcome; FLO_BUSY: it was not taken. */
+int failover_propose_once(struct failover *s, int64_t deadline);
 
 /* What was collected is over. */
 void failover_drop_records(struct failover *s);
-
-/* Asking again would change nothing. */
-bool failover_is_final(int rc);
-
-/* Before the next attempt, maybe at another leader. False: time is up. */
-bool failover_again(struct failover *s, int64_t deadline);
-
-/* Count it, and keep the reason; returns rc. */
-int failover_finish(struct replicated *r, struct failover *s, int rc);
 
 #endif

@@ -1,65 +1,48 @@
-/* Transactions that are committed together with others' (daemon/clients/group.h).
+/* Group commit: transactions that are committed together with others' (daemon/writers/lease.h).
  *
- * While a transaction waits for a majority, the next one can be written behind it. A
- * statement that commits by itself and returns no rows lets that happen:
+ * While a transaction waits for a majority, the next one can be written behind it:
  *
- *   - it gets the lock with a wal-index header that shows what others have left, and
- *     nobody else sees yet
+ *   - it gets the fence with a wal-index header that shows the pending transactions of others,
+ *     which nobody else sees yet
  *   - SQLite commits it; its last frame has the commit id in place of the salt
  *     (core/replica_pending.c), and the next writer may begin
  *   - when SQLite says SQLITE_FCNTL_COMMIT_PHASETWO, which is its last question, we wait
- *     until a majority has all of it, and it is published. If it is lost, SQLite takes the
- *     changes back, and runs the statement again
+ *     until a majority has all of it, and it is published
  *
- * So nothing that was read from others' transactions leaves the statement before they are
- * committed. That is why one that fails waits for them, too, and why others do not share:
- * an explicit transaction may tell the application what it has read at any time.
- *
- * Failure modes: the daemon goes while we wait: whoever of us has the fence first commits
- * for all, in its place (failover.h). Until all know the outcome, a lock on the fence's file
- * keeps everybody else from writing over it. */
+ * A statement that commits by itself and returns no rows tells the application nothing before
+ * that, and runs again if it is lost. An explicit transaction may tell at any time what it has
+ * read, so it takes part only with PRAGMA flotilla_pipeline. A transaction that fails, or is rolled
+ * back, waits for those before it, too. */
 #include "ext/internal.h"
 
-#include <stdio.h>
+#include <assert.h>
 #include <string.h>
 #include <strings.h>
-#include <unistd.h>
 
-#include "core/buf.h"
-#include "core/entry.h"
 #include "core/error.h"
+#include "core/replica.h"
 #include "core/this_process.h"
 #include "core/wal.h"
 #include "ext/lock_impl.h"
 #include "ext/turn.h"
 
-#define FENCE_AGAIN_MS 1
-#define SLICE_MS 100
 #define RUNS_MAX 40 /* of one statement: SQLite itself gives up after 50, and names another cause */
 
 /* ---- Who may share --------------------------------------------------------------- */
 
-static bool begins_with(const char *sql, const char *word)
+static bool begins_with(sqlite3_stmt *stmt, const char *word)
 {
+    const char *sql = sqlite3_sql(stmt);
     size_t n = strlen(word);
 
+    sql = sql != NULL ? sql + strspn(sql, " \t\r\n;") : "";
     return strncasecmp(sql, word, n) == 0 && strchr(" \t\r\n(-/\"'`[", sql[n]) != NULL;
 }
 
-static bool is_plain_write(sqlite3_stmt *stmt)
+static bool changes_rows(sqlite3_stmt *s)
 {
-    static const char *const words[] = {"INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"};
-    const char *sql = sqlite3_sql(stmt);
-    bool found = false;
-
-    if (sql == NULL || sqlite3_stmt_readonly(stmt) || sqlite3_column_count(stmt) > 0) {
-        return false;
-    }
-    sql += strspn(sql, " \t\r\n;");
-    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
-        found = found || begins_with(sql, words[i]);
-    }
-    return found;
+    return begins_with(s, "INSERT") || begins_with(s, "UPDATE") || begins_with(s, "DELETE") ||
+           begins_with(s, "REPLACE") || begins_with(s, "WITH");
 }
 
 /* Another database of the connection could be committed before this one fails. */
@@ -73,7 +56,7 @@ static bool has_one_database(sqlite3 *db)
 #endif
 }
 
-sqlite3_stmt *share_running(sqlite3 *db)
+sqlite3_stmt *group_running(sqlite3 *db)
 {
     sqlite3_stmt *running = NULL;
 
@@ -89,36 +72,45 @@ sqlite3_stmt *share_running(sqlite3 *db)
     return running;
 }
 
-/* Does the connection run one statement, which commits by itself and tells nothing but
- * whether it was done? */
-static bool runs_plain_write(sqlite3 *db)
-{
-    sqlite3_stmt *running =
-        sqlite3_get_autocommit(db) && has_one_database(db) ? share_running(db) : NULL;
+enum writer { WRITER_ALONE, WRITER_STATEMENT, WRITER_EXPLICIT };
 
-    return running != NULL && is_plain_write(running);
+/* What asks for the lock, or is about to? An explicit transaction that has read is alone: with
+ * pending transactions before it, its snapshot would be too old. */
+static enum writer writer_of(struct replicated *r)
+{
+    sqlite3 *db = !r->shared && r->pdb != NULL ? *r->pdb : NULL;
+    bool is_explicit = db != NULL && !sqlite3_get_autocommit(db);
+    sqlite3_stmt *s = db != NULL && (r->pipelines || !is_explicit) && has_one_database(db)
+                          ? group_running(db) : NULL;
+
+    if (s == NULL || sqlite3_stmt_readonly(s)) {
+        return WRITER_ALONE;
+    }
+    if (is_explicit) {
+        return changes_rows(s) && lock_retried_by_sqlite(r) ? WRITER_EXPLICIT : WRITER_ALONE;
+    }
+    if (changes_rows(s) && sqlite3_column_count(s) == 0) {
+        return WRITER_STATEMENT;
+    }
+    return r->pipelines && begins_with(s, "BEGIN") ? WRITER_EXPLICIT : WRITER_ALONE;
 }
 
-bool share_possible(struct replicated *r)
+bool group_possible(struct replicated *r)
 {
     return r->client.shares && r->fence.baton != NULL && index_is_own(&r->index) &&
-           r->timeout_ms > 0 &&
-           r->create == NULL && !r->shared && r->pdb != NULL && *r->pdb != NULL &&
-           runs_plain_write(*r->pdb);
+           r->timeout_ms > 0 && r->create == NULL && writer_of(r) != WRITER_ALONE;
 }
 
-bool share_expected(struct replicated *r)
+/* What the statement writes to is not known yet: it may be a temporary table. */
+bool group_expected(struct replicated *r)
 {
-    sqlite3 *db = r->shared_once && !r->shared && r->pdb != NULL ? *r->pdb : NULL;
-
-    /* What it writes to is not known yet: it may be a temporary table. */
-    return db != NULL && sqlite3_db_readonly(db, "temp") < 0 &&
-           connection_busy_timeout(db) > 0 && runs_plain_write(db);
+    return r->shared_once && writer_of(r) != WRITER_ALONE &&
+           sqlite3_db_readonly(*r->pdb, "temp") < 0 && connection_busy_timeout(*r->pdb) > 0;
 }
 
 /* ---- Writing --------------------------------------------------------------------- */
 
-bool share_granted(struct replicated *r, const struct wire_msg *m)
+bool group_granted(struct replicated *r, const struct wire_msg *m)
 {
     if (lock_fence_ready(r) != FLO_OK || r->fence.baton == NULL || !r->fence.baton->shared) {
         return false;
@@ -129,7 +121,7 @@ bool share_granted(struct replicated *r, const struct wire_msg *m)
     return true;
 }
 
-void share_came(struct replicated *r)
+void group_came(struct replicated *r)
 {
     if (r->is_awaited && r->fence.baton != NULL) {
         r->fence.baton->come++;
@@ -137,11 +129,11 @@ void share_came(struct replicated *r)
     r->is_awaited = false;
 }
 
-int share_take(struct replicated *r, int64_t deadline, struct wire_msg *m)
+int group_take(struct replicated *r, int64_t deadline, struct wire_msg *m)
 {
     int rc = FLO_LOST;
 
-    if (r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && share_possible(r)) {
+    if (r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && group_possible(r)) {
         rc = turn_take(r, r->shared_grant, deadline);
     }
     if (rc == FLO_OK) {
@@ -155,12 +147,13 @@ int share_take(struct replicated *r, int64_t deadline, struct wire_msg *m)
     return rc;
 }
 
-void share_begin(struct replicated *r)
+void group_begin(struct replicated *r)
 {
     struct baton *b = r->fence.baton;
     struct transaction *t = &r->txn;
 
     r->shared_once = true;
+    t->is_explicit = r->pipelines && writer_of(r) == WRITER_EXPLICIT;
     t->txid = b->txid;
     if (b->has_index) {
         t->behind = index_is_published(&r->index, b->index) ? 0 : b->commit_id;
@@ -172,201 +165,125 @@ void share_begin(struct replicated *r)
     b->pid = (uint32_t)this_process();
 }
 
-void share_leave(struct replicated *r, uint8_t header[FRAME_HEADER])
+/* With other databases in the same commit, SQLite may ignore what we say at its end. */
+int group_seal(struct replicated *r, uint8_t header[FRAME_HEADER])
 {
-    if (!r->txn.left) {
-        r->txn.left = true;
-        commit_begin(r);
+    struct transaction *t = &r->txn;
+
+    if (t->is_explicit && !has_one_database(*r->pdb)) {
+        replicated_error(r, SQLITE_BUSY_SNAPSHOT, "with flotilla_pipeline, ATTACH has to come "
+                         "before the transaction begins; nothing was committed");
+        return SQLITE_BUSY_SNAPSHOT;
+    }
+    if (!t->sealed) {
+        t->sealed = true;
+        commit_name(r);
     }
     memcpy(header + 8, &r->commit_id, sizeof r->commit_id);
+    return SQLITE_OK;
 }
 
-/* What we have left, if anything, is what the next one begins behind. */
-void share_pass_on(struct replicated *r)
+void group_pass_on(struct replicated *r)
 {
-    struct baton *b = r->fence.baton;
-
-    if (r->txn.left) {
-        index_copy(&r->index, b->index);
-        b->txid = r->commit_txid;
-        b->commit_id = r->commit_id;
-        b->has_index = 1;
-    }
-    b->writing = 0;
-    share_came(r);
+    r->fence.baton->writing = 0;
+    group_came(r);
     lock_drop_fence(r);
     turn_is_over(r);
 }
 
-static void send_left(struct replicated *r)
+/* Nobody writes behind a transaction that is longer than a record, as it may be refused for its
+ * length. Nor behind a new schema: SQLite knows a schema by its number, and would go on using one
+ * that was lost when another gets that number. */
+static bool has_to_be_last(struct replicated *r, uint32_t last_frame)
 {
-    struct wire_msg m = {.type = MSG_PENDING};
+    const struct transaction *t = &r->txn;
 
-    snprintf(m.pending.db, sizeof m.pending.db, "%s", r->db);
-    m.pending.grant = r->txn.grant;
-    m.pending.commit_id = r->txn.left ? r->commit_id : r->txn.behind;
-    m.pending.txid = r->txn.left ? r->commit_txid : r->txn.txid;
-    m.pending.last_frame = r->txn.left ? index_frames(&r->index) : 0;
-    (void)client_send(&r->client, &m); /* lost: share_outcome finds out */
-    r->txn.request = m.request;
-    r->txn.until = commit_deadline(r, index_frames(&r->index));
+    return (uint64_t)(last_frame - t->first) * t->page_size > RECORD_BYTES_TARGET ||
+           (t->is_explicit &&
+            replica_changes_schema(r->file, r->wal->file, t->page_size, t->first, last_frame));
 }
 
-/* ---- The outcome ----------------------------------------------------------------- */
-
-/* The daemon is gone. Whoever has the fence commits what all have left. A late client that
- * looks for its grant there must not find it. */
-static int finish_in_its_place(struct replicated *r, int64_t deadline)
+/* SQLite has failed after the commit frame, and says that nothing was committed. */
+static void unseal(struct replicated *r)
 {
-    int rc = fence_try_lock(&r->fence);
+    static const uint8_t none[FRAME_HEADER];
+    const struct wal_file *w = r->wal;
 
-    if (rc == FLO_OK) {
-        rc = fence_set(&r->fence, 0);
-        rc = rc == FLO_OK ? failover_take_over_pending(r, deadline) : rc;
-        fence_unlock(&r->fence);
-    }
-    return rc;
-}
-
-/* It may only have ended the connection; or there is a new one. */
-static int finish_without_answer(struct replicated *r)
-{
-    int64_t deadline = client_now() + r->commit_timeout_ms;
-
-    do {
-        int rc = failover_possible(r) ? finish_in_its_place(r, deadline) : FLO_BUSY;
-
-        if (rc != FLO_BUSY) {
-            return rc;
-        }
-        rc = commit_ask_outcome(r);
-        if (rc != FLO_UNKNOWN) {
-            return rc == FLO_NOTFOUND ? FLO_LOST : rc;
-        }
-        client_sleep(FENCE_AGAIN_MS);
-    } while (client_now() < deadline);
-    return FLO_UNKNOWN;
-}
-
-/* In slices, so that sqlite3_interrupt() ends a long one. */
-static int receive_answer(struct replicated *r, struct wire_msg *answer)
-{
-    for (;;) {
-        int64_t soon = client_now() + SLICE_MS, until = r->txn.until;
-        int rc = client_receive(&r->client, r->txn.request, answer, soon < until ? soon : until);
-
-        if (rc != FLO_TIMEOUT || client_now() >= until) {
-            return rc;
-        }
-        commit_cancel(r, r->txn.request);
+    if (w->under->xWrite(w->file, none, sizeof none, (sqlite3_int64)r->txn.held_at) != SQLITE_OK) {
+        replicated_error(r, SQLITE_IOERR_WRITE, "a commit that failed could not be taken out of "
+                         "the WAL; ask flotilla_committed()");
     }
 }
 
+/* The snapshot has frames that others are about to write over. Statements that still read it, after
+ * an explicit transaction has ended, are made to fail. */
 static int await_outcome(struct replicated *r)
 {
-    struct wire_msg answer;
-    int rc = FLO_IO;
+    int rc = commit_code_interrupted(r, commit_await(r));
 
-    if (r->client.frames.fd >= 0) {
-        rc = receive_answer(r, &answer);
-    }
-    if (rc == FLO_OK && answer.type == MSG_RESULT) {
-        rc = (int)answer.result.code;
-        if (r->txn.left) {
-            commit_answered(r, &answer, commit_code(rc));
+    if (rc != SQLITE_OK && r->txn.is_explicit && !r->snapshot_is_lost) {
+        r->snapshot_is_lost = true;
+        if (group_running(*r->pdb) == NULL) {
+            sqlite3_interrupt(*r->pdb);
         }
-        return rc;
     }
-    if (rc == FLO_TIMEOUT) { /* it is alive, and does not know */
-        client_disconnect(&r->client);
-        return FLO_UNKNOWN;
-    }
-    return finish_without_answer(r);
-}
-
-static int learn_outcome(struct replicated *r)
-{
-    int rc;
-
-    sqlite3_mutex_enter(r->mutex);
-    rc = await_outcome(r);
-    fence_know_outcome(&r->fence);
-    sqlite3_mutex_leave(r->mutex);
-    if (!r->txn.left) { /* what it has read may never have been; an error stays */
-        return rc == FLO_OK ? SQLITE_OK : SQLITE_BUSY;
-    }
-    rc = commit_code(rc);
-    commit_count(r, rc);
     return rc;
 }
 
-static int outcome(struct replicated *r)
+/* The fence is unlocked before the daemon is told, as others may write from then on; or when the
+ * transaction is decided. */
+void group_end(struct replicated *r)
 {
     struct transaction *t = &r->txn;
+    struct baton *b = r->fence.baton;
+    uint32_t last_frame = index_frames(&r->index) > t->first ? index_frames(&r->index) : 0;
+    bool waits = last_frame != 0 || t->behind != 0, is_last;
 
-    if (t->awaited) {
-        t->awaited = false;
-        t->outcome = learn_outcome(r);
+    assert(t->shares && (t->sealed || last_frame == 0));
+    index_publish_frames(&r->index);
+    r->write = WRITE_NONE;
+    is_last = last_frame != 0 && has_to_be_last(r, last_frame);
+    if (last_frame != 0) {
+        index_copy(&r->index, r->read_index); /* it may go on reading */
+        index_copy(&r->index, b->index);
+        b->txid = r->commit_txid;
+        b->commit_id = r->commit_id;
+        b->has_index = 1;
+    } else if (t->sealed) {
+        unseal(r);
     }
-    return t->outcome;
+    if (waits) {
+        (void)fence_await_outcome(&r->fence);
+    }
+    b->writing = 0; /* the daemon need not wait for more */
+    if (!is_last) {
+        group_pass_on(r);
+    }
+    if (waits) {
+        commit_pending(r, last_frame);
+    }
+    if (is_last) {
+        (void)commit_await(r);
+        group_pass_on(r);
+    } else if (last_frame == 0) { /* SQLite does not ask after an error or a rollback */
+        (void)await_outcome(r);
+    }
 }
 
-/* When nothing was committed, the application has not been told anything yet either: the
- * statement can run again, within the time that it has. SQLite does so by itself when it hears
- * that the schema has changed. */
-int share_outcome(struct replicated *r)
+/* A single statement that is lost has told the application nothing, and can run again within the
+ * time that it has: SQLite does so by itself when it hears that the schema has changed. After a
+ * plain SQLITE_BUSY it would leave an explicit transaction open, which its pager has ended. */
+int group_outcome(struct replicated *r)
 {
-    int rc = commit_code_interrupted(r, outcome(r));
+    int rc = await_outcome(r);
+    bool is_lost = (rc & 0xff) == SQLITE_BUSY;
 
-    r->runs = (rc & 0xff) == SQLITE_BUSY && r->runs < RUNS_MAX ? r->runs + 1 : 0;
+    r->runs = is_lost && !r->txn.is_explicit && r->runs < RUNS_MAX ? r->runs + 1 : 0;
     if (r->runs > 0 && client_now() < r->deadline) {
         r->retry = true;
         r->retry_since = client_now();
-        rc = SQLITE_SCHEMA;
+        return SQLITE_SCHEMA;
     }
     lock_explain(r, rc);
-    return rc;
-}
-
-/* Longer than a record is: it may be refused for its length, and then nobody is to have
- * written behind it. */
-static bool is_long(const struct transaction *t, uint32_t last_frame)
-{
-    return (uint64_t)(last_frame - t->first) * t->page_size > RECORD_BYTES_TARGET;
-}
-
-static void tell_daemon(struct replicated *r)
-{
-    r->txn.awaited = true;
-    (void)fence_await_outcome(&r->fence);
-    sqlite3_mutex_enter(r->mutex);
-    send_left(r);
-    sqlite3_mutex_leave(r->mutex);
-}
-
-/* The fence is unlocked before the daemon is told, as others may write from then on; or after
- * it is committed. If it is not, the next writer finds that somebody was in the middle of it. */
-void share_end(struct replicated *r)
-{
-    struct transaction *t = &r->txn;
-    bool is_alone = t->left && is_long(t, index_frames(&r->index));
-
-    index_publish_frames(&r->index);
-    r->write = WRITE_NONE;
-    if (is_alone) {
-        tell_daemon(r);
-    }
-    if (is_alone && outcome(r) != SQLITE_OK) {
-        share_came(r);
-        lock_drop_fence(r);
-        turn_is_over(r);
-        return;
-    }
-    share_pass_on(r);
-    if (!is_alone && (t->left || t->behind != 0)) {
-        tell_daemon(r);
-    }
-    if (!t->left) { /* SQLite does not ask after an error */
-        (void)outcome(r);
-    }
+    return is_lost && r->txn.is_explicit ? SQLITE_BUSY_SNAPSHOT : rc;
 }

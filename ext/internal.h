@@ -8,20 +8,20 @@
  *   registry.c    the replicated files that are open
  *   replicated.c  methods of a replicated database file
  *   options.c     its PRAGMAs and URI options
- *   create.c       the first transaction of a database that is not there yet, with
+ *   create.c      the first transaction of a database that is not there yet, with
  *                 create_lock.c, create_pages.c and create_wal.c
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
- *   commit.c      COMMIT, and how it ended
- *   group_commit.c       transactions that are committed together with others'
+ *   commit.c      asking the daemon for a commit, and how it ended
+ *   group_commit.c   transactions that are committed together with others', with turn.c
  *   lock.c        how it gets the cluster's write lock, with lock_attempt.c
  *                 (waiting), lock_read.c (reads) and lock_reserve.c (both)
  *   index.c       the wal-index as SQLite sees it
- *   sqlite_private.c  what a connection does not tell: its timeout, its busy handler
+ *   sqlite_private.c   what a connection does not tell: its timeout, its busy handler
  *   pager.c       the locking mode that SQLite's pager has for a file
- *   wait_limit.c      how many may wait for the lock at once
+ *   wait_limit.c  how many may wait for the lock at once
  *   client.c      the unix socket
  *   fork.c        what a forked child must let go of
- *   failover*.c    doing without the daemon, through guest.c
+ *   failover*.c   doing without the daemon, through guest.c
  *   functions.c   SQL functions     vtab.c  virtual tables
  *
  * HOW A FILE IS OURS. The real VFS keeps its state in the sqlite3_file that SQLite
@@ -63,15 +63,14 @@
 #define WAL_HEADER 32
 #define FRAME_HEADER 24
 
-/* Where the write lock of a connection is. */
+/* Where the write lock of a connection is. From WRITE_CLUSTER on, it has the fence. */
 enum write_state {
     WRITE_NONE,
-    WRITE_LOCAL,  /* the real one: SQLite recovers or re-reads the wal-index */
-    WRITE_CLUSTER /* granted by the leader; the fence is ours */
+    WRITE_LOCAL,   /* the real one: SQLite recovers or re-reads the wal-index */
+    WRITE_CLUSTER, /* granted by the leader, and SQLite writes */
+    WRITE_PARKED,  /* granted, but SQLite is to take a fresh snapshot first; see lock.c */
+    WRITE_RESUMING /* it has that, and is about to ask again */
 };
-
-/* How the last commit attempt ended; flotilla_client shows it. */
-enum commit_state { COMMIT_NONE, COMMIT_OK, COMMIT_NOT, COMMIT_UNKNOWN };
 
 /* The write transaction under way. */
 struct transaction
@@ -81,23 +80,32 @@ struct transaction
     uint64_t txid;      /* position before it */
     uint32_t first;     /* mxFrame when it began */
     uint32_t page_size; /* 0: not known yet */
-    bool wrote;         /* something was written to the WAL */
-    bool committed;     /* the commit frame is out: no error may say otherwise */
-    bool unfinished;    /* its other frames' headers are the daemon's to write */
-    uint32_t blank;     /* the first frame whose header has no checksum yet; or 0 */
-    bool lost;          /* the grant is gone: every commit is refused */
-    bool asked;         /* COMMIT was sent, and not answered */
-    bool shares;        /* the lock, with others: see group_commit.c */
-    bool after_death;   /* the last one with the fence was killed in the middle of it */
-    uint64_t behind;    /* the last of theirs that is not committed yet; or 0 */
-    bool left;          /* its commit frame is out, to be committed with theirs */
-    bool awaited;       /* and how that ends is what LEFT asked: */
-    uint64_t request;
-    int64_t until;      /* client_now(): the answer is awaited */
-    int outcome;        /* an SQLite code, when it is known */
-    bool held;          /* a commit frame's header is held back: */
-    uint64_t held_at;   /*   its offset */
+
+    /* walfile.c */
+    bool wrote;       /* something was written to the WAL */
+    bool held;        /* a commit frame's header is held back: */
+    uint64_t held_at; /*   its offset */
     uint8_t header[FRAME_HEADER];
+    bool committed;  /* the commit frame is out: no error may say otherwise */
+    bool unfinished; /* its other frames' headers are the daemon's to write */
+    uint32_t blank;  /* the first frame whose header has no checksum yet; or 0 */
+    bool lost;       /* the grant is gone: every commit is refused */
+
+    /* group_commit.c */
+    bool shares;      /* the lock, with others */
+    bool is_explicit; /* and is not a single statement */
+    bool after_death; /* the last one with the fence was killed in the middle of it */
+    uint64_t behind;  /* the commit id of the pending transaction before it; or 0 */
+    bool sealed;      /* its commit frame is out, with the commit id */
+
+    /* commit.c */
+    uint32_t last_frame;           /* 0: it has written nothing */
+    uint64_t asked_txid, asked_id; /* its own; or then those of the transaction before it */
+    uint64_t request;              /* 0: the daemon could not be asked */
+    int64_t until;                 /* client_now(): the answer is awaited */
+    bool in_doubt;                 /* see core/commit_rules.h */
+    bool awaited;                  /* PENDING is not answered yet */
+    int outcome;                   /* then an SQLite code */
 };
 
 struct counters
@@ -110,9 +118,6 @@ struct counters
     atomic_ullong swaps, swaps_failed, swap_last_us, swap_worst_us,
         swapped_writes;
 };
-
-/* The write lock is held while SQLite takes a fresh snapshot; lock.c. */
-enum parking { PARK_NONE, PARK_OLD_SNAPSHOT, PARK_NEW_SNAPSHOT };
 
 /* The lock is kept for a transaction while it reads; lock_reserve.c. */
 enum reservation { RESERVE_NONE, RESERVE_TRIED, RESERVE_HAD };
@@ -149,6 +154,7 @@ struct replicated
     bool readonly;
 
     bool linearizable;
+    bool pipelines; /* PRAGMA flotilla_pipeline */
     int commit_timeout_ms;
     int buffer_timeout_ms;
 
@@ -158,6 +164,7 @@ struct replicated
                                 that it asked for last; 0: not so */
     bool mark_is_busy;       /* that of the newest read mark was not to be had: make another */
     uint8_t read_index[INDEX_HEADER]; /* header when the read lock was taken */
+    bool snapshot_is_lost;   /* it has pending transactions that were not committed */
     bool skip_confirm;       /* SQLite is retrying: see lock_read.c */
     int64_t skip_until;
     int64_t files_until;     /* so long they are taken to be still there */
@@ -175,7 +182,6 @@ struct replicated
     bool was_refused;   /* the last that did so was, for what others wrote */
     enum reservation reservation; /* for the transaction that reads now */
     bool bounced;       /* the daemon answered FLO_STALE */
-    enum parking parked;
     bool retry;         /* SQLite repeats the attempt after a stale snapshot */
     int64_t retry_since;
     bool explained;     /* why the last attempt failed is in error */
@@ -187,7 +193,7 @@ struct replicated
 
     uint64_t commit_txid; /* last commit attempt; 0: none */
     uint64_t commit_id;
-    enum commit_state commit_state;
+    bool commit_is_unknown;
     struct counters counters;
     char error[256]; /* under registry_enter() */
 };
@@ -430,68 +436,58 @@ uint8_t *pager_locking_mode(sqlite3_file *f, const char *path);
 
 /* ---- commit.c ------------------------------------------------------------------ */
 
-/* Every frame but the held header is in the file: have it committed. An SQLite code. */
-int commit_transaction(struct replicated *r);
-
-/* It gets its position and its id. */
-void commit_begin(struct replicated *r);
-
-/* Is it committed? FLO_OK, FLO_NOTFOUND: certainly not, FLO_UNKNOWN. */
-int commit_ask_outcome(struct replicated *r);
-
-/* Until when it may take: a large transaction, up to this frame, takes longer. */
 #define BYTES_PER_MS 4096 /* that a slow disk or network takes */
-int64_t commit_deadline(const struct replicated *r, uint32_t last_frame);
 
-/* What a RESULT to COMMIT means for SQLite. */
-int commit_code(int flo);
+/* The transaction gets its position and its id. */
+void commit_name(struct replicated *r);
 
-/* If the application has interrupted its statement, this COMMIT or LEFT is to end: it is
- * answered as busy, unless it is too late. And what the application is told then. */
-void commit_cancel(struct replicated *r, uint64_t request);
+/* Every frame but the held header is in the file: have it committed. An SQLite code. */
+int commit_held(struct replicated *r, uint32_t last_frame);
+
+/* Tell the daemon of a pending transaction; last_frame 0: it has only read others'. Then wait for
+ * the outcome, an SQLite code, which stays until the next write transaction. */
+void commit_pending(struct replicated *r, uint32_t last_frame);
+int commit_await(struct replicated *r);
+
+/* What the application is told: SQLITE_INTERRUPT in place of "busy", if it has interrupted. */
 int commit_code_interrupted(struct replicated *r, int code);
 
-/* The daemon's answer, which means this code: learn the position, or keep the reason. */
-void commit_answered(struct replicated *r, const struct wire_msg *answer, int code);
-
-/* It ended with this SQLite code. */
-void commit_count(struct replicated *r, int code);
-
-/* ---- group_commit.c ------------------------------------------------------------------- */
+/* ---- group_commit.c ------------------------------------------------------------ */
 
 /* The statement that this connection runs; NULL: none, or several. */
-sqlite3_stmt *share_running(sqlite3 *db);
+sqlite3_stmt *group_running(sqlite3 *db);
 
 /* May the running statement be committed together with others'? */
-bool share_possible(struct replicated *r);
+bool group_possible(struct replicated *r);
 
 /* Will the statement that begins to read ask for the lock, and share it? */
-bool share_expected(struct replicated *r);
+bool group_expected(struct replicated *r);
 
 /* SHARE was answered with GRANT m. False: it is not shared, but ours alone. */
-bool share_granted(struct replicated *r, const struct wire_msg *m);
+bool group_granted(struct replicated *r, const struct wire_msg *m);
 
 /* Have the fence by the grant that is shared: FLO_OK, and m is as if it had been granted now.
  * FLO_LOST: there is none; FLO_BUSY. */
-int share_take(struct replicated *r, int64_t deadline, struct wire_msg *m);
+int group_take(struct replicated *r, int64_t deadline, struct wire_msg *m);
 
 /* We have had our turn, or gave up: nobody need wait for it. */
-void share_came(struct replicated *r);
+void group_came(struct replicated *r);
 
 /* The transaction begins, behind those of the others. */
-void share_begin(struct replicated *r);
+void group_begin(struct replicated *r);
 
-/* It is done: the header of its last frame, as it is to be in the file until it is committed. */
-void share_leave(struct replicated *r, uint8_t header[FRAME_HEADER]);
+/* It is done: the header of its last frame, as it is to be in the file until it is committed. An
+ * SQLite code. */
+int group_seal(struct replicated *r, uint8_t header[FRAME_HEADER]);
 
 /* It is the next one's turn. */
-void share_pass_on(struct replicated *r);
+void group_pass_on(struct replicated *r);
 
 /* SQLite lets the write lock go. */
-void share_end(struct replicated *r);
+void group_end(struct replicated *r);
 
 /* SQLITE_FCNTL_COMMIT_PHASETWO: an SQLite code. */
-int share_outcome(struct replicated *r);
+int group_outcome(struct replicated *r);
 
 /* ---- lock*.c ------------------------------------------------------------------- */
 

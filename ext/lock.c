@@ -40,6 +40,7 @@
  * that can retry: they come back with a snapshot of the database file alone. */
 #include "ext/lock_impl.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -107,7 +108,7 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     if (rc != FLO_OK) {
         return rc;
     }
-    r->asked_to_share = share_possible(r);
+    r->asked_to_share = group_possible(r);
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     now = client_now();
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
@@ -314,7 +315,7 @@ static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool 
     int rc;
 
     do {
-        rc = share_take(r, r->deadline, answer);
+        rc = group_take(r, r->deadline, answer);
         if (rc != FLO_LOST) {
             *interrupted = rc == FLO_BUSY && lock_busy_timeout(r) < 0;
             return rc;
@@ -323,7 +324,7 @@ static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool 
         if (rc != FLO_OK) {
             return rc;
         }
-        if (r->asked_to_share && share_granted(r, answer)) {
+        if (r->asked_to_share && group_granted(r, answer)) {
             rc = FLO_BUSY; /* now it is taken as above */
             continue;
         }
@@ -342,7 +343,7 @@ static int check_files_or_release(struct replicated *r, uint64_t grant)
     int rc = lock_check_files(r);
 
     if (rc != SQLITE_OK && r->txn.shares) {
-        share_pass_on(r);
+        group_pass_on(r);
     } else if (rc != SQLITE_OK) {
         lock_drop_fence(r);
         lock_send_release(r, grant, 0);
@@ -356,10 +357,11 @@ static int lock_cluster(struct replicated *r)
     bool interrupted = false;
     int rc;
 
+    assert(r->write == WRITE_NONE && !r->txn.awaited);
     memset(&r->txn, 0, sizeof r->txn);
     rc = grant_with_fence(r, &answer, &interrupted);
     if (rc != FLO_OK) {
-        share_came(r);
+        group_came(r);
     }
     if (interrupted) {
         return SQLITE_INTERRUPT;
@@ -383,7 +385,7 @@ static int lock_cluster(struct replicated *r)
         r->txn.txid = answer.grant.txid;
         index_refresh(&r->index);
         if (r->txn.shares) {
-            share_begin(r);
+            group_begin(r);
         } else {
             say_writing(r, true);
         }
@@ -511,7 +513,7 @@ bool lock_ahead(struct replicated *r)
     bool again;
     int rc;
 
-    if (r->ahead_rc != SQLITE_OK || !share_expected(r)) {
+    if (r->ahead_rc != SQLITE_OK || !group_expected(r)) {
         return false;
     }
     started = client_now();
@@ -528,7 +530,7 @@ bool lock_ahead(struct replicated *r)
     }
     count_wait(r, started);
     r->ahead_rc = rc;
-    r->parked = rc == SQLITE_OK ? PARK_OLD_SNAPSHOT : r->parked;
+    r->write = rc == SQLITE_OK ? WRITE_PARKED : r->write;
     return rc == SQLITE_OK;
 }
 
@@ -539,13 +541,13 @@ int lock_write(struct replicated *r)
     int rc;
 
     if (r->read_locks == 0) {
-        if (r->parked != PARK_NONE) {
+        if (r->write >= WRITE_PARKED) {
             lock_write_release(r); /* the daemon needs the fence to make the index readable */
         }
         return lock_local(r);
     }
-    if (r->parked != PARK_NONE) {
-        r->parked = PARK_NONE; /* SQLite came back, as it always does */
+    if (r->write >= WRITE_PARKED) {
+        r->write = WRITE_CLUSTER; /* SQLite came back, as it always does */
         return SQLITE_OK;
     }
     if (r->ahead_rc != SQLITE_OK) {
@@ -570,7 +572,7 @@ int lock_write(struct replicated *r)
     count_wait(r, started);
     is_stale = rc == SQLITE_OK && lock_snapshot_is_stale(r);
     if (is_stale && lock_retry(r, 0)) {
-        r->parked = PARK_OLD_SNAPSHOT;
+        r->write = WRITE_PARKED;
         return SQLITE_BUSY;
     }
     if (is_stale && has_read) {
@@ -597,33 +599,27 @@ void lock_give_back(struct replicated *r, uint32_t linger_ms)
 
 int lock_write_release(struct replicated *r)
 {
-    bool linger = r->write == WRITE_CLUSTER && !r->txn.wrote &&
-                  r->parked == PARK_NONE && lock_snapshot_is_stale(r) &&
+    bool linger = r->write == WRITE_CLUSTER && !r->txn.wrote && lock_snapshot_is_stale(r) &&
                   !r->in_failover && lock_retried_by_sqlite(r);
 
-    r->parked = PARK_NONE;
+    assert(r->write != WRITE_NONE);
     if (r->write == WRITE_LOCAL) {
         index_publish_recovered(&r->index);
         r->write = WRITE_NONE;
         lock_drop_fence(r);
         return r->under->xShmLock(r->file, 0, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
     }
-    if (r->write == WRITE_CLUSTER && r->txn.shares) {
-        share_end(r);
-        r->txn.held = false;
-        r->retry = linger;
-        r->retry_since = client_now();
-        return SQLITE_OK;
-    }
-    if (r->write == WRITE_CLUSTER) {
+    if (r->txn.shares) {
+        group_end(r);
+    } else {
         if (r->txn.wrote) {
             index_publish(&r->index);
             index_copy(&r->index, r->read_index); /* it may go on reading */
         }
         lock_give_back(r, linger ? LINGER_MS : 0);
-        r->txn.held = false;
-        r->retry = linger;
-        r->retry_since = client_now();
     }
+    r->txn.held = false;
+    r->retry = linger;
+    r->retry_since = client_now();
     return SQLITE_OK;
 }

@@ -144,7 +144,7 @@ static bool reads_ours_only(sqlite3 *db, const char *sql)
  * is not to wait for that. */
 static bool asks_us_only(struct replicated *r)
 {
-    sqlite3_stmt *s = r->pdb != NULL && *r->pdb != NULL ? share_running(*r->pdb) : NULL;
+    sqlite3_stmt *s = r->pdb != NULL && *r->pdb != NULL ? group_running(*r->pdb) : NULL;
     const char *sql = s != NULL ? sqlite3_sql(s) : NULL;
 
     return sql != NULL && strcasestr(sql, "flotilla_") != NULL && reads_ours_only(*r->pdb, sql);
@@ -269,10 +269,8 @@ int lock_read(struct replicated *r, int offset, int flags)
             index_refresh(&r->index);
         }
         r->read_locks |= 1u << offset;
-        if (r->parked != PARK_NONE) {
-            r->parked = PARK_NEW_SNAPSHOT;
-        }
-        if (r->write != WRITE_CLUSTER || r->parked != PARK_NONE) {
+        r->write = r->write == WRITE_PARKED ? WRITE_RESUMING : r->write;
+        if (r->write != WRITE_CLUSTER) {
             index_copy(&r->index, r->read_index);
         }
     }

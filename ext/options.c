@@ -69,6 +69,23 @@ static int option_buffer_size(const char *name, const char *value, char **text)
     return rc;
 }
 
+static int option_pipeline(struct replicated *r, const char *value, char **text)
+{
+    static const char *const words[] = {"off", "on", "0", "1", "no", "yes", "false", "true"};
+    size_t n = sizeof words / sizeof *words, i = 0;
+
+    while (value != NULL && i < n && sqlite3_stricmp(value, words[i]) != 0) {
+        i++;
+    }
+    if (i == n) {
+        *text = sqlite3_mprintf("flotilla_pipeline is \"on\" or \"off\", not \"%s\"", value);
+        return SQLITE_ERROR;
+    }
+    r->pipelines = value != NULL ? i % 2 == 1 : r->pipelines;
+    *text = sqlite3_mprintf("%s", words[r->pipelines]);
+    return SQLITE_OK;
+}
+
 static int option(struct replicated *r, const char *name, const char *value,
                   char **text)
 {
@@ -81,6 +98,8 @@ static int option(struct replicated *r, const char *name, const char *value,
             *text = sqlite3_mprintf("%s", r->linearizable ? "linearizable"
                                                           : "local");
         }
+    } else if (sqlite3_stricmp(name, "flotilla_pipeline") == 0) {
+        rc = option_pipeline(r, value, text);
     } else if (sqlite3_stricmp(name, "flotilla_commit_timeout") == 0) {
         rc = option_number(name, value, TIMEOUT_MAX_MS, &r->commit_timeout_ms,
                            text);

@@ -248,12 +248,13 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
     if (flags & SQLITE_SHM_SHARED) {
         r->read_locks &= ~(((1u << n) - 1) << offset);
         r->ahead_rc = SQLITE_OK;
-        if (r->parked == PARK_NEW_SNAPSHOT) {
+        if (r->write == WRITE_RESUMING) {
             lock_write_release(r); /* it did not come back for the lock */
         }
         if (r->reservation != RESERVE_NONE && r->read_locks == 0) {
             lock_reserve_end(r);
         }
+        r->snapshot_is_lost = r->snapshot_is_lost && r->read_locks != 0;
     }
     rc = r->under->xShmLock(r->file, offset, n, flags);
     if (r->read_locks == 0 && r->write == WRITE_NONE) {
@@ -344,7 +345,7 @@ static int file_control(sqlite3_file *f, int op, void *arg)
          * and wait in the kernel for a lock that is the daemon's. */
         return SQLITE_NOTFOUND;
     case SQLITE_FCNTL_COMMIT_PHASETWO:
-        return share_outcome(r);
+        return group_outcome(r);
     case SQLITE_FCNTL_SYNC:
         return r->create != NULL ? create_commit(r) : SQLITE_OK;
     default:

@@ -133,8 +133,8 @@ static int fetch_rows(struct vtab *v, struct vtab_cursor *c)
 
 static const char *state_name(const struct replicated *r)
 {
-    return r->commit_state == COMMIT_UNKNOWN ? "unknown"
-           : r->write == WRITE_CLUSTER ? "writing"
+    return r->commit_is_unknown ? "unknown"
+           : r->write >= WRITE_CLUSTER ? "writing"
            : r->read_locks != 0 ? "reading" : "idle";
 }
 

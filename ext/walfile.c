@@ -141,16 +141,17 @@ static int write_pages(struct wal_file *w, const void *p, int n, sqlite3_int64 a
     return rc;
 }
 
-/* A commit frame's header, where the transaction is left to be committed with others'. */
-static int write_left(struct wal_file *w)
+/* A commit frame's header, where the transaction is to be committed with others'. */
+static int write_sealed(struct wal_file *w)
 {
     struct transaction *t = &w->db->txn;
     uint8_t hidden[FRAME_HEADER];
+    int rc;
 
     memcpy(hidden, t->header, sizeof hidden);
-    share_leave(w->db, hidden);
     t->held = false;
-    return write_through(w, hidden, FRAME_HEADER, (sqlite3_int64)t->held_at);
+    rc = group_seal(w->db, hidden);
+    return rc == SQLITE_OK ? write_through(w, hidden, FRAME_HEADER, (sqlite3_int64)t->held_at) : rc;
 }
 
 /* The page of the commit frame: the moment of truth. */
@@ -161,10 +162,10 @@ static int write_commit_page(struct wal_file *w, const void *p, int n,
     int rc = write_through(w, p, n, at);
 
     if (rc == SQLITE_OK && t->shares) {
-        return write_left(w);
+        return write_sealed(w);
     }
     if (rc == SQLITE_OK) {
-        rc = commit_transaction(w->db);
+        rc = commit_held(w->db, frame_at(t, at));
     }
     if (rc == SQLITE_OK) {
         t->committed = true;
@@ -225,9 +226,9 @@ static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     if (t->committed) {
         return write_after_commit(w, p, n, at);
     }
-    if (t->left && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
+    if (t->sealed && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
         memcpy(t->header, p, FRAME_HEADER); /* with another checksum */
-        return write_left(w);
+        return write_sealed(w);
     }
     t->wrote = true;
     if (at == 0 && n == WAL_HEADER) {
@@ -275,6 +276,10 @@ static int fill_in(struct wal_file *w, const struct wal_header *h, uint32_t fram
     }
     wal_encode_frame(h->big_endian, h->salt, load_u32_be(buf), load_u32_be(buf + 4),
                      buf + FRAME_HEADER, size, cksum, header);
+    if (w->db->txn.sealed && (uint64_t)at == w->db->txn.held_at) {
+        memcpy(w->db->txn.header, header, FRAME_HEADER);
+        return write_sealed(w);
+    }
     return write_through(w, header, FRAME_HEADER, at);
 }
 
@@ -356,8 +361,15 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
     const struct transaction *t = &self(f)->db->txn;
     int rc;
 
-    if (n == 8 && at > WAL_HEADER && is_committed(self(f)->db)) {
+    if (self(f)->db->snapshot_is_lost) {
+        return SQLITE_ABORT;
+    }
+    if (n == 8 && at > WAL_HEADER && self(f)->db->write == WRITE_CLUSTER &&
+        (t->committed || t->sealed)) {
         at = fill_in_before(self(f), at);
+        if (t->sealed && t->unfinished) { /* the next writer would continue a wrong checksum */
+            return SQLITE_IOERR_WRITE;
+        }
     }
     rc = self(f)->under->xRead(f, p, n, at);
     if (rc != SQLITE_OK && is_committed(self(f)->db)) {

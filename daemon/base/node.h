@@ -72,8 +72,7 @@ struct node_hooks
      * so that they come back with a new snapshot. */
     void (*db_opened)(struct db *db);
     void (*db_closed)(struct db *db);
-    bool (*db_is_own)(const struct db *db, const struct record *rec);
-    void (*db_own_applied)(struct db *db, const struct record *rec);
+    bool (*db_applied)(struct db *db, const struct record *rec);
     void (*db_send_back)(struct db *db);
 
     /* Called by clients/: all clients are gone, and the node was told to stop. */
@@ -152,8 +151,7 @@ struct node
     struct kv *sql[ROLE_ADMIN + 1]; /* SQL over HTTP, by role; NULL below ROLE_READ */
 
     struct sessions *sessions;
-    struct txn *txns;
-    struct waiting *waiting; /* those of them that wait */
+    unsigned n_waiting; /* turns, for the write lock of any database */
     uint64_t next_grant;
     struct drain *drain;
     bool lame_duck; /* it drains, and all were told */

@@ -9,7 +9,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/session.h"
-#include "daemon/clients/txn.h"
+#include "daemon/writers/lease.h"
 #include "daemon/db/db.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/upkeep.h"
@@ -244,7 +244,7 @@ static void rest_all(struct node *n)
         return;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (txns_keep(db)) {
+        if (lease_awaits_init(db)) {
             db_wake(db); /* a first transaction waits for its page 1 */
         } else {
             db_rest(db);
@@ -270,7 +270,7 @@ static struct drain_facts facts_of(struct node *n)
         .now = uv_now(n->loop),
         .users = sessions_users(n) > 0,
         .successor = voters_successor(n) != 0,
-        .writing = txns_writing(n) || n->proposals != NULL ||
+        .writing = leases_in_use(n) || n->proposals != NULL ||
                    (n->exits && http_requests_open(n)) ||
                    (n->exits && raft_state(&n->raft) == RAFT_LEADER &&
                     locks_held(n)),
@@ -300,7 +300,7 @@ static void enter(struct node *n, enum drain_phase phase)
             announce(n, true);
             break;
         case DRAIN_FINISHING:
-            txns_refuse_waiting(n);
+            leases_refuse_waiting(n);
             if (d->exits) {
                 kv_drain(n->kv);
                 for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
@@ -309,7 +309,7 @@ static void enter(struct node *n, enum drain_phase phase)
             }
             break;
         case DRAIN_LETTING_GO:
-            txns_take_back(n);
+            leases_take_back(n);
             d->n_leaving = sessions_leave(n);
             break;
         case DRAIN_DONE:

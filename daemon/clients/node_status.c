@@ -10,10 +10,8 @@
 #include "daemon/base/node.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session.h"
-#include "daemon/clients/group.h"
-#include "daemon/clients/txn.h"
 #include "daemon/db/parcel_replicate.h"
-#include "daemon/clients/waiting.h"
+#include "daemon/writers/lease.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_copies.h"
@@ -57,9 +55,7 @@ static void fill_db(const struct db *db, struct db_status *d)
             client_links_member(db->node->client_links, db->lockq.holder_node);
         d->lock_held_ms = uv_now(db->node->loop) - db->lockq.holder_since;
     }
-    if (db->writer != NULL && db->writer->leader_grant != 0) {
-        d->lock_pid = db->writer->pid;
-    }
+    d->lock_pid = lease_writer_pid(db);
     (void)replication_progress(db->node, db->name, &d->large);
     d->queued_bytes = db->pending_bytes;
     d->adopting = db->seed != NULL || db->unfinished != NULL;
@@ -72,8 +68,8 @@ static void fill_db(const struct db *db, struct db_status *d)
         d->modified_ms = db->modified_ms;
         d->lacks = db_lacks(db);
     }
-    if (db->writer != NULL && db->writer->stuck) {
-        d->stuck_pid = db->writer->pid;
+    d->stuck_pid = lease_stuck_pid(db);
+    if (d->stuck_pid != 0) {
         d->state = "stuck";
     }
 }
@@ -292,17 +288,6 @@ static void fill_lame_duck(const struct node *n, struct lame_duck_status *s)
     s->leaving = n->drain->phase == DRAIN_LETTING_GO ? sessions_leaving(n) : 0;
 }
 
-static void fill_buffer(const struct node *n, struct buffer_status *s)
-{
-    s->waiting = n->waiting->n;
-    for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        s->waiting += group_waiting(db);
-    }
-    s->size = n->settings.buffer_size;
-    s->longest_ms = waiting_longest_ms(n->waiting, uv_now(n->loop));
-    s->refused = n->waiting->refused;
-}
-
 int node_status_get(struct node *n, struct node_status *s)
 {
     int rc;
@@ -324,7 +309,7 @@ int node_status_get(struct node *n, struct node_status *s)
         kv_status_get(n->kv, &s->kv);
     }
     fill_lame_duck(n, &s->lame_duck);
-    fill_buffer(n, &s->buffer);
+    leases_status(n, &s->buffer);
     encryption_status(n, &s->encryption);
     s->raft_state = "unavailable";
     if (n->raft_started) {

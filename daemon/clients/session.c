@@ -1,9 +1,9 @@
 /* Client sessions; see session.h.
  *
- *  - HELLO first; then LOCK, COMMIT, RELEASE drive the session's txn, and the
+ *  - HELLO first; then LOCK, COMMIT, RELEASE drive the session's turn, and the
  *    other requests become its `op`: a condition that is looked at again
  *    whenever something moved, until it holds or its deadline passes
- *  - the end of the connection abandons the txn, which finishes by itself
+ *  - the end of the connection ends the turn; what it has asked to commit goes on
  *
  * Limits: settings.max_clients sessions; a message per WIRE_BODY_MAX; what
  * does not fit the protocol closes the connection with one line. */
@@ -23,14 +23,13 @@
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
-#include "daemon/clients/group.h"
 #include "daemon/clients/session_impl.h"
-#include "daemon/clients/txn.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
 #include "daemon/members/proposal.h"
+#include "daemon/writers/lease.h"
 
 #define CLIENT_OUT_MAX (8u << 20)
 #define HELLO_MS 10000 /* within which a client says who it is */
@@ -96,32 +95,27 @@ static void on_close(struct link *l, int reason)
         drop_forget(s->drop);
         s->drop = NULL;
     }
-    if (s->txn != NULL) {
-        txn_abandon(s->txn);
-        s->txn = NULL;
-    }
+    turn_end(&s->turn);
     uv_close((uv_handle_t *)&s->timer, timer_closed);
 }
 
 /* ---- LOCK, COMMIT, RELEASE ------------------------------------------------------------------------ */
 
-static void on_lock(struct txn *t, int rc, const char *text)
+static void on_lock(struct turn *t, struct wire_msg *answer)
 {
     struct session *s = t->data;
-    struct wire_msg m = {.type = MSG_GRANT, .request = s->lock_request};
 
-    if (rc != FLO_OK) {
-        session_result(s, s->lock_request, rc, t->in_use ? WIRE_IN_USE : 0, text);
+    if (answer->type == MSG_RESULT) {
+        session_result(s, s->lock_request, (int)answer->result.code, answer->result.txid,
+                       answer->result.text);
         return;
     }
     s->wrote = true;
-    m.grant.grant = t->grant;
-    m.grant.txid = t->base.txid;
-    m.grant.held = t->leader_grant;
-    link_send(&s->link, &m);
+    answer->request = s->lock_request;
+    link_send(&s->link, answer);
 }
 
-static void on_commit(struct txn *t, int rc, uint64_t txid)
+static void on_commit(struct turn *t, int rc, uint64_t txid)
 {
     struct session *s = t->data;
     wire_str text = "";
@@ -140,29 +134,6 @@ static void on_commit(struct txn *t, int rc, uint64_t txid)
     session_result(s, s->commit_request, rc, txid, text);
 }
 
-static int ensure_txn(struct session *s)
-{
-    int rc;
-
-    if (s->txn != NULL) {
-        return FLO_OK;
-    }
-    s->txn = malloc(sizeof *s->txn);
-    rc = s->txn != NULL ? txn_init(s->txn, s->owner->node) : FLO_NOMEM;
-    if (rc != FLO_OK) {
-        free(s->txn);
-        s->txn = NULL;
-        return rc;
-    }
-    s->txn->data = s;
-    s->txn->pid = s->pid;
-    s->txn->said_pid = s->said_pid;
-    s->txn->watch.client.pid = s->seen_pid;
-    s->txn->on_lock = on_lock;
-    s->txn->on_commit = on_commit;
-    return FLO_OK;
-}
-
 int session_no_db(const struct session *s)
 {
     return s->owner->node->replayed ? FLO_NOTFOUND : FLO_NOLEADER;
@@ -172,68 +143,44 @@ int session_no_db(const struct session *s)
 static void handle_lock(struct session *s, const struct wire_msg *m)
 {
     struct db *db = db_find(s->owner->node, m->lock.db);
-    int rc = ensure_txn(s);
     wire_str text = "";
+    int rc;
 
-    if (rc == FLO_OK && db == NULL) {
-        rc = new_files_explain(s->owner->node->new_files, m->lock.db, text, sizeof text);
-        rc = rc == FLO_NOTFOUND ? session_no_db(s) : rc;
-    }
-    if (rc == FLO_OK && s->txn->state != TXN_IDLE &&
-        s->txn->state != TXN_LINGER) {
-        /* The last one is on its way out: a new one takes its place. */
-        txn_abandon(s->txn);
-        s->txn = NULL;
-        rc = ensure_txn(s);
-    }
-    if (rc == FLO_OK) {
+    if (db != NULL) {
         s->lock_request = m->request;
-        rc = txn_lock(s->txn, db, m->lock.timeout_ms, m->lock.fresh != 0,
-                      m->type == MSG_SHARE && group_is_possible(db));
+        turn_lock(&s->turn, db, m);
+        return;
     }
-    if (rc != FLO_OK) {
-        session_result(s, m->request, rc, 0,
-               text[0] != '\0' ? text
-               : rc == FLO_NOTFOUND ? "the cluster does not know this database"
-               : rc == FLO_NOLEADER ? "no leader yet since this node's start"
-                                    : "");
-    }
+    rc = new_files_explain(s->owner->node->new_files, m->lock.db, text, sizeof text);
+    rc = rc == FLO_NOTFOUND ? session_no_db(s) : rc;
+    session_result(s, m->request, rc, 0,
+                   text[0] != '\0'      ? text
+                   : rc == FLO_NOTFOUND ? "the cluster does not know this database"
+                   : rc == FLO_NOLEADER ? "no leader yet since this node's start"
+                                        : "");
 }
 
+/* COMMIT, and PENDING. */
 static void handle_commit(struct session *s, const struct wire_msg *m)
 {
-    int rc = FLO_LOST;
+    struct db *db = m->type == MSG_PENDING ? db_find(s->owner->node, m->pending.db) : NULL;
 
     s->commit_request = m->request;
-    if (s->txn != NULL && m->commit.header.len == 24) {
-        rc = txn_commit(s->txn, m->commit.grant, m->commit.commit_id,
-                        m->commit.last_frame, m->commit.n_pages,
-                        m->commit.header.data);
-    }
-    if (rc != FLO_OK) {
-        session_result(s, m->request, rc, 0, "");
-    }
-}
-
-static void handle_left(struct session *s, const struct wire_msg *m)
-{
-    struct db *db = db_find(s->owner->node, m->pending.db);
-    int rc = db != NULL ? ensure_txn(s) : FLO_NOTFOUND;
-
-    s->commit_request = m->request;
-    if (rc == FLO_OK && s->txn->state == TXN_IDLE) {
-        group_left(s->txn, db, m);
+    if (m->type == MSG_COMMIT) {
+        turn_commit(&s->turn, m);
+    } else if (db != NULL) {
+        turn_pending(&s->turn, db, m);
     } else {
-        session_result(s, m->request, rc != FLO_OK ? rc : FLO_LOST, 0, "");
+        session_result(s, m->request, FLO_NOTFOUND, 0, "");
     }
 }
 
 static void handle_cancel(struct session *s, uint64_t request)
 {
-    if (s->txn != NULL && s->lock_request == request) {
-        txn_cancel(s->txn);
-    } else if (s->txn != NULL && s->commit_request == request) {
-        txn_interrupt(s->txn);
+    if (s->lock_request == request) {
+        turn_cancel_lock(&s->turn);
+    } else if (s->commit_request == request) {
+        turn_cancel_commit(&s->turn);
     }
 }
 
@@ -245,17 +192,15 @@ static void handle_hello(struct session *s, const struct wire_msg *q)
     struct wire_msg m = {.type = MSG_WELCOME, .request = q->request};
 
     s->hello = true;
-    s->said_pid = q->hello.pid;
-    if (s->pid == 0) {
-        s->pid = q->hello.pid;
-    }
+    s->turn.said_pid = q->hello.pid;
+    s->turn.pid = s->pid = s->pid != 0 ? s->pid : q->hello.pid;
     m.welcome.node_id = n->settings.id;
     m.welcome.max_transaction_bytes = n->settings.max_transaction_bytes;
     snprintf(m.welcome.cluster, sizeof m.welcome.cluster, "%s",
              n->settings.cluster);
     link_send(&s->link, &m);
     /* An older client drops it. */
-    session_result(s, 0, FLO_OK, txns_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES, "");
+    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES, "");
     session_tell_lame_duck(s);
 }
 
@@ -270,9 +215,7 @@ static void on_message(struct link *l, const struct wire_msg *m)
     if (!session_permits(s, m)) {
         return;
     }
-    if (s->txn != NULL) {
-        s->txn->watch.spoke = true;
-    }
+    s->turn.spoke = true;
     switch (m->type) {
         case MSG_HELLO:
             handle_hello(s, m);
@@ -287,13 +230,11 @@ static void on_message(struct link *l, const struct wire_msg *m)
         case MSG_SHARE:
             handle_lock(s, m);
             break;
-        case MSG_PENDING:
-            handle_left(s, m);
-            break;
         case MSG_CANCEL:
             handle_cancel(s, m->cancel.cancelled);
             break;
         case MSG_COMMIT:
+        case MSG_PENDING:
             handle_commit(s, m);
             break;
         case MSG_IMPORT:
@@ -302,9 +243,7 @@ static void on_message(struct link *l, const struct wire_msg *m)
                            "of flotillad");
             break;
         case MSG_RELEASE:
-            if (s->txn != NULL) {
-                txn_release(s->txn, m->release.grant, m->release.linger_ms);
-            }
+            turn_release(&s->turn, m->release.grant, m->release.linger_ms);
             break;
         case MSG_WAIT:
             session_wait(s, m);
@@ -379,7 +318,9 @@ static void session_new(struct sessions *o, struct channel *channel)
         return;
     }
     s->owner = o;
-    s->pid = s->seen_pid = peer_pid(channel->stream);
+    s->pid = peer_pid(channel->stream);
+    s->turn = (struct turn){
+        .node = o->node, .seen_pid = s->pid, .data = s, .on_lock = on_lock, .on_commit = on_commit};
     buf_init(&s->record, 4096);
     uv_timer_init(o->node->loop, &s->timer);
     s->timer.data = s;
@@ -502,7 +443,7 @@ void sessions_tick(struct node *n)
         if (!s->hello && uv_now(n->loop) - s->link.last_in > HELLO_MS) {
             link_close(&s->link, FLO_TIMEOUT);
         }
-        if (s->txn != NULL && s->txn->state == TXN_COLLECT) {
+        if (turn_is_collecting(&s->turn)) {
             say_alive(s);
         }
     }

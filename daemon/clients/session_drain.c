@@ -3,7 +3,6 @@
 
 #include "daemon/clients/session.h"
 #include "daemon/clients/session_impl.h"
-#include "daemon/clients/txn.h"
 #include "daemon/kv/kv.h"
 #include "daemon/members/proposal.h"
 
@@ -61,8 +60,7 @@ void sessions_tell(struct node *n, bool lame_duck)
 
 bool session_is_busy(const struct session *s)
 {
-    return s->op != OP_NONE || s->job_running || s->drop != NULL ||
-           (s->txn != NULL && (s->txn->state != TXN_IDLE || s->txn->kept != NULL));
+    return s->op != OP_NONE || s->job_running || s->drop != NULL || turn_is_busy(&s->turn);
 }
 
 uint32_t sessions_users(const struct node *n)

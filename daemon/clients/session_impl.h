@@ -13,6 +13,7 @@
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
+#include "daemon/writers/turn.h"
 
 enum op_state {
     OP_NONE,
@@ -36,10 +37,8 @@ struct session
     bool wrote;   /* it had the write lock once, or made page 1 */
     bool leaving; /* let go by a lame duck before its drain-duration is over */
     uint32_t pid;
-    uint32_t said_pid; /* as it knows itself */
-    uint32_t seen_pid; /* 0: it is in another pid namespace, and pid what it says */
     char writable[DB_NAME_MAX + 1]; /* the last database that its user was allowed to write */
-    struct txn *txn; /* on its own once abandoned */
+    struct turn turn;
     uint64_t lock_request, commit_request;
     uint64_t alive_at; /* uv_now(): the client was told so */
 

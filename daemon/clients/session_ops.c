@@ -12,7 +12,6 @@
 #include "core/replica.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session_impl.h"
-#include "daemon/clients/txn.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
@@ -308,12 +307,6 @@ static void make_run(struct job *job)
                                j->commit_id, j->s->owner->node->settings.id, &j->builder);
 }
 
-/* The leader's grant that this session keeps across its INIT; or 0. */
-static uint64_t kept_grant(const struct session *s)
-{
-    return s->txn != NULL && s->txn->kept != NULL ? s->txn->leader_grant : 0;
-}
-
 /* After FLO_LOST the client asks again: the other one may roll back, and leave no page 1. */
 static void initialised(struct proposal *p, int rc, uint64_t txid)
 {
@@ -333,6 +326,7 @@ static void make_done(struct job *job)
     struct make_job *j = (struct make_job *)job;
     struct session *s = j->s;
     struct proposal *p = &s->proposal;
+    uint64_t kept = turn_kept_for_init(&s->turn);
     int rc = j->rc;
 
     s->job_running = false;
@@ -350,9 +344,9 @@ static void make_done(struct job *job)
         *p = (struct proposal){.node = s->owner->node,
                                .records = &s->record,
                                .n_records = 1,
-                               .grant = kept_grant(s),
-                               .all = kept_grant(s) != 0,
-                               .keep = kept_grant(s) != 0,
+                               .grant = kept,
+                               .all = kept != 0,
+                               .keep = kept != 0,
                                .txid = 1,
                                .commit_id = j->commit_id,
                                .data = s,
@@ -395,10 +389,8 @@ void session_init(struct session *s, const struct wire_msg *m)
     }
     s->wrote = true;
     db = db_find(s->owner->node, s->op_db);
-    if (s->txn != NULL) {
-        txn_keep_for_init(s->txn, db);
-    }
-    if (s->owner->node->refuses && kept_grant(s) == 0) {
+    turn_keep_for_init(&s->turn, db);
+    if (s->owner->node->refuses && turn_kept_for_init(&s->turn) == 0) {
         op_end(s, FLO_SHUTDOWN, 0, "this node is draining");
     } else if (db == NULL) {
         op_end(s, session_no_db(s), 0,

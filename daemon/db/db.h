@@ -55,8 +55,7 @@
 #define VIEW_GRACE_MS 60000 /* before a rate says anything */
 
 struct node;
-struct txn;
-struct group;
+struct lease;
 struct resync;
 struct db_seed;
 
@@ -140,10 +139,7 @@ struct db
     bool applied_open; /* the last record applied was not its transaction's */
     bool resting;      /* to be CLOSED: nothing more is begun */
     uint64_t rest_at;  /* uv_now() since when */
-    struct txn *writer;
-    struct group *group; /* clients/group.c: of the writers that share the lock */
-    uint64_t usable_at; /* txid; nobody here asks for the write lock before the
-                           replica is there and free; 0: txn_give_way was not needed */
+    struct lease *lease; /* daemon/writers/; NULL: no client has written yet */
     size_t own_records; /* of writer's transaction that raft committed so far */
     struct resync *resync; /* target side, while RESYNCING */
     bool checkpoint_failing; /* logged */

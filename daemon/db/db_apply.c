@@ -547,7 +547,6 @@ void db_committed(struct db *db, const struct record *rec, const void *bytes,
                   size_t n)
 {
     bool last = record_is_last(rec);
-    bool own = db->owner == DB_FOR_WRITER && db->node->hooks->db_is_own(db, rec);
 
     if (!extends_chain(db, rec)) {
         return;
@@ -560,9 +559,8 @@ void db_committed(struct db *db, const struct record *rec, const void *bytes,
     }
     ring_add(db, rec, bytes, n);
     db->node->counters.record_bytes += n;
-    if (own) {
+    if (db->owner == DB_FOR_WRITER && db->node->hooks->db_applied(db, rec)) {
         db->own_records = last ? 0 : rec->fragment + 1;
-        db->node->hooks->db_own_applied(db, rec);
     } else if (diverged(db, rec)) {
         db->strayed = true;
         db_desync(db, "diverged");

@@ -25,54 +25,33 @@ static void leave(struct proposal *p)
     p->active = false;
 }
 
-static void finish(struct proposal *p, int rc, uint64_t txid)
+/* p may be gone afterwards. */
+static void finish_if_decided(struct proposal *p)
 {
-    if (p->sent) {
-        peers_forget(p->node->peers, &p->request);
-        p->sent = false;
+    const struct commit *c = &p->commit;
+
+    if (c->state == COMMIT_DECIDED) {
+        proposal_cancel(p);
+        p->done(p, c->outcome, c->outcome == FLO_OK ? commit_last_txid(c) : 0);
     }
-    leave(p);
-    p->done(p, rc, txid);
 }
 
 /* The leader's answer, or none. */
-static void answered(struct peer_request *r, const struct wire_msg *answer,
-                     int rc)
+static void answered(struct peer_request *r, const struct wire_msg *answer, int rc)
 {
     struct proposal *p = r->data;
+    bool is_result = answer != NULL && answer->type == MSG_RESULT;
+    int code = is_result ? (int)answer->result.code : FLO_UNKNOWN;
 
     p->sent = false;
-    if (answer == NULL) {
-        p->open = true;
-        if (rc == FLO_SHUTDOWN) {
-            finish(p, FLO_UNKNOWN, 0);
-        }
-        return;
+    commit_answered(&p->commit, code);
+    if (answer == NULL && rc == FLO_SHUTDOWN) {
+        commit_give_up(&p->commit, rc);
     }
-    if (answer->type != MSG_RESULT) {
-        p->open = true;
-        return;
+    if (is_result && code != FLO_NOTLEADER) {
+        p->quiet_until = uv_now(p->node->loop) + (code == FLO_UNKNOWN ? RETRY_MS : BUSY_MS);
     }
-    rc = (int)answer->result.code;
-    switch (rc) {
-        case FLO_UNKNOWN: /* raft's log may tell; another leader is asked */
-            p->open = true;
-            p->quiet_until = uv_now(p->node->loop) + RETRY_MS;
-            break;
-        case FLO_BUSY: /* not all of it reached a log: again, but not at once */
-            p->quiet_until = uv_now(p->node->loop) + BUSY_MS;
-            break;
-        case FLO_NOTLEADER: /* refused before it reached a log: ask again */
-            break;
-        default:
-            finish(p, rc, answer->result.txid);
-    }
-}
-
-/* The last record is the question; until it was sent nobody can commit anything. */
-static bool all_sent(const struct proposal *p)
-{
-    return p->sent && p->n_sent == p->n_records;
+    finish_if_decided(p);
 }
 
 /* Raft's log does not tell how far they are where there is no room for it. */
@@ -100,6 +79,7 @@ static void ask(struct proposal *p, struct wire_blob record)
     }
     p->request.data = p;
     p->request.cb = answered;
+    commit_sent(&p->commit);
     peers_ask_leader(p->node->peers, &p->request, &m);
 }
 
@@ -127,7 +107,7 @@ static bool stands_still(const struct proposal *p)
 {
     const struct node *n = p->node;
 
-    return p->sent && !all_sent(p) &&
+    return p->sent && p->commit.state == COMMIT_READY &&
            (p->term != n->view.term ||
             uv_now(n->loop) - p->moved_at >
                 STILL_ELECTIONS * (uint64_t)n->settings.election_ms);
@@ -139,6 +119,7 @@ static void try_send(struct proposal *p)
 
     if (n->view.ready && (!p->sent || stands_still(p))) {
         p->sent = true;
+        p->attempts++;
         p->n_sent = p->n_applied = 0;
         p->term = n->view.term;
         p->moved_at = uv_now(n->loop);
@@ -169,10 +150,21 @@ void proposals_go_on(struct node *n)
 
 void proposal_start(struct proposal *p, unsigned timeout_ms)
 {
+    struct commit_batch batch = {.txid = p->txid, .n = p->commit_id != 0, .ids = {p->commit_id}};
+
+    p->commit = (struct commit){0};
+    commit_begin(&p->commit);
+    commit_collected(&p->commit, &batch, FLO_OK);
+    proposal_send(p, timeout_ms);
+}
+
+void proposal_send(struct proposal *p, unsigned timeout_ms)
+{
     struct node *n = p->node;
 
-    assert(p->n_records > 0 && !p->active);
-    p->open = p->sent = false;
+    assert(p->n_records > 0 && !p->active && p->commit.state == COMMIT_READY);
+    p->sent = false;
+    p->attempts = 0;
     p->term = 0;
     p->request = (struct peer_request){0};
     p->active = true;
@@ -202,8 +194,9 @@ void proposal_cancel(struct proposal *p)
 void proposals_applied(struct node *n, uint64_t txid, uint64_t commit_id)
 {
     for (struct proposal *p = n->proposals; p != NULL; p = p->next) {
-        if (p->commit_id == commit_id && p->txid == txid && commit_id != 0) {
-            finish(p, FLO_OK, txid);
+        if (commit_has(&p->commit, txid, commit_id)) {
+            commit_saw(&p->commit, txid, commit_id);
+            finish_if_decided(p);
             return;
         }
     }
@@ -227,7 +220,8 @@ void proposals_tick(struct node *n)
     for (struct proposal *p = n->proposals; p != NULL; p = next) {
         next = p->next;
         if (n->closing || now >= p->deadline) {
-            finish(p, p->open || all_sent(p) ? FLO_UNKNOWN : FLO_NOLEADER, 0);
+            commit_give_up(&p->commit, FLO_NOLEADER);
+            finish_if_decided(p);
         } else if (now >= p->quiet_until) {
             try_send(p);
         }

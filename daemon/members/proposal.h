@@ -1,23 +1,14 @@
-/* A proposal: one record or one transaction on its way to being committed by
- * whoever leads, across changes of leader.
- *
- *   WAITING --ready leader known--> SENT --RESULT ok--> done: FLO_OK
- *      ^                             |---RESULT refused--> done: that error
- *      |                             |---outcome open (link lost, leadership
- *      +-----------------------------+   lost): ask the next ready leader
- *   deadline: FLO_UNKNOWN if all of it was ever sent, else FLO_NOLEADER
+/* A proposal: records on their way to whichever node leads, until they are decided. It drives a
+ * commit (core/commit_rules.h) from READY to DECIDED, across changes of leader, and gives up at
+ * its deadline with FLO_NOLEADER.
  *
  * Of a long transaction only some records are under way at once, so that memory and
  * links hold a window of it and not all: the next ones follow when raft has applied
  * the earlier ones here, which moves the deadline, too. If nothing moves, they begin
  * again with the first.
  *
- * Sending again is safe: a leader is ready only when it has applied all its
- * log, and it recognises a transaction that it has by (txid, commit_id); a
- * message that arrives in another term than it names is refused. Behind DB_OUTCOMES
- * later transactions a leader does not know any more: it says FLO_UNKNOWN, and
- * the proposal waits for raft's log to bring the transaction here, if there is
- * one. Loop thread only. */
+ * Behind DB_OUTCOMES later transactions a leader does not know the outcome any more. The proposal
+ * then waits for raft's log to bring the transaction here, if there is one. Loop thread only. */
 #ifndef FLOTILLA_PROPOSAL_H
 #define FLOTILLA_PROPOSAL_H
 
@@ -27,6 +18,7 @@
 #include <uv.h>
 
 #include "core/buf.h"
+#include "core/commit_rules.h"
 #include "daemon/members/peers.h"
 
 struct node;
@@ -43,7 +35,8 @@ struct proposal
     uint64_t txid, commit_id; /* what leaders know a transaction by; or 0 */
     bool all;  /* the last buffer is sent as PROPOSE_ALL: it has several transactions, or */
     bool keep; /* the lock is not to end with it */
-    bool open;   /* some leader may have it: the outcome is not known */
+    struct commit commit;
+    unsigned attempts;
     bool active; /* in the node's list */
     bool sent;   /* the first n_sent records were, to the leader of term */
     size_t n_sent, n_applied; /* records; applied here */
@@ -61,6 +54,10 @@ struct proposal
 /* Start. node, records, n_records, grant, txid, commit_id, data and done are set
  * by the caller; done is called exactly once, possibly before this returns. */
 void proposal_start(struct proposal *p, unsigned timeout_ms);
+
+/* The same for a caller that has brought p->commit to READY, and ends it. txid and commit_id are
+ * not used. */
+void proposal_send(struct proposal *p, unsigned timeout_ms);
 
 /* Stop caring; done is not called. */
 void proposal_cancel(struct proposal *p);

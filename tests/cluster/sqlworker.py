@@ -80,6 +80,13 @@ class Worker:
     def sql(self, name, sql, params=()):
         return self.connections[name].execute(sql, params).fetchall()
 
+    def begin_reading(self, name, sql):
+        """The statement stays open until read_on()."""
+        self.cursor = self.connections[name].execute(sql)
+
+    def read_on(self):
+        return self.cursor.fetchall()
+
     def many(self, name, sql, rows):
         self.connections[name].executemany(sql, rows)
 

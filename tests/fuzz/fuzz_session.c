@@ -7,8 +7,7 @@
  *    connection ends at the first message that breaks this, or is garbage
  *  - a reference that decodes the same bytes in one go sees the same messages,
  *    however the bytes were cut
- *  - COMMIT passes on a frame header of exactly 24 bytes, or nothing
- *  - the end of the connection frees the session and abandons its transaction */
+ *  - the end of the connection frees the session and ends its turn */
 #include <errno.h>
 #include <string.h>
 
@@ -19,8 +18,7 @@
 #define TURNS_MAX 100
 
 static unsigned handled;   /* messages that reached a double */
-static unsigned abandoned; /* transactions */
-static unsigned made;
+static unsigned ended;     /* turns */
 static volatile uint8_t header_sum; /* so that the header is read */
 static struct db the_db;
 
@@ -60,46 +58,42 @@ int new_files_explain(struct new_files *a, const char *name, char *text, size_t 
     return FLO_NOTFOUND;
 }
 
-int txn_init(struct txn *t, struct node *n)
+void turn_end(struct turn *t)
 {
-    *t = (struct txn){.node = n};
-    made++;
-    return FLO_OK;
+    REQUIRE(((struct session *)t->data)->gone);
+    ended++;
 }
 
-void txn_abandon(struct txn *t)
+void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
 {
-    abandoned++;
-    free(t);
-}
+    struct wire_msg answer = {.type = m->lock.timeout_ms % 3 == 0 ? MSG_GRANT : MSG_RESULT};
 
-int txn_lock(struct txn *t, struct db *db, unsigned timeout_ms, bool fresh, bool shares)
-{
-    (void)fresh;
-    (void)shares;
-    t->db = db;
-    t->state = TXN_HELD;
-    t->grant = timeout_ms;
-    if (timeout_ms % 3 == 0) {
-        t->on_lock(t, FLO_OK, "");
+    REQUIRE(db == &the_db && (m->type == MSG_LOCK || m->type == MSG_SHARE));
+    t->grant = m->lock.timeout_ms;
+    if (m->lock.timeout_ms % 3 != 2) {
+        t->on_lock(t, &answer);
     }
-    return timeout_ms % 3 == 1 ? FLO_BUSY : FLO_OK;
 }
 
-bool txns_lock_new(const struct node *n)
+bool leases_lock_new(const struct node *n)
 {
     (void)n;
     return true;
 }
 
-void txn_cancel(struct txn *t)
-{
-    t->state = TXN_IDLE;
-}
-
-void txn_interrupt(struct txn *t)
+void turn_cancel_lock(struct turn *t)
 {
     REQUIRE(t->node != NULL);
+}
+
+void turn_cancel_commit(struct turn *t)
+{
+    REQUIRE(t->node != NULL);
+}
+
+bool turn_is_collecting(const struct turn *t)
+{
+    return t->txid != 0;
 }
 
 bool replication_possible(const struct node *n)
@@ -108,38 +102,23 @@ bool replication_possible(const struct node *n)
     return true;
 }
 
-int txn_commit(struct txn *t, uint64_t grant, uint64_t commit_id,
-               uint32_t last_frame, uint32_t n_pages, const uint8_t header[24])
+void turn_commit(struct turn *t, const struct wire_msg *m)
 {
-    uint8_t sum = 0;
-
-    (void)last_frame;
-    (void)n_pages;
-    for (int i = 0; i < 24; i++) {
-        sum ^= header[i];
+    for (uint32_t i = 0; i < m->commit.header.len; i++) {
+        header_sum ^= m->commit.header.data[i];
     }
-    header_sum = sum;
-    if (grant == t->grant) {
-        t->on_commit(t, commit_id == 0 ? FLO_TOOBIG : FLO_OK, 5);
-    }
-    return grant == t->grant ? FLO_OK : FLO_LOST;
+    t->on_commit(t, m->commit.commit_id == 0 ? FLO_TOOBIG : FLO_OK, 5);
 }
 
-bool group_is_possible(const struct db *db)
+void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
 {
-    (void)db;
-    return true;
-}
-
-void group_left(struct txn *t, struct db *db, const struct wire_msg *m)
-{
-    REQUIRE(db == &the_db && t->state == TXN_IDLE);
+    REQUIRE(db == &the_db);
     t->on_commit(t, m->pending.commit_id % 2 == 0 ? FLO_LOST : FLO_OK, m->pending.txid);
 }
 
-void txn_release(struct txn *t, uint64_t grant, unsigned linger_ms)
+void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms)
 {
-    t->state = grant != t->grant || linger_ms > 0 ? TXN_LINGER : TXN_IDLE;
+    t->grant = linger_ms > 0 ? grant : 0;
 }
 
 #define DOUBLE(name, TYPE)                                        \
@@ -155,6 +134,17 @@ DOUBLE(session_read, READ)
 DOUBLE(session_outcome, OUTCOME)
 DOUBLE(session_table, TABLE)
 DOUBLE(session_admin, ADMIN)
+
+bool session_is_busy(const struct session *s)
+{
+    (void)s;
+    return false;
+}
+
+void session_tell_lame_duck(struct session *s)
+{
+    REQUIRE(s->hello);
+}
 
 void session_op_check(struct session *s)
 {
@@ -184,7 +174,7 @@ static bool is_request(enum wire_type t)
 {
     return is_counted(t) || t == MSG_HELLO || t == MSG_LOCK ||
            t == MSG_CANCEL || t == MSG_COMMIT || t == MSG_IMPORT ||
-           t == MSG_RELEASE;
+           t == MSG_RELEASE || t == MSG_SHARE || t == MSG_PENDING;
 }
 
 static void expect(const uint8_t *p, size_t n, struct expected *e)
@@ -279,7 +269,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     }
     all = malloc(n + 1);
     REQUIRE(all != NULL);
-    handled = made = abandoned = 0;
+    handled = ended = 0;
     start(&c);
     while (n > 1 && !c.hung_up) {
         size_t piece = 1 + data[0] * (size_t)8;
@@ -294,7 +284,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     expect(all, len, &e);
     REQUIRE(handled == e.handled && c.hung_up == e.refused);
     finish(&c);
-    REQUIRE(made == abandoned);
+    REQUIRE(ended == 1);
     free(all);
     return 0;
 }

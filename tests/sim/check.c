@@ -13,7 +13,7 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "daemon/clients/txn.h"
+#include "daemon/writers/lease_impl.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/leader.h"
 #include "tests/sim/sim.h"
@@ -241,10 +241,9 @@ static void check_grants(int i, struct node *leader)
         if (nodes[k].daemon == NULL) {
             continue;
         }
-        for (struct txn *t = nodes[k].node->txns; t != NULL; t = t->next) {
-            holders += t->leader_grant == db->lockq.holder &&
-                       t->leader_term == leader->leader->ready_term &&
-                       t->state != TXN_IDLE && !t->revoked;
+        for (struct db *d = nodes[k].node->dbs; d != NULL; d = d->next) {
+            holders += d->lease != NULL && d->lease->lock.number == db->lockq.holder &&
+                       d->lease->lock.term == leader->leader->ready_term;
         }
     }
     if (holders > 1) {
@@ -264,11 +263,12 @@ void __wrap_lockq_release(struct lockq *q, uint64_t grant, uint64_t now)
         if (nodes[k].daemon == NULL || nodes[k].node == db->node) {
             continue;
         }
-        for (struct txn *t = nodes[k].node->txns; t != NULL; t = t->next) {
-            if (t->leader_grant == grant && !t->open && !t->revoked &&
-                t->leader_term == db->node->leader->ready_term &&
-                (t->state == TXN_HELD || t->state == TXN_COLLECT ||
-                 t->state == TXN_LINGER)) {
+        for (struct db *d = nodes[k].node->dbs; d != NULL; d = d->next) {
+            struct lease *l = d->lease;
+
+            if (l != NULL && l->lock.number == grant && !l->lock.spent &&
+                l->lock.term == db->node->leader->ready_term && l->state == LEASE_LENT &&
+                !l->loan.shared && l->holders != NULL && lease_rules(l)->state <= COMMIT_WRITTEN) {
                 broken("node %u takes the lock from a transaction of node %u "
                        "that has it", db->node->settings.id, k + 1);
             }

@@ -26,7 +26,7 @@
 
 #include "core/fence.h"
 #include "core/error.h"
-#include "daemon/clients/activity.h"
+#include "daemon/writers/activity.h"
 #include "ext/leader_link.h"
 #include "tests/sim/sim.h"
 

@@ -1,4 +1,4 @@
-/* Whether a client's process works (daemon/clients/activity.h), with processes that do, and some
+/* Whether a client's process works (daemon/writers/activity.h), with processes that do, and some
  * that do not. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -17,7 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "daemon/clients/activity.h"
+#include "daemon/writers/activity.h"
 
 #define WATCHED_MS 200
 #define LOOK_MS 8

@@ -126,35 +126,42 @@ static void test_rest_does_not_wait_for_ever(void **state)
     txn_builder_close(&b);
 }
 
+static bool is_own(struct db *db, const struct record *rec)
+{
+    (void)db;
+    (void)rec;
+    return true;
+}
+
 /* A client's transaction is given up, its outcome unknown, when raft has
  * committed a part of it: the rest that comes later still finds the beginning. */
 static void test_given_up_in_the_middle(void **state)
 {
     struct fixture *f = *state;
-    struct txn_pages pages = {0};
-    struct txn t = {.node = f->n, .built = true, .pages = &pages};
+    struct node_hooks hooks = *f->n->hooks;
+    struct txn_builder b;
 
     f->n->settings.max_transaction_bytes = 8 << 20;
     f->n->settings.id = 2; /* the origin */
     commit_first(f->db);
     run_all(f->db);
-    make_long(f->db, f->db->fsm, &pages.builder);
-    t.commit_id = pages.builder.head.commit_id;
+    make_long(f->db, f->db->fsm, &b);
+    hooks.db_applied = is_own;
+    f->n->hooks = &hooks;
     assert_true(db_claim(f->db, DB_FOR_WRITER));
-    f->db->writer = &t;
-    commit_part(f->db, &pages.builder, 0);
-    f->db->writer = NULL;
+    commit_part(f->db, &b, 0);
+    f->n->hooks = &host_hooks;
     db_done(f->db, DB_FOR_WRITER);
-    db_given_up(f->db, &pages.builder);
+    db_given_up(f->db, &b);
     run_all(f->db);
     assert_int_equal(f->db->applied.txid, 1);
-    for (size_t i = 1; i < pages.builder.n_records; i++) {
-        commit_part(f->db, &pages.builder, i);
+    for (size_t i = 1; i < b.n_records; i++) {
+        commit_part(f->db, &b, i);
     }
     run_all(f->db);
     assert_int_equal(f->db->state, DB_IS_GOOD);
     assert_int_equal(f->db->applied.txid, 2);
-    txn_builder_close(&pages.builder);
+    txn_builder_close(&b);
 }
 
 /* raft's snapshot callback. */

@@ -1,5 +1,4 @@
-/* Lame duck mode's decisions (daemon/clients/drain.h), and the order and bound of those
- * who wait for a lock (daemon/clients/waiting.h). Both without a node. */
+/* Lame duck mode's decisions (daemon/clients/drain.h), without a node. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -12,7 +11,6 @@
 
 #include "core/error.h"
 #include "daemon/clients/drain.h"
-#include "daemon/clients/txn.h"
 
 /* ======== the phases ==================================================== */
 
@@ -141,92 +139,6 @@ static void clients_go_evenly(void **state)
     assert_int_equal(drain_due(&d, 1000), 7);
 }
 
-/* ======== who waits ===================================================== */
-
-#define WAITERS 5
-
-static unsigned order_of(const struct waiting *w, const struct txn *t)
-{
-    unsigned n = 0;
-
-    for (const struct txn *i = w->head; i != t; i = i->place.next) {
-        assert_non_null(i);
-        n++;
-    }
-    return n;
-}
-
-/* First come, first served; one who leaves from anywhere leaves the others in
- * their order, and leaving twice does nothing. */
-static void waiters_keep_their_order(void **state)
-{
-    struct txn *t = calloc(WAITERS, sizeof *t);
-    struct waiting w = {0};
-
-    (void)state;
-    for (unsigned i = 0; i < WAITERS; i++) {
-        assert_int_equal(waiting_add(&w, &t[i], WAITERS, 10), FLO_OK);
-        assert_int_equal(order_of(&w, &t[i]), i);
-    }
-    waiting_remove(&w, &t[2], 20);
-    waiting_remove(&w, &t[2], 20);
-    waiting_remove(&w, &t[4], 20);
-    waiting_remove(&w, &t[0], 20);
-    assert_int_equal(w.n, 2);
-    assert_ptr_equal(w.head, &t[1]);
-    assert_ptr_equal(w.tail, &t[3]);
-    assert_int_equal(waiting_add(&w, &t[0], WAITERS, 30), FLO_OK);
-    assert_int_equal(order_of(&w, &t[0]), 2);
-    waiting_remove(&w, &t[3], 40);
-    assert_ptr_equal(w.head, &t[1]);
-    assert_int_equal(order_of(&w, &t[0]), 1);
-    for (unsigned i = 0; i < WAITERS; i++) {
-        waiting_remove(&w, &t[i], 40);
-    }
-    assert_null(w.head);
-    assert_null(w.tail);
-    assert_int_equal(w.n, 0);
-    free(t);
-}
-
-/* One more than the bound is refused and counted, and has no place; when one
- * has left there is room for one. */
-static void waiters_are_bounded(void **state)
-{
-    struct txn *t = calloc(WAITERS, sizeof *t);
-    struct waiting w = {0};
-
-    (void)state;
-    for (unsigned i = 0; i < 3; i++) {
-        assert_int_equal(waiting_add(&w, &t[i], 3, 10), FLO_OK);
-    }
-    assert_int_equal(waiting_add(&w, &t[3], 3, 10), FLO_BUFFER_FULL);
-    assert_false(t[3].place.in);
-    assert_int_equal(w.n, 3);
-    assert_int_equal(w.refused, 1);
-    waiting_remove(&w, &t[1], 20);
-    assert_int_equal(waiting_add(&w, &t[3], 3, 10), FLO_OK);
-    assert_ptr_equal(w.tail, &t[3]);
-    free(t);
-}
-
-/* The longest wait is that of one who left, or of the first who waits. */
-static void longest_wait(void **state)
-{
-    struct txn *t = calloc(2, sizeof *t);
-    struct waiting w = {0};
-
-    (void)state;
-    assert_int_equal(waiting_longest_ms(&w, 500), 0);
-    waiting_add(&w, &t[0], 9, 100);
-    waiting_add(&w, &t[1], 9, 150);
-    assert_int_equal(waiting_longest_ms(&w, 160), 60);
-    waiting_remove(&w, &t[0], 170);
-    assert_int_equal(waiting_longest_ms(&w, 180), 70);
-    assert_int_equal(waiting_longest_ms(&w, 300), 150);
-    free(t);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -234,9 +146,6 @@ int main(void)
         cmocka_unit_test(a_node_that_stops_hurries_when_waiting_helps_nobody),
         cmocka_unit_test(locks_are_refused_in_between),
         cmocka_unit_test(clients_go_evenly),
-        cmocka_unit_test(waiters_keep_their_order),
-        cmocka_unit_test(waiters_are_bounded),
-        cmocka_unit_test(longest_wait),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,7 +12,7 @@
 
 #include "core/error.h"
 #include "core/replica.h"
-#include "daemon/clients/txn.h"
+#include "daemon/writers/lease_impl.h"
 #include "daemon/db/db.h"
 #include "daemon/host.h"
 #include "daemon/leader/leader.h"
@@ -93,21 +93,20 @@ static void claim_and_forget(struct fixture *f)
     f->n->hooks->peer_message(f->n, f->n->settings.id, &m);
 }
 
-/* The first of two claims is answered late: the second one's transaction has the lock. */
+/* The first of two claims is answered late: the second one's lease has the lock. */
 static void test_claimed_twice(void **state)
 {
     struct fixture *f = *state;
-    struct txn *t = malloc(sizeof *t);
+    struct lease *l = lease_of(f->db);
 
-    assert_int_equal(txn_init(t, f->n), FLO_OK);
-    t->leader_grant = GRANT;
+    assert_non_null(l);
+    l->lock.number = GRANT;
     claim_and_forget(f);
     assert_int_equal(f->db->lockq.holder, GRANT);
-    t->leader_grant = 0;
+    l->lock.number = 0;
     f->db->lockq.holder = 0;
     claim_and_forget(f);
     assert_int_equal(f->db->lockq.holder, 0); /* nobody has it: it is free */
-    txn_abandon(t);
 }
 
 /* ---- a node that has just started ------------------------------------------------------- */

@@ -268,7 +268,11 @@ static struct
     void (*unlocked)(void);
     enum stage die_at;
     bool leaves;    /* it does not ask, but leaves its transactions to be published */
-    struct replica_pending left[REPLICA_PENDING_MAX];
+    struct left
+    {
+        uint64_t commit_id;
+        uint32_t last_frame;
+    } left[COMMIT_BATCH_MAX];
     unsigned n_left;
     bool committed; /* in this transaction */
     bool held;
@@ -381,7 +385,7 @@ static void double_barrier(sqlite3_file *f)
 
 static int double_leave(sqlite3_file *f, uint32_t last_frame)
 {
-    struct replica_pending *left = &client.left[client.n_left++];
+    struct left *left = &client.left[client.n_left++];
 
     left->last_frame = last_frame;
     left->commit_id = 0x1122334455667700u + client.n_left;
@@ -880,32 +884,32 @@ static void commit_left(struct fixture *f, bool away)
     uint64_t txid = pair.a.position.txid;
     struct wal_index_hdr as_sqlite_made_it = published(&pair.a);
     struct wal_index_hdr h;
-    struct replica_pending last;
+    struct commit_batch batch;
     struct txn_builder b;
     unsigned n = client.n_left;
 
     assert_left_is_not_recovered(f);
     if (away) {
-        struct replica_pending found[REPLICA_PENDING_MAX];
+        struct replica_pending found;
         h = pair.a.impl->hdr; /* nobody has seen more than this yet */
         assert_int_equal(replica_publish(&pair.a, &h), FLO_OK);
         replica_close(&pair.a);
         assert_int_equal(replica_open_away(&pair.a, f->a, "app", 0), FLO_OK);
-        assert_int_equal(replica_find_pending(&pair.a, found, &n), FLO_OK);
-        assert_int_equal(n, client.n_left);
+        assert_int_equal(replica_find_pending(&pair.a, &found), FLO_OK);
+        assert_int_equal(found.batch.n, n);
         for (unsigned i = 0; i < n; i++) {
-            assert_int_equal(found[i].last_frame, client.left[i].last_frame);
-            assert_true(found[i].commit_id == client.left[i].commit_id);
+            assert_int_equal(found.last_frames[i], client.left[i].last_frame);
+            assert_true(found.batch.ids[i] == client.left[i].commit_id);
         }
     }
     assert_int_equal(replica_collect_pending(&pair.a, client.left[n - 1].last_frame, 1,
-                                          64 << 20, &b, &last), FLO_OK);
+                                             64 << 20, &b, &batch), FLO_OK);
     assert_int_equal(b.n_records, b.head.n_fragments + n - 1);
     apply_records(&pair.b, &b);
     assert_int_equal(replica_publish_pending(&pair.a), FLO_OK);
     assert_int_equal(pair.a.position.txid, txid + n);
-    assert_int_equal(last.txid, txid + n);
-    assert_true(last.commit_id == client.left[n - 1].commit_id);
+    assert_int_equal(batch.txid + batch.n - 1, txid + n);
+    assert_true(batch.ids[n - 1] == client.left[n - 1].commit_id);
     h = published(&pair.a);
     assert_true(wal_index_equal(&h, &as_sqlite_made_it));
     assert_int_equal(replica_take_fence(&pair.a), FLO_OK);
@@ -1285,7 +1289,7 @@ static void test_collected_late(void **state)
         }
         sqlite3_close(reader);
         assert_int_equal(replica_take_fence(&pair.a), FLO_OK);
-        assert_true(replica_is_published(&pair.a, NULL));
+        assert_true(replica_is_published(&pair.a));
         assert_int_equal(replica_settle(&pair.a, NULL), FLO_OK);
         assert_true(position_equal(pair.a.position, pair.b.position));
         assert_int_equal(replica_check_foreign(&pair.a), FLO_OK);
@@ -1376,13 +1380,13 @@ static void settle_watched(struct fixture *f, unsigned full_at)
     int rc;
 
     assert_int_equal(replica_take_fence(&pair.a), FLO_OK);
-    assert_true(replica_is_published(&pair.a, b));
+    assert_true(replica_is_published(&pair.a));
     watch.full_at = full_at;
     watch_begin(&pair.a, f->a);
     rc = replica_settle(&pair.a, b);
     if (full_at != 0) {
         assert_int_equal(rc, FLO_FULL);
-        assert_true(replica_is_published(&pair.a, b));
+        assert_true(replica_is_published(&pair.a));
         rc = replica_settle(&pair.a, b);
     }
     assert_int_equal(rc, FLO_OK);

@@ -2,7 +2,7 @@
  *
  * Failure modes: what cannot be read, or is hidden from the daemon's user (hidepid), is no
  * sign of work. The processor's time is never hidden. */
-#include "daemon/clients/activity.h"
+#include "daemon/writers/activity.h"
 
 #include <dirent.h>
 #include <stdio.h>

@@ -1,0 +1,548 @@
+/* A lease: the lock at the leader, and the events of the node; see lease.h.
+ *
+ * Failure modes: no leader, or a replica that is being repaired: the turns wait until their
+ * deadlines. Another leader: the lock is claimed from it. The lock is revoked: a client that is
+ * writing goes on, and the leader judges its commit. The replica does not get what the others
+ * have: the lock is given back, so that this node holds up nobody else. */
+#include <assert.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "daemon/raft/raft_guard.h"
+#include "daemon/writers/lease_impl.h"
+
+#define WANTED_MS 100   /* after another node wanted the lock */
+#define GIVE_WAY_MS 250 /* a replica that stands still for so long holds up nobody else */
+#define ASK_MS (24u * 3600 * 1000) /* the turns have the deadlines */
+
+void lease_enter(struct lease *l, enum lease_state next)
+{
+#define TO(state) (1u << LEASE_##state)
+    static const unsigned moves[] = {
+        [LEASE_NONE] = TO(ASKING),
+        [LEASE_ASKING] = TO(HELD) | TO(NONE),
+        [LEASE_HELD] = TO(LENT) | TO(NONE),
+        [LEASE_LENT] = TO(RETURNING),
+        [LEASE_RETURNING] = TO(HELD),
+    };
+#undef TO
+
+    assert(moves[l->state] >> next & 1);
+    assert((next >= LEASE_LENT) == (l->db->owner == DB_FOR_WRITER));
+    assert(next != LEASE_NONE || (l->lock.number == 0 && l->ask.number == 0));
+    l->state = next;
+    l->due = true;
+}
+
+/* ---- Who is served ----------------------------------------------------------------------- */
+
+bool lease_is_sound(const struct lease *l)
+{
+    return l->lock.number != 0 && !l->lock.spent && l->db->state == DB_IS_GOOD;
+}
+
+/* May it go on to another turn? A leader of the first release ends the lock with each commit. */
+static bool is_young(const struct lease *l)
+{
+    const struct node *n = l->node;
+
+    return lease_now(l) - l->lock.since < LEASE_MS && n->view.ready && !n->refuses &&
+           n->view.term == l->lock.term && peers_speak(n->peers, 2);
+}
+
+static bool is_wanted(const struct lease *l)
+{
+    return lease_now(l) < l->wanted_until;
+}
+
+struct turn *lease_next(const struct lease *l)
+{
+    struct turn *t = l->queue;
+
+    if (t == NULL || !lease_is_sound(l) || (l->reserved != NULL && l->reserved != t)) {
+        return NULL;
+    }
+    return !l->lock.served || l->reserved == t ||
+                   (is_young(l) && (!is_wanted(l) || t->ticket <= l->lock.round))
+               ? t : NULL;
+}
+
+/* With nobody waiting, the lock is kept only for clients that write without a pause: a writer on
+ * another node would have to wait for it to be given back. */
+bool lease_goes_on(const struct lease *l)
+{
+    if (l->reserved != NULL) {
+        return l->reserved_until == FOR_INIT ? l->lock.number != 0 : lease_is_sound(l);
+    }
+    return lease_next(l) != NULL ||
+           (l->in_demand && lease_is_sound(l) && is_young(l) && !is_wanted(l) &&
+            lease_now(l) - l->active_at < IDLE_MS);
+}
+
+/* ---- The leader -------------------------------------------------------------------------- */
+
+static void ask_leader(struct lease *l, uint32_t timeout_ms, uint64_t txid,
+                       void (*cb)(struct peer_request *, const struct wire_msg *, int))
+{
+    struct wire_msg m = {.type = MSG_PEER_LOCK};
+
+    assert(l->ask.number == 0);
+    memcpy(m.peer_lock.db, l->db->name, sizeof l->db->name);
+    m.peer_lock.timeout_ms = timeout_ms;
+    m.peer_lock.txid = txid;
+    m.peer_lock.held = l->lock.number;
+    l->ask.data = l;
+    l->ask.cb = cb;
+    peers_ask_leader(l->node->peers, &l->ask, &m);
+}
+
+/* What is granted all the same is given back by hooks.c. */
+static void stop_asking(struct lease *l)
+{
+    struct wire_msg m = {.type = MSG_CANCEL};
+
+    if (l->ask.number != 0) {
+        m.cancel.cancelled = l->ask.number;
+        peers_forget(l->node->peers, &l->ask);
+        peers_send(l->node->peers, l->ask.to, &m);
+    }
+}
+
+void lease_give_back(struct lease *l)
+{
+    struct wire_msg m = {.type = MSG_PEER_RELEASE};
+
+    m.peer_release.term = l->lock.term;
+    m.peer_release.grant = l->lock.number;
+    l->lock.number = 0;
+    stop_asking(l);
+    if (m.peer_release.grant != 0) {
+        peers_send(l->node->peers, l->lock.leader, &m);
+    }
+}
+
+static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
+{
+    struct lease *l = r->data;
+    bool is_result = m != NULL && m->type == MSG_RESULT;
+    bool granted = m != NULL && m->type == MSG_PEER_GRANT;
+
+    rc = is_result ? (int)m->result.code : rc;
+    lease_enter(l, granted ? LEASE_HELD : LEASE_NONE);
+    if (granted) {
+        l->in_demand = l->in_demand && m->peer_grant.txid == l->lock.base.txid;
+        l->moved_at = lease_now(l);
+        l->lock = (struct lease_lock){.number = m->peer_grant.grant,
+                                      .term = m->peer_grant.term,
+                                      .leader = r->to,
+                                      .base = {m->peer_grant.txid, m->peer_grant.checksum},
+                                      .since = lease_now(l),
+                                      .round = l->tickets};
+    } else if (rc == FLO_NOTLEADER || rc == FLO_NOLEADER) {
+        l->quiet = true;
+        while (l->queue != NULL && l->queue->if_free) {
+            turn_refuse(l->queue, FLO_BUSY, 0, NO_LEADER);
+        }
+    } else if (l->queue != NULL) { /* the next one asks for itself */
+        turn_refuse(l->queue, rc != FLO_OK ? rc : FLO_PROTOCOL,
+                    is_result && m->result.txid == WIRE_IN_USE ? WIRE_IN_USE : 0,
+                    is_result ? m->result.text : "");
+    }
+    lease_step(l);
+}
+
+/* The lock is confirmed, or lost: somebody else has it, or had it since. The leader that granted
+ * it says REVOKED then; its FLO_BUSY only means that it gives nobody more time, as it is of an
+ * older release. */
+static void claimed(struct peer_request *r, const struct wire_msg *m, int rc)
+{
+    struct lease *l = r->data;
+
+    (void)rc;
+    if (m != NULL && m->type == MSG_PEER_GRANT) {
+        l->lock.leader = r->to;
+        l->lock.term = m->peer_grant.term;
+        l->lock.number = m->peer_grant.grant;
+        if (m->peer_grant.txid != l->lock.base.txid) {
+            lease_give_back(l);
+        }
+    } else if (m != NULL && m->type == MSG_RESULT && m->result.code == FLO_BUSY &&
+               r->term != l->lock.term) {
+        l->lock.number = 0;
+    }
+    lease_step(l);
+}
+
+/* Not beside a proposal, which brings the lock along; the one of page 1 included. */
+void lease_claim(struct lease *l)
+{
+    if (l->ask.number == 0 && l->lock.number != 0 && l->node->view.ready &&
+        !l->commit.proposal.active && !lease_awaits_init(l->db)) {
+        ask_leader(l, 0, l->lock.base.txid, claimed);
+    }
+}
+
+/* ---- Steps ------------------------------------------------------------------------------- */
+
+static void step_none(struct lease *l)
+{
+    struct db *db = l->db;
+
+    if (db->applied.txid >= l->usable_at) {
+        l->usable_at = 0;
+    }
+    if (l->queue != NULL && !l->quiet && l->node->view.ready && db->state == DB_IS_GOOD &&
+        l->usable_at == 0 && !db_is_coming(db)) {
+        l->asks_if_free = l->queue->if_free;
+        lease_enter(l, LEASE_ASKING);
+        ask_leader(l, l->asks_if_free ? 0 : ASK_MS, db->applied.txid, asked);
+    }
+}
+
+/* An answer that was on its way while this process stood still is too old. */
+static void step_asking(struct lease *l)
+{
+    if (l->queue == NULL || l->queue->if_free != l->asks_if_free || l->ask.number == 0) {
+        stop_asking(l);
+        lease_enter(l, LEASE_NONE);
+    }
+}
+
+/* Nothing new begins under the lock, not even the turn that it was reserved for. */
+static void end_reservation(struct lease *l)
+{
+    if (l->reserved != NULL && l->reserved->list == NULL) {
+        turn_leave(l->reserved);
+    }
+    l->reserved = NULL;
+    l->lock.spent = true;
+}
+
+static void step_held(struct lease *l)
+{
+    struct db *db = l->db;
+
+    db_pump(db); /* what came ahead of the grant */
+    if (!lease_goes_on(l)) {
+        end_reservation(l);
+        lease_give_back(l);
+        lease_enter(l, LEASE_NONE);
+    } else if (lease_next(l) == NULL) {
+        lease_wake_at(l, l->reserved != NULL ? l->reserved_until : l->active_at + IDLE_MS);
+    } else if (position_equal(db->applied, l->lock.base) && db_claim(db, DB_FOR_WRITER)) {
+        loan_begin(l);
+    } else if (db->applied.txid >= l->lock.base.txid && db_may_claim(db, DB_FOR_WRITER)) {
+        turn_refuse(l->queue, FLO_BUSY, 0, "the grant was taken back");
+        lease_give_back(l);
+    } else if (db->owner == DB_NOBODY && lease_now(l) - l->moved_at >= GIVE_WAY_MS) {
+        l->usable_at = l->lock.base.txid;
+        lease_give_back(l);
+        l->due = true;
+    }
+}
+
+static void free_lease(uv_handle_t *timer)
+{
+    free(timer->data);
+}
+
+static void destroy(struct lease *l)
+{
+    assert(l->queue == NULL && l->holders == NULL && l->reserved == NULL && !l->working);
+    assert(lease_rules(l)->state == COMMIT_IDLE);
+    l->db->lease = NULL;
+    db_unwait(l->db, &l->waiter);
+    buf_close(&l->commit.joined);
+    uv_close((uv_handle_t *)&l->timer, free_lease);
+}
+
+static void woken(uv_timer_t *timer)
+{
+    lease_step(timer->data);
+}
+
+void lease_wake_at(struct lease *l, uint64_t at)
+{
+    if (at != FOR_INIT && (l->wake_at == 0 || at < l->wake_at)) {
+        l->wake_at = at;
+    }
+}
+
+/* Answers of this node's own leader and short jobs come back at once. They, and what comes from
+ * within raft, where nothing can be proposed, only make another step due. */
+void lease_step(struct lease *l)
+{
+    static void (*const steps[])(struct lease *) = {
+        [LEASE_NONE] = step_none,
+        [LEASE_ASKING] = step_asking,
+        [LEASE_HELD] = step_held,
+        [LEASE_LENT] = loan_step_lent,
+        [LEASE_RETURNING] = loan_step_returning,
+    };
+    uint64_t now = lease_now(l);
+
+    l->due = true;
+    if (l->stepping || l->node->guard->depth > 0 || l->db->lease != l) {
+        return;
+    }
+    l->stepping = true;
+    while (l->due) {
+        l->due = false;
+        l->wake_at = 0;
+        turns_expire(l);
+        steps[l->state](l);
+    }
+    l->stepping = false;
+    if (l->state == LEASE_NONE && l->db->state == DB_IS_DROPPED) {
+        destroy(l);
+    } else if (l->wake_at != 0) {
+        uv_timer_start(&l->timer, woken, l->wake_at > now ? l->wake_at - now : 1, 0);
+    } else {
+        uv_timer_stop(&l->timer);
+    }
+}
+
+static void run_job(struct job *job)
+{
+    struct lease *l = (struct lease *)job;
+
+    l->run(l);
+}
+
+/* done() may tell the database's waiters, and the lease is one of them: it takes its step after. */
+static void end_job(struct job *job)
+{
+    struct lease *l = (struct lease *)job;
+    bool was_stepping = l->stepping;
+
+    l->working = false;
+    l->stepping = true;
+    l->done(l);
+    l->stepping = was_stepping;
+    lease_step(l);
+}
+
+void lease_work(struct lease *l, lease_job *run, lease_job *done, bool is_short)
+{
+    assert(!l->working && l->db->owner == DB_FOR_WRITER);
+    l->working = true;
+    l->job = (struct job){.run = run_job, .done = end_job};
+    l->run = run;
+    l->done = done;
+    (is_short ? worker_run_or_post : worker_post)(&l->db->worker, &l->job);
+}
+
+static void replica_moved(struct db_waiter *w)
+{
+    struct lease *l = w->data;
+
+    l->moved_at = lease_now(l);
+    lease_step(l);
+}
+
+struct lease *lease_of(struct db *db)
+{
+    struct lease *l = db->lease != NULL ? db->lease : calloc(1, sizeof *l);
+
+    if (l != NULL && db->lease == NULL) {
+        db->lease = l;
+        l->db = db;
+        l->node = db->node;
+        buf_init(&l->commit.joined, WIRE_BODY_MAX);
+        uv_timer_init(l->node->loop, &l->timer);
+        l->timer.data = l;
+        l->waiter = (struct db_waiter){.data = l, .cb = replica_moved};
+        db_wait(db, &l->waiter);
+    }
+    return l;
+}
+
+/* ---- Events ------------------------------------------------------------------------------ */
+
+/* A database outlives its lease, and is freed later, so a step may end the lease here. */
+#define FOR_LEASES(l, n)                                    \
+    for (struct db *db = (n)->dbs; db != NULL; db = db->next) \
+        for (struct lease *l = db->lease; l != NULL; l = NULL) /* NOLINT: l is a name */
+
+void leases_kick(struct node *n)
+{
+    FOR_LEASES(l, n) {
+        l->quiet = false;
+        if (l->lock.term != n->view.term) {
+            lease_claim(l);
+        }
+        lease_step(l);
+    }
+}
+
+void leases_go_on(struct node *n)
+{
+    FOR_LEASES(l, n) {
+        if (l->due) {
+            lease_step(l);
+        }
+    }
+}
+
+/* Takes no step: it may be called in the middle of one of anybody's. */
+void leases_stood_still(struct node *n)
+{
+    FOR_LEASES(l, n) {
+        l->lock.stood_still = l->lock.spent = l->due = true;
+        if (l->state == LEASE_ASKING) {
+            stop_asking(l);
+        }
+    }
+}
+
+static struct lease *find(const struct node *n, uint64_t term, uint64_t number)
+{
+    FOR_LEASES(l, n) {
+        if (number != 0 && l->lock.number == number && (term == 0 || l->lock.term == term)) {
+            return l;
+        }
+    }
+    return NULL;
+}
+
+bool leases_wanted(struct node *n, uint64_t term, uint64_t number)
+{
+    struct lease *l = find(n, term, number);
+    bool in_use = l != NULL && loan_in_use(l);
+
+    if (l != NULL) {
+        l->wanted_until = lease_now(l) + WANTED_MS;
+        lease_step(l);
+    }
+    return in_use;
+}
+
+void leases_revoked(struct node *n, uint64_t term, uint64_t number)
+{
+    struct lease *l = find(n, term, number);
+
+    if (l != NULL) {
+        l->lock.number = 0;
+        if (l->state == LEASE_LENT && !l->loan.shared && lease_rules(l)->state == COMMIT_IDLE) {
+            loan_say_stuck(l);
+        }
+        lease_step(l);
+    }
+}
+
+/* To its client, the turn that the lease is reserved for has begun already. */
+static void refuse_waiting(struct lease *l, bool fresh_only, int rc, const char *text)
+{
+    struct turn *next;
+
+    for (struct turn *t = l->queue; t != NULL; t = next) {
+        next = t->next;
+        if (t != l->reserved && (t->fresh || !fresh_only)) {
+            turn_refuse(t, rc, 0, text);
+        }
+    }
+    lease_step(l);
+}
+
+void leases_refuse_waiting(struct node *n)
+{
+    FOR_LEASES(l, n) {
+        refuse_waiting(l, false, FLO_SHUTDOWN, "this node is draining");
+    }
+}
+
+void lease_send_back(struct db *db)
+{
+    if (db->lease != NULL) {
+        refuse_waiting(db->lease, true, FLO_STALE, "the WAL is being restarted");
+    }
+}
+
+void leases_take_back(struct node *n)
+{
+    FOR_LEASES(l, n) {
+        end_reservation(l);
+        if (!l->loan.shared && l->holders != NULL && l->holders->txid == 0) {
+            turn_leave(l->holders);
+        }
+        refuse_waiting(l, false, FLO_SHUTDOWN, "this node is draining");
+    }
+}
+
+/* When the node stops, clients that wait for an outcome are not told: they go on without it. */
+void lease_db_closed(struct db *db)
+{
+    struct lease *l = db->lease;
+    bool was_stepping = l != NULL && l->stepping;
+
+    if (l == NULL) {
+        return;
+    }
+    l->stepping = true;
+    end_reservation(l);
+    loan_close(l);
+    while (l->holders != NULL && (!db->dropped || (!l->loan.shared && l->holders->txid == 0))) {
+        turn_leave(l->holders);
+    }
+    lease_commit_abort(l);
+    l->stepping = was_stepping;
+    refuse_waiting(l, false, db->dropped ? FLO_NOTFOUND : FLO_SHUTDOWN,
+                   db->dropped ? "the database was dropped" : "the database or the node is closing");
+}
+
+/* ---- Questions --------------------------------------------------------------------------- */
+
+bool leases_lock_new(const struct node *n)
+{
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        if (!n->peers->list[i].gone && n->peers->list[i].version == 1) {
+            return false;
+        }
+    }
+    return true;
+}
+
+bool leases_in_use(const struct node *n)
+{
+    FOR_LEASES(l, n) {
+        if (l->state >= LEASE_HELD) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool leases_have(const struct node *n, uint64_t number)
+{
+    return find(n, 0, number) != NULL;
+}
+
+bool lease_awaits_init(const struct db *db)
+{
+    return db->lease != NULL && db->lease->reserved != NULL &&
+           db->lease->reserved_until == FOR_INIT;
+}
+
+uint32_t lease_writer_pid(const struct db *db)
+{
+    return db->owner == DB_FOR_WRITER && db->lease->lock.number != 0 ? db->lease->loan.pid : 0;
+}
+
+uint32_t lease_stuck_pid(const struct db *db)
+{
+    return db->owner == DB_FOR_WRITER && db->lease->loan.stuck ? db->lease->loan.pid : 0;
+}
+
+void leases_status(const struct node *n, struct buffer_status *s)
+{
+    s->waiting = n->n_waiting;
+    s->size = n->settings.buffer_size;
+    s->refused = n->counters.waiting_refused;
+    s->longest_ms = n->counters.waited_longest_ms;
+    FOR_LEASES(l, n) {
+        s->waiting += l->loan.open ? lease_baton(l)->waiting : 0;
+        if (l->queue != NULL && lease_now(l) - l->queue->since > s->longest_ms) {
+            s->longest_ms = lease_now(l) - l->queue->since;
+        }
+    }
+}

@@ -1,0 +1,241 @@
+/* What the parts of a lease share:
+ *
+ *   lease.c           the lock at the leader; events of the node
+ *   loan.c            the fence is lent, and comes back
+ *   lease_renew.c     the lock is kept while the client works
+ *   turn.c            the clients' requests and answers
+ *   commit.c          what they wrote is committed
+ *   commit_parcel.c   a transaction that is too large for raft's log
+ *
+ * Events and callbacks only record what happened, and call lease_step. That looks at the lease as
+ * a whole, and does what is due. */
+#ifndef FLOTILLA_LEASE_IMPL_H
+#define FLOTILLA_LEASE_IMPL_H
+
+#include <uv.h>
+
+#include "core/error.h"
+#include "core/fence.h"
+#include "daemon/base/node.h"
+#include "daemon/db/db.h"
+#include "daemon/members/proposal.h"
+#include "daemon/writers/activity.h"
+#include "daemon/writers/lease.h"
+#include "daemon/writers/turn.h"
+
+#define LEASE_MS 100 /* then the leader is asked anew, and the WAL can be restarted */
+#define IDLE_MS 3    /* it is kept for so long without a transaction */
+#define FOR_INIT UINT64_MAX       /* reserved_until */
+#define INLINE_BYTES (256u << 10) /* more is published by the worker, not on the loop */
+#define NO_LEADER "no leader: is there a majority of nodes?"
+
+enum lease_state { LEASE_NONE, LEASE_ASKING, LEASE_HELD, LEASE_LENT, LEASE_RETURNING };
+
+/* The cluster's write lock, as the leader has granted it. */
+struct lease_lock
+{
+    uint64_t number; /* 0: this node does not have it (any more) */
+    uint64_t term;
+    uint32_t leader;
+    struct position base; /* where the database is */
+    uint64_t since;       /* uv_now(), as all times here */
+    uint64_t round;       /* the last ticket that was waiting then */
+    bool served;          /* a turn has had the fence under it */
+    bool stood_still;     /* this process has, since then */
+    bool spent;           /* good for what has begun, and for nothing new */
+};
+
+/* The fence, from LENT to the end of RETURNING. */
+struct lease_loan
+{
+    uint64_t grant; /* this node's number, in the fence */
+    bool shared;
+    bool open;        /* shared: clients may begin to write */
+    bool stopped;     /* shared: none of them is writing any more */
+    unsigned n_told;  /* shared: so many were told of the grant */
+    uint64_t since;   /* it was lent, closed, or began to come back */
+    uint64_t retry_at;
+    bool failed;      /* a commit has: so does all that comes behind it */
+    bool stuck;       /* the client keeps the fence; logged */
+    uint32_t pid;     /* of the client that writes */
+};
+
+/* Does that client work? See lease_renew.c. */
+struct lease_watch
+{
+    struct activity client;
+    uint64_t grant, since, worked_at;
+    bool told; /* that it takes long; logged */
+};
+
+/* What is being committed. */
+struct lease_commit
+{
+    struct proposal proposal;  /* with the state of the rules */
+    struct commit_batch batch; /* as it was collected */
+    uint32_t last_frame;       /* 0: to be found in the WAL */
+    uint32_t n_pages;
+    uint8_t header[24]; /* of a held transaction's last frame */
+    struct txn_builder builder;
+    struct buf joined;     /* the records of a batch, as one entry of raft's log */
+    bool may_be_large;     /* all members know parcels */
+    struct parcel parcel;  /* the worker's, while it collects */
+    struct replication *replication;
+    uint64_t waits_since;  /* a pending transaction does, for others to join it */
+    uint64_t unknown_txid; /* the last one whose outcome nobody could tell; or 0 */
+};
+
+typedef void lease_job(struct lease *l);
+
+struct lease
+{
+    struct job job; /* first; one at a time */
+    lease_job *run, *done;
+    bool working;   /* the job is under way */
+    bool begins_wal;
+    int job_rc;
+
+    struct node *node;
+    struct db *db;
+    enum lease_state state;
+    struct lease_lock lock;
+    struct lease_loan loan;
+    struct lease_watch watch;
+    struct lease_commit commit;
+
+    struct turn *queue, *holders;
+    uint64_t tickets;
+    struct turn *reserved; /* nobody else is served before it, */
+    uint64_t reserved_until;
+
+    struct peer_request ask; /* for the lock, or to keep it; under way while it has a number */
+    bool asks_if_free;
+    bool quiet;            /* the leader was not ready: it is asked again at the next kick */
+    uint64_t usable_at;    /* txid: it is not asked before the replica is there */
+    uint64_t wanted_until; /* other nodes wait, or did so lately, and will again */
+    uint64_t active_at;    /* the last request of a client, or answer to one */
+    bool in_demand;        /* the last turn came right after the one before, on this node */
+    uint64_t moved_at;     /* the replica did, or the lock was granted */
+    struct db_waiter waiter;
+
+    bool stepping, due;
+    uint64_t wake_at; /* 0: nothing to wait for */
+    uv_timer_t timer;
+};
+
+static inline uint64_t lease_now(const struct lease *l)
+{
+    return uv_now(l->node->loop);
+}
+
+static inline struct commit *lease_rules(struct lease *l)
+{
+    return &l->commit.proposal.commit;
+}
+
+static inline struct baton *lease_baton(const struct lease *l)
+{
+    return replica_baton(&l->db->replica);
+}
+
+/* ---- lease.c --------------------------------------------------------------------------- */
+
+/* The lease of db, made when it is first needed. NULL: out of memory. */
+struct lease *lease_of(struct db *db);
+
+/* Do what is due. The lease of a closed database may be gone afterwards. */
+void lease_step(struct lease *l);
+
+/* Within a step: the state changes by the diagram in lease.h; another step is due then. */
+void lease_enter(struct lease *l, enum lease_state next);
+void lease_wake_at(struct lease *l, uint64_t at);
+
+/* Run a job on the replica: on the loop if it is short and the worker idle. run() leaves its result
+ * in job_rc; done() follows on the loop, and then a step. */
+void lease_work(struct lease *l, lease_job *run, lease_job *done, bool is_short);
+
+/* May something new begin under the lock? */
+bool lease_is_sound(const struct lease *l);
+
+/* The turn that gets the fence next under this lock; or NULL. */
+struct turn *lease_next(const struct lease *l);
+
+/* Is the lock of use to this node after what is under way? */
+bool lease_goes_on(const struct lease *l);
+
+void lease_give_back(struct lease *l);
+
+/* Ask the leader that leads now to confirm the lock, and to count its time anew. */
+void lease_claim(struct lease *l);
+
+/* ---- loan.c ----------------------------------------------------------------------------- */
+
+/* HELD, and the replica is claimed: lend the fence to the next turn. */
+void loan_begin(struct lease *l);
+
+/* The steps of LENT and RETURNING. */
+void loan_step_lent(struct lease *l);
+void loan_step_returning(struct lease *l);
+
+/* No client begins to write under a shared grant any more. */
+void loan_close(struct lease *l);
+
+/* Has a client of a shared grant begun to write, or is one about to? */
+bool loan_more_will_come(const struct lease *l);
+
+/* Is a client writing? Not if its transaction is proposed: the lock is free soon then. */
+bool loan_in_use(struct lease *l);
+
+void loan_say_stuck(struct lease *l);
+
+/* ---- turn.c ----------------------------------------------------------------------------- */
+
+/* It leaves the queue, with the grant of the loan or with an error. */
+void turn_grant(struct turn *t);
+void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text);
+
+/* It is nowhere any more, and is not told. */
+void turn_leave(struct turn *t);
+
+/* Refuse those that have waited long enough. */
+void turns_expire(struct lease *l);
+
+/* Tell those that wait for a transaction up to txid; of a commit that failed, all of them. */
+void turns_answer(struct lease *l, uint64_t txid, int rc);
+void turns_answer_failed(struct lease *l);
+
+/* ---- commit.c, commit_parcel.c ------------------------------------------------------------ */
+
+/* COMMIT from the holder, while nothing is being committed. */
+void lease_commit_held(struct lease *l, const struct wire_msg *m);
+
+/* The step of the commit while the lease is LENT. False: there is nothing to commit. */
+bool lease_commit_step(struct lease *l);
+
+/* Stop trying, as the database is closed. */
+void lease_commit_abort(struct lease *l);
+
+/* DECIDED, and the replica has been seen to. */
+void lease_commit_finish(struct lease *l);
+
+/* The pages are read, and a majority has their parcel; or rc says why not. */
+void lease_commit_prepared(struct lease *l, int rc);
+
+/* Loop: before the pages are collected. Worker: how much they may be; and after that. */
+void lease_parcel_begin(struct lease *l);
+uint64_t lease_parcel_offer(struct lease *l);
+void lease_parcel_close(struct lease *l);
+
+/* What is in the parcel already can be sent. */
+void lease_parcel_send_early(struct lease *l);
+
+/* The pages are collected, or could not be (rc). lease_commit_prepared follows, maybe at once. */
+void lease_parcel_send(struct lease *l, int rc);
+
+/* End that, if it is under way: lease_commit_prepared follows with rc, or FLO_BUSY. */
+void lease_parcel_cancel(struct lease *l, int rc);
+
+/* The transaction will not be committed. */
+void lease_parcel_drop(struct lease *l);
+
+#endif

@@ -1,0 +1,96 @@
+/* A transaction that takes long: for as long as its client works, the lease keeps the lock.
+ *
+ *  - the client is watched (activity.h), for a part of max-transaction-ms at a time; one
+ *    that says something to its daemon works, too
+ *  - it worked: the leader is asked for the lock once more, and counts anew; after the
+ *    next part, too, as nobody knows when in this one it stopped
+ *  - it did not: nothing is said, and the leader takes the lock back when other nodes want it.
+ *    For clients of this node that want it, the lease gives it back itself
+ *
+ * Failure modes: a leader of an older release gives nobody more time. */
+#include <stdio.h>
+
+#include "daemon/base/log.h"
+#include "daemon/writers/lease_impl.h"
+
+#define PARTS 8
+#define PART_MS 1250 /* at most: the leader's setting may be another one */
+#define LOOKS 12     /* in each */
+
+/* A part of its time is over. */
+static void judge(struct lease *l, bool works)
+{
+    struct lease_watch *w = &l->watch;
+    uint64_t now = lease_now(l), most_ms = l->node->settings.max_transaction_ms;
+    bool renews = works || w->worked_at == w->client.since;
+
+    w->worked_at = works ? now : w->worked_at;
+    if (renews && !w->told && now - w->since >= most_ms) {
+        w->told = true;
+        log_info("long_transaction", "db=%s pid=%u ms=%llu hint=%s", l->db->name, l->loan.pid,
+                 (unsigned long long)(now - w->since),
+                 log_quote("its client works, so it keeps the write lock; others "
+                           "wait until it is over"));
+    }
+    if (renews) {
+        lease_claim(l);
+    } else if (l->queue != NULL && now - w->worked_at >= most_ms) {
+        loan_say_stuck(l);
+        lease_give_back(l);
+    }
+}
+
+/* The holder that has the fence, or had it last; NULL: it is gone. */
+static struct turn *writer_of(const struct lease *l)
+{
+    struct turn *t = l->holders;
+
+    while (t != NULL && l->loan.shared && t->said_pid != lease_baton(l)->pid) {
+        t = t->next;
+    }
+    return t;
+}
+
+/* While the daemon reads a large transaction, its client only waits, or is gone. */
+static void watch(struct lease *l)
+{
+    const struct settings *s = &l->node->settings;
+    struct lease_watch *w = &l->watch;
+    struct turn *t = writer_of(l);
+    uint64_t now = lease_now(l);
+    uint64_t part_ms = s->max_transaction_ms / PARTS < PART_MS ? s->max_transaction_ms / PARTS
+                                                               : PART_MS;
+    char wal[sizeof s->dir + DB_NAME_MAX + 16];
+    bool works;
+
+    snprintf(wal, sizeof wal, "%s/%s.db-wal", s->dir, l->db->name);
+    if (w->grant != l->loan.grant || (t != NULL && t->pid != l->loan.pid)) {
+        *w = (struct lease_watch){.grant = l->loan.grant, .since = now, .worked_at = now - 1};
+        l->loan.pid = t != NULL ? t->pid : l->loan.pid;
+        activity_begin(&w->client, t != NULL ? t->seen_pid : 0, wal, now);
+    } else if (now - w->client.looked_at >= part_ms / LOOKS) {
+        works = activity_look(&w->client, wal, now) || (t != NULL && t->spoke) ||
+                lease_rules(l)->state == COMMIT_WRITTEN;
+        if (now - w->client.since >= part_ms) {
+            if (t != NULL) {
+                t->spoke = false;
+            }
+            judge(l, works);
+            activity_begin(&w->client, w->client.pid, wal, now);
+        }
+    }
+}
+
+void leases_renew(struct node *n)
+{
+    for (struct db *db = n->dbs; db != NULL; db = db->next) {
+        struct lease *l = db->lease;
+
+        if (l != NULL && l->state == LEASE_LENT && db->state != DB_IS_DROPPED) {
+            lease_parcel_send_early(l);
+            if (l->loan.shared || lease_rules(l)->state <= COMMIT_WRITTEN) {
+                watch(l);
+            }
+        }
+    }
+}

@@ -1,0 +1,277 @@
+/* The fence is lent to clients, and comes back; see lease.h.
+ *
+ *  - lent: the grant's number is written into it, unless somebody else has written to the files
+ *  - alone: it comes back at RELEASE, or when the client is gone, once its commit is decided
+ *  - shared: all that wait to share it get the same grant. When it has had its time, it is closed
+ *    to new transactions; the last writer is waited for; what is pending is committed
+ *  - back: what the client has published is recorded. If it was committed and the client has not
+ *    published it, the daemon does
+ *
+ * Failure modes: a client is killed: the next one writes over what it had begun. A client is
+ * stopped with the fence: this replica waits for as long as it takes, and the cluster does not. */
+#include <assert.h>
+
+#include "daemon/base/log.h"
+#include "daemon/db/upkeep.h"
+#include "daemon/writers/lease_impl.h"
+
+#define AWAITED_MS 1000 /* for a client that was told that it can write, and is slow to begin */
+#define STUCK_MS 1000
+#define FULL_MS 1000 /* between two attempts on a full disk */
+
+void loan_say_stuck(struct lease *l)
+{
+    if (!l->loan.stuck) {
+        l->loan.stuck = true;
+        log_warn("client_stuck", "db=%s pid=%u hint=%s", l->db->name, l->loan.pid,
+                 log_quote("it sits in a write transaction that is over; this "
+                           "replica waits until it goes on or ends"));
+    }
+}
+
+/* The fence knows: a client's RELEASE may still be unread in its socket. */
+bool loan_in_use(struct lease *l)
+{
+    return l->state == LEASE_LENT && l->holders != NULL &&
+           (l->loan.shared || lease_rules(l)->state <= COMMIT_WRITTEN) &&
+           replica_client_writes(&l->db->replica);
+}
+
+/* A client keeps the fence: when is it tried next? */
+static uint64_t next_try(struct lease *l)
+{
+    uint64_t waited_ms = lease_now(l) - l->loan.since;
+
+    if (waited_ms > STUCK_MS && l->lock.number == 0) {
+        loan_say_stuck(l);
+    }
+    return lease_now(l) + (waited_ms < 100 ? 1 : 20);
+}
+
+static void begin_to_return(struct lease *l)
+{
+    assert(!l->loan.open && !l->working);
+    l->loan.since = lease_now(l);
+    lease_enter(l, LEASE_RETURNING);
+}
+
+/* ---- Lending ----------------------------------------------------------------------------- */
+
+static void lend_run(struct lease *l)
+{
+    struct replica *r = &l->db->replica;
+
+    l->job_rc = replica_check_foreign(r);
+    if (l->job_rc == FLO_OK && l->begins_wal) {
+        (void)replica_restart_wal_now(r);
+    }
+    if (l->job_rc == FLO_OK) {
+        l->job_rc = replica_give_fence(r, l->loan.grant);
+    }
+}
+
+/* There is no baton in the fence if the disk was full when the replica was opened. */
+static bool may_share(const struct lease *l, const struct turn *t)
+{
+    return t->shares && lease_baton(l) != NULL && peers_speak(l->node->peers, 2);
+}
+
+static void serve(struct lease *l, struct turn *first)
+{
+    struct turn *next;
+
+    l->lock.served = true;
+    l->reserved = NULL;
+    l->loan.pid = first->pid;
+    l->loan.since = l->active_at = lease_now(l);
+    l->loan.shared = l->loan.open = may_share(l, first);
+    if (!l->loan.shared) {
+        turn_grant(first);
+        return;
+    }
+    lease_baton(l)->shared = 1;
+    lease_baton(l)->open = 1;
+    for (struct turn *t = l->queue; t != NULL; t = next) {
+        next = t->next;
+        if (t->shares) {
+            turn_grant(t);
+        }
+    }
+}
+
+static void lend_done(struct lease *l)
+{
+    l->db->wal_frames = l->db->replica.wal_frames;
+    node_look_for_stall(l->node);
+    if (l->job_rc == FLO_OK && lease_next(l) != NULL) {
+        serve(l, l->queue);
+    } else if (l->job_rc == FLO_MISMATCH) {
+        if (l->queue != NULL) {
+            turn_refuse(l->queue, FLO_DESYNCED, 0, "a program without the extension wrote here");
+        }
+        db_desync(l->db, "foreign write");
+    } else if (l->job_rc != FLO_OK && l->queue != NULL) {
+        turn_refuse(l->queue, FLO_BUSY, 0, flo_strerror(l->job_rc));
+    }
+}
+
+/* To restart the WAL syncs it, and costs the client its snapshot. */
+void loan_begin(struct lease *l)
+{
+    assert(l->holders == NULL && lease_rules(l)->state == COMMIT_IDLE);
+    lease_enter(l, LEASE_LENT);
+    l->loan = (struct lease_loan){.grant = ++l->node->next_grant};
+    l->begins_wal = (l->queue->fresh || l->queue->shares) && upkeep_begins_wal(l->db);
+    lease_work(l, lend_run, lend_done, !l->begins_wal);
+}
+
+/* ---- Lent -------------------------------------------------------------------------------- */
+
+/* Have all clients that were told of the grant had their turn? One that is late on a busy
+ * machine would have to ask again, and wait behind all others. */
+static bool all_have_come(const struct lease *l)
+{
+    return lease_baton(l)->come >= l->loan.n_told || lease_now(l) - l->loan.since >= AWAITED_MS;
+}
+
+bool loan_more_will_come(const struct lease *l)
+{
+    const struct baton *b = lease_baton(l);
+
+    return !l->loan.stopped &&
+           (b->writing || (l->loan.open && (b->waiting > 0 || !all_have_come(l))));
+}
+
+void loan_close(struct lease *l)
+{
+    if (l->loan.open) {
+        l->loan.open = false;
+        l->loan.since = lease_now(l);
+        lease_baton(l)->open = 0;
+        baton_wake(lease_baton(l), INT_MAX);
+    }
+}
+
+static bool has_had_its_time(struct lease *l)
+{
+    uint64_t now = lease_now(l);
+
+    return l->queue != NULL || now < l->wanted_until || now - l->lock.since >= LEASE_MS ||
+           (lease_rules(l)->state == COMMIT_IDLE && now - l->active_at >= IDLE_MS);
+}
+
+static void step_shared(struct lease *l)
+{
+    bool is_over = !lease_is_sound(l) || l->loan.failed || l->node->refuses;
+    bool commits;
+
+    while (l->loan.open && !is_over && l->queue != NULL && l->queue->shares) {
+        turn_grant(l->queue);
+    }
+    if (l->loan.open && (is_over || (all_have_come(l) && has_had_its_time(l)))) {
+        loan_close(l);
+    }
+    if (!l->loan.open && !l->loan.stopped) {
+        l->loan.stopped = replica_stop_clients(&l->db->replica) == FLO_OK;
+    }
+    commits = lease_commit_step(l);
+    if (!commits && (l->loan.stopped || l->db->state == DB_IS_DROPPED)) {
+        begin_to_return(l);
+    } else if (!l->loan.stopped) {
+        lease_wake_at(l, l->loan.open ? lease_now(l) + IDLE_MS : next_try(l));
+    }
+}
+
+/* Once its commit is decided, a client has no use for the lock, however long it keeps the fence. */
+static void keep_or_give_back(struct lease *l)
+{
+    if (!lease_goes_on(l)) {
+        lease_give_back(l);
+    } else {
+        lease_wake_at(l, lease_now(l) + IDLE_MS);
+    }
+}
+
+void loan_step_lent(struct lease *l)
+{
+    if (l->loan.shared) {
+        step_shared(l);
+    } else if (lease_commit_step(l)) {
+        return;
+    } else if (l->holders == NULL) {
+        begin_to_return(l);
+    } else if (l->loan.failed || lease_rules(l)->state == COMMIT_DECIDED) {
+        keep_or_give_back(l);
+    }
+}
+
+/* ---- Returning --------------------------------------------------------------------------- */
+
+/* Without records, the client may still have had it committed through another node. */
+static void return_run(struct lease *l)
+{
+    struct replica *r = &l->db->replica;
+    const struct txn_builder *b = l->commit.builder.n_records > 0 ? &l->commit.builder : NULL;
+    bool was_away = !r->has_fence;
+
+    l->job_rc = replica_take_fence(r);
+    if (l->job_rc == FLO_OK && was_away) {
+        l->job_rc = b != NULL || replica_is_published(r) ? replica_settle(r, b)
+                                                         : replica_check_foreign(r);
+    }
+}
+
+/* The replica is the daemon's again. */
+static void returned(struct lease *l)
+{
+    struct db *db = l->db;
+
+    if (lease_rules(l)->state != COMMIT_IDLE) {
+        lease_commit_finish(l);
+    }
+    turns_answer(l, UINT64_MAX, FLO_LOST);
+    while (l->holders != NULL) {
+        turn_leave(l->holders);
+    }
+    db_done(db, DB_FOR_WRITER);
+    lease_enter(l, LEASE_HELD);
+    l->moved_at = lease_now(l);
+    if (l->job_rc == FLO_BUSY) {
+        return; /* the node stops */
+    }
+    if (l->loan.stuck) {
+        log_info("client_released", "db=%s pid=%u", db->name, l->loan.pid);
+    }
+    if (l->job_rc != FLO_OK) {
+        log_warn("settle_failed", "db=%s reason=%s text=%s", db->name,
+                 log_quote(flo_strerror(l->job_rc)), log_quote(db->replica.errmsg));
+        db_desync(db, "settle failed");
+    }
+    db_moved(db);
+}
+
+static void return_done(struct lease *l)
+{
+    if (l->job_rc == FLO_FULL && !l->node->closing) {
+        l->loan.since = lease_now(l); /* not the client's fault */
+        l->loan.retry_at = lease_now(l) + FULL_MS;
+    } else if (l->job_rc == FLO_BUSY && !l->node->closing) {
+        l->loan.retry_at = next_try(l);
+    } else {
+        returned(l);
+    }
+}
+
+void loan_step_returning(struct lease *l)
+{
+    keep_or_give_back(l);
+    if (l->working) {
+        return;
+    }
+    if (lease_now(l) < l->loan.retry_at && !l->node->closing) {
+        lease_wake_at(l, l->loan.retry_at);
+        return;
+    }
+    lease_work(l, return_run, return_done,
+               l->commit.builder.bytes <= INLINE_BYTES && !replica_has_long_tail(&l->db->replica));
+}

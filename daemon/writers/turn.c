@@ -1,0 +1,409 @@
+/* The clients' requests, and the answers to them; see turn.h.
+ *
+ * At most settings.buffer_size turns of a node wait for a lock: one more is refused at once. */
+#include <assert.h>
+#include <stdio.h>
+
+#include "daemon/db/upkeep.h"
+#include "daemon/writers/lease_impl.h"
+
+#define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
+#define LINGER_MAX_MS 100
+
+/* ---- Places ------------------------------------------------------------------------------ */
+
+static void unlink_turn(struct turn *t)
+{
+    struct node *n = t->node;
+    struct turn **link = t->list;
+    uint64_t waited_ms = uv_now(n->loop) - t->since;
+
+    while (link != NULL && *link != t) {
+        link = &(*link)->next;
+    }
+    if (link != NULL) {
+        *link = t->next;
+    }
+    if (link != NULL && t->list == &t->lease->queue) {
+        n->n_waiting--;
+        if (waited_ms > n->counters.waited_longest_ms) {
+            n->counters.waited_longest_ms = waited_ms;
+        }
+    }
+    t->list = NULL;
+}
+
+static void join(struct turn *t, struct lease *l, struct turn **list, bool at_end)
+{
+    struct turn **link = list;
+
+    assert(t->list == NULL && (t->lease == NULL || t->lease == l));
+    while (at_end && *link != NULL) {
+        link = &(*link)->next;
+    }
+    t->next = *link;
+    *link = t;
+    t->list = list;
+    t->lease = l;
+    t->node->n_waiting += list == &l->queue;
+}
+
+static bool is_queued(const struct turn *t)
+{
+    return t->lease != NULL && t->list == &t->lease->queue;
+}
+
+static bool holds_alone(const struct turn *t)
+{
+    return t->lease != NULL && t->lease->holders == t && !t->lease->loan.shared;
+}
+
+void turn_leave(struct turn *t)
+{
+    struct lease *l = t->lease;
+
+    if (l == NULL) {
+        return;
+    }
+    unlink_turn(t);
+    l->reserved = l->reserved == t ? NULL : l->reserved;
+    l->due = true;
+    t->lease = NULL;
+    t->txid = 0;
+    t->is_awaited = false;
+}
+
+/* A client of an older release that dies during a large commit has not told the next one where
+ * to write. */
+void turn_end(struct turn *t)
+{
+    struct lease *l = t->lease;
+
+    if (l != NULL) {
+        l->loan.n_told -= t->is_awaited;
+        if (t->txid != 0) {
+            loan_close(l);
+        }
+        turn_leave(t);
+        lease_step(l);
+    }
+}
+
+bool turn_is_busy(const struct turn *t)
+{
+    return is_queued(t) || holds_alone(t) || t->txid != 0 ||
+           (t->lease != NULL && t->lease->reserved == t);
+}
+
+/* ---- The lock ---------------------------------------------------------------------------- */
+
+void turn_grant(struct turn *t)
+{
+    struct lease *l = t->lease;
+    struct wire_msg m = {.type = MSG_GRANT};
+
+    assert(is_queued(t) && l->state == LEASE_LENT && l->lock.number != 0);
+    assert(l->loan.open || l->holders == NULL);
+    unlink_turn(t);
+    join(t, l, &l->holders, false);
+    t->is_awaited = l->loan.shared;
+    l->loan.n_told++;
+    m.grant.grant = t->grant = l->loan.grant;
+    m.grant.txid = l->lock.base.txid;
+    m.grant.held = l->lock.number;
+    t->on_lock(t, &m);
+}
+
+void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text)
+{
+    struct wire_msg m = {.type = MSG_RESULT};
+
+    assert(rc != FLO_OK);
+    turn_leave(t);
+    m.result.code = (uint32_t)rc;
+    m.result.txid = txid;
+    snprintf(m.result.text, sizeof m.result.text, "%s", text);
+    t->on_lock(t, &m);
+}
+
+static void refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
+{
+    const struct lease *l = db->lease;
+    wire_str text;
+
+    turn_refuse(t, FLO_BUSY, txid,
+                !t->node->view.ready ? NO_LEADER
+                : l->state == LEASE_HELD && lease_next(l) == t ? "this node's replica lags behind"
+                                                               : db_why_busy(db, text));
+}
+
+/* Has another client of this node the lock, and needs it still? */
+static bool is_taken(struct lease *l, const struct turn *t)
+{
+    return (l->reserved != NULL && l->reserved != t) ||
+           (l->state == LEASE_LENT && l->holders != NULL &&
+            (l->loan.shared || lease_rules(l)->state != COMMIT_DECIDED));
+}
+
+/* A turn that wants the lock only if it is free waits a moment, as at the leader: a RELEASE and the
+ * next request come over different sockets, and may be read in the wrong order. */
+void turns_expire(struct lease *l)
+{
+    uint64_t now = lease_now(l);
+    bool is_behind_writer = false;
+    struct turn *next;
+
+    if (l->reserved != NULL && l->reserved->list == NULL && now >= l->reserved_until) {
+        turn_leave(l->reserved);
+    }
+    for (struct turn *t = l->queue; t != NULL; t = next) {
+        bool has_waited = t->if_free && now - t->since >= LOCKQ_LEAST_MS;
+
+        next = t->next;
+        if ((t->if_free && loan_in_use(l)) ||
+            (has_waited && is_behind_writer && l->node->view.ready)) {
+            refuse_as_busy(t, l->db, WIRE_IN_USE);
+        } else if (now >= t->deadline || (has_waited && (is_behind_writer || is_taken(l, t)))) {
+            refuse_as_busy(t, l->db, 0);
+        } else {
+            lease_wake_at(l, t->if_free ? now + LOCKQ_LEAST_MS : t->deadline);
+            is_behind_writer = is_behind_writer || !t->if_free;
+        }
+    }
+}
+
+/* Page 1 is here. To the client it is the same transaction, so it goes on also if this process
+ * stood still meanwhile: the leader judges its COMMIT. */
+static void resume_after_init(struct lease *l)
+{
+    l->reserved_until = lease_now(l);
+    l->lock.spent = l->db->applied.txid != 1;
+    l->lock.base = l->db->applied;
+    l->moved_at = lease_now(l);
+}
+
+static void queue_or_refuse(struct turn *t, struct lease *l)
+{
+    struct node *n = t->node;
+
+    if (n->refuses) {
+        turn_refuse(t, FLO_SHUTDOWN, 0, "this node is draining");
+    } else if (n->upkeep->disk_low) {
+        turn_refuse(t, FLO_FULL, 0, "this node's disk is full: free some space");
+    } else if (t->fresh && l->db->wal_bouncing) {
+        turn_refuse(t, FLO_STALE, 0, "the WAL is being restarted");
+    } else if (t->if_free && (!n->view.ready || l->db->state != DB_IS_GOOD)) {
+        refuse_as_busy(t, l->db, 0);
+    } else if (n->n_waiting >= n->settings.buffer_size) {
+        n->counters.waiting_refused++;
+        turn_refuse(t, FLO_BUFFER_FULL, 0, "");
+    } else {
+        join(t, l, &l->queue, true);
+    }
+}
+
+void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
+{
+    struct lease *l = db->state != DB_IS_DROPPED ? lease_of(db) : NULL;
+    bool is_reserved;
+
+    node_look_for_stall(t->node);
+    if (l != NULL && l->reserved == t && lease_awaits_init(db)) {
+        resume_after_init(l);
+    }
+    is_reserved = l != NULL && l->reserved == t && t->list == NULL && lease_is_sound(l);
+    if (!is_reserved) {
+        t->is_awaited = false; /* it has counted itself among those that came */
+        turn_end(t);
+    }
+    if (l == NULL) {
+        turn_refuse(t, db->state != DB_IS_DROPPED ? FLO_NOMEM : FLO_SHUTDOWN, 0, "");
+        return;
+    }
+    t->ticket = ++l->tickets;
+    t->since = lease_now(l);
+    t->if_free = m->lock.timeout_ms == 0;
+    t->deadline = t->since + (t->if_free ? IF_FREE_MS : m->lock.timeout_ms);
+    t->fresh = m->lock.fresh != 0;
+    t->shares = m->type == MSG_SHARE;
+    l->in_demand = t->since - l->active_at < IDLE_MS;
+    l->quiet = false;
+    if (is_reserved) {
+        join(t, l, &l->queue, false);
+    } else {
+        queue_or_refuse(t, l);
+    }
+    lease_step(l);
+}
+
+void turn_cancel_lock(struct turn *t)
+{
+    struct lease *l = t->lease;
+
+    if (is_queued(t)) {
+        refuse_as_busy(t, l->db, 0);
+        lease_step(l);
+    }
+}
+
+/* The fence comes back, and nobody but t gets it next. */
+static void reserve(struct turn *t, uint64_t until)
+{
+    struct lease *l = t->lease;
+
+    unlink_turn(t);
+    l->reserved = t;
+    l->reserved_until = until;
+    lease_step(l);
+}
+
+void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms)
+{
+    struct lease *l = t->lease;
+
+    if (l == NULL || t->grant != grant || !(holds_alone(t) || (l->reserved == t && !is_queued(t)))) {
+        return;
+    }
+    l->active_at = lease_now(l);
+    if (linger_ms > 0 && holds_alone(t) && lease_rules(l)->state == COMMIT_IDLE) {
+        reserve(t, lease_now(l) + (linger_ms < LINGER_MAX_MS ? linger_ms : LINGER_MAX_MS));
+    } else {
+        turn_end(t);
+    }
+}
+
+void turn_keep_for_init(struct turn *t, const struct db *db)
+{
+    struct lease *l = t->lease;
+
+    if (!holds_alone(t) || l->db != db || l->lock.base.txid != 0 || t->txid != 0) {
+        return;
+    }
+    if (leases_lock_new(t->node)) {
+        reserve(t, FOR_INIT);
+    } else {
+        l->lock.spent = true;
+        turn_end(t);
+    }
+}
+
+uint64_t turn_kept_for_init(const struct turn *t)
+{
+    const struct lease *l = t->lease;
+
+    return l != NULL && l->reserved == t && lease_awaits_init(l->db) ? l->lock.number : 0;
+}
+
+/* ---- The commit -------------------------------------------------------------------------- */
+
+static void answer(struct turn *t, int rc)
+{
+    struct node_counters *c = &t->node->counters;
+    uint64_t txid = t->txid;
+
+    if (t->last_frame != 0) {
+        c->txn_committed += rc == FLO_OK;
+        c->txn_unknown += rc == FLO_UNKNOWN;
+        c->txn_rejected += rc != FLO_OK && rc != FLO_UNKNOWN;
+        commit_latency_add(c, (double)(uv_hrtime() - t->asked_at) / 1e6);
+    }
+    t->txid = 0;
+    t->on_commit(t, rc, txid);
+}
+
+void turns_answer(struct lease *l, uint64_t txid, int rc)
+{
+    for (struct turn *t = l->holders; t != NULL; t = t->next) {
+        if (t->txid != 0 && t->txid <= txid) {
+            l->active_at = lease_now(l);
+            answer(t, rc);
+        }
+    }
+}
+
+/* Of the leader's reasons, a client can do nothing about these but begin again. */
+void turns_answer_failed(struct lease *l)
+{
+    for (struct turn *t = l->holders; t != NULL; t = t->next) {
+        if (t->txid != 0) {
+            int rc = commit_outcome_of(lease_rules(l), t->txid);
+            bool of_leader = l->commit.proposal.attempts > 0 &&
+                             (rc == FLO_NOTFOUND || rc == FLO_CORRUPT || rc == FLO_INVALID);
+
+            answer(t, of_leader ? FLO_LOST : rc);
+        }
+    }
+}
+
+/* A client whose lock was revoked goes on: nobody may have wanted the lock since. */
+void turn_commit(struct turn *t, const struct wire_msg *m)
+{
+    struct lease *l = t->lease;
+
+    if (!holds_alone(t) || m->commit.grant != l->loan.grant || l->loan.failed ||
+        lease_rules(l)->state != COMMIT_IDLE || m->commit.commit_id == 0 ||
+        m->commit.header.len != sizeof l->commit.header) {
+        t->on_commit(t, FLO_LOST, 0);
+        return;
+    }
+    t->txid = l->lock.base.txid + 1;
+    t->last_frame = m->commit.last_frame;
+    t->asked_at = uv_hrtime();
+    lease_commit_held(l, m);
+    lease_step(l);
+}
+
+/* Of a transaction whose client says so late: it was committed with the others, or lost. */
+static int late_outcome(const struct db *db, uint64_t txid, uint64_t commit_id)
+{
+    int rc = db_outcome(db, txid, commit_id);
+
+    if (rc == FLO_UNKNOWN && txid > db->applied.txid &&
+        (db->lease == NULL || txid > db->lease->commit.unknown_txid)) {
+        return FLO_LOST;
+    }
+    return rc == FLO_NOTFOUND ? FLO_LOST : rc;
+}
+
+void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
+{
+    struct lease *l = db->lease;
+    bool is_late = l == NULL || l->state != LEASE_LENT || !l->loan.shared ||
+                   l->loan.grant != m->pending.grant || m->pending.txid <= db->applied.txid ||
+                   (l->loan.failed && lease_rules(l)->state == COMMIT_IDLE);
+
+    if (turn_is_busy(t)) {
+        t->on_commit(t, FLO_LOST, 0);
+        return;
+    }
+    t->is_awaited = false;
+    if (!is_late && t->lease != l) {
+        turn_end(t);
+        join(t, l, &l->holders, false);
+    }
+    t->txid = m->pending.txid;
+    t->last_frame = m->pending.last_frame;
+    t->asked_at = uv_hrtime();
+    if (is_late) {
+        answer(t, late_outcome(db, m->pending.txid, m->pending.commit_id));
+    } else {
+        l->active_at = lease_now(l);
+        lease_step(l);
+    }
+}
+
+bool turn_is_collecting(const struct turn *t)
+{
+    return t->txid != 0 && lease_rules(t->lease)->state != COMMIT_IDLE &&
+           lease_rules(t->lease)->state != COMMIT_DECIDED && !t->lease->commit.proposal.active;
+}
+
+/* Only a transaction that is committed by itself is large. */
+void turn_cancel_commit(struct turn *t)
+{
+    struct lease *l = t->lease;
+
+    if (turn_is_collecting(t) && t->txid == l->lock.base.txid + 1) {
+        lease_parcel_cancel(l, FLO_BUSY);
+    }
+}

@@ -1,0 +1,81 @@
+/* A client's turn to write: its requests, and the answers that it waits for.
+ *
+ * The work is done by the lease of the database (lease.h). A turn has no state beyond its place
+ * there: in the queue, among the holders of the fence, or nowhere. So a client may end at any
+ * moment, and all that changes is that nobody is told. Loop thread only. */
+#ifndef FLOTILLA_TURN_H
+#define FLOTILLA_TURN_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/wire.h"
+
+struct db;
+struct lease;
+struct node;
+
+/* Zeroed, with node, the pids, data and the callbacks set: it is nowhere. */
+struct turn
+{
+    struct node *node;
+    uint32_t pid;      /* the client's, for status */
+    uint32_t said_pid; /* as it knows itself */
+    uint32_t seen_pid; /* 0: it is in another pid namespace, and pid is what it says */
+    bool spoke;        /* it has sent something, whatever it is */
+
+    struct lease *lease; /* NULL: it is nowhere */
+    struct turn **list;  /* the lease's queue or holders; NULL: the lease is reserved for it */
+    struct turn *next;
+
+    /* LOCK or SHARE */
+    uint64_t ticket;          /* its place in the order of arrival */
+    uint64_t since, deadline; /* uv_now() */
+    bool if_free;             /* its timeout is 0 */
+    bool fresh;               /* it may be answered FLO_STALE */
+    bool shares;
+    bool is_awaited; /* it was told of a shared grant, and has not written yet */
+    uint64_t grant;  /* the last one that it was given */
+
+    /* COMMIT or PENDING */
+    uint64_t txid;       /* whose outcome it waits for; 0: none */
+    uint32_t last_frame; /* 0: it has only read what others wrote */
+    uint64_t asked_at;   /* uv_hrtime() */
+
+    void *data;
+    void (*on_lock)(struct turn *t, struct wire_msg *answer); /* GRANT, or RESULT */
+    void (*on_commit)(struct turn *t, int rc, uint64_t txid);
+};
+
+/* LOCK or SHARE: on_lock follows, maybe at once. */
+void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m);
+
+/* COMMIT; and PENDING. on_commit follows, maybe at once. */
+void turn_commit(struct turn *t, const struct wire_msg *m);
+void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m);
+
+/* The client no longer wants the lock; or a large transaction, which is answered with FLO_BUSY
+ * unless it is proposed already. */
+void turn_cancel_lock(struct turn *t);
+void turn_cancel_commit(struct turn *t);
+
+/* RELEASE. For linger_ms the lease is reserved for this client. */
+void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms);
+
+/* INIT: if t has the lock of db, which has no pages, the fence comes back, and the lease is
+ * reserved for t until its next LOCK or RELEASE. */
+void turn_keep_for_init(struct turn *t, const struct db *db);
+
+/* The leader's number of a lock that is kept in that way; or 0. */
+uint64_t turn_kept_for_init(const struct turn *t);
+
+/* The client is gone. What it has asked to commit goes on. */
+void turn_end(struct turn *t);
+
+/* Would its client notice if the session ended now? */
+bool turn_is_busy(const struct turn *t);
+
+/* Is its transaction still being read, or brought to the others as a parcel? */
+bool turn_is_collecting(const struct turn *t);
+
+#endif

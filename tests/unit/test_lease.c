@@ -1,0 +1,356 @@
+/* Who gets the fence, and how long a node keeps the write lock (daemon/writers/lease.h). The test
+ * is the leader, the clients and the clock. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "daemon/writers/lease_impl.h"
+#include "tests/unit/commits.h"
+
+#define TURNS 5
+#define TERM 7
+#define WAITS (-1) /* it has no answer */
+#define PATIENT_MS 5000
+
+/* ======== fixture ============================================================= */
+
+static struct
+{
+    struct fixture *f;
+    struct node_hooks hooks;
+    struct turn turns[TURNS];
+    int answers[TURNS];
+    struct wire_msg request; /* the last PEER_LOCK */
+    unsigned n_requests;
+    uint64_t number;   /* of the last grant */
+    uint64_t released; /* the same, that came back */
+} w;
+
+static void leader_hears(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    (void)n;
+    (void)from;
+    if (m->type == MSG_PEER_LOCK) {
+        w.request = *m;
+        w.n_requests++;
+    } else if (m->type == MSG_PEER_RELEASE) {
+        w.released = m->peer_release.grant;
+    }
+}
+
+static void never_stalls(struct node *n)
+{
+    (void)n;
+}
+
+static void on_lock(struct turn *t, struct wire_msg *m)
+{
+    assert_int_equal(w.answers[t - w.turns], WAITS);
+    w.answers[t - w.turns] = m->type == MSG_GRANT ? FLO_OK : (int)m->result.code;
+}
+
+static int set_up(void **state)
+{
+    struct node *n;
+
+    memset(&w, 0, sizeof w);
+    setup(state);
+    w.f = *state;
+    n = w.f->n;
+    commit_first(w.f->db);
+    run_all(w.f->db);
+    w.hooks = *n->hooks;
+    w.hooks.peer_message = leader_hears;
+    w.hooks.look_for_stall = never_stalls;
+    n->hooks = &w.hooks;
+    n->view = (struct leader_view){.id = n->settings.id, .term = TERM, .ready = true};
+    n->settings.buffer_size = TURNS - 1;
+    for (int i = 0; i < TURNS; i++) {
+        w.turns[i] = (struct turn){.node = n, .on_lock = on_lock};
+    }
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    for (int i = 0; i < TURNS; i++) {
+        turn_end(&w.turns[i]);
+    }
+    run_all(w.f->db);
+    assert_int_equal(w.f->n->n_waiting, 0);
+    assert_int_equal(w.f->db->owner, DB_NOBODY);
+    return teardown(state);
+}
+
+/* ======== helpers ============================================================= */
+
+static void ask(int i, unsigned timeout_ms)
+{
+    struct wire_msg m = {.type = MSG_LOCK};
+
+    m.lock.timeout_ms = timeout_ms;
+    w.answers[i] = WAITS;
+    turn_lock(&w.turns[i], w.f->db, &m);
+    run_all(w.f->db);
+}
+
+static void grant_at(struct position at)
+{
+    struct wire_msg m = {.type = MSG_PEER_GRANT, .request = w.request.request};
+    uint64_t held = w.request.peer_lock.held;
+
+    m.peer_grant.term = w.f->n->view.term;
+    m.peer_grant.grant = w.number = held != 0 ? held : w.number + 10;
+    m.peer_grant.txid = at.txid;
+    m.peer_grant.checksum = at.checksum;
+    peers_send(w.f->n->peers, w.f->n->settings.id, &m);
+}
+
+static void grant(void)
+{
+    grant_at(w.f->db->applied);
+    run_all(w.f->db);
+}
+
+static void release(int i, unsigned linger_ms)
+{
+    assert_int_equal(w.answers[i], FLO_OK);
+    turn_release(&w.turns[i], w.turns[i].grant, linger_ms);
+    run_all(w.f->db);
+}
+
+static void pass(unsigned ms)
+{
+    w.f->loop.time += ms;
+    leases_kick(w.f->n);
+    run_all(w.f->db);
+}
+
+static bool has_lock(void)
+{
+    return w.released != w.number;
+}
+
+static struct buffer_status status(void)
+{
+    struct buffer_status s;
+
+    leases_status(w.f->n, &s);
+    return s;
+}
+
+/* ======== tests =============================================================== */
+
+/* One at a time, in the order in which they came, whoever leaves in between. */
+static void turns_are_served_in_order_under_one_grant(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 4; i++) {
+        ask(i, PATIENT_MS);
+    }
+    turn_end(&w.turns[1]);
+    grant();
+    assert_int_equal(w.answers[2], WAITS);
+    release(0, 0);
+    assert_int_equal(w.answers[3], WAITS);
+    release(2, 0);
+    assert_true(has_lock());
+    release(3, 0);
+    assert_int_equal(w.n_requests, 1);
+    assert_int_equal(w.answers[1], WAITS);
+    assert_false(has_lock());
+}
+
+static void one_more_than_the_buffer_holds_is_refused(void **state)
+{
+    (void)state;
+    for (int i = 0; i < TURNS; i++) {
+        ask(i, PATIENT_MS);
+    }
+    assert_int_equal(w.answers[TURNS - 1], FLO_BUFFER_FULL);
+    assert_int_equal(status().waiting, TURNS - 1);
+    assert_int_equal(status().refused, 1);
+    turn_cancel_lock(&w.turns[1]);
+    ask(TURNS - 1, PATIENT_MS);
+    assert_int_equal(w.answers[TURNS - 1], WAITS);
+}
+
+/* The longest wait is that of one who left, or of the first who waits. */
+static void each_has_its_own_deadline(void **state)
+{
+    (void)state;
+    ask(0, 70);
+    pass(50);
+    ask(1, PATIENT_MS);
+    pass(19);
+    assert_int_equal(w.answers[0], WAITS);
+    pass(1);
+    assert_int_equal(w.answers[0], FLO_BUSY);
+    assert_int_equal(status().longest_ms, 70);
+    pass(100);
+    assert_int_equal(status().longest_ms, 120);
+    assert_int_equal(w.n_requests, 1); /* the node keeps its place at the leader */
+}
+
+static void another_node_comes_before_those_that_came_after_the_grant(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    ask(1, PATIENT_MS);
+    grant();
+    leases_wanted(w.f->n, TERM, w.number);
+    ask(2, PATIENT_MS);
+    release(0, 0);
+    release(1, 0);
+    assert_int_equal(w.answers[2], WAITS);
+    assert_false(has_lock());
+    assert_int_equal(w.n_requests, 2);
+}
+
+static void no_turn_begins_under_an_old_grant(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    ask(1, PATIENT_MS);
+    grant();
+    pass(LEASE_MS);
+    release(0, 0);
+    assert_int_equal(w.answers[1], WAITS);
+    assert_false(has_lock());
+}
+
+static void the_lock_is_kept_for_a_client_that_writes_without_a_pause(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 2; i++) {
+        ask(0, PATIENT_MS);
+        grant();
+        release(0, 0);
+        assert_int_equal(has_lock(), i == 1);
+    }
+    ask(0, PATIENT_MS);
+    release(0, 0);
+    assert_int_equal(w.n_requests, 2);
+    pass(IDLE_MS);
+    assert_false(has_lock());
+}
+
+/* The RELEASE of the last one may be read after the request. */
+static void a_timeout_of_0_waits_for_a_release_that_is_on_its_way(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    grant();
+    ask(1, 0);
+    pass(LOCKQ_LEAST_MS - 1);
+    release(0, 0);
+    assert_int_equal(w.answers[1], FLO_OK);
+    ask(2, 0);
+    pass(LOCKQ_LEAST_MS);
+    assert_int_equal(w.answers[2], FLO_BUSY);
+}
+
+static void a_lock_that_lingers_is_nobody_elses(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    ask(1, PATIENT_MS);
+    grant();
+    release(0, 20);
+    ask(0, PATIENT_MS);
+    release(0, 20);
+    pass(19);
+    assert_int_equal(w.answers[1], WAITS);
+    pass(1);
+    assert_int_equal(w.answers[1], FLO_OK);
+}
+
+/* It was about to give a client the lock; others may have written since. */
+static void a_daemon_that_stood_still_asks_again(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    assert_true(db_claim(w.f->db, DB_FOR_WAL_RESTART));
+    grant();
+    leases_stood_still(w.f->n);
+    db_done(w.f->db, DB_FOR_WAL_RESTART);
+    pass(1);
+    assert_int_equal(w.answers[0], WAITS);
+    assert_false(has_lock());
+    grant();
+    assert_int_equal(w.answers[0], FLO_OK);
+}
+
+static void a_replica_that_stands_still_holds_up_no_other_node(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    grant_at((struct position){2, 0});
+    pass(1000);
+    assert_false(has_lock());
+    assert_int_equal(w.n_requests, 1);
+    commit_next(w.f->db);
+    run_all(w.f->db);
+    assert_int_equal(w.n_requests, 2);
+}
+
+static void nor_does_a_client_that_keeps_the_fence(void **state)
+{
+    struct fence fence;
+    char path[sizeof w.f->dir + 16];
+
+    (void)state;
+    ask(0, PATIENT_MS);
+    ask(1, PATIENT_MS);
+    grant();
+    snprintf(path, sizeof path, "%s/app.db-fence", w.f->dir);
+    assert_int_equal(fence_open(&fence, path, 0), FLO_OK);
+    assert_int_equal(fence_try_lock(&fence), FLO_OK);
+    release(0, 0);
+    pass(LEASE_MS);
+    assert_false(has_lock());
+    assert_int_equal(w.n_requests, 1);
+    fence_close(&fence);
+    pass(20);
+    assert_int_equal(w.n_requests, 2);
+}
+
+static void the_lock_is_claimed_from_a_new_leader(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    grant();
+    w.f->n->view.term++;
+    pass(1);
+    assert_int_equal(w.request.peer_lock.held, w.number);
+    grant();
+    assert_true(leases_have(w.f->n, w.number));
+    pass(1);
+    assert_int_equal(w.n_requests, 2);
+}
+
+int main(void)
+{
+#define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+    const struct CMUnitTest tests[] = {
+        T(turns_are_served_in_order_under_one_grant),
+        T(one_more_than_the_buffer_holds_is_refused),
+        T(each_has_its_own_deadline),
+        T(another_node_comes_before_those_that_came_after_the_grant),
+        T(no_turn_begins_under_an_old_grant),
+        T(the_lock_is_kept_for_a_client_that_writes_without_a_pause),
+        T(a_timeout_of_0_waits_for_a_release_that_is_on_its_way),
+        T(a_lock_that_lingers_is_nobody_elses),
+        T(a_daemon_that_stood_still_asks_again),
+        T(a_replica_that_stands_still_holds_up_no_other_node),
+        T(nor_does_a_client_that_keeps_the_fence),
+        T(the_lock_is_claimed_from_a_new_leader),
+    };
+#undef T
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
