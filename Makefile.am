@@ -49,7 +49,7 @@ core_libcore_a_SOURCES = \
     core/replica_append.c core/replica_apply.c core/replica_attach.c \
     core/replica_seed.c \
     core/replica_checkpoint.c core/replica_make.c \
-    core/commit_rules.c core/commit_rules.h \
+    core/commit_rules.c core/commit_rules.h core/wal_chain.c core/wal_chain.h \
     core/replica_client.c core/replica_collect.c core/replica_files.c \
     core/replica_keep.c \
     core/replica_pending.c core/this_process.c core/this_process.h \
@@ -88,7 +88,7 @@ extension_sources = \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
     ext/functions.c \
     ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
-    ext/index.c ext/index.h ext/group_commit.c ext/turn.c ext/turn.h \
+    ext/index.c ext/index.h ext/group_commit.c \
     ext/file_mutex.c ext/join.c \
     ext/lock.c ext/lock_impl.h \
     ext/lock_attempt.c ext/lock_read.c ext/lock_reserve.c \

@@ -30,7 +30,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* What clients hand on that write one after the other (daemon/clients/group.h, ext/turn.h).
+/* What clients hand on that write one after the other (ext/group_commit.c).
  * What is atomic may be used by anybody at any time; the rest belongs to whoever has the
  * lock. */
 struct baton

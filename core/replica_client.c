@@ -36,18 +36,6 @@ int replica_find_published(struct replica *r, struct wal_index_hdr *h)
                                                                             : FLO_NOTFOUND;
 }
 
-/* b NULL: it was not collected. */
-static int find_published(struct replica *r, const struct txn_builder *b,
-                          struct wal_index_hdr *h)
-{
-    const struct collected *c = &r->impl->col;
-
-    if (b != NULL && (!c->valid || c->txid != b->head.txid || c->after != b->head.after)) {
-        return FLO_NOTFOUND;
-    }
-    return replica_find_published(r, h);
-}
-
 bool replica_is_published(struct replica *r)
 {
     struct wal_index_hdr h;
@@ -130,10 +118,13 @@ static int apply_by_hand(struct replica *r, const struct txn_builder *b)
     return rc;
 }
 
-/* Is b what follows the position? */
+/* Is b what was collected, and what follows the position? */
 static bool is_next(const struct replica *r, const struct txn_builder *b)
 {
-    return b->head.txid == r->position.txid + 1 && b->head.before == r->position.checksum;
+    const struct collected *c = &r->impl->col;
+
+    return b->head.txid == r->position.txid + 1 && b->head.before == r->position.checksum &&
+           c->valid && c->txid == b->head.txid && c->after == b->head.after;
 }
 
 int replica_settle(struct replica *r, const struct txn_builder *b)
@@ -148,7 +139,7 @@ int replica_settle(struct replica *r, const struct txn_builder *b)
         return FLO_DUPLICATE;
     }
     if (b == NULL || is_next(r, b)) {
-        rc = find_published(r, b, &h);
+        rc = replica_find_published(r, &h);
     }
     if (rc == FLO_OK && !r->impl->col.valid) {
         rc = replica_collect_published(r, &h);

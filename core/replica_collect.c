@@ -32,25 +32,12 @@ static int compare_refs(const void *a, const void *b)
  * frame of a WAL writes its header too, and may choose new salts. */
 static int expected_salt(struct replica *r, uint8_t salt[8])
 {
-    uint8_t raw[WAL_HEADER_BYTES];
-    struct wal_header h;
-    int rc;
+    const struct wal_index_hdr *hdr = &r->impl->hdr;
+    struct wal_header h = {0};
+    int rc = hdr->mx_frame > 0 ? SQLITE_OK : wal_chain_read(r->impl->walf, r->page_size, 0, &h);
 
-    if (r->impl->hdr.mx_frame > 0) {
-        memcpy(salt, r->impl->hdr.salt, 8);
-        return FLO_OK;
-    }
-    rc = replica_read_wal(r, raw, sizeof raw, 0);
-    if (rc == FLO_OK) {
-        rc = wal_decode_header(raw, &h);
-    }
-    if (rc == FLO_OK && h.page_size != r->page_size) {
-        rc = FLO_CORRUPT;
-    }
-    if (rc == FLO_OK) {
-        memcpy(salt, h.salt, 8);
-    }
-    return rc;
+    memcpy(salt, hdr->mx_frame > 0 ? hdr->salt : h.salt, sizeof h.salt);
+    return replica_wal_error(r, rc);
 }
 
 /* Frames whose checksums SQLite is going to rewrite after the commit have

@@ -189,10 +189,12 @@ int shm_region(sqlite3_file *dbf, uint32_t region, bool extend,
 
 int replica_read_wal(struct replica *r, void *data, size_t n, int64_t at)
 {
-    sqlite3_file *f = r->impl->walf;
-    int rc = f->pMethods->xRead(f, data, (int)n, at);
+    return replica_wal_error(r, r->impl->walf->pMethods->xRead(r->impl->walf, data, (int)n, at));
+}
 
-    return rc == SQLITE_IOERR_SHORT_READ ? FLO_CORRUPT : sqlite_error(rc, f);
+int replica_wal_error(const struct replica *r, int rc)
+{
+    return rc == SQLITE_IOERR_SHORT_READ ? FLO_CORRUPT : sqlite_error(rc, r->impl->walf);
 }
 
 /* ---- Reading pages -------------------------------------------------------------- */

@@ -37,7 +37,7 @@
 #include "core/write_throttle.h"
 #include "core/posfile.h"
 #include "core/replica.h"
-#include "core/wal.h"
+#include "core/wal_chain.h"
 
 #define PATH_BYTES 1024
 #define KEPT_MODE 0600 /* of a copy that is set aside: nobody knows whose text it has */
@@ -206,6 +206,7 @@ int sqlite_error(int rc, sqlite3_file *f);
 
 /* Of the WAL, where no frame need be: FLO_CORRUPT if it ends before. */
 int replica_read_wal(struct replica *r, void *data, size_t n, int64_t at);
+int replica_wal_error(const struct replica *r, int rc);
 
 /* An own connection through the plain VFS, with automatic checkpoints off. */
 int connection_open(const char *path, unsigned busy_ms, sqlite3 **out);

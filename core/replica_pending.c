@@ -182,53 +182,28 @@ int replica_forget_pending(struct replica *r)
 
 /* ---- Finding them ---------------------------------------------------------------- */
 
-/* What the first frame behind the last commit continues. */
-static int chain_begin(struct replica *r, struct wal_header *h)
-{
-    const struct wal_index_hdr *hdr = &r->impl->hdr;
-    uint8_t raw[WAL_HEADER_BYTES];
-    int rc;
-
-    if (hdr->mx_frame > 0) {
-        h->big_endian = hdr->big_endian != 0;
-        memcpy(h->salt, hdr->salt, sizeof h->salt);
-        memcpy(h->cksum, hdr->frame_cksum, sizeof h->cksum);
-        return FLO_OK;
-    }
-    rc = replica_read_wal(r, raw, sizeof raw, 0);
-    return rc == FLO_OK ? wal_decode_header(raw, h) : rc;
-}
-
-/* The next frame, if it continues the chain. buf has room for it. */
-static bool chain_next(struct replica *r, uint32_t frame, struct wal_header *h, uint8_t *buf,
-                       struct wal_frame *f)
-{
-    uint8_t header[WAL_FRAME_HEADER];
-
-    if (replica_read_wal(r, buf, WAL_FRAME_HEADER + (size_t)r->page_size,
-                         wal_frame_offset(frame, r->page_size)) != FLO_OK) {
-        return false;
-    }
-    wal_decode_frame(buf, f);
-    wal_encode_frame(h->big_endian, h->salt, f->pgno, f->commit, buf + WAL_FRAME_HEADER,
-                     r->page_size, h->cksum, header);
-    return f->pgno != 0 && memcmp(f->cksum, h->cksum, sizeof f->cksum) == 0;
-}
-
+/* A frame belongs to them if it continues the chain, whatever its salt is. */
 int replica_find_pending(struct replica *r, struct replica_pending *found)
 {
-    uint8_t *buf = malloc(WAL_FRAME_HEADER + (size_t)r->page_size);
-    struct wal_header h = {0};
+    sqlite3_file *wal = r->impl->walf;
+    uint8_t header[WAL_FRAME_HEADER], *buf = malloc(WAL_FRAME_HEADER + (size_t)r->page_size);
+    uint32_t frame = r->impl->hdr.mx_frame;
+    struct wal_header chain;
     struct wal_frame f;
-    uint32_t frame = r->impl->hdr.mx_frame + 1;
-    int rc = buf != NULL ? chain_begin(r, &h) : FLO_NOMEM;
+    int rc = buf != NULL ? wal_chain_read(wal, r->page_size, frame, &chain) : SQLITE_NOMEM;
 
     found->batch.txid = r->position.txid + 1;
     found->batch.n = 0;
-    while (rc == FLO_OK && chain_next(r, frame, &h, buf, &f) &&
-           (f.commit == 0 || replica_note_pending(found, frame, &f))) {
-        frame++;
+    while (rc == SQLITE_OK && (rc = wal_chain_next(wal, ++frame, &chain, buf, header)) == SQLITE_OK) {
+        wal_decode_frame(buf, &f);
+        if (f.pgno == 0 || memcmp(f.cksum, chain.cksum, sizeof f.cksum) != 0 ||
+            (f.commit != 0 && !replica_note_pending(found, frame, &f))) {
+            break;
+        }
     }
     free(buf);
-    return rc == FLO_OK && found->batch.n == 0 ? FLO_NOTFOUND : rc;
+    if (rc != SQLITE_OK && rc != SQLITE_IOERR_SHORT_READ) {
+        return replica_wal_error(r, rc);
+    }
+    return found->batch.n > 0 ? FLO_OK : FLO_NOTFOUND;
 }

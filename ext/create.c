@@ -259,29 +259,6 @@ void create_free(struct replicated *r)
     }
 }
 
-/* ---- Its pages ------------------------------------------------------------------------------- */
-
-int create_read(struct replicated *r, void *p, int n, sqlite3_int64 at)
-{
-    return create_pages_read(&r->create->pages, p, n, at);
-}
-
-int create_write(struct replicated *r, const void *p, int n, sqlite3_int64 at)
-{
-    r->create->changed = true;
-    return create_pages_write(&r->create->pages, p, n, at);
-}
-
-int create_truncate(struct replicated *r, sqlite3_int64 size)
-{
-    return create_pages_truncate(&r->create->pages, size);
-}
-
-int create_size(struct replicated *r, sqlite3_int64 *size)
-{
-    return create_pages_size(&r->create->pages, size);
-}
-
 /* ---- Its journal ------------------------------------------------------------------------------ */
 
 /* In its header, which is the first that is written; the magic number comes when the
@@ -349,7 +326,7 @@ int create_open_journal(struct replicated *r, sqlite3_file *f, int *out_flags)
 static int page_size_of(struct replicated *r, uint32_t *out)
 {
     uint8_t header[18];
-    int rc = create_read(r, header, sizeof header, 0);
+    int rc = create_pages_read(&r->create->pages, header, sizeof header, 0);
 
     *out = load_u16_be(header + 16);
     *out = *out == 1 ? 65536 : *out;
@@ -364,10 +341,10 @@ int create_commit(struct replicated *r)
     bool published = false;
     int rc;
 
-    if (!s->changed) {
+    if (!s->pages.changed) {
         return SQLITE_OK;
     }
-    rc = create_size(r, &bytes);
+    rc = create_pages_size(&r->create->pages, &bytes);
     if (rc == SQLITE_OK && bytes == 0) {
         return SQLITE_OK; /* SQLite syncs after a rollback, too */
     }
@@ -376,7 +353,7 @@ int create_commit(struct replicated *r)
     rc = rc == SQLITE_OK ? create_write_wal(r, &published) : rc;
     create_lock_release(r);
     if (rc == SQLITE_OK) {
-        s->changed = false;
+        s->pages.changed = false;
         s->txid = r->commit_txid;
     }
     if (rc == SQLITE_OK && !published) {

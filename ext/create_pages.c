@@ -36,6 +36,7 @@ int create_pages_write(struct create_pages *p, const void *data, int n, sqlite3_
 {
     int rc = make(p);
 
+    p->changed = true;
     if (rc == SQLITE_OK && (at != p->at + p->n || n > RUN_BYTES - p->n)) {
         rc = write_run(p);
         p->at = rc == SQLITE_OK ? at : p->at;

@@ -122,7 +122,7 @@ static int make_frames(struct replicated *r, struct chain *c, uint32_t pgno, uin
 {
     size_t size = r->txn.page_size, step = WAL_FRAME_HEADER + size;
     uint8_t *pages = buf + RUN_BYTES / size * step;
-    int rc = create_read(r, pages, (int)(n * size), (sqlite3_int64)(pgno - 1) * (int64_t)size);
+    int rc = create_pages_read(&r->create->pages, pages, (int)(n * size), (sqlite3_int64)(pgno - 1) * (int64_t)size);
 
     if (pgno == 1) {
         pages[VERSIONS_AT] = pages[VERSIONS_AT + 1] = 2;
@@ -224,7 +224,7 @@ int create_write_wal(struct replicated *r, bool *published)
     const char *path = NULL;
     sqlite3_int64 bytes = 0;
     struct chain c = {0};
-    int rc = create_size(r, &bytes);
+    int rc = create_pages_size(&r->create->pages, &bytes);
     uint32_t n_pages = (uint32_t)(bytes / r->txn.page_size);
 
     rc = rc == SQLITE_OK ? open_wal(r, &path, &c.wal) : rc;

@@ -138,8 +138,7 @@ static void propose(struct failover *s, int64_t deadline)
     }
     if (rc == FLO_OK) {
         commit_sent(&s->commit);
-        rc = (s->commit.batch.n > 1 ? leader_link_propose_all : leader_link_propose)(
-            &s->link, &s->grant, s->txn.records, s->txn.n_records, deadline, &txid);
+        rc = leader_link_propose(&s->link, &s->grant, s->txn.records, s->txn.n_records, deadline, &txid);
         commit_answered(&s->commit,
                         rc == FLO_OK || rc == FLO_UNKNOWN || is_final(rc) ? rc : FLO_NOTLEADER);
         s->granted = rc != FLO_OK;

@@ -16,6 +16,7 @@
 #include "ext/internal.h"
 
 #include <assert.h>
+#include <sched.h>
 #include <string.h>
 #include <strings.h>
 
@@ -24,8 +25,9 @@
 #include "core/this_process.h"
 #include "core/wal.h"
 #include "ext/lock_impl.h"
-#include "ext/turn.h"
 
+#define LOOK_AGAIN_MS 10 /* a client that is killed wakes nobody */
+#define SPINS 200 /* looks by one that was invited: a row takes fewer */
 #define RUNS_MAX 40 /* of one statement: SQLite itself gives up after 50, and names another cause */
 
 /* ---- Who may share --------------------------------------------------------------- */
@@ -108,7 +110,82 @@ bool group_expected(struct replicated *r)
            sqlite3_db_readonly(*r->pdb, "temp") < 0 && connection_busy_timeout(*r->pdb) > 0;
 }
 
-/* ---- Writing --------------------------------------------------------------------- */
+/* ---- Taking turns ----------------------------------------------------------------
+ * Clients hand the fence on without a word to the daemon. The one that has it wakes the next, as
+ * waking a process takes as long as writing a row. `waiting` is counted before the fence is tried,
+ * and looked at after it was unlocked: so a client either finds it free, or is invited. */
+
+/* The next one is to be awake when the fence is free. */
+static void invite(struct baton *b)
+{
+    if (b->waiting > 0 && !b->invited) {
+        b->invited = 1;
+        baton_wake(b, 1);
+    }
+}
+
+static bool is_shared(const struct replicated *r, uint64_t grant)
+{
+    uint64_t found = 0;
+
+    return r->fence.baton->open && fence_get(&r->fence, &found) == FLO_OK && found == grant;
+}
+
+/* Only with the lock it is certain. */
+static int try_to_take(struct replicated *r, uint64_t grant)
+{
+    int rc = is_shared(r, grant) ? fence_try_lock(&r->fence) : FLO_LOST;
+
+    if (rc == FLO_OK && !is_shared(r, grant)) {
+        fence_unlock(&r->fence);
+        rc = FLO_LOST;
+    }
+    return rc;
+}
+
+static void leave_queue(struct baton *b)
+{
+    uint32_t n = b->waiting;
+
+    while (n > 0 && !atomic_compare_exchange_weak(&b->waiting, &n, n - 1)) {
+    }
+}
+
+/* The one that was invited waits awake: the fence is about to be free. */
+static void wait_awake(struct baton *b)
+{
+    for (int i = 0; i < SPINS && b->writing; i++) {
+        sched_yield();
+    }
+}
+
+static int wait_and_take(struct replicated *r, uint64_t grant, int64_t deadline)
+{
+    struct baton *b = r->fence.baton;
+    bool invited = false;
+    int rc;
+
+    b->waiting++;
+    for (;;) {
+        uint32_t turn = b->turn;
+
+        rc = try_to_take(r, grant);
+        if (rc != FLO_BUSY || client_now() >= deadline || lock_busy_timeout(r) < 0) {
+            break;
+        }
+        if (invited) { /* it takes longer: to be invited once more */
+            invited = false;
+            b->invited = 0;
+            continue;
+        }
+        invited = baton_wait(b, turn, LOOK_AGAIN_MS);
+        if (invited) {
+            wait_awake(b);
+        }
+    }
+    leave_queue(b);
+    return rc;
+}
 
 bool group_granted(struct replicated *r, const struct wire_msg *m)
 {
@@ -131,21 +208,28 @@ void group_came(struct replicated *r)
 
 int group_take(struct replicated *r, int64_t deadline, struct wire_msg *m)
 {
-    int rc = FLO_LOST;
+    int rc = r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && group_possible(r) ? FLO_BUSY
+                                                                                       : FLO_LOST;
+    struct baton *b = r->fence.baton;
 
-    if (r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && group_possible(r)) {
-        rc = turn_take(r, r->shared_grant, deadline);
-    }
+    rc = rc == FLO_BUSY && b->waiting == 0 ? try_to_take(r, r->shared_grant) : rc;
+    rc = rc == FLO_BUSY ? wait_and_take(r, r->shared_grant, deadline) : rc;
     if (rc == FLO_OK) {
         m->grant.grant = r->shared_grant;
         m->grant.held = r->shared_held;
         r->txn.shares = true;
+        r->txn.after_death = b->writing;
+        b->writing = 1;
+        b->invited = 0;
+        invite(b);
     } else if (rc == FLO_LOST) {
         r->shared_grant = 0;
         r->is_awaited = false;
     }
     return rc;
 }
+
+/* ---- Writing --------------------------------------------------------------------- */
 
 void group_begin(struct replicated *r)
 {
@@ -188,7 +272,7 @@ void group_pass_on(struct replicated *r)
     r->fence.baton->writing = 0;
     group_came(r);
     lock_drop_fence(r);
-    turn_is_over(r);
+    invite(r->fence.baton);
 }
 
 /* Nobody writes behind a transaction that is longer than a record, as it may be refused for its

@@ -12,7 +12,7 @@
  *                 create_lock.c, create_pages.c and create_wal.c
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
  *   commit.c      asking the daemon for a commit, and how it ended
- *   group_commit.c   transactions that are committed together with others', with turn.c
+ *   group_commit.c   transactions that are committed together with others'
  *   lock.c        how it gets the cluster's write lock, with lock_attempt.c
  *                 (waiting), lock_read.c (reads) and lock_reserve.c (both)
  *   index.c       the wal-index as SQLite sees it
@@ -339,12 +339,6 @@ int create_begin(struct replicated *r);
 void create_unlock(struct replicated *r, int level);
 void create_free(struct replicated *r);
 
-/* What SQLite writes to the database and reads from it meanwhile. */
-int create_read(struct replicated *r, void *p, int n, sqlite3_int64 at);
-int create_write(struct replicated *r, const void *p, int n, sqlite3_int64 at);
-int create_truncate(struct replicated *r, sqlite3_int64 size);
-int create_size(struct replicated *r, sqlite3_int64 *size);
-
 /* SQLITE_FCNTL_SYNC: all of it was written. Commit it. */
 int create_commit(struct replicated *r);
 
@@ -364,6 +358,7 @@ struct create_pages
     uint8_t *run;       /* owned; n bytes for `at` that are not in the file yet */
     int n;
     sqlite3_int64 at;
+    bool changed; /* since the last commit */
 };
 
 int create_pages_write(struct create_pages *p, const void *data, int n, sqlite3_int64 at);
@@ -377,7 +372,6 @@ void create_pages_close(struct create_pages *p);
 struct create
 {
     struct create_pages pages; /* what SQLite has written */
-    bool changed;        /* since the last commit */
     uint64_t txid;       /* the position that it is the content of */
 };
 

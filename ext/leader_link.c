@@ -46,39 +46,49 @@ void leader_link_release(struct leader_link *g, const struct leader_grant *grant
     }
 }
 
-/* Where the ENTRYs of a request go. */
-struct entries
+/* A request under way. */
+struct call
 {
-    link_entry_cb *cb;
+    link_entry_cb *on_entry; /* NULL: ENTRYs are ignored */
     void *arg;
-    int rc; /* of the first that failed */
+    int entry_rc;     /* of the first that failed */
+    bool heeds;       /* interrupted() ends the wait, */
+    bool interrupted; /* and has */
+    struct wire_msg answer;
 };
 
-/* The answer to a request; what else comes is no news. FLO_TIMEOUT leaves the
- * link open. */
-static int receive(struct leader_link *g, uint64_t request, struct wire_msg *m,
-                   struct entries *e, int64_t deadline)
+bool leader_link_is_interrupted(const struct leader_link *g)
 {
-    for (;;) {
-        int rc = frames_next(&g->frames, m, deadline);
+    return g->interrupted != NULL && g->interrupted(g->interrupted_arg);
+}
 
-        if (rc != FLO_OK) {
+/* Waits for the answer to the last request, and ignores other messages. FLO_TIMEOUT leaves the
+ * link open. */
+static int receive(struct leader_link *g, struct call *c, int64_t deadline)
+{
+    struct wire_msg *m = &c->answer;
+    int64_t look_at = frames_now() + SLICE_MS;
+
+    for (;;) {
+        bool looks = c->heeds && !c->interrupted && look_at < deadline;
+        int rc = frames_next(&g->frames, m, looks ? look_at : deadline);
+
+        if (rc == FLO_TIMEOUT && looks && !(c->interrupted = leader_link_is_interrupted(g))) {
+            look_at = frames_now() + SLICE_MS;
+        } else if (rc != FLO_OK) {
             return leader_link_fail_frames(g, rc);
-        }
-        if (m->type == MSG_ENTRY && e != NULL) {
-            if (e->rc == FLO_OK) {
-                e->rc = e->cb(e->arg, m->entry.record);
-            }
+        } else if (m->type == MSG_ENTRY && c->on_entry != NULL && c->entry_rc == FLO_OK) {
+            c->entry_rc = c->on_entry(c->arg, m->entry.record);
         } else if (m->type != MSG_REVOKED && m->type != MSG_ENTRY) {
-            if (m->request == request) {
-                return FLO_OK;
-            }
-            leader_link_disconnect(g); /* one at a time: nothing else can come */
-            return leader_link_fail(g, FLO_PROTOCOL,
-                              "an answer that nobody asked for",
-                              wire_name(m->type));
+            break;
         }
     }
+    if (m->request != g->last_request) {
+        leader_link_disconnect(g); /* one at a time: nothing else can come */
+        return leader_link_fail(g, FLO_PROTOCOL, "an answer that nobody asked for",
+                                wire_name(m->type));
+    }
+    return FLO_OK;
 }
 
 /* A RESULT that is no success: its code, and what it means for the link. */
@@ -98,17 +108,39 @@ static int refused(struct leader_link *g, const struct wire_msg *m)
     return leader_link_fail(g, rc, flo_strerror(rc), m->result.text);
 }
 
-/* Send and wait; no answer in time ends the link. */
-static int call(struct leader_link *g, struct wire_msg *m, struct wire_msg *answer,
-                struct entries *e, int64_t deadline)
+static bool is_result(const struct call *c, int code)
 {
-    int64_t least = frames_now() + GUEST_GRACE_MS;
+    return c->answer.type == MSG_RESULT && c->answer.result.code == (uint32_t)code;
+}
+
+/* An answer that needs no waiting has time to come, also after the deadline. */
+static int64_t with_grace(int64_t deadline)
+{
+    return deadline > frames_now() + GUEST_GRACE_MS ? deadline : frames_now() + GUEST_GRACE_MS;
+}
+
+/* Send and wait; no answer in time ends the link. */
+static int call(struct leader_link *g, struct wire_msg *m, struct call *c, int64_t deadline)
+{
     int rc = send_request(g, m);
 
-    if (rc == FLO_OK) {
-        rc = receive(g, m->request, answer, e,
-                     deadline > least ? deadline : least);
+    rc = rc == FLO_OK ? receive(g, c, with_grace(deadline)) : rc;
+    if (rc == FLO_TIMEOUT) {
+        leader_link_disconnect(g);
     }
+    return rc;
+}
+
+/* No longer wait for the last request. Its answer, or FLO_TIMEOUT and no link. */
+static int cancel(struct leader_link *g, struct call *c, int64_t deadline)
+{
+    struct wire_msg m = {.type = MSG_CANCEL};
+    int rc;
+
+    m.cancel.cancelled = g->last_request;
+    c->heeds = false;
+    rc = frames_send(&g->frames, &m);
+    rc = rc == FLO_OK ? receive(g, c, deadline) : leader_link_fail_frames(g, rc);
     if (rc == FLO_TIMEOUT) {
         leader_link_disconnect(g);
     }
@@ -117,98 +149,31 @@ static int call(struct leader_link *g, struct wire_msg *m, struct wire_msg *answ
 
 /* ---- The write lock ------------------------------------------------------ */
 
-bool leader_link_is_interrupted(const struct leader_link *g)
-{
-    return g->interrupted != NULL && g->interrupted(g->interrupted_arg);
-}
-
-/* receive() in slices, so that interrupted() ends it. */
-static int receive_patiently(struct leader_link *g, uint64_t request,
-                             struct wire_msg *m, struct entries *e,
-                             int64_t deadline, bool *interrupted)
-{
-    for (;;) {
-        int64_t until = frames_now() + SLICE_MS;
-        int rc;
-
-        if (g->interrupted == NULL || until > deadline) {
-            until = deadline;
-        }
-        rc = receive(g, request, m, e, until);
-        if (rc != FLO_TIMEOUT || until == deadline) {
-            return rc;
-        }
-        *interrupted = leader_link_is_interrupted(g);
-        if (*interrupted) {
-            return FLO_TIMEOUT;
-        }
-    }
-}
-
-/* No longer wait for the lock. Its answer, or FLO_TIMEOUT and no link. */
-static int cancel_lock(struct leader_link *g, uint64_t request, struct wire_msg *m,
-                       struct entries *e)
-{
-    struct wire_msg cancel = {.type = MSG_CANCEL};
-    int rc;
-
-    cancel.cancel.cancelled = request;
-    rc = frames_send(&g->frames, &cancel);
-    if (rc != FLO_OK) {
-        return leader_link_fail_frames(g, rc);
-    }
-    rc = receive(g, request, m, e, frames_now() + g->grace_ms);
-    if (rc == FLO_TIMEOUT) {
-        leader_link_disconnect(g);
-    }
-    return rc;
-}
-
-/* PEER_LOCK to its answer, whatever that is. */
-static int ask_lock(struct leader_link *g, struct wire_msg *m,
-                    struct wire_msg *answer, struct entries *e,
-                    int64_t deadline, bool *interrupted)
-{
-    int64_t least = frames_now() + GUEST_GRACE_MS;
-    int rc = send_request(g, m);
-
-    deadline += ANSWER_SLACK_MS;
-    if (m->peer_lock.timeout_ms == 0 && deadline < least) {
-        deadline = least;
-    }
-    if (rc == FLO_OK) {
-        rc = receive_patiently(g, m->request, answer, e, deadline,
-                               interrupted);
-    }
-    return rc == FLO_TIMEOUT ? cancel_lock(g, m->request, answer, e) : rc;
-}
-
-/* To the grant, or why not. */
+/* PEER_LOCK to the grant, or why not. */
 static int lock(struct leader_link *g, struct wire_msg *m, int64_t deadline,
                 link_entry_cb *on_entry, void *arg, struct leader_grant *grant)
 {
-    const char *db = m->peer_lock.db;
-    struct entries e = {.cb = on_entry, .arg = arg};
-    bool interrupted = false;
-    struct wire_msg answer;
+    struct call c = {.on_entry = on_entry, .arg = arg, .heeds = true};
     struct leader_grant got;
-    int rc = ask_lock(g, m, &answer, &e, deadline, &interrupted);
+    int rc = send_request(g, m);
 
-    if (rc != FLO_OK) {
-        return rc;
+    deadline += ANSWER_SLACK_MS;
+    if (rc == FLO_OK) {
+        rc = receive(g, &c, m->peer_lock.timeout_ms == 0 ? with_grace(deadline) : deadline);
     }
-    if (answer.type != MSG_PEER_GRANT) {
-        return refused(g, &answer);
+    rc = rc == FLO_TIMEOUT ? cancel(g, &c, frames_now() + g->grace_ms) : rc;
+    if (rc != FLO_OK || c.answer.type != MSG_PEER_GRANT) {
+        return rc != FLO_OK ? rc : refused(g, &c.answer);
     }
-    got = (struct leader_grant){.term = answer.peer_grant.term,
-                               .grant = answer.peer_grant.grant,
-                               .txid = answer.peer_grant.txid,
-                               .checksum = answer.peer_grant.checksum};
-    if (e.rc != FLO_OK || interrupted) {
+    got = (struct leader_grant){.term = c.answer.peer_grant.term,
+                                .grant = c.answer.peer_grant.grant,
+                                .txid = c.answer.peer_grant.txid,
+                                .checksum = c.answer.peer_grant.checksum};
+    if (c.entry_rc != FLO_OK || c.interrupted) {
         leader_link_release(g, &got);
-        return e.rc != FLO_OK
-                   ? leader_link_fail(g, e.rc, "a record was not taken", db)
-                   : leader_link_fail(g, FLO_BUSY, "interrupted", db);
+        return c.entry_rc != FLO_OK
+                   ? leader_link_fail(g, c.entry_rc, "a record was not taken", m->peer_lock.db)
+                   : leader_link_fail(g, FLO_BUSY, "interrupted", m->peer_lock.db);
     }
     *grant = got;
     return FLO_OK;
@@ -258,26 +223,17 @@ int leader_link_claim(struct leader_link *g, const char *db, uint64_t held, uint
 /* The answer to the last one comes when all of them are on the leader's disk. */
 static int send_piece(struct leader_link *g, struct wire_msg *m, int64_t deadline, uint64_t *at)
 {
-    int64_t least = frames_now() + GUEST_GRACE_MS;
-    bool interrupted = false;
-    struct wire_msg answer;
-    int rc = send_request(g, m);
+    struct call c = {.heeds = true};
+    int rc = call(g, m, &c, deadline);
 
-    rc = rc == FLO_OK ? receive_patiently(g, m->request, &answer, NULL,
-                                          deadline > least ? deadline : least, &interrupted)
-                      : rc;
-    if (rc == FLO_TIMEOUT) {
-        leader_link_disconnect(g);
+    if (c.interrupted || (rc == FLO_OK && leader_link_is_interrupted(g))) {
+        return leader_link_fail(g, FLO_BUSY, "interrupted", "");
     }
-    if (rc != FLO_OK) {
-        return interrupted ? leader_link_fail(g, FLO_BUSY, "interrupted", "") : rc;
+    if (rc != FLO_OK || !(is_result(&c, FLO_OK) || is_result(&c, FLO_STALE))) {
+        return rc != FLO_OK ? rc : refused(g, &c.answer);
     }
-    if (answer.type != MSG_RESULT ||
-        (answer.result.code != FLO_OK && answer.result.code != FLO_STALE)) {
-        return refused(g, &answer);
-    }
-    *at = answer.result.txid; /* it may have some of it, or have lost it */
-    return FLO_OK;
+    *at = c.answer.result.txid; /* it may have some of it, or have lost it */
+    return frames_now() < deadline ? FLO_OK : FLO_TIMEOUT;
 }
 
 int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd, int64_t deadline)
@@ -298,8 +254,6 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
         m.parcel.piece = (struct wire_blob){.data = piece, .len = n > 0 ? (uint32_t)n : 0};
         rc = n > 0 ? send_piece(g, &m, deadline, &at)
                    : leader_link_fail(g, FLO_IO, "the transaction's pages cannot be read again", "");
-        rc = rc == FLO_OK && frames_now() >= deadline ? FLO_TIMEOUT : rc;
-        rc = rc == FLO_OK && leader_link_is_interrupted(g) ? leader_link_fail(g, FLO_BUSY, "interrupted", "") : rc;
     }
     free(piece);
     return rc;
@@ -307,71 +261,29 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
 
 /* ---- Proposals ----------------------------------------------------------- */
 
-/* All that fails here fails before the last record was sent. */
-static int send_records(struct leader_link *g, const struct leader_grant *grant,
-                        const struct buf *records, size_t n, uint64_t *request)
+/* The records of one transaction, each in a message of its own. */
+static int send_fragments(struct leader_link *g, const struct leader_grant *grant,
+                          const struct buf *records, size_t n)
 {
-    for (size_t i = 0; i < n; i++) {
-        struct wire_msg m = {.type = MSG_PROPOSE};
-        int rc;
+    struct wire_msg m = {.type = MSG_PROPOSE};
+    int rc = FLO_OK;
 
-        m.propose.term = grant->term;
-        m.propose.grant = grant->grant;
+    m.propose.term = grant->term;
+    m.propose.grant = grant->grant;
+    for (size_t i = 0; i < n && rc == FLO_OK; i++) {
         m.propose.last = i + 1 == n;
-        m.propose.record = (struct wire_blob){
-            .data = records[i].data, .len = (uint32_t)records[i].len};
+        m.propose.record = (struct wire_blob){records[i].data, (uint32_t)records[i].len};
         rc = send_request(g, &m);
-        if (rc != FLO_OK) {
-            leader_link_disconnect(g); /* no half transaction stays on the link */
-            return FLO_LOST;
-        }
-        *request = m.request;
     }
-    return FLO_OK;
+    return rc;
 }
 
-/* The answer to the last record, which was sent. A large one may be cancelled until the leader
- * has brought its pages to a majority. */
-static int receive_outcome(struct leader_link *g, uint64_t request, int64_t deadline, uint64_t *txid)
-{
-    struct wire_msg cancel = {.type = MSG_CANCEL}, answer;
-    bool interrupted = false;
-    int rc = receive_patiently(g, request, &answer, NULL, deadline, &interrupted);
-
-    if (interrupted) {
-        cancel.cancel.cancelled = request;
-        (void)frames_send(&g->frames, &cancel); /* lost: so is the answer */
-        rc = receive(g, request, &answer, NULL, deadline);
-    }
-    if (rc != FLO_OK) {
-        leader_link_disconnect(g);
-        return FLO_UNKNOWN;
-    }
-    if (answer.type == MSG_RESULT && answer.result.code == FLO_OK) {
-        *txid = answer.result.txid;
-        return FLO_OK;
-    }
-    rc = refused(g, &answer);
-    return rc == FLO_PROTOCOL ? FLO_UNKNOWN : rc;
-}
-
-int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
-                  const struct buf *records, size_t n, int64_t deadline,
-                  uint64_t *txid)
-{
-    uint64_t request = 0;
-    int rc = n > 0 ? send_records(g, grant, records, n, &request)
-                   : leader_link_fail(g, FLO_INVALID, "no records", "");
-
-    return rc == FLO_OK ? receive_outcome(g, request, deadline, txid) : rc;
-}
-
-static int send_all(struct leader_link *g, const struct leader_grant *grant, const struct buf *records,
-                    size_t n, uint64_t *request)
+static int send_batch(struct leader_link *g, const struct leader_grant *grant,
+                      const struct buf *records, size_t n)
 {
     struct wire_msg m = {.type = MSG_PROPOSE_ALL};
     struct buf all;
-    int rc = FLO_OK;
+    int rc = g->frames.version >= 2 ? FLO_OK : FLO_VERSION;
 
     buf_init(&all, WIRE_BODY_MAX);
     for (size_t i = 0; i < n && rc == FLO_OK; i++) {
@@ -379,56 +291,65 @@ static int send_all(struct leader_link *g, const struct leader_grant *grant, con
     }
     m.propose_all.term = grant->term;
     m.propose_all.grant = grant->grant;
-    m.propose_all.records = (struct wire_blob){.data = all.data, .len = (uint32_t)all.len};
+    m.propose_all.records = (struct wire_blob){all.data, (uint32_t)all.len};
     rc = rc == FLO_OK ? send_request(g, &m) : rc;
     buf_close(&all);
-    *request = m.request;
-    return rc == FLO_IO ? FLO_LOST : rc; /* not sent whole, so not understood */
+    return rc;
 }
 
-int leader_link_propose_all(struct leader_link *g, const struct leader_grant *grant,
-                      const struct buf *records, size_t n, int64_t deadline, uint64_t *txid)
+/* A large one may be cancelled until the leader has brought its pages to a majority. */
+int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
+                        const struct buf *records, size_t n, int64_t deadline, uint64_t *txid)
 {
-    uint64_t request = 0;
+    struct call c = {.heeds = true};
+    struct record first;
+    bool is_batch = n > 1 && record_decode(records[0].data, records[0].len, &first) == FLO_OK &&
+                    first.n_fragments == 1;
     int rc;
 
-    if (n == 1) {
-        return leader_link_propose(g, grant, records, n, deadline, txid);
+    if (n == 0) {
+        return leader_link_fail(g, FLO_INVALID, "no records", "");
     }
-    rc = g->frames.version >= 2 ? send_all(g, grant, records, n, &request) : FLO_VERSION;
-    return rc == FLO_OK ? receive_outcome(g, request, deadline, txid) : rc;
+    if ((is_batch ? send_batch : send_fragments)(g, grant, records, n) != FLO_OK) {
+        leader_link_disconnect(g); /* no half transaction stays on the link */
+        return FLO_LOST;
+    }
+    rc = receive(g, &c, deadline);
+    rc = c.interrupted ? cancel(g, &c, deadline) : rc;
+    if (rc != FLO_OK) {
+        leader_link_disconnect(g);
+        return FLO_UNKNOWN;
+    }
+    if (is_result(&c, FLO_OK)) {
+        *txid = c.answer.result.txid;
+        return FLO_OK;
+    }
+    rc = refused(g, &c.answer);
+    return rc == FLO_PROTOCOL ? FLO_UNKNOWN : rc;
 }
 
-static int ask_outcome(struct leader_link *g, const char *db, uint64_t txid,
-                       uint64_t commit_id, int64_t deadline)
+int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid, uint64_t commit_id,
+                        int64_t deadline)
 {
-    struct wire_msg m = {.type = MSG_OUTCOME}, answer;
-    int rc;
+    struct wire_msg m = {.type = MSG_OUTCOME};
 
     snprintf(m.outcome.db, sizeof m.outcome.db, "%s", db);
     m.outcome.txid = txid;
     m.outcome.commit_id = commit_id;
-    rc = leader_link_connect(g, deadline);
-    if (rc == FLO_OK) {
-        rc = call(g, &m, &answer, NULL, deadline);
-    }
-    if (rc == FLO_OK && (answer.type != MSG_RESULT ||
-                         answer.result.code != FLO_OK)) {
-        rc = refused(g, &answer);
-        return rc == FLO_NOTFOUND ? FLO_NOTFOUND : FLO_UNKNOWN;
-    }
-    return rc == FLO_OK ? FLO_OK : FLO_UNKNOWN;
-}
-
-int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid,
-                  uint64_t commit_id, int64_t deadline)
-{
     for (;;) {
-        int rc = ask_outcome(g, db, txid, commit_id, deadline);
-        int64_t left = deadline - frames_now();
+        struct call c = {0};
+        int64_t left;
 
-        if (rc != FLO_UNKNOWN || left <= 0) {
-            return rc;
+        if (leader_link_connect(g, deadline) == FLO_OK && call(g, &m, &c, deadline) == FLO_OK) {
+            int rc = is_result(&c, FLO_OK) ? FLO_OK : refused(g, &c.answer);
+
+            if (rc == FLO_OK || rc == FLO_NOTFOUND) {
+                return rc;
+            }
+        }
+        left = deadline - frames_now();
+        if (left <= 0) {
+            return FLO_UNKNOWN;
         }
         frames_sleep(left < OUTCOME_MS ? (int)left : OUTCOME_MS);
     }
@@ -437,32 +358,25 @@ int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid,
 /* ---- Catching up --------------------------------------------------------- */
 
 int leader_link_read(struct leader_link *g, const char *db, uint64_t txid, int64_t deadline,
-               link_entry_cb *on_entry, void *arg, uint64_t *reached)
+                     link_entry_cb *on_entry, void *arg, uint64_t *reached)
 {
-    struct wire_msg m = {.type = MSG_GUEST_READ}, answer;
-    struct entries e = {.cb = on_entry, .arg = arg};
+    struct wire_msg m = {.type = MSG_GUEST_READ};
+    struct call c = {.on_entry = on_entry, .arg = arg};
     int64_t left = deadline - frames_now();
     int rc;
 
     snprintf(m.guest_read.db, sizeof m.guest_read.db, "%s", db);
     m.guest_read.txid = txid;
-    m.guest_read.timeout_ms =
-        left < GUEST_GRACE_MS ? GUEST_GRACE_MS : (uint32_t)left;
-    rc = call(g, &m, &answer, &e, deadline);
-    if (rc != FLO_OK) {
-        return rc;
+    m.guest_read.timeout_ms = left < GUEST_GRACE_MS ? GUEST_GRACE_MS : (uint32_t)left;
+    rc = call(g, &m, &c, deadline);
+    if (rc == FLO_OK && (is_result(&c, FLO_OK) || is_result(&c, FLO_STALE))) {
+        *reached = c.answer.result.txid;
     }
-    if (answer.type == MSG_RESULT &&
-        (answer.result.code == FLO_OK || answer.result.code == FLO_STALE)) {
-        *reached = answer.result.txid;
+    if (rc != FLO_OK || !is_result(&c, FLO_OK)) {
+        return rc != FLO_OK ? rc : refused(g, &c.answer);
     }
-    if (answer.type != MSG_RESULT || answer.result.code != FLO_OK) {
-        return refused(g, &answer);
-    }
-    if (e.rc != FLO_OK) {
-        return leader_link_fail(g, e.rc, "a record was not taken", db);
-    }
-    return FLO_OK;
+    return c.entry_rc == FLO_OK ? FLO_OK
+                                : leader_link_fail(g, c.entry_rc, "a record was not taken", db);
 }
 
 static int send_hashes(struct leader_link *g, uint64_t request, uint32_t n_pages,
@@ -546,25 +460,27 @@ static int take_end(const struct pages *p, const struct wire_msg *m,
 static int step_resync(struct leader_link *g, uint64_t request, struct pages *p,
                        int64_t deadline, bool *done, struct link_resync_end *end)
 {
-    struct wire_msg m, ack = {.type = MSG_PAGES_ACK, .request = request};
-    int rc = receive(g, request, &m, NULL, deadline);
+    struct wire_msg ack = {.type = MSG_PAGES_ACK, .request = request};
+    struct call c = {0};
+    const struct wire_msg *m = &c.answer;
+    int rc = receive(g, &c, deadline);
 
     if (rc != FLO_OK) {
         return rc;
     }
-    switch (m.type) {
+    switch (m->type) {
         case MSG_PAGES:
-            rc = take_pages(p, &m);
-            ack.pages_ack.n_images = m.pages.n_images;
+            rc = take_pages(p, m);
+            ack.pages_ack.n_images = m->pages.n_images;
             rc = rc != FLO_OK ? rc : frames_send(&g->frames, &ack);
             break;
         case MSG_RESYNC_END:
-            rc = take_end(p, &m, end);
+            rc = take_end(p, m, end);
             *done = true;
             break;
         default:
             *done = true;
-            return refused(g, &m);
+            return refused(g, m);
     }
     if (rc != FLO_OK) {
         leader_link_fail(g, rc, "the resync failed", flo_strerror(rc));

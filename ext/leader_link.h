@@ -159,7 +159,7 @@ int leader_link_claim(struct leader_link *g, const char *db, uint64_t held, uint
  * FLO_TOOBIG: it takes none; FLO_BUSY: interrupted. Anything else than FLO_OK: it has not got it. */
 int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd, int64_t deadline);
 
-/* Propose a transaction: its records, as core/entry.h's txn_builder makes them.
+/* Propose a transaction, or a batch: the records, as core/txn_builder.h makes them.
  * FLO_OK with *txid: committed, and the grant has ended. FLO_UNKNOWN: the link
  * was lost, or no answer came, after it was sent. Anything else, FLO_LOST and
  * FLO_NOTLEADER among them: certainly not committed. After FLO_UNKNOWN ask
@@ -168,11 +168,6 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
 int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
                   const struct buf *records, size_t n, int64_t deadline,
                   uint64_t *txid);
-
-/* The same for several transactions, each with a record of its own, which are committed
- * together or not at all. FLO_VERSION: this leader takes one only. */
-int leader_link_propose_all(struct leader_link *g, const struct leader_grant *grant,
-                      const struct buf *records, size_t n, int64_t deadline, uint64_t *txid);
 
 /* Give the lock back. No answer; nothing happens on a lost link. */
 void leader_link_release(struct leader_link *g, const struct leader_grant *grant);

@@ -324,60 +324,46 @@ static int judge_answer(struct leader_link *g, const struct link_member *m, cons
                         : leader_link_fail(g, rc, flo_strerror(rc), m->address);
 }
 
-/* The 128 and 16 bytes. answer: the 16; they stay until the next read. */
-static int shake_hands(struct leader_link *g, const struct link_member *m, struct secure *secure,
-                       int64_t deadline, uint8_t answer[ANSWER_BYTES])
+/* The 128 and 16 bytes. With secure, the other side then proves that it knows the key, and we that
+ * we are there now; *secure is the link's from then on, and NULL. */
+static int shake_hands(struct leader_link *g, const struct link_member *m, struct secure **secure,
+                       int64_t deadline)
 {
+    uint8_t answer[ANSWER_BYTES];
     const uint8_t *bytes;
-    int rc = send_hello(g, m, secure);
+    int rc = send_hello(g, m, *secure);
 
-    if (rc == FLO_OK) {
-        rc = frames_read(&g->frames, ANSWER_BYTES, &bytes, deadline);
-    }
+    rc = rc == FLO_OK ? frames_read(&g->frames, ANSWER_BYTES, &bytes, deadline) : rc;
     if (rc != FLO_OK) {
         return leader_link_fail_frames(g, rc);
     }
     memcpy(answer, bytes, ANSWER_BYTES);
-    return judge_answer(g, m, answer);
-}
-
-/* The other side proves that it knows the key, and we that we are there now. secure is the
- * link's from then on. */
-static int encrypt(struct leader_link *g, const struct link_member *m, struct secure *secure,
-                   int64_t deadline, const uint8_t answer[ANSWER_BYTES])
-{
-    const uint8_t *accept;
-    int rc = frames_read(&g->frames, SECURE_PROOF_BYTES, &accept, deadline);
-
-    if (rc != FLO_OK) {
-        free(secure);
-        return leader_link_fail_frames(g, rc);
+    rc = judge_answer(g, m, answer);
+    if (rc != FLO_OK || *secure == NULL) {
+        return rc;
     }
-    if (!secure_accepted(secure, answer, accept)) {
-        free(secure);
+    rc = frames_read(&g->frames, SECURE_PROOF_BYTES, &bytes, deadline);
+    if (rc == FLO_OK && !secure_accepted(*secure, answer, bytes)) {
         return leader_link_fail(g, FLO_IDENTITY, "does not know this cluster's secret", m->address);
     }
-    frames_encrypt(&g->frames, secure);
-    rc = frames_write(&g->frames, "", 1);
+    if (rc == FLO_OK) {
+        frames_encrypt(&g->frames, *secure);
+        *secure = NULL;
+        rc = frames_write(&g->frames, "", 1);
+    }
     return rc == FLO_OK ? FLO_OK : leader_link_fail_frames(g, rc);
 }
 
-static int shake_hands_encrypted(struct leader_link *g, const struct link_member *m, int64_t deadline)
+static int reach(struct leader_link *g, struct link_member *m, bool encrypts, int64_t deadline)
 {
-    struct secure *secure = malloc(sizeof *secure);
-    uint8_t answer[ANSWER_BYTES];
-    int rc;
+    struct secure *secure = encrypts ? malloc(sizeof *secure) : NULL;
+    int rc = encrypts && (secure == NULL || sodium_init() < 0)
+                 ? leader_link_fail(g, FLO_NOMEM, flo_strerror(FLO_NOMEM), "")
+                 : open_link(g, m, deadline);
 
-    if (secure == NULL || sodium_init() < 0) {
-        free(secure);
-        return leader_link_fail(g, FLO_NOMEM, flo_strerror(FLO_NOMEM), "");
-    }
-    rc = shake_hands(g, m, secure, deadline, answer);
-    if (rc != FLO_OK) {
-        free(secure);
-        return rc;
-    }
-    return encrypt(g, m, secure, deadline, answer);
+    rc = rc == FLO_OK ? shake_hands(g, m, &secure, deadline) : rc;
+    free(secure);
+    return rc;
 }
 
 void leader_link_note_leader(struct leader_link *g, const struct wire_msg *m)
@@ -418,14 +404,6 @@ static int hear_greeting(struct leader_link *g, const struct link_member *m,
                       m->address);
 }
 
-static int try_openly(struct leader_link *g, struct link_member *m, int64_t deadline)
-{
-    uint8_t answer[ANSWER_BYTES];
-    int rc = open_link(g, m, deadline);
-
-    return rc == FLO_OK ? shake_hands(g, m, NULL, deadline, answer) : rc;
-}
-
 static int try_member(struct leader_link *g, struct link_member *m)
 {
     int64_t deadline =
@@ -436,12 +414,11 @@ static int try_member(struct leader_link *g, struct link_member *m)
         return leader_link_fail(g, FLO_OPENLY, "cannot read guest.key, to encrypt with", g->dir);
     }
     if (g->has_key) {
-        rc = open_link(g, m, deadline);
-        rc = rc == FLO_OK ? shake_hands_encrypted(g, m, deadline) : rc;
+        rc = reach(g, m, true, deadline);
     }
     /* A node without a certificate does not know this kind of hello. */
     if (rc == FLO_PROTOCOL && !g->tls_only) {
-        rc = try_openly(g, m, deadline);
+        rc = reach(g, m, false, deadline);
     }
     if (rc == FLO_OK) {
         rc = hear_greeting(g, m, deadline);

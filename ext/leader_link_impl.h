@@ -1,6 +1,6 @@
 /* What the parts of a guest link share:
  *
- *   guest.c           requests and their answers
+ *   leader_link.c           requests and their answers
  *   leader_link_connect.c   who there is, and the way to the leader */
 #ifndef FLOTILLA_EXT_LEADER_LINK_IMPL_H
 #define FLOTILLA_EXT_LEADER_LINK_IMPL_H

@@ -29,7 +29,7 @@
  * daemon for LINGER_MS if a busy handler may retry.
  *
  * SHARED. A statement that commits by itself asks with SHARE, and then takes turns with the
- * others of this node without asking again (group_commit.c, turn.c). From the second one on the
+ * others of this node without asking again (group_commit.c). From the second one on the
  * connection has the lock before such a statement begins to read: its snapshot is not stale.
  *
  * RESERVED. A transaction that has read may find that somebody wrote since. If that happens to a
@@ -58,40 +58,28 @@
 
 /* ---- Waiting for an answer ----------------------------------------------- */
 
-/* client_receive in slices, so that sqlite3_interrupt() ends it. */
-static int receive_patiently(struct replicated *r, uint64_t request,
-                             struct wire_msg *answer, int64_t deadline,
-                             bool *interrupted)
+/* The answer to a LOCK, in slices, so that sqlite3_interrupt() ends the wait. A request that is
+ * given up is cancelled: the answer may then be a grant that was under way. */
+static int await_grant(struct replicated *r, uint64_t request, struct wire_msg *answer,
+                       int64_t deadline, bool *interrupted)
 {
-    for (;;) {
-        int64_t now = client_now();
-        int64_t until = deadline - now > SLICE_MS ? now + SLICE_MS : deadline;
-        int rc = client_receive(&r->client, request, answer, until);
-
-        if (rc != FLO_TIMEOUT || until == deadline) {
-            return rc;
-        }
-        *interrupted = lock_busy_timeout(r) < 0;
-        if (*interrupted) {
-            return FLO_TIMEOUT;
-        }
-    }
-}
-
-/* No longer wait for the LOCK. FLO_OK: a grant was under way and is in answer. */
-static int cancel_lock(struct client *c, uint64_t request,
-                       struct wire_msg *answer)
-{
-    struct wire_msg m = {.type = MSG_CANCEL};
+    struct wire_msg cancel = {.type = MSG_CANCEL};
+    int64_t until;
     int rc;
 
-    m.cancel.cancelled = request;
-    rc = client_send(c, &m);
-    if (rc == FLO_OK) {
-        rc = client_receive(c, request, answer, client_now() + CLIENT_GRACE_MS);
+    do {
+        until = deadline - client_now() > SLICE_MS ? client_now() + SLICE_MS : deadline;
+        rc = client_receive(&r->client, request, answer, until);
+    } while (rc == FLO_TIMEOUT && until < deadline && !(*interrupted = lock_busy_timeout(r) < 0));
+    if (rc != FLO_TIMEOUT) {
+        return rc;
     }
+    cancel.cancel.cancelled = request;
+    rc = client_send(&r->client, &cancel);
+    rc = rc == FLO_OK ? client_receive(&r->client, request, answer, client_now() + CLIENT_GRACE_MS)
+                      : rc;
     if (rc == FLO_TIMEOUT) {
-        client_disconnect(c);
+        client_disconnect(&r->client);
     }
     return rc;
 }
@@ -116,12 +104,7 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     m.lock.fresh = lock_can_retry(r);
     until = m.lock.timeout_ms > 0 ? r->deadline + ANSWER_SLACK_MS : now + FREE_MS;
     rc = client_send(&r->client, &m);
-    if (rc == FLO_OK) {
-        rc = receive_patiently(r, m.request, answer, until, interrupted);
-    }
-    if (rc == FLO_TIMEOUT) {
-        rc = cancel_lock(&r->client, m.request, answer);
-    }
+    rc = rc == FLO_OK ? await_grant(r, m.request, answer, until, interrupted) : rc;
     if (rc == FLO_OK && answer->type == MSG_GRANT) {
         return FLO_OK;
     }
@@ -140,9 +123,9 @@ bool lock_daemon_is_away(const struct replicated *r, int rc)
     return (rc == FLO_IO && r->client.frames.fd < 0) || rc == FLO_SHUTDOWN;
 }
 
-/* A connection that ended while it was idle is no failure yet: the daemon was there again since,
- * or has made room for other clients. */
-static int request_lock_again(struct replicated *r, struct wire_msg *answer, bool *interrupted)
+/* From the daemon, or without one. A connection that ended while it was idle is no failure yet: the
+ * daemon was there again since, or has made room for other clients. */
+static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     bool connected = r->client.frames.fd >= 0;
     int rc = request_lock(r, answer, interrupted);
@@ -150,14 +133,6 @@ static int request_lock_again(struct replicated *r, struct wire_msg *answer, boo
     if (rc == FLO_IO && connected && !*interrupted) {
         rc = request_lock(r, answer, interrupted);
     }
-    return rc;
-}
-
-/* From the daemon; without one, as its stand-in. */
-static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *interrupted)
-{
-    int rc = request_lock_again(r, answer, interrupted);
-
     if (rc == FLO_OK) {
         failover_not_needed(r);
     }
@@ -215,17 +190,6 @@ int lock_fence_ready(struct replicated *r)
     return fence_open(&r->fence, r->fence_path, 0);
 }
 
-static int fence_lock_wait(struct replicated *r, int64_t deadline)
-{
-    int rc;
-
-    while ((rc = fence_try_lock(&r->fence)) == FLO_BUSY &&
-           client_now() < deadline) {
-        client_sleep(1);
-    }
-    return rc;
-}
-
 /* Take the fence and find our grant in it. A file that was replaced since it
  * was opened is opened again. */
 static int fence_take(struct replicated *r, uint64_t grant)
@@ -234,9 +198,13 @@ static int fence_take(struct replicated *r, uint64_t grant)
     int attempt, rc = FLO_OK;
 
     for (attempt = 0; attempt < 2; attempt++) {
+        int64_t deadline = client_now() + FENCE_WAIT_MS;
+
         rc = lock_fence_ready(r);
-        if (rc == FLO_OK) {
-            rc = fence_lock_wait(r, client_now() + FENCE_WAIT_MS);
+        while (rc == FLO_OK && (rc = fence_try_lock(&r->fence)) == FLO_BUSY &&
+               client_now() < deadline) {
+            client_sleep(1);
+            rc = FLO_OK;
         }
         if (rc == FLO_OK) {
             rc = fence_get(&r->fence, &found);
@@ -337,20 +305,6 @@ static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool 
     return rc;
 }
 
-/* With the fence in hand nobody replaces the files: are they still ours? */
-static int check_files_or_release(struct replicated *r, uint64_t grant)
-{
-    int rc = lock_check_files(r);
-
-    if (rc != SQLITE_OK && r->txn.shares) {
-        group_pass_on(r);
-    } else if (rc != SQLITE_OK) {
-        lock_drop_fence(r);
-        lock_send_release(r, grant, 0);
-    }
-    return rc;
-}
-
 static int lock_cluster(struct replicated *r)
 {
     struct wire_msg answer;
@@ -366,8 +320,13 @@ static int lock_cluster(struct replicated *r)
     if (interrupted) {
         return SQLITE_INTERRUPT;
     }
-    if (rc == FLO_OK &&
-        check_files_or_release(r, answer.grant.grant) != SQLITE_OK) {
+    if (rc == FLO_OK && lock_check_files(r) != SQLITE_OK) { /* nobody replaces them from here on */
+        if (r->txn.shares) {
+            group_pass_on(r);
+        } else {
+            lock_drop_fence(r);
+            lock_send_release(r, answer.grant.grant, 0);
+        }
         return SQLITE_CANTOPEN;
     }
     if (rc != FLO_OK && rc != FLO_STALE &&
@@ -424,7 +383,8 @@ static int refuse_at_once(struct replicated *r, bool has_read)
     return SQLITE_OK;
 }
 
-int lock_wait(struct replicated *r)
+/* Have the lock until r->deadline. An SQLite code; r->bounced: ask again. */
+static int lock_wait(struct replicated *r)
 {
     int64_t entered = client_now();
     int rc = wait_limit_enter(r);
@@ -507,31 +467,34 @@ static void count_wait(struct replicated *r, int64_t since)
     atomic_fetch_add(&r->counters.wait_ms, (unsigned long long)(client_now() - since));
 }
 
+int lock_wait_unread(struct replicated *r)
+{
+    for (;;) {
+        int rc;
+
+        r->bounced = false;
+        rc = lock_wait(r);
+        if (!r->bounced || client_now() >= r->deadline) {
+            return rc;
+        }
+        client_sleep(BOUNCE_MS);
+    }
+}
+
 bool lock_ahead(struct replicated *r)
 {
     int64_t started;
-    bool again;
-    int rc;
 
     if (r->ahead_rc != SQLITE_OK || !group_expected(r)) {
         return false;
     }
     started = client_now();
-    rc = lock_attempt_begin(r);
-    again = rc == SQLITE_OK;
+    r->ahead_rc = lock_attempt_begin(r);
     wait_limit_apply(r);
-    while (again) {
-        r->bounced = false;
-        rc = lock_wait(r);
-        again = r->bounced && client_now() < r->deadline;
-        if (again) {
-            client_sleep(BOUNCE_MS);
-        }
-    }
+    r->ahead_rc = r->ahead_rc == SQLITE_OK ? lock_wait_unread(r) : r->ahead_rc;
     count_wait(r, started);
-    r->ahead_rc = rc;
-    r->write = rc == SQLITE_OK ? WRITE_PARKED : r->write;
-    return rc == SQLITE_OK;
+    r->write = r->ahead_rc == SQLITE_OK ? WRITE_PARKED : r->write;
+    return r->ahead_rc == SQLITE_OK;
 }
 
 int lock_write(struct replicated *r)

@@ -20,8 +20,8 @@
  * only once. False: it goes on without. */
 bool lock_ahead(struct replicated *r);
 
-/* Have the lock until r->deadline. An SQLite code; r->bounced: ask again. */
-int lock_wait(struct replicated *r);
+/* Have the lock until r->deadline, for a connection without a snapshot. An SQLite code. */
+int lock_wait_unread(struct replicated *r);
 
 /* Nothing was written, or all is committed. For linger_ms the lock is kept for this connection. */
 void lock_give_back(struct replicated *r, uint32_t linger_ms);

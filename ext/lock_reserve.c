@@ -44,13 +44,7 @@ bool lock_reserve(struct replicated *r)
     r->retry = false;
     r->timeout_ms = PATIENCE_MS;
     r->deadline = client_now() + PATIENCE_MS;
-    do {
-        r->bounced = false;
-        rc = lock_wait(r);
-        if (r->bounced) {
-            client_sleep(BOUNCE_MS);
-        }
-    } while (r->bounced && client_now() < r->deadline);
+    rc = lock_wait_unread(r);
     if (rc == SQLITE_OK) {
         lock_give_back(r, RESERVED_MS);
         r->reservation = RESERVE_HAD;

@@ -106,7 +106,7 @@ static int file_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
     if (r->write == WRITE_CLUSTER) {
         lock_keep(r);
     }
-    return r->create != NULL ? create_read(r, p, n, at)
+    return r->create != NULL ? create_pages_read(&r->create->pages, p, n, at)
                             : r->under->xRead(r->file, p, n, at);
 }
 
@@ -115,7 +115,7 @@ static int file_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     struct replicated *r = self(f);
 
     if (r->create != NULL) {
-        return create_write(r, p, n, at);
+        return create_pages_write(&r->create->pages, p, n, at);
     }
     replicated_error(r, SQLITE_IOERR_WRITE, "writing past the WAL is refused");
     return SQLITE_IOERR_WRITE;
@@ -126,7 +126,7 @@ static int file_truncate(sqlite3_file *f, sqlite3_int64 size)
     struct replicated *r = self(f);
 
     if (r->create != NULL) {
-        return create_truncate(r, size);
+        return create_pages_truncate(&r->create->pages, size);
     }
     replicated_error(r, SQLITE_IOERR_TRUNCATE,
                      "truncating the file is refused");
@@ -144,7 +144,7 @@ static int file_size(sqlite3_file *f, sqlite3_int64 *size)
 {
     struct replicated *r = self(f);
 
-    return r->create != NULL ? create_size(r, size)
+    return r->create != NULL ? create_pages_size(&r->create->pages, size)
                             : r->under->xFileSize(r->file, size);
 }
 

@@ -17,18 +17,18 @@
  * checksum of a page that it wrote twice changes all that follow: what cannot be
  * written is left to the daemon, which finishes such headers anyway.
  *
- * When COMMIT fails, the header is dropped and xWrite returns the error; SQLite
- * rolls back, and the next writer overwrites the frames. When the connection is
- * lost, we finish in the daemon's place (failover.h); or else the daemon,
- * perhaps a new one, is asked for the outcome. We still have the fence, so nobody
- * has touched the WAL: if the transaction turns out committed, it is published as
- * if nothing had happened.
+ * When COMMIT fails (commit.c), the header is dropped and xWrite returns the error; SQLite
+ * rolls back, and the next writer overwrites the frames.
+ *
+ * Under a shared lock nothing waits here: the header goes to the file at once, with the
+ * commit id in it (group_commit.c).
  *
  * Nothing is synced here: raft's log is the durable copy. Only a new WAL header
  * is, because frames behind an old header would be lost to recovery. */
 #include "ext/internal.h"
 
 #include <limits.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -37,7 +37,7 @@
 #include "core/error.h"
 #include "core/posfile.h"
 #include "core/this_process.h"
-#include "core/wal.h"
+#include "core/wal_chain.h"
 
 #define PACED_FRAMES 1000
 
@@ -142,13 +142,13 @@ static int write_pages(struct wal_file *w, const void *p, int n, sqlite3_int64 a
 }
 
 /* A commit frame's header, where the transaction is to be committed with others'. */
-static int write_sealed(struct wal_file *w)
+static int write_sealed(struct wal_file *w, const void *header)
 {
     struct transaction *t = &w->db->txn;
     uint8_t hidden[FRAME_HEADER];
     int rc;
 
-    memcpy(hidden, t->header, sizeof hidden);
+    memcpy(hidden, header, sizeof hidden);
     t->held = false;
     rc = group_seal(w->db, hidden);
     return rc == SQLITE_OK ? write_through(w, hidden, FRAME_HEADER, (sqlite3_int64)t->held_at) : rc;
@@ -162,7 +162,7 @@ static int write_commit_page(struct wal_file *w, const void *p, int n,
     int rc = write_through(w, p, n, at);
 
     if (rc == SQLITE_OK && t->shares) {
-        return write_sealed(w);
+        return write_sealed(w, t->header);
     }
     if (rc == SQLITE_OK) {
         rc = commit_held(w->db, frame_at(t, at));
@@ -227,8 +227,7 @@ static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
         return write_after_commit(w, p, n, at);
     }
     if (t->sealed && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
-        memcpy(t->header, p, FRAME_HEADER); /* with another checksum */
-        return write_sealed(w);
+        return write_sealed(w, p); /* with another checksum */
     }
     t->wrote = true;
     if (at == 0 && n == WAL_HEADER) {
@@ -262,46 +261,25 @@ static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 
 /* ---- Checksums ---------------------------------------------------------------------------- */
 
-/* The header of a frame, anew. cksum: of the one before it, then its own. */
-static int fill_in(struct wal_file *w, const struct wal_header *h, uint32_t frame,
-                   uint8_t *buf, uint32_t cksum[2])
+/* Write the headers anew, from the first one without a checksum to `last`. */
+static int fill_in(struct wal_file *w, uint32_t last)
 {
-    uint32_t size = w->db->txn.page_size;
-    int64_t at = wal_frame_offset(frame, size);
-    uint8_t header[FRAME_HEADER];
-    int rc = w->under->xRead(w->file, buf, FRAME_HEADER + (int)size, at);
+    struct transaction *t = &w->db->txn;
+    uint8_t header[FRAME_HEADER], *buf = sqlite3_malloc(FRAME_HEADER + (int)t->page_size);
+    struct wal_header chain;
+    int rc = buf != NULL ? wal_chain_read(w->file, t->page_size, t->blank - 1, &chain)
+                         : SQLITE_NOMEM;
 
-    if (rc != SQLITE_OK) {
-        return rc;
-    }
-    wal_encode_frame(h->big_endian, h->salt, load_u32_be(buf), load_u32_be(buf + 4),
-                     buf + FRAME_HEADER, size, cksum, header);
-    if (w->db->txn.sealed && (uint64_t)at == w->db->txn.held_at) {
-        memcpy(w->db->txn.header, header, FRAME_HEADER);
-        return write_sealed(w);
-    }
-    return write_through(w, header, FRAME_HEADER, at);
-}
-
-/* From the first one without a checksum to `last`. */
-static int fill_in_until(struct wal_file *w, uint32_t last, uint8_t *buf)
-{
-    const struct transaction *t = &w->db->txn;
-    struct wal_header h;
-    uint8_t raw[WAL_HEADER];
-    int rc = w->under->xRead(w->file, raw, sizeof raw, 0);
-
-    if (rc == SQLITE_OK && wal_decode_header(raw, &h) != FLO_OK) {
-        rc = SQLITE_IOERR_READ;
-    }
-    if (rc == SQLITE_OK && t->blank > 1) {
-        rc = w->under->xRead(w->file, raw, 8, wal_frame_offset(t->blank - 1, t->page_size) + 16);
-        h.cksum[0] = load_u32_be(raw);
-        h.cksum[1] = load_u32_be(raw + 4);
-    }
     for (uint32_t frame = t->blank; frame <= last && rc == SQLITE_OK; frame++) {
-        rc = fill_in(w, &h, frame, buf, h.cksum);
+        int64_t at = wal_frame_offset(frame, t->page_size);
+
+        rc = wal_chain_next(w->file, frame, &chain, buf, header);
+        if (rc == SQLITE_OK) {
+            rc = t->sealed && (uint64_t)at == t->held_at ? write_sealed(w, header)
+                                                         : write_through(w, header, FRAME_HEADER, at);
+        }
     }
+    sqlite3_free(buf);
     return rc;
 }
 
@@ -316,14 +294,11 @@ static sqlite3_int64 fill_in_before(struct wal_file *w, sqlite3_int64 at)
     struct transaction *t = &w->db->txn;
     uint32_t end = frame_at(t, (sqlite3_int64)t->held_at);
     uint32_t last = frame_at(t, at) < end ? frame_at(t, at) : end;
-    uint8_t *buf;
 
     if (t->blank == 0 || t->blank > last || t->unfinished) {
         return at;
     }
-    buf = sqlite3_malloc(FRAME_HEADER + (int)t->page_size);
-    t->unfinished = buf == NULL || fill_in_until(w, last, buf) != SQLITE_OK;
-    sqlite3_free(buf);
+    t->unfinished = fill_in(w, last) != SQLITE_OK;
     return wal_frame_offset(last, t->page_size) + 16;
 }
 
@@ -340,20 +315,6 @@ static int wal_close(sqlite3_file *f)
     }
     sqlite3_free(w);
     return f->pMethods->xClose(f);
-}
-
-/* Lay the held header over what the file has there. */
-static void overlay(const struct transaction *t, uint8_t *p, int n,
-                    sqlite3_int64 at)
-{
-    int i;
-
-    for (i = 0; i < FRAME_HEADER; i++) {
-        int64_t to = (int64_t)t->held_at + i - at;
-        if (to >= 0 && to < n) {
-            p[to] = t->header[i];
-        }
-    }
 }
 
 static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
@@ -377,8 +338,12 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
                          "not be read; the daemon will apply it");
         return FLOTILLA_SQLITE_UNKNOWN;
     }
-    if (t->held && (rc == SQLITE_OK || rc == SQLITE_IOERR_SHORT_READ)) {
-        overlay(t, p, n, at);
+    for (int i = 0; t->held && i < FRAME_HEADER; i++) { /* over what the file has there */
+        int64_t to = (int64_t)t->held_at + i - at;
+
+        if (to >= 0 && to < n) {
+            ((uint8_t *)p)[to] = t->header[i];
+        }
     }
     return rc;
 }
@@ -403,37 +368,12 @@ static int wal_sync(sqlite3_file *f, int flags)
     return is_committed(w->db) ? SQLITE_OK : rc;
 }
 
-static int wal_size(sqlite3_file *f, sqlite3_int64 *size)
-{
-    return self(f)->under->xFileSize(f, size);
-}
-
-static int wal_lock(sqlite3_file *f, int level)
-{
-    return self(f)->under->xLock(f, level);
-}
-
-static int wal_unlock(sqlite3_file *f, int level)
-{
-    return self(f)->under->xUnlock(f, level);
-}
-
-static int wal_check_reserved(sqlite3_file *f, int *out)
-{
-    return self(f)->under->xCheckReservedLock(f, out);
-}
-
 static int wal_control(sqlite3_file *f, int op, void *arg)
 {
     if (op == SQLITE_FCNTL_SIZE_HINT || op == SQLITE_FCNTL_CHUNK_SIZE) {
         return SQLITE_OK;
     }
     return self(f)->under->xFileControl(f, op, arg);
-}
-
-static int wal_sector_size(sqlite3_file *f)
-{
-    return self(f)->under->xSectorSize(f);
 }
 
 static int wal_characteristics(sqlite3_file *f)
@@ -449,24 +389,16 @@ int wal_take(sqlite3_file *f, struct replicated *db)
     if (w == NULL) {
         return SQLITE_NOMEM;
     }
-    *w = (struct wal_file){
-        .methods = {.iVersion = 1,
-                    .xClose = wal_close,
-                    .xRead = wal_read,
-                    .xWrite = wal_write,
-                    .xTruncate = wal_truncate,
-                    .xSync = wal_sync,
-                    .xFileSize = wal_size,
-                    .xLock = wal_lock,
-                    .xUnlock = wal_unlock,
-                    .xCheckReservedLock = wal_check_reserved,
-                    .xFileControl = wal_control,
-                    .xSectorSize = wal_sector_size,
-                    .xDeviceCharacteristics = wal_characteristics},
-        .under = f->pMethods,
-        .file = f,
-        .db = db,
-    };
+    *w = (struct wal_file){.under = f->pMethods, .file = f, .db = db};
+    memcpy(&w->methods, w->under, offsetof(sqlite3_io_methods, xShmMap));
+    w->methods.iVersion = 1;
+    w->methods.xClose = wal_close;
+    w->methods.xRead = wal_read;
+    w->methods.xWrite = wal_write;
+    w->methods.xTruncate = wal_truncate;
+    w->methods.xSync = wal_sync;
+    w->methods.xFileControl = wal_control;
+    w->methods.xDeviceCharacteristics = wal_characteristics;
     db->wal = w;
     f->pMethods = &w->methods;
     return SQLITE_OK;

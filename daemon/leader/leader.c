@@ -211,10 +211,8 @@ void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m)
             leader_cancel_parcel(l, from, m->cancel.cancelled);
             break;
         case MSG_PROPOSE:
-            leader_propose(l, from, m);
-            break;
         case MSG_PROPOSE_ALL:
-            leader_propose_all(l, from, m);
+            leader_propose(l, from, m);
             break;
         case MSG_PEER_RELEASE:
             leader_release_lock(l, from, m);

@@ -42,11 +42,22 @@ void leader_reply_stale(struct db *db, uint32_t to, uint64_t request);
 
 /* ---- leader_propose.c ---------------------------------------------------------- */
 
+/* What a PROPOSE or a PROPOSE_ALL says: one record, or those of a batch. */
+struct offer
+{
+    uint32_t from;
+    uint64_t request, term, grant;
+    bool is_last; /* of its transaction, and to be answered */
+    bool keep;    /* the grant does not end with it */
+    struct wire_blob records;
+    uint32_t n;
+    struct record first, last; /* of these */
+};
+
 void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m);
-void leader_propose_all(struct leader *l, uint32_t from, const struct wire_msg *m);
 
 /* One for which nothing is left to be brought to the other nodes. */
-void leader_propose_record(struct leader *l, uint32_t from, const struct wire_msg *m);
+void leader_take_offer(struct leader *l, const struct offer *o);
 
 /* The last proposal that kept the lock is over, if it was applied. */
 void leader_finish_applied(struct db *db);
@@ -56,10 +67,9 @@ void leader_proposer_gone(struct db *db, uint32_t id);
 
 /* ---- leader_parcel.c ----------------------------------------------------------- */
 
-/* From a guest, whose PROPOSE names its parcel: leader_propose_record follows once a majority
- * has that. */
-void leader_bring_parcel(struct leader *l, uint32_t from, const struct wire_msg *m,
-                         const struct record *name);
+/* From a guest, whose PROPOSE names its parcel: leader_take_offer follows once a majority has
+ * that. */
+void leader_bring_parcel(struct leader *l, const struct offer *o);
 
 /* That PROPOSE is refused as busy, if no majority has its parcel yet. */
 void leader_cancel_parcel(struct leader *l, uint32_t from, uint64_t request);

@@ -18,11 +18,8 @@ struct relay
 {
     struct relay *next;
     struct leader *leader;
-    uint32_t from;
-    uint64_t request, term, grant;
-    struct replication *spread;
-    struct record name; /* without its images, which it has none of */
-    size_t n;
+    struct offer offer; /* its record has no images */
+    struct replication *replication;
     uint8_t bytes[]; /* the record */
 };
 
@@ -54,40 +51,25 @@ void leader_take_parcel(struct leader *l, uint32_t from, const struct wire_msg *
 void leader_parcels_tick(struct leader *l)
 {
     for (const struct relay *r = l->relays; r != NULL; r = r->next) {
-        (void)renew(l, r->name.db, r->from);
+        (void)renew(l, r->offer.first.db, r->offer.from);
     }
 }
 
-static void take_out(struct relay *r)
+/* A majority has the parcel, or rc says why not. */
+static void brought(void *data, int rc)
 {
-    struct relay **link = &r->leader->relays;
+    struct relay *r = data, **link = &r->leader->relays;
+    const struct offer *o = &r->offer;
 
     while (*link != r) {
         link = &(*link)->next;
     }
     *link = r->next;
-}
-
-static void refuse(struct relay *r, int rc)
-{
-    parcels_drop(r->leader->node->parcels, r->name.db, r->name.commit_id);
-    leader_reply(r->leader, r->from, r->request, rc, 0, "");
-}
-
-static void brought(void *data, int rc)
-{
-    struct relay *r = data;
-    struct wire_msg m = {.type = MSG_PROPOSE, .request = r->request};
-
-    take_out(r);
-    m.propose.term = r->term;
-    m.propose.grant = r->grant;
-    m.propose.last = true;
-    m.propose.record = (struct wire_blob){.data = r->bytes, .len = (uint32_t)r->n};
     if (rc == FLO_OK) {
-        leader_propose_record(r->leader, r->from, &m);
+        leader_take_offer(r->leader, o);
     } else {
-        refuse(r, rc);
+        parcels_drop(r->leader->node->parcels, o->first.db, o->first.commit_id);
+        leader_reply(r->leader, o->from, o->request, rc, 0, "");
     }
     free(r);
 }
@@ -96,60 +78,39 @@ void leader_cancel_parcel(struct leader *l, uint32_t from, uint64_t request)
 {
     struct relay *r = l->relays;
 
-    while (r != NULL && (r->from != from || r->request != request)) {
+    while (r != NULL && (r->offer.from != from || r->offer.request != request)) {
         r = r->next;
     }
     if (r != NULL) {
-        take_out(r);
-        replication_cancel(r->spread);
-        refuse(r, FLO_BUSY);
-        free(r);
+        replication_cancel(r->replication);
+        brought(r, FLO_BUSY);
     }
 }
 
-/* It was sent before, over a link that is lost. */
-static bool is_under_way(struct leader *l, uint32_t from, const struct wire_msg *m,
-                         const struct record *name)
+void leader_bring_parcel(struct leader *l, const struct offer *o)
 {
     struct relay *r = l->relays;
 
-    while (r != NULL && r->name.commit_id != name->commit_id) {
+    while (r != NULL && r->offer.first.commit_id != o->first.commit_id) {
         r = r->next;
     }
-    if (r != NULL) {
-        r->from = from;
-        r->request = m->request;
-        r->term = m->propose.term;
-        r->grant = m->propose.grant;
-    }
-    return r != NULL;
-}
-
-void leader_bring_parcel(struct leader *l, uint32_t from, const struct wire_msg *m,
-                         const struct record *name)
-{
-    size_t n = m->propose.record.len;
-    struct relay *r;
-
-    if (is_under_way(l, from, m, name)) {
+    if (r != NULL) { /* it was sent before, over a link that is lost */
+        r->offer.from = o->from;
+        r->offer.request = o->request;
+        r->offer.term = o->term;
+        r->offer.grant = o->grant;
         return;
     }
-    r = malloc(sizeof *r + n);
+    r = malloc(sizeof *r + o->records.len);
     if (r != NULL) {
-        *r = (struct relay){.next = l->relays, .leader = l, .from = from, .request = m->request,
-                            .term = m->propose.term, .grant = m->propose.grant, .name = *name,
-                            .n = n};
-        memcpy(r->bytes, m->propose.record.data, n);
+        *r = (struct relay){.next = l->relays, .leader = l, .offer = *o};
+        r->offer.records.data = memcpy(r->bytes, o->records.data, o->records.len);
+        r->replication = replication_begin(l->node, &o->first, r, brought);
+    }
+    if (r != NULL && r->replication != NULL) {
         l->relays = r;
-    }
-    if (r != NULL) {
-        r->spread = replication_begin(l->node, name, r, brought);
-    }
-    if (r == NULL || r->spread == NULL) {
-        if (r != NULL) {
-            take_out(r);
-            free(r);
-        }
-        leader_reply(l, from, m->request, FLO_LOST, 0, "its pages are not here");
+    } else {
+        free(r);
+        leader_reply(l, o->from, o->request, FLO_LOST, 0, "its pages are not here");
     }
 }

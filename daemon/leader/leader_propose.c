@@ -21,7 +21,7 @@ struct proposed
     uint32_t also_from; /* a daemon and its client may both propose it: the other one */
     uint64_t also_request;
     uint64_t grant, txid, commit_id;
-    uint32_t next_fragment, n_fragments;
+    uint32_t next_fragment;
     unsigned inflight; /* raft_guard_apply's not called back yet */
     bool keep;         /* the grant does not end with it */
     bool detached;     /* no longer db->proposed; freed with the last callback */
@@ -152,11 +152,10 @@ static void apply_done(struct raft_guard_apply *apply, int rc)
     free(req);
 }
 
-/* Give these records to raft, as one entry. */
-static int submit_records(struct leader *l, const struct propose_req *ask,
-                          struct wire_blob records, uint32_t n_records)
+/* Give its records to raft, as one entry. p NULL: it is no transaction. */
+static int submit(struct leader *l, struct proposed *p, const struct offer *o)
 {
-    struct propose_req *req = calloc(1, sizeof *req);
+    struct propose_req *req = malloc(sizeof *req);
     void *entry;
     size_t entry_n;
     int rc;
@@ -164,58 +163,39 @@ static int submit_records(struct leader *l, const struct propose_req *ask,
     if (req == NULL) {
         return FLO_NOMEM;
     }
-    *req = *ask;
-    req->leader = l;
-    req->apply.data = req;
-    rc = entry_wrap(records.data, records.len, n_records, voters_format(l->node), &entry,
+    *req = (struct propose_req){.apply.data = req,
+                                .leader = l,
+                                .proposed = p,
+                                .grant = p == NULL ? o->grant : 0,
+                                .last = o->is_last,
+                                .from = o->from,
+                                .request = o->request};
+    rc = entry_wrap(o->records.data, o->records.len, o->n, voters_format(l->node), &entry,
                     &entry_n);
-    if (rc == FLO_OK) {
-        rc = raft_guard_apply(l->node->guard, &req->apply, entry, entry_n,
-                              apply_done);
-    }
+    rc = rc == FLO_OK ? raft_guard_apply(l->node->guard, &req->apply, entry, entry_n, apply_done)
+                      : rc;
     if (rc != FLO_OK) {
         free(req);
         return rc;
     }
     l->inflight++;
-    if (ask->proposed != NULL) {
-        ask->proposed->inflight++;
+    if (p != NULL) {
+        p->inflight++;
     } else {
         l->creating++;
     }
     return FLO_OK;
 }
 
-static int submit(struct leader *l, struct proposed *p, uint32_t from,
-                  const struct wire_msg *m)
-{
-    struct propose_req ask = {.proposed = p,
-                              .last = m->propose.last,
-                              .grant = p == NULL ? m->propose.grant : 0,
-                              .from = from,
-                              .request = m->request};
-
-    return submit_records(l, &ask, m->propose.record, 1);
-}
-
 /* May this transaction start now? A member whose grant ended with an earlier
  * leader may, if nobody else holds the lock: it sends what is not decided
  * yet. A guest is granted anew instead, and then relies on nothing of before
  * being committed any more. */
-static int check_first(struct db *db, const struct record *rec, uint32_t from,
-                       uint64_t grant)
+static bool may_begin(const struct db *db, const struct offer *o)
 {
-    if (db->proposed != NULL && db->proposed->request != 0) {
-        return FLO_LOST;
-    }
-    if (db->lockq.holder != grant &&
-        (db->lockq.holder != 0 || is_guest(from))) {
-        return FLO_LOST;
-    }
-    if (rec->txid != db->fsm.txid + 1 || rec->before != db->fsm.checksum) {
-        return FLO_LOST;
-    }
-    return FLO_OK;
+    return (db->proposed == NULL || db->proposed->request == 0) &&
+           (db->lockq.holder == o->grant || (db->lockq.holder == 0 && !is_guest(o->from))) &&
+           o->first.txid == db->fsm.txid + 1 && o->first.before == db->fsm.checksum;
 }
 
 /* It was applied here, and raft is about to say so: its node has seen it, and is faster. */
@@ -228,18 +208,15 @@ void leader_finish_applied(struct db *db)
     }
 }
 
-static int begin(struct db *db, const struct record *rec, uint32_t from,
-                 uint64_t grant)
+static int begin(struct db *db, const struct offer *o)
 {
     struct proposed *p;
-    int rc;
 
     leader_finish_applied(db);
-    rc = check_first(db, rec, from, grant);
-    if (rc != FLO_OK) {
-        return rc;
+    if (!may_begin(db, o)) {
+        return FLO_LOST;
     }
-    p = calloc(1, sizeof *p);
+    p = malloc(sizeof *p);
     if (p == NULL) {
         return FLO_NOMEM;
     }
@@ -247,39 +224,28 @@ static int begin(struct db *db, const struct record *rec, uint32_t from,
         proposed_detach(db->proposed); /* never completed by its sender */
     }
     *p = (struct proposed){.db = db,
-                           .from = from,
-                           .grant = grant,
-                           .txid = rec->txid,
-                           .commit_id = rec->commit_id,
-                           .n_fragments = rec->n_fragments};
+                           .from = o->from,
+                           .grant = o->grant,
+                           .txid = o->last.txid,
+                           .commit_id = o->last.commit_id};
     db->proposed = p;
     return FLO_OK;
 }
 
-/* This record follows one that was refused, as this node was in doubt or had too much
- * under way: a member sends all of them again, if they can still be begun. */
-static int refuse_rest(struct db *db, const struct record *rec, uint32_t from,
-                       uint64_t grant)
-{
-    int rc = check_first(db, rec, from, grant);
-
-    leader_proposer_gone(db, from);
-    return rc == FLO_OK && !is_guest(from) ? FLO_BUSY : FLO_LOST;
-}
-
 /* Sent again: answer the newest question of the daemon's, and of its client's. */
-static void ask_again(struct proposed *p, uint32_t from, uint64_t request)
+static void ask_again(struct proposed *p, const struct offer *o)
 {
-    if (is_guest(from) == is_guest(p->from)) {
-        p->from = from;
-        p->request = request;
+    if (is_guest(o->from) == is_guest(p->from)) {
+        p->from = o->from;
+        p->request = o->request;
+        p->keep = o->keep;
     } else {
-        p->also_from = from;
-        p->also_request = request;
+        p->also_from = o->from;
+        p->also_request = o->request;
     }
 }
 
-/* Nothing has come of it. A release of an adopted lock would name another term. */
+/* The proposal failed. A release of an adopted lock would name another term. */
 static void give_up(struct leader *l, struct db *db)
 {
     bool adopted = db->lockq.adopted;
@@ -291,260 +257,174 @@ static void give_up(struct leader *l, struct db *db)
     }
 }
 
-/* One record of a transaction. FLO_DUPLICATE: it is under way already. */
-static int propose_record(struct leader *l, struct db *db, uint32_t from,
-                          const struct record *rec, const struct wire_msg *m)
+/* The next record of a transaction, or a batch. FLO_DUPLICATE: it is under way already. */
+static int propose_records(struct leader *l, struct db *db, const struct offer *o)
 {
     struct proposed *p = db->proposed;
-    bool again = p != NULL && p->commit_id == rec->commit_id && p->txid == rec->txid;
+    bool again = p != NULL && p->commit_id == o->last.commit_id && p->txid == o->last.txid;
     int rc;
 
     if (again && p->request != 0) {
-        if (m->propose.last) {
-            ask_again(p, from, m->request);
+        if (o->is_last) {
+            ask_again(p, o);
         }
         return FLO_DUPLICATE;
     }
-    if (again && p->from != from) {
+    if (again && p->from != o->from) {
         return FLO_BUSY; /* its client or its daemon is sending it */
     }
-    if (rec->fragment == 0) {
-        rc = begin(db, rec, from, m->propose.grant);
-        if (rc != FLO_OK) {
-            return rc;
-        }
-        p = db->proposed;
+    rc = o->first.fragment == 0 ? begin(db, o) : FLO_OK;
+    if (rc != FLO_OK) {
+        return rc;
     }
-    if (p == NULL || p->from != from || p->commit_id != rec->commit_id ||
-        p->next_fragment != rec->fragment ||
-        m->propose.last != record_is_last(rec)) {
-        return refuse_rest(db, rec, from, m->propose.grant);
+    p = db->proposed;
+    if (p == NULL || p->from != o->from || p->commit_id != o->last.commit_id ||
+        p->next_fragment != o->first.fragment || o->is_last != record_is_last(&o->last)) {
+        /* The record before it was refused, as this node was in doubt or had too much under way.
+         * A member sends all of them again, if they can still be begun. */
+        rc = may_begin(db, o) && !is_guest(o->from) ? FLO_BUSY : FLO_LOST;
+        leader_proposer_gone(db, o->from);
+        return rc;
     }
     p->next_fragment++;
-    lockq_adopt(&db->lockq, from, p->grant, leader_clock(l));
-    if (m->propose.last) {
-        p->request = m->request;
+    lockq_adopt(&db->lockq, o->from, p->grant, leader_clock(l));
+    if (o->is_last) {
+        p->request = o->request;
+        p->keep = o->keep;
         db->lockq.pinned = true;
     }
-    rc = submit(l, p, from, m);
+    rc = submit(l, p, o);
     if (rc != FLO_OK) {
         give_up(l, db);
     }
     return rc;
 }
 
-static int propose_transaction(struct leader *l, uint32_t from,
-                               const struct record *rec,
-                               const struct wire_msg *m)
+/* Of a batch, the last transaction tells what became of all. */
+static int propose_transaction(struct leader *l, const struct offer *o)
 {
-    struct db *db = db_find(l->node, rec->db);
+    struct db *db = db_find(l->node, o->first.db);
     int rc;
 
     if (db == NULL) {
         return FLO_NOTFOUND;
     }
-    if (rec->parcel_bytes != 0 && voters_format(l->node) < ENTRY_FORMAT_PARCEL) {
+    if (o->first.parcel_bytes != 0 && voters_format(l->node) < ENTRY_FORMAT_PARCEL) {
         return FLO_BUSY; /* it has not heard of all members yet */
     }
-    rc = db_outcome(db, rec->txid, rec->commit_id);
+    rc = db_outcome(db, o->last.txid, o->last.commit_id);
     if (rc == FLO_OK) {
-        if (m->propose.last) {
-            leader_reply(l, from, m->request, FLO_OK, rec->txid, "");
+        if (o->is_last) {
+            leader_reply(l, o->from, o->request, FLO_OK, o->last.txid, "");
         }
         return FLO_DUPLICATE;
     }
-    if (rc == FLO_UNKNOWN && rec->txid <= db->fsm.txid) {
+    if (rc == FLO_UNKNOWN && o->last.txid <= db->fsm.txid) {
         return FLO_UNKNOWN; /* too long ago: it may be this one's txid */
     }
-    return propose_record(l, db, from, rec, m);
+    return propose_records(l, db, o);
 }
 
 /* Nobody writes from here on: the lock is the proposer's until the database ends. */
-static int propose_drop(struct leader *l, struct db *db, uint32_t from,
-                        const struct wire_msg *m)
+static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
 {
     struct lockq *q = &db->lockq;
 
-    if (db->proposed != NULL || q->pinned ||
-        (q->holder != 0 && q->holder != m->propose.grant)) {
+    if (db->proposed != NULL || q->pinned || (q->holder != 0 && q->holder != o->grant)) {
         return FLO_LOST;
     }
-    if (m->propose.grant != 0) { /* else nobody gets the lock: the disk is full */
-        lockq_adopt(q, from, m->propose.grant, leader_clock(l));
+    if (o->grant != 0) { /* else nobody gets the lock: the disk is full */
+        lockq_adopt(q, o->from, o->grant, leader_clock(l));
         q->pinned = true;
     }
-    return submit(l, NULL, from, m);
+    return submit(l, NULL, o);
 }
 
-static int propose_simple(struct leader *l, uint32_t from,
-                          const struct record *rec, const struct wire_msg *m)
+static int propose_simple(struct leader *l, const struct offer *o)
 {
-    struct db *db = db_find(l->node, rec->db);
-    bool there = db != NULL;
+    struct db *db = db_find(l->node, o->first.db);
+    bool there = db != NULL, creates = o->first.kind == RECORD_CREATE;
 
-    if (is_guest(from)) {
+    if (is_guest(o->from)) {
         return FLO_INVALID; /* stands in for writers, not for a node */
     }
-    if (there == (rec->kind == RECORD_CREATE)) {
-        leader_reply(l, from, m->request, FLO_OK, 0, "");
+    if (there == creates) {
+        leader_reply(l, o->from, o->request, FLO_OK, 0, "");
         return FLO_DUPLICATE;
     }
-    if (rec->kind == RECORD_CREATE &&
-        l->node->n_dbs + l->creating >= l->node->settings.max_databases) {
+    if (creates && l->node->n_dbs + l->creating >= l->node->settings.max_databases) {
         return l->creating > 0 ? FLO_BUSY : FLO_TOOBIG;
     }
-    return there ? propose_drop(l, db, from, m) : submit(l, NULL, from, m);
+    return there ? propose_drop(l, db, o) : submit(l, NULL, o);
 }
 
 /* What has begun goes on in doubt, too: raft decides, and a record that is refused in
  * the middle costs all of them. */
-static bool takes_proposals(const struct leader *l, const struct record *rec,
-                            uint64_t term)
+static bool takes_offer(const struct leader *l, const struct offer *o)
 {
-    bool leads = rec->fragment > 0 ? leader_leads(l) : leader_is_ready(l);
-
-    return leads && term == l->ready_term;
+    return (o->first.fragment > 0 ? leader_leads(l) : leader_is_ready(l)) &&
+           o->term == l->ready_term;
 }
 
-void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m)
+void leader_take_offer(struct leader *l, const struct offer *o)
 {
-    struct record rec;
+    int rc = !takes_offer(l, o)                    ? FLO_NOTLEADER
+             : o->first.kind == RECORD_TRANSACTION ? propose_transaction(l, o)
+                                                   : propose_simple(l, o);
 
-    if (is_guest(from) &&
-        record_decode(m->propose.record.data, m->propose.record.len, &rec) == FLO_OK &&
-        rec.parcel_bytes != 0 && takes_proposals(l, &rec, m->propose.term)) {
-        leader_bring_parcel(l, from, m, &rec);
-    } else {
-        leader_propose_record(l, from, m);
+    if (rc != FLO_OK && rc != FLO_DUPLICATE && o->is_last) {
+        leader_reply(l, o->from, o->request, rc, 0, "");
     }
 }
 
-void leader_propose_record(struct leader *l, uint32_t from, const struct wire_msg *m)
+/* The transactions of a batch follow each other, in one database, and each is whole. */
+static int decode_batch(struct offer *o)
 {
-    struct record rec;
-    int rc;
-
-    rc = record_decode(m->propose.record.data, m->propose.record.len, &rec);
-    if (rc == FLO_OK && !takes_proposals(l, &rec, m->propose.term)) {
-        rc = FLO_NOTLEADER;
-    }
-    if (rc == FLO_OK) {
-        rc = rec.kind == RECORD_TRANSACTION
-                 ? propose_transaction(l, from, &rec, m)
-                 : propose_simple(l, from, &rec, m);
-    }
-    if (rc != FLO_OK && rc != FLO_DUPLICATE && m->propose.last) {
-        leader_reply(l, from, m->request, rc, 0, "");
-    }
-}
-
-/* ---- Several transactions ---------------------------------------------------------- */
-
-/* They follow each other, in one database, and each is whole. */
-static int check_all(struct wire_blob records, struct record *first, struct record *last,
-                     uint32_t *n)
-{
-    struct cursor c = cursor_of(records.data, records.len);
+    struct cursor c = cursor_of(o->records.data, o->records.len);
     const void *bytes;
     size_t len;
     int rc;
 
-    *n = 0;
-    while ((rc = entry_next(&c, &bytes, &len)) == FLO_OK) {
+    for (o->n = 0; (rc = entry_next(&c, &bytes, &len)) == FLO_OK; o->n++) {
         struct record r;
 
         rc = record_decode(bytes, len, &r);
         if (rc != FLO_OK || r.kind != RECORD_TRANSACTION || r.n_fragments != 1 ||
-            (*n > 0 && (strcmp(r.db, last->db) != 0 || r.txid != last->txid + 1 ||
-                        r.before != last->after))) {
+            (o->n > 0 && (strcmp(r.db, o->last.db) != 0 || r.txid != o->last.txid + 1 ||
+                          r.before != o->last.after))) {
             return rc != FLO_OK ? rc : FLO_INVALID;
         }
-        *first = *n == 0 ? r : *first;
-        *last = r;
-        ++*n;
+        o->first = o->n == 0 ? r : o->first;
+        o->last = r;
     }
-    return rc == FLO_NOTFOUND && *n > 0 ? FLO_OK : FLO_CORRUPT;
+    return rc == FLO_NOTFOUND && o->n > 0 ? FLO_OK : FLO_CORRUPT;
 }
 
-static int begin_all(struct leader *l, struct db *db, uint32_t from, const struct record *first,
-                     const struct record *last, const struct wire_msg *m, uint32_t n)
+void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m)
 {
-    struct propose_req ask = {.last = true, .from = from, .request = m->request};
-    struct proposed *p = db->proposed;
+    bool all = m->type == MSG_PROPOSE_ALL;
+    struct offer o = {.from = from,
+                      .request = m->request,
+                      .term = all ? m->propose_all.term : m->propose.term,
+                      .grant = all ? m->propose_all.grant : m->propose.grant,
+                      .is_last = all || m->propose.last,
+                      .keep = all && m->propose_all.keep,
+                      .records = all ? m->propose_all.records : m->propose.record,
+                      .n = 1};
     int rc;
 
-    if (p != NULL && p->commit_id == last->commit_id && p->txid == last->txid &&
-        p->request != 0) {
-        ask_again(p, from, m->request);
-        return FLO_DUPLICATE;
+    if (all && (o.records.len < 4 || load_u32(o.records.data) != o.records.len)) {
+        rc = decode_batch(&o);
+    } else {
+        rc = record_decode(o.records.data, o.records.len, &o.first);
+        o.last = o.first;
     }
-    rc = begin(db, first, from, m->propose_all.grant);
-    if (rc != FLO_OK) {
-        return rc;
-    }
-    p = ask.proposed = db->proposed;
-    p->txid = last->txid;
-    p->commit_id = last->commit_id;
-    p->keep = m->propose_all.keep != 0;
-    p->request = m->request;
-    lockq_adopt(&db->lockq, from, p->grant, leader_clock(l));
-    db->lockq.pinned = true;
-    rc = submit_records(l, &ask, m->propose_all.records, n);
-    if (rc != FLO_OK) {
-        give_up(l, db);
-    }
-    return rc;
-}
-
-/* One record, maybe the last of a long transaction. */
-static void propose_and_keep(struct leader *l, uint32_t from, const struct wire_msg *all)
-{
-    struct wire_msg m = {.type = MSG_PROPOSE, .request = all->request};
-    struct record rec;
-    struct db *db;
-
-    m.propose.term = all->propose_all.term;
-    m.propose.grant = all->propose_all.grant;
-    m.propose.last = true;
-    m.propose.record = all->propose_all.records;
-    leader_propose(l, from, &m);
-    if (record_decode(m.propose.record.data, m.propose.record.len, &rec) == FLO_OK) {
-        db = db_find(l->node, rec.db);
-        if (db != NULL && db->proposed != NULL && db->proposed->request == m.request) {
-            db->proposed->keep = all->propose_all.keep != 0;
-        }
-    }
-}
-
-/* Of all of them the last one tells what became of them. */
-void leader_propose_all(struct leader *l, uint32_t from, const struct wire_msg *m)
-{
-    struct wire_blob records = m->propose_all.records;
-    struct record first, last;
-    struct db *db = NULL;
-    uint32_t n;
-    int rc;
-
-    if (records.len >= 4 && load_u32(records.data) == records.len) {
-        propose_and_keep(l, from, m);
-        return;
-    }
-    rc = check_all(records, &first, &last, &n);
-    if (rc == FLO_OK && !takes_proposals(l, &first, m->propose_all.term)) {
-        rc = FLO_NOTLEADER;
-    }
-    if (rc == FLO_OK) {
-        db = db_find(l->node, first.db);
-        rc = db == NULL ? FLO_NOTFOUND : db_outcome(db, last.txid, last.commit_id);
-    }
-    if (rc == FLO_OK) {
-        leader_reply(l, from, m->request, FLO_OK, last.txid, "");
-        return;
-    }
-    if (db != NULL && (rc == FLO_NOTFOUND || last.txid > db->fsm.txid)) {
-        rc = begin_all(l, db, from, &first, &last, m, n);
-    }
-    if (rc != FLO_OK && rc != FLO_DUPLICATE) {
-        leader_reply(l, from, m->request, rc, 0, "");
+    if (rc != FLO_OK && o.is_last) {
+        leader_reply(l, from, o.request, rc, 0, "");
+    } else if (rc == FLO_OK && is_guest(from) && o.n == 1 && o.first.parcel_bytes != 0 &&
+               takes_offer(l, &o)) {
+        leader_bring_parcel(l, &o);
+    } else if (rc == FLO_OK) {
+        leader_take_offer(l, &o);
     }
 }
