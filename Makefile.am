@@ -631,18 +631,20 @@ tests_crash_test_journal_crash_LDFLAGS = $(AM_LDFLAGS) $(wrap)pwrite $(wrap)open
     $(wrap)renameat $(wrap)unlinkat $(wrap)fsync
 
 # ---- simulation: whole clusters in one thread ---------------------------------
-# Built by "make check-sim" only. The calls named here go to tests/sim/os.c.
+# Built by "make check-sim" only. The calls named here go to files in tests/sim.
 
 EXTRA_PROGRAMS = tests/sim/sim
 tests_sim_sim_SOURCES = \
-    tests/sim/check.c tests/sim/client.c tests/sim/cluster.c \
-    tests/sim/figure8.c tests/sim/main.c tests/sim/net.c tests/sim/os.c \
-    tests/sim/plan.c tests/sim/raft.c tests/sim/sched.c tests/sim/sim.h \
-    tests/sim/uv.c tests/sim/vfs.c tests/sim/worker.c \
+    tests/sim/ambush.c tests/sim/app.h tests/sim/check.c tests/sim/client.c \
+    tests/sim/cluster.c tests/sim/figure8.c tests/sim/guest.c tests/sim/main.c \
+    tests/sim/net.c tests/sim/os.c tests/sim/plan.c tests/sim/raft.c \
+    tests/sim/sched.c tests/sim/sim.h tests/sim/trail.c tests/sim/uv.c \
+    tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
     $(extension_sources)
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     clock_gettime getrandom fsync unlink stat statvfs _exit baton_wait \
-    activity_look fsm_init leader_link_members lockq_release session_permits \
+    activity_look fsm_init lockq_release session_permits frames_send frames_next \
+    replica_open_away replica_open_beside replica_publish_pending \
     openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

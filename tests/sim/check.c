@@ -13,9 +13,11 @@
 #include <string.h>
 #include <xxhash.h>
 
-#include "daemon/writers/lease_impl.h"
+#include "core/entry.h"
+#include "core/error.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/leader.h"
+#include "daemon/writers/lease_impl.h"
 #include "tests/sim/sim.h"
 
 #define INDEXES 400000
@@ -171,6 +173,25 @@ static void committed_position(int i, struct position p)
     check_position(i, p, "log");
 }
 
+/* An entry may hold several transactions. It has taken node i's log from `from` to `to`. */
+static void committed_between(int i, const struct raft_buffer *buf, uint64_t from, uint64_t to)
+{
+    struct record rec;
+    struct cursor c;
+    const void *bytes;
+    size_t n;
+
+    if (to <= from + 1 || entry_open(buf->base, buf->len, &c) != FLO_OK) {
+        return;
+    }
+    sim.counters[COUNT_group_committed] += !known[to];
+    while (entry_next(&c, &bytes, &n) == FLO_OK && record_decode(bytes, n, &rec) == FLO_OK) {
+        if (rec.kind == RECORD_TRANSACTION && rec.txid > from && rec.txid < to) {
+            committed_position(i, (struct position){rec.txid, rec.after});
+        }
+    }
+}
+
 static int (*real_apply)(struct raft_fsm *, const struct raft_buffer *,
                          void **);
 
@@ -180,7 +201,8 @@ static int checked_apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
     struct node *n = fsm->data;
     int i = (int)n->settings.id - 1;
     uint64_t index = raft_last_applied(&n->raft) + 1;
-    struct db *db;
+    struct db *db = db_find(n, dbname);
+    uint64_t before = db != NULL ? db->fsm.txid : 0;
     int rv;
 
     if (committed[index].term != 0 &&
@@ -191,6 +213,7 @@ static int checked_apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
     rv = real_apply(fsm, buf, result);
     db = db_find(n, dbname);
     if (db != NULL) {
+        committed_between(i, buf, before, db->fsm.txid);
         committed_position(i, db->fsm);
     }
     return rv;
@@ -254,12 +277,13 @@ static void check_grants(int i, struct node *leader)
 
 /* A grant is not given back while a transaction of another node relies on it.
  * (One that was proposed does not: raft decides about it. One of the leader's
- * own node gives its grant back by a call, and forgets it after that.) */
+ * own node gives its grant back by a call, and forgets it after that. A client that
+ * claims it from a stopped daemon gets the same number.) */
 void __wrap_lockq_release(struct lockq *q, uint64_t grant, uint64_t now)
 {
     struct db *db = q->data;
 
-    for (unsigned k = 0; k < sim.n && q->holder == grant; k++) {
+    for (unsigned k = 0; k < sim.n && q->holder == grant && !is_guest(q->holder_node); k++) {
         if (nodes[k].daemon == NULL || nodes[k].node == db->node) {
             continue;
         }
@@ -380,20 +404,30 @@ static int query_u64(sqlite3 *db, const char *sql, uint64_t *a, uint64_t *b)
     return rc;
 }
 
+/* Is the file to be trusted? Without a daemon at work it is, as clients leave it. */
+static bool is_readable(int i, bool *unattended)
+{
+    struct node *n = nodes[i].node;
+    const struct db *app;
+
+    *unattended = n == NULL || n->lame_duck;
+    if (*unattended) {
+        return !nodes[i].unpowered;
+    }
+    app = n->replayed ? db_find(n, dbname) : NULL;
+    return app != NULL && app->state == DB_IS_GOOD;
+}
+
 /* A program that knows nothing of us looks at node i's file. */
 void plain_read(int i)
 {
     static struct proc *observer;
     struct proc *cur = sim.cur;
-    struct db *app;
     uint64_t n, h, total, none;
+    bool unattended;
     sqlite3 *db;
 
-    if (nodes[i].daemon == NULL || !nodes[i].node->replayed) {
-        return;
-    }
-    app = db_find(nodes[i].node, dbname);
-    if (app == NULL || app->state != DB_IS_GOOD) {
+    if (!is_readable(i, &unattended)) {
         return;
     }
     if (observer == NULL) {
@@ -404,6 +438,7 @@ void plain_read(int i)
     if (db != NULL && sqlite3_exec(db, "BEGIN", NULL, NULL, NULL) == SQLITE_OK &&
         query_u64(db, "SELECT n, h FROM meta", &n, &h) == SQLITE_ROW) {
         count(read_plain);
+        sim.counters[COUNT_read_plain_without_daemon] += unattended;
         check_seen(i, n, h, true);
         if (query_u64(db, "SELECT sum(amount), 0 FROM bank", &total, &none) ==
                 SQLITE_ROW &&

@@ -55,7 +55,7 @@ static void settings_for(int i, struct settings *s)
     for (unsigned k = 0; k < sim.n; k++) {
         s->members[k].id = k + 1;
         snprintf(s->members[k].address, sizeof s->members[k].address,
-                 "node%u:7000", k + 1);
+                 "192.0.2.%u:7000", k + 1); /* os.c takes the last byte for the node */
     }
     s->n_members = sim.n;
     s->heartbeat_ms = 50;
@@ -97,6 +97,7 @@ void node_up(int i)
         return;
     }
     note("node %d up", i + 1);
+    n->unpowered = false;
     n->daemon = proc_new(i, true);
     n->host = calloc(1, sizeof *n->host);
     n->node = &n->host->node;
@@ -125,6 +126,7 @@ static void daemon_end(int i, bool silently)
     proc_end(n->daemon, silently);
     raft_daemon_died(i);
     n->daemon = NULL;
+    n->listens = false;
     n->node = NULL;
 }
 
@@ -217,10 +219,11 @@ void node_power_loss(int i)
 {
     note("node %d loses power", i + 1);
     for (int k = 0; k < SIM_CLIENTS; k++) {
-        client_kill(i, k);
+        client_kill(i, k, true);
     }
     daemon_end(i, true);
     nodes[i].boot++;
+    nodes[i].unpowered = true;
     disk_power_loss(nodes[i].dir);
     check_restarted(i, true);
 }

@@ -1,4 +1,4 @@
-/* sim: runs seeds, each in a process of its own, two at a time.
+/* sim: runs seeds, each in a process of its own, two at a time (--jobs 1: one).
  *
  *   sim --seeds N [--from S] [--nodes 3|5]   N seeds; then what happened
  *   sim --seed S [--nodes 3|5] [--trace]     one seed, again
@@ -41,9 +41,9 @@ struct result
 
 static struct
 {
-    uint64_t seeds, from, seed, nodes;
+    uint64_t seeds, from, seed, nodes, jobs;
     bool one, trace, figure8;
-} want = {.seeds = 40, .from = 1};
+} want = {.seeds = 40, .from = 1, .jobs = PARALLEL};
 
 /* ---- One seed ------------------------------------------------------------------------ */
 
@@ -233,7 +233,7 @@ static unsigned run_all(uint64_t n)
         struct result r;
         pid_t pid;
 
-        for (int i = 0; i < PARALLEL && started < n + again; i++) {
+        for (unsigned i = 0; i < want.jobs && started < n + again; i++) {
             if (children[i].pid == 0) {
                 child_start(&children[i], want.from + started++ % n);
             }
@@ -277,7 +277,7 @@ static void parse(int argc, char **argv)
         {"seeds", 1, NULL, 'n'}, {"from", 1, NULL, 'f'},
         {"seed", 1, NULL, 's'},  {"nodes", 1, NULL, 'N'},
         {"trace", 0, NULL, 't'}, {"figure8", 0, NULL, '8'},
-        {0}};
+        {"jobs", 1, NULL, 'j'},  {0}};
     int c;
 
     while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
@@ -289,14 +289,15 @@ static void parse(int argc, char **argv)
                 want.one = true;
                 break;
             case 'N': want.nodes = strtoull(optarg, NULL, 10); break;
+            case 'j': want.jobs = strtoull(optarg, NULL, 10); break;
             case 't': want.trace = true; break;
             case '8': want.figure8 = true; break;
             default: exit(2);
         }
     }
-    if (want.seeds == 0 || (want.nodes != 0 && want.nodes != 3 &&
-                            want.nodes != 5)) {
-        fprintf(stderr, "sim: --seeds is 1 or more, --nodes 3 or 5\n");
+    if (want.seeds == 0 || (want.nodes != 0 && want.nodes != 3 && want.nodes != 5) ||
+        want.jobs == 0 || want.jobs > PARALLEL) {
+        fprintf(stderr, "sim: --seeds is 1 or more, --nodes 3 or 5, --jobs 1 or 2\n");
         exit(2);
     }
 }

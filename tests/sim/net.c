@@ -1,4 +1,4 @@
-/* Streams (client sockets and peer links) and what lies between the nodes.
+/* Streams (client sockets, peer links and guest links) and what lies between the nodes.
  *
  * A stream is two ends; what one sends comes out of the other in order and
  * complete, later, in pieces of any size, as with TCP. While the direction is
@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/handshake.h"
 #include "tests/sim/sim.h"
 
 #define BUFFER_MAX (256u << 10) /* a socket's */
@@ -100,6 +101,7 @@ static bool is_cut(struct end *e)
         return false;
     }
     count(stream_cut);
+    sim.counters[COUNT_guest_link_cut] += !e->proc->daemon || !e->peer->proc->daemon;
     if (e->cut_since == 0) {
         e->cut_since = sim.now;
     }
@@ -186,13 +188,21 @@ size_t end_send(struct end *e, const void *data, size_t n)
     return n;
 }
 
-size_t end_receive(struct end *e, void *data, size_t n)
+size_t end_peek(const struct end *e, void *data, size_t n)
 {
     if (n > e->in_n) {
         n = e->in_n;
     }
     if (n > 0) {
         memcpy(data, e->in, n);
+    }
+    return n;
+}
+
+size_t end_receive(struct end *e, void *data, size_t n)
+{
+    n = end_peek(e, data, n);
+    if (n > 0) {
         e->in_n -= n;
         memmove(e->in, e->in + n, e->in_n);
     }
@@ -244,6 +254,7 @@ static void reset(void *arg, uint64_t number)
 
     (void)number;
     if (!e->closed && !e->finished) {
+        sim.counters[COUNT_guest_link_reset] += !e->proc->daemon;
         finish(e);
     }
 }
@@ -314,11 +325,11 @@ int transport_init(struct transport *t, uv_loop_t *loop, uint32_t id,
                    const char *cluster, uint64_t identity, const char *address,
                    const char *listen, const struct transport_hooks *hooks)
 {
-    (void)cluster;
     (void)listen;
     memset(t, 0, sizeof *t);
     t->loop = loop;
     t->id = id;
+    t->cluster = handshake_cluster(cluster);
     t->identity = identity;
     t->hooks = *hooks;
     snprintf(t->address, sizeof t->address, "%s", address);
@@ -327,7 +338,7 @@ int transport_init(struct transport *t, uv_loop_t *loop, uint32_t id,
 
 int transport_bind(struct transport *t)
 {
-    (void)t;
+    nodes[t->id - 1].listens = true;
     return FLO_OK;
 }
 

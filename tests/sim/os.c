@@ -4,7 +4,7 @@
  *
  *  - clocks and sleeps: virtual; randomness: the seed's
  *  - descriptors are real ones, but noted, so that they end with their proc;
- *    a unix socket is a placeholder that stands for one end of a stream
+ *    a socket is a placeholder that stands for one end of a stream
  *  - fsync: remembers what the file holds. A power loss leaves of each file
  *    what was remembered, with a random part of the sectors written since;
  *    files that are never synced lose any of what they held. Names (create,
@@ -12,6 +12,7 @@
  *  - the boot id is the node's and changes with a power loss */
 #include <errno.h>
 #include <fcntl.h>
+#include <netinet/in.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -27,7 +28,6 @@
 #include "core/fence.h"
 #include "core/error.h"
 #include "daemon/writers/activity.h"
-#include "ext/leader_link.h"
 #include "tests/sim/sim.h"
 
 struct session;
@@ -57,7 +57,6 @@ int __wrap_fsync(int fd);
 int __wrap_unlink(const char *path);
 int __wrap_stat(const char *path, struct stat *st);
 int __wrap_statvfs(const char *path, struct statvfs *st);
-int __wrap_leader_link_members(struct leader_link *g);
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now);
 bool __wrap_session_permits(struct session *s, const struct wire_msg *m);
 void __wrap__exit(int code);
@@ -266,14 +265,6 @@ int __wrap_stat(const char *path, struct stat *st)
     return rv;
 }
 
-/* Clients here do not stand in for a daemon that is away: the links of guests
- * are TCP, which this model has between daemons only. */
-int __wrap_leader_link_members(struct leader_link *g)
-{
-    (void)g;
-    return FLO_NOTFOUND;
-}
-
 /* All processes here are one. A part of the transactions that take long, and of those whose
  * application is stopped, keep the lock. */
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now)
@@ -421,6 +412,12 @@ void disk_power_loss(const char *dir)
 /* ---- Sockets ------------------------------------------------------------------------ */
 
 static struct end *ends[SIM_FDS];
+static bool is_tcp[SIM_FDS];
+
+bool os_is_guest_link(int fd)
+{
+    return fd >= 0 && is_tcp[fd];
+}
 
 int __wrap_socket(int domain, int type, int protocol)
 {
@@ -435,6 +432,13 @@ int __wrap_connect(int fd, const struct sockaddr *a, socklen_t n)
     const struct sockaddr_un *u = (const struct sockaddr_un *)a;
 
     (void)n;
+    is_tcp[fd] = a->sa_family == AF_INET;
+    if (is_tcp[fd]) {
+        uint32_t host = ntohl(((const struct sockaddr_in *)(const void *)a)->sin_addr.s_addr);
+
+        errno = guest_connect((int)(host & 0xff) - 1, &ends[fd]);
+        return errno == 0 ? 0 : -1;
+    }
     for (unsigned i = 0; i < sim.n; i++) {
         size_t len = strlen(nodes[i].dir);
         if (strncmp(u->sun_path, nodes[i].dir, len) == 0 &&
@@ -483,9 +487,9 @@ ssize_t __wrap_send(int fd, const void *data, size_t n, int flags)
 
 ssize_t __wrap_recv(int fd, void *data, size_t n, int flags)
 {
-    size_t got = end_receive(ends[fd], data, n);
+    size_t got = (flags & MSG_PEEK) != 0 ? end_peek(ends[fd], data, n)
+                                         : end_receive(ends[fd], data, n);
 
-    (void)flags;
     if (got == 0 && !end_finished(ends[fd])) {
         errno = EAGAIN;
         return -1;
@@ -505,6 +509,10 @@ int __wrap_poll(struct pollfd *p, nfds_t n, int ms)
     bool out = (p->events & POLLOUT) != 0;
 
     (void)n;
+    if (e == NULL) { /* a connect() that nobody answers */
+        coro_sleep(deadline - sim.now);
+        return 0;
+    }
     for (;;) {
         if (end_finished(e) || (out ? end_room(e) > 0 : end_readable(e) > 0)) {
             p->revents = p->events;

@@ -49,11 +49,8 @@ static int victim(void)
 
 /* ---- Faults ------------------------------------------------------------------------- */
 
-static void partition(void)
+void plan_partition(int alone, int with, uint64_t us)
 {
-    int alone = victim();
-    int with = chance(sim.n > 3 ? 500 : 0) ? (int)rnd_below(sim.n) : alone;
-
     note("partition of %d and %d", alone + 1, with + 1);
     count(partition);
     for (int k = 0; k < (int)sim.n; k++) {
@@ -64,7 +61,15 @@ static void partition(void)
             }
         }
     }
-    at(fate, rnd_between(100000, 5000000), heal_net, NULL, 0);
+    at(fate, us, heal_net, NULL, 0);
+}
+
+static void partition(void)
+{
+    int alone = victim();
+    int with = chance(sim.n > 3 ? 500 : 0) ? (int)rnd_below(sim.n) : alone;
+
+    plan_partition(alone, with, rnd_between(100000, 5000000));
 }
 
 static void one_way(void)
@@ -127,14 +132,13 @@ static void burn_reset(int a)
     net_reset(a, b);
 }
 
-static void burn_down(int i, bool power)
+void plan_down(int i, bool power, uint64_t us)
 {
-    uint64_t us = rnd_between(10000, 3000000);
-
     if (power) {
         count(power_lost);
         node_power_loss(i);
-        at(fate, us + rnd_below(500000), clients_up, NULL, (uint64_t)i);
+        /* The applications may be back before the daemon. */
+        at(fate, rnd_between(1000, chance(600) ? us / 4 : us + 500000), clients_up, NULL, (uint64_t)i);
     } else {
         count(daemon_killed);
         node_kill(i);
@@ -153,7 +157,16 @@ static void daemon_burnt(int i)
     } else if (fuses[i].kind == FUSE_RESET) {
         burn_reset(i);
     } else {
-        burn_down(i, fuses[i].kind == FUSE_POWER);
+        plan_down(i, fuses[i].kind == FUSE_POWER, rnd_between(10000, 3000000));
+    }
+}
+
+void plan_stop_daemon(int i, uint64_t us)
+{
+    if (nodes[i].daemon != NULL) {
+        note("node %d stopped", i + 1);
+        count(daemon_stopped);
+        nodes[i].daemon->stopped_until = sim.now + us;
     }
 }
 
@@ -161,11 +174,7 @@ static void stop_daemon(void)
 {
     int i = victim();
 
-    if (nodes[i].daemon != NULL) {
-        note("node %d stopped", i + 1);
-        count(daemon_stopped);
-        nodes[i].daemon->stopped_until = sim.now + rnd_between(50000, 4000000);
-    }
+    plan_stop_daemon(i, rnd_between(50000, 4000000));
 }
 
 /* SIGTERM: hands over, closes, and comes back when it is gone. */
@@ -200,16 +209,21 @@ static void undrain(void *arg, uint64_t number)
     node_drain((int)number, false);
 }
 
-static void drain(void)
+void plan_drain(int i, uint64_t us)
 {
-    int i = victim();
-
     if (nodes[i].daemon != NULL) {
         note("node %d drains", i + 1);
         count(daemon_drained);
         node_drain(i, true);
-        at(fate, rnd_between(10000, 8000000), undrain, NULL, (uint64_t)i);
+        at(fate, us, undrain, NULL, (uint64_t)i);
     }
+}
+
+static void drain(void)
+{
+    int i = victim();
+
+    plan_drain(i, rnd_between(10000, 8000000));
 }
 
 static void change_members(void)
@@ -223,7 +237,7 @@ static void change_members(void)
 
 static void kill_client(void)
 {
-    struct proc *p = nodes[rnd_below(sim.n)].clients[rnd_below(SIM_CLIENTS)];
+    struct proc *p = nodes[rnd_below(sim.n)].clients[rnd_below(SIM_REGULARS)];
 
     if (p != NULL) {
         p->fuse = (unsigned)rnd_between(1, 40);
@@ -235,7 +249,7 @@ static void client_burnt(struct proc *p)
     for (int k = 0; k < SIM_CLIENTS; k++) {
         if (nodes[p->node].clients[k] == p) {
             count(client_killed);
-            client_kill(p->node, k);
+            client_kill(p->node, k, false);
         }
     }
     at(fate, rnd_between(1000, 500000), clients_up, NULL, (uint64_t)p->node);
@@ -253,15 +267,20 @@ void plan_burnt(struct proc *p)
     }
 }
 
+void plan_stop_client(struct proc *p, uint64_t us)
+{
+    note("client %d.%d stopped", p->node + 1, p->slot);
+    count(client_stopped);
+    p->stopped_until = sim.now + us;
+}
+
 /* Often with the lock in hand: SIGSTOP does not ask. */
 static void stop_client(void)
 {
-    struct proc *p = nodes[rnd_below(sim.n)].clients[rnd_below(SIM_CLIENTS)];
+    struct proc *p = nodes[rnd_below(sim.n)].clients[rnd_below(SIM_REGULARS)];
 
     if (p != NULL) {
-        note("client of %d stopped", p->node + 1);
-        count(client_stopped);
-        p->stopped_until = sim.now + rnd_between(50000, 6000000);
+        plan_stop_client(p, rnd_between(50000, 6000000));
     }
 }
 
@@ -313,6 +332,7 @@ void plan_start(void)
     sim.delay = chance(700) ? (unsigned)rnd_below(40) : 0;
     at(fate, rnd_between(100000, 1000000), strike, NULL, 0);
     at(fate, 1000, look, NULL, 0);
+    ambush_start();
 }
 
 void plan_heal(void)

@@ -4,6 +4,7 @@
  * all of which are drawn. An event of a dead proc is dropped, one of a stopped
  * proc waits until it goes on. Nothing else moves time, but a sleep on a
  * daemon's loop, which has nobody to yield to: the whole world waits then. */
+#include <link.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -223,8 +224,57 @@ void run_until(uint64_t until)
 
 /* ---- Coroutines ---------------------------------------------------------------------- */
 
+/* The program's thread-local variables. The extension keeps in them what a thread is in the middle
+ * of, so each coroutine has a copy of its own, which is in place while it runs. */
+static struct
+{
+    uint8_t *live;
+    const void *initial; /* of the first n_initial bytes; the others begin as 0 */
+    size_t n, n_initial;
+} locals;
+
+/* The first object is the program itself. */
+static int find_locals(struct dl_phdr_info *info, size_t size, void *arg)
+{
+    (void)size;
+    (void)arg;
+    for (int i = 0; i < info->dlpi_phnum; i++) {
+        const ElfW(Phdr) *h = &info->dlpi_phdr[i];
+
+        if (h->p_type == PT_TLS) {
+            locals.live = info->dlpi_tls_data;
+            locals.initial = (const void *)(info->dlpi_addr + h->p_vaddr);
+            locals.n = h->p_memsz;
+            locals.n_initial = h->p_filesz;
+        }
+    }
+    return 1;
+}
+
+static uint8_t *locals_new(void)
+{
+    if (locals.live == NULL) {
+        dl_iterate_phdr(find_locals, NULL);
+    }
+    if (locals.live == NULL) {
+        broken("the thread-local variables cannot be found");
+    }
+    return memcpy(calloc(1, locals.n), locals.initial, locals.n_initial);
+}
+
+static void locals_exchange(uint8_t *other)
+{
+    for (size_t i = 0; i < locals.n; i++) {
+        uint8_t byte = locals.live[i];
+
+        locals.live[i] = other[i];
+        other[i] = byte;
+    }
+}
+
 struct coro
 {
+    uint8_t *locals; /* its own while it sleeps, the loop's while it runs */
     ucontext_t context;
     struct proc *proc;
     void (*fn)(void *);
@@ -261,7 +311,9 @@ static void resume(void *arg, uint64_t number)
     }
     running = c;
     c->sleeping = false;
+    locals_exchange(c->locals);
     swapcontext(&main_context, &c->context);
+    locals_exchange(c->locals);
     running = outer;
     if (c->done) {
         *(void **)c->context.uc_stack.ss_sp = free_stacks;
@@ -285,6 +337,7 @@ struct coro *coro_start(struct proc *p, uint64_t delay_us, void (*fn)(void *),
                         void *arg)
 {
     struct coro *c = calloc(1, sizeof *c);
+    c->locals = locals_new();
     c->proc = p;
     c->fn = fn;
     c->arg = arg;

@@ -1,11 +1,13 @@
 /* A whole cluster in one process and one thread, under virtual time.
  *
  *   main.c     seeds, forks, reports         plan.c     what goes wrong, when
- *   sched.c    events, coroutines, numbers   cluster.c  nodes: start and crash
- *   os.c       libc calls, sockets, disks    client.c   applications
- *   uv.c       libuv's functions             check.c    invariants
- *   worker.c   daemon/base/worker.h               figure8.c  a scripted schedule
- *   net.c      streams, partitions           vfs.c      SQLite's files
+ *   sched.c    events, coroutines, numbers   ambush.c   faults aimed at commits
+ *   os.c       libc calls, sockets, disks    cluster.c  nodes: start and crash
+ *   uv.c       libuv's functions             client.c   applications
+ *   worker.c   daemon/base/worker.h          write.c    their writes
+ *   net.c      streams, partitions           trail.c    which way a write took
+ *   guest.c    the port for guest links      check.c    invariants
+ *   vfs.c      SQLite's files                figure8.c  a scripted schedule
  *   raft.c     raft's messages, and its log as check.c sees it
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
@@ -24,7 +26,8 @@
 #include "daemon/host.h"
 
 #define SIM_NODES_MAX 5
-#define SIM_CLIENTS 2 /* applications per node */
+#define SIM_CLIENTS 4  /* applications per node */
+#define SIM_REGULARS 2 /* of them; the others write only in a rush */
 #define SIM_FDS 1024
 
 /* What is counted; each must happen in a run over many seeds. */
@@ -39,7 +42,16 @@
     X(write_fragmented)                                                      \
     X(outcome_asked) X(read_local) X(read_linearizable) X(read_plain)        \
     X(waited) X(rolled_back) X(snapshot_taken) X(snapshot_installed)         \
-    X(leader_elected) X(work_seen)
+    X(leader_elected) X(work_seen)                                           \
+    X(write_shared) X(group_committed) X(read_behind_pending)                \
+    X(write_without_daemon) X(write_while_drained) X(read_without_daemon)    \
+    X(waited_without_daemon) X(read_plain_without_daemon)                    \
+    X(taken_over_before_commit) X(taken_over_after_commit) X(lock_claimed)   \
+    X(pending_proposed) X(pending_found_committed) X(pending_learned)        \
+    X(finisher_killed) X(pending_after_finisher)                             \
+    X(write_beside) X(outcome_beside)                                        \
+    X(guest_proposed_several) X(guest_proposed_again) X(guest_resync)        \
+    X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
 
 enum sim_counter {
 #define X(name) COUNT_##name,
@@ -51,9 +63,25 @@ enum sim_counter {
 struct coro;
 struct shim;
 
+/* What an application's current operation has done so far: trail.c. */
+struct trail
+{
+    /* with its daemon */
+    bool shares;      /* it has asked with SHARE, not LOCK */
+    bool shared;      /* it has left something to a shared commit, or read behind one */
+    uint64_t pending; /* the request of that PENDING; 0: answered, or none */
+    bool commit_sent;
+    /* with the daemon's files */
+    bool took_over, beside;
+    bool finisher_killed; /* another one had taken over the shared commit, and died */
+    /* with the leader */
+    bool claims, proposed, asked_outcome, read;
+};
+
 struct proc
 {
     int node; /* 0 …; -1: the simulation itself */
+    int slot; /* of an application, among its node's */
     bool daemon;
     bool alive;
     uint64_t number;        /* never used twice */
@@ -63,6 +91,7 @@ struct proc
     uv_prepare_t *prepare;
     struct shim *files;
     bool fds[SIM_FDS];
+    struct trail trail;
 };
 
 struct sim
@@ -91,6 +120,8 @@ struct sim_node
     struct proc *daemon; /* NULL while down */
     struct host *host;
     struct node *node; /* host->node */
+    bool listens;      /* the daemon has bound its port */
+    bool unpowered;    /* since a power loss, until something starts there */
     bool slow_disk;
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
@@ -147,6 +178,7 @@ void net_reset(int a, int b); /* the streams between two nodes */
 void net_proc_died(struct proc *p, bool silently);
 size_t end_send(struct end *e, const void *data, size_t n); /* 0: full */
 size_t end_room(const struct end *e);
+size_t end_peek(const struct end *e, void *data, size_t n);
 size_t end_receive(struct end *e, void *data, size_t n);
 size_t end_readable(const struct end *e);
 bool end_finished(const struct end *e); /* nothing more comes */
@@ -156,6 +188,10 @@ int net_connect_client(int node, struct end **out);
 void uv_incoming(uv_pipe_t *listener, struct end *e);
 uv_tcp_t *uv_stream_of(struct proc *p, struct end *e);
 void net_listen(struct proc *p, uv_pipe_t *listener);
+
+/* From the current application to a node's port. 0, ECONNREFUSED, or EINPROGRESS: for ever. */
+int guest_connect(int node, struct end **out);
+bool os_is_guest_link(int fd);
 
 void raft_daemon_died(int node);
 extern void (*raft_filter)(int from, int to, struct raft_message *m,
@@ -178,7 +214,8 @@ void node_drain(int i, bool on);
 void node_change_members(int leader, int other);
 void node_power_loss(int i); /* and of everything else there */
 void client_up(int i, int k);
-void client_kill(int i, int k);
+void client_kill(int i, int k, bool silently);
+void clients_rush(int i); /* all of the node write at once, for a moment */
 int leader_now(void); /* -1: none */
 void plan_start(void);
 void plan_burnt(struct proc *p);
@@ -186,6 +223,28 @@ void plan_heal(void);
 bool clients_done(void);
 void clients_setup(void);
 void figure8_run(void);
+
+/* Faults that end by themselves after so many microseconds. */
+void plan_down(int i, bool power, uint64_t us);
+void plan_stop_daemon(int i, uint64_t us);
+void plan_stop_client(struct proc *p, uint64_t us);
+void plan_drain(int i, uint64_t us);
+void plan_partition(int alone, int with, uint64_t us);
+
+enum moment {
+    AT_GRANT,     /* an application has got the lock alone from its daemon */
+    AT_COMMIT,    /* it has sent COMMIT */
+    AT_PENDING,   /* it is not the only one of its node that waits for a shared commit */
+    AT_TAKE_OVER, /* it has opened the replica, to finish what its daemon has left */
+    AT_GUEST_LOCK,
+    AT_GUEST_PROPOSE,
+    AT_PUBLISH /* it is about to publish a shared commit */
+};
+void ambush_start(void);
+void ambush_at(enum moment moment); /* the current application is there */
+
+void trail_committed(void); /* the current application's write has succeeded */
+void trail_killed(const struct proc *p);
 
 struct log_view
 {

@@ -12,6 +12,7 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "tests/sim/sim.h"
 
@@ -37,9 +38,11 @@ static struct shim *of(sqlite3_file *f)
     return (struct shim *)f;
 }
 
+/* An application that is about to be killed pauses at every access: it may die between any two. */
 static void disk_delay(unsigned per_thousand, uint64_t most)
 {
-    if (coro_current() != NULL && chance(per_thousand)) {
+    if (coro_current() != NULL &&
+        ((!sim.cur->daemon && sim.cur->fuse > 0) || chance(per_thousand))) {
         coro_sleep(rnd_between(1, most));
     }
 }
@@ -176,6 +179,7 @@ static int v_open(sqlite3_vfs *v, const char *path, sqlite3_file *f, int flags,
 {
     static struct proc nobody; /* loads the extension, before anybody runs */
     struct shim *s = of(f);
+    bool is_new = path != NULL && access(path, F_OK) != 0;
     int rc;
 
     (void)v;
@@ -190,7 +194,7 @@ static int v_open(sqlite3_vfs *v, const char *path, sqlite3_file *f, int flags,
     s->next = s->owner->files;
     s->owner->files = s;
     s->base.pMethods = &methods;
-    if (path != NULL && (flags & SQLITE_OPEN_READWRITE)) {
+    if (is_new) { /* only opening a file does not change its time */
         disk_written(path);
     }
     return SQLITE_OK;

@@ -1,0 +1,244 @@
+/* Faults that wait for their moment. A commit takes a few milliseconds, and plan.c strikes about
+ * once a second: by chance it would seldom hit one, and never twice.
+ *
+ * An ambush is laid on one node, and waits for a moment that trail.c reports:
+ *
+ *   a client has the lock alone, or has sent COMMIT    its daemon is killed, or drains
+ *   a client has sent COMMIT                           its daemon hangs, then wakes or is killed
+ *   several clients wait for a shared commit           their daemon is killed, hangs or drains
+ *
+ * Most are followed by a second one, for a client that carries on without the daemon. When that
+ * takes over, asks for the lock, proposes or publishes, it is killed or stopped, or loses its
+ * link, the network or the leader; or the daemon is back at once. */
+#include "tests/sim/sim.h"
+
+#define PATIENCE_US 2000000 /* then an ambush is given up */
+#define PICK(list) ((list)[rnd_below(sizeof(list) / sizeof *(list))])
+
+/* Runs in the application that has come to the moment. */
+typedef void blow_fn(struct proc *client);
+
+static struct ambush
+{
+    enum moment moment;
+    unsigned skip; /* so many of these moments pass first */
+    uint64_t until;
+    blow_fn *blow;
+} ambushes[SIM_NODES_MAX];
+
+static struct proc *fate;
+
+static void lay(int node, enum moment moment, unsigned skip, blow_fn *blow)
+{
+    ambushes[node] = (struct ambush){moment, skip, sim.now + PATIENCE_US, blow};
+}
+
+void ambush_at(enum moment moment)
+{
+    struct ambush *a = &ambushes[sim.cur->node];
+
+    if (sim.healing || sim.now >= a->until || a->moment != moment || a->skip-- > 0) {
+        return;
+    }
+    a->until = 0;
+    a->blow(sim.cur);
+}
+
+/* Within a commit's time. Its first steps are short and its last are long, and all shall be hit. */
+static void soon(void (*fn)(void *, uint64_t), int node)
+{
+    at(fate, rnd_below(16u << rnd_below(11)), fn, NULL, (uint64_t)node);
+}
+
+/* ---- What happens to a node --------------------------------------------------------------- */
+
+static void kill_now(void *arg, uint64_t node)
+{
+    (void)arg;
+    if (!sim.healing && nodes[node].daemon != NULL) {
+        plan_down((int)node, false, rnd_between(10000, 700000));
+    }
+}
+
+static void stop_now(void *arg, uint64_t node)
+{
+    uint64_t us = rnd_between(300000, 2000000);
+
+    (void)arg;
+    if (sim.healing || nodes[node].daemon == NULL) {
+        return;
+    }
+    plan_stop_daemon((int)node, us);
+    if (chance(400)) {
+        at(fate, us - 1, kill_now, NULL, node); /* as its watchdog would */
+    }
+}
+
+static void drain_now(void *arg, uint64_t node)
+{
+    (void)arg;
+    plan_drain((int)node, rnd_between(500000, 2500000));
+}
+
+static void up_now(void *arg, uint64_t node)
+{
+    (void)arg;
+    node_up((int)node);
+}
+
+static void isolate_now(void *arg, uint64_t node)
+{
+    (void)arg;
+    if (!sim.healing) {
+        plan_partition((int)node, (int)node, rnd_between(50000, 2500000));
+    }
+}
+
+static void reset_now(void *arg, uint64_t node)
+{
+    (void)arg;
+    note("streams of %d are reset", (int)node + 1);
+    for (int other = 0; other < (int)sim.n; other++) {
+        if (other != (int)node) {
+            net_reset((int)node, other);
+        }
+    }
+}
+
+/* ---- The second blow ------------------------------------------------------------------------ */
+
+static void kill_client(struct proc *client)
+{
+    client->fuse = (unsigned)rnd_between(1, 8);
+}
+
+static void stop_client(struct proc *client)
+{
+    plan_stop_client(client, rnd_between(50000, 3000000));
+}
+
+static void reset_link(struct proc *client)
+{
+    soon(reset_now, client->node);
+}
+
+static void isolate(struct proc *client)
+{
+    soon(isolate_now, client->node);
+}
+
+static void kill_leader(struct proc *client)
+{
+    int leader = leader_now();
+
+    (void)client;
+    if (leader >= 0) {
+        soon(kill_now, leader);
+    }
+}
+
+static void restart_daemon(struct proc *client)
+{
+    soon(up_now, client->node);
+}
+
+static void follow_up(int node, enum moment moment)
+{
+    static blow_fn *const blows[] = {kill_client, stop_client, reset_link,    reset_link,
+                                     isolate,     kill_leader, restart_daemon};
+
+    if (chance(700)) {
+        lay(node, moment, 0, PICK(blows));
+    }
+}
+
+/* ---- The first blow ------------------------------------------------------------------------- */
+
+static const enum moment moments_alone[] = {AT_GUEST_LOCK, AT_GUEST_PROPOSE, AT_GUEST_PROPOSE};
+
+static void kill_daemon(struct proc *client)
+{
+    soon(kill_now, client->node);
+    follow_up(client->node, PICK(moments_alone));
+}
+
+/* Writing a transaction takes no time here, so the client waits for the blow. */
+static void kill_daemon_at_once(struct proc *client)
+{
+    at(fate, 0, kill_now, NULL, (uint64_t)client->node);
+    follow_up(client->node, PICK(moments_alone));
+    coro_sleep(rnd_between(20, chance(800) ? 1000 : 1000000));
+}
+
+static void drain_daemon(struct proc *client)
+{
+    soon(drain_now, client->node);
+    follow_up(client->node, AT_GUEST_PROPOSE);
+}
+
+/* Before it has read COMMIT, the client must propose. After that, it may only have to ask. */
+static void stop_daemon(struct proc *client)
+{
+    if (chance(500)) {
+        at(fate, 0, stop_now, NULL, (uint64_t)client->node);
+    } else {
+        soon(stop_now, client->node);
+    }
+    follow_up(client->node, AT_GUEST_PROPOSE);
+}
+
+static void hit_group(struct proc *client)
+{
+    static const enum moment moments[] = {AT_TAKE_OVER, AT_GUEST_LOCK, AT_GUEST_PROPOSE,
+                                          AT_PUBLISH};
+    unsigned how = (unsigned)rnd_below(100);
+
+    if (how < 40) { /* it has not proposed the last of them */
+        at(fate, 0, kill_now, NULL, (uint64_t)client->node);
+    } else {
+        soon(how < 85 ? kill_now : how < 93 ? stop_now : drain_now, client->node);
+    }
+    if (chance(400)) {
+        lay(client->node, PICK(moments), 0, kill_client);
+    } else {
+        follow_up(client->node, PICK(moments));
+    }
+}
+
+/* ---- The plan --------------------------------------------------------------------------------- */
+
+static void next_ambush(void *arg, uint64_t number)
+{
+    int node = (int)rnd_below(sim.n);
+    unsigned what = (unsigned)rnd_below(100);
+
+    (void)arg;
+    (void)number;
+    if (sim.healing) {
+        return;
+    }
+    /* Without a leader nobody commits, and the ambush would be in vain. */
+    if (leader_now() < 0 || nodes[node].daemon == NULL) {
+        at(fate, 100000, next_ambush, NULL, 0);
+        return;
+    }
+    if (what < 50) {
+        lay(node, AT_PENDING, (unsigned)rnd_below(8), hit_group);
+        clients_rush(node);
+    } else if (what < 62) {
+        lay(node, AT_GRANT, 0, kill_daemon_at_once);
+    } else if (what < 76) {
+        lay(node, AT_COMMIT, 0, kill_daemon);
+    } else if (what < 80) {
+        lay(node, AT_GRANT, 0, drain_daemon);
+    } else {
+        lay(node, AT_COMMIT, 0, stop_daemon);
+    }
+    at(fate, rnd_between(200000, 3000000), next_ambush, NULL, 0);
+}
+
+void ambush_start(void)
+{
+    fate = proc_new(-1, false);
+    at(fate, rnd_between(100000, 1000000), next_ambush, NULL, 0);
+}
