@@ -137,8 +137,8 @@ void plan_down(int i, bool power, uint64_t us)
     if (power) {
         count(power_lost);
         node_power_loss(i);
-        /* The applications may be back before the daemon. */
-        at(fate, rnd_between(1000, chance(600) ? us / 4 : us + 500000), clients_up, NULL, (uint64_t)i);
+        at(fate, rnd_between(1000, chance(600) ? us / 4 : us + 500000), clients_up, NULL,
+           (uint64_t)i); /* often before the daemon */
     } else {
         count(daemon_killed);
         node_kill(i);
