@@ -194,6 +194,7 @@ static int await_outcome(struct replicated *r)
     if (rc != FLO_OK || answer.type != MSG_RESULT) {
         /* Whoever finds a pending transaction commits it, also if no daemon has heard of it. */
         t->in_doubt = t->in_doubt || t->request != 0 || t->shares;
+        t->request = 0;
         return find_outcome(r, true);
     }
     outcome = (int)answer.result.code;
@@ -302,6 +303,9 @@ int commit_await(struct replicated *r)
         rc = await_outcome(r);
         fence_know_outcome(&r->fence);
         sqlite3_mutex_leave(r->mutex);
+        if (rc == FLO_OK && t->request == 0 && t->last_frame != 0) {
+            wait_until_here(r, t->asked_txid, 0); /* the cluster may know before this replica */
+        }
         t->outcome = t->last_frame != 0 ? count(r, sqlite_code(rc))
                      : rc == FLO_OK     ? SQLITE_OK
                                         : SQLITE_BUSY; /* what it has read may never have been */

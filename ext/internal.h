@@ -101,7 +101,7 @@ struct transaction
     /* commit.c */
     uint32_t last_frame;           /* 0: it has written nothing */
     uint64_t asked_txid, asked_id; /* its own; or then those of the transaction before it */
-    uint64_t request;              /* 0: the daemon could not be asked */
+    uint64_t request;              /* 0: the daemon was not asked, or is gone */
     int64_t until;                 /* client_now(): the answer is awaited */
     bool in_doubt;                 /* see core/commit_rules.h */
     bool awaited;                  /* PENDING is not answered yet */

@@ -358,9 +358,9 @@ static int late_outcome(const struct db *db, uint64_t txid, uint64_t commit_id)
 {
     int rc = db_outcome(db, txid, commit_id);
 
-    if (rc == FLO_UNKNOWN && txid > db->applied.txid &&
-        (db->lease == NULL || txid > db->lease->commit.unknown_txid)) {
-        return FLO_LOST;
+    if (txid > db->applied.txid) { /* "committed" would promise that it can be read here */
+        return rc == FLO_OK || (db->lease != NULL && txid <= db->lease->commit.unknown_txid)
+                   ? FLO_UNKNOWN : FLO_LOST;
     }
     return rc == FLO_NOTFOUND ? FLO_LOST : rc;
 }
