@@ -54,7 +54,7 @@ struct db_status
     uint32_t wal_frames;
     enum db_health health;
     const char *state; /* "good", "resync", "suspect", "pristine", "stuck" … */
-    uint32_t lock_waiters;   /* leader only */
+    uint32_t lock_waiters;   /* clients here; at the leader also other nodes */
     uint32_t lock_holder;    /* leader only: node id, 0 none */
     uint64_t lock_held_ms;   /* leader only */
     uint32_t lock_pid;       /* a client of this node that has the lock, 0 none */

@@ -49,7 +49,7 @@ static void fill_db(const struct db *db, struct db_status *d)
     d->wal_frames = db->wal_frames;
     d->health = db_health(db);
     d->state = db_state_name(db);
-    d->lock_waiters = db->lockq.n_waiters;
+    d->lock_waiters = db->lockq.n_waiters + lease_waiters(db);
     if (db->lockq.holder != 0) {
         d->lock_holder =
             client_links_member(db->node->client_links, db->lockq.holder_node);

@@ -533,6 +533,17 @@ uint32_t lease_stuck_pid(const struct db *db)
     return db->owner == DB_FOR_WRITER && db->lease->loan.stuck ? db->lease->loan.pid : 0;
 }
 
+uint32_t lease_waiters(const struct db *db)
+{
+    const struct lease *l = db->lease;
+    uint32_t n = 0;
+
+    for (const struct turn *t = l != NULL ? l->queue : NULL; t != NULL; t = t->next) {
+        n++;
+    }
+    return n - (n > 0 && l->state == LEASE_ASKING && l->ask.to == db->node->settings.id);
+}
+
 void leases_status(const struct node *n, struct buffer_status *s)
 {
     s->waiting = n->n_waiting;

@@ -79,6 +79,9 @@ bool lease_awaits_init(const struct db *db);
 uint32_t lease_writer_pid(const struct db *db);
 uint32_t lease_stuck_pid(const struct db *db);
 
+/* The turns that wait, less the one that stands for them in this node's own queue as the leader. */
+uint32_t lease_waiters(const struct db *db);
+
 void leases_status(const struct node *n, struct buffer_status *s);
 
 #endif

@@ -34,7 +34,9 @@ static void judge(struct lease *l, bool works)
     }
     if (renews) {
         lease_claim(l);
-    } else if (l->queue != NULL && now - w->worked_at >= most_ms) {
+    } else if (l->queue != NULL && l->lock.number != 0 && now - w->worked_at >= most_ms) {
+        log_warn("grant_revoked", "db=%s node=%u hint=%s", l->db->name, l->node->settings.id,
+                 log_quote("its client did nothing for max-transaction-ms while others waited"));
         loan_say_stuck(l);
         lease_give_back(l);
     }
