@@ -64,7 +64,8 @@ class TestPipeline(harness.ClusterTest):
             a, b = self.writers(2)
             n = 1 if end == "ROLLBACK" else 2
             commit = self.behind(a, b, f"INSERT INTO t VALUES ({n})")
-            self.stop(self.cluster.followers())
+            followers = self.cluster.followers()
+            self.stop(followers)
             commit()
             b.receive()
             self.assertEqual(b.one("SELECT max(n) FROM t"), n)
@@ -72,16 +73,15 @@ class TestPipeline(harness.ClusterTest):
             b.send("sql", "main", end, ())
             self.assertFalse(b.has_answer(0.1) or a.has_answer(0), "no majority has the row")
             self.assertEqual(self.rows(self.leader), None if n == 1 else "1")
-            self.go_on(self.cluster.followers())
+            self.go_on(followers)
             a.receive()
             b.receive()
             self.assertEqual(self.rows(self.leader), rows)
             self.cluster.wait_converged(self.database)
-            self.leader = self.cluster.leader()
 
     def assert_waits(self, second, sql):
-        commit = self.behind(self.writers(1)[0], second, sql)
         followers = self.cluster.followers()
+        commit = self.behind(self.writers(1)[0], second, sql)
         self.stop(followers)
         commit()
         self.assertFalse(second.has_answer(0.2))
