@@ -4,7 +4,7 @@
  * At most flotilla_buffer_size (PRAGMA; 1000) wait; one more is refused at once
  * with FLOTILLA_SQLITE_BUFFER_FULL, without having waited. Nobody waits longer
  * than the connection's flotilla_buffer_timeout (PRAGMA; 30 s), however long
- * its busy timeout is. The daemon has a limit of its own (daemon/clients/waiting.h).
+ * its busy timeout is. The daemon has a limit of its own (daemon/writers/turn.c).
  *
  * The limit and the counters are the process's, atomic, and need no lock. A
  * child of fork() waits for nothing when it begins, whatever its parent did. */
