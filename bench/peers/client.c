@@ -14,6 +14,8 @@
  *       their names
  *
  *   -e SO   flotilla.so         -s FULL|NORMAL   plain SQLite
+ *   -x      also one row is BEGIN IMMEDIATE, INSERT, COMMIT (driver sqlite)
+ *   -P      PRAGMA flotilla_pipeline = on
  *   -T MS   give a request up after so long, its outcome unknown
  *
  * Drivers: sqlite (also Flotilla), dqlite, demo (go-dqlite's), rqlite, and etcd
@@ -356,7 +358,7 @@ static int usage(void)
 {
     fprintf(stderr, "usage: client write|read|fill DRIVER [-p PROCS] "
                     "[-t SECONDS] [-b BYTES] [-r ROWS] [-n ROWS] [-f FIRST] "
-                    "[-l] [-e SO] [-s FULL|NORMAL] [-T MS] TARGET...\n"
+                    "[-l] [-x] [-P] [-e SO] [-s FULL|NORMAL] [-T MS] TARGET...\n"
                     "see the head of bench/peers/client.c\n");
     return 2;
 }
@@ -409,10 +411,12 @@ static bool option_take(int c)
     case 'l': settings.linearizable = true; break;
     case 'n': opt.rows = strtoull(optarg, NULL, 10); break;
     case 'p': opt.procs = (unsigned)strtoul(optarg, NULL, 10); break;
+    case 'P': settings.pipeline = true; break;
     case 'r': opt.rows_per_txn = (unsigned)strtoul(optarg, NULL, 10); break;
     case 's': settings.synchronous = optarg; break;
     case 't': opt.seconds = strtod(optarg, NULL); break;
     case 'T': settings.request_ms = (unsigned)strtoul(optarg, NULL, 10); break;
+    case 'x': settings.explicit = true; break;
     default: return false;
     }
     return true;
@@ -432,7 +436,7 @@ int main(int argc, char **argv)
     opt = (struct options){.verb = argv[1], .driver = driver_find(argv[2]),
                            .procs = 1, .bytes = 100, .rows_per_txn = 1,
                            .first = 1, .seconds = 1};
-    while ((c = getopt(argc - 2, argv + 2, "b:e:f:ln:p:r:s:t:T:")) != -1) {
+    while ((c = getopt(argc - 2, argv + 2, "b:e:f:ln:p:Pr:s:t:T:x")) != -1) {
         if (!option_take(c)) {
             return usage();
         }

@@ -46,6 +46,8 @@ struct settings
     const char *extension; /* -e: flotilla.so */
     const char *synchronous; /* -s */
     bool linearizable; /* -l */
+    bool explicit; /* -x */
+    bool pipeline; /* -P */
     unsigned request_ms; /* -T */
 };
 

@@ -98,6 +98,10 @@ static void *sqlite_open(const char *target)
     if (settings.synchronous != NULL || settings.linearizable) {
         require(sqlite3_exec(c->db, sql, NULL, NULL, NULL), c->db, sql);
     }
+    if (settings.pipeline) {
+        require(sqlite3_exec(c->db, "PRAGMA flotilla_pipeline = on", NULL, NULL, NULL), c->db,
+                "PRAGMA flotilla_pipeline");
+    }
     check_settings(c->db);
     c->begin = prepare(c->db, "BEGIN IMMEDIATE");
     c->insert = prepare(c->db, "INSERT INTO load(body) VALUES (?1)");
@@ -152,7 +156,7 @@ static enum outcome sqlite_write(void *connection, const struct row *rows,
                                  unsigned n)
 {
     struct connection *c = connection;
-    int rc = n == 1 ? write_row(c, rows) : write_rows(c, rows, n);
+    int rc = n == 1 && !settings.explicit ? write_row(c, rows) : write_rows(c, rows, n);
     enum outcome outcome;
 
     if (rc == SQLITE_OK) {

@@ -1,5 +1,6 @@
 """Flotilla: the same SQLite, with flotilla.so; three flotillad on this machine."""
 import os
+import pathlib
 import random
 import shutil
 import subprocess
@@ -14,20 +15,24 @@ START_TRIES = 20
 
 class Flotilla(Peer):
     name, label, driver = "flotilla", "Flotilla", "sqlite"
+    explicit = pipelines = True
     read_path = "PRAGMA flotilla_read = linearizable"
     form = ("the same statements as plain SQLite, through flotilla.so, in a process on the node "
             "that it is spread to")
 
     def __init__(self, tools, directory):
         super().__init__(tools, directory)
-        self.cli = tools.build / "cli" / "flotilla"
-        self.daemon = tools.build / "daemon" / "flotillad"
-        self.extension = tools.build / "ext" / "flotilla.so"
+        self.cli = self.build() / "cli" / "flotilla"
+        self.daemon = self.build() / "daemon" / "flotillad"
+        self.extension = self.build() / "ext" / "flotilla.so"
         self.cluster = self.dir / "cluster"
         self.env = {k: v for k, v in os.environ.items() if not k.startswith("FLOTILLA")}
         self.env["FLOTILLAD"] = str(self.daemon)
         self.base = 0
         self.starting = None  # a `cluster start` that waits until a node is ready
+
+    def build(self) -> pathlib.Path:
+        return pathlib.Path(self.tools.build)
 
     def missing(self):
         for f in (self.cli, self.daemon, self.extension):
@@ -151,3 +156,15 @@ class Flotilla(Peer):
             for pid in self.pids().values():
                 os.kill(pid, 9)
         self.network.close()
+
+
+class Beside(Flotilla):
+    """Another build's daemon, command and extension, with this build's client."""
+    name, label = "beside", "other build"
+    form = "as Flotilla"
+
+    def build(self) -> pathlib.Path:
+        return pathlib.Path(self.tools.options.beside).resolve()
+
+    def settings(self) -> str:
+        return f"defaults; {self.build()}"

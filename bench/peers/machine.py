@@ -13,7 +13,6 @@ import time
 import urllib.request
 
 MB = 1 << 20
-TICKS = os.sysconf("SC_CLK_TCK")
 CLONE_NEWNET = 0x40000000
 SIOCSIFFLAGS, IFF_UP, IFF_RUNNING = 0x8914, 0x1, 0x40
 PR_SET_PDEATHSIG = 1
@@ -182,8 +181,9 @@ def resident_bytes(pid):
 
 
 def cpu_s(pid):
-    fields = pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
+    """By the clock that clock_getcpuclockid(3) names: /proc counts in steps of 10 ms,
+    which is what an idle node takes in several seconds."""
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 # ---- What it is ------------------------------------------------------------------

@@ -16,6 +16,8 @@ class Peer:
     driver = ""  # of the client
     replicated = True
     many_rows = True  # has transactions of more than one row
+    explicit = False  # has BEGIN IMMEDIATE and COMMIT as calls of their own
+    pipelines = False  # takes PRAGMA flotilla_pipeline
     spreads = True  # clients can go to any node
     local_reads = True  # a node can answer from what it has
     read_path = ""  # how it reads what is certainly the newest; "" if it cannot

@@ -1,5 +1,6 @@
 """What was measured: for each row and peer, one measurement a round."""
 import figures
+from work import Row
 
 
 class Results:
@@ -28,13 +29,20 @@ class Results:
     def ratio(self, row, name, other):
         return figures.ratio(self.of(row, name), self.of(row, other))
 
+    def over(self, row: Row, name: str, key: str) -> float | None:
+        """A peer's ratio to its own value in another row."""
+        others = [m["value"] for m in self.measured.get((key, name), [])]
+        ratio: float | None = figures.ratio(self.of(row, name), others)
+        return ratio
+
     def total(self, row, name, figure):
         return sum(self.of(row, name, figure))
 
     def ranking(self, row):
-        """Names of the peers with the row's guarantee, the best first."""
+        """Names of the peers with the row's guarantee, the best first. Another build of
+        Flotilla does not compete."""
         medians = {p.name: self.median(row, p.name) for p in self.peers
-                   if row.guarantee(p) and self.of(row, p.name)}
+                   if row.guarantee(p) and self.of(row, p.name) and p.name != "beside"}
         return figures.rank(medians, row.more_is_better)
 
     def document(self):

@@ -11,6 +11,7 @@ SCHEMA = ("CREATE TABLE load(id INTEGER PRIMARY KEY, body TEXT)",
 class Sqlite(Peer):
     driver = "sqlite"
     replicated = False
+    explicit = True
     spreads = False
     recovers = False
     synchronous = ""

@@ -11,7 +11,8 @@ COLUMNS = 2
 WIDTH, BAR, GAP, TITLE = 560, 16, 5, 40
 LABEL, VALUE = 120, 100  # left and right of the bars
 COLOURS = {"flotilla": "#0b6e4f", "full": "#8a8a8a", "normal": "#c4c4c4", "dqlite": "#e07a1f",
-           "go-dqlite": "#f2b27a", "rqlite": "#3a6ea5", "etcd": "#8e5ea2"}
+           "go-dqlite": "#f2b27a", "rqlite": "#3a6ea5", "etcd": "#8e5ea2",
+           "beside": "#7fb8a4"}
 FONT = 'font-family="sans-serif" font-size="12"'
 
 

@@ -1,7 +1,10 @@
 """The results as text."""
 import math
+from collections.abc import Iterator
 
 import figures
+from results import Results
+from work import Row
 
 HEAD = f"{'':18}{'median [min..max]':>30}{'× FULL':>9}{'× Flotilla':>12}"
 LATENCY = f"{'p50 ms':>10}{'p99 ms':>9}{'refused':>9}{'unknown':>9}{'errors':>8}"
@@ -55,12 +58,21 @@ def verdict(results, row):
     return f"  first: {labels[ranking[0]]}{by}"
 
 
+def over_other_rows(results: Results, row: Row) -> Iterator[str]:
+    for key, what in row.over:
+        ratios = [(p.label, results.over(row, p.name, key)) for p in results.peers]
+        shown = [f"{label} {value:.2f}" for label, value in ratios if value is not None]
+        if shown:
+            yield f"  over {what}: {', '.join(shown)}"
+
+
 def block(results, row):
     timed = any(results.of(row, p.name, "p50_us") for p in results.peers)
     yield f"{row.title}, {row.unit}"
     yield (HEAD + (LATENCY if timed else "")).rstrip()
     for peer in results.peers:
         yield line(results, row, peer)
+    yield from over_other_rows(results, row)
     yield from filter(None, [verdict(results, row), f"  {row.note}" if row.note else ""])
     yield ""
 

@@ -5,8 +5,9 @@ JSON file and, as notes, into the table.
 """
 import dataclasses
 import time
+from collections.abc import Iterator
 
-from machine import Failed, MB
+from machine import Failed, MB, cpu_s
 from peer import BODY_KB, NODES
 
 ROW_BYTES = 100
@@ -29,6 +30,7 @@ class Row:
     digits: int = 0
     note: str = ""
     guarantee: object = staticmethod(lambda peer: peer.replicated)
+    over: tuple[tuple[str, str], ...] = ()  # rows that it is divided by: key, and in words
 
 
 class Work:
@@ -50,27 +52,29 @@ class Work:
                          (self.unknown, result["unknown"] * rows)):
             total[peer.name] = total.get(peer.name, 0) + n
 
-    def write(self, peer, nodes, clients, rows=1):
-        before = peer.network.sent_bytes()
+    def write(self, peer, nodes, clients, rows=1, flags=()):
+        before, cpu_before = peer.network.sent_bytes(), peer.cpu_s()
         result = self.client(peer, "write", "-p", clients, "-t", self.options.seconds, "-b",
-                             ROW_BYTES, "-r", rows, targets=[peer.target(n) for n in nodes])
+                             ROW_BYTES, "-r", rows, *flags,
+                             targets=[peer.target(n) for n in nodes])
         sent = peer.network.sent_bytes() - before
         self.account(peer, result, rows)
         if result["ops"] == 0:
             raise Failed(f"{peer.name} committed nothing: {result['first_error']}")
         result["wire_bytes_per_row"] = max(0, sent - result["traffic_bytes"]) / \
             result["acknowledged"]
+        result["cpu_us_per_row"] = (peer.cpu_s() - cpu_before) * 1e6 / result["acknowledged"]
         result["value"] = result["per_second"]
         return result
 
-    def on_leader(self, clients, rows=1):
-        return lambda peer: self.write(peer, [peer.wait_leader()], clients, rows)
+    def on_leader(self, clients, rows=1, flags=()):
+        return lambda peer: self.write(peer, [peer.wait_leader()], clients, rows, flags)
 
-    def spread(self, clients):
+    def spread(self, clients, flags=()):
         """Process i goes to the i-th node, the leader last: one client is on a
         follower."""
         def measure(peer):
-            return self.write(peer, [*peer.followers(), peer.leader()], clients)
+            return self.write(peer, [*peer.followers(), peer.leader()], clients, flags=flags)
         return measure
 
     # -- reads
@@ -177,11 +181,13 @@ class Work:
         return {"value": peer.resident_bytes() / MB}
 
     def idle_cpu(self, peers):
-        """All at once, as all are there: % of a core for the three nodes."""
-        begin, before = time.monotonic(), {p.name: p.cpu_s() for p in peers}
-        time.sleep(self.options.idle_seconds)
+        """All at once, as all are there: for each peer, % of a core of each node."""
+        pids = {p.name: p.pids().values() for p in peers}
+        begin, before = time.monotonic(), {n: cpu_s(n) for each in pids.values() for n in each}
+        time.sleep(self.options.idle_seconds / self.options.rounds)
         passed = time.monotonic() - begin
-        return {p.name: {"value": (p.cpu_s() - before[p.name]) / passed * 100} for p in peers}
+        return {name: [(cpu_s(n) - before[n]) / passed * 100 for n in each]
+                for name, each in pids.items() if each}
 
     # -- is it right?
 
@@ -216,6 +222,21 @@ def commit_rows(work):
               True, lambda p: p.many_rows, work.on_leader(4, MANY))
 
 
+def explicit_rows(work: Work) -> Iterator[Row]:
+    """BEGIN IMMEDIATE, one INSERT, COMMIT: as it is by default, and pipelined."""
+    for key, flags, applies in (("explicit", ["-x"], lambda p: p.explicit),
+                                ("pipelined", ["-x", "-P"], lambda p: p.pipelines)):
+        title = f"{key} transactions per second"
+        one = (f"{key} 1", "1 client")
+        yield Row(f"{key} 1", f"{title}, 1 client on the leader", "/s", True, applies,
+                  work.on_leader(1, flags=flags), over=(("leader 1", "single statements"),))
+        yield Row(f"{key} 16", f"{title}, 16 clients on the leader", "/s", True, applies,
+                  work.on_leader(16, flags=flags), over=(("leader 16", "single statements"), one))
+        yield Row(f"{key} spread 16", f"{title}, 16 clients over all nodes", "/s", True,
+                  lambda p, applies=applies: applies(p) and p.spreads, work.spread(16, flags),
+                  over=(("spread 16", "single statements"), one))
+
+
 def read_rows(work):
     for n in (1, 16):
         yield Row(f"local {n}", f"point reads per second, {clients(n)}, local", "/s", True,
@@ -239,6 +260,11 @@ def failover_row(work):
 def derived_rows():
     """Of what other rows have measured: (row, of which row, of which of its
     figures)."""
+    for key, title in (("p50", "median"), ("p99", "99th percentile")):
+        yield Row(key, f"{title} of a commit, 1 client on the leader", "µs", False,
+                  lambda p: True, None), "leader 1", f"{key}_us"
+    yield Row("cpu", "CPU of three nodes per commit, 1 client on the leader", "µs", False,
+              replicated, None), "leader 1", "cpu_us_per_row"
     yield Row("wire 1", "bytes between the nodes per committed 100-byte row, 1 a transaction",
               "B", False, replicated, None), "leader 1", "wire_bytes_per_row"
     yield Row(f"wire {MANY}", f"bytes between the nodes per committed 100-byte row, {MANY} a "
@@ -262,3 +288,5 @@ def cost_rows():
     yield Row("resident", "resident memory after this, of the node with the most", "MB", False,
               replicated, None, digits=1)
     yield Row("idle", "CPU of three idle nodes", "% of a core", False, replicated, None, digits=2)
+    yield Row("idle node", "CPU of the busiest idle node", "% of a core", False, replicated, None,
+              digits=2)

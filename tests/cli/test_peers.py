@@ -242,6 +242,21 @@ class TestRun(unittest.TestCase):
         self.assertGreater(rows["failover"]["flotilla"][0]["value"], 50)
         self.assertEqual(document["failures"], [])
 
+    # Another build is measured in the same rounds and not ranked; explicit transactions
+    # are compared with single statements.
+    def test_beside(self):
+        with tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp")) as d:
+            p = self.run_it(d, "--quick", "--only", "flotilla,full", "--beside", BUILD, "--rows",
+                            "leader 1,explicit 1,pipelined spread", "--json", f"{d}/json")
+            self.assertEqual(p.returncode, 0, p.stdout + p.stderr)
+            rows = {r["key"]: r for r in json.loads(pathlib.Path(d, "json").read_text())["rows"]}
+        self.assertRegex(p.stdout, r"over single statements: plain FULL .*, other build \d")
+        self.assertEqual(sorted(rows["p99"]["peers"]), ["beside", "flotilla", "full"])
+        for key in ("pipelined spread 16", "cpu", "idle node"):
+            self.assertEqual(sorted(rows[key]["peers"]), ["beside", "flotilla"])
+            self.assertEqual(rows[key]["ranking"], ["flotilla"])
+            self.assertGreater(rows[key]["peers"]["beside"][0]["value"], 0)
+
     # A peer that is not installed is skipped and said to be; nothing is
     # installed for it.
     def test_skipped(self):
