@@ -10,7 +10,7 @@
  * before a snapshot or in another process: the worker writes again what the disk may have
  * lost, before anything else; what it cannot read any more comes by a resync. A reader or a
  * writer is in the way of a restart: tried again after CHECKPOINT_RETRY_MS or
- * when the WAL grew by an eighth. Under writers that leave no pause there are
+ * when the WAL has grown (retry_frames). Under writers that leave no pause there are
  * always new frames when a checkpoint ends; so from CHECKPOINT_FRAMES_URGENT on
  * the worker checkpoints the rest itself, while nothing else can append, and
  * restarts the WAL in the same job; when readers are in the way it insists a
@@ -90,12 +90,23 @@ static void notes_prune(struct upkeep *u, uint64_t at)
     }
 }
 
+/* At how many frames the next attempt is made. Under steady writes none succeeds until it is
+ * urgent, and the syncs of each hold up the commits that need the disk at that moment. */
+static uint32_t retry_frames(uint32_t frames)
+{
+    uint32_t next = frames + CHECKPOINT_FRAMES;
+
+    if (frames >= CHECKPOINT_FRAMES_URGENT) {
+        return frames + frames / 8;
+    }
+    return next < CHECKPOINT_FRAMES_URGENT ? next : CHECKPOINT_FRAMES_URGENT;
+}
+
 static void note_retry(struct db *db, bool restart_due)
 {
     struct upkeep *u = db->node->upkeep;
     struct upkeep_wal_note **link = note_find(u, db->name);
     struct upkeep_wal_note *note = *link;
-    uint32_t more = db->wal_frames / 8;
 
     if (note == NULL) {
         note = calloc(1, sizeof *note);
@@ -105,9 +116,7 @@ static void note_retry(struct db *db, bool restart_due)
         snprintf(note->name, sizeof note->name, "%s", db->name);
         *link = note;
     }
-    note->frames = db->wal_frames + (more > CHECKPOINT_RETRY_FRAMES
-                                         ? more
-                                         : CHECKPOINT_RETRY_FRAMES);
+    note->frames = retry_frames(db->wal_frames);
     note->until = now(db->node) + CHECKPOINT_RETRY_MS;
     note->restart_due = restart_due;
 }

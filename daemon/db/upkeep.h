@@ -18,7 +18,6 @@ struct upkeep_wal_note;
 #define CHECKPOINT_FRAMES 1000 /* SQLite's own default */
 /* The WAL is this long: the replica's worker itself finishes the checkpoint. */
 #define CHECKPOINT_FRAMES_URGENT (4 * CHECKPOINT_FRAMES)
-#define CHECKPOINT_RETRY_FRAMES 100
 #define CHECKPOINT_RETRY_MS 1000
 #define DISK_CHECK_MS 1000
 #define DISK_CHECK_NEAR_MS 100 /* below four times min_free */
