@@ -32,6 +32,9 @@
 #include "daemon/members/identity.h"
 
 #define TICK_MS 20
+#define IDLE_AFTER_MS 1000
+#define IDLE_TICK_MS 125 /* at most; ordinarily raft's tick comes sooner */
+#define IDLE_HEARTBEATS 5 /* in an election timeout, at least */
 #define SQL_QUEUE_MAX 64
 #define SQL_BODY_MAX (4u << 20)
 
@@ -45,7 +48,6 @@ static void finished(struct worker *w)
     uv_close((uv_handle_t *)&n->tick, NULL);
     upkeep_close(n->upkeep);
     scrub_close(n->scrub);
-    home_close(n->home);
     credentials_close(n->credentials);
     uv_close((uv_handle_t *)&n->sigterm, NULL);
     uv_close((uv_handle_t *)&n->sigint, NULL);
@@ -145,7 +147,72 @@ static void reload(uv_signal_t *handle, int signum)
     }
 }
 
-/* ---- Starting ----------------------------------------------------------------------------- */
+/* ---- The tick ----------------------------------------------------------------------------- */
+
+/* Waking up is most of what an idle node costs. So a node on which nothing has been under way
+ * for IDLE_AFTER_MS lets raft tick half as often, and ticks together with it. Whether it is busy
+ * again is checked each time before the loop waits. Work that is_busy does not know of is still
+ * done, at the slower pace. */
+
+static bool db_is_busy(const struct db *db)
+{
+    return db->state != DB_IS_GOOD || !position_equal(db->applied, db->fsm) ||
+           db->lockq.holder != 0 || db->lockq.n_waiters > 0 || db->n_views > 0 ||
+           db->seed != NULL || db->log_reset != NULL || db->displaced;
+}
+
+static bool is_busy(struct node *n)
+{
+    bool busy = !n->view.ready || raft_last_index(&n->raft) != n->busy_index ||
+                raft_last_applied(&n->raft) != n->busy_index || n->proposals != NULL ||
+                n->drops != NULL || n->parcels->list != NULL ||
+                n->peers->n_requests > 0 || n->client_links->n > 0 || n->membership->active ||
+                n->new_files->take != NULL || n->drain->phase != DRAIN_OFF ||
+                n->upkeep->snapshot_waiting || n->upkeep->disk_low;
+
+    for (const struct txn *t = n->txns; t != NULL && !busy; t = t->next) {
+        busy = t->state != TXN_IDLE;
+    }
+    for (unsigned i = 0; i < n->peers->n && !busy; i++) {
+        const struct peer *peer = &n->peers->list[i];
+
+        busy = !peer->gone && (peer->link == NULL || peer->lame_duck);
+    }
+    for (const struct db *db = n->dbs; db != NULL && !busy; db = db->next) {
+        busy = db_is_busy(db);
+    }
+    return busy;
+}
+
+static void tick(uv_timer_t *timer);
+
+/* An idle node still ticks twice in the time that node_look_for_stall takes for a stall. */
+static void set_pace(struct node *n)
+{
+    const struct settings *s = &n->settings;
+    uint64_t now = uv_now(n->loop), quarter_ms = s->election_ms / 4, ms = TICK_MS;
+
+    if (is_busy(n)) {
+        n->busy_at = now;
+        n->busy_index = raft_last_index(&n->raft);
+    }
+    n->idle = now - n->busy_at >= IDLE_AFTER_MS && quarter_ms > TICK_MS;
+    if (n->idle) {
+        ms = quarter_ms < IDLE_TICK_MS ? quarter_ms : IDLE_TICK_MS;
+    }
+    uv_timer_start(&n->tick, tick, ms, ms);
+    backend_slow_down(n->backend,
+                      n->idle && 2 * s->heartbeat_ms * IDLE_HEARTBEATS <= s->election_ms);
+}
+
+static void raft_ticked(void *data)
+{
+    struct node *n = data;
+
+    if (n->idle) {
+        uv_timer_start(&n->tick, tick, 0, TICK_MS);
+    }
+}
 
 static void tick(uv_timer_t *timer)
 {
@@ -156,6 +223,7 @@ static void tick(uv_timer_t *timer)
         close_rest(n);
         return;
     }
+    set_pace(n);
     node_look_for_stall(n);
     node_is_alive(n);
     for (struct db *db = n->dbs; db != NULL; db = next) {
@@ -166,6 +234,8 @@ static void tick(uv_timer_t *timer)
             db_retry(db);
         }
     }
+    peers_tick(n->peers);
+    home_tick(n->home);
     db_remove_unknown(n);
     drops_tick(n);
     leader_tick(n->leader);
@@ -189,6 +259,8 @@ static void tick(uv_timer_t *timer)
     drain_tick(n);
     samples_tick(n);
 }
+
+/* ---- Starting ----------------------------------------------------------------------------- */
 
 static void raft_moved(void *data)
 {
@@ -228,9 +300,12 @@ static void before_snapshot(void *data)
 
 static void before_waiting(void *data)
 {
-    const struct node *n = data;
+    struct node *n = data;
 
     store_write(&n->backend->store);
+    if (n->idle && is_busy(n)) {
+        set_pace(n);
+    }
 }
 
 static void heard_of(void *data, uint32_t id, const char *address)
@@ -443,7 +518,8 @@ static int start_raft(struct node *n)
     if (raft_init(&n->raft, io, &n->fsm, s->id, label) != 0) {
         return fail(n, "raft", raft_errmsg(&n->raft));
     }
-    n->raft.data = n;
+    n->raft.data = n->backend->data = n;
+    n->backend->ticked = raft_ticked;
     raft_guard_configure(n->guard, s->election_ms);
     if (raft_start(&n->raft) != 0) {
         return fail(n, "raft", raft_errmsg(&n->raft));
@@ -479,7 +555,7 @@ static void start_signals(struct node *n)
     uv_signal_start(&n->sighup, reload, SIGHUP);
     uv_timer_init(n->loop, &n->tick);
     n->tick.data = n;
-    uv_timer_start(&n->tick, tick, TICK_MS, TICK_MS);
+    uv_timer_start(&n->tick, tick, 0, TICK_MS);
     node_is_alive(n);
 }
 

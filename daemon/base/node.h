@@ -161,6 +161,9 @@ struct node
     struct http *http;
 
     uv_timer_t tick;
+    uint64_t busy_at;    /* uv_now() when something was last under way */
+    uint64_t busy_index; /* raft's last one then */
+    bool idle;           /* that is a while ago: it ticks and reports less often */
     uv_signal_t sigterm, sigint, sighup;
     bool finished;
 };

@@ -8,7 +8,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 
-#define LOOK_MS 250
+#define LOOK_MS 500
 
 /* The lock file is the one that this process has locked, and raft's files are there. */
 static void look(uv_work_t *work)
@@ -42,11 +42,12 @@ static void looked(uv_work_t *work, int status)
     }
 }
 
-static void on_timer(uv_timer_t *timer)
+void home_tick(struct home *h)
 {
-    struct home *h = timer->data;
+    uint64_t now = uv_now(h->node->loop);
 
-    if (!h->looking) {
+    if (!h->looking && now >= h->look_at) {
+        h->look_at = now + LOOK_MS;
         h->look.data = h;
         h->looking = uv_queue_work(h->node->loop, &h->look, look, looked) == 0;
     }
@@ -54,15 +55,5 @@ static void on_timer(uv_timer_t *timer)
 
 void home_start(struct home *h, struct node *n)
 {
-    *h = (struct home){.node = n};
-    uv_timer_init(n->loop, &h->timer);
-    h->timer.data = h;
-    uv_timer_start(&h->timer, on_timer, LOOK_MS, LOOK_MS);
-}
-
-void home_close(struct home *h)
-{
-    if (h->node != NULL) {
-        uv_close((uv_handle_t *)&h->timer, NULL);
-    }
+    *h = (struct home){.node = n, .look_at = uv_now(n->loop) + LOOK_MS};
 }

@@ -12,13 +12,13 @@ struct node;
 struct home
 {
     struct node *node;
-    uv_timer_t timer;
+    uint64_t look_at; /* uv_now() */
     uv_work_t look; /* on a thread of libuv's: the file system may hang */
     bool looking;
     const char *missing; /* the look's: NULL, all is there */
 };
 
 void home_start(struct home *h, struct node *n);
-void home_close(struct home *h);
+void home_tick(struct home *h);
 
 #endif

@@ -1,6 +1,6 @@
 /* The peer links; see peers.h.
  *
- *  - timer: connect what is missing, close what is silent, report to all
+ *  - tick: connect what is missing, close what is silent, report to all
  *  - a link is made by the transport (which trusts it) and handed to link.c
  *  - answers are told from requests by their number: numbers of this node's
  *    requests are odd for the smaller id of the two, even for the larger, so
@@ -249,6 +249,7 @@ static void report_to(struct peers *p, struct peer *only)
 
 void peers_announce(struct peers *p)
 {
+    p->announced_at = now(p);
     report_to(p, NULL);
 }
 
@@ -489,11 +490,15 @@ void peers_renew(struct peers *p)
     }
 }
 
-static void tick(uv_timer_t *timer)
+void peers_tick(struct peers *p)
 {
-    struct peers *p = timer->data;
-    bool alone = is_alone(p);
+    bool alone;
 
+    if (now(p) < p->tick_at) {
+        return;
+    }
+    p->tick_at = now(p) + PEER_TICK_MS;
+    alone = is_alone(p);
     for (unsigned i = 0; i < p->n; i++) {
         struct peer *peer = &p->list[i];
         if (peer->link != NULL) {
@@ -506,7 +511,9 @@ static void tick(uv_timer_t *timer)
             connect_to(p, peer);
         }
     }
-    peers_announce(p);
+    if (!p->node->idle || now(p) - p->announced_at >= PEER_IDLE_MS) {
+        peers_announce(p);
+    }
     renew_one(p);
 }
 
@@ -598,9 +605,6 @@ void peers_start(struct peers *p, struct node *n)
     p->node = n;
     p->alone_since = uv_now(n->loop);
     peers_sync(p);
-    uv_timer_init(n->loop, &p->timer);
-    p->timer.data = p;
-    uv_timer_start(&p->timer, tick, 0, PEER_TICK_MS);
 }
 
 void peers_close(struct peers *p)
@@ -609,7 +613,6 @@ void peers_close(struct peers *p)
         return;
     }
     p->closing = true;
-    uv_close((uv_handle_t *)&p->timer, NULL);
     for (unsigned i = 0; i < p->n; i++) {
         if (p->list[i].link != NULL) {
             link_close(p->list[i].link, FLO_SHUTDOWN);

@@ -21,6 +21,7 @@
 #include "daemon/raft/transport.h"
 
 #define PEER_TICK_MS 100
+#define PEER_IDLE_MS 500 /* between the reports of an idle node */
 #define PEER_SILENCE_MS 3000
 #define PEER_RETRY_MS 100
 #define PEER_REFUSED_MS 5000 /* refused for what it is: ask less often */
@@ -93,11 +94,12 @@ struct peers
     unsigned n_requests;
     uint64_t next_number;
     uint64_t alone_since; /* uv_now() when the last link went */
-    uv_timer_t timer;
+    uint64_t tick_at, announced_at; /* uv_now() */
     bool closing;
 };
 
 void peers_start(struct peers *p, struct node *n);
+void peers_tick(struct peers *p);
 void peers_close(struct peers *p);
 
 /* The members or their addresses changed (members.h). */

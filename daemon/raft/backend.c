@@ -8,6 +8,45 @@
 #include "core/error.h"
 #include "daemon/raft/fatal.h"
 
+/* ---- Ticks ----------------------------------------------------------------------------- */
+
+static void on_tick(uv_timer_t *timer);
+
+static void tick_now(struct backend *b, unsigned later_ms)
+{
+    unsigned ms = b->slow ? 2 * b->tick_ms : b->tick_ms;
+
+    b->ticked_at = uv_now(b->ticker.loop);
+    uv_timer_start(&b->ticker, on_tick, ms + later_ms, 0);
+    b->tick(&b->io);
+    if (b->ticked != NULL) {
+        b->ticked(b->data);
+    }
+}
+
+static void on_tick(uv_timer_t *timer)
+{
+    tick_now(timer->data, 0);
+}
+
+/* A slow follower ticks when a heartbeat has woken it, so that it need not wake again for that.
+ * If the next one does not come, it goes on by itself, phase_ms later: followers that ticked at
+ * the same moments would often split the votes. */
+static void on_heartbeat(uv_timer_t *timer)
+{
+    struct backend *b = timer->data;
+
+    tick_now(b, b->phase_ms);
+}
+
+void backend_slow_down(struct backend *b, bool slow)
+{
+    if (b->slow && !slow) {
+        uv_timer_start(&b->ticker, on_tick, b->phase_ms, 0);
+    }
+    b->slow = slow;
+}
+
 /* ---- Messages -------------------------------------------------------------------------- */
 
 struct held
@@ -63,6 +102,10 @@ static void received(void *data, struct raft_message *m)
 {
     struct backend *b = data;
 
+    if (b->slow && m->type == RAFT_APPEND_ENTRIES &&
+        uv_now(b->ticker.loop) - b->ticked_at >= b->tick_ms / 2) {
+        uv_timer_start(&b->ticker, on_heartbeat, 0, 0);
+    }
     b->recv(&b->io, m);
 }
 
@@ -127,13 +170,6 @@ static int io_snapshot_get(struct raft_io *io, struct raft_io_snapshot_get *req,
 
 /* ---- The clock -------------------------------------------------------------------------------- */
 
-static void on_tick(uv_timer_t *timer)
-{
-    struct backend *b = timer->data;
-
-    b->tick(&b->io);
-}
-
 static raft_time io_time(struct raft_io *io)
 {
     return uv_now(((struct backend *)io->impl)->store.loop);
@@ -166,8 +202,10 @@ static int io_start(struct raft_io *io, unsigned ms, raft_io_tick_cb tick, raft_
 
     b->tick = tick;
     b->recv = recv;
+    b->tick_ms = ms;
+    b->phase_ms = (unsigned)io_random(io, (int)ms / 10, (int)ms);
     streams_start(&b->streams);
-    uv_timer_start(&b->ticker, on_tick, ms, ms);
+    uv_timer_start(&b->ticker, on_tick, ms, 0);
     return 0;
 }
 
@@ -199,6 +237,7 @@ static void io_close(struct raft_io *io, raft_io_close_cb cb)
     struct backend *b = io->impl;
 
     b->closed = cb;
+    b->slow = false; /* nothing starts the ticker again */
     b->n_open = 3;
     while (b->held != NULL) {
         struct held *h = take_held(b);

@@ -20,6 +20,12 @@ struct backend
     struct streams streams;
     struct journal_content content; /* until raft has loaded it */
     uv_timer_t ticker;
+    unsigned tick_ms;           /* as raft asked for */
+    bool slow;                  /* see backend_slow_down */
+    unsigned phase_ms;          /* random, less than tick_ms; see on_heartbeat */
+    uint64_t ticked_at;         /* uv_now() */
+    void (*ticked)(void *data); /* the user's to set, or NULL: after each of raft's ticks */
+    void *data;
     struct held *held, **last_held; /* owned: messages that wait for a vote */
     raft_io_tick_cb tick;
     raft_io_recv_cb recv;
@@ -31,5 +37,9 @@ struct backend
  * error, with b->store.journal.errmsg. */
 int backend_open(struct backend *b, uv_loop_t *loop, const char *dir, struct transport *t,
                  const struct raft_configuration *first, format1_covers covers);
+
+/* While slow, raft ticks half as often, so a leader sends half as many heartbeats. When that
+ * ends, the next tick comes within tick_ms. */
+void backend_slow_down(struct backend *b, bool slow);
 
 #endif

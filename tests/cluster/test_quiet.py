@@ -2,6 +2,8 @@
 """A state that lasts is an event when it begins and when it ends, and not all the time."""
 import collections
 import contextlib
+import os
+import pathlib
 import re
 import signal
 import sqlite3
@@ -60,6 +62,47 @@ class TestQuiet(harness.ClusterTest):
         node.kill(signal.SIGTERM)  # or wait a minute at most
         node.start()
         self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestIdle(harness.ClusterTest):
+    """With the default timeouts."""
+
+    def wake_ups(self, node):
+        """Of its loop, per second."""
+        def count():
+            status = pathlib.Path(f"/proc/{node.pid()}/status").read_text()
+            return int(re.search(r"^voluntary_ctxt_switches:\s*(\d+)", status, re.M)[1])
+
+        before, start = count(), time.monotonic()
+        time.sleep(0.5)
+        return (count() - before) / (time.monotonic() - start)
+
+    def wait_idle(self):
+        """A busy node's tick alone wakes it 50 times a second."""
+        for node in self.cluster:
+            wait_for(f"node {node.id} to be idle", lambda n=node: self.wake_ups(n) < 45, 20)
+
+    def test_an_idle_node_ticks_promptly_again_when_a_transaction_begins(self):
+        c = self.client(1)
+        c.sql("CREATE TABLE t(x)")
+        self.wait_idle()
+        c.sql("BEGIN IMMEDIATE")
+        wait_for("the short tick", lambda: self.wake_ups(self.cluster[1]) > 55)
+        c.sql("COMMIT")
+
+    def test_an_idle_leader_that_hangs_or_dies_is_replaced(self):
+        self.client(1).sql("CREATE TABLE t(x)")
+        for sig in signal.SIGSTOP, signal.SIGKILL:
+            self.wait_idle()
+            leader, c = self.cluster.leader(), self.client(self.cluster.followers()[0])
+            pid, start = leader.pid(), time.monotonic()
+            os.kill(pid, sig)
+            try:
+                c.sql("INSERT INTO t VALUES (1)")
+                harness.figure(f"a write {time.monotonic() - start:.2f} s after {sig.name}")
+            finally:
+                if sig == signal.SIGSTOP:
+                    os.kill(pid, signal.SIGCONT)
 
 
 if __name__ == "__main__":
