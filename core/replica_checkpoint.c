@@ -8,10 +8,10 @@
  *
  * A sync that failed is not simply tried again: Linux may have marked the pages clean
  * that it could not write, and would say yes. The same if it was sync_file_range that
- * failed (core/write_throttle.h). So the position file notes it, for whoever opens the replica next,
- * too. The owner then writes frames and position file once more, and has all frames copied
- * into the database file again. What is in no frame any more was synced before the WAL was
- * started over. */
+ * failed (core/write_throttle.h). So the position file notes it, for whoever opens the replica
+ * next, too. The owner then writes frames and position file once more, and has all frames copied
+ * into the database file again. What is in no frame any more was synced before the WAL was started
+ * over. */
 #include <string.h>
 
 #include "core/buf.h"

@@ -316,7 +316,7 @@ static int open_fence(struct replica *r)
     return rc == FLO_OK ? FLO_OK : fence_error(r, rc);
 }
 
-/* To write behind the last commit. What clients have left there stays until they know what
+/* To write behind the last commit. Pending transactions stay there until their clients know what
  * has become of it: without a daemon they see to that themselves. */
 static int take_settled(struct fence *f)
 {

@@ -194,7 +194,8 @@ int replica_find_pending(struct replica *r, struct replica_pending *found)
 
     found->batch.txid = r->position.txid + 1;
     found->batch.n = 0;
-    while (rc == SQLITE_OK && (rc = wal_chain_next(wal, ++frame, &chain, buf, header)) == SQLITE_OK) {
+    while (rc == SQLITE_OK &&
+           (rc = wal_chain_next(wal, ++frame, &chain, buf, header)) == SQLITE_OK) {
         wal_decode_frame(buf, &f);
         if (f.pgno == 0 || memcmp(f.cksum, chain.cksum, sizeof f.cksum) != 0 ||
             (f.commit != 0 && !replica_note_pending(found, frame, &f))) {

@@ -12,7 +12,8 @@ int wal_chain_read(sqlite3_file *wal, uint32_t page_size, uint32_t frame, struct
     struct wal_frame f;
     int rc = wal->pMethods->xRead(wal, raw, sizeof raw, 0);
 
-    if (rc == SQLITE_OK && (wal_decode_header(raw, chain) != FLO_OK || chain->page_size != page_size)) {
+    if (rc == SQLITE_OK &&
+        (wal_decode_header(raw, chain) != FLO_OK || chain->page_size != page_size)) {
         rc = SQLITE_IOERR_SHORT_READ;
     }
     if (rc == SQLITE_OK && frame > 0) {

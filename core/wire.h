@@ -90,7 +90,7 @@ struct wire_blob
  * the leader's number for it, with which it can be claimed (PEER_LOCK). */
 #define WIRE_GRANT(F) F(u64, grant) F(u64, txid) F(u64, held)
 
-/* Stop waiting for the LOCK with this request number; or end a large COMMIT or LEFT, which is
+/* Stop waiting for the LOCK with this request number; or end a large COMMIT or PENDING, which is
  * answered with FLO_BUSY if it is not proposed yet. No answer of its own:
  * the LOCK is answered with FLO_BUSY, or with the GRANT that was under way,
  * which the client then releases. */
@@ -115,7 +115,7 @@ struct wire_blob
 #define WIRE_SHARES 1
 #define WIRE_LOCKS_NEW 2
 
-/* Under a shared grant, transaction txid was left to be committed (core/replica.h), and the
+/* Under a shared grant, transaction txid is pending (core/commit_rules.h), and the
  * fence was unlocked. last_frame 0: nothing was written, but what others wrote was read, up to
  * txid. Answer: RESULT when that is decided, and published here. */
 #define WIRE_PENDING(F) \

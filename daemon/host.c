@@ -157,22 +157,20 @@ static void reload(uv_signal_t *handle, int signum)
 static bool db_is_busy(const struct db *db)
 {
     return db->state != DB_IS_GOOD || !position_equal(db->applied, db->fsm) ||
-           db->lockq.holder != 0 || db->lockq.n_waiters > 0 || db->n_views > 0 ||
-           db->seed != NULL || db->log_reset != NULL || db->displaced;
+           db->lockq.holder != 0 || db->lockq.n_waiters > 0 || db->n_readers > 0 ||
+           db->seed != NULL || db->displaced;
 }
 
 static bool is_busy(struct node *n)
 {
     bool busy = !n->view.ready || raft_last_index(&n->raft) != n->busy_index ||
                 raft_last_applied(&n->raft) != n->busy_index || n->proposals != NULL ||
-                n->drops != NULL || n->parcels->list != NULL ||
+                n->n_waiting > 0 || leases_in_use(n) || n->drops != NULL ||
+                n->parcels->list != NULL ||
                 n->peers->n_requests > 0 || n->client_links->n > 0 || n->membership->active ||
                 n->new_files->take != NULL || n->drain->phase != DRAIN_OFF ||
                 n->upkeep->snapshot_waiting || n->upkeep->disk_low;
 
-    for (const struct txn *t = n->txns; t != NULL && !busy; t = t->next) {
-        busy = t->state != TXN_IDLE;
-    }
     for (unsigned i = 0; i < n->peers->n && !busy; i++) {
         const struct peer *peer = &n->peers->list[i];
 

@@ -1,4 +1,5 @@
-/* The client's side of a commit (core/commit_rules.h): it asks its daemon, and waits for the answer.
+/* The client's side of a commit (core/commit_rules.h): it asks its daemon, and waits for the
+ * answer.
  *
  *  - a held transaction: COMMIT, from the write of its commit frame (walfile.c)
  *  - a pending one: PENDING, when SQLite lets go of the write lock (group_commit.c)

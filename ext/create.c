@@ -46,7 +46,7 @@
 
 /* On the heap. */
 int create_open_file(const char *path, int flags, int *out_flags,
-                    sqlite3_file **out)
+                     sqlite3_file **out)
 {
     sqlite3_file *f = sqlite3_malloc64(vfs_file_size());
     int rc = f != NULL ? vfs_open_real(path, f, flags, out_flags) : SQLITE_NOMEM;
@@ -80,7 +80,7 @@ bool create_has_content(const char *path)
 }
 
 int create_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
-               bool *absent)
+                bool *absent)
 {
     static const char nothing[] = "/dev/null\0"; /* a name ends with two */
 

@@ -122,7 +122,8 @@ static int make_frames(struct replicated *r, struct chain *c, uint32_t pgno, uin
 {
     size_t size = r->txn.page_size, step = WAL_FRAME_HEADER + size;
     uint8_t *pages = buf + RUN_BYTES / size * step;
-    int rc = create_pages_read(&r->create->pages, pages, (int)(n * size), (sqlite3_int64)(pgno - 1) * (int64_t)size);
+    int rc = create_pages_read(&r->create->pages, pages, (int)(n * size),
+                               (sqlite3_int64)(pgno - 1) * (int64_t)size);
 
     if (pgno == 1) {
         pages[VERSIONS_AT] = pages[VERSIONS_AT + 1] = 2;

@@ -109,7 +109,8 @@ int failover_open(struct replicated *r, struct failover *s, bool has_fence, int6
 
     failover_close(s);
     inside = true;
-    return opened(r, s, (has_fence ? replica_open_away : replica_open)(&s->replica, r->dir, r->db, ms));
+    return opened(r, s,
+                  (has_fence ? replica_open_away : replica_open)(&s->replica, r->dir, r->db, ms));
 }
 
 int failover_open_beside(struct replicated *r, struct failover *s)
@@ -120,7 +121,7 @@ int failover_open_beside(struct replicated *r, struct failover *s)
 }
 
 int failover_decode(const struct failover *s, struct wire_blob bytes,
-                   struct record *rec)
+                    struct record *rec)
 {
     int rc = record_decode(bytes.data, bytes.len, rec);
 
@@ -173,7 +174,7 @@ static int level_by_pages(struct failover *s, uint64_t least, int64_t deadline)
     rc = replica_replace_begin(rep, rep->page_size);
     if (rc == FLO_OK) {
         rc = leader_link_resync(&s->link, rep->name, rep->page_size, rep->n_pages,
-                          replica_hashes(rep), deadline, take_page, s, &end);
+                                replica_hashes(rep), deadline, take_page, s, &end);
     }
     if (rc == FLO_OK && (known ? end.txid > rep->position.txid : end.txid >= least)) {
         return replica_replace_commit(
@@ -240,13 +241,13 @@ static uint32_t ms_left(int64_t deadline)
 }
 
 int failover_ask_lock(struct failover *s, const char *db, uint64_t txid,
-                     int64_t deadline, link_entry_cb *on_entry)
+                      int64_t deadline, link_entry_cb *on_entry)
 {
     int rc = leader_link_connect(&s->link, deadline);
 
     if (rc == FLO_OK) {
         rc = leader_link_lock(&s->link, db, ms_left(deadline), txid, deadline,
-                        on_entry, s, &s->grant);
+                              on_entry, s, &s->grant);
     }
     s->granted = rc == FLO_OK;
     return rc;
@@ -460,7 +461,7 @@ static bool is_interrupted(void *arg)
 }
 
 int failover_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
-                 uint64_t *txid, bool *interrupted)
+                  uint64_t *txid, bool *interrupted)
 {
     struct failover *s = failover_of(r);
     int64_t begun = now_us();
@@ -564,7 +565,7 @@ static int read_and_level(struct replicated *r, struct failover *s,
         rc = leader_link_connect(&s->link, deadline);
         if (rc == FLO_OK) {
             rc = leader_link_read(&s->link, r->db, position_to_name(s), deadline,
-                            apply_entry, s, &reached);
+                                  apply_entry, s, &reached);
         }
         if (rc == FLO_OK && s->replica.position.txid >= reached &&
             s->replica.position.txid >= txid) {
@@ -634,11 +635,11 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
 }
 
 int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,
-                    int64_t deadline)
+                     int64_t deadline)
 {
     struct failover *s = failover_of(r);
 
     return s != NULL ? leader_link_outcome(&s->link, r->db, txid, commit_id,
-                                     deadline)
+                                           deadline)
                      : FLO_UNKNOWN;
 }

@@ -45,7 +45,7 @@ bool failover_possible(struct replicated *r);
  * the lock was not had by the deadline, or sqlite3_interrupt() was called
  * (*interrupted). Others: as leader_link_lock. */
 int failover_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
-                 uint64_t *txid, bool *interrupted);
+                  uint64_t *txid, bool *interrupted);
 
 /* As INIT, for a first transaction whose daemon has gone: the replica has a page 1 afterwards.
  * The lock is not kept. */
@@ -55,7 +55,8 @@ int failover_init(struct replicated *r, uint32_t page_size, int64_t deadline);
 void failover_not_needed(struct replicated *r);
 
 /* Commit what r->txn has asked for, whose lock failover_lock gave or a daemon that is gone. Returns
- * the outcome: FLO_UNKNOWN also while the files are somebody else's; then it may be called again. */
+ * the outcome: FLO_UNKNOWN also while the files are somebody else's; then it may be called
+ * again. */
 int failover_commit(struct replicated *r, int64_t deadline);
 
 /* The daemon has been told to commit a held transaction, and does not answer: has the cluster a
@@ -73,7 +74,7 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline);
 
 /* Was it committed? FLO_OK, FLO_NOTFOUND: certainly not, FLO_UNKNOWN. */
 int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,
-                    int64_t deadline);
+                     int64_t deadline);
 
 /* Does this thread open a database for itself? Its connections get nothing of
  * what the extension gives to applications. */

@@ -4,7 +4,8 @@
  * proposal again, the client asks for the lock again, and sees on the way what the log has.
  *
  * A held transaction is the client's own. Pending ones are in the WAL: the first of their clients
- * that has the fence commits and publishes all, and the others learn the outcome from the leader. */
+ * that has the fence commits and publishes all, and the others learn the outcome from the
+ * leader. */
 #include "ext/failover_impl.h"
 
 #include <assert.h>
@@ -138,7 +139,8 @@ static void propose(struct failover *s, int64_t deadline)
     }
     if (rc == FLO_OK) {
         commit_sent(&s->commit);
-        rc = leader_link_propose(&s->link, &s->grant, s->txn.records, s->txn.n_records, deadline, &txid);
+        rc = leader_link_propose(&s->link, &s->grant, s->txn.records, s->txn.n_records, deadline,
+                                 &txid);
         commit_answered(&s->commit,
                         rc == FLO_OK || rc == FLO_UNKNOWN || is_final(rc) ? rc : FLO_NOTLEADER);
         s->granted = rc != FLO_OK;

@@ -44,11 +44,11 @@ void failover_close(struct failover *s);
 
 /* A record of this database; anything else is FLO_PROTOCOL. */
 int failover_decode(const struct failover *s, struct wire_blob bytes,
-                   struct record *rec);
+                    struct record *rec);
 
 /* The leader's lock, with its entries going to on_entry. */
 int failover_ask_lock(struct failover *s, const char *db, uint64_t txid,
-                     int64_t deadline, link_entry_cb *on_entry);
+                      int64_t deadline, link_entry_cb *on_entry);
 void failover_give_lock_back(struct failover *s);
 
 /* The lock that a daemon or a leader gave that is gone. Once: later there is

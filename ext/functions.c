@@ -90,7 +90,7 @@ static bool ask_failover(struct replicated *r, const struct wire_msg *m,
         return true;
     case MSG_OUTCOME:
         *code = failover_outcome(r, m->outcome.txid, m->outcome.commit_id,
-                                deadline);
+                                 deadline);
         return true;
     default:
         return false;

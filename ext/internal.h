@@ -307,7 +307,7 @@ int options_of_uri(struct replicated *r, const char *path);
 /* Open the real file of a database: *out, on the heap. *absent: it has nothing yet, or is not
  * there, and *out is one to read nothing from. */
 int create_open(const char *path, int flags, int *out_flags, sqlite3_file **out,
-               bool *absent);
+                bool *absent);
 
 /* Take the file of a database that was absent, if it has something now. If there is none, it is
  * made, or waited for. SQLITE_CANTOPEN: it is missing on this node only. */

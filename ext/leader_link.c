@@ -99,7 +99,7 @@ static int refused(struct leader_link *g, const struct wire_msg *m)
     if (m->type != MSG_RESULT || m->result.code == FLO_OK) {
         leader_link_disconnect(g);
         return leader_link_fail(g, FLO_PROTOCOL, "an answer of another kind",
-                          wire_name(m->type));
+                                wire_name(m->type));
     }
     if (rc == FLO_NOTLEADER) {
         leader_link_disconnect(g);
@@ -180,8 +180,8 @@ static int lock(struct leader_link *g, struct wire_msg *m, int64_t deadline,
 }
 
 int leader_link_lock(struct leader_link *g, const char *db, uint32_t timeout_ms,
-               uint64_t txid, int64_t deadline, link_entry_cb *on_entry,
-               void *arg, struct leader_grant *grant)
+                     uint64_t txid, int64_t deadline, link_entry_cb *on_entry,
+                     void *arg, struct leader_grant *grant)
 {
     struct wire_msg m = {.type = MSG_PEER_LOCK};
 
@@ -200,8 +200,8 @@ static int refuse_entry(void *arg, struct wire_blob record)
 }
 
 int leader_link_claim(struct leader_link *g, const char *db, uint64_t held, uint64_t txid,
-                int64_t again_until, int64_t deadline,
-                struct leader_grant *grant)
+                      int64_t again_until, int64_t deadline,
+                      struct leader_grant *grant)
 {
     for (;;) {
         struct wire_msg m = {.type = MSG_PEER_LOCK};
@@ -236,7 +236,8 @@ static int send_piece(struct leader_link *g, struct wire_msg *m, int64_t deadlin
     return frames_now() < deadline ? FLO_OK : FLO_TIMEOUT;
 }
 
-int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd, int64_t deadline)
+int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd,
+                            int64_t deadline)
 {
     struct wire_msg m = {.type = MSG_PARCEL};
     uint8_t *piece = malloc(PIECE_BYTES);
@@ -253,7 +254,7 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
         m.parcel.at = at;
         m.parcel.piece = (struct wire_blob){.data = piece, .len = n > 0 ? (uint32_t)n : 0};
         rc = n > 0 ? send_piece(g, &m, deadline, &at)
-                   : leader_link_fail(g, FLO_IO, "the transaction's pages cannot be read again", "");
+                   : leader_link_fail(g, FLO_IO, "the transaction's pages cannot be read", "");
     }
     free(piece);
     return rc;
@@ -450,9 +451,9 @@ static int take_end(const struct pages *p, const struct wire_msg *m,
         return FLO_PROTOCOL;
     }
     *end = (struct link_resync_end){.txid = m->resync_end.txid,
-                              .checksum = m->resync_end.checksum,
-                              .n_pages = m->resync_end.n_pages,
-                              .page_size = m->resync_end.page_size};
+                                    .checksum = m->resync_end.checksum,
+                                    .n_pages = m->resync_end.n_pages,
+                                    .page_size = m->resync_end.page_size};
     return FLO_OK;
 }
 
@@ -489,8 +490,8 @@ static int step_resync(struct leader_link *g, uint64_t request, struct pages *p,
 }
 
 int leader_link_resync(struct leader_link *g, const char *db, uint32_t page_size,
-                 uint32_t n_pages, const uint64_t *hashes, int64_t deadline,
-                 link_page_cb *on_page, void *arg, struct link_resync_end *end)
+                       uint32_t n_pages, const uint64_t *hashes, int64_t deadline,
+                       link_page_cb *on_page, void *arg, struct link_resync_end *end)
 {
     struct wire_msg m = {.type = MSG_RESYNC_BEGIN};
     struct pages p = {.cb = on_page, .arg = arg};

@@ -106,7 +106,7 @@ typedef int link_entry_cb(void *arg, struct wire_blob record);
 /* One page, ascending; image has page_size bytes and is valid until it
  * returns. Returns as above; the resync ends then, with its link. */
 typedef int link_page_cb(void *arg, uint32_t page_size, uint32_t pgno,
-                          const uint8_t *image);
+                         const uint8_t *image);
 
 /* Remembers the directory; dir must stay. */
 void leader_link_init(struct leader_link *g, const char *dir);
@@ -142,8 +142,8 @@ int leader_link_connect(struct leader_link *g, int64_t deadline);
  * taken (FLO_OK) unless it was interrupted; one that on_entry failed for is
  * given back. FLO_NOTFOUND, FLO_FULL, …. */
 int leader_link_lock(struct leader_link *g, const char *db, uint32_t timeout_ms,
-               uint64_t txid, int64_t deadline, link_entry_cb *on_entry,
-               void *arg, struct leader_grant *grant);
+                     uint64_t txid, int64_t deadline, link_entry_cb *on_entry,
+                     void *arg, struct leader_grant *grant);
 
 /* Have a grant confirmed whose leader, node or link is gone, before all who
  * wait: held is its number, from leader_link_lock or from the daemon's GRANT; the
@@ -152,12 +152,14 @@ int leader_link_lock(struct leader_link *g, const char *db, uint32_t timeout_ms,
  * has the lock. Asked again until then while that is so, because the leader may not
  * know yet that the old way is gone; an answer is awaited until the deadline. */
 int leader_link_claim(struct leader_link *g, const char *db, uint64_t held, uint64_t txid,
-                int64_t again_until, int64_t deadline,
-                struct leader_grant *grant);
+                      int64_t again_until, int64_t deadline,
+                      struct leader_grant *grant);
 
-/* Before leader_link_propose, if the record names a parcel (core/parcel.h): give that to the leader.
- * FLO_TOOBIG: it takes none; FLO_BUSY: interrupted. Anything else than FLO_OK: it has not got it. */
-int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd, int64_t deadline);
+/* Before leader_link_propose, if the record names a parcel (core/parcel.h): give that to the
+ * leader. FLO_TOOBIG: it takes none; FLO_BUSY: interrupted. Anything else than FLO_OK: it has not
+ * got it. */
+int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd,
+                            int64_t deadline);
 
 /* Propose a transaction, or a batch: the records, as core/txn_builder.h makes them.
  * FLO_OK with *txid: committed, and the grant has ended. FLO_UNKNOWN: the link
@@ -166,8 +168,8 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
  * leader_link_outcome; or ask for the lock again, whose txid tells for certain: the
  * one before the transaction, and it never will be committed. */
 int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
-                  const struct buf *records, size_t n, int64_t deadline,
-                  uint64_t *txid);
+                        const struct buf *records, size_t n, int64_t deadline,
+                        uint64_t *txid);
 
 /* Give the lock back. No answer; nothing happens on a lost link. */
 void leader_link_release(struct leader_link *g, const struct leader_grant *grant);
@@ -176,14 +178,14 @@ void leader_link_release(struct leader_link *g, const struct leader_grant *grant
  * answer: FLO_OK, FLO_NOTFOUND (certainly not); FLO_UNKNOWN at the deadline, or
  * when it is too long ago for the leader to know. */
 int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid,
-                  uint64_t commit_id, int64_t deadline);
+                        uint64_t commit_id, int64_t deadline);
 
 /* All that is committed now and not in a replica at txid, through on_entry; the
  * leader is confirmed by a majority first, so that this is what a linearizable
  * read must see. FLO_OK and FLO_STALE set *reached, the position then. FLO_STALE: as above, but
  * some records may have come. FLO_TIMEOUT closes the link. */
 int leader_link_read(struct leader_link *g, const char *db, uint64_t txid, int64_t deadline,
-               link_entry_cb *on_entry, void *arg, uint64_t *reached);
+                     link_entry_cb *on_entry, void *arg, uint64_t *reached);
 
 /* Bring a replica level by pages: n_pages hashes say what it has (page_hash()
  * of its pages as they are; 0: nothing, hashes may be NULL). The pages that
@@ -191,7 +193,7 @@ int leader_link_read(struct leader_link *g, const char *db, uint64_t txid, int64
  * behind what is committed, as the leader's own files may be: a replica that is
  * further takes nothing of it. FLO_BUSY, FLO_DESYNCED: not now. */
 int leader_link_resync(struct leader_link *g, const char *db, uint32_t page_size,
-                 uint32_t n_pages, const uint64_t *hashes, int64_t deadline,
-                 link_page_cb *on_page, void *arg, struct link_resync_end *end);
+                       uint32_t n_pages, const uint64_t *hashes, int64_t deadline,
+                       link_page_cb *on_page, void *arg, struct link_resync_end *end);
 
 #endif

@@ -41,7 +41,7 @@ int leader_link_fail_frames(struct leader_link *g, int rc)
         return leader_link_fail(g, rc, "no answer in time", "");
     }
     return leader_link_fail(g, rc, g->frames.what,
-                      g->frames.err != 0 ? strerror(g->frames.err) : "");
+                            g->frames.err != 0 ? strerror(g->frames.err) : "");
 }
 
 /* ---- Members ------------------------------------------------------------- */
@@ -65,7 +65,7 @@ static void members_free(struct link_member *list, unsigned n)
 void leader_link_init(struct leader_link *g, const char *dir)
 {
     *g = (struct leader_link){.dir = dir, .connect_ms = GUEST_CONNECT_MS,
-                        .grace_ms = GUEST_GRACE_MS};
+                              .grace_ms = GUEST_GRACE_MS};
     frames_init(&g->frames);
 }
 
@@ -312,7 +312,7 @@ static int judge_answer(struct leader_link *g, const struct link_member *m, cons
 
     if (!handshake_decode_answer(bytes, &a)) {
         return leader_link_fail(g, FLO_PROTOCOL, "no Flotilla node listens",
-                          m->address);
+                                m->address);
     }
     rc = handshake_judge_answer(&a);
     if (rc == FLO_OK && m->identity != 0 && a.identity != m->identity) {
@@ -401,7 +401,7 @@ static int hear_greeting(struct leader_link *g, const struct link_member *m,
         return leader_link_fail(g, FLO_NOTLEADER, "does not lead", m->address);
     }
     return leader_link_fail(g, FLO_PROTOCOL, "greets in another protocol",
-                      m->address);
+                            m->address);
 }
 
 static int try_member(struct leader_link *g, struct link_member *m)

@@ -141,7 +141,7 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
     }
     r->asked_to_share = false;
     rc = failover_lock(r, r->deadline, &answer->grant.grant, &answer->grant.txid,
-                      interrupted);
+                       interrupted);
     *interrupted = rc != FLO_OK && (*interrupted || lock_busy_timeout(r) < 0);
     answer->grant.held = answer->grant.grant;
     r->in_failover = rc == FLO_OK;

@@ -275,8 +275,9 @@ static int fill_in(struct wal_file *w, uint32_t last)
 
         rc = wal_chain_next(w->file, frame, &chain, buf, header);
         if (rc == SQLITE_OK) {
-            rc = t->sealed && (uint64_t)at == t->held_at ? write_sealed(w, header)
-                                                         : write_through(w, header, FRAME_HEADER, at);
+            rc = t->sealed && (uint64_t)at == t->held_at
+                     ? write_sealed(w, header)
+                     : write_through(w, header, FRAME_HEADER, at);
         }
     }
     sqlite3_free(buf);

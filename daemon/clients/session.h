@@ -2,7 +2,7 @@
  * flotilla.sock in the node's directory.
  *
  * A session serves one open database file. It has at most one write
- * transaction (txn.h) and one other request under way, because the extension
+ * transaction (daemon/writers/turn.h) and one other request under way, because the extension
  * is blocking. Loop thread only. */
 #ifndef FLOTILLA_SESSION_H
 #define FLOTILLA_SESSION_H

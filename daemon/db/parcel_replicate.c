@@ -132,7 +132,8 @@ void replication_judge(struct replication *s)
 
 static void sync_run(struct job *job)
 {
-    struct replication *s = (struct replication *)((char *)job - offsetof(struct replication, sync_job));
+    struct replication *s =
+        (struct replication *)((char *)job - offsetof(struct replication, sync_job));
     struct parcel p = {.fd = s->fd};
 
     s->rc = parcel_sync(&p, s->node->settings.dir);
@@ -140,7 +141,8 @@ static void sync_run(struct job *job)
 
 static void sync_done(struct job *job)
 {
-    struct replication *s = (struct replication *)((char *)job - offsetof(struct replication, sync_job));
+    struct replication *s =
+        (struct replication *)((char *)job - offsetof(struct replication, sync_job));
 
     s->syncing = false;
     s->is_here = s->rc == FLO_OK;
@@ -205,7 +207,7 @@ struct replication *replication_begin_early(struct node *n, const char *db, stru
 }
 
 void replication_filled(struct replication *s, uint64_t bytes, void *data,
-                   void (*done)(void *data, int rc))
+                        void (*done)(void *data, int rc))
 {
     s->source = NULL;
     s->bytes = bytes;
@@ -227,7 +229,7 @@ void replication_filled(struct replication *s, uint64_t bytes, void *data,
 }
 
 struct replication *replication_begin(struct node *n, const struct record *name, void *data,
-                            void (*done)(void *data, int rc))
+                                      void (*done)(void *data, int rc))
 {
     struct replication *s = make(n, name->db, name->txid, name->commit_id, NULL);
 

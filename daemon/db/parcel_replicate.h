@@ -25,13 +25,13 @@ bool replication_possible(const struct node *n);
 /* Begin with the parcel that this record names, which is in this node's directory: done is
  * called once, later. NULL: it is not there, or out of memory. */
 struct replication *replication_begin(struct node *n, const struct record *name, void *data,
-                            void (*done)(void *data, int rc));
+                                      void (*done)(void *data, int rc));
 
-/* The same with one that is still being written: this is how far. To be ended by replication_filled,
- * after which done may be called, or by replication_cancel. */
+/* The same with one that is still being written: this is how far. To be ended by
+ * replication_filled, after which done may be called, or by replication_cancel. */
 struct replication *replication_begin_early(struct node *n, const char *db, struct parcel *source);
 void replication_filled(struct replication *s, uint64_t bytes, void *data,
-                   void (*done)(void *data, int rc));
+                        void (*done)(void *data, int rc));
 
 /* done is not called any more. The others throw it away; or, if its transaction may be
  * committed all the same, keep what they have until that is decided. */

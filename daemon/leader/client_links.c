@@ -423,7 +423,7 @@ int client_links_check(const struct client_links *g)
 }
 
 void client_links_accept(struct client_links *g, uint32_t member, struct channel *channel,
-                   uint16_t version, const struct guest_scope *scope)
+                         uint16_t version, const struct guest_scope *scope)
 {
     struct guest_link *l = client_links_check(g) == FLO_OK ? calloc(1, sizeof *l)
                                                      : NULL;

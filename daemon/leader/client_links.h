@@ -73,7 +73,7 @@ int client_links_check(const struct client_links *g);
 
 /* A channel whose handshake is done; this module's now. */
 void client_links_accept(struct client_links *g, uint32_t member, struct channel *channel,
-                   uint16_t version, const struct guest_scope *scope);
+                         uint16_t version, const struct guest_scope *scope);
 
 /* Send to the link of that number. FLO_NOLEADER: it is gone. Else
  * link_send's. */

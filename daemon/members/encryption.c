@@ -31,8 +31,8 @@ bool encryption_with(const struct node *n, uint32_t id)
 }
 
 /* Raft's connections come back at once, and have to be there when the links go. Those of guests
- * end by themselves (daemon/leader/client_links.h). A node that is in no cluster yet is to be open to
- * nobody, as one whose certificate was there at its first start. */
+ * end by themselves (daemon/leader/client_links.h). A node that is in no cluster yet is to be open
+ * to nobody, as one whose certificate was there at its first start. */
 static void end_what_is_open(void *data)
 {
     const struct node *n = data;

@@ -487,7 +487,8 @@ void lease_db_closed(struct db *db)
     lease_commit_abort(l);
     l->stepping = was_stepping;
     refuse_waiting(l, false, db->dropped ? FLO_NOTFOUND : FLO_SHUTDOWN,
-                   db->dropped ? "the database was dropped" : "the database or the node is closing");
+                   db->dropped ? "the database was dropped"
+                               : "the database or the node is closing");
 }
 
 /* ---- Questions --------------------------------------------------------------------------- */

@@ -261,7 +261,8 @@ void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms)
 {
     struct lease *l = t->lease;
 
-    if (l == NULL || t->grant != grant || !(holds_alone(t) || (l->reserved == t && !is_queued(t)))) {
+    if (l == NULL || t->grant != grant ||
+        !(holds_alone(t) || (l->reserved == t && !is_queued(t)))) {
         return;
     }
     l->active_at = lease_now(l);

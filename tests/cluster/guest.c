@@ -170,7 +170,7 @@ static int64_t in(int ms)
 static int lock(const char *db, uint32_t timeout_ms, int deadline_ms)
 {
     int rc = leader_link_lock(&g, db, timeout_ms, model.at.txid, in(deadline_ms),
-                        on_entry, NULL, &grant);
+                              on_entry, NULL, &grant);
 
     if (rc == FLO_OK && model.page_size != 0 &&
         (grant.txid != model.at.txid || grant.checksum != model.sum)) {
@@ -229,7 +229,7 @@ static int commit(const char *db, uint32_t value, bool all)
     rc = build(&b, db, value, all);
     if (rc == FLO_OK) {
         rc = leader_link_propose(&g, &grant, b.records, b.n_records, in(10000),
-                           &txid);
+                                 &txid);
     }
     if (rc == FLO_OK) {
         for (size_t i = 0; i < b.n_records && rc == FLO_OK; i++) {
@@ -291,7 +291,7 @@ static int resync(const char *db, bool all)
         model.sum = 0;
     }
     rc = leader_link_resync(&g, db, model.page_size, n, hashes, in(30000), on_page,
-                      NULL, &end);
+                            NULL, &end);
     free(hashes);
     if (rc == FLO_OK) {
         resize(end.n_pages);
@@ -340,10 +340,10 @@ static int fork_and_use(const char *db)
 
     if (pid == 0) {
         rc = leader_link_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
-                        &reached);
+                              &reached);
         if (rc == FLO_IO && leader_link_connect(&g, in(5000)) == FLO_OK) {
             rc = leader_link_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
-                            &reached) == FLO_OK
+                                  &reached) == FLO_OK
                      ? 100
                      : 101;
         }
@@ -354,7 +354,7 @@ static int fork_and_use(const char *db)
     snprintf(more, sizeof more, ", \"child\": %d",
              WIFEXITED(status) ? WEXITSTATUS(status) : -1);
     return leader_link_read(&g, db, model.at.txid, in(1000), on_entry, NULL,
-                      &reached);
+                            &reached);
 }
 
 /* Ask and do not read; then read until the other side has had enough. */
@@ -454,13 +454,13 @@ static int run(char *w[WORDS], int n)
             model.at.txid = strtoull(w[3], NULL, 10);
         }
         rc = leader_link_read(&g, w[1], model.at.txid, in(atoi(w[2])), on_entry,
-                        NULL, &reached);
+                              NULL, &reached);
         snprintf(more, sizeof more, ", \"reached\": %" PRIu64, reached);
         return rc;
     }
     if (IS("outcome", 4)) {
         return leader_link_outcome(&g, w[1], strtoull(w[2], NULL, 10),
-                             strtoull(w[3], NULL, 10), in(atoi(w[4])));
+                                   strtoull(w[3], NULL, 10), in(atoi(w[4])));
     }
     if (IS("resync", 1)) {
         return resync(w[1], n > 2);

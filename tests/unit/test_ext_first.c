@@ -72,7 +72,7 @@ static void test_first_exclusive_without_timeout(void **state)
 {
     (void)state;
     create_write("PRAGMA busy_timeout=0",
-                "BEGIN EXCLUSIVE; CREATE TABLE t(a); COMMIT");
+                 "BEGIN EXCLUSIVE; CREATE TABLE t(a); COMMIT");
 }
 
 static void test_first_without_timeout(void **state)
@@ -88,7 +88,7 @@ static void test_first_properties(void **state)
 
     (void)state;
     create_write("PRAGMA page_size=1024; PRAGMA encoding='UTF-16be'",
-                "PRAGMA auto_vacuum=incremental; CREATE TABLE t(a)");
+                 "PRAGMA auto_vacuum=incremental; CREATE TABLE t(a)");
     db = open_app();
     assert_int_equal(number(db, "PRAGMA page_size"), 1024);
     assert_int_equal(number(db, "PRAGMA auto_vacuum"), 2);
@@ -114,7 +114,7 @@ static void test_first_after_read_without_timeout(void **state)
 {
     (void)state;
     create_write("PRAGMA busy_timeout=0; BEGIN; SELECT * FROM sqlite_schema",
-                "CREATE TABLE t(a); COMMIT");
+                 "CREATE TABLE t(a); COMMIT");
 }
 
 /* The lock is had with the first change, as in SQLite: a second writer waits, and does not

@@ -36,14 +36,14 @@ static struct
 
 int __wrap_leader_link_members(struct leader_link *g);
 int __wrap_leader_link_connect(struct leader_link *g, int64_t deadline);
-int __wrap_leader_link_lock(struct leader_link *g, const char *db, uint32_t timeout_ms, uint64_t txid,
-                      int64_t deadline, link_entry_cb *on_entry, void *arg,
-                      struct leader_grant *grant);
+int __wrap_leader_link_lock(struct leader_link *g, const char *db, uint32_t timeout_ms,
+                            uint64_t txid, int64_t deadline, link_entry_cb *on_entry, void *arg,
+                            struct leader_grant *grant);
 int __wrap_leader_link_read(struct leader_link *g, const char *db, uint64_t txid, int64_t deadline,
-                      link_entry_cb *on_entry, void *arg, uint64_t *reached);
-int __wrap_leader_link_resync(struct leader_link *g, const char *db, uint32_t page_size, uint32_t n_pages,
-                        const uint64_t *hashes, int64_t deadline, link_page_cb *on_page,
-                        void *arg, struct link_resync_end *end);
+                            link_entry_cb *on_entry, void *arg, uint64_t *reached);
+int __wrap_leader_link_resync(struct leader_link *g, const char *db, uint32_t page_size,
+                              uint32_t n_pages, const uint64_t *hashes, int64_t deadline,
+                              link_page_cb *on_page, void *arg, struct link_resync_end *end);
 
 int __wrap_leader_link_members(struct leader_link *g)
 {
@@ -59,9 +59,9 @@ int __wrap_leader_link_connect(struct leader_link *g, int64_t deadline)
 }
 
 /* Somebody else has it. */
-int __wrap_leader_link_lock(struct leader_link *g, const char *db, uint32_t timeout_ms, uint64_t txid,
-                      int64_t deadline, link_entry_cb *on_entry, void *arg,
-                      struct leader_grant *grant)
+int __wrap_leader_link_lock(struct leader_link *g, const char *db, uint32_t timeout_ms,
+                            uint64_t txid, int64_t deadline, link_entry_cb *on_entry, void *arg,
+                            struct leader_grant *grant)
 {
     (void)g;
     (void)db;
@@ -76,7 +76,7 @@ int __wrap_leader_link_lock(struct leader_link *g, const char *db, uint32_t time
 
 /* The records are gone. */
 int __wrap_leader_link_read(struct leader_link *g, const char *db, uint64_t txid, int64_t deadline,
-                      link_entry_cb *on_entry, void *arg, uint64_t *reached)
+                            link_entry_cb *on_entry, void *arg, uint64_t *reached)
 {
     (void)g;
     (void)db;
@@ -88,9 +88,9 @@ int __wrap_leader_link_read(struct leader_link *g, const char *db, uint64_t txid
     return FLO_STALE;
 }
 
-int __wrap_leader_link_resync(struct leader_link *g, const char *db, uint32_t page_size, uint32_t n_pages,
-                        const uint64_t *hashes, int64_t deadline, link_page_cb *on_page,
-                        void *arg, struct link_resync_end *end)
+int __wrap_leader_link_resync(struct leader_link *g, const char *db, uint32_t page_size,
+                              uint32_t n_pages, const uint64_t *hashes, int64_t deadline,
+                              link_page_cb *on_page, void *arg, struct link_resync_end *end)
 {
     (void)g;
     (void)db;

@@ -61,7 +61,7 @@ static void test_what_counts_as_one_source(void **state)
 
 #define SEATS 40
 
-static struct leader_link
+static struct guest
 {
     struct fair_seat seat;
     unsigned from, since; /* since 0: not seated */
@@ -77,7 +77,7 @@ static unsigned held_by(unsigned from)
     return n;
 }
 
-static bool goes_before(const struct leader_link *a, const struct leader_link *b)
+static bool goes_before(const struct guest *a, const struct guest *b)
 {
     if (held_by(a->from) != held_by(b->from)) {
         return held_by(a->from) > held_by(b->from);
@@ -92,11 +92,11 @@ static void test_who_gives_way(void **state)
 
     (void)state;
     for (unsigned step = 1; step < 5000; step++) {
-        struct leader_link *g = &guests[below(SEATS)], *first = NULL;
+        struct guest *g = &guests[below(SEATS)], *first = NULL;
         unsigned n = 0;
 
         fair_seat_leave(&seats, &g->seat);
-        *g = (struct leader_link){.seat.rank = below(3), .from = below(6), .since = below(3) ? step : 0};
+        *g = (struct guest){.seat.rank = below(3), .from = below(6), .since = below(3) ? step : 0};
         if (g->since != 0) {
             fair_seat_take(&seats, &g->seat, address(g->from));
         }

@@ -324,7 +324,7 @@ static int lock(uint32_t timeout_ms, link_entry_cb *cb,
     int n = 0;
 
     return leader_link_lock(&g, "app", timeout_ms, 1, frames_now() + timeout_ms, cb,
-                      &n, grant);
+                            &n, grant);
 }
 
 /* How many the silent node was asked by since the last look. */
@@ -374,7 +374,7 @@ static int propose(size_t n, int patience_ms)
                              record_of("three")};
     uint64_t txid = 0;
     int rc = leader_link_propose(&g, &grant, records, n, frames_now() + patience_ms,
-                           &txid);
+                                 &txid);
 
     for (int i = 0; i < 3; i++) {
         buf_close(&records[i]);
@@ -414,7 +414,7 @@ static void notices_a_closed_link(void **state)
     assert_int_equal(connect_now(), FLO_OK);
     assert_int_equal(fake->connections, before + 1);
     assert_int_equal(leader_link_read(&g, "app", 1, frames_now() + PATIENCE_MS,
-                                ignore_entry, &reached, &txid),
+                                      ignore_entry, &reached, &txid),
                      FLO_OK);
     assert_int_equal(txid, 7);
     frames_wait(g.frames.fd, POLLIN, frames_now() + PATIENCE_MS);
@@ -683,8 +683,8 @@ static void lock_and_entries(void **state)
     say_grant(1, 1);
     assert_int_equal(connect_now(), FLO_OK);
     assert_int_equal(leader_link_lock(&g, "app", PATIENCE_MS, 1,
-                                frames_now() + PATIENCE_MS, ignore_entry, &n,
-                                &grant),
+                                      frames_now() + PATIENCE_MS, ignore_entry, &n,
+                                      &grant),
                      FLO_OK);
     assert_int_equal(n, 2);
     assert_int_equal(grant.term, 3);
@@ -856,7 +856,7 @@ static int resync(struct link_resync_end *end)
     assert_int_equal(connect_now(), FLO_OK);
     n_pages_seen = 0;
     return leader_link_resync(&g, "app", 512, 0, NULL, frames_now() + PATIENCE_MS,
-                        count_page, NULL, end);
+                              count_page, NULL, end);
 }
 
 static void resync_pages(void **state)

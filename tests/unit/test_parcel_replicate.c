@@ -1,5 +1,5 @@
-/* A parcel on its way (daemon/db/parcel_replicate.h, daemon/db/parcels.h): real files, and everything
- * around them fake and driven by the test.
+/* A parcel on its way (daemon/db/parcel_replicate.h, daemon/db/parcels.h): real files, and
+ * everything around them fake and driven by the test.
  *
  * THE FAKE WORLD. Up to five nodes with one database each; node 1 has a client with a large
  * transaction. A worker is a list of jobs: running one and delivering its completion are two
