@@ -439,7 +439,9 @@ void commit_name(struct replicated *r);
 int commit_held(struct replicated *r, uint32_t last_frame);
 
 /* Tell the daemon of a pending transaction; last_frame 0: it has only read others'. Then wait for
- * the outcome, an SQLite code, which stays until the next write transaction. */
+ * the outcome, an SQLite code, which stays until the next write transaction. SQLite does not ask for
+ * it if the commit of a temporary table has failed: then it is awaited when the connection ends its
+ * read, or wants the lock again. */
 void commit_pending(struct replicated *r, uint32_t last_frame);
 int commit_await(struct replicated *r);
 

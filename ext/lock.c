@@ -387,8 +387,10 @@ static int refuse_at_once(struct replicated *r, bool has_read)
 static int lock_wait(struct replicated *r)
 {
     int64_t entered = client_now();
-    int rc = wait_limit_enter(r);
+    int rc;
 
+    (void)commit_await(r);
+    rc = wait_limit_enter(r);
     if (rc == SQLITE_OK) {
         sqlite3_mutex_enter(r->mutex);
         rc = lock_cluster(r);

@@ -254,6 +254,7 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
         if (r->reservation != RESERVE_NONE && r->read_locks == 0) {
             lock_reserve_end(r);
         }
+        (void)commit_await(r);
         r->snapshot_is_lost = r->snapshot_is_lost && r->read_locks != 0;
     }
     rc = r->under->xShmLock(r->file, offset, n, flags);

@@ -70,10 +70,12 @@ static void lend_run(struct lease *l)
     }
 }
 
-/* There is no baton in the fence if the disk was full when the replica was opened. */
+/* There is no baton in the fence if the disk was full when the replica was opened; and no WAL
+ * before a database's first transaction. */
 static bool may_share(const struct lease *l, const struct turn *t)
 {
-    return t->shares && lease_baton(l) != NULL && peers_speak(l->node->peers, 2);
+    return t->shares && lease_baton(l) != NULL && l->lock.base.txid > 0 &&
+           peers_speak(l->node->peers, 2);
 }
 
 static void serve(struct lease *l, struct turn *first)

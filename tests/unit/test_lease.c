@@ -333,6 +333,27 @@ static void the_lock_is_claimed_from_a_new_leader(void **state)
     assert_int_equal(w.n_requests, 2);
 }
 
+/* A connection to a database that was dropped may ask for one that was made under its name. */
+static void the_lock_of_an_empty_database_is_not_shared(void **state)
+{
+    struct wire_msg m = {.type = MSG_SHARE};
+    struct db *db;
+
+    (void)state;
+    assert_int_equal(db_create(w.f->n, "empty", &db), FLO_OK);
+    run_all(db);
+    m.lock.timeout_ms = PATIENT_MS;
+    w.answers[0] = WAITS;
+    turn_lock(&w.turns[0], db, &m);
+    grant_at(db->applied);
+    run_all(db);
+    assert_int_equal(w.answers[0], FLO_OK);
+    assert_false(lease_baton(db->lease)->shared);
+    turn_end(&w.turns[0]);
+    run_all(db);
+    end_db(db);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -349,6 +370,7 @@ int main(void)
         T(a_replica_that_stands_still_holds_up_no_other_node),
         T(nor_does_a_client_that_keeps_the_fence),
         T(the_lock_is_claimed_from_a_new_leader),
+        T(the_lock_of_an_empty_database_is_not_shared),
     };
 #undef T
 
