@@ -2,6 +2,7 @@
  * raft; the answer follows when raft has applied it here; that ends the grant. */
 #include "daemon/leader/leader_impl.h"
 
+#include <assert.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -78,7 +79,7 @@ static bool own_entry_follows(const struct leader *l, const struct db *db, uint3
 {
     uint32_t self = l->node->settings.id;
 
-    return from == self && db != NULL && db->lockq.holder != 0 && db->lockq.holder_node == self;
+    return from == self && db->lockq.holder != 0 && db->lockq.holder_node == self;
 }
 
 /* The last record was applied, or will never be told. */
@@ -87,6 +88,7 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
     struct db *db = p->db;
     struct proposed was = *p;
 
+    assert(!p->detached && db != NULL && db->proposed == p);
     proposed_detach(p);
     if (rc == FLO_OK) {
         l->node->counters.proposals_committed++;
@@ -100,9 +102,9 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
     if (was.also_request != 0) {
         leader_reply(l, was.also_from, was.also_request, rc, was.txid, "");
     }
-    if (db != NULL && !db->dropped && was.keep && rc == FLO_OK) {
+    if (!db->dropped && was.keep && rc == FLO_OK) {
         lockq_adopt(&db->lockq, was.from, was.grant, leader_clock(l));
-    } else if (db != NULL && !db->dropped) {
+    } else if (!db->dropped) {
         lockq_release(&db->lockq, was.grant, leader_clock(l));
     }
     if (rc == FLO_OK && own_entry_follows(l, db, was.from)) {

@@ -13,6 +13,7 @@
 
 static void leave(struct proposal *p)
 {
+    assert(p->active && !p->sent);
     if (p->prev != NULL) {
         p->prev->next = p->next;
     } else {

@@ -63,6 +63,7 @@ static void collect(struct lease *l, uint32_t last_frame, uint32_t n_pages)
 {
     const struct db *db = l->db;
 
+    assert(l->state == LEASE_LENT && !l->loan.failed && !db->replica.has_fence);
     commit_begin(lease_rules(l));
     l->commit.proposal.attempts = 0;
     l->commit.last_frame = last_frame;
@@ -200,6 +201,7 @@ static void propose(struct lease *l)
     bool more_follow = l->loan.shared && (!l->loan.stopped ||
                                           commit_last_txid(&p->commit) < lease_baton(l)->txid);
 
+    assert(c->builder.head.txid == c->batch.txid && c->batch.txid == l->db->applied.txid + 1);
     l->active_at = lease_now(l);
     p->node = l->node;
     p->records = is_batch ? &c->joined : c->builder.records;
@@ -251,6 +253,8 @@ void lease_commit_finish(struct lease *l)
 
 static void publish_run(struct lease *l)
 {
+    assert(l->loan.shared && lease_rules(l)->state == COMMIT_DECIDED);
+    assert(lease_rules(l)->outcome == FLO_OK);
     l->job_rc = replica_publish_pending(&l->db->replica);
 }
 
@@ -293,6 +297,7 @@ static void fail(struct lease *l)
 {
     const struct commit *rules = lease_rules(l);
 
+    assert(rules->state == COMMIT_DECIDED && rules->outcome != FLO_OK);
     l->loan.failed = l->lock.spent = true;
     loan_close(l);
     db_given_up(l->db, &l->commit.builder);

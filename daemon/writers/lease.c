@@ -28,7 +28,6 @@ void lease_enter(struct lease *l, enum lease_state next)
 #undef TO
 
     assert(moves[l->state] >> next & 1);
-    assert((next >= LEASE_LENT) == (l->db->owner == DB_FOR_WRITER));
     assert(next != LEASE_NONE || (l->lock.number == 0 && l->ask.number == 0));
     l->state = next;
     l->due = true;
@@ -241,6 +240,24 @@ static void step_held(struct lease *l)
     }
 }
 
+/* What holds after each step. */
+static void check(struct lease *l)
+{
+    enum commit_state commit = lease_rules(l)->state;
+    bool is_lent = l->state >= LEASE_LENT;
+
+    assert(is_lent == (l->db->owner == DB_FOR_WRITER));
+    assert(is_lent || (l->holders == NULL && commit == COMMIT_IDLE && !l->working));
+    assert(l->state >= LEASE_HELD || (l->lock.number == 0 && l->reserved == NULL));
+    assert(l->state != LEASE_ASKING || (l->ask.number != 0 && l->queue != NULL));
+    assert(l->loan.shared || l->holders == NULL || l->holders->next == NULL);
+    assert(!l->loan.open || (l->state == LEASE_LENT && l->loan.shared && !l->loan.stopped));
+    assert(!l->commit.proposal.active || commit == COMMIT_READY || commit == COMMIT_PROPOSED);
+    assert(l->commit.replication == NULL || commit == COMMIT_WRITTEN);
+    assert(l->state != LEASE_RETURNING || commit == COMMIT_IDLE || commit == COMMIT_DECIDED);
+    assert(l->reserved == NULL || l->reserved->lease == l);
+}
+
 static void free_lease(uv_handle_t *timer)
 {
     free(timer->data);
@@ -293,6 +310,7 @@ void lease_step(struct lease *l)
         steps[l->state](l);
     }
     l->stepping = false;
+    check(l);
     if (l->state == LEASE_NONE && l->db->state == DB_IS_DROPPED) {
         destroy(l);
     } else if (l->wake_at != 0) {

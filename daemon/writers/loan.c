@@ -120,7 +120,7 @@ static void lend_done(struct lease *l)
 /* To restart the WAL syncs it, and costs the client its snapshot. */
 void loan_begin(struct lease *l)
 {
-    assert(l->holders == NULL && lease_rules(l)->state == COMMIT_IDLE);
+    assert(lease_is_sound(l) && position_equal(l->db->applied, l->lock.base));
     lease_enter(l, LEASE_LENT);
     l->loan = (struct lease_loan){.grant = ++l->node->next_grant};
     l->begins_wal = (l->queue->fresh || l->queue->shares) && upkeep_begins_wal(l->db);
@@ -216,6 +216,7 @@ static void return_run(struct lease *l)
     const struct txn_builder *b = l->commit.builder.n_records > 0 ? &l->commit.builder : NULL;
     bool was_away = !r->has_fence;
 
+    assert(b == NULL || lease_rules(l)->outcome == FLO_OK);
     l->job_rc = replica_take_fence(r);
     if (l->job_rc == FLO_OK && was_away) {
         l->job_rc = b != NULL || replica_is_published(r) ? replica_settle(r, b)

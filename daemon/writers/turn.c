@@ -25,6 +25,7 @@ static void unlink_turn(struct turn *t)
         *link = t->next;
     }
     if (link != NULL && t->list == &t->lease->queue) {
+        assert(n->n_waiting > 0);
         n->n_waiting--;
         if (waited_ms > n->counters.waited_longest_ms) {
             n->counters.waited_longest_ms = waited_ms;
