@@ -281,10 +281,10 @@ void turn_keep_for_init(struct turn *t, const struct db *db)
     if (!holds_alone(t) || l->db != db || l->lock.base.txid != 0 || t->txid != 0) {
         return;
     }
+    l->lock.spent = true; /* page 1 moves the database away from the grant's position */
     if (leases_lock_new(t->node)) {
         reserve(t, FOR_INIT);
     } else {
-        l->lock.spent = true;
         turn_end(t);
     }
 }

@@ -354,6 +354,32 @@ static void the_lock_of_an_empty_database_is_not_shared(void **state)
     end_db(db);
 }
 
+/* The transaction failed between INIT and its next LOCK: the grant is of before page 1. */
+static void a_first_transaction_that_fails_costs_the_next_one_nothing(void **state)
+{
+    struct db *app = w.f->db;
+
+    (void)state;
+    assert_int_equal(db_create(w.f->n, "empty", &w.f->db), FLO_OK);
+    run_all(w.f->db);
+    ask(0, 0);
+    grant();
+    release(0, 0);
+    ask(0, 0);
+    grant();
+    turn_keep_for_init(&w.turns[0], w.f->db);
+    run_all(w.f->db);
+    commit_first(w.f->db);
+    run_all(w.f->db);
+    release(0, 0);
+    ask(0, 0);
+    assert_int_equal(w.answers[0], WAITS);
+    grant();
+    release(0, 0);
+    end_db(w.f->db);
+    w.f->db = app;
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -371,6 +397,7 @@ int main(void)
         T(nor_does_a_client_that_keeps_the_fence),
         T(the_lock_is_claimed_from_a_new_leader),
         T(the_lock_of_an_empty_database_is_not_shared),
+        T(a_first_transaction_that_fails_costs_the_next_one_nothing),
     };
 #undef T
 
