@@ -140,7 +140,6 @@ struct db
     bool resting;      /* to be CLOSED: nothing more is begun */
     uint64_t rest_at;  /* uv_now() since when */
     struct lease *lease; /* daemon/writers/; NULL: no client has written yet */
-    size_t own_records; /* of writer's transaction that raft committed so far */
     struct resync *resync; /* target side, while RESYNCING */
     bool checkpoint_failing; /* logged */
     bool wal_bouncing; /* checkpoint.c: readers are asked to leave the WAL */
@@ -218,9 +217,9 @@ void db_close(struct db *db);
 void db_committed(struct db *db, const struct record *rec, const void *bytes,
                   size_t n);
 
-/* The writer gives its transaction up, made of these records. Those of them that
- * raft has committed already wait for the rest like anybody's. */
-void db_given_up(struct db *db, const struct txn_builder *b);
+/* The writer gives its transaction up, made of these records. The first n_in_log, which
+ * raft has committed already, wait for the rest like anybody's. */
+void db_given_up(struct db *db, const struct txn_builder *b, size_t n_in_log);
 
 /* The same, learnt ahead of raft: it is sent before the leader's grant. */
 void db_learn(struct db *db, const struct record *rec, const void *bytes,

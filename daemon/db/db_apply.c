@@ -543,6 +543,17 @@ static bool extends_chain(struct db *db, const struct record *rec)
     return rec->txid > db->fsm.txid;
 }
 
+/* No client of this node is writing it. */
+static void follow(struct db *db, const struct record *rec, const void *bytes, size_t n)
+{
+    if (diverged(db, rec)) {
+        db->strayed = true;
+        db_desync(db, "diverged");
+    } else if (rec->txid > db->pending_txid && rec->txid > db->applied.txid) {
+        enqueue(db, rec, bytes, n);
+    }
+}
+
 void db_committed(struct db *db, const struct record *rec, const void *bytes,
                   size_t n)
 {
@@ -559,22 +570,19 @@ void db_committed(struct db *db, const struct record *rec, const void *bytes,
     }
     ring_add(db, rec, bytes, n);
     db->node->counters.record_bytes += n;
-    if (db->owner == DB_FOR_WRITER && db->node->hooks->db_applied(db, rec)) {
-        db->own_records = last ? 0 : rec->fragment + 1;
-    } else if (diverged(db, rec)) {
-        db->strayed = true;
-        db_desync(db, "diverged");
-    } else if (rec->txid > db->pending_txid && rec->txid > db->applied.txid) {
-        enqueue(db, rec, bytes, n);
+    if (db->owner != DB_FOR_WRITER || !db->node->hooks->db_applied(db, rec)) {
+        follow(db, rec, bytes, n);
     }
     if (last) {
         proposals_applied(db->node, rec->txid, rec->commit_id);
     }
 }
 
-void db_given_up(struct db *db, const struct txn_builder *b)
+/* Never the last record, which would commit it. The log may have more of them than b, if a client
+ * has proposed it, too, and has cut it differently. */
+void db_given_up(struct db *db, const struct txn_builder *b, size_t n_in_log)
 {
-    for (size_t i = 0; i < db->own_records && i < b->n_records; i++) {
+    for (size_t i = 0; i < n_in_log && i + 1 < b->n_records; i++) {
         struct record rec;
         if (record_decode(b->records[i].data, b->records[i].len, &rec) ==
                 FLO_OK &&
@@ -582,7 +590,6 @@ void db_given_up(struct db *db, const struct txn_builder *b)
             enqueue(db, &rec, b->records[i].data, b->records[i].len);
         }
     }
-    db->own_records = 0;
     db_pump(db);
 }
 

@@ -225,6 +225,7 @@ bool lease_applied(struct db *db, const struct record *rec)
         !commit_has(rules, rec->txid, rec->commit_id)) {
         return false;
     }
+    l->commit.n_in_log = record_is_last(rec) ? 0 : rec->fragment + 1;
     proposal_moved(&l->commit.proposal, rec->fragment + 1);
     return true;
 }
@@ -247,7 +248,7 @@ void lease_commit_finish(struct lease *l)
 {
     commit_end(lease_rules(l));
     txn_builder_close(&l->commit.builder);
-    l->commit.joined.len = 0;
+    l->commit.n_in_log = l->commit.joined.len = 0;
     l->due = true;
 }
 
@@ -300,7 +301,7 @@ static void fail(struct lease *l)
     assert(rules->state == COMMIT_DECIDED && rules->outcome != FLO_OK);
     l->loan.failed = l->lock.spent = true;
     loan_close(l);
-    db_given_up(l->db, &l->commit.builder);
+    db_given_up(l->db, &l->commit.builder, l->commit.n_in_log);
     if (rules->outcome == FLO_UNKNOWN) {
         l->commit.unknown_txid = commit_last_txid(rules);
     } else {

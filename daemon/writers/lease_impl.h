@@ -77,6 +77,7 @@ struct lease_commit
     uint32_t n_pages;
     uint8_t header[24]; /* of a held transaction's last frame */
     struct txn_builder builder;
+    size_t n_in_log;       /* of its records, while raft has committed some and not all */
     struct buf joined;     /* the records of a batch, as one entry of raft's log */
     bool may_be_large;     /* all members know parcels */
     struct parcel parcel;  /* the worker's, while it collects */

@@ -35,6 +35,32 @@ void commit_first(struct db *db)
     txn_builder_close(&b);
 }
 
+void make_long(const struct db *db, struct position at, struct txn_builder *b)
+{
+    struct record head = {.kind = RECORD_TRANSACTION,
+                          .txid = at.txid + 1,
+                          .before = at.checksum,
+                          .page_size = 4096,
+                          .n_pages = 600,
+                          .origin = 2,
+                          .commit_id = 70 + at.txid};
+    uint64_t after = at.checksum, x = 1;
+    uint8_t page[4096];
+
+    snprintf(head.db, sizeof head.db, "%s", db->name);
+    assert_int_equal(txn_builder_init(b, &head, 8 << 20), FLO_OK);
+    for (uint32_t p = 2; p <= 600; p++) {
+        for (size_t i = 0; i < sizeof page; i++) {
+            x = x * 6364136223846793005u + 1442695040888963407u;
+            page[i] = (uint8_t)(x >> 56);
+        }
+        after ^= page_hash(p, page, sizeof page);
+        assert_int_equal(txn_builder_page(b, p, page, NULL), FLO_OK);
+    }
+    assert_int_equal(txn_builder_finish(b, after), FLO_OK);
+    assert_true(b->n_records >= 3);
+}
+
 void make_next(const struct db *db, struct position at, struct txn_builder *b)
 {
     uint8_t page[4096];

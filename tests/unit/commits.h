@@ -23,6 +23,9 @@ void commit_after(struct db *db, struct position at);
 /* A transaction as commit_after() has it; the caller closes it. */
 void make_next(const struct db *db, struct position at, struct txn_builder *b);
 
+/* A transaction of several records: pages 2 to 600 with noise. */
+void make_long(const struct db *db, struct position at, struct txn_builder *b);
+
 /* Is the replica where raft is, with nothing under way? */
 bool is_current(const struct db *db);
 

@@ -14,35 +14,7 @@
 #include "daemon/leader/leader.h"
 #include "tests/unit/commits.h"
 
-/* A transaction of several records: pages 2 to 600 with noise. */
-static void make_long(const struct db *db, struct position at,
-                      struct txn_builder *b)
-{
-    struct record head = {.kind = RECORD_TRANSACTION,
-                          .txid = at.txid + 1,
-                          .before = at.checksum,
-                          .page_size = 4096,
-                          .n_pages = 600,
-                          .origin = 2,
-                          .commit_id = 70 + at.txid};
-    uint64_t after = at.checksum, x = 1;
-    uint8_t page[4096];
-
-    snprintf(head.db, sizeof head.db, "%s", db->name);
-    assert_int_equal(txn_builder_init(b, &head, 8 << 20), FLO_OK);
-    for (uint32_t p = 2; p <= 600; p++) {
-        for (size_t i = 0; i < sizeof page; i++) {
-            x = x * 6364136223846793005u + 1442695040888963407u;
-            page[i] = (uint8_t)(x >> 56);
-        }
-        after ^= page_hash(p, page, sizeof page);
-        assert_int_equal(txn_builder_page(b, p, page, NULL), FLO_OK);
-    }
-    assert_int_equal(txn_builder_finish(b, after), FLO_OK);
-    assert_true(b->n_records >= 3);
-}
-
-/* Raft has committed the first record of such a transaction, and no more. */
+/* Raft has committed the first record of a long transaction, and no more. */
 static void begin_long(struct fixture *f, struct txn_builder *b)
 {
     f->n->settings.max_transaction_bytes = 8 << 20;
@@ -126,44 +98,6 @@ static void test_rest_does_not_wait_for_ever(void **state)
     txn_builder_close(&b);
 }
 
-static bool is_own(struct db *db, const struct record *rec)
-{
-    (void)db;
-    (void)rec;
-    return true;
-}
-
-/* A client's transaction is given up, its outcome unknown, when raft has
- * committed a part of it: the rest that comes later still finds the beginning. */
-static void test_given_up_in_the_middle(void **state)
-{
-    struct fixture *f = *state;
-    struct node_hooks hooks = *f->n->hooks;
-    struct txn_builder b;
-
-    f->n->settings.max_transaction_bytes = 8 << 20;
-    f->n->settings.id = 2; /* the origin */
-    commit_first(f->db);
-    run_all(f->db);
-    make_long(f->db, f->db->fsm, &b);
-    hooks.db_applied = is_own;
-    f->n->hooks = &hooks;
-    assert_true(db_claim(f->db, DB_FOR_WRITER));
-    commit_part(f->db, &b, 0);
-    f->n->hooks = &host_hooks;
-    db_done(f->db, DB_FOR_WRITER);
-    db_given_up(f->db, &b);
-    run_all(f->db);
-    assert_int_equal(f->db->applied.txid, 1);
-    for (size_t i = 1; i < b.n_records; i++) {
-        commit_part(f->db, &b, i);
-    }
-    run_all(f->db);
-    assert_int_equal(f->db->state, DB_IS_GOOD);
-    assert_int_equal(f->db->applied.txid, 2);
-    txn_builder_close(&b);
-}
-
 /* raft's snapshot callback. */
 static int snapshot(struct node *n)
 {
@@ -242,7 +176,6 @@ int main(void)
         T(test_replay_of_a_part),
         T(test_rest_waits_for_the_end),
         T(test_rest_does_not_wait_for_ever),
-        T(test_given_up_in_the_middle),
         T(test_no_snapshot_within_a_transaction),
         T(test_no_snapshot_of_what_is_not_stored),
     };

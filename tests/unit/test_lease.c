@@ -26,6 +26,7 @@ static struct
     int answers[TURNS];
     struct wire_msg request; /* the last PEER_LOCK */
     unsigned n_requests;
+    uint64_t proposal; /* the request of the last one */
     uint64_t number;   /* of the last grant */
     uint64_t released; /* the same, that came back */
 } w;
@@ -39,6 +40,8 @@ static void leader_hears(struct node *n, uint32_t from, const struct wire_msg *m
         w.n_requests++;
     } else if (m->type == MSG_PEER_RELEASE) {
         w.released = m->peer_release.grant;
+    } else if (m->type == MSG_PROPOSE || m->type == MSG_PROPOSE_ALL) {
+        w.proposal = m->request;
     }
 }
 
@@ -127,6 +130,28 @@ static void pass(unsigned ms)
 {
     w.f->loop.time += ms;
     leases_kick(w.f->n);
+    run_all(w.f->db);
+}
+
+/* As if the client that has the fence had written this, and sent COMMIT. */
+static void propose(void (*make)(const struct db *, struct position, struct txn_builder *))
+{
+    struct lease *l = w.f->db->lease;
+    const struct record *head = &l->commit.builder.head;
+
+    commit_begin(lease_rules(l));
+    make(l->db, l->db->applied, &l->commit.builder);
+    l->commit.batch = (struct commit_batch){head->txid, 1, {head->commit_id}};
+    lease_commit_prepared(l, FLO_OK);
+    assert_int_equal(lease_rules(l)->state, COMMIT_PROPOSED);
+}
+
+static void answer_proposal(int code)
+{
+    struct wire_msg m = {.type = MSG_RESULT, .request = w.proposal};
+
+    m.result.code = (uint32_t)code;
+    peers_send(w.f->n->peers, w.f->n->settings.id, &m);
     run_all(w.f->db);
 }
 
@@ -380,6 +405,60 @@ static void a_first_transaction_that_fails_costs_the_next_one_nothing(void **sta
     w.f->db = app;
 }
 
+/* The leader's answer may overtake raft's log, so that the end of a long transaction is seen there
+ * only when its client has gone. That says nothing about the next one. */
+static void what_the_leader_refuses_is_not_applied(void **state)
+{
+    struct db *db = w.f->db;
+    struct txn_builder b;
+
+    (void)state;
+    w.f->n->settings.max_transaction_bytes = 8 << 20;
+    make_long(db, db->applied, &b);
+    ask(0, PATIENT_MS);
+    grant();
+    propose(make_long);
+    commit_part(db, &b, 0);
+    answer_proposal(FLO_OK);
+    release(0, 0);
+    for (size_t i = 1; i < b.n_records; i++) {
+        commit_part(db, &b, i);
+    }
+    txn_builder_close(&b);
+    ask(0, PATIENT_MS);
+    grant();
+    propose(make_next);
+    answer_proposal(FLO_LOST);
+    release(0, 0);
+    assert_true(is_current(db));
+    assert_int_equal(db->applied.txid, 2);
+}
+
+/* The next leader may commit the rest. */
+static void the_beginning_of_what_is_given_up_is_applied(void **state)
+{
+    struct db *db = w.f->db;
+    struct txn_builder b;
+
+    (void)state;
+    w.f->n->settings.max_transaction_bytes = 8 << 20;
+    make_long(db, db->applied, &b);
+    ask(0, PATIENT_MS);
+    grant();
+    propose(make_long);
+    commit_part(db, &b, 0);
+    w.f->loop.time += w.f->n->settings.commit_timeout_ms;
+    proposals_tick(w.f->n);
+    release(0, 0);
+    for (size_t i = 1; i < b.n_records; i++) {
+        commit_part(db, &b, i);
+    }
+    txn_builder_close(&b);
+    run_all(db);
+    assert_true(is_current(db));
+    assert_int_equal(db->applied.txid, 2);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -398,6 +477,8 @@ int main(void)
         T(the_lock_is_claimed_from_a_new_leader),
         T(the_lock_of_an_empty_database_is_not_shared),
         T(a_first_transaction_that_fails_costs_the_next_one_nothing),
+        T(what_the_leader_refuses_is_not_applied),
+        T(the_beginning_of_what_is_given_up_is_applied),
     };
 #undef T
 
