@@ -41,9 +41,9 @@ class TestPipeline(harness.ClusterTest):
         for n in nodes:
             n.kill(signal.SIGCONT)
 
-    def behind(self, first, second, sql):
-        """The second client asks for the lock while the first has it for sql; then the first sends
-        COMMIT. The second is stopped meanwhile, and keeps its turn however busy the machine is."""
+    def behind(self, first, second, *statements):
+        """The second client asks for the lock while the first has it for these; then the first
+        sends COMMIT. The second is stopped meanwhile, and keeps its turn on a busy machine."""
         holder = self.client(self.leader)
         holder.sql("BEGIN IMMEDIATE")
         for i, c in enumerate((first, second)):
@@ -53,7 +53,8 @@ class TestPipeline(harness.ClusterTest):
         second.kill(signal.SIGSTOP)
         holder.sql("ROLLBACK")
         first.receive()
-        first.sql(sql)
+        for sql in statements:
+            first.sql(sql)
         return lambda: (first.send("sql", "main", "COMMIT", ()), second.kill(signal.SIGCONT))
 
     def rows(self, node):
@@ -142,24 +143,31 @@ class TestPipeline(harness.ClusterTest):
         self.cluster.assert_same_bytes(self, self.database)
 
     def test_savepoints_and_spills_leave_a_wal_that_can_be_recovered(self):
-        """SQLite leaves checksums out after a ROLLBACK TO; the next writer continues them."""
-        fill = ("INSERT INTO t SELECT randomblob(900) FROM (WITH RECURSIVE c(x) AS (SELECT 1 "
-                "UNION ALL SELECT x + 1 FROM c WHERE x < 40) SELECT x FROM c)")
-        rewrite = "UPDATE t SET n = randomblob(900) WHERE rowid > (SELECT max(rowid) - 40 FROM t)"
-        clients = self.writers(3)
-        for c in clients:
-            c.sql("PRAGMA cache_size = 5")
-            c.send("transactions", "main",
-                   ["BEGIN IMMEDIATE", fill, "SAVEPOINT s", fill, rewrite, "ROLLBACK TO s", rewrite,
-                    "COMMIT"], 2)
-        self.assertEqual([c.receive(60) for c in clients], [0, 0, 0])
+        """After a ROLLBACK TO, SQLite leaves out checksums that the next writer would continue."""
+        fill = ("INSERT INTO account(n) SELECT randomblob(900) FROM (WITH RECURSIVE c(x) AS "
+                "(SELECT 1 UNION ALL SELECT x + 1 FROM c WHERE x < 80) SELECT x FROM c)")
+        rewrite = "UPDATE account SET n = randomblob(900) WHERE id > 40"
+        a, b = self.writers(2)
+        a.sql("PRAGMA cache_size = 5")
+        commit = self.behind(a, b, "SAVEPOINT s", fill, rewrite, "ROLLBACK TO s",
+                             "INSERT INTO account(n) VALUES (1)")
+        followers = self.cluster.followers()
+        self.stop(followers)
+        commit()
+        b.receive()
+        time.sleep(0.05)  # in one batch with the first, it would be mended along with that
+        b.sql("INSERT INTO account(n) VALUES (1)")
+        b.send("sql", "main", "COMMIT", ())
+        self.go_on(followers)
+        a.receive()
+        b.receive()
         self.stop([self.leader])
         for suffix in "", "-wal":
             name = f"{self.database}.db{suffix}"
             (self.cluster.base / name).write_bytes((self.leader.dir / name).read_bytes())
         copy = harness.Client(self.cluster.base / f"{self.database}.db", extension=False)
         self.addCleanup(copy.close)
-        self.assertEqual(copy.one("SELECT count(*) FROM t"), 3 * 2 * 40)
+        self.assertEqual(copy.one("SELECT count(*) FROM account"), 4)
         self.assertEqual(copy.one("PRAGMA integrity_check"), "ok")
 
     def test_a_database_that_is_attached_in_the_middle_is_refused(self):
