@@ -59,17 +59,22 @@
 /* ---- Waiting for an answer ----------------------------------------------- */
 
 /* The answer to a LOCK, in slices, so that sqlite3_interrupt() ends the wait. A request that is
- * given up is cancelled: the answer may then be a grant that was under way. */
-static int await_grant(struct replicated *r, uint64_t request, struct wire_msg *answer,
+ * given up is cancelled: the answer may then be a grant that was under way. A lock that is free is
+ * waited for as long as the daemon says that it is working on the WAL. */
+static int await_grant(struct replicated *r, const struct wire_msg *m, struct wire_msg *answer,
                        int64_t deadline, bool *interrupted)
 {
     struct wire_msg cancel = {.type = MSG_CANCEL};
+    uint64_t request = m->request;
     int64_t until;
     int rc;
 
     do {
         until = deadline - client_now() > SLICE_MS ? client_now() + SLICE_MS : deadline;
         rc = client_receive(&r->client, request, answer, until);
+        if (m->lock.timeout_ms == 0 && r->client.heard_at + FREE_MS > deadline) {
+            deadline = r->client.heard_at + FREE_MS;
+        }
     } while (rc == FLO_TIMEOUT && until < deadline && !(*interrupted = lock_busy_timeout(r) < 0));
     if (rc != FLO_TIMEOUT) {
         return rc;
@@ -104,7 +109,7 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     m.lock.fresh = lock_can_retry(r);
     until = m.lock.timeout_ms > 0 ? r->deadline + ANSWER_SLACK_MS : now + FREE_MS;
     rc = client_send(&r->client, &m);
-    rc = rc == FLO_OK ? await_grant(r, m.request, answer, until, interrupted) : rc;
+    rc = rc == FLO_OK ? await_grant(r, &m, answer, until, interrupted) : rc;
     if (rc == FLO_OK && answer->type == MSG_GRANT) {
         return FLO_OK;
     }

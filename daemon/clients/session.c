@@ -443,7 +443,7 @@ void sessions_tick(struct node *n)
         if (!s->hello && uv_now(n->loop) - s->link.last_in > HELLO_MS) {
             link_close(&s->link, FLO_TIMEOUT);
         }
-        if (turn_is_collecting(&s->turn)) {
+        if (turn_is_collecting(&s->turn) || turn_awaits_upkeep(&s->turn)) {
             say_alive(s);
         }
     }

@@ -8,6 +8,7 @@
 #include "daemon/writers/lease_impl.h"
 
 #define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
+#define UPKEEP_MS 5000    /* or the daemon restarts a long WAL, which nobody is refused for */
 #define LINGER_MAX_MS 100
 
 /* ---- Places ------------------------------------------------------------------------------ */
@@ -146,6 +147,12 @@ static bool is_taken(struct lease *l, const struct turn *t)
             (l->loan.shared || lease_rules(l)->state != COMMIT_DECIDED));
 }
 
+bool turn_awaits_upkeep(const struct turn *t)
+{
+    return is_queued(t) && t->if_free && t->lease->db->owner == DB_FOR_WAL_RESTART &&
+           lease_now(t->lease) - t->since < UPKEEP_MS;
+}
+
 /* A turn that wants the lock only if it is free waits a moment, as at the leader: a RELEASE and the
  * next request come over different sockets, and may be read in the wrong order. */
 void turns_expire(struct lease *l)
@@ -161,6 +168,7 @@ void turns_expire(struct lease *l)
         bool has_waited = t->if_free && now - t->since >= LOCKQ_LEAST_MS;
 
         next = t->next;
+        t->deadline = turn_awaits_upkeep(t) ? now + IF_FREE_MS : t->deadline;
         if ((t->if_free && loan_in_use(l)) ||
             (has_waited && is_behind_writer && l->node->view.ready)) {
             refuse_as_busy(t, l->db, WIRE_IN_USE);

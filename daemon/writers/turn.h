@@ -75,6 +75,9 @@ void turn_end(struct turn *t);
 /* Would its client notice if the session ended now? */
 bool turn_is_busy(const struct turn *t);
 
+/* Does it want the lock only if it is free, and wait for the daemon's own work on the WAL? */
+bool turn_awaits_upkeep(const struct turn *t);
+
 /* Is its transaction still being read, or brought to the others as a parcel? */
 bool turn_is_collecting(const struct turn *t);
 

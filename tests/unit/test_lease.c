@@ -264,6 +264,31 @@ static void the_lock_is_kept_for_a_client_that_writes_without_a_pause(void **sta
     assert_false(has_lock());
 }
 
+/* Nobody else writes, so SQLite would not be busy. */
+static void a_timeout_of_0_waits_while_a_long_wal_is_restarted(void **state)
+{
+    (void)state;
+    assert_true(db_claim(w.f->db, DB_FOR_WAL_RESTART));
+    ask(0, 0);
+    grant();
+    for (int i = 0; i < 30; i++) {
+        pass(100);
+    }
+    db_done(w.f->db, DB_FOR_WAL_RESTART);
+    pass(100);
+    release(0, 0);
+    pass(100);
+
+    assert_true(db_claim(w.f->db, DB_FOR_WAL_RESTART));
+    ask(1, 0);
+    grant();
+    for (int i = 0; i < 70; i++) {
+        pass(100);
+    }
+    assert_int_equal(w.answers[1], FLO_BUSY);
+    db_done(w.f->db, DB_FOR_WAL_RESTART);
+}
+
 /* The RELEASE of the last one may be read after the request. */
 static void a_timeout_of_0_waits_for_a_release_that_is_on_its_way(void **state)
 {
@@ -470,6 +495,7 @@ int main(void)
         T(no_turn_begins_under_an_old_grant),
         T(the_lock_is_kept_for_a_client_that_writes_without_a_pause),
         T(a_timeout_of_0_waits_for_a_release_that_is_on_its_way),
+        T(a_timeout_of_0_waits_while_a_long_wal_is_restarted),
         T(a_lock_that_lingers_is_nobody_elses),
         T(a_daemon_that_stood_still_asks_again),
         T(a_replica_that_stands_still_holds_up_no_other_node),
