@@ -95,6 +95,7 @@ extension_sources = \
     ext/options.c ext/pager.c \
     ext/registry.c \
     ext/replicated.c \
+    ext/run.h ext/run_methods.c ext/run_rules.c \
     ext/failover.c ext/failover.h ext/failover_commit.c ext/failover_impl.h \
     ext/vfs.c \
     ext/vtab.c \
@@ -208,7 +209,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/kv/kv_wire.c daemon/kv/kv_wire.h \
     daemon/kv/kv_worker.c daemon/kv/kv_worker.h daemon/kv/kv_write.c \
     daemon/writers/activity.c daemon/writers/activity.h \
-    daemon/writers/commit.c daemon/writers/commit_parcel.c \
+    daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
     daemon/writers/lease_renew.c daemon/writers/loan.c \
     daemon/writers/turn.c daemon/writers/turn.h \
@@ -293,10 +294,26 @@ attack_proxy_flotilla_faultproxy_SOURCES = \
     attack/proxy/commands.c attack/proxy/connect.c attack/proxy/flow.c
 attack_proxy_flotilla_faultproxy_LDADD = $(UV_LIBS) $(JANSSON_LIBS)
 
+# ---- runner: flotilla run -----------------------------------------------------
+
+runner_sources = \
+    runner/call.c runner/call.h runner/cmd_run.c runner/files.c \
+    runner/filter.c runner/filter.h \
+    runner/keeper.c runner/keeper.h runner/names.c runner/run.h \
+    runner/session.c runner/session.h runner/supervisor.c runner/where_leads.c
+
+# Is loaded into programs that have no sanitizer.
+preloaddir = $(libexecdir)/flotilla
+preload_PROGRAMS = runner/flotilla-run.so
+runner_flotilla_run_so_SOURCES = runner/preload.c
+runner_flotilla_run_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
+runner_flotilla_run_so_LDFLAGS = -shared
+runner_flotilla_run_so_LDADD =
+
 # ---- cli --------------------------------------------------------------------
 
 cli_flotilla_CPPFLAGS = $(AM_CPPFLAGS) -DFLOTILLA_EXTDIR=\"$(sqliteextdir)\" $(EDIT_CPPFLAGS)
-cli_flotilla_SOURCES = $(attack_sources) \
+cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/args.c cli/cli.h \
     cli/authority.c cli/authority.h \
     cli/backup_mode.c cli/backup_mode.h \
@@ -346,7 +363,7 @@ cli_flotilla_SOURCES = $(attack_sources) \
     cli/warnings.c cli/warnings.h \
     cli/watch_text.c cli/watch_text.h
 cli_flotilla_LDADD = attack/history/libhistory.a $(TRUST_LIBS) $(CURL_LIBS) $(JANSSON_LIBS) \
-    $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS)
+    $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
 
 # ---- bench: the client of bench/run and bench/peers/run -----------------------
 
@@ -412,7 +429,7 @@ endif
 dist_man_MANS = doc/flotilla.1 doc/flotillad.8
 dist_doc_DATA = LICENSE doc/attack.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
-    doc/troubleshooting.md doc/flotillad.conf
+    doc/programs.md doc/troubleshooting.md doc/flotillad.conf doc/flotilla-run.service
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/peers.svg doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system
@@ -529,7 +546,8 @@ tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)
 
 check_PROGRAMS = $(UNIT_TESTS) $(CRASH_TESTS) \
     tests/cluster/next/flotillad tests/cluster/later/flotillad \
-    tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so
+    tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so \
+    tests/cluster/program-shared tests/cluster/program-bundled tests/cluster/program-static
 
 # For test_upgrade.py: a node of the next release, which still speaks this one's
 # protocol, and one of a release that does not any more. Compiled anew is what
@@ -556,6 +574,20 @@ tests_cluster_guest_LDADD = $(CORE_LIBS)
 
 tests_cluster_one_cache_SOURCES = tests/cluster/one_cache.c
 tests_cluster_one_cache_LDADD = $(CORE_LIBS) -lpthread
+
+# For test_run*.py, and without sanitizers, as programs are.
+tests_cluster_program_shared_SOURCES = tests/cluster/program.c
+tests_cluster_program_shared_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS)
+tests_cluster_program_shared_LDFLAGS =
+tests_cluster_program_shared_LDADD = $(SQLITE_LIBS) -lpthread
+tests_cluster_program_bundled_SOURCES =
+tests_cluster_program_bundled_LDADD = $(tests_cluster_program_shared_OBJECTS) -l:libsqlite3.a -lm
+tests_cluster_program_bundled_DEPENDENCIES = $(tests_cluster_program_shared_OBJECTS)
+tests_cluster_program_bundled_LINK = $(CC) -o $@
+tests_cluster_program_static_SOURCES =
+tests_cluster_program_static_LDADD = $(tests_cluster_program_bundled_LDADD)
+tests_cluster_program_static_DEPENDENCIES = $(tests_cluster_program_shared_OBJECTS)
+tests_cluster_program_static_LINK = $(CC) -static -o $@
 
 tests_cluster_syncspy_so_SOURCES = tests/cluster/syncspy.c
 tests_cluster_syncspy_so_CFLAGS = $(WARN_CFLAGS) -fPIC
@@ -666,6 +698,8 @@ PLAIN_CLI_TESTS = tests/cli/test_load.py tests/cli/test_peers.py \
 PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_swap.py \
     tests/cluster/test_partition.py \
+    tests/cluster/test_run_faults.py \
+    tests/cluster/test_run.py \
     tests/cluster/test_backup.py \
     tests/cluster/test_builds.py \
     tests/cluster/test_import.py \
@@ -770,7 +804,11 @@ check-sqlite: all
 check-frameworks: all
 	$(srcdir)/tests/frameworks/fetch frameworks-build
 	$(CHAOS) $(srcdir)/tests/frameworks/run.py frameworks-build $(SUITES)
-.PHONY: check-chaos check-sqlite check-frameworks soak mutants
+# Others' programs under flotilla run, ONLY="go n8n" or all: tests/programs/README.md.
+check-programs: all
+	$(srcdir)/tests/programs/fetch programs-build $(ONLY)
+	$(CHAOS) $(srcdir)/tests/programs/run.py programs-build $(ONLY)
+.PHONY: check-chaos check-sqlite check-frameworks check-programs soak mutants
 
 # Every test has a limit; one that hangs is a failure with a log.
 TEST_EXTENSIONS = .py
@@ -856,7 +894,7 @@ fuzz: fuzz-targets
 .PHONY: fuzz fuzz-targets
 
 clean-local:
-	rm -rf fuzz-build sqlite-build frameworks-build deb deb-root
+	rm -rf fuzz-build sqlite-build frameworks-build programs-build deb deb-root
 
 -include $(FUZZ_LIBRARY:.o=.d)
 -include $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/tests/fuzz/%.d)
@@ -866,13 +904,13 @@ clean-local:
 EXTRA_DIST = \
     README.md autogen.sh quickstart .ci/run .gitignore \
     build-aux/install-packages build-aux/test-summary \
-    bench/README.md bench/run bench/encryption bench/zero-downtime bench/peers/run $(BENCH_PEERS) \
-    $(BENCH_LARGE) doc sql $(web_files) \
+    bench/README.md bench/run bench/encryption bench/programs bench/zero-downtime \
+    bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE) doc sql $(web_files) \
     package.json npm/README.md npm/index.js npm/index.d.ts npm/install.js \
     tests/README.md tests/TRACK.md tests/layers tests/lint tests/source-package \
     tests/cluster tests/cli \
     tests/crash/README.md tests/sim/README.md tests/chaos tests/mutants \
-    tests/sqlite tests/frameworks tests/package debian \
+    tests/sqlite tests/frameworks tests/programs tests/package debian \
     tests/fuzz/README.md tests/fuzz/run tests/fuzz/corpus tests/fuzz/dictionary
 
 # Folders are taken whole, and what runs of tests left in them too.

@@ -46,6 +46,7 @@ int cmd_cert(int argc, char **argv);
 int cmd_token(int argc, char **argv);
 int cmd_import(int argc, char **argv);
 int cmd_sql(int argc, char **argv);
+int cmd_run(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
 int cmd_flood(int argc, char **argv);
 int cmd_burst(int argc, char **argv);

@@ -81,6 +81,12 @@ static void add_database_errors(char **text, json_t *doc)
                 format("%s held by process %lld", json_text(d, "name", "?"),
                        pid));
         }
+        if (json_is_object(json_at(d, "held_commit"))) {
+            add(text, "; ",
+                format("%s: process %lld has waited %lld s for the outcome of its COMMIT",
+                       json_text(d, "name", "?"), json_number(d, "held_commit.pid", 0),
+                       json_number(d, "held_commit.waited_ms", 0) / 1000));
+        }
     }
 }
 

@@ -43,6 +43,7 @@ static const struct cli_command commands[] = {
     {"backup", "copy a database into an SQLite file", cmd_backup},
     {"import", "make an SQLite file a replicated database", cmd_import},
     {"sql", "read and write a database: a prompt, or one statement", cmd_sql},
+    {"run", "run a program that uses SQLite on the cluster, unchanged", cmd_run},
     {"restore", "replace a database's content by an SQLite file", cmd_restore},
     {"cert", "certificates and keys for the nodes: encryption", cmd_cert},
     {"token", "let somebody use the nodes' HTTP port", cmd_token},

@@ -123,12 +123,17 @@ static bool is_readable(const char *path)
     return access(path, R_OK) == 0;
 }
 
+char *find_file(const char *const *names)
+{
+    return absolute(find_beside(names, is_readable));
+}
+
 char *find_extension(void)
 {
     static const char *const names[] = {
         "../ext/flotilla.so", "../lib/sqlite3/flotilla.so",
         "../lib64/sqlite3/flotilla.so", NULL};
-    char *path = absolute(find_beside(names, is_readable));
+    char *path = find_file(names);
 
     if (path == NULL) {
         bool installed = is_readable(FLOTILLA_EXTDIR "/flotilla.so");

@@ -41,6 +41,9 @@ void node_forget(const struct layout *l, unsigned i); /* remove the pid file */
  * a malloc'd absolute path, or NULL. */
 char *find_program(const char *const *names);
 
+/* The same for any file that can be read. */
+char *find_file(const char *const *names);
+
 /* As node_spawn() does it: its pid, or -1 with errno. */
 pid_t process_start(const char *program, char *const *args, int log);
 

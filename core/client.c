@@ -129,7 +129,12 @@ static int handshake(struct client *c, int64_t deadline)
     int rc;
 
     m.hello.pid = (uint32_t)getpid();
-    program_name(m.hello.program, 64);
+    if (c->is_run) {
+        snprintf(m.hello.program, sizeof m.hello.program, WIRE_RUN "%u",
+                 c->program != 0 ? c->program : m.hello.pid);
+    } else {
+        program_name(m.hello.program, 64);
+    }
     rc = client_send(c, &m);
     if (rc == FLO_OK) {
         rc = client_receive(c, m.request, &answer,

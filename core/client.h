@@ -24,6 +24,8 @@ struct client
     const char *dir; /* the node's directory; borrowed from the owner */
     struct frames frames; /* its fd is -1 while not connected */
     bool once; /* somebody else can be asked: one attempt to connect */
+    bool is_run;      /* for HELLO: it is under `flotilla run`, */
+    uint32_t program; /* and works for this other process; or 0 */
     uint64_t last_request;
     uint32_t node_id;
     uint64_t max_transaction_bytes; /* 0: no limit known */

@@ -3,25 +3,38 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+
+#define LINE_BYTES 512
+
+/* What follows its name, which may hold anything: state, parent … */
+static const char *read_stat(int pid, char line[LINE_BYTES])
+{
+    const char *end = NULL;
+    FILE *file;
+
+    snprintf(line, LINE_BYTES, "/proc/%d/stat", pid);
+    file = fopen(line, "re");
+    if (file != NULL) {
+        end = fgets(line, LINE_BYTES, file) != NULL ? strrchr(line, ')') : NULL;
+        fclose(file);
+    }
+    return end != NULL && strlen(end) > 3 ? end + 2 : "X 0";
+}
 
 char process_state(int pid)
 {
-    char path[64], line[512] = "";
-    const char *end;
-    FILE *file;
+    char line[LINE_BYTES];
 
-    snprintf(path, sizeof path, "/proc/%d/stat", pid);
-    file = fopen(path, "re");
-    if (file == NULL) {
-        return 'X';
-    }
-    if (fgets(line, sizeof line, file) == NULL) {
-        line[0] = '\0';
-    }
-    fclose(file);
-    end = strrchr(line, ')'); /* of the name, which may hold anything */
-    return end != NULL && end[1] != '\0' ? end[2] : 'X';
+    return read_stat(pid, line)[0];
+}
+
+int process_parent(int pid)
+{
+    char line[LINE_BYTES];
+
+    return (int)strtol(read_stat(pid, line) + 1, NULL, 10);
 }
 
 struct process_times process_times(int pid)

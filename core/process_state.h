@@ -8,6 +8,9 @@
  * stopped, Z has ended; X: there is none, or nobody can tell. */
 char process_state(int pid);
 
+/* 0: there is none, or nobody can tell. */
+int process_parent(int pid);
+
 /* How long its first thread has run, and how long it was ready to run before and had no
  * processor; 0 if the kernel does not count that. */
 struct process_times

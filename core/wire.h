@@ -57,8 +57,11 @@ struct wire_blob
 
 /* ---- Application -> its node's daemon ------------------------------------ */
 
-/* First message on the client socket. Answer: WELCOME or RESULT. */
+/* First message on the client socket. Answer: WELCOME or RESULT. Under `flotilla run`, program is
+ * WIRE_RUN and the number of the process that runs the transactions. The daemon then does not give
+ * up a commit that is in doubt. */
 #define WIRE_HELLO(F) F(u32, pid) F(str, program)
+#define WIRE_RUN "under flotilla run: " /* longer than a process's name can be */
 #define WIRE_WELCOME(F) \
     F(u32, node_id) F(u64, max_transaction_bytes) F(str, cluster)
 
@@ -130,7 +133,7 @@ struct wire_blob
 #define WIRE_READ(F) F(str, db) F(u32, timeout_ms)
 
 /* Was this commit committed? Answer: RESULT: FLO_OK yes, FLO_NOTFOUND
- * certainly not, FLO_UNKNOWN cannot tell (yet, or any more). */
+ * certainly not, FLO_UNKNOWN cannot tell yet; or, with txid 0, any more. */
 #define WIRE_OUTCOME(F) F(str, db) F(u64, txid) F(u64, commit_id)
 
 /* Rows for the virtual tables. table: enum wire_table. Answer: ROWS. */

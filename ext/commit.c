@@ -6,7 +6,8 @@
  *
  * Failure modes: the daemon is gone: the client goes on without it (failover.h), or learns the
  * outcome from the next one. Nobody touches the WAL meanwhile: the client has the fence, or a lock
- * on its file. The daemon hangs: a held transaction is committed beside it. */
+ * on its file. The daemon hangs: a held transaction is committed beside it. Nobody knows the
+ * outcome in time: the application is told so, unless it is under `flotilla run` (run.h). */
 #include "ext/internal.h"
 
 #include <assert.h>
@@ -25,6 +26,7 @@
  * which does not keep the lock for long. */
 #define SILENT_MS 100
 #define SILENT_AGAIN_MS 20
+#define HELD_MS 1000 /* from then on, a program under `flotilla run` says what it waits for */
 
 /* Never 0, and never the same in two processes: a forked child begins anew. A multiple of an
  * odd number that mixes well does not come again before 2^64 others. */
@@ -106,6 +108,7 @@ static int count(struct replicated *r, int code)
         replicated_error(r, code, "the outcome of commit %llu:%016llx is unknown; ask "
                          "flotilla_committed()", (unsigned long long)r->commit_txid,
                          (unsigned long long)r->commit_id);
+        return run_unknown(r);
     } else {
         atomic_fetch_add(&r->counters.busy, code == SQLITE_BUSY || code == SQLITE_BUSY_SNAPSHOT);
     }
@@ -122,9 +125,20 @@ static int ask_daemon(struct replicated *r)
     m.outcome.txid = r->txn.asked_txid;
     m.outcome.commit_id = r->txn.asked_id;
     rc = client_call(&r->client, &m, &answer, client_now());
-    return rc == FLO_OK && answer.type == MSG_RESULT &&
-                   (answer.result.code == FLO_OK || answer.result.code == FLO_NOTFOUND)
+    if (rc != FLO_OK || answer.type != MSG_RESULT) {
+        return FLO_UNKNOWN;
+    }
+    r->txn.is_forgotten = answer.result.code == FLO_UNKNOWN && answer.result.txid == 0;
+    return answer.result.code == FLO_OK || answer.result.code == FLO_NOTFOUND
                ? (int)answer.result.code : FLO_UNKNOWN;
+}
+
+static void say_held(struct replicated *r)
+{
+    if (!r->txn.said_held) {
+        r->txn.said_held = true;
+        run_say(r, "is held until its outcome is known: is there a majority of nodes?");
+    }
 }
 
 /* There is no answer that counts. A daemon that has closed the connection may be gone, or only
@@ -155,13 +169,20 @@ static int find_outcome(struct replicated *r, bool may_be_gone)
 static int receive(struct replicated *r, struct wire_msg *answer, int *outcome)
 {
     struct wire_msg cancel = {.type = MSG_CANCEL};
-    const struct transaction *t = &r->txn;
+    struct transaction *t = &r->txn;
+    int64_t begun = client_now();
 
     cancel.cancel.cancelled = t->request;
     for (int ms = SILENT_MS;;) {
         int64_t soon = client_now() + ms;
         int rc = client_receive(&r->client, t->request, answer, soon < t->until ? soon : t->until);
 
+        if (rc == FLO_TIMEOUT && run_is_on()) { /* its daemon does not give up, either */
+            t->until = client_now() + r->commit_timeout_ms;
+            if (client_now() - (r->client.heard_at > begun ? r->client.heard_at : begun) > HELD_MS) {
+                say_held(r);
+            }
+        }
         if (rc != FLO_TIMEOUT || client_now() >= t->until) {
             return rc;
         }
@@ -207,6 +228,31 @@ static int await_outcome(struct replicated *r)
                          answer.result.text);
     }
     return outcome;
+}
+
+/* Under `flotilla run` an outcome that is unknown is asked for until it is known, or forgotten. The
+ * connection is ended first, so that a daemon that lives waits for the fence and not for RELEASE.
+ * Under r->mutex. */
+static int hold(struct replicated *r, int rc)
+{
+    struct transaction *t = &r->txn;
+
+    if (rc == FLO_UNKNOWN && run_is_on()) {
+        say_held(r);
+        client_disconnect(&r->client);
+        t->request = 0;
+        t->in_doubt = true;
+        while ((rc = ask_daemon(r)) == FLO_UNKNOWN && !t->is_forgotten &&
+               (rc = find_outcome(r, true)) == FLO_UNKNOWN) {
+        }
+        if (rc == FLO_NOTFOUND) {
+            replicated_error(r, 0, "commit: another transaction was committed in its place");
+        }
+    }
+    if (t->said_held && rc != FLO_UNKNOWN) {
+        run_say(r, rc == FLO_OK ? "has succeeded" : "has failed");
+    }
+    return rc;
 }
 
 /* ---- Asking ------------------------------------------------------------------------------ */
@@ -261,13 +307,15 @@ int commit_held(struct replicated *r, uint32_t last_frame)
     m.commit.last_frame = last_frame;
     m.commit.n_pages = load_u32_be(t->header + 4);
     m.commit.header = (struct wire_blob){t->header, FRAME_HEADER};
-    code = make_room_in_index(r);
+    code = run_check_permit(r);
+    code = code == SQLITE_OK ? make_room_in_index(r) : code;
     if (code == SQLITE_OK) {
         sqlite3_mutex_enter(r->mutex);
         if (!r->in_failover) {
             ask(r, &m);
         }
-        code = sqlite_code(r->in_failover ? failover_commit(r, t->until) : await_outcome(r));
+        code = sqlite_code(hold(r, r->in_failover ? failover_commit(r, t->until)
+                                                  : await_outcome(r)));
         sqlite3_mutex_leave(r->mutex);
         code = commit_code_interrupted(r, code);
     }
@@ -301,7 +349,7 @@ int commit_await(struct replicated *r)
     if (t->awaited) {
         t->awaited = false;
         sqlite3_mutex_enter(r->mutex);
-        rc = await_outcome(r);
+        rc = hold(r, await_outcome(r));
         fence_know_outcome(&r->fence);
         sqlite3_mutex_leave(r->mutex);
         if (rc == FLO_OK && t->request == 0 && t->last_frame != 0) {

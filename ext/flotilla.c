@@ -64,6 +64,7 @@ static int load_first(sqlite3 *db, char **error)
     if (rc == SQLITE_OK) {
         connection_learn();
         pager_learn();
+        run_learn();
         rc = sqlite3_auto_extension((void (*)(void))connection_opened);
     }
     return rc == SQLITE_OK ? load(db, error) : rc;

@@ -259,6 +259,9 @@ int group_seal(struct replicated *r, uint8_t header[FRAME_HEADER])
                          "before the transaction begins; nothing was committed");
         return SQLITE_BUSY_SNAPSHOT;
     }
+    if (!t->sealed && run_check_permit(r) != SQLITE_OK) {
+        return SQLITE_READONLY;
+    }
     if (!t->sealed) {
         t->sealed = true;
         commit_name(r);

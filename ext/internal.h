@@ -22,6 +22,7 @@
  *   client.c      the unix socket
  *   fork.c        what a forked child must let go of
  *   failover*.c   doing without the daemon, through guest.c
+ *   run_rules.c   programs under `flotilla run`, with run_methods.c
  *   functions.c   SQL functions     vtab.c  virtual tables
  *
  * HOW A FILE IS OURS. The real VFS keeps its state in the sqlite3_file that SQLite
@@ -54,6 +55,7 @@
 #include "core/client.h"
 #include "ext/index.h"
 #include "ext/failover.h"
+#include "ext/run.h"
 
 #ifndef FLOTILLA_VERSION /* from configure */
 #define FLOTILLA_VERSION "0.1.0"
@@ -104,6 +106,8 @@ struct transaction
     uint64_t request;              /* 0: the daemon was not asked, or is gone */
     int64_t until;                 /* client_now(): the answer is awaited */
     bool in_doubt;                 /* see core/commit_rules.h */
+    bool is_forgotten;             /* the daemon will never know its outcome */
+    bool said_held;                /* run.h: stderr was told that it is held */
     bool awaited;                  /* PENDING is not answered yet */
     int outcome;                   /* then an SQLite code */
 };
@@ -151,6 +155,7 @@ struct replicated
     bool in_failover;        /* this transaction goes through it */
     struct fence fence;
     pid_t fence_pid;
+    uint64_t fence_serial; /* counts how often it was opened */
     bool readonly;
 
     bool linearizable;
@@ -189,6 +194,9 @@ struct replicated
     int64_t deadline;   /* and when that attempt ends */
     bool only_free;     /* a lock that somebody has is not waited for */
     bool in_use;        /* and the daemon has said that somebody writes with it */
+    bool program_reads; /* run.h: the program that wants the lock has a snapshot */
+    bool others_wrote;  /* and since it last had the lock, the database has changed */
+    bool program_pads;  /* it has published more frames than were committed */
     struct transaction txn;
 
     uint64_t commit_txid; /* last commit attempt; 0: none */
@@ -530,6 +538,24 @@ int fork_register(void);
 
 /* Before a database is opened: in a child nothing of its parent's is in the way. */
 void fork_prepare_open(void);
+
+/* ---- run_rules.c, run_methods.c: see run.h ---------------------------------------- */
+
+/* When the extension is loaded. */
+void run_learn(void);
+bool run_is_on(void);
+
+/* Before a commit. SQLITE_OK, or SQLITE_READONLY. */
+int run_check_permit(struct replicated *r);
+
+/* One line on stderr about the commit that is under way. */
+void run_say(const struct replicated *r, const char *what);
+
+/* FLOTILLA_SQLITE_UNKNOWN. Under `flotilla run` the program is killed first. */
+int run_unknown(const struct replicated *r);
+
+/* RUN_FCNTL */
+int run_control(struct replicated *r, struct run_control *c);
 
 /* ---- functions.c, vtab.c ---------------------------------------------------------- */
 

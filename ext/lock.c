@@ -192,6 +192,7 @@ int lock_fence_ready(struct replicated *r)
         return FLO_OK;
     }
     r->fence_pid = this_process();
+    r->fence_serial++;
     return fence_open(&r->fence, r->fence_path, 0);
 }
 
@@ -472,6 +473,21 @@ int lock_create(struct replicated *r, bool has_read)
 static void count_wait(struct replicated *r, int64_t since)
 {
     atomic_fetch_add(&r->counters.wait_ms, (unsigned long long)(client_now() - since));
+}
+
+int lock_for_program(struct replicated *r, int ms)
+{
+    int rc;
+
+    r->others_wrote = lock_snapshot_is_stale(r);
+    index_copy(&r->index, r->read_index);
+    r->timeout_ms = ms;
+    r->deadline = client_now() + ms;
+    r->program_reads = true;
+    rc = lock_or_refuse(r, true);
+    r->program_reads = false;
+    r->others_wrote = r->others_wrote || lock_snapshot_is_stale(r);
+    return rc;
 }
 
 int lock_wait_unread(struct replicated *r)

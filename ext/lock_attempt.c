@@ -76,8 +76,8 @@ bool lock_retried_by_sqlite(struct replicated *r)
  * and a shared cache, where a transaction of any of its connections counts. */
 bool lock_can_retry(struct replicated *r)
 {
-    return !r->shared && lock_schema_of(r) != NULL && lock_retried_by_sqlite(r) &&
-           connection_can_retry();
+    return !r->shared && !r->program_reads && lock_schema_of(r) != NULL &&
+           lock_retried_by_sqlite(r) && connection_can_retry();
 }
 
 bool lock_retry(struct replicated *r, int pause_ms)

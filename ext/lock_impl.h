@@ -20,6 +20,10 @@
  * only once. False: it goes on without. */
 bool lock_ahead(struct replicated *r);
 
+/* Have the lock within ms, if nobody is writing, for another process's SQLite (run.h). That finds
+ * out by itself whether its snapshot is stale. An SQLite code. */
+int lock_for_program(struct replicated *r, int ms);
+
 /* Have the lock until r->deadline, for a connection without a snapshot. An SQLite code. */
 int lock_wait_unread(struct replicated *r);
 
@@ -72,6 +76,9 @@ bool lock_transient(int flo);
 /* The transaction begins to read, and may write: have the lock kept for it. False: it goes on
  * without. */
 bool lock_reserve(struct replicated *r);
+
+/* Queue for the lock for a short time, and let it linger with the daemon. False: not in time. */
+bool lock_have_kept(struct replicated *r);
 
 /* It asked for the lock. has_read: it could be refused for what others wrote since. */
 void lock_learn(struct replicated *r, bool has_read, bool refused);

@@ -33,23 +33,25 @@ static bool is_worth_it(const struct replicated *r)
             index_frames(&r->index) >= INDEX_FRAMES_LONG);
 }
 
-bool lock_reserve(struct replicated *r)
+bool lock_have_kept(struct replicated *r)
 {
-    int rc;
-
-    if (r->reservation != RESERVE_NONE || !is_worth_it(r)) {
-        return false;
-    }
-    r->reservation = RESERVE_TRIED;
     r->retry = false;
     r->timeout_ms = PATIENCE_MS;
     r->deadline = client_now() + PATIENCE_MS;
-    rc = lock_wait_unread(r);
-    if (rc == SQLITE_OK) {
-        lock_give_back(r, RESERVED_MS);
-        r->reservation = RESERVE_HAD;
+    if (lock_wait_unread(r) != SQLITE_OK) {
+        return false;
     }
-    return rc == SQLITE_OK;
+    lock_give_back(r, RESERVED_MS);
+    return true;
+}
+
+bool lock_reserve(struct replicated *r)
+{
+    if (r->reservation != RESERVE_NONE || !is_worth_it(r)) {
+        return false;
+    }
+    r->reservation = lock_have_kept(r) ? RESERVE_HAD : RESERVE_TRIED;
+    return r->reservation == RESERVE_HAD;
 }
 
 void lock_reserve_end(struct replicated *r)

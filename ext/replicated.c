@@ -229,7 +229,7 @@ static int shm_map(sqlite3_file *f, int region, int size, int extend,
     int rc = r->under->xShmMap(r->file, region, size, extend, p);
 
     if (rc == SQLITE_OK && region == 0) {
-        index_open(&r->index, p, !r->readonly);
+        index_open(&r->index, p, !r->readonly && r->client.program == 0);
     }
     return rc;
 }
@@ -349,6 +349,8 @@ static int file_control(sqlite3_file *f, int op, void *arg)
         return group_outcome(r);
     case SQLITE_FCNTL_SYNC:
         return r->create != NULL ? create_commit(r) : SQLITE_OK;
+    case RUN_FCNTL:
+        return run_control(r, arg);
     default:
         return real_control(r, op, arg);
     }
@@ -425,6 +427,7 @@ static int set_paths(struct replicated *r, const char *path)
     r->fence_path = sqlite3_mprintf("%s-fence", path);
     r->mutex = sqlite3_mutex_alloc(SQLITE_MUTEX_FAST);
     client_init(&r->client, r->dir);
+    r->client.is_run = run_is_on();
     return r->path != NULL && r->dir != NULL && r->fence_path != NULL
                ? SQLITE_OK : SQLITE_NOMEM;
 }

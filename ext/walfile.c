@@ -174,7 +174,7 @@ static int write_commit_page(struct wal_file *w, const void *p, int n,
         if (rc != SQLITE_OK) {
             replicated_error(w->db, rc, "committed, but this node's WAL could "
                              "not be written; the daemon will apply it");
-            rc = FLOTILLA_SQLITE_UNKNOWN;
+            rc = run_unknown(w->db);
         }
     }
     t->held = false;
@@ -337,7 +337,7 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
     if (rc != SQLITE_OK && is_committed(self(f)->db)) {
         replicated_error(self(f)->db, rc, "committed, but this node's WAL could "
                          "not be read; the daemon will apply it");
-        return FLOTILLA_SQLITE_UNKNOWN;
+        return run_unknown(self(f)->db);
     }
     for (int i = 0; t->held && i < FRAME_HEADER; i++) { /* over what the file has there */
         int64_t to = (int64_t)t->held_at + i - at;

@@ -62,6 +62,8 @@ struct db_status
     uint64_t queued_bytes;   /* waiting to be applied */
     bool adopting; /* what somebody made here goes to the others */
     uint32_t stuck_pid;      /* a client that keeps the fence, 0 none */
+    uint32_t held_pid;       /* a client whose commit is held until it is decided, 0 none */
+    uint64_t held_ms;
     int64_t scrub_last_ms;   /* end of the last whole check, UTC; 0: none yet */
     uint64_t scrub_round_pages; /* checked in the one that is running */
     uint64_t scrub_pages, corrupt_pages; /* checked, found corrupt; in all */

@@ -68,6 +68,7 @@ static void fill_db(const struct db *db, struct db_status *d)
         d->modified_ms = db->modified_ms;
         d->lacks = db_lacks(db);
     }
+    d->held_pid = lease_held_pid(db, &d->held_ms);
     d->stuck_pid = lease_stuck_pid(db);
     if (d->stuck_pid != 0) {
         d->state = "stuck";

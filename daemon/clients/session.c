@@ -186,6 +186,16 @@ static void handle_cancel(struct session *s, uint64_t request)
 
 /* ---- Messages --------------------------------------------------------------------------------------------- */
 
+/* A supervisor of `flotilla run` names the process that it works for. That number means nothing here
+ * if it is from another pid namespace. */
+static void note_program(struct turn *t, const char *program)
+{
+    t->is_patient = strncmp(program, WIRE_RUN, strlen(WIRE_RUN)) == 0;
+    if (t->is_patient && t->seen_pid == t->said_pid) {
+        t->pid = t->seen_pid = (uint32_t)strtoul(program + strlen(WIRE_RUN), NULL, 10) & INT32_MAX;
+    }
+}
+
 static void handle_hello(struct session *s, const struct wire_msg *q)
 {
     struct node *n = s->owner->node;
@@ -194,6 +204,7 @@ static void handle_hello(struct session *s, const struct wire_msg *q)
     s->hello = true;
     s->turn.said_pid = q->hello.pid;
     s->turn.pid = s->pid = s->pid != 0 ? s->pid : q->hello.pid;
+    note_program(&s->turn, q->hello.program);
     m.welcome.node_id = n->settings.id;
     m.welcome.max_transaction_bytes = n->settings.max_transaction_bytes;
     snprintf(m.welcome.cluster, sizeof m.welcome.cluster, "%s",

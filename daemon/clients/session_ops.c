@@ -435,10 +435,12 @@ void session_outcome(struct session *s, const struct wire_msg *m)
     int rc = FLO_NOTFOUND;
 
     if (db == NULL) {
-        session_result(s, m->request, FLO_UNKNOWN, 0, "no such database");
+        session_result(s, m->request, FLO_UNKNOWN, s->owner->node->replayed ? 0 : m->outcome.txid,
+                       "no such database");
         return;
     }
     rc = db_outcome(db, m->outcome.txid, m->outcome.commit_id);
-    session_result(s, m->request, rc, m->outcome.txid, "");
+    session_result(s, m->request, rc,
+                   rc == FLO_UNKNOWN && m->outcome.txid <= db->fsm.txid ? 0 : m->outcome.txid, "");
 }
 

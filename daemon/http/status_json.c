@@ -163,6 +163,9 @@ static json_t *database_json(const struct db_status *d)
 
     set(&v, "undecided", undecided_json(d));
     set(&v, "large_transaction", large_json(&d->large));
+    set(&v, "held_commit", d->held_pid == 0 ? json_null()
+                                            : json_pack("{s:I, s:o}", "pid", (json_int_t)d->held_pid,
+                                                        "waited_ms", number(d->held_ms)));
     return v;
 }
 

@@ -213,6 +213,11 @@ void proposals_kick(struct node *n)
     }
 }
 
+bool proposal_in_doubt(const struct proposal *p)
+{
+    return p->active && (p->commit.in_doubt || p->commit.state == COMMIT_PROPOSED);
+}
+
 void proposals_tick(struct node *n)
 {
     uint64_t now = uv_now(n->loop);
@@ -220,7 +225,7 @@ void proposals_tick(struct node *n)
 
     for (struct proposal *p = n->proposals; p != NULL; p = next) {
         next = p->next;
-        if (n->closing || now >= p->deadline) {
+        if (n->closing || (now >= p->deadline && !(p->is_patient && proposal_in_doubt(p)))) {
             commit_give_up(&p->commit, FLO_NOLEADER);
             finish_if_decided(p);
         } else if (now >= p->quiet_until) {

@@ -35,6 +35,7 @@ struct proposal
     uint64_t txid, commit_id; /* what leaders know a transaction by; or 0 */
     bool all;  /* the last buffer is sent as PROPOSE_ALL: it has several transactions, or */
     bool keep; /* the lock is not to end with it */
+    bool is_patient; /* while it is in doubt, it has no deadline */
     struct commit commit;
     unsigned attempts;
     bool active; /* in the node's list */
@@ -58,6 +59,9 @@ void proposal_start(struct proposal *p, unsigned timeout_ms);
 /* The same for a caller that has brought p->commit to READY, and ends it. txid and commit_id are
  * not used. */
 void proposal_send(struct proposal *p, unsigned timeout_ms);
+
+/* May a leader have it, and has none given its verdict? */
+bool proposal_in_doubt(const struct proposal *p);
 
 /* Stop caring; done is not called. */
 void proposal_cancel(struct proposal *p);

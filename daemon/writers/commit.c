@@ -178,6 +178,7 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
     struct lease *l = p->data;
     const struct commit_batch *batch = &p->commit.batch;
 
+    lease_hold_end(l, rc);
     l->lock.spent = l->lock.spent || p->attempts > 1;
     if (p->attempts > 0) {
         l->lock.leader = l->node->view.id;
@@ -211,6 +212,7 @@ static void propose(struct lease *l)
     p->all = is_batch || p->keep;
     p->data = l;
     p->done = proposed;
+    lease_hold_begin(l);
     proposal_send(p, l->node->settings.commit_timeout_ms);
 }
 

@@ -79,6 +79,9 @@ bool lease_awaits_init(const struct db *db);
 uint32_t lease_writer_pid(const struct db *db);
 uint32_t lease_stuck_pid(const struct db *db);
 
+/* The client whose commit is held until its outcome is known, and for how long so far; or 0. */
+uint32_t lease_held_pid(const struct db *db, uint64_t *ms);
+
 /* The turns that wait, less the one that stands for them in this node's own queue as the leader. */
 uint32_t lease_waiters(const struct db *db);
 

@@ -6,6 +6,7 @@
  *   turn.c            the clients' requests and answers
  *   commit.c          what they wrote is committed
  *   commit_parcel.c   a transaction that is too large for raft's log
+ *   commit_hold.c     a commit whose client cannot be told "unknown"
  *
  * Events and callbacks only record what happened, and call lease_step. That looks at the lease as
  * a whole, and does what is due. */
@@ -83,6 +84,8 @@ struct lease_commit
     struct parcel parcel;  /* the worker's, while it collects */
     struct replication *replication;
     uint64_t waits_since;  /* a pending transaction does, for others to join it */
+    uint64_t proposed_at;
+    uint32_t held_pid;     /* of a patient client that has waited for long; logged */
     uint64_t unknown_txid; /* the last one whose outcome nobody could tell; or 0 */
 };
 
@@ -238,5 +241,12 @@ void lease_parcel_cancel(struct lease *l, int rc);
 
 /* The transaction will not be committed. */
 void lease_parcel_drop(struct lease *l);
+
+/* ---- commit_hold.c ------------------------------------------------------------------------ */
+
+/* It is proposed; now and then from there on; the proposal has ended with rc. */
+void lease_hold_begin(struct lease *l);
+void lease_hold_look(struct lease *l);
+void lease_hold_end(struct lease *l, int rc);
 
 #endif

@@ -90,6 +90,7 @@ void leases_renew(struct node *n)
 
         if (l != NULL && l->state == LEASE_LENT && db->state != DB_IS_DROPPED) {
             lease_parcel_send_early(l);
+            lease_hold_look(l);
             if (l->loan.shared || lease_rules(l)->state <= COMMIT_WRITTEN) {
                 watch(l);
             }

@@ -23,6 +23,7 @@ struct turn
     uint32_t said_pid; /* as it knows itself */
     uint32_t seen_pid; /* 0: it is in another pid namespace, and pid is what it says */
     bool spoke;        /* it has sent something, whatever it is */
+    bool is_patient;   /* it cannot be told that an outcome is unknown (WIRE_RUN) */
 
     struct lease *lease; /* NULL: it is nowhere */
     struct turn **list;  /* the lease's queue or holders; NULL: the lease is reserved for it */

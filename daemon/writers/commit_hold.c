@@ -1,0 +1,76 @@
+/* A commit whose client cannot be told that its outcome is unknown: a program under `flotilla run`.
+ *
+ *  - while it is in doubt, it is proposed to each new leader, with no deadline. After HELD_MS the
+ *    wait is in the log and in status
+ *  - raft's log has gone past its txid, and has not told: nobody will, so the deadline counts again
+ *  - its clients are gone and there is no leader: it is given up. The program may have been ended
+ *    because it runs on another node now, and must not write there later */
+#include "daemon/base/log.h"
+#include "daemon/writers/lease_impl.h"
+
+#define HELD_MS 1000
+
+/* One of the clients that wait for an outcome, a patient one if there is any. */
+static const struct turn *waiter(const struct lease *l)
+{
+    const struct turn *found = NULL;
+
+    for (const struct turn *t = l->holders; t != NULL; t = t->next) {
+        found = t->txid != 0 && (found == NULL || t->is_patient) ? t : found;
+    }
+    return found;
+}
+
+void lease_hold_begin(struct lease *l)
+{
+    const struct turn *t = waiter(l);
+
+    l->commit.proposal.is_patient = t != NULL && t->is_patient;
+    l->commit.proposed_at = lease_now(l);
+    l->commit.held_pid = 0;
+}
+
+void lease_hold_look(struct lease *l)
+{
+    struct lease_commit *c = &l->commit;
+    struct proposal *p = &c->proposal;
+    const struct turn *t = waiter(l);
+    bool is_long = lease_now(l) - c->proposed_at >= HELD_MS;
+
+    if (!p->active) {
+        return;
+    }
+    if (t == NULL && p->is_patient && (is_long || !l->node->view.ready)) {
+        p->deadline = 0;
+        p->is_patient = false;
+    } else if (t != NULL) {
+        p->is_patient = t->is_patient && l->db->fsm.txid < c->batch.txid;
+    }
+    if (t != NULL && p->is_patient && is_long && c->held_pid == 0) {
+        c->held_pid = t->pid;
+        log_warn("commit_held", "db=%s txid=%llu pid=%u hint=%s", l->db->name,
+                 (unsigned long long)c->batch.txid, t->pid,
+                 log_quote("the program waits until the outcome is known: is there a majority of "
+                           "nodes?"));
+    }
+}
+
+void lease_hold_end(struct lease *l, int rc)
+{
+    if (l->commit.held_pid != 0) {
+        log_info("commit_decided", "db=%s txid=%llu pid=%u outcome=%s", l->db->name,
+                 (unsigned long long)l->commit.batch.txid, l->commit.held_pid,
+                 rc == FLO_OK ? "committed" : rc == FLO_UNKNOWN ? "unknown" : "failed");
+    }
+}
+
+uint32_t lease_held_pid(const struct db *db, uint64_t *ms)
+{
+    const struct lease *l = db->lease;
+
+    if (l == NULL || !l->commit.proposal.active) {
+        return 0;
+    }
+    *ms = lease_now(l) - l->commit.proposed_at;
+    return l->commit.held_pid;
+}

@@ -1,0 +1,77 @@
+/* What the extension does for `flotilla run` (runner/run.h).
+ *
+ * A program that was started in this way knows nothing of the cluster, so two rules are added
+ * while RUN_VARIABLE is set:
+ *
+ *   - no commit ends as "unknown". It is held until its outcome is known. If that cannot be told
+ *     any more, the program is killed, which SQLite's users know as a crash during COMMIT
+ *   - if the variable names a file, that is a struct run_permit, and nothing is committed after
+ *     its time
+ *
+ * A program with a SQLite of its own has a supervisor, which opens a connection for it and calls
+ * struct run_methods where that SQLite locks and writes. The program's SQLite publishes the
+ * transaction in the wal-index. */
+#ifndef FLOTILLA_EXT_RUN_H
+#define FLOTILLA_EXT_RUN_H
+
+#include <stdbool.h>
+#include <stdint.h>
+#include <time.h>
+
+#define RUN_VARIABLE "FLOTILLA_RUN"
+
+struct run_permit
+{
+    _Atomic int64_t until; /* run_now() */
+};
+
+/* Milliseconds that go on while the machine is suspended. */
+static inline int64_t run_now(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_BOOTTIME, &t);
+    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+struct replicated;
+
+/* All return SQLite's codes. One thread at a time may call them for a connection. */
+struct run_methods
+{
+    /* The program opens one of the database's files. */
+    int (*open)(struct replicated *r);
+
+    /* It has a snapshot, and wants the write lock. Waits up to ms, but not for another writer.
+     * If the database is empty, this begins its first transaction. */
+    int (*lock)(struct replicated *r, int ms);
+
+    /* True: the program should get the lock before it reads again. */
+    bool (*unlock)(struct replicated *r);
+
+    /* It has no snapshot yet: queue for the lock, and have it kept for a moment. */
+    void (*reserve)(struct replicated *r);
+
+    /* A write to the WAL. That of a commit frame's page returns when the commit is decided. */
+    int (*write)(struct replicated *r, const void *data, int n, int64_t at);
+
+    /* Commit the first transaction, which is the whole of this file. */
+    int (*commit_first)(struct replicated *r, int fd);
+
+    /* The descriptor that has the fence's lock. *serial changes when it is another one. */
+    int (*fence)(struct replicated *r, uint64_t *serial);
+
+    /* Why the last call failed. */
+    const char *(*error)(struct replicated *r);
+};
+
+/* sqlite3_file_control() with this fills in the rest. Before the connection has read. */
+#define RUN_FCNTL 0x466c6f01
+struct run_control
+{
+    uint32_t pid; /* of the program */
+    const struct run_methods *methods;
+    struct replicated *r;
+};
+
+#endif

@@ -1,0 +1,144 @@
+/* A connection that locks and commits for another process's SQLite; see run.h. It never has a
+ * transaction of its own meanwhile. */
+#include "ext/lock_impl.h"
+
+#include <unistd.h>
+
+#include "core/buf.h"
+
+#define PAGE_SIZE_UNKNOWN 4096 /* only a daemon of the first release needs it before COMMIT */
+#define COPY_BYTES 65536
+#define COUNTER_AT 24 /* in SQLite's database header: the file change counter, */
+#define VALID_AT 92   /* and its value when the header's size was written */
+
+static int execute(struct replicated *r, const char *sql)
+{
+    return sqlite3_exec(*r->pdb, sql, NULL, NULL, NULL);
+}
+
+/* The read recovers the wal-index if need be, so the program never has to. A file without a WAL
+ * is adopted now, as the program's own read lock would be in the way later. */
+static int open_file(struct replicated *r)
+{
+    int rc;
+
+    if (r->wal != NULL || r->create != NULL) {
+        return SQLITE_OK;
+    }
+    sqlite3_busy_timeout(*r->pdb, BUSY_TIMEOUT_MS);
+    rc = execute(r, "PRAGMA schema_version");
+    if (rc == SQLITE_OK && r->wal == NULL && !create_is_empty(r)) {
+        rc = execute(r, "BEGIN IMMEDIATE; ROLLBACK");
+    }
+    return rc;
+}
+
+static int lock_first(struct replicated *r, int ms)
+{
+    int rc = r->create != NULL ? SQLITE_OK : create_look(r);
+
+    if (rc != SQLITE_OK || (r->create == NULL && !create_is_empty(r))) {
+        return rc != SQLITE_OK ? rc : SQLITE_BUSY_SNAPSHOT;
+    }
+    sqlite3_busy_timeout(*r->pdb, ms);
+    rc = create_begin(r);
+    return rc == SQLITE_OK ? create_lock(r, PAGE_SIZE_UNKNOWN) : rc;
+}
+
+static int lock(struct replicated *r, int ms)
+{
+    if (r->program_pads) {
+        replicated_error(r, 0, "its SQLite repeats commit frames: open it without psow=0");
+        return SQLITE_READONLY;
+    }
+    return r->wal != NULL ? lock_for_program(r, ms) : lock_first(r, ms);
+}
+
+/* A program that has written nothing may have found its snapshot stale. */
+static bool unlock(struct replicated *r)
+{
+    bool was_stale = !r->txn.wrote && r->others_wrote;
+
+    if (r->create != NULL) {
+        create_unlock(r, SQLITE_LOCK_NONE);
+        return false;
+    }
+    if (r->write != WRITE_NONE) {
+        if (r->txn.committed && index_frames(&r->index) <= r->txn.first) {
+            (void)run_unknown(r); /* its SQLite has failed behind the commit, and is about to say so */
+        }
+        r->program_pads = r->txn.committed && index_frames(&r->index) > r->txn.last_frame;
+        lock_give_back(r, 0);
+        index_copy(&r->index, r->read_index);
+    }
+    return was_stale || index_frames(&r->index) >= INDEX_FRAMES_LONG;
+}
+
+static void reserve(struct replicated *r)
+{
+    if (r->wal != NULL && r->write == WRITE_NONE) {
+        (void)lock_have_kept(r);
+    }
+}
+
+/* The sync does something only behind a new WAL header. */
+static int write_wal(struct replicated *r, const void *data, int n, int64_t at)
+{
+    sqlite3_file *f = r->wal != NULL ? r->wal->file : NULL;
+    int rc = f != NULL ? f->pMethods->xWrite(f, data, n, at) : SQLITE_IOERR_WRITE;
+
+    return rc == SQLITE_OK ? f->pMethods->xSync(f, SQLITE_SYNC_NORMAL) : rc;
+}
+
+/* The program has page 1 in its cache as that of a database without a WAL. Another change counter
+ * makes it read the page again. */
+static void count_change(uint8_t *page)
+{
+    uint32_t counter = load_u32_be(page + COUNTER_AT) + 1;
+
+    store_u32_be(page + COUNTER_AT, counter);
+    store_u32_be(page + VALID_AT, counter);
+}
+
+static int commit_first(struct replicated *r, int fd)
+{
+    uint8_t *buf = sqlite3_malloc(COPY_BYTES);
+    int rc = buf != NULL ? SQLITE_OK : SQLITE_NOMEM;
+    int64_t at = 0;
+    ssize_t n = 0;
+
+    while (rc == SQLITE_OK && (n = pread(fd, buf, COPY_BYTES, at)) > 0) {
+        if (at == 0) {
+            count_change(buf);
+        }
+        rc = create_pages_write(&r->create->pages, buf, (int)n, at);
+        at += n;
+    }
+    sqlite3_free(buf);
+    rc = rc == SQLITE_OK && n < 0 ? SQLITE_IOERR_READ : rc;
+    rc = rc == SQLITE_OK ? create_pages_truncate(&r->create->pages, at) : rc;
+    return rc == SQLITE_OK ? create_commit(r) : rc;
+}
+
+static int fence(struct replicated *r, uint64_t *serial)
+{
+    *serial = r->fence_serial;
+    return r->fence.fd;
+}
+
+static const char *error(struct replicated *r)
+{
+    return r->error;
+}
+
+int run_control(struct replicated *r, struct run_control *c)
+{
+    static const struct run_methods methods = {open_file, lock,         unlock, reserve,
+                                               write_wal, commit_first, fence,  error};
+
+    client_disconnect(&r->client); /* HELLO names the program */
+    r->client.program = c->pid;
+    c->methods = &methods;
+    c->r = r;
+    return SQLITE_OK;
+}

@@ -1,0 +1,68 @@
+/* The two rules for programs under `flotilla run`; see run.h. */
+#include "ext/internal.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "core/error.h"
+#include "core/this_process.h"
+
+static const struct run_permit none_given;
+static const struct run_permit *permit; /* NULL: none is needed */
+static bool is_on;
+
+void run_learn(void)
+{
+    const char *path = getenv(RUN_VARIABLE);
+    void *page;
+    int fd;
+
+    is_on = path != NULL;
+    if (path == NULL || path[0] == '\0' || permit != NULL) {
+        return;
+    }
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    page = mmap(NULL, sizeof *permit, PROT_READ, MAP_SHARED, fd, 0);
+    permit = page != MAP_FAILED ? page : &none_given;
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
+bool run_is_on(void)
+{
+    return is_on;
+}
+
+int run_check_permit(struct replicated *r)
+{
+    if (permit == NULL || run_now() < permit->until) {
+        return SQLITE_OK;
+    }
+    replicated_error(r, SQLITE_READONLY, "%s", permit == &none_given
+        ? "this process cannot read the permit of 'flotilla run --where-leads': that has ended, "
+          "or runs as another user"
+        : "this node no longer leads, and the program may be running on another one");
+    return SQLITE_READONLY;
+}
+
+/* The program has no handler for SQLite's log. */
+void run_say(const struct replicated *r, const char *what)
+{
+    dprintf(STDERR_FILENO, "flotilla: %s.db: COMMIT of transaction %llu %s\n", r->db,
+            (unsigned long long)r->txn.asked_txid, what);
+}
+
+int run_unknown(const struct replicated *r)
+{
+    if (is_on) {
+        run_say(r, "may have succeeded, and the program cannot be told so: it is killed. Start "
+                   "it again");
+        kill(r->client.program != 0 ? (pid_t)r->client.program : this_process(), SIGKILL);
+    }
+    return FLOTILLA_SQLITE_UNKNOWN;
+}

@@ -1,0 +1,94 @@
+#include "runner/filter.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <linux/audit.h>
+#include <linux/filter.h>
+#include <linux/seccomp.h>
+#include <stddef.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "cli/cli.h"
+
+#if defined __x86_64__
+#define ARCH AUDIT_ARCH_X86_64
+#elif defined __aarch64__ && !defined __AARCH64EB__
+#define ARCH AUDIT_ARCH_AARCH64
+#else
+#define ARCH 0
+#endif
+#define WAIT_KILLABLE_RECV (1u << 5)  /* Linux 5.19: no handler interrupts a commit */
+#define RESTART_BEFORE_RECV (1u << 6) /* Linux 7.4: nor any other call */
+#define RANGE_END 65536               /* a process's table of descriptors grows with it */
+
+#define LOW(n) offsetof(struct seccomp_data, args[n])
+#define LOAD(at) BPF_STMT(BPF_LD | BPF_W | BPF_ABS, at)
+#define IF(op, k, yes, no) BPF_JUMP(BPF_JMP | BPF_##op | BPF_K, k, yes, no) /* so many are skipped */
+#define ALLOW BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
+#define STOP BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF)
+#define ALWAYS(nr) IF(JEQ, nr, 0, 1), STOP
+#define IF_ARGUMENT(nr, n, mask, value)                                          \
+    IF(JEQ, nr, 0, 5), LOAD(LOW(n)), BPF_STMT(BPF_ALU | BPF_AND | BPF_K, mask), \
+        IF(JEQ, value, 0, 1), STOP, ALLOW
+
+int filter_first, filter_count;
+
+bool filter_is_about_name(int nr)
+{
+    return nr != SYS_fcntl && nr != SYS_write && nr != SYS_pwrite64 && nr != SYS_fsync &&
+           nr != SYS_fdatasync && nr != SYS_ftruncate;
+}
+
+static int install(unsigned flags)
+{
+    struct sock_filter code[] = {
+        LOAD(offsetof(struct seccomp_data, arch)), IF(JEQ, ARCH, 1, 0), ALLOW,
+        LOAD(offsetof(struct seccomp_data, nr)),
+#ifdef SYS_open
+        IF_ARGUMENT(SYS_open, 1, O_ACCMODE, O_RDWR), ALWAYS(SYS_unlink),
+#endif
+        IF_ARGUMENT(SYS_openat, 2, O_ACCMODE, O_RDWR), ALWAYS(SYS_openat2),
+        IF_ARGUMENT(SYS_unlinkat, 0, ~0u, (unsigned)AT_FDCWD),
+        /* These go on below, and so does fcntl() for a lock. */
+        IF(JEQ, SYS_write, 9, 0), IF(JEQ, SYS_pwrite64, 8, 0), IF(JEQ, SYS_fsync, 7, 0),
+        IF(JEQ, SYS_fdatasync, 6, 0), IF(JEQ, SYS_ftruncate, 5, 0), IF(JEQ, SYS_fcntl, 0, 3),
+        LOAD(LOW(1)), IF(JEQ, F_SETLK, 2, 0), IF(JEQ, F_SETLKW, 1, 0), ALLOW,
+        LOAD(LOW(0) + 4), IF(JEQ, FILTER_PASS, 4, 0),
+        LOAD(LOW(0)), IF(JGE, filter_first, 0, 2), IF(JGE, filter_first + filter_count, 1, 0),
+        STOP, ALLOW,
+    };
+    struct sock_fprog program = {sizeof code / sizeof *code, code};
+
+    return (int)syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER,
+                        SECCOMP_FILTER_FLAG_NEW_LISTENER | flags, &program);
+}
+
+int filter_install(bool is_quiet)
+{
+    struct rlimit files;
+    int end, fd;
+
+    getrlimit(RLIMIT_NOFILE, &files);
+    end = files.rlim_max < RANGE_END ? (int)files.rlim_max : RANGE_END;
+    filter_count = end / 4 < FILTER_COUNT_MAX ? end / 4 : FILTER_COUNT_MAX;
+    filter_first = end - filter_count;
+    prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
+    errno = EINVAL;
+    fd = ARCH != 0 ? install(WAIT_KILLABLE_RECV | RESTART_BEFORE_RECV) : -1;
+    if (fd < 0 && ARCH != 0 && (fd = install(WAIT_KILLABLE_RECV)) >= 0 && !is_quiet) {
+        complain("before Linux 7.4, signal handlers without SA_RESTART can break a program, above "
+                 "all a static one; see programs.md (--quiet hides this)");
+    }
+    if (fd < 0) {
+        complain("no seccomp filter: %s. A program with the shared libsqlite3 runs with "
+                 "--how=extension",
+                 errno == EINVAL  ? "that needs Linux 5.19 or later, on x86-64 or arm64"
+                 : errno == EBUSY ? "this process has a supervisor already"
+                                  : strerror(errno));
+    }
+    return fd;
+}

@@ -1,0 +1,28 @@
+/* Which system calls of the program wait for the supervisor (seccomp_unotify(2)).
+ *
+ * A filter sees only numbers. So the supervisor opens a database's files for the program, at
+ * descriptors of a range that programs hardly reach, and calls on all others run as ever. Read
+ * locks and write locks differ only in memory: preload.c tells them apart where it is loaded. */
+#ifndef FLOTILLA_RUNNER_FILTER_H
+#define FLOTILLA_RUNNER_FILTER_H
+
+#include <stdbool.h>
+
+/* In the upper half of a descriptor, which the kernel ignores: this call is not stopped. */
+#define FILTER_PASS 0x466c6f21u
+
+/* SQLite's locks in the -shm file: https://sqlite.org/walformat.html#wal_locks */
+#define SHM_WRITE 120
+#define SHM_READ_FIRST 123
+#define SHM_READ_LAST 127
+
+#define FILTER_COUNT_MAX 1024
+extern int filter_first, filter_count; /* the range */
+
+/* For this thread and its children. The descriptor to listen on; -1 after a complaint. */
+int filter_install(bool is_quiet);
+
+/* Does this call name a file, and not a descriptor? */
+bool filter_is_about_name(int nr);
+
+#endif

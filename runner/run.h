@@ -1,0 +1,34 @@
+/* `flotilla run`: a program that knows nothing of Flotilla writes to the cluster.
+ *
+ *     flotilla run            keeper.c: passes signals on, returns the program's status
+ *       '- supervisor         supervisor.c: serves the calls that filter.c stops, for as long as
+ *            '- the program       any process of the program lives
+ *
+ * When one of the first two is killed, the other kills the program. Each of its processes takes
+ * one of two ways:
+ *
+ *   extension   it uses the shared libsqlite3, and preload.c loads flotilla.so into that
+ *   seccomp     it has a SQLite of its own. The supervisor opens that SQLite's files (names.c),
+ *               and carries its locks and writes (files.c) to the extension (ext/run.h) */
+#ifndef FLOTILLA_RUNNER_RUN_H
+#define FLOTILLA_RUNNER_RUN_H
+
+#include <stdbool.h>
+
+#define RUN_EXTENSION_VARIABLE "FLOTILLA_RUN_EXTENSION" /* what preload.c loads */
+#define RUN_FILTER_VARIABLE "FLOTILLA_RUN_FILTER"       /* there is a supervisor already */
+
+struct run
+{
+    char **argv;
+    bool by_seccomp;      /* is that way open? The other one is set in the environment */
+    bool shows, is_quiet; /* the way of each process; about what the kernel lacks */
+    const char *node_dir; /* for run_where_leads */
+    unsigned grace_ms;
+};
+
+/* Both end this process as the program has ended, or return an exit code. */
+int run_program(const struct run *run);
+int run_where_leads(const struct run *run);
+
+#endif

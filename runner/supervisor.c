@@ -1,0 +1,139 @@
+/* The program's parent; see run.h. A filter is a thread's own, and is inherited. So the main
+ * thread starts the threads that serve calls, then installs the filter, and then forks. */
+#include <errno.h>
+#include <fcntl.h>
+#include <sqlite3.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/resource.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cli/process.h"
+#include "runner/keeper.h"
+#include "runner/session.h"
+
+/* The program is only told that it cannot open a file. */
+static void show_reason(void *arg, int code, const char *text)
+{
+    (void)arg;
+    if (code == SQLITE_CANTOPEN && strncmp(text, "flotilla: ", 10) == 0) {
+        complain("%s", text + 10);
+    }
+}
+
+static int64_t serve(struct call *c)
+{
+    return filter_is_about_name(c->n.data.nr) ? names_serve(c) : files_serve(c);
+}
+
+static bool begin_to_serve(const struct run *run)
+{
+    char error[512];
+    int listener;
+
+    sqlite3_config(SQLITE_CONFIG_LOG, show_reason, NULL);
+    if (!load_extension(error, sizeof error)) {
+        complain("%s", error);
+        return false;
+    }
+    if (!calls_init(serve) || !sessions_init(run->shows)) {
+        complain("cannot start a thread");
+        return false;
+    }
+    listener = filter_install(run->is_quiet);
+    if (listener >= 0) {
+        calls_listen(listener);
+    }
+    return listener >= 0;
+}
+
+static _Noreturn void become_program(const struct keeper *k, pid_t parent)
+{
+    int status;
+
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    sigprocmask(SIG_SETMASK, &k->program_mask, NULL);
+    if (getppid() == parent) {
+        execvp(k->run->argv[0], k->run->argv);
+    }
+    status = errno == ENOENT ? 127 : CANNOT_RUN;
+    complain("%s: %s", k->run->argv[0], strerror(errno));
+    _exit(status);
+}
+
+/* Whoever reads the program's output is not to wait for the end of this process. */
+static void let_go_of(int fd)
+{
+    int nothing = open("/dev/null", O_WRONLY | O_CLOEXEC);
+
+    dup2(nothing, fd);
+    close(nothing);
+}
+
+static void report(const struct keeper *k, int status)
+{
+    k->page->status = status;
+    k->page->has_ended = true;
+    kill(k->pid, SIGCHLD);
+    let_go_of(STDERR_FILENO);
+}
+
+/* The keeper's death comes as SIGCONT, which also wakes a supervisor that was stopped. Once the
+ * program has ended, the keeper ends, too; but not that of --where-leads. */
+static void watch(const struct keeper *k, pid_t program)
+{
+    sigset_t set;
+    siginfo_t s;
+    pid_t ended = 0;
+    int status;
+
+    sigemptyset(&set);
+    sigaddset(&set, SIGCHLD);
+    sigaddset(&set, SIGCONT);
+    sigaddset(&set, PASS_ON);
+    while (ended >= 0) {
+        if (getppid() != k->pid && (program != 0 || k->run->node_dir != NULL)) {
+            signal_descendants(SIGKILL);
+            return;
+        }
+        if (sigwaitinfo(&set, &s) == PASS_ON && s.si_pid == k->pid && program != 0) {
+            kill(program, s.si_value.sival_int);
+        }
+        while ((ended = waitpid(-1, &status, WNOHANG)) > 0) {
+            if (ended == program) {
+                program = 0;
+                report(k, status);
+            }
+        }
+    }
+}
+
+void supervise(const struct keeper *k)
+{
+    pid_t self = getpid(), program;
+    struct rlimit files;
+    sigset_t all;
+
+    sigfillset(&all);
+    sigprocmask(SIG_BLOCK, &all, NULL);
+    prctl(PR_SET_CHILD_SUBREAPER, 1);
+    prctl(PR_SET_PDEATHSIG, SIGCONT);
+    program = !k->run->by_seccomp || begin_to_serve(k->run) ? fork() : -2;
+    if (program == 0) {
+        become_program(k, self);
+    }
+    if (program == -1) {
+        complain("cannot start a process: %s", strerror(errno));
+    }
+    getrlimit(RLIMIT_NOFILE, &files); /* each session takes some */
+    setrlimit(RLIMIT_NOFILE, &(struct rlimit){files.rlim_max, files.rlim_max});
+    let_go_of(STDIN_FILENO);
+    let_go_of(STDOUT_FILENO);
+    if (program > 0) {
+        watch(k, program);
+    } else {
+        report(k, W_EXITCODE(CANNOT_RUN, 0));
+    }
+    _exit(0);
+}

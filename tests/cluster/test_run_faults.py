@@ -1,0 +1,237 @@
+#!/usr/bin/python3
+"""`flotilla run` when nodes are cut off, hang or die: a COMMIT that may have succeeded is never
+reported as failed, and with --where-leads a program never runs twice (doc/programs.md)."""
+import ctypes
+import os
+import signal
+import time
+
+import faultproxy
+import harness
+from harness import ClientDied, SqlError, Timed, has_ended, wait_for
+from running import SHARED, STATIC, Programs
+
+INSERT = "INSERT INTO t VALUES (1)"
+TIMEOUT_S = 1
+
+
+class FaultTest(Programs, faultproxy.PartitionTest):
+    def cut_off(self, node):
+        for other in self.cluster:
+            if other is not node:
+                self.proxy.command("cut", node.id, other.id)
+
+    def others(self, node):
+        return [n for n in self.cluster if n is not node]
+
+
+class TestHeld(FaultTest):
+    env = {"FLOTILLA_COMMIT_TIMEOUT": str(1000 * TIMEOUT_S)}
+
+    def commit_in_doubt(self, kind):
+        """On a leader that has just been cut off."""
+        node = self.cluster.leader()
+        p = self.program(node, kind)
+        p.do("PRAGMA flotilla_commit_timeout = 500")
+        p.do(f"BEGIN; {INSERT}")
+        self.cut_off(node)
+        p.send("COMMIT")
+        self.assertFalse(p.has_answer(2.5 * TIMEOUT_S), p.stderr())
+        return node, p
+
+    def outcome(self, p):
+        try:
+            p.receive()
+            return 1
+        except SqlError:
+            return 0
+
+    def test_it_is_held_and_shown_until_it_is_known(self):
+        self.make_table()
+        rows = 0
+        for kind, overtaken in (STATIC, False), (STATIC, True), (SHARED, False), (SHARED, True):
+            node, p = self.commit_in_doubt(kind)
+            self.assertRegex(self.cluster.cli("status", "--dir", str(node.dir)).stdout,
+                             r"waited \d+ s for the outcome of")
+            self.assertRegex(node.log(), f"commit_held db={self.database} ")
+            self.assertIn("is held", p.stderr())
+            if overtaken:
+                self.client(self.others(node)[0]).sql(INSERT)
+            self.proxy.command("heal")
+            outcome = self.outcome(p)
+            self.assertEqual(outcome, not overtaken)
+            self.assertIn("has succeeded" if outcome else "has failed", p.stderr())
+            rows += outcome + overtaken
+            p.close()
+            self.cluster.assert_same_bytes(self, self.database)
+            self.wait_rows(node, rows)
+            self.assertIsNone(harness.own_database(node, self.database)["held_commit"])
+
+    def test_it_is_held_when_the_daemon_dies_or_restarts_meanwhile(self):
+        self.make_table()
+        rows = 0
+        for kind, restarts in (STATIC, False), (STATIC, True), (SHARED, True):
+            node = self.cluster.leader()
+            p = self.program(node, kind)
+            p.do("PRAGMA flotilla_commit_timeout = 500")
+            p.do(f"{INSERT}; {INSERT}; " + ("BEGIN; " + INSERT if kind is STATIC else ""))
+            self.stop(self.others(node))
+            p.send("COMMIT" if kind is STATIC else INSERT)  # the second is a pending one
+            self.assertFalse(p.has_answer(0.5))
+            node.kill()
+            if restarts:
+                node.start(wait=False)
+            self.assertFalse(p.has_answer(3), p.stderr())
+            for other in self.others(node):
+                other.kill(signal.SIGCONT)
+            rows += 2 + self.outcome(p)
+            p.close()
+            self.revive()
+            self.cluster.assert_same_bytes(self, self.database)
+            self.wait_rows(node, rows)
+            self.cluster.wait_healthy()
+
+    def test_the_program_is_killed_when_nobody_can_tell_any_more(self):
+        self.make_table()
+        node, p = self.commit_in_doubt(STATIC)
+        other = self.others(node)[0]
+        wait_for("the drop", lambda: other.http(f"/_db/{self.database}", "DELETE", 20)[0] == 200, 30)
+        self.proxy.command("heal")
+        with self.assertRaisesRegex(ClientDied, "may have succeeded"):
+            p.receive()
+        self.assertEqual(p.process.wait(10), -signal.SIGKILL)
+
+
+class TestWhereLeads(FaultTest):
+    """Each instance ignores SIGTERM, unless a test says otherwise."""
+
+    def start_all(self, kind=STATIC, table=True):
+        if table:
+            self.make_table()
+        self.runs = {n: self.start(kind, ["--where-leads", "--dir", n.dir, "--grace", "1"])
+                     for n in self.cluster}
+        for p in self.runs.values():
+            p.send(".pid")
+
+    def running(self, ignores=True):
+        """The node whose instance answers next, and that. At this moment the last one is gone."""
+        node = wait_for("an instance to start",
+                        lambda: next((n for n, p in self.runs.items() if p.has_answer(0)), None), 20)
+        p = self.runs[node]
+        p.program = int(p.receive()[0])
+        p.open(node.db(self.database))
+        if ignores:
+            p.do(f".ignore {signal.SIGTERM:d}")
+        return node, p
+
+    def test_it_moves_with_the_lead_and_is_asked_to_end_first(self):
+        self.start_all()
+        node, p = self.running(ignores=False)
+        self.assertIs(node, self.cluster.leader())
+        self.assertEqual([n for n, other in self.runs.items() if other.has_answer(0.3)], [])
+        for rows in 1, 2:
+            p.do(INSERT)
+            old, pid = node, p.program
+            with Timed() as t:
+                self.cluster.make_lead(self.others(old)[0])
+                wait_for("the old one to end", lambda pid=pid: has_ended(pid))
+            p.send(".pid")
+            node, p = self.running(ignores=False)
+            self.assertIsNot(node, old)
+            self.assertEqual(p.one("SELECT count(*) FROM t"), str(rows))
+            harness.figure(f"ended {t.seconds:.2f} s after the lead moved")
+        p.send(".exec exit 9")
+        self.assertEqual(p.process.wait(10), 9)
+        self.runs[old].process.terminate()
+        self.assertEqual(self.runs[old].process.wait(10), 0)
+
+    def test_a_dead_machines_program_runs_elsewhere_within_5_s(self):
+        self.make_table()
+        self.runs = {n: self.start(STATIC, ["--where-leads", "--dir", n.dir]) for n in self.cluster}
+        for p in self.runs.values():
+            p.send(".pid")
+        node, p = self.running()
+        p.send(f".repeat 1 0.5 {INSERT}")
+        rows = p.repeated()[0][0]
+        del self.runs[node]
+        with Timed() as t:
+            self.cut_off(node)
+            node.kill()
+            p.close()
+            self.cluster.leader()
+            elected = time.monotonic()
+            _, p = self.running()
+        self.assertEqual(p.one("SELECT count(*) FROM t"), str(rows))
+        harness.figure(f"a dead machine's program runs elsewhere after {t.seconds:.2f} s")
+        # How long an election takes on a busy machine is test_failover.py's to judge.
+        self.assertLess(time.monotonic() - elected, 4)
+        self.proxy.command("heal")
+        node.start()
+
+    def test_it_is_killed_before_another_starts(self):
+        """When its node is cut off, when the daemon hangs, and when all but the program does."""
+        def hang(node, p):
+            node.kill(signal.SIGSTOP)
+            for pid in p.supervisor(), p.process.pid:
+                os.kill(pid, signal.SIGSTOP)
+
+        self.start_all()
+        node, p = self.running()
+        for fault in (lambda node, p: self.cut_off(node),
+                      lambda node, p: node.kill(signal.SIGSTOP), hang):
+            old, old_p = node, p
+            p.do(".spawn trap '' TERM; setsid sleep 60 & echo $! >" + str(self.cluster.base / "pid"))
+            pids = p.program, int((self.cluster.base / "pid").read_text())
+            fault(node, p)
+            node, p = self.running()
+            self.assertEqual([has_ended(pid) for pid in pids], [True, True])
+            old_p.send(".pid")
+            old.kill(signal.SIGCONT)
+            self.proxy.command("heal")
+            self.cluster.wait_healthy()
+
+    def test_what_it_writes_after_its_time_is_refused(self):
+        """The whole machine stood still, and the program is the first to go on."""
+        for kind in STATIC, SHARED:
+            self.start_all(kind, table=kind is STATIC)
+            node, p = self.running()
+            p.do(f"{INSERT}; DELETE FROM t")
+            release = self.freeze(p.process.pid)
+            self.cluster.make_lead(self.others(node)[0])
+            self.running()
+            for sql in INSERT, f"BEGIN; {INSERT}; COMMIT":
+                with self.assertRaises(SqlError) as caught:
+                    p.do(sql)
+                self.assertRegex(str(caught.exception), "no longer leads|readonly")
+            release()
+            wait_for("it to be killed", lambda p=p: has_ended(p.program))
+            self.cluster.assert_same_bytes(self, self.database)
+            self.wait_rows(node, 0)
+            for run in self.runs.values():
+                run.close()
+
+    def freeze(self, pid):
+        """No SIGCONT wakes a process that is traced and stopped."""
+        ptrace = ctypes.CDLL(None).ptrace
+        attach, detach = 16, 17
+        self.assertEqual(ptrace(attach, pid, None, None), 0)
+        os.waitpid(pid, 0)
+        return lambda: ptrace(detach, pid, None, None)
+
+    def test_a_commit_that_was_cut_off_does_not_arrive_later(self):
+        self.start_all()
+        node, p = self.running()
+        p.do(f"BEGIN; {INSERT}")
+        self.cut_off(node)
+        p.send("COMMIT")
+        del self.runs[node]
+        self.running()
+        self.proxy.command("heal")
+        self.cluster.wait_healthy()
+        time.sleep(1)
+        self.cluster.assert_same_bytes(self, self.database)
+        self.wait_rows(node, 0)
+
+
+if __name__ == "__main__":
+    harness.main()
