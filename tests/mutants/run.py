@@ -33,7 +33,8 @@ import time
 HERE = pathlib.Path(__file__).resolve().parent
 SOURCE = HERE.parent.parent
 LIMIT = 240  # seconds for one rung
-NEEDS = {"cluster": ["all", "tests/cluster/syncspy.so", "tests/cluster/guest"],
+NEEDS = {"cluster": ["all", "tests/cluster/syncspy.so", "tests/cluster/guest",
+                     *(f"tests/cluster/program-{way}" for way in ("shared", "bundled", "static"))],
          "chaos": ["all"],
          "crash": ["tests/crash/test_crash"]}
 # What tells of a failure, in the words of cmocka, unittest and chaos.

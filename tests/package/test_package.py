@@ -27,6 +27,9 @@ DATA = "/var/lib/flotilla"
 DATABASE = f"{DATA}/app.db"
 APPLICATION = pathlib.Path(__file__).with_name("application.py").read_text()
 UPGRADE = "+upgrade"
+SERVER = f"""#!/bin/sh
+sqlite3 {DATA}/server.db "CREATE TABLE IF NOT EXISTS started AS SELECT 1" && exec sleep 600
+"""
 
 
 def build_packages():
@@ -178,6 +181,22 @@ class TestPackages(unittest.TestCase):
         self.assertNotIn(self.daemon(machine), ("0", old))
         self.wait_ready(machine)
 
+    def example_unit_runs_a_program(self):
+        unit = self.machines[0].run("cat", "/usr/share/doc/flotilla/flotilla-run.service")
+        for machine in self.machines:
+            machine.run("install", "/dev/stdin", "/usr/local/bin/server", given=SERVER)
+            machine.run("tee", "/etc/systemd/system/server.service",
+                        given=unit.replace("flotilla run --", "flotilla run --how=seccomp --"))
+            machine.run("systemctl", "start", "server")
+        leader = self.leader_last()[-1]
+        wait_for("its row", lambda: leader.says("sqlite3", "-readonly", f"{DATA}/server.db",
+                                                "SELECT * FROM started"), 60)
+        self.assertIn("by seccomp", leader.run("journalctl", "-q", "-u", "server"))
+        for machine in self.machines:
+            machine.run("systemctl", "stop", "server")
+            self.assertEqual(machine.run("systemctl", "is-active", "server", check=False),
+                             "inactive\n")
+
     def leader_last(self):
         leader = json.loads(self.ask(self.machines[0], "/status"))["leader"]["id"]
         return sorted(self.machines, key=lambda m: m.id == leader)
@@ -201,6 +220,7 @@ class TestPackages(unittest.TestCase):
         with self.applications_write():
             for machine in self.leader_last():
                 self.upgrade(machine)
+        self.example_unit_runs_a_program()
         self.removing_keeps_the_data(self.machines[1])
 
     def test_lintian_finds_no_errors(self):
