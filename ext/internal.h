@@ -197,6 +197,7 @@ struct replicated
     bool program_reads; /* run.h: the program that wants the lock has a snapshot */
     bool others_wrote;  /* and since it last had the lock, the database has changed */
     bool program_pads;  /* it has published more frames than were committed */
+    unsigned long_queues; /* so often it has waited in vain while others committed */
     struct transaction txn;
 
     uint64_t commit_txid; /* last commit attempt; 0: none */

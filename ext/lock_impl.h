@@ -77,8 +77,9 @@ bool lock_transient(int flo);
  * without. */
 bool lock_reserve(struct replicated *r);
 
-/* Queue for the lock for a short time, and let it linger with the daemon. False: not in time. */
-bool lock_have_kept(struct replicated *r);
+/* Queue for the lock for a short time, doubled so often, and let it linger with the daemon. False:
+ * not in time. */
+bool lock_have_kept(struct replicated *r, unsigned doublings);
 
 /* It asked for the lock. has_read: it could be refused for what others wrote since. */
 void lock_learn(struct replicated *r, bool has_read, bool refused);

@@ -33,11 +33,11 @@ static bool is_worth_it(const struct replicated *r)
             index_frames(&r->index) >= INDEX_FRAMES_LONG);
 }
 
-bool lock_have_kept(struct replicated *r)
+bool lock_have_kept(struct replicated *r, unsigned doublings)
 {
     r->retry = false;
-    r->timeout_ms = PATIENCE_MS;
-    r->deadline = client_now() + PATIENCE_MS;
+    r->timeout_ms = PATIENCE_MS << doublings;
+    r->deadline = client_now() + r->timeout_ms;
     if (lock_wait_unread(r) != SQLITE_OK) {
         return false;
     }
@@ -50,7 +50,7 @@ bool lock_reserve(struct replicated *r)
     if (r->reservation != RESERVE_NONE || !is_worth_it(r)) {
         return false;
     }
-    r->reservation = lock_have_kept(r) ? RESERVE_HAD : RESERVE_TRIED;
+    r->reservation = lock_have_kept(r, 0) ? RESERVE_HAD : RESERVE_TRIED;
     return r->reservation == RESERVE_HAD;
 }
 

@@ -8,6 +8,7 @@
 
 #define PAGE_SIZE_UNKNOWN 4096 /* only a daemon of the first release needs it before COMMIT */
 #define COPY_BYTES 65536
+#define DOUBLINGS_MAX 5
 #define COUNTER_AT 24 /* in SQLite's database header: the file change counter, */
 #define VALID_AT 92   /* and its value when the header's size was written */
 
@@ -65,7 +66,7 @@ static bool unlock(struct replicated *r)
     }
     if (r->write != WRITE_NONE) {
         if (r->txn.committed && index_frames(&r->index) <= r->txn.first) {
-            (void)run_unknown(r); /* its SQLite has failed behind the commit, and is about to say so */
+            (void)run_unknown(r); /* its SQLite has failed behind the commit, and would say so */
         }
         r->program_pads = r->txn.committed && index_frames(&r->index) > r->txn.last_frame;
         lock_give_back(r, 0);
@@ -74,10 +75,22 @@ static bool unlock(struct replicated *r)
     return was_stale || index_frames(&r->index) >= INDEX_FRAMES_LONG;
 }
 
+/* The program's busy timeout is not known, and its readers wait meanwhile. So the wait is short,
+ * and grows only while others keep committing: then the queue moves, but is long. */
 static void reserve(struct replicated *r)
 {
-    if (r->wal != NULL && r->write == WRITE_NONE) {
-        (void)lock_have_kept(r);
+    uint8_t before[INDEX_HEADER];
+
+    if (r->wal == NULL || r->write != WRITE_NONE) {
+        return;
+    }
+    index_copy(&r->index, before);
+    if (lock_have_kept(r, r->long_queues)) {
+        r->long_queues = 0;
+    } else if (!index_is_published(&r->index, before)) {
+        r->long_queues += r->long_queues < DOUBLINGS_MAX;
+    } else {
+        r->long_queues -= r->long_queues > 0;
     }
 }
 

@@ -16,6 +16,8 @@ TIMEOUT_S = 1
 
 
 class FaultTest(Programs, faultproxy.PartitionTest):
+    env = harness.PATIENT
+
     def cut_off(self, node):
         for other in self.cluster:
             if other is not node:
@@ -25,8 +27,23 @@ class FaultTest(Programs, faultproxy.PartitionTest):
         return [n for n in self.cluster if n is not node]
 
 
+class TestSlowNetwork(FaultTest):
+    def test_a_program_gets_its_turn_in_a_long_queue(self):
+        self.make_table()
+        leader = self.cluster.leader()
+        for node in self.others(leader):
+            self.proxy.command("latency", leader.id, node.id, 20)
+        writers = [self.client(leader, timeout=30.0) for _ in range(8)]
+        for w in writers:
+            w.send("transactions", "main", ["BEGIN IMMEDIATE", INSERT, "COMMIT"], 1 << 30)
+        p = self.program(leader, timeout_ms=2000)
+        wait_for("them to write", lambda: int(p.one("SELECT count(*) FROM t")) > 16)
+        for _ in range(3):
+            p.do(INSERT)
+
+
 class TestHeld(FaultTest):
-    env = {"FLOTILLA_COMMIT_TIMEOUT": str(1000 * TIMEOUT_S)}
+    env = {**harness.PATIENT, "FLOTILLA_COMMIT_TIMEOUT": str(1000 * TIMEOUT_S)}
 
     def commit_in_doubt(self, kind):
         """On a leader that has just been cut off."""
@@ -56,7 +73,7 @@ class TestHeld(FaultTest):
             self.assertRegex(node.log(), f"commit_held db={self.database} ")
             self.assertIn("is held", p.stderr())
             if overtaken:
-                self.client(self.others(node)[0]).sql(INSERT)
+                self.client(self.others(node)[0], timeout=30.0).sql(INSERT)
             self.proxy.command("heal")
             outcome = self.outcome(p)
             self.assertEqual(outcome, not overtaken)
@@ -145,7 +162,8 @@ class TestWhereLeads(FaultTest):
         self.runs[old].process.terminate()
         self.assertEqual(self.runs[old].process.wait(10), 0)
 
-    def test_a_dead_machines_program_runs_elsewhere_within_5_s(self):
+    def test_a_dead_machines_program_runs_elsewhere_soon(self):
+        """How long the election takes is test_failover.py's to judge."""
         self.make_table()
         self.runs = {n: self.start(STATIC, ["--where-leads", "--dir", n.dir]) for n in self.cluster}
         for p in self.runs.values():
@@ -154,17 +172,15 @@ class TestWhereLeads(FaultTest):
         p.send(f".repeat 1 0.5 {INSERT}")
         rows = p.repeated()[0][0]
         del self.runs[node]
+        self.cut_off(node)
+        node.kill()
+        p.close()
+        self.cluster.leader(20)
         with Timed() as t:
-            self.cut_off(node)
-            node.kill()
-            p.close()
-            self.cluster.leader()
-            elected = time.monotonic()
             _, p = self.running()
         self.assertEqual(p.one("SELECT count(*) FROM t"), str(rows))
-        harness.figure(f"a dead machine's program runs elsewhere after {t.seconds:.2f} s")
-        # How long an election takes on a busy machine is test_failover.py's to judge.
-        self.assertLess(time.monotonic() - elected, 4)
+        harness.figure(f"a dead machine's program runs {t.seconds:.2f} s after the election")
+        self.assertLess(t.seconds, 4)
         self.proxy.command("heal")
         node.start()
 
