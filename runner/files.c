@@ -65,7 +65,8 @@ static int lock_wal(struct session *s, struct call *c)
     uint64_t serial;
     int fence;
 
-    if (s->has_lock || !get_lock(s, c)) {
+    call_may_wait(c);
+    if (s->has_lock || s->ext.methods->open(s->ext.r) != SQLITE_OK || !get_lock(s, c)) {
         return -EAGAIN;
     }
     fence = s->ext.methods->fence(s->ext.r, &serial);

@@ -50,14 +50,15 @@ static int64_t give_journal(const struct call *c)
     return rc;
 }
 
-/* The session may have begun when the database was empty. If it is busy, it has its WAL open. */
+/* The session may have begun when the database was empty. A commit of another connection is not
+ * waited for, but for the first one. */
 static int prepare_wal(struct session *s, const struct call *c)
 {
     int rc = 0;
 
-    if (pthread_mutex_trylock(&s->mutex) == 0) {
+    if ((s->first_at >= 0 ? pthread_mutex_lock : pthread_mutex_trylock)(&s->mutex) == 0) {
         rc = files_end_first(s, c);
-        (void)s->ext.methods->open(s->ext.r); /* or the program's write fails */
+        (void)s->ext.methods->open(s->ext.r); /* or again before a write */
         pthread_mutex_unlock(&s->mutex);
     }
     return rc;

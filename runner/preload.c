@@ -7,6 +7,7 @@
  *
  * It needs only what musl has, too. */
 #undef _FILE_OFFSET_BITS
+#undef _FORTIFY_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -15,6 +16,7 @@
 #include <sqlite3.h>
 #include <stdarg.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
@@ -22,6 +24,8 @@
 
 #include "runner/filter.h"
 #include "runner/run.h"
+
+#define OLDEST_SQLITE 3037000 /* for the extension; an older one goes by seccomp */
 
 /* The function of that name in a library, as ISO C allows it. */
 #define FIND(library, name) ((union { void *p; __typeof__(&(name)) f; }){dlsym(library, #name)}.f)
@@ -36,15 +40,20 @@ static void load_extension(void *library)
     static _Atomic bool is_done;
     const char *path = getenv(RUN_EXTENSION_VARIABLE);
     sqlite3 *db = NULL;
+    char *error = NULL;
 
-    if (is_done || is_loading || path == NULL || FIND(library, sqlite3_load_extension) == NULL) {
+    if (is_done || is_loading || path == NULL || FIND(library, sqlite3_load_extension) == NULL ||
+        FIND(library, sqlite3_libversion_number)() < OLDEST_SQLITE) {
         return;
     }
     is_loading = true;
     pthread_mutex_lock(&mutex);
     if (!is_done && FIND(library, sqlite3_open)(":memory:", &db) == SQLITE_OK) {
         FIND(library, sqlite3_enable_load_extension)(db, 1);
-        FIND(library, sqlite3_load_extension)(db, path, NULL, NULL); /* else it goes by seccomp */
+        if (FIND(library, sqlite3_load_extension)(db, path, NULL, &error) != SQLITE_OK) {
+            dprintf(STDERR_FILENO, "flotilla: %s; try --how=seccomp\n", error != NULL ? error : path);
+        }
+        FIND(library, sqlite3_free)(error);
     }
     FIND(library, sqlite3_close)(db);
     is_done = true;
