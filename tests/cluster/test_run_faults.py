@@ -5,6 +5,7 @@ import ctypes
 import os
 import signal
 import time
+import unittest
 
 import faultproxy
 import harness
@@ -43,7 +44,8 @@ class TestSlowNetwork(FaultTest):
 
 
 class TestHeld(FaultTest):
-    env = {**harness.PATIENT, "FLOTILLA_COMMIT_TIMEOUT": str(1000 * TIMEOUT_S)}
+    env = {**harness.PATIENT, "FLOTILLA_COMMIT_TIMEOUT": str(1000 * TIMEOUT_S),
+           "FLOTILLA_SNAPSHOT_BYTES": "1M"}
 
     def commit_in_doubt(self, kind):
         """On a leader that has just been cut off."""
@@ -108,15 +110,32 @@ class TestHeld(FaultTest):
             self.wait_rows(node, rows)
             self.cluster.wait_healthy()
 
-    def test_the_program_is_killed_when_nobody_can_tell_any_more(self):
+    def test_the_wait_ends_when_the_database_is_dropped(self):
+        """With the new leader's refusal, if that comes before the drop does."""
         self.make_table()
         node, p = self.commit_in_doubt(STATIC)
         other = self.others(node)[0]
         wait_for("the drop", lambda: other.http(f"/_db/{self.database}", "DELETE", 20)[0] == 200, 30)
         self.proxy.command("heal")
+        with self.assertRaisesRegex((ClientDied, SqlError), "may have succeeded|has failed"):
+            p.receive()
+
+    @unittest.skipUnless(os.environ.get("FLOTILLA_FORGET"), "75,000 commits: FLOTILLA_FORGET=1")
+    def test_the_program_is_killed_when_nobody_can_tell_any_more(self):
+        self.make_table()
+        node, p = self.commit_in_doubt(STATIC)
+        writers = [self.client(self.others(node)[0], timeout=30.0) for _ in range(30)]
+        for w in writers:
+            w.send("repeat", "main", "INSERT INTO t VALUES (randomblob(500))", 2500)
+        for w in writers:
+            w.receive(300)
+        node.kill()  # nothing that was on its way to it is to arrive
+        node.start(wait=False)
+        self.proxy.command("heal")
         with self.assertRaisesRegex(ClientDied, "may have succeeded"):
             p.receive()
         self.assertEqual(p.process.wait(10), -signal.SIGKILL)
+        self.cluster.assert_same_bytes(self, self.database)
 
 
 class TestWhereLeads(FaultTest):
