@@ -91,6 +91,12 @@ void turn_cancel_commit(struct turn *t)
     REQUIRE(t->node != NULL);
 }
 
+bool turn_awaits_upkeep(const struct turn *t)
+{
+    (void)t;
+    return false;
+}
+
 bool turn_is_collecting(const struct turn *t)
 {
     return t->txid != 0;
