@@ -16,7 +16,8 @@ static const char *const others[] = {
     "CONFIG",           "CACERT",         "TOKEN",         "SEED",          "VERBOSE",
     "KILL_SECONDS",     "KILL_SEED",      "LEADER_KILLS",  "NODE_MODULES",  "PARTITION_SECONDS",
     "PARTITION_SEED",   "POWER_NAMESPACE", "POWER_ROUNDS", "POWER_SEED",    "ROLLOUTS",
-    "NODES",            "START_SEED",
+    "NODES",            "START_SEED",     "FORGET",        "RUN",           "RUN_EXTENSION",
+    "RUN_FILTER",
 };
 #define N_OTHERS (sizeof others / sizeof others[0])
 
