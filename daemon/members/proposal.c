@@ -213,9 +213,10 @@ void proposals_kick(struct node *n)
     }
 }
 
-bool proposal_in_doubt(const struct proposal *p)
+/* It is patient, a leader may have it, and none has given its verdict. */
+static bool is_held(const struct proposal *p)
 {
-    return p->active && (p->commit.in_doubt || p->commit.state == COMMIT_PROPOSED);
+    return p->is_patient && (p->commit.in_doubt || p->commit.state == COMMIT_PROPOSED);
 }
 
 void proposals_tick(struct node *n)
@@ -225,7 +226,7 @@ void proposals_tick(struct node *n)
 
     for (struct proposal *p = n->proposals; p != NULL; p = next) {
         next = p->next;
-        if (n->closing || (now >= p->deadline && !(p->is_patient && proposal_in_doubt(p)))) {
+        if (n->closing || (now >= p->deadline && !is_held(p))) {
             commit_give_up(&p->commit, FLO_NOLEADER);
             finish_if_decided(p);
         } else if (now >= p->quiet_until) {

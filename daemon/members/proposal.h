@@ -60,9 +60,6 @@ void proposal_start(struct proposal *p, unsigned timeout_ms);
  * not used. */
 void proposal_send(struct proposal *p, unsigned timeout_ms);
 
-/* May a leader have it, and has none given its verdict? */
-bool proposal_in_doubt(const struct proposal *p);
-
 /* Stop caring; done is not called. */
 void proposal_cancel(struct proposal *p);
 

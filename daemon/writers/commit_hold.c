@@ -2,9 +2,9 @@
  *
  *  - while it is in doubt, it is proposed to each new leader, with no deadline. After HELD_MS the
  *    wait is in the log and in status
- *  - raft's log has gone past its txid, and has not told: nobody will, so the deadline counts again
- *  - its clients are gone and there is no leader: it is given up. The program may have been ended
- *    because it runs on another node now, and must not write there later */
+ *  - once raft's log has passed its txid, no leader can commit it, and the deadline counts again
+ *  - if its clients are gone, it is given up after HELD_MS, or at once without a leader. The
+ *    program may be running on another node by now, and its old write must not arrive later */
 #include "daemon/base/log.h"
 #include "daemon/writers/lease_impl.h"
 

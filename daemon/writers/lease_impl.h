@@ -244,7 +244,7 @@ void lease_parcel_drop(struct lease *l);
 
 /* ---- commit_hold.c ------------------------------------------------------------------------ */
 
-/* It is proposed; now and then from there on; the proposal has ended with rc. */
+/* Called when the commit is proposed, at each tick after that, and when the proposal has ended. */
 void lease_hold_begin(struct lease *l);
 void lease_hold_look(struct lease *l);
 void lease_hold_end(struct lease *l, int rc);

@@ -8,7 +8,7 @@
 #include "daemon/writers/lease_impl.h"
 
 #define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
-#define UPKEEP_MS 5000    /* or the daemon restarts a long WAL, which nobody is refused for */
+#define UPKEEP_MS 5000    /* that wait is prolonged by up to this while a long WAL is restarted */
 #define LINGER_MAX_MS 100
 
 /* ---- Places ------------------------------------------------------------------------------ */
