@@ -98,16 +98,18 @@ static void adapt_window(struct recipient *r, uint64_t took_ns)
         r->fastest_ns = took_ns;
     }
     if (took_ns > r->fastest_ns + r->fastest_ns / 2 + QUEUE_NS) {
-        r->window -= r->window > WINDOW_MIN;
+        r->window = r->window > WINDOW_MIN ? r->window - 1 : WINDOW_MIN;
     } else {
         r->window += r->window < WINDOW_MAX;
     }
 }
 
-/* What was sent last did not arrive, or its answer: from here on again. */
+/* What was sent last did not arrive, or its answer: from here on again. With one piece, since
+ * the member may have more than it could say. */
 static void begin_again(struct recipient *r, uint64_t at)
 {
     r->next = at;
+    r->window = 1;
     r->has = at < r->has ? at : r->has;
     r->run++;
     r->again_at = now(r->spread) + AGAIN_MS;
