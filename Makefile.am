@@ -28,6 +28,7 @@ core_libcore_a_SOURCES = \
     core/buf.c core/buf.h \
     core/client.c core/client.h \
     core/clock.c core/clock.h \
+    core/db_name.c core/db_name.h core/db_place.c core/db_place.h \
     core/dirfile.c core/dirfile.h \
     core/entry.c core/entry.h core/entry_impl.h \
     core/error.c core/error.h \
@@ -51,7 +52,7 @@ core_libcore_a_SOURCES = \
     core/replica_checkpoint.c core/replica_make.c \
     core/commit_rules.c core/commit_rules.h core/wal_chain.c core/wal_chain.h \
     core/replica_client.c core/replica_collect.c core/replica_files.c \
-    core/replica_keep.c \
+    core/replica_guard.c core/replica_keep.c \
     core/replica_pending.c core/this_process.c core/this_process.h \
     core/replica_mend.c core/replica_open.c core/replica_remove.c \
     core/replica_restore.c core/replica_touched.c \
@@ -123,6 +124,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/fair.c daemon/base/fair.h \
     daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
     daemon/base/manual.c daemon/base/manual.h \
+    daemon/base/name_list.c daemon/base/name_list.h \
     daemon/base/owner.c daemon/base/owner.h \
     daemon/base/owner_of.c daemon/base/owner_of.h \
     daemon/base/node.c daemon/base/node.h \
@@ -176,7 +178,9 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/proposal.c daemon/members/proposal.h \
     daemon/members/voters.c daemon/members/voters.h \
     daemon/db/new_files.c daemon/db/new_files.h daemon/db/backup.c daemon/db/backup.h \
-    daemon/db/catch_up.c daemon/db/catch_up.h \
+    daemon/db/catalog.c daemon/db/catalog.h daemon/db/catch_up.c daemon/db/catch_up.h \
+    daemon/db/db_row.c daemon/db/db_sleep.c daemon/db/db_sleep.h \
+    daemon/db/outcomes.c daemon/db/outcomes.h daemon/db/tree.c daemon/db/tree.h \
     daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
     daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
@@ -213,6 +217,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
     daemon/writers/lease_renew.c daemon/writers/loan.c \
     daemon/writers/turn.c daemon/writers/turn.h \
+    daemon/clients/db_status.c daemon/clients/db_status.h \
     daemon/clients/drain.c daemon/clients/drain.h \
     daemon/clients/node_status.c daemon/clients/node_status.h \
     daemon/clients/session.c daemon/clients/session.h \
@@ -223,6 +228,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c \
+    daemon/http/http_archive.c daemon/http/http_databases.c \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
     daemon/http/http_routes.c daemon/http/http_routes.h \
@@ -321,7 +327,10 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_backup.c \
     cli/cmd_cert.c \
     cli/cmd_drain.c \
+    cli/cmd_create.c \
     cli/cmd_drop.c \
+    cli/databases.c cli/databases.h \
+    cli/backup_copy.c cli/backup_copy.h \
     cli/cmd_cluster_start.c \
     cli/cmd_cluster_stop.c \
     cli/cmd_member.c \
@@ -427,7 +436,7 @@ endif
 # ---- documentation and service ----------------------------------------------
 
 dist_man_MANS = doc/flotilla.1 doc/flotillad.8
-dist_doc_DATA = LICENSE doc/attack.md doc/design.md doc/key-value.md doc/libraft.md \
+dist_doc_DATA = LICENSE doc/attack.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
     doc/programs.md doc/troubleshooting.md doc/flotillad.conf doc/flotilla-run.service
 imagesdir = $(docdir)/images
@@ -520,6 +529,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_posfile \
     tests/fuzz/fuzz_secure \
     tests/fuzz/fuzz_session \
+    tests/fuzz/fuzz_name \
     tests/fuzz/fuzz_settings \
     tests/fuzz/fuzz_wal \
     tests/fuzz/fuzz_wire
@@ -529,7 +539,7 @@ FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
-tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c $(REPLAY)
+tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c tests/unit/http_doubles.h $(REPLAY)
 tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.c $(REPLAY)
 tests_fuzz_fuzz_journal_SOURCES = tests/fuzz/fuzz_journal.c $(REPLAY)
 tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.c $(REPLAY)
@@ -540,6 +550,7 @@ tests_fuzz_fuzz_posfile_SOURCES = tests/fuzz/fuzz_posfile.c $(REPLAY) \
     $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_secure_SOURCES = tests/fuzz/fuzz_secure.c $(REPLAY)
 tests_fuzz_fuzz_session_SOURCES = tests/fuzz/fuzz_session.c $(REPLAY)
+tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(REPLAY)
 tests_fuzz_fuzz_settings_SOURCES = tests/fuzz/fuzz_settings.c $(REPLAY)
 tests_fuzz_fuzz_wal_SOURCES = tests/fuzz/fuzz_wal.c $(REPLAY) $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)
@@ -559,12 +570,12 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=4 -DENTRY_FORMAT=3
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=4 -DENTRY_FORMAT=4
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
     -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=4 -DWIRE_OLDEST=4 \
-    -DENTRY_FORMAT=3
+    -DENTRY_FORMAT=4
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.
@@ -627,7 +638,7 @@ tests_unit_test_parcel_replicate_SOURCES = tests/unit/test_parcel_replicate.c \
 tests_unit_test_page_compare_SOURCES = tests/unit/test_page_compare.c \
     cli/page_compare.c cli/text.c
 tests_unit_test_watch_SOURCES = tests/unit/test_watch.c \
-    cli/authority.c cli/fetch.c cli/files.c cli/large_text.c cli/login.c \
+    cli/authority.c cli/databases.c cli/fetch.c cli/files.c cli/large_text.c cli/login.c \
     cli/snapshot.c cli/text.c cli/trusted.c cli/watch_text.c
 
 tests_unit_test_history_LDADD = attack/history/libhistory.a $(LDADD)
@@ -676,7 +687,7 @@ tests_sim_sim_SOURCES = \
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     clock_gettime getrandom fsync unlink stat statvfs _exit baton_wait \
     activity_look fsm_init lockq_release session_permits frames_send frames_next \
-    replica_open_away replica_open_beside replica_publish_pending \
+    replica_open_away replica_open_beside replica_publish_pending replica_close_guarded \
     openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)
@@ -737,6 +748,8 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_group.py \
     tests/cluster/test_pipeline.py \
     tests/cluster/test_adopt.py \
+    tests/cluster/test_any_name.py \
+    tests/cluster/test_many.py \
     tests/cluster/test_clients.py \
     tests/cluster/test_corruption.py \
     tests/cluster/test_connections.py \
@@ -904,7 +917,7 @@ clean-local:
 EXTRA_DIST = \
     README.md autogen.sh quickstart .ci/run .gitignore \
     build-aux/install-packages build-aux/test-summary \
-    bench/README.md bench/run bench/encryption bench/programs bench/zero-downtime \
+    bench/README.md bench/many bench/run bench/encryption bench/programs bench/zero-downtime \
     bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE) doc sql $(web_files) \
     package.json npm/README.md npm/index.js npm/index.d.ts npm/install.js \
     tests/README.md tests/TRACK.md tests/layers tests/lint tests/source-package \

@@ -37,6 +37,7 @@ static const struct option all_options[] = {
     {"cluster", required_argument, NULL, ARG_CLUSTER},
     {"days", required_argument, NULL, ARG_DAYS},
     {"databases", no_argument, NULL, ARG_DATABASES},
+    {"all", no_argument, NULL, ARG_ALL},
     {"help", no_argument, NULL, 'h'},
 };
 #define N_OPTIONS (sizeof all_options / sizeof all_options[0])
@@ -152,6 +153,9 @@ static bool set_value(struct args *a, int option, const char *value)
     case ARG_YES:
         a->yes = true;
         return true;
+    case ARG_ALL:
+        a->all = true;
+        return true;
     case ARG_DATABASES:
         a->databases = true;
         return true;
@@ -188,7 +192,7 @@ static int take_words(struct args *a, int argc, char **argv, unsigned allowed,
             : (allowed & ARG_ONE_WORD) != 0 ? 1
                                             : 0;
 
-    if (a->database != NULL && n > 0) {
+    if ((a->database != NULL || a->all) && n > 0) {
         n--; /* args_place_database */
     }
     if ((allowed & ARG_MAY_WORD) != 0 && optind + n < argc) {

@@ -5,6 +5,7 @@
 #ifndef FLOTILLA_CLI_H
 #define FLOTILLA_CLI_H
 
+#include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -40,6 +41,7 @@ int cmd_watch(int argc, char **argv);
 int cmd_member(int argc, char **argv);
 int cmd_transfer(int argc, char **argv);
 int cmd_drain(int argc, char **argv);
+int cmd_create(int argc, char **argv);
 int cmd_drop(int argc, char **argv);
 int cmd_backup(int argc, char **argv);
 int cmd_cert(int argc, char **argv);
@@ -89,6 +91,7 @@ enum {
     ARG_DAYS = 1 << 28,
     ARG_CSV = 1 << 29, /* --output csv, too */
     ARG_DATABASES = 1 << 30,
+    ARG_ALL = INT_MIN, /* instead of the database's name */
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
@@ -112,6 +115,7 @@ struct args
     bool off;
     bool yes;
     bool databases;
+    bool all;
 };
 
 /* Returns -1 to go on, else the exit code: 0 after --help, CLI_USAGE after one
@@ -141,6 +145,9 @@ extern bool cli_quiet;
 /* A malloc'd string. */
 char *format(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
+/* As one word for a shell; malloc'd. */
+char *shell_word(const char *text);
+
 /* "a" of "a/b", "." of "b"; malloc'd. */
 char *directory_of(const char *path);
 
@@ -150,9 +157,9 @@ void *must(void *p); /* ends the program when p is NULL */
  * shows what a terminal would obey as '?' (core/plain_text.h). Lines stay lines. */
 void say(FILE *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 
-/* After the sentence that says what will be lost: has the user typed that name? False after a
- * complaint, which is `nothing`. */
-bool confirm_loss(const char *name, const char *nothing);
+/* After the sentence that says what will be lost: has the user typed that name? what: "its name".
+ * False after a complaint, which is `nothing`. */
+bool confirm_loss(const char *what, const char *name, const char *nothing);
 
 /* Is f a terminal that can do it, and NO_COLOR not set? */
 bool use_colour(FILE *f);

@@ -1,47 +1,61 @@
-/* flotilla drop: remove a database from the whole cluster.
+/* flotilla drop: remove a database from the whole cluster, or all that match a pattern.
  *
- *   1. find the leader, and what it says of the database
+ *   1. find the leader, and what it says of them
  *   2. ask on a terminal: there is no way back
- *   3. DELETE /_db/NAME; the answer comes when all nodes that are there have done it */
+ *   3. DELETE /_db/NAME; the answer comes when all nodes that are there have done it
+ *
+ * Only those that were counted are removed, and none that is made while the user thinks. */
+#include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/databases.h"
 #include "cli/leader.h"
 #include "cli/status_databases.h"
 
 #define TIMEOUT_S 30 /* the daemon's own limits are shorter */
+#define NAMES_TOLD 10
+#define AT_ONCE 16
 
 static const char usage[] =
-    "usage: flotilla drop NAME [--yes] [--dir D | --nodes HOST:PORT,…]\n"
+    "usage: flotilla drop NAME|PATTERN [--yes] [--dir D | --nodes HOST:PORT,…]\n"
     "                [--timeout S] [-o table|json]\n"
     "\n"
     "Remove a database with all its data from all nodes. A node that is away\n"
     "removes it when it is back. A client that is writing to it is waited for,\n"
     "5 seconds at most. Its name can be used again at once.\n"
     "\n"
-    "  --yes            do not ask; without a terminal nothing is asked\n"
+    "  PATTERN          all whose names match, as in a shell, but * takes slashes,\n"
+    "                   too: 'tenants/ACME*'\n"
+    "  --yes            do not ask. Without a terminal a PATTERN needs it, and for\n"
+    "                   a NAME nothing is asked\n"
     "  --timeout S      wait so many seconds for the nodes (default 30)\n"
     "  -o, --output F   table (default) or json\n"
     "\n"
     "Exit code 0 when removed, 1 if refused, 3 if no node answers, 4 if the end\n"
     "was not seen: to ask again is safe.\n";
 
-/* As the leader lists it; NULL after a complaint. */
-static json_t *find_database(json_t *sync, const char *typed)
+/* By its file, if the node tells that: once it is gone, its name may mean another one. */
+static void prepare(struct fetch *f, const char *http, json_t *d)
 {
-    const struct fetch leader = {.json = sync};
-    const char *name = status_databases_find(&leader, 1, typed);
-    char *known;
+    const char *file = json_text(d, "file", NULL);
+    char *exact = file != NULL ? format("./%s", file) : format("%s", json_text(d, "name", ""));
+    char *route = database_route(exact, "");
 
-    if (name != NULL) {
-        return json_database(sync, name);
-    }
-    known = status_databases_known(&leader, 1);
-    complain("there is no database %s; %s", typed, known);
-    free(known);
-    return NULL;
+    fetch_init(f, http, route);
+    f->method = "DELETE";
+    free(route);
+    free(exact);
 }
+
+static void print_json(json_t *v)
+{
+    json_dumpf(v, stdout, JSON_DUMP_FLAGS);
+    putchar('\n');
+}
+
+/* ---- One ----------------------------------------------------------------- */
 
 /* "1.2 MiB, 25 transactions"; malloc'd. */
 static char *describe(json_t *d)
@@ -58,83 +72,167 @@ static char *describe(json_t *d)
 static bool confirmed(const char *name, const char *what)
 {
     say(stderr, "This removes %s (%s) from all nodes.", name, what);
-    return confirm_loss(name, "nothing was removed");
+    return confirm_loss("its name", name, "nothing was removed");
 }
 
-static int judge(const struct fetch *f, const char *http)
+static int drop_one(const char *http, json_t *d, const struct args *a, unsigned timeout_s)
 {
-    if (f->code == 200) {
-        return CLI_OK;
-    }
-    if (f->code == 0) {
-        complain("%s: %s", http, f->error);
-        return f->timed_out ? CLI_TIMEOUT : CLI_UNREACHABLE;
-    }
-    complain("%s refused (HTTP %ld): %s", http, f->code,
-             json_text(f->json, "error.message", "no reason given"));
-    return f->code == 504 ? CLI_TIMEOUT : CLI_REFUSED;
-}
-
-static int order(const char *http, const char *name, const char *what, const struct args *a,
-                 unsigned timeout_s)
-{
-    char *path = format("/_db/%s", name);
+    char *what = describe(d);
     struct fetch f;
-    int rc;
+    int rc = CLI_REFUSED;
 
-    fetch_init(&f, http, path);
-    f.method = "DELETE";
-    fetch_all_unless(&f, 1, 1000L * timeout_s, -1);
-    rc = judge(&f, http);
+    prepare(&f, http, d);
+    if (a->yes || !isatty(STDIN_FILENO) || confirmed(json_text(d, "name", ""), what)) {
+        fetch_all_unless(&f, 1, 1000L * timeout_s, -1);
+        rc = leader_judge(&f);
+    }
     if (rc == CLI_OK && a->json) {
-        json_dumpf(f.json, stdout, JSON_DUMP_FLAGS);
-        putchar('\n');
+        print_json(f.json);
     } else if (rc == CLI_OK) {
         printf("%s (%s)\n", json_text(f.json, "message", "removed"), what);
     }
     fetch_close(&f);
-    free(path);
+    free(what);
     return rc;
 }
 
-static int drop(const struct args *a, unsigned timeout_s)
-{
-    const char *name = "";
-    char *http = NULL, *what = NULL;
-    json_t *sync = NULL, *d;
-    int rc = leader_find(a, &http, &sync);
+/* ---- Many ---------------------------------------------------------------- */
 
-    if (rc == CLI_OK) {
-        d = find_database(sync, a->words[0]);
-        name = json_text(d, "name", "");
-        what = d != NULL ? describe(d) : NULL;
-        rc = d != NULL ? CLI_OK : CLI_REFUSED;
+/* The caller's. */
+static json_t *matching(json_t *sync, const char *pattern)
+{
+    json_t *all = json_at(sync, "databases"), *found = must(json_array());
+
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        json_t *d = json_array_get(all, i);
+
+        if (fnmatch(pattern, db_label(json_text(d, "name", "")), 0) == 0) {
+            json_array_append(found, d);
+        }
     }
-    if (rc == CLI_OK && !a->yes && isatty(STDIN_FILENO) && !confirmed(name, what)) {
-        rc = CLI_REFUSED;
+    return found;
+}
+
+static bool confirmed_all(json_t *list)
+{
+    size_t n = json_array_size(list);
+    uint64_t bytes = 0;
+    char count[24], *size;
+    bool is_terminal = isatty(STDIN_FILENO);
+
+    for (size_t i = 0; i < n; i++) {
+        bytes += (uint64_t)json_number(json_array_get(list, i), "size_bytes", 0);
+        if (i < NAMES_TOLD) {
+            say(stderr, "  %s\n", json_text(json_array_get(list, i), "name", "?"));
+        } else if (i == NAMES_TOLD) {
+            say(stderr, "  and %zu more\n", n - NAMES_TOLD);
+        }
     }
-    if (rc == CLI_OK) {
-        rc = order(http, name, what, a, timeout_s);
+    size = format_bytes(bytes);
+    snprintf(count, sizeof count, "%zu", n);
+    if (is_terminal) {
+        say(stderr, "This removes %zu database%s (%s) from all nodes.", n, n == 1 ? "" : "s", size);
+    } else {
+        complain("%zu database%s (%s) would be removed from all nodes: --yes does it", n,
+                 n == 1 ? "" : "s", size);
     }
-    json_decref(sync);
-    free(what);
-    free(http);
+    free(size);
+    return is_terminal && confirm_loss("how many", count, "nothing was removed");
+}
+
+/* The first that is refused ends it. The names of those that were removed go to `dropped`. */
+static int drop_each(const char *http, json_t *list, unsigned timeout_s, json_t *dropped)
+{
+    int rc = CLI_OK;
+
+    for (size_t at = 0; rc == CLI_OK && at < json_array_size(list); at += AT_ONCE) {
+        struct fetch f[AT_ONCE];
+        unsigned n = 0;
+
+        for (; n < AT_ONCE && at + n < json_array_size(list); n++) {
+            prepare(&f[n], http, json_array_get(list, at + n));
+        }
+        fetch_all_unless(f, n, 1000L * timeout_s, -1);
+        for (unsigned i = 0; i < n; i++) {
+            json_t *d = json_array_get(list, at + i);
+
+            if (f[i].code == 200) {
+                json_array_append(dropped, json_at(d, "name"));
+            } else if (f[i].code != 404 && rc == CLI_OK) {
+                complain("%s was not removed", json_text(d, "name", "?"));
+                rc = leader_judge(&f[i]);
+            }
+            fetch_close(&f[i]);
+        }
+    }
     return rc;
+}
+
+static int drop_matching(const struct fetch *leader, const struct args *a, unsigned timeout_s)
+{
+    json_t *list, *dropped, *result;
+    int rc = CLI_REFUSED;
+
+    if (!databases_complete(leader, 1)) {
+        return CLI_UNREACHABLE;
+    }
+    list = matching(leader->json, a->words[0]);
+    if (json_array_size(list) == 0) {
+        complain("no database matches %s", a->words[0]);
+    } else if (a->yes || confirmed_all(list)) {
+        dropped = must(json_array());
+        rc = drop_each(leader->base, list, timeout_s, dropped);
+        result = must(json_pack("{s:s, s:o}", "status", rc == CLI_OK ? "dropped" : "incomplete",
+                                "databases", dropped));
+        if (a->json) {
+            print_json(result);
+        } else {
+            printf("removed: %zu of %zu\n", json_array_size(dropped), json_array_size(list));
+        }
+        json_decref(result);
+    }
+    json_decref(list);
+    return rc;
+}
+
+/* ---- Which --------------------------------------------------------------- */
+
+/* A name may have the signs of a pattern in it, and then means only itself. */
+static int drop(const struct fetch *leader, const struct args *a, unsigned timeout_s)
+{
+    const char *name = databases_find(leader, 1, a->words[0]);
+    char *known;
+
+    if (name != NULL) {
+        return drop_one(leader->base, json_database(leader->json, name), a, timeout_s);
+    }
+    if (strpbrk(a->words[0], "*?[") != NULL) {
+        return drop_matching(leader, a, timeout_s);
+    }
+    known = status_databases_known(leader, 1);
+    complain("there is no database %s; %s", a->words[0], known);
+    free(known);
+    return CLI_REFUSED;
 }
 
 int cmd_drop(int argc, char **argv)
 {
     unsigned timeout_s = TIMEOUT_S;
+    struct fetch leader = {0};
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_ONE_WORD | ARG_DATABASE | ARG_YES | ARG_WHERE | ARG_LEADER | ARG_TIMEOUT |
                             ARG_OUTPUT,
                         "drop", usage);
 
-    if (rc == -1) {
-        args_place_database(&a, 0);
-        rc = args_timeout(&a, "drop", &timeout_s);
-        rc = rc != CLI_OK ? rc : drop(&a, timeout_s);
+    if (rc != -1) {
+        return rc;
     }
+    args_place_database(&a, 0);
+    rc = args_timeout(&a, "drop", &timeout_s);
+    rc = rc != CLI_OK ? rc : leader_find(&a, &leader.base, &leader.json);
+    rc = rc != CLI_OK ? rc : drop(&leader, &a, timeout_s);
+    json_decref(leader.json);
+    free(leader.base);
     return rc;
 }

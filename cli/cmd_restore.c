@@ -31,11 +31,11 @@ static const char usage[] =
 /* What this node's replica has: "1.2 MiB, 3 tables"; malloc'd. NULL: nothing. */
 static char *describe(const struct import_into *into)
 {
-    char *path = format("%s/%s.db", into->dir, into->name), *size, *text = NULL;
+    char *size, *text = NULL;
     uint32_t n = 0, tables = 0, pages = 0, page_size = 0;
     sqlite3 *db = NULL;
 
-    if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK &&
+    if (sqlite3_open_v2(into->path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK &&
         query_number(db, "SELECT count(*) FROM sqlite_schema", &n) && n > 0 &&
         query_number(db, "SELECT count(*) FROM sqlite_schema WHERE type = 'table'", &tables) &&
         query_number(db, "PRAGMA page_count", &pages) &&
@@ -45,7 +45,6 @@ static char *describe(const struct import_into *into)
         free(size);
     }
     (void)sqlite3_close(db);
-    free(path);
     return text;
 }
 
@@ -56,7 +55,7 @@ static bool confirmed(const char *name, const char *what, const char *file)
         return false;
     }
     say(stderr, "This replaces %s (%s) on all nodes by %s.", name, what, file);
-    return confirm_loss(name, "nothing was replaced");
+    return confirm_loss("its name", name, "nothing was replaced");
 }
 
 /* Only what was named is written over: one that is empty now must be so when it is locked. */

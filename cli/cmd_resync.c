@@ -14,11 +14,13 @@
  * what it sends.
  *
  * A node keeps the last 16 records: with more databases than that, the early
- * ones are not listed. If the node that is asked ends on the way, the outcome
- * is not known here, and the exit code says so. */
+ * ones are not listed, and its status tells how many are left. If the node that
+ * is asked ends on the way, the outcome is not known here, and the exit code
+ * says so. */
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/databases.h"
 #include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/progress.h"
@@ -59,6 +61,7 @@ struct resync
     json_t *sync; /* the leader's sync-status before */
     long long id; /* the follower's number, from the answer */
     size_t n_expected;
+    long long n_left; /* of more than RECORDS_MAX: those that the follower has still to do */
     char *since;     /* records begun later are ours */
     json_t *records; /* ours, newest first; owned */
 };
@@ -248,23 +251,9 @@ static void tell_progress(const struct resync *r, size_t n_told)
     }
 }
 
-static json_t *find_database(const struct resync *r, const char *name)
-{
-    json_t *list = json_at(r->sync, "databases");
-
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        json_t *d = json_array_get(list, i);
-
-        if (strcmp(json_text(d, "name", ""), name) == 0) {
-            return d;
-        }
-    }
-    return NULL;
-}
-
 static uint64_t database_size(const struct resync *r, const char *name)
 {
-    return (uint64_t)json_number(find_database(r, name), "size_bytes", 0);
+    return (uint64_t)json_number(json_database(r->sync, name), "size_bytes", 0);
 }
 
 /* The records of this order that a node has, newest first. NULL: no answer. */
@@ -305,7 +294,7 @@ static void tell_compared(const struct resync *r, struct progress *p)
     }
     for (size_t i = 0; i < json_array_size(records); i++) {
         json_t *x = json_array_get(records, i);
-        json_t *d = find_database(r, json_text(x, "database", ""));
+        json_t *d = json_database(r->sync, json_text(x, "database", ""));
 
         done += (uint64_t)json_number(x, "pages_compared", 0) *
                 (uint64_t)json_number(d, "page_size", 0);
@@ -316,13 +305,18 @@ static void tell_compared(const struct resync *r, struct progress *p)
 
 static int poll_once(struct resync *r)
 {
-    json_t *records = ask_records(r, r->asked);
+    json_t *records = ask_records(r, r->asked), *status = NULL;
 
     if (records == NULL) {
         return CLI_TIMEOUT; /* it was ordered; how it ends is not known */
     }
     json_decref(r->records);
     r->records = records;
+    if (r->n_expected > RECORDS_MAX && get_document(r->asked, "/status", &status) == CLI_OK) {
+        r->n_left = json_number(status, "database_summary.unchecked", 0) +
+                    json_number(status, "database_summary.sick", 0);
+    }
+    json_decref(status);
     return CLI_OK;
 }
 
@@ -340,7 +334,7 @@ static bool is_over(const struct resync *r, uint64_t quiet_ms)
         return false;
     }
     return quiet_ms > QUIET_MS ||
-           (n >= expected(r) && count(r->records, "failed") == 0);
+           (n >= expected(r) && r->n_left == 0 && count(r->records, "failed") == 0);
 }
 
 /* CLI_OK at the end; CLI_TIMEOUT after a complaint. */
@@ -352,6 +346,7 @@ static int watch(struct resync *r, unsigned timeout_s)
 
     progress_begin(&p, "comparing with the leader");
     while (now_ms() - begin < (uint64_t)timeout_s * 1000) {
+        long long n_left = r->n_left;
         size_t n;
 
         if (poll_once(r) != CLI_OK) {
@@ -359,7 +354,7 @@ static int watch(struct resync *r, unsigned timeout_s)
             return CLI_TIMEOUT;
         }
         n = json_array_size(r->records);
-        if (n > n_seen || count(r->records, "running") > 0) {
+        if (n > n_seen || n_left != r->n_left || count(r->records, "running") > 0) {
             changed = now_ms();
         }
         if (n > n_seen) {
@@ -399,7 +394,8 @@ static void show_table(const struct resync *r)
         const char *name = json_text(x, "database", "?");
         const char *result = json_text(x, "result", "?");
         char *sent = format_bytes((uint64_t)json_number(x, "bytes_sent", 0));
-        char *size = format_bytes(database_size(r, name));
+        char *size = json_database(r->sync, name) != NULL ? format_bytes(database_size(r, name))
+                                                          : format("%s", "");
 
         table_cell(&t, COLOUR_NONE, "%s", name);
         table_cell(&t,
@@ -437,7 +433,7 @@ static int run(struct resync *r, const struct args *a, unsigned timeout_s)
     if (rc != CLI_OK) {
         return rc;
     }
-    r->n_expected = json_array_size(json_at(r->sync, "databases"));
+    r->n_expected = databases_total(r->sync);
     rc = order(r);
     if (rc != CLI_OK) {
         return rc;
@@ -450,7 +446,11 @@ static int run(struct resync *r, const struct args *a, unsigned timeout_s)
     if (r->records != NULL) {
         show(r, a->json);
     }
-    if (rc == CLI_OK && count(r->records, "failed") > 0) {
+    if (rc == CLI_OK && r->n_left > 0) {
+        complain("%lld databases are not done; the node goes on: see '%s status'", r->n_left,
+                 cli_program);
+        rc = CLI_TIMEOUT;
+    } else if (rc == CLI_OK && count(r->records, "failed") > 0) {
         rc = CLI_REFUSED;
     }
     return rc;

@@ -7,8 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/databases.h"
 #include "cli/sql.h"
-#include "cli/status_databases.h"
 #include "core/wire.h"
 
 #define TIMEOUT_DEFAULT_S 30
@@ -61,18 +61,18 @@ static int choose_node(struct targets *t, unsigned node)
     return rc;
 }
 
-/* NAME.db may be meant as the file of NAME. */
-static void find_database(struct sql *s, char name[DB_NAME_MAX + 1])
+/* For nodes of older releases, which do not take NAME.db for NAME by themselves. */
+static void find_database(struct sql *s, char name[DB_NAME_MAX + 3])
 {
     size_t n = strlen(name);
     struct fetch f[MEMBERS_MAX];
     const char *known;
 
-    if (n > 3 && strcmp(name + n - 3, ".db") == 0) {
+    if (n > 3 && strcmp(name + n - 3, ".db") == 0 && db_name_is_plain(name)) {
         targets_ask(&s->t, "/status", f);
-        known = status_databases_find(f, s->t.n, name);
+        known = databases_find(f, s->t.n, name);
         if (known != NULL) {
-            name[strlen(known)] = '\0';
+            snprintf(name, DB_NAME_MAX + 3, "%s", known);
         }
         targets_forget(&s->t, f);
     }
@@ -110,7 +110,7 @@ static int run_prompt(struct sql *s)
 
 static int run(struct sql *s, const struct args *a)
 {
-    char name[DB_NAME_MAX + 1];
+    char name[DB_NAME_MAX + 3];
     int rc = targets_find(&s->t, a);
 
     if (rc == CLI_OK && a->node != 0) {
@@ -148,8 +148,7 @@ int cmd_sql(int argc, char **argv)
         complain("sql: --timeout is an hour at most");
         return CLI_USAGE;
     }
-    if (!db_name_valid(a.words[0])) {
-        complain("sql: %s is no name of a database", a.words[0]);
+    if (!databases_check_text("sql", a.words[0])) {
         return CLI_USAGE;
     }
     s.format = a.json ? SQL_JSON : a.csv ? SQL_CSV : SQL_TABLE;

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/databases.h"
 #include "cli/fetch.h"
 #include "cli/large_text.h"
 #include "cli/status_databases.h"
@@ -15,6 +16,7 @@
 #include "cli/warnings.h"
 
 #define DATABASES_SHOWN 3
+#define ERRORS_BYTES 1000 /* about */
 
 static const char usage[] =
     "usage: flotilla status [--databases] [--dir D | --nodes HOST:PORT,…]\n"
@@ -54,8 +56,9 @@ static char *databases_text(json_t *doc)
             format("%s %s", json_text(d, "name", "?"),
                    json_text(d, "txid", "?")));
     }
-    if (n > DATABASES_SHOWN) {
-        add(&text, ", ", format("%zu more", n - DATABASES_SHOWN));
+    n = n < DATABASES_SHOWN ? n : DATABASES_SHOWN;
+    if (databases_total(doc) > n) {
+        add(&text, ", ", format(n > 0 ? "%zu more" : "%zu unused", databases_total(doc) - n));
     }
     return text;
 }
@@ -68,6 +71,10 @@ static void add_database_errors(char **text, json_t *doc)
         json_t *d = json_array_get(list, i);
         long long pid = json_number(d, "stuck_pid", 0);
 
+        if (strlen(*text) > ERRORS_BYTES) {
+            add(text, "; ", format("and maybe more: see --databases"));
+            break;
+        }
         if (json_is_object(json_at(d, "undecided"))) {
             add(text, "; ",
                 format("%s undecided", json_text(d, "name", "?")));
@@ -297,7 +304,7 @@ static void show_databases(const struct fetch *f, unsigned n, bool all)
     size_t most = 0;
 
     for (unsigned i = 0; i < n; i++) {
-        size_t has = json_array_size(json_at(f[i].json, "databases"));
+        size_t has = databases_total(f[i].json);
 
         most = has > most ? has : most;
     }
@@ -331,6 +338,9 @@ static int run(const struct args *a)
     if (rc == CLI_OK) {
         targets_ask(&t, "/status", f);
         rc = judge(f, t.n, &committed);
+        if (a->databases && !databases_complete(f, t.n)) {
+            rc = CLI_REFUSED;
+        }
         if (a->json) {
             show_json(f, &t, committed, rc == CLI_OK, a->databases);
         } else {

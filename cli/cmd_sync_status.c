@@ -5,6 +5,8 @@
 #include "cli/leader.h"
 #include "cli/targets.h"
 
+#define DATABASES_SHOWN 8
+
 static const char usage[] =
     "usage: flotilla sync-status [--leader HOST:PORT | --dir D |\n"
     "                             --nodes HOST:PORT,…] [--timeout S]\n"
@@ -20,22 +22,25 @@ static const char usage[] =
     "Exit code 0 if all followers are healthy, 1 if not or there is no\n"
     "leader, 3 if no node answers.\n";
 
-/* "app 42, other 7 desynced" */
+/* "app 42, other 7 desynced"; of many, the first few and those that are not healthy. */
 static char *positions_text(json_t *databases)
 {
     char *text = must(strdup(""));
     const char *name;
     json_t *d;
+    unsigned n = 0;
 
     json_object_foreach(databases, name, d)
     {
         const char *health = json_text(d, "health", "?");
         bool healthy = strcmp(health, "healthy") == 0;
-        char *longer =
-            format("%s%s%s %s%s%s", text, text[0] != '\0' ? ", " : "", name,
-                   json_text(d, "txid", "?"), healthy ? "" : " ",
-                   healthy ? "" : health);
+        char *longer;
 
+        if (n++ >= DATABASES_SHOWN && healthy) {
+            continue;
+        }
+        longer = format("%s%s%s %s%s%s", text, text[0] != '\0' ? ", " : "", name,
+                        json_text(d, "txid", "?"), healthy ? "" : " ", healthy ? "" : health);
         free(text);
         text = longer;
     }

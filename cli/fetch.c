@@ -270,17 +270,3 @@ bool json_flag(json_t *v, const char *path)
 {
     return json_is_true(json_at(v, path));
 }
-
-json_t *json_database(json_t *status, const char *name)
-{
-    json_t *list = json_at(status, "databases");
-
-    for (size_t i = 0; i < json_array_size(list); i++) {
-        json_t *d = json_array_get(list, i);
-
-        if (strcmp(json_text(d, "name", ""), name) == 0) {
-            return d;
-        }
-    }
-    return NULL;
-}

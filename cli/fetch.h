@@ -69,8 +69,4 @@ const char *json_text(json_t *v, const char *path, const char *otherwise);
 long long json_number(json_t *v, const char *path, long long otherwise);
 bool json_flag(json_t *v, const char *path);
 
-/* The database of that name in a node's /status, or in what the leader says of all;
- * NULL: it has none. */
-json_t *json_database(json_t *status, const char *name);
-
 #endif

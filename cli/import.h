@@ -9,6 +9,7 @@
 #include <stdint.h>
 
 #include "cli/progress.h"
+#include "core/db_name.h"
 
 #define IMPORT_TIMEOUT_S 30
 
@@ -40,15 +41,18 @@ bool query_number(sqlite3 *db, const char *sql, uint32_t *v);
  * CLI_UNREACHABLE. */
 int import_find_node(const struct args *a, char **dir);
 
-/* The name of the database that is to be: what was given, without a ".db" at its end, into out,
- * which has DB_NAME_MAX + 1 bytes. False after a complaint. */
-bool import_name(const char *given, char *out);
+/* The database that is meant (core/db_name.h) by what was given, which databases_check_text has
+ * passed: one that the node in dir has, or a new one. */
+void import_name(const char *dir, const char *given, char name[DB_NAME_MAX + 1]);
+
+/* Have the node make the database if its folder is missing. False after a complaint. */
+bool import_make_folder(const char *dir, const char *name, unsigned timeout_s);
 
 /* ---- The database (import_copy.c) ---------------------------------------- */
 
 struct import_into
 {
-    const char *dir, *name; /* of the node, of the database; borrowed */
+    const char *path, *name; /* of the database: its file, its label; borrowed */
     bool replace;           /* whatever is in it; else it must be empty */
     unsigned timeout_s;     /* for the write lock, and for an outcome that is not known */
 };

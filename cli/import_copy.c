@@ -239,7 +239,7 @@ int import_copy(const struct source *s, const struct import_into *into, struct p
     struct target t = {.source = s, .into = into, .name = into->name};
     int rc;
 
-    t.path = format("%s/%s.db", into->dir, into->name);
+    t.path = format("%s", into->path);
     rc = open_target(&t);
     if (rc == CLI_OK) {
         rc = begin(&t);

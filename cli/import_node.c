@@ -5,6 +5,7 @@
  * directory: then it is the node here whose identity the nodes at these addresses know. */
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/import.h"
 #include "cli/layout.h"
@@ -204,17 +205,58 @@ int import_find_node(const struct args *a, char **dir)
     return CLI_OK;
 }
 
-bool import_name(const char *given, char *out)
-{
-    size_t n = strlen(given);
+/* ---- The database -------------------------------------------------------- */
 
-    n -= n > 3 && strcmp(given + n - 3, ".db") == 0 ? 3 : 0;
-    if (n <= DB_NAME_MAX) {
-        snprintf(out, DB_NAME_MAX + 1, "%.*s", (int)n, given);
+static bool has_database(const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, dir, name, "-pos");
+    return access(path, F_OK) == 0;
+}
+
+/* Released programs count on this: "app.db" is always app, and a new "app.v2" is app.v2.db. */
+void import_name(const char *dir, const char *given, char name[DB_NAME_MAX + 1])
+{
+    char keys[DB_MEANINGS][DB_NAME_MAX + 1];
+    unsigned n = db_name_meanings(given, keys), at = 0;
+
+    if (db_name_of_file(given, name) == NULL && db_name_is_plain(name)) {
+        return;
     }
-    if (n > DB_NAME_MAX || !db_name_valid(out)) {
-        complain("%s is no name for a database: 1 to 63 letters, digits, '_', '.' and '-'", given);
-        return false;
+    while (at < n && !has_database(dir, keys[at])) {
+        at++;
     }
-    return true;
+    memcpy(name, keys[at < n ? at : 0], sizeof keys[0]);
+    if (at == n && db_name_is_plain(name) && strchr(name, '.') != NULL) {
+        complain("note: its file is %s.db; for a file named %s, say ./%s", name, name, name);
+    }
+}
+
+bool import_make_folder(const char *dir, const char *name, unsigned timeout_s)
+{
+    struct wire_msg m = {.type = MSG_OPEN}, answer;
+    char path[DB_PATH_BYTES];
+    struct client c;
+    int rc;
+
+    db_path(path, dir, name, "");
+    *strrchr(path, '/') = '\0';
+    if (access(path, F_OK) == 0) {
+        return true;
+    }
+    snprintf(m.open.db, sizeof m.open.db, "%s", name);
+    m.open.create = 1;
+    m.open.timeout_ms = timeout_s * 1000;
+    client_init(&c, dir);
+    rc = client_call(&c, &m, &answer, client_now() + m.open.timeout_ms + CONNECT_MS);
+    if (rc != FLO_OK) {
+        complain("%s", c.error);
+    } else if (answer.type == MSG_RESULT && answer.result.code != FLO_OK) {
+        rc = answer.result.code;
+        complain("%s was not made: %s", db_label(name),
+                 answer.result.text[0] != '\0' ? answer.result.text : flo_strerror(rc));
+    }
+    client_close(&c);
+    return rc == FLO_OK;
 }

@@ -8,23 +8,22 @@
 #include <stdlib.h>
 
 #include "cli/cli.h"
+#include "cli/databases.h"
 #include "cli/files.h"
 #include "cli/import.h"
 #include "core/wire.h"
 
 /* The node's user could have root write over any database of the machine. */
-static int check_replica(const struct import_into *into)
+static int check_replica(const char *path)
 {
-    char *path = format("%s/%s.db", into->dir, into->name);
-    int rc = file_check_for_writing(path) && file_check_beside(path) ? CLI_OK : CLI_REFUSED;
-
-    free(path);
-    return rc;
+    return file_check_for_writing(path) && file_check_beside(path) ? CLI_OK : CLI_REFUSED;
 }
 
 static int run(struct source *s, const struct args *a, const char *command, import_ask *ask,
-               struct import_into *into)
+               unsigned timeout_s)
 {
+    char name[DB_NAME_MAX + 1], path[DB_PATH_BYTES];
+    struct import_into into = {.path = path, .timeout_s = timeout_s};
     struct progress progress;
     struct imported im;
     char *dir = NULL;
@@ -32,20 +31,22 @@ static int run(struct source *s, const struct args *a, const char *command, impo
 
     if (rc == CLI_OK) {
         rc = import_find_node(a, &dir);
-        into->dir = dir;
     }
     if (rc == CLI_OK) {
-        rc = check_replica(into);
+        import_name(dir, a->words[1], name);
+        db_path(path, dir, name, "");
+        into.name = db_label(name);
+        rc = import_make_folder(dir, name, timeout_s) ? check_replica(path) : CLI_REFUSED;
     }
     if (rc == CLI_OK && ask != NULL) {
-        rc = ask(into, a);
+        rc = ask(&into, a);
     }
     if (rc == CLI_OK) {
         progress_begin(&progress, command);
-        rc = import_copy(s, into, &progress, &im);
+        rc = import_copy(s, &into, &progress, &im);
     }
     if (rc == CLI_OK) {
-        import_show(s, into->name, &im, progress_seconds(&progress), a->json);
+        import_show(s, into.name, &im, progress_seconds(&progress), a->json);
     }
     free(dir);
     return rc;
@@ -54,8 +55,7 @@ static int run(struct source *s, const struct args *a, const char *command, impo
 int import_run(int argc, char **argv, unsigned more, const char *command, const char *usage,
                import_ask *ask)
 {
-    struct import_into into = {.timeout_s = IMPORT_TIMEOUT_S};
-    char name[DB_NAME_MAX + 1];
+    unsigned timeout_s = IMPORT_TIMEOUT_S;
     struct source s = {0};
     struct args a;
     int rc = args_parse(&a, argc, argv,
@@ -67,11 +67,10 @@ int import_run(int argc, char **argv, unsigned more, const char *command, const 
         return rc;
     }
     args_place_database(&a, 1);
-    if (!import_name(a.words[1], name) || args_timeout(&a, command, &into.timeout_s) != CLI_OK) {
+    if (!databases_check_text(command, a.words[1]) || args_timeout(&a, command, &timeout_s) != CLI_OK) {
         return CLI_USAGE;
     }
-    into.name = name;
-    rc = run(&s, &a, command, ask, &into);
+    rc = run(&s, &a, command, ask, timeout_s);
     source_close(&s);
     return rc;
 }

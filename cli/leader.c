@@ -128,3 +128,17 @@ int leader_find(const struct args *a, char **http, json_t **sync)
     targets_close(&t);
     return rc;
 }
+
+int leader_judge(const struct fetch *f)
+{
+    if (f->code / 100 == 2) {
+        return CLI_OK;
+    }
+    if (f->code == 0) {
+        complain("%s: %s", f->base, f->error);
+        return f->timed_out ? CLI_TIMEOUT : CLI_UNREACHABLE;
+    }
+    complain("%s refused (HTTP %ld): %s", f->base, f->code,
+             json_text(f->json, "error.message", "no reason given"));
+    return f->code == 504 ? CLI_TIMEOUT : CLI_REFUSED;
+}

@@ -15,4 +15,7 @@ int leader_find(const struct args *a, char **http, json_t **sync);
  * or CLI_TIMEOUT. */
 int get_document(const char *http, const char *path, json_t **doc);
 
+/* The exit code for the answer to an order; after a complaint, unless it is CLI_OK. */
+int leader_judge(const struct fetch *f);
+
 #endif

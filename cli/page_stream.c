@@ -13,6 +13,7 @@
 #include <strings.h>
 
 #include "cli/cli.h"
+#include "cli/databases.h"
 #include "cli/fetch.h"
 #include "cli/progress.h"
 
@@ -295,11 +296,12 @@ bool stream_compare(char *const *http, unsigned n, const char *db,
 {
     struct streams all = {.n = n, .whole = whole, .cmp = cmp};
     CURLM *multi = must(curl_multi_init());
+    char rest[40];
 
+    snprintf(rest, sizeof rest, "/pages?at=%llu", (unsigned long long)txid);
     for (unsigned i = 0; i < n; i++) {
         struct stream *s = &all.s[i];
-        char *path = format("/_db/%s/pages?at=%llu", db,
-                            (unsigned long long)txid);
+        char *path = database_route(db, rest);
 
         answers[i] = (struct stream_answer){0};
         s->all = &all;

@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/databases.h"
 #include "cli/leader.h"
-#include "cli/status_databases.h"
 #include "cli/targets.h"
 #include "cli/undecided.h"
 #include "core/wire.h"
@@ -19,7 +19,7 @@
 struct decision
 {
     const char *typed;        /* by the user */
-    char db[DB_NAME_MAX + 1]; /* the database that is meant */
+    char db[DB_NAME_MAX + 3]; /* the database that is meant */
     unsigned from;
     struct targets t;
     struct fetch f[MEMBERS_MAX]; /* /status of all, while asked is set */
@@ -36,22 +36,25 @@ static void forget(struct decision *d)
 
 static void ask_all(struct decision *d)
 {
+    const char *known;
+
     forget(d);
     targets_ask(&d->t, "/status", d->f);
     d->asked = true;
+    known = databases_find(d->f, d->t.n, d->typed);
+    snprintf(d->db, sizeof d->db, "%s", known != NULL ? known : d->typed);
 }
 
 static int order(struct decision *d)
 {
     struct fetch f;
-    const char *known;
-    char *path;
+    char *path, *db;
     int at, rc = CLI_OK;
 
     ask_all(d);
-    known = status_databases_find(d->f, d->t.n, d->typed);
-    snprintf(d->db, sizeof d->db, "%s", known != NULL ? known : d->typed);
-    path = format("/_raft/force-resync?from=%u&db=%s", d->from, d->db);
+    db = url_encode(d->db);
+    path = format("/_raft/force-resync?from=%u&db=%s", d->from, db);
+    free(db);
     at = targets_place(d->f, d->t.n, d->from);
     if (at < 0) {
         if (targets_complain(&d->t, d->f) > 0) {
@@ -170,8 +173,7 @@ int undecided_decide(const struct args *a, unsigned timeout_s)
     struct decision d = {.typed = a->words[0], .from = a->from};
     int rc = targets_find(&d.t, a);
 
-    if (rc == CLI_OK && !db_name_valid(d.typed)) {
-        complain("resync: '%s' is no name of a database", d.typed);
+    if (rc == CLI_OK && !databases_check_text("resync", d.typed)) {
         rc = CLI_USAGE;
     }
     if (rc == CLI_OK) {

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cli/cli.h"
+#include "cli/databases.h"
 #include "cli/fetch.h"
 
 void snapshot_inherit(struct snapshot *now, const struct snapshot *before)
@@ -67,16 +68,7 @@ long long snapshot_lag(const struct snapshot *s, unsigned i)
 json_t *snapshot_database(const struct snapshot *s, unsigned i,
                           const char *name)
 {
-    json_t *list = json_at(s->node[i].status, "databases");
-
-    for (size_t k = 0; k < json_array_size(list); k++) {
-        json_t *d = json_array_get(list, k);
-
-        if (strcmp(json_text(d, "name", ""), name) == 0) {
-            return d;
-        }
-    }
-    return NULL;
+    return json_database(s->node[i].status, name);
 }
 
 uint64_t snapshot_txid(json_t *database)
@@ -113,6 +105,17 @@ json_t *snapshot_names(const struct snapshot *s)
         }
     }
     return names;
+}
+
+/* Then a database that is not named may be there all the same. */
+static bool leaves_out(const struct snapshot *s)
+{
+    for (unsigned i = 0; i < s->n; i++) {
+        if (databases_are_left_out(s->node[i].status)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ---- Rates --------------------------------------------------------------- */
@@ -246,7 +249,7 @@ double rate_of_database(const struct snapshot *before,
     uint64_t a = before != NULL ? snapshot_newest(before, name) : 0;
     uint64_t b = snapshot_newest(now, name);
 
-    if (before == NULL || now->at_ms <= before->at_ms || b < a) {
+    if (before == NULL || now->at_ms <= before->at_ms || b < a || (a == 0 && leaves_out(before))) {
         return -1;
     }
     return (double)(b - a) / seconds(before, now);
@@ -402,7 +405,7 @@ static void database_events(json_t *events, const struct snapshot *before,
 
     json_object_foreach(is, name, unused)
     {
-        if (json_object_get(was, name) == NULL) {
+        if (json_object_get(was, name) == NULL && !leaves_out(before)) {
             tell(events, format("database %s was created", name));
         }
         for (unsigned i = 0; i < now->n; i++) {

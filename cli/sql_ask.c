@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/databases.h"
 #include "cli/sql.h"
 
 #define ANSWER_MS 20000L /* more than a node needs beyond a statement's own time */
@@ -81,8 +82,10 @@ static int interrupted(bool reads)
 /* True: that node has answered, or may have done it. */
 static bool ask_one(struct sql *s, const char *body, bool reads, bool last, struct fetch *f, int *rc)
 {
-    char *path = format("/_db/%s/sql?timeout=%u", s->database, s->timeout_s);
+    char rest[32], *path;
 
+    snprintf(rest, sizeof rest, "/sql?timeout=%u", s->timeout_s);
+    path = database_route(s->database, rest);
     fetch_init(f, s->t.http[s->at], path);
     free(path);
     f->post = f->verbatim = true;

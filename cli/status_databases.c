@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cli/cli.h"
+#include "cli/databases.h"
 
 #define NAMES_TOLD 10
 
@@ -56,9 +57,16 @@ char *status_databases_known(const struct fetch *f, unsigned n)
 {
     size_t n_names;
     const char **names = list_names(f, n, &n_names);
-    char *text = n_names > 0 ? format("there %s", n_names == 1 ? "is" : "are")
-                             : format("there is none yet");
+    char *text;
 
+    for (unsigned i = 0; i < n; i++) {
+        if (databases_are_left_out(f[i].json)) {
+            free(names);
+            return format("'%s status --databases' lists the %zu that there are", cli_program,
+                          databases_total(f[i].json));
+        }
+    }
+    text = n_names > 0 ? format("there %s", n_names == 1 ? "is" : "are") : format("there is none yet");
     for (size_t i = 0; i < n_names && i < NAMES_TOLD; i++) {
         const char *separator = i == 0 ? " " : i + 1 == n_names ? " and " : ", ";
         char *longer = format("%s%s%s", text, separator, names[i]);
@@ -74,26 +82,6 @@ char *status_databases_known(const struct fetch *f, unsigned n)
     }
     free(names);
     return text;
-}
-
-const char *status_databases_find(const struct fetch *f, unsigned n, const char *typed)
-{
-    size_t length = strlen(typed), n_names;
-    const char **names = list_names(f, n, &n_names), *found = NULL;
-    bool has_suffix = length > 3 && strcmp(typed + length - 3, ".db") == 0;
-
-    for (size_t i = 0; i < n_names; i++) {
-        if (strcmp(names[i], typed) == 0) {
-            found = names[i];
-            break;
-        }
-        if (has_suffix && strlen(names[i]) == length - 3 &&
-            strncmp(names[i], typed, length - 3) == 0) {
-            found = names[i];
-        }
-    }
-    free(names);
-    return found;
 }
 
 /* ---- One database -------------------------------------------------------- */

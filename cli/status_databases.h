@@ -15,8 +15,4 @@ json_t *status_databases_json(const struct fetch *f, unsigned n);
 /* For a complaint about a name that is none of them: "there are app, shop and 7 more"; malloc'd. */
 char *status_databases_known(const struct fetch *f, unsigned n);
 
-/* The database that is meant by what a user typed: that name, or without ".db" at its end, if
- * one of the nodes knows it; else NULL. Borrowed from f. */
-const char *status_databases_find(const struct fetch *f, unsigned n, const char *typed);
-
 #endif

@@ -1,5 +1,6 @@
 /* Words on the terminal: complaints, sizes, tables. */
 #include <assert.h>
+#include <ctype.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -56,12 +57,12 @@ void say(FILE *f, const char *fmt, ...)
     free(text);
 }
 
-bool confirm_loss(const char *name, const char *nothing)
+bool confirm_loss(const char *what, const char *name, const char *nothing)
 {
     char line[256];
 
-    fprintf(stderr, " There is no way back but a\nbackup, see '%s backup --help'. Type its name to "
-                    "go on: ", cli_program);
+    fprintf(stderr, " There is no way back but a\nbackup, see '%s backup --help'. Type %s to "
+                    "go on: ", cli_program, what);
     if (fgets(line, sizeof line, stdin) == NULL) {
         line[0] = '\0';
     }
@@ -83,6 +84,22 @@ char *format(const char *fmt, ...)
     n = vasprintf(&s, fmt, ap);
     va_end(ap);
     return must(n < 0 ? NULL : s);
+}
+
+char *shell_word(const char *text)
+{
+    char *word = must(malloc(4 * strlen(text) + 3)), *end = word;
+    bool is_plain = text[0] != '\0';
+
+    for (const char *c = text; *c != '\0'; c++) {
+        is_plain = is_plain && (isalnum((unsigned char)*c) || strchr("_-./", *c) != NULL);
+    }
+    end = stpcpy(end, is_plain ? "" : "'");
+    for (; *text != '\0'; text++) {
+        end = *text == '\'' ? stpcpy(end, "'\\''") : mempcpy(end, text, 1);
+    }
+    stpcpy(end, is_plain ? "" : "'");
+    return word;
 }
 
 char *directory_of(const char *path)
@@ -188,13 +205,17 @@ void table_write(const struct table *t, FILE *f, bool coloured)
 {
     static const char *const codes[] = {"", "\033[32m", "\033[33m",
                                         "\033[31m"};
+    unsigned *widths = must(calloc(t->n_columns, sizeof *widths));
 
     assert(t->n_cells % t->n_columns == 0);
+    for (unsigned column = 0; column < t->n_columns; column++) {
+        widths[column] = column_width(t, column);
+    }
     for (unsigned i = 0; i < t->n_cells; i++) {
         const struct table_cell *cell = &t->cells[i];
         unsigned column = i % t->n_columns;
         bool paint = coloured && cell->colour != COLOUR_NONE;
-        unsigned pad = column_width(t, column) - width_of(cell->text) + 2;
+        unsigned pad = widths[column] - width_of(cell->text) + 2;
 
         fprintf(f, "%s%s%s", paint ? codes[cell->colour] : "", cell->text,
                 paint ? "\033[0m" : "");
@@ -204,6 +225,7 @@ void table_write(const struct table *t, FILE *f, bool coloured)
             fprintf(f, "%*s", (int)pad, "");
         }
     }
+    free(widths);
 }
 
 void table_close(struct table *t)

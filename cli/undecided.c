@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/databases.h"
 #include "cli/targets.h"
 
 static bool is_undecided(json_t *database)
@@ -95,7 +96,7 @@ static void add_row(struct table *t, const struct group *g, const char *name,
                     const struct args *a)
 {
     char *size = format_bytes((uint64_t)g->size);
-    char *cluster = where(a);
+    char *cluster = where(a), *word = shell_word(name);
 
     table_cell(t, COLOUR_NONE, "%s", g->nodes);
     table_cell(t, COLOUR_NONE, "%s", size);
@@ -108,10 +109,11 @@ static void add_row(struct table *t, const struct group *g, const char *name,
     table_cell(t, COLOUR_NONE, "%s", g->checksum);
     if (g->first != 0) {
         table_cell(t, COLOUR_WARN, "%s resync --from %lld %s%s", cli_program,
-                   g->first, name, cluster);
+                   g->first, word, cluster);
     } else {
         table_cell(t, COLOUR_NONE, "ask one of these nodes, too: --nodes");
     }
+    free(word);
     free(cluster);
     free(size);
 }

@@ -32,14 +32,16 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/databases.h"
 #include "cli/fetch.h"
 #include "cli/page_stream.h"
-#include "cli/status_databases.h"
 #include "cli/targets.h"
 
 #define TIMEOUT_S 30
 #define PAUSE_MS 100
 #define LEAD_MS 300
+#define GONE (-1) /* no exit code: the database is left out */
+#define SHOWN_MAX 256 /* of more, the table has only those that are not identical */
 
 struct place
 {
@@ -55,7 +57,7 @@ struct verify
     bool fetched;
     uint64_t sampled_ms; /* when all of them had answered; 0: not all have */
     long long id[MEMBERS_MAX];
-    bool pages;
+    bool pages, wants_all;
     unsigned timeout_s;
 };
 
@@ -98,8 +100,22 @@ static int sample(struct verify *v)
             rc = CLI_UNREACHABLE;
         }
     }
+    if (rc == CLI_OK && v->wants_all && !databases_complete(v->f, v->t.n)) {
+        rc = CLI_UNREACHABLE;
+    }
     v->sampled_ms = rc == CLI_OK ? now_ms() : 0;
     return rc;
+}
+
+/* Of many databases, only this one is asked for again. */
+static int sample_one(struct verify *v, const char *name)
+{
+    if (v->sampled_ms == 0 || !databases_are_left_out(v->f[0].json)) {
+        return sample(v);
+    }
+    (void)databases_find(v->f, v->t.n, name);
+    v->sampled_ms = now_ms();
+    return CLI_OK;
 }
 
 static bool is_asked(const struct verify *v, long long id)
@@ -189,6 +205,17 @@ static bool all_good(const struct verify *v, const struct database *d)
     return true;
 }
 
+/* It was dropped meanwhile. */
+static bool is_gone(const struct verify *v, const struct database *d)
+{
+    for (unsigned i = 0; i < v->t.n; i++) {
+        if (d->at[i].there) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static bool agree(const struct verify *v, const struct database *d)
 {
     for (unsigned i = 0; i < v->t.n; i++) {
@@ -248,7 +275,7 @@ static int judge_database(struct verify *v, struct database *d)
 
     for (bool first = true;; first = false) {
         /* A status lists all databases: one for each would take quadratic time. */
-        int rc = first && v->sampled_ms != 0 ? CLI_OK : sample(v);
+        int rc = first && v->sampled_ms != 0 ? CLI_OK : sample_one(v, d->name);
 
         if (rc != CLI_OK) {
             return d->contradicted ? CLI_OK : rc;
@@ -258,6 +285,9 @@ static int judge_database(struct verify *v, struct database *d)
         if (!v->pages && (d->contradicted || agree(v, d))) {
             return CLI_OK;
         }
+        if (!first && is_gone(v, d)) {
+            return GONE;
+        }
         /* The rate is known, or nobody seems to write. */
         if ((!first || agree(v, d)) && compare(v, d)) {
             return CLI_OK;
@@ -265,7 +295,9 @@ static int judge_database(struct verify *v, struct database *d)
         if (!first && now_ms() >= deadline) {
             return d->contradicted ? CLI_OK : CLI_TIMEOUT;
         }
-        sleep_ms(PAUSE_MS);
+        if (!first || now_ms() - v->sampled_ms < PAUSE_MS) {
+            sleep_ms(PAUSE_MS);
+        }
     }
 }
 
@@ -445,6 +477,9 @@ static int judge_all(struct verify *v, json_t *names, json_t *out)
         struct database d = {.name = name};
         int rc = judge_database(v, &d);
 
+        if (rc == GONE) {
+            continue;
+        }
         all = worse(all, rc == CLI_OK && is_different(&d) ? CLI_REFUSED : rc);
         if (rc == CLI_OK || rc == CLI_TIMEOUT) {
             json_array_append_new(out, result_json(v, &d, rc));
@@ -474,7 +509,7 @@ static int begin(struct verify *v, const struct args *a, json_t *names)
         return rc;
     }
     if (a->database != NULL) {
-        only = status_databases_find(v->f, v->t.n, a->database);
+        only = databases_find(v->f, v->t.n, a->database);
     }
     for (unsigned i = 0; i < v->t.n; i++) {
         add_names(names, v->f[i].json, only != NULL ? only : a->database);
@@ -488,7 +523,7 @@ static int begin(struct verify *v, const struct args *a, json_t *names)
 
 int verify_nodes(const struct args *a, json_t **databases)
 {
-    struct verify v = {.pages = a->pages, .timeout_s = TIMEOUT_S};
+    struct verify v = {.pages = a->pages, .wants_all = a->database == NULL, .timeout_s = TIMEOUT_S};
     json_t *names = must(json_object());
     int rc = begin(&v, a, names);
 
@@ -654,18 +689,30 @@ void verify_nodes_show(json_t *databases)
     static const char *const headers[] = {"DATABASE", "NODES",  "TXID",
                                           "CHECKSUM", "COMPARED", "RESULT",
                                           "NOTE"};
+    size_t n = json_array_size(databases), n_hidden = 0;
     struct table t;
 
-    if (json_array_size(databases) == 0) {
+    if (n == 0) {
         printf("there is no database yet\n");
         return;
     }
     table_init(&t, 7, headers);
-    for (size_t i = 0; i < json_array_size(databases); i++) {
-        add_row(&t, json_array_get(databases, i));
+    for (size_t i = 0; i < n; i++) {
+        json_t *d = json_array_get(databases, i);
+
+        if (n > SHOWN_MAX && strcmp(json_text(d, "result", ""), "identical") == 0) {
+            n_hidden++;
+        } else {
+            add_row(&t, d);
+        }
     }
-    table_print(&t, stdout);
+    if (n_hidden < n) {
+        table_print(&t, stdout);
+    }
     table_close(&t);
+    if (n_hidden > 0) {
+        printf("%zu of %zu databases are identical on all nodes\n", n_hidden, n);
+    }
     for (size_t i = 0; i < json_array_size(databases); i++) {
         show_details(json_array_get(databases, i));
     }

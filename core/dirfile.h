@@ -6,7 +6,7 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-#define DIRFILE_PATH_BYTES 600
+#define DIRFILE_PATH_BYTES 800
 
 /* Make a node's directory: the group may enter it, as far as the umask
  * lets it, but make, rename and delete nothing. Files in it get the directory's group,

@@ -70,9 +70,10 @@
 
 #define ENTRY_HEADER 24
 
-/* The newest format that is read here. 2 has PARCELs. */
+/* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
+ * any number of databases. */
 #ifndef ENTRY_FORMAT
-#define ENTRY_FORMAT 2
+#define ENTRY_FORMAT 3
 #endif
 
 /* A transaction is cut into records of about this many bytes. Stays below
@@ -80,6 +81,7 @@
 #define RECORD_BYTES_TARGET (1u << 20)
 
 #define ENTRY_FORMAT_PARCEL 2
+#define ENTRY_FORMAT_PATHS 3
 
 enum record_kind {
     RECORD_TRANSACTION = 1,

@@ -16,8 +16,8 @@
  * cluster's name. identity: the sender's directory identity, a random number made once with the
  * directory. address: the sender's, NUL-padded; longer ones are refused by settings. A guest's
  * sender and identity are those of its directory, which may be that of the node it calls. Nobody
- * calls a guest: its address is empty, or the name of the one database that its key opens
- * (trust/guest_keys.h).
+ * calls a guest: its address is empty, or tells the one database that its key opens
+ * (trust/guest_keys.h, secure_database_tag).
  *
  * ANSWER, 16 bytes:
  *

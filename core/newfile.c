@@ -11,11 +11,12 @@
 #include <unistd.h>
 
 #include "core/buf.h"
+#include "core/db_name.h"
 #include "core/error.h"
 #include "core/position.h"
 #include "core/posfile.h"
 
-#define PATH_BYTES 700
+#define PATH_BYTES DB_PATH_BYTES
 #define HEAD_BYTES 100
 #define SHM_LIVE_BYTE 128 /* whoever has the WAL open holds it: UNIX_SHM_DMS */
 
@@ -71,7 +72,7 @@ static void read_times(struct look *l)
 
 static int read_file(struct look *l)
 {
-    int fd = open(l->path, O_RDONLY | O_CLOEXEC);
+    int fd = open(l->path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     struct stat st;
     int rc = FLO_IO;
 
@@ -129,6 +130,14 @@ static bool sqlite_is_at_work(const struct look *l)
     return rc == 0 && lock.l_type != F_UNLCK;
 }
 
+bool newfile_is_database(const char *path)
+{
+    struct look l = {0};
+
+    snprintf(l.path, sizeof l.path, "%s", path);
+    return read_file(&l) == FLO_OK && is_database(&l);
+}
+
 int newfile_look(const char *dir, const char *name, const char **why)
 {
     enum posfile_subject known;
@@ -136,7 +145,7 @@ int newfile_look(const char *dir, const char *name, const char **why)
     struct look l = {0};
     int rc;
 
-    snprintf(l.path, sizeof l.path, "%s/%s.db", dir, name);
+    db_path(l.path, dir, name, "");
     other(&l, "-pos", pos);
     known = posfile_look(pos);
     if (known == POSFILE_CLUSTER) {

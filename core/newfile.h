@@ -13,6 +13,8 @@
 #ifndef FLOTILLA_NEWFILE_H
 #define FLOTILLA_NEWFILE_H
 
+#include <stdbool.h>
+
 #define NEWFILE_QUIET_MS 1000
 #define NEWFILE_HOLLOW_MS 15000 /* unchanged for so long, it is meant to have holes */
 #define NEWFILE_PATIENCE_MS 60000
@@ -21,5 +23,8 @@
  * FLO_BUSY: not finished. FLO_CORRUPT: not a database. FLO_IO: cannot be read. Else why
  * is a phrase. Nobody in this process may have the file open: its locks would be lost. */
 int newfile_look(const char *dir, const char *name, const char **why);
+
+/* Does it begin like a database? It is opened and closed, which drops this process's locks. */
+bool newfile_is_database(const char *path);
 
 #endif

@@ -13,26 +13,44 @@
 #include "core/error.h"
 
 #define ID_DIGITS 16
+#define SLASH '\x1f' /* no database's name has it */
 #define ENTRY_BYTES_MAX (ENTRY_HEADER + RECORD_BYTES_MAX)
 
 /* ---- Names ----------------------------------------------------------------------- */
 
+static void replace(char out[DB_NAME_MAX + 1], const char *name, char from, char to)
+{
+    snprintf(out, DB_NAME_MAX + 1, "%s", name);
+    while ((out = strchr(out, from)) != NULL) {
+        *out = to;
+    }
+}
+
 void parcel_path(const char *dir, const char *db, uint64_t commit_id,
                  char out[PARCEL_PATH_BYTES])
 {
+    char flat[DB_NAME_MAX + 1];
+
+    replace(flat, db, '/', SLASH);
     snprintf(out, PARCEL_PATH_BYTES, "%s/" PARCEL_DIRECTORY "/%016llx-%s", dir,
-             (unsigned long long)commit_id, db);
+             (unsigned long long)commit_id, flat);
 }
 
 bool parcel_parse_name(const char *name, char db[DB_NAME_MAX + 1], uint64_t *commit_id)
 {
     size_t n = strspn(name, "0123456789abcdef");
+    char found[DB_NAME_MAX + 1];
 
-    if (n != ID_DIGITS || name[n] != '-' || !db_name_valid(name + n + 1)) {
+    if (n != ID_DIGITS || name[n] != '-' || strlen(name + n + 1) > DB_NAME_MAX ||
+        strchr(name, '/') != NULL) {
+        return false;
+    }
+    replace(found, name + n + 1, SLASH, '/');
+    if (!db_name_valid(found)) {
         return false;
     }
     *commit_id = strtoull(name, NULL, 16);
-    strcpy(db, name + n + 1);
+    memcpy(db, found, strlen(found) + 1);
     return true;
 }
 
@@ -189,7 +207,7 @@ static int read_entry(struct parcel_reader *p, size_t *n)
         return rc;
     }
     *n = load_u32(p->buf + 4);
-    if (*n < ENTRY_HEADER || *n > ENTRY_BYTES_MAX) {
+    if (*n < ENTRY_HEADER || *n > ENTRY_BYTES_MAX || load_u32(p->buf + 12) != 1) { /* its format */
         return FLO_CORRUPT;
     }
     rc = read_all(p, p->buf + ENTRY_HEADER, *n - ENTRY_HEADER);

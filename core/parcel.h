@@ -1,7 +1,7 @@
 /* A parcel: the pages of a transaction that is too large for raft's log. It is a file in the
  * node's directory, and a record in the log names it (entry.h).
  *
- *   parcels/0123456789abcdef-app     commit id and database
+ *   parcels/0123456789abcdef-app     commit id and database, with 0x1f for each slash
  *
  * It has the transaction's records, as they would be in the log: each in an entry of its own,
  * one after the other. What is known only at the end, the checksum after it and the number of

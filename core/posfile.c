@@ -24,7 +24,8 @@
 #define SLOT_CHECK_AT 64
 #define ORIGIN_AT 264
 #define ENTRY_AT 296
-#define GROWTH 65536 /* bytes of hashes that are allocated at a time, at least */
+#define NAME_AT 320
+#define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
 
 _Static_assert(sizeof(struct pos_slot) == SLOT_CHECK_AT, "as drawn");
@@ -282,6 +283,34 @@ void posfile_set_origin(struct posfile *p, const struct pos_origin *in)
     __sync_synchronize();
 }
 
+uint64_t posfile_name_hash(const char *name)
+{
+    return XXH3_64bits(name, strlen(name)) | 1;
+}
+
+uint64_t posfile_name_of(const char *path)
+{
+    uint64_t hash;
+
+    peek(path, &hash, sizeof hash, NAME_AT);
+    return hash;
+}
+
+void posfile_set_name(struct posfile *p, const char *name)
+{
+    uint64_t hash = posfile_name_hash(name);
+
+    memcpy(p->map + NAME_AT, &hash, sizeof hash);
+}
+
+bool posfile_is_one(const char *path)
+{
+    char head[sizeof magic];
+
+    peek(path, head, sizeof head, 0);
+    return memcmp(head, magic, sizeof magic) == 0;
+}
+
 /* ---- Entry --------------------------------------------------------------------- */
 
 static uint64_t entry_check(const struct log_place *e)
@@ -324,7 +353,7 @@ int posfile_reserve(struct posfile *p, uint32_t n_pages)
         return FLO_OK;
     }
     /* An eighth more, so that a growing database remaps seldom. */
-    bytes = (bytes + bytes / 8 + GROWTH - 1) / GROWTH * GROWTH;
+    bytes = bytes <= HEAD_BYTES ? HEAD_BYTES : (bytes + bytes / 8 + GROWTH - 1) / GROWTH * GROWTH;
     return map_bytes(p, HEAD_BYTES + bytes);
 }
 

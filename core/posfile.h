@@ -40,6 +40,8 @@
  *           8   u64 term
  *           16  u64 check
  *
+ *   name:   at 320, a u64: posfile_name_hash() of the database; 0: not noted
+ *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of
  * 16. An all-zero slot is empty. The numbers are in the machine's byte order: the file never
@@ -156,5 +158,13 @@ enum posfile_subject {
     POSFILE_CLUSTER  /* a position that a cluster gave */
 };
 enum posfile_subject posfile_look(const char *path);
+
+/* The database that the file was made for, which is another one if somebody has renamed it. */
+uint64_t posfile_name_hash(const char *name);
+uint64_t posfile_name_of(const char *path);
+void posfile_set_name(struct posfile *p, const char *name);
+
+/* Is it a position file, and not somebody's file that is named like one? */
+bool posfile_is_one(const char *path);
 
 #endif

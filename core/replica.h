@@ -83,7 +83,7 @@ struct replica
 /* Make the database file, with 0 bytes, for owner and group if it is not there. */
 void replica_make_file(const char *path);
 
-/* Open dir/name.db, creating the files (0 bytes, PRISTINE) when absent. Takes
+/* Open the database in dir, creating folders and files (PRISTINE) when absent. Takes
  * the fence and the WRITE lock, waiting up to wait_ms for either (FLO_BUSY: a
  * client sits in a transaction, or a foreign writer does). Lets SQLite recover
  * the WAL, and then finds the position:
@@ -111,6 +111,26 @@ int replica_open_beside(struct replica *r, const char *dir, const char *name,
 /* Release everything; the files stay as they are. Safe after a failed open. */
 void replica_close(struct replica *r);
 
+/* What is left of a closed replica (replica_guard.c). Zeroed, it is nothing. */
+struct replica_guard
+{
+    void *maps[2];  /* owned; they hold its locks. NULL: programs without the extension can write */
+    uint64_t stamp; /* replica_files_stamp() when it was closed */
+};
+
+/* Close it, and with `locks` go on refusing programs without the extension if that is possible.
+ * FLO_BUSY: it stays open, since somebody has changed its files or has the fence. */
+int replica_close_guarded(struct replica *r, bool locks, struct replica_guard *g);
+
+/* replica_open, which takes the guard's locks over. g is released in any case. */
+int replica_open_guarded(struct replica *r, const char *dir, const char *name, unsigned wait_ms,
+                         struct replica_guard *g);
+void replica_guard_release(struct replica_guard *g);
+
+/* Another number whenever somebody has written to, replaced or removed a closed replica's files, or
+ * has changed their mode. Never 0. Opens none of them. */
+uint64_t replica_files_stamp(const char *dir, const char *name);
+
 /* Delete all the files of the replica. Whoever else has them open keeps them. */
 int replica_unlink(struct replica *r);
 
@@ -118,7 +138,7 @@ int replica_unlink(struct replica *r);
  * (FLO_FULL, …) the files stay. */
 int replica_drop(struct replica *r);
 
-/* Copy the database dir/name.db, with its WAL folded in, to dir/name.db.kept-TIME
+/* Copy the database in dir, with its WAL folded in, to FILE.kept-TIME
  * (UTC, like 20261220T034500Z): durable, and whole or not there. For what somebody may
  * have written, before anything replaces it. Works beside an open replica, on its
  * owner's thread, and without one. kept: the new file's name. FLO_FULL leaves nothing

@@ -198,7 +198,7 @@ static void pace_frame(struct replica *r, uint64_t at)
 
     if (a->pages.n == PACED_FRAMES) {
         replica_path(r->impl, "-wal", path);
-        throttle_begin_open(&a->throttle, path);
+        throttle_begin_open(&a->throttle, path, -1);
     }
     if (a->pages.n >= PACED_FRAMES) {
         int lost = throttle_wrote(&a->throttle, at, WAL_FRAME_HEADER + (uint64_t)r->page_size);

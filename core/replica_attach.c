@@ -45,6 +45,9 @@ static int lock_and_read_header(struct replica *r, uint64_t deadline_ms)
     wal_region *index;
     int rc = shm_region(im->dbf, 0, true, &index);
 
+    if (im->guard != NULL) {
+        replica_guard_release(im->guard);
+    }
     while (rc == FLO_OK) {
         rc = shm_lock(im->dbf, WAL_LOCK_WRITE, 1, true);
         if (rc == FLO_OK) {

@@ -154,6 +154,15 @@ static int checkpoint_error(const struct replica_impl *im, int rc, int lost)
     return rc == SQLITE_IOERR_FSYNC ? replica_note_lost(im, why) : why;
 }
 
+/* Where SQLite's unix VFS has always kept it. That is no interface, so it is only a guess. */
+static int likely_descriptor(const sqlite3_file *f)
+{
+    int fd;
+
+    memcpy(&fd, (const char *)f + 3 * sizeof(void *), sizeof fd);
+    return fd;
+}
+
 static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
 {
     sqlite3_file *f = im->ckpt_dbf;
@@ -161,7 +170,7 @@ static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
     int rc;
 
     replica_checkpoint_begins(im);
-    throttle_begin_open(&p.throttle, im->path);
+    throttle_begin_open(&p.throttle, im->path, likely_descriptor(f));
     p.methods.xWrite = paced_write;
     p.methods.xTruncate = paced_truncate;
     p.methods.xShmLock = paced_lock;

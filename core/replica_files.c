@@ -24,8 +24,7 @@ const char *const replica_suffixes[REPLICA_FILES] = {"", "-wal", "-shm", "-fence
 
 void replica_dir(const struct replica_impl *im, char dir[PATH_BYTES])
 {
-    snprintf(dir, PATH_BYTES, "%s", im->path);
-    *strrchr(dir, '/') = '\0';
+    snprintf(dir, PATH_BYTES, "%.*s", im->dir_bytes, im->path);
 }
 
 unsigned remaining_ms(uint64_t deadline_ms)

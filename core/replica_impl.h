@@ -5,6 +5,7 @@
  *   replica_files.c       connections, locks, wal-index, page reads, hashing
  *   replica_attach.c      connections, the WRITE lock, what is published
  *   replica_make.c        an empty database, or all files anew
+ *   replica_guard.c       the locks of a closed one
  *   replica_open.c        opening, and finding the position
  *   replica_append.c      frames by hand, and publishing them
  *   replica_apply.c       records and resync through replica_append
@@ -39,7 +40,7 @@
 #include "core/replica.h"
 #include "core/wal_chain.h"
 
-#define PATH_BYTES 1024
+#define PATH_BYTES DB_PATH_BYTES
 #define KEPT_MODE 0600 /* of a copy that is set aside: nobody knows whose text it has */
 
 /* What the names of a replica's files end with: "", "-wal", … */
@@ -105,6 +106,8 @@ struct collected
 struct replica_impl
 {
     char path[PATH_BYTES]; /* of the database; the others are made from it */
+    int dir_bytes;         /* its beginning that is the node's directory */
+    struct replica_guard *guard; /* borrowed while it is being opened; or NULL */
     uint64_t inodes[REPLICA_FILES]; /* as opened; replica_restore.c */
     mode_t mode;                    /* of the database file */
     gid_t group;
@@ -197,7 +200,7 @@ int replica_denied(struct replica *r, int rc);
 
 /* ---- replica_files.c --------------------------------------------------------- */
 
-/* The directory that the files are in. */
+/* The node's directory. */
 void replica_dir(const struct replica_impl *im, char dir[PATH_BYTES]);
 unsigned remaining_ms(uint64_t deadline_ms); /* 0: it has passed */
 

@@ -267,21 +267,23 @@ static int choose_name(const struct keep *k, const char *name, char kept[], size
         rc = name_it(k, path);
     }
     if (rc == FLO_OK) {
-        snprintf(kept, n, "%s.db.kept-%s", name, when);
+        snprintf(kept, n, "%s%s.kept-%s", db_label(name), db_ending(name), when);
     }
     return rc;
 }
 
 static int keep(const char *dir, const char *name, bool alone, char kept[], size_t n)
 {
-    struct keep k = {.dir = dir};
+    char folder[PATH_BYTES];
+    struct keep k = {.dir = folder};
     struct stat st;
-    int length = snprintf(k.source, sizeof k.source, "%s/%s.db", dir, name);
     int rc;
 
-    if (!db_name_valid(name) || length < 0 || (size_t)length >= sizeof k.source) {
+    db_path(k.source, dir, name, "");
+    if (!db_name_valid(name) || strlen(k.source) + 1 >= sizeof k.source) {
         return FLO_INVALID;
     }
+    snprintf(folder, sizeof folder, "%.*s", (int)(strrchr(k.source, '/') - k.source), k.source);
     if (stat(k.source, &st) != 0 || st.st_size == 0) {
         return FLO_NOTFOUND;
     }

@@ -14,11 +14,13 @@
  *
  * An empty WAL has no place; then the file's inode, size and times have to be
  * what they were. */
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 
@@ -483,7 +485,6 @@ static int open_files(struct replica *r, uint64_t deadline_ms)
 static int prepare(struct replica *r, const char *dir, const char *name)
 {
     struct replica_impl *im;
-    int n;
 
     *r = (struct replica){0};
     if (!db_name_valid(name)) {
@@ -496,19 +497,23 @@ static int prepare(struct replica *r, const char *dir, const char *name)
     im->fence.fd = im->pos.fd = -1;
     r->impl = im;
     snprintf(r->name, sizeof r->name, "%s", name);
-    n = snprintf(im->path, sizeof im->path, "%s/%s.db", dir, name);
-    return n > 0 && (size_t)n < sizeof im->path ? FLO_OK : FLO_INVALID;
+    im->dir_bytes = (int)strlen(dir);
+    db_path(im->path, dir, name, "");
+    return strlen(im->path) + 1 < sizeof im->path ? FLO_OK : FLO_INVALID;
 }
 
 static int open_replica(struct replica *r, const char *dir, const char *name,
-                        unsigned wait_ms, bool away)
+                        unsigned wait_ms, bool away, struct replica_guard *guard)
 {
     uint64_t deadline = now_ms() + wait_ms;
     int rc = prepare(r, dir, name);
 
     if (rc == FLO_OK) {
         r->impl->away = away;
-        rc = open_fence(r);
+        r->impl->guard = guard;
+        rc = db_make_folders(dir, name) ? open_fence(r)
+             : replica_error(r, flo_file_error(errno), "%s: cannot make its folder: %s",
+                             r->impl->path, strerror(errno));
     }
     if (rc == FLO_OK && !away) {
         rc = wait_fence(r, deadline);
@@ -526,13 +531,29 @@ static int open_replica(struct replica *r, const char *dir, const char *name,
 int replica_open(struct replica *r, const char *dir, const char *name,
                  unsigned wait_ms)
 {
-    return open_replica(r, dir, name, wait_ms, false);
+    return open_replica(r, dir, name, wait_ms, false, NULL);
+}
+
+int replica_open_guarded(struct replica *r, const char *dir, const char *name, unsigned wait_ms,
+                         struct replica_guard *g)
+{
+    int rc;
+
+    if (g->stamp != 0 && g->stamp != replica_files_stamp(dir, name)) {
+        replica_guard_release(g); /* SQLite would trust an index that is of other files */
+    }
+    rc = open_replica(r, dir, name, wait_ms, false, g);
+    if (rc == FLO_OK) {
+        r->impl->guard = NULL;
+    }
+    replica_guard_release(g);
+    return rc;
 }
 
 int replica_open_away(struct replica *r, const char *dir, const char *name,
                       unsigned wait_ms)
 {
-    return open_replica(r, dir, name, wait_ms, true);
+    return open_replica(r, dir, name, wait_ms, true, NULL);
 }
 
 /* ---- Beside a daemon ------------------------------------------------------------------------ */

@@ -38,7 +38,7 @@ static int unlink_files(struct replica *r, const char *path,
 int replica_unlink(struct replica *r)
 {
     static const char *const all[] = {"",       "-wal", "-shm", "-journal",
-                                      "-fence", "-pos", NULL};
+                                      "-fence", "-key", "-pos", NULL};
 
     return unlink_files(r, r->impl->path, all);
 }
@@ -58,7 +58,7 @@ static struct pos_origin origin_of(const char *dir, const char *name)
 {
     char path[PATH_BYTES + 8];
 
-    snprintf(path, sizeof path, "%s/%s.db-pos", dir, name);
+    db_path(path, dir, name, "-pos");
     return posfile_origin_of(path);
 }
 
@@ -73,7 +73,7 @@ struct log_place replica_entry(const char *dir, const char *name, uint64_t ident
 {
     char path[PATH_BYTES + 8];
 
-    snprintf(path, sizeof path, "%s/%s.db-pos", dir, name);
+    db_path(path, dir, name, "-pos");
     return posfile_origin_of(path).identity == identity ? posfile_entry_of(path)
                                                         : (struct log_place){0};
 }
@@ -97,6 +97,7 @@ int replica_set_created(struct replica *r, uint64_t created, uint64_t identity)
     if (created == 0 && is.identity == identity) {
         o.created = is.created; /* the caller does not know better */
     }
+    posfile_set_name(p, r->name);
     if (memcmp(&is, &o, sizeof o) == 0) {
         return FLO_OK;
     }
@@ -122,6 +123,18 @@ int replica_discard(struct replica *r, char kept[], size_t n)
     return rc == FLO_OK ? replica_unlink(r) : rc;
 }
 
+/* Were the files another database's until somebody renamed them? Older releases noted no name, and
+ * had plain ones only. */
+static bool was_moved(const char *dir, const char *name)
+{
+    char path[PATH_BYTES];
+    uint64_t noted;
+
+    db_path(path, dir, name, "-pos");
+    noted = posfile_name_of(path);
+    return noted != 0 ? noted != posfile_name_hash(name) : !db_name_is_plain(name);
+}
+
 int replica_clear(struct replica *r, const char *dir, const char *name,
                   uint64_t identity, char kept[], size_t n)
 {
@@ -133,9 +146,9 @@ int replica_clear(struct replica *r, const char *dir, const char *name,
     int rc;
 
     kept[0] = '\0';
-    snprintf(path, sizeof path, "%s/%s.db", dir, name);
+    db_path(path, dir, name, "");
     there = stat(path, &st) == 0 && st.st_size > 0;
-    if (there && (o.identity != identity || o.inode != (uint64_t)st.st_ino)) {
+    if (there && (o.identity != identity || o.inode != (uint64_t)st.st_ino || was_moved(dir, name))) {
         return unlink_files(r, path, ours);
     }
     rc = replica_open(r, dir, name, REMOVE_WAIT_MS);

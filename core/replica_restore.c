@@ -22,6 +22,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/db_place.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/replica_xattr.h"
@@ -198,6 +199,9 @@ int replica_restore(struct replica *r, char kept[], size_t n)
         return FLO_BUSY;
     }
     replica_dir(r->impl, dir);
+    if (!db_make_folders(dir, r->name)) {
+        return write_error(r, errno);
+    }
     if (!replica_has_room(dir, (uint64_t)r->n_pages * r->page_size)) {
         return write_error(r, ENOSPC);
     }

@@ -186,3 +186,18 @@ ssize_t secure_unwrap(struct secure *s, struct cursor *in, void *plain, size_t n
     s->n -= n;
     return (ssize_t)n;
 }
+
+/* No name begins with a slash. */
+void secure_database_tag(const char *name, char tag[ADDRESS_BYTES])
+{
+    uint8_t hash[crypto_generichash_BYTES];
+    size_t n = strlen(name);
+
+    if (n < ADDRESS_BYTES) {
+        memcpy(tag, name, n + 1);
+        return;
+    }
+    crypto_generichash(hash, sizeof hash, (const uint8_t *)name, n, NULL, 0);
+    tag[0] = '/';
+    sodium_bin2hex(tag + 1, ADDRESS_BYTES - 1, hash, sizeof hash);
+}

@@ -61,4 +61,8 @@ int secure_wrap(struct secure *s, const void *bytes, size_t n, struct buf *out);
 /* At most n bytes out of the frames in `in`; 0: more has to come; -1: somebody changed them. */
 ssize_t secure_unwrap(struct secure *s, struct cursor *in, void *plain, size_t n);
 
+/* What a guest's hello calls the database that its key opens: the name, or a hash if that is too
+ * long for the place of an address. */
+void secure_database_tag(const char *name, char tag[ADDRESS_BYTES]);
+
 #endif

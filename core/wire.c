@@ -184,14 +184,3 @@ const char *wire_name(enum wire_type type)
     }
     return "?";
 }
-
-int db_name_valid(const char *name)
-{
-    static const char first[] =
-        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_";
-    size_t n = strlen(name);
-
-    return n >= 1 && n <= DB_NAME_MAX && strchr(first, name[0]) != NULL &&
-           name[strspn(name, "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                             "abcdefghijklmnopqrstuvwxyz0123456789_.-")] == 0;
-}

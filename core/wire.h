@@ -26,6 +26,7 @@
 #include <stdint.h>
 
 #include "core/buf.h"
+#include "core/db_name.h"
 
 /* The newest and the oldest version spoken here. Each link uses the newest one
  * that both ends speak. A message that changes gets a new number in the version
@@ -39,9 +40,6 @@
 #define WIRE_HEADER 16
 #define WIRE_BODY_MAX (2u << 20)
 #define WIRE_STR_MAX 255
-
-/* Longest database name, its ".db" not counted. */
-#define DB_NAME_MAX 63
 
 typedef char wire_str[WIRE_STR_MAX + 1];
 struct wire_blob
@@ -139,8 +137,10 @@ struct wire_blob
 /* Rows for the virtual tables. table: enum wire_table. Answer: ROWS. */
 #define WIRE_TABLE(F) F(u8, table)
 
-/* cells: for each row, for each column, a str; in the table's column order. */
+/* cells: for each row, for each column, a str; in the table's column order. With
+ * WIRE_ROWS_FULL bytes or more there may be further databases. */
 #define WIRE_ROWS(F) F(u32, n_rows) F(u32, n_columns) F(blob, cells)
+#define WIRE_ROWS_FULL (1u << 20)
 
 /* Admin verbs as functions. verb: "resync" (arg: a node's address or number);
  * "drop" (arg: a database's name).
@@ -169,7 +169,9 @@ struct wire_blob
  * lame_duck: it is draining, and must not be given leadership.
  * no_room: it takes no more of raft's log: its disk is full, or the log cannot be
  * compacted.
- * databases: n times (str name, u64 txid, u64 checksum, u8 enum db_health). */
+ * databases: n times (str name, u64 txid, u64 checksum, u8 enum db_health). A node that reads
+ * ENTRY_FORMAT_PATHS may leave out those that are closed. Then it adds two u32: how many of these it
+ * does not know to be at the log's position, and how many of those it knows to be behind. */
 #define WIRE_PROGRESS(F) \
     F(u64, term) F(u64, index) F(u64, ready_term) F(u64, ready_index) \
     F(u64, leader_term) \
@@ -300,7 +302,8 @@ enum wire_type {
 enum wire_table {
     TABLE_STATUS = 1, /* one row */
     TABLE_NODES = 2,
-    TABLE_DATABASES = 3
+    TABLE_DATABASES = 3,
+    TABLE_MORE_DATABASES = 4 /* those behind the session's last answer */
 };
 
 /* A replica as sync-status tells it. */
@@ -358,9 +361,5 @@ const char *wire_name(enum wire_type type);
 /* Strings inside blobs (ROWS cells, PROGRESS databases). */
 int wire_put_str(struct buf *out, const char *s);
 void wire_get_str(struct cursor *c, wire_str out);
-
-/* A database name is 1..DB_NAME_MAX of [A-Za-z0-9_.-], not starting with '.'
- * or '-'. Returns 1 when valid. */
-int db_name_valid(const char *name);
 
 #endif

@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <libgen.h>
 #include <limits.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
@@ -16,20 +17,25 @@
 #define STEP_BYTES (256u << 10)
 #define FLUSH_BYTES (2u << 20)
 
-static int find_descriptor(const char *path)
+static bool is_of(int fd, const struct stat *file)
 {
-    struct stat wanted, s;
-    DIR *d = stat(path, &wanted) == 0 ? opendir("/proc/self/fd") : NULL;
+    struct stat s;
+
+    return fstat(fd, &s) == 0 && s.st_ino == file->st_ino && s.st_dev == file->st_dev;
+}
+
+static int find_descriptor(const char *path, int guess)
+{
+    struct stat wanted;
+    bool is_there = stat(path, &wanted) == 0;
+    int found = is_there && is_of(guess, &wanted) ? guess : -1;
+    DIR *d = is_there && found < 0 ? opendir("/proc/self/fd") : NULL;
     struct dirent *e;
-    int found = -1;
 
     while (d != NULL && found < 0 && (e = readdir(d)) != NULL) {
-        int fd = atoi(e->d_name);
+        int fd = (int)strtol(e->d_name, NULL, 10);
 
-        if (e->d_name[0] != '.' && fd != dirfd(d) && fstat(fd, &s) == 0 &&
-            s.st_ino == wanted.st_ino && s.st_dev == wanted.st_dev) {
-            found = fd;
-        }
+        found = e->d_name[0] != '.' && is_of(fd, &wanted) ? fd : -1;
     }
     if (d != NULL) {
         closedir(d);
@@ -47,9 +53,9 @@ void throttle_begin(struct throttle *p, const char *path, int fd)
                        .folder = open(dirname(copy), O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
 }
 
-void throttle_begin_open(struct throttle *p, const char *path)
+void throttle_begin_open(struct throttle *p, const char *path, int guess)
 {
-    throttle_begin(p, path, find_descriptor(path));
+    throttle_begin(p, path, find_descriptor(path, guess));
 }
 
 /* Where the system or the file system cannot do this, nothing is lost: the next sync does it. */

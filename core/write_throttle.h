@@ -25,8 +25,8 @@ struct throttle
 void throttle_begin(struct throttle *p, const char *path, int fd);
 
 /* The same, with a descriptor that is found: opening one more would not do, as closing that drops
- * the locks on the file. */
-void throttle_begin_open(struct throttle *p, const char *path);
+ * the locks on the file. guess is tried first, since the search goes through all descriptors. */
+void throttle_begin_open(struct throttle *p, const char *path, int guess);
 
 /* n bytes were written at this place. Those that do not follow the last ones are not
  * waited for. FLO_IO, FLO_FULL: the disk has lost some of the file, maybe of what was written

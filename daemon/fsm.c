@@ -23,7 +23,7 @@
 
 #define MANIFEST_MAGIC 0x314d4c46u /* "FLM1" */
 #define MANIFEST_HEADER 24
-#define MANIFEST_MAX (8u << 20)
+#define MANIFEST_MAX (150u << 20) /* CATALOG_MAX databases; less than MESSAGE_BODY_MAX */
 #define MANIFEST_OUTCOMES 64
 
 /* ---- Applying --------------------------------------------------------------------- */
@@ -48,27 +48,30 @@ static uint64_t this_index(struct node *n)
 static struct db *apply_record(struct node *n, const void *bytes, size_t len)
 {
     struct record rec;
+    struct db_row *row;
     struct db *db;
     int rc = record_decode(bytes, len, &rec);
 
     if (rc != FLO_OK) {
         die("record", rc);
     }
-    db = db_find(n, rec.db);
+    row = catalog_find(n->catalog, rec.db);
     switch (rec.kind) {
         case RECORD_CREATE:
-            if (db == NULL &&
+            if (row == NULL &&
                 db_create_at(n, rec.db, this_index(n), true, &db) != FLO_OK) {
                 die("create", FLO_NOMEM);
             }
             break;
         case RECORD_DROP:
-            if (db != NULL) {
-                db_drop(db);
+            if (row != NULL) {
+                db_drop_row(n, row);
             }
             break;
         case RECORD_TRANSACTION:
+            db = row != NULL && (row->db != NULL || !n->closing) ? db_wake_row(n, row) : NULL;
             if (db != NULL) {
+                db_touch(db);
                 db_committed(db, &rec, bytes, len);
             }
             return db;
@@ -121,53 +124,59 @@ static int put_aside(struct buf *out, uint64_t value)
 }
 
 /* Before them: when the database was made; and the lineage, unless that is NULL. */
-static int put_outcomes(const struct db *db, const struct lineage *l, struct buf *out)
+static int put_outcomes(const struct db_row *row, uint32_t most, const struct lineage *l,
+                        struct buf *out)
 {
-    uint64_t n = db->fsm.txid < MANIFEST_OUTCOMES ? db->fsm.txid
-                                                  : MANIFEST_OUTCOMES;
-    uint32_t n_terms = l != NULL ? l->n : 0;
-    bool first = db->created_exact || n_terms > 0;
-    int rc = buf_put_u32(out, (uint32_t)n + (first ? 1 : 0) + 2 * n_terms);
+    const struct outcomes *all = row->db != NULL ? &row->db->outcomes : &row->outcomes;
+    uint32_t n = 0, n_terms = l != NULL ? l->n : 0;
+    bool first = row->created_exact || n_terms > 0;
+    int rc;
 
+    most = row->db != NULL || most > MANIFEST_OUTCOMES ? MANIFEST_OUTCOMES : most;
+    while (n < most && outcomes_find(all, row->fsm.txid - n) != NULL) {
+        n++;
+    }
+    rc = buf_put_u32(out, n + (first ? 1 : 0) + 2 * n_terms);
     if (first) {
-        rc = rc != FLO_OK ? rc : put_aside(out, db->created_exact ? db->created : 0);
+        rc = rc != FLO_OK ? rc : put_aside(out, row->created_exact ? row->created : 0);
     }
     for (uint32_t i = 0; i < n_terms; i++) {
         rc = rc != FLO_OK ? rc : put_aside(out, l->of[i].last);
         rc = rc != FLO_OK ? rc : put_aside(out, l->of[i].term);
     }
-    for (uint64_t i = 0; i < n && rc == FLO_OK; i++) {
-        uint64_t txid = db->fsm.txid - i;
-        const struct db_outcome *o = &db->outcomes[txid % DB_OUTCOMES];
+    for (uint32_t i = 0; i < n && rc == FLO_OK; i++) {
+        const struct outcome *o = outcomes_find(all, row->fsm.txid - i);
+
         rc = buf_put_u64(out, o->txid);
         rc = rc != FLO_OK ? rc : buf_put_u64(out, o->commit_id);
     }
     return rc;
 }
 
-static int put_database(const struct db *db, const struct lineage *l, struct buf *out)
+static int put_database(const struct db_row *row, uint32_t n_outcomes, const struct lineage *l,
+                        struct buf *out)
 {
-    int rc = wire_put_str(out, db->name);
+    int rc = wire_put_str(out, row->name);
 
-    rc = rc != FLO_OK ? rc : buf_put_u64(out, db->fsm.txid);
-    rc = rc != FLO_OK ? rc : buf_put_u64(out, db->fsm.checksum);
-    rc = rc != FLO_OK ? rc : buf_put_u32(out, db->fsm_pages);
-    rc = rc != FLO_OK ? rc : buf_put_u32(out, db->page_size);
-    return rc != FLO_OK ? rc : put_outcomes(db, l, out);
+    rc = rc != FLO_OK ? rc : buf_put_u64(out, row->fsm.txid);
+    rc = rc != FLO_OK ? rc : buf_put_u64(out, row->fsm.checksum);
+    rc = rc != FLO_OK ? rc : buf_put_u32(out, row->n_pages);
+    rc = rc != FLO_OK ? rc : buf_put_u32(out, row->page_size);
+    return rc != FLO_OK ? rc : put_outcomes(row, n_outcomes, l, out);
 }
 
 int manifest_encode(const struct node *n, uint64_t index, struct buf *out)
 {
     static const uint8_t blank[MANIFEST_HEADER];
-    uint32_t count = 0;
+    uint32_t count = 0, n_outcomes = catalog_outcomes(n->catalog);
     int rc = buf_append(out, blank, sizeof blank);
 
     rc = rc != FLO_OK ? rc : buf_put_u64(out, index);
-    for (struct db *db = n->dbs; db != NULL && rc == FLO_OK; db = db->next) {
-        if (!db->dropped) {
-            rc = put_database(db, count == 0 ? &n->guard->lineage : NULL, out);
-            count++;
-        }
+    for (; count < n->catalog->rows.n && rc == FLO_OK; count++) {
+        struct db_row *row = catalog_at(n->catalog, count);
+
+        db_update_row(row);
+        rc = put_database(row, n_outcomes, count == 0 ? &n->guard->lineage : NULL, out);
     }
     rc = rc != FLO_OK ? rc : members_encode(n->members, out);
     rc = rc != FLO_OK ? rc : buf_pad(out, 8);
@@ -256,7 +265,7 @@ static int snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[],
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
         /* A closed one is opened for it: compaction.c waits, drain.c sees. */
-        if (!db->dropped && db->state != DB_IS_GOOD &&
+        if (!db->dropped && db->state != DB_IS_GOOD && !db_is_waking(db) && !db_needs_no_log(db) &&
             db->state != DB_IS_CLOSED && !db_is_durable_part(db)) {
             return RAFT_BUSY;
         }
@@ -283,7 +292,7 @@ static int snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[],
     return 0;
 }
 
-static bool get_outcomes(struct cursor *c, struct db *db)
+static bool get_outcomes(struct cursor *c, struct outcomes *out)
 {
     uint32_t n = cursor_u32(c);
 
@@ -293,7 +302,7 @@ static bool get_outcomes(struct cursor *c, struct db *db)
     for (uint32_t i = 0; i < n; i++) {
         uint64_t txid = cursor_u64(c);
         uint64_t commit_id = cursor_u64(c);
-        db->outcomes[txid % DB_OUTCOMES] = (struct db_outcome){txid, commit_id};
+        outcomes_note(out, txid, commit_id);
     }
     return !c->bad;
 }
@@ -324,54 +333,82 @@ static void peek_lineage(struct cursor c, struct lineage *out)
 }
 
 /* Was the database that this node has dropped, and is this the next one of its name? */
-static bool is_another(const struct db *db, uint64_t created, struct position p)
+static bool is_another(struct db_row *row, uint64_t created, struct position p)
 {
-    if (created != 0 && db->created != 0) {
-        return created > db->created ||
-               (db->created_exact && created != db->created);
+    db_update_row(row);
+    if (created != 0 && row->created != 0) {
+        return created > row->created || (row->created_exact && created != row->created);
     }
-    return p.txid < db->fsm.txid;
+    return p.txid < row->fsm.txid;
 }
 
-static struct db *find_or_create(struct node *n, const char *name, uint64_t created,
-                                 uint64_t index, struct position p)
+/* A few databases are opened at once. Many are left to the sweep (db_sleep.h). */
+static struct db_row *row_for(struct node *n, const char *name, uint64_t created, uint64_t index,
+                              struct position p, bool opens)
 {
-    struct db *db = db_find(n, name);
-
-    if (db != NULL && is_another(db, created, p)) {
-        db_drop(db);
-        db = NULL;
-    }
-    if (db == NULL && db_create_at(n, name, created != 0 ? created : index,
-                                   created != 0, &db) != FLO_OK) {
-        return NULL;
-    }
-    return db;
-}
-
-static bool restore_database(struct node *n, struct cursor *c, uint64_t index,
-                             struct db **out)
-{
-    wire_str name;
-    struct position p;
-    uint32_t pages, page_size;
+    struct db_row *row = catalog_find(n->catalog, name);
+    uint64_t since = created != 0 ? created : index;
     struct db *db;
 
+    if (row != NULL && is_another(row, created, p)) {
+        db_drop_row(n, row);
+        row = NULL;
+    }
+    if (row == NULL && opens) {
+        return db_create_at(n, name, since, created != 0, &db) == FLO_OK ? db->row : NULL;
+    }
+    if (row == NULL) {
+        row = db_add_row(n, name, since, created != 0);
+        if (row != NULL) {
+            catalog_set_files(n->catalog, row, ROW_UNCHECKED);
+        }
+    }
+    return row;
+}
+
+/* At the start it is this node's own manifest, which its files have caught up with. */
+static void restore_row(struct node *n, struct db_row *row, const struct db_row *is)
+{
+    struct catalog *c = n->catalog;
+    bool has_moved = !position_equal(row->fsm, is->fsm);
+    bool is_closed = row->db == NULL || db_is_waking(row->db);
+
+    if (has_moved && is_closed && n->raft_started) {
+        catalog_set_files(c, row, ROW_BEHIND);
+    }
+    if (row->db != NULL) {
+        row->db->fsm_since = has_moved ? is->fsm_since : row->db->fsm_since;
+        db_restored(row->db, is->fsm, is->n_pages, is->page_size);
+    } else if (has_moved) {
+        catalog_uncount(c, row);
+        row->fsm = is->fsm;
+        row->fsm_since = is->fsm_since;
+        row->n_pages = is->n_pages;
+        row->page_size = is->page_size;
+        catalog_count(c, row);
+    }
+}
+
+static bool restore_database(struct node *n, struct cursor *c, uint64_t index, bool opens)
+{
+    struct db_row is = {.fsm_since = index}, *row;
+    wire_str name;
+
     wire_get_str(c, name);
-    p.txid = cursor_u64(c);
-    p.checksum = cursor_u64(c);
-    pages = cursor_u32(c);
-    page_size = cursor_u32(c);
+    is.fsm.txid = cursor_u64(c);
+    is.fsm.checksum = cursor_u64(c);
+    is.n_pages = cursor_u32(c);
+    is.page_size = cursor_u32(c);
     if (c->bad || !db_name_valid(name)) {
         return false;
     }
     peek_lineage(*c, &n->guard->lineage);
-    db = find_or_create(n, name, peek_created(*c), index, p);
-    if (db == NULL || !get_outcomes(c, db)) {
+    row = row_for(n, name, peek_created(*c), index, is.fsm, opens);
+    if (row == NULL || !get_outcomes(c, row->db != NULL ? &row->db->outcomes : &row->outcomes)) {
         return false;
     }
-    db_restored(db, p, pages, page_size);
-    *out = db;
+    restore_row(n, row, &is);
+    row->in_manifest = true;
     return true;
 }
 
@@ -384,18 +421,15 @@ static bool is_padding(const struct cursor *c)
 }
 
 /* Drop what the manifest does not know. */
-static void drop_others(struct node *n, struct db *const *kept, unsigned n_kept)
+static void drop_others(struct node *n)
 {
-    struct db *next;
+    for (size_t i = n->catalog->rows.n; i-- > 0;) {
+        struct db_row *row = catalog_at(n->catalog, i);
 
-    for (struct db *db = n->dbs; db != NULL; db = next) {
-        bool keep = db->dropped;
-        next = db->next;
-        for (unsigned i = 0; i < n_kept && !keep; i++) {
-            keep = kept[i] == db;
-        }
-        if (!keep) {
-            db_drop(db);
+        if (row->in_manifest) {
+            row->in_manifest = false;
+        } else {
+            db_drop_row(n, row);
         }
     }
 }
@@ -403,28 +437,24 @@ static void drop_others(struct node *n, struct db *const *kept, unsigned n_kept)
 static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 {
     struct node *n = fsm->data;
-    struct db *kept[STATUS_DATABASES_MAX];
     struct cursor c;
     uint32_t count;
     uint64_t index;
     int rc = manifest_open(buf->base, buf->len, &count, &index, &c);
 
-    if (rc == FLO_OK && count > STATUS_DATABASES_MAX) {
-        rc = FLO_CORRUPT;
-    }
     if (rc != FLO_OK) {
         die("manifest", rc);
     }
     n->guard->lineage.n = 0;
     for (uint32_t i = 0; i < count; i++) {
-        if (!restore_database(n, &c, index, &kept[i])) {
+        if (!restore_database(n, &c, index, count <= CATALOG_FEW)) {
             die("manifest", FLO_CORRUPT);
         }
     }
     if (!members_decode(n->members, &c) || !is_padding(&c)) {
         die("manifest", FLO_CORRUPT);
     }
-    drop_others(n, kept, count);
+    drop_others(n);
     log_info("manifest_restored", "index=%llu databases=%u",
              (unsigned long long)index, count);
     upkeep_snapshot_taken(n->upkeep);

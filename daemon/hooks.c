@@ -5,6 +5,7 @@
 #include "daemon/clients/session.h"
 #include "daemon/db/resync.h"
 #include "daemon/host.h"
+#include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
 
 /* ---- Who leads -------------------------------------------------------------------- */
@@ -254,22 +255,48 @@ static void peer_up(struct node *n, uint32_t id)
 
 /* ---- Reports ------------------------------------------------------------------ */
 
+#define REPORTED_MAX 2048 /* databases; a message has room for them */
+
+static int put_database(struct buf *b, const char *name, struct position p, enum db_health health)
+{
+    int rc = wire_put_str(b, name);
+
+    rc = rc != FLO_OK ? rc : buf_put_u64(b, p.txid);
+    rc = rc != FLO_OK ? rc : buf_put_u64(b, p.checksum);
+    return rc != FLO_OK ? rc : buf_put_u8(b, (uint8_t)health);
+}
+
+/* A few are all named, as older releases need it. Of many, those that are open. */
 static int put_databases(struct node *n, struct buf *b, uint32_t *count)
 {
+    const struct catalog *c = n->catalog;
+    bool all = c->rows.n <= CATALOG_LISTED;
+    size_t n_unsure = c->rows.n - c->n_files[ROW_GOOD];
     int rc = FLO_OK;
 
     *count = 0;
     for (struct db *db = n->dbs; db != NULL && rc == FLO_OK; db = db->next) {
-        if (db->dropped && !db->leaving) {
-            continue; /* until then others wait: daemon/db/drop.h */
+        if ((db->dropped && !db->leaving) || /* until then others wait: daemon/db/drop.h */
+            (!all && db_is_unchecked(db))) {
+            continue;
         }
-        rc = wire_put_str(b, db->name);
-        rc = rc != FLO_OK ? rc : buf_put_u64(b, db->applied.txid);
-        rc = rc != FLO_OK ? rc : buf_put_u64(b, db->applied.checksum);
-        rc = rc != FLO_OK ? rc : buf_put_u8(b, (uint8_t)db_health(db));
-        ++*count;
+        if (*count == REPORTED_MAX) {
+            n_unsure += db_health(db) != DB_HEALTHY;
+        } else {
+            rc = put_database(b, db->name, db->applied, db_health(db));
+            ++*count;
+        }
     }
-    return rc;
+    for (size_t i = 0; all && i < c->rows.n && rc == FLO_OK; i++) {
+        const struct db_row *row = catalog_at(c, i);
+
+        if (row->db == NULL) {
+            rc = put_database(b, row->name, row->fsm, row->files == ROW_GOOD ? DB_HEALTHY : DB_UNKNOWN);
+            ++*count;
+        }
+    }
+    rc = rc != FLO_OK || all ? rc : buf_put_u32(b, (uint32_t)n_unsure);
+    return rc != FLO_OK || all ? rc : buf_put_u32(b, (uint32_t)c->n_files[ROW_BEHIND]);
 }
 
 static int report(struct node *n, struct wire_msg *m, struct buf *databases)
@@ -338,4 +365,5 @@ const struct node_hooks host_hooks = {.changed = changed,
                                       .db_closed = db_closed,
                                       .db_applied = lease_applied,
                                       .db_send_back = lease_send_back,
+                                      .db_has_clients = lease_has_clients,
                                       .drained = node_close};

@@ -19,6 +19,8 @@
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/manual.h"
+#include "daemon/db/db_sleep.h"
+#include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/backup.h"
@@ -48,6 +50,7 @@ static void finished(struct worker *w)
     uv_close((uv_handle_t *)&n->tick, NULL);
     upkeep_close(n->upkeep);
     scrub_close(n->scrub);
+    catalog_close(n->catalog);
     credentials_close(n->credentials);
     uv_close((uv_handle_t *)&n->sigterm, NULL);
     uv_close((uv_handle_t *)&n->sigint, NULL);
@@ -136,13 +139,14 @@ static void reload(uv_signal_t *handle, int signum)
     if (!settings_reload(&n->settings)) {
         return;
     }
-    if (n->settings.max_clients != before.max_clients ||
-        n->settings.max_databases != before.max_databases) {
+    if (n->settings.max_clients != before.max_clients) {
         descriptors_raise(&n->settings);
     }
     if (n->settings.scrub_interval_ms != before.scrub_interval_ms) {
-        for (struct db *db = n->dbs; db != NULL; db = db->next) {
-            scrub_db_init(db); /* the next check may have been far away */
+        for (size_t i = 0; i < n->catalog->rows.n; i++) { /* the next check may have been far away */
+            struct db_row *row = catalog_at(n->catalog, i);
+
+            scrub_db_init(row->db != NULL ? &row->db->scrub : &row->scrub, n, row->name);
         }
     }
 }
@@ -169,7 +173,8 @@ static bool is_busy(struct node *n)
                 n->parcels->list != NULL ||
                 n->peers->n_requests > 0 || n->client_links->n > 0 || n->membership->active ||
                 n->new_files->take != NULL || n->drain->phase != DRAIN_OFF ||
-                n->upkeep->snapshot_waiting || n->upkeep->disk_low;
+                n->upkeep->snapshot_waiting || n->upkeep->disk_low ||
+                n->catalog->n_files[ROW_GOOD] < n->catalog->rows.n;
 
     for (unsigned i = 0; i < n->peers->n && !busy; i++) {
         const struct peer *peer = &n->peers->list[i];
@@ -234,7 +239,6 @@ static void tick(uv_timer_t *timer)
     }
     peers_tick(n->peers);
     home_tick(n->home);
-    db_remove_unknown(n);
     drops_tick(n);
     leader_tick(n->leader);
     client_links_tick(n->client_links);
@@ -252,6 +256,7 @@ static void tick(uv_timer_t *timer)
     backup_tick(n);
     upkeep_tick(n->upkeep);
     scrub_tick(n->scrub);
+    dbs_tick(n, sessions_count(n) + n->client_links->n);
     new_files_tick(n->new_files);
     node_changed(n);
     drain_tick(n);
@@ -553,6 +558,7 @@ static void start_signals(struct node *n)
     uv_signal_start(&n->sighup, reload, SIGHUP);
     uv_timer_init(n->loop, &n->tick);
     n->tick.data = n;
+    n->on_tick = tick;
     uv_timer_start(&n->tick, tick, 0, TICK_MS);
     node_is_alive(n);
 }
@@ -584,7 +590,7 @@ static int start_sql(struct node *n)
 static int start_kv(struct node *n)
 {
     const struct settings *s = &n->settings;
-    char path[sizeof s->dir + DB_NAME_MAX + 8];
+    char path[DB_PATH_BYTES];
     struct kv_options o = {.program = "/proc/self/exe",
                            .path = path,
                            .name = s->kv,
@@ -597,7 +603,7 @@ static int start_kv(struct node *n)
     if (s->kv[0] == '\0') {
         return 0;
     }
-    snprintf(path, sizeof path, "%s/%s.db", s->dir, s->kv);
+    db_path(path, s->dir, s->kv, "");
     if (kv_start(&n->kv, n->loop, &o) != FLO_OK) {
         return fail(n, "key-value API", "out of memory");
     }
@@ -624,6 +630,7 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     read_index_init(n->read_index, n);
     upkeep_init(n->upkeep, n);
     scrub_init(n->scrub, n);
+    dbs_measure_room(n);
     if (identity_open(n) != FLO_OK) {
         return 2;
     }

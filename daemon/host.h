@@ -49,6 +49,7 @@ struct host
     struct log_divergence log_divergence;
     struct read_index read_index;
     struct peers peers;
+    struct catalog catalog;
     struct new_files new_files;
     struct parcels parcels;
     struct scrub scrub;
@@ -75,6 +76,7 @@ static inline void host_connect(struct host *h)
     h->node.log_divergence = &h->log_divergence;
     h->node.read_index = &h->read_index;
     h->node.peers = &h->peers;
+    h->node.catalog = &h->catalog;
     h->node.new_files = &h->new_files;
     h->node.parcels = &h->parcels;
     h->node.scrub = &h->scrub;

@@ -124,6 +124,8 @@ int main(int argc, char **argv)
     signal(SIGINT, stop_early);
     sigbus_survive();
     bound_heap();
+    /* Or each connection begins with 20 pages of cache, which those of a replica never use. */
+    (void)sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0);
     log_init(settings.id, settings.log_level);
     warn_of_variables();
     descriptors_raise(&settings);

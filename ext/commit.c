@@ -287,8 +287,8 @@ static int make_room_in_index(struct replicated *r)
                                &region);
 
     if (rc != SQLITE_OK) {
-        replicated_error(r, rc, "commit: no room for a longer %s.db-shm; "
-                         "nothing was committed", r->db);
+        replicated_error(r, rc, "commit: no room for a longer %s%s-shm; "
+                         "nothing was committed", db_label(r->db), db_ending(r->db));
     }
     return rc == SQLITE_IOERR_SHMSIZE ? SQLITE_FULL : rc;
 }

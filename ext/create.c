@@ -158,6 +158,20 @@ static void make_file(const struct replicated *r)
     }
 }
 
+/* SQLite makes none, and programs count on being told. */
+static bool has_folder(struct replicated *r)
+{
+    char *folder = sqlite3_mprintf("%.*s/", (int)(strrchr(r->path, '/') - r->path), r->path);
+    bool is_there = folder == NULL || exists(folder);
+
+    if (!is_there) {
+        replicated_error(r, SQLITE_CANTOPEN, "its folder does not exist: make that first, or use "
+                         "'flotilla create'");
+    }
+    sqlite3_free(folder);
+    return is_there;
+}
+
 /* A file that the cluster has, and that is missing here, is on its way. */
 int create_find_file(struct replicated *r)
 {
@@ -165,7 +179,7 @@ int create_find_file(struct replicated *r)
 
     if (!exists(r->path) && !is_known(r)) {
         make_file(r);
-        return SQLITE_OK;
+        return has_folder(r) ? SQLITE_OK : SQLITE_CANTOPEN;
     }
     while (!exists(r->path)) {
         if (client_now() >= deadline) {

@@ -83,7 +83,8 @@ static int64_t make_deadline(const struct replicated *r)
 
 static int make_code(struct replicated *r, int flo)
 {
-    int rc = flo == FLO_TOOBIG ? SQLITE_CANTOPEN /* max-databases */ : lock_sqlite_code(flo);
+    bool is_refused = flo == FLO_TOOBIG || flo == FLO_VERSION; /* by max-databases, or an older node */
+    int rc = is_refused ? SQLITE_CANTOPEN : lock_sqlite_code(flo);
 
     lock_attempt_failed(r, rc);
     return rc;

@@ -219,15 +219,16 @@ static void count_swap(struct replicated *r, struct failover *s, int rc,
     if (us > atomic_load(&c->swap_worst_us)) {
         atomic_store(&c->swap_worst_us, us);
     }
-    sqlite3_log(SQLITE_NOTICE, "flotilla: %s.db: the daemon in %s is away; "
-                "writes go through node %u", r->db, r->dir, s->link.leader);
+    sqlite3_log(SQLITE_NOTICE, "flotilla: %s%s: the daemon in %s is away; "
+                "writes go through node %u", db_label(r->db), db_ending(r->db), r->dir,
+                s->link.leader);
 }
 
 void failover_not_needed(struct replicated *r)
 {
     if (atomic_exchange(&r->counters.swapped, false)) {
-        sqlite3_log(SQLITE_NOTICE, "flotilla: %s.db: the daemon in %s is back",
-                    r->db, r->dir);
+        sqlite3_log(SQLITE_NOTICE, "flotilla: %s%s: the daemon in %s is back",
+                    db_label(r->db), db_ending(r->db), r->dir);
     }
 }
 

@@ -436,7 +436,7 @@ static void drop_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     (void)n;
     if (name == NULL || sqlite3_value_bytes(v[0]) > DB_NAME_MAX) {
         sqlite3_result_error(ctx, "flotilla_drop(name): the name is that of a "
-                                  "database, without .db", -1);
+                                  "database, as flotilla_databases shows it", -1);
         return;
     }
     give_order(ctx, "drop", name, DROP_MS);

@@ -227,9 +227,6 @@ typedef int vfs_loader(sqlite3 *db, char **error);
  * extension does already: *other loads it, or is NULL if that is an older release. */
 int vfs_register(vfs_loader *load, vfs_loader **other);
 
-/* Is this full path one in a node's directory? *base: what follows the slash. */
-bool vfs_in_node_directory(const char *path, const char **base);
-
 /* Why a replica is not opened whose directory is not a node's. */
 #define VFS_ASTRAY                                                            \
     "this is the file of a replicated database, without the node's directory: " \

@@ -13,6 +13,7 @@
 
 #include <string.h>
 
+#include "core/db_place.h"
 #include "core/replica_xattr.h"
 #include "core/wal.h"
 
@@ -21,9 +22,8 @@ static const char *obstacle(sqlite3 *db, const char *schema, sqlite3_file *f,
                             const char *path)
 {
     int lock = SQLITE_LOCK_NONE;
-    const char *base;
 
-    if (!vfs_in_node_directory(path, &base)) {
+    if (db_below_node(path) == NULL) {
         return VFS_ASTRAY;
     }
     if (sqlite3_uri_boolean(path, "nolock", 0)) {
@@ -125,10 +125,8 @@ static int take(sqlite3_file *f, void *data)
 /* A file that is replicated, and is not ours yet? */
 static bool has_to_join(const sqlite3_file *f, const char *path)
 {
-    const char *base;
-
     return f != NULL && f->pMethods != NULL && !replicated_is_ours(f) &&
-           (vfs_in_node_directory(path, &base) || replica_xattr_astray(path)) &&
+           (db_below_node(path) != NULL || replica_xattr_astray(path)) &&
            !sqlite3_uri_boolean(path, "immutable", 0);
 }
 

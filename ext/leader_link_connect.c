@@ -108,7 +108,8 @@ static void read_key(struct leader_link *g)
     g->has_key = read_key_file(g, GUEST_KEY_FILE);
     g->key_of_database = false;
     if (!g->has_key && g->database != NULL) {
-        snprintf(path, sizeof path, "%s" DATABASE_KEY_SUFFIX, g->database);
+        snprintf(path, sizeof path, "%s%s" DATABASE_KEY_SUFFIX, db_label(g->database),
+                 db_ending(g->database));
         g->has_key = g->key_of_database = read_key_file(g, path);
     }
     dirfile_path(g->dir, TLS_ONLY_FILE, path);
@@ -294,7 +295,7 @@ static int send_hello(struct leader_link *g, const struct link_member *m, struct
     size_t n = HELLO_BYTES;
 
     if (g->key_of_database) {
-        snprintf(h.address, sizeof h.address, "%s", g->database);
+        secure_database_tag(g->database, h.address);
     }
     handshake_encode_hello(&h, hello);
     if (secure != NULL) {

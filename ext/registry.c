@@ -155,6 +155,6 @@ void replicated_error(struct replicated *r, int log_code, const char *format,
     registry_leave();
     r->explained = true;
     if (log_code != 0) {
-        sqlite3_log(log_code, "flotilla: %s.db: %s", r->db, text);
+        sqlite3_log(log_code, "flotilla: %s%s: %s", db_label(r->db), db_ending(r->db), text);
     }
 }

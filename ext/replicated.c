@@ -17,6 +17,7 @@
 #include <string.h>
 #include <sys/resource.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "ext/wait_limit.h"
 
@@ -388,27 +389,15 @@ static sqlite3_io_methods methods_over(const sqlite3_io_methods *m)
     };
 }
 
-/* "app.db" → "app"; false unless it is a valid database's file. */
-static bool database_name(const char *base, char name[DB_NAME_MAX + 1])
-{
-    size_t n = strlen(base);
-
-    if (n < 4 || n - 3 > DB_NAME_MAX || strcmp(base + n - 3, ".db") != 0) {
-        return false;
-    }
-    memcpy(name, base, n - 3);
-    name[n - 3] = '\0';
-    return db_name_valid(name);
-}
-
 const char *replicated_obstacle(const sqlite3_file *real, const char *path)
 {
     const sqlite3_io_methods *m = real->pMethods;
+    const char *file = db_below_node(path);
     char name[DB_NAME_MAX + 1];
+    const char *why = file != NULL ? db_name_of_file(file, name) : VFS_ASTRAY;
 
-    if (!database_name(strrchr(path, '/') + 1, name)) {
-        return "databases in a node's directory are named NAME.db, NAME being up to "
-               "63 of A-Z a-z 0-9 _ . -";
+    if (why != NULL) {
+        return why;
     }
     return m->iVersion < 2 || m->xShmMap == NULL
                ? "its VFS has no shared memory: open it through the default one"
@@ -418,10 +407,12 @@ const char *replicated_obstacle(const sqlite3_file *real, const char *path)
 /* What this database has in the file system. */
 static int set_paths(struct replicated *r, const char *path)
 {
-    const char *base = strrchr(path, '/') + 1;
-    int dir_n = base - path > 1 ? (int)(base - path - 1) : 1;
+    const char *file = db_below_node(path);
+    int dir_n = file != NULL && file - path > 1 ? (int)(file - path - 1) : 1;
 
-    (void)database_name(base, r->db);
+    if (file == NULL || db_name_of_file(file, r->db) != NULL) {
+        return SQLITE_CANTOPEN; /* the node's directory has gone just now */
+    }
     r->path = sqlite3_create_filename(path, "", "", 0, NULL);
     r->dir = sqlite3_mprintf("%.*s", dir_n, path);
     r->fence_path = sqlite3_mprintf("%s-fence", path);
@@ -437,6 +428,7 @@ int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
 {
     const char *why = replicated_obstacle(real, path);
     struct replicated *r;
+    int rc;
 
     if (why != NULL) {
         sqlite3_log(SQLITE_CANTOPEN, "flotilla: %s: %s", path, why);
@@ -456,10 +448,11 @@ int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
     r->readonly = (flags & SQLITE_OPEN_READONLY) != 0;
     r->commit_timeout_ms = COMMIT_TIMEOUT_MS;
     r->buffer_timeout_ms = BUFFER_TIMEOUT_MS;
-    r->fence.fd = -1;
-    if (set_paths(r, path) != SQLITE_OK) {
+    r->fence.fd = r->client.frames.fd = -1;
+    rc = set_paths(r, path);
+    if (rc != SQLITE_OK) {
         free_all(r);
-        return SQLITE_NOMEM;
+        return rc;
     }
     __atomic_store_n(&f->pMethods, &r->methods, __ATOMIC_SEQ_CST); /* see file_mutex.c */
     registry_add(r);

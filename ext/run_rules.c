@@ -53,8 +53,8 @@ int run_check_permit(struct replicated *r)
 /* The program has no handler for SQLite's log. */
 void run_say(const struct replicated *r, const char *what)
 {
-    dprintf(STDERR_FILENO, "flotilla: %s.db: COMMIT of transaction %llu %s\n", r->db,
-            (unsigned long long)r->txn.asked_txid, what);
+    dprintf(STDERR_FILENO, "flotilla: %s%s: COMMIT of transaction %llu %s\n", db_label(r->db),
+            db_ending(r->db), (unsigned long long)r->txn.asked_txid, what);
 }
 
 int run_unknown(const struct replicated *r)

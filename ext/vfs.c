@@ -5,7 +5,7 @@
  * struct, and open their WAL and what they ATTACH through it, and so does a VFS of
  * the application's own that is layered over it.
  *
- * A main database is replicated when its directory holds flotilla.sock or
+ * A main database is replicated when its directory, or one above it, holds flotilla.sock or
  * flotilla.id, which the daemon makes. Every other file is left as the real VFS
  * opened it, with its methods, and costs nothing.
  *
@@ -20,48 +20,12 @@
 #include <unistd.h>
 
 #include "core/replica_xattr.h"
+#include "core/db_place.h"
 #include "core/replica.h"
 
 static sqlite3_vfs *real; /* the default; written once, under registry_enter() */
 static sqlite3_vfs plain; /* it, as it was */
 static sqlite3_vfs ours;  /* it, under our name */
-
-/* ---- Which files are ours --------------------------------------------------------- */
-
-/* Where everybody may make files, as in /tmp, a stranger could have every program wait for a
- * daemon: there it counts only what root, this process's user or the directory's owner made. */
-static bool may_have_made(uid_t owner, const struct stat *dir)
-{
-    return (dir->st_mode & S_IWOTH) == 0 || owner == 0 || owner == geteuid() ||
-           owner == dir->st_uid;
-}
-
-static bool exists_in(const char *dir, int dir_n, const char *name)
-{
-    char path[4096];
-    struct stat file, in;
-    int n = snprintf(path, sizeof path, "%.*s/%s", dir_n, dir, name);
-
-    if (n <= 0 || (size_t)n >= sizeof path || lstat(path, &file) != 0) {
-        return false;
-    }
-    path[dir_n > 0 ? dir_n : 1] = '\0';
-    return stat(path, &in) != 0 || may_have_made(file.st_uid, &in);
-}
-
-bool vfs_in_node_directory(const char *path, const char **base)
-{
-    const char *slash = path != NULL ? strrchr(path, '/') : NULL;
-    int n;
-
-    if (slash == NULL) {
-        return false;
-    }
-    n = (int)(slash - path);
-    *base = slash + 1;
-    return exists_in(path, n, "flotilla.sock") ||
-           exists_in(path, n, "flotilla.id");
-}
 
 static bool ends_with(const char *s, const char *end)
 {
@@ -132,12 +96,11 @@ static int open_wal(const char *path, struct replicated *db, sqlite3_file *f,
 static int hook_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
                      int flags, int *out_flags)
 {
-    const char *base;
     struct replicated *db = NULL;
 
     (void)v;
     if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) &&
-        vfs_in_node_directory(path, &base)) {
+        db_below_node(path) != NULL) {
         return open_database(path, f, flags, out_flags);
     }
     if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) && replica_xattr_astray(path)) {
@@ -169,19 +132,25 @@ bool vfs_sees(sqlite3 *db, const char *schema)
 
 /* ---- The other functions --------------------------------------------------------------- */
 
+/* SQLite also deletes the journal of a transaction over several files, which is named after one. */
+static bool is_replica(const char *path)
+{
+    char pos[DB_PATH_BYTES];
+
+    snprintf(pos, sizeof pos, "%s-pos", path);
+    return (ends_with(path, ".db") || access(pos, F_OK) == 0) && db_below_node(path) != NULL;
+}
+
 /* A replica's files are the daemon's: SQLite deletes a WAL when it believes that
  * nobody needs it any more, and a journal that was never there (create.c). */
 static int hook_delete(sqlite3_vfs *v, const char *path, int sync_dir)
 {
-    const char *base;
 
     (void)v;
-    if ((ends_with(path, ".db") || ends_with(path, ".db-wal") ||
-         ends_with(path, ".db-journal")) &&
-        vfs_in_node_directory(path, &base)) {
-        if (!ends_with(path, ".db")) {
-            return SQLITE_OK;
-        }
+    if ((ends_with(path, "-wal") || ends_with(path, "-journal")) && db_below_node(path) != NULL) {
+        return SQLITE_OK;
+    }
+    if (is_replica(path)) {
         sqlite3_log(SQLITE_IOERR_DELETE,
                     "flotilla: %s is replicated; \"flotilla drop\" removes it",
                     path);
@@ -195,12 +164,10 @@ static int hook_delete(sqlite3_vfs *v, const char *path, int sync_dir)
 static int hook_access(sqlite3_vfs *v, const char *path, int flags, int *out)
 {
     int rc = plain.xAccess(real, path, flags, out);
-    const char *base;
 
     (void)v;
-    if (rc == SQLITE_OK && !*out && flags == SQLITE_ACCESS_EXISTS && ends_with(path, ".db-wal") &&
-        vfs_in_node_directory(path, &base)) {
-        *out = access(path, F_OK) == 0;
+    if (rc == SQLITE_OK && !*out && flags == SQLITE_ACCESS_EXISTS && ends_with(path, "-wal")) {
+        *out = access(path, F_OK) == 0 && db_below_node(path) != NULL;
     }
     return rc;
 }

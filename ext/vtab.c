@@ -21,6 +21,7 @@
 #define TABLE_CLIENT 0 /* not asked of the daemon */
 #define TABLE_MS 5000
 #define COLUMNS_MAX 24
+#define CELLS_MAX (1u << 30) /* bytes: of some million databases */
 
 struct table
 {
@@ -120,9 +121,13 @@ static int fetch_rows(struct vtab *v, struct vtab_cursor *c)
     }
     sqlite3_mutex_enter(r->mutex);
     rc = table_fetch(r, v->table->number, &rows, v->table->n_columns);
-    if (rc == FLO_OK) {
+    while (rc == FLO_OK) {
         rc = buf_append(&c->cells, rows.rows.cells.data, rows.rows.cells.len);
-        c->n_rows = rows.rows.n_rows;
+        c->n_rows += rows.rows.n_rows;
+        if (rc != FLO_OK || rows.rows.cells.len < WIRE_ROWS_FULL) {
+            break;
+        }
+        rc = table_fetch(r, TABLE_MORE_DATABASES, &rows, v->table->n_columns);
     }
     if (rc != FLO_OK) {
         code = set_error(v, daemon_missing(r, rc));
@@ -204,7 +209,7 @@ static int put_client(struct buf *b, struct replicated *r)
     int rc;
 
     snprintf(socket, sizeof socket, "%.240s/flotilla.sock", r->dir);
-    rc = put_clipped(b, r->db);
+    rc = put_clipped(b, db_label(r->db));
     rc |= put_clipped(b, socket);
     rc |= put_clipped(b, state_name(r));
     rc |= put_number(b, r->client.frames.fd >= 0);
@@ -293,7 +298,7 @@ static int vtab_open(sqlite3_vtab *v, sqlite3_vtab_cursor **out)
         return SQLITE_NOMEM;
     }
     memset(c, 0, sizeof *c);
-    buf_init(&c->cells, WIRE_BODY_MAX);
+    buf_init(&c->cells, CELLS_MAX);
     *out = &c->base;
     return SQLITE_OK;
 }

@@ -119,7 +119,7 @@ static void pace(struct wal_file *w, uint64_t at, uint64_t n)
     }
     if (w->throttle.fd == 0) {
         snprintf(path, sizeof path, "%s-wal", w->db->path);
-        throttle_begin_open(&w->throttle, path);
+        throttle_begin_open(&w->throttle, path, -1);
     }
     lost = throttle_wrote(&w->throttle, at, n);
     if (lost != FLO_OK) { /* others may have written it, and a daemon that starts is not told */

@@ -230,6 +230,17 @@ static int64_t make_writable(const struct call *c, const char *db)
     return rc < 0 ? rc : GO_ON;
 }
 
+/* A database is given to the program for reading only. A file that it may write to is one of its
+ * own, or the stand-in for an empty database. */
+static bool is_its_own(const struct call *c, int fd)
+{
+    char link[64];
+    struct stat st;
+
+    snprintf(link, sizeof link, "/proc/%u/fd/%d", c->n.pid, fd);
+    return lstat(link, &st) == 0 && (st.st_mode & S_IWUSR) != 0;
+}
+
 int64_t files_serve(struct call *c)
 {
     int fd = (int)c->n.data.args[0];
@@ -253,6 +264,7 @@ int64_t files_serve(struct call *c)
         end[strlen("-shm")] = '\0'; /* its lock goes back; nothing else is done for such a file */
     }
     kind = file_kind(path);
+    kind = kind == FILE_DB && is_its_own(c, fd) ? FILE_OTHER : kind;
     s = reads || unlocks || kind == FILE_OTHER ? session_find(c, path, fd)
                                                : session_get(c, path, false, &answer);
     if (s != NULL && s->db == NULL) {

@@ -1,12 +1,13 @@
-/* The program opens or deletes a file. If it is one of a database in a node's directory:
+/* The program opens or deletes a file. If it is one of a database below a node's directory:
  *
- *   NAME.db, NAME.db-wal   are opened for reading only, so that nothing is written past files.c
- *   NAME.db-shm            is opened for writing, too: the program publishes what is committed
- *   NAME.db-journal        of the first transaction is a temporary file, which no crash leaves
+ *   FILE, FILE-wal   are opened for reading only, so that nothing is written past files.c
+ *   FILE-shm         is opened for writing, too: the program publishes what is committed
+ *   FILE-journal     of the first transaction is a temporary file, which no crash leaves
  *
  * None of these is deleted by the program's SQLite: they are the daemon's. */
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <linux/openat2.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,7 +16,10 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "core/db_name.h"
 #include "runner/session.h"
+
+#define SQLITE_FLAGS_LOOKED_AT (O_NOFOLLOW | O_CLOEXEC | O_TRUNC | O_APPEND | O_EXCL | O_NONBLOCK)
 
 /* The file's full path, malloc'd; or NULL. In another mount namespace the same path may be another
  * directory. */
@@ -79,6 +83,22 @@ static int64_t give(struct session *s, const struct call *c, const char *file, e
     return rc;
 }
 
+/* Programs keep other files beside their databases, and a new one has no content to tell by. But
+ * hardly anything other than SQLite opens a file with exactly these flags. */
+static bool is_database(const char *db, enum file_kind kind, int flags)
+{
+    char pos[PATH_MAX + 8];
+    struct stat st = {0};
+
+    snprintf(pos, sizeof pos, "%s-pos", db);
+    if (fnmatch("*.db", db, 0) == 0 || access(pos, F_OK) == 0) {
+        return true;
+    }
+    (void)stat(db, &st);
+    return (kind != FILE_DB || (flags & SQLITE_FLAGS_LOOKED_AT) == (O_NOFOLLOW | O_CLOEXEC)) &&
+           st.st_size % 512 == 0 && fnmatch("*[._-]lock", db, 0) != 0 && fnmatch("*.pid", db, 0) != 0;
+}
+
 /* What is bound to fail is left to the kernel. The fence is opened by the extension only: the
  * process may just have loaded it. */
 static int64_t open_file(struct call *c, const char *file, char *db, int flags)
@@ -89,6 +109,9 @@ static int64_t open_file(struct call *c, const char *file, char *db, int flags)
     struct session *s;
 
     if (exists ? (flags & O_EXCL) != 0 || access(file, W_OK) != 0 : (flags & O_CREAT) == 0) {
+        return GO_ON;
+    }
+    if (kind == FILE_OTHER || !is_database(db, kind, flags)) {
         return GO_ON;
     }
     s = session_get(c, db, true, &answer);
@@ -126,8 +149,7 @@ int64_t names_serve(struct call *c)
 #endif
     if ((nr == SYS_openat2 && (!call_read(c, args[2], &how, sizeof how) || how.resolve != 0 ||
                                (how.flags & O_ACCMODE) != O_RDWR)) ||
-        !call_read_name(c, args[has_dir], name) ||
-        file_kind(memcpy(db, name, sizeof db)) == FILE_OTHER) {
+        !call_read_name(c, args[has_dir], name) || (deletes && db_side_file(name) == 0)) {
         return GO_ON;
     }
     file = resolve(c, has_dir ? (int)args[0] : AT_FDCWD, name);

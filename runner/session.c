@@ -10,7 +10,8 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/nodefile.h"
+#include "core/db_name.h"
+#include "core/db_place.h"
 
 #define LOOK_MS 20 /* so long the lock of a process that has died may stay */
 #define UNUSED_MS 10000
@@ -23,18 +24,16 @@ static bool shows;
 
 enum file_kind file_kind(char *path)
 {
-    static const char *const endings[] = {[FILE_DB] = ".db", "-wal", "-shm", "-journal", "-fence"};
-    size_t n = strlen(path);
+    static const char *const endings[] = {[FILE_WAL] = "-wal", "-shm", "-journal", "-fence"};
+    size_t n = db_side_file(path);
 
-    for (enum file_kind kind = FILE_DB; kind <= FILE_FENCE; kind++) {
-        size_t m = strlen(endings[kind]);
-
-        if (n > m && strcmp(path + n - m, endings[kind]) == 0) {
-            path[kind == FILE_DB ? n : n - m] = '\0';
+    for (enum file_kind kind = FILE_WAL; n > 0 && kind <= FILE_FENCE; kind++) {
+        if (strcmp(path + n, endings[kind]) == 0) {
+            path[n] = '\0';
             return kind;
         }
     }
-    return FILE_OTHER;
+    return n == 0 && path[0] == '/' && strstr(path, " (deleted)") == NULL ? FILE_DB : FILE_OTHER;
 }
 
 struct session *session_find(const struct call *c, const char *path, int fd)
@@ -105,16 +104,6 @@ static bool has_extension(const struct call *c)
     return found;
 }
 
-static bool is_in_node_directory(const char *path)
-{
-    char *dir = directory_of(path), *id = format("%s/" IDENTITY_FILE, dir);
-    bool is_there = access(id, F_OK) == 0;
-
-    free(id);
-    free(dir);
-    return is_there;
-}
-
 static ino_t inode_of(const char *path)
 {
     struct stat st;
@@ -182,7 +171,7 @@ struct session *session_get(struct call *c, const char *path, bool opens, int64_
     if (s != NULL && !opens) {
         return s;
     }
-    if (s == NULL && !is_in_node_directory(path)) {
+    if (s == NULL && db_below_node(path) == NULL) {
         *answer = GO_ON;
         return NULL;
     }

@@ -44,7 +44,7 @@ extern _Atomic int sessions_wanting_lock;
 
 bool sessions_init(bool shows);
 
-/* Which file is it? path becomes that of its database. */
+/* Which file is it, if it is of a database at all? The full path becomes that of its database. */
 enum file_kind file_kind(char *path);
 
 /* The caller's session of this database, or the one whose first_at is fd; or NULL. */

@@ -1,9 +1,10 @@
 /* The keys for guests, as files; see guest_keys.h. */
 #include "trust/guest_keys.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fts.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,6 +16,8 @@
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/nodefile.h"
+#include "core/posfile.h"
+#include "core/secure.h"
 #include "core/wire.h"
 
 #define TEXT_BYTES (2 * SECRET_BYTES + 1)
@@ -26,17 +29,24 @@
 /* While a lost database is being written anew, its position file still has its mode. */
 static bool group_writes(const char *dir, const char *database, gid_t *group)
 {
-    char path[DIRFILE_PATH_BYTES];
-    struct stat st;
+    char path[DB_PATH_BYTES];
+    struct stat st, folder;
 
-    snprintf(path, sizeof path, "%s/%s.db", dir, database);
+    db_path(path, dir, database, "");
     if (stat(path, &st) != 0) {
-        snprintf(path, sizeof path, "%s/%s.db-pos", dir, database);
+        db_path(path, dir, database, "-pos");
         if (stat(path, &st) != 0) {
             return false;
         }
     }
     *group = st.st_gid;
+    for (char *end; (end = strrchr(path + strlen(dir) + 1, '/')) != NULL;) {
+        *end = '\0';
+        if (stat(path, &folder) != 0 ||
+            (folder.st_mode & (folder.st_gid == *group ? S_IXGRP : S_IXOTH)) == 0) {
+            return false;
+        }
+    }
     return (st.st_mode & GROUP_WRITES) == GROUP_WRITES;
 }
 
@@ -50,21 +60,43 @@ bool database_is_for_group(const char *dir, const char *database)
     return group_writes(dir, database, &group) && stat(path, &st) == 0 && st.st_gid == group;
 }
 
-/* Finds the next file that is a database's name with this suffix. */
-static bool next_name(DIR *d, const char *suffix, char name[DB_NAME_MAX + 1])
+/* Users may have files that end in -pos or -key, too. */
+static bool has_position_file(const char *dir, const char *name)
 {
-    const struct dirent *e;
+    char path[DB_PATH_BYTES];
 
-    while ((e = readdir(d)) != NULL) {
-        int n = (int)strlen(e->d_name) - (int)strlen(suffix);
+    db_path(path, dir, name, "-pos");
+    return db_name_is_plain(name) || posfile_is_one(path);
+}
 
-        if (n > 0 && n <= DB_NAME_MAX && strcmp(e->d_name + n, suffix) == 0) {
-            snprintf(name, DB_NAME_MAX + 1, "%.*s", n, e->d_name);
-            return true;
+/* Finds the next file that is a database's with this suffix. */
+static bool next_name(FTS *tree, const char *dir, const char *suffix, char name[DB_NAME_MAX + 1])
+{
+    FTSENT *e;
+
+    while (tree != NULL && (e = fts_read(tree)) != NULL) {
+        const char *below = e->fts_path + strlen(dir) + (e->fts_level > 0);
+        size_t n = e->fts_level > 0 ? db_side_file(below) : 0;
+        char file[DB_NAME_MAX + 1];
+
+        if (e->fts_info == FTS_D && e->fts_level == 1 && db_node_file(e->fts_name)) {
+            (void)fts_set(tree, e, FTS_SKIP);
+        } else if (e->fts_info != FTS_D && e->fts_info != FTS_DP && n > 0 && n <= DB_NAME_MAX &&
+                   strcmp(below + n, suffix) == 0) {
+            snprintf(file, sizeof file, "%.*s", (int)n, below);
+            if (db_name_of_file(file, name) == NULL && has_position_file(dir, name)) {
+                return true;
+            }
         }
     }
-    rewinddir(d);
     return false;
+}
+
+static FTS *open_tree(const char *dir)
+{
+    char *const roots[] = {(char *)dir, NULL};
+
+    return fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR | FTS_NOSTAT, NULL);
 }
 
 /* ---- One key --------------------------------------------------------------------------------- */
@@ -134,55 +166,54 @@ static int put(const char *dir, const char *file, const uint8_t key[SECRET_BYTES
 
 /* ---- All of them ----------------------------------------------------------------------------- */
 
-static int put_for_databases(DIR *d, const char *dir, const uint8_t all[SECRET_BYTES])
+/* for_group: no database needs a key of its own. */
+static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES], bool for_group)
 {
-    char name[DB_NAME_MAX + 1], file[DB_NAME_MAX + 16];
+    char name[DB_NAME_MAX + 1], path[DB_PATH_BYTES], tag[ADDRESS_BYTES];
     uint8_t key[SECRET_BYTES];
-    int error = 0;
+    FTS *tree = open_tree(dir);
+    int error = tree == NULL ? errno : 0;
     gid_t group;
 
-    while (next_name(d, ".db-pos", name)) {
-        if (group_writes(dir, name, &group)) {
-            snprintf(file, sizeof file, "%s" DATABASE_KEY_SUFFIX, name);
-            secret_for_database(all, name, key);
-            error = put(dir, file, key, 0640, group) != FLO_OK ? errno : error;
+    while (next_name(tree, dir, for_group ? DATABASE_KEY_SUFFIX : "-pos", name)) {
+        db_path(path, dir, name, DATABASE_KEY_SUFFIX);
+        if (for_group || !group_writes(dir, name, &group)) {
+            (void)unlink(path);
+            continue;
         }
+        secure_database_tag(name, tag);
+        secret_for_database(all, tag, key);
+        error = put(dir, path + strlen(dir) + 1, key, 0640, group) != FLO_OK ? errno : error;
+    }
+    if (tree != NULL) {
+        fts_close(tree);
     }
     sodium_memzero(key, sizeof key);
     errno = error;
     return error == 0 ? FLO_OK : FLO_IO;
 }
 
-int guest_keys_update(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,
+int guest_keys_update(const char *given, const uint8_t secret[SECRET_BYTES], uint32_t node,
                       uint64_t identity)
 {
-    char name[DB_NAME_MAX + 1], file[DB_NAME_MAX + 16];
+    char dir[PATH_MAX], name[DB_NAME_MAX + 1];
     uint8_t all[SECRET_BYTES];
-    DIR *d = opendir(dir);
+    FTS *tree = realpath(given, dir) != NULL ? open_tree(dir) : NULL;
     bool for_group = true;
-    gid_t group;
     int rc, saved;
 
-    if (d == NULL) {
+    if (tree == NULL) {
         return FLO_IO;
     }
-    while (next_name(d, ".db-pos", name)) {
-        for_group = for_group && database_is_for_group(dir, name);
+    while (for_group && next_name(tree, dir, "-pos", name)) {
+        for_group = database_is_for_group(dir, name);
     }
-    while (next_name(d, DATABASE_KEY_SUFFIX, name)) {
-        if (for_group || !group_writes(dir, name, &group)) {
-            snprintf(file, sizeof file, "%s" DATABASE_KEY_SUFFIX, name);
-            (void)unlinkat(dirfd(d), file, 0);
-        }
-    }
+    fts_close(tree);
     secret_for_guests(secret, node, identity, all);
     rc = put(dir, GUEST_KEY_FILE, all, for_group ? 0640 : 0600, ANY_GROUP);
-    if (rc == FLO_OK && !for_group) {
-        rc = put_for_databases(d, dir, all);
-    }
+    rc = rc == FLO_OK ? update_for_databases(dir, all, for_group) : rc;
     saved = errno;
     sodium_memzero(all, sizeof all);
-    closedir(d);
     errno = saved;
     return rc;
 }

@@ -3,7 +3,7 @@
  *
  *   guest.key      opens every database. The directory's group may read it as long as it may write
  *                  every database.
- *   NAME.db-key    opens that database. Exists only while guest.key is closed to the group, and
+ *   FILE-key       opens that database. Exists only while guest.key is closed to the group, and
  *                  only for a database that its own group may write.
  *
  * Each holds 64 hexadecimal digits and a newline. */

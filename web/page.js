@@ -215,12 +215,15 @@ function whereabouts(d) {
 
 function showDatabases() {
   const list = [...status.databases].sort((a, b) => a.name < b.name ? -1 : 1);
-  const size = list.reduce((sum, d) => sum + d.size_bytes, 0);
-  put($("databases-title"), list.length > 1 ? `${list.length} databases, ${bytes(size)}` : "Databases");
+  const all = status.database_summary;
+  const some = all.listed < all.total ? `: ${count(all.open)} open, ${count(all.sick)} sick. ` +
+    "Here are the sick ones and the busiest" : "";
+  put($("databases-title"),
+    all.total > 1 ? `${count(all.total)} databases, ${bytes(all.size_bytes)}${some}` : "Databases");
   table($("database-rows"), list.length ? list.map(d => {
     const {newest, state} = whereabouts(d);
     return [[d.name], [bytes(d.size_bytes)], [count(newest)], [state]];
-  }) : [[["none yet"], ["–"], ["–"], ["–"]]]);
+  }) : [[[all.total ? "none is in use" : "none yet"], ["–"], ["–"], ["–"]]]);
 }
 
 /* ---- Curves --------------------------------------------------------------------------------- */

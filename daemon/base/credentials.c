@@ -21,6 +21,7 @@
 #include "trust/guest_keys.h"
 
 #define LOOK_MS 1000
+#define KEYS_PAUSE 20 /* times as long as going through all databases took */
 #define DAY_S 86400
 
 /* ---- One reading -------------------------------------------------------------------------- */
@@ -127,6 +128,7 @@ static void now_encrypts(const struct credentials *c)
 
 struct look
 {
+    uint64_t keys_after; /* 0: they were not looked at */
     uv_work_t work;
     struct credentials *owner;
     struct stat before, now;
@@ -163,8 +165,11 @@ static void look(uv_work_t *work)
     if (l->changed) {
         l->rc = pass_read(l->owner, &l->pass, l->why);
     }
-    if (l->pass == NULL && l->in_use != NULL) { /* a database's mode may have changed */
+    if (l->pass == NULL && l->in_use != NULL) {
+        uint64_t began = uv_hrtime();
+
         l->keys_error = write_guest_keys(l->owner, l->in_use) != FLO_OK ? errno : 0;
+        l->keys_after = uv_hrtime() + KEYS_PAUSE * (uv_hrtime() - began);
     }
 }
 
@@ -205,7 +210,11 @@ static void looked(uv_work_t *work, int status)
                  "while this daemon is down: it needs room on the disk, and to be in the group of "
                  "each database\"", log_quote(strerror(l->keys_error)));
     }
-    c->keys_error = l->keys_error;
+    if (l->keys_after != 0) {
+        c->keys_error = l->keys_error;
+        c->keys_after = l->keys_after;
+        c->keys_are_due = c->keys_are_due || l->keys_error != 0;
+    }
     if (status == 0 && l->changed && !c->closing) {
         take(c, l);
     } else {
@@ -239,7 +248,10 @@ static void on_timer(uv_timer_t *timer)
     }
     l->owner = c;
     l->before = c->seen;
-    l->in_use = c->pass != NULL ? pass_take(c->pass) : NULL;
+    if (c->pass != NULL && c->keys_are_due && uv_hrtime() >= c->keys_after) {
+        c->keys_are_due = false;
+        l->in_use = pass_take(c->pass);
+    }
     l->work.data = l;
     if (uv_queue_work(timer->loop, &l->work, look, looked) == 0) {
         c->look = l;

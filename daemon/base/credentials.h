@@ -45,6 +45,8 @@ struct credentials
     struct stat seen;           /* the file, when it was read whole */
     char why[BUNDLE_WHY_BYTES]; /* why it could not be read since; said once */
     int keys_error;             /* errno of writing the guests' keys; said once */
+    bool keys_are_due;          /* databases may have come, gone or changed their mode */
+    uint64_t keys_after;        /* uv_hrtime() */
     int64_t warned_at; /* that it expires; seconds */
     uv_timer_t timer;
     struct look *look; /* on a thread; NULL: none */

@@ -2,6 +2,7 @@
 #include "daemon/base/descriptors.h"
 
 #include <fcntl.h>
+#include <limits.h>
 #include <sys/resource.h>
 #include <unistd.h>
 #include <uv.h>
@@ -11,13 +12,25 @@
 #define RESERVED 96
 #define PER_DATABASE 8 /* database, WAL, shared memory, positions, fence; views */
 #define OTHERS 640     /* HTTP, links of members and guests, raft, the process itself */
+#define OTHERS_LEAST 160
+#define TABLE_SIZE 4096
 #define QUIET_NS 10000000000u
 
 static rlim_t limit = RLIM_INFINITY;
 
+/* Once there are threads, each doubling of the kernel's table stops the caller for some 10 ms. */
+static void grow_table(void)
+{
+    int fd = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, (limit < TABLE_SIZE ? (int)limit : TABLE_SIZE) - 1);
+
+    if (fd >= 0) {
+        close(fd);
+    }
+}
+
 void descriptors_raise(const struct settings *s)
 {
-    unsigned wanted = s->max_clients + PER_DATABASE * s->max_databases + OTHERS;
+    unsigned wanted = s->max_clients + OTHERS;
     struct rlimit r;
 
     if (getrlimit(RLIMIT_NOFILE, &r) != 0) {
@@ -27,23 +40,38 @@ void descriptors_raise(const struct settings *s)
     setrlimit(RLIMIT_NOFILE, &r); /* if not, what it was counts */
     getrlimit(RLIMIT_NOFILE, &r);
     limit = r.rlim_cur;
+    grow_table();
     if (limit < wanted) {
         log_warn("few_descriptors",
-                 "limit=%llu wanted=%u hint=\"max-clients and max-databases may need more than "
+                 "limit=%llu wanted=%u hint=\"max-clients may need more than "
                  "this process may open: raise its hard limit (ulimit -Hn, LimitNOFILE)\"",
                  (unsigned long long)limit, wanted);
     }
 }
 
 /* The next one would have the lowest number that is free. */
-static bool few_are_left(void)
+static bool fewer_are_left(rlim_t than)
 {
     int next = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
 
     if (next >= 0) {
         close(next);
     }
-    return next < 0 || (rlim_t)next + RESERVED > limit;
+    return next < 0 || (rlim_t)next + than > limit;
+}
+
+bool descriptors_are_short(void)
+{
+    return limit != RLIM_INFINITY && fewer_are_left(RESERVED + limit / 16);
+}
+
+/* A quarter stays for clients that come before some can be closed. */
+unsigned descriptors_for_databases(unsigned clients)
+{
+    rlim_t taken = (rlim_t)clients + OTHERS_LEAST;
+    rlim_t n = limit > taken ? (limit - taken) / PER_DATABASE / 4 * 3 : 0;
+
+    return n < 2 ? 2 : n < UINT_MAX ? (unsigned)n : UINT_MAX;
 }
 
 bool descriptors_are_low(const char *for_whom)
@@ -51,7 +79,7 @@ bool descriptors_are_low(const char *for_whom)
     static uint64_t said;
     uint64_t now = uv_hrtime();
 
-    if (!few_are_left()) {
+    if (!fewer_are_left(RESERVED)) {
         return false;
     }
     if (said == 0 || now - said > QUIET_NS) {

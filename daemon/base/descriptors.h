@@ -11,6 +11,12 @@
  * if the settings may need more. */
 void descriptors_raise(const struct settings *s);
 
+/* How many databases may be open beside so many clients. */
+unsigned descriptors_for_databases(unsigned clients);
+
+/* Is it time to close databases, before clients have to be refused? */
+bool descriptors_are_short(void);
+
 /* Are there so few left that a new client is to be refused? One line in 10 s says so. */
 bool descriptors_are_low(const char *for_whom);
 

@@ -8,6 +8,8 @@
 #ifndef FLOTILLA_LOG_H
 #define FLOTILLA_LOG_H
 
+#include "core/db_name.h"
+
 enum log_level { LOG_ERROR, LOG_WARN, LOG_INFO, LOG_DEBUG };
 
 /* Called once, before other threads exist. */
@@ -25,5 +27,11 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
 
 /* Quote s for logfmt into a static per-thread buffer (4 of them in turn). */
 const char *log_quote(const char *s);
+
+/* The value of db=. */
+static inline const char *log_db(const char *name)
+{
+    return log_quote(db_label(name));
+}
 
 #endif

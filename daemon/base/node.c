@@ -6,6 +6,13 @@ void node_changed(struct node *n)
     n->hooks->changed(n);
 }
 
+void node_tick_soon(struct node *n)
+{
+    if (n->on_tick != NULL && !n->closing) {
+        uv_timer_start(&n->tick, n->on_tick, 1, 1); /* the tick sets its own pace again */
+    }
+}
+
 void node_look_for_stall(struct node *n)
 {
     n->hooks->look_for_stall(n);

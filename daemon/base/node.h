@@ -75,6 +75,9 @@ struct node_hooks
     bool (*db_applied)(struct db *db, const struct record *rec);
     void (*db_send_back)(struct db *db);
 
+    /* Called by db/: does a client of this node have the lock, or wait for it? */
+    bool (*db_has_clients)(const struct db *db);
+
     /* Called by clients/: all clients are gone, and the node was told to stop. */
     void (*drained)(struct node *n);
 };
@@ -128,14 +131,12 @@ struct node
     uint32_t log_format; /* the newest one in raft's log: all members read that */
     bool refused; /* by a member; and no leader has been ready for us since */
 
-    struct db *dbs;
-    unsigned n_dbs;
+    struct catalog *catalog; /* all databases */
+    struct db *dbs;          /* those that are awake, or on their way out */
+    bool has_due_leases;     /* may have: see leases_go_on */
     unsigned n_workers; /* that still run, of databases and others */
     size_t ring_bytes; /* recent records of all databases (db.h) */
     uint64_t recent_from; /* raft's index of the first that is worth keeping at start */
-    bool looking; /* db_remove.c: for files that the cluster does not know */
-    uint64_t next_look;
-    struct timespec looked_at; /* the directory's time then */
     struct drop *drops; /* drop.h */
     struct new_files *new_files;
     struct backup *backups;
@@ -161,6 +162,7 @@ struct node
     struct http *http;
 
     uv_timer_t tick;
+    uv_timer_cb on_tick; /* NULL: it has not started */
     uint64_t busy_at;    /* uv_now() when something was last under way */
     uint64_t busy_index; /* raft's last one then */
     bool idle;           /* that is a while ago: it ticks and reports less often */
@@ -170,6 +172,9 @@ struct node
 
 /* The raft state, a peer's report or a replica changed. */
 void node_changed(struct node *n);
+
+/* The next tick comes in a millisecond. */
+void node_tick_soon(struct node *n);
 
 /* To be called before anything else on whatever may give somebody the lock: it may
  * find that this process has stood still (SIGSTOP, a suspended machine), and that what

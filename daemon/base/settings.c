@@ -78,8 +78,11 @@ const struct setting settings_table[] = {
     {"adopt", SWITCH, AT(adopt), 0, "yes", 0, 0,
      "yes or no: databases that a program without the extension makes in this "
      "directory go to all nodes", FIXED},
-    {"max-databases", U32, AT(max_databases), 0, "64", 1, 256,
-     "databases of this node", LIVE},
+    {"max-databases", U32, AT(max_databases), 0, "0", 0, INT32_MAX,
+     "databases of the cluster; 0: as many as there is room for", LIVE},
+    {"close-after", MS, AT(close_after_ms), 0, "30s", 0, INT32_MAX,
+     "a database that nobody has written to for so long is closed; 0: only when others need the room",
+     LIVE},
     {"max-clients", U32, AT(max_clients), 0, "512", 1, 65535,
      "connections of applications to this node", LIVE},
     {"buffer-size", U32, AT(buffer_size), 0, "1000", 1, 100000,
@@ -463,7 +466,7 @@ static int check_addresses(const struct settings *s)
 
 static int check_kv(const struct settings *s)
 {
-    if (s->kv[0] != '\0' && !db_name_valid(s->kv)) {
+    if (s->kv[0] != '\0' && !db_name_is_plain(s->kv)) {
         return settings_fail("kv must be the name of a database, up to %d of "
                              "A-Z a-z 0-9 _ . -, not \"%s\"",
                              DB_NAME_MAX, s->kv);

@@ -54,7 +54,8 @@ struct settings
     uint64_t scrub_rate_bytes;       /* 4 MiB per second; 0: off */
     uint32_t scrub_interval_ms;      /* 86400000: once a day */
     bool adopt;                      /* yes: databases that others made here */
-    uint32_t max_databases;          /* 64 */
+    uint32_t max_databases;          /* 0: no limit */
+    uint32_t close_after_ms;         /* 30000; 0: never */
     uint32_t max_clients;            /* 512 */
     uint32_t buffer_size;            /* 1000: clients that wait for a lock */
     uint32_t drain_grace_ms;         /* 2000: a lame duck still gives locks */

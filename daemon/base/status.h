@@ -10,7 +10,6 @@
 #include "core/wire.h"
 #include "daemon/base/settings.h"
 
-#define STATUS_DATABASES_MAX 256
 #define STATUS_FILES_MAX 64
 #define STATUS_RESYNCS_MAX 16
 #define STATUS_MEMBERS_MAX 16 /* MEMBERS_MAX, and those that come and go */
@@ -47,7 +46,10 @@ struct large_status
 
 struct db_status
 {
-    char name[DB_NAME_MAX + 1];
+    char name[DB_NAME_MAX + 1]; /* as people call it: catalog_label */
+    char file[DB_NAME_MAX + 1];
+    bool is_closed;
+    bool is_unchecked; /* its files were not looked at yet; that is no fault */
     struct position position; /* of the local (or that follower's) replica */
     uint32_t page_size;
     uint32_t n_pages;
@@ -72,10 +74,20 @@ struct db_status
     uint64_t lacks; /* undecided: transactions that were committed and are not in it */
 };
 
+/* All databases of a node. */
+struct db_summary
+{
+    uint64_t total, open, unchecked, behind, sick;
+    uint64_t opening;   /* of the unchecked: were in use, so a power loss may have torn them */
+    uint64_t unguarded; /* closed, and programs without the extension could write to them */
+    uint64_t bytes;
+};
+
 /* A file in the node's directory that the cluster does not have; new_files.h. */
 struct file_status
 {
-    char name[DB_NAME_MAX + 40]; /* of the file */
+    char name[2 * DB_NAME_MAX]; /* of the file */
+    bool is_local;     /* it cannot be replicated, and state is the reason */
     const char *state; /* "being written", "set aside" … */
     uint64_t bytes;
 };
@@ -218,13 +230,14 @@ struct node_status
     uint32_t n_guests; /* guest links */
     bool live;  /* restart me? */
     bool ready; /* route to me? */
-    char ready_reason[400]; /* what it waits for; "" when ready */
+    char ready_reason[700]; /* what it waits for; "" when ready */
     unsigned n_members;
     struct member_status members[STATUS_MEMBERS_MAX]; /* self included */
     struct member_change_status change;
     uint32_t format; /* of log entries, that all members read */
     unsigned n_databases;
-    struct db_status *databases; /* owned */
+    struct db_status *databases; /* owned; of many, the sick ones and the busiest */
+    struct db_summary summary;
     unsigned n_files;
     struct file_status files[STATUS_FILES_MAX];
     struct resync_stats resync;

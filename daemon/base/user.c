@@ -11,12 +11,14 @@
 #include <linux/posix_acl_xattr.h>
 #include <pwd.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/fsuid.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
+#include "core/db_name.h"
 #include "core/dirfile.h"
 #include "core/nodefile.h"
 
@@ -122,13 +124,20 @@ static bool allows(const struct user *u, const char *path, const struct stat *st
 
 static enum role role_for_database(const struct user *u, const char *dir, const char *database)
 {
-    char path[DIRFILE_PATH_BYTES];
+    char path[DB_PATH_BYTES];
     struct stat st;
 
-    snprintf(path, sizeof path, "%s/%s.db", dir, database);
+    db_path(path, dir, database, "");
+    for (char *end = strchr(path + strlen(dir) + 1, '/'); end != NULL; end = strchr(end + 1, '/')) {
+        *end = '\0';
+        if (stat(path, &st) == 0 && S_ISDIR(st.st_mode) && !allows(u, path, &st, ACL_EXECUTE)) {
+            return ROLE_MONITOR;
+        }
+        *end = '/';
+    }
     if (stat(path, &st) != 0) {
         /* The group may make databases. A lost file may have been closed, but -pos has its mode. */
-        snprintf(path, sizeof path, "%s/%s.db-pos", dir, database);
+        db_path(path, dir, database, "-pos");
         if (stat(path, &st) != 0) {
             return errno == ENOENT ? ROLE_WRITE : ROLE_MONITOR;
         }

@@ -2,8 +2,8 @@
  * more than the files would:
  *
  *   root, the daemon's user, the directory's owner   admin
- *   the directory's group                            write or read, as the database's file
- *                                                    allows; monitor for everything else
+ *   the directory's group                            write or read, as the database's file and
+ *                                                    folders allow; monitor for everything else
  *   other users                                      nothing */
 #ifndef FLOTILLA_USER_H
 #define FLOTILLA_USER_H

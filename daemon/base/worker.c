@@ -1,42 +1,59 @@
-/* A worker: one thread, a list of jobs, a list of completions.
+/* Workers and their pools; see worker.h. One mutex guards a pool and all of its workers.
  *
- * - worker_post appends to the todo list and wakes the thread.
- * - The thread takes the head, runs it without the lock, appends it to the
- *   done list and pokes the loop (uv_async_send).
+ * - worker_post appends to the worker's todo list. Unless one of its jobs is running, the worker
+ *   joins the pool's READY queue, and a thread is woken or started.
+ * - A thread takes the first worker, and runs its first job without the lock. The job goes to the
+ *   done list, the worker to the NEWS queue, and the loop is poked (uv_async_send).
  * - On the loop, on_async pops completions one by one and calls done.
- * - worker_run_or_post on an idle worker skips both hops: it takes the place
- *   of the thread (running_job) and runs the job on the loop's thread. The
- *   thread does not start anything while running_job is set by somebody else.
+ * - worker_run_or_post on an idle worker skips both hops: it takes the place of a thread
+ *   (running_job) and runs the job on the loop's thread.
  *
- * Order: jobs run in the order they were handed in, and their completions come
+ * Order: a worker's jobs run in the order they were handed in, and their completions come
  * in that order too, because a job only runs inline when no other is queued,
  * running or undelivered. A run_or_post from within an inline job's done runs
  * inline in turn, on the same stack: for chains of a few jobs.
  *
- * Closing: worker_close only sets stopping. Once the loop finds nothing left
- * to run or deliver (done callbacks may still post more), it tells the thread
- * to quit; the thread is waiting for work at that moment, so joining it does
- * not block. */
-#ifndef _GNU_SOURCE
-#define _GNU_SOURCE /* pthread_setname_np */
-#endif
+ * Threads: one stays for as long as the pool, so jobs get done when no further one can be started.
+ * The others end when they have had nothing to do for a while. */
 #include "daemon/base/worker.h"
 
 #include <assert.h>
 #include <pthread.h>
 #include <stdio.h>
-#include <string.h>
+#include <stdlib.h>
 
 #include "core/error.h"
+
+#define POOL_THREADS 64 /* a job may wait for a lock, or hash a large database */
+#define SPARE_NS 3000000000u
+
+enum { READY, NEWS };
+
+struct queue
+{
+    struct worker *head, *tail;
+    unsigned n;
+};
+
+struct pool
+{
+    uv_mutex_t mutex;
+    uv_cond_t cond;
+    uv_async_t async;
+    struct queue queues[2];
+    unsigned n_workers, n_threads, n_busy, threads_max;
+    bool quit;
+    struct worker *last; /* is told when the pool has ended */
+    struct pool **home;  /* or NULL */
+    char name[16];
+};
+
+/* ---- Lists, under the lock ----------------------------------------------------------------- */
 
 static void push(struct job **head, struct job **tail, struct job *job)
 {
     job->next = NULL;
-    if (*tail != NULL) {
-        (*tail)->next = job;
-    } else {
-        *head = job;
-    }
+    *(*tail != NULL ? &(*tail)->next : head) = job;
     *tail = job;
 }
 
@@ -46,161 +63,280 @@ static struct job *pop(struct job **head, struct job **tail)
 
     if (job != NULL) {
         *head = job->next;
-        if (*head == NULL) {
-            *tail = NULL;
-        }
+        *tail = *head != NULL ? *tail : NULL;
         job->next = NULL;
     }
     return job;
 }
 
-/* With the lock: take a job for the thread, or NULL to quit. */
-static struct job *wait_for_job(struct worker *w)
+static void enqueue(struct worker *w, int which)
 {
-    while (!w->quit && (w->todo_head == NULL || w->running_job)) {
-        uv_cond_wait(&w->cond, &w->mutex);
+    struct queue *q = &w->pool->queues[which];
+
+    if (!w->links[which].queued) {
+        w->links[which] = (struct worker_link){.queued = true};
+        *(q->tail != NULL ? &q->tail->links[which].next : &q->head) = w;
+        q->tail = w;
+        q->n++;
     }
-    return w->quit ? NULL : pop(&w->todo_head, &w->todo_tail);
 }
 
-static void thread_main(void *arg)
+static struct worker *dequeue(struct pool *p, int which)
 {
-    struct worker *w = arg;
-    struct job *job;
+    struct queue *q = &p->queues[which];
+    struct worker *w = q->head;
 
-    pthread_setname_np(pthread_self(), w->name);
-    uv_mutex_lock(&w->mutex);
-    while ((job = wait_for_job(w)) != NULL) {
-        w->running_job = true;
-        uv_mutex_unlock(&w->mutex);
-        job->run(job);
-        uv_mutex_lock(&w->mutex);
-        w->running_job = false;
-        push(&w->done_head, &w->done_tail, job);
-        uv_async_send(&w->async);
+    if (w != NULL) {
+        q->head = w->links[which].next;
+        q->tail = q->head != NULL ? q->tail : NULL;
+        q->n--;
+        w->links[which].queued = false;
     }
-    uv_mutex_unlock(&w->mutex);
+    return w;
 }
 
-/* With the lock: nothing queued, running, or waiting for its completion. */
 static bool idle(const struct worker *w)
 {
     return w->todo_head == NULL && w->done_head == NULL && !w->running_job;
 }
 
-static void on_async_closed(uv_handle_t *handle)
-{
-    struct worker *w = handle->data;
+/* ---- Threads ------------------------------------------------------------------------------- */
 
-    uv_cond_destroy(&w->cond);
-    uv_mutex_destroy(&w->mutex);
-    w->close_cb(w);
+/* With the lock. NULL: this thread is to end. */
+static struct worker *wait_for_worker(struct pool *p)
+{
+    bool has_waited = false;
+
+    while (!p->quit && p->queues[READY].head == NULL) {
+        if (p->n_threads == 1) {
+            uv_cond_wait(&p->cond, &p->mutex);
+        } else if (has_waited) {
+            return NULL;
+        } else {
+            has_waited = uv_cond_timedwait(&p->cond, &p->mutex, SPARE_NS) != 0;
+        }
+    }
+    return dequeue(p, READY);
 }
 
-/* Quit and join once a closing worker has nothing left to do. */
-static void maybe_finish_close(struct worker *w)
+static void thread_main(void *arg)
 {
-    bool quit;
+    struct pool *p = arg;
+    struct worker *w;
 
-    uv_mutex_lock(&w->mutex);
-    quit = w->stopping && !w->quit && idle(w);
-    if (quit) {
+    pthread_setname_np(pthread_self(), p->name);
+    uv_mutex_lock(&p->mutex);
+    while ((w = wait_for_worker(p)) != NULL) {
+        struct job *job = pop(&w->todo_head, &w->todo_tail);
+
+        w->running_job = true;
+        p->n_busy++;
+        uv_mutex_unlock(&p->mutex);
+        job->run(job);
+        uv_mutex_lock(&p->mutex);
+        p->n_busy--;
+        w->running_job = false;
+        push(&w->done_head, &w->done_tail, job);
+        enqueue(w, NEWS);
+        if (w->todo_head != NULL) {
+            enqueue(w, READY);
+        }
+        uv_async_send(&p->async);
+    }
+    if (--p->n_threads == 0) {
+        uv_async_send(&p->async);
+    }
+    uv_mutex_unlock(&p->mutex);
+}
+
+/* With the lock. */
+static bool start_thread(struct pool *p)
+{
+    uv_thread_t thread;
+
+    if (uv_thread_create(&thread, thread_main, p) != 0) {
+        return false;
+    }
+    pthread_detach(thread);
+    p->n_threads++;
+    return true;
+}
+
+/* Releases the lock, which a thread needs when it wakes. */
+static void schedule_and_unlock(struct worker *w)
+{
+    struct pool *p = w->pool;
+    bool is_ready = w->todo_head != NULL && !w->running_job && !w->links[READY].queued;
+
+    if (is_ready) {
+        enqueue(w, READY);
+    }
+    if (is_ready && p->queues[READY].n > p->n_threads - p->n_busy &&
+        p->n_threads < p->threads_max) {
+        (void)start_thread(p); /* else it waits for one of the others */
+    }
+    uv_mutex_unlock(&p->mutex);
+    if (is_ready) {
+        uv_cond_signal(&p->cond);
+    }
+}
+
+/* ---- On the loop --------------------------------------------------------------------------- */
+
+static void pool_closed(uv_handle_t *handle)
+{
+    struct pool *p = handle->data;
+    struct worker *last = p->last;
+
+    uv_cond_destroy(&p->cond);
+    uv_mutex_destroy(&p->mutex);
+    free(p);
+    if (last != NULL) {
+        last->close_cb(last);
+    }
+}
+
+static void leave_pool(struct worker *w)
+{
+    struct pool *p = w->pool;
+
+    if (--p->n_workers > 0) {
+        w->close_cb(w);
+        return;
+    }
+    if (p->home != NULL) {
+        *p->home = NULL;
+    }
+    uv_mutex_lock(&p->mutex);
+    p->last = w;
+    p->quit = true;
+    uv_cond_broadcast(&p->cond);
+    uv_mutex_unlock(&p->mutex);
+}
+
+/* Delivers what is there now; what a busy thread adds meanwhile has poked the loop again, so other
+ * events get their turn in between. Popping one by one keeps the worker "not idle" while
+ * completions are outstanding. Called with the lock, which it releases in between. */
+static void deliver(struct worker *w)
+{
+    struct pool *p = w->pool;
+    const struct job *last = w->done_tail;
+
+    for (bool more = last != NULL; more;) {
+        struct job *job = pop(&w->done_head, &w->done_tail);
+
+        more = job != last;
+        uv_mutex_unlock(&p->mutex);
+        job->done(job);
+        uv_mutex_lock(&p->mutex);
+    }
+    if (w->stopping && idle(w) && !w->links[NEWS].queued) {
         w->quit = true;
-        uv_cond_signal(&w->cond);
-    }
-    uv_mutex_unlock(&w->mutex);
-    if (quit) {
-        uv_thread_join(&w->thread);
-        uv_close((uv_handle_t *)&w->async, on_async_closed);
+        uv_mutex_unlock(&p->mutex);
+        leave_pool(w);
+        uv_mutex_lock(&p->mutex);
     }
 }
 
-static struct job *pop_done(struct worker *w)
-{
-    struct job *job;
-
-    uv_mutex_lock(&w->mutex);
-    job = pop(&w->done_head, &w->done_tail);
-    uv_mutex_unlock(&w->mutex);
-    return job;
-}
-
-/* Delivers what is there now; what a busy thread adds meanwhile has poked the
- * loop again, so other events get their turn in between. Popping one by one
- * keeps the worker "not idle" while completions are outstanding. */
 static void on_async(uv_async_t *async)
 {
-    struct worker *w = async->data;
-    struct job *job;
-    size_t n = 0;
+    struct pool *p = async->data;
+    bool has_ended;
 
-    uv_mutex_lock(&w->mutex);
-    for (job = w->done_head; job != NULL; job = job->next) {
-        n++;
+    uv_mutex_lock(&p->mutex);
+    for (unsigned n = p->queues[NEWS].n; n > 0; n--) {
+        deliver(dequeue(p, NEWS));
     }
-    uv_mutex_unlock(&w->mutex);
-    while (n-- > 0 && (job = pop_done(w)) != NULL) {
-        job->done(job);
+    has_ended = p->n_threads == 0;
+    uv_mutex_unlock(&p->mutex);
+    if (has_ended && !uv_is_closing((uv_handle_t *)async)) {
+        uv_close((uv_handle_t *)async, pool_closed);
     }
-    maybe_finish_close(w);
+}
+
+static struct pool *pool_new(uv_loop_t *loop, const char *name, struct pool **home)
+{
+    struct pool *p = calloc(1, sizeof *p);
+    bool has_thread;
+
+    if (p == NULL || uv_mutex_init(&p->mutex) != 0) {
+        goto err;
+    }
+    if (uv_cond_init(&p->cond) != 0) {
+        goto err_after_mutex;
+    }
+    if (uv_async_init(loop, &p->async, on_async) != 0) {
+        goto err_after_cond;
+    }
+    p->async.data = p;
+    p->home = home;
+    p->threads_max = home != NULL ? POOL_THREADS : 1;
+    snprintf(p->name, sizeof p->name, "%s", name);
+    uv_mutex_lock(&p->mutex);
+    has_thread = start_thread(p);
+    uv_mutex_unlock(&p->mutex);
+    if (!has_thread) {
+        uv_close((uv_handle_t *)&p->async, pool_closed);
+    }
+    return has_thread ? p : NULL;
+
+err_after_cond:
+    uv_cond_destroy(&p->cond);
+err_after_mutex:
+    uv_mutex_destroy(&p->mutex);
+err:
+    free(p);
+    return NULL;
+}
+
+int worker_start_pooled(struct worker *w, uv_loop_t *loop, const char *name, struct pool **pool)
+{
+    struct pool *p = pool != NULL && *pool != NULL ? *pool : pool_new(loop, name, pool);
+
+    if (p == NULL) {
+        return FLO_NOMEM;
+    }
+    if (pool != NULL) {
+        *pool = p;
+    }
+    p->n_workers++;
+    *w = (struct worker){.loop = loop, .pool = p, .data = w->data};
+    return FLO_OK;
 }
 
 int worker_start(struct worker *w, uv_loop_t *loop, const char *name)
 {
-    void *data = w->data;
-
-    memset(w, 0, sizeof *w);
-    w->data = data;
-    w->loop = loop;
-    snprintf(w->name, sizeof w->name, "%s", name);
-    if (uv_mutex_init(&w->mutex) != 0) {
-        return FLO_NOMEM;
-    }
-    if (uv_cond_init(&w->cond) != 0) {
-        goto err_after_mutex;
-    }
-    if (uv_async_init(loop, &w->async, on_async) != 0) {
-        goto err_after_cond;
-    }
-    w->async.data = w;
-    if (uv_thread_create(&w->thread, thread_main, w) != 0) {
-        goto err_after_async;
-    }
-    return FLO_OK;
-
-err_after_async:
-    /* The handle is in the loop's list until the loop turns; w must live that
-     * long, which it does, since a failed start ends the daemon. */
-    uv_close((uv_handle_t *)&w->async, NULL);
-err_after_cond:
-    uv_cond_destroy(&w->cond);
-err_after_mutex:
-    uv_mutex_destroy(&w->mutex);
-    return FLO_NOMEM;
+    return worker_start_pooled(w, loop, name, NULL);
 }
 
 bool worker_idle(struct worker *w)
 {
     bool is;
 
-    uv_mutex_lock(&w->mutex);
+    uv_mutex_lock(&w->pool->mutex);
     is = idle(w);
-    uv_mutex_unlock(&w->mutex);
+    uv_mutex_unlock(&w->pool->mutex);
     return is;
 }
 
 void worker_post(struct worker *w, struct job *job)
 {
-    assert(job->run != NULL && job->done != NULL);
-    uv_mutex_lock(&w->mutex);
-    assert(!w->quit);
+    assert(job->run != NULL && job->done != NULL && !w->quit);
+    uv_mutex_lock(&w->pool->mutex);
     push(&w->todo_head, &w->todo_tail, job);
-    uv_mutex_unlock(&w->mutex);
-    uv_cond_signal(&w->cond); /* the thread needs the mutex when it wakes */
+    schedule_and_unlock(w);
+}
+
+static void look_at_soon(struct worker *w)
+{
+    uv_mutex_lock(&w->pool->mutex);
+    enqueue(w, NEWS);
+    uv_mutex_unlock(&w->pool->mutex);
+    uv_async_send(&w->pool->async);
 }
 
 /* The job's done may hand in the next one, which is then run here in turn; the
- * thread stays out until the outermost is through. */
+ * threads stay out until the outermost is through. */
 static void run_here(struct worker *w, struct job *job)
 {
     bool outer = w->delivering_inline;
@@ -216,29 +352,25 @@ void worker_run_or_post(struct worker *w, struct job *job)
 {
     bool here, nested;
 
-    uv_mutex_lock(&w->mutex);
+    uv_mutex_lock(&w->pool->mutex);
     nested = w->delivering_inline && w->todo_head == NULL;
     here = nested || idle(w);
-    if (here) {
-        w->running_job = true;
-    }
-    uv_mutex_unlock(&w->mutex);
+    w->running_job = w->running_job || here;
+    uv_mutex_unlock(&w->pool->mutex);
     if (!here) {
         worker_post(w, job);
         return;
     }
+
     run_here(w, job);
     if (nested) {
-        return; /* the outer one lets the thread go */
+        return; /* the outer one lets the threads go */
     }
-    uv_mutex_lock(&w->mutex);
+    uv_mutex_lock(&w->pool->mutex);
     w->running_job = false;
-    if (w->todo_head != NULL) {
-        uv_cond_signal(&w->cond);
-    }
-    uv_mutex_unlock(&w->mutex);
+    schedule_and_unlock(w);
     if (w->stopping) {
-        uv_async_send(&w->async);
+        look_at_soon(w);
     }
 }
 
@@ -246,8 +378,6 @@ void worker_close(struct worker *w, void (*cb)(struct worker *w))
 {
     assert(!w->stopping);
     w->close_cb = cb;
-    uv_mutex_lock(&w->mutex);
     w->stopping = true;
-    uv_mutex_unlock(&w->mutex);
-    uv_async_send(&w->async);
+    look_at_soon(w);
 }

@@ -1,8 +1,8 @@
-/* A worker: one thread that runs jobs in order, for what must not happen on
- * the event loop. Completions come back to the loop.
+/* A worker: runs jobs in order, for what must not happen on the event loop. Completions come back
+ * to the loop.
  *
- * It is our own thread and not libuv's pool, because jobs may take long, and
- * name lookups wait for that pool. */
+ * It has a thread of its own, or shares those of a pool with other workers. These are not libuv's,
+ * because jobs may take long, and name lookups wait for that pool. */
 #ifndef FLOTILLA_WORKER_H
 #define FLOTILLA_WORKER_H
 
@@ -18,26 +18,36 @@ struct job
     struct job *next;              /* the worker's */
 };
 
+struct pool;
+
+/* A worker's place in one of its pool's queues. */
+struct worker_link
+{
+    struct worker *next;
+    bool queued;
+};
+
 struct worker
 {
     uv_loop_t *loop;
-    uv_thread_t thread;
-    uv_mutex_t mutex;
-    uv_cond_t cond;
-    uv_async_t async;
+    struct pool *pool;
+    struct worker_link links[2];
     struct job *todo_head, *todo_tail;
     struct job *done_head, *done_tail;
     bool stopping;    /* worker_close was called */
-    bool quit;        /* the thread shall end */
-    bool running_job; /* by the thread, or inline on the loop's thread */
+    bool quit;        /* and its last job is done */
+    bool running_job; /* by a thread, or inline on the loop's thread */
     bool delivering_inline; /* loop's thread: in the done of an inline job */
-    char name[16];
     void (*close_cb)(struct worker *w);
     void *data; /* the user's */
 };
 
-/* Start the thread. name: at most 15 bytes, shown by ps -L. FLO_NOMEM. */
+/* Start it with a thread of its own. name: at most 15 bytes, shown by ps -L. FLO_NOMEM. */
 int worker_start(struct worker *w, uv_loop_t *loop, const char *name);
+
+/* Start it on the threads of *pool. A pool is made for its first worker, and ends with its last:
+ * *pool is NULL before and after. It has as many threads as there are jobs to run, up to 64. */
+int worker_start_pooled(struct worker *w, uv_loop_t *loop, const char *name, struct pool **pool);
 
 /* Loop thread: append a job. run and done must be set. */
 void worker_post(struct worker *w, struct job *job);
@@ -52,8 +62,7 @@ void worker_run_or_post(struct worker *w, struct job *job);
  * job posted now keeps no other waiting. */
 bool worker_idle(struct worker *w);
 
-/* Loop thread: finish all queued jobs, deliver their completions, join the
- * thread and call cb on the loop. */
+/* Loop thread: finish all queued jobs, deliver their completions, and call cb on the loop, later. */
 void worker_close(struct worker *w, void (*cb)(struct worker *w));
 
 #endif

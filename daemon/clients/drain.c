@@ -9,6 +9,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/session.h"
+#include "daemon/db/db_sleep.h"
 #include "daemon/writers/lease.h"
 #include "daemon/db/db.h"
 #include "daemon/db/lockq.h"
@@ -104,6 +105,7 @@ const char *drain_phase_name(enum drain_phase phase)
  * commit under it first: then nobody has to claim his from the next leader. */
 static void pause_locks(struct node *n, bool paused)
 {
+    n->leader->paused = paused;
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
         lockq_pause(&db->lockq, paused, uv_now(n->loop));
     }
@@ -192,7 +194,7 @@ static bool all_open(const struct node *n)
 {
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
         if (!db->dropped &&
-            (db->state != DB_IS_GOOD || db->resting ||
+            ((db->state != DB_IS_GOOD && !db_is_waking(db)) || db->resting ||
              db->applied.txid + CAUGHT_UP_TXIDS < db->fsm.txid)) {
             return false;
         }
@@ -209,7 +211,7 @@ static bool any_open(const struct node *n)
             return true;
         }
     }
-    return false;
+    return n->catalog->n_releasing > 0;
 }
 
 static bool needs_breath(const struct node *n)
@@ -301,6 +303,7 @@ static void enter(struct node *n, enum drain_phase phase)
             break;
         case DRAIN_FINISHING:
             leases_refuse_waiting(n);
+            dbs_release_guards(n);
             if (d->exits) {
                 kv_drain(n->kv);
                 for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {

@@ -8,9 +8,9 @@
 #include "core/error.h"
 #include "daemon/base/manual.h"
 #include "daemon/base/node.h"
+#include "daemon/clients/db_status.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session.h"
-#include "daemon/db/parcel_replicate.h"
 #include "daemon/writers/lease.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
@@ -40,55 +40,6 @@ static void http_of(const char *address, char *out, size_t n)
     }
 }
 
-static void fill_db(const struct db *db, struct db_status *d)
-{
-    memcpy(d->name, db->name, sizeof d->name);
-    d->position = db->applied;
-    d->page_size = db->page_size;
-    d->n_pages = db->n_pages;
-    d->wal_frames = db->wal_frames;
-    d->health = db_health(db);
-    d->state = db_state_name(db);
-    d->lock_waiters = db->lockq.n_waiters + lease_waiters(db);
-    if (db->lockq.holder != 0) {
-        d->lock_holder =
-            client_links_member(db->node->client_links, db->lockq.holder_node);
-        d->lock_held_ms = uv_now(db->node->loop) - db->lockq.holder_since;
-    }
-    d->lock_pid = lease_writer_pid(db);
-    (void)replication_progress(db->node, db->name, &d->large);
-    d->queued_bytes = db->pending_bytes;
-    d->adopting = db->seed != NULL || db->unfinished != NULL;
-    d->scrub_last_ms = db->scrub.last_ms;
-    d->scrub_round_pages = db->scrub.round_pages;
-    d->scrub_pages = db->scrub.pages;
-    d->corrupt_pages = db->scrub.corrupt;
-    if (db->state == DB_IS_SUSPECT && db->copies[0] != '\0') {
-        db_copies_look(db, &d->copies);
-        d->modified_ms = db->modified_ms;
-        d->lacks = db_lacks(db);
-    }
-    d->held_pid = lease_held_pid(db, &d->held_ms);
-    d->stuck_pid = lease_stuck_pid(db);
-    if (d->stuck_pid != 0) {
-        d->state = "stuck";
-    }
-}
-
-static int fill_databases(const struct node *n, struct node_status *s)
-{
-    s->databases = calloc(n->n_dbs + 1, sizeof *s->databases);
-    if (s->databases == NULL) {
-        return FLO_NOMEM;
-    }
-    for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (!db->dropped) {
-            fill_db(db, &s->databases[s->n_databases++]);
-        }
-    }
-    return FLO_OK;
-}
-
 /* "none": known, but not in raft's configuration (yet, or any more). */
 static const char *role_of(const struct node *n, uint32_t id)
 {
@@ -100,20 +51,19 @@ static const char *role_of(const struct node *n, uint32_t id)
 }
 
 /* The worst of its databases, and lagging when raft itself is behind. */
-static enum db_health health_of(const struct peer_db *dbs, unsigned n_dbs,
-                                uint64_t lag)
+static enum db_health health_of(const struct peer *p, uint64_t lag)
 {
-    enum db_health worst = lag > LAGGING_ENTRIES ? DB_LAGGING : DB_HEALTHY;
+    enum db_health worst = p->n_behind > 0 ? DB_DESYNCED : lag > LAGGING_ENTRIES ? DB_LAGGING : DB_HEALTHY;
 
-    for (unsigned i = 0; i < n_dbs; i++) {
-        if (dbs[i].health > worst) {
-            worst = dbs[i].health;
+    for (unsigned i = 0; i < p->n_dbs; i++) {
+        if (p->dbs[i].health > worst) {
+            worst = p->dbs[i].health;
         }
     }
     return worst;
 }
 
-static int fill_peer(struct node *n, const struct peer *p,
+static int fill_peer(struct node *n, const struct peer *p, const struct node_status *s,
                      struct member_status *m)
 {
     uint64_t last = raft_last_index(&n->raft);
@@ -124,7 +74,7 @@ static int fill_peer(struct node *n, const struct peer *p,
     m->encrypted = encryption_with(n, p->id);
     m->applied_index = p->index;
     m->lag = last > p->index ? last - p->index : 0;
-    m->health = m->connected ? health_of(p->dbs, p->n_dbs, m->lag) : DB_UNKNOWN;
+    m->health = m->connected ? health_of(p, m->lag) : DB_UNKNOWN;
     m->last_replicated_index = p->index;
     if (raft_state(&n->raft) == RAFT_LEADER &&
         raft_match_index(&n->raft, p->id, &match) == 0) {
@@ -139,26 +89,15 @@ static int fill_peer(struct node *n, const struct peer *p,
     for (struct peer_request *r = n->peers->requests; r != NULL; r = r->next) {
         m->pending_count += r->to == p->id;
     }
-    m->databases = calloc(p->n_dbs + 1, sizeof *m->databases);
-    if (m->databases == NULL) {
-        return FLO_NOMEM;
-    }
-    for (unsigned i = 0; i < p->n_dbs; i++) {
-        struct db_status *d = &m->databases[m->n_databases++];
-        memcpy(d->name, p->dbs[i].name, sizeof d->name);
-        d->position = p->dbs[i].position;
-        d->health = p->dbs[i].health;
-        d->state = db_health_name(d->health);
-    }
-    return FLO_OK;
+    return db_status_of_peer(n, p, s, m);
 }
 
 static enum db_health own_health(const struct node_status *s)
 {
-    enum db_health worst = DB_HEALTHY;
+    enum db_health worst = s->summary.behind > 0 ? DB_DESYNCED : DB_HEALTHY;
 
     for (unsigned i = 0; i < s->n_databases; i++) {
-        if (s->databases[i].health > worst) {
+        if (s->databases[i].health > worst && !s->databases[i].is_unchecked) {
             worst = s->databases[i].health;
         }
     }
@@ -177,7 +116,7 @@ static int fill_member(struct node *n, const struct member_record *from,
     m->role = role_of(n, from->id);
     if (!m->self) {
         const struct peer *peer = peers_find(n->peers, from->id);
-        return peer != NULL ? fill_peer(n, peer, m) : FLO_OK;
+        return peer != NULL ? fill_peer(n, peer, s, m) : FLO_OK;
     }
     m->connected = true;
     m->lame_duck = n->lame_duck;
@@ -236,9 +175,15 @@ static void fill_ready(const struct node *n, struct node_status *s)
                  (unsigned long long)s->last_applied);
     } else if (!n->view.ready) {
         snprintf(why, max, "leader %u is not ready yet", n->view.id);
+    } else if (s->summary.opening > 0) {
+        snprintf(why, max, "starting: %llu databases that were in use are being opened",
+                 (unsigned long long)s->summary.opening);
+    } else if (s->summary.behind > 0) {
+        snprintf(why, max, "catching up: %llu databases wait for a resync",
+                 (unsigned long long)s->summary.behind);
     } else {
         for (unsigned i = 0; i < s->n_databases; i++) {
-            if (s->databases[i].health > DB_LAGGING &&
+            if (s->databases[i].health > DB_LAGGING && !s->databases[i].is_unchecked &&
                 !s->databases[i].adopting) {
                 explain(&s->databases[i], why, max);
             }
@@ -316,7 +261,7 @@ int node_status_get(struct node *n, struct node_status *s)
     if (n->raft_started) {
         fill_raft(n, s);
     }
-    rc = fill_databases(n, s);
+    rc = db_status_summarise(n, s);
     s->n_files = new_files_status(n->new_files, s->files);
     for (unsigned i = 0; rc == FLO_OK && i < n->members->n; i++) {
         const struct member_record *rec = &n->members->list[i].rec;

@@ -24,6 +24,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/session_impl.h"
+#include "daemon/db/db_sleep.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/db/db.h"
@@ -34,6 +35,7 @@
 #define CLIENT_OUT_MAX (8u << 20)
 #define HELLO_MS 10000 /* within which a client says who it is */
 #define ALIVE_MS 50
+#define ROOM_MS 500
 uint64_t session_now(const struct session *s)
 {
     return uv_now(s->owner->node->loop);
@@ -350,13 +352,29 @@ static void session_new(struct sessions *o, struct channel *channel)
     link_start(&s->link, channel);
 }
 
+/* Until the connection is accepted, libuv takes no other. So new clients wait, and are not refused,
+ * while databases are closed for them. */
+static bool waits_for_descriptors(struct sessions *o)
+{
+    uint64_t now = uv_now(o->node->loop);
+
+    if (!descriptors_are_short() || !dbs_can_make_room(o->node) ||
+        (o->knocks_since != 0 && now - o->knocks_since > ROOM_MS)) {
+        o->knocks_since = 0;
+    } else if (o->knocks_since == 0) {
+        o->knocks_since = now;
+    }
+    o->node->catalog->is_pressed = o->knocks_since != 0;
+    return o->knocks_since != 0;
+}
+
 static void connection(uv_stream_t *listener, int status)
 {
     struct sessions *o = listener->data;
     struct channel *channel;
     uv_pipe_t *pipe;
 
-    if (status != 0) {
+    if (status != 0 || waits_for_descriptors(o)) {
         return;
     }
     pipe = malloc(sizeof *pipe);
@@ -449,6 +467,9 @@ void sessions_tick(struct node *n)
 {
     if (n->sessions == NULL) {
         return;
+    }
+    if (n->sessions->knocks_since != 0 && n->sessions->listening) {
+        connection((uv_stream_t *)&n->sessions->listener, 0);
     }
     for (struct session *s = n->sessions->list; s != NULL; s = s->next) {
         if (!s->hello && uv_now(n->loop) - s->link.last_in > HELLO_MS) {

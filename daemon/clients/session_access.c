@@ -34,8 +34,8 @@ static bool may_write(struct session *s, const struct wire_msg *m, const char *d
     if (!db_name_valid(database) || role_of(s, database) >= ROLE_WRITE) {
         return true;
     }
-    snprintf(text, sizeof text, "permission denied: this user may not write %.63s.db; see its "
-                                "owner, group and mode", database);
+    snprintf(text, sizeof text, "permission denied: this user may not write %.150s%s; see its "
+             "owner, group and mode", db_label(database), db_ending(database));
     session_result(s, m->request, FLO_INVALID, 0, text);
     return false;
 }
@@ -59,7 +59,9 @@ static bool may_go_on_writing(struct session *s, const struct wire_msg *m, const
 static bool may_order(struct session *s, const struct wire_msg *m)
 {
     if (strcmp(m->admin.verb, "drop") == 0) {
-        return may_write(s, m, m->admin.arg);
+        const struct db_row *row = catalog_resolve(s->owner->node->catalog, m->admin.arg);
+
+        return may_write(s, m, row != NULL ? row->name : m->admin.arg);
     }
     if (role_of(s, "") == ROLE_ADMIN) {
         return true;
@@ -77,6 +79,9 @@ bool session_permits(struct session *s, const struct wire_msg *m)
             return may_go_on_writing(s, m, m->lock.db);
         case MSG_PENDING:
             return may_go_on_writing(s, m, m->pending.db);
+        case MSG_OPEN: /* it may make a file, in a folder that is closed to this user */
+            return strchr(m->open.db, '/') == NULL || !db_name_valid(m->open.db) ||
+                   role_of(s, m->open.db) >= ROLE_READ || may_write(s, m, m->open.db);
         case MSG_INIT:
             return may_write(s, m, m->init.db);
         case MSG_ADMIN:

@@ -11,6 +11,7 @@
 #include "core/buf.h"
 #include "daemon/base/link.h"
 #include "daemon/base/node.h"
+#include "daemon/db/catalog.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/turn.h"
@@ -49,6 +50,7 @@ struct session
     struct buf record;
     struct proposal proposal;
     struct peer_request ask;
+    struct catalog_walk listed; /* by TABLE_DATABASES */
     struct drop *drop; /* NULL: none is under way */
     uint64_t drop_request;
     bool job_running; /* OP_MAKE: the session must live */
@@ -61,6 +63,7 @@ struct sessions
     struct node *node;
     uv_pipe_t listener;
     bool listening;
+    uint64_t knocks_since; /* uv_now(): a connection waits for descriptors; 0: none does */
     struct session *list;
     uint32_t count;
 };

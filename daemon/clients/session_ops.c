@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/replica.h"
 #include "daemon/clients/drain.h"
@@ -51,8 +52,7 @@ static int op_start(struct session *s, const struct wire_msg *m, const char *db,
         return FLO_BUSY;
     }
     if (!db_name_valid(db)) {
-        session_result(s, m->request, FLO_INVALID, 0,
-               "a database name has 1 to 63 letters, digits, '_', '.' and '-'");
+        session_result(s, m->request, FLO_INVALID, 0, DB_NAME_RULE);
         return FLO_INVALID;
     }
     s->op_request = m->request;
@@ -135,10 +135,34 @@ static void open_timed_out(struct session *s, const struct db *db)
     }
 }
 
+/* A read need not wake a database that is where the log is. True: that is so, and it is done. */
+static bool reads_asleep(struct session *s)
+{
+    struct node *n = s->owner->node;
+    const struct db_row *row = catalog_find(n->catalog, s->op_db);
+
+    if (row == NULL || row->db != NULL || row->files != ROW_GOOD || session_now(s) >= s->op_deadline) {
+        return false;
+    }
+    if (s->op == OP_ASK) {
+        check_ask(s);
+    } else if ((s->op == OP_APPLY && raft_last_applied(&n->raft) >= s->op_index) ||
+               (s->op == OP_WAIT && row->fsm.txid >= s->op_txid)) {
+        op_end(s, FLO_OK, row->fsm.txid, "");
+    } else {
+        return s->op == OP_INDEX || s->op == OP_APPLY || s->op == OP_WAIT;
+    }
+    return true;
+}
+
 void session_op_check(struct session *s)
 {
-    struct db *db = db_find(s->owner->node, s->op_db);
+    struct db *db;
 
+    if (reads_asleep(s)) {
+        return;
+    }
+    db = db_find(s->owner->node, s->op_db);
     if (s->op == OP_OPEN && session_now(s) >= s->op_deadline) {
         open_timed_out(s, db);
         return;
@@ -183,14 +207,20 @@ static void created(struct proposal *p, int rc, uint64_t txid)
         s->op = OP_OPEN;
         session_op_check(s);
     } else {
-        op_end(s, rc, 0, rc == FLO_TOOBIG ? "max-databases is reached" : "");
+        op_end(s, rc, 0, db_why_not_created(rc));
     }
 }
 
 static void create(struct session *s, unsigned timeout_ms)
 {
     struct proposal *p = &s->proposal;
+    const char *why;
+    int rc = db_may_create(s->owner->node, s->op_db, &why);
 
+    if (rc != FLO_OK) {
+        op_end(s, rc, 0, rc != FLO_NOLEADER ? why : "");
+        return;
+    }
     s->record.len = 0;
     if (record_encode_simple(&s->record, RECORD_CREATE, s->op_db) != FLO_OK) {
         op_end(s, FLO_NOMEM, 0, "");
@@ -211,14 +241,19 @@ struct file_job
 {
     uv_work_t work;
     struct session *s;
-    char path[PATH_MAX];
+    const char *dir;
+    char name[DB_NAME_MAX + 1];
 };
 
 static void file_run(uv_work_t *work)
 {
     struct file_job *j = work->data;
+    char path[DB_PATH_BYTES];
 
-    replica_make_file(j->path);
+    if (db_place_obstacle(j->dir, j->name) == NULL) {
+        db_path(path, j->dir, j->name, "");
+        replica_make_file(path);
+    }
 }
 
 static void file_done(uv_work_t *work, int status)
@@ -246,8 +281,8 @@ static void make_file(struct session *s)
         op_end(s, FLO_NOTFOUND, 0, "the cluster does not know this database");
         return;
     }
-    *j = (struct file_job){.work.data = j, .s = s};
-    snprintf(j->path, sizeof j->path, "%s/%s.db", n->settings.dir, s->op_db);
+    *j = (struct file_job){.work.data = j, .s = s, .dir = n->settings.dir};
+    memcpy(j->name, s->op_db, sizeof j->name);
     s->job_running = uv_queue_work(n->loop, &j->work, file_run, file_done) == 0;
 }
 

@@ -1,11 +1,13 @@
 /* Rows for the extension's virtual tables, and the admin verbs. The columns are
  * those of ext/vtab.c, in the same order. */
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
 #include "daemon/base/status.h"
+#include "daemon/clients/db_status.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/drop.h"
@@ -87,15 +89,26 @@ static void fill_table(struct wire_msg *m, uint8_t table,
                 table_node(&st->members[i], b);
             }
             break;
-        case TABLE_DATABASES:
-            m->rows.n_rows = st->n_databases;
-            m->rows.n_columns = 8;
-            for (unsigned i = 0; i < st->n_databases; i++) {
-                table_database(&st->databases[i], b);
-            }
-            break;
         default:
             break;
+    }
+}
+
+static void fill_databases(struct session *s, struct wire_msg *m, bool from_start, struct buf *b)
+{
+    struct node *n = s->owner->node;
+    const struct db_row *row;
+    struct db_status d;
+
+    if (from_start) {
+        s->listed = (struct catalog_walk){0};
+    }
+    s->listed.looks = UINT_MAX;
+    m->rows.n_columns = 8;
+    while (b->len < WIRE_ROWS_FULL && (row = catalog_next(n->catalog, &s->listed)) != NULL) {
+        db_status_of(n, row, &d);
+        table_database(&d, b);
+        m->rows.n_rows++;
     }
 }
 
@@ -109,8 +122,12 @@ void session_table(struct session *s, const struct wire_msg *q)
         session_result(s, q->request, FLO_NOMEM, 0, "");
         return;
     }
-    buf_init(&b, WIRE_BODY_MAX / 2);
-    fill_table(&m, q->table.table, &st, &b);
+    buf_init(&b, WIRE_BODY_MAX);
+    if (q->table.table == TABLE_DATABASES || q->table.table == TABLE_MORE_DATABASES) {
+        fill_databases(s, &m, q->table.table == TABLE_DATABASES, &b);
+    } else {
+        fill_table(&m, q->table.table, &st, &b);
+    }
     m.rows.cells = (struct wire_blob){.data = b.data, .len = (uint32_t)b.len};
     link_send(&s->link, &m);
     buf_close(&b);
@@ -127,12 +144,14 @@ static void dropped(void *data, int rc, const char *text)
 
 static void admin_drop(struct session *s, const struct wire_msg *m)
 {
+    const struct db_row *row = catalog_resolve(s->owner->node->catalog, m->admin.arg);
+
     if (s->drop != NULL) {
         session_result(s, m->request, FLO_BUSY, 0, "one request at a time");
         return;
     }
     s->drop_request = m->request;
-    s->drop = drop_begin(s->owner->node, m->admin.arg, s, dropped);
+    s->drop = drop_begin(s->owner->node, row != NULL ? row->name : m->admin.arg, s, dropped);
     if (s->drop == NULL) {
         session_result(s, m->request, FLO_NOMEM, 0, "");
     }

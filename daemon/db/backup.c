@@ -33,6 +33,8 @@
 #include "daemon/db/held_view.h"
 #include "daemon/db/upkeep.h"
 
+#define HURRY_MS 20
+
 #define PAGE_MAX 65536 /* SQLite's largest */
 
 struct backup
@@ -82,18 +84,18 @@ static uint64_t total(const struct backup *b)
 static void log_end(const struct backup *b)
 {
     if (b->want.hashes) {
-        log_debug("hashes_ended", "db=%s txid=%llu bytes=%llu of=%llu", b->name,
+        log_debug("hashes_ended", "db=%s txid=%llu bytes=%llu of=%llu", log_db(b->name),
                   (unsigned long long)b->info.position.txid,
                   (unsigned long long)b->handed_out,
                   (unsigned long long)total(b));
     } else if (b->viewed && b->handed_out == total(b)) {
         log_info("backup_served", "db=%s txid=%llu pages=%u bytes=%llu ms=%llu",
-                 b->name, (unsigned long long)b->info.position.txid,
+                 log_db(b->name), (unsigned long long)b->info.position.txid,
                  b->info.n_pages, (unsigned long long)b->handed_out,
                  (unsigned long long)(now(b) - b->began_at));
     } else {
         log_info("backup_ended_early", "db=%s bytes=%llu of=%llu reason=%s",
-                 b->name, (unsigned long long)b->handed_out,
+                 log_db(b->name), (unsigned long long)b->handed_out,
                  (unsigned long long)total(b),
                  log_quote(b->rc != FLO_OK ? flo_strerror(b->rc)
                                            : "not read to its end"));
@@ -179,6 +181,14 @@ static void opened(struct held_view *h)
     }
     b->db = NULL;
     fail(b, h->rc);
+}
+
+/* What it waits for mostly takes a millisecond, and the next of many small backups waits for it. */
+static void hurry(const struct backup *b)
+{
+    if (!b->viewed && !b->held.busy && now(b) - b->catch_up.since < HURRY_MS) {
+        node_tick_soon(b->node);
+    }
 }
 
 static void open_view(struct backup *b)
@@ -379,7 +389,7 @@ static int check_begin(const struct node *n, const struct db *db,
     if (db == NULL) {
         return FLO_NOTFOUND;
     }
-    if (db->state != DB_IS_GOOD) {
+    if (db->state != DB_IS_GOOD && !db_is_waking(db)) {
         return FLO_DESYNCED;
     }
     if (want.exact && db->applied.txid > want.txid) {
@@ -420,7 +430,7 @@ static bool is_there(const struct backup *b)
  * of its answer, and may ask for the next at once. That one waits if there are many. */
 static bool may_open(const struct backup *b)
 {
-    return is_there(b) &&
+    return is_there(b) && !db_is_waking(b->db) &&
            count(b->node, b->want, true) < BACKUPS_CLOSING_MAX;
 }
 
@@ -451,6 +461,7 @@ int backup_begin(struct node *n, const char *name, struct backup_want want,
     if (!b->catching_up && may_open(b)) {
         open_view(b);
     }
+    hurry(b);
     *out = b;
     return FLO_OK;
 }
@@ -532,12 +543,14 @@ void backup_tick(struct node *n)
         if (b->db == NULL || b->rc != FLO_OK || b->released) {
             continue; /* its end is under way */
         }
-        if (b->db->state != DB_IS_GOOD) {
+        db_touch(b->db);
+        if (b->db->state != DB_IS_GOOD && !db_is_waking(b->db)) {
             fail(b, FLO_DESYNCED);
         } else if (must_yield(b->db, b->want)) {
             fail(b, FLO_FULL);
         } else if (is_opening(b)) {
             look(b);
+            hurry(b);
         } else if (too_slow(b)) {
             fail(b, FLO_TIMEOUT);
         } else if (b->want.hashes && b->viewed) {

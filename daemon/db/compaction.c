@@ -28,6 +28,8 @@
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
 
+#define MANIFEST_ROW_BYTES 128 /* about */
+
 /* ---- Log compaction ---------------------------------------------------------- */
 
 /* After so many bytes of entries. */
@@ -67,7 +69,8 @@ static uint64_t full_bytes(const struct upkeep *u)
 {
     const struct settings *s = &u->node->settings;
 
-    return LOG_FULL_SNAPSHOTS * s->snapshot_bytes + settings_logged_max(s);
+    return LOG_FULL_SNAPSHOTS * s->snapshot_bytes + settings_logged_max(s) +
+           u->node->catalog->rows.n / CATALOG_LISTED * CATALOG_LISTED * MANIFEST_ROW_BYTES;
 }
 
 bool upkeep_log_is_over(const struct upkeep *u)
@@ -105,8 +108,11 @@ static void judge_log(struct upkeep *u)
 void upkeep_log_tick(struct upkeep *u)
 {
     struct node *n = u->node;
-    bool due = u->bytes_since_snapshot >= snapshot_bytes(u) ||
-               u->entries_since_snapshot >= ENTRY_SIZES;
+    size_t n_dbs = n->catalog->rows.n > CATALOG_LISTED ? n->catalog->rows.n : 0;
+
+    /* A manifest names every database. So with more of them it is written less often. */
+    bool due = u->bytes_since_snapshot >= snapshot_bytes(u) + n_dbs * MANIFEST_ROW_BYTES ||
+               u->entries_since_snapshot >= ENTRY_SIZES + n_dbs;
 
     /* raft reads the trailing count when a snapshot begins and once more when
      * it is written: it must not change in between. */
@@ -169,7 +175,7 @@ static void sync_run(struct job *job)
 static void sync_failed(struct upkeep_sync *s)
 {
     if (!s->failed) {
-        log_error("replica_sync_failed", "db=%s reason=%s hint=%s", s->name,
+        log_error("replica_sync_failed", "db=%s reason=%s hint=%s", log_db(s->name),
                   log_quote(flo_strerror(s->rc)),
                   log_quote("raft's log grows until it works: check the disk"));
     }
@@ -193,21 +199,25 @@ static void sync_done(struct job *job)
     upkeep_sync_step(u);
 }
 
-/* Was it dropped since the manifest was made (and made anew, maybe)? */
+/* Was it dropped since the manifest was made (and made anew, maybe), or synced
+ * when it went to sleep? */
 static bool gone(const struct upkeep_sync *s, const struct db *db)
 {
-    return db == NULL || db->state == DB_IS_DROPPED || db->fsm.txid < s->txid;
+    return db == NULL || db->state == DB_IS_DROPPED || db->fsm.txid < s->txid ||
+           (db_needs_no_log(db) && !db->unsynced);
 }
 
 static void sync_look(struct upkeep_sync *s)
 {
     struct node *n = s->node;
+    const struct db_row *row;
     struct db *db;
 
     if (s->state != SYNC_WAITING) {
         return;
     }
-    db = db_find(n, s->name);
+    row = catalog_find(n->catalog, s->name);
+    db = row != NULL ? row->db : NULL;
     if (gone(s, db) || s->txid == 0 || db_is_durable_part(db)) {
         s->state = SYNC_DONE;
         return;
@@ -256,7 +266,7 @@ static struct upkeep_sync *sync_new(const struct db *db)
     struct upkeep_sync *s = calloc(1, sizeof *s);
 
     if (s == NULL) {
-        log_error("out_of_memory", "db=%s hint=%s", db->name,
+        log_error("out_of_memory", "db=%s hint=%s", log_db(db->name),
                   log_quote("the node stops; give it more memory"));
         abort();
     }
@@ -271,7 +281,7 @@ void upkeep_before_snapshot(struct upkeep *u)
     assert(!u->snapshot_waiting); /* raft takes one at a time */
     u->snapshot_waiting = true;
     for (struct db *db = u->node->dbs; db != NULL; db = db->next) {
-        if (db->state != DB_IS_DROPPED) {
+        if (db->state != DB_IS_DROPPED && !db_needs_no_log(db)) {
             struct upkeep_sync *s = sync_new(db);
             s->next = u->syncs;
             u->syncs = s;

@@ -9,8 +9,10 @@
 
 #include "core/error.h"
 #include "core/newfile.h"
+#include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/db/db_sleep.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/db_copies.h"
@@ -22,6 +24,7 @@
 #include "daemon/members/peers.h"
 
 #define RETRY_MS 1000
+#define OPENS_PER_TICK 32 /* for the log and the sweep */
 #define REST_OPEN_MS 3000 /* for the rest of a transaction to come */
 
 static uint64_t now(const struct db *db)
@@ -78,17 +81,25 @@ void db_tell(struct db *db)
 
 /* ---- State ---------------------------------------------------------------------- */
 
+/* Waking up is no news to anybody. */
 void db_set_state(struct db *db, enum db_state state)
 {
+    bool is_news = !db->is_routine || state != DB_IS_GOOD;
+
     if (db->state == state || db->state == DB_IS_DROPPED) {
         return;
     }
     db->state = state;
+    db->is_routine = false;
+    catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */
     db_seed_end(db);
-    log_info("replica_state", "db=%s state=%s txid=%llu why=%s", db->name,
-             db_state_name(db), (unsigned long long)db->applied.txid,
-             log_quote(state == DB_IS_DESYNCED ? db->why : ""));
-    peers_announce(db->node->peers);
+    log_event(is_news || !db->has_slept ? LOG_INFO : LOG_DEBUG, "replica_state",
+              "db=%s state=%s txid=%llu why=%s", log_db(db->name), db_state_name(db),
+              (unsigned long long)db->applied.txid,
+              log_quote(state == DB_IS_DESYNCED ? db->why : ""));
+    if (is_news && db->node->catalog->rows.n <= CATALOG_LISTED) {
+        peers_announce(db->node->peers);
+    }
     node_changed(db->node);
 }
 
@@ -103,7 +114,7 @@ void db_desync(struct db *db, const char *why)
     db->applied_open = false;
     db_set_state(db, DB_IS_DESYNCED);
     if (db_is_only_copy(db)) {
-        log_error("replica_not_repaired", "db=%s hint=%s", db->name,
+        log_error("replica_not_repaired", "db=%s hint=%s", log_db(db->name),
                   log_quote("there is no other node to repair it from: restart "
                             "this one; if that does not help, stop it, put a "
                             "backup in the place of the file, and start it"));
@@ -117,6 +128,8 @@ const char *db_state_name(const struct db *db)
         case DB_IS_OPENING:
             return db->unfinished != NULL ? db->unfinished
                    : db->overwritten      ? "overwritten"
+                   : db_is_unchecked(db)  ? "unchecked"
+                   : db_is_waking(db)     ? "good"
                                           : "opening";
         case DB_IS_SUSPECT:
             return db->seed != NULL        ? "adopting"
@@ -157,6 +170,10 @@ enum db_health db_health(const struct db *db)
                        ? DB_DESYNCED
                        : DB_UNKNOWN;
         case DB_IS_OPENING:
+            if (db_is_waking(db) && !db_is_unchecked(db)) {
+                return db->applied.txid >= db->fsm.txid ? DB_HEALTHY : DB_LAGGING;
+            }
+            break;
         case DB_IS_CLOSED:
         case DB_IS_DROPPED:
             break;
@@ -185,6 +202,9 @@ const char *db_why_busy(const struct db *db, wire_str text)
     if (db->seed != NULL || db_is_coming(db)) {
         return "the database is being adopted: its pages are on their way to all nodes";
     }
+    if (db_is_waking(db)) {
+        return "this node has not opened the database yet";
+    }
     if (db->state == DB_IS_GOOD) {
         return db_why_locked(db, text);
     }
@@ -197,6 +217,15 @@ const char *db_why_busy(const struct db *db, wire_str text)
 /* ---- Opening ---------------------------------------------------------------------- */
 
 
+/* Is somebody writing over the files of one that was asleep? */
+static bool is_being_overwritten(const struct db *db)
+{
+    int64_t ago_ms = node_wall_ms() - db->modified_ms;
+
+    return db->guard.stamp != 0 && ago_ms >= 0 && ago_ms < NEWFILE_QUIET_MS &&
+           db->guard.stamp != replica_files_stamp(db->node->settings.dir, db->name);
+}
+
 /* While somebody copies a file of that name here, it is not opened. */
 static void open_run(struct job *job)
 {
@@ -205,6 +234,10 @@ static void open_run(struct job *job)
 
     j->db->modified_ms = db_files_modified_ms(j->db);
     j->rc = newfile_look(dir, j->db->name, &j->unfinished);
+    if (is_being_overwritten(j->db)) {
+        j->unfinished = "being written";
+        j->rc = FLO_BUSY;
+    }
     if (j->rc != FLO_BUSY) {
         j->unfinished = NULL;
         j->rc = db_open_files(j->db, j);
@@ -230,7 +263,7 @@ static void opened(struct db *db)
     db_refresh(db);
     db->pending_txid = db->applied.txid;
     if (db->replica.errmsg[0] != '\0') {
-        log_warn("replica_opened", "db=%s text=%s hint=%s", db->name,
+        log_warn("replica_opened", "db=%s text=%s hint=%s", log_db(db->name),
                  log_quote(db->replica.errmsg),
                  log_quote("it is checked against the log and repaired by "
                            "resync if need be"));
@@ -252,6 +285,10 @@ static void opened(struct db *db)
         db->applied.checksum == db->fsm.checksum) {
         db_identify(db, db->fsm.txid);
     }
+    if (db->row->resync_ordered && resync_has_source(db)) {
+        db_desync(db, "forced");
+    }
+    db->row->resync_ordered = false;
     db_check_gap(db);
     db_pump(db);
     if (db->node->replayed) {
@@ -282,7 +319,7 @@ static void open_done(struct job *job)
     }
     if (db->why[0] == '\0') {
         log_warn("replica_open_failed", "db=%s reason=%s text=%s hint=%s",
-                 db->name, log_quote(flo_strerror(rc)),
+                 log_db(db->name), log_quote(flo_strerror(rc)),
                  log_quote(db->unfinished != NULL ? db->unfinished
                                                   : db->replica.errmsg),
                  log_quote("trying again; a program may hold a lock on it"));
@@ -299,7 +336,7 @@ struct db_job *db_job_new(struct db *db, void (*run)(struct job *),
     struct db_job *j = calloc(1, sizeof *j);
 
     if (j == NULL) {
-        log_error("out_of_memory", "db=%s hint=%s", db->name,
+        log_error("out_of_memory", "db=%s hint=%s", log_db(db->name),
                   log_quote("the node stops; give it more memory"));
         abort();
     }
@@ -318,9 +355,34 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
     return j;
 }
 
+/* A client does not wait for room, unless descriptors are short and some are about to be free. */
+static bool take_room(struct db *db)
+{
+    struct catalog *c = db->node->catalog;
+    bool fits = c->room == 0 || c->n_open < c->room;
+
+    if (db->has_room) {
+        return true;
+    }
+    if (db->is_awaited || !db->is_routine) {
+        fits = fits || !descriptors_are_short() || !dbs_can_make_room(db->node);
+    } else {
+        fits = fits && (c->room == 0 || c->n_begun++ < OPENS_PER_TICK);
+    }
+    db->has_room = fits;
+    c->n_open += fits;
+    return fits;
+}
+
+static void leave_room(struct db *db)
+{
+    db->node->catalog->n_open -= db->has_room;
+    db->has_room = false;
+}
+
 void db_open(struct db *db)
 {
-    if (db_must_wait(db) || new_files_has_open(db->node->new_files, db->name) ||
+    if (!take_room(db) || db_must_wait(db) || new_files_has_open(db->node->new_files, db->name) ||
         !db_claim(db, DB_FOR_OPEN)) {
         db->retry_at = now(db);
         return;
@@ -342,71 +404,26 @@ void db_reopen(struct db *db)
     }
 }
 
-struct db *db_find(struct node *n, const char *name)
-{
-    struct db *db = n->dbs;
-
-    while (db != NULL && (db->dropped || strcmp(db->name, name) != 0)) {
-        db = db->next;
-    }
-    return db;
-}
-
 int db_new(struct node *n, const char *name, struct db **out)
 {
-    struct db *db;
-    int rc;
+    struct db *db = calloc(1, sizeof *db);
 
-    if (db_find(n, name) != NULL) {
-        return FLO_EXISTS;
-    }
-    if (n->n_dbs >= STATUS_DATABASES_MAX) {
-        return FLO_TOOBIG;
-    }
-    db = calloc(1, sizeof *db);
-    if (db != NULL) {
-        db->outcomes = calloc(DB_OUTCOMES, sizeof *db->outcomes);
-    }
-    if (db == NULL || db->outcomes == NULL) {
+    if (db == NULL ||
+        worker_start_pooled(&db->worker, n->loop, "replica", &n->catalog->pool) != FLO_OK) {
         free(db);
         return FLO_NOMEM;
     }
     db->node = n;
     snprintf(db->name, sizeof db->name, "%s", name);
     db->state = DB_IS_OPENING;
-    rc = worker_start(&db->worker, n->loop, "replica");
-    if (rc != FLO_OK) {
-        free(db->outcomes);
-        free(db);
-        return rc;
-    }
+    db->used_at = now(db);
     db->worker.data = db;
     n->hooks->db_opened(db);
-    scrub_db_init(db);
     db->next = n->dbs;
     n->dbs = db;
-    n->n_dbs++;
     n->n_workers++;
     *out = db;
     return FLO_OK;
-}
-
-int db_create_at(struct node *n, const char *name, uint64_t created, bool exact,
-                 struct db **out)
-{
-    int rc = db_new(n, name, out);
-
-    if (rc == FLO_OK) {
-        (*out)->created = created;
-        (*out)->created_exact = exact;
-        db_open(*out);
-    }
-    return rc;
-}
-
-int db_create(struct node *n, const char *name, struct db **out)
-{
-    return db_create_at(n, name, 0, false, out);
 }
 
 /* ---- Resting ----------------------------------------------------------- */
@@ -428,6 +445,7 @@ static void rest_done(struct job *job)
 
     free(j);
     db_done(db, DB_FOR_REST);
+    leave_room(db);
     db_tell(db);
 }
 
@@ -470,6 +488,15 @@ static void close_run(struct job *job)
     struct db_job *j = (struct db_job *)job;
 
     replica_close(&j->db->replica);
+    replica_guard_release(&j->db->guard);
+}
+
+static void leave_catalog(struct db *db)
+{
+    if (db->row != NULL) {
+        catalog_remove(db->node->catalog, db->row);
+        db->row = NULL;
+    }
 }
 
 static void forget(struct db *db)
@@ -481,8 +508,9 @@ static void forget(struct db *db)
         link = &(*link)->next;
     }
     *link = db->next;
-    n->n_dbs -= db->dropped ? 0 : 1;
-    free(db->outcomes);
+    leave_room(db);
+    leave_catalog(db);
+    outcomes_close(&db->outcomes);
     free(db);
 }
 
@@ -527,7 +555,7 @@ void db_drop(struct db *db)
     bool open = db->state == DB_IS_GOOD;
 
     db->dropped = true;
-    db->node->n_dbs--;
+    leave_catalog(db);
     if (db->state != DB_IS_DROPPED) {
         shut(db);
         db->retry_at = 0;
@@ -577,6 +605,7 @@ void db_restored(struct db *db, struct position p, uint32_t n_pages,
     db->fsm = p;
     db->fsm_index = 0;
     db->reached = (struct db_reached){0};
+    db->unsynced = true;
     db->fsm_open = false;
     db->fsm_pages = n_pages;
     if (page_size != 0) {
@@ -623,6 +652,7 @@ static void count_pending(struct db *db)
 void db_moved(struct db *db)
 {
     db->strayed = false;
+    db->unsynced = true;
     db_refresh(db);
     if (db->state == DB_IS_DROPPED) {
         return;
@@ -646,18 +676,14 @@ void db_moved(struct db *db)
 
 void db_note_outcome(struct db *db, uint64_t txid, uint64_t commit_id)
 {
-    struct db_outcome *o = &db->outcomes[txid % DB_OUTCOMES];
-
-    if (txid > o->txid) {
-        *o = (struct db_outcome){txid, commit_id};
-    }
+    outcomes_note(&db->outcomes, txid, commit_id);
 }
 
 int db_outcome(const struct db *db, uint64_t txid, uint64_t commit_id)
 {
-    const struct db_outcome *o = &db->outcomes[txid % DB_OUTCOMES];
+    const struct outcome *o = outcomes_find(&db->outcomes, txid);
 
-    if (o->txid != txid || txid == 0 || o->commit_id == 0) {
+    if (o == NULL || o->commit_id == 0) {
         return FLO_UNKNOWN;
     }
     return o->commit_id == commit_id ? FLO_OK : FLO_NOTFOUND;

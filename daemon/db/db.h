@@ -16,6 +16,8 @@
  *
  *   GOOD --db_rest, nothing uses it--> CLOSED --db_wake--> OPENING
  *
+ * One that nobody uses has no struct db at all: see db_sleep.h.
+ *
  * CLOSED: this node is a lame duck (drain.h). The files are let go, the fence
  * and the WAL's write lock with them, so that clients may stand in for the
  * daemon and bring the replica forward themselves. What raft commits meanwhile
@@ -35,15 +37,14 @@
 
 #include "core/entry.h"
 #include "core/replica.h"
+#include "daemon/base/node.h"
 #include "daemon/base/worker.h"
+#include "daemon/db/catalog.h"
 #include "daemon/db/db_owner.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/scrub.h"
 #include "daemon/members/peers.h"
 
-/* Remembered, so that an unknown outcome can be told: a minute's worth of busy
- * writers. 1 MiB, of which the system gives what was written. */
-#define DB_OUTCOMES 65536
 /* Recent records that are kept for whoever asks for the lock: of one database,
  * and of all of a node together. */
 #define DB_RING_MAX 4096
@@ -94,11 +95,6 @@ struct db_waiter
     void (*cb)(struct db_waiter *w);
 };
 
-struct db_outcome
-{
-    uint64_t txid, commit_id;
-};
-
 /* A transaction that raft's log has, to be noted once the replica has it. */
 struct db_reached
 {
@@ -111,16 +107,18 @@ struct db
     struct node *node;
     char name[DB_NAME_MAX + 1];
     struct db *next; /* node's list */
+    struct db_row *row; /* NULL: it was dropped, or has gone to sleep */
     uint64_t created; /* raft's index of its CREATE, or of a manifest that did not say */
     bool created_exact;
 
     /* raft's view: the chain up to last_applied */
     struct position fsm;
     uint64_t fsm_index; /* raft's, of that transaction; 0: it was in a snapshot */
+    uint64_t fsm_since; /* the same, or that of the snapshot */
     uint32_t fsm_pages, page_size;
     bool fsm_open; /* the last record was not its transaction's last */
     uint64_t fsm_open_term; /* raft's term when it was applied */
-    struct db_outcome *outcomes; /* owned; DB_OUTCOMES, by txid % DB_OUTCOMES */
+    struct outcomes outcomes;
 
     /* the replica */
     enum db_state state;
@@ -173,6 +171,18 @@ struct db
     uint64_t writing, written_at; /* the same: replica_writing(), and uv_now() since when */
     bool copied; /* the same: what is in the files now is to be set aside */
 
+    /* db_sleep.c */
+    struct replica_guard guard; /* until the replica is open; the worker's while a job runs */
+    uint64_t used_at; /* uv_now() */
+    uint32_t heat;    /* its transactions, the older ones counting less */
+    bool is_used;     /* by more than the sweep */
+    bool is_awaited;  /* a client has asked for it */
+    bool is_routine;  /* OPENING only because it was asleep, or is new */
+    bool has_slept;
+    bool was_in_use;  /* when the node last ended: the log has woken it at the start */
+    bool has_room;    /* it counts among the catalog's n_open */
+    bool unsynced;    /* the replica has changed since it woke */
+
     /* the leader's part */
     struct lockq lockq;
     struct peer_request probe; /* is the lock's holder writing? */
@@ -188,11 +198,70 @@ struct db
     bool unknown;    /* to the cluster: there are only its files */
 };
 
-/* Find, or NULL. */
+/* Find it for somebody who is about to use it, or NULL. One that is asleep is woken: it is OPENING
+ * then. catalog_find wakes none. */
 struct db *db_find(struct node *n, const char *name);
 
-/* Make it known and open its files. FLO_TOOBIG over STATUS_DATABASES_MAX,
- * FLO_EXISTS, FLO_NOMEM. */
+/* Wake it for the log or the sweep: its files are opened when there is room. */
+struct db *db_wake_row(struct node *n, struct db_row *row);
+
+/* It is in use. */
+static inline void db_touch(struct db *db)
+{
+    db->used_at = uv_now(db->node->loop);
+    db->is_used = true;
+}
+
+/* Its files are about to be opened, and nothing is known to be wrong with them. */
+static inline bool db_is_waking(const struct db *db)
+{
+    return db->state == DB_IS_OPENING && db->is_routine && db->why[0] == '\0' &&
+           db->unfinished == NULL;
+}
+
+/* The same, and nothing is known to be right, either. */
+static inline bool db_is_unchecked(const struct db *db)
+{
+    return db_is_waking(db) && db->row->files != ROW_GOOD;
+}
+
+/* Has the log since it woke nothing for it? Then a snapshot takes nothing from it. */
+static inline bool db_needs_no_log(const struct db *db)
+{
+    return db->fsm_index == 0 && (db->has_slept || db->is_routine);
+}
+
+/* What a member has of the database. One that has many leaves the closed ones out of its reports:
+ * they are where the log is. If it is not sure of all of these, that counts only for the hopeful.
+ * False: not known. */
+static inline bool db_on_peer(const struct peer *p, const char *name, struct position fsm,
+                              uint64_t fsm_since, bool is_hopeful, struct peer_db *out)
+{
+    const struct peer_db *listed = peer_report(p, name);
+
+    *out = listed != NULL ? *listed : (struct peer_db){.position = fsm, .health = DB_HEALTHY};
+    return listed != NULL ||
+           (p->leaves_out && p->index >= fsm_since && (is_hopeful || p->n_unsure == 0));
+}
+
+/* Copy what the row says from its database, if that is awake. */
+void db_update_row(struct db_row *row);
+
+/* Can the cluster take one more of this name, beside `more` that are on their way? FLO_VERSION,
+ * FLO_TOOBIG, FLO_INVALID: *why says why not. */
+int db_cluster_takes(const struct node *n, const char *name, unsigned more, const char **why);
+
+/* Before a CREATE is proposed: does this node know of a reason against it? FLO_NOLEADER: it cannot
+ * tell yet. */
+int db_may_create(const struct node *n, const char *name, const char **why);
+
+/* What the leader means by refusing a CREATE with this; or "". */
+const char *db_why_not_created(int rc);
+
+/* Make it known, and leave it asleep. created: see db_create_at. NULL: out of memory. */
+struct db_row *db_add_row(struct node *n, const char *name, uint64_t created, bool exact);
+
+/* Make it known and open its files. FLO_EXISTS, FLO_NOMEM. */
 int db_create(struct node *n, const char *name, struct db **out);
 
 /* The same, when it is known since when there is this database: raft's index of its
@@ -203,10 +272,11 @@ int db_create_at(struct node *n, const char *name, uint64_t created, bool exact,
 /* End it, deleting its files. Asynchronous; the object goes away by itself. Another
  * database may have its name at once, and is opened when these files are gone. */
 void db_drop(struct db *db);
+void db_drop_row(struct node *n, struct db_row *row);
 
-/* Remove what was left of databases that the cluster does not know. For a node that
- * has replayed its log; at a tick. */
-void db_remove_unknown(struct node *n);
+/* Remove what is left of a database that the cluster does not know. For a node that has replayed
+ * its log. */
+void db_remove_left(struct node *n, const char *name);
 
 /* Close everything without deleting. To be called again while the replica has an owner or
  * readers; node_stop waits for n->n_workers == 0. */
@@ -297,6 +367,15 @@ const char *db_state_name(const struct db *db);
 /* This transaction is committed: by raft's log here, or by what the leader said,
  * which may be before it comes in the log. */
 void db_note_outcome(struct db *db, uint64_t txid, uint64_t commit_id);
+
+/* The commit id of the newest transaction. False: there is none, or it is not known. */
+static inline bool db_newest_commit(const struct db *db, uint64_t *commit_id)
+{
+    const struct outcome *o = outcomes_find(&db->outcomes, db->fsm.txid);
+
+    *commit_id = o != NULL ? o->commit_id : 0;
+    return o != NULL;
+}
 
 /* Outcome of a commit: FLO_OK, FLO_NOTFOUND (certainly not), FLO_UNKNOWN: not yet,
  * too long ago, or adopted, and so anybody's. */

@@ -258,7 +258,7 @@ static void apply_failed(struct db *db, struct db_job *j)
     switch (j->rc) {
         case FLO_FULL:
             if (!db->disk_full) {
-                log_error("replica_disk_full", "db=%s hint=%s", db->name,
+                log_error("replica_disk_full", "db=%s hint=%s", log_db(db->name),
                           log_quote("free some space; it goes on by itself"));
             }
             db->disk_full = true;
@@ -270,13 +270,13 @@ static void apply_failed(struct db *db, struct db_job *j)
             give_back(db, j);
             break;
         case FLO_VERSION:
-            log_error("record_unreadable", "db=%s reason=%s hint=%s", db->name,
+            log_error("record_unreadable", "db=%s reason=%s hint=%s", log_db(db->name),
                       log_quote(flo_strerror(j->rc)),
                       log_quote("a newer version wrote it: install that one"));
             abort();
         default:
             log_warn("replica_diverged", "db=%s txid=%llu reason=%s text=%s",
-                     db->name, (unsigned long long)j->stopped_at->txid,
+                     log_db(db->name), (unsigned long long)j->stopped_at->txid,
                      log_quote(flo_strerror(j->rc)),
                      log_quote(db->replica.errmsg));
             db_desync(db, j->rc == FLO_MISMATCH || j->rc == FLO_CORRUPT ? "diverged"
@@ -517,6 +517,9 @@ static void advance(struct db *db, const struct record *rec)
 {
     db->fsm = (struct position){rec->txid, rec->after};
     db->fsm_index = raft_last_applied(&db->node->raft) + 1; /* raft counts it later */
+    db->fsm_since = db->fsm_index;
+    db->unsynced = true;
+    db->heat++;
     db->fsm_pages = rec->n_pages;
     db->part_at = commit_id_is_part(rec->commit_id) &&
                           rec->origin != db->node->settings.id
@@ -533,7 +536,7 @@ static bool extends_chain(struct db *db, const struct record *rec)
     if (rec->txid == db->fsm.txid + 1 && rec->before == db->fsm.checksum) {
         return true;
     }
-    log_error("chain_broken", "db=%s txid=%llu expected=%llu hint=%s", db->name,
+    log_error("chain_broken", "db=%s txid=%llu expected=%llu hint=%s", log_db(db->name),
               (unsigned long long)rec->txid,
               (unsigned long long)db->fsm.txid + 1,
               log_quote("an entry does not follow the one before; report this"));

@@ -35,7 +35,7 @@ static struct db_copy look_at(const struct db *db, uint32_t id)
 {
     struct node *n = db->node;
     const struct peer *peer = peers_find(n->peers, id);
-    const struct peer_db *d = NULL;
+    struct peer_db d;
     struct db_copy c = {.node = id};
 
     if (id == n->settings.id) {
@@ -45,13 +45,11 @@ static struct db_copy look_at(const struct db *db, uint32_t id)
         return c;
     }
     if (peer != NULL && peer->link != NULL && n->view.ready &&
-        peer->leader_term == n->view.term) {
-        d = peer_report(peer, db->name);
-    }
-    if (d != NULL) {
-        c.kind = kind_of(db, d->health, d->position);
-        c.txid = d->position.txid;
-        c.checksum = d->position.checksum;
+        peer->leader_term == n->view.term &&
+        db_on_peer(peer, db->name, db->fsm, db->fsm_since, false, &d)) {
+        c.kind = kind_of(db, d.health, d.position);
+        c.txid = d.position.txid;
+        c.checksum = d.position.checksum;
     }
     return c;
 }
@@ -146,13 +144,12 @@ void db_copies_text(const struct db_copies *c, char *text, size_t n)
 /* What is in the WAL came later; an empty one says when a program opened the files. */
 int64_t db_files_modified_ms(const struct db *db)
 {
-    static const char *const ends[] = {".db-wal", ".db"};
-    char path[sizeof db->node->settings.dir + DB_NAME_MAX + 16];
+    static const char *const ends[] = {"-wal", ""};
+    char path[DB_PATH_BYTES];
 
     for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++) {
         struct stat st;
-        snprintf(path, sizeof path, "%s/%s%s", db->node->settings.dir, db->name,
-                 ends[i]);
+        db_path(path, db->node->settings.dir, db->name, ends[i]);
         if (stat(path, &st) == 0 && st.st_size > 0) {
             return (int64_t)st.st_mtim.tv_sec * 1000 +
                    st.st_mtim.tv_nsec / 1000000;
@@ -166,9 +163,9 @@ int64_t db_files_modified_ms(const struct db *db)
 /* Is the newest transaction the one by which the log followed a file? */
 static bool was_adopted(const struct db *db)
 {
-    const struct db_outcome *o = &db->outcomes[db->fsm.txid % DB_OUTCOMES];
+    uint64_t id;
 
-    return db->fsm.txid != 0 && o->txid == db->fsm.txid && o->commit_id == 0;
+    return db_newest_commit(db, &id) && id == 0;
 }
 
 bool db_is_spread(const struct db *db)

@@ -1,6 +1,8 @@
 /* What the parts of the database module share:
  *
  *   db.c              its life, its state, who waits for it
+ *   db_row.c          it is made, woken, and put back into the catalog
+ *   db_sleep.c        when that happens
  *   db_owner.c        who may use the replica, and when
  *   db_apply.c        what raft committed, on its way to the replica
  *   db_ahead.c        a replica that has more than the log
@@ -28,7 +30,7 @@ struct db_job
     bool replayed; /* open: raft's log was, before */
     bool begins_wal; /* apply: upkeep_begins_wal */
     bool strayed;  /* open, remove: db_has_strayed */
-    char kept[128]; /* remove: the name of what was set aside */
+    char kept[DB_NAME_MAX + 32]; /* remove: the name of what was set aside */
     uint64_t writing; /* overwritten: replica_writing() */
     bool copied;      /* the same: replica_let_go() */
     int rc;
@@ -74,7 +76,10 @@ bool db_seed(struct db *db);
 /* It is not SUSPECT any more, or goes away. */
 void db_seed_end(struct db *db);
 
-/* A database without files, which opens none. */
+/* Its replica is closed, at the log's position: the row takes over, and db goes away. */
+void db_become_row(struct db *db);
+
+/* A database without a row and without files, which opens none. */
 int db_new(struct node *n, const char *name, struct db **out);
 
 /* OPENING, with the files closed: open them, now or at a later tick. */

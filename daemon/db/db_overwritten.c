@@ -67,7 +67,7 @@ void db_check_touched(struct db *db)
 
 void db_overwritten(struct db *db)
 {
-    log_warn("files_overwritten", "db=%s hint=%s", db->name,
+    log_warn("files_overwritten", "db=%s hint=%s", log_db(db->name),
              log_quote(db_is_only_copy(db)
                            ? "another program writes to this database's files: cp, rsync? "
                              "Readers wait. There is no other node that has the content: unless "

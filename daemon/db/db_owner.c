@@ -47,6 +47,7 @@ static const struct rule owners[DB_OWNERS] = {
     [DB_FOR_RESTORE]       = {GOOD,           NO_READERS},
     [DB_FOR_LET_GO]        = {OPENING,        NO_READERS},
     [DB_FOR_REST]          = {GOOD,           NO_READERS | IN_PLACE},
+    [DB_FOR_SLEEP]         = {GOOD,           NO_READERS | NOTHING_PENDING | IN_PLACE | NOT_RESTING},
     [DB_FOR_END]           = {DROPPED,        NO_READERS},
 }, readers[DB_READERS] = {
     [DB_READER_VIEW]       = {ANY_STATE,      0},

@@ -31,6 +31,7 @@ enum db_owner {
     DB_FOR_RESTORE, /* somebody removed the files */
     DB_FOR_LET_GO,  /* somebody overwrote them */
     DB_FOR_REST,    /* they are closed while the node drains */
+    DB_FOR_SLEEP,   /* nobody uses them */
     DB_FOR_END,     /* they are closed for good; never done */
     DB_OWNERS
 };

@@ -16,20 +16,16 @@
  * Failure modes: the files cannot be had, or what somebody wrote to them cannot be set
  * aside (the disk is full): one line, and tried again each RETRY_MS; the next database of
  * that name waits. Killed in between: found again at the next start. */
-#include <dirent.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/stat.h>
 
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
-#include "daemon/db/new_files.h"
 #include "daemon/db/db_impl.h"
 
 #define OPEN_WAIT_MS 500 /* for fence and WRITE lock; then again */
 #define RETRY_MS 1000
-#define LOOK_MS 1000
 
 static uint64_t now(const struct db *db)
 {
@@ -41,7 +37,7 @@ static uint64_t now(const struct db *db)
 static void log_kept(const struct db *db, const char *kept, bool strayed)
 {
     if (kept[0] != '\0') {
-        log_warn("database_kept", "db=%s file=%s hint=%s", db->name, kept,
+        log_warn("database_kept", "db=%s file=%s hint=%s", log_db(db->name), log_quote(kept),
                  log_quote(strayed ? "this node comes from a later copy than the others, and they "
                                      "do not have this database, or as it was here: this is a copy"
                                    : "the database was dropped, and somebody had written to "
@@ -54,13 +50,13 @@ int db_open_files(struct db *db, const struct db_job *j)
     const struct node *n = db->node;
     const char *dir = n->settings.dir;
     uint64_t there = replica_created(dir, db->name, n->identity);
-    char kept[128] = "";
+    char kept[sizeof j->kept] = "";
     int rc;
 
     if (there > db->created && db->created != 0 && !j->replayed) {
         return FLO_EXISTS;
     }
-    rc = replica_open(&db->replica, dir, db->name, OPEN_WAIT_MS);
+    rc = replica_open_guarded(&db->replica, dir, db->name, OPEN_WAIT_MS, &db->guard);
     if (rc == FLO_OK && there != 0 && there < db->created && db->created_exact) {
         db->replica.foreign |= j->strayed;
         rc = replica_discard(&db->replica, kept, sizeof kept);
@@ -128,6 +124,7 @@ static void remove_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
 
+    replica_guard_release(&j->db->guard);
     j->rc = j->db->replica.impl != NULL ? discard(j) : remove_closed(j);
 }
 
@@ -143,14 +140,14 @@ static void remove_done(struct job *job)
     if (rc == FLO_OK) {
         db->leaving = false;
         if (!db->unknown) {
-            log_info("database_removed", "db=%s", db->name);
+            log_info("database_removed", "db=%s", log_db(db->name));
         }
         db_close(db);
         return;
     }
     if (db->retry_at == 0) {
         log_warn("database_not_removed", "db=%s reason=%s text=%s hint=%s",
-                 db->name, log_quote(flo_strerror(rc)),
+                 log_db(db->name), log_quote(flo_strerror(rc)),
                  log_quote(db->replica.errmsg),
                  log_quote("it was dropped, and its files are still here; it is "
                            "tried again by itself"));
@@ -180,105 +177,19 @@ void db_remove_files(struct db *db, bool open)
 
 /* ---- What was left ------------------------------------------------------------------ */
 
-static void remove_left(struct node *n, const char *name)
+void db_remove_left(struct node *n, const char *name)
 {
-    struct db *db;
+    struct db *db = n->dbs;
 
-    if (db_new(n, name, &db) == FLO_OK) {
-        log_info("database_unknown", "db=%s hint=%s", name,
+    while (db != NULL && strcmp(db->name, name) != 0) { /* it may be being removed */
+        db = db->next;
+    }
+    if (db == NULL && db_new(n, name, &db) == FLO_OK) {
+        log_info("database_unknown", "db=%s hint=%s", log_db(name),
                  log_quote("the cluster has no such database: what is left here of "
                            "a dropped one is removed, a file that somebody put here "
                            "stays"));
         db->unknown = true;
         db_drop(db);
-    }
-}
-
-/* A job of the background worker. What it finds may have changed when it is done. */
-struct look
-{
-    struct job job;
-    struct node *node;
-    unsigned n;
-    char names[STATUS_DATABASES_MAX][DB_NAME_MAX + 1];
-};
-
-static bool is_position_file(const char *file, char name[DB_NAME_MAX + 1])
-{
-    static const char suffix[] = ".db-pos";
-    size_t n = strlen(file);
-
-    if (n < sizeof suffix || n - (sizeof suffix - 1) > DB_NAME_MAX ||
-        strcmp(file + n - (sizeof suffix - 1), suffix) != 0) {
-        return false;
-    }
-    memcpy(name, file, n - (sizeof suffix - 1));
-    name[n - (sizeof suffix - 1)] = '\0';
-    return db_name_valid(name) != 0;
-}
-
-static void look_run(struct job *job)
-{
-    struct look *l = (struct look *)job;
-    DIR *d = opendir(l->node->settings.dir);
-    const struct dirent *e;
-
-    while (d != NULL && l->n < STATUS_DATABASES_MAX && (e = readdir(d)) != NULL) {
-        l->n += is_position_file(e->d_name, l->names[l->n]) ? 1 : 0;
-    }
-    if (d != NULL) {
-        closedir(d);
-    }
-}
-
-/* Also one that is being removed. */
-static bool has_object(const struct node *n, const char *name)
-{
-    const struct db *db = n->dbs;
-
-    while (db != NULL && strcmp(db->name, name) != 0) {
-        db = db->next;
-    }
-    return db != NULL;
-}
-
-static void look_done(struct job *job)
-{
-    struct look *l = (struct look *)job;
-    struct node *n = l->node;
-
-    n->looking = false;
-    for (unsigned i = 0; i < l->n && !n->closing; i++) {
-        if (!has_object(n, l->names[i]) && !new_files_takes(n->new_files, l->names[i])) {
-            remove_left(n, l->names[i]);
-        }
-    }
-    free(l);
-}
-
-/* The directory changes when a file comes or goes, not when one is written. */
-void db_remove_unknown(struct node *n)
-{
-    struct look *l;
-    struct stat st;
-
-    if (!n->replayed || n->looking || uv_now(n->loop) < n->next_look ||
-        !n->background_running) {
-        return;
-    }
-    n->next_look = uv_now(n->loop) + LOOK_MS;
-    if (stat(n->settings.dir, &st) != 0 ||
-        (st.st_mtim.tv_sec == n->looked_at.tv_sec &&
-         st.st_mtim.tv_nsec == n->looked_at.tv_nsec)) {
-        return;
-    }
-    l = calloc(1, sizeof *l);
-    if (l != NULL) {
-        n->looking = true;
-        n->looked_at = st.st_mtim;
-        l->node = n;
-        l->job.run = look_run;
-        l->job.done = look_done;
-        worker_post(&n->background, &l->job);
     }
 }

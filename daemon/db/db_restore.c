@@ -19,7 +19,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 
-#define LOOK_MS 250
+#define LOOK_MS 250 /* for each CATALOG_FEW that are open */
 #define RETRY_MS 1000
 
 static uint64_t now(const struct db *db)
@@ -47,7 +47,7 @@ static void open_later(struct db *db)
 void db_restore_failed(struct db *db, int rc)
 {
     if (!db->restore_failing) {
-        log_error("files_not_restored", "db=%s reason=%s text=%s hint=%s", db->name,
+        log_error("files_not_restored", "db=%s reason=%s text=%s hint=%s", log_db(db->name),
                   log_quote(flo_strerror(rc)), log_quote(db->replica.errmsg),
                   log_quote("somebody removed or overwrote its files; this node still has "
                             "the content, and tries again: do not stop it"));
@@ -64,7 +64,7 @@ static void restore_done(struct job *job)
 
     db_done(db, DB_FOR_RESTORE);
     if (j->kept[0] != '\0') {
-        log_warn("database_kept", "db=%s file=%s hint=%s", db->name, j->kept,
+        log_warn("database_kept", "db=%s file=%s hint=%s", log_db(db->name), log_quote(j->kept),
                  log_quote("somebody put another file in the place of this database: "
                            "this is a copy of it"));
     }
@@ -75,7 +75,7 @@ static void restore_done(struct job *job)
     if (rc == FLO_OK) {
         db->displaced = db->restore_failing = false;
         db->reached = (struct db_reached){0}; /* to be noted in the new files */
-        log_info("files_restored", "db=%s", db->name);
+        log_info("files_restored", "db=%s", log_db(db->name));
         db_moved(db);
     } else if (db->replica.impl == NULL) {
         open_later(db); /* they are there */
@@ -102,8 +102,8 @@ static void look_run(struct job *job)
 
     if (r->impl != NULL && !replica_follow_mode(r)) {
         log_warn("mode_not_followed", "db=%s hint=\"the files beside it keep their old group or "
-                 "mode, which this daemon may not change: as root, change all of %s.db* alike\"",
-                 j->db->name, j->db->name);
+                 "mode, which this daemon may not change: as root, change them all alike\"",
+                 log_db(j->db->name));
     }
     j->rc = r->impl == NULL             ? FLO_OK
             : replica_is_overwritten(r) ? FLO_CORRUPT
@@ -129,7 +129,7 @@ static void look_done(struct job *job)
     } else {
         db->displaced = true;
         db->look_at = 0;
-        log_warn("files_removed", "db=%s hint=%s", db->name,
+        log_warn("files_removed", "db=%s hint=%s", log_db(db->name),
                  log_quote("somebody deleted, moved or replaced files of this "
                            "database; they are made anew. To remove a database from "
                            "all nodes: flotilla drop"));
@@ -150,7 +150,12 @@ void db_look_for_files(struct db *db)
         restore(db);
         return;
     }
-    db->look_at = now(db) + LOOK_MS;
+    db->look_at = now(db) + (uint64_t)LOOK_MS * (1 + db->node->catalog->n_open / CATALOG_FEW);
+    if (db->node->settings.adopt && db->applied.txid == 0 && db_may_claim(db, DB_FOR_REOPEN) &&
+        replica_is_overtaken(&db->replica)) { /* it was empty, and somebody has filled its file */
+        db_reopen(db);
+        return;
+    }
     db->looking = true;
     worker_run_or_post(&db->worker, &db_job_new(db, look_run, look_done)->job);
 }

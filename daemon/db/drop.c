@@ -80,7 +80,7 @@ static void end(struct drop *d, int rc, const char *text)
     void (*done)(void *data, int rc, const char *text) = d->done;
     void *data = d->data;
 
-    log_info("drop_ended", "db=%s result=%s text=%s", d->name,
+    log_info("drop_ended", "db=%s result=%s text=%s", log_db(d->name),
              log_quote(rc == FLO_OK ? "ok" : flo_strerror(rc)), log_quote(text));
     drop_forget(d);
     done(data, rc, text);
@@ -109,7 +109,7 @@ static bool is_gone_here(struct drop *d)
 static unsigned list_late(const struct drop *d, char *out, size_t size, unsigned *n_away)
 {
     const struct peers *peers = d->node->peers;
-    bool again = db_find(d->node, d->name) != NULL;
+    bool again = catalog_find(d->node->catalog, d->name) != NULL;
     size_t len = 0;
     unsigned n = 0;
 
@@ -137,12 +137,12 @@ static void check_spread(struct drop *d)
     if ((!is_gone_here(d) || n > n_away) && ms_left(d) > 0) {
         return;
     }
-    snprintf(text, sizeof text, "%s was removed", d->name);
+    snprintf(text, sizeof text, "%s was removed", db_label(d->name));
     if (n > 0) {
         snprintf(text, sizeof text,
                  "%s was removed; not there yet: node%s%s, which will remove it "
                  "when back or done with the log",
-                 d->name, n > 1 ? "s" : "", late);
+                 db_label(d->name), n > 1 ? "s" : "", late);
     }
     end(d, FLO_OK, text);
 }
@@ -239,8 +239,8 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
                              "again");
             break;
         case FLO_NOTFOUND:
-            end(d, rc, "the cluster has no such database; 'flotilla sync-status' lists "
-                       "them");
+            end(d, rc, "the cluster has no such database; 'flotilla status --databases' "
+                       "lists them");
             break;
         default:
             end(d, rc, m != NULL ? m->result.text : "");
@@ -282,7 +282,7 @@ static int check(const struct drop *d, const char **text)
         return FLO_INVALID;
     }
     if (!db_name_valid(d->name)) {
-        *text = "a database name has 1 to 63 letters, digits, '_', '.' and '-'";
+        *text = DB_NAME_RULE;
         return FLO_INVALID;
     }
     return FLO_OK;

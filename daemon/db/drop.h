@@ -19,7 +19,7 @@
 #define FLOTILLA_DROP_H
 
 #define DROP_WAIT_MS 5000
-#define DROP_TEXT 256
+#define DROP_TEXT 400
 
 struct node;
 struct drop;

@@ -39,13 +39,13 @@ static void post(struct held_view *h, struct worker *w,
 static int open_work(struct held_view *h)
 {
     const struct settings *settings = &h->db->node->settings;
-    char path[sizeof settings->dir + DB_NAME_MAX + 8];
+    char path[DB_PATH_BYTES];
     struct stat s;
 
     if (h->db->replica.impl == NULL) {
         return FLO_DESYNCED; /* the job before this one has closed the files */
     }
-    snprintf(path, sizeof path, "%s/%s.db", settings->dir, h->db->name);
+    db_path(path, settings->dir, h->db->name, "");
     h->mode = stat(path, &s) == 0 ? s.st_mode & 0777 : 0;
     return replica_view_open_part(&h->db->replica, 1, h->n_hashes, &h->view);
 }

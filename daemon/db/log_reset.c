@@ -67,7 +67,7 @@ static void finish(struct log_reset *a, int rc)
     struct db *db = a->db;
 
     if (rc == FLO_OK) {
-        log_warn("replica_adopted", "db=%s txid=%" PRIu64 " hint=%s", db->name,
+        log_warn("replica_adopted", "db=%s txid=%" PRIu64 " hint=%s", log_db(db->name),
                  a->end.txid, log_quote(a->why));
         db->adopt_until = 0;
     }
@@ -162,8 +162,8 @@ bool db_is_overruled(const struct db *db)
     uint64_t from = db->applied.txid;
 
     for (uint64_t i = from + 1; i <= db->fsm.txid && i <= from + DB_OUTCOMES; i++) {
-        const struct db_outcome *o = &db->outcomes[i % DB_OUTCOMES];
-        if (from != 0 && o->txid == i && o->commit_id == 0) {
+        const struct outcome *o = outcomes_find(&db->outcomes, i);
+        if (from != 0 && o != NULL && o->commit_id == 0) {
             return true;
         }
     }
@@ -229,7 +229,7 @@ static void tell(struct db *db, const struct db_copies *c)
     } else if (!db->copies_told && now - db->copies_since > TELL_MS) {
         db->copies_told = true;
         log_warn("replica_undecided", "db=%s copies=%s lacks=%" PRIu64 " hint=%s",
-                 db->name, log_quote(text), db_lacks(db),
+                 log_db(db->name), log_quote(text), db_lacks(db),
                  log_quote("somebody changed it while the nodes were down. Say which "
                            "node's copy is right: flotilla resync --from NODE "
                            "DATABASE; the others are set aside"));
@@ -273,7 +273,7 @@ int db_order_adoption(struct node *n, const char *name, char *text, size_t text_
     int rc = FLO_OK;
 
     if (db == NULL) {
-        snprintf(text, text_n, "there is no database %s", name);
+        snprintf(text, text_n, "there is no database %s", db_label(name));
         return FLO_NOTFOUND;
     }
     db_copies_look(db, &c);
@@ -284,14 +284,14 @@ int db_order_adoption(struct node *n, const char *name, char *text, size_t text_
         snprintf(text, text_n,
                  "nothing has to be decided: a node has %s as it was committed, and "
                  "copies that differ are repaired from there",
-                 name);
+                 db_label(name));
         rc = FLO_INVALID;
     } else if (db->state != DB_IS_SUSPECT) {
         snprintf(text, text_n,
-                 "this node's copy of %s cannot be used: choose another node's", name);
+                 "this node's copy of %s cannot be used: choose another node's", db_label(name));
         rc = FLO_DESYNCED;
     } else {
-        snprintf(text, text_n, "this node's copy of %s becomes the database", name);
+        snprintf(text, text_n, "this node's copy of %s becomes the database", db_label(name));
         db->adopt_until = uv_now(n->loop) + ORDER_MS;
         db->resync_after = 0;
     }

@@ -1,6 +1,6 @@
 /* Files that others made; see new_files.h.
  *
- *  - new_files_tick has the directory read, and picks a file that may be taken
+ *  - new_files_tick has the tree looked at, and picks a file that may be taken
  *  - the worker looks whether it is finished (core/newfile.h), then opens it as a
  *    replica: that waits for whoever is writing, puts it into WAL mode and hashes its
  *    pages; and closes it again
@@ -11,54 +11,61 @@
  * at any point: what is not in the log yet is found again by the next scan. */
 #include "daemon/db/new_files.h"
 
-#include <dirent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <xxhash.h>
 
 #include "core/error.h"
 #include "core/newfile.h"
 #include "core/posfile.h"
 #include "core/replica.h"
+#include "daemon/base/credentials.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_sleep.h"
 #include "daemon/db/upkeep.h"
+#include "daemon/members/proposal.h"
 
 #define SCAN_MS 500
 #define RETRY_MS 500
 #define RETRY_LATE_MS 5000 /* what somebody has to put right */
 #define LOCK_WAIT_MS 50 /* new readers of a rollback-mode file are kept out meanwhile */
 #define KEPT_MAX (STATUS_FILES_MAX / 2) /* old copies leave room for new files */
-#define PATH_MAX_BYTES 700
+#define FILES_PER_TURN 256 /* are looked at for the next one to take */
 
-struct found
+struct new_file
 {
-    char name[DB_NAME_MAX + 40];
-    bool kept;
-    const char *never; /* why it cannot be adopted, as it is */
-    uint64_t bytes, stamp;
+    const char *name; /* first; as in its sighting */
+    enum sighting_kind kind;
+    const char *state; /* NULL: it is not known to be a database, and not shown */
+    uint64_t bytes;
+    uint64_t stamp;    /* of the file, its journal and its WAL */
+    uint64_t tried;    /* that stamp was tried, and is not to be adopted */
+    uint64_t retry_at; /* uv_now() */
+    bool is_local;     /* for good: state is the reason */
+    bool was_seen;     /* by the scan that is being taken in */
+    char text[];
 };
 
 struct new_files_scan
 {
     struct job job;
     struct new_files *files;
-    char dir[512];
-    struct found found[STATUS_FILES_MAX];
-    unsigned n;
+    bool replayed; /* when it began */
+    struct tree_look look;
 };
 
 struct adopt_take
 {
     struct job job;
     struct new_files *files;
-    char dir[512];
+    const char *dir;
     char name[DB_NAME_MAX + 1];
     uint64_t stamp;
     bool never; /* not until it changes */
+    bool is_known; /* to be a database, or to be named like one */
     int rc;
     const char *why;
     struct buf record;
@@ -72,167 +79,166 @@ static uint64_t now(const struct new_files *a)
 
 /* ---- Reading the directory --------------------------------------------------------- */
 
-/* NAME.db, or NAME.db.kept-TIME, without anything behind it. */
-static bool is_of_interest(const char *file, struct found *f)
+static struct new_file *find(const struct new_files *a, const char *name)
 {
-    const char *end = strstr(file, ".db.kept-2");
-    size_t n = strlen(file);
-
-    f->kept = end != NULL && strchr(end + 9, '-') == NULL;
-    if (!f->kept) {
-        end = n > 3 && strcmp(file + n - 3, ".db") == 0 ? file + n - 3 : NULL;
-    }
-    if (end == NULL) {
-        return false;
-    }
-    snprintf(f->name, sizeof f->name, "%.*s", (int)(f->kept ? n : n - 3), file);
-    if (!f->kept && (n - 3 > DB_NAME_MAX || !db_name_valid(f->name))) {
-        f->never = "on this node only: a name has up to 63 letters, digits, '_', '.' and "
-                   "'-'";
-    }
-    return true;
+    return name_list_find(&a->files, name);
 }
 
-static void add_change(const struct stat *st, struct found *f)
+static void forget(struct new_files *a, struct new_file *f)
 {
-    uint64_t parts[5] = {f->stamp, (uint64_t)st->st_ino, (uint64_t)st->st_size,
-                         (uint64_t)st->st_ctim.tv_sec,
-                         (uint64_t)st->st_ctim.tv_nsec};
-
-    f->stamp = XXH3_64bits(parts, sizeof parts);
+    if (f != NULL) {
+        name_list_remove(&a->files, f);
+        free(f);
+    }
 }
 
-/* Size and times of the file, and of what belongs to it. False: it is empty, or was
- * the cluster's. */
-static bool examine(const struct new_files_scan *s, const char *file, struct found *f)
+static struct new_file *add(struct new_files *a, const struct sighting *s)
 {
-    static const char *const suffix[] = {"-journal", "-wal"};
-    char path[PATH_MAX_BYTES];
-    struct stat st;
+    size_t n = strlen(s->name) + 1;
+    struct new_file *f = calloc(1, sizeof *f + n);
 
-    snprintf(path, sizeof path, "%s/%s", s->dir, file);
-    if (lstat(path, &st) != 0 || st.st_size == 0 ||
-        !(S_ISREG(st.st_mode) || S_ISLNK(st.st_mode))) {
-        return false;
+    if (f != NULL) {
+        f->name = memcpy(f->text, s->name, n);
+        f->kind = s->kind;
     }
-    if (S_ISLNK(st.st_mode)) { /* its WAL is where the link leads */
-        f->never = "on this node only: a symbolic link";
+    if (f == NULL || !name_list_add(&a->files, f)) {
+        free(f);
+        return NULL; /* the next whole look finds it again */
     }
-    f->bytes = (uint64_t)st.st_size;
-    add_change(&st, f);
-    for (unsigned i = 0; i < 2 && !f->kept; i++) {
-        snprintf(path, sizeof path, "%s/%s%s", s->dir, file, suffix[i]);
-        if (stat(path, &st) == 0) {
-            add_change(&st, f);
+    if (s->kind == SEEN_KEPT) {
+        log_warn("file_kept", "file=%s hint=%s", log_quote(s->name + 1),
+                 log_quote("it has what the cluster does not: a program without the "
+                           "extension wrote it, or this node came back from a later copy "
+                           "than the others: take from it what you need"));
+    }
+    return f;
+}
+
+static const char *first_state(const struct new_files *a)
+{
+    return a->node->settings.adopt ? "new" : "on this node only: adopt is off";
+}
+
+/* It stays as it was known, unless it has changed. */
+static struct new_file *merge(struct new_files *a, struct new_file *f, const struct sighting *s)
+{
+    f = f != NULL ? f : add(a, s);
+    if (f != NULL && f->stamp != s->change) {
+        bool is_known = f->state != NULL || db_name_is_plain(s->name);
+
+        f->stamp = s->change;
+        f->bytes = s->bytes;
+        f->retry_at = 0;
+        f->is_local = s->kind != SEEN_KEPT && s->never != NULL;
+        f->tried = s->kind != SEEN_NAME || s->never != NULL ? f->stamp : 0;
+        f->state = s->kind == SEEN_KEPT ? "set aside"
+                   : s->never != NULL   ? s->never
+                   : is_known           ? first_state(a)
+                                        : NULL;
+    }
+    return f;
+}
+
+static bool is_being_taken(const struct new_files *a, const char *name, const struct new_file *f)
+{
+    return (a->take != NULL && strcmp(a->take->name, name) == 0) ||
+           (f != NULL && a->node->settings.adopt && f->tried != f->stamp);
+}
+
+/* A file beside a position file that names a position was the cluster's once, and is not adopted. */
+static void take_in(struct new_files *a, const struct sighting *s, bool replayed)
+{
+    struct node *n = a->node;
+    struct db_row *row = catalog_find(n->catalog, s->name);
+    struct new_file *f = find(a, s->name);
+
+    if (row != NULL || s->bytes == 0 || s->was_cluster) {
+        forget(a, f);
+        f = NULL;
+    } else if ((f = merge(a, f, s)) != NULL) {
+        f->was_seen = true;
+    }
+    if (row != NULL) {
+        dbs_files_seen(n, row, s->stamp);
+    } else if (s->stamp != 0 && replayed && !is_being_taken(a, s->name, f)) {
+        db_remove_left(n, s->name);
+    }
+}
+
+/* What a whole look has not seen is gone. Both lists are in order. */
+static void take_in_absences(struct new_files *a, const struct name_list *seen)
+{
+    const struct catalog *c = a->node->catalog;
+    size_t at = 0;
+
+    for (size_t i = a->files.n; i-- > 0;) {
+        struct new_file *f = a->files.items[i];
+
+        if (!f->was_seen) {
+            forget(a, f);
         }
     }
-    snprintf(path, sizeof path, "%s/%s-pos", s->dir, file);
-    return f->kept || posfile_look(path) != POSFILE_CLUSTER;
+    for (size_t i = 0; i < c->rows.n; i++) {
+        int order = -1;
+
+        while (at < seen->n && (order = strcmp(((const struct sighting *)seen->items[at])->name,
+                                               catalog_at(c, i)->name)) < 0) {
+            at++;
+        }
+        if (order != 0) {
+            dbs_files_seen(a->node, catalog_at(c, i), 0);
+        }
+    }
 }
 
 static void scan_run(struct job *job)
 {
     struct new_files_scan *s = (struct new_files_scan *)job;
-    struct dirent *e;
-    DIR *d = opendir(s->dir);
-    unsigned n_kept = 0;
 
-    while (d != NULL && s->n < STATUS_FILES_MAX && (e = readdir(d)) != NULL) {
-        struct found *f = &s->found[s->n];
-
-        *f = (struct found){0};
-        if (is_of_interest(e->d_name, f) && !(f->kept && n_kept == KEPT_MAX) &&
-            examine(s, e->d_name, f)) {
-            s->n++;
-            n_kept += f->kept;
-        }
-    }
-    if (d != NULL) {
-        closedir(d);
-    }
-}
-
-static struct adopt_file *find(struct new_files *a, const char *name, bool kept)
-{
-    for (unsigned i = 0; i < a->n_files; i++) {
-        if (a->files[i].kept == kept && strcmp(a->files[i].shown.name, name) == 0) {
-            return &a->files[i];
-        }
-    }
-    return NULL;
-}
-
-/* The file as it was known, or as it is seen for the first time. */
-static struct adopt_file merge(struct new_files *a, const struct found *f)
-{
-    const struct adopt_file *old = find(a, f->name, f->kept);
-    struct adopt_file new = {.kept = f->kept, .stamp = f->stamp};
-
-    if (old != NULL && old->stamp == f->stamp) {
-        return *old;
-    }
-    if (f->kept && old == NULL) {
-        log_warn("file_kept", "file=%s hint=%s", f->name,
-                 log_quote("it has what the cluster does not: a program without the "
-                           "extension wrote it, or this node came back from a later copy "
-                           "than the others: take from it what you need"));
-    }
-    snprintf(new.shown.name, sizeof new.shown.name, "%s", f->name);
-    new.shown.bytes = f->bytes;
-    new.shown.state = f->kept                   ? "set aside"
-                      : a->node->settings.adopt ? "new"
-                                                : "on this node only: adopt is off";
-    if (f->never != NULL) {
-        new.tried = f->stamp;
-        new.shown.state = f->never;
-    }
-    return new;
-}
-
-/* Known to be empty, with a file of 0 bytes; and somebody wrote to that. */
-static void look_at_known(struct db *db)
-{
-    if (db->node->settings.adopt && db->applied.txid == 0 && db_may_claim(db, DB_FOR_REOPEN) &&
-        replica_is_overtaken(&db->replica)) {
-        db_reopen(db);
-    }
+    tree_look(&s->files->tree, &s->look);
 }
 
 static void scan_done(struct job *job)
 {
     struct new_files_scan *s = (struct new_files_scan *)job;
     struct new_files *a = s->files;
-    struct adopt_file files[STATUS_FILES_MAX];
-    unsigned n = 0;
+    struct node *n = a->node;
 
-    for (unsigned i = 0; i < s->n && !a->node->closing; i++) {
-        const struct found *f = &s->found[i];
-        struct db *db = f->kept ? NULL : db_find(a->node, f->name);
-
-        if (db != NULL) {
-            look_at_known(db);
-        } else {
-            files[n++] = merge(a, f);
-        }
+    for (size_t i = 0; s->look.is_whole && i < a->files.n; i++) {
+        ((struct new_file *)a->files.items[i])->was_seen = false;
     }
-    memcpy(a->files, files, n * sizeof files[0]);
-    a->n_files = n;
+    for (size_t i = 0; i < s->look.seen.n && !n->closing; i++) {
+        take_in(a, s->look.seen.items[i], s->replayed);
+    }
+    if (s->look.is_whole && !n->closing) {
+        take_in_absences(a, &s->look.seen);
+    }
+    n->credentials->keys_are_due = n->credentials->keys_are_due || s->look.rights_changed;
+    name_list_free(&s->look.seen);
     a->scan = NULL;
     free(s);
 }
 
+/* Which files are the cluster's is known only once the log is replayed. Until then a node with many
+ * has better things to do. */
 static void scan(struct new_files *a)
 {
-    struct new_files_scan *s = calloc(1, sizeof *s);
+    struct node *n = a->node;
+    bool has_many = n->catalog->rows.n > CATALOG_FEW;
+    struct new_files_scan *s = n->replayed || !has_many ? calloc(1, sizeof *s) : NULL;
 
     a->next_scan = now(a) + SCAN_MS;
     if (s == NULL) {
         return;
     }
-    s->files = a;
-    snprintf(s->dir, sizeof s->dir, "%s", a->node->settings.dir);
-    s->job.run = scan_run;
-    s->job.done = scan_done;
+    *s = (struct new_files_scan){.job = {.run = scan_run, .done = scan_done},
+                                 .files = a,
+                                 .replayed = n->replayed,
+                                 .look.is_whole = n->replayed && !a->saw_all};
+    if (s->look.is_whole && has_many) {
+        a->tree.n_entries = SIZE_MAX / 65536; /* it is watched from the first look on */
+    }
+    a->saw_all = n->replayed;
     a->scan = s;
     worker_post(&a->worker, &s->job);
 }
@@ -254,13 +260,19 @@ static const char *reason(int rc)
 static void take_run(struct job *job)
 {
     struct adopt_take *t = (struct adopt_take *)job;
-    char path[PATH_MAX_BYTES];
+    char path[DB_PATH_BYTES];
     struct stat st;
     struct replica r;
 
-    snprintf(path, sizeof path, "%s/%s.db", t->dir, t->name);
+    db_path(path, t->dir, t->name, "");
     if (stat(path, &st) != 0 || st.st_size == 0) {
         t->rc = FLO_NOTFOUND; /* opening would make it anew */
+        return;
+    }
+    t->is_known = db_name_is_plain(t->name) || newfile_is_database(path);
+    if (!t->is_known || t->why != NULL) { /* undisturbed */
+        t->never = !t->is_known || t->rc == FLO_INVALID;
+        t->rc = FLO_INVALID;
         return;
     }
     t->rc = newfile_look(t->dir, t->name, &t->why);
@@ -281,23 +293,31 @@ static void take_run(struct job *job)
     replica_close(&r);
 }
 
+static void take_next(struct new_files *a);
+
 static void take_over(struct adopt_take *t, int rc)
 {
     struct new_files *a = t->files;
-    struct adopt_file *f = find(a, t->name, false);
+    struct new_file *f = find(a, t->name);
+    bool is_quick = rc == FLO_OK || !t->is_known;
 
-    if (f != NULL && rc != FLO_OK) {
-        if (f->shown.state != t->why && t->why != NULL) {
+    if (f != NULL && (rc == FLO_OK || rc == FLO_NOTFOUND)) {
+        f->retry_at = now(a) + RETRY_MS; /* until this node has heard of it, too */
+    } else if (f != NULL) {
+        if (f->state != t->why && t->why != NULL && t->is_known && a->node->settings.adopt) {
             log_event(rc == FLO_BUSY ? LOG_DEBUG : LOG_WARN, "file_not_adopted",
-                      "db=%s reason=%s", t->name, log_quote(t->why));
+                      "db=%s reason=%s", log_db(t->name), log_quote(t->why));
         }
-        f->shown.state = t->why != NULL ? t->why : "new";
+        f->state = !t->is_known ? NULL : t->why != NULL ? t->why : "new";
         f->retry_at = now(a) + (rc == FLO_BUSY ? RETRY_MS : RETRY_LATE_MS);
         f->tried = t->never ? t->stamp : 0;
     }
     buf_close(&t->record);
     free(t);
     a->take = NULL;
+    if (is_quick && !a->node->closing) {
+        take_next(a);
+    }
 }
 
 static void created(struct proposal *p, int rc, uint64_t txid)
@@ -305,7 +325,7 @@ static void created(struct proposal *p, int rc, uint64_t txid)
     struct adopt_take *t = p->data;
 
     (void)txid;
-    t->why = rc == FLO_TOOBIG ? "max-databases is reached" : "waits for a leader";
+    t->why = db_why_not_created(rc)[0] != '\0' ? db_why_not_created(rc) : "waits for a leader";
     take_over(t, rc);
 }
 
@@ -319,7 +339,7 @@ static void propose(struct adopt_take *t)
         take_over(t, FLO_NOMEM);
         return;
     }
-    log_info("file_found", "db=%s hint=%s", t->name,
+    log_info("file_found", "db=%s hint=%s", log_db(t->name),
              log_quote("a program without the extension made it; all nodes get it"));
     *p = (struct proposal){.node = n,
                            .records = &t->record,
@@ -337,65 +357,72 @@ static void take_done(struct job *job)
     t->job.run = NULL; /* the files are closed */
     if (t->rc != FLO_OK || n->closing) {
         take_over(t, t->rc != FLO_OK ? t->rc : FLO_SHUTDOWN);
-    } else if (db_find(n, t->name) != NULL) {
+    } else if (catalog_find(n->catalog, t->name) != NULL) {
         take_over(t, FLO_OK); /* somebody else was first */
     } else {
         propose(t);
     }
 }
 
-static bool may_take(struct new_files *a, struct adopt_file *f)
+/* What it has to wait for, whichever file it is; or NULL. */
+static const char *obstacle(const struct node *n)
 {
-    return a->node->settings.adopt && !f->kept && f->tried != f->stamp && now(a) >= f->retry_at;
+    return !n->view.ready                ? "waits for a leader"
+           : n->refuses                  ? "waits: this node drains"
+           : !upkeep_has_room(n->upkeep) ? "waits for space on the disk"
+                                         : NULL;
 }
 
-static void take(struct new_files *a, struct adopt_file *f)
+/* With a reason against it, the worker only finds out whether it is a database at all. */
+static void take(struct new_files *a, struct new_file *f)
 {
+    const struct node *n = a->node;
     struct adopt_take *t = calloc(1, sizeof *t);
+    const char *why = NULL;
 
     if (t == NULL) {
         return;
     }
-    t->files = a;
-    t->stamp = f->stamp;
-    snprintf(t->dir, sizeof t->dir, "%s", a->node->settings.dir);
-    snprintf(t->name, sizeof t->name, "%.*s", DB_NAME_MAX, f->shown.name);
-    t->job.run = take_run;
-    t->job.done = take_done;
+    *t = (struct adopt_take){.job = {.run = take_run, .done = take_done},
+                             .files = a,
+                             .dir = n->settings.dir,
+                             .stamp = f->stamp};
+    snprintf(t->name, sizeof t->name, "%s", f->name);
+    t->rc = n->settings.adopt ? db_may_create(n, f->name, &why) : FLO_INVALID;
+    t->why = t->rc == FLO_OK ? NULL : why != NULL ? why : first_state(a);
     a->take = t;
     worker_post(&a->worker, &t->job);
 }
 
-/* ---- Its life ------------------------------------------------------------------------ */
-
-/* What it has to wait for, whichever file it is; or NULL. */
-static const char *obstacle(const struct node *n)
+static void take_next(struct new_files *a)
 {
-    return !n->view.ready             ? "waits for a leader"
-           : n->refuses ? "waits: this node drains"
-           : !upkeep_has_room(n->upkeep) ? "waits for space on the disk"
-                                          : NULL;
+    const struct node *n = a->node;
+    const char *wait = obstacle(n);
+
+    for (size_t i = 0; i < a->files.n && i < FILES_PER_TURN && a->take == NULL; i++) {
+        struct new_file *f = a->files.items[a->next_file++ % a->files.n];
+
+        if (f->tried == f->stamp || now(a) < f->retry_at) {
+            continue;
+        }
+        if (catalog_find(n->catalog, f->name) != NULL) {
+            forget(a, f);
+        } else if (wait == NULL && (n->catalog->room == 0 || n->catalog->n_open < n->catalog->room)) {
+            take(a, f);
+        } else if (wait != NULL && f->state != NULL && n->settings.adopt) {
+            f->state = wait;
+        }
+    }
 }
+
+/* ---- Its life ------------------------------------------------------------------------ */
 
 void new_files_tick(struct new_files *a)
 {
-    const char *wait = obstacle(a->node);
-
     if (a->scan == NULL && now(a) >= a->next_scan) {
         scan(a);
     }
-    for (unsigned i = 0; i < a->n_files && a->take == NULL; i++) {
-        struct adopt_file *f = &a->files[i];
-
-        if (!may_take(a, f)) {
-            continue;
-        }
-        if (wait != NULL) {
-            f->shown.state = wait;
-        } else if (db_find(a->node, f->shown.name) == NULL) {
-            take(a, f);
-        }
-    }
+    take_next(a);
 }
 
 int new_files_start(struct new_files *a, struct node *n)
@@ -403,6 +430,7 @@ int new_files_start(struct new_files *a, struct node *n)
     int rc = worker_start(&a->worker, n->loop, "adopt");
 
     a->node = n;
+    tree_init(&a->tree, n->settings.dir);
     a->running = rc == FLO_OK;
     a->worker.data = a;
     n->n_workers += a->running;
@@ -414,6 +442,8 @@ static void closed(struct worker *w)
     struct new_files *a = w->data;
 
     a->node->n_workers--;
+    tree_close(&a->tree);
+    name_list_free(&a->files);
 }
 
 void new_files_close(struct new_files *a)
@@ -436,25 +466,20 @@ bool new_files_has_open(const struct new_files *a, const char *name)
            strcmp(a->take->name, name) == 0;
 }
 
-bool new_files_takes(struct new_files *a, const char *name)
+static void show(const char *name, const char *state, uint64_t bytes, struct file_status *out)
 {
-    const struct adopt_file *f = find(a, name, false);
+    bool is_path = name[0] == '/';
 
-    return (a->take != NULL && strcmp(a->take->name, name) == 0) ||
-           (f != NULL && a->node->settings.adopt && f->tried != f->stamp);
-}
-
-static void show(const char *name, const char *state, uint64_t bytes,
-                 struct file_status *out)
-{
-    snprintf(out->name, sizeof out->name, "%s.db", name);
+    snprintf(out->name, sizeof out->name, "%s%s", is_path ? name + 1 : db_label(name),
+             is_path ? "" : db_ending(name));
     out->state = state;
     out->bytes = bytes;
+    out->is_local = false;
 }
 
 unsigned new_files_status(const struct new_files *a, struct file_status *out)
 {
-    unsigned n = 0;
+    unsigned n = 0, n_kept = 0;
 
     for (const struct db *db = a->node->dbs; db != NULL && n < STATUS_FILES_MAX;
          db = db->next) {
@@ -465,13 +490,13 @@ unsigned new_files_status(const struct new_files *a, struct file_status *out)
                  (uint64_t)db->n_pages * db->page_size, &out[n++]);
         }
     }
-    for (unsigned i = 0; i < a->n_files && n < STATUS_FILES_MAX; i++) {
-        const struct adopt_file *f = &a->files[i];
+    for (size_t i = 0; i < a->files.n && n < STATUS_FILES_MAX; i++) {
+        const struct new_file *f = a->files.items[i];
 
-        if (f->kept) {
-            out[n++] = f->shown;
-        } else if (db_find(a->node, f->shown.name) == NULL) {
-            show(f->shown.name, f->shown.state, f->shown.bytes, &out[n++]);
+        if (f->state != NULL && catalog_find(a->node->catalog, f->name) == NULL &&
+            (f->kind != SEEN_KEPT || n_kept++ < KEPT_MAX)) {
+            show(f->name, f->state, f->bytes, &out[n]);
+            out[n++].is_local = f->is_local;
         }
     }
     return n;
@@ -479,42 +504,48 @@ unsigned new_files_status(const struct new_files *a, struct file_status *out)
 
 int new_files_explain(struct new_files *a, const char *name, char *text, size_t n)
 {
-    const struct adopt_file *f = find(a, name, false);
-    char path[PATH_MAX_BYTES];
+    const struct node *node = a->node;
+    const struct new_file *f = find(a, name);
+    char path[DB_PATH_BYTES];
     struct stat st;
     bool never;
 
-    snprintf(path, sizeof path, "%s/%s.db", a->node->settings.dir, name);
-    if (!a->node->replayed || stat(path, &st) != 0 || st.st_size == 0) {
+    db_path(path, node->settings.dir, name, "");
+    if (!node->replayed || stat(path, &st) != 0 || st.st_size == 0 || S_ISDIR(st.st_mode)) {
         return FLO_NOTFOUND;
     }
-    snprintf(path, sizeof path, "%s/%s.db-pos", a->node->settings.dir, name);
+    db_path(path, node->settings.dir, name, "-pos");
     if (posfile_look(path) == POSFILE_CLUSTER) {
         return FLO_NOTFOUND;
     }
-    never = !a->node->settings.adopt || (f != NULL && f->tried == f->stamp);
-    snprintf(text, n, "%.63s.db was made without the extension, and %s%.80s", name,
-             never ? "is on this node only: " : "is being adopted: ",
-             !a->node->settings.adopt          ? "adopt is off"
-             : db_find(a->node, name) != NULL ? "its pages go to the other nodes"
-             : f != NULL                       ? f->shown.state
-                                               : "found just now");
+    if (!db_name_is_plain(name) && catalog_find(node->catalog, name) == NULL &&
+        (st.st_size % 512 != 0 || (f != NULL && f->tried == f->stamp && f->state == NULL))) {
+        snprintf(text, n, "%.150s is a file that is not an SQLite database", db_label(name));
+        return FLO_INVALID;
+    }
+    never = !node->settings.adopt || (f != NULL && f->tried == f->stamp);
+    snprintf(text, n, "%.63s%s was made without the extension, and %s%.120s", db_label(name),
+             db_ending(name), never ? "is on this node only: " : "is being adopted: ",
+             !node->settings.adopt                       ? "adopt is off"
+             : catalog_find(node->catalog, name) != NULL ? "its pages go to the other nodes"
+             : f != NULL && f->state != NULL             ? f->state
+                                                         : "found just now");
     return never ? FLO_INVALID : FLO_BUSY;
 }
 
 const char *new_files_kept(const struct new_files *a, const char *name)
 {
-    size_t n = strlen(name);
+    char begin[DB_NAME_MAX + 16];
+    size_t n = (size_t)snprintf(begin, sizeof begin, "/%s%s.kept-", db_label(name), db_ending(name));
     const char *newest = NULL;
 
-    for (unsigned i = 0; i < a->n_files; i++) {
-        const char *file = a->files[i].shown.name;
+    for (size_t i = name_list_seek(&a->files, begin); i < a->files.n; i++) {
+        const struct new_file *f = a->files.items[i];
 
-        if (a->files[i].kept && strncmp(file, name, n) == 0 &&
-            strncmp(file + n, ".db.kept-", 9) == 0 &&
-            (newest == NULL || strcmp(file, newest) > 0)) {
-            newest = file;
+        if (strncmp(f->name, begin, n) != 0) {
+            break;
         }
+        newest = f->kind == SEEN_KEPT ? f->name + 1 : newest;
     }
     return newest;
 }

@@ -1,52 +1,49 @@
-/* Files in the node's directory that the cluster does not have: databases that somebody
+/* Files below the node's directory that the cluster does not have: databases that somebody
  * made or copied there without the extension, and copies that were set aside.
  *
- *   NAME.db, of a name that the cluster does not know
+ *   a database of a name that the cluster does not know
  *     written to, or incomplete      left alone (core/newfile.h)
  *     in use by a program            its transaction is waited for
  *     adopt is off                   left alone
  *     else                           put into WAL mode, then CREATE is proposed: now it is
  *                                    a database as all others (db.h), whose content only
  *                                    this node has (seed.c)
- *   NAME.db.kept-TIME                named in status, for as long as it is there
+ *   FILE.kept-TIME                   named in status, for as long as it is there
+ *   a database without a valid name, a link out of the directory      the same, with the reason
  *
- * A file beside a position file that names a cluster's position was the cluster's once,
- * and is not looked at here. The directory is read twice a second on a worker of its own.
+ * Twice a second a worker of its own looks what has changed (tree.h). What it sees of the cluster's
+ * databases, and of those that were the cluster's once, goes to db_sleep.c and db_remove.c.
+ *
  * That worker has at most one file open, and db.c does not open the same one meanwhile:
  * closing it would drop the other's locks. Loop thread. */
 #ifndef FLOTILLA_NEW_FILES_H
 #define FLOTILLA_NEW_FILES_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
-#include "daemon/members/proposal.h"
+#include "daemon/base/name_list.h"
 #include "daemon/base/status.h"
 #include "daemon/base/worker.h"
+#include "daemon/db/tree.h"
 
 struct node;
 struct new_files_scan;
 struct adopt_take;
 
-struct adopt_file
-{
-    struct file_status shown;
-    bool kept;        /* a copy that was set aside */
-    uint64_t stamp;   /* of the file, its journal and its WAL */
-    uint64_t tried;   /* that stamp was tried, and is not to be adopted */
-    uint64_t retry_at; /* uv_now() */
-};
-
 struct new_files
 {
     struct node *node;
     struct worker worker;
-    bool running; /* the worker */
-    struct adopt_file files[STATUS_FILES_MAX];
-    unsigned n_files;
-    uint64_t next_scan; /* uv_now() */
+    bool running;          /* the worker */
+    struct tree tree;      /* the worker's, while a scan is under way */
+    struct name_list files; /* owned */
+    size_t next_file;      /* its turn to be taken */
+    bool saw_all;          /* since the log was replayed */
+    uint64_t next_scan;    /* uv_now() */
     struct new_files_scan *scan; /* under way */
-    struct adopt_take *take; /* under way: one file at a time */
+    struct adopt_take *take;     /* under way: one file at a time */
 };
 
 int new_files_start(struct new_files *a, struct node *n);
@@ -55,9 +52,6 @@ void new_files_close(struct new_files *a);
 
 /* Does the worker have the files of this database now? */
 bool new_files_has_open(const struct new_files *a, const char *name);
-
-/* The same, or it is about to be the cluster's, or waits for that. */
-bool new_files_takes(struct new_files *a, const char *name);
 
 /* What status shows of them: at most STATUS_FILES_MAX. Returns how many. */
 unsigned new_files_status(const struct new_files *a, struct file_status *out);

@@ -70,7 +70,7 @@ static void tell(struct replication *s, int rc)
 
     s->done = NULL;
     if (done != NULL) {
-        log_info("parcel_spread", "db=%s txid=%llu bytes=%llu ms=%llu result=%s", s->db,
+        log_info("parcel_spread", "db=%s txid=%llu bytes=%llu ms=%llu result=%s", log_db(s->db),
                  (unsigned long long)s->txid, (unsigned long long)s->bytes,
                  (unsigned long long)(now(s) - s->begun_at),
                  log_quote(rc == FLO_OK ? "ok" : flo_strerror(rc)));
@@ -147,7 +147,7 @@ static void sync_done(struct job *job)
     s->syncing = false;
     s->is_here = s->rc == FLO_OK;
     if (!s->is_here) {
-        log_warn("parcel_refused", "db=%s txid=%llu reason=%s hint=%s", s->db,
+        log_warn("parcel_refused", "db=%s txid=%llu reason=%s hint=%s", log_db(s->db),
                  (unsigned long long)s->txid, log_quote(flo_strerror(s->rc)),
                  log_quote("this node does not count for the majority: check its disk"));
     }

@@ -168,7 +168,7 @@ static void answer(struct parcels *p, uint32_t to, uint64_t request, int rc, uin
 
 static void log_refused(const char *db, uint64_t txid, int rc)
 {
-    log_warn("parcel_refused", "db=%s txid=%llu reason=%s hint=%s", db, (unsigned long long)txid,
+    log_warn("parcel_refused", "db=%s txid=%llu reason=%s hint=%s", log_db(db), (unsigned long long)txid,
              log_quote(flo_strerror(rc)),
              log_quote("this node gets what differs once the transaction is committed"));
 }

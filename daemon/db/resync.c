@@ -116,7 +116,7 @@ static void log_failure(const struct resync *rs)
     unsigned failures = rs->db->resync_failures;
 
     log_event(resync_is_event(failures) ? LOG_WARN : LOG_DEBUG, "resync_failed",
-              "db=%s source=%u reason=%s failures=%u hint=%s", rs->rec.db, rs->source,
+              "db=%s source=%u reason=%s failures=%u hint=%s", log_db(rs->rec.db), rs->source,
               log_quote(flo_strerror(rs->rc)), failures, log_quote(hint_for(rs->rc)));
 }
 
@@ -232,7 +232,7 @@ static void finish(struct resync *rs)
     log_info("resync_finished",
              "db=%s source=%u txid=%llu compared=%llu pages=%llu bytes=%llu "
              "ms=%lld",
-             db->name, rs->source, (unsigned long long)rs->end.txid,
+             log_db(db->name), rs->source, (unsigned long long)rs->end.txid,
              (unsigned long long)rs->rec.pages_compared,
              (unsigned long long)rs->rec.pages_sent,
              (unsigned long long)rs->rec.bytes_sent,
@@ -562,7 +562,7 @@ static void start(struct db *db, uint32_t source)
     db->state = DB_IS_RESYNCING;
     resync_record_start(db->node, &rs->rec);
     log_event(db->resync_failures == 0 ? LOG_INFO : LOG_DEBUG, "resync_started",
-              "db=%s source=%u txid=%llu why=%s", db->name, source,
+              "db=%s source=%u txid=%llu why=%s", log_db(db->name), source,
               (unsigned long long)db->applied.txid, log_quote(db->why));
     rs->job.run = hash_run;
     rs->job.done = hash_done;
@@ -626,8 +626,17 @@ static bool any_desynced(const struct node *n)
 
 void resync_force(struct node *n, const char *reason)
 {
+    struct catalog *c = n->catalog;
     bool repairs = any_desynced(n);
 
+    for (size_t i = 0; !repairs && i < c->rows.n; i++) { /* the sweep comes to these */
+        struct db_row *row = catalog_at(c, i);
+
+        row->resync_ordered = row->db == NULL || db_is_waking(row->db);
+        if (row->db == NULL && row->files == ROW_GOOD) {
+            catalog_set_files(c, row, ROW_UNCHECKED);
+        }
+    }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
         if (db->state != DB_IS_OPENING && db->state != DB_IS_DROPPED &&
             db->state != DB_IS_RESYNCING && (!repairs || db->state == DB_IS_DESYNCED) &&

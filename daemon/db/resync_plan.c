@@ -6,20 +6,20 @@
 #include "daemon/db/resync_internal.h"
 #include "daemon/members/peers.h"
 
-/* The peer's report of db if it can be a source, else NULL. */
-static const struct peer_db *offer(const struct peer *peer, const char *name)
+/* Can the peer be a source? d: what it has. */
+static bool offers(const struct peer *peer, const struct db *db, struct peer_db *d)
 {
-    const struct peer_db *d = peer->link != NULL ? peer_report(peer, name) : NULL;
-
-    return d != NULL && (d->health == DB_HEALTHY || d->health == DB_LAGGING) ? d : NULL;
+    return peer->link != NULL && db_on_peer(peer, db->name, db->fsm, db->fsm_since, true, d) &&
+           (d->health == DB_HEALTHY || d->health == DB_LAGGING);
 }
 
 bool resync_has_source(const struct db *db)
 {
     const struct peers *peers = db->node->peers;
+    struct peer_db d;
 
     for (unsigned i = 0; i < peers->n; i++) {
-        if (offer(&peers->list[i], db->name) != NULL) {
+        if (offers(&peers->list[i], db, &d)) {
             return true;
         }
     }
@@ -39,21 +39,21 @@ uint32_t resync_pick_source(const struct db *db)
 
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *peer = &n->peers->list[i];
-        const struct peer_db *d = offer(peer, db->name);
+        struct peer_db d;
         int rank = peer->id != failed ? 1 : 0;
-        if (d == NULL || d->position.txid < least) {
+        if (!offers(peer, db, &d) || d.position.txid < least) {
             continue;
         }
         if (peer->id == n->view.id && peer->id != failed) {
             return peer->id;
         }
-        if (d->position.txid < best_txid ||
-            (d->position.txid == best_txid && rank <= best_rank)) {
+        if (d.position.txid < best_txid ||
+            (d.position.txid == best_txid && rank <= best_rank)) {
             continue;
         }
         best = peer->id;
         best_rank = rank;
-        best_txid = d->position.txid;
+        best_txid = d.position.txid;
     }
     return best;
 }

@@ -144,14 +144,14 @@ static void log_end(const struct source *s, int rc)
     if (rc == FLO_OK) {
         log_event(event ? LOG_INFO : LOG_DEBUG, "resync_served",
                   "db=%s target=%u compared=%llu pages=%llu bytes=%llu",
-                  s->rec.db, s->target,
+                  log_db(s->rec.db), s->target,
                   (unsigned long long)s->rec.pages_compared,
                   (unsigned long long)s->rec.pages_sent,
                   (unsigned long long)s->rec.bytes_sent);
         return;
     }
     log_event(event ? LOG_WARN : LOG_DEBUG, "resync_not_served", "db=%s target=%u reason=%s hint=%s",
-              s->rec.db, s->target, log_quote(flo_strerror(rc)),
+              log_db(s->rec.db), s->target, log_quote(flo_strerror(rc)),
               log_quote("the target tries again by itself"));
 }
 
@@ -213,7 +213,9 @@ static void opened(struct held_view *h)
 static void open_view(struct source *s)
 {
     s->state = SOURCE_OPENING;
-    held_view_open(&s->held, s->db, UINT32_MAX, opened);
+    if (!db_is_waking(s->db)) { /* else source_tick does */
+        held_view_open(&s->held, s->db, UINT32_MAX, opened);
+    }
 }
 
 static void closed(struct held_view *h)
@@ -352,7 +354,7 @@ static int check_begin(const struct node *n, const struct db *db,
     if (db == NULL) {
         return FLO_NOTFOUND;
     }
-    if (db->state != DB_IS_GOOD) {
+    if (db->state != DB_IS_GOOD && !db_is_waking(db)) {
         return FLO_DESYNCED;
     }
     if (n_pages > REPLICA_PAGES_MAX) {
@@ -505,7 +507,8 @@ void source_tick(struct node *n)
         if (s->node != n) {
             continue;
         }
-        if (s->db->state != DB_IS_GOOD) {
+        db_touch(s->db);
+        if (s->db->state != DB_IS_GOOD && !db_is_waking(s->db)) {
             end(s, FLO_DESYNCED, "the source's replica is not good any more");
         } else if (!s->held.busy && now(s) - s->progress_at >= RESYNC_STALL_MS) {
             end(s, FLO_TIMEOUT, "the target did not move");

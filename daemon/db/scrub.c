@@ -33,6 +33,7 @@
 #include "daemon/db/scrub.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <uv.h>
@@ -64,13 +65,15 @@ static void repair(struct db *db)
 void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
 {
     bool alone = !resync_has_source(db);
+    char file[DB_NAME_MAX + 8];
 
     if (db->overwritten || replica_is_touched(&db->replica)) {
         return; /* it is not the disk's fault: db_overwritten.c */
     }
     db->scrub.corrupt++;
-    log_error("page_corrupt", "db=%s page=%u file=%s.db%s hint=%s", db->name,
-              pgno, db->name, in_wal ? "-wal" : "",
+    snprintf(file, sizeof file, "%s%s%s", db_label(db->name), db_ending(db->name),
+             in_wal ? "-wal" : "");
+    log_error("page_corrupt", "db=%s page=%u file=%s hint=%s", log_db(db->name), pgno, log_quote(file),
               log_quote(alone ? "there is no other node to repair it from now: "
                                 "if there will be none, restore a backup; "
                                 "check the disk"
@@ -81,7 +84,7 @@ void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
 
 static void round_over(struct scrub *s, struct scrub_db *d)
 {
-    log_debug("scrub_finished", "db=%s pages=%llu", s->db->name,
+    log_debug("scrub_finished", "db=%s pages=%llu", log_db(s->db->name),
               (unsigned long long)d->round_pages);
     d->last_ms = node_wall_ms();
     d->due_at = now(s) + s->node->settings.scrub_interval_ms;
@@ -230,7 +233,7 @@ static void open_failed(struct scrub *s)
         scrub_page_corrupt(db, s->corrupt, s->corrupt_in_wal);
         return;
     }
-    log_warn("scrub_failed", "db=%s reason=%s hint=%s", db->name,
+    log_warn("scrub_failed", "db=%s reason=%s hint=%s", log_db(db->name),
              log_quote(flo_strerror(s->rc)),
              log_quote("it could not be checked, and is tried again after "
                        "scrub-interval: too few file descriptors?"));
@@ -328,17 +331,13 @@ void scrub_init(struct scrub *s, struct node *n)
 
 /* Between half of the time and all of it: nodes and databases that start
  * together do not read together. */
-void scrub_db_init(struct db *db)
+void scrub_db_init(struct scrub_db *d, const struct node *n, const char *name)
 {
-    const struct settings *set = &db->node->settings;
-    uint64_t dice = XXH3_64bits_withSeed(db->name, strlen(db->name),
-                                         db->node->identity);
-    uint64_t most = set->scrub_interval_ms < SCRUB_FIRST_MS
-                        ? set->scrub_interval_ms
-                        : SCRUB_FIRST_MS;
+    uint64_t dice = XXH3_64bits_withSeed(name, strlen(name), n->identity);
+    uint64_t most = n->settings.scrub_interval_ms < SCRUB_FIRST_MS ? n->settings.scrub_interval_ms
+                                                                   : SCRUB_FIRST_MS;
 
-    db->scrub.due_at =
-        uv_now(db->node->loop) + most / 2 + dice % (most - most / 2 + 1);
+    d->due_at = uv_now(n->loop) + most / 2 + dice % (most - most / 2 + 1);
 }
 
 void scrub_close(struct scrub *s)

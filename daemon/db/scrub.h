@@ -55,7 +55,7 @@ struct scrub
 void scrub_init(struct scrub *s, struct node *n);
 
 /* A database became known: its first round is due some time later. */
-void scrub_db_init(struct db *db);
+void scrub_db_init(struct scrub_db *d, const struct node *n, const char *name);
 
 /* Go on, if the rate allows. Starts nothing while the node stops. */
 void scrub_tick(struct scrub *s);

@@ -126,7 +126,7 @@ static void not_made(struct db *db, int rc)
     if (rc == FLO_MISMATCH) {
         db_desync(db, "the cluster has another content");
     } else {
-        log_warn("adoption_waits", "db=%s reason=%s text=%s", db->name,
+        log_warn("adoption_waits", "db=%s reason=%s text=%s", log_db(db->name),
                  log_quote(flo_strerror(rc)), log_quote(db->replica.errmsg));
     }
 }
@@ -187,10 +187,9 @@ static void go_on(struct db_seed *b)
  * (db_copies.h). */
 static bool is_wanted(const struct db *db)
 {
-    const struct db_outcome *o = &db->outcomes[db->fsm.txid % DB_OUTCOMES];
+    uint64_t id;
 
-    return db->fsm.txid == 0 ||
-           (o->txid == db->fsm.txid && commit_id_is_part(o->commit_id));
+    return db->fsm.txid == 0 || (db_newest_commit(db, &id) && commit_id_is_part(id));
 }
 
 bool db_seed(struct db *db)
@@ -222,7 +221,7 @@ void db_seed_end(struct db *db)
         return;
     }
     if (db->state == DB_IS_GOOD && b->synced) {
-        log_info("file_adopted", "db=%s txid=%llu pages=%u ms=%llu", db->name,
+        log_info("file_adopted", "db=%s txid=%llu pages=%u ms=%llu", log_db(db->name),
                  (unsigned long long)db->applied.txid, db->n_pages,
                  (unsigned long long)(now(db) - b->started_at));
     }

@@ -236,8 +236,8 @@ static void completed(void *cls, struct MHD_Connection *c, void **data,
         if (req->backup != NULL) {
             backup_end(req->backup);
         }
-        if (req->drop != NULL) {
-            http_drop_free(req->drop);
+        if (req->task != NULL) {
+            req->end_task(req->task);
         }
         if (req->kv != NULL) {
             kv_job_free(req->kv);

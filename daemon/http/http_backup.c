@@ -45,7 +45,7 @@ static const char *explain(int rc)
         case FLO_INVALID:
             return "at takes the number of a transaction: ?at=28";
         case FLO_NOTFOUND:
-            return "this node knows no such database; /status names those it "
+            return "this node knows no such database; /_db lists those it "
                    "knows";
         case FLO_MISMATCH:
             return "this node is beyond that transaction: ask for a later one";

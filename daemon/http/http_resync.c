@@ -46,8 +46,9 @@ enum MHD_Result http_resync_from(struct node *n, struct MHD_Connection *c,
                                  const struct node_status *s)
 {
     const struct member_status *m = find_member(s, argument(c, "from"));
-    const char *db = argument(c, "db");
-    char text[300] = "";
+    const struct db_row *row = catalog_resolve(n->catalog, argument(c, "db"));
+    const char *db = row != NULL ? row->name : argument(c, "db");
+    char text[400] = "";
     int rc;
 
     if (m == NULL || !db_name_valid(db)) {
@@ -67,6 +68,6 @@ enum MHD_Result http_resync_from(struct node *n, struct MHD_Connection *c,
     if (rc != FLO_OK) {
         return http_reply_refusal(c, refusals, rc, text, s);
     }
-    log_info("adoption_ordered", "db=%s by=http", db);
+    log_info("adoption_ordered", "db=%s by=http", log_db(db));
     return http_reply_started(c, text, "/status");
 }

@@ -14,6 +14,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/node_status.h"
+#include "daemon/db/catalog.h"
 #include "daemon/http/access.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
@@ -96,7 +97,7 @@ enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
     return http_reply_error(c, MHD_HTTP_NOT_FOUND, "not_found",
                             "no such path; there are / (for browsers), /status, /history, "
                             "/livez, /readyz, /metrics, /_raft/…, "
-                            "/_db/NAME, /_db/NAME/sql, /_db/NAME/backup, /_db/NAME/pages and, "
+                            "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/backup, /_db/NAME/pages and, "
                             "with --kv, /api/kv",
                             NULL);
 }
@@ -358,14 +359,6 @@ static enum MHD_Result get_pages(struct http_request *req, const char *path, con
     return http_backup(req, name, true);
 }
 
-static enum MHD_Result delete_database(struct http_request *req, const char *path,
-                                       const char *name, const char *method)
-{
-    (void)path;
-    (void)method;
-    return http_drop(req, name);
-}
-
 static enum MHD_Result post_sql(struct http_request *req, const char *path, const char *name,
                                 const char *method)
 {
@@ -429,7 +422,11 @@ static const struct route routes[] = {
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
     {"/_db/*/sql", "POST", ROLE_READ, NULL, post_sql}, /* and write, for those who may */
-    {"/_db/*", "DELETE", ROLE_ADMIN, NULL, delete_database},
+    {"/_db/*", "PUT", ROLE_WRITE, NULL, http_create},
+    {"/_db/*", "DELETE", ROLE_ADMIN, NULL, http_drop},
+    {"/_db", SHOW, ROLE_MONITOR, NULL, http_list},
+    {"/_db", "DELETE", ROLE_ADMIN, NULL, http_drop},
+    {"/_backup", "GET", ROLE_ADMIN, NULL, http_archive},
     {"/api/kv", SHOW, ROLE_READ, NULL, key_value},
     {"/api/kv", "POST", ROLE_WRITE, NULL, key_value},
     {"/api/kv/", SHOW, ROLE_READ, NULL, key_value},
@@ -437,10 +434,24 @@ static const struct route routes[] = {
 };
 #define N_ROUTES (sizeof routes / sizeof routes[0])
 
+/* The database that is meant; or the name that a new one would get; or, if there can be none, "". */
+static void name_of(const struct node *n, const char *text, char name[DB_NAME_MAX + 1])
+{
+    const struct db_row *row = catalog_resolve(n->catalog, text);
+
+    if (row != NULL) {
+        snprintf(name, DB_NAME_MAX + 1, "%s", row->name);
+    } else if (db_name_of_text(text, name) != NULL) {
+        name[0] = '\0';
+    }
+}
+
 /* What of the path is not in the route: behind a "/", or in the place of "*". NULL: it is
  * another path. */
-static const char *match(const struct route *r, const char *path, char name[DB_NAME_MAX + 1])
+static const char *match(const struct node *node, const struct route *r, const char *path,
+                         char name[DB_NAME_MAX + 1])
 {
+    char text[DB_NAME_MAX + 8];
     const char *star = strchr(r->path, '*');
     size_t n = star != NULL ? (size_t)(star - r->path) : strlen(r->path);
     size_t whole = strlen(path), end = star != NULL ? strlen(star + 1) : 0;
@@ -452,12 +463,12 @@ static const char *match(const struct route *r, const char *path, char name[DB_N
     if (star == NULL) {
         return path[n] == '\0' || (n > 1 && r->path[n - 1] == '/') ? path + n : NULL;
     }
-    if (whole <= n + end || whole - n - end > DB_NAME_MAX ||
-        strcmp(path + whole - end, star + 1) != 0) {
+    if (whole <= n + end || strcmp(path + whole - end, star + 1) != 0) {
         return NULL;
     }
-    snprintf(name, DB_NAME_MAX + 1, "%.*s", (int)(whole - n - end), path + n);
-    return db_name_valid(name) ? path + n : NULL;
+    snprintf(text, sizeof text, "%.*s", (int)(whole - n - end), path + n);
+    name_of(node, text, name);
+    return name[0] != '\0' || r->serve == http_create ? path + n : NULL; /* that one says why not */
 }
 
 static bool has_method(const char *list, const char *method)
@@ -475,18 +486,32 @@ static bool has_method(const char *list, const char *method)
 }
 
 /* NULL: with allow "", there is no such path; else it takes only those methods. */
-static const struct route *route_of(const char *path, const char *method, const char **rest,
-                                    char name[DB_NAME_MAX + 1], char allow[64])
+static const struct route *route_of(const struct node *n, const char *path, const char *method,
+                                    const char **rest, char name[DB_NAME_MAX + 1], char allow[64])
 {
+    const char *other = NULL; /* a route that has this path, and takes other methods */
+
     allow[0] = '\0';
     for (size_t i = 0; i < N_ROUTES; i++) {
-        *rest = match(&routes[i], path, name);
-        if (*rest != NULL && has_method(routes[i].methods, method)) {
-            return &routes[i];
+        const struct route *r = &routes[i];
+        bool has_it = has_method(r->methods, method), takes_all = strcmp(r->path, "/_db/*") == 0;
+
+        *rest = match(n, r, path, name);
+        if (*rest == NULL || (takes_all && name[0] == '\0' && !has_it)) {
+            continue;
         }
-        if (*rest != NULL) {
+        /* "app/backup" is app's backup, unless there is a database of that very name. */
+        if (takes_all && other != NULL && strcmp(other, r->path) != 0 &&
+            catalog_find(n->catalog, name) == NULL) {
+            continue;
+        }
+        if (has_it) {
+            return r;
+        }
+        if (!takes_all || strchr(name, '/') == NULL || catalog_find(n->catalog, name) != NULL) {
+            other = r->path;
             snprintf(allow + strlen(allow), 64 - strlen(allow), "%s%s",
-                     allow[0] != '\0' ? ", " : "", routes[i].methods);
+                     allow[0] != '\0' ? ", " : "", r->methods);
         }
     }
     return NULL;
@@ -497,7 +522,7 @@ enum access http_judge(struct http_request *req, const struct caller *caller, co
 {
     char name[DB_NAME_MAX + 1], allow[64];
     const char *rest;
-    const struct route *r = route_of(path, method, &rest, name, allow);
+    const struct route *r = route_of(req->node, path, method, &rest, name, allow);
     const struct exchange x = {.c = req->c};
 
     if (r == NULL) {
@@ -546,7 +571,7 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
 {
     char name[DB_NAME_MAX + 1], allow[64];
     const char *rest = NULL;
-    const struct route *r = route_of(path, method, &rest, name, allow);
+    const struct route *r = route_of(req->node, path, method, &rest, name, allow);
 
     if (req->refused != ACCESS_OK) {
         return http_refuse(req);

@@ -39,8 +39,8 @@ struct http_header
 };
 
 struct backup;
+struct catalog_walk;
 struct http;
-struct http_drop;
 struct json_t; /* jansson's */
 struct kv;
 struct kv_job;
@@ -55,7 +55,8 @@ struct http_request
     enum role role;      /* the caller's; for the database that the path names, if any */
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
-    struct http_drop *drop; /* http_drop.c's */
+    void *task;             /* what else a route has under way; NULL: nothing */
+    void (*end_task)(void *task);
     struct kv_job *kv;     /* http_kv.c's; NULL: it is for another path */
     int kv_rc;             /* why its body could not be kept */
     bool suspended;
@@ -114,9 +115,23 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
 enum MHD_Result http_page(struct http_request *req, const char *path, const char *name,
                           const char *method);
 
-/* http_drop.c: DELETE /_db/NAME */
-enum MHD_Result http_drop(struct http_request *req, const char *name);
-void http_drop_free(struct http_drop *d);
+/* http_databases.c: GET /_db and PUT /_db/NAME */
+enum MHD_Result http_list(struct http_request *req, const char *path, const char *name,
+                          const char *method);
+enum MHD_Result http_create(struct http_request *req, const char *path, const char *name,
+                            const char *method);
+
+/* The same: begin a walk through the databases that ?match= names. False: it is no pattern. */
+bool http_match(struct http_request *req, struct catalog_walk *w);
+enum MHD_Result http_reply_bad_match(struct http_request *req);
+
+/* http_drop.c: DELETE /_db/NAME, and DELETE /_db?match=PATTERN */
+enum MHD_Result http_drop(struct http_request *req, const char *path, const char *name,
+                          const char *method);
+
+/* http_archive.c: GET /_backup */
+enum MHD_Result http_archive(struct http_request *req, const char *path, const char *name,
+                             const char *method);
 
 /* http_kv.c: /api/kv and what is below it. A request for it gets a job at its
  * head (NULL: out of memory), whose body is filled as it comes. */

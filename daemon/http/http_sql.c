@@ -151,7 +151,7 @@ enum MHD_Result http_sql(struct http_request *req, const char *name)
     db = db_find(req->node, name);
     if (db == NULL) {
         return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",
-                              "this node knows no such database; /status names those it knows");
+                              "this node knows no such database; /_db lists those it knows");
     }
     if (must_yield(req, db, 0)) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", "", text_wal);

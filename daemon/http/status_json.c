@@ -142,7 +142,7 @@ static json_t *large_json(const struct large_status *l)
                            l->ms_left < 0 ? json_null() : json_real((double)l->ms_left / 1000));
 }
 
-static json_t *database_json(const struct db_status *d)
+json_t *status_database_json(const struct db_status *d)
 {
     json_t *v = json_pack(
         "{s:o, s:o, s:o, s:s, s:o, s:I, s:I, s:o, s:I, s:I, s:I, s:o, s:I, "
@@ -161,6 +161,8 @@ static json_t *database_json(const struct db_status *d)
         number(d->corrupt_pages), "lock_held_ms", (json_int_t)d->lock_held_ms,
         "lock_pid", (json_int_t)d->lock_pid);
 
+    set(&v, "file", text(d->file));
+    set(&v, "open", json_boolean(!d->is_closed));
     set(&v, "undecided", undecided_json(d));
     set(&v, "large_transaction", large_json(&d->large));
     set(&v, "held_commit", d->held_pid == 0 ? json_null()
@@ -174,9 +176,19 @@ static json_t *databases_json(const struct node_status *s)
     json_t *list = json_array();
 
     for (unsigned i = 0; i < s->n_databases; i++) {
-        append(&list, database_json(&s->databases[i]));
+        append(&list, status_database_json(&s->databases[i]));
     }
     return list;
+}
+
+static json_t *summary_json(const struct node_status *s)
+{
+    const struct db_summary *d = &s->summary;
+
+    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "total", number(d->total), "open",
+                     number(d->open), "unchecked", number(d->unchecked), "sick",
+                     number(d->sick + d->behind), "unguarded", number(d->unguarded), "size_bytes",
+                     number(d->bytes), "listed", number(s->n_databases));
 }
 
 /* Made by other programs, or set aside; the cluster does not have them. */
@@ -186,9 +198,11 @@ static json_t *files_json(const struct node_status *s)
 
     for (unsigned i = 0; i < s->n_files; i++) {
         const struct file_status *f = &s->files[i];
+        char state[256];
 
+        snprintf(state, sizeof state, "%s%s", f->is_local ? "on this node only: " : "", f->state);
         append(&list, json_pack("{s:o, s:o, s:o}", "name", text(f->name), "state",
-                                text(f->state), "size_bytes", number(f->bytes)));
+                                text(state), "size_bytes", number(f->bytes)));
     }
     return list;
 }
@@ -426,6 +440,7 @@ json_t *status_sync_json(const struct node_status *s)
         "last_applied", number(s->last_applied), "databases",
         databases_json(s));
 
+    set(&v, "database_summary", summary_json(s));
     set(&v, "lame_duck", lame_duck_json(&s->lame_duck));
     /* Only the leader hears from all; what others know is old. */
     if (s->is_leader) {
@@ -526,6 +541,7 @@ json_t *status_node_json(const struct node_status *s)
     set(&v, "clients", json_integer(s->n_clients));
     set(&v, "members", members_json(s));
     set(&v, "databases", databases_json(s));
+    set(&v, "database_summary", summary_json(s));
     set(&v, "files", files_json(s));
     set(&v, "resync", status_resync_json(s));
     set(&v, "counters", counters_json(&s->counters));

@@ -26,6 +26,9 @@ struct json_t *status_members_json(const struct node_status *s);
 struct json_t *status_resync_json(const struct node_status *s);
 struct json_t *status_node_json(const struct node_status *s);
 
+/* One database, as /status lists it. */
+struct json_t *status_database_json(const struct db_status *d);
+
 /* The last minutes, a value for each second after that one; samples.h. */
 struct json_t *status_history_json(const struct samples *s, uint64_t after);
 

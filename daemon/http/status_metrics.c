@@ -97,7 +97,20 @@ static void txn_metrics(FILE *f, const struct node_counters *c)
             c->commit_ms_bucket[COMMIT_BUCKETS - 1]);
 }
 
-/* One gauge per database; Prometheus wants the samples of a name together. */
+static void summary_metrics(FILE *f, const struct db_summary *d)
+{
+    gauge(f, "flotilla_databases", d->total, "Databases of the cluster.");
+    gauge(f, "flotilla_databases_open", d->open, "Databases that this node has open.");
+    gauge(f, "flotilla_databases_unchecked", d->unchecked,
+          "Databases whose files this node has not looked at yet.");
+    gauge(f, "flotilla_databases_sick", d->sick + d->behind,
+          "Databases that are being repaired here, or are held up.");
+    gauge(f, "flotilla_databases_unguarded", d->unguarded,
+          "Closed databases that programs without the extension could write to.");
+    gauge(f, "flotilla_databases_size_bytes", d->bytes, "Size of all databases.");
+}
+
+/* One gauge per database that status lists; Prometheus wants the samples of a name together. */
 static void database_metrics(FILE *f, const struct node_status *s)
 {
     head(f, "flotilla_db_txid", "gauge", "Last transaction in the replica.");
@@ -301,6 +314,7 @@ char *status_metrics_text(const struct node_status *s,
              s->version != NULL ? s->version : "", 1);
     raft_metrics(f, s);
     txn_metrics(f, &s->counters);
+    summary_metrics(f, &s->summary);
     database_metrics(f, s);
     scrub_metrics(f, s);
     follower_metrics(f, s);

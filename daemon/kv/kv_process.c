@@ -84,10 +84,10 @@ static void take_state(struct kv_process *p, const struct kv_frame *f)
     p->ready = f->ready;
     memcpy(kv->why, f->why, sizeof kv->why);
     if (f->ready) {
-        log_info("kv_ready", "db=%s", kv->name);
+        log_info("kv_ready", "db=%s", log_db(kv->name));
         kv_worker_up(kv);
     } else {
-        log_warn("kv_waits", "db=%s reason=%s", kv->name, log_quote(f->why));
+        log_warn("kv_waits", "db=%s reason=%s", log_db(kv->name), log_quote(f->why));
     }
 }
 
@@ -289,7 +289,7 @@ void kv_process_start(struct kv *kv, unsigned slot)
     p->place = kv_worker_of(kv, slot);
     *p->place = p;
     kv->why[0] = '\0';
-    log_info("kv_worker_started", "db=%s pid=%d", kv->name, p->process.pid);
+    log_info("kv_worker_started", "db=%s pid=%d", log_db(kv->name), p->process.pid);
     uv_read_start((uv_stream_t *)&p->pipe, on_alloc, on_read);
 }
 

@@ -239,7 +239,7 @@ static int open_database(struct run *x, const struct kv_request *r)
     sqlite3 *db = NULL;
     int rc;
 
-    snprintf(path, sizeof path, "%.*s%s.db", n, x->k->path, r->id);
+    snprintf(path, sizeof path, "%.*s%s%s", n, x->k->path, db_label(r->id), db_ending(r->id));
     rc = kv_limits_open(path, &db,
                         (x->writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) |
                             SQLITE_OPEN_NOMUTEX);

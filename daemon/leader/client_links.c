@@ -17,6 +17,7 @@
 
 #include "core/entry.h"
 #include "core/error.h"
+#include "core/secure.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/link.h"
@@ -282,6 +283,7 @@ static int check_scope(struct guest_link *l, const struct wire_msg *m)
     struct record first;
     const struct db *db;
     const char *name;
+    char tag[ADDRESS_BYTES];
 
     if (l->scope.database[0] == '\0' && !l->scope.of_group) {
         return FLO_OK;
@@ -290,8 +292,9 @@ static int check_scope(struct guest_link *l, const struct wire_msg *m)
     if (name == NULL || (name[0] != '\0' && strcmp(name, l->permitted) == 0)) {
         return FLO_OK;
     }
+    secure_database_tag(name, tag);
     if (!db_name_valid(name) ||
-        (l->scope.database[0] != '\0' && strcmp(name, l->scope.database) != 0)) {
+        (l->scope.database[0] != '\0' && strcmp(tag, l->scope.database) != 0)) {
         return FLO_INVALID;
     }
     db = db_find(n, name);

@@ -71,6 +71,7 @@ void leader_reply(struct leader *l, uint32_t to, uint64_t request, int rc,
 static void reserve(struct leader *l, uint64_t until)
 {
     l->reserving = until != 0;
+    l->reserved_until = until;
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
         lockq_reserve(&db->lockq, until);
     }
@@ -148,7 +149,8 @@ static void lost(struct leader *l)
 {
     l->ready_term = 0;
     l->barrier_term = 0;
-    l->reserving = l->doubting = false;
+    l->reserving = l->doubting = l->paused = false;
+    l->reserved_until = 0;
     leader_reads_lost(l);
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
         lockq_clear(&db->lockq, FLO_NOTLEADER);

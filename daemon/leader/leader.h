@@ -41,6 +41,8 @@ struct leader
     uint64_t ready_term; /* 0: not ready */
     uint64_t ready_index;
     bool reserving; /* the lock waits for who held it under another leader */
+    uint64_t reserved_until; /* for databases that wake up meanwhile, as is: */
+    bool paused;
     bool doubting; /* this process stood still: another may lead by now */
     struct raft_barrier barrier;
     struct read_round reads;

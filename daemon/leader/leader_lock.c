@@ -145,7 +145,7 @@ static void revoked(struct lockq *q, uint32_t node, uint64_t grant)
     struct wire_msg m = {.type = MSG_REVOKED};
 
     leader_proposer_gone(db, node); /* of what it has sent, the rest is refused */
-    log_warn("grant_revoked", "db=%s node=%u hint=%s", db->name, node,
+    log_warn("grant_revoked", "db=%s node=%u hint=%s", log_db(db->name), node,
              log_quote("its client did nothing for max-transaction-ms "
                        "while others waited, or its node is gone"));
     m.revoked.term = raft_current_term(&db->node->raft);
@@ -161,12 +161,16 @@ static uint64_t next_grant(struct lockq *q)
 
 void leader_db_init(struct leader *l, struct db *db)
 {
-    (void)l;
+    const struct db_row *row = catalog_find(db->node->catalog, db->name);
+    bool is_new = row != NULL && row->created > l->ready_index; /* no other leader has granted it */
+
     db->lockq = (struct lockq){.data = db,
                                .granted = granted,
                                .refused = refused,
                                .revoked = revoked,
                                .next_grant = next_grant};
+    lockq_reserve(&db->lockq, is_new && !l->doubting ? 0 : l->reserved_until);
+    lockq_pause(&db->lockq, l->paused, uv_now(db->node->loop));
 }
 
 /* A grant that outlives its leader or its holder's node, or that goes on; whoever else

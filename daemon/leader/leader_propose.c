@@ -346,6 +346,8 @@ static int propose_simple(struct leader *l, const struct offer *o)
 {
     struct db *db = db_find(l->node, o->first.db);
     bool there = db != NULL, creates = o->first.kind == RECORD_CREATE;
+    const char *why;
+    int rc;
 
     if (is_guest(o->from)) {
         return FLO_INVALID; /* stands in for writers, not for a node */
@@ -354,8 +356,9 @@ static int propose_simple(struct leader *l, const struct offer *o)
         leader_reply(l, o->from, o->request, FLO_OK, 0, "");
         return FLO_DUPLICATE;
     }
-    if (creates && l->node->n_dbs + l->creating >= l->node->settings.max_databases) {
-        return l->creating > 0 ? FLO_BUSY : FLO_TOOBIG;
+    rc = creates ? db_cluster_takes(l->node, o->first.db, l->creating, &why) : FLO_OK;
+    if (rc != FLO_OK) {
+        return rc == FLO_TOOBIG && l->creating > 0 ? FLO_BUSY : rc;
     }
     return there ? propose_drop(l, db, o) : submit(l, NULL, o);
 }

@@ -222,13 +222,15 @@ static void write_member(struct membership *m, const char *address,
     record(m, &rec);
 }
 
-static bool has_database(const struct peer *p, const struct db *db)
+static bool has_database(const struct peer *p, struct db_row *row)
 {
-    const struct peer_db *d = peer_report(p, db->name);
+    uint64_t txid = row->db != NULL ? row->db->applied.txid : row->fsm.txid;
+    struct peer_db d;
 
-    return d != NULL && d->health < DB_DESYNCED &&
-           d->position.txid + MEMBERSHIP_LAG_MAX >= db->applied.txid &&
-           (d->position.txid > 0 || db->applied.txid == 0);
+    db_update_row(row);
+    return db_on_peer(p, row->name, row->fsm, row->fsm_since, false, &d) &&
+           d.health < DB_DESYNCED && d.position.txid + MEMBERSHIP_LAG_MAX >= txid &&
+           (d.position.txid > 0 || txid == 0);
 }
 
 /* Has it what the others have, so that its vote is worth something? */
@@ -241,8 +243,8 @@ static bool caught_up(const struct membership *m)
     if (p == NULL || p->link == NULL || p->index + MEMBERSHIP_LAG_MAX < last) {
         return false;
     }
-    for (const struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (!db->dropped && !has_database(p, db)) {
+    for (size_t i = 0; i < n->catalog->rows.n; i++) {
+        if (!has_database(p, catalog_at(n->catalog, i))) {
             return false;
         }
     }

@@ -253,8 +253,7 @@ void peers_announce(struct peers *p)
     report_to(p, NULL);
 }
 
-static int parse_databases(struct wire_blob blob, uint32_t n,
-                           struct peer_db **out)
+static int parse_databases(struct peer *peer, struct wire_blob blob, uint32_t n)
 {
     struct cursor c = cursor_of(blob.data, blob.len);
     struct peer_db *dbs;
@@ -278,15 +277,19 @@ static int parse_databases(struct wire_blob blob, uint32_t n,
         }
         memcpy(dbs[i].name, name, strlen(name) + 1);
     }
-    *out = dbs;
+    qsort(dbs, n, sizeof *dbs, peer_db_order);
+    free(peer->dbs);
+    peer->dbs = dbs;
+    peer->n_dbs = n;
+    peer->leaves_out = c.n >= 8;
+    peer->n_unsure = peer->leaves_out ? cursor_u32(&c) : 0;
+    peer->n_behind = peer->leaves_out ? cursor_u32(&c) : 0;
     return FLO_OK;
 }
 
 static void progress(struct peer *peer, const struct wire_msg *m)
 {
-    struct peer_db *dbs;
-    int rc = parse_databases(m->progress.databases, m->progress.n_databases,
-                             &dbs);
+    int rc = parse_databases(peer, m->progress.databases, m->progress.n_databases);
 
     if (rc != FLO_OK) {
         link_close(peer->link, rc);
@@ -296,9 +299,6 @@ static void progress(struct peer *peer, const struct wire_msg *m)
         peer->brief = false;
         log_info("peer_connected", "peer=%u addr=%s", peer->id, peer->address);
     }
-    free(peer->dbs);
-    peer->dbs = dbs;
-    peer->n_dbs = m->progress.n_databases;
     peer->reported_at = now(peer->node->peers);
     peer->term = m->progress.term;
     peer->index = m->progress.index;

@@ -13,6 +13,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "core/position.h"
@@ -68,8 +69,10 @@ struct peer
     uint64_t term, index, ready_term, ready_index, leader_term, free_bytes;
     bool lame_duck, no_room;
     uint32_t format; /* of log entries that it reads; 0: not heard yet */
-    struct peer_db *dbs; /* owned */
+    struct peer_db *dbs; /* owned; in the order of their names */
     unsigned n_dbs;
+    bool leaves_out;     /* the databases that it has closed: see db_on_peer */
+    uint32_t n_unsure, n_behind; /* of these */
 };
 
 /* A request under way. Embed it; it lives until cb was called. cb is called
@@ -147,14 +150,14 @@ void peers_gather(struct peers *p, uint32_t to);
 void peers_flush(struct peers *p, uint32_t to);
 
 /* What this member has reported of a database, or NULL. */
+static inline int peer_db_order(const void *a, const void *b)
+{
+    return strcmp(a, b); /* the name is first */
+}
+
 static inline const struct peer_db *peer_report(const struct peer *p, const char *db)
 {
-    for (unsigned i = 0; i < p->n_dbs; i++) {
-        if (strcmp(p->dbs[i].name, db) == 0) {
-            return &p->dbs[i];
-        }
-    }
-    return NULL;
+    return p->n_dbs > 0 ? bsearch(db, p->dbs, p->n_dbs, sizeof *p->dbs, peer_db_order) : NULL;
 }
 
 /* Is a member that is connected and well more than `most` transactions behind txid? */

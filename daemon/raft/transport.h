@@ -23,6 +23,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "core/handshake.h"
 #include "core/wire.h"
 #include "daemon/base/channel.h"
 
@@ -40,7 +41,7 @@ enum other_users {
 /* The databases that a guest may use; zeroed: all. */
 struct guest_scope
 {
-    char database[DB_NAME_MAX + 1]; /* the one that its key opens */
+    char database[ADDRESS_BYTES]; /* secure_database_tag of the one that its key opens */
     bool of_group;                  /* those that the directory's group may write */
 };
 

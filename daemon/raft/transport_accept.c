@@ -250,7 +250,7 @@ static void hand_over(struct conn *conn)
 
     conn_finish(conn, FLO_OK);
     if (handshake_of_guest(&h)) {
-        snprintf(scope.database, sizeof scope.database, "%.*s", DB_NAME_MAX, h.address);
+        snprintf(scope.database, sizeof scope.database, "%s", h.address);
         t->hooks.guest_accepted(t->hooks.data, h.sender, channel, handshake_version(&h), &scope);
         return;
     }

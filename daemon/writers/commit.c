@@ -156,9 +156,9 @@ void lease_commit_prepared(struct lease *l, int rc)
         txn_builder_close(&l->commit.builder);
         l->lock.spent = true;
     } else if (rc == FLO_BUSY) {
-        log_info("commit_interrupted", "db=%s pid=%u", l->db->name, l->loan.pid);
+        log_info("commit_interrupted", "db=%s pid=%u", log_db(l->db->name), l->loan.pid);
     } else if (rc != FLO_OK && l->db->state != DB_IS_DROPPED) {
-        log_warn("collect_failed", "db=%s pid=%u reason=%s text=%s", l->db->name, l->loan.pid,
+        log_warn("collect_failed", "db=%s pid=%u reason=%s text=%s", log_db(l->db->name), l->loan.pid,
                  log_quote(flo_strerror(rc)), log_quote(r->errmsg));
         if (r->corrupt_page != 0) {
             scrub_page_corrupt(l->db, r->corrupt_page, r->corrupt_in_wal);
@@ -251,7 +251,7 @@ void lease_commit_finish(struct lease *l)
     commit_end(lease_rules(l));
     txn_builder_close(&l->commit.builder);
     l->commit.n_in_log = l->commit.joined.len = 0;
-    l->due = true;
+    lease_set_due(l);
 }
 
 static void publish_run(struct lease *l)
@@ -265,7 +265,7 @@ static void publish_done(struct lease *l)
 {
     db_moved(l->db);
     if (l->job_rc != FLO_OK) {
-        log_warn("settle_failed", "db=%s reason=%s text=%s", l->db->name,
+        log_warn("settle_failed", "db=%s reason=%s text=%s", log_db(l->db->name),
                  log_quote(flo_strerror(l->job_rc)), log_quote(l->db->replica.errmsg));
         db_desync(l->db, "settle failed");
         l->loan.failed = true;
@@ -288,7 +288,7 @@ static void forget_run(struct lease *l)
 static void forget_done(struct lease *l)
 {
     if (l->job_rc != FLO_OK) {
-        log_warn("settle_failed", "db=%s reason=%s text=%s", l->db->name,
+        log_warn("settle_failed", "db=%s reason=%s text=%s", log_db(l->db->name),
                  log_quote(flo_strerror(l->job_rc)), log_quote("frames that were lost stay"));
     }
     report_failure(l);

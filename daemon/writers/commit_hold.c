@@ -48,7 +48,7 @@ void lease_hold_look(struct lease *l)
     }
     if (t != NULL && p->is_patient && is_long && c->held_pid == 0) {
         c->held_pid = t->pid;
-        log_warn("commit_held", "db=%s txid=%llu pid=%u hint=%s", l->db->name,
+        log_warn("commit_held", "db=%s txid=%llu pid=%u hint=%s", log_db(l->db->name),
                  (unsigned long long)c->batch.txid, t->pid,
                  log_quote("the program waits until the outcome is known: is there a majority of "
                            "nodes?"));
@@ -58,7 +58,7 @@ void lease_hold_look(struct lease *l)
 void lease_hold_end(struct lease *l, int rc)
 {
     if (l->commit.held_pid != 0) {
-        log_info("commit_decided", "db=%s txid=%llu pid=%u outcome=%s", l->db->name,
+        log_info("commit_decided", "db=%s txid=%llu pid=%u outcome=%s", log_db(l->db->name),
                  (unsigned long long)l->commit.batch.txid, l->commit.held_pid,
                  rc == FLO_OK ? "committed" : rc == FLO_UNKNOWN ? "unknown" : "failed");
     }

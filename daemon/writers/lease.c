@@ -30,7 +30,7 @@ void lease_enter(struct lease *l, enum lease_state next)
     assert(moves[l->state] >> next & 1);
     assert(next != LEASE_NONE || (l->lock.number == 0 && l->ask.number == 0));
     l->state = next;
-    l->due = true;
+    lease_set_due(l);
 }
 
 /* ---- Who is served ----------------------------------------------------------------------- */
@@ -236,7 +236,7 @@ static void step_held(struct lease *l)
     } else if (db->owner == DB_NOBODY && lease_now(l) - l->moved_at >= GIVE_WAY_MS) {
         l->usable_at = l->lock.base.txid;
         lease_give_back(l);
-        l->due = true;
+        lease_set_due(l);
     }
 }
 
@@ -298,11 +298,11 @@ void lease_step(struct lease *l)
     };
     uint64_t now = lease_now(l);
 
-    l->due = true;
     if (l->stepping || l->node->guard->depth > 0 || l->db->lease != l) {
+        lease_set_due(l);
         return;
     }
-    l->stepping = true;
+    l->stepping = l->due = true;
     while (l->due) {
         l->due = false;
         l->wake_at = 0;
@@ -395,6 +395,10 @@ void leases_kick(struct node *n)
 
 void leases_go_on(struct node *n)
 {
+    if (!n->has_due_leases) {
+        return;
+    }
+    n->has_due_leases = false;
     FOR_LEASES(l, n) {
         if (l->due) {
             lease_step(l);
@@ -406,7 +410,8 @@ void leases_go_on(struct node *n)
 void leases_stood_still(struct node *n)
 {
     FOR_LEASES(l, n) {
-        l->lock.stood_still = l->lock.spent = l->due = true;
+        l->lock.stood_still = l->lock.spent = true;
+        lease_set_due(l);
         if (l->state == LEASE_ASKING) {
             stop_asking(l);
         }
@@ -534,6 +539,11 @@ bool leases_in_use(const struct node *n)
 bool leases_have(const struct node *n, uint64_t number)
 {
     return find(n, 0, number) != NULL;
+}
+
+bool lease_has_clients(const struct db *db)
+{
+    return db->lease != NULL && (db->lease->state != LEASE_NONE || db->lease->queue != NULL);
 }
 
 bool lease_awaits_init(const struct db *db)

@@ -72,6 +72,9 @@ bool leases_in_use(const struct node *n);
 /* Has a lease the grant with this number of the leader's? */
 bool leases_have(const struct node *n, uint64_t number);
 
+/* Does a client of this node have its lock, or wait for it? */
+bool lease_has_clients(const struct db *db);
+
 /* Is it kept for a first transaction, which waits for its page 1? */
 bool lease_awaits_init(const struct db *db);
 

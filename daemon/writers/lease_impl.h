@@ -147,6 +147,13 @@ static inline struct baton *lease_baton(const struct lease *l)
 /* The lease of db, made when it is first needed. NULL: out of memory. */
 struct lease *lease_of(struct db *db);
 
+/* Another step is to be taken, by lease_step or by leases_go_on. */
+static inline void lease_set_due(struct lease *l)
+{
+    l->due = true;
+    l->node->has_due_leases = l->node->has_due_leases || !l->stepping;
+}
+
 /* Do what is due. The lease of a closed database may be gone afterwards. */
 void lease_step(struct lease *l);
 

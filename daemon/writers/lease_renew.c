@@ -27,7 +27,7 @@ static void judge(struct lease *l, bool works)
     w->worked_at = works ? now : w->worked_at;
     if (renews && !w->told && now - w->since >= most_ms) {
         w->told = true;
-        log_info("long_transaction", "db=%s pid=%u ms=%llu hint=%s", l->db->name, l->loan.pid,
+        log_info("long_transaction", "db=%s pid=%u ms=%llu hint=%s", log_db(l->db->name), l->loan.pid,
                  (unsigned long long)(now - w->since),
                  log_quote("its client works, so it keeps the write lock; others "
                            "wait until it is over"));
@@ -35,7 +35,7 @@ static void judge(struct lease *l, bool works)
     if (renews) {
         lease_claim(l);
     } else if (l->queue != NULL && l->lock.number != 0 && now - w->worked_at >= most_ms) {
-        log_warn("grant_revoked", "db=%s node=%u hint=%s", l->db->name, l->node->settings.id,
+        log_warn("grant_revoked", "db=%s node=%u hint=%s", log_db(l->db->name), l->node->settings.id,
                  log_quote("its client did nothing for max-transaction-ms while others waited"));
         loan_say_stuck(l);
         lease_give_back(l);
@@ -62,10 +62,10 @@ static void watch(struct lease *l)
     uint64_t now = lease_now(l);
     uint64_t part_ms = s->max_transaction_ms / PARTS < PART_MS ? s->max_transaction_ms / PARTS
                                                                : PART_MS;
-    char wal[sizeof s->dir + DB_NAME_MAX + 16];
+    char wal[DB_PATH_BYTES];
     bool works;
 
-    snprintf(wal, sizeof wal, "%s/%s.db-wal", s->dir, l->db->name);
+    db_path(wal, s->dir, l->db->name, "-wal");
     if (w->grant != l->loan.grant || (t != NULL && t->pid != l->loan.pid)) {
         *w = (struct lease_watch){.grant = l->loan.grant, .since = now, .worked_at = now - 1};
         l->loan.pid = t != NULL ? t->pid : l->loan.pid;

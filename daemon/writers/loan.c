@@ -23,7 +23,7 @@ void loan_say_stuck(struct lease *l)
 {
     if (!l->loan.stuck) {
         l->loan.stuck = true;
-        log_warn("client_stuck", "db=%s pid=%u hint=%s", l->db->name, l->loan.pid,
+        log_warn("client_stuck", "db=%s pid=%u hint=%s", log_db(l->db->name), l->loan.pid,
                  log_quote("it sits in a write transaction that is over; this "
                            "replica waits until it goes on or ends"));
     }
@@ -243,10 +243,10 @@ static void returned(struct lease *l)
         return; /* the node stops */
     }
     if (l->loan.stuck) {
-        log_info("client_released", "db=%s pid=%u", db->name, l->loan.pid);
+        log_info("client_released", "db=%s pid=%u", log_db(db->name), l->loan.pid);
     }
     if (l->job_rc != FLO_OK) {
-        log_warn("settle_failed", "db=%s reason=%s text=%s", db->name,
+        log_warn("settle_failed", "db=%s reason=%s text=%s", log_db(db->name),
                  log_quote(flo_strerror(l->job_rc)), log_quote(db->replica.errmsg));
         db_desync(db, "settle failed");
     }

@@ -69,7 +69,7 @@ void turn_leave(struct turn *t)
     }
     unlink_turn(t);
     l->reserved = l->reserved == t ? NULL : l->reserved;
-    l->due = true;
+    lease_set_due(l);
     t->lease = NULL;
     t->txid = 0;
     t->is_awaited = false;
@@ -201,7 +201,8 @@ static void queue_or_refuse(struct turn *t, struct lease *l)
         turn_refuse(t, FLO_FULL, 0, "this node's disk is full: free some space");
     } else if (t->fresh && l->db->wal_bouncing) {
         turn_refuse(t, FLO_STALE, 0, "the WAL is being restarted");
-    } else if (t->if_free && (!n->view.ready || l->db->state != DB_IS_GOOD)) {
+    } else if (t->if_free &&
+               (!n->view.ready || (l->db->state != DB_IS_GOOD && !db_is_waking(l->db)))) {
         refuse_as_busy(t, l->db, 0);
     } else if (n->n_waiting >= n->settings.buffer_size) {
         n->counters.waiting_refused++;

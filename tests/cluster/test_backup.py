@@ -450,7 +450,7 @@ class TestCommandBackup(BackupTest):
         self.assertIn("--force", self.cli("backup", self.database, path, code=1))
         self.assertEqual(path.read_bytes(), b"precious")
         self.cli("backup", "nobody", self.file("none"), code=1)
-        self.cli("backup", "no/body", self.file("none"), code=2)
+        self.cli("backup", "no//body", self.file("none"), code=2)
         self.cli("backup", self.database, code=2)
         self.assertFalse(self.file("none").exists())
         self.cli("backup", self.database, path, "--force")

@@ -132,7 +132,7 @@ class TestImport(ImportTest):
         self.assertIn("damaged", self.do_import(damaged, code=1))
         self.do_import(self.file("none"), code=1)
         self.cli("import", damaged, "-x", code=2)
-        self.cli("import", damaged, "a/b", code=2)
+        self.cli("import", damaged, "../b", code=2)
         done = self.cluster.cli("import", str(self.source(name="x", rows=1)), "app", "--socket",
                                 str(self.cluster.base))
         self.assertEqual(done.returncode, 3, done.stderr)

@@ -10,6 +10,7 @@ from unittest import mock
 
 import harness
 from rollout import Rollout
+from test_any_name import CANTOPEN, Files, make_plain
 from test_limits import insert_megabytes
 from test_security import install
 from test_upgrade import UpgradeTest
@@ -194,6 +195,31 @@ class TestBesideTheSecond(TestBesideTheFirst):
     commit = SECOND
 
 
+class TestPathsBesideTheFirst(Files, ReleasedTest):
+    def test_a_name_that_is_a_path_is_made_only_when_all_nodes_know_them(self):
+        harness.EXTENSION = self.current_extension
+        *new, old = self.cluster
+        for node in new:
+            self.change(node, harness.DAEMON)
+        make_plain(new[0].dir / "found/a.sqlite3", 1)
+        for leader in new[0], old:
+            self.cluster.make_lead(leader)
+            status, answer = new[1].http("/_db/b.sqlite3", "PUT")
+            self.assertEqual((status, answer["error"]["code"]), (409, "older_member"))
+            self.assert_sql_fails([CANTOPEN], lambda: self.make(new[1], "b.sqlite3", 2))
+        self.assertEqual(new[1].http("/_db/plain", "PUT")[0], 201)
+        harness.wait_for("the file to be shown", lambda: any(
+            "older release" in f["state"] for f in new[0].http("/status")[1]["files"]))
+        self.change(old, harness.DAEMON)
+        self.everywhere("found/a.sqlite3", [1])
+        self.make(new[1], "b.sqlite3", 2)
+        self.everywhere("b.sqlite3", [2])
+
+
+class TestPathsBesideTheSecond(TestPathsBesideTheFirst):
+    commit = SECOND
+
+
 class TestLargeTransactions(ReleasedTest):
     def test_large_transactions_begin_when_all_nodes_know_them(self):
         """Until then they have the released limit; then those of old clients are large, too."""
@@ -281,10 +307,10 @@ class TestNamesOfTheFirst(unittest.TestCase):
             *(f"PRAGMA flotilla_{o}" for o in ("read", "commit_timeout", "buffer_timeout", "buffer_size"))])
 
     def test_settings_and_their_defaults(self):
-        """Except for the limit on a transaction's size, which was lifted."""
+        """Except for the limits on a transaction's size and on databases, which were lifted."""
         def ask(_, flags):
             text = subprocess.check_output([harness.DAEMON, *flags.split()], text=True, env={}, timeout=60)
-            return set(re.findall(r"^max_transaction =|^\w+ = .*;|(?<=  )--[a-z-]+", text, re.M))
+            return set(re.findall(r"^max_transaction =|^max_databases =|^\w+ = .*;|(?<=  )--[a-z-]+", text, re.M))
         self.assert_kept(ask, ["--help", "--print-config --dir d --id 1 --members 1=127.0.0.1:7400"])
 
     def test_commands_and_their_flags(self):

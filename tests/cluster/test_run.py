@@ -14,8 +14,10 @@ import unittest
 import harness
 from harness import BUSY, SqlError, has_ended, wait_for
 from running import BUNDLED, SHARED, STATIC, Programs
+from test_any_name import read
 
 IOERR_WRITE = 10 | 3 << 8
+
 INSERT = "INSERT INTO t VALUES (randomblob(100))"
 MANY = ("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {}) "
         "INSERT INTO t SELECT printf('%.900c', i % 10) FROM n")
@@ -143,15 +145,22 @@ class TestSql(RunTest):
         self.program(2, timeout_ms=0).do(INSERT)
         self.assert_rows(2)
 
-    def test_another_name_goes_by_a_link_and_is_refused_in_the_directory(self):
+    def test_a_database_is_reached_by_a_link_and_has_any_name(self):
         link = self.cluster.base / "database.sqlite"
         link.symlink_to(self.cluster[1].db(self.database))
         self.start(cwd=self.cluster.base).open(link.name).do(f"CREATE TABLE t(x); {INSERT}")
         self.assert_rows(1)
-        p = self.start().open(self.cluster[1].dir / "database.sqlite")
-        with self.assertRaises(SqlError):
-            p.do("CREATE TABLE t(x)")
-        self.assertIn("named NAME.db", p.stderr())
+        (self.cluster[1].dir / "storage").mkdir()
+        for kind in SHARED, BUNDLED, STATIC:
+            file = f"storage/{kind.name} 1.sqlite3"
+            self.start(kind).open(self.cluster[1].dir / file).do("CREATE TABLE t AS SELECT 7 AS x")
+            wait_for(f"{file} on another node", lambda file=file: read(self.cluster[2].dir / file) == [7])
+
+    def test_other_files_in_the_directory_are_the_programs_own(self):
+        script = "echo text > notes && mkdir more && cp notes more/a-wal && cat more/a-wal && rm -r more notes"
+        done = subprocess.run([harness.CLI, "run", "--quiet", "--", "sh", "-c", script], text=True,
+                              cwd=self.cluster[1].dir, capture_output=True, timeout=60, check=False)
+        self.assertEqual((done.returncode, done.stdout, done.stderr), (0, "text\n", ""))
 
     def test_modes_that_would_shut_others_out_are_busy(self):
         self.make_table()

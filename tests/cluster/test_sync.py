@@ -54,6 +54,22 @@ class TestSync(SpiedTest):
             self.assertEqual(unsynced, 0, f"snapshots of node {node.id} without a sync before")
 
 
+class TestClosing(SpiedTest):
+    def test_a_database_is_synced_before_it_is_closed(self):
+        """No snapshot waits for it after that."""
+        node = self.cluster[2]
+        node.kill()
+        node.start(more_flags=["--close-after", "50ms"])
+        c = self.client(1)
+        c.sql("CREATE TABLE t(b)")
+        for _ in range(3):
+            before = len(self.log.read_text())
+            c.sql("INSERT INTO t VALUES (1)")
+            self.cluster.wait_converged(self.database)
+            wait_for("it to be closed", lambda: not harness.own_database(node, self.database)["open"])
+            self.assertIn(f"/node2/{self.database}.db\n", self.log.read_text()[before:])
+
+
 class TestDiskThatFailsOnce(SpiedTest):
     LARGE = """WITH RECURSIVE c(i) AS (VALUES(1) UNION ALL SELECT i + 1 FROM c WHERE i < 200)
                INSERT INTO t SELECT randomblob(50000) FROM c"""

@@ -105,6 +105,18 @@ class TestAnotherUser(harness.ClusterTest):
             self.assertEqual(mode(path), 0o660)
             c.sql("CREATE TABLE t(x)")
 
+    def test_it_writes_in_a_folder_that_the_node_made_unless_that_is_closed_to_it(self):
+        for n in self.cluster:
+            self.assertEqual(n.http(f"/_db/of/{n.id}.db", "PUT")[0], 201)
+            self.application(n, f"of/{n.id}").sql("CREATE TABLE t(x)")
+            self.application(n, f"of/new{n.id}").sql("CREATE TABLE t(x)")
+        (self.cluster[1].dir / "of").chmod(0o700)
+        self.assert_sql_fails([CANTOPEN], lambda: self.application(self.cluster[1], "of/2"))
+        other = self.application(self.cluster[1])
+        other.sql("CREATE TABLE t(x)")
+        with self.assertRaisesRegex(harness.SqlError, "permission denied"):
+            other.sql("SELECT flotilla_drop('of/2.db')")
+
     def test_it_writes_while_the_daemon_is_away(self):
         for n in self.cluster:
             c = self.application(n)

@@ -30,6 +30,7 @@
 #include "daemon/leader/membership.h"
 #include "daemon/http/http.c" /* answer() and completed() are its own */
 #include "tests/fuzz/fuzz.h"
+#include "tests/unit/http_doubles.h"
 
 #define ROUNDS_MAX 400
 #define INPUT_MAX (100u << 10)
@@ -436,6 +437,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         mhd = server(&h);
         h.kv = &service;
         h.node = &node;
+        node.catalog = &no_databases;
         node.sql[ROLE_READ] = node.sql[ROLE_WRITE] = node.sql[ROLE_ADMIN] = &service;
         REQUIRE(mhd != NULL);
     }

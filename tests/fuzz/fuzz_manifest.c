@@ -35,36 +35,40 @@ const char *log_quote(const char *s)
     return s;
 }
 
-struct db *db_find(struct node *n, const char *name)
+/* All are asleep, so the manifest goes into their rows. */
+struct db_row *db_add_row(struct node *n, const char *name, uint64_t created, bool exact)
 {
-    struct db *db = n->dbs;
+    struct db_row *row = catalog_add(n->catalog, name, ROW_GOOD);
 
-    while (db != NULL && (db->dropped || strcmp(db->name, name) != 0)) {
-        db = db->next;
-    }
-    return db;
+    REQUIRE(row != NULL && db_name_valid(name));
+    row->created = created;
+    row->created_exact = exact;
+    return row;
 }
 
-int db_create_at(struct node *n, const char *name, uint64_t created, bool exact,
-                 struct db **out)
+int db_create_at(struct node *n, const char *name, uint64_t created, bool exact, struct db **out)
 {
-    struct db *db = calloc(1, sizeof *db);
+    static struct db db;
 
-    REQUIRE(db != NULL && db_name_valid(name));
-    db->outcomes = calloc(DB_OUTCOMES, sizeof *db->outcomes);
-    REQUIRE(db->outcomes != NULL);
-    snprintf(db->name, sizeof db->name, "%s", name);
-    db->created = created;
-    db->created_exact = exact;
-    db->next = n->dbs;
-    n->dbs = db;
-    *out = db;
+    db.row = db_add_row(n, name, created, exact);
+    *out = &db;
     return FLO_OK;
 }
 
-void db_drop(struct db *db)
+void db_drop_row(struct node *n, struct db_row *row)
 {
-    db->dropped = true;
+    catalog_remove(n->catalog, row);
+}
+
+void db_update_row(struct db_row *row)
+{
+    REQUIRE(row->db == NULL);
+}
+
+struct db *db_wake_row(struct node *n, struct db_row *row)
+{
+    (void)n;
+    return row->db;
 }
 
 void db_committed(struct db *db, const struct record *rec, const void *bytes,
@@ -84,9 +88,11 @@ void db_pump(struct db *db)
 void db_restored(struct db *db, struct position p, uint32_t n_pages,
                  uint32_t page_size)
 {
-    db->fsm = p;
-    db->fsm_pages = n_pages;
-    db->page_size = page_size;
+    (void)db;
+    (void)p;
+    (void)n_pages;
+    (void)page_size;
+    REQUIRE(false);
 }
 
 bool db_is_durable_part(const struct db *db)
@@ -151,16 +157,6 @@ static struct host one, two;
 static struct node *const first = &one.node, *const second = &two.node;
 static void *handed_over;
 
-static void node_free(struct node *n)
-{
-    while (n->dbs != NULL) {
-        struct db *db = n->dbs;
-        n->dbs = db->next;
-        free(db->outcomes);
-        free(db);
-    }
-}
-
 static bool restored(struct node *n, const void *data, size_t len)
 {
     struct raft_buffer b = {.len = len};
@@ -219,16 +215,13 @@ static void check_fills(const uint8_t *p, size_t n)
 
 static void check_same(struct node *a, struct node *b)
 {
-    for (struct db *db = a->dbs; db != NULL; db = db->next) {
-        struct db *other = db_find(b, db->name);
-        if (db->dropped) {
-            REQUIRE(other == NULL || db_find(a, db->name) != NULL);
-            continue;
-        }
-        REQUIRE(db_name_valid(db->name) && other != NULL);
-        REQUIRE(position_equal(db->fsm, other->fsm));
-        REQUIRE(db->fsm_pages == other->fsm_pages &&
-                db->page_size == other->page_size);
+    for (size_t i = 0; i < a->catalog->rows.n; i++) {
+        const struct db_row *row = catalog_at(a->catalog, i);
+        const struct db_row *other = catalog_find(b->catalog, row->name);
+
+        REQUIRE(db_name_valid(row->name) && other != NULL && !row->in_manifest);
+        REQUIRE(position_equal(row->fsm, other->fsm));
+        REQUIRE(row->n_pages == other->n_pages && row->page_size == other->page_size);
     }
 }
 
@@ -288,8 +281,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         check_same_lineage(&first->guard->lineage, &second->guard->lineage);
         buf_close(&out);
     }
-    node_free(first);
-    node_free(second);
+    catalog_close(first->catalog);
+    catalog_close(second->catalog);
     free(copy);
     return 0;
 }

@@ -49,6 +49,12 @@ struct db *db_find(struct node *n, const char *name)
     return strcmp(name, "app") == 0 ? &the_db : NULL;
 }
 
+bool dbs_can_make_room(const struct node *n)
+{
+    (void)n;
+    return false;
+}
+
 int new_files_explain(struct new_files *a, const char *name, char *text, size_t n)
 {
     (void)a;

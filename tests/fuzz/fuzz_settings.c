@@ -114,7 +114,7 @@ static void check_limits(const struct settings *s)
         }
     }
     REQUIRE(s->election_ms >= 4 * s->heartbeat_ms && s->heartbeat_ms >= 10);
-    REQUIRE(s->max_databases >= 1 && s->max_databases <= 256);
+    REQUIRE(s->max_databases <= INT32_MAX && s->close_after_ms <= INT32_MAX);
     REQUIRE(s->max_clients >= 1 && s->max_clients <= 65535);
     REQUIRE(s->buffer_size >= 1 && s->buffer_size <= 100000);
     REQUIRE(s->drain_grace_ms <= 3600000 && s->drain_duration_ms <= 3600000);

@@ -195,13 +195,30 @@ static void committed_between(int i, const struct raft_buffer *buf, uint64_t fro
 static int (*real_apply)(struct raft_fsm *, const struct raft_buffer *,
                          void **);
 
+/* To look at it must not wake it. One that is asleep is shown as it would be when open. */
+struct db *db_seen(struct node *n)
+{
+    static struct db asleep;
+    struct db_row *row = catalog_find(n->catalog, dbname);
+
+    if (row == NULL || row->db != NULL) {
+        return row != NULL ? row->db : NULL;
+    }
+    asleep = (struct db){.node = n,
+                         .row = row,
+                         .fsm = row->fsm,
+                         .applied = row->fsm,
+                         .state = row->files == ROW_GOOD ? DB_IS_GOOD : DB_IS_OPENING};
+    return &asleep;
+}
+
 static int checked_apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
                          void **result)
 {
     struct node *n = fsm->data;
     int i = (int)n->settings.id - 1;
     uint64_t index = raft_last_applied(&n->raft) + 1;
-    struct db *db = db_find(n, dbname);
+    struct db *db = db_seen(n);
     uint64_t before = db != NULL ? db->fsm.txid : 0;
     int rv;
 
@@ -211,7 +228,7 @@ static int checked_apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
                (unsigned long long)index);
     }
     rv = real_apply(fsm, buf, result);
-    db = db_find(n, dbname);
+    db = db_seen(n);
     if (db != NULL) {
         committed_between(i, buf, before, db->fsm.txid);
         committed_position(i, db->fsm);
@@ -229,7 +246,7 @@ void __wrap_fsm_init(struct node *n)
 /* A replica that serves readers is where the chain was at some time. */
 static void check_replica(int i, struct node *n)
 {
-    struct db *db = db_find(n, dbname);
+    struct db *db = db_seen(n);
 
     if (db == NULL) {
         return;
@@ -253,7 +270,7 @@ static void check_replica(int i, struct node *n)
 /* One valid grant per database and term, and one transaction that has it. */
 static void check_grants(int i, struct node *leader)
 {
-    struct db *db = db_find(leader, dbname);
+    struct db *db = db_seen(leader);
     unsigned holders = 0;
 
     if (db == NULL || db->lockq.holder == 0 ||
@@ -414,7 +431,7 @@ static bool is_readable(int i, bool *unattended)
     if (*unattended) {
         return !nodes[i].unpowered;
     }
-    app = n->replayed ? db_find(n, dbname) : NULL;
+    app = n->replayed ? db_seen(n) : NULL;
     return app != NULL && app->state == DB_IS_GOOD;
 }
 
@@ -464,7 +481,7 @@ bool check_converged(char *why, size_t size)
     for (unsigned i = 0; i < sim.n; i++) {
         struct db *db = nodes[i].daemon == NULL
                             ? NULL
-                            : db_find(nodes[i].node, dbname);
+                            : db_seen(nodes[i].node);
         if (db == NULL || db->state != DB_IS_GOOD) {
             snprintf(why, size, "node %u: replica %s (%s)", i + 1,
                      db == NULL ? "not there" : db_state_name(db),

@@ -368,7 +368,7 @@ void clients_setup(void)
         }
         run_until(sim.now + 10000);
     }
-    check_offset(db_find(nodes[0].node, "app")->fsm.txid);
+    check_offset(db_seen(nodes[0].node)->fsm.txid);
     for (unsigned i = 0; i < sim.n; i++) {
         for (int k = 0; k < SIM_CLIENTS; k++) {
             client_up((int)i, k);

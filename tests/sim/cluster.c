@@ -68,7 +68,7 @@ static void settings_for(int i, struct settings *s)
     s->snapshot_bytes = sim.snapshot_bytes;
     s->scrub_rate_bytes = 0; /* no disk rots here */
     s->scrub_interval_ms = 86400000;
-    s->max_databases = 64;
+    s->close_after_ms = sim.close_after_ms;
     s->max_clients = 512;
     s->buffer_size = 1000;
     s->drain_grace_ms = (uint32_t)rnd_below(500);
@@ -231,6 +231,7 @@ void node_power_loss(int i)
 void cluster_start(void)
 {
     sim.commit_timeout_ms = (uint32_t)rnd_between(1000, 6000);
+    sim.close_after_ms = chance(500) ? (uint32_t)rnd_between(1, 200) : 30000;
     sim.snapshot_bytes = (uint32_t)rnd_between(8, chance(300) ? 2000 : 60)
                          << 10;
     for (unsigned i = 0; i < sim.n; i++) {

@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -27,6 +28,7 @@
 
 #include "core/fence.h"
 #include "core/error.h"
+#include "core/replica.h"
 #include "daemon/writers/activity.h"
 #include "tests/sim/sim.h"
 
@@ -60,6 +62,8 @@ int __wrap_statvfs(const char *path, struct statvfs *st);
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now);
 bool __wrap_session_permits(struct session *s, const struct wire_msg *m);
 void __wrap__exit(int code);
+int __real_replica_close_guarded(struct replica *r, bool locks, struct replica_guard *g);
+int __wrap_replica_close_guarded(struct replica *r, bool locks, struct replica_guard *g);
 int __real_unlink(const char *path);
 int __real_stat(const char *path, struct stat *st);
 
@@ -553,4 +557,16 @@ bool __wrap_session_permits(struct session *s, const struct wire_msg *m)
     (void)s;
     (void)m;
     return true;
+}
+
+/* The locks of a guard would outlive a simulated process. No program without the extension writes
+ * here, so it gets a mapping that holds nothing. */
+int __wrap_replica_close_guarded(struct replica *r, bool locks, struct replica_guard *g)
+{
+    int rc = __real_replica_close_guarded(r, false, g);
+
+    if (rc == FLO_OK && locks) {
+        g->maps[0] = mmap(NULL, 1, PROT_NONE, MAP_PRIVATE | MAP_ANONYMOUS, -1, 0);
+    }
+    return rc;
 }

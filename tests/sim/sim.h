@@ -108,7 +108,7 @@ struct sim
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
     /* the daemons' settings */
-    uint32_t commit_timeout_ms, snapshot_bytes;
+    uint32_t commit_timeout_ms, snapshot_bytes, close_after_ms;
 };
 extern struct sim sim;
 
@@ -267,6 +267,7 @@ void check_acknowledged(uint64_t txid);
 void check_seen(int node, uint64_t n, uint64_t h, bool plain);
 void check_offset(uint64_t txid);
 uint64_t check_offset_get(void);
+struct db *db_seen(struct node *n);
 void plain_read(int i);
 
 /* What became of each write that a client intended. */

@@ -103,13 +103,19 @@ int worker_start(struct worker *w, uv_loop_t *loop, const char *name)
     memset(w, 0, sizeof *w);
     w->data = data;
     w->loop = loop;
-    snprintf(w->name, sizeof w->name, "%s", name);
+    (void)name;
     return FLO_OK;
 }
 
 bool worker_idle(struct worker *w)
 {
     return idle(w);
+}
+
+int worker_start_pooled(struct worker *w, uv_loop_t *loop, const char *name, struct pool **pool)
+{
+    (void)pool;
+    return worker_start(w, loop, name);
 }
 
 void worker_post(struct worker *w, struct job *job)

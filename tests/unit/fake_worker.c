@@ -34,6 +34,12 @@ int worker_start(struct worker *k, uv_loop_t *loop, const char *name)
     return FLO_OK;
 }
 
+int worker_start_pooled(struct worker *k, uv_loop_t *loop, const char *name, struct pool **pool)
+{
+    (void)pool;
+    return worker_start(k, loop, name);
+}
+
 void worker_post(struct worker *k, struct job *job)
 {
     assert(job->run != NULL && job->done != NULL);

@@ -69,8 +69,7 @@ static int setup(void **state)
     f->db.node = &f->host.node;
     strcpy(f->db.name, "app");
     f->db.fsm = (struct position){5, 0x50};
-    f->db.outcomes = calloc(DB_OUTCOMES, sizeof *f->db.outcomes);
-    f->db.outcomes[5] = (struct db_outcome){5, 77};
+    outcomes_note(&f->db.outcomes, 5, 77);
     is_here(DB_IS_SUSPECT, 0, 0xaa);
     reports(2, DB_DESYNCED, 0, 0xaa);
     reports(3, DB_DESYNCED, 0, 0xaa);
@@ -81,7 +80,7 @@ static int teardown(void **state)
 {
     struct fixture *f = *state;
 
-    free(f->db.outcomes);
+    outcomes_close(&f->db.outcomes);
     free(f);
     return 0;
 }
@@ -150,7 +149,7 @@ static void test_good(void **state)
 static void test_spread_after_adoption(void **state)
 {
     (void)state;
-    fixture->db.outcomes[5].commit_id = 0;
+    outcomes_note(&fixture->db.outcomes, 5, 0);
     is_here(DB_IS_GOOD, 5, 0x50);
     reports(2, DB_DESYNCED, 0, 0xaa);
     fixture->host.node.peers->list[1].link = NULL;

@@ -55,7 +55,7 @@ static bool replaces_files(enum db_owner reason)
 {
     return reason == DB_FOR_LOG_RESET || reason == DB_FOR_RESYNC || reason == DB_FOR_REOPEN ||
            reason == DB_FOR_RESTORE || reason == DB_FOR_LET_GO || reason == DB_FOR_REST ||
-           reason == DB_FOR_END;
+           reason == DB_FOR_SLEEP || reason == DB_FOR_END;
 }
 
 static bool aborts(void (*misuse)(void))

@@ -49,17 +49,17 @@ static void test_pass_through(void **state)
     assert_int_equal(fake->connections, 0);
 }
 
-/* A file that is no database of a node is refused in a node's directory. */
+/* A file that cannot be replicated is refused in a node's directory. */
 static void test_names(void **state)
 {
     char path[512];
     sqlite3 *db;
 
     (void)state;
-    snprintf(path, sizeof path, "%s/app.sqlite", node);
+    snprintf(path, sizeof path, "%s/app.db-new", node);
     assert_int_equal(sqlite3_open(path, &db), SQLITE_CANTOPEN);
     sqlite3_close(db);
-    snprintf(path, sizeof path, "%s/a b.db", node);
+    snprintf(path, sizeof path, "%s/a\tb.db", node);
     assert_int_equal(sqlite3_open(path, &db), SQLITE_CANTOPEN);
     sqlite3_close(db);
 }
@@ -308,8 +308,8 @@ static void test_cannot_join(void **state)
     sqlite3_open_v2(path, &late, SQLITE_OPEN_READWRITE, "unix-excl");
     cannot_join(late, "another VFS");
     sqlite3_close(late);
-    late = open_early("app.sqlite");
-    cannot_join(late, "NAME.db");
+    late = open_early("app.db-new");
+    cannot_join(late, "beside a database");
     sqlite3_close(late);
     sqlite3_close(db);
 }

@@ -39,6 +39,7 @@
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
 #include "daemon/leader/membership.h"
+#include "tests/unit/http_doubles.h"
 
 /* ---- Fixture ------------------------------------------------------------- */
 
@@ -463,6 +464,7 @@ static int setup(void **state)
 
     assert_non_null(f);
     fake_healthy();
+    node.catalog = &no_databases;
     memset(&store, 0, sizeof store);
     store.loop = &f->loop;
     store.n_pages = 100;
@@ -501,7 +503,7 @@ static int teardown(void **state)
 
 /* ---- Helpers ------------------------------------------------------------- */
 
-struct answer
+struct reply
 {
     long code;
     char body[65536];
@@ -512,7 +514,7 @@ struct answer
 
 static size_t on_body(char *data, size_t size, size_t n, void *arg)
 {
-    struct answer *a = arg;
+    struct reply *a = arg;
 
     assert_true(a->n + size * n < sizeof a->body);
     memcpy(a->body + a->n, data, size * n);
@@ -523,7 +525,7 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg)
 
 static size_t on_header(char *data, size_t size, size_t n, void *arg)
 {
-    struct answer *a = arg;
+    struct reply *a = arg;
     char line[256];
 
     snprintf(line, sizeof line, "%.*s", (int)(size * n), data);
@@ -549,10 +551,10 @@ static size_t endless_body(char *data, size_t size, size_t n, void *arg)
 
 /* One request. header: one more header, or NULL. body_n: a chunked body of so
  * many bytes, or 0. The answer's code is 0 when the connection broke. */
-static struct answer *ask(struct fixture *f, const char *method,
+static struct reply *ask(struct fixture *f, const char *method,
                           const char *path, const char *header, size_t body_n)
 {
-    static struct answer a;
+    static struct reply a;
     CURL *curl = curl_easy_init();
     struct curl_slist *headers = NULL;
     char url[600];
@@ -592,7 +594,7 @@ static struct answer *ask(struct fixture *f, const char *method,
 static json_t *ask_json(struct fixture *f, const char *method,
                         const char *path, long code)
 {
-    struct answer *a = ask(f, method, path, NULL, 0);
+    struct reply *a = ask(f, method, path, NULL, 0);
     json_error_t error;
     json_t *v;
 
@@ -855,7 +857,7 @@ static void test_status(void **state)
 /* /livez and /readyz: "ok", or the lines that are not; ?verbose has all. */
 static void test_live_and_ready(void **state)
 {
-    struct answer *a = ask(*state, "GET", "/livez", NULL, 0);
+    struct reply *a = ask(*state, "GET", "/livez", NULL, 0);
 
     assert_int_equal(a->code, 200);
     assert_string_equal(a->body, "ok\n");
@@ -891,7 +893,7 @@ static void test_live_and_ready(void **state)
 /* Not ready always has a line that says why, whatever the node left out. */
 static void test_ready_always_says_why(void **state)
 {
-    struct answer *a;
+    struct reply *a;
 
     fake.ready = false;
     a = ask(*state, "GET", "/readyz", NULL, 0);
@@ -913,7 +915,7 @@ static void assert_line(const char *text, const char *line)
  * announced by a TYPE line, a histogram that adds up. */
 static void test_metrics(void **state)
 {
-    struct answer *a;
+    struct reply *a;
 
     for (unsigned i = 0; i < 10; i++) {
         commit_latency_add(&fake.counters, i < 9 ? 1.0 : 1e9);
@@ -953,7 +955,7 @@ static void test_metrics(void **state)
 /* Each sample line of the metrics belongs to the TYPE announced last. */
 static void test_metrics_are_grouped(void **state)
 {
-    struct answer *a = ask(*state, "GET", "/metrics", NULL, 0);
+    struct reply *a = ask(*state, "GET", "/metrics", NULL, 0);
     char name[128] = "", *save = NULL;
     unsigned n = 0;
 
@@ -1036,7 +1038,7 @@ static void test_lame_duck(void **state)
 /* What there is to see: the phase, who waits, and which member is one. */
 static void test_lame_duck_shown(void **state)
 {
-    struct answer *a;
+    struct reply *a;
     json_t *v;
 
     fake.lame_duck = (struct lame_duck_status){.on = true,
@@ -1160,7 +1162,7 @@ static void test_resync_refused(void **state)
 static void test_resync_bad_requests(void **state)
 {
     char path[600] = "/_raft/force-resync?target=";
-    struct answer *a;
+    struct reply *a;
 
     resync_target[0] = '\0';
     memset(path + strlen(path), 'a', 300);
@@ -1219,7 +1221,7 @@ static void test_resync_from(void **state)
  * is GET without the body. */
 static void test_paths_and_methods(void **state)
 {
-    struct answer *a = ask(*state, "GET", "/nothing", NULL, 0);
+    struct reply *a = ask(*state, "GET", "/nothing", NULL, 0);
 
     assert_int_equal(a->code, 404);
     assert_non_null(strstr(a->body, "\"not_found\""));
@@ -1372,7 +1374,7 @@ static void wait_all_ended(void)
  * its headers; each ends its backup. */
 static void test_backup(void **state)
 {
-    struct answer *a = ask(*state, "GET", "/_db/app/backup", NULL, 0);
+    struct reply *a = ask(*state, "GET", "/_db/app/backup", NULL, 0);
 
     assert_int_equal(a->code, 200);
     assert_string_equal(a->type, "application/vnd.sqlite3");
@@ -1414,7 +1416,7 @@ static void test_backup_refused(void **state)
         wait_all_ended();
     }
     json_decref(ask_json(*state, "POST", "/_db/app/backup", 405));
-    json_decref(ask_json(*state, "GET", "/_db/-app/backup", 404));
+    json_decref(ask_json(*state, "GET", "/_db/app.db-wal/backup", 404));
     json_decref(ask_json(*state, "GET", "/_db//backup", 404));
     json_decref(ask_json(*state, "GET", "/_db/app/backup/", 404));
 }
@@ -1425,7 +1427,7 @@ static void test_pages(void **state)
 {
     static const char *const bad[] = {"x", "-1", "", "1x", "+1", "0x10",
                                       "18446744073709551616"};
-    struct answer *a = ask(*state, "GET", "/_db/app/pages", NULL, 0);
+    struct reply *a = ask(*state, "GET", "/_db/app/pages", NULL, 0);
 
     assert_int_equal(a->code, 200);
     assert_int_equal(a->n, 51200);
@@ -1446,7 +1448,7 @@ static void test_pages(void **state)
         json_decref(ask_json(*state, "GET", path, 400));
     }
     json_decref(ask_json(*state, "POST", "/_db/app/pages", 405));
-    json_decref(ask_json(*state, "GET", "/_db/-app/pages", 404));
+    json_decref(ask_json(*state, "GET", "/_db/app.db-wal/pages", 404));
     json_decref(ask_json(*state, "GET", "/_db//pages", 404));
 }
 
@@ -1471,7 +1473,7 @@ static void test_drop(void **state)
     assert_int_equal(n_drops, i);
     json_decref(ask_json(*state, "GET", "/_db/app", 405));
     json_decref(ask_json(*state, "POST", "/_db/app", 405));
-    json_decref(ask_json(*state, "DELETE", "/_db/-app", 404));
+    json_decref(ask_json(*state, "DELETE", "/_db/app.db-wal", 404));
     json_decref(ask_json(*state, "DELETE", "/_db/", 404));
     assert_int_equal(
         ask(*state, "DELETE", "/_db/app", "Origin: https://example.com", 0)->code,

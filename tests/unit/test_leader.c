@@ -109,6 +109,23 @@ static void test_claimed_twice(void **state)
     assert_int_equal(f->db->lockq.holder, 0); /* nobody has it: it is free */
 }
 
+/* A new leader keeps each lock for whoever had it, also that of a database which it opens only now.
+ * One that was made under this leader has had no holder. */
+static void test_reserved_when_it_wakes(void **state)
+{
+    struct fixture *f = *state;
+    struct leader *l = f->n->leader;
+
+    l->ready_index = 10;
+    l->reserved_until = 5000;
+    f->db->row->created = 10;
+    leader_db_init(l, f->db);
+    assert_int_equal(f->db->lockq.reserved_until, 5000);
+    f->db->row->created = 11;
+    leader_db_init(l, f->db);
+    assert_int_equal(f->db->lockq.reserved_until, 0);
+}
+
 /* ---- a node that has just started ------------------------------------------------------- */
 
 /* It does not say what databases there are before it is where the leader was. */
@@ -160,6 +177,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_committed_and_proposed_again, setup_leader, teardown),
         cmocka_unit_test_setup_teardown(test_claimed_twice, setup_leader, teardown),
+        cmocka_unit_test_setup_teardown(test_reserved_when_it_wakes, setup_leader, teardown),
         cmocka_unit_test_setup_teardown(test_replays_first, setup_leader, teardown),
         cmocka_unit_test_setup_teardown(test_no_majority_to_ask, setup_leader, teardown),
     };

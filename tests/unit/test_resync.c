@@ -1275,7 +1275,7 @@ static void scrubbed(unsigned page_size, unsigned rows)
     for (uint32_t id = 1; id <= NODES; id++) {
         w->host[id].node.settings.scrub_rate_bytes = 1u << 30;
         w->host[id].node.settings.scrub_interval_ms = 1000;
-        scrub_db_init(&w->db[id]);
+        scrub_db_init(&w->db[id].scrub, &w->host[id].node, w->db[id].name);
     }
 }
 

@@ -183,7 +183,8 @@ static void defaults(void **state)
     assert_int_equal(got.min_free_bytes, 64 << 20);
     assert_int_equal(got.replica_queue_bytes, 32 << 20);
     assert_int_equal(got.snapshot_bytes, 16 << 20);
-    assert_int_equal(got.max_databases, 64);
+    assert_int_equal(got.max_databases, 0);
+    assert_int_equal(got.close_after_ms, 30000);
     assert_int_equal(got.max_clients, 512);
     assert_int_equal(got.buffer_size, 1000);
     assert_int_equal(got.drain_grace_ms, 2000);

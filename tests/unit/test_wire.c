@@ -245,11 +245,11 @@ static void test_names(void **state)
     assert_true(db_name_valid("A_1.x-y"));
     assert_false(db_name_valid(""));
     assert_false(db_name_valid("."));
-    assert_false(db_name_valid(".hidden"));
-    assert_false(db_name_valid("-x"));
-    assert_false(db_name_valid("a/b"));
-    assert_false(db_name_valid("a b"));
-    assert_false(db_name_valid("\xc3\xa4"));
+    assert_true(db_name_valid(".hidden") && db_name_valid("a/b c") && db_name_valid("\xc3\xa4"));
+    assert_true(db_name_valid("./db.sqlite3"));
+    assert_false(db_name_valid("./app.db")); /* that is app */
+    assert_false(db_name_valid("../a") || db_name_valid("/a") || db_name_valid("a/"));
+    assert_false(db_name_valid("a\nb") || db_name_valid("\xc3"));
     memset(name, 'a', sizeof name);
     name[DB_NAME_MAX + 1] = '\0';
     assert_false(db_name_valid(name));

@@ -119,12 +119,7 @@ static void wait_for_done(unsigned n)
 /* Finished but not delivered: only the loop delivers, and it does not turn. */
 static bool undelivered(void)
 {
-    bool yes;
-
-    uv_mutex_lock(&worker.mutex);
-    yes = worker.done_head != NULL;
-    uv_mutex_unlock(&worker.mutex);
-    return yes;
+    return __atomic_load_n(&worker.done_head, __ATOMIC_ACQUIRE) != NULL;
 }
 
 static void assert_in_order(const int *numbers, unsigned n)
@@ -297,6 +292,77 @@ static void log_does_not_wait(void **state)
     close(ends[1]);
 }
 
+/* --- pools ----------------------------------------------------------------- */
+
+#define POOLED 200 /* more than a pool has threads */
+#define EACH 20
+
+struct member
+{
+    struct worker worker;
+    struct job jobs[EACH];
+    unsigned n_ran, n_done;
+    bool is_in_order, is_closed;
+};
+
+static struct member members[POOLED];
+
+static struct member *member_of(const struct job *job)
+{
+    return &members[((const char *)job - (const char *)members) / sizeof members[0]];
+}
+
+/* The first job of the first worker waits until all other workers are through. */
+static void member_run(struct job *job)
+{
+    struct member *m = member_of(job);
+
+    if (job == members[0].jobs) {
+        uv_sem_wait(&gate);
+    }
+    m->is_in_order = m->is_in_order && job == &m->jobs[m->n_ran++];
+}
+
+static void member_done(struct job *job)
+{
+    struct member *m = member_of(job);
+
+    assert_ptr_equal(job, &m->jobs[m->n_done++]);
+    if (++n_done == (POOLED - 1) * EACH) {
+        assert_int_equal(members[0].n_done, 0);
+        uv_sem_post(&gate);
+    }
+}
+
+static void member_closed(struct worker *w)
+{
+    ((struct member *)w)->is_closed = true;
+}
+
+static void a_pool_keeps_each_order_and_one_job_holds_up_no_other(void **state)
+{
+    struct pool *pool = NULL;
+
+    (void)state;
+    alarm(20); /* rather than hang */
+    for (struct member *m = members; m < members + POOLED; m++) {
+        m->is_in_order = true;
+        assert_int_equal(worker_start_pooled(&m->worker, &loop, "pooled", &pool), FLO_OK);
+        for (unsigned i = 0; i < EACH; i++) {
+            m->jobs[i] = (struct job){.run = member_run, .done = member_done};
+            worker_post(&m->worker, &m->jobs[i]);
+        }
+        worker_close(&m->worker, member_closed);
+    }
+    worker_close(&worker, on_closed);
+    uv_run(&loop, UV_RUN_DEFAULT);
+    alarm(0);
+    for (const struct member *m = members; m < members + POOLED; m++) {
+        assert_true(m->is_in_order && m->is_closed && m->n_done == EACH);
+    }
+    assert_null(pool);
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -305,6 +371,7 @@ int main(void)
         TEST(posted_when_busy), TEST(chain_from_done),
         TEST(inline_excludes_thread), TEST(close_with_pending),
         TEST(close_idle),      TEST(log_does_not_wait),
+        TEST(a_pool_keeps_each_order_and_one_job_holds_up_no_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

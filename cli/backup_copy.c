@@ -1,0 +1,323 @@
+/* One database into a file; see backup_copy.h. */
+#include "cli/backup_copy.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <strings.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cli/backup_mode.h"
+#include "cli/check.h"
+#include "cli/databases.h"
+
+/* ---- The files ----------------------------------------------------------- */
+
+static bool there(const char *path, const char *suffix)
+{
+    char *name = format("%s%s", path, suffix);
+    struct stat st;
+    bool yes = lstat(name, &st) == 0;
+
+    if (yes && suffix[0] != '\0') {
+        complain("%s belongs to the file that was here: SQLite would mix it "
+                 "with the copy; remove it, or choose another FILE",
+                 name);
+    }
+    free(name);
+    return yes;
+}
+
+int backup_copy_check_free(const struct copy *c, bool force)
+{
+    if (c->partial == NULL) {
+        return CLI_OK;
+    }
+    if (there(c->path, "-wal") || there(c->path, "-journal")) {
+        return CLI_REFUSED;
+    }
+    if (!force && there(c->path, "")) {
+        complain("%s exists; --force writes over it", c->path);
+        return CLI_REFUSED;
+    }
+    return CLI_OK;
+}
+
+/* Only the run that holds the lock of the file at that name removes or renames it. */
+static bool lock(int fd, const char *path)
+{
+    struct stat held, named;
+
+    return flock(fd, LOCK_EX | LOCK_NB) == 0 && fstat(fd, &held) == 0 && lstat(path, &named) == 0 &&
+           held.st_dev == named.st_dev && held.st_ino == named.st_ino;
+}
+
+/* What a killed run left, or somebody planted. False: another backup writes it. */
+static bool remove_stale(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    bool stale = fd < 0 || lock(fd, path);
+
+    if (stale && (fd >= 0 || errno == ELOOP)) {
+        unlink(path);
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return stale;
+}
+
+static int open_partial(struct copy *c)
+{
+    if (c->partial == NULL) {
+        c->fd = STDOUT_FILENO;
+        return CLI_OK;
+    }
+    if (remove_stale(c->partial)) {
+        c->fd = open(c->partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+        if (c->fd < 0) {
+            complain("%s: %s%s", c->partial, strerror(errno),
+                     errno == EEXIST ? ", and you may not remove it: choose another FILE" : "");
+            return CLI_REFUSED;
+        }
+    }
+    if (c->fd < 0 || !lock(c->fd, c->partial)) {
+        complain("%s: another backup writes it", c->partial);
+        return CLI_REFUSED;
+    }
+    return CLI_OK;
+}
+
+static int sync_directory(const char *path)
+{
+    char *dir = directory_of(path);
+    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int rc = fd >= 0 && fsync(fd) == 0 ? CLI_OK : CLI_REFUSED;
+
+    if (rc != CLI_OK) {
+        complain("%s: %s", dir, strerror(errno));
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    free(dir);
+    return rc;
+}
+
+/* Without --force nothing is written over that came meanwhile; where the file
+ * system cannot promise it, the check at the beginning has to do. */
+static int move_into_place(const struct copy *c, bool force)
+{
+    int rc = force ? -1
+                   : renameat2(AT_FDCWD, c->partial, AT_FDCWD, c->path,
+                               RENAME_NOREPLACE);
+
+    if (rc != 0 && (force || errno == EINVAL || errno == ENOSYS)) {
+        rc = rename(c->partial, c->path);
+    }
+    if (rc != 0) {
+        complain("%s: %s", c->path, strerror(errno));
+        return CLI_REFUSED;
+    }
+    return sync_directory(c->path);
+}
+
+/* ---- The transfer -------------------------------------------------------- */
+
+static size_t on_header(char *line, size_t size, size_t n, void *arg)
+{
+    static const char txid[] = "X-Flotilla-Txid:";
+    static const char sum[] = "X-Flotilla-Checksum:";
+    static const char length[] = "Content-Length:";
+    static const char mode[] = "X-Flotilla-Mode:";
+    static const char unsure[] = "X-Flotilla-Current: unknown";
+    struct copy *c = arg;
+    char *text = format("%.*s", (int)(size * n), line);
+
+    if (strncasecmp(text, txid, sizeof txid - 1) == 0) {
+        c->txid = strtoull(text + sizeof txid - 1, NULL, 10);
+    } else if (strncasecmp(text, sum, sizeof sum - 1) == 0) {
+        sscanf(text + sizeof sum - 1, " %16[0-9a-f]", c->checksum);
+    } else if (strncasecmp(text, length, sizeof length - 1) == 0) {
+        c->total = strtoull(text + sizeof length - 1, NULL, 10);
+    } else if (strncasecmp(text, mode, sizeof mode - 1) == 0) {
+        c->mode = (mode_t)strtoul(text + sizeof mode - 1, NULL, 8);
+    } else if (strncasecmp(text, unsure, sizeof unsure - 1) == 0) {
+        c->may_be_old = true;
+    }
+    free(text);
+    return size * n;
+}
+
+static void keep_refusal(struct copy *c, const char *data, size_t n)
+{
+    size_t room = ERROR_BYTES_MAX - c->refusal_n;
+
+    n = n < room ? n : room;
+    memcpy(c->refusal + c->refusal_n, data, n);
+    c->refusal_n += n;
+}
+
+static bool write_all(struct copy *c, const char *data, size_t n)
+{
+    while (n > 0) {
+        ssize_t put = write(c->fd, data, n);
+
+        if (put < 0 && errno == EINTR) {
+            continue;
+        }
+        if (put < 0) {
+            c->write_errno = errno;
+            return false;
+        }
+        data += put;
+        n -= (size_t)put;
+        c->n += (size_t)put;
+    }
+    return true;
+}
+
+static size_t on_data(char *data, size_t size, size_t n, void *arg)
+{
+    struct copy *c = arg;
+
+    n *= size;
+    if (c->code == 0) {
+        curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &c->code);
+    }
+    if (c->code != 200) {
+        keep_refusal(c, data, n);
+        return n;
+    }
+    if (!write_all(c, data, n)) {
+        return 0; /* curl ends the transfer with an error */
+    }
+    progress_tell(&c->progress, c->n, c->total);
+    return n;
+}
+
+static void configure(struct copy *c, const char *path)
+{
+    fetch_prepare(c->curl, c->http, path, c->error);
+    curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
+    curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_TIME, (long)c->stall_s);
+    curl_easy_setopt(c->curl, CURLOPT_HEADERFUNCTION, on_header);
+    curl_easy_setopt(c->curl, CURLOPT_HEADERDATA, c);
+    curl_easy_setopt(c->curl, CURLOPT_WRITEFUNCTION, on_data);
+    curl_easy_setopt(c->curl, CURLOPT_WRITEDATA, c);
+}
+
+static int judge(struct copy *c, CURLcode rc)
+{
+    json_t *answer;
+
+    if (c->write_errno != 0) {
+        complain("%s: %s", c->partial != NULL ? c->partial : "standard output",
+                 strerror(c->write_errno));
+        return CLI_REFUSED;
+    }
+    if (rc != CURLE_OK) {
+        fetch_explain(c->curl, rc, c->error);
+        complain("%s: %s, after %llu of %llu bytes; run it again", c->http, c->error,
+                 (unsigned long long)c->n, (unsigned long long)c->total);
+        return rc == CURLE_COULDNT_CONNECT        ? CLI_UNREACHABLE
+               : rc == CURLE_OPERATION_TIMEDOUT ? CLI_TIMEOUT
+                                                : CLI_REFUSED;
+    }
+    curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &c->code);
+    if (c->code == 404 && c->may_be_gone) {
+        return CLI_REFUSED;
+    }
+    if (c->code != 200) {
+        answer = json_loads(c->refusal, JSON_REJECT_DUPLICATES, NULL);
+        complain("%s refused (HTTP %ld): %s", c->http, c->code,
+                 json_text(answer, "error.message", "no reason given"));
+        json_decref(answer);
+        return CLI_REFUSED;
+    }
+    if (c->checksum[0] == '\0' || c->n != c->total) {
+        complain("%s: not a backup, or not all of it: %llu of %llu bytes",
+                 c->http, (unsigned long long)c->n,
+                 (unsigned long long)c->total);
+        return CLI_REFUSED;
+    }
+    return CLI_OK;
+}
+
+static int transfer(struct copy *c)
+{
+    char *path = database_route(c->db, "/backup");
+    CURLcode rc;
+    int code;
+
+    c->curl = must(curl_easy_init());
+    configure(c, path);
+    rc = curl_easy_perform(c->curl);
+    progress_end(&c->progress);
+    code = judge(c, rc);
+    curl_easy_cleanup(c->curl);
+    free(path);
+    return code;
+}
+
+static int finish(struct copy *c, const struct args *a)
+{
+    int rc;
+
+    if (c->partial == NULL) {
+        return CLI_OK;
+    }
+    rc = a->no_check ? CLI_OK : check_file(c->partial);
+    /* Where a file system has no modes, it fails, and nothing is lost. */
+    (void)fchmod(c->fd, backup_mode(c->fd, c->mode, c->replica));
+    if (rc == CLI_OK && fsync(c->fd) != 0) {
+        complain("%s: %s", c->partial, strerror(errno));
+        rc = CLI_REFUSED;
+    }
+    return rc == CLI_OK ? move_into_place(c, a->force) : rc;
+}
+
+/* ---- All of it ----------------------------------------------------------- */
+
+void backup_copy_init(struct copy *c, const char *path, unsigned stall_s)
+{
+    *c = (struct copy){.path = path, .fd = -1, .mode = 0600, .stall_s = stall_s};
+    c->partial = strcmp(path, "-") != 0 ? format("%s.partial", path) : NULL;
+}
+
+void backup_copy_close(struct copy *c)
+{
+    if (c->fd >= 0 && c->partial != NULL) {
+        close(c->fd);
+    }
+    free(c->db);
+    free(c->partial);
+    free(c->http);
+    free(c->replica);
+}
+
+int backup_copy(struct copy *c, const struct args *a)
+{
+    int rc = open_partial(c);
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    progress_begin(&c->progress, "backup");
+    rc = transfer(c);
+    if (rc == CLI_OK) {
+        rc = finish(c, a);
+    }
+    if (rc == CLI_OK && c->may_be_old) {
+        complain("warning: the copy ends at transaction %llu, and later ones may be committed: "
+                 "%s reaches no majority or is far behind; see '%s status'",
+                 c->txid, c->http, cli_program);
+    }
+    if (rc != CLI_OK && c->partial != NULL) {
+        unlink(c->partial);
+    }
+    return rc;
+}

@@ -1,0 +1,34 @@
+/* The databases in what a node says: /status, or the leader's /_raft/sync-status.
+ *
+ * A node that has many names only the sick ones and the busiest. What else a command needs is fetched
+ * from /_db and put into the same list. Releases that lack /_db name all. */
+#ifndef FLOTILLA_CLI_DATABASES_H
+#define FLOTILLA_CLI_DATABASES_H
+
+#include "cli/fetch.h"
+#include "core/db_name.h"
+
+/* How many the cluster has, and whether the node has left some out. */
+size_t databases_total(json_t *status);
+bool databases_are_left_out(json_t *status);
+
+/* The database of that name in the list; NULL: there is none. */
+json_t *json_database(json_t *status, const char *name);
+
+/* Have each of n answers list all. False after a complaint. */
+bool databases_complete(const struct fetch *f, unsigned n);
+
+/* The name of the database that a user means, if one of the nodes knows it; else NULL. From nodes
+ * that leave some out it is fetched anew. Borrowed from f, until the next call. */
+const char *databases_find(const struct fetch *f, unsigned n, const char *typed);
+
+/* Could this be a database at all? False after a complaint. */
+bool databases_check_text(const char *command, const char *typed);
+
+/* Its name as in core/db_name.h. False: the node has said nonsense. */
+bool database_key(json_t *database, char key[DB_NAME_MAX + 1]);
+
+/* "/_db/NAME" and what follows; malloc'd. */
+char *database_route(const char *name, const char *rest);
+
+#endif

@@ -1,0 +1,117 @@
+/* Where a database lies; see db_place.h. */
+#include "core/db_place.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/db_name.h"
+#include "core/dirfile.h"
+#include "core/nodefile.h"
+
+#define SQLITE_PATH_MAX 504 /* its unix VFS keeps room for "-journal" */
+
+/* Where everybody may make files, as in /tmp, a stranger could have every program wait for a
+ * daemon: there it counts only what root, this process's user or the directory's owner made. */
+static bool may_have_made(uid_t owner, const struct stat *dir)
+{
+    return (dir->st_mode & S_IWOTH) == 0 || owner == 0 || owner == geteuid() ||
+           owner == dir->st_uid;
+}
+
+static bool exists_in(const char *dir, int dir_n, const char *name)
+{
+    char path[PATH_MAX];
+    struct stat file, in;
+    int n = snprintf(path, sizeof path, "%.*s/%s", dir_n, dir, name);
+
+    if (n <= 0 || (size_t)n >= sizeof path || lstat(path, &file) != 0) {
+        return false;
+    }
+    path[dir_n > 0 ? dir_n : 1] = '\0';
+    return stat(path, &in) != 0 || may_have_made(file.st_uid, &in);
+}
+
+static bool is_node(const char *dir, int dir_n)
+{
+    return exists_in(dir, dir_n, "flotilla.sock") || exists_in(dir, dir_n, IDENTITY_FILE);
+}
+
+const char *db_below_node(const char *path)
+{
+    for (int n = path != NULL ? (int)strlen(path) : 0; n-- > 0;) {
+        if (path[n] == '/' && is_node(path, n)) {
+            return path + n + 1;
+        }
+    }
+    return NULL;
+}
+
+/* Cuts path behind its next folder, after putting back the cut at `at`. NULL: there is none. */
+static char *next_folder(char *at)
+{
+    *at = '/';
+    at = strchr(at + 1, '/');
+    if (at != NULL) {
+        *at = '\0';
+    }
+    return at;
+}
+
+const char *db_place_obstacle(const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES];
+    struct stat st;
+
+    db_path(path, dir, name, "");
+    if (!db_name_is_plain(name) && strlen(path) > SQLITE_PATH_MAX) {
+        return "its whole path is longer than SQLite allows";
+    }
+    for (char *at = next_folder(path + strlen(dir)); at != NULL; at = next_folder(at)) {
+        if (lstat(path, &st) == 0 && !S_ISDIR(st.st_mode)) {
+            return "a file or a symbolic link has the name of one of its folders";
+        }
+        if (is_node(path, (int)strlen(path))) {
+            return "one of its folders is another node's directory";
+        }
+    }
+    return lstat(path, &st) == 0 && S_ISDIR(st.st_mode) ? "a folder has that name" : NULL;
+}
+
+static bool sync_parent(const char *path)
+{
+    char parent[DB_PATH_BYTES + 4];
+    int fd;
+    bool ok;
+
+    snprintf(parent, sizeof parent, "%s/..", path);
+    fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    ok = fd >= 0 && fsync(fd) == 0;
+    if (fd >= 0) {
+        close(fd);
+    }
+    return ok;
+}
+
+bool db_make_folders(const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES];
+    struct stat st;
+
+    db_path(path, dir, name, "");
+    for (char *at = next_folder(path + strlen(dir)); at != NULL; at = next_folder(at)) {
+        if (lstat(path, &st) != 0) {
+            if (dirfile_make_directory(path) == 0 ? !sync_parent(path) : errno != EEXIST) {
+                return false;
+            }
+        } else if (!S_ISDIR(st.st_mode)) {
+            errno = ENOTDIR;
+            return false;
+        }
+    }
+    return true;
+}

@@ -1,0 +1,18 @@
+/* Where a database lies: the node's directory above its file, and the folders in between. */
+#ifndef FLOTILLA_DB_PLACE_H
+#define FLOTILLA_DB_PLACE_H
+
+#include <stdbool.h>
+
+/* If this full path leads below a node's directory, the part of it behind that directory and its
+ * slash; else NULL. Of several such directories, the nearest counts. */
+const char *db_below_node(const char *path);
+
+/* What is in the way of a new database of this name in dir, or NULL. */
+const char *db_place_obstacle(const char *dir, const char *name);
+
+/* Make the folders that the database's file lies in, durably. No link is followed. False, with
+ * errno: ENOTDIR if something else has a folder's name. */
+bool db_make_folders(const char *dir, const char *name);
+
+#endif

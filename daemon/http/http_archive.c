@@ -1,0 +1,192 @@
+/* GET /_backup: all databases, or those that ?match= names, as one tar archive.
+ *
+ * One backup (backup.h) follows the other, each as of its own moment, under the path of its file.
+ * A database that is dropped meanwhile is left out. If any other cannot be read, the connection is
+ * closed before the last chunk, so the client knows.
+ *
+ * Of tar's formats it is GNU's, which has room for any name and size:
+ * https://www.gnu.org/software/tar/manual/html_node/Standard.html */
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+
+#include "core/error.h"
+#include "daemon/base/log.h"
+#include "daemon/base/node.h"
+#include "daemon/db/backup.h"
+#include "daemon/db/catalog.h"
+#include "daemon/http/http.h"
+#include "daemon/http/http_routes.h"
+
+#define BLOCK 512
+
+struct archive
+{
+    struct http_request *req;
+    struct catalog_walk walk;
+    uint8_t between[3 * BLOCK]; /* the headers before the next pages, or the end */
+    size_t at, len;
+    uint64_t left; /* bytes of req->backup */
+    bool is_over;
+};
+
+static void put_header(struct archive *a, const char *name, char type, unsigned mode, uint64_t bytes)
+{
+    char *h = memset(a->between + a->len, 0, BLOCK);
+    unsigned sum = 0;
+
+    memcpy(h, name, strnlen(name, 100));
+    snprintf(h + 100, 8, "%07o", mode & 0777);
+    snprintf(h + 108, 8, "%07o", 0);
+    snprintf(h + 116, 8, "%07o", 0);
+    if (bytes < (uint64_t)1 << 33) {
+        snprintf(h + 124, 12, "%011llo", (unsigned long long)bytes);
+    } else { /* too large for octal digits */
+        h[124] = (char)0x80;
+        store_u32_be((uint8_t *)h + 128, (uint32_t)(bytes >> 32));
+        store_u32_be((uint8_t *)h + 132, (uint32_t)bytes);
+    }
+    snprintf(h + 136, 12, "%011o", (unsigned)time(NULL));
+    memset(h + 148, ' ', 8);
+    h[156] = type;
+    memcpy(h + 257, "ustar  ", 8);
+    for (int i = 0; i < BLOCK; i++) {
+        sum += (unsigned char)h[i];
+    }
+    snprintf(h + 148, 7, "%06o", sum & 0777777);
+    a->len += BLOCK;
+}
+
+static void put_member(struct archive *a, const struct backup_info *info)
+{
+    char file[BLOCK] = "";
+    size_t n = (size_t)snprintf(file, sizeof file, "%s%s", db_label(a->walk.after),
+                                db_ending(a->walk.after));
+
+    if (n >= 100) {
+        put_header(a, "././@LongLink", 'L', 0, n + 1);
+        memcpy(a->between + a->len, file, BLOCK);
+        a->len += BLOCK;
+    }
+    put_header(a, file, '0', info->mode != 0 ? info->mode : 0600, info->bytes);
+    a->left = info->bytes; /* pages are whole blocks */
+}
+
+static void on_wake(void *data)
+{
+    struct http_request *req = data;
+
+    if (req->suspended) {
+        http_resume(req);
+    }
+}
+
+static void end_backup(struct http_request *req)
+{
+    if (req->backup != NULL) {
+        backup_end(req->backup);
+        req->backup = NULL;
+    }
+}
+
+/* The next member's headers, or the archive's end. FLO_STALE: not yet, on_wake follows. */
+static int go_on(struct archive *a)
+{
+    struct http_request *req = a->req;
+    struct catalog *c = req->node->catalog;
+    struct backup_want want = {.admin = true, .current = true};
+    struct backup_info info;
+    int rc = FLO_OK;
+
+    a->at = a->len = 0;
+    a->walk.looks = UINT_MAX;
+    if (req->backup == NULL && catalog_next(c, &a->walk) == NULL) {
+        memset(a->between, 0, sizeof a->between);
+        a->len = 2 * (size_t)BLOCK;
+        a->is_over = true;
+        return FLO_OK;
+    }
+    if (req->backup == NULL) {
+        rc = backup_begin(req->node, a->walk.after, want, on_wake, req, &req->backup);
+    }
+    rc = rc == FLO_OK ? backup_info(req->backup, &info) : rc;
+    if (rc == FLO_OK) {
+        put_member(a, &info);
+    } else if (rc != FLO_STALE && catalog_find(c, a->walk.after) == NULL) {
+        rc = FLO_OK;
+    }
+    if (rc != FLO_STALE && a->left == 0) {
+        end_backup(req);
+    }
+    return rc;
+}
+
+static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
+{
+    struct archive *a = cls;
+    ssize_t got = 0;
+    int rc = FLO_OK;
+
+    (void)pos;
+    while (rc == FLO_OK && a->at == a->len && a->left == 0 && !a->is_over) {
+        rc = go_on(a);
+    }
+    if (rc == FLO_OK && a->at < a->len) {
+        got = (ssize_t)(n < a->len - a->at ? n : a->len - a->at);
+        memcpy(buf, a->between + a->at, (size_t)got);
+        a->at += (size_t)got;
+    } else if (rc == FLO_OK && a->is_over) {
+        return MHD_CONTENT_READER_END_OF_STREAM;
+    } else if (rc == FLO_OK) {
+        got = backup_read(a->req->backup, buf, n);
+        a->left -= got > 0 ? (uint64_t)got : 0;
+        if (a->left == 0) {
+            end_backup(a->req);
+        }
+    }
+    if (got < 0 || (rc != FLO_OK && rc != FLO_STALE)) {
+        log_warn("archive_ended_early", "db=%s reason=%s hint=\"see this database in status, and "
+                 "ask again, or another node\"", log_db(a->walk.after),
+                 log_quote(got < 0 ? "it could not be read to its end" : flo_strerror(rc)));
+        return MHD_CONTENT_READER_END_WITH_ERROR;
+    }
+    http_progress(a->req);
+    if (got == 0) {
+        http_suspend(a->req);
+    }
+    return got;
+}
+
+enum MHD_Result http_archive(struct http_request *req, const char *path, const char *name,
+                             const char *method)
+{
+    struct archive *a = calloc(1, sizeof *a);
+    struct MHD_Response *r;
+
+    (void)path;
+    (void)name;
+    (void)method;
+    if (a == NULL) {
+        return MHD_NO;
+    }
+    a->req = req;
+    req->task = a;
+    req->end_task = free;
+    if (!http_match(req, &a->walk)) {
+        return http_reply_bad_match(req);
+    }
+    if (!req->node->replayed || req->node->refuses) {
+        return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "not_good",
+                                "this node is starting or draining: ask another node", NULL);
+    }
+    r = MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, HTTP_BACKUP_BLOCK, on_read, a, NULL);
+    if (r == NULL) {
+        return MHD_NO;
+    }
+    MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, "application/x-tar");
+    MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
+    return http_send(req->c, MHD_HTTP_OK, r);
+}

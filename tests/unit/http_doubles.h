@@ -1,0 +1,59 @@
+/* What the routes of /_db ask of a node that has no database and makes none. For programs that link
+ * daemon/http against doubles of everything else; tests/cluster/test_many.py has the real thing. */
+#ifndef FLOTILLA_TESTS_HTTP_DOUBLES_H
+#define FLOTILLA_TESTS_HTTP_DOUBLES_H
+
+#include <stdlib.h>
+
+#include "daemon/clients/db_status.h"
+#include "daemon/db/db.h"
+#include "daemon/db/new_files.h"
+#include "daemon/members/proposal.h"
+
+static struct catalog no_databases;
+
+void db_status_of(const struct node *n, const struct db_row *row, struct db_status *d)
+{
+    (void)n;
+    (void)row;
+    (void)d;
+    abort();
+}
+
+int new_files_explain(struct new_files *a, const char *name, char *text, size_t n)
+{
+    (void)a;
+    (void)name;
+    text[n - 1] = '\0';
+    return FLO_NOTFOUND;
+}
+
+int db_may_create(const struct node *n, const char *name, const char **why)
+{
+    (void)n;
+    if (!db_name_valid(name)) {
+        abort();
+    }
+    *why = "max-databases is reached";
+    return FLO_TOOBIG;
+}
+
+const char *db_why_not_created(int rc)
+{
+    return flo_strerror(rc);
+}
+
+void proposal_start(struct proposal *p, unsigned timeout_ms)
+{
+    (void)p;
+    (void)timeout_ms;
+    abort();
+}
+
+void proposal_cancel(struct proposal *p)
+{
+    (void)p;
+    abort();
+}
+
+#endif
