@@ -14,6 +14,17 @@ static int opening_error(int rc)
     return (rc & 0xff) == SQLITE_ERROR ? FLO_CORRUPT : sqlite_error(rc, NULL);
 }
 
+/* A program can commit a schema format that no SQLite reads. The pages are the cluster's all the
+ * same, and only some pragmas need the schema. */
+static bool has_wal_without_schema(sqlite3 *db)
+{
+    sqlite3_file *wal = NULL;
+
+    return connection_query(db, "PRAGMA schema_version", NULL, 0) == SQLITE_OK &&
+           sqlite3_file_control(db, "main", SQLITE_FCNTL_JOURNAL_POINTER, &wal) == SQLITE_OK &&
+           wal != NULL && wal->pMethods != NULL;
+}
+
 /* A database that somebody took out of WAL mode is put back into it: its
  * content then tells whether anything else was changed. */
 static int enter_wal_mode(struct replica *r, sqlite3 *db)
@@ -21,6 +32,12 @@ static int enter_wal_mode(struct replica *r, sqlite3 *db)
     char mode[16];
     int rc = connection_query(db, "PRAGMA journal_mode", mode, sizeof mode);
 
+    if (rc == SQLITE_ERROR && has_wal_without_schema(db)) {
+        return FLO_OK;
+    }
+    if (rc == SQLITE_ERROR) {
+        rc = connection_query(db, "PRAGMA journal_mode", mode, sizeof mode); /* for its message */
+    }
     if (rc == SQLITE_OK && strcmp(mode, "wal") != 0) {
         rc = connection_query(db, "PRAGMA journal_mode=WAL", mode, sizeof mode);
     }
@@ -135,6 +152,7 @@ static int attach_checkpointer(struct replica *r, uint64_t deadline_ms)
 
     if (rc == SQLITE_OK) {
         rc = connection_query(im->ckpt, "PRAGMA synchronous=NORMAL", NULL, 0);
+        rc = rc == SQLITE_ERROR ? SQLITE_OK : rc; /* it needs the schema; FULL does as well */
     }
     if (rc == SQLITE_OK) {
         rc = connection_query(im->ckpt, "PRAGMA schema_version", NULL, 0);

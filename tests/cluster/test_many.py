@@ -116,6 +116,21 @@ class TestClosed(Files, harness.ClusterTest):
         writer.sql("COMMIT")
         self.assert_works([1, 5])
 
+    def test_it_is_opened_again_although_sqlite_cannot_read_its_schema(self):
+        """Its pages are the same on all nodes, so there is nothing to repair it from."""
+        other = self.cluster.base / "future"
+        make_plain(other, 1)
+        with open(other, "r+b") as f:
+            f.seek(44)  # the schema format
+            f.write(bytes([0, 0, 0, 5]))
+        done = subprocess.run(["sqlite3", self.path, f".load {harness.EXTENSION}", ".timeout 20000",
+                               f".restore {other}"], env=harness.child_environment(sanitized_extension=True),
+                              capture_output=True, text=True, timeout=60, check=False)
+        self.assertEqual((done.returncode, done.stderr), (0, ""))
+        self.everywhere(self.file, None)
+        wait_for("it to be closed again", self.is_closed)
+        self.cli("verify", "--pages", "--timeout", "10", "--database", self.database)
+
     def test_its_files_come_back_if_they_are_removed(self):
         for file in self.node.dir.glob(f"{self.file}*"):
             file.unlink()
