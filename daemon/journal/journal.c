@@ -269,10 +269,16 @@ int journal_prepare(int dir, uint64_t bytes)
 
 /* ---- What raft says ---------------------------------------------------------------------- */
 
+/* The next file repeats the snapshot. With many databases that is megabytes, so a file takes at
+ * least as much again. */
+static bool is_full(const struct journal *j)
+{
+    return j->end.at >= j->file_bytes && j->end.at >= 2 * (uint64_t)j->snapshot.len;
+}
+
 static int begin(struct journal *j, size_t *at)
 {
-    bool full = j->end.file != 0 && j->end.at >= j->file_bytes;
-    int rc = full ? next_file(j) : FLO_OK;
+    int rc = j->end.file != 0 && is_full(j) ? next_file(j) : FLO_OK;
 
     j->out.len = 0;
     return rc != FLO_OK ? rc : frame_begin(&j->out, at);
@@ -368,7 +374,7 @@ bool journal_plan(struct journal *j, uint64_t first, const struct journal_run *r
             n += runs[r].entries[i].buf.len + 16;
         }
     }
-    if (j->end.direct < 0 || n > PLAN_BYTES || j->end.at >= j->file_bytes ||
+    if (j->end.direct < 0 || n > PLAN_BYTES || is_full(j) ||
         (j->blocks == NULL &&
          posix_memalign((void **)&j->blocks, JOURNAL_BLOCK, PLAN_BYTES) != 0)) {
         return false;

@@ -118,6 +118,32 @@ static void test_what_was_written_is_there(void **state)
     journal_close(&j);
 }
 
+/* Each file begins with the snapshot, and that of many databases is longer than a file. */
+static void test_a_large_snapshot_is_not_written_with_every_entry(void **state)
+{
+    static char manifest[4 * FILE_BYTES], entry[32768];
+    static struct model m;
+    const struct raft_entry e = {.term = 1, .type = RAFT_COMMAND, .buf = {entry, sizeof entry}};
+    struct raft_buffer data = {manifest, sizeof manifest};
+    struct raft_snapshot s = {.index = 1, .term = 1, .configuration_index = 1, .bufs = &data,
+                              .n_bufs = 1};
+    struct journal j;
+    char newest[300];
+
+    (void)state;
+    begin(&j, &m, FILE_BYTES);
+    raft_configuration_init(&s.configuration);
+    assert_int_equal(raft_configuration_add(&s.configuration, 1, "a", RAFT_VOTER), 0);
+    assert_int_equal(journal_snapshot(&j, &s, 2), FLO_OK);
+    for (size_t bytes = 0; bytes < 4 * sizeof manifest; bytes += sizeof entry) {
+        assert_int_equal(journal_append(&j, j.next, &(struct journal_run){&e, 1}, 1), FLO_OK);
+        assert_true(j.end.file <= 6);
+    }
+    assert_in_range(n_files(newest), 2, 6);
+    raft_configuration_close(&s.configuration);
+    journal_close(&j);
+}
+
 /* The last write may end anywhere; all before it is there. */
 static void test_a_torn_end_is_cut(void **state)
 {
@@ -433,6 +459,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_what_was_written_is_there, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_a_large_snapshot_is_not_written_with_every_entry,
+                                        set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_torn_end_is_cut, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_damage_is_named, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_zeros_are_damage, set_up, tear_down),
