@@ -254,10 +254,16 @@ struct pos_origin posfile_origin(const struct posfile *p)
     return origin_if_valid(&s);
 }
 
+/* It may be somebody's own file of that name, even a pipe. */
+static int open_to_look(const char *path)
+{
+    return open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+}
+
 /* Of a file that need not be open; zeros, if it has not so much. */
 static void peek(const char *path, void *out, size_t n, off_t at)
 {
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int fd = open_to_look(path);
 
     if (fd < 0 || pread(fd, out, n, at) != (ssize_t)n) {
         memset(out, 0, n);
@@ -455,7 +461,7 @@ enum posfile_subject posfile_look(const char *path)
     uint8_t head[HEAD_BYTES];
     struct posfile p = {.fd = -1, .map = head, .bytes = sizeof head};
     enum posfile_subject subject = POSFILE_NOTHING;
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int fd = open_to_look(path);
     struct pos_slot s;
     ssize_t n;
 

@@ -150,6 +150,12 @@ static int replace(const char *dir, const char *path, const char *text, mode_t m
     return ok ? FLO_OK : FLO_IO;
 }
 
+static void to_text(const uint8_t key[SECRET_BYTES], char text[TEXT_BYTES])
+{
+    sodium_bin2hex(text, TEXT_BYTES, key, SECRET_BYTES);
+    text[TEXT_BYTES - 1] = '\n';
+}
+
 static int put(const char *dir, const char *file, const uint8_t key[SECRET_BYTES], mode_t mode,
                gid_t group)
 {
@@ -157,8 +163,7 @@ static int put(const char *dir, const char *file, const uint8_t key[SECRET_BYTES
     int rc;
 
     dirfile_path(dir, file, path);
-    sodium_bin2hex(text, sizeof text, key, SECRET_BYTES);
-    text[TEXT_BYTES - 1] = '\n';
+    to_text(key, text);
     rc = is_there(path, text, mode, group) ? FLO_OK : replace(dir, path, text, mode, group);
     sodium_memzero(text, sizeof text);
     return rc;
@@ -191,6 +196,22 @@ static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES]
     sodium_memzero(key, sizeof key);
     errno = error;
     return error == 0 ? FLO_OK : FLO_IO;
+}
+
+bool guest_keys_have_secret(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,
+                            uint64_t identity)
+{
+    char path[DIRFILE_PATH_BYTES], text[TEXT_BYTES];
+    uint8_t all[SECRET_BYTES];
+    bool same;
+
+    dirfile_path(dir, GUEST_KEY_FILE, path);
+    secret_for_guests(secret, node, identity, all);
+    to_text(all, text);
+    same = is_there(path, text, 0640, ANY_GROUP) || is_there(path, text, 0600, ANY_GROUP);
+    sodium_memzero(all, sizeof all);
+    sodium_memzero(text, sizeof text);
+    return same;
 }
 
 int guest_keys_update(const char *given, const uint8_t secret[SECRET_BYTES], uint32_t node,

@@ -18,6 +18,10 @@
 /* May the group of the node's files read and write that database? */
 bool database_is_for_group(const char *dir, const char *database);
 
+/* Is guest.key the one of this secret? Unlike an update, this does not go through all databases. */
+bool guest_keys_have_secret(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,
+                            uint64_t identity);
+
 /* Make the files match the secret and the modes of the databases; writes only what differs. Files
  * that root writes belong to the directory's owner. FLO_IO, with errno. */
 int guest_keys_update(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,

@@ -84,6 +84,13 @@ static int write_guest_keys(const struct credentials *c, const struct pass *p)
     return guest_keys_update(c->dir, p->bundle.secrets.bytes[0], c->node, c->identity);
 }
 
+/* With the same secret only the databases' modes may have changed. Going through all of them takes
+ * too long for a start, so the next look does it. */
+static bool needs_new_keys(const struct credentials *c, const struct pass *p)
+{
+    return !guest_keys_have_secret(c->dir, p->bundle.secrets.bytes[0], c->node, c->identity);
+}
+
 /* FLO_NOTFOUND: there is no file. */
 static int pass_read(const struct credentials *c, struct pass **out, char *why)
 {
@@ -105,7 +112,7 @@ static int pass_read(const struct credentials *c, struct pass **out, char *why)
         rc = make_tls(p, why);
     }
     /* A group that the daemon is not in costs that database its key, and no more: see looked(). */
-    if (rc == FLO_OK && write_guest_keys(c, p) != FLO_OK && errno != EPERM) {
+    if (rc == FLO_OK && needs_new_keys(c, p) && write_guest_keys(c, p) != FLO_OK && errno != EPERM) {
         snprintf(why, BUNDLE_WHY_BYTES, "%.250s/%s: %s", c->dir, GUEST_KEY_FILE, strerror(errno));
         rc = FLO_IO;
     }
@@ -190,6 +197,7 @@ static void take(struct credentials *c, struct look *l)
     c->why[0] = '\0';
     pass_drop(c->pass);
     c->pass = l->pass;
+    c->keys_are_due = true;
     log_info("certificate", "node=%u cluster=%s expires_in_days=%lld", c->pass->bundle.node,
              log_quote(c->pass->bundle.cluster),
              (long long)(c->pass->bundle.expires - time(NULL)) / DAY_S);
@@ -335,6 +343,7 @@ int credentials_open(struct credentials *c, bool fresh, char *why)
     c->tls_only = access(path, F_OK) == 0;
     stat_file(c->dir, &c->seen);
     rc = pass_read(c, &c->pass, why);
+    c->keys_are_due = true;
     if (rc == FLO_NOTFOUND && c->tls_only) {
         snprintf(why, BUNDLE_WHY_BYTES, "%.200s is missing, and this node speaks to nobody without "
                  "it: put it back, or make it anew with 'flotilla cert node'", BUNDLE_FILE);

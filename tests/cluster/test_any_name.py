@@ -128,6 +128,8 @@ class TestAnyName(Files, harness.ClusterTest):
         for file, content in others.items():
             (node.dir / file).write_bytes(content)
         before = {f: (node.dir / f).stat() for f in others}
+        for pipe in "mine/pipe-pos", "pipe.db-pos":  # opening one may wait for ever
+            os.mkfifo(node.dir / pipe)
         make_plain(node.dir / "mine/made by Django.sqlite3", 7)
         self.everywhere("mine/made by Django.sqlite3", [7])
         node.kill(signal.SIGTERM)

@@ -13,6 +13,7 @@ import shutil
 import signal
 import sqlite3
 import subprocess
+import unittest
 import urllib.request
 
 import harness
@@ -241,6 +242,22 @@ class TestMany(Files, harness.ClusterTest):
         self.cluster.start_all()
         self.assert_all_the_same()
         self.assertIn("past the cluster", read(next(node.dir.glob(f"{name(150)}.kept-*Z"))))
+
+    @unittest.skipUnless(os.path.exists("/proc/self/io"), "the kernel does not count reads")
+    def test_a_start_does_not_read_a_file_of_each(self):
+        node, *others = self.cluster
+        self.cluster.kill_all()
+        before = node.log().count("event=started")
+        node.start(wait=False)
+        try:
+            wait_for("it to start", lambda: node.log().count("event=started") > before, 20)
+            counts = pathlib.Path(f"/proc/{node.pid()}/task/{node.pid()}/io").read_text()
+        finally:
+            for other in others:
+                other.start(wait=False)
+            for each in self.cluster:
+                each.wait_ready(20)
+        self.assertLess(int(re.search(r"syscr: (\d+)", counts)[1]), MANY)
 
     def test_a_node_with_an_empty_directory_gets_all(self):
         node = self.cluster.followers()[0]
