@@ -244,7 +244,7 @@ static int check_authority(const struct bundle *b, const char *path)
  * nodes then. */
 static int write_guest_keys(const struct bundle *b, uint64_t identity, const char *dir)
 {
-    if (guest_keys_update(dir, b->secrets.bytes[0], b->node, identity) != FLO_OK) {
+    if (guest_keys_update(dir, b->secrets.bytes[0], b->node, identity, NULL) != FLO_OK) {
         complain("%s/%s: %s; run this as root, or as the directory's owner", dir, GUEST_KEY_FILE,
                  strerror(errno));
         return CLI_REFUSED;

@@ -69,12 +69,18 @@ static bool has_position_file(const char *dir, const char *name)
     return db_name_is_plain(name) || posfile_is_one(path);
 }
 
+static bool is_set(const atomic_bool *flag)
+{
+    return flag != NULL && *flag;
+}
+
 /* Finds the next file that is a database's with this suffix. */
-static bool next_name(FTS *tree, const char *dir, const char *suffix, char name[DB_NAME_MAX + 1])
+static bool next_name(FTS *tree, const char *dir, const char *suffix, const atomic_bool *stopping,
+                      char name[DB_NAME_MAX + 1])
 {
     FTSENT *e;
 
-    while (tree != NULL && (e = fts_read(tree)) != NULL) {
+    while (tree != NULL && !is_set(stopping) && (e = fts_read(tree)) != NULL) {
         const char *below = e->fts_path + strlen(dir) + (e->fts_level > 0);
         size_t n = e->fts_level > 0 ? db_side_file(below) : 0;
         char file[DB_NAME_MAX + 1];
@@ -172,7 +178,8 @@ static int put(const char *dir, const char *file, const uint8_t key[SECRET_BYTES
 /* ---- All of them ----------------------------------------------------------------------------- */
 
 /* for_group: no database needs a key of its own. */
-static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES], bool for_group)
+static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES], bool for_group,
+                                const atomic_bool *stopping)
 {
     char name[DB_NAME_MAX + 1], path[DB_PATH_BYTES], tag[ADDRESS_BYTES];
     uint8_t key[SECRET_BYTES];
@@ -180,7 +187,7 @@ static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES]
     int error = tree == NULL ? errno : 0;
     gid_t group;
 
-    while (next_name(tree, dir, for_group ? DATABASE_KEY_SUFFIX : "-pos", name)) {
+    while (next_name(tree, dir, for_group ? DATABASE_KEY_SUFFIX : "-pos", stopping, name)) {
         db_path(path, dir, name, DATABASE_KEY_SUFFIX);
         if (for_group || !group_writes(dir, name, &group)) {
             (void)unlink(path);
@@ -215,7 +222,7 @@ bool guest_keys_have_secret(const char *dir, const uint8_t secret[SECRET_BYTES],
 }
 
 int guest_keys_update(const char *given, const uint8_t secret[SECRET_BYTES], uint32_t node,
-                      uint64_t identity)
+                      uint64_t identity, const atomic_bool *stopping)
 {
     char dir[PATH_MAX], name[DB_NAME_MAX + 1];
     uint8_t all[SECRET_BYTES];
@@ -226,13 +233,16 @@ int guest_keys_update(const char *given, const uint8_t secret[SECRET_BYTES], uin
     if (tree == NULL) {
         return FLO_IO;
     }
-    while (for_group && next_name(tree, dir, "-pos", name)) {
+    while (for_group && next_name(tree, dir, "-pos", stopping, name)) {
         for_group = database_is_for_group(dir, name);
     }
     fts_close(tree);
+    if (is_set(stopping)) {
+        return FLO_OK; /* for_group is not known */
+    }
     secret_for_guests(secret, node, identity, all);
     rc = put(dir, GUEST_KEY_FILE, all, for_group ? 0640 : 0600, ANY_GROUP);
-    rc = rc == FLO_OK ? update_for_databases(dir, all, for_group) : rc;
+    rc = rc == FLO_OK ? update_for_databases(dir, all, for_group, stopping) : rc;
     saved = errno;
     sodium_memzero(all, sizeof all);
     errno = saved;

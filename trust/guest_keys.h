@@ -10,6 +10,7 @@
 #ifndef FLOTILLA_GUEST_KEYS_H
 #define FLOTILLA_GUEST_KEYS_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -23,8 +24,9 @@ bool guest_keys_have_secret(const char *dir, const uint8_t secret[SECRET_BYTES],
                             uint64_t identity);
 
 /* Make the files match the secret and the modes of the databases; writes only what differs. Files
- * that root writes belong to the directory's owner. FLO_IO, with errno. */
+ * that root writes belong to the directory's owner. FLO_IO, with errno. Once another thread sets
+ * *stopping, the rest stays as it is; NULL: never. */
 int guest_keys_update(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,
-                      uint64_t identity);
+                      uint64_t identity, const atomic_bool *stopping);
 
 #endif

@@ -79,9 +79,10 @@ static int check_owner(const struct credentials *c, const struct bundle *b, char
     return FLO_IDENTITY;
 }
 
-static int write_guest_keys(const struct credentials *c, const struct pass *p)
+static int write_guest_keys(const struct credentials *c, const struct pass *p,
+                            const atomic_bool *stopping)
 {
-    return guest_keys_update(c->dir, p->bundle.secrets.bytes[0], c->node, c->identity);
+    return guest_keys_update(c->dir, p->bundle.secrets.bytes[0], c->node, c->identity, stopping);
 }
 
 /* With the same secret only the databases' modes may have changed. Going through all of them takes
@@ -112,7 +113,8 @@ static int pass_read(const struct credentials *c, struct pass **out, char *why)
         rc = make_tls(p, why);
     }
     /* A group that the daemon is not in costs that database its key, and no more: see looked(). */
-    if (rc == FLO_OK && needs_new_keys(c, p) && write_guest_keys(c, p) != FLO_OK && errno != EPERM) {
+    if (rc == FLO_OK && needs_new_keys(c, p) && write_guest_keys(c, p, NULL) != FLO_OK &&
+        errno != EPERM) {
         snprintf(why, BUNDLE_WHY_BYTES, "%.250s/%s: %s", c->dir, GUEST_KEY_FILE, strerror(errno));
         rc = FLO_IO;
     }
@@ -175,7 +177,7 @@ static void look(uv_work_t *work)
     if (l->pass == NULL && l->in_use != NULL) {
         uint64_t began = uv_hrtime();
 
-        l->keys_error = write_guest_keys(l->owner, l->in_use) != FLO_OK ? errno : 0;
+        l->keys_error = write_guest_keys(l->owner, l->in_use, &l->owner->closing) != FLO_OK ? errno : 0;
         l->keys_after = uv_hrtime() + KEYS_PAUSE * (uv_hrtime() - began);
     }
 }

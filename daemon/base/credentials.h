@@ -11,6 +11,7 @@
 #ifndef FLOTILLA_CREDENTIALS_H
 #define FLOTILLA_CREDENTIALS_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <sys/stat.h>
 #include <uv.h>
@@ -50,7 +51,7 @@ struct credentials
     int64_t warned_at; /* that it expires; seconds */
     uv_timer_t timer;
     struct look *look; /* on a thread; NULL: none */
-    bool closing;
+    atomic_bool closing;
 };
 
 /* Read the file, if there is one. dir, node, identity and cluster are set. fresh: the directory was just

@@ -454,6 +454,7 @@ void new_files_close(struct new_files *a)
     }
     if (a->running) {
         a->running = false;
+        a->tree.stopping = true;
         worker_close(&a->worker, closed);
     }
 }

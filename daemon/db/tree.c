@@ -286,7 +286,9 @@ static void walk_folder(struct walk *w, const char *folder, unsigned depth) /* N
                              e->d_name) < (int)sizeof path;
         struct stat st;
 
-        if (fits && strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0) {
+        if (w->tree->stopping) {
+            w->failed = true;
+        } else if (fits && strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0) {
             w->n_entries++;
             if (e->d_type != DT_DIR &&
                 (e->d_type != DT_UNKNOWN || !look_at(w, path, "", &st) || !S_ISDIR(st.st_mode))) {

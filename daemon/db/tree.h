@@ -11,6 +11,7 @@
 #ifndef FLOTILLA_TREE_H
 #define FLOTILLA_TREE_H
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdint.h>
 
@@ -43,6 +44,7 @@ struct tree
     bool has_missed;  /* a folder is not watched, or events were lost */
     size_t n_entries; /* at the last whole look */
     uint64_t whole_at; /* now_ms() then */
+    atomic_bool stopping; /* any thread may set it: a look ends early, and is not whole */
 };
 
 struct tree_look
