@@ -2,9 +2,9 @@
 
 BASE_CPPFLAGS = -I$(top_srcdir) -D_GNU_SOURCE= -DXXH_INLINE_ALL
 AM_CPPFLAGS = $(BASE_CPPFLAGS) -DFLOTILLA_VERSION=\"$(PACKAGE_VERSION)\" \
-    -DFLOTILLA_DOCDIR=\"$(docdir)\"
+    -DFLOTILLA_DOCDIR=\"$(docdir)\" -DFLOTILLA_LIBEXECDIR=\"$(libexecdir)/flotilla\"
 AM_CFLAGS = $(WARN_CFLAGS) $(SANITIZE_CFLAGS) $(RAFT_CFLAGS) $(UV_CFLAGS) \
-    $(MHD_CFLAGS) $(JANSSON_CFLAGS) $(CONFIG_CFLAGS) $(CURL_CFLAGS) \
+    $(MHD_CFLAGS) $(JANSSON_CFLAGS) $(CONFIG_CFLAGS) $(CURL_CFLAGS) $(EXPAT_CFLAGS) \
     $(SQLITE_CFLAGS) $(XXHASH_CFLAGS) $(LZ4_CFLAGS) $(GNUTLS_CFLAGS) \
     $(SODIUM_CFLAGS) $(CMOCKA_CFLAGS)
 AM_LDFLAGS = $(SANITIZE_CFLAGS)
@@ -12,14 +12,17 @@ ARFLAGS = cr
 
 CORE_LIBS = core/libcore.a $(SQLITE_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(SODIUM_LIBS)
 TRUST_LIBS = trust/libtrust.a $(GNUTLS_LIBS) $(SODIUM_LIBS)
-DAEMON_LIBS = daemon/libdaemon.a $(TRUST_LIBS) $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) \
+# The daemon takes only url.o from the archive's library, and so needs neither libcurl nor expat.
+HISTORY_LIBS = archive/libstore.a history/libtrack.a
+ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS)
+DAEMON_LIBS = daemon/libdaemon.a $(HISTORY_LIBS) $(TRUST_LIBS) $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) \
     $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) -lpthread
 # Of every program that names no libraries of its own: the unit tests.
-LDADD = $(DAEMON_LIBS) $(CMOCKA_LIBS) $(CURL_LIBS)
+LDADD = $(DAEMON_LIBS) $(CMOCKA_LIBS) $(CURL_LIBS) $(EXPAT_LIBS)
 
 bin_PROGRAMS = daemon/flotillad cli/flotilla
 noinst_LIBRARIES = core/libcore.a trust/libtrust.a daemon/libdaemon.a ext/libextension.a \
-    attack/history/libhistory.a
+    history/libtrack.a archive/libstore.a attack/history/libhistory.a
 
 # ---- core: what extension, daemon and CLI share -----------------------------
 
@@ -36,6 +39,8 @@ core_libcore_a_SOURCES = \
     core/frames.c core/frames.h \
     core/handshake.c core/handshake.h \
     core/replica_xattr.c core/replica_xattr.h \
+    core/moment.c core/moment.h core/moment_ask.c core/moment_ask.h \
+    core/name_list.c core/name_list.h \
     core/newfile.c core/newfile.h \
     core/nodefile.c core/nodefile.h \
     core/pages.c core/pages.h \
@@ -73,6 +78,35 @@ trust_libtrust_a_SOURCES = \
     trust/guest_keys.c trust/guest_keys.h \
     trust/secret.c trust/secret.h \
     trust/token.c trust/token.h
+
+# ---- history: the files of the past, and a moment built from them -------------
+
+history_libtrack_a_SOURCES = \
+    history/draft.c history/draft.h \
+    history/io.c history/io.h \
+    history/ltx.c history/ltx.h \
+    history/overview.c \
+    history/replay.c history/replay.h \
+    history/rewind.c history/rewind.h \
+    history/segment.c history/segment.h \
+    history/track.c history/track.h
+
+# ---- archive: the history off the cluster, and the process that sends it ------
+
+archive_libstore_a_SOURCES = \
+    archive/feed.c archive/feed.h \
+    archive/keys.c \
+    archive/line.c archive/line.h \
+    archive/retrieve.c archive/retrieve.h \
+    archive/s3_answer.c archive/s3_answer.h \
+    archive/s3_request.c archive/s3_request.h \
+    archive/store.h archive/store_directory.c archive/store_s3.c \
+    archive/url.c archive/url.h
+
+archiverdir = $(libexecdir)/flotilla
+archiver_PROGRAMS = archive/flotilla-archiver
+archive_flotilla_archiver_SOURCES = archive/main.c
+archive_flotilla_archiver_LDADD = $(ARCHIVE_LIBS) $(CORE_LIBS) -lpthread
 
 # ---- ext: the loadable extension --------------------------------------------
 # A program to automake, a shared object to the linker: nothing but this file
@@ -124,7 +158,6 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/fair.c daemon/base/fair.h \
     daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
     daemon/base/manual.c daemon/base/manual.h \
-    daemon/base/name_list.c daemon/base/name_list.h \
     daemon/base/owner.c daemon/base/owner.h \
     daemon/base/owner_of.c daemon/base/owner_of.h \
     daemon/base/node.c daemon/base/node.h \
@@ -195,6 +228,12 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/scrub.c daemon/db/scrub.h daemon/db/upkeep.c daemon/db/upkeep.h \
     daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
     daemon/db/checkpoint.c \
+    daemon/history/archiver.c daemon/history/archiver.h \
+    daemon/history/copier.c daemon/history/copier.h \
+    daemon/history/history.c daemon/history/history.h \
+    daemon/history/moments.c daemon/history/moments.h \
+    daemon/history/recorder.c daemon/history/recorder.h daemon/history/recorder_impl.h \
+    daemon/history/recorder_copy.c daemon/history/recorder_trim.c \
     daemon/leader/client_links.c daemon/leader/client_links.h \
     daemon/leader/inquiry.c daemon/leader/inquiry.h \
     daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \
@@ -223,12 +262,12 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session.c daemon/clients/session.h \
     daemon/clients/session_access.c \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \
-    daemon/clients/session_ops.c \
+    daemon/clients/session_moment.c daemon/clients/session_ops.c \
     daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c \
-    daemon/http/http_archive.c daemon/http/http_databases.c \
+    daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
     daemon/http/http_routes.c daemon/http/http_routes.h \
@@ -320,6 +359,7 @@ runner_flotilla_run_so_LDADD =
 
 cli_flotilla_CPPFLAGS = $(AM_CPPFLAGS) -DFLOTILLA_EXTDIR=\"$(sqliteextdir)\" $(EDIT_CPPFLAGS)
 cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
+    cli/archive_reader.c cli/archive_reader.h \
     cli/args.c cli/cli.h \
     cli/authority.c cli/authority.h \
     cli/backup_mode.c cli/backup_mode.h \
@@ -335,7 +375,8 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_cluster_stop.c \
     cli/cmd_member.c \
     cli/cmd_import.c \
-    cli/cmd_restore.c \
+    cli/cmd_history.c cli/history.h cli/history_archive.c \
+    cli/cmd_restore.c cli/restore.h cli/restore_archive.c \
     cli/cmd_resync.c \
     cli/cmd_sql.c \
     cli/cmd_status.c \
@@ -371,7 +412,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/verify_nodes.c cli/verify_nodes.h \
     cli/warnings.c cli/warnings.h \
     cli/watch_text.c cli/watch_text.h
-cli_flotilla_LDADD = attack/history/libhistory.a $(TRUST_LIBS) $(CURL_LIBS) $(JANSSON_LIBS) \
+cli_flotilla_LDADD = attack/history/libhistory.a $(TRUST_LIBS) $(ARCHIVE_LIBS) $(JANSSON_LIBS) \
     $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
 
 # ---- bench: the client of bench/run and bench/peers/run -----------------------
@@ -570,12 +611,12 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=4 -DENTRY_FORMAT=4
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=4 -DENTRY_FORMAT=5
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
     -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=4 -DWIRE_OLDEST=4 \
-    -DENTRY_FORMAT=4
+    -DENTRY_FORMAT=5
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.

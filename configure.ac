@@ -78,7 +78,8 @@ dnl The extension has its own copy: a host program may bring another, or none.
 SODIUM_STATIC="`$PKG_CONFIG --variable=libdir libsodium`/libsodium.a"
 AS_IF([test ! -f "$SODIUM_STATIC"], [AC_MSG_ERROR([$SODIUM_STATIC not found; flo_setup])])
 AC_SUBST([SODIUM_STATIC])
-PKG_CHECK_MODULES([CURL], [libcurl], [], [AC_MSG_ERROR([libcurl not found; flo_setup])])
+PKG_CHECK_MODULES([CURL], [libcurl >= 7.88], [], [AC_MSG_ERROR([libcurl 7.88 or later not found; flo_setup])])
+PKG_CHECK_MODULES([EXPAT], [expat], [], [AC_MSG_ERROR([expat not found; flo_setup])])
 
 dnl The prompt of `flotilla sql` can then edit lines; readline's licence is not ours.
 PKG_CHECK_MODULES([EDIT], [libedit],

@@ -9,38 +9,48 @@
 
 #include "cli/targets.h"
 
-static const struct option all_options[] = {
-    {"dir", required_argument, NULL, ARG_DIR},
-    {"nodes", required_argument, NULL, ARG_NODES},
-    {"output", required_argument, NULL, ARG_OUTPUT},
-    {"target", required_argument, NULL, ARG_TARGET},
-    {"leader", required_argument, NULL, ARG_LEADER},
-    {"base-port", required_argument, NULL, ARG_BASE_PORT},
-    {"force", no_argument, NULL, ARG_FORCE},
-    {"timeout", required_argument, NULL, ARG_TIMEOUT},
-    {"history", required_argument, NULL, ARG_HISTORY},
-    {"checker", required_argument, NULL, ARG_CHECKER},
-    {"db", required_argument, NULL, ARG_DB},
-    {"standby", no_argument, NULL, ARG_STANDBY},
-    {"node", required_argument, NULL, ARG_NODE},
-    {"no-check", no_argument, NULL, ARG_NO_CHECK},
-    {"socket", required_argument, NULL, ARG_SOCKET},
-    {"database", required_argument, NULL, ARG_DATABASE},
-    {"pages", no_argument, NULL, ARG_PAGES},
-    {"interval", required_argument, NULL, ARG_INTERVAL},
-    {"count", required_argument, NULL, ARG_COUNT},
-    {"proxied", no_argument, NULL, ARG_PROXIED},
-    {"off", no_argument, NULL, ARG_OFF},
-    {"yes", no_argument, NULL, ARG_YES},
-    {"from", required_argument, NULL, ARG_FROM},
-    {"authority", required_argument, NULL, ARG_AUTHORITY},
-    {"cluster", required_argument, NULL, ARG_CLUSTER},
-    {"days", required_argument, NULL, ARG_DAYS},
-    {"databases", no_argument, NULL, ARG_DATABASES},
-    {"all", no_argument, NULL, ARG_ALL},
-    {"help", no_argument, NULL, 'h'},
+static const struct
+{
+    const char *name;
+    int has_arg;
+    uint64_t bit;
+} all_options[] = {
+    {"dir", required_argument, ARG_DIR},
+    {"nodes", required_argument, ARG_NODES},
+    {"output", required_argument, ARG_OUTPUT},
+    {"target", required_argument, ARG_TARGET},
+    {"leader", required_argument, ARG_LEADER},
+    {"base-port", required_argument, ARG_BASE_PORT},
+    {"force", no_argument, ARG_FORCE},
+    {"timeout", required_argument, ARG_TIMEOUT},
+    {"history", required_argument, ARG_HISTORY},
+    {"checker", required_argument, ARG_CHECKER},
+    {"db", required_argument, ARG_DB},
+    {"standby", no_argument, ARG_STANDBY},
+    {"node", required_argument, ARG_NODE},
+    {"no-check", no_argument, ARG_NO_CHECK},
+    {"socket", required_argument, ARG_SOCKET},
+    {"database", required_argument, ARG_DATABASE},
+    {"pages", no_argument, ARG_PAGES},
+    {"interval", required_argument, ARG_INTERVAL},
+    {"count", required_argument, ARG_COUNT},
+    {"proxied", no_argument, ARG_PROXIED},
+    {"off", no_argument, ARG_OFF},
+    {"yes", no_argument, ARG_YES},
+    {"from", required_argument, ARG_FROM},
+    {"authority", required_argument, ARG_AUTHORITY},
+    {"cluster", required_argument, ARG_CLUSTER},
+    {"days", required_argument, ARG_DAYS},
+    {"databases", no_argument, ARG_DATABASES},
+    {"all", no_argument, ARG_ALL},
+    {"at", required_argument, ARG_AT},
+    {"as", required_argument, ARG_AS},
+    {"from", required_argument, ARG_ARCHIVE},
+    {"archive-keys", required_argument, ARG_ARCHIVE_KEYS},
+    {"verify", no_argument, ARG_VERIFY},
 };
 #define N_OPTIONS (sizeof all_options / sizeof all_options[0])
+#define FIRST_OPTION 256 /* what getopt returns for the first; above all letters */
 
 bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v)
 {
@@ -60,14 +70,15 @@ bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v)
 }
 
 /* Only what the command takes is known to getopt, abbreviations included. */
-static void select_options(struct option *out, unsigned allowed)
+static void select_options(struct option *out, uint64_t allowed)
 {
     for (size_t i = 0; i < N_OPTIONS; i++) {
-        if (all_options[i].val == 'h' ||
-            ((unsigned)all_options[i].val & allowed) != 0) {
-            *out++ = all_options[i];
+        if ((all_options[i].bit & allowed) != 0) {
+            *out++ = (struct option){all_options[i].name, all_options[i].has_arg, NULL,
+                                     FIRST_OPTION + (int)i};
         }
     }
+    *out++ = (struct option){"help", no_argument, NULL, 'h'};
     *out = (struct option){NULL, 0, NULL, 0};
 }
 
@@ -78,7 +89,7 @@ static bool set_output(struct args *a, const char *value, bool may_be_csv)
     return a->json || a->csv || strcmp(value, "table") == 0;
 }
 
-static bool set_value(struct args *a, int option, const char *value)
+static bool set_value(struct args *a, uint64_t option, const char *value)
 {
     switch (option) {
     case ARG_DIR:
@@ -156,7 +167,22 @@ static bool set_value(struct args *a, int option, const char *value)
     case ARG_ALL:
         a->all = true;
         return true;
-    case ARG_DATABASES:
+    case ARG_AT:
+            a->at = value;
+            return value[0] != '\0';
+        case ARG_AS:
+            a->as = value;
+            return value[0] != '\0';
+        case ARG_ARCHIVE:
+            a->archive = value;
+            return value[0] != '\0';
+        case ARG_ARCHIVE_KEYS:
+            a->archive_keys = value;
+            return value[0] != '\0';
+        case ARG_VERIFY:
+            a->verify = true;
+            return true;
+        case ARG_DATABASES:
         a->databases = true;
         return true;
     }
@@ -185,7 +211,7 @@ static int wrong(const char *command, const char *what, const char *which)
 }
 
 /* getopt has moved what is no option to the end. */
-static int take_words(struct args *a, int argc, char **argv, unsigned allowed,
+static int take_words(struct args *a, int argc, char **argv, uint64_t allowed,
                       const char *command)
 {
     int n = (allowed & ARG_TWO_WORDS) != 0   ? 2
@@ -197,6 +223,9 @@ static int take_words(struct args *a, int argc, char **argv, unsigned allowed,
     }
     if ((allowed & ARG_MAY_WORD) != 0 && optind + n < argc) {
         n++;
+    }
+    if ((allowed & ARG_ANY_WORDS) != 0) {
+        n = argc - optind < 2 ? argc - optind : 2;
     }
     for (int i = 0; i < n; i++) {
         if (optind == argc || argv[optind][0] == '\0') {
@@ -251,7 +280,7 @@ static void take_list(struct args *a, int argc, char **argv)
     a->nodes = list;
 }
 
-static void show_help(const char *usage, unsigned allowed)
+static void show_help(const char *usage, uint64_t allowed)
 {
     fputs(usage, stdout);
     if ((allowed & ARG_WHERE) == ARG_WHERE) {
@@ -259,10 +288,10 @@ static void show_help(const char *usage, unsigned allowed)
     }
 }
 
-int args_parse(struct args *a, int argc, char **argv, unsigned allowed,
+int args_parse(struct args *a, int argc, char **argv, uint64_t allowed,
                const char *command, const char *usage)
 {
-    struct option options[N_OPTIONS + 1];
+    struct option options[N_OPTIONS + 2];
     const char *shorts = (allowed & ARG_OUTPUT) != 0 ? ":ho:" : ":h";
     int c;
 
@@ -271,6 +300,8 @@ int args_parse(struct args *a, int argc, char **argv, unsigned allowed,
     opterr = 0;
     optind = 0;
     while ((c = getopt_long(argc, argv, shorts, options, NULL)) != -1) {
+        uint64_t option = c >= FIRST_OPTION ? all_options[c - FIRST_OPTION].bit : ARG_OUTPUT;
+
         if (c == 'h') {
             show_help(usage, allowed);
             return CLI_OK;
@@ -281,11 +312,11 @@ int args_parse(struct args *a, int argc, char **argv, unsigned allowed,
         if (c == ':') {
             return wrong(command, "a value is missing after ", culprit(argv));
         }
-        if (c == 'o' || c == ARG_OUTPUT ? !set_output(a, optarg, (allowed & ARG_CSV) != 0)
-                                        : !set_value(a, c, optarg)) {
+        if (option == ARG_OUTPUT ? !set_output(a, optarg, (allowed & ARG_CSV) != 0)
+                                 : !set_value(a, option, optarg)) {
             return wrong(command, "bad value in ", argv[optind - 1]);
         }
-        if (c == ARG_NODES) {
+        if (option == ARG_NODES) {
             take_list(a, argc, argv);
         }
     }

@@ -5,7 +5,6 @@
 #ifndef FLOTILLA_CLI_H
 #define FLOTILLA_CLI_H
 
-#include <limits.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -50,6 +49,7 @@ int cmd_import(int argc, char **argv);
 int cmd_sql(int argc, char **argv);
 int cmd_run(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
+int cmd_history(int argc, char **argv);
 int cmd_flood(int argc, char **argv);
 int cmd_burst(int argc, char **argv);
 int cmd_mixed(int argc, char **argv);
@@ -58,7 +58,7 @@ int cmd_chaos(int argc, char **argv);
 
 /* ---- Options (args.c) ---------------------------------------------------- */
 
-/* Which options a command takes. */
+/* Which options a command takes; they need 64 bits. */
 enum {
     ARG_DIR = 1 << 0,
     ARG_NODES = 1 << 1,
@@ -91,7 +91,13 @@ enum {
     ARG_DAYS = 1 << 28,
     ARG_CSV = 1 << 29, /* --output csv, too */
     ARG_DATABASES = 1 << 30,
-    ARG_ALL = INT_MIN, /* instead of the database's name */
+    ARG_ALL = 1ull << 31,       /* instead of the database's name */
+    ARG_ANY_WORDS = 1ull << 32, /* up to two; the command checks them */
+    ARG_AT = 1ull << 33,
+    ARG_AS = 1ull << 34,
+    ARG_ARCHIVE = 1ull << 35, /* --from URL */
+    ARG_ARCHIVE_KEYS = 1ull << 36,
+    ARG_VERIFY = 1ull << 37,
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
@@ -102,6 +108,7 @@ struct args
     const char *dir, *nodes, *target, *leader, *base_port, *timeout, *socket;
     const char *history, *checker, *db, *database, *interval, *count;
     const char *authority, *cluster;
+    const char *at, *as, *archive, *archive_keys;
     const char *words[2];
     unsigned days; /* 0: not given */
     unsigned node; /* 0: not given */
@@ -116,11 +123,12 @@ struct args
     bool yes;
     bool databases;
     bool all;
+    bool verify;
 };
 
 /* Returns -1 to go on, else the exit code: 0 after --help, CLI_USAGE after one
  * line that says what is wrong. command: "cluster start", for that line. */
-int args_parse(struct args *a, int argc, char **argv, unsigned allowed,
+int args_parse(struct args *a, int argc, char **argv, uint64_t allowed,
                const char *command, const char *usage);
 
 /* --timeout, in seconds, if it was given: *s stays as it is if not. CLI_OK, or

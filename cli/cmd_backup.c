@@ -185,14 +185,6 @@ static json_t *copy_json(const struct copy *c)
                           "seconds", progress_seconds(&c->progress)));
 }
 
-/* v is given away. */
-static void show_json(json_t *v)
-{
-    json_dumpf(v, stdout, JSON_DUMP_FLAGS);
-    putchar('\n');
-    json_decref(v);
-}
-
 /* ---- One ----------------------------------------------------------------- */
 
 static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_s)
@@ -207,7 +199,7 @@ static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_
     rc = rc != CLI_OK ? rc : choose_node(&c, n, a);
     rc = rc != CLI_OK ? rc : backup_copy(&c, a);
     if (rc == CLI_OK && c.partial != NULL && a->json) {
-        show_json(copy_json(&c));
+        print_json(copy_json(&c));
     } else if (rc == CLI_OK && c.partial != NULL) {
         show_table(&c);
     }
@@ -272,7 +264,7 @@ static void show_all(const struct all *all, const struct args *a)
     size_t n = json_array_size(all->copies), n_failed = json_array_size(all->failed);
 
     if (a->json) {
-        show_json(must(json_pack("{s:O, s:O}", "databases", all->copies, "failed", all->failed)));
+        print_json(must(json_pack("{s:O, s:O}", "databases", all->copies, "failed", all->failed)));
     } else {
         say(stdout, "%zu database%s, %s, in %s\n", n, n == 1 ? "" : "s", size, a->words[0]);
     }
@@ -343,7 +335,7 @@ int cmd_backup(int argc, char **argv)
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_WHERE | ARG_NODE | ARG_FORCE | ARG_NO_CHECK | ARG_TIMEOUT | ARG_OUTPUT |
-                            ARG_DATABASE | ARG_TWO_WORDS | (unsigned)ARG_ALL,
+                            ARG_DATABASE | ARG_TWO_WORDS | ARG_ALL,
                         "backup", usage);
 
     if (rc != -1) {

@@ -49,12 +49,6 @@ static void prepare(struct fetch *f, const char *http, json_t *d)
     free(exact);
 }
 
-static void print_json(json_t *v)
-{
-    json_dumpf(v, stdout, JSON_DUMP_FLAGS);
-    putchar('\n');
-}
-
 /* ---- One ----------------------------------------------------------------- */
 
 /* "1.2 MiB, 25 transactions"; malloc'd. */
@@ -87,7 +81,7 @@ static int drop_one(const char *http, json_t *d, const struct args *a, unsigned 
         rc = leader_judge(&f);
     }
     if (rc == CLI_OK && a->json) {
-        print_json(f.json);
+        print_json(json_incref(f.json));
     } else if (rc == CLI_OK) {
         printf("%s (%s)\n", json_text(f.json, "message", "removed"), what);
     }
@@ -185,7 +179,7 @@ static int drop_matching(const struct fetch *leader, const struct args *a, unsig
         result = must(json_pack("{s:s, s:o}", "status", rc == CLI_OK ? "dropped" : "incomplete",
                                 "databases", dropped));
         if (a->json) {
-            print_json(result);
+            print_json(json_incref(result));
         } else {
             printf("removed: %zu of %zu\n", json_array_size(dropped), json_array_size(list));
         }

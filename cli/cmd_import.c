@@ -23,5 +23,12 @@ static const char usage[] =
 
 int cmd_import(int argc, char **argv)
 {
-    return import_run(argc, argv, 0, "import", usage, NULL);
+    struct args a;
+    int rc = args_parse(&a, argc, argv, IMPORT_OPTIONS | ARG_TWO_WORDS, "import", usage);
+
+    if (rc != -1) {
+        return rc;
+    }
+    args_place_database(&a, 1);
+    return import_file(&a, "import", NULL);
 }

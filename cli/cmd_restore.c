@@ -1,23 +1,39 @@
 /* flotilla restore: replace the content of a replicated database by that of an SQLite file
  * (import_run.c). Until it is committed, every reader on every node has the old content, then all
- * of the new. */
+ * of the new. For a moment of the past, the node or restore_archive.c makes that file first. */
+#include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
-#include "cli/import.h"
+#include "cli/databases.h"
+#include "cli/fetch.h"
+#include "cli/restore.h"
+#include "core/clock.h"
+#include "core/error.h"
+#include "core/moment_ask.h"
 
 static const char usage[] =
-    "usage: flotilla restore FILE DB [--yes] [--dir D | --nodes HOST:PORT,…]\n"
-    "                        [--node N] [--no-check] [--timeout S]\n"
-    "                        [-o table|json]\n"
+    "usage: flotilla restore DB --at MOMENT [--as NEW]          from the history\n"
+    "       flotilla restore [DB] --from URL [--at MOMENT] [--as NEW]\n"
+    "                        [--archive-keys FILE]              from an archive\n"
+    "       flotilla restore FILE DB [--no-check]               from an SQLite file\n"
+    "       each with [--yes] [--dir D | --nodes HOST:PORT,…] [--node N]\n"
+    "                 [--timeout S] [-o table|json]\n"
     "\n"
-    "Replace the content of a database by that of an SQLite file, for example a\n"
-    "backup, on all nodes. Others read what was there until all of it is replaced.\n"
-    "A database that is not there is made.\n"
+    "Replace the content of a database on all nodes, in one transaction. Others read\n"
+    "what was there until all of it is replaced, and that stays in the history. A\n"
+    "database that is not there is made.\n"
     "\n"
+    "  DB               the name of the database; with --from and without DB: all\n"
     "  FILE             an SQLite database; it is only read\n"
-    "  DB               the name of the database\n"
+    "  --at MOMENT      as it was then: 5120 (a transaction), '10 minutes ago', or\n"
+    "                   '2026-12-22 09:41:07' (UTC). 'flotilla history DB' shows\n"
+    "                   what there is. With --from the default is the last one\n"
+    "  --as NEW         make a new database of it, and leave DB as it is\n"
+    "  --from URL       an archive, as flotillad --archive names it\n"
+    "  --archive-keys F the keys for S3; else AWS_ACCESS_KEY_ID and\n"
+    "                   AWS_SECRET_ACCESS_KEY\n"
     "  --yes            do not ask; without a terminal it has to be given, unless\n"
     "                   DB is new or empty\n"
     "  --node N         through this node; else through any that runs here\n"
@@ -28,6 +44,8 @@ static const char usage[] =
     "Exit code 0 if it is committed, 1 if refused or failed (all is as before), 3 if\n"
     "no node answers, 4 if it is not known whether it is committed.\n";
 
+/* ---- Asking -------------------------------------------------------------------------------- */
+
 /* What this node's replica has: "1.2 MiB, 3 tables"; malloc'd. NULL: nothing. */
 static char *describe(const struct import_into *into)
 {
@@ -35,7 +53,8 @@ static char *describe(const struct import_into *into)
     uint32_t n = 0, tables = 0, pages = 0, page_size = 0;
     sqlite3 *db = NULL;
 
-    if (sqlite3_open_v2(into->path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK &&
+    if (access(into->path, F_OK) == 0 &&
+        sqlite3_open_v2(into->path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK &&
         query_number(db, "SELECT count(*) FROM sqlite_schema", &n) && n > 0 &&
         query_number(db, "SELECT count(*) FROM sqlite_schema WHERE type = 'table'", &tables) &&
         query_number(db, "PRAGMA page_count", &pages) &&
@@ -48,31 +67,169 @@ static char *describe(const struct import_into *into)
     return text;
 }
 
-static bool confirmed(const char *name, const char *what, const char *file)
+static bool confirmed(const char *name, const char *what, const char *by)
 {
     if (!isatty(STDIN_FILENO)) {
-        complain("%s (%s) would be replaced on all nodes by %s: --yes does it", name, what, file);
+        complain("%s (%s) would be replaced on all nodes by %s: --yes does it", name, what, by);
         return false;
     }
-    say(stderr, "This replaces %s (%s) on all nodes by %s.", name, what, file);
+    say(stderr, "This replaces %s (%s) on all nodes by %s.", name, what, by);
     return confirm_loss("its name", name, "nothing was replaced");
 }
 
 /* Only what was named is written over: one that is empty now must be so when it is locked. */
-static int ask(struct import_into *into, const struct args *a)
+static int ask(struct import_into *into, const struct args *a, const char *by)
 {
     char *what = describe(into);
+    bool is_empty = what == NULL;
 
-    into->replace = a->yes || (what != NULL && confirmed(into->name, what, a->words[0]));
-    if (!into->replace && what != NULL) {
-        free(what);
-        return CLI_REFUSED;
+    if (!is_empty && a->as != NULL) {
+        complain("%s (%s) is there already, and --as makes a new database: choose another name", into->name, what);
+    } else {
+        into->replace = a->as == NULL && (a->yes || (!is_empty && confirmed(into->name, what, by)));
+    }
+    into->had_content = !is_empty;
+    free(what);
+    return into->replace || is_empty ? CLI_OK : CLI_REFUSED;
+}
+
+/* ---- A moment ------------------------------------------------------------------------------ */
+
+static json_t *result_json(const struct source *s, const struct imported *im, const struct moment *m)
+{
+    json_t *v = import_json(s, im);
+    char time[MOMENT_TIME_BYTES];
+
+    json_object_set_new(v, "restored", must(json_pack(
+        "{s:o, s:s, s:o}", "txid", json_sprintf("%" PRIu64, m->position.txid), "time",
+        moment_exact_time(m->time_us, time), "checksum", json_sprintf("%016" PRIx64, m->position.checksum))));
+    json_object_set_new(v, "undo_txid", im->has_replaced ? json_sprintf("%llu", strtoull(im->txid, NULL, 10) - 1)
+                                                         : json_null());
+    return v;
+}
+
+int restore_moment(struct restore_to *to, const char *db, const struct source *s, const struct moment *m)
+{
+    const struct args *a = to->args;
+    char time[MOMENT_TIME_BYTES], age[MOMENT_TIME_BYTES], name[DB_NAME_MAX + 1];
+    char *what = format("%s as it was after transaction %" PRIu64 " (%s, %s ago)", db_label(db), m->position.txid,
+                        moment_time(m->time_us, time), moment_span(wall_us() - m->time_us, age));
+    struct imported im;
+    int rc;
+
+    snprintf(name, sizeof name, "%s", db);
+    if (a->as != NULL) {
+        import_name(to->dir, a->as, name);
+    }
+    rc = import_into(s, &(struct import_order){a, to->dir, name, "restore", to->timeout_s, ask, what}, &im);
+    if (rc == CLI_OK) {
+        json_array_append_new(to->results, result_json(s, &im, m));
+    }
+    if (rc == CLI_OK && !a->json) {
+        char *word = shell_word(im.name);
+
+        say(stdout, "Restored %s%s%s.\n", what, a->as != NULL ? " into the new database " : "", a->as != NULL ? im.name : "");
+        if (im.has_replaced) {
+            say(stdout, "To undo that: %s restore %s --at %llu\n", cli_program, word, strtoull(im.txid, NULL, 10) - 1);
+        }
+        free(word);
     }
     free(what);
-    return CLI_OK;
+    return rc;
+}
+
+static int restore_from_history(struct restore_to *to)
+{
+    char name[DB_NAME_MAX + 1];
+    struct source s = {0};
+    struct moment_file f;
+    int rc;
+
+    import_name(to->dir, to->args->words[0], name);
+    rc = moment_ask(to->dir, name, to->args->at, NULL, NULL, &f);
+    if (rc != FLO_OK) {
+        complain("%s", f.why);
+        if (rc == FLO_NOTFOUND || rc == FLO_CORRUPT) {
+            complain("nothing was restored; each node has a history of its own, and '%s history %s' shows them",
+                     cli_program, to->args->words[0]);
+        }
+        return rc == FLO_IO || rc == FLO_TIMEOUT ? CLI_UNREACHABLE : CLI_REFUSED;
+    }
+    rc = source_open(&s, f.path, false); /* it has its checksum */
+    rc = rc == CLI_OK ? restore_moment(to, name, &s, &f.moment) : rc;
+    source_close(&s);
+    return rc;
+}
+
+/* ---- The command --------------------------------------------------------------------------- */
+
+static int wrong(const char *what)
+{
+    complain("restore: %s; see '%s restore --help'", what, cli_program);
+    return CLI_USAGE;
+}
+
+static int check_moment_words(const struct args *a)
+{
+    struct moment_wanted w = {0};
+    const char *why = a->at != NULL ? moment_parse(a->at, wall_us(), &w) : NULL;
+
+    if (why != NULL) {
+        return wrong(why);
+    }
+    if (a->words[1] != NULL) {
+        return wrong("--at and --from take one database, and no file");
+    }
+    if (a->words[0] == NULL && (a->archive == NULL || a->as != NULL || w.by_txid)) {
+        return wrong("say which database");
+    }
+    return (a->words[0] == NULL || databases_check_text("restore", a->words[0])) &&
+                   (a->as == NULL || databases_check_text("restore", a->as))
+               ? CLI_OK
+               : CLI_USAGE;
+}
+
+static int restore_past(const struct args *a)
+{
+    struct restore_to to = {.args = a, .timeout_s = IMPORT_TIMEOUT_S, .results = must(json_array())};
+    char *dir = NULL;
+    int rc = check_moment_words(a);
+
+    rc = rc == CLI_OK ? args_timeout(a, "restore", &to.timeout_s) : rc;
+    rc = rc == CLI_OK ? import_find_node(a, &dir) : rc;
+    if (rc == CLI_OK) {
+        to.dir = dir;
+        rc = a->archive != NULL ? restore_from_archive(&to) : restore_from_history(&to);
+    }
+    if (a->json && json_array_size(to.results) > 0) {
+        print_json(a->words[0] != NULL ? json_incref(json_array_get(to.results, 0))
+                                       : must(json_pack("{s:O}", "databases", to.results)));
+    }
+    json_decref(to.results);
+    free(dir);
+    return rc;
 }
 
 int cmd_restore(int argc, char **argv)
 {
-    return import_run(argc, argv, ARG_YES, "restore", usage, ask);
+    struct args a;
+    int rc = args_parse(&a, argc, argv,
+                        IMPORT_OPTIONS | ARG_YES | ARG_AT | ARG_AS | ARG_ARCHIVE | ARG_ARCHIVE_KEYS | ARG_ANY_WORDS,
+                        "restore", usage);
+
+    if (rc != -1) {
+        return rc;
+    }
+    if (a.database != NULL && a.words[1] != NULL) {
+        return wrong("there is an argument too many");
+    }
+    if (a.at != NULL || a.archive != NULL) {
+        args_place_database(&a, 0);
+        return restore_past(&a);
+    }
+    args_place_database(&a, 1);
+    if (a.words[0] == NULL || a.words[1] == NULL || a.as != NULL) {
+        return wrong(a.as != NULL ? "--as needs --at or --from" : "an argument is missing");
+    }
+    return import_file(&a, "restore", ask);
 }

@@ -9,14 +9,16 @@
 
 #include "cli/databases.h"
 #include "cli/sql.h"
+#include "core/clock.h"
 #include "core/wire.h"
 
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600
 
 static const char usage[] =
-    "usage: flotilla sql DATABASE [STATEMENTS] [--node N] [--timeout SECONDS]\n"
-    "                [--dir D | --nodes HOST:PORT,…] [-o table|json|csv]\n"
+    "usage: flotilla sql DATABASE [STATEMENTS] [--at MOMENT] [--node N]\n"
+    "                [--timeout SECONDS] [--dir D | --nodes HOST:PORT,…]\n"
+    "                [-o table|json|csv]\n"
     "\n"
     "Read and write a replicated database, over any node's HTTP port. Without\n"
     "STATEMENTS it is a prompt, or reads them from standard input until one fails:\n"
@@ -29,6 +31,8 @@ static const char usage[] =
     "none. So are those between BEGIN and COMMIT at the prompt and in a file; others\n"
     "are one each. A result has 7 MiB at most.\n"
     "\n"
+    "  --at MOMENT        read it as it was then: 5120 (a transaction), '10 minutes\n"
+    "                     ago', or '2026-12-22 09:41:07' (UTC)\n"
     "  --node N           ask that node (default: the first that answers)\n"
     "  --timeout SECONDS  a statement that takes longer is ended (default 30)\n"
     "  -o, --output F     table (default), json or csv\n"
@@ -131,10 +135,12 @@ static int run(struct sql *s, const struct args *a)
 int cmd_sql(int argc, char **argv)
 {
     struct sql s = {.timeout_s = TIMEOUT_DEFAULT_S, .interrupt = -1};
+    struct moment_wanted wanted;
+    const char *wrong;
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_ONE_WORD | ARG_MAY_WORD | ARG_NODE | ARG_TIMEOUT | ARG_WHERE |
-                            ARG_DATABASE | ARG_OUTPUT | ARG_CSV,
+                            ARG_DATABASE | ARG_OUTPUT | ARG_CSV | ARG_AT,
                         "sql", usage);
 
     if (rc != -1) {
@@ -151,6 +157,12 @@ int cmd_sql(int argc, char **argv)
     if (!databases_check_text("sql", a.words[0])) {
         return CLI_USAGE;
     }
+    wrong = a.at != NULL ? moment_parse(a.at, wall_us(), &wanted) : NULL;
+    if (wrong != NULL) {
+        complain("sql: %s", wrong);
+        return CLI_USAGE;
+    }
+    snprintf(s.moment, sizeof s.moment, "%s", a.at != NULL ? a.at : "");
     s.format = a.json ? SQL_JSON : a.csv ? SQL_CSV : SQL_TABLE;
     return run(&s, &a);
 }

@@ -9,6 +9,7 @@
 
 #include "cli/databases.h"
 #include "cli/fetch.h"
+#include "cli/history.h"
 #include "cli/large_text.h"
 #include "cli/status_databases.h"
 #include "cli/targets.h"
@@ -125,6 +126,9 @@ static char *errors_text(const struct fetch *f)
     }
     if (json_flag(f->json, "disk_low")) {
         add(&text, "; ", format("disk low"));
+    }
+    if (json_is_string(json_at(f->json, "archive.problem"))) {
+        add(&text, "; ", format("archive %s", json_text(f->json, "archive.problem", "?")));
     }
     add_database_errors(&text, f->json);
     return text;
@@ -325,6 +329,7 @@ static void show(const struct fetch *f, const struct targets *t, long long commi
     for (unsigned i = 0; i < t->n; i++) {
         large_write(stdout, f[i].json);
     }
+    history_summarise(f, t->n);
     warnings_show(f, t->n);
 }
 

@@ -239,6 +239,13 @@ size_t json_ascii(void)
     return isatty(STDOUT_FILENO) ? JSON_ENSURE_ASCII : 0;
 }
 
+void print_json(json_t *v)
+{
+    json_dumpf(v, stdout, JSON_DUMP_FLAGS);
+    putchar('\n');
+    json_decref(v);
+}
+
 json_t *json_at(json_t *v, const char *path)
 {
     while (v != NULL && path[0] != '\0') {

@@ -22,6 +22,9 @@
 /* On a terminal what is not ASCII is escaped: some of it a terminal would obey. */
 size_t json_ascii(void);
 
+/* A result, on stdout. v is given away. */
+void print_json(json_t *v);
+
 struct fetch
 {
     char *base, *path; /* owned */

@@ -3,6 +3,7 @@
 #ifndef FLOTILLA_CLI_IMPORT_H
 #define FLOTILLA_CLI_IMPORT_H
 
+#include <jansson.h>
 #include <sqlite3.h>
 #include <stdbool.h>
 #include <stddef.h>
@@ -54,6 +55,7 @@ struct import_into
 {
     const char *path, *name; /* of the database: its file, its label; borrowed */
     bool replace;           /* whatever is in it; else it must be empty */
+    bool had_content;       /* when the user was asked */
     unsigned timeout_s;     /* for the write lock, and for an outcome that is not known */
 };
 
@@ -61,6 +63,11 @@ struct imported
 {
     char txid[24];
     char checksum[20]; /* "": not known, since others have written meanwhile */
+
+    /* From import_into. */
+    char name[DB_NAME_MAX + 1]; /* its label */
+    bool has_replaced;
+    double seconds;
 };
 
 /* Copy all of s into that database in one transaction. CLI_OK: committed; CLI_REFUSED or
@@ -70,16 +77,29 @@ int import_copy(const struct source *s, const struct import_into *into, struct p
 
 /* ---- The command (import_run.c) ------------------------------------------- */
 
-/* May it be written over? Sets into->replace. CLI_OK, or CLI_REFUSED after a complaint. */
-typedef int import_ask(struct import_into *into, const struct args *a);
+#define IMPORT_OPTIONS (ARG_WHERE | ARG_NODE | ARG_NO_CHECK | ARG_TIMEOUT | ARG_OUTPUT | ARG_DATABASE)
 
-/* All of it, from the options to the result. more: options that only this command takes; ask: NULL
- * if nothing is ever replaced. */
-int import_run(int argc, char **argv, unsigned more, const char *command, const char *usage,
-               import_ask *ask);
+/* May it be written over by `what`? Sets into->replace. CLI_OK, or CLI_REFUSED after a complaint. */
+typedef int import_ask(struct import_into *into, const struct args *a, const char *what);
+
+struct import_order
+{
+    const struct args *args;
+    const char *dir, *name; /* of the node, of the database */
+    const char *command;
+    unsigned timeout_s;
+    import_ask *ask; /* NULL: nothing is ever replaced */
+    const char *what;
+};
+
+/* Ask, and copy. Returns as import_copy does. */
+int import_into(const struct source *s, const struct import_order *o, struct imported *out);
+
+/* All of it for the words FILE DB, up to the result. */
+int import_file(const struct args *a, const char *command, import_ask *ask);
 
 /* The result (import_show.c). */
-void import_show(const struct source *s, const char *db, const struct imported *im, double seconds,
-                 bool as_json);
+json_t *import_json(const struct source *s, const struct imported *im);
+void import_show(const struct source *s, const struct imported *im, bool as_json);
 
 #endif

@@ -11,7 +11,6 @@
 #include "cli/databases.h"
 #include "cli/files.h"
 #include "cli/import.h"
-#include "core/wire.h"
 
 /* The node's user could have root write over any database of the machine. */
 static int check_replica(const char *path)
@@ -19,58 +18,52 @@ static int check_replica(const char *path)
     return file_check_for_writing(path) && file_check_beside(path) ? CLI_OK : CLI_REFUSED;
 }
 
-static int run(struct source *s, const struct args *a, const char *command, import_ask *ask,
-               unsigned timeout_s)
+int import_into(const struct source *s, const struct import_order *o, struct imported *out)
 {
-    char name[DB_NAME_MAX + 1], path[DB_PATH_BYTES];
-    struct import_into into = {.path = path, .timeout_s = timeout_s};
+    char path[DB_PATH_BYTES];
+    struct import_into into = {.path = path, .name = db_label(o->name), .timeout_s = o->timeout_s};
     struct progress progress;
-    struct imported im;
-    char *dir = NULL;
-    int rc = source_open(s, a->words[0], !a->no_check);
+    int rc;
 
-    if (rc == CLI_OK) {
-        rc = import_find_node(a, &dir);
+    db_path(path, o->dir, o->name, "");
+    rc = import_make_folder(o->dir, o->name, o->timeout_s) ? check_replica(path) : CLI_REFUSED;
+    if (rc == CLI_OK && o->ask != NULL) {
+        rc = o->ask(&into, o->args, o->what);
     }
     if (rc == CLI_OK) {
-        import_name(dir, a->words[1], name);
-        db_path(path, dir, name, "");
-        into.name = db_label(name);
-        rc = import_make_folder(dir, name, timeout_s) ? check_replica(path) : CLI_REFUSED;
-    }
-    if (rc == CLI_OK && ask != NULL) {
-        rc = ask(&into, a);
+        progress_begin(&progress, o->command);
+        rc = import_copy(s, &into, &progress, out);
     }
     if (rc == CLI_OK) {
-        progress_begin(&progress, command);
-        rc = import_copy(s, &into, &progress, &im);
+        snprintf(out->name, sizeof out->name, "%s", into.name);
+        out->has_replaced = into.had_content;
+        out->seconds = progress_seconds(&progress);
     }
-    if (rc == CLI_OK) {
-        import_show(s, into.name, &im, progress_seconds(&progress), a->json);
-    }
-    free(dir);
     return rc;
 }
 
-int import_run(int argc, char **argv, unsigned more, const char *command, const char *usage,
-               import_ask *ask)
+int import_file(const struct args *a, const char *command, import_ask *ask)
 {
-    unsigned timeout_s = IMPORT_TIMEOUT_S;
-    struct source s = {0};
-    struct args a;
-    int rc = args_parse(&a, argc, argv,
-                        more | ARG_WHERE | ARG_NODE | ARG_NO_CHECK | ARG_TIMEOUT | ARG_OUTPUT |
-                            ARG_DATABASE | ARG_TWO_WORDS,
-                        command, usage);
+    char name[DB_NAME_MAX + 1], *dir = NULL;
+    struct import_order o = {a, NULL, name, command, IMPORT_TIMEOUT_S, ask, a->words[0]};
+    struct imported im;
+    struct source s;
+    int rc;
 
-    if (rc != -1) {
-        return rc;
-    }
-    args_place_database(&a, 1);
-    if (!databases_check_text(command, a.words[1]) || args_timeout(&a, command, &timeout_s) != CLI_OK) {
+    if (!databases_check_text(command, a->words[1]) || args_timeout(a, command, &o.timeout_s) != CLI_OK) {
         return CLI_USAGE;
     }
-    rc = run(&s, &a, command, ask, timeout_s);
+    rc = source_open(&s, a->words[0], !a->no_check);
+    rc = rc == CLI_OK ? import_find_node(a, &dir) : rc;
+    if (rc == CLI_OK) {
+        o.dir = dir;
+        import_name(dir, a->words[1], name);
+        rc = import_into(&s, &o, &im);
+    }
+    if (rc == CLI_OK) {
+        import_show(&s, &im, a->json);
+    }
     source_close(&s);
+    free(dir);
     return rc;
 }

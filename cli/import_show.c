@@ -3,41 +3,39 @@
 #include "cli/fetch.h"
 #include "cli/import.h"
 
-static void show_table(const struct source *s, const char *db,
-                       const struct imported *im, double seconds)
+static void show_table(const struct source *s, const struct imported *im)
 {
     static const char *const headers[] = {"DATABASE", "TXID",  "PAGES",
                                           "BYTES",    "SECONDS"};
     struct table t;
 
     table_init(&t, 5, headers);
-    table_cell(&t, COLOUR_NONE, "%s", db);
+    table_cell(&t, COLOUR_NONE, "%s", im->name);
     table_cell(&t, COLOUR_NONE, "%s", im->txid);
     table_cell(&t, COLOUR_NONE, "%u", s->n_pages);
     table_cell(&t, COLOUR_NONE, "%llu",
                (unsigned long long)s->n_pages * s->page_size);
-    table_cell(&t, COLOUR_NONE, "%.1f", seconds);
+    table_cell(&t, COLOUR_NONE, "%.1f", im->seconds);
     table_print(&t, stdout);
     table_close(&t);
 }
 
-static void show_json(const struct source *s, const char *db,
-                      const struct imported *im, double seconds)
+json_t *import_json(const struct source *s, const struct imported *im)
 {
     const char *sum = im->checksum[0] != '\0' ? im->checksum : NULL;
-    json_t *v = must(json_pack(
-        "{s:s, s:s, s:s?, s:I, s:I, s:I, s:f}", "database", db, "txid", im->txid,
+
+    return must(json_pack(
+        "{s:s, s:s, s:s?, s:I, s:I, s:I, s:f}", "database", im->name, "txid", im->txid,
         "checksum", sum, "page_size", (json_int_t)s->page_size, "pages",
         (json_int_t)s->n_pages, "size_bytes",
-        (json_int_t)s->n_pages * s->page_size, "seconds", seconds));
-
-    json_dumpf(v, stdout, JSON_DUMP_FLAGS);
-    putchar('\n');
-    json_decref(v);
+        (json_int_t)s->n_pages * s->page_size, "seconds", im->seconds));
 }
 
-void import_show(const struct source *s, const char *db, const struct imported *im, double seconds,
-                 bool as_json)
+void import_show(const struct source *s, const struct imported *im, bool as_json)
 {
-    (as_json ? show_json : show_table)(s, db, im, seconds);
+    if (as_json) {
+        print_json(import_json(s, im));
+    } else {
+        show_table(s, im);
+    }
 }

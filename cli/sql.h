@@ -8,6 +8,7 @@
 
 #include "cli/targets.h"
 #include "core/buf.h"
+#include "core/moment.h"
 
 #define SQL_TEXT_MAX (4u << 20) /* a request's; a node takes no more */
 
@@ -18,6 +19,8 @@ struct sql
     const char *database;
     struct targets t;
     unsigned at; /* the node that answered last */
+    char moment[MOMENT_TEXT_MAX + 1]; /* "": the present */
+    bool has_told_moment;
     unsigned timeout_s;
     enum sql_format format;
     int interrupt; /* readable once Ctrl-C was pressed; -1: that ends the program */

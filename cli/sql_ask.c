@@ -1,6 +1,8 @@
 /* One request for SQL, and its outcome: done, certainly not, or unknown. */
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/databases.h"
 #include "cli/sql.h"
@@ -34,9 +36,10 @@ static bool only_reads(const char *text)
 /* It was not done for a reason that only this node has. */
 static bool another_may(const struct fetch *f)
 {
-    static const char *const codes[] = {"shutting_down", "overloaded", "worker_down"};
+    static const char *const codes[] = {"shutting_down", "overloaded", "worker_down", "no_history",
+                                        "history_damaged"};
 
-    for (size_t i = 0; f->code == 503 && i < sizeof codes / sizeof codes[0]; i++) {
+    for (size_t i = 0; f->code >= 400 && i < sizeof codes / sizeof codes[0]; i++) {
         if (strcmp(json_text(f->json, "error.code", ""), codes[i]) == 0) {
             return true;
         }
@@ -82,10 +85,12 @@ static int interrupted(bool reads)
 /* True: that node has answered, or may have done it. */
 static bool ask_one(struct sql *s, const char *body, bool reads, bool last, struct fetch *f, int *rc)
 {
-    char rest[32], *path;
+    char *at = url_encode(s->moment);
+    char *rest = format("/sql?timeout=%u%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at);
+    char *path = database_route(s->database, rest);
 
-    snprintf(rest, sizeof rest, "/sql?timeout=%u", s->timeout_s);
-    path = database_route(s->database, rest);
+    free(at);
+    free(rest);
     fetch_init(f, s->t.http[s->at], path);
     free(path);
     f->post = f->verbatim = true;
@@ -101,10 +106,30 @@ static bool ask_one(struct sql *s, const char *body, bool reads, bool last, stru
     return true;
 }
 
+/* An age would be another moment for each statement. */
+static void keep_moment(struct sql *s, json_t *answer)
+{
+    const char *time = json_text(answer, "at.time", "");
+    char text[MOMENT_TIME_BYTES];
+    struct moment_wanted w;
+
+    if (s->has_told_moment || moment_parse(time, INT64_MAX / 2, &w) != NULL) {
+        return;
+    }
+    s->has_told_moment = true;
+    if (strspn(s->moment, "0123456789") != strlen(s->moment)) {
+        snprintf(s->moment, sizeof s->moment, "%s", time);
+    }
+    if (isatty(STDERR_FILENO)) {
+        say(stderr, "%s as it was after transaction %s (%s)\n", s->database, json_text(answer, "at.txid", "?"),
+            moment_time(w.time_us, text));
+    }
+}
+
 int sql_ask(struct sql *s, const char *text, json_t **answer)
 {
     char *body = body_of(text);
-    bool reads = only_reads(text), done = false;
+    bool reads = only_reads(text) || s->moment[0] != '\0', done = false;
     int rc = CLI_USAGE;
 
     *answer = NULL;
@@ -118,6 +143,7 @@ int sql_ask(struct sql *s, const char *text, json_t **answer)
         done = ask_one(s, body, reads, left == 1, &f, &rc);
         if (done && rc == CLI_OK) {
             *answer = json_incref(f.json);
+            keep_moment(s, f.json);
         } else if (!done) {
             s->at = (s->at + 1) % s->t.n;
         }

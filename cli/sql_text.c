@@ -269,7 +269,7 @@ static void print_json_value(json_t *v, FILE *f)
     free(text);
 }
 
-static void print_json(json_t *columns, json_t *rows, FILE *f)
+static void print_as_json(json_t *columns, json_t *rows, FILE *f)
 {
     json_t *row, *column;
     size_t i, j;
@@ -294,7 +294,7 @@ static void print_json(json_t *columns, json_t *rows, FILE *f)
 void sql_print(const struct sql *s, json_t *answer, FILE *f)
 {
     static void (*const print[])(json_t *columns, json_t *rows, FILE *f) = {
-        [SQL_TABLE] = print_table, [SQL_JSON] = print_json, [SQL_CSV] = print_csv};
+        [SQL_TABLE] = print_table, [SQL_JSON] = print_as_json, [SQL_CSV] = print_csv};
     json_t *results = json_object_get(answer, "results"), *result;
     size_t i;
 

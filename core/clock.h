@@ -1,10 +1,11 @@
-/* Time that no clock setting changes, and a pause. */
+/* Time that no clock setting changes, the time of day, and a pause. */
 #ifndef FLOTILLA_CLOCK_H
 #define FLOTILLA_CLOCK_H
 
 #include <stdint.h>
 
 uint64_t now_ms(void);
+int64_t wall_us(void); /* since 1970 */
 void sleep_ms(unsigned ms);
 
 #endif

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "core/moment.h"
 #include "core/plain_text.h"
 
 #define WORD "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"
@@ -68,7 +69,7 @@ bool db_node_file(const char *file)
     static const char *const patterns[] = {
         "raft",        "raft.*",       "parcels",        "flotilla.id*", "flotilla.sock",
         "flotilla.lock", "flotilla.pem*", "authority.pem*", "peers",        "peers.new",
-        "guest.key*",  "no-strangers*", "tls-only*"};
+        "guest.key*",  "no-strangers*", "tls-only*",     HISTORY_DIRECTORY};
 
     for (size_t i = 0; i < COUNT(patterns); i++) {
         if (file[0] == patterns[i][0] && fnmatch(patterns[i], file, 0) == 0) {

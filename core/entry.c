@@ -7,6 +7,7 @@
 #include <string.h>
 #include <xxhash.h>
 
+#include "core/clock.h"
 #include "core/entry_impl.h"
 #include "core/error.h"
 #include "core/wal.h"
@@ -300,18 +301,27 @@ void entry_head(const void *records, size_t n, uint32_t n_records, uint32_t form
     store_u64(out + 16, XXH3_64bits(records, n));
 }
 
+static size_t time_bytes(uint32_t format)
+{
+    return format >= ENTRY_FORMAT_TIME ? 8 : 0;
+}
+
 int entry_wrap(const void *records, size_t n, uint32_t n_records, uint32_t format,
                void **entry, size_t *entry_n)
 {
-    uint8_t *p = malloc(ENTRY_HEADER + n);
+    size_t before = time_bytes(format);
+    uint8_t *p = malloc(ENTRY_HEADER + before + n);
 
     if (p == NULL) {
         return FLO_NOMEM;
     }
-    entry_head(records, n, n_records, format, p);
-    memcpy(p + ENTRY_HEADER, records, n);
+    if (before > 0) {
+        store_u64(p + ENTRY_HEADER, (uint64_t)wall_us());
+    }
+    memcpy(p + ENTRY_HEADER + before, records, n);
+    entry_head(p + ENTRY_HEADER, before + n, n_records, format, p);
     *entry = p;
-    *entry_n = ENTRY_HEADER + n;
+    *entry_n = ENTRY_HEADER + before + n;
     return FLO_OK;
 }
 
@@ -320,6 +330,13 @@ uint32_t entry_format(const void *data, size_t n)
     return n >= ENTRY_HEADER && load_u32(data) == ENTRY_MAGIC
                ? load_u32((const uint8_t *)data + 12)
                : 0;
+}
+
+int64_t entry_time_us(const void *data, size_t n)
+{
+    bool has_one = time_bytes(entry_format(data, n)) > 0 && n >= ENTRY_HEADER + 8;
+
+    return has_one ? (int64_t)(load_u64((const uint8_t *)data + ENTRY_HEADER) & INT64_MAX) : 0;
 }
 
 static int count_records(struct cursor c, uint32_t expected)
@@ -358,6 +375,7 @@ int entry_open(const void *data, size_t n, struct cursor *c)
     if (format > ENTRY_FORMAT) {
         return FLO_VERSION;
     }
+    cursor_bytes(&in, time_bytes(format));
     rc = count_records(in, records);
     if (rc == FLO_OK) {
         *c = in;

@@ -4,12 +4,13 @@
  * (libraft stores nothing else readably, guard G6):
  *
  *   0      4       8        12       16          24
- *   +------+-------+--------+--------+-----------+------------------+
- *   | FLE1 | bytes | records| format | XXH3-64   | record, record … |
- *   +------+-------+--------+--------+-----------+------------------+
+ *   +------+-------+--------+--------+-----------+--------+------------------+
+ *   | FLE1 | bytes | records| format | XXH3-64   | time   | record, record … |
+ *   +------+-------+--------+--------+-----------+--------+------------------+
  *
  * valid if and only if the magic matches, bytes is the length of the buffer,
  * the hash is that of all that follows it, and the records fill it exactly.
+ * time: from format 4 on, 8 bytes: when the leader made it, in microseconds since 1970.
  * format: which release's records may be in it. A leader writes the newest one
  * that all members read, so a cluster can be upgraded node by node; a node that
  * meets a newer one stops.
@@ -71,9 +72,9 @@
 #define ENTRY_HEADER 24
 
 /* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
- * any number of databases. */
+ * any number of databases; 4 has times. */
 #ifndef ENTRY_FORMAT
-#define ENTRY_FORMAT 3
+#define ENTRY_FORMAT 4
 #endif
 
 /* A transaction is cut into records of about this many bytes. Stays below
@@ -82,6 +83,7 @@
 
 #define ENTRY_FORMAT_PARCEL 2
 #define ENTRY_FORMAT_PATHS 3
+#define ENTRY_FORMAT_TIME 4
 
 enum record_kind {
     RECORD_TRANSACTION = 1,
@@ -167,12 +169,12 @@ int record_next_image(struct cursor *c, uint32_t page_size, uint32_t *pgno,
 /* image ^= before, page_size bytes each. */
 void page_xor(uint8_t *image, const uint8_t *before, uint32_t page_size);
 
-/* Wrap n_records encoded records into an entry. The memory is malloc'd (raft_malloc's
- * default is malloc) and the caller's. FLO_NOMEM. */
+/* Wrap n_records encoded records into an entry, with the present time. The memory is malloc'd
+ * (raft_malloc's default is malloc) and the caller's. FLO_NOMEM. */
 int entry_wrap(const void *records, size_t n, uint32_t n_records, uint32_t format,
                void **entry, size_t *entry_n);
 
-/* Only the header that these records get. */
+/* Only the header that these records get, in a format without a time. */
 void entry_head(const void *records, size_t n, uint32_t n_records, uint32_t format,
                 uint8_t out[ENTRY_HEADER]);
 
@@ -184,5 +186,8 @@ int entry_next(struct cursor *c, const void **record, size_t *n);
 
 /* The format of an entry, without a look at the rest. 0: this is none. */
 uint32_t entry_format(const void *data, size_t n);
+
+/* Its time, in the same way. 0: it has none. */
+int64_t entry_time_us(const void *data, size_t n);
 
 #endif

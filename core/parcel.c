@@ -161,10 +161,16 @@ void parcel_close(struct parcel *p)
 int parcel_open(struct parcel_reader *p, const char *dir, const struct record *name)
 {
     char path[PARCEL_PATH_BYTES];
+
+    parcel_path(dir, name->db, name->commit_id, path);
+    return parcel_open_file(p, path, name);
+}
+
+int parcel_open_file(struct parcel_reader *p, const char *path, const struct record *name)
+{
     struct stat s;
 
     *p = (struct parcel_reader){.name = *name};
-    parcel_path(dir, name->db, name->commit_id, path);
     p->fd = open(path, O_RDONLY | O_CLOEXEC);
     if (p->fd < 0) {
         return errno == ENOENT ? FLO_NOTFOUND : flo_file_error(errno);

@@ -61,6 +61,9 @@ struct parcel_reader
  * also after an error. */
 int parcel_open(struct parcel_reader *p, const char *dir, const struct record *name);
 
+/* The same from a file that has another name. */
+int parcel_open_file(struct parcel_reader *p, const char *path, const struct record *name);
+
 /* Which transaction is it of, though it need not be whole? 0: that cannot be read. */
 uint64_t parcel_txid(const char *dir, const char *db, uint64_t commit_id);
 

@@ -147,6 +147,13 @@ struct wire_blob
  * Answer: RESULT. */
 #define WIRE_ADMIN(F) F(str, verb) F(str, arg)
 
+/* Make a file that has the database as it was at a moment (core/moment.h). Answer: MOMENT_IS, or
+ * RESULT. text: the file's name in MOMENTS_DIRECTORY if code is FLO_OK, else why there is none.
+ * A daemon of a release without history ends the connection. */
+#define WIRE_MOMENT(F) F(str, db) F(str, at)
+#define WIRE_MOMENT_IS(F) \
+    F(u32, code) F(u64, txid) F(u64, checksum) F(u64, time_us) F(blob, text)
+
 /* What `flotilla import` of earlier releases sends. Answer: RESULT FLO_VERSION. */
 #define WIRE_IMPORT(F) \
     F(u64, grant) F(u64, commit_id) F(u8, patient) F(u32, page_size) \
@@ -269,6 +276,8 @@ struct wire_blob
     M(LAME_DUCK, lame_duck, 18)               \
     M(SHARE, share, 19)                       \
     M(PENDING, pending, 20)                   \
+    M(MOMENT, moment, 21)                     \
+    M(MOMENT_IS, moment_is, 22)               \
     M(PROGRESS, progress, 32)                 \
     M(PEER_LOCK, peer_lock, 33)               \
     M(PEER_GRANT, peer_grant, 34)             \

@@ -16,6 +16,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
+#include "daemon/history/history.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -45,7 +46,7 @@ static uint64_t this_index(struct node *n)
 }
 
 /* The database that it was a transaction of, if any. */
-static struct db *apply_record(struct node *n, const void *bytes, size_t len)
+static struct db *apply_record(struct node *n, const void *bytes, size_t len, bool *has_parcel)
 {
     struct record rec;
     struct db_row *row;
@@ -69,6 +70,7 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len)
             }
             break;
         case RECORD_TRANSACTION:
+            *has_parcel |= rec.parcel_bytes != 0;
             db = row != NULL && (row->db != NULL || !n->closing) ? db_wake_row(n, row) : NULL;
             if (db != NULL) {
                 db_touch(db);
@@ -87,6 +89,7 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
 {
     struct node *n = fsm->data;
     struct db *db = NULL;
+    bool has_parcel = false;
     struct cursor c;
     const void *bytes;
     size_t len;
@@ -97,7 +100,7 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
         die("entry", rc);
     }
     while ((rc = entry_next(&c, &bytes, &len)) == FLO_OK) {
-        db = apply_record(n, bytes, len);
+        db = apply_record(n, bytes, len, &has_parcel);
     }
     if (rc != FLO_NOTFOUND) {
         die("entry", rc);
@@ -108,6 +111,7 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
     if (entry_format(buf->base, buf->len) > n->log_format) {
         n->log_format = entry_format(buf->base, buf->len);
     }
+    history_entry(n->history, this_index(n), buf->base, buf->len, has_parcel);
     upkeep_entry(n->upkeep, buf->len);
     return 0;
 }
@@ -455,6 +459,7 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
         die("manifest", FLO_CORRUPT);
     }
     drop_others(n);
+    history_roll_call(n->history);
     log_info("manifest_restored", "index=%llu databases=%u",
              (unsigned long long)index, count);
     upkeep_snapshot_taken(n->upkeep);

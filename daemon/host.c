@@ -73,6 +73,7 @@ void node_close(struct node *n)
 
     n->closing = true;
     drops_close(n);
+    history_stop(n->history);
     sessions_close(n);
     for (struct db *db = n->dbs; db != NULL; db = next) {
         next = db->next;
@@ -170,7 +171,7 @@ static bool is_busy(struct node *n)
     bool busy = !n->view.ready || raft_last_index(&n->raft) != n->busy_index ||
                 raft_last_applied(&n->raft) != n->busy_index || n->proposals != NULL ||
                 n->n_waiting > 0 || leases_in_use(n) || n->drops != NULL ||
-                n->parcels->list != NULL ||
+                n->parcels->list != NULL || history_is_busy(n->history) ||
                 n->peers->n_requests > 0 || n->client_links->n > 0 || n->membership->active ||
                 n->new_files->take != NULL || n->drain->phase != DRAIN_OFF ||
                 n->upkeep->snapshot_waiting || n->upkeep->disk_low ||
@@ -254,6 +255,7 @@ static void tick(uv_timer_t *timer)
     parcels_tick(n->parcels);
     resync_tick(n);
     backup_tick(n);
+    history_tick(n->history);
     upkeep_tick(n->upkeep);
     scrub_tick(n->scrub);
     dbs_tick(n, sessions_count(n) + n->client_links->n);
@@ -298,6 +300,7 @@ static void before_snapshot(void *data)
 {
     struct node *n = data;
 
+    history_hurry(n->history);
     upkeep_before_snapshot(n->upkeep);
 }
 
@@ -638,6 +641,9 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     if (start_credentials(n) != 0 || start_transport(n) != 0 || start_background(n) != 0 ||
         new_files_start(n->new_files, n) != FLO_OK || parcels_start(n->parcels, n) != FLO_OK) {
         return 2;
+    }
+    if (history_start(n->history, n) != FLO_OK) {
+        return fail(n, "history thread", "cannot be started");
     }
     if (http_start(&n->http, loop, n, s->http, n->errmsg, sizeof n->errmsg) !=
         FLO_OK) {

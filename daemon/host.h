@@ -5,6 +5,7 @@
  *   guests ──> leader, resync: clients that stand in for their own node
  *   peers ──> resync <──> db;  upkeep: checkpoints, durability, disk space;
  *   scrub: every page against its hash
+ *   raft ──> fsm ──> history ──> the archiver's process: every moment, and off the cluster
  *   http ──> kv ──> its worker process ──> sessions: the key-value API
  *   raft ──> fsm ──> members ──> transport, peers;  membership: changes of them
  *
@@ -20,6 +21,7 @@
 #include "daemon/db/parcels.h"
 #include "daemon/db/scrub.h"
 #include "daemon/db/upkeep.h"
+#include "daemon/history/history.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
@@ -52,6 +54,7 @@ struct host
     struct catalog catalog;
     struct new_files new_files;
     struct parcels parcels;
+    struct history history;
     struct scrub scrub;
     struct upkeep upkeep;
     struct leader leader;
@@ -79,6 +82,7 @@ static inline void host_connect(struct host *h)
     h->node.catalog = &h->catalog;
     h->node.new_files = &h->new_files;
     h->node.parcels = &h->parcels;
+    h->node.history = &h->history;
     h->node.scrub = &h->scrub;
     h->node.upkeep = &h->upkeep;
     h->node.leader = &h->leader;

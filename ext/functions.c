@@ -13,6 +13,8 @@
  *                               not from triggers and views
  *   flotilla_drop(name)         remove a database from the whole cluster; not from
  *                               triggers and views
+ *   flotilla_at(moment [,name]) the path of a file that has the database as it was
+ *                               then, to ATTACH; not from triggers and views
  *   flotilla_version()          this extension's version
  *
  * position is NULL where nothing is replicated; the others fail then. */
@@ -23,6 +25,7 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/moment_ask.h"
 
 #define CALL_MS 5000
 #define AGAIN_MS 10
@@ -373,8 +376,9 @@ static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 
 /* Whoever may write a database can put an order into its schema, for a user with more rights to
  * run. SQLITE_DIRECTONLY does not cover CHECK constraints in every version of SQLite. */
-static bool is_called_by_name(sqlite3 *db, const char *verb)
+static bool is_called_by_name(sqlite3_context *ctx, const char *verb)
 {
+    sqlite3 *db = sqlite3_context_db_handle(ctx);
     char name[32];
 
     snprintf(name, sizeof name, "flotilla_%s", verb);
@@ -385,6 +389,7 @@ static bool is_called_by_name(sqlite3 *db, const char *verb)
             return true;
         }
     }
+    result_message(ctx, sqlite3_mprintf("unsafe use of %s(): the schema may not call it", name));
     return false;
 }
 
@@ -397,12 +402,7 @@ static void give_order(sqlite3_context *ctx, const char *verb, const char *argum
     wire_str text;
     int code;
 
-    if (r == NULL) {
-        return;
-    }
-    if (!is_called_by_name(sqlite3_context_db_handle(ctx), verb)) {
-        snprintf(text, sizeof text, "unsafe use of flotilla_%s(): the schema may not call it", verb);
-        sqlite3_result_error(ctx, text, -1);
+    if (r == NULL || !is_called_by_name(ctx, verb)) {
         return;
     }
     snprintf(m.admin.verb, sizeof m.admin.verb, "%s", verb);
@@ -442,6 +442,35 @@ static void drop_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     give_order(ctx, "drop", name, DROP_MS);
 }
 
+static bool is_interrupted(void *db)
+{
+    return connection_interrupted(db);
+}
+
+static void at_function(sqlite3_context *ctx, int n, sqlite3_value **v)
+{
+    const char *at = (const char *)sqlite3_value_text(v[0]);
+    const char *name = n > 1 ? (const char *)sqlite3_value_text(v[1]) : "";
+    struct replicated *r;
+    struct moment_file f;
+
+    if (at == NULL || name == NULL || strlen(name) > DB_NAME_MAX) {
+        sqlite3_result_error(ctx, "flotilla_at(moment [, database]): the moment is a time, an age "
+                                  "or the number of a transaction", -1);
+        return;
+    }
+    r = database_of(ctx);
+    if (r == NULL || !is_called_by_name(ctx, "at")) {
+        return;
+    }
+    if (moment_ask(r->dir, n > 1 ? name : r->db, at, is_interrupted,
+                   sqlite3_context_db_handle(ctx), &f) == FLO_OK) {
+        sqlite3_result_text(ctx, f.path, -1, SQLITE_TRANSIENT);
+    } else {
+        result_message(ctx, sqlite3_mprintf("flotilla: %s", f.why));
+    }
+}
+
 static void version_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     (void)n;
@@ -466,6 +495,8 @@ int functions_register(sqlite3 *db)
         {"flotilla_committed", 1, 0, committed_function},
         {"flotilla_resync", 1, SQLITE_DIRECTONLY, resync_function},
         {"flotilla_drop", 1, SQLITE_DIRECTONLY, drop_function},
+        {"flotilla_at", 1, SQLITE_DIRECTONLY, at_function},
+        {"flotilla_at", 2, SQLITE_DIRECTONLY, at_function},
         {"flotilla_version", 0, SQLITE_INNOCUOUS, version_function},
     };
     int rc = SQLITE_OK;

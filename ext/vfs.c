@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/moment.h"
 #include "core/replica_xattr.h"
 #include "core/db_place.h"
 #include "core/replica.h"
@@ -93,14 +94,25 @@ static int open_wal(const char *path, struct replicated *db, sqlite3_file *f,
     return rc;
 }
 
+/* A file that flotilla_at() has named. All who ask for that moment share it. */
+static bool is_moment(const char *below_node)
+{
+    return below_node != NULL &&
+           strncmp(below_node, MOMENTS_DIRECTORY "/", sizeof MOMENTS_DIRECTORY) == 0;
+}
+
 static int hook_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
                      int flags, int *out_flags)
 {
+    const char *below_node = (flags & SQLITE_OPEN_MAIN_DB) ? db_below_node(path) : NULL;
     struct replicated *db = NULL;
 
     (void)v;
-    if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) &&
-        db_below_node(path) != NULL) {
+    if (is_moment(below_node)) {
+        flags &= ~(SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE);
+        return vfs_open_real(path, f, flags | SQLITE_OPEN_READONLY, out_flags);
+    }
+    if (below_node != NULL) {
         return open_database(path, f, flags, out_flags);
     }
     if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) && replica_xattr_astray(path)) {

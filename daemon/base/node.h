@@ -7,6 +7,7 @@
  *   raft/     libraft, guarded, its disk, and the connections to other members
  *   members/  who they are, and requests to them and to the leader
  *   db/       databases: their replicas, the disk, resync, files that come and go
+ *   history/  what the databases were: tracks, moments, the archiver
  *   leader/   what the leader does: the write locks, transactions into the log
  *   kv/       the key-value API's process
  *   clients/  the applications of this node, and their transactions
@@ -144,6 +145,8 @@ struct node
     struct upkeep *upkeep;
     struct resync_stats resync_stats;
     struct parcels *parcels;
+    bool holds_parcels; /* none is deleted: the history is about to link one */
+    struct history *history;
 
     struct leader *leader;
     struct client_links *client_links;

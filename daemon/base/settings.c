@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "archive/url.h"
 #include "core/error.h"
 #include "core/wire.h"
 
@@ -27,6 +28,7 @@
 #endif
 
 #define GO_ON SETTINGS_GO_ON
+#define DAY ((uint64_t)86400)
 
 #define AT(field) offsetof(struct settings, field)
 #define TEXT(field) offsetof(struct settings, field), \
@@ -103,6 +105,17 @@ const struct setting settings_table[] = {
     {"kv-queue", U32, AT(kv_queue), 0, "128", 1, 4096,
      "key-value requests of one kind (reads, linearizable reads, writes) that "
      "may wait", FIXED},
+    {"history", SPAN, AT(history_s), 0, "24h", 0, 3660 * DAY,
+     "every moment of each database is kept for so long; 0: none is", LIVE},
+    {"history-bytes", SIZE, AT(history_bytes), 0, "0", MIB, 1024 * 1024 * GIB,
+     "disk space for that; 0: a quarter of what is free", LIVE},
+    {"archive", STRING, TEXT(archive), "", 0, 0,
+     "file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL: the leader sends all changes there, every few "
+     "seconds", FIXED},
+    {"archive-keys", STRING, TEXT(archive_keys), "", 0, 0,
+     "file with AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; empty: these are in the environment", FIXED},
+    {"archive-keep", SPAN, AT(archive_keep_s), 0, "7d", 1, 36600 * DAY,
+     "the archive keeps every moment for so long", FIXED},
     {"log-level", LEVEL, AT(log_level), 0, "info", 0, 0,
      "error, warn, info or debug", LIVE},
 };
@@ -474,6 +487,14 @@ static int check_kv(const struct settings *s)
     return 0;
 }
 
+static int check_archive(const struct settings *s)
+{
+    struct archive_url url;
+    const char *wrong = s->archive[0] != '\0' ? archive_url_parse(s->archive, &url) : NULL;
+
+    return wrong != NULL ? settings_fail("archive: %s", wrong) : 0;
+}
+
 /* --- all of it ------------------------------------------------------------ */
 
 static int read_sources(struct parse *p, const char *const values[])
@@ -510,6 +531,9 @@ static int check_all(struct parse *p)
     }
     if (rc == 0) {
         rc = check_kv(p->s);
+    }
+    if (rc == 0) {
+        rc = check_archive(p->s);
     }
     return rc;
 }

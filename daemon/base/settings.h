@@ -66,6 +66,11 @@ struct settings
     uint64_t kv_max_body_bytes;      /* 1 MiB: of a request */
     uint32_t kv_timeout_ms;          /* 10000: from request to answer */
     uint32_t kv_queue;               /* 128: waiting requests of a kind */
+    uint32_t history_s;              /* 86400; 0: none, unless there is an archive */
+    uint64_t history_bytes;          /* 0: a share of the free disk space */
+    char archive[512];               /* --archive URL; "": none */
+    char archive_keys[512];          /* a file; "": they are in the environment */
+    uint32_t archive_keep_s;         /* 7 days */
     enum log_level log_level;        /* info */
 };
 

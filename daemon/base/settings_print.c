@@ -58,6 +58,7 @@ void settings_value(const struct settings *s, const struct setting *def, char *o
             break;
         case U32:
         case MS:
+        case SPAN:
             snprintf(out, size, "%u", *(const uint32_t *)field);
             break;
         case SIZE:
@@ -100,7 +101,7 @@ static void print_value(const struct settings *s, const struct setting *def)
     char text[VALUE_BYTES];
 
     settings_value(s, def, text, sizeof text);
-    if (def->kind != U32 && def->kind != MS && def->kind != SIZE) {
+    if (def->kind != U32 && def->kind != MS && def->kind != SPAN && def->kind != SIZE) {
         print_quoted(text);
         return;
     }

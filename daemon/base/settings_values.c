@@ -2,7 +2,7 @@
  * of members.
  *
  * Sizes are bytes or a number with K, M or G (1024, 1024², 1024³); times are
- * milliseconds, or a number with ms or s.
+ * milliseconds, or a number with ms or s; spans are seconds, or a number with s, m, h or d.
  *
  * Failure modes: a value that is malformed or out of its limits is one line on
  * stderr that says where it came from and what was expected; the setting stays
@@ -69,7 +69,8 @@ static uint64_t factor_of(enum setting_kind kind, const char *suffix)
         uint64_t factor;
     } factors[] = {{SIZE, "K", KIB},   {SIZE, "KiB", KIB}, {SIZE, "M", MIB},
                    {SIZE, "MiB", MIB}, {SIZE, "G", GIB},   {SIZE, "GiB", GIB},
-                   {MS, "ms", 1},      {MS, "s", 1000}};
+                   {MS, "ms", 1},      {MS, "s", 1000},    {SPAN, "s", 1},
+                   {SPAN, "m", 60},    {SPAN, "h", 3600},  {SPAN, "d", 86400}};
     size_t i;
 
     if (suffix[0] == '\0') {
@@ -90,6 +91,8 @@ static const char *number_hint(enum setting_kind kind)
             return "a number of bytes, or one with K, M or G";
         case MS:
             return "a number of milliseconds, or one with ms or s";
+        case SPAN:
+            return "a number of seconds, or one with s, m, h or d";
         default:
             return "a number";
     }
@@ -285,6 +288,7 @@ int settings_set(struct settings *s, const struct setting *def,
             return set_text(def, field, text, where);
         case U32:
         case MS:
+        case SPAN:
         case SIZE:
             return set_number(def, field, text, where);
         case LEVEL:

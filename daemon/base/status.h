@@ -160,6 +160,30 @@ struct kv_status
     uint32_t queued, running; /* requests, now */
 };
 
+#define STATUS_ERROR_BYTES 512
+
+/* daemon/history/history.h. Times are UTC microseconds since the epoch. */
+struct history_status
+{
+    bool is_on; /* the rest is empty otherwise */
+    int64_t window_us;
+    int64_t since_us; /* each database that has a history can go back to here, or to its birth; 0: none has */
+    uint64_t bytes, share_bytes;
+    uint64_t n_without, n_too_large; /* databases that have none; the second are among the first */
+    char too_large[DB_NAME_MAX + 1]; /* one of them */
+    char error[STATUS_ERROR_BYTES];
+};
+
+struct archive_status
+{
+    const char *url; /* NULL: there is none */
+    int64_t keep_us;
+    bool is_sender;    /* the rest is empty otherwise */
+    int64_t behind_us; /* the age of the oldest transaction that it may lack */
+    int64_t sent_us;   /* it has all from before; 0: not known yet */
+    char error[STATUS_ERROR_BYTES];
+};
+
 /* Lame duck mode; drain.h. */
 struct lame_duck_status
 {
@@ -243,6 +267,8 @@ struct node_status
     struct resync_stats resync;
     struct node_counters counters;
     struct kv_status kv;
+    struct history_status history;
+    struct archive_status archive;
     struct lame_duck_status lame_duck;
     struct buffer_status buffer;
     struct encryption_status encryption;

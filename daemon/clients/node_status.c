@@ -11,6 +11,7 @@
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session.h"
+#include "daemon/history/history.h"
 #include "daemon/writers/lease.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
@@ -254,6 +255,7 @@ int node_status_get(struct node *n, struct node_status *s)
     if (n->kv != NULL) {
         kv_status_get(n->kv, &s->kv);
     }
+    history_status(n->history, s);
     fill_lame_duck(n, &s->lame_duck);
     leases_status(n, &s->buffer);
     encryption_status(n, &s->encryption);

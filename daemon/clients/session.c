@@ -29,6 +29,7 @@
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
+#include "daemon/history/moments.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
 
@@ -96,6 +97,10 @@ static void on_close(struct link *l, int reason)
     if (s->drop != NULL) {
         drop_forget(s->drop);
         s->drop = NULL;
+    }
+    if (s->moment != NULL) {
+        moment_end(s->moment);
+        s->moment = NULL;
     }
     turn_end(&s->turn);
     uv_close((uv_handle_t *)&s->timer, timer_closed);
@@ -269,6 +274,9 @@ static void on_message(struct link *l, const struct wire_msg *m)
             break;
         case MSG_TABLE:
             session_table(s, m);
+            break;
+        case MSG_MOMENT:
+            session_moment(s, m);
             break;
         case MSG_ADMIN:
             session_admin(s, m);

@@ -2,6 +2,7 @@
  * (daemon/base/user.h).
  *
  *   take a database's write lock, write its first page, drop it   whoever may write its file
+ *   read its past (session_moment.c)                              whoever may read its file
  *   any other order                                               root and the directory's owner
  *   everything else, which shows no content                       whoever can connect */
 #include <stdio.h>
@@ -13,7 +14,7 @@
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
 
-static enum role role_of(const struct session *s, const char *database)
+enum role session_role(const struct session *s, const char *database)
 {
     const char *dir = s->owner->node->settings.dir;
     struct user u;
@@ -31,7 +32,7 @@ static bool may_write(struct session *s, const struct wire_msg *m, const char *d
     wire_str text;
 
     /* What is no name is refused by the request itself, with a better reason. */
-    if (!db_name_valid(database) || role_of(s, database) >= ROLE_WRITE) {
+    if (!db_name_valid(database) || session_role(s, database) >= ROLE_WRITE) {
         return true;
     }
     snprintf(text, sizeof text, "permission denied: this user may not write %.150s%s; see its "
@@ -63,7 +64,7 @@ static bool may_order(struct session *s, const struct wire_msg *m)
 
         return may_write(s, m, row != NULL ? row->name : m->admin.arg);
     }
-    if (role_of(s, "") == ROLE_ADMIN) {
+    if (session_role(s, "") == ROLE_ADMIN) {
         return true;
     }
     session_result(s, m->request, FLO_INVALID, 0,
@@ -81,7 +82,7 @@ bool session_permits(struct session *s, const struct wire_msg *m)
             return may_go_on_writing(s, m, m->pending.db);
         case MSG_OPEN: /* it may make a file, in a folder that is closed to this user */
             return strchr(m->open.db, '/') == NULL || !db_name_valid(m->open.db) ||
-                   role_of(s, m->open.db) >= ROLE_READ || may_write(s, m, m->open.db);
+                   session_role(s, m->open.db) >= ROLE_READ || may_write(s, m, m->open.db);
         case MSG_INIT:
             return may_write(s, m, m->init.db);
         case MSG_ADMIN:

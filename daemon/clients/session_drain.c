@@ -60,7 +60,8 @@ void sessions_tell(struct node *n, bool lame_duck)
 
 bool session_is_busy(const struct session *s)
 {
-    return s->op != OP_NONE || s->job_running || s->drop != NULL || turn_is_busy(&s->turn);
+    return s->op != OP_NONE || s->job_running || s->drop != NULL || s->moment != NULL ||
+           turn_is_busy(&s->turn);
 }
 
 uint32_t sessions_users(const struct node *n)

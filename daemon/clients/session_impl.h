@@ -1,6 +1,7 @@
 /* What the parts of the session module share: session.c (connections and write
  * transactions), session_ops.c (requests that wait), session_tables.c (rows for
- * the virtual tables, admin verbs), session_access.c (what a client may ask). */
+ * the virtual tables, admin verbs), session_access.c (what a client may ask),
+ * session_moment.c (the past). */
 #ifndef FLOTILLA_SESSION_IMPL_H
 #define FLOTILLA_SESSION_IMPL_H
 
@@ -53,6 +54,8 @@ struct session
     struct catalog_walk listed; /* by TABLE_DATABASES */
     struct drop *drop; /* NULL: none is under way */
     uint64_t drop_request;
+    struct moment_request *moment; /* NULL: none is under way */
+    uint64_t moment_request;
     bool job_running; /* OP_MAKE: the session must live */
     bool gone;
     unsigned handles; /* link, timer: not closed yet */
@@ -100,6 +103,12 @@ bool session_is_busy(const struct session *s);
 
 /* session_access.c: may its user ask this? False: the request was refused, and answered. */
 bool session_permits(struct session *s, const struct wire_msg *m);
+
+/* The same: what its user may do with this database, or with the node if that is "". */
+enum role session_role(const struct session *s, const char *database);
+
+/* session_moment.c */
+void session_moment(struct session *s, const struct wire_msg *m);
 
 /* session_tables.c */
 void session_table(struct session *s, const struct wire_msg *m);

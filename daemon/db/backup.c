@@ -83,6 +83,9 @@ static uint64_t total(const struct backup *b)
 
 static void log_end(const struct backup *b)
 {
+    if (b->want.for_history) {
+        return;
+    }
     if (b->want.hashes) {
         log_debug("hashes_ended", "db=%s txid=%llu bytes=%llu of=%llu", log_db(b->name),
                   (unsigned long long)b->info.position.txid,
@@ -210,7 +213,7 @@ static int read_page(struct backup *b, uint32_t pgno, uint8_t *image)
 {
     int rc = held_view_page(&b->held, pgno, image);
 
-    if (rc == FLO_OK && pgno == 1) {
+    if (rc == FLO_OK && pgno == 1 && !b->want.for_history) {
         image[18] = image[19] = 1; /* rollback mode: opens read-only, too */
     }
     return rc;
@@ -370,7 +373,7 @@ static unsigned count(const struct node *n, struct backup_want kind, bool releas
 
     for (const struct backup *b = n->backups; b != NULL; b = b->next) {
         k += b->want.hashes == kind.hashes && b->want.admin == kind.admin &&
-             b->released == released;
+             b->want.for_history == kind.for_history && b->released == released;
     }
     return k;
 }

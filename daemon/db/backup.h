@@ -39,7 +39,7 @@ struct node;
 struct db;
 struct backup;
 
-/* Of a node, for each kind: files and hashes, of administrators and of others. */
+/* Of a node, for each kind: files and hashes, of administrators and of others; and for the history. */
 #define BACKUPS_MAX 2          /* at once */
 #define BACKUPS_CLOSING_MAX 16 /* views nobody reads any more */
 #define BACKUP_BATCH (256u << 10)
@@ -53,6 +53,7 @@ struct backup_want
 {
     bool hashes;  /* not the file */
     bool admin;   /* an administrator asks */
+    bool for_history; /* the pages as they are, for daemon/history/copier.h */
     bool current; /* wait for what was committed before the request (catch_up.h) */
     bool exact;   /* as of txid, not of now */
     uint64_t txid;

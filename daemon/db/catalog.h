@@ -11,8 +11,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/name_list.h"
 #include "core/replica.h"
-#include "daemon/base/name_list.h"
 #include "daemon/db/outcomes.h"
 #include "daemon/db/scrub.h"
 

@@ -23,7 +23,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "daemon/base/name_list.h"
+#include "core/name_list.h"
 #include "daemon/base/status.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/tree.h"

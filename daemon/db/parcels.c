@@ -427,7 +427,7 @@ static void look(struct kept_parcel *k)
     } else if (!n->replayed || replication_is_reading(n, k->db, k->commit_id)) {
         k->heard_at = now(k->of);
     } else if (db->fsm.txid >= k->txid) {
-        if (db->applied.txid >= k->txid && db_may_read(db, DB_READER_SYNC)) {
+        if (db->applied.txid >= k->txid && !n->holds_parcels && db_may_read(db, DB_READER_SYNC)) {
             delete(k, db);
         }
     } else if (now(k->of) - k->heard_at > SILENT_MS && n->view.ready &&

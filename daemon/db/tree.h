@@ -15,7 +15,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "daemon/base/name_list.h"
+#include "core/name_list.h"
 
 enum sighting_kind {
     SEEN_NAME,    /* a database may have this name; its files may be there or not */

@@ -36,6 +36,7 @@
 #include "daemon/base/node.h"
 #include "daemon/base/owner_of.h"
 #include "daemon/db/backup.h"
+#include "daemon/history/moments.h"
 #include "daemon/http/access.h"
 #include "daemon/http/arrivals.h"
 #include "daemon/http/http_routes.h"
@@ -236,6 +237,9 @@ static void completed(void *cls, struct MHD_Connection *c, void **data,
         if (req->backup != NULL) {
             backup_end(req->backup);
         }
+        if (req->moment != NULL) {
+            moment_end(req->moment);
+        }
         if (req->task != NULL) {
             req->end_task(req->task);
         }
@@ -328,8 +332,8 @@ static bool backup_waits(const struct http_request *req)
     return req->backup != NULL && backup_info(req->backup, &info) == FLO_STALE;
 }
 
-/* While a connection is suspended, MHD does not see that its client has gone. Statements and
- * backups that wait end then; what else was begun for a client is done all the same. */
+/* While a connection is suspended, MHD does not see that its client has gone. Statements,
+ * moments and backups that wait end then; what else was begun for a client is done all the same. */
 static void look_at_suspended(struct http *h)
 {
     struct http_request *next;
@@ -340,10 +344,10 @@ static void look_at_suspended(struct http *h)
         bool sql = req->kv != NULL && req->kv->request.op == KV_SQL;
 
         next = req->next;
-        if ((sql || backup_waits(req)) && poll(&p, 1, 0) > 0) {
+        if ((sql || req->moment != NULL || backup_waits(req)) && poll(&p, 1, 0) > 0) {
             req->left = true;
             http_resume(req);
-        } else if (sql) {
+        } else if (sql && req->moment == NULL) {
             http_sql_look(req);
         }
     }

@@ -97,7 +97,8 @@ enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
     return http_reply_error(c, MHD_HTTP_NOT_FOUND, "not_found",
                             "no such path; there are / (for browsers), /status, /history, "
                             "/livez, /readyz, /metrics, /_raft/…, "
-                            "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/backup, /_db/NAME/pages and, "
+                            "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/backup, "
+                            "/_db/NAME/pages, /_db/NAME/history and, "
                             "with --kv, /api/kv",
                             NULL);
 }
@@ -421,6 +422,7 @@ static const struct route routes[] = {
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
+    {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},
     {"/_db/*/sql", "POST", ROLE_READ, NULL, post_sql}, /* and write, for those who may */
     {"/_db/*", "PUT", ROLE_WRITE, NULL, http_create},
     {"/_db/*", "DELETE", ROLE_ADMIN, NULL, http_drop},

@@ -44,6 +44,7 @@ struct http;
 struct json_t; /* jansson's */
 struct kv;
 struct kv_job;
+struct moment_request;
 
 /* One request; http.c's, from its headers to the end of its reply. */
 struct http_request
@@ -55,6 +56,7 @@ struct http_request
     enum role role;      /* the caller's; for the database that the path names, if any */
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
+    struct moment_request *moment; /* http_history.c's; the same */
     void *task;             /* what else a route has under way; NULL: nothing */
     void (*end_task)(void *task);
     struct kv_job *kv;     /* http_kv.c's; NULL: it is for another path */
@@ -110,6 +112,15 @@ enum MHD_Result http_resync_from(struct node *n, struct MHD_Connection *c,
 /* http_backup.c: GET /_db/NAME/backup and /_db/NAME/pages */
 enum MHD_Result http_backup(struct http_request *req, const char *name,
                             bool hashes);
+
+/* http_history.c: GET /_db/NAME/history */
+enum MHD_Result http_history(struct http_request *req, const char *path, const char *name,
+                             const char *method);
+
+/* The same: ask for the past (struct moment_query). True: req->moment has it. False: the request is
+ * suspended until it has, or is refused, and the route returns *result. */
+bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
+                 enum MHD_Result *result);
 
 /* http_page.c: / and /page/… */
 enum MHD_Result http_page(struct http_request *req, const char *path, const char *name,

@@ -4,6 +4,8 @@
  * Each role has a service of its own, and the limits below. There, every request begins as one that
  * reads. One that turns out to write goes on as a writer, if its client may write (kv.h). */
 #include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,8 +13,10 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
+#include "daemon/history/moments.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/kv/kv.h"
+#include "daemon/kv/kv_sql.h"
 
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600
@@ -32,6 +36,7 @@ bool http_sql_path(const char *path)
 struct arguments
 {
     struct kv_job *job;
+    const char *at; /* NULL: the present */
     const char *field, *message; /* what is wrong with one of them; NULL: nothing */
 };
 
@@ -63,7 +68,9 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
 
     (void)kind;
     v = v != NULL ? v : "";
-    a->message = strcmp(name, "level") == 0     ? take_level(a->job, v)
+    a->at = strcmp(name, "at") == 0 ? v : a->at;
+    a->message = strcmp(name, "at") == 0      ? NULL
+                 : strcmp(name, "level") == 0    ? take_level(a->job, v)
                  : strcmp(name, "timeout") == 0 ? take_timeout(a->job, v)
                                                 : "this request has no such argument";
     a->field = a->message != NULL ? name : NULL;
@@ -116,10 +123,24 @@ void http_sql_look(struct http_request *req)
 
 /* ---- Requests -------------------------------------------------------------------------------- */
 
+/* For the worker: see kv_query.h. */
+static int name_moment(struct kv_job *job, const struct moment_request *m)
+{
+    char key[KV_KEY_MAX], time[MOMENT_TIME_BYTES];
+    int n = snprintf(key, sizeof key, "%s \"at\":{\"txid\":\"%" PRIu64 "\",\"time\":\"%s\"}", m->file,
+                     m->moment.position.txid, moment_exact_time(m->moment.time_us, time));
+
+    job->class = KV_LOCAL;
+    job->request.has_key = true;
+    return buf_append(&job->key, key, (size_t)n);
+}
+
 static enum MHD_Result submit(struct http_request *req, const char *name)
 {
     struct kv_job *job = req->kv;
     struct arguments a = {.job = job};
+    const struct db *db;
+    enum MHD_Result result;
 
     job->class = KV_LOCAL;
     job->timeout_ms = TIMEOUT_DEFAULT_S * 1000;
@@ -127,16 +148,25 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     job->request.limits = limits_of(req);
     strcpy(job->request.id, name); /* valid: it fits */
     MHD_get_connection_values(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &a);
+    db = a.at == NULL || req->role != ROLE_ADMIN ? db_find(req->node, name) : NULL;
+    if (db == NULL && (a.at == NULL || req->role != ROLE_ADMIN)) { /* an administrator may read a dropped one */
+        return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",
+                              "this node knows no such database; /_db lists those it knows");
+    }
+    if (a.at == NULL && must_yield(req, db, 0)) {
+        return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", "", text_wal);
+    }
     if (a.field != NULL) {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", a.field, a.message);
     }
-    return http_kv_submit(req);
+    if (a.at != NULL && !http_moment(req, name, a.at, 0, &result)) {
+        return result;
+    }
+    return a.at == NULL || name_moment(job, req->moment) == FLO_OK ? http_kv_submit(req) : MHD_NO;
 }
 
 enum MHD_Result http_sql(struct http_request *req, const char *name)
 {
-    const struct db *db;
-
     if (req->kv == NULL) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down", "",
                               "this node does not take SQL now: ask another node");
@@ -147,14 +177,6 @@ enum MHD_Result http_sql(struct http_request *req, const char *name)
     if (req->kv_rc != FLO_OK) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded", "",
                               "too many bodies wait here; nothing was written");
-    }
-    db = db_find(req->node, name);
-    if (db == NULL) {
-        return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",
-                              "this node knows no such database; /_db lists those it knows");
-    }
-    if (must_yield(req, db, 0)) {
-        return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", "", text_wal);
     }
     return submit(req, name);
 }

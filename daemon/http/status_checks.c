@@ -7,11 +7,13 @@
 #include <time.h>
 
 #include "core/error.h"
+#include "core/moment.h"
 #include "daemon/base/credentials.h"
 #include "daemon/db/db_copies.h"
 #include "daemon/http/status_json.h"
 
 #define RENEW "make and install another with 'flotilla cert'"
+#define ARCHIVE_LATE_US (60 * SECOND_US)
 
 /* The lines of one answer, and how many of them speak of a failure. */
 struct checks
@@ -133,6 +135,41 @@ static void check_encryption(struct checks *c, const struct node_status *s)
     }
 }
 
+const char *status_archive_problem(const struct archive_status *a, char out[STATUS_PROBLEM_BYTES])
+{
+    char span[MOMENT_TIME_BYTES];
+    int n = 0;
+
+    out[0] = '\0';
+    if (a->behind_us >= ARCHIVE_LATE_US || (a->behind_us > 0 && a->error[0] != '\0')) {
+        n = snprintf(out, STATUS_PROBLEM_BYTES, "is %s behind", moment_span(a->behind_us, span));
+    }
+    if (a->error[0] != '\0') {
+        snprintf(out + n, STATUS_PROBLEM_BYTES - (size_t)n, "%s: %s", n > 0 ? "" : "fails", a->error);
+    }
+    return out;
+}
+
+static void check_history(struct checks *c, const struct node_status *s)
+{
+    const struct history_status *h = &s->history;
+    char why[STATUS_PROBLEM_BYTES];
+
+    if (c->detail != ALL_CHECKS) {
+        return;
+    }
+    if (h->is_on) {
+        snprintf(why, sizeof why, h->n_too_large > 0 ? "has no room for %s" : "cannot be written: %s",
+                 h->n_too_large > 0 ? h->too_large : h->error);
+        check(c, "history", h->n_too_large == 0 && h->error[0] == '\0', '!', why,
+              h->n_too_large > 0 ? "free some disk space, or raise history-bytes" : NULL);
+    }
+    if (s->archive.is_sender) {
+        check(c, "archive", status_archive_problem(&s->archive, why)[0] == '\0', '!', why,
+              "writes go on, and what is missing is sent once that is mended");
+    }
+}
+
 /* ---- The others, as far as it knows ---------------------------------------------------------- */
 
 /* The first of its databases that is being repaired; NULL: none. */
@@ -203,6 +240,7 @@ static void check_all(struct checks *c, const struct node_status *s)
     check_held(c, s);
     check_disk(c, s);
     check_encryption(c, s);
+    check_history(c, s);
     if ((s->ready_reason[0] != '\0' || c->n_failed == 0) &&
         (c->cb == NULL || !reason_was_told(s))) {
         snprintf(why, sizeof why, "waits: %s",

@@ -504,6 +504,36 @@ static json_t *kv_json(const struct kv_status *k)
                      (json_int_t)k->queued, "running", (json_int_t)k->running);
 }
 
+static json_t *text_or_null(const char *s)
+{
+    return s[0] != '\0' ? text(s) : json_null();
+}
+
+static json_t *history_json(const struct history_status *h)
+{
+    if (!h->is_on) {
+        return json_null();
+    }
+    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "since", time_text((h->since_us + 999) / 1000),
+                     "window_ms", number((uint64_t)h->window_us / 1000), "size_bytes", number(h->bytes),
+                     "share_bytes", number(h->share_bytes), "databases_without", number(h->n_without),
+                     "too_large", text_or_null(h->too_large), "error", text_or_null(h->error));
+}
+
+static json_t *archive_json(const struct archive_status *a)
+{
+    char problem[STATUS_PROBLEM_BYTES];
+
+    if (a->url == NULL) {
+        return json_null();
+    }
+    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o}", "url", text(a->url), "keep_ms",
+                     number((uint64_t)a->keep_us / 1000), "sender", a->is_sender, "behind_ms",
+                     a->is_sender ? number((uint64_t)a->behind_us / 1000) : json_null(), "complete_until",
+                     time_text(a->sent_us / 1000), "error", text_or_null(a->error), "problem",
+                     text_or_null(status_archive_problem(a, problem)));
+}
+
 static void add_problem(void *list, const struct problem *p)
 {
     append(list, json_pack("{s:o, s:b, s:o, s:o}", "check", text(p->check), "serious", p->serious,
@@ -546,6 +576,8 @@ json_t *status_node_json(const struct node_status *s)
     set(&v, "resync", status_resync_json(s));
     set(&v, "counters", counters_json(&s->counters));
     set(&v, "kv", kv_json(&s->kv));
+    set(&v, "history", history_json(&s->history));
+    set(&v, "archive", archive_json(&s->archive));
     set(&v, "lame_duck", lame_duck_json(&s->lame_duck));
     set(&v, "buffer", buffer_json(&s->buffer));
     set(&v, "encryption", encryption_json(&s->encryption));

@@ -54,6 +54,10 @@ struct problem
 void status_each_problem(const struct node_status *s,
                          void (*cb)(void *data, const struct problem *p), void *data);
 
+/* "is 5 min behind: …", if the archive needs looking at; else "". Returns out. */
+#define STATUS_PROBLEM_BYTES (STATUS_ERROR_BYTES + 64)
+const char *status_archive_problem(const struct archive_status *a, char out[STATUS_PROBLEM_BYTES]);
+
 /* /livez and /readyz. Lines "[+]raft ok", "[-]leader unknown: …", and
  * "[!]disk low: …" for what should be looked at but decides nothing, as far as
  * they are asked for. s->live and s->ready decide. */

@@ -236,6 +236,26 @@ static void kv_metrics(FILE *f, const struct kv_status *k)
           "Key-value requests that the worker has.");
 }
 
+static void history_metrics(FILE *f, const struct node_status *s)
+{
+    const struct history_status *h = &s->history;
+    const struct archive_status *a = &s->archive;
+
+    if (h->is_on) {
+        gauge(f, "flotilla_history_bytes", h->bytes, "Size of the history on this node.");
+        gauge(f, "flotilla_history_share_bytes", h->share_bytes, "Size beyond which its oldest part goes.");
+        gauge(f, "flotilla_history_since_timestamp_seconds", (uint64_t)h->since_us / 1000000,
+              "How far back one can go; 0: there is no history yet.");
+        gauge(f, "flotilla_history_databases_without", h->n_without, "Databases that have no history here.");
+    }
+    if (a->url != NULL) {
+        gauge(f, "flotilla_archive_sender", a->is_sender, "1 if this node sends to the archive.");
+        gauge(f, "flotilla_archive_failing", a->error[0] != '\0', "1 if something cannot be sent.");
+        gauge(f, "flotilla_archive_behind_seconds", (uint64_t)a->behind_us / 1000000,
+              "Age of the oldest transaction that the archive may lack.");
+    }
+}
+
 static void drain_metrics(FILE *f, const struct node_status *s)
 {
     const struct buffer_status *b = &s->buffer;
@@ -320,6 +340,7 @@ char *status_metrics_text(const struct node_status *s,
     follower_metrics(f, s);
     resync_metrics(f, &s->resync);
     kv_metrics(f, &s->kv);
+    history_metrics(f, s);
     drain_metrics(f, s);
     encryption_metrics(f, &s->encryption);
     process_metrics(f, s, u);

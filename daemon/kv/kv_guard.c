@@ -30,11 +30,11 @@ static const struct pragma
 };
 
 /* flotilla_drop() and flotilla_resync() are an administrator's; flotilla_wait()
- * is not ended at the deadline. */
+ * is not ended at the deadline; flotilla_at() reads other databases. */
 static const char *const functions[] = {
     "load_extension", "fts3_tokenizer",  "readfile", "writefile",
     "edit",           "flotilla_drop",   "flotilla_resync",
-    "flotilla_wait",
+    "flotilla_wait",  "flotilla_at",
 };
 
 static int refuse(struct kv_guard *g, const char *what, const char *name,

@@ -14,7 +14,7 @@
 
 #include <sqlite3.h>
 
-#define KV_GUARD_FUNCTIONS 8
+#define KV_GUARD_FUNCTIONS 9
 
 struct kv_guard
 {

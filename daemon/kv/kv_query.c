@@ -7,6 +7,7 @@
 
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/moment.h"
 #include "daemon/kv/kv_entry.h"
 #include "daemon/kv/kv_guard.h"
 #include "daemon/kv/kv_limits.h"
@@ -27,6 +28,7 @@ struct run
     struct kv_answer *a;
     struct kv_guard guard;
     struct kv_limits limits;
+    char moment[KV_KEY_MAX]; /* the request's key; "": the present */
     int64_t deadline;
     int64_t end; /* of the statements: the deadline, or that of the write lock */
     bool writes;
@@ -183,6 +185,10 @@ static int run_statement(struct run *x, sqlite3_stmt *st, bool first)
     char end[64] = "]}";
     int rc;
 
+    if (x->moment[0] != '\0' && !sqlite3_stmt_readonly(st)) {
+        return refuse(x, 400, "not_allowed", "",
+                      "the past can only be read; to write to it, restore it under another name");
+    }
     if (!x->writes && !sqlite3_stmt_readonly(st)) {
         return refuse(x, KV_WRITES, "role_too_low", "",
                       "this writes, and that token's role may only read; nothing was written");
@@ -239,7 +245,12 @@ static int open_database(struct run *x, const struct kv_request *r)
     sqlite3 *db = NULL;
     int rc;
 
-    snprintf(path, sizeof path, "%.*s%s%s", n, x->k->path, db_label(r->id), db_ending(r->id));
+    if (x->moment[0] != '\0') {
+        snprintf(path, sizeof path, "%.*s" MOMENTS_DIRECTORY "/%.*s", n, x->k->path,
+                 (int)strcspn(x->moment, " /"), x->moment);
+    } else {
+        snprintf(path, sizeof path, "%.*s%s%s", n, x->k->path, db_label(r->id), db_ending(r->id));
+    }
     rc = kv_limits_open(path, &db,
                         (x->writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) |
                             SQLITE_OPEN_NOMUTEX);
@@ -288,6 +299,9 @@ static int finish(struct run *x)
     }
     if (rc == SQLITE_OK && x->a->id[0] != '\0') {
         snprintf(end, sizeof end, "],\"commit\":\"%s\"}\n", x->a->id);
+    }
+    if (strchr(x->moment, ' ') != NULL) {
+        snprintf(end, sizeof end, "],%.200s}\n", strchr(x->moment, ' ') + 1);
     }
     return rc == SQLITE_OK ? put(x, end) : rc;
 }
@@ -440,6 +454,9 @@ void kv_query(struct kv_sql *k, const struct kv_request *r,
 
     memset(a, 0, sizeof *a);
     a->slot = k->slot;
+    if (r->has_key && r->key.len > 0) {
+        snprintf(x.moment, sizeof x.moment, "%.*s", (int)r->key.len, (const char *)r->key.data);
+    }
     kv_limits_set(&r->limits);
     if (!kv_query_parse(r->body, &q, a)) {
         if (kv_limits_json_refused()) {

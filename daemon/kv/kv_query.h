@@ -10,6 +10,9 @@
  * All of it is done, or nothing. A statement that would write while the request
  * only reads ends it with the status KV_WRITES.
  *
+ * A request with a key reads a moment of the past. The key is the name of a file in
+ * MOMENTS_DIRECTORY, a blank, and a member for the answer that says which moment it is.
+ *
  * Limits: the request's time, after which what runs is ended, and a COMMIT some
  * seconds later; KV_RESULT_MAX bytes of answer, and beyond it an error instead of a
  * part; and the request's struct kv_limits. */

@@ -87,7 +87,7 @@ class TestReload(SettingsTest):
     def test_variables_of_other_programs_are_known(self):
         """Whatever the sources read is no typo."""
         text = "".join(p.read_text(errors="replace") for folder in
-                       ("ext", "cli", "attack", "core", "daemon", "trust", "tests")
+                       ("ext", "cli", "attack", "core", "daemon", "trust", "history", "archive", "tests")
                        for p in (harness.SOURCE / folder).rglob("*") if p.suffix in (".c", ".py"))
         names = set(re.findall(r'(?:getenv\(|environ\.get\(|environ\[)"(FLOTILLA_[A-Z_]+)"', text))
         self.assertGreater(len(names), 5)

@@ -231,7 +231,7 @@ static void check_entry(const void *data, size_t n)
 {
     struct cursor c;
     const void *record;
-    size_t len, sum = ENTRY_HEADER;
+    size_t len, sum = ENTRY_HEADER + (entry_format(data, n) >= ENTRY_FORMAT_TIME ? 8 : 0);
     int rc = entry_open(data, n, &c);
 
     if (rc != FLO_OK) {

@@ -12,6 +12,7 @@
 #include <setjmp.h>
 #include <string.h>
 
+#include "daemon/history/history.h"
 #include "tests/fuzz/fuzz.h"
 
 static jmp_buf refused;
@@ -137,6 +138,20 @@ void worker_post(struct worker *w, struct job *job)
     (void)w;
     (void)job;
     REQUIRE(false);
+}
+
+void history_entry(struct history *h, uint64_t index, const void *entry, size_t n, bool has_parcel)
+{
+    (void)h;
+    (void)index;
+    (void)entry;
+    (void)n;
+    (void)has_parcel;
+}
+
+void history_roll_call(struct history *h)
+{
+    (void)h;
 }
 
 void upkeep_entry(struct upkeep *u, size_t bytes)

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "daemon/clients/session.c"
+#include "daemon/history/moments.h"
 #include "tests/fuzz/fuzz.h"
 
 #define INPUT_MAX (64u << 10)
@@ -47,6 +48,23 @@ struct db *db_find(struct node *n, const char *name)
 {
     (void)n;
     return strcmp(name, "app") == 0 ? &the_db : NULL;
+}
+
+int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void *data), void *data,
+                 struct moment_request **out, const char **why)
+{
+    (void)n;
+    (void)done;
+    (void)data;
+    (void)out;
+    REQUIRE(db_name_valid(q->db));
+    *why = "this node keeps no history";
+    return FLO_NOTFOUND;
+}
+
+void moment_end(struct moment_request *r)
+{
+    REQUIRE(r == NULL);
 }
 
 bool dbs_can_make_room(const struct node *n)

@@ -20,7 +20,7 @@ typedef void blow_fn(struct proc *client);
 
 static struct ambush
 {
-    enum moment moment;
+    enum ambush_moment moment;
     unsigned skip; /* so many of these moments pass first */
     uint64_t until;
     blow_fn *blow;
@@ -28,12 +28,12 @@ static struct ambush
 
 static struct proc *fate;
 
-static void lay(int node, enum moment moment, unsigned skip, blow_fn *blow)
+static void lay(int node, enum ambush_moment moment, unsigned skip, blow_fn *blow)
 {
     ambushes[node] = (struct ambush){moment, skip, sim.now + PATIENCE_US, blow};
 }
 
-void ambush_at(enum moment moment)
+void ambush_at(enum ambush_moment moment)
 {
     struct ambush *a = &ambushes[sim.cur->node];
 
@@ -142,7 +142,7 @@ static void restart_daemon(struct proc *client)
     soon(up_now, client->node);
 }
 
-static void follow_up(int node, enum moment moment)
+static void follow_up(int node, enum ambush_moment moment)
 {
     static blow_fn *const blows[] = {kill_client, stop_client, reset_link,    reset_link,
                                      isolate,     kill_leader, restart_daemon};
@@ -154,7 +154,7 @@ static void follow_up(int node, enum moment moment)
 
 /* ---- The first blow ------------------------------------------------------------------------- */
 
-static const enum moment moments_alone[] = {AT_GUEST_LOCK, AT_GUEST_PROPOSE, AT_GUEST_PROPOSE};
+static const enum ambush_moment moments_alone[] = {AT_GUEST_LOCK, AT_GUEST_PROPOSE, AT_GUEST_PROPOSE};
 
 static void kill_daemon(struct proc *client)
 {
@@ -189,7 +189,7 @@ static void stop_daemon(struct proc *client)
 
 static void hit_group(struct proc *client)
 {
-    static const enum moment moments[] = {AT_TAKE_OVER, AT_GUEST_LOCK, AT_GUEST_PROPOSE,
+    static const enum ambush_moment moments[] = {AT_TAKE_OVER, AT_GUEST_LOCK, AT_GUEST_PROPOSE,
                                           AT_PUBLISH};
     unsigned how = (unsigned)rnd_below(100);
 

@@ -231,7 +231,7 @@ void plan_stop_client(struct proc *p, uint64_t us);
 void plan_drain(int i, uint64_t us);
 void plan_partition(int alone, int with, uint64_t us);
 
-enum moment {
+enum ambush_moment {
     AT_GRANT,     /* an application has got the lock alone from its daemon */
     AT_COMMIT,    /* it has sent COMMIT */
     AT_PENDING,   /* it is not the only one of its node that waits for a shared commit */
@@ -241,7 +241,7 @@ enum moment {
     AT_PUBLISH /* it is about to publish a shared commit */
 };
 void ambush_start(void);
-void ambush_at(enum moment moment); /* the current application is there */
+void ambush_at(enum ambush_moment moment); /* the current application is there */
 
 void trail_committed(void); /* the current application's write has succeeded */
 void trail_killed(const struct proc *p);

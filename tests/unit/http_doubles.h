@@ -8,6 +8,7 @@
 #include "daemon/clients/db_status.h"
 #include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
+#include "daemon/history/moments.h"
 #include "daemon/members/proposal.h"
 
 static struct catalog no_databases;
@@ -53,6 +54,26 @@ void proposal_start(struct proposal *p, unsigned timeout_ms)
 void proposal_cancel(struct proposal *p)
 {
     (void)p;
+    abort();
+}
+
+int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void *data), void *data,
+                 struct moment_request **out, const char **why)
+{
+    (void)n;
+    (void)done;
+    (void)data;
+    (void)out;
+    if (!db_name_valid(q->db) || q->n_changes > REWIND_CHANGES_MAX) {
+        abort();
+    }
+    *why = "this node keeps no history";
+    return FLO_NOTFOUND;
+}
+
+void moment_end(struct moment_request *r)
+{
+    (void)r;
     abort();
 }
 

@@ -1,5 +1,5 @@
 /* See name_list.h. An array: with 100,000 items, making a place in it takes some 20 µs. */
-#include "daemon/base/name_list.h"
+#include "core/name_list.h"
 
 #include <assert.h>
 #include <stdlib.h>

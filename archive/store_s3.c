@@ -1,0 +1,237 @@
+/* An archive in a bucket; see store.h. */
+#include <curl/curl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "archive/s3_answer.h"
+#include "archive/s3_request.h"
+#include "core/error.h"
+#include "history/io.h"
+
+#define PART_BYTES (32u << 20) /* a longer file goes in parts */
+#define PARTS_MAX 10000
+#define PART_TRIES 3
+#define PAGES_MAX 100000 /* of a listing */
+#define QUERY_BYTES (3 * S3_ENCODED_BYTES + 128)
+
+/* With a slash at its end, or empty. Returns its length. */
+static size_t prefix_of(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+{
+    int n = snprintf(out, STORE_PATH_BYTES, "%s%s", s->url.path, s->url.path[0] != '\0' ? "/" : "");
+
+    if (key->line != NULL) {
+        n += snprintf(out + n, STORE_PATH_BYTES - (size_t)n, "%s/", key->line);
+    }
+    if (key->line != NULL && key->level != LEVEL_NONE) {
+        n += snprintf(out + n, STORE_PATH_BYTES - (size_t)n, "%04x/", (unsigned)key->level);
+    }
+    return (size_t)n;
+}
+
+static const char *object_of(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+{
+    size_t n = prefix_of(s, key, out);
+
+    snprintf(out + n, STORE_PATH_BYTES - n, "%s", key->name);
+    return out;
+}
+
+static const char *describe(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+{
+    char object[STORE_PATH_BYTES];
+
+    return s3_describe(s, object_of(s, key, object), out);
+}
+
+/* For requests whose answer has no body that matters. */
+static int ask(struct store *s, struct s3_request *r)
+{
+    int rc = s3_perform(s, r);
+
+    buf_close(&r->body);
+    return rc;
+}
+
+static int nonsense(struct store *s)
+{
+    return fail_with(s->why, FLO_IO, "s3://%s: the answer is not S3's: is the endpoint right?", s->url.bucket);
+}
+
+/* ---- Reading ------------------------------------------------------------------------------- */
+
+struct listing
+{
+    char prefix[STORE_PATH_BYTES];
+    size_t n;
+    bool wants_folders;
+    store_found *found;
+    void *data;
+};
+
+static int take_key(void *data, const char *key, uint64_t bytes)
+{
+    const struct listing *l = data;
+    char name[S3_TEXT_BYTES];
+    size_t n;
+
+    if (strncmp(key, l->prefix, l->n) != 0) {
+        return FLO_OK;
+    }
+    n = strcspn(key + l->n, "/");
+    snprintf(name, sizeof name, "%.*s", (int)n, key + l->n);
+    return (key[l->n + n] == '/') == l->wants_folders ? l->found(l->data, name, bytes) : FLO_OK;
+}
+
+static int list(struct store *s, const struct store_key *key, store_found *found, void *data)
+{
+    struct listing l = {.wants_folders = key->line == NULL, .found = found, .data = data};
+    char query[QUERY_BYTES], object[STORE_PATH_BYTES];
+    char next[S3_ENCODED_BYTES], prefix[S3_ENCODED_BYTES], after[S3_ENCODED_BYTES];
+    struct s3_answer a = {.is_truncated = true};
+    int rc = FLO_OK;
+
+    l.n = prefix_of(s, key, l.prefix);
+    s3_encode(l.prefix, false, prefix);
+    for (unsigned page = 0; rc == FLO_OK && a.is_truncated; page++) {
+        struct s3_request r = {.method = "GET", .object = "", .query = query};
+
+        s3_encode(page == 0 && key->name[0] != '\0' ? object_of(s, key, object) : "", false, after);
+        snprintf(query, sizeof query, "%s%s%sdelimiter=%%2F&list-type=2&prefix=%s%s%s",
+                 page > 0 ? "continuation-token=" : "", s3_encode(a.next, false, next), page > 0 ? "&" : "",
+                 prefix, after[0] != '\0' ? "&start-after=" : "", after);
+        rc = s3_perform(s, &r);
+        rc = rc == FLO_OK ? s3_answer_parse(r.body.data, r.body.len, take_key, &l, &a) : rc;
+        buf_close(&r.body);
+        if (rc == FLO_PROTOCOL || (rc == FLO_OK && !a.is_listing) ||
+            (rc == FLO_OK && a.is_truncated && (a.next[0] == '\0' || page == PAGES_MAX))) {
+            rc = nonsense(s);
+        }
+    }
+    return rc;
+}
+
+static int peek(struct store *s, const struct store_key *key, void *bytes, size_t *n)
+{
+    char object[STORE_PATH_BYTES], range[64];
+    struct s3_request r = {.method = "GET", .object = object_of(s, key, object), .header = range};
+    int rc;
+
+    snprintf(range, sizeof range, "Range: bytes=0-%zu", *n - 1);
+    rc = s3_perform(s, &r);
+    *n = rc != FLO_OK ? 0 : r.body.len < *n ? r.body.len : *n;
+    if (*n > 0) {
+        memcpy(bytes, r.body.data, *n);
+    }
+    buf_close(&r.body);
+    return r.status == 416 ? FLO_OK : rc; /* it is empty */
+}
+
+static int get(struct store *s, const struct store_key *key, int *fd)
+{
+    char object[STORE_PATH_BYTES];
+    struct s3_request r = {.method = "GET", .object = object_of(s, key, object),
+                           .to_fd = open_temporary(s->temporary)};
+    int rc = r.to_fd >= 0 ? ask(s, &r) : fail_at(s->why, s->temporary);
+
+    if (rc == FLO_OK) {
+        *fd = r.to_fd;
+    } else if (r.to_fd >= 0) {
+        close(r.to_fd);
+    }
+    return rc;
+}
+
+/* ---- Writing ------------------------------------------------------------------------------- */
+
+/* Writes what completes the upload. */
+static int put_parts(struct store *s, const struct s3_request *whole, const char *upload, FILE *xml)
+{
+    uint64_t size = whole->n / PARTS_MAX < PART_BYTES ? PART_BYTES : whole->n / PARTS_MAX + 1;
+    char query[QUERY_BYTES];
+    int rc = FLO_OK;
+
+    fputs("<CompleteMultipartUpload>", xml);
+    for (unsigned i = 0; i * size < whole->n && rc == FLO_OK; i++) {
+        struct s3_request r = {.method = "PUT", .object = whole->object, .query = query,
+                               .from_fd = whole->from_fd, .offset = i * size};
+        unsigned tries = 0;
+
+        r.n = whole->n - r.offset < size ? whole->n - r.offset : size;
+        snprintf(query, sizeof query, "partNumber=%u&%s", i + 1, upload);
+        do {
+            rc = ask(s, &r);
+        } while (rc == FLO_IO && ++tries < PART_TRIES);
+        rc = rc == FLO_OK && strpbrk(r.etag, "<&") != NULL ? nonsense(s) : rc;
+        fprintf(xml, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>", i + 1, r.etag);
+    }
+    fputs("</CompleteMultipartUpload>", xml);
+    return rc;
+}
+
+static int put_in_parts(struct store *s, const struct s3_request *whole)
+{
+    struct s3_request r = {.method = "POST", .object = whole->object, .query = "uploads=",
+                           .header = whole->header};
+    char upload[S3_ENCODED_BYTES + 16], encoded[S3_ENCODED_BYTES], why[sizeof s->why], *text = NULL;
+    struct s3_answer a;
+    size_t n;
+    FILE *xml;
+    int rc = s3_perform(s, &r);
+
+    if (rc == FLO_OK && (s3_answer_parse(r.body.data, r.body.len, NULL, NULL, &a) != FLO_OK || a.upload[0] == '\0')) {
+        rc = nonsense(s);
+    }
+    buf_close(&r.body);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    snprintf(upload, sizeof upload, "uploadId=%s", s3_encode(a.upload, false, encoded));
+    xml = open_memstream(&text, &n);
+    rc = xml != NULL ? put_parts(s, whole, upload, xml) : FLO_OK;
+    if (xml == NULL || fclose(xml) != 0) {
+        rc = fail_with(s->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
+    }
+    r = (struct s3_request){.method = "POST", .object = whole->object, .query = upload, .text = text};
+    rc = rc == FLO_OK ? ask(s, &r) : rc;
+    free(text);
+    if (rc != FLO_OK) { /* or the parts are paid for; the first failure is the one to tell */
+        memcpy(why, s->why, sizeof why);
+        (void)ask(s, &(struct s3_request){.method = "DELETE", .object = whole->object, .query = upload});
+        memcpy(s->why, why, sizeof why);
+    }
+    return rc;
+}
+
+static int put(struct store *s, const struct store_key *key, int fd, int64_t time_us)
+{
+    char object[STORE_PATH_BYTES], header[S3_HEADER_BYTES], time[MOMENT_TIME_BYTES];
+    struct s3_request r = {.method = "PUT", .object = object_of(s, key, object), .header = header,
+                           .from_fd = fd};
+    struct stat st;
+
+    if (fstat(fd, &st) != 0) {
+        return fail_at(s->why, s->temporary);
+    }
+    r.n = (uint64_t)st.st_size;
+    snprintf(header, sizeof header, "x-amz-meta-litestream-timestamp: %s", moment_exact_time(time_us, time));
+    return r.n > PART_BYTES ? put_in_parts(s, &r) : ask(s, &r);
+}
+
+static int remove_object(struct store *s, const struct store_key *key)
+{
+    char object[STORE_PATH_BYTES];
+    int rc = ask(s, &(struct s3_request){.method = "DELETE", .object = object_of(s, key, object)});
+
+    return rc == FLO_NOTFOUND ? FLO_OK : rc;
+}
+
+static void close_connection(struct store *s)
+{
+    curl_easy_cleanup(s->curl);
+    s->curl = NULL;
+}
+
+const struct store_methods store_s3 = {list, peek, get, put, remove_object, describe, close_connection};

@@ -1,0 +1,30 @@
+/* Where an archive is:
+ *
+ *   file:///mnt/backup
+ *   s3://bucket/path?endpoint=http://host:9000&region=eu-west-1&force-path-style=false
+ *
+ * Without an endpoint it is Amazon's. An endpoint without a scheme is HTTPS. With an endpoint the bucket
+ * is in the path of a request, unless force-path-style is false. %XX stands for a byte.
+ *
+ * A URL is shown in logs and in status, so one that seems to have keys in it is refused. */
+#ifndef FLOTILLA_ARCHIVE_URL_H
+#define FLOTILLA_ARCHIVE_URL_H
+
+#include <stdbool.h>
+
+#define ARCHIVE_URL_BYTES 512
+
+struct archive_url
+{
+    bool is_s3;
+    char path[ARCHIVE_URL_BYTES]; /* a directory; or within the bucket, with no slash at either end */
+    char bucket[64];
+    char endpoint[256]; /* with its scheme; "": Amazon's */
+    char region[64];    /* "": not given */
+    bool is_path_style;
+};
+
+/* Returns NULL, or what is wrong. That never quotes the text. */
+const char *archive_url_parse(const char *text, struct archive_url *out);
+
+#endif

@@ -1,0 +1,53 @@
+/* A moment in the life of a database, as people name it:
+ *
+ *   5120                           after this transaction
+ *   10 minutes ago, 1h30m, now     an age; the units are seconds, minutes, hours, days and weeks
+ *   2026-12-22 09:41:07            a time in UTC. Seconds may be left out, or have a fraction;
+ *   2026-12-22T10:41:07+01:00      a T may stand for the blank, and Z, UTC or an offset may follow
+ *
+ * Times are microseconds since 1970. Nothing is allocated. Thread-safe. */
+#ifndef FLOTILLA_MOMENT_H
+#define FLOTILLA_MOMENT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/position.h"
+
+#define SECOND_US ((int64_t)1000000)
+#define MOMENT_TEXT_MAX 64
+#define MOMENT_TIME_BYTES 40
+#define MOMENT_WHY_BYTES 1024
+
+/* The folder in a node's directory that has its history (history/track.h), and the folder in that
+ * one with the files that moment_ask names. */
+#define HISTORY_DIRECTORY "flotilla.history"
+#define MOMENTS_DIRECTORY HISTORY_DIRECTORY "/moments"
+
+/* What is asked for. */
+struct moment_wanted
+{
+    bool by_txid;
+    uint64_t txid;
+    int64_t time_us; /* INT64_MAX: the newest that there is */
+};
+
+/* What is found: a position, and when the database came to it. */
+struct moment
+{
+    struct position position;
+    int64_t time_us;
+};
+
+/* Returns NULL, or what is wrong with the text. A time in the future is wrong. */
+const char *moment_parse(const char *text, int64_t now_us, struct moment_wanted *out);
+
+/* "2026-12-22 09:41:07 UTC", for people; "2026-12-22T09:41:07.250000Z", which moment_parse reads
+ * back exactly. Both return out. */
+const char *moment_time(int64_t time_us, char out[MOMENT_TIME_BYTES]);
+const char *moment_exact_time(int64_t time_us, char out[MOMENT_TIME_BYTES]);
+
+/* "45 s", "12 min", "23 h", "7 d": rounded down. Returns out. */
+const char *moment_span(int64_t span_us, char out[MOMENT_TIME_BYTES]);
+
+#endif

@@ -1,0 +1,373 @@
+/* The queue, the rounds and the roll call; see history.h. */
+#include "daemon/history/history.h"
+
+#include <stdio.h>
+#include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "core/clock.h"
+#include "core/error.h"
+#include "daemon/base/log.h"
+#include "daemon/base/node.h"
+#include "daemon/db/db.h"
+#include "daemon/db/upkeep.h"
+
+#define ROUND_MS 1000
+#define ROUND_BYTES (2u << 20) /* with so much in the queue, a round begins at once */
+#define QUEUE_MAX (96u << 20)
+#define ROLL_CALL_ROWS 512 /* in a round */
+#define HOUR_US (3600 * SECOND_US)
+#define DAY_US (24 * HOUR_US)
+#define NICE 10
+
+enum item_kind { ITEM_ENTRY, ITEM_REPLAYED, ITEM_CALL, ITEM_SHOW, ITEM_CALLED, ITEM_DISTRUST };
+
+/* In the queue. An entry or a name with its NUL follows. */
+struct item
+{
+    enum item_kind kind;
+    uint32_t n;
+    uint64_t index;
+    int64_t time_us;
+    struct position position;
+};
+
+static bool is_wanted(const struct settings *s)
+{
+    return s->history_s != 0 || s->archive[0] != '\0';
+}
+
+/* The history gives way to everything else: the less room the disk has, the less it may take. */
+static struct recorder_policy policy_of(const struct history *h)
+{
+    const struct settings *s = &h->node->settings;
+    const struct upkeep *u = h->node->upkeep;
+    uint64_t ours = u->free_bytes + h->status.bytes, reserve = 2 * s->min_free_bytes;
+    uint64_t space = !u->disk_known ? UINT64_MAX : ours > reserve ? ours - reserve : 0;
+    struct recorder_policy p = {.window_us = s->history_s * SECOND_US, .copy_every_us = DAY_US,
+                                .share_bytes = space / 4, .most_bytes = space / 2};
+
+    if (s->history_bytes != 0) {
+        p.share_bytes = p.most_bytes = s->history_bytes < space / 8 * 7 ? s->history_bytes : space / 8 * 7;
+    }
+    if (s->archive[0] != '\0') { /* it is sent from the history, also after a failure of some length */
+        p.window_us = p.window_us > HOUR_US ? p.window_us : HOUR_US;
+        p.copy_every_us = s->archive_keep_s * SECOND_US < DAY_US ? s->archive_keep_s * SECOND_US : DAY_US;
+    }
+    p.copy_every_us = p.window_us < p.copy_every_us ? p.window_us : p.copy_every_us;
+    return h->is_on ? p : (struct recorder_policy){0};
+}
+
+/* ---- The queue ----------------------------------------------------------------------------- */
+
+static void put(struct history *h, struct item item, const void *bytes, size_t n)
+{
+    item.n = (uint32_t)n;
+    if (buf_reserve(&h->queue, sizeof item + n) == FLO_OK) {
+        (void)buf_append(&h->queue, &item, sizeof item);
+        (void)buf_append(&h->queue, bytes, n);
+        return;
+    }
+    if (!h->is_behind) {
+        log_warn("history_behind", "hint=%s",
+                 log_quote("the history is written more slowly than the databases, and has a gap now; "
+                           "is the disk too slow?"));
+    }
+    h->is_behind = true;
+    history_roll_call(h);
+}
+
+/* ---- A round ------------------------------------------------------------------------------- */
+
+static struct history *history_of(struct job *job)
+{
+    return (struct history *)((char *)job - offsetof(struct history, round.job));
+}
+
+static void take_item(struct recorder *r, const struct item *item, const uint8_t *bytes)
+{
+    switch (item->kind) {
+        case ITEM_ENTRY:
+        case ITEM_REPLAYED:
+            recorder_entry(r, item->index, item->time_us, item->kind == ITEM_REPLAYED, bytes, item->n);
+            break;
+        case ITEM_CALL:
+            recorder_begin_roll_call(r);
+            break;
+        case ITEM_SHOW:
+            recorder_show(r, (const char *)bytes, item->position, item->index);
+            break;
+        case ITEM_CALLED:
+            recorder_end_roll_call(r);
+            break;
+        case ITEM_DISTRUST:
+            recorder_distrust(r, (const char *)bytes);
+            break;
+    }
+}
+
+static void round_run(struct job *job)
+{
+    struct history *h = history_of(job);
+    struct recorder *r = &h->recorder;
+    struct round *round = &h->round;
+    struct item item;
+
+    if (r->now_us == 0) { /* the first time; of this thread only */
+        setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
+    }
+    r->now_us = wall_us();
+    r->policy = round->policy;
+    round->lost_tracks = recorder_look(r);
+    for (size_t at = 0; at < round->items.len; at += sizeof item + item.n) {
+        memcpy(&item, round->items.data + at, sizeof item);
+        take_item(r, &item, round->items.data + at + sizeof item);
+    }
+    recorder_flush(r, round->lists_changes ? &round->changed : NULL);
+    recorder_tidy(r, &round->plan, &round->status);
+}
+
+static void log_changes(const struct history_status *was, const struct history_status *is)
+{
+    if (is->error[0] != '\0' && was->error[0] == '\0') {
+        log_warn("history_failing", "reason=%s hint=%s", log_quote(is->error),
+                 log_quote("the history has a gap; it goes on by itself once the disk takes it"));
+    }
+    if (is->n_too_large > 0 && was->n_too_large == 0) {
+        log_warn("history_too_large", "db=%s hint=%s", log_quote(is->too_large),
+                 log_quote("this database has no history, and is not archived: free some disk "
+                           "space, or raise history-bytes"));
+    }
+    if (is->n_without == 0 && (was->n_too_large > 0 || was->error[0] != '\0')) {
+        log_info("history_ok", "bytes=%llu", (unsigned long long)is->bytes);
+    }
+}
+
+static void step(struct history *h);
+
+static void round_done(struct job *job)
+{
+    struct history *h = history_of(job);
+    struct round *round = &h->round;
+
+    h->n_done++;
+    h->node->holds_parcels = h->has_parcel;
+    h->is_behind = h->is_behind && h->queue.len > 0;
+    h->due_us = round->plan.due_us;
+    if (h->is_on) {
+        log_changes(&h->status, &round->status);
+    }
+    h->status = round->status;
+    if (round->lost_tracks) {
+        history_roll_call(h);
+    }
+    archiver_tell(&h->archiver, &round->changed, round->began_us);
+    buf_close(&round->items);
+    buf_close(&round->changed);
+    if (round->plan.copy[0] != '\0' && !h->is_closing) {
+        copier_begin(&h->copier, round->plan.copy);
+    }
+    moments_tick(&h->moments);
+    step(h);
+}
+
+static void begin_round(struct history *h)
+{
+    struct round *round = &h->round;
+
+    round->job = (struct job){.run = round_run, .done = round_done};
+    round->items = h->queue;
+    round->policy = policy_of(h);
+    round->began_us = wall_us();
+    round->lists_changes = h->node->settings.archive[0] != '\0';
+    buf_init(&round->changed, SIZE_MAX);
+    buf_init(&h->queue, QUEUE_MAX);
+    h->has_parcel = h->is_urgent = false;
+    h->round_at = uv_now(h->node->loop);
+    h->n_begun++;
+    worker_post(&h->worker, &round->job);
+}
+
+/* ---- The roll call ------------------------------------------------------------------------- */
+
+/* Entries show a gap only in databases that are written to. The positions of all are compared once
+ * the node knows them, and again whenever it may have missed something. */
+static void call_some(struct history *h)
+{
+    struct node *n = h->node;
+    struct item item = {.kind = ITEM_SHOW, .index = raft_last_applied(&n->raft)};
+    struct db_row *row;
+
+    if (h->needs_roll_call) {
+        h->needs_roll_call = false;
+        h->is_calling = true;
+        h->called = (struct catalog_walk){.is_over = !h->is_on};
+        put(h, (struct item){.kind = ITEM_CALL}, "", 1);
+    }
+    h->called.looks = ROLL_CALL_ROWS;
+    while (!h->called.is_over && (row = catalog_next(n->catalog, &h->called)) != NULL) {
+        db_update_row(row);
+        item.position = row->fsm;
+        put(h, item, row->name, strlen(row->name) + 1);
+    }
+    if (h->called.is_over && !h->needs_roll_call) {
+        h->is_calling = false;
+        put(h, (struct item){.kind = ITEM_CALLED}, "", 1);
+    }
+    h->is_urgent = true;
+}
+
+void history_roll_call(struct history *h)
+{
+    h->needs_roll_call = h->is_running;
+}
+
+/* ---- When ---------------------------------------------------------------------------------- */
+
+static void closed(struct worker *w)
+{
+    struct history *h = w->data;
+
+    recorder_close(&h->recorder);
+    buf_close(&h->queue);
+    archiver_close(&h->archiver);
+    h->node->n_workers--;
+}
+
+static bool is_due(const struct history *h)
+{
+    bool has_waited = uv_now(h->node->loop) - h->round_at >= ROUND_MS;
+
+    return h->is_urgent || h->queue.len >= ROUND_BYTES ||
+           (has_waited && (h->queue.len > 0 || archiver_is_behind(&h->archiver) ||
+                           wall_us() >= h->due_us || h->status.bytes > policy_of(h).share_bytes));
+}
+
+static void step(struct history *h)
+{
+    if (!h->is_running || h->n_begun != h->n_done) {
+        return;
+    }
+    if (h->is_closing && h->queue.len == 0) {
+        h->is_running = false;
+        worker_close(&h->worker, closed);
+    } else if (h->is_closing || is_due(h)) {
+        begin_round(h);
+    }
+}
+
+void history_hurry(struct history *h)
+{
+    h->is_urgent = h->is_running;
+    step(h);
+}
+
+void history_entry(struct history *h, uint64_t index, const void *entry, size_t n, bool has_parcel)
+{
+    struct item item = {.index = index, .time_us = entry_time_us(entry, n)};
+
+    if (!h->is_on || !h->is_running) {
+        return;
+    }
+    item.kind = h->node->replayed ? ITEM_ENTRY : ITEM_REPLAYED;
+    h->log_us = item.time_us = item.time_us != 0 ? item.time_us : wall_us();
+    put(h, item, entry, n);
+    if (has_parcel) {
+        h->node->holds_parcels = h->has_parcel = h->is_urgent = true;
+    }
+    if (h->is_urgent || h->queue.len >= ROUND_BYTES) {
+        step(h);
+    }
+}
+
+void history_distrust(struct history *h, const char *db)
+{
+    if (h->is_running) {
+        put(h, (struct item){.kind = ITEM_DISTRUST}, db, strlen(db) + 1);
+    }
+}
+
+bool history_is_busy(const struct history *h)
+{
+    return h->is_calling || h->copier.state != COPIER_IDLE || h->moments.requests != NULL;
+}
+
+/* ---- Its life ------------------------------------------------------------------------------ */
+
+/* A node that keeps no history has the thread only to remove what it kept before. */
+static int start_worker(struct history *h)
+{
+    struct node *n = h->node;
+
+    if (worker_start(&h->worker, n->loop, "history") != FLO_OK) {
+        return FLO_NOMEM;
+    }
+    h->worker.data = h;
+    h->is_running = h->needs_roll_call = true;
+    n->n_workers++;
+    return FLO_OK;
+}
+
+int history_start(struct history *h, struct node *n)
+{
+    char path[TRACK_PATH_BYTES];
+
+    *h = (struct history){.node = n, .is_on = is_wanted(&n->settings), .recorder.dir = n->settings.dir};
+    buf_init(&h->queue, QUEUE_MAX);
+    copier_init(&h->copier, h);
+    moments_init(&h->moments, h);
+    archiver_init(&h->archiver, h);
+    snprintf(path, sizeof path, "%s/" TRACKS_DIRECTORY, n->settings.dir);
+    return h->is_on || access(path, F_OK) == 0 ? start_worker(h) : FLO_OK;
+}
+
+void history_tick(struct history *h)
+{
+    struct node *n = h->node;
+
+    if (h->is_on != is_wanted(&n->settings) && (h->is_running || start_worker(h) == FLO_OK)) {
+        h->is_on = !h->is_on;
+        history_roll_call(h);
+    }
+    if (!h->is_running) {
+        return;
+    }
+    if (n->replayed && h->n_begun == h->n_done && (h->needs_roll_call || h->is_calling)) {
+        call_some(h);
+    }
+    copier_tick(&h->copier);
+    moments_tick(&h->moments);
+    archiver_tick(&h->archiver);
+    step(h);
+}
+
+/* What is in the queue is still written, and the archiver may still send it. */
+void history_stop(struct history *h)
+{
+    h->is_closing = true;
+    h->node->holds_parcels = false;
+    copier_stop(&h->copier);
+    moments_close(&h->moments);
+    step(h);
+}
+
+void history_status(const struct history *h, struct node_status *s)
+{
+    if (h->is_on) {
+        struct recorder_policy p = policy_of(h);
+
+        s->history = h->status;
+        s->history.is_on = true;
+        s->history.window_us = p.window_us;
+        s->history.share_bytes = p.share_bytes;
+        archiver_status(&h->archiver, &s->archive);
+    }
+    /* Only what is in the history gets to the archive. */
+    if (s->archive.is_sender && s->archive.error[0] == '\0' && s->history.n_too_large > 0) {
+        snprintf(s->archive.error, sizeof s->archive.error, "it lacks %s, for which this node's history has no room",
+                 s->history.too_large);
+    } else if (s->archive.is_sender && s->archive.error[0] == '\0') {
+        memcpy(s->archive.error, s->history.error, sizeof s->archive.error);
+    }
+}

@@ -1,0 +1,430 @@
+/* Requests for the past; see moments.h. */
+#include "daemon/history/moments.h"
+
+#include <dirent.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/clock.h"
+#include "core/error.h"
+#include "daemon/base/log.h"
+#include "daemon/base/node.h"
+#include "daemon/db/catch_up.h"
+#include "daemon/db/db.h"
+#include "daemon/db/upkeep.h"
+#include "daemon/history/history.h"
+#include "daemon/members/read_index.h"
+
+#define SWEEP_MS 30000
+#define HURRY_MS 20
+
+static struct node *node_of(const struct moments *m)
+{
+    return m->history->node;
+}
+
+/* ---- The files, on the worker's thread ----------------------------------------------------- */
+
+static const char *path_of(const struct moments *m, const char *file, char out[DB_PATH_BYTES])
+{
+    snprintf(out, DB_PATH_BYTES, "%s/" MOMENTS_DIRECTORY "/%s", node_of(m)->settings.dir, file);
+    return out;
+}
+
+static void take_out(struct moments *m, unsigned i)
+{
+    memmove(m->kept + i, m->kept + i + 1, (--m->n_kept - i) * sizeof *m->kept);
+}
+
+static void remove_oldest(struct moments *m)
+{
+    char path[DB_PATH_BYTES];
+
+    (void)unlink(path_of(m, m->kept[0].file, path)); /* else the next start does it */
+    take_out(m, 0);
+}
+
+/* Of the last process. */
+static void remove_strays(struct moments *m)
+{
+    char path[DB_PATH_BYTES];
+    DIR *d = m->has_swept ? NULL : opendir(path_of(m, "", path));
+    const struct dirent *e;
+
+    m->has_swept = true;
+    while (d != NULL && (e = readdir(d)) != NULL) {
+        (void)unlinkat(dirfd(d), e->d_name, 0);
+    }
+    if (d != NULL) {
+        closedir(d);
+    }
+}
+
+static void make_room(struct moments *m, uint64_t most_bytes)
+{
+    uint64_t bytes = 0;
+
+    for (unsigned i = 0; i < m->n_kept; i++) {
+        bytes += m->kept[i].bytes;
+    }
+    while (m->n_kept == MOMENT_FILES_MAX || bytes > most_bytes) {
+        bytes -= m->kept[0].bytes;
+        remove_oldest(m);
+    }
+}
+
+/* The database's own readers; only the owner if it is gone. */
+static bool let_readers_in(const struct moment_request *r)
+{
+    char path[DB_PATH_BYTES];
+    struct stat st;
+    mode_t mode;
+
+    db_path(path, node_of(r->of)->settings.dir, r->db, "");
+    mode = stat(path, &st) == 0 ? st.st_mode & (S_IRGRP | S_IROTH) : 0;
+    path_of(r->of, r->file, path);
+    if (mode != 0 && lchown(path, (uid_t)-1, st.st_gid) != 0) {
+        mode &= ~(mode_t)S_IRGRP;
+    }
+    return fchmodat(AT_FDCWD, path, S_IRUSR | mode, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+static bool find_kept(struct moment_request *r)
+{
+    struct moments *m = r->of;
+
+    for (unsigned i = 0; i < m->n_kept; i++) {
+        struct kept_moment k = m->kept[i];
+
+        if (position_equal(k.position, r->moment.position) && strcmp(k.db, r->db) == 0) {
+            take_out(m, i);
+            memcpy(r->file, k.file, sizeof r->file);
+            k.used_ms = now_ms();
+            m->kept[m->n_kept] = k;
+            m->n_kept += let_readers_in(r); /* else somebody has removed it */
+            return m->n_kept > i && strcmp(m->kept[m->n_kept - 1].file, k.file) == 0;
+        }
+    }
+    return false;
+}
+
+static int keep(struct moment_request *r, struct draft *d)
+{
+    struct moments *m = r->of;
+    struct kept_moment *k = &m->kept[m->n_kept];
+    char from[32], path[DB_PATH_BYTES];
+    uint64_t secret[2];
+
+    if (getrandom(secret, sizeof secret, 0) != sizeof secret) {
+        return fail_at(r->why, "getrandom");
+    }
+    snprintf(r->file, sizeof r->file, "%" PRIu64 "-%016" PRIx64 "%016" PRIx64, d->at.position.txid,
+             secret[0], secret[1]);
+    snprintf(from, sizeof from, "/proc/self/fd/%d", d->fd);
+    path_of(m, r->file, path);
+    if (draft_seal(d) != FLO_OK || linkat(AT_FDCWD, from, AT_FDCWD, path, AT_SYMLINK_FOLLOW) != 0) {
+        return fail_at(r->why, path);
+    }
+    *k = (struct kept_moment){.position = d->at.position, .used_ms = now_ms(),
+                              .bytes = (uint64_t)d->n_pages * d->page_size};
+    memcpy(k->db, r->db, sizeof k->db);
+    memcpy(k->file, r->file, sizeof k->file);
+    m->n_kept++;
+    return let_readers_in(r) ? FLO_OK : fail_at(r->why, path);
+}
+
+/* found: what rewind_find has said of s. */
+static int build(struct moment_request *r, const struct track *t, const struct spot *s, int found)
+{
+    char path[DB_PATH_BYTES];
+    struct draft d;
+    int rc;
+
+    make_room(r->of, r->room_bytes / 4);
+    if (draft_open(&d, path_of(r->of, "", path)) != FLO_OK) {
+        rc = found != FLO_OK ? found : fail_at(r->why, path);
+        draft_close(&d);
+        return rc;
+    }
+    d.max_bytes = r->room_bytes / 4 * 3 + 1;
+    d.cancelled = &r->cancelled;
+    rc = found == FLO_OK ? rewind_build(t, s, &d, r->why) : found;
+    if (rc == FLO_OK) {
+        rc = keep(r, &d);
+    } else if (rc == FLO_NOTFOUND || rc == FLO_CORRUPT) {
+        rewind_offer(t, s, rc == FLO_CORRUPT ? &d : NULL, r->why);
+    }
+    draft_close(&d);
+    return rc;
+}
+
+static int answer(struct moment_request *r, struct track *t)
+{
+    struct spot s = {0};
+    int rc;
+
+    if (!r->is_admin) {
+        rewind_keep_last_run(t);
+    }
+    if (t->n == 0 && (r->overview == NULL || r->has_moment || r->newest_txid == UINT64_MAX)) {
+        return fail_with(r->why, FLO_NOTFOUND,
+                         r->newest_txid == UINT64_MAX ? "there is no database %s, and no history of one"
+                         : r->newest_txid == 0        ? "nothing has been written to %s yet"
+                                                      : "this node has no history of %s; its status says why",
+                         db_label(r->db));
+    }
+    rc = r->has_moment ? rewind_find(t, r->wanted, r->newest_txid, &s, r->why) : FLO_OK;
+    r->moment = s.moment;
+    if (r->overview != NULL && rc == FLO_OK) {
+        return rewind_overview(t, r->has_moment ? &s : NULL, r->n_changes, r->overview, r->why);
+    }
+    return rc == FLO_INVALID || (rc == FLO_OK && find_kept(r)) ? rc : build(r, t, &s, rc);
+}
+
+static struct moment_request *request_of(struct job *job)
+{
+    return (struct moment_request *)((char *)job - offsetof(struct moment_request, job));
+}
+
+static void request_run(struct job *job)
+{
+    struct moment_request *r = request_of(job);
+    struct track t = {.dir = node_of(r->of)->settings.dir, .db = r->db};
+    char path[TRACK_PATH_BYTES];
+
+    remove_strays(r->of);
+    if (atomic_load(&r->cancelled)) {
+        r->rc = FLO_SHUTDOWN;
+    } else if (track_list(&t) != FLO_OK) {
+        r->rc = fail_at(r->why, track_path(t.dir, t.db, NULL, path));
+    } else {
+        r->rc = answer(r, &t);
+    }
+    track_close(&t);
+}
+
+static struct moments *moments_of(struct job *job)
+{
+    return (struct moments *)((char *)job - offsetof(struct moments, sweep));
+}
+
+static void sweep_run(struct job *job)
+{
+    struct moments *m = moments_of(job);
+
+    remove_strays(m);
+    while (m->n_kept > 0 && (m->is_short || now_ms() - m->kept[0].used_ms >= MOMENT_KEEP_MS)) {
+        remove_oldest(m);
+    }
+    m->sweep_left_files = m->n_kept > 0;
+}
+
+/* ---- Requests ------------------------------------------------------------------------------ */
+
+static void finish(struct moment_request *r)
+{
+    struct moment_request **link = &r->of->requests;
+
+    while (*link != r) {
+        link = &(*link)->next;
+    }
+    *link = r->next;
+    r->state = MOMENT_DONE;
+    if (r->rc == FLO_SHUTDOWN) {
+        fail_with(r->why, r->rc, "this node stops: ask another one");
+    }
+    if (r->done != NULL) {
+        r->done(r->data);
+    } else {
+        moment_end(r);
+    }
+}
+
+static void request_done(struct job *job)
+{
+    struct moment_request *r = request_of(job);
+
+    r->of->has_files = true;
+    if (r->rc == FLO_CORRUPT) {
+        log_warn("history_damaged", "db=%s reason=%s hint=%s", log_db(r->db), log_quote(r->why),
+                 log_quote("other nodes have a history of their own; this one goes on from a new copy"));
+        history_distrust(r->of->history, r->db);
+    }
+    finish(r);
+}
+
+static bool has_caught_up(struct moment_request *r)
+{
+    struct node *n = node_of(r->of);
+    const struct db_row *row = catalog_find(n->catalog, r->db);
+    uint64_t txid = row == NULL ? 0 : row->db != NULL ? row->db->fsm.txid : row->fsm.txid;
+    uint64_t waited = uv_now(n->loop) - r->since;
+    bool is_past = r->overview == NULL && (r->wanted.by_txid ? r->wanted.txid <= txid
+                                                             : r->wanted.time_us < r->of->history->log_us);
+
+    r->newest_txid = row != NULL ? txid : UINT64_MAX;
+    if ((is_past && n->replayed) || waited >= CATCH_UP_CONFIRM_MS) {
+        return true;
+    }
+    if (waited < HURRY_MS) {
+        node_tick_soon(n);
+    }
+    return (r->index != 0 || read_index_after(n->read_index, r->since, &r->index)) &&
+           raft_last_applied(&n->raft) >= r->index;
+}
+
+static void go_on(struct moment_request *r)
+{
+    struct moments *m = r->of;
+    struct history *h = m->history;
+
+    if (r->state == MOMENT_CATCHING_UP && has_caught_up(r)) {
+        r->state = MOMENT_FLUSHING;
+        r->round = h->n_begun + 1;
+        history_hurry(h);
+    }
+    if (r->state == MOMENT_FLUSHING && h->n_done >= r->round) {
+        r->state = MOMENT_WORKING;
+        r->room_bytes = upkeep_spare_bytes(node_of(m)->upkeep);
+        r->job = (struct job){.run = request_run, .done = request_done};
+        worker_post(&m->worker, &r->job);
+    }
+}
+
+static int start_worker(struct moments *m)
+{
+    if (!m->is_running && worker_start(&m->worker, node_of(m)->loop, "moments") == FLO_OK) {
+        m->worker.data = m;
+        m->is_running = true;
+        node_of(m)->n_workers++;
+    }
+    return m->is_running ? FLO_OK : FLO_NOMEM;
+}
+
+static int check_query(struct history *h, const struct moment_query *q, struct moment_wanted *w,
+                       const char **why)
+{
+    unsigned n_alike = 0;
+
+    for (const struct moment_request *r = h->moments.requests; r != NULL; r = r->next) {
+        n_alike += r->is_admin == q->is_admin;
+    }
+    *why = q->at != NULL ? moment_parse(q->at, wall_us(), w) : NULL;
+    if (*why != NULL) {
+        return FLO_INVALID;
+    }
+    if (!h->is_on) {
+        *why = "this node keeps no history: its setting history is 0";
+        return FLO_NOTFOUND;
+    }
+    *why = h->is_closing ? "this node stops: ask another one"
+                         : "too many requests for the past wait here: try again, or ask another node";
+    return h->is_closing ? FLO_SHUTDOWN : n_alike >= MOMENT_REQUESTS_MAX ? FLO_BUSY : FLO_OK;
+}
+
+int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void *data), void *data,
+                 struct moment_request **out, const char **why)
+{
+    struct moments *m = &n->history->moments;
+    struct moment_wanted wanted = {0};
+    struct moment_request *r;
+    struct overview *overview;
+    int rc = check_query(n->history, q, &wanted, why);
+
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    r = calloc(1, sizeof *r);
+    overview = q->n_changes > 0 ? malloc(sizeof *overview) : NULL;
+    if (r == NULL || (q->n_changes > 0 && overview == NULL) || start_worker(m) != FLO_OK) {
+        free(r);
+        free(overview);
+        *why = flo_strerror(FLO_NOMEM);
+        return FLO_NOMEM;
+    }
+    *r = (struct moment_request){.next = m->requests, .of = m, .wanted = wanted,
+                                 .has_moment = q->at != NULL, .is_admin = q->is_admin,
+                                 .n_changes = q->n_changes, .done = done, .data = data,
+                                 .since = uv_now(n->loop), .overview = overview};
+    snprintf(r->db, sizeof r->db, "%s", q->db);
+    m->requests = r;
+    go_on(r);
+    *out = r;
+    return FLO_OK;
+}
+
+void moment_end(struct moment_request *r)
+{
+    r->done = NULL;
+    atomic_store(&r->cancelled, true);
+    if (r->state == MOMENT_DONE) {
+        free(r->overview);
+        free(r);
+    }
+}
+
+/* ---- Its life ------------------------------------------------------------------------------ */
+
+static void sweep_done(struct job *job)
+{
+    struct moments *m = moments_of(job);
+
+    m->is_sweeping = false;
+    m->has_files = m->sweep_left_files;
+}
+
+void moments_init(struct moments *m, struct history *h)
+{
+    *m = (struct moments){.history = h, .has_files = true}; /* the last process may have left some */
+}
+
+void moments_tick(struct moments *m)
+{
+    struct node *n = node_of(m);
+    bool is_short = upkeep_spare_bytes(n->upkeep) < n->settings.min_free_bytes;
+
+    if (m->history->is_closing) {
+        return;
+    }
+    for (struct moment_request *r = m->requests; r != NULL; r = r->next) {
+        go_on(r);
+    }
+    if (m->has_files && !m->is_sweeping && m->requests == NULL &&
+        uv_now(n->loop) >= m->sweep_at - (is_short && m->sweep_at > 0 ? SWEEP_MS - 1000 : 0) &&
+        start_worker(m) == FLO_OK) {
+        m->is_sweeping = true;
+        m->is_short = is_short;
+        m->sweep_at = uv_now(n->loop) + SWEEP_MS;
+        m->sweep = (struct job){.run = sweep_run, .done = sweep_done};
+        worker_post(&m->worker, &m->sweep);
+    }
+}
+
+static void closed(struct worker *w)
+{
+    node_of(w->data)->n_workers--;
+}
+
+void moments_close(struct moments *m)
+{
+    struct moment_request *next;
+
+    for (struct moment_request *r = m->requests; r != NULL; r = next) {
+        next = r->next;
+        atomic_store(&r->cancelled, true);
+        if (r->state != MOMENT_WORKING) {
+            r->rc = FLO_SHUTDOWN;
+            finish(r);
+        }
+    }
+    if (m->is_running) {
+        m->is_running = false;
+        worker_close(&m->worker, closed);
+    }
+}

@@ -1,0 +1,97 @@
+/* Requests for the past, from the client socket and from HTTP: a file with a database as it was, or
+ * what its track has.
+ *
+ *   - catch up: the history is to have all that was committed before the request. Without a majority
+ *     it goes on after CATCH_UP_CONFIRM_MS, and the answer says which transaction it is
+ *   - the recorder writes its queue
+ *   - a thread finds the moment and builds the file (history/rewind.h), one request at a time
+ *
+ * The files are in MOMENTS_DIRECTORY, which cannot be listed, under random names, and may be read by
+ * whoever may read the database. Each is kept for MOMENT_KEEP_MS after its last request, while the
+ * disk can spare it. Loop thread only. */
+#ifndef FLOTILLA_MOMENTS_H
+#define FLOTILLA_MOMENTS_H
+
+#include "daemon/base/worker.h"
+#include "history/rewind.h"
+
+#define MOMENT_REQUESTS_MAX 8 /* of administrators, and as many of others */
+#define MOMENT_FILES_MAX 16
+#define MOMENT_KEEP_MS 300000
+#define MOMENT_NAME_BYTES 64
+
+struct history;
+struct node;
+
+struct moment_query
+{
+    const char *db;
+    const char *at;     /* core/moment.h; NULL: only for an overview */
+    bool is_admin;      /* others do not see what may be of an earlier database of this name */
+    unsigned n_changes; /* not 0: an overview with so many, and no file */
+};
+
+/* The caller reads the last five, once done was called. */
+struct moment_request
+{
+    struct moment_request *next;
+    struct moments *of;
+    char db[DB_NAME_MAX + 1];
+    struct moment_wanted wanted;
+    bool has_moment, is_admin;
+    unsigned n_changes;
+    void (*done)(void *data); /* NULL: nobody waits any more */
+    void *data;
+
+    enum { MOMENT_CATCHING_UP, MOMENT_FLUSHING, MOMENT_WORKING, MOMENT_DONE } state;
+    uint64_t since, index, round;
+    uint64_t newest_txid, room_bytes;
+    atomic_bool cancelled;
+    struct job job;
+
+    int rc; /* as in rewind.h, or FLO_INVALID: there never was such a moment */
+    char why[MOMENT_WHY_BYTES];
+    struct moment moment;
+    char file[MOMENT_NAME_BYTES];
+    struct overview *overview; /* owned */
+};
+
+struct kept_moment
+{
+    char db[DB_NAME_MAX + 1];
+    struct position position;
+    char file[MOMENT_NAME_BYTES];
+    uint64_t bytes;
+    uint64_t used_ms; /* now_ms() */
+};
+
+struct moments
+{
+    struct history *history;
+    struct worker worker;
+    bool is_running;
+    struct moment_request *requests; /* not done yet */
+    struct job sweep;
+    bool is_sweeping, is_short, has_files;
+    uint64_t sweep_at; /* uv_now() */
+
+    /* The worker's. */
+    struct kept_moment kept[MOMENT_FILES_MAX]; /* the least recently used first */
+    unsigned n_kept;
+    bool has_swept;
+    bool sweep_left_files;
+};
+
+void moments_init(struct moments *m, struct history *h);
+void moments_tick(struct moments *m);
+void moments_close(struct moments *m);
+
+/* done(data) is called from the loop, later. FLO_INVALID: `at` is no moment; FLO_NOTFOUND: this node
+ * keeps no history; FLO_BUSY; FLO_SHUTDOWN; FLO_NOMEM: then *why says so. */
+int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void *data), void *data,
+                 struct moment_request **out, const char **why);
+
+/* The caller is done with it, or does not wait any more. */
+void moment_end(struct moment_request *r);
+
+#endif

@@ -1,0 +1,462 @@
+/* The recorder: from entries to segments. See recorder.h. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "core/error.h"
+#include "core/parcel.h"
+#include "daemon/history/recorder_impl.h"
+#include "history/segment.h"
+
+#define SEGMENT_BYTES (16u << 20) /* finding a moment reads one segment */
+#define PENDING_BYTES (1u << 20)
+#define SEND_OFF_BYTES (64u << 10)
+#define PARCEL_WAIT_US (10 * SECOND_US)
+
+/* ---- Books --------------------------------------------------------------------------------- */
+
+void book_touch(struct recorder *r, struct book *b)
+{
+    if (!b->is_dirty) {
+        b->is_dirty = true;
+        b->next_dirty = r->dirty;
+        r->dirty = b;
+    }
+}
+
+void book_break(struct recorder *r, struct book *b)
+{
+    b->has_base = false;
+    if (r->copying == b) {
+        recorder_drop_copy(r);
+    }
+}
+
+static int failed(struct recorder *r, struct book *b, const char *path)
+{
+    int rc = fail_at(r->why, path);
+
+    buf_close(&b->pending);
+    b->is_torn = true;
+    b->retry_us = r->now_us + RETRY_US;
+    book_break(r, b);
+    return rc;
+}
+
+static void count(struct recorder *r, struct book *b, uint64_t bytes)
+{
+    b->bytes += bytes;
+    b->newest_bytes += bytes;
+    r->bytes += bytes;
+}
+
+/* ---- Parcels ------------------------------------------------------------------------------- */
+
+/* False: it is whole, or never will be. The link may be made while the parcel is still on its way. */
+static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
+{
+    char from[PARCEL_PATH_BYTES], to[TRACK_PATH_BYTES];
+    struct book *b = p->book;
+    struct stat st;
+    bool is_there;
+
+    parcel_path(r->dir, b->name, p->file.number, from);
+    track_path(r->dir, b->name, &p->file, to);
+    p->is_linked = p->is_linked || link(from, to) == 0 || errno == EEXIST;
+    is_there = p->is_linked && stat(to, &st) == 0;
+    if (is_there && (uint64_t)st.st_size == p->file.bytes) {
+        (void)book_survey(r, b); /* if it fails, the parcel counts from the next one on */
+        book_touch(r, b);
+        return false;
+    }
+    if (is_there ? st.st_nlink > 1 : r->now_us - p->since_us < PARCEL_WAIT_US) {
+        return true;
+    }
+    (void)unlink(to);
+    b->is_distrusted = true;
+    return false;
+}
+
+static void await_parcel(struct recorder *r, struct book *b, const struct record *name)
+{
+    struct track_file file = {.serial = b->segment.serial, .kind = TRACK_PARCEL,
+                              .number = name->commit_id, .bytes = name->parcel_bytes};
+    struct awaited_parcel p = {.book = b, .file = file, .since_us = r->now_us};
+
+    if (!still_awaited(r, &p)) {
+        return;
+    }
+    if (r->n_parcels < RECORDER_PARCELS_MAX) {
+        r->parcels[r->n_parcels++] = p;
+    } else {
+        b->is_distrusted = true;
+    }
+}
+
+/* ---- Segments ------------------------------------------------------------------------------ */
+
+static int write_pending(struct recorder *r, struct book *b, int flags)
+{
+    char path[TRACK_PATH_BYTES];
+    size_t n = b->pending.len;
+    int fd, rc;
+
+    if (n == 0) {
+        return FLO_OK;
+    }
+    fd = open(track_path(r->dir, b->name, &b->segment, path), O_WRONLY | O_NOFOLLOW | O_CLOEXEC | flags,
+              0600);
+    rc = fd >= 0 ? write_at(fd, b->pending.data, n, b->segment.bytes) : FLO_IO;
+    if (rc != FLO_OK) {
+        rc = failed(r, b, path);
+    } else {
+        if (n >= SEND_OFF_BYTES) { /* or it would pile up, and one day delay a commit's sync */
+            (void)sync_file_range(fd, (off_t)b->segment.bytes, (off_t)n, SYNC_FILE_RANGE_WRITE);
+        }
+        b->segment.bytes += n;
+        count(r, b, n);
+        buf_close(&b->pending);
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return rc;
+}
+
+/* A log goes on from what is on the disk, so only the end of a run can be lost. */
+int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
+{
+    char path[TRACK_PATH_BYTES], folder[TRACK_PATH_BYTES];
+    int rc = write_pending(r, b, 0);
+
+    track_path(r->dir, b->name, NULL, folder);
+    if (kind == TRACK_LOG && rc != FLO_OK) {
+        return rc;
+    }
+    if (kind == TRACK_LOG && sync_path(track_path(r->dir, b->name, &b->segment, path)) != FLO_OK) {
+        return failed(r, b, path);
+    }
+    if (kind == TRACK_LOG ? sync_path(folder) != FLO_OK : mkdir(folder, 0700) != 0 && errno != EEXIST) {
+        return failed(r, b, folder);
+    }
+    b->segment = (struct track_file){.serial = b->segment.serial + 1, .kind = kind,
+                                     .time_us = b->tip.time_us, .number = b->tip.position.txid};
+    b->is_torn = false;
+    track_path(r->dir, b->name, &b->segment, path);
+    if (segment_put_header(&b->pending, b->tip, b->index) != FLO_OK) {
+        return failed(r, b, path);
+    }
+    rc = write_pending(r, b, O_CREAT | O_TRUNC);
+    return rc == FLO_OK && kind == TRACK_LOG && sync_path(path) != FLO_OK ? failed(r, b, path) : rc;
+}
+
+static void append(struct recorder *r, struct book *b, const struct segment_frame *f)
+{
+    bool is_full = b->segment.bytes + b->pending.len >= SEGMENT_BYTES && f->first.fragment == 0;
+
+    if ((is_full || b->is_torn) && book_next_segment(r, b, TRACK_LOG) != FLO_OK) {
+        return;
+    }
+    if (segment_put_frame(&b->pending, f) != FLO_OK) {
+        failed(r, b, b->name);
+        return;
+    }
+    b->written_us = f->time_us;
+    book_touch(r, b);
+    if (f->first.parcel_bytes != 0) {
+        await_parcel(r, b, &f->first);
+    }
+    if (b->pending.len >= PENDING_BYTES) {
+        (void)write_pending(r, b, 0); /* a failure has broken the track */
+    }
+}
+
+/* ---- Following the log --------------------------------------------------------------------- */
+
+/* A transaction without pages that changes the checksum: raft's log has followed a copy that somebody
+ * wrote to (daemon/db/log_reset.c). */
+static bool is_reset(const struct record *rec)
+{
+    return rec->n_images == 0 && rec->parcel_bytes == 0 && rec->n_fragments == 1 &&
+           rec->before != rec->after;
+}
+
+static bool follows(const struct book *b, const struct record *rec)
+{
+    return rec->txid == b->tip.position.txid + 1 && rec->before == b->tip.position.checksum &&
+           (rec->fragment == 0 || rec->fragment == b->next_fragment) && !is_reset(rec);
+}
+
+static void advance(struct book *b, const struct segment_frame *f)
+{
+    bool is_whole = f->first.kind == RECORD_DROP || record_is_last(&f->last);
+
+    b->index = f->index;
+    b->next_fragment = is_whole ? 0 : f->first.fragment + 1;
+    b->heard_us = f->time_us;
+    if (is_whole) {
+        b->tip = (struct moment){{f->last.txid, f->last.after}, f->time_us};
+    }
+    if (f->first.kind == RECORD_DROP) {
+        b->has_base = false;
+    }
+}
+
+/* ---- Finding a track as it was left -------------------------------------------------------- */
+
+static void read_last_segment(struct recorder *r, struct book *b, const struct track *t)
+{
+    char path[TRACK_PATH_BYTES];
+    struct segment s;
+    struct segment_frame f;
+
+    if (segment_open(&s, track_path(r->dir, b->name, &b->segment, path)) != FLO_OK) {
+        return;
+    }
+    b->has_base = track_base_for(t, b->segment.serial, UINT64_MAX) != NULL;
+    b->tip = s.start;
+    b->index = s.index;
+    b->written_us = s.start.time_us;
+    while (segment_next(&s, &f) == FLO_OK) {
+        advance(b, &f);
+        b->written_us = f.time_us;
+        if (f.first.parcel_bytes != 0) {
+            await_parcel(r, b, &f.first);
+        }
+    }
+    b->is_torn = s.in.offset != b->segment.bytes;
+    segment_close(&s);
+}
+
+/* A crash may have come before a new segment's header was whole. */
+static bool remove_stillborn(const struct track *t)
+{
+    const struct track_file *last = track_last_segment(t);
+    char path[TRACK_PATH_BYTES];
+    struct segment s;
+    int rc;
+
+    if (last == NULL || last->bytes > SEGMENT_HEADER) {
+        return false;
+    }
+    rc = segment_open(&s, track_path(t->dir, t->db, last, path));
+    segment_close(&s);
+    return rc == FLO_CORRUPT && unlink(path) == 0;
+}
+
+static void load(struct recorder *r, struct book *b)
+{
+    struct track t = {.dir = r->dir, .db = b->name};
+    const struct track_file *last;
+
+    if (track_list(&t) == FLO_OK && remove_stillborn(&t)) {
+        (void)track_list(&t); /* a track that cannot be listed has no base */
+    }
+    last = track_last_segment(&t);
+    if (last != NULL) {
+        b->segment = *last;
+        read_last_segment(r, b, &t);
+    }
+    if (t.n > 0 && t.files[t.n - 1].serial > b->segment.serial) { /* its segment is lost */
+        b->segment.serial = t.files[t.n - 1].serial;
+        b->has_base = false;
+    }
+    if (t.n > 0 && book_survey(r, b) != FLO_OK) {
+        b->has_base = false;
+    }
+    track_close(&t);
+}
+
+/* NULL: out of memory; the next entry or roll call finds the gap. */
+static struct book *book_of(struct recorder *r, const char *name)
+{
+    struct book *b = name_list_find(&r->books, name);
+
+    if (b != NULL) {
+        return b;
+    }
+    b = calloc(1, sizeof *b + strlen(name) + 1);
+    if (b == NULL) {
+        return NULL;
+    }
+    b->name = memcpy(b->letters, name, strlen(name) + 1);
+    b->roll_call = r->roll_call - 1;
+    buf_init(&b->pending, 2 * (size_t)INPUT_LOOK_MAX);
+    if (!name_list_add(&r->books, b)) {
+        free(b);
+        return NULL;
+    }
+    load(r, b);
+    return b;
+}
+
+/* ---- What it is told ----------------------------------------------------------------------- */
+
+static void begin_run(struct recorder *r, struct book *b, const struct segment_frame *f)
+{
+    book_break(r, b);
+    b->tip = (struct moment){{f->first.txid - 1, f->first.before}, f->time_us - 1};
+    b->index = f->index - 1;
+    if (f->first.txid == 1 && follows(b, &f->first) && r->policy.most_bytes > 0 &&
+        book_next_segment(r, b, TRACK_START) == FLO_OK) {
+        b->has_base = book_survey(r, b) == FLO_OK;
+        b->needs_bytes = 0;
+        b->is_distrusted = false;
+    }
+}
+
+void recorder_entry(struct recorder *r, uint64_t index, int64_t time_us, bool is_replayed,
+                    const void *entry, size_t n)
+{
+    struct segment_frame f = {.index = index, .time_us = time_us};
+    struct book *b;
+
+    if (segment_decode_entry(entry, n, &f) != FLO_OK ||
+        (f.first.kind != RECORD_TRANSACTION && f.first.kind != RECORD_DROP)) {
+        return;
+    }
+    b = book_of(r, f.first.db);
+    if (b == NULL || (is_replayed && index <= b->index)) {
+        return;
+    }
+    b->roll_call = r->roll_call;
+    if (f.first.kind == RECORD_TRANSACTION &&
+        (!follows(b, &f.first) || (f.first.txid == 1 && !b->has_base))) {
+        begin_run(r, b, &f);
+    }
+    if (b->has_base || r->copying == b) {
+        append(r, b, &f);
+    }
+    advance(b, &f);
+    if (f.first.kind == RECORD_DROP) {
+        book_break(r, b);
+    }
+}
+
+void recorder_begin_roll_call(struct recorder *r)
+{
+    r->roll_call++;
+}
+
+void recorder_show(struct recorder *r, const char *db, struct position p, uint64_t index)
+{
+    struct book *b = book_of(r, db);
+
+    if (b == NULL) {
+        return;
+    }
+    b->roll_call = r->roll_call;
+    if (!position_equal(b->tip.position, p)) {
+        book_break(r, b);
+        b->tip = (struct moment){p, r->now_us};
+        b->index = index;
+        b->next_fragment = 0;
+    }
+}
+
+void recorder_end_roll_call(struct recorder *r)
+{
+    char path[TRACK_PATH_BYTES], db[DB_NAME_MAX + 1];
+    const struct dirent *e;
+    DIR *d;
+
+    snprintf(path, sizeof path, "%s/" TRACKS_DIRECTORY, r->dir);
+    d = opendir(path);
+    while (d != NULL && (e = readdir(d)) != NULL) {
+        if (track_database(e->d_name, db)) {
+            book_of(r, db);
+        }
+    }
+    if (d != NULL) {
+        closedir(d);
+    }
+    for (size_t i = 0; i < r->books.n; i++) {
+        struct book *b = r->books.items[i];
+
+        if (b->roll_call != r->roll_call) {
+            book_break(r, b);
+            b->tip = (struct moment){0};
+        }
+    }
+}
+
+void recorder_distrust(struct recorder *r, const char *db)
+{
+    struct book *b = name_list_find(&r->books, db);
+
+    if (b != NULL) {
+        b->is_distrusted = true;
+    }
+}
+
+void recorder_flush(struct recorder *r, struct buf *changed)
+{
+    for (unsigned i = r->n_parcels; i-- > 0;) {
+        if (!still_awaited(r, &r->parcels[i])) {
+            r->parcels[i] = r->parcels[--r->n_parcels];
+        }
+    }
+    while (r->dirty != NULL) {
+        struct book *b = r->dirty;
+        size_t n = strlen(b->name);
+
+        r->dirty = b->next_dirty;
+        b->is_dirty = false;
+        (void)write_pending(r, b, 0); /* a failure has broken the track */
+        if (changed != NULL && buf_reserve(changed, n + 1) == FLO_OK) {
+            (void)buf_append(changed, b->name, n);
+            (void)buf_put_u8(changed, '\n');
+        }
+    }
+}
+
+/* ---- Its life ------------------------------------------------------------------------------ */
+
+void recorder_close(struct recorder *r)
+{
+    recorder_drop_copy(r);
+    for (size_t i = 0; i < r->books.n; i++) {
+        buf_close(&((struct book *)r->books.items[i])->pending);
+    }
+    name_list_free(&r->books);
+    r->dirty = NULL;
+    r->bytes = 0;
+    r->n_parcels = 0;
+}
+
+/* The tracks have all that was ever deleted, so they are the owner's alone. Others may open a moment
+ * whose name they were told. */
+bool recorder_look(struct recorder *r)
+{
+    static const char *const folders[] = {HISTORY_DIRECTORY, MOMENTS_DIRECTORY, TRACKS_DIRECTORY};
+    static const mode_t modes[] = {0711, 0711, 0700};
+    char path[TRACK_PATH_BYTES];
+    bool was_there = r->folder != 0;
+    struct stat st;
+
+    snprintf(path, sizeof path, "%s/" TRACKS_DIRECTORY, r->dir);
+    if (was_there && stat(path, &st) == 0 && st.st_ino == r->folder) {
+        return false;
+    }
+    if (was_there) {
+        recorder_close(r);
+    }
+    r->folder = 0;
+    for (size_t i = 0; i < sizeof folders / sizeof *folders; i++) {
+        snprintf(path, sizeof path, "%s/%s", r->dir, folders[i]);
+        if ((mkdir(path, modes[i]) != 0 && errno != EEXIST) || chmod(path, modes[i]) != 0 ||
+            stat(path, &st) != 0) {
+            fail_at(r->why, path);
+            return was_there;
+        }
+    }
+    r->folder = st.st_ino;
+    snprintf(path, sizeof path, "%s/" RECORDER_COPY_FILE, r->dir);
+    (void)unlink(path);
+    return was_there;
+}

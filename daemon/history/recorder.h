@@ -1,0 +1,114 @@
+/* The recorder: the only writer of a node's history (history/track.h).
+ *
+ * It is given raft's entries a second late, and appends each to its database's track. A track needs
+ * a base. A new database has one; for any other the recorder asks for a whole copy, and again when
+ * the log has grown long, or once a day. When the history is too old or too large, it removes the
+ * oldest base of a track, with the log up to the next one.
+ *
+ * The history never holds anything up. Whatever goes wrong (a full disk, a crash, entries that this
+ * node never got) leaves a gap in a track, which then goes on from a new copy. A log is not synced:
+ * after a crash raft's own log mostly has the rest. A copy is on the disk before it has its name.
+ *
+ * No event loop and no clock; one thread at a time. Calls block on the disk. */
+#ifndef FLOTILLA_RECORDER_H
+#define FLOTILLA_RECORDER_H
+
+#include <sys/types.h>
+
+#include "core/name_list.h"
+#include "daemon/base/status.h"
+#include "history/ltx.h"
+#include "history/track.h"
+
+#define RECORDER_PARCELS_MAX 32
+#define RECORDER_COPY_FILE HISTORY_DIRECTORY "/copy.part"
+
+struct recorder_policy
+{
+    int64_t window_us;     /* moments are kept for so long */
+    int64_t copy_every_us; /* of a database that changes */
+    uint64_t share_bytes;  /* beyond it, moments go before their time */
+    uint64_t most_bytes;   /* beyond it, whole tracks go; not less than the share */
+};
+
+/* A parcel that the log has named, and that is not whole in the track yet. */
+struct awaited_parcel
+{
+    struct book *book;
+    struct track_file file;
+    int64_t since_us;
+    bool is_linked;
+};
+
+struct recorder
+{
+    const char *dir; /* the node's; borrowed */
+    int64_t now_us;  /* the caller keeps these two up to date */
+    struct recorder_policy policy;
+
+    struct name_list books; /* owned; one for each track */
+    struct book *dirty;     /* have changed since the last flush */
+    uint64_t bytes;         /* of all files */
+    ino_t folder;           /* of the tracks; 0: not made yet */
+    unsigned roll_call;
+    struct awaited_parcel parcels[RECORDER_PARCELS_MAX];
+    unsigned n_parcels;
+    char why[MOMENT_WHY_BYTES]; /* the last failure */
+
+    struct book *copying; /* NULL: no copy is under way, or it is of no use any more */
+    struct ltx_writer copy;
+    struct track_file copy_segment;
+    uint32_t copy_pgno;
+    uint64_t copy_room, copy_checksum;
+};
+
+/* Zeroed but for dir, it knows no track yet. */
+void recorder_close(struct recorder *r);
+
+/* Make the folders, unless they are there. True: somebody has removed them, so all databases have to
+ * be shown to it again. */
+bool recorder_look(struct recorder *r);
+
+/* An entry that raft has committed; those that are about no database are ignored. is_replayed: it
+ * may have been given before this process began. */
+void recorder_entry(struct recorder *r, uint64_t index, int64_t time_us, bool is_replayed,
+                    const void *entry, size_t n);
+
+/* A roll call: each database is shown with its position after all entries so far. At its end, the
+ * tracks that were not shown are known to be of databases that are gone. */
+void recorder_begin_roll_call(struct recorder *r);
+void recorder_show(struct recorder *r, const char *db, struct position p, uint64_t index);
+void recorder_end_roll_call(struct recorder *r);
+
+/* A reader could not use this track. */
+void recorder_distrust(struct recorder *r, const char *db);
+
+/* Write what was given. Appends to `changed` a line with each database's name; it may be NULL. */
+void recorder_flush(struct recorder *r, struct buf *changed);
+
+/* ---- Keeping within the policy (recorder_trim.c) ---- */
+
+struct recorder_plan
+{
+    char copy[DB_NAME_MAX + 1]; /* the database that needs a copy most; "": none */
+    int64_t due_us;             /* when there will be something to do without a new entry */
+};
+
+/* Remove what is too old or too much, and say how things stand. */
+void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct history_status *status);
+
+/* ---- Whole copies, one at a time (recorder_copy.c) ----
+ * After an error there is nothing to end, and the plan asks again later. */
+
+/* *txid: the pages have to be of this transaction, or of a later one. */
+int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid);
+int recorder_copy_head(struct recorder *r, struct position p, uint32_t page_size, uint32_t n_pages);
+
+/* The next whole pages, the lock page among them. The last one completes the copy. FLO_STALE: the
+ * track has had a gap meanwhile. FLO_TOOBIG: the policy has no room for it. */
+int recorder_copy_pages(struct recorder *r, const uint8_t *pages, size_t n);
+
+/* The database cannot be read now, whether or not its copy has begun. */
+void recorder_put_off_copy(struct recorder *r, const char *db);
+
+#endif

@@ -1,0 +1,182 @@
+/* The recorder: a whole copy becomes a track's newest base. See recorder.h.
+ *
+ *   - a segment begins, so that the files before it can go once the copy is old enough
+ *   - the pages are written to RECORDER_COPY_FILE, while entries go on to that segment
+ *   - the copy and the segment are synced, and the copy gets its name */
+#include <assert.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <unistd.h>
+
+#include "core/error.h"
+#include "core/wal.h"
+#include "daemon/history/recorder_impl.h"
+
+#define FRAGMENT_WAIT_US (10 * SECOND_US) /* for the rest of a transaction that is half there */
+#define FAILED_RETRY_US (10 * SECOND_US)
+
+static const char *part_path(const struct recorder *r, char out[TRACK_PATH_BYTES])
+{
+    snprintf(out, TRACK_PATH_BYTES, "%s/" RECORDER_COPY_FILE, r->dir);
+    return out;
+}
+
+void recorder_drop_copy(struct recorder *r)
+{
+    char path[TRACK_PATH_BYTES];
+
+    if (r->copy.fd > 0) {
+        close(r->copy.fd);
+        (void)unlink(part_path(r, path)); /* else the next copy writes over it */
+    }
+    ltx_writer_close(&r->copy);
+    r->copy = (struct ltx_writer){0};
+    r->copying = NULL;
+}
+
+/* A run that has got no base is of no use. */
+static int give_up(struct recorder *r, int rc, int64_t retry_us)
+{
+    struct book *b = r->copying;
+
+    recorder_drop_copy(r);
+    b->retry_us = r->now_us + retry_us;
+    if (!b->has_base && b->base_us == 0) {
+        book_cut(r, b, UINT32_MAX);
+    }
+    return rc;
+}
+
+static int failed(struct recorder *r, const char *path)
+{
+    return give_up(r, fail_at(r->why, path), FAILED_RETRY_US);
+}
+
+void recorder_put_off_copy(struct recorder *r, const char *db)
+{
+    struct book *b = name_list_find(&r->books, db);
+
+    if (b != NULL && b == r->copying) {
+        give_up(r, FLO_BUSY, RETRY_US);
+    } else if (b != NULL && b->retry_us < r->now_us + RETRY_US) {
+        b->retry_us = r->now_us + RETRY_US;
+    }
+}
+
+int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid)
+{
+    struct book *b = name_list_find(&r->books, db);
+    uint64_t newest_bytes = 0;
+    int rc;
+
+    recorder_drop_copy(r);
+    if (b == NULL || b->tip.position.txid == 0) {
+        return FLO_STALE;
+    }
+    if (b->next_fragment != 0 && r->now_us - b->heard_us < FRAGMENT_WAIT_US) {
+        b->retry_us = r->now_us + SECOND_US / 10;
+        return FLO_BUSY;
+    }
+    b->next_fragment = 0;
+    rc = book_next_segment(r, b, b->has_base ? TRACK_LOG : TRACK_START);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    for (size_t i = 0; i < r->books.n; i++) {
+        newest_bytes += ((const struct book *)r->books.items[i])->newest_bytes;
+    }
+    r->copying = b;
+    r->copy_segment = b->segment;
+    r->copy_room = book_room(r, b, newest_bytes);
+    r->copy_pgno = 0;
+    r->copy_checksum = 0;
+    *txid = b->tip.position.txid;
+    return FLO_OK;
+}
+
+int recorder_copy_head(struct recorder *r, struct position p, uint32_t page_size, uint32_t n_pages)
+{
+    struct ltx_head head = {page_size, n_pages, 1, {p, r->now_us}};
+    char path[TRACK_PATH_BYTES];
+    int fd;
+
+    if (r->copying == NULL) {
+        return FLO_STALE;
+    }
+    if (n_pages == 0 || p.txid < r->copy_segment.number) { /* another database has its name now */
+        return give_up(r, FLO_STALE, RETRY_US);
+    }
+    fd = open(part_path(r, path), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0 || ltx_begin(&r->copy, fd, &head) != FLO_OK) {
+        return failed(r, path);
+    }
+    throttle_begin(&r->copy.throttle, path, fd);
+    return FLO_OK;
+}
+
+static int finish(struct recorder *r)
+{
+    const struct ltx_head *h = &r->copy.head;
+    struct track_file file = {.serial = r->copy_segment.serial, .kind = TRACK_COPY,
+                              .time_us = h->last.time_us, .number = h->last.position.txid};
+    char part[TRACK_PATH_BYTES], path[TRACK_PATH_BYTES];
+    struct book *b = r->copying;
+
+    part_path(r, part);
+    if (r->copy_checksum != h->last.position.checksum) {
+        return give_up(r, fail_with(r->why, FLO_CORRUPT, "the pages of %s do not have their checksum",
+                                    db_label(b->name)), FAILED_RETRY_US);
+    }
+    if (ltx_finish(&r->copy) != FLO_OK || fsync(r->copy.fd) != 0) {
+        return failed(r, part);
+    }
+    if (sync_path(track_path(r->dir, b->name, &r->copy_segment, path)) != FLO_OK ||
+        rename(part, track_path(r->dir, b->name, &file, path)) != 0 ||
+        sync_path(track_path(r->dir, b->name, NULL, path)) != FLO_OK) {
+        return failed(r, path);
+    }
+    recorder_drop_copy(r);
+    b->has_base = book_survey(r, b) == FLO_OK;
+    b->is_distrusted = false;
+    b->needs_bytes = 0;
+    b->retry_us = r->now_us + SECOND_US;
+    book_touch(r, b);
+    return FLO_OK;
+}
+
+/* How well a database packs is only known by trying. */
+static bool is_too_large(struct recorder *r)
+{
+    uint32_t n_pages = r->copy.head.n_pages;
+    uint64_t likely = r->copy.bytes / r->copy_pgno * n_pages;
+
+    if (r->copy.bytes <= r->copy_room && (r->copy_pgno < n_pages / 16 || likely / 2 <= r->copy_room)) {
+        return false;
+    }
+    r->copying->needs_bytes = likely > r->copy.bytes ? likely : r->copy.bytes;
+    return true;
+}
+
+int recorder_copy_pages(struct recorder *r, const uint8_t *pages, size_t n)
+{
+    uint32_t size = r->copy.head.page_size;
+    char path[TRACK_PATH_BYTES];
+
+    if (r->copying == NULL) {
+        return FLO_STALE;
+    }
+    assert(n > 0 && n % size == 0 && n / size <= r->copy.head.n_pages - r->copy_pgno);
+    for (const uint8_t *page = pages; page < pages + n; page += size) {
+        if (++r->copy_pgno == wal_lock_page(size)) {
+            continue;
+        }
+        r->copy_checksum ^= page_hash(r->copy_pgno, page, size);
+        if (ltx_put(&r->copy, r->copy_pgno, page) != FLO_OK) {
+            return failed(r, part_path(r, path));
+        }
+    }
+    if (is_too_large(r)) {
+        return give_up(r, FLO_TOOBIG, RETRY_US);
+    }
+    return r->copy_pgno == r->copy.head.n_pages ? finish(r) : FLO_OK;
+}

@@ -1,0 +1,64 @@
+/* What the parts of the recorder share. */
+#ifndef FLOTILLA_RECORDER_IMPL_H
+#define FLOTILLA_RECORDER_IMPL_H
+
+#include "daemon/history/recorder.h"
+
+#define RETRY_US (2 * SECOND_US)
+#define NEVER INT64_MAX
+
+/* What the recorder knows of one track. */
+struct book
+{
+    const char *name; /* first */
+    struct book *next_dirty;
+    bool is_dirty;
+    unsigned roll_call; /* the last one that it was heard of in */
+
+    /* Where the database is. Entries are followed also while they are not written. */
+    struct moment tip;
+    uint64_t index;
+    uint32_t next_fragment; /* 0: no transaction is half there */
+    int64_t heard_us;       /* the time of the last entry */
+
+    /* The last segment. */
+    struct track_file segment;
+    struct buf pending;
+    int64_t written_us; /* the time of its last entry */
+    bool is_torn;       /* it ends with something else than a frame: the next one needs another */
+
+    bool has_base; /* the last run has one, and reaches the tip */
+    bool is_distrusted;
+    uint64_t needs_bytes; /* for a copy, as far as known; 0: not known */
+    int64_t retry_us;     /* no copy before */
+
+    /* As book_survey has found; the sizes are kept up to date. */
+    uint64_t bytes;
+    uint64_t newest_bytes, copy_bytes; /* from the newest base on; of that base alone */
+    int64_t base_us, since_us;         /* of the newest base, and of the first in the last run */
+    bool is_from_birth;                /* that first one is the empty database */
+    uint32_t cut_serial;               /* the files before this one are the next to go; 0: none */
+    int64_t cut_us;                    /* they are needed for moments before this time */
+    char letters[];
+};
+
+/* FLO_IO and the like, with r->why. */
+int book_survey(struct recorder *r, struct book *b);
+void book_touch(struct recorder *r, struct book *b);
+
+/* Write what is pending, and begin a segment at the tip. */
+int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind);
+
+/* The track does not reach the tip any more. */
+void book_break(struct recorder *r, struct book *b);
+
+/* Remove the files before this serial. */
+void book_cut(struct recorder *r, struct book *b, uint32_t serial);
+
+/* The room that the policy has for a copy of this one, if all tracks together have so many bytes from
+ * their newest bases on. */
+uint64_t book_room(const struct recorder *r, const struct book *b, uint64_t newest_bytes);
+
+void recorder_drop_copy(struct recorder *r);
+
+#endif

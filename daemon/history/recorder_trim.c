@@ -1,0 +1,301 @@
+/* The recorder: what goes, and which database is copied next. See recorder.h. */
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/error.h"
+#include "daemon/history/recorder_impl.h"
+#include "history/segment.h"
+
+#define COPY_PAUSE_US (60 * SECOND_US) /* between two copies for the sake of a shorter log */
+#define LOG_MIN_BYTES (1u << 20)       /* a shorter one is no reason for a copy */
+#define LOOK_US (60 * SECOND_US)
+
+static struct book *book_at(const struct recorder *r, size_t i)
+{
+    return r->books.items[i];
+}
+
+static int64_t earlier(int64_t a, int64_t b)
+{
+    return a < b ? a : b;
+}
+
+/* ---- The files of one track ---------------------------------------------------------------- */
+
+static void take_stock(struct book *b, const struct track *t)
+{
+    uint32_t run = track_run_of(t, UINT32_MAX), newest = 0;
+
+    b->bytes = b->newest_bytes = b->copy_bytes = 0;
+    b->base_us = b->since_us = 0;
+    b->cut_serial = 0;
+    for (size_t i = 0; i < t->n; i++) {
+        const struct track_file *f = &t->files[i];
+
+        if (!track_is_base(f)) {
+            continue;
+        }
+        if (b->cut_serial == 0 && f->serial > t->files[0].serial) {
+            b->cut_serial = f->serial;
+            b->cut_us = newest != 0 ? f->time_us : 0; /* without a base, they are of no use */
+        }
+        if (b->since_us == 0 && f->serial >= run) {
+            b->since_us = f->time_us;
+            b->is_from_birth = f->kind == TRACK_START;
+        }
+        newest = f->serial;
+        b->base_us = f->time_us;
+        b->copy_bytes = f->kind == TRACK_COPY ? f->bytes : 0;
+    }
+    for (size_t i = 0; i < t->n; i++) {
+        b->bytes += t->files[i].bytes;
+        b->newest_bytes += t->files[i].serial >= newest ? t->files[i].bytes : 0;
+    }
+}
+
+int book_survey(struct recorder *r, struct book *b)
+{
+    struct track t = {.dir = r->dir, .db = b->name};
+    char path[TRACK_PATH_BYTES];
+
+    if (track_list(&t) != FLO_OK) {
+        return fail_at(r->why, track_path(r->dir, b->name, NULL, path));
+    }
+    r->bytes -= b->bytes;
+    take_stock(b, &t);
+    r->bytes += b->bytes;
+    track_close(&t);
+    return FLO_OK;
+}
+
+/* Copies go first: a crash then leaves a log without a base, which is known to be of no use. */
+void book_cut(struct recorder *r, struct book *b, uint32_t serial)
+{
+    struct track t = {.dir = r->dir, .db = b->name};
+    char path[TRACK_PATH_BYTES];
+    bool is_stuck = track_list(&t) != FLO_OK;
+
+    for (int copies = 1; copies >= 0; copies--) {
+        for (size_t i = 0; i < t.n && t.files[i].serial < serial; i++) {
+            if ((t.files[i].kind == TRACK_COPY) == copies &&
+                unlink(track_path(r->dir, b->name, &t.files[i], path)) != 0 && errno != ENOENT) {
+                is_stuck = fail_at(r->why, path) != FLO_OK;
+            }
+        }
+    }
+    track_close(&t);
+    if (serial > b->segment.serial) {
+        buf_close(&b->pending);
+        (void)rmdir(track_path(r->dir, b->name, NULL, path)); /* it may have others' files */
+    }
+    if (book_survey(r, b) != FLO_OK || is_stuck) { /* not again at once */
+        b->cut_us = b->written_us = r->now_us + LOOK_US;
+    }
+}
+
+/* ---- What goes ----------------------------------------------------------------------------- */
+
+static bool is_recorded(const struct recorder *r, const struct book *b)
+{
+    return b->has_base || r->copying == b;
+}
+
+/* The time of the last moment that is lost with the files that are next to go. */
+static int64_t next_loss_us(const struct recorder *r, const struct book *b)
+{
+    return b->cut_serial != 0 ? b->cut_us : !is_recorded(r, b) && b->bytes > 0 ? b->written_us : NEVER;
+}
+
+/* False: nothing could be removed. */
+static bool cut_oldest(struct recorder *r, struct book *b)
+{
+    uint64_t before = b->bytes;
+
+    book_cut(r, b, b->cut_serial != 0 ? b->cut_serial : UINT32_MAX);
+    return b->bytes < before;
+}
+
+static uint64_t used(const struct recorder *r)
+{
+    return r->bytes + r->copy.bytes;
+}
+
+static int oldest_first(const void *a, const void *b, void *r)
+{
+    int64_t x = next_loss_us(r, *(struct book *const *)a), y = next_loss_us(r, *(struct book *const *)b);
+
+    return (x > y) - (x < y);
+}
+
+static int largest_first(const void *a, const void *b, void *r)
+{
+    uint64_t x = (*(struct book *const *)a)->bytes, y = (*(struct book *const *)b)->bytes;
+
+    (void)r;
+    return (x < y) - (x > y);
+}
+
+/* True if something went. A pass ends where a track that it has cut has the oldest files again. */
+static bool shed_oldest(struct recorder *r, struct book **sorted)
+{
+    int64_t until = NEVER - 1;
+    bool went = false;
+
+    qsort_r(sorted, r->books.n, sizeof *sorted, oldest_first, r);
+    for (size_t i = 0; i < r->books.n && used(r) > r->policy.share_bytes &&
+                       next_loss_us(r, sorted[i]) <= until; i++) {
+        if (cut_oldest(r, sorted[i])) {
+            went = true;
+            until = earlier(until, next_loss_us(r, sorted[i]));
+        }
+    }
+    return went;
+}
+
+static void shed_tracks(struct recorder *r, struct book **sorted)
+{
+    qsort_r(sorted, r->books.n, sizeof *sorted, largest_first, r);
+    for (size_t i = 0; i < r->books.n && used(r) > r->policy.most_bytes; i++) {
+        struct book *b = sorted[i];
+
+        b->has_base = false;
+        b->needs_bytes = b->copy_bytes;
+        if (r->copying == b) { /* the new base takes the place of the old one */
+            book_cut(r, b, r->copy_segment.serial);
+        }
+        if (r->copying != b || used(r) > r->policy.most_bytes) {
+            book_break(r, b);
+            book_cut(r, b, UINT32_MAX);
+        }
+    }
+}
+
+static void shed(struct recorder *r)
+{
+    struct book **sorted;
+
+    if (used(r) <= r->policy.share_bytes || r->books.n == 0) {
+        return;
+    }
+    sorted = malloc(r->books.n * sizeof *sorted);
+    if (sorted != NULL) { /* else next time */
+        memcpy(sorted, r->books.items, r->books.n * sizeof *sorted);
+        while (shed_oldest(r, sorted) && used(r) > r->policy.share_bytes) {
+        }
+        shed_tracks(r, sorted);
+    }
+    free(sorted);
+}
+
+static bool is_awaited(const struct recorder *r, const struct book *b)
+{
+    for (unsigned i = 0; i < r->n_parcels; i++) {
+        if (r->parcels[i].book == b) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void expire(struct recorder *r)
+{
+    for (size_t i = r->books.n; i-- > 0;) {
+        struct book *b = book_at(r, i);
+
+        while (next_loss_us(r, b) <= r->now_us - r->policy.window_us && cut_oldest(r, b)) {
+        }
+        if (b->bytes == 0 && b->tip.position.txid == 0 && b->next_fragment == 0 && !b->is_dirty &&
+            !is_awaited(r, b)) {
+            name_list_remove(&r->books, b);
+            buf_close(&b->pending);
+            free(b);
+        }
+    }
+}
+
+/* ---- What is copied ------------------------------------------------------------------------ */
+
+/* A quarter stays free for the logs. */
+uint64_t book_room(const struct recorder *r, const struct book *b, uint64_t newest_bytes)
+{
+    uint64_t all = r->policy.most_bytes / 4 * 3, others = newest_bytes - b->newest_bytes;
+
+    return all > others ? all - others : 0;
+}
+
+/* When it should be copied. A moment costs its reader the base and the log behind it, so that log is
+ * kept at about twice the copy; and shorter if it would crowd out the other tracks. */
+static int64_t copy_due_us(const struct recorder *r, const struct book *b)
+{
+    uint64_t log = b->newest_bytes - b->copy_bytes;
+
+    if (b->tip.position.txid == 0 || r->copying == b) {
+        return NEVER;
+    }
+    if (!b->has_base || b->is_distrusted ||
+        (log > r->policy.share_bytes / 8 && log > b->copy_bytes / 2 && log > LOG_MIN_BYTES / 16)) {
+        return 0;
+    }
+    if (log > LOG_MIN_BYTES && log > 2 * b->copy_bytes) {
+        return b->base_us + earlier(COPY_PAUSE_US, r->policy.copy_every_us);
+    }
+    return b->written_us > b->base_us || b->copy_bytes == 0 ? b->base_us + r->policy.copy_every_us : NEVER;
+}
+
+static bool fits(const struct recorder *r, const struct book *b, uint64_t newest_bytes)
+{
+    return b->needs_bytes + b->needs_bytes / 8 + SEGMENT_HEADER + LTX_HEADER <
+           book_room(r, b, newest_bytes);
+}
+
+static void count_book(const struct book *b, bool has_room, struct history_status *s, int64_t *oldest_us)
+{
+    if (b->has_base) {
+        *oldest_us = earlier(*oldest_us, b->since_us);
+        s->since_us = !b->is_from_birth && b->since_us > s->since_us ? b->since_us : s->since_us;
+    } else if (b->tip.position.txid > 0) {
+        s->n_without++;
+        if (!has_room && s->n_too_large++ == 0) {
+            snprintf(s->too_large, sizeof s->too_large, "%s", db_label(b->name));
+        }
+    }
+}
+
+void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct history_status *status)
+{
+    const struct book *next = NULL;
+    int64_t next_us = NEVER, oldest_us = NEVER;
+    uint64_t newest_bytes = 0;
+
+    expire(r);
+    shed(r);
+    *status = (struct history_status){.bytes = used(r)};
+    plan->due_us = r->now_us + (r->n_parcels > 0 ? SECOND_US : LOOK_US);
+    for (size_t i = 0; i < r->books.n; i++) {
+        newest_bytes += book_at(r, i)->newest_bytes;
+    }
+    for (size_t i = 0; i < r->books.n; i++) {
+        const struct book *b = book_at(r, i);
+        bool has_room = fits(r, b, newest_bytes);
+        int64_t due_us = has_room ? copy_due_us(r, b) : NEVER, loss_us = next_loss_us(r, b);
+
+        due_us = due_us > b->retry_us ? due_us : b->retry_us;
+        /* Of those that are due at once, the one that was written to last. */
+        if (due_us < next_us || (next != NULL && due_us == next_us && b->heard_us > next->heard_us)) {
+            next = b;
+            next_us = due_us;
+        }
+        plan->due_us = loss_us != NEVER ? earlier(plan->due_us, loss_us + r->policy.window_us) : plan->due_us;
+        count_book(b, has_room, status, &oldest_us);
+    }
+    status->since_us = status->since_us == 0 && oldest_us != NEVER ? oldest_us : status->since_us;
+    if (status->n_without == status->n_too_large) {
+        r->why[0] = '\0';
+    }
+    snprintf(status->error, sizeof status->error, "%.*s", (int)sizeof status->error - 1, r->why);
+    snprintf(plan->copy, sizeof plan->copy, "%s", next != NULL && next_us <= r->now_us ? next->name : "");
+    plan->due_us = earlier(plan->due_us, next_us);
+}

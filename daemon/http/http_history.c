@@ -1,0 +1,135 @@
+/* A database's past over HTTP: GET /_db/NAME/history, and what ?at= needs of SQL. The request is
+ * suspended while daemon/history/moments.h works. */
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/base/node.h"
+#include "daemon/db/catalog.h"
+#include "daemon/history/moments.h"
+#include "daemon/http/http_routes.h"
+
+#define CHANGES_DEFAULT 20
+
+static const struct http_refusal refusals[] = {
+    {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_moment"},
+    {FLO_NOTFOUND, MHD_HTTP_NOT_FOUND, "no_history"},
+    {FLO_CORRUPT, MHD_HTTP_INTERNAL_SERVER_ERROR, "history_damaged"},
+    {FLO_BUSY, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded"},
+    {FLO_FULL, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_full"},
+    {FLO_SHUTDOWN, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down"},
+    {-1, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal"},
+};
+
+static void on_done(void *data)
+{
+    struct http_request *req = data;
+
+    if (req->suspended) {
+        http_resume(req);
+    }
+}
+
+bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
+                 enum MHD_Result *result)
+{
+    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes};
+    const char *why = "";
+    int rc = FLO_OK;
+
+    if (req->moment == NULL) {
+        rc = moment_begin(req->node, &q, on_done, req, &req->moment, &why);
+    }
+    if (rc == FLO_OK && req->moment->state != MOMENT_DONE) {
+        http_suspend(req);
+        *result = MHD_YES;
+        return false;
+    }
+    if (rc == FLO_OK) {
+        rc = req->moment->rc;
+        why = req->moment->why;
+    }
+    if (rc != FLO_OK) {
+        *result = http_reply_refusal(req->c, refusals, rc, why, NULL);
+    }
+    return rc == FLO_OK;
+}
+
+/* ---- GET /_db/NAME/history ----------------------------------------------------------------- */
+
+static json_t *txid_json(uint64_t txid)
+{
+    return json_sprintf("%" PRIu64, txid);
+}
+
+static json_t *time_json(int64_t time_us)
+{
+    char text[MOMENT_TIME_BYTES];
+
+    return time_us != 0 ? json_string(moment_exact_time(time_us, text)) : json_null();
+}
+
+static json_t *moment_json(const struct moment *m)
+{
+    return json_pack("{s:o, s:o}", "txid", txid_json(m->position.txid), "time", time_json(m->time_us));
+}
+
+static json_t *change_json(const struct change *c)
+{
+    return json_pack("{s:o, s:o, s:o, s:o, s:I, s:o, s:I, s:I}", "first_txid",
+                     txid_json(c->before.position.txid + 1), "txid", txid_json(c->after.position.txid), "time",
+                     time_json(c->after.time_us), "checksum",
+                     json_sprintf("%016" PRIx64, c->after.position.checksum), "node_id", (json_int_t)c->origin,
+                     "pages_written", c->has_parcel ? json_null() : json_integer(c->n_images), "record_bytes",
+                     (json_int_t)c->bytes, "pages", (json_int_t)c->n_pages);
+}
+
+/* NULL: out of memory. */
+static json_t *overview_json(const struct moment_request *r, uint32_t node)
+{
+    const struct overview *o = r->overview;
+    json_t *stretches = json_array(), *changes = json_array();
+    int failed = 0;
+
+    for (unsigned i = 0; i < o->n_stretches; i++) {
+        const struct stretch *s = &o->stretches[i];
+
+        failed |= json_array_append_new(stretches, json_pack("{s:o, s:o, s:o}", "from", moment_json(&s->from), "to",
+                                                             moment_json(&s->to), "dropped_at",
+                                                             time_json(s->dropped_us)));
+    }
+    for (unsigned i = 0; i < o->n_changes; i++) {
+        failed |= json_array_append_new(changes, change_json(&o->changes[i]));
+    }
+    return json_pack("{s:s, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : db_label(r->db), "node_id",
+                     (json_int_t)node, "size_bytes", (json_int_t)o->bytes, "at",
+                     r->has_moment ? moment_json(&r->moment) : json_null(), "stretches", stretches,
+                     "transactions", changes);
+}
+
+enum MHD_Result http_history(struct http_request *req, const char *path, const char *name, const char *method)
+{
+    const char *at = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "at");
+    const char *count = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "count");
+    unsigned long n = count != NULL ? strtoul(count, NULL, 10) : CHANGES_DEFAULT;
+    enum MHD_Result result;
+
+    (void)path;
+    (void)method;
+    if (n == 0 || n > REWIND_CHANGES_MAX || (count != NULL && count[strspn(count, "0123456789")] != '\0')) {
+        return http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_request", "count is a number from 1 to 1000",
+                                NULL);
+    }
+    if (req->role != ROLE_ADMIN && catalog_find(req->node->catalog, name) == NULL) {
+        return http_reply_error(req->c, MHD_HTTP_NOT_FOUND, "not_found",
+                                "this node knows no such database; the past of a dropped one is for the role admin",
+                                NULL);
+    }
+    if (!http_moment(req, name, at, (unsigned)n, &result)) {
+        return result;
+    }
+    return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node->settings.id), NULL);
+}

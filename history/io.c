@@ -1,0 +1,147 @@
+/* See io.h. */
+#include "history/io.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "core/db_name.h"
+#include "core/error.h"
+
+#define READ_AHEAD (128u << 10)
+
+/* ---- Reading ------------------------------------------------------------------------------- */
+
+void input_init(struct input *in, int fd, uint64_t offset)
+{
+    *in = (struct input){.fd = fd, .offset = offset};
+    buf_init(&in->ahead, INPUT_LOOK_MAX + READ_AHEAD);
+}
+
+void input_close(struct input *in)
+{
+    buf_close(&in->ahead);
+}
+
+static int read_ahead(struct input *in, size_t n)
+{
+    struct buf *b = &in->ahead;
+    int rc;
+
+    in->at = b->len = 0;
+    rc = buf_reserve(b, n + READ_AHEAD);
+    while (rc == FLO_OK && b->len < n) {
+        ssize_t got = pread(in->fd, b->data + b->len, n + READ_AHEAD - b->len,
+                            (off_t)(in->offset + b->len));
+
+        b->len += got > 0 ? (size_t)got : 0;
+        rc = got == 0 ? FLO_NOTFOUND : got < 0 && errno != EINTR ? FLO_IO : FLO_OK;
+    }
+    return rc;
+}
+
+int input_look(struct input *in, size_t n, const uint8_t **bytes)
+{
+    int rc = in->ahead.len - in->at < n ? read_ahead(in, n) : FLO_OK;
+
+    if (rc == FLO_OK) {
+        *bytes = in->ahead.data + in->at;
+    }
+    return rc;
+}
+
+void input_skip(struct input *in, size_t n)
+{
+    assert(n <= in->ahead.len - in->at);
+    in->at += n;
+    in->offset += n;
+}
+
+int read_at(int fd, void *out, size_t n, uint64_t offset)
+{
+    for (size_t done = 0; done < n;) {
+        ssize_t got = pread(fd, (uint8_t *)out + done, n - done, (off_t)(offset + done));
+
+        if (got == 0 || (got < 0 && errno != EINTR)) {
+            return got == 0 ? FLO_CORRUPT : FLO_IO;
+        }
+        done += got > 0 ? (size_t)got : 0;
+    }
+    return FLO_OK;
+}
+
+/* ---- Writing ------------------------------------------------------------------------------- */
+
+int write_at(int fd, const void *data, size_t n, uint64_t offset)
+{
+    for (size_t done = 0; done < n;) {
+        ssize_t put = pwrite(fd, (const uint8_t *)data + done, n - done, (off_t)(offset + done));
+
+        if (put < 0 && errno != EINTR) {
+            return flo_file_error(errno);
+        }
+        done += put > 0 ? (size_t)put : 0;
+    }
+    return FLO_OK;
+}
+
+int sync_path(const char *path)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    int rc = fd >= 0 && fsync(fd) == 0 ? FLO_OK : flo_file_error(errno);
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return rc;
+}
+
+int open_temporary(const char *folder)
+{
+    char path[DB_PATH_BYTES];
+    int fd = open(folder, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+
+    if (fd < 0 && errno == EOPNOTSUPP) {
+        snprintf(path, sizeof path, "%s/flotilla-XXXXXX", folder);
+        fd = mkostemp(path, O_CLOEXEC);
+        if (fd >= 0) {
+            unlink(path);
+        }
+    }
+    return fd;
+}
+
+/* ---- Reasons ------------------------------------------------------------------------------- */
+
+int fail_with(char *why, int rc, const char *format, ...)
+{
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(why, MOMENT_WHY_BYTES, format, args);
+    va_end(args);
+    return rc;
+}
+
+int add_reason(char *why, int rc, const char *format, ...)
+{
+    size_t n = strlen(why);
+    va_list args;
+
+    va_start(args, format);
+    vsnprintf(why + n, MOMENT_WHY_BYTES - n, format, args);
+    va_end(args);
+    return rc;
+}
+
+int fail_at(char *why, const char *path)
+{
+    int err = errno;
+
+    return fail_with(why, flo_file_error(err), "%s: %s", path, strerror(err));
+}

@@ -1,0 +1,49 @@
+/* What the readers and writers of history files have in common: reading through a buffer, writing
+ * all of something, temporary files, and saying why something has failed. */
+#ifndef FLOTILLA_HISTORY_IO_H
+#define FLOTILLA_HISTORY_IO_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+#include "core/buf.h"
+#include "core/moment.h"
+
+#define INPUT_LOOK_MAX (8u << 20) /* that can be looked at at once */
+
+/* A file that is read from front to back. It may grow meanwhile. */
+struct input
+{
+    int fd;          /* borrowed */
+    uint64_t offset; /* of the next byte in the file */
+    struct buf ahead;
+    size_t at; /* of the next byte in there */
+};
+
+void input_init(struct input *in, int fd, uint64_t offset);
+void input_close(struct input *in);
+
+/* The next n bytes, valid until the next look. FLO_NOTFOUND: the file has fewer. FLO_IO. */
+int input_look(struct input *in, size_t n, const uint8_t **bytes);
+
+/* Pass over n of the bytes that were looked at. */
+void input_skip(struct input *in, size_t n);
+
+/* FLO_CORRUPT: the file ends before. FLO_FULL, FLO_IO: errno tells more. */
+int read_at(int fd, void *out, size_t n, uint64_t offset);
+int write_at(int fd, const void *data, size_t n, uint64_t offset);
+
+/* Of a file or a folder. FLO_FULL, FLO_IO. */
+int sync_path(const char *path);
+
+/* A file in that folder that has no name, and is gone once it is closed. -1 with errno. */
+int open_temporary(const char *folder);
+
+/* Write the reason into why, which has MOMENT_WHY_BYTES, or add to it. Both return rc. */
+int fail_with(char *why, int rc, const char *format, ...) __attribute__((format(printf, 3, 4)));
+int add_reason(char *why, int rc, const char *format, ...) __attribute__((format(printf, 3, 4)));
+
+/* The same for a call on that path that has set errno. Returns FLO_FULL or FLO_IO. */
+int fail_at(char *why, const char *path);
+
+#endif

@@ -1,0 +1,194 @@
+/* The files of a track; see track.h. */
+#include "history/track.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+
+#include "core/buf.h"
+#include "core/error.h"
+
+#define ESCAPED "/%~" /* an archive numbers its lines with a tilde */
+#define NAME_BYTES 64
+
+static const char *const endings[] = {"start", "log", "ltx", "parcel"};
+
+/* ---- Names --------------------------------------------------------------------------------- */
+
+void track_folder(const char *db, char out[TRACK_FOLDER_BYTES])
+{
+    size_t n = 0;
+
+    for (const char *c = db_label(db); *c != '\0'; c++) {
+        n += (size_t)snprintf(out + n, TRACK_FOLDER_BYTES - n,
+                              strchr(ESCAPED, *c) != NULL ? "%%%02X" : "%c", *c);
+    }
+    snprintf(out + n, TRACK_FOLDER_BYTES - n, "%s", db_ending(db));
+}
+
+bool track_database(const char *folder, char db[DB_NAME_MAX + 1])
+{
+    char file[DB_NAME_MAX + 1], name[DB_NAME_MAX + 1], same[TRACK_FOLDER_BYTES];
+    size_t n = 0;
+
+    for (const char *c = folder; *c != '\0' && n < DB_NAME_MAX; c++) {
+        file[n++] = *c;
+        if (c[0] == '%' && c[1] != '\0' && c[2] != '\0') {
+            file[n - 1] = (char)strtoul((char[]){c[1], c[2], '\0'}, NULL, 16);
+            c += 2;
+        }
+    }
+    file[n] = '\0';
+    if (db_name_of_file(file, name) != NULL) {
+        return false;
+    }
+    track_folder(name, same);
+    if (strcmp(same, folder) == 0) {
+        memcpy(db, name, strlen(name) + 1);
+    }
+    return strcmp(same, folder) == 0;
+}
+
+static void name_file(const struct track_file *f, char out[NAME_BYTES])
+{
+    snprintf(out, NAME_BYTES, "%08" PRIx32 "-%" PRIx64 "-%" PRIx64 ".%s", f->serial,
+             (uint64_t)f->time_us, f->number, endings[f->kind]);
+}
+
+static bool parse_file(const char *name, struct track_file *f)
+{
+    char same[NAME_BYTES], *end;
+
+    f->serial = (uint32_t)strtoul(name, &end, 16);
+    f->time_us = (int64_t)(strtoull(end + (*end != '\0'), &end, 16) & INT64_MAX);
+    f->number = strtoull(end + (*end != '\0'), &end, 16);
+    for (f->kind = TRACK_START; f->kind <= TRACK_PARCEL; f->kind++) {
+        name_file(f, same);
+        if (strcmp(same, name) == 0) {
+            return f->serial != 0 && f->serial != UINT32_MAX;
+        }
+    }
+    return false;
+}
+
+const char *track_path(const char *dir, const char *db, const struct track_file *f,
+                       char out[TRACK_PATH_BYTES])
+{
+    char folder[TRACK_FOLDER_BYTES], name[NAME_BYTES] = "";
+
+    track_folder(db, folder);
+    if (f != NULL) {
+        name_file(f, name);
+    }
+    snprintf(out, TRACK_PATH_BYTES, "%s/" TRACKS_DIRECTORY "/%s%s%s", dir, folder,
+             f != NULL ? "/" : "", name);
+    return out;
+}
+
+/* ---- Listing ------------------------------------------------------------------------------- */
+
+static int compare_files(const void *a, const void *b)
+{
+    const struct track_file *x = a, *y = b;
+
+    return x->serial != y->serial ? (x->serial < y->serial ? -1 : 1) : (int)x->kind - (int)y->kind;
+}
+
+static int read_folder(DIR *d, struct buf *files)
+{
+    const struct dirent *e;
+    int rc = FLO_OK;
+
+    while (rc == FLO_OK && (errno = 0, e = readdir(d)) != NULL) {
+        struct track_file f;
+        struct stat st;
+
+        if (parse_file(e->d_name, &f) &&
+            fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode)) {
+            f.bytes = (uint64_t)st.st_size;
+            rc = buf_append(files, &f, sizeof f);
+        }
+    }
+    return rc == FLO_OK && errno != 0 ? FLO_IO : rc;
+}
+
+int track_list(struct track *t)
+{
+    char path[TRACK_PATH_BYTES];
+    DIR *d = opendir(track_path(t->dir, t->db, NULL, path));
+    struct buf files;
+    int rc;
+
+    track_close(t);
+    if (d == NULL) {
+        return errno == ENOENT || errno == ENAMETOOLONG ? FLO_OK : FLO_IO;
+    }
+    buf_init(&files, TRACK_FILES_MAX * sizeof *t->files);
+    rc = read_folder(d, &files);
+    closedir(d);
+    if (rc == FLO_OK && files.len > 0) {
+        t->n = files.len / sizeof *t->files;
+        t->files = (struct track_file *)(void *)buf_detach(&files);
+        qsort(t->files, t->n, sizeof *t->files, compare_files);
+    }
+    buf_close(&files);
+    return rc;
+}
+
+void track_close(struct track *t)
+{
+    free(t->files);
+    t->files = NULL;
+    t->n = 0;
+}
+
+/* ---- Finding ------------------------------------------------------------------------------- */
+
+const struct track_file *track_segment_from(const struct track *t, uint32_t serial)
+{
+    for (size_t i = 0; i < t->n; i++) {
+        if (t->files[i].serial >= serial && track_is_segment(&t->files[i])) {
+            return &t->files[i];
+        }
+    }
+    return NULL;
+}
+
+const struct track_file *track_last_segment(const struct track *t)
+{
+    for (size_t i = t->n; i-- > 0;) {
+        if (track_is_segment(&t->files[i])) {
+            return &t->files[i];
+        }
+    }
+    return NULL;
+}
+
+uint32_t track_run_of(const struct track *t, uint32_t serial)
+{
+    for (size_t i = t->n; i-- > 0;) {
+        if (t->files[i].serial <= serial && t->files[i].kind == TRACK_START) {
+            return t->files[i].serial;
+        }
+    }
+    return 0;
+}
+
+const struct track_file *track_base_for(const struct track *t, uint32_t serial, uint64_t txid)
+{
+    uint32_t run = track_run_of(t, serial);
+
+    for (size_t i = t->n; i-- > 0 && t->files[i].serial >= run;) {
+        const struct track_file *f = &t->files[i];
+
+        if (f->serial <= serial && track_is_base(f) && f->number <= txid) {
+            return f;
+        }
+    }
+    return NULL;
+}

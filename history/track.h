@@ -1,0 +1,79 @@
+/* A track: the history of one name on one node. It is a folder that is named like the database's
+ * file, with %2F for a slash:
+ *
+ *   flotilla.history/databases/app.db/SERIAL-TIME-NUMBER.KIND       all three in hexadecimal
+ *
+ *   start    a segment (segment.h) that does not go on from the one before: the database is new, or
+ *            this node has missed something. NUMBER is the txid before its first entry
+ *   log      a segment that goes on from the one before
+ *   ltx      a whole copy (ltx.h) at txid NUMBER, which is reached in segment SERIAL or after it
+ *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
+ *
+ * A *run* is a start and the logs that follow it. A *base* is what a database can be built on: a whole
+ * copy, or a start at txid 0. A run gives every moment from its first base on. Files with a lower
+ * serial than a base are not needed for the moments after it.
+ *
+ * The daemon's recorder is the only writer. It never changes what it has written, so others read
+ * without a lock; but a file that they have listed may be gone. */
+#ifndef FLOTILLA_TRACK_H
+#define FLOTILLA_TRACK_H
+
+#include "core/db_name.h"
+#include "core/moment.h"
+
+#define TRACKS_DIRECTORY HISTORY_DIRECTORY "/databases"
+#define TRACK_PATH_BYTES 1400
+#define TRACK_FOLDER_BYTES (3 * DB_NAME_MAX + 4)
+#define TRACK_FILES_MAX (1u << 20)
+
+enum track_kind { TRACK_START, TRACK_LOG, TRACK_COPY, TRACK_PARCEL };
+
+struct track_file
+{
+    uint32_t serial;
+    enum track_kind kind;
+    int64_t time_us;
+    uint64_t number;
+    uint64_t bytes;
+};
+
+struct track
+{
+    const char *dir, *db;     /* borrowed: the node's directory, the database's name */
+    struct track_file *files; /* owned; by serial, and within one by kind */
+    size_t n;
+};
+
+static inline bool track_is_segment(const struct track_file *f)
+{
+    return f->kind == TRACK_START || f->kind == TRACK_LOG;
+}
+
+static inline bool track_is_base(const struct track_file *f)
+{
+    return f->kind == TRACK_COPY || (f->kind == TRACK_START && f->number == 0);
+}
+
+/* A database's folder, here and in an archive, and back. False: it is no database's. */
+void track_folder(const char *db, char out[TRACK_FOLDER_BYTES]);
+bool track_database(const char *folder, char db[DB_NAME_MAX + 1]);
+
+/* f NULL: of the folder. Returns out. */
+const char *track_path(const char *dir, const char *db, const struct track_file *f,
+                       char out[TRACK_PATH_BYTES]);
+
+/* List its files, or list them anew. A folder that is not there has none. FLO_IO with errno. */
+int track_list(struct track *t);
+void track_close(struct track *t);
+
+/* The first segment with this serial or a higher one, and the last segment of all; or NULL. */
+const struct track_file *track_segment_from(const struct track *t, uint32_t serial);
+const struct track_file *track_last_segment(const struct track *t);
+
+/* The serial of the start that the run of this segment begins with; 0: that was removed. */
+uint32_t track_run_of(const struct track *t, uint32_t serial);
+
+/* The newest base of that run, up to that segment, whose txid is not above this one; or NULL. */
+const struct track_file *track_base_for(const struct track *t, uint32_t serial, uint64_t txid);
+
+#endif
