@@ -477,7 +477,7 @@ endif
 # ---- documentation and service ----------------------------------------------
 
 dist_man_MANS = doc/flotilla.1 doc/flotillad.8
-dist_doc_DATA = LICENSE doc/attack.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
+dist_doc_DATA = LICENSE doc/attack.md doc/backup.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
     doc/programs.md doc/troubleshooting.md doc/flotillad.conf doc/flotilla-run.service
 imagesdir = $(docdir)/images
@@ -514,6 +514,7 @@ UNIT_TESTS = \
     tests/unit/test_drain \
     tests/unit/test_entry \
     tests/unit/test_fair \
+    tests/unit/test_feed \
     tests/unit/test_fence \
     tests/unit/test_format1 \
     tests/unit/test_leader_link \
@@ -540,6 +541,7 @@ UNIT_TESTS = \
     tests/unit/test_touched \
     tests/unit/test_proposal \
     tests/unit/test_raft_guard \
+    tests/unit/test_rewind \
     tests/unit/test_samples \
     tests/unit/test_secure \
     tests/unit/test_settings \
@@ -561,6 +563,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_access \
     tests/fuzz/fuzz_entry \
     tests/fuzz/fuzz_handshake \
+    tests/fuzz/fuzz_history \
     tests/fuzz/fuzz_http \
     tests/fuzz/fuzz_journal \
     tests/fuzz/fuzz_kv \
@@ -580,6 +583,7 @@ FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
+tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
 tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c tests/unit/http_doubles.h $(REPLAY)
 tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.c $(REPLAY)
 tests_fuzz_fuzz_journal_SOURCES = tests/fuzz/fuzz_journal.c $(REPLAY)
@@ -662,6 +666,9 @@ tests_unit_test_leader_link_SOURCES = tests/unit/test_leader_link.c \
     core/frames.c ext/leader_link.c ext/leader_link_connect.c
 tests_unit_test_journal_SOURCES = tests/unit/test_journal.c \
     tests/unit/journal_model.c tests/unit/journal_model.h
+past_model = tests/unit/past_model.c tests/unit/past_model.h
+tests_unit_test_feed_SOURCES = tests/unit/test_feed.c $(past_model)
+tests_unit_test_rewind_SOURCES = tests/unit/test_rewind.c $(past_model)
 node_fixture = tests/unit/node_fixture.c tests/unit/node_fixture.h \
     tests/unit/fake_worker.c tests/unit/fake_worker.h
 db_fixture = tests/unit/commits.c tests/unit/commits.h $(node_fixture)
@@ -714,6 +721,11 @@ tests_crash_test_journal_crash_SOURCES = tests/crash/test_journal_crash.c \
 tests_crash_test_journal_crash_LDFLAGS = $(AM_LDFLAGS) $(wrap)pwrite $(wrap)openat \
     $(wrap)renameat $(wrap)unlinkat $(wrap)fsync
 
+# And of the history and an archive.
+tests_crash_test_history_crash_SOURCES = tests/crash/test_history_crash.c $(past_model)
+tests_crash_test_history_crash_LDFLAGS = $(AM_LDFLAGS) $(wrap)pwrite $(wrap)fsync $(wrap)rename \
+    $(wrap)link $(wrap)unlink
+
 # ---- simulation: whole clusters in one thread ---------------------------------
 # Built by "make check-sim" only. The calls named here go to files in tests/sim.
 
@@ -740,7 +752,7 @@ check-sim: tests/sim/sim$(EXEEXT)
 	tests/sim/sim --seeds $(SEEDS)
 .PHONY: check-sim
 
-CRASH_TESTS = tests/crash/test_crash tests/crash/test_journal_crash
+CRASH_TESTS = tests/crash/test_crash tests/crash/test_journal_crash tests/crash/test_history_crash
 PACKAGE_TESTS = tests/package/test_package.py
 
 # ./check runs these as users build Flotilla: they promise a time, an amount of memory or
@@ -783,6 +795,8 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_orders.py \
     tests/cluster/test_guest.py \
     tests/cluster/test_lifecycle.py \
+    tests/cluster/test_archive.py \
+    tests/cluster/test_rewind.py \
     tests/cluster/test_kv.py \
     tests/cluster/test_sql.py \
     tests/cluster/test_roles.py \
@@ -919,7 +933,7 @@ FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
     -fsanitize=address,undefined -fno-sanitize-recover=undefined
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) \
-    $(daemon_libdaemon_a_SOURCES)) \
+    $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
     tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
@@ -937,7 +951,7 @@ fuzz-build/libfuzz.a: $(FUZZ_LIBRARY)
 $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/%): fuzz-build/%: \
     fuzz-build/tests/fuzz/%.o fuzz-build/libfuzz.a
 	$(AM_V_CCLD)$(FUZZ_CC) $(FUZZ_CFLAGS) -fsanitize=fuzzer -o $@ $^ \
-	    $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) \
+	    $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(EXPAT_LIBS) \
 	    $(GNUTLS_LIBS) $(SODIUM_LIBS) $(SQLITE_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) -lpthread
 
 fuzz-targets: $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/%)
@@ -958,7 +972,7 @@ clean-local:
 EXTRA_DIST = \
     README.md autogen.sh quickstart .ci/run .gitignore \
     build-aux/install-packages build-aux/test-summary \
-    bench/README.md bench/many bench/run bench/encryption bench/programs bench/zero-downtime \
+    bench/README.md bench/many bench/run bench/encryption bench/history bench/programs bench/zero-downtime \
     bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE) doc sql $(web_files) \
     package.json npm/README.md npm/index.js npm/index.d.ts npm/install.js \
     tests/README.md tests/TRACK.md tests/layers tests/lint tests/source-package \

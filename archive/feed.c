@@ -242,7 +242,8 @@ static int jump(struct feed *f, struct feed_turn *turn, const struct track_file 
     f->has_files = false;
     turn->needs_pruning = txid > 0;
     l = line_of(f, turn);
-    rc = base->kind == TRACK_COPY ? feed_send_copy(&l, turn->dir, f->db, base, &head) : FLO_OK;
+    rc = line_begin(&l, f->db);
+    rc = rc == FLO_OK && base->kind == TRACK_COPY ? feed_send_copy(&l, turn->dir, f->db, base, &head) : rc;
     if (rc != FLO_OK) {
         turn->is_damaged = rc == FLO_CORRUPT;
         return rc;

@@ -7,9 +7,11 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 
 #define FILES_MAX (32u << 20) /* of a level */
+#define NAME "name"
 #define DROPPED "dropped"
 
 void line_init(struct line *l, struct store *s, const char *db, unsigned number)
@@ -178,17 +180,48 @@ int line_put(const struct line *l, enum level level, const struct ltx_head *head
     return l->store->methods->put(l->store, &key, fd, head->last.time_us);
 }
 
-/* ---- The end of a database ----------------------------------------------------------------- */
+/* ---- Its beginning and its end ------------------------------------------------------------- */
 
-static struct store_key dropped_key(const struct line *l)
+static struct store_key mark_key(const struct line *l, const char *name)
 {
-    return (struct store_key){.line = l->name, .level = LEVEL_NONE, .name = DROPPED};
+    struct store_key key = {.line = l->name, .level = LEVEL_NONE};
+
+    snprintf(key.name, sizeof key.name, "%s", name);
+    return key;
+}
+
+static int put_mark(const struct line *l, const char *name, const char *text)
+{
+    struct store_key key = mark_key(l, name);
+    int fd = open_temporary(l->store->temporary), rc;
+
+    if (fd < 0 || dprintf(fd, "%s\n", text) < 0) {
+        rc = fail_at(l->store->why, l->store->temporary);
+    } else {
+        rc = l->store->methods->put(l->store, &key, fd, wall_us());
+    }
+    if (fd >= 0) {
+        close(fd);
+    }
+    return rc;
+}
+
+static int remove_mark(const struct line *l, const char *name)
+{
+    struct store_key key = mark_key(l, name);
+
+    return l->store->methods->remove(l->store, &key);
+}
+
+int line_begin(const struct line *l, const char *db)
+{
+    return put_mark(l, NAME, db_label(db));
 }
 
 /* A mark that cannot be read counts as none, so the line is kept. */
 int line_dropped(const struct line *l, int64_t *time_us)
 {
-    struct store_key key = dropped_key(l);
+    struct store_key key = mark_key(l, DROPPED);
     char text[MOMENT_TIME_BYTES] = "";
     struct moment_wanted w;
     size_t n = sizeof text - 1;
@@ -201,19 +234,9 @@ int line_dropped(const struct line *l, int64_t *time_us)
 
 int line_mark_dropped(const struct line *l, int64_t time_us)
 {
-    struct store_key key = dropped_key(l);
     char text[MOMENT_TIME_BYTES];
-    int fd = open_temporary(l->store->temporary), rc;
 
-    if (fd < 0 || dprintf(fd, "%s\n", moment_exact_time(time_us, text)) < 0) {
-        rc = fail_at(l->store->why, l->store->temporary);
-    } else {
-        rc = l->store->methods->put(l->store, &key, fd, time_us);
-    }
-    if (fd >= 0) {
-        close(fd);
-    }
-    return rc;
+    return put_mark(l, DROPPED, moment_exact_time(time_us, text));
 }
 
 /* ---- Pruning ------------------------------------------------------------------------------- */
@@ -241,7 +264,6 @@ static int remove_up_to(const struct line *l, uint64_t txid)
 
 int line_prune(const struct line *l, int64_t before_us, int64_t *next_us)
 {
-    struct store_key mark = dropped_key(l);
     struct line_files copies = {0};
     uint64_t oldest_txid = 0; /* of the copies that stay */
     int64_t dropped_us;
@@ -250,7 +272,8 @@ int line_prune(const struct line *l, int64_t before_us, int64_t *next_us)
     *next_us = dropped_us > before_us ? dropped_us : INT64_MAX;
     if (rc == FLO_OK && dropped_us != 0 && dropped_us <= before_us) {
         rc = remove_up_to(l, UINT64_MAX);
-        return rc == FLO_OK ? l->store->methods->remove(l->store, &mark) : rc;
+        rc = rc == FLO_OK ? remove_mark(l, NAME) : rc;
+        return rc == FLO_OK ? remove_mark(l, DROPPED) : rc;
     }
     rc = rc == FLO_OK ? line_list(l, LEVEL_WHOLE, 0, &copies) : rc;
     for (size_t i = 0; i < copies.n && rc == FLO_OK; i++) {

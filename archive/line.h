@@ -10,6 +10,7 @@
  *   level 9   whole copies
  *   level 0   what has changed in SLICE_US; each follows the one before
  *   level 1   MERGED_FILES of these in one, so that a restore has fewer to fetch
+ *   name      a text file with the database's name. Some servers list a folder only if it has a file
  *   dropped   a text file with the time at which the database was dropped
  *
  * Errors are those of store.h, and FLO_CORRUPT for a damaged file. */
@@ -65,6 +66,9 @@ int line_put(const struct line *l, enum level level, const struct ltx_head *head
 /* The file's place, for messages; and FLO_CORRUPT, with a why that names it. */
 const char *line_describe(const struct line *l, const struct line_file *f, char out[STORE_PATH_BYTES]);
 int line_blame(const struct line *l, const struct line_file *f);
+
+/* Before its first file. */
+int line_begin(const struct line *l, const char *db);
 
 /* *time_us is 0 unless the database was dropped. */
 int line_dropped(const struct line *l, int64_t *time_us);

@@ -1,7 +1,7 @@
 /* flotilla drop: remove a database from the whole cluster, or all that match a pattern.
  *
  *   1. find the leader, and what it says of them
- *   2. ask on a terminal: there is no way back
+ *   2. ask on a terminal
  *   3. DELETE /_db/NAME; the answer comes when all nodes that are there have done it
  *
  * Only those that were counted are removed, and none that is made while the user thinks. */

@@ -119,6 +119,9 @@ static int find_txid(const struct track *t, uint64_t txid, struct spot *out, cha
             struct spot s;
             int rc = find_txid_from(t, f, txid, &s, why);
 
+            if (rc == FLO_CORRUPT && f->kind == TRACK_LOG && f->number == txid) {
+                continue; /* the segment before it ends with that transaction */
+            }
             *out = rc != FLO_NOTFOUND || out->serial == 0 ? s : *out;
             if (rc != FLO_NOTFOUND) {
                 return rc;

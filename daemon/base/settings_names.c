@@ -17,7 +17,7 @@ static const char *const others[] = {
     "KILL_SECONDS",     "KILL_SEED",      "LEADER_KILLS",  "NODE_MODULES",  "PARTITION_SECONDS",
     "PARTITION_SEED",   "POWER_NAMESPACE", "POWER_ROUNDS", "POWER_SEED",    "ROLLOUTS",
     "NODES",            "START_SEED",     "FORGET",        "RUN",           "RUN_EXTENSION",
-    "RUN_FILTER",
+    "RUN_FILTER",       "ARCHIVE_MODULES",
 };
 #define N_OTHERS (sizeof others / sizeof others[0])
 

@@ -212,6 +212,7 @@ static void advance(struct book *b, const struct segment_frame *f)
 static void read_last_segment(struct recorder *r, struct book *b, const struct track *t)
 {
     char path[TRACK_PATH_BYTES];
+    uint64_t whole_index; /* of the last entry before the transaction that is half there */
     struct segment s;
     struct segment_frame f;
 
@@ -220,9 +221,10 @@ static void read_last_segment(struct recorder *r, struct book *b, const struct t
     }
     b->has_base = track_base_for(t, b->segment.serial, UINT64_MAX) != NULL;
     b->tip = s.start;
-    b->index = s.index;
+    b->index = whole_index = s.index;
     b->written_us = s.start.time_us;
     while (segment_next(&s, &f) == FLO_OK) {
+        whole_index = f.first.fragment == 0 ? b->index : whole_index;
         advance(b, &f);
         b->written_us = f.time_us;
         if (f.first.parcel_bytes != 0) {
@@ -230,6 +232,10 @@ static void read_last_segment(struct recorder *r, struct book *b, const struct t
         }
     }
     b->is_torn = s.in.offset != b->segment.bytes;
+    if (b->is_torn && b->next_fragment != 0) { /* the next segment must have all of it */
+        b->index = whole_index;
+        b->next_fragment = 0;
+    }
     segment_close(&s);
 }
 

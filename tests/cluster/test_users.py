@@ -117,6 +117,21 @@ class TestAnotherUser(harness.ClusterTest):
         with self.assertRaisesRegex(harness.SqlError, "permission denied"):
             other.sql("SELECT flotilla_drop('of/2.db')")
 
+    def test_the_past_is_for_those_who_may_read_the_database(self):
+        for n in self.cluster:
+            c = self.application(n, f"{self.database}-{n.id}")
+            c.sql("CREATE TABLE t AS SELECT 'secret' x")
+            txid = c.one("SELECT flotilla_last_commit()").split(":")[0]
+            c.sql("DELETE FROM t")
+            c.sql("ATTACH flotilla_at(?) AS old", txid)
+            self.assertEqual(c.sql("SELECT x FROM old.t"), [("secret",)])
+            self.assertEqual([mode(n.dir / "flotilla.history" / folder) & 0o77 for folder in ("databases", "moments")],
+                             [0, 0o11])
+        n.db(f"{self.database}-{n.id}").chmod(0o600)
+        other = self.application(n)
+        with self.assertRaisesRegex(harness.SqlError, "permission denied"):
+            other.sql("SELECT flotilla_at(?, ?)", txid, f"{self.database}-{n.id}")
+
     def test_it_writes_while_the_daemon_is_away(self):
         for n in self.cluster:
             c = self.application(n)
