@@ -124,8 +124,8 @@ static int look(struct feed *f, struct feed_turn *turn)
 
 /* ---- Sending ------------------------------------------------------------------------------- */
 
-int feed_send_copy(const struct line *l, const char *dir, const char *db, const struct track_file *copy,
-                   struct ltx_head *head)
+int feed_send_copy(const struct line *l, const char *dir, const char *db,
+                   const struct track_file *copy, struct ltx_head *head)
 {
     const struct track t = {.dir = dir, .db = db};
     char path[TRACK_PATH_BYTES];
@@ -152,7 +152,8 @@ static void note_copy(struct feed *f, struct moment m)
     f->bytes_since_copy = 0;
 }
 
-static int send_changes(struct feed *f, struct feed_turn *turn, enum level level, uint64_t after_txid)
+static int send_changes(struct feed *f, struct feed_turn *turn, enum level level,
+                        uint64_t after_txid)
 {
     struct store *s = turn->store;
     struct line l = line_of(f, turn);
@@ -220,7 +221,8 @@ static int open_draft(struct feed *f, struct feed_turn *turn, const struct track
 }
 
 /* Go on from this base, of which the line has nothing yet. */
-static int jump(struct feed *f, struct feed_turn *turn, const struct track_file *base, bool is_another)
+static int jump(struct feed *f, struct feed_turn *turn, const struct track_file *base,
+                bool is_another)
 {
     uint64_t txid = f->sent.position.txid;
     struct ltx_head head = {0};
@@ -231,10 +233,11 @@ static int jump(struct feed *f, struct feed_turn *turn, const struct track_file 
     is_another = is_another || f->dropped_us != 0 || (txid > 0 && base->number <= txid);
     if (txid > 0 && f->dropped_us == 0) {
         fail_with(turn->note, FLO_OK,
-                  is_another ? "the archive has another database named %s, up to transaction %" PRIu64
-                               "; that one stays, and this one gets a new folder"
-                             : "this node's history of %s does not go on from transaction %" PRIu64
-                               ", where the archive ends; the archive goes on from a whole copy",
+                  is_another
+                      ? "the archive has another database named %s, up to transaction %" PRIu64
+                        "; that one stays, and this one gets a new folder"
+                      : "this node's history of %s does not go on from transaction %" PRIu64
+                        ", where the archive ends; the archive goes on from a whole copy",
                   db_label(f->db), txid);
     }
     f->number += is_another || f->number == 0;
@@ -243,7 +246,9 @@ static int jump(struct feed *f, struct feed_turn *turn, const struct track_file 
     turn->needs_pruning = txid > 0;
     l = line_of(f, turn);
     rc = line_begin(&l, f->db);
-    rc = rc == FLO_OK && base->kind == TRACK_COPY ? feed_send_copy(&l, turn->dir, f->db, base, &head) : rc;
+    rc = rc == FLO_OK && base->kind == TRACK_COPY
+             ? feed_send_copy(&l, turn->dir, f->db, base, &head)
+             : rc;
     if (rc != FLO_OK) {
         turn->is_damaged = rc == FLO_CORRUPT;
         return rc;
@@ -269,7 +274,8 @@ static int jump_on(struct feed *f, struct feed_turn *turn, uint32_t serial, int 
         bool is_later = track_run_of(t, base->serial) > serial ||
                         (base->serial >= serial && base->number > f->sent.position.txid);
 
-        if (track_is_base(base) && (f->dropped_us != 0 ? base->time_us >= f->dropped_us - 1 : is_later)) {
+        if (track_is_base(base) &&
+            (f->dropped_us != 0 ? base->time_us >= f->dropped_us - 1 : is_later)) {
             return jump(f, turn, base, false);
         }
     }
@@ -346,8 +352,10 @@ static int check_disk(struct feed_turn *turn, uint64_t bytes)
 {
     struct statvfs v;
 
-    if (statvfs(turn->dir, &v) == 0 && (uint64_t)v.f_bavail * v.f_frsize < turn->min_free_bytes + 2 * bytes) {
-        return fail_with(turn->store->why, FLO_FULL, "this node's disk has no room for what is to be sent");
+    if (statvfs(turn->dir, &v) == 0 &&
+        (uint64_t)v.f_bavail * v.f_frsize < turn->min_free_bytes + 2 * bytes) {
+        return fail_with(turn->store->why, FLO_FULL,
+                         "this node's disk has no room for what is to be sent");
     }
     return FLO_OK;
 }
@@ -361,9 +369,11 @@ static int end_run(struct feed *f, struct feed_turn *turn, int rc)
     int sent = send_slice(f, turn);
 
     if (sent == FLO_OK && dropped_us != 0) { /* later than its bases, whatever the clocks say */
-        const struct track_file *base = track_base_for(&w->track, w->replay.file.serial, UINT64_MAX);
+        const struct track_file *base = track_base_for(&w->track, w->replay.file.serial,
+                                                       UINT64_MAX);
 
-        f->dropped_us = base != NULL && base->time_us + 2 > dropped_us ? base->time_us + 2 : dropped_us;
+        f->dropped_us = base != NULL && base->time_us + 2 > dropped_us ? base->time_us + 2
+                                                                       : dropped_us;
         sent = line_mark_dropped(&l, f->dropped_us);
         turn->needs_pruning = true;
     }
@@ -408,7 +418,8 @@ static int follow(struct feed *f, struct feed_turn *turn)
 static void offer_copy(struct feed *f, struct feed_turn *turn)
 {
     struct feed_work *w = f->work;
-    const struct track_file *copy = track_base_for(&w->track, w->replay.file.serial, f->sent.position.txid);
+    const struct track_file *copy = track_base_for(&w->track, w->replay.file.serial,
+                                                   f->sent.position.txid);
     int64_t due_us = f->copied.time_us + turn->copy_every_us;
 
     if (copy != NULL && copy->kind == TRACK_COPY && copy->number > f->copied.position.txid) {
@@ -421,7 +432,8 @@ static void offer_copy(struct feed *f, struct feed_turn *turn)
         }
     }
     /* On a newer base the draft is smaller, and the old one's space is given back. */
-    if (copy != NULL && copy->number > w->draft.copy_txid && copy->number <= f->merged_txid && w->first_us == 0) {
+    if (copy != NULL && copy->number > w->draft.copy_txid && copy->number <= f->merged_txid &&
+        w->first_us == 0) {
         close_draft(w);
     }
 }
@@ -445,8 +457,9 @@ int feed_send(struct feed *f, struct feed_turn *turn)
     }
     w->track.dir = turn->dir;
     w->track.db = f->db;
-    rc = track_list(&w->track) == FLO_OK ? FLO_OK
-                                         : fail_at(turn->store->why, track_path(turn->dir, f->db, NULL, path));
+    rc = track_list(&w->track) == FLO_OK
+             ? FLO_OK
+             : fail_at(turn->store->why, track_path(turn->dir, f->db, NULL, path));
     if (w->is_open && has_lost_its_place(w)) {
         close_draft(w);
     }

@@ -24,12 +24,12 @@ struct feed_turn
     int64_t copy_every_us;
     uint64_t min_free_bytes; /* of the node's disk */
 
-    int64_t unsent_us;      /* the time of the first transaction that is not sent; 0: there is none */
-    bool has_more;          /* it has stopped to let others have their turn */
-    bool is_damaged;        /* the track cannot be used until it has a new base */
-    bool needs_pruning;     /* a line has ended, or got a copy */
-    struct track_file copy; /* to be given to feed_send_copy; serial 0: none */
-    int64_t again_us;       /* when it needs a turn although nothing changes; 0: never */
+    int64_t unsent_us;  /* the time of the first transaction that is not sent; 0: there is none */
+    bool has_more;      /* it has stopped to let others have their turn */
+    bool is_damaged;    /* the track cannot be used until it has a new base */
+    bool needs_pruning; /* a line has ended, or got a copy */
+    struct track_file copy;      /* to be given to feed_send_copy; serial 0: none */
+    int64_t again_us;            /* when it needs a turn although nothing changes; 0: never */
     char note[MOMENT_WHY_BYTES]; /* for the log */
 };
 
@@ -58,7 +58,7 @@ void feed_rest(struct feed *f);
 
 /* Send a whole copy from a track. Takes long, and may run beside the feed's turns. FLO_NOTFOUND: it has
  * been removed; FLO_CORRUPT: it is damaged. */
-int feed_send_copy(const struct line *l, const char *dir, const char *db, const struct track_file *copy,
-                   struct ltx_head *head);
+int feed_send_copy(const struct line *l, const char *dir, const char *db,
+                   const struct track_file *copy, struct ltx_head *head);
 
 #endif

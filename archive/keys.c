@@ -11,7 +11,8 @@
 
 #define AROUND " \t\"'"
 
-static const char *const names[] = {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"};
+static const char *const names[] = {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
+                                    "AWS_SESSION_TOKEN"};
 
 /* They go into headers. */
 static int set_key(struct archive_keys *k, unsigned i, const char *value, size_t n)
@@ -67,8 +68,8 @@ int archive_keys_read(struct archive_keys *k, const char *file, char *why)
         rc = archive_keys_parse(k, text);
         free(text);
         return rc == FLO_OK ? rc
-                            : fail_with(why, rc, "%s has no keys: it needs the lines %s=… and %s=…", file,
-                                        names[0], names[1]);
+                            : fail_with(why, rc, "%s has no keys: it needs the lines %s=… and %s=…",
+                                        file, names[0], names[1]);
     }
     *k = (struct archive_keys){0};
     for (unsigned i = 0; i < 3 && rc == FLO_OK; i++) {
@@ -78,6 +79,8 @@ int archive_keys_read(struct archive_keys *k, const char *file, char *why)
     }
     return rc == FLO_OK && k->id[0] != '\0' && k->secret[0] != '\0'
                ? FLO_OK
-               : fail_with(why, FLO_INVALID, "there are no keys for S3: set %s and %s, or name a file with "
-                           "--archive-keys", names[0], names[1]);
+               : fail_with(why, FLO_INVALID,
+                           "there are no keys for S3: set %s and %s, or name a file with "
+                           "--archive-keys",
+                           names[0], names[1]);
 }

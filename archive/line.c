@@ -31,7 +31,8 @@ static struct store_key key_of(const struct line *l, const struct line_file *f)
     return key;
 }
 
-const char *line_describe(const struct line *l, const struct line_file *f, char out[STORE_PATH_BYTES])
+const char *line_describe(const struct line *l, const struct line_file *f,
+                          char out[STORE_PATH_BYTES])
 {
     struct store_key key = key_of(l, f);
 
@@ -48,7 +49,9 @@ int line_blame(const struct line *l, const struct line_file *f)
 /* The store has said why if it has failed itself. */
 static int listed(struct store *s, int rc)
 {
-    return rc == FLO_NOMEM || rc == FLO_TOOBIG ? fail_with(s->why, rc, "the archive has too many files") : rc;
+    return rc == FLO_NOMEM || rc == FLO_TOOBIG
+               ? fail_with(s->why, rc, "the archive has too many files")
+               : rc;
 }
 
 /* ---- Listing ------------------------------------------------------------------------------- */
@@ -76,7 +79,8 @@ static int take_line(void *data, const char *name, uint64_t bytes)
     return strcmp(same.name, name) == 0 ? lines->found(lines->data, db, (unsigned)number) : FLO_OK;
 }
 
-int lines_list(struct store *s, int (*found)(void *data, const char *db, unsigned number), void *data)
+int lines_list(struct store *s, int (*found)(void *data, const char *db, unsigned number),
+               void *data)
 {
     struct lines lines = {found, data};
 
@@ -99,8 +103,8 @@ static int take_file(void *data, const char *name, uint64_t bytes)
 
     f.first = strtoull(name, &end, 16);
     f.last = strtoull(end + (*end != '\0'), NULL, 16);
-    if (strcmp(key_of(found->line, &f).name, name) != 0 || f.first <= found->after_txid || f.first > f.last ||
-        (f.level == LEVEL_WHOLE && f.first != 1)) {
+    if (strcmp(key_of(found->line, &f).name, name) != 0 || f.first <= found->after_txid ||
+        f.first > f.last || (f.level == LEVEL_WHOLE && f.first != 1)) {
         return FLO_OK;
     }
     return buf_append(&found->files, &f, sizeof f);
@@ -155,7 +159,8 @@ int line_peek(const struct line *l, const struct line_file *f, struct ltx_head *
     size_t n = sizeof bytes;
     int rc = l->store->methods->peek(l->store, &key, bytes, &n);
 
-    if (rc == FLO_OK && (n != sizeof bytes || ltx_decode_head(bytes, head) != FLO_OK || !is_named(head, f))) {
+    if (rc == FLO_OK &&
+        (n != sizeof bytes || ltx_decode_head(bytes, head) != FLO_OK || !is_named(head, f))) {
         return line_blame(l, f);
     }
     return rc;
@@ -175,7 +180,8 @@ int line_get(const struct line *l, const struct line_file *f, struct ltx_head *h
 
 int line_put(const struct line *l, enum level level, const struct ltx_head *head, int fd)
 {
-    struct store_key key = key_of(l, &(struct line_file){level, head->first_txid, head->last.position.txid, 0});
+    struct store_key key = key_of(l, &(struct line_file){level, head->first_txid,
+                                                         head->last.position.txid, 0});
 
     return l->store->methods->put(l->store, &key, fd, head->last.time_us);
 }
@@ -228,7 +234,9 @@ int line_dropped(const struct line *l, int64_t *time_us)
     int rc = l->store->methods->peek(l->store, &key, text, &n);
 
     text[strcspn(text, "\n")] = '\0';
-    *time_us = strchr(text, 'T') != NULL && moment_parse(text, INT64_MAX / 2, &w) == NULL ? w.time_us : 0;
+    *time_us = strchr(text, 'T') != NULL && moment_parse(text, INT64_MAX / 2, &w) == NULL
+                   ? w.time_us
+                   : 0;
     return rc == FLO_NOTFOUND ? FLO_OK : rc;
 }
 

@@ -50,7 +50,8 @@ struct line_files
 void line_init(struct line *l, struct store *s, const char *db, unsigned number);
 
 /* Gives each line of the archive to found, in no order. */
-int lines_list(struct store *s, int (*found)(void *data, const char *db, unsigned number), void *data);
+int lines_list(struct store *s, int (*found)(void *data, const char *db, unsigned number),
+               void *data);
 
 /* The files of a level whose first txid is above this one. out is closed first. */
 int line_list(const struct line *l, enum level level, uint64_t after_txid, struct line_files *out);
@@ -64,7 +65,8 @@ int line_get(const struct line *l, const struct line_file *f, struct ltx_head *h
 int line_put(const struct line *l, enum level level, const struct ltx_head *head, int fd);
 
 /* The file's place, for messages; and FLO_CORRUPT, with a why that names it. */
-const char *line_describe(const struct line *l, const struct line_file *f, char out[STORE_PATH_BYTES]);
+const char *line_describe(const struct line *l, const struct line_file *f,
+                          char out[STORE_PATH_BYTES]);
 int line_blame(const struct line *l, const struct line_file *f);
 
 /* Before its first file. */

@@ -44,7 +44,8 @@
 #define REST_AFTER_US (600 * SECOND_US)
 #define RETRY_US SECOND_US
 #define KEEPER_RETRY_US (10 * SECOND_US)
-#define FAILED_PAUSE_MS 100 /* of a thread, so that thousands of databases do not fail at full speed */
+#define FAILED_PAUSE_MS \
+    100 /* of a thread, so that thousands of databases do not fail at full speed */
 #define DAY_US (86400 * SECOND_US)
 #define NEVER INT64_MAX
 #define NICE 10
@@ -129,7 +130,9 @@ static struct task *task_of(const char *db)
 
 static int send_task(struct task *t, struct store *s)
 {
-    struct feed_turn turn = {.store = s, .dir = all.dir, .min_free_bytes = all.min_free_bytes,
+    struct feed_turn turn = {.store = s,
+                             .dir = all.dir,
+                             .min_free_bytes = all.min_free_bytes,
                              .mark_us = all.mark_us + (all.is_ending ? 2 * SLICE_US : 0),
                              .copy_every_us = all.keep_us < DAY_US ? all.keep_us : DAY_US};
     bool may_stay = t->feed.work != NULL || all.n_awake < AWAKE_MAX;
@@ -138,7 +141,8 @@ static int send_task(struct task *t, struct store *s)
     all.n_awake -= t->feed.work != NULL;
     t->is_changed = false;
     t->turn_us = all.mark_us;
-    turn.mark_us = t->is_pending ? turn.mark_us : wall_us(); /* marks come only while something changes */
+    turn.mark_us = t->is_pending ? turn.mark_us
+                                 : wall_us(); /* marks come only while something changes */
     pthread_mutex_unlock(&all.lock);
     rc = feed_send(&t->feed, &turn);
     if (!may_stay && turn.unsent_us == 0) {
@@ -161,7 +165,8 @@ static int send_task(struct task *t, struct store *s)
     t->due_us[SENDING] = turn.has_more ? 0 : turn.again_us != 0 ? turn.again_us : NEVER;
     if (rc == FLO_OK) {
         t->is_pending = t->is_changed || turn.unsent_us != 0 || turn.has_more;
-        t->complete_us = turn.unsent_us != 0 && turn.unsent_us <= t->turn_us ? turn.unsent_us - 1 : t->turn_us;
+        t->complete_us = turn.unsent_us != 0 && turn.unsent_us <= t->turn_us ? turn.unsent_us - 1
+                                                                             : t->turn_us;
     }
     return rc;
 }
@@ -247,7 +252,8 @@ static void *work(void *arg)
 
 static bool is_due(const struct task *t, enum work kind, int64_t now_us)
 {
-    bool has_news = kind == SENDING && t->is_pending && t->error[kind] == NULL && t->turn_us < all.mark_us;
+    bool has_news = kind == SENDING && t->is_pending && t->error[kind] == NULL &&
+                    t->turn_us < all.mark_us;
 
     return !t->is_at[kind] && (has_news || now_us >= t->due_us[kind]);
 }
@@ -256,9 +262,11 @@ static bool is_due(const struct task *t, enum work kind, int64_t now_us)
 static int least_urgent_first(const void *a, const void *b)
 {
     const struct task *x = *(struct task *const *)a, *y = *(struct task *const *)b;
-    bool x_waits = x->is_changed || x->complete_us != 0, y_waits = y->is_changed || y->complete_us != 0;
+    bool x_waits = x->is_changed || x->complete_us != 0,
+         y_waits = y->is_changed || y->complete_us != 0;
 
-    return x_waits != y_waits ? x_waits - y_waits : (x->turn_us < y->turn_us) - (x->turn_us > y->turn_us);
+    return x_waits != y_waits ? x_waits - y_waits
+                              : (x->turn_us < y->turn_us) - (x->turn_us > y->turn_us);
 }
 
 static void tell(int64_t complete_us, const char *error)
@@ -295,13 +303,15 @@ static void plan(void)
         if (t->is_pending) {
             is_pending = true;
             complete_us = t->complete_us < complete_us ? t->complete_us : complete_us;
-        } else if (!t->is_at[SENDING] && t->feed.work != NULL && now_us - t->turn_us > REST_AFTER_US) {
+        } else if (!t->is_at[SENDING] && t->feed.work != NULL &&
+                   now_us - t->turn_us > REST_AFTER_US) {
             feed_rest(&t->feed);
             all.n_awake--;
         }
     }
     if (all.ready[SENDING].len > 0) {
-        qsort(all.ready[SENDING].data, all.ready[SENDING].len / sizeof(void *), sizeof(void *), least_urgent_first);
+        qsort(all.ready[SENDING].data, all.ready[SENDING].len / sizeof(void *), sizeof(void *),
+              least_urgent_first);
     }
     if (all.ready[SENDING].len + all.ready[KEEPING].len > 0) {
         pthread_cond_broadcast(&all.news);
@@ -338,7 +348,8 @@ static void take_line(const char *line)
 
 static void listen_to_daemon(void)
 {
-    struct pollfd fds[] = {{.fd = STDIN_FILENO, .events = POLLIN}, {.fd = all.wake_fd, .events = POLLIN}};
+    struct pollfd fds[] = {{.fd = STDIN_FILENO, .events = POLLIN},
+                           {.fd = all.wake_fd, .events = POLLIN}};
     char in[1 << 16], *line, *end;
     size_t n = 0;
 
@@ -430,7 +441,8 @@ int main(int argc, char **argv)
     struct store s;
 
     if (argc != 7 || archive_url_parse(argv[2], &all.url) != NULL) {
-        fputs("flotilla-archiver is for flotillad, which starts it; see flotillad --help\n", stderr);
+        fputs("flotilla-archiver is for flotillad, which starts it; see flotillad --help\n",
+              stderr);
         return 2;
     }
     leave_parent((pid_t)strtol(argv[6], NULL, 10));

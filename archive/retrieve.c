@@ -30,7 +30,8 @@ static void complain(const struct inventory *inv)
 /* ---- What there is ------------------------------------------------------------------------- */
 
 /* Of the first or the last file that can be read, unless *head has a later one. */
-static int peek_end(const struct inventory *inv, const struct line_files *files, bool last, struct ltx_head *head)
+static int peek_end(const struct inventory *inv, const struct line_files *files, bool last,
+                    struct ltx_head *head)
 {
     for (size_t i = 0; i < files->n; i++) {
         const struct line_file *f = &files->of[last ? files->n - 1 - i : i];
@@ -49,7 +50,8 @@ int inventory_take(struct inventory *inv)
 {
     struct line_files *const levels[] = {&inv->copies, &inv->slices, &inv->merged};
     struct ltx_head first = {0}, last = {0};
-    int rc = line_list(&inv->line, LEVEL_WHOLE, 0, &inv->copies); /* a later copy would seem to follow a hole */
+    int rc = line_list(&inv->line, LEVEL_WHOLE, 0,
+                       &inv->copies); /* a later copy would seem to follow a hole */
 
     rc = rc == FLO_OK ? line_list(&inv->line, LEVEL_MERGED, 0, &inv->merged) : rc;
     rc = rc == FLO_OK ? line_list(&inv->line, LEVEL_SLICE, 0, &inv->slices) : rc;
@@ -85,8 +87,8 @@ static bool is_late(const struct moment *m, struct moment_wanted w)
 /* Read a file, and apply it unless d is NULL. A damaged one leaves the draft as it is, or empty if it is
  * a copy. FLO_STALE: it is later than wanted. FLO_MISMATCH: it is sound, but does not give its checksum;
  * the draft is spoilt then. */
-static int apply(const struct inventory *inv, const struct line_file *f, struct moment_wanted w, struct draft *d,
-                 struct ltx_head *head)
+static int apply(const struct inventory *inv, const struct line_file *f, struct moment_wanted w,
+                 struct draft *d, struct ltx_head *head)
 {
     char path[STORE_PATH_BYTES];
     int fd, rc = line_get(&inv->line, f, head, &fd);
@@ -153,7 +155,8 @@ static int name_hole(const struct inventory *inv, uint64_t after_txid, uint64_t 
     char path[STORE_PATH_BYTES];
 
     line_describe(&inv->line, &(struct line_file){LEVEL_SLICE, after_txid + 1, end, 0}, path);
-    return fail_with(why_of(inv), FLO_CORRUPT, "transactions %" PRIu64 " to %" PRIu64 " are missing: there is no %s",
+    return fail_with(why_of(inv), FLO_CORRUPT,
+                     "transactions %" PRIu64 " to %" PRIu64 " are missing: there is no %s",
                      after_txid + 1, end, path);
 }
 
@@ -163,7 +166,8 @@ static int offer(const struct inventory *inv, int rc, const char *which, const s
 {
     char text[MOMENT_TIME_BYTES];
 
-    return add_reason(why_of(inv), rc, "; the nearest whole moment %s it is transaction %" PRIu64 " (%s)", which,
+    return add_reason(why_of(inv), rc,
+                      "; the nearest whole moment %s it is transaction %" PRIu64 " (%s)", which,
                       m->position.txid, moment_time(m->time_us, text));
 }
 
@@ -179,7 +183,8 @@ static int offer_nearest(const struct inventory *inv, int rc, struct moment at, 
     for (size_t i = 0; i < inv->copies.n; i++) {
         struct ltx_head head;
         bool is_whole = inv->copies.of[i].last > at.position.txid &&
-                        apply(inv, &inv->copies.of[i], (struct moment_wanted){0}, d, &head) == FLO_OK;
+                        apply(inv, &inv->copies.of[i], (struct moment_wanted){0}, d, &head) ==
+                            FLO_OK;
 
         memcpy(why_of(inv), why, sizeof why);
         if (is_whole) {
@@ -192,8 +197,9 @@ static int offer_nearest(const struct inventory *inv, int rc, struct moment at, 
 static int begin_with_copy(const struct inventory *inv, struct moment_wanted w, struct draft *d)
 {
     int rc = fail_with(why_of(inv), inv->copies.n > 0 ? FLO_NOTFOUND : FLO_CORRUPT,
-                       inv->copies.n > 0 ? "the archive does not reach back so far"
-                                         : "the archive has no whole copy to begin with: level 9 is missing");
+                       inv->copies.n > 0
+                           ? "the archive does not reach back so far"
+                           : "the archive has no whole copy to begin with: level 9 is missing");
     bool has_fault = false;
 
     for (size_t i = inv->copies.n; i-- > 0;) {
@@ -220,8 +226,8 @@ static int begin_with_copy(const struct inventory *inv, struct moment_wanted w, 
 
 /* Apply the longest file that follows and is not too late. FLO_STALE: the next slice is too late, and *late
  * is its header. FLO_DUPLICATE: no file follows. *passed: merged files up to this txid are of no use. */
-static int go_on(const struct inventory *inv, struct moment_wanted w, struct draft *d, uint64_t *passed,
-                 struct ltx_head *late)
+static int go_on(const struct inventory *inv, struct moment_wanted w, struct draft *d,
+                 uint64_t *passed, struct ltx_head *late)
 {
     uint64_t txid = d->at.position.txid;
     size_t at = inv->merged.n;
@@ -289,7 +295,8 @@ struct verification
 static int check(struct verification *v, const struct line_file *f, bool applies)
 {
     struct ltx_head head;
-    int rc = apply(v->inv, f, (struct moment_wanted){.time_us = INT64_MAX}, applies ? v->draft : NULL, &head);
+    int rc = apply(v->inv, f, (struct moment_wanted){.time_us = INT64_MAX},
+                   applies ? v->draft : NULL, &head);
 
     if (is_fault(rc) || rc == FLO_MISMATCH) {
         complain(v->inv);
@@ -311,7 +318,9 @@ static int check_level(struct verification *v, const struct line_files *files, b
 
     for (size_t i = 0; i <= files->n && rc == FLO_OK; i++) {
         const struct line_file *f = i < files->n ? &files->of[i] : NULL;
-        uint64_t before = f != NULL ? f->first - 1 : is_slices && copies->n > 0 ? copies->of[copies->n - 1].last : 0;
+        uint64_t before = f != NULL                    ? f->first - 1
+                          : is_slices && copies->n > 0 ? copies->of[copies->n - 1].last
+                                                       : 0;
 
         if (is_slices && before > seen && seen > 0) {
             name_hole(v->inv, seen, before);
@@ -319,7 +328,8 @@ static int check_level(struct verification *v, const struct line_files *files, b
             v->n_faults++;
         }
         /* With slices each copy is built once, and so checked. */
-        while (rc == FLO_OK && next_copy < copies->n && (f != NULL ? copies->of[next_copy].last < f->last : is_slices)) {
+        while (rc == FLO_OK && next_copy < copies->n &&
+               (f != NULL ? copies->of[next_copy].last < f->last : is_slices)) {
             struct verification quiet = {&(struct inventory){.line = v->inv->line}, d, 0};
 
             if (is_slices || d->n_pages == 0 || d->at.position.txid < before) {
@@ -328,7 +338,9 @@ static int check_level(struct verification *v, const struct line_files *files, b
             next_copy++;
         }
         if (f != NULL && rc == FLO_OK) {
-            rc = check(v, f, d->n_pages > 0 && before <= d->at.position.txid && f->last > d->at.position.txid);
+            rc = check(v, f,
+                       d->n_pages > 0 && before <= d->at.position.txid &&
+                           f->last > d->at.position.txid);
             seen = f->last > seen ? f->last : seen;
         }
     }

@@ -64,8 +64,12 @@ static void on_end(void *data, const char *name)
         unsigned depth;
         const char *name;
         char *to;
-    } texts[] = {{2, "NextContinuationToken", a->next}, {2, "UploadId", a->upload}, {2, "Code", a->code},
-                 {2, "Message", a->message}, {3, "Key", p->key}, {3, "Prefix", p->key}};
+    } texts[] = {{2, "NextContinuationToken", a->next},
+                 {2, "UploadId", a->upload},
+                 {2, "Code", a->code},
+                 {2, "Message", a->message},
+                 {3, "Key", p->key},
+                 {3, "Prefix", p->key}};
 
     p->text[p->n] = '\0';
     for (size_t i = 0; i < sizeof texts / sizeof *texts; i++) {
@@ -84,9 +88,11 @@ static void on_end(void *data, const char *name)
     p->n = 0;
 }
 
-int s3_answer_parse(const void *xml, size_t n, store_found *found, void *data, struct s3_answer *out)
+int s3_answer_parse(const void *xml, size_t n, store_found *found, void *data,
+                    struct s3_answer *out)
 {
-    struct parse p = {.parser = XML_ParserCreate(NULL), .answer = out, .found = found, .data = data};
+    struct parse p = {
+        .parser = XML_ParserCreate(NULL), .answer = out, .found = found, .data = data};
 
     memset(out, 0, sizeof *out);
     if (p.parser == NULL) {
@@ -95,7 +101,8 @@ int s3_answer_parse(const void *xml, size_t n, store_found *found, void *data, s
     XML_SetUserData(p.parser, &p);
     XML_SetElementHandler(p.parser, on_start, on_end);
     XML_SetCharacterDataHandler(p.parser, on_text);
-    if ((n > INT_MAX || XML_Parse(p.parser, xml, (int)n, XML_TRUE) != XML_STATUS_OK) && p.rc == FLO_OK) {
+    if ((n > INT_MAX || XML_Parse(p.parser, xml, (int)n, XML_TRUE) != XML_STATUS_OK) &&
+        p.rc == FLO_OK) {
         p.rc = FLO_PROTOCOL;
     }
     XML_ParserFree(p.parser);

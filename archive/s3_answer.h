@@ -17,6 +17,7 @@ struct s3_answer
 
 /* found, unless NULL, gets each key and each common prefix of a listing, whole; its error ends this.
  * FLO_PROTOCOL: it is no XML, or has a text that is too long. FLO_NOMEM. */
-int s3_answer_parse(const void *xml, size_t n, store_found *found, void *data, struct s3_answer *out);
+int s3_answer_parse(const void *xml, size_t n, store_found *found, void *data,
+                    struct s3_answer *out);
 
 #endif

@@ -115,15 +115,17 @@ static const char *region_of(const struct store *s)
 {
     const char *region = s->url.region[0] != '\0' ? s->url.region : getenv("AWS_REGION");
 
-    return region != NULL && region[0] != '\0' && region[strspn(region, UNRESERVED)] == '\0' ? region
-                                                                                             : "us-east-1";
+    return region != NULL && region[0] != '\0' && region[strspn(region, UNRESERVED)] == '\0'
+               ? region
+               : "us-east-1";
 }
 
 /* malloc'd, or NULL. */
 static char *url_of(const struct store *s, const struct s3_request *r)
 {
     char endpoint[sizeof s->url.endpoint], object[S3_ENCODED_BYTES], *url;
-    const char *host, *query = r->query != NULL ? r->query : "", *mark = r->query != NULL ? "?" : "";
+    const char *host, *query = r->query != NULL ? r->query : "",
+                      *mark = r->query != NULL ? "?" : "";
     int n;
 
     snprintf(endpoint, sizeof endpoint, "https://s3.%.64s.amazonaws.com", region_of(s));
@@ -134,8 +136,8 @@ static char *url_of(const struct store *s, const struct s3_request *r)
     s3_encode(r->object, true, object);
     n = s->url.is_path_style
             ? asprintf(&url, "%s/%s/%s%s%s", endpoint, s->url.bucket, object, mark, query)
-            : asprintf(&url, "%.*s%s.%s/%s%s%s", (int)(host - endpoint), endpoint, s->url.bucket, host,
-                       object, mark, query);
+            : asprintf(&url, "%.*s%s.%s/%s%s%s", (int)(host - endpoint), endpoint, s->url.bucket,
+                       host, object, mark, query);
     return n >= 0 ? url : NULL;
 }
 
@@ -196,20 +198,25 @@ static int judge(struct store *s, const struct s3_request *r, const char *where)
     bool is_fine = r->status >= 200 && r->status <= 299;
 
     if (!is_fine || strcmp(r->method, "POST") == 0) {
-        (void)s3_answer_parse(r->body.data, r->body.len, NULL, NULL, &a); /* a proxy's may be anything */
+        (void)s3_answer_parse(r->body.data, r->body.len, NULL, NULL,
+                              &a); /* a proxy's may be anything */
     }
     if (is_fine && a.code[0] == '\0') {
         return FLO_OK;
     }
-    if (r->status == 404 && r->object[0] != '\0' && r->query == NULL && strcmp(a.code, "NoSuchBucket") != 0) {
+    if (r->status == 404 && r->object[0] != '\0' && r->query == NULL &&
+        strcmp(a.code, "NoSuchBucket") != 0) {
         return fail_with(s->why, FLO_NOTFOUND, "%s is missing", where);
     }
-    return fail_with(s->why, r->status == 403 || strcmp(a.code, "ExpiredToken") == 0 ? FLO_IDENTITY : FLO_IO,
+    return fail_with(s->why,
+                     r->status == 403 || strcmp(a.code, "ExpiredToken") == 0 ? FLO_IDENTITY
+                                                                             : FLO_IO,
                      "%s: %s was answered with %ld %.60s: %.200s", where, r->method, r->status,
                      without_keys(s->keys, a.code), without_keys(s->keys, a.message));
 }
 
-static int transfer(struct store *s, struct s3_request *r, const char *url, struct curl_slist *headers)
+static int transfer(struct store *s, struct s3_request *r, const char *url,
+                    struct curl_slist *headers)
 {
     char error[CURL_ERROR_SIZE] = "", where[STORE_PATH_BYTES];
     struct transfer t = {.curl = s->curl, .request = r};

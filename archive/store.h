@@ -57,7 +57,8 @@ struct store_methods
     int (*remove)(struct store *s, const struct store_key *key);
 
     /* For messages. */
-    const char *(*describe)(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES]);
+    const char *(*describe)(const struct store *s, const struct store_key *key,
+                            char out[STORE_PATH_BYTES]);
     void (*close)(struct store *s);
 };
 
@@ -67,7 +68,7 @@ struct store
     struct archive_url url;
     const struct archive_keys *keys; /* borrowed */
     const char *temporary;           /* a folder; borrowed */
-    bool is_writer;                  /* it makes the directory, and removes what writers left in it */
+    bool is_writer; /* it makes the directory, and removes what writers left in it */
     void *curl;
     char why[MOMENT_WHY_BYTES];
 };
@@ -78,7 +79,9 @@ extern const struct store_methods store_directory, store_s3;
 static inline void store_init(struct store *s, const struct archive_url *url,
                               const struct archive_keys *keys, const char *temporary)
 {
-    *s = (struct store){.methods = url->is_s3 ? &store_s3 : &store_directory, .url = *url, .keys = keys,
+    *s = (struct store){.methods = url->is_s3 ? &store_s3 : &store_directory,
+                        .url = *url,
+                        .keys = keys,
                         .temporary = temporary};
 }
 

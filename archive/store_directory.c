@@ -19,7 +19,8 @@
 #define PART_ABANDONED_S 3600
 #define PIECE_BYTES (256u << 10)
 
-static const char *folder_of(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+static const char *folder_of(const struct store *s, const struct store_key *key,
+                             char out[STORE_PATH_BYTES])
 {
     if (key->line == NULL) {
         snprintf(out, STORE_PATH_BYTES, "%s", s->url.path);
@@ -31,7 +32,8 @@ static const char *folder_of(const struct store *s, const struct store_key *key,
     return out;
 }
 
-static const char *describe(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+static const char *describe(const struct store *s, const struct store_key *key,
+                            char out[STORE_PATH_BYTES])
 {
     size_t n = strlen(folder_of(s, key, out));
 
@@ -41,7 +43,8 @@ static const char *describe(const struct store *s, const struct store_key *key, 
 
 /* ---- Reading ------------------------------------------------------------------------------- */
 
-static int list_folder(struct store *s, DIR *d, const struct store_key *key, store_found *found, void *data)
+static int list_folder(struct store *s, DIR *d, const struct store_key *key, store_found *found,
+                       void *data)
 {
     const struct dirent *e;
     int rc = FLO_OK;
@@ -50,7 +53,8 @@ static int list_folder(struct store *s, DIR *d, const struct store_key *key, sto
         bool is_part = key->line != NULL && strncmp(e->d_name, PART, strlen(PART)) == 0;
         struct stat st;
 
-        if ((!is_part && strcmp(e->d_name, key->name) <= 0) || fstatat(dirfd(d), e->d_name, &st, 0) != 0) {
+        if ((!is_part && strcmp(e->d_name, key->name) <= 0) ||
+            fstatat(dirfd(d), e->d_name, &st, 0) != 0) {
             continue;
         }
         if (is_part && s->is_writer && st.st_ctime < time(NULL) - PART_ABANDONED_S) {
@@ -89,7 +93,8 @@ static int get(struct store *s, const struct store_key *key, int *out)
     int fd = open(describe(s, key, path), O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 
     if (fd < 0) {
-        return errno == ENOENT ? fail_with(s->why, FLO_NOTFOUND, "%s is missing", path) : fail_at(s->why, path);
+        return errno == ENOENT ? fail_with(s->why, FLO_NOTFOUND, "%s is missing", path)
+                               : fail_at(s->why, path);
     }
     *out = fd;
     return FLO_OK;
@@ -164,8 +169,8 @@ static int put(struct store *s, const struct store_key *key, int from, int64_t t
         return fail_at(s->why, folder);
     }
     describe(s, key, path);
-    if (copy(from, fd, part) != FLO_OK || futimens(fd, (struct timespec[]){t, t}) != 0 || fsync(fd) != 0 ||
-        rename(part, path) != 0 || sync_path(folder) != FLO_OK) {
+    if (copy(from, fd, part) != FLO_OK || futimens(fd, (struct timespec[]){t, t}) != 0 ||
+        fsync(fd) != 0 || rename(part, path) != 0 || sync_path(folder) != FLO_OK) {
         rc = fail_at(s->why, path);
         (void)unlink(part);
     }
@@ -191,4 +196,5 @@ static void close_nothing(struct store *s)
     (void)s;
 }
 
-const struct store_methods store_directory = {list, peek, get, put, remove_file, describe, close_nothing};
+const struct store_methods store_directory = {list,        peek,     get,          put,
+                                              remove_file, describe, close_nothing};

@@ -18,7 +18,8 @@
 #define QUERY_BYTES (3 * S3_ENCODED_BYTES + 128)
 
 /* With a slash at its end, or empty. Returns its length. */
-static size_t prefix_of(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+static size_t prefix_of(const struct store *s, const struct store_key *key,
+                        char out[STORE_PATH_BYTES])
 {
     int n = snprintf(out, STORE_PATH_BYTES, "%s%s", s->url.path, s->url.path[0] != '\0' ? "/" : "");
 
@@ -31,7 +32,8 @@ static size_t prefix_of(const struct store *s, const struct store_key *key, char
     return (size_t)n;
 }
 
-static const char *object_of(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+static const char *object_of(const struct store *s, const struct store_key *key,
+                             char out[STORE_PATH_BYTES])
 {
     size_t n = prefix_of(s, key, out);
 
@@ -39,7 +41,8 @@ static const char *object_of(const struct store *s, const struct store_key *key,
     return out;
 }
 
-static const char *describe(const struct store *s, const struct store_key *key, char out[STORE_PATH_BYTES])
+static const char *describe(const struct store *s, const struct store_key *key,
+                            char out[STORE_PATH_BYTES])
 {
     char object[STORE_PATH_BYTES];
 
@@ -57,7 +60,8 @@ static int ask(struct store *s, struct s3_request *r)
 
 static int nonsense(struct store *s)
 {
-    return fail_with(s->why, FLO_IO, "s3://%s: the answer is not S3's: is the endpoint right?", s->url.bucket);
+    return fail_with(s->why, FLO_IO, "s3://%s: the answer is not S3's: is the endpoint right?",
+                     s->url.bucket);
 }
 
 /* ---- Reading ------------------------------------------------------------------------------- */
@@ -100,8 +104,8 @@ static int list(struct store *s, const struct store_key *key, store_found *found
 
         s3_encode(page == 0 && key->name[0] != '\0' ? object_of(s, key, object) : "", false, after);
         snprintf(query, sizeof query, "%s%s%sdelimiter=%%2F&list-type=2&prefix=%s%s%s",
-                 page > 0 ? "continuation-token=" : "", s3_encode(a.next, false, next), page > 0 ? "&" : "",
-                 prefix, after[0] != '\0' ? "&start-after=" : "", after);
+                 page > 0 ? "continuation-token=" : "", s3_encode(a.next, false, next),
+                 page > 0 ? "&" : "", prefix, after[0] != '\0' ? "&start-after=" : "", after);
         rc = s3_perform(s, &r);
         rc = rc == FLO_OK ? s3_answer_parse(r.body.data, r.body.len, take_key, &l, &a) : rc;
         buf_close(&r.body);
@@ -132,7 +136,8 @@ static int peek(struct store *s, const struct store_key *key, void *bytes, size_
 static int get(struct store *s, const struct store_key *key, int *fd)
 {
     char object[STORE_PATH_BYTES];
-    struct s3_request r = {.method = "GET", .object = object_of(s, key, object),
+    struct s3_request r = {.method = "GET",
+                           .object = object_of(s, key, object),
                            .to_fd = open_temporary(s->temporary)};
     int rc = r.to_fd >= 0 ? ask(s, &r) : fail_at(s->why, s->temporary);
 
@@ -155,8 +160,11 @@ static int put_parts(struct store *s, const struct s3_request *whole, const char
 
     fputs("<CompleteMultipartUpload>", xml);
     for (unsigned i = 0; i * size < whole->n && rc == FLO_OK; i++) {
-        struct s3_request r = {.method = "PUT", .object = whole->object, .query = query,
-                               .from_fd = whole->from_fd, .offset = i * size};
+        struct s3_request r = {.method = "PUT",
+                               .object = whole->object,
+                               .query = query,
+                               .from_fd = whole->from_fd,
+                               .offset = i * size};
         unsigned tries = 0;
 
         r.n = whole->n - r.offset < size ? whole->n - r.offset : size;
@@ -173,15 +181,16 @@ static int put_parts(struct store *s, const struct s3_request *whole, const char
 
 static int put_in_parts(struct store *s, const struct s3_request *whole)
 {
-    struct s3_request r = {.method = "POST", .object = whole->object, .query = "uploads=",
-                           .header = whole->header};
+    struct s3_request r = {
+        .method = "POST", .object = whole->object, .query = "uploads=", .header = whole->header};
     char upload[S3_ENCODED_BYTES + 16], encoded[S3_ENCODED_BYTES], why[sizeof s->why], *text = NULL;
     struct s3_answer a;
     size_t n;
     FILE *xml;
     int rc = s3_perform(s, &r);
 
-    if (rc == FLO_OK && (s3_answer_parse(r.body.data, r.body.len, NULL, NULL, &a) != FLO_OK || a.upload[0] == '\0')) {
+    if (rc == FLO_OK && (s3_answer_parse(r.body.data, r.body.len, NULL, NULL, &a) != FLO_OK ||
+                         a.upload[0] == '\0')) {
         rc = nonsense(s);
     }
     buf_close(&r.body);
@@ -194,12 +203,14 @@ static int put_in_parts(struct store *s, const struct s3_request *whole)
     if (xml == NULL || fclose(xml) != 0) {
         rc = fail_with(s->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
     }
-    r = (struct s3_request){.method = "POST", .object = whole->object, .query = upload, .text = text};
+    r = (struct s3_request){
+        .method = "POST", .object = whole->object, .query = upload, .text = text};
     rc = rc == FLO_OK ? ask(s, &r) : rc;
     free(text);
     if (rc != FLO_OK) { /* or the parts are paid for; the first failure is the one to tell */
         memcpy(why, s->why, sizeof why);
-        (void)ask(s, &(struct s3_request){.method = "DELETE", .object = whole->object, .query = upload});
+        (void)ask(
+            s, &(struct s3_request){.method = "DELETE", .object = whole->object, .query = upload});
         memcpy(s->why, why, sizeof why);
     }
     return rc;
@@ -208,15 +219,16 @@ static int put_in_parts(struct store *s, const struct s3_request *whole)
 static int put(struct store *s, const struct store_key *key, int fd, int64_t time_us)
 {
     char object[STORE_PATH_BYTES], header[S3_HEADER_BYTES], time[MOMENT_TIME_BYTES];
-    struct s3_request r = {.method = "PUT", .object = object_of(s, key, object), .header = header,
-                           .from_fd = fd};
+    struct s3_request r = {
+        .method = "PUT", .object = object_of(s, key, object), .header = header, .from_fd = fd};
     struct stat st;
 
     if (fstat(fd, &st) != 0) {
         return fail_at(s->why, s->temporary);
     }
     r.n = (uint64_t)st.st_size;
-    snprintf(header, sizeof header, "x-amz-meta-litestream-timestamp: %s", moment_exact_time(time_us, time));
+    snprintf(header, sizeof header, "x-amz-meta-litestream-timestamp: %s",
+             moment_exact_time(time_us, time));
     return r.n > PART_BYTES ? put_in_parts(s, &r) : ask(s, &r);
 }
 
@@ -234,4 +246,5 @@ static void close_connection(struct store *s)
     s->curl = NULL;
 }
 
-const struct store_methods store_s3 = {list, peek, get, put, remove_object, describe, close_connection};
+const struct store_methods store_s3 = {
+    list, peek, get, put, remove_object, describe, close_connection};

@@ -9,8 +9,9 @@
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
 static const char forms[] = "an archive is file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL";
-static const char no_keys[] = "the URL of an archive must not have keys in it: set AWS_ACCESS_KEY_ID and "
-                              "AWS_SECRET_ACCESS_KEY, or name a file with archive-keys";
+static const char no_keys[] =
+    "the URL of an archive must not have keys in it: set AWS_ACCESS_KEY_ID and "
+    "AWS_SECRET_ACCESS_KEY, or name a file with archive-keys";
 
 /* n bytes of text. False: too long, or a control character. */
 static bool decode(const char *text, size_t n, char *out, size_t size)
@@ -48,7 +49,9 @@ static void trim_slashes(char *path)
 
 static const char *take_endpoint(struct archive_url *u, char *value)
 {
-    size_t scheme = strncmp(value, "http://", 7) == 0 ? 7 : strncmp(value, "https://", 8) == 0 ? 8 : 0;
+    size_t scheme = strncmp(value, "http://", 7) == 0    ? 7
+                    : strncmp(value, "https://", 8) == 0 ? 8
+                                                         : 0;
 
     trim_slashes(value + scheme);
     if (!has_only(value + scheme, NAME_LETTERS ":[]")) {
@@ -80,7 +83,8 @@ static const char *take_arguments(struct archive_url *u, const char *query)
             u->is_path_style = value[0] == 't';
             is_style_given = true;
         } else {
-            wrong = "an s3:// URL takes endpoint=URL, region=NAME and force-path-style=true or false; keys "
+            wrong = "an s3:// URL takes endpoint=URL, region=NAME and force-path-style=true or "
+                    "false; keys "
                     "come from the environment or from archive-keys";
         }
         if (wrong != NULL) {
@@ -121,7 +125,8 @@ const char *archive_url_parse(const char *text, struct archive_url *out)
     }
     if (strncmp(text, "s3://", 5) == 0) {
         wrong = parse_s3(text + 5, &u);
-    } else if (strncmp(text, "file:///", 8) == 0 && decode(text + 7, strlen(text + 7), u.path, sizeof u.path)) {
+    } else if (strncmp(text, "file:///", 8) == 0 &&
+               decode(text + 7, strlen(text + 7), u.path, sizeof u.path)) {
         trim_slashes(u.path);
         wrong = u.path[0] != '\0' ? NULL : forms;
     }

@@ -17,7 +17,8 @@
 struct archive_url
 {
     bool is_s3;
-    char path[ARCHIVE_URL_BYTES]; /* a directory; or within the bucket, with no slash at either end */
+    char path
+        [ARCHIVE_URL_BYTES]; /* a directory; or within the bucket, with no slash at either end */
     char bucket[64];
     char endpoint[256]; /* with its scheme; "": Amazon's */
     char region[64];    /* "": not given */

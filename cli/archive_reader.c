@@ -48,7 +48,8 @@ static void keep_only(struct archive_reader *r, const char *typed)
     r->n = n;
 }
 
-int archive_reader_open(struct archive_reader *r, const char *url, const char *typed, const struct args *a)
+int archive_reader_open(struct archive_reader *r, const char *url, const char *typed,
+                        const struct args *a)
 {
     const char *temporary = getenv("TMPDIR");
     struct archive_url parsed = {0};
@@ -56,9 +57,11 @@ int archive_reader_open(struct archive_reader *r, const char *url, const char *t
     int rc;
 
     *r = (struct archive_reader){.url = url};
-    store_init(&r->store, &parsed, &r->keys, temporary != NULL && temporary[0] != '\0' ? temporary : "/var/tmp");
-    if (wrong != NULL || (parsed.is_s3 && archive_keys_read(&r->keys, a->archive_keys != NULL ? a->archive_keys : "",
-                                                            r->store.why) != FLO_OK)) {
+    store_init(&r->store, &parsed, &r->keys,
+               temporary != NULL && temporary[0] != '\0' ? temporary : "/var/tmp");
+    if (wrong != NULL ||
+        (parsed.is_s3 && archive_keys_read(&r->keys, a->archive_keys != NULL ? a->archive_keys : "",
+                                           r->store.why) != FLO_OK)) {
         complain("%s", wrong != NULL ? wrong : r->store.why);
         return CLI_USAGE;
     }
@@ -70,7 +73,8 @@ int archive_reader_open(struct archive_reader *r, const char *url, const char *t
         keep_only(r, typed);
     }
     if (r->n == 0) {
-        complain("%s has no database%s%s", url, typed != NULL ? " " : "s", typed != NULL ? typed : "");
+        complain("%s has no database%s%s", url, typed != NULL ? " " : "s",
+                 typed != NULL ? typed : "");
         return CLI_REFUSED;
     }
     qsort(r->lines, r->n, sizeof *r->lines, compare_lines);

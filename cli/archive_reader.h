@@ -22,7 +22,8 @@ struct archive_reader
 
 /* With the lines of the database that was typed, or all if that is NULL; at least one. The exit code,
  * after a complaint. To be closed in any case. */
-int archive_reader_open(struct archive_reader *r, const char *url, const char *typed, const struct args *a);
+int archive_reader_open(struct archive_reader *r, const char *url, const char *typed,
+                        const struct args *a);
 void archive_reader_close(struct archive_reader *r);
 
 /* The files of lines[i]; to be closed in any case. Damaged ones are complained of when they are met. */

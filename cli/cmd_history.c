@@ -73,7 +73,8 @@ static void show_archive(const struct fetch *f, unsigned n)
     for (unsigned i = 0; i < n; i++) {
         if (archive == NULL || json_flag(f[i].json, "archive.sender")) {
             archive = has_text(f[i].json, "archive.url") ? json_at(f[i].json, "archive") : archive;
-            node = json_flag(f[i].json, "archive.sender") ? json_number(f[i].json, "node_id", 0) : node;
+            node = json_flag(f[i].json, "archive.sender") ? json_number(f[i].json, "node_id", 0)
+                                                          : node;
         }
     }
     if (archive == NULL) {
@@ -97,17 +98,21 @@ void history_summarise(const struct fetch *f, unsigned n)
 
     for (unsigned i = 0; i < n; i++) {
         json_t *h = json_at(f[i].json, "history");
-        long long lacks = json_number(h, "databases_without", 0) - json_number(best, "databases_without", 0);
+        long long lacks = json_number(h, "databases_without", 0) -
+                          json_number(best, "databases_without", 0);
 
         if (time_at(h, "since") != 0 &&
-            (best == NULL || lacks < 0 || (lacks == 0 && time_at(h, "since") < time_at(best, "since")))) {
+            (best == NULL || lacks < 0 ||
+             (lacks == 0 && time_at(h, "since") < time_at(best, "since")))) {
             best = h;
         }
     }
     if (best != NULL) {
         printf("\nHistory: back to %s (%s)", moment_time(time_at(best, "since"), time),
                moment_span(wall_us() - time_at(best, "since"), span));
-        printf(json_number(best, "databases_without", 0) > 0 ? ", but not of all databases: see '%s history'\n" : "\n",
+        printf(json_number(best, "databases_without", 0) > 0
+                   ? ", but not of all databases: see '%s history'\n"
+                   : "\n",
                cli_program);
     }
     show_archive(f, n);
@@ -127,12 +132,14 @@ static char *note_of(json_t *history)
     if (has_text(history, "error")) {
         return format("%s", json_text(history, "error", "?"));
     }
-    return without > 0 ? format("%lld databases wait for their first copy", without) : format("%s", "");
+    return without > 0 ? format("%lld databases wait for their first copy", without)
+                       : format("%s", "");
 }
 
 static void show_nodes(const struct fetch *f, unsigned n)
 {
-    static const char *const headers[] = {"NODE", "BACK TO", "KEPT FOR", "SIZE", "MAY TAKE", "NOTES"};
+    static const char *const headers[] = {"NODE", "BACK TO",  "KEPT FOR",
+                                          "SIZE", "MAY TAKE", "NOTES"};
     char text[MOMENT_TIME_BYTES];
     struct table t;
 
@@ -144,7 +151,8 @@ static void show_nodes(const struct fetch *f, unsigned n)
         if (f[i].code == 200) {
             table_cell(&t, COLOUR_NONE, "%lld", json_number(f[i].json, "node_id", 0));
             table_cell(&t, COLOUR_NONE, "%s", time_text(time_at(h, "since"), text));
-            table_cell(&t, COLOUR_NONE, "%s", moment_span(json_number(h, "window_ms", 0) * 1000, text));
+            table_cell(&t, COLOUR_NONE, "%s",
+                       moment_span(json_number(h, "window_ms", 0) * 1000, text));
             bytes_cell(&t, json_number(h, "size_bytes", 0));
             bytes_cell(&t, json_number(h, "share_bytes", 0));
             table_cell(&t, COLOUR_WARN, "%s", note);
@@ -162,8 +170,9 @@ static json_t *nodes_json(const struct fetch *f, unsigned n)
 
     for (unsigned i = 0; i < n; i++) {
         if (f[i].code == 200) {
-            json_array_append_new(nodes, must(json_pack("{s:O?, s:O?, s:O?}", "node_id", json_at(f[i].json, "node_id"),
-                                                        "history", json_at(f[i].json, "history"), "archive",
+            json_array_append_new(nodes, must(json_pack("{s:O?, s:O?, s:O?}", "node_id",
+                                                        json_at(f[i].json, "node_id"), "history",
+                                                        json_at(f[i].json, "history"), "archive",
                                                         json_at(f[i].json, "archive"))));
         }
     }
@@ -187,7 +196,9 @@ static int ask_status(const struct targets *t, const struct args *a)
     int rc;
 
     targets_ask(t, "/status", f);
-    rc = targets_complain(t, f) == 0 ? CLI_UNREACHABLE : targets_refuse(t, f) ? CLI_REFUSED : CLI_OK;
+    rc = targets_complain(t, f) == 0 ? CLI_UNREACHABLE
+         : targets_refuse(t, f)      ? CLI_REFUSED
+                                     : CLI_OK;
     if (rc == CLI_OK && a->verify) {
         rc = verify_own_archive(f, t->n, a);
     } else if (rc == CLI_OK && a->json) {
@@ -221,7 +232,9 @@ static void show_stretches(json_t *answers)
             table_cell(&t, COLOUR_NONE, "%s", json_text(s, "to.txid", "?"));
             table_cell(&t, COLOUR_NONE, "%s", time_text(time_at(s, "to.time"), time));
             table_cell(&t, COLOUR_WARN, "%s%s",
-                       dropped_us != 0 ? "dropped at " : k + 1 < json_array_size(stretches) ? "a gap follows" : "",
+                       dropped_us != 0                      ? "dropped at "
+                       : k + 1 < json_array_size(stretches) ? "a gap follows"
+                                                            : "",
                        time_text(dropped_us, time));
         }
     }
@@ -231,7 +244,8 @@ static void show_stretches(json_t *answers)
 
 static void show_transactions(json_t *answer)
 {
-    static const char *const headers[] = {"TRANSACTION", "AT", "ON NODE", "PAGES WRITTEN", "PAGES AFTER"};
+    static const char *const headers[] = {"TRANSACTION", "AT", "ON NODE", "PAGES WRITTEN",
+                                          "PAGES AFTER"};
     json_t *list = json_at(answer, "transactions");
     char time[MOMENT_TIME_BYTES];
     struct table t;
@@ -240,10 +254,11 @@ static void show_transactions(json_t *answer)
     for (size_t i = 0; i < json_array_size(list); i++) {
         json_t *c = json_array_get(list, i);
         const char *first = json_text(c, "first_txid", "?"), *last = json_text(c, "txid", "?");
-        bool is_one = strcmp(first, last) == 0, is_it = strcmp(last, json_text(answer, "at.txid", "")) == 0;
+        bool is_one = strcmp(first, last) == 0,
+             is_it = strcmp(last, json_text(answer, "at.txid", "")) == 0;
 
-        table_cell(&t, is_it ? COLOUR_GOOD : COLOUR_NONE, "%s%s%s%s", is_one ? "" : first, is_one ? "" : "-", last,
-                   is_it ? " <" : "");
+        table_cell(&t, is_it ? COLOUR_GOOD : COLOUR_NONE, "%s%s%s%s", is_one ? "" : first,
+                   is_one ? "" : "-", last, is_it ? " <" : "");
         table_cell(&t, COLOUR_NONE, "%s", time_text(time_at(c, "time"), time));
         table_cell(&t, COLOUR_NONE, "%lld", json_number(c, "node_id", 0));
         if (json_is_integer(json_at(c, "pages_written"))) {
@@ -267,7 +282,8 @@ static json_t *collect_answers(const struct targets *t, const struct fetch *f)
     const char *said = "";
 
     for (unsigned i = 0; i < t->n; i++) {
-        const char *why = f[i].code == 0 ? f[i].error : json_text(f[i].json, "error.message", "no reason given");
+        const char *why = f[i].code == 0 ? f[i].error
+                                         : json_text(f[i].json, "error.message", "no reason given");
 
         if (f[i].code == 200 && f[i].json != NULL) {
             json_array_append(answers, f[i].json);
@@ -292,7 +308,8 @@ static int ask_database(const struct targets *t, const struct args *a, unsigned 
     answers = collect_answers(t, f);
     for (unsigned i = 0; i < t->n; i++) {
         rc = f[i].code == 200 ? CLI_OK : f[i].code != 0 && rc != CLI_OK ? CLI_REFUSED : rc;
-        if (json_array_size(json_at(f[i].json, "transactions")) > json_array_size(json_at(fullest, "transactions"))) {
+        if (json_array_size(json_at(f[i].json, "transactions")) >
+            json_array_size(json_at(fullest, "transactions"))) {
             fullest = f[i].json;
         }
     }
@@ -319,7 +336,8 @@ static int check_options(const struct args *a, unsigned *count)
 
     if (a->count != NULL && !parse_number(a->count, 1, COUNT_MAX, count)) {
         wrong = "--count is a number from 1 to 1000";
-    } else if ((a->at != NULL || a->count != NULL) && (a->words[0] == NULL || a->archive != NULL || a->verify)) {
+    } else if ((a->at != NULL || a->count != NULL) &&
+               (a->words[0] == NULL || a->archive != NULL || a->verify)) {
         wrong = "--at and --count are for one database in the nodes' history";
     } else if (a->words[1] != NULL) {
         wrong = "name one database";
@@ -327,7 +345,9 @@ static int check_options(const struct args *a, unsigned *count)
     if (wrong != NULL) {
         complain("history: %s", wrong);
     }
-    return wrong == NULL && (a->words[0] == NULL || databases_check_text("history", a->words[0])) ? CLI_OK : CLI_USAGE;
+    return wrong == NULL && (a->words[0] == NULL || databases_check_text("history", a->words[0]))
+               ? CLI_OK
+               : CLI_USAGE;
 }
 
 int cmd_history(int argc, char **argv)
@@ -336,8 +356,8 @@ int cmd_history(int argc, char **argv)
     struct targets t = {0};
     struct args a;
     int rc = args_parse(&a, argc, argv,
-                        ARG_MAY_WORD | ARG_DATABASE | ARG_AT | ARG_COUNT | ARG_ARCHIVE | ARG_ARCHIVE_KEYS | ARG_VERIFY |
-                            ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT,
+                        ARG_MAY_WORD | ARG_DATABASE | ARG_AT | ARG_COUNT | ARG_ARCHIVE |
+                            ARG_ARCHIVE_KEYS | ARG_VERIFY | ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT,
                         "history", usage);
 
     if (rc != -1) {

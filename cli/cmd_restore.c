@@ -84,7 +84,8 @@ static int ask(struct import_into *into, const struct args *a, const char *by)
     bool is_empty = what == NULL;
 
     if (!is_empty && a->as != NULL) {
-        complain("%s (%s) is there already, and --as makes a new database: choose another name", into->name, what);
+        complain("%s (%s) is there already, and --as makes a new database: choose another name",
+                 into->name, what);
     } else {
         into->replace = a->as == NULL && (a->yes || (!is_empty && confirmed(into->name, what, by)));
     }
@@ -95,25 +96,31 @@ static int ask(struct import_into *into, const struct args *a, const char *by)
 
 /* ---- A moment ------------------------------------------------------------------------------ */
 
-static json_t *result_json(const struct source *s, const struct imported *im, const struct moment *m)
+static json_t *result_json(const struct source *s, const struct imported *im,
+                           const struct moment *m)
 {
     json_t *v = import_json(s, im);
     char time[MOMENT_TIME_BYTES];
 
-    json_object_set_new(v, "restored", must(json_pack(
-        "{s:o, s:s, s:o}", "txid", json_sprintf("%" PRIu64, m->position.txid), "time",
-        moment_exact_time(m->time_us, time), "checksum", json_sprintf("%016" PRIx64, m->position.checksum))));
-    json_object_set_new(v, "undo_txid", im->has_replaced ? json_sprintf("%llu", strtoull(im->txid, NULL, 10) - 1)
-                                                         : json_null());
+    json_object_set_new(v, "restored",
+                        must(json_pack("{s:o, s:s, s:o}", "txid",
+                                       json_sprintf("%" PRIu64, m->position.txid), "time",
+                                       moment_exact_time(m->time_us, time), "checksum",
+                                       json_sprintf("%016" PRIx64, m->position.checksum))));
+    json_object_set_new(v, "undo_txid",
+                        im->has_replaced ? json_sprintf("%llu", strtoull(im->txid, NULL, 10) - 1)
+                                         : json_null());
     return v;
 }
 
-int restore_moment(struct restore_to *to, const char *db, const struct source *s, const struct moment *m)
+int restore_moment(struct restore_to *to, const char *db, const struct source *s,
+                   const struct moment *m)
 {
     const struct args *a = to->args;
     char time[MOMENT_TIME_BYTES], age[MOMENT_TIME_BYTES], name[DB_NAME_MAX + 1];
-    char *what = format("%s as it was after transaction %" PRIu64 " (%s, %s ago)", db_label(db), m->position.txid,
-                        moment_time(m->time_us, time), moment_span(wall_us() - m->time_us, age));
+    char *what = format("%s as it was after transaction %" PRIu64 " (%s, %s ago)", db_label(db),
+                        m->position.txid, moment_time(m->time_us, time),
+                        moment_span(wall_us() - m->time_us, age));
     struct imported im;
     int rc;
 
@@ -121,16 +128,20 @@ int restore_moment(struct restore_to *to, const char *db, const struct source *s
     if (a->as != NULL) {
         import_name(to->dir, a->as, name);
     }
-    rc = import_into(s, &(struct import_order){a, to->dir, name, "restore", to->timeout_s, ask, what}, &im);
+    rc = import_into(s,
+                     &(struct import_order){a, to->dir, name, "restore", to->timeout_s, ask, what},
+                     &im);
     if (rc == CLI_OK) {
         json_array_append_new(to->results, result_json(s, &im, m));
     }
     if (rc == CLI_OK && !a->json) {
         char *word = shell_word(im.name);
 
-        say(stdout, "Restored %s%s%s.\n", what, a->as != NULL ? " into the new database " : "", a->as != NULL ? im.name : "");
+        say(stdout, "Restored %s%s%s.\n", what, a->as != NULL ? " into the new database " : "",
+            a->as != NULL ? im.name : "");
         if (im.has_replaced) {
-            say(stdout, "To undo that: %s restore %s --at %llu\n", cli_program, word, strtoull(im.txid, NULL, 10) - 1);
+            say(stdout, "To undo that: %s restore %s --at %llu\n", cli_program, word,
+                strtoull(im.txid, NULL, 10) - 1);
         }
         free(word);
     }
@@ -150,7 +161,8 @@ static int restore_from_history(struct restore_to *to)
     if (rc != FLO_OK) {
         complain("%s", f.why);
         if (rc == FLO_NOTFOUND || rc == FLO_CORRUPT) {
-            complain("nothing was restored; each node has a history of its own, and '%s history %s' shows them",
+            complain("nothing was restored; each node has a history of its own, and '%s history "
+                     "%s' shows them",
                      cli_program, to->args->words[0]);
         }
         return rc == FLO_IO || rc == FLO_TIMEOUT ? CLI_UNREACHABLE : CLI_REFUSED;
@@ -191,7 +203,9 @@ static int check_moment_words(const struct args *a)
 
 static int restore_past(const struct args *a)
 {
-    struct restore_to to = {.args = a, .timeout_s = IMPORT_TIMEOUT_S, .results = must(json_array())};
+    struct restore_to to = {.args = a,
+                            .timeout_s = IMPORT_TIMEOUT_S,
+                            .results = must(json_array())};
     char *dir = NULL;
     int rc = check_moment_words(a);
 
@@ -214,7 +228,8 @@ int cmd_restore(int argc, char **argv)
 {
     struct args a;
     int rc = args_parse(&a, argc, argv,
-                        IMPORT_OPTIONS | ARG_YES | ARG_AT | ARG_AS | ARG_ARCHIVE | ARG_ARCHIVE_KEYS | ARG_ANY_WORDS,
+                        IMPORT_OPTIONS | ARG_YES | ARG_AT | ARG_AS | ARG_ARCHIVE |
+                            ARG_ARCHIVE_KEYS | ARG_ANY_WORDS,
                         "restore", usage);
 
     if (rc != -1) {

@@ -10,9 +10,10 @@ static json_t *moment_json(const struct moment *m)
 {
     char time[MOMENT_TIME_BYTES];
 
-    return m->position.txid == 0 ? json_null()
-                                 : must(json_pack("{s:o, s:s}", "txid", json_sprintf("%" PRIu64, m->position.txid),
-                                                  "time", moment_exact_time(m->time_us, time)));
+    return m->position.txid == 0
+               ? json_null()
+               : must(json_pack("{s:o, s:s}", "txid", json_sprintf("%" PRIu64, m->position.txid),
+                                "time", moment_exact_time(m->time_us, time)));
 }
 
 static size_t count_files(const struct inventory *inv)
@@ -25,10 +26,12 @@ static json_t *line_json(const char *db, const struct inventory *inv, int n_faul
 {
     char time[MOMENT_TIME_BYTES];
 
-    return must(json_pack("{s:s, s:s, s:o, s:o, s:s?, s:I, s:I, s:o}", "database", db_label(db), "folder",
-                          inv->line.name, "from", moment_json(&inv->from), "to", moment_json(&inv->to), "dropped_at",
-                          inv->dropped_us != 0 ? moment_exact_time(inv->dropped_us, time) : NULL, "files",
-                          (json_int_t)count_files(inv), "size_bytes", (json_int_t)inv->bytes, "faults",
+    return must(json_pack("{s:s, s:s, s:o, s:o, s:s?, s:I, s:I, s:o}", "database", db_label(db),
+                          "folder", inv->line.name, "from", moment_json(&inv->from), "to",
+                          moment_json(&inv->to), "dropped_at",
+                          inv->dropped_us != 0 ? moment_exact_time(inv->dropped_us, time) : NULL,
+                          "files", (json_int_t)count_files(inv), "size_bytes",
+                          (json_int_t)inv->bytes, "faults",
                           n_faults >= 0 ? json_integer(n_faults) : json_null()));
 }
 
@@ -44,9 +47,16 @@ static void add_row(struct table *t, const char *db, const struct inventory *inv
     }
     table_cell(t, COLOUR_NONE, "%zu", count_files(inv));
     table_cell(t, COLOUR_NONE, "%s", size);
-    table_cell(t, n_faults > 0 ? COLOUR_BAD : n_faults == 0 ? COLOUR_GOOD : COLOUR_NONE, "%s%s%s",
-               n_faults > 0 ? "damaged" : n_faults == 0 ? "whole" : "",
-               n_faults >= 0 && inv->dropped_us != 0 ? ", " : "", inv->dropped_us != 0 ? "dropped" : "");
+    table_cell(t,
+               n_faults > 0    ? COLOUR_BAD
+               : n_faults == 0 ? COLOUR_GOOD
+                               : COLOUR_NONE,
+               "%s%s%s",
+               n_faults > 0    ? "damaged"
+               : n_faults == 0 ? "whole"
+                               : "",
+               n_faults >= 0 && inv->dropped_us != 0 ? ", " : "",
+               inv->dropped_us != 0 ? "dropped" : "");
     free(size);
 }
 
@@ -54,7 +64,8 @@ static int verify(struct archive_reader *r, const struct inventory *inv, int *n_
 {
     unsigned n = 0;
     struct draft d;
-    int rc = archive_reader_draft(r, &d), read = rc == CLI_OK ? retrieve_verify(inv, &d, &n) : FLO_OK;
+    int rc = archive_reader_draft(r, &d),
+        read = rc == CLI_OK ? retrieve_verify(inv, &d, &n) : FLO_OK;
 
     draft_close(&d);
     *n_faults = (int)n;
@@ -63,7 +74,8 @@ static int verify(struct archive_reader *r, const struct inventory *inv, int *n_
 
 int history_of_archive(const char *url, const struct args *a)
 {
-    static const char *const headers[] = {"DATABASE", "FOLDER", "FROM", "AT", "TO", "AT", "FILES", "SIZE", "STATE"};
+    static const char *const headers[] = {"DATABASE", "FOLDER", "FROM", "AT",   "TO",
+                                          "AT",       "FILES",  "SIZE", "STATE"};
     json_t *lines = must(json_array());
     struct archive_reader r;
     struct table t;
@@ -87,8 +99,10 @@ int history_of_archive(const char *url, const struct args *a)
         table_print(&t, stdout);
     }
     if (rc == CLI_OK && all_faults > 0) {
-        complain("%d file%s damaged or missing; a restore uses others where it can, or names the nearest whole "
-                 "moment", all_faults, all_faults == 1 ? " is" : "s are");
+        complain("%d file%s damaged or missing; a restore uses others where it can, or names the "
+                 "nearest whole "
+                 "moment",
+                 all_faults, all_faults == 1 ? " is" : "s are");
         rc = CLI_REFUSED;
     }
     table_close(&t);

@@ -50,7 +50,8 @@ int import_file(const struct args *a, const char *command, import_ask *ask)
     struct source s;
     int rc;
 
-    if (!databases_check_text(command, a->words[1]) || args_timeout(a, command, &o.timeout_s) != CLI_OK) {
+    if (!databases_check_text(command, a->words[1]) ||
+        args_timeout(a, command, &o.timeout_s) != CLI_OK) {
         return CLI_USAGE;
     }
     rc = source_open(&s, a->words[0], !a->no_check);

@@ -24,13 +24,16 @@ static void tell_of_earlier(const char *db, const struct inventory *inv)
 {
     char time[MOMENT_TIME_BYTES];
 
-    complain("note: the archive also has an earlier cluster's %s, up to transaction %" PRIu64 "; for that one, "
-             "say --at %s", db_label(db), inv->to.position.txid, moment_exact_time(inv->to.time_us, time));
+    complain("note: the archive also has an earlier cluster's %s, up to transaction %" PRIu64
+             "; for that one, "
+             "say --at %s",
+             db_label(db), inv->to.position.txid, moment_exact_time(inv->to.time_us, time));
 }
 
 /* Of lines[from, to), which have one name: the newest that has the moment, or else the oldest. A new
  * cluster may have archived an empty database before the restore; that one does not count. */
-static int choose(struct archive_reader *r, size_t from, size_t to, struct moment_wanted w, struct inventory *inv)
+static int choose(struct archive_reader *r, size_t from, size_t to, struct moment_wanted w,
+                  struct inventory *inv)
 {
     int rc = archive_reader_take(r, from, inv);
 
@@ -60,11 +63,13 @@ static int choose(struct archive_reader *r, size_t from, size_t to, struct momen
 /* SQLite needs a name, though only to open it. */
 static int open_source(struct source *s, struct draft *d, const char *folder)
 {
-    char *from = format("/proc/self/fd/%d", d->fd), *path = format("%s/flotilla-restore-%d", folder, (int)getpid());
+    char *from = format("/proc/self/fd/%d", d->fd),
+         *path = format("%s/flotilla-restore-%d", folder, (int)getpid());
     int rc = CLI_REFUSED;
 
     if (draft_seal(d) != FLO_OK || linkat(AT_FDCWD, from, AT_FDCWD, path, AT_SYMLINK_FOLLOW) != 0) {
-        complain("%s: %s; set TMPDIR to a local folder with room for the database", path, strerror(errno));
+        complain("%s: %s; set TMPDIR to a local folder with room for the database", path,
+                 strerror(errno));
     } else {
         rc = source_open(s, path, false); /* it has its checksum */
         unlink(path);
@@ -75,8 +80,8 @@ static int open_source(struct source *s, struct draft *d, const char *folder)
     return rc;
 }
 
-static int restore_line(struct restore_to *to, struct archive_reader *r, const char *db, const struct inventory *inv,
-                        struct moment_wanted w)
+static int restore_line(struct restore_to *to, struct archive_reader *r, const char *db,
+                        const struct inventory *inv, struct moment_wanted w)
 {
     struct source s = {0};
     struct draft d;
@@ -89,8 +94,8 @@ static int restore_line(struct restore_to *to, struct archive_reader *r, const c
     rc = rc == CLI_OK ? open_source(&s, &d, r->store.temporary) : rc;
     rc = rc == CLI_OK ? restore_moment(to, db, &s, &d.at) : rc;
     if (rc == CLI_OK && !to->args->json && d.at.position.txid == inv->to.position.txid) {
-        say(stdout, "Transaction %" PRIu64 " is the last one of %s in the archive.\n", d.at.position.txid,
-            db_label(db));
+        say(stdout, "Transaction %" PRIu64 " is the last one of %s in the archive.\n",
+            d.at.position.txid, db_label(db));
     }
     source_close(&s);
     draft_close(&d);
@@ -110,7 +115,8 @@ static bool is_left_out(const struct restore_to *to, const char *db, const struc
         return is_all;
     }
     if (is_all && !has_moment(inv, w)) {
-        complain("note: the archive has nothing of %s from before that time; it is left out", db_label(db));
+        complain("note: the archive has nothing of %s from before that time; it is left out",
+                 db_label(db));
         return true;
     }
     return false;
@@ -142,8 +148,10 @@ int restore_from_archive(struct restore_to *to)
         n_failed += rc != CLI_OK;
         worst = rc > worst ? rc : worst;
     }
-    if (opened == CLI_OK && a->words[0] == NULL && (n_failed > 0 || json_array_size(to->results) == 0)) {
-        complain("%zu databases were restored, and %u failed", json_array_size(to->results), n_failed);
+    if (opened == CLI_OK && a->words[0] == NULL &&
+        (n_failed > 0 || json_array_size(to->results) == 0)) {
+        complain("%zu databases were restored, and %u failed", json_array_size(to->results),
+                 n_failed);
         worst = worst != CLI_OK ? worst : CLI_REFUSED;
     }
     archive_reader_close(&r);

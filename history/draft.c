@@ -29,8 +29,12 @@ static void forget(struct draft *d)
     }
     free(d->offsets);
     free(d->changed);
-    *d = (struct draft){.fd = d->fd, .max_bytes = d->max_bytes, .cancelled = d->cancelled,
-                        .throttle = d->throttle, .pages = d->pages, .copy_fd = -1};
+    *d = (struct draft){.fd = d->fd,
+                        .max_bytes = d->max_bytes,
+                        .cancelled = d->cancelled,
+                        .throttle = d->throttle,
+                        .pages = d->pages,
+                        .copy_fd = -1};
 }
 
 void draft_close(struct draft *d)

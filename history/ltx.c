@@ -23,8 +23,15 @@
 #define PAGE_MAX 65536
 #define WRITE_BYTES (256u << 10)
 
-enum { AT_FLAGS = 4, AT_PAGE_SIZE = 8, AT_PAGES = 12, AT_FIRST = 16, AT_LAST = 24, AT_TIME = 32,
-       AT_NODE = 72 };
+enum {
+    AT_FLAGS = 4,
+    AT_PAGE_SIZE = 8,
+    AT_PAGES = 12,
+    AT_FIRST = 16,
+    AT_LAST = 24,
+    AT_TIME = 32,
+    AT_NODE = 72
+};
 
 static uint64_t load_u64_be(const uint8_t *p)
 {
@@ -63,9 +70,9 @@ static uint64_t crc_add(uint64_t crc, const uint8_t *p, size_t n)
         uint32_t low = (uint32_t)crc ^ load_u32(p), high = (uint32_t)(crc >> 32) ^ load_u32(p + 4);
 
         crc = crc_table[7][low & 0xff] ^ crc_table[6][low >> 8 & 0xff] ^
-              crc_table[5][low >> 16 & 0xff] ^ crc_table[4][low >> 24] ^
-              crc_table[3][high & 0xff] ^ crc_table[2][high >> 8 & 0xff] ^
-              crc_table[1][high >> 16 & 0xff] ^ crc_table[0][high >> 24];
+              crc_table[5][low >> 16 & 0xff] ^ crc_table[4][low >> 24] ^ crc_table[3][high & 0xff] ^
+              crc_table[2][high >> 8 & 0xff] ^ crc_table[1][high >> 16 & 0xff] ^
+              crc_table[0][high >> 24];
     }
     for (; n > 0; p++, n--) {
         crc = crc_table[0][(crc ^ *p) & 0xff] ^ crc >> 8;
@@ -78,11 +85,11 @@ static uint64_t crc_add(uint64_t crc, const uint8_t *p, size_t n)
 int ltx_decode_head(const uint8_t bytes[LTX_HEADER], struct ltx_head *out)
 {
     uint64_t ms = load_u64_be(bytes + AT_TIME);
-    struct ltx_head h = {
-        .page_size = load_u32_be(bytes + AT_PAGE_SIZE),
-        .n_pages = load_u32_be(bytes + AT_PAGES),
-        .first_txid = load_u64_be(bytes + AT_FIRST),
-        .last.position = {load_u64_be(bytes + AT_LAST), load_u64_be(bytes + AT_NODE)}};
+    struct ltx_head h = {.page_size = load_u32_be(bytes + AT_PAGE_SIZE),
+                         .n_pages = load_u32_be(bytes + AT_PAGES),
+                         .first_txid = load_u64_be(bytes + AT_FIRST),
+                         .last.position = {load_u64_be(bytes + AT_LAST),
+                                           load_u64_be(bytes + AT_NODE)}};
 
     if (memcmp(bytes, "LTX1", 4) != 0 || load_u32_be(bytes + AT_FLAGS) != FLAG_NO_CHECKSUMS ||
         !page_size_valid(h.page_size) || h.n_pages == 0 || h.n_pages > REPLICA_PAGES_MAX ||
@@ -353,8 +360,8 @@ static int take_index(struct input *in, const struct ltx_head *head, uint64_t *o
             rc = take_varint(in, &number);
             rc = rc == FLO_OK ? take_varint(in, &offsets[pgno - 1]) : rc;
             rc = rc == FLO_OK ? take_varint(in, &length) : rc;
-            if (rc == FLO_OK && (number != pgno || offsets[pgno - 1] < LTX_HEADER ||
-                                 offsets[pgno - 1] >= end)) {
+            if (rc == FLO_OK &&
+                (number != pgno || offsets[pgno - 1] < LTX_HEADER || offsets[pgno - 1] >= end)) {
                 rc = FLO_CORRUPT;
             }
         }
@@ -368,7 +375,9 @@ int ltx_read_index(int fd, const struct ltx_head *head, uint64_t **offsets)
     uint8_t number[8];
     struct input in;
     struct stat st;
-    int rc = fstat(fd, &st) != 0 ? FLO_IO : st.st_size < LTX_HEADER + 8 + TRAILER ? FLO_CORRUPT : FLO_OK;
+    int rc = fstat(fd, &st) != 0                     ? FLO_IO
+             : st.st_size < LTX_HEADER + 8 + TRAILER ? FLO_CORRUPT
+                                                     : FLO_OK;
 
     if (rc != FLO_OK) {
         return rc;

@@ -27,8 +27,10 @@ int track_blame(const struct track *t, const struct track_file *f, int rc, char 
             return fail_with(why, rc, "%s cannot be read or copied: %s", name, strerror(errno));
         case FLO_FULL:
         case FLO_TOOBIG:
-            return fail_with(why, FLO_FULL, "this node's disk has no room for a copy of %s: free "
-                             "some space, or ask another node", db_label(t->db));
+            return fail_with(why, FLO_FULL,
+                             "this node's disk has no room for a copy of %s: free "
+                             "some space, or ask another node",
+                             db_label(t->db));
         default:
             return fail_with(why, rc, "%s", flo_strerror(rc));
     }
@@ -165,7 +167,9 @@ int replay_next(struct replay *r)
 
 static int apply_parcel(struct replay *r, const struct record *name, struct draft *d)
 {
-    struct track_file f = {.serial = r->file.serial, .kind = TRACK_PARCEL, .number = name->commit_id};
+    struct track_file f = {.serial = r->file.serial,
+                           .kind = TRACK_PARCEL,
+                           .number = name->commit_id};
     char path[TRACK_PATH_BYTES];
     struct parcel_reader p;
     struct record rec;
@@ -214,7 +218,8 @@ int replay_until(struct replay *r, struct draft *d, struct position p)
         rc = replay_next(r);
         rc = rc == FLO_OK && d != NULL ? replay_apply(r, d) : rc;
     }
-    if (rc == FLO_NOTFOUND || rc == FLO_STALE || (rc == FLO_OK && !position_equal(r->at.position, p))) {
+    if (rc == FLO_NOTFOUND || rc == FLO_STALE ||
+        (rc == FLO_OK && !position_equal(r->at.position, p))) {
         return blame(r, FLO_CORRUPT);
     }
     return rc;

@@ -38,10 +38,10 @@ static int judge_end(const struct replay *r, int rc, int64_t time_us, uint64_t n
     char text[MOMENT_TIME_BYTES];
 
     if (rc == FLO_STALE && r->dropped_us != 0) {
-        return time_us < r->dropped_us ? FLO_OK
-                                       : fail_with(r->why, FLO_NOTFOUND, "%s was dropped at %s",
-                                                   db_label(r->track->db),
-                                                   moment_time(r->dropped_us, text));
+        return time_us < r->dropped_us
+                   ? FLO_OK
+                   : fail_with(r->why, FLO_NOTFOUND, "%s was dropped at %s", db_label(r->track->db),
+                               moment_time(r->dropped_us, text));
     }
     if (rc == FLO_NOTFOUND && r->segment.in.offset < r->file.bytes &&
         r->at.position.txid < newest_txid) {
@@ -63,7 +63,8 @@ static int find_time(const struct track *t, int64_t time_us, uint64_t newest_txi
     int rc;
 
     for (size_t i = 0; i < t->n; i++) {
-        from = track_is_segment(&t->files[i]) && t->files[i].time_us <= time_us ? &t->files[i] : from;
+        from = track_is_segment(&t->files[i]) && t->files[i].time_us <= time_us ? &t->files[i]
+                                                                                : from;
     }
     if (from == NULL) {
         return not_kept(t, why);
@@ -94,9 +95,11 @@ static int find_txid_from(const struct track *t, const struct track_file *from, 
         rc = replay_next(&r);
     }
     if (rc == FLO_OK && r.at.position.txid > txid) {
-        rc = fail_with(why, FLO_INVALID, "transactions %" PRIu64 " to %" PRIu64 " were committed "
-                       "together, so the database never was as after %" PRIu64 " alone: take %"
-                       PRIu64 " or %" PRIu64, out->moment.position.txid + 1, r.at.position.txid, txid,
+        rc = fail_with(why, FLO_INVALID,
+                       "transactions %" PRIu64 " to %" PRIu64 " were committed "
+                       "together, so the database never was as after %" PRIu64
+                       " alone: take %" PRIu64 " or %" PRIu64,
+                       out->moment.position.txid + 1, r.at.position.txid, txid,
                        out->moment.position.txid, r.at.position.txid);
     } else if (rc == FLO_NOTFOUND && r.segment.in.offset < r.file.bytes) {
         rc = track_blame(t, &r.file, FLO_CORRUPT, why);
@@ -133,11 +136,12 @@ static int find_txid(const struct track *t, uint64_t txid, struct spot *out, cha
     return not_kept(t, why);
 }
 
-int rewind_find(const struct track *t, struct moment_wanted w, uint64_t newest_txid, struct spot *out,
-                char *why)
+int rewind_find(const struct track *t, struct moment_wanted w, uint64_t newest_txid,
+                struct spot *out, char *why)
 {
     *out = (struct spot){0};
-    return w.by_txid ? find_txid(t, w.txid, out, why) : find_time(t, w.time_us, newest_txid, out, why);
+    return w.by_txid ? find_txid(t, w.txid, out, why)
+                     : find_time(t, w.time_us, newest_txid, out, why);
 }
 
 /* ---- Building ------------------------------------------------------------------------------ */
@@ -199,12 +203,13 @@ static void offer(char *why, const char *which, const struct moment *m)
 {
     char text[MOMENT_TIME_BYTES];
 
-    add_reason(why, FLO_OK, "; the nearest whole moment %s it is transaction %" PRIu64 " (%s)", which,
-               m->position.txid, moment_time(m->time_us, text));
+    add_reason(why, FLO_OK, "; the nearest whole moment %s it is transaction %" PRIu64 " (%s)",
+               which, m->position.txid, moment_time(m->time_us, text));
 }
 
 /* The first moment that a base gives; false: it is damaged. */
-static bool try_base(const struct track *t, const struct track_file *base, struct draft *d, struct moment *m)
+static bool try_base(const struct track *t, const struct track_file *base, struct draft *d,
+                     struct moment *m)
 {
     char unused[MOMENT_WHY_BYTES];
     struct replay r;
@@ -233,7 +238,8 @@ void rewind_offer(const struct track *t, const struct spot *before, struct draft
 
     if (before->serial != 0 && d != NULL) {
         build(t, before, d, &reached, unused);
-    } else if (before->serial != 0 && track_base_for(t, before->serial, before->moment.position.txid) != NULL) {
+    } else if (before->serial != 0 &&
+               track_base_for(t, before->serial, before->moment.position.txid) != NULL) {
         reached = *before;
     }
     if (reached.serial != 0) {

@@ -21,8 +21,8 @@ struct spot
 /* The track has all of the database up to this txid, unless something is lost; UINT64_MAX: the
  * cluster has no such database. After an error, out is the last moment before the wanted one that
  * was seen, if any. */
-int rewind_find(const struct track *t, struct moment_wanted w, uint64_t newest_txid, struct spot *out,
-                char *why);
+int rewind_find(const struct track *t, struct moment_wanted w, uint64_t newest_txid,
+                struct spot *out, char *why);
 
 /* Make the draft the database at that spot. */
 int rewind_build(const struct track *t, const struct spot *s, struct draft *d, char *why);

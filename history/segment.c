@@ -115,7 +115,8 @@ int segment_next(struct segment *s, struct segment_frame *f)
         return rc;
     }
     n = load_u32(p + SEGMENT_FRAME_HEADER + 4);
-    if (load_u64(p + 16) != hash_frame(p, p + SEGMENT_FRAME_HEADER) || n > INPUT_LOOK_MAX - SEGMENT_FRAME_HEADER) {
+    if (load_u64(p + 16) != hash_frame(p, p + SEGMENT_FRAME_HEADER) ||
+        n > INPUT_LOOK_MAX - SEGMENT_FRAME_HEADER) {
         return FLO_NOTFOUND;
     }
     rc = input_look(&s->in, SEGMENT_FRAME_HEADER + n, &p);

@@ -52,9 +52,10 @@ void session_moment(struct session *s, const struct wire_msg *m)
     q.is_admin = role == ROLE_ADMIN;
     if (role < (row != NULL ? ROLE_READ : ROLE_ADMIN)) {
         refuse(s, m->request, FLO_INVALID,
-               row != NULL ? "permission denied: this user may not read that database"
-                           : "there is no such database; the past of a dropped one is for root and the "
-                             "owner of the node's directory");
+               row != NULL
+                   ? "permission denied: this user may not read that database"
+                   : "there is no such database; the past of a dropped one is for root and the "
+                     "owner of the node's directory");
         return;
     }
     if (s->moment == NULL) {

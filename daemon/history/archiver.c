@@ -58,7 +58,9 @@ static void take_line(struct archiver *a, char *line)
         int64_t time_us = strtoll(rest, NULL, 10);
 
         a->sent_us = time_us;
-        a->behind_us = time_us >= a->changed_us ? 0 : time_us > a->behind_us ? time_us : a->behind_us;
+        a->behind_us = time_us >= a->changed_us ? 0
+                       : time_us > a->behind_us ? time_us
+                                                : a->behind_us;
     } else if (strcmp(line, "error") == 0) {
         set_error(a, rest);
     } else if (strcmp(line, "damaged") == 0 && db_name_valid(rest)) {
@@ -204,8 +206,8 @@ static void start(struct archiver *a)
                                      .data.stream = (uv_stream_t *)&a->pipe},
                                     {.flags = UV_IGNORE},
                                     {.flags = UV_INHERIT_FD, .data.fd = STDERR_FILENO}};
-    uv_process_options_t options = {.file = a->program, .args = args, .stdio = stdio, .stdio_count = 3,
-                                    .exit_cb = on_end};
+    uv_process_options_t options = {
+        .file = a->program, .args = args, .stdio = stdio, .stdio_count = 3, .exit_cb = on_end};
     int rv;
 
     snprintf(keep, sizeof keep, "%" PRIu32, s->archive_keep_s);

@@ -56,9 +56,9 @@ static void run(struct job *job)
     } else if (c->state == COPIER_GIVING_UP) {
         recorder_put_off_copy(r, c->db);
     } else {
-        c->rc = c->n_read > c->n ? FLO_OK
-                                 : recorder_copy_head(r, c->info.position, c->info.page_size,
-                                                      c->info.n_pages);
+        c->rc = c->n_read > c->n
+                    ? FLO_OK
+                    : recorder_copy_head(r, c->info.position, c->info.page_size, c->info.n_pages);
         c->rc = c->rc == FLO_OK ? recorder_copy_pages(r, c->pages, c->n) : c->rc;
     }
 }

@@ -45,15 +45,20 @@ static struct recorder_policy policy_of(const struct history *h)
     const struct upkeep *u = h->node->upkeep;
     uint64_t ours = u->free_bytes + h->status.bytes, reserve = 2 * s->min_free_bytes;
     uint64_t space = !u->disk_known ? UINT64_MAX : ours > reserve ? ours - reserve : 0;
-    struct recorder_policy p = {.window_us = s->history_s * SECOND_US, .copy_every_us = DAY_US,
-                                .share_bytes = space / 4, .most_bytes = space / 2};
+    struct recorder_policy p = {.window_us = s->history_s * SECOND_US,
+                                .copy_every_us = DAY_US,
+                                .share_bytes = space / 4,
+                                .most_bytes = space / 2};
 
     if (s->history_bytes != 0) {
-        p.share_bytes = p.most_bytes = s->history_bytes < space / 8 * 7 ? s->history_bytes : space / 8 * 7;
+        p.share_bytes = p.most_bytes = s->history_bytes < space / 8 * 7 ? s->history_bytes
+                                                                        : space / 8 * 7;
     }
-    if (s->archive[0] != '\0') { /* it is sent from the history, also after a failure of some length */
+    if (s->archive[0] !=
+        '\0') { /* it is sent from the history, also after a failure of some length */
         p.window_us = p.window_us > HOUR_US ? p.window_us : HOUR_US;
-        p.copy_every_us = s->archive_keep_s * SECOND_US < DAY_US ? s->archive_keep_s * SECOND_US : DAY_US;
+        p.copy_every_us = s->archive_keep_s * SECOND_US < DAY_US ? s->archive_keep_s * SECOND_US
+                                                                 : DAY_US;
     }
     p.copy_every_us = p.window_us < p.copy_every_us ? p.window_us : p.copy_every_us;
     return h->is_on ? p : (struct recorder_policy){0};
@@ -71,8 +76,9 @@ static void put(struct history *h, struct item item, const void *bytes, size_t n
     }
     if (!h->is_behind) {
         log_warn("history_behind", "hint=%s",
-                 log_quote("the history is written more slowly than the databases, and has a gap now; "
-                           "is the disk too slow?"));
+                 log_quote(
+                     "the history is written more slowly than the databases, and has a gap now; "
+                     "is the disk too slow?"));
     }
     h->is_behind = true;
     history_roll_call(h);
@@ -90,7 +96,8 @@ static void take_item(struct recorder *r, const struct item *item, const uint8_t
     switch (item->kind) {
         case ITEM_ENTRY:
         case ITEM_REPLAYED:
-            recorder_entry(r, item->index, item->time_us, item->kind == ITEM_REPLAYED, bytes, item->n);
+            recorder_entry(r, item->index, item->time_us, item->kind == ITEM_REPLAYED, bytes,
+                           item->n);
             break;
         case ITEM_CALL:
             recorder_begin_roll_call(r);
@@ -313,7 +320,9 @@ int history_start(struct history *h, struct node *n)
 {
     char path[TRACK_PATH_BYTES];
 
-    *h = (struct history){.node = n, .is_on = is_wanted(&n->settings), .recorder.dir = n->settings.dir};
+    *h = (struct history){.node = n,
+                          .is_on = is_wanted(&n->settings),
+                          .recorder.dir = n->settings.dir};
     buf_init(&h->queue, QUEUE_MAX);
     copier_init(&h->copier, h);
     moments_init(&h->moments, h);
@@ -365,8 +374,8 @@ void history_status(const struct history *h, struct node_status *s)
     }
     /* Only what is in the history gets to the archive. */
     if (s->archive.is_sender && s->archive.error[0] == '\0' && s->history.n_too_large > 0) {
-        snprintf(s->archive.error, sizeof s->archive.error, "it lacks %s, for which this node's history has no room",
-                 s->history.too_large);
+        snprintf(s->archive.error, sizeof s->archive.error,
+                 "it lacks %s, for which this node's history has no room", s->history.too_large);
     } else if (s->archive.is_sender && s->archive.error[0] == '\0') {
         memcpy(s->archive.error, s->history.error, sizeof s->archive.error);
     }

@@ -131,7 +131,8 @@ static int keep(struct moment_request *r, struct draft *d)
     if (draft_seal(d) != FLO_OK || linkat(AT_FDCWD, from, AT_FDCWD, path, AT_SYMLINK_FOLLOW) != 0) {
         return fail_at(r->why, path);
     }
-    *k = (struct kept_moment){.position = d->at.position, .used_ms = now_ms(),
+    *k = (struct kept_moment){.position = d->at.position,
+                              .used_ms = now_ms(),
                               .bytes = (uint64_t)d->n_pages * d->page_size};
     memcpy(k->db, r->db, sizeof k->db);
     memcpy(k->file, r->file, sizeof k->file);
@@ -174,9 +175,11 @@ static int answer(struct moment_request *r, struct track *t)
     }
     if (t->n == 0 && (r->overview == NULL || r->has_moment || r->newest_txid == UINT64_MAX)) {
         return fail_with(r->why, FLO_NOTFOUND,
-                         r->newest_txid == UINT64_MAX ? "there is no database %s, and no history of one"
-                         : r->newest_txid == 0        ? "nothing has been written to %s yet"
-                                                      : "this node has no history of %s; its status says why",
+                         r->newest_txid == UINT64_MAX
+                             ? "there is no database %s, and no history of one"
+                         : r->newest_txid == 0
+                             ? "nothing has been written to %s yet"
+                             : "this node has no history of %s; its status says why",
                          db_label(r->db));
     }
     rc = r->has_moment ? rewind_find(t, r->wanted, r->newest_txid, &s, r->why) : FLO_OK;
@@ -253,7 +256,8 @@ static void request_done(struct job *job)
     r->of->has_files = true;
     if (r->rc == FLO_CORRUPT) {
         log_warn("history_damaged", "db=%s reason=%s hint=%s", log_db(r->db), log_quote(r->why),
-                 log_quote("other nodes have a history of their own; this one goes on from a new copy"));
+                 log_quote(
+                     "other nodes have a history of their own; this one goes on from a new copy"));
         history_distrust(r->of->history, r->db);
     }
     finish(r);
@@ -265,8 +269,9 @@ static bool has_caught_up(struct moment_request *r)
     const struct db_row *row = catalog_find(n->catalog, r->db);
     uint64_t txid = row == NULL ? 0 : row->db != NULL ? row->db->fsm.txid : row->fsm.txid;
     uint64_t waited = uv_now(n->loop) - r->since;
-    bool is_past = r->overview == NULL && (r->wanted.by_txid ? r->wanted.txid <= txid
-                                                             : r->wanted.time_us < r->of->history->log_us);
+    bool is_past = r->overview == NULL &&
+                   (r->wanted.by_txid ? r->wanted.txid <= txid
+                                      : r->wanted.time_us < r->of->history->log_us);
 
     r->newest_txid = row != NULL ? txid : UINT64_MAX;
     if ((is_past && n->replayed) || waited >= CATCH_UP_CONFIRM_MS) {
@@ -323,8 +328,9 @@ static int check_query(struct history *h, const struct moment_query *q, struct m
         *why = "this node keeps no history: its setting history is 0";
         return FLO_NOTFOUND;
     }
-    *why = h->is_closing ? "this node stops: ask another one"
-                         : "too many requests for the past wait here: try again, or ask another node";
+    *why = h->is_closing
+               ? "this node stops: ask another one"
+               : "too many requests for the past wait here: try again, or ask another node";
     return h->is_closing ? FLO_SHUTDOWN : n_alike >= MOMENT_REQUESTS_MAX ? FLO_BUSY : FLO_OK;
 }
 
@@ -348,10 +354,16 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
         *why = flo_strerror(FLO_NOMEM);
         return FLO_NOMEM;
     }
-    *r = (struct moment_request){.next = m->requests, .of = m, .wanted = wanted,
-                                 .has_moment = q->at != NULL, .is_admin = q->is_admin,
-                                 .n_changes = q->n_changes, .done = done, .data = data,
-                                 .since = uv_now(n->loop), .overview = overview};
+    *r = (struct moment_request){.next = m->requests,
+                                 .of = m,
+                                 .wanted = wanted,
+                                 .has_moment = q->at != NULL,
+                                 .is_admin = q->is_admin,
+                                 .n_changes = q->n_changes,
+                                 .done = done,
+                                 .data = data,
+                                 .since = uv_now(n->loop),
+                                 .overview = overview};
     snprintf(r->db, sizeof r->db, "%s", q->db);
     m->requests = r;
     go_on(r);
@@ -381,7 +393,8 @@ static void sweep_done(struct job *job)
 
 void moments_init(struct moments *m, struct history *h)
 {
-    *m = (struct moments){.history = h, .has_files = true}; /* the last process may have left some */
+    *m = (struct moments){.history = h,
+                          .has_files = true}; /* the last process may have left some */
 }
 
 void moments_tick(struct moments *m)

@@ -84,8 +84,10 @@ static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
 
 static void await_parcel(struct recorder *r, struct book *b, const struct record *name)
 {
-    struct track_file file = {.serial = b->segment.serial, .kind = TRACK_PARCEL,
-                              .number = name->commit_id, .bytes = name->parcel_bytes};
+    struct track_file file = {.serial = b->segment.serial,
+                              .kind = TRACK_PARCEL,
+                              .number = name->commit_id,
+                              .bytes = name->parcel_bytes};
     struct awaited_parcel p = {.book = b, .file = file, .since_us = r->now_us};
 
     if (!still_awaited(r, &p)) {
@@ -109,8 +111,8 @@ static int write_pending(struct recorder *r, struct book *b, int flags)
     if (n == 0) {
         return FLO_OK;
     }
-    fd = open(track_path(r->dir, b->name, &b->segment, path), O_WRONLY | O_NOFOLLOW | O_CLOEXEC | flags,
-              0600);
+    fd = open(track_path(r->dir, b->name, &b->segment, path),
+              O_WRONLY | O_NOFOLLOW | O_CLOEXEC | flags, 0600);
     rc = fd >= 0 ? write_at(fd, b->pending.data, n, b->segment.bytes) : FLO_IO;
     if (rc != FLO_OK) {
         rc = failed(r, b, path);
@@ -141,11 +143,14 @@ int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
     if (kind == TRACK_LOG && sync_path(track_path(r->dir, b->name, &b->segment, path)) != FLO_OK) {
         return failed(r, b, path);
     }
-    if (kind == TRACK_LOG ? sync_path(folder) != FLO_OK : mkdir(folder, 0700) != 0 && errno != EEXIST) {
+    if (kind == TRACK_LOG ? sync_path(folder) != FLO_OK
+                          : mkdir(folder, 0700) != 0 && errno != EEXIST) {
         return failed(r, b, folder);
     }
-    b->segment = (struct track_file){.serial = b->segment.serial + 1, .kind = kind,
-                                     .time_us = b->tip.time_us, .number = b->tip.position.txid};
+    b->segment = (struct track_file){.serial = b->segment.serial + 1,
+                                     .kind = kind,
+                                     .time_us = b->tip.time_us,
+                                     .number = b->tip.position.txid};
     b->is_torn = false;
     track_path(r->dir, b->name, &b->segment, path);
     if (segment_put_header(&b->pending, b->tip, b->index) != FLO_OK) {

@@ -117,15 +117,19 @@ int recorder_copy_head(struct recorder *r, struct position p, uint32_t page_size
 static int finish(struct recorder *r)
 {
     const struct ltx_head *h = &r->copy.head;
-    struct track_file file = {.serial = r->copy_segment.serial, .kind = TRACK_COPY,
-                              .time_us = h->last.time_us, .number = h->last.position.txid};
+    struct track_file file = {.serial = r->copy_segment.serial,
+                              .kind = TRACK_COPY,
+                              .time_us = h->last.time_us,
+                              .number = h->last.position.txid};
     char part[TRACK_PATH_BYTES], path[TRACK_PATH_BYTES];
     struct book *b = r->copying;
 
     part_path(r, part);
     if (r->copy_checksum != h->last.position.checksum) {
-        return give_up(r, fail_with(r->why, FLO_CORRUPT, "the pages of %s do not have their checksum",
-                                    db_label(b->name)), FAILED_RETRY_US);
+        return give_up(r,
+                       fail_with(r->why, FLO_CORRUPT, "the pages of %s do not have their checksum",
+                                 db_label(b->name)),
+                       FAILED_RETRY_US);
     }
     if (ltx_finish(&r->copy) != FLO_OK || fsync(r->copy.fd) != 0) {
         return failed(r, part);
@@ -150,7 +154,8 @@ static bool is_too_large(struct recorder *r)
     uint32_t n_pages = r->copy.head.n_pages;
     uint64_t likely = r->copy.bytes / r->copy_pgno * n_pages;
 
-    if (r->copy.bytes <= r->copy_room && (r->copy_pgno < n_pages / 16 || likely / 2 <= r->copy_room)) {
+    if (r->copy.bytes <= r->copy_room &&
+        (r->copy_pgno < n_pages / 16 || likely / 2 <= r->copy_room)) {
         return false;
     }
     r->copying->needs_bytes = likely > r->copy.bytes ? likely : r->copy.bytes;

@@ -106,7 +106,9 @@ static bool is_recorded(const struct recorder *r, const struct book *b)
 /* The time of the last moment that is lost with the files that are next to go. */
 static int64_t next_loss_us(const struct recorder *r, const struct book *b)
 {
-    return b->cut_serial != 0 ? b->cut_us : !is_recorded(r, b) && b->bytes > 0 ? b->written_us : NEVER;
+    return b->cut_serial != 0                   ? b->cut_us
+           : !is_recorded(r, b) && b->bytes > 0 ? b->written_us
+                                                : NEVER;
 }
 
 /* False: nothing could be removed. */
@@ -125,7 +127,8 @@ static uint64_t used(const struct recorder *r)
 
 static int oldest_first(const void *a, const void *b, void *r)
 {
-    int64_t x = next_loss_us(r, *(struct book *const *)a), y = next_loss_us(r, *(struct book *const *)b);
+    int64_t x = next_loss_us(r, *(struct book *const *)a),
+            y = next_loss_us(r, *(struct book *const *)b);
 
     return (x > y) - (x < y);
 }
@@ -145,8 +148,9 @@ static bool shed_oldest(struct recorder *r, struct book **sorted)
     bool went = false;
 
     qsort_r(sorted, r->books.n, sizeof *sorted, oldest_first, r);
-    for (size_t i = 0; i < r->books.n && used(r) > r->policy.share_bytes &&
-                       next_loss_us(r, sorted[i]) <= until; i++) {
+    for (size_t i = 0;
+         i < r->books.n && used(r) > r->policy.share_bytes && next_loss_us(r, sorted[i]) <= until;
+         i++) {
         if (cut_oldest(r, sorted[i])) {
             went = true;
             until = earlier(until, next_loss_us(r, sorted[i]));
@@ -242,7 +246,8 @@ static int64_t copy_due_us(const struct recorder *r, const struct book *b)
     if (log > LOG_MIN_BYTES && log > 2 * b->copy_bytes) {
         return b->base_us + earlier(COPY_PAUSE_US, r->policy.copy_every_us);
     }
-    return b->written_us > b->base_us || b->copy_bytes == 0 ? b->base_us + r->policy.copy_every_us : NEVER;
+    return b->written_us > b->base_us || b->copy_bytes == 0 ? b->base_us + r->policy.copy_every_us
+                                                            : NEVER;
 }
 
 static bool fits(const struct recorder *r, const struct book *b, uint64_t newest_bytes)
@@ -251,7 +256,8 @@ static bool fits(const struct recorder *r, const struct book *b, uint64_t newest
            book_room(r, b, newest_bytes);
 }
 
-static void count_book(const struct book *b, bool has_room, struct history_status *s, int64_t *oldest_us)
+static void count_book(const struct book *b, bool has_room, struct history_status *s,
+                       int64_t *oldest_us)
 {
     if (b->has_base) {
         *oldest_us = earlier(*oldest_us, b->since_us);
@@ -284,11 +290,13 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
 
         due_us = due_us > b->retry_us ? due_us : b->retry_us;
         /* Of those that are due at once, the one that was written to last. */
-        if (due_us < next_us || (next != NULL && due_us == next_us && b->heard_us > next->heard_us)) {
+        if (due_us < next_us ||
+            (next != NULL && due_us == next_us && b->heard_us > next->heard_us)) {
             next = b;
             next_us = due_us;
         }
-        plan->due_us = loss_us != NEVER ? earlier(plan->due_us, loss_us + r->policy.window_us) : plan->due_us;
+        plan->due_us = loss_us != NEVER ? earlier(plan->due_us, loss_us + r->policy.window_us)
+                                        : plan->due_us;
         count_book(b, has_room, status, &oldest_us);
     }
     status->since_us = status->since_us == 0 && oldest_us != NEVER ? oldest_us : status->since_us;
@@ -296,6 +304,7 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
         r->why[0] = '\0';
     }
     snprintf(status->error, sizeof status->error, "%.*s", (int)sizeof status->error - 1, r->why);
-    snprintf(plan->copy, sizeof plan->copy, "%s", next != NULL && next_us <= r->now_us ? next->name : "");
+    snprintf(plan->copy, sizeof plan->copy, "%s",
+             next != NULL && next_us <= r->now_us ? next->name : "");
     plan->due_us = earlier(plan->due_us, next_us);
 }

@@ -74,16 +74,18 @@ static json_t *time_json(int64_t time_us)
 
 static json_t *moment_json(const struct moment *m)
 {
-    return json_pack("{s:o, s:o}", "txid", txid_json(m->position.txid), "time", time_json(m->time_us));
+    return json_pack("{s:o, s:o}", "txid", txid_json(m->position.txid), "time",
+                     time_json(m->time_us));
 }
 
 static json_t *change_json(const struct change *c)
 {
     return json_pack("{s:o, s:o, s:o, s:o, s:I, s:o, s:I, s:I}", "first_txid",
-                     txid_json(c->before.position.txid + 1), "txid", txid_json(c->after.position.txid), "time",
-                     time_json(c->after.time_us), "checksum",
-                     json_sprintf("%016" PRIx64, c->after.position.checksum), "node_id", (json_int_t)c->origin,
-                     "pages_written", c->has_parcel ? json_null() : json_integer(c->n_images), "record_bytes",
+                     txid_json(c->before.position.txid + 1), "txid",
+                     txid_json(c->after.position.txid), "time", time_json(c->after.time_us),
+                     "checksum", json_sprintf("%016" PRIx64, c->after.position.checksum), "node_id",
+                     (json_int_t)c->origin, "pages_written",
+                     c->has_parcel ? json_null() : json_integer(c->n_images), "record_bytes",
                      (json_int_t)c->bytes, "pages", (json_int_t)c->n_pages);
 }
 
@@ -97,20 +99,22 @@ static json_t *overview_json(const struct moment_request *r, uint32_t node)
     for (unsigned i = 0; i < o->n_stretches; i++) {
         const struct stretch *s = &o->stretches[i];
 
-        failed |= json_array_append_new(stretches, json_pack("{s:o, s:o, s:o}", "from", moment_json(&s->from), "to",
-                                                             moment_json(&s->to), "dropped_at",
-                                                             time_json(s->dropped_us)));
+        failed |= json_array_append_new(stretches,
+                                        json_pack("{s:o, s:o, s:o}", "from", moment_json(&s->from),
+                                                  "to", moment_json(&s->to), "dropped_at",
+                                                  time_json(s->dropped_us)));
     }
     for (unsigned i = 0; i < o->n_changes; i++) {
         failed |= json_array_append_new(changes, change_json(&o->changes[i]));
     }
-    return json_pack("{s:s, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : db_label(r->db), "node_id",
-                     (json_int_t)node, "size_bytes", (json_int_t)o->bytes, "at",
+    return json_pack("{s:s, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : db_label(r->db),
+                     "node_id", (json_int_t)node, "size_bytes", (json_int_t)o->bytes, "at",
                      r->has_moment ? moment_json(&r->moment) : json_null(), "stretches", stretches,
                      "transactions", changes);
 }
 
-enum MHD_Result http_history(struct http_request *req, const char *path, const char *name, const char *method)
+enum MHD_Result http_history(struct http_request *req, const char *path, const char *name,
+                             const char *method)
 {
     const char *at = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "at");
     const char *count = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "count");
@@ -119,17 +123,20 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
 
     (void)path;
     (void)method;
-    if (n == 0 || n > REWIND_CHANGES_MAX || (count != NULL && count[strspn(count, "0123456789")] != '\0')) {
-        return http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_request", "count is a number from 1 to 1000",
-                                NULL);
+    if (n == 0 || n > REWIND_CHANGES_MAX ||
+        (count != NULL && count[strspn(count, "0123456789")] != '\0')) {
+        return http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_request",
+                                "count is a number from 1 to 1000", NULL);
     }
     if (req->role != ROLE_ADMIN && catalog_find(req->node->catalog, name) == NULL) {
-        return http_reply_error(req->c, MHD_HTTP_NOT_FOUND, "not_found",
-                                "this node knows no such database; the past of a dropped one is for the role admin",
-                                NULL);
+        return http_reply_error(
+            req->c, MHD_HTTP_NOT_FOUND, "not_found",
+            "this node knows no such database; the past of a dropped one is for the role admin",
+            NULL);
     }
     if (!http_moment(req, name, at, (unsigned)n, &result)) {
         return result;
     }
-    return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node->settings.id), NULL);
+    return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node->settings.id),
+                           NULL);
 }

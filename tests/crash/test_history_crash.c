@@ -58,7 +58,7 @@ static struct
     bool has_fired;
     unsigned step, copied_step; /* where it was, and where when its last copy was complete */
     uint64_t archived_txid;
-} *seen;
+} * seen;
 
 static struct
 {
@@ -119,8 +119,10 @@ static void lose_bytes(const char *path, off_t synced)
     off_t size = fd >= 0 ? lseek(fd, 0, SEEK_END) : 0;
 
     if (size > synced + 64 && past_random() % 2 == 0) {
-        __real_pwrite(fd, zeros, sizeof zeros, synced + (off_t)(past_random() % (uint64_t)(size - synced - 64)));
-    } else if (size > synced && ftruncate(fd, synced + (off_t)(past_random() % (uint64_t)(size - synced))) != 0) {
+        __real_pwrite(fd, zeros, sizeof zeros,
+                      synced + (off_t)(past_random() % (uint64_t)(size - synced - 64)));
+    } else if (size > synced &&
+               ftruncate(fd, synced + (off_t)(past_random() % (uint64_t)(size - synced))) != 0) {
         abort();
     }
     close(fd);
@@ -185,7 +187,8 @@ int __wrap_fsync(int fd)
     }
     for (unsigned i = 0; i < disk.n_notes; i++) {
         const char *p = disk.notes[i].path;
-        bool is_in_folder = strncmp(p, path, strlen(path)) == 0 && strrchr(p, '/') == p + strlen(path);
+        bool is_in_folder = strncmp(p, path, strlen(path)) == 0 &&
+                            strrchr(p, '/') == p + strlen(path);
 
         if (disk.notes[i].kind == WRITTEN ? strcmp(p, path) == 0 : is_in_folder) {
             disk.notes[i].kind = DONE;
@@ -270,7 +273,8 @@ static void assert_history_has(unsigned from, unsigned to)
         const struct past_step *s = &past->steps[i];
         struct moment m;
 
-        if (s->is_moment && node_rewind(&node, by_txid(s->at.position.txid), 0, &m, why) != FLO_OK) {
+        if (s->is_moment &&
+            node_rewind(&node, by_txid(s->at.position.txid), 0, &m, why) != FLO_OK) {
             fail_msg("step %u, after a fault at step %u: %s", i, seen->step, why);
         }
     }
@@ -283,7 +287,8 @@ static void assert_times_are_never_wrong(void)
     for (unsigned i = 0; i < past->n; i += 3) {
         struct moment m;
 
-        if (node_rewind(&node, by_time(past->steps[i].at.time_us + 1), UINT64_MAX, &m, why) == FLO_OK) {
+        if (node_rewind(&node, by_time(past->steps[i].at.time_us + 1), UINT64_MAX, &m, why) ==
+            FLO_OK) {
             assert_true(position_equal(m.position, past->steps[i].at.position));
         }
     }
@@ -293,7 +298,8 @@ static uint64_t archived_txid(void)
 {
     struct moment m = {0};
 
-    if (archive_rewind(&store, past, 1, by_time(INT64_MAX), &m) != FLO_OK && seen->archived_txid > 0) {
+    if (archive_rewind(&store, past, 1, by_time(INT64_MAX), &m) != FLO_OK &&
+        seen->archived_txid > 0) {
         fail_msg("after a fault at step %u: %s", seen->step, store.why);
     }
     archive_faults(&store, 1);
@@ -338,7 +344,8 @@ static bool crash_at(enum fault fault, unsigned calls)
     assert_times_are_never_wrong();
     assert_true(archived_txid() >= seen->archived_txid);
     if (fault != FULL) {
-        assert_history_has(window_before(seen->step), fault == KILL ? seen->step : seen->copied_step);
+        assert_history_has(window_before(seen->step),
+                           fault == KILL ? seen->step : seen->copied_step);
     }
     node_restart(&node);
     node_play(&node, seen->step > 8 ? seen->step - 8 : 0, seen->step + 1, true);

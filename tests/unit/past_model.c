@@ -52,7 +52,8 @@ void past_free(struct past *p)
 }
 
 /* As the step before it, with an entry of these records. */
-static struct past_step *add_step(struct past *p, const struct buf *records, uint32_t n_records, int64_t pause_us)
+static struct past_step *add_step(struct past *p, const struct buf *records, uint32_t n_records,
+                                  int64_t pause_us)
 {
     struct past_step *s = &p->steps[p->n];
     uint8_t head[ENTRY_HEADER];
@@ -81,8 +82,12 @@ static void change(struct past_step *next)
     for (uint32_t i = 0; i < next->n_pages; i++) {
         bool is_all_new = i >= was || past_random() % 40 == 0;
 
-        for (unsigned k = is_all_new ? PAST_PAGE : i < 2 || past_random() % 16 == 0 ? 4 : 0; k-- > 0;) {
-            next->pages[i][is_all_new ? k : 100 + past_random() % 400] += (uint8_t)(1 + past_random() % 200);
+        for (unsigned k = is_all_new                         ? PAST_PAGE
+                          : i < 2 || past_random() % 16 == 0 ? 4
+                                                             : 0;
+             k-- > 0;) {
+            next->pages[i][is_all_new ? k : 100 + past_random() % 400] +=
+                (uint8_t)(1 + past_random() % 200);
         }
         next->pages[0][18] = next->pages[0][19] = 2;
         next->at.position.checksum ^= page_hash(i + 1, next->pages[i], PAST_PAGE);
@@ -90,12 +95,17 @@ static void change(struct past_step *next)
 }
 
 /* The record with what differs in the pages (from, to]; the builder is the caller's to close. */
-static uint8_t *build(struct txn_builder *b, const struct past_step *was, const struct past_step *is, uint32_t from,
-                      uint32_t to)
+static uint8_t *build(struct txn_builder *b, const struct past_step *was,
+                      const struct past_step *is, uint32_t from, uint32_t to)
 {
-    struct record head = {.kind = RECORD_TRANSACTION, .db = PAST_DB, .txid = was->at.position.txid + 1,
-                          .before = was->at.position.checksum, .commit_id = is->commit_id, .origin = 1,
-                          .page_size = PAST_PAGE, .n_pages = is->n_pages};
+    struct record head = {.kind = RECORD_TRANSACTION,
+                          .db = PAST_DB,
+                          .txid = was->at.position.txid + 1,
+                          .before = was->at.position.checksum,
+                          .commit_id = is->commit_id,
+                          .origin = 1,
+                          .page_size = PAST_PAGE,
+                          .n_pages = is->n_pages};
 
     OK(txn_builder_init(b, &head, UINT64_MAX));
     for (uint32_t i = from; i < to; i++) {
@@ -107,7 +117,8 @@ static uint8_t *build(struct txn_builder *b, const struct past_step *was, const 
     return b->records[0].data + RECORD_HEADER + pad8(strlen(PAST_DB));
 }
 
-static void add_fragment(struct past *p, const struct past_step *was, const struct past_step *is, uint32_t which)
+static void add_fragment(struct past *p, const struct past_step *was, const struct past_step *is,
+                         uint32_t which)
 {
     struct txn_builder b;
     uint8_t *body = build(&b, was, is, which, which == 0 ? 1 : is->n_pages);
@@ -118,7 +129,8 @@ static void add_fragment(struct past *p, const struct past_step *was, const stru
     txn_builder_close(&b);
 }
 
-static void add_parcel(struct past *p, const struct past_step *was, const struct past_step *is, int64_t pause_us)
+static void add_parcel(struct past *p, const struct past_step *was, const struct past_step *is,
+                       int64_t pause_us)
 {
     struct txn_builder b;
     uint8_t *body = build(&b, was, is, 0, is->n_pages), head[ENTRY_HEADER];
@@ -142,7 +154,8 @@ static void add_parcel(struct past *p, const struct past_step *was, const struct
     txn_builder_close(&b);
 }
 
-static void add_group(struct past *p, const struct past_step *was, const struct past_step *is, int64_t pause_us)
+static void add_group(struct past *p, const struct past_step *was, const struct past_step *is,
+                      int64_t pause_us)
 {
     struct txn_builder b;
     struct buf records;
@@ -257,12 +270,14 @@ void node_make(struct past_node *n, const struct past *p)
     char parcels[128];
 
     *n = (struct past_node){.past = p};
-    snprintf(n->dir, sizeof n->dir, "%s/flotilla-past-XXXXXX", access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
+    snprintf(n->dir, sizeof n->dir, "%s/flotilla-past-XXXXXX",
+             access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
     assert_non_null(mkdtemp(n->dir));
     snprintf(n->temporary, sizeof n->temporary, "%s/" HISTORY_DIRECTORY, n->dir);
     snprintf(parcels, sizeof parcels, "%s/" PARCEL_DIRECTORY, n->dir);
     assert_int_equal(mkdir(parcels, 0700), 0);
-    n->recorder.policy = (struct recorder_policy){86400 * SECOND_US, 86400 * SECOND_US, 1u << 30, 1u << 30};
+    n->recorder.policy = (struct recorder_policy){86400 * SECOND_US, 86400 * SECOND_US, 1u << 30,
+                                                  1u << 30};
     node_restart(n);
 }
 
@@ -305,7 +320,8 @@ void node_round(struct past_node *n, unsigned i)
     struct recorder *r = &n->recorder;
     struct recorder_plan plan;
 
-    r->now_us = r->now_us > n->past->steps[i].at.time_us ? r->now_us : n->past->steps[i].at.time_us + 1;
+    r->now_us = r->now_us > n->past->steps[i].at.time_us ? r->now_us
+                                                         : n->past->steps[i].at.time_us + 1;
     recorder_flush(r, NULL);
     recorder_tidy(r, &plan, &n->status);
     if (plan.copy[0] != '\0') {
@@ -319,7 +335,8 @@ void node_show(struct past_node *n, unsigned i)
 {
     struct recorder *r = &n->recorder;
 
-    r->now_us = r->now_us > n->past->steps[i].at.time_us ? r->now_us : n->past->steps[i].at.time_us + 1;
+    r->now_us = r->now_us > n->past->steps[i].at.time_us ? r->now_us
+                                                         : n->past->steps[i].at.time_us + 1;
     recorder_begin_roll_call(r);
     recorder_show(r, PAST_DB, n->past->steps[i].at.position, i + 1);
     recorder_end_roll_call(r);
@@ -347,14 +364,16 @@ void node_play(struct past_node *n, unsigned from, unsigned to, bool is_replayed
         if (s->parcel.len > 0) {
             put_parcel(n, s);
         }
-        recorder_entry(&n->recorder, i + 1, s->at.time_us, is_replayed, s->entry.data, s->entry.len);
+        recorder_entry(&n->recorder, i + 1, s->at.time_us, is_replayed, s->entry.data,
+                       s->entry.len);
         if (!is_replayed && (i % 3 == 2 || i + 1 == to)) {
             node_round(n, i);
         }
     }
 }
 
-int node_rewind(const struct past_node *n, struct moment_wanted w, uint64_t newest_txid, struct moment *out, char *why)
+int node_rewind(const struct past_node *n, struct moment_wanted w, uint64_t newest_txid,
+                struct moment *out, char *why)
 {
     struct track t = {.dir = n->dir, .db = PAST_DB};
     struct draft d;
@@ -379,7 +398,8 @@ int node_rewind(const struct past_node *n, struct moment_wanted w, uint64_t newe
 
 /* ---- An archive ---------------------------------------------------------------------------- */
 
-int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_t mark_us, int64_t keep_us)
+int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_t mark_us,
+              int64_t keep_us)
 {
     struct feed_turn turn = {.has_more = true};
     int rc = FLO_OK;
@@ -388,7 +408,8 @@ int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_
         struct ltx_head head;
         struct line l;
 
-        turn = (struct feed_turn){.store = s, .dir = n->dir, .mark_us = mark_us, .copy_every_us = keep_us};
+        turn = (struct feed_turn){
+            .store = s, .dir = n->dir, .mark_us = mark_us, .copy_every_us = keep_us};
         rc = feed_send(f, &turn);
         line_init(&l, s, f->db, f->number);
         if (rc == FLO_OK && turn.copy.serial != 0) {
@@ -408,7 +429,8 @@ void archive_in(struct store *s, const char *dir)
     s->is_writer = true;
 }
 
-int archive_rewind(struct store *s, const struct past *p, unsigned number, struct moment_wanted w, struct moment *out)
+int archive_rewind(struct store *s, const struct past *p, unsigned number, struct moment_wanted w,
+                   struct moment *out)
 {
     struct inventory inv = {0};
     struct draft d;

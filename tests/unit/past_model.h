@@ -73,7 +73,8 @@ void node_show(struct past_node *n, unsigned i);
 void node_round(struct past_node *n, unsigned i);
 
 /* Ask for a moment. FLO_OK only with the right bytes; the test fails on wrong ones. */
-int node_rewind(const struct past_node *n, struct moment_wanted w, uint64_t newest_txid, struct moment *out, char *why);
+int node_rewind(const struct past_node *n, struct moment_wanted w, uint64_t newest_txid,
+                struct moment *out, char *why);
 
 static inline struct moment_wanted by_txid(uint64_t txid)
 {
@@ -86,11 +87,13 @@ static inline struct moment_wanted by_time(int64_t time_us)
 }
 
 /* Turns of a feed as the archiver gives them, until it has no more to send. */
-int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_t mark_us, int64_t keep_us);
+int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_t mark_us,
+              int64_t keep_us);
 
 /* An archive in this directory, and a moment from one of its lines, checked as by node_rewind. */
 void archive_in(struct store *s, const char *dir);
-int archive_rewind(struct store *s, const struct past *p, unsigned number, struct moment_wanted w, struct moment *out);
+int archive_rewind(struct store *s, const struct past *p, unsigned number, struct moment_wanted w,
+                   struct moment *out);
 
 /* How many faults `flotilla history --verify` would find in a line; the last one is in the store's why. */
 unsigned archive_faults(struct store *s, unsigned number);

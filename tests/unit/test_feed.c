@@ -109,7 +109,8 @@ static void assert_has_times(unsigned from)
         found = past_find(past, m.position);
         assert_true((unsigned)found <= i);
         for (unsigned k = (unsigned)found + 1; k <= i; k++) {
-            assert_true(!past->steps[k].is_moment || past->steps[k].at.time_us > time_us - SLICE_US - 1000);
+            assert_true(!past->steps[k].is_moment ||
+                        past->steps[k].at.time_us > time_us - SLICE_US - 1000);
         }
     }
 }
@@ -133,15 +134,18 @@ static void nodes_take_over_from_each_other_without_gap_or_double(void **state)
                 sender = 1 - sender;
                 take_over();
             }
-            send_at(&nodes[sender], past->steps[i].at.time_us + (i + 1 < past->n ? 1 : 2 * SLICE_US), DAY_US);
+            send_at(&nodes[sender],
+                    past->steps[i].at.time_us + (i + 1 < past->n ? 1 : 2 * SLICE_US), DAY_US);
         }
         inv = inventory_of(1);
         assert_int_equal(feed.number, 1);
         assert_int_equal(inv.copies.n, 1);
         assert_true(inv.merged.n >= 2);
-        for (const struct line_files *files = &inv.slices; files != NULL; files = files == &inv.slices ? &inv.merged : NULL) {
+        for (const struct line_files *files = &inv.slices; files != NULL;
+             files = files == &inv.slices ? &inv.merged : NULL) {
             for (size_t i = 0; i < files->n; i++) {
-                assert_int_equal(files->of[i].first, (i == 0 ? inv.copies.of[0].last : files->of[i - 1].last) + 1);
+                assert_int_equal(files->of[i].first,
+                                 (i == 0 ? inv.copies.of[0].last : files->of[i - 1].last) + 1);
             }
         }
         inventory_close(&inv);
@@ -164,11 +168,14 @@ static void two_nodes_make_the_same_files(void **state)
     node_play(&nodes[0], 0, 20, false);
     send_at(&nodes[0], past->steps[19].at.time_us, DAY_US);
     late.number = 1;
-    assert_int_equal(node_send(&nodes[1], &late, &store, past->steps[19].at.time_us, DAY_US), FLO_OK);
+    assert_int_equal(node_send(&nodes[1], &late, &store, past->steps[19].at.time_us, DAY_US),
+                     FLO_OK);
     run(&nodes[0], 20, 60, DAY_US);
     before = inventory_of(1);
     node_play(&nodes[1], 20, 60, false);
-    assert_int_equal(node_send(&nodes[1], &late, &store, past->steps[59].at.time_us + 2 * SLICE_US, DAY_US), FLO_OK);
+    assert_int_equal(node_send(&nodes[1], &late, &store, past->steps[59].at.time_us + 2 * SLICE_US,
+                               DAY_US),
+                     FLO_OK);
     assert_true(position_equal(late.sent.position, past->steps[59].at.position));
     after = inventory_of(1);
     assert_int_equal(after.slices.n, before.slices.n);
@@ -202,7 +209,8 @@ static void a_history_that_does_not_reach_back_goes_on_with_a_copy(void **state)
     run(&nodes[1], 70, 120, DAY_US);
     assert_int_equal(feed.number, 1);
     assert_ends_with(past, 1, 119);
-    assert_int_equal(archive_rewind(&store, past, 1, by_time(past->steps[55].at.time_us), &m), FLO_CORRUPT);
+    assert_int_equal(archive_rewind(&store, past, 1, by_time(past->steps[55].at.time_us), &m),
+                     FLO_CORRUPT);
     assert_non_null(strstr(store.why, "are missing"));
     assert_int_equal(archive_faults(&store, 1), 1);
     end();
@@ -282,7 +290,8 @@ static void pruning_keeps_every_moment_since_and_always_the_last(void **state)
     assert_int_equal(line_prune(&inv.line, before_us, &next_us), FLO_OK);
     assert_true(next_us > before_us);
     assert_has_times(200);
-    assert_int_equal(archive_rewind(&store, past, 1, by_time(before_us - 3 * keep_us), &m), FLO_NOTFOUND);
+    assert_int_equal(archive_rewind(&store, past, 1, by_time(before_us - 3 * keep_us), &m),
+                     FLO_NOTFOUND);
     assert_int_equal(archive_faults(&store, 1), 0);
 
     assert_int_equal(line_prune(&inv.line, INT64_MAX - 1, &next_us), FLO_OK);
@@ -321,7 +330,8 @@ static bool is_refused(const struct line_file *f, const char *named)
         fail_msg("%s: %s", named, store.why);
         return true;
     }
-    assert_int_equal(archive_rewind(&store, past, 1, by_txid(strtoull(offer + 18, NULL, 10)), &m), FLO_OK);
+    assert_int_equal(archive_rewind(&store, past, 1, by_txid(strtoull(offer + 18, NULL, 10)), &m),
+                     FLO_OK);
     return true;
 }
 
@@ -394,9 +404,15 @@ static void a_file_that_does_not_give_its_checksum_is_refused(void **state)
 
 static void a_url_with_keys_is_refused_and_not_quoted(void **state)
 {
-    static const char *const bad[] = {"s3://id:SECRET@bucket/x", "s3://id:SEC/RET@bucket", "s3://b/x?secret-key=SECRET",
-                                      "s3://b?endpoint=https://id:SECRET@host", "file://SECRET", "/SECRET", "s3:///SECRET"};
-    char file[] = "[default]\naws_access_key_id = one\nexport AWS_SECRET_ACCESS_KEY='t/w+o='\n[x]\naws_access_key_id=3\n";
+    static const char *const bad[] = {"s3://id:SECRET@bucket/x",
+                                      "s3://id:SEC/RET@bucket",
+                                      "s3://b/x?secret-key=SECRET",
+                                      "s3://b?endpoint=https://id:SECRET@host",
+                                      "file://SECRET",
+                                      "/SECRET",
+                                      "s3:///SECRET"};
+    char file[] = "[default]\naws_access_key_id = one\nexport "
+                  "AWS_SECRET_ACCESS_KEY='t/w+o='\n[x]\naws_access_key_id=3\n";
     struct archive_keys keys;
     struct archive_url u;
 

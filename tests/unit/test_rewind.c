@@ -50,16 +50,20 @@ static bool has_step(unsigned i)
     int64_t until_us = i + 1 < past->n ? s[1].at.time_us - 2 : INT64_MAX;
     struct moment m[3];
 
-    return ask(by_txid(s->at.position.txid), &m[0]) == FLO_OK && ask(by_time(s->at.time_us), &m[1]) == FLO_OK &&
-           ask(by_time(until_us), &m[2]) == FLO_OK && position_equal(m[0].position, s->at.position) &&
-           position_equal(m[1].position, s->at.position) && position_equal(m[2].position, s->at.position);
+    return ask(by_txid(s->at.position.txid), &m[0]) == FLO_OK &&
+           ask(by_time(s->at.time_us), &m[1]) == FLO_OK &&
+           ask(by_time(until_us), &m[2]) == FLO_OK &&
+           position_equal(m[0].position, s->at.position) &&
+           position_equal(m[1].position, s->at.position) &&
+           position_equal(m[2].position, s->at.position);
 }
 
 static void assert_has(unsigned from, unsigned to)
 {
     for (unsigned i = from; i < to; i++) {
         if (past->steps[i].is_moment && !has_step(i)) {
-            fail_msg("step %u, transaction %" PRIu64 ": %s", i, past->steps[i].at.position.txid, why);
+            fail_msg("step %u, transaction %" PRIu64 ": %s", i, past->steps[i].at.position.txid,
+                     why);
         }
     }
 }
@@ -147,7 +151,8 @@ static void transactions_that_were_committed_together_are_one_moment(void **stat
     begin(7, 80);
     node_play(&node, 0, past->n, false);
     for (unsigned i = 1; i < past->n; i++) {
-        uint64_t before = past->steps[i - 1].at.position.txid, after = past->steps[i].at.position.txid;
+        uint64_t before = past->steps[i - 1].at.position.txid,
+                 after = past->steps[i].at.position.txid;
         char both[64];
         struct moment m;
 
@@ -285,8 +290,10 @@ static void a_new_database_of_the_name_can_hide_the_old_one(void **state)
 
     t = listed();
     rewind_keep_last_run(&t);
-    assert_int_equal(rewind_find(&t, by_time(past->steps[10].at.time_us), 0, &s, why), FLO_NOTFOUND);
-    assert_int_equal(rewind_find(&t, by_txid(past->steps[59].at.position.txid), 0, &s, why), FLO_NOTFOUND);
+    assert_int_equal(rewind_find(&t, by_time(past->steps[10].at.time_us), 0, &s, why),
+                     FLO_NOTFOUND);
+    assert_int_equal(rewind_find(&t, by_txid(past->steps[59].at.position.txid), 0, &s, why),
+                     FLO_NOTFOUND);
     track_close(&t);
     end();
 }
@@ -413,7 +420,8 @@ static void a_damaged_or_missing_file_is_named_and_never_believed(void **state)
         ask_with_fault(NULL);
         assert_int_equal(rename(away, path), 0);
     }
-    assert_true(n_refused[TRACK_START] > 0 && n_refused[TRACK_LOG] > 0 && n_refused[TRACK_PARCEL] > 0);
+    assert_true(n_refused[TRACK_START] > 0 && n_refused[TRACK_LOG] > 0 &&
+                n_refused[TRACK_PARCEL] > 0);
     assert_int_equal(n_refused[TRACK_COPY], 0); /* the base before it will do */
     track_close(&t);
     end();
@@ -425,13 +433,29 @@ static void moments_are_read_as_people_write_them(void **state)
     {
         const char *text;
         int64_t seconds_ago;
-    } good[] = {{"10 minutes ago", 600}, {"1 hour ago", 3600},           {"1h30m", 5400},
-                {"2 Days AGO", 172800},  {"45s", 45},                    {"1 week 1 sec ago", 604801},
-                {"2027-01-15 08:00", 0}, {"2027-01-15T07:59:53Z", 7},    {"2027-01-15 07:00:00 UTC", 3600},
-                {"2027-01-15 09:00:00+02:00", 3600}, {"2027-01-15T02:30:00-0530", 0}};
-    static const char *const bad[] = {"", "-5", "10 ms ago", "ago", "5 parsecs", "2027-01-15", "2026-02-30 10:00",
-                                      "2027-01-15 24:00", "2027-01-15 08:02:00", "2027-01-15 07:00 CET",
-                                      "99999999999999999999999", "12:0123456789abcdef"};
+    } good[] = {{"10 minutes ago", 600},
+                {"1 hour ago", 3600},
+                {"1h30m", 5400},
+                {"2 Days AGO", 172800},
+                {"45s", 45},
+                {"1 week 1 sec ago", 604801},
+                {"2027-01-15 08:00", 0},
+                {"2027-01-15T07:59:53Z", 7},
+                {"2027-01-15 07:00:00 UTC", 3600},
+                {"2027-01-15 09:00:00+02:00", 3600},
+                {"2027-01-15T02:30:00-0530", 0}};
+    static const char *const bad[] = {"",
+                                      "-5",
+                                      "10 ms ago",
+                                      "ago",
+                                      "5 parsecs",
+                                      "2027-01-15",
+                                      "2026-02-30 10:00",
+                                      "2027-01-15 24:00",
+                                      "2027-01-15 08:02:00",
+                                      "2027-01-15 07:00 CET",
+                                      "99999999999999999999999",
+                                      "12:0123456789abcdef"};
     struct moment_wanted w;
     char text[MOMENT_TIME_BYTES];
 
