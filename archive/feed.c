@@ -57,6 +57,18 @@ void feed_rest(struct feed *f)
     }
 }
 
+uint64_t feed_waking_bytes(const struct feed *f)
+{
+    const struct track *t = f->work != NULL ? &f->work->track : NULL;
+    const struct track_file *base = t != NULL ? track_base_for(t, UINT32_MAX, UINT64_MAX) : NULL;
+    uint64_t bytes = 0;
+
+    for (size_t i = 0; base != NULL && i < t->n; i++) {
+        bytes += t->files[i].serial >= base->serial ? t->files[i].bytes : 0;
+    }
+    return bytes;
+}
+
 /* An error of the track's, whose reason is in the work. */
 static int track_failed(const struct feed *f, struct feed_turn *turn, int rc)
 {
@@ -259,6 +271,22 @@ static int jump(struct feed *f, struct feed_turn *turn, const struct track_file 
     return rc == FLO_OK ? rc : track_failed(f, turn, rc);
 }
 
+static bool is_whole(const struct track *t, const struct track_file *base)
+{
+    char path[TRACK_PATH_BYTES];
+    int fd, rc;
+
+    if (base->kind != TRACK_COPY) {
+        return true;
+    }
+    fd = open(track_path(t->dir, t->db, base, path), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    rc = fd >= 0 ? ltx_read(fd, NULL, NULL) : FLO_IO; /* other errors are found again */
+    if (fd >= 0) {
+        close(fd);
+    }
+    return rc != FLO_CORRUPT;
+}
+
 /* The track cannot be followed any further from this segment, for the reason rc. Without a later base
  * there is nothing to do; the daemon's status tells of a track that has none. */
 static int jump_on(struct feed *f, struct feed_turn *turn, uint32_t serial, int rc)
@@ -274,10 +302,20 @@ static int jump_on(struct feed *f, struct feed_turn *turn, uint32_t serial, int 
         bool is_later = track_run_of(t, base->serial) > serial ||
                         (base->serial >= serial && base->number > f->sent.position.txid);
 
-        if (track_is_base(base) &&
-            (f->dropped_us != 0 ? base->time_us >= f->dropped_us - 1 : is_later)) {
-            return jump(f, turn, base, false);
+        if (!track_is_base(base) ||
+            !(f->dropped_us != 0 ? base->time_us >= f->dropped_us - 1 : is_later)) {
+            continue;
         }
+        if (!is_whole(t, base)) {
+            rc = track_blame(t, base, FLO_CORRUPT, f->work->why);
+            continue;
+        }
+        /* A gap in which nothing was written is none. */
+        if (f->dropped_us == 0 && base->kind == TRACK_COPY &&
+            base->number == f->sent.position.txid && open_draft(f, turn, base) == FLO_OK) {
+            return FLO_OK;
+        }
+        return jump(f, turn, base, false);
     }
     turn->is_damaged = rc == FLO_CORRUPT;
     return rc == FLO_STALE ? FLO_OK : track_failed(f, turn, rc);

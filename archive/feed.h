@@ -56,6 +56,9 @@ int feed_send(struct feed *f, struct feed_turn *turn);
 /* Give back its descriptors and its temporary file. The next turn replays the track from a base. */
 void feed_rest(struct feed *f);
 
+/* How much that next turn would have to read. */
+uint64_t feed_waking_bytes(const struct feed *f);
+
 /* Send a whole copy from a track. Takes long, and may run beside the feed's turns. FLO_NOTFOUND: it has
  * been removed; FLO_CORRUPT: it is damaged. */
 int feed_send_copy(const struct line *l, const char *dir, const char *db,

@@ -40,12 +40,12 @@
 
 #define SENDERS 8
 #define KEEPERS 2
-#define AWAKE_MAX 128 /* feeds that keep their drafts */
+#define AWAKE_MAX 128          /* feeds that keep their drafts although they are small */
+#define SMALL_BYTES (4u << 20) /* of a track that is soon read again */
 #define REST_AFTER_US (600 * SECOND_US)
 #define RETRY_US SECOND_US
 #define KEEPER_RETRY_US (10 * SECOND_US)
-#define FAILED_PAUSE_MS \
-    100 /* of a thread, so that thousands of databases do not fail at full speed */
+#define FAILED_PAUSE_MS 100 /* so that thousands of databases do not fail at full speed */
 #define DAY_US (86400 * SECOND_US)
 #define NEVER INT64_MAX
 #define NICE 10
@@ -145,7 +145,7 @@ static int send_task(struct task *t, struct store *s)
                                  : wall_us(); /* marks come only while something changes */
     pthread_mutex_unlock(&all.lock);
     rc = feed_send(&t->feed, &turn);
-    if (!may_stay && turn.unsent_us == 0) {
+    if (!may_stay && feed_waking_bytes(&t->feed) < SMALL_BYTES) {
         feed_rest(&t->feed);
     }
     pthread_mutex_lock(&all.lock);

@@ -1,7 +1,6 @@
 /* flotilla restore --from URL: for each database, choose its line in the archive, build the moment in a
  * temporary file, and restore that. One that fails does not keep the others from being restored. */
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -63,11 +62,10 @@ static int choose(struct archive_reader *r, size_t from, size_t to, struct momen
 /* SQLite needs a name, though only to open it. */
 static int open_source(struct source *s, struct draft *d, const char *folder)
 {
-    char *from = format("/proc/self/fd/%d", d->fd),
-         *path = format("%s/flotilla-restore-%d", folder, (int)getpid());
+    char *path = format("%s/flotilla-restore-%d-%" PRId64, folder, (int)getpid(), wall_us());
     int rc = CLI_REFUSED;
 
-    if (draft_seal(d) != FLO_OK || linkat(AT_FDCWD, from, AT_FDCWD, path, AT_SYMLINK_FOLLOW) != 0) {
+    if (draft_seal(d) != FLO_OK || name_temporary(d->fd, path) != FLO_OK) {
         complain("%s: %s; set TMPDIR to a local folder with room for the database", path,
                  strerror(errno));
     } else {
@@ -75,7 +73,6 @@ static int open_source(struct source *s, struct draft *d, const char *folder)
         unlink(path);
     }
     s->path = "the archive's copy";
-    free(from);
     free(path);
     return rc;
 }

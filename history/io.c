@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/sendfile.h>
 #include <unistd.h>
 
 #include "core/db_name.h"
@@ -114,6 +115,32 @@ int open_temporary(const char *folder)
         }
     }
     return fd;
+}
+
+int name_temporary(int fd, const char *path)
+{
+    char from[32];
+    off_t offset = 0;
+    ssize_t n;
+    int to, error;
+
+    snprintf(from, sizeof from, "/proc/self/fd/%d", fd);
+    if (linkat(AT_FDCWD, from, AT_FDCWD, path, AT_SYMLINK_FOLLOW) == 0) {
+        return FLO_OK;
+    }
+    to = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    if (to < 0) {
+        return flo_file_error(errno);
+    }
+    while ((n = sendfile(to, fd, &offset, 1u << 30)) > 0) {
+    }
+    if (close(to) == 0 && n == 0) {
+        return FLO_OK;
+    }
+    error = errno;
+    unlink(path);
+    errno = error;
+    return flo_file_error(error);
 }
 
 /* ---- Reasons ------------------------------------------------------------------------------- */

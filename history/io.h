@@ -39,6 +39,9 @@ int sync_path(const char *path);
 /* A file in that folder that has no name, and is gone once it is closed. -1 with errno. */
 int open_temporary(const char *folder);
 
+/* Give such a file a new name; on a file system that cannot, a copy gets it. FLO_FULL, FLO_IO. */
+int name_temporary(int fd, const char *path);
+
 /* Write the reason into why, which has MOMENT_WHY_BYTES, or add to it. Both return rc. */
 int fail_with(char *why, int rc, const char *format, ...) __attribute__((format(printf, 3, 4)));
 int add_reason(char *why, int rc, const char *format, ...) __attribute__((format(printf, 3, 4)));

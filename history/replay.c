@@ -147,10 +147,11 @@ int replay_next(struct replay *r)
         struct segment_frame f;
         int rc = segment_next(&r->segment, &f);
 
-        if (rc == FLO_NOTFOUND) {
-            rc = next_segment(r);
-            if (rc != FLO_OK) {
-                return rc;
+        if (rc == FLO_NOTFOUND || rc == FLO_CORRUPT) {
+            int next = next_segment(r); /* after a crash, it has again what this one has lost */
+
+            if (next != FLO_OK) {
+                return rc == FLO_CORRUPT && next != FLO_IO ? blame(r, rc) : next;
             }
         } else if (rc != FLO_OK) {
             return blame(r, rc);

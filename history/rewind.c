@@ -32,6 +32,13 @@ static bool nothing_happened(const struct replay *r)
     return same;
 }
 
+/* Has the last segment lost the end of a frame? Beyond newest_txid it may be being written. */
+static bool is_cut_short(const struct replay *r, int rc, uint64_t newest_txid)
+{
+    return rc == FLO_NOTFOUND && r->segment.in.offset < r->file.bytes &&
+           r->at.position.txid < newest_txid;
+}
+
 /* The log has ended with rc, before the time. Was the database still like this then? */
 static int judge_end(const struct replay *r, int rc, int64_t time_us, uint64_t newest_txid)
 {
@@ -43,8 +50,7 @@ static int judge_end(const struct replay *r, int rc, int64_t time_us, uint64_t n
                    : fail_with(r->why, FLO_NOTFOUND, "%s was dropped at %s", db_label(r->track->db),
                                moment_time(r->dropped_us, text));
     }
-    if (rc == FLO_NOTFOUND && r->segment.in.offset < r->file.bytes &&
-        r->at.position.txid < newest_txid) {
+    if (is_cut_short(r, rc, newest_txid)) {
         return track_blame(r->track, &r->file, FLO_CORRUPT, r->why);
     }
     if (rc == FLO_STALE || rc == FLO_NOTFOUND) {
@@ -81,7 +87,7 @@ static int find_time(const struct track *t, int64_t time_us, uint64_t newest_txi
 }
 
 static int find_txid_from(const struct track *t, const struct track_file *from, uint64_t txid,
-                          struct spot *out, char *why)
+                          uint64_t newest_txid, struct spot *out, char *why)
 {
     struct replay r;
     int rc = replay_open(&r, t, from->serial, why);
@@ -101,7 +107,7 @@ static int find_txid_from(const struct track *t, const struct track_file *from, 
                        " alone: take %" PRIu64 " or %" PRIu64,
                        out->moment.position.txid + 1, r.at.position.txid, txid,
                        out->moment.position.txid, r.at.position.txid);
-    } else if (rc == FLO_NOTFOUND && r.segment.in.offset < r.file.bytes) {
+    } else if (is_cut_short(&r, rc, newest_txid)) {
         rc = track_blame(t, &r.file, FLO_CORRUPT, why);
     } else if (rc == FLO_NOTFOUND || rc == FLO_STALE) {
         rc = not_kept(t, why);
@@ -111,7 +117,7 @@ static int find_txid_from(const struct track *t, const struct track_file *from, 
 }
 
 /* Each database of this name has counted from 1. The newest one that got so far is meant. */
-static int find_txid(const struct track *t, uint64_t txid, struct spot *out, char *why)
+static int find_txid(const struct track *t, uint64_t txid, uint64_t newest_txid, struct spot *out, char *why)
 {
     bool is_tried = false; /* the run that is being gone through */
 
@@ -120,7 +126,7 @@ static int find_txid(const struct track *t, uint64_t txid, struct spot *out, cha
 
         if (track_is_segment(f) && f->number <= txid && !is_tried) {
             struct spot s;
-            int rc = find_txid_from(t, f, txid, &s, why);
+            int rc = find_txid_from(t, f, txid, newest_txid, &s, why);
 
             if (rc == FLO_CORRUPT && f->kind == TRACK_LOG && f->number == txid) {
                 continue; /* the segment before it ends with that transaction */
@@ -140,7 +146,7 @@ int rewind_find(const struct track *t, struct moment_wanted w, uint64_t newest_t
                 struct spot *out, char *why)
 {
     *out = (struct spot){0};
-    return w.by_txid ? find_txid(t, w.txid, out, why)
+    return w.by_txid ? find_txid(t, w.txid, newest_txid, out, why)
                      : find_time(t, w.time_us, newest_txid, out, why);
 }
 

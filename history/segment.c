@@ -117,11 +117,11 @@ int segment_next(struct segment *s, struct segment_frame *f)
     n = load_u32(p + SEGMENT_FRAME_HEADER + 4);
     if (load_u64(p + 16) != hash_frame(p, p + SEGMENT_FRAME_HEADER) ||
         n > INPUT_LOOK_MAX - SEGMENT_FRAME_HEADER) {
-        return FLO_NOTFOUND;
+        return FLO_CORRUPT;
     }
     rc = input_look(&s->in, SEGMENT_FRAME_HEADER + n, &p);
     if (rc != FLO_OK || segment_decode_entry(p + SEGMENT_FRAME_HEADER, n, f) != FLO_OK) {
-        return rc != FLO_OK ? rc : FLO_NOTFOUND;
+        return rc != FLO_OK ? rc : FLO_CORRUPT;
     }
     f->index = load_u64(p);
     f->time_us = (int64_t)load_u64(p + 8);

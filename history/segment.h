@@ -42,7 +42,8 @@ struct segment
 int segment_open(struct segment *s, const char *path);
 void segment_close(struct segment *s);
 
-/* The next frame, valid until the next call. FLO_NOTFOUND: there is none, or none yet. FLO_IO. */
+/* The next frame, valid until the next call. FLO_NOTFOUND: the file ends before it does, for now.
+ * FLO_CORRUPT: something else than a frame follows. FLO_IO. */
 int segment_next(struct segment *s, struct segment_frame *f);
 
 #endif

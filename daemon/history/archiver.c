@@ -217,6 +217,7 @@ static void start(struct archiver *a)
     uv_timer_init(n->loop, &a->timer);
     rv = uv_spawn(n->loop, &a->process, &options);
     a->process.data = a->pipe.data = a->timer.data = a;
+    a->term = n->raft.current_term;
     a->n_handles = 3;
     a->n_in = 0;
     a->has_ended = a->is_killed = false;
@@ -248,8 +249,10 @@ void archiver_tick(struct archiver *a)
     if (is_in_charge(a) && n->view.ready && a->n_handles == 0 && uv_now(n->loop) >= a->start_at) {
         start(a);
     }
-    /* Without any leader it goes on: what it has is committed, and may be all that is left. */
-    if (!is_in_charge(a) && n->view.id != 0 && !a->is_killed) {
+    /* Without any leader it goes on: what it has is committed, and may be all that is left. In a
+     * later term, another node may have sent something meanwhile. */
+    if (n->view.id != 0 && !a->is_killed &&
+        (!is_in_charge(a) || (a->n_handles > 0 && a->term != n->raft.current_term))) {
         end(a);
         a->is_killed = true;
         a->behind_us = a->sent_us = 0;

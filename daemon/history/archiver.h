@@ -20,6 +20,7 @@ struct archiver
     uv_pipe_t pipe;
     uv_timer_t timer;   /* for its last words, when the node stops */
     unsigned n_handles; /* 0: none runs */
+    uint64_t term;      /* in which it was started */
     bool has_ended, is_killed;
     uint64_t start_at; /* uv_now(): not before */
     char in[2048];

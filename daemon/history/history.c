@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include "core/clock.h"
@@ -38,30 +39,41 @@ static bool is_wanted(const struct settings *s)
     return s->history_s != 0 || s->archive[0] != '\0';
 }
 
-/* The history gives way to everything else: the less room the disk has, the less it may take. */
-static struct recorder_policy policy_of(const struct history *h)
+/* ---- The policy ---------------------------------------------------------------------------- */
+
+static struct history_wish wish_of(const struct history *h)
 {
     const struct settings *s = &h->node->settings;
-    const struct upkeep *u = h->node->upkeep;
-    uint64_t ours = u->free_bytes + h->status.bytes, reserve = 2 * s->min_free_bytes;
-    uint64_t space = !u->disk_known ? UINT64_MAX : ours > reserve ? ours - reserve : 0;
-    struct recorder_policy p = {.window_us = s->history_s * SECOND_US,
-                                .copy_every_us = DAY_US,
-                                .share_bytes = space / 4,
-                                .most_bytes = space / 2};
+    struct history_wish w = {s->history_s * SECOND_US, DAY_US, s->history_bytes,
+                             2 * s->min_free_bytes};
 
-    if (s->history_bytes != 0) {
-        p.share_bytes = p.most_bytes = s->history_bytes < space / 8 * 7 ? s->history_bytes
-                                                                        : space / 8 * 7;
-    }
-    if (s->archive[0] !=
-        '\0') { /* it is sent from the history, also after a failure of some length */
-        p.window_us = p.window_us > HOUR_US ? p.window_us : HOUR_US;
-        p.copy_every_us = s->archive_keep_s * SECOND_US < DAY_US ? s->archive_keep_s * SECOND_US
+    /* An archive is sent from the history, also after a failure of some length. */
+    if (s->archive[0] != '\0') {
+        w.window_us = w.window_us > HOUR_US ? w.window_us : HOUR_US;
+        w.copy_every_us = s->archive_keep_s * SECOND_US < DAY_US ? s->archive_keep_s * SECOND_US
                                                                  : DAY_US;
     }
-    p.copy_every_us = p.window_us < p.copy_every_us ? p.window_us : p.copy_every_us;
-    return h->is_on ? p : (struct recorder_policy){0};
+    w.copy_every_us = w.window_us < w.copy_every_us ? w.window_us : w.copy_every_us;
+    return h->is_on ? w : (struct history_wish){0};
+}
+
+/* The history gives way to everything else: the less room the disk has, the less it may take. On the
+ * recorder's thread, so that the free space and the history's size are of the same moment. */
+static void set_policy(struct recorder *r, const struct history_wish *w)
+{
+    uint64_t space = UINT64_MAX;
+    struct statvfs v;
+
+    if (statvfs(r->dir, &v) == 0) {
+        space = (uint64_t)v.f_bavail * v.f_frsize + recorder_bytes(r);
+        space = space > w->reserve_bytes ? space - w->reserve_bytes : 0;
+    }
+    space = w->window_us != 0 ? space : 0;
+    r->policy = (struct recorder_policy){w->window_us, w->copy_every_us, space / 4, space / 2};
+    if (w->bytes != 0) {
+        r->policy.share_bytes = w->bytes < space / 8 * 7 ? w->bytes : space / 8 * 7;
+        r->policy.most_bytes = r->policy.share_bytes;
+    }
 }
 
 /* ---- The queue ----------------------------------------------------------------------------- */
@@ -125,13 +137,14 @@ static void round_run(struct job *job)
         setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
     }
     r->now_us = wall_us();
-    r->policy = round->policy;
+    set_policy(r, &round->wish);
     round->lost_tracks = recorder_look(r);
     for (size_t at = 0; at < round->items.len; at += sizeof item + item.n) {
         memcpy(&item, round->items.data + at, sizeof item);
         take_item(r, &item, round->items.data + at + sizeof item);
     }
     recorder_flush(r, round->lists_changes ? &round->changed : NULL);
+    set_policy(r, &round->wish); /* it may have come to know more tracks */
     recorder_tidy(r, &round->plan, &round->status);
 }
 
@@ -169,6 +182,11 @@ static void round_done(struct job *job)
     if (round->lost_tracks) {
         history_roll_call(h);
     }
+    if (!h->needs_roll_call && !h->is_calling && h->status.n_without == 0) {
+        h->lacking_us = 0;
+    } else if (h->lacking_us == 0) {
+        h->lacking_us = round->began_us;
+    }
     archiver_tell(&h->archiver, &round->changed, round->began_us);
     buf_close(&round->items);
     buf_close(&round->changed);
@@ -185,7 +203,8 @@ static void begin_round(struct history *h)
 
     round->job = (struct job){.run = round_run, .done = round_done};
     round->items = h->queue;
-    round->policy = policy_of(h);
+    round->wish = wish_of(h);
+    round->free_bytes = h->node->upkeep->free_bytes;
     round->began_us = wall_us();
     round->lists_changes = h->node->settings.archive[0] != '\0';
     buf_init(&round->changed, SIZE_MAX);
@@ -242,13 +261,22 @@ static void closed(struct worker *w)
     h->node->n_workers--;
 }
 
+static bool has_other_limits(const struct history *h)
+{
+    struct history_wish w = wish_of(h);
+
+    return memcmp(&w, &h->round.wish, sizeof w) != 0 ||
+           h->node->upkeep->free_bytes < h->round.free_bytes / 32 * 31 ||
+           h->node->upkeep->free_bytes / 32 * 31 > h->round.free_bytes;
+}
+
 static bool is_due(const struct history *h)
 {
     bool has_waited = uv_now(h->node->loop) - h->round_at >= ROUND_MS;
 
     return h->is_urgent || h->queue.len >= ROUND_BYTES ||
            (has_waited && (h->queue.len > 0 || archiver_is_behind(&h->archiver) ||
-                           wall_us() >= h->due_us || h->status.bytes > policy_of(h).share_bytes));
+                           wall_us() >= h->due_us || has_other_limits(h)));
 }
 
 static void step(struct history *h)
@@ -361,22 +389,32 @@ void history_stop(struct history *h)
     step(h);
 }
 
+/* Only what is in the history gets to the archive. */
+static void add_what_is_lacking(const struct history *h, struct archive_status *a)
+{
+    if (h->lacking_us != 0) {
+        int64_t age_us = wall_us() - h->lacking_us;
+
+        a->behind_us = age_us > a->behind_us ? age_us : a->behind_us;
+        a->sent_us = 0;
+    }
+    if (a->error[0] == '\0' && h->status.n_too_large > 0) {
+        snprintf(a->error, sizeof a->error,
+                 "it lacks %s, for which this node's history has no room", h->status.too_large);
+    } else if (a->error[0] == '\0') {
+        memcpy(a->error, h->status.error, sizeof a->error);
+    }
+}
+
 void history_status(const struct history *h, struct node_status *s)
 {
     if (h->is_on) {
-        struct recorder_policy p = policy_of(h);
-
         s->history = h->status;
         s->history.is_on = true;
-        s->history.window_us = p.window_us;
-        s->history.share_bytes = p.share_bytes;
+        s->history.window_us = wish_of(h).window_us;
         archiver_status(&h->archiver, &s->archive);
     }
-    /* Only what is in the history gets to the archive. */
-    if (s->archive.is_sender && s->archive.error[0] == '\0' && s->history.n_too_large > 0) {
-        snprintf(s->archive.error, sizeof s->archive.error,
-                 "it lacks %s, for which this node's history has no room", s->history.too_large);
-    } else if (s->archive.is_sender && s->archive.error[0] == '\0') {
-        memcpy(s->archive.error, s->history.error, sizeof s->archive.error);
+    if (s->archive.is_sender) {
+        add_what_is_lacking(h, &s->archive);
     }
 }

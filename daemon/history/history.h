@@ -17,12 +17,21 @@
 #include "daemon/history/moments.h"
 #include "daemon/history/recorder.h"
 
+/* What the settings ask for; all 0 if the history is off. */
+struct history_wish
+{
+    int64_t window_us, copy_every_us;
+    uint64_t bytes;         /* 0: as the disk allows */
+    uint64_t reserve_bytes; /* of the disk */
+};
+
 /* One job of the recorder: what it is given, and what comes of it. */
 struct round
 {
     struct job job;
     struct buf items, changed;
-    struct recorder_policy policy;
+    struct history_wish wish;
+    uint64_t free_bytes; /* of the disk, as last seen when it began */
     int64_t began_us; /* all that was committed here before is in it */
     bool lists_changes, lost_tracks;
     struct recorder_plan plan;
@@ -52,6 +61,7 @@ struct history
     struct catalog_walk called;
 
     struct history_status status;
+    int64_t lacking_us; /* since when some database may be without a history; 0: none is */
     struct copier copier;
     struct moments moments;
     struct archiver archiver;

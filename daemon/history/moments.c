@@ -1,7 +1,6 @@
 /* Requests for the past; see moments.h. */
 #include "daemon/history/moments.h"
 
-#include <dirent.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,6 +21,7 @@
 #include "daemon/members/read_index.h"
 
 #define SWEEP_MS 30000
+#define SHORT_SWEEP_MS 1000 /* while the disk is short of space */
 #define HURRY_MS 20
 
 static struct node *node_of(const struct moments *m)
@@ -48,22 +48,6 @@ static void remove_oldest(struct moments *m)
 
     (void)unlink(path_of(m, m->kept[0].file, path)); /* else the next start does it */
     take_out(m, 0);
-}
-
-/* Of the last process. */
-static void remove_strays(struct moments *m)
-{
-    char path[DB_PATH_BYTES];
-    DIR *d = m->has_swept ? NULL : opendir(path_of(m, "", path));
-    const struct dirent *e;
-
-    m->has_swept = true;
-    while (d != NULL && (e = readdir(d)) != NULL) {
-        (void)unlinkat(dirfd(d), e->d_name, 0);
-    }
-    if (d != NULL) {
-        closedir(d);
-    }
 }
 
 static void make_room(struct moments *m, uint64_t most_bytes)
@@ -105,10 +89,12 @@ static bool find_kept(struct moment_request *r)
         if (position_equal(k.position, r->moment.position) && strcmp(k.db, r->db) == 0) {
             take_out(m, i);
             memcpy(r->file, k.file, sizeof r->file);
+            if (!let_readers_in(r)) { /* somebody has removed it */
+                return false;
+            }
             k.used_ms = now_ms();
-            m->kept[m->n_kept] = k;
-            m->n_kept += let_readers_in(r); /* else somebody has removed it */
-            return m->n_kept > i && strcmp(m->kept[m->n_kept - 1].file, k.file) == 0;
+            m->kept[m->n_kept++] = k;
+            return true;
         }
     }
     return false;
@@ -118,7 +104,7 @@ static int keep(struct moment_request *r, struct draft *d)
 {
     struct moments *m = r->of;
     struct kept_moment *k = &m->kept[m->n_kept];
-    char from[32], path[DB_PATH_BYTES];
+    char path[DB_PATH_BYTES];
     uint64_t secret[2];
 
     if (getrandom(secret, sizeof secret, 0) != sizeof secret) {
@@ -126,9 +112,8 @@ static int keep(struct moment_request *r, struct draft *d)
     }
     snprintf(r->file, sizeof r->file, "%" PRIu64 "-%016" PRIx64 "%016" PRIx64, d->at.position.txid,
              secret[0], secret[1]);
-    snprintf(from, sizeof from, "/proc/self/fd/%d", d->fd);
     path_of(m, r->file, path);
-    if (draft_seal(d) != FLO_OK || linkat(AT_FDCWD, from, AT_FDCWD, path, AT_SYMLINK_FOLLOW) != 0) {
+    if (draft_seal(d) != FLO_OK || name_temporary(d->fd, path) != FLO_OK) {
         return fail_at(r->why, path);
     }
     *k = (struct kept_moment){.position = d->at.position,
@@ -165,9 +150,8 @@ static int build(struct moment_request *r, const struct track *t, const struct s
     return rc;
 }
 
-static int answer(struct moment_request *r, struct track *t)
+static int answer(struct moment_request *r, struct track *t, struct spot *s)
 {
-    struct spot s = {0};
     int rc;
 
     if (!r->is_admin) {
@@ -182,12 +166,12 @@ static int answer(struct moment_request *r, struct track *t)
                              : "this node has no history of %s; its status says why",
                          db_label(r->db));
     }
-    rc = r->has_moment ? rewind_find(t, r->wanted, r->newest_txid, &s, r->why) : FLO_OK;
-    r->moment = s.moment;
+    rc = r->has_moment ? rewind_find(t, r->wanted, r->newest_txid, s, r->why) : FLO_OK;
+    r->moment = s->moment;
     if (r->overview != NULL && rc == FLO_OK) {
-        return rewind_overview(t, r->has_moment ? &s : NULL, r->n_changes, r->overview, r->why);
+        return rewind_overview(t, r->has_moment ? s : NULL, r->n_changes, r->overview, r->why);
     }
-    return rc == FLO_INVALID || (rc == FLO_OK && find_kept(r)) ? rc : build(r, t, &s, rc);
+    return rc == FLO_INVALID || (rc == FLO_OK && find_kept(r)) ? rc : build(r, t, s, rc);
 }
 
 static struct moment_request *request_of(struct job *job)
@@ -201,13 +185,17 @@ static void request_run(struct job *job)
     struct track t = {.dir = node_of(r->of)->settings.dir, .db = r->db};
     char path[TRACK_PATH_BYTES];
 
-    remove_strays(r->of);
     if (atomic_load(&r->cancelled)) {
         r->rc = FLO_SHUTDOWN;
     } else if (track_list(&t) != FLO_OK) {
         r->rc = fail_at(r->why, track_path(t.dir, t.db, NULL, path));
     } else {
-        r->rc = answer(r, &t);
+        const struct track_file *base;
+        struct spot s = {0};
+
+        r->rc = answer(r, &t, &s);
+        base = track_base_for(&t, UINT32_MAX, UINT64_MAX);
+        r->needs_base = r->rc == FLO_CORRUPT && (base == NULL || s.serial >= base->serial);
     }
     track_close(&t);
 }
@@ -221,7 +209,6 @@ static void sweep_run(struct job *job)
 {
     struct moments *m = moments_of(job);
 
-    remove_strays(m);
     while (m->n_kept > 0 && (m->is_short || now_ms() - m->kept[0].used_ms >= MOMENT_KEEP_MS)) {
         remove_oldest(m);
     }
@@ -256,8 +243,9 @@ static void request_done(struct job *job)
     r->of->has_files = true;
     if (r->rc == FLO_CORRUPT) {
         log_warn("history_damaged", "db=%s reason=%s hint=%s", log_db(r->db), log_quote(r->why),
-                 log_quote(
-                     "other nodes have a history of their own; this one goes on from a new copy"));
+                 log_quote("other nodes have a history of their own: ask one of them"));
+    }
+    if (r->needs_base) {
         history_distrust(r->of->history, r->db);
     }
     finish(r);
@@ -393,8 +381,7 @@ static void sweep_done(struct job *job)
 
 void moments_init(struct moments *m, struct history *h)
 {
-    *m = (struct moments){.history = h,
-                          .has_files = true}; /* the last process may have left some */
+    *m = (struct moments){.history = h};
 }
 
 void moments_tick(struct moments *m)
@@ -409,11 +396,10 @@ void moments_tick(struct moments *m)
         go_on(r);
     }
     if (m->has_files && !m->is_sweeping && m->requests == NULL &&
-        uv_now(n->loop) >= m->sweep_at - (is_short && m->sweep_at > 0 ? SWEEP_MS - 1000 : 0) &&
-        start_worker(m) == FLO_OK) {
+        uv_now(n->loop) - m->swept_at >= (is_short ? SHORT_SWEEP_MS : SWEEP_MS)) {
         m->is_sweeping = true;
         m->is_short = is_short;
-        m->sweep_at = uv_now(n->loop) + SWEEP_MS;
+        m->swept_at = uv_now(n->loop);
         m->sweep = (struct job){.run = sweep_run, .done = sweep_done};
         worker_post(&m->worker, &m->sweep);
     }

@@ -46,6 +46,7 @@ struct moment_request
     enum { MOMENT_CATCHING_UP, MOMENT_FLUSHING, MOMENT_WORKING, MOMENT_DONE } state;
     uint64_t since, index, round;
     uint64_t newest_txid, room_bytes;
+    bool needs_base; /* what is damaged is needed for the newest moments, too */
     atomic_bool cancelled;
     struct job job;
 
@@ -73,12 +74,11 @@ struct moments
     struct moment_request *requests; /* not done yet */
     struct job sweep;
     bool is_sweeping, is_short, has_files;
-    uint64_t sweep_at; /* uv_now() */
+    uint64_t swept_at; /* uv_now() */
 
     /* The worker's. */
     struct kept_moment kept[MOMENT_FILES_MAX]; /* the least recently used first */
     unsigned n_kept;
-    bool has_swept;
     bool sweep_left_files;
 };
 

@@ -337,7 +337,7 @@ void recorder_entry(struct recorder *r, uint64_t index, int64_t time_us, bool is
     }
     b->roll_call = r->roll_call;
     if (f.first.kind == RECORD_TRANSACTION &&
-        (!follows(b, &f.first) || (f.first.txid == 1 && !b->has_base))) {
+        (!follows(b, &f.first) || (f.first.txid == 1 && f.first.fragment == 0 && !b->has_base))) {
         begin_run(r, b, &f);
     }
     if (b->has_base || r->copying == b) {
@@ -440,6 +440,27 @@ void recorder_close(struct recorder *r)
     r->n_parcels = 0;
 }
 
+/* What the last process has left: half a copy, and the files of moments. */
+static void remove_strays(const struct recorder *r)
+{
+    char path[TRACK_PATH_BYTES];
+    const struct dirent *e;
+    DIR *d;
+
+    snprintf(path, sizeof path, "%s/" RECORDER_COPY_FILE, r->dir);
+    (void)unlink(path);
+    snprintf(path, sizeof path, "%s/" MOMENTS_DIRECTORY, r->dir);
+    d = opendir(path);
+    while (d != NULL && (e = readdir(d)) != NULL) {
+        if (e->d_name[0] != '.') {
+            (void)unlinkat(dirfd(d), e->d_name, 0);
+        }
+    }
+    if (d != NULL) {
+        closedir(d);
+    }
+}
+
 /* The tracks have all that was ever deleted, so they are the owner's alone. Others may open a moment
  * whose name they were told. */
 bool recorder_look(struct recorder *r)
@@ -467,7 +488,6 @@ bool recorder_look(struct recorder *r)
         }
     }
     r->folder = st.st_ino;
-    snprintf(path, sizeof path, "%s/" RECORDER_COPY_FILE, r->dir);
-    (void)unlink(path);
+    remove_strays(r);
     return was_there;
 }

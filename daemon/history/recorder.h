@@ -94,6 +94,9 @@ struct recorder_plan
     int64_t due_us;             /* when there will be something to do without a new entry */
 };
 
+/* Of the tracks that it knows, and of the copy that is under way. */
+uint64_t recorder_bytes(const struct recorder *r);
+
 /* Remove what is too old or too much, and say how things stand. */
 void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct history_status *status);
 

@@ -120,7 +120,7 @@ static bool cut_oldest(struct recorder *r, struct book *b)
     return b->bytes < before;
 }
 
-static uint64_t used(const struct recorder *r)
+uint64_t recorder_bytes(const struct recorder *r)
 {
     return r->bytes + r->copy.bytes;
 }
@@ -149,7 +149,7 @@ static bool shed_oldest(struct recorder *r, struct book **sorted)
 
     qsort_r(sorted, r->books.n, sizeof *sorted, oldest_first, r);
     for (size_t i = 0;
-         i < r->books.n && used(r) > r->policy.share_bytes && next_loss_us(r, sorted[i]) <= until;
+         i < r->books.n && recorder_bytes(r) > r->policy.share_bytes && next_loss_us(r, sorted[i]) <= until;
          i++) {
         if (cut_oldest(r, sorted[i])) {
             went = true;
@@ -162,7 +162,7 @@ static bool shed_oldest(struct recorder *r, struct book **sorted)
 static void shed_tracks(struct recorder *r, struct book **sorted)
 {
     qsort_r(sorted, r->books.n, sizeof *sorted, largest_first, r);
-    for (size_t i = 0; i < r->books.n && used(r) > r->policy.most_bytes; i++) {
+    for (size_t i = 0; i < r->books.n && recorder_bytes(r) > r->policy.most_bytes; i++) {
         struct book *b = sorted[i];
 
         b->has_base = false;
@@ -170,7 +170,7 @@ static void shed_tracks(struct recorder *r, struct book **sorted)
         if (r->copying == b) { /* the new base takes the place of the old one */
             book_cut(r, b, r->copy_segment.serial);
         }
-        if (r->copying != b || used(r) > r->policy.most_bytes) {
+        if (r->copying != b || recorder_bytes(r) > r->policy.most_bytes) {
             book_break(r, b);
             book_cut(r, b, UINT32_MAX);
         }
@@ -181,13 +181,13 @@ static void shed(struct recorder *r)
 {
     struct book **sorted;
 
-    if (used(r) <= r->policy.share_bytes || r->books.n == 0) {
+    if (recorder_bytes(r) <= r->policy.share_bytes || r->books.n == 0) {
         return;
     }
     sorted = malloc(r->books.n * sizeof *sorted);
     if (sorted != NULL) { /* else next time */
         memcpy(sorted, r->books.items, r->books.n * sizeof *sorted);
-        while (shed_oldest(r, sorted) && used(r) > r->policy.share_bytes) {
+        while (shed_oldest(r, sorted) && recorder_bytes(r) > r->policy.share_bytes) {
         }
         shed_tracks(r, sorted);
     }
@@ -278,7 +278,7 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
 
     expire(r);
     shed(r);
-    *status = (struct history_status){.bytes = used(r)};
+    *status = (struct history_status){.bytes = recorder_bytes(r), .share_bytes = r->policy.share_bytes};
     plan->due_us = r->now_us + (r->n_parcels > 0 ? SECOND_US : LOOK_US);
     for (size_t i = 0; i < r->books.n; i++) {
         newest_bytes += book_at(r, i)->newest_bytes;
