@@ -29,6 +29,7 @@ void __real_lockq_release(struct lockq *q, uint64_t grant, uint64_t now);
 void __wrap_lockq_release(struct lockq *q, uint64_t grant, uint64_t now);
 
 static struct log_view committed[INDEXES]; /* by index; term 0: not yet */
+static uint64_t committed_in[INDEXES];     /* the term of the first node that knew it */
 static uint64_t committed_max;
 static uint64_t checksums[TXIDS];
 static bool known[TXIDS];
@@ -79,10 +80,11 @@ static void check_leader(int i, struct raft *r)
     nodes_seen[i].term = term;
     count(leader_elected);
     note_leader(i + 1, term);
-    /* Leader completeness: all that is committed is in its log. */
+    /* Leader completeness: all that was committed in earlier terms is in its log. A late vote can
+     * still make it the leader of a term that is over. */
     for (uint64_t k = raft_log_first(i); k <= committed_max; k++) {
         struct log_view v;
-        if (committed[k].term != 0 &&
+        if (committed[k].term != 0 && committed_in[k] <= term &&
             (!raft_log_entry(i, k, &v) || v.term != committed[k].term ||
              v.hash != committed[k].hash)) {
             broken("node %d leads in term %llu without the committed entry "
@@ -112,6 +114,7 @@ static void check_commit(int i, struct raft *r)
         }
         if (committed[k].term == 0) {
             committed[k] = v;
+            committed_in[k] = raft_current_term(r);
         } else if (committed[k].term != v.term ||
                    committed[k].type != v.type || committed[k].hash != v.hash) {
             broken("entry %llu was committed in term %llu, and node %d "
