@@ -113,8 +113,7 @@ static json_t *result_json(const struct source *s, const struct imported *im,
     return v;
 }
 
-int restore_moment(struct restore_to *to, const char *db, const struct source *s,
-                   const struct moment *m)
+int restore_moment(struct restore_to *to, const char *db, struct source *s, const struct moment *m)
 {
     const struct args *a = to->args;
     char time[MOMENT_TIME_BYTES], age[MOMENT_TIME_BYTES], name[DB_NAME_MAX + 1];
@@ -128,6 +127,7 @@ int restore_moment(struct restore_to *to, const char *db, const struct source *s
     if (a->as != NULL) {
         import_name(to->dir, a->as, name);
     }
+    s->moment = &m->position;
     rc = import_into(s,
                      &(struct import_order){a, to->dir, name, "restore", to->timeout_s, ask, what},
                      &im);

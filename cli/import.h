@@ -11,6 +11,7 @@
 
 #include "cli/progress.h"
 #include "core/db_name.h"
+#include "core/position.h"
 
 #define IMPORT_TIMEOUT_S 30
 
@@ -23,6 +24,7 @@ struct source
     const char *path;
     sqlite3 *db; /* holds a read transaction; owned */
     uint32_t page_size, n_pages;
+    const struct position *moment; /* borrowed; NULL: it is no moment of the history */
 };
 
 /* CLI_OK, or CLI_REFUSED after a complaint; close it in any case. check: run

@@ -9,18 +9,23 @@
  *      one
  *   4. the other steps copy all pages; the last one commits
  *
+ * SQLite's backup counts up some numbers in the header, as others who have the database open need
+ * it to. A moment that becomes a new database is committed as it is, in step 1.
+ *
  * Failure modes: killed, or an error before the commit: the database is as before.
  * The outcome of the commit is unknown: the node is asked, as long as the lock was waited for at most.
  *
  * Memory: the page caches of three connections (2 MB each). */
 #include "cli/import.h"
 
+#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cli/cli.h"
 #include "cli/process.h"
 #include "core/error.h"
+#include "core/moment_ask.h"
 
 #define AGAIN_MS 100
 #define STEP_BYTES (1u << 20)
@@ -33,6 +38,7 @@ struct target
     char *path;             /* owned */
     sqlite3 *db;            /* owned */
     sqlite3_backup *backup; /* owned; NULL: not copying */
+    bool is_exact;          /* the first transaction has the file's pages */
     char old_error[256];    /* the extension's last one, before the copying */
 };
 
@@ -67,6 +73,7 @@ static int failed(const struct target *t, int rc)
 
 static int open_target(struct target *t)
 {
+    sqlite3_file *file;
     char error[256];
     char *sql;
     int rc;
@@ -81,10 +88,16 @@ static int open_target(struct target *t)
         return CLI_REFUSED;
     }
     sqlite3_busy_timeout(t->db, (int)t->into->timeout_s * 1000);
-    sql = must(sqlite3_mprintf("PRAGMA page_size = %u; BEGIN IMMEDIATE; COMMIT",
-                               t->source->page_size));
+    sql = must(sqlite3_mprintf("PRAGMA page_size = %u; BEGIN IMMEDIATE", t->source->page_size));
     rc = sqlite3_exec(t->db, sql, NULL, NULL, NULL);
     sqlite3_free(sql);
+    t->is_exact =
+        rc == SQLITE_OK && t->source->moment != NULL &&
+        sqlite3_file_control(t->source->db, "main", SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK &&
+        sqlite3_file_control(t->db, "main", MOMENT_FCNTL_BECOME, file) == SQLITE_OK;
+    if (rc == SQLITE_OK && !t->is_exact) {
+        rc = sqlite3_exec(t->db, "COMMIT", NULL, NULL, NULL);
+    }
     return rc == SQLITE_OK ? CLI_OK : failed(t, rc);
 }
 
@@ -199,8 +212,9 @@ static int ask_outcome(const struct target *t)
 
 static int commit(struct target *t, struct progress *p)
 {
-    int rc = copy_pages(t, p);
+    int rc = t->is_exact ? sqlite3_exec(t->db, "COMMIT", NULL, NULL, NULL) : copy_pages(t, p);
 
+    rc = t->is_exact && rc != SQLITE_OK ? sqlite3_extended_errcode(t->db) : rc;
     progress_end(p);
     return rc == SQLITE_OK ? CLI_OK
            : rc == FLOTILLA_SQLITE_UNKNOWN ? ask_outcome(t)
@@ -230,6 +244,12 @@ static int compare(const struct target *t, struct imported *out)
                  t->name, n_pages, t->source->path, t->source->n_pages);
         return CLI_REFUSED;
     }
+    if (t->is_exact && out->checksum[0] != '\0' &&
+        strtoull(out->checksum, NULL, 16) != t->source->moment->checksum) {
+        complain("%s: has the checksum %s, and not %016" PRIx64 ": a bug, please report it",
+                 t->name, out->checksum, t->source->moment->checksum);
+        return CLI_REFUSED;
+    }
     return CLI_OK;
 }
 
@@ -241,7 +261,7 @@ int import_copy(const struct source *s, const struct import_into *into, struct p
 
     t.path = format("%s", into->path);
     rc = open_target(&t);
-    if (rc == CLI_OK) {
+    if (rc == CLI_OK && !t.is_exact) {
         rc = begin(&t);
     }
     if (rc == CLI_OK) {

@@ -19,8 +19,7 @@ struct restore_to
 
 /* Make the source, which is the database of this name at that moment, the content of the database that
  * --as names, or of the same. Asks if something is replaced. The exit code, after a complaint. */
-int restore_moment(struct restore_to *to, const char *db, const struct source *s,
-                   const struct moment *m);
+int restore_moment(struct restore_to *to, const char *db, struct source *s, const struct moment *m);
 
 /* --from URL */
 int restore_from_archive(struct restore_to *to);

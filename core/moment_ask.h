@@ -10,6 +10,11 @@
 
 #define MOMENT_ASK_MS 3600000 /* the daemon copies all of the database */
 
+/* A file control of the extension, for `flotilla restore`. Its argument is the sqlite3_file of such a
+ * file. The first transaction of a new database, which has begun, then commits that file's pages as
+ * they are. SQLITE_NOTFOUND: the database is not new. */
+#define MOMENT_FCNTL_BECOME 0x466c6f02
+
 struct moment_file
 {
     struct moment moment;

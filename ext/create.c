@@ -337,34 +337,45 @@ int create_open_journal(struct replicated *r, sqlite3_file *f, int *out_flags)
 /* ---- The commit -------------------------------------------------------------------------------- */
 
 /* SQLite was not asked to keep a journal that would have told it. */
-static int page_size_of(struct replicated *r, uint32_t *out)
+static int page_size_of(struct create_pages *pages, uint32_t *out)
 {
     uint8_t header[18];
-    int rc = create_pages_read(&r->create->pages, header, sizeof header, 0);
+    int rc = create_pages_read(pages, header, sizeof header, 0);
 
     *out = load_u16_be(header + 16);
     *out = *out == 1 ? 65536 : *out;
     return rc;
 }
 
+int create_become(struct replicated *r, sqlite3_file *file)
+{
+    if (r->create == NULL) {
+        return SQLITE_NOTFOUND;
+    }
+    r->create->given.file = file;
+    return SQLITE_OK;
+}
+
 int create_commit(struct replicated *r)
 {
     struct create *s = r->create;
+    struct create_pages given = s->given, *pages = given.file != NULL ? &given : &s->pages;
     sqlite3_int64 bytes = 0;
     uint32_t page_size;
     bool published = false;
     int rc;
 
+    s->given.file = NULL; /* not again for a rollback */
     if (!s->pages.changed) {
         return SQLITE_OK;
     }
-    rc = create_pages_size(&r->create->pages, &bytes);
+    rc = create_pages_size(pages, &bytes);
     if (rc == SQLITE_OK && bytes == 0) {
         return SQLITE_OK; /* SQLite syncs after a rollback, too */
     }
-    rc = rc == SQLITE_OK ? page_size_of(r, &page_size) : rc;
+    rc = rc == SQLITE_OK ? page_size_of(pages, &page_size) : rc;
     rc = rc == SQLITE_OK ? create_lock_to_commit(r, page_size) : rc;
-    rc = rc == SQLITE_OK ? create_write_wal(r, &published) : rc;
+    rc = rc == SQLITE_OK ? create_write_wal(r, pages, &published) : rc;
     create_lock_release(r);
     if (rc == SQLITE_OK) {
         s->pages.changed = false;

@@ -62,6 +62,7 @@ int create_wal_is_blank(struct replicated *r, bool *is_blank)
 /* What a frame continues. */
 struct chain
 {
+    struct create_pages *pages;
     sqlite3_file *wal;
     uint32_t frame; /* the last one */
     bool big_endian;
@@ -122,7 +123,7 @@ static int make_frames(struct replicated *r, struct chain *c, uint32_t pgno, uin
 {
     size_t size = r->txn.page_size, step = WAL_FRAME_HEADER + size;
     uint8_t *pages = buf + RUN_BYTES / size * step;
-    int rc = create_pages_read(&r->create->pages, pages, (int)(n * size),
+    int rc = create_pages_read(c->pages, pages, (int)(n * size),
                                (sqlite3_int64)(pgno - 1) * (int64_t)size);
 
     if (pgno == 1) {
@@ -220,12 +221,12 @@ static bool publish(struct replicated *r, const struct chain *c, uint32_t n_page
     return true;
 }
 
-int create_write_wal(struct replicated *r, bool *published)
+int create_write_wal(struct replicated *r, struct create_pages *pages, bool *published)
 {
     const char *path = NULL;
     sqlite3_int64 bytes = 0;
-    struct chain c = {0};
-    int rc = create_pages_size(&r->create->pages, &bytes);
+    struct chain c = {.pages = pages};
+    int rc = create_pages_size(pages, &bytes);
     uint32_t n_pages = (uint32_t)(bytes / r->txn.page_size);
 
     rc = rc == SQLITE_OK ? open_wal(r, &path, &c.wal) : rc;

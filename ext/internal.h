@@ -348,6 +348,9 @@ void create_free(struct replicated *r);
 /* SQLITE_FCNTL_SYNC: all of it was written. Commit it. */
 int create_commit(struct replicated *r);
 
+/* MOMENT_FCNTL_BECOME */
+int create_become(struct replicated *r, sqlite3_file *file);
+
 /* Its rollback journal. */
 int create_open_journal(struct replicated *r, sqlite3_file *f, int *out_flags);
 
@@ -378,6 +381,7 @@ void create_pages_close(struct create_pages *p);
 struct create
 {
     struct create_pages pages; /* what SQLite has written */
+    struct create_pages given; /* to be committed instead, if it has a file, which is borrowed */
     uint64_t txid;       /* the position that it is the content of */
 };
 
@@ -400,7 +404,7 @@ int create_wal_is_blank(struct replicated *r, bool *is_blank);
 
 /* Write its pages into the WAL, and have them committed. *published: readers find them there
  * already; else the daemon sees to it. */
-int create_write_wal(struct replicated *r, bool *published);
+int create_write_wal(struct replicated *r, struct create_pages *pages, bool *published);
 
 /* ---- sqlite_private.c ------------------------------------------------------------------ */
 

@@ -19,6 +19,7 @@
 
 #include "core/db_place.h"
 #include "core/error.h"
+#include "core/moment_ask.h"
 #include "ext/wait_limit.h"
 
 #define SHM_WRITE 0
@@ -350,6 +351,8 @@ static int file_control(sqlite3_file *f, int op, void *arg)
         return group_outcome(r);
     case SQLITE_FCNTL_SYNC:
         return r->create != NULL ? create_commit(r) : SQLITE_OK;
+    case MOMENT_FCNTL_BECOME:
+        return create_become(r, arg);
     case RUN_FCNTL:
         return run_control(r, arg);
     default:

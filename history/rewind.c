@@ -117,7 +117,8 @@ static int find_txid_from(const struct track *t, const struct track_file *from, 
 }
 
 /* Each database of this name has counted from 1. The newest one that got so far is meant. */
-static int find_txid(const struct track *t, uint64_t txid, uint64_t newest_txid, struct spot *out, char *why)
+static int find_txid(const struct track *t, uint64_t txid, uint64_t newest_txid, struct spot *out,
+                     char *why)
 {
     bool is_tried = false; /* the run that is being gone through */
 

@@ -32,7 +32,7 @@ struct round
     struct buf items, changed;
     struct history_wish wish;
     uint64_t free_bytes; /* of the disk, as last seen when it began */
-    int64_t began_us; /* all that was committed here before is in it */
+    int64_t began_us;    /* all that was committed here before is in it */
     bool lists_changes, lost_tracks;
     struct recorder_plan plan;
     struct history_status status;

@@ -141,9 +141,9 @@ static int finish(struct recorder *r)
     }
     recorder_drop_copy(r);
     b->has_base = book_survey(r, b) == FLO_OK;
+    b->retry_us = b->is_distrusted ? r->now_us + SECOND_US : 0; /* this one may be, too */
     b->is_distrusted = false;
     b->needs_bytes = 0;
-    b->retry_us = r->now_us + SECOND_US;
     book_touch(r, b);
     return FLO_OK;
 }

@@ -148,8 +148,8 @@ static bool shed_oldest(struct recorder *r, struct book **sorted)
     bool went = false;
 
     qsort_r(sorted, r->books.n, sizeof *sorted, oldest_first, r);
-    for (size_t i = 0;
-         i < r->books.n && recorder_bytes(r) > r->policy.share_bytes && next_loss_us(r, sorted[i]) <= until;
+    for (size_t i = 0; i < r->books.n && recorder_bytes(r) > r->policy.share_bytes &&
+                       next_loss_us(r, sorted[i]) <= until;
          i++) {
         if (cut_oldest(r, sorted[i])) {
             went = true;
@@ -278,7 +278,8 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
 
     expire(r);
     shed(r);
-    *status = (struct history_status){.bytes = recorder_bytes(r), .share_bytes = r->policy.share_bytes};
+    *status = (struct history_status){.bytes = recorder_bytes(r),
+                                      .share_bytes = r->policy.share_bytes};
     plan->due_us = r->now_us + (r->n_parcels > 0 ? SECOND_US : LOOK_US);
     for (size_t i = 0; i < r->books.n; i++) {
         newest_bytes += book_at(r, i)->newest_bytes;

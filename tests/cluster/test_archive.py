@@ -16,7 +16,7 @@ import harness
 import load
 from harness import SLOWNESS, wait_for
 from ports import free_base_port
-from test_rewind import backup, now, without_counters
+from test_rewind import backup, now
 
 MODULES = pathlib.Path(os.environ.get("FLOTILLA_ARCHIVE_MODULES", "/nonexistent"))
 KEY = "S3RVER"  # the only one that s3rver knows
@@ -277,7 +277,7 @@ class TestAllIsLost(ArchiveTest):
         self.assertIn(f"Transaction {txids_of(files[-1])[1]} is the last one of app", said)
         self.assertIn("gone was dropped", said)
         self.assertEqual(cluster[1].http("/_db/gone/backup")[0], 404)
-        self.assertTrue(without_counters(backup(cluster[1], "tenants/quiet%20one.db")[1]) == without_counters(quiet_bytes))
+        self.assertTrue(backup(cluster[1], "tenants/quiet%20one.db")[1] == quiet_bytes)
         with cluster[1].client("app") as c:
             n, last = c.sql("SELECT count(*), max(number) FROM load")[0]
             self.assertEqual((n, c.one("PRAGMA integrity_check")), (last, "ok"))

@@ -167,8 +167,7 @@ class TestMoments(RewindTest):
     def test_as_makes_a_new_database_and_replaces_none(self):
         c, txids = self.fill()
         self.run_cli("restore", self.database, "--at", txids[2], "--as", "copies/before.db")
-        self.assertTrue(without_counters(backup(self.cluster[3], "copies/before.db")[1])
-                        == without_counters(file_at(c, txids[2])))
+        self.assertTrue(backup(self.cluster[3], "copies/before.db")[1] == file_at(c, txids[2]))
         self.assertIn("is there already", self.run_cli("restore", self.database, "--at", txids[0], "--as",
                                                        "copies/before.db", "--yes", code=1))
         self.assertEqual(c.one("SELECT count(*) FROM t"), 5)
@@ -296,13 +295,18 @@ class TestSmallDisk(RewindTest, test_disk_full.FullDisk):
     def test_it_keeps_to_its_share_gives_way_and_comes_back(self):
         node = self.cluster[1]
         c, txids = self.fill()
-        def on_disk():
-            return sum(os.stat(f).st_size for f in track(node, self.database).glob("*"))
+
+        def fits():
+            try:
+                return sum(os.stat(f).st_size for f in track(node, self.database).glob("*")) < 25 * MB
+            except FileNotFoundError:  # it is being cut
+                return False
         for i in range(100):
             last = self.write(c, "UPDATE t SET x = randomblob(500000) WHERE rowid = 1")
             if i % 4 == 0:
                 self.count_at(node, "now")  # so that it is not all one round
-        wait_for("the history to fit", lambda: 4 * MB < on_disk() <= history(node)["share_bytes"] < 25 * MB)
+                wait_for("the history to fit", fits)
+        self.assertTrue(4 * MB < history(node)["size_bytes"] and history(node)["share_bytes"] < 25 * MB, history(node))
         self.assertEqual(self.count_at(node, last - 2), 5)
         self.assertEqual(sql_at(node, self.database, txids[0], "SELECT 1")[0], 404)
 

@@ -374,6 +374,84 @@ static void a_damaged_or_missing_file_is_named_and_never_believed(void **state)
     end();
 }
 
+/* The first moment from this step on at which the model's copy is not ahead of the recorder. */
+static unsigned quiet_step(unsigned i)
+{
+    while (!past->steps[i].is_moment || past->steps[i].at.time_us % 2 == 0) {
+        i++;
+    }
+    return i;
+}
+
+static struct track_file last_file(enum track_kind kind, char path[TRACK_PATH_BYTES])
+{
+    struct track t = {.dir = nodes[0].dir, .db = PAST_DB};
+    struct track_file last = {0};
+
+    assert_int_equal(track_list(&t), FLO_OK);
+    for (size_t i = 0; i < t.n; i++) {
+        last = t.files[i].kind == kind ? t.files[i] : last;
+    }
+    track_close(&t);
+    track_path(nodes[0].dir, PAST_DB, &last, path);
+    return last;
+}
+
+static void assert_asks_for_a_copy(const char *path, unsigned step)
+{
+    struct feed_turn turn = {.store = &store, .dir = nodes[0].dir, .copy_every_us = DAY_US};
+
+    assert_int_equal(feed_send(&feed, &turn), FLO_CORRUPT);
+    assert_true(turn.is_damaged);
+    assert_non_null(strstr(store.why, strrchr(path, '/')));
+    recorder_distrust(&nodes[0].recorder, PAST_DB);
+    nodes[0].recorder.now_us += 2 * SECOND_US;
+    node_round(&nodes[0], step);
+}
+
+static void a_damaged_track_is_told_of_and_the_line_goes_on_from_a_copy(void **state)
+{
+    char path[TRACK_PATH_BYTES];
+    unsigned sent, written;
+    uint64_t end_of_sent;
+
+    (void)state;
+    begin(10, 70);
+    sent = quiet_step(20);
+    written = quiet_step(40);
+    run(&nodes[0], 0, sent + 1, DAY_US);
+    end_of_sent = last_file(TRACK_START, path).bytes;
+    node_play(&nodes[0], sent + 1, written + 1, false);
+    flip(path, end_of_sent + 3);
+    assert_asks_for_a_copy(path, written);
+    flip(path, last_file(TRACK_COPY, path).bytes / 2);
+    assert_asks_for_a_copy(path, written);
+    run(&nodes[0], written + 1, past->n, DAY_US);
+    assert_int_equal(feed.number, 1);
+    assert_ends_with(past, 1, past->n - 1);
+    end();
+}
+
+static void a_gap_in_which_nothing_was_written_begins_no_new_line(void **state)
+{
+    unsigned last;
+
+    (void)state;
+    begin(11, 50);
+    last = quiet_step(20);
+    run(&nodes[0], 0, last + 1, DAY_US);
+    recorder_begin_roll_call(&nodes[0].recorder);
+    recorder_end_roll_call(&nodes[0].recorder);
+    node_show(&nodes[0], last);
+    node_round(&nodes[0], last);
+    assert_int_equal(nodes[0].n_copies, 1);
+    run(&nodes[0], last + 1, past->n, DAY_US);
+    assert_int_equal(feed.number, 1);
+    assert_int_equal(archive_faults(&store, 1), 0);
+    assert_has_times(10);
+    end();
+}
+
 /* Its own CRC is right, but it is of another database. */
 static void a_file_that_does_not_give_its_checksum_is_refused(void **state)
 {
@@ -443,6 +521,8 @@ int main(void)
         cmocka_unit_test(a_drop_ends_a_line_and_the_next_database_has_its_own),
         cmocka_unit_test(pruning_keeps_every_moment_since_and_always_the_last),
         cmocka_unit_test(a_damaged_or_missing_file_is_named_and_never_believed),
+        cmocka_unit_test(a_damaged_track_is_told_of_and_the_line_goes_on_from_a_copy),
+        cmocka_unit_test(a_gap_in_which_nothing_was_written_begins_no_new_line),
         cmocka_unit_test(a_file_that_does_not_give_its_checksum_is_refused),
         cmocka_unit_test(a_url_with_keys_is_refused_and_not_quoted),
     };

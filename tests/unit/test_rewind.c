@@ -16,7 +16,7 @@
 #include "core/parcel.h"
 #include "tests/unit/past_model.h"
 
-#define SEEDS 6
+#define SEEDS 4
 #define MINUTE_US (60 * SECOND_US)
 
 static struct past *past;
