@@ -59,16 +59,18 @@ static struct history_wish wish_of(const struct history *h)
 
 /* The history gives way to everything else: the less room the disk has, the less it may take. On the
  * recorder's thread, so that the free space and the history's size are of the same moment. */
-static void set_policy(struct recorder *r, const struct history_wish *w)
+static void set_policy(struct recorder *r, struct round *round)
 {
-    uint64_t space = UINT64_MAX;
+    const struct history_wish *w = &round->wish;
     struct statvfs v;
+    uint64_t space;
 
-    if (statvfs(r->dir, &v) == 0) {
-        space = (uint64_t)v.f_bavail * v.f_frsize + recorder_bytes(r);
-        space = space > w->reserve_bytes ? space - w->reserve_bytes : 0;
-    }
-    space = w->window_us != 0 ? space : 0;
+    round->room_bytes = statvfs(r->dir, &v) == 0
+                            ? (uint64_t)v.f_bavail * v.f_frsize + recorder_bytes(r)
+                            : UINT64_MAX;
+    space = w->window_us != 0 && round->room_bytes > w->reserve_bytes
+                ? round->room_bytes - w->reserve_bytes
+                : 0;
     r->policy = (struct recorder_policy){w->window_us, w->copy_every_us, space / 4, space / 2};
     if (w->bytes != 0) {
         r->policy.share_bytes = w->bytes < space / 8 * 7 ? w->bytes : space / 8 * 7;
@@ -137,14 +139,14 @@ static void round_run(struct job *job)
         setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
     }
     r->now_us = wall_us();
-    set_policy(r, &round->wish);
+    set_policy(r, round);
     round->lost_tracks = recorder_look(r);
     for (size_t at = 0; at < round->items.len; at += sizeof item + item.n) {
         memcpy(&item, round->items.data + at, sizeof item);
         take_item(r, &item, round->items.data + at + sizeof item);
     }
     recorder_flush(r, round->lists_changes ? &round->changed : NULL);
-    set_policy(r, &round->wish); /* it may have come to know more tracks */
+    set_policy(r, round); /* it may have come to know more tracks */
     recorder_tidy(r, &round->plan, &round->status);
 }
 
@@ -204,7 +206,6 @@ static void begin_round(struct history *h)
     round->job = (struct job){.run = round_run, .done = round_done};
     round->items = h->queue;
     round->wish = wish_of(h);
-    round->free_bytes = h->node->upkeep->free_bytes;
     round->began_us = wall_us();
     round->lists_changes = h->node->settings.archive[0] != '\0';
     buf_init(&round->changed, SIZE_MAX);
@@ -264,10 +265,9 @@ static void closed(struct worker *w)
 static bool has_other_limits(const struct history *h)
 {
     struct history_wish w = wish_of(h);
+    uint64_t was = h->round.room_bytes, is = h->node->upkeep->free_bytes + h->status.bytes;
 
-    return memcmp(&w, &h->round.wish, sizeof w) != 0 ||
-           h->node->upkeep->free_bytes < h->round.free_bytes / 32 * 31 ||
-           h->node->upkeep->free_bytes / 32 * 31 > h->round.free_bytes;
+    return memcmp(&w, &h->round.wish, sizeof w) != 0 || is < was / 32 * 31 || was < is / 32 * 31;
 }
 
 static bool is_due(const struct history *h)

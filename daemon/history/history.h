@@ -31,7 +31,7 @@ struct round
     struct job job;
     struct buf items, changed;
     struct history_wish wish;
-    uint64_t free_bytes; /* of the disk, as last seen when it began */
+    uint64_t room_bytes; /* that the disk would have free without the history */
     int64_t began_us;    /* all that was committed here before is in it */
     bool lists_changes, lost_tracks;
     struct recorder_plan plan;
