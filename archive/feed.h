@@ -1,15 +1,16 @@
-/* A feed: from a database's track on this node (history/track.h) to its line in the archive (line.h).
+/* A feed: from a database's track on this node (history/track.h) to its line in the archive
+ * (line.h).
  *
  *   - it asks the archive where the line ends, and finds that position in the track
  *   - it replays the track from there into a draft, and sends the pages that have changed
  *   - now and then it offers one of the track's whole copies
  *
- * Files end where the leader's times cross a multiple of SLICE_US. So two nodes make the same files of
- * the same transactions, and it does no harm if both send one while the lead changes hands.
+ * Files end where the leader's times cross a multiple of SLICE_US. So two nodes make the same files
+ * of the same transactions, and it does no harm if both send one while the lead changes hands.
  *
- * If the track does not reach back to the end of the line, the line goes on with a whole copy. If the
- * track is of another database, a new line begins: nothing in the archive is ever written over with
- * something else. After any error the feed asks the archive again. One thread at a time. */
+ * If the track does not reach back to the end of the line, the line goes on with a whole copy. If
+ * the track is of another database, a new line begins: nothing in the archive is ever written over
+ * with something else. After any error the feed asks the archive again. One thread at a time. */
 #ifndef FLOTILLA_ARCHIVE_FEED_H
 #define FLOTILLA_ARCHIVE_FEED_H
 
@@ -59,8 +60,8 @@ void feed_rest(struct feed *f);
 /* How much that next turn would have to read. */
 uint64_t feed_waking_bytes(const struct feed *f);
 
-/* Send a whole copy from a track. Takes long, and may run beside the feed's turns. FLO_NOTFOUND: it has
- * been removed; FLO_CORRUPT: it is damaged. */
+/* Send a whole copy from a track. Takes long, and may run beside the feed's turns. FLO_NOTFOUND: it
+ * has been removed; FLO_CORRUPT: it is damaged. */
 int feed_send_copy(const struct line *l, const char *dir, const char *db,
                    const struct track_file *copy, struct ltx_head *head);
 

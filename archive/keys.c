@@ -29,7 +29,8 @@ static int set_key(struct archive_keys *k, unsigned i, const char *value, size_t
     return FLO_OK;
 }
 
-/* Files for a shell, for systemd and for Amazon's tools all pass; of several profiles the first counts. */
+/* Files for a shell, for systemd and for Amazon's tools all pass; of several profiles the first
+ * counts. */
 int archive_keys_parse(struct archive_keys *k, char *text)
 {
     int rc = FLO_OK;

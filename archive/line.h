@@ -57,7 +57,8 @@ int lines_list(struct store *s, int (*found)(void *data, const char *db, unsigne
 int line_list(const struct line *l, enum level level, uint64_t after_txid, struct line_files *out);
 void line_files_close(struct line_files *files);
 
-/* A file's header, which has to agree with its name; and all of it, in a descriptor of the caller's. */
+/* A file's header, which has to agree with its name; and all of it, in a descriptor of the
+ * caller's. */
 int line_peek(const struct line *l, const struct line_file *f, struct ltx_head *head);
 int line_get(const struct line *l, const struct line_file *f, struct ltx_head *head, int *fd);
 

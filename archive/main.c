@@ -12,9 +12,9 @@
  *               damaged NAME   this track needs a new base
  *               note TEXT      for the log
  *
- * The main thread keeps a task for each database, and says whose turn it is. SENDERS threads run their
- * feeds (feed.h). KEEPERS more do what takes long: whole copies, and pruning. Whatever fails is tried
- * again. If the keys are refused, the process ends, and the next one reads them anew. */
+ * The main thread keeps a task for each database, and says whose turn it is. SENDERS threads run
+ * their feeds (feed.h). KEEPERS more do what takes long: whole copies, and pruning. Whatever fails
+ * is tried again. If the keys are refused, the process ends, and the next one reads them anew. */
 #include <curl/curl.h>
 #include <dirent.h>
 #include <inttypes.h>

@@ -84,9 +84,9 @@ static bool is_late(const struct moment *m, struct moment_wanted w)
     return w.by_txid ? m->position.txid > w.txid : m->time_us > w.time_us;
 }
 
-/* Read a file, and apply it unless d is NULL. A damaged one leaves the draft as it is, or empty if it is
- * a copy. FLO_STALE: it is later than wanted. FLO_MISMATCH: it is sound, but does not give its checksum;
- * the draft is spoilt then. */
+/* Read a file, and apply it unless d is NULL. A damaged one leaves the draft as it is, or empty if
+ * it is a copy. FLO_STALE: it is later than wanted. FLO_MISMATCH: it is sound, but does not give
+ * its checksum; the draft is spoilt then. */
 static int apply(const struct inventory *inv, const struct line_file *f, struct moment_wanted w,
                  struct draft *d, struct ltx_head *head)
 {
@@ -224,8 +224,9 @@ static int begin_with_copy(const struct inventory *inv, struct moment_wanted w, 
     return rc;
 }
 
-/* Apply the longest file that follows and is not too late. FLO_STALE: the next slice is too late, and *late
- * is its header. FLO_DUPLICATE: no file follows. *passed: merged files up to this txid are of no use. */
+/* Apply the longest file that follows and is not too late. FLO_STALE: the next slice is too late,
+ * and *late is its header. FLO_DUPLICATE: no file follows. *passed: merged files up to this txid
+ * are of no use. */
 static int go_on(const struct inventory *inv, struct moment_wanted w, struct draft *d,
                  uint64_t *passed, struct ltx_head *late)
 {
@@ -306,8 +307,8 @@ static int check(struct verification *v, const struct line_file *f, bool applies
     return rc;
 }
 
-/* Goes through one level from the first copy on, and begins again with a copy wherever it cannot go on.
- * Slices have to be there without a hole; merged files need not. */
+/* Goes through one level from the first copy on, and begins again with a copy wherever it cannot go
+ * on. Slices have to be there without a hole; merged files need not. */
 static int check_level(struct verification *v, const struct line_files *files, bool is_slices)
 {
     const struct line_files *copies = &v->inv->copies;

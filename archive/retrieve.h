@@ -24,9 +24,9 @@ struct inventory
 int inventory_take(struct inventory *inv);
 void inventory_close(struct inventory *inv);
 
-/* Bring an empty draft to the last moment that is not after the wanted one. FLO_NOTFOUND: the line never
- * had it, or not any more; FLO_CORRUPT: a file is damaged or missing. The store's why then offers the
- * nearest moments. */
+/* Bring an empty draft to the last moment that is not after the wanted one. FLO_NOTFOUND: the line
+ * never had it, or not any more; FLO_CORRUPT: a file is damaged or missing. The store's why then
+ * offers the nearest moments. */
 int retrieve(const struct inventory *inv, struct moment_wanted w, struct draft *d);
 
 /* Read every file, and build each moment with the draft. FLO_OK even if some are damaged or missing:

@@ -1,12 +1,12 @@
-/* The place that an archive is in: a directory (store_directory.c) or a bucket (store_s3.c). Both have
- * Litestream's layout below each line (line.h):
+/* The place that an archive is in: a directory (store_directory.c) or a bucket (store_s3.c). Both
+ * have Litestream's layout below each line (line.h):
  *
  *   directory   ROOT/LINE/ltx/LEVEL/NAME          the file's time is its time of modification
  *   bucket      ROOT/LINE/LEVEL/NAME              LEVEL has four digits; the time is metadata
  *
- * A file appears whole or not at all. Calls block, each for a limited time; a store is for one thread.
- * Errors: FLO_NOTFOUND: no such file; FLO_IDENTITY: the keys are refused; FLO_IO, FLO_FULL. Then
- * `why` says more, and never has a key in it. */
+ * A file appears whole or not at all. Calls block, each for a limited time; a store is for one
+ * thread. Errors: FLO_NOTFOUND: no such file; FLO_IDENTITY: the keys are refused; FLO_IO, FLO_FULL.
+ * Then `why` says more, and never has a key in it. */
 #ifndef FLOTILLA_ARCHIVE_STORE_H
 #define FLOTILLA_ARCHIVE_STORE_H
 
@@ -32,8 +32,8 @@ struct archive_keys
     char id[256], secret[256], token[4096];
 };
 
-/* From AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; or, unless file is "", from lines
- * NAME=VALUE with these names in it. FLO_INVALID, with why. */
+/* From AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; or, unless file is "", from
+ * lines NAME=VALUE with these names in it. FLO_INVALID, with why. */
 int archive_keys_read(struct archive_keys *k, const char *file, char *why);
 int archive_keys_parse(struct archive_keys *k, char *text);
 

@@ -1,4 +1,5 @@
-/* An archive in a directory; see store.h. A file is written under another name, synced, and renamed. */
+/* An archive in a directory; see store.h. A file is written under another name, synced, and
+ * renamed. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>

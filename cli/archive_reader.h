@@ -26,7 +26,8 @@ int archive_reader_open(struct archive_reader *r, const char *url, const char *t
                         const struct args *a);
 void archive_reader_close(struct archive_reader *r);
 
-/* The files of lines[i]; to be closed in any case. Damaged ones are complained of when they are met. */
+/* The files of lines[i]; to be closed in any case. Damaged ones are complained of when they are
+ * met. */
 int archive_reader_take(struct archive_reader *r, size_t i, struct inventory *inv);
 
 /* In $TMPDIR or /var/tmp; to be closed in any case. */

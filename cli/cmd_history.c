@@ -1,5 +1,5 @@
-/* flotilla history: which moments there are to go back to. The nodes are asked over HTTP; an archive is
- * read directly (history_archive.c). */
+/* flotilla history: which moments there are to go back to. The nodes are asked over HTTP; an
+ * archive is read directly (history_archive.c). */
 #include <stdlib.h>
 #include <string.h>
 

@@ -17,8 +17,9 @@ struct restore_to
     json_t *results; /* owned; an object for each database that was restored */
 };
 
-/* Make the source, which is the database of this name at that moment, the content of the database that
- * --as names, or of the same. Asks if something is replaced. The exit code, after a complaint. */
+/* Make the source, which is the database of this name at that moment, the content of the database
+ * that --as names, or of the same. Asks if something is replaced. The exit code, after a
+ * complaint. */
 int restore_moment(struct restore_to *to, const char *db, struct source *s, const struct moment *m);
 
 /* --from URL */

@@ -1,5 +1,6 @@
-/* flotilla restore --from URL: for each database, choose its line in the archive, build the moment in a
- * temporary file, and restore that. One that fails does not keep the others from being restored. */
+/* flotilla restore --from URL: for each database, choose its line in the archive, build the moment
+ * in a temporary file, and restore that. One that fails does not keep the others from being
+ * restored. */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>

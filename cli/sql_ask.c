@@ -121,7 +121,8 @@ static void keep_moment(struct sql *s, json_t *answer)
         snprintf(s->moment, sizeof s->moment, "%s", time);
     }
     if (isatty(STDERR_FILENO)) {
-        say(stderr, "%s as it was after transaction %s (%s)\n", s->database, json_text(answer, "at.txid", "?"),
+        say(stderr, "%s as it was after transaction %s (%s)\n", s->database,
+            json_text(answer, "at.txid", "?"),
             moment_time(w.time_us, text));
     }
 }

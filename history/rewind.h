@@ -27,8 +27,8 @@ int rewind_find(const struct track *t, struct moment_wanted w, uint64_t newest_t
 /* Make the draft the database at that spot. */
 int rewind_build(const struct track *t, const struct spot *s, struct draft *d, char *why);
 
-/* After an error of either: add the nearest moments that there are. With a draft, they are built to see
- * that they are whole. */
+/* After an error of either: add the nearest moments that there are. With a draft, they are built to
+ * see that they are whole. */
 void rewind_offer(const struct track *t, const struct spot *before, struct draft *d, char *why);
 
 /* Forget the files that may be of an earlier database of this name. */

@@ -9,9 +9,9 @@
  *   ltx      a whole copy (ltx.h) at txid NUMBER, which is reached in segment SERIAL or after it
  *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
  *
- * A *run* is a start and the logs that follow it. A *base* is what a database can be built on: a whole
- * copy, or a start at txid 0. A run gives every moment from its first base on. Files with a lower
- * serial than a base are not needed for the moments after it.
+ * A *run* is a start and the logs that follow it. A *base* is what a database can be built on: a
+ * whole copy, or a start at txid 0. A run gives every moment from its first base on. Files with a
+ * lower serial than a base are not needed for the moments after it.
  *
  * The daemon's recorder is the only writer. It never changes what it has written, so others read
  * without a lock; but a file that they have listed may be gone. */

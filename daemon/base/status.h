@@ -167,7 +167,7 @@ struct history_status
 {
     bool is_on; /* the rest is empty otherwise */
     int64_t window_us;
-    int64_t since_us; /* each database that has a history can go back to here, or to its birth; 0: none has */
+    int64_t since_us; /* all that have a history go back to here or to their birth; 0: none has */
     uint64_t bytes, share_bytes;
     uint64_t n_without, n_too_large; /* databases that have none; the second are among the first */
     char too_large[DB_NAME_MAX + 1]; /* one of them */

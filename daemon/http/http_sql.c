@@ -149,7 +149,8 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     strcpy(job->request.id, name); /* valid: it fits */
     MHD_get_connection_values(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &a);
     db = a.at == NULL || req->role != ROLE_ADMIN ? db_find(req->node, name) : NULL;
-    if (db == NULL && (a.at == NULL || req->role != ROLE_ADMIN)) { /* an administrator may read a dropped one */
+    /* An administrator may read the past of one that was dropped. */
+    if (db == NULL && (a.at == NULL || req->role != ROLE_ADMIN)) {
         return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",
                               "this node knows no such database; /_db lists those it knows");
     }

@@ -243,10 +243,12 @@ static void history_metrics(FILE *f, const struct node_status *s)
 
     if (h->is_on) {
         gauge(f, "flotilla_history_bytes", h->bytes, "Size of the history on this node.");
-        gauge(f, "flotilla_history_share_bytes", h->share_bytes, "Size beyond which its oldest part goes.");
+        gauge(f, "flotilla_history_share_bytes", h->share_bytes,
+              "Size beyond which its oldest part goes.");
         gauge(f, "flotilla_history_since_timestamp_seconds", (uint64_t)h->since_us / 1000000,
               "How far back one can go; 0: there is no history yet.");
-        gauge(f, "flotilla_history_databases_without", h->n_without, "Databases that have no history here.");
+        gauge(f, "flotilla_history_databases_without", h->n_without,
+              "Databases that have no history here.");
     }
     if (a->url != NULL) {
         gauge(f, "flotilla_archive_sender", a->is_sender, "1 if this node sends to the archive.");

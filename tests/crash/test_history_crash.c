@@ -1,19 +1,21 @@
-/* A node's history, and an archive in a directory, when the process ends at any call that changes a file.
+/* A node's history, and an archive in a directory, when the process ends at any call that changes a
+ * file.
  *
- * A child records the life of a database (tests/unit/past_model.h), with copies and trimming, and sends it
- * to the archive. The linker sends its calls here (--wrap), and one of them is its last. Then a new
- * process replays the end of raft's log, and goes on.
+ * A child records the life of a database (tests/unit/past_model.h), with copies and trimming, and
+ * sends it to the archive. The linker sends its calls here (--wrap), and one of them is its last.
+ * Then a new process replays the end of raft's log, and goes on.
  *
  * KILL. All calls so far are done; a write gets half way.
  *
- * POWER LOSS. Of what was written to a file since its last sync, a beginning is there, maybe with a hole.
- * Of the names that were made or removed since the last sync of their folder, each is as before or as after.
+ * POWER LOSS. Of what was written to a file since its last sync, a beginning is there, maybe with a
+ * hole. Of the names that were made or removed since the last sync of their folder, each is as
+ * before or as after.
  *
  * A FULL DISK. The process goes on, and the next calls that need space fail.
  *
- * Promise: no moment is ever wrong. What the archive had, it keeps, and none of its files is damaged. The
- * history has what it had when its last copy was complete, and after a kill all else. Both go on by
- * themselves, up to the last transaction. */
+ * Promise: no moment is ever wrong. What the archive had, it keeps, and none of its files is
+ * damaged. The history has what it had when its last copy was complete, and after a kill all else.
+ * Both go on by themselves, up to the last transaction. */
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>

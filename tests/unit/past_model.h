@@ -1,5 +1,5 @@
-/* A database with a random life, of which every state is remembered; and a node that records it as the
- * daemon would. For the tests of the history and of the archive. */
+/* A database with a random life, of which every state is remembered; and a node that records it as
+ * the daemon would. For the tests of the history and of the archive. */
 #ifndef FLOTILLA_TESTS_PAST_MODEL_H
 #define FLOTILLA_TESTS_PAST_MODEL_H
 
@@ -37,12 +37,13 @@ uint64_t past_random(void);
 struct past *past_new(uint64_t seed);
 void past_free(struct past *p);
 
-/* Up to n steps in all: single transactions, groups, fragments (also abandoned ones) and parcels that make
- * the database grow and shrink, up to pause_us apart. */
+/* Up to n steps in all: single transactions, groups, fragments (also abandoned ones) and parcels
+ * that make the database grow and shrink, up to pause_us apart. */
 void past_live(struct past *p, unsigned n, int64_t pause_us);
 void past_drop(struct past *p);
 
-/* The last moment at or before this step; the step at which the database was at this position, or -1. */
+/* The last moment at or before this step; the step at which the database was at this position, or
+ * -1. */
 const struct past_step *past_moment(const struct past *p, unsigned i);
 int past_find(const struct past *p, struct position position);
 
@@ -95,7 +96,8 @@ void archive_in(struct store *s, const char *dir);
 int archive_rewind(struct store *s, const struct past *p, unsigned number, struct moment_wanted w,
                    struct moment *out);
 
-/* How many faults `flotilla history --verify` would find in a line; the last one is in the store's why. */
+/* How many faults `flotilla history --verify` would find in a line; the last one is in the store's
+ * why. */
 unsigned archive_faults(struct store *s, unsigned number);
 
 void remove_tree(const char *dir);

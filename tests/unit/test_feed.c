@@ -1,5 +1,6 @@
-/* An archive in a directory: what feeds send to it from the tracks of two nodes, what is pruned, and the
- * moments that are built from it. archive_rewind compares each with the model, byte for byte. */
+/* An archive in a directory: what feeds send to it from the tracks of two nodes, what is pruned,
+ * and the moments that are built from it. archive_rewind compares each with the model, byte for
+ * byte. */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <setjmp.h>
