@@ -52,6 +52,7 @@ struct feed
     struct feed_work *work; /* owned; NULL: it rests */
 };
 
+/* FLO_BUSY: the track does not have all of a parcel, or not yet. */
 int feed_send(struct feed *f, struct feed_turn *turn);
 
 /* Give back its descriptors and its temporary file. The next turn replays the track from a base. */

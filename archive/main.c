@@ -44,6 +44,7 @@
 #define SMALL_BYTES (4u << 20) /* of a track that is soon read again */
 #define REST_AFTER_US (600 * SECOND_US)
 #define RETRY_US SECOND_US
+#define PARCEL_WAIT_US (60 * SECOND_US)
 #define KEEPER_RETRY_US (10 * SECOND_US)
 #define FAILED_PAUSE_MS 100 /* so that thousands of databases do not fail at full speed */
 #define DAY_US (86400 * SECOND_US)
@@ -207,6 +208,12 @@ static int keep_task(struct task *t, struct store *s)
     return rc;
 }
 
+/* Other nodes may commit a large transaction before this one has all of it. */
+static bool awaits_parcel(const struct task *t, int rc)
+{
+    return rc == FLO_BUSY && wall_us() - t->complete_us < PARCEL_WAIT_US;
+}
+
 static void *work(void *arg)
 {
     enum work kind = *(const enum work *)arg;
@@ -231,7 +238,7 @@ static void *work(void *arg)
         all.n_busy -= kind == SENDING;
         t->is_at[kind] = false;
         free(t->error[kind]);
-        t->error[kind] = rc != FLO_OK ? must(strdup(s.why)) : NULL;
+        t->error[kind] = rc != FLO_OK && !awaits_parcel(t, rc) ? must(strdup(s.why)) : NULL;
         if (rc == FLO_IDENTITY && kind == SENDING) {
             die(s.why);
         }
