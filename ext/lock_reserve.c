@@ -54,9 +54,10 @@ bool lock_reserve(struct replicated *r)
     return r->reservation == RESERVE_HAD;
 }
 
+/* A read also ends while the lock is parked for SQLite's next attempt. That lock is in use. */
 void lock_reserve_end(struct replicated *r)
 {
-    if (r->reservation == RESERVE_HAD) {
+    if (r->reservation == RESERVE_HAD && r->write == WRITE_NONE) {
         r->was_refused = false;
         sqlite3_mutex_enter(r->mutex);
         lock_send_release(r, r->txn.grant, 0);
