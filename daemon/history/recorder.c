@@ -102,18 +102,12 @@ static void await_parcel(struct recorder *r, struct book *b, const struct record
 
 /* ---- Segments ------------------------------------------------------------------------------ */
 
-static int write_pending(struct recorder *r, struct book *b, int flags)
+static int write_pending_to(struct recorder *r, struct book *b, const char *path, int flags)
 {
-    char path[TRACK_PATH_BYTES];
     size_t n = b->pending.len;
-    int fd, rc;
+    int fd = open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC | flags, 0600);
+    int rc = fd >= 0 ? write_at(fd, b->pending.data, n, b->segment.bytes) : FLO_IO;
 
-    if (n == 0) {
-        return FLO_OK;
-    }
-    fd = open(track_path(r->dir, b->name, &b->segment, path),
-              O_WRONLY | O_NOFOLLOW | O_CLOEXEC | flags, 0600);
-    rc = fd >= 0 ? write_at(fd, b->pending.data, n, b->segment.bytes) : FLO_IO;
     if (rc != FLO_OK) {
         rc = failed(r, b, path);
     } else {
@@ -130,11 +124,34 @@ static int write_pending(struct recorder *r, struct book *b, int flags)
     return rc;
 }
 
+static int write_pending(struct recorder *r, struct book *b)
+{
+    char path[TRACK_PATH_BYTES];
+
+    return b->pending.len == 0
+               ? FLO_OK
+               : write_pending_to(r, b, track_path(r->dir, b->name, &b->segment, path), 0);
+}
+
+/* Under another name first: readers would take a segment without its header for damaged. */
+static int create_segment(struct recorder *r, struct book *b, const char *path)
+{
+    char part[TRACK_PATH_BYTES];
+    int rc;
+
+    if (segment_put_header(&b->pending, b->tip, b->index) != FLO_OK) {
+        return failed(r, b, path);
+    }
+    snprintf(part, sizeof part, "%s/" RECORDER_SEGMENT_FILE, r->dir);
+    rc = write_pending_to(r, b, part, O_CREAT | O_TRUNC);
+    return rc == FLO_OK && rename(part, path) != 0 ? failed(r, b, path) : rc;
+}
+
 /* A log goes on from what is on the disk, so only the end of a run can be lost. */
 int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
 {
     char path[TRACK_PATH_BYTES], folder[TRACK_PATH_BYTES];
-    int rc = write_pending(r, b, 0);
+    int rc = write_pending(r, b);
 
     track_path(r->dir, b->name, NULL, folder);
     if (kind == TRACK_LOG && rc != FLO_OK) {
@@ -152,11 +169,7 @@ int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
                                      .time_us = b->tip.time_us,
                                      .number = b->tip.position.txid};
     b->is_torn = false;
-    track_path(r->dir, b->name, &b->segment, path);
-    if (segment_put_header(&b->pending, b->tip, b->index) != FLO_OK) {
-        return failed(r, b, path);
-    }
-    rc = write_pending(r, b, O_CREAT | O_TRUNC);
+    rc = create_segment(r, b, track_path(r->dir, b->name, &b->segment, path));
     return rc == FLO_OK && kind == TRACK_LOG && sync_path(path) != FLO_OK ? failed(r, b, path) : rc;
 }
 
@@ -177,7 +190,7 @@ static void append(struct recorder *r, struct book *b, const struct segment_fram
         await_parcel(r, b, &f->first);
     }
     if (b->pending.len >= PENDING_BYTES) {
-        (void)write_pending(r, b, 0); /* a failure has broken the track */
+        (void)write_pending(r, b); /* a failure has broken the track */
     }
 }
 
@@ -244,7 +257,7 @@ static void read_last_segment(struct recorder *r, struct book *b, const struct t
     segment_close(&s);
 }
 
-/* A crash may have come before a new segment's header was whole. */
+/* A power loss may have come before a new segment's header was on the disk. */
 static bool remove_stillborn(const struct track *t)
 {
     const struct track_file *last = track_last_segment(t);
@@ -418,7 +431,7 @@ void recorder_flush(struct recorder *r, struct buf *changed)
 
         r->dirty = b->next_dirty;
         b->is_dirty = false;
-        (void)write_pending(r, b, 0); /* a failure has broken the track */
+        (void)write_pending(r, b); /* a failure has broken the track */
         if (changed != NULL && buf_reserve(changed, n + 1) == FLO_OK) {
             (void)buf_append(changed, b->name, n);
             (void)buf_put_u8(changed, '\n');
@@ -440,7 +453,7 @@ void recorder_close(struct recorder *r)
     r->n_parcels = 0;
 }
 
-/* What the last process has left: half a copy, and the files of moments. */
+/* What the last process has left: half a copy or segment, and the files of moments. */
 static void remove_strays(const struct recorder *r)
 {
     char path[TRACK_PATH_BYTES];
@@ -448,6 +461,8 @@ static void remove_strays(const struct recorder *r)
     DIR *d;
 
     snprintf(path, sizeof path, "%s/" RECORDER_COPY_FILE, r->dir);
+    (void)unlink(path);
+    snprintf(path, sizeof path, "%s/" RECORDER_SEGMENT_FILE, r->dir);
     (void)unlink(path);
     snprintf(path, sizeof path, "%s/" MOMENTS_DIRECTORY, r->dir);
     d = opendir(path);

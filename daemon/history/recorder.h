@@ -22,6 +22,7 @@
 
 #define RECORDER_PARCELS_MAX 32
 #define RECORDER_COPY_FILE HISTORY_DIRECTORY "/copy.part"
+#define RECORDER_SEGMENT_FILE HISTORY_DIRECTORY "/segment.part"
 
 struct recorder_policy
 {

@@ -296,6 +296,17 @@ static void assert_times_are_never_wrong(void)
     }
 }
 
+/* A reader works beside the recorder, so it may find the files as a kill leaves them. */
+static void assert_nothing_looks_damaged(void)
+{
+    char why[MOMENT_WHY_BYTES];
+    struct moment m;
+
+    if (node_rewind(&node, by_time(INT64_MAX), 0, &m, why) == FLO_CORRUPT) {
+        fail_msg("after a kill at step %u: %s", seen->step, why);
+    }
+}
+
 static uint64_t archived_txid(void)
 {
     struct moment m = {0};
@@ -345,6 +356,9 @@ static bool crash_at(enum fault fault, unsigned calls)
 
     assert_times_are_never_wrong();
     assert_true(archived_txid() >= seen->archived_txid);
+    if (fault == KILL) {
+        assert_nothing_looks_damaged();
+    }
     if (fault != FULL) {
         assert_history_has(window_before(seen->step),
                            fault == KILL ? seen->step : seen->copied_step);
