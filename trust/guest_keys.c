@@ -80,7 +80,8 @@ static bool next_name(FTS *tree, const char *dir, const char *suffix, const atom
 {
     FTSENT *e;
 
-    while (tree != NULL && !is_set(stopping) && (e = fts_read(tree)) != NULL) {
+    /* Read first: glibc's fts_close() uses uninitialized memory if the tree was never read. */
+    while (tree != NULL && (e = fts_read(tree)) != NULL && !is_set(stopping)) {
         const char *below = e->fts_path + strlen(dir) + (e->fts_level > 0);
         size_t n = e->fts_level > 0 ? db_side_file(below) : 0;
         char file[DB_NAME_MAX + 1];

@@ -17,6 +17,7 @@
 
 #include "core/error.h"
 #include "trust/bundle.h"
+#include "trust/guest_keys.h"
 #include "trust/issue.h"
 #include "trust/pem.h"
 #include "trust/token.h"
@@ -344,6 +345,18 @@ static void test_no_token_for_that(void **state)
     assert_int_equal(token_make(&one, &t, text), FLO_INVALID);
 }
 
+/* Under the sanitizers, this also finds what the walk through the directory leaves behind. */
+static void test_node_that_stops_writes_no_guest_key(void **state)
+{
+    const atomic_bool stopping = true;
+    char dir[] = "/tmp/test_trust.XXXXXX";
+
+    (void)state;
+    assert_non_null(mkdtemp(dir));
+    assert_int_equal(guest_keys_update(dir, one.bytes[0], 1, 1, &stopping), FLO_OK);
+    assert_int_equal(rmdir(dir), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -360,6 +373,7 @@ int main(void)
         cmocka_unit_test(test_two_secrets),
         cmocka_unit_test(test_revoked_tokens),
         cmocka_unit_test(test_no_token_for_that),
+        cmocka_unit_test(test_node_that_stops_writes_no_guest_key),
     };
 
     return cmocka_run_group_tests(tests, make_all, forget_all);
