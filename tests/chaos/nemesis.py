@@ -62,6 +62,8 @@ class Lane(threading.Thread):
             start = time.monotonic()
             fired = self.kinds[kind]()
             (self.fired if fired else self.missed)[kind] += 1
+            if self.fired[kind] == 0:  # or it would wait for all that have had their turn
+                deck.insert(0, kind)
             self.run_.trace(start, kind if fired else f"{kind}: did not fire")
             covered = set(self.fired) >= set(self.kinds)
             if time.monotonic() > self.run_.hard_end:
@@ -370,10 +372,15 @@ class Disks(Lane):
 
     def fill(self, nodes, free):
         """Until its daemon says so, and then some more."""
+        def filled():
+            # Again and again: a node that is short of space deletes its history.
+            for node in nodes:
+                leave_free(node.dir, free)
+            return any(disk_is_low(n) for n in nodes)
+
         for node in nodes:
             self.run_.full(node, True)
-            leave_free(node.dir, free)
-        low = soon(lambda: any(disk_is_low(n) for n in nodes))
+        low = soon(filled)
         self.sleep(0.5, 2.5)
         for node in nodes:
             filler(node.dir).unlink(missing_ok=True)
