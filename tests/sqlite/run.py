@@ -38,6 +38,7 @@ import harness  # noqa: E402
 # cluster is started, while a script has this many more before it has to wait.
 FULL = 160
 SETTINGS = {"FLOTILLA_MAX_DATABASES": "256", "FLOTILLA_SCRUB_RATE": "0"}
+LOG_BYTES = 50_000  # of each node, for a script that differs
 SHOWN = 8  # differences of one script
 FOLDERS = ["test", "ext/rtree", "ext/fts5/test", "ext/session"]
 
@@ -212,6 +213,11 @@ class Worker:
             path.unlink()
         return how, time.monotonic() - begun
 
+    def keep_node_logs(self, script):
+        """They go with their cluster, and a rare fault may not come again."""
+        (self.built / "flotilla" / f"{script.stem}.nodes").write_text(
+            "".join(node.log()[-LOG_BYTES:] for cluster in self.clusters.running for node in cluster))
+
     def wait(self, process, begun):
         """Its end, or that of its time; then its children end, too."""
         how = None
@@ -240,6 +246,7 @@ def compare(worker, script):
     wal = worker.result("wal", script)
     found = differences(replicated, [wal])
     if found:
+        worker.keep_node_logs(script)
         found = differences(replicated, [wal, worker.result("plain", script)])
     return found, replicated
 
