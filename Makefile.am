@@ -243,14 +243,19 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/membership.c daemon/leader/membership.h \
     daemon/leader/membership_check.c daemon/leader/membership_impl.h \
     daemon/leader/moved.c daemon/leader/moved.h \
+    daemon/kv/hrana.c daemon/kv/hrana.h daemon/kv/hrana_error.c daemon/kv/hrana_value.c \
+    daemon/kv/kv_connection.c daemon/kv/kv_engine.c daemon/kv/kv_engine.h daemon/kv/kv_error.c \
     daemon/kv/kv.c daemon/kv/kv.h daemon/kv/kv_entry.c daemon/kv/kv_entry.h \
-    daemon/kv/kv_guard.c daemon/kv/kv_guard.h \
+    daemon/kv/kv_glance.c daemon/kv/kv_guard.c daemon/kv/kv_guard.h \
     daemon/kv/kv_impl.h daemon/kv/kv_limits.c daemon/kv/kv_limits.h daemon/kv/kv_process.c \
     daemon/kv/kv_query.c daemon/kv/kv_query.h daemon/kv/kv_read.c \
-    daemon/kv/kv_sql.c daemon/kv/kv_sql.h daemon/kv/kv_sql_impl.h \
+    daemon/kv/kv_sql.c daemon/kv/kv_sql.h daemon/kv/kv_streams.c \
+    daemon/kv/kv_table.c daemon/kv/kv_table.h \
     daemon/kv/kv_value.c daemon/kv/kv_value.h \
     daemon/kv/kv_wire.c daemon/kv/kv_wire.h \
-    daemon/kv/kv_worker.c daemon/kv/kv_worker.h daemon/kv/kv_write.c \
+    daemon/kv/kv_worker.c daemon/kv/kv_worker.h daemon/kv/kv_worker_impl.h \
+    daemon/kv/kv_worker_slots.c daemon/kv/kv_worker_sql.c daemon/kv/kv_worker_table.c \
+    daemon/kv/kv_write.c \
     daemon/writers/activity.c daemon/writers/activity.h \
     daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
@@ -268,6 +273,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c \
     daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \
+    daemon/http/relay.h daemon/http/relay_in.c daemon/http/relay_out.c \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
     daemon/http/http_routes.c daemon/http/http_routes.h \
@@ -283,12 +289,12 @@ ext_libextension_a_SOURCES = $(extension_sources)
 daemon_flotillad_SOURCES = daemon/main.c
 daemon_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
-# The table of the key-value API, as a string for daemon/kv/kv_sql.c.
+# The table of the key-value API, as a string for daemon/kv/kv_table.c.
 daemon/kv/kv_schema.h: $(srcdir)/sql/kv.sql
 	@mkdir -p daemon/kv
 	$(AM_V_GEN)sed -e 's/[\\"]/\\&/g' -e 's/^/"/' -e 's/$$/\\n"/' \
 	    $(srcdir)/sql/kv.sql > $@.tmp && mv $@.tmp $@
-daemon/kv/kv_sql.$(OBJEXT): daemon/kv/kv_schema.h
+daemon/kv/kv_table.$(OBJEXT): daemon/kv/kv_schema.h
 sqldir = $(pkgdatadir)
 dist_sql_DATA = sql/kv.sql
 
@@ -369,6 +375,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_drain.c \
     cli/cmd_create.c \
     cli/cmd_drop.c \
+    cli/csv.c cli/csv.h \
     cli/databases.c cli/databases.h \
     cli/backup_copy.c cli/backup_copy.h \
     cli/cmd_cluster_start.c \
@@ -401,7 +408,9 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/proxy.c cli/proxy.h \
     cli/resync_from.c \
     cli/snapshot.c cli/snapshot.h \
-    cli/sql.h cli/sql_ask.c cli/sql_line.c cli/sql_prompt.c cli/sql_split.c cli/sql_text.c \
+    cli/sql.h cli/sql_ask.c cli/sql_command.c cli/sql_complete.c cli/sql_file.c cli/sql_history.c \
+    cli/sql_import.c cli/sql_input.c cli/sql_line.c cli/sql_prompt.c cli/sql_schema.c \
+    cli/sql_split.c cli/sql_text.c cli/sql_transaction.c \
     cli/status_databases.c cli/status_databases.h \
     cli/start_directories.c cli/start_report.c cli/start.h \
     cli/targets.c cli/targets.h \
@@ -425,6 +434,7 @@ bench_peers_client_SOURCES = \
     bench/peers/client_disk.c \
     bench/peers/client_dqlite.c \
     bench/peers/client_http.c bench/peers/client_http.h \
+    bench/peers/client_libsql.c \
     bench/peers/client_rqlite.c \
     bench/peers/client_sqlite.c \
     bench/peers/client_tcp.c
@@ -479,7 +489,8 @@ endif
 dist_man_MANS = doc/flotilla.1 doc/flotillad.8
 dist_doc_DATA = LICENSE doc/attack.md doc/backup.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
-    doc/programs.md doc/troubleshooting.md doc/flotillad.conf doc/flotilla-run.service
+    doc/clients.md doc/http-sql.md doc/programs.md doc/prompt.md doc/troubleshooting.md \
+    doc/flotillad.conf doc/flotilla-run.service
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/peers.svg doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system
@@ -490,6 +501,7 @@ dist_bashcompletion_DATA = cli/completions/flotilla cli/completions/flotillad
 # ---- tests ------------------------------------------------------------------
 
 UNIT_TESTS = \
+    tests/unit/test_faults \
     tests/unit/test_activity \
     tests/unit/test_arrivals \
     tests/unit/test_replica \
@@ -500,7 +512,6 @@ UNIT_TESTS = \
     tests/unit/test_ext_loading \
     tests/unit/test_ext_pragmas \
     tests/unit/test_ext_waiting \
-    tests/unit/test_faults \
     tests/unit/test_resync \
     tests/unit/test_seed \
     tests/unit/test_db \
@@ -561,6 +572,7 @@ UNIT_TESTS = \
 # Without libFuzzer: each target runs the files of its corpus. See tests/fuzz.
 FUZZ_TARGETS = \
     tests/fuzz/fuzz_access \
+    tests/fuzz/fuzz_csv \
     tests/fuzz/fuzz_entry \
     tests/fuzz/fuzz_handshake \
     tests/fuzz/fuzz_history \
@@ -581,6 +593,7 @@ FUZZ_TARGETS = \
 REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
+tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/csv.c $(REPLAY)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
 tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
@@ -615,11 +628,11 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=4 -DENTRY_FORMAT=5
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=5 -DENTRY_FORMAT=5
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=4 -DWIRE_OLDEST=4 \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=5 -DWIRE_OLDEST=5 \
     -DENTRY_FORMAT=5
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
@@ -760,6 +773,7 @@ PACKAGE_TESTS = tests/package/test_package.py
 PLAIN_CLI_TESTS = tests/cli/test_load.py tests/cli/test_peers.py \
     tests/cli/test_large.py
 PLAIN_CLUSTER_TESTS = \
+    tests/cluster/test_release.py \
     tests/cluster/test_swap.py \
     tests/cluster/test_partition.py \
     tests/cluster/test_run_faults.py \
@@ -769,11 +783,12 @@ PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_import.py \
     tests/cluster/test_promises.py \
     tests/cluster/test_scrub.py \
-    tests/cluster/test_release.py \
+    tests/cluster/test_many.py \
     tests/cluster/test_restored.py \
     tests/cluster/test_resync.py \
     tests/cluster/test_zero_downtime.py \
     tests/cluster/test_limits.py \
+    tests/cluster/test_libsql.py \
     tests/cluster/test_drain.py \
     tests/cluster/test_failover.py \
     tests/cluster/test_verify.py \
@@ -798,13 +813,15 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_archive.py \
     tests/cluster/test_rewind.py \
     tests/cluster/test_kv.py \
+    tests/cluster/test_hrana.py \
     tests/cluster/test_sql.py \
+    tests/cluster/test_prompt.py \
     tests/cluster/test_roles.py \
     tests/cluster/test_group.py \
     tests/cluster/test_pipeline.py \
     tests/cluster/test_adopt.py \
     tests/cluster/test_any_name.py \
-    tests/cluster/test_many.py \
+    tests/cluster/test_closed.py \
     tests/cluster/test_clients.py \
     tests/cluster/test_corruption.py \
     tests/cluster/test_connections.py \
@@ -833,8 +850,8 @@ CLUSTER_TESTS = $(PLAIN_CLUSTER_TESTS) $(OTHER_CLUSTER_TESTS)
 # make check: what needs no cluster. The other rungs of tests/README.md have
 # targets of their own; ./check runs all.
 # What takes longest comes first, beside the others.
-OTHER_TESTS = $(UNIT_TESTS) tests/cli/test_cli.py tests/cli/test_compare.py \
-    tests/cli/test_watch.py tests/cli/test_npm.py tests/mutants/test_patches.py \
+OTHER_TESTS = tests/cli/test_cli.py tests/cli/test_npm.py $(UNIT_TESTS) \
+    tests/cli/test_compare.py tests/cli/test_watch.py tests/mutants/test_patches.py \
     tests/package/test_completion.py
 TESTS = $(CRASH_TESTS) $(PLAIN_CLI_TESTS) $(OTHER_TESTS)
 
@@ -890,7 +907,7 @@ if SANITIZE
 CRASH_EVERY = 24
 CRASH_SEED = 2
 else
-CRASH_EVERY = 5
+CRASH_EVERY = 11
 CRASH_SEED = 1
 endif
 
@@ -934,7 +951,7 @@ FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) \
     $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
-    tests/fuzz/fixture.c)
+    cli/csv.c tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
 	@mkdir -p $(@D)
@@ -942,7 +959,7 @@ fuzz-build/%.o: $(srcdir)/%.c
 	    $(FUZZ_CFLAGS) \
 	    -fsanitize=fuzzer-no-link -MMD -c -o $@ $<
 
-fuzz-build/daemon/kv/kv_sql.o: daemon/kv/kv_schema.h
+fuzz-build/daemon/kv/kv_table.o: daemon/kv/kv_schema.h
 fuzz-build/daemon/http/http_page.o: daemon/http/page_files.h
 
 fuzz-build/libfuzz.a: $(FUZZ_LIBRARY)
@@ -973,10 +990,10 @@ EXTRA_DIST = \
     README.md autogen.sh quickstart .ci/run .gitignore \
     build-aux/install-packages build-aux/test-summary \
     bench/README.md bench/many bench/run bench/encryption bench/history bench/programs bench/zero-downtime \
-    bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE) doc sql $(web_files) \
+    bench/http bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE) doc sql $(web_files) \
     package.json npm/README.md npm/index.js npm/index.d.ts npm/install.js \
     tests/README.md tests/TRACK.md tests/layers tests/lint tests/source-package \
-    tests/cluster tests/cli \
+    tests/cluster tests/cli tests/clients \
     tests/crash/README.md tests/sim/README.md tests/chaos tests/mutants \
     tests/sqlite tests/frameworks tests/programs tests/package debian \
     tests/fuzz/README.md tests/fuzz/run tests/fuzz/corpus tests/fuzz/dictionary

@@ -84,7 +84,7 @@ PKG_CHECK_MODULES([EXPAT], [expat], [], [AC_MSG_ERROR([expat not found; flo_setu
 dnl The prompt of `flotilla sql` can then edit lines; readline's licence is not ours.
 PKG_CHECK_MODULES([EDIT], [libedit],
   [EDIT_CPPFLAGS="-DHAVE_LIBEDIT $EDIT_CFLAGS"],
-  [AC_MSG_NOTICE([no libedit: the prompt of 'flotilla sql' has no history])])
+  [AC_MSG_NOTICE([no libedit: the prompt of 'flotilla sql' has no history and no completion])])
 AC_SUBST([EDIT_CPPFLAGS])
 
 dnl Only the tests need it.

@@ -1,8 +1,8 @@
 /* flotilla sql: SQL on a node's database over HTTP, from wherever that can be reached.
  *
- *   an argument     all its statements as one transaction
+ *   an argument     all its statements as one transaction; or a command, such as .tables
  *   a terminal      a prompt (sql_prompt.c)
- *   anything else   statements from standard input, until the first that fails */
+ *   anything else   statements and commands from standard input, until the first that fails */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -26,10 +26,12 @@ static const char usage[] =
     "  flotilla sql app 'SELECT * FROM note'\n"
     "  flotilla sql app -o csv 'SELECT * FROM note' > note.csv\n"
     "  flotilla sql app < changes.sql\n"
+    "  flotilla sql app .tables\n"
+    "  flotilla sql app '.import note.csv note'\n"
     "\n"
     "STATEMENTS, with semicolons between them, are one transaction: all are done, or\n"
     "none. So are those between BEGIN and COMMIT at the prompt and in a file; others\n"
-    "are one each. A result has 7 MiB at most.\n"
+    "are one each. A result has 7 MiB at most. The command .help lists the others.\n"
     "\n"
     "  --at MOMENT        read it as it was then: 5120 (a transaction), '10 minutes\n"
     "                     ago', or '2026-12-22 09:41:07' (UTC)\n"
@@ -82,22 +84,18 @@ static void find_database(struct sql *s, char name[DB_NAME_MAX + 3])
     }
 }
 
-static int run_file(struct sql *s, FILE *f)
+/* An argument that begins with a command is read as a file would be. */
+static int run_argument(struct sql *s, const char *text)
 {
     struct sql_input in;
-    char *line = NULL;
-    size_t size = 0;
-    int rc = CLI_OK;
+    int rc;
 
-    sql_input_init(&in);
-    while (rc == CLI_OK && getline(&line, &size, f) >= 0) {
-        line[strcspn(line, "\n")] = '\0';
-        rc = sql_input_line(s, &in, line);
+    if (!sql_is_command(text)) {
+        return sql_run(s, text);
     }
-    if (rc == CLI_OK) {
-        rc = sql_input_end(s, &in);
-    }
-    free(line);
+    sql_input_init(&in, false);
+    rc = sql_input_lines(s, &in, text);
+    rc = rc == CLI_OK ? sql_input_end(s, &in) : rc;
     sql_input_close(&in);
     return rc;
 }
@@ -105,11 +103,27 @@ static int run_file(struct sql *s, FILE *f)
 /* Whether there is such a database is told before anything is typed. */
 static int run_prompt(struct sql *s)
 {
-    json_t *answer;
-    int rc = sql_ask(s, "SELECT 1", &answer);
+    struct sql_request r = {.text = "SELECT 1"};
+    int rc = sql_send(s, &r);
 
-    json_decref(answer);
+    sql_request_close(&r);
     return rc == CLI_OK ? sql_prompt(s) : rc;
+}
+
+static int run_input(struct sql *s, const char *argument)
+{
+    int rc;
+
+    sql_transaction_init(s);
+    rc = argument != NULL       ? run_argument(s, argument)
+         : isatty(STDIN_FILENO) ? run_prompt(s)
+                                : sql_input_file(s, NULL);
+    if (rc == CLI_OK && !s->prompts && s->tx.state != SQL_NONE) {
+        complain("there was no COMMIT after BEGIN: nothing since then was done");
+        rc = CLI_REFUSED;
+    }
+    sql_transaction_close(s);
+    return rc;
 }
 
 static int run(struct sql *s, const struct args *a)
@@ -124,9 +138,7 @@ static int run(struct sql *s, const struct args *a)
         snprintf(name, sizeof name, "%s", a->words[0]);
         find_database(s, name);
         s->database = name;
-        rc = a->words[1] != NULL     ? sql_run(s, a->words[1])
-             : isatty(STDIN_FILENO) ? run_prompt(s)
-                                    : run_file(s, stdin);
+        rc = run_input(s, a->words[1]);
     }
     targets_close(&s->t);
     return rc;

@@ -165,12 +165,28 @@ static void finish(CURL *c, CURLcode rc)
 /* How long one wait may last; the requests' own limits end them. */
 #define WAIT_MS 1000
 
+/* Returns how long the next wait may last. */
+static int tell_slow(struct fetch *f, unsigned n)
+{
+    uint64_t now = now_ms(), wait_ms = WAIT_MS;
+
+    for (unsigned i = 0; i < n; i++) {
+        if (f[i].slow_ms != 0 && f[i].slow_ms <= now) {
+            say(stderr, "no answer from %s yet; Ctrl-C stops waiting\n", f[i].base);
+            f[i].slow_ms = 0;
+        } else if (f[i].slow_ms != 0 && f[i].slow_ms - now < wait_ms) {
+            wait_ms = f[i].slow_ms - now;
+        }
+    }
+    return (int)wait_ms;
+}
+
 /* False: something else is to be read. */
-static bool wait_any(CURLM *multi, int fd)
+static bool wait_any(CURLM *multi, int fd, int wait_ms)
 {
     struct curl_waitfd other = {.fd = fd, .events = CURL_WAIT_POLLIN};
 
-    curl_multi_poll(multi, &other, fd >= 0 ? 1 : 0, WAIT_MS, NULL);
+    curl_multi_poll(multi, &other, fd >= 0 ? 1 : 0, wait_ms, NULL);
     return fd < 0 || other.revents == 0;
 }
 
@@ -200,7 +216,7 @@ bool fetch_all_unless(struct fetch *f, unsigned n, long limit_ms, int fd)
     }
     while (go_on && curl_multi_perform(multi, &running) == CURLM_OK &&
            running > 0) {
-        go_on = wait_any(multi, fd);
+        go_on = wait_any(multi, fd, tell_slow(f, n));
     }
     while ((msg = curl_multi_info_read(multi, &left)) != NULL) {
         if (msg->msg == CURLMSG_DONE) {

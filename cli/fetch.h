@@ -10,6 +10,7 @@
 #include <jansson.h>
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 
 #define FETCH_CONNECT_MS 2000L
 #define FETCH_TOTAL_MS 5000L
@@ -32,6 +33,7 @@ struct fetch
     const char *data; /* a POST's body, borrowed; NULL: none */
     const char *method; /* NULL: GET, or POST */
     bool verbatim;   /* the answer is data, to be had as it is: see json */
+    uint64_t slow_ms; /* at this now_ms(), say that there is no answer yet; 0: never, or done */
     long code;       /* HTTP status; 0: no answer, see error */
     bool timed_out;
     bool unsent; /* there was no answer, and nothing of the request had left */

@@ -8,10 +8,27 @@
 #include "cli/sql.h"
 
 #define ANSWER_MS 20000L /* more than a node needs beyond a statement's own time */
+#define UNASKED_MS 10000L
+#define SLOW_MS 2000
+#define OVERLOADED_TRIES 10 /* with their pauses, they end before a stream expires */
+#define OVERLOADED_PAUSE_MS 250
+#define UNKNOWN "the outcome is unknown: look before you write it again"
 
-static char *body_of(const char *text)
+/* One request on its way from node to node. */
+struct asking
 {
-    json_t *v = json_pack("{s:s}", "sql", text);
+    struct sql_request *r;
+    char *body;
+    bool reads;       /* whatever becomes of its answer, nothing was written */
+    uint64_t slow_ms; /* when to say that it takes long; 0: never */
+};
+
+/* The baton comes first: a node finds it there without parsing the rest. */
+static char *body_of(const struct sql_request *r)
+{
+    json_t *v = r->on_stream ? json_pack("{s:s?, s:s, s:b}", "baton", r->baton, "sql", r->text,
+                                         "close", r->closes)
+                             : json_pack("{s:s}", "sql", r->text);
     char *body = v != NULL ? json_dumps(v, JSON_COMPACT) : NULL;
 
     json_decref(v);
@@ -37,7 +54,7 @@ static bool only_reads(const char *text)
 static bool another_may(const struct fetch *f)
 {
     static const char *const codes[] = {"shutting_down", "overloaded", "worker_down", "no_history",
-                                        "history_damaged"};
+                                        "history_damaged", "starting"};
 
     for (size_t i = 0; f->code >= 400 && i < sizeof codes / sizeof codes[0]; i++) {
         if (strcmp(json_text(f->json, "error.code", ""), codes[i]) == 0) {
@@ -47,63 +64,59 @@ static bool another_may(const struct fetch *f)
     return false;
 }
 
-static int unknown(const struct fetch *f)
+/* The exit code, and the reason. */
+static int judge(struct asking *a, const struct fetch *f)
 {
-    const char *commit = json_text(f->json, "error.commit", "");
+    bool certain = f->unsent || a->reads;
 
-    if (commit[0] != '\0') {
-        complain("ask for it with SELECT flotilla_committed('%s'): 1 is committed, 0 certainly not",
-                 commit);
-    }
-    return CLI_TIMEOUT;
-}
-
-/* The exit code, after a complaint. */
-static int judge(const struct fetch *f, const char *http, bool reads)
-{
+    a->r->answer = json_incref(f->json);
     if (f->code == 200 && f->json != NULL) {
         return CLI_OK;
     }
     if (f->code == 0 || f->code == 200) {
-        complain("%s: %s%s", http, f->code == 0 ? f->error : "its answer is no JSON",
-                 f->unsent || reads ? ""
-                                    : "; the outcome is unknown: look before you write it again");
-        return f->unsent || reads ? CLI_UNREACHABLE : CLI_TIMEOUT;
+        a->r->why = format("%s: %s%s", f->base, f->code == 0 ? f->error : "its answer is no JSON",
+                           certain ? "" : "; " UNKNOWN);
+        return certain ? CLI_UNREACHABLE : CLI_TIMEOUT;
     }
-    complain("%s", json_text(f->json, "error.message", "no reason given"));
-    return f->code == 504 ? unknown(f) : CLI_REFUSED;
+    a->r->why = format("%s", json_text(f->json, "error.message", "no reason given"));
+    return f->code == 504 && !a->r->harmless ? CLI_TIMEOUT : CLI_REFUSED;
 }
 
-static int interrupted(bool reads)
+static int interrupted(struct asking *a)
 {
-    complain(reads ? "interrupted"
-                   : "interrupted; if this writes, the outcome is unknown: look before you write it "
-                     "again");
-    return reads ? CLI_REFUSED : CLI_TIMEOUT;
+    a->r->why = format("interrupted%s", a->reads ? "" : "; if this writes, " UNKNOWN);
+    return a->reads ? CLI_REFUSED : CLI_TIMEOUT;
 }
 
 /* True: that node has answered, or may have done it. */
-static bool ask_one(struct sql *s, const char *body, bool reads, bool last, struct fetch *f, int *rc)
+static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
 {
     char *at = url_encode(s->moment);
-    char *rest = format("/sql?timeout=%u%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at);
+    char *rest = format("/sql?timeout=%u%s%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at,
+                        a->r->baton != NULL ? "&stream" : "");
     char *path = database_route(s->database, rest);
+    bool done = true, again;
+    struct fetch f;
 
-    free(at);
-    free(rest);
-    fetch_init(f, s->t.http[s->at], path);
+    fetch_init(&f, s->t.http[s->at], path);
+    f.post = f.verbatim = true;
+    f.data = a->body;
+    f.slow_ms = a->slow_ms;
+    if (!fetch_all_unless(&f, 1, a->r->unasked ? UNASKED_MS : s->timeout_s * 1000L + ANSWER_MS,
+                          a->r->unasked ? -1 : s->interrupt)) {
+        *rc = interrupted(a);
+    } else {
+        again = a->r->baton != NULL ? strcmp(json_text(f.json, "error.code", ""), "overloaded") == 0
+                                    : another_may(&f) || (f.code == 0 && (f.unsent || a->reads));
+        done = last || !again;
+        *rc = done ? judge(a, &f) : *rc;
+    }
+    a->slow_ms = f.slow_ms;
+    fetch_close(&f);
     free(path);
-    f->post = f->verbatim = true;
-    f->data = body;
-    if (!fetch_all_unless(f, 1, s->timeout_s * 1000L + ANSWER_MS, s->interrupt)) {
-        *rc = interrupted(reads);
-        return true;
-    }
-    if (!last && (another_may(f) || (f->code == 0 && (f->unsent || reads)))) {
-        return false;
-    }
-    *rc = judge(f, s->t.http[s->at], reads);
-    return true;
+    free(rest);
+    free(at);
+    return done;
 }
 
 /* An age would be another moment for each statement. */
@@ -127,41 +140,58 @@ static void keep_moment(struct sql *s, json_t *answer)
     }
 }
 
-int sql_ask(struct sql *s, const char *text, json_t **answer)
+/* A baton stays with the node that gave it. If that node is away, so is the stream. */
+int sql_ask(struct sql *s, struct sql_request *r)
 {
-    char *body = body_of(text);
-    bool reads = only_reads(text) || s->moment[0] != '\0', done = false;
+    struct asking a = {.r = r, .body = body_of(r),
+                       .reads = r->harmless || s->moment[0] != '\0' || only_reads(r->text),
+                       .slow_ms = !r->unasked && isatty(STDERR_FILENO) ? now_ms() + SLOW_MS : 0};
+    unsigned left = r->baton != NULL ? OVERLOADED_TRIES : s->t.n;
     int rc = CLI_USAGE;
 
-    *answer = NULL;
-    if (body == NULL) {
-        complain("the statement is no UTF-8");
+    if (a.body == NULL) {
+        r->why = format("the statement is no UTF-8");
         return rc;
     }
-    for (unsigned left = s->t.n; !done; left--) {
-        struct fetch f;
-
-        done = ask_one(s, body, reads, left == 1, &f, &rc);
-        if (done && rc == CLI_OK) {
-            *answer = json_incref(f.json);
-            keep_moment(s, f.json);
-        } else if (!done) {
+    while (!ask_one(s, &a, --left == 0, &rc)) {
+        if (r->baton != NULL) {
+            sleep_ms(OVERLOADED_PAUSE_MS);
+        } else {
             s->at = (s->at + 1) % s->t.n;
         }
-        fetch_close(&f);
     }
-    free(body);
+    if (rc == CLI_OK) {
+        keep_moment(s, r->answer);
+    }
+    free(a.body);
     return rc;
 }
 
-int sql_run(struct sql *s, const char *text)
+bool sql_failed_with(const struct sql_request *r, const char *code)
 {
-    json_t *answer;
-    int rc = sql_ask(s, text, &answer);
+    return strcmp(json_text(r->answer, "error.code", ""), code) == 0;
+}
 
-    if (rc == CLI_OK) {
-        sql_print(s, answer, stdout);
+void sql_complain(const struct sql_request *r)
+{
+    const char *commit = json_text(r->answer, "error.commit", "");
+
+    if (r->why != NULL) {
+        complain("%s", r->why);
     }
-    json_decref(answer);
-    return rc;
+    if (commit[0] != '\0') {
+        complain("ask for it with SELECT flotilla_committed('%s'): 1 is committed, 0 certainly not",
+                 commit);
+    }
+}
+
+void sql_request_close(struct sql_request *r)
+{
+    json_decref(r->answer);
+    free(r->why);
+}
+
+json_t *sql_rows(json_t *answer)
+{
+    return json_object_get(json_array_get(json_object_get(answer, "results"), 0), "rows");
 }

@@ -1,5 +1,6 @@
-/* Text into statements, and those between BEGIN and COMMIT together again; see sql.h. */
+/* The text of SQL: where a statement ends, and what kind it is; see sql.h. */
 #include <ctype.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -8,8 +9,6 @@
 
 #include "cli/sql.h"
 #include "core/error.h"
-
-/* ---- One statement --------------------------------------------------------------------------- */
 
 /* Behind the string, name or comment that begins here; text, if none does. */
 static const char *skip_quoted(const char *text)
@@ -87,121 +86,58 @@ size_t sql_first(const char *text)
     return 0;
 }
 
-/* ---- Input ----------------------------------------------------------------------------------- */
-
-void sql_input_init(struct sql_input *in)
+/* ROLLBACK [TRANSACTION [name]] TO: is TO among the first words? */
+static bool has_to(const char *word)
 {
-    *in = (struct sql_input){0};
-    buf_init(&in->text, SQL_TEXT_MAX);
-    buf_init(&in->group, SQL_TEXT_MAX);
-}
+    for (int i = 0; i < 3; i++) {
+        const char *behind = skip_quoted(word);
 
-void sql_input_close(struct sql_input *in)
-{
-    buf_close(&in->text);
-    buf_close(&in->group);
-}
-
-/* With a NUL behind it, which does not count. */
-static int append(struct buf *to, const char *text, size_t n)
-{
-    int rc = buf_append(to, text, n);
-
-    if (rc == FLO_OK) {
-        rc = buf_append(to, "", 1);
+        while (isalnum((unsigned char)*behind) || *behind == '_') {
+            behind++;
+        }
+        word = sql_skip(behind);
+        if (sql_is(word, "TO")) {
+            return true;
+        }
     }
-    if (rc != FLO_OK) {
-        complain("a statement, or all between BEGIN and COMMIT, may have 4 MiB; '%s import' takes "
-                 "whole databases", cli_program);
+    return false;
+}
+
+enum sql_verb sql_verb(const char *statement)
+{
+    const char *word = sql_skip(statement);
+
+    if (sql_is(word, "ROLLBACK")) {
+        return has_to(word) ? SQL_OTHER : SQL_ROLLBACK;
+    }
+    return sql_is(word, "BEGIN")                           ? SQL_BEGIN
+           : sql_is(word, "COMMIT") || sql_is(word, "END") ? SQL_COMMIT
+           : sql_is(word, "SAVEPOINT")                     ? SQL_SAVEPOINT
+           : sql_is(word, "RELEASE")                       ? SQL_RELEASE
+                                                           : SQL_OTHER;
+}
+
+int sql_append(struct buf *to, const char *text, size_t n)
+{
+    if (buf_reserve(to, n + 1) != FLO_OK) {
+        complain("a statement may have 4 MiB; '%s import' takes whole databases", cli_program);
         return CLI_REFUSED;
     }
-    to->len--;
+    memcpy(to->data + to->len, text, n);
+    to->len += n;
+    to->data[to->len] = '\0';
     return CLI_OK;
 }
 
-static int end_group(struct sql *s, struct sql_input *in, bool commit)
+char *sql_format(const char *fmt, ...)
 {
-    int rc = commit && in->group.len > 0 ? sql_run(s, (char *)in->group.data) : CLI_OK;
+    char *theirs, *text;
+    va_list ap;
 
-    buf_close(&in->group);
-    in->grouped = false;
-    return rc;
-}
-
-/* One whole statement. */
-static int take(struct sql *s, struct sql_input *in, const char *statement, size_t n)
-{
-    const char *word = sql_skip(statement);
-    char *alone;
-    int rc;
-
-    if (*word == ';') {
-        return CLI_OK;
-    }
-    if (in->grouped && (sql_is(word, "COMMIT") || sql_is(word, "END"))) {
-        return end_group(s, in, true);
-    }
-    if (in->grouped && sql_is(word, "ROLLBACK") && !sql_is(sql_skip(word + 8), "TO")) {
-        return end_group(s, in, false);
-    }
-    if (in->grouped) {
-        return append(&in->group, statement, n);
-    }
-    if (sql_is(word, "BEGIN")) {
-        in->grouped = true;
-        return CLI_OK;
-    }
-    alone = format("%.*s", (int)n, statement);
-    rc = sql_run(s, alone);
-    free(alone);
-    return rc;
-}
-
-static int take_all(struct sql *s, struct sql_input *in)
-{
-    size_t at = 0, n;
-    int rc = CLI_OK;
-
-    while (rc == CLI_OK && (n = sql_first((char *)in->text.data + at)) > 0) {
-        rc = take(s, in, (char *)in->text.data + at, n);
-        at += n;
-    }
-    if (rc != CLI_OK) {
-        sql_input_close(in);
-        in->grouped = false;
-        return rc;
-    }
-    buf_consume(&in->text, at);
-    in->text.data[in->text.len] = '\0';
-    return rc;
-}
-
-int sql_input_line(struct sql *s, struct sql_input *in, const char *line)
-{
-    int rc = append(&in->text, line, strlen(line));
-
-    if (rc == CLI_OK) {
-        rc = append(&in->text, "\n", 1);
-    }
-    return rc == CLI_OK && strchr(line, ';') != NULL ? take_all(s, in) : rc;
-}
-
-bool sql_input_waits(const struct sql_input *in)
-{
-    return in->text.len > 0 && *sql_skip((char *)in->text.data) != '\0';
-}
-
-int sql_input_end(struct sql *s, struct sql_input *in)
-{
-    int rc = sql_input_waits(in) ? sql_input_line(s, in, ";") : CLI_OK;
-
-    if (rc == CLI_OK && sql_input_waits(in)) {
-        complain("the last statement has no end, and was not done");
-        return CLI_REFUSED;
-    }
-    if (rc == CLI_OK && in->grouped) {
-        complain("there was no COMMIT after BEGIN: nothing since then was done");
-        return CLI_REFUSED;
-    }
-    return rc;
+    va_start(ap, fmt);
+    theirs = must(sqlite3_vmprintf(fmt, ap));
+    va_end(ap);
+    text = must(strdup(theirs));
+    sqlite3_free(theirs);
+    return text;
 }

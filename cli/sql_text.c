@@ -307,3 +307,36 @@ void sql_print(const struct sql *s, json_t *answer, FILE *f)
         }
     }
 }
+
+/* ---- Changes --------------------------------------------------------------------------------- */
+
+/* A node counts 0 for CREATE TABLE, too, which is not worth a line. */
+static bool changes_rows(const char *word)
+{
+    return sql_is(word, "INSERT") || sql_is(word, "UPDATE") || sql_is(word, "DELETE") ||
+           sql_is(word, "REPLACE") || sql_is(word, "WITH");
+}
+
+void sql_print_changes(const char *text, json_t *answer, FILE *f)
+{
+    json_t *results = json_object_get(answer, "results");
+    long long rows = 0;
+    bool any = false;
+    size_t i = 0, n;
+
+    do {
+        const char *word = sql_skip(text);
+        json_t *changes = json_object_get(json_array_get(results, i), "changes");
+
+        if (changes != NULL && changes_rows(word)) {
+            rows += json_integer_value(changes);
+            any = true;
+        }
+        i += *word != ';'; /* an empty statement has no result */
+        n = sql_first(text);
+        text += n;
+    } while (n > 0);
+    if (any) {
+        fprintf(f, "%lld row%s changed\n", rows, rows == 1 ? "" : "s");
+    }
+}

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 3
+#define WIRE_VERSION 4
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -245,6 +245,22 @@ struct wire_blob
     F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes) F(u64, at) F(blob, piece)
 #define WIRE_PARCEL_OFF(F) F(str, db) F(u64, commit_id)
 
+/* A request of SQL over HTTP, for the node that has its stream (daemon/http/relay.h). relay: the
+ * sender's number for it. route: 0 is /sql, 1 a pipeline, 2 a cursor. role: the caller's. Each
+ * step but WIRE_RELAY_CANCEL is answered with RELAYED: with status 0 while more of the body is to
+ * come, then with a piece of the `bytes` that are the answer. These are str code, str field,
+ * str commit, str message, and the body. Since version 4. */
+#define WIRE_RELAY(F) \
+    F(u64, relay) F(u8, step) F(u8, route) F(u8, role) F(u8, linearizable) F(u32, timeout_ms) \
+    F(str, db) F(str, baton) F(blob, piece)
+#define WIRE_RELAYED(F) F(u32, status) F(u32, bytes) F(blob, piece)
+enum wire_relay_step {
+    WIRE_RELAY_PIECE, /* of the body */
+    WIRE_RELAY_RUN,   /* its last piece */
+    WIRE_RELAY_FETCH, /* the next piece of the answer */
+    WIRE_RELAY_CANCEL
+};
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -298,7 +314,9 @@ struct wire_blob
     M(PROPOSE_ALL, propose_all, 49)           \
     M(WANTED, wanted, 50)                     \
     M(PARCEL, parcel, 51)                     \
-    M(PARCEL_OFF, parcel_off, 52)
+    M(PARCEL_OFF, parcel_off, 52)             \
+    M(RELAY, relay, 53)                       \
+    M(RELAYED, relayed, 54)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

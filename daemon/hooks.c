@@ -5,6 +5,7 @@
 #include "daemon/clients/session.h"
 #include "daemon/db/resync.h"
 #include "daemon/host.h"
+#include "daemon/http/relay.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
 
@@ -213,6 +214,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_PARCEL_OFF:
             parcels_handle(n->parcels, from, m);
             break;
+        case MSG_RELAY:
+            relay_message(n, from, m);
+            break;
         default: {
             struct peer *peer = peers_find(n->peers, from);
             log_warn("peer_protocol", "peer=%u message=%s", from,
@@ -244,6 +248,7 @@ static void peer_down(struct node *n, uint32_t id)
     }
     leader_drop_node(n->leader, id);
     resync_peer_down(n, id);
+    relay_forget(n, id);
     changed(n);
 }
 

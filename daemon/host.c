@@ -20,6 +20,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/manual.h"
 #include "daemon/db/db_sleep.h"
+#include "daemon/http/relay.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
@@ -84,6 +85,7 @@ void node_close(struct node *n)
     parcels_close(n->parcels);
     client_links_close(n->client_links);
     http_stop(n->http, NULL, NULL);
+    relay_forget(n, 0);
     if (n->kv != NULL) {
         kv_close(n->kv, NULL, NULL);
         n->kv = NULL;
@@ -250,6 +252,7 @@ static void tick(uv_timer_t *timer)
     moved_tick(n->moved);
     proposals_tick(n);
     sessions_tick(n);
+    relay_tick(n);
     leases_kick(n);
     leases_renew(n);
     parcels_tick(n->parcels);

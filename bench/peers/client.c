@@ -14,12 +14,14 @@
  *       their names
  *
  *   -e SO   flotilla.so         -s FULL|NORMAL   plain SQLite
- *   -x      also one row is BEGIN IMMEDIATE, INSERT, COMMIT (driver sqlite)
+ *   -x      a transaction is BEGIN, one INSERT a row, COMMIT. Without it, one row is one
+ *           INSERT, and with the drivers rqlite and libsql so are many rows
  *   -P      PRAGMA flotilla_pipeline = on
  *   -T MS   give a request up after so long, its outcome unknown
  *
- * Drivers: sqlite (also Flotilla), dqlite, demo (go-dqlite's), rqlite, and etcd
- * if libnghttp2 was there when this was built; disk, disk-append: bare writes.
+ * Drivers: sqlite (also Flotilla), dqlite, demo (go-dqlite's), rqlite, libsql (sqld,
+ * and Flotilla over HTTP), and etcd if libnghttp2 was there when this was built;
+ * disk, disk-append: bare writes.
  * Process i begins with the i-th TARGET; when a node refuses it as the wrong
  * one, or is gone, it takes the next.
  *
@@ -132,6 +134,16 @@ void text_print(struct text *t, const char *format, ...)
         harness_die("request", "a part of it is too long");
     }
     text_add(t, small, (size_t)n);
+}
+
+void text_insert(struct text *t, const struct row *rows, unsigned n)
+{
+    bool named = rows[0].id != 0;
+
+    text_print(t, "%s VALUES ", named ? "REPLACE INTO point(id, body)" : "INSERT INTO load(body)");
+    for (unsigned i = 0; i < n; i++) {
+        text_print(t, "%s%s", i > 0 ? "," : "", named ? "(?,?)" : "(?)");
+    }
 }
 
 /* ---- One connection after the other -------------------------------------- */
@@ -312,7 +324,9 @@ static void work_read(unsigned i, struct result *r)
     uint64_t begin;
 
     for (unsigned k = 0; k < 20; k++) {
-        operate(&s, 0, any_row(&s));
+        if (!operate(&s, 0, any_row(&s))) {
+            break; /* twenty timeouts would keep the gate closed for too long */
+        }
     }
     harness_gate();
     while (!harness_over() && r->errors < ERRORS_MAX) {
@@ -367,8 +381,8 @@ static const struct driver *const drivers[] = {
 #ifdef HAVE_NGHTTP2
     &driver_etcd,
 #endif
-    &driver_sqlite, &driver_dqlite, &driver_demo, &driver_rqlite, &driver_disk,
-    &driver_disk_append};
+    &driver_sqlite, &driver_dqlite, &driver_demo, &driver_rqlite, &driver_libsql,
+    &driver_disk, &driver_disk_append};
 #define N_DRIVERS (sizeof drivers / sizeof *drivers)
 
 static const struct driver *driver_find(const char *name)

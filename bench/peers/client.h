@@ -38,7 +38,7 @@ struct driver
 };
 
 extern const struct driver driver_sqlite, driver_dqlite, driver_demo,
-    driver_etcd, driver_rqlite, driver_disk, driver_disk_append;
+    driver_etcd, driver_rqlite, driver_libsql, driver_disk, driver_disk_append;
 
 /* What the command line says about all drivers. */
 struct settings
@@ -76,5 +76,7 @@ void text_clear(struct text *t);
 void text_add(struct text *t, const void *bytes, size_t n);
 void text_print(struct text *t, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
+/* Adds the SQL of one statement that writes n such rows, with a ? for each value. */
+void text_insert(struct text *t, const struct row *rows, unsigned n);
 
 #endif

@@ -1,6 +1,7 @@
 #include "bench/peers/client_http.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "bench/harness.h"
 
@@ -56,6 +57,11 @@ enum outcome http_ask(struct http *h, const char *method, const char *path)
     }
     return client_failure(rc == CURLE_COULDNT_CONNECT ? MOVED : UNKNOWN,
                           "%s: %s", url, curl_easy_strerror(rc));
+}
+
+bool http_says(const struct http *h, const char *text)
+{
+    return strstr(h->answer.base, text) != NULL;
 }
 
 int http_fd(void *connection)

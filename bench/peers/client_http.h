@@ -20,6 +20,8 @@ void *http_open(const char *target, const char *header);
 /* Sends the request text to base + path (GET if method is NULL), and waits for
  * the answer. DONE when there is one, whatever it says. */
 enum outcome http_ask(struct http *h, const char *method, const char *path);
+/* Whether the last answer contains the text. */
+bool http_says(const struct http *h, const char *text);
 int http_fd(void *connection);
 void http_close(void *connection);
 

@@ -65,8 +65,11 @@ class Flotilla(Peer):
         self.wait_leader()
         self.tools.sql(self, *SCHEMA)
 
+    def url(self, node: int) -> str:
+        return f"http://127.0.0.1:{self.base + 10 * (node - 1) + 1}"
+
     def get(self, node, path):
-        return ask(f"http://127.0.0.1:{self.base + 10 * (node - 1) + 1}{path}")
+        return ask(self.url(node) + path)
 
     def leader(self):
         for node in self.pids():
@@ -77,8 +80,11 @@ class Flotilla(Peer):
                 pass  # it is being started
         return 0
 
+    def file(self, node: int) -> pathlib.Path:
+        return pathlib.Path(self.cluster, f"node{node}", "bench.db")
+
     def target(self, node):
-        return self.cluster / f"node{node}" / "bench.db"
+        return self.file(node)
 
     def pid(self, node):
         """Of a process that runs, and is this node."""

@@ -153,6 +153,7 @@ struct node
 
     struct kv *kv;                  /* NULL: without --kv */
     struct kv *sql[ROLE_ADMIN + 1]; /* SQL over HTTP, by role; NULL below ROLE_READ */
+    struct relayed *relayed;        /* its requests that other nodes have passed on */
 
     struct sessions *sessions;
     unsigned n_waiting; /* turns, for the write lock of any database */

@@ -390,7 +390,7 @@ static int check_begin(const struct node *n, const struct db *db,
         return FLO_SHUTDOWN;
     }
     if (db == NULL) {
-        return FLO_NOTFOUND;
+        return n->replayed ? FLO_NOTFOUND : FLO_NOLEADER;
     }
     if (db->state != DB_IS_GOOD && !db_is_waking(db)) {
         return FLO_DESYNCED;

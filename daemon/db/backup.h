@@ -72,7 +72,8 @@ struct backup_info
 
 /* Begin. wake(data) is called on the loop, never from inside this call or
  * backup_read, when backup_info or backup_read may have news, and not after
- * backup_end. FLO_NOTFOUND; FLO_BUSY: BACKUPS_MAX run; FLO_DESYNCED: the replica
+ * backup_end. FLO_NOTFOUND; FLO_NOLEADER: the node does not know yet whether there
+ * is such a database; FLO_BUSY: BACKUPS_MAX run; FLO_DESYNCED: the replica
  * is not good; FLO_MISMATCH: it is beyond the txid that was asked for;
  * FLO_FULL: upkeep_wal_crowds_disk; FLO_SHUTDOWN; FLO_NOMEM. */
 int backup_begin(struct node *n, const char *name, struct backup_want want,

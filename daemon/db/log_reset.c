@@ -272,15 +272,16 @@ int db_order_adoption(struct node *n, const char *name, char *text, size_t text_
     struct db_copies c;
     int rc = FLO_OK;
 
-    if (db == NULL) {
+    if (db == NULL && n->replayed) {
         snprintf(text, text_n, "there is no database %s", db_label(name));
         return FLO_NOTFOUND;
     }
-    db_copies_look(db, &c);
-    if (!n->view.ready) {
+    if (db == NULL || !n->view.ready) {
         snprintf(text, text_n, "no leader: is there a majority of nodes?");
-        rc = FLO_NOLEADER;
-    } else if (db_copies_any_good(&c)) {
+        return FLO_NOLEADER;
+    }
+    db_copies_look(db, &c);
+    if (db_copies_any_good(&c)) {
         snprintf(text, text_n,
                  "nothing has to be decided: a node has %s as it was committed, and "
                  "copies that differ are repaired from there",

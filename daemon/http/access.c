@@ -165,12 +165,14 @@ static bool of_other_site(struct MHD_Connection *c, enum role needed)
 }
 
 /* Browsers send these with every request. A page can change some of them, but not leave out
- * Accept-Language. */
-static bool is_browser(struct MHD_Connection *c)
+ * Accept-Language. Node's fetch() sends that, too. libSQL's clients use it for POST only, and a
+ * browser's POST always has an Origin. */
+static bool is_browser(const struct http_request *req)
 {
+    struct MHD_Connection *c = req->c;
     const char *agent = header(c, "User-Agent");
 
-    return header(c, "Accept-Language") != NULL || header(c, "Origin") != NULL ||
+    return (header(c, "Accept-Language") != NULL && !req->is_libsql) || header(c, "Origin") != NULL ||
            header(c, "Sec-Fetch-Site") != NULL ||
            (agent != NULL && strncmp(agent, "Mozilla/", 8) == 0);
 }
@@ -213,7 +215,7 @@ static struct rights rights_without_token(const struct http_request *req,
     const char *host = header(req->c, "Host");
     enum role role = ROLE_NONE;
 
-    if (host != NULL && is_browser(req->c) && !is_our_host(req, caller, host)) {
+    if (host != NULL && is_browser(req) && !is_our_host(req, caller, host)) {
         return (struct rights){ROLE_NONE, ACCESS_HOST};
     }
     if (!required && http_is_on_network(req->http)) {
@@ -305,6 +307,6 @@ enum MHD_Result http_refuse(struct http_request *req)
         {NULL, NULL}};
     const struct refusal *r = &refusals[req->refused];
 
-    return http_reply_json(req->c, r->http, status_error_json(r->code, r->message, NULL),
-                           r->http == MHD_HTTP_UNAUTHORIZED ? challenge : NULL);
+    return http_reply_problem(req, r->http, status_error_json(r->code, r->message, NULL),
+                              r->http == MHD_HTTP_UNAUTHORIZED ? challenge : NULL);
 }

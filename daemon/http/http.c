@@ -41,6 +41,7 @@
 #include "daemon/http/arrivals.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/server.h"
+#include "daemon/http/status_json.h"
 #include "daemon/kv/kv.h"
 
 /* A body that goes on for so long after its 413 is due is cut off. */
@@ -109,8 +110,8 @@ static enum MHD_Result refuse_body(struct http_request *req)
              req->kv == NULL                   ? "; no request needs one"
              : req->kv->kv == req->http->kv ? "; see kv-max-body"
                                               : "");
-    return http_reply_error(req->c, MHD_HTTP_CONTENT_TOO_LARGE, "too_large",
-                            text, NULL);
+    return http_reply_problem(req, MHD_HTTP_CONTENT_TOO_LARGE,
+                              status_error_json("too_large", text, NULL), NULL);
 }
 
 /* Most clients send all of a body before they look for an answer, and would not
@@ -169,6 +170,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     }
     *req = (struct http_request){.http = h, .node = h->node, .c = c};
     *data = req; /* completed() frees it */
+    req->is_libsql = http_libsql_path(path);
     req->refused = http_judge(req, caller, path, method);
     kv = service_of(h, path, req->role);
     if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
@@ -208,6 +210,9 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
     }
     if (req->left) {
         return MHD_NO;
+    }
+    if (req->kv != NULL && req->kv->answered) {
+        return http_kv_reply(req);
     }
     if (n > 0) {
         *upload_n = 0;
@@ -341,14 +346,14 @@ static void look_at_suspended(struct http *h)
     for (struct http_request *req = h->suspended; req != NULL; req = next) {
         const struct conn *conn = conn_of(req->c);
         struct pollfd p = {.fd = conn != NULL ? conn->caller.fd : -1, .events = POLLRDHUP};
-        bool sql = req->kv != NULL && req->kv->request.op == KV_SQL;
+        bool sql = req->kv != NULL && req->kv->request.op >= KV_SQL;
 
         next = req->next;
         if ((sql || req->moment != NULL || backup_waits(req)) && poll(&p, 1, 0) > 0) {
             req->left = true;
             http_resume(req);
         } else if (sql && req->moment == NULL) {
-            http_sql_look(req);
+            http_sql_look(req->node, req->role, req->kv);
         }
     }
 }

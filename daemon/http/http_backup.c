@@ -30,6 +30,7 @@
 static const struct http_refusal refusals[] = {
     {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_txid"},
     {FLO_NOTFOUND, MHD_HTTP_NOT_FOUND, "not_found"},
+    {FLO_NOLEADER, MHD_HTTP_SERVICE_UNAVAILABLE, "starting"},
     {FLO_MISMATCH, MHD_HTTP_CONFLICT, "passed"},
     {FLO_BUSY, MHD_HTTP_SERVICE_UNAVAILABLE, "busy"},
     {FLO_FULL, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long"},
@@ -47,6 +48,8 @@ static const char *explain(int rc)
         case FLO_NOTFOUND:
             return "this node knows no such database; /_db lists those it "
                    "knows";
+        case FLO_NOLEADER:
+            return HTTP_TEXT_STARTING;
         case FLO_MISMATCH:
             return "this node is beyond that transaction: ask for a later one";
         case FLO_BUSY:

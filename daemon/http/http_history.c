@@ -119,6 +119,7 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
     const char *at = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "at");
     const char *count = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "count");
     unsigned long n = count != NULL ? strtoul(count, NULL, 10) : CHANGES_DEFAULT;
+    bool is_known = catalog_find(req->node->catalog, name) != NULL;
     enum MHD_Result result;
 
     (void)path;
@@ -128,7 +129,11 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
         return http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_request",
                                 "count is a number from 1 to 1000", NULL);
     }
-    if (req->role != ROLE_ADMIN && catalog_find(req->node->catalog, name) == NULL) {
+    if (!is_known && !req->node->replayed) {
+        return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "starting",
+                                HTTP_TEXT_STARTING, NULL);
+    }
+    if (!is_known && req->role != ROLE_ADMIN) {
         return http_reply_error(
             req->c, MHD_HTTP_NOT_FOUND, "not_found",
             "this node knows no such database; the past of a dropped one is for the role admin",

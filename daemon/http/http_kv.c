@@ -24,6 +24,7 @@
 #include "daemon/clients/node_status.h"
 #include "daemon/http/http.h"
 #include "daemon/http/http_routes.h"
+#include "daemon/http/relay.h"
 #include "daemon/http/status_json.h"
 #include "daemon/kv/kv.h"
 #include "daemon/kv/kv_sql.h"
@@ -68,6 +69,9 @@ static json_t *error_json(const struct kv_answer *a,
     if (names_id(a)) {
         json_object_set_new(error, id, json_string(a->id));
     }
+    if (a->body.len > 0) { /* a few bytes: how a stream goes on */
+        json_object_update_new(error, json_loadb((const char *)a->body.data, a->body.len, 0, NULL));
+    }
     return v;
 }
 
@@ -78,12 +82,10 @@ static enum MHD_Result reply_error(struct http_request *req,
         {MHD_HTTP_HEADER_RETRY_AFTER, RETRY_AFTER}, {NULL, NULL}};
     struct node_status s;
     bool known = node_status_get(req->node, &s) == FLO_OK;
-    bool sql = req->kv != NULL && req->kv->request.op == KV_SQL;
+    bool sql = req->kv != NULL && req->kv->request.op >= KV_SQL;
     enum MHD_Result rc =
-        http_reply_json(req->c, a->status,
-                        error_json(a, known ? &s : NULL, sql ? "commit" : "id"),
-                        a->status == MHD_HTTP_SERVICE_UNAVAILABLE ? retry
-                                                                  : NULL);
+        http_reply_problem(req, a->status, error_json(a, known ? &s : NULL, sql ? "commit" : "id"),
+                           a->status == MHD_HTTP_SERVICE_UNAVAILABLE ? retry : NULL);
 
     if (known) {
         node_status_close(&s);
@@ -363,18 +365,15 @@ static void on_done(void *data)
     }
 }
 
-enum MHD_Result http_kv_submit(struct http_request *req)
+enum MHD_Result http_kv_submit(struct http_request *req, uint32_t other_node)
 {
     req->kv->done = on_done;
     req->kv->data = req;
-    if (!kv_submit(req->kv)) {
+    if (other_node != 0 ? !relay_submit(req, other_node) : !kv_submit(req->kv)) {
         return http_kv_reply(req);
     }
-    if (!req->kv->answered) {
-        http_suspend(req);
-        return MHD_YES;
-    }
-    return http_kv_reply(req);
+    http_suspend(req);
+    return MHD_YES;
 }
 
 /* The body did not fit into what all requests may have together. */
@@ -393,7 +392,7 @@ static enum MHD_Result first_time(struct http_request *req, const char *id,
     if (req->kv_rc != FLO_OK) {
         return no_room(req);
     }
-    return fill_job(req, m, id, &result) ? http_kv_submit(req) : result;
+    return fill_job(req, m, id, &result) ? http_kv_submit(req, 0) : result;
 }
 
 enum MHD_Result http_kv(struct http_request *req, const char *path,
@@ -404,9 +403,6 @@ enum MHD_Result http_kv(struct http_request *req, const char *path,
     if (req->kv == NULL) {
         return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",
                       "this node serves no key-value API: start it with --kv");
-    }
-    if (req->kv->answered) {
-        return http_kv_reply(req);
     }
     if (id != NULL && (id[0] == '\0' || strlen(id) > WIRE_STR_MAX)) {
         return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",

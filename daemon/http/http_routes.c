@@ -18,6 +18,7 @@
 #include "daemon/http/access.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
+#include "daemon/kv/hrana.h"
 #include "daemon/members/encryption.h"
 
 /* ---- Replies ------------------------------------------------------------- */
@@ -80,6 +81,25 @@ enum MHD_Result http_reply_error(struct MHD_Connection *c, unsigned http,
     return http_reply_json(c, http, status_error_json(code, message, s), NULL);
 }
 
+enum MHD_Result http_reply_problem(const struct http_request *req, unsigned http, json_t *v,
+                                   const struct http_header *more)
+{
+    json_t *error = json_object_get(v, "error"), *message = json_object_get(error, "message");
+    const char *code = json_string_value(json_object_get(error, "code"));
+    wire_str theirs;
+
+    if (req->is_libsql && code != NULL) {
+        /* Some of these clients read "message", others "error". */
+        json_t *flat = json_pack("{s:O, s:s, s:O}", "message", message, "code",
+                                 http == MHD_HTTP_FORBIDDEN ? "SQLITE_AUTH" : hrana_code(code, theirs),
+                                 "error", message);
+
+        json_decref(v);
+        v = flat;
+    }
+    return http_reply_json(req->c, http, v, more);
+}
+
 enum MHD_Result http_reply_refusal(struct MHD_Connection *c,
                                    const struct http_refusal *table, int rc,
                                    const char *text,
@@ -97,7 +117,8 @@ enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
     return http_reply_error(c, MHD_HTTP_NOT_FOUND, "not_found",
                             "no such path; there are / (for browsers), /status, /history, "
                             "/livez, /readyz, /metrics, /_raft/…, "
-                            "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/backup, "
+                            "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/v2/pipeline, "
+                            "/_db/NAME/backup, "
                             "/_db/NAME/pages, /_db/NAME/history and, "
                             "with --kv, /api/kv",
                             NULL);
@@ -360,12 +381,29 @@ static enum MHD_Result get_pages(struct http_request *req, const char *path, con
     return http_backup(req, name, true);
 }
 
-static enum MHD_Result post_sql(struct http_request *req, const char *path, const char *name,
+/* A client of libSQL asks which versions of its protocol there are. */
+static enum MHD_Result get_version(struct http_request *req, const char *path, const char *name,
+                                   const char *method)
+{
+    (void)path;
+    (void)name;
+    (void)method;
+    return http_reply_json(req->c, MHD_HTTP_OK, json_object(), NULL);
+}
+
+/* @libsql/client replaces the last part of a URL that does not end with a slash. */
+static enum MHD_Result no_slash(struct http_request *req, const char *path, const char *name,
                                 const char *method)
 {
     (void)path;
+    (void)name;
     (void)method;
-    return http_sql(req, name);
+    return http_reply_problem(req, MHD_HTTP_NOT_FOUND,
+                              status_error_json("not_found",
+                                                "the URL names no database: it is "
+                                                "http://NODE/_db/NAME/, with a slash at its end",
+                                                NULL),
+                              NULL);
 }
 
 static enum MHD_Result key_value(struct http_request *req, const char *path, const char *name,
@@ -423,9 +461,15 @@ static const struct route routes[] = {
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
     {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},
-    {"/_db/*/sql", "POST", ROLE_READ, NULL, post_sql}, /* and write, for those who may */
+    {"/_db/*/sql", "POST", ROLE_READ, NULL, http_sql}, /* and write, for those who may */
+    {"/_db/*/v2/pipeline", "POST", ROLE_READ, NULL, http_sql}, /* these three, too */
+    {"/_db/*/v3/pipeline", "POST", ROLE_READ, NULL, http_sql},
+    {"/_db/*/v3/cursor", "POST", ROLE_READ, NULL, http_sql},
     {"/_db/*", "PUT", ROLE_WRITE, NULL, http_create},
     {"/_db/*", "DELETE", ROLE_ADMIN, NULL, http_drop},
+    {"/_db/*/v2", SHOW, ROLE_NONE, NULL, get_version},
+    {"/_db/*/v3", SHOW, ROLE_NONE, NULL, get_version},
+    {"/_db/v2/pipeline", "POST", ROLE_NONE, NULL, no_slash},
     {"/_db", SHOW, ROLE_MONITOR, NULL, http_list},
     {"/_db", "DELETE", ROLE_ADMIN, NULL, http_drop},
     {"/_backup", "GET", ROLE_ADMIN, NULL, http_archive},
@@ -448,12 +492,30 @@ static void name_of(const struct node *n, const char *text, char name[DB_NAME_MA
     }
 }
 
+/* The same in a URL for libSQL's clients: some add a slash to the one that it ends with. A last part
+ * "linearizable" asks for such reads, unless there is a database of that very name. */
+static void name_of_base(const struct node *n, char *text, char name[DB_NAME_MAX + 1])
+{
+    size_t length = strlen(text);
+    char *last;
+
+    if (length > 0 && text[length - 1] == '/') {
+        text[length - 1] = '\0';
+    }
+    last = strrchr(text, '/');
+    if (last != NULL && strcmp(last, "/linearizable") == 0 &&
+        catalog_resolve(n->catalog, text) == NULL) {
+        *last = '\0';
+    }
+    name_of(n, text, name);
+}
+
 /* What of the path is not in the route: behind a "/", or in the place of "*". NULL: it is
  * another path. */
 static const char *match(const struct node *node, const struct route *r, const char *path,
                          char name[DB_NAME_MAX + 1])
 {
-    char text[DB_NAME_MAX + 8];
+    char text[DB_NAME_MAX + 24];
     const char *star = strchr(r->path, '*');
     size_t n = star != NULL ? (size_t)(star - r->path) : strlen(r->path);
     size_t whole = strlen(path), end = star != NULL ? strlen(star + 1) : 0;
@@ -469,7 +531,11 @@ static const char *match(const struct node *node, const struct route *r, const c
         return NULL;
     }
     snprintf(text, sizeof text, "%.*s", (int)(whole - n - end), path + n);
-    name_of(node, text, name);
+    if (strncmp(star, "*/v", 3) == 0) {
+        name_of_base(node, text, name);
+    } else {
+        name_of(node, text, name);
+    }
     return name[0] != '\0' || r->serve == http_create ? path + n : NULL; /* that one says why not */
 }
 

@@ -8,6 +8,11 @@
 #include "daemon/http/arrivals.h"
 #include "trust/token.h"
 
+/* The text of 503 "starting". */
+#define HTTP_TEXT_STARTING                                                                         \
+    "this node has not heard from a leader since it started, and does not know yet whether there " \
+    "is such a database; nothing was done: ask another node"
+
 /* Why a request is not answered; access.c says it. */
 enum access {
     ACCESS_OK,
@@ -61,6 +66,7 @@ struct http_request
     void (*end_task)(void *task);
     struct kv_job *kv;     /* http_kv.c's; NULL: it is for another path */
     int kv_rc;             /* why its body could not be kept */
+    bool is_libsql;        /* its errors have the form that libSQL's clients read */
     bool suspended;
     bool left;             /* its connection has ended while it was suspended */
     struct http_request *prev, *next; /* of those suspended */
@@ -84,6 +90,10 @@ enum MHD_Result http_reply_json(struct MHD_Connection *c, unsigned code,
 enum MHD_Result http_reply_error(struct MHD_Connection *c, unsigned http,
                                  const char *code, const char *message,
                                  const struct node_status *s);
+
+/* The same error, v, in the form that the request's route has. Takes the reference to v. */
+enum MHD_Result http_reply_problem(const struct http_request *req, unsigned http, struct json_t *v,
+                                   const struct http_header *more);
 
 /* As the table says; text, or what rc means if it is "". */
 enum MHD_Result http_reply_refusal(struct MHD_Connection *c,
@@ -150,19 +160,24 @@ bool http_kv_path(const char *path);
 enum MHD_Result http_kv(struct http_request *req, const char *path,
                         const char *method);
 
-/* http_kv.c, for SQL, too: submit the request's job, or reply its answer, or an error that names the
- * field that is to blame, if any. */
-enum MHD_Result http_kv_submit(struct http_request *req);
+/* http_kv.c, for SQL, too: submit the request's job, here (0) or to another node; reply its answer;
+ * or an error that names the field that is to blame, if any. */
+enum MHD_Result http_kv_submit(struct http_request *req, uint32_t other_node);
 enum MHD_Result http_kv_reply(struct http_request *req);
 enum MHD_Result http_kv_refuse(struct http_request *req, unsigned status, const char *code,
                                const char *field, const char *message);
 
-/* http_sql.c: POST /_db/NAME/sql, which gets a job like those above. */
+/* http_sql.c: POST /_db/NAME/sql and libSQL's routes, which get a job like those above. */
 bool http_sql_path(const char *path);
-enum MHD_Result http_sql(struct http_request *req, const char *name);
+bool http_libsql_path(const char *path);
+enum MHD_Result http_sql(struct http_request *req, const char *path, const char *name,
+                         const char *method);
 
-/* Each second while it is suspended: a reader whose snapshot has become too costly is ended. */
-void http_sql_look(struct http_request *req);
+/* Give a job its role's limits. False: it is refused, and has its answer. */
+bool http_sql_admit(struct node *n, enum role role, struct kv_job *job);
+
+/* Now and then while it runs: a reader whose snapshot has become too costly is ended. */
+void http_sql_look(struct node *n, enum role role, struct kv_job *job);
 
 /* http.c: send r, which is the caller's no more. To a connection that began with an older
  * certificate it is the last. */

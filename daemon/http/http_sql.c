@@ -1,8 +1,7 @@
-/* POST /_db/NAME/sql: statements for one database, as one transaction. From HTTP to a kv_job, and
+/* SQL for one database: POST /_db/NAME/sql, and libSQL's routes beside it. From HTTP to a kv_job, and
  * back, as http_kv.c does it for the key-value API; doc/http-sql.md shows bodies and answers.
  *
- * Each role has a service of its own, and the limits below. There, every request begins as one that
- * reads. One that turns out to write goes on as a writer, if its client may write (kv.h). */
+ * Each role has a service of its own, and the limits below. */
 #include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -20,15 +19,33 @@
 
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600
+#define TEMP_SHARES 10 /* for a reader's 6 slots, and a quarter for each of its 16 streams */
 
-static const char prefix[] = "/_db/", suffix[] = "/sql";
+static bool ends_with(const char *text, const char *end)
+{
+    size_t n = strlen(text), n_end = strlen(end);
+
+    return n >= n_end && strcmp(text + n - n_end, end) == 0;
+}
+
+/* 0: the path is for none of them. */
+static enum kv_op op_of(const char *path)
+{
+    return strncmp(path, "/_db/", 5) != 0                                       ? 0
+           : ends_with(path, "/sql")                                            ? KV_SQL
+           : ends_with(path, "/v2/pipeline") || ends_with(path, "/v3/pipeline") ? KV_PIPELINE
+           : ends_with(path, "/v3/cursor")                                      ? KV_CURSOR
+                                                                                : 0;
+}
 
 bool http_sql_path(const char *path)
 {
-    size_t n = strlen(path);
+    return op_of(path) != 0;
+}
 
-    return strncmp(path, prefix, sizeof prefix - 1) == 0 && n >= sizeof suffix - 1 &&
-           strcmp(path + n - (sizeof suffix - 1), suffix) == 0;
+bool http_libsql_path(const char *path)
+{
+    return op_of(path) > KV_SQL;
 }
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
@@ -43,7 +60,7 @@ struct arguments
 static const char *take_level(struct kv_job *job, const char *v)
 {
     if (strcmp(v, "linearizable") == 0) {
-        job->class = KV_LINEARIZABLE;
+        job->request.linearizable = true;
         return NULL;
     }
     return strcmp(v, "local") == 0 ? NULL : "it is local or linearizable";
@@ -65,14 +82,15 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
                                    const char *v)
 {
     struct arguments *a = cls;
+    bool is_at = strcmp(name, "at") == 0 && a->job->request.op == KV_SQL;
 
     (void)kind;
     v = v != NULL ? v : "";
-    a->at = strcmp(name, "at") == 0 ? v : a->at;
-    a->message = strcmp(name, "at") == 0      ? NULL
-                 : strcmp(name, "level") == 0    ? take_level(a->job, v)
-                 : strcmp(name, "timeout") == 0 ? take_timeout(a->job, v)
-                                                : "this request has no such argument";
+    a->at = is_at ? v : a->at;
+    a->message = is_at || strcmp(name, "stream") == 0 ? NULL /* that only older releases refuse */
+                 : strcmp(name, "level") == 0         ? take_level(a->job, v)
+                 : strcmp(name, "timeout") == 0       ? take_timeout(a->job, v)
+                                                      : "this request has no such argument";
     a->field = a->message != NULL ? name : NULL;
     return a->field == NULL ? MHD_YES : MHD_NO;
 }
@@ -89,34 +107,50 @@ static const char text_wal[] =
     "this database's WAL has grown too long on this node, and cannot start over while it is read: "
     "try again with a shorter query, or ask another node";
 
-/* Temporary files may be on the node's disk. All slots of a role get at most what it can spare. */
-static struct kv_limits limits_of(const struct http_request *req)
+/* Temporary files may be on the node's disk. Readers together get at most what it can spare. */
+static struct kv_limits limits_of(const struct node *n, enum role role)
 {
-    uint64_t share_mib = (upkeep_spare_bytes(req->node->upkeep) >> 20) / KV_SLOTS;
-    struct kv_limits l = limits[req->role];
+    uint64_t share_mib = (upkeep_spare_bytes(n->upkeep) >> 20) / TEMP_SHARES;
+    struct kv_limits l = limits[role];
 
-    assert(req->role >= ROLE_READ);
+    assert(role >= ROLE_READ);
     if (l.temp_mib > share_mib) {
         l.temp_mib = share_mib > 0 ? (uint32_t)share_mib : 1;
     }
     return l;
 }
 
-/* A snapshot keeps the WAL from being started over. Roles that write are not stopped for that:
- * their writes begin as reads, and they can fill the disk anyway. */
-static bool must_yield(const struct http_request *req, const struct db *db, uint64_t age_ms)
+/* A snapshot keeps the WAL from being started over. Roles that write are not stopped for that,
+ * since they can fill the disk anyway. */
+static bool must_yield(const struct node *n, enum role role, const struct db *db,
+                       const struct kv_job *job)
 {
-    return req->role == ROLE_READ &&
-           (upkeep_wal_crowds_disk(req->node->upkeep, db) || db_view_too_slow(db, age_ms, 0));
+    return role == ROLE_READ && !job->request.has_key &&
+           (upkeep_wal_crowds_disk(n->upkeep, db) || db_view_too_slow(db, kv_job_age(job), 0));
 }
 
-void http_sql_look(struct http_request *req)
+bool http_sql_admit(struct node *n, enum role role, struct kv_job *job)
 {
-    struct kv_job *job = req->kv;
-    const struct db *db = db_find(req->node, job->request.id);
-    uint64_t submitted_at = job->deadline - job->timeout_ms;
+    const struct db *db = db_find(n, job->request.id);
 
-    if (db != NULL && must_yield(req, db, uv_now(req->node->loop) - submitted_at)) {
+    job->request.limits = limits_of(n, role);
+    if (db == NULL && !n->replayed) {
+        kv_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "starting", HTTP_TEXT_STARTING);
+    } else if (db == NULL) {
+        kv_job_refuse(job, MHD_HTTP_NOT_FOUND, "not_found",
+                      "this node knows no such database; /_db lists those it knows, and "
+                      "'flotilla create' makes one");
+    } else if (must_yield(n, role, db, job)) {
+        kv_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", text_wal);
+    }
+    return !job->answered;
+}
+
+void http_sql_look(struct node *n, enum role role, struct kv_job *job)
+{
+    const struct db *db = job->pending ? db_find(n, job->request.id) : NULL;
+
+    if (db != NULL && must_yield(n, role, db, job)) {
         kv_job_end(job, "wal_too_long", text_wal);
     }
 }
@@ -130,54 +164,60 @@ static int name_moment(struct kv_job *job, const struct moment_request *m)
     int n = snprintf(key, sizeof key, "%s \"at\":{\"txid\":\"%" PRIu64 "\",\"time\":\"%s\"}", m->file,
                      m->moment.position.txid, moment_exact_time(m->moment.time_us, time));
 
-    job->class = KV_LOCAL;
-    job->request.has_key = true;
     return buf_append(&job->key, key, (size_t)n);
 }
 
-static enum MHD_Result submit(struct http_request *req, const char *name)
+static enum MHD_Result submit(struct http_request *req, const char *path, const char *name)
 {
     struct kv_job *job = req->kv;
+    struct kv_request *r = &job->request;
     struct arguments a = {.job = job};
-    const struct db *db;
     enum MHD_Result result;
+    uint32_t node;
 
-    job->class = KV_LOCAL;
     job->timeout_ms = TIMEOUT_DEFAULT_S * 1000;
-    job->request.op = KV_SQL;
-    job->request.limits = limits_of(req);
-    strcpy(job->request.id, name); /* valid: it fits */
+    r->op = op_of(path);
+    strcpy(r->id, name); /* valid: it fits */
+    /* libSQL's clients take no arguments in their URL; see name_of_base() in http_routes.c. */
+    r->linearizable = req->is_libsql && strstr(path + strlen("/_db/"), "/linearizable/") != NULL;
     MHD_get_connection_values(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &a);
-    db = a.at == NULL || req->role != ROLE_ADMIN ? db_find(req->node, name) : NULL;
-    /* An administrator may read the past of one that was dropped. */
-    if (db == NULL && (a.at == NULL || req->role != ROLE_ADMIN)) {
-        return http_kv_refuse(req, MHD_HTTP_NOT_FOUND, "not_found", "",
-                              "this node knows no such database; /_db lists those it knows");
-    }
-    if (a.at == NULL && must_yield(req, db, 0)) {
-        return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", "", text_wal);
-    }
     if (a.field != NULL) {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", a.field, a.message);
     }
-    if (a.at != NULL && !http_moment(req, name, a.at, 0, &result)) {
+    r->has_key = a.at != NULL;
+    r->linearizable = r->linearizable && !r->has_key;
+    job->class = r->linearizable ? KV_LINEARIZABLE : KV_LOCAL;
+    kv_job_glance(job);
+    if (r->has_key && r->baton[0] != '\0') {
+        return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", "baton",
+                              "the past is read one request at a time, without a baton");
+    }
+    node = kv_baton_node(r->baton);
+    if (node != 0 && node != req->node->settings.id) {
+        return http_kv_submit(req, node);
+    }
+    if (r->has_key && req->role == ROLE_ADMIN) { /* who may read the past of one that was dropped */
+        r->limits = limits_of(req->node, req->role);
+    } else if (!http_sql_admit(req->node, req->role, job)) {
+        return http_kv_reply(req);
+    }
+    if (r->has_key && !http_moment(req, name, a.at, 0, &result)) {
         return result;
     }
-    return a.at == NULL || name_moment(job, req->moment) == FLO_OK ? http_kv_submit(req) : MHD_NO;
+    return !r->has_key || name_moment(job, req->moment) == FLO_OK ? http_kv_submit(req, 0) : MHD_NO;
 }
 
-enum MHD_Result http_sql(struct http_request *req, const char *name)
+enum MHD_Result http_sql(struct http_request *req, const char *path, const char *name,
+                         const char *method)
 {
+    (void)method;
     if (req->kv == NULL) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down", "",
                               "this node does not take SQL now: ask another node");
-    }
-    if (req->kv->answered) {
-        return http_kv_reply(req);
     }
     if (req->kv_rc != FLO_OK) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded", "",
                               "too many bodies wait here; nothing was written");
     }
-    return submit(req, name);
+    return submit(req, path, name);
 }

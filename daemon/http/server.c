@@ -13,7 +13,7 @@
 #include "daemon/base/log.h"
 #include "daemon/http/http.h"
 
-#define AT_ONCE_MAX 16 /* then a pause of 1 ms */
+#define AT_ONCE_MAX 16 /* without news from a socket or a request; then a pause of 1 ms */
 #define IDLE_S 30u /* MHD's own timeout, from the last byte */
 #define CONNECTIONS_MAX (HTTP_CONNECTIONS_MAX + 16) /* some are on their way out */
 #define PRIORITIES "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2"
@@ -41,12 +41,20 @@ static void on_poll(uv_poll_t *poll, int status, int events)
 {
     (void)status;
     (void)events;
+    ((struct server *)poll->data)->n_again = 0;
     server_run(poll->data);
 }
 
 static void on_again(uv_idle_t *again)
 {
     server_run(again->data);
+}
+
+static void run_again(struct server *s)
+{
+    if (!uv_is_closing((uv_handle_t *)&s->again)) {
+        uv_idle_start(&s->again, on_again);
+    }
 }
 
 void server_run(struct server *s)
@@ -58,7 +66,7 @@ void server_run(struct server *s)
     if (MHD_get_timeout(s->mhd, &ms) != MHD_YES) {
         uv_timer_stop(&s->timer);
     } else if (ms == 0 && ++s->n_again % AT_ONCE_MAX != 0) {
-        server_wake(s);
+        run_again(s);
     } else {
         uv_timer_start(&s->timer, on_timer, ms > 0 ? ms : 1, 0);
     }
@@ -66,9 +74,8 @@ void server_run(struct server *s)
 
 void server_wake(struct server *s)
 {
-    if (!uv_is_closing((uv_handle_t *)&s->again)) {
-        uv_idle_start(&s->again, on_again);
-    }
+    s->n_again = 0;
+    run_again(s);
 }
 
 bool server_take(struct server *s, const struct caller *c)

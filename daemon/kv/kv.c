@@ -36,6 +36,12 @@ static const char text_unknown[] =
 static const char text_sql_unknown[] =
     "the worker process was lost in the middle of it, or this node stops: this "
     "may or may not have been written; look before you write it again";
+static const char text_expired[] =
+    "this stream has ended: it was idle, or had the write lock, for too long, or its node has "
+    "stopped. Its transaction was rolled back, and this request was not run: begin again";
+static const char text_reused[] =
+    "another request has used this baton, and may have been committed; this one was not run: "
+    "look before you write it again";
 static const char text_sql_lost[] =
     "the worker process was lost in the middle of it, or this node stops; "
     "nothing was written";
@@ -61,22 +67,15 @@ static void finish(struct kv_job *job)
     }
 }
 
-static void set_error(struct kv_job *job, unsigned status, const char *code,
-                      const char *text)
+void kv_job_refuse(struct kv_job *job, unsigned status, const char *code, const char *message)
 {
     struct kv_answer *a = &job->answer;
 
     memset(a, 0, sizeof *a);
     a->status = (uint16_t)status;
     snprintf(a->code, sizeof a->code, "%s", code);
-    snprintf(a->message, sizeof a->message, "%s", text);
-    snprintf(a->id, sizeof a->id, "%s", job->request.id);
-}
-
-static void finish_error(struct kv_job *job, unsigned status, const char *code,
-                         const char *text)
-{
-    set_error(job, status, code, text);
+    snprintf(a->message, sizeof a->message, "%s", message);
+    snprintf(a->id, sizeof a->id, "%s", job->request.op < KV_SQL ? job->request.id : "");
     finish(job);
 }
 
@@ -86,16 +85,21 @@ static uint64_t *budget(const struct kv_job *job)
     return &job->kv->bytes[job->may_write];
 }
 
+static bool may_commit(const struct kv_job *job)
+{
+    return job->class == KV_WRITE || (job->class == KV_STREAM && job->may_write);
+}
+
 /* What a slot had under way is not known to be done or not. */
 static void finish_lost(struct kv_job *job)
 {
-    bool sql = job->request.op == KV_SQL;
+    bool sql = job->request.op >= KV_SQL;
 
-    if (job->class == KV_WRITE) {
-        finish_error(job, 504, "unknown_outcome",
+    if (may_commit(job)) {
+        kv_job_refuse(job, 504, "unknown_outcome",
                      sql ? text_sql_unknown : text_unknown);
     } else {
-        finish_error(job, 503, "busy", sql ? text_sql_lost : text_late);
+        kv_job_refuse(job, 503, "busy", sql ? text_sql_lost : text_late);
     }
 }
 
@@ -142,6 +146,10 @@ static void send_slot(struct kv *kv, unsigned i)
     int rc;
 
     r->slot = (uint8_t)i;
+    r->may_write = s->job->may_write;
+    if (kv_class_of_slot(i) == KV_STREAM) {
+        kv_stream_offer(*kv_worker_of(kv, i), r);
+    }
     r->timeout_ms = s->job->deadline > now ? (uint32_t)(s->job->deadline - now)
                                            : 1;
     r->key = (struct wire_blob){s->job->key.data, (uint32_t)s->job->key.len};
@@ -154,7 +162,10 @@ static void send_slot(struct kv *kv, unsigned i)
 
         buf_close(&frame);
         s->job = NULL;
-        finish_error(job, 503, "busy", flo_strerror(rc));
+        if (r->continues) {
+            kv_process_leave(*kv_worker_of(kv, i));
+        }
+        kv_job_refuse(job, 503, "busy", flo_strerror(rc));
         return;
     }
     s->sent = true;
@@ -164,13 +175,14 @@ static void send_slot(struct kv *kv, unsigned i)
 
 static void fill_slots(struct kv *kv, enum kv_class c)
 {
-    unsigned first = kv_first_slot(c);
+    unsigned first = kv_first_slot(c), end = kv->o.sql ? KV_SLOTS : KV_TABLE_SLOTS;
 
-    for (unsigned i = first; i < first + kv_n_slots(c); i++) {
+    for (unsigned i = first; i < first + kv_n_slots(c) && i < end; i++) {
         struct kv_slot *s = &kv->slots[i];
         struct kv_job *job = kv->queues[c].first;
+        const struct kv_process *p = *kv_worker_of(kv, i);
 
-        if (!kv_process_ready(*kv_worker_of(kv, i))) {
+        if (!kv_process_ready(p) || p->stream.began_at != 0) {
             continue;
         }
         if (s->job == NULL && !s->orphan && job != NULL) {
@@ -193,46 +205,32 @@ static void dispatch(struct kv *kv)
 
 /* ---- The workers --------------------------------------------------------- */
 
-static int take_body(struct kv_job *job, struct wire_blob body)
+int kv_job_answer(struct kv_job *job, const struct kv_answer *a)
 {
-    uint8_t *copy = body.len > 0 ? malloc(body.len) : NULL;
+    uint8_t *copy = a->body.len > 0 ? malloc(a->body.len) : NULL;
 
-    if (body.len > 0 && copy == NULL) {
+    if (a->body.len > 0 && copy == NULL) {
         return FLO_NOMEM;
     }
-    if (body.len > 0) {
-        memcpy(copy, body.data, body.len);
+    if (a->body.len > 0) {
+        memcpy(copy, a->body.data, a->body.len);
     }
-    job->answer.body = (struct wire_blob){copy, body.len};
-    *budget(job) += body.len;
+    job->answer = *a;
+    job->answer.body.data = copy;
+    *budget(job) += a->body.len;
+    finish(job);
     return FLO_OK;
-}
-
-/* It read, and came to a statement that writes. */
-static bool goes_on_as_writer(struct kv_job *job, const struct kv_answer *a)
-{
-    if (a->status != KV_WRITES || job->class == KV_WRITE || !job->may_write ||
-        job->kv->draining) {
-        return false;
-    }
-    job->class = KV_WRITE;
-    push(&job->kv->queues[KV_WRITE], job);
-    return true;
 }
 
 static void take_answer(struct kv_job *job, const struct kv_answer *a)
 {
-    if (job->class != KV_WRITE && a->body.len > 0 && *budget(job) > KV_MEMORY_MAX) {
-        finish_error(job, 503, "overloaded", text_no_room);
-        return;
-    }
-    job->answer = *a;
-    job->answer.body = (struct wire_blob){0};
-    if (take_body(job, a->body) != FLO_OK) {
-        /* A write was done, and its entry can be asked for. */
-        finish_lost(job);
-    } else {
-        finish(job);
+    if (a->move > job->class && !job->kv->draining) {
+        job->class = (enum kv_class)a->move;
+        push(&job->kv->queues[job->class], job);
+    } else if (job->class < KV_WRITE && a->body.len > 0 && *budget(job) > KV_MEMORY_MAX) {
+        kv_job_refuse(job, 503, "overloaded", text_no_room);
+    } else if (kv_job_answer(job, a) != FLO_OK) {
+        finish_lost(job); /* a write was done, and its entry can be asked for */
     }
 }
 
@@ -247,7 +245,8 @@ int kv_answered(struct kv_process *p, const struct kv_answer *a)
     }
     *s = (struct kv_slot){0};
     p->worked_at = uv_now(kv->loop);
-    if (job != NULL && !goes_on_as_writer(job, a)) {
+    kv_stream_answered(p, a->keep_ms, job != NULL);
+    if (job != NULL) {
         take_answer(job, a);
     }
     dispatch(kv);
@@ -285,7 +284,7 @@ void kv_worker_down(struct kv_process *p)
             continue;
         }
         s->orphan = false;
-        if (s->job != NULL && s->sent && s->job->request.op == KV_SQL) {
+        if (s->job != NULL && s->sent && s->job->request.op >= KV_SQL) {
             struct kv_job *job = s->job;
 
             *s = (struct kv_slot){0};
@@ -312,7 +311,7 @@ static void expire_queues(struct kv *kv, uint64_t now)
             next = job->next;
             if (now >= job->deadline) {
                 unlink_job(q, job);
-                finish_error(job, 503, "busy", text_late);
+                kv_job_refuse(job, 503, "busy", text_late);
             }
         }
     }
@@ -371,7 +370,7 @@ static void adjust_workers(struct kv *kv, enum kv_class c, uint64_t now)
     for (unsigned i = first; i < first + kv_n_slots(c); i++) {
         struct kv_process *p = kv->workers[i];
 
-        if (kv->slots[i].sent || (p != NULL && p->dying)) {
+        if (kv->slots[i].sent || (p != NULL && (p->dying || p->stream.began_at != 0))) {
             continue;
         }
         if (waiting > 0) {
@@ -406,6 +405,7 @@ static void on_tick(uv_timer_t *timer)
     }
     expire_queues(kv, now);
     expire_slots(kv, now);
+    kv_streams_expire(kv, now);
     if (kv->draining && now >= kv->drain_until) {
         give_up_slots(kv, true);
     }
@@ -458,7 +458,7 @@ static void leave_slot(struct kv_job *job)
     if (s->job == job) {
         s->job = NULL;
         s->orphan = s->sent;
-        if (s->sent && job->request.op == KV_SQL) {
+        if (s->sent && job->request.op >= KV_SQL) {
             cancel(job->kv, job->request.slot);
         }
     }
@@ -475,9 +475,9 @@ static void withdraw(struct kv_job *job)
 
 void kv_job_end(struct kv_job *job, const char *code, const char *message)
 {
-    assert(job->pending && job->class != KV_WRITE);
+    assert(job->pending && !may_commit(job));
     withdraw(job);
-    finish_error(job, 503, code, message);
+    kv_job_refuse(job, 503, code, message);
 }
 
 void kv_job_free(struct kv_job *job)
@@ -508,49 +508,65 @@ int kv_job_body(struct kv_job *job, const void *data, size_t n)
     return rc;
 }
 
-/* Why it cannot even wait; NULL: it can. */
-static const char *why_not(const struct kv_job *job)
+bool kv_job_accept(struct kv_job *job)
 {
-    const struct kv *kv = job->kv;
+    job->submitted = true;
+    job->kv->open++;
+    if (*budget(job) > KV_MEMORY_MAX) {
+        kv_job_refuse(job, 503, "overloaded", text_full);
+    }
+    return !job->answered;
+}
+
+static void continue_stream(struct kv_job *job)
+{
+    struct kv *kv = job->kv;
+    int i = kv_stream_find(kv, &job->request);
+
+    if (i < 0 && kv_baton_was_used(kv, job->request.baton)) {
+        kv_job_refuse(job, 400, "baton_reused", text_reused);
+    } else if (i < 0) {
+        kv_job_refuse(job, 400, "stream_expired", text_expired);
+    } else {
+        kv_stream_take(kv->workers[i]);
+        job->class = KV_STREAM;
+        job->request.continues = job->pending = true;
+        kv->slots[i].job = job;
+        send_slot(kv, (unsigned)i);
+    }
+}
+
+static void enqueue(struct kv_job *job)
+{
+    struct kv *kv = job->kv;
 
     if (kv->draining) {
-        return text_shutdown;
+        kv_job_refuse(job, 503, "shutting_down", text_shutdown);
+    } else if (!kv_process_any(kv) && kv->failures > KV_FAILURES_MAX &&
+               uv_now(kv->loop) < kv->restart_at) {
+        kv_job_refuse(job, 503, "worker_down", text_down);
+    } else if (kv->queues[job->class].n >= kv->o.queue_max) {
+        kv_job_refuse(job, 503, "overloaded", text_full);
+    } else {
+        job->request.write = kv->next_write++ & INT64_MAX;
+        job->pending = true;
+        push(&kv->queues[job->class], job);
+        if (!uv_is_active((uv_handle_t *)&kv->timer)) {
+            uv_timer_start(&kv->timer, on_tick, 0, TICK_MS);
+        }
+        fill_slots(kv, job->class);
     }
-    if (!kv_process_any(kv) && kv->failures > KV_FAILURES_MAX &&
-        uv_now(kv->loop) < kv->restart_at) {
-        return text_down;
-    }
-    if (kv->queues[job->class].n >= kv->o.queue_max || *budget(job) > KV_MEMORY_MAX) {
-        return text_full;
-    }
-    return NULL;
 }
 
 bool kv_submit(struct kv_job *job)
 {
     struct kv *kv = job->kv;
-    const char *why = why_not(job);
 
-    job->submitted = true;
-    kv->open++;
-    if (why != NULL) {
-        set_error(job, 503, why == text_full ? "overloaded"
-                            : why == text_down ? "worker_down"
-                                               : "shutting_down", why);
-        count(kv, 503);
-        job->answered = true;
-        return false;
+    job->deadline = uv_now(kv->loop) + (job->timeout_ms != 0 ? job->timeout_ms : kv->o.timeout_ms);
+    if (kv_job_accept(job)) {
+        (kv_baton_is_kept(job->request.baton) ? continue_stream : enqueue)(job);
     }
-    job->request.write = kv->next_write++ & INT64_MAX;
-    job->deadline = uv_now(kv->loop) +
-                    (job->timeout_ms != 0 ? job->timeout_ms : kv->o.timeout_ms);
-    job->pending = true;
-    push(&kv->queues[job->class], job);
-    if (!uv_is_active((uv_handle_t *)&kv->timer)) {
-        uv_timer_start(&kv->timer, on_tick, 0, TICK_MS);
-    }
-    dispatch(kv);
-    return true;
+    return !job->answered;
 }
 
 uint64_t kv_body_max(const struct kv *kv)
@@ -594,7 +610,7 @@ static void tell_stop(struct kv_process *p)
     struct buf frame;
 
     buf_init(&frame, KV_FRAME_MAX);
-    if (!p->dying && kv_encode_stop(&frame) == FLO_OK) {
+    if (!p->dying && p->stream.began_at == 0 && kv_encode_stop(&frame) == FLO_OK) {
         kv_process_send(p, &frame);
     }
     buf_close(&frame);
@@ -612,7 +628,7 @@ void kv_drain(struct kv *kv)
             struct kv_job *job = kv->queues[c].first;
 
             unlink_job(&kv->queues[c], job);
-            finish_error(job, 503, "shutting_down", text_shutdown);
+            kv_job_refuse(job, 503, "shutting_down", text_shutdown);
         }
     }
     give_up_slots(kv, false);
@@ -621,12 +637,12 @@ void kv_drain(struct kv *kv)
 
 bool kv_busy(const struct kv *kv)
 {
-    return kv != NULL && kv->open > 0;
+    return kv != NULL && (kv->open > 0 || kv_streams_any(kv));
 }
 
 void kv_close(struct kv *kv, void (*cb)(void *data), void *data)
 {
-    assert(!kv->closing && !kv_busy(kv));
+    assert(!kv->closing && kv->open == 0);
     kv->draining = true;
     kv->closing = true;
     kv->close_cb = cb;

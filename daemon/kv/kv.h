@@ -4,7 +4,7 @@
  *   http_kv.c <----done----- answer <-------------------frame------ worker
  *
  * A node has several of these services, which share nothing. The key-value API
- * (--kv) has one worker for all its slots. SQL (kv_query.h) has a service for
+ * (--kv) has one worker for all its slots. SQL (kv_query.h, hrana.h) has a service for
  * each role, so that no role fills the slots, queues or memory of another; and
  * a worker for each slot, started on demand, so that a statement can be limited
  * and killed without touching any other.
@@ -15,7 +15,7 @@
  *
  *   the worker dies       what is queued waits; what it had under way is given
  *                         to the same slot of the next one, marked `again`, so
- *                         that nothing is done twice (kv_sql.h). That starts
+ *                         that nothing is done twice (kv_table.h). That starts
  *                         after kv_backoff_ms, doubled up to KV_BACKOFF_MAX_MS
  *                         if it does not live KV_STABLE_MS
  *   it is not ready       requests wait: a database cannot be made without a
@@ -29,13 +29,17 @@
  *   the deadline passes   503 if it was never sent, or only reads; else 504
  *   SQL                   is never given to a second worker: what was under way
  *                         when the first one died gets 504, or 503 if it only
- *                         read. A statement that turns out to write moves from
- *                         a reader's queue to the writers', if it may. When its
- *                         client goes, it is ended
+ *                         read. A request that turns out to write, or to leave
+ *                         a stream open, moves to the queue of that class. When
+ *                         its client goes, it is ended
+ *   a stream is left open its slot is kept for the request that shows the baton,
+ *                         "NODE.SECRET", which is good once. If none comes in
+ *                         the time that the worker has named, the worker ends
  *   a statement is stuck  its worker answers for it, and is killed
  *   idle, for SQL         for kv_idle_ms: the worker ends
  *   the daemon stops      what waits gets 503; what is under way is waited for,
- *                         and gets 504 after KV_DRAIN_MS
+ *                         and gets 504 after KV_DRAIN_MS. Streams may go on
+ *                         that long
  *
  * On the loop's thread only. */
 #ifndef FLOTILLA_KV_H
@@ -116,8 +120,27 @@ void kv_job_free(struct kv_job *job);
  * all bodies together; FLO_NOMEM. */
 int kv_job_body(struct kv_job *job, const void *data, size_t n);
 
+/* For SQL, once the body is there. Parsing it is not for the loop, so this only searches it: for the
+ * baton, which the worker checks, and for a first statement that writes, which saves a move. */
+void kv_job_glance(struct kv_job *job);
+
+/* Is it the baton of a stream that a slot keeps? On which node (0: none)? */
+bool kv_baton_is_kept(const char *baton);
+uint32_t kv_baton_node(const char *baton);
+
+/* How long its stream, or else the job, has lived. */
+uint64_t kv_job_age(const struct kv_job *job);
+
 /* True: done will be called, from the loop. False: the answer is there. */
 bool kv_submit(struct kv_job *job);
+
+/* The first step of that, for a job that another node will do: it counts for kv_busy from now on.
+ * False: there is no room, and the answer is there. */
+bool kv_job_accept(struct kv_job *job);
+
+/* Answer a job that is not pending; a is copied (FLO_NOMEM). done is called from here. */
+int kv_job_answer(struct kv_job *job, const struct kv_answer *a);
+void kv_job_refuse(struct kv_job *job, unsigned status, const char *code, const char *message);
 
 /* End a pending job that has not begun to write, with a 503. done is called from here. */
 void kv_job_end(struct kv_job *job, const char *code, const char *message);

@@ -1,5 +1,5 @@
 /* Entries of the key-value API as JSON: what a POST or PUT brings, and what is
- * answered. See kv_sql.h for the limits. */
+ * answered. See kv_table.h for the limits. */
 #ifndef FLOTILLA_KV_ENTRY_H
 #define FLOTILLA_KV_ENTRY_H
 

@@ -4,29 +4,32 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdio.h>
+#include <string.h>
 #include <strings.h>
 
-/* The connection is closed after the request: what would only change it has no
- * use here. */
+/* Who may give a PRAGMA a value. */
+enum setter { NOBODY, ANYBODY, STREAMS };
+
 static const struct pragma
 {
     const char *name;
-    bool takes_value;
+    enum setter setter;
 } pragmas[] = {
-    {"table_info", true},         {"table_xinfo", true},
-    {"table_list", true},         {"index_list", true},
-    {"index_info", true},         {"index_xinfo", true},
-    {"foreign_key_list", true},   {"foreign_key_check", true},
-    {"integrity_check", true},    {"quick_check", true},
-    {"user_version", true},       {"application_id", true},
-    {"defer_foreign_keys", true}, {"foreign_keys", false},
-    {"page_size", false},         {"page_count", false},
-    {"freelist_count", false},    {"encoding", false},
-    {"auto_vacuum", false},       {"journal_mode", false},
-    {"schema_version", false},    {"data_version", false},
-    {"collation_list", false},    {"function_list", false},
-    {"module_list", false},       {"pragma_list", false},
-    {"compile_options", false},
+    {"table_info", ANYBODY},         {"table_xinfo", ANYBODY},
+    {"table_list", ANYBODY},         {"index_list", ANYBODY},
+    {"index_info", ANYBODY},         {"index_xinfo", ANYBODY},
+    {"foreign_key_list", ANYBODY},   {"foreign_key_check", ANYBODY},
+    {"integrity_check", ANYBODY},    {"quick_check", ANYBODY},
+    {"user_version", ANYBODY},       {"application_id", ANYBODY},
+    {"defer_foreign_keys", ANYBODY}, {"foreign_keys", STREAMS},
+    {"legacy_alter_table", STREAMS}, {"recursive_triggers", STREAMS},
+    {"page_size", NOBODY},           {"page_count", NOBODY},
+    {"freelist_count", NOBODY},      {"encoding", NOBODY},
+    {"auto_vacuum", NOBODY},         {"journal_mode", NOBODY},
+    {"schema_version", NOBODY},      {"data_version", NOBODY},
+    {"collation_list", NOBODY},      {"function_list", NOBODY},
+    {"module_list", NOBODY},         {"pragma_list", NOBODY},
+    {"compile_options", NOBODY},
 };
 
 /* flotilla_drop() and flotilla_resync() are an administrator's; flotilla_wait()
@@ -51,11 +54,23 @@ static bool says_off(const char *name, const char *value)
            (strcasecmp(value, "off") == 0 || strcasecmp(value, "0") == 0);
 }
 
+static bool may_set(struct kv_guard *g, const struct pragma *p, const char *value)
+{
+    if (p->setter == STREAMS && g->is_stream) {
+        /* The engine sees for itself whether foreign keys are on. */
+        g->has_settings = g->has_settings || strcmp(p->name, "foreign_keys") != 0;
+        return true;
+    }
+    g->has_deferred = g->has_deferred || strcmp(p->name, "defer_foreign_keys") == 0;
+    return p->setter == ANYBODY || says_off(p->name, value);
+}
+
 static int judge_pragma(struct kv_guard *g, const char *name, const char *value)
 {
+    g->kind = KV_ONCE;
     for (size_t i = 0; i < sizeof pragmas / sizeof pragmas[0]; i++) {
         if (strcasecmp(pragmas[i].name, name) == 0 &&
-            (pragmas[i].takes_value || value == NULL || says_off(name, value))) {
+            (value == NULL || may_set(g, &pragmas[i], value))) {
             return SQLITE_OK;
         }
     }
@@ -70,6 +85,10 @@ static int judge_function(struct kv_guard *g, const char *name)
             return refuse(g, "the function ", name, "is not allowed here");
         }
     }
+    if (strcasecmp(name, "flotilla_last_commit") == 0) {
+        g->kind = KV_ONCE;
+        return g->has_committed ? SQLITE_OK : SQLITE_IGNORE;
+    }
     return SQLITE_OK;
 }
 
@@ -78,7 +97,6 @@ static int judge(void *data, int action, const char *a, const char *b,
 {
     struct kv_guard *g = data;
 
-    (void)db;
     (void)within;
     switch (action) {
         case SQLITE_ATTACH:
@@ -86,8 +104,14 @@ static int judge(void *data, int action, const char *a, const char *b,
             return refuse(g, "", "ATTACH, DETACH and VACUUM",
                           "are not allowed here: only this database can be reached");
         case SQLITE_TRANSACTION:
-            return refuse(g, "", a, "is not needed: one request is one transaction, "
-                          "so put all its statements into one request, without BEGIN and COMMIT");
+            g->kind = a[0] == 'B' ? KV_BEGIN : a[0] == 'C' ? KV_COMMIT : KV_ROLLBACK;
+            return SQLITE_OK;
+        case SQLITE_SAVEPOINT:
+            g->kind = KV_SAVEPOINT;
+            return SQLITE_OK;
+        case SQLITE_INSERT:
+            g->has_settings = g->has_settings || (db != NULL && strcmp(db, "temp") == 0);
+            return SQLITE_OK;
         case SQLITE_PRAGMA:
             return judge_pragma(g, a, b);
         case SQLITE_FUNCTION:
@@ -127,14 +151,8 @@ int kv_guard_on(struct kv_guard *g, sqlite3 *db)
 {
     int rc = replace_functions(g, db);
 
-    g->why[0] = '\0';
     sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_LOAD_EXTENSION, 0, NULL);
     sqlite3_limit(db, SQLITE_LIMIT_ATTACHED, 0);
     return rc == SQLITE_OK ? sqlite3_set_authorizer(db, judge, g) : rc;
-}
-
-void kv_guard_off(sqlite3 *db)
-{
-    sqlite3_set_authorizer(db, NULL, NULL);
 }

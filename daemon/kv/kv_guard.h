@@ -3,8 +3,8 @@
  * does when it is compiled.
  *
  * Refused: other databases and files (ATTACH, VACUUM INTO, load_extension()),
- * BEGIN and COMMIT, since one request is one transaction, PRAGMAs that are not
- * listed in kv_guard.c, and functions that give orders to the cluster.
+ * PRAGMAs that are not listed in kv_guard.c, and functions that give orders to
+ * the cluster.
  * SQLite does not ask about every call: not about a column's DEFAULT, for one.
  * So these functions are also replaced, for the rest of the connection's life.
  *
@@ -13,12 +13,23 @@
 #define FLOTILLA_KV_GUARD_H
 
 #include <sqlite3.h>
+#include <stdbool.h>
 
 #define KV_GUARD_FUNCTIONS 9
 
+/* What the engine has to know of a statement. Only plain ones can be run again without being
+ * compiled again: a PRAGMA, for one, takes effect when it is compiled. */
+enum kv_kind { KV_PLAIN, KV_ONCE, KV_BEGIN, KV_COMMIT, KV_ROLLBACK, KV_SAVEPOINT };
+
 struct kv_guard
 {
-    char why[200]; /* what was refused last, and what to do instead; "": nothing */
+    bool is_stream;     /* its statements may set options of the connection */
+    bool has_committed; /* else flotilla_last_commit() is NULL: it would name another stream's */
+
+    enum kv_kind kind; /* of the statement that is being compiled */
+    bool has_settings; /* options or temporary tables, which last as long as the connection */
+    bool has_deferred; /* defer_foreign_keys was set, and may still be on */
+    char why[200];     /* what was refused last, and what to do instead; "": nothing */
     struct kv_refused
     {
         struct kv_guard *guard;
@@ -26,8 +37,7 @@ struct kv_guard
     } refused[KV_GUARD_FUNCTIONS]; /* what the replacements are called with */
 };
 
-/* From now on, until kv_guard_off; g must live as long as db. SQLite's code. */
+/* From now on; g must live as long as db. Returns SQLite's code. */
 int kv_guard_on(struct kv_guard *g, sqlite3 *db);
-void kv_guard_off(sqlite3 *db);
 
 #endif

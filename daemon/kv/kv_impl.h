@@ -1,9 +1,21 @@
 /* What the parts of the key-value service share: kv.c (jobs, queues, slots),
- * kv_process.c (the worker processes). */
+ * kv_process.c (the worker processes), kv_streams.c. */
 #ifndef FLOTILLA_KV_IMPL_H
 #define FLOTILLA_KV_IMPL_H
 
 #include "daemon/kv/kv.h"
+
+#define KV_BATON_BYTES 48
+#define KV_USED_BATONS 256
+
+/* The stream that a process keeps. */
+struct kv_kept
+{
+    char baton[KV_BATON_BYTES];
+    wire_str db;
+    uint64_t began_at;   /* 0: it has none */
+    uint64_t expires_at; /* 0: a request of it is under way */
+};
 
 /* One process; freed when it has ended and its handles are closed. */
 struct kv_process
@@ -20,6 +32,7 @@ struct kv_process
     bool left;          /* it ends because it was told to */
     uint64_t started_at;
     uint64_t worked_at; /* its slot had something to do then */
+    struct kv_kept stream;
 };
 
 struct kv_slot
@@ -56,6 +69,9 @@ struct kv
     uint64_t bytes[2]; /* of bodies and answers, by may_write */
     uint32_t open;     /* submitted, and their replies not sent yet */
 
+    char used[KV_USED_BATONS][KV_BATON_BYTES]; /* the last ones */
+    unsigned n_used;
+
     uint64_t restarts, served, refused, unknown, failed;
 
     bool draining, closing;
@@ -81,6 +97,20 @@ int kv_answered(struct kv_process *p, const struct kv_answer *a);
  * waited for it is certainly not done. */
 void kv_worker_up(struct kv *kv);
 void kv_worker_down(struct kv_process *p);
+
+/* ---- kv_streams.c ---- */
+
+/* Give r the baton that its client gets if p keeps the stream, and a stream's limits. */
+void kv_stream_offer(struct kv_process *p, struct kv_request *r);
+void kv_stream_answered(struct kv_process *p, uint32_t keep_ms, bool has_client);
+
+/* The slot whose stream waits for r's baton, or -1; and a request has come with it. */
+int kv_stream_find(const struct kv *kv, const struct kv_request *r);
+void kv_stream_take(struct kv_process *p);
+bool kv_baton_was_used(const struct kv *kv, const char *baton);
+
+void kv_streams_expire(struct kv *kv, uint64_t now);
+bool kv_streams_any(const struct kv *kv);
 
 /* ---- kv_process.c ---- */
 

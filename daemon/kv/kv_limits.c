@@ -110,27 +110,56 @@ static void register_vfs(void)
 
 /* ---- Memory -------------------------------------------------------------- */
 
+/* A parsed body consists of thousands of small things that all end together. The first MiB of them
+ * lies here, which is much faster than a heap. */
+static _Alignas(max_align_t) char scratch[1u << 20];
+static size_t scratch_used;
+static bool is_parsing;
+
 /* A body of 4 MiB can take fifty times as much once it is parsed. */
 static void *json_allocate(size_t n)
 {
-    void *p = sqlite3_malloc64(n);
+    size_t room = (n + _Alignof(max_align_t) - 1) / _Alignof(max_align_t) * _Alignof(max_align_t);
+    void *p;
 
+    if (is_parsing && n > 0 && room <= sizeof scratch - scratch_used) {
+        scratch_used += room;
+        return scratch + scratch_used - room;
+    }
+    p = sqlite3_malloc64(n);
     json_refused = json_refused || p == NULL;
     return p;
 }
 
+static void json_free(void *p)
+{
+    if ((uintptr_t)p - (uintptr_t)scratch >= sizeof scratch) {
+        sqlite3_free(p);
+    }
+}
+
 void kv_limits_count_json(void)
 {
-    json_set_alloc_funcs(json_allocate, sqlite3_free);
+    json_set_alloc_funcs(json_allocate, json_free);
+}
+
+json_t *kv_limits_parse(struct wire_blob text, size_t flags, json_error_t *error)
+{
+    json_t *v;
+
+    scratch_used = 0;
+    is_parsing = true;
+    v = json_loadb((const char *)text.data, text.len, flags, error);
+    is_parsing = false;
+    return v;
 }
 
 /* ---- A request ----------------------------------------------------------- */
 
 void kv_limits_set(const struct kv_limits *l)
 {
-    assert(temp_bytes == 0);
     limits = *l;
-    json_refused = temp_refused = false;
+    kv_limits_forget();
     sqlite3_hard_heap_limit64(MIB(limits.memory_mib));
 }
 
@@ -146,6 +175,11 @@ int kv_limits_open(const char *path, sqlite3 **db, int flags)
         sqlite3_limit(*db, SQLITE_LIMIT_LENGTH, (int)MIB(limits.length_mib));
     }
     return rc;
+}
+
+void kv_limits_forget(void)
+{
+    json_refused = temp_refused = false;
 }
 
 bool kv_limits_json_refused(void)

@@ -8,6 +8,7 @@
 #ifndef FLOTILLA_KV_LIMITS_H
 #define FLOTILLA_KV_LIMITS_H
 
+#include <jansson.h>
 #include <sqlite3.h>
 #include <stdbool.h>
 
@@ -16,7 +17,10 @@
 /* Once, before anything in the process uses JSON: count its memory with SQLite's. */
 void kv_limits_count_json(void);
 
-/* A request begins. The last one has closed its connection. */
+/* As json_loadb. No part of the result may be kept until the next call. */
+json_t *kv_limits_parse(struct wire_blob text, size_t flags, json_error_t *error);
+
+/* A request begins. */
 void kv_limits_set(const struct kv_limits *limits);
 
 /* As sqlite3_open_v2, for a connection that keeps to the limits. */
@@ -25,5 +29,6 @@ int kv_limits_open(const char *path, sqlite3 **db, int flags);
 /* Has this request been refused memory for JSON, or space for a temporary file? */
 bool kv_limits_json_refused(void);
 bool kv_limits_temp_refused(void);
+void kv_limits_forget(void);
 
 #endif

@@ -43,9 +43,15 @@ static void on_written(uv_write_t *req, int status)
 
 void kv_process_send(struct kv_process *p, struct buf *frames)
 {
-    struct output *o = malloc(sizeof *o);
-    uv_buf_t bytes;
+    uv_buf_t bytes = uv_buf_init((char *)frames->data, (unsigned)frames->len);
+    int sent = uv_try_write((uv_stream_t *)&p->pipe, &bytes, 1);
+    struct output *o;
 
+    if (sent >= 0 && (size_t)sent == frames->len) {
+        buf_close(frames);
+        return;
+    }
+    o = malloc(sizeof *o);
     if (o == NULL) {
         buf_close(frames);
         kv_process_kill(p); /* or it would wait for the rest for ever */
@@ -54,9 +60,9 @@ void kv_process_send(struct kv_process *p, struct buf *frames)
     *o = (struct output){.process = p, .frames = *frames};
     buf_init(frames, frames->max);
     o->req.data = o;
-    bytes = uv_buf_init((char *)o->frames.data, (unsigned)o->frames.len);
-    if (uv_write(&o->req, (uv_stream_t *)&p->pipe, &bytes, 1, on_written) !=
-        0) {
+    bytes.base += sent > 0 ? sent : 0;
+    bytes.len -= sent > 0 ? (size_t)sent : 0;
+    if (uv_write(&o->req, (uv_stream_t *)&p->pipe, &bytes, 1, on_written) != 0) {
         buf_close(&o->frames);
         free(o);
         kv_process_kill(p);

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "core/error.h"
-#include "daemon/kv/kv_sql_impl.h"
+#include "daemon/kv/kv_table.h"
 
 /* ---- One entry --------------------------------------------------------- */
 
@@ -23,7 +23,7 @@ int kv_find_entry(struct kv_sql *k, const char *id, json_t **entry)
         *entry = kv_entry_of_row(st);
         rc = *entry != NULL ? SQLITE_DONE : SQLITE_NOMEM;
     }
-    sqlite3_finalize(st);
+    kv_release(k, st);
     return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
@@ -128,15 +128,12 @@ static int list(struct kv_sql *k, const struct kv_request *r,
         }
         rc = print_page(k, st, r->limit);
     }
-    sqlite3_finalize(st);
+    kv_release(k, st);
     a->status = 200;
     return rc;
 }
 
-int kv_read(struct kv_sql *k, const struct kv_request *r,
-                     struct kv_answer *a, int64_t deadline)
+int kv_read(struct kv_sql *k, const struct kv_request *r, struct kv_answer *a)
 {
-    sqlite3_busy_timeout(k->db, kv_left_ms(deadline));
     return kv_note_error(k, r->op == KV_LIST ? list(k, r, a) : get(k, r, a));
 }
-

@@ -47,17 +47,20 @@ static int on_piece(const char *text, size_t n, void *data)
     return buf_append(data, text, n) == FLO_OK ? 0 : -1;
 }
 
+int kv_string_put(struct buf *out, const char *text, size_t n)
+{
+    json_t *v = n <= out->max ? json_stringn(text, n) : NULL;
+    int rc = v != NULL ? json_dump_callback(v, on_piece, out, JSON_ENCODE_ANY) : -1;
+
+    json_decref(v);
+    return rc == 0 ? FLO_OK : v == NULL && n <= out->max ? FLO_INVALID : FLO_TOOBIG;
+}
+
 int kv_text_put(struct buf *out, const char *text, size_t n)
 {
-    json_t *v = memchr(text, '\0', n) == NULL ? json_stringn(text, n) : NULL;
-    int rc;
+    int rc = memchr(text, '\0', n) == NULL ? kv_string_put(out, text, n) : FLO_INVALID;
 
-    if (v == NULL) {
-        return put_bytes(out, "text", (const uint8_t *)text, n);
-    }
-    rc = json_dump_callback(v, on_piece, out, JSON_ENCODE_ANY);
-    json_decref(v);
-    return rc == 0 ? FLO_OK : FLO_TOOBIG;
+    return rc == FLO_INVALID ? put_bytes(out, "text", (const uint8_t *)text, n) : rc;
 }
 
 static int put_integer(struct buf *out, int64_t v)

@@ -18,6 +18,9 @@
 /* Append column i of the row that st is at. FLO_TOOBIG, FLO_NOMEM. */
 int kv_value_put(struct buf *out, sqlite3_stmt *st, int i);
 
+/* Append text as a JSON string. FLO_INVALID: it is no UTF-8, and nothing was appended. */
+int kv_string_put(struct buf *out, const char *text, size_t n);
+
 /* Append text as a JSON string, or its bytes as above. */
 int kv_text_put(struct buf *out, const char *text, size_t n);
 

@@ -11,6 +11,10 @@
 
 #define FLAG_AGAIN 1u
 #define FLAG_HAS_KEY 2u
+#define FLAG_MAY_WRITE 4u
+#define FLAG_LINEARIZABLE 8u
+#define FLAG_CONTINUES 16u
+#define FLAGS_ALL 31u
 
 /* ---- Slots --------------------------------------------------------------- */
 
@@ -18,6 +22,7 @@ static const unsigned n_slots[KV_CLASSES] = {
     [KV_LOCAL] = KV_LOCAL_SLOTS,
     [KV_LINEARIZABLE] = KV_LINEARIZABLE_SLOTS,
     [KV_WRITE] = KV_WRITE_SLOTS,
+    [KV_STREAM] = KV_STREAM_SLOTS,
 };
 
 unsigned kv_n_slots(enum kv_class c)
@@ -86,7 +91,10 @@ int kv_encode_request(struct buf *out, const struct kv_request *r)
 {
     size_t at = out->len;
     uint8_t flags = (uint8_t)((r->again ? FLAG_AGAIN : 0) |
-                              (r->has_key ? FLAG_HAS_KEY : 0));
+                              (r->has_key ? FLAG_HAS_KEY : 0) |
+                              (r->may_write ? FLAG_MAY_WRITE : 0) |
+                              (r->linearizable ? FLAG_LINEARIZABLE : 0) |
+                              (r->continues ? FLAG_CONTINUES : 0));
     int rc = begin(out, KV_REQUEST);
 
     PUT(buf_put_u8(out, (uint8_t)r->op))
@@ -102,6 +110,8 @@ int kv_encode_request(struct buf *out, const struct kv_request *r)
     PUT(buf_put_u32(out, r->limits.lock_ms))
     PUT(buf_put_u32(out, r->limits.nice))
     PUT(wire_put_str(out, r->id))
+    PUT(wire_put_str(out, r->baton))
+    PUT(wire_put_str(out, r->next_baton))
     PUT(put_blob(out, r->key))
     PUT(put_blob(out, r->body))
     return end(out, at, rc);
@@ -115,6 +125,8 @@ int kv_encode_answer(struct buf *out, const struct kv_answer *a)
     PUT(buf_put_u8(out, a->slot))
     PUT(buf_put_u16(out, a->status))
     PUT(buf_put_u8(out, a->stuck))
+    PUT(buf_put_u8(out, a->move))
+    PUT(buf_put_u32(out, a->keep_ms))
     PUT(wire_put_str(out, a->code))
     PUT(wire_put_str(out, a->field))
     PUT(wire_put_str(out, a->id))
@@ -168,6 +180,9 @@ static bool get_request(struct cursor *c, struct kv_request *r)
     flags = cursor_u8(c);
     r->again = (flags & FLAG_AGAIN) != 0;
     r->has_key = (flags & FLAG_HAS_KEY) != 0;
+    r->may_write = (flags & FLAG_MAY_WRITE) != 0;
+    r->linearizable = (flags & FLAG_LINEARIZABLE) != 0;
+    r->continues = (flags & FLAG_CONTINUES) != 0;
     r->limit = cursor_u32(c);
     r->after = cursor_u64(c);
     r->timeout_ms = cursor_u32(c);
@@ -178,10 +193,11 @@ static bool get_request(struct cursor *c, struct kv_request *r)
     r->limits.lock_ms = cursor_u32(c);
     r->limits.nice = cursor_u32(c);
     wire_get_str(c, r->id);
+    wire_get_str(c, r->baton);
+    wire_get_str(c, r->next_baton);
     r->key = get_blob(c);
     r->body = get_blob(c);
-    return op >= KV_LIST && op <= KV_SQL && r->slot < KV_SLOTS &&
-           (flags & ~(FLAG_AGAIN | FLAG_HAS_KEY)) == 0;
+    return op >= KV_LIST && op <= KV_CURSOR && r->slot < KV_SLOTS && flags <= FLAGS_ALL;
 }
 
 static bool get_answer(struct cursor *c, struct kv_answer *a)
@@ -192,12 +208,15 @@ static bool get_answer(struct cursor *c, struct kv_answer *a)
     a->status = cursor_u16(c);
     stuck = cursor_u8(c);
     a->stuck = stuck != 0;
+    a->move = cursor_u8(c);
+    a->keep_ms = cursor_u32(c);
     wire_get_str(c, a->code);
     wire_get_str(c, a->field);
     wire_get_str(c, a->id);
     wire_get_str(c, a->message);
     a->body = get_blob(c);
-    return a->slot < KV_SLOTS && a->status >= 200 && a->status <= 599 && stuck <= 1;
+    return a->slot < KV_SLOTS && a->status >= 200 && a->status <= 599 && stuck <= 1 &&
+           a->move < KV_CLASSES;
 }
 
 static bool get_state(struct cursor *c, struct kv_frame *f)

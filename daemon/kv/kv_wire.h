@@ -4,26 +4,30 @@
  *   frame       0  u32  bytes that follow; at most KV_FRAME_MAX
  *               4  u8   type, and then its fields
  *
- *   1 REQUEST   5  u8   op, enum kv_op; SQL: kv_query.h, id is a database
+ *   1 REQUEST   5  u8   op, enum kv_op; from KV_SQL on, id is a database
  *               6  u8   slot: the connection that is to do it
- *               7  u8   bit 0: again; bit 1: the key counts
+ *               7  u8   bits from 0 on: again, has_key, may_write,
+ *                       linearizable, continues
  *               8  u32  limit     (LIST: entries of a page)
  *              12  u64  after     (LIST: seq)
  *              20  u32  timeout_ms
  *              24  u64  write     (a number that no other write has)
  *              32  u32  five times: struct kv_limits (SQL)
  *              52  str  id        (u16 length, at most 255 bytes)
+ *                  str  baton, next_baton
  *                  blob key       (u32 length, bytes)
  *                  blob body      of the HTTP request
  *
  *   2 ANSWER    5  u8   slot
  *               6  u16  HTTP status
  *               8  u8   1: the worker is stuck, and must be killed
- *               9  str  code      (an error's; else empty)
+ *               9  u8   move: 0, or the class that must do it instead
+ *              10  u32  keep_ms
+ *              14  str  code      (an error's; else empty)
  *                  str  field     (of what is wrong in the request, or empty)
  *                  str  id        (of the entry, or empty)
  *                  str  message
- *                  blob body      (JSON, if it is no error)
+ *                  blob body      (JSON: the reply, or more members of the error)
  *
  *   3 STATE     5  u8   1: the table can be used; 0: not yet, and
  *               6  str  why
@@ -50,17 +54,21 @@
 #define KV_FRAME_HEADER 4
 
 /* Connections of a service. Writers that wait must not stop readers, nor
- * readers that wait for the leader those who do not: each kind has its own. */
-enum kv_class { KV_LOCAL, KV_LINEARIZABLE, KV_WRITE, KV_CLASSES };
-#define KV_LOCAL_SLOTS 2
+ * readers that wait for the leader those who do not: each kind has its own.
+ * So have streams, which keep theirs from one request to the next. */
+enum kv_class { KV_LOCAL, KV_LINEARIZABLE, KV_WRITE, KV_STREAM, KV_CLASSES };
+#define KV_LOCAL_SLOTS 4
 #define KV_LINEARIZABLE_SLOTS 2
-#define KV_WRITE_SLOTS 4
-#define KV_SLOTS (KV_LOCAL_SLOTS + KV_LINEARIZABLE_SLOTS + KV_WRITE_SLOTS)
+#define KV_WRITE_SLOTS 32 /* whose transactions are committed together */
+#define KV_STREAM_SLOTS 16
+#define KV_SLOTS (KV_LOCAL_SLOTS + KV_LINEARIZABLE_SLOTS + KV_WRITE_SLOTS + KV_STREAM_SLOTS)
 
-enum kv_op { KV_LIST = 1, KV_GET, KV_POST, KV_PUT, KV_DELETE, KV_SQL };
+/* The key-value API has only the first ones, since its writers have the lock alone. */
+#define KV_TABLE_WRITERS 4
+#define KV_TABLE_SLOTS (KV_LOCAL_SLOTS + KV_LINEARIZABLE_SLOTS + KV_TABLE_WRITERS)
 
-/* The status of SQL that was only to read, and came to a statement that writes. */
-#define KV_WRITES 403
+/* The key-value API; /sql (kv_query.h); libSQL's two routes (hrana.h). */
+enum kv_op { KV_LIST = 1, KV_GET, KV_POST, KV_PUT, KV_DELETE, KV_SQL, KV_PIPELINE, KV_CURSOR };
 
 enum kv_type { KV_REQUEST = 1, KV_ANSWER, KV_STATE, KV_STOP, KV_CANCEL };
 
@@ -78,12 +86,16 @@ struct kv_request
     uint8_t slot;
     bool again;   /* a process that was killed may have done it */
     bool has_key; /* LIST: only entries of this key */
+    bool may_write, linearizable;
+    bool continues; /* the stream that this slot has kept */
     uint32_t limit;
     uint64_t after;
     uint32_t timeout_ms;
     uint64_t write;
     struct kv_limits limits;
     wire_str id;
+    wire_str baton;      /* what the daemon has seen in the body; "": none */
+    wire_str next_baton; /* for the client, if the slot keeps the stream */
     struct wire_blob key, body;
 };
 
@@ -92,6 +104,8 @@ struct kv_answer
     uint8_t slot;
     uint16_t status;
     bool stuck; /* the statement could not be interrupted: it ends with its process */
+    uint8_t move;     /* not KV_LOCAL: nothing was done, since it needs a slot of that class */
+    uint32_t keep_ms; /* the slot keeps the stream, and may so long; 0: it does not */
     wire_str code, field, id, message;
     struct wire_blob body;
 };

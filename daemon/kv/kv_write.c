@@ -1,13 +1,11 @@
-/* POST, PUT and DELETE of the key-value API: one transaction each, as kv_sql.h
+/* POST, PUT and DELETE of the key-value API: one transaction each, as kv_table.h
  * draws it. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
-#include "daemon/kv/kv_sql_impl.h"
-
-#define COMMIT_LEAST_MS 1000
+#include "daemon/kv/kv_table.h"
 
 /* ---- Statements ---------------------------------------------------------- */
 
@@ -173,54 +171,12 @@ static int answer_done(struct kv_sql *k, const struct kv_request *r,
     return kv_answer_entry(k, a, r->op == KV_POST ? 201 : 200, entry);
 }
 
-/* After an unknown outcome: SQLITE_OK committed, SQLITE_BUSY certainly not. */
-static int resolve(struct kv_sql *k)
-{
-    static const char question[] =
-        "SELECT flotilla_committed(flotilla_last_commit())";
-    int64_t until = kv_now() + KV_RESOLVE_MS;
-    int64_t committed = 0;
-    bool known = false;
-
-    while (!known && kv_now() < until) {
-        int rc = kv_ask_int(k, question, "", &committed, &known);
-
-        if (rc != SQLITE_OK || !known) {
-            known = false;
-            kv_pause_ms(KV_RETRY_MS);
-        }
-    }
-    return !known ? FLOTILLA_SQLITE_UNKNOWN
-           : committed ? SQLITE_OK : SQLITE_BUSY;
-}
-
-int kv_commit(struct kv_sql *k, int64_t deadline)
-{
-    char pragma[64];
-    int ms = kv_left_ms(deadline);
-    int rc;
-
-    snprintf(pragma, sizeof pragma, "PRAGMA flotilla_commit_timeout = %d",
-             ms > COMMIT_LEAST_MS ? ms : COMMIT_LEAST_MS);
-    rc = kv_exec(k, pragma);
-    if (rc == SQLITE_OK) {
-        rc = kv_exec(k, "COMMIT");
-    }
-    if (rc == FLOTILLA_SQLITE_UNKNOWN) {
-        rc = resolve(k);
-    }
-    return rc;
-}
-
 int kv_write(struct kv_sql *k, const struct kv_request *r,
-             const struct kv_body *b, struct kv_answer *a, int64_t deadline,
-             bool *unsure)
+             const struct kv_body *b, struct kv_answer *a, bool *unsure)
 {
     bool changed = false, done = false;
-    int rc;
+    int rc = kv_begin(k);
 
-    sqlite3_busy_timeout(k->db, kv_left_ms(deadline));
-    rc = kv_exec(k, "BEGIN IMMEDIATE");
     if (rc == SQLITE_OK && *unsure) {
         rc = was_done(k, r, &done);
         *unsure = rc != SQLITE_OK;
@@ -231,9 +187,5 @@ int kv_write(struct kv_sql *k, const struct kv_request *r,
     if (rc == SQLITE_OK && changed) {
         rc = note(k, r->write);
     }
-    if (rc == SQLITE_OK && changed) {
-        rc = kv_commit(k, deadline);
-    }
-    return kv_rollback(k, rc);
+    return rc == SQLITE_OK && changed ? kv_commit(k) : kv_note_error(k, rc);
 }
-

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """bench/peers: its arithmetic, its table and picture, its client against a
-server that refuses, and a run so short that its figures mean nothing.
+server that refuses, and a run so short that its figures mean nothing; such a
+run of bench/http, too.
 
 Environment: TEST_BUILDDIR (where bench/peers/client is; default: the source
 tree).
@@ -170,11 +171,12 @@ class TestPicture(unittest.TestCase):
 
 
 class TestClient(unittest.TestCase):
-    def client(self, *servers, verb="write", arguments=("-t", "0.3")):
+    def client(self, *servers, verb="write", arguments=("-t", "0.3"), driver="rqlite"):
         for s in servers:
             self.addCleanup(s.server_close)
             self.addCleanup(s.shutdown)
-        p = subprocess.run([CLIENT, verb, "rqlite", *arguments, *(s.url() for s in servers)],
+        urls = [s.url() + ("/" if driver == "libsql" else "") for s in servers]
+        p = subprocess.run([CLIENT, verb, driver, *arguments, *urls],
                            capture_output=True, text=True, timeout=LIMIT_S, check=False)
         self.assertEqual(p.returncode, 0, p.stderr)
         return json.loads(p.stdout)
@@ -209,6 +211,19 @@ class TestClient(unittest.TestCase):
         self.assertEqual((r["errors"], r["acknowledged"]), (100, 1))
         self.assertIn("no such table", r["first_error"])
 
+    # libSQL's protocol answers 200 whatever happens: a batch counts only if no step has
+    # failed or was skipped.
+    def test_libsql_batch(self):
+        def answer(done, code=None):
+            steps = {"step_results": [{"affected_row_count": 0}] * done + [None] * (5 - done),
+                     "step_errors": [code and {"message": "no", "code": code}]}
+            return 200, {"results": [{"type": "ok", "response": {"result": steps}}]}
+        server = Server(answer(0, "SQLITE_BUSY"), answer(4), answer(3, "COMMIT_UNKNOWN"),
+                        answer(3), *[answer(4, "SQLITE_CONSTRAINT")] * 99)
+        r = self.client(server, driver="libsql", arguments=("-t", "30", "-x", "-r", "2"))
+        self.assertEqual([r[k] for k in ("acknowledged", "busy", "unknown", "errors")],
+                         [2, 1, 1, 100])
+
     # What passes between client and node is counted: at least the rows, and not
     # many times as much.
     def test_traffic(self):
@@ -218,8 +233,8 @@ class TestClient(unittest.TestCase):
 
 
 class TestRun(unittest.TestCase):
-    def run_it(self, directory, *arguments):
-        return subprocess.run([sys.executable, PEERS / "run", "--build", BUILD, "--dir", directory,
+    def run_it(self, directory, *arguments, program=PEERS / "run"):
+        return subprocess.run([sys.executable, program, "--build", BUILD, "--dir", directory,
                                *arguments], capture_output=True, text=True, timeout=LIMIT_S,
                               check=False)
 
@@ -256,6 +271,21 @@ class TestRun(unittest.TestCase):
             self.assertEqual(sorted(rows[key]["peers"]), ["beside", "flotilla"])
             self.assertEqual(rows[key]["ranking"], ["flotilla"])
             self.assertGreater(rows[key]["peers"]["beside"][0]["value"], 0)
+
+    # bench/http: Flotilla does each kind of work by libSQL's protocol and has the rows.
+    # Without the others, nobody is called first.
+    def test_http(self):
+        with tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp")) as d:
+            p = self.run_it(d, "--only", "flotilla", "--rounds", "1", "--seconds", "0.1",
+                            "--clients", "2", "--points", "100", "--json", f"{d}/json",
+                            program=SOURCE / "bench" / "http")
+            self.assertEqual(p.returncode, 0, p.stdout + p.stderr)
+            rows = json.loads(pathlib.Path(d, "json").read_text())["rows"]
+        self.assertEqual([r["key"] for r in rows], ["insert 2", "batch 2", "values 2", "read 2"])
+        for r in rows:
+            self.assertGreater(r["peers"]["flotilla"][0]["acknowledged"], 0, r)
+        self.assertIn("checked:  Flotilla has all", p.stdout)
+        self.assertIn("first in 0 of the 0 rows", p.stdout)
 
     # A peer that is not installed is skipped and said to be; nothing is
     # installed for it.

@@ -175,8 +175,8 @@ class TestSql(RoleTest):
         self.assert_done(self.answer(writer))
 
     def test_it_ends_when_its_client_goes(self):
-        clients = [self.start("read", STUCK) for _ in range(2)]
-        self.wait_running(2)
+        clients = [self.start("read", STUCK) for _ in range(4)]  # as many as run at once
+        self.wait_running(4)
         for s in clients:
             s.close()
         self.assert_done(self.ask("read", "SELECT 1"))

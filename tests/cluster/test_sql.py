@@ -10,9 +10,7 @@ import io
 import json
 import os
 import pathlib
-import pty
 import random
-import select
 import signal
 import subprocess
 import time
@@ -265,7 +263,7 @@ class TestOutcomes(SqlTest):
         begun = time.monotonic()
         self.assertIn("was ended", self.run_sql("--timeout", "1", FOR_EVER, code=REFUSED))
         self.assertLess(time.monotonic() - begun, 10 * harness.SLOWNESS)
-        clients = [self.start_sql("--node", "1", "--timeout", "600", FOR_EVER) for _ in range(3)]
+        clients = [self.start_sql("--node", "1", "--timeout", "600", FOR_EVER) for _ in range(5)]
         used = self.cpu(1)
         wait_for("them to run", lambda: self.cpu(1) > used + 0.3)
         for c in clients:
@@ -280,114 +278,6 @@ class TestOutcomes(SqlTest):
         self.assertIn("this node stops", client.communicate(timeout=30 * harness.SLOWNESS)[1])
         self.assertEqual(client.returncode, REFUSED)
         self.assertEqual(worker_pids(self.cluster[2]), [])
-
-
-class Prompt:
-    """The command on a terminal."""
-
-    def __init__(self, test):
-        self.main, other = pty.openpty()
-        self.process = subprocess.Popen(test.command(), stdin=other, stdout=other, stderr=other,
-                                        env=harness.child_environment({"TERM": "xterm"}),
-                                        start_new_session=True)
-        harness.started_processes.append(self.process)
-        test.addCleanup(os.close, self.main)
-        test.addCleanup(harness.end_process, self.process)
-        os.close(other)
-        self.text = ""
-
-    def wait(self, text):
-        """Until that is shown; what was shown up to there."""
-        deadline = time.monotonic() + 20 * harness.SLOWNESS
-        while text not in self.text:
-            if not select.select([self.main], [], [], max(0, deadline - time.monotonic()))[0]:
-                raise AssertionError(f"waited for {text!r}, and got {self.text!r}")
-            self.text += os.read(self.main, 65536).decode(errors="replace").replace("\r", "")
-        before, self.text = self.text.split(text, 1)
-        return before
-
-    def type(self, text):
-        os.write(self.main, text.encode())
-
-
-class TestInput(SqlTest):
-    def test_a_file_is_done_until_the_first_error(self):
-        self.make()
-        out = self.run_sql(text="INSERT INTO t VALUES (1, 'a;b'); -- a comment;\n"
-                                "BEGIN;\nINSERT INTO t VALUES (2, 2);\nINSERT INTO t VALUES (3, 3);\nEND;\n"
-                                "CREATE TRIGGER r AFTER DELETE ON t BEGIN\n  SELECT 1;\nEND;\n"
-                                "BEGIN; DELETE FROM t; ROLLBACK;\n"
-                                "SELECT count(*) AS n\n  FROM t")
-        self.assertEqual(out, "n\n3\n")
-        self.assertIn("UNIQUE", self.run_sql(code=REFUSED, text=(
-            "INSERT INTO t VALUES (4, 4); INSERT INTO t VALUES (4, 5); INSERT INTO t VALUES (6, 6);")))
-        self.assertIn("COMMIT", self.run_sql(code=REFUSED, text="BEGIN; INSERT INTO t VALUES (7, 7);"))
-        self.assertEqual(self.run_sql("SELECT max(id) AS n FROM t"), "n\n4\n")
-
-    def test_a_dump_of_the_sqlite3_shell(self):
-        self.make()
-        self.run_sql("CREATE TABLE u(x TEXT, y BLOB); INSERT INTO u VALUES ('it''s; \"x\"', x'00'), (NULL, 1.5)")
-        self.cluster.wait_converged(self.database)
-        def dump():
-            file = f"file:{self.cluster[1].db(self.database)}?mode=ro"
-            return subprocess.run(["sqlite3", file, ".dump u"], capture_output=True, text=True,
-                                  check=True).stdout
-        before = dump()
-        self.run_sql("--node", "1", "DROP TABLE u")
-        self.run_sql("--node", "1", text=before)
-        self.assertEqual(dump(), before)
-
-    def test_wrong_words(self):
-        self.run_sql("--timeout", "0", "SELECT 1", code=USAGE)
-        self.run_sql("--timeout", "3601", "SELECT 1", code=USAGE)
-        self.run_sql("-o", "xml", "SELECT 1", code=USAGE)
-        self.run_sql("--node", "9", "SELECT 1", code=USAGE)
-        self.assertIn("no such database", self.run_sql("SELECT 1", code=REFUSED))
-
-    def test_a_session(self):
-        self.make()
-        p = Prompt(self)
-        first = f"{self.database}> "
-        p.wait(first)
-        p.type("INSERT INTO t(x)\n")
-        p.wait("...> ")
-        p.type("VALUES ('a'), ('b');\n")
-        p.wait(first)
-        p.type("BEGIN;\n")
-        p.wait("BEGIN> ")
-        p.type("DELETE FROM t;\n")
-        p.wait("BEGIN> ")
-        self.assertEqual(self.run_sql("SELECT count(*) AS n FROM t"), "n\n2\n")
-        p.type("ROLLBACK;\n")
-        p.wait(first)
-        p.type(".tables\n")
-        p.wait("\nt     table\n")
-        p.type(".schema t\n")
-        p.wait("\nCREATE TABLE t(id INTEGER PRIMARY KEY, x);\n")
-        p.type(".mode csv\nSELECT 'x' || count(*) FROM t;\n")
-        p.wait("\nx2\n")
-        p.type("SELECT nonsense;\n")
-        p.wait("no such column")
-        p.wait(first)
-        used = self.cpu(1)
-        p.type(FOR_EVER + ";\n")
-        wait_for("it to run", lambda: self.cpu(1) > used + 0.2)
-        os.kill(p.process.pid, signal.SIGINT)
-        p.wait("interrupted")
-        p.wait(first)
-        p.type("SELECT 'still ' || 'here';\n")
-        p.wait("\nstill here\n")
-        p.wait(first)
-        p.type("\x04")
-        self.assertEqual(p.process.wait(20 * harness.SLOWNESS), OK)
-
-    def test_ctrl_d_as_soon_as_the_prompt_shows(self):
-        self.make()
-        for _ in range(20):
-            p = Prompt(self)
-            p.wait(f"{self.database}> ")
-            p.type("\x04")
-            self.assertEqual(p.process.wait(20 * harness.SLOWNESS), OK)
 
 
 if __name__ == "__main__":

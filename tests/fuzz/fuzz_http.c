@@ -224,6 +224,20 @@ void kv_job_end(struct kv_job *job, const char *code, const char *message)
     REQUIRE(false);
 }
 
+void kv_job_refuse(struct kv_job *job, unsigned status, const char *code, const char *message)
+{
+    job->answered = true;
+    job->answer.status = (uint16_t)status;
+    snprintf(job->answer.code, sizeof job->answer.code, "%s", code);
+    snprintf(job->answer.message, sizeof job->answer.message, "%s", message);
+}
+
+uint64_t kv_job_age(const struct kv_job *job)
+{
+    (void)job;
+    return 0;
+}
+
 uint64_t upkeep_spare_bytes(const struct upkeep *u)
 {
     (void)u;
@@ -254,7 +268,7 @@ struct db *db_find(struct node *n, const char *name)
 static void check_sql(const struct kv_job *job)
 {
     REQUIRE(memmem(input, input_n, "POST", 4) != NULL && db_name_valid(job->request.id));
-    REQUIRE(job->class == KV_LOCAL || job->class == KV_LINEARIZABLE);
+    REQUIRE(job->class <= KV_LINEARIZABLE || job->may_write);
     REQUIRE(job->timeout_ms >= 1000 && job->timeout_ms <= 3600000 && job->done != NULL);
 }
 
@@ -266,7 +280,7 @@ bool kv_submit(struct kv_job *job)
     bool head = memmem(input, input_n, "HEAD", 4) != NULL;
 
     job->answered = true;
-    if (r->op == KV_SQL) {
+    if (r->op >= KV_SQL) {
         check_sql(job);
         job->answer.status = 200;
         job->answer.body = (struct wire_blob){(const uint8_t *)"{}", 2};

@@ -1,7 +1,7 @@
 /* The key-value worker's parsers (daemon/kv/kv_wire.h, daemon/kv/kv_entry.h), and SQL
  * from those who may only read (daemon/kv/kv_query.h). The first byte says what the rest
  * is: 0 a stream of frames, 1 the body of a POST, 2 of a PUT, 3 of a request for SQL, 4
- * its statements alone.
+ * its statements alone, 5 of a pipeline (daemon/kv/hrana.h), 6 of a cursor.
  *
  *  - frames that decode encode to the same bytes, and what is in them is in
  *    range; the beginning of a frame is never an error
@@ -9,7 +9,8 @@
  *    one is needed; or it is a 400 that names body, key or value. What was taken is
  *    UTF-8 without U+0000, so it comes out of JSON as it went in
  *  - SQL is answered with JSON, or refused with a message; the database and its
- *    directory are as they were */
+ *    directory are as they were. A pipeline has one result for each request, and a cursor
+ *    is lines of JSON */
 #include <dirent.h>
 #include <jansson.h>
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "daemon/kv/kv.h"
 #include "daemon/kv/kv_entry.h"
 #include "daemon/kv/kv_query.h"
 #include "daemon/kv/kv_sql.h"
@@ -29,7 +31,7 @@ static int encode(struct buf *out, const struct kv_frame *f)
     switch (f->type) {
         case KV_REQUEST:
             REQUIRE(f->request.slot < KV_SLOTS);
-            REQUIRE(f->request.op >= KV_LIST && f->request.op <= KV_SQL);
+            REQUIRE(f->request.op >= KV_LIST && f->request.op <= KV_CURSOR);
             return kv_encode_request(out, &f->request);
         case KV_ANSWER:
             REQUIRE(f->answer.slot < KV_SLOTS);
@@ -150,25 +152,55 @@ static void make_database(void)
     n_before = read_database(before);
 }
 
-static void check_sql(const uint8_t *p, size_t n)
+/* NULL: it has 1e999, which is JSON that jansson does not read. */
+static json_t *parse(const uint8_t *p, size_t n)
+{
+    json_error_t error;
+    json_t *v = json_loadb((const char *)p, n, JSON_ALLOW_NUL | JSON_DECODE_INT_AS_REAL, &error);
+
+    REQUIRE(json_is_object(v) || json_error_code(&error) == json_error_numeric_overflow);
+    return v;
+}
+
+static void check_answer(const struct kv_request *r, struct wire_blob body)
+{
+    const uint8_t *end = r->op == KV_CURSOR ? memchr(body.data, '\n', body.len) : NULL;
+    json_t *v = parse(body.data, end != NULL ? (size_t)(end - body.data) : body.len);
+    json_t *asked = parse(r->body.data, r->body.len), *results = json_object_get(v, "results");
+
+    REQUIRE(v == NULL || r->op == KV_CURSOR || json_is_array(results));
+    REQUIRE(v == NULL || r->op != KV_PIPELINE ||
+            json_array_size(results) == json_array_size(json_object_get(asked, "requests")));
+    json_decref(v);
+    json_decref(asked);
+    while (end != NULL && end + 1 < body.data + body.len) {
+        const uint8_t *line = end + 1;
+
+        end = memchr(line, '\n', (size_t)(body.data + body.len - line));
+        REQUIRE(end != NULL);
+        json_decref(parse(line, (size_t)(end - line)));
+    }
+}
+
+static void check_sql(enum kv_op op, const uint8_t *p, size_t n)
 {
     static char after[FILE_MAX_BYTES];
     static atomic_bool stopping;
-    struct kv_request r = {.op = KV_SQL, .timeout_ms = 50, .id = "app"};
+    struct kv_job job = {.request = {.op = op, .timeout_ms = 50, .id = "app", .next_baton = "1.a"},
+                         .body = {.data = (uint8_t *)(uintptr_t)p, .len = n},
+                         .may_write = true};
     struct kv_answer a;
     struct kv_sql k;
-    json_t *v;
 
     if (n_before == 0) {
         make_database();
     }
-    r.body = (struct wire_blob){p, (uint32_t)n};
-    kv_sql_init(&k, any, 1, 0, &stopping);
-    kv_sql_run(&k, &r, &a);
+    kv_job_glance(&job);
+    job.request.body = (struct wire_blob){p, (uint32_t)n};
+    kv_sql_init(&k, any, 1, op == KV_SQL ? 0 : KV_SLOTS - 1, &stopping);
+    kv_sql_run(&k, &job.request, &a);
     if (a.status == 200) {
-        v = json_loadb((const char *)a.body.data, a.body.len, JSON_REJECT_DUPLICATES, NULL);
-        REQUIRE(json_is_array(json_object_get(v, "results")));
-        json_decref(v);
+        check_answer(&job.request, a.body);
     } else {
         REQUIRE(a.status >= 400 && a.status <= 503 && a.code[0] != '\0' && a.message[0] != '\0');
     }
@@ -184,7 +216,7 @@ static void check_statements(const uint8_t *p, size_t n)
     char *body = v != NULL ? json_dumps(v, 0) : NULL;
 
     if (body != NULL) {
-        check_sql((const uint8_t *)body, strlen(body));
+        check_sql(KV_SQL, (const uint8_t *)body, strlen(body));
     }
     free(body);
     json_decref(v);
@@ -195,18 +227,22 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     if (n == 0) {
         return 0;
     }
-    switch (data[0] % 5) {
+    switch (data[0] % 7) {
         case 0:
             check_frames(data + 1, n - 1);
             break;
         case 3:
-            check_sql(data + 1, n - 1);
+            check_sql(KV_SQL, data + 1, n - 1);
+            break;
+        case 5:
+        case 6:
+            check_sql(data[0] % 7 == 5 ? KV_PIPELINE : KV_CURSOR, data + 1, n - 1);
             break;
         case 4:
             check_statements(data + 1, n - 1);
             break;
         default:
-            check_body(data + 1, n - 1, data[0] % 5 == 1);
+            check_body(data + 1, n - 1, data[0] % 7 == 1);
     }
     return 0;
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "daemon/http/http.h"
+#include "daemon/http/relay.h"
 #include "tests/sim/sim.h"
 
 /* Never freed: events on the way name it. */
@@ -475,6 +476,25 @@ void http_stop(struct http *h, void (*cb)(void *data), void *data)
     (void)h;
     (void)cb;
     (void)data;
+}
+
+void relay_message(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    (void)n;
+    (void)from;
+    (void)m;
+    abort(); /* nobody here speaks HTTP */
+}
+
+void relay_tick(struct node *n)
+{
+    (void)n;
+}
+
+void relay_forget(struct node *n, uint32_t from)
+{
+    (void)n;
+    (void)from;
 }
 
 void http_serve_kv(struct http *h, struct kv *kv)

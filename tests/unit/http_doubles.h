@@ -9,6 +9,9 @@
 #include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
 #include "daemon/history/moments.h"
+#include "daemon/http/http_routes.h"
+#include "daemon/http/relay.h"
+#include "daemon/kv/kv.h"
 #include "daemon/members/proposal.h"
 
 static struct catalog no_databases;
@@ -69,6 +72,15 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
     }
     *why = "this node keeps no history";
     return FLO_NOTFOUND;
+}
+
+bool relay_submit(struct http_request *req, uint32_t node)
+{
+    if (node == 0 || kv_baton_node(req->kv->request.baton) != node) {
+        abort();
+    }
+    kv_job_refuse(req->kv, 400, "stream_expired", "there is no other node");
+    return false;
 }
 
 void moment_end(struct moment_request *r)

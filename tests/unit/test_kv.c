@@ -242,15 +242,15 @@ static int setup(void **state)
     memset(&bad.fail, 0, sizeof bad.fail);
     bad.failed = bad.asked = 0;
     limits = (struct kv_limits){0};
-    ask_ms = 300;
+    ask_ms = 60000; /* a test that waits for the deadline sets a short one */
     snprintf(path, sizeof path, "%s/%d.db", dir, number++);
     assert_int_equal(sqlite3_open(path, &db), SQLITE_OK);
     assert_int_equal(sqlite3_exec(db, "PRAGMA journal_mode = wal", NULL, NULL,
                                   NULL), SQLITE_OK);
     sqlite3_close(db);
     atomic_store(&stopping, false);
-    kv_sql_init(&a_sql, path, 3, 4, &stopping);
-    kv_sql_init(&b_sql, path, 3, 5, &stopping);
+    kv_sql_init(&a_sql, path, 3, (uint8_t)kv_first_slot(KV_WRITE), &stopping);
+    kv_sql_init(&b_sql, path, 3, (uint8_t)(kv_first_slot(KV_WRITE) + 1), &stopping);
     return 0;
 }
 
@@ -273,6 +273,7 @@ static unsigned ask(struct kv_sql *k, enum kv_op op, const char *id,
     struct kv_request r = {.op = op,
                            .slot = k->slot,
                            .again = again,
+                           .may_write = kv_class_of_slot(k->slot) >= KV_WRITE,
                            .limit = 100,
                            .timeout_ms = ask_ms,
                            .limits = limits,
@@ -430,6 +431,7 @@ static void test_busy(void **state)
     ask(&a_sql, KV_POST, "i", one, 7, false);
     assert_int_equal(sqlite3_open(path, &db), SQLITE_OK);
     sqlite3_exec(db, "BEGIN IMMEDIATE", NULL, NULL, NULL);
+    ask_ms = 300;
     assert_int_equal(ask(&a_sql, KV_PUT, "i", "{\"value\":\"2\"}", 8, false),
                      503);
     assert_string_equal(got.code, "busy");
@@ -509,8 +511,8 @@ static void test_another_table(void **state)
 static char any[96];
 static char name[16]; /* of the test's database */
 
-/* The request's JSON, in a slot that reads (0) or writes (4). */
-static unsigned query(uint8_t slot, const char *body)
+/* The request's JSON, in a slot of that class. */
+static unsigned query(enum kv_class class, const char *body)
 {
     struct kv_sql k;
     static char answer[4096];
@@ -519,7 +521,7 @@ static unsigned query(uint8_t slot, const char *body)
     snprintf(any, sizeof any, "%s/" KV_ANY_DATABASE, dir);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(strrchr(path, '/') + 1, "."),
              strrchr(path, '/') + 1);
-    kv_sql_init(&k, any, 3, slot, &stopping);
+    kv_sql_init(&k, any, 3, (uint8_t)kv_first_slot(class), &stopping);
     rc = ask(&k, KV_SQL, name, body, 0, false);
     snprintf(answer, sizeof answer, "%.*s", (int)got.body.len, (const char *)got.body.data);
     got.body = (struct wire_blob){(uint8_t *)answer, (uint32_t)strlen(answer)};
@@ -527,9 +529,9 @@ static unsigned query(uint8_t slot, const char *body)
     return rc;
 }
 
-static void assert_answer(uint8_t slot, const char *body, const char *answer)
+static void assert_answer(enum kv_class class, const char *body, const char *answer)
 {
-    assert_int_equal(query(slot, body), 200);
+    assert_int_equal(query(class, body), 200);
     assert_string_equal((const char *)got.body.data, answer);
 }
 
@@ -550,7 +552,7 @@ static void test_values(void **state)
         snprintf(body, sizeof body, "{\"sql\":\"SELECT ? AS a\",\"params\":[%s]}", values[i]);
         snprintf(wanted, sizeof wanted, "{\"results\":[{\"columns\":[\"a\"],\"rows\":[[%s]]}]}\n",
                  values[i]);
-        assert_answer(0, body, wanted);
+        assert_answer(KV_LOCAL, body, wanted);
     }
 }
 
@@ -571,7 +573,7 @@ static void test_wrong_queries(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
-        assert_int_equal(query(0, wrong[i].body), 400);
+        assert_int_equal(query(KV_LOCAL, wrong[i].body), 400);
         assert_string_equal(got.field, wrong[i].field);
     }
 }
@@ -580,13 +582,14 @@ static void test_wrong_queries(void **state)
 static void test_all_or_nothing(void **state)
 {
     (void)state;
-    assert_int_equal(query(4, "{\"sql\":\"CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)\"}"), 200);
-    assert_int_equal(query(4, "{\"sql\":\"DELETE FROM t; SELECT nonsense\"}"), 500);
-    assert_int_equal(query(4, "{\"sql\":\"DELETE FROM t; SELECT zeroblob(4000000)\"}"), 413);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)\"}"),
+                     200);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"DELETE FROM t; SELECT nonsense\"}"), 500);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"DELETE FROM t; SELECT zeroblob(4000000)\"}"), 413);
     assert_string_equal(got.code, "result_too_large");
-    assert_answer(0, "{\"sql\":\"SELECT sum(a) AS s FROM t -- all\"}",
+    assert_answer(KV_LOCAL, "{\"sql\":\"SELECT sum(a) AS s FROM t -- all\"}",
                   "{\"results\":[{\"columns\":[\"s\"],\"rows\":[[3]]}]}\n");
-    assert_answer(0, "{\"sql\":\" ; -- nothing\"}", "{\"results\":[]}\n");
+    assert_answer(KV_LOCAL, "{\"sql\":\" ; -- nothing\"}", "{\"results\":[]}\n");
 }
 
 /* Nobody reaches another file, ends the transaction, or changes how SQLite works. */
@@ -605,11 +608,11 @@ static void test_refused_sql(void **state)
         char body[200];
 
         snprintf(body, sizeof body, "{\"sql\":\"%s\"}", refused[i / 2]);
-        assert_int_equal(query(i % 2 == 0 ? 0 : 4, body), 400);
+        assert_int_equal(query(i % 2 == 0 ? KV_LOCAL : KV_WRITE, body), 400);
         assert_string_equal(got.code, "not_allowed");
     }
-    assert_int_equal(query(4, "{\"sql\":\"VACUUM INTO 'x.db'\"}"), 500);
-    assert_int_equal(query(4, "{\"sql\":\"VACUUM\"}"), 500);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"VACUUM INTO 'x.db'\"}"), 500);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"VACUUM\"}"), 500);
 }
 
 /* A reader writes nothing, in whatever way. */
@@ -621,13 +624,14 @@ static void test_readers(void **state)
         "SELECT 1; CREATE VIEW v AS SELECT 1", "INSERT INTO t VALUES (1) RETURNING a"};
 
     (void)state;
-    assert_int_equal(query(4, "{\"sql\":\"CREATE TABLE t(a); CREATE INDEX i ON t(a)\"}"), 200);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a); CREATE INDEX i ON t(a)\"}"),
+                     200);
     for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
         char body[200];
 
         snprintf(body, sizeof body, "{\"sql\":\"%s\"}", writes[i]);
-        assert_int_equal(query(0, body), KV_WRITES);
-        assert_int_equal(query(2, body), KV_WRITES);
+        assert_int_equal(query(KV_LOCAL, body), 403);
+        assert_int_equal(query(KV_LINEARIZABLE, body), 403);
     }
 }
 
@@ -637,11 +641,12 @@ static void test_limits_of_sql(void **state)
     int64_t begun = kv_now();
 
     (void)state;
-    assert_int_equal(query(0, "{\"sql\":\"" FOR_EVER "\"}"), 400);
+    ask_ms = 300;
+    assert_int_equal(query(KV_LOCAL, "{\"sql\":\"" FOR_EVER "\"}"), 400);
     assert_string_equal(got.code, "timeout");
     assert_in_range(kv_now() - begun, 300, 5000);
     unlink(path);
-    assert_int_equal(query(4, "{\"sql\":\"CREATE TABLE t(a)\"}"), 500);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 500);
     assert_int_equal(access(path, F_OK), -1);
 }
 
@@ -657,12 +662,11 @@ static void test_temporary_files(void **state)
         " SELECT 1 FROM a, d, e LIMIT 1\"}";
 
     (void)state;
-    ask_ms = 60000;
-    assert_int_equal(query(0, three_files), 200);
+    assert_int_equal(query(KV_LOCAL, three_files), 200);
     limits.temp_mib = 6;
-    assert_int_equal(query(0, three_files), 500);
+    assert_int_equal(query(KV_LOCAL, three_files), 500);
     assert_non_null(strstr(got.message, "6 MiB of temporary files"));
-    assert_int_equal(query(0, one_file), 200);
+    assert_int_equal(query(KV_LOCAL, one_file), 200);
 }
 
 /* The time with the write lock is limited; that of a request which only reads is not. */
@@ -670,19 +674,20 @@ static void test_lock_limit(void **state)
 {
     (void)state;
     limits.lock_ms = 1;
-    assert_int_equal(query(0, "{\"sql\":\"" FOR_EVER "\"}"), 400);
+    ask_ms = 300;
+    assert_int_equal(query(KV_LOCAL, "{\"sql\":\"" FOR_EVER "\"}"), 400);
     assert_non_null(strstr(got.message, "not done in its time"));
     ask_ms = 60000;
-    assert_int_equal(query(4, "{\"sql\":\"CREATE TABLE t(a); " FOR_EVER "\"}"), 400);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a); " FOR_EVER "\"}"), 400);
     assert_non_null(strstr(got.message, "write lock for 0.001 s"));
-    assert_int_equal(query(0, "{\"sql\":\"SELECT * FROM t\"}"), 500);
+    assert_int_equal(query(KV_LOCAL, "{\"sql\":\"SELECT * FROM t\"}"), 500);
 }
 
 static unsigned insert_with_unknown(int outcome)
 {
     bad.fail = 1;
     bad.committed = outcome;
-    return query(4, "{\"sql\":\"INSERT INTO t VALUES (1)\"}");
+    return query(KV_WRITE, "{\"sql\":\"INSERT INTO t VALUES (1)\"}");
 }
 
 /* As for the key-value API; the transaction is named, so that it can be asked for. */
@@ -690,14 +695,14 @@ static void test_unknown_outcome_of_sql(void **state)
 {
     (void)state;
     bad.committed = 1;
-    assert_int_equal(query(4, "{\"sql\":\"CREATE TABLE t(a)\"}"), 200);
+    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 200);
     assert_non_null(strstr((const char *)got.body.data, "\"commit\":\"12:ab\""));
     assert_int_equal(insert_with_unknown(1), 200);
     assert_int_equal(insert_with_unknown(-1), 504);
     assert_string_equal(got.code, "unknown_outcome");
     assert_string_equal(got.id, "12:ab");
     assert_int_equal(insert_with_unknown(0), 200); /* tried again */
-    assert_answer(0, "{\"sql\":\"SELECT count(*) AS n FROM t\"}",
+    assert_answer(KV_LOCAL, "{\"sql\":\"SELECT count(*) AS n FROM t\"}",
                   "{\"results\":[{\"columns\":[\"n\"],\"rows\":[[1]]}]}\n");
 }
 
@@ -835,16 +840,16 @@ static void test_worker_dies(void **state)
 /* As many requests as there are slots, whose clients then go. */
 static void abandon_all(void)
 {
-    struct kv_job *jobs[KV_WRITE_SLOTS];
+    struct kv_job *jobs[KV_TABLE_WRITERS];
 
     await_worker();
-    for (unsigned i = 0; i < KV_WRITE_SLOTS; i++) {
+    for (unsigned i = 0; i < KV_TABLE_WRITERS; i++) {
         jobs[i] = job(KV_WRITE, KV_DELETE, "");
         assert_true(kv_submit(jobs[i]));
     }
     kv_status_get(kv, &status);
-    assert_int_equal(status.running, KV_WRITE_SLOTS);
-    for (unsigned i = 0; i < KV_WRITE_SLOTS; i++) {
+    assert_int_equal(status.running, KV_TABLE_WRITERS);
+    for (unsigned i = 0; i < KV_TABLE_WRITERS; i++) {
         assert_false(jobs[i]->answered);
         kv_job_free(jobs[i]);
     }
@@ -954,12 +959,12 @@ static void test_worker_does_not_start(void **state)
  * Other kinds are not concerned. A stop refuses what waits. */
 static void test_queue(void **state)
 {
-    struct kv_job *jobs[KV_WRITE_SLOTS + 2], *more, *other;
+    struct kv_job *jobs[KV_TABLE_WRITERS + 2], *more, *other;
 
     (void)state;
     start(":hangs", 60000);
     await_worker();
-    for (unsigned i = 0; i < KV_WRITE_SLOTS + 2; i++) {
+    for (unsigned i = 0; i < KV_TABLE_WRITERS + 2; i++) {
         jobs[i] = job(KV_WRITE, KV_DELETE, "");
         assert_true(kv_submit(jobs[i]));
     }
@@ -969,12 +974,12 @@ static void test_queue(void **state)
     other = job(KV_LOCAL, KV_GET, "");
     assert_true(kv_submit(other));
     kv_drain(kv);
-    assert_int_equal(await(jobs[KV_WRITE_SLOTS]), 503);
-    assert_string_equal(jobs[KV_WRITE_SLOTS]->answer.code, "shutting_down");
+    assert_int_equal(await(jobs[KV_TABLE_WRITERS]), 503);
+    assert_string_equal(jobs[KV_TABLE_WRITERS]->answer.code, "shutting_down");
     assert_false(jobs[0]->answered);
     assert_int_equal(await(jobs[0]), 504); /* after KV_DRAIN_MS */
     assert_true(kv_busy(kv));
-    for (unsigned i = 0; i < KV_WRITE_SLOTS + 2; i++) {
+    for (unsigned i = 0; i < KV_TABLE_WRITERS + 2; i++) {
         kv_job_free(jobs[i]);
     }
     kv_job_free(more);
@@ -1049,7 +1054,7 @@ static void test_on_demand(void **state)
     assert_int_equal(first_pid(), 0);
     for (unsigned i = 0; i < 2; i++) {
         assert_int_equal(submit_sql("CREATE TABLE IF NOT EXISTS t(a)", true), 200);
-        assert_int_equal(submit_sql("INSERT INTO t VALUES (1)", false), KV_WRITES);
+        assert_int_equal(submit_sql("INSERT INTO t VALUES (1)", false), 403);
         assert_true(kv_has_worker(kv, first_pid()));
         uv_run(&loop, UV_RUN_DEFAULT); /* until nothing is left to do */
         assert_int_equal(first_pid(), 0);
@@ -1059,7 +1064,7 @@ static void test_on_demand(void **state)
     stop();
 }
 
-/* A statement whose client goes makes room for another's: there are two that read. */
+/* A statement whose client goes makes room for another's. */
 static void test_cancel(void **state)
 {
     struct kv_job *jobs[KV_LOCAL_SLOTS];
@@ -1071,11 +1076,11 @@ static void test_cancel(void **state)
     for (unsigned i = 0; i < KV_LOCAL_SLOTS; i++) {
         jobs[i] = sql_job(false, FOR_EVER);
         assert_true(kv_submit(jobs[i]));
+        do {
+            uv_run(&loop, UV_RUN_ONCE);
+            kv_status_get(kv, &status);
+        } while (status.running <= i);
     }
-    do {
-        uv_run(&loop, UV_RUN_ONCE);
-        kv_status_get(kv, &status);
-    } while (status.running < KV_LOCAL_SLOTS);
     for (unsigned i = 0; i < KV_LOCAL_SLOTS; i++) {
         kv_job_free(jobs[i]);
     }

@@ -1,0 +1,43 @@
+/* A request for SQL whose stream is on another node goes there over the peer link, so that a load
+ * balancer may send each request of a transaction anywhere.
+ *
+ *   the node with the client            the node with the stream
+ *   RELAY piece, …, RELAY run   ---->   a kv_job, as if the client had asked here
+ *                               <----   RELAYED: the first piece of its answer
+ *   RELAY fetch                 ---->   the next piece, …
+ *
+ * The first node has judged the caller's role; the second one applies that role's limits. One piece
+ * of a request is under way at a time, so relays cannot fill a link that raft's commits need.
+ *
+ *   no link, or it is lost before "run"   stream_expired: the request was not run, and the stream
+ *                                         expires, if its node lives
+ *   it is lost later                      unknown_outcome: the request may have had a COMMIT
+ *   the client goes                       the job is ended, and its stream with it
+ *
+ * Loop thread only. */
+#ifndef FLOTILLA_RELAY_H
+#define FLOTILLA_RELAY_H
+
+#include "core/wire.h"
+
+#define RELAY_PIECE (128u << 10)
+#define RELAY_VERSION 4 /* of the protocol between nodes */
+
+struct http_request;
+struct node;
+
+/* ---- relay_out.c ---- */
+
+/* Have that node do the request's job. True: job->done will be called, from the loop. False: the
+ * job is answered already. */
+bool relay_submit(struct http_request *req, uint32_t node);
+
+/* ---- relay_in.c ---- */
+
+void relay_message(struct node *n, uint32_t from, const struct wire_msg *m);
+void relay_tick(struct node *n);
+
+/* End the jobs of that node; 0: of all. */
+void relay_forget(struct node *n, uint32_t from);
+
+#endif

@@ -1,0 +1,175 @@
+/* The node that has the stream of a relayed request; see relay.h. */
+#include "daemon/http/relay.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/base/node.h"
+#include "daemon/http/http_routes.h"
+#include "daemon/kv/kv.h"
+#include "daemon/members/peers.h"
+
+/* Lives until its answer is sent, or the other node cancels it or loses its link. */
+struct relayed
+{
+    struct relayed *next;
+    struct node *node;
+    uint32_t from;
+    uint64_t number;
+    uint64_t request; /* the message that waits for its answer */
+    enum role role;
+    struct kv_job *job;
+    struct buf answer;
+    size_t sent; /* of that */
+};
+
+static void forget(struct relayed *r)
+{
+    struct relayed **at = &r->node->relayed;
+
+    while (*at != r) {
+        at = &(*at)->next;
+    }
+    *at = r->next;
+    kv_job_free(r->job);
+    buf_close(&r->answer);
+    free(r);
+}
+
+/* Without a piece and with a status, it tells the other node that there will be no answer. */
+static void reply(struct node *n, uint32_t to, uint64_t request, uint32_t status, size_t bytes,
+                  struct wire_blob piece)
+{
+    struct wire_msg m = {.type = MSG_RELAYED, .request = request};
+
+    m.relayed.status = status;
+    m.relayed.bytes = (uint32_t)bytes;
+    m.relayed.piece = piece;
+    peers_send(n->peers, to, &m); /* without a link, relay_forget follows */
+}
+
+static int encode_answer(struct buf *out, const struct kv_answer *a)
+{
+    int rc = wire_put_str(out, a->code);
+
+    rc = rc == FLO_OK ? wire_put_str(out, a->field) : rc;
+    rc = rc == FLO_OK ? wire_put_str(out, a->status == 504 ? a->id : "") : rc;
+    rc = rc == FLO_OK ? wire_put_str(out, a->message) : rc;
+    return rc == FLO_OK ? buf_append(out, a->body.data, a->body.len) : rc;
+}
+
+static void send_piece(void *data)
+{
+    struct relayed *r = data;
+    struct node *n = r->node;
+    struct wire_blob piece = {0};
+
+    if (r->sent > 0 || encode_answer(&r->answer, &r->job->answer) == FLO_OK) {
+        size_t left = r->answer.len - r->sent;
+
+        piece = (struct wire_blob){r->answer.data + r->sent,
+                                   left < RELAY_PIECE ? (uint32_t)left : RELAY_PIECE};
+    }
+    r->sent += piece.len;
+    reply(n, r->from, r->request, r->job->answer.status, r->answer.len, piece);
+    if (piece.len == 0 || r->sent == r->answer.len) {
+        forget(r);
+    }
+}
+
+/* NULL: it is no request that could be run here. */
+static struct relayed *begin(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    enum role role = (enum role)m->relay.role;
+    struct relayed *r;
+    struct kv_job *job;
+
+    if (m->relay.step > WIRE_RELAY_RUN || role < ROLE_READ || role > ROLE_ADMIN ||
+        n->sql[role] == NULL || m->relay.route > KV_CURSOR - KV_SQL || m->relay.timeout_ms == 0 ||
+        !db_name_valid(m->relay.db) || !kv_baton_is_kept(m->relay.baton)) {
+        return NULL;
+    }
+    r = malloc(sizeof *r);
+    job = r != NULL ? kv_job_new(n->sql[role]) : NULL;
+    if (job == NULL) {
+        free(r);
+        return NULL;
+    }
+    *r = (struct relayed){.next = n->relayed, .node = n, .from = from, .number = m->relay.relay,
+                          .role = role, .job = job};
+    buf_init(&r->answer, KV_FRAME_MAX);
+    n->relayed = r;
+    job->may_write = role >= ROLE_WRITE;
+    job->timeout_ms = m->relay.timeout_ms;
+    job->request.op = (enum kv_op)(KV_SQL + m->relay.route);
+    job->request.linearizable = m->relay.linearizable != 0;
+    memcpy(job->request.id, m->relay.db, sizeof job->request.id);
+    memcpy(job->request.baton, m->relay.baton, sizeof job->request.baton);
+    return r;
+}
+
+static void take_piece(struct relayed *r, const struct wire_msg *m)
+{
+    struct kv_job *job = r->job;
+
+    if (kv_job_body(job, m->relay.piece.data, m->relay.piece.len) != FLO_OK) {
+        kv_job_refuse(job, 503, "overloaded", "too many bodies wait here; nothing was written");
+    } else if (m->relay.step == WIRE_RELAY_PIECE) {
+        reply(r->node, r->from, r->request, 0, 0, (struct wire_blob){0});
+        return;
+    } else if (http_sql_admit(r->node, r->role, job) && kv_submit(job) && !job->answered) {
+        job->done = send_piece;
+        job->data = r;
+        return;
+    }
+    send_piece(r);
+}
+
+void relay_message(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    struct relayed *r = n->relayed;
+
+    while (r != NULL && (r->from != from || r->number != m->relay.relay)) {
+        r = r->next;
+    }
+    r = r != NULL ? r : begin(n, from, m);
+    if (r != NULL && m->relay.step <= WIRE_RELAY_RUN && !r->job->submitted) {
+        r->request = m->request;
+        take_piece(r, m);
+        return;
+    }
+    if (r != NULL && m->relay.step == WIRE_RELAY_FETCH && r->sent > 0) {
+        r->request = m->request;
+        send_piece(r);
+        return;
+    }
+    if (r != NULL) {
+        forget(r);
+    }
+    if (m->relay.step != WIRE_RELAY_CANCEL) {
+        reply(n, from, m->request, 500, 0, (struct wire_blob){0});
+    }
+}
+
+void relay_tick(struct node *n)
+{
+    struct relayed *next;
+
+    for (struct relayed *r = n->relayed; r != NULL; r = next) {
+        next = r->next;
+        http_sql_look(n, r->role, r->job);
+    }
+}
+
+void relay_forget(struct node *n, uint32_t from)
+{
+    struct relayed *next;
+
+    for (struct relayed *r = n->relayed; r != NULL; r = next) {
+        next = r->next;
+        if (from == 0 || r->from == from) {
+            forget(r);
+        }
+    }
+}

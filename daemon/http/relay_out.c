@@ -1,0 +1,136 @@
+/* The node that has the client of a relayed request; see relay.h. */
+#include "daemon/http/relay.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/base/node.h"
+#include "daemon/http/http_routes.h"
+#include "daemon/kv/kv.h"
+#include "daemon/members/peers.h"
+
+struct relay
+{
+    struct http_request *req;
+    struct peer_request ask;
+    uint64_t number;
+    uint32_t to;
+    size_t sent;  /* of the body */
+    bool may_run; /* the other node may have all of it */
+    struct buf answer;
+};
+
+static void on_answer(struct peer_request *ask, const struct wire_msg *m, int rc);
+
+static void fail(struct relay *r)
+{
+    struct kv_job *job = r->req->kv;
+
+    if (r->may_run && job->may_write) {
+        kv_job_refuse(job, 504, "unknown_outcome",
+                      "the node that has this stream was lost in the middle of this request. If "
+                      "the request commits, that may or may not have been written: look before you "
+                      "write it again. Else the transaction is rolled back: begin again");
+    } else {
+        kv_job_refuse(job, 400, "stream_expired",
+                      "the node that had this stream cannot be reached. Its transaction is rolled "
+                      "back, and this request has written nothing: begin again");
+    }
+}
+
+static void send_next(struct relay *r)
+{
+    const struct kv_job *job = r->req->kv;
+    size_t left = job->body.len - r->sent, n = left < RELAY_PIECE ? left : RELAY_PIECE;
+    struct wire_msg m = {.type = MSG_RELAY};
+
+    m.relay.relay = r->number;
+    m.relay.step = r->may_run ? WIRE_RELAY_FETCH : n == left ? WIRE_RELAY_RUN : WIRE_RELAY_PIECE;
+    m.relay.route = (uint8_t)(job->request.op - KV_SQL);
+    m.relay.role = (uint8_t)r->req->role;
+    m.relay.linearizable = job->request.linearizable;
+    m.relay.timeout_ms = job->timeout_ms;
+    memcpy(m.relay.db, job->request.id, sizeof m.relay.db);
+    memcpy(m.relay.baton, job->request.baton, sizeof m.relay.baton);
+    m.relay.piece = (struct wire_blob){job->body.data + r->sent, (uint32_t)n};
+    r->sent += n;
+    r->may_run = n == left;
+    r->ask = (struct peer_request){.data = r, .cb = on_answer};
+    peers_request(r->req->node->peers, &r->ask, r->to, &m);
+}
+
+static void deliver(struct relay *r, uint32_t status)
+{
+    struct cursor c = cursor_of(r->answer.data, r->answer.len);
+    struct kv_answer a = {.status = (uint16_t)status};
+
+    wire_get_str(&c, a.code);
+    wire_get_str(&c, a.field);
+    wire_get_str(&c, a.id);
+    wire_get_str(&c, a.message);
+    a.body = (struct wire_blob){c.p, (uint32_t)c.n};
+    if (c.bad || status < 200 || status > 599 || kv_job_answer(r->req->kv, &a) != FLO_OK) {
+        fail(r);
+    }
+    buf_close(&r->answer);
+}
+
+static void on_answer(struct peer_request *ask, const struct wire_msg *m, int rc)
+{
+    struct relay *r = ask->data;
+    bool is_answer = rc == FLO_OK && m->type == MSG_RELAYED;
+    bool wants_more = is_answer && m->relayed.status == 0 && !r->may_run;
+    bool has_piece = is_answer && !wants_more && m->relayed.piece.len > 0 &&
+                     buf_append(&r->answer, m->relayed.piece.data, m->relayed.piece.len) == FLO_OK;
+
+    if (wants_more || (has_piece && r->answer.len < m->relayed.bytes)) {
+        send_next(r);
+    } else if (has_piece) {
+        deliver(r, m->relayed.status);
+    } else {
+        fail(r);
+    }
+}
+
+static void end(void *task)
+{
+    struct relay *r = task;
+    struct peers *peers = r->req->node->peers;
+    struct wire_msg m = {.type = MSG_RELAY};
+
+    if (!r->req->kv->answered) {
+        peers_forget(peers, &r->ask);
+        m.relay.relay = r->number;
+        m.relay.step = WIRE_RELAY_CANCEL;
+        peers_send(peers, r->to, &m); /* without a link, the other node has ended it */
+    }
+    buf_close(&r->answer);
+    free(r);
+}
+
+bool relay_submit(struct http_request *req, uint32_t node)
+{
+    static uint64_t numbers;
+    const struct peer *peer = peers_find(req->node->peers, node);
+    struct relay *r;
+
+    if (!kv_job_accept(req->kv)) {
+        return false;
+    }
+    r = malloc(sizeof *r);
+    if (r == NULL) {
+        kv_job_refuse(req->kv, 503, "overloaded", "out of memory; nothing was written");
+        return false;
+    }
+    *r = (struct relay){.req = req, .number = ++numbers, .to = node};
+    buf_init(&r->answer, KV_FRAME_MAX);
+    req->task = r;
+    req->end_task = end;
+    if (peer == NULL || peer->link == NULL || peer->version < RELAY_VERSION) {
+        fail(r);
+    } else {
+        send_next(r);
+    }
+    return !req->kv->answered;
+}

@@ -1,0 +1,47 @@
+/* One request of the key-value API: JSON in, SQL, JSON out. A write is one transaction:
+ *
+ *   BEGIN IMMEDIATE           waits for the write lock, up to the deadline
+ *   was it done before?       only if a process that was killed had it
+ *   INSERT, UPDATE or DELETE
+ *   note its number           in kv_state, the row of this node and slot
+ *   COMMIT
+ *
+ * The number makes the answer exact after a SIGKILL: the same request is given to the same slot of
+ * the next process, marked `again`, before any other, and finds under the write lock whether its
+ * number is the last one noted.
+ *
+ * Limits: KV_KEY_MAX; a page of LIST ends after KV_PAGE_BYTES; an entry that is no UTF-8, or whose
+ * JSON has over KV_ENTRY_MAX bytes (both can only be written by SQL), is shown with the value
+ * null. */
+#ifndef FLOTILLA_KV_TABLE_H
+#define FLOTILLA_KV_TABLE_H
+
+#include "daemon/kv/kv_engine.h"
+#include "daemon/kv/kv_entry.h"
+
+/* ---- kv_table.c ---- */
+
+/* Have the connection, and the table, which is made if it is not there. FLO_OK; FLO_BUSY: not by
+ * the deadline, or stopping; FLO_IO. k->error says why. */
+int kv_table_open(struct kv_sql *k, int64_t deadline);
+
+void kv_table_run(struct kv_sql *k, struct kv_answer *a);
+
+/* ---- kv_read.c ---- */
+
+/* The entry with this id, or *entry NULL. */
+int kv_find_entry(struct kv_sql *k, const char *id, json_t **entry);
+
+/* Takes the reference to entry. */
+int kv_answer_entry(struct kv_sql *k, struct kv_answer *a, unsigned status, json_t *entry);
+void kv_not_found(struct kv_answer *a);
+
+int kv_read(struct kv_sql *k, const struct kv_request *r, struct kv_answer *a);
+
+/* ---- kv_write.c ---- */
+
+/* One attempt. *unsure: whether a killed process did it is not known yet. */
+int kv_write(struct kv_sql *k, const struct kv_request *r, const struct kv_body *b,
+             struct kv_answer *a, bool *unsure);
+
+#endif

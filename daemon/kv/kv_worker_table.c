@@ -1,0 +1,104 @@
+/* The worker of the key-value API.
+ *
+ *   main thread    reads frames, and puts each request into its slot
+ *   slot threads   one connection each: take the request, do it, write the answer
+ *
+ * Each slot opens its connection when the process starts. The first one that writes makes the
+ * table, and STATE tells how that went. */
+#include "daemon/kv/kv_worker_impl.h"
+
+#include <time.h>
+#include <unistd.h>
+
+#include "core/error.h"
+#include "daemon/kv/kv_table.h"
+
+#define OPEN_MS 1000      /* one attempt to open while idle */
+#define OPEN_PAUSE_MS 200 /* between two of them */
+
+static void wait_for_news(struct slot *s, int ms)
+{
+    struct timespec until;
+
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_nsec += (long)ms * 1000000;
+    until.tv_sec += until.tv_nsec / 1000000000;
+    until.tv_nsec %= 1000000000;
+    pthread_cond_timedwait(&s->news, &s->w->lock, &until);
+}
+
+/* Those that write know whether the table can be used. */
+static void report(struct slot *s)
+{
+    if (kv_class_of_slot(s->sql.slot) == KV_WRITE && !atomic_load(&s->w->stopping)) {
+        kv_slots_tell_state(s->w, s->sql.db != NULL, s->sql.error.text);
+    }
+}
+
+/* Without a request: have the connection, and then wait for one. */
+static void idle(struct slot *s)
+{
+    struct worker_process *w = s->w;
+    int rc;
+
+    if (s->sql.db != NULL) {
+        pthread_cond_wait(&s->news, &w->lock);
+        return;
+    }
+    pthread_mutex_unlock(&w->lock);
+    rc = kv_table_open(&s->sql, kv_now() + OPEN_MS);
+    report(s);
+    pthread_mutex_lock(&w->lock);
+    if (rc != FLO_OK && s->frame.len == 0 && !w->leaving) {
+        wait_for_news(s, OPEN_PAUSE_MS);
+    }
+}
+
+static void *slot_main(void *arg)
+{
+    struct slot *s = arg;
+    struct worker_process *w = s->w;
+
+    pthread_mutex_lock(&w->lock);
+    while (!w->leaving) {
+        if (s->frame.len == 0) {
+            idle(s);
+            continue;
+        }
+        pthread_mutex_unlock(&w->lock);
+        kv_slot_serve(s);
+        report(s);
+        pthread_mutex_lock(&w->lock);
+    }
+    pthread_mutex_unlock(&w->lock);
+    return NULL;
+}
+
+/* Threads that are in the middle of something end with the process, which for
+ * what they write is the same as being killed. */
+static void stop_slots(struct worker_process *w)
+{
+    pthread_mutex_lock(&w->lock);
+    w->leaving = true;
+    for (unsigned i = 0; i < w->n_slots; i++) {
+        if (w->slots[i].frame.len > 0 || w->slots[i].sql.db == NULL) {
+            _exit(0);
+        }
+        pthread_cond_signal(&w->slots[i].news);
+    }
+    pthread_mutex_unlock(&w->lock);
+    for (unsigned i = 0; i < w->n_slots; i++) {
+        pthread_join(w->slots[i].thread, NULL);
+        kv_sql_close(&w->slots[i].sql);
+        buf_close(&w->slots[i].frame);
+    }
+}
+
+void kv_worker_table(struct worker_process *w)
+{
+    kv_slots_start(w, slot_main);
+    while (kv_slots_receive(w, kv_slots_interrupt(w))) {
+    }
+    buf_close(&w->unread);
+    stop_slots(w);
+}
