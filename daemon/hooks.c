@@ -371,4 +371,5 @@ const struct node_hooks host_hooks = {.changed = changed,
                                       .db_applied = lease_applied,
                                       .db_send_back = lease_send_back,
                                       .db_has_clients = lease_has_clients,
+                                      .db_is_reserved = lease_is_reserved,
                                       .drained = node_close};

@@ -76,8 +76,10 @@ struct node_hooks
     bool (*db_applied)(struct db *db, const struct record *rec);
     void (*db_send_back)(struct db *db);
 
-    /* Called by db/: does a client of this node have the lock, or wait for it? */
+    /* Called by db/: does a client of this node have the lock, or wait for it? Is it kept for
+     * one whose transaction has begun? */
     bool (*db_has_clients)(const struct db *db);
+    bool (*db_is_reserved)(const struct db *db);
 
     /* Called by clients/: all clients are gone, and the node was told to stop. */
     void (*drained)(struct node *n);

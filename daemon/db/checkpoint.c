@@ -244,12 +244,14 @@ static void restart_done(struct job *job)
     }
 }
 
-/* False: not now. */
+/* False: not now. A client for which the lock is kept is reading. It would wait for the restart
+ * to end, and the restart for its snapshot to end; so the restart follows its commit. */
 static bool restart_post(struct db *db)
 {
     struct wal_job *j;
 
-    if (!node_runs(db) || !db_claim(db, DB_FOR_WAL_RESTART)) {
+    if (!node_runs(db) || db->node->hooks->db_is_reserved(db) ||
+        !db_claim(db, DB_FOR_WAL_RESTART)) {
         return false;
     }
     j = wal_job_new(db, restart_run, restart_done);

@@ -546,10 +546,14 @@ bool lease_has_clients(const struct db *db)
     return db->lease != NULL && (db->lease->state != LEASE_NONE || db->lease->queue != NULL);
 }
 
+bool lease_is_reserved(const struct db *db)
+{
+    return db->lease != NULL && db->lease->reserved != NULL;
+}
+
 bool lease_awaits_init(const struct db *db)
 {
-    return db->lease != NULL && db->lease->reserved != NULL &&
-           db->lease->reserved_until == FOR_INIT;
+    return lease_is_reserved(db) && db->lease->reserved_until == FOR_INIT;
 }
 
 uint32_t lease_writer_pid(const struct db *db)

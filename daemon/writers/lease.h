@@ -75,7 +75,9 @@ bool leases_have(const struct node *n, uint64_t number);
 /* Does a client of this node have its lock, or wait for it? */
 bool lease_has_clients(const struct db *db);
 
-/* Is it kept for a first transaction, which waits for its page 1? */
+/* Is it kept for a client that has given the fence back? For a first transaction, which waits for
+ * its page 1? */
+bool lease_is_reserved(const struct db *db);
 bool lease_awaits_init(const struct db *db);
 
 /* The client that has the lock, and the one that keeps the fence without it; or 0. */

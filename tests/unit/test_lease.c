@@ -8,8 +8,10 @@
 
 #include <cmocka.h>
 
+#include "daemon/db/upkeep.h"
 #include "daemon/writers/lease_impl.h"
 #include "tests/unit/commits.h"
+#include "tests/unit/fake_worker.h"
 
 #define TURNS 5
 #define TERM 7
@@ -319,6 +321,30 @@ static void a_lock_that_lingers_is_nobody_elses(void **state)
     assert_int_equal(w.answers[1], FLO_OK);
 }
 
+/* The client reads while its lock lingers, so its snapshot would make the restart fail. */
+static void the_wal_is_restarted_after_the_transaction_whose_lock_lingers(void **state)
+{
+    struct db *db = w.f->db;
+    struct node *n = w.f->n;
+
+    (void)state;
+    for (int i = 0; i < CHECKPOINT_FRAMES; i++) {
+        commit_next(db);
+        run_all(db);
+    }
+    ask(0, PATIENT_MS);
+    grant();
+    n->background_running = true;
+    release(0, 20);
+    assert_true(fake_worker_run(&n->background) && fake_worker_end(&n->background));
+    assert_int_equal(db->owner, DB_NOBODY);
+    ask(0, PATIENT_MS);
+    assert_true(db->wal_frames >= CHECKPOINT_FRAMES);
+    release(0, 0);
+    assert_int_equal(db->wal_frames, 0);
+    n->background_running = false;
+}
+
 /* It was about to give a client the lock; others may have written since. */
 static void a_daemon_that_stood_still_asks_again(void **state)
 {
@@ -497,6 +523,7 @@ int main(void)
         T(a_timeout_of_0_waits_for_a_release_that_is_on_its_way),
         T(a_timeout_of_0_waits_while_a_long_wal_is_restarted),
         T(a_lock_that_lingers_is_nobody_elses),
+        T(the_wal_is_restarted_after_the_transaction_whose_lock_lingers),
         T(a_daemon_that_stood_still_asks_again),
         T(a_replica_that_stands_still_holds_up_no_other_node),
         T(nor_does_a_client_that_keeps_the_fence),
