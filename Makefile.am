@@ -783,7 +783,6 @@ PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_import.py \
     tests/cluster/test_promises.py \
     tests/cluster/test_scrub.py \
-    tests/cluster/test_many.py \
     tests/cluster/test_restored.py \
     tests/cluster/test_resync.py \
     tests/cluster/test_zero_downtime.py \
@@ -821,6 +820,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_pipeline.py \
     tests/cluster/test_adopt.py \
     tests/cluster/test_any_name.py \
+    tests/cluster/test_many.py \
     tests/cluster/test_closed.py \
     tests/cluster/test_clients.py \
     tests/cluster/test_corruption.py \
@@ -907,7 +907,7 @@ if SANITIZE
 CRASH_EVERY = 24
 CRASH_SEED = 2
 else
-CRASH_EVERY = 11
+CRASH_EVERY = 5
 CRASH_SEED = 1
 endif
 
