@@ -1,9 +1,13 @@
-/* flotilla create: make an empty database, by PUT /_db/NAME to the leader. */
+/* flotilla create: make an empty database, by PUT /_db/NAME.
+ *
+ * This machine's node is asked if there is one: its group needs no token there, and the file is here
+ * when the command ends. Otherwise, or if that node is away, the leader is asked. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "cli/databases.h"
 #include "cli/leader.h"
+#include "cli/own_node.h"
 
 #define TIMEOUT_S 30 /* the daemon's own limits are shorter */
 
@@ -11,7 +15,8 @@ static const char usage[] =
     "usage: flotilla create NAME [--dir D | --nodes HOST:PORT,…] [--timeout S]\n"
     "                       [-o table|json]\n"
     "\n"
-    "Make an empty database on all nodes, and the folders that it lies in.\n"
+    "Make an empty database on all nodes, and the folders that it lies in. The\n"
+    "group of a node's directory can make no files there, but may run this command.\n"
     "\n"
     "  NAME             app is the file app.db in a node's directory. Anything with\n"
     "                   a dot or a slash is the file's path below that directory:\n"
@@ -22,7 +27,8 @@ static const char usage[] =
     "Exit code 0 if it was made or is there already, 1 if refused, 3 if no node\n"
     "answers, 4 if the end was not seen: to ask again is safe.\n";
 
-static int create(const char *http, const struct args *a, unsigned timeout_s)
+/* -1: that node is away, and or_else says that there is another to ask. */
+static int create(const char *http, const struct args *a, unsigned timeout_s, bool or_else)
 {
     char *route = database_route(a->words[0], "");
     struct fetch f;
@@ -31,7 +37,7 @@ static int create(const char *http, const struct args *a, unsigned timeout_s)
     fetch_init(&f, http, route);
     f.method = "PUT";
     fetch_all_unless(&f, 1, 1000L * timeout_s, -1);
-    rc = leader_judge(&f);
+    rc = or_else && (f.code == 0 || f.code == 503) ? -1 : leader_judge(&f);
     if (rc == CLI_OK && a->json) {
         json_dumpf(f.json, stdout, JSON_DUMP_FLAGS);
         putchar('\n');
@@ -41,6 +47,21 @@ static int create(const char *http, const struct args *a, unsigned timeout_s)
     }
     fetch_close(&f);
     free(route);
+    return rc;
+}
+
+/* -1: the leader has to do it. */
+static int create_here(const struct args *a, unsigned timeout_s)
+{
+    struct targets t = {0};
+    int rc = a->leader == NULL ? targets_find(&t, a) : CLI_OK;
+    unsigned id = rc == CLI_OK && t.home != NULL ? own_node_id(t.home) : 0;
+
+    rc = rc == CLI_OK ? -1 : rc;
+    for (unsigned i = 0; id != 0 && i < t.n; i++) {
+        rc = t.id[i] == id ? create(t.http[i], a, timeout_s, true) : rc;
+    }
+    targets_close(&t);
     return rc;
 }
 
@@ -59,8 +80,11 @@ int cmd_create(int argc, char **argv)
     }
     args_place_database(&a, 0);
     rc = databases_check_text("create", a.words[0]) ? args_timeout(&a, "create", &timeout_s) : CLI_USAGE;
-    rc = rc != CLI_OK ? rc : leader_find(&a, &http, &sync);
-    rc = rc != CLI_OK ? rc : create(http, &a, timeout_s);
+    rc = rc != CLI_OK ? rc : create_here(&a, timeout_s);
+    if (rc == -1) {
+        rc = leader_find(&a, &http, &sync);
+        rc = rc != CLI_OK ? rc : create(http, &a, timeout_s, false);
+    }
     json_decref(sync);
     free(http);
     return rc;

@@ -35,6 +35,17 @@ bool own_node_is(const char *dir)
            is_readable(dir, PEERS_FILE);
 }
 
+unsigned own_node_id(const char *dir)
+{
+    char text[IDENTITY_FILE_BYTES];
+    struct identity_file f;
+
+    return own_node_is(dir) && dirfile_read(dir, IDENTITY_FILE, text, sizeof text) == FLO_OK &&
+                   identity_parse(text, &f) == FLO_OK
+               ? f.node
+               : 0;
+}
+
 bool own_node_trusted(const char *dir, const char *option)
 {
     char *path = format("%s/%s", dir, PEERS_FILE);
@@ -131,7 +142,7 @@ static unsigned id_of(const config_t *c)
     return config_lookup_int(c, "id", &n) == CONFIG_TRUE && n > 0 ? (unsigned)n : id;
 }
 
-/* "1=10.0.0.1:7001,2=…" */
+/* "1=10.0.0.1:7001,2=…". A range, "1-3=name:7001", counts as its first: the name leads to one. */
 static void read_members(struct targets *t, const char *list, int above)
 {
     char *copy = must(strdup(list)), *rest = copy, *item;

@@ -9,6 +9,9 @@
 /* Is that a node's own directory, which we may read? */
 bool own_node_is(const char *dir);
 
+/* The number of the node in that directory; 0: there is none that we may read. */
+unsigned own_node_id(const char *dir);
+
 /* May the command believe what it says? False after a complaint. option: see trusted.h. */
 bool own_node_trusted(const char *dir, const char *option);
 

@@ -115,3 +115,55 @@ bool db_make_folders(const char *dir, const char *name)
     }
     return true;
 }
+
+static bool give_files(int folder, const char *file, const struct stat *node_dir)
+{
+    static const char *const suffixes[] = {"", "-wal", "-shm", "-journal"};
+    char name[DB_PATH_BYTES];
+    bool ok = true;
+
+    for (size_t i = 0; ok && i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        snprintf(name, sizeof name, "%.*s%s", DB_NAME_MAX + 3, file, suffixes[i]);
+        ok = dirfile_give_to_owner(folder, name, node_dir);
+    }
+    return ok;
+}
+
+/* The owner may replace a folder by a link meanwhile, so each is opened from the one above it. */
+static bool give_path(int folder, char *path, const struct stat *node_dir)
+{
+    const char *name = strsep(&path, "/");
+    int below;
+    bool ok;
+
+    if (path == NULL) {
+        return give_files(folder, name, node_dir);
+    }
+    below = openat(folder, name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    if (below < 0) {
+        return errno == ENOENT;
+    }
+    ok = dirfile_give_to_owner(below, ".", node_dir) && give_path(below, path, node_dir);
+    close(below);
+    return ok;
+}
+
+bool db_give_to_owner(const char *dir, const char *name)
+{
+    char path[DB_NAME_MAX + 4];
+    struct stat st;
+    int fd;
+    bool ok;
+
+    if (geteuid() != 0 || stat(dir, &st) != 0 || st.st_uid == 0) {
+        return true;
+    }
+    fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    snprintf(path, sizeof path, "%s%s", db_label(name), db_ending(name));
+    ok = fstat(fd, &st) == 0 && give_path(fd, path, &st);
+    close(fd);
+    return ok;
+}

@@ -15,4 +15,8 @@ const char *db_place_obstacle(const char *dir, const char *name);
  * errno: ENOTDIR if something else has a folder's name. */
 bool db_make_folders(const char *dir, const char *name);
 
+/* If this process is root and the node's directory is another user's: give that user the database's
+ * files and folders that are root's, so that the daemon can use them. False, with errno. */
+bool db_give_to_owner(const char *dir, const char *name);
+
 #endif

@@ -36,6 +36,25 @@ bool dirfile_give_group(int fd, gid_t group)
     return (fstat(fd, &st) == 0 && st.st_gid == group) || fchown(fd, (uid_t)-1, group) == 0;
 }
 
+/* O_PATH, because closing any other descriptor of a database would drop the process's locks. */
+bool dirfile_give_to_owner(int dir, const char *name, const struct stat *node_dir)
+{
+    int fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC), error = 0;
+    struct stat st;
+
+    if (fd < 0) {
+        return errno == ENOENT;
+    }
+    if (fstat(fd, &st) == 0 && st.st_uid == 0 && (S_ISDIR(st.st_mode) || st.st_nlink == 1) &&
+        fchownat(fd, "", node_dir->st_uid, st.st_gid != 0 ? st.st_gid : node_dir->st_gid,
+                 AT_EMPTY_PATH) != 0) {
+        error = errno;
+    }
+    close(fd);
+    errno = error;
+    return error == 0;
+}
+
 static int sync_directory(const char *dir)
 {
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);

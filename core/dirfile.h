@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <sys/stat.h>
 #include <sys/types.h>
 
 #define DIRFILE_PATH_BYTES 800
@@ -26,5 +27,9 @@ int dirfile_read(const char *dir, const char *file, char *out, size_t max);
 
 /* False, with errno: the file keeps another group. */
 bool dirfile_give_group(int fd, gid_t group);
+
+/* For root: if `name` in the directory `dir` is root's, give it to the owner of `node_dir`. What
+ * a link leads to is left alone, since that owner may have planted it. False, with errno: it stays root's. */
+bool dirfile_give_to_owner(int dir, const char *name, const struct stat *node_dir);
 
 #endif

@@ -97,8 +97,8 @@ int replica_denied(struct replica *r, int rc)
         replica_path(r->impl, replica_suffixes[i], path);
         if (eaccess(path, R_OK | W_OK) != 0 && errno == EACCES &&
             stat(path, &st) == 0) {
-            return replica_error(r, rc, "%s: permission denied: it belongs to "
-                                 "uid %u, and this process runs as uid %u", path,
+            return replica_error(r, rc, "%s: permission denied: it belongs to uid %u, and this "
+                                 "process runs as uid %u: chown it", path,
                                  (unsigned)st.st_uid, (unsigned)geteuid());
         }
     }

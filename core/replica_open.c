@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "core/db_place.h"
 #include "core/error.h"
@@ -471,9 +472,11 @@ static int open_files(struct replica *r, uint64_t deadline_ms)
 {
     int rc = open_position_file(r);
 
-    if (rc == FLO_OK) {
-        rc = file_has_content(r->impl) ? open_database(r, deadline_ms)
-                                       : open_pristine(r);
+    if (rc == FLO_OK && file_has_content(r->impl)) {
+        rc = open_database(r, deadline_ms);
+    } else if (rc == FLO_OK) {
+        /* Another user's empty file would fail only in the first transaction, as if damaged. */
+        rc = eaccess(r->impl->path, W_OK) != 0 && errno == EACCES ? FLO_IO : open_pristine(r);
     }
     if (rc == FLO_OK) {
         posfile_set_boot(&r->impl->pos);

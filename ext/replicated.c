@@ -14,6 +14,7 @@
  *   PRAGMA journal_mode, locking_mode   stay WAL and NORMAL (options.c) */
 #include "ext/internal.h"
 
+#include <errno.h>
 #include <string.h>
 #include <sys/resource.h>
 
@@ -456,6 +457,10 @@ int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
     if (rc != SQLITE_OK) {
         free_all(r);
         return rc;
+    }
+    if (!r->readonly && !db_give_to_owner(r->dir, r->db)) {
+        sqlite3_log(SQLITE_WARNING, "flotilla: %s: cannot give it to the owner of %s: %s", path,
+                    r->dir, strerror(errno));
     }
     __atomic_store_n(&f->pMethods, &r->methods, __ATOMIC_SEQ_CST); /* see file_mutex.c */
     registry_add(r);

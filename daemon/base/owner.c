@@ -1,14 +1,10 @@
 /* See owner.h.
  *
  * The process stays root's: only for files it takes the owner's place (setfsuid(2)), so that it
- * still binds any port.
- *
- * Root changes files in a directory that somebody else may change meanwhile: so each one is
- * opened first, without following links, and must have no other name. */
+ * still binds any port. */
 #include "daemon/base/owner.h"
 
 #include <dirent.h>
-#include <fcntl.h>
 #include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -16,30 +12,15 @@
 #include "core/dirfile.h"
 #include "daemon/base/log.h"
 
-static void give(int dir, const char *name, const struct stat *to)
-{
-    int fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-    struct stat st;
-
-    if (fd < 0) {
-        return;
-    }
-    if (fstat(fd, &st) == 0 && st.st_uid == 0 && (S_ISDIR(st.st_mode) || st.st_nlink == 1) &&
-        fchownat(fd, "", to->st_uid, to->st_gid, AT_EMPTY_PATH) != 0) {
-        log_warn("owner_not_changed", "file=%s hint=\"it belongs to root: chown it\"",
-                 log_quote(name));
-    }
-    close(fd);
-}
-
 static void give_all(const char *path, const struct stat *to)
 {
     DIR *d = opendir(path);
     const struct dirent *e;
 
     while (d != NULL && (e = readdir(d)) != NULL) {
-        if (e->d_name[0] != '.') {
-            give(dirfd(d), e->d_name, to);
+        if (e->d_name[0] != '.' && !dirfile_give_to_owner(dirfd(d), e->d_name, to)) {
+            log_warn("owner_not_changed", "file=%s hint=\"it belongs to root: chown it\"",
+                     log_quote(e->d_name));
         }
     }
     if (d != NULL) {

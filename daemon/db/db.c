@@ -322,7 +322,8 @@ static void open_done(struct job *job)
                  log_db(db->name), log_quote(flo_strerror(rc)),
                  log_quote(db->unfinished != NULL ? db->unfinished
                                                   : db->replica.errmsg),
-                 log_quote("trying again; a program may hold a lock on it"));
+                 log_quote(rc == FLO_BUSY ? "trying again; a program may hold a lock on it"
+                                          : "trying again"));
     }
     snprintf(db->why, sizeof db->why, "%s", flo_strerror(rc));
     /* A client that stood in while this node was away needs it for one transaction,

@@ -253,7 +253,7 @@ static const char *reason(int rc)
         case FLO_FULL:
             return "waits for space on the disk";
         default:
-            return "cannot be opened: may flotillad write to it?";
+            return "cannot be opened: if it is not the daemon's, chown it to the directory's owner";
     }
 }
 

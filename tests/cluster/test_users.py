@@ -2,6 +2,7 @@
 """An application of another user, who is in the group of the node's directory. As root only."""
 import os
 import pathlib
+import pwd
 import re
 import shutil
 import signal
@@ -17,6 +18,13 @@ from ports import free_base_port
 DAEMON_ID, APPLICATION_ID, STRANGER_ID = 61001, 61002, 61003
 SUFFIXES = ("", "-wal", "-shm", "-pos", "-fence")
 CANTOPEN = 14
+CONNECT_THEN_LOAD = """
+import sqlite3, sys
+db = sqlite3.connect(sys.argv[1])
+db.enable_load_extension(True)
+db.load_extension(sys.argv[2])
+db.execute("CREATE TABLE t(x)")
+"""
 
 
 def as_daemon(umask, *command):
@@ -117,6 +125,47 @@ class TestAnotherUser(harness.ClusterTest):
         with self.assertRaisesRegex(harness.SqlError, "permission denied"):
             other.sql("SELECT flotilla_drop('of/2.db')")
 
+    def test_what_root_makes_with_the_extension_is_the_owners(self):
+        """SQLite makes the file before the extension is loaded, and the folder is root's own."""
+        node = self.cluster[1]
+        (node.dir / "roots" / "own").mkdir(parents=True)
+        for name in self.database, f"roots/own/{self.database}":
+            subprocess.run([harness.PYTHON, "-c", CONNECT_THEN_LOAD, node.db(name), harness.EXTENSION],
+                           env=harness.child_environment(sanitized_extension=True), check=True,
+                           timeout=60)
+            self.application(node, name).sql("INSERT INTO t VALUES (1)")
+        self.assertEqual([f for f in node.dir.rglob("*") if f.lstat().st_uid != DAEMON_ID and
+                          f.name != "flotillad.pid"], [])
+
+    def test_root_gives_nothing_away_that_a_link_leads_to(self):
+        node, secret = self.cluster[1], self.cluster.base / "secret"
+        secret.touch()
+        for suffix, link in ("-wal", os.symlink), ("-shm", os.link):
+            link(secret, f"{node.db(self.database)}{suffix}")
+            self.addCleanup(os.unlink, f"{node.db(self.database)}{suffix}")
+        self.client(1).close()
+        self.assertEqual(secret.stat().st_uid, 0)
+
+    def test_what_root_copies_there_is_named_until_it_is_the_owners(self):
+        node, source = self.cluster[1], self.cluster.base / "source.db"
+        with harness.Client(source, extension=False) as plain:
+            plain.sql("CREATE TABLE t AS SELECT 1")
+        shutil.copy(source, node.db(self.database))
+        harness.wait_for("the advice", lambda: "chown" in str(node.http("/status")[1]["files"]), 30)
+        os.chown(node.db(self.database), DAEMON_ID, -1)
+        harness.wait_for("its adoption", self.cluster[2].db(self.database).exists, 30)
+        self.wait_rows(2, 1)
+
+    def test_an_empty_file_of_root_holds_the_database_up_and_is_no_damage(self):
+        node = self.cluster[1]
+        node.db(self.database).touch(0o644)
+        self.application(self.cluster[2]).sql("CREATE TABLE t AS SELECT 1")
+        harness.wait_for("the advice", lambda: f"{self.database}.db: permission denied" in node.log(), 30)
+        os.chown(node.db(self.database), DAEMON_ID, -1)
+        self.cluster.wait_converged(self.database)
+        self.application(node).sql("INSERT INTO t VALUES (2)")
+        self.assertNotIn(f"replica_diverged db={self.database}", node.log())
+
     def test_the_past_is_for_those_who_may_read_the_database(self):
         for n in self.cluster:
             c = self.application(n, f"{self.database}-{n.id}")
@@ -200,6 +249,27 @@ class TestAnotherUser(harness.ClusterTest):
         reader = self.application(node)
         self.assertEqual(reader.sql("SELECT * FROM t"), [])
         self.assert_sql_fails([READONLY], lambda: reader.sql("INSERT INTO t VALUES (1)"))
+
+
+class TestGroupOfOneNode(unittest.TestCase):
+    """As on machines of their own, the user of an application is a stranger to the other nodes."""
+
+    @unittest.skipIf(os.geteuid() != 0, "other users take root")
+    def test_it_creates_a_database_and_then_opens_it(self):
+        cluster = harness.Cluster(3, directory=public_directory(), by_hand=True)
+        self.addCleanup(cluster.stop)
+        cluster.start_all()
+        node, user = cluster.followers()[0], pwd.getpwnam("nobody")
+        subprocess.run(["chgrp", "-R", str(user.pw_gid), node.dir], check=True)
+        node.dir.chmod(0o2750)
+        done = subprocess.run([cluster.base / "flotilla", "create", "app", "--dir", node.dir],
+                              user=user.pw_uid, group=user.pw_gid, extra_groups=[], text=True,
+                              capture_output=True, timeout=60, cwd="/", env=harness.child_environment())
+        self.assertEqual(done.returncode, 0, done.stderr)
+        with harness.Client(extension=False) as application:
+            application.call("become", user.pw_uid, [user.pw_gid])
+            application.open(node.db())
+            self.assertEqual(application.sql("SELECT * FROM sqlite_schema"), [])
 
 
 class TestStartedByHand(unittest.TestCase):
