@@ -28,8 +28,9 @@ static const char usage[] =
     "\n"
     "  PATTERN          all whose names match, as in a shell, but * takes slashes,\n"
     "                   too: 'tenants/ACME*'\n"
-    "  --yes            do not ask. Without a terminal a PATTERN needs it, and for\n"
-    "                   a NAME nothing is asked\n"
+    "  --yes            do not ask. Give it when there is no terminal. Only a NAME\n"
+    "                   whose file is NAME.db, in no folder, is then removed without\n"
+    "                   it, with a warning, as scripts of earlier releases expect\n"
     "  --timeout S      wait so many seconds for the nodes (default 30)\n"
     "  -o, --output F   table (default) or json\n"
     "\n"
@@ -63,8 +64,22 @@ static char *describe(json_t *d)
     return text;
 }
 
-static bool confirmed(const char *name, const char *what)
+/* Release 29291c4 promised scripts that nothing is asked without a terminal. That holds for the
+ * names that it knew. */
+static bool confirmed(json_t *d, const char *what)
 {
+    const char *name = json_text(d, "name", ""), *file = json_text(d, "file", NULL);
+    char exact[DB_NAME_MAX + 1] = "";
+
+    if (!isatty(STDIN_FILENO)) {
+        if (file == NULL || (db_name_of_file(file, exact) == NULL && db_name_is_plain(exact))) {
+            complain("warning: no terminal to ask on, so %s is removed unasked; scripts should "
+                     "give --yes", name);
+            return true;
+        }
+        complain("%s (%s) would be removed from all nodes: --yes does it", name, what);
+        return false;
+    }
     say(stderr, "This removes %s (%s) from all nodes.", name, what);
     return confirm_loss("its name", name, "nothing was removed");
 }
@@ -76,7 +91,7 @@ static int drop_one(const char *http, json_t *d, const struct args *a, unsigned 
     int rc = CLI_REFUSED;
 
     prepare(&f, http, d);
-    if (a->yes || !isatty(STDIN_FILENO) || confirmed(json_text(d, "name", ""), what)) {
+    if (a->yes || confirmed(d, what)) {
         fetch_all_unless(&f, 1, 1000L * timeout_s, -1);
         rc = leader_judge(&f);
     }

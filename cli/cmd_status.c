@@ -29,8 +29,8 @@ static const char usage[] =
     "  --timeout S      wait so many seconds for answers (default 5)\n"
     "  -o, --output F   table (default) or json\n"
     "\n"
-    "Exit code 0 if all nodes answer, are ready and name no error, 1 if not,\n"
-    "3 if none answers.\n";
+    "Exit code 0 if all nodes answer, are ready and name no error, and no member\n"
+    "is missing; 1 if not; 3 if none answers.\n";
 
 /* A list that grows: "a; b". */
 static void add(char **list, const char *separator, char *item)
@@ -161,6 +161,55 @@ static const char *own_address(json_t *doc)
     return "?";
 }
 
+/* Does that member answer us, or is one of those who do connected to it? */
+static bool is_alive(const struct fetch *f, unsigned n, long long id)
+{
+    for (unsigned i = 0; i < n; i++) {
+        json_t *list = json_at(f[i].json, "members");
+
+        for (size_t k = 0; k < json_array_size(list); k++) {
+            json_t *m = json_array_get(list, k);
+
+            if (json_number(m, "id", 0) == id && (json_flag(m, "self") || json_flag(m, "connected"))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* The members that are not alive, whether they were asked or not: {"3": "10.0.0.3:7400"}. */
+static json_t *missing_members(const struct fetch *f, unsigned n)
+{
+    json_t *missing = must(json_object());
+    char id[24];
+
+    for (unsigned i = 0; i < n; i++) {
+        json_t *list = json_at(f[i].json, "members");
+
+        for (size_t k = 0; k < json_array_size(list); k++) {
+            json_t *m = json_array_get(list, k);
+
+            if (!is_alive(f, n, json_number(m, "id", 0))) {
+                snprintf(id, sizeof id, "%lld", json_number(m, "id", 0));
+                json_object_set_new(missing, id, json_string(json_text(m, "address", "?")));
+            }
+        }
+    }
+    return missing;
+}
+
+static void show_missing(json_t *missing)
+{
+    const char *id;
+    json_t *address;
+
+    json_object_foreach (missing, id, address) {
+        say(stdout, "\nNode %s (%s) is missing: none of the nodes that answer is connected to it.\n", id,
+            json_string_value(address));
+    }
+}
+
 /* All but the last cell of a node that gave no document. */
 static void add_unknown(struct table *t, const char *http, unsigned id)
 {
@@ -244,7 +293,7 @@ static void show_files(const struct fetch *f, unsigned n)
 }
 
 static void show_json(const struct fetch *f, const struct targets *t,
-                      long long committed, bool healthy, bool databases)
+                      long long committed, json_t *missing, bool healthy, bool databases)
 {
     json_t *nodes = must(json_array());
     json_t *doc;
@@ -265,7 +314,7 @@ static void show_json(const struct fetch *f, const struct targets *t,
                            "status", ok ? f[i].json : NULL)));
         free(errors);
     }
-    doc = must(json_pack("{s:b, s:o}", "healthy", healthy, "nodes", nodes));
+    doc = must(json_pack("{s:b, s:o, s:O}", "healthy", healthy, "nodes", nodes, "missing", missing));
     if (databases) {
         json_object_set_new(doc, "databases", status_databases_json(f, t->n));
     }
@@ -320,9 +369,10 @@ static void show_databases(const struct fetch *f, unsigned n, bool all)
 }
 
 static void show(const struct fetch *f, const struct targets *t, long long committed,
-                 const struct args *a)
+                 json_t *missing, const struct args *a)
 {
     show_table(f, t, committed);
+    show_missing(missing);
     show_databases(f, t->n, a->databases);
     show_files(f, t->n);
     undecided_show(f, t->n, a);
@@ -338,19 +388,25 @@ static int run(const struct args *a)
     struct fetch f[MEMBERS_MAX];
     struct targets t;
     long long committed;
+    json_t *missing;
     int rc = targets_find(&t, a);
 
     if (rc == CLI_OK) {
         targets_ask(&t, "/status", f);
+        missing = missing_members(f, t.n);
         rc = judge(f, t.n, &committed);
+        if (rc == CLI_OK && json_object_size(missing) > 0) {
+            rc = CLI_REFUSED;
+        }
         if (a->databases && !databases_complete(f, t.n)) {
             rc = CLI_REFUSED;
         }
         if (a->json) {
-            show_json(f, &t, committed, rc == CLI_OK, a->databases);
+            show_json(f, &t, committed, missing, rc == CLI_OK, a->databases);
         } else {
-            show(f, &t, committed, a);
+            show(f, &t, committed, missing, a);
         }
+        json_decref(missing);
         if (rc == CLI_UNREACHABLE) {
             targets_blame_source(&t);
         }

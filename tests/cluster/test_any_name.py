@@ -116,7 +116,9 @@ class TestAnyName(Files, harness.ClusterTest):
             self.everywhere(file, [x])
         self.assertEqual({d["name"]: d["file"] for d in listed(node, match="twin*")},
                          {"./twin.v2": "twin.v2", "twin.v2": "twin.v2.db", "twin.v2.db": "twin.v2.db.db"})
-        self.cli("drop", "./twin.v2")
+        self.assertIn("--yes does it", self.cli("drop", "./twin.v2", code=1))
+        self.everywhere("twin.v2", [0])
+        self.cli("drop", "./twin.v2", "--yes")
         self.everywhere("twin.v2", None)
         self.everywhere("twin.v2.db", [1])
 

@@ -229,6 +229,36 @@ class TestStatus(CommandTest):
         self.assertEqual(last["txid"], self.cluster.wait_converged(names[-1])[0])
         self.assertEqual([n["id"] for n in last["nodes"]], [1, 2, 3])
 
+    def test_a_dead_member_counts_whoever_is_asked(self):
+        for dead in self.cluster.followers()[0], self.cluster.leader():
+            dead.kill()
+            self.cluster.leader()
+            for node in (n for n in self.cluster if n is not dead):
+                node.wait_ready()
+                asked = "--nodes", self.address(node.id)
+                self.assertIn(f"Node {dead.id} (127.0.0.1:{dead.port}) is missing",
+                              self.run_cli("status", *asked, code=1)[0])
+                told = json.loads(self.run_cli("status", *asked, "-o", "json", code=1)[0])
+                self.assertEqual((told["healthy"], list(told["missing"])), (False, [str(dead.id)]))
+            dead.start()
+            for node in self.cluster:
+                harness.wait_for("exit code 0", lambda n=node: self.cluster.cli(
+                    "status", "--nodes", self.address(n.id)).returncode == 0, 20)
+
+
+class TestDrop(CommandTest):
+
+    def test_without_a_terminal_it_needs_yes(self):
+        name = f"folder/{self.database}.db"
+        self.run_cli("create", name)
+        self.assertIn("--yes does it", self.run_cli("drop", name, code=1)[1])
+        self.assertIn("is there already", self.run_cli("create", name)[0])
+
+    def test_a_script_for_release_29291c4_still_drops_without(self):
+        self.fill_table()
+        self.assertIn("scripts should give --yes", self.run_cli("drop", self.database)[1])
+        self.assertFalse(self.cluster.leader().db(self.database).exists())
+
 
 class TestWhere(CommandTest):
 
