@@ -204,6 +204,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/encryption.c daemon/members/encryption.h \
     daemon/members/bootstrap.c daemon/members/bootstrap.h \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
+    daemon/members/discovery.c daemon/members/discovery.h \
     daemon/members/home.c daemon/members/home.h \
     daemon/members/identity.c daemon/members/identity.h \
     daemon/members/members.c daemon/members/members.h \
@@ -829,6 +830,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_users.py \
     tests/cluster/test_upgrade.py \
     tests/cluster/test_home.py \
+    tests/cluster/test_names.py \
     tests/cluster/test_first.py \
     tests/cluster/test_hosts.py \
     tests/cluster/test_drop.py \

@@ -241,6 +241,7 @@ static void tick(uv_timer_t *timer)
         }
     }
     peers_tick(n->peers);
+    discovery_tick(n->discovery);
     home_tick(n->home);
     drops_tick(n);
     leader_tick(n->leader);
@@ -394,25 +395,24 @@ static void guest_refused(void *data, uint32_t id, int rc)
     n->counters.guest_refused++;
 }
 
-static int fail(struct node *n, const char *what, const char *why)
+static int fail(struct node *n, int rc, const char *what, const char *why)
 {
     snprintf(n->errmsg, sizeof n->errmsg, "%.100s: %.350s", what, why);
-    return 2;
+    return rc;
 }
 
 static int start_credentials(struct node *n)
 {
     struct credentials *c = n->credentials;
     char why[BUNDLE_WHY_BYTES];
+    int rc;
 
     snprintf(c->dir, sizeof c->dir, "%s", n->settings.dir);
     snprintf(c->cluster, sizeof c->cluster, "%s", n->settings.cluster);
     c->node = n->settings.id;
     c->identity = n->identity;
-    if (credentials_open(c, n->fresh, why) != FLO_OK) {
-        return fail(n, n->settings.dir, why);
-    }
-    return encryption_check(n) == FLO_OK ? 0 : 2;
+    rc = credentials_open(c, n->fresh, why);
+    return rc == FLO_OK ? encryption_check(n) : fail(n, rc, n->settings.dir, why);
 }
 
 static int start_transport(struct node *n)
@@ -429,11 +429,8 @@ static int start_transport(struct node *n)
                                     .address_of = address_of,
                                     .reached = reached,
                                     .refused = refused};
-    int rc = transport_init(n->transport, n->loop, s->id, s->cluster,
-                            n->identity, settings_self(s)->address,
-                            s->listen[0] != '\0' ? s->listen
-                                                 : settings_self(s)->address,
-                            &hooks);
+    int rc = transport_init(n->transport, n->loop, s->id, s->cluster, n->identity, node_address(n),
+                            s->listen[0] != '\0' ? s->listen : node_address(n), &hooks);
 
     if (rc == FLO_OK) {
         n->transport->credentials = n->credentials;
@@ -446,9 +443,8 @@ static int start_transport(struct node *n)
                  "cannot listen for peers: %.300s; change --listen, or this "
                  "node's address in --members",
                  n->transport->errmsg);
-        return 2;
     }
-    return 0;
+    return rc;
 }
 
 /* Of the entries that are here. */
@@ -498,9 +494,16 @@ static int open_log(struct node *n)
                  "%.100s: %.240s; keep this directory, and read %.100s",
                  dir, n->backend->store.journal.errmsg, manual_page("troubleshooting.md"));
     } else if (rc != FLO_OK) {
-        fail(n, dir, rc == FLO_NOMEM ? "out of memory" : n->backend->store.journal.errmsg);
+        fail(n, rc, dir, rc == FLO_NOMEM ? "out of memory" : n->backend->store.journal.errmsg);
     }
-    return rc == FLO_OK ? 0 : 2;
+    return rc;
+}
+
+static int raft_failed(struct node *n, int rv)
+{
+    int rc = rv == RAFT_NOMEM ? FLO_NOMEM : rv == RAFT_IOERR || rv == RAFT_NOSPACE ? FLO_IO : FLO_CORRUPT;
+
+    return fail(n, rc, "raft", raft_errmsg(&n->raft));
 }
 
 static int start_raft(struct node *n)
@@ -515,23 +518,26 @@ static int start_raft(struct node *n)
                                      .before_waiting = before_waiting};
     struct raft_io *io = &n->backend->io;
     char label[16];
+    int rc = open_log(n);
 
-    if (open_log(n) != 0) {
-        return 2;
+    if (rc != FLO_OK) {
+        return rc;
     }
     if (raft_guard_init(n->guard, n->loop, &n->raft, io, s->heartbeat_ms, &hooks) != FLO_OK) {
-        return fail(n, "raft", "out of memory");
+        return fail(n, FLO_NOMEM, "raft", "out of memory");
     }
     fsm_init(n);
     snprintf(label, sizeof label, "%u", s->id);
-    if (raft_init(&n->raft, io, &n->fsm, s->id, label) != 0) {
-        return fail(n, "raft", raft_errmsg(&n->raft));
+    rc = raft_init(&n->raft, io, &n->fsm, s->id, label);
+    if (rc != 0) {
+        return raft_failed(n, rc);
     }
     n->raft.data = n->backend->data = n;
     n->backend->ticked = raft_ticked;
     raft_guard_configure(n->guard, s->election_ms);
-    if (raft_start(&n->raft) != 0) {
-        return fail(n, "raft", raft_errmsg(&n->raft));
+    rc = raft_start(&n->raft);
+    if (rc != 0) {
+        return raft_failed(n, rc);
     }
     n->raft_started = true;
     bootstrap_start(n->bootstrap, n);
@@ -539,17 +545,28 @@ static int start_raft(struct node *n)
         n->must_join = true; /* waits to be added; members.c sees when it was */
         return 0;
     }
-    return identity_joined(n) == FLO_OK ? 0 : 2;
+    return identity_joined(n);
 }
 
-static int start_background(struct node *n)
+static int start_threads(struct node *n)
 {
+    static const char why[] = "cannot be started: too little memory, or too many processes";
+    int rc;
+
     if (worker_start(&n->background, n->loop, "background") != FLO_OK) {
-        return fail(n, "background thread", "cannot be started");
+        return fail(n, FLO_NOMEM, "background thread", why);
     }
     n->background.data = n;
     n->background_running = true;
-    return 0;
+    if (new_files_start(n->new_files, n) != FLO_OK) {
+        return fail(n, FLO_NOMEM, "adoption thread", why);
+    }
+    rc = parcels_start(n->parcels, n);
+    if (rc != FLO_OK) {
+        return fail(n, rc, "parcels/, or its thread", flo_strerror(rc));
+    }
+    return history_start(n->history, n) == FLO_OK ? FLO_OK
+                                                  : fail(n, FLO_NOMEM, "history thread", why);
 }
 
 static void start_signals(struct node *n)
@@ -586,7 +603,7 @@ static int start_sql(struct node *n)
     snprintf(path, sizeof path, "%s/" KV_ANY_DATABASE, s->dir);
     for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
         if (kv_start(&n->sql[r], n->loop, &o) != FLO_OK) {
-            return fail(n, "SQL over HTTP", "out of memory");
+            return fail(n, FLO_NOMEM, "SQL over HTTP", "out of memory");
         }
     }
     return 0;
@@ -611,7 +628,7 @@ static int start_kv(struct node *n)
     }
     db_path(path, s->dir, s->kv, "");
     if (kv_start(&n->kv, n->loop, &o) != FLO_OK) {
-        return fail(n, "key-value API", "out of memory");
+        return fail(n, FLO_NOMEM, "key-value API", "out of memory");
     }
     http_serve_kv(n->http, n->kv);
     return 0;
@@ -619,13 +636,15 @@ static int start_kv(struct node *n)
 
 static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
 {
+    int rc;
+
     n->settings = *s;
     n->loop = loop;
     n->started_ms = node_wall_ms();
     n->started_at = uv_now(loop);
     if (getrandom(&n->next_grant, sizeof n->next_grant, 0) !=
         sizeof n->next_grant) {
-        return fail(n, "random numbers", "not available");
+        return fail(n, FLO_IO, "random numbers", "not available");
     }
     n->next_grant = (n->next_grant & 0x7fffffffffff0000u) | 1;
     leader_init(n->leader, n);
@@ -637,25 +656,26 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     upkeep_init(n->upkeep, n);
     scrub_init(n->scrub, n);
     dbs_measure_room(n);
-    if (identity_open(n) != FLO_OK) {
-        return 2;
+    rc = identity_open(n);
+    rc = rc != FLO_OK ? rc : discovery_start(n->discovery, n);
+    if (rc != FLO_OK) {
+        return rc;
     }
     members_init(n->members, n);
-    if (start_credentials(n) != 0 || start_transport(n) != 0 || start_background(n) != 0 ||
-        new_files_start(n->new_files, n) != FLO_OK || parcels_start(n->parcels, n) != FLO_OK) {
-        return 2;
-    }
-    if (history_start(n->history, n) != FLO_OK) {
-        return fail(n, "history thread", "cannot be started");
-    }
-    if (http_start(&n->http, loop, n, s->http, n->errmsg, sizeof n->errmsg) !=
-        FLO_OK) {
-        return 2;
+    rc = start_credentials(n);
+    rc = rc != FLO_OK ? rc : start_transport(n);
+    rc = rc != FLO_OK ? rc : start_threads(n);
+    rc = rc != FLO_OK ? rc : http_start(&n->http, loop, n, s->http, n->errmsg, sizeof n->errmsg);
+    if (rc != FLO_OK) {
+        return rc;
     }
     peers_start(n->peers, n);
-    if (start_raft(n) != 0 || sessions_start(n) != FLO_OK ||
-        start_sql(n) != 0 || start_kv(n) != 0) {
-        return 2;
+    rc = start_raft(n);
+    rc = rc != FLO_OK ? rc : sessions_start(n);
+    rc = rc != FLO_OK ? rc : start_sql(n);
+    rc = rc != FLO_OK ? rc : start_kv(n);
+    if (rc != FLO_OK) {
+        return rc;
     }
     start_signals(n);
     home_start(n->home, n);

@@ -28,6 +28,7 @@
 #include "daemon/leader/moved.h"
 #include "daemon/members/read_index.h"
 #include "daemon/members/bootstrap.h"
+#include "daemon/members/discovery.h"
 #include "daemon/members/log_divergence.h"
 #include "daemon/members/home.h"
 #include "daemon/members/members.h"
@@ -47,6 +48,7 @@ struct host
     struct membership membership;
     struct moved moved;
     struct bootstrap bootstrap;
+    struct discovery discovery;
     struct home home;
     struct log_divergence log_divergence;
     struct read_index read_index;
@@ -75,6 +77,7 @@ static inline void host_connect(struct host *h)
     h->node.membership = &h->membership;
     h->node.moved = &h->moved;
     h->node.bootstrap = &h->bootstrap;
+    h->node.discovery = &h->discovery;
     h->node.home = &h->home;
     h->node.log_divergence = &h->log_divergence;
     h->node.read_index = &h->read_index;
@@ -90,8 +93,7 @@ static inline void host_connect(struct host *h)
     h->node.drain = &h->drain;
 }
 
-/* Start everything. 0; or 2 with node.errmsg (one line) and nothing left
- * running. */
+/* Start everything. After an error, node.errmsg has one line, and the process has to end. */
 int host_start(struct host *h, uv_loop_t *loop, const struct settings *s);
 
 /* Leave: drain (drain.h), then close; the loop then runs out of handles. The

@@ -1,5 +1,5 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
- * or something is in use; see doc/flotillad.8. Started by itself with
+ * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
  * --kv-worker or --watchdog-of, it is one of the daemon's other processes;
  * daemon/kv/kv_worker.h, daemon/base/watchdog.h. */
 #include <malloc.h>
@@ -10,9 +10,11 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/un.h>
+#include <sysexits.h>
 #include <unistd.h>
 #include <uv.h>
 
+#include "core/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/owner.h"
@@ -49,6 +51,17 @@ static void notify_ready(void)
         log_warn("notify_failed", "socket=%s", log_quote(path));
     }
     close(fd);
+}
+
+/* The exit code. The unit does not start a daemon again after 2, so under systemd an error that
+ * may pass gets another: an address or a name that is not there yet, a full disk, too little
+ * memory. Scripts that start the daemon themselves count on 2 for a port that is taken. */
+static int start_failed(int rc, const char *why)
+{
+    bool may_pass = rc == FLO_IO || rc == FLO_FULL || rc == FLO_NOMEM || rc == FLO_FILES;
+    int code = settings_fail("%s", why[0] != '\0' ? why : flo_strerror(rc));
+
+    return may_pass && getenv("NOTIFY_SOCKET") != NULL ? EX_TEMPFAIL : code;
 }
 
 /* Records of a megabyte come and go. glibc would raise its threshold for
@@ -131,15 +144,12 @@ int main(int argc, char **argv)
     descriptors_raise(&settings);
     uv_loop_init(&loop);
     if (watchdog_start(&watchdog, settings.id, settings.watchdog_ms) != 0) {
-        fputs("flotillad: cannot start the watchdog's process: too many processes "
-              "or open files? --watchdog 0 starts none\n",
-              stderr);
-        return 2;
+        return start_failed(FLO_NOMEM, "cannot start the watchdog's process: too many processes "
+                                       "or open files? --watchdog 0 starts none");
     }
     code = host_start(&host, &loop, &settings);
     if (code != 0) {
-        settings_fail("%s", host.node.errmsg);
-        _exit(code); /* nothing was promised to anybody yet */
+        _exit(start_failed(code, host.node.errmsg)); /* nothing was promised to anybody yet */
     }
     hold_reload(SIG_UNBLOCK);
     log_info("started", "dir=%s members=%u listen=%s http=%s",

@@ -266,12 +266,23 @@ static int dial(const struct addrinfo *a, int64_t deadline)
     return fd;
 }
 
+/* An address that never answers must leave time for the name's others. */
+static int64_t share_of(int64_t deadline, const struct addrinfo *a)
+{
+    int64_t now = frames_now(), n = 1;
+
+    for (a = a->ai_next; a != NULL; a = a->ai_next) {
+        n++;
+    }
+    return now + (deadline - now) / n;
+}
+
 /* Open the connection to a member. */
 static int open_link(struct leader_link *g, struct link_member *m, int64_t deadline)
 {
     look_up(m);
     for (const struct addrinfo *a = m->at; a != NULL; a = a->ai_next) {
-        int fd = dial(a, deadline);
+        int fd = dial(a, share_of(deadline, a));
         if (fd >= 0) {
             frames_attach(&g->frames, fd);
             return FLO_OK;

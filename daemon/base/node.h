@@ -97,6 +97,7 @@ struct node
     char errmsg[512];
     int lock_fd; /* the directory's lock */
     uint64_t identity;
+    char found_address[ADDRESS_MAX + 1]; /* see node_address */
     bool fresh; /* the identity was made by this start */
     bool joined;    /* it had a log once */
     bool must_join; /* identity_joined() is due once it is a member */
@@ -122,6 +123,7 @@ struct node
     struct membership *membership;
     struct moved *moved;
     struct bootstrap *bootstrap;
+    struct discovery *discovery;
     struct home *home;
     struct log_divergence *log_divergence;
     struct read_index *read_index;
@@ -175,6 +177,12 @@ struct node
     uv_signal_t sigterm, sigint, sighup;
     bool finished;
 };
+
+/* Where the others reach this node: as its settings say, or as members/discovery.h found. */
+static inline const char *node_address(const struct node *n)
+{
+    return n->found_address[0] != '\0' ? n->found_address : settings_self(&n->settings)->address;
+}
 
 /* The raft state, a peer's report or a replica changed. */
 void node_changed(struct node *n);

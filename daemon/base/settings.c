@@ -41,8 +41,8 @@ const struct setting settings_table[] = {
     {"cluster", STRING, TEXT(cluster), "flotilla", 0, 0,
      "name of the cluster; nodes of another one are refused", FIXED},
     {"members", MEMBERS, AT(members), 0, NULL, 0, 0,
-     "1=host:port,2=host:port,…: all nodes, this one included; the same on "
-     "every node; required", FIXED},
+     "1=host:port,2=host:port,…, or 1-3=name:port if one name has all their addresses: all "
+     "nodes, this one included; the same on every node; required", FIXED},
     {"join", SWITCH, AT(join), 0, "no", 0, 0,
      "begin without a log, and wait to be added to a cluster that exists", FIXED},
     {"new-cluster", SWITCH, AT(new_cluster), 0, "no", 0, 0,
@@ -354,6 +354,16 @@ static const struct member *find_self(const struct settings *s)
     for (i = 0; i < s->n_members; i++) {
         if (s->members[i].id == s->id) {
             return &s->members[i];
+        }
+    }
+    return NULL;
+}
+
+const char *settings_shared_name(const struct settings *s)
+{
+    for (unsigned i = 0; i < s->n_members; i++) {
+        if (s->members[i].shared) {
+            return s->members[i].address;
         }
     }
     return NULL;

@@ -20,6 +20,7 @@ struct member
 {
     uint32_t id;                   /* 1 … 65535 */
     char address[ADDRESS_MAX + 1]; /* host:port that peers connect to */
+    bool shared; /* or a name for the addresses of several members: members/discovery.h */
 };
 
 struct settings
@@ -94,6 +95,9 @@ bool settings_unknown(char *text, size_t size);
 
 /* This node's entry in members; never NULL after settings_parse. */
 const struct member *settings_self(const struct settings *s);
+
+/* The address in "1-3=name:port"; NULL: members has no such range. */
+const char *settings_shared_name(const struct settings *s);
 
 /* What one transaction has in raft's log at most, as long as a member knows no parcels. */
 static inline uint64_t settings_logged_max(const struct settings *s)

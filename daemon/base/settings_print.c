@@ -42,8 +42,14 @@ static void put_members(const struct settings *s, char *out, size_t size)
     size_t used = 0;
 
     for (unsigned i = 0; i < s->n_members && used < size; i++) {
-        used += (size_t)snprintf(out + used, size - used, "%s%u=%s", i == 0 ? "" : ",",
-                                 s->members[i].id, s->members[i].address);
+        const struct member *first = &s->members[i];
+        char last[16] = "";
+
+        while (first->shared && i + 1 < s->n_members && s->members[i + 1].shared) {
+            snprintf(last, sizeof last, "-%u", s->members[++i].id);
+        }
+        used += (size_t)snprintf(out + used, size - used, "%s%u%s=%s", used == 0 ? "" : ",",
+                                 first->id, last, first->address);
     }
 }
 

@@ -177,25 +177,28 @@ bool settings_cut(char *out, size_t size, const char *from, size_t n)
     return true;
 }
 
-/* One "id=host:port". */
-static int set_member(struct member *m, const char *text, const char *where)
+/* "id=host:port", or "id-last=name:port". */
+static int parse_member(struct member *m, uint32_t *last, const char *text, const char *where)
 {
     char host[ADDRESS_MAX + 1];
     char port[ADDRESS_MAX + 1];
-    const char *rest;
-    uint64_t id;
+    const char *rest = text;
+    uint64_t id = 0, to;
+    bool good = parse_number(text, &id, &rest);
 
-    if (!parse_number(text, &id, &rest) || *rest != '=' ||
+    to = id;
+    m->shared = good && *rest == '-';
+    if (!good || (m->shared && !parse_number(rest + 1, &to, &rest)) || *rest != '=' ||
         address_split(rest + 1, host, port) != FLO_OK) {
-        return settings_fail(
-            "%s: members must be of the form 1=host:port,2=host:port, "
-            "not \"%s\"",
-            where, text);
+        return settings_fail("%s: members must be of the form 1=host:port,2=host:port, or "
+                             "1-3=name:port, not \"%s\"", where, text);
     }
-    if (id < 1 || id > 65535) {
-        return settings_fail(
-            "%s: member number %llu is not between 1 and 65535", where,
-            (unsigned long long)id);
+    if (id < 1 || id > 65535 || to > 65535) {
+        return settings_fail("%s: member number %llu is not between 1 and 65535", where,
+                             (unsigned long long)(id < 1 || id > 65535 ? id : to));
+    }
+    if (m->shared && to <= id) {
+        return settings_fail("%s: a range of members goes upwards, as 1-3, not \"%s\"", where, text);
     }
     if (strlen(rest + 1) > PEER_ADDRESS_MAX) {
         return settings_fail(
@@ -203,28 +206,35 @@ static int set_member(struct member *m, const char *text, const char *where)
             (unsigned long long)id, PEER_ADDRESS_MAX);
     }
     m->id = (uint32_t)id;
+    *last = (uint32_t)to;
     snprintf(m->address, sizeof m->address, "%s", rest + 1);
     return 0;
 }
 
-static int check_duplicates(const struct member *members, unsigned n,
-                            const char *where)
+/* Adds those of one entry to the n members that came before it. */
+static int add_members(struct member *members, unsigned *n, const char *text, const char *where)
 {
-    const struct member *last = &members[n - 1];
-    unsigned i;
+    struct member m = {0};
+    uint32_t last = 0;
+    int rc = parse_member(&m, &last, text, where);
 
-    for (i = 0; i + 1 < n; i++) {
-        if (members[i].id == last->id) {
-            return settings_fail("%s: member number %u occurs twice", where,
-                                 last->id);
-        }
-        if (strcmp(members[i].address, last->address) == 0) {
-            return settings_fail(
-                "%s: members %u and %u have the same address %s", where,
-                members[i].id, last->id, last->address);
+    for (unsigned i = 0; rc == 0 && i < *n; i++) {
+        if (members[i].id >= m.id && members[i].id <= last) {
+            rc = settings_fail("%s: member number %u occurs twice", where, members[i].id);
+        } else if (members[i].shared && m.shared) {
+            rc = settings_fail("%s: members can have only one range of numbers", where);
+        } else if (strcmp(members[i].address, m.address) == 0) {
+            rc = settings_fail("%s: members %u and %u have the same address %s", where,
+                               members[i].id, m.id, m.address);
         }
     }
-    return 0;
+    for (; rc == 0 && m.id <= last; m.id++) {
+        if (*n == MEMBERS_MAX) {
+            return settings_fail("%s: more than %d members", where, MEMBERS_MAX);
+        }
+        members[(*n)++] = m;
+    }
+    return rc;
 }
 
 static int set_members(struct settings *s, const char *text, const char *where)
@@ -241,17 +251,10 @@ static int set_members(struct settings *s, const char *text, const char *where)
         if (len == 0) {
             return settings_fail("%s: members has an empty entry", where);
         }
-        if (n == MEMBERS_MAX) {
-            return settings_fail("%s: more than %d members", where,
-                                 MEMBERS_MAX);
-        }
         if (!settings_cut(piece, sizeof piece, text, len)) {
             return settings_fail("%s: an entry of members is too long", where);
         }
-        rc = set_member(&members[n++], piece, where);
-        if (rc == 0) {
-            rc = check_duplicates(members, n, where);
-        }
+        rc = add_members(members, &n, piece, where);
         if (rc != 0) {
             return rc;
         }

@@ -165,7 +165,7 @@ static void fill_ready(const struct node *n, struct node_status *s)
     } else if (n->view.id == 0 && n->settings.join &&
                !members_formed(n->members)) {
         snprintf(why, max, "waiting to be added: flotilla member add %u=%.100s",
-                 n->settings.id, settings_self(&n->settings)->address);
+                 n->settings.id, node_address(n));
     } else if (bootstrap_waits(n->bootstrap, missing, sizeof missing)) {
         snprintf(why, max, "a new cluster begins when all members are there; missing: %s",
                  missing);

@@ -137,7 +137,7 @@ static bool is_our_host(const struct http_request *req, const struct caller *cal
     return name[0] != '\0' &&
            (is_our_address(name, caller) || strcasecmp(name, "localhost") == 0 ||
             strcasecmp(name, own) == 0 || strcasecmp(name, http_machine_name(req->http)) == 0 ||
-            (self != NULL && same_host(name, self->address)) ||
+            (self != NULL && same_host(name, self->address)) || same_host(name, n->found_address) ||
             same_host(name, n->settings.http) || same_host(name, n->settings.listen) ||
             is_listed(name, n->settings.http_names) || in_certificate(n->credentials, name));
 }

@@ -88,6 +88,14 @@ static int check_add(const struct node *n, const struct member_order *o,
     return FLO_OK;
 }
 
+/* Members that have swapped their addresses would otherwise block each other. */
+static bool has_left_its_address(const struct node *n, const struct known_member *k)
+{
+    const char *now = k->rec.id == n->settings.id ? n->found_address : k->reached;
+
+    return now[0] != '\0' && strcmp(now, k->rec.address) != 0;
+}
+
 static int check_address(const struct node *n, const struct member_order *o,
                          char *text, size_t text_n)
 {
@@ -97,7 +105,7 @@ static int check_address(const struct node *n, const struct member_order *o,
     if (address_split(o->address, host, port) != FLO_OK) {
         return membership_refuse(text, text_n, FLO_INVALID, "an address is host:port");
     }
-    if (k != NULL && k->rec.id != o->id) {
+    if (k != NULL && k->rec.id != o->id && !has_left_its_address(n, k)) {
         return membership_refuse(text, text_n, FLO_EXISTS,
                                  "another member has that address");
     }

@@ -36,7 +36,7 @@ static void answered(struct transport_connect *req, struct channel *channel, int
     if (req->identity == n->identity) {
         m->next = uv_now(n->loop) + RIGHT_MS;
     } else if (status != FLO_SHUTDOWN) {
-        write_down(n, n->settings.id, settings_self(&n->settings)->address);
+        write_down(n, n->settings.id, node_address(n));
     }
 }
 
@@ -44,7 +44,7 @@ static void look_at_self(struct moved *m, const struct known_member *k)
 {
     struct node *n = m->node;
 
-    if (strcmp(settings_self(&n->settings)->address, k->rec.address) != 0) {
+    if (strcmp(node_address(n), k->rec.address) != 0) {
         m->self = (struct transport_connect){
             .data = m, .cb = answered, .kind = HANDSHAKE_PROBE};
         m->asking = transport_connect(n->transport, &m->self, k->rec.id, k->rec.address) ==

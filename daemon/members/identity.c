@@ -33,7 +33,7 @@ static int fail_with_manual(struct node *n, const char *what)
 {
     snprintf(n->errmsg, sizeof n->errmsg, "%.200s: %s; if there is none, keep the directory, "
              "and read %.150s", n->settings.dir, what, manual_page("troubleshooting.md"));
-    return FLO_IO;
+    return FLO_CORRUPT;
 }
 
 /* A predecessor that was killed keeps its lock until the kernel has finished

@@ -75,19 +75,21 @@ const char *members_address(const struct members *m, uint32_t id, unsigned attem
 {
     const struct known_member *k = members_live(m, id);
     const struct settings *s = &m->node->settings;
-    const char *set = "";
+    const char *shared = settings_shared_name(s), *last, *said;
 
-    if (k == NULL) {
+    if (k == NULL || (shared != NULL && strcmp(k->rec.address, shared) == 0)) {
         return NULL;
     }
-    for (unsigned i = 0; i < s->n_members; i++) {
-        set = s->members[i].id == id ? s->members[i].address : set;
+    last = k->reached[0] != '\0' ? k->reached : k->claimed;
+    said = k->claimed;
+    for (unsigned i = 0; i < s->n_members && said[0] == '\0'; i++) {
+        said = s->members[i].id == id && !s->members[i].shared ? s->members[i].address : said;
     }
     switch (attempt % 3) {
         case 0:
-            return k->reached[0] != '\0' ? k->reached : k->rec.address;
+            return last[0] != '\0' ? last : k->rec.address;
         case 1:
-            return set[0] != '\0' ? set : k->rec.address;
+            return said[0] != '\0' ? said : k->rec.address;
         default:
             return k->rec.address;
     }
@@ -247,7 +249,7 @@ void members_init(struct members *m, struct node *n)
     for (unsigned i = 0; i < s->n_members; i++) {
         struct known_member *k = find_or_add(m, s->members[i].id);
         snprintf(k->rec.address, sizeof k->rec.address, "%.*s",
-                 MEMBER_ADDRESS_MAX, s->members[i].address);
+                 MEMBER_ADDRESS_MAX, k->rec.id == s->id ? node_address(n) : s->members[i].address);
     }
     load(m);
     if (find(m, s->id)->rec.identity == 0) {
@@ -293,16 +295,34 @@ static int first_sight(struct members *m, struct known_member *k,
     return FLO_OK;
 }
 
+/* An address in the log changes only once the leader has reached the member at another: moved.h. */
+static void discovered(struct members *m, struct known_member *k, const char *address)
+{
+    snprintf(k->claimed, sizeof k->claimed, "%.*s", MEMBER_ADDRESS_MAX, address);
+    if (strcmp(k->reached, k->claimed) != 0) {
+        k->reached[0] = '\0';
+    }
+    if (k->index == 0) {
+        memcpy(k->rec.address, k->claimed, sizeof k->claimed);
+    }
+    peers_sync(m->node->peers);
+}
+
 void members_heard_of(struct members *m, uint32_t id, const char *address)
 {
     char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
-    struct known_member *k;
+    struct known_member *k = find(m, id);
 
-    if (!m->gaps || find(m, id) != NULL || voters_role(m->node, id) < 0 ||
-        address_split(address, host, port) != FLO_OK) {
+    if (address_split(address, host, port) != FLO_OK) {
         return;
     }
-    k = find_or_add(m, id);
+    if (k != NULL) {
+        if (settings_shared_name(&m->node->settings) != NULL && strcmp(k->claimed, address) != 0) {
+            discovered(m, k, address);
+        }
+        return;
+    }
+    k = m->gaps && voters_role(m->node, id) >= 0 ? find_or_add(m, id) : NULL;
     if (k != NULL) {
         snprintf(k->rec.address, sizeof k->rec.address, "%.*s", MEMBER_ADDRESS_MAX, address);
         peers_sync(m->node->peers);

@@ -44,6 +44,7 @@ struct known_member
     char label[8]; /* its number in decimal: its address, for raft */
     struct member_record rec; /* identity 0: not seen yet */
     char reached[MEMBER_ADDRESS_MAX + 1]; /* where it answered last; "": nowhere yet */
+    char claimed[MEMBER_ADDRESS_MAX + 1]; /* where it last said that it is: discovery.h */
     uint64_t index;           /* of its record in raft's log; 0: none yet */
     uint64_t refused;  /* the last wrong identity that was logged, 0: none */
     uint64_t quiet_until; /* uv_now(): no other one is logged before */
@@ -69,8 +70,8 @@ void members_init(struct members *m, struct node *n);
  * members_applied. */
 const struct known_member *members_live(const struct members *m, uint32_t id);
 
-/* Where to look for it, attempt after attempt: where it was found last, where the log says,
- * where the settings say. NULL: it is no member. */
+/* Where to look for it, attempt after attempt: where it was found last, where it or the
+ * settings say, where the log says. NULL: it is no member, or has not been discovered yet. */
 const char *members_address(const struct members *m, uint32_t id, unsigned attempt);
 
 /* It answered there, with its identity. */
@@ -94,8 +95,8 @@ int members_check(struct members *m, uint32_t id, uint64_t identity);
 /* The same without believing or remembering anything: FLO_BUSY until its identity is known. */
 int members_know(const struct members *m, uint32_t id, uint64_t identity);
 
-/* Somebody says that it is that node, and where it is reached. Only counts if the file may
- * have lost it, and raft's configuration on this disk has it. */
+/* Somebody says that it is that node, and where it is reached. Only counts if members are
+ * discovered, or if the file may have lost it and raft's configuration on this disk has it. */
 void members_heard_of(struct members *m, uint32_t id, const char *address);
 
 /* A raft message came over a connection labelled "NUMBER IDENTITY" when it was

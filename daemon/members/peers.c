@@ -447,11 +447,12 @@ static void connect_to(struct peers *p, struct peer *peer)
     const char *address = members_address(p->node->members, peer->id, peer->failures);
     int rc;
 
+    if (address == NULL) {
+        return;
+    }
     peer->connecting = true;
     peer->connect = (struct transport_connect){.data = peer, .cb = connected};
-    rc = address == NULL ? FLO_INVALID
-                         : transport_connect(p->node->transport, &peer->connect, peer->id,
-                                             address);
+    rc = transport_connect(p->node->transport, &peer->connect, peer->id, address);
     if (rc != FLO_OK) {
         connected(&peer->connect, NULL, rc);
     }

@@ -356,12 +356,12 @@ static void tls_free(void *state)
 
 const struct seal tls_seal = {.wrap = tls_wrap, .unwrap = tls_unwrap, .free = tls_free};
 
-static bool begin(struct tls *t)
+static bool begin(struct tls *t, bool outgoing)
 {
     char name[32];
     unsigned flags = GNUTLS_NONBLOCK | GNUTLS_NO_SIGNAL | GNUTLS_NO_TICKETS;
 
-    if (gnutls_init(&t->session, flags | (t->wanted != 0 ? GNUTLS_CLIENT : GNUTLS_SERVER)) != 0 ||
+    if (gnutls_init(&t->session, flags | (outgoing ? GNUTLS_CLIENT : GNUTLS_SERVER)) != 0 ||
         gnutls_priority_set_direct(t->session, PRIORITY, NULL) != 0 ||
         gnutls_credentials_set(t->session, GNUTLS_CRD_CERTIFICATE, t->pass->tls) != 0) {
         return false;
@@ -372,7 +372,7 @@ static bool begin(struct tls *t)
     gnutls_transport_set_push_function(t->session, push);
     gnutls_transport_set_pull_function(t->session, pull);
     gnutls_transport_set_pull_timeout_function(t->session, pull_timeout);
-    if (t->wanted != 0) {
+    if (outgoing) {
         snprintf(name, sizeof name, "node%u.flotilla", t->pass->bundle.node);
         gnutls_server_name_set(t->session, GNUTLS_NAME_DNS, name, strlen(name));
     } else {
@@ -383,7 +383,7 @@ static bool begin(struct tls *t)
     return true;
 }
 
-struct tls *tls_new(const struct credentials *c, uint32_t peer)
+struct tls *tls_new(const struct credentials *c, bool outgoing, uint32_t peer)
 {
     struct tls *t = calloc(1, sizeof *t);
 
@@ -394,7 +394,7 @@ struct tls *tls_new(const struct credentials *c, uint32_t peer)
     t->wanted = peer;
     snprintf(t->cluster, sizeof t->cluster, "%s", c->cluster);
     buf_init(&t->early, EARLY_MAX);
-    if (!begin(t)) {
+    if (!begin(t, outgoing)) {
         tls_free(t);
         return NULL;
     }

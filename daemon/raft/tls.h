@@ -16,10 +16,10 @@ struct tls;
 
 extern const struct seal tls_seal; /* its state is a struct tls */
 
-/* peer: the node that we connect to; 0: we are connected to. NULL: out of memory. The server
+/* peer: the node that has to be there; 0: any of the cluster. NULL: out of memory. The server
  * name in the first message is "nodeN.flotilla", with our own number: what stands between nodes
  * can tell them apart (attack/proxy). */
-struct tls *tls_new(const struct credentials *c, uint32_t peer);
+struct tls *tls_new(const struct credentials *c, bool outgoing, uint32_t peer);
 
 /* The node that the other side's certificate is for, also if it was refused; 0: not known. */
 uint32_t tls_peer(const struct tls *t);

@@ -27,6 +27,8 @@
 #include "core/wire.h"
 #include "daemon/base/channel.h"
 
+#define TRANSPORT_ANYBODY 0 /* as the id of a probe: any member may answer it */
+
 struct credentials;
 struct transport;
 

@@ -108,8 +108,13 @@ static int judge(struct conn *conn, struct verdict *v)
     struct transport_impl *impl = conn->impl;
     const struct transport *t = impl->t;
     const struct hello *h = &conn->hello;
-    int rc = handshake_judge_hello(h, t->id, t->cluster, &v->reason);
+    bool to_anybody = h->kind == HANDSHAKE_PROBE && h->to == TRANSPORT_ANYBODY;
+    int rc;
 
+    if (to_anybody && h->identity == t->identity) {
+        return FLO_BUSY; /* this node, at another of its addresses */
+    }
+    rc = handshake_judge_hello(h, to_anybody ? h->to : t->id, t->cluster, &v->reason);
     if (rc == FLO_OK) {
         rc = judge_proof(conn, &v->reason);
     }

@@ -185,7 +185,7 @@ int conn_begin_tls(struct conn *conn, uint32_t peer)
 {
     size_t n = conn->n_read; /* of its first message */
 
-    conn->tls = tls_new(conn->impl->t->credentials, peer);
+    conn->tls = tls_new(conn->impl->t->credentials, !conn->incoming, peer);
     if (conn->tls == NULL) {
         return FLO_NOMEM;
     }

@@ -1,7 +1,7 @@
 /* Connections that go out, of all kinds.
  *
  * - Resolve the name (numeric addresses without a thread), try its addresses
- *   in turn until one connects.
+ *   in turn until one connects. Each but the last gets a second.
  * - Send 128 bytes, in TLS if both have certificates, read exactly 16, check the
  *   other side's identity, and hand the channel over.
  *
@@ -18,6 +18,8 @@
 
 #include "core/error.h"
 #include "daemon/base/log.h"
+
+#define NEXT_ADDRESS_MS 1000
 
 static const char compare_hint[] =
     "its log says more; compare --members, --cluster and --id of both";
@@ -137,6 +139,9 @@ static void on_connect(uv_connect_t *req, int status)
     if (conn->finished) {
         return;
     }
+    if (conn->next_address != NULL) {
+        conn_start_deadline(conn); /* in place of give_up_address */
+    }
     if (status != 0) {
         snprintf(conn->req->why, sizeof conn->req->why, "connect: %s",
                  uv_strerror(status));
@@ -150,6 +155,12 @@ static void on_connect(uv_connect_t *req, int status)
     } else {
         conn_finish(conn, FLO_IO);
     }
+}
+
+/* This cancels the request, and on_connect goes on to the next address. */
+static void give_up_address(uv_timer_t *timer)
+{
+    conn_close_channel(timer->data);
 }
 
 static void try_next_address(struct conn *conn)
@@ -166,6 +177,9 @@ static void try_next_address(struct conn *conn)
         conn->connect.data = conn;
         if (uv_tcp_connect(&conn->connect, (uv_tcp_t *)conn->channel->stream,
                            ai->ai_addr, on_connect) == 0) {
+            if (conn->next_address != NULL) {
+                uv_timer_start(&conn->deadline, give_up_address, NEXT_ADDRESS_MS, 0);
+            }
             return;
         }
         conn_close_channel(conn);

@@ -128,7 +128,7 @@ static void check_same(const struct settings *a, const struct settings *b)
     REQUIRE(strcmp(a->http, b->http) == 0);
     REQUIRE(a->id == b->id && a->n_members == b->n_members);
     for (unsigned i = 0; i < a->n_members; i++) {
-        REQUIRE(a->members[i].id == b->members[i].id);
+        REQUIRE(a->members[i].id == b->members[i].id && a->members[i].shared == b->members[i].shared);
         REQUIRE(strcmp(a->members[i].address, b->members[i].address) == 0);
     }
     REQUIRE(a->heartbeat_ms == b->heartbeat_ms);

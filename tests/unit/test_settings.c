@@ -370,6 +370,13 @@ static void bad_members(void **state)
     refused("--dir /d --id 1 --members 65536=a:1", "not between 1 and 65535");
     refused("--dir /d --id 1 --members 1=a:1,1=b:1", "number 1 occurs twice");
     refused("--dir /d --id 1 --members 1=a:1,2=a:1", "have the same address");
+    refused("--dir /d --id 1 --members 1-=a:1", "or 1-3=name:port");
+    refused("--dir /d --id 1 --members 3-1=a:1", "goes upwards");
+    refused("--dir /d --id 1 --members 1-65536=a:1", "65536 is not between");
+    refused("--dir /d --id 1 --members 1-10=a:1", "more than 9 members");
+    refused("--dir /d --id 1 --members 2=b:1,1-3=a:1", "number 2 occurs twice");
+    refused("--dir /d --id 1 --members 1-3=a:1,4=a:1", "have the same address");
+    refused("--dir /d --id 1 --members 1-2=a:1,3-4=b:1", "only one range");
     refused("--dir /d --id 4 --members 1=a:1,2=b:1",
             "does not contain this node, number 4");
     refused("--dir /d --id 1 --members "
