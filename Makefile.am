@@ -490,7 +490,7 @@ endif
 dist_man_MANS = doc/flotilla.1 doc/flotillad.8
 dist_doc_DATA = LICENSE doc/attack.md doc/backup.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
-    doc/clients.md doc/http-sql.md doc/programs.md doc/prompt.md doc/troubleshooting.md \
+    doc/clients.md doc/glossary.md doc/http-sql.md doc/programs.md doc/prompt.md doc/troubleshooting.md \
     doc/flotillad.conf doc/flotilla-run.service
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/peers.svg doc/images/watch.svg
@@ -854,7 +854,7 @@ CLUSTER_TESTS = $(PLAIN_CLUSTER_TESTS) $(OTHER_CLUSTER_TESTS)
 # What takes longest comes first, beside the others.
 OTHER_TESTS = tests/cli/test_cli.py tests/cli/test_npm.py $(UNIT_TESTS) \
     tests/cli/test_compare.py tests/cli/test_watch.py tests/mutants/test_patches.py \
-    tests/package/test_completion.py
+    tests/package/test_completion.py tests/cli/test_manual.py
 TESTS = $(CRASH_TESTS) $(PLAIN_CLI_TESTS) $(OTHER_TESTS)
 
 check-crash:
