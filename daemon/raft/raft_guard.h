@@ -1,5 +1,5 @@
 /* What an application of libraft 0.22 must do so that it is safe and fast:
- * the guards of doc/libraft.md, which has the reasons and the measurements.
+ * the guards of doc/libraft.md, which has the reasons.
  *
  * The guard wraps functions of struct raft_io before raft_init. All of it runs on the loop's thread. */
 #ifndef FLOTILLA_RAFT_GUARD_H
