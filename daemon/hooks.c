@@ -47,6 +47,18 @@ static void replayed(struct node *n)
     }
 }
 
+static void note_leader(struct node *n, const struct leader_view *v)
+{
+    if (v->id != 0 && (v->id != n->view.id || v->term != n->view.term)) {
+        events_add(&n->events, node_wall_ms(), EVENT_LEADER, NULL, "node %u leads", v->id);
+    } else if (v->id == 0 && n->view.id != 0) {
+        events_add(&n->events, node_wall_ms(), EVENT_LEADER_LOST, NULL,
+                   n->view.id == n->settings.id ? "node %u stopped leading"
+                                                : "node %u is no longer heard as the leader",
+                   n->view.id);
+    }
+}
+
 static void changed(struct node *n)
 {
     struct leader_view v;
@@ -73,6 +85,7 @@ static void changed(struct node *n)
         log_info("leader", "leader=%u term=%llu", v.id,
                  (unsigned long long)v.term);
     }
+    note_leader(n, &v);
     if (v.ready) {
         n->refused = false;
     }

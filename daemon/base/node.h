@@ -28,6 +28,7 @@
 
 #include "core/entry.h"
 #include "core/wire.h"
+#include "daemon/base/events.h"
 #include "daemon/base/samples.h"
 #include "daemon/base/settings.h"
 #include "daemon/base/status.h"
@@ -94,6 +95,7 @@ struct node
     bool background_running;
     struct node_counters counters;
     struct samples samples;
+    struct events events;
     char errmsg[512];
     int lock_fd; /* the directory's lock */
     uint64_t identity;

@@ -99,6 +99,11 @@ struct member_status
     char http[ADDRESS_MAX + 1]; /* one port above */
     bool self, leader, connected; /* connected: the peer link is up */
     bool lame_duck;
+    bool votes;
+    bool no_room;         /* it takes no more of raft's log */
+    bool disk_low;        /* of another node: judged by this node's min-free */
+    bool disk_roomy;      /* enough to be handed leadership */
+    uint64_t leader_term; /* of the ready leader that it follows, or is; 0: none */
     bool encrypted; /* the link to it */
     uint64_t identity;  /* of its directory; 0: never seen */
     const char *role;   /* "voter", "stand-by", "spare", "none", "unknown" */
@@ -235,14 +240,19 @@ struct node_counters
     uint64_t txn_seen; /* of the whole cluster, as raft's log brings them */
 };
 
+/* What an administrator has to order before this node is a member. */
+enum waits_for { WAITS_FOR_NO_ORDER, WAITS_FOR_ADD, WAITS_FOR_REPLACE };
+
 struct node_status
 {
     const char *version;
     const char *cluster;
     uint32_t id;
+    char address[ADDRESS_MAX + 1]; /* its own, also while it is no member */
     const char *raft_state; /* "leader", "follower", "candidate", … */
     bool is_leader;         /* and has applied its own barrier */
     uint32_t leader_id;     /* 0: none known */
+    bool leader_ready;      /* this node can ask it for a write lock */
     char leader_address[ADDRESS_MAX + 1];
     char leader_http[ADDRESS_MAX + 1]; /* its HTTP address: one port above */
     uint64_t term, commit_index, last_applied, last_index;
@@ -250,11 +260,13 @@ struct node_status
     uint64_t uptime_ms;
     uint64_t free_bytes;
     bool disk_low;
+    bool log_is_over; /* too long to give write locks, and it cannot be compacted */
     uint32_t n_clients;
     uint32_t n_guests; /* guest links */
     bool live;  /* restart me? */
     bool ready; /* route to me? */
     char ready_reason[700]; /* what it waits for; "" when ready */
+    enum waits_for waits_for;
     unsigned n_members;
     struct member_status members[STATUS_MEMBERS_MAX]; /* self included */
     struct member_change_status change;

@@ -64,6 +64,11 @@ static enum db_health health_of(const struct peer *p, uint64_t lag)
     return worst;
 }
 
+static bool is_roomy(const struct node *n, uint64_t free_bytes)
+{
+    return free_bytes >= n->settings.min_free_bytes + DISK_HYSTERESIS;
+}
+
 static int fill_peer(struct node *n, const struct peer *p, const struct node_status *s,
                      struct member_status *m)
 {
@@ -87,6 +92,12 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
     m->consecutive_failures = p->failures;
     m->lame_duck = p->lame_duck;
     m->free_bytes = p->free_bytes;
+    if (m->connected && p->reported_at != 0) {
+        m->no_room = p->no_room;
+        m->disk_low = p->free_bytes < n->settings.min_free_bytes;
+        m->disk_roomy = is_roomy(n, p->free_bytes);
+        m->leader_term = p->leader_term;
+    }
     for (struct peer_request *r = n->peers->requests; r != NULL; r = r->next) {
         m->pending_count += r->to == p->id;
     }
@@ -115,6 +126,7 @@ static int fill_member(struct node *n, const struct member_record *from,
     m->self = from->id == n->settings.id;
     m->leader = from->id == s->leader_id;
     m->role = role_of(n, from->id);
+    m->votes = voters_role(n, from->id) == RAFT_VOTER;
     if (!m->self) {
         const struct peer *peer = peers_find(n->peers, from->id);
         return peer != NULL ? fill_peer(n, peer, s, m) : FLO_OK;
@@ -128,6 +140,10 @@ static int fill_member(struct node *n, const struct member_record *from,
     m->last_contact_ms = 0;
     m->last_latency_ms = 0;
     m->free_bytes = s->free_bytes;
+    m->no_room = !upkeep_takes_entries(n->upkeep);
+    m->disk_low = s->disk_low;
+    m->disk_roomy = is_roomy(n, s->free_bytes);
+    m->leader_term = n->view.ready ? n->view.term : 0;
     return FLO_OK;
 }
 
@@ -157,6 +173,7 @@ static void fill_ready(const struct node *n, struct node_status *s)
                  drain_phase_name(n->drain->phase),
                  n->exits ? ", then it stops" : "");
     } else if (n->refused && !n->view.ready) {
+        s->waits_for = WAITS_FOR_REPLACE;
         snprintf(why, max,
                  "the members refuse this directory: it was removed, or is a "
                  "new one under an old number (flotilla member replace %u); when most of them "
@@ -164,6 +181,7 @@ static void fill_ready(const struct node *n, struct node_status *s)
                  n->settings.id, manual_page("troubleshooting.md"));
     } else if (n->view.id == 0 && n->settings.join &&
                !members_formed(n->members)) {
+        s->waits_for = WAITS_FOR_ADD;
         snprintf(why, max, "waiting to be added: flotilla member add %u=%.100s",
                  n->settings.id, node_address(n));
     } else if (bootstrap_waits(n->bootstrap, missing, sizeof missing)) {
@@ -205,6 +223,7 @@ static void fill_raft(struct node *n, struct node_status *s)
                  leader->rec.address);
         http_of(leader->rec.address, s->leader_http, sizeof s->leader_http);
     }
+    s->leader_ready = n->view.ready && n->view.id == s->leader_id;
     s->is_leader = n->view.ready && n->view.id == n->settings.id;
     s->term = raft_current_term(&n->raft);
     s->commit_index = raft_commit_index(&n->raft);
@@ -243,10 +262,12 @@ int node_status_get(struct node *n, struct node_status *s)
     s->version = FLOTILLA_VERSION;
     s->cluster = n->settings.cluster;
     s->id = n->settings.id;
+    snprintf(s->address, sizeof s->address, "%s", settings_self(&n->settings)->address);
     s->started_ms = n->started_ms;
     s->uptime_ms = uv_now(n->loop) - n->started_at;
     s->free_bytes = n->upkeep->free_bytes;
     s->disk_low = n->upkeep->disk_low;
+    s->log_is_over = upkeep_log_is_over(n->upkeep);
     s->n_clients = sessions_count(n);
     s->n_guests = n->client_links->n;
     s->live = !n->closing;

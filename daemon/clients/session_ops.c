@@ -24,6 +24,12 @@
 
 static void op_end(struct session *s, int rc, uint64_t txid, const char *text)
 {
+    /* The first write to a new database. Its name is left out: /status does not show it either.
+     * After FLO_LOST and FLO_EXISTS the client goes on by itself. */
+    if ((s->op == OP_CREATE || s->op == OP_INIT) && rc != FLO_OK && rc != FLO_LOST &&
+        rc != FLO_EXISTS) {
+        events_add_write(&s->owner->node->events, node_wall_ms(), NULL, rc, text);
+    }
     uv_timer_stop(&s->timer);
     s->op = OP_NONE;
     session_result(s, s->op_request, rc, txid, text);

@@ -64,8 +64,13 @@ void resync_record_finish(struct node *n, struct resync_record *rec, int rc)
     resync_record_update(n, rec);
     if (rc == FLO_OK) {
         n->resync_stats.finished++;
+        events_add(&n->events, rec->finished_ms, EVENT_RESYNC, rec->db,
+                   "resync of node %u from node %u (%s)", rec->target, rec->source, rec->reason);
     } else {
         n->resync_stats.failed++;
+        events_add(&n->events, rec->finished_ms, EVENT_RESYNC_FAILED, rec->db,
+                   "resync of node %u from node %u failed: %s", rec->target, rec->source,
+                   flo_strerror(rc));
     }
 }
 

@@ -81,6 +81,7 @@ struct http
     const struct caller *arriving; /* which MHD is told of just now */
     uv_getaddrinfo_t lookup;
     char machine[256];
+    struct site site;
     bool on_network;
     uv_timer_t sweep; /* runs while there are connections or older servers */
     struct conn *conns;
@@ -624,6 +625,11 @@ static bool is_on_network(int fd)
     return getsockname(fd, (struct sockaddr *)&own, &n) == 0 && !connection_end_is_loopback(&own);
 }
 
+const struct site *http_site(const struct http *h)
+{
+    return &h->site;
+}
+
 bool http_is_on_network(const struct http *h)
 {
     return h->on_network;
@@ -676,6 +682,7 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
     if (rc != FLO_OK) {
         goto failed;
     }
+    site_find(&new->site, n->settings.dir, n->settings.id);
     new->on_network = is_on_network(fd);
     new->plain = server_start(loop, calls_of(new, &calls), NULL);
     new->arrivals = new->plain != NULL

@@ -7,6 +7,7 @@
  *   POST /_raft/force-resync?target=ADDRESS-OR-NUMBER
  *                              202; 400, 404, 409, 503 with the reason
  *   GET  /status               the whole node as one document
+ *   GET  /events               the last leader changes, resyncs and refused writes
  *   GET  /livez  /readyz       200 or 503; lines of text; ?verbose
  *   GET  /metrics              Prometheus text
  *   GET  /_db/NAME/backup      the database as an SQLite file (http_backup.c)
@@ -32,6 +33,7 @@
 #include <uv.h>
 
 #include "daemon/base/status.h"
+#include "daemon/http/commands.h"
 
 #define HTTP_CONNECTIONS_MAX 256 /* shared among sources; see make_room() */
 #define HTTP_BODY_MAX (64u << 10) /* but for /api/kv and SQL; 413 over it */
@@ -55,6 +57,9 @@ struct node;
  * left behind and *h is untouched. */
 int http_start(struct http **h, uv_loop_t *loop, struct node *n,
                const char *address, char *errmsg, size_t errmsg_n);
+
+/* How this node is run. */
+const struct site *http_site(const struct http *h);
 
 /* Does it listen on another address than loopback? */
 bool http_is_on_network(const struct http *h);

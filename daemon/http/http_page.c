@@ -1,7 +1,7 @@
 /* The page for browsers: the files of web/, which are in this program.
  *
  * Anybody may have them, for there is nothing of the cluster in them. What the page shows it
- * asks of /status and /history, as any other client, with the token that it is given. */
+ * asks of /status, /history and /events, as any other client, with the token that it is given. */
 #include <string.h>
 
 #include "daemon/http/http_routes.h"

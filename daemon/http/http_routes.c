@@ -116,7 +116,7 @@ enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
 {
     return http_reply_error(c, MHD_HTTP_NOT_FOUND, "not_found",
                             "no such path; there are / (for browsers), /status, /history, "
-                            "/livez, /readyz, /metrics, /_raft/…, "
+                            "/events, /livez, /readyz, /metrics, /_raft/…, "
                             "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/v2/pipeline, "
                             "/_db/NAME/backup, "
                             "/_db/NAME/pages, /_db/NAME/history and, "
@@ -141,6 +141,7 @@ struct exchange
     struct node *node;
     struct MHD_Connection *c;
     const struct node_status *s;
+    const struct site *site;
     const char *rest; /* of the path, where a route takes one */
     enum role role;
 };
@@ -193,7 +194,12 @@ static enum MHD_Result get_resync_stats(const struct exchange *x)
 
 static enum MHD_Result get_status(const struct exchange *x)
 {
-    return http_reply_json(x->c, MHD_HTTP_OK, status_node_json(x->s), NULL);
+    return http_reply_json(x->c, MHD_HTTP_OK, status_node_json(x->s, x->site), NULL);
+}
+
+static enum MHD_Result get_events(const struct exchange *x)
+{
+    return http_reply_json(x->c, MHD_HTTP_OK, status_events_json(&x->node->events), NULL);
 }
 
 /* All that is there, or with ?after=SECOND what came since. */
@@ -448,6 +454,7 @@ static const struct route routes[] = {
     {"/page/", SHOW, ROLE_NONE, NULL, http_page},
     {"/status", SHOW, ROLE_MONITOR, get_status, NULL},
     {"/history", SHOW, ROLE_MONITOR, get_history, NULL},
+    {"/events", SHOW, ROLE_MONITOR, get_events, NULL},
     {"/metrics", SHOW, ROLE_MONITOR, get_metrics, NULL},
     {"/_raft/health", SHOW, ROLE_MONITOR, get_health, NULL},
     {"/_raft/sync-status", SHOW, ROLE_MONITOR, get_sync_status, NULL},
@@ -619,7 +626,8 @@ static enum MHD_Result answer_from_status(const struct route *r, const char *res
 {
     struct node *n = req->node;
     struct MHD_Connection *c = req->c;
-    struct exchange x = {.node = n, .c = c, .rest = rest, .role = req->role};
+    struct exchange x = {
+        .node = n, .c = c, .site = http_site(req->http), .rest = rest, .role = req->role};
     struct node_status s;
     enum MHD_Result result;
     int rc = node_status_get(n, &s);

@@ -27,21 +27,30 @@ struct checks
     unsigned n_failed;
 };
 
+/* What to do, in words and in commands. */
+struct remedy
+{
+    const char *text; /* NULL: the reason says it */
+    struct fix fix;
+};
+#define REMEDY(words, ...) (&(struct remedy){words, {.kind = __VA_ARGS__}})
+
 /* why is used when the check is not passed, and remedy, if there is one. mark: '-' failed,
  * '!' a warning. */
 static void check(struct checks *c, const char *name, bool passed, char mark, const char *why,
-                  const char *remedy)
+                  const struct remedy *remedy)
 {
-    bool advise = remedy != NULL && c->detail == ALL_CHECKS;
+    struct remedy r = remedy != NULL ? *remedy : (struct remedy){0};
+    bool advise = r.text != NULL && c->detail == ALL_CHECKS;
 
     if (!passed && mark == '-') {
         c->n_failed++;
     }
     if (!passed && c->cb != NULL) {
-        c->cb(c->data, &(struct problem){name, why, remedy, mark == '-'});
+        c->cb(c->data, &(struct problem){name, why, r.text, mark == '-', r.fix});
     } else if (!passed && c->detail >= WHAT_FAILS) {
         fprintf(c->f, "[%c]%s %s%s%s\n", mark, name, why, advise ? "; " : "",
-                advise ? remedy : "");
+                advise ? r.text : "");
     } else if (passed && c->detail == ALL_CHECKS && c->cb == NULL) {
         fprintf(c->f, "[+]%s ok\n", name);
     }
@@ -58,8 +67,8 @@ static void check_leader(struct checks *c, const struct node_status *s,
              ", and no leader was heard from",
              s->raft_state != NULL ? s->raft_state : "starting", s->term);
     check(c, "leader", s->leader_id != 0, mark, why,
-          "if that lasts for more than seconds, start the nodes that are down: more than half "
-          "must run");
+          REMEDY("if that lasts for more than seconds, start the nodes that are down: more than half "
+                 "must run", FIX_MAJORITY));
 }
 
 static void check_disk(struct checks *c, const struct node_status *s)
@@ -69,7 +78,8 @@ static void check_disk(struct checks *c, const struct node_status *s)
     snprintf(why, sizeof why,
              "low: %" PRIu64 " bytes free, writes are refused",
              s->free_bytes);
-    check(c, "disk", !s->disk_low, '!', why, "free some space outside the node's directory");
+    check(c, "disk", !s->disk_low, '!', why,
+          REMEDY("free some space outside the node's directory", FIX_ROOM));
 }
 
 static void check_databases(struct checks *c, const struct node_status *s,
@@ -85,7 +95,8 @@ static void check_databases(struct checks *c, const struct node_status *s,
         snprintf(why, sizeof why, "%s: %s", db_health_name(d->health),
                  d->state != NULL ? d->state : "");
         check(c, name, d->health != DB_DESYNCED, mark, why,
-              d->copies.n == 0 ? "it repairs itself from another node" : NULL);
+              d->copies.n == 0 ? REMEDY("it repairs itself from another node", FIX_LOG)
+                               : REMEDY(NULL, FIX_DECIDE, .database = d));
     }
 }
 
@@ -100,7 +111,8 @@ static void check_held(struct checks *c, const struct node_status *s)
         if (d->stuck_pid != 0 && c->detail == ALL_CHECKS) {
             snprintf(name, sizeof name, "database %s", d->name);
             snprintf(why, sizeof why, "held by process %" PRIu32, d->stuck_pid);
-            check(c, name, false, '!', why, "continue or end that process");
+            check(c, name, false, '!', why,
+                  REMEDY("continue or end that process", FIX_HELD, .database = d));
         }
     }
 }
@@ -131,7 +143,8 @@ static void check_encryption(struct checks *c, const struct node_status *s)
         } else {
             snprintf(why, sizeof why, "expires in %" PRId64 " days: " RENEW, days);
         }
-        check(c, "certificate", days >= CERTIFICATE_WARN_DAYS, '!', why, NULL);
+        check(c, "certificate", days >= CERTIFICATE_WARN_DAYS, '!', why,
+              REMEDY(NULL, FIX_CERTIFICATE));
     }
 }
 
@@ -162,11 +175,12 @@ static void check_history(struct checks *c, const struct node_status *s)
         snprintf(why, sizeof why, h->n_too_large > 0 ? "has no room for %s" : "cannot be written: %s",
                  h->n_too_large > 0 ? h->too_large : h->error);
         check(c, "history", h->n_too_large == 0 && h->error[0] == '\0', '!', why,
-              h->n_too_large > 0 ? "free some disk space, or raise history-bytes" : NULL);
+              h->n_too_large > 0 ? REMEDY("free some disk space, or raise history-bytes", FIX_ROOM)
+                                 : REMEDY(NULL, FIX_LOG));
     }
     if (s->archive.is_sender) {
         check(c, "archive", status_archive_problem(&s->archive, why)[0] == '\0', '!', why,
-              "writes go on, and what is missing is sent once that is mended");
+              REMEDY("writes go on, and what is missing is sent once that is mended", FIX_LOG));
     }
 }
 
@@ -190,14 +204,33 @@ static void check_member(struct checks *c, const struct member_status *m)
 
     snprintf(name, sizeof name, "node %" PRIu32, m->id);
     if (!m->connected) {
-        check(c, name, false, '!', "does not answer", "start it, or look into its log");
+        check(c, name, false, '!', "does not answer",
+              REMEDY("start it, or look into its log", FIX_START, .member = m));
     } else if (m->lame_duck) {
         snprintf(text, sizeof text, "to end that: flotilla drain --node %" PRIu32 " --off", m->id);
-        check(c, name, false, '!', "is out of service (lame duck)", text);
+        check(c, name, false, '!', "is out of service (lame duck)",
+              REMEDY(text, FIX_UNDRAIN, .member = m));
     } else if (database != NULL) {
         snprintf(text, sizeof text, "cannot use its copy of %s now", database);
         check(c, name, false, '!', text,
-              "it repairs itself from another node; if not, its own status says why");
+              REMEDY("it repairs itself from another node; if not, its own status says why", FIX_LOG,
+                     .member = m));
+    }
+}
+
+/* These lower the number of nodes that may fail. This node's disk has its own check. */
+static void check_room(struct checks *c, const struct member_status *m)
+{
+    char name[24];
+
+    snprintf(name, sizeof name, "node %" PRIu32, m->id);
+    if (m->no_room && !(m->self && m->disk_low)) {
+        check(c, name, false, '!', "has no room for more writes, and falls behind",
+              REMEDY("free some space outside its directory, or end a client that is stuck there",
+                     FIX_ROOM, .member = m));
+    } else if (m->disk_low && !m->self) {
+        check(c, name, false, '!', "has less free space than this node's min-free",
+              REMEDY("free some space outside its directory", FIX_ROOM, .member = m));
     }
 }
 
@@ -227,10 +260,28 @@ static bool reason_was_told(const struct node_status *s)
            (begins_with(s->ready_reason, "database ") && !undecided);
 }
 
+/* Of the node's reason for not being ready. */
+static struct remedy remedy_of_reason(const struct node_status *s)
+{
+    if (s->lame_duck.on && !s->lame_duck.exits) {
+        return (struct remedy){NULL, {.kind = FIX_UNDRAIN}};
+    }
+    switch (s->waits_for) {
+        case WAITS_FOR_ADD:
+            return (struct remedy){NULL, {.kind = FIX_ADD}};
+        case WAITS_FOR_REPLACE:
+            return (struct remedy){"if its old directory still exists, put that back instead",
+                                   {.kind = FIX_MEMBERS}};
+        default:
+            return (struct remedy){0};
+    }
+}
+
 static void check_all(struct checks *c, const struct node_status *s)
 {
     char mark = s->ready ? '!' : '-';
     char why[sizeof s->ready_reason + 16];
+    struct remedy remedy = remedy_of_reason(s);
 
     check(c, "raft", s->live, mark, "failed: restart this node", NULL);
     if (c->cb == NULL || !reason_tells_of_leader(s)) {
@@ -245,7 +296,7 @@ static void check_all(struct checks *c, const struct node_status *s)
         (c->cb == NULL || !reason_was_told(s))) {
         snprintf(why, sizeof why, "waits: %s",
                  s->ready_reason[0] != '\0' ? s->ready_reason : "starting");
-        check(c, "node", s->ready, mark, why, NULL);
+        check(c, "node", s->ready, mark, why, &remedy);
     }
 }
 
@@ -259,6 +310,7 @@ void status_each_problem(const struct node_status *s,
         if (!s->members[i].self) {
             check_member(&c, &s->members[i]);
         }
+        check_room(&c, &s->members[i]);
     }
 }
 

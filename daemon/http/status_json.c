@@ -15,7 +15,9 @@
 #include <time.h>
 
 #include "core/error.h"
+#include "daemon/base/events.h"
 #include "daemon/base/samples.h"
+#include "daemon/http/verdict.h"
 
 /* ---- Values -------------------------------------------------------------- */
 
@@ -534,22 +536,60 @@ static json_t *archive_json(const struct archive_status *a)
                      text_or_null(status_archive_problem(a, problem)));
 }
 
-static void add_problem(void *list, const struct problem *p)
+static void add_command(void *list, const char *label, const char *command)
 {
-    append(list, json_pack("{s:o, s:b, s:o, s:o}", "check", text(p->check), "serious", p->serious,
-                           "why", text(p->why), "remedy",
-                           p->remedy != NULL ? text(p->remedy) : json_null()));
+    append(list, json_pack("{s:o, s:o}", "label", text(label), "command", text(command)));
 }
 
-static json_t *problems_json(const struct node_status *s)
+static json_t *commands_json(const struct node_status *s, const struct site *site,
+                             const struct fix *fix)
 {
     json_t *list = json_array();
 
-    status_each_problem(s, add_problem, &list);
+    if (commands_each(s, site, fix, add_command, &list) != FLO_OK) {
+        json_decref(list);
+        return NULL;
+    }
     return list;
 }
 
-json_t *status_node_json(const struct node_status *s)
+struct problems
+{
+    const struct node_status *s;
+    const struct site *site;
+    json_t *list;
+};
+
+static void add_problem(void *data, const struct problem *p)
+{
+    struct problems *all = data;
+
+    append(&all->list,
+           json_pack("{s:o, s:b, s:o, s:o, s:o}", "check", text(p->check), "serious", p->serious,
+                     "why", text(p->why), "remedy", p->remedy != NULL ? text(p->remedy) : json_null(),
+                     "commands", commands_json(all->s, all->site, &p->fix)));
+}
+
+static json_t *problems_json(const struct node_status *s, const struct site *site)
+{
+    struct problems all = {s, site, json_array()};
+
+    status_each_problem(s, add_problem, &all);
+    return all.list;
+}
+
+static json_t *writes_json(const struct node_status *s)
+{
+    struct verdict v;
+
+    verdict_of(s, &v);
+    return json_pack("{s:s, s:o, s:s, s:o, s:o, s:o, s:o, s:o}", "state", v.name, "may_fail",
+                     v.may_fail >= 0 ? json_integer(v.may_fail) : json_null(), "headline", v.headline,
+                     "margin", text_or_null(v.margin), "why", text(v.why), "voters", number(v.voters),
+                     "voters_needed", number(v.needed), "voters_able", number(v.able));
+}
+
+json_t *status_node_json(const struct node_status *s, const struct site *site)
 {
     json_t *v = json_pack(
         "{s:o, s:o, s:I, s:s, s:o, s:b, s:o, s:o, s:o, s:o, s:o}", "version",
@@ -560,6 +600,7 @@ json_t *status_node_json(const struct node_status *s)
         number(s->commit_index), "last_applied", number(s->last_applied),
         "last_index", number(s->last_index));
 
+    set(&v, "writes", writes_json(s));
     set(&v, "format", json_integer(s->format));
     set(&v, "live", json_boolean(s->live));
     set(&v, "ready", json_boolean(s->ready));
@@ -581,8 +622,26 @@ json_t *status_node_json(const struct node_status *s)
     set(&v, "lame_duck", lame_duck_json(&s->lame_duck));
     set(&v, "buffer", buffer_json(&s->buffer));
     set(&v, "encryption", encryption_json(&s->encryption));
-    set(&v, "problems", problems_json(s));
+    set(&v, "problems", problems_json(s, site));
+    set(&v, "commands_if_down", commands_json(s, site, &(struct fix){.kind = FIX_START}));
     return v;
+}
+
+json_t *status_events_json(const struct events *e)
+{
+    const struct node_event *last[EVENTS_MAX];
+    unsigned n = events_list(e, last);
+    json_t *list = json_array();
+
+    for (unsigned i = 0; i < n; i++) {
+        const struct node_event *x = last[i];
+
+        append(&list, json_pack("{s:s, s:o, s:o, s:o, s:o, s:o, s:b}", "kind", event_kind_name(x->kind),
+                                "text", text(x->text), "at", time_text(x->last_ms), "first_at",
+                                time_text(x->first_ms), "count", number(x->count), "database",
+                                text_or_null(x->database), "other_databases", x->other_databases));
+    }
+    return json_pack("{s:o}", "events", list);
 }
 
 /* Two decimals tell enough. */

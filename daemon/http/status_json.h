@@ -15,8 +15,10 @@
 #include <stdint.h>
 
 #include "daemon/base/status.h"
+#include "daemon/http/commands.h"
 
 struct json_t; /* jansson's */
+struct events;
 struct samples;
 
 /* The documents. sync-status has another shape on the leader. */
@@ -24,13 +26,16 @@ struct json_t *status_health_json(const struct node_status *s);
 struct json_t *status_sync_json(const struct node_status *s);
 struct json_t *status_members_json(const struct node_status *s);
 struct json_t *status_resync_json(const struct node_status *s);
-struct json_t *status_node_json(const struct node_status *s);
+struct json_t *status_node_json(const struct node_status *s, const struct site *site);
 
 /* One database, as /status lists it. */
 struct json_t *status_database_json(const struct db_status *d);
 
 /* The last minutes, a value for each second after that one; samples.h. */
 struct json_t *status_history_json(const struct samples *s, uint64_t after);
+
+/* The last events, the newest first; events.h. */
+struct json_t *status_events_json(const struct events *e);
 
 /* {"id", "address", "http"} of the leader this node knows of, else null. */
 struct json_t *status_leader_json(const struct node_status *s);
@@ -50,6 +55,7 @@ struct problem
     const char *check, *why; /* "leader" "unknown: …" */
     const char *remedy;      /* NULL: why says it, or it passes by itself */
     bool serious;            /* it keeps somebody from working */
+    struct fix fix;          /* never FIX_NONE if there is a remedy */
 };
 void status_each_problem(const struct node_status *s,
                          void (*cb)(void *data, const struct problem *p), void *data);

@@ -116,11 +116,27 @@ void turn_grant(struct turn *t)
     t->on_lock(t, &m);
 }
 
-void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text)
+/* Not if the client goes on by itself: with a new snapshot, through another node, or after it has
+ * asked whether the lock happens to be free. */
+static bool fails_the_write(const struct turn *t, int rc)
+{
+    return rc != FLO_STALE && rc != FLO_SHUTDOWN &&
+           !(rc == FLO_BUSY && t->if_free && t->node->view.ready);
+}
+
+static void note_failure(struct turn *t, const struct db *db, int rc, const char *text)
+{
+    events_add_write(&t->node->events, node_wall_ms(), db != NULL ? db->name : NULL, rc, text);
+}
+
+static void refuse(struct turn *t, const struct db *db, int rc, uint64_t txid, const char *text)
 {
     struct wire_msg m = {.type = MSG_RESULT};
 
     assert(rc != FLO_OK);
+    if (fails_the_write(t, rc)) {
+        note_failure(t, db, rc, text);
+    }
     turn_leave(t);
     m.result.code = (uint32_t)rc;
     m.result.txid = txid;
@@ -128,15 +144,20 @@ void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text)
     t->on_lock(t, &m);
 }
 
+void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text)
+{
+    refuse(t, t->lease != NULL ? t->lease->db : NULL, rc, txid, text);
+}
+
 static void refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
 {
     const struct lease *l = db->lease;
     wire_str text;
 
-    turn_refuse(t, FLO_BUSY, txid,
-                !t->node->view.ready ? NO_LEADER
-                : l->state == LEASE_HELD && lease_next(l) == t ? "this node's replica lags behind"
-                                                               : db_why_busy(db, text));
+    refuse(t, db, FLO_BUSY, txid,
+           !t->node->view.ready ? NO_LEADER
+           : l->state == LEASE_HELD && lease_next(l) == t ? "this node's replica lags behind"
+                                                          : db_why_busy(db, text));
 }
 
 /* Has another client of this node the lock, and needs it still? */
@@ -198,7 +219,7 @@ static void queue_or_refuse(struct turn *t, struct lease *l)
     if (n->refuses) {
         turn_refuse(t, FLO_SHUTDOWN, 0, "this node is draining");
     } else if (n->upkeep->disk_low) {
-        turn_refuse(t, FLO_FULL, 0, "this node's disk is full: free some space");
+        refuse(t, l->db, FLO_FULL, 0, "this node's disk is full: free some space");
     } else if (t->fresh && l->db->wal_bouncing) {
         turn_refuse(t, FLO_STALE, 0, "the WAL is being restarted");
     } else if (t->if_free &&
@@ -206,7 +227,7 @@ static void queue_or_refuse(struct turn *t, struct lease *l)
         refuse_as_busy(t, l->db, 0);
     } else if (n->n_waiting >= n->settings.buffer_size) {
         n->counters.waiting_refused++;
-        turn_refuse(t, FLO_BUFFER_FULL, 0, "");
+        refuse(t, l->db, FLO_BUFFER_FULL, 0, "");
     } else {
         join(t, l, &l->queue, true);
     }
@@ -317,6 +338,9 @@ static void answer(struct turn *t, int rc)
         c->txn_unknown += rc == FLO_UNKNOWN;
         c->txn_rejected += rc != FLO_OK && rc != FLO_UNKNOWN;
         commit_latency_add(c, (double)(uv_hrtime() - t->asked_at) / 1e6);
+        if (rc != FLO_OK) {
+            note_failure(t, t->lease != NULL ? t->lease->db : NULL, rc, "");
+        }
     }
     t->txid = 0;
     t->on_commit(t, rc, txid);
@@ -354,6 +378,7 @@ void turn_commit(struct turn *t, const struct wire_msg *m)
     if (!holds_alone(t) || m->commit.grant != l->loan.grant || l->loan.failed ||
         lease_rules(l)->state != COMMIT_IDLE || m->commit.commit_id == 0 ||
         m->commit.header.len != sizeof l->commit.header) {
+        note_failure(t, l != NULL ? l->db : NULL, FLO_LOST, "");
         t->on_commit(t, FLO_LOST, 0);
         return;
     }

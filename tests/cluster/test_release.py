@@ -14,6 +14,7 @@ from test_any_name import CANTOPEN, Files, make_plain
 from test_limits import insert_megabytes
 from test_security import install
 from test_upgrade import UpgradeTest
+from test_verdict import wait_verdict
 
 FIRST, SECOND = "b32abfb", "29291c4"
 # Beside this build: those with and without sanitizers share it.
@@ -86,6 +87,7 @@ class TestFromTheRelease(ReleasedTest):
         for node in [*self.cluster.followers(), self.cluster.leader()]:
             self.change(node, harness.DAEMON)
             self.cluster.leader()
+            wait_verdict(node, "work", 1)  # by what the old ones report
         self.encrypt()
         load.stop()
         harness.figure(f"from {self.commit}: {load.figures()}")

@@ -39,6 +39,7 @@ static void add(void *data, const struct problem *p)
     size_t n = strlen(found);
 
     (void)data;
+    assert_true(p->remedy == NULL || p->fix.kind != FIX_NONE);
     snprintf(found + n, sizeof found - n, "%s%s %s; %s\n", p->serious ? "serious: " : "", p->check,
              p->why, p->remedy != NULL ? p->remedy : "-");
 }
@@ -117,6 +118,26 @@ static void test_other_members(void **state)
     expect("node 2 is out of service (lame duck); to end that: flotilla drain --node 2 --off\n");
 }
 
+static void test_members_without_room(void **state)
+{
+    (void)state;
+    s.members[1].disk_low = true;
+    expect("node 2 has less free space than this node's min-free; free some space outside its "
+           "directory\n");
+    s.members[1].no_room = true;
+    expect("node 2 has no room for more writes, and falls behind; free some space outside its "
+           "directory, or end a client that is stuck there\n");
+}
+
+static void test_history_and_archive(void **state)
+{
+    (void)state;
+    s.history = (struct history_status){.is_on = true, .n_too_large = 1, .too_large = "app"};
+    s.archive = (struct archive_status){.is_sender = true, .error = "403"};
+    expect("history has no room for app; free some disk space, or raise history-bytes\n"
+           "archive fails: 403; writes go on, and what is missing is sent once that is mended\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -126,6 +147,8 @@ int main(void)
         cmocka_unit_test_setup(test_databases, setup),
         cmocka_unit_test_setup(test_what_should_be_looked_at, setup),
         cmocka_unit_test_setup(test_other_members, setup),
+        cmocka_unit_test_setup(test_members_without_room, setup),
+        cmocka_unit_test_setup(test_history_and_archive, setup),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

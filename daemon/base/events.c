@@ -1,0 +1,99 @@
+/* The last events; see events.h. */
+#include "daemon/base/events.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/error.h"
+
+static const struct
+{
+    const char *name;
+    enum event_topic topic;
+} kinds[] = {
+    [EVENT_LEADER] = {"leader", TOPIC_LEADER},
+    [EVENT_LEADER_LOST] = {"leader_lost", TOPIC_LEADER},
+    [EVENT_RESYNC] = {"resync", TOPIC_RESYNC},
+    [EVENT_RESYNC_FAILED] = {"resync_failed", TOPIC_RESYNC},
+    [EVENT_WRITE_REFUSED] = {"write_refused", TOPIC_WRITE},
+    [EVENT_WRITE_UNKNOWN] = {"write_unknown", TOPIC_WRITE},
+};
+
+const char *event_kind_name(enum event_kind kind)
+{
+    return kinds[kind].name;
+}
+
+/* The event that this one repeats; or else the place of the oldest, filled with the new one. Changes
+ * of the leader are never merged: their order is what they tell. */
+static struct node_event *place_for(struct events *e, const struct node_event *new)
+{
+    enum event_topic topic = kinds[new->kind].topic;
+    struct node_event *oldest = e->of[topic];
+
+    for (unsigned i = 0; i < EVENTS_PER_TOPIC; i++) {
+        struct node_event *old = &e->of[topic][i];
+
+        if (topic != TOPIC_LEADER && old->kind == new->kind && old->last_ms <= new->first_ms &&
+            new->first_ms - old->last_ms <= EVENTS_REPEAT_MS && strcmp(old->text, new->text) == 0) {
+            return old;
+        }
+        oldest = old->number < oldest->number ? old : oldest;
+    }
+    *oldest = *new;
+    return oldest;
+}
+
+void events_add(struct events *e, int64_t now_ms, enum event_kind kind, const char *database,
+                const char *fmt, ...)
+{
+    const char *label = database != NULL ? db_label(database) : "";
+    struct node_event new = {.kind = kind, .first_ms = now_ms};
+    struct node_event *kept;
+    va_list args;
+
+    va_start(args, fmt);
+    vsnprintf(new.text, sizeof new.text, fmt, args);
+    va_end(args);
+    kept = place_for(e, &new);
+    kept->other_databases |= kept->count > 0 && strcmp(kept->database, label) != 0;
+    snprintf(kept->database, sizeof kept->database, "%s", label);
+    kept->number = ++e->newest;
+    kept->last_ms = now_ms;
+    kept->count++;
+}
+
+void events_add_write(struct events *e, int64_t now_ms, const char *database, int rc,
+                      const char *why)
+{
+    why = why[0] != '\0' ? why : flo_strerror(rc);
+    if (rc == FLO_UNKNOWN) {
+        events_add(e, now_ms, EVENT_WRITE_UNKNOWN, database,
+                   "a write may or may not have been committed");
+    } else {
+        /* After a colon or semicolon come advice, figures and names of files. */
+        events_add(e, now_ms, EVENT_WRITE_REFUSED, database, "write refused: %.*s",
+                   (int)strcspn(why, ":;"), why);
+    }
+}
+
+unsigned events_list(const struct events *e, const struct node_event *list[EVENTS_MAX])
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < EVENTS_MAX; i++) {
+        const struct node_event *next = &e->of[i / EVENTS_PER_TOPIC][i % EVENTS_PER_TOPIC];
+        unsigned at = n;
+
+        if (next->number == 0) {
+            continue;
+        }
+        for (; at > 0 && list[at - 1]->number < next->number; at--) {
+            list[at] = list[at - 1];
+        }
+        list[at] = next;
+        n++;
+    }
+    return n;
+}

@@ -1,0 +1,61 @@
+/* The last things that happened on this node, for /events and the page at "/".
+ *
+ * Each topic has its own places, so that a flood of refused writes pushes no change of the leader
+ * out. What happens again within a minute of its last time is one event with a count.
+ *
+ * Plain data of a fixed size, empty when zeroed, and lost when the process ends. Loop thread only. */
+#ifndef FLOTILLA_EVENTS_H
+#define FLOTILLA_EVENTS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/db_name.h"
+
+#define EVENTS_PER_TOPIC 16
+#define EVENTS_REPEAT_MS 60000
+
+enum event_topic { TOPIC_LEADER, TOPIC_RESYNC, TOPIC_WRITE, N_TOPICS };
+#define EVENTS_MAX (N_TOPICS * EVENTS_PER_TOPIC)
+
+enum event_kind {
+    EVENT_LEADER,
+    EVENT_LEADER_LOST,
+    EVENT_RESYNC,
+    EVENT_RESYNC_FAILED,
+    EVENT_WRITE_REFUSED,
+    EVENT_WRITE_UNKNOWN
+};
+
+struct node_event
+{
+    uint64_t number; /* the order of their last times, whatever the clock did; 0: a free place */
+    enum event_kind kind;
+    int64_t first_ms, last_ms; /* UTC */
+    uint64_t count;
+    char database[DB_NAME_MAX + 1]; /* the last one; "": none */
+    bool other_databases;           /* are in the count, too */
+    char text[160];
+};
+
+struct events
+{
+    uint64_t newest; /* number */
+    struct node_event of[N_TOPICS][EVENTS_PER_TOPIC];
+};
+
+/* database: its name, or NULL. The text has no name of a database in it, nor anything else that
+ * differs each time. */
+void events_add(struct events *e, int64_t now_ms, enum event_kind kind, const char *database,
+                const char *fmt, ...) __attribute__((format(printf, 5, 6)));
+
+/* A write of a client has ended with rc. why: what the client was told, or "". */
+void events_add_write(struct events *e, int64_t now_ms, const char *database, int rc,
+                      const char *why);
+
+/* The newest first. Returns how many. */
+unsigned events_list(const struct events *e, const struct node_event *list[EVENTS_MAX]);
+
+const char *event_kind_name(enum event_kind kind);
+
+#endif

@@ -1,0 +1,180 @@
+/* Do writes work? See verdict.h. The rules mirror those by which a write lock is refused: in
+ * writers/turn.c on the client's node, and in leader/leader_lock.c on the leader. */
+#include "daemon/http/verdict.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+static const struct
+{
+    const char *name, *headline;
+} states[] = {
+    [WRITES_WORK] = {"work", "Writes work"},
+    [WRITES_WORK_PARTLY] = {"work_partly", "Writes work, but not to every database"},
+    [WRITES_WAIT] = {"wait", "Writes are waiting"},
+    [WRITES_FAIL_HERE] = {"fail_here", "Writes fail on this node"},
+    [WRITES_FAIL] = {"fail", "Writes fail on all nodes"},
+    [WRITES_UNKNOWN] = {"unknown", "Writes may be failing"},
+};
+
+/* Of the voters. A lame duck counts like any other: it votes, and leads if no other can. */
+struct census
+{
+    unsigned there;      /* that answer */
+    unsigned with_room;  /* of these, that take more of the log */
+    unsigned could_lead; /* of the able ones, whose disk is not low */
+    const struct member_status *leader;
+    bool has_successor; /* a leader that is short of room would hand over */
+    uint32_t led;       /* another member that says it has a leader; 0: none */
+};
+
+static struct census count(const struct node_status *s, struct verdict *v)
+{
+    struct census c = {0};
+
+    for (unsigned i = 0; i < s->n_members; i++) {
+        const struct member_status *m = &s->members[i];
+        bool has_room = m->connected && (m->leader || !m->no_room);
+        bool is_able = has_room && s->leader_ready && m->leader_term == s->term;
+
+        c.leader = m->leader ? m : c.leader;
+        c.led = !m->self && m->connected && m->leader_term != 0 ? m->id : c.led;
+        if (m->votes) {
+            v->voters++;
+            v->able += is_able;
+            c.there += m->connected;
+            c.with_room += has_room;
+            c.could_lead += is_able && !m->disk_low;
+            c.has_successor |= has_room && !m->leader && !m->lame_duck && m->disk_roomy;
+        }
+    }
+    v->needed = v->voters / 2 + 1;
+    return c;
+}
+
+__attribute__((format(printf, 3, 4)))
+static void say(struct verdict *v, enum writes state, const char *fmt, ...)
+{
+    va_list args;
+
+    v->state = state;
+    va_start(args, fmt);
+    vsnprintf(v->why, sizeof v->why, fmt, args);
+    va_end(args);
+}
+
+static void judge_without_leader(const struct node_status *s, const struct census *c,
+                                 struct verdict *v)
+{
+    if (v->voters == 0 || s->waits_for != WAITS_FOR_NO_ORDER) {
+        say(v, WRITES_FAIL_HERE, "This node is not part of a running cluster: %s.", s->ready_reason);
+    } else if (c->there < v->needed) {
+        say(v, WRITES_FAIL_HERE,
+            "No majority: this node reaches %u of %u voters, and writes need %u. If the others are "
+            "down, no node can write. If this node is cut off, they may still write: see their pages.",
+            c->there, v->voters, v->needed);
+    } else if (s->leader_id != 0) {
+        say(v, WRITES_WAIT, "Node %" PRIu32 " leads, but %s.", s->leader_id,
+            s->leader_id == s->id ? "is not ready yet" : "this node is not in step with it yet");
+    } else if (c->led != 0) {
+        say(v, WRITES_WAIT, "This node hears no leader. Node %" PRIu32 " says that it has one: if this "
+            "lasts, check the network between this node and the leader.", c->led);
+    } else {
+        say(v, WRITES_WAIT, "A leader is being elected: %u of %u voters answer. That takes about a "
+            "second.", c->there, v->voters);
+    }
+}
+
+/* Databases that this node cannot write to. A lame duck has closed its own on purpose. */
+static bool has_blocked_database(const struct node_status *s)
+{
+    for (unsigned i = 0; i < s->n_databases; i++) {
+        const struct db_status *d = &s->databases[i];
+
+        if (d->stuck_pid != 0 || d->health == DB_DESYNCED ||
+            (d->health == DB_UNKNOWN && !d->is_unchecked && !s->lame_duck.on)) {
+            return true;
+        }
+    }
+    return s->summary.behind > 0;
+}
+
+/* The cluster takes writes, as far as can be seen. Does this node? */
+static void judge_this_node(const struct node_status *s, struct verdict *v)
+{
+    if (has_blocked_database(s)) {
+        say(v, WRITES_WORK_PARTLY, "Some database of this node is being repaired, is held by a "
+            "process, or waits for a decision.");
+    } else if (s->lame_duck.on) {
+        say(v, WRITES_WORK, "This node is out of service. Its applications write through the leader, "
+            "node %" PRIu32 ".", s->leader_id);
+    } else if (v->voters == 1) {
+        say(v, WRITES_WORK, "Node %" PRIu32 " is the only voter.", s->leader_id);
+    } else {
+        say(v, WRITES_WORK, "Node %" PRIu32 " leads. %u of %u voters take part, and writes need %u.",
+            s->leader_id, v->able, v->voters, v->needed);
+    }
+}
+
+static void judge_with_leader(const struct node_status *s, const struct census *c, struct verdict *v)
+{
+    bool is_leader = c->leader->self;
+    bool is_short = is_leader ? s->disk_low || s->log_is_over
+                              : !c->leader->disk_roomy || c->leader->no_room;
+
+    if (c->there >= v->needed && c->with_room < v->needed) {
+        say(v, WRITES_FAIL, "Only %u of %u voters answer and have room for more, and writes need %u.",
+            c->with_room, v->voters, v->needed);
+    } else if (is_leader && is_short && !c->has_successor) {
+        say(v, WRITES_FAIL, "This node leads, %s, and no other node can take over.",
+            s->disk_low ? "its disk is full" : "its log cannot be compacted");
+    } else if (s->disk_low && !s->lame_duck.on) {
+        say(v, WRITES_FAIL_HERE, "This node's disk is full. %s",
+            c->could_lead > 0 ? "Write through a node that has room."
+                              : "The other voters seem to have no more room: see their pages.");
+    } else if (v->able < v->needed) {
+        say(v, WRITES_UNKNOWN, "Node %" PRIu32 " leads, but this node sees only %u of %u voters take "
+            "part, and writes need %u.", s->leader_id, v->able, v->voters, v->needed);
+    } else if (is_short && !c->has_successor) {
+        say(v, WRITES_UNKNOWN, "The leader, node %" PRIu32 ", is short of room, and no other node can "
+            "take over. Its page says whether it still takes writes.", s->leader_id);
+    } else {
+        judge_this_node(s, v);
+    }
+}
+
+/* A majority has to remain, and in it a node with room to lead. */
+static void judge_margin(const struct census *c, struct verdict *v)
+{
+    unsigned spare;
+
+    if (v->state == WRITES_FAIL || v->state == WRITES_UNKNOWN || v->able < v->needed ||
+        c->could_lead == 0) {
+        return;
+    }
+    spare = v->able - v->needed;
+    v->may_fail = (int)(spare < c->could_lead - 1 ? spare : c->could_lead - 1);
+    if (v->may_fail == 0) {
+        snprintf(v->margin, sizeof v->margin, "No more nodes may fail");
+    } else {
+        snprintf(v->margin, sizeof v->margin, "%d more node%s may fail", v->may_fail,
+                 v->may_fail > 1 ? "s" : "");
+    }
+}
+
+void verdict_of(const struct node_status *s, struct verdict *v)
+{
+    struct census c;
+
+    *v = (struct verdict){.may_fail = -1};
+    c = count(s, v);
+    if (s->leader_ready && c.leader != NULL) {
+        judge_with_leader(s, &c, v);
+        judge_margin(&c, v);
+    } else {
+        judge_without_leader(s, &c, v);
+    }
+    v->name = states[v->state].name;
+    v->headline = states[v->state].headline;
+}

@@ -1,0 +1,35 @@
+/* Do writes work, and how many more nodes may fail? "writes" in /status, and the first lines of the
+ * page. A pure function of the node's status.
+ *
+ * A node says only what it can know. Without a majority in reach it cannot tell whether the others
+ * are down or it is cut off, so it speaks for itself. It needs nothing of its peers that the first
+ * release did not report. That leaves out their min-free: it is taken to be this node's, and such an
+ * estimate never makes the verdict WRITES_FAIL. */
+#ifndef FLOTILLA_VERDICT_H
+#define FLOTILLA_VERDICT_H
+
+#include "daemon/base/status.h"
+
+enum writes {
+    WRITES_WORK,
+    WRITES_WORK_PARTLY, /* not to all of this node's databases */
+    WRITES_WAIT,        /* a majority is there; a leader is not, or not for this node */
+    WRITES_FAIL_HERE,   /* they may work on other nodes */
+    WRITES_FAIL,        /* on all nodes */
+    WRITES_UNKNOWN      /* only the leader can tell */
+};
+
+struct verdict
+{
+    enum writes state;
+    int may_fail; /* whichever they are, and some node still takes writes; -1: not known */
+    unsigned voters, needed;
+    unsigned able; /* voters that answer, follow the leader and take more of its log */
+    const char *name, *headline; /* of the state: for programs, for people */
+    char margin[48];             /* may_fail in words; "": not known */
+    char why[sizeof((struct node_status *)0)->ready_reason + 32];
+};
+
+void verdict_of(const struct node_status *s, struct verdict *v);
+
+#endif

@@ -1,0 +1,187 @@
+/* Whether writes work and how many nodes may fail, for each state that a node can see. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "daemon/http/verdict.h"
+
+#define TERM 7
+
+static struct node_status s;
+static struct db_status db;
+static struct member_status *const self = &s.members[0];
+
+/* As node 1 sees it. All are well. */
+static void cluster(unsigned voters, unsigned standbys, uint32_t leader)
+{
+    db = (struct db_status){.name = "app", .health = DB_HEALTHY};
+    s = (struct node_status){.id = 1, .leader_id = leader, .leader_ready = leader != 0, .term = TERM,
+                             .n_members = voters + standbys, .n_databases = 1, .databases = &db};
+    for (unsigned i = 0; i < s.n_members; i++) {
+        s.members[i] = (struct member_status){
+            .id = i + 1, .self = i == 0, .leader = i + 1 == leader, .connected = true,
+            .votes = i < voters, .disk_roomy = true, .leader_term = leader != 0 ? TERM : 0};
+    }
+}
+
+static int setup(void **state)
+{
+    (void)state;
+    cluster(3, 0, 2);
+    return 0;
+}
+
+static void make_low(struct member_status *m)
+{
+    m->disk_low = true;
+    m->disk_roomy = false;
+    s.disk_low |= m->self;
+}
+
+static void expect(const char *name, int may_fail, const char *words)
+{
+    struct verdict v;
+
+    verdict_of(&s, &v);
+    assert_string_equal(v.name, name);
+    assert_int_equal(v.may_fail, may_fail);
+    if (strstr(v.why, words) == NULL) {
+        fail_msg("no '%s' in '%s'", words, v.why);
+    }
+}
+
+static void test_sizes(void **state)
+{
+    static const int may_fail[] = {0, 0, 1, 1, 2, 2, 3, 3, 4};
+
+    (void)state;
+    for (unsigned n = 1; n <= 9; n++) {
+        cluster(n, 0, n);
+        expect("work", may_fail[n - 1], "");
+    }
+}
+
+static void test_standbys_do_not_count(void **state)
+{
+    (void)state;
+    cluster(3, 2, 2);
+    expect("work", 1, "3 of 3");
+    s.members[2].connected = false;
+    expect("work", 0, "2 of 3");
+    cluster(3, 2, 0);
+    s.members[1].connected = s.members[2].connected = false;
+    expect("fail_here", -1, "reaches 1 of 3 voters");
+}
+
+static void test_lame_ducks_count(void **state)
+{
+    (void)state;
+    s.lame_duck.on = self->lame_duck = s.members[2].lame_duck = true;
+    db.health = DB_UNKNOWN;
+    expect("work", 1, "out of service");
+}
+
+/* It answers this node, but the leader does not reach it. */
+static void test_a_voter_that_follows_nobody(void **state)
+{
+    (void)state;
+    s.members[2].leader_term = 0;
+    expect("work", 0, "2 of 3");
+}
+
+static void test_a_follower_that_sees_too_few(void **state)
+{
+    (void)state;
+    cluster(5, 0, 2);
+    s.members[2].connected = s.members[3].connected = s.members[4].connected = false;
+    expect("unknown", -1, "only 2 of 5");
+}
+
+static void test_without_a_leader(void **state)
+{
+    (void)state;
+    cluster(3, 0, 0);
+    expect("wait", -1, "being elected");
+    s.members[2].leader_term = TERM;
+    expect("wait", -1, "Node 3 says that it has one");
+    s.leader_id = 2;
+    expect("wait", -1, "not in step");
+    s.waits_for = WAITS_FOR_REPLACE;
+    expect("fail_here", -1, "not part of");
+    cluster(0, 3, 0);
+    expect("fail_here", -1, "not part of");
+}
+
+static void test_a_majority_without_room(void **state)
+{
+    (void)state;
+    cluster(3, 0, 1);
+    s.members[1].no_room = true;
+    expect("work", 0, "2 of 3");
+    s.members[2].no_room = true;
+    expect("fail", -1, "Only 1 of 3");
+}
+
+/* The last node that could lead must not fail. */
+static void test_low_disks(void **state)
+{
+    (void)state;
+    make_low(self);
+    expect("fail_here", 1, "a node that has room");
+    make_low(&s.members[2]);
+    expect("fail_here", 0, "a node that has room");
+    make_low(&s.members[1]);
+    expect("fail_here", -1, "seem to have no more room");
+}
+
+static void test_a_leader_without_room(void **state)
+{
+    (void)state;
+    cluster(3, 0, 1);
+    make_low(self);
+    expect("fail_here", 1, "");
+    s.members[1].lame_duck = true;
+    make_low(&s.members[2]);
+    expect("fail", -1, "its disk is full");
+    cluster(1, 0, 1);
+    s.log_is_over = true;
+    expect("fail", -1, "its log");
+    cluster(2, 0, 2);
+    make_low(&s.members[1]);
+    self->disk_roomy = false;
+    expect("unknown", -1, "short of room");
+}
+
+static void test_a_database_that_takes_no_writes(void **state)
+{
+    (void)state;
+    db.stuck_pid = 77;
+    expect("work_partly", 1, "");
+    db = (struct db_status){.health = DB_DESYNCED};
+    expect("work_partly", 1, "");
+    db = (struct db_status){.health = DB_UNKNOWN, .is_unchecked = true};
+    expect("work", 1, "");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_sizes, setup),
+        cmocka_unit_test_setup(test_standbys_do_not_count, setup),
+        cmocka_unit_test_setup(test_lame_ducks_count, setup),
+        cmocka_unit_test_setup(test_a_voter_that_follows_nobody, setup),
+        cmocka_unit_test_setup(test_a_follower_that_sees_too_few, setup),
+        cmocka_unit_test_setup(test_without_a_leader, setup),
+        cmocka_unit_test_setup(test_a_majority_without_room, setup),
+        cmocka_unit_test_setup(test_low_disks, setup),
+        cmocka_unit_test_setup(test_a_leader_without_room, setup),
+        cmocka_unit_test_setup(test_a_database_that_takes_no_writes, setup),
+    };
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
