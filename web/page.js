@@ -1,16 +1,21 @@
-/* The live page of one node. Each second it asks this node for /status and for what is new in
- * /history, and shows them. It asks no other host.
+/* The live page of one node. Each second it asks this node for /status, /events and what is
+ * new in /history, and shows them. It asks no other host.
  *
  * All that comes from the network is shown as text, never as HTML. What has not changed is not
  * written again, so that the focus and what somebody has selected stay. */
 const SECONDS = 300; // that the curves show
 const LIMIT_MS = 5000; // for one answer
+const HIDDEN_MS = 5000; // between the questions of a tab that shows only its title
+const OLD_MS = 10000; // what is shown is no longer the present
 const NEAR = 64; // entries or transactions
+const FEW_EVENTS = 5;
 
 const $ = id => document.getElementById(id);
 const past = {newest: 0, commits: [], mean: [], slowest: [], leader: []};
 let status = null; // the last one
-let silentSince = null; // this node does not answer
+let events = [];
+let heardAt = null; // when they came
+let showsAllEvents = false;
 let paused = false;
 let token = "";
 try {
@@ -57,27 +62,26 @@ function remember(news) {
 }
 
 async function round() {
-  const begun = new Date();
   let show = showCluster;
   try {
-    const answers = await Promise.all([ask("status"), ask(`history?after=${past.newest}`)]);
+    const answers = await Promise.all([ask("status"), ask("events"), ask(`history?after=${past.newest}`)]);
     status = answers[0];
-    remember(answers[1]);
-    silentSince = null;
+    events = answers[1].events;
+    remember(answers[2]);
+    heardAt = new Date();
   } catch (error) {
-    if (!(error instanceof Refusal)) silentSince ??= begun;
     show = () => error instanceof Refusal ? showRefusal(error) : showSilence();
   }
   if (!paused) show(); // it may have been paused meanwhile
 }
 
+/* A hidden tab asks, too: its title must stay true. */
 async function live() {
-  for (;;) {
-    const begun = Date.now();
-    if (!paused && !document.hidden) {
-      await round().catch(error => headline("This page has a fault", `Please report it: ${error.stack}`));
-    }
-    await new Promise(resolve => setTimeout(resolve, Math.max(100, begun + 1000 - Date.now())));
+  for (let askedAt = 0; ; await new Promise(resolve => setTimeout(resolve, 100))) {
+    if (paused || Math.abs(Date.now() - askedAt) < (document.hidden ? HIDDEN_MS : 1000)) continue;
+    askedAt = Date.now();
+    if (!$("cluster").hidden && askedAt - heardAt > OLD_MS) showOnly("Asking this node …", ""); // it has slept
+    await round().catch(error => showOnly("This page has a fault", `Please report it: ${error.stack}`));
   }
 }
 
@@ -96,26 +100,39 @@ function milliseconds(ms) {
 }
 
 const count = n => n.toLocaleString("en");
-const many = (n, thing) => `${count(n)} ${thing}${n === 1 ? "" : "s"}`;
 const time = date => date.toLocaleTimeString("en-GB");
+const day = date => date.toLocaleDateString("en-GB", {day: "numeric", month: "short"});
+const isToday = date => date.toDateString() === new Date().toDateString();
+const moment = date => isToday(date) ? time(date) : `${day(date)} ${time(date)}`;
 
 /* ---- Writing ------------------------------------------------------------------------------ */
 
 const written = new WeakMap();
 
-/* Each part is text, or [tag, text, attributes]. */
+/* A part is text, or [tag, text or a list of parts, attributes]. */
+function make(part) {
+  if (!Array.isArray(part)) return String(part);
+  const made = document.createElement(part[0]);
+  made.append(...(Array.isArray(part[1]) ? part[1] : [part[1]]).map(make));
+  for (const [name, value] of Object.entries(part[2] || {})) made.setAttribute(name, value);
+  return made;
+}
+
 function put(element, ...parts) {
   const key = JSON.stringify(parts);
   if (written.get(element) === key) return;
   written.set(element, key);
-  element.replaceChildren(...parts.map(part => {
-    if (!Array.isArray(part)) return String(part);
-    const made = document.createElement(part[0]);
-    made.textContent = part[1];
-    for (const [name, value] of Object.entries(part[2] || {})) made.setAttribute(name, value);
-    return made;
-  }));
+  element.replaceChildren(...parts.map(make));
 }
+
+const whole = text => ["span", text, {class: "whole"}];
+
+/* The parts of a text, with each word on one line that may be an address or an option. Paths may break. */
+const prose = text => text.split(/(\s+)/).map(word =>
+  /^-|\w[.:-]\w|::/.test(word) && !/^'?\//.test(word) ? whole(word) : word);
+
+const command = ({label, command}) => ["div", [
+  ["small", prose(`${label}:`)], ["button", "Copy", {type: "button"}], ["code", prose(command)]], {class: "command"}];
 
 /* As many children as there are values, each written by write(child, value). */
 function each(parent, tag, values, write) {
@@ -139,39 +156,53 @@ function table(body, rows) {
   });
 }
 
-/* ---- Who leads, and what is wrong ----------------------------------------------------------- */
+/* ---- Whether writes work, what is wrong, and what has happened ------------------------------- */
 
-function headline(text, detail) {
+/* tone: "well", "shaky", "failing", "gone", or "" where it is no judgement. */
+function headline(text, detail, tone = "", margin = "") {
+  const both = margin ? `${text}. ${margin}` : text;
+  $("summary").className = tone;
   put($("headline"), text);
-  put($("detail"), detail);
-  document.title = `${text} – Flotilla`;
+  put($("margin"), margin);
+  put($("detail"), ...prose(detail));
+  document.title = `${{well: "✓ ", shaky: "! ", failing: "✕ ", gone: "✕ "}[tone] ?? ""}${both} – Flotilla`;
+  // For those who do not see the page: only what changes seldom.
+  const wrong = tone && tone !== "gone" ? status.problems.map(p => p.check) : [];
+  put($("news"), `${both}.`, wrong.length ? ` Wrong: ${wrong.join(", ")}.` : "");
 }
 
-/* For those who do not see the page: only what changes seldom. */
-function announce() {
-  const wrong = status.problems.map(p => p.check);
-  put($("news"), `${$("headline").textContent}.`, wrong.length ? ` Wrong: ${wrong.join(", ")}.` : "");
+function showVerdict() {
+  const w = status.writes;
+  const isSafe = w.may_fail > 0 || w.voters === 1; // a cluster of one is as good as it can be
+  const tone = w.state.startsWith("fail") ? "failing" : w.state === "work" && isSafe ? "well" : "shaky";
+  headline(w.headline, w.why, tone, w.margin ?? "");
 }
 
-function showSummary() {
-  const there = status.members.filter(m => m.connected).length;
-  const all = status.members.length;
-  const nodes = there === all ? (all === 1 ? "It is the only node" : `All ${all} nodes answer`)
-    : `${there} of ${all} nodes answer`;
-  if (status.leader) {
-    headline(`Node ${status.leader.id} leads`,
-      `${nodes}. ${status.problems.length ? "" : "Nothing is wrong."}`);
-  } else {
-    headline("No node leads", `${nodes}. Reads go on, writes wait for a leader.`);
-  }
+function showProblems(problems) {
+  $("wrong").hidden = !problems.length;
+  $("wrong").classList.toggle("serious", problems.some(p => p.serious));
+  each($("problems"), "li", problems, (item, p) =>
+    put(item, ["b", p.serious ? "✕" : "!"], ["strong", prose(`${p.check} ${p.why}`)],
+      ...(p.remedy ? [["p", prose(p.remedy)]] : []), ...(p.links ?? []), ...p.commands.map(command)));
 }
 
-function showProblems() {
-  $("wrong").hidden = !status.problems.length;
-  $("wrong").classList.toggle("serious", status.problems.some(p => p.serious));
-  each($("problems"), "li", status.problems, (item, p) =>
-    put(item, ["b", p.serious ? "✕" : "!"], ["strong", `${p.check} ${p.why}`],
-      ...(p.remedy ? [["span", p.remedy]] : [])));
+function eventParts(e) {
+  const more = [
+    ...(e.count > 1 ? [`${count(e.count)} times since ${moment(new Date(e.first_at))}`] : []),
+    ...(e.database ? [`database ${e.database}${e.other_databases ? " and others" : ""}`] : [])];
+  return [["time", moment(new Date(e.at)), {datetime: e.at}],
+    ["p", [e.text, ...(more.length ? [["small", more.join(", ")]] : [])]]];
+}
+
+/* The short list always has the last change of the leader. */
+function showEvents(until) {
+  const lastLeader = events.find(e => e.kind === "leader");
+  const shown = events.filter((e, i) => showsAllEvents || i < FEW_EVENTS || e === lastLeader);
+  $("events").hidden = false;
+  $("more").hidden = shown.length === events.length;
+  put($("events-whose"), `${events.length ? "what" : "none that"} node ${status.node_id} saw since it ` +
+    `started at ${moment(new Date(status.started_at))}${until}`);
+  each($("event-rows"), "li", shown, (item, e) => put(item, ...eventParts(e)));
 }
 
 /* ---- Nodes and databases -------------------------------------------------------------------- */
@@ -184,8 +215,10 @@ const pageOf = m => `${location.protocol}//${m.http}/`;
 function nodeState(m, behind) {
   if (!m.connected) return ["span", "✕ does not answer", {class: "bad"}];
   if (m.self && !status.ready) return ["span", "! not ready", {class: "warn"}];
+  if (m.self && status.disk_low) return ["span", "! disk full", {class: "warn"}];
   if (m.lame_duck) return ["span", "! lame duck", {class: "warn"}];
   if (!isWell(m.health, behind)) return ["span", `! ${m.health}`, {class: "warn"}];
+  if (status.problems.some(p => p.check === `node ${m.id}`)) return ["span", "! see above", {class: "warn"}];
   return ["span", "✓ healthy", {class: "good"}];
 }
 
@@ -193,10 +226,12 @@ function showNodes() {
   const furthest = Math.max(status.commit_index, ...status.members.map(m => m.applied_index));
   table($("node-rows"), status.members.map(m => [
     [m.self || !m.http ? `${m.id}` : ["a", `${m.id}`, {href: pageOf(m), "aria-label": `Page of node ${m.id}`}],
-      ["small", m.http || m.address], ...(m.self ? [["small", "this page"]] : [])],
+      ...(m.self ? [["small", "this page"]] : [])],
+    [whole(m.http || m.address)],
     [m.leader ? "leader" : !m.connected ? "–" : m.role === "voter" ? "follower" : m.role],
-    m.applied_index ? [count(m.leader ? 0 : furthest - m.applied_index), ["small", `at ${count(m.applied_index)}`]] : ["–"],
-    [nodeState(m, furthest - m.applied_index), ...(m.free_bytes ? [["small", `${bytes(m.free_bytes)} free`]] : [])],
+    m.connected && m.applied_index ? [count(m.leader ? 0 : furthest - m.applied_index), ["small", `at ${count(m.applied_index)}`]] : ["–"],
+    [nodeState(m, furthest - m.applied_index),
+      ...(m.connected && m.free_bytes ? [["small", `${bytes(m.free_bytes)} free`]] : [])],
   ]));
 }
 
@@ -317,56 +352,60 @@ function showCurves() {
   draw($("latency"), [past.mean, past.slowest], powerScale, "Time of a commit");
 }
 
-/* ---- The three states of the page ----------------------------------------------------------- */
+/* ---- The states of the page ----------------------------------------------------------------- */
 
 function showCluster() {
   $("login").hidden = true;
   $("cluster").hidden = $("pause").hidden = false;
   $("forget").hidden = !token;
-  document.body.classList.remove("stale");
   put($("place"), ["b", status.cluster], ["small", `from node ${status.node_id}`]);
-  put($("clock"), `live, ${time(new Date())}`);
+  put($("clock"), `live, ${time(heardAt)}`);
   put($("version"), `Flotilla ${status.version}`);
-  showSummary();
-  showProblems();
+  showVerdict();
+  showProblems(status.problems);
+  showEvents("");
   showNodes();
   showDatabases();
   showCurves();
-  announce();
+}
+
+/* Nothing of the cluster stays: it may no longer be true. */
+function showOnly(...words) {
+  $("cluster").hidden = $("wrong").hidden = $("events").hidden = $("pause").hidden = true;
+  put($("clock"), "");
+  headline(...words);
 }
 
 /* It may be the network, too; the other nodes' pages tell more. */
 function showSilence() {
-  const seconds = Math.round((Date.now() - silentSince) / 1000);
-  const others = status ? status.members.filter(m => !m.self && m.http) : [];
-  document.body.classList.add("stale");
+  $("cluster").hidden = $("pause").hidden = $("login").hidden = true;
   put($("clock"), "not live");
-  headline(status ? `Node ${status.node_id} does not answer` : "This node does not answer",
-    `Since ${time(silentSince)}, ${many(seconds, "second")} ago. This page goes on asking.` +
-    (status ? " Below is what the node said last." : ""));
-  $("wrong").hidden = false;
-  $("wrong").classList.add("serious");
-  each($("problems"), "li", [null], item => put(item,
-    ["b", "✕"], ["strong", "start it, or look into its log"],
-    ...(others.length ? [["span", "meanwhile, look at the page of another node:"]] : []),
-    ...others.map(m => ["a", `node ${m.id}, ${m.http}`, {href: pageOf(m)}])));
-  put($("news"), `${$("headline").textContent}.`);
+  if (!status) {
+    showOnly("This node does not answer", "This page goes on asking.", "gone");
+    return;
+  }
+  const links = status.members.filter(m => !m.self && m.http).map(m =>
+    ["div", [`node ${m.id}: `, ["a", m.http, {href: pageOf(m), class: "whole"}]]]);
+  headline(`Node ${status.node_id} does not answer`,
+    `Its last answer came at ${moment(heardAt)}. This page goes on asking.`, "gone",
+    "This page cannot tell whether writes work");
+  showProblems([
+    ...(links.length ? [{check: "ask", why: "another node whether writes work", links, commands: []}] : []),
+    {check: `node ${status.node_id}`, why: "is down, hangs, or cannot be reached from here", serious: true,
+      remedy: "start it, or look into its log", commands: status.commands_if_down}]);
+  showEvents(", until it fell silent");
 }
 
 function showRefusal({code, message}) {
   const wants = code.startsWith("token_") || code === "role_too_low";
-  $("cluster").hidden = $("wrong").hidden = $("pause").hidden = true;
-  headline(wants ? "This cluster asks for a token" : "This node refuses to answer", wants ? "" : message);
-  if (code === "not_encrypted") {
-    put($("detail"), `${message}: `, ["a", `https://${location.host}/`, {href: `https://${location.host}/`}]);
-  }
+  const secure = `https://${location.host}/`;
+  showOnly(wants ? "This cluster asks for a token" : "This node refuses to answer", wants ? "" : message);
+  if (code === "not_encrypted") put($("detail"), `${message}: `, ["a", secure, {href: secure, class: "whole"}]);
   if (wants && $("login").hidden) {
     $("login").hidden = false;
     $("token").focus();
   }
   put($("token-error"), token ? message : "");
-  put($("clock"), "");
-  put($("news"), `${$("headline").textContent}.`);
 }
 
 /* ---- What the reader does ------------------------------------------------------------------- */
@@ -401,7 +440,23 @@ $("pause").addEventListener("click", () => {
   paused = !paused;
   put($("pause"), paused ? "Go on" : "Pause");
   put($("clock"), paused ? `paused, ${time(new Date())}` : "live");
+  document.body.classList.toggle("paused", paused);
+  if (paused) document.title = "Paused – Flotilla";
 });
 
-addEventListener("resize", () => status && showCurves());
+$("more").addEventListener("click", () => {
+  showsAllEvents = true;
+  each($("event-rows"), "li", events, (item, e) => put(item, ...eventParts(e)));
+  $("more").hidden = true;
+});
+
+/* navigator.clipboard is not there without https. If this fails, too, the command stays selected. */
+$("problems").addEventListener("click", ({target}) => {
+  if (!target.matches("button")) return;
+  getSelection().selectAllChildren(target.nextElementSibling);
+  target.textContent = document.execCommand("copy") ? "Copied" : "Selected";
+  setTimeout(() => { target.textContent = "Copy"; }, 2000);
+});
+
+addEventListener("resize", () => $("cluster").hidden || showCurves());
 live();

@@ -2,6 +2,7 @@
 """The page at "/", in a real browser: what it shows while nodes die, and who may see it."""
 import http.server
 import json
+import signal
 import threading
 import unittest
 import urllib.error
@@ -16,6 +17,30 @@ WIDTH = "document.documentElement.scrollWidth"
 CONTROLS = """[...document.querySelectorAll('a, button, input')]
     .filter(e => e.checkVisibility()).map(e => e.id || e.href)"""
 FOCUSED = "document.activeElement.id || document.activeElement.href"
+# What is to be seen in the colour of good news.
+GREEN = """(() => {
+    const probe = document.body.appendChild(document.createElement('i'));
+    probe.style.color = 'var(--good)';
+    const green = getComputedStyle(probe).color;
+    probe.remove();
+    return [...document.querySelectorAll('main *')]
+        .filter(e => e.checkVisibility() && getComputedStyle(e).color === green).map(e => e.innerText);
+})()"""
+# For each place where a text is shown: on how many lines.
+LINES = """(text => {
+    const walk = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), found = [];
+    while (walk.nextNode()) {
+        const node = walk.currentNode, at = node.data.indexOf(text), range = new Range();
+        if (at < 0 || !node.parentElement.checkVisibility()) continue;
+        range.setStart(node, at);
+        range.setEnd(node, at + text.length);
+        found.push(new Set([...range.getClientRects()].map(r => r.top)).size);
+    }
+    return found;
+})"""
+HTML = "<img src=x><b>bold</b>"
+LONG_ADDRESSES = ["flotilla-0.flotilla-headless.payments-production.svc.cluster.local:7401",
+                  "[2001:db8:85a3:1234:5678:8a2e:1370:7334]:7401", "192.168.100.200:7401"]
 
 
 def url_of(node):
@@ -35,16 +60,16 @@ def get(node, path, method="GET", **headers):
 
 
 class Liar(http.server.ThreadingHTTPServer):
-    """Stands before a node, and puts HTML where its status has text."""
+    """Stands before a node, and has change(path, document) alter its JSON."""
 
-    HTML = "<img src=x><b>bold</b>"
-
-    def __init__(self, node):
+    def __init__(self, node, change):
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
                 status, headers, text = get(node, self.path[1:])
-                if self.path == "/status":
-                    text = Liar.change(json.loads(text))
+                if headers["Content-Type"] == "application/json":
+                    document = json.loads(text)
+                    change(self.path, document)
+                    text = json.dumps(document)
                 self.send_response(status)
                 for name in ("Content-Type", "Content-Security-Policy"):
                     if name in headers:
@@ -57,17 +82,34 @@ class Liar(http.server.ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Handler)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
-    @staticmethod
-    def change(status):
-        html = Liar.HTML
-        status["cluster"] = status["version"] = html
-        for d in status["databases"]:
-            d["name"] = html
-        for m in status["members"]:
-            m["http"] = m["role"] = html
+    def __exit__(self, *_):
+        self.shutdown()
+        self.server_close()
+
+
+def put_html(path, d):
+    if path == "/status":
+        d["cluster"] = d["version"] = d["writes"]["why"] = HTML
+        for database in d["databases"]:
+            database["name"] = HTML
+        for m in d["members"]:
+            m["http"] = m["role"] = HTML
             m["databases"] = {}
-        status["problems"] = [{"check": html, "why": html, "remedy": html, "serious": True}]
-        return json.dumps(status)
+        d["problems"] = [{"check": HTML, "why": HTML, "remedy": HTML, "serious": True,
+                          "commands": [{"label": HTML, "command": HTML}]}]
+    elif path == "/events":
+        d["events"][0]["database"] = HTML
+
+
+def put_long_addresses(path, d):
+    if path == "/status":
+        for m, address in zip(d["members"], LONG_ADDRESSES):
+            m["http"] = address
+        d["writes"]["why"] = "missing: " + ", ".join(LONG_ADDRESSES)
+        d["commands_if_down"] = [{"label": f"on {a}", "command": f"flotilla member add 4={a}"}
+                                 for a in LONG_ADDRESSES]
+        d["problems"] = [{"check": "node", "why": d["writes"]["why"], "remedy": d["writes"]["why"],
+                          "serious": True, "commands": d["commands_if_down"]}]
 
 
 class PageTest(harness.ClusterTest):
@@ -101,23 +143,27 @@ class PageTest(harness.ClusterTest):
 
 
 class TestPage(PageTest):
+    env = {"FLOTILLA_WATCHDOG": "0"}  # it would kill the node that is frozen
+
     def test_a_killed_leader_is_replaced_on_the_open_page(self):
         """Without a reload, and without a question to any other host."""
         leader = self.cluster.leader()
         node = self.cluster.followers()[0]
         self.write(node)
         self.browser.open(url_of(node))
-        self.wait_text("h1", f"Node {leader.id} leads")
+        self.wait_text("#summary", "Writes work", "1 more node may fail", f"Node {leader.id} leads")
+        self.assertEqual(self.browser.text("main").splitlines()[0], "Writes work")
         self.wait_text("#databases", self.database, "KiB", "3 of 3")
         self.browser.run("window.stays = true")
         leader.kill()
         new = self.cluster.leader()
-        self.wait_text("h1", f"Node {new.id} leads")
+        self.wait_text("#summary", "Writes work", "No more nodes may fail", f"Node {new.id} leads")
+        self.wait_text("#events", f"ode {new.id} leads")
         self.wait_text("#problems", f"ode {leader.id} does not answer", "tart it")
         self.wait_text("#commits", f"node {new.id} leads")
-        self.assertIn(f"Node {new.id} leads", self.browser.text("#news"))
+        self.assertIn("No more nodes may fail", self.browser.text("#news"))
         leader.start()
-        self.wait_text("#detail", "All 3 nodes answer")
+        self.wait_text("#summary", "1 more node may fail")
         self.assertTrue(self.browser.run("window.stays"))
         self.assertEqual([u for u in self.browser.requests if not u.startswith(url_of(node))], [])
         self.assertEqual(self.browser.errors, [])
@@ -125,25 +171,68 @@ class TestPage(PageTest):
     def test_without_a_majority_it_says_what_to_do(self):
         node, *others = self.cluster
         self.browser.open(url_of(node))
-        self.wait_text("h1", "leads")
+        self.wait_text("h1", "Writes work")
         for other in others:
             other.kill()
-        self.wait_text("h1", "No node leads")
+        self.wait_text("#summary", "Writes fail on this node", "No majority")
         self.wait_text("#problems", "eader unknown", "start the nodes that are down",
                        *(f"ode {n.id} does not answer" for n in others))
 
-    def test_the_node_of_the_page_dies_and_comes_back(self):
+    def test_a_command_is_copied_as_the_node_gave_it(self):
+        node, other = self.cluster[1], self.cluster[2]
+        other.kill()
+        self.browser.open(url_of(node), width=360)
+        self.wait_text("#problems code", "flotilla cluster start")
+        self.browser.run("document.addEventListener('copy', () => window.copied = `${getSelection()}`);"
+                         "document.querySelector('#problems button').focus()")
+        self.browser.press("Enter")
+        self.assertEqual(self.browser.run("window.copied"),
+                         f"flotilla cluster start --dir {self.cluster.dir.resolve()}")
+
+    def check_gone_and_back(self, sig, bring_back):
         node, *others = self.cluster
         self.browser.open(url_of(node))
-        self.wait_text("h1", "leads")
-        node.kill()
+        self.wait_text("#summary", "Writes work", "1 more node may fail")
+        self.assertTrue(self.browser.run(GREEN))
+        node.kill(sig)
         self.wait_text("h1", f"Node {node.id} does not answer")
-        self.wait_text("#detail", "Since ")
+        self.assertIn(f"Node {node.id} does not answer", self.browser.run("document.title"))
+        self.assertGreaterEqual(
+            self.browser.run("parseFloat(getComputedStyle(document.querySelector('h1')).fontSize)"), 40)
+        self.assertEqual(self.browser.run(GREEN), [])
+        self.assertNotRegex(self.browser.text("body"), "✓|healthy|Writes work|may fail|live,")
+        self.wait_text("#problems code", "flotilla cluster start")
         links = self.browser.run("[...document.querySelectorAll('#problems a')].map(a => a.href)")
         self.assertEqual(links, [url_of(n) for n in others])
-        node.start()
-        self.wait_text("h1", "leads")
+        bring_back(node)
+        self.wait_text("h1", "Writes work")
         self.wait_text("#clock", "live,")
+        self.assertIn("Writes work", self.browser.run("document.title"))
+
+    def test_the_node_of_the_page_dies_and_comes_back(self):
+        self.check_gone_and_back(signal.SIGKILL, lambda node: node.start())
+
+    def test_the_node_of_the_page_freezes_and_goes_on(self):
+        self.check_gone_and_back(signal.SIGSTOP, lambda node: node.kill(signal.SIGCONT))
+
+    def test_the_title_of_a_hidden_tab_stays_true(self):
+        self.browser.open(url_of(self.cluster[1]))
+        self.wait_text("h1", "Writes work")
+        self.browser.run("Object.defineProperty(document, 'hidden', {value: true}).hidden")
+        self.cluster[1].kill()
+        wait_for("the title", lambda: "does not answer" in self.browser.run("document.title"), 60)
+
+    def test_addresses_stay_whole_on_a_phone(self):
+        def check(addresses):
+            self.assertLessEqual(self.browser.run(WIDTH), 360)
+            for address in addresses:
+                self.assertEqual(set(self.browser.run(f"{LINES}({json.dumps(address)})")), {1}, address)
+        with Liar(self.cluster[1], put_long_addresses) as liar:
+            self.browser.open(f"http://127.0.0.1:{liar.server_port}/", width=360, height=740)
+            self.wait_text("#nodes", *LONG_ADDRESSES)
+            check(LONG_ADDRESSES)
+        self.wait_text("h1", "does not answer")
+        check(LONG_ADDRESSES)
 
     def test_on_a_phone_and_by_keyboard(self):
         """Nothing is wider than 360 pixels, also a long name. Tab reaches all there is to do."""
@@ -154,7 +243,7 @@ class TestPage(PageTest):
         self.wait_text("#databases", self.database)
         self.assertLessEqual(self.browser.run(WIDTH), 360)
         controls = self.browser.run(CONTROLS)
-        self.assertEqual(len(controls), 3, controls)  # pause, and the pages of two nodes
+        self.assertEqual(len([c for c in controls if c != "more"]), 3, controls)  # pause, two nodes
         reached = []
         for _ in controls:
             self.browser.press("Tab")
@@ -165,12 +254,12 @@ class TestPage(PageTest):
         self.wait_text("#clock", "paused")
 
     def test_text_stays_text(self):
-        with Liar(self.cluster[1]) as liar:
+        with Liar(self.cluster[1], put_html) as liar:
             self.browser.open(f"http://127.0.0.1:{liar.server_port}/")
-            for part in ("#place", "#problems", "#nodes", "#databases", "#version"):
-                self.wait_text(part, Liar.HTML[2:])  # the page may begin it with a capital letter
+            for part in ("#place", "#detail", "#problems", "#problems code", "#events", "#nodes",
+                         "#databases", "#version"):
+                self.wait_text(part, HTML[2:])  # the page may begin it with a capital letter
             self.assertEqual(self.browser.run("document.querySelectorAll('main img, main b b').length"), 0)
-            liar.shutdown()
 
 
 class TestToken(PageTest):
@@ -182,15 +271,16 @@ class TestToken(PageTest):
         self.wait_text("#login", "flotilla token monitor NAME")
         self.assertLessEqual(self.browser.run(WIDTH), 360)
         self.assertEqual(self.browser.text("#cluster"), "")
+        self.assertEqual(get(node, "events", X_Forwarded_For="192.0.2.1")[0], 401)
         self.browser.type("monitor.wrong.0.token")  # the field has the focus
         self.browser.press("Enter")
         self.wait_text("#token-error", "that token was not made for this cluster")
         token = self.cluster.cli("token", "monitor", "page").stdout.strip()
         self.browser.type(token)
         self.browser.press("Enter")
-        self.wait_text("h1", "leads")
+        self.wait_text("h1", "Writes work")
         self.browser.open(url_of(node))
-        self.wait_text("h1", "leads")  # the tab still has it
+        self.wait_text("h1", "Writes work")  # the tab still has it
         self.assertEqual([u for u in self.browser.requests if "token" in u or token in u], [])
         with self.browser.next_page():
             self.browser.run("document.getElementById('forget').click()")
@@ -216,7 +306,7 @@ class TestRoutes(harness.ClusterTest):
             self.assertIn("/history", text)
 
     def test_pages_of_other_sites_get_nothing(self):
-        for path in ("status", "history"):
+        for path in ("status", "history", "events"):
             for header in ({"Origin": "http://example.org"}, {"Sec_Fetch_Site": "cross-site"},
                            {"Sec_Fetch_Site": "same-site"}, {"Host": "example.org", "Accept_Language": "en"}):
                 with self.subTest(path=path, header=header):
