@@ -162,6 +162,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/owner_of.c daemon/base/owner_of.h \
     daemon/base/node.c daemon/base/node.h \
     daemon/base/private_files.c daemon/base/private_files.h \
+    daemon/base/events.c daemon/base/events.h \
     daemon/base/samples.c daemon/base/samples.h \
     daemon/base/settings.c daemon/base/settings.h daemon/base/settings_impl.h \
     daemon/base/settings_file.c daemon/base/settings_names.c \
@@ -278,10 +279,12 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
     daemon/http/http_routes.c daemon/http/http_routes.h \
+    daemon/http/commands.c daemon/http/commands.h \
     daemon/http/server.c daemon/http/server.h \
     daemon/http/status_checks.c \
     daemon/http/status_json.c daemon/http/status_json.h \
     daemon/http/status_metrics.c \
+    daemon/http/verdict.c daemon/http/verdict.h \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
     daemon/recover.c daemon/recover.h
 
@@ -522,7 +525,10 @@ UNIT_TESTS = \
     tests/unit/test_db_parts \
     tests/unit/test_db_ring \
     tests/unit/test_checks \
+    tests/unit/test_commands \
     tests/unit/test_copies \
+    tests/unit/test_events \
+    tests/unit/test_verdict \
     tests/unit/test_drain \
     tests/unit/test_entry \
     tests/unit/test_fair \
@@ -836,6 +842,8 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_drop.py \
     tests/cluster/test_parcels.py \
     tests/cluster/test_page.py \
+    tests/cluster/test_verdict.py \
+    tests/cluster/test_events.py \
     tests/cluster/test_garbage.py \
     tests/cluster/test_quiet.py \
     tests/cluster/test_security.py \
