@@ -262,7 +262,7 @@ int node_status_get(struct node *n, struct node_status *s)
     s->version = FLOTILLA_VERSION;
     s->cluster = n->settings.cluster;
     s->id = n->settings.id;
-    snprintf(s->address, sizeof s->address, "%s", settings_self(&n->settings)->address);
+    snprintf(s->address, sizeof s->address, "%s", node_address(n));
     s->started_ms = n->started_ms;
     s->uptime_ms = uv_now(n->loop) - n->started_at;
     s->free_bytes = n->upkeep->free_bytes;
