@@ -494,7 +494,7 @@ dist_man_MANS = doc/flotilla.1 doc/flotillad.8
 dist_doc_DATA = LICENSE doc/attack.md doc/backup.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
     doc/clients.md doc/glossary.md doc/http-sql.md doc/programs.md doc/prompt.md doc/troubleshooting.md \
-    doc/flotillad.conf doc/flotilla-run.service
+    doc/flotillad.conf doc/flotilla-run.service doc/containers.md doc/kubernetes.yaml
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/peers.svg doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system
@@ -773,7 +773,7 @@ check-sim: tests/sim/sim$(EXEEXT)
 .PHONY: check-sim
 
 CRASH_TESTS = tests/crash/test_crash tests/crash/test_journal_crash tests/crash/test_history_crash
-PACKAGE_TESTS = tests/package/test_package.py
+PACKAGE_TESTS = tests/package/test_package.py tests/package/test_container.py
 
 # ./check runs these as users build Flotilla: they promise a time, an amount of memory or
 # of traffic, or take several times as long under the sanitizers. The longest first.
@@ -997,7 +997,7 @@ clean-local:
 # ---- distribution -----------------------------------------------------------
 
 EXTRA_DIST = \
-    README.md autogen.sh quickstart .ci/run .gitignore \
+    README.md autogen.sh quickstart .ci/run .gitignore Dockerfile .dockerignore \
     build-aux/install-packages build-aux/test-summary \
     bench/README.md bench/many bench/run bench/encryption bench/history bench/programs bench/zero-downtime \
     bench/http bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE) doc sql $(web_files) \
