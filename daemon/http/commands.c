@@ -1,6 +1,7 @@
 /* The commands of each fix; see commands.h. */
 #include "daemon/http/commands.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -15,7 +16,8 @@ void site_find(struct site *site, const char *dir, uint32_t id)
     char name[24], layout[PATH_MAX + 24];
     const char *last;
 
-    *site = (struct site){.has_systemd = getenv("NOTIFY_SOCKET") != NULL};
+    *site = (struct site){.has_systemd = getenv("NOTIFY_SOCKET") != NULL,
+                          .has_kubernetes = getenv("KUBERNETES_SERVICE_HOST") != NULL};
     if (realpath(dir, site->dir) == NULL) {
         snprintf(site->dir, sizeof site->dir, "%s", dir);
     }
@@ -65,8 +67,8 @@ static void put_quoted(FILE *f, const char *word)
     fputc('\'', f);
 }
 
-/* In the pattern, %u is a uint32_t, and %s a string that is quoted for the shell. %D takes no
- * argument: it is the option by which flotilla finds the nodes, where it needs one. */
+/* In the pattern, %u is a uint32_t, and %s a string that is quoted for the shell. %D and %N take no
+ * argument: they are the options by which flotilla finds the nodes and kubectl the pods, where needed. */
 static void say(struct writer *w, const char *label, const char *pattern, ...)
 {
     const struct site *site = w->site;
@@ -87,6 +89,11 @@ static void say(struct writer *w, const char *label, const char *pattern, ...)
             fprintf(f, "%" PRIu32, va_arg(args, uint32_t));
         } else if (*p == 's') {
             put_quoted(f, va_arg(args, const char *));
+        } else if (*p == 'N') {
+            if (w->namespace[0] != '\0') {
+                fputs(" -n ", f);
+                put_quoted(f, w->namespace);
+            }
         } else if (site->cluster[0] != '\0' || !site->has_systemd) {
             fputs(" --dir ", f);
             put_quoted(f, site->cluster[0] != '\0' ? site->cluster : site->dir);
@@ -117,7 +124,7 @@ static void say_log(struct writer *w)
     if (w->site->cluster[0] != '\0') {
         say(w, "its log", "tail -n 50 %s/node%u/flotillad.log", w->site->cluster, w->id);
     } else if (w->pod[0] != '\0') {
-        say(w, "its log", "kubectl logs -n %s --tail 50 %s", w->namespace, w->pod);
+        say(w, "its log", "kubectl logs%N --all-containers --tail 50 %s", w->pod);
     } else {
         say_of_unit(w, w->there, "sudo journalctl -u flotillad -n 50");
     }
@@ -128,7 +135,7 @@ static void say_start(struct writer *w, const char *where)
     if (w->site->cluster[0] != '\0') {
         say(w, "start the nodes that are down", "flotilla cluster start%D");
     } else if (w->pod[0] != '\0') {
-        say(w, "see which pods run", "kubectl get pods -n %s -o wide", w->namespace);
+        say(w, "see which pods run", "kubectl get pods%N -o wide");
     } else {
         say_of_unit(w, where, "sudo systemctl start flotillad");
     }
@@ -184,7 +191,8 @@ static void say_certificate(struct writer *w)
     say(w, w->there, "sudo flotilla cert install node%u.pem --dir %s", w->id, w->site->dir);
 }
 
-/* The pod of a StatefulSet is POD.SERVICE.NAMESPACE.svc, and the cluster's domain may follow. */
+/* The pod of a StatefulSet is POD.SERVICE.NAMESPACE.svc, and the cluster's domain may follow.
+ * Within its namespace, POD.SERVICE is enough. */
 static void find_node(struct writer *w, const struct node_status *s, const struct member_status *m)
 {
     char port[ADDRESS_MAX + 1], zone[5];
@@ -199,7 +207,10 @@ static void find_node(struct writer *w, const struct node_status *s, const struc
     snprintf(w->here, sizeof w->here, "on the machine of node %" PRIu32, s->id);
     if (sscanf(w->host, "%63[^.].%*[^.].%63[^.].%4[^.]", w->pod, w->namespace, zone) != 3 ||
         strcmp(zone, "svc") != 0) {
-        w->pod[0] = '\0';
+        w->namespace[0] = '\0';
+        if (!w->site->has_kubernetes || !isalpha((unsigned char)w->host[0]) || strchr(w->host, ':') != NULL) {
+            w->pod[0] = '\0';
+        }
     }
 }
 

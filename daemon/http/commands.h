@@ -14,7 +14,7 @@ struct site
 {
     char dir[PATH_MAX];     /* the node's */
     char cluster[PATH_MAX]; /* the directory of 'flotilla cluster start'; "": it was not that */
-    bool has_systemd;
+    bool has_systemd, has_kubernetes;
 };
 
 /* Looks at the disk: for the start of the daemon. */

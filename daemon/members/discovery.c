@@ -7,12 +7,14 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
 #define EVERY_MS 1000
+#define OWN_WAIT_MS 45000 /* the DNS of Kubernetes takes up to 30 s to list a new pod */
 
 static const struct addrinfo streams = {.ai_socktype = SOCK_STREAM};
 
@@ -112,8 +114,7 @@ static int find_own(struct discovery *d)
     int rc = resolve(d->name, &list);
 
     if (rc != 0) {
-        snprintf(n->errmsg, sizeof n->errmsg, "%s: %s; correct --members, or start again when the "
-                 "name is there", d->name, gai_strerror(rc));
+        snprintf(n->errmsg, sizeof n->errmsg, "%s: %s; create that name, or correct --members", d->name, gai_strerror(rc));
         return FLO_IO;
     }
     for (a = list; a != NULL; a = a->ai_next) {
@@ -136,8 +137,23 @@ static int find_own(struct discovery *d)
 
 int discovery_start(struct discovery *d, struct node *n)
 {
+    uint64_t deadline;
+
     *d = (struct discovery){.node = n, .name = settings_shared_name(&n->settings)};
-    return settings_self(&n->settings)->shared ? find_own(d) : FLO_OK;
+    if (!settings_self(&n->settings)->shared || find_own(d) == FLO_OK) {
+        return FLO_OK;
+    }
+    log_warn("members_not_found", "name=%s reason=%s hint=\"waiting for up to %d s\"",
+             log_quote(d->name), log_quote(n->errmsg), OWN_WAIT_MS / 1000);
+    for (deadline = now_ms() + OWN_WAIT_MS; now_ms() < deadline;) {
+        sleep_ms(EVERY_MS);
+        if (find_own(d) == FLO_OK) {
+            n->errmsg[0] = '\0';
+            uv_update_time(n->loop);
+            return FLO_OK;
+        }
+    }
+    return FLO_IO;
 }
 
 /* ---- The others ----------------------------------------------------------------------------- */

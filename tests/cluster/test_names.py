@@ -124,12 +124,13 @@ class TestOneNameForAll(NamesTest):
             self.assertEqual([n["errors"] for n in json.loads(done.stdout)["nodes"]], [None] * 3)
             self.cluster.kill_all()
 
-    def test_without_listen_it_takes_the_address_that_this_machine_has(self):
-        set_hosts(f"{ELSEWHERE} {NAME}", f"127.0.1.7 {NAME}")
+    def test_without_listen_it_waits_for_an_address_that_this_machine_has(self):
         node = self.cluster[1]
         node.host = "127.0.1.7"
         node.argv = self.command(node, f"1-3={NAME}:{PORT}", "--insecure")
         node.start(wait=False)
+        wait_for("it to miss the name", lambda: "members_not_found" in node.log(), PATIENCE)
+        set_hosts(f"{ELSEWHERE} {NAME}", f"127.0.1.7 {NAME}")
         members = wait_for("its status", lambda: node.http("/status"), PATIENCE)[1]["members"]
         self.assertEqual([m["address"] for m in members if m["self"]], [f"127.0.1.7:{PORT}"])
 
@@ -181,14 +182,20 @@ class TestStartErrors(NamesTest):
         node.kill(signal.SIGTERM)
 
     def test_an_address_or_a_name_that_is_not_there_may_come(self):
-        set_hosts(f"{ELSEWHERE} {NAME}")
         for members, *flags in ([f"1={ELSEWHERE}:{PORT}"], [f"1=unknown.test:{PORT}"],
-                                [f"1-3=unknown.test:{PORT}"], [f"1-3={NAME}:{PORT}"],
                                 [f"1=127.0.0.1:{PORT}", "--http", f"{ELSEWHERE}:1"]):
             self.assertEqual(self.exit_codes(members, "--insecure", *flags), [TEMPFAIL, 2], members)
         with socket.create_server(("127.0.0.1", PORT)):
             self.assertEqual(self.exit_codes(f"1=127.0.0.1:{PORT}"), [TEMPFAIL, 2])
         self.starts()
+
+    def test_a_shared_name_without_this_machine_is_not_waited_for_without_end(self):
+        set_hosts(f"{ELSEWHERE} {NAME}")
+        done = subprocess.run(self.command(self.cluster[1], f"1-3={NAME}:{PORT}", "--insecure"),
+                              env=harness.child_environment({"NOTIFY_SOCKET": "@flotilla-test"}),
+                              text=True, capture_output=True, timeout=45 + PATIENCE)
+        self.assertEqual(done.returncode, TEMPFAIL)
+        self.assertIn(f"flotillad: none of the addresses of {NAME}", done.stderr)
 
     def test_a_full_disk_may_get_room(self):
         """At every step of a first start; and what those leave does not hinder the last."""

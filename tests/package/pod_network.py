@@ -37,7 +37,7 @@ def hardware_address_of(host):
 
 
 class Names:
-    """A name server (RFC 1035) that knows the pods' names, and says "no such name" to the rest."""
+    """A name server (RFC 1035) that knows the names of the pods and of their headless Service."""
 
     def __init__(self):
         self.records = {}  # name: [(since when, address)]
@@ -59,15 +59,20 @@ class Names:
             labels.append(query[at + 1:at + 1 + query[at]].decode())
             at += 1 + query[at]
         name = ".".join(labels)
-        address, record = self.visible(name), b""
+        address, records = self.visible(name), []
+        of_service = [a for pod in list(self.records) if pod.partition(".")[2] == name
+                      if (a := self.visible(pod))]
+        addresses = [address] if address else of_service
         if name in self.records:
             newest = self.records[name][-1][1]
             self.answers["right" if address == newest else "old" if address else "none"] += 1
-        if address and struct.unpack_from("!H", query, at + 1)[0] == TYPE_A:
+        if struct.unpack_from("!H", query, at + 1)[0] == TYPE_A:
             # 0xc00c points to the name in the question.
-            record = struct.pack("!HHHIH", 0xc00c, TYPE_A, 1, LAG, 4) + socket.inet_aton(address)
-        flags = 0x8580 | (0 if address else NO_SUCH_NAME)  # an answer, with authority
-        return query[:2] + struct.pack("!5H", flags, 1, bool(record), 0, 0) + query[12:at + 5] + record
+            records = [struct.pack("!HHHIH", 0xc00c, TYPE_A, 1, LAG, 4) + socket.inet_aton(a)
+                       for a in addresses]
+        flags = 0x8580 | (0 if addresses else NO_SUCH_NAME)  # an answer, with authority
+        return b"".join([query[:2], struct.pack("!5H", flags, 1, len(records), 0, 0),
+                         query[12:at + 5], *records])
 
     def serve(self):
         while True:

@@ -27,7 +27,7 @@ from container import Container, child_of
 from harness import BUILD, PRELOAD, SOURCE, figure, main, wait_for
 from image import Build, Unknown
 from machine import NoMachine, codename, look_for_what_it_takes
-from pod_network import Network, address_of
+from pod_network import DOMAIN, Network, address_of
 
 ROOTS = BUILD / "container-roots"
 PAGE = (SOURCE / "doc/containers.md").read_text()
@@ -278,6 +278,24 @@ class TestContainers(unittest.TestCase):
         status = self.wait_for("a good status", lambda: self.kubectl_exec("flotilla status"))
         self.assertEqual(status.count(" healthy "), 3, status)
         self.assertNotIn("event=variables_unknown", self.cluster.logs(1000))
+
+    def test_new_nodes_find_each_other_by_the_name_of_the_service(self):
+        """In place of the usual pods for a while, with volumes of their own."""
+        manifest = re.sub(r"value: 1=.*", "value: 1-3=flotilla-nodes:7400",
+                          (SOURCE / "doc/kubernetes.yaml").read_text())
+        other = type(self.cluster)(manifest, self.images, self.network, self.work.with_suffix(".range"))
+        self.operate(documented("flotilla cert node").replace("-nodes,", f"-nodes.{DOMAIN},"))
+        other.secrets = {name: {file: (self.work / file).read_text() for file in files}
+                         for name, files in self.cluster.secrets.items()}
+        self.cluster.delete(*self.pods)
+        self.addCleanup(self.cluster.create, *self.pods)
+        self.addCleanup(other.close)
+        for _ in "new", "at other addresses":
+            other.create(*other.ordinals)
+            status = wait_for("a good status", lambda: all(p.ready() for p in other.pods.values()) and
+                              other.pods[2].container("flotillad").run("flotilla", "status"), PATIENCE)
+            self.assertEqual(status.count(f".flotilla-nodes.{DOMAIN}:7400 "), 3, status)
+            other.delete(*other.ordinals)
 
     def test_what_one_application_writes_another_reads(self):
         self.wait_for("the note", lambda: self.kubectl_exec("FROM note") == "hello\n")

@@ -59,7 +59,11 @@ static void test_a_node_is_started_as_it_is_run(void **state)
     site.has_systemd = false;
     assert_non_null(strstr(commands(FIX_START, &other), "example.org, if systemd runs it: "));
     snprintf(other.address, sizeof other.address, "db-1.db.shop.svc.cluster.local:7400");
-    assert_non_null(strstr(commands(FIX_START, &other), "kubectl logs -n shop --tail 50 db-1\n"));
+    assert_non_null(strstr(commands(FIX_START, &other), "kubectl logs -n shop --all-containers --tail 50 db-1\n"));
+    snprintf(other.address, sizeof other.address, "db-1.db:7400");
+    assert_null(strstr(commands(FIX_START, &other), "kubectl"));
+    site.has_kubernetes = true;
+    assert_non_null(strstr(commands(FIX_START, &other), "kubectl logs --all-containers --tail 50 db-1\n"));
     snprintf(site.cluster, sizeof site.cluster, "/my run");
     assert_string_equal(commands(FIX_START, &other),
                         "start the nodes that are down: flotilla cluster start --dir '/my run'\n"
