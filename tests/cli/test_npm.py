@@ -4,6 +4,8 @@ used by Node programs on a cluster.
 
 better-sqlite3 is taken from $FLOTILLA_NODE_MODULES, where ./check puts it."""
 import functools
+import http.server
+import io
 import json
 import pathlib
 import re
@@ -11,6 +13,7 @@ import shutil
 import subprocess
 import sys
 import tarfile
+import threading
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
@@ -96,6 +99,48 @@ def new_project():
     folder = pathlib.Path(harness.make_directory())
     (folder / "package.json").write_text("{}\n")
     return folder
+
+
+class Registry(http.server.BaseHTTPRequestHandler):
+    """Stands in for npm's registry, with the compiled better-sqlite3 of the tests. Its latest
+    version is the next major one, which cannot be had: that crashes on Debian's Node."""
+
+    def do_GET(self):
+        modules = pathlib.Path(harness.node_modules_with("better-sqlite3"))
+        real = json.loads((modules / "better-sqlite3/package.json").read_text())
+        tested, latest = real["version"], f"{int(real['version'].split('.')[0]) + 1}.0.0"
+        package = {"name": "better-sqlite3", "version": tested, "main": real["main"],
+                   "dependencies": {"bindings": "*"}, "bundleDependencies": ["bindings"]}
+        if self.path == "/better-sqlite3":
+            self.answer(json.dumps({"name": "better-sqlite3", "dist-tags": {"latest": latest}, "versions": {
+                v: {**package, "version": v, "dist": {"tarball": f"http://{self.headers['Host']}/{v}.tgz"}}
+                for v in (tested, latest)}}).encode())
+        elif self.path == f"/{tested}.tgz":
+            self.answer(self.pack(modules, json.dumps(package).encode()))
+        else:
+            self.send_error(404)
+
+    @staticmethod
+    def pack(modules, package):
+        packed = io.BytesIO()
+        with tarfile.open(fileobj=packed, mode="w:gz", compresslevel=1, dereference=True) as tar:
+            entry = tarfile.TarInfo("package/package.json")
+            entry.size = len(package)
+            tar.addfile(entry, io.BytesIO(package))
+            for name in "lib", "build/Release/better_sqlite3.node":
+                tar.add(modules / "better-sqlite3" / name, f"package/{name}")
+            for name in "bindings", "file-uri-to-path":
+                tar.add(modules / name, f"package/node_modules/{name}")
+        return packed.getvalue()
+
+    def answer(self, body):
+        self.send_response(200)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
 
 
 def has_node_sqlite():
@@ -197,6 +242,48 @@ class TestPrograms(harness.ClusterTest):
     @unittest.skipUnless(has_node_sqlite(), "needs node:sqlite: Node 22.13 or later")
     def test_node_sqlite(self):
         self.writes("app.mjs", NODE_SQLITE)
+
+
+@unittest.skipUnless(shutil.which("npm") and harness.node_modules_with("better-sqlite3"),
+                     harness.NEEDS_NODE_MODULES)
+class TestExamples(harness.ClusterTest):
+    """The command and the program of a page as printed, in a project outside of the clone."""
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        (clone() / "run").symlink_to(cls.cluster.dir)
+        cls.addClassCleanup((clone() / "run").unlink)
+        cls.registry = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Registry)
+        threading.Thread(target=cls.registry.serve_forever, daemon=True).start()
+        cls.addClassCleanup(cls.registry.server_close)
+        cls.addClassCleanup(cls.registry.shutdown)
+
+    def setUp(self):
+        super().setUp()
+        self.database = "app"
+        self.cluster.cli("create", "app")
+        self.client(1).sql("DROP TABLE IF EXISTS note")
+
+    def follow(self, page):
+        self.cluster.wait_converged()
+        text = (harness.SOURCE / page).read_text().replace("/path/to/clone", str(clone()))
+        project = new_project()
+        succeed(re.search(r"npm install [^`\n]*", text)[0].split(), project,
+                {"npm_config_offline": "false", "npm_config_audit": "false",
+                 "npm_config_update_notifier": "false", "npm_config_noproxy": "127.0.0.1",
+                 "npm_config_registry": f"http://127.0.0.1:{self.registry.server_port}/"})
+        (project / "example.js").write_text(re.search(r"```js\n(.*?)```", text, re.S)[1])
+        succeed(["node", "example.js"], project, {"NODE_PATH": ""})
+        self.wait_rows(2, 1, "SELECT count(*) FROM note WHERE text = 'from Node'")
+
+    def test_the_readme(self):
+        readme = (harness.SOURCE / "README.md").read_text()
+        self.client(1).sql(re.search(r"sqlite> (CREATE TABLE .*)", readme)[1])
+        self.follow("README.md")
+
+    def test_the_readme_of_the_package(self):
+        self.follow("npm/README.md")
 
 
 if __name__ == "__main__":
