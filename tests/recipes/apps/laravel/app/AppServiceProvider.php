@@ -1,0 +1,10 @@
+<?php
+namespace App\Providers;
+
+class AppServiceProvider extends \Illuminate\Support\ServiceProvider
+{
+    public function register(): void
+    {
+        // PRINTED 1
+    }
+}

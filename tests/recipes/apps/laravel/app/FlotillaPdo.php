@@ -1,0 +1,4 @@
+<?php
+namespace App; use PDO;
+
+// PRINTED PHP 1

@@ -1,0 +1,2 @@
+# PRINTED 2
+# PRINTED 3

@@ -1,0 +1,1 @@
+# PRINTED 1
