@@ -494,7 +494,7 @@ dist_man_MANS = doc/flotilla.1 doc/flotillad.8
 dist_doc_DATA = LICENSE doc/attack.md doc/backup.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
     doc/clients.md doc/glossary.md doc/http-sql.md doc/programs.md doc/prompt.md doc/troubleshooting.md \
-    doc/flotillad.conf doc/flotilla-run.service doc/containers.md doc/kubernetes.yaml
+    doc/flotillad.conf doc/flotilla-run.service doc/containers.md doc/frameworks.md doc/kubernetes.yaml
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/peers.svg doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system
@@ -903,7 +903,11 @@ check-frameworks: all
 check-programs: all
 	$(srcdir)/tests/programs/fetch programs-build $(ONLY)
 	$(CHAOS) $(srcdir)/tests/programs/run.py programs-build $(ONLY)
-.PHONY: check-chaos check-sqlite check-frameworks check-programs soak mutants
+# The examples of doc/frameworks.md, ONLY="django go" or all: tests/recipes/README.md.
+check-recipes: all
+	$(srcdir)/tests/recipes/fetch recipes-build
+	$(CHAOS) $(srcdir)/tests/recipes/run.py recipes-build $(ONLY)
+.PHONY: check-chaos check-sqlite check-frameworks check-programs check-recipes soak mutants
 
 # Every test has a limit; one that hangs is a failure with a log.
 TEST_EXTENSIONS = .py
@@ -989,7 +993,7 @@ fuzz: fuzz-targets
 .PHONY: fuzz fuzz-targets
 
 clean-local:
-	rm -rf fuzz-build sqlite-build frameworks-build programs-build deb deb-root
+	rm -rf fuzz-build sqlite-build frameworks-build programs-build recipes-build deb deb-root
 
 -include $(FUZZ_LIBRARY:.o=.d)
 -include $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/tests/fuzz/%.d)
@@ -1005,7 +1009,7 @@ EXTRA_DIST = \
     tests/README.md tests/TRACK.md tests/layers tests/lint tests/source-package \
     tests/cluster tests/cli tests/clients \
     tests/crash/README.md tests/sim/README.md tests/chaos tests/mutants \
-    tests/sqlite tests/frameworks tests/programs tests/package debian \
+    tests/sqlite tests/frameworks tests/programs tests/recipes tests/package debian \
     tests/fuzz/README.md tests/fuzz/run tests/fuzz/corpus tests/fuzz/dictionary
 
 # Folders are taken whole, and what runs of tests left in them too.
