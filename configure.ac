@@ -58,6 +58,7 @@ AC_SUBST([SANITIZE_PRELOAD])
 
 dnl ---- What it needs -------------------------------------------------------
 
+dnl debian/control names the same versions.
 m4_define([flo_setup], [run build-aux/install-packages])
 
 PKG_CHECK_EXISTS([raft], [], [AC_MSG_ERROR([libraft not found; flo_setup])])
@@ -69,8 +70,10 @@ PKG_CHECK_MODULES([UV], [libuv >= 1.44], [], [AC_MSG_ERROR([libuv 1.44 or later 
 PKG_CHECK_MODULES([SQLITE], [sqlite3 >= 3.37], [], [AC_MSG_ERROR([sqlite3 3.37 or later not found; flo_setup])])
 PKG_CHECK_MODULES([XXHASH], [libxxhash >= 0.8], [], [AC_MSG_ERROR([libxxhash 0.8 or later not found; flo_setup])])
 PKG_CHECK_MODULES([LZ4], [liblz4], [], [AC_MSG_ERROR([liblz4 not found; flo_setup])])
-PKG_CHECK_MODULES([MHD], [libmicrohttpd >= 0.9.71], [], [AC_MSG_ERROR([libmicrohttpd 0.9.71 or later not found; flo_setup])])
-PKG_CHECK_MODULES([JANSSON], [jansson >= 2.11], [], [AC_MSG_ERROR([jansson 2.11 or later not found; flo_setup])])
+dnl For MHD_HTTP_CONTENT_TOO_LARGE.
+PKG_CHECK_MODULES([MHD], [libmicrohttpd >= 0.9.74], [], [AC_MSG_ERROR([libmicrohttpd 0.9.74 or later not found; flo_setup])])
+dnl For json_object_update_new().
+PKG_CHECK_MODULES([JANSSON], [jansson >= 2.13], [], [AC_MSG_ERROR([jansson 2.13 or later not found; flo_setup])])
 PKG_CHECK_MODULES([CONFIG], [libconfig], [], [AC_MSG_ERROR([libconfig not found; flo_setup])])
 PKG_CHECK_MODULES([GNUTLS], [gnutls >= 3.7], [], [AC_MSG_ERROR([gnutls 3.7 or later not found; flo_setup])])
 PKG_CHECK_MODULES([SODIUM], [libsodium >= 1.0.18], [], [AC_MSG_ERROR([libsodium 1.0.18 or later not found; flo_setup])])
