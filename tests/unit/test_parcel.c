@@ -231,7 +231,7 @@ static void check_with_sqlite(const char *dir, const struct content *c)
     assert_int_equal(sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL), SQLITE_OK);
     assert_int_equal(sqlite3_prepare_v2(db, "PRAGMA integrity_check", -1, &s, NULL), SQLITE_OK);
     assert_int_equal(sqlite3_step(s), SQLITE_ROW);
-    assert_string_equal(sqlite3_column_text(s, 0), "ok");
+    assert_string_equal((const char *)sqlite3_column_text(s, 0), "ok");
     sqlite3_finalize(s);
     image = sqlite3_serialize(db, "main", &bytes, 0);
     assert_int_equal(bytes, (sqlite3_int64)c->n * PAGE);
