@@ -13,8 +13,8 @@ import subprocess
 import time
 
 # The clean root: what a server has, and the programs that load the extension.
-PACKAGES = "systemd-sysv,python3,sqlite3"
-FORMAT = "deb $(REPO_URI) $(RELEASE) main"
+PACKAGES = "systemd-sysv,passwd,python3,sqlite3"
+FORMAT = "$(REPO_URI) $(RELEASE)"
 
 
 class NoMachine(Exception):
@@ -27,12 +27,14 @@ def codename() -> str:
 
 
 def package_sources(suite: str) -> str:
-    """Those of the running release, without backports, as apt has them here."""
+    """Those of a release, without backports, on the mirrors that apt has here for the
+    running one."""
     known = subprocess.run(
         ["apt-get", "indextargets", "--format", FORMAT, "Created-By: Packages", "Component: main"],
         capture_output=True, text=True, check=True).stdout.splitlines()
-    suites = {suite, f"{suite}-updates", f"{suite}-security"}
-    return "".join(sorted({f"{line}\n" for line in known if line.split()[2] in suites}))
+    suites = {codename() + part: suite + part for part in ("", "-updates", "-security")}
+    return "".join(sorted({f"deb {mirror} {suites[release]} main\n"
+                           for mirror, release in map(str.split, known) if release in suites}))
 
 
 def look_for_what_it_takes() -> None:
@@ -45,8 +47,9 @@ def look_for_what_it_takes() -> None:
         raise NoMachine(f"apt names no mirror for {codename()}")
 
 
-def make_root(path: pathlib.Path) -> None:
-    suite = codename()
+def make_root(path: pathlib.Path, suite: str | None = None) -> None:
+    """suite: the codename of a release; without it, the running one."""
+    suite = suite or codename()
     # Like a machine that ran "apt update": its lists stay.
     made = subprocess.run(
         ["mmdebstrap", "--mode=root", "--variant=apt", f"--include={PACKAGES}",
@@ -122,13 +125,17 @@ class Machine:
                 "DEBIAN_FRONTEND=noninteractive",
                 "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", *argv]
 
-    def run(self, *argv: str, check: bool = True, given: str = "") -> str:
-        done = subprocess.run(self.command(*argv), input=given, text=True, timeout=300,
+    def run(self, *argv: str, check: bool = True, given: str = "", seconds: float = 300) -> str:
+        done = subprocess.run(self.command(*argv), input=given, text=True, timeout=seconds,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         if check and done.returncode != 0:
             raise AssertionError(f"machine {self.id}: {' '.join(argv)}: exit code "
                                  f"{done.returncode}\n{done.stdout}")
         return done.stdout
+
+    def path(self, there: str) -> pathlib.Path:
+        """A file of the machine, as this one reaches it."""
+        return pathlib.Path(f"/proc/{self.first_process()}/root{there}")
 
     def says(self, *argv: str) -> bool:
         return subprocess.run(self.command(*argv), stdout=subprocess.DEVNULL,

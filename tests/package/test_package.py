@@ -1,15 +1,17 @@
 #!/usr/bin/python3
 """The Debian packages on three clean machines: installed, used, upgraded, removed.
 
-machine.py says what is real about the machines. The upgrade is to the same programs
-under a higher version.
+On Debian 12 and on Debian 13, each with packages that a fourth clean machine of that
+release has built from `make dist`. machine.py says what is real about the machines. The
+upgrade is to the same programs under a higher version.
 """
-import concurrent.futures
 import contextlib
+import functools
 import glob
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -21,8 +23,7 @@ from harness import BUILD, PRELOAD, wait_for
 from machine import Machine, NoMachine, look_for_what_it_takes, make_root
 from ports import free_base_port
 
-DEB = BUILD / "deb"
-ROOT = BUILD / "deb-root"
+MANUAL = pathlib.Path(__file__).parents[2] / "doc/operations.md"
 DATA = "/var/lib/flotilla"
 DATABASE = f"{DATA}/app.db"
 APPLICATION = pathlib.Path(__file__).with_name("application.py").read_text()
@@ -32,44 +33,57 @@ sqlite3 {DATA}/server.db "CREATE TABLE IF NOT EXISTS started AS SELECT 1" && exe
 """
 
 
-def build_packages():
-    """With `make deb`; then once more without compiling, under a higher version. As they
-    are made for users, but for what only takes time: optimizing, and symbols for debuggers."""
+@functools.cache
+def tarball():
     # Not as a part of the make that runs this test.
     env = {k: v for k, v in os.environ.items() if k not in ("MAKEFLAGS", "MFLAGS", "MAKELEVEL")}
-    env["DEB_BUILD_OPTIONS"] = "noopt noautodbgsym"
-    def make(directory, *command):
-        done = subprocess.run(command, cwd=directory, env=env, stdin=subprocess.DEVNULL, text=True,
-                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-        assert done.returncode == 0, f"{command}: {done.stdout[-3000:]}"
-    make(BUILD, "make", "deb")
-    tree, = DEB.glob("*/debian")
-    version = tree.parent.name.split("-")[-1]
-    make(tree.parent, "debian/rules", "binary", f"version={version}{UPGRADE}")
+    done = subprocess.run(["make", "dist", "GZIP_ENV=-1"], cwd=BUILD, env=env, text=True,
+                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    assert done.returncode == 0, f"make dist: {done.stdout[-3000:]}"
+    return max(BUILD.glob("flotilla-*.tar.gz"), key=os.path.getmtime)
 
 
-def leave_nothing(machines):
-    for machine in machines:
-        machine.close()
-    shutil.rmtree(ROOT, ignore_errors=True)
+def build_packages(root, packages):
+    """On a clean machine, by the manual's step; then once more without compiling, under a
+    higher version. As they are made for users, but for what only takes time: optimizing,
+    and symbols for debuggers."""
+    step, = re.findall(r"`([^`]*&&\s+make deb)`", MANUAL.read_text())
+    version = tarball().name.removeprefix("flotilla-").removesuffix(".tar.gz")
+    shutil.copy(tarball(), packages)
+    with contextlib.closing(Machine(root, packages, 0)) as builder:
+        builder.wait_booted()
+        builder.run("sh", "-ec", f"""
+            export DEB_BUILD_OPTIONS="noopt noautodbgsym"
+            mkdir /build && cd /build
+            tar -x --strip-components=1 -f /packages/{tarball().name}
+            {" ".join(step.split())} || exit
+            cd deb/flotilla-{version}
+            debian/rules binary version={version}{UPGRADE}""", seconds=600)
+        for made in builder.path("/build/deb").glob("*_*"):
+            shutil.copy(made, packages)
 
 
 class TestPackages(unittest.TestCase):
+    suite = "bookworm"
+
     @classmethod
     def setUpClass(cls):
         if PRELOAD:
             raise unittest.SkipTest("packages are made without sanitizers")
+        root = BUILD / "deb-root" / cls.suite
+        cls.packages = root.with_name(f"{cls.suite}-packages")
         cls.machines = []
-        cls.addClassCleanup(leave_nothing, cls.machines)
-        shutil.rmtree(ROOT, ignore_errors=True)
+        for directory in root, cls.packages:
+            shutil.rmtree(directory, ignore_errors=True)
+            cls.addClassCleanup(shutil.rmtree, directory, ignore_errors=True)
+        cls.packages.mkdir(parents=True)
         try:
             look_for_what_it_takes()
-            with concurrent.futures.ThreadPoolExecutor() as beside:
-                root = beside.submit(make_root, ROOT)
-                build_packages()
-                root.result()
+            make_root(root, cls.suite)
+            build_packages(root, cls.packages)
             for number in 1, 2, 3:
-                cls.machines.append(Machine(ROOT, DEB, number))
+                cls.machines.append(Machine(root, cls.packages, number))
+                cls.addClassCleanup(cls.machines[-1].close)
             for machine in cls.machines:
                 machine.wait_booted()
         except NoMachine as e:
@@ -82,7 +96,8 @@ class TestPackages(unittest.TestCase):
     def install(self, machine, *packages, upgrade=False):
         """upgrade: to the higher version."""
         files = [f"/packages/{pathlib.Path(path).name}" for name in packages
-                 for path in glob.glob(f"{DEB}/{name}_*.deb") if (UPGRADE in path) == upgrade]
+                 for path in glob.glob(f"{self.packages}/{name}_*.deb")
+                 if (UPGRADE in path) == upgrade]
         self.assertEqual(len(files), len(packages))
         machine.run("apt-get", "install", "-q", "-y", "--no-install-recommends", *files)
 
@@ -224,10 +239,14 @@ class TestPackages(unittest.TestCase):
         self.removing_keeps_the_data(self.machines[1])
 
     def test_lintian_finds_no_errors(self):
-        changes, = DEB.glob("*.changes")
+        changes, = self.packages.glob("*.changes")
         done = subprocess.run(["lintian", "--allow-root", "--fail-on", "error", changes],
                               capture_output=True, text=True)
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+
+class TestPackagesOnTrixie(TestPackages):
+    suite = "trixie"
 
 
 if __name__ == "__main__":
