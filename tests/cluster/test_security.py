@@ -104,9 +104,12 @@ class TestHttp(SecureTest):
 
     def test_bad_tokens(self):
         token = self.token("admin")
-        for bad in ("", "x", token[:-1], token + "x", token.replace("admin", "write")):
+        for bad in ("x", token[:-1], token + "x", token.replace("admin", "write")):
             answer = ask(self.cluster[1], "/status", headers={"Authorization": f"Bearer {bad}"})
             self.assertEqual((answer[0], code_of(answer)), (401, "token_unknown"))
+        # libmicrohttpd 1.0 drops the space at the end of a header, so that this is no token at all.
+        answer = ask(self.cluster[1], "/status", headers={"Authorization": "Bearer "})
+        self.assertIn((answer[0], code_of(answer)), [(401, "token_unknown"), (401, "token_needed")])
         answer = ask(self.cluster[1], "/status")
         self.assertEqual((answer[0], code_of(answer)), (401, "token_needed"))
 

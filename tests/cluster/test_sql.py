@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import signal
 import subprocess
 import time
@@ -154,7 +155,9 @@ class TestAnswers(SqlTest):
         def rows(text):
             return list(csv.reader(io.StringIO(text, newline="")))
         with self.subTest(query, node=node):
-            self.assertEqual(json.loads(mine("json")), json.loads(shell("-json") or "[]"))
+            # The shell of SQLite 3.46 leaves out the backslash before a control character's code.
+            expected = json.loads(re.sub(r"\\?u001b", r"\\u001b", shell("-json")) or "[]")
+            self.assertEqual(json.loads(mine("json")), expected)
             expected = rows(shell("-csv", "-header"))
             self.assertEqual(rows(mine("csv"))[1 if not expected else 0:], expected)
 
