@@ -100,6 +100,7 @@ archive_libstore_a_SOURCES = \
     archive/retrieve.c archive/retrieve.h \
     archive/s3_answer.c archive/s3_answer.h \
     archive/s3_request.c archive/s3_request.h \
+    archive/s3_signature.c archive/s3_signature.h \
     archive/store.h archive/store_directory.c archive/store_s3.c \
     archive/url.c archive/url.h
 

@@ -7,8 +7,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "archive/s3_answer.h"
+#include "archive/s3_signature.h"
 #include "core/error.h"
 #include "history/io.h"
 
@@ -149,17 +151,56 @@ static bool add_header(struct curl_slist **list, const char *header)
     return longer != NULL;
 }
 
-static void set_options(const struct store *s, struct transfer *t)
+/* As libcurl would send it: without the port if that is the scheme's own. */
+static void host_header(const char *url, char *out, size_t size)
+{
+    const char *host = strstr(url, "://") + 3, *usual = url[4] == 's' ? ":443" : ":80";
+    size_t n = strcspn(host, "/"), port = strlen(usual);
+
+    if (n > port && strncmp(host + n - port, usual, port) == 0) {
+        n -= port;
+    }
+    snprintf(out, size, "host: %.*s", (int)n, host);
+}
+
+/* hash: the header from hash_body(). */
+static bool add_signed_headers(struct curl_slist **list, const struct store *s,
+                               const struct s3_request *r, const char *url, const char *hash)
+{
+    char host[sizeof s->url.endpoint + sizeof s->url.bucket + 8], date[64];
+    char token[sizeof s->keys->token + 32], *authorization;
+    bool is_amazons = r->header != NULL && strncmp(r->header, "x-amz-", 6) == 0, ok;
+    struct s3_signed request = {
+        .method = r->method,
+        .target = strchr(strstr(url, "://") + 3, '/'),
+        .time = date + strlen("x-amz-date: "),
+        .body_hash = strchr(hash, ' ') + 1,
+        .region = region_of(s),
+        .headers = {host, hash, date, is_amazons ? r->header : NULL,
+                    s->keys->token[0] != '\0' ? token : NULL},
+    };
+    time_t now = time(NULL);
+    struct tm utc;
+
+    host_header(url, host, sizeof host);
+    strftime(date, sizeof date, "x-amz-date: %Y%m%dT%H%M%SZ", gmtime_r(&now, &utc));
+    snprintf(token, sizeof token, "x-amz-security-token: %s", s->keys->token);
+    authorization = s3_authorization(&request, s->keys);
+    ok = authorization != NULL && add_header(list, authorization) &&
+         (is_amazons || add_header(list, r->header));
+    for (size_t i = 0; i < sizeof request.headers / sizeof *request.headers; i++) {
+        ok = ok && add_header(list, request.headers[i]);
+    }
+    free(authorization);
+    return ok;
+}
+
+static void set_options(struct transfer *t)
 {
     const struct s3_request *r = t->request;
     const char *authorities = getenv("AWS_CA_BUNDLE");
-    char signature[128];
     CURL *c = t->curl;
 
-    snprintf(signature, sizeof signature, "aws:amz:%.64s:s3", region_of(s));
-    curl_easy_setopt(c, CURLOPT_AWS_SIGV4, signature);
-    curl_easy_setopt(c, CURLOPT_USERNAME, s->keys->id);
-    curl_easy_setopt(c, CURLOPT_PASSWORD, s->keys->secret);
     curl_easy_setopt(c, CURLOPT_PATH_AS_IS, 1L);
     curl_easy_setopt(c, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(c, CURLOPT_CONNECTTIMEOUT, CONNECT_S);
@@ -223,7 +264,7 @@ static int transfer(struct store *s, struct s3_request *r, const char *url,
     struct curl_header *etag;
     CURLcode code;
 
-    set_options(s, &t);
+    set_options(&t);
     curl_easy_setopt(t.curl, CURLOPT_URL, url);
     curl_easy_setopt(t.curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(t.curl, CURLOPT_ERRORBUFFER, error);
@@ -245,19 +286,16 @@ static int transfer(struct store *s, struct s3_request *r, const char *url,
 
 int s3_perform(struct store *s, struct s3_request *r)
 {
-    char hash[S3_HEADER_BYTES], token[sizeof s->keys->token + 32], *url = url_of(s, r);
+    char hash[S3_HEADER_BYTES], *url = url_of(s, r);
     struct curl_slist *headers = NULL;
     int rc;
 
     buf_init(&r->body, BODY_MAX);
     r->n = r->text != NULL ? strlen(r->text) : r->n;
     s->curl = s->curl != NULL ? s->curl : curl_easy_init();
-    snprintf(token, sizeof token, "x-amz-security-token: %s", s->keys->token);
     if (hash_body(r, hash) != FLO_OK) {
         rc = fail_at(s->why, s->temporary);
-    } else if (url == NULL || s->curl == NULL || !add_header(&headers, hash) ||
-               !add_header(&headers, r->header) ||
-               !add_header(&headers, s->keys->token[0] != '\0' ? token : NULL)) {
+    } else if (url == NULL || s->curl == NULL || !add_signed_headers(&headers, s, r, url, hash)) {
         rc = fail_with(s->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
     } else {
         rc = transfer(s, r, url, headers);

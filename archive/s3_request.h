@@ -1,5 +1,5 @@
-/* One request to S3, signed by libcurl (signature version 4). It has 10 s to connect, and fails after
- * 30 s without a byte. Redirections are not followed. */
+/* One signed request to S3. It has 10 s to connect, and fails after 30 s without a byte.
+ * Redirections are not followed. */
 #ifndef FLOTILLA_ARCHIVE_S3_REQUEST_H
 #define FLOTILLA_ARCHIVE_S3_REQUEST_H
 
@@ -14,7 +14,7 @@ struct s3_request
     const char *method;
     const char *object; /* "": the bucket */
     const char *query;  /* encoded, in the order of the names, each with its "="; or NULL */
-    const char *header; /* one more, or NULL */
+    const char *header; /* one more, or NULL; if it is "x-amz-meta-...", in lower case */
 
     /* What is sent: this text, or else a part of a file. */
     const char *text;

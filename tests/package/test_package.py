@@ -19,6 +19,7 @@ import unittest
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "cluster"))
+import bucket
 from harness import BUILD, PRELOAD, wait_for
 from machine import Machine, NoMachine, look_for_what_it_takes, make_root
 from ports import free_base_port
@@ -38,8 +39,8 @@ def tarball():
     # Not as a part of the make that runs this test.
     env = {k: v for k, v in os.environ.items() if k not in ("MAKEFLAGS", "MFLAGS", "MAKELEVEL")}
     done = subprocess.run(["make", "dist", "GZIP_ENV=-1"], cwd=BUILD, env=env, text=True,
-                          stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-    assert done.returncode == 0, f"make dist: {done.stdout[-3000:]}"
+                          stdin=subprocess.DEVNULL, capture_output=True)
+    assert done.returncode == 0, f"make dist: {done.stderr[-3000:]}"
     return max(BUILD.glob("flotilla-*.tar.gz"), key=os.path.getmtime)
 
 
@@ -226,6 +227,14 @@ class TestPackages(unittest.TestCase):
         machine.run("systemctl", "enable", "--now", "flotillad")
         self.wait_ready(machine)
 
+    def requests_to_s3_are_signed(self, machine):
+        with bucket.serve() as (endpoint, verdicts):
+            said = machine.run("env", f"AWS_ACCESS_KEY_ID={bucket.KEY}",
+                               f"AWS_SECRET_ACCESS_KEY={bucket.SECRET}", "AWS_SESSION_TOKEN=a+/=",
+                               "flotilla", "history", "--from",
+                               f"s3://backups/a b+ü=/c?endpoint={endpoint}", check=False)
+        self.assertEqual(set(verdicts), {True}, said)
+
     def test_install_write_upgrade_remove(self):
         self.extension_needs_no_daemon(self.machines[0])
         for machine in self.machines:
@@ -237,6 +246,7 @@ class TestPackages(unittest.TestCase):
                 self.upgrade(machine)
         self.example_unit_runs_a_program()
         self.removing_keeps_the_data(self.machines[1])
+        self.requests_to_s3_are_signed(self.machines[0])
 
     def test_lintian_finds_no_errors(self):
         changes, = self.packages.glob("*.changes")

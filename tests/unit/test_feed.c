@@ -13,6 +13,7 @@
 
 #include <cmocka.h>
 
+#include "archive/s3_signature.h"
 #include "core/error.h"
 #include "tests/unit/past_model.h"
 
@@ -511,6 +512,31 @@ static void a_url_with_keys_is_refused_and_not_quoted(void **state)
     assert_string_equal(keys.secret, "t/w+o=");
 }
 
+/* "Example: Get Bucket (List Objects)" in Amazon's description of the signature. */
+static void the_signature_is_that_of_amazons_example(void **state)
+{
+#define NO_BODY "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855"
+    static const struct archive_keys keys = {.id = "id",
+                                             .secret = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"};
+    static const struct s3_signed request = {
+        .method = "GET",
+        .target = "/?max-keys=2&prefix=J",
+        .time = "20130524T000000Z",
+        .body_hash = NO_BODY,
+        .region = "us-east-1",
+        .headers = {"host: examplebucket.s3.amazonaws.com", "x-amz-content-sha256: " NO_BODY, NULL,
+                    "x-amz-date: 20130524T000000Z"},
+    };
+    char *header = s3_authorization(&request, &keys);
+
+    (void)state;
+    assert_string_equal(
+        header, "Authorization: AWS4-HMAC-SHA256 Credential=id/20130524/us-east-1/s3/aws4_request, "
+                "SignedHeaders=host;x-amz-content-sha256;x-amz-date, "
+                "Signature=34b48302e7b5fa45bde8084f4b7868a86f0a534bc59db6670ed5711ef69dc6f7");
+    free(header);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -526,6 +552,7 @@ int main(void)
         cmocka_unit_test(a_gap_in_which_nothing_was_written_begins_no_new_line),
         cmocka_unit_test(a_file_that_does_not_give_its_checksum_is_refused),
         cmocka_unit_test(a_url_with_keys_is_refused_and_not_quoted),
+        cmocka_unit_test(the_signature_is_that_of_amazons_example),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
