@@ -80,8 +80,14 @@ void server_wake(struct server *s)
 
 bool server_take(struct server *s, const struct caller *c)
 {
-    return MHD_add_connection(s->mhd, c->fd, (const struct sockaddr *)&c->from, c->from_n) ==
-           MHD_YES;
+    if (MHD_add_connection(s->mhd, c->fd, (const struct sockaddr *)&c->from, c->from_n) !=
+        MHD_YES) {
+        return false;
+    }
+    /* MHD 1.0 takes one run to begin watching it. The caller's run must read its request, or it
+     * passes for idle, and has to give way to the next connection that waits. */
+    MHD_run(s->mhd);
+    return true;
 }
 
 unsigned server_connections(const struct server *s)
