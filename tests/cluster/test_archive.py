@@ -185,6 +185,7 @@ class TestDirectory(InBothPlaces, ArchiveTest):
         c = self.client(1)
         for sql in ["CREATE TABLE t(x)", "INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"]:
             c.sql(sql)
+            self.cluster.wait_converged(self.database)  # or two may go into one file
             self.wait_sent()
         self.assertIn("whole", self.run_cli("history", self.database, "--verify"))
         path = self.place.files(f"{self.database}.db", 0)[-1]
