@@ -6,6 +6,7 @@
  * The other side never writes to this stream: whatever is read from it is its end. */
 #include "daemon/raft/streams.h"
 
+#include <assert.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,6 +43,9 @@ struct outgoing
     unsigned failures; /* since it was connected last */
     struct transport_connect connect;
     uv_timer_t retry;
+    /* Until try_again(). uv_is_active() does not tell: newer libuvs stop all timers that are due
+     * before they call the first, and that one may be raft's tick, which sends. */
+    bool retries;
     struct sending *waiting; /* owned: for the connection, in order */
     char ignored[8];
 };
@@ -151,11 +155,15 @@ static void connect_to(struct outgoing *o);
 
 static void try_again(uv_timer_t *timer)
 {
-    connect_to(timer->data);
+    struct outgoing *o = timer->data;
+
+    o->retries = false;
+    connect_to(o);
 }
 
 static void wait_and_try(struct outgoing *o)
 {
+    o->retries = true;
     keep_newest(o, WAITING_MAX);
     uv_timer_start(&o->retry, try_again, RETRY_MS, 0);
 }
@@ -225,6 +233,7 @@ static void connect_to(struct outgoing *o)
     const struct transport_hooks *hooks = &o->streams->transport->hooks;
     const char *address = hooks->address_of(hooks->data, o->id, o->failures);
 
+    assert(!o->connecting && o->channel == NULL);
     if (address == NULL) {
         keep_newest(o, 0);
         return;
@@ -283,7 +292,7 @@ void streams_send(struct streams *s, struct raft_io_send *req, const struct raft
         last = &(*last)->next;
     }
     *last = out;
-    if (!o->connecting && !uv_is_active((uv_handle_t *)&o->retry)) {
+    if (!o->connecting && !o->retries) {
         connect_to(o);
     }
 }
