@@ -13,6 +13,7 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import subprocess
 import sys
 import unittest
@@ -34,6 +35,13 @@ sqlite3 {DATA}/server.db "CREATE TABLE IF NOT EXISTS started AS SELECT 1" && exe
 """
 
 
+def printed(words):
+    """The one command of the manual's install steps that has these words."""
+    steps = MANUAL.read_text().partition("\n## Install\n")[2].partition("\n#")[0]
+    command, = (line for line in re.findall(r"^ +[$#] (.*)", steps, re.M) if words in line)
+    return command
+
+
 @functools.cache
 def tarball():
     # Not as a part of the make that runs this test.
@@ -48,7 +56,6 @@ def build_packages(root, packages):
     """On a clean machine, by the manual's step; then once more without compiling, under a
     higher version. As they are made for users, but for what only takes time: optimizing,
     and symbols for debuggers."""
-    step, = re.findall(r"`([^`]*&&\s+make deb)`", MANUAL.read_text())
     version = tarball().name.removeprefix("flotilla-").removesuffix(".tar.gz")
     shutil.copy(tarball(), packages)
     with contextlib.closing(Machine(root, packages, 0)) as builder:
@@ -57,7 +64,7 @@ def build_packages(root, packages):
             export DEB_BUILD_OPTIONS="noopt noautodbgsym"
             mkdir /build && cd /build
             tar -x --strip-components=1 -f /packages/{tarball().name}
-            {" ".join(step.split())} || exit
+            {printed("make deb")} || exit
             cd deb/flotilla-{version}
             debian/rules binary version={version}{UPGRADE}""", seconds=600)
         for made in builder.path("/build/deb").glob("*_*"):
@@ -104,11 +111,16 @@ class TestPackages(unittest.TestCase):
 
     def configure(self, machine):
         members = ",".join(f"{m.id}=127.0.0.1:{port}" for m, port in self.ports.items())
+        machine.run("sh", "-c", printed("flotillad.conf"))
         # It drains a little faster than it would, three times.
-        machine.run("tee", "/etc/flotilla/flotillad.conf",
-                    given=f'id = {machine.id};\nmembers = "{members}";\n'
-                          'drain_grace = 500;\ndrain_duration = 2000;\n')
-        machine.run("systemctl", "enable", "--now", "flotillad")
+        machine.run("sed", "-i", "-e", f"s/^id = .*/id = {machine.id};/",
+                    "-e", f's/^members = .*/members = "{members}";/',
+                    "-e", "$a drain_grace = 500; drain_duration = 2000;", "/etc/flotilla/flotillad.conf")
+        file, authority = f"node{machine.id}.pem", self.machines[0]
+        authority.run("sh", "-c", "cd /root && " + printed("cert node").replace(
+            "1=10.0.0.1", f"{machine.id}=127.0.0.1"))
+        shutil.copy(authority.path(f"/root/{file}"), machine.path("/opt"))
+        machine.run("sh", "-c", "cd /opt && " + printed("cert install").replace("node1.pem", file))
 
     def ask(self, machine, path):
         with urllib.request.urlopen(f"http://127.0.0.1:{self.ports[machine] + 1}{path}",
@@ -151,14 +163,38 @@ class TestPackages(unittest.TestCase):
         self.assertEqual(machine.run("systemctl", "is-active", "flotillad", check=False), "failed\n")
         self.assertIn("members", machine.run("journalctl", "-q", "-u", "flotillad"))
 
+    def start_outlasts_a_port_that_is_taken(self, machine):
+        """For more than the five starts that systemd allows by default."""
+        with socket.create_server(("127.0.0.1", self.ports[machine])):
+            machine.run("sh", "-c", printed("systemctl enable"), check=False)
+            wait_for("many starts", lambda: int(machine.run(
+                "systemctl", "show", "--value", "-p", "NRestarts", "flotillad")) > 7, 90)
+
+    def roots_database_is_the_nodes(self, machine):
+        machine.run("sqlite3", f"{DATA}/roots.db", ".load flotilla", "CREATE TABLE t(x)")
+        self.assertEqual(machine.run("find", DATA, "!", "-user", "flotilla"), "")
+
+    def pages_have_their_links(self, machine):
+        folder = machine.path("/usr/share/doc/flotilla")
+        links = {link for page in folder.glob("*.md")
+                 for link in re.findall(r"\]\(([^)#:]+)[)#]", page.read_text())}
+        self.assertIn("glossary.md", links)
+        self.assertEqual([link for link in links if not (folder / link).exists()], [])
+
     def start_cluster(self):
         for machine in self.machines:
-            machine.run("useradd", "--groups", "flotilla", "app")
             self.configure(machine)
+        self.start_outlasts_a_port_that_is_taken(self.machines[0])
+        for machine in self.machines[1:]:
+            machine.run("sh", "-c", printed("systemctl enable"))
         for machine in self.machines:
-            self.wait_ready(machine)
-        self.machines[0].run("runuser", "-u", "app", "--", "sqlite3", ":memory:",
-                             ".load flotilla", f".open {DATABASE}", "CREATE TABLE t(name, n)")
+            wait_for("a good status", lambda m=machine: m.says("sh", "-c", printed("flotilla status")), 60)
+            machine.run("useradd", "app")
+            machine.run("sh", "-c", printed("usermod"))
+        follower = self.leader_last()[0]
+        for command in (printed("flotilla create"), printed("CREATE TABLE"),
+                        printed("CREATE TABLE").replace("note(author, text)", "t(name, n)")):
+            follower.run("runuser", "-u", "app", "--", "sh", "-c", command)
         for machine in self.machines:
             wait_for("the table", lambda m=machine: m.says(
                 "sqlite3", "-readonly", DATABASE, "SELECT * FROM t"))
@@ -240,7 +276,9 @@ class TestPackages(unittest.TestCase):
         for machine in self.machines:
             self.installing_starts_nothing(machine)
         self.wrong_settings_are_not_tried_again(self.machines[0])
+        self.pages_have_their_links(self.machines[0])
         self.start_cluster()
+        self.roots_database_is_the_nodes(self.machines[0])
         with self.applications_write():
             for machine in self.leader_last():
                 self.upgrade(machine)
