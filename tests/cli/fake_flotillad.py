@@ -128,7 +128,7 @@ def status():
                          "commit_ms_buckets": [[1.0, 9 * asked], [10.0, 10 * asked],
                                                [None, 10 * asked]]},
             "members": [{"id": int(i), "address": a, "self": int(i) == me, "role": "voter",
-                         "health": "healthy"} for i, a in members.items()]}
+                         "connected": True, "health": "healthy"} for i, a in members.items()]}
 
 
 def sync_status():
