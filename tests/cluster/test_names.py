@@ -163,9 +163,9 @@ class TestSeveralAddressesOfOne(NamesTest):
 class TestStartErrors(NamesTest):
     """The unit starts a daemon again unless it ends with 2."""
 
-    def exit_codes(self, members, *flags, wrapper=()):
+    def exit_codes(self, members, *flags):
         """Under systemd, and started by a script."""
-        command = [*wrapper, *self.command(self.cluster[1], members, *flags)]
+        command = self.command(self.cluster[1], members, *flags)
         codes = []
         for env in {"NOTIFY_SOCKET": "@flotilla-test"}, {}:
             done = subprocess.run(command, env=harness.child_environment(env), text=True,
@@ -207,12 +207,6 @@ class TestStartErrors(NamesTest):
             self.assertEqual(self.exit_codes(f"1=127.0.0.1:{PORT}"), [TEMPFAIL, 2], size)
         subprocess.run(["mount", "-o", "remount,size=400m", directory], check=True)
         self.starts()
-
-    @unittest.skipIf(harness.PRELOAD, "the sanitizers need more memory than that")
-    def test_memory_may_come_free(self):
-        no_room_for_threads = ["prlimit", f"--as={512 << 20}", f"--stack={1 << 30}"]
-        self.assertEqual(self.exit_codes(f"1=127.0.0.1:{PORT}", wrapper=no_room_for_threads),
-                         [TEMPFAIL, 2])
 
     def test_wrong_settings_and_damage_stay(self):
         own = f"1=127.0.0.1:{PORT}"

@@ -98,6 +98,19 @@ class TestCleanStart(StartTest):
             self.check(nodes, "in order", order, [rng.uniform(0, 1.2) for _ in order])
 
 
+class TestLowMemory(StartTest):
+
+    @unittest.skipIf(harness.PRELOAD, "the sanitizers need more memory than that")
+    def test_systemd_is_told_to_try_again(self):
+        """test_names.py has the other errors that may pass."""
+        no_room_for_threads = ["prlimit", f"--as={512 << 20}", f"--stack={1 << 30}"]
+        done = subprocess.run([*no_room_for_threads, *self.plan(1)[1].argv], text=True, timeout=60,
+                              capture_output=True,
+                              env=harness.child_environment({"NOTIFY_SOCKET": "@flotilla-test"}))
+        self.assertEqual(done.returncode, 75, done.stderr)
+        self.assertIn("too little memory", done.stderr)
+
+
 class TestFounding(StartTest):
     """A new cluster begins when all its members are there: else some that lost their
     directories would begin one without those that have the data."""
