@@ -524,6 +524,7 @@ static json_t *history_json(const struct history_status *h)
 
 static json_t *archive_json(const struct archive_status *a)
 {
+    uint64_t behind_ms = ((uint64_t)a->behind_us + 999) / 1000; /* 0 only if it lacks nothing */
     char problem[STATUS_PROBLEM_BYTES];
 
     if (a->url == NULL) {
@@ -531,7 +532,7 @@ static json_t *archive_json(const struct archive_status *a)
     }
     return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o}", "url", text(a->url), "keep_ms",
                      number((uint64_t)a->keep_us / 1000), "sender", a->is_sender, "behind_ms",
-                     a->is_sender ? number((uint64_t)a->behind_us / 1000) : json_null(), "complete_until",
+                     a->is_sender ? number(behind_ms) : json_null(), "complete_until",
                      time_text(a->sent_us / 1000), "error", text_or_null(a->error), "problem",
                      text_or_null(status_archive_problem(a, problem)));
 }

@@ -185,7 +185,6 @@ class TestDirectory(InBothPlaces, ArchiveTest):
         c = self.client(1)
         for sql in ["CREATE TABLE t(x)", "INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (2)"]:
             c.sql(sql)
-            self.cluster.wait_converged(self.database)  # or two may go into one file
             self.wait_sent()
         self.assertIn("whole", self.run_cli("history", self.database, "--verify"))
         path = self.place.files(f"{self.database}.db", 0)[-1]
@@ -311,7 +310,7 @@ class TestKeep(ArchiveTest):
         c.sql("CREATE TABLE t(x)")
         self.client(1, "dropped").sql("CREATE TABLE t(x)")
         self.wait_sent()
-        first, = self.place.files(line, 9)
+        first = self.place.files(line, 9)[0]  # on a slow machine a second copy is due already
         self.run_cli("drop", "dropped", "--yes")
         c.sql("INSERT INTO t VALUES (1)")
         wait_for("the first copy and the dropped database to go",

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include <cmocka.h>
+#include <jansson.h>
 
 #include "daemon/http/status_json.h"
 
@@ -138,6 +139,26 @@ static void test_history_and_archive(void **state)
            "archive fails: 403; writes go on, and what is missing is sent once that is mended\n");
 }
 
+static json_int_t behind_ms(int64_t behind_us)
+{
+    json_int_t ms = -1;
+    json_t *status;
+
+    s.archive = (struct archive_status){.url = "file:///a", .is_sender = true, .behind_us = behind_us};
+    status = status_node_json(&s, &(struct site){0});
+    assert_int_equal(json_unpack(status, "{s:{s:I}}", "archive", "behind_ms", &ms), 0);
+    json_decref(status);
+    return ms;
+}
+
+static void test_an_archive_that_lacks_anything_is_behind(void **state)
+{
+    (void)state;
+    assert_int_equal(behind_ms(0), 0);
+    assert_int_equal(behind_ms(1), 1);
+    assert_int_equal(behind_ms(2000), 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -149,6 +170,7 @@ int main(void)
         cmocka_unit_test_setup(test_other_members, setup),
         cmocka_unit_test_setup(test_members_without_room, setup),
         cmocka_unit_test_setup(test_history_and_archive, setup),
+        cmocka_unit_test_setup(test_an_archive_that_lacks_anything_is_behind, setup),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
