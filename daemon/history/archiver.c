@@ -297,6 +297,13 @@ void archiver_init(struct archiver *a, struct history *h)
     snprintf(a->program, sizeof a->program, "%s/" NAME, FLOTILLA_LIBEXECDIR);
 }
 
+int64_t archiver_age_us(int64_t since_us)
+{
+    int64_t age_us = wall_us() - since_us;
+
+    return age_us > 0 ? age_us : 1;
+}
+
 void archiver_status(const struct archiver *a, struct archive_status *s)
 {
     const struct settings *settings = &node_of(a)->settings;
@@ -305,6 +312,6 @@ void archiver_status(const struct archiver *a, struct archive_status *s)
                                  .keep_us = settings->archive_keep_s * SECOND_US,
                                  .is_sender = is_in_charge(a) || listens(a),
                                  .sent_us = a->sent_us};
-    s->behind_us = a->behind_us != 0 && wall_us() > a->behind_us ? wall_us() - a->behind_us : 0;
+    s->behind_us = a->behind_us != 0 ? archiver_age_us(a->behind_us) : 0;
     memcpy(s->error, a->error, sizeof s->error);
 }

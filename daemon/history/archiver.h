@@ -45,6 +45,10 @@ bool archiver_is_behind(const struct archiver *a);
 /* It gets a moment to send what is left. */
 void archiver_close(struct archiver *a);
 
+/* The age of what the archive lacks. Never 0, which means that it lacks nothing, even if the clock
+ * was set back. */
+int64_t archiver_age_us(int64_t since_us);
+
 void archiver_status(const struct archiver *a, struct archive_status *s);
 
 #endif

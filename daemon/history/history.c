@@ -393,7 +393,7 @@ void history_stop(struct history *h)
 static void add_what_is_lacking(const struct history *h, struct archive_status *a)
 {
     if (h->lacking_us != 0) {
-        int64_t age_us = wall_us() - h->lacking_us;
+        int64_t age_us = archiver_age_us(h->lacking_us);
 
         a->behind_us = age_us > a->behind_us ? age_us : a->behind_us;
         a->sent_us = 0;
