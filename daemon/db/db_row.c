@@ -175,8 +175,8 @@ int db_may_create(const struct node *n, const char *name, const char **why)
     int rc = db_cluster_takes(n, name, 0, why);
 
     /* The leader's max-databases counts, and a node that has just started has heard of nobody. */
-    if (rc == FLO_INVALID || (rc == FLO_VERSION && (n->view.ready || !db_name_is_plain(name)))) {
-        return rc == FLO_VERSION && !n->view.ready ? FLO_NOLEADER : rc;
+    if (rc == FLO_INVALID || (rc == FLO_VERSION && (n->replayed || !db_name_is_plain(name)))) {
+        return rc == FLO_VERSION && !n->replayed ? FLO_NOLEADER : rc;
     }
     *why = db_place_obstacle(n->settings.dir, name);
     return *why != NULL ? FLO_INVALID : FLO_OK;

@@ -198,6 +198,11 @@ class TestBesideTheSecond(TestBesideTheFirst):
 
 
 class TestPathsBesideTheFirst(Files, ReleasedTest):
+    def assert_path_refused(self, node):
+        status, answer = node.http("/_db/b.sqlite3", "PUT")
+        self.assertEqual((status, answer["error"]["code"]), (409, "older_member"))
+        self.assert_sql_fails([CANTOPEN], lambda: self.make(node, "b.sqlite3", 2))
+
     def test_a_name_that_is_a_path_is_made_only_when_all_nodes_know_them(self):
         harness.EXTENSION = self.current_extension
         *new, old = self.cluster
@@ -206,9 +211,12 @@ class TestPathsBesideTheFirst(Files, ReleasedTest):
         make_plain(new[0].dir / "found/a.sqlite3", 1)
         for leader in new[0], old:
             self.cluster.make_lead(leader)
-            status, answer = new[1].http("/_db/b.sqlite3", "PUT")
-            self.assertEqual((status, answer["error"]["code"]), (409, "older_member"))
-            self.assert_sql_fails([CANTOPEN], lambda: self.make(new[1], "b.sqlite3", 2))
+            self.assert_path_refused(new[1])
+        for node in new[0], old:  # the cause is the same between two leaders
+            node.kill()
+        harness.wait_for("the leader to be missed", lambda: not new[1].ready())
+        self.assert_path_refused(new[1])
+        self.revive()
         self.assertEqual(new[1].http("/_db/plain", "PUT")[0], 201)
         harness.wait_for("the file to be shown", lambda: any(
             "older release" in f["state"] for f in new[0].http("/status")[1]["files"]))
