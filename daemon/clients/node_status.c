@@ -338,6 +338,8 @@ int node_force_resync(struct node *n, const char *target, char *text,
         return FLO_NOLEADER;
     }
     snprintf(m.resync_order.reason, sizeof m.resync_order.reason, "forced");
+    /* The follower skips databases that it knows no source for, so our report goes first. */
+    peers_announce(n->peers);
     if (resyncing(peer)) {
         /* It may wait for its next attempt, after a failure. */
         (void)peers_send(n->peers, member->rec.id, &m);

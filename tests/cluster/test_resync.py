@@ -35,6 +35,14 @@ class ResyncTest(harness.ClusterTest):
             return None
         return wait_for("a finished resync", find, 20)
 
+    def force(self, node):
+        def ordered():  # 409 until the leader has heard of the end of the last one
+            status, answer = self.cluster.leader().http(
+                f"/_raft/force-resync?target=127.0.0.1:{node.port}", "POST")
+            self.assertIn(status, (202, 409), answer)
+            return status == 202
+        wait_for("the resync to be ordered", ordered, 3)
+
 
 class TestForeignWrites(ResyncTest):
     """Made with plain SQLite while the daemon was down."""
@@ -108,14 +116,6 @@ class TestForeignWrites(ResyncTest):
 
 class TestCost(ResyncTest):
 
-    def force(self, node):
-        def ordered():  # 409 until the leader has heard of the end of the last one
-            status, answer = self.cluster.leader().http(
-                f"/_raft/force-resync?target=127.0.0.1:{node.port}", "POST")
-            self.assertIn(status, (202, 409), answer)
-            return status == 202
-        wait_for("the resync to be ordered", ordered, 3)
-
     def test_a_forced_resync_of_an_equal_replica_compares_all_and_sends_nothing(self):
         self.fill()
         target = self.cluster.followers()[0]
@@ -187,6 +187,20 @@ class TestCost(ResyncTest):
         status, answer = leader.http(f"/_raft/force-resync?target={leader.id}", "POST")
         self.assertIn(status, (400, 409), answer)
         self.assertEqual(leader.http("/_raft/force-resync?target=127.0.0.1:1", "POST")[0], 404)
+
+
+class TestNewDatabases(ResyncTest):
+
+    def test_a_forced_resync_includes_a_database_that_was_just_made(self):
+        """The order comes sooner than the members' next regular reports, in most rounds."""
+        leader, target = self.cluster.leader(), self.cluster.followers()[0]
+        for name in "abcdef":
+            self.database = f"just-made-{name}"
+            self.assertEqual(leader.http(f"/_db/{self.database}", "PUT")[0], 201)
+            self.cluster.wait_converged(self.database)
+            self.force(target)
+            self.resync_of(target)
+            self.cluster.wait_healthy()
 
 
 class TestCompaction(ResyncTest):
