@@ -426,6 +426,42 @@ static void show(const struct resync *r, bool as_json)
     }
 }
 
+static bool has_record(const struct resync *r, const char *name)
+{
+    for (size_t i = 0; i < json_array_size(r->records); i++) {
+        if (strcmp(json_text(json_array_get(r->records, i), "database", ""), name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Each database needs a record, unless it was dropped meanwhile. A node keeps only RECORDS_MAX
+ * records, so with more databases this cannot be checked. */
+static int check_complete(const struct resync *r)
+{
+    json_t *list = json_at(r->sync, "databases"), *status = NULL;
+    int rc = CLI_OK;
+
+    if (r->n_expected > RECORDS_MAX) {
+        return CLI_OK;
+    }
+    if (get_document(r->asked, "/status", &status) != CLI_OK) {
+        return CLI_TIMEOUT;
+    }
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        const char *name = json_text(json_array_get(list, i), "name", "");
+
+        if (!has_record(r, name) && json_database(status, name) != NULL) {
+            complain("no resync of %s was seen: it may wait for a transaction to end, or no other "
+                     "node has a good copy; see '%s status'", name, cli_program);
+            rc = CLI_TIMEOUT;
+        }
+    }
+    json_decref(status);
+    return rc;
+}
+
 static int run(struct resync *r, const struct args *a, unsigned timeout_s)
 {
     int rc = leader_find(a, &r->http, &r->sync);
@@ -453,7 +489,7 @@ static int run(struct resync *r, const struct args *a, unsigned timeout_s)
     } else if (rc == CLI_OK && count(r->records, "failed") > 0) {
         rc = CLI_REFUSED;
     }
-    return rc;
+    return rc == CLI_OK ? check_complete(r) : rc;
 }
 
 int cmd_resync(int argc, char **argv)

@@ -212,7 +212,7 @@ class TestPathsBesideTheFirst(Files, ReleasedTest):
         for leader in new[0], old:
             self.cluster.make_lead(leader)
             self.assert_path_refused(new[1])
-        for node in new[0], old:  # the cause is the same between two leaders
+        for node in new[0], old:  # without a leader the answer is the same
             node.kill()
         harness.wait_for("the leader to be missed", lambda: not new[1].ready())
         self.assert_path_refused(new[1])

@@ -203,6 +203,28 @@ class TestNewDatabases(ResyncTest):
             self.cluster.wait_healthy()
 
 
+class TestCommand(ResyncTest):
+
+    def test_it_succeeds_only_if_every_database_was_resynced(self):
+        for name in "idle", "held":
+            self.client(1, name).sql("CREATE TABLE t(x)")
+            self.cluster.wait_converged(name)
+        node = self.cluster.followers()[0]
+        command = "resync", "--target", str(node.id), "--dir", str(self.cluster.dir)
+        writer = self.client(node, "held")
+        writer.sql("BEGIN IMMEDIATE")
+        writer.sql("INSERT INTO t VALUES (1)")
+        done = self.cluster.cli(*command)
+        self.assertEqual(done.returncode, 4, done.stdout + done.stderr)
+        self.assertIn("no resync of held was seen", done.stderr)
+        self.assertNotIn("no resync of idle", done.stderr)
+        writer.sql("COMMIT")
+        self.cluster.wait_converged("held")
+        self.cluster.wait_healthy()
+        done = self.cluster.cli(*command)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+
 class TestCompaction(ResyncTest):
     env = {"FLOTILLA_SNAPSHOT_BYTES": str(1 << 20)}  # as little as the settings allow
 
