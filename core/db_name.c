@@ -39,6 +39,30 @@ const char *db_ending(const char *name)
     return db_name_is_plain(name) ? ".db" : "";
 }
 
+const char *db_exact(const char *name, char out[DB_EXACT_MAX + 1])
+{
+    snprintf(out, DB_EXACT_MAX + 1, "./%s%s", db_label(name), db_ending(name));
+    return out;
+}
+
+const char *db_argument(const char *name, char out[DB_ARGUMENT_BYTES])
+{
+    char exact[DB_EXACT_MAX + 1];
+    const char *c = db_exact(name, exact);
+    const char *quote = c[strspn(c, WORD "./-")] == '\0' ? "" : "'";
+    char *end = stpcpy(out, quote);
+
+    for (; *c != '\0'; c++) {
+        if (*c == '\'') {
+            end = stpcpy(end, "'\\''");
+        } else {
+            *end++ = *c;
+        }
+    }
+    stpcpy(end, quote);
+    return out;
+}
+
 void db_path(char out[DB_PATH_BYTES], const char *dir, const char *name, const char *suffix)
 {
     snprintf(out, DB_PATH_BYTES, "%s/%s%s%s", dir, db_label(name), db_ending(name), suffix);
@@ -149,7 +173,7 @@ unsigned db_name_meanings(const char *text, char names[DB_MEANINGS][DB_NAME_MAX 
     char file[DB_NAME_MAX + 8];
     unsigned n = 0;
 
-    if (text[0] == '\0' || strlen(text) > DB_NAME_MAX + 2) {
+    if (text[0] == '\0' || strlen(text) > DB_EXACT_MAX) {
         return 0;
     }
     if (db_name_is_plain(text)) {

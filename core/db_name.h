@@ -41,6 +41,15 @@ unsigned db_name_meanings(const char *text, char names[DB_MEANINGS][DB_NAME_MAX 
 const char *db_label(const char *name);
 const char *db_ending(const char *name);
 
+/* "./" and the file: the text that means this database and never another, even after a drop.
+ * No command takes it for a pattern or an option. Returns out. */
+#define DB_EXACT_MAX (DB_NAME_MAX + 2)
+const char *db_exact(const char *name, char out[DB_EXACT_MAX + 1]);
+
+/* The same as one word for a shell, quoted if need be, for commands in hints. Returns out. */
+#define DB_ARGUMENT_BYTES (4 * DB_EXACT_MAX + 3)
+const char *db_argument(const char *name, char out[DB_ARGUMENT_BYTES]);
+
 /* The database's file in dir, followed by suffix: "", "-wal", … */
 void db_path(char out[DB_PATH_BYTES], const char *dir, const char *name, const char *suffix);
 

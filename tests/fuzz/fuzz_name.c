@@ -4,6 +4,7 @@
  *  - a file has one name or a reason, and the name leads back to that file and to no other
  *  - no name leads out of the directory, into the node's own files, or to a file beside a database
  *  - whatever a text may mean is a valid name, and a valid name means itself first
+ *  - the exact form of a name has no other meaning
  *  - a parcel's file tells its database again */
 #include <string.h>
 
@@ -14,6 +15,7 @@
 static void check_name(const char *name)
 {
     char path[DB_PATH_BYTES], parcel[PARCEL_PATH_BYTES], again[DB_NAME_MAX + 1];
+    char exact[DB_EXACT_MAX + 1], meanings[DB_MEANINGS][DB_NAME_MAX + 1];
     uint64_t id;
 
     REQUIRE(db_name_valid(name) && strlen(name) <= DB_NAME_MAX);
@@ -23,6 +25,7 @@ static void check_name(const char *name)
     db_path(path, "", name, "");
     REQUIRE(db_side_file(path) == 0);
     REQUIRE(db_name_of_file(path + 1, again) == NULL && strcmp(again, name) == 0);
+    REQUIRE(db_name_meanings(db_exact(name, exact), meanings) == 1 && strcmp(meanings[0], name) == 0);
     parcel_path("", name, 7, parcel);
     REQUIRE(parcel_parse_name(strrchr(parcel, '/') + 1, again, &id) && strcmp(again, name) == 0);
 }
