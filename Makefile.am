@@ -222,6 +222,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
     daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c \
     daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
+    daemon/db/folders.c daemon/db/folders.h \
     daemon/db/lockq.c daemon/db/lockq.h \
     daemon/db/parcels.c daemon/db/parcels.h \
     daemon/db/parcel_replicate.c daemon/db/parcel_replicate.h \
@@ -271,7 +272,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session_access.c \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \
     daemon/clients/session_moment.c daemon/clients/session_ops.c \
-    daemon/clients/session_tables.c \
+    daemon/clients/session_remove.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c \
@@ -352,7 +353,9 @@ attack_proxy_flotilla_faultproxy_LDADD = $(UV_LIBS) $(JANSSON_LIBS)
 
 # ---- runner: flotilla run -----------------------------------------------------
 
-runner_sources = \
+file_op_sources = runner/file_op.c runner/file_op.h runner/file_op_spawn.c
+runner_sources = $(file_op_sources) runner/file_op_calls.c \
+    runner/agent.c runner/agent.h runner/agent_move.c runner/agent_node.c \
     runner/call.c runner/call.h runner/cmd_run.c runner/files.c \
     runner/filter.c runner/filter.h \
     runner/keeper.c runner/keeper.h runner/names.c runner/run.h \
@@ -361,10 +364,15 @@ runner_sources = \
 # Is loaded into programs that have no sanitizer.
 preloaddir = $(libexecdir)/flotilla
 preload_PROGRAMS = runner/flotilla-run.so
-runner_flotilla_run_so_SOURCES = runner/preload.c
+runner_flotilla_run_so_SOURCES = runner/preload.c runner/preload_files.c
 runner_flotilla_run_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
-runner_flotilla_run_so_LDFLAGS = -shared
-runner_flotilla_run_so_LDADD =
+runner_flotilla_run_so_LDFLAGS = -shared -Wl,--exclude-libs,ALL -Wl,--gc-sections
+runner_flotilla_run_so_LDADD = runner/libpreload.a
+
+# What it does not export.
+noinst_LIBRARIES += runner/libpreload.a
+runner_libpreload_a_SOURCES = $(file_op_sources) core/db_name.c core/db_place.c core/plain_text.c
+runner_libpreload_a_CFLAGS = $(WARN_CFLAGS) $(XXHASH_CFLAGS) -fPIC -ffunction-sections -Wp,-U_FORTIFY_SOURCE
 
 # ---- cli --------------------------------------------------------------------
 
@@ -495,7 +503,7 @@ dist_man_MANS = doc/flotilla.1 doc/flotillad.8
 dist_doc_DATA = LICENSE doc/attack.md doc/backup.md doc/databases.md doc/design.md doc/key-value.md doc/libraft.md \
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
     doc/clients.md doc/glossary.md doc/http-sql.md doc/programs.md doc/prompt.md doc/troubleshooting.md \
-    doc/flotillad.conf doc/flotilla-run.service doc/containers.md doc/frameworks.md doc/kubernetes.yaml
+    doc/flotillad.conf doc/flotilla-run.service doc/containers.md doc/files.md doc/frameworks.md doc/kubernetes.yaml
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/peers.svg doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system
@@ -636,11 +644,11 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=5 -DENTRY_FORMAT=5
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=6 -DENTRY_FORMAT=5
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=5 -DWIRE_OLDEST=5 \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=6 -DWIRE_OLDEST=6 \
     -DENTRY_FORMAT=5
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
@@ -653,7 +661,8 @@ tests_cluster_one_cache_SOURCES = tests/cluster/one_cache.c
 tests_cluster_one_cache_LDADD = $(CORE_LIBS) -lpthread
 
 # For test_run*.py, and without sanitizers, as programs are.
-tests_cluster_program_shared_SOURCES = tests/cluster/program.c
+tests_cluster_program_shared_SOURCES = tests/cluster/program.c \
+    tests/cluster/program_files.c tests/cluster/program_files.h
 tests_cluster_program_shared_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS)
 tests_cluster_program_shared_LDFLAGS =
 tests_cluster_program_shared_LDADD = $(SQLITE_LIBS) -lpthread
@@ -787,6 +796,8 @@ PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_run_faults.py \
     tests/cluster/test_run.py \
     tests/cluster/test_backup.py \
+    tests/cluster/test_file_ops.py \
+    tests/cluster/test_file_ops_random.py \
     tests/cluster/test_builds.py \
     tests/cluster/test_import.py \
     tests/cluster/test_promises.py \

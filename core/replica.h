@@ -145,6 +145,9 @@ int replica_drop(struct replica *r);
  * behind; FLO_BUSY: a program is writing; FLO_NOTFOUND: there is no content. */
 int replica_keep(const char *dir, const char *name, char kept[], size_t n);
 
+/* The same, but to dir itself, with '+' for each '/': its folder may be about to be removed. */
+int replica_keep_at_top(const char *dir, const char *name, char kept[], size_t n);
+
 /* The same for a database that was dropped, maybe while this node was away: what is
  * of no known position was changed by somebody, and is set aside first. Its name is in
  * kept then, or "". */

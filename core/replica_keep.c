@@ -28,7 +28,9 @@
 
 struct keep
 {
-    const char *dir;
+    const char *dir;  /* the folder that gets the copy */
+    const char *node; /* the node's directory */
+    char stem[DB_NAME_MAX + 4]; /* below that, the copy's name before ".kept-" */
     char source[PATH_BYTES];
     char part[PATH_BYTES + 16];
     char part_wal[PATH_BYTES + 24];
@@ -253,7 +255,7 @@ static int name_it(const struct keep *k, const char *path)
 }
 
 /* Two copies of one second get two names. */
-static int choose_name(const struct keep *k, const char *name, char kept[], size_t n)
+static int choose_name(const struct keep *k, char kept[], size_t n)
 {
     char path[PATH_BYTES + 32];
     char when[24];
@@ -263,19 +265,22 @@ static int choose_name(const struct keep *k, const char *name, char kept[], size
     for (int i = 0; i < NAMES_MAX && rc == FLO_EXISTS; i++, now++) {
         struct tm tm;
         strftime(when, sizeof when, "%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
-        snprintf(path, sizeof path, "%s.kept-%s", k->source, when);
+        snprintf(path, sizeof path, "%s/%s.kept-%s", k->node, k->stem, when);
         rc = name_it(k, path);
     }
     if (rc == FLO_OK) {
-        snprintf(kept, n, "%s%s.kept-%s", db_label(name), db_ending(name), when);
+        snprintf(kept, n, "%s.kept-%s", k->stem, when);
     }
     return rc;
 }
 
-static int keep(const char *dir, const char *name, bool alone, char kept[], size_t n)
+enum how { BESIDE, BESIDE_WITHOUT_WAL, AT_TOP };
+
+static int keep(const char *dir, const char *name, enum how how, char kept[], size_t n)
 {
     char folder[PATH_BYTES];
-    struct keep k = {.dir = folder};
+    struct keep k = {.dir = how == AT_TOP ? dir : folder, .node = dir};
+    bool alone = how == BESIDE_WITHOUT_WAL;
     struct stat st;
     int rc;
 
@@ -286,6 +291,10 @@ static int keep(const char *dir, const char *name, bool alone, char kept[], size
     snprintf(folder, sizeof folder, "%.*s", (int)(strrchr(k.source, '/') - k.source), k.source);
     if (stat(k.source, &st) != 0 || st.st_size == 0) {
         return FLO_NOTFOUND;
+    }
+    snprintf(k.stem, sizeof k.stem, "%s%s", db_label(name), db_ending(name));
+    for (char *slash; how == AT_TOP && (slash = strchr(k.stem, '/')) != NULL;) {
+        *slash = '+';
     }
     snprintf(k.part, sizeof k.part, "%s.kept-part", k.source);
     snprintf(k.part_wal, sizeof k.part_wal, "%s-wal", k.part);
@@ -299,7 +308,7 @@ static int keep(const char *dir, const char *name, bool alone, char kept[], size
         rc = copy_bytes(&k, alone);
     }
     if (rc == FLO_OK) {
-        rc = choose_name(&k, name, kept, n);
+        rc = choose_name(&k, kept, n);
     }
     if (rc != FLO_OK) {
         (void)unlink(k.part);
@@ -310,7 +319,12 @@ static int keep(const char *dir, const char *name, bool alone, char kept[], size
 
 int replica_keep(const char *dir, const char *name, char kept[], size_t n)
 {
-    return keep(dir, name, false, kept, n);
+    return keep(dir, name, BESIDE, kept, n);
+}
+
+int replica_keep_at_top(const char *dir, const char *name, char kept[], size_t n)
+{
+    return keep(dir, name, AT_TOP, kept, n);
 }
 
 int replica_keep_alone(struct replica *r)
@@ -319,7 +333,7 @@ int replica_keep_alone(struct replica *r)
     int rc;
 
     replica_dir(r->impl, dir);
-    rc = keep(dir, r->name, true, r->kept, sizeof r->kept);
+    rc = keep(dir, r->name, BESIDE_WITHOUT_WAL, r->kept, sizeof r->kept);
     return rc == FLO_NOTFOUND ? FLO_OK : rc;
 }
 

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 4
+#define WIRE_VERSION 5
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -146,6 +146,12 @@ struct wire_blob
  * "drop" (arg: a database's name).
  * Answer: RESULT. */
 #define WIRE_ADMIN(F) F(str, verb) F(str, arg)
+
+/* Verbs of `flotilla run`. The first two are about the database whose lock the session has alone,
+ * and are answered with FLO_LOST if it has none. */
+#define WIRE_VERB_KEEP "keep"     /* see that it can be restored; text: the kept copy, or "" */
+#define WIRE_VERB_REMOVE "remove" /* drop it */
+#define WIRE_VERB_RMDIR "rmdir"   /* arg: a folder that is gone here; send FOLDER_GONE */
 
 /* Make a file that has the database as it was at a moment (core/moment.h). Answer: MOMENT_IS, or
  * RESULT. text: the file's name in MOMENTS_DIRECTORY if code is FLO_OK, else why there is none.
@@ -261,6 +267,10 @@ enum wire_relay_step {
     WIRE_RELAY_CANCEL
 };
 
+/* Remove this folder if it is empty once raft's log is applied up to index (daemon/db/folders.h).
+ * No answer. Since version 5. */
+#define WIRE_FOLDER_GONE(F) F(str, folder) F(u64, index)
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -316,7 +326,8 @@ enum wire_relay_step {
     M(PARCEL, parcel, 51)                     \
     M(PARCEL_OFF, parcel_off, 52)             \
     M(RELAY, relay, 53)                       \
-    M(RELAYED, relayed, 54)
+    M(RELAYED, relayed, 54)                   \
+    M(FOLDER_GONE, folder_gone, 55)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

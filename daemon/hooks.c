@@ -3,6 +3,7 @@
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/clients/session.h"
+#include "daemon/db/folders.h"
 #include "daemon/db/resync.h"
 #include "daemon/host.h"
 #include "daemon/http/relay.h"
@@ -226,6 +227,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_PARCEL:
         case MSG_PARCEL_OFF:
             parcels_handle(n->parcels, from, m);
+            break;
+        case MSG_FOLDER_GONE:
+            folders_handle(n, m);
             break;
         case MSG_RELAY:
             relay_message(n, from, m);

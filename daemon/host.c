@@ -26,6 +26,7 @@
 #include "daemon/clients/session.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/drop.h"
+#include "daemon/db/folders.h"
 #include "daemon/db/resync.h"
 #include "daemon/fsm.h"
 #include "daemon/http/http.h"
@@ -74,6 +75,7 @@ void node_close(struct node *n)
 
     n->closing = true;
     drops_close(n);
+    folders_tick(n);
     history_stop(n->history);
     sessions_close(n);
     for (struct db *db = n->dbs; db != NULL; db = next) {
@@ -244,6 +246,7 @@ static void tick(uv_timer_t *timer)
     discovery_tick(n->discovery);
     home_tick(n->home);
     drops_tick(n);
+    folders_tick(n);
     leader_tick(n->leader);
     client_links_tick(n->client_links);
     members_tick(n->members);

@@ -25,6 +25,11 @@ struct run_permit
     _Atomic int64_t until; /* run_now() */
 };
 
+#define RUN_PERMIT_ENDED "this node no longer leads, and the program may be running on another one"
+#define RUN_PERMIT_UNREADABLE                                                                   \
+    "this process cannot read the permit of 'flotilla run --where-leads': that has ended, or " \
+    "runs as another user"
+
 /* Milliseconds that go on while the machine is suspended. */
 static inline int64_t run_now(void)
 {

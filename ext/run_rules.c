@@ -43,10 +43,8 @@ int run_check_permit(struct replicated *r)
     if (permit == NULL || run_now() < permit->until) {
         return SQLITE_OK;
     }
-    replicated_error(r, SQLITE_READONLY, "%s", permit == &none_given
-        ? "this process cannot read the permit of 'flotilla run --where-leads': that has ended, "
-          "or runs as another user"
-        : "this node no longer leads, and the program may be running on another one");
+    replicated_error(r, SQLITE_READONLY, "%s",
+                     permit == &none_given ? RUN_PERMIT_UNREADABLE : RUN_PERMIT_ENDED);
     return SQLITE_READONLY;
 }
 

@@ -162,7 +162,7 @@ static int hook_delete(sqlite3_vfs *v, const char *path, int sync_dir)
     if ((ends_with(path, "-wal") || ends_with(path, "-journal")) && db_below_node(path) != NULL) {
         return SQLITE_OK;
     }
-    if (is_replica(path)) {
+    if (is_replica(path) && !run_is_on()) { /* `flotilla run` makes a drop of it */
         sqlite3_log(SQLITE_IOERR_DELETE,
                     "flotilla: %s is replicated; \"flotilla drop\" removes it",
                     path);

@@ -138,7 +138,7 @@ long long call_number(const struct call *c, const char *file, const char *key)
     close(fd);
     text[n > 0 ? n : 0] = '\0';
     found = strstr(text, key);
-    return found != NULL ? strtoll(found + strlen(key), NULL, 10) : -1;
+    return found != NULL ? strtoll(found + strlen(key), NULL, 0) : -1;
 }
 
 /* ---- Its descriptors ----------------------------------------------------------------------- */

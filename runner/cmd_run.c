@@ -1,5 +1,7 @@
 /* flotilla run: its options, and the program's environment. run.h has the rest. */
+#include <errno.h>
 #include <getopt.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
@@ -100,10 +102,11 @@ static bool set_environment(bool by_extension)
     return is_good;
 }
 
-int cmd_run(int argc, char **argv)
+static int run_as_asked(int argc, char **argv)
 {
     bool is_supervised = getenv(RUN_FILTER_VARIABLE) != NULL && prctl(PR_GET_SECCOMP) > 0;
-    struct run run = {0};
+    static char command[PATH_MAX];
+    struct run run = {.command = command};
     struct args a = {0};
     const char *way = NULL;
     static char *dir;
@@ -121,11 +124,25 @@ int cmd_run(int argc, char **argv)
     if (rc > CLI_OK || !set_environment(way == NULL || strcmp(way, "extension") == 0)) {
         return rc > CLI_OK ? rc : CLI_REFUSED;
     }
+    if (realpath("/proc/self/exe", command) == NULL) {
+        complain("run: /proc/self/exe: %s; mount /proc", strerror(errno));
+        return CLI_REFUSED;
+    }
     run.by_seccomp = !is_supervised && (way == NULL || strcmp(way, "seccomp") == 0);
     if (run.by_seccomp) {
         setenv(RUN_FILTER_VARIABLE, "", 1);
+        unsetenv(RUN_COMMAND_VARIABLE);
     } else if (way != NULL && !is_supervised) {
+        setenv(RUN_COMMAND_VARIABLE, command, 1);
         complain("only processes with the shared libsqlite3 can write, by the extension");
     }
     return run.node_dir != NULL ? run_where_leads(&run) : run_program(&run);
+}
+
+int cmd_run(int argc, char **argv)
+{
+    if (argc == 5 && strcmp(argv[1], RUN_AGENT_OPTION) == 0) {
+        return run_agent(argv[2], argv[3], argv[4]);
+    }
+    return run_as_asked(argc, argv);
 }

@@ -224,7 +224,7 @@ static int64_t make_writable(const struct call *c, const char *db)
 
     snprintf(file, sizeof file, "fdinfo/%d", fd);
     snprintf(wal, sizeof wal, "%s-wal", db);
-    if (call_number(c, file, "flags:") % 10 == O_RDONLY) {
+    if ((call_number(c, file, "flags:") & O_ACCMODE) == O_RDONLY) {
         rc = call_give_file(c, wal, O_RDWR, call_number(c, file, "pos:"), fd);
     }
     return rc < 0 ? rc : GO_ON;

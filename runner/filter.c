@@ -31,9 +31,8 @@
 #define ALLOW BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW)
 #define STOP BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_USER_NOTIF)
 #define ALWAYS(nr) IF(JEQ, nr, 0, 1), STOP
-#define IF_ARGUMENT(nr, n, mask, value)                                          \
-    IF(JEQ, nr, 0, 5), LOAD(LOW(n)), BPF_STMT(BPF_ALU | BPF_AND | BPF_K, mask), \
-        IF(JEQ, value, 0, 1), STOP, ALLOW
+#define OPENS_TO_WRITE(nr, n) \
+    IF(JEQ, nr, 0, 4), LOAD(LOW(n)), IF(JSET, O_ACCMODE | O_TRUNC, 0, 1), STOP, ALLOW
 
 int filter_first, filter_count;
 
@@ -49,10 +48,16 @@ static int install(unsigned flags)
         LOAD(offsetof(struct seccomp_data, arch)), IF(JEQ, ARCH, 1, 0), ALLOW,
         LOAD(offsetof(struct seccomp_data, nr)),
 #ifdef SYS_open
-        IF_ARGUMENT(SYS_open, 1, O_ACCMODE, O_RDWR), ALWAYS(SYS_unlink),
+        OPENS_TO_WRITE(SYS_open, 1), ALWAYS(SYS_creat), ALWAYS(SYS_unlink), ALWAYS(SYS_rmdir),
+        ALWAYS(SYS_rename), ALWAYS(SYS_link),
 #endif
-        IF_ARGUMENT(SYS_openat, 2, O_ACCMODE, O_RDWR), ALWAYS(SYS_openat2),
-        IF_ARGUMENT(SYS_unlinkat, 0, ~0u, (unsigned)AT_FDCWD),
+#ifdef SYS_renameat
+        ALWAYS(SYS_renameat),
+#endif
+        OPENS_TO_WRITE(SYS_openat, 2), ALWAYS(SYS_openat2), ALWAYS(SYS_unlinkat),
+        ALWAYS(SYS_renameat2), ALWAYS(SYS_linkat), ALWAYS(SYS_truncate),
+        IF(JEQ, SYS_ftruncate, 0, 4), LOAD(LOW(1)), IF(JEQ, 0, 0, 1), STOP, /* on any descriptor */
+        LOAD(offsetof(struct seccomp_data, nr)),
         /* These go on below, and so does fcntl() for a lock. */
         IF(JEQ, SYS_write, 9, 0), IF(JEQ, SYS_pwrite64, 8, 0), IF(JEQ, SYS_fsync, 7, 0),
         IF(JEQ, SYS_fdatasync, 6, 0), IF(JEQ, SYS_ftruncate, 5, 0), IF(JEQ, SYS_fcntl, 0, 3),

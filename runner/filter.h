@@ -19,6 +19,11 @@
 #define FILTER_COUNT_MAX 1024
 extern int filter_first, filter_count; /* the range */
 
+static inline bool filter_has(int fd)
+{
+    return fd >= filter_first && fd < filter_first + filter_count;
+}
+
 /* For this thread and its children. The descriptor to listen on; -1 after a complaint. */
 int filter_install(bool is_quiet);
 

@@ -156,12 +156,3 @@ int fdatasync(int fd)
 {
     return (int)TEMP_FAILURE_RETRY(syscall(SYS_fdatasync, fd));
 }
-
-int unlink(const char *path)
-{
-#ifdef SYS_unlink
-    return (int)TEMP_FAILURE_RETRY(syscall(SYS_unlink, path));
-#else
-    return (int)TEMP_FAILURE_RETRY(unlinkat(AT_FDCWD, path, 0));
-#endif
-}

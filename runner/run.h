@@ -9,7 +9,9 @@
  *
  *   extension   it uses the shared libsqlite3, and preload.c loads flotilla.so into that
  *   seccomp     it has a SQLite of its own. The supervisor opens that SQLite's files (names.c),
- *               and carries its locks and writes (files.c) to the extension (ext/run.h) */
+ *               and carries its locks and writes (files.c) to the extension (ext/run.h)
+ *
+ * Either way, its deletes, renames and truncations apply to the cluster (file_op.h). */
 #ifndef FLOTILLA_RUNNER_RUN_H
 #define FLOTILLA_RUNNER_RUN_H
 
@@ -17,10 +19,13 @@
 
 #define RUN_EXTENSION_VARIABLE "FLOTILLA_RUN_EXTENSION" /* what preload.c loads */
 #define RUN_FILTER_VARIABLE "FLOTILLA_RUN_FILTER"       /* there is a supervisor already */
+#define RUN_COMMAND_VARIABLE "FLOTILLA_RUN_COMMAND"     /* without one: run.command */
+#define RUN_AGENT_OPTION "--as-agent"
 
 struct run
 {
     char **argv;
+    const char *command;  /* the path of `flotilla`, to start agents */
     bool by_seccomp;      /* is that way open? The other one is set in the environment */
     bool shows, is_quiet; /* the way of each process; about what the kernel lacks */
     const char *node_dir; /* for run_where_leads */
@@ -30,5 +35,8 @@ struct run
 /* Both end this process as the program has ended, or return an exit code. */
 int run_program(const struct run *run);
 int run_where_leads(const struct run *run);
+
+/* `flotilla run --as-agent NUMBERS FROM TO`: see agent.h. Returns the exit code. */
+int run_agent(char *numbers, const char *from, const char *to);
 
 #endif

@@ -64,6 +64,9 @@ void session_want_lock(struct session *s, bool wants);
 int64_t names_serve(struct call *c);
 int64_t files_serve(struct call *c);
 
+/* Before these: the answer to one that is a file operation (file_op_calls.c). */
+int64_t file_op_serve(struct call *c, const char *command);
+
 /* The caller gets the database's own file again. 0, or -errno. */
 int files_end_first(struct session *s, const struct call *c);
 

@@ -22,9 +22,16 @@ static void show_reason(void *arg, int code, const char *text)
     }
 }
 
+static const char *command;
+
 static int64_t serve(struct call *c)
 {
-    return filter_is_about_name(c->n.data.nr) ? names_serve(c) : files_serve(c);
+    int64_t answer = file_op_serve(c, command);
+
+    if (answer != GO_ON || filter_is_about_name(c->n.data.nr)) {
+        return answer;
+    }
+    return filter_has((int)c->n.data.args[0]) ? files_serve(c) : GO_ON;
 }
 
 static bool begin_to_serve(const struct run *run)
@@ -32,6 +39,7 @@ static bool begin_to_serve(const struct run *run)
     char error[512];
     int listener;
 
+    command = run->command;
     sqlite3_config(SQLITE_CONFIG_LOG, show_reason, NULL);
     if (!load_extension(error, sizeof error)) {
         complain("%s", error);

@@ -145,6 +145,7 @@ struct node
     size_t ring_bytes; /* recent records of all databases (db.h) */
     uint64_t recent_from; /* raft's index of the first that is worth keeping at start */
     struct drop *drops; /* drop.h */
+    struct gone_folder *gone_folders; /* folders.h */
     struct new_files *new_files;
     struct backup *backups;
     struct scrub *scrub;

@@ -2,6 +2,7 @@
  * (daemon/base/user.h).
  *
  *   take a database's write lock, write its first page, drop it   whoever may write its file
+ *   have the other nodes remove an empty folder                   whoever may write in it
  *   read its past (session_moment.c)                              whoever may read its file
  *   any other order                                               root and the directory's owner
  *   everything else, which shows no content                       whoever can connect */
@@ -13,6 +14,7 @@
 #include "daemon/base/user.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
+#include "daemon/db/folders.h"
 
 enum role session_role(const struct session *s, const char *database)
 {
@@ -59,6 +61,14 @@ static bool may_go_on_writing(struct session *s, const struct wire_msg *m, const
 
 static bool may_order(struct session *s, const struct wire_msg *m)
 {
+    wire_str inside;
+
+    if (strcmp(m->admin.verb, WIRE_VERB_KEEP) == 0 || strcmp(m->admin.verb, WIRE_VERB_REMOVE) == 0) {
+        return true; /* they need the write lock */
+    }
+    if (strcmp(m->admin.verb, WIRE_VERB_RMDIR) == 0 && folder_name_inside(m->admin.arg, inside)) {
+        return may_write(s, m, inside);
+    }
     if (strcmp(m->admin.verb, "drop") == 0) {
         const struct db_row *row = catalog_resolve(s->owner->node->catalog, m->admin.arg);
 

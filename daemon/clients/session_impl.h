@@ -1,7 +1,7 @@
 /* What the parts of the session module share: session.c (connections and write
  * transactions), session_ops.c (requests that wait), session_tables.c (rows for
  * the virtual tables, admin verbs), session_access.c (what a client may ask),
- * session_moment.c (the past). */
+ * session_moment.c (the past), session_remove.c (dropping). */
 #ifndef FLOTILLA_SESSION_IMPL_H
 #define FLOTILLA_SESSION_IMPL_H
 
@@ -53,7 +53,7 @@ struct session
     struct peer_request ask;
     struct catalog_walk listed; /* by TABLE_DATABASES */
     struct drop *drop; /* NULL: none is under way */
-    uint64_t drop_request;
+    uint64_t order_request; /* of that, or of "keep" */
     struct moment_request *moment; /* NULL: none is under way */
     uint64_t moment_request;
     bool job_running; /* OP_MAKE: the session must live */
@@ -109,6 +109,11 @@ enum role session_role(const struct session *s, const char *database);
 
 /* session_moment.c */
 void session_moment(struct session *s, const struct wire_msg *m);
+
+/* session_remove.c */
+void session_drop(struct session *s, const struct wire_msg *m);
+void session_keep(struct session *s, const struct wire_msg *m);
+void session_remove(struct session *s, const struct wire_msg *m);
 
 /* session_tables.c */
 void session_table(struct session *s, const struct wire_msg *m);

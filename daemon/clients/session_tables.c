@@ -10,7 +10,7 @@
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/clients/session_impl.h"
-#include "daemon/db/drop.h"
+#include "daemon/db/folders.h"
 #include "daemon/members/proposal.h"
 
 /* ---- Tables and admin verbs --------------------------------------------------------------------------- */
@@ -134,39 +134,27 @@ void session_table(struct session *s, const struct wire_msg *q)
     node_status_close(&st);
 }
 
-static void dropped(void *data, int rc, const char *text)
-{
-    struct session *s = data;
-
-    s->drop = NULL;
-    session_result(s, s->drop_request, rc, 0, text);
-}
-
-static void admin_drop(struct session *s, const struct wire_msg *m)
-{
-    const struct db_row *row = catalog_resolve(s->owner->node->catalog, m->admin.arg);
-
-    if (s->drop != NULL) {
-        session_result(s, m->request, FLO_BUSY, 0, "one request at a time");
-        return;
-    }
-    s->drop_request = m->request;
-    s->drop = drop_begin(s->owner->node, row != NULL ? row->name : m->admin.arg, s, dropped);
-    if (s->drop == NULL) {
-        session_result(s, m->request, FLO_NOMEM, 0, "");
-    }
-}
-
 void session_admin(struct session *s, const struct wire_msg *m)
 {
     char text[WIRE_STR_MAX + 1] = "";
     int rc = FLO_INVALID;
 
     if (strcmp(m->admin.verb, "drop") == 0) {
-        admin_drop(s, m);
+        session_drop(s, m);
         return;
     }
-    if (strcmp(m->admin.verb, "resync") == 0) {
+    if (strcmp(m->admin.verb, WIRE_VERB_KEEP) == 0) {
+        session_keep(s, m);
+        return;
+    }
+    if (strcmp(m->admin.verb, WIRE_VERB_REMOVE) == 0) {
+        session_remove(s, m);
+        return;
+    }
+    if (strcmp(m->admin.verb, WIRE_VERB_RMDIR) == 0) {
+        folders_announce(s->owner->node, m->admin.arg);
+        rc = FLO_OK;
+    } else if (strcmp(m->admin.verb, "resync") == 0) {
         rc = node_force_resync(s->owner->node, m->admin.arg, text, sizeof text);
     } else {
         snprintf(text, sizeof text, "unknown verb");

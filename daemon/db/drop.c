@@ -33,6 +33,8 @@ struct drop
     struct peer_request ask;
     uint32_t leader_id;
     uint64_t leader_term, grant; /* grant 0: not had */
+    uint64_t lent;               /* the caller's own grant, or 0; */
+    struct position lent_at;     /* and where it has the database */
     struct buf record;
     struct proposal proposal;
     bool over; /* freed by the next tick: the end of one may bring that of another */
@@ -155,6 +157,7 @@ static void ask_index(struct drop *d)
         end(d, FLO_OK, "it was removed; the nodes follow the log to there");
     } else if (read_index_after(d->node->read_index, d->deadline - SPREAD_MS, &d->index)) {
         d->state = DROP_SPREAD;
+        check_spread(d);
     }
 }
 
@@ -165,6 +168,7 @@ static void committed(struct drop *d)
     d->grant = 0; /* it ended with the database */
     d->state = DROP_INDEX;
     d->deadline = now(d) + SPREAD_MS;
+    node_tick_soon(d->node);
 }
 
 static void proposed(struct proposal *p, int rc, uint64_t txid)
@@ -215,7 +219,12 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
         d->leader_id = r->to;
         d->leader_term = m->peer_grant.term;
         d->grant = m->peer_grant.grant;
-        propose(d);
+        if (d->lent != 0 && (m->peer_grant.txid != d->lent_at.txid ||
+                             m->peer_grant.checksum != d->lent_at.checksum)) {
+            end(d, FLO_LOST, "another client has written to it meanwhile");
+        } else {
+            propose(d);
+        }
         return;
     }
     if (m != NULL && m->type == MSG_RESULT) {
@@ -258,6 +267,7 @@ static void ask_lock(struct drop *d)
         strcpy(m.peer_lock.db, d->name);
         m.peer_lock.timeout_ms = ms_left(d);
         m.peer_lock.txid = db != NULL ? db->fsm.txid : 0;
+        m.peer_lock.held = d->lent;
         d->state = DROP_LOCK;
         d->ask.data = d;
         d->ask.cb = lock_told;
@@ -272,7 +282,7 @@ static int check(const struct drop *d, const char **text)
     struct node *n = d->node;
 
     *text = "";
-    if (n->refuses) {
+    if (n->refuses && d->lent == 0) {
         *text = "this node is draining: ask another one";
         return FLO_SHUTDOWN;
     }
@@ -320,7 +330,14 @@ struct drop *drop_begin(struct node *n, const char *name, void *data,
     buf_init(&d->record, 4096);
     d->next = n->drops;
     n->drops = d;
+    node_tick_soon(n);
     return d;
+}
+
+void drop_use_lock(struct drop *d, uint64_t grant, struct position at)
+{
+    d->lent = grant;
+    d->lent_at = at;
 }
 
 static void free_those_over(struct node *n)

@@ -18,6 +18,8 @@
 #ifndef FLOTILLA_DROP_H
 #define FLOTILLA_DROP_H
 
+#include "core/position.h"
+
 #define DROP_WAIT_MS 5000
 #define DROP_TEXT 400
 
@@ -29,6 +31,10 @@ struct drop;
  * FLO_SHUTDOWN; FLO_UNKNOWN. NULL: out of memory. */
 struct drop *drop_begin(struct node *n, const char *name, void *data,
                         void (*done)(void *data, int rc, const char *text));
+
+/* Right after that: the caller has the write lock under this number, and the database is to be dropped
+ * only at this position. Else done gets FLO_LOST. */
+void drop_use_lock(struct drop *d, uint64_t grant, struct position at);
 
 /* done is not called. What was proposed goes on. */
 void drop_forget(struct drop *d);

@@ -326,6 +326,15 @@ uint64_t turn_kept_for_init(const struct turn *t)
     return l != NULL && l->reserved == t && lease_awaits_init(l->db) ? l->lock.number : 0;
 }
 
+struct db *turn_locked_alone(const struct turn *t, uint64_t *grant)
+{
+    if (!holds_alone(t) || t->txid != 0 || t->lease->lock.number == 0) {
+        return NULL;
+    }
+    *grant = t->lease->lock.number;
+    return t->lease->db;
+}
+
 /* ---- The commit -------------------------------------------------------------------------- */
 
 static void answer(struct turn *t, int rc)

@@ -70,6 +70,9 @@ void turn_keep_for_init(struct turn *t, const struct db *db);
 /* The leader's number of a lock that is kept in that way; or 0. */
 uint64_t turn_kept_for_init(const struct turn *t);
 
+/* The database whose lock t has alone, and the leader's number for that lock; or NULL. */
+struct db *turn_locked_alone(const struct turn *t, uint64_t *grant);
+
 /* The client is gone. What it has asked to commit goes on. */
 void turn_end(struct turn *t);
 

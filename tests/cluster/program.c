@@ -24,6 +24,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "tests/cluster/program_files.h"
+
 #define THREADS_MAX 16
 
 static sqlite3 *db;
@@ -300,6 +302,7 @@ static int execute(char *line)
         const char *name;
         int (*run)(char *text);
     } commands[] = {
+        {".file ", do_file},
         {".open ", do_open},       {".timeout ", do_timeout}, {".pause ", do_pause},
         {".read ", do_read},       {".load ", do_load},       {".repeat ", do_repeat},
         {".pid", do_pid},          {".fork ", do_fork},       {".daemon ", do_daemon},

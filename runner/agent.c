@@ -1,0 +1,181 @@
+/* The agent's start, and the operations on one name; see agent.h. */
+#include "runner/agent.h"
+
+#include <errno.h>
+#include <grp.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cli/cli.h"
+#include "cli/process.h"
+#include "core/newfile.h"
+#include "core/process_state.h"
+#include "ext/run.h"
+#include "runner/run.h"
+
+struct file_op agent_op;
+
+int agent_refuse(int error, const char *path, const char *why)
+{
+    static const char *const verbs[] = {
+        [FILE_UNLINK] = "delete", [FILE_RMDIR] = "delete",      [FILE_RENAME] = "rename",
+        [FILE_LINK] = "link",     [FILE_TRUNCATE] = "truncate", [FILE_OPEN] = "overwrite"};
+
+    if (strcmp(path, agent_op.from) == 0) {
+        complain("cannot %s %s: %s", verbs[agent_op.verb], path, why);
+    } else {
+        complain("cannot %s %s: %s: %s", verbs[agent_op.verb], agent_op.from, path, why);
+    }
+    return error;
+}
+
+/* ---- The caller ---------------------------------------------------------------------------- */
+
+/* A program that was killed may have been started again, and use the database by now. */
+int agent_check_caller(void)
+{
+    const char *path = getenv(RUN_VARIABLE);
+    struct run_permit permit = {0};
+    bool is_read;
+    int fd;
+
+    if ((kill(agent_op.pid, 0) != 0 && errno == ESRCH) || process_state(agent_op.pid) == 'Z') {
+        return ESRCH;
+    }
+    if (path == NULL || path[0] == '\0') {
+        return 0;
+    }
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    is_read = read(fd, &permit, sizeof permit) == sizeof permit;
+    close(fd);
+    if (is_read && run_now() < permit.until) {
+        return 0;
+    }
+    return agent_refuse(EROFS, agent_op.from, is_read ? RUN_PERMIT_ENDED : RUN_PERMIT_UNREADABLE);
+}
+
+/* The numbers of a line in the caller's status in /proc. Returns how many. */
+static size_t read_ids(const char *key, id_t *ids, size_t most)
+{
+    char *path = format("/proc/%d/status", (int)agent_op.pid), *line = NULL, *end;
+    FILE *f = fopen(path, "re");
+    size_t n = 0, size = 0;
+
+    while (f != NULL && getline(&line, &size, f) > 0) {
+        for (char *at = line + strlen(key); strncmp(line, key, strlen(key)) == 0 && n < most; at = end) {
+            ids[n] = (id_t)strtoul(at, &end, 10);
+            if (end == at) {
+                break;
+            }
+            n++;
+        }
+    }
+    if (f != NULL) {
+        fclose(f);
+    }
+    free(line);
+    free(path);
+    return n;
+}
+
+/* A supervisor that is root must not lend its rights to a process that has given them up. */
+static bool become_caller(void)
+{
+    enum { FOR_FILES = 3, N_IDS };
+    static id_t users[N_IDS], groups[N_IDS], others[NGROUPS_MAX];
+
+    if (read_ids("Uid:", users, N_IDS) != N_IDS || read_ids("Gid:", groups, N_IDS) != N_IDS) {
+        return false;
+    }
+    return users[FOR_FILES] == geteuid() ||
+           (setgroups(read_ids("Groups:", others, NGROUPS_MAX), others) == 0 &&
+            setgid(groups[FOR_FILES]) == 0 && setuid(users[FOR_FILES]) == 0);
+}
+
+/* ---- The operations ------------------------------------------------------------------------ */
+
+static int remove_database(const char *path, bool leaves_empty_file)
+{
+    struct place p;
+    struct stat st;
+    int rc;
+
+    if (stat(path, &st) != 0) {
+        return FILE_OP_GO_ON;
+    }
+    place_init(&p, path);
+    rc = place_lock(&p);
+    if (rc == 0) {
+        rc = p.is_locked ? place_keep(&p) : FILE_OP_GO_ON;
+    }
+    if (rc == 0) {
+        rc = place_drop(&p);
+    }
+    if (rc == 0 && leaves_empty_file) {
+        rc = place_make_file(&p, st.st_mode);
+    }
+    place_close(&p);
+    return rc;
+}
+
+/* EPERM is what a file system without hard links says, and programs then copy or rename. */
+static int link_file(const struct file_op *op)
+{
+    if (access(op->to, F_OK) == 0 ||
+        (file_role_of(op->from) != IS_REPLICA && !newfile_is_database(op->from))) {
+        return FILE_OP_GO_ON;
+    }
+    return agent_refuse(EPERM, op->from, "a database in a node's directory has only one name: copy "
+                        "it, rename it, or make a symbolic link");
+}
+
+static int apply(const struct file_op *op)
+{
+    switch (op->verb) {
+        case FILE_UNLINK:
+            return remove_database(op->from, false);
+        case FILE_RMDIR:
+            return place_remove_folder(op->from);
+        case FILE_RENAME:
+            return agent_move(op->from, op->to, op->flags);
+        case FILE_LINK:
+            return link_file(op);
+        case FILE_TRUNCATE:
+        case FILE_OPEN:
+            if (op->length == 0) {
+                return remove_database(op->from, true);
+            }
+            return agent_refuse(EPERM, op->from, "a replicated database can only be truncated to 0 "
+                                "bytes; VACUUM makes it smaller");
+    }
+    return EINVAL;
+}
+
+int run_agent(char *numbers, const char *from, const char *to)
+{
+    struct file_op *op = &agent_op;
+    unsigned long verb = strtoul(numbers, &numbers, 10);
+    char error[512];
+
+    op->pid = (pid_t)strtol(numbers, &numbers, 10);
+    op->flags = (int)strtol(numbers, &numbers, 10);
+    op->length = (off_t)strtoll(numbers, NULL, 10);
+    if (verb > FILE_OPEN || op->pid <= 0 || from[0] != '/' ||
+        snprintf(op->from, PATH_MAX, "%s", from) >= PATH_MAX ||
+        snprintf(op->to, PATH_MAX, "%s", to) >= PATH_MAX) {
+        complain("run: %s is for 'flotilla run' itself", RUN_AGENT_OPTION);
+        return EINVAL;
+    }
+    op->verb = (enum file_verb)verb;
+    if (op->verb == FILE_RENAME && !load_extension(error, sizeof error)) {
+        return agent_refuse(EIO, from, error);
+    }
+    if (!become_caller()) {
+        return agent_refuse(EACCES, from, "the process has ended, or has changed its user: start "
+                            "'flotilla run' as that user");
+    }
+    return apply(op);
+}

@@ -1,0 +1,70 @@
+/* The agent: a short-lived `flotilla` process that applies one file operation (file_op.h) to the
+ * cluster. As a process of its own, it has the caller's user, and can open and close databases
+ * without dropping anybody's locks.
+ *
+ *   delete     take the write lock, see that the content stays restorable, drop the database
+ *   truncate   the same, and make an empty file
+ *   rename     take the write lock, commit the content under the new name as one transaction, drop
+ *              the old name (agent_move.c)
+ *
+ * The drop uses the same lock, so no commit falls between the copy and the drop. A crash in a rename
+ * can leave both names, never neither.
+ *
+ * Functions return 0, FILE_OP_GO_ON, or an errno. One that a plain directory would not give is
+ * explained on stderr. */
+#ifndef FLOTILLA_RUNNER_AGENT_H
+#define FLOTILLA_RUNNER_AGENT_H
+
+#include "core/client.h"
+#include "runner/file_op.h"
+
+#define AGENT_LOCK_MS 5000 /* for another writer, as a drop waits */
+
+extern struct file_op agent_op;
+
+/* Says why the operation fails, and returns error. */
+int agent_refuse(int error, const char *path, const char *why);
+
+/* Before a change: does the caller still wait, and may it write (ext/run.h)? */
+int agent_check_caller(void);
+
+/* ---- One file, and its node (agent_node.c) ---- */
+
+struct place
+{
+    const char *path;           /* borrowed */
+    char dir[PATH_MAX];         /* the node's; "": the file is outside of any */
+    char name[DB_NAME_MAX + 1]; /* "": no database can have this path, */
+    const char *obstacle;       /* for this reason, if it is below a node's directory */
+    struct client client;
+    bool is_locked; /* it is replicated, and we have its write lock, */
+    uint64_t txid;  /* at this transaction */
+    wire_str text;  /* the daemon's last word */
+};
+
+void place_init(struct place *p, const char *path);
+void place_close(struct place *p);
+
+/* Take the write lock, unless the file is not replicated. A database that the node would adopt is
+ * adopted first, or it could come back after the operation. */
+int place_lock(struct place *p);
+void place_unlock(struct place *p);
+
+/* With the lock: have the content in the history, or else in a kept copy; drop the database. */
+int place_keep(struct place *p);
+int place_drop(struct place *p);
+
+/* Make an empty file, as opening a database does. */
+int place_make_file(struct place *p, mode_t mode);
+
+/* Wait a while for the node to adopt the file. */
+void place_await_adoption(struct place *p);
+
+/* Remove an empty folder, and have the other nodes remove theirs. */
+int place_remove_folder(const char *path);
+
+/* ---- agent_move.c ---- */
+
+int agent_move(const char *from, const char *to, int flags);
+
+#endif

@@ -1,0 +1,373 @@
+/* Renaming; see agent.h.
+ *
+ *   from          to
+ *   replicated    below a node   committed under the new name, then dropped
+ *   replicated    elsewhere      copied beside the new name, renamed to it, then dropped
+ *   a database    replicated     committed under the new name, then deleted
+ *   other file    replicated     the database is dropped, then the file is renamed
+ *   a database    a new name     renamed, and adopted
+ *   a folder                     entry by entry; after a failure, all are moved back
+ *
+ * A transaction cannot change the page size, nor leave a file of 0 bytes. For these, the database
+ * under the new name is dropped first. */
+#include <dirent.h>
+#include <errno.h>
+#include <ftw.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "cli/cli.h"
+#include "cli/files.h"
+#include "cli/import.h"
+#include "core/newfile.h"
+#include "runner/agent.h"
+
+#define WALK_DESCRIPTORS 16
+
+/* ---- The content --------------------------------------------------------------------------- */
+
+static int sqlite_failed(sqlite3 *db, const char *path, int rc)
+{
+    char why[256];
+    int error = EIO;
+
+    if ((rc & 0xff) == SQLITE_BUSY) {
+        error = EBUSY;
+    } else if ((rc & 0xff) == SQLITE_FULL) {
+        error = ENOSPC;
+    }
+    (void)query(db, "SELECT last_error FROM flotilla_client WHERE last_error <> ''", why, sizeof why);
+    return agent_refuse(error, path, why[0] != '\0' ? why : sqlite3_errstr(rc));
+}
+
+/* The caller closes *db in any case. */
+static int open_database(const char *path, sqlite3 **db, uint32_t *page_size)
+{
+    uint32_t version;
+
+    if (!file_check_beside(path)) {
+        return EACCES;
+    }
+    if (sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW, NULL) != SQLITE_OK ||
+        sqlite3_busy_timeout(*db, AGENT_LOCK_MS) != SQLITE_OK ||
+        !query_number(*db, "PRAGMA schema_version", &version) ||
+        !query_number(*db, "PRAGMA page_size", page_size)) {
+        return sqlite_failed(*db, path, sqlite3_errcode(*db));
+    }
+    return 0;
+}
+
+/* In one transaction. */
+static int copy(sqlite3 *source, const char *path)
+{
+    sqlite3 *db = NULL;
+    uint32_t page_size;
+    int rc = open_database(path, &db, &page_size);
+
+    if (rc == 0) {
+        sqlite3_backup *b = sqlite3_backup_init(db, "main", source, "main");
+        int step = b != NULL ? sqlite3_backup_step(b, -1) : sqlite3_errcode(db);
+
+        (void)sqlite3_backup_finish(b); /* it repeats the step's error */
+        rc = step == SQLITE_DONE ? 0 : sqlite_failed(db, path, step);
+    }
+    sqlite3_close(db);
+    return rc;
+}
+
+static int sync_folder(const char *folder)
+{
+    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : errno;
+
+    close(fd);
+    return rc;
+}
+
+/* It is on the disk before the cluster forgets it. source: NULL for an empty file. */
+static int copy_out(sqlite3 *source, const char *to, mode_t mode)
+{
+    char *folder = directory_of(to), *part = format("%s/.flotilla-XXXXXX", folder);
+    int fd = mkostemp(part, O_CLOEXEC), rc = fd >= 0 ? 0 : errno;
+
+    if (rc == 0 && source != NULL) {
+        rc = copy(source, part);
+    }
+    if (rc == 0 && (fchmod(fd, mode & ACCESSPERMS) != 0 || fsync(fd) != 0 || rename(part, to) != 0)) {
+        rc = errno;
+    }
+    if (rc == 0) {
+        rc = sync_folder(folder);
+    } else if (fd >= 0) {
+        unlink(part);
+    }
+    close(fd);
+    free(part);
+    free(folder);
+    return rc;
+}
+
+static int copy_to_new_name(sqlite3 *source, struct place *to, mode_t mode)
+{
+    struct stat st;
+    int rc;
+
+    if (lstat(to->path, &st) == 0 && (!S_ISREG(st.st_mode) || st.st_size > 0) &&
+        unlink(to->path) != 0) {
+        return errno;
+    }
+    rc = place_make_file(to, mode);
+    if (rc != 0 || source == NULL) {
+        return rc;
+    }
+    rc = copy(source, to->path);
+    if (rc != 0 && place_lock(to) == 0 && to->txid <= 1) { /* it has an empty page at most */
+        (void)(to->is_locked ? place_drop(to) : unlink(to->path));
+    }
+    return rc;
+}
+
+/* The database keeps its own mode, as it does on the other nodes. */
+static int copy_over(sqlite3 *source, uint32_t page_size, struct place *to)
+{
+    uint32_t old_page_size = 0;
+    sqlite3 *db = NULL;
+    struct stat st;
+    int rc = stat(to->path, &st) == 0 ? open_database(to->path, &db, &old_page_size) : errno;
+
+    sqlite3_close(db);
+    if (rc == 0) {
+        rc = place_keep(to);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if (page_size == old_page_size) {
+        place_unlock(to);
+        return copy(source, to->path);
+    }
+    rc = place_drop(to);
+    to->txid = 0;
+    return rc == 0 ? copy_to_new_name(source, to, st.st_mode) : rc;
+}
+
+/* ---- A file -------------------------------------------------------------------------------- */
+
+static int move_database(struct place *from, struct place *to, const struct stat *st)
+{
+    sqlite3 *source = NULL;
+    uint32_t page_size = 0;
+    int rc = 0;
+
+    if (to->obstacle != NULL) {
+        return agent_refuse(EINVAL, to->path, to->obstacle);
+    }
+    if (!from->is_locked || from->txid > 0) {
+        rc = open_database(from->path, &source, &page_size);
+    }
+    if (rc == 0 && to->is_locked) {
+        rc = copy_over(source, page_size, to);
+    } else if (rc == 0 && to->dir[0] != '\0') {
+        rc = copy_to_new_name(source, to, st->st_mode);
+    } else if (rc == 0) {
+        rc = copy_out(source, to->path, st->st_mode);
+    }
+    sqlite3_close(source);
+    if (rc != 0) {
+        return rc;
+    }
+    if (from->is_locked) {
+        rc = place_drop(from);
+    } else if (unlink(from->path) != 0) {
+        rc = errno;
+    }
+    if (rc != 0) {
+        complain("%s has the content of %s, which could not be removed", to->path, from->path);
+    }
+    return rc;
+}
+
+static int check_folder_of(const char *path)
+{
+    char *folder = directory_of(path);
+    int rc = access(folder, W_OK) == 0 ? 0 : errno;
+
+    free(folder);
+    return rc;
+}
+
+static int move_other_file(struct place *from, struct place *to, int flags)
+{
+    int rc = check_folder_of(to->path);
+
+    if (rc == 0 && to->is_locked) {
+        rc = place_keep(to);
+        rc = rc == 0 ? place_drop(to) : rc;
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if (renameat2(AT_FDCWD, from->path, AT_FDCWD, to->path, (unsigned)flags) != 0) {
+        return errno;
+    }
+    place_await_adoption(to);
+    return 0;
+}
+
+/* The locks are taken in the order of the paths, so that two renames do not wait for each other. */
+static int move_file(const char *from_path, const char *to_path, const struct stat *st, int flags)
+{
+    bool is_ascending = strcmp(from_path, to_path) < 0;
+    struct place from, to;
+    int rc;
+
+    place_init(&from, from_path);
+    place_init(&to, to_path);
+    rc = place_lock(is_ascending ? &from : &to);
+    if (rc == 0) {
+        rc = place_lock(is_ascending ? &to : &from);
+    }
+    if (rc == 0 && !from.is_locked) {
+        rc = access(from_path, F_OK) != 0 && S_ISREG(st->st_mode) ? errno : check_folder_of(from_path);
+    }
+    if (rc == 0 && to.is_locked && (flags & RENAME_NOREPLACE) != 0) {
+        rc = EEXIST;
+    }
+    if (rc == 0) {
+        bool is_database = S_ISREG(st->st_mode) && newfile_is_database(from_path);
+
+        rc = from.is_locked || (to.is_locked && is_database) ? move_database(&from, &to, st)
+                                                             : move_other_file(&from, &to, flags);
+    }
+    place_close(&to);
+    place_close(&from);
+    return rc;
+}
+
+/* ---- A folder ------------------------------------------------------------------------------ */
+
+static int stop_at_database(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+    enum file_role role = file_role_of(path);
+
+    (void)st;
+    (void)walk;
+    return type == FTW_DNR || role == IS_REPLICA || (role == IS_CANDIDATE && newfile_is_database(path));
+}
+
+/* True also if that cannot be seen. */
+static bool has_database(const char *path)
+{
+    return file_role_of(path) != IS_UNRELATED &&
+           nftw(path, stop_at_database, WALK_DESCRIPTORS, FTW_PHYS) != 0;
+}
+
+static int is_entry(const struct dirent *e)
+{
+    return strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0;
+}
+
+/* Sorted, a database comes before its side files, which go with it. */
+static int move_entries(const char *from, const char *to)
+{
+    struct dirent **entries = NULL;
+    int n = scandir(from, &entries, is_entry, alphasort), rc = n >= 0 ? 0 : errno;
+
+    for (int i = 0; i < n; i++) {
+        char *old = format("%s/%s", from, entries[i]->d_name);
+        char *new = format("%s/%s", to, entries[i]->d_name);
+        struct stat st;
+
+        if (rc == 0 && lstat(old, &st) == 0) {
+            rc = agent_move(old, new, RENAME_NOREPLACE);
+        }
+        free(new);
+        free(old);
+        free(entries[i]);
+    }
+    free(entries);
+    return rc;
+}
+
+static int move_folder(const char *from, const char *to, const struct stat *st)
+{
+    int rc = check_folder_of(from);
+
+    if (strncmp(to, from, strlen(from)) == 0 && to[strlen(from)] == '/') {
+        return EINVAL;
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if ((rmdir(to) != 0 && errno != ENOENT) || mkdir(to, S_IRWXU) != 0) {
+        return errno;
+    }
+    if ((lchown(to, st->st_uid, st->st_gid) != 0 && errno != EPERM) ||
+        fchmodat(AT_FDCWD, to, st->st_mode & ALLPERMS, AT_SYMLINK_NOFOLLOW) != 0) {
+        rc = errno;
+    }
+    if (rc == 0) {
+        rc = move_entries(from, to);
+    }
+    if (rc == 0) {
+        rc = place_remove_folder(from);
+    }
+    if (rc != 0 && (move_entries(to, from) != 0 || place_remove_folder(to) != 0)) {
+        complain("a part of %s is now in %s, and could not be moved back: move the rest, too", from, to);
+    }
+    return rc;
+}
+
+/* ---- Either -------------------------------------------------------------------------------- */
+
+static bool is_same_mount(const char *from, const char *to)
+{
+    char *folder = directory_of(to);
+    struct statx a = {0}, b = {0};
+
+    (void)statx(AT_FDCWD, from, AT_SYMLINK_NOFOLLOW, STATX_MNT_ID, &a);
+    (void)statx(AT_FDCWD, folder, 0, STATX_MNT_ID, &b);
+    free(folder);
+    if ((a.stx_mask & b.stx_mask & STATX_MNT_ID) != 0) {
+        return a.stx_mnt_id == b.stx_mnt_id;
+    }
+    return a.stx_dev_major == b.stx_dev_major && a.stx_dev_minor == b.stx_dev_minor;
+}
+
+/* What the kernel would refuse is refused before anything has changed. */
+int agent_move(const char *from, const char *to, int flags)
+{
+    struct stat old, new;
+    bool replaces = lstat(to, &new) == 0;
+
+    if ((!replaces && errno != ENOENT) || lstat(from, &old) != 0) {
+        return errno;
+    }
+    if (!is_same_mount(from, to)) {
+        return EXDEV;
+    }
+    if ((flags & ~RENAME_NOREPLACE) != 0) {
+        return has_database(from) || has_database(to)
+                   ? agent_refuse(EINVAL, from, "a replicated database cannot be exchanged: rename "
+                                  "one after the other")
+                   : FILE_OP_GO_ON;
+    }
+    if (replaces && flags == RENAME_NOREPLACE) {
+        return EEXIST;
+    }
+    if (replaces && old.st_ino == new.st_ino) {
+        return 0;
+    }
+    if (replaces && S_ISDIR(old.st_mode) != S_ISDIR(new.st_mode)) {
+        return S_ISDIR(old.st_mode) ? ENOTDIR : EISDIR;
+    }
+    if (!S_ISDIR(old.st_mode)) {
+        return move_file(from, to, &old, flags);
+    }
+    if (has_database(from)) {
+        return move_folder(from, to, &old);
+    }
+    return renameat2(AT_FDCWD, from, AT_FDCWD, to, (unsigned)flags) == 0 ? 0 : errno;
+}

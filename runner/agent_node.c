@@ -1,0 +1,269 @@
+/* What the agent asks of a node's daemon; see agent.h. It holds the write lock only to keep other
+ * writers out, and so never takes the fence. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/xattr.h>
+#include <unistd.h>
+
+#include "cli/cli.h"
+#include "core/db_place.h"
+#include "core/error.h"
+#include "core/moment_ask.h"
+#include "core/newfile.h"
+#include "runner/agent.h"
+
+#define PATIENCE_MS 30000 /* outlasts an election, and a drain with a restart */
+#define AGAIN_MS 20
+
+void place_init(struct place *p, const char *path)
+{
+    const char *file = db_below_node(path);
+
+    *p = (struct place){.path = path};
+    if (file != NULL) {
+        snprintf(p->dir, sizeof p->dir, "%.*s", file - path > 1 ? (int)(file - path - 1) : 1, path);
+        p->obstacle = db_name_of_file(file, p->name);
+    }
+    client_init(&p->client, p->dir);
+    p->client.once = true;
+}
+
+void place_close(struct place *p)
+{
+    client_close(&p->client);
+}
+
+/* ---- Requests; they return FLO_* ----------------------------------------------------------- */
+
+/* FLO_SHUTDOWN also if there is no daemon. */
+static int ask(struct place *p, struct wire_msg *m, int ms)
+{
+    struct wire_msg answer;
+    int rc = client_call(&p->client, m, &answer, client_now() + ms);
+
+    if (rc != FLO_OK) {
+        snprintf(p->text, sizeof p->text, "that needs this node's flotillad, which %s (%.150s)",
+                 rc == FLO_TIMEOUT ? "does not answer" : "cannot be reached", p->client.error);
+        return FLO_SHUTDOWN;
+    }
+    if (answer.type == MSG_GRANT) {
+        p->txid = answer.grant.txid;
+        return FLO_OK;
+    }
+    if (answer.type != MSG_RESULT) {
+        return FLO_PROTOCOL;
+    }
+    memcpy(p->text, answer.result.text, sizeof p->text);
+    return (int)answer.result.code;
+}
+
+static int ask_open(struct place *p)
+{
+    struct wire_msg m = {.type = MSG_OPEN, .open.timeout_ms = AGENT_LOCK_MS};
+
+    snprintf(m.open.db, sizeof m.open.db, "%s", p->name);
+    return ask(p, &m, PATIENCE_MS);
+}
+
+static int ask_order(struct place *p, const char *verb, const char *argument, int ms)
+{
+    struct wire_msg m = {.type = MSG_ADMIN};
+
+    snprintf(m.admin.verb, sizeof m.admin.verb, "%s", verb);
+    snprintf(m.admin.arg, sizeof m.admin.arg, "%s", argument);
+    return ask(p, &m, ms);
+}
+
+static bool will_pass(int rc)
+{
+    return rc == FLO_SHUTDOWN || rc == FLO_NOLEADER || rc == FLO_NOTLEADER || rc == FLO_LOST ||
+           rc == FLO_UNKNOWN || rc == FLO_DESYNCED || rc == FLO_STALE;
+}
+
+static int ask_lock(struct place *p, int64_t deadline)
+{
+    struct wire_msg m = {.type = MSG_LOCK, .lock.timeout_ms = AGENT_LOCK_MS};
+    int rc;
+
+    snprintf(m.lock.db, sizeof m.lock.db, "%s", p->name);
+    while (will_pass(rc = ask(p, &m, PATIENCE_MS)) && client_now() < deadline) {
+        place_unlock(p); /* a draining daemon waits for its clients */
+        client_sleep(AGAIN_MS);
+    }
+    p->is_locked = rc == FLO_OK;
+    return rc;
+}
+
+/* An order that needs the lock. If that ends with a daemon or a leader, it is taken again, and is as
+ * good as the old one unless somebody has written. *in_doubt: an earlier attempt may take effect. */
+static int order_locked(struct place *p, const char *verb, int ms, bool *in_doubt)
+{
+    int64_t deadline = client_now() + PATIENCE_MS;
+    uint64_t txid = p->txid;
+    int rc;
+
+    while (will_pass(rc = ask_order(p, verb, p->name, ms)) && client_now() < deadline) {
+        client_sleep(AGAIN_MS);
+        rc = ask_lock(p, deadline);
+        if (rc != FLO_OK) {
+            *in_doubt = true;
+            return rc;
+        }
+        if (p->txid != txid) {
+            snprintf(p->text, sizeof p->text, "another client has written to it meanwhile: try again");
+            return FLO_BUSY;
+        }
+    }
+    *in_doubt = will_pass(rc);
+    return rc;
+}
+
+/* ---- Steps; they return an errno ----------------------------------------------------------- */
+
+static int failed(const struct place *p, int rc)
+{
+    const char *why = p->text[0] != '\0' ? p->text : flo_strerror(rc);
+
+    switch (rc) {
+        case FLO_BUSY:
+        case FLO_BUFFER_FULL:
+            return agent_refuse(EBUSY, p->path, why);
+        case FLO_FULL:
+            return agent_refuse(ENOSPC, p->path, why);
+        case FLO_INVALID:
+            return agent_refuse(EACCES, p->path, why);
+        case FLO_NOTFOUND:
+            return ENOENT;
+        default:
+            return agent_refuse(EIO, p->path, why);
+    }
+}
+
+void place_await_adoption(struct place *p)
+{
+    if (p->name[0] != '\0' && file_role_of(p->path) != IS_UNRELATED && newfile_is_database(p->path)) {
+        (void)ask_open(p); /* else it is a file of this node alone, which status lists */
+    }
+}
+
+int place_lock(struct place *p)
+{
+    int rc;
+
+    place_await_adoption(p);
+    if (file_role_of(p->path) != IS_REPLICA) {
+        return 0;
+    }
+    if (access(p->path, W_OK) != 0 && errno != ENOENT) {
+        return agent_refuse(errno, p->path, "that needs permission to write this replicated "
+                            "database; see its owner, group and mode");
+    }
+    rc = ask_lock(p, client_now() + PATIENCE_MS);
+    if (rc == FLO_NOTFOUND) {
+        return 0;
+    }
+    return rc == FLO_OK ? agent_check_caller() : failed(p, rc);
+}
+
+void place_unlock(struct place *p)
+{
+    client_disconnect(&p->client);
+    p->is_locked = false;
+}
+
+int place_keep(struct place *p)
+{
+    bool in_doubt = false;
+    int rc = order_locked(p, WIRE_VERB_KEEP, MOMENT_ASK_MS, &in_doubt);
+
+    if (rc != FLO_OK) {
+        return failed(p, rc);
+    }
+    if (p->text[0] != '\0') {
+        complain("this node's history does not have %s, so a copy is kept: %s/%s", p->path, p->dir,
+                 p->text);
+    }
+    return agent_check_caller();
+}
+
+/* Programs also make and remove folders as locks, which is no business of the other nodes. Where the
+ * mark cannot be set, those keep an empty folder. */
+static void mark_folders(const struct place *p)
+{
+    char *folder = format("%s", p->path), *slash;
+
+    while ((slash = strrchr(folder, '/')) > folder + strlen(p->dir)) {
+        *slash = '\0';
+        (void)setxattr(folder, FILE_OP_EMPTIED, "", 0, 0);
+    }
+    free(folder);
+}
+
+/* The daemon deletes the position file last. */
+static bool await_deletion(int position_file)
+{
+    int64_t deadline = client_now() + PATIENCE_MS;
+    struct stat st;
+
+    while (fstat(position_file, &st) == 0 && st.st_nlink > 0) {
+        if (client_now() >= deadline) {
+            return false;
+        }
+        client_sleep(AGAIN_MS);
+    }
+    return true;
+}
+
+int place_drop(struct place *p)
+{
+    char *path = format("%s-pos", p->path);
+    int position_file = open(path, O_PATH | O_CLOEXEC);
+    bool in_doubt = false;
+    int rc = order_locked(p, WIRE_VERB_REMOVE, PATIENCE_MS, &in_doubt);
+
+    place_unlock(p);
+    if (rc != FLO_OK && rc != FLO_NOTFOUND) {
+        rc = failed(p, rc);
+        if (in_doubt) {
+            complain("%s may be removed all the same; 'flotilla status --databases' will show it",
+                     p->path);
+        }
+    } else if (await_deletion(position_file)) {
+        mark_folders(p);
+        rc = 0;
+    } else {
+        rc = agent_refuse(EIO, p->path, "it is dropped, but this node has not removed its files yet; "
+                          "see the log of flotillad");
+    }
+    close(position_file);
+    free(path);
+    return rc;
+}
+
+/* The daemon makes it where this user may not, and as the directory's owner. */
+int place_make_file(struct place *p, mode_t mode)
+{
+    (void)ask_open(p);
+    if (access(p->path, F_OK) != 0 && mknod(p->path, S_IFREG | (mode & ACCESSPERMS), 0) != 0) {
+        return agent_refuse(errno, p->path, "no empty file can be made there");
+    }
+    (void)fchmodat(AT_FDCWD, p->path, mode & ACCESSPERMS, AT_SYMLINK_NOFOLLOW); /* if it is ours */
+    return 0;
+}
+
+int place_remove_folder(const char *path)
+{
+    struct place p;
+
+    if (rmdir(path) != 0) {
+        return errno;
+    }
+    place_init(&p, path);
+    if (p.dir[0] != '\0') { /* a node that misses it keeps an empty folder */
+        (void)ask_order(&p, WIRE_VERB_RMDIR, db_below_node(path), AGENT_LOCK_MS);
+    }
+    place_close(&p);
+    return 0;
+}

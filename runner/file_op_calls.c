@@ -1,0 +1,175 @@
+/* From a system call that the filter has stopped to a file operation (file_op.h), and back. */
+#include <errno.h>
+#include <linux/openat2.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+
+#include "runner/file_op.h"
+#include "runner/session.h"
+
+/* Which argument is what, counted from 1; 0: the call has none. */
+static const struct signature
+{
+    int nr;
+    enum file_verb verb;
+    int dir, name, to_dir, to_name, flags, length;
+} signatures[] = {
+    {SYS_openat, FILE_OPEN, .dir = 1, .name = 2, .flags = 3},
+    {SYS_openat2, FILE_OPEN, .dir = 1, .name = 2},
+    {SYS_unlinkat, FILE_UNLINK, .dir = 1, .name = 2, .flags = 3},
+    {SYS_renameat2, FILE_RENAME, .dir = 1, .name = 2, .to_dir = 3, .to_name = 4, .flags = 5},
+    {SYS_linkat, FILE_LINK, .dir = 1, .name = 2, .to_dir = 3, .to_name = 4, .flags = 5},
+    {SYS_truncate, FILE_TRUNCATE, .name = 1, .length = 2},
+    {SYS_ftruncate, FILE_TRUNCATE, .dir = 1, .length = 2},
+#ifdef SYS_renameat
+    {SYS_renameat, FILE_RENAME, .dir = 1, .name = 2, .to_dir = 3, .to_name = 4},
+#endif
+#ifdef SYS_open
+    {SYS_open, FILE_OPEN, .name = 1, .flags = 2},
+    {SYS_creat, FILE_OPEN, .name = 1},
+    {SYS_unlink, FILE_UNLINK, .name = 1},
+    {SYS_rmdir, FILE_RMDIR, .name = 1},
+    {SYS_rename, FILE_RENAME, .name = 1, .to_name = 2},
+    {SYS_link, FILE_LINK, .name = 1, .to_name = 2},
+#endif
+};
+
+/* A path of the caller's, and the link in /proc at which it starts. */
+struct their_path
+{
+    char start[64], name[PATH_MAX];
+};
+
+static uint64_t argument(const struct call *c, int n)
+{
+    return n > 0 ? c->n.data.args[n - 1] : 0;
+}
+
+/* "/proc/self/fd/3/name" is "name" from descriptor 3. */
+static void take_descriptor(char *name, const char *prefix, int *fd)
+{
+    char *rest;
+
+    if (strncmp(name, prefix, strlen(prefix)) == 0) {
+        *fd = (int)strtol(name + strlen(prefix), &rest, 10);
+        rest += strspn(rest, "/");
+        memmove(name, rest, strlen(rest) + 1);
+    }
+}
+
+static bool read_path(const struct call *c, int dir, int name, struct their_path *p, char *out)
+{
+    int fd = dir > 0 ? (int)argument(c, dir) : AT_FDCWD;
+
+    if (name > 0 && (!call_read_name(c, argument(c, name), p->name) || p->name[0] == '\0')) {
+        return false;
+    }
+    take_descriptor(p->name, "/proc/self/fd/", &fd);
+    take_descriptor(p->name, "/dev/fd/", &fd);
+    if (p->name[0] == '/' || fd == AT_FDCWD) {
+        snprintf(p->start, sizeof p->start, "/proc/%u/%s", c->n.pid, p->name[0] == '/' ? "root" : "cwd");
+    } else {
+        snprintf(p->start, sizeof p->start, "/proc/%u/fd/%d", c->n.pid, fd);
+    }
+    return snprintf(out, PATH_MAX, "%s%s%s", p->start, p->name[0] != '\0' ? "/" : "", p->name) <
+           PATH_MAX;
+}
+
+/* Does the kernel refuse the path, for its resolve flags? Or does it lead through /proc/self after
+ * all, and so to one of the supervisor's own files? O_PATH leaves the locks alone. */
+static bool is_misleading(const struct their_path *p, uint64_t resolve)
+{
+    struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = resolve | RESOLVE_NO_MAGICLINKS};
+    int start = open(p->start, O_PATH | O_CLOEXEC);
+    int fd = (int)syscall(SYS_openat2, start, p->name, &how, sizeof how);
+    bool is_refused = fd < 0 && (errno == ELOOP || errno == EXDEV);
+
+    close(fd);
+    close(start);
+    return is_refused || ((resolve & RESOLVE_IN_ROOT) != 0 && p->name[0] == '/');
+}
+
+/* False: it does not concern a database. */
+static bool decode(const struct call *c, const struct signature *s, struct file_op *op)
+{
+    struct open_how how = {.flags = O_WRONLY | O_CREAT | O_TRUNC}; /* as for creat() */
+    struct their_path from = {0}, to = {0};
+
+    if (s->nr == SYS_openat2 && !call_read(c, c->n.data.args[2], &how, sizeof how)) {
+        return false;
+    }
+    *op = (struct file_op){.verb = s->verb,
+                           .pid = (pid_t)c->n.pid,
+                           .flags = (int)argument(c, s->flags),
+                           .length = (off_t)argument(c, s->length)};
+    if (s->verb == FILE_OPEN && s->flags == 0) {
+        op->flags = (int)how.flags;
+    } else if (s->verb == FILE_UNLINK && (op->flags & AT_REMOVEDIR) != 0) {
+        op->verb = FILE_RMDIR;
+    }
+    return (op->verb != FILE_OPEN || file_op_may_overwrite(op->flags)) &&
+           read_path(c, s->dir, s->name, &from, op->from) &&
+           (s->to_name == 0 || read_path(c, s->to_dir, s->to_name, &to, op->to)) &&
+           file_op_matters(op) && !is_misleading(&from, how.resolve) && !is_misleading(&to, 0);
+}
+
+/* The descriptor becomes one of the new file. Those in the filter's range were opened to write. */
+static int64_t truncate_descriptor(struct call *c, const struct file_op *op, const char *command)
+{
+    int fd = (int)c->n.data.args[0], flags, rc;
+    char info[32];
+
+    snprintf(info, sizeof info, "fdinfo/%d", fd);
+    flags = (int)call_number(c, info, "flags:") | (filter_has(fd) ? O_DSYNC : 0);
+    if (!file_op_empties(op, flags)) {
+        return GO_ON;
+    }
+    call_may_wait(c);
+    rc = file_op_run(op, command);
+    if (rc != 0) {
+        return rc == FILE_OP_GO_ON ? GO_ON : -rc;
+    }
+    rc = call_give_file(c, op->from, O_RDWR | (flags & O_APPEND), call_number(c, info, "pos:"), fd);
+    return rc < 0 ? rc : 0;
+}
+
+/* It may be a SQLite that opens its files in another way. A process of another user would get the
+ * supervisor's rights. */
+static int64_t open_read_only(struct call *c, const struct file_op *op)
+{
+    int64_t answer = (op->flags & O_ACCMODE) == O_RDWR ? names_serve(c) : GO_ON;
+
+    if (answer != GO_ON || call_number(c, "status", "\nUid:") != getuid()) {
+        return answer;
+    }
+    return call_give_file(c, op->from, file_op_read_only(op->flags), 0, AT_LOWEST);
+}
+
+int64_t file_op_serve(struct call *c, const char *command)
+{
+    const struct signature *s = signatures, *end = s + sizeof signatures / sizeof *s;
+    struct file_op op = {.verb = FILE_OPEN};
+    int rc;
+
+    while (s < end && s->nr != c->n.data.nr) {
+        s++;
+    }
+    if (s == end) {
+        return GO_ON;
+    }
+    if (!decode(c, s, &op)) {
+        return op.verb == FILE_UNLINK || (op.verb == FILE_OPEN && (op.flags & O_ACCMODE) == O_RDWR)
+                   ? names_serve(c) : GO_ON;
+    }
+    if (s->nr == SYS_ftruncate) {
+        return truncate_descriptor(c, &op, command);
+    }
+    call_may_wait(c);
+    rc = file_op_run(&op, command);
+    if (rc == FILE_OP_READ_ONLY) {
+        return open_read_only(c, &op);
+    }
+    return rc == FILE_OP_GO_ON ? GO_ON : -rc;
+}

@@ -1,0 +1,291 @@
+/* The functions of the C library that delete, rename, link, truncate and open files, in
+ * flotilla-run.so.
+ *
+ * Without a filter, they are the way to file_op.h. With one, they only repeat a call that a signal
+ * has interrupted while it waited for the supervisor, as programs do not expect EINTR from them. */
+#undef _FILE_OFFSET_BITS
+#undef _TIME_BITS
+#undef _FORTIFY_SOURCE
+#include <dlfcn.h>
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "runner/file_op.h"
+#include "runner/run.h"
+
+#ifdef __LP64__ /* elsewhere NAME and NAME64 differ */
+
+/* Declares real_NAME(), which returns the next function of that name. That is found early, because
+ * the first call may be a signal handler's. */
+#define REAL(name)                                                                             \
+    static __typeof__(&(name)) real_##name(void)                                               \
+    {                                                                                          \
+        static void *_Atomic found;                                                            \
+                                                                                               \
+        if (found == NULL) {                                                                   \
+            found = dlsym(RTLD_NEXT, #name);                                                   \
+        }                                                                                      \
+        return (union { void *p; __typeof__(&(name)) f; }){found}.f;                           \
+    }                                                                                          \
+    __attribute__((constructor)) static void find_##name(void)                                 \
+    {                                                                                          \
+        (void)real_##name();                                                                   \
+    }
+#define ALSO_64(name) __typeof__(name##64) name##64 __attribute__((alias(#name)))
+
+static char command[PATH_MAX]; /* "": there is a filter */
+
+__attribute__((constructor)) static void find_command(void)
+{
+    const char *path = getenv(RUN_COMMAND_VARIABLE);
+
+    snprintf(command, sizeof command, "%s", path != NULL ? path : "");
+}
+
+struct request
+{
+    enum file_verb verb;
+    int dir, to_dir, flags;
+    const char *name, *to_name;
+    off_t length;
+};
+
+static bool path_of(int dir, const char *name, char out[PATH_MAX])
+{
+    if (name == NULL || name[0] == '\0') {
+        return false;
+    }
+    if (name[0] == '/' || dir == AT_FDCWD) {
+        return snprintf(out, PATH_MAX, "%s", name) < PATH_MAX;
+    }
+    return snprintf(out, PATH_MAX, "/proc/self/fd/%d/%s", dir, name) < PATH_MAX;
+}
+
+/* Not inlined: where there is a filter, the callers are to need little stack. */
+__attribute__((noinline)) static int serve_now(const struct request *r)
+{
+    struct file_op op = {.verb = r->verb, .pid = getpid(), .flags = r->flags, .length = r->length};
+    int rc = FILE_OP_GO_ON, errno_before = errno;
+
+    if (path_of(r->dir, r->name, op.from) &&
+        (r->to_name == NULL || path_of(r->to_dir, r->to_name, op.to)) && file_op_matters(&op)) {
+        rc = file_op_run(&op, command);
+    }
+    errno = errno_before;
+    return rc;
+}
+
+static int serve(struct request r)
+{
+    return command[0] != '\0' ? serve_now(&r) : FILE_OP_GO_ON;
+}
+
+static int result_of(int rc)
+{
+    if (rc == 0) {
+        return 0;
+    }
+    errno = rc;
+    return -1;
+}
+
+/* ---- Names --------------------------------------------------------------------------------- */
+
+/* NOLINTBEGIN(bugprone-macro-parentheses) */
+#define SERVED(function, parameters, arguments, ...)                                           \
+    REAL(function)                                                                             \
+    int function parameters                                                                    \
+    {                                                                                          \
+        int rc = serve((struct request){__VA_ARGS__});                                         \
+                                                                                               \
+        return rc == FILE_OP_GO_ON ? (int)TEMP_FAILURE_RETRY(real_##function() arguments)      \
+                                   : result_of(rc);                                            \
+    }
+/* NOLINTEND(bugprone-macro-parentheses) */
+
+SERVED(unlink, (const char *name), (name), FILE_UNLINK, AT_FDCWD, .name = name)
+SERVED(rmdir, (const char *name), (name), FILE_RMDIR, AT_FDCWD, .name = name)
+SERVED(unlinkat, (int dir, const char *name, int flags), (dir, name, flags),
+       (flags & AT_REMOVEDIR) != 0 ? FILE_RMDIR : FILE_UNLINK, dir, .name = name)
+SERVED(rename, (const char *name, const char *to), (name, to),
+       FILE_RENAME, AT_FDCWD, AT_FDCWD, .name = name, .to_name = to)
+SERVED(renameat, (int dir, const char *name, int to_dir, const char *to), (dir, name, to_dir, to),
+       FILE_RENAME, dir, to_dir, .name = name, .to_name = to)
+SERVED(renameat2, (int dir, const char *name, int to_dir, const char *to, unsigned flags),
+       (dir, name, to_dir, to, flags), FILE_RENAME, dir, to_dir, (int)flags, .name = name,
+       .to_name = to)
+SERVED(link, (const char *name, const char *to), (name, to),
+       FILE_LINK, AT_FDCWD, AT_FDCWD, .name = name, .to_name = to)
+SERVED(linkat, (int dir, const char *name, int to_dir, const char *to, int flags),
+       (dir, name, to_dir, to, flags), FILE_LINK, dir, to_dir, flags, .name = name, .to_name = to)
+SERVED(truncate, (const char *name, off_t length), (name, length),
+       FILE_TRUNCATE, AT_FDCWD, .name = name, .length = length)
+ALSO_64(truncate);
+
+int remove(const char *name)
+{
+    int rc = unlink(name);
+
+    return rc != 0 && errno == EISDIR ? rmdir(name) : rc;
+}
+
+/* ---- Opening ------------------------------------------------------------------------------- */
+
+REAL(openat)
+REAL(fopen)
+REAL(freopen)
+
+static int serve_open(int dir, const char *name, int flags)
+{
+    return file_op_may_overwrite(flags)
+               ? serve((struct request){FILE_OPEN, dir, .flags = flags, .name = name})
+               : FILE_OP_GO_ON;
+}
+
+/* Opening a pipe or a terminal waits, and programs do interrupt that. */
+static bool is_to_repeat(int dir, const char *name)
+{
+    struct stat st;
+
+    return errno == EINTR && (fstatat(dir, name, &st, 0) != 0 || S_ISREG(st.st_mode) ||
+                              S_ISDIR(st.st_mode) || strcmp(name, "/dev/null") == 0);
+}
+
+static int open_file(int dir, const char *name, int flags, mode_t mode)
+{
+    int rc = serve_open(dir, name, flags), fd;
+
+    if (rc == FILE_OP_READ_ONLY) {
+        flags = file_op_read_only(flags);
+    } else if (rc != FILE_OP_GO_ON) {
+        return result_of(rc);
+    }
+    do {
+        fd = real_openat()(dir, name, flags, mode);
+    } while (fd < 0 && is_to_repeat(dir, name));
+    return fd;
+}
+
+static bool has_mode(int flags)
+{
+    return (flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE;
+}
+
+int openat(int dir, const char *name, int flags, ...)
+{
+    va_list ap;
+    mode_t mode;
+
+    va_start(ap, flags);
+    mode = has_mode(flags) ? va_arg(ap, mode_t) : 0;
+    va_end(ap);
+    return open_file(dir, name, flags, mode);
+}
+ALSO_64(openat);
+
+int open(const char *name, int flags, ...)
+{
+    va_list ap;
+    mode_t mode;
+
+    va_start(ap, flags);
+    mode = has_mode(flags) ? va_arg(ap, mode_t) : 0;
+    va_end(ap);
+    return open_file(AT_FDCWD, name, flags, mode);
+}
+ALSO_64(open);
+
+/* The names that programs use which were built with _FORTIFY_SOURCE. */
+#define FORTIFIED(name, function) \
+    __typeof__(function) fortified_##name __asm__("__" #name "_2") \
+        __attribute__((alias(#function), nonnull))
+FORTIFIED(open, open);
+FORTIFIED(open64, open);
+FORTIFIED(openat, openat);
+FORTIFIED(openat64, openat);
+
+int creat(const char *name, mode_t mode)
+{
+    return open_file(AT_FDCWD, name, O_WRONLY | O_CREAT | O_TRUNC, mode);
+}
+ALSO_64(creat);
+
+/* The mode to open a stream with; NULL, with errno: none. */
+static const char *serve_stream(const char *name, const char *mode)
+{
+    int flags = mode[0] == 'r' ? O_RDONLY : O_WRONLY, rc;
+
+    if (strchr(mode, '+') != NULL) {
+        flags = O_RDWR;
+    }
+    flags |= (mode[0] == 'w' ? O_TRUNC : 0) | (strchr(mode, 'x') != NULL ? O_EXCL : 0);
+    rc = serve_open(AT_FDCWD, name, flags);
+    if (rc == FILE_OP_READ_ONLY) {
+        return "re";
+    }
+    return rc == FILE_OP_GO_ON || result_of(rc) == 0 ? mode : NULL;
+}
+
+FILE *fopen(const char *name, const char *mode)
+{
+    FILE *f = NULL;
+
+    mode = serve_stream(name, mode);
+    while (mode != NULL && (f = real_fopen()(name, mode)) == NULL && is_to_repeat(AT_FDCWD, name)) {
+    }
+    return f;
+}
+ALSO_64(fopen);
+
+FILE *freopen(const char *name, const char *mode, FILE *f)
+{
+    mode = serve_stream(name, mode);
+    return mode != NULL ? real_freopen()(name, mode, f) : NULL;
+}
+ALSO_64(freopen);
+
+/* ---- Descriptors --------------------------------------------------------------------------- */
+
+REAL(ftruncate)
+
+/* The descriptor becomes one of the new file. */
+__attribute__((noinline)) static int empty_descriptor(int fd)
+{
+    struct file_op op = {.verb = FILE_TRUNCATE, .pid = getpid()};
+    int flags = fcntl(fd, F_GETFL), rc, fresh;
+
+    snprintf(op.from, sizeof op.from, "/proc/self/fd/%d", fd);
+    if (!file_op_matters(&op) || !file_op_empties(&op, flags)) {
+        return FILE_OP_GO_ON;
+    }
+    rc = file_op_run(&op, command);
+    if (rc != 0) {
+        return rc;
+    }
+    fresh = real_openat()(AT_FDCWD, op.from, O_RDWR | O_CLOEXEC | (flags & O_APPEND));
+    if (fresh < 0) {
+        return errno;
+    }
+    if (lseek(fresh, lseek(fd, 0, SEEK_CUR), SEEK_SET) < 0 ||
+        dup3(fresh, fd, (fcntl(fd, F_GETFD) & FD_CLOEXEC) != 0 ? O_CLOEXEC : 0) < 0) {
+        rc = errno;
+    }
+    close(fresh);
+    return rc;
+}
+
+int ftruncate(int fd, off_t length)
+{
+    int rc = length == 0 && command[0] != '\0' ? empty_descriptor(fd) : FILE_OP_GO_ON;
+
+    return rc == FILE_OP_GO_ON ? (int)TEMP_FAILURE_RETRY(real_ftruncate()(fd, length))
+                               : result_of(rc);
+}
+ALSO_64(ftruncate);
+
+#endif

@@ -1,0 +1,246 @@
+#!/usr/bin/python3
+"""Under `flotilla run`, a program's own delete, rename and truncate apply to the cluster, or fail
+with a reason (doc/files.md). test_file_ops_random.py has the sequences."""
+import errno
+import os
+import signal
+import subprocess
+import threading
+import unittest
+
+import harness
+from harness import SqlError, wait_for
+from running import SHARED, STATIC, Programs
+
+
+def query(path, sql="SELECT group_concat(x) FROM t"):
+    """What plain SQLite reads there; None if there is no such file."""
+    if not path.exists():
+        return None
+    done = subprocess.run(["sqlite3", "-readonly", "-cmd", ".timeout 5000", path, sql],
+                          capture_output=True, text=True, timeout=30)
+    return (done.stdout + done.stderr).strip()
+
+
+class FileTest(Programs, harness.ClusterTest):
+    env = harness.PATIENT
+    kind, options = STATIC, []
+
+    def setUp(self):
+        super().setUp()
+        self.folder = self.cluster[1].dir / self.database
+        self.folder.mkdir()
+        self.p = self.start(self.kind, self.options, cwd=self.folder)
+        self.p.do(".timeout 20000")
+
+    def add(self, name, value, first=""):
+        self.p.do(f".open {name}")
+        self.p.do(f"{first}; CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES ('{value}')")
+        self.p.do(".open :memory:")
+
+    def file(self, *words, error=0, reason=""):
+        before = len(self.p.stderr())
+        self.assertEqual(int(self.p.one(".file " + "|".join(map(str, words)))), error,
+                         f"{words} {self.p.stderr()}")
+        self.assertIn(reason, self.p.stderr()[before:])
+
+    def everywhere(self, name, rows):
+        for node in self.cluster:
+            wait_for(f"{rows} in {name} on node {node.id}",
+                     lambda: query(node.dir / self.database / name) == rows, 20)
+
+    def restored(self, name, txid):
+        done = self.cluster.cli("restore", f"{self.database}/{name}", "--at", str(txid), "--as",
+                                f"{self.database}/restored.db", "--node", "1")
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return query(self.folder / "restored.db")
+
+
+class EitherWay:
+    def test_delete_then_create_is_empty_and_the_old_one_restorable(self):
+        self.add("a.db", "old")
+        self.add("a.db", "older")
+        for ending in "-shm", "", "-wal":
+            self.file("unlink", "a.db" + ending)
+        self.assertEqual(os.listdir(self.folder), [])
+        self.file("unlink", "a.db-wal", error=errno.ENOENT)
+        self.everywhere("a.db", None)
+        self.add("a.db", "new")
+        self.everywhere("a.db", "new")
+        self.assertEqual(self.restored("a.db", 4), "old,older")
+
+    def test_build_then_rename(self):
+        outside = self.cluster.base / "built.db"
+        for i, (built, page_size) in enumerate((("a.tmp", 4096), ("a.tmp", 4096), ("a.tmp", 1024),
+                                                (outside, 1024), (outside, 8192))):
+            self.add(built, i, f"PRAGMA page_size = {page_size}")
+            self.file("rename", built, "a.db")
+            self.assertEqual(query(self.folder / "a.db"), str(i))
+            self.everywhere("a.db", str(i))
+            self.everywhere(built, None)
+        self.file("rename", "a.db", outside)
+        self.assertEqual(query(outside), "4")
+        self.everywhere("a.db", None)
+
+    def test_truncating_empties_it(self):
+        for verb in "truncate", "ftruncate":
+            self.add("a.db", "old")
+            self.file(verb, "a.db", 0)
+            self.assertEqual((self.folder / "a.db").stat().st_size, 0)
+            self.add("a.db", verb)
+            self.everywhere("a.db", verb)
+        self.file("fopen", "a.db", "w")
+        self.assertEqual((self.folder / "a.db").read_text(), "no database")
+
+    def test_a_connection_to_what_was_removed_cannot_write(self):
+        for words in ("unlink", "a.db"), ("truncate", "a.db", 0), ("rename", "a.db", "b.db"):
+            self.add("a.db", "old")
+            self.p.do(".open a.db")
+            self.p.do("INSERT INTO t VALUES ('open')")
+            self.file(*words)
+            self.p.do(".timeout 0")
+            self.assertRaises(SqlError, self.p.do, "INSERT INTO t VALUES ('lost')")
+            self.p.do(".timeout 20000")
+        self.everywhere("b.db", "old,open")
+
+    def test_copying_over_it(self):
+        self.add("a.db", "old")
+        for verb in "copy", "copy-ftruncate", "copy-rdwr":
+            self.add(f"{verb}.db", verb)
+            self.file(verb, f"{verb}.db", "a.db")
+            self.add("a.db", "more")
+            self.everywhere("a.db", f"{verb},more")
+
+    def test_folders(self):
+        (self.folder / "x/deep").mkdir(parents=True)
+        (self.folder / "x/notes").write_text("notes")
+        self.add("x/a.db", "a")
+        self.add("x/deep/b", "b")
+        self.file("rename", "x/", "y")
+        self.everywhere("y/a.db", "a")
+        self.everywhere("y/deep/b", "b")
+        self.everywhere("x", None)
+        self.assertEqual((self.folder / "y/notes").read_text(), "notes")
+        self.file("rmtree", "y")
+        self.everywhere("y", None)
+
+    def test_what_cannot_be_done_fails_and_changes_nothing(self):
+        self.add("a.db", "a")
+        self.add("b.db", "b")
+        (self.folder / "text").write_text("text")
+        self.file("truncate", "a.db", 4096, error=errno.EPERM, reason="VACUUM")
+        self.file("ftruncate-readonly", "a.db", 0, error=errno.EINVAL)
+        self.file("link", "a.db", "c.db", error=errno.EPERM, reason="only one name")
+        self.file("exchange", "a.db", "b.db", error=errno.EINVAL, reason="exchanged")
+        self.file("noreplace", "a.db", "b.db", error=errno.EEXIST)
+        self.file("rename", "a.db", "c-new", error=errno.EINVAL, reason="names that end in")
+        self.file("rename", "text", "a.db-wal", error=errno.EPERM, reason="the node's")
+        self.file("truncate", "a.db-shm", 0, error=errno.EPERM, reason="the node's")
+        self.file("fopen", "a.db-wal", "w", error=errno.EPERM, reason="the node's")
+        for mode in "a", "r+":
+            self.file("fopen", "a.db", mode, error=errno.EBADF)
+        self.everywhere("a.db", "a")
+        self.everywhere("b.db", "b")
+
+    def test_a_symbolic_link_is_deleted_but_truncated_through(self):
+        self.add("a.db", "a")
+        for link in "one", "two":
+            (self.folder / link).symlink_to("a.db")
+        self.file("unlink", "one")
+        self.add("a.db", "b")
+        self.everywhere("a.db", "a,b")
+        self.file("truncate", "two", 0)
+        self.add("a.db", "c")
+        self.everywhere("a.db", "c")
+
+    def test_the_program_sees_no_child(self):
+        self.add("a.db", "a")
+        self.p.do(f".ignore {signal.SIGCHLD.value}")
+        self.file("remove", "a.db")
+        self.everywhere("a.db", None)
+
+
+class TestByExtension(EitherWay, FileTest):
+    kind, options = SHARED, ["--how=extension"]
+
+
+class TestBySeccomp(EitherWay, FileTest):
+    def test_no_commit_is_lost_in_a_rename(self):
+        self.add("a.db", 0)
+        self.everywhere("a.db", "0")
+        writer = harness.Client(self.cluster[2].dir / self.database / "a.db")
+        self.addCleanup(writer.close)
+        committed = [0]
+
+        def write():
+            try:
+                while True:
+                    writer.sql("INSERT INTO t VALUES (?)", len(committed))
+                    committed.append(len(committed))
+            except SqlError:
+                pass
+
+        thread = threading.Thread(target=write, daemon=True)
+        thread.start()
+        wait_for("commits", lambda: len(committed) > 10)
+        self.file("rename", "a.db", "b.db")
+        thread.join(30)
+        self.everywhere("b.db", ",".join(map(str, committed)))
+
+    def test_a_folder_with_a_busy_database_stays_whole(self):
+        (self.folder / "x").mkdir()
+        self.add("x/a.db", "a")
+        self.add("x/b.db", "b")
+        with harness.Client(self.folder / "x/b.db") as writer:
+            writer.sql("BEGIN IMMEDIATE")
+            self.file("rename", "x", "y", error=errno.EBUSY, reason="x/b.db")
+        self.everywhere("x/a.db", "a")
+        self.everywhere("y", None)
+
+    def test_it_waits_for_a_daemon_that_restarts(self):
+        self.add("a.db", "a")
+        self.cluster[1].kill(signal.SIGTERM)
+        self.p.send(".file rename|a.db|b.db")
+        self.cluster[1].start()
+        self.assertEqual(self.p.receive(), ["0"], self.p.stderr())
+        self.everywhere("b.db", "a")
+        self.everywhere("a.db", None)
+
+    def test_a_path_through_proc_self_is_not_the_supervisors(self):
+        self.add("a.db", "a")
+        (self.folder / "own").symlink_to("/proc/self/fd")
+        for fd in range(3, 30):
+            self.p.do(f".file truncate|own/{fd}|0")
+        self.everywhere("a.db", "a")
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_another_user_has_the_rights_of_a_drop(self):
+        for folder in self.cluster[1].dir.parents[:2]:
+            folder.chmod(0o755)
+        group = self.cluster[1].dir.stat().st_gid
+        rm = f".spawn setpriv --reuid=54321 --regid={group} --clear-groups rm -f a.db"
+        self.add("a.db", "a")
+        (self.folder / "a.db").chmod(0o640)
+        self.assertRaises(SqlError, self.p.do, rm)
+        self.assertIn("permission to write", self.p.stderr())
+        self.everywhere("a.db", "a")
+        (self.folder / "a.db").chmod(0o660)
+        self.p.do(rm)
+        self.everywhere("a.db", None)
+
+
+class TestWithoutHistory(FileTest):
+    nodes = 1
+    env = {"FLOTILLA_HISTORY": "0"}
+
+    def test_a_copy_is_kept(self):
+        self.add("a.db", "replaced")
+        self.add("b.db", "deleted")
+        self.file("rename", "b.db", "a.db", reason="a copy is kept")
+        self.file("rmtree", self.folder, reason="a copy is kept")
+        copies = sorted(self.cluster[1].dir.glob(f"{self.database}+a.db.kept-*Z"))
+        self.assertEqual([query(copy) for copy in copies], ["replaced", "deleted"])
+
+
+if __name__ == "__main__":
+    harness.main()
