@@ -119,7 +119,7 @@ sqliteext_PROGRAMS = ext/flotilla.so
 extension_sources = \
     ext/wait_limit.c ext/wait_limit.h \
     ext/commit.c ext/sqlite_private.c \
-    ext/create.c ext/create_lock.c ext/create_pages.c ext/create_wal.c \
+    ext/create.c ext/create_adopt.c ext/create_lock.c ext/create_pages.c ext/create_wal.c \
     ext/flotilla.c ext/internal.h \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
     ext/functions.c \
@@ -213,6 +213,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/peers.c daemon/members/peers.h \
     daemon/members/proposal.c daemon/members/proposal.h \
     daemon/members/voters.c daemon/members/voters.h \
+    daemon/db/db_new_file.c \
     daemon/db/new_files.c daemon/db/new_files.h daemon/db/backup.c daemon/db/backup.h \
     daemon/db/catalog.c daemon/db/catalog.h daemon/db/catch_up.c daemon/db/catch_up.h \
     daemon/db/db_row.c daemon/db/db_sleep.c daemon/db/db_sleep.h \
@@ -838,6 +839,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_group.py \
     tests/cluster/test_pipeline.py \
     tests/cluster/test_adopt.py \
+    tests/cluster/test_tenants.py \
     tests/cluster/test_any_name.py \
     tests/cluster/test_many.py \
     tests/cluster/test_closed.py \

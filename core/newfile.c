@@ -15,16 +15,19 @@
 #include "core/error.h"
 #include "core/position.h"
 #include "core/posfile.h"
+#include "core/wal.h"
 
 #define PATH_BYTES DB_PATH_BYTES
 #define HEAD_BYTES 100
 #define SHM_LIVE_BYTE 128 /* whoever has the WAL open holds it: UNIX_SHM_DMS */
 
+const char newfile_cut_short[] = "incomplete: cut short, or its copy has stalled";
+
 struct look
 {
     char path[PATH_BYTES];
     uint8_t head[HEAD_BYTES];
-    int64_t bytes, wal_bytes;
+    int64_t bytes, wal_bytes, journal_bytes;
     int64_t quiet_ms, age_ms; /* since the last change, and since it was made */
     bool hole;
 };
@@ -62,6 +65,7 @@ static void read_times(struct look *l)
         }
         ms = ms_since(st.st_ctim.tv_sec, st.st_ctim.tv_nsec);
         l->quiet_ms = ms < l->quiet_ms ? ms : l->quiet_ms;
+        l->journal_bytes += i == 1 ? st.st_size : 0;
         l->wal_bytes = i == 2 ? st.st_size : 0;
     }
     if (statx(AT_FDCWD, l->path, 0, STATX_BTIME, &made) == 0 &&
@@ -88,23 +92,43 @@ static int read_file(struct look *l)
     return rc;
 }
 
-/* Its first page says how many there are, if a program of this century wrote it. */
-static bool is_short(const struct look *l)
+static uint32_t page_size_of(const struct look *l)
 {
     uint32_t page_size = load_u16_be(l->head + 16);
-    uint64_t pages = load_u32_be(l->head + 28);
 
-    page_size = page_size == 1 ? 65536 : page_size;
-    return l->wal_bytes == 0 && memcmp(l->head + 24, l->head + 92, 4) == 0 &&
-           (uint64_t)l->bytes < pages * page_size;
+    return page_size == 1 ? 65536 : page_size;
+}
+
+/* Its first page says how many there are, if a program of this century wrote it. Otherwise 0. */
+static int64_t bytes_named(const struct look *l)
+{
+    bool is_valid = memcmp(l->head + 24, l->head + 92, 4) == 0;
+
+    return is_valid ? (int64_t)load_u32_be(l->head + 28) * page_size_of(l) : 0;
 }
 
 static bool is_database(const struct look *l)
 {
-    uint32_t page_size = load_u16_be(l->head + 16);
+    return memcmp(l->head, "SQLite format 3", 16) == 0 && page_size_valid(page_size_of(l));
+}
 
-    return memcmp(l->head, "SQLite format 3", 16) == 0 &&
-           page_size_valid(page_size == 1 ? 65536 : page_size);
+/* The WAL may have the pages that the file lacks, but no more than fit into it. */
+static bool is_short(const struct look *l)
+{
+    return l->bytes < page_size_of(l) || l->bytes + l->wal_bytes < bytes_named(l);
+}
+
+/* True unless something suggests that more is to come. SQLite may write page 1 of a new database
+ * last, and has a journal meanwhile. */
+static bool looks_final(const struct look *l)
+{
+    int64_t frame_bytes = WAL_FRAME_HEADER + page_size_of(l);
+
+    if (!is_database(l)) {
+        return !l->hole && l->journal_bytes == 0;
+    }
+    return bytes_named(l) != 0 && l->bytes >= bytes_named(l) &&
+           (l->wal_bytes == 0 || l->wal_bytes % frame_bytes == WAL_HEADER_BYTES);
 }
 
 /* A WAL that is being copied is nobody's who has it open as a database. */
@@ -138,11 +162,12 @@ bool newfile_is_database(const char *path)
     return read_file(&l) == FLO_OK && is_database(&l);
 }
 
-int newfile_look(const char *dir, const char *name, const char **why)
+int newfile_look(const char *dir, const char *name, bool is_wanted, const char **why)
 {
     enum posfile_subject known;
     char pos[PATH_BYTES + 8];
     struct look l = {0};
+    int64_t quiet_ms;
     int rc;
 
     db_path(l.path, dir, name, "");
@@ -157,11 +182,16 @@ int newfile_look(const char *dir, const char *name, const char **why)
         return rc == FLO_NOTFOUND ? FLO_OK : rc;
     }
     read_times(&l);
+    if (is_database(&l) && is_short(&l) && l.quiet_ms >= NEWFILE_QUIET_MS) {
+        *why = newfile_cut_short;
+        return FLO_BUSY;
+    }
     if (is_database(&l) && (is_short(&l) || (l.hole && l.quiet_ms < NEWFILE_HOLLOW_MS))) {
         *why = "incomplete: is it being copied?";
         return FLO_BUSY;
     }
-    if (known != POSFILE_CONTENT && l.quiet_ms < NEWFILE_QUIET_MS &&
+    quiet_ms = is_wanted && looks_final(&l) ? NEWFILE_WANTED_MS : NEWFILE_QUIET_MS;
+    if (known != POSFILE_CONTENT && l.quiet_ms < quiet_ms &&
         (l.age_ms < NEWFILE_PATIENCE_MS || !sqlite_is_at_work(&l))) {
         *why = "being written";
         return FLO_BUSY;

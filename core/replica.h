@@ -159,6 +159,13 @@ int replica_discard(struct replica *r, char kept[], size_t n);
 int replica_clear(struct replica *r, const char *dir, const char *name,
                   uint64_t identity, char kept[], size_t n);
 
+/* Delete the position file, which leaves an ordinary SQLite database, and the fence if it is of no
+ * use. r is closed, and gets the error's text. */
+int replica_disown(struct replica *r, const char *dir, const char *name);
+
+/* True if the position file was copied or moved here from a database of another name. */
+bool replica_is_of_other_name(const char *dir, const char *name);
+
 /* Owner: are the files where they were opened? Somebody may have deleted, moved or
  * replaced them; what is open is still all there. */
 bool replica_in_place(const struct replica *r);
@@ -329,6 +336,7 @@ int replica_make_first(struct replica *r, uint32_t page_size, int auto_vacuum,
 
 /* Make the next transaction that brings it to the others, who are at `at`, with n_pages.
  * With the last one they have this very content, and replica_identify finds it.
+ * With n_pages 0 it starts over, and replaces whatever they have.
  * FLO_MISMATCH: the others have another content; FLO_CORRUPT: a page has changed since
  * it was hashed; FLO_TOOBIG. b is as in replica_collect. */
 int replica_make_part(struct replica *r, struct position at, uint32_t n_pages,
@@ -338,6 +346,16 @@ int replica_make_part(struct replica *r, struct position at, uint32_t n_pages,
 /* PRISTINE, with a file of 0 bytes when it was opened: has somebody written to that
  * since? Then it has to be opened anew. */
 bool replica_is_overtaken(const struct replica *r);
+
+/* A database without tables looks like the blank page that precedes a first transaction, and opens
+ * as PRISTINE. If the caller knows that somebody else made it, this makes it SUSPECT. */
+void replica_blank_is_content(struct replica *r);
+
+/* True if pages are missing that page 1 names, as when a copy began while it was being opened. */
+bool replica_is_short(struct replica *r);
+
+/* Of the database file when it was opened; 0 if it is closed. */
+uint64_t replica_inode(const struct replica *r);
 
 /* ---- Replacing content: resync ------------------------------------------------ */
 

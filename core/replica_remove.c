@@ -135,10 +135,30 @@ static bool was_moved(const char *dir, const char *name)
     return noted != 0 ? noted != posfile_name_hash(name) : !db_name_is_plain(name);
 }
 
+bool replica_is_of_other_name(const char *dir, const char *name)
+{
+    char path[PATH_BYTES];
+
+    db_path(path, dir, name, "-pos");
+    return posfile_is_one(path) && posfile_name_of(path) != 0 && was_moved(dir, name);
+}
+
+/* A client may have the fence open already, and would look for its grant there. */
+int replica_disown(struct replica *r, const char *dir, const char *name)
+{
+    static const char *const both[] = {"-fence", "-pos", NULL}, *const pos[] = {"-pos", NULL};
+    char path[PATH_BYTES], fence[PATH_BYTES];
+    bool keeps_fence;
+
+    db_path(path, dir, name, "");
+    db_path(fence, dir, name, "-fence");
+    keeps_fence = access(path, F_OK) == 0 && eaccess(fence, R_OK | W_OK) == 0;
+    return unlink_files(r, path, keeps_fence ? pos : both);
+}
+
 int replica_clear(struct replica *r, const char *dir, const char *name,
                   uint64_t identity, char kept[], size_t n)
 {
-    static const char *const ours[] = {"-fence", "-pos", NULL};
     struct pos_origin o = origin_of(dir, name);
     char path[PATH_BYTES];
     struct stat st;
@@ -149,7 +169,7 @@ int replica_clear(struct replica *r, const char *dir, const char *name,
     db_path(path, dir, name, "");
     there = stat(path, &st) == 0 && st.st_size > 0;
     if (there && (o.identity != identity || o.inode != (uint64_t)st.st_ino || was_moved(dir, name))) {
-        return unlink_files(r, path, ours);
+        return replica_disown(r, dir, name);
     }
     rc = replica_open(r, dir, name, REMOVE_WAIT_MS);
     if (rc == FLO_OK) {

@@ -103,9 +103,8 @@ static int place(const struct replica *r, struct position at, size_t max_bytes,
                                                           : PART_BYTES) /
                     r->page_size;
 
-    if (at.txid == 0 ? p->have != 0 || at.checksum != 0
-                     : p->have == 0 || p->have >= r->n_pages ||
-                           at.checksum != hidden_checksum(r, p, p->have)) {
+    if (p->have != 0 &&
+        (p->have >= r->n_pages || at.checksum != hidden_checksum(r, p, p->have))) {
         return FLO_MISMATCH;
     }
     room = room > 0 ? room : 1;
@@ -160,6 +159,44 @@ static int build(struct replica *r, const struct record *head, size_t max_bytes,
         rc = put_pages(r, p, b);
     }
     return rc == FLO_OK ? txn_builder_finish(b, p->after) : rc;
+}
+
+void replica_blank_is_content(struct replica *r)
+{
+    struct replica_impl *im = r->impl;
+
+    if (r->state != REPLICA_PRISTINE || im->base == 0) {
+        return;
+    }
+    r->state = REPLICA_SUSPECT;
+    r->position = (struct position){0, im->base};
+    r->page_size = im->base_page_size;
+    r->n_pages = 1;
+    im->base = im->base_page_size = 0;
+    replica_store_position(r);
+    replica_store_position(r); /* either slot would tell the next opening that it is blank */
+}
+
+bool replica_is_short(struct replica *r)
+{
+    sqlite3_file *f = r->impl->dbf;
+    sqlite3_int64 bytes;
+    uint8_t head[AT_BTREE];
+
+    if (r->wal_frames != 0 || f->pMethods->xFileSize(f, &bytes) != SQLITE_OK) {
+        return false;
+    }
+    if (f->pMethods->xRead(f, head, sizeof head, 0) != SQLITE_OK) {
+        return true;
+    }
+    return load_u32_be(head + AT_COUNTER) == load_u32_be(head + AT_COUNTER_COPY) &&
+           (load_u32_be(head + AT_SIZE) > r->n_pages ||
+            load_u32_be(head + AT_SIZE) > bytes / r->page_size);
+}
+
+uint64_t replica_inode(const struct replica *r)
+{
+    return r->impl != NULL ? r->impl->inodes[0] : 0;
 }
 
 int replica_make_part(struct replica *r, struct position at, uint32_t n_pages,

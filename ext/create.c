@@ -204,48 +204,13 @@ int create_look(struct replicated *r)
 
 /* ---- SQLite's locks ------------------------------------------------------------------------- */
 
-/* SQLite takes the file to be locked still. If somebody else has it for longer, SQLite
- * hears SQLITE_BUSY, and begins anew. */
-static void share_again(struct replicated *r)
-{
-    int64_t deadline = client_now() + FILE_MS;
-
-    while (r->under->xLock(r->file, SQLITE_LOCK_SHARED) != SQLITE_OK &&
-           client_now() < deadline) {
-        client_sleep(1);
-    }
-}
-
-/* Not empty, and no WAL: a file that a program without the extension has made. The
- * daemon adopts it, for which nobody may have it open in a transaction. */
-static int have_adopted(struct replicated *r)
-{
-    int rc;
-
-    if (r->wal != NULL) {
-        return SQLITE_BUSY; /* a checkpoint, when SQLite closes it */
-    }
-    rc = lock_attempt_begin(r);
-    if (rc == SQLITE_OK && lock_retried_by_sqlite(r)) {
-        r->under->xUnlock(r->file, SQLITE_LOCK_NONE);
-        sqlite3_mutex_enter(r->mutex);
-        rc = create_make_known(r, r->deadline);
-        sqlite3_mutex_leave(r->mutex);
-        if (rc != FLO_OK) {
-            lock_attempt_failed(r, SQLITE_BUSY);
-        }
-        share_again(r);
-    }
-    return rc == SQLITE_INTERRUPT ? rc : SQLITE_BUSY;
-}
-
 int create_begin(struct replicated *r)
 {
     if (r->create != NULL) {
         return SQLITE_OK;
     }
     if (r->readonly || !create_is_empty(r)) {
-        return have_adopted(r);
+        return create_adopt_to_write(r);
     }
     r->create = sqlite3_malloc(sizeof *r->create);
     if (r->create == NULL) {

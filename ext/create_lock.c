@@ -16,12 +16,14 @@
 #include "ext/lock_impl.h"
 
 #include <stdio.h>
+#include <string.h>
 
 #include "core/error.h"
 #include "core/wal.h"
 
 #define MAKE_MS 2000 /* to make it, for a connection that waits for no lock */
 #define AGAIN_MS 10
+#define KEEP_MS 100 /* the lock stays ours while the index is mapped */
 
 /* ---- Asking the daemon ------------------------------------------------------------------ */
 
@@ -76,7 +78,7 @@ int create_make_known(struct replicated *r, int64_t deadline)
     return ask(r, &m, &m.open.timeout_ms, false, deadline);
 }
 
-static int64_t make_deadline(const struct replicated *r)
+int64_t create_deadline(const struct replicated *r)
 {
     return r->timeout_ms > 0 ? r->deadline : r->deadline + MAKE_MS;
 }
@@ -95,7 +97,7 @@ static int make_name(struct replicated *r)
     int rc;
 
     sqlite3_mutex_enter(r->mutex);
-    rc = create_make_known(r, make_deadline(r));
+    rc = create_make_known(r, create_deadline(r));
     sqlite3_mutex_leave(r->mutex);
     return make_code(r, rc);
 }
@@ -111,7 +113,7 @@ static int make_page_1(struct replicated *r, uint32_t page_size, bool holds)
     m.init.encoding = SQLITE_UTF8;
     sqlite3_mutex_enter(r->mutex);
     rc = ask(r, &m, &m.init.timeout_ms,
-             holds && create_owns_directory(r) && failover_possible(r), make_deadline(r));
+             holds && create_owns_directory(r) && failover_possible(r), create_deadline(r));
     sqlite3_mutex_leave(r->mutex);
     if (rc == FLO_OK) {
         r->create->txid = 1;
@@ -151,6 +153,14 @@ static int overtaken(struct replicated *r)
     return SQLITE_BUSY_SNAPSHOT;
 }
 
+/* Can a transaction that began on an empty file follow the granted one, if that left the database
+ * blank? A supervised program's PRAGMA journal_mode cannot be run again (run.h), so it also follows
+ * those of others. */
+static bool may_follow_blank(const struct replicated *r)
+{
+    return r->create->txid <= 1 && (r->txn.txid == 1 || r->client.program != 0);
+}
+
 /* The lock of a database that has pages, if they are what this transaction began with. */
 static int lock_with_pages(struct replicated *r, uint32_t page_size, bool has_read)
 {
@@ -158,8 +168,11 @@ static int lock_with_pages(struct replicated *r, uint32_t page_size, bool has_re
     int rc = map_index(r);
 
     rc = rc == SQLITE_OK ? lock_create(r, has_read) : rc;
-    is_same = r->txn.txid == r->create->txid && r->txn.page_size == page_size;
-    if (rc == SQLITE_OK && is_same && r->txn.txid == 1) {
+    if (rc == SQLITE_OK && r->txn.page_size != page_size) {
+        return overtaken(r);
+    }
+    is_same = r->txn.txid == r->create->txid;
+    if (rc == SQLITE_OK && may_follow_blank(r)) {
         rc = create_wal_is_blank(r, &is_same); /* a small adopted file is transaction 1, too */
     }
     return rc == SQLITE_OK && !is_same ? overtaken(r) : rc;
@@ -174,18 +187,30 @@ static int lock_without_pages(struct replicated *r, uint32_t page_size, bool has
         if (rc != SQLITE_OK || r->txn.txid == 0) {
             return rc;
         }
-        if (r->txn.txid > 1) {
+        if (!may_follow_blank(r)) {
             return overtaken(r);
         }
-        create_lock_release(r); /* it may have an empty page 1 only */
+        lock_give_back(r, KEEP_MS); /* it may have an empty page 1 only */
+        r->create->txid = 1;
+        return lock_with_pages(r, page_size, has_read);
     }
     rc = rc == SQLITE_OK ? make_page_1(r, page_size, false) : rc;
     return rc == SQLITE_OK ? lock_with_pages(r, page_size, has_read) : rc;
 }
 
+bool create_only_sets_wal(const struct replicated *r)
+{
+    sqlite3 *db = !r->shared && r->pdb != NULL ? *r->pdb : NULL;
+    sqlite3_stmt *s = db != NULL && sqlite3_get_autocommit(db) ? group_running(db) : NULL;
+    const char *sql = s != NULL ? sqlite3_sql(s) : NULL; /* NULL: SQLite cannot run it again */
+
+    return sql != NULL && strcasestr(sql, "pragma") != NULL &&
+           strcasestr(sql, "journal_mode") != NULL;
+}
+
 int create_lock(struct replicated *r, uint32_t page_size)
 {
-    bool has_read = !lock_retried_by_sqlite(r);
+    bool sets_wal = create_only_sets_wal(r), has_read = !sets_wal && !lock_retried_by_sqlite(r);
     int rc;
 
     if (r->write == WRITE_CLUSTER) {
@@ -199,7 +224,7 @@ int create_lock(struct replicated *r, uint32_t page_size)
     if (rc != SQLITE_OK) {
         create_lock_release(r);
     }
-    return rc;
+    return rc == SQLITE_BUSY_SNAPSHOT && sets_wal ? SQLITE_SCHEMA : rc;
 }
 
 int create_lock_to_commit(struct replicated *r, uint32_t page_size)
@@ -207,6 +232,9 @@ int create_lock_to_commit(struct replicated *r, uint32_t page_size)
     int rc = create_lock(r, page_size);
     uint64_t grant = r->txn.grant;
 
+    if (rc == SQLITE_OK && r->create->txid > 0 && r->txn.page_size != page_size) {
+        return overtaken(r); /* a supervisor learns the page size only now */
+    }
     if (rc != SQLITE_OK || r->create->txid > 0) {
         return rc;
     }

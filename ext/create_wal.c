@@ -17,6 +17,7 @@
 /* In SQLite's database header. */
 #define VERSIONS_AT 18 /* to write and to read: 2 is WAL */
 #define COOKIE_AT 40   /* counts the changes of the schema */
+#define AUTO_VACUUM_AT 52
 #define USER_VERSION_AT 60
 #define APPLICATION_ID_AT 68
 
@@ -54,6 +55,7 @@ int create_wal_is_blank(struct replicated *r, bool *is_blank)
         sqlite3_free_filename(path);
     }
     *is_blank = rc == SQLITE_OK && h.n_page <= 1 && load_u32_be(header + COOKIE_AT) == 0 &&
+                (r->txn.txid == 1 || load_u32_be(header + AUTO_VACUUM_AT) == 0) &&
                 load_u32_be(header + USER_VERSION_AT) == 0 &&
                 load_u32_be(header + APPLICATION_ID_AT) == 0;
     return rc;

@@ -9,7 +9,7 @@
  *   replicated.c  methods of a replicated database file
  *   options.c     its PRAGMAs and URI options
  *   create.c      the first transaction of a database that is not there yet, with
- *                 create_lock.c, create_pages.c and create_wal.c
+ *                 create_adopt.c, create_lock.c, create_pages.c and create_wal.c
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
  *   commit.c      asking the daemon for a commit, and how it ended
  *   group_commit.c   transactions that are committed together with others'
@@ -141,6 +141,7 @@ struct replicated
     bool locked;          /* the database file, SHARED at least */
     struct create *create;  /* owned; while the database is not there yet */
     bool absent;          /* its file is empty, or not there either: see create.c */
+    bool has_met_file;    /* create_adopt_to_read has seen it with content */
     int open_flags;       /* as SQLite gave them */
     uint8_t *exclusive;   /* SQLite's locking mode for it; or NULL: see pager.c */
 
@@ -358,6 +359,15 @@ int create_open_journal(struct replicated *r, sqlite3_file *f, int *out_flags);
 int create_open_file(const char *path, int flags, int *out_flags, sqlite3_file **out);
 void create_close_file(sqlite3_file *f);
 
+/* ---- create_adopt.c ------------------------------------------------------------- */
+
+/* Before xLock SHARED: if the file is new to the daemon, wait for its adoption. */
+void create_adopt_to_read(struct replicated *r);
+
+/* xLock RESERVED on a file with content and without a WAL. Always an error; if the file is adopted
+ * now, one after which SQLite tries again. */
+int create_adopt_to_write(struct replicated *r);
+
 /* ---- create_pages.c ------------------------------------------------------------- */
 
 /* Zeroed: nothing was written. */
@@ -384,6 +394,13 @@ struct create
     struct create_pages given; /* to be committed instead, if it has a file, which is borrowed */
     uint64_t txid;       /* the position that it is the content of */
 };
+
+/* When the attempt ends. A connection without a busy timeout still waits for the daemon's work. */
+int64_t create_deadline(const struct replicated *r);
+
+/* Is PRAGMA journal_mode all that runs? It reads before it writes, so SQLite calls no busy handler
+ * for it. But it has shown nothing of what it read, and SQLITE_SCHEMA has it run again. */
+bool create_only_sets_wal(const struct replicated *r);
 
 /* Have the cluster know its name; under r->mutex. If the file has content that a program
  * without the extension wrote, the daemon adopts it. FLO_* */

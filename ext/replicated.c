@@ -165,6 +165,9 @@ static int file_lock(sqlite3_file *f, int level)
     if (create_is_empty(r)) {
         rc = create_look(r);
     }
+    if (rc == SQLITE_OK) {
+        create_adopt_to_read(r);
+    }
     registry_note_use(r); /* SQLite opens its WAL next, if it has not yet */
     rc = rc == SQLITE_OK ? r->under->xLock(r->file, level) : rc;
     r->locked = r->locked || rc == SQLITE_OK;

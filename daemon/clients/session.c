@@ -153,6 +153,9 @@ static void handle_lock(struct session *s, const struct wire_msg *m)
     wire_str text = "";
     int rc;
 
+    if (db != NULL && db_want_file(db) && db->state == DB_IS_GOOD) {
+        db = NULL; /* its file is no longer the empty one that a grant would be for */
+    }
     if (db != NULL) {
         s->lock_request = m->request;
         turn_lock(&s->turn, db, m);

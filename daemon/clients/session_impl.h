@@ -21,6 +21,7 @@ enum op_state {
     OP_NONE,
     OP_FILE,     /* OPEN: an empty file is being made */
     OP_CREATE,   /* CREATE proposed */
+    OP_CREATED,  /* waiting for this node to apply it */
     OP_OPEN,     /* waiting for the local files */
     OP_MAKE,     /* INIT: page 1 is being made */
     OP_INIT,     /* INIT: proposed */
@@ -46,6 +47,7 @@ struct session
 
     enum op_state op;
     uint64_t op_request, op_deadline, op_txid, op_index;
+    bool op_creates; /* OPEN: if there is neither such a database nor a file */
     char op_db[DB_NAME_MAX + 1];
     uv_timer_t timer; /* while an op waits */
     struct buf record;

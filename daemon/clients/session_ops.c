@@ -68,12 +68,29 @@ static int op_start(struct session *s, const struct wire_msg *m, const char *db,
     return FLO_OK;
 }
 
-/* A file that somebody made here is waited for until all nodes have its content. */
+static void create(struct session *s);
+
+/* A file that somebody made here is adopted, never made anew, and is waited for until all nodes
+ * have its content. It may disappear meanwhile. */
 static void check_open(struct session *s, struct db *db)
 {
-    bool coming = db != NULL && db->state == DB_IS_SUSPECT && db->node->replayed;
+    struct node *n = s->owner->node;
+    wire_str text = "";
 
-    if (db != NULL && db->state != DB_IS_OPENING && !coming) {
+    if (db == NULL || db_want_file(db) || (db->state == DB_IS_SUSPECT && n->replayed)) {
+        int rc = new_files_explain(n->new_files, s->op_db, text, sizeof text);
+
+        if (rc == FLO_INVALID && (db == NULL || db->fsm.txid == 0)) {
+            op_end(s, rc, 0, text);
+        } else if (rc == FLO_NOTFOUND && db == NULL && s->op_creates) {
+            create(s);
+        } else if (rc == FLO_NOTFOUND && db == NULL) {
+            op_end(s, rc, 0, "the cluster does not know this database");
+        }
+    } else if (!s->op_creates && db->fsm.txid == 0 &&
+               (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING)) {
+        op_end(s, FLO_INVALID, 0, "the file cannot be adopted, and is being set aside");
+    } else if (db->state != DB_IS_OPENING) {
         op_end(s, FLO_OK, db->fsm.txid, "");
     }
 }
@@ -133,7 +150,7 @@ static void open_timed_out(struct session *s, const struct db *db)
 {
     wire_str text = "";
 
-    if (db == NULL || db->state == DB_IS_SUSPECT) {
+    if (db == NULL || db->state == DB_IS_SUSPECT || db->unfinished != NULL) {
         (void)new_files_explain(s->owner->node->new_files, s->op_db, text, sizeof text);
         op_end(s, FLO_BUSY, 0, text);
     } else {
@@ -169,6 +186,9 @@ void session_op_check(struct session *s)
         return;
     }
     db = db_find(s->owner->node, s->op_db);
+    if (s->op == OP_CREATED && (db != NULL || session_now(s) >= s->op_deadline)) {
+        s->op = OP_OPEN;
+    }
     if (s->op == OP_OPEN && session_now(s) >= s->op_deadline) {
         open_timed_out(s, db);
         return;
@@ -195,6 +215,7 @@ void session_op_check(struct session *s)
         case OP_NONE:
         case OP_FILE:
         case OP_CREATE:
+        case OP_CREATED:
         case OP_MAKE:
         case OP_INIT:
         case OP_INDEX:
@@ -210,14 +231,14 @@ static void created(struct proposal *p, int rc, uint64_t txid)
 
     (void)txid;
     if (rc == FLO_OK) {
-        s->op = OP_OPEN;
+        s->op = OP_CREATED;
         session_op_check(s);
     } else {
         op_end(s, rc, 0, db_why_not_created(rc));
     }
 }
 
-static void create(struct session *s, unsigned timeout_ms)
+static void create(struct session *s)
 {
     struct proposal *p = &s->proposal;
     const char *why;
@@ -238,7 +259,7 @@ static void create(struct session *s, unsigned timeout_ms)
                            .n_records = 1,
                            .data = s,
                            .done = created};
-    proposal_start(p, timeout_ms);
+    proposal_start(p, (unsigned)(s->op_deadline - session_now(s)));
 }
 
 /* Opening a name makes an empty file in SQLite, which programs look for. Here, too, on this node
@@ -303,7 +324,7 @@ static void open_unknown(struct session *s, const struct wire_msg *m)
     } else if (rc == FLO_INVALID) {
         op_end(s, rc, 0, text);
     } else if (m->open.create) {
-        create(s, m->open.timeout_ms);
+        create(s);
     } else {
         make_file(s);
     }
@@ -314,6 +335,7 @@ void session_open(struct session *s, const struct wire_msg *m)
     if (op_start(s, m, m->open.db, m->open.timeout_ms) != FLO_OK) {
         return;
     }
+    s->op_creates = m->open.create != 0;
     if (db_find(s->owner->node, s->op_db) != NULL) {
         s->op = OP_OPEN;
         session_op_check(s);

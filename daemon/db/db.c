@@ -230,17 +230,13 @@ static bool is_being_overwritten(const struct db *db)
 static void open_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
-    const char *dir = j->db->node->settings.dir;
 
     j->db->modified_ms = db_files_modified_ms(j->db);
-    j->rc = newfile_look(dir, j->db->name, &j->unfinished);
     if (is_being_overwritten(j->db)) {
         j->unfinished = "being written";
         j->rc = FLO_BUSY;
-    }
-    if (j->rc != FLO_BUSY) {
-        j->unfinished = NULL;
-        j->rc = db_open_files(j->db, j);
+    } else {
+        j->rc = db_open_finished(j->db, j);
     }
 }
 
@@ -248,6 +244,7 @@ static void open_run(struct job *job)
 void db_refresh(struct db *db)
 {
     db->applied = db->replica.position;
+    db->inode = replica_inode(&db->replica);
     db->n_pages = db->replica.n_pages;
     db->wal_frames = db->replica.wal_frames;
     if (db->replica.page_size != 0) {
@@ -257,7 +254,7 @@ void db_refresh(struct db *db)
 
 static void opened(struct db *db)
 {
-    db->proven = false;
+    db->proven = db->is_wanted = false;
     db->reached = (struct db_reached){0};
     db->strayed = db->node->replayed && db_has_strayed(db);
     db_refresh(db);
@@ -352,6 +349,9 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
     struct db_job *j = db_job_new(db, run, open_done);
 
     j->replayed = db->node->replayed;
+    j->is_wanted = db->is_wanted;
+    j->is_unwritten = j->replayed && db->fsm.txid == 0;
+    j->has_source = !db_lacks_content(db) && !db_is_only_copy(db);
     j->strayed = db_has_strayed(db);
     return j;
 }
@@ -383,8 +383,8 @@ static void leave_room(struct db *db)
 
 void db_open(struct db *db)
 {
-    if (!take_room(db) || db_must_wait(db) || new_files_has_open(db->node->new_files, db->name) ||
-        !db_claim(db, DB_FOR_OPEN)) {
+    if (!take_room(db) || db_leaving(db->node, db->name) != NULL ||
+        new_files_has_open(db->node->new_files, db->name) || !db_claim(db, DB_FOR_OPEN)) {
         db->retry_at = now(db);
         return;
     }

@@ -155,6 +155,9 @@ struct db
     uint64_t served_at;
     const char *unfinished; /* OPENING: why the file that is there is waited for */
     struct db_seed *seed; /* seed.c: under way */
+    bool is_wanted;       /* db_new_file.c: a client waits for the file that is there */
+    uint32_t sent_page_size; /* seed.c: of parts sent before the file was overwritten; or 0 */
+    uint64_t inode;       /* the loop's copy of replica_inode() */
     uint64_t part_at; /* uv_now() when the log had a part of what another node
                          brings, which is not the last; 0: it had not */
     uint64_t adopt_until; /* uv_now(): by then it is to be, as ordered; 0: no order */
@@ -196,6 +199,7 @@ struct db
     bool leaving;    /* db_remove.c: dropped, and its files are still there */
     bool removing;   /* a job is at it */
     bool unknown;    /* to the cluster: there are only its files */
+    bool keeps_content; /* the same: SQLite's own files stay */
 };
 
 /* Find it for somebody who is about to use it, or NULL. One that is asleep is woken: it is OPENING
@@ -275,8 +279,19 @@ void db_drop(struct db *db);
 void db_drop_row(struct node *n, struct db_row *row);
 
 /* Remove what is left of a database that the cluster does not know. For a node that has replayed
- * its log. */
-void db_remove_left(struct node *n, const char *name);
+ * its log. keeps_content: SQLite's own files stay. */
+void db_remove_left(struct node *n, const char *name, bool keeps_content);
+
+/* The database of this name whose files are being removed, or NULL. */
+const struct db *db_leaving(const struct node *n, const char *name);
+
+/* A client waits for it. If somebody has put a file in its place while it was empty, open that
+ * now. True: that file is not open yet. */
+bool db_want_file(struct db *db);
+
+/* True if this file was renamed from a database that still has it open. Opening it under its new
+ * name would share that one's locks, and closing it would drop them. */
+bool db_holds_file(const struct node *n, const char *name);
 
 /* Close everything without deleting. To be called again while the replica has an owner or
  * readers; node_stop waits for n->n_workers == 0. */

@@ -353,6 +353,8 @@ static void pump_good(struct db *db)
 {
     if (awaits_parcel(db)) {
         db->retry_at = now(db) + RETRY_MS; /* or as soon as it is here: parcels.c */
+    } else if (db_reopen_if_filled(db)) {
+        db->retry_at = now(db); /* the file may have this very content */
     } else if (db_claim(db, DB_FOR_APPLY)) {
         struct db_job *j = db_job_new(db, apply_run, apply_done);
 

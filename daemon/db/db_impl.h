@@ -10,6 +10,7 @@
  *   log_reset.c       a replica that the log has to follow
  *   db_empty.c        transactions without a page
  *   seed.c            a replica whose content goes to the other nodes
+ *   db_new_file.c     a file that somebody put in the place of an empty database
  *   db_remove.c       which database the files belong to, and how they are deleted
  *   db_restore.c      files that somebody else removed
  *   db_overwritten.c  files that somebody else wrote to */
@@ -28,6 +29,9 @@ struct db_job
     struct position identity;
     const char *unfinished; /* open: the file is */
     bool replayed; /* open: raft's log was, before */
+    bool is_wanted;  /* open: as in struct db */
+    bool is_unwritten; /* open: the cluster has no transaction of it */
+    bool has_source; /* open: other nodes have its content */
     bool begins_wal; /* apply: upkeep_begins_wal */
     bool strayed;  /* open, remove: db_has_strayed */
     char kept[DB_NAME_MAX + 32]; /* remove: the name of what was set aside */
@@ -92,8 +96,15 @@ int db_open_files(struct db *db, const struct db_job *j);
 /* Of a dropped one: delete the files, or go on with that. open: it was GOOD. */
 void db_remove_files(struct db *db, bool open);
 
-/* Has an earlier database of this name not gone yet? */
-bool db_must_wait(const struct db *db);
+/* The same as db_open_files, unless somebody is still writing a new file there: then FLO_BUSY, and
+ * j->unfinished says why. */
+int db_open_finished(struct db *db, struct db_job *j);
+
+/* True if it was empty and somebody has filled its file. It is then reopened, now or soon. */
+bool db_reopen_if_filled(struct db *db);
+
+/* Has the cluster nothing of it yet, or only parts of an adoption? */
+bool db_lacks_content(const struct db *db);
 
 /* At each tick: are the files still there? If not, put them back. */
 void db_look_for_files(struct db *db);

@@ -76,14 +76,14 @@ int db_open_files(struct db *db, const struct db_job *j)
     return rc;
 }
 
-bool db_must_wait(const struct db *db)
+const struct db *db_leaving(const struct node *n, const char *name)
 {
-    for (const struct db *i = db->node->dbs; i != NULL; i = i->next) {
-        if (i != db && i->leaving && strcmp(i->name, db->name) == 0) {
-            return true;
-        }
+    const struct db *db = n->dbs;
+
+    while (db != NULL && !(db->leaving && strcmp(db->name, name) == 0)) {
+        db = db->next;
     }
-    return false;
+    return db;
 }
 
 /* ---- Removing -------------------------------------------------------------------- */
@@ -105,6 +105,9 @@ static int remove_closed(struct db_job *j)
     struct replica *r = &db->replica;
     int rc;
 
+    if (db->keeps_content) {
+        return replica_disown(r, dir, db->name);
+    }
     if (db->unknown && !j->strayed) {
         return replica_clear(r, dir, db->name, node->identity, j->kept, sizeof j->kept);
     }
@@ -177,7 +180,7 @@ void db_remove_files(struct db *db, bool open)
 
 /* ---- What was left ------------------------------------------------------------------ */
 
-void db_remove_left(struct node *n, const char *name)
+void db_remove_left(struct node *n, const char *name, bool keeps_content)
 {
     struct db *db = n->dbs;
 
@@ -190,6 +193,7 @@ void db_remove_left(struct node *n, const char *name)
                            "a dropped one is removed, a file that somebody put here "
                            "stays"));
         db->unknown = true;
+        db->keeps_content = keeps_content;
         db_drop(db);
     }
 }

@@ -151,9 +151,7 @@ void db_look_for_files(struct db *db)
         return;
     }
     db->look_at = now(db) + (uint64_t)LOOK_MS * (1 + db->node->catalog->n_open / CATALOG_FEW);
-    if (db->node->settings.adopt && db->applied.txid == 0 && db_may_claim(db, DB_FOR_REOPEN) &&
-        replica_is_overtaken(&db->replica)) { /* it was empty, and somebody has filled its file */
-        db_reopen(db);
+    if (db_reopen_if_filled(db)) {
         return;
     }
     db->looking = true;

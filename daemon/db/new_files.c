@@ -30,6 +30,7 @@
 
 #define SCAN_MS 500
 #define RETRY_MS 500
+#define RETRY_WANTED_MS 4
 #define RETRY_LATE_MS 5000 /* what somebody has to put right */
 #define LOCK_WAIT_MS 50 /* new readers of a rollback-mode file are kept out meanwhile */
 #define KEPT_MAX (STATUS_FILES_MAX / 2) /* old copies leave room for new files */
@@ -44,6 +45,8 @@ struct new_file
     uint64_t stamp;    /* of the file, its journal and its WAL */
     uint64_t tried;    /* that stamp was tried, and is not to be adopted */
     uint64_t retry_at; /* uv_now() */
+    uint64_t wanted_at; /* the same, if a client waits for it */
+    bool is_refused;   /* by the last attempt, for a reason that does not pass by itself */
     bool is_local;     /* for good: state is the reason */
     bool was_seen;     /* by the scan that is being taken in */
     char text[];
@@ -64,6 +67,8 @@ struct adopt_take
     const char *dir;
     char name[DB_NAME_MAX + 1];
     uint64_t stamp;
+    uint64_t started_at; /* uv_now() */
+    bool is_wanted;      /* by a client */
     bool never; /* not until it changes */
     bool is_known; /* to be a database, or to be named like one */
     int rc;
@@ -128,7 +133,8 @@ static struct new_file *merge(struct new_files *a, struct new_file *f, const str
 
         f->stamp = s->change;
         f->bytes = s->bytes;
-        f->retry_at = 0;
+        f->retry_at = f->wanted_at = 0;
+        f->is_refused = false;
         f->is_local = s->kind != SEEN_KEPT && s->never != NULL;
         f->tried = s->kind != SEEN_NAME || s->never != NULL ? f->stamp : 0;
         f->state = s->kind == SEEN_KEPT ? "set aside"
@@ -145,14 +151,21 @@ static bool is_being_taken(const struct new_files *a, const char *name, const st
            (f != NULL && a->node->settings.adopt && f->tried != f->stamp);
 }
 
-/* A file beside a position file that names a position was the cluster's once, and is not adopted. */
+static bool is_being_dropped(const struct node *n, const char *name)
+{
+    const struct db *db = db_leaving(n, name);
+
+    return db != NULL && !db->unknown;
+}
+
 static void take_in(struct new_files *a, const struct sighting *s, bool replayed)
 {
     struct node *n = a->node;
     struct db_row *row = catalog_find(n->catalog, s->name);
     struct new_file *f = find(a, s->name);
 
-    if (row != NULL || s->bytes == 0 || s->was_cluster) {
+    if (row != NULL || s->bytes == 0 ||
+        (s->was_cluster && (!a->is_swept || is_being_dropped(n, s->name)))) {
         forget(a, f);
         f = NULL;
     } else if ((f = merge(a, f, s)) != NULL) {
@@ -161,7 +174,7 @@ static void take_in(struct new_files *a, const struct sighting *s, bool replayed
     if (row != NULL) {
         dbs_files_seen(n, row, s->stamp);
     } else if (s->stamp != 0 && replayed && !is_being_taken(a, s->name, f)) {
-        db_remove_left(n, s->name);
+        db_remove_left(n, s->name, a->is_swept);
     }
 }
 
@@ -212,6 +225,7 @@ static void scan_done(struct job *job)
     }
     if (s->look.is_whole && !n->closing) {
         take_in_absences(a, &s->look.seen);
+        a->is_swept = s->replayed;
     }
     n->credentials->keys_are_due = n->credentials->keys_are_due || s->look.rights_changed;
     name_list_free(&s->look.seen);
@@ -257,11 +271,24 @@ static const char *reason(int rc)
     }
 }
 
+/* A position file that came with a copy describes the original. */
+static int disown_copy(const struct adopt_take *t)
+{
+    char pos[DB_PATH_BYTES];
+    struct replica r = {0};
+
+    db_path(pos, t->dir, t->name, "-pos");
+    if (posfile_origin_of(pos).identity == 0 && posfile_look(pos) != POSFILE_CLUSTER) {
+        return FLO_OK;
+    }
+    return replica_disown(&r, t->dir, t->name);
+}
+
 static void take_run(struct job *job)
 {
     struct adopt_take *t = (struct adopt_take *)job;
     char path[DB_PATH_BYTES];
-    struct stat st;
+    struct stat st, after;
     struct replica r;
 
     db_path(path, t->dir, t->name, "");
@@ -275,7 +302,12 @@ static void take_run(struct job *job)
         t->rc = FLO_INVALID;
         return;
     }
-    t->rc = newfile_look(t->dir, t->name, &t->why);
+    t->rc = disown_copy(t);
+    if (t->rc != FLO_OK) {
+        t->why = reason(t->rc);
+        return;
+    }
+    t->rc = newfile_look(t->dir, t->name, t->is_wanted, &t->why);
     t->never = t->rc == FLO_CORRUPT;
     if (t->rc != FLO_OK) {
         return;
@@ -285,10 +317,14 @@ static void take_run(struct job *job)
         t->why = reason(t->rc);
         return;
     }
-    if (r.state == REPLICA_BROKEN) {
+    if (stat(path, &after) != 0 || after.st_ino != st.st_ino || after.st_size == 0) {
+        t->rc = FLO_NOTFOUND; /* it has gone meanwhile, and would leave an empty database */
+    } else if (r.state == REPLICA_BROKEN) {
         t->rc = FLO_CORRUPT;
         t->never = true;
         t->why = "damaged: SQLite cannot read it";
+    } else {
+        replica_blank_is_content(&r);
     }
     replica_close(&r);
 }
@@ -299,10 +335,11 @@ static void take_over(struct adopt_take *t, int rc)
 {
     struct new_files *a = t->files;
     struct new_file *f = find(a, t->name);
-    bool is_quick = rc == FLO_OK || !t->is_known;
+    bool is_quick = rc == FLO_OK || !t->is_known || a->wanted[0] != '\0';
 
     if (f != NULL && (rc == FLO_OK || rc == FLO_NOTFOUND)) {
         f->retry_at = now(a) + RETRY_MS; /* until this node has heard of it, too */
+        f->wanted_at = rc == FLO_OK ? f->retry_at : 0;
     } else if (f != NULL) {
         if (f->state != t->why && t->why != NULL && t->is_known && a->node->settings.adopt) {
             log_event(rc == FLO_BUSY ? LOG_DEBUG : LOG_WARN, "file_not_adopted",
@@ -311,6 +348,11 @@ static void take_over(struct adopt_take *t, int rc)
         f->state = !t->is_known ? NULL : t->why != NULL ? t->why : "new";
         f->retry_at = now(a) + (rc == FLO_BUSY ? RETRY_MS : RETRY_LATE_MS);
         f->tried = t->never ? t->stamp : 0;
+        f->is_refused = t->stamp == f->stamp && (t->why == newfile_cut_short || rc == FLO_TOOBIG);
+        f->wanted_at = now(a) + RETRY_MS;
+        if (rc == FLO_BUSY && !f->is_refused) { /* it may have kept readers out: they get as long */
+            f->wanted_at = now(a) + RETRY_WANTED_MS + (now(a) - t->started_at);
+        }
     }
     buf_close(&t->record);
     free(t);
@@ -374,7 +416,7 @@ static const char *obstacle(const struct node *n)
 }
 
 /* With a reason against it, the worker only finds out whether it is a database at all. */
-static void take(struct new_files *a, struct new_file *f)
+static void take(struct new_files *a, struct new_file *f, bool is_wanted)
 {
     const struct node *n = a->node;
     struct adopt_take *t = calloc(1, sizeof *t);
@@ -386,7 +428,9 @@ static void take(struct new_files *a, struct new_file *f)
     *t = (struct adopt_take){.job = {.run = take_run, .done = take_done},
                              .files = a,
                              .dir = n->settings.dir,
-                             .stamp = f->stamp};
+                             .stamp = f->stamp,
+                             .started_at = now(a),
+                             .is_wanted = is_wanted};
     snprintf(t->name, sizeof t->name, "%s", f->name);
     t->rc = n->settings.adopt ? db_may_create(n, f->name, &why) : FLO_INVALID;
     t->why = t->rc == FLO_OK ? NULL : why != NULL ? why : first_state(a);
@@ -394,11 +438,33 @@ static void take(struct new_files *a, struct new_file *f)
     worker_post(&a->worker, &t->job);
 }
 
+/* Does a database of this node still use the name, or the file? */
+static bool is_occupied(const struct node *n, const char *name)
+{
+    return db_leaving(n, name) != NULL || db_holds_file(n, name);
+}
+
+static void take_wanted(struct new_files *a)
+{
+    const struct node *n = a->node;
+    struct new_file *f = find(a, a->wanted);
+
+    if (a->take != NULL) {
+        return;
+    }
+    a->wanted[0] = '\0';
+    if (f != NULL && f->tried != f->stamp && now(a) >= f->wanted_at && obstacle(n) == NULL &&
+        catalog_find(n->catalog, f->name) == NULL && !is_occupied(n, f->name)) {
+        take(a, f, true);
+    }
+}
+
 static void take_next(struct new_files *a)
 {
     const struct node *n = a->node;
     const char *wait = obstacle(n);
 
+    take_wanted(a);
     for (size_t i = 0; i < a->files.n && i < FILES_PER_TURN && a->take == NULL; i++) {
         struct new_file *f = a->files.items[a->next_file++ % a->files.n];
 
@@ -407,8 +473,10 @@ static void take_next(struct new_files *a)
         }
         if (catalog_find(n->catalog, f->name) != NULL) {
             forget(a, f);
+        } else if (wait == NULL && is_occupied(n, f->name)) {
+            f->retry_at = now(a) + RETRY_MS;
         } else if (wait == NULL && (n->catalog->room == 0 || n->catalog->n_open < n->catalog->room)) {
-            take(a, f);
+            take(a, f, false);
         } else if (wait != NULL && f->state != NULL && n->settings.adopt) {
             f->state = wait;
         }
@@ -503,34 +571,82 @@ unsigned new_files_status(const struct new_files *a, struct file_status *out)
     return n;
 }
 
+/* Do for one name now what the next scan and tick would do. */
+static void hurry(struct new_files *a, const char *name)
+{
+    struct tree_look look = {0};
+    const struct new_file *f;
+
+    if (catalog_find(a->node->catalog, name) != NULL) {
+        forget(a, find(a, name));
+        return;
+    }
+    tree_look_at(a->node->settings.dir, name, &look);
+    for (size_t i = 0; i < look.seen.n; i++) {
+        take_in(a, look.seen.items[i], true);
+    }
+    name_list_free(&look.seen);
+    f = find(a, name);
+    if (f != NULL && now(a) >= f->wanted_at && (a->take == NULL || strcmp(a->take->name, name) != 0)) {
+        snprintf(a->wanted, sizeof a->wanted, "%s", name);
+        take_wanted(a);
+    }
+}
+
+/* How the adoption of a file stands. True: there is no point in waiting for it. */
+static bool is_hopeless(const struct new_files *a, const char *name, const struct stat *st,
+                        const char **state)
+{
+    const struct db_row *row = catalog_find(a->node->catalog, name);
+    const struct new_file *f = find(a, name);
+
+    if (!a->node->settings.adopt) {
+        *state = "adopt is off";
+        return true;
+    }
+    if (row != NULL) {
+        const char *unfinished = row->db != NULL ? row->db->unfinished : NULL;
+        int64_t changed_ms = (int64_t)st->st_ctim.tv_sec * 1000 + st->st_ctim.tv_nsec / 1000000;
+
+        *state = unfinished != NULL ? unfinished : "its pages go to the other nodes";
+        return unfinished == newfile_cut_short && node_wall_ms() - changed_ms >= NEWFILE_QUIET_MS;
+    }
+    *state = f != NULL && f->state != NULL ? f->state : "found just now";
+    return f != NULL && (f->tried == f->stamp || (f->is_refused && now(a) < f->wanted_at));
+}
+
 int new_files_explain(struct new_files *a, const char *name, char *text, size_t n)
 {
     const struct node *node = a->node;
-    const struct new_file *f = find(a, name);
+    const struct new_file *f;
+    const char *state;
     char path[DB_PATH_BYTES];
     struct stat st;
-    bool never;
+    bool never, is_known = catalog_find(node->catalog, name) != NULL;
 
     db_path(path, node->settings.dir, name, "");
-    if (!node->replayed || stat(path, &st) != 0 || st.st_size == 0 || S_ISDIR(st.st_mode)) {
+    if (!db_name_valid(name) || stat(path, &st) != 0 || st.st_size == 0 || S_ISDIR(st.st_mode)) {
         return FLO_NOTFOUND;
     }
     db_path(path, node->settings.dir, name, "-pos");
-    if (posfile_look(path) == POSFILE_CLUSTER) {
+    if ((is_known || !node->replayed || is_being_dropped(node, name)) &&
+        posfile_look(path) == POSFILE_CLUSTER) {
         return FLO_NOTFOUND;
     }
-    if (!db_name_is_plain(name) && catalog_find(node->catalog, name) == NULL &&
+    if (!node->replayed || !a->running) {
+        snprintf(text, n, "this node is %s", a->running ? "waiting for its first leader" : "stopping");
+        return FLO_BUSY;
+    }
+    hurry(a, name);
+    f = find(a, name);
+    if (!db_name_is_plain(name) && !is_known &&
         (st.st_size % 512 != 0 || (f != NULL && f->tried == f->stamp && f->state == NULL))) {
         snprintf(text, n, "%.150s is a file that is not an SQLite database", db_label(name));
         return FLO_INVALID;
     }
-    never = !node->settings.adopt || (f != NULL && f->tried == f->stamp);
+    never = is_hopeless(a, name, &st, &state);
     snprintf(text, n, "%.63s%s was made without the extension, and %s%.120s", db_label(name),
-             db_ending(name), never ? "is on this node only: " : "is being adopted: ",
-             !node->settings.adopt                       ? "adopt is off"
-             : catalog_find(node->catalog, name) != NULL ? "its pages go to the other nodes"
-             : f != NULL && f->state != NULL             ? f->state
-                                                         : "found just now");
+             db_ending(name), never ? "is on this node only: " : "is being adopted: ", state);
     return never ? FLO_INVALID : FLO_BUSY;
 }
 

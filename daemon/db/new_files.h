@@ -12,7 +12,11 @@
  *   a database without a valid name, a link out of the directory      the same, with the reason
  *
  * Twice a second a worker of its own looks what has changed (tree.h). What it sees of the cluster's
- * databases, and of those that were the cluster's once, goes to db_sleep.c and db_remove.c.
+ * databases, and of those that were the cluster's once, goes to db_sleep.c and db_remove.c. A client
+ * does not wait for that: the file that it asks for is looked at now, and taken next.
+ *
+ * While the daemon runs, a DROP removes the files itself. So only the first whole look can find
+ * leftovers of a dropped database. What appears later was put there, whatever its position file says.
  *
  * That worker has at most one file open, and db.c does not open the same one meanwhile:
  * closing it would drop the other's locks. Loop thread. */
@@ -23,6 +27,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "core/db_name.h"
 #include "core/name_list.h"
 #include "daemon/base/status.h"
 #include "daemon/base/worker.h"
@@ -41,6 +46,8 @@ struct new_files
     struct name_list files; /* owned */
     size_t next_file;      /* its turn to be taken */
     bool saw_all;          /* since the log was replayed */
+    bool is_swept;         /* that look is done: no leftovers remain */
+    char wanted[DB_NAME_MAX + 1]; /* by a client: it is taken next */
     uint64_t next_scan;    /* uv_now() */
     struct new_files_scan *scan; /* under way */
     struct adopt_take *take;     /* under way: one file at a time */
@@ -56,9 +63,12 @@ bool new_files_has_open(const struct new_files *a, const char *name);
 /* What status shows of them: at most STATUS_FILES_MAX. Returns how many. */
 unsigned new_files_status(const struct new_files *a, struct file_status *out);
 
-/* Why a client cannot have a database that the cluster does not know: because there is a
- * file of that name here. FLO_BUSY: it is being adopted; FLO_INVALID: it never will be.
- * text says so. FLO_NOTFOUND: there is none. */
+/* A client asks for a database that has no content on this node. If there is a file of that name,
+ * its adoption begins now, and text says how it stands.
+ *
+ *   FLO_NOTFOUND   there is no such file
+ *   FLO_BUSY       it is being adopted: ask again
+ *   FLO_INVALID    it will not be, unless somebody changes something */
 int new_files_explain(struct new_files *a, const char *name, char *text, size_t n);
 
 /* The newest copy of this database that was set aside, or NULL. */

@@ -15,7 +15,8 @@
  *
  * Failure modes: the outcome is not known, or the leader is lost: what the chain says
  * next is gone on from. Killed: so does the next start. A follower that is behind is
- * waited for, or it would need a resync. A page that the disk changed: hashed anew. */
+ * waited for, or it would need a resync. A page has changed, because somebody overwrote the file
+ * or the disk failed: the file is opened anew, and sent again from its first page. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -39,6 +40,8 @@ struct db_seed
     bool making; /* the job runs */
     bool over;   /* it frees this */
     bool synced; /* the replica */
+    bool has_sent;    /* a part was proposed */
+    bool has_changed; /* the file, since it was opened */
     int rc;
     struct txn_builder part;
     struct proposal proposal;
@@ -64,6 +67,7 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
     if (rc == FLO_OK) {
         b->at = (struct position){b->part.head.txid, b->part.head.after};
         b->n_pages = b->part.head.n_pages;
+        b->db->sent_page_size = 0;
     } else {
         b->at = (struct position){0}; /* what the log says */
         b->quiet_until = now(b->db) + RETRY_MS;
@@ -78,6 +82,7 @@ static void propose(struct db_seed *b)
 {
     struct node *n = b->db->node;
 
+    b->has_sent = true;
     b->proposal = (struct proposal){.node = n,
                                     .records = b->part.records,
                                     .n_records = b->part.n_records,
@@ -149,6 +154,7 @@ static void make_done(struct job *job)
     } else {
         txn_builder_close(&b->part);
         b->quiet_until = now(db) + RETRY_MS;
+        b->has_changed = b->rc == FLO_CORRUPT;
         not_made(db, b->rc);
     }
     db_pump(db); /* what came meanwhile may be this very content */
@@ -166,16 +172,29 @@ static bool may_make(const struct db_seed *b)
            (!b->synced || may_propose(b)); /* the first tells whose content it is */
 }
 
+/* Only over this node's own parts, and no transaction can change the page size. */
+static bool starts_over(const struct db *db)
+{
+    return db->sent_page_size == db->page_size && db->part_at == 0 && db_lacks_content(db);
+}
+
 static void go_on(struct db_seed *b)
 {
     struct db *db = b->db;
 
+    if (b->has_changed && now(db) >= b->quiet_until) {
+        if (b->has_sent) {
+            db->sent_page_size = db->page_size;
+        }
+        db_reopen(db); /* frees b */
+        return;
+    }
     if (!may_make(b) || !db_claim(db, DB_FOR_SEED)) {
         return; /* the next tick looks again */
     }
     if (b->at.txid < db->fsm.txid || b->at.txid == 0) {
         b->at = db->fsm;
-        b->n_pages = db->fsm_pages;
+        b->n_pages = starts_over(db) ? 0 : db->fsm_pages;
     }
     b->making = true;
     b->job.run = make_run;
@@ -183,9 +202,7 @@ static void go_on(struct db_seed *b)
     worker_post(&db->worker, &b->job);
 }
 
-/* Has the cluster nothing yet, or a part? Else the copies have to be compared
- * (db_copies.h). */
-static bool is_wanted(const struct db *db)
+bool db_lacks_content(const struct db *db)
 {
     uint64_t id;
 
@@ -196,7 +213,7 @@ bool db_seed(struct db *db)
 {
     struct db_seed *b = db->seed;
 
-    if (!db->node->settings.adopt || db->state != DB_IS_SUSPECT || !is_wanted(db)) {
+    if (!db->node->settings.adopt || db->state != DB_IS_SUSPECT || !db_lacks_content(db)) {
         return false;
     }
     if (b == NULL) {

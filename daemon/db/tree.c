@@ -147,6 +147,7 @@ static void see_name(struct walk *w, const char *file, const char *name, const s
         add_change(&beside, s);
     }
     if (may_be_one && !s->was_cluster && look_at(w, file, "-wal", &beside)) {
+        beside.st_ctim = beside.st_mtim; /* SQLite, as root, changes the ctime by opening it */
         add_change(&beside, s);
     }
 }
@@ -384,6 +385,16 @@ void tree_look(struct tree *t, struct tree_look *out)
     t->whole_at = now_ms();
     out->is_whole = !w.failed;
     out->rights_changed = true;
+}
+
+void tree_look_at(const char *dir, const char *name, struct tree_look *out)
+{
+    struct tree t = {.dir = dir};
+    struct walk w = {.tree = &t, .out = out};
+    char file[DB_PATH_BYTES];
+
+    snprintf(file, sizeof file, "%s%s", db_label(name), db_ending(name));
+    see_file(&w, file);
 }
 
 void tree_init(struct tree *t, const char *dir)

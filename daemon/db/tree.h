@@ -60,4 +60,7 @@ void tree_close(struct tree *t);
 /* What has changed since the last time, at least. To be called twice a second. */
 void tree_look(struct tree *t, struct tree_look *out);
 
+/* Look at the files of one database only. Any thread. */
+void tree_look_at(const char *dir, const char *name, struct tree_look *out);
+
 #endif

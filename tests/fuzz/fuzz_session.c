@@ -73,6 +73,12 @@ bool dbs_can_make_room(const struct node *n)
     return false;
 }
 
+bool db_want_file(struct db *db)
+{
+    (void)db;
+    return false;
+}
+
 int new_files_explain(struct new_files *a, const char *name, char *text, size_t n)
 {
     (void)a;

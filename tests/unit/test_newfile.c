@@ -76,12 +76,12 @@ static int64_t now_ms(void)
 static int settled(const char *dir, const char *name, const char **why)
 {
     int64_t start = now_ms();
-    int rc = newfile_look(dir, name, why);
+    int rc = newfile_look(dir, name, false, why);
 
     while (rc == FLO_BUSY && strcmp(*why, "being written") == 0 &&
            now_ms() - start < LIMIT_MS) {
         usleep(10000);
-        rc = newfile_look(dir, name, why);
+        rc = newfile_look(dir, name, false, why);
     }
     return rc;
 }
@@ -95,7 +95,7 @@ static void test_when_it_was_left_alone_for_a_while(void **state)
 
     make(*state, "app");
     start = now_ms();
-    assert_int_equal(newfile_look(*state, "app", &why), FLO_BUSY);
+    assert_int_equal(newfile_look(*state, "app", false, &why), FLO_BUSY);
     assert_int_equal(settled(*state, "app", &why), FLO_OK);
     assert_true(now_ms() - start >= NEWFILE_QUIET_MS / 2);
 }
@@ -131,7 +131,7 @@ static void test_something_else(void **state)
     fputs("a list of things", f);
     fclose(f);
     assert_int_equal(settled(*state, "notes", &why), FLO_CORRUPT);
-    assert_int_equal(newfile_look(*state, "absent", &why), FLO_OK);
+    assert_int_equal(newfile_look(*state, "absent", false, &why), FLO_OK);
 }
 
 /* A replica is opened at once, whoever changed it last. */
@@ -145,7 +145,7 @@ static void test_the_cluster_s_own(void **state)
     assert_int_equal(replica_identify(&r, (struct position){1, r.position.checksum}),
                      FLO_OK);
     replica_close(&r);
-    assert_int_equal(newfile_look(*state, "app", &why), FLO_OK);
+    assert_int_equal(newfile_look(*state, "app", false, &why), FLO_OK);
 }
 
 int main(void)
