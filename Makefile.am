@@ -63,6 +63,7 @@ core_libcore_a_SOURCES = \
     core/replica_restore.c core/replica_touched.c \
     core/replica_view.c \
     core/secure.c core/secure.h \
+    core/sigbus.c core/sigbus.h \
     core/textfile.c core/textfile.h \
     core/tripwire.c core/tripwire.h \
     core/txn_builder.c core/txn_builder.h \
@@ -131,7 +132,7 @@ extension_sources = \
     ext/options.c ext/pager.c \
     ext/registry.c \
     ext/replicated.c \
-    ext/run.h ext/run_methods.c ext/run_rules.c \
+    ext/run.h ext/run_methods.c ext/run_rules.c ext/run_vfs.c \
     ext/failover.c ext/failover.h ext/failover_commit.c ext/failover_impl.h \
     ext/vfs.c \
     ext/vtab.c \
@@ -168,7 +169,6 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/settings.c daemon/base/settings.h daemon/base/settings_impl.h \
     daemon/base/settings_file.c daemon/base/settings_names.c \
     daemon/base/settings_print.c daemon/base/settings_reload.c \
-    daemon/base/sigbus.c daemon/base/sigbus.h \
     daemon/base/settings_values.c \
     daemon/base/status.c daemon/base/status.h \
     daemon/base/usable.c daemon/base/usable.h \
@@ -357,6 +357,8 @@ attack_proxy_flotilla_faultproxy_LDADD = $(UV_LIBS) $(JANSSON_LIBS)
 file_op_sources = runner/file_op.c runner/file_op.h runner/file_op_spawn.c
 runner_sources = $(file_op_sources) runner/file_op_calls.c \
     runner/agent.c runner/agent.h runner/agent_move.c runner/agent_node.c \
+    runner/advice.c runner/advice.h runner/first.c runner/first.h \
+    runner/request.c runner/request.h \
     runner/call.c runner/call.h runner/cmd_run.c runner/files.c \
     runner/filter.c runner/filter.h \
     runner/keeper.c runner/keeper.h runner/names.c runner/run.h \
@@ -663,6 +665,7 @@ tests_cluster_one_cache_LDADD = $(CORE_LIBS) -lpthread
 
 # For test_run*.py, and without sanitizers, as programs are.
 tests_cluster_program_shared_SOURCES = tests/cluster/program.c \
+    tests/cluster/program_calls.c tests/cluster/program_calls.h \
     tests/cluster/program_files.c tests/cluster/program_files.h
 tests_cluster_program_shared_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS)
 tests_cluster_program_shared_LDFLAGS =
@@ -794,6 +797,8 @@ PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_release.py \
     tests/cluster/test_swap.py \
     tests/cluster/test_partition.py \
+    tests/cluster/test_run_calls.py \
+    tests/cluster/test_run_others.py \
     tests/cluster/test_run_faults.py \
     tests/cluster/test_run.py \
     tests/cluster/test_backup.py \

@@ -15,11 +15,11 @@
 #include <uv.h>
 
 #include "core/error.h"
+#include "core/sigbus.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/owner.h"
 #include "daemon/base/settings.h"
-#include "daemon/base/sigbus.h"
 #include "daemon/base/watchdog.h"
 #include "daemon/host.h"
 #include "daemon/kv/kv_worker.h"

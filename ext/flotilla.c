@@ -65,6 +65,7 @@ static int load_first(sqlite3 *db, char **error)
         connection_learn();
         pager_learn();
         run_learn();
+        run_guard_other_vfs();
         rc = sqlite3_auto_extension((void (*)(void))connection_opened);
     }
     return rc == SQLITE_OK ? load(db, error) : rc;

@@ -576,6 +576,10 @@ int run_unknown(const struct replicated *r);
 /* RUN_FCNTL */
 int run_control(struct replicated *r, struct run_control *c);
 
+/* run_vfs.c: refuse, and name on stderr, the ways to open a database without its usual locks. */
+void run_guard_other_vfs(void);
+void run_check_uri(const char *path, int flags);
+
 /* ---- functions.c, vtab.c ---------------------------------------------------------- */
 
 int functions_register(sqlite3 *db);

@@ -48,8 +48,8 @@ struct run_methods
     int (*open)(struct replicated *r);
 
     /* It has a snapshot, and wants the write lock. Waits up to ms, but not for another writer.
-     * If the database is empty, this begins its first transaction. */
-    int (*lock)(struct replicated *r, int ms);
+     * is_first: it has found the database empty, and this begins its first transaction. */
+    int (*lock)(struct replicated *r, int ms, bool is_first);
 
     /* True: the program should get the lock before it reads again. */
     bool (*unlock)(struct replicated *r);
@@ -57,11 +57,12 @@ struct run_methods
     /* It has no snapshot yet: queue for the lock, and have it kept for a moment. */
     void (*reserve)(struct replicated *r);
 
-    /* A write to the WAL. That of a commit frame's page returns when the commit is decided. */
+    /* A write of whole headers and pages to the WAL. That of a commit frame's page returns when
+     * the commit is decided. */
     int (*write)(struct replicated *r, const void *data, int n, int64_t at);
 
-    /* Commit the first transaction, which is the whole of this file. */
-    int (*commit_first)(struct replicated *r, int fd);
+    /* Commit the first transaction, which is the first `size` bytes of this file. */
+    int (*commit_first)(struct replicated *r, int fd, int64_t size);
 
     /* The descriptor that has the fence's lock. *serial changes when it is another one. */
     int (*fence)(struct replicated *r, uint64_t *serial);

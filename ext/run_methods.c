@@ -2,6 +2,7 @@
  * transaction of its own meanwhile. */
 #include "ext/lock_impl.h"
 
+#include <assert.h>
 #include <unistd.h>
 
 #include "core/buf.h"
@@ -46,13 +47,17 @@ static int lock_first(struct replicated *r, int ms)
     return rc == SQLITE_OK ? create_lock(r, PAGE_SIZE_UNKNOWN) : rc;
 }
 
-static int lock(struct replicated *r, int ms)
+static int lock(struct replicated *r, int ms, bool is_first)
 {
     if (r->program_pads) {
         replicated_error(r, 0, "its SQLite repeats commit frames: open it without psow=0");
         return SQLITE_READONLY;
     }
-    return r->wal != NULL ? lock_for_program(r, ms) : lock_first(r, ms);
+    if (is_first != (r->wal == NULL)) {
+        replicated_error(r, 0, "its file was truncated from outside: open the database again");
+        return SQLITE_CANTOPEN;
+    }
+    return is_first ? lock_first(r, ms) : lock_for_program(r, ms);
 }
 
 /* A program that has written nothing may have found its snapshot stale. */
@@ -94,13 +99,45 @@ static void reserve(struct replicated *r)
     }
 }
 
-/* The sync does something only behind a new WAL header. */
+/* The length of the header or page that begins at this offset of the WAL; 0 if none does. */
+static int piece_at(const struct replicated *r, int64_t at)
+{
+    int64_t in_frame = (at - WAL_HEADER) % (FRAME_HEADER + r->txn.page_size);
+
+    if (at < WAL_HEADER || r->txn.page_size == 0) {
+        return at == 0 ? WAL_HEADER : 0;
+    }
+    if (in_frame == 0) {
+        return FRAME_HEADER;
+    }
+    return in_frame == FRAME_HEADER ? (int)r->txn.page_size : 0;
+}
+
+/* walfile.c recognizes a commit only if each header and page is a write of its own. The sync does
+ * something only behind a new WAL header. */
 static int write_wal(struct replicated *r, const void *data, int n, int64_t at)
 {
-    sqlite3_file *f = r->wal != NULL ? r->wal->file : NULL;
-    int rc = f != NULL ? f->pMethods->xWrite(f, data, n, at) : SQLITE_IOERR_WRITE;
+    sqlite3_file *f = r->wal->file;
 
-    return rc == SQLITE_OK ? f->pMethods->xSync(f, SQLITE_SYNC_NORMAL) : rc;
+    for (int done = 0, piece; done < n; done += piece) {
+        int rc;
+
+        piece = r->txn.committed ? n - done : piece_at(r, at + done);
+        if (piece == 0 || piece > n - done) {
+            replicated_error(r, 0, "a write does not match the frames of the WAL: open the "
+                             "database again, with SQLite's default VFS");
+            return SQLITE_IOERR_WRITE;
+        }
+        piece = piece < COPY_BYTES ? piece : COPY_BYTES;
+        rc = f->pMethods->xWrite(f, (const uint8_t *)data + done, piece, at + done);
+        if (rc == SQLITE_OK) {
+            rc = f->pMethods->xSync(f, SQLITE_SYNC_NORMAL);
+        }
+        if (rc != SQLITE_OK) {
+            return rc;
+        }
+    }
+    return SQLITE_OK;
 }
 
 /* The program has page 1 in its cache as that of a database without a WAL. Another change counter
@@ -113,14 +150,15 @@ static void count_change(uint8_t *page)
     store_u32_be(page + VALID_AT, counter);
 }
 
-static int commit_first(struct replicated *r, int fd)
+static int commit_first(struct replicated *r, int fd, int64_t size)
 {
     uint8_t *buf = sqlite3_malloc(COPY_BYTES);
     int rc = buf != NULL ? SQLITE_OK : SQLITE_NOMEM;
     int64_t at = 0;
     ssize_t n = 0;
 
-    while (rc == SQLITE_OK && (n = pread(fd, buf, COPY_BYTES, at)) > 0) {
+    assert(r->create != NULL);
+    while (rc == SQLITE_OK && at < size && (n = pread(fd, buf, COPY_BYTES, at)) > 0) {
         if (at == 0) {
             count_change(buf);
         }
@@ -128,8 +166,11 @@ static int commit_first(struct replicated *r, int fd)
         at += n;
     }
     sqlite3_free(buf);
-    rc = rc == SQLITE_OK && n < 0 ? SQLITE_IOERR_READ : rc;
-    rc = rc == SQLITE_OK ? create_pages_truncate(&r->create->pages, at) : rc;
+    if (rc == SQLITE_OK && at < size) {
+        replicated_error(r, 0, "some pages of its first transaction are missing");
+        return SQLITE_IOERR_READ;
+    }
+    rc = rc == SQLITE_OK ? create_pages_truncate(&r->create->pages, size) : rc;
     return rc == SQLITE_OK ? create_commit(r) : rc;
 }
 

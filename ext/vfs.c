@@ -56,6 +56,7 @@ static int open_database(const char *path, sqlite3_file *f, int flags,
     int rc;
 
     f->pMethods = NULL;
+    run_check_uri(path, flags);
     fork_prepare_open();
     rc = create_open(path, flags, out_flags, &file, &absent);
     if (rc != SQLITE_OK) {

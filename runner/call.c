@@ -10,11 +10,13 @@
 #include <string.h>
 #include <sys/ioctl.h>
 #include <sys/resource.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "core/newfile.h"
 
 #define SET_FLAGS SECCOMP_IOW(4, __u64) /* Linux 6.6: */
 #define SYNC_WAKE_UP 1                  /* caller and supervisor stay on one processor */
@@ -126,19 +128,44 @@ bool call_read_name(const struct call *c, uint64_t from, char to[PATH_MAX])
     return false;
 }
 
-long long call_number(const struct call *c, const char *file, const char *key)
+static void read_proc(unsigned pid, const char *file, char *text, size_t size)
 {
-    char text[1024], *found;
     ssize_t n;
     int fd;
 
-    snprintf(text, sizeof text, "/proc/%u/%s", c->n.pid, file);
+    snprintf(text, size, "/proc/%u/%s", pid, file);
     fd = open(text, O_RDONLY | O_CLOEXEC);
-    n = read(fd, text, sizeof text - 1);
+    n = read(fd, text, size - 1);
     close(fd);
     text[n > 0 ? n : 0] = '\0';
+}
+
+long long call_number(const struct call *c, const char *file, const char *key)
+{
+    char text[1024], *found;
+
+    read_proc(c->n.pid, file, text, sizeof text);
     found = strstr(text, key);
     return found != NULL ? strtoll(found + strlen(key), NULL, 0) : -1;
+}
+
+int call_umask_if_like_us(const struct call *c)
+{
+    static const char *const keys[] = {"\nUid:", "\nGid:", "\nGroups:", "\nCapEff:"};
+    char ours[8192], theirs[8192];
+    const char *mask;
+
+    read_proc((unsigned)getpid(), "status", ours, sizeof ours);
+    read_proc(c->n.pid, "status", theirs, sizeof theirs);
+    for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
+        const char *a = strstr(ours, keys[i]), *b = strstr(theirs, keys[i]);
+
+        if (a == NULL || b == NULL || strncmp(a, b, strcspn(a + 1, "\n") + 2) != 0) {
+            return -1;
+        }
+    }
+    mask = strstr(theirs, "\nUmask:");
+    return mask != NULL ? (int)strtol(mask + strlen("\nUmask:"), NULL, 8) : -1;
 }
 
 /* ---- Its descriptors ----------------------------------------------------------------------- */
@@ -154,6 +181,26 @@ const char *descriptor_path(pid_t pid, int fd, char path[PATH_MAX])
     return path;
 }
 
+bool call_file_of(const struct call *c, int fd, char path[PATH_MAX])
+{
+    size_t n = strlen(descriptor_path((pid_t)c->n.pid, fd, path));
+
+    if (n < strlen(DELETED) || strcmp(path + n - strlen(DELETED), DELETED) != 0) {
+        return false;
+    }
+    path[n - strlen(DELETED)] = '\0';
+    return true;
+}
+
+bool call_may_write(const struct call *c, int fd)
+{
+    char link[64];
+    struct stat st;
+
+    snprintf(link, sizeof link, "/proc/%u/fd/%d", c->n.pid, fd);
+    return lstat(link, &st) == 0 && (st.st_mode & S_IWUSR) != 0;
+}
+
 /* "" is found where no file is open. */
 int call_find(const struct call *c, const char *path)
 {
@@ -166,6 +213,14 @@ int call_find(const struct call *c, const char *path)
         }
     }
     return -1;
+}
+
+int call_find_beside(const struct call *c, const char *db, const char *suffix)
+{
+    char path[PATH_MAX + 32];
+
+    snprintf(path, sizeof path, "%s%s", db, suffix);
+    return call_find(c, path);
 }
 
 /* The process's own limit is raised only for the moment: the descriptor stays good. */
@@ -202,13 +257,18 @@ struct gift
 
 /* To close a database's file would drop the POSIX locks that the supervisor's own SQLite has on it.
  * These belong to a table of descriptors, so this thread takes a table of its own. */
+static bool take_own_table(void)
+{
+    return syscall(SYS_close_range, ~0u, ~0u, CLOSE_RANGE_UNSHARE) == 0;
+}
+
 static void *open_and_give(void *arg)
 {
     struct gift *g = arg;
-    int fd = syscall(SYS_close_range, ~0u, ~0u, CLOSE_RANGE_UNSHARE) == 0
-                 ? open(g->path, g->flags | O_NOFOLLOW) : -1;
+    int fd = take_own_table() ? open(g->path, g->flags | O_NOFOLLOW) : -1;
 
     g->rc = fd >= 0 && lseek(fd, g->offset, SEEK_SET) >= 0 ? call_give(g->call, fd, g->at) : -errno;
+    close(fd); /* the table outlives pthread_join(), and would keep the program's flock() alive */
     return NULL;
 }
 
@@ -221,4 +281,20 @@ int call_give_file(const struct call *c, const char *path, int flags, off_t offs
         pthread_join(t, NULL);
     }
     return g.rc;
+}
+
+static void *look_at_header(void *path)
+{
+    return take_own_table() && newfile_is_database(path) ? path : NULL;
+}
+
+bool file_has_header(const char *path)
+{
+    void *found = NULL;
+    pthread_t t;
+
+    if (pthread_create(&t, NULL, look_at_header, (void *)path) == 0) {
+        pthread_join(t, &found);
+    }
+    return found != NULL;
 }

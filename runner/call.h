@@ -32,11 +32,22 @@ bool call_read_name(const struct call *c, uint64_t from, char to[PATH_MAX]);
 /* The number behind `key` in a file of the caller's in /proc; -1: there is none. */
 long long call_number(const struct call *c, const char *file, const char *key);
 
+/* The caller's umask, if it has the supervisor's user, groups and capabilities; else -1. */
+int call_umask_if_like_us(const struct call *c);
+
 /* The path of a process's descriptor; "" and errno: there is none. */
 const char *descriptor_path(pid_t pid, int fd, char path[PATH_MAX]);
 
+#define DELETED " (deleted)" /* follows that path if the file is */
+
+/* The same for the caller, without that suffix. True if the file is deleted. */
+bool call_file_of(const struct call *c, int fd, char path[PATH_MAX]);
+
+bool call_may_write(const struct call *c, int fd);
+
 /* The caller's descriptor of this file in the filter's range; or -1. */
 int call_find(const struct call *c, const char *path);
+int call_find_beside(const struct call *c, const char *db, const char *suffix);
 
 /* Give the caller a copy of fd, as descriptor `at`, or one of these. The descriptor, or -errno. */
 enum { AT_LOWEST = -1, AT_RANGE = -2 };
@@ -44,5 +55,8 @@ int call_give(const struct call *c, int fd, int at);
 
 /* The same with a file that is opened for it, and is at that offset. */
 int call_give_file(const struct call *c, const char *path, int flags, off_t offset, int at);
+
+/* Does the file begin like a database? The supervisor keeps its locks on it. */
+bool file_has_header(const char *path);
 
 #endif

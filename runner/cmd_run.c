@@ -27,7 +27,7 @@ static const char usage[] =
     "                   the same on every node\n"
     "  --dir D          with that: the node's directory, or a cluster's\n"
     "  --node N         with that: which node of a cluster on this machine\n"
-    "  --quiet          do not warn of what the kernel lacks\n"
+    "  --quiet          do not warn of what might go wrong later\n"
     "\n"
     "The exit code is the program's; 126 if it cannot be run, 127 if there is none.\n";
 

@@ -33,13 +33,18 @@
 #define ALWAYS(nr) IF(JEQ, nr, 0, 1), STOP
 #define OPENS_TO_WRITE(nr, n) \
     IF(JEQ, nr, 0, 4), LOAD(LOW(n)), IF(JSET, O_ACCMODE | O_TRUNC, 0, 1), STOP, ALLOW
+#define IF_IN_RANGE /* 7 instructions */                                                      \
+    LOAD(LOW(0) + 4), IF(JEQ, FILTER_PASS, 4, 0), LOAD(LOW(0)), IF(JGE, filter_first, 0, 2), \
+        IF(JGE, filter_first + filter_count, 1, 0), STOP, ALLOW
+#define ON_DESCRIPTOR(nr) IF(JEQ, nr, 0, 7), IF_IN_RANGE
 
 int filter_first, filter_count;
 
 bool filter_is_about_name(int nr)
 {
-    return nr != SYS_fcntl && nr != SYS_write && nr != SYS_pwrite64 && nr != SYS_fsync &&
-           nr != SYS_fdatasync && nr != SYS_ftruncate;
+    return nr != SYS_fcntl && nr != SYS_write && nr != SYS_pwrite64 && nr != SYS_writev &&
+           nr != SYS_pwritev && nr != SYS_pwritev2 && nr != SYS_fsync && nr != SYS_fdatasync &&
+           nr != SYS_ftruncate && nr != SYS_fallocate && nr != SYS_pread64;
 }
 
 static int install(unsigned flags)
@@ -58,13 +63,15 @@ static int install(unsigned flags)
         ALWAYS(SYS_renameat2), ALWAYS(SYS_linkat), ALWAYS(SYS_truncate),
         IF(JEQ, SYS_ftruncate, 0, 4), LOAD(LOW(1)), IF(JEQ, 0, 0, 1), STOP, /* on any descriptor */
         LOAD(offsetof(struct seccomp_data, nr)),
-        /* These go on below, and so does fcntl() for a lock. */
-        IF(JEQ, SYS_write, 9, 0), IF(JEQ, SYS_pwrite64, 8, 0), IF(JEQ, SYS_fsync, 7, 0),
-        IF(JEQ, SYS_fdatasync, 6, 0), IF(JEQ, SYS_ftruncate, 5, 0), IF(JEQ, SYS_fcntl, 0, 3),
-        LOAD(LOW(1)), IF(JEQ, F_SETLK, 2, 0), IF(JEQ, F_SETLKW, 1, 0), ALLOW,
-        LOAD(LOW(0) + 4), IF(JEQ, FILTER_PASS, 4, 0),
-        LOAD(LOW(0)), IF(JGE, filter_first, 0, 2), IF(JGE, filter_first + filter_count, 1, 0),
-        STOP, ALLOW,
+        /* Of all reads, only that of a database's header. */
+        IF(JEQ, SYS_pread64, 0, 12), LOAD(LOW(2)), IF(JEQ, DB_HEADER, 0, 2),
+        LOAD(LOW(3)), IF(JEQ, 0, 1, 0), ALLOW, IF_IN_RANGE,
+        IF(JEQ, SYS_fcntl, 0, 13), LOAD(LOW(1)), IF(JEQ, F_SETLK, 4, 0), IF(JEQ, F_SETLKW, 3, 0),
+        IF(JEQ, F_OFD_SETLK, 2, 0), IF(JEQ, F_OFD_SETLKW, 1, 0), ALLOW, IF_IN_RANGE,
+        ON_DESCRIPTOR(SYS_write), ON_DESCRIPTOR(SYS_pwrite64), ON_DESCRIPTOR(SYS_writev),
+        ON_DESCRIPTOR(SYS_pwritev), ON_DESCRIPTOR(SYS_pwritev2), ON_DESCRIPTOR(SYS_fsync),
+        ON_DESCRIPTOR(SYS_fdatasync), ON_DESCRIPTOR(SYS_ftruncate), ON_DESCRIPTOR(SYS_fallocate),
+        ALLOW,
     };
     struct sock_fprog program = {sizeof code / sizeof *code, code};
 

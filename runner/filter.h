@@ -11,6 +11,13 @@
 /* In the upper half of a descriptor, which the kernel ignores: this call is not stopped. */
 #define FILTER_PASS 0x466c6f21u
 
+/* SQLite's database file: its header, and its locks (https://sqlite.org/lockingv3.html). */
+#define DB_MAGIC "SQLite format 3"
+#define DB_HEADER 100
+#define DB_PENDING 0x40000000
+#define DB_RESERVED (DB_PENDING + 1)
+#define DB_SHARED (DB_PENDING + 2)
+
 /* SQLite's locks in the -shm file: https://sqlite.org/walformat.html#wal_locks */
 #define SHM_WRITE 120
 #define SHM_READ_FIRST 123

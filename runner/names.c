@@ -4,10 +4,13 @@
  *   FILE-shm         is opened for writing, too: the program publishes what is committed
  *   FILE-journal     of the first transaction is a temporary file, which no crash leaves
  *
- * None of these is deleted by the program's SQLite: they are the daemon's. */
+ * Programs keep other files there, too, and neither the name nor an empty file tells which is which.
+ * One that SQLite may be opening is opened as the program asks, but in the filter's range, where
+ * files.c sees what becomes of it.
+ *
+ * None of a database's files is deleted by the program's SQLite: they are the daemon's. */
 #include <errno.h>
 #include <fcntl.h>
-#include <fnmatch.h>
 #include <linux/openat2.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,9 +20,15 @@
 
 #include "cli/cli.h"
 #include "core/db_name.h"
+#include "core/db_place.h"
+#include "core/posfile.h"
+#include "runner/advice.h"
 #include "runner/session.h"
 
-#define SQLITE_FLAGS_LOOKED_AT (O_NOFOLLOW | O_CLOEXEC | O_TRUNC | O_APPEND | O_EXCL | O_NONBLOCK)
+#define FLAGS_LOOKED_AT \
+    (O_CLOEXEC | O_TRUNC | O_APPEND | O_EXCL | O_NONBLOCK | O_SYNC | O_DIRECT | O_PATH | O_TMPFILE)
+#define SQLITE_MODE 0644
+#define PAGE_SIZE_MIN 512
 
 /* The file's full path, malloc'd; or NULL. In another mount namespace the same path may be another
  * directory. */
@@ -43,15 +52,33 @@ static char *resolve(const struct call *c, int dirfd, const char *name)
     return path;
 }
 
-static int64_t give_journal(const struct call *c)
+bool names_is_replica(const char *path)
 {
-    FILE *f = tmpfile();
-    int rc = f != NULL ? call_give(c, fileno(f), AT_LOWEST) : -errno;
+    char pos[PATH_MAX + 8];
 
-    if (f != NULL) {
-        fclose(f);
-    }
-    return rc;
+    snprintf(pos, sizeof pos, "%s-pos", path);
+    return posfile_is_one(pos);
+}
+
+static bool has_whole_pages(const struct stat *st)
+{
+    return S_ISREG(st->st_mode) && st->st_size % PAGE_SIZE_MIN == 0;
+}
+
+bool names_is_database(const char *path)
+{
+    struct stat st;
+
+    return names_is_replica(path) ||
+           (stat(path, &st) == 0 && st.st_size > 0 && has_whole_pages(&st) && file_has_header(path));
+}
+
+static int give(const struct call *c, const char *file, int flags)
+{
+    int fd = call_give_file(c, file, flags, 0, AT_RANGE);
+
+    sessions_forget(c, fd);
+    return fd;
 }
 
 /* The session may have begun when the database was empty. A commit of another connection is not
@@ -60,86 +87,169 @@ static int prepare_wal(struct session *s, const struct call *c)
 {
     int rc = 0;
 
+    s->refused_at = -1; /* a connection that is closing leaves the unlock to this one */
     if ((s->first_at >= 0 ? pthread_mutex_lock : pthread_mutex_trylock)(&s->mutex) == 0) {
-        rc = files_end_first(s, c);
+        rc = s->first.is_reserved ? 0 : first_end(s, c);
         (void)s->ext.methods->open(s->ext.r); /* or again before a write */
         pthread_mutex_unlock(&s->mutex);
     }
     return rc;
 }
 
-static int64_t give(struct session *s, const struct call *c, const char *file, enum file_kind kind)
+/* The fence is opened by the extension only: the process may just have loaded it. */
+static int64_t open_database(struct call *c, const char *file, const char *db, enum file_kind kind)
 {
-    int rc = kind == FILE_WAL ? prepare_wal(s, c) : 0;
+    int64_t answer = GO_ON;
+    struct session *s = session_get(c, db, true, &answer);
 
-    if (kind == FILE_JOURNAL) {
-        return s->first_at >= 0 ? give_journal(c) : GO_ON;
+    if (s == NULL) {
+        return answer;
     }
-    rc = rc != 0 ? rc : call_give_file(c, file, kind == FILE_SHM ? O_RDWR : O_RDONLY, 0, AT_RANGE);
-    if (rc == -EMFILE) {
+    if (s->db == NULL || kind == FILE_FENCE) {
+        answer = GO_ON;
+    } else if (kind != FILE_WAL || (answer = prepare_wal(s, c)) == 0) {
+        answer = give(c, file, kind == FILE_SHM ? O_RDWR : O_RDONLY);
+    }
+    if (answer == -EMFILE) {
         complain("cannot open %s: process %d needs descriptors from %d on, and has lowered its "
                  "hard limit or used all %d of them", file, (int)s->pid, filter_first, filter_count);
     }
-    return rc;
+    session_put(s);
+    return answer;
 }
 
-/* Programs keep other files beside their databases, and a new one has no content to tell by. But
- * hardly anything other than SQLite opens a file with exactly these flags. */
-static bool is_database(const char *db, enum file_kind kind, int flags)
+/* The node makes the file if it is likely a database, so that it gets a database's permissions; and
+ * for members of the directory's group, who cannot. Returns 0, or the answer to the call. */
+static int64_t make_file(struct call *c, const char *file, bool is_likely, mode_t mode)
 {
-    char pos[PATH_MAX + 8];
-    struct stat st = {0};
-
-    snprintf(pos, sizeof pos, "%s-pos", db);
-    if (fnmatch("*.db", db, 0) == 0 || access(pos, F_OK) == 0) {
-        return true;
-    }
-    (void)stat(db, &st);
-    return (kind != FILE_DB || (flags & SQLITE_FLAGS_LOOKED_AT) == (O_NOFOLLOW | O_CLOEXEC)) &&
-           st.st_size % 512 == 0 && fnmatch("*[._-]lock", db, 0) != 0 && fnmatch("*.pid", db, 0) != 0;
-}
-
-/* What is bound to fail is left to the kernel. The fence is opened by the extension only: the
- * process may just have loaded it. */
-static int64_t open_file(struct call *c, const char *file, char *db, int flags)
-{
-    enum file_kind kind = file_kind(db);
-    bool exists = access(file, F_OK) == 0;
     int64_t answer = GO_ON;
     struct session *s;
 
-    if (exists ? (flags & O_EXCL) != 0 || access(file, W_OK) != 0 : (flags & O_CREAT) == 0) {
+    if (!is_likely) {
+        if (mknod(file, S_IFREG | mode, 0) == 0) {
+            return chmod(file, mode) == 0 ? 0 : GO_ON; /* the supervisor has its own umask */
+        }
+        if (errno != EACCES) {
+            return errno == EEXIST ? 0 : GO_ON;
+        }
+    }
+    s = session_get(c, file, true, &answer);
+    if (s == NULL) {
+        return answer;
+    }
+    session_put(s);
+    return 0;
+}
+
+/* The file is new, empty, encrypted or not SQLite's. Half of the range is kept for databases. */
+static int64_t open_undecided(struct call *c, const char *file, const struct open_how *how)
+{
+    bool is_likely = (how->flags & O_NOFOLLOW) != 0 && how->mode == SQLITE_MODE;
+    struct stat st;
+    bool exists = lstat(file, &st) == 0;
+    int64_t answer = 0;
+    int mask;
+
+    if (exists ? !has_whole_pages(&st) : (how->mode & 0600) != 0600) {
         return GO_ON;
     }
-    if (kind == FILE_OTHER || !is_database(db, kind, flags)) {
-        return GO_ON;
+    mask = call_umask_if_like_us(c);
+    if (mask >= 0 && (unsigned)(call_find(c, "") - filter_first) < (unsigned)filter_count / 2) {
+        if (!exists) {
+            answer = make_file(c, file, is_likely, (mode_t)how->mode & ALLPERMS & ~(mode_t)mask);
+        }
+        if (answer != 0 || (answer = give(c, file, O_RDWR)) >= 0) {
+            return answer;
+        }
     }
-    s = session_get(c, db, true, &answer);
+    return is_likely && (!exists || st.st_size == 0) ? open_database(c, file, file, FILE_DB) : GO_ON;
+}
+
+static int64_t serve_journal(struct call *c, const char *db, bool deletes)
+{
+    struct session *s = session_find(c, db, -1);
+    int64_t answer = GO_ON;
+
     if (s != NULL) {
-        answer = s->db == NULL || kind == FILE_FENCE ? GO_ON : give(s, c, file, kind);
+        session_enter(s, c);
+        if (s->first_at >= 0) {
+            answer = deletes ? first_delete_journal(s, c) : first_open_journal(s, c);
+        }
+        pthread_mutex_unlock(&s->mutex);
         session_put(s);
     }
     return answer;
 }
 
-static int64_t delete_file(const struct call *c, char *db)
+/* Is all that the caller has open under this name a database that has been removed? */
+static bool has_only_removed(const struct call *c, const char *db)
+{
+    int fd = call_find(c, db) < 0 ? call_find_beside(c, db, DELETED) : -1;
+
+    return fd >= 0 && !call_may_write(c, fd);
+}
+
+/* What is bound to fail is left to the kernel. */
+static int64_t open_file(struct call *c, const char *file, char *db, const struct open_how *how)
 {
     enum file_kind kind = file_kind(db);
-    struct session *s = kind == FILE_JOURNAL ? session_find(c, db, -1) : NULL;
-    bool stays = s != NULL ? s->first_at >= 0
-                           : (kind == FILE_WAL || kind == FILE_SHM) && call_find(c, db) >= 0;
+    bool exists = access(file, F_OK) == 0;
+    bool may_be_sqlite = (how->flags & FLAGS_LOOKED_AT) == O_CLOEXEC;
 
-    if (s != NULL) {
-        session_put(s);
+    if (exists ? (how->flags & O_EXCL) != 0 || access(file, W_OK) != 0 : (how->flags & O_CREAT) == 0) {
+        return GO_ON;
     }
-    return stays ? 0 : GO_ON;
+    if (kind == FILE_OTHER || db_below_node(db) == NULL) {
+        return GO_ON;
+    }
+    if (kind == FILE_JOURNAL) {
+        return serve_journal(c, db, false);
+    }
+    if ((kind == FILE_WAL || kind == FILE_SHM) && has_only_removed(c, db)) {
+        advise(db, ADVICE_REMOVED);
+        return -ESTALE;
+    }
+    if (may_be_sqlite ? names_is_database(db) : names_is_replica(db)) {
+        return open_database(c, file, db, kind);
+    }
+    return kind == FILE_DB && may_be_sqlite ? open_undecided(c, file, how) : GO_ON;
+}
+
+static int64_t delete_file(struct call *c, char *db)
+{
+    enum file_kind kind = file_kind(db);
+    int fd = kind == FILE_WAL || kind == FILE_SHM ? call_find(c, db) : -1;
+
+    if (kind == FILE_JOURNAL) {
+        return serve_journal(c, db, true);
+    }
+    return fd >= 0 && !call_may_write(c, fd) ? 0 : GO_ON;
+}
+
+/* SQLite follows links itself, but other code would get a writable descriptor through one. Those
+ * that lead through /proc/self mean something else to the supervisor. */
+static char *follow_link(char *file)
+{
+    struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = RESOLVE_NO_MAGICLINKS};
+    char target[PATH_MAX];
+    struct stat st;
+    int fd;
+
+    if (lstat(file, &st) != 0 || !S_ISLNK(st.st_mode) ||
+        (fd = (int)syscall(SYS_openat2, AT_FDCWD, file, &how, sizeof how)) < 0) {
+        return file;
+    }
+    descriptor_path(getpid(), fd, target);
+    close(fd);
+    free(file);
+    return format("%s", target);
 }
 
 int64_t names_serve(struct call *c)
 {
     const __u64 *args = c->n.data.args;
     int nr = c->n.data.nr, has_dir = nr == SYS_openat || nr == SYS_openat2 || nr == SYS_unlinkat;
-    struct open_how how = {.flags = args[has_dir + 1]};
+    struct open_how how = {.flags = args[has_dir + 1], .mode = (mode_t)args[has_dir + 2]};
     bool deletes = nr == SYS_unlinkat;
     char name[PATH_MAX], db[PATH_MAX], *file;
     int64_t answer = GO_ON;
@@ -153,8 +263,11 @@ int64_t names_serve(struct call *c)
         return GO_ON;
     }
     file = resolve(c, has_dir ? (int)args[0] : AT_FDCWD, name);
+    if (file != NULL && !deletes && (how.flags & O_NOFOLLOW) == 0) {
+        file = follow_link(file);
+    }
     if (file != NULL && snprintf(db, sizeof db, "%s", file) < (int)sizeof db) {
-        answer = deletes ? delete_file(c, db) : open_file(c, file, db, (int)how.flags);
+        answer = deletes ? delete_file(c, db) : open_file(c, file, db, &how);
     }
     free(file);
     return answer;

@@ -108,7 +108,7 @@ OPENS(sqlite3_open_v2, (const char *path, sqlite3 **db, int flags, const char *v
 
 /* ---- Any other ----------------------------------------------------------------------------- */
 
-static int lock(int fd, const struct flock *l)
+static int lock(int fd, int command, const struct flock *l)
 {
     static _Atomic bool has_written[FILTER_COUNT_MAX];
     _Atomic bool *shows_next = &has_written[(unsigned)fd % FILTER_COUNT_MAX];
@@ -118,7 +118,7 @@ static int lock(int fd, const struct flock *l)
     if (pass == 0) {
         *shows_next = !reads;
     }
-    return (int)TEMP_FAILURE_RETRY(syscall(SYS_fcntl, pass << 32 | (unsigned)fd, F_SETLK, l));
+    return (int)TEMP_FAILURE_RETRY(syscall(SYS_fcntl, pass << 32 | (unsigned)fd, command, l));
 }
 
 #if defined __x86_64__ || defined __aarch64__
@@ -138,8 +138,8 @@ int fcntl(int fd, int command, ...)
     va_start(ap, command);
     argument = va_arg(ap, void *);
     va_end(ap);
-    if (command == F_SETLK && argument != NULL) {
-        return lock(fd, argument);
+    if ((command == F_SETLK || command == F_OFD_SETLK) && argument != NULL) {
+        return lock(fd, command, argument);
     }
     return real != NULL ? real(fd, command, argument)
                         : (int)syscall(SYS_fcntl, fd, command, argument);

@@ -27,7 +27,7 @@ struct run
     char **argv;
     const char *command;  /* the path of `flotilla`, to start agents */
     bool by_seccomp;      /* is that way open? The other one is set in the environment */
-    bool shows, is_quiet; /* the way of each process; about what the kernel lacks */
+    bool shows, is_quiet; /* the way of each process; about what might go wrong later */
     const char *node_dir; /* for run_where_leads */
     unsigned grace_ms;
 };

@@ -12,9 +12,13 @@
 #include "cli/cli.h"
 #include "core/db_name.h"
 #include "core/db_place.h"
+#include "runner/advice.h"
 
 #define LOOK_MS 20 /* so long the lock of a process that has died may stay */
 #define UNUSED_MS 10000
+#define CLOSE_MS 2000    /* SQLite takes no longer to close a database */
+#define PATIENCE_MS 5000 /* for an election or a restart; once, as a busy handler asks again */
+#define AGAIN_MS 50
 
 _Atomic int sessions_wanting_lock;
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -33,7 +37,17 @@ enum file_kind file_kind(char *path)
             return kind;
         }
     }
-    return n == 0 && path[0] == '/' && strstr(path, " (deleted)") == NULL ? FILE_DB : FILE_OTHER;
+    return n == 0 && path[0] == '/' ? FILE_DB : FILE_OTHER;
+}
+
+static bool is_of_caller(const struct session *s, const struct call *c)
+{
+    return syscall(SYS_tgkill, s->pid, c->n.pid, 0) == 0; /* is it one of its threads? */
+}
+
+static bool uses(const struct session *s, int fd)
+{
+    return fd >= 0 && (s->first_at == fd || s->journal_at == fd || s->lock_at == fd);
 }
 
 struct session *session_find(const struct call *c, const char *path, int fd)
@@ -42,8 +56,7 @@ struct session *session_find(const struct call *c, const char *path, int fd)
 
     pthread_mutex_lock(&mutex);
     for (s = sessions; s != NULL; s = s->next) {
-        if (!s->is_retired && ((fd >= 0 && s->first_at == fd) || strcmp(s->path, path) == 0) &&
-            syscall(SYS_tgkill, s->pid, c->n.pid, 0) == 0) { /* is it one of its threads? */
+        if (!s->is_retired && (uses(s, fd) || strcmp(s->path, path) == 0) && is_of_caller(s, c)) {
             s->n_users++;
             break;
         }
@@ -73,6 +86,78 @@ void session_want_lock(struct session *s, bool wants)
     sessions_wanting_lock += wants - atomic_exchange(&s->wants_lock, wants);
 }
 
+bool session_lock(struct session *s, struct call *c)
+{
+    int ms = s->has_waited ? AGAIN_MS : PATIENCE_MS, rc;
+    int64_t begun = run_now();
+    bool is_in_vain;
+
+    if (s->is_retired) {
+        return false;
+    }
+    call_may_wait(c);
+    rc = s->ext.methods->lock(s->ext.r, ms, s->first.file != NULL);
+    is_in_vain = rc != SQLITE_OK && ((rc & 0xff) != SQLITE_BUSY || run_now() - begun >= ms);
+    if (is_in_vain && !s->has_waited) {
+        complain("%s: the program is told that it is locked: %s", s->path,
+                 s->ext.methods->error(s->ext.r));
+    }
+    s->has_waited = is_in_vain;
+    session_want_lock(s, rc != SQLITE_OK && !is_in_vain);
+    return rc == SQLITE_OK;
+}
+
+/* SQLite makes SQLITE_FULL of ENOSPC, and SQLITE_IOERR of all else. */
+int session_failure(const struct session *s, int rc)
+{
+    const char *why = s->ext.methods->error(s->ext.r);
+
+    complain("%s: nothing was committed: %s", s->path, why[0] != '\0' ? why : sqlite3_errstr(rc));
+    return rc == SQLITE_FULL || rc == SQLITE_TOOBIG ? -ENOSPC : -EIO;
+}
+
+void sessions_forget(const struct call *c, int fd)
+{
+    pthread_mutex_lock(&mutex);
+    for (struct session *s = sessions; s != NULL && fd >= 0; s = s->next) {
+        if ((!uses(s, fd) && s->fence_at != fd) || !is_of_caller(s, c)) {
+            continue;
+        }
+        if (s->journal_at == fd) {
+            s->journal_at = -1;
+        } else if (s->fence_at == fd) {
+            s->fence_at = -1;
+        } else {
+            s->is_retired = true; /* its lock has ended with the descriptor */
+        }
+    }
+    pthread_mutex_unlock(&mutex);
+}
+
+static bool has_ended(const struct session *s)
+{
+    return poll(&(struct pollfd){s->pidfd, POLLIN, 0}, 1, 0) > 0;
+}
+
+/* See refuse_exclusive() in files.c. */
+static void advise_if_not_closing(struct session *s)
+{
+    if (s->refused_at >= 0 && !s->is_retired &&
+        (has_ended(s) || (s->n_users == 0 && run_now() - s->used_at > CLOSE_MS))) {
+        s->refused_at = -1;
+        advise(s->path, ADVICE_STAYS_WAL);
+    }
+}
+
+void sessions_advise(void)
+{
+    pthread_mutex_lock(&mutex);
+    for (struct session *s = sessions; s != NULL; s = s->next) {
+        advise_if_not_closing(s);
+    }
+    pthread_mutex_unlock(&mutex);
+}
+
 /* ---- Beginning and end --------------------------------------------------------------------- */
 
 /* Closing the connection gives its lock back. The daemon publishes what the process could not. */
@@ -80,9 +165,10 @@ static void destroy(struct session *s)
 {
     session_want_lock(s, false);
     sqlite3_close(s->db);
-    if (s->first_file != NULL) {
-        fclose(s->first_file);
+    if (s->first.file != NULL) {
+        fclose(s->first.file);
     }
+    close(s->file);
     close(s->pidfd);
     free(s);
 }
@@ -104,11 +190,11 @@ static bool has_extension(const struct call *c)
     return found;
 }
 
-static ino_t inode_of(const char *path)
+static bool is_replaced(const struct session *s)
 {
-    struct stat st;
+    struct stat then, now;
 
-    return stat(path, &st) == 0 ? st.st_ino : 0;
+    return fstat(s->file, &then) != 0 || stat(s->path, &now) != 0 || then.st_ino != now.st_ino;
 }
 
 /* 0, or the answer to the call. A process of another user would get this one's rights. */
@@ -119,11 +205,14 @@ static int64_t open_connection(struct session *s, const struct call *c)
                  "that user", (int)s->pid, s->path);
         return -EACCES;
     }
+    s->file = open(s->path, O_PATH | O_CLOEXEC);
     if (sqlite3_open(s->path, &s->db) != SQLITE_OK) {
         return -EACCES;
     }
     s->ext.pid = (uint32_t)s->pid;
-    s->inode = inode_of(s->path);
+    if (s->file < 0) { /* it was made just now */
+        s->file = open(s->path, O_PATH | O_CLOEXEC);
+    }
     return sqlite3_file_control(s->db, "main", RUN_FCNTL, &s->ext) == SQLITE_OK &&
                    s->ext.methods->open(s->ext.r) != SQLITE_NOTADB ? 0 : GO_ON;
 }
@@ -153,13 +242,17 @@ static struct session *add(struct session *s, const struct call *c)
     return other != NULL ? other : s;
 }
 
-/* Not in a transaction: its SQLite would go on as if it had the lock. */
-static bool retire(struct session *s)
+/* Not in a transaction, whose SQLite would go on as if it had the lock; unless its files are gone,
+ * so that all of its writes fail. */
+static bool retire(struct session *s, const struct call *c)
 {
-    if (pthread_mutex_trylock(&s->mutex) == 0) {
-        s->is_retired = s->is_retired || (!s->has_lock && s->first_at < 0);
-        pthread_mutex_unlock(&s->mutex);
+    char path[PATH_MAX];
+
+    pthread_mutex_lock(&s->mutex);
+    if (s->lock_at >= 0 ? call_file_of(c, s->lock_at, path) : s->first_at < 0 || is_replaced(s)) {
+        s->is_retired = true;
     }
+    pthread_mutex_unlock(&s->mutex);
     return s->is_retired;
 }
 
@@ -178,14 +271,15 @@ struct session *session_get(struct call *c, const char *path, bool opens, int64_
     call_may_wait(c);
     has_own = has_extension(c);
     if (s != NULL) {
-        if ((s->db == NULL ? has_own : !has_own && s->inode == inode_of(path)) || !retire(s)) {
+        if ((s->db == NULL ? has_own : !has_own && !is_replaced(s)) || !retire(s, c)) {
             return s;
         }
         session_put(s);
     }
     s = must(calloc(1, sizeof *s));
     *s = (struct session){.pid = (pid_t)call_number(c, "status", "\nTgid:"), .n_users = 1,
-                          .first_at = -1, .fence_at = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
+                          .file = -1, .first_at = -1, .journal_at = -1, .lock_at = -1,
+                          .fence_at = -1, .refused_at = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
     snprintf(s->path, sizeof s->path, "%s", path);
     s->pidfd = (int)syscall(SYS_pidfd_open, s->pid, 0);
     *answer = s->pidfd < 0 ? -errno : has_own ? 0 : open_connection(s, c);
@@ -200,7 +294,7 @@ struct session *session_get(struct call *c, const char *path, bool opens, int64_
  * cannot be seen, and neither can its executable. */
 static bool has_let_go(const struct session *s)
 {
-    int fd = s->first_at >= 0 ? s->first_at : s->fence_at;
+    int fd = s->first_at >= 0 ? s->first_at : s->lock_at;
     char path[PATH_MAX], exe[32];
 
     snprintf(exe, sizeof exe, "/proc/%d/exe", (int)s->pid);
@@ -211,13 +305,16 @@ static bool has_let_go(const struct session *s)
 /* Nobody has its mutex while it has no users. */
 static bool is_over(struct session *s)
 {
-    if (poll(&(struct pollfd){s->pidfd, POLLIN, 0}, 1, 0) > 0) {
+    bool is_dead = has_ended(s);
+
+    advise_if_not_closing(s);
+    if (is_dead) {
         s->is_retired = true;
     }
     if (s->n_users > 0 || s->is_retired) {
         return s->n_users == 0;
     }
-    return s->has_lock || s->first_at >= 0 ? has_let_go(s) : run_now() - s->used_at > UNUSED_MS;
+    return s->lock_at >= 0 || s->first_at >= 0 ? has_let_go(s) : run_now() - s->used_at > UNUSED_MS;
 }
 
 static void *tidy(void *arg)

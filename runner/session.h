@@ -1,7 +1,7 @@
 /* A session: the supervisor's connection to one database, for one process of the program.
  *
  * It is made when a call needs it, and ends when its process does, or has had no use for it for a
- * while. SQLite lets only one connection of a process have the write lock, so they can share it. */
+ * while. Only one connection at a time has the write lock, so those of a process can share it. */
 #ifndef FLOTILLA_RUNNER_SESSION_H
 #define FLOTILLA_RUNNER_SESSION_H
 
@@ -10,7 +10,7 @@
 #include <stdio.h>
 
 #include "ext/run.h"
-#include "runner/call.h"
+#include "runner/first.h"
 
 enum file_kind { FILE_OTHER, FILE_DB, FILE_WAL, FILE_SHM, FILE_JOURNAL, FILE_FENCE };
 
@@ -25,19 +25,23 @@ struct session
     unsigned n_users;
     int64_t used_at;
 
-    ino_t inode;
+    int file;    /* O_PATH: keeps its inode number from being given to a new database */
     sqlite3 *db; /* NULL: the process has the extension itself */
     struct run_control ext;
     _Atomic bool wants_lock; /* before its next read */
-    _Atomic int first_at;    /* the descriptor that is first_file for now; or -1 */
+
+    /* Descriptors of the process; or -1. */
+    _Atomic int first_at, journal_at; /* the temporary files of the first transaction */
+    _Atomic int lock_at;              /* the -shm that has the write lock */
+    _Atomic int fence_at;
+    _Atomic int refused_at; /* was refused the exclusive lock, and has not unlocked since */
 
     pthread_mutex_t mutex; /* for the rest, and for db */
-    bool has_lock, commit_is_next;
+    bool commit_is_next;
     bool has_waited; /* in vain, and has not had the lock since */
-    int fence_at;    /* the process's descriptor of the fence; or -1 */
+    int write_error; /* of this transaction */
     uint64_t fence_serial;
-    FILE *first_file; /* takes the place of an empty database for its first transaction */
-    bool first_has_changed;
+    struct first first;
 };
 
 extern _Atomic int sessions_wanting_lock;
@@ -47,7 +51,7 @@ bool sessions_init(bool shows);
 /* Which file is it, if it is of a database at all? The full path becomes that of its database. */
 enum file_kind file_kind(char *path);
 
-/* The caller's session of this database, or the one whose first_at is fd; or NULL. */
+/* The caller's session of this database, or the one in whose transaction fd takes part; or NULL. */
 struct session *session_find(const struct call *c, const char *path, int fd);
 
 /* Find it, or make it. opens: its process or its file may be another one by now. NULL, and
@@ -60,6 +64,18 @@ void session_put(struct session *s);
 void session_enter(struct session *s, struct call *c);
 void session_want_lock(struct session *s, bool wants);
 
+/* Take the cluster's write lock. False: the program is to hear "busy". */
+bool session_lock(struct session *s, struct call *c);
+
+/* Report why a write failed with this code of SQLite's. Returns the answer to the call. */
+int session_failure(const struct session *s, int rc);
+
+/* The caller has just been given fd, so it has closed the file that had this number before. */
+void sessions_forget(const struct call *c, int fd);
+
+/* The program has ended: give the advice that is still pending. */
+void sessions_advise(void);
+
 /* The answer to a call that opens or deletes a file (names.c); to one on a descriptor (files.c). */
 int64_t names_serve(struct call *c);
 int64_t files_serve(struct call *c);
@@ -67,7 +83,8 @@ int64_t files_serve(struct call *c);
 /* Before these: the answer to one that is a file operation (file_op_calls.c). */
 int64_t file_op_serve(struct call *c, const char *command);
 
-/* The caller gets the database's own file again. 0, or -errno. */
-int files_end_first(struct session *s, const struct call *c);
+/* Does the node have this file in its care? Or is it at least SQLite's? */
+bool names_is_replica(const char *path);
+bool names_is_database(const char *path);
 
 #endif

@@ -10,6 +10,8 @@
 #include <unistd.h>
 
 #include "cli/process.h"
+#include "core/sigbus.h"
+#include "runner/advice.h"
 #include "runner/keeper.h"
 #include "runner/session.h"
 
@@ -40,6 +42,9 @@ static bool begin_to_serve(const struct run *run)
     int listener;
 
     command = run->command;
+    if (run->is_quiet) {
+        advice_be_quiet();
+    }
     sqlite3_config(SQLITE_CONFIG_LOG, show_reason, NULL);
     if (!load_extension(error, sizeof error)) {
         complain("%s", error);
@@ -81,6 +86,7 @@ static void let_go_of(int fd)
 
 static void report(const struct keeper *k, int status)
 {
+    sessions_advise();
     k->page->status = status;
     k->page->has_ended = true;
     kill(k->pid, SIGCHLD);
@@ -124,7 +130,9 @@ void supervise(const struct keeper *k)
     sigset_t all;
 
     sigfillset(&all);
-    sigprocmask(SIG_BLOCK, &all, NULL);
+    sigdelset(&all, SIGBUS);
+    sigbus_survive();
+    sigprocmask(SIG_SETMASK, &all, NULL);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     prctl(PR_SET_PDEATHSIG, SIGCONT);
     program = !k->run->by_seccomp || begin_to_serve(k->run) ? fork() : -2;

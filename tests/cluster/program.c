@@ -24,6 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "tests/cluster/program_calls.h"
 #include "tests/cluster/program_files.h"
 
 #define THREADS_MAX 16
@@ -67,6 +68,18 @@ static int do_open(char *text)
     sqlite3_close(db);
     snprintf(path, sizeof path, "%s", text);
     return connect_to(&db);
+}
+
+/* To the other one of two connections. */
+static int do_switch(char *text)
+{
+    static sqlite3 *other;
+    sqlite3 *current = db;
+
+    (void)text;
+    db = other;
+    other = current;
+    return SQLITE_OK;
 }
 
 static int do_timeout(char *text)
@@ -305,6 +318,7 @@ static int execute(char *line)
         {".file ", do_file},
         {".open ", do_open},       {".timeout ", do_timeout}, {".pause ", do_pause},
         {".read ", do_read},       {".load ", do_load},       {".repeat ", do_repeat},
+        {".calls ", calls_change}, {".switch", do_switch},
         {".pid", do_pid},          {".fork ", do_fork},       {".daemon ", do_daemon},
         {".spawn ", do_spawn},     {".exec ", do_exec},       {".signals", do_signals},
         {".ignore ", do_ignore},   {".filter", do_filter},    {".scribble ", do_scribble}};

@@ -13,7 +13,7 @@
 
 #include "core/error.h"
 #include "core/replica.h"
-#include "daemon/base/sigbus.h"
+#include "core/sigbus.h"
 #include "tests/unit/commits.h"
 
 static void sqlite(const struct fixture *f, const char *sql)

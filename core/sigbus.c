@@ -1,6 +1,6 @@
 /* Surviving SIGBUS; see sigbus.h. */
 #define _GNU_SOURCE
-#include "daemon/base/sigbus.h"
+#include "core/sigbus.h"
 
 #include <errno.h>
 #include <signal.h>

@@ -1,0 +1,60 @@
+/* SQLite's other VFSs open files past vfs.c. What a program wrote through one of them would stay on
+ * this node, or be undone. So under `flotilla run` they cannot write below a node's directory. */
+#include "ext/internal.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#include "core/db_place.h"
+#include "core/plain_text.h"
+
+static int (*unix_open)(sqlite3_vfs *, const char *, sqlite3_file *, int, int *);
+
+static bool is_to_be_replicated(const char *path, int flags)
+{
+    return (flags & SQLITE_OPEN_MAIN_DB) != 0 && (flags & SQLITE_OPEN_READWRITE) != 0 &&
+           db_below_node(path) != NULL;
+}
+
+static void advise(const char *path, const char *option, const char *value)
+{
+    char name[DB_PATH_BYTES];
+
+    snprintf(name, sizeof name, "%s", path);
+    plain_text(name, '?');
+    dprintf(STDERR_FILENO, "flotilla: %s: %s=%s cannot be replicated: have the program open the "
+            "database without it\n", name, option, value);
+}
+
+static int guarded_open(sqlite3_vfs *v, const char *path, sqlite3_file *f, int flags, int *out_flags)
+{
+    if (is_to_be_replicated(path, flags)) {
+        advise(path, "vfs", v->zName);
+        f->pMethods = NULL;
+        return SQLITE_CANTOPEN;
+    }
+    return unix_open(v, path, f, flags, out_flags);
+}
+
+void run_guard_other_vfs(void)
+{
+    static const char *const names[] = {"unix-none", "unix-dotfile", "unix-excl", "unix-flock"};
+
+    registry_enter();
+    for (size_t i = 0; run_is_on() && i < sizeof names / sizeof *names; i++) {
+        sqlite3_vfs *v = sqlite3_vfs_find(names[i]);
+
+        if (v != NULL && v != sqlite3_vfs_find(NULL) && v->xOpen != guarded_open) {
+            unix_open = v->xOpen; /* they all have the same */
+            v->xOpen = guarded_open;
+        }
+    }
+    registry_leave();
+}
+
+void run_check_uri(const char *path, int flags)
+{
+    if (run_is_on() && (flags & SQLITE_OPEN_URI) != 0 && sqlite3_uri_boolean(path, "nolock", 0)) {
+        advise(path, "nolock", "1");
+    }
+}
