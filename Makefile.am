@@ -60,7 +60,7 @@ core_libcore_a_SOURCES = \
     core/replica_guard.c core/replica_keep.c \
     core/replica_pending.c core/this_process.c core/this_process.h \
     core/replica_mend.c core/replica_open.c core/replica_remove.c \
-    core/replica_restore.c core/replica_touched.c \
+    core/replica_own.c core/replica_restore.c core/replica_touched.c \
     core/replica_view.c \
     core/secure.c core/secure.h \
     core/sigbus.c core/sigbus.h \
@@ -128,7 +128,7 @@ extension_sources = \
     ext/index.c ext/index.h ext/group_commit.c \
     ext/file_mutex.c ext/join.c \
     ext/lock.c ext/lock_impl.h \
-    ext/lock_attempt.c ext/lock_read.c ext/lock_reserve.c \
+    ext/lock_attempt.c ext/lock_files.c ext/lock_read.c ext/lock_reserve.c \
     ext/options.c ext/pager.c \
     ext/registry.c \
     ext/replicated.c \
@@ -851,7 +851,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_clients.py \
     tests/cluster/test_corruption.py \
     tests/cluster/test_connections.py \
-    tests/cluster/test_overwritten.py \
+    tests/cluster/test_overwritten.py tests/cluster/test_replaced.py \
     tests/cluster/test_users.py \
     tests/cluster/test_upgrade.py \
     tests/cluster/test_home.py \

@@ -167,3 +167,18 @@ bool db_give_to_owner(const char *dir, const char *name)
     close(fd);
     return ok;
 }
+
+/* Not stat(): once its times were asked for, Linux makes the next write to a file update its inode.
+ * Old sandboxes refuse statx(). */
+uint64_t db_inode(const char *path, const char *suffix)
+{
+    char name[DB_PATH_BYTES + 8];
+    struct statx x;
+    struct stat st;
+
+    snprintf(name, sizeof name, "%s%s", path, suffix);
+    if (statx(AT_FDCWD, name, 0, STATX_INO, &x) == 0) {
+        return x.stx_ino;
+    }
+    return errno != ENOENT && stat(name, &st) == 0 ? (uint64_t)st.st_ino : 0;
+}

@@ -3,6 +3,7 @@
 #define FLOTILLA_DB_PLACE_H
 
 #include <stdbool.h>
+#include <stdint.h>
 
 /* If this full path leads below a node's directory, the part of it behind that directory and its
  * slash; else NULL. Of several such directories, the nearest counts. */
@@ -18,5 +19,8 @@ bool db_make_folders(const char *dir, const char *name);
 /* If this process is root and the node's directory is another user's: give that user the database's
  * files and folders that are root's, so that the daemon can use them. False, with errno. */
 bool db_give_to_owner(const char *dir, const char *name);
+
+/* The inode of the file whose name is path and suffix; 0: it is not there. */
+uint64_t db_inode(const char *path, const char *suffix);
 
 #endif

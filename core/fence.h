@@ -30,6 +30,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* The files that a grant is for. Its wal-index has the grant as its tag (core/wal.h). */
+struct granted_files
+{
+    uint64_t grant;         /* another than the fence's: an older release gave that, and names none */
+    uint64_t database, wal; /* inodes */
+};
+
 /* What clients hand on that write one after the other (ext/group_commit.c).
  * What is atomic may be used by anybody at any time; the rest belongs to whoever has the
  * lock. */
@@ -47,6 +54,7 @@ struct baton
     _Atomic uint32_t turn;    /* a futex: the others wait for it to change */
     _Atomic uint32_t come;    /* of those that were told of the grant, so many have had
                                  their turn, or given up */
+    struct granted_files files;
 };
 
 /* Sleep until somebody calls baton_wake: true. False: after ms, or at once if this is not

@@ -21,10 +21,12 @@
 #define WRITING_AGAIN 256u
 #define KEPT_AT 40
 #define STAMP_AT 48
+#define MISREAD_AT 56
 #define SLOT_CHECK_AT 64
 #define ORIGIN_AT 264
 #define ENTRY_AT 296
 #define NAME_AT 320
+#define RELABELLED_AT 328
 #define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
 
@@ -454,6 +456,29 @@ uint64_t posfile_stamp(const struct posfile *p)
 void posfile_set_stamp(const struct posfile *p, uint64_t stamp)
 {
     __atomic_store_n((uint64_t *)(void *)(p->head + STAMP_AT), stamp, __ATOMIC_RELEASE);
+}
+
+uint64_t posfile_relabelled(const struct posfile *p)
+{
+    uint64_t time;
+
+    memcpy(&time, p->head + RELABELLED_AT, sizeof time);
+    return time;
+}
+
+void posfile_set_relabelled(const struct posfile *p, uint64_t time)
+{
+    memcpy(p->head + RELABELLED_AT, &time, sizeof time);
+}
+
+uint64_t posfile_misread(const struct posfile *p)
+{
+    return __atomic_load_n((uint64_t *)(void *)(p->head + MISREAD_AT), __ATOMIC_ACQUIRE);
+}
+
+void posfile_set_misread(const struct posfile *p, uint64_t schema)
+{
+    __atomic_store_n((uint64_t *)(void *)(p->head + MISREAD_AT), schema, __ATOMIC_RELEASE);
 }
 
 enum posfile_subject posfile_look(const char *path)

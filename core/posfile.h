@@ -18,6 +18,8 @@
  *                                  (core/replica_keep.c), or needs not be
  *         48  u64 stamp            of the database file, as its last checkpoint left it
  *                                  (core/replica_touched.c); 0: not known
+ *         56  u64 misread          hash of a foreign schema that connections may have parsed
+ *                                  (core/replica_own.c); 0: none
  *
  *   slot: 0   u64 sequence         the higher one was stored later
  *         8   u64 txid             0: of no known position
@@ -41,6 +43,8 @@
  *           16  u64 check
  *
  *   name:   at 320, a u64: posfile_name_hash() of the database; 0: not noted
+ *
+ *   relabelled: at 328, a u64: from the database file's ctime (core/replica_own.c); 0: not noted
  *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of
@@ -150,6 +154,11 @@ void posfile_set_kept(struct posfile *p, uint64_t content);
 /* The database file's stamp. Any thread. */
 uint64_t posfile_stamp(const struct posfile *p);
 void posfile_set_stamp(const struct posfile *p, uint64_t stamp);
+
+uint64_t posfile_relabelled(const struct posfile *p);
+void posfile_set_relabelled(const struct posfile *p, uint64_t time);
+uint64_t posfile_misread(const struct posfile *p);
+void posfile_set_misread(const struct posfile *p, uint64_t schema);
 
 /* What is the file at path about? Looks at it only. */
 enum posfile_subject {

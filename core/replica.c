@@ -113,12 +113,17 @@ int replica_give_fence(struct replica *r, uint64_t grant)
     }
     /* A frame of ours beyond mxFrame would be written over by the client. */
     append_abort(r);
+    rc = replica_drop_caches(r);
+    if (rc != FLO_OK) {
+        return rc;
+    }
     rc = fence_set(&r->impl->fence, grant);
     if (rc != FLO_OK) {
         return replica_error(r, rc, "%s-fence: cannot write", r->impl->path);
     }
     if (r->impl->fence.baton != NULL) {
         *r->impl->fence.baton = (struct baton){.txid = r->position.txid, .turn = 1};
+        replica_name_files(r, grant);
     }
     r->impl->col.valid = false;
     r->impl->col.last_frame = 0;
@@ -128,24 +133,37 @@ int replica_give_fence(struct replica *r, uint64_t grant)
 }
 
 /* Whoever restarted the WAL without asking has written over the last committed frame. */
-bool replica_wal_is_ours(const struct replica *r)
+static int check_last_frame(const struct replica *r)
 {
     struct replica_impl *im = r->impl;
     uint8_t raw[WAL_FRAME_HEADER];
     struct wal_frame f;
+    int rc;
 
     if (im->hdr.mx_frame == 0) {
-        return true;
+        return FLO_OK;
     }
-    if (im->walf->pMethods->xRead(
-            im->walf, raw, sizeof raw,
-            wal_frame_offset(im->hdr.mx_frame, r->page_size)) != SQLITE_OK) {
-        return false;
+    rc = im->walf->pMethods->xRead(im->walf, raw, sizeof raw,
+                                   wal_frame_offset(im->hdr.mx_frame, r->page_size));
+    if (rc != SQLITE_OK) {
+        return replica_wal_error(r, rc);
     }
     wal_decode_frame(raw, &f);
-    return memcmp(f.salt, im->hdr.salt, sizeof f.salt) == 0 &&
-           f.cksum[0] == im->hdr.frame_cksum[0] &&
-           f.cksum[1] == im->hdr.frame_cksum[1];
+    if (memcmp(f.salt, im->hdr.salt, sizeof f.salt) != 0 ||
+        memcmp(f.cksum, im->hdr.frame_cksum, sizeof f.cksum) != 0) {
+        return FLO_CORRUPT;
+    }
+    return FLO_OK;
+}
+
+bool replica_wal_is_ours(const struct replica *r)
+{
+    return check_last_frame(r) == FLO_OK;
+}
+
+bool replica_wal_is_overwritten(const struct replica *r)
+{
+    return check_last_frame(r) == FLO_CORRUPT;
 }
 
 /* Put back the committed header if it is torn. A whole one is what the client has
@@ -212,6 +230,7 @@ int replica_identify(struct replica *r, struct position p)
     r->state = REPLICA_GOOD;
     r->foreign = false;
     replica_store_position(r);
+    replica_compare_schema(r);
     return FLO_OK;
 }
 

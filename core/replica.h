@@ -116,6 +116,7 @@ struct replica_guard
 {
     void *maps[2];  /* owned; they hold its locks. NULL: programs without the extension can write */
     uint64_t stamp; /* replica_files_stamp() when it was closed */
+    uint64_t wal_and_index; /* their inodes, in one number */
 };
 
 /* Close it, and with `locks` go on refusing programs without the extension if that is possible.
@@ -126,6 +127,9 @@ int replica_close_guarded(struct replica *r, bool locks, struct replica_guard *g
 int replica_open_guarded(struct replica *r, const char *dir, const char *name, unsigned wait_ms,
                          struct replica_guard *g);
 void replica_guard_release(struct replica_guard *g);
+
+/* Has somebody deleted or replaced the WAL or its index? SQLite does not, under a guard's locks. */
+bool replica_guard_is_displaced(const struct replica_guard *g, const char *dir, const char *name);
 
 /* Another number whenever somebody has written to, replaced or removed a closed replica's files, or
  * has changed their mode. Never 0. Opens none of them. */
@@ -166,9 +170,28 @@ int replica_disown(struct replica *r, const char *dir, const char *name);
 /* True if the position file was copied or moved here from a database of another name. */
 bool replica_is_of_other_name(const char *dir, const char *name);
 
-/* Owner: are the files where they were opened? Somebody may have deleted, moved or
+/* Any thread: are the files where they were opened? Somebody may have deleted, moved or
  * replaced them; what is open is still all there. */
 bool replica_in_place(const struct replica *r);
+
+/* Owner: the same of the one file that applying writes pages to. */
+bool replica_wal_in_place(const struct replica *r);
+
+enum files_state {
+    FILES_OURS,
+    FILES_TOUCHED,     /* replica_check_touched finds out more */
+    FILES_OVERWRITTEN, /* replica_let_go repairs that, */
+    FILES_DISPLACED,   /* and replica_restore these two */
+    FILES_MISREAD      /* they are right again, but connections may remember a foreign schema */
+};
+
+/* Owner, cheap: what have others done to the files? */
+enum files_state replica_look(const struct replica *r);
+bool replica_was_misread(const struct replica *r);
+
+/* Owner: the same before a grant or a commit; never FILES_TOUCHED. is_touched: what
+ * replica_is_touched says; all pages are read then. */
+enum files_state replica_look_to_write(struct replica *r, bool is_touched);
 
 /* Owner: if somebody has changed the mode or the group of the database file, give them to the files
  * beside it. False, once for each change: this process may not. */
@@ -260,6 +283,7 @@ bool replica_has_long_tail(const struct replica *r);
  * the caller's to close, on error too. FLO_CORRUPT: the frames are not what
  * the client said; FLO_MISMATCH: a page that it changes, or its hash, was
  * corrupt before: desync; FLO_IO: corrupt_page says whether the same; FLO_TOOBIG;
+ * FLO_DESYNCED: somebody has replaced the files, or written to them;
  * FLO_DUPLICATE: the client has published it already, so it is committed: this process
  * slept, and another node saw to it.
  *

@@ -229,6 +229,9 @@ int replica_replace_begin(struct replica *r, uint32_t page_size)
     if (rc == FLO_OK) {
         r->impl->app.replacing = true;
     }
+    if (rc == FLO_OK && r->state == REPLICA_SUSPECT && r->foreign) {
+        replica_note_misread(r, connection_schema(r->impl->ckpt));
+    }
     return rc;
 }
 
@@ -280,6 +283,7 @@ int replica_replace_commit(struct replica *r, uint32_t n_pages,
         rc = append_commit(r, n_pages, p);
     }
     replica_replace_abort(r);
+    replica_compare_schema(r);
     return rc;
 }
 

@@ -25,6 +25,23 @@ static bool has_wal_without_schema(sqlite3 *db)
            wal != NULL && wal->pMethods != NULL;
 }
 
+/* Somebody has put a backup beside our WAL. Clients use it with that WAL, and so keep their read
+ * locks for as long as they are connected. The next attempt finds it in WAL mode. */
+static void force_wal_mode(const struct replica_impl *im, sqlite3 *db)
+{
+    sqlite3_file *f = NULL;
+
+    if (!replica_was_touched(im) || replica_inode_at(im, REPLICA_WAL) == 0 ||
+        sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &f) != SQLITE_OK) {
+        return;
+    }
+    if (f->pMethods->xLock(f, SQLITE_LOCK_SHARED) == SQLITE_OK &&
+        f->pMethods->xLock(f, SQLITE_LOCK_RESERVED) == SQLITE_OK) {
+        (void)replica_mark_as_wal_mode(f);
+    }
+    (void)f->pMethods->xUnlock(f, SQLITE_LOCK_NONE);
+}
+
 /* A database that somebody took out of WAL mode is put back into it: its
  * content then tells whether anything else was changed. */
 static int enter_wal_mode(struct replica *r, sqlite3 *db)
@@ -40,6 +57,9 @@ static int enter_wal_mode(struct replica *r, sqlite3 *db)
     }
     if (rc == SQLITE_OK && strcmp(mode, "wal") != 0) {
         rc = connection_query(db, "PRAGMA journal_mode=WAL", mode, sizeof mode);
+        if (rc == SQLITE_BUSY) {
+            force_wal_mode(r->impl, db);
+        }
     }
     if (rc == SQLITE_OK && strcmp(mode, "wal") != 0) {
         rc = SQLITE_BUSY;
@@ -194,6 +214,9 @@ int replica_attach(struct replica *r, uint64_t deadline_ms)
         rc = attach_checkpointer(r, deadline_ms);
     }
     if (rc == FLO_OK) {
+        rc = replica_note_attached(r);
+    }
+    if (rc == FLO_OK) {
         rc = read_sizes(r);
     }
     if (rc != FLO_OK) {
@@ -231,6 +254,7 @@ void replica_detach(struct replica *r)
         shm_unlock(im->dbf, WAL_LOCK_WRITE, 1, true);
         im->write_locked = false;
     }
+    tripwire_close(&im->wire);
     (void)sqlite3_close(im->ckpt);
     (void)sqlite3_close(im->db);
     im->ckpt = im->db = NULL;

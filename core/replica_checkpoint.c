@@ -154,15 +154,6 @@ static int checkpoint_error(const struct replica_impl *im, int rc, int lost)
     return rc == SQLITE_IOERR_FSYNC ? replica_note_lost(im, why) : why;
 }
 
-/* Where SQLite's unix VFS has always kept it. That is no interface, so it is only a guess. */
-static int likely_descriptor(const sqlite3_file *f)
-{
-    int fd;
-
-    memcpy(&fd, (const char *)f + 3 * sizeof(void *), sizeof fd);
-    return fd;
-}
-
 static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
 {
     sqlite3_file *f = im->ckpt_dbf;
@@ -170,7 +161,7 @@ static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
     int rc;
 
     replica_checkpoint_begins(im);
-    throttle_begin_open(&p.throttle, im->path, likely_descriptor(f));
+    throttle_begin_open(&p.throttle, im->path, replica_descriptor(f, im->inodes[REPLICA_DB]));
     p.methods.xWrite = paced_write;
     p.methods.xTruncate = paced_truncate;
     p.methods.xShmLock = paced_lock;
@@ -378,6 +369,9 @@ static int restart(struct replica *r, int first)
     }
     if (wal_index_backfill(index) != im->hdr.mx_frame || !has_synced(im)) {
         return FLO_BUSY;
+    }
+    if (!replica_in_place(r) || tripwire_is_cut(&im->wire)) {
+        return FLO_BUSY; /* the WAL may have the last copy of its pages */
     }
     rc = shm_lock(im->dbf, WAL_LOCK_CHECKPOINT, 1, true);
     if (rc != FLO_OK) {

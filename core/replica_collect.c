@@ -394,6 +394,44 @@ static int read_frames(struct replica *r, const uint8_t *header, struct record *
     return rc;
 }
 
+/* A client with another WAL open has left no frames in ours, which their headers show. But a
+ * transaction of one frame has no header in the file, and an older page may lie in its place. */
+static int check_only_frame(struct replica *r, const uint8_t *header)
+{
+    const struct wal_index_hdr *h = &r->impl->hdr;
+    uint32_t cksum[2] = {h->frame_cksum[0], h->frame_cksum[1]};
+    struct wal_header chain = {.big_endian = h->big_endian};
+    struct wal_frame f;
+    uint8_t *page;
+    int rc = FLO_OK;
+
+    wal_decode_frame(header, &f);
+    if (f.cksum[0] == 0 && f.cksum[1] == 0) {
+        return FLO_OK; /* SQLite fills it in later */
+    }
+    page = malloc(r->page_size);
+    if (page == NULL) {
+        return FLO_NOMEM;
+    }
+    if (h->mx_frame == 0) {
+        rc = replica_wal_error(r, wal_chain_read(r->impl->walf, r->page_size, 0, &chain));
+        memcpy(cksum, chain.cksum, sizeof cksum);
+    }
+    if (rc == FLO_OK) {
+        rc = replica_read_wal(r, page, r->page_size,
+                              wal_frame_offset(h->mx_frame + 1, r->page_size) + WAL_FRAME_HEADER);
+    }
+    if (rc == FLO_OK) {
+        wal_checksum(chain.big_endian, header, 8, cksum);
+        wal_checksum(chain.big_endian, page, r->page_size, cksum);
+    }
+    free(page);
+    if (rc == FLO_OK && memcmp(cksum, f.cksum, sizeof cksum) != 0) {
+        return replica_error(r, FLO_CORRUPT, "the client has written to another WAL");
+    }
+    return rc;
+}
+
 int replica_collect(struct replica *r, uint32_t last_frame, uint32_t n_pages,
                     const uint8_t *header, uint64_t commit_id, uint32_t origin,
                     uint64_t max_bytes, struct txn_builder *b)
@@ -412,8 +450,14 @@ int replica_collect(struct replica *r, uint32_t last_frame, uint32_t n_pages,
     if (header != NULL && replica_find_published(r, &h) == FLO_OK) {
         return FLO_DUPLICATE;
     }
+    if (replica_look_to_write(r, false) != FILES_OURS) {
+        return replica_error(r, FLO_DESYNCED, "%s: another program has replaced its files", r->name);
+    }
+    if (header != NULL && last_frame == r->impl->col.first_frame) {
+        rc = check_only_frame(r, header);
+    }
     head = next_head(r, commit_id, origin);
-    return read_frames(r, header, &head, max_bytes, b);
+    return rc == FLO_OK ? read_frames(r, header, &head, max_bytes, b) : rc;
 }
 
 int replica_collect_published(struct replica *r, const struct wal_index_hdr *h)

@@ -20,6 +20,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 
 /* https://www.sqlite.org/walformat.html#locks */
@@ -50,6 +51,21 @@ uint64_t replica_files_stamp(const char *dir, const char *name)
         }
     }
     return XXH3_64bits(parts, sizeof parts) | 1;
+}
+
+static uint64_t wal_and_index(const char *path)
+{
+    uint64_t inodes[] = {db_inode(path, "-wal"), db_inode(path, "-shm")};
+
+    return XXH3_64bits(inodes, sizeof inodes);
+}
+
+bool replica_guard_is_displaced(const struct replica_guard *g, const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, dir, name, "");
+    return g->maps[0] != NULL && g->wal_and_index != wal_and_index(path);
 }
 
 void replica_guard_release(struct replica_guard *g)
@@ -125,13 +141,13 @@ static void hand_over(struct replica *r, struct replica_guard *g)
 int replica_close_guarded(struct replica *r, bool locks, struct replica_guard *g)
 {
     char dir[PATH_BYTES];
-    uint64_t stamp;
+    uint64_t stamp, inodes = wal_and_index(r->impl->path);
 
     /* The stamp first: whatever the look misses changes that. */
     replica_dir(r->impl, dir);
     stamp = replica_files_stamp(dir, r->name);
-    if (!r->has_fence || !replica_in_place(r) || replica_is_overwritten(r) ||
-        replica_is_touched(r) || replica_is_overtaken(r)) {
+    if (!r->has_fence || replica_look(r) != FILES_OURS || replica_is_overtaken(r) ||
+        replica_drop_caches(r) != FLO_OK) {
         return FLO_BUSY;
     }
     *g = (struct replica_guard){0};
@@ -141,5 +157,6 @@ int replica_close_guarded(struct replica *r, bool locks, struct replica_guard *g
         replica_close(r);
     }
     g->stamp = stamp;
+    g->wal_and_index = inodes;
     return FLO_OK;
 }

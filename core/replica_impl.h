@@ -17,6 +17,7 @@
  *   replica_mend.c        frame headers that SQLite left unfinished
  *   replica_checkpoint.c  sync, checkpoint, WAL restart
  *   replica_remove.c      deleting the files, and whose they are
+ *   replica_own.c         whether clients use these very files
  *   replica_restore.c     files that somebody else has deleted
  *   replica_touched.c     files that somebody else has written to
  *   replica_view.c        consistent reads in the background
@@ -38,13 +39,14 @@
 #include "core/write_throttle.h"
 #include "core/posfile.h"
 #include "core/replica.h"
+#include "core/tripwire.h"
 #include "core/wal_chain.h"
 
 #define PATH_BYTES DB_PATH_BYTES
 #define KEPT_MODE 0600 /* of a copy that is set aside: nobody knows whose text it has */
 
 /* What the names of a replica's files end with: "", "-wal", … */
-#define REPLICA_FILES 5
+enum replica_file { REPLICA_DB, REPLICA_WAL, REPLICA_SHM, REPLICA_FENCE, REPLICA_POS, REPLICA_FILES };
 extern const char *const replica_suffixes[REPLICA_FILES];
 
 /* Pages and their hashes, in the order they were written: 12 bytes each. */
@@ -108,12 +110,14 @@ struct replica_impl
     char path[PATH_BYTES]; /* of the database; the others are made from it */
     int dir_bytes;         /* its beginning that is the node's directory */
     struct replica_guard *guard; /* borrowed while it is being opened; or NULL */
-    uint64_t inodes[REPLICA_FILES]; /* as opened; replica_restore.c */
+    uint64_t inodes[REPLICA_FILES]; /* as opened; replica_own.c */
+    bool caches_in_doubt;           /* connections may have read pages that were not ours */
     mode_t mode;                    /* of the database file */
     gid_t group;
 
     /* replica_touched.c: the database file as we have left it */
     uint64_t stamp;          /* 0: not known */
+    struct tripwire wire;    /* set while it is attached */
     bool writing;            /* we are, at this moment */
     bool copying;            /* our checkpoint has the lock, and was the last to have it */
     int64_t left_bytes;      /* its size then, */
@@ -177,6 +181,9 @@ struct pos_slot replica_slot(const struct replica *r, struct position p,
 
 /* Is the last committed frame still in the WAL's file? */
 bool replica_wal_is_ours(const struct replica *r);
+
+/* The opposite; but false, too, if it cannot be read: that is nobody's doing. */
+bool replica_wal_is_overwritten(const struct replica *r);
 
 /* No content: (0, 0), no pages. */
 void replica_set_pristine(struct replica *r);
@@ -299,6 +306,10 @@ int replica_keep_foreign(struct replica *r);
 /* Copies the database file as it is, without its WAL. */
 int replica_keep_alone(struct replica *r);
 
+/* If another file has taken the database file's name, keep that one, without our WAL. kept: its
+ * new name, or unchanged. */
+int replica_keep_impostor(struct replica *r, char kept[], size_t n);
+
 /* Is there room for a file of so many bytes, and some for others? To find out by writing
  * would fill the disk each time that it is tried. */
 bool replica_has_room(const char *dir, uint64_t bytes);
@@ -309,8 +320,39 @@ bool replica_has_room(const char *dir, uint64_t bytes);
  * position. */
 int replica_write_position(struct replica *r);
 
-/* These files are the replica's, where they are now. */
+/* ---- replica_own.c ----------------------------------------------------------- */
+
+/* Note which files SQLite has opened, before a page of them is hashed. FLO_BUSY. */
+int replica_note_attached(struct replica *r);
+
+/* Note the others, and all of them if none is attached. */
 void replica_note_files(struct replica *r);
+
+/* What has this file's name now; 0: nothing. And whether that is ours. */
+uint64_t replica_inode_at(const struct replica_impl *im, enum replica_file file);
+bool replica_has_file(const struct replica_impl *im, enum replica_file file);
+
+/* SQLite's descriptor of this file, which must not be closed; -1: not known. */
+int replica_descriptor(const sqlite3_file *f, uint64_t inode);
+
+/* Say in the baton which files this grant is for. */
+void replica_name_files(struct replica *r, uint64_t grant);
+
+/* If caches are in doubt and the fence is here, make all connections drop theirs. */
+int replica_drop_caches(struct replica *r);
+
+/* When it is opened: may the database file have had other content for a while? */
+bool replica_may_have_differed(const struct replica_impl *im);
+
+/* What identifies the schema. 0: it is damaged, so nobody has parsed it. */
+#define SCHEMA_ANY_COUNTER ((uint64_t)UINT32_MAX << 32)
+#define SCHEMA_UNKNOWN (SCHEMA_ANY_COUNTER | 2)
+uint64_t connection_schema(sqlite3 *db);
+
+/* Connections may have parsed this foreign schema. Once the content is right again, that is
+ * forgotten if the true schema is the same. No background job may be running. */
+void replica_note_misread(struct replica *r, uint64_t schema);
+void replica_compare_schema(struct replica *r);
 
 /* ---- replica_collect.c -------------------------------------------------------- */
 
@@ -322,6 +364,16 @@ int replica_collect_published(struct replica *r, const struct wal_index_hdr *h);
 
 /* The database file is as we have left it. */
 void replica_note_stamp(struct replica_impl *im);
+
+/* A backup is in rollback mode, as a rule, and SQLite takes nothing out of that while others
+ * have it open. This does. */
+int replica_mark_as_wal_mode(sqlite3_file *f);
+
+/* What is in the WAL counts again, also where it was copied into the file already. */
+int replica_use_all_frames(struct replica_impl *im);
+
+/* Others have files open that are not the next ones: their SQLite is to refuse the index. */
+void replica_end_index(const struct replica_impl *im);
 
 /* When it is opened: has somebody written to it since? */
 bool replica_was_touched(const struct replica_impl *im);

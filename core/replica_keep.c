@@ -18,6 +18,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 
@@ -274,7 +275,46 @@ static int choose_name(const struct keep *k, char kept[], size_t n)
     return rc;
 }
 
-enum how { BESIDE, BESIDE_WITHOUT_WAL, AT_TOP };
+/* A second name needs no room, and keeps what a program that has the file open writes later. Not
+ * if it has other names, or needs its journal. */
+static bool link_files(struct keep *k, const struct stat *st)
+{
+    char wal[PATH_BYTES + 8];
+
+    if (st->st_nlink != 1 || db_inode(k->source, "-journal") != 0 ||
+        link(k->source, k->part) != 0) {
+        return false;
+    }
+    snprintf(wal, sizeof wal, "%s-wal", k->source);
+    (void)unlink(k->part_wal);
+    k->has_wal = link(wal, k->part_wal) == 0;
+    if ((k->has_wal ? fchmodat(AT_FDCWD, k->part_wal, KEPT_MODE, AT_SYMLINK_NOFOLLOW) == 0
+                    : errno == ENOENT) &&
+        fchmodat(AT_FDCWD, k->part, KEPT_MODE, AT_SYMLINK_NOFOLLOW) == 0) {
+        return true;
+    }
+    (void)unlink(k->part);
+    (void)unlink(k->part_wal);
+    k->has_wal = false;
+    return false;
+}
+
+static int copy(struct keep *k, bool alone)
+{
+    int rc;
+
+    if (!has_room(k)) {
+        return FLO_FULL;
+    }
+    rc = alone ? FLO_CORRUPT : copy_database(k);
+    if (rc == FLO_CORRUPT) {
+        (void)unlink(k->part);
+        rc = copy_bytes(k, alone);
+    }
+    return rc;
+}
+
+enum how { BESIDE, BESIDE_WITHOUT_WAL, AT_TOP, ITSELF /* it is about to lose its name */ };
 
 static int keep(const char *dir, const char *name, enum how how, char kept[], size_t n)
 {
@@ -299,14 +339,7 @@ static int keep(const char *dir, const char *name, enum how how, char kept[], si
     snprintf(k.part, sizeof k.part, "%s.kept-part", k.source);
     snprintf(k.part_wal, sizeof k.part_wal, "%s-wal", k.part);
     (void)unlink(k.part);
-    if (!has_room(&k)) {
-        return FLO_FULL;
-    }
-    rc = alone ? FLO_CORRUPT : copy_database(&k);
-    if (rc == FLO_CORRUPT) {
-        (void)unlink(k.part);
-        rc = copy_bytes(&k, alone);
-    }
+    rc = how == ITSELF && link_files(&k, &st) ? FLO_OK : copy(&k, alone);
     if (rc == FLO_OK) {
         rc = choose_name(&k, kept, n);
     }
@@ -335,6 +368,30 @@ int replica_keep_alone(struct replica *r)
     replica_dir(r->impl, dir);
     rc = keep(dir, r->name, BESIDE_WITHOUT_WAL, r->kept, sizeof r->kept);
     return rc == FLO_NOTFOUND ? FLO_OK : rc;
+}
+
+int replica_keep_impostor(struct replica *r, char kept[], size_t n)
+{
+    struct replica_impl *im = r->impl;
+    char path[PATH_BYTES + 8], dir[PATH_BYTES];
+    uint64_t there = replica_inode_at(im, REPLICA_DB);
+    int rc;
+
+    if (there == 0 || there == im->inodes[REPLICA_DB]) {
+        return FLO_OK;
+    }
+    for (enum replica_file i = REPLICA_WAL; i <= REPLICA_SHM; i++) {
+        if (replica_inode_at(im, i) == im->inodes[i]) {
+            replica_path(im, replica_suffixes[i], path);
+            (void)unlink(path);
+        }
+    }
+    replica_dir(im, dir);
+    rc = keep(dir, r->name, ITSELF, kept, n);
+    if (rc != FLO_OK && rc != FLO_NOTFOUND) {
+        return replica_error(r, rc, "%s: cannot be set aside: %s", im->path, flo_strerror(rc));
+    }
+    return FLO_OK;
 }
 
 /* ---- What is foreign --------------------------------------------------------------- */

@@ -220,6 +220,9 @@ int replica_remake(struct replica *r, uint32_t page_size)
     if (rc != FLO_OK) {
         rc = unlink_all(r);
     }
+    if (rc == FLO_OK) {
+        posfile_set_misread(&r->impl->pos, 0); /* nobody has the new files open */
+    }
     replica_note_files(r);
     if (rc == FLO_OK && page_size != 0) {
         rc = replica_make_base(r, page_size);

@@ -443,6 +443,7 @@ static int open_database(struct replica *r, uint64_t deadline_ms)
     int rc = replica_attach(r, deadline_ms);
 
     if (rc == FLO_OK) {
+        r->impl->caches_in_doubt = replica_may_have_differed(r->impl);
         under_wal = is_under_wal(r);
         rc = mend_last(r);
     }
@@ -481,6 +482,8 @@ static int open_files(struct replica *r, uint64_t deadline_ms)
     if (rc == FLO_OK) {
         posfile_set_boot(&r->impl->pos);
         replica_note_files(r);
+        replica_compare_schema(r);
+        rc = replica_drop_caches(r);
     }
     return rc;
 }
@@ -540,6 +543,7 @@ int replica_open(struct replica *r, const char *dir, const char *name,
 int replica_open_guarded(struct replica *r, const char *dir, const char *name, unsigned wait_ms,
                          struct replica_guard *g)
 {
+    bool has_lost_files = replica_guard_is_displaced(g, dir, name);
     int rc;
 
     if (g->stamp != 0 && g->stamp != replica_files_stamp(dir, name)) {
@@ -548,6 +552,9 @@ int replica_open_guarded(struct replica *r, const char *dir, const char *name, u
     rc = open_replica(r, dir, name, wait_ms, false, g);
     if (rc == FLO_OK) {
         r->impl->guard = NULL;
+    }
+    if (rc == FLO_OK && has_lost_files && r->state == REPLICA_GOOD) {
+        replica_note_misread(r, SCHEMA_UNKNOWN); /* connections still use the old ones */
     }
     replica_guard_release(g);
     return rc;
@@ -591,6 +598,9 @@ int replica_open_beside(struct replica *r, const char *dir, const char *name,
     if (rc == FLO_OK) {
         r->impl->beside = true;
         rc = open_position_file(r);
+    }
+    if (rc == FLO_OK && replica_was_touched(r->impl)) {
+        rc = FLO_BUSY; /* only the daemon can tell whether the file is still the replica */
     }
     if (rc == FLO_OK) {
         rc = replica_attach_beside(r);

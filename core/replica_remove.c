@@ -9,6 +9,7 @@
  * anybody; and the position file last: as long as it is there, the rest is known to be
  * ours. */
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -88,12 +89,9 @@ int replica_set_created(struct replica *r, uint64_t created, uint64_t identity)
     struct posfile *p = &r->impl->pos;
     struct pos_origin is = posfile_origin(p);
     struct pos_origin o = {.created = created, .identity = identity};
-    struct stat st;
     int rc;
 
-    if (stat(r->impl->path, &st) == 0) {
-        o.inode = (uint64_t)st.st_ino;
-    }
+    o.inode = r->impl->inodes[REPLICA_DB];
     if (created == 0 && is.identity == identity) {
         o.created = is.created; /* the caller does not know better */
     }
@@ -116,10 +114,18 @@ int replica_set_created(struct replica *r, uint64_t created, uint64_t identity)
 
 int replica_discard(struct replica *r, char kept[], size_t n)
 {
-    bool foreign = r->foreign;
-    int rc = replica_keep_foreign(r);
+    int rc;
 
-    snprintf(kept, n, "%s", foreign && rc == FLO_OK ? r->kept : "");
+    r->kept[0] = '\0';
+    if (!replica_has_file(r->impl, REPLICA_DB)) {
+        rc = replica_keep_impostor(r, r->kept, sizeof r->kept);
+    } else if (replica_is_touched(r) && replica_check_touched(r, UINT_MAX) == FLO_CORRUPT) {
+        rc = replica_keep_alone(r);
+    } else {
+        r->foreign |= replica_is_overtaken(r);
+        rc = replica_keep_foreign(r);
+    }
+    snprintf(kept, n, "%s", r->kept);
     return rc == FLO_OK ? replica_unlink(r) : rc;
 }
 

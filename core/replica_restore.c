@@ -32,37 +32,6 @@
 #define SQLITE_LOCKS_AT 0x40000000 /* pending, reserved, and 510 shared bytes */
 #define SQLITE_LOCKS 512
 
-/* 0: it is not there. */
-static uint64_t inode_of(const struct replica_impl *im, const char *suffix)
-{
-    char path[PATH_BYTES + 8];
-    struct stat st;
-
-    replica_path(im, suffix, path);
-    return stat(path, &st) == 0 ? (uint64_t)st.st_ino : 0;
-}
-
-void replica_note_files(struct replica *r)
-{
-    (void)replica_spread_mode(r->impl);
-    for (int i = 0; i < REPLICA_FILES; i++) {
-        r->impl->inodes[i] = inode_of(r->impl, replica_suffixes[i]);
-    }
-    replica_note_stamp(r->impl);
-}
-
-bool replica_in_place(const struct replica *r)
-{
-    const struct replica_impl *im = r->impl;
-    int i = 0;
-
-    while (i < REPLICA_FILES &&
-           (im->inodes[i] == 0 || im->inodes[i] == inode_of(im, replica_suffixes[i]))) {
-        i++;
-    }
-    return i == REPLICA_FILES;
-}
-
 /* ---- The new file ------------------------------------------------------------------ */
 
 static int write_error(struct replica *r, int err)
@@ -81,6 +50,10 @@ static int write_page(struct replica *r, int fd, uint32_t pgno, uint8_t *image)
     if (pgno == wal_lock_page(r->page_size)) {
         memset(image, 0, r->page_size);
     } else {
+        rc = replica_read_page(r, pgno, image, &in_wal);
+    }
+    /* A program may have checkpointed our WAL into the file that took the place of ours. */
+    if (rc == FLO_CORRUPT && replica_use_all_frames(r->impl) == FLO_OK) {
         rc = replica_read_page(r, pgno, image, &in_wal);
     }
     if (rc != FLO_OK) {
@@ -105,29 +78,26 @@ static int write_pages(struct replica *r, int fd)
 
 /* ---- Taking the place ------------------------------------------------------------------ */
 
-/* Our own WAL is no part of what somebody put beside it. */
-static int set_aside(struct replica *r, char kept[], size_t n)
+/* Were the WAL and its index moved away, so that they still serve a database elsewhere? */
+static bool wal_lives_on(const struct replica_impl *im)
 {
-    struct replica_impl *im = r->impl;
-    char path[PATH_BYTES + 8], dir[PATH_BYTES];
-    uint64_t there = inode_of(im, "");
-    int rc;
+    struct stat st;
 
-    if (there == 0 || there == im->inodes[0]) {
-        return FLO_OK;
+    return !replica_has_file(im, REPLICA_WAL) && !replica_has_file(im, REPLICA_SHM) &&
+           fstat(replica_descriptor(im->walf, im->inodes[REPLICA_WAL]), &st) == 0 &&
+           st.st_nlink > 0;
+}
+
+/* Once our write lock is gone, a program without the extension could commit to the deleted WAL. A
+ * client that still believes in a shared grant would never look for the new fence. */
+static void end_old_files(const struct replica_impl *im, bool ends_index)
+{
+    if (ends_index) {
+        replica_end_index(im);
     }
-    for (int i = 1; i <= 2; i++) {
-        if (inode_of(im, replica_suffixes[i]) == im->inodes[i]) {
-            replica_path(im, replica_suffixes[i], path);
-            (void)unlink(path);
-        }
+    if (im->fence.baton != NULL) {
+        im->fence.baton->shared = 0;
     }
-    replica_dir(im, dir);
-    rc = replica_keep(dir, r->name, kept, n);
-    return rc == FLO_OK || rc == FLO_NOTFOUND
-               ? FLO_OK
-               : replica_error(r, rc, "%s: cannot be set aside: %s", im->path,
-                               flo_strerror(rc));
 }
 
 static int take_place(struct replica *r, int fd, const char *path)
@@ -191,6 +161,7 @@ static int open_again(struct replica *r)
 int replica_restore(struct replica *r, char kept[], size_t n)
 {
     char path[PATH_BYTES + 8], dir[PATH_BYTES];
+    bool ends_index = r->impl->db != NULL && !wal_lives_on(r->impl);
     int fd, rc;
 
     kept[0] = '\0';
@@ -214,13 +185,14 @@ int replica_restore(struct replica *r, char kept[], size_t n)
     (void)fchmod(fd, r->impl->mode & (dirfile_give_group(fd, r->impl->group) ? 0777 : 0707));
     (void)replica_xattr_set(path); /* or replica_claim() would give it the mode of a new one */
     rc = r->state == REPLICA_GOOD ? write_pages(r, fd) : FLO_OK;
-    rc = rc != FLO_OK ? rc : set_aside(r, kept, n);
+    rc = rc != FLO_OK ? rc : replica_keep_impostor(r, kept, n);
     rc = rc != FLO_OK ? rc : take_place(r, fd, path);
     if (rc != FLO_OK) {
         (void)unlink(path);
         close(fd);
         return rc;
     }
+    end_old_files(r->impl, ends_index);
     close(fd);
     return open_again(r);
 }

@@ -17,10 +17,11 @@
  * The WAL may still have what is gone from the database file, and be the last that does: so it
  * is looked at before it is emptied. It is not to be read with somebody's copy below it.
  *
- * Limits: a program that puts back the time of the last change is not seen. Nor is one that
- * neither empties the file nor changes its size, if it writes only during a write of ours: before
- * Linux 6.13, in the same clock tick. That is found like a corrupt page. What is copied below a
- * WAL that has all of the content, while nobody has the files open, is lost. */
+ * Limits: of programs that do not empty the file first, one is not seen if it keeps the size and
+ * puts back the time of the last change, or writes only during a write of ours: before Linux 6.13,
+ * in the same clock tick. That is found like a corrupt page. Nor is one that puts the right pages
+ * back before a commit that has read its own. What is copied below a WAL that has all of the
+ * content, while nobody has the files open, is lost. */
 #define _GNU_SOURCE
 #include <sched.h>
 #include <stddef.h>
@@ -89,7 +90,6 @@ static void note(struct replica_impl *im, uint64_t stamp)
 void replica_note_stamp(struct replica_impl *im)
 {
     note(im, stamp_now(im));
-    posfile_set_stamp(&im->pos, noted(im));
 }
 
 bool replica_was_touched(const struct replica_impl *im)
@@ -176,8 +176,8 @@ static bool is_changed(const struct replica_impl *im)
 
 bool replica_is_touched(const struct replica *r)
 {
-    return r->impl != NULL && r->state == REPLICA_GOOD && is_changed(r->impl) &&
-           is_there(r->impl);
+    return r->impl != NULL && r->state == REPLICA_GOOD &&
+           (is_changed(r->impl) || tripwire_is_cut(&r->impl->wire)) && is_there(r->impl);
 }
 
 static bool position_is_ours(const struct replica_impl *im)
@@ -187,20 +187,11 @@ static bool position_is_ours(const struct replica_impl *im)
     return posfile_load(&im->pos, im->slot, &s) == FLO_OK && s.sequence == im->sequence;
 }
 
-/* A disk that cannot be read is nobody's doing. */
-static bool can_read_wal(const struct replica_impl *im)
-{
-    uint8_t raw[WAL_HEADER_BYTES];
-    int rc = im->walf != NULL ? im->walf->pMethods->xRead(im->walf, raw, sizeof raw, 0) : 0;
-
-    return rc == SQLITE_OK || rc == SQLITE_IOERR_SHORT_READ;
-}
-
 bool replica_is_overwritten(const struct replica *r)
 {
     return r->impl != NULL && r->state == REPLICA_GOOD &&
            (!position_is_ours(r->impl) || !fence_is_whole(&r->impl->fence) ||
-            (!replica_wal_is_ours(r) && can_read_wal(r->impl)));
+            replica_wal_is_overwritten(r));
 }
 
 /* ---- Proof --------------------------------------------------------------------- */
@@ -232,6 +223,8 @@ static void note_after_check(struct replica_impl *im)
                      shm_region(im->dbf, 0, false, &index) == FLO_OK &&
                      wal_index_backfill(index) < copied;
 
+    /* If it was no checkpoint, somebody may have changed pages and changed them back. */
+    im->caches_in_doubt |= copied == im->left_copied_to;
     im->left_bytes = size_now(im);
     im->left_copied_to = under_way ? COPIED_BY_ANOTHER : copied;
     __atomic_store_n(&im->stamp, im->checked_stamp, __ATOMIC_SEQ_CST);
@@ -275,7 +268,7 @@ int replica_check_touched(struct replica *r, unsigned ms)
         }
     }
     free(image);
-    if (rc == FLO_OK && has_other_size(im)) {
+    if (rc == FLO_OK && (has_other_size(im) || tripwire_is_cut(&im->wire))) {
         rc = FLO_CORRUPT;
     } else if (rc == FLO_OK) {
         note_after_check(im);
@@ -324,8 +317,7 @@ void replica_hide(struct replica *r)
     wal_index_store(index, 1, &torn);
 }
 
-/* What is in the WAL counts again, also where it was in the file already. */
-static int use_all_frames(struct replica_impl *im)
+int replica_use_all_frames(struct replica_impl *im)
 {
     wal_region *index;
     int rc = shm_region(im->dbf, 0, false, &index);
@@ -344,7 +336,7 @@ static int use_all_frames(struct replica_impl *im)
 static int look_at_content(struct replica *r, bool *right)
 {
     uint64_t checksum = 0;
-    int rc = use_all_frames(r->impl);
+    int rc = replica_use_all_frames(r->impl);
 
     if (rc == FLO_OK) {
         rc = replica_hash_all(r, &checksum);
@@ -361,8 +353,7 @@ static void remove_file(const struct replica_impl *im, const char *suffix)
     (void)unlink(path);
 }
 
-/* Others have files open that are not the next ones: their SQLite is to refuse the index. */
-static void end_index(const struct replica_impl *im)
+void replica_end_index(const struct replica_impl *im)
 {
     struct wal_index_hdr h = im->hdr;
     wal_region *index;
@@ -375,7 +366,6 @@ static void end_index(const struct replica_impl *im)
         wal_index_store(index, 1, &h);
         wal_index_store(index, 0, &h);
     }
-    remove_file(im, "-shm");
 }
 
 /* The newest pages of a database whose file was emptied: of use only if nobody else has it. */
@@ -399,11 +389,13 @@ static void remove_useless(struct replica *r)
     bool emptied = size_now(im) == 0;
 
     if (emptied || !replica_in_place(r)) {
-        end_index(im);
+        replica_end_index(im);
+        remove_file(im, "-shm");
     }
     if (emptied) {
         remove_file(im, "-wal");
         remove_file(im, "");
+        posfile_set_misread(&im->pos, 0);
     }
     if (!position_is_ours(im)) {
         remove_file(im, "-pos");
@@ -411,10 +403,10 @@ static void remove_useless(struct replica *r)
     }
 }
 
-/* Does the database file alone, without our WAL, hold a whole database? */
-static bool is_whole_alone(const struct replica_impl *im)
+/* A connection to the database file without our WAL; or NULL. */
+static sqlite3 *open_alone(const struct replica_impl *im)
 {
-    char uri[3 * PATH_BYTES + 32] = "file:", text[64] = "";
+    char uri[3 * PATH_BYTES + 32] = "file:";
     size_t n = strlen(uri);
     sqlite3 *db = NULL;
 
@@ -422,27 +414,47 @@ static bool is_whole_alone(const struct replica_impl *im)
         n += (size_t)snprintf(uri + n, sizeof uri - n, "%%%02x", (unsigned char)*c);
     }
     snprintf(uri + n, sizeof uri - n, "?immutable=1");
-    if (sqlite3_open_v2(uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, replica_vfs()) ==
+    if (sqlite3_open_v2(uri, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_URI, replica_vfs()) !=
         SQLITE_OK) {
+        (void)sqlite3_close(db);
+        return NULL;
+    }
+    return db;
+}
+
+static uint64_t schema_alone(const struct replica_impl *im)
+{
+    sqlite3 *db = open_alone(im);
+    uint64_t schema = db != NULL ? connection_schema(db) : SCHEMA_UNKNOWN;
+
+    (void)sqlite3_close(db);
+    return schema;
+}
+
+/* Does the database file alone hold a whole database? */
+static bool is_whole_alone(const struct replica_impl *im)
+{
+    sqlite3 *db = open_alone(im);
+    char text[64] = "";
+
+    if (db != NULL) {
         (void)connection_query(db, "PRAGMA quick_check(1)", text, sizeof text);
     }
     (void)sqlite3_close(db);
     return strcmp(text, "ok") == 0;
 }
 
-/* A backup is in rollback mode, as a rule, and SQLite takes nothing out of that while others
- * have it open. */
-static int mark_as_wal_mode(const struct replica_impl *im)
+int replica_mark_as_wal_mode(sqlite3_file *f)
 {
     static const uint8_t rollback[2] = {1, 1}, wal[2] = {2, 2};
     uint8_t head[MODE_AT + 2];
-    int rc = im->dbf->pMethods->xRead(im->dbf, head, sizeof head, 0);
+    int rc = f->pMethods->xRead(f, head, sizeof head, 0);
 
     if (rc == SQLITE_OK && memcmp(head, "SQLite format 3", 16) == 0 &&
         memcmp(head + MODE_AT, rollback, sizeof rollback) == 0) {
-        rc = im->dbf->pMethods->xWrite(im->dbf, wal, sizeof wal, MODE_AT);
+        rc = f->pMethods->xWrite(f, wal, sizeof wal, MODE_AT);
     }
-    return rc == SQLITE_IOERR_SHORT_READ ? FLO_OK : sqlite_error(rc, im->dbf);
+    return rc == SQLITE_IOERR_SHORT_READ ? FLO_OK : sqlite_error(rc, f);
 }
 
 /* The database file is to be read without our WAL, by whoever opens it next. */
@@ -450,7 +462,7 @@ static int drop_wal(struct replica *r)
 {
     int rc = replica_empty_wal(r);
 
-    return rc == FLO_OK ? mark_as_wal_mode(r->impl) : rc;
+    return rc == FLO_OK ? replica_mark_as_wal_mode(r->impl->dbf) : rc;
 }
 
 int replica_uncover(struct replica *r, uint64_t deadline_ms)
@@ -498,12 +510,16 @@ static int sort_out(struct replica *r, bool *restored)
     if (rc != FLO_OK) {
         return rc;
     }
-    if (right && !is_content_alone(r)) {
-        rc = replica_keep_alone(r);
+    if (right && is_content_alone(r)) {
+        replica_note_misread(r, SCHEMA_UNKNOWN); /* whatever was there in between */
+    } else { /* readers may have had the counter from our WAL */
+        replica_note_misread(r, schema_alone(r->impl) | SCHEMA_ANY_COUNTER);
+        rc = right ? replica_keep_alone(r) : FLO_OK;
     }
     /* SQLite removes the WAL beside an empty file, and may have done so while cp had emptied it. */
     if (rc == FLO_OK && right && (emptied || !replica_in_place(r))) {
-        end_index(r->impl);
+        replica_end_index(r->impl);
+        remove_file(r->impl, "-shm");
         rc = replica_restore(r, kept, sizeof kept);
         *restored = rc == FLO_OK;
     } else if (!right && emptied) {
@@ -511,7 +527,7 @@ static int sort_out(struct replica *r, bool *restored)
     } else if (!right && is_whole_alone(r->impl)) {
         rc = drop_wal(r);
     } else if (!right && !replica_in_place(r)) {
-        rc = mark_as_wal_mode(r->impl);
+        rc = replica_mark_as_wal_mode(r->impl->dbf);
     }
     return rc;
 }
@@ -525,7 +541,7 @@ int replica_let_go(struct replica *r, bool *copied)
         return rc;
     }
     replica_hide(r);
-    *copied = noted(r->impl) != stamp_now(r->impl);
+    *copied = noted(r->impl) != stamp_now(r->impl) || tripwire_is_cut(&r->impl->wire);
     if (*copied && replica_wal_is_ours(r)) {
         rc = sort_out(r, &restored);
     }

@@ -215,6 +215,9 @@ int replica_view_open_part(struct replica *r, uint32_t first, uint32_t n,
     if (r->state != REPLICA_GOOD) {
         return FLO_DESYNCED;
     }
+    if (!replica_in_place(r)) {
+        return FLO_BUSY; /* a view opens the files by name */
+    }
     out.impl = calloc(1, sizeof *out.impl);
     if (out.impl == NULL) {
         return FLO_NOMEM;

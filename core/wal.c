@@ -116,6 +116,7 @@ uint32_t wal_lock_page(uint32_t page_size)
 #define HEADER_WORDS (sizeof(struct wal_index_hdr) / 4)
 #define BACKFILL_WORD 24
 #define MARK_WORD 25
+#define TAG_WORD 30
 #define ATTEMPTED_WORD 32
 #define FIRST_WORD 34 /* of region 0's page numbers: 136 bytes */
 
@@ -229,6 +230,17 @@ uint32_t wal_index_mark(wal_region *index, int reader)
 void wal_index_set_mark(wal_region *index, int reader, uint32_t frame)
 {
     store_word(index, MARK_WORD + (size_t)reader, frame);
+}
+
+uint64_t wal_index_tag(wal_region *index)
+{
+    return (uint64_t)load_word(index, TAG_WORD + 1) << 32 | load_word(index, TAG_WORD);
+}
+
+void wal_index_set_tag(wal_region *index, uint64_t tag)
+{
+    store_word(index, TAG_WORD, (uint32_t)tag);
+    store_word(index, TAG_WORD + 1, (uint32_t)(tag >> 32));
 }
 
 /* ---- Page numbers and hash tables --------------------------------------------- */

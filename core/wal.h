@@ -145,6 +145,11 @@ void wal_index_set_backfill(wal_region *index, uint32_t done,
 uint32_t wal_index_mark(wal_region *index, int reader);
 void wal_index_set_mark(wal_region *index, int reader, uint32_t frame);
 
+/* A number by which two processes can tell that they have mapped the same index. It lies in the
+ * eight bytes that SQLite locks, and never reads or writes. */
+uint64_t wal_index_tag(wal_region *index);
+void wal_index_set_tag(wal_region *index, uint64_t tag);
+
 /* Which region indexes a frame, and the first frame of a region. */
 uint32_t wal_region_of(uint32_t frame);
 uint32_t wal_region_first(uint32_t region);

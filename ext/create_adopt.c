@@ -27,29 +27,39 @@ static bool is_replica(const struct replicated *r)
            posfile_look(pos) != POSFILE_NOTHING;
 }
 
-void create_adopt_to_read(struct replicated *r)
+int create_await_file(struct replicated *r)
 {
     struct wire_msg m = {.type = MSG_OPEN}, answer;
     int64_t deadline;
+    int rc;
 
-    if (r->has_met_file || r->readonly || r->wal != NULL || create_is_empty(r)) {
-        return;
-    }
-    r->has_met_file = true;
-    if (is_replica(r) || lock_attempt_begin(r) != SQLITE_OK) {
-        return;
+    if (lock_attempt_begin(r) != SQLITE_OK) {
+        return FLO_BUSY;
     }
     deadline = create_deadline(r);
     snprintf(m.open.db, sizeof m.open.db, "%s", r->db);
     m.open.timeout_ms = deadline > client_now() ? (uint32_t)(deadline - client_now()) : 0;
     sqlite3_mutex_enter(r->mutex);
     r->client.once = true; /* reads work without a daemon */
-    (void)client_call(&r->client, &m, &answer, deadline + ANSWER_SLACK_MS);
+    rc = client_call(&r->client, &m, &answer, deadline + ANSWER_SLACK_MS);
     sqlite3_mutex_leave(r->mutex);
 
     /* If the statement goes on to write, it does not wait for its busy timeout a second time. */
     r->retry_since = client_now();
     r->retry = r->retry_since + ANSWER_SLACK_MS >= deadline;
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    return answer.type == MSG_RESULT ? (int)answer.result.code : FLO_PROTOCOL;
+}
+
+bool create_adopt_to_read(struct replicated *r)
+{
+    if (r->has_met_file || r->readonly || r->wal != NULL || create_is_empty(r)) {
+        return false;
+    }
+    r->has_met_file = true;
+    return !is_replica(r) && create_await_file(r) == FLO_OK;
 }
 
 /* SQLite takes the file to be locked still. If somebody else has it for longer, SQLite

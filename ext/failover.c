@@ -418,6 +418,19 @@ static int find_leader_and_open(struct replicated *r, struct failover *s,
     return rc == FLO_OK ? open_free_replica(r, s, deadline) : rc;
 }
 
+/* As the daemon would. This connection ends with the old files, and the next one can write. */
+static int renew_files(struct replicated *r, struct failover *s)
+{
+    char kept[sizeof s->replica.kept];
+
+    if (create_owns_directory(r)) {
+        inside = true;
+        (void)replica_restore(&s->replica, kept, sizeof kept);
+        inside = false;
+    }
+    return FLO_DESYNCED;
+}
+
 static int lock_here(struct replicated *r, struct failover *s, int64_t deadline)
 {
     int rc = find_leader_and_open(r, s, deadline);
@@ -428,6 +441,9 @@ static int lock_here(struct replicated *r, struct failover *s, int64_t deadline)
     rc = keep_wal_short(r, s);
     if (rc == FLO_OK) {
         rc = lock_and_level(r, s, deadline);
+    }
+    if (rc == FLO_OK && replica_was_misread(&s->replica)) {
+        rc = renew_files(r, s);
     }
     if (rc == FLO_OK) {
         rc = replica_give_fence(&s->replica, s->grant.grant);

@@ -139,6 +139,8 @@ struct replicated
     char db[DB_NAME_MAX + 1];
     struct wal_file *wal; /* open now, or NULL */
     bool locked;          /* the database file, SHARED at least */
+    bool was_locked;      /* ever */
+    uint64_t inode;       /* of that file; 0: not known yet */
     struct create *create;  /* owned; while the database is not there yet */
     bool absent;          /* its file is empty, or not there either: see create.c */
     bool has_met_file;    /* create_adopt_to_read has seen it with content */
@@ -215,6 +217,7 @@ struct wal_file
     const sqlite3_io_methods *under;
     sqlite3_file *file;
     struct replicated *db; /* outlives it */
+    uint64_t inode;
     bool header_written;   /* the next sync is a real one */
     struct throttle throttle;      /* of a long transaction */
 };
@@ -361,8 +364,12 @@ void create_close_file(sqlite3_file *f);
 
 /* ---- create_adopt.c ------------------------------------------------------------- */
 
-/* Before xLock SHARED: if the file is new to the daemon, wait for its adoption. */
-void create_adopt_to_read(struct replicated *r);
+/* Before xLock SHARED: if the file is new to the daemon, wait for its adoption.
+ * True: the daemon was asked, and has the replica in place now. */
+bool create_adopt_to_read(struct replicated *r);
+
+/* Ask that in any case, and wait for up to the busy timeout. FLO_* */
+int create_await_file(struct replicated *r);
 
 /* xLock RESERVED on a file with content and without a WAL. Always an error; if the file is adopted
  * now, one after which SQLite tries again. */
@@ -513,6 +520,10 @@ void group_end(struct replicated *r);
 int group_outcome(struct replicated *r);
 
 /* ---- lock*.c ------------------------------------------------------------------- */
+
+/* Before the first lock on SQLite's file f: if another file has taken the replica's place, wait
+ * until that is back, and use it. An SQLite code. */
+int lock_find_replica(struct replicated *r, sqlite3_file *f);
 
 /* xShmLock for WRITE. SQLite codes. */
 int lock_write(struct replicated *r);

@@ -326,7 +326,7 @@ static int lock_cluster(struct replicated *r)
     if (interrupted) {
         return SQLITE_INTERRUPT;
     }
-    if (rc == FLO_OK && lock_check_files(r) != SQLITE_OK) { /* nobody replaces them from here on */
+    if (rc == FLO_OK && lock_check_granted_files(r, answer.grant.grant) != SQLITE_OK) {
         if (r->txn.shares) {
             group_pass_on(r);
         } else {

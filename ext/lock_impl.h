@@ -2,6 +2,7 @@
  *
  *   lock.c           the cluster's write lock, and the fence
  *   lock_attempt.c   how long an attempt may wait, and who does the waiting
+ *   lock_files.c     whether the files that are open are the replica's
  *   lock_read.c      read locks, linearizable reads, the wal-index header
  *   lock_reserve.c   the lock of a transaction that reads first */
 #ifndef FLOTILLA_EXT_LOCK_IMPL_H
@@ -84,13 +85,18 @@ bool lock_have_kept(struct replicated *r, unsigned doublings);
 /* It asked for the lock. has_read: it could be refused for what others wrote since. */
 void lock_learn(struct replicated *r, bool has_read, bool refused);
 
+/* ---- lock_files.c ---- */
+
+/* SQLITE_CANTOPEN: they are not those that others have any more. Costs a stat(). */
+int lock_check_files(struct replicated *r);
+
+/* With the fence: the same if they are not those that this grant is for. */
+int lock_check_granted_files(struct replicated *r, uint64_t grant);
+
 /* ---- lock_read.c ---- */
 
 /* READ: what is committed anywhere is applied here when it returns. */
 int lock_confirm_read(struct replicated *r);
-
-/* SQLITE_CANTOPEN: they are not those that others have any more. Costs a stat(). */
-int lock_check_files(struct replicated *r);
 
 /* Is what SQLite has read not the newest that it may write on? */
 bool lock_snapshot_is_stale(const struct replicated *r);

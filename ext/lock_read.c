@@ -35,19 +35,6 @@ bool lock_snapshot_is_stale(const struct replicated *r)
 
 /* ---- Read locks ---------------------------------------------------------- */
 
-int lock_check_files(struct replicated *r)
-{
-    int moved = 0;
-
-    if (r->under->xFileControl(r->file, SQLITE_FCNTL_HAS_MOVED, &moved) !=
-            SQLITE_OK || !moved) {
-        return SQLITE_OK;
-    }
-    replicated_error(r, SQLITE_CANTOPEN, "its files were removed or made anew: "
-                     "open the database again");
-    return SQLITE_CANTOPEN;
-}
-
 /* A read transaction begins, in files that were there a moment ago. */
 static int check_files_at_times(struct replicated *r)
 {
@@ -242,6 +229,7 @@ int lock_read(struct replicated *r, int offset, int flags)
 
     needs_no_pause = has_old_header(r, offset, exclusive);
     if (needs_no_pause) {
+        (void)check_files_at_times(r); /* to explain it, if the index is one that SQLite refuses */
         return SQLITE_BUSY;
     }
     if (exclusive) {

@@ -162,7 +162,11 @@ static int file_lock(sqlite3_file *f, int level)
     if (level != SQLITE_LOCK_SHARED) {
         return create_begin(r);
     }
-    if (create_is_empty(r)) {
+    if (!r->was_locked) {
+        r->was_locked = true;
+        rc = lock_find_replica(r, f);
+    }
+    if (rc == SQLITE_OK && create_is_empty(r)) {
         rc = create_look(r);
     }
     if (rc == SQLITE_OK) {

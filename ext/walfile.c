@@ -34,6 +34,7 @@
 #include <unistd.h>
 
 #include "core/buf.h"
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/posfile.h"
 #include "core/this_process.h"
@@ -391,6 +392,7 @@ int wal_take(sqlite3_file *f, struct replicated *db)
         return SQLITE_NOMEM;
     }
     *w = (struct wal_file){.under = f->pMethods, .file = f, .db = db};
+    w->inode = db_inode(db->path, "-wal");
     memcpy(&w->methods, w->under, offsetof(sqlite3_io_methods, xShmMap));
     w->methods.iVersion = 1;
     w->methods.xClose = wal_close;

@@ -90,7 +90,7 @@ static void check_open(struct session *s, struct db *db)
     } else if (!s->op_creates && db->fsm.txid == 0 &&
                (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING)) {
         op_end(s, FLO_INVALID, 0, "the file cannot be adopted, and is being set aside");
-    } else if (db->state != DB_IS_OPENING) {
+    } else if (db->state != DB_IS_OPENING && !db_awaits_files(db)) {
         op_end(s, FLO_OK, db->fsm.txid, "");
     }
 }

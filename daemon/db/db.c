@@ -136,6 +136,9 @@ const char *db_state_name(const struct db *db)
                    : db->copies[0] != '\0' ? "undecided"
                                             : "suspect";
         case DB_IS_GOOD:
+            if (db->displaced) {
+                return "restoring";
+            }
             return db->disk_full                  ? "disk full"
                    : db_health(db) == DB_UNKNOWN ? "ahead of the log"
                                                  : "good";
@@ -205,7 +208,7 @@ const char *db_why_busy(const struct db *db, wire_str text)
     if (db_is_waking(db)) {
         return "this node has not opened the database yet";
     }
-    if (db->state == DB_IS_GOOD) {
+    if (db->state == DB_IS_GOOD && !db->displaced) {
         return db_why_locked(db, text);
     }
     snprintf(text, sizeof(wire_str), "this node's replica is being repaired%s%s",
@@ -252,6 +255,13 @@ void db_refresh(struct db *db)
     }
 }
 
+static void renew_if_misread(struct db *db)
+{
+    if (db->replica.impl != NULL && replica_was_misread(&db->replica)) {
+        db_files_found(db, FILES_MISREAD);
+    }
+}
+
 static void opened(struct db *db)
 {
     db->proven = db->is_wanted = false;
@@ -269,6 +279,7 @@ static void opened(struct db *db)
         case REPLICA_PRISTINE:
         case REPLICA_GOOD:
             db_set_state(db, DB_IS_GOOD);
+            renew_if_misread(db);
             break;
         case REPLICA_SUSPECT:
             db_set_state(db, DB_IS_SUSPECT);
@@ -435,7 +446,10 @@ static void rest_run(struct job *job)
     struct db_job *j = (struct db_job *)job;
     bool folded;
 
-    (void)replica_checkpoint(&j->db->replica, &folded);
+    db_save_files(j->db);
+    if (j->db->replica.impl != NULL) {
+        (void)replica_checkpoint(&j->db->replica, &folded);
+    }
     replica_close(&j->db->replica);
 }
 
@@ -488,6 +502,9 @@ static void close_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
 
+    if (!j->db->dropped) {
+        db_save_files(j->db);
+    }
     replica_close(&j->db->replica);
     replica_guard_release(&j->db->guard);
 }
@@ -663,6 +680,7 @@ void db_moved(struct db *db)
          db->replica.state == REPLICA_PRISTINE)) {
         db->why[0] = '\0';
         db_set_state(db, DB_IS_GOOD);
+        renew_if_misread(db);
     }
     count_pending(db);
     backup_moved(db);

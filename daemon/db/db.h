@@ -352,6 +352,12 @@ void db_retry(struct db *db);
  * the replica can be claimed for that. */
 void db_reopen(struct db *db);
 
+/* A look at the files has found this: begin their repair, if they need one. */
+void db_files_found(struct db *db, enum files_state files);
+
+/* Has somebody removed or replaced the files, and are they about to be put back? */
+bool db_awaits_files(struct db *db);
+
 /* Does another node bring the content of this database, and is not done? Nobody is to
  * write to it then. */
 bool db_is_coming(const struct db *db);

@@ -195,6 +195,13 @@ static void apply_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
 
+    /* Files that were moved away are somebody's copy now. */
+    if (!j->db->applied_open && !replica_wal_in_place(&j->db->replica)) {
+        j->files = replica_look(&j->db->replica);
+        j->rc = FLO_BUSY;
+        j->stopped_at = j->records;
+        return;
+    }
     if (j->begins_wal) {
         (void)replica_restart_wal_now(&j->db->replica);
     }
@@ -265,9 +272,10 @@ static void apply_failed(struct db *db, struct db_job *j)
             db->retry_at = now(db) + RETRY_MS;
             give_back(db, j);
             break;
-        case FLO_BUSY: /* another program has locked an empty database */
+        case FLO_BUSY: /* another program has locked an empty database, or moved the files */
             db->retry_at = now(db) + RETRY_MS;
             give_back(db, j);
+            db_files_found(db, j->files);
             break;
         case FLO_VERSION:
             log_error("record_unreadable", "db=%s reason=%s hint=%s", log_db(db->name),

@@ -37,6 +37,7 @@ struct db_job
     char kept[DB_NAME_MAX + 32]; /* remove: the name of what was set aside */
     uint64_t writing; /* overwritten: replica_writing() */
     bool copied;      /* the same: replica_let_go() */
+    enum files_state files; /* look, apply */
     int rc;
 };
 
@@ -108,6 +109,10 @@ bool db_lacks_content(const struct db *db);
 
 /* At each tick: are the files still there? If not, put them back. */
 void db_look_for_files(struct db *db);
+
+/* On the worker, before the files are closed: put them back if somebody has just removed them. They
+ * may be closed afterwards. */
+void db_save_files(struct db *db);
 
 /* For want of space, as a rule: says so once, and has it tried again later. */
 void db_restore_failed(struct db *db, int rc);

@@ -171,7 +171,8 @@ void db_remove_files(struct db *db, bool open)
     db->removing = true;
     j = db_job_new(db, remove_run, remove_done);
     j->strayed = db_has_strayed(db);
-    if (open) {
+    if (open && worker_idle(&db->worker) && db->replica.impl != NULL &&
+        replica_look(&db->replica) == FILES_OURS) {
         worker_run_or_post(&db->worker, &j->job);
     } else {
         worker_post(&db->worker, &j->job);

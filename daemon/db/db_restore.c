@@ -2,7 +2,8 @@
  * mv of all of them, on one node.
  *
  *  - each LOOK_MS a look whether they are where they were opened; and whether somebody has
- *    written to them, which is db_overwritten.c's; and whether their mode has changed
+ *    written to them, which is db_overwritten.c's; and whether their mode has changed.
+ *    Whatever writes to them or closes them looks for itself (core/replica_own.c)
  *  - no: nothing more is applied to them; the client that has the fence ends
  *  - the worker writes the content to new files, out of the old ones that are open here
  *    (core/replica_restore.c): no other node is needed, and a cluster of one has none
@@ -12,8 +13,10 @@
  * Failure modes: no space: one line, and tried again each RETRY_MS; the old files stay open.
  * A page is damaged: resync repairs it in the old files first; where there is no other node,
  * it is tried again for ever, as they are all there is. */
+#include <stdio.h>
 #include <stdlib.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
@@ -74,6 +77,7 @@ static void restore_done(struct job *job)
     }
     if (rc == FLO_OK) {
         db->displaced = db->restore_failing = false;
+        db->retry_at = 0;
         db->reached = (struct db_reached){0}; /* to be noted in the new files */
         log_info("files_restored", "db=%s", log_db(db->name));
         db_moved(db);
@@ -105,36 +109,85 @@ static void look_run(struct job *job)
                  "mode, which this daemon may not change: as root, change them all alike\"",
                  log_db(j->db->name));
     }
-    j->rc = r->impl == NULL             ? FLO_OK
-            : replica_is_overwritten(r) ? FLO_CORRUPT
-            : replica_is_touched(r)     ? FLO_MISMATCH
-            : replica_in_place(r)       ? FLO_OK
-                                        : FLO_NOTFOUND;
+    j->files = r->impl != NULL ? replica_look(r) : FILES_OURS;
 }
 
 static void look_done(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
-    struct db *db = j->db;
 
-    db->looking = false;
-    if (j->rc == FLO_OK || db->state != DB_IS_GOOD) {
-        free(j);
+    j->db->looking = false;
+    db_files_found(j->db, j->files);
+    free(j);
+}
+
+static void log_removed(const struct db *db)
+{
+    char argument[DB_ARGUMENT_BYTES], hint[DB_ARGUMENT_BYTES + 160];
+
+    snprintf(hint, sizeof hint, "somebody deleted, moved or replaced its files, and they come "
+             "back. To remove it from all nodes: flotilla drop %s", db_argument(db->name, argument));
+    log_warn("files_removed", "db=%s hint=%s", log_db(db->name), log_quote(hint));
+}
+
+void db_files_found(struct db *db, enum files_state files)
+{
+    if (db->state != DB_IS_GOOD || db->displaced) {
         return;
     }
-    if (j->rc == FLO_CORRUPT) {
-        db_overwritten(db);
-    } else if (j->rc == FLO_MISMATCH) {
-        db_check_touched(db);
-    } else {
-        db->displaced = true;
-        db->look_at = 0;
-        log_warn("files_removed", "db=%s hint=%s", log_db(db->name),
-                 log_quote("somebody deleted, moved or replaced files of this "
-                           "database; they are made anew. To remove a database from "
-                           "all nodes: flotilla drop"));
+    switch (files) {
+        case FILES_OURS:
+            return;
+        case FILES_TOUCHED:
+            db_check_touched(db);
+            return;
+        case FILES_OVERWRITTEN:
+            db_overwritten(db);
+            return;
+        case FILES_DISPLACED:
+            log_removed(db);
+            break;
+        case FILES_MISREAD:
+            log_warn("files_renewed", "db=%s hint=%s", log_db(db->name),
+                     log_quote("connections may remember what another program put into its "
+                               "files, so these are made anew: applications must reconnect"));
+            break;
     }
-    free(j);
+    db->displaced = true;
+    db->look_at = 0;
+}
+
+bool db_awaits_files(struct db *db)
+{
+    bool files_stay = !db_has_job(db) || db->owner == DB_FOR_APPLY;
+
+    if (db->state != DB_IS_GOOD || db->applied.txid == 0) {
+        return false;
+    }
+    if (!db->displaced && files_stay && !replica_in_place(&db->replica)) {
+        db->look_at = 0;
+        return true;
+    }
+    return db->displaced;
+}
+
+void db_save_files(struct db *db)
+{
+    struct replica *r = &db->replica;
+    char kept[sizeof r->kept];
+    int rc;
+
+    if (r->impl == NULL || r->state != REPLICA_GOOD || replica_in_place(r) ||
+        db_inode(db->node->settings.dir, "/flotilla.id") == 0) { /* the whole node is gone */
+        return;
+    }
+    log_removed(db);
+    rc = replica_restore(r, kept, sizeof kept);
+    if (rc != FLO_OK) {
+        log_error("files_not_restored", "db=%s reason=%s hint=%s", log_db(db->name),
+                  log_quote(flo_strerror(rc)),
+                  log_quote("after its next start, this node gets them from another one"));
+    }
 }
 
 void db_look_for_files(struct db *db)

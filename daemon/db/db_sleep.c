@@ -16,7 +16,7 @@
 #include "daemon/db/db_impl.h"
 
 #define OPEN_BYTES (256u << 10) /* of memory, for an open one that does little */
-#define OPEN_MAPS 6
+#define OPEN_MAPS 7
 #define OTHER_MAPS 4096
 #define CLOSING_MAX 32
 #define SYNCING_MAX 8 /* of these: commits wait for the same disk */

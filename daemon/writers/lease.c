@@ -37,7 +37,8 @@ void lease_enter(struct lease *l, enum lease_state next)
 
 bool lease_is_sound(const struct lease *l)
 {
-    return l->lock.number != 0 && !l->lock.spent && l->db->state == DB_IS_GOOD;
+    return l->lock.number != 0 && !l->lock.spent && l->db->state == DB_IS_GOOD &&
+           !l->db->displaced;
 }
 
 /* May it go on to another turn? A leader of the first release ends the lock with each commit. */
@@ -191,7 +192,7 @@ static void step_none(struct lease *l)
         l->usable_at = 0;
     }
     if (l->queue != NULL && !l->quiet && l->node->view.ready && db->state == DB_IS_GOOD &&
-        l->usable_at == 0 && !db_is_coming(db)) {
+        !db->displaced && l->usable_at == 0 && !db_is_coming(db)) {
         l->asks_if_free = l->queue->if_free;
         lease_enter(l, LEASE_ASKING);
         ask_leader(l, l->asks_if_free ? 0 : ASK_MS, db->applied.txid, asked);

@@ -50,6 +50,8 @@ struct lease_lock
 struct lease_loan
 {
     uint64_t grant; /* this node's number, in the fence */
+    bool was_touched;       /* the database file, when the loan began */
+    enum files_state files; /* as they were found then */
     bool shared;
     bool open;        /* shared: clients may begin to write */
     bool stopped;     /* shared: none of them is writing any more */

@@ -1,6 +1,7 @@
 /* The fence is lent to clients, and comes back; see lease.h.
  *
- *  - lent: the grant's number is written into it, unless somebody else has written to the files
+ *  - lent: the grant's number is written into it, unless somebody has replaced the files or
+ *    written to them
  *  - alone: it comes back at RELEASE, or when the client is gone, once its commit is decided
  *  - shared: all that wait to share it get the same grant. When it has had its time, it is closed
  *    to new transactions; the last writer is waited for; what is pending is committed
@@ -61,7 +62,8 @@ static void lend_run(struct lease *l)
 {
     struct replica *r = &l->db->replica;
 
-    l->job_rc = replica_check_foreign(r);
+    l->loan.files = replica_look_to_write(r, l->loan.was_touched);
+    l->job_rc = l->loan.files == FILES_OURS ? replica_check_foreign(r) : FLO_DESYNCED;
     if (l->job_rc == FLO_OK && l->begins_wal) {
         (void)replica_restart_wal_now(r);
     }
@@ -107,6 +109,8 @@ static void lend_done(struct lease *l)
     node_look_for_stall(l->node);
     if (l->job_rc == FLO_OK && lease_next(l) != NULL) {
         serve(l, l->queue);
+    } else if (l->loan.files != FILES_OURS) {
+        db_files_found(l->db, l->loan.files); /* the turns wait for the repair */
     } else if (l->job_rc == FLO_MISMATCH) {
         if (l->queue != NULL) {
             turn_refuse(l->queue, FLO_DESYNCED, 0, "a program without the extension wrote here");
@@ -124,7 +128,8 @@ void loan_begin(struct lease *l)
     lease_enter(l, LEASE_LENT);
     l->loan = (struct lease_loan){.grant = ++l->node->next_grant};
     l->begins_wal = (l->queue->fresh || l->queue->shares) && upkeep_begins_wal(l->db);
-    lease_work(l, lend_run, lend_done, !l->begins_wal);
+    l->loan.was_touched = replica_is_touched(&l->db->replica);
+    lease_work(l, lend_run, lend_done, !l->begins_wal && !l->loan.was_touched);
 }
 
 /* ---- Lent -------------------------------------------------------------------------------- */
@@ -167,6 +172,9 @@ static void step_shared(struct lease *l)
     bool is_over = !lease_is_sound(l) || l->loan.failed || l->node->refuses;
     bool commits;
 
+    if (l->loan.open && l->queue != NULL && l->queue->shares) { /* it may just have opened them */
+        is_over = is_over || !replica_in_place(&l->db->replica);
+    }
     while (l->loan.open && !is_over && l->queue != NULL && l->queue->shares) {
         turn_grant(l->queue);
     }
