@@ -221,7 +221,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
     daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
-    daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c \
+    daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c daemon/db/db_missing.c \
     daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
     daemon/db/folders.c daemon/db/folders.h \
     daemon/db/lockq.c daemon/db/lockq.h \
@@ -399,7 +399,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_member.c \
     cli/cmd_import.c \
     cli/cmd_history.c cli/history.h cli/history_archive.c \
-    cli/cmd_restore.c cli/restore.h cli/restore_archive.c \
+    cli/cmd_restore.c cli/restore.h cli/restore_archive.c cli/restore_lost.c \
     cli/cmd_resync.c \
     cli/cmd_sql.c \
     cli/cmd_status.c \
@@ -851,7 +851,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_clients.py \
     tests/cluster/test_corruption.py \
     tests/cluster/test_connections.py \
-    tests/cluster/test_overwritten.py tests/cluster/test_replaced.py \
+    tests/cluster/test_overwritten.py tests/cluster/test_replaced.py tests/cluster/test_deleted.py \
     tests/cluster/test_users.py \
     tests/cluster/test_upgrade.py \
     tests/cluster/test_home.py \

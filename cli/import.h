@@ -94,6 +94,10 @@ struct import_order
     const char *what;
 };
 
+/* If no node has the files of the database at path, a restore frees its name (restore_lost.c).
+ * False after a complaint. */
+bool import_clear_lost(const struct import_order *o, const char *path);
+
 /* Ask, and copy. Returns as import_copy does. */
 int import_into(const struct source *s, const struct import_order *o, struct imported *out);
 

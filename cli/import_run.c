@@ -26,6 +26,9 @@ int import_into(const struct source *s, const struct import_order *o, struct imp
     int rc;
 
     db_path(path, o->dir, o->name, "");
+    if (!import_clear_lost(o, path)) {
+        return CLI_REFUSED;
+    }
     rc = import_make_folder(o->dir, o->name, o->timeout_s) ? check_replica(path) : CLI_REFUSED;
     if (rc == CLI_OK && o->ask != NULL) {
         rc = o->ask(&into, o->args, o->what);

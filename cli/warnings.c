@@ -74,8 +74,26 @@ static void show_expiring(const struct fetch *f, unsigned n)
     }
 }
 
+/* One hint for all of them: the table names each. */
+static void show_lost(const struct fetch *f, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++) {
+        json_t *list = json_at(f[i].json, "databases");
+
+        for (size_t k = 0; k < json_array_size(list); k++) {
+            if (strcmp(json_text(json_array_get(list, k), "state", ""), "lost") == 0) {
+                printf("\nNo node has the files of a lost database. '%s restore' brings it back "
+                       "from the history\nor a backup, and '%s drop' removes it.\n",
+                       cli_program, cli_program);
+                return;
+            }
+        }
+    }
+}
+
 void warnings_show(const struct fetch *f, unsigned n)
 {
+    show_lost(f, n);
     show_open(f, n);
     show_expiring(f, n);
 }

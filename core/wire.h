@@ -65,7 +65,9 @@ struct wire_blob
 
 /* Make the database known to the whole cluster if create is set and it is not
  * there yet; else FLO_NOTFOUND, and there is an empty file, as SQLite makes one when a database
- * is opened. Answer: RESULT; txid 0 says that nothing was ever written. */
+ * is opened. Answer: RESULT; txid 0 says that nothing was ever written. FLO_DESYNCED: this node
+ * lacks its content; with txid WIRE_ALL_LOST, all nodes do. */
+#define WIRE_ALL_LOST UINT64_MAX
 #define WIRE_OPEN(F) F(str, db) F(u8, create) F(u32, timeout_ms)
 
 /* First write to an empty database: commit page 1 with these properties.

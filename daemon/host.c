@@ -538,11 +538,13 @@ static int start_raft(struct node *n)
     n->raft.data = n->backend->data = n;
     n->backend->ticked = raft_ticked;
     raft_guard_configure(n->guard, s->election_ms);
+    n->start_index = UINT64_MAX; /* starting may apply entries */
     rc = raft_start(&n->raft);
     if (rc != 0) {
         return raft_failed(n, rc);
     }
     n->raft_started = true;
+    n->start_index = raft_last_index(&n->raft);
     bootstrap_start(n->bootstrap, n);
     if (raft_last_index(&n->raft) == 0) {
         n->must_join = true; /* waits to be added; members.c sees when it was */

@@ -93,7 +93,14 @@ int lock_find_replica(struct replicated *r, sqlite3_file *f)
     if (!create_is_empty(r)) {
         is_in_place = create_adopt_to_read(r);
     } else if (!r->absent || db_inode(r->path, "-pos") != 0) {
-        is_in_place = create_await_file(r) == FLO_OK;
+        int rc = create_await_file(r);
+
+        if (rc == FLO_DESYNCED) {
+            replicated_error(r, SQLITE_CANTOPEN, "its content is missing on this node: "
+                             "'flotilla status' says whether it comes back");
+            return SQLITE_CANTOPEN;
+        }
+        is_in_place = rc == FLO_OK;
     }
     return is_in_place && !r->shared && has_moved(r) && !has_read(r) ? reopen(r, f) : SQLITE_OK;
 }

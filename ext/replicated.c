@@ -163,8 +163,8 @@ static int file_lock(sqlite3_file *f, int level)
         return create_begin(r);
     }
     if (!r->was_locked) {
-        r->was_locked = true;
         rc = lock_find_replica(r, f);
+        r->was_locked = rc == SQLITE_OK;
     }
     if (rc == SQLITE_OK && create_is_empty(r)) {
         rc = create_look(r);

@@ -18,6 +18,8 @@ static const struct
     [EVENT_RESYNC_FAILED] = {"resync_failed", TOPIC_RESYNC},
     [EVENT_WRITE_REFUSED] = {"write_refused", TOPIC_WRITE},
     [EVENT_WRITE_UNKNOWN] = {"write_unknown", TOPIC_WRITE},
+    [EVENT_FILES_REMOVED] = {"files_removed", TOPIC_FILES},
+    [EVENT_DATABASE_LOST] = {"database_lost", TOPIC_FILES},
 };
 
 const char *event_kind_name(enum event_kind kind)

@@ -15,7 +15,7 @@
 #define EVENTS_PER_TOPIC 16
 #define EVENTS_REPEAT_MS 60000
 
-enum event_topic { TOPIC_LEADER, TOPIC_RESYNC, TOPIC_WRITE, N_TOPICS };
+enum event_topic { TOPIC_LEADER, TOPIC_RESYNC, TOPIC_WRITE, TOPIC_FILES, N_TOPICS };
 #define EVENTS_MAX (N_TOPICS * EVENTS_PER_TOPIC)
 
 enum event_kind {
@@ -24,7 +24,9 @@ enum event_kind {
     EVENT_RESYNC,
     EVENT_RESYNC_FAILED,
     EVENT_WRITE_REFUSED,
-    EVENT_WRITE_UNKNOWN
+    EVENT_WRITE_UNKNOWN,
+    EVENT_FILES_REMOVED,
+    EVENT_DATABASE_LOST
 };
 
 struct node_event
@@ -35,7 +37,7 @@ struct node_event
     uint64_t count;
     char database[DB_NAME_MAX + 1]; /* the last one; "": none */
     bool other_databases;           /* are in the count, too */
-    char text[160];
+    char text[160 + DB_ARGUMENT_BYTES];
 };
 
 struct events
@@ -44,8 +46,7 @@ struct events
     struct node_event of[N_TOPICS][EVENTS_PER_TOPIC];
 };
 
-/* database: its name, or NULL. The text has no name of a database in it, nor anything else that
- * differs each time. */
+/* database: its name, or NULL. Only events with the same text are counted as one. */
 void events_add(struct events *e, int64_t now_ms, enum event_kind kind, const char *database,
                 const char *fmt, ...) __attribute__((format(printf, 5, 6)));
 

@@ -133,6 +133,7 @@ struct node
     struct proposal *proposals;
     struct leader_view view;
     uint64_t led_until; /* uv_now() when the last ready leader was lost sight of */
+    uint64_t start_index; /* the end of raft's log when this process started */
     bool replayed; /* has applied what a ready leader had, when first heard */
     uint64_t replay_to; /* that index; 0: none was heard yet */
     uint32_t log_format; /* the newest one in raft's log: all members read that */

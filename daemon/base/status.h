@@ -62,6 +62,7 @@ struct db_status
     uint32_t lock_pid;       /* a client of this node that has the lock, 0 none */
     struct large_status large; /* of a client of this node */
     uint64_t queued_bytes;   /* waiting to be applied */
+    const char *loss;        /* no node can serve it: what to do; else NULL */
     bool adopting; /* what somebody made here goes to the others */
     uint32_t stuck_pid;      /* a client that keeps the fence, 0 none */
     uint32_t held_pid;       /* a client whose commit is held until it is decided, 0 none */

@@ -51,6 +51,9 @@ static void fill_awake(const struct db *db, struct db_status *d)
     d->queued_bytes = db->pending_bytes;
     d->adopting = db->seed != NULL || db->unfinished != NULL;
     fill_scrub(&db->scrub, d);
+    if (db_loss(db) != DB_NOT_LOST) {
+        d->loss = db_loss(db) == DB_LOST ? DB_LOST_ADVICE : DB_MISSING_ADVICE;
+    }
     if (db->state == DB_IS_SUSPECT && db->copies[0] != '\0') {
         db_copies_look(db, &d->copies);
         d->modified_ms = db->modified_ms;

@@ -203,7 +203,7 @@ static void fill_ready(const struct node *n, struct node_status *s)
     } else {
         for (unsigned i = 0; i < s->n_databases; i++) {
             if (s->databases[i].health > DB_LAGGING && !s->databases[i].is_unchecked &&
-                !s->databases[i].adopting) {
+                !s->databases[i].adopting && s->databases[i].loss == NULL) {
                 explain(&s->databases[i], why, max);
             }
         }

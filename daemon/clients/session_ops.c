@@ -90,6 +90,8 @@ static void check_open(struct session *s, struct db *db)
     } else if (!s->op_creates && db->fsm.txid == 0 &&
                (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING)) {
         op_end(s, FLO_INVALID, 0, "the file cannot be adopted, and is being set aside");
+    } else if (db_loss(db) == DB_LOST) {
+        op_end(s, FLO_DESYNCED, WIRE_ALL_LOST, DB_LOST_ADVICE);
     } else if (db->state != DB_IS_OPENING && !db_awaits_files(db)) {
         op_end(s, FLO_OK, db->fsm.txid, "");
     }
@@ -153,6 +155,8 @@ static void open_timed_out(struct session *s, const struct db *db)
     if (db == NULL || db->state == DB_IS_SUSPECT || db->unfinished != NULL) {
         (void)new_files_explain(s->owner->node->new_files, s->op_db, text, sizeof text);
         op_end(s, FLO_BUSY, 0, text);
+    } else if (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING) {
+        op_end(s, FLO_DESYNCED, 0, db_why_busy(db, text));
     } else {
         op_end(s, FLO_TIMEOUT, 0, "timed out: this node cannot open its files");
     }

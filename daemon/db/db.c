@@ -113,7 +113,7 @@ void db_desync(struct db *db, const char *why)
     db_pending_drop(db);
     db->applied_open = false;
     db_set_state(db, DB_IS_DESYNCED);
-    if (db_is_only_copy(db)) {
+    if (db_is_only_copy(db) && db_loss(db) == DB_NOT_LOST) {
         log_error("replica_not_repaired", "db=%s hint=%s", log_db(db->name),
                   log_quote("there is no other node to repair it from: restart "
                             "this one; if that does not help, stop it, put a "
@@ -143,6 +143,9 @@ const char *db_state_name(const struct db *db)
                    : db_health(db) == DB_UNKNOWN ? "ahead of the log"
                                                  : "good";
         case DB_IS_DESYNCED:
+            if (db_loss(db) != DB_NOT_LOST) {
+                return db_loss(db) == DB_LOST ? "lost" : "missing";
+            }
             return "desynced";
         case DB_IS_RESYNCING:
             return "resync";
@@ -202,6 +205,9 @@ const char *db_why_busy(const struct db *db, wire_str text)
 {
     const char *kept = new_files_kept(db->node->new_files, db->name);
 
+    if (db_loss(db) != DB_NOT_LOST) {
+        return db_loss(db) == DB_LOST ? DB_LOST_ADVICE : DB_MISSING_ADVICE;
+    }
     if (db->seed != NULL || db_is_coming(db)) {
         return "the database is being adopted: its pages are on their way to all nodes";
     }
@@ -234,6 +240,7 @@ static void open_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
 
+    j->is_gone = j->had_files && db_file_is_gone(j->db);
     j->db->modified_ms = db_files_modified_ms(j->db);
     if (is_being_overwritten(j->db)) {
         j->unfinished = "being written";
@@ -312,6 +319,7 @@ static void open_done(struct job *job)
     int rc = j->rc;
 
     db->unfinished = j->unfinished;
+    db->was_removed |= j->is_gone;
     db_done(db, db->owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
     free(j);
     if (db->dropped || db->node->closing) {
@@ -360,6 +368,7 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
     struct db_job *j = db_job_new(db, run, open_done);
 
     j->replayed = db->node->replayed;
+    j->had_files = db_had_files(db);
     j->is_wanted = db->is_wanted;
     j->is_unwritten = j->replayed && db->fsm.txid == 0;
     j->has_source = !db_lacks_content(db) && !db_is_only_copy(db);
@@ -605,6 +614,7 @@ void db_retry(struct db *db)
         db_check_ahead(db);
     }
     db_note_entry(db);
+    db_report_missing(db);
     db_look_for_files(db);
     if (db->retry_at == 0 || now(db) < db->retry_at || db->overwritten) {
         return;

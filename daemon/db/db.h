@@ -169,6 +169,8 @@ struct db
     uint64_t look_at; /* db_restore.c: for the files, or again after a failure */
     bool looking;
     bool displaced; /* somebody removed them; nothing is applied */
+    bool was_removed; /* db_missing.c: while they were closed; not reported yet */
+    bool said_lost;
     bool restore_failing; /* logged */
     bool overwritten; /* db_overwritten.c: OPENING, but the replica is still open */
     uint64_t writing, written_at; /* the same: replica_writing(), and uv_now() since when */
@@ -357,6 +359,16 @@ void db_files_found(struct db *db, enum files_state files);
 
 /* Has somebody removed or replaced the files, and are they about to be put back? */
 bool db_awaits_files(struct db *db);
+
+enum db_loss {
+    DB_NOT_LOST,
+    DB_MISSING, /* most nodes lack its files, and the others do not answer */
+    DB_LOST     /* all nodes lack them */
+};
+enum db_loss db_loss(const struct db *db);
+#define DB_MISSING_ADVICE "no node that answers has its files: start the nodes that are down"
+#define DB_LOST_ADVICE \
+    "no node has its files: 'flotilla restore' brings it back, 'flotilla drop' removes it"
 
 /* Does another node bring the content of this database, and is not done? Nobody is to
  * write to it then. */

@@ -13,6 +13,7 @@
  *   db_new_file.c     a file that somebody put in the place of an empty database
  *   db_remove.c       which database the files belong to, and how they are deleted
  *   db_restore.c      files that somebody else removed
+ *   db_missing.c      the same while they were closed
  *   db_overwritten.c  files that somebody else wrote to */
 #ifndef FLOTILLA_DB_IMPL_H
 #define FLOTILLA_DB_IMPL_H
@@ -32,6 +33,7 @@ struct db_job
     bool is_wanted;  /* open: as in struct db */
     bool is_unwritten; /* open: the cluster has no transaction of it */
     bool has_source; /* open: other nodes have its content */
+    bool had_files, is_gone; /* open: db_had_files, and db_file_is_gone */
     bool begins_wal; /* apply: upkeep_begins_wal */
     bool strayed;  /* open, remove: db_has_strayed */
     char kept[DB_NAME_MAX + 32]; /* remove: the name of what was set aside */
@@ -113,6 +115,17 @@ void db_look_for_files(struct db *db);
 /* On the worker, before the files are closed: put them back if somebody has just removed them. They
  * may be closed afterwards. */
 void db_save_files(struct db *db);
+
+/* Say that somebody has removed the files: in the log, from any thread; or in the events, too. */
+void db_log_removed(const struct db *db);
+void db_report_removed(struct db *db);
+
+/* Before it is opened: has this node had its files? And, on the worker, are they gone? */
+bool db_had_files(const struct db *db);
+bool db_file_is_gone(const struct db *db);
+
+/* At each tick: report what opening has found, and a database that no node has. */
+void db_report_missing(struct db *db);
 
 /* For want of space, as a rule: says so once, and has it tried again later. */
 void db_restore_failed(struct db *db, int rc);

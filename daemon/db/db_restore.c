@@ -13,7 +13,6 @@
  * Failure modes: no space: one line, and tried again each RETRY_MS; the old files stay open.
  * A page is damaged: resync repairs it in the old files first; where there is no other node,
  * it is tried again for ever, as they are all there is. */
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "core/db_place.h"
@@ -121,15 +120,6 @@ static void look_done(struct job *job)
     free(j);
 }
 
-static void log_removed(const struct db *db)
-{
-    char argument[DB_ARGUMENT_BYTES], hint[DB_ARGUMENT_BYTES + 160];
-
-    snprintf(hint, sizeof hint, "somebody deleted, moved or replaced its files, and they come "
-             "back. To remove it from all nodes: flotilla drop %s", db_argument(db->name, argument));
-    log_warn("files_removed", "db=%s hint=%s", log_db(db->name), log_quote(hint));
-}
-
 void db_files_found(struct db *db, enum files_state files)
 {
     if (db->state != DB_IS_GOOD || db->displaced) {
@@ -145,7 +135,7 @@ void db_files_found(struct db *db, enum files_state files)
             db_overwritten(db);
             return;
         case FILES_DISPLACED:
-            log_removed(db);
+            db_report_removed(db);
             break;
         case FILES_MISREAD:
             log_warn("files_renewed", "db=%s hint=%s", log_db(db->name),
@@ -161,7 +151,10 @@ bool db_awaits_files(struct db *db)
 {
     bool files_stay = !db_has_job(db) || db->owner == DB_FOR_APPLY;
 
-    if (db->state != DB_IS_GOOD || db->applied.txid == 0) {
+    if (db->applied.checksum == 0) {
+        return db->fsm.txid > 0 && (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING);
+    }
+    if (db->state != DB_IS_GOOD) {
         return false;
     }
     if (!db->displaced && files_stay && !replica_in_place(&db->replica)) {
@@ -181,7 +174,7 @@ void db_save_files(struct db *db)
         db_inode(db->node->settings.dir, "/flotilla.id") == 0) { /* the whole node is gone */
         return;
     }
-    log_removed(db);
+    db_log_removed(db);
     rc = replica_restore(r, kept, sizeof kept);
     if (rc != FLO_OK) {
         log_error("files_not_restored", "db=%s reason=%s hint=%s", log_db(db->name),

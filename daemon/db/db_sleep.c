@@ -175,7 +175,8 @@ static void put_to_sleep(struct db *db)
 static bool is_current(const struct db *db)
 {
     return position_equal(db->applied, db->fsm) && db->pending_head == NULL && !db->fsm_open &&
-           !db->applied_open && !db_is_coming(db) && !db->strayed && !db->scrub.unrepaired;
+           !db->applied_open && !db_is_coming(db) && !db->strayed && !db->scrub.unrepaired &&
+           !db->was_removed;
 }
 
 /* Backups and resyncs that wait for something touch their database at each tick. */

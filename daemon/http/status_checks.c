@@ -94,6 +94,10 @@ static void check_databases(struct checks *c, const struct node_status *s,
         snprintf(name, sizeof name, "database %s", d->name);
         snprintf(why, sizeof why, "%s: %s", db_health_name(d->health),
                  d->state != NULL ? d->state : "");
+        if (d->loss != NULL) {
+            check(c, name, false, '!', why, REMEDY(d->loss, FIX_LOG));
+            continue;
+        }
         check(c, name, d->health != DB_DESYNCED, mark, why,
               d->copies.n == 0 ? REMEDY("it repairs itself from another node", FIX_LOG)
                                : REMEDY(NULL, FIX_DECIDE, .database = d));
