@@ -105,6 +105,9 @@ static int commit(struct session *s, struct call *c)
     f->commit_size = 0;
     if (rc != SQLITE_OK) {
         f->error = session_failure(s, rc);
+        if (!f->has_committed && ftruncate(fileno(f->file), 0) != 0) { /* exclusive mode reads on */
+            (void)file_failure(s);
+        }
         return f->error;
     }
     f->has_committed = true;

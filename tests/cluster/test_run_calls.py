@@ -88,6 +88,12 @@ class TestCalls(CallsTest):
             p.send(f".repeat 4 1 {INSERT}")
         self.assert_rows(sum(done for p in programs for done, *_ in p.repeated()))
 
+    def test_threads_make_one_database_at_once(self):
+        for how in "", "ofd", "ofd", "ofd":
+            self.new_database()
+            self.calling(how).do(".repeat 4 0.1 CREATE TABLE IF NOT EXISTS t AS SELECT 1 AS x")
+            self.assert_rows(1)
+
     def test_a_sqlite_that_opens_like_any_program_may_use_any_name(self):
         self.calling("ofd").open(self.cluster[1].dir / "state").do("CREATE TABLE t AS SELECT 7 AS x")
         wait_for("it on another node", lambda: read(self.cluster[2].dir / "state") == [7])
