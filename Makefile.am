@@ -361,7 +361,7 @@ runner_sources = $(file_op_sources) runner/file_op_calls.c \
     runner/request.c runner/request.h \
     runner/call.c runner/call.h runner/cmd_run.c runner/files.c \
     runner/filter.c runner/filter.h \
-    runner/keeper.c runner/keeper.h runner/names.c runner/run.h \
+    runner/keeper.c runner/keeper.h runner/names.c runner/origin.c runner/origin.h runner/run.h \
     runner/session.c runner/session.h runner/supervisor.c runner/where_leads.c
 
 # Is loaded into programs that have no sanitizer.
@@ -852,6 +852,7 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_corruption.py \
     tests/cluster/test_connections.py \
     tests/cluster/test_overwritten.py tests/cluster/test_replaced.py tests/cluster/test_deleted.py \
+    tests/cluster/test_replaced_closed.py tests/cluster/test_replaced_run.py \
     tests/cluster/test_users.py \
     tests/cluster/test_upgrade.py \
     tests/cluster/test_home.py \

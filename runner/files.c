@@ -20,6 +20,7 @@
 #include "core/buf.h"
 #include "core/wal.h"
 #include "runner/advice.h"
+#include "runner/origin.h"
 #include "runner/session.h"
 
 static bool is_empty(const char *path)
@@ -71,6 +72,9 @@ static int lock_wal(struct session *s, struct call *c, int fd)
 
     if (s->lock_at >= 0 || s->first.is_reserved) {
         return s->lock_at == fd ? 0 : -EAGAIN;
+    }
+    if (origin_is_replaced(c, fd, s->path)) {
+        return -ESTALE;
     }
     call_may_wait(c);
     if (first_end(s, c) != 0 || s->ext.methods->open(s->ext.r) != SQLITE_OK || !session_lock(s, c)) {
@@ -279,6 +283,10 @@ static struct session *session_for(struct call *c, const struct request *q, enum
         return s;
     }
     is_own = *kind == FILE_DB && call_may_write(c, q->fd);
+    if (!is_own && is_db_lock(q) && origin_has_moved(c, q->fd, path)) {
+        *answer = -ESTALE;
+        return NULL;
+    }
     if (is_own ? !turns_out_database(q, path) : q->op == OP_READ_HEADER) {
         return NULL;
     }
@@ -289,6 +297,7 @@ static struct session *session_for(struct call *c, const struct request *q, enum
     if (s != NULL && s->db != NULL && is_own) {
         int rc = call_give_file(c, path, O_RDONLY, 0, q->fd);
 
+        origin_note(c, s->pid, q->fd, path);
         if (rc < 0 || q->op == OP_READ_HEADER) {
             *answer = rc < 0 ? rc : GO_ON;
             session_put(s);

@@ -23,6 +23,7 @@
 #include "core/db_place.h"
 #include "core/posfile.h"
 #include "runner/advice.h"
+#include "runner/origin.h"
 #include "runner/session.h"
 
 #define FLAGS_LOOKED_AT \
@@ -78,6 +79,7 @@ static int give(const struct call *c, const char *file, int flags)
     int fd = call_give_file(c, file, flags, 0, AT_RANGE);
 
     sessions_forget(c, fd);
+    origin_forget(c, fd);
     return fd;
 }
 
@@ -109,6 +111,9 @@ static int64_t open_database(struct call *c, const char *file, const char *db, e
         answer = GO_ON;
     } else if (kind != FILE_WAL || (answer = prepare_wal(s, c)) == 0) {
         answer = give(c, file, kind == FILE_SHM ? O_RDWR : O_RDONLY);
+        if (answer >= 0 && kind != FILE_WAL) {
+            origin_note(c, s->pid, (int)answer, db);
+        }
     }
     if (answer == -EMFILE) {
         complain("cannot open %s: process %d needs descriptors from %d on, and has lowered its "

@@ -11,7 +11,6 @@ import threading
 
 import harness
 import rot
-import running
 from harness import wait_for
 
 ROWS = 500
@@ -145,6 +144,18 @@ class Swaps(Replacing):
         self.write(after)
         self.assert_right()
 
+    def test_moved_away_under_connections(self):
+        self.fill()
+        unused, used = self.connect(), self.misled()
+        self.path.rename(self.outside("away"))
+        self.backup.rename(self.path)
+        self.wait_writable()
+        self.write(self.client(self.node).sql)
+        rot.wait_copied(self.path)
+        for run in unused, used:
+            self.write(run)
+        self.assert_right()
+
     def test_each_file_beside_it(self):
         self.fill()
         for suffix in "-wal", "-shm", "-fence":
@@ -238,33 +249,6 @@ class TestOpen(AnyClient, Swaps, harness.ClusterTest):
         admin.sql("SELECT flotilla_drop(?)", self.database)
         wait_for("the drop", lambda: not self.path.exists())
         self.assertEqual(self.kept_rows("SELECT DISTINCT x FROM t"), [("old",)])
-
-
-class TestClosed(AnyClient, Swaps, harness.ClusterTest):
-    env = {"FLOTILLA_CLOSE_AFTER": "1s"}
-
-    def settle(self):
-        wait_for("it to be closed", lambda: not any(
-            os.path.realpath(fd) == f"{self.path}-pos"
-            for fd in os.scandir(f"/proc/{self.node.pid()}/fd")))
-
-
-class TestGuest(AnyClient, harness.ClusterTest):
-
-    def settle(self):
-        super().settle()
-        self.node.kill()
-
-
-class TestSeccomp(AnyClient, running.Programs, harness.ClusterTest):
-
-    def spawn(self):
-        program = self.start()
-        program.pid()
-        return program
-
-    def connect(self):
-        return self.idle.pop().open(self.path, 2000).do
 
 
 if __name__ == "__main__":
