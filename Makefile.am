@@ -129,6 +129,7 @@ extension_sources = \
     ext/file_mutex.c ext/join.c \
     ext/lock.c ext/lock_impl.h \
     ext/lock_attempt.c ext/lock_files.c ext/lock_read.c ext/lock_reserve.c \
+    ext/checkpoint.c ext/checkpoint.h ext/fold.c \
     ext/options.c ext/pager.c \
     ext/registry.c \
     ext/replicated.c \
@@ -272,6 +273,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session.c daemon/clients/session.h \
     daemon/clients/session_access.c \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \
+    daemon/clients/session_checkpoint.c \
     daemon/clients/session_moment.c daemon/clients/session_ops.c \
     daemon/clients/session_remove.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
@@ -359,7 +361,8 @@ runner_sources = $(file_op_sources) runner/file_op_calls.c \
     runner/agent.c runner/agent.h runner/agent_move.c runner/agent_node.c \
     runner/advice.c runner/advice.h runner/first.c runner/first.h \
     runner/request.c runner/request.h \
-    runner/call.c runner/call.h runner/cmd_run.c runner/files.c \
+    runner/call.c runner/call.h runner/checkpoint.c runner/checkpoint.h \
+    runner/cmd_run.c runner/files.c \
     runner/filter.c runner/filter.h \
     runner/keeper.c runner/keeper.h runner/names.c runner/origin.c runner/origin.h runner/run.h \
     runner/session.c runner/session.h runner/supervisor.c runner/where_leads.c
@@ -798,6 +801,7 @@ PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_swap.py \
     tests/cluster/test_partition.py \
     tests/cluster/test_run_calls.py \
+    tests/cluster/test_checkpoint.py \
     tests/cluster/test_run_others.py \
     tests/cluster/test_run_faults.py \
     tests/cluster/test_run.py \
@@ -1023,7 +1027,7 @@ clean-local:
 EXTRA_DIST = \
     README.md autogen.sh quickstart .ci/run .gitignore Dockerfile .dockerignore \
     build-aux/install-packages build-aux/test-summary \
-    bench/README.md bench/many bench/run bench/encryption bench/history bench/programs bench/zero-downtime \
+    bench/README.md bench/many bench/run bench/encryption bench/history bench/programs bench/requests bench/zero-downtime \
     bench/http bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE) doc sql $(web_files) \
     package.json npm/README.md npm/index.js npm/index.d.ts npm/install.js \
     tests/README.md tests/TRACK.md tests/layers tests/lint tests/source-package \

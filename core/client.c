@@ -143,7 +143,7 @@ static int handshake(struct client *c, int64_t deadline)
     if (rc == FLO_OK && answer.type == MSG_WELCOME) {
         c->node_id = answer.welcome.node_id;
         c->max_transaction_bytes = answer.welcome.max_transaction_bytes;
-        c->shares = c->locks_new = c->lame_duck = false; /* else it follows */
+        c->shares = c->locks_new = c->checkpoints = c->lame_duck = false; /* else it follows */
         c->error[0] = '\0';
         return FLO_OK;
     }
@@ -204,6 +204,7 @@ static int drop_answer(struct client *c, const struct wire_msg *m)
     if (m->type == MSG_RESULT && m->request == 0 && m->result.txid >= WIRE_SHARES) {
         c->shares = true;
         c->locks_new = m->result.txid >= WIRE_LOCKS_NEW;
+        c->checkpoints = strstr(m->result.text, WIRE_CHECKPOINTS) != NULL;
     }
     if (m->type != MSG_GRANT) {
         return FLO_OK;

@@ -182,6 +182,23 @@ int fence_is_settled(struct fence *f)
     return rc;
 }
 
+void fence_promise_fold(struct fence *f)
+{
+    (void)set_lock(f->fd, 3, F_RDLCK);
+}
+
+void fence_withdraw_fold(struct fence *f)
+{
+    (void)set_lock(f->fd, 3, F_UNLCK);
+}
+
+bool fence_fold_is_promised(const struct fence *f)
+{
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = 3, .l_len = 1};
+
+    return fcntl(f->fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
+}
+
 /* The daemon locks it, too, but under no grant. Who has died in the middle has no lock. */
 bool fence_client_writes(const struct fence *f)
 {

@@ -94,6 +94,12 @@ int fence_await_outcome(struct fence *f);
 void fence_know_outcome(struct fence *f);
 int fence_is_settled(struct fence *f);
 
+/* A shared lock on byte 3: this connection has the WAL folded when it closes (ext/fold.c). The
+ * last function tells whether another descriptor has that lock. */
+void fence_promise_fold(struct fence *f);
+void fence_withdraw_fold(struct fence *f);
+bool fence_fold_is_promised(const struct fence *f);
+
 /* Is a client of this node in a write transaction? False when in doubt, as when it is one of an
  * older release, which does not say so in the baton. */
 bool fence_client_writes(const struct fence *f);

@@ -180,6 +180,9 @@ static int repair_header(struct replica *r)
     if (rc != FLO_OK) {
         return rc;
     }
+    if (replica_client_restarted(r, &h)) {
+        return replica_finish_restart(r, &h);
+    }
     if (wal_index_read(index, &h)) {
         return wal_index_equal(&h, &im->hdr) ? replica_drop_tail(r) : FLO_OK;
     }

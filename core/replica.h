@@ -271,7 +271,7 @@ int replica_give_fence(struct replica *r, uint64_t grant);
 int replica_take_fence(struct replica *r);
 
 /* Is there so much behind the last commit that taking the fence back may take long? It
- * gives the space back if it was not committed. Cheap. */
+ * gives the space back if it was not committed, or if the client has restarted the WAL. Cheap. */
 bool replica_has_long_tail(const struct replica *r);
 
 /* Read the frames (mxFrame, last_frame] that the client wrote; the last one's
@@ -468,6 +468,11 @@ int replica_write_again(struct replica *r);
  * replica_replace_begin with another page size or on BROKEN, and the first
  * transaction or replica_replace_begin on PRISTINE. */
 int replica_checkpoint(struct replica *r, bool *done);
+
+/* Background: the same, for a client that waits. It syncs only what keeps the replica consistent
+ * after a power loss, so a replica_checkpoint must follow before the WAL can be restarted.
+ * settled: wal_frames, as the owner last saw it. */
+int replica_copy_wal(struct replica *r, uint32_t settled, bool *done);
 
 /* Owner: is every committed frame in the database file, as the last
  * replica_checkpoint of ours saw and synced it? Then that file alone has all. */

@@ -258,5 +258,6 @@ void replica_detach(struct replica *r)
     (void)sqlite3_close(im->ckpt);
     (void)sqlite3_close(im->db);
     im->ckpt = im->db = NULL;
+    im->durable_frames = 0;
     im->dbf = im->walf = im->ckpt_dbf = im->ckpt_walf = NULL;
 }

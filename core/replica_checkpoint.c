@@ -6,12 +6,18 @@
  * before a restart and looks at the checkpoint information after it would take
  * old frame numbers for new ones.
  *
+ * After a power loss the WAL ends at some commit, and a page is read from the database file only if
+ * no frame up to there has it. So a page may be written to the file once any frame of it is on the
+ * disk, even an older one. replica_copy_wal syncs the WAL only for pages without such a frame, and
+ * before the file shrinks. The file itself is synced before the WAL is restarted.
+ *
  * A sync that failed is not simply tried again: Linux may have marked the pages clean
  * that it could not write, and would say yes. The same if it was sync_file_range that
  * failed (core/write_throttle.h). So the position file notes it, for whoever opens the replica
  * next, too. The owner then writes frames and position file once more, and has all frames copied
  * into the database file again. What is in no frame any more was synced before the WAL was started
  * over. */
+#include <sched.h>
 #include <string.h>
 
 #include "core/buf.h"
@@ -19,6 +25,8 @@
 #include "core/replica_impl.h"
 #include "core/tripwire.h"
 #include "core/wal.h"
+
+#define LOOKS_MAX 100
 
 /* The salts and mxFrame of a WAL, in one word. */
 static uint64_t wal_state(const struct wal_index_hdr *h)
@@ -72,12 +80,22 @@ static int sync_database(struct replica_impl *im,
     if (rc != FLO_OK) {
         return rc;
     }
-    if (wal_index_read(index, &after) && wal_index_equal(before, &after)) {
+    /* A client's restart is recognized by the state before it. */
+    if (wal_index_read(index, &after) && wal_index_equal(before, &after) && after.mx_frame > 0) {
         __atomic_store_n(&im->synced_state, wal_state(&after),
                          __ATOMIC_RELEASE);
     }
     return FLO_OK;
 }
+
+/* The WAL while a checkpoint reads it. SQLite's sync of it is put off until a write needs it. */
+struct source_file
+{
+    sqlite3_io_methods methods; /* first */
+    const sqlite3_io_methods *under;
+    uint32_t settled; /* the headers of later frames may yet be mended */
+    bool is_synced;
+};
 
 /* The database's file while a checkpoint writes to it. */
 struct paced_file
@@ -87,7 +105,53 @@ struct paced_file
     struct replica_impl *im;
     struct throttle throttle;
     struct tripwire wire;
+    struct source_file wal;
 };
+
+static int skip_sync(sqlite3_file *f, int flags)
+{
+    (void)f;
+    (void)flags;
+    return SQLITE_OK;
+}
+
+static int sync_wal(struct paced_file *p)
+{
+    struct replica_impl *im = p->im;
+    int rc = p->wal.is_synced ? SQLITE_OK : p->wal.under->xSync(im->ckpt_walf, SQLITE_SYNC_NORMAL);
+
+    p->wal.is_synced = rc == SQLITE_OK;
+    if (p->wal.is_synced && p->wal.settled > im->durable_frames) {
+        im->durable_frames = p->wal.settled;
+    }
+    return rc;
+}
+
+static bool has_durable_frame(const struct paced_file *p, uint32_t pgno)
+{
+    uint32_t frame = 0;
+
+    return p->wal.is_synced ||
+           (wal_find(p->im->ckpt_dbf, pgno, 1, p->im->durable_frames, &frame) == FLO_OK &&
+            frame != 0);
+}
+
+/* With the checkpoint lock, under which nobody restarts the WAL. */
+static void check_same_wal(struct paced_file *p)
+{
+    struct replica_impl *im = p->im;
+    struct wal_index_hdr h;
+    wal_region *index;
+
+    if (shm_region(im->ckpt_dbf, 0, false, &index) != FLO_OK || !wal_index_read(index, &h)) {
+        im->durable_frames = p->wal.settled = 0;
+    } else if (memcmp(h.salt, im->durable_salt, sizeof h.salt) != 0) {
+        im->durable_frames = p->wal.settled = 0; /* both may have been counted in the last one */
+        memcpy(im->durable_salt, h.salt, sizeof h.salt);
+    } else if (p->wal.settled > h.mx_frame) {
+        p->wal.settled = 0;
+    }
+}
 
 /* The wire first: whatever happens before it is set changes the stamp. */
 static bool write_begin(struct paced_file *p)
@@ -100,8 +164,11 @@ static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 a
 {
     struct paced_file *p = (struct paced_file *)f->pMethods;
     int64_t bytes;
-    int rc;
+    int rc = has_durable_frame(p, (uint32_t)(at / n) + 1) ? SQLITE_OK : sync_wal(p);
 
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
     if (!write_begin(p)) {
         return SQLITE_BUSY;
     }
@@ -117,8 +184,18 @@ static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 a
 static int paced_truncate(sqlite3_file *f, sqlite3_int64 size)
 {
     struct paced_file *p = (struct paced_file *)f->pMethods;
-    int rc;
+    sqlite3_int64 bytes = 0;
+    int rc = p->under->xFileSize(f, &bytes);
 
+    if (rc == SQLITE_OK && bytes != size) {
+        rc = sync_wal(p);
+    }
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    if (bytes == size) {
+        return replica_was_written(p->im) ? SQLITE_BUSY : SQLITE_OK;
+    }
     if (!write_begin(p)) {
         return SQLITE_BUSY;
     }
@@ -139,6 +216,7 @@ static int paced_lock(sqlite3_file *f, int offset, int n, int flags)
     rc = p->under->xShmLock(f, offset, n, flags);
     if (is_checkpoint && locks && rc == SQLITE_OK) {
         replica_checkpoint_locks(p->im, true);
+        check_same_wal(p);
     }
     return rc;
 }
@@ -154,10 +232,12 @@ static int checkpoint_error(const struct replica_impl *im, int rc, int lost)
     return rc == SQLITE_IOERR_FSYNC ? replica_note_lost(im, why) : why;
 }
 
-static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
+static int checkpoint_paced(struct replica_impl *im, bool syncs, uint32_t settled, int *copied)
 {
-    sqlite3_file *f = im->ckpt_dbf;
-    struct paced_file p = {.methods = *f->pMethods, .under = f->pMethods, .im = im};
+    sqlite3_file *f = im->ckpt_dbf, *wal = im->ckpt_walf;
+    struct paced_file p = {
+        .methods = *f->pMethods, .under = f->pMethods, .im = im,
+        .wal = {.methods = *wal->pMethods, .under = wal->pMethods, .settled = settled}};
     int rc;
 
     replica_checkpoint_begins(im);
@@ -166,8 +246,14 @@ static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
     p.methods.xTruncate = paced_truncate;
     p.methods.xShmLock = paced_lock;
     f->pMethods = &p.methods;
-    rc = sqlite3_wal_checkpoint_v2(im->ckpt, "main", SQLITE_CHECKPOINT_PASSIVE, frames, copied);
+    p.wal.is_synced = syncs; /* by SQLite, before its first write */
+    if (!syncs) {
+        p.methods.xSync = p.wal.methods.xSync = skip_sync;
+        wal->pMethods = &p.wal.methods;
+    }
+    rc = sqlite3_wal_checkpoint_v2(im->ckpt, "main", SQLITE_CHECKPOINT_PASSIVE, NULL, copied);
     f->pMethods = p.under;
+    wal->pMethods = p.wal.under;
     rc = rc == SQLITE_OK ? FLO_OK : checkpoint_error(im, rc, p.throttle.lost);
     replica_checkpoint_ends(im);
     tripwire_close(&p.wire);
@@ -175,42 +261,61 @@ static int checkpoint_paced(struct replica_impl *im, int *frames, int *copied)
     return rc;
 }
 
-int replica_checkpoint(struct replica *r, bool *done)
+/* A writer may be between the header's two copies. */
+static bool read_header(wal_region *index, struct wal_index_hdr *h)
 {
-    struct replica_impl *im = r->impl;
+    for (int i = 0; i < LOOKS_MAX; i++) {
+        if (wal_index_read(index, h)) {
+            return true;
+        }
+        sched_yield();
+    }
+    return false;
+}
+
+static int checkpoint(struct replica_impl *im, bool syncs, uint32_t settled, bool *done)
+{
     struct wal_index_hdr hdr;
     wal_region *index;
-    int frames = 0;
+    bool was_copied;
     int copied = 0;
     int rc;
 
-    *done = true;
-    if (im->ckpt == NULL) {
-        return FLO_OK;
-    }
-    *done = false;
-    if (posfile_lost(&im->pos) != FLO_OK) {
+    *done = im->ckpt == NULL;
+    if (*done || posfile_lost(&im->pos) != FLO_OK) {
         return FLO_OK;
     }
     rc = shm_region(im->ckpt_dbf, 0, false, &index);
-    if (rc != FLO_OK || !wal_index_read(index, &hdr)) {
+    if (rc != FLO_OK || !read_header(index, &hdr)) {
         return rc;
     }
-    rc = checkpoint_paced(im, &frames, &copied);
-    if (rc == FLO_BUSY) {
-        return FLO_OK;
-    }
-    if (rc != FLO_OK) {
-        return rc;
-    }
-    if (frames != copied || (uint32_t)frames < hdr.mx_frame) {
-        return FLO_OK;
-    }
-    rc = sync_database(im, &hdr);
-    if (rc == FLO_OK) {
+    was_copied = hdr.mx_frame > 0 && wal_index_backfill(index) == hdr.mx_frame;
+    if (was_copied && __atomic_load_n(&im->synced_state, __ATOMIC_ACQUIRE) == wal_state(&hdr)) {
         *done = true;
+        return FLO_OK;
     }
+    rc = checkpoint_paced(im, syncs, settled, &copied);
+    if (rc != FLO_OK || copied < 0 || (uint32_t)copied < hdr.mx_frame) {
+        return rc == FLO_BUSY ? FLO_OK : rc;
+    }
+    if (syncs && was_copied) { /* SQLite had nothing to do, and has synced nothing */
+        rc = sync_file(im, im->ckpt_walf);
+    }
+    if (syncs && rc == FLO_OK) {
+        rc = sync_database(im, &hdr);
+    }
+    *done = rc == FLO_OK;
     return rc;
+}
+
+int replica_checkpoint(struct replica *r, bool *done)
+{
+    return checkpoint(r->impl, true, 0, done);
+}
+
+int replica_copy_wal(struct replica *r, uint32_t settled, bool *done)
+{
+    return checkpoint(r->impl, false, settled, done);
 }
 
 static bool has_synced(struct replica_impl *im)
@@ -240,6 +345,8 @@ static int copy_all_again(struct replica_impl *im)
     }
     if (rc == FLO_OK) {
         wal_index_set_backfill(index, 0, wal_index_attempted(index));
+        im->durable_frames = 0;
+        __atomic_store_n(&im->synced_state, 0, __ATOMIC_RELEASE);
         shm_unlock(im->dbf, WAL_LOCK_CHECKPOINT, 1, true);
     }
     return rc;
@@ -347,6 +454,37 @@ static int restart_locked(struct replica *r, wal_region *index)
         wal_index_set_mark(index, i, WAL_MARK_UNUSED);
     }
     return replica_empty_wal(r);
+}
+
+bool replica_client_restarted(const struct replica *r, struct wal_index_hdr *h)
+{
+    const struct replica_impl *im = r->impl;
+    wal_region *index;
+
+    return im->db != NULL && shm_region(im->dbf, 0, false, &index) == FLO_OK &&
+           wal_index_read(index, h) && h->mx_frame == 0 && h->change == im->hdr.change &&
+           h->n_page == im->hdr.n_page &&
+           load_u32_be(h->salt) == load_u32_be(im->hdr.salt) + 1 && replica_is_folded(r);
+}
+
+/* The client may have died before it reset the count of copied frames. If the WAL cannot be emptied,
+ * that is repeated like a sync that failed. */
+int replica_finish_restart(struct replica *r, const struct wal_index_hdr *h)
+{
+    struct replica_impl *im = r->impl;
+    wal_region *index;
+    int rc = shm_region(im->dbf, 0, false, &index);
+
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    wal_index_set_backfill(index, 0, 0);
+    im->hdr = *h;
+    im->wal_sequence++;
+    r->wal_frames = 0;
+    replica_store_position(r);
+    rc = replica_empty_wal(r);
+    return rc == FLO_OK ? FLO_OK : replica_note_lost(im, rc);
 }
 
 /* `first` is the lowest read mark that nobody may hold. */

@@ -356,8 +356,12 @@ int replica_publish(struct replica *r, struct wal_index_hdr *hdr)
 bool replica_has_long_tail(const struct replica *r)
 {
     const struct replica_impl *im = r->impl;
+    struct wal_index_hdr h;
     sqlite3_int64 bytes = 0;
 
+    if (replica_client_restarted(r, &h)) {
+        return true;
+    }
     return im->walf != NULL && r->page_size != 0 &&
            im->walf->pMethods->xFileSize(im->walf, &bytes) == SQLITE_OK &&
            bytes - wal_frame_offset(im->hdr.mx_frame + 1, r->page_size) > TAIL_BYTES_MAX;

@@ -154,6 +154,10 @@ struct replica_impl
     /* Set by the background thread: the last state of the WAL of which every
      * frame was seen in the database file, and that file was synced. */
     uint64_t synced_state;
+
+    /* Of the thread that checkpoints: so many frames of the WAL with this salt are on the disk. */
+    uint32_t durable_frames;
+    uint8_t durable_salt[8];
 };
 
 /* ---- replica.c --------------------------------------------------------------- */
@@ -264,6 +268,13 @@ int replica_note_lost(const struct replica_impl *im, int why);
 
 /* Write the position file to disk. Any thread. */
 int replica_sync_position(const struct replica_impl *im);
+
+/* Has the client with the fence restarted the WAL in the index, as wal_checkpoint(TRUNCATE) does,
+ * after all frames were synced in the database file? Then *h is the new header. */
+bool replica_client_restarted(const struct replica *r, struct wal_index_hdr *h);
+
+/* With the fence: do the rest of that restart. */
+int replica_finish_restart(struct replica *r, const struct wal_index_hdr *h);
 
 /* Cut the WAL's file to 0 bytes, durably: nothing in it counts any more. */
 int replica_empty_wal(struct replica *r);
@@ -387,6 +398,9 @@ int replica_uncover(struct replica *r, uint64_t deadline_ms);
 void replica_checkpoint_begins(struct replica_impl *im);
 void replica_checkpoint_ends(struct replica_impl *im);
 bool replica_write_begin(struct replica_impl *im);
+
+/* Between those writes: has somebody else written to the file? */
+bool replica_was_written(const struct replica_impl *im);
 
 /* bytes: the size that our write leaves; -1: not known. emptied: somebody has done that since the
  * checkpoint began. */

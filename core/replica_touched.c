@@ -129,9 +129,14 @@ void replica_wal_starts_over(struct replica_impl *im)
     }
 }
 
+bool replica_was_written(const struct replica_impl *im)
+{
+    return noted(im) != 0 && noted(im) != stamp_now(im);
+}
+
 bool replica_write_begin(struct replica_impl *im)
 {
-    if (noted(im) != 0 && noted(im) != stamp_now(im)) {
+    if (replica_was_written(im)) {
         return false;
     }
     __atomic_store_n(&im->writing, true, __ATOMIC_SEQ_CST);

@@ -162,6 +162,17 @@ struct wire_blob
 #define WIRE_MOMENT_IS(F) \
     F(u32, code) F(u64, txid) F(u64, checksum) F(u64, time_us) F(blob, text)
 
+/* Copy the WAL into the database file. Answer: RESULT; FLO_BUSY: a reader is in the way of some
+ * of it. timeout_ms is for a replica that is not open. A daemon that understands this has
+ * WIRE_CHECKPOINTS in the text of the RESULT behind its WELCOME (see SHARE). */
+#define WIRE_CHECKPOINT(F) F(str, db) F(u8, kind) F(u32, timeout_ms)
+#define WIRE_CHECKPOINTS "checkpoint"
+enum wire_checkpoint {
+    WIRE_CHECKPOINT_COPY,
+    WIRE_CHECKPOINT_SYNC, /* and sync the file */
+    WIRE_CHECKPOINT_FULL  /* and send back the writers that wait for this client's lock */
+};
+
 /* What `flotilla import` of earlier releases sends. Answer: RESULT FLO_VERSION. */
 #define WIRE_IMPORT(F) \
     F(u64, grant) F(u64, commit_id) F(u8, patient) F(u32, page_size) \
@@ -306,6 +317,7 @@ enum wire_relay_step {
     M(PENDING, pending, 20)                   \
     M(MOMENT, moment, 21)                     \
     M(MOMENT_IS, moment_is, 22)               \
+    M(CHECKPOINT, checkpoint, 23)             \
     M(PROGRESS, progress, 32)                 \
     M(PEER_LOCK, peer_lock, 33)               \
     M(PEER_GRANT, peer_grant, 34)             \

@@ -349,5 +349,8 @@ int create_commit(struct replicated *r)
     if (rc == SQLITE_OK && !published) {
         wait_until_here(r, s->txid, (uint64_t)bytes); /* the next transaction reads it there */
     }
+    if (rc == SQLITE_OK) {
+        fold_first(r, (uint64_t)bytes);
+    }
     return rc;
 }

@@ -388,8 +388,7 @@ static bool wait_for_files(struct replicated *r, int64_t deadline)
     }
 }
 
-static int open_free_replica(struct replicated *r, struct failover *s,
-                             int64_t deadline)
+int failover_open_free(struct replicated *r, struct failover *s, int64_t deadline)
 {
     int rc = lock_fence_ready(r);
 
@@ -415,7 +414,7 @@ static int find_leader_and_open(struct replicated *r, struct failover *s,
 {
     int rc = find_leader(s, deadline);
 
-    return rc == FLO_OK ? open_free_replica(r, s, deadline) : rc;
+    return rc == FLO_OK ? failover_open_free(r, s, deadline) : rc;
 }
 
 /* As the daemon would. This connection ends with the old files, and the next one can write. */

@@ -61,4 +61,7 @@ int failover_propose_once(struct failover *s, int64_t deadline);
 /* What was collected is over. */
 void failover_drop_records(struct failover *s);
 
+/* Open the replica in turn with other guests. FLO_BUSY: somebody else has it. */
+int failover_open_free(struct replicated *r, struct failover *s, int64_t deadline);
+
 #endif

@@ -85,7 +85,7 @@ static enum writer writer_of(struct replicated *r)
     sqlite3_stmt *s = db != NULL && (r->pipelines || !is_explicit) && has_one_database(db)
                           ? group_running(db) : NULL;
 
-    if (s == NULL || sqlite3_stmt_readonly(s)) {
+    if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running) {
         return WRITER_ALONE;
     }
     if (is_explicit) {

@@ -15,6 +15,7 @@
  *   group_commit.c   transactions that are committed together with others'
  *   lock.c        how it gets the cluster's write lock, with lock_attempt.c
  *                 (waiting), lock_read.c (reads) and lock_reserve.c (both)
+ *   checkpoint.c  checkpoints that the application asks for; fold.c: that of a close
  *   index.c       the wal-index as SQLite sees it
  *   sqlite_private.c   what a connection does not tell: its timeout, its busy handler
  *   pager.c       the locking mode that SQLite's pager has for a file
@@ -53,6 +54,7 @@
 #include "core/fence.h"
 #include "core/write_throttle.h"
 #include "core/client.h"
+#include "ext/checkpoint.h"
 #include "ext/index.h"
 #include "ext/failover.h"
 #include "ext/run.h"
@@ -202,6 +204,7 @@ struct replicated
     bool program_pads;  /* it has published more frames than were committed */
     unsigned long_queues; /* so often it has waited in vain while others committed */
     struct transaction txn;
+    struct checkpoint checkpoint;
 
     uint64_t commit_txid; /* last commit attempt; 0: none */
     uint64_t commit_id;
@@ -437,6 +440,9 @@ void connection_learn(void);
 
 /* The busy timeout in ms; 0 also if it has a busy handler of its own. */
 int connection_busy_timeout(sqlite3 *db);
+
+/* Does SQLite checkpoint by itself after a commit that leaves so many frames in the WAL? */
+bool connection_checkpoints_at(sqlite3 *db, uint32_t frames);
 
 /* Has sqlite3_interrupt() been called during the running statement? */
 bool connection_interrupted(sqlite3 *db);

@@ -166,6 +166,11 @@ int options_pragma(struct replicated *r, char **args)
         return value == NULL || sqlite3_stricmp(value, "exclusive") == 0
                    ? answer(args, "normal") : SQLITE_NOTFOUND;
     }
+    if (sqlite3_stricmp(name, "wal_checkpoint") == 0) {
+        r->checkpoint.next_is_automatic = false; /* a backup commits without one */
+        show_wal(r);
+        return SQLITE_NOTFOUND;
+    }
     return pragma_option(r, args);
 }
 

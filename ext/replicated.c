@@ -4,11 +4,11 @@
  * this file: pages reach it by the daemon's checkpoints. What a replica must
  * not suffer is refused here:
  *
- *   xLock RESERVED, EXCLUSIVE     rollback journals, checkpoint on close,
+ *   xLock RESERVED, EXCLUSIVE     rollback journals, deleting the WAL on close,
  *                                 leaving WAL mode: SQLITE_BUSY. But a database that
  *                                 is empty is begun so: create.c
- *   xShmLock CHECKPOINT           checkpoints by the application: SQLITE_BUSY
- *   xShmLock READ(1..4) at once   restarting the WAL: SQLITE_BUSY
+ *   xShmLock CHECKPOINT           becomes a checkpoint by the daemon (checkpoint.c)
+ *   xShmLock READ(1..4) at once   a writer restarting the WAL: SQLITE_BUSY
  *   xShmLock WRITE                becomes the cluster's write lock (lock.c)
  *   xWrite, xTruncate             an error
  *   PRAGMA journal_mode, locking_mode   stay WAL and NORMAL (options.c) */
@@ -93,6 +93,9 @@ static int file_close(sqlite3_file *f)
     if (r->write != WRITE_NONE) {
         lock_write_release(r);
     }
+    if (r->checkpoint.first_is_unfolded && r->client.program == 0) {
+        fold_at_close(r);
+    }
     real->pMethods = r->under;
     rc = real->pMethods->xClose(real);
     if (real != f) {
@@ -156,6 +159,10 @@ static int file_lock(sqlite3_file *f, int level)
     struct replicated *r = self(f);
     int rc = SQLITE_OK;
 
+    if (level == SQLITE_LOCK_EXCLUSIVE && r->wal != NULL && r->read_locks == 0 &&
+        r->client.program == 0) {
+        fold_at_close(r); /* SQLite asks whether this is the last connection */
+    }
     if (lock_normally(r) && r->wal != NULL) {
         return SQLITE_SCHEMA; /* to write: SQLite runs the statement again, as is normal */
     }
@@ -250,6 +257,7 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
 
     if (offset == SHM_WRITE && n == 1 && (flags & SQLITE_SHM_EXCLUSIVE) &&
         r->write != WRITE_NONE) {
+        checkpoint_note_write(r);
         return lock_write_release(r);
     }
     if (offset >= SHM_READ_0 && n == 1 && (flags & SQLITE_SHM_EXCLUSIVE)) {
@@ -280,15 +288,19 @@ static int shm_lock(sqlite3_file *f, int offset, int n, int flags)
     bool exclusive = (flags & SQLITE_SHM_EXCLUSIVE) != 0;
 
     (void)lock_normally(r);
+    if (exclusive && (r->checkpoint.is_running || (offset == SHM_CHECKPOINT && n == 1))) {
+        return checkpoint_lock(r, offset, n, flags);
+    }
     if (flags & SQLITE_SHM_UNLOCK) {
         return shm_unlock(r, offset, n, flags);
     }
     if (exclusive && offset == SHM_WRITE && n == 1) {
+        if (r->read_locks != 0 && r->client.program == 0) {
+            fold_promise(r);
+        }
         return lock_write(r);
     }
-    if (exclusive && ((offset == SHM_CHECKPOINT && n == 1) ||
-                      (offset == SHM_READ_0 + 1 &&
-                       n == SHM_COUNT - SHM_READ_0 - 1))) {
+    if (exclusive && offset == SHM_READ_0 + 1 && n == SHM_COUNT - SHM_READ_0 - 1) {
         return SQLITE_BUSY;
     }
     if (offset >= SHM_READ_0 && n == 1) {
@@ -309,6 +321,7 @@ static int shm_unmap(sqlite3_file *f, int delete_it)
     struct replicated *r = self(f);
 
     (void)delete_it; /* others use it, the daemon first of all */
+    (void)checkpoint_step(r, RUN_ADMIT_READERS); /* a program has died in its checkpoint */
     if (r->write != WRITE_NONE) {
         lock_write_release(r);
     }

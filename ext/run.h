@@ -41,6 +41,18 @@ static inline int64_t run_now(void)
 
 struct replicated;
 
+#define RUN_AUTOCHECKPOINT 1000 /* frames: SQLite's default */
+
+/* The steps of a checkpoint (ext/checkpoint.c). */
+enum run_checkpoint {
+    RUN_COPY_SOME,       /* as far as readers allow */
+    RUN_COPY_ALL,        /* with the write lock */
+    RUN_EXCLUDE_READERS, /* with it, too: SQLite may restart the WAL in the index */
+    RUN_ADMIT_READERS,
+    RUN_FINISH,
+    RUN_CLOSE /* by itself: a connection closes */
+};
+
 /* All return SQLite's codes. One thread at a time may call them for a connection. */
 struct run_methods
 {
@@ -69,6 +81,11 @@ struct run_methods
 
     /* Why the last call failed. */
     const char *(*error)(struct replicated *r);
+
+    int (*checkpoint)(struct replicated *r, enum run_checkpoint step);
+
+    /* The length of the WAL. */
+    uint32_t (*frames)(struct replicated *r);
 };
 
 /* sqlite3_file_control() with this fills in the rest. Before the connection has read. */

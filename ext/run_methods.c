@@ -185,10 +185,16 @@ static const char *error(struct replicated *r)
     return r->error;
 }
 
+static uint32_t frames(struct replicated *r)
+{
+    return index_frames(&r->index);
+}
+
 int run_control(struct replicated *r, struct run_control *c)
 {
-    static const struct run_methods methods = {open_file, lock,         unlock, reserve,
-                                               write_wal, commit_first, fence,  error};
+    static const struct run_methods methods = {
+        open_file, lock, unlock, reserve, write_wal, commit_first, fence, error,
+        checkpoint_step, frames};
 
     client_disconnect(&r->client); /* HELLO names the program */
     r->client.program = c->pid;

@@ -26,7 +26,7 @@ struct busy_handler
 };
 
 /* In a sqlite3 object; 0: not known. */
-static size_t timeout_at, handler_at, interrupted_at;
+static size_t timeout_at, handler_at, interrupted_at, autocheckpoint_at;
 
 /* ---- Finding out --------------------------------------------------------------------- */
 
@@ -85,6 +85,20 @@ static size_t find_handler(sqlite3 *db, size_t size)
     return 0;
 }
 
+/* SQLite keeps the number in place of a pointer: the argument of its WAL hook. */
+static size_t find_autocheckpoint(sqlite3 *db, size_t size)
+{
+    const uintptr_t marked = 2345671;
+
+    sqlite3_wal_autocheckpoint(db, (int)marked);
+    for (size_t at = sizeof marked; at + sizeof marked <= size; at += sizeof marked) {
+        if (memcmp((const char *)db + at, &marked, sizeof marked) == 0) {
+            return at;
+        }
+    }
+    return 0;
+}
+
 /* The one int that the call changes. */
 static size_t find_interrupted(sqlite3 *db, size_t size)
 {
@@ -118,6 +132,7 @@ void connection_learn(void)
         SQLITE_OK) {
         size_t size = (size_t)sqlite3_msize(db);
         handler_at = find_handler(db, size);
+        autocheckpoint_at = find_autocheckpoint(db, size);
         interrupted_at = find_interrupted(db, size);
         timeout_at = find_timeout(db, size);
     }
@@ -149,6 +164,17 @@ int connection_busy_timeout(sqlite3 *db)
     }
     memcpy(&ms, (const char *)db + timeout_at, sizeof ms);
     return ms;
+}
+
+/* The argument of an application's own hook is null, or an address far above any count. */
+bool connection_checkpoints_at(sqlite3 *db, uint32_t frames)
+{
+    uintptr_t least = RUN_AUTOCHECKPOINT;
+
+    if (autocheckpoint_at != 0 && db != NULL) {
+        memcpy(&least, (const char *)db + autocheckpoint_at, sizeof least);
+    }
+    return least > 0 && frames >= least;
 }
 
 /* Another thread sets it. */

@@ -4,7 +4,7 @@
  *                        want, so another writer is not waited for: the program hears "busy"
  *          read lock     the kernel's. After "busy", the next one first queues for the write
  *                        lock, so that the next attempt has a fresh snapshot and succeeds
- *          others        busy: checkpoints are the daemon's
+ *          others        those of a checkpoint (checkpoint.c); else busy
  *   -wal   write         done by the extension. The last one of a transaction is its commit
  *          sync          nothing: raft's log is the durable copy
  *   .db    write locks   busy, unless it is empty. Then the first transaction begins (first.c)
@@ -33,7 +33,8 @@ static bool is_empty(const char *path)
 static bool is_read_mark(const struct request *q)
 {
     return q->op == OP_LOCK && q->lock.l_start >= SHM_READ_FIRST &&
-           q->lock.l_start <= SHM_READ_LAST + 1 && q->lock.l_len == 1;
+           q->lock.l_start <= SHM_READ_LAST + 1 && q->lock.l_len == 1 &&
+           !SHM_IS_BACKFILL(&q->lock);
 }
 
 static bool is_db_lock(const struct request *q)
@@ -180,6 +181,7 @@ static int64_t lock_db(struct session *s, struct call *c, const struct request *
         return is_empty(s->path) ? 0 : GO_ON;
     }
     if (q->lock.l_start != DB_RESERVED) {
+        checkpoint_at_close(s, c);
         return refuse_exclusive(s, c, q->fd);
     }
     if (s->first_at >= 0 || s->lock_at >= 0 || !is_empty(s->path)) {
@@ -255,7 +257,7 @@ static int64_t serve(struct session *s, struct call *c, struct request *q, enum 
         return serve_wal(s, c, q);
     }
     if (kind == FILE_SHM && q->op == OP_LOCK) {
-        return lock_shm(s, c, q);
+        return checkpoint_serve(s, c, q, lock_shm);
     }
     if (kind == FILE_DB && q->op == OP_LOCK) {
         return lock_db(s, c, q);

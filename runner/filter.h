@@ -22,6 +22,8 @@
 #define SHM_WRITE 120
 #define SHM_READ_FIRST 123
 #define SHM_READ_LAST 127
+/* No reader's lock: with it, a checkpoint would write to the database file. */
+#define SHM_IS_BACKFILL(l) ((l)->l_type == F_WRLCK && (l)->l_start == SHM_READ_FIRST)
 
 #define FILTER_COUNT_MAX 1024
 extern int filter_first, filter_count; /* the range */

@@ -112,7 +112,8 @@ static int lock(int fd, int command, const struct flock *l)
 {
     static _Atomic bool has_written[FILTER_COUNT_MAX];
     _Atomic bool *shows_next = &has_written[(unsigned)fd % FILTER_COUNT_MAX];
-    bool reads = l->l_start >= SHM_READ_FIRST && l->l_start <= SHM_READ_LAST && l->l_len == 1;
+    bool reads = l->l_start >= SHM_READ_FIRST && l->l_start <= SHM_READ_LAST && l->l_len == 1 &&
+                 !SHM_IS_BACKFILL(l);
     uint64_t pass = reads && (l->l_type == F_UNLCK || !*shows_next) ? FILTER_PASS : 0;
 
     if (pass == 0) {

@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "ext/run.h"
+#include "runner/checkpoint.h"
 #include "runner/first.h"
 
 enum file_kind { FILE_OTHER, FILE_DB, FILE_WAL, FILE_SHM, FILE_JOURNAL, FILE_FENCE };
@@ -42,6 +43,7 @@ struct session
     int write_error; /* of this transaction */
     uint64_t fence_serial;
     struct first first;
+    struct program_checkpoint checkpoint;
 };
 
 extern _Atomic int sessions_wanting_lock;

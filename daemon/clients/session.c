@@ -221,7 +221,8 @@ static void handle_hello(struct session *s, const struct wire_msg *q)
              n->settings.cluster);
     link_send(&s->link, &m);
     /* An older client drops it. */
-    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES, "");
+    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES,
+                   WIRE_CHECKPOINTS);
     session_tell_lame_duck(s);
 }
 
@@ -280,6 +281,9 @@ static void on_message(struct link *l, const struct wire_msg *m)
             break;
         case MSG_MOMENT:
             session_moment(s, m);
+            break;
+        case MSG_CHECKPOINT:
+            session_checkpoint(s, m);
             break;
         case MSG_ADMIN:
             session_admin(s, m);
@@ -486,7 +490,8 @@ void sessions_tick(struct node *n)
         if (!s->hello && uv_now(n->loop) - s->link.last_in > HELLO_MS) {
             link_close(&s->link, FLO_TIMEOUT);
         }
-        if (turn_is_collecting(&s->turn) || turn_awaits_upkeep(&s->turn)) {
+        if (turn_is_collecting(&s->turn) || turn_awaits_upkeep(&s->turn) ||
+            s->op == OP_CHECKPOINT) {
             say_alive(s);
         }
     }

@@ -26,6 +26,7 @@ enum op_state {
     OP_MAKE,     /* INIT: page 1 is being made */
     OP_INIT,     /* INIT: proposed */
     OP_WAIT,     /* waiting for the replica to reach op_txid */
+    OP_CHECKPOINT,
     OP_ASK,      /* READ: no leader yet */
     OP_INDEX,    /* READ: the leader was asked */
     OP_APPLY     /* READ: waiting for raft to apply op_index */
@@ -49,6 +50,7 @@ struct session
     uint64_t op_request, op_deadline, op_txid, op_index;
     bool op_creates; /* OPEN: if there is neither such a database nor a file */
     char op_db[DB_NAME_MAX + 1];
+    enum wire_checkpoint checkpoint;
     uv_timer_t timer; /* while an op waits */
     struct buf record;
     struct proposal proposal;
@@ -108,6 +110,10 @@ bool session_permits(struct session *s, const struct wire_msg *m);
 
 /* The same: what its user may do with this database, or with the node if that is "". */
 enum role session_role(const struct session *s, const char *database);
+
+/* session_checkpoint.c */
+void session_checkpoint(struct session *s, const struct wire_msg *m);
+void session_checkpoint_check(struct session *s);
 
 /* session_moment.c */
 void session_moment(struct session *s, const struct wire_msg *m);

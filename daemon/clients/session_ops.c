@@ -186,6 +186,10 @@ void session_op_check(struct session *s)
 {
     struct db *db;
 
+    if (s->op == OP_CHECKPOINT) {
+        session_checkpoint_check(s);
+        return;
+    }
     if (reads_asleep(s)) {
         return;
     }
@@ -223,6 +227,7 @@ void session_op_check(struct session *s)
         case OP_MAKE:
         case OP_INIT:
         case OP_INDEX:
+        case OP_CHECKPOINT:
             break; /* a callback comes */
     }
 }

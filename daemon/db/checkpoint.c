@@ -3,7 +3,8 @@
  *
  * A short one is copied, too, when nothing was written for FOLD_MS: whoever copies
  * the database file alone, or opens it with immutable=1, has all of it then. It is
- * not started over: that would cost the next writer a sync.
+ * not started over: that would cost the next writer a sync. Clients ask for checkpoints of
+ * their own (daemon/clients/session_checkpoint.c).
  *
  * Failure modes: a checkpoint or a restart fails: one line when it begins, tried
  * again each CHECKPOINT_RETRY_MS, one line when it works again. A sync has failed, here,
@@ -280,6 +281,9 @@ static void checkpoint_done(struct job *job)
     int rc = j->rc;
     bool try = j->complete || db->wal_frames >= CHECKPOINT_FRAMES_URGENT;
 
+    if (j->complete) {
+        db->hindered_since = 0;
+    }
     free(j);
     db_read_end(db, DB_READER_CHECKPOINT);
     if (rc != FLO_OK) {
@@ -355,6 +359,15 @@ void upkeep_wal(struct db *db)
         now(db->node) >= note->until) {
         checkpoint_post(db);
     }
+}
+
+void upkeep_after_client(struct db *db, int rc)
+{
+    if (rc != FLO_OK) {
+        checkpoint_result(db, rc);
+    }
+    upkeep_sync_step(db->node->upkeep);
+    upkeep_wal(db);
 }
 
 /* Has nothing happened to it for a while? */

@@ -143,6 +143,7 @@ struct db
     bool wal_bouncing; /* checkpoint.c: readers are asked to leave the WAL */
     bool wal_is_due;   /* the same: the next write is to begin a new one */
     uint64_t quiet_txid, quiet_since; /* the same: nothing was written; uv_now() */
+    uint64_t hindered_since; /* uv_now(): the daemon is in the way of clients' checkpoints; or 0 */
     uint64_t retry_at; /* disk full, or files locked: apply again then; 0: not */
     bool strayed; /* db_has_strayed was true, or the log has contradicted the replica since */
     bool proven; /* since it is open, the cluster was seen to have what it has */

@@ -101,6 +101,10 @@ void upkeep_before_snapshot(struct upkeep *u);
  * if it is time. */
 void upkeep_wal(struct db *db);
 
+/* A checkpoint for a client has ended with rc. The upkeep takes its turn now, because such
+ * checkpoints may follow each other without a pause. */
+void upkeep_after_client(struct db *db, int rc);
+
 /* Somebody is about to write, and has no old snapshot to lose. True once: the job that lets it
  * happen calls replica_restart_wal_now first. */
 bool upkeep_begins_wal(struct db *db);

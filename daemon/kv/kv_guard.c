@@ -151,6 +151,8 @@ int kv_guard_on(struct kv_guard *g, sqlite3 *db)
 {
     int rc = replace_functions(g, db);
 
+    /* It stays open between requests, so no application's close may count on it (ext/fold.c). */
+    sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL);
     sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
     sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_LOAD_EXTENSION, 0, NULL);
     sqlite3_limit(db, SQLITE_LIMIT_ATTACHED, 0);

@@ -82,6 +82,24 @@ static int do_switch(char *text)
     return SQLITE_OK;
 }
 
+static int do_close(char *unused)
+{
+    int rc = sqlite3_close(db);
+
+    (void)unused;
+    db = NULL;
+    return rc;
+}
+
+static int do_checkpoint(char *mode)
+{
+    int frames, copied;
+    int rc = sqlite3_wal_checkpoint_v2(db, "main", mode[0] - '0', &frames, &copied);
+
+    printf("%d|%d|%d\n", rc, frames, copied);
+    return SQLITE_OK;
+}
+
 static int do_timeout(char *text)
 {
     timeout_ms = atoi(text);
@@ -315,7 +333,7 @@ static int execute(char *line)
         const char *name;
         int (*run)(char *text);
     } commands[] = {
-        {".file ", do_file},
+        {".file ", do_file},       {".close", do_close},      {".checkpoint ", do_checkpoint},
         {".open ", do_open},       {".timeout ", do_timeout}, {".pause ", do_pause},
         {".read ", do_read},       {".load ", do_load},       {".repeat ", do_repeat},
         {".calls ", calls_change}, {".switch", do_switch},

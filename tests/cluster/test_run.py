@@ -166,7 +166,6 @@ class TestSql(RunTest):
         self.make_table()
         for sql in "PRAGMA journal_mode = delete", f"PRAGMA locking_mode = exclusive; {INSERT}":
             self.assert_sql_fails([BUSY], lambda sql=sql: self.program(1, timeout_ms=0).do(sql))
-        self.assertEqual(self.program(1).one("PRAGMA wal_checkpoint(TRUNCATE)")[0], "1")
         self.program(1).do(INSERT)
         self.assert_rows(1)
 
