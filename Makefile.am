@@ -437,6 +437,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/trusted.c cli/trusted.h \
     cli/undecided.c cli/undecided.h \
     cli/verdicts.c cli/verdicts.h \
+    cli/integrity.c cli/integrity.h cli/verify_integrity.c cli/verify_integrity.h \
     cli/verify_nodes.c cli/verify_nodes.h \
     cli/warnings.c cli/warnings.h \
     cli/watch_text.c cli/watch_text.h
@@ -850,6 +851,8 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_adopt.py \
     tests/cluster/test_tenants.py \
     tests/cluster/test_any_name.py \
+    tests/cluster/test_similar_names.py \
+    tests/cluster/test_integrity.py \
     tests/cluster/test_many.py \
     tests/cluster/test_closed.py \
     tests/cluster/test_clients.py \

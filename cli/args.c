@@ -32,6 +32,8 @@ static const struct
     {"socket", required_argument, ARG_SOCKET},
     {"database", required_argument, ARG_DATABASE},
     {"pages", no_argument, ARG_PAGES},
+    {"integrity", no_argument, ARG_INTEGRITY},
+    {"match", no_argument, ARG_MATCH},
     {"interval", required_argument, ARG_INTERVAL},
     {"count", required_argument, ARG_COUNT},
     {"proxied", no_argument, ARG_PROXIED},
@@ -146,6 +148,12 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
     case ARG_DATABASE:
         a->database = value;
         return value[0] != '\0';
+    case ARG_INTEGRITY:
+        a->integrity = true;
+        return true;
+    case ARG_MATCH:
+        a->match = true;
+        return true;
     case ARG_PAGES:
         a->pages = true;
         return true;
@@ -245,6 +253,20 @@ void args_place_database(struct args *a, unsigned at)
         a->words[1] = at == 0 ? a->words[0] : a->database;
         a->words[0] = at == 0 ? a->database : a->words[0];
     }
+}
+
+char *args_where(const struct args *a)
+{
+    const char *dir = a->dir != NULL ? a->dir : a->socket;
+    char *word, *option;
+
+    if (a->nodes == NULL && dir == NULL) {
+        return must(strdup(""));
+    }
+    word = shell_word(a->nodes != NULL ? a->nodes : dir);
+    option = format(" --%s %s", a->nodes != NULL ? "nodes" : "dir", word);
+    free(word);
+    return option;
 }
 
 /* One comma for each run of commas and blanks; malloc'd. */

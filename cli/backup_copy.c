@@ -247,7 +247,7 @@ static int judge(struct copy *c, CURLcode rc)
     return CLI_OK;
 }
 
-static int transfer(struct copy *c)
+int backup_copy_transfer(struct copy *c)
 {
     char *path = database_route(c->db, "/backup");
     CURLcode rc;
@@ -307,7 +307,7 @@ int backup_copy(struct copy *c, const struct args *a)
         return rc;
     }
     progress_begin(&c->progress, "backup");
-    rc = transfer(c);
+    rc = backup_copy_transfer(c);
     if (rc == CLI_OK) {
         rc = finish(c, a);
     }

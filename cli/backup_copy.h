@@ -54,4 +54,7 @@ int backup_copy_check_free(const struct copy *c, bool force);
 /* The exit code, after a complaint unless it is CLI_OK. */
 int backup_copy(struct copy *c, const struct args *a);
 
+/* Only step 1, into c->fd, after progress_begin. Returns the same. */
+int backup_copy_transfer(struct copy *c);
+
 #endif

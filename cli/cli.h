@@ -98,6 +98,8 @@ enum {
     ARG_ARCHIVE = 1ull << 35, /* --from URL */
     ARG_ARCHIVE_KEYS = 1ull << 36,
     ARG_VERIFY = 1ull << 37,
+    ARG_MATCH = 1ull << 38,
+    ARG_INTEGRITY = 1ull << 39,
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
@@ -124,6 +126,8 @@ struct args
     bool databases;
     bool all;
     bool verify;
+    bool match;
+    bool integrity;
 };
 
 /* Returns -1 to go on, else the exit code: 0 after --help, CLI_USAGE after one
@@ -138,6 +142,9 @@ int args_timeout(const struct args *a, const char *command, unsigned *s);
 /* After args_parse with ARG_DATABASE and words: the database's name may have been given as
  * --database instead of words[at]; it is there from now on. */
 void args_place_database(struct args *a, unsigned at);
+
+/* For commands in hints: " --dir D" or " --nodes …" as the user gave it, or ""; malloc'd. */
+char *args_where(const struct args *a);
 
 /* A decimal number from min to max; false otherwise. */
 bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v);

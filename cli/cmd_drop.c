@@ -4,7 +4,10 @@
  *   2. ask on a terminal
  *   3. DELETE /_db/NAME; the answer comes when all nodes that are there have done it
  *
- * Only those that were counted are removed, and none that is made while the user thinks. */
+ * Only those that were counted are removed, and none that is made while the user thinks.
+ *
+ * A drop must be safe to repeat. So a text is refused if it would mean another database once the
+ * first is gone: as a second name, or as a pattern. */
 #include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,14 +23,17 @@
 
 static const char usage[] =
     "usage: flotilla drop NAME|PATTERN [--yes] [--dir D | --nodes HOST:PORT,…]\n"
-    "                [--timeout S] [-o table|json]\n"
+    "                [--match] [--timeout S] [-o table|json]\n"
     "\n"
     "Remove a database with all its data from all nodes. A node that is away\n"
     "removes it when it is back. A client that is writing to it is waited for,\n"
     "5 seconds at most. Its name can be used again at once.\n"
     "\n"
+    "  NAME             refused if it also fits another database, as a name or as a\n"
+    "                   pattern. ./FILE always means exactly that file\n"
     "  PATTERN          all whose names match, as in a shell, but * takes slashes,\n"
     "                   too: 'tenants/ACME*'\n"
+    "  --match          it is a PATTERN, even if a database has or had that name\n"
     "  --yes            do not ask. Give it when there is no terminal. Only a NAME\n"
     "                   whose file is NAME.db, in no folder, is then removed without\n"
     "                   it, with a warning, as scripts of earlier releases expect\n"
@@ -37,11 +43,9 @@ static const char usage[] =
     "Exit code 0 when removed, 1 if refused, 3 if no node answers, 4 if the end\n"
     "was not seen: to ask again is safe.\n";
 
-/* By its file, if the node tells that: once it is gone, its name may mean another one. */
 static void prepare(struct fetch *f, const char *http, json_t *d)
 {
-    const char *file = json_text(d, "file", NULL);
-    char *exact = file != NULL ? format("./%s", file) : format("%s", json_text(d, "name", ""));
+    char *exact = database_exact(d);
     char *route = database_route(exact, "");
 
     fetch_init(f, http, route);
@@ -182,9 +186,6 @@ static int drop_matching(const struct fetch *leader, const struct args *a, unsig
     json_t *list, *dropped, *result;
     int rc = CLI_REFUSED;
 
-    if (!databases_complete(leader, 1)) {
-        return CLI_UNREACHABLE;
-    }
     list = matching(leader->json, a->words[0]);
     if (json_array_size(list) == 0) {
         complain("no database matches %s", a->words[0]);
@@ -206,20 +207,79 @@ static int drop_matching(const struct fetch *leader, const struct args *a, unsig
 
 /* ---- Which --------------------------------------------------------------- */
 
-/* A name may have the signs of a pattern in it, and then means only itself. */
+/* The names of the existing databases that the text may mean. Returns how many. */
+static unsigned find_named(const struct fetch *leader, const char *typed,
+                           char found[DB_MEANINGS][DB_NAME_MAX + 1])
+{
+    char keys[DB_MEANINGS][DB_NAME_MAX + 1], exact[DB_EXACT_MAX + 1];
+    unsigned n = db_name_meanings(typed, keys), n_found = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        if (databases_find(leader, 1, db_exact(keys[i], exact)) != NULL) {
+            memcpy(found[n_found++], keys[i], sizeof keys[i]);
+        }
+    }
+    return n_found;
+}
+
+static bool matches_others(json_t *sync, const char *pattern, json_t *d)
+{
+    json_t *list = matching(sync, pattern);
+    size_t n_own = json_array_get(list, 0) == d;
+    bool has_others = json_array_size(list) > n_own;
+
+    json_decref(list);
+    return has_others;
+}
+
+static bool is_in_history(const struct fetch *leader, const char *typed)
+{
+    char *route = database_route(typed, "/history?count=1");
+    struct fetch f;
+    bool is_there;
+
+    fetch_init(&f, leader->base, route);
+    fetch_all(&f, 1);
+    is_there = f.code == 200;
+    fetch_close(&f);
+    free(route);
+    return is_there;
+}
+
 static int drop(const struct fetch *leader, const struct args *a, unsigned timeout_s)
 {
-    const char *name = databases_find(leader, 1, a->words[0]);
-    char *known;
+    const char *typed = a->words[0];
+    bool may_match = a->match || (strpbrk(typed, "*?[") != NULL && strncmp(typed, "./", 2) != 0);
+    char keys[DB_MEANINGS][DB_NAME_MAX + 1], word[DB_ARGUMENT_BYTES], *known;
+    unsigned n;
+    json_t *d;
 
-    if (name != NULL) {
-        return drop_one(leader->base, json_database(leader->json, name), a, timeout_s);
+    if (may_match && !databases_complete(leader, 1)) {
+        return CLI_UNREACHABLE;
     }
-    if (strpbrk(a->words[0], "*?[") != NULL) {
+    n = a->match ? 0 : find_named(leader, typed, keys);
+    if (n > 1) {
+        databases_complain_of_two(typed, keys[0], keys[1]);
+        return CLI_REFUSED;
+    }
+    d = n == 1 ? database_with_key(leader->json, keys[0]) : NULL;
+    if (d != NULL && may_match && matches_others(leader->json, typed, d)) {
+        complain("%s is a database, and a pattern that matches others, so nothing was done: say %s "
+                 "for the database, or add --match", typed, db_argument(keys[0], word));
+        return CLI_REFUSED;
+    }
+    if (d != NULL) {
+        return drop_one(leader->base, d, a, timeout_s);
+    }
+    if (may_match && !a->match && is_in_history(leader, typed)) {
+        complain("%s was dropped already; to use it as a pattern, add --match", typed);
+        return CLI_REFUSED;
+    }
+    if (may_match) {
         return drop_matching(leader, a, timeout_s);
     }
     known = status_databases_known(leader, 1);
-    complain("there is no database %s; %s", a->words[0], known);
+    complain("there is no database %s; %s", typed, known);
     free(known);
     return CLI_REFUSED;
 }
@@ -231,7 +291,7 @@ int cmd_drop(int argc, char **argv)
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_ONE_WORD | ARG_DATABASE | ARG_YES | ARG_WHERE | ARG_LEADER | ARG_TIMEOUT |
-                            ARG_OUTPUT,
+                            ARG_OUTPUT | ARG_MATCH,
                         "drop", usage);
 
     if (rc != -1) {

@@ -117,15 +117,16 @@ int restore_moment(struct restore_to *to, const char *db, struct source *s, cons
 {
     const struct args *a = to->args;
     char time[MOMENT_TIME_BYTES], age[MOMENT_TIME_BYTES], name[DB_NAME_MAX + 1];
-    char *what = format("%s as it was after transaction %" PRIu64 " (%s, %s ago)", db_label(db),
-                        m->position.txid, moment_time(m->time_us, time),
+    char *what = format("%s as it was after transaction %" PRIu64 " (%s, %s ago)",
+                        import_label(to->dir, db), m->position.txid, moment_time(m->time_us, time),
                         moment_span(wall_us() - m->time_us, age));
     struct imported im;
     int rc;
 
     snprintf(name, sizeof name, "%s", db);
-    if (a->as != NULL) {
-        import_name(to->dir, a->as, name);
+    if (a->as != NULL && !import_name(to->dir, a->as, false, name)) {
+        free(what);
+        return CLI_REFUSED;
     }
     s->moment = &m->position;
     rc = import_into(s,
@@ -135,7 +136,7 @@ int restore_moment(struct restore_to *to, const char *db, struct source *s, cons
         json_array_append_new(to->results, result_json(s, &im, m));
     }
     if (rc == CLI_OK && !a->json) {
-        char *word = shell_word(im.name);
+        char *word = database_argument(name, a);
 
         say(stdout, "Restored %s%s%s.\n", what, a->as != NULL ? " into the new database " : "",
             a->as != NULL ? im.name : "");
@@ -151,19 +152,23 @@ int restore_moment(struct restore_to *to, const char *db, struct source *s, cons
 
 static int restore_from_history(struct restore_to *to)
 {
-    char name[DB_NAME_MAX + 1];
+    char name[DB_NAME_MAX + 1], exact[DB_EXACT_MAX + 1];
     struct source s = {0};
     struct moment_file f;
     int rc;
 
-    import_name(to->dir, to->args->words[0], name);
-    rc = moment_ask(to->dir, name, to->args->at, NULL, NULL, &f);
+    if (!import_name(to->dir, to->args->words[0], true, name)) {
+        return CLI_REFUSED;
+    }
+    rc = moment_ask(to->dir, db_exact(name, exact), to->args->at, NULL, NULL, &f);
     if (rc != FLO_OK) {
         complain("%s", f.why);
         if (rc == FLO_NOTFOUND || rc == FLO_CORRUPT) {
-            complain("nothing was restored; each node has a history of its own, and '%s history "
-                     "%s' shows them",
-                     cli_program, to->args->words[0]);
+            char *word = database_argument(name, to->args);
+
+            complain("nothing was restored; each node has a history of its own, and this shows "
+                     "them: %s history %s", cli_program, word);
+            free(word);
         }
         return rc == FLO_IO || rc == FLO_TIMEOUT ? CLI_UNREACHABLE : CLI_REFUSED;
     }

@@ -12,6 +12,7 @@
 #include "cli/fetch.h"
 #include "cli/files.h"
 #include "cli/verdicts.h"
+#include "cli/verify_integrity.h"
 #include "cli/verify_nodes.h"
 #include "core/error.h"
 #include "attack/history/check.h"
@@ -20,7 +21,7 @@
 
 static const char usage[] =
     "usage: flotilla verify [--dir D | --nodes HOST:PORT,…] [--database DB]\n"
-    "                       [--pages] [--timeout S]\n"
+    "                       [--pages] [--integrity] [--timeout S]\n"
     "                       [--history FILE,…] [--checker NAME]\n"
     "                       [--db FILE,FILE,…] [-o table|json]\n"
     "\n"
@@ -31,6 +32,8 @@ static const char usage[] =
     "\n"
     "  --database DB    this one only\n"
     "  --pages          every page as it is stored now, not the positions only\n"
+    "  --integrity      also run SQLite's integrity_check on every node's replica.\n"
+    "                   Each is copied to $TMPDIR (default /var/tmp) for that\n"
     "  --timeout S      wait so many seconds for the nodes to be at the same\n"
     "                   position, for each database (default 30)\n"
     "  --history LIST   files, one JSON object per line; they are merged\n"
@@ -39,9 +42,9 @@ static const char usage[] =
     "  --db LIST        databases that must be equal, page by page\n"
     "  -o, --output F   table (default) or json\n"
     "\n"
-    "Exit code 0 if all is identical and valid, 1 if something differs or is\n"
-    "violated, 2 for a file that is malformed, 3 if a node does not answer, 4 if\n"
-    "it cannot be decided or the nodes were not at one position in time.\n";
+    "Exit code 0 if all is identical and valid, 1 if something differs, is damaged\n"
+    "or violated, 2 for a file that is malformed, 3 if a node does not answer, 4 if\n"
+    "it cannot be decided or checked, or the nodes were not at one position in time.\n";
 
 /* "a,b" in place. How many, or 0 if there are too many or one is empty. */
 static unsigned split(char *list, const char **parts)
@@ -189,12 +192,15 @@ static int verify_databases(const struct args *a, struct verdicts *all)
 
 /* ---- Results ------------------------------------------------------------ */
 
-static void show_json(const struct verdicts *all, json_t *databases)
+static void show_json(const struct verdicts *all, json_t *databases, json_t *replicas)
 {
     json_t *doc = must(json_pack("{s:o}", "verdicts", verdicts_json(all)));
 
     if (databases != NULL) {
         json_object_set(doc, "databases", databases);
+    }
+    if (replicas != NULL) {
+        json_object_set(doc, "integrity", replicas);
     }
     json_dumpf(doc, stdout, JSON_DUMP_FLAGS);
     putchar('\n');
@@ -214,19 +220,23 @@ static int verify_files(const struct args *a, struct verdicts *all)
 static bool wants_nodes(const struct args *a)
 {
     return a->dir != NULL || a->socket != NULL || a->nodes != NULL || a->database != NULL ||
-           a->pages || a->timeout != NULL ||
+           a->pages || a->integrity || a->timeout != NULL ||
            (a->history == NULL && a->db == NULL);
 }
 
 static void show(const struct args *a, const struct verdicts *all,
-                 json_t *databases)
+                 json_t *databases, json_t *replicas)
 {
     if (a->json) {
-        show_json(all, databases);
+        show_json(all, databases, replicas);
         return;
     }
     if (databases != NULL) {
         verify_nodes_show(databases);
+    }
+    if (json_array_size(replicas) > 0) {
+        putchar('\n');
+        verify_integrity_show(replicas);
     }
     if (databases != NULL && all->n > 0) {
         putchar('\n');
@@ -237,7 +247,7 @@ static void show(const struct args *a, const struct verdicts *all,
 }
 
 /* Files first: they need no waiting, and a mistake in them is told at once. */
-static int run(const struct args *a, struct verdicts *all, json_t **databases)
+static int run(const struct args *a, struct verdicts *all, json_t **databases, json_t **replicas)
 {
     int rc = verify_files(a, all), nodes = CLI_OK;
 
@@ -250,8 +260,14 @@ static int run(const struct args *a, struct verdicts *all, json_t **databases)
             return nodes;
         }
     }
-    if (all->n > 0 || *databases != NULL) {
-        show(a, all, *databases);
+    if (a->integrity) {
+        rc = verify_integrity(a, replicas);
+        if (rc == CLI_REFUSED || nodes == CLI_OK) {
+            nodes = rc;
+        }
+    }
+    if (all->n > 0 || *databases != NULL || *replicas != NULL) {
+        show(a, all, *databases, *replicas);
     }
     rc = verdicts_exit_code(all);
     return nodes == CLI_REFUSED || rc == CLI_OK ? nodes : rc;
@@ -260,12 +276,12 @@ static int run(const struct args *a, struct verdicts *all, json_t **databases)
 int cmd_verify(int argc, char **argv)
 {
     struct verdicts all = {.n = 0};
-    json_t *databases = NULL;
+    json_t *databases = NULL, *replicas = NULL;
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_HISTORY | ARG_CHECKER | ARG_DB | ARG_OUTPUT |
                             ARG_WHERE | ARG_DATABASE | ARG_PAGES |
-                            ARG_TIMEOUT,
+                            ARG_INTEGRITY | ARG_TIMEOUT,
                         "verify", usage);
 
     if (rc != -1) {
@@ -276,8 +292,9 @@ int cmd_verify(int argc, char **argv)
                  cli_program);
         return CLI_USAGE;
     }
-    rc = run(&a, &all, &databases);
+    rc = run(&a, &all, &databases, &replicas);
     verdicts_close(&all);
     json_decref(databases);
+    json_decref(replicas);
     return rc;
 }

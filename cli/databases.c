@@ -188,7 +188,7 @@ bool database_key(json_t *database, char key[DB_NAME_MAX + 1])
 }
 
 /* A node calls it by its label, unless that is taken. */
-static json_t *with_key(json_t *status, const char *key)
+json_t *database_with_key(json_t *status, const char *key)
 {
     json_t *d = json_database(status, key);
     char its[DB_NAME_MAX + 1];
@@ -210,7 +210,7 @@ const char *databases_find(const struct fetch *f, unsigned n, const char *typed)
     }
     for (unsigned k = 0; k < n_keys; k++) {
         for (unsigned i = 0; i < n && found == NULL; i++) {
-            found = with_key(f[i].json, keys[k]);
+            found = database_with_key(f[i].json, keys[k]);
         }
     }
     return found != NULL ? name_of(found) : NULL;
@@ -226,6 +226,31 @@ bool databases_check_text(const char *command, const char *typed)
         return false;
     }
     return true;
+}
+
+void databases_complain_of_two(const char *typed, const char *one, const char *other)
+{
+    char a[DB_ARGUMENT_BYTES], b[DB_ARGUMENT_BYTES];
+
+    complain("%s fits two databases, so nothing was done: say %s or %s", typed, db_argument(one, a),
+             db_argument(other, b));
+}
+
+/* Releases that do not tell the file have only plain names. */
+char *database_exact(json_t *database)
+{
+    const char *file = json_text(database, "file", NULL);
+
+    return file != NULL ? format("./%s", file) : format("%s", name_of(database));
+}
+
+char *database_argument(const char *key, const struct args *a)
+{
+    char word[DB_ARGUMENT_BYTES], *where = args_where(a);
+    char *words = format("%s%s", db_argument(key, word), where);
+
+    free(where);
+    return words;
 }
 
 char *database_route(const char *name, const char *rest)

@@ -5,6 +5,7 @@
 #ifndef FLOTILLA_CLI_DATABASES_H
 #define FLOTILLA_CLI_DATABASES_H
 
+#include "cli/cli.h"
 #include "cli/fetch.h"
 #include "core/db_name.h"
 
@@ -25,8 +26,20 @@ const char *databases_find(const struct fetch *f, unsigned n, const char *typed)
 /* Could this be a database at all? False after a complaint. */
 bool databases_check_text(const char *command, const char *typed);
 
+/* Tell the user that the text fits both of these names, and what to type instead. */
+void databases_complain_of_two(const char *typed, const char *one, const char *other);
+
 /* Its name as in core/db_name.h. False: the node has said nonsense. */
 bool database_key(json_t *database, char key[DB_NAME_MAX + 1]);
+
+/* The database in the list that has this name of core/db_name.h, or NULL. */
+json_t *database_with_key(json_t *status, const char *key);
+
+/* How to ask its node for exactly this one; malloc'd. Once it is gone, its name may mean another. */
+char *database_exact(json_t *database);
+
+/* For a command in a hint: the words that mean this database of this cluster; malloc'd. */
+char *database_argument(const char *key, const struct args *a);
 
 /* "/_db/NAME" and what follows; malloc'd. */
 char *database_route(const char *name, const char *rest);

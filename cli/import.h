@@ -45,8 +45,12 @@ bool query_number(sqlite3 *db, const char *sql, uint32_t *v);
 int import_find_node(const struct args *a, char **dir);
 
 /* The database that is meant (core/db_name.h) by what was given, which databases_check_text has
- * passed: one that the node in dir has, or a new one. */
-void import_name(const char *dir, const char *given, char name[DB_NAME_MAX + 1]);
+ * passed: one that the node in dir has; with or_dropped, one in its history; or a new one. False
+ * after a complaint, if that is in doubt. */
+bool import_name(const char *dir, const char *given, bool or_dropped, char name[DB_NAME_MAX + 1]);
+
+/* What that node calls the database: its label, unless that is the name of another one. */
+const char *import_label(const char *dir, const char *name);
 
 /* Have the node make the database if its folder is missing. False after a complaint. */
 bool import_make_folder(const char *dir, const char *name, unsigned timeout_s);
@@ -56,6 +60,7 @@ bool import_make_folder(const char *dir, const char *name, unsigned timeout_s);
 struct import_into
 {
     const char *path, *name; /* of the database: its file, its label; borrowed */
+    const char *argument;    /* it and its cluster, for commands in hints; borrowed */
     bool replace;           /* whatever is in it; else it must be empty */
     bool had_content;       /* when the user was asked */
     unsigned timeout_s;     /* for the write lock, and for an outcome that is not known */

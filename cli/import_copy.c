@@ -49,7 +49,7 @@ static void last_error(const struct target *t, sqlite3 *db, char *text, size_t n
 {
     char *sql = must(sqlite3_mprintf("SELECT last_error FROM flotilla_client "
                                      "WHERE db = %Q AND last_error <> ''",
-                                     t->name));
+                                     db_label(t->name)));
 
     (void)query(db, sql, text, n);
     sqlite3_free(sql);
@@ -108,13 +108,15 @@ static int refuse_page_size(const struct target *t, uint32_t page_size, bool emp
 
     if (empty) {
         complain("%s: is there already, empty, with pages of %u bytes, and %s "
-                 "has %u: remove it first ('flotilla drop %s'), or import "
-                 "under another name",
-                 t->name, page_size, path, t->source->page_size, t->name);
+                 "has %u: import under another name, or remove it first: %s drop %s",
+                 t->name, page_size, path, t->source->page_size, cli_program, t->into->argument);
     } else {
+        char *word = shell_word(path);
+
         complain("%s: has pages of %u bytes, and %s has %u: make a copy that fits, and restore "
                  "that: sqlite3 %s \"PRAGMA page_size = %u; VACUUM INTO 'copy.db'\"",
-                 t->name, page_size, path, t->source->page_size, path, page_size);
+                 t->name, page_size, path, t->source->page_size, word, page_size);
+        free(word);
     }
     return CLI_REFUSED;
 }

@@ -7,12 +7,14 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/databases.h"
 #include "cli/import.h"
 #include "cli/layout.h"
 #include "cli/own_node.h"
 #include "core/client.h"
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "history/track.h"
 
 #define CONNECT_MS 2000
 
@@ -215,22 +217,38 @@ static bool has_database(const char *dir, const char *name)
     return access(path, F_OK) == 0;
 }
 
-/* Released programs count on this: "app.db" is always app, and a new "app.v2" is app.v2.db. */
-void import_name(const char *dir, const char *given, char name[DB_NAME_MAX + 1])
+/* Released programs count on this: a new "app.db" is app.db, and a new "app.v2" is app.v2.db. For
+ * them "app.db" also means app.db beside app.db.db, which has that name in all other commands. */
+bool import_name(const char *dir, const char *given, bool or_dropped, char name[DB_NAME_MAX + 1])
 {
     char keys[DB_MEANINGS][DB_NAME_MAX + 1];
-    unsigned n = db_name_meanings(given, keys), at = 0;
+    const char *found[DB_MEANINGS];
+    unsigned n = db_name_meanings(given, keys), n_found = 0;
+    bool is_plain_file = db_name_of_file(given, name) == NULL && db_name_is_plain(name);
 
-    if (db_name_of_file(given, name) == NULL && db_name_is_plain(name)) {
-        return;
+    for (unsigned i = 0; i < n; i++) {
+        if (has_database(dir, keys[i]) || (or_dropped && track_exists(dir, keys[i]))) {
+            found[n_found++] = keys[i];
+        }
     }
-    while (at < n && !has_database(dir, keys[at])) {
-        at++;
+    if (n_found > 1 && (is_plain_file || !has_database(dir, found[0]))) {
+        databases_complain_of_two(given, found[0], found[1]);
+        return false;
     }
-    memcpy(name, keys[at < n ? at : 0], sizeof keys[0]);
-    if (at == n && db_name_is_plain(name) && strchr(name, '.') != NULL) {
-        complain("note: its file is %s.db; for a file named %s, say ./%s", name, name, name);
+    if (n_found > 0) {
+        memcpy(name, found[0], sizeof keys[0]);
+    } else if (!is_plain_file) {
+        memcpy(name, keys[0], sizeof keys[0]);
+        if (!or_dropped && db_name_is_plain(given) && strchr(given, '.') != NULL) {
+            complain("note: its file is %s.db; for a file named %s, say ./%s", name, name, name);
+        }
     }
+    return true;
+}
+
+const char *import_label(const char *dir, const char *name)
+{
+    return has_database(dir, db_label(name)) ? name : db_label(name);
 }
 
 bool import_make_folder(const char *dir, const char *name, unsigned timeout_s)

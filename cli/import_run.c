@@ -20,8 +20,11 @@ static int check_replica(const char *path)
 
 int import_into(const struct source *s, const struct import_order *o, struct imported *out)
 {
-    char path[DB_PATH_BYTES];
-    struct import_into into = {.path = path, .name = db_label(o->name), .timeout_s = o->timeout_s};
+    char path[DB_PATH_BYTES], *argument = database_argument(o->name, o->args);
+    struct import_into into = {.path = path,
+                               .name = import_label(o->dir, o->name),
+                               .argument = argument,
+                               .timeout_s = o->timeout_s};
     struct progress progress;
     int rc;
 
@@ -42,6 +45,7 @@ int import_into(const struct source *s, const struct import_order *o, struct imp
         out->has_replaced = into.had_content;
         out->seconds = progress_seconds(&progress);
     }
+    free(argument);
     return rc;
 }
 
@@ -61,8 +65,7 @@ int import_file(const struct args *a, const char *command, import_ask *ask)
     rc = rc == CLI_OK ? import_find_node(a, &dir) : rc;
     if (rc == CLI_OK) {
         o.dir = dir;
-        import_name(dir, a->words[1], name);
-        rc = import_into(&s, &o, &im);
+        rc = import_name(dir, a->words[1], false, name) ? import_into(&s, &o, &im) : CLI_REFUSED;
     }
     if (rc == CLI_OK) {
         import_show(&s, &im, a->json);

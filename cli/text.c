@@ -92,7 +92,7 @@ char *shell_word(const char *text)
     bool is_plain = text[0] != '\0';
 
     for (const char *c = text; *c != '\0'; c++) {
-        is_plain = is_plain && (isalnum((unsigned char)*c) || strchr("_-./", *c) != NULL);
+        is_plain = is_plain && (isalnum((unsigned char)*c) || strchr("_-./:,", *c) != NULL);
     }
     end = stpcpy(end, is_plain ? "" : "'");
     for (; *text != '\0'; text++) {

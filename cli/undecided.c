@@ -83,20 +83,12 @@ static bool collect(struct group *g, json_t *copies, size_t i,
 
 /* ---- The table ---------------------------------------------------------------------- */
 
-/* The cluster as the user has named it. */
-static char *where(const struct args *a)
-{
-    return a->nodes != NULL ? format(" --nodes %s", a->nodes)
-           : a->dir != NULL ? format(" --dir %s", a->dir)
-           : a->socket != NULL ? format(" --dir %s", a->socket)
-                            : must(strdup(""));
-}
-
 static void add_row(struct table *t, const struct group *g, const char *name,
                     const struct args *a)
 {
     char *size = format_bytes((uint64_t)g->size);
-    char *cluster = where(a), *word = shell_word(name);
+    char *cluster = args_where(a), exact[DB_ARGUMENT_BYTES];
+    const char *word = db_name_is_plain(name) ? name : db_argument(name, exact);
 
     table_cell(t, COLOUR_NONE, "%s", g->nodes);
     table_cell(t, COLOUR_NONE, "%s", size);
@@ -113,7 +105,6 @@ static void add_row(struct table *t, const struct group *g, const char *name,
     } else {
         table_cell(t, COLOUR_NONE, "ask one of these nodes, too: --nodes");
     }
-    free(word);
     free(cluster);
     free(size);
 }

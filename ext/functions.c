@@ -23,6 +23,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/error.h"
 #include "core/moment_ask.h"
@@ -164,48 +165,79 @@ static int call_result(sqlite3_context *ctx, struct replicated *r,
     return rc != FLO_OK ? -1 : code;
 }
 
-/* Find one cell of a table: the row whose column 0 is key (or the first row),
- * column by number. FLO_OK, FLO_NOTFOUND, or why the daemon cannot be asked. */
-static int find_cell(struct replicated *r, int table, unsigned n_columns,
-                     const char *key, const unsigned *columns,
-                     wire_str *cells, unsigned n_cells)
+/* Reads the next row of a table. False if the answer is cut short. */
+static bool read_row(struct cursor *c, wire_str *cells, unsigned n_columns)
+{
+    for (unsigned i = 0; i < n_columns; i++) {
+        wire_get_str(c, cells[i]);
+    }
+    return !c->bad;
+}
+
+static bool node_has(const struct replicated *r, const char *name)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, r->dir, name, "-pos");
+    return access(path, F_OK) == 0;
+}
+
+/* The files x and x.db have the same label. If the node has only the other one, the row "x" is not
+ * this database's. */
+static bool label_is_taken(const struct replicated *r)
+{
+    const char *label = db_label(r->db);
+    char bare[DB_EXACT_MAX + 1];
+
+    snprintf(bare, sizeof bare, "./%s", label);
+    return db_name_is_plain(label) && !node_has(r, r->db) &&
+           (node_has(r, label) || node_has(r, bare));
+}
+
+/* This database's row of flotilla_databases. The first match is right, because "./x" is listed
+ * before "x". FLO_OK, FLO_NOTFOUND, or why the daemon cannot be asked. */
+static int find_own_row(struct replicated *r, wire_str cells[DATABASES_COLUMNS])
+{
+    struct wire_msg rows;
+    int rc = table_fetch(r, TABLE_DATABASES, &rows, DATABASES_COLUMNS);
+
+    while (rc == FLO_OK) {
+        struct cursor c = cursor_of(rows.rows.cells.data, rows.rows.cells.len);
+
+        for (uint32_t i = 0; i < rows.rows.n_rows && read_row(&c, cells, DATABASES_COLUMNS); i++) {
+            if (strcmp(cells[0], r->db) == 0 || strcmp(cells[0], db_label(r->db)) == 0) {
+                return label_is_taken(r) ? FLO_NOTFOUND : FLO_OK;
+            }
+        }
+        if (rows.rows.cells.len < WIRE_ROWS_FULL) {
+            return FLO_NOTFOUND;
+        }
+        rc = table_fetch(r, TABLE_MORE_DATABASES, &rows, DATABASES_COLUMNS);
+    }
+    return rc;
+}
+
+/* The one row of flotilla_status. Returns as find_own_row does. */
+static int find_status_row(struct replicated *r, wire_str cells[STATUS_COLUMNS])
 {
     struct wire_msg rows;
     struct cursor c;
-    uint32_t i;
-    unsigned j, k;
-    int rc = table_fetch(r, table, &rows, n_columns);
+    int rc = table_fetch(r, TABLE_STATUS, &rows, STATUS_COLUMNS);
 
     if (rc != FLO_OK) {
         return rc;
     }
     c = cursor_of(rows.rows.cells.data, rows.rows.cells.len);
-    for (i = 0; i < rows.rows.n_rows && !c.bad; i++) {
-        bool match = key == NULL;
-        for (j = 0; j < n_columns; j++) {
-            wire_str cell;
-            wire_get_str(&c, cell);
-            match = match || (j == 0 && strcmp(cell, key) == 0);
-            for (k = 0; k < n_cells; k++) {
-                if (columns[k] == j) {
-                    memcpy(cells[k], cell, sizeof cell);
-                }
-            }
-        }
-        if (match && !c.bad) {
-            return FLO_OK;
-        }
-    }
-    return FLO_NOTFOUND;
+    return rows.rows.n_rows > 0 && read_row(&c, cells, STATUS_COLUMNS) ? FLO_OK : FLO_NOTFOUND;
 }
 
 /* ---- The functions -------------------------------------------------------------------- */
 
 static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
-    static const unsigned columns[] = {1, 2}; /* txid, checksum */
+    enum { TXID = 1, CHECKSUM = 2 };
     struct replicated *r = replicated_of(sqlite3_context_db_handle(ctx));
-    wire_str cells[2];
+    wire_str cells[DATABASES_COLUMNS];
     char text[2 * WIRE_STR_MAX + 2];
     int rc;
 
@@ -215,10 +247,9 @@ static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
         return; /* NULL */
     }
     sqlite3_mutex_enter(r->mutex);
-    rc = find_cell(r, TABLE_DATABASES, DATABASES_COLUMNS, r->db, columns,
-                   cells, 2);
+    rc = find_own_row(r, cells);
     if (rc == FLO_OK) {
-        snprintf(text, sizeof text, "%s:%s", cells[0], cells[1]);
+        snprintf(text, sizeof text, "%s:%s", cells[TXID], cells[CHECKSUM]);
         sqlite3_result_text(ctx, text, -1, SQLITE_TRANSIENT);
     } else if (rc != FLO_NOTFOUND) {
         result_message(ctx, daemon_missing(r, rc));
@@ -230,9 +261,9 @@ static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 
 static void leader_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
-    static const unsigned columns[] = {4}; /* leader */
+    enum { LEADER = 4 };
     struct replicated *r = database_of(ctx);
-    wire_str cell;
+    wire_str cells[STATUS_COLUMNS];
     int rc;
 
     (void)n;
@@ -241,9 +272,9 @@ static void leader_function(sqlite3_context *ctx, int n, sqlite3_value **v)
         return;
     }
     sqlite3_mutex_enter(r->mutex);
-    rc = find_cell(r, TABLE_STATUS, STATUS_COLUMNS, NULL, columns, &cell, 1);
-    if (rc == FLO_OK && cell[0] != '\0') {
-        sqlite3_result_text(ctx, cell, -1, SQLITE_TRANSIENT);
+    rc = find_status_row(r, cells);
+    if (rc == FLO_OK && cells[LEADER][0] != '\0') {
+        sqlite3_result_text(ctx, cells[LEADER], -1, SQLITE_TRANSIENT);
     } else if (rc != FLO_OK && rc != FLO_NOTFOUND) {
         result_message(ctx, daemon_missing(r, rc));
     }
@@ -434,7 +465,8 @@ static void drop_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     const char *name = (const char *)sqlite3_value_text(v[0]);
 
     (void)n;
-    if (name == NULL || sqlite3_value_bytes(v[0]) > DB_NAME_MAX) {
+    if (name == NULL || strlen(name) > DB_EXACT_MAX ||
+        strlen(name) != (size_t)sqlite3_value_bytes(v[0])) {
         sqlite3_result_error(ctx, "flotilla_drop(name): the name is that of a "
                                   "database, as flotilla_databases shows it", -1);
         return;
@@ -453,8 +485,9 @@ static void at_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     const char *name = n > 1 ? (const char *)sqlite3_value_text(v[1]) : "";
     struct replicated *r;
     struct moment_file f;
+    char own[DB_EXACT_MAX + 1];
 
-    if (at == NULL || name == NULL || strlen(name) > DB_NAME_MAX) {
+    if (at == NULL || name == NULL || strlen(name) > DB_EXACT_MAX) {
         sqlite3_result_error(ctx, "flotilla_at(moment [, database]): the moment is a time, an age "
                                   "or the number of a transaction", -1);
         return;
@@ -463,7 +496,7 @@ static void at_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     if (r == NULL || !is_called_by_name(ctx, "at")) {
         return;
     }
-    if (moment_ask(r->dir, n > 1 ? name : r->db, at, is_interrupted,
+    if (moment_ask(r->dir, n > 1 ? name : db_exact(r->db, own), at, is_interrupted,
                    sqlite3_context_db_handle(ctx), &f) == FLO_OK) {
         sqlite3_result_text(ctx, f.path, -1, SQLITE_TRANSIENT);
     } else {

@@ -117,6 +117,15 @@ static int read_folder(DIR *d, struct buf *files)
     return rc == FLO_OK && errno != 0 ? FLO_IO : rc;
 }
 
+bool track_exists(const char *dir, const char *db)
+{
+    struct track t = {.dir = dir, .db = db};
+    bool exists = track_list(&t) == FLO_OK && t.n > 0;
+
+    track_close(&t);
+    return exists;
+}
+
 int track_list(struct track *t)
 {
     char path[TRACK_PATH_BYTES];

@@ -66,6 +66,9 @@ const char *track_path(const char *dir, const char *db, const struct track_file 
 int track_list(struct track *t);
 void track_close(struct track *t);
 
+/* Does the node in dir have any history of this database? False if it cannot be read. */
+bool track_exists(const char *dir, const char *db);
+
 /* The first segment with this serial or a higher one, and the last segment of all; or NULL. */
 const struct track_file *track_segment_from(const struct track *t, uint32_t serial);
 const struct track_file *track_last_segment(const struct track *t);

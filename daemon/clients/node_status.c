@@ -149,7 +149,7 @@ static int fill_member(struct node *n, const struct member_record *from,
 
 static void explain(const struct db_status *d, char *why, size_t max)
 {
-    char copies[160];
+    char copies[160], word[DB_ARGUMENT_BYTES];
 
     if (d->copies.n == 0) {
         snprintf(why, max, "database %s: %s", d->name, d->state);
@@ -159,7 +159,7 @@ static void explain(const struct db_status *d, char *why, size_t max)
     snprintf(why, max,
              "database %s was changed while the nodes were down (%s); say which "
              "node's copy is right: flotilla resync --from NODE %s",
-             d->name, copies, d->name);
+             d->name, copies, db_name_is_plain(d->name) ? d->name : db_argument(d->name, word));
 }
 
 static void fill_ready(const struct node *n, struct node_status *s)

@@ -70,9 +70,9 @@ static bool may_order(struct session *s, const struct wire_msg *m)
         return may_write(s, m, inside);
     }
     if (strcmp(m->admin.verb, "drop") == 0) {
-        const struct db_row *row = catalog_resolve(s->owner->node->catalog, m->admin.arg);
+        char name[DB_NAME_MAX + 1];
 
-        return may_write(s, m, row != NULL ? row->name : m->admin.arg);
+        return may_write(s, m, catalog_meant(s->owner->node->catalog, m->admin.arg, name));
     }
     if (session_role(s, "") == ROLE_ADMIN) {
         return true;

@@ -39,7 +39,8 @@ void session_moment(struct session *s, const struct wire_msg *m)
     struct node *n = s->owner->node;
     const struct db_row *row = catalog_resolve(n->catalog, m->moment.db);
     char names[DB_MEANINGS][DB_NAME_MAX + 1];
-    struct moment_query q = {.db = row != NULL ? row->name : names[0], .at = m->moment.at};
+    struct moment_query q = {
+        .db = row != NULL ? row->name : names[0], .at = m->moment.at, .typed = m->moment.db};
     const char *why = "one request at a time";
     enum role role;
     int rc = FLO_BUSY;

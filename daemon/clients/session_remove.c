@@ -60,10 +60,14 @@ static bool begin_drop(struct session *s, const char *name)
 
 void session_drop(struct session *s, const struct wire_msg *m)
 {
-    const struct db_row *row = catalog_resolve(s->owner->node->catalog, m->admin.arg);
+    const struct catalog *c = s->owner->node->catalog;
+    char name[DB_NAME_MAX + 1];
+    wire_str why;
 
-    if (begin_order(s, m)) {
-        (void)begin_drop(s, row != NULL ? row->name : m->admin.arg);
+    if (catalog_is_ambiguous(c, m->admin.arg, why, sizeof why)) {
+        session_result(s, m->request, FLO_INVALID, 0, why);
+    } else if (begin_order(s, m)) {
+        (void)begin_drop(s, catalog_meant(c, m->admin.arg, name));
     }
 }
 

@@ -139,12 +139,12 @@ static void check_spread(struct drop *d)
     if ((!is_gone_here(d) || n > n_away) && ms_left(d) > 0) {
         return;
     }
-    snprintf(text, sizeof text, "%s was removed", db_label(d->name));
+    snprintf(text, sizeof text, "%s was removed", catalog_label(d->node->catalog, d->name));
     if (n > 0) {
         snprintf(text, sizeof text,
                  "%s was removed; not there yet: node%s%s, which will remove it "
                  "when back or done with the log",
-                 db_label(d->name), n > 1 ? "s" : "", late);
+                 catalog_label(d->node->catalog, d->name), n > 1 ? "s" : "", late);
     }
     end(d, FLO_OK, text);
 }

@@ -179,12 +179,29 @@ static struct moment_request *request_of(struct job *job)
     return (struct moment_request *)((char *)job - offsetof(struct moment_request, job));
 }
 
+/* The catalog does not know dropped databases, so the tracks decide which one a name means. */
+static void find_dropped(struct moment_request *r)
+{
+    char names[DB_MEANINGS][DB_NAME_MAX + 1];
+    unsigned n = db_name_meanings(r->typed, names);
+
+    for (unsigned i = 0; i < n; i++) {
+        if (track_exists(node_of(r->of)->settings.dir, names[i])) {
+            memcpy(r->db, names[i], sizeof r->db);
+            return;
+        }
+    }
+}
+
 static void request_run(struct job *job)
 {
     struct moment_request *r = request_of(job);
     struct track t = {.dir = node_of(r->of)->settings.dir, .db = r->db};
     char path[TRACK_PATH_BYTES];
 
+    if (r->is_admin && r->newest_txid == UINT64_MAX) {
+        find_dropped(r);
+    }
     if (atomic_load(&r->cancelled)) {
         r->rc = FLO_SHUTDOWN;
     } else if (track_list(&t) != FLO_OK) {
@@ -353,6 +370,7 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
                                  .since = uv_now(n->loop),
                                  .overview = overview};
     snprintf(r->db, sizeof r->db, "%s", q->db);
+    snprintf(r->typed, sizeof r->typed, "%s", q->typed);
     m->requests = r;
     go_on(r);
     *out = r;

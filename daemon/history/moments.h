@@ -29,6 +29,7 @@ struct moment_query
     const char *at;     /* core/moment.h; NULL: only for an overview */
     bool is_admin;      /* others do not see what may be of an earlier database of this name */
     unsigned n_changes; /* not 0: an overview with so many, and no file */
+    const char *typed;  /* what the user wrote for db, which may also mean a dropped database */
 };
 
 /* The caller reads the last five, once done was called. */
@@ -36,7 +37,7 @@ struct moment_request
 {
     struct moment_request *next;
     struct moments *of;
-    char db[DB_NAME_MAX + 1];
+    char db[DB_NAME_MAX + 1], typed[DB_EXACT_MAX + 1];
     struct moment_wanted wanted;
     bool has_moment, is_admin;
     unsigned n_changes;

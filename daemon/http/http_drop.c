@@ -83,7 +83,8 @@ static void done(void *data, int rc, const char *text)
     } else if (d->rc == FLO_OK && rc != FLO_OK && rc != FLO_NOTFOUND) {
         d->rc = rc;
         snprintf(d->text, sizeof d->text, "%s: %s; others that match may have been removed",
-                 db_label(one->name), text[0] != '\0' ? text : flo_strerror(rc));
+                 catalog_label(d->req->node->catalog, one->name),
+                 text[0] != '\0' ? text : flo_strerror(rc));
     }
     start_next(one);
     if (d->n_running == 0 && d->req->suspended) {
@@ -114,7 +115,8 @@ static enum MHD_Result reply(struct http_request *req, const struct http_drop *d
                                ? json_pack("{s:s, s:I}", "status", "dropped", "count",
                                            (json_int_t)d->n_dropped)
                                : json_pack("{s:s, s:s, s:s}", "status", "dropped", "database",
-                                           db_label(d->places[0].name), "message", d->text),
+                                           catalog_label(req->node->catalog, d->places[0].name),
+                                           "message", d->text),
                            NULL);
 }
 
@@ -137,6 +139,9 @@ enum MHD_Result http_drop(struct http_request *req, const char *path, const char
     req->end_task = end_all;
     if (name[0] == '\0' && (!http_match(req, &d->walk) || d->walk.pattern == NULL)) {
         return http_reply_bad_match(req);
+    }
+    if (catalog_is_ambiguous(req->node->catalog, req->typed, d->text, sizeof d->text)) {
+        return http_reply_error(req->c, MHD_HTTP_CONFLICT, "ambiguous_name", d->text, NULL);
     }
     d->rc = name[0] == '\0' && !req->node->replayed ? FLO_NOLEADER : FLO_OK;
     for (unsigned i = 0; i < AT_ONCE; i++) {

@@ -36,7 +36,7 @@ static void on_done(void *data)
 bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
                  enum MHD_Result *result)
 {
-    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes};
+    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->typed};
     const char *why = "";
     int rc = FLO_OK;
 
@@ -90,8 +90,9 @@ static json_t *change_json(const struct change *c)
 }
 
 /* NULL: out of memory. */
-static json_t *overview_json(const struct moment_request *r, uint32_t node)
+static json_t *overview_json(const struct moment_request *r, const struct node *n)
 {
+    const char *label = catalog_label(n->catalog, r->db);
     const struct overview *o = r->overview;
     json_t *stretches = json_array(), *changes = json_array();
     int failed = 0;
@@ -107,8 +108,8 @@ static json_t *overview_json(const struct moment_request *r, uint32_t node)
     for (unsigned i = 0; i < o->n_changes; i++) {
         failed |= json_array_append_new(changes, change_json(&o->changes[i]));
     }
-    return json_pack("{s:s, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : db_label(r->db),
-                     "node_id", (json_int_t)node, "size_bytes", (json_int_t)o->bytes, "at",
+    return json_pack("{s:s, s:I, s:I, s:o, s:o, s:o}", "database", failed ? NULL : label,
+                     "node_id", (json_int_t)n->settings.id, "size_bytes", (json_int_t)o->bytes, "at",
                      r->has_moment ? moment_json(&r->moment) : json_null(), "stretches", stretches,
                      "transactions", changes);
 }
@@ -142,6 +143,5 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
     if (!http_moment(req, name, at, (unsigned)n, &result)) {
         return result;
     }
-    return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node->settings.id),
-                           NULL);
+    return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node), NULL);
 }

@@ -646,7 +646,7 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
                            const char *method)
 {
     char name[DB_NAME_MAX + 1], allow[64];
-    const char *rest = NULL;
+    const char *rest = NULL, *star;
     const struct route *r = route_of(req->node, path, method, &rest, name, allow);
 
     if (req->refused != ACCESS_OK) {
@@ -657,6 +657,10 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
     }
     if (r == NULL) {
         return http_reply_no_path(req->c);
+    }
+    star = strchr(r->path, '*');
+    if (star != NULL) {
+        snprintf(req->typed, sizeof req->typed, "%.*s", (int)(strlen(rest) - strlen(star + 1)), rest);
     }
     return r->serve != NULL ? r->serve(req, path, name, method)
                             : answer_from_status(r, rest, req);

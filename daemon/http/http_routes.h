@@ -59,6 +59,7 @@ struct http_request
     struct MHD_Connection *c;
     enum access refused; /* judged at its head */
     enum role role;      /* the caller's; for the database that the path names, if any */
+    char typed[DB_EXACT_MAX + 1]; /* that database, as the path spells it */
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
     struct moment_request *moment; /* http_history.c's; the same */

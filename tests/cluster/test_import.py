@@ -166,7 +166,7 @@ class TestImport(ImportTest):
         path = self.source(page_size=8192)
         self.client(2).sql("CREATE TABLE x(a)")
         self.client(2).sql("DROP TABLE x")
-        self.assertIn(f"flotilla drop {self.database}", self.do_import(path, code=1))
+        self.assertIn(f"flotilla drop ./{self.database}.db", self.do_import(path, code=1))
         self.cli("drop", self.database, "--yes")
         self.check(path)
 

@@ -411,15 +411,18 @@ static void on_table(struct conn *c, const struct wire_msg *m)
     const char *const *row = m->table.table == TABLE_STATUS ? status
                              : m->table.table == TABLE_NODES ? nodes : databases;
     struct wire_msg a = {.type = MSG_ROWS, .request = m->request};
+    bool lists_others = fake->many_databases && m->table.table == TABLE_DATABASES;
     struct buf cells;
     uint32_t i, n = m->table.table == TABLE_STATUS ? 12
                     : m->table.table == TABLE_NODES ? 11 : 8;
 
-    buf_init(&cells, 4096);
-    for (i = 0; i < n; i++) {
-        assert(wire_put_str(&cells, row[i]) == FLO_OK);
-    }
-    a.rows.n_rows = 1;
+    buf_init(&cells, WIRE_BODY_MAX);
+    do {
+        for (i = 0; i < n; i++) {
+            assert(wire_put_str(&cells, lists_others ? "other" : row[i]) == FLO_OK);
+        }
+        a.rows.n_rows++;
+    } while (lists_others && cells.len < WIRE_ROWS_FULL);
     a.rows.n_columns = n;
     a.rows.cells = (struct wire_blob){cells.data, (uint32_t)cells.len};
     send_msg(c, &a);

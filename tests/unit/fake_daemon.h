@@ -43,6 +43,7 @@ struct fake
     atomic_int bounce;        /* every other LOCK is answered FLO_STALE */
     atomic_int lame_duck;     /* changed: all are told, unasked */
     atomic_int wrong_fence;   /* grant another number than the fence has */
+    atomic_int many_databases; /* "app" is not in the first answer that lists them */
     atomic_ullong max_transaction_bytes;
     /* what happened */
     atomic_int count[FAKE_TYPES];

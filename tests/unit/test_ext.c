@@ -160,6 +160,8 @@ static void test_functions(void **state)
     assert_string_equal(text_of(db, "SELECT flotilla_last_commit()"), "NULL");
     ok(db, "CREATE TABLE t(a INTEGER PRIMARY KEY, b)");
     assert_string_equal(text_of(db, "SELECT flotilla_position()"), "5:00ff");
+    fake->many_databases = 1;
+    assert_string_equal(text_of(db, "SELECT flotilla_position()"), "5:00ff");
     assert_string_equal(text_of(db, "SELECT flotilla_leader()"),
                         "127.0.0.1:9001");
     assert_string_equal(text_of(db, "SELECT flotilla_wait(3)"), "1");
