@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 import unittest
+import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "cluster"))
 import applications
@@ -18,6 +19,7 @@ import harness
 from harness import Timed, figure, wait_for
 from ports import free_base_port
 
+HERE = pathlib.Path(__file__).resolve().parent
 FETCHED = pathlib.Path(sys.argv[1]).resolve()
 ROWS = 400  # of each writer
 # What Docker gives a container unless it is told otherwise.
@@ -92,6 +94,68 @@ class TestPrograms(harness.ClusterTest):
         self.assertEqual(done.returncode, 7, done.stderr)
         self.assertIn("by seccomp", done.stderr)
         self.wait_rows(1, 1)
+
+    def assert_sound(self):
+        """Also waits until all nodes have all transactions."""
+        done = self.cluster.cli("verify", "--pages", "--integrity")
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+    def use_fossil(self, how):
+        home = self.cluster.base / f"fossil-{how}"
+        first, clone = f"{how}.fossil", f"{how}-clone.fossil"
+
+        def fossil(checkout, *arguments):
+            (home / checkout).mkdir(parents=True, exist_ok=True)
+            done = subprocess.run([harness.CLI, "run", f"--how={how}", "--", "fossil", *arguments],
+                                  env={"PATH": os.environ["PATH"], "HOME": str(home), "USER": "ann"},
+                                  cwd=home / checkout, stdin=subprocess.DEVNULL, capture_output=True,
+                                  text=True, timeout=120)
+            self.assertEqual(done.returncode, 0, f"fossil {arguments}: {done.stdout}{done.stderr}")
+
+        def commit(repository, name):
+            fossil(name, "open", "--nosync", repository)
+            (home / name / f"{name}.txt").write_text(name)
+            fossil(name, "add", f"{name}.txt")
+            fossil(name, "commit", "--nosync", "-m", name)
+            self.assert_sound()
+
+        one, two, three = (node.dir for node in self.cluster)
+        fossil(".", "init", one / first)
+        commit(one / first, "a")
+        fossil(".", "clone", two / first, two / clone)
+        commit(two / clone, "b")
+        for repository, texts in (first, ["a"]), (clone, ["a", "b"]):
+            fossil(repository, "open", "--nosync", three / repository)
+            fossil(repository, "test-integrity")
+            self.assertEqual(sorted(f.read_text() for f in (home / repository).glob("*.txt")), texts)
+
+    def test_fossil(self):
+        for how in "extension", "seccomp":
+            with self.subTest(how):
+                self.use_fossil(how)
+
+    def test_workerd(self):
+        address = f"127.0.0.1:{free_base_port(1)}"
+
+        def ask(method, note=None):
+            request = urllib.request.Request(f"http://{address}/", note, method=method)
+            with urllib.request.urlopen(request, timeout=30) as answer:
+                return json.load(answer)
+
+        expected = []
+        for node in self.cluster:
+            log = FETCHED / f"workerd-{node.id}.log"
+            run = self.start([], [FETCHED / "workerd/program", "serve", HERE / "notes.capnp",
+                                  f"--socket-addr=http={address}",
+                                  f"--directory-path=disk={node.dir}"], log)
+            self.assertEqual(wait_for(f"an answer; see {log}", lambda: [ask("GET")], 30), [expected])
+            self.assertEqual(ask("POST", b"forget"), [*expected, "forget"])
+            self.assertEqual(ask("DELETE"), [])
+            expected = [f"from node {node.id}"]
+            self.assertEqual(ask("POST", expected[0].encode()), expected)
+            run.terminate()
+            run.wait(60)
+            self.assert_sound()
 
     def move(self, kind):
         """It installs itself on the leader. That machine dies while it stores; the session of
