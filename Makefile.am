@@ -143,12 +143,16 @@ ext_flotilla_so_SOURCES = $(extension_sources) \
     $(core_libcore_a_SOURCES)
 ext_flotilla_so_CPPFLAGS = $(AM_CPPFLAGS) \
     -include $(srcdir)/ext/host_sqlite.h
-ext_flotilla_so_CFLAGS = $(AM_CFLAGS) -fPIC -fvisibility=hidden
+ext_flotilla_so_CFLAGS = $(AM_CFLAGS) -fPIC -fvisibility=hidden $(EXT_TLS)
 # SQLite unloads an extension whose loading failed; its VFS may be in use by then.
 ext_flotilla_so_LDFLAGS = $(AM_LDFLAGS) -shared $(EXT_NO_UNDEFINED) \
     -Wl,-z,nodelete -Wl,--exclude-libs,ALL
 ext_flotilla_so_LDADD = $(LZ4_LIBS) $(SODIUM_STATIC)
-if !SANITIZE
+if SANITIZE
+# Keeps thread-local variables off the heap. If their block starts 16 bytes into a page, gcc 12's
+# leak checker reads its bounds from a header that glibc no longer writes, and crashes.
+EXT_TLS = -ftls-model=initial-exec
+else
 EXT_NO_UNDEFINED = -Wl,-z,defs
 endif
 

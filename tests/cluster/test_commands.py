@@ -18,9 +18,6 @@ OK, REFUSED, USAGE, UNREACHABLE, UNKNOWN = range(5)
 
 
 class CommandTest(BackupTest):
-    # As in test_import.py: the command loads the extension.
-    env = {**BackupTest.env, "LSAN_OPTIONS": "detect_leaks=0"}
-
     def run_cli(self, *arguments, code=OK, cwd=None, text=True, **env):
         """(stdout, stderr), without any option that says where the cluster is."""
         done = subprocess.run([str(harness.CLI), *map(str, arguments)], text=text,

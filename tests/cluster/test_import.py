@@ -20,10 +20,6 @@ from test_backup import MB, BackupTest, dump
 
 
 class ImportTest(BackupTest):
-    # The command loads the extension. Of a library that is loaded later, the leak checker of
-    # gcc 12 takes random bytes for the place of its thread-local variables, and may crash.
-    env = {**BackupTest.env, "LSAN_OPTIONS": "detect_leaks=0"}
-
     def source(self, *statements, name="source", rows=3000, **pragmas):
         path = self.file(name)
         db = sqlite3.connect(path, isolation_level=None)
