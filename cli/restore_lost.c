@@ -9,6 +9,7 @@
 #include "cli/import.h"
 #include "core/client.h"
 #include "core/error.h"
+#include "core/posfile.h"
 
 #define SLACK_MS 2000
 
@@ -26,14 +27,23 @@ static int call(struct client *c, struct wire_msg *m, struct wire_msg *answer, u
     return (int)answer->result.code;
 }
 
+/* Somebody may have copied a file to the place of a lost one. The drop keeps that. */
+static bool may_be_lost(const char *path)
+{
+    char pos[DB_PATH_BYTES + 8];
+    struct stat st;
+
+    snprintf(pos, sizeof pos, "%s-pos", path);
+    return stat(path, &st) != 0 || st.st_size == 0 || posfile_is_one(pos);
+}
+
 bool import_clear_lost(const struct import_order *o, const char *path)
 {
     struct wire_msg ask = {.type = MSG_OPEN}, drop = {.type = MSG_ADMIN}, answer;
     struct client c;
-    struct stat st;
     bool is_clear;
 
-    if (stat(path, &st) == 0 && st.st_size > 0) {
+    if (!may_be_lost(path)) {
         return true;
     }
     snprintf(ask.open.db, sizeof ask.open.db, "%s", o->name);
@@ -41,6 +51,7 @@ bool import_clear_lost(const struct import_order *o, const char *path)
     snprintf(drop.admin.verb, sizeof drop.admin.verb, "drop");
     (void)db_exact(o->name, drop.admin.arg);
     client_init(&c, o->dir);
+    c.once = true;
     is_clear = call(&c, &ask, &answer, o->timeout_s) != FLO_DESYNCED;
     if (!is_clear && answer.result.txid == WIRE_ALL_LOST && o->ask != NULL && o->args->as == NULL) {
         is_clear = call(&c, &drop, &answer, o->timeout_s) == FLO_OK;

@@ -203,7 +203,8 @@ static int unlink_all(struct replica *r)
 
 int replica_remake(struct replica *r, uint32_t page_size)
 {
-    int rc = replica_keep_foreign(r);
+    bool is_ours = replica_has_file(r->impl, REPLICA_DB);
+    int rc = is_ours ? replica_keep_foreign(r) : replica_keep_impostor(r, r->kept, sizeof r->kept);
 
     if (rc != FLO_OK) {
         return rc;
@@ -216,8 +217,8 @@ int replica_remake(struct replica *r, uint32_t page_size)
      * they were. */
     replica_set_pristine(r);
     replica_store_position(r);
-    rc = truncate_alone(r);
-    if (rc != FLO_OK) {
+    r->foreign = false;
+    if (!is_ours || truncate_alone(r) != FLO_OK) {
         rc = unlink_all(r);
     }
     if (rc == FLO_OK) {

@@ -128,6 +128,17 @@ class TestOne(DeletedTest):
     def test_closed(self):
         self.check_lost()
 
+    def test_a_file_that_was_put_in_its_place_is_kept(self):
+        node = self.cluster[1]
+        self.delete_everywhere()
+        restore = self.advice(node, "database_lost")
+        (node.dir / self.file).write_text("somebody's")
+        done = self.cluster.cli(*restore)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.wait_back(node)
+        (kept,) = (node.dir / self.folder).glob("*.kept-*Z")
+        self.assertEqual(kept.read_text(), "somebody's")
+
 
 class TestStopping(DeletedTest):
     nodes = 1

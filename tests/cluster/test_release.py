@@ -12,6 +12,7 @@ import harness
 from rollout import Rollout
 from test_any_name import CANTOPEN, Files, make_plain
 from test_limits import insert_megabytes
+from test_replaced import AnyClient, Swaps
 from test_security import install
 from test_upgrade import UpgradeTest
 from test_verdict import wait_verdict
@@ -272,6 +273,20 @@ def output(cluster, *arguments):
     if done.returncode != 0:  # a node may lag for a moment: for wait_for, "not yet"
         raise LookupError(f"{arguments}: exit {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout
+
+
+class TestReplacedUnderTheFirst(AnyClient, Swaps, harness.ClusterTest):
+    """Its extension does not check which files a grant is for, so this release's daemon has to."""
+    commit = FIRST
+
+    def spawn(self):
+        build_released(self.commit)
+        with mock.patch.object(harness, "EXTENSION", released(self.commit) / "ext" / "flotilla.so"):
+            return super().spawn()
+
+
+class TestReplacedUnderTheSecond(TestReplacedUnderTheFirst):
+    commit = SECOND
 
 
 class TestNamesOfTheFirst(unittest.TestCase):
