@@ -53,8 +53,8 @@
  *   0  resync to nothing                           d  drop
  *   i  identify as the chain's newest              f  a foreign program writes,
  *   D  (prepare) a foreign write while closed         and is found
- *   P  (prepare) the position file is lost
- *   B  (prepare) the database is overwritten */
+ *   P  (prepare) the position file is lost         k  copy the WAL, as for a close
+ *   B  (prepare) the database is overwritten       t  a client truncates the WAL */
 struct scenario
 {
     const char *name;
@@ -85,6 +85,10 @@ static const struct scenario scenarios[] = {
     {"restart_512", 512, 0, "aaaaaa", "crvaa", "", false},
     {"restart_synced", 4096, 0, "aaa", "ascra", "", false},
     {"restart_twice", 1024, 0, "aaa", "acracrasa", "", false},
+    {"copy", 1024, 0, "aa", "skakakakakak", "", false},
+    {"copy_restarted", 1024, 0, "aa", "skakcrakak", "", false},
+    {"copy_new_pages", 1024, 0, "aaaa", "crsakak", "", false},
+    {"truncate", 1024, 0, "aa", "skakakcta", "", false},
     {"sync", 1024, 0, "aa", "asaasa", "", false},
     {"client", 4096, 0, "aaaa", "wsw", "", false},
     {"client_512", 512, 0, "aaaa", "ww", "", false},
@@ -114,6 +118,7 @@ static const struct scenario lossy[] = {
     {"sync", 1024, 0, "aa", "asaas", "", false},
     {"checkpoint", 4096, 0, "aaa", "cascs", "", false},
     {"restart", 4096, 0, "aaa", "ascras", "", false},
+    {"copy", 1024, 0, "aa", "kakakcrs", "", false},
     {"restarted", 1024, 0, "aaa", "acrs", "", false},
     {"restart_twice", 1024, 0, "aaa", "acracras", "", false},
     {"resync", 4096, 0, "aaaa", "xs", "", false},
@@ -849,6 +854,25 @@ static void foreign_write(struct replica *r, const char *dir,
     MUST(r->state == REPLICA_SUSPECT);
 }
 
+/* What wal_checkpoint(TRUNCATE) does to the index. */
+static void client_truncates(struct replica *r)
+{
+    struct wal_index_hdr h = r->impl->hdr;
+    wal_region *index;
+
+    must_ok(replica_give_fence(r, 7), r, "give");
+    must_ok(shm_region(r->impl->dbf, 0, false, &index), r, "index");
+    h.mx_frame = 0;
+    store_u32_be(h.salt, load_u32_be(h.salt) + 1);
+    wal_index_seal(&h);
+    wal_index_store(index, 1, &h);
+    wal_index_store(index, 0, &h);
+    wal_index_set_backfill(index, 0, 0);
+    must_ok(replica_take_fence(r), r, "take_fence");
+    must_ok(replica_check_foreign(r), r, "check_foreign");
+    MUST(r->wal_frames == 0);
+}
+
 static void operate(struct replica *r, const char *dir, char op,
                     const struct world *w, unsigned *n_client)
 {
@@ -885,6 +909,13 @@ static void operate(struct replica *r, const char *dir, char op,
         case 'c':
             must_ok(replica_checkpoint(r, &done), r, "checkpoint");
             MUST(done);
+            break;
+        case 'k':
+            must_ok(replica_copy_wal(r, r->wal_frames, &done), r, "copy");
+            MUST(done);
+            break;
+        case 't':
+            client_truncates(r);
             break;
         case 'r':
             must_ok(replica_restart_wal(r), r, "restart");
