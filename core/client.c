@@ -122,10 +122,9 @@ static void program_name(char *name, size_t n)
     }
 }
 
-static int handshake(struct client *c, int64_t deadline)
+static int say_hello(struct client *c)
 {
-    struct wire_msg m = {.type = MSG_HELLO}, answer;
-    int64_t least = client_now() + CLIENT_GRACE_MS;
+    struct wire_msg m = {.type = MSG_HELLO};
     int rc;
 
     m.hello.pid = (uint32_t)getpid();
@@ -136,14 +135,21 @@ static int handshake(struct client *c, int64_t deadline)
         program_name(m.hello.program, 64);
     }
     rc = client_send(c, &m);
-    if (rc == FLO_OK) {
-        rc = client_receive(c, m.request, &answer,
-                            deadline > least ? deadline : least);
-    }
+    c->hello_request = m.request;
+    c->shares = c->locks_new = c->checkpoints = false; /* until the daemon says otherwise */
+    return rc;
+}
+
+int client_await_welcome(struct client *c, int64_t deadline)
+{
+    int64_t least = client_now() + CLIENT_GRACE_MS;
+    struct wire_msg answer;
+    int rc = client_receive(c, c->hello_request, &answer, deadline > least ? deadline : least);
+
     if (rc == FLO_OK && answer.type == MSG_WELCOME) {
         c->node_id = answer.welcome.node_id;
         c->max_transaction_bytes = answer.welcome.max_transaction_bytes;
-        c->shares = c->locks_new = c->checkpoints = c->lame_duck = false; /* else it follows */
+        c->lame_duck = false; /* else it follows */
         c->error[0] = '\0';
         return FLO_OK;
     }
@@ -155,6 +161,20 @@ static int handshake(struct client *c, int64_t deadline)
     }
     client_disconnect(c);
     return rc == FLO_OK || rc == FLO_TIMEOUT ? FLO_IO : rc;
+}
+
+bool client_connect_ahead(struct client *c)
+{
+    return c->frames.fd < 0 && connect_once(c) == FLO_OK && say_hello(c) == FLO_OK;
+}
+
+static int handshake(struct client *c, int64_t deadline)
+{
+    if (say_hello(c) != FLO_OK) {
+        client_disconnect(c);
+        return FLO_IO;
+    }
+    return client_await_welcome(c, deadline);
 }
 
 int client_connect(struct client *c, int64_t deadline)

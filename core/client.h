@@ -26,7 +26,7 @@ struct client
     bool once; /* somebody else can be asked: one attempt to connect */
     bool is_run;      /* for HELLO: it is under `flotilla run`, */
     uint32_t program; /* and works for this other process; or 0 */
-    uint64_t last_request;
+    uint64_t last_request, hello_request;
     uint32_t node_id;
     uint64_t max_transaction_bytes; /* 0: no limit known */
     bool shares; /* the node understands SHARE */
@@ -61,6 +61,11 @@ void client_close(struct client *c);
  * many connect at once; for that the deadline is waited for in any case.
  * FLO_PROTOCOL, FLO_VERSION, FLO_FILES. */
 int client_connect(struct client *c, int64_t deadline);
+
+/* The same in two steps, so that a request can be sent in between, which saves a round trip. False:
+ * it is connected already, or client_connect has to find out why not. */
+bool client_connect_ahead(struct client *c);
+int client_await_welcome(struct client *c, int64_t deadline);
 
 /* Number the message and send it on the open connection. FLO_IO: lost, and the
  * message was not sent completely (so it was not understood either). */

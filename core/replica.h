@@ -474,6 +474,9 @@ int replica_checkpoint(struct replica *r, bool *done);
  * settled: wal_frames, as the owner last saw it. */
 int replica_copy_wal(struct replica *r, uint32_t settled, bool *done);
 
+/* Owner, fence in hand, no checkpoint running: would that write only a few pages, and sync nothing? */
+bool replica_copy_is_short(const struct replica *r);
+
 /* Owner: is every committed frame in the database file, as the last
  * replica_checkpoint of ours saw and synced it? Then that file alone has all. */
 bool replica_is_folded(const struct replica *r);

@@ -27,6 +27,7 @@
 #include "core/wal.h"
 
 #define LOOKS_MAX 100
+#define SHORT_FRAMES 16
 
 /* The salts and mxFrame of a WAL, in one word. */
 static uint64_t wal_state(const struct wal_index_hdr *h)
@@ -127,13 +128,11 @@ static int sync_wal(struct paced_file *p)
     return rc;
 }
 
-static bool has_durable_frame(const struct paced_file *p, uint32_t pgno)
+static bool has_durable_frame(const struct replica_impl *im, uint32_t pgno)
 {
     uint32_t frame = 0;
 
-    return p->wal.is_synced ||
-           (wal_find(p->im->ckpt_dbf, pgno, 1, p->im->durable_frames, &frame) == FLO_OK &&
-            frame != 0);
+    return wal_find(im->ckpt_dbf, pgno, 1, im->durable_frames, &frame) == FLO_OK && frame != 0;
 }
 
 /* With the checkpoint lock, under which nobody restarts the WAL. */
@@ -164,7 +163,8 @@ static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 a
 {
     struct paced_file *p = (struct paced_file *)f->pMethods;
     int64_t bytes;
-    int rc = has_durable_frame(p, (uint32_t)(at / n) + 1) ? SQLITE_OK : sync_wal(p);
+    bool is_safe = p->wal.is_synced || has_durable_frame(p->im, (uint32_t)(at / n) + 1);
+    int rc = is_safe ? SQLITE_OK : sync_wal(p);
 
     if (rc != SQLITE_OK) {
         return rc;
@@ -193,7 +193,7 @@ static int paced_truncate(sqlite3_file *f, sqlite3_int64 size)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    if (bytes == size) {
+    if (!p->wal.is_synced) { /* the size is right, and a client is waiting */
         return replica_was_written(p->im) ? SQLITE_BUSY : SQLITE_OK;
     }
     if (!write_begin(p)) {
@@ -290,10 +290,6 @@ static int checkpoint(struct replica_impl *im, bool syncs, uint32_t settled, boo
         return rc;
     }
     was_copied = hdr.mx_frame > 0 && wal_index_backfill(index) == hdr.mx_frame;
-    if (was_copied && __atomic_load_n(&im->synced_state, __ATOMIC_ACQUIRE) == wal_state(&hdr)) {
-        *done = true;
-        return FLO_OK;
-    }
     rc = checkpoint_paced(im, syncs, settled, &copied);
     if (rc != FLO_OK || copied < 0 || (uint32_t)copied < hdr.mx_frame) {
         return rc == FLO_BUSY ? FLO_OK : rc;
@@ -316,6 +312,26 @@ int replica_checkpoint(struct replica *r, bool *done)
 int replica_copy_wal(struct replica *r, uint32_t settled, bool *done)
 {
     return checkpoint(r->impl, false, settled, done);
+}
+
+bool replica_copy_is_short(const struct replica *r)
+{
+    const struct replica_impl *im = r->impl;
+    wal_region *p;
+
+    if (im->ckpt == NULL || shm_region(im->ckpt_dbf, 0, false, &p) != FLO_OK ||
+        wal_region_of(im->hdr.mx_frame + 1) != 0 ||
+        im->hdr.mx_frame - wal_index_backfill(p) > SHORT_FRAMES ||
+        memcmp(im->hdr.salt, im->durable_salt, sizeof im->hdr.salt) != 0 ||
+        im->left_bytes != (int64_t)r->n_pages * r->page_size) {
+        return false;
+    }
+    for (uint32_t frame = wal_index_backfill(p) + 1; frame <= im->hdr.mx_frame; frame++) {
+        if (!has_durable_frame(im, wal_region_pgno(p, frame))) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static bool has_synced(struct replica_impl *im)

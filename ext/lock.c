@@ -89,15 +89,24 @@ static int await_grant(struct replicated *r, const struct wire_msg *m, struct wi
     return rc;
 }
 
+/* It needs a WAL. */
+static bool may_fail_over(struct replicated *r)
+{
+    return r->index.shared != NULL && failover_possible(r);
+}
+
 /* One LOCK request, to its answer: FLO_OK with *grant, or why not. */
 static int request_lock(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     struct wire_msg m = {.type = MSG_LOCK};
     int64_t now, until;
-    int rc;
+    bool is_ahead = client_connect_ahead(&r->client);
+    int rc = FLO_OK;
 
-    r->client.once = r->index.shared != NULL && failover_possible(r); /* it needs a WAL */
-    rc = client_connect(&r->client, r->deadline);
+    if (!is_ahead) {
+        r->client.once = may_fail_over(r);
+        rc = client_connect(&r->client, r->deadline);
+    }
     if (rc != FLO_OK) {
         return rc;
     }
@@ -109,6 +118,9 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     m.lock.fresh = lock_can_retry(r);
     until = m.lock.timeout_ms > 0 ? r->deadline + ANSWER_SLACK_MS : now + FREE_MS;
     rc = client_send(&r->client, &m);
+    if (rc == FLO_OK && is_ahead) {
+        rc = client_await_welcome(&r->client, r->deadline);
+    }
     rc = rc == FLO_OK ? await_grant(r, &m, answer, until, interrupted) : rc;
     if (rc == FLO_OK && answer->type == MSG_GRANT) {
         return FLO_OK;
@@ -141,7 +153,7 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
     if (rc == FLO_OK) {
         failover_not_needed(r);
     }
-    if (*interrupted || !lock_daemon_is_away(r, rc) || !r->client.once) {
+    if (*interrupted || !lock_daemon_is_away(r, rc) || !may_fail_over(r)) {
         return rc;
     }
     r->asked_to_share = false;
@@ -345,6 +357,7 @@ static int lock_cluster(struct replicated *r)
     r->bounced = rc == FLO_STALE;
     if (rc == FLO_OK) {
         r->write = WRITE_CLUSTER;
+        r->kept_at = r->kept_at != 0 ? r->kept_at : client_now(); /* LOCK has just told it */
         r->txn.grant = answer.grant.grant;
         r->txn.claim = answer.grant.held;
         r->txn.txid = answer.grant.txid;

@@ -63,9 +63,9 @@ static bool is_worth_retrying(const struct checkpoint_job *j)
     return session_now(j->s) - db->hindered_since < OWN_READERS_MS;
 }
 
-static void checkpoint_done(struct job *job)
+static void checkpoint_end(struct checkpoint_job *job)
 {
-    struct checkpoint_job j = *(struct checkpoint_job *)job;
+    struct checkpoint_job j = *job;
     struct session *s = j.s;
 
     free(job);
@@ -80,11 +80,21 @@ static void checkpoint_done(struct job *job)
     } else {
         answer(s, j.rc, "");
     }
-    upkeep_after_client(j.db, j.rc);
+}
+
+static void checkpoint_done(struct job *job)
+{
+    struct checkpoint_job *j = (struct checkpoint_job *)job;
+    struct db *db = j->db;
+    int rc = j->rc;
+
+    checkpoint_end(j);
+    upkeep_after_client(db, rc);
 }
 
 /* The background thread leaves the replica's worker free for commits, but may be busy with another
- * database. Beside other readers it is the only choice, as two syncs must not overlap. */
+ * database. Beside other readers it is the only choice, as two syncs must not overlap.
+ * A short copy takes less time than waking a thread. */
 static void post(struct session *s, struct db *db)
 {
     struct checkpoint_job *j = malloc(sizeof *j);
@@ -102,6 +112,12 @@ static void post(struct session *s, struct db *db)
                                  .is_hindered = db->n_readers > 0};
     s->job_running = true;
     db_read_begin(db, DB_READER_CHECKPOINT);
+    if (!j->is_hindered && !j->syncs && db_is_idle(db) && worker_idle(&db->worker) &&
+        replica_copy_is_short(&db->replica)) {
+        checkpoint_run(&j->job);
+        checkpoint_end(j);
+        return;
+    }
     worker_post(j->is_hindered || worker_idle(background) ? background : &db->worker, &j->job);
 }
 
