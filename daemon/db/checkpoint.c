@@ -319,6 +319,9 @@ static bool write_again(struct db *db)
     if (lost == FLO_OK) {
         return false;
     }
+    if (db_is_idle(db) && replica_is_overwritten(&db->replica)) {
+        return true; /* the position file is garbage, which db_overwritten.c repairs */
+    }
     checkpoint_result(db, lost);
     if (note == NULL || now(db->node) >= note->until) {
         (void)restart_post(db);
