@@ -150,6 +150,16 @@ class TestFromTheSecond(ReleasedTest):
         self.cluster.assert_same_bytes(self, self.database)
 
 
+class TestCheckpointsOfTheFirst(ReleasedTest):
+    def test_a_new_client_asks_an_old_daemon_for_none(self):
+        harness.EXTENSION = self.current_extension
+        for sql in "CREATE TABLE t(x)", "INSERT INTO t VALUES (1)", "SELECT * FROM t":
+            with self.client(1) as c:
+                c.sql(sql)
+                self.assertEqual(c.one("PRAGMA wal_checkpoint(TRUNCATE)"), 1)
+        self.assertNotIn("client_protocol", self.cluster[1].log())
+
+
 class TestSnapshotsOfTheSecond(ReleasedTest):
     commit = SECOND
 
