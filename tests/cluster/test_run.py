@@ -17,6 +17,7 @@ from running import BUNDLED, SHARED, STATIC, Programs
 from test_any_name import read
 
 IOERR_WRITE = 10 | 3 << 8
+PROTOCOL = 15
 
 INSERT = "INSERT INTO t VALUES (randomblob(100))"
 MANY = ("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {}) "
@@ -315,10 +316,11 @@ class TestProcesses(RunTest):
         supervisor = p.supervisor()
         p.do(".daemon 0")
         p.process.wait(10)
-        p.do(f"BEGIN; {INSERT}")
+        p.do(f"PRAGMA user_version = 1; BEGIN; {INSERT}")
         pid = p.pid()
         os.kill(supervisor, signal.SIGKILL)
-        self.assert_sql_fails([IOERR_WRITE], lambda: p.do("COMMIT"))
+        # After a checkpoint SQLite changes its read lock before it writes, and fails at that.
+        self.assert_sql_fails([IOERR_WRITE, PROTOCOL], lambda: p.do("COMMIT"))
         self.client(2).sql(INSERT)
         wait_for("the replica to wait",
                  lambda: harness.own_database(self.cluster[1], self.database)["stuck_pid"] == pid)
