@@ -214,10 +214,14 @@ static bool has_old_header(struct replicated *r, int offset, bool exclusive)
 }
 
 /* Is there a read mark that will do? Not while the daemon is away: what is behind a writer's own
- * mark it cannot bring to the database file, and nobody else does. */
+ * mark it cannot bring to the database file, and nobody else does. Nor after BEGIN: that reader may
+ * stay, and an older mark would stop a checkpoint that SQLite completes. */
 static bool has_good_mark(const struct replicated *r)
 {
-    return !r->mark_is_busy && !atomic_load(&r->counters.swapped) &&
+    bool may_stay = r->write == WRITE_NONE && r->pdb != NULL && *r->pdb != NULL &&
+                    !sqlite3_get_autocommit(*r->pdb);
+
+    return !may_stay && !r->mark_is_busy && !atomic_load(&r->counters.swapped) &&
            index_has_recent_mark(&r->index);
 }
 

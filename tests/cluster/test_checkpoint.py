@@ -146,11 +146,14 @@ class TestCheckpoint(CheckpointTest):
         def answers(p, other):
             p.do("PRAGMA wal_checkpoint(TRUNCATE)")
             found = []
-            for sql, then in (f"BEGIN; {COUNT}", INSERT), ("BEGIN IMMEDIATE", COUNT):
+            for sql, then in ((f"BEGIN; {COUNT}", INSERT), (f"{INSERT}; BEGIN; {COUNT}", COUNT),
+                              ("BEGIN IMMEDIATE", COUNT)):
                 other.do(sql)
                 p.do(then)
-                p.do(".timeout 20")
-                found += [p.one(f"PRAGMA wal_checkpoint({mode})") for mode in MODES]
+                for mode in MODES:
+                    succeeds = mode == "FULL" and sql.startswith("INSERT")
+                    p.do(f".timeout {20000 if succeeds else 20}")
+                    found += p.do(f"PRAGMA wal_checkpoint({mode})")
                 p.do(".timeout 20000")
                 p.send("PRAGMA wal_checkpoint(TRUNCATE)")
                 other.do("COMMIT")
