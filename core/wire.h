@@ -169,8 +169,7 @@ struct wire_blob
 #define WIRE_CHECKPOINTS "checkpoint"
 enum wire_checkpoint {
     WIRE_CHECKPOINT_COPY,
-    WIRE_CHECKPOINT_SYNC, /* and sync the file */
-    WIRE_CHECKPOINT_FULL  /* and send back the writers that wait for this client's lock */
+    WIRE_CHECKPOINT_FULL /* also sync the file, and send back writers that wait for this client */
 };
 
 /* What `flotilla import` of earlier releases sends. Answer: RESULT FLO_VERSION. */

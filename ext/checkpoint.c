@@ -42,7 +42,7 @@ static int sqlite_code(const struct replicated *r, int flo)
 /* A reader in the way is no error here: SQLite reports how far the checkpoint got. */
 static int copy_some(struct replicated *r)
 {
-    int rc = fold_now(r, WIRE_CHECKPOINT_SYNC);
+    int rc = fold_now(r, WIRE_CHECKPOINT_COPY);
 
     return rc == FLO_BUSY ? SQLITE_OK : sqlite_code(r, rc);
 }
