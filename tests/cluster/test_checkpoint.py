@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """After the last close the file alone is the database, and checkpoints report what they did: with
 the extension, and under `flotilla run` by both methods."""
+import concurrent.futures
 import contextlib
 import shutil
 import signal
@@ -206,10 +207,30 @@ class TestWithoutDaemon(CheckpointTest):
                 p.do(".close")
                 self.assert_file_has(2, node.id)
                 self.assertEqual(p.stderr(), "")
-            harness.wait_for("the daemon's end", lambda: not node.pid(), 30)
             node.start()
             for self.database in programs:
                 self.assert_unharmed(2)
+
+    def test_every_close_is_whole_while_the_daemon_drains_and_starts(self):
+        node = self.cluster.followers()[0]
+
+        def restart():
+            for _ in range(2):
+                node.kill(signal.SIGTERM)
+                node.start(env={"FLOTILLA_DRAIN_GRACE": "200", "FLOTILLA_DRAIN_DURATION": "300"})
+
+        self.make_table()
+        programs, rows = [self.connect(way, node.id) for way in WAYS], 0
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            restarts = pool.submit(restart)
+            while not restarts.done():
+                for p in programs:
+                    p.open(node.db(self.database), 20000).do(INSERT)
+                    p.do(".close")
+                    rows += 1
+                    self.assert_file_has(rows, node.id)
+            restarts.result()
+        self.assert_unharmed(rows)
 
     def test_a_daemon_that_hangs_is_reported(self):
         node = self.cluster.followers()[0]
