@@ -117,14 +117,15 @@ class TestPrograms(harness.ClusterTest):
             (home / name / f"{name}.txt").write_text(name)
             fossil(name, "add", f"{name}.txt")
             fossil(name, "commit", "--nosync", "-m", name)
+            # fossil measures and copies the bare file, which other nodes complete a second later.
+            wait_for("the same file on all nodes", lambda: len(
+                {(node.dir / repository.name).read_bytes() for node in self.cluster}) == 1)
             self.assert_sound()
 
         one, two, three = (node.dir for node in self.cluster)
         fossil(".", "init", one / first)
         commit(one / first, "a")
-        # A clone copies the bare file, which on other nodes is complete only a second later.
-        fossil(".", "clone", one / first, one / clone)
-        self.assert_sound()
+        fossil(".", "clone", two / first, two / clone)
         commit(two / clone, "b")
         for repository, texts in (first, ["a"]), (clone, ["a", "b"]):
             fossil(repository, "open", "--nosync", three / repository)
