@@ -809,6 +809,7 @@ PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_checkpoint.py \
     tests/cluster/test_run_others.py \
     tests/cluster/test_run_faults.py \
+    tests/cluster/test_tenants.py \
     tests/cluster/test_run.py \
     tests/cluster/test_backup.py \
     tests/cluster/test_file_ops.py \
@@ -853,7 +854,6 @@ OTHER_CLUSTER_TESTS = \
     tests/cluster/test_group.py \
     tests/cluster/test_pipeline.py \
     tests/cluster/test_adopt.py \
-    tests/cluster/test_tenants.py \
     tests/cluster/test_any_name.py \
     tests/cluster/test_similar_names.py \
     tests/cluster/test_integrity.py \

@@ -234,7 +234,7 @@ int replica_identify(struct replica *r, struct position p)
     r->foreign = false;
     replica_store_position(r);
     replica_compare_schema(r);
-    return FLO_OK;
+    return replica_drop_caches(r); /* at the first grant it would make a snapshot stale */
 }
 
 const uint64_t *replica_hashes(const struct replica *r)

@@ -3,8 +3,15 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/buf.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
+
+/* In SQLite's database header. */
+#define HEADER_BYTES 100
+#define MODE_AT 18
+#define COUNTER_AT 24
+#define VALID_AT 92 /* the counter when the size was written; then SQLite's version */
 
 /* Why a statement failed that names nothing of the schema: when SQLite says
  * no more than "error", it is the file that it does not understand, as one
@@ -42,9 +49,66 @@ static void force_wal_mode(const struct replica_impl *im, sqlite3 *db)
     (void)f->pMethods->xUnlock(f, SQLITE_LOCK_NONE);
 }
 
+/* Waits for readers, but like SQLite not for a writer, which would wait for us. */
+static int lock_exclusive(sqlite3_file *f, uint64_t deadline_ms)
+{
+    int rc = f->pMethods->xLock(f, SQLITE_LOCK_SHARED);
+
+    if (rc == SQLITE_OK) {
+        rc = f->pMethods->xLock(f, SQLITE_LOCK_RESERVED);
+    }
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    while ((rc = f->pMethods->xLock(f, SQLITE_LOCK_EXCLUSIVE)) == SQLITE_BUSY &&
+           remaining_ms(deadline_ms) > 0) {
+        sleep_ms(2);
+    }
+    return rc;
+}
+
+/* The same result as PRAGMA journal_mode=WAL. But that writes all of page 1 several syncs after it
+ * has read it, which corrupts a file that cp is overwriting. These few bytes suit any database. */
+static int write_wal_mode(sqlite3_file *f)
+{
+    uint8_t head[HEADER_BYTES];
+    int rc = f->pMethods->xRead(f, head, sizeof head, 0);
+
+    if (rc != SQLITE_OK) {
+        return rc == SQLITE_IOERR_SHORT_READ ? SQLITE_BUSY : rc;
+    }
+    store_u32_be(head + COUNTER_AT, load_u32_be(head + COUNTER_AT) + 1);
+    store_u32_be(head + VALID_AT, load_u32_be(head + VALID_AT) + 1);
+    store_u32_be(head + VALID_AT + 4, (uint32_t)sqlite3_libversion_number());
+    rc = f->pMethods->xWrite(f, head + COUNTER_AT, 4, COUNTER_AT);
+    if (rc == SQLITE_OK) {
+        rc = f->pMethods->xWrite(f, head + VALID_AT, 8, VALID_AT);
+    }
+    if (rc == SQLITE_OK) {
+        rc = f->pMethods->xWrite(f, "\2\2", 2, MODE_AT);
+    }
+    return rc == SQLITE_OK ? f->pMethods->xSync(f, SQLITE_SYNC_NORMAL) : rc;
+}
+
+static int leave_rollback_mode(sqlite3 *db, uint64_t deadline_ms)
+{
+    sqlite3_file *f = NULL;
+    int rc = sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &f);
+
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    rc = lock_exclusive(f, deadline_ms);
+    if (rc == SQLITE_OK) {
+        rc = write_wal_mode(f);
+    }
+    (void)f->pMethods->xUnlock(f, SQLITE_LOCK_NONE);
+    return rc == SQLITE_OK ? connection_query(db, "PRAGMA schema_version", NULL, 0) : rc;
+}
+
 /* A database that somebody took out of WAL mode is put back into it: its
  * content then tells whether anything else was changed. */
-static int enter_wal_mode(struct replica *r, sqlite3 *db)
+static int enter_wal_mode(struct replica *r, sqlite3 *db, uint64_t deadline_ms)
 {
     char mode[16];
     int rc = connection_query(db, "PRAGMA journal_mode", mode, sizeof mode);
@@ -56,10 +120,15 @@ static int enter_wal_mode(struct replica *r, sqlite3 *db)
         rc = connection_query(db, "PRAGMA journal_mode", mode, sizeof mode); /* for its message */
     }
     if (rc == SQLITE_OK && strcmp(mode, "wal") != 0) {
-        rc = connection_query(db, "PRAGMA journal_mode=WAL", mode, sizeof mode);
+        rc = leave_rollback_mode(db, deadline_ms);
         if (rc == SQLITE_BUSY) {
             force_wal_mode(r->impl, db);
         }
+        if (rc != SQLITE_OK) {
+            return replica_error(r, opening_error(rc), "%s: cannot be put into WAL mode: %s",
+                                 r->impl->path, sqlite3_errstr(rc));
+        }
+        rc = connection_query(db, "PRAGMA journal_mode", mode, sizeof mode);
     }
     if (rc == SQLITE_OK && strcmp(mode, "wal") != 0) {
         rc = SQLITE_BUSY;
@@ -94,7 +163,7 @@ static int lock_and_read_header(struct replica *r, uint64_t deadline_ms)
             }
             /* Torn by somebody who died publishing: SQLite recovers it. */
             shm_unlock(im->dbf, WAL_LOCK_WRITE, 1, true);
-            rc = enter_wal_mode(r, im->db);
+            rc = enter_wal_mode(r, im->db, deadline_ms);
         } else if (rc == FLO_BUSY && remaining_ms(deadline_ms) > 0) {
             sleep_ms(2);
             rc = FLO_OK;
@@ -195,7 +264,7 @@ static int open_owner(struct replica *r, unsigned busy_ms)
         return replica_error(r, sqlite_error(rc, NULL), "%s: %s", im->path,
                              sqlite3_errstr(rc));
     }
-    rc = enter_wal_mode(r, im->db);
+    rc = enter_wal_mode(r, im->db, now_ms() + busy_ms);
     return rc == FLO_OK ? connection_files(im->db, &im->dbf, &im->walf) : rc;
 }
 

@@ -206,11 +206,16 @@ int create_look(struct replicated *r)
 
 int create_begin(struct replicated *r)
 {
+    if (r->create == NULL && (r->readonly || !create_is_empty(r))) {
+        return create_adopt_to_write(r);
+    }
+    return create_begin_first(r);
+}
+
+int create_begin_first(struct replicated *r)
+{
     if (r->create != NULL) {
         return SQLITE_OK;
-    }
-    if (r->readonly || !create_is_empty(r)) {
-        return create_adopt_to_write(r);
     }
     r->create = sqlite3_malloc(sizeof *r->create);
     if (r->create == NULL) {

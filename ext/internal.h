@@ -348,6 +348,9 @@ int create_look(struct replicated *r);
  * here. */
 int create_begin(struct replicated *r);
 
+/* The same for a file that was empty when it was read. create_lock finds out whether it still is. */
+int create_begin_first(struct replicated *r);
+
 /* The lock is let go, down to SHARED or NONE. */
 void create_unlock(struct replicated *r, int level);
 void create_free(struct replicated *r);

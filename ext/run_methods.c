@@ -39,11 +39,11 @@ static int lock_first(struct replicated *r, int ms)
 {
     int rc = r->create != NULL ? SQLITE_OK : create_look(r);
 
-    if (rc != SQLITE_OK || (r->create == NULL && !create_is_empty(r))) {
-        return rc != SQLITE_OK ? rc : SQLITE_BUSY_SNAPSHOT;
+    if (rc != SQLITE_OK) {
+        return rc;
     }
     sqlite3_busy_timeout(*r->pdb, ms);
-    rc = create_begin(r);
+    rc = create_begin_first(r);
     return rc == SQLITE_OK ? create_lock(r, PAGE_SIZE_UNKNOWN) : rc;
 }
 

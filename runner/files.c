@@ -166,7 +166,20 @@ static int refuse_exclusive(struct session *s, struct call *c, int fd)
     return -EAGAIN;
 }
 
-/* A reader's lock on an empty file would be in the way when the daemon writes to it. */
+/* A reader's lock on an empty file would be in the way when the daemon writes to it. So would one on
+ * a file that was filled since, until that is adopted. */
+static int64_t lock_db_to_read(struct session *s, struct call *c)
+{
+    bool was_empty = s->was_empty;
+
+    s->was_empty = is_empty(s->path);
+    if (was_empty && !s->was_empty) {
+        call_may_wait(c);
+        (void)s->ext.methods->open(s->ext.r);
+    }
+    return s->was_empty ? 0 : GO_ON;
+}
+
 static int64_t lock_db(struct session *s, struct call *c, const struct request *q)
 {
     if (request_unlocks_all(q)) {
@@ -178,13 +191,13 @@ static int64_t lock_db(struct session *s, struct call *c, const struct request *
         return GO_ON;
     }
     if (q->lock.l_type == F_RDLCK) {
-        return is_empty(s->path) ? 0 : GO_ON;
+        return lock_db_to_read(s, c);
     }
     if (q->lock.l_start != DB_RESERVED) {
         checkpoint_at_close(s, c);
         return refuse_exclusive(s, c, q->fd);
     }
-    if (s->first_at >= 0 || s->lock_at >= 0 || !is_empty(s->path)) {
+    if (s->first_at >= 0 || s->lock_at >= 0 || !s->was_empty) {
         return -EAGAIN;
     }
     return first_begin(s, c, q->fd);

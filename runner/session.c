@@ -200,6 +200,8 @@ static bool is_replaced(const struct session *s)
 /* 0, or the answer to the call. A process of another user would get this one's rights. */
 static int64_t open_connection(struct session *s, const struct call *c)
 {
+    struct stat st;
+
     if (call_number(c, "status", "\nUid:") != getuid()) {
         complain("process %d has changed its user, and cannot open %s: start 'flotilla run' as "
                  "that user", (int)s->pid, s->path);
@@ -213,6 +215,7 @@ static int64_t open_connection(struct session *s, const struct call *c)
     if (s->file < 0) { /* it was made just now */
         s->file = open(s->path, O_PATH | O_CLOEXEC);
     }
+    s->was_empty = fstat(s->file, &st) == 0 && st.st_size == 0;
     return sqlite3_file_control(s->db, "main", RUN_FCNTL, &s->ext) == SQLITE_OK &&
                    s->ext.methods->open(s->ext.r) != SQLITE_NOTADB ? 0 : GO_ON;
 }

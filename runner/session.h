@@ -38,6 +38,7 @@ struct session
     _Atomic int refused_at; /* was refused the exclusive lock, and has not unlocked since */
 
     pthread_mutex_t mutex; /* for the rest, and for db */
+    bool was_empty; /* the file, when the process opened it or last began to read */
     bool commit_is_next;
     bool has_waited; /* in vain, and has not had the lock since */
     int write_error; /* of this transaction */

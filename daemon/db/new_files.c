@@ -315,10 +315,6 @@ static void take_run(struct job *job)
     t->rc = replica_open(&r, t->dir, t->name, LOCK_WAIT_MS);
     if (t->rc != FLO_OK) {
         t->why = reason(t->rc);
-        return;
-    }
-    if (stat(path, &after) != 0 || after.st_ino != st.st_ino || after.st_size == 0) {
-        t->rc = FLO_NOTFOUND; /* it has gone meanwhile, and would leave an empty database */
     } else if (r.state == REPLICA_BROKEN) {
         t->rc = FLO_CORRUPT;
         t->never = true;
@@ -327,6 +323,9 @@ static void take_run(struct job *job)
         replica_blank_is_content(&r);
     }
     replica_close(&r);
+    if (stat(path, &after) != 0 || after.st_ino != st.st_ino || after.st_size == 0) {
+        t->rc = FLO_NOTFOUND; /* it has gone meanwhile, and would leave an empty database */
+    }
 }
 
 static void take_next(struct new_files *a);

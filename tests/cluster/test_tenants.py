@@ -4,7 +4,6 @@ create the same name, by every way in. No test pauses for the daemon to notice a
 import itertools
 import os
 import shutil
-import signal
 import socket
 import struct
 import subprocess
@@ -172,11 +171,13 @@ class TestFirstStatement(TenantTest):
         return [program.receive() for program in programs]
 
     def test_three_nodes_create_one_name(self):
-        for way, first, _ in itertools.product(WAYS, ("PRAGMA journal_mode=WAL;", ""), range(3)):
+        for way, sets_wal, _ in itertools.product(WAYS, (True, False), range(2)):
             name = f"race{next(numbers)}"
-            with self.subTest(way=way, first=first, name=name):
-                self.race([self.connect(way, node.db(name)) for node in self.cluster],
-                          f"{first} CREATE TABLE IF NOT EXISTS t(b); {INSERT}")
+            with self.subTest(way=way, sets_wal=sets_wal, name=name):
+                programs = [self.connect(way, node.db(name)) for node in self.cluster]
+                if sets_wal:
+                    self.assertEqual(self.race(programs, "PRAGMA journal_mode=WAL"), [["wal"]] * 3)
+                self.race(programs, f"CREATE TABLE IF NOT EXISTS t(b); {INSERT}")
                 self.assert_everywhere(3, name)
 
     def test_three_nodes_copy_one_template(self):
@@ -224,20 +225,21 @@ class TestUnfinished(TenantTest):
         self.assertEqual(len(kept(node, self.database)), 1)
 
     def disturb(self, change):
-        """change(path) happens when some parts of a file of 20,000 rows have been sent. A stopped
-        follower holds the others back."""
-        node, slow = self.cluster.leader(), self.cluster.followers()[0]
+        """change(path) happens when some parts of a file of 20,000 rows have been sent. A reader
+        keeps one node from applying them, which holds the rest back."""
+        node, other, slow = self.cluster
         source = self.template(rows=20000, bytes_each=1000)
         node.make_known(self.database)
         self.cluster.wait_converged(self.database)
-        slow.kill(signal.SIGSTOP)
+        reader = self.plain(slow)
+        reader.sql("BEGIN")
+        reader.sql("SELECT * FROM sqlite_schema")
         source.rename(node.db(self.database))
         ask_open(node, self.database, 100)
-        other, = (n for n in self.cluster if n not in (node, slow))
         wait_for("a part", lambda: int(harness.own_position(other, self.database)[0]) >= 1)
         self.assertIsNone(count(other.db(self.database)))
         change(node.db(self.database))
-        slow.kill(signal.SIGCONT)
+        reader.sql("COMMIT")
 
     def test_overwritten_half_way_the_new_content_is_adopted(self):
         source = self.template(rows=3000, bytes_each=1000)
@@ -248,7 +250,7 @@ class TestUnfinished(TenantTest):
     def test_emptied_half_way_it_is_an_empty_database(self):
         self.disturb(lambda path: os.truncate(path, 0))
         self.cluster.wait_converged(self.database)
-        self.client(self.cluster.leader(), timeout=20).sql("CREATE TABLE t AS SELECT 1")
+        self.client(1, timeout=20).sql("CREATE TABLE t AS SELECT 1")
         self.wait_everywhere(1)
 
     def test_deleted_half_way_it_comes_back_whole(self):
@@ -260,6 +262,20 @@ class TestUnfinished(TenantTest):
         self.disturb(lambda path: path.rename(path.with_name("renamed.db")))
         self.wait_everywhere(20000)
         self.wait_everywhere(20000, "renamed")
+
+
+class TestAdoptOff(TenantTest):
+    env = {"FLOTILLA_ADOPT": "no"}
+    nodes = 1
+
+    def test_a_copy_is_refused_and_can_be_read(self):
+        node = self.cluster[1]
+        node.make_known("empty")
+        self.assertEqual(ask_open(node, "empty"), "")
+        for name in "new", "empty":
+            shutil.copyfile(self.template(), node.db(name))
+            self.assertIn("adopt is off", ask_open(node, name))
+            self.assertEqual(self.client(node, name).one("SELECT count(*) FROM t"), 10)
 
 
 if __name__ == "__main__":

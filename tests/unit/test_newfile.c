@@ -100,6 +100,28 @@ static void test_when_it_was_left_alone_for_a_while(void **state)
     assert_true(now_ms() - start >= NEWFILE_QUIET_MS / 2);
 }
 
+/* Nodes that adopt the same template must agree, and older releases let SQLite change its mode. */
+static void test_wal_mode_is_entered_as_sqlite_does_it(void **state)
+{
+    struct replica by_us, by_sqlite;
+    char ours[400], theirs[400], command[900];
+    sqlite3 *db;
+
+    make(*state, "ours");
+    path_of(*state, "ours", ours);
+    path_of(*state, "theirs", theirs);
+    snprintf(command, sizeof command, "cp '%s' '%s'", ours, theirs);
+    assert_int_equal(system(command), 0);
+    assert_int_equal(sqlite3_open(theirs, &db), SQLITE_OK);
+    assert_int_equal(sqlite3_exec(db, "PRAGMA journal_mode=WAL", NULL, NULL, NULL), SQLITE_OK);
+    sqlite3_close(db);
+    assert_int_equal(replica_open(&by_us, *state, "ours", 1000), FLO_OK);
+    assert_int_equal(replica_open(&by_sqlite, *state, "theirs", 1000), FLO_OK);
+    assert_int_equal(by_us.position.checksum, by_sqlite.position.checksum);
+    replica_close(&by_us);
+    replica_close(&by_sqlite);
+}
+
 /* However long nothing changes: a copy may stand still. */
 static void test_not_when_a_part_is_missing(void **state)
 {
@@ -154,6 +176,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_when_it_was_left_alone_for_a_while, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_not_when_a_part_is_missing, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_wal_mode_is_entered_as_sqlite_does_it, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_something_else, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_the_cluster_s_own, set_up, tear_down)};
 
