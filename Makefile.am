@@ -361,7 +361,7 @@ attack_proxy_flotilla_faultproxy_LDADD = $(UV_LIBS) $(JANSSON_LIBS)
 # ---- runner: flotilla run -----------------------------------------------------
 
 file_op_sources = runner/file_op.c runner/file_op.h runner/file_op_spawn.c
-runner_sources = $(file_op_sources) runner/file_op_calls.c \
+runner_sources = $(file_op_sources) runner/paths.c \
     runner/agent.c runner/agent.h runner/agent_move.c runner/agent_node.c \
     runner/advice.c runner/advice.h runner/first.c runner/first.h \
     runner/request.c runner/request.h \

@@ -417,12 +417,13 @@ static int find_leader_and_open(struct replicated *r, struct failover *s,
     return rc == FLO_OK ? failover_open_free(r, s, deadline) : rc;
 }
 
-/* As the daemon would. This connection ends with the old files, and the next one can write. */
+/* As the daemon would. This connection ends with the old files, and the next one can write.
+ * `flotilla run` would take the rename for the program's, so there it is left to the daemon. */
 static int renew_files(struct replicated *r, struct failover *s)
 {
     char kept[sizeof s->replica.kept];
 
-    if (create_owns_directory(r)) {
+    if (create_owns_directory(r) && !run_is_on()) {
         inside = true;
         (void)replica_restore(&s->replica, kept, sizeof kept);
         inside = false;

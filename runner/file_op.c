@@ -94,8 +94,7 @@ static bool real_path(const char *path, char real[PATH_MAX])
            ours.st_dev == theirs.st_dev && ours.st_ino == theirs.st_ino;
 }
 
-/* False: the kernel will refuse it, or it is out of sight. follows: a link at its end, too. */
-static bool resolve(char path[PATH_MAX], bool follows)
+bool file_resolve(char path[PATH_MAX], bool follows)
 {
     char real[PATH_MAX], *slash = strrchr(path, '/');
     const char *name = slash != NULL ? slash + 1 : path, *folder = ".";
@@ -231,10 +230,10 @@ bool file_op_matters(struct file_op *op)
     if ((follows ? stat(op->from, &st) : lstat(op->from, &st)) != 0) {
         op->from_is = IS_SIDE_FILE;
         return (op->verb == FILE_UNLINK || op->verb == FILE_RENAME) && n_vanished > 0 &&
-               side_of(op->from) != SIDE_NONE && resolve(op->from, false) && take_vanished(op->from);
+               side_of(op->from) != SIDE_NONE && file_resolve(op->from, false) && take_vanished(op->from);
     }
     if ((must_be_folder && !S_ISDIR(st.st_mode)) || (follows && !S_ISREG(st.st_mode)) ||
-        !resolve(op->from, follows) || (op->to[0] != '\0' && !resolve(op->to, false))) {
+        !file_resolve(op->from, follows) || (op->to[0] != '\0' && !file_resolve(op->to, false))) {
         return false;
     }
     op->from_is = file_role_of(op->from);

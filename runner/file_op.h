@@ -1,6 +1,6 @@
 /* A program under `flotilla run` deletes, renames, links or truncates a file, or opens it to write.
  *
- *   file_op_calls.c   the supervisor sees the system call, or, where there is no filter,
+ *   paths.c           the supervisor sees the system call, or, where there is no filter,
  *   preload_files.c   the preloaded library sees the function call
  *   file_op.c         decides by names and sizes whether a database may be concerned
  *   agent.h           does it in the cluster
@@ -41,6 +41,10 @@ struct file_op
     char from[PATH_MAX], to[PATH_MAX]; /* paths that lead there from this process; to may be "" */
     enum file_role from_is, to_is;
 };
+
+/* Make it a full path without links; with `follows`, also at its end. False: the kernel will refuse
+ * it, or it is out of sight. */
+bool file_resolve(char path[PATH_MAX], bool follows);
 
 enum file_role file_role_of(const char *full_path);
 

@@ -12,10 +12,8 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/openat2.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
@@ -30,28 +28,6 @@
     (O_CLOEXEC | O_TRUNC | O_APPEND | O_EXCL | O_NONBLOCK | O_SYNC | O_DIRECT | O_PATH | O_TMPFILE)
 #define SQLITE_MODE 0644
 #define PAGE_SIZE_MIN 512
-
-/* The file's full path, malloc'd; or NULL. In another mount namespace the same path may be another
- * directory. */
-static char *resolve(const struct call *c, int dirfd, const char *name)
-{
-    char *dir = directory_of(name), *real, *path = NULL;
-    char *theirs = name[0] == '/'      ? format("/proc/%u/root/%s", c->n.pid, dir)
-                   : dirfd == AT_FDCWD ? format("/proc/%u/cwd/%s", c->n.pid, dir)
-                                       : format("/proc/%u/fd/%d/%s", c->n.pid, dirfd, dir);
-    const char *slash = strrchr(name, '/');
-    struct stat here, there;
-
-    real = realpath(theirs, NULL);
-    if (real != NULL && stat(real, &here) == 0 && stat(theirs, &there) == 0 &&
-        here.st_dev == there.st_dev && here.st_ino == there.st_ino) {
-        path = format("%s/%s", real, slash != NULL ? slash + 1 : name);
-    }
-    free(real);
-    free(theirs);
-    free(dir);
-    return path;
-}
 
 bool names_is_replica(const char *path)
 {
@@ -195,9 +171,10 @@ static bool has_only_removed(const struct call *c, const char *db)
 }
 
 /* What is bound to fail is left to the kernel. */
-static int64_t open_file(struct call *c, const char *file, char *db, const struct open_how *how)
+int64_t names_open(struct call *c, const char *file, const struct open_how *how)
 {
-    enum file_kind kind = file_kind(db);
+    char db[PATH_MAX];
+    enum file_kind kind = file_kind(memcpy(db, file, strlen(file) + 1));
     bool exists = access(file, F_OK) == 0;
     bool may_be_sqlite = (how->flags & FLAGS_LOOKED_AT) == O_CLOEXEC;
 
@@ -220,7 +197,7 @@ static int64_t open_file(struct call *c, const char *file, char *db, const struc
     return kind == FILE_DB && may_be_sqlite ? open_undecided(c, file, how) : GO_ON;
 }
 
-static int64_t delete_file(struct call *c, char *db)
+int64_t names_delete(struct call *c, char *db)
 {
     enum file_kind kind = file_kind(db);
     int fd = kind == FILE_WAL || kind == FILE_SHM ? call_find(c, db) : -1;
@@ -229,51 +206,4 @@ static int64_t delete_file(struct call *c, char *db)
         return serve_journal(c, db, true);
     }
     return fd >= 0 && !call_may_write(c, fd) ? 0 : GO_ON;
-}
-
-/* SQLite follows links itself, but other code would get a writable descriptor through one. Those
- * that lead through /proc/self mean something else to the supervisor. */
-static char *follow_link(char *file)
-{
-    struct open_how how = {.flags = O_PATH | O_CLOEXEC, .resolve = RESOLVE_NO_MAGICLINKS};
-    char target[PATH_MAX];
-    struct stat st;
-    int fd;
-
-    if (lstat(file, &st) != 0 || !S_ISLNK(st.st_mode) ||
-        (fd = (int)syscall(SYS_openat2, AT_FDCWD, file, &how, sizeof how)) < 0) {
-        return file;
-    }
-    descriptor_path(getpid(), fd, target);
-    close(fd);
-    free(file);
-    return format("%s", target);
-}
-
-int64_t names_serve(struct call *c)
-{
-    const __u64 *args = c->n.data.args;
-    int nr = c->n.data.nr, has_dir = nr == SYS_openat || nr == SYS_openat2 || nr == SYS_unlinkat;
-    struct open_how how = {.flags = args[has_dir + 1], .mode = (mode_t)args[has_dir + 2]};
-    bool deletes = nr == SYS_unlinkat;
-    char name[PATH_MAX], db[PATH_MAX], *file;
-    int64_t answer = GO_ON;
-
-#ifdef SYS_unlink
-    deletes = deletes || nr == SYS_unlink;
-#endif
-    if ((nr == SYS_openat2 && (!call_read(c, args[2], &how, sizeof how) || how.resolve != 0 ||
-                               (how.flags & O_ACCMODE) != O_RDWR)) ||
-        !call_read_name(c, args[has_dir], name) || (deletes && db_side_file(name) == 0)) {
-        return GO_ON;
-    }
-    file = resolve(c, has_dir ? (int)args[0] : AT_FDCWD, name);
-    if (file != NULL && !deletes && (how.flags & O_NOFOLLOW) == 0) {
-        file = follow_link(file);
-    }
-    if (file != NULL && snprintf(db, sizeof db, "%s", file) < (int)sizeof db) {
-        answer = deletes ? delete_file(c, db) : open_file(c, file, db, &how);
-    }
-    free(file);
-    return answer;
 }

@@ -79,12 +79,15 @@ void sessions_forget(const struct call *c, int fd);
 /* The program has ended: give the advice that is still pending. */
 void sessions_advise(void);
 
-/* The answer to a call that opens or deletes a file (names.c); to one on a descriptor (files.c). */
-int64_t names_serve(struct call *c);
+/* The answer to a call that names a file, or to ftruncate() (paths.c); to any other on a descriptor
+ * (files.c). command: as for file_op_run(). */
+int64_t paths_serve(struct call *c, const char *command);
 int64_t files_serve(struct call *c);
 
-/* Before these: the answer to one that is a file operation (file_op_calls.c). */
-int64_t file_op_serve(struct call *c, const char *command);
+/* The answer to one that opens this full path read-write, or deletes it, as SQLite may (names.c). */
+struct open_how;
+int64_t names_open(struct call *c, const char *file, const struct open_how *how);
+int64_t names_delete(struct call *c, char *file);
 
 /* Does the node have this file in its care? Or is it at least SQLite's? */
 bool names_is_replica(const char *path);

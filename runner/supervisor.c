@@ -28,7 +28,7 @@ static const char *command;
 
 static int64_t serve(struct call *c)
 {
-    int64_t answer = file_op_serve(c, command);
+    int64_t answer = paths_serve(c, command);
 
     if (answer != GO_ON || filter_is_about_name(c->n.data.nr)) {
         return answer;

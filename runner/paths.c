@@ -1,4 +1,5 @@
-/* From a system call that the filter has stopped to a file operation (file_op.h), and back. */
+/* The program makes a system call that names a file. It is either an operation on a database's file
+ * (file_op.h), or its SQLite's own business (names.c), or neither. */
 #include <errno.h>
 #include <linux/openat2.h>
 #include <stdlib.h>
@@ -6,6 +7,9 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "cli/cli.h"
+#include "core/db_name.h"
+#include "core/db_place.h"
 #include "runner/file_op.h"
 #include "runner/session.h"
 
@@ -42,6 +46,13 @@ struct their_path
     char start[64], name[PATH_MAX];
 };
 
+struct decoded
+{
+    struct file_op op;
+    struct their_path from, to;
+    struct open_how how;
+};
+
 static uint64_t argument(const struct call *c, int n)
 {
     return n > 0 ? c->n.data.args[n - 1] : 0;
@@ -59,6 +70,13 @@ static void take_descriptor(char *name, const char *prefix, int *fd)
     }
 }
 
+static bool join(const struct their_path *p, char out[PATH_MAX])
+{
+    const char *slash = p->name[0] != '\0' ? "/" : "";
+
+    return snprintf(out, PATH_MAX, "%s%s%s", p->start, slash, p->name) < PATH_MAX;
+}
+
 static bool read_path(const struct call *c, int dir, int name, struct their_path *p, char *out)
 {
     int fd = dir > 0 ? (int)argument(c, dir) : AT_FDCWD;
@@ -73,8 +91,7 @@ static bool read_path(const struct call *c, int dir, int name, struct their_path
     } else {
         snprintf(p->start, sizeof p->start, "/proc/%u/fd/%d", c->n.pid, fd);
     }
-    return snprintf(out, PATH_MAX, "%s%s%s", p->start, p->name[0] != '\0' ? "/" : "", p->name) <
-           PATH_MAX;
+    return join(p, out);
 }
 
 /* Does the kernel refuse the path, for its resolve flags? Or does it lead through /proc/self after
@@ -91,31 +108,50 @@ static bool is_misleading(const struct their_path *p, uint64_t resolve)
     return is_refused || ((resolve & RESOLVE_IN_ROOT) != 0 && p->name[0] == '/');
 }
 
-/* False: it does not concern a database. */
-static bool decode(const struct call *c, const struct signature *s, struct file_op *op)
+/* False: its arguments cannot be read. */
+static bool decode(const struct call *c, const struct signature *s, struct decoded *d)
 {
-    struct open_how how = {.flags = O_WRONLY | O_CREAT | O_TRUNC}; /* as for creat() */
-    struct their_path from = {0}, to = {0};
+    struct file_op *op = &d->op;
 
-    if (s->nr == SYS_openat2 && !call_read(c, c->n.data.args[2], &how, sizeof how)) {
-        return false;
-    }
-    *op = (struct file_op){.verb = s->verb,
-                           .pid = (pid_t)c->n.pid,
-                           .flags = (int)argument(c, s->flags),
-                           .length = (off_t)argument(c, s->length)};
-    if (s->verb == FILE_OPEN && s->flags == 0) {
-        op->flags = (int)how.flags;
+    *d = (struct decoded){.op = {.verb = s->verb,
+                                 .pid = (pid_t)c->n.pid,
+                                 .flags = (int)argument(c, s->flags),
+                                 .length = (off_t)argument(c, s->length)}};
+    if (s->nr == SYS_openat2) {
+        if (!call_read(c, c->n.data.args[2], &d->how, sizeof d->how)) {
+            return false;
+        }
+        op->flags = (int)d->how.flags;
+    } else if (s->verb == FILE_OPEN && s->flags == 0) { /* creat() */
+        op->flags = O_WRONLY | O_CREAT | O_TRUNC;
+    } else if (s->verb == FILE_OPEN) {
+        d->how = (struct open_how){(unsigned)op->flags, (mode_t)argument(c, s->flags + 1), 0};
     } else if (s->verb == FILE_UNLINK && (op->flags & AT_REMOVEDIR) != 0) {
         op->verb = FILE_RMDIR;
     }
-    return (op->verb != FILE_OPEN || file_op_may_overwrite(op->flags)) &&
-           read_path(c, s->dir, s->name, &from, op->from) &&
-           (s->to_name == 0 || read_path(c, s->to_dir, s->to_name, &to, op->to)) &&
-           file_op_matters(op) && !is_misleading(&from, how.resolve) && !is_misleading(&to, 0);
+    return read_path(c, s->dir, s->name, &d->from, op->from) &&
+           (s->to_name == 0 || read_path(c, s->to_dir, s->to_name, &d->to, op->to));
 }
 
-/* The descriptor becomes one of the new file. Those in the filter's range were opened to write. */
+/* SQLite follows links itself, but other code would get a writable descriptor through one. */
+static int64_t serve_sqlite(struct call *c, const struct decoded *d)
+{
+    bool opens = (d->how.flags & O_ACCMODE) == O_RDWR && d->how.resolve == 0;
+    bool follows = opens && (d->how.flags & O_NOFOLLOW) == 0;
+    char file[PATH_MAX];
+
+    if (!opens && (d->op.verb != FILE_UNLINK || db_side_file(d->from.name) == 0)) {
+        return GO_ON;
+    }
+    if (!join(&d->from, file) || !((follows && file_resolve(file, true)) || file_resolve(file, false)) ||
+        (follows && (db_below_node(file) == NULL || is_misleading(&d->from, 0)))) {
+        return GO_ON;
+    }
+    return opens ? names_open(c, file, &d->how) : names_delete(c, file);
+}
+
+/* The descriptor becomes one of the new file. Those in the filter's range were opened to write. Nothing
+ * is opened for a process with other rights than the supervisor's, here or below. */
 static int64_t truncate_descriptor(struct call *c, const struct file_op *op, const char *command)
 {
     int fd = (int)c->n.data.args[0], flags, rc;
@@ -126,6 +162,14 @@ static int64_t truncate_descriptor(struct call *c, const struct file_op *op, con
     if (!file_op_empties(op, flags)) {
         return GO_ON;
     }
+    if (call_umask_if_like_us(c) < 0) {
+        if (op->from_is != IS_REPLICA) {
+            return GO_ON;
+        }
+        complain("cannot truncate %s: the process has changed its user: start 'flotilla run' as "
+                 "that user", op->from);
+        return -EPERM;
+    }
     call_may_wait(c);
     rc = file_op_run(op, command);
     if (rc != 0) {
@@ -135,41 +179,45 @@ static int64_t truncate_descriptor(struct call *c, const struct file_op *op, con
     return rc < 0 ? rc : 0;
 }
 
-/* It may be a SQLite that opens its files in another way. A process of another user would get the
- * supervisor's rights. */
-static int64_t open_read_only(struct call *c, const struct file_op *op)
+/* It may be a SQLite that opens its files in another way. */
+static int64_t open_read_only(struct call *c, const struct decoded *d)
 {
-    int64_t answer = (op->flags & O_ACCMODE) == O_RDWR ? names_serve(c) : GO_ON;
+    int64_t answer = serve_sqlite(c, d);
 
-    if (answer != GO_ON || call_number(c, "status", "\nUid:") != getuid()) {
+    if (answer != GO_ON || call_umask_if_like_us(c) < 0) {
         return answer;
     }
-    return call_give_file(c, op->from, file_op_read_only(op->flags), 0, AT_LOWEST);
+    return call_give_file(c, d->op.from, file_op_read_only(d->op.flags), 0, AT_LOWEST);
 }
 
-int64_t file_op_serve(struct call *c, const char *command)
+static bool is_file_op(struct decoded *d)
+{
+    return (d->op.verb != FILE_OPEN || file_op_may_overwrite(d->op.flags)) && file_op_matters(&d->op) &&
+           !is_misleading(&d->from, d->how.resolve) && !is_misleading(&d->to, 0);
+}
+
+int64_t paths_serve(struct call *c, const char *command)
 {
     const struct signature *s = signatures, *end = s + sizeof signatures / sizeof *s;
-    struct file_op op = {.verb = FILE_OPEN};
+    struct decoded d;
     int rc;
 
     while (s < end && s->nr != c->n.data.nr) {
         s++;
     }
-    if (s == end) {
+    if (s == end || !decode(c, s, &d)) {
         return GO_ON;
     }
-    if (!decode(c, s, &op)) {
-        return op.verb == FILE_UNLINK || (op.verb == FILE_OPEN && (op.flags & O_ACCMODE) == O_RDWR)
-                   ? names_serve(c) : GO_ON;
+    if (!is_file_op(&d)) {
+        return serve_sqlite(c, &d);
     }
     if (s->nr == SYS_ftruncate) {
-        return truncate_descriptor(c, &op, command);
+        return truncate_descriptor(c, &d.op, command);
     }
     call_may_wait(c);
-    rc = file_op_run(&op, command);
+    rc = file_op_run(&d.op, command);
     if (rc == FILE_OP_READ_ONLY) {
-        return open_read_only(c, &op);
+        return open_read_only(c, &d);
     }
     return rc == FILE_OP_GO_ON ? GO_ON : -rc;
 }
