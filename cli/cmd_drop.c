@@ -6,8 +6,8 @@
  *
  * Only those that were counted are removed, and none that is made while the user thinks.
  *
- * A drop must be safe to repeat. So a text is refused if it would mean another database once the
- * first is gone: as a second name, or as a pattern. */
+ * A drop must be safe to repeat. So a text that names a dropped database of the history is not taken
+ * for another one, as a second name or as a pattern. */
 #include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,8 +29,7 @@ static const char usage[] =
     "removes it when it is back. A client that is writing to it is waited for,\n"
     "5 seconds at most. Its name can be used again at once.\n"
     "\n"
-    "  NAME             refused if it also fits another database, as a name or as a\n"
-    "                   pattern. ./FILE always means exactly that file\n"
+    "  NAME             ./FILE always means exactly that file\n"
     "  PATTERN          all whose names match, as in a shell, but * takes slashes,\n"
     "                   too: 'tenants/ACME*'\n"
     "  --match          it is a PATTERN, even if a database has or had that name\n"
@@ -186,6 +185,9 @@ static int drop_matching(const struct fetch *leader, const struct args *a, unsig
     json_t *list, *dropped, *result;
     int rc = CLI_REFUSED;
 
+    if (!databases_complete(leader, 1)) {
+        return CLI_UNREACHABLE;
+    }
     list = matching(leader->json, a->words[0]);
     if (json_array_size(list) == 0) {
         complain("no database matches %s", a->words[0]);
@@ -207,31 +209,6 @@ static int drop_matching(const struct fetch *leader, const struct args *a, unsig
 
 /* ---- Which --------------------------------------------------------------- */
 
-/* The names of the existing databases that the text may mean. Returns how many. */
-static unsigned find_named(const struct fetch *leader, const char *typed,
-                           char found[DB_MEANINGS][DB_NAME_MAX + 1])
-{
-    char keys[DB_MEANINGS][DB_NAME_MAX + 1], exact[DB_EXACT_MAX + 1];
-    unsigned n = db_name_meanings(typed, keys), n_found = 0;
-
-    for (unsigned i = 0; i < n; i++) {
-        if (databases_find(leader, 1, db_exact(keys[i], exact)) != NULL) {
-            memcpy(found[n_found++], keys[i], sizeof keys[i]);
-        }
-    }
-    return n_found;
-}
-
-static bool matches_others(json_t *sync, const char *pattern, json_t *d)
-{
-    json_t *list = matching(sync, pattern);
-    size_t n_own = json_array_get(list, 0) == d;
-    bool has_others = json_array_size(list) > n_own;
-
-    json_decref(list);
-    return has_others;
-}
-
 static bool is_in_history(const struct fetch *leader, const char *typed)
 {
     char *route = database_route(typed, "/history?count=1");
@@ -246,30 +223,32 @@ static bool is_in_history(const struct fetch *leader, const char *typed)
     return is_there;
 }
 
+/* Did the text mean another database than d, until that was dropped? True after a complaint. */
+static bool meant_another(const struct fetch *leader, const char *typed, json_t *d)
+{
+    char keys[DB_MEANINGS][DB_NAME_MAX + 1], exact[DB_EXACT_MAX + 1], word[DB_ARGUMENT_BYTES];
+    unsigned n = db_name_meanings(typed, keys);
+
+    if (n < 2 || database_with_key(leader->json, keys[1]) != d ||
+        !is_in_history(leader, db_exact(keys[0], exact))) {
+        return false;
+    }
+    complain("%s was dropped already; for the other database of that name, say %s", exact,
+             db_argument(keys[1], word));
+    return true;
+}
+
+/* A name may have the signs of a pattern in it, and then means only itself. */
 static int drop(const struct fetch *leader, const struct args *a, unsigned timeout_s)
 {
-    const char *typed = a->words[0];
+    const char *typed = a->words[0], *name = a->match ? NULL : databases_find(leader, 1, typed);
     bool may_match = a->match || (strpbrk(typed, "*?[") != NULL && strncmp(typed, "./", 2) != 0);
-    char keys[DB_MEANINGS][DB_NAME_MAX + 1], word[DB_ARGUMENT_BYTES], *known;
-    unsigned n;
-    json_t *d;
+    char *known;
 
-    if (may_match && !databases_complete(leader, 1)) {
-        return CLI_UNREACHABLE;
-    }
-    n = a->match ? 0 : find_named(leader, typed, keys);
-    if (n > 1) {
-        databases_complain_of_two(typed, keys[0], keys[1]);
-        return CLI_REFUSED;
-    }
-    d = n == 1 ? database_with_key(leader->json, keys[0]) : NULL;
-    if (d != NULL && may_match && matches_others(leader->json, typed, d)) {
-        complain("%s is a database, and a pattern that matches others, so nothing was done: say %s "
-                 "for the database, or add --match", typed, db_argument(keys[0], word));
-        return CLI_REFUSED;
-    }
-    if (d != NULL) {
-        return drop_one(leader->base, d, a, timeout_s);
+    if (name != NULL) {
+        json_t *d = json_database(leader->json, name);
+
+        return meant_another(leader, typed, d) ? CLI_REFUSED : drop_one(leader->base, d, a, timeout_s);
     }
     if (may_match && !a->match && is_in_history(leader, typed)) {
         complain("%s was dropped already; to use it as a pattern, add --match", typed);

@@ -226,6 +226,9 @@ bool import_name(const char *dir, const char *given, bool or_dropped, char name[
     unsigned n = db_name_meanings(given, keys), n_found = 0;
     bool is_plain_file = db_name_of_file(given, name) == NULL && db_name_is_plain(name);
 
+    if (is_plain_file && (!or_dropped || has_database(dir, name))) {
+        return true;
+    }
     for (unsigned i = 0; i < n; i++) {
         if (has_database(dir, keys[i]) || (or_dropped && track_exists(dir, keys[i]))) {
             found[n_found++] = keys[i];

@@ -36,26 +36,6 @@ const char *catalog_meant(const struct catalog *c, const char *text, char name[D
     return name;
 }
 
-bool catalog_is_ambiguous(const struct catalog *c, const char *text, char *why, size_t why_n)
-{
-    char names[DB_MEANINGS][DB_NAME_MAX + 1], exact[DB_MEANINGS][DB_EXACT_MAX + 1];
-    unsigned n = db_name_meanings(text, names), n_found = 0;
-
-    for (unsigned i = 0; i < n; i++) {
-        if (catalog_find(c, names[i]) != NULL) {
-            db_exact(names[i], exact[n_found++]);
-        }
-    }
-    if (n_found < 2) {
-        return false;
-    }
-    if ((size_t)snprintf(why, why_n, "that name fits two databases: say %s or %s", exact[0],
-                         exact[1]) >= why_n) {
-        snprintf(why, why_n, "that name fits two databases: say ./ and the name of the file");
-    }
-    return true;
-}
-
 const char *catalog_label(const struct catalog *c, const char *name)
 {
     const char *label = db_label(name);

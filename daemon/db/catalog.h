@@ -93,10 +93,6 @@ struct db_row *catalog_resolve(const struct catalog *c, const char *text);
 /* The name of that database, or else the likeliest name; "" if the text is no name. Returns name. */
 const char *catalog_meant(const struct catalog *c, const char *text, char name[DB_NAME_MAX + 1]);
 
-/* True if the text fits two databases; then `why` names both. A drop refuses such a text, because
- * repeating it would remove the second one. */
-bool catalog_is_ambiguous(const struct catalog *c, const char *text, char *why, size_t why_n);
-
 /* What people call it: its label, unless that is the name of another one. */
 const char *catalog_label(const struct catalog *c, const char *name);
 

@@ -140,9 +140,6 @@ enum MHD_Result http_drop(struct http_request *req, const char *path, const char
     if (name[0] == '\0' && (!http_match(req, &d->walk) || d->walk.pattern == NULL)) {
         return http_reply_bad_match(req);
     }
-    if (catalog_is_ambiguous(req->node->catalog, req->typed, d->text, sizeof d->text)) {
-        return http_reply_error(req->c, MHD_HTTP_CONFLICT, "ambiguous_name", d->text, NULL);
-    }
     d->rc = name[0] == '\0' && !req->node->replayed ? FLO_NOLEADER : FLO_OK;
     for (unsigned i = 0; i < AT_ONCE; i++) {
         d->places[i].all = d;

@@ -53,24 +53,21 @@ class TestSimilarNames(Files, harness.ClusterTest):
             self.assert_position(first)
             self.assert_position(second)
 
-    def test_no_way_to_drop_takes_a_name_that_fits_two(self):
+    def test_a_repeated_drop_leaves_the_other_database_of_that_name(self):
         self.fill("orders.db")
         c = self.open(self.node, "orders.db")
-        for name in "data", "d.sqlite3", "d.db", "my data":
+        for name in "data", "d.sqlite3", "d.db":
             files = name, f"{name}.db"
             self.fill(*files)
-            self.assertIn(f"./{name}.db", self.cli("drop", name, "--yes", code=1))
-            self.assertEqual(self.node.http(route(name), "DELETE")[1]["error"]["code"], "ambiguous_name")
-            self.assertRaisesRegex(harness.SqlError, "fits two", c.sql, "SELECT flotilla_drop(?)", name)
-            self.assertEqual(self.rows(*files), [[0], [1]])
+            self.cli("drop", name, "--yes")
+            self.assertIn("dropped already", self.cli("drop", name, "--yes", code=1))
 
             exact = f"./{name}.db"
-            self.cli("drop", exact, "--yes")
             self.cli("drop", exact, "--yes", code=1)
             self.assertEqual(self.node.http(route(exact), "DELETE")[0], 404)
             self.assertRaisesRegex(harness.SqlError, "no such", c.sql, "SELECT flotilla_drop(?)", exact)
             self.assertEqual(self.rows(*files), [[0], None])
-            self.cli("drop", name, "--yes")
+            self.cli("drop", f"./{name}", "--yes")
 
     def test_functions_take_the_longest_name_and_cut_none_short(self):
         file = "l" * 200
@@ -86,8 +83,7 @@ class TestSimilarNames(Files, harness.ClusterTest):
         for name, other in ("t/shop[1].db", "t/shop1.db"), ("who?", "whom.db"), ("s/*", "s/x"):
             self.fill(name, other)
             self.wait_in_history(name)
-            word = re.search("say (.*) for the database", self.cli("drop", name, "--yes", code=1))[1]
-            self.paste(f"{harness.CLI} drop {word} --dir {self.node.dir}")
+            self.cli("drop", name, "--yes")
             self.cli("drop", f"./{name}", "--yes", code=1)
             self.assertIn("dropped already", self.cli("drop", name, "--yes", code=1))
             self.assertEqual(self.rows(name, other), [None, [1]])
@@ -121,10 +117,10 @@ class TestSimilarNames(Files, harness.ClusterTest):
     def test_a_file_is_imported_into_the_database_that_was_named(self):
         make_plain(self.cluster.base / "source", 5)
         self.fill("m.db", "m.db.db")
-        self.assertIn("fits two", self.cli("restore", "source", "m.db", "--yes", code=1))
+        self.cli("restore", "source", "m.db", "--yes")
         self.make(self.node, "n.db", "zeroblob(50000)")
         self.assertIn("./n ", self.cli("import", "source", "./n"))
-        self.assertEqual(self.rows("m.db", "m.db.db", "n"), [[0], [1], [5]])
+        self.assertEqual(self.rows("m.db", "m.db.db", "n"), [[5], [1], [5]])
 
     def test_printed_commands_can_be_pasted(self):
         self.fill("u.db")
