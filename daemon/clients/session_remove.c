@@ -170,7 +170,8 @@ void session_keep(struct session *s, const struct wire_msg *m)
         return;
     }
     snprintf(txid, sizeof txid, "%" PRIu64, db->applied.txid);
-    rc = moment_begin(s->owner->node, &(struct moment_query){.db = db->name, .at = txid},
+    rc = moment_begin(s->owner->node,
+                      &(struct moment_query){.db = db->name, .at = txid, .typed = ""},
                       history_answered, s, &s->moment, &why);
     if (rc == FLO_NOTFOUND) {
         keep_copy(s, db);
