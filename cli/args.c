@@ -255,20 +255,6 @@ void args_place_database(struct args *a, unsigned at)
     }
 }
 
-char *args_where(const struct args *a)
-{
-    const char *dir = a->dir != NULL ? a->dir : a->socket;
-    char *word, *option;
-
-    if (a->nodes == NULL && dir == NULL) {
-        return must(strdup(""));
-    }
-    word = shell_word(a->nodes != NULL ? a->nodes : dir);
-    option = format(" --%s %s", a->nodes != NULL ? "nodes" : "dir", word);
-    free(word);
-    return option;
-}
-
 /* One comma for each run of commas and blanks; malloc'd. */
 static char *without_blanks(const char *list)
 {

@@ -143,9 +143,6 @@ int args_timeout(const struct args *a, const char *command, unsigned *s);
  * --database instead of words[at]; it is there from now on. */
 void args_place_database(struct args *a, unsigned at);
 
-/* For commands in hints: " --dir D" or " --nodes …" as the user gave it, or ""; malloc'd. */
-char *args_where(const struct args *a);
-
 /* A decimal number from min to max; false otherwise. */
 bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v);
 

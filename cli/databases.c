@@ -244,6 +244,20 @@ char *database_exact(json_t *database)
     return file != NULL ? format("./%s", file) : format("%s", name_of(database));
 }
 
+char *args_where(const struct args *a)
+{
+    const char *dir = a->dir != NULL ? a->dir : a->socket;
+    char *word, *option;
+
+    if (a->nodes == NULL && dir == NULL) {
+        return must(strdup(""));
+    }
+    word = shell_word(a->nodes != NULL ? a->nodes : dir);
+    option = format(" --%s %s", a->nodes != NULL ? "nodes" : "dir", word);
+    free(word);
+    return option;
+}
+
 char *database_argument(const char *key, const struct args *a)
 {
     char word[DB_ARGUMENT_BYTES], *where = args_where(a);

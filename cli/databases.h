@@ -38,6 +38,9 @@ json_t *database_with_key(json_t *status, const char *key);
 /* How to ask its node for exactly this one; malloc'd. Once it is gone, its name may mean another. */
 char *database_exact(json_t *database);
 
+/* For commands in hints: " --dir D" or " --nodes …" as the user gave it, or ""; malloc'd. */
+char *args_where(const struct args *a);
+
 /* For a command in a hint: the words that mean this database of this cluster; malloc'd. */
 char *database_argument(const char *key, const struct args *a);
 

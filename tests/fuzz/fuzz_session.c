@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "daemon/clients/session.c"
+#include "daemon/db/folders.h"
 #include "daemon/history/moments.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -70,6 +71,13 @@ void moment_end(struct moment_request *r)
 bool dbs_can_make_room(const struct node *n)
 {
     (void)n;
+    return false;
+}
+
+bool folder_name_inside(const char *folder, wire_str name)
+{
+    (void)folder;
+    name[0] = '\0';
     return false;
 }
 
@@ -170,6 +178,7 @@ DOUBLE(session_read, READ)
 DOUBLE(session_outcome, OUTCOME)
 DOUBLE(session_table, TABLE)
 DOUBLE(session_admin, ADMIN)
+DOUBLE(session_checkpoint, CHECKPOINT)
 
 bool session_is_busy(const struct session *s)
 {
@@ -203,14 +212,14 @@ struct expected
 static bool is_counted(enum wire_type t)
 {
     return t == MSG_OPEN || t == MSG_INIT || t == MSG_WAIT || t == MSG_READ ||
-           t == MSG_OUTCOME || t == MSG_TABLE || t == MSG_ADMIN;
+           t == MSG_OUTCOME || t == MSG_TABLE || t == MSG_ADMIN || t == MSG_CHECKPOINT;
 }
 
 static bool is_request(enum wire_type t)
 {
     return is_counted(t) || t == MSG_HELLO || t == MSG_LOCK ||
            t == MSG_CANCEL || t == MSG_COMMIT || t == MSG_IMPORT ||
-           t == MSG_RELEASE || t == MSG_SHARE || t == MSG_PENDING;
+           t == MSG_RELEASE || t == MSG_SHARE || t == MSG_PENDING || t == MSG_MOMENT;
 }
 
 static void expect(const uint8_t *p, size_t n, struct expected *e)
