@@ -95,6 +95,16 @@ static bool is_current(const struct index *x)
     return memcmp(seen, shared, sizeof seen) == 0;
 }
 
+/* Nobody has made the index yet, so no writer is about to finish its header. SQLite leaves the
+ * first three bytes of an old one. */
+static bool is_blank(const struct index *x)
+{
+    uint32_t zeros[INFO_AT / 4] = {0}, shared[INFO_AT / 4];
+
+    copy_words(shared, x->shared, 0, INFO_AT);
+    return memcmp(zeros, shared + 1, sizeof shared - sizeof *shared) == 0;
+}
+
 bool index_refresh(struct index *x)
 {
     struct wal_index_hdr h;
@@ -103,7 +113,7 @@ bool index_refresh(struct index *x)
     if (!index_is_own(x) || is_current(x)) {
         return false;
     }
-    for (int i = 0; !(valid = wal_index_read(x->shared, &h)) && i < LOOKS_MAX; i++) {
+    for (int i = 0; !(valid = wal_index_read(x->shared, &h)) && i < LOOKS_MAX && !is_blank(x); i++) {
         sched_yield();
     }
     copy_words(x->seen, x->shared, INFO_AT, OWN_BYTES);
