@@ -26,8 +26,11 @@ bool read_index_after(struct read_index *c, uint64_t after, uint64_t *index)
         c->question = (struct peer_request){.data = c, .cb = answered};
         peers_ask_leader(c->node->peers, &c->question, &m);
     }
+    if (c->since <= after) {
+        return false;
+    }
     *index = c->index;
-    return c->since > after;
+    return true;
 }
 
 void read_index_init(struct read_index *c, struct node *n)
