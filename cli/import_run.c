@@ -30,6 +30,7 @@ int import_into(const struct source *s, const struct import_order *o, struct imp
 
     db_path(path, o->dir, o->name, "");
     if (!import_clear_lost(o, path)) {
+        free(argument);
         return CLI_REFUSED;
     }
     rc = import_make_folder(o->dir, o->name, o->timeout_s) ? check_replica(path) : CLI_REFUSED;

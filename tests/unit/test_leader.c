@@ -161,12 +161,13 @@ static void test_no_majority_to_ask(void **state)
 {
     struct fixture *f = *state;
     struct read_index *c = f->n->read_index;
-    uint64_t before = uv_now(&f->loop), index;
+    uint64_t before = uv_now(&f->loop), index = UINT64_MAX;
 
     f->n->view.id = f->n->settings.id;
     for (int i = 1; i <= 2; i++) {
         f->loop.time++;
         assert_false(read_index_after(c, before, &index));
+        assert_int_equal(index, UINT64_MAX);
         assert_int_equal(c->asked_at, before + i);
         assert_int_equal(c->question.number, 0);
     }
