@@ -9,7 +9,7 @@ finds them sound.
 With `.load` alone, the node cannot see the operations, and what is deleted or replaced comes back. So
 there the plain directory gets the old file back, and a statement may fail until the node has done so.
 
-FLOTILLA_SEEDS="4 5" and FLOTILLA_STEPS=500 choose other sequences."""
+TEST_SEEDS="4 5" and TEST_STEPS=500 choose other sequences."""
 import errno
 import os
 import random
@@ -19,8 +19,8 @@ from harness import SqlError, wait_for
 from running import SHARED, STATIC, Programs
 from test_file_ops import query
 
-SEEDS = [int(seed) for seed in os.environ.get("FLOTILLA_SEEDS", "1").split()]
-STEPS = int(os.environ.get("FLOTILLA_STEPS", "120"))
+SEEDS = [int(seed) for seed in os.environ.get("TEST_SEEDS", "1").split()]
+STEPS = int(os.environ.get("TEST_STEPS", "120"))
 
 # Below a root, in which "in" is the node's folder and "out" is not.
 FOLDERS = ["in/x", "in/y z"]
@@ -72,7 +72,7 @@ class Sequences(Programs, harness.ClusterTest):
     env = harness.PATIENT
 
     def begin(self, seed, **how):
-        self.name, self.steps = f"{self.database}-{seed}", [f"FLOTILLA_SEEDS={seed}"]
+        self.name, self.steps = f"{self.database}-{seed}", [f"TEST_SEEDS={seed}"]
         self.model, self.root = (self.cluster.base / f"{self.name}.{e}" for e in ("plain", "real"))
         for folder in self.model / "in", self.model / "out", self.root / "out", self.folder(1):
             folder.mkdir(parents=True)
