@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/buf.h"
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 
@@ -110,6 +111,7 @@ static int leave_rollback_mode(sqlite3 *db, uint64_t deadline_ms)
  * content then tells whether anything else was changed. */
 static int enter_wal_mode(struct replica *r, sqlite3 *db, uint64_t deadline_ms)
 {
+    bool had_journal = db_inode(r->impl->path, "-journal") != 0;
     char mode[16];
     int rc = connection_query(db, "PRAGMA journal_mode", mode, sizeof mode);
 
@@ -120,7 +122,9 @@ static int enter_wal_mode(struct replica *r, sqlite3 *db, uint64_t deadline_ms)
         rc = connection_query(db, "PRAGMA journal_mode", mode, sizeof mode); /* for its message */
     }
     if (rc == SQLITE_OK && strcmp(mode, "wal") != 0) {
-        rc = leave_rollback_mode(db, deadline_ms);
+        /* Rolling back after a crash may have left an empty file, which has no header to change. */
+        rc = had_journal ? connection_query(db, "PRAGMA journal_mode=WAL", NULL, 0)
+                         : leave_rollback_mode(db, deadline_ms);
         if (rc == SQLITE_BUSY) {
             force_wal_mode(r->impl, db);
         }
