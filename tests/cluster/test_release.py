@@ -11,13 +11,15 @@ from unittest import mock
 import harness
 from rollout import Rollout
 from test_any_name import CANTOPEN, Files, make_plain
+from test_archive import ArchiveTest
 from test_limits import insert_megabytes
 from test_replaced import AnyClient, Swaps
+from test_rewind import backup
 from test_security import install
 from test_upgrade import UpgradeTest
 from test_verdict import wait_verdict
 
-FIRST, SECOND = "b32abfb", "29291c4"
+FIRST, SECOND, THIRD = "b32abfb", "29291c4", "ffbe68a"
 # Beside this build: those with and without sanitizers share it.
 BESIDE = (harness.BUILD / "build" if harness.BUILD == harness.SOURCE else harness.BUILD.parent)
 
@@ -30,6 +32,7 @@ cd "$released.part"
 ./autogen.sh
 ./configure CFLAGS=-O0
 make -j2 daemon/flotillad ext/flotilla.so cli/flotilla
+[ ! -d archive ] || make -j2 archive/flotilla-archiver
 rm -rf "$released"
 mv "$released.part" "$released\""""
 
@@ -150,6 +153,35 @@ class TestFromTheSecond(ReleasedTest):
         self.cluster.assert_same_bytes(self, self.database)
 
 
+class TestFromTheThird(TestFromTheSecond):
+    commit = THIRD
+
+
+class TestPastOfTheThird(ArchiveTest, ReleasedTest):
+    commit = THIRD
+
+    def test_its_history_and_archive_are_restored_and_continued(self):
+        moments = {}
+        def write(sql):
+            with self.client(1, timeout=30.0) as c:
+                c.sql(sql)
+            self.cluster.wait_converged(self.database)
+            self.wait_sent()
+            moments.update([backup(self.cluster[1], self.database)])
+        write("CREATE TABLE t AS SELECT 'old' x")
+        for node in self.cluster:
+            write("INSERT INTO t VALUES (randomblob(9000))")
+            self.change(node, harness.DAEMON)
+        write("DELETE FROM t")
+        sources = [("--from", self.place.url), *(("--node", node.id) for node in self.cluster)]
+        for number, (txid, source) in enumerate(itertools.product(moments, sources)):
+            name = f"restored{number}"
+            self.run_cli("restore", self.database, *source, "--at", txid, "--as", name)
+            self.cluster.wait_converged(name)
+            self.assertTrue(backup(self.cluster[1], name)[1] == moments[txid], f"{txid} {source}")
+        self.assertFalse(self.place.files(f"{self.database}.db~2", 9), "the archive has started over")
+
+
 class TestCheckpointsOfTheFirst(ReleasedTest):
     def test_a_new_client_asks_an_old_daemon_for_none(self):
         harness.EXTENSION = self.current_extension
@@ -206,6 +238,10 @@ class TestBesideTheFirst(ReleasedTest):
 
 class TestBesideTheSecond(TestBesideTheFirst):
     commit = SECOND
+
+
+class TestBesideTheThird(TestBesideTheFirst):
+    commit = THIRD
 
 
 class TestPathsBesideTheFirst(Files, ReleasedTest):
@@ -297,6 +333,10 @@ class TestReplacedUnderTheFirst(AnyClient, Swaps, harness.ClusterTest):
 
 class TestReplacedUnderTheSecond(TestReplacedUnderTheFirst):
     commit = SECOND
+
+
+class TestReplacedUnderTheThird(TestReplacedUnderTheFirst):
+    commit = THIRD
 
 
 class TestNamesOfTheFirst(unittest.TestCase):
@@ -395,6 +435,10 @@ class TestNamesOfTheFirst(unittest.TestCase):
 
 class TestNamesOfTheSecond(TestNamesOfTheFirst):
     commit = SECOND
+
+
+class TestNamesOfTheThird(TestNamesOfTheFirst):
+    commit = THIRD
 
 
 if __name__ == "__main__":
