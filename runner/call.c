@@ -1,5 +1,6 @@
 #include "runner/call.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/close_range.h>
@@ -80,6 +81,18 @@ void call_may_wait(struct call *c)
         c->listens = false;
         sem_post(&may_listen);
     }
+}
+
+/* Linux without commit cce436aafc2a repeats a call if a signal races with the answer. That happens only
+ * in the caller's first sleep: once woken, it ignores all but fatal signals. Handing it a descriptor
+ * wakes it, even under a number that it must refuse. */
+void call_forbid_repeat(const struct call *c)
+{
+    struct seccomp_notif_addfd add = {
+        .id = c->n.id, .flags = SECCOMP_ADDFD_FLAG_SETFD, .srcfd = listener, .newfd = INT_MAX};
+    int fd = ioctl(listener, SECCOMP_IOCTL_NOTIF_ADDFD, &add);
+
+    assert(fd < 0);
 }
 
 /* ---- The caller ---------------------------------------------------------------------------- */

@@ -25,6 +25,10 @@ bool calls_init(int64_t (*serve)(struct call *c));
 void calls_listen(int fd);
 void call_may_wait(struct call *c);
 
+/* Keep the kernel from repeating the call. A second delete or rename would fail, and cannot be told
+ * from one that the program makes itself. */
+void call_forbid_repeat(const struct call *c);
+
 /* Copy the caller's memory. False: not all of it is there, or the caller is gone. */
 bool call_read(const struct call *c, uint64_t from, void *to, size_t n);
 bool call_read_name(const struct call *c, uint64_t from, char to[PATH_MAX]);

@@ -215,6 +215,7 @@ int64_t paths_serve(struct call *c, const char *command)
         return truncate_descriptor(c, &d.op, command);
     }
     call_may_wait(c);
+    call_forbid_repeat(c);
     rc = file_op_run(&d.op, command);
     if (rc == FILE_OP_READ_ONLY) {
         return open_read_only(c, &d);

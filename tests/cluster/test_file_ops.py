@@ -3,6 +3,7 @@
 with a reason (doc/files.md). test_file_ops_random.py has the sequences."""
 import errno
 import os
+import pathlib
 import signal
 import subprocess
 import threading
@@ -196,6 +197,17 @@ class TestBySeccomp(EitherWay, FileTest):
             self.file("rename", "x", "y", error=errno.EBUSY, reason="x/b.db")
         self.everywhere("x/a.db", "a")
         self.everywhere("y", None)
+
+    def test_no_signal_can_make_the_kernel_repeat_a_rename(self):
+        """Some kernels repeat a call that is answered while its caller sleeps interruptibly."""
+        self.add("a.db", "a")
+        status = pathlib.Path(f"/proc/{self.p.pid()}/status")
+        with harness.Client(self.folder / "a.db") as writer:
+            writer.sql("BEGIN IMMEDIATE")
+            self.p.send(".file rename|a.db|b.db")
+            wait_for("an uninterruptible sleep", lambda: "State:\tD" in status.read_text())
+        self.assertEqual(self.p.receive(), ["0"], self.p.stderr())
+        self.everywhere("b.db", "a")
 
     def test_it_waits_for_a_daemon_that_restarts(self):
         self.add("a.db", "a")
