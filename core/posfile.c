@@ -256,16 +256,11 @@ struct pos_origin posfile_origin(const struct posfile *p)
     return origin_if_valid(&s);
 }
 
-/* It may be somebody's own file of that name, even a pipe. */
-static int open_to_look(const char *path)
-{
-    return open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-}
-
-/* Of a file that need not be open; zeros, if it has not so much. */
+/* Reads from a file that need not be open, and gives zeros if it is too short. It may be somebody's
+ * own file of that name, even a pipe. */
 static void peek(const char *path, void *out, size_t n, off_t at)
 {
-    int fd = open_to_look(path);
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 
     if (fd < 0 || pread(fd, out, n, at) != (ssize_t)n) {
         memset(out, 0, n);
@@ -481,22 +476,13 @@ void posfile_set_misread(const struct posfile *p, uint64_t schema)
     __atomic_store_n((uint64_t *)(void *)(p->head + MISREAD_AT), schema, __ATOMIC_RELEASE);
 }
 
-enum posfile_subject posfile_look(const char *path)
+static enum posfile_subject subject_of(const struct posfile *p)
 {
-    uint8_t head[HEAD_BYTES];
-    struct posfile p = {.fd = -1, .map = head, .bytes = sizeof head};
     enum posfile_subject subject = POSFILE_NOTHING;
-    int fd = open_to_look(path);
     struct pos_slot s;
-    ssize_t n;
 
-    if (fd < 0) {
-        return POSFILE_NOTHING;
-    }
-    n = pread(fd, head, sizeof head, 0);
-    close(fd);
-    for (int i = 0; i < 2 && n == (ssize_t)sizeof head; i++) {
-        if (posfile_load(&p, i, &s) != FLO_OK || s.n_pages == 0) {
+    for (int i = 0; i < 2; i++) {
+        if (posfile_load(p, i, &s) != FLO_OK || s.n_pages == 0) {
             continue;
         }
         if (s.txid != 0) {
@@ -505,4 +491,26 @@ enum posfile_subject posfile_look(const char *path)
         subject = POSFILE_CONTENT;
     }
     return subject;
+}
+
+enum posfile_subject posfile_look(const char *path)
+{
+    uint8_t head[HEAD_BYTES];
+    struct posfile p = {.fd = -1, .map = head, .bytes = sizeof head};
+
+    peek(path, head, sizeof head, 0);
+    return subject_of(&p);
+}
+
+/* Older releases noted no name. */
+bool posfile_describes(const char *path, const char *name, uint64_t inode)
+{
+    uint8_t head[HEAD_BYTES];
+    struct posfile p = {.fd = -1, .map = head, .bytes = sizeof head};
+    uint64_t noted;
+
+    peek(path, head, sizeof head, 0);
+    memcpy(&noted, head + NAME_AT, sizeof noted);
+    return (noted == 0 || noted == posfile_name_hash(name)) && posfile_origin(&p).inode == inode &&
+           subject_of(&p) != POSFILE_NOTHING;
 }

@@ -168,6 +168,9 @@ enum posfile_subject {
 };
 enum posfile_subject posfile_look(const char *path);
 
+/* Has a daemon opened the file with this inode as this database, and found content in it? */
+bool posfile_describes(const char *path, const char *name, uint64_t inode);
+
 /* The database that the file was made for, which is another one if somebody has renamed it. */
 uint64_t posfile_name_hash(const char *name);
 uint64_t posfile_name_of(const char *path);

@@ -107,6 +107,7 @@ struct paced_file
     struct throttle throttle;
     struct tripwire wire;
     struct source_file wal;
+    bool syncs; /* else a client is waiting */
 };
 
 static int skip_sync(sqlite3_file *f, int flags)
@@ -193,7 +194,7 @@ static int paced_truncate(sqlite3_file *f, sqlite3_int64 size)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    if (!p->wal.is_synced) { /* the size is right, and a client is waiting */
+    if (bytes == size && !p->syncs) {
         return replica_was_written(p->im) ? SQLITE_BUSY : SQLITE_OK;
     }
     if (!write_begin(p)) {
@@ -236,7 +237,7 @@ static int checkpoint_paced(struct replica_impl *im, bool syncs, uint32_t settle
 {
     sqlite3_file *f = im->ckpt_dbf, *wal = im->ckpt_walf;
     struct paced_file p = {
-        .methods = *f->pMethods, .under = f->pMethods, .im = im,
+        .methods = *f->pMethods, .under = f->pMethods, .im = im, .syncs = syncs,
         .wal = {.methods = *wal->pMethods, .under = wal->pMethods, .settled = settled}};
     int rc;
 

@@ -6,25 +6,19 @@
 #include "ext/lock_impl.h"
 
 #include <stdio.h>
-#include <sys/stat.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/posfile.h"
 
 #define SHARE_MS 2000
 
-/* Has a daemon opened this very file as this database? Older releases noted no name. */
-static bool is_replica(const struct replicated *r)
+static bool is_adopted(const struct replicated *r)
 {
     char pos[DB_PATH_BYTES];
-    uint64_t name;
-    struct stat st;
 
     snprintf(pos, sizeof pos, "%s-pos", r->path);
-    name = posfile_name_of(pos);
-    return (name == 0 || name == posfile_name_hash(r->db)) && stat(r->path, &st) == 0 &&
-           posfile_origin_of(pos).inode == (uint64_t)st.st_ino &&
-           posfile_look(pos) != POSFILE_NOTHING;
+    return posfile_describes(pos, r->db, db_inode(r->path, ""));
 }
 
 int create_await_file(struct replicated *r)
@@ -59,7 +53,7 @@ bool create_adopt_to_read(struct replicated *r)
         return false;
     }
     r->has_met_file = true;
-    return !is_replica(r) && create_await_file(r) == FLO_OK;
+    return !is_adopted(r) && create_await_file(r) == FLO_OK;
 }
 
 /* SQLite takes the file to be locked still. If somebody else has it for longer, SQLite

@@ -2,6 +2,7 @@
 """A database's files are deleted outside `flotilla run`. That is always reported. They come back,
 and if no node has them, the database can be restored and holds up no other."""
 import os
+import pathlib
 import shlex
 import shutil
 import signal
@@ -35,7 +36,7 @@ class DeletedTest(harness.ClusterTest):
     def wait_closed(self, node):
         wait_for("it to be closed", lambda: not any(
             os.path.realpath(fd) == f"{node.dir / self.file}-pos"
-            for fd in os.scandir(f"/proc/{node.pid()}/fd")), 20)
+            for fd in pathlib.Path(f"/proc/{node.pid()}/fd").iterdir()), 20)
 
     def delete(self, *nodes):
         for node in nodes:
