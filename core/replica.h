@@ -378,7 +378,7 @@ void replica_blank_is_content(struct replica *r);
 /* True if pages are missing that page 1 names, as when a copy began while it was being opened. */
 bool replica_is_short(struct replica *r);
 
-/* Of the database file when it was opened; 0 if it is closed. */
+/* The database file's inode when it was opened; 0 if it is closed. */
 uint64_t replica_inode(const struct replica *r);
 
 /* ---- Replacing content: resync ------------------------------------------------ */

@@ -59,7 +59,7 @@ static int open_database(const char *path, sqlite3 **db, uint32_t *page_size)
     return 0;
 }
 
-/* In one transaction. */
+/* Replaces the content at path in one transaction. */
 static int copy(sqlite3 *source, const char *path)
 {
     sqlite3 *db = NULL;
@@ -86,7 +86,7 @@ static int sync_folder(const char *folder)
     return rc;
 }
 
-/* It is on the disk before the cluster forgets it. source: NULL for an empty file. */
+/* Syncs the copy, because the cluster drops the database next. source: NULL for an empty file. */
 static int copy_out(sqlite3 *source, const char *to, mode_t mode)
 {
     char *folder = directory_of(to), *part = format("%s/.flotilla-XXXXXX", folder);

@@ -51,8 +51,8 @@ enum file_role file_role_of(const char *full_path);
 /* False: it goes on as it is. Makes the paths full ones, and sets their roles. */
 bool file_op_matters(struct file_op *op);
 
-/* After that. It may wait for the cluster; a refusal is explained on stderr. A truncation that
- * returns 0 has put a new file under the name. command: the path of `flotilla`. */
+/* Apply an operation that matters. This may wait for the cluster; a refusal is explained on stderr. A
+ * truncation that returns 0 has put a new file under the name. command: the path of `flotilla`. */
 int file_op_run(const struct file_op *op, const char *command);
 
 /* Start the agent, and wait for its result (file_op_spawn.c). */

@@ -179,7 +179,7 @@ static int64_t truncate_descriptor(struct call *c, const struct file_op *op, con
     return rc < 0 ? rc : 0;
 }
 
-/* It may be a SQLite that opens its files in another way. */
+/* The caller may be a SQLite that opens its files in another way. */
 static int64_t open_read_only(struct call *c, const struct decoded *d)
 {
     int64_t answer = serve_sqlite(c, d);

@@ -19,7 +19,7 @@ void folders_announce(struct node *n, const char *folder);
 /* FOLDER_GONE */
 void folders_handle(struct node *n, const struct wire_msg *m);
 
-/* Also once the node closes: then those that wait are forgotten. */
+/* Call this also while the node closes, so that the waiting folders are freed. */
 void folders_tick(struct node *n);
 
 #endif
