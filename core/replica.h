@@ -174,7 +174,7 @@ bool replica_is_of_other_name(const char *dir, const char *name);
  * replaced them; what is open is still all there. */
 bool replica_in_place(const struct replica *r);
 
-/* Owner: the same of the one file that applying writes pages to. */
+/* Owner: are the WAL and its index, which applying writes to, still the replica's? */
 bool replica_wal_in_place(const struct replica *r);
 
 enum files_state {

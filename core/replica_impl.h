@@ -189,6 +189,12 @@ bool replica_wal_is_ours(const struct replica *r);
 /* The opposite; but false, too, if it cannot be read: that is nobody's doing. */
 bool replica_wal_is_overwritten(const struct replica *r);
 
+/* Has the wal-index lost what was published? False while the fence is away. */
+bool replica_index_is_overwritten(const struct replica *r);
+
+/* Set aside users' files that have the names of a new replica's own. */
+int replica_keep_namesakes(struct replica *r);
+
 /* No content: (0, 0), no pages. */
 void replica_set_pristine(struct replica *r);
 

@@ -123,9 +123,35 @@ bool replica_in_place(const struct replica *r)
     return true;
 }
 
+static bool has_last_frame(const struct replica_impl *im)
+{
+    uint32_t last = im->hdr.mx_frame, pgno, found = 0;
+    wal_region *region;
+
+    if (last == 0 || shm_region(im->dbf, wal_region_of(last), false, &region) != FLO_OK) {
+        return true;
+    }
+    pgno = wal_region_pgno(region, last);
+    return pgno != 0 && wal_find(im->dbf, pgno, last, last, &found) == FLO_OK && found == last;
+}
+
+/* A header that is ahead may be a client's commit, which replica_settle judges. */
+bool replica_index_is_overwritten(const struct replica *r)
+{
+    const struct replica_impl *im = r->impl;
+    struct wal_index_hdr h;
+    wal_region *index;
+
+    if (!r->has_fence || shm_region(im->dbf, 0, false, &index) != FLO_OK) {
+        return false;
+    }
+    return !wal_index_read(index, &h) || h.mx_frame < im->hdr.mx_frame || !has_last_frame(im);
+}
+
 bool replica_wal_in_place(const struct replica *r)
 {
-    return r->state != REPLICA_GOOD || replica_has_file(r->impl, REPLICA_WAL);
+    return r->state != REPLICA_GOOD ||
+           (replica_has_file(r->impl, REPLICA_WAL) && !replica_index_is_overwritten(r));
 }
 
 void replica_name_files(struct replica *r, uint64_t grant)
@@ -241,7 +267,7 @@ enum files_state replica_look_to_write(struct replica *r, bool is_touched)
     if (r->state != REPLICA_GOOD) {
         return FILES_OURS; /* the first transaction reads nothing from them */
     }
-    if (replica_wal_is_overwritten(r) ||
+    if (replica_wal_is_overwritten(r) || replica_index_is_overwritten(r) ||
         (is_touched && replica_check_touched(r, UINT_MAX) == FLO_CORRUPT)) {
         return FILES_OVERWRITTEN;
     }

@@ -196,7 +196,7 @@ bool replica_is_overwritten(const struct replica *r)
 {
     return r->impl != NULL && r->state == REPLICA_GOOD &&
            (!position_is_ours(r->impl) || !fence_is_whole(&r->impl->fence) ||
-            replica_wal_is_overwritten(r));
+            replica_wal_is_overwritten(r) || replica_index_is_overwritten(r));
 }
 
 /* ---- Proof --------------------------------------------------------------------- */

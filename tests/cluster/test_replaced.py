@@ -167,6 +167,17 @@ class Swaps(Replacing):
             self.write(before)
             self.assert_right()
 
+    def test_cp_onto_the_index(self):
+        """A connection cannot even read then, so the node has to notice by itself."""
+        self.fill()
+        index = pathlib.Path(f"{self.path}-shm")
+        for content in index.read_bytes(), self.backup.read_bytes()[:8192], b"":
+            with self.node.client(self.database) as c:
+                self.write(c.sql)
+            self.settle()
+            index.write_bytes(content)
+            self.assert_right()
+
 
 class TestOpen(AnyClient, Swaps, harness.ClusterTest):
 

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """test_replaced.py for files that no daemon has open."""
 import os
+import pathlib
 
 import harness
 from harness import wait_for
@@ -13,7 +14,7 @@ class TestClosed(AnyClient, Swaps, harness.ClusterTest):
     def settle(self):
         wait_for("it to be closed", lambda: not any(
             os.path.realpath(fd) == f"{self.path}-pos"
-            for fd in os.scandir(f"/proc/{self.node.pid()}/fd")))
+            for fd in pathlib.Path(f"/proc/{self.node.pid()}/fd").iterdir()))
 
 
 class TestGuest(AnyClient, harness.ClusterTest):
