@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <ftw.h>
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,6 +15,9 @@
 #include "core/nodefile.h"
 
 #define SQLITE_PATH_MAX 504 /* its unix VFS keeps room for "-journal" */
+#define WALK_DESCRIPTORS 8
+
+const char db_is_folder[] = "a folder has that name";
 
 /* Where everybody may make files, as in /tmp, a stranger could have every program wait for a
  * daemon: there it counts only what root, this process's user or the directory's owner made. */
@@ -62,6 +66,48 @@ static char *next_folder(char *at)
     return at;
 }
 
+enum maker { BY_NOBODY, BY_NODE, BY_USER };
+
+/* A power loss can leave zeros in a file that the node has just made. */
+static enum maker maker_of(const char *path, const char *suffix)
+{
+    static const char zeros[6];
+    char name[DB_PATH_BYTES + 8], head[sizeof zeros] = {0};
+    ssize_t n = 0;
+    int fd;
+
+    snprintf(name, sizeof name, "%s%s", path, suffix);
+    fd = open(name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd >= 0) {
+        n = read(fd, head, sizeof head);
+        close(fd);
+    }
+    if (n <= 0 || memcmp(head, zeros, sizeof head) == 0) {
+        return BY_NOBODY;
+    }
+    return memcmp(head, "FLOPOS", sizeof head) == 0 || memcmp(head, "FLOFEN", sizeof head) == 0
+               ? BY_NODE : BY_USER;
+}
+
+/* Beside a file of the node's, strange content is damage, and is repaired. */
+const char *db_namesake(const char *path)
+{
+    static const char *const suffixes[] = {"-pos", "-fence", DATABASE_KEY_SUFFIX};
+    const char *found = NULL;
+
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        enum maker maker = maker_of(path, suffixes[i]);
+
+        if (maker == BY_NODE) {
+            return NULL;
+        }
+        if (maker == BY_USER) {
+            found = suffixes[i];
+        }
+    }
+    return found;
+}
+
 const char *db_place_obstacle(const char *dir, const char *name)
 {
     char path[DB_PATH_BYTES];
@@ -79,7 +125,7 @@ const char *db_place_obstacle(const char *dir, const char *name)
             return "one of its folders is another node's directory";
         }
     }
-    return lstat(path, &st) == 0 && S_ISDIR(st.st_mode) ? "a folder has that name" : NULL;
+    return lstat(path, &st) == 0 && S_ISDIR(st.st_mode) ? db_is_folder : NULL;
 }
 
 static bool sync_parent(const char *path)
@@ -114,6 +160,33 @@ bool db_make_folders(const char *dir, const char *name)
         }
     }
     return true;
+}
+
+static int stop_at_file(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+    (void)path;
+    (void)st;
+    (void)walk;
+    return type != FTW_D;
+}
+
+static int remove_folder(const char *path, const struct stat *st, int type, struct FTW *walk)
+{
+    (void)st;
+    (void)type;
+    (void)walk;
+    return rmdir(path);
+}
+
+void db_remove_empty_folder(const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, dir, name, "");
+    if (db_place_obstacle(dir, name) == db_is_folder &&
+        nftw(path, stop_at_file, WALK_DESCRIPTORS, FTW_PHYS) == 0) {
+        (void)nftw(path, remove_folder, WALK_DESCRIPTORS, FTW_PHYS | FTW_DEPTH);
+    }
 }
 
 static bool give_files(int folder, const char *file, const struct stat *node_dir)

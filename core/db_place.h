@@ -11,6 +11,13 @@ const char *db_below_node(const char *path);
 
 /* What is in the way of a new database of this name in dir, or NULL. */
 const char *db_place_obstacle(const char *dir, const char *name);
+extern const char db_is_folder[]; /* one of its answers */
+
+/* Remove a folder in the database's place, if there is no file anywhere below it. */
+void db_remove_empty_folder(const char *dir, const char *name);
+
+/* The suffix of a user's file that a new replica at this path would overwrite; or NULL. */
+const char *db_namesake(const char *path);
 
 /* Make the folders that the database's file lies in, durably. No link is followed. False, with
  * errno: ENOTDIR if something else has a folder's name. */

@@ -31,7 +31,7 @@ struct keep
 {
     const char *dir;  /* the folder that gets the copy */
     const char *node; /* the node's directory */
-    char stem[DB_NAME_MAX + 4]; /* below that, the copy's name before ".kept-" */
+    char stem[DB_NAME_MAX + 10]; /* below that, the copy's name before ".kept-" */
     char source[PATH_BYTES];
     char part[PATH_BYTES + 16];
     char part_wal[PATH_BYTES + 24];
@@ -255,8 +255,18 @@ static int name_it(const struct keep *k, const char *path)
     return rc;
 }
 
+/* Unlike a copy, the file itself is not deleted after a failure. */
+static int move_it(const struct keep *k, const char *path)
+{
+    if (access(path, F_OK) == 0) {
+        return FLO_EXISTS;
+    }
+    return rename(k->part, path) == 0 ? FLO_OK : FLO_IO;
+}
+
 /* Two copies of one second get two names. */
-static int choose_name(const struct keep *k, char kept[], size_t n)
+static int choose_name(const struct keep *k, int (*give)(const struct keep *, const char *),
+                       char kept[], size_t n)
 {
     char path[PATH_BYTES + 32];
     char when[24];
@@ -267,7 +277,7 @@ static int choose_name(const struct keep *k, char kept[], size_t n)
         struct tm tm;
         strftime(when, sizeof when, "%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
         snprintf(path, sizeof path, "%s/%s.kept-%s", k->node, k->stem, when);
-        rc = name_it(k, path);
+        rc = give(k, path);
     }
     if (rc == FLO_OK) {
         snprintf(kept, n, "%s.kept-%s", k->stem, when);
@@ -341,7 +351,7 @@ static int keep(const char *dir, const char *name, enum how how, char kept[], si
     (void)unlink(k.part);
     rc = how == ITSELF && link_files(&k, &st) ? FLO_OK : copy(&k, alone);
     if (rc == FLO_OK) {
-        rc = choose_name(&k, kept, n);
+        rc = choose_name(&k, name_it, kept, n);
     }
     if (rc != FLO_OK) {
         (void)unlink(k.part);
@@ -390,6 +400,23 @@ int replica_keep_impostor(struct replica *r, char kept[], size_t n)
     rc = keep(dir, r->name, ITSELF, kept, n);
     if (rc != FLO_OK && rc != FLO_NOTFOUND) {
         return replica_error(r, rc, "%s: cannot be set aside: %s", im->path, flo_strerror(rc));
+    }
+    return FLO_OK;
+}
+
+int replica_keep_namesakes(struct replica *r)
+{
+    const char *path = r->impl->path, *file = strrchr(path, '/') + 1, *suffix;
+    char folder[PATH_BYTES], kept[1];
+    struct keep k = {.dir = folder, .node = folder};
+
+    snprintf(folder, sizeof folder, "%.*s", (int)(file - 1 - path), path);
+    while ((suffix = db_namesake(path)) != NULL) {
+        snprintf(k.stem, sizeof k.stem, "%s%s", file, suffix);
+        snprintf(k.part, sizeof k.part, "%s%s", path, suffix);
+        if (choose_name(&k, move_it, kept, sizeof kept) != FLO_OK) {
+            return replica_error(r, FLO_IO, "%s: the database needs this name: move the file", k.part);
+        }
     }
     return FLO_OK;
 }

@@ -508,6 +508,20 @@ static int prepare(struct replica *r, const char *dir, const char *name)
     return strlen(im->path) + 1 < sizeof im->path ? FLO_OK : FLO_INVALID;
 }
 
+static int make_room(struct replica *r, const char *dir)
+{
+    const char *path = r->impl->path;
+
+    if (!db_make_folders(dir, r->name)) {
+        return replica_error(r, flo_file_error(errno), "%s: cannot make its folder: %s", path,
+                             strerror(errno));
+    }
+    if (db_place_obstacle(dir, r->name) == db_is_folder) {
+        return replica_error(r, FLO_IO, "%s: a folder has the database's name: move it", path);
+    }
+    return replica_keep_namesakes(r);
+}
+
 static int open_replica(struct replica *r, const char *dir, const char *name,
                         unsigned wait_ms, bool away, struct replica_guard *guard)
 {
@@ -517,9 +531,10 @@ static int open_replica(struct replica *r, const char *dir, const char *name,
     if (rc == FLO_OK) {
         r->impl->away = away;
         r->impl->guard = guard;
-        rc = db_make_folders(dir, name) ? open_fence(r)
-             : replica_error(r, flo_file_error(errno), "%s: cannot make its folder: %s",
-                             r->impl->path, strerror(errno));
+        rc = make_room(r, dir);
+    }
+    if (rc == FLO_OK) {
+        rc = open_fence(r);
     }
     if (rc == FLO_OK && !away) {
         rc = wait_fence(r, deadline);

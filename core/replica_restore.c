@@ -3,9 +3,9 @@
  * All of the content is still here, behind what is open. It is written to a new database
  * file, which then takes the place of the old one:
  *
- *   app.db-new   every page, each compared with its hash; synced
- *   app.db       that file, renamed; what was put in its place is set aside before
- *   the others   deleted, and made anew by opening the replica again
+ *   app.db-pos-new   every page, each compared with its hash; synced
+ *   app.db           that file, renamed; what was put in its place is set aside before
+ *   the others       deleted, and made anew by opening the replica again
  *
  * From the rename until the others are deleted nobody can read: a new database with an old
  * WAL's index beside it would be opened by somebody for good. So the locks that SQLite takes
@@ -36,7 +36,7 @@
 
 static int write_error(struct replica *r, int err)
 {
-    return replica_error(r, flo_file_error(err), "%s-new: %s", r->impl->path,
+    return replica_error(r, flo_file_error(err), "%s-pos-new: %s", r->impl->path,
                          strerror(err));
 }
 
@@ -176,7 +176,7 @@ int replica_restore(struct replica *r, char kept[], size_t n)
     if (!replica_has_room(dir, (uint64_t)r->n_pages * r->page_size)) {
         return write_error(r, ENOSPC);
     }
-    replica_path(r->impl, "-new", path);
+    replica_path(r->impl, "-pos-new", path); /* users make FILE-new, too */
     fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     if (fd < 0) {
         return write_error(r, errno);

@@ -4,8 +4,7 @@
  * the same template a moment earlier, or a first transaction was rolled back. Once the file is
  * finished it is opened as content of no known position. It then finds itself in the log, goes to
  * the other nodes (seed.c), or is set aside. */
-#include <sys/stat.h>
-
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/newfile.h"
 #include "daemon/base/node.h"
@@ -17,6 +16,9 @@ int db_open_finished(struct db *db, struct db_job *j)
     struct replica *r = &db->replica;
     int rc;
 
+    if (j->replayed) { /* until then, the folder may be newer than the database */
+        db_remove_empty_folder(dir, db->name);
+    }
     if (replica_is_of_other_name(dir, db->name)) {
         rc = replica_disown(r, dir, db->name);
         if (rc != FLO_OK) {
@@ -71,10 +73,9 @@ bool db_want_file(struct db *db)
 static uint64_t inode_at(const struct node *n, const char *name)
 {
     char path[DB_PATH_BYTES];
-    struct stat st;
 
     db_path(path, n->settings.dir, name, "");
-    return stat(path, &st) == 0 ? (uint64_t)st.st_ino : 0;
+    return db_inode(path, "");
 }
 
 bool db_holds_file(const struct node *n, const char *name)

@@ -183,6 +183,30 @@ class TestAnyName(Files, harness.ClusterTest):
             self.assertEqual(node.http(route(name), "PUT")[0], 400, name)
         self.assert_sql_fails([CANTOPEN], lambda: self.open(node, "no such folder/a.db"))
 
+    def test_a_folder_on_another_node_gives_way_once_it_has_no_files(self):
+        for node in self.cluster[2], self.cluster[3]:
+            (node.dir / "left/over").mkdir(parents=True)
+        notes = self.cluster[3].dir / "left/notes"
+        notes.write_text("notes")
+        self.make(self.cluster[1], "left", 1)
+        wait_for("the node to say why not", lambda: "a folder has the database's name" in self.cluster[3].log())
+        self.assertEqual(sorted(os.listdir(notes.parent)), ["notes", "over"])
+        notes.unlink()
+        self.everywhere("left", [1])
+
+    def test_files_with_the_names_of_its_side_files_are_not_destroyed(self):
+        node, endings = self.cluster[2], ["-key", "-pos", "-fence", "-new"]
+        for ending in endings:
+            (node.dir / f"server{ending}").write_text(ending)
+        self.make(self.cluster[1], "server", 1)
+        self.everywhere("server", [1])
+        (node.dir / "server").unlink()
+        self.everywhere("server", [1])
+        found = [*node.dir.glob("server-*.kept-*Z"), node.dir / "server-new"]
+        self.assertCountEqual([file.read_text() for file in found], endings)
+        for file in found:
+            file.unlink()
+
     def test_create_import_backup_and_drop_by_pattern(self):
         node, folder = self.cluster[1], self.cluster.base / "all"
         names = ["c/one.db", "c/two words/main.sqlite", "c/" + "w" * 150]
