@@ -455,8 +455,7 @@ int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
     int rc;
 
     if (why != NULL) {
-        sqlite3_log(SQLITE_CANTOPEN, "flotilla: %s: %s", path, why);
-        return SQLITE_CANTOPEN;
+        return run_refuse_open(path, why);
     }
     r = sqlite3_malloc(sizeof *r);
     if (r == NULL) {

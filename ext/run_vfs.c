@@ -16,14 +16,31 @@ static bool is_to_be_replicated(const char *path, int flags)
            db_below_node(path) != NULL;
 }
 
-static void advise(const char *path, const char *option, const char *value)
+static void tell(const char *path, const char *text)
 {
     char name[DB_PATH_BYTES];
 
     snprintf(name, sizeof name, "%s", path);
     plain_text(name, '?');
-    dprintf(STDERR_FILENO, "flotilla: %s: %s=%s cannot be replicated: have the program open the "
-            "database without it\n", name, option, value);
+    dprintf(STDERR_FILENO, "flotilla: %s: %s\n", name, text);
+}
+
+int run_refuse_open(const char *path, const char *why)
+{
+    sqlite3_log(SQLITE_CANTOPEN, "flotilla: %s: %s", path, why);
+    if (run_is_on()) {
+        tell(path, why);
+    }
+    return SQLITE_CANTOPEN;
+}
+
+static void advise(const char *path, const char *option, const char *value)
+{
+    char text[160];
+
+    snprintf(text, sizeof text, "%s=%s cannot be replicated: have the program open the database "
+             "without it", option, value);
+    tell(path, text);
 }
 
 static int guarded_open(sqlite3_vfs *v, const char *path, sqlite3_file *f, int flags, int *out_flags)

@@ -117,9 +117,8 @@ static int hook_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
         return open_database(path, f, flags, out_flags);
     }
     if (path != NULL && (flags & SQLITE_OPEN_MAIN_DB) && replica_xattr_astray(path)) {
-        sqlite3_log(SQLITE_CANTOPEN, "flotilla: %s: %s", path, VFS_ASTRAY);
         f->pMethods = NULL;
-        return SQLITE_CANTOPEN;
+        return run_refuse_open(path, VFS_ASTRAY);
     }
     if (path != NULL && (flags & (SQLITE_OPEN_WAL | SQLITE_OPEN_MAIN_JOURNAL))) {
         db = registry_owner_of(path, (flags & SQLITE_OPEN_WAL) != 0);

@@ -21,7 +21,9 @@
 #include "cli/cli.h"
 #include "cli/files.h"
 #include "cli/import.h"
+#include "core/db_place.h"
 #include "core/newfile.h"
+#include "core/replica.h"
 #include "runner/agent.h"
 
 #define WALK_DESCRIPTORS 16
@@ -42,6 +44,15 @@ static int sqlite_failed(sqlite3 *db, const char *path, int rc)
     return agent_refuse(error, path, why[0] != '\0' ? why : sqlite3_errstr(rc));
 }
 
+/* The extension refuses a file that cannot be replicated under its present name. */
+static const char *vfs_for(const char *path)
+{
+    const char *file = db_below_node(path);
+    char name[DB_NAME_MAX + 1];
+
+    return file != NULL && db_name_of_file(file, name) != NULL ? REPLICA_VFS : NULL;
+}
+
 /* The caller closes *db in any case. */
 static int open_database(const char *path, sqlite3 **db, uint32_t *page_size)
 {
@@ -50,7 +61,7 @@ static int open_database(const char *path, sqlite3 **db, uint32_t *page_size)
     if (!file_check_beside(path)) {
         return EACCES;
     }
-    if (sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW, NULL) != SQLITE_OK ||
+    if (sqlite3_open_v2(path, db, SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOFOLLOW, vfs_for(path)) != SQLITE_OK ||
         sqlite3_busy_timeout(*db, AGENT_LOCK_MS) != SQLITE_OK ||
         !query_number(*db, "PRAGMA schema_version", &version) ||
         !query_number(*db, "PRAGMA page_size", page_size)) {
@@ -162,7 +173,7 @@ static int move_database(struct place *from, struct place *to, const struct stat
     int rc = 0;
 
     if (to->obstacle != NULL) {
-        return agent_refuse(EINVAL, to->path, to->obstacle);
+        return agent_refuse(EPERM, to->path, to->obstacle);
     }
     if (!from->is_locked || from->txid > 0) {
         rc = open_database(from->path, &source, &page_size);
@@ -214,6 +225,19 @@ static int move_other_file(struct place *from, struct place *to, int flags)
     }
     place_await_adoption(to);
     return 0;
+}
+
+/* rsync writes each file as .NAME.XXXXXX, and then renames it. That is treated as cp is: adopting a
+ * database at once would leave no room for the WAL and the other side files that follow it. */
+static bool is_part_of_a_copy(const char *from, const char *to)
+{
+    const char *name = strrchr(to, '/') + 1;
+    char *stem = format("%.*s.%s.", (int)(name - to), to, name);
+    bool is_temporary = strncmp(from, stem, strlen(stem)) == 0 &&
+                        strlen(from) == strlen(stem) + strlen("XXXXXX");
+
+    free(stem);
+    return is_temporary && file_role_of(from) == IS_CANDIDATE;
 }
 
 /* The locks are taken in the order of the paths, so that two renames do not wait for each other. */
@@ -291,15 +315,34 @@ static int move_entries(const char *from, const char *to)
     return rc;
 }
 
+static bool is_inside(const char *path, const char *folder)
+{
+    size_t n = strlen(folder);
+
+    return strncmp(path, folder, n) == 0 && (path[n] == '/' || path[n] == '\0');
+}
+
+static bool caller_is_inside(const char *folder)
+{
+    char link[32], path[PATH_MAX] = "";
+
+    snprintf(link, sizeof link, "/proc/%d/cwd", (int)agent_op.pid);
+    return readlink(link, path, sizeof path - 1) > 0 && is_inside(path, folder);
+}
+
 static int move_folder(const char *from, const char *to, const struct stat *st)
 {
     int rc = check_folder_of(from);
 
-    if (strncmp(to, from, strlen(from)) == 0 && to[strlen(from)] == '/') {
+    if (is_inside(to, from)) {
         return EINVAL;
     }
     if (rc != 0) {
         return rc;
+    }
+    if (caller_is_inside(from)) {
+        return agent_refuse(EBUSY, from, "a folder with databases is made anew, and the program's "
+                            "working directory would stay behind: leave the folder first");
     }
     if ((rmdir(to) != 0 && errno != ENOENT) || mkdir(to, S_IRWXU) != 0) {
         return errno;
@@ -363,10 +406,10 @@ int agent_move(const char *from, const char *to, int flags)
     if (replaces && S_ISDIR(old.st_mode) != S_ISDIR(new.st_mode)) {
         return S_ISDIR(old.st_mode) ? ENOTDIR : EISDIR;
     }
-    if (!S_ISDIR(old.st_mode)) {
+    if (!S_ISDIR(old.st_mode) && (replaces || !is_part_of_a_copy(from, to))) {
         return move_file(from, to, &old, flags);
     }
-    if (has_database(from)) {
+    if (S_ISDIR(old.st_mode) && has_database(from)) {
         return move_folder(from, to, &old);
     }
     return renameat2(AT_FDCWD, from, AT_FDCWD, to, (unsigned)flags) == 0 ? 0 : errno;

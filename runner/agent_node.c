@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "cli/files.h"
 #include "core/db_place.h"
 #include "core/error.h"
 #include "core/moment_ask.h"
@@ -148,6 +149,17 @@ void place_await_adoption(struct place *p)
     }
 }
 
+/* The daemon could drop a database there, but not remove its files. */
+static bool has_read_only_folder(const struct place *p)
+{
+    char *folder = directory_of(p->path);
+    struct stat st;
+    bool is_read_only = stat(folder, &st) == 0 && (st.st_mode & S_IWUSR) == 0;
+
+    free(folder);
+    return is_read_only;
+}
+
 int place_lock(struct place *p)
 {
     int rc;
@@ -159,6 +171,9 @@ int place_lock(struct place *p)
     if (access(p->path, W_OK) != 0 && errno != ENOENT) {
         return agent_refuse(errno, p->path, "that needs permission to write this replicated "
                             "database; see its owner, group and mode");
+    }
+    if (has_read_only_folder(p)) {
+        return agent_refuse(EACCES, p->path, "its folder is read-only; see chmod u+w");
     }
     rc = ask_lock(p, client_now() + PATIENCE_MS);
     if (rc == FLO_NOTFOUND) {

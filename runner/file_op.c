@@ -215,6 +215,9 @@ static bool concerns_database(const struct file_op *op, const struct stat *from)
             return is_ours && from->st_size != op->length &&
                    (op->length == 0 || op->from_is != IS_CANDIDATE);
         case FILE_OPEN:
+            if ((op->flags & O_EXCL) != 0) { /* after EEXIST, tar deletes it and tries again */
+                return op->from_is == IS_SIDE_FILE;
+            }
             return is_ours && (from->st_size > 0 || op->from_is == IS_SIDE_FILE) &&
                    ((op->flags & O_TRUNC) != 0 || opens_to_overwrite(op));
     }
@@ -238,6 +241,9 @@ bool file_op_matters(struct file_op *op)
     }
     op->from_is = file_role_of(op->from);
     op->to_is = file_role_of(op->to);
+    if (op->to_is == IS_SIDE_FILE && access(op->to, F_OK) != 0) {
+        op->to_is = IS_UNRELATED; /* a folder is being copied, and its position file came first */
+    }
     return concerns_database(op, &st) && !is_daemon(op->pid);
 }
 
@@ -250,7 +256,8 @@ static int refuse_side_file(const char *path)
     snprintf(shown, sizeof shown, "%.*s", DB_PATH_BYTES - 1, path);
     plain_text(shown, '?');
     dprintf(STDERR_FILENO, "flotilla: %s: this file is the node's, and goes with its database: "
-            "delete, rename or replace only the database's own file\n", shown);
+            "delete, rename or replace only the database's own file. To copy a folder over another, "
+            "remove that one first\n", shown);
     return EPERM;
 }
 
@@ -258,7 +265,7 @@ int file_op_run(const struct file_op *op, const char *command)
 {
     int rc;
 
-    if (op->verb == FILE_OPEN && (op->flags & O_TRUNC) == 0) {
+    if (op->verb == FILE_OPEN && (op->flags & (O_TRUNC | O_EXCL)) == 0) {
         return access(op->from, W_OK) == 0 ? FILE_OP_READ_ONLY : FILE_OP_GO_ON;
     }
     if (op->from_is == IS_SIDE_FILE) {

@@ -78,7 +78,7 @@ static inline bool file_op_may_overwrite(int flags)
 {
     int how = flags & (O_ACCMODE | O_TRUNC | O_NOFOLLOW);
 
-    return (flags & (O_EXCL | O_PATH | O_DIRECTORY)) == 0 && (how & ~O_NOFOLLOW) != O_RDONLY &&
+    return (flags & (O_PATH | O_DIRECTORY)) == 0 && (how & ~O_NOFOLLOW) != O_RDONLY &&
            how != (O_RDWR | O_NOFOLLOW);
 }
 

@@ -2,7 +2,6 @@
  * thread starts the threads that serve calls, then installs the filter, and then forks. */
 #include <errno.h>
 #include <fcntl.h>
-#include <sqlite3.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -14,15 +13,6 @@
 #include "runner/advice.h"
 #include "runner/keeper.h"
 #include "runner/session.h"
-
-/* The program is only told that it cannot open a file. */
-static void show_reason(void *arg, int code, const char *text)
-{
-    (void)arg;
-    if (code == SQLITE_CANTOPEN && strncmp(text, "flotilla: ", 10) == 0) {
-        complain("%s", text + 10);
-    }
-}
 
 static const char *command;
 
@@ -45,7 +35,6 @@ static bool begin_to_serve(const struct run *run)
     if (run->is_quiet) {
         advice_be_quiet();
     }
-    sqlite3_config(SQLITE_CONFIG_LOG, show_reason, NULL);
     if (!load_extension(error, sizeof error)) {
         complain("%s", error);
         return false;

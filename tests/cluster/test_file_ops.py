@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Under `flotilla run`, a program's own delete, rename and truncate apply to the cluster, or fail
 with a reason (doc/files.md). test_file_ops_random.py has the sequences."""
+import contextlib
 import errno
 import os
 import pathlib
@@ -12,6 +13,7 @@ import unittest
 import harness
 from harness import SqlError, wait_for
 from running import SHARED, STATIC, Programs
+from test_any_name import make_plain
 
 
 def query(path, sql="SELECT group_concat(x) FROM t"):
@@ -134,10 +136,17 @@ class EitherWay:
         self.file("link", "a.db", "c.db", error=errno.EPERM, reason="only one name")
         self.file("exchange", "a.db", "b.db", error=errno.EINVAL, reason="exchanged")
         self.file("noreplace", "a.db", "b.db", error=errno.EEXIST)
-        self.file("rename", "a.db", "c-new", error=errno.EINVAL, reason="names that end in")
+        self.file("rename", "a.db", "c-new", error=errno.EPERM, reason="names that end in")
         self.file("rename", "text", "a.db-wal", error=errno.EPERM, reason="the node's")
         self.file("truncate", "a.db-shm", 0, error=errno.EPERM, reason="the node's")
         self.file("fopen", "a.db-wal", "w", error=errno.EPERM, reason="the node's")
+        self.file("fopen", "a.db-pos", "wx", error=errno.EPERM, reason="the node's")  # as tar does
+        self.file("fopen", "a.db", "wx", error=errno.EEXIST)
+        self.file("rename", self.folder, f"{self.folder}2", error=errno.EBUSY, reason="working directory")
+        self.folder.chmod(0o555)
+        self.file("unlink", "a.db", error=errno.EACCES, reason="read-only")
+        self.file("rename", "a.db", "../c.db", error=errno.EACCES, reason="read-only")
+        self.folder.chmod(0o755)
         for mode in "a", "r+":
             self.file("fopen", "a.db", mode, error=errno.EBADF)
         self.everywhere("a.db", "a")
@@ -153,6 +162,28 @@ class EitherWay:
         self.file("truncate", "two", 0)
         self.add("a.db", "c")
         self.everywhere("a.db", "c")
+
+    def test_a_folder_is_copied_by_renames_as_rsync_does(self):
+        """The daemon is stopped, so that the result does not depend on how quickly they follow."""
+        self.add("a.db", "a")
+        (self.folder / "copy").mkdir()
+        self.cluster[1].kill(signal.SIGSTOP)
+        for ending in "", "-fence", "-pos", "-shm", "-wal":
+            self.file("copy", f"a.db{ending}", f"copy/.a.db{ending}.a1B2c3")
+            self.file("rename", f"copy/.a.db{ending}.a1B2c3", f"copy/a.db{ending}")
+        self.cluster[1].kill(signal.SIGCONT)
+        self.add("copy/a.db", "b")
+        self.everywhere("copy/a.db", "a,b")
+
+    def test_a_reserved_name_is_reported_and_can_be_renamed(self):
+        self.add("a.db", "old")
+        for name in "b.db-new", "my-journal":
+            with contextlib.suppress(SqlError):
+                self.add(name, "local")
+            self.assertRegex(self.p.stderr(), f"{name}: .* beside a database")
+        make_plain(self.folder / "a.db-new", "new")
+        self.file("rename", "a.db-new", "a.db")
+        self.everywhere("a.db", "new")
 
     def test_the_program_sees_no_child(self):
         self.add("a.db", "a")
