@@ -122,15 +122,10 @@ static int64_t make_file(struct call *c, const char *file, bool is_likely, mode_
     return 0;
 }
 
-static bool is_like_sqlite(const struct open_how *how)
-{
-    return (how->flags & O_NOFOLLOW) != 0 && how->mode == SQLITE_MODE;
-}
-
 /* The file is new, empty, encrypted or not SQLite's. Half of the range is kept for databases. */
 static int64_t open_undecided(struct call *c, const char *file, const struct open_how *how)
 {
-    bool is_likely = is_like_sqlite(how);
+    bool is_likely = (how->flags & O_NOFOLLOW) != 0 && how->mode == SQLITE_MODE;
     struct stat st;
     bool exists = lstat(file, &st) == 0;
     int64_t answer = 0;
@@ -175,12 +170,6 @@ static bool has_only_removed(const struct call *c, const char *db)
     return fd >= 0 && !call_may_write(c, fd);
 }
 
-/* Does the file only have the name of one that lies beside a database? */
-static bool is_misnamed(const struct call *c, const char *db, enum file_kind kind)
-{
-    return kind == FILE_OTHER || (kind != FILE_DB && access(db, F_OK) != 0 && !has_only_removed(c, db));
-}
-
 /* What is bound to fail is left to the kernel. */
 int64_t names_open(struct call *c, const char *file, const struct open_how *how)
 {
@@ -192,14 +181,11 @@ int64_t names_open(struct call *c, const char *file, const struct open_how *how)
     if (exists ? (how->flags & O_EXCL) != 0 || access(file, W_OK) != 0 : (how->flags & O_CREAT) == 0) {
         return GO_ON;
     }
-    if (db_below_node(db) == NULL) {
+    if (kind == FILE_OTHER || db_below_node(db) == NULL) {
         return GO_ON;
     }
-    if (may_be_sqlite && is_like_sqlite(how) && is_misnamed(c, db, kind)) {
-        advise(file, ADVICE_RESERVED_NAME);
-    }
-    if (kind == FILE_OTHER) {
-        return GO_ON;
+    if (kind != FILE_DB && db_side_file(db) > 0) { /* only its journal or WAL shows that it is SQLite's */
+        advise(db, ADVICE_RESERVED_NAME);
     }
     if (kind == FILE_JOURNAL) {
         return serve_journal(c, db, false);
