@@ -128,6 +128,23 @@ const char *db_place_obstacle(const char *dir, const char *name)
     return lstat(path, &st) == 0 && S_ISDIR(st.st_mode) ? db_is_folder : NULL;
 }
 
+static bool is_denied(const char *path)
+{
+    return eaccess(path, R_OK | W_OK) != 0 && errno == EACCES;
+}
+
+bool db_place_is_writable(const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, dir, name, "");
+    if (is_denied(path)) {
+        return false;
+    }
+    *strrchr(path, '/') = '\0';
+    return !is_denied(path);
+}
+
 static bool sync_parent(const char *path)
 {
     char parent[DB_PATH_BYTES + 4];

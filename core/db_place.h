@@ -13,6 +13,9 @@ const char *db_below_node(const char *path);
 const char *db_place_obstacle(const char *dir, const char *name);
 extern const char db_is_folder[]; /* one of its answers */
 
+/* May this process write the database's file and its folder, as far as they exist? */
+bool db_place_is_writable(const char *dir, const char *name);
+
 /* Remove a folder in the database's place, if there is no file anywhere below it. */
 void db_remove_empty_folder(const char *dir, const char *name);
 

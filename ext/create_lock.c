@@ -99,6 +99,9 @@ static int make_name(struct replicated *r)
     sqlite3_mutex_enter(r->mutex);
     rc = create_make_known(r, create_deadline(r));
     sqlite3_mutex_leave(r->mutex);
+    if (rc == FLO_INVALID && r->client.program == 0) { /* a supervisor reports it itself */
+        (void)run_refuse_open(r->path, r->error);
+    }
     return make_code(r, rc);
 }
 

@@ -257,6 +257,11 @@ static void create(struct session *s)
         op_end(s, rc, 0, rc != FLO_NOLEADER ? why : "");
         return;
     }
+    if (!db_place_is_writable(s->owner->node->settings.dir, s->op_db)) {
+        op_end(s, FLO_INVALID, 0, "flotillad may not write its file or folder: give them the group "
+               "of the node's directory, and chmod g+rwX");
+        return;
+    }
     s->record.len = 0;
     if (record_encode_simple(&s->record, RECORD_CREATE, s->op_db) != FLO_OK) {
         op_end(s, FLO_NOMEM, 0, "");

@@ -575,8 +575,9 @@ static const struct route *route_of(const struct node *n, const char *path, cons
         if (*rest == NULL || (takes_all && name[0] == '\0' && !has_it)) {
             continue;
         }
-        /* "app/backup" is app's backup, unless there is a database of that very name. */
-        if (takes_all && other != NULL && strcmp(other, r->path) != 0 &&
+        /* "app/backup" is app's backup, unless there is a database of that very name, or the name
+         * is exact. */
+        if (takes_all && other != NULL && strcmp(other, r->path) != 0 && strncmp(*rest, "./", 2) != 0 &&
             catalog_find(n->catalog, name) == NULL) {
             continue;
         }

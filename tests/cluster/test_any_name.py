@@ -183,6 +183,11 @@ class TestAnyName(Files, harness.ClusterTest):
             self.assertEqual(node.http(route(name), "PUT")[0], 400, name)
         self.assert_sql_fails([CANTOPEN], lambda: self.open(node, "no such folder/a.db"))
 
+    def test_an_exact_name_may_end_like_a_route(self):
+        for command in ["create"], ["drop", "--yes"]:
+            done = self.cluster.cli(*command, "./nightly/backup")
+            self.assertEqual(done.returncode, 0, done.stderr)
+
     def test_a_folder_on_another_node_gives_way_once_it_has_no_files(self):
         for node in self.cluster[2], self.cluster[3]:
             (node.dir / "left/over").mkdir(parents=True)

@@ -125,6 +125,17 @@ class TestAnotherUser(harness.ClusterTest):
         with self.assertRaisesRegex(harness.SqlError, "permission denied"):
             other.sql("SELECT flotilla_drop('of/2.db')")
 
+    def test_no_database_is_made_in_a_file_that_the_daemon_may_not_write(self):
+        """The node would wait for it, and not be ready."""
+        node = self.cluster[1]
+        node.db(self.database).touch(0o600)
+        self.addCleanup(node.db(self.database).unlink)
+        os.chown(node.db(self.database), APPLICATION_ID, DAEMON_ID)
+        c = self.application(node)
+        self.assertRaises(harness.SqlError, c.sql, "CREATE TABLE t(x)")
+        self.assertIn("chmod g+rwX", c.one("SELECT last_error FROM flotilla_client"))
+        self.assertEqual(node.http(f"/_db/{self.database}/backup")[0], 404)
+
     def test_what_root_makes_with_the_extension_is_the_owners(self):
         """SQLite makes the file before the extension is loaded, and the folder is root's own."""
         node = self.cluster[1]
