@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "cli/import.h"
 #include "cli/process.h"
 #include "core/newfile.h"
 #include "core/process_state.h"
@@ -22,7 +23,8 @@ int agent_refuse(int error, const char *path, const char *why)
 {
     static const char *const verbs[] = {
         [FILE_UNLINK] = "delete", [FILE_RMDIR] = "delete",      [FILE_RENAME] = "rename",
-        [FILE_LINK] = "link",     [FILE_TRUNCATE] = "truncate", [FILE_OPEN] = "overwrite"};
+        [FILE_LINK] = "link",     [FILE_TRUNCATE] = "truncate", [FILE_OPEN] = "overwrite",
+        [FILE_READ] = "checkpoint"};
 
     if (strcmp(path, agent_op.from) == 0) {
         complain("cannot %s %s: %s", verbs[agent_op.verb], path, why);
@@ -132,6 +134,25 @@ static int link_file(const struct file_op *op)
                         "it, rename it, or make a symbolic link");
 }
 
+/* Programs that never chose WAL mode copy the file without closing their connections. The read goes on
+ * in any case: it may only be a look at the header. */
+static int complete_file(const char *path)
+{
+    int n_frames = 0, n_copied = 0;
+    sqlite3 *db = NULL;
+    uint32_t version;
+
+    if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) != SQLITE_OK ||
+        !query_number(db, "PRAGMA schema_version", &version) ||
+        sqlite3_wal_checkpoint_v2(db, "main", SQLITE_CHECKPOINT_PASSIVE, &n_frames, &n_copied) != SQLITE_OK ||
+        n_copied < n_frames) {
+        complain("%s is read as a file, but its latest commits may be only in its WAL: to copy a "
+                 "database that is in use, run 'flotilla backup'", path);
+    }
+    sqlite3_close(db);
+    return FILE_OP_GO_ON;
+}
+
 static int apply(const struct file_op *op)
 {
     switch (op->verb) {
@@ -143,6 +164,8 @@ static int apply(const struct file_op *op)
             return agent_move(op->from, op->to, op->flags);
         case FILE_LINK:
             return link_file(op);
+        case FILE_READ:
+            return complete_file(op->from);
         case FILE_TRUNCATE:
         case FILE_OPEN:
             if (op->length == 0) {
@@ -170,7 +193,7 @@ int run_agent(char *numbers, const char *from, const char *to)
         return EINVAL;
     }
     op->verb = (enum file_verb)verb;
-    if (op->verb == FILE_RENAME && !load_extension(error, sizeof error)) {
+    if ((op->verb == FILE_RENAME || op->verb == FILE_READ) && !load_extension(error, sizeof error)) {
         return agent_refuse(EIO, from, error);
     }
     if (!become_caller()) {

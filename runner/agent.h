@@ -6,6 +6,7 @@
  *   truncate   the same, and make an empty file
  *   rename     take the write lock, commit the content under the new name as one transaction, drop
  *              the old name (agent_move.c)
+ *   read       have the WAL copied into the file
  *
  * The drop uses the same lock, so no commit falls between the copy and the drop. A crash in a rename
  * can leave both names, never neither.
@@ -44,6 +45,9 @@ struct place
 
 void place_init(struct place *p, const char *path);
 void place_close(struct place *p);
+
+/* Wait until this node has the file, if the cluster has a database of that name. */
+int place_catch_up(struct place *p);
 
 /* Take the write lock, unless the file is not replicated. A database that the node would adopt is
  * adopted first, or it could come back after the operation. */

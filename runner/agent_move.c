@@ -70,8 +70,25 @@ static int open_database(const char *path, sqlite3 **db, uint32_t *page_size)
     return 0;
 }
 
-/* Replaces the content at path in one transaction. */
-static int copy(sqlite3 *source, const char *path)
+static bool has_content(const char *path)
+{
+    uint32_t page_size, n_pages = 0;
+    sqlite3 *db = NULL;
+    bool is_known = open_database(path, &db, &page_size) == 0 &&
+                    query_number(db, "PRAGMA page_count", &n_pages);
+
+    sqlite3_close(db);
+    return !is_known || n_pages > 1;
+}
+
+static int name_is_taken(const char *path)
+{
+    return agent_refuse(EEXIST, path, "another program has just made this database");
+}
+
+/* Replaces the content at path in one transaction. A step of 0 pages begins that, so whatever another
+ * program commits to a new database is either seen after it, or makes the transaction fail. */
+static int copy(sqlite3 *source, const char *path, bool is_new)
 {
     sqlite3 *db = NULL;
     uint32_t page_size;
@@ -79,10 +96,17 @@ static int copy(sqlite3 *source, const char *path)
 
     if (rc == 0) {
         sqlite3_backup *b = sqlite3_backup_init(db, "main", source, "main");
-        int step = b != NULL ? sqlite3_backup_step(b, -1) : sqlite3_errcode(db);
+        int step = b != NULL ? sqlite3_backup_step(b, 0) : sqlite3_errcode(db);
 
+        if (step == SQLITE_OK && is_new && has_content(path)) {
+            rc = name_is_taken(path);
+        } else if (step == SQLITE_OK) {
+            step = sqlite3_backup_step(b, -1);
+        }
         (void)sqlite3_backup_finish(b); /* it repeats the step's error */
-        rc = step == SQLITE_DONE ? 0 : sqlite_failed(db, path, step);
+        if (rc == 0 && step != SQLITE_DONE) {
+            rc = sqlite_failed(db, path, step);
+        }
     }
     sqlite3_close(db);
     return rc;
@@ -104,7 +128,7 @@ static int copy_out(sqlite3 *source, const char *to, mode_t mode)
     int fd = mkostemp(part, O_CLOEXEC), rc = fd >= 0 ? 0 : errno;
 
     if (rc == 0 && source != NULL) {
-        rc = copy(source, part);
+        rc = copy(source, part, false);
     }
     if (rc == 0 && (fchmod(fd, mode & ACCESSPERMS) != 0 || fsync(fd) != 0 || rename(part, to) != 0)) {
         rc = errno;
@@ -125,16 +149,20 @@ static int copy_to_new_name(sqlite3 *source, struct place *to, mode_t mode)
     struct stat st;
     int rc;
 
-    if (lstat(to->path, &st) == 0 && (!S_ISREG(st.st_mode) || st.st_size > 0) &&
-        unlink(to->path) != 0) {
-        return errno;
+    if (lstat(to->path, &st) == 0 && (!S_ISREG(st.st_mode) || st.st_size > 0)) {
+        if (file_role_of(to->path) == IS_REPLICA) {
+            return name_is_taken(to->path);
+        }
+        if (unlink(to->path) != 0) {
+            return errno;
+        }
     }
     rc = place_make_file(to, mode);
     if (rc != 0 || source == NULL) {
         return rc;
     }
-    rc = copy(source, to->path);
-    if (rc != 0 && place_lock(to) == 0 && to->txid <= 1) { /* it has an empty page at most */
+    rc = copy(source, to->path, true);
+    if (rc != 0 && rc != EEXIST && place_lock(to) == 0 && to->txid <= 1 && !has_content(to->path)) {
         (void)(to->is_locked ? place_drop(to) : unlink(to->path));
     }
     return rc;
@@ -157,7 +185,7 @@ static int copy_over(sqlite3 *source, uint32_t page_size, struct place *to)
     }
     if (page_size == old_page_size) {
         place_unlock(to);
-        return copy(source, to->path);
+        return copy(source, to->path, false);
     }
     rc = place_drop(to);
     to->txid = 0;
@@ -227,29 +255,53 @@ static int move_other_file(struct place *from, struct place *to, int flags)
     return 0;
 }
 
-/* rsync writes each file as .NAME.XXXXXX, and then renames it. That is treated as cp is: adopting a
- * database at once would leave no room for the WAL and the other side files that follow it. */
-static bool is_part_of_a_copy(const char *from, const char *to)
+static bool has_beside(const char *path, const char *suffix)
+{
+    char *name = format("%s%s", path, suffix);
+    struct stat st;
+    bool has = stat(name, &st) == 0 && st.st_size > 0;
+
+    free(name);
+    return has;
+}
+
+/* rsync writes each file as .NAME.XXXXXX, and then renames it. */
+static bool is_from_rsync(const char *from, const char *to)
 {
     const char *name = strrchr(to, '/') + 1;
     char *stem = format("%.*s.%s.", (int)(name - to), to, name);
-    bool is_temporary = strncmp(from, stem, strlen(stem)) == 0 &&
-                        strlen(from) == strlen(stem) + strlen("XXXXXX");
+    bool is = strncmp(from, stem, strlen(stem)) == 0 && strlen(from) == strlen(stem) + strlen("XXXXXX");
 
     free(stem);
-    return is_temporary && file_role_of(from) == IS_CANDIDATE;
+    return is;
+}
+
+/* Adopting such a file at once would part it from its WAL or journal. So it is treated like a copy. */
+static bool side_files_follow(const char *from, const char *to)
+{
+    if (db_below_node(from) == NULL) {
+        return has_beside(from, "-wal") || has_beside(from, "-journal");
+    }
+    return file_role_of(from) == IS_CANDIDATE && is_from_rsync(from, to);
 }
 
 /* The locks are taken in the order of the paths, so that two renames do not wait for each other. */
 static int move_file(const char *from_path, const char *to_path, const struct stat *st, int flags)
 {
     bool is_ascending = strcmp(from_path, to_path) < 0;
+    bool is_database = file_may_be_database(from_path) && newfile_is_database(from_path);
     struct place from, to;
     int rc;
 
     place_init(&from, from_path);
     place_init(&to, to_path);
-    rc = place_lock(is_ascending ? &from : &to);
+    rc = file_role_of(from_path) == IS_REPLICA ? place_catch_up(&from) : 0;
+    if (rc == 0 && is_database) {
+        rc = place_catch_up(&to);
+    }
+    if (rc == 0) {
+        rc = place_lock(is_ascending ? &from : &to);
+    }
     if (rc == 0) {
         rc = place_lock(is_ascending ? &to : &from);
     }
@@ -260,8 +312,6 @@ static int move_file(const char *from_path, const char *to_path, const struct st
         rc = EEXIST;
     }
     if (rc == 0) {
-        bool is_database = S_ISREG(st->st_mode) && newfile_is_database(from_path);
-
         rc = from.is_locked || (to.is_locked && is_database) ? move_database(&from, &to, st)
                                                              : move_other_file(&from, &to, flags);
     }
@@ -406,7 +456,7 @@ int agent_move(const char *from, const char *to, int flags)
     if (replaces && S_ISDIR(old.st_mode) != S_ISDIR(new.st_mode)) {
         return S_ISDIR(old.st_mode) ? ENOTDIR : EISDIR;
     }
-    if (!S_ISDIR(old.st_mode) && (replaces || !is_part_of_a_copy(from, to))) {
+    if (!S_ISDIR(old.st_mode) && (replaces || !side_files_follow(from, to))) {
         return move_file(from, to, &old, flags);
     }
     if (S_ISDIR(old.st_mode) && has_database(from)) {

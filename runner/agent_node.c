@@ -13,6 +13,7 @@
 #include "core/error.h"
 #include "core/moment_ask.h"
 #include "core/newfile.h"
+#include "core/posfile.h"
 #include "runner/agent.h"
 
 #define PATIENCE_MS 30000 /* outlasts an election, and a drain with a restart */
@@ -83,17 +84,45 @@ static bool will_pass(int rc)
            rc == FLO_UNKNOWN || rc == FLO_DESYNCED || rc == FLO_STALE;
 }
 
-static int ask_lock(struct place *p, int64_t deadline)
+/* Waits until this node has all that the cluster has committed. FLO_NOTFOUND: that includes no such
+ * database. */
+static int ask_read(struct place *p)
 {
-    struct wire_msg m = {.type = MSG_LOCK, .lock.timeout_ms = AGENT_LOCK_MS};
+    struct wire_msg m = {.type = MSG_READ, .read.timeout_ms = AGENT_LOCK_MS};
     int rc;
 
+    snprintf(m.read.db, sizeof m.read.db, "%s", p->name);
+    rc = ask(p, &m, PATIENCE_MS);
+    if (rc == FLO_TIMEOUT) {
+        snprintf(p->text, sizeof p->text, "there is no majority, or this node's copy is not up to "
+                 "date; see 'flotilla status'");
+        return FLO_BUSY;
+    }
+    return rc;
+}
+
+/* A node that is behind may grant the lock on an earlier database of this name. */
+static int try_lock(struct place *p)
+{
+    struct wire_msg m = {.type = MSG_LOCK, .lock.timeout_ms = AGENT_LOCK_MS};
+    int rc = ask_read(p);
+
     snprintf(m.lock.db, sizeof m.lock.db, "%s", p->name);
-    while (will_pass(rc = ask(p, &m, PATIENCE_MS)) && client_now() < deadline) {
+    if (rc == FLO_OK) {
+        rc = ask(p, &m, PATIENCE_MS);
+    }
+    p->is_locked = rc == FLO_OK;
+    return rc;
+}
+
+static int insist(struct place *p, int (*request)(struct place *), int64_t deadline)
+{
+    int rc;
+
+    while (will_pass(rc = request(p)) && client_now() < deadline) {
         place_unlock(p); /* a draining daemon waits for its clients */
         client_sleep(AGAIN_MS);
     }
-    p->is_locked = rc == FLO_OK;
     return rc;
 }
 
@@ -107,7 +136,7 @@ static int order_locked(struct place *p, const char *verb, int ms, bool *in_doub
 
     while (will_pass(rc = ask_order(p, verb, p->name, ms)) && client_now() < deadline) {
         client_sleep(AGAIN_MS);
-        rc = ask_lock(p, deadline);
+        rc = insist(p, try_lock, deadline);
         if (rc != FLO_OK) {
             *in_doubt = true;
             return rc;
@@ -142,9 +171,28 @@ static int failed(const struct place *p, int rc)
     }
 }
 
+int place_catch_up(struct place *p)
+{
+    int rc = p->name[0] != '\0' ? insist(p, ask_read, client_now() + PATIENCE_MS) : FLO_OK;
+
+    return rc == FLO_OK || rc == FLO_NOTFOUND ? 0 : failed(p, rc);
+}
+
+/* Has the cluster committed to this very file? It may have dropped it since. */
+static bool was_replicated(const struct place *p)
+{
+    char *pos = format("%s-pos", p->path);
+    bool was = posfile_look(pos) == POSFILE_CLUSTER &&
+               posfile_describes(pos, p->name, db_inode(p->path, ""));
+
+    free(pos);
+    return was;
+}
+
 void place_await_adoption(struct place *p)
 {
-    if (p->name[0] != '\0' && file_role_of(p->path) != IS_UNRELATED && newfile_is_database(p->path)) {
+    if (p->name[0] != '\0' && file_role_of(p->path) != IS_UNRELATED && !was_replicated(p) &&
+        newfile_is_database(p->path)) {
         (void)ask_open(p); /* else it is a file of this node alone, which status lists */
     }
 }
@@ -162,6 +210,7 @@ static bool has_read_only_folder(const struct place *p)
 
 int place_lock(struct place *p)
 {
+    int64_t deadline = client_now() + PATIENCE_MS;
     int rc;
 
     place_await_adoption(p);
@@ -175,9 +224,11 @@ int place_lock(struct place *p)
     if (has_read_only_folder(p)) {
         return agent_refuse(EACCES, p->path, "its folder is read-only; see chmod u+w");
     }
-    rc = ask_lock(p, client_now() + PATIENCE_MS);
-    if (rc == FLO_NOTFOUND) {
-        return 0;
+    while ((rc = insist(p, try_lock, deadline)) == FLO_NOTFOUND && client_now() < deadline) {
+        if (!was_replicated(p)) {
+            return 0;
+        }
+        client_sleep(AGAIN_MS); /* somebody else has dropped it, and its file is about to go */
     }
     return rc == FLO_OK ? agent_check_caller() : failed(p, rc);
 }

@@ -236,6 +236,18 @@ int call_find_beside(const struct call *c, const char *db, const char *suffix)
     return call_find(c, path);
 }
 
+int call_count_connections(const struct call *c, const char *db)
+{
+    char wal[PATH_MAX + 8], found[PATH_MAX];
+    int n = 0;
+
+    snprintf(wal, sizeof wal, "%s-wal", db);
+    for (int i = 0; i < n_used; i++) {
+        n += strcmp(descriptor_path((pid_t)c->n.pid, filter_first + i, found), wal) == 0;
+    }
+    return n;
+}
+
 /* The process's own limit is raised only for the moment: the descriptor stays good. */
 int call_give(const struct call *c, int fd, int at)
 {

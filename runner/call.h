@@ -53,6 +53,9 @@ bool call_may_write(const struct call *c, int fd);
 int call_find(const struct call *c, const char *path);
 int call_find_beside(const struct call *c, const char *db, const char *suffix);
 
+/* How many of the caller's connections have this database's WAL open. */
+int call_count_connections(const struct call *c, const char *db);
+
 /* Give the caller a copy of fd, as descriptor `at`, or one of these. The descriptor, or -errno. */
 enum { AT_LOWEST = -1, AT_RANGE = -2 };
 int call_give(const struct call *c, int fd, int at);

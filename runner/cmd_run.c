@@ -129,11 +129,11 @@ static int run_as_asked(int argc, char **argv)
         return CLI_REFUSED;
     }
     run.by_seccomp = !is_supervised && (way == NULL || strcmp(way, "seccomp") == 0);
+    setenv(RUN_COMMAND_VARIABLE, command, 1);
     if (run.by_seccomp) {
         setenv(RUN_FILTER_VARIABLE, "", 1);
-        unsetenv(RUN_COMMAND_VARIABLE);
     } else if (way != NULL && !is_supervised) {
-        setenv(RUN_COMMAND_VARIABLE, command, 1);
+        unsetenv(RUN_FILTER_VARIABLE);
         complain("only processes with the shared libsqlite3 can write, by the extension");
     }
     return run.node_dir != NULL ? run_where_leads(&run) : run_program(&run);

@@ -16,7 +16,6 @@
 #include "core/db_place.h"
 #include "core/plain_text.h"
 
-#define PAGE_SIZE_LEAST 512
 #define VANISHED_MAX (1u << 19) /* side files: those of 100,000 databases in one folder */
 
 enum side { SIDE_WAL, SIDE_SHM, SIDE_POS, SIDE_FENCE, SIDE_KEY, SIDE_NONE };
@@ -49,12 +48,34 @@ static bool is_replica(const char *db, size_t n)
     return exists(db, n, endings[SIDE_POS]) && exists(db, n, endings[SIDE_FENCE]);
 }
 
-static bool may_be_database(const char *path)
+bool file_may_be_database(const char *path)
 {
     struct stat st;
 
     return lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0 &&
            st.st_size % PAGE_SIZE_LEAST == 0;
+}
+
+/* A journal that appears there would keep all readers out. */
+static bool is_journal_of_replica(const char *path)
+{
+    size_t n = db_side_file(path);
+
+    return n > 0 && strcmp(path + n, "-journal") == 0 && exists(path, n, "") && is_replica(path, n);
+}
+
+/* A checkpoint makes the file newer than its WAL. */
+static bool may_lack_commits(const char *path, const struct stat *db)
+{
+    char name[DB_PATH_BYTES];
+    struct stat wal;
+
+    if (snprintf(name, sizeof name, "%s-wal", path) >= (int)sizeof name || stat(name, &wal) != 0 ||
+        wal.st_size == 0) {
+        return false;
+    }
+    return wal.st_mtim.tv_sec != db->st_mtim.tv_sec ? wal.st_mtim.tv_sec > db->st_mtim.tv_sec
+                                                    : wal.st_mtim.tv_nsec >= db->st_mtim.tv_nsec;
 }
 
 enum file_role file_role_of(const char *path)
@@ -80,7 +101,7 @@ enum file_role file_role_of(const char *path)
     if (is_replica(path, strlen(path))) {
         return IS_REPLICA;
     }
-    return may_be_database(path) ? IS_CANDIDATE : IS_UNRELATED;
+    return file_may_be_database(path) ? IS_CANDIDATE : IS_UNRELATED;
 }
 
 /* ---- Paths --------------------------------------------------------------------------------- */
@@ -186,7 +207,8 @@ static bool is_daemon(pid_t pid)
 
 static bool follows_links(const struct file_op *op)
 {
-    return op->verb == FILE_TRUNCATE || (op->verb == FILE_OPEN && (op->flags & O_NOFOLLOW) == 0) ||
+    return op->verb == FILE_TRUNCATE || op->verb == FILE_READ ||
+           (op->verb == FILE_OPEN && (op->flags & O_NOFOLLOW) == 0) ||
            (op->verb == FILE_LINK && (op->flags & AT_SYMLINK_FOLLOW) != 0);
 }
 
@@ -210,10 +232,13 @@ static bool concerns_database(const struct file_op *op, const struct stat *from)
             return op->from_is == IS_FOLDER && getxattr(op->from, FILE_OP_EMPTIED, NULL, 0) >= 0;
         case FILE_RENAME:
             return op->from_is != IS_UNRELATED || op->to_is != IS_UNRELATED ||
-                   (may_be_database(op->from) && db_below_node(op->to) != NULL);
+                   (file_may_be_database(op->from) && db_below_node(op->to) != NULL);
         case FILE_TRUNCATE:
             return is_ours && from->st_size != op->length &&
                    (op->length == 0 || op->from_is != IS_CANDIDATE);
+        case FILE_READ:
+            return op->from_is == IS_REPLICA && may_lack_commits(op->from, from) &&
+                   access(op->from, W_OK) == 0;
         case FILE_OPEN:
             if ((op->flags & O_EXCL) != 0) { /* after EEXIST, tar deletes it and tries again */
                 return op->from_is == IS_SIDE_FILE;
@@ -224,6 +249,17 @@ static bool concerns_database(const struct file_op *op, const struct stat *from)
     return false;
 }
 
+static bool missing_file_matters(struct file_op *op)
+{
+    if (op->verb == FILE_OPEN) {
+        return (op->flags & (O_ACCMODE | O_CREAT)) == (O_WRONLY | O_CREAT) &&
+               is_journal_of_replica(op->from) && file_resolve(op->from, false) &&
+               db_below_node(op->from) != NULL;
+    }
+    return (op->verb == FILE_UNLINK || op->verb == FILE_RENAME) && n_vanished > 0 &&
+           side_of(op->from) != SIDE_NONE && file_resolve(op->from, false) && take_vanished(op->from);
+}
+
 bool file_op_matters(struct file_op *op)
 {
     bool must_be_folder = cut_last_slashes(op->from), follows = follows_links(op);
@@ -232,8 +268,7 @@ bool file_op_matters(struct file_op *op)
     must_be_folder = cut_last_slashes(op->to) || must_be_folder;
     if ((follows ? stat(op->from, &st) : lstat(op->from, &st)) != 0) {
         op->from_is = IS_SIDE_FILE;
-        return (op->verb == FILE_UNLINK || op->verb == FILE_RENAME) && n_vanished > 0 &&
-               side_of(op->from) != SIDE_NONE && file_resolve(op->from, false) && take_vanished(op->from);
+        return missing_file_matters(op);
     }
     if ((must_be_folder && !S_ISDIR(st.st_mode)) || (follows && !S_ISREG(st.st_mode)) ||
         !file_resolve(op->from, follows) || (op->to[0] != '\0' && !file_resolve(op->to, false))) {
@@ -243,6 +278,8 @@ bool file_op_matters(struct file_op *op)
     op->to_is = file_role_of(op->to);
     if (op->to_is == IS_SIDE_FILE && access(op->to, F_OK) != 0) {
         op->to_is = IS_UNRELATED; /* a folder is being copied, and its position file came first */
+    } else if (st.st_size > 0 && is_journal_of_replica(op->to) && db_below_node(op->to) != NULL) {
+        op->to_is = IS_SIDE_FILE;
     }
     return concerns_database(op, &st) && !is_daemon(op->pid);
 }

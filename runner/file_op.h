@@ -1,4 +1,4 @@
-/* A program under `flotilla run` deletes, renames, links or truncates a file, or opens it to write.
+/* A program under `flotilla run` deletes, renames, links or truncates a file, or opens it.
  *
  *   paths.c           the supervisor sees the system call, or, where there is no filter,
  *   preload_files.c   the preloaded library sees the function call
@@ -22,7 +22,7 @@
 /* An extended attribute of folders from which the agent has removed a database. */
 #define FILE_OP_EMPTIED "user.flotilla.emptied"
 
-enum file_verb { FILE_UNLINK, FILE_RMDIR, FILE_RENAME, FILE_LINK, FILE_TRUNCATE, FILE_OPEN };
+enum file_verb { FILE_UNLINK, FILE_RMDIR, FILE_RENAME, FILE_LINK, FILE_TRUNCATE, FILE_READ, FILE_OPEN };
 
 enum file_role {
     IS_UNRELATED,
@@ -47,6 +47,10 @@ struct file_op
 bool file_resolve(char path[PATH_MAX], bool follows);
 
 enum file_role file_role_of(const char *full_path);
+
+/* Judges by its type and size alone. */
+#define PAGE_SIZE_LEAST 512
+bool file_may_be_database(const char *path);
 
 /* False: it goes on as it is. Makes the paths full ones, and sets their roles. */
 bool file_op_matters(struct file_op *op);

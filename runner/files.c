@@ -157,7 +157,12 @@ static int64_t serve_wal(struct session *s, struct call *c, const struct request
  * Only a close is followed by an unlock, so the advice waits for that (session.c). */
 static int refuse_exclusive(struct session *s, struct call *c, int fd)
 {
-    if (call_find_beside(c, s->path, "-wal") < 0) {
+    int n_connections = call_count_connections(c, s->path);
+
+    if (n_connections > 1) { /* only the last one unlocks */
+        return -EAGAIN;
+    }
+    if (n_connections == 0) {
         advise(s->path, ADVICE_EXCLUSIVE);
     } else if (s->refused_at == fd) {
         advise(s->path, ADVICE_STAYS_WAL);

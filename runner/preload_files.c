@@ -2,7 +2,8 @@
  * flotilla-run.so.
  *
  * Without a filter, they are the way to file_op.h. With one, they only repeat a call that a signal
- * has interrupted while it waited for the supervisor, as programs do not expect EINTR from them. */
+ * has interrupted while it waited for the supervisor, as programs do not expect EINTR from them.
+ * The filter does not stop opens for reading, so those are always served here. */
 #undef _FILE_OFFSET_BITS
 #undef _TIME_BITS
 #undef _FORTIFY_SOURCE
@@ -38,13 +39,15 @@
     }
 #define ALSO_64(name) __typeof__(name##64) name##64 __attribute__((alias(#name)))
 
-static char command[PATH_MAX]; /* "": there is a filter */
+static char command[PATH_MAX];
+static bool serves_changes; /* there is no filter */
 
 __attribute__((constructor)) static void find_command(void)
 {
     const char *path = getenv(RUN_COMMAND_VARIABLE);
 
     snprintf(command, sizeof command, "%s", path != NULL ? path : "");
+    serves_changes = path != NULL && getenv(RUN_FILTER_VARIABLE) == NULL;
 }
 
 struct request
@@ -82,7 +85,7 @@ __attribute__((noinline)) static int serve_now(const struct request *r)
 
 static int serve(struct request r)
 {
-    return command[0] != '\0' ? serve_now(&r) : FILE_OP_GO_ON;
+    return serves_changes ? serve_now(&r) : FILE_OP_GO_ON;
 }
 
 static int result_of(int rc)
@@ -147,6 +150,18 @@ static int serve_open(int dir, const char *name, int flags)
                : FILE_OP_GO_ON;
 }
 
+/* Most files are ruled out by one call. SQLite's own opens need no checkpoint. */
+static void serve_read(int fd, int dir, const char *name, int flags)
+{
+    struct stat st;
+
+    if (fd >= 0 && command[0] != '\0' && (flags & (O_ACCMODE | O_PATH | O_DIRECTORY)) == O_RDONLY &&
+        flags != (O_NOFOLLOW | O_CLOEXEC) && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) &&
+        st.st_size > 0 && st.st_size % PAGE_SIZE_LEAST == 0) {
+        (void)serve_now(&(struct request){FILE_READ, dir, .name = name});
+    }
+}
+
 /* Opening a pipe or a terminal waits, and programs do interrupt that. */
 static bool is_to_repeat(int dir, const char *name)
 {
@@ -168,6 +183,7 @@ static int open_file(int dir, const char *name, int flags, mode_t mode)
     do {
         fd = real_openat()(dir, name, flags, mode);
     } while (fd < 0 && is_to_repeat(dir, name));
+    serve_read(fd, dir, name, flags);
     return fd;
 }
 
@@ -238,6 +254,10 @@ FILE *fopen(const char *name, const char *mode)
     mode = serve_stream(name, mode);
     while (mode != NULL && (f = real_fopen()(name, mode)) == NULL && is_to_repeat(AT_FDCWD, name)) {
     }
+    /* SQLite's shell looks at the header of each database that it opens. */
+    if (f != NULL && mode[0] == 'r' && strcmp(program_invocation_short_name, "sqlite3") != 0) {
+        serve_read(fileno(f), AT_FDCWD, name, O_RDONLY);
+    }
     return f;
 }
 ALSO_64(fopen);
@@ -281,7 +301,7 @@ __attribute__((noinline)) static int empty_descriptor(int fd)
 
 int ftruncate(int fd, off_t length)
 {
-    int rc = length == 0 && command[0] != '\0' ? empty_descriptor(fd) : FILE_OP_GO_ON;
+    int rc = length == 0 && serves_changes ? empty_descriptor(fd) : FILE_OP_GO_ON;
 
     return rc == FILE_OP_GO_ON ? (int)TEMP_FAILURE_RETRY(real_ftruncate()(fd, length))
                                : result_of(rc);

@@ -19,7 +19,7 @@
 
 #define RUN_EXTENSION_VARIABLE "FLOTILLA_RUN_EXTENSION" /* what preload.c loads */
 #define RUN_FILTER_VARIABLE "FLOTILLA_RUN_FILTER"       /* there is a supervisor already */
-#define RUN_COMMAND_VARIABLE "FLOTILLA_RUN_COMMAND"     /* without one: run.command */
+#define RUN_COMMAND_VARIABLE "FLOTILLA_RUN_COMMAND"     /* run.command */
 #define RUN_AGENT_OPTION "--as-agent"
 
 struct run

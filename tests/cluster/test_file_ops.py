@@ -137,9 +137,10 @@ class EitherWay:
         self.file("exchange", "a.db", "b.db", error=errno.EINVAL, reason="exchanged")
         self.file("noreplace", "a.db", "b.db", error=errno.EEXIST)
         self.file("rename", "a.db", "c-new", error=errno.EPERM, reason="names that end in")
-        self.file("rename", "text", "a.db-wal", error=errno.EPERM, reason="the node's")
+        for name in "a.db-wal", "a.db-journal":
+            self.file("rename", "text", name, error=errno.EPERM, reason="the node's")
+            self.file("fopen", name, "w", error=errno.EPERM, reason="the node's")
         self.file("truncate", "a.db-shm", 0, error=errno.EPERM, reason="the node's")
-        self.file("fopen", "a.db-wal", "w", error=errno.EPERM, reason="the node's")
         self.file("fopen", "a.db-pos", "wx", error=errno.EPERM, reason="the node's")  # as tar does
         self.file("fopen", "a.db", "wx", error=errno.EEXIST)
         self.file("rename", self.folder, f"{self.folder}2", error=errno.EBUSY, reason="working directory")
@@ -185,6 +186,18 @@ class EitherWay:
         self.file("rename", "a.db-new", "a.db")
         self.everywhere("a.db", "new")
 
+    def test_a_database_is_moved_in_with_its_wal(self):
+        outside = self.cluster.base / "crashed.db"
+        with harness.Client(outside, extension=False) as c:
+            for sql in "CREATE TABLE t(x)", "PRAGMA journal_mode = WAL", "INSERT INTO t VALUES ('wal')":
+                c.sql(sql)
+            c.kill()
+        self.cluster[1].kill(signal.SIGSTOP)
+        for ending in "", "-shm", "-wal":
+            self.file("rename", f"{outside}{ending}", f"a.db{ending}")
+        self.cluster[1].kill(signal.SIGCONT)
+        self.everywhere("a.db", "wal")
+
     def test_the_program_sees_no_child(self):
         self.add("a.db", "a")
         self.p.do(f".ignore {signal.SIGCHLD.value}")
@@ -194,6 +207,13 @@ class EitherWay:
 
 class TestByExtension(EitherWay, FileTest):
     kind, options = SHARED, ["--how=extension"]
+
+    def test_a_copy_beside_an_open_connection_has_its_commits(self):
+        for i, how in enumerate(("--how=extension", "--how=seccomp")):
+            p, copy = self.start(SHARED, [how], cwd=self.folder), self.cluster.base / f"copy{i}"
+            p.open(f"{i}.db", 20000).do("CREATE TABLE t(x); INSERT INTO t VALUES ('open')")
+            self.assertEqual(p.one(f".file copy|{i}.db|{copy}"), "0")
+            self.assertEqual(query(copy), "open", p.stderr())
 
 
 class TestBySeccomp(EitherWay, FileTest):
@@ -218,6 +238,48 @@ class TestBySeccomp(EitherWay, FileTest):
         self.file("rename", "a.db", "b.db")
         thread.join(30)
         self.everywhere("b.db", ",".join(map(str, committed)))
+
+    def race(self, other, *lines):
+        """Which of two renames on two nodes has succeeded; exactly one must."""
+        for program, line in zip((self.p, other), lines):
+            program.send(f".file {line}")
+        results = self.p.receive() + other.receive()
+        self.assertEqual(results.count("0"), 1, f"{lines} {results} {self.p.stderr()} {other.stderr()}")
+        return results.index("0")
+
+    def test_of_two_renames_that_exclude_each_other_one_succeeds(self):
+        there = self.cluster[2].dir / self.database
+        there.mkdir()
+        other = self.start(cwd=there)
+        for i in range(10):
+            for name in "a", "b", "c":
+                self.add(f"{i}{name}", name)
+                self.everywhere(f"{i}{name}", name)
+            winner = self.race(other, f"noreplace|{i}a|{i}", f"noreplace|{i}b|{i}")
+            self.everywhere(f"{i}", "ab"[winner])
+            self.everywhere(f"{i}{'ba'[winner]}", "ba"[winner])
+            winner = self.race(other, f"rename|{i}c|{i}d", f"rename|{i}c|{i}e")
+            self.everywhere(f"{i}{'de'[winner]}", "c")
+
+    def test_a_node_that_was_down_catches_up_first(self):
+        self.add("a.db", "dropped")
+        self.everywhere("a.db", "dropped")
+        self.cluster.make_follow(self.cluster[1])
+        self.cluster[1].kill()
+        here, self.p = self.p, self.start(cwd=self.cluster[2].dir / self.database)
+        self.p.do(".timeout 20000")
+        self.file("unlink", "a.db")
+        self.add("a.db", "current")
+        self.add("b.db", "replaced")
+        make_plain(self.cluster.base / "new.db", "new")
+        second = self.start(cwd=self.folder)
+        here.send(".file rename|a.db|c.db")
+        second.send(f".file rename|{self.cluster.base}/new.db|b.db")
+        self.assertFalse(second.has_answer(0.5))
+        self.cluster[1].start()
+        self.assertEqual(here.receive() + second.receive(), ["0", "0"], here.stderr() + second.stderr())
+        for name, rows in ("a.db", None), ("b.db", "new"), ("c.db", "current"):
+            self.everywhere(name, rows)
 
     def test_a_folder_with_a_busy_database_stays_whole(self):
         (self.folder / "x").mkdir()

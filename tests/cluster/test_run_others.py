@@ -93,6 +93,15 @@ class TestOthers(Programs, harness.ClusterTest):
         self.assertEqual(self.said_about(f"CREATE TABLE t(x); VACUUM INTO '{path}.copy'" +
                                          f"\n.open {path}\nINSERT INTO t VALUES (1)" * 3), "")
 
+    def test_nothing_is_said_when_one_of_two_connections_closes(self):
+        self.make_table()
+        script = ("import os, sqlite3, sys; pool = [sqlite3.connect(sys.argv[1]) for _ in 'ab']; "
+                  "[c.execute('SELECT * FROM t').fetchall() for c in pool]; pool[0].close(); os._exit(0)")
+        done = self.run_quietly("--how=seccomp", "--", harness.PYTHON, "-c", script,
+                                self.cluster[1].db(self.database))
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertNotIn("journal_mode", done.stderr)
+
     def test_a_program_without_the_usual_locks_is_told_and_writes_nothing(self):
         for kind in SHARED, STATIC:
             for option in "nolock=1", "vfs=unix-none", "vfs=unix-dotfile":
