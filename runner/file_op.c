@@ -249,13 +249,15 @@ static bool concerns_database(const struct file_op *op, const struct stat *from)
     return false;
 }
 
+/* SQLite opens its own journal with none of these flags. */
+static bool writes_journal(const struct file_op *op)
+{
+    return op->verb == FILE_OPEN && (op->flags & (O_WRONLY | O_TRUNC | O_APPEND)) != 0 &&
+           is_journal_of_replica(op->from);
+}
+
 static bool missing_file_matters(struct file_op *op)
 {
-    if (op->verb == FILE_OPEN) {
-        return (op->flags & (O_ACCMODE | O_CREAT)) == (O_WRONLY | O_CREAT) &&
-               is_journal_of_replica(op->from) && file_resolve(op->from, false) &&
-               db_below_node(op->from) != NULL;
-    }
     return (op->verb == FILE_UNLINK || op->verb == FILE_RENAME) && n_vanished > 0 &&
            side_of(op->from) != SIDE_NONE && file_resolve(op->from, false) && take_vanished(op->from);
 }
@@ -266,6 +268,10 @@ bool file_op_matters(struct file_op *op)
     struct stat st;
 
     must_be_folder = cut_last_slashes(op->to) || must_be_folder;
+    if (writes_journal(op)) {
+        op->from_is = IS_SIDE_FILE;
+        return file_resolve(op->from, false) && db_below_node(op->from) != NULL;
+    }
     if ((follows ? stat(op->from, &st) : lstat(op->from, &st)) != 0) {
         op->from_is = IS_SIDE_FILE;
         return missing_file_matters(op);
@@ -302,7 +308,7 @@ int file_op_run(const struct file_op *op, const char *command)
 {
     int rc;
 
-    if (op->verb == FILE_OPEN && (op->flags & (O_TRUNC | O_EXCL)) == 0) {
+    if (op->verb == FILE_OPEN && (op->flags & (O_TRUNC | O_EXCL)) == 0 && !writes_journal(op)) {
         return access(op->from, W_OK) == 0 ? FILE_OP_READ_ONLY : FILE_OP_GO_ON;
     }
     if (op->from_is == IS_SIDE_FILE) {

@@ -239,7 +239,8 @@ static const char *serve_stream(const char *name, const char *mode)
     if (strchr(mode, '+') != NULL) {
         flags = O_RDWR;
     }
-    flags |= (mode[0] == 'w' ? O_TRUNC : 0) | (strchr(mode, 'x') != NULL ? O_EXCL : 0);
+    flags |= (mode[0] == 'w' ? O_TRUNC : 0) | (mode[0] == 'a' ? O_APPEND : 0) |
+             (strchr(mode, 'x') != NULL ? O_EXCL : 0);
     rc = serve_open(AT_FDCWD, name, flags);
     if (rc == FILE_OP_READ_ONLY) {
         return "re";

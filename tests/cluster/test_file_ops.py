@@ -140,6 +140,10 @@ class EitherWay:
         for name in "a.db-wal", "a.db-journal":
             self.file("rename", "text", name, error=errno.EPERM, reason="the node's")
             self.file("fopen", name, "w", error=errno.EPERM, reason="the node's")
+        for mode in "wx", "w+", "a", "a+":
+            self.file("fopen", "a.db-journal", mode, error=errno.EPERM, reason="the node's")
+        (self.folder / "a.db-journal").touch()  # as journal_mode = TRUNCATE leaves it
+        self.file("copy-ftruncate", "text", "a.db-journal", error=errno.EPERM, reason="the node's")
         self.file("truncate", "a.db-shm", 0, error=errno.EPERM, reason="the node's")
         self.file("fopen", "a.db-pos", "wx", error=errno.EPERM, reason="the node's")  # as tar does
         self.file("fopen", "a.db", "wx", error=errno.EEXIST)
