@@ -61,7 +61,7 @@ void commit_begin(struct commit *c)
 {
     enter(c, COMMIT_WRITTEN);
     c->batch.n = c->n_seen = 0;
-    c->in_doubt = false;
+    c->in_doubt = c->had_doubt = false;
 }
 
 void commit_resume(struct commit *c, const struct commit_batch *batch)
@@ -116,12 +116,21 @@ void commit_locked(struct commit *c, uint64_t txid)
     if (c->state == COMMIT_DECIDED || c->batch.n == 0) {
         return;
     }
-    if (txid >= c->batch.txid + c->n_seen) { /* there are transactions that it has not seen */
-        commit_give_up(c, FLO_LOST);
+    if (txid >= c->batch.txid + c->n_seen) {
+        commit_missed(c);
     } else if (c->n_seen > 0) {
         decide_by_log(c);
     } else {
+        c->had_doubt = c->had_doubt || c->in_doubt;
         c->in_doubt = false;
+    }
+}
+
+void commit_missed(struct commit *c)
+{
+    if (c->state != COMMIT_DECIDED) {
+        c->in_doubt = c->in_doubt || c->had_doubt;
+        commit_give_up(c, FLO_LOST);
     }
 }
 

@@ -57,6 +57,7 @@ struct commit
     struct commit_batch batch; /* empty until it is known, and for what is no transaction */
     unsigned n_seen;           /* of these, so many were seen in the log */
     bool in_doubt;
+    bool had_doubt; /* a new grant has ended it */
     int outcome; /* DECIDED: FLO_OK, FLO_UNKNOWN, or why it is certainly not committed */
 };
 
@@ -83,6 +84,10 @@ void commit_saw(struct commit *c, uint64_t txid, uint64_t commit_id);
 /* A client without its daemon has the write lock anew, with the database at txid. It has seen the
  * log up to there, and no leader takes a proposal under an earlier grant any more. */
 void commit_locked(struct commit *c, uint64_t txid);
+
+/* The log has transactions from the batch's place on that the driver cannot see. An earlier attempt
+ * may be among them, even after a new grant: a dead daemon's proposal can arrive late. */
+void commit_missed(struct commit *c);
 
 /* The driver stops trying, for this reason. No effect once it is DECIDED. */
 void commit_give_up(struct commit *c, int why);

@@ -119,8 +119,10 @@ static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
     }
     if (rc == FLO_OK) {
         commit_locked(&s->commit, s->grant.txid);
-    } else if (rc == FLO_STALE || is_final(rc)) { /* stale: more was written than it has kept */
-        commit_give_up(&s->commit, rc == FLO_STALE ? FLO_LOST : rc);
+    } else if (rc == FLO_STALE) { /* more was written than it has kept, or a large transaction */
+        commit_missed(&s->commit);
+    } else if (is_final(rc)) {
+        commit_give_up(&s->commit, rc);
     }
     return rc == FLO_OK && s->commit.state != COMMIT_DECIDED;
 }

@@ -117,6 +117,7 @@ static void granted(struct lockq *q, const struct lock_waiter *w)
     uint64_t txid = w->txid;
     size_t room = SIZE_MAX;
 
+    leader_void_parcels(db->node->leader, db->name);
     peers_gather(peers, w->node);
     /* A member catches up through raft without them: slower, not wrong. */
     if (w->node != db->node->settings.id &&

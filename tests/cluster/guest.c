@@ -10,6 +10,8 @@
  *   connect MS
  *   lock DB TIMEOUT DEADLINE [TXID]  TXID: else the model's
  *   commit DB VALUE [all]            sets user_version; all: with every page
+ *   parcel DB MS                     all pages as a parcel, and waits so long for the answer;
+ *                                    0: it is only sent, and not proposed
  *   increment DB TIMES TIMEOUT       lock, user_version + 1, commit; again
  *   release
  *   claim DB MS [GRANT]              the last grant, or that one
@@ -188,7 +190,7 @@ static uint32_t user_version(void)
 }
 
 static int build(struct txn_builder *b, const char *db, uint32_t value,
-                 bool all)
+                 bool all, struct parcel *parcel)
 {
     struct record head = {.txid = model.at.txid + 1,
                           .before = model.at.checksum,
@@ -203,6 +205,7 @@ static int build(struct txn_builder *b, const char *db, uint32_t value,
     memcpy(first, page(1), model.page_size);
     store_u32_be(first + USER_VERSION, value);
     rc = txn_builder_init(b, &head, 64u << 20);
+    txn_builder_use_parcel(b, parcel, NULL);
     rc = rc != FLO_OK ? rc : txn_builder_page(b, 1, first, NULL);
     for (uint32_t i = 2; all && i <= model.n_pages && rc == FLO_OK; i++) {
         rc = txn_builder_page(b, i, page(i), NULL);
@@ -226,7 +229,7 @@ static int commit(const char *db, uint32_t value, bool all)
         getrandom(&commit_id, sizeof commit_id, 0) != sizeof commit_id) {
         return FLO_INVALID;
     }
-    rc = build(&b, db, value, all);
+    rc = build(&b, db, value, all, NULL);
     if (rc == FLO_OK) {
         rc = leader_link_propose(&g, &grant, b.records, b.n_records, in(10000),
                                  &txid);
@@ -246,11 +249,35 @@ static int commit(const char *db, uint32_t value, bool all)
     return rc;
 }
 
+static int propose_parcel(const char *db, int ms)
+{
+    struct txn_builder b = {0};
+    struct parcel parcel = {0};
+    struct record name;
+    uint64_t txid;
+    int rc;
+
+    commit_id = 1;
+    rc = build(&b, db, 1, true, &parcel);
+    if (rc == FLO_OK) {
+        rc = b.has_parcel ? record_decode(b.records[0].data, b.records[0].len, &name) : FLO_INVALID;
+    }
+    if (rc == FLO_OK) {
+        rc = leader_link_send_parcel(&g, &name, parcel.fd, in(60000));
+    }
+    if (rc == FLO_OK && ms > 0) {
+        rc = leader_link_propose(&g, &grant, b.records, b.n_records, in(ms), &txid);
+    }
+    txn_builder_close(&b);
+    parcel_close(&parcel);
+    return rc;
+}
+
 /* All records of a transaction but the last. */
 static int propose_part(const char *db)
 {
     struct txn_builder b = {0};
-    int rc = model.page_size != 0 ? build(&b, db, 1, true) : FLO_INVALID;
+    int rc = model.page_size != 0 ? build(&b, db, 1, true, NULL) : FLO_INVALID;
 
     for (size_t i = 0; i + 1 < b.n_records && rc == FLO_OK; i++) {
         struct wire_msg m = {.type = MSG_PROPOSE};
@@ -427,6 +454,9 @@ static int run(char *w[WORDS], int n)
     }
     if (IS("commit", 2)) {
         return commit(w[1], (uint32_t)atoi(w[2]), n > 3);
+    }
+    if (IS("parcel", 2)) {
+        return propose_parcel(w[1], atoi(w[2]));
     }
     if (IS("part", 1)) {
         return propose_part(w[1]);

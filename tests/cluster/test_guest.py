@@ -652,6 +652,28 @@ class TestHalfAProposal(GuestTest):
         self.cluster.assert_same_bytes(self, self.database)
 
 
+class TestUnansweredParcel(GuestTest):
+    env = {"FLOTILLA_ELECTION": "5000"}  # the leader stays while both followers are stopped
+
+    def test_a_new_grant_means_that_it_is_never_committed(self):
+        """The guest relies on that when it tells its application that COMMIT has failed."""
+        self.table().sql("INSERT INTO t(v) VALUES (randomblob(5000000))", limit=60)
+        self.cluster.wait_converged(self.database)
+        leader, followers, g = self.cluster.leader(), self.cluster.followers(), self.guest()
+        self.ok(g("resync", self.database, "all"))
+        txid = self.ok(g("lock", self.database, 5000, 5000))["txid"]
+        self.ok(g("parcel", self.database, 0))
+        for node in followers:
+            node.kill(signal.SIGSTOP)
+        self.assertEqual(g("parcel", self.database, 50)["rc"], UNKNOWN)
+        self.assertEqual(self.ok(g("reclaim", self.database, 1000))["txid"], txid)
+        self.revive()
+        wait_for("the parcel to reach a majority",
+                 lambda: f"parcel_spread db={self.database} txid={txid + 1} " in leader.log(), 30)
+        self.ok(g("commit", self.database, 2))
+        self.wait_version(self.cluster, 2)
+
+
 class TestRemoved(GuestTest):
 
     def test_clients_of_a_removed_node_are_not_let_in(self):

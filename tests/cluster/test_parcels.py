@@ -228,6 +228,7 @@ class TestSomebodyDies(ParcelTest):
             except harness.ClientDied:
                 pass
             except harness.SqlError as e:
+                print(f"version {version}: {e}; {c.one('SELECT last_error FROM flotilla_client')}")
                 if e.code != UNKNOWN:
                     possible = [version]
             self.assert_whole(possible)
@@ -240,6 +241,25 @@ class TestSomebodyDies(ParcelTest):
     def test_its_daemon(self):
         node = self.cluster.followers()[0]
         self.break_it(node, lambda c: node.kill())
+
+    def test_its_daemon_after_hanging(self):
+        """The client's first attempt through the leader times out, and may commit during its second."""
+        leader, node, other = self.cluster
+        c = self.make_table(node)
+        for version in range(1, self.rounds + 1):
+            self.cluster.make_lead(leader)
+            self.assert_nothing_left()
+            c.sql("BEGIN IMMEDIATE")
+            c.sql(LARGE, limit=120)
+            node.kill(signal.SIGSTOP)
+            c.send("sql", "main", "COMMIT", ())
+            wait_for("the client's pages at the leader", lambda: parcels(leader), 30)
+            other.kill(signal.SIGSTOP)
+            node.kill()
+            time.sleep(self.random.uniform(0.4, 0.7))
+            self.revive()
+            c.receive(120)
+            self.assert_whole([version])
 
     def test_the_leader(self):
         def kill(_):

@@ -147,6 +147,19 @@ static void a_grant_behind_transactions_that_were_not_seen_does_not(void **state
     assert_outcome(&c, FLO_UNKNOWN);
 }
 
+static void what_was_not_seen_may_be_an_attempt_from_before_the_grant(void **state)
+{
+    struct commit c = answered(1, FLO_UNKNOWN), never_sent = ready(1);
+
+    (void)state;
+    commit_locked(&c, TXID - 1);
+    commit_missed(&c);
+    assert_outcome(&c, FLO_UNKNOWN);
+    commit_locked(&never_sent, TXID - 1);
+    commit_missed(&never_sent);
+    assert_outcome(&never_sent, FLO_LOST);
+}
+
 static void another_transaction_in_its_place_is_a_loss(void **state)
 {
     struct commit c = resumed(3);
@@ -367,6 +380,7 @@ int main(void)
         cmocka_unit_test(no_room_says_nothing_of_what_was_proposed),
         cmocka_unit_test(a_new_grant_ends_the_doubt),
         cmocka_unit_test(a_grant_behind_transactions_that_were_not_seen_does_not),
+        cmocka_unit_test(what_was_not_seen_may_be_an_attempt_from_before_the_grant),
         cmocka_unit_test(another_transaction_in_its_place_is_a_loss),
         cmocka_unit_test(the_beginning_of_a_batch_may_be_committed),
         cmocka_unit_test(what_is_behind_an_unknown_batch_is_lost),
