@@ -147,10 +147,17 @@ static int fill_member(struct node *n, const struct member_record *from,
     return FLO_OK;
 }
 
-static void explain(const struct db_status *d, char *why, size_t max)
+static void explain(const struct node *n, const struct db_status *d, char *why, size_t max)
 {
-    char copies[160], word[DB_ARGUMENT_BYTES];
+    char name[DB_NAME_MAX + 1], copies[160], word[DB_ARGUMENT_BYTES];
+    const struct db_row *row = db_name_of_file(d->file, name) == NULL ? catalog_find(n->catalog, name)
+                                                                      : NULL;
+    const struct db *db = row != NULL ? row->db : NULL;
 
+    if (db != NULL && db->state == DB_IS_OPENING && db->open_error[0] != '\0') {
+        snprintf(why, max, "cannot open database %s: %s", d->name, db->open_error);
+        return;
+    }
     if (d->copies.n == 0) {
         snprintf(why, max, "database %s: %s", d->name, d->state);
         return;
@@ -204,7 +211,7 @@ static void fill_ready(const struct node *n, struct node_status *s)
         for (unsigned i = 0; i < s->n_databases; i++) {
             if (s->databases[i].health > DB_LAGGING && !s->databases[i].is_unchecked &&
                 !s->databases[i].adopting && s->databases[i].loss == NULL) {
-                explain(&s->databases[i], why, max);
+                explain(n, &s->databases[i], why, max);
             }
         }
     }

@@ -320,6 +320,8 @@ static void open_done(struct job *job)
 
     db->unfinished = j->unfinished;
     db->was_removed |= j->is_gone;
+    snprintf(db->open_error, sizeof db->open_error, "%s",
+             rc == FLO_OK || rc == FLO_BUSY || rc == FLO_EXISTS ? "" : db->replica.errmsg);
     db_done(db, db->owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
     free(j);
     if (db->dropped || db->node->closing) {

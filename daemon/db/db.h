@@ -154,6 +154,7 @@ struct db
     uint32_t served_to;       /* source side: the last target, how often in a row, until when */
     unsigned served;
     uint64_t served_at;
+    char open_error[256];   /* OPENING: why the last attempt failed; "" if the files were only busy */
     const char *unfinished; /* OPENING: why the file that is there is waited for */
     struct db_seed *seed; /* seed.c: under way */
     bool is_wanted;       /* db_new_file.c: a client waits for the file that is there */

@@ -194,7 +194,9 @@ class TestAnyName(Files, harness.ClusterTest):
         notes = self.cluster[3].dir / "left/notes"
         notes.write_text("notes")
         self.make(self.cluster[1], "left", 1)
-        wait_for("the node to say why not", lambda: "a folder has the database's name" in self.cluster[3].log())
+        wait_for("the node to say why not", lambda: any(
+            "a folder has the database's name" in str(problem)
+            for problem in self.cluster[3].http("/status")[1]["problems"]))
         self.assertEqual(sorted(os.listdir(notes.parent)), ["notes", "over"])
         notes.unlink()
         self.everywhere("left", [1])
