@@ -108,6 +108,13 @@ const char *db_namesake(const char *path)
     return found;
 }
 
+bool db_key_is_foreign(const char *key_path)
+{
+    struct stat st;
+
+    return lstat(key_path, &st) == 0 && st.st_size != 0 && st.st_size != DB_KEY_BYTES;
+}
+
 const char *db_place_obstacle(const char *dir, const char *name)
 {
     char path[DB_PATH_BYTES];

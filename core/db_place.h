@@ -22,6 +22,10 @@ void db_remove_empty_folder(const char *dir, const char *name);
 /* The suffix of a user's file that a new replica at this path would overwrite; or NULL. */
 const char *db_namesake(const char *path);
 
+/* Is this file, which is named like a database's key, too long or too short to be one? */
+#define DB_KEY_BYTES 65
+bool db_key_is_foreign(const char *key_path);
+
 /* Make the folders that the database's file lies in, durably. No link is followed. False, with
  * errno: ENOTDIR if something else has a folder's name. */
 bool db_make_folders(const char *dir, const char *name);

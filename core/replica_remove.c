@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 
@@ -28,6 +29,9 @@ static int unlink_files(struct replica *r, const char *path,
 
     for (; *suffix != NULL; suffix++) {
         snprintf(name, sizeof name, "%s%s", path, *suffix);
+        if (strcmp(*suffix, "-key") == 0 && db_key_is_foreign(name)) {
+            continue;
+        }
         if (unlink(name) != 0 && errno != ENOENT) {
             rc = replica_error(r, FLO_IO, "%s: cannot delete: %s", name,
                                strerror(errno));

@@ -13,6 +13,7 @@
 
 #include <sodium.h>
 
+#include "core/db_place.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/nodefile.h"
@@ -23,6 +24,8 @@
 #define TEXT_BYTES (2 * SECRET_BYTES + 1)
 #define GROUP_WRITES (S_IRGRP | S_IWGRP)
 #define ANY_GROUP ((gid_t)-1)
+
+_Static_assert(TEXT_BYTES == DB_KEY_BYTES, "a key is told from users' files by its size");
 
 /* ---- Databases ------------------------------------------------------------------------------- */
 
@@ -186,11 +189,17 @@ static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES]
     uint8_t key[SECRET_BYTES];
     FTS *tree = open_tree(dir);
     int error = tree == NULL ? errno : 0;
+    bool needs_key;
     gid_t group;
 
     while (next_name(tree, dir, for_group ? DATABASE_KEY_SUFFIX : "-pos", stopping, name)) {
         db_path(path, dir, name, DATABASE_KEY_SUFFIX);
-        if (for_group || !group_writes(dir, name, &group)) {
+        needs_key = !for_group && group_writes(dir, name, &group);
+        if (db_key_is_foreign(path)) {
+            error = needs_key ? EEXIST : error;
+            continue;
+        }
+        if (!needs_key) {
             (void)unlink(path);
             continue;
         }

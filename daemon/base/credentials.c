@@ -112,9 +112,10 @@ static int pass_read(const struct credentials *c, struct pass **out, char *why)
     if (rc == FLO_OK) {
         rc = make_tls(p, why);
     }
-    /* A group that the daemon is not in costs that database its key, and no more: see looked(). */
+    /* A group that the daemon is not in, or a user's file in the key's place, costs that database
+     * its key, and no more: see looked(). */
     if (rc == FLO_OK && needs_new_keys(c, p) && write_guest_keys(c, p, NULL) != FLO_OK &&
-        errno != EPERM) {
+        errno != EPERM && errno != EEXIST) {
         snprintf(why, BUNDLE_WHY_BYTES, "%.250s/%s: %s", c->dir, GUEST_KEY_FILE, strerror(errno));
         rc = FLO_IO;
     }
@@ -217,8 +218,9 @@ static void looked(uv_work_t *work, int status)
     pass_drop(l->in_use);
     if (l->keys_error != 0 && l->keys_error != c->keys_error) {
         log_warn("guest_keys_not_written", "reason=%s hint=\"applications may be unable to write "
-                 "while this daemon is down: it needs room on the disk, and to be in the group of "
-                 "each database\"", log_quote(strerror(l->keys_error)));
+                 "while this daemon is down: it needs room on the disk, to be in the group of "
+                 "each database, and no other file under the name FILE-key\"",
+                 log_quote(strerror(l->keys_error)));
     }
     if (l->keys_after != 0) {
         c->keys_error = l->keys_error;
