@@ -17,6 +17,8 @@
 #include "ext/run.h"
 #include "runner/run.h"
 
+#define CATCH_UP_MS 2000 /* before a file is read; an election takes less */
+
 struct file_op agent_op;
 
 int agent_refuse(int error, const char *path, const char *why)
@@ -117,7 +119,7 @@ static int remove_database(const char *path, bool leaves_empty_file)
         rc = place_drop(&p);
     }
     if (rc == 0 && leaves_empty_file) {
-        rc = place_make_file(&p, st.st_mode);
+        rc = place_make_file(&p, &st);
     }
     place_close(&p);
     return rc;
@@ -134,20 +136,38 @@ static int link_file(const struct file_op *op)
                         "it, rename it, or make a symbolic link");
 }
 
-/* Programs that never chose WAL mode copy the file without closing their connections. The read goes on
- * in any case: it may only be a look at the header. */
+/* Programs that never chose WAL mode copy the file without closing their connections. And a node
+ * whose daemon is down or drained falls behind, so gzip would pack an old state and then delete the
+ * current one. The read goes on in any case: it may only be a look at the header. */
 static int complete_file(const char *path)
 {
     int n_frames = 0, n_copied = 0;
+    struct stat before, after;
     sqlite3 *db = NULL;
     uint32_t version;
+    bool is_current;
 
-    if (sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) != SQLITE_OK ||
+    if (stat(path, &before) != 0) {
+        return FILE_OP_GO_ON;
+    }
+    is_current = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) == SQLITE_OK &&
+                 sqlite3_busy_timeout(db, CATCH_UP_MS) == SQLITE_OK &&
+                 sqlite3_exec(db, "PRAGMA flotilla_read = linearizable", NULL, NULL, NULL) == SQLITE_OK &&
+                 query_number(db, "PRAGMA schema_version", &version);
+    if (!is_current) {
+        complain("%s is read as a file, but may lack the latest commits, because this node cannot "
+                 "get up to date: see 'flotilla status'", path);
+    }
+    if (sqlite3_exec(db, "PRAGMA flotilla_read = local", NULL, NULL, NULL) != SQLITE_OK ||
         !query_number(db, "PRAGMA schema_version", &version) ||
         sqlite3_wal_checkpoint_v2(db, "main", SQLITE_CHECKPOINT_PASSIVE, &n_frames, &n_copied) != SQLITE_OK ||
         n_copied < n_frames) {
         complain("%s is read as a file, but its latest commits may be only in its WAL: to copy a "
                  "database that is in use, run 'flotilla backup'", path);
+    } else if (stat(path, &after) == 0 && after.st_size > before.st_size) {
+        complain("%s is read as a file, and has just grown by a checkpoint. A program that took its "
+                 "size before it opened it, as Python's tarfile does, copies too little: repeat the "
+                 "copy, or run 'flotilla backup'", path);
     }
     sqlite3_close(db);
     return FILE_OP_GO_ON;

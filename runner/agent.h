@@ -6,7 +6,7 @@
  *   truncate   the same, and make an empty file
  *   rename     take the write lock, commit the content under the new name as one transaction, drop
  *              the old name (agent_move.c)
- *   read       have the WAL copied into the file
+ *   read       bring the replica up to date, and have the WAL copied into the file
  *
  * The drop uses the same lock, so no commit falls between the copy and the drop. A crash in a rename
  * can leave both names, never neither.
@@ -15,6 +15,8 @@
  * explained on stderr. */
 #ifndef FLOTILLA_RUNNER_AGENT_H
 #define FLOTILLA_RUNNER_AGENT_H
+
+#include <sys/stat.h>
 
 #include "core/client.h"
 #include "runner/file_op.h"
@@ -58,8 +60,8 @@ void place_unlock(struct place *p);
 int place_keep(struct place *p);
 int place_drop(struct place *p);
 
-/* Make an empty file, as opening a database does. */
-int place_make_file(struct place *p, mode_t mode);
+/* Make an empty file, as opening a database does, with the permissions of the replica `like`. */
+int place_make_file(struct place *p, const struct stat *like);
 
 /* Wait a while for the node to adopt the file. */
 void place_await_adoption(struct place *p);

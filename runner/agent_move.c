@@ -8,8 +8,8 @@
  *   a database    a new name     renamed, and adopted
  *   a folder                     entry by entry; after a failure, all are moved back
  *
- * A transaction cannot change the page size, nor leave a file of 0 bytes. For these, the database
- * under the new name is dropped first. */
+ * A transaction cannot change the page size, leave a file of 0 bytes, or spare a hard link to the old
+ * file. For these, the database under the new name is dropped first. */
 #include <dirent.h>
 #include <errno.h>
 #include <ftw.h>
@@ -27,6 +27,7 @@
 #include "runner/agent.h"
 
 #define WALK_DESCRIPTORS 16
+#define PASSES_MAX 5 /* over a folder that is renamed */
 
 /* ---- The content --------------------------------------------------------------------------- */
 
@@ -144,7 +145,7 @@ static int copy_out(sqlite3 *source, const char *to, mode_t mode)
     return rc;
 }
 
-static int copy_to_new_name(sqlite3 *source, struct place *to, mode_t mode)
+static int copy_to_new_name(sqlite3 *source, struct place *to, const struct stat *like)
 {
     struct stat st;
     int rc;
@@ -157,7 +158,7 @@ static int copy_to_new_name(sqlite3 *source, struct place *to, mode_t mode)
             return errno;
         }
     }
-    rc = place_make_file(to, mode);
+    rc = place_make_file(to, like);
     if (rc != 0 || source == NULL) {
         return rc;
     }
@@ -183,13 +184,13 @@ static int copy_over(sqlite3 *source, uint32_t page_size, struct place *to)
     if (rc != 0) {
         return rc;
     }
-    if (page_size == old_page_size) {
+    if (page_size == old_page_size && st.st_nlink == 1) {
         place_unlock(to);
         return copy(source, to->path, false);
     }
     rc = place_drop(to);
     to->txid = 0;
-    return rc == 0 ? copy_to_new_name(source, to, st.st_mode) : rc;
+    return rc == 0 ? copy_to_new_name(source, to, &st) : rc;
 }
 
 /* ---- A file -------------------------------------------------------------------------------- */
@@ -209,7 +210,7 @@ static int move_database(struct place *from, struct place *to, const struct stat
     if (rc == 0 && to->is_locked) {
         rc = copy_over(source, page_size, to);
     } else if (rc == 0 && to->dir[0] != '\0') {
-        rc = copy_to_new_name(source, to, st->st_mode);
+        rc = copy_to_new_name(source, to, st);
     } else if (rc == 0) {
         rc = copy_out(source, to->path, st->st_mode);
     }
@@ -365,6 +366,23 @@ static int move_entries(const char *from, const char *to)
     return rc;
 }
 
+/* Databases arrive meanwhile if this node was behind. */
+static int empty_into(const char *from, const char *to)
+{
+    for (int i = 0; i < PASSES_MAX; i++) {
+        int rc = move_entries(from, to);
+
+        if (rc != 0) {
+            return rc;
+        }
+        rc = place_remove_folder(from);
+        if (rc != ENOTEMPTY) {
+            return rc;
+        }
+    }
+    return agent_refuse(EBUSY, from, "new files keep appearing in it: try again later");
+}
+
 static bool is_inside(const char *path, const char *folder)
 {
     size_t n = strlen(folder);
@@ -402,10 +420,7 @@ static int move_folder(const char *from, const char *to, const struct stat *st)
         rc = errno;
     }
     if (rc == 0) {
-        rc = move_entries(from, to);
-    }
-    if (rc == 0) {
-        rc = place_remove_folder(from);
+        rc = empty_into(from, to);
     }
     if (rc != 0 && (move_entries(to, from) != 0 || place_remove_folder(to) != 0)) {
         complain("a part of %s is now in %s, and could not be moved back: move the rest, too", from, to);

@@ -64,20 +64,6 @@ static bool is_journal_of_replica(const char *path)
     return n > 0 && strcmp(path + n, "-journal") == 0 && exists(path, n, "") && is_replica(path, n);
 }
 
-/* A checkpoint makes the file newer than its WAL. */
-static bool may_lack_commits(const char *path, const struct stat *db)
-{
-    char name[DB_PATH_BYTES];
-    struct stat wal;
-
-    if (snprintf(name, sizeof name, "%s-wal", path) >= (int)sizeof name || stat(name, &wal) != 0 ||
-        wal.st_size == 0) {
-        return false;
-    }
-    return wal.st_mtim.tv_sec != db->st_mtim.tv_sec ? wal.st_mtim.tv_sec > db->st_mtim.tv_sec
-                                                    : wal.st_mtim.tv_nsec >= db->st_mtim.tv_nsec;
-}
-
 enum file_role file_role_of(const char *path)
 {
     const char *file = db_below_node(path);
@@ -93,6 +79,9 @@ enum file_role file_role_of(const char *path)
     if (side_of(path) != SIDE_NONE) {
         size_t n = db_side_file(path);
 
+        if (side_of(path) == SIDE_KEY && db_key_is_foreign(path)) {
+            return IS_UNRELATED;
+        }
         return exists(path, n, "") && is_replica(path, n) ? IS_SIDE_FILE : IS_UNRELATED;
     }
     if (db_name_of_file(file, name) != NULL) {
@@ -220,30 +209,35 @@ static bool opens_to_overwrite(const struct file_op *op)
             side_of(op->from) != SIDE_POS);
 }
 
+static bool brings_database(const struct file_op *op)
+{
+    return file_may_be_database(op->from) && db_below_node(op->to) != NULL;
+}
+
 static bool concerns_database(const struct file_op *op, const struct stat *from)
 {
     bool is_ours = op->from_is != IS_UNRELATED && op->from_is != IS_FOLDER;
 
     switch (op->verb) {
         case FILE_UNLINK:
-        case FILE_LINK:
             return is_ours;
+        case FILE_LINK:
+            return is_ours || brings_database(op);
         case FILE_RMDIR:
             return op->from_is == IS_FOLDER && getxattr(op->from, FILE_OP_EMPTIED, NULL, 0) >= 0;
         case FILE_RENAME:
-            return op->from_is != IS_UNRELATED || op->to_is != IS_UNRELATED ||
-                   (file_may_be_database(op->from) && db_below_node(op->to) != NULL);
+            return op->from_is != IS_UNRELATED || op->to_is != IS_UNRELATED || brings_database(op);
         case FILE_TRUNCATE:
             return is_ours && from->st_size != op->length &&
                    (op->length == 0 || op->from_is != IS_CANDIDATE);
         case FILE_READ:
-            return op->from_is == IS_REPLICA && may_lack_commits(op->from, from) &&
-                   access(op->from, W_OK) == 0;
+            return op->from_is == IS_REPLICA && access(op->from, W_OK) == 0;
         case FILE_OPEN:
             if ((op->flags & O_EXCL) != 0) { /* after EEXIST, tar deletes it and tries again */
                 return op->from_is == IS_SIDE_FILE;
             }
-            return is_ours && (from->st_size > 0 || op->from_is == IS_SIDE_FILE) &&
+            return is_ours &&
+                   (from->st_size > 0 || op->from_is == IS_SIDE_FILE || (op->flags & O_APPEND) != 0) &&
                    ((op->flags & O_TRUNC) != 0 || opens_to_overwrite(op));
     }
     return false;

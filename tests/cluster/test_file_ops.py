@@ -134,6 +134,8 @@ class EitherWay:
         self.file("truncate", "a.db", 4096, error=errno.EPERM, reason="VACUUM")
         self.file("ftruncate-readonly", "a.db", 0, error=errno.EINVAL)
         self.file("link", "a.db", "c.db", error=errno.EPERM, reason="only one name")
+        make_plain(outside := self.cluster.base / "linked.db", "outside")
+        self.file("link", outside, "c.db", error=errno.EPERM, reason="only one name")
         self.file("exchange", "a.db", "b.db", error=errno.EINVAL, reason="exchanged")
         self.file("noreplace", "a.db", "b.db", error=errno.EEXIST)
         self.file("rename", "a.db", "c-new", error=errno.EPERM, reason="names that end in")
@@ -156,6 +158,45 @@ class EitherWay:
             self.file("fopen", "a.db", mode, error=errno.EBADF)
         self.everywhere("a.db", "a")
         self.everywhere("b.db", "b")
+
+    def test_a_hard_link_keeps_the_content_that_a_rename_replaces(self):
+        link = self.cluster.base / "link.db"
+        self.add("a.db", "old")
+        self.add("b.db", "new")
+        link.hardlink_to(self.folder / "a.db")
+        self.file("rename", "b.db", "a.db")
+        self.everywhere("a.db", "new")
+        self.assertEqual(query(link), "old")
+
+    def test_a_restricted_database_stays_restricted(self):
+        self.add("a.db", "a")
+        self.add("other.db", "other")
+        (self.folder / "a.db").chmod(0o640)
+        for words in ("rename", "a.db", "b.db"), ("copy", "other.db", "b.db"):
+            self.file(*words)
+            self.add("b.db", "more")
+            self.assertEqual([oct((self.folder / name).stat().st_mode & 0o777)
+                              for name in ("b.db", "b.db-wal")], ["0o640"] * 2, words)
+
+    def test_an_empty_database_cannot_be_appended_to(self):
+        self.p.do(".open a.db")
+        self.p.do("BEGIN; CREATE TABLE t(x); ROLLBACK")
+        self.p.do(".open :memory:")
+        self.file("fopen", "a.db", "a", error=errno.EBADF)
+
+    def test_a_file_that_is_named_like_a_key_stays_the_users(self):
+        key = self.folder / "a.db-key"
+        self.add("a.db", "a")
+        (self.folder / "text").write_text("text")
+        self.file("rename", "text", key.name)
+        unneeded = self.folder / "b.db-key"
+        self.add("b.db", "b")
+        unneeded.write_text("0" * 64 + "\n")
+        self.cluster[1].kill(signal.SIGTERM)
+        self.cluster[1].start()
+        wait_for("the node to remove its own unneeded key", lambda: not unneeded.exists())
+        self.file("unlink", "a.db")
+        self.assertEqual(key.read_text(), "text")
 
     def test_a_symbolic_link_is_deleted_but_truncated_through(self):
         self.add("a.db", "a")
@@ -218,6 +259,26 @@ class TestByExtension(EitherWay, FileTest):
             p.open(f"{i}.db", 20000).do("CREATE TABLE t(x); INSERT INTO t VALUES ('open')")
             self.assertEqual(p.one(f".file copy|{i}.db|{copy}"), "0")
             self.assertEqual(query(copy), "open", p.stderr())
+
+    def test_a_copy_on_a_node_that_is_behind_has_all_commits(self):
+        self.add("a.db", "a")
+        self.everywhere("a.db", "a")
+        self.cluster.make_follow(self.cluster[1])
+        self.cluster[1].kill()
+        with harness.Client(self.cluster[2].dir / self.database / "a.db", timeout=20.0) as c:
+            c.sql("INSERT INTO t VALUES ('b')")
+        self.file("copy", "a.db", self.cluster.base / "behind.db")
+        self.assertEqual(query(self.cluster.base / "behind.db"), "a,b", self.p.stderr())
+
+    def test_a_read_that_makes_the_file_longer_says_so(self):
+        """The WAL is checkpointed a second after the last write, unless the daemon is down."""
+        self.add("a.db", "a")
+        self.p.do(".open a.db")
+        self.p.do("INSERT INTO t VALUES ('b')")
+        self.cluster.make_follow(self.cluster[1])
+        self.cluster[1].kill()
+        self.p.do("INSERT INTO t VALUES (zeroblob(90000))")
+        self.file("copy", "a.db", self.cluster.base / "grown.db", reason="copies too little")
 
 
 class TestBySeccomp(EitherWay, FileTest):
@@ -284,6 +345,20 @@ class TestBySeccomp(EitherWay, FileTest):
         self.assertEqual(here.receive() + second.receive(), ["0", "0"], here.stderr() + second.stderr())
         for name, rows in ("a.db", None), ("b.db", "new"), ("c.db", "current"):
             self.everywhere(name, rows)
+
+    def test_a_folder_is_renamed_with_the_databases_that_this_node_has_missed(self):
+        (self.folder / "x").mkdir()
+        self.add("x/a.db", "a")
+        self.everywhere("x/a.db", "a")
+        self.cluster.make_follow(self.cluster[1])
+        self.cluster[1].kill()
+        with harness.Client(self.cluster[2].dir / self.database / "x/missed.db", timeout=20.0) as c:
+            c.sql("CREATE TABLE t AS SELECT 'missed' AS x")
+        self.p.send(".file rename|x|y")
+        self.assertFalse(self.p.has_answer(0.5))
+        self.cluster[1].start()
+        self.assertEqual(self.p.receive(), ["0"], self.p.stderr())
+        self.everywhere("y/missed.db", "missed")
 
     def test_a_folder_with_a_busy_database_stays_whole(self):
         (self.folder / "x").mkdir()
