@@ -825,6 +825,7 @@ PLAIN_CLUSTER_TESTS = \
     tests/cluster/test_libsql.py \
     tests/cluster/test_drain.py \
     tests/cluster/test_failover.py \
+    tests/cluster/test_replaced_released.py \
     tests/cluster/test_verify.py \
     tests/cluster/test_start.py \
     tests/cluster/test_disk_full.py \

@@ -2,6 +2,7 @@
 """From the releases that are out there to this one, and from the first of them to encryption, node
 by node and under load: the released programs are built from git, and no operation of their clients
 fails. And every name that a program could use with a release is still there."""
+import fcntl
 import itertools
 import re
 import subprocess
@@ -13,7 +14,6 @@ from rollout import Rollout
 from test_any_name import CANTOPEN, Files, make_plain
 from test_archive import ArchiveTest
 from test_limits import insert_megabytes
-from test_replaced import AnyClient, Swaps
 from test_rewind import backup
 from test_security import install
 from test_upgrade import UpgradeTest
@@ -49,11 +49,14 @@ def has_history(commit):
 def build_released(commit):
     if not has_history(commit):
         raise unittest.SkipTest(f"git does not have {commit} here")
-    if not (released(commit) / "cli" / "flotilla").exists():
-        done = subprocess.run(["sh", "-c", BUILD, "build", commit, released(commit)],
-                              cwd=harness.SOURCE, text=True, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, timeout=600)
-        assert done.returncode == 0, done.stdout[-3000:]
+    BESIDE.mkdir(exist_ok=True)
+    with open(f"{released(commit)}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another test program may be building it
+        if not (released(commit) / "cli" / "flotilla").exists():
+            done = subprocess.run(["sh", "-c", BUILD, "build", commit, released(commit)],
+                                  cwd=harness.SOURCE, text=True, stdout=subprocess.PIPE,
+                                  stderr=subprocess.STDOUT, timeout=600)
+            assert done.returncode == 0, done.stdout[-3000:]
 
 
 class ReleasedTest(UpgradeTest):
@@ -319,24 +322,6 @@ def output(cluster, *arguments):
     if done.returncode != 0:  # a node may lag for a moment: for wait_for, "not yet"
         raise LookupError(f"{arguments}: exit {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout
-
-
-class TestReplacedUnderTheFirst(AnyClient, Swaps, harness.ClusterTest):
-    """Its extension does not check which files a grant is for, so this release's daemon has to."""
-    commit = FIRST
-
-    def spawn(self):
-        build_released(self.commit)
-        with mock.patch.object(harness, "EXTENSION", released(self.commit) / "ext" / "flotilla.so"):
-            return super().spawn()
-
-
-class TestReplacedUnderTheSecond(TestReplacedUnderTheFirst):
-    commit = SECOND
-
-
-class TestReplacedUnderTheThird(TestReplacedUnderTheFirst):
-    commit = THIRD
 
 
 class TestNamesOfTheFirst(unittest.TestCase):
