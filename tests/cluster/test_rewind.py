@@ -111,10 +111,12 @@ class TestMoments(RewindTest):
 
     def test_the_command_the_route_and_the_extension_read_it_and_cannot_write_it(self):
         c, txids = self.fill()
+        count = "sql", self.database, "-o", "csv", "SELECT count(*) n FROM t", "--at"
         time.sleep(1.2)
+        self.assertEqual(self.run_cli(*count, "1 second ago").split(), ["n", "5"])
+        before = now()  # a relative time would depend on how soon the command starts
         c.sql("DELETE FROM t")
-        self.assertEqual(self.run_cli("sql", self.database, "--at", "1 second ago", "-o", "csv",
-                                      "SELECT count(*) n FROM t").split(), ["n", "5"])
+        self.assertEqual(self.run_cli(*count, before + "Z").split(), ["n", "5"])
         status, answer = sql_at(self.cluster[2], self.database, txids[1], "SELECT x FROM t")
         self.assertEqual((status, answer["results"][0]["rows"], answer["at"]["txid"]),
                          (200, [[0], [1]], str(txids[1])))
