@@ -57,7 +57,7 @@ struct commit
     struct commit_batch batch; /* empty until it is known, and for what is no transaction */
     unsigned n_seen;           /* of these, so many were seen in the log */
     bool in_doubt;
-    bool had_doubt; /* a new grant has ended it */
+    bool had_doubt; /* it was in doubt until a new grant came */
     int outcome; /* DECIDED: FLO_OK, FLO_UNKNOWN, or why it is certainly not committed */
 };
 

@@ -119,7 +119,7 @@ static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
     }
     if (rc == FLO_OK) {
         commit_locked(&s->commit, s->grant.txid);
-    } else if (rc == FLO_STALE) { /* more was written than it has kept, or a large transaction */
+    } else if (rc == FLO_STALE) { /* the leader cannot send the transactions that we lack */
         commit_missed(&s->commit);
     } else if (is_final(rc)) {
         commit_give_up(&s->commit, rc);

@@ -17,7 +17,7 @@
 #include "ext/run.h"
 #include "runner/run.h"
 
-#define CATCH_UP_MS 2000 /* before a file is read; an election takes less */
+#define CATCH_UP_MS 2000 /* how long a read waits for the replica; longer than an election */
 
 struct file_op agent_op;
 
