@@ -139,6 +139,9 @@ static void judge_with_leader(const struct node_status *s, const struct census *
     } else if (is_short && !c->has_successor) {
         say(v, WRITES_UNKNOWN, "The leader, node %" PRIu32 ", is short of room, and no other node can "
             "take over. Its page says whether it still takes writes.", s->leader_id);
+    } else if (!is_leader && c->leader->no_room) { /* by its own min-free, it may see no successor */
+        say(v, WRITES_UNKNOWN, "The leader, node %" PRIu32 ", has no room, and has not handed over "
+            "yet. Its page says whether it still takes writes.", s->leader_id);
     } else {
         judge_this_node(s, v);
     }

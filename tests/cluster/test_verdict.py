@@ -97,11 +97,22 @@ class TestOne(Verdicts, harness.ClusterTest):
 
 
 class TestDisks(Verdicts, harness.ClusterTest):
+    env = harness.PATIENT
+
     def restart(self, node, share=None):
         """With that share of its min-free free: below 1 its disk is low, below 0.5 it takes nothing."""
         node.kill(signal.SIGTERM)
         env = share and {"FLOTILLA_MIN_FREE": str(int(shutil.disk_usage(node.dir).free / share))}
         node.start(wait=False, env=env)
+
+    def wait_no_room(self, node, leader):
+        """Until then the node may still be down, which gives the same verdict. And without it the leader
+        would lose its majority at the next restart."""
+        def is_told():
+            return any(p["check"] == f"node {node.id}" and "no room" in p["why"]
+                       for p in leader.http("/status")[1]["problems"])
+        wait_for(f"node {node.id} to report that it has no room", is_told, 60)
+        wait_for(f"node {node.id} to hear the leader", lambda: node.http("/status")[1]["leader"], 60)
 
     def test_one_is_low_and_then_a_majority_is_full(self):
         one, two, three = self.cluster
@@ -116,11 +127,11 @@ class TestDisks(Verdicts, harness.ClusterTest):
         self.assert_refused(self.client(one), FULL)
         wait_verdict(three, "work", 1)
         self.restart(one, 0.25)
+        self.wait_no_room(one, three)
         wait_verdict(three, "work", 0)
         client = self.assert_writes(three)
         self.restart(two, 0.25)
-        wait_for("node 2 to say so", lambda: any(p["check"] == "node 2" and "no room" in p["why"]
-                                                 for p in three.http("/status")[1]["problems"]), 60)
+        self.wait_no_room(two, three)
         wait_verdict(three, "fail", None, "Only 1 of 3")
         self.assert_refused(client, FULL)
         self.type_commands(three, "node 2")

@@ -155,6 +155,9 @@ static void test_a_leader_without_room(void **state)
     make_low(&s.members[1]);
     self->disk_roomy = false;
     expect("unknown", -1, "short of room");
+    cluster(3, 0, 2);
+    s.members[1].no_room = true;
+    expect("unknown", -1, "has not handed over");
 }
 
 static void test_a_database_that_takes_no_writes(void **state)
