@@ -374,14 +374,16 @@ runner_sources = $(file_op_sources) runner/paths.c \
 # Is loaded into programs that have no sanitizer.
 preloaddir = $(libexecdir)/flotilla
 preload_PROGRAMS = runner/flotilla-run.so
-runner_flotilla_run_so_SOURCES = runner/preload.c runner/preload_files.c
+runner_flotilla_run_so_SOURCES = runner/preload.c runner/preload.h runner/preload_files.c \
+    runner/preload_stat.c
 runner_flotilla_run_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
 runner_flotilla_run_so_LDFLAGS = -shared -Wl,--exclude-libs,ALL -Wl,--gc-sections
 runner_flotilla_run_so_LDADD = runner/libpreload.a
 
 # What it does not export.
 noinst_LIBRARIES += runner/libpreload.a
-runner_libpreload_a_SOURCES = $(file_op_sources) core/db_name.c core/db_place.c core/plain_text.c
+runner_libpreload_a_SOURCES = $(file_op_sources) core/db_name.c core/db_place.c core/plain_text.c \
+    core/posfile.c core/wal.c
 runner_libpreload_a_CFLAGS = $(WARN_CFLAGS) $(XXHASH_CFLAGS) -fPIC -ffunction-sections -Wp,-U_FORTIFY_SOURCE
 
 # ---- cli --------------------------------------------------------------------

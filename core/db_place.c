@@ -279,3 +279,8 @@ uint64_t db_inode(const char *path, const char *suffix)
     }
     return errno != ENOENT && stat(name, &st) == 0 ? (uint64_t)st.st_ino : 0;
 }
+
+int db_stat(const char *path, struct stat *st)
+{
+    return fstatat(AT_FDCWD, path, st, AT_EMPTY_PATH);
+}

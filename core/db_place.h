@@ -4,6 +4,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/stat.h>
 
 /* If this full path leads below a node's directory, the part of it behind that directory and its
  * slash; else NULL. Of several such directories, the nearest counts. */
@@ -36,5 +37,9 @@ bool db_give_to_owner(const char *dir, const char *name);
 
 /* The inode of the file whose name is path and suffix; 0: it is not there. */
 uint64_t db_inode(const char *path, const char *suffix);
+
+/* stat() with the size that the file has now. Under `flotilla run`, stat() itself gives the size after
+ * a checkpoint (runner/preload_stat.c). */
+int db_stat(const char *path, struct stat *st);
 
 #endif

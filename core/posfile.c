@@ -502,6 +502,25 @@ enum posfile_subject posfile_look(const char *path)
     return subject_of(&p);
 }
 
+int posfile_slots_of(const char *path, uint64_t inode, struct pos_slot out[2])
+{
+    uint8_t head[HEAD_BYTES];
+    struct posfile p = {.fd = -1, .map = head, .bytes = sizeof head};
+    int n = 0;
+
+    peek(path, head, sizeof head, 0);
+    for (int i = 0; i < 2 && posfile_origin(&p).inode == inode; i++) {
+        n += posfile_load(&p, i, &out[n]) == FLO_OK;
+    }
+    if (n == 2 && out[0].sequence < out[1].sequence) {
+        struct pos_slot older = out[0];
+
+        out[0] = out[1];
+        out[1] = older;
+    }
+    return n;
+}
+
 /* Older releases noted no name. */
 bool posfile_describes(const char *path, const char *name, uint64_t inode)
 {

@@ -168,6 +168,10 @@ enum posfile_subject {
 };
 enum posfile_subject posfile_look(const char *path);
 
+/* The valid slots of the file at path, the newest first, if it belongs to the database file with this
+ * inode. Returns how many. */
+int posfile_slots_of(const char *path, uint64_t inode, struct pos_slot out[2]);
+
 /* Has a daemon opened the file with this inode as this database, and found content in it? */
 bool posfile_describes(const char *path, const char *name, uint64_t inode);
 

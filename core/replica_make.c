@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 
@@ -28,7 +29,7 @@ int replica_stamp(const struct replica_impl *im, uint8_t out[8])
     uint64_t hash;
 
     /* By path: a descriptor of our own must never be closed. */
-    if (stat(im->path, &st) != 0) {
+    if (db_stat(im->path, &st) != 0) {
         return FLO_IO;
     }
     parts[0] = (uint64_t)st.st_ino;

@@ -32,6 +32,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 
@@ -48,7 +49,7 @@ static uint64_t stamp_now(const struct replica_impl *im)
     struct stat st;
     uint64_t parts[4];
 
-    if (stat(im->path, &st) != 0) {
+    if (db_stat(im->path, &st) != 0) {
         return 0;
     }
     parts[0] = (uint64_t)st.st_ino;
@@ -77,7 +78,7 @@ static int64_t size_now(const struct replica_impl *im)
 {
     struct stat st;
 
-    return stat(im->path, &st) == 0 ? (int64_t)st.st_size : 0;
+    return db_stat(im->path, &st) == 0 ? (int64_t)st.st_size : 0;
 }
 
 static void note(struct replica_impl *im, uint64_t stamp)
@@ -162,7 +163,7 @@ static bool is_there(const struct replica_impl *im)
 {
     struct stat st;
 
-    return stat(im->path, &st) == 0 && (uint64_t)st.st_ino == im->inodes[0];
+    return db_stat(im->path, &st) == 0 && (uint64_t)st.st_ino == im->inodes[0];
 }
 
 /* A write of our own that was under way explains a difference. */
@@ -294,7 +295,7 @@ uint64_t replica_writing(const struct replica *r)
         struct stat st;
 
         replica_path(r->impl, replica_suffixes[i], path);
-        if (stat(path, &st) == 0) {
+        if (db_stat(path, &st) == 0) {
             parts[i][0] = (uint64_t)st.st_size;
             parts[i][1] = (uint64_t)st.st_mtim.tv_sec;
             parts[i][2] = (uint64_t)st.st_mtim.tv_nsec;

@@ -154,6 +154,7 @@ struct wire_blob
 #define WIRE_VERB_KEEP "keep"     /* see that it can be restored; text: the kept copy, or "" */
 #define WIRE_VERB_REMOVE "remove" /* drop it */
 #define WIRE_VERB_RMDIR "rmdir"   /* arg: a folder that is gone here; send FOLDER_GONE */
+#define WIRE_VERB_FIRST "first"   /* arg: a folder; text: the first database below it, or "" */
 
 /* Make a file that has the database as it was at a moment (core/moment.h). Answer: MOMENT_IS, or
  * RESULT. text: the file's name in MOMENTS_DIRECTORY if code is FLO_OK, else why there is none.

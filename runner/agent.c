@@ -17,8 +17,6 @@
 #include "ext/run.h"
 #include "runner/run.h"
 
-#define CATCH_UP_MS 2000 /* how long a read waits for the replica; longer than an election */
-
 struct file_op agent_op;
 
 int agent_refuse(int error, const char *path, const char *why)
@@ -151,7 +149,7 @@ static int complete_file(const char *path)
         return FILE_OP_GO_ON;
     }
     is_current = sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) == SQLITE_OK &&
-                 sqlite3_busy_timeout(db, CATCH_UP_MS) == SQLITE_OK &&
+                 sqlite3_busy_timeout(db, AGENT_CATCH_UP_MS) == SQLITE_OK &&
                  sqlite3_exec(db, "PRAGMA flotilla_read = linearizable", NULL, NULL, NULL) == SQLITE_OK &&
                  query_number(db, "PRAGMA schema_version", &version);
     if (!is_current) {
@@ -165,9 +163,9 @@ static int complete_file(const char *path)
         complain("%s is read as a file, but its latest commits may be only in its WAL: to copy a "
                  "database that is in use, run 'flotilla backup'", path);
     } else if (stat(path, &after) == 0 && after.st_size > before.st_size) {
-        complain("%s is read as a file, and has just grown by a checkpoint. A program that took its "
-                 "size before it opened it, as Python's tarfile does, copies too little: repeat the "
-                 "copy, or run 'flotilla backup'", path);
+        complain("%s is read as a file, and has just grown by a checkpoint. If the program took its "
+                 "size before, and this node was behind or it is a Node.js program, it copies too "
+                 "little: repeat the copy, or run 'flotilla backup'", path);
     }
     sqlite3_close(db);
     return FILE_OP_GO_ON;

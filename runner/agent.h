@@ -21,7 +21,8 @@
 #include "core/client.h"
 #include "runner/file_op.h"
 
-#define AGENT_LOCK_MS 5000 /* for another writer, as a drop waits */
+#define AGENT_LOCK_MS 5000     /* for another writer, as a drop waits */
+#define AGENT_CATCH_UP_MS 2000 /* where the operation goes on in any case; longer than an election */
 
 extern struct file_op agent_op;
 
@@ -50,6 +51,10 @@ void place_close(struct place *p);
 
 /* Wait until this node has the file, if the cluster has a database of that name. */
 int place_catch_up(struct place *p);
+
+/* If the cluster has databases below this folder, wait until this node has one of them. If the cluster
+ * cannot be asked, *is_known is false, and that is no error. */
+int place_catch_up_folder(const char *path, bool *is_known);
 
 /* Take the write lock, unless the file is not replicated. A database that the node would adopt is
  * adopted first, or it could come back after the operation. */

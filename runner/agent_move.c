@@ -371,7 +371,11 @@ static int empty_into(const char *from, const char *to)
 {
     for (int i = 0; i < PASSES_MAX; i++) {
         int rc = move_entries(from, to);
+        bool is_known;
 
+        if (rc == 0) {
+            rc = place_catch_up_folder(from, &is_known);
+        }
         if (rc != 0) {
             return rc;
         }
@@ -398,7 +402,7 @@ static bool caller_is_inside(const char *folder)
     return readlink(link, path, sizeof path - 1) > 0 && is_inside(path, folder);
 }
 
-static int move_folder(const char *from, const char *to, const struct stat *st)
+static int remake_folder(const char *from, const char *to, const struct stat *st)
 {
     int rc = check_folder_of(from);
 
@@ -426,6 +430,33 @@ static int move_folder(const char *from, const char *to, const struct stat *st)
         complain("a part of %s is now in %s, and could not be moved back: move the rest, too", from, to);
     }
     return rc;
+}
+
+/* Under either name, the cluster may have databases that have not reached this node. A folder of other
+ * files must not need the cluster, so without an answer it is renamed all the same. */
+static int move_folder(const char *from, const char *to, const struct stat *st, int flags)
+{
+    bool is_known;
+    int rc = place_catch_up_folder(from, &is_known);
+
+    if (rc == 0 && is_known) {
+        rc = place_catch_up_folder(to, &is_known);
+    }
+    if (rc != 0) {
+        return rc;
+    }
+    if (has_database(from)) {
+        return remake_folder(from, to, st);
+    }
+    if (renameat2(AT_FDCWD, from, AT_FDCWD, to, (unsigned)flags) != 0) {
+        return errno;
+    }
+    if (!is_known) {
+        complain("%s is renamed on this node only, because the cluster could not be asked. If other "
+                 "nodes have made databases in it, those keep their names: see 'flotilla status "
+                 "--databases'", from);
+    }
+    return 0;
 }
 
 /* ---- Either -------------------------------------------------------------------------------- */
@@ -471,11 +502,11 @@ int agent_move(const char *from, const char *to, int flags)
     if (replaces && S_ISDIR(old.st_mode) != S_ISDIR(new.st_mode)) {
         return S_ISDIR(old.st_mode) ? ENOTDIR : EISDIR;
     }
-    if (!S_ISDIR(old.st_mode) && (replaces || !side_files_follow(from, to))) {
-        return move_file(from, to, &old, flags);
+    if (S_ISDIR(old.st_mode)) {
+        return move_folder(from, to, &old, flags);
     }
-    if (S_ISDIR(old.st_mode) && has_database(from)) {
-        return move_folder(from, to, &old);
+    if (replaces || !side_files_follow(from, to)) {
+        return move_file(from, to, &old, flags);
     }
     return renameat2(AT_FDCWD, from, AT_FDCWD, to, (unsigned)flags) == 0 ? 0 : errno;
 }

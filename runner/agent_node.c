@@ -179,6 +179,41 @@ int place_catch_up(struct place *p)
     return rc == FLO_OK || rc == FLO_NOTFOUND ? 0 : failed(p, rc);
 }
 
+/* p is any name in the folder: reading it brings the node's list of databases up to date. */
+static int ask_first_in_folder(struct place *p)
+{
+    struct wire_msg m = {.type = MSG_READ, .read.timeout_ms = AGENT_CATCH_UP_MS};
+    char *folder = directory_of(p->name);
+    int rc;
+
+    snprintf(m.read.db, sizeof m.read.db, "%s", p->name);
+    rc = ask(p, &m, AGENT_LOCK_MS);
+    if (rc == FLO_OK || rc == FLO_NOTFOUND) {
+        rc = ask_order(p, WIRE_VERB_FIRST, folder, AGENT_LOCK_MS);
+    }
+    free(folder);
+    return rc;
+}
+
+int place_catch_up_folder(const char *path, bool *is_known)
+{
+    char *inside = format("%s/x", path);
+    struct place p;
+    int rc = 0;
+
+    place_init(&p, inside);
+    p.path = path;
+    *is_known = true;
+    if (p.name[0] != '\0' && db_below_node(path) != NULL) {
+        *is_known = insist(&p, ask_first_in_folder, client_now() + AGENT_CATCH_UP_MS) == FLO_OK;
+        snprintf(p.name, sizeof p.name, "%.*s", DB_NAME_MAX, *is_known ? p.text : "");
+        rc = place_catch_up(&p);
+    }
+    place_close(&p);
+    free(inside);
+    return rc;
+}
+
 /* Has the cluster committed to this very file? It may have dropped it since. */
 static bool was_replicated(const struct place *p)
 {

@@ -7,7 +7,6 @@
 #undef _FILE_OFFSET_BITS
 #undef _TIME_BITS
 #undef _FORTIFY_SOURCE
-#include <dlfcn.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -16,28 +15,12 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/db_name.h"
 #include "runner/file_op.h"
+#include "runner/preload.h"
 #include "runner/run.h"
 
 #ifdef __LP64__ /* elsewhere NAME and NAME64 differ */
-
-/* Declares real_NAME(), which returns the next function of that name. That is found early, because
- * the first call may be a signal handler's. */
-#define REAL(name)                                                                             \
-    static __typeof__(&(name)) real_##name(void)                                               \
-    {                                                                                          \
-        static void *_Atomic found;                                                            \
-                                                                                               \
-        if (found == NULL) {                                                                   \
-            found = dlsym(RTLD_NEXT, #name);                                                   \
-        }                                                                                      \
-        return (union { void *p; __typeof__(&(name)) f; }){found}.f;                           \
-    }                                                                                          \
-    __attribute__((constructor)) static void find_##name(void)                                 \
-    {                                                                                          \
-        (void)real_##name();                                                                   \
-    }
-#define ALSO_64(name) __typeof__(name##64) name##64 __attribute__((alias(#name)))
 
 static char command[PATH_MAX];
 static bool serves_changes; /* there is no filter */
@@ -57,17 +40,6 @@ struct request
     const char *name, *to_name;
     off_t length;
 };
-
-static bool path_of(int dir, const char *name, char out[PATH_MAX])
-{
-    if (name == NULL || name[0] == '\0') {
-        return false;
-    }
-    if (name[0] == '/' || dir == AT_FDCWD) {
-        return snprintf(out, PATH_MAX, "%s", name) < PATH_MAX;
-    }
-    return snprintf(out, PATH_MAX, "/proc/self/fd/%d/%s", dir, name) < PATH_MAX;
-}
 
 /* Not inlined: where there is a filter, the callers are to need little stack. */
 __attribute__((noinline)) static int serve_now(const struct request *r)
@@ -156,8 +128,8 @@ static void serve_read(int fd, int dir, const char *name, int flags)
     struct stat st;
 
     if (fd >= 0 && command[0] != '\0' && (flags & (O_ACCMODE | O_PATH | O_DIRECTORY)) == O_RDONLY &&
-        flags != (O_NOFOLLOW | O_CLOEXEC) && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) &&
-        st.st_size > 0 && st.st_size % PAGE_SIZE_LEAST == 0) {
+        flags != (O_NOFOLLOW | O_CLOEXEC) && db_side_file(name) == 0 && fstat(fd, &st) == 0 &&
+        S_ISREG(st.st_mode) && st.st_size > 0 && st.st_size % PAGE_SIZE_LEAST == 0) {
         (void)serve_now(&(struct request){FILE_READ, dir, .name = name});
     }
 }
@@ -255,8 +227,7 @@ FILE *fopen(const char *name, const char *mode)
     mode = serve_stream(name, mode);
     while (mode != NULL && (f = real_fopen()(name, mode)) == NULL && is_to_repeat(AT_FDCWD, name)) {
     }
-    /* SQLite's shell looks at the header of each database that it opens. */
-    if (f != NULL && mode[0] == 'r' && strcmp(program_invocation_short_name, "sqlite3") != 0) {
+    if (f != NULL && mode[0] == 'r' && !is_sqlite_shell()) {
         serve_read(fileno(f), AT_FDCWD, name, O_RDONLY);
     }
     return f;

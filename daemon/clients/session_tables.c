@@ -154,6 +154,11 @@ void session_admin(struct session *s, const struct wire_msg *m)
     if (strcmp(m->admin.verb, WIRE_VERB_RMDIR) == 0) {
         folders_announce(s->owner->node, m->admin.arg);
         rc = FLO_OK;
+    } else if (strcmp(m->admin.verb, WIRE_VERB_FIRST) == 0) {
+        const char *name = catalog_first_in(s->owner->node->catalog, m->admin.arg);
+
+        snprintf(text, sizeof text, "%s", name != NULL ? name : "");
+        rc = FLO_OK;
     } else if (strcmp(m->admin.verb, "resync") == 0) {
         rc = node_force_resync(s->owner->node, m->admin.arg, text, sizeof text);
     } else {

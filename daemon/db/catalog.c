@@ -128,17 +128,24 @@ static bool has_file(const struct catalog *c, const char *file)
     return db_name_of_file(file, name) == NULL && catalog_find(c, name) != NULL;
 }
 
+const char *catalog_first_in(const struct catalog *c, const char *folder)
+{
+    char prefix[DB_PATH_BYTES];
+    size_t n = (size_t)snprintf(prefix, sizeof prefix, "%s/", folder);
+    size_t at = name_list_seek(&c->rows, prefix);
+    const char *name = at < c->rows.n ? catalog_at(c, at)->name : "";
+
+    return strncmp(name, prefix, n) == 0 ? name : NULL;
+}
+
 bool catalog_is_in_the_way(const struct catalog *c, const char *name)
 {
-    char path[DB_NAME_MAX + 8];
-    size_t n = (size_t)snprintf(path, sizeof path, "%s%s/", db_label(name), db_ending(name));
-    size_t at = name_list_seek(&c->rows, path);
-    char *slash;
+    char path[DB_NAME_MAX + 8], *slash;
 
-    if (at < c->rows.n && strncmp(catalog_at(c, at)->name, path, n) == 0) {
+    snprintf(path, sizeof path, "%s%s", db_label(name), db_ending(name));
+    if (catalog_first_in(c, path) != NULL) {
         return true;
     }
-    path[n - 1] = '\0';
     while ((slash = strrchr(path, '/')) != NULL) {
         size_t side;
 

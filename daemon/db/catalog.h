@@ -109,6 +109,9 @@ void catalog_set_files(struct catalog *c, struct db_row *row, enum row_files fil
 /* How many outcomes each database keeps while it is asleep. */
 uint32_t catalog_outcomes(const struct catalog *c);
 
+/* The name of the first database below this folder, or NULL. */
+const char *catalog_first_in(const struct catalog *c, const char *folder);
+
 /* Would a new database of this name need a folder where another has its file, or the reverse? */
 bool catalog_is_in_the_way(const struct catalog *c, const char *name);
 

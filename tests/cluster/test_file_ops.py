@@ -7,6 +7,7 @@ import os
 import pathlib
 import signal
 import subprocess
+import tarfile
 import threading
 import unittest
 
@@ -46,6 +47,13 @@ class FileTest(Programs, harness.ClusterTest):
         self.assertEqual(int(self.p.one(".file " + "|".join(map(str, words)))), error,
                          f"{words} {self.p.stderr()}")
         self.assertIn(reason, self.p.stderr()[before:])
+
+    def shell(self, command):
+        done = subprocess.run([harness.CLI, "run", "--quiet", *self.options, "--", "sh", "-ec", command],
+                              cwd=self.folder, env=harness.child_environment(), capture_output=True,
+                              text=True, timeout=60 * harness.SLOWNESS)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stdout
 
     def everywhere(self, name, rows):
         for node in self.cluster:
@@ -280,6 +288,30 @@ class TestByExtension(EitherWay, FileTest):
         self.p.do("INSERT INTO t VALUES (zeroblob(90000))")
         self.file("copy", "a.db", self.cluster.base / "grown.db", reason="copies too little")
 
+    def test_an_archiver_that_takes_the_size_first_gets_the_whole_database(self):
+        """The daemon is down, so that it cannot checkpoint first."""
+        archive, copy = self.cluster.base / "a.tar", self.cluster.base / "unpacked.db"
+        self.add("a.db", "a")
+        (self.folder / "link").symlink_to("a.db")
+        self.p.do(".open a.db")
+        self.p.do("INSERT INTO t VALUES ('b')")
+        self.cluster.make_follow(self.cluster[1])
+        self.cluster[1].kill()
+        for sql in "CREATE TABLE u AS SELECT zeroblob(90000)", "DROP TABLE u; VACUUM":
+            self.p.do(sql)
+            size = int(self.p.one("PRAGMA page_count")) * 4096
+            self.assertNotEqual((self.folder / "a.db").stat().st_size, size)
+            self.assertEqual(self.shell("stat -L -c %s a.db link; find . -name a.db -printf %s").split(),
+                             [str(size)] * 3)
+            self.shell(f"{harness.PYTHON} -m tarfile -c {archive} a.db")
+            with tarfile.open(archive) as tar:
+                copy.write_bytes(tar.extractfile("a.db").read())
+            self.assertEqual((copy.stat().st_size, query(copy, "PRAGMA integrity_check")), (size, "ok"))
+        self.cluster[1].start()
+        self.add("a.db", "c")
+        self.everywhere("a.db", "a,b,c")
+        self.assertEqual(list(self.folder.glob("*.kept-*")), [])
+
 
 class TestBySeccomp(EitherWay, FileTest):
     def test_no_commit_is_lost_in_a_rename(self):
@@ -359,6 +391,35 @@ class TestBySeccomp(EitherWay, FileTest):
         self.cluster[1].start()
         self.assertEqual(self.p.receive(), ["0"], self.p.stderr())
         self.everywhere("y/missed.db", "missed")
+
+    def test_other_folders_are_renamed_without_the_daemon_but_not_silently(self):
+        (self.folder / "x").mkdir()
+        self.file("rename", "x", "y")
+        self.assertEqual(self.p.stderr(), "")
+        self.cluster.make_follow(self.cluster[1])
+        self.cluster[1].kill()
+        self.file("rename", "y", "z", reason="on this node only")
+        self.assertEqual(os.listdir(self.folder), ["z"])
+
+    def test_folders_whose_databases_have_not_arrived_yet(self):
+        """A drained node knows of new databases, but does not make their files."""
+        for folder in "x", "other", "plain":
+            (self.folder / folder).mkdir()
+        self.assertEqual(self.cluster.cli("drain", "--node", "1").returncode, 0)
+        self.addCleanup(self.cluster.cli, "drain", "--node", "1", "--off")
+        for folder in "x", "taken":
+            (self.cluster[2].dir / self.database / folder).mkdir(parents=True)
+            with harness.Client(self.cluster[2].dir / self.database / folder / "a.db", timeout=20.0) as c:
+                c.sql("CREATE TABLE t AS SELECT 'missed' AS x")
+        self.file("rename", "plain", "renamed")
+        second = self.start(cwd=self.folder)
+        self.p.send(".file rename|x|y")
+        second.send(".file rename|other|taken")
+        self.assertFalse(self.p.has_answer(0.5) or second.has_answer(0))
+        self.assertEqual(self.cluster.cli("drain", "--node", "1", "--off").returncode, 0)
+        self.assertEqual(self.p.receive() + second.receive(), ["0", str(errno.ENOTEMPTY)], self.p.stderr())
+        self.everywhere("y/a.db", "missed")
+        self.everywhere("x/a.db", None)
 
     def test_a_folder_with_a_busy_database_stays_whole(self):
         (self.folder / "x").mkdir()
