@@ -332,7 +332,7 @@ static void open_done(struct job *job)
         return;
     }
     if (rc == FLO_EXISTS) {
-        db->retry_at = now(db) + RETRY_MS; /* it is dropped before that, as a rule */
+        db->retry_at = now(db) + (db->node->replayed ? 0 : RETRY_MS); /* unless it is dropped first */
         return;
     }
     if (db->why[0] == '\0') {
@@ -370,6 +370,7 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
     struct db_job *j = db_job_new(db, run, open_done);
 
     j->replayed = db->node->replayed;
+    j->repeats = db_repeats_log(db);
     j->had_files = db_had_files(db);
     j->is_wanted = db->is_wanted;
     j->is_unwritten = j->replayed && db->fsm.txid == 0;
@@ -656,6 +657,9 @@ static bool is_left_behind(const struct db *db)
 
 void db_replayed(struct db *db)
 {
+    if (db->state == DB_IS_OPENING && db->retry_at != 0) {
+        db->retry_at = now(db);
+    }
     db->strayed |= db->state == DB_IS_GOOD && db_has_strayed(db);
     if (db_may_claim(db, DB_FOR_IDENTIFY)) {
         if (db->applied.checksum == db->fsm.checksum) {

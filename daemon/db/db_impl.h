@@ -30,6 +30,7 @@ struct db_job
     struct position identity;
     const char *unfinished; /* open: the file is */
     bool replayed; /* open: raft's log was, before */
+    bool repeats;  /* open, remove: db_repeats_log */
     bool is_wanted;  /* open: as in struct db */
     bool is_unwritten; /* open: the cluster has no transaction of it */
     bool has_source; /* open: other nodes have its content */
@@ -42,6 +43,12 @@ struct db_job
     enum files_state files; /* look, apply */
     int rc;
 };
+
+/* Is the node applying entries that it may have applied before it was restarted? */
+bool db_repeats_log(const struct db *db);
+
+/* On the worker: has no replica been made under this name, or has it been removed? */
+bool db_has_no_replica(const struct db *db);
 
 /* A job, zeroed; out of memory stops the node. */
 struct db_job *db_job_new(struct db *db, void (*run)(struct job *),

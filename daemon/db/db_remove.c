@@ -9,6 +9,10 @@
  *   of an earlier one                removed, and made anew
  *   of a later one                   left alone: the log will come to its CREATE
  *
+ * A restart repeats the CREATE and DROP of databases that are long gone, and by then the name may be a
+ * user's file, link or folder. So while the log is repeated, a name without a position file is
+ * neither opened nor removed.
+ *
  * Removing deletes names. Whoever has the files open, this node's own backups and a client
  * in its transaction among them, goes on with what it has; the next database of that
  * name is opened as soon as the names are free.
@@ -19,6 +23,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/db_place.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
@@ -30,6 +35,30 @@
 static uint64_t now(const struct db *db)
 {
     return uv_now(db->node->loop);
+}
+
+bool db_repeats_log(const struct db *db)
+{
+    return !db->node->replayed && raft_last_applied(&db->node->raft) < db->node->start_index;
+}
+
+static bool is_obstructed(const struct db *db)
+{
+    return db_place_obstacle(db->node->settings.dir, db->name) != NULL;
+}
+
+static bool has_position_file(const struct db *db)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, db->node->settings.dir, db->name, "");
+    return db_inode(path, "-pos") != 0;
+}
+
+/* A link in a folder's place may lead to another database's files. */
+bool db_has_no_replica(const struct db *db)
+{
+    return !has_position_file(db) || is_obstructed(db);
 }
 
 /* ---- Opening --------------------------------------------------------------------- */
@@ -111,6 +140,9 @@ static int remove_closed(struct db_job *j)
     if (db->unknown && !j->strayed) {
         return replica_clear(r, dir, db->name, node->identity, j->kept, sizeof j->kept);
     }
+    if (j->repeats ? db_has_no_replica(db) : is_obstructed(db) && !has_position_file(db)) {
+        return FLO_OK;
+    }
     if (db->created != 0 &&
         replica_created(dir, db->name, node->identity) > db->created) {
         return FLO_OK; /* of a later one */
@@ -170,6 +202,7 @@ void db_remove_files(struct db *db, bool open)
     }
     db->removing = true;
     j = db_job_new(db, remove_run, remove_done);
+    j->repeats = db_repeats_log(db);
     j->strayed = db_has_strayed(db);
     if (open && worker_idle(&db->worker) && db->replica.impl != NULL &&
         replica_look(&db->replica) == FILES_OURS) {
