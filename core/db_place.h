@@ -38,8 +38,8 @@ bool db_give_to_owner(const char *dir, const char *name);
 /* The inode of the file whose name is path and suffix; 0: it is not there. */
 uint64_t db_inode(const char *path, const char *suffix);
 
-/* stat() with the size that the file has now. Under `flotilla run`, stat() itself gives the size after
- * a checkpoint (runner/preload_stat.c). */
+/* stat() with the size and time that the file has now. Under `flotilla run`, stat() itself counts the
+ * commits in the WAL (runner/preload_stat.c). */
 int db_stat(const char *path, struct stat *st);
 
 #endif

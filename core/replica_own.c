@@ -80,8 +80,8 @@ static uint64_t relabelled_at(const struct replica_impl *im)
 {
     struct stat st;
 
-    if (stat(im->path, &st) != 0 || (st.st_ctim.tv_sec == st.st_mtim.tv_sec &&
-                                     st.st_ctim.tv_nsec == st.st_mtim.tv_nsec)) {
+    if (db_stat(im->path, &st) != 0 || (st.st_ctim.tv_sec == st.st_mtim.tv_sec &&
+                                        st.st_ctim.tv_nsec == st.st_mtim.tv_nsec)) {
         return 0;
     }
     return (uint64_t)st.st_ctim.tv_sec * 1000000000 + (uint64_t)st.st_ctim.tv_nsec;

@@ -162,10 +162,11 @@ static int complete_file(const char *path)
         n_copied < n_frames) {
         complain("%s is read as a file, but its latest commits may be only in its WAL: to copy a "
                  "database that is in use, run 'flotilla backup'", path);
-    } else if (stat(path, &after) == 0 && after.st_size > before.st_size) {
-        complain("%s is read as a file, and has just grown by a checkpoint. If the program took its "
-                 "size before, and this node was behind or it is a Node.js program, it copies too "
-                 "little: repeat the copy, or run 'flotilla backup'", path);
+    } else if (stat(path, &after) == 0 && after.st_size != before.st_size) {
+        complain("%s is read as a file, and a checkpoint has just changed its size. A program that "
+                 "took the size first %s: repeat the copy, or run 'flotilla backup'", path,
+                 after.st_size < before.st_size ? "finds the file too short"
+                 : "copies too little if this node was behind, or if it is pax or uses Node.js");
     }
     sqlite3_close(db);
     return FILE_OP_GO_ON;

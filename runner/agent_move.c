@@ -344,6 +344,25 @@ static int is_entry(const struct dirent *e)
     return strcmp(e->d_name, ".") != 0 && strcmp(e->d_name, "..") != 0;
 }
 
+/* A listing can have the side files of a database that is just arriving, but not its own file. The
+ * next pass moves them together. */
+static int move_entry(const char *from, const char *to)
+{
+    size_t n = db_side_file(from);
+    int rc = 0;
+
+    if (n > 0) {
+        char *database = format("%.*s", (int)n, from);
+        struct place p;
+
+        place_init(&p, database);
+        rc = place_catch_up(&p);
+        place_close(&p);
+        free(database);
+    }
+    return rc != 0 || file_role_of(from) == IS_SIDE_FILE ? rc : agent_move(from, to, RENAME_NOREPLACE);
+}
+
 /* Sorted, a database comes before its side files, which go with it. */
 static int move_entries(const char *from, const char *to)
 {
@@ -356,7 +375,7 @@ static int move_entries(const char *from, const char *to)
         struct stat st;
 
         if (rc == 0 && lstat(old, &st) == 0) {
-            rc = agent_move(old, new, RENAME_NOREPLACE);
+            rc = move_entry(old, new);
         }
         free(new);
         free(old);

@@ -182,12 +182,9 @@ int place_catch_up(struct place *p)
 /* p is any name in the folder: reading it brings the node's list of databases up to date. */
 static int ask_first_in_folder(struct place *p)
 {
-    struct wire_msg m = {.type = MSG_READ, .read.timeout_ms = AGENT_CATCH_UP_MS};
     char *folder = directory_of(p->name);
-    int rc;
+    int rc = ask_read(p);
 
-    snprintf(m.read.db, sizeof m.read.db, "%s", p->name);
-    rc = ask(p, &m, AGENT_LOCK_MS);
     if (rc == FLO_OK || rc == FLO_NOTFOUND) {
         rc = ask_order(p, WIRE_VERB_FIRST, folder, AGENT_LOCK_MS);
     }

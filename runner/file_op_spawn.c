@@ -51,13 +51,14 @@ ON_OWN_STACK static int become_agent(void *arg)
 }
 
 /* Copies of the program's descriptors would keep its sockets open. If it ignores SIGCHLD, the exit
- * code would be lost. */
+ * code would be lost. Node.js marks stderr close-on-exec. */
 ON_OWN_STACK static int stand_between(void *arg)
 {
     static const struct sigaction by_default;
     struct spawn *s = arg;
 
     syscall(SYS_close_range, STDERR_FILENO + 1, ~0u, 0);
+    syscall(SYS_fcntl, STDERR_FILENO, F_SETFD, 0);
     syscall(SYS_rt_sigaction, SIGCHLD, &by_default, NULL, _NSIG / 8);
     return exit_code_of(clone(become_agent, s->stacks[1] + STACK_BYTES, CLONE_VM | CLONE_VFORK, s));
 }

@@ -122,14 +122,22 @@ static int serve_open(int dir, const char *name, int flags)
                : FILE_OP_GO_ON;
 }
 
-/* Most files are ruled out by one call. SQLite's own opens need no checkpoint. */
+/* SQLite's own opens need no checkpoint. Before 3.31 they lack O_NOFOLLOW. */
+static bool opens_to_read(int flags)
+{
+    if ((flags & O_ACCMODE) == O_RDWR) {
+        return (flags & O_NOFOLLOW) == 0 && flags != (O_RDWR | O_CREAT | O_CLOEXEC);
+    }
+    return (flags & (O_ACCMODE | O_PATH | O_DIRECTORY)) == O_RDONLY && flags != (O_NOFOLLOW | O_CLOEXEC);
+}
+
+/* Most files are ruled out by one call. */
 static void serve_read(int fd, int dir, const char *name, int flags)
 {
     struct stat st;
 
-    if (fd >= 0 && command[0] != '\0' && (flags & (O_ACCMODE | O_PATH | O_DIRECTORY)) == O_RDONLY &&
-        flags != (O_NOFOLLOW | O_CLOEXEC) && db_side_file(name) == 0 && fstat(fd, &st) == 0 &&
-        S_ISREG(st.st_mode) && st.st_size > 0 && st.st_size % PAGE_SIZE_LEAST == 0) {
+    if (fd >= 0 && command[0] != '\0' && opens_to_read(flags) && db_side_file(name) == 0 &&
+        fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && st.st_size > 0 && st.st_size % PAGE_SIZE_LEAST == 0) {
         (void)serve_now(&(struct request){FILE_READ, dir, .name = name});
     }
 }
@@ -227,7 +235,7 @@ FILE *fopen(const char *name, const char *mode)
     mode = serve_stream(name, mode);
     while (mode != NULL && (f = real_fopen()(name, mode)) == NULL && is_to_repeat(AT_FDCWD, name)) {
     }
-    if (f != NULL && mode[0] == 'r' && !is_sqlite_shell()) {
+    if (f != NULL && (mode[0] == 'r' || strchr(mode, '+') != NULL) && !is_sqlite_shell()) {
         serve_read(fileno(f), AT_FDCWD, name, O_RDONLY);
     }
     return f;

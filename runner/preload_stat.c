@@ -1,12 +1,15 @@
-/* The functions of the C library that give a file's size by its name, in flotilla-run.so.
+/* The functions of the C library that give a file's size and time by its name, in flotilla-run.so.
  *
- * Opening a replica as a plain file checkpoints it (preload_files.c), which can change its size. An
- * archiver or web server that took the size first would then copy too little. So these functions
- * give the size that the file will have once it is opened. They cannot checkpoint themselves:
- * SQLite calls them too, and must not wait.
+ * Opening a replica as a plain file checkpoints it (preload_files.c). But an archiver that took the
+ * size first would copy too little, and rsync does not open a file whose time is unchanged. So these
+ * functions count the commits that are only in the WAL. They cannot checkpoint themselves: SQLite
+ * calls them too, and must not wait.
  *
- * The size is read from the position file and the WAL, on which no process holds locks that closing
- * them would drop. Calls with AT_EMPTY_PATH get the present size; db_stat() relies on that. */
+ * The size is never less than the file's, since a reader may prevent the checkpoint: programs notice
+ * a file that is too short, but not one that is too long.
+ *
+ * Only the position file and the WAL are opened, on which no process has locks that a close would
+ * drop. Calls with AT_EMPTY_PATH get the file as it is; db_stat() relies on that. */
 #undef _FILE_OFFSET_BITS
 #undef _TIME_BITS
 #undef _FORTIFY_SOURCE
@@ -14,6 +17,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "core/db_place.h"
 #include "core/posfile.h"
 #include "core/wal.h"
 #include "runner/file_op.h"
@@ -22,7 +26,12 @@
 /* Elsewhere NAME and NAME64 differ; and older versions of glibc do not export stat(). */
 #if defined __LP64__ && (!defined __GLIBC__ || __GLIBC_MINOR__ >= 33)
 
-/* ---- The size after a checkpoint ----------------------------------------------------------- */
+REAL(stat)
+REAL(lstat)
+REAL(fstatat)
+REAL(statx)
+
+/* ---- What the WAL adds --------------------------------------------------------------------- */
 
 /* The database's path is the first n bytes of path. */
 static const char *beside(char path[PATH_MAX], size_t n, const char *ending)
@@ -48,99 +57,113 @@ static bool is_committed(const char *wal, const struct pos_slot *s)
     return f.commit != 0 && f.commit == s->n_pages && memcmp(f.salt, s->salt, sizeof f.salt) == 0;
 }
 
-static off_t size_of(const struct pos_slot *s)
+/* The size of the database, where that is more than the file's; else 0. */
+__attribute__((noinline)) static off_t grown_size(char path[PATH_MAX], size_t n, const struct stat *st)
 {
-    return (off_t)s->n_pages * s->page_size;
+    struct pos_slot slots[2];
+    int n_slots = posfile_slots_of(beside(path, n, "-pos"), st->st_ino, slots);
+
+    for (int i = 0; i < n_slots && slots[i].mx_frame > 0; i++) {
+        off_t size = (off_t)slots[i].n_pages * slots[i].page_size;
+
+        if (size <= st->st_size && slots[i].n_pages >= slots[n_slots - 1].n_pages) {
+            return 0; /* whichever is committed */
+        }
+        if (is_committed(beside(path, n, "-wal"), &slots[i])) {
+            return size > st->st_size ? size : 0;
+        }
+    }
+    return 0;
 }
 
-/* Not inlined, like the next: for most files, the callers are to need little stack. */
-__attribute__((noinline)) static off_t committed_size(int dir, const char *name, ino_t inode, off_t now)
+static bool is_later(struct timespec a, struct timespec b)
+{
+    return a.tv_sec != b.tv_sec ? a.tv_sec > b.tv_sec : a.tv_nsec > b.tv_nsec;
+}
+
+/* Not inlined: for most files, the callers are to need little stack. */
+__attribute__((noinline)) static void add_wal(int dir, const char *name, struct stat *st)
 {
     char path[PATH_MAX], target;
-    struct pos_slot slots[2];
-    int n_slots;
+    struct stat wal;
+    off_t size;
     size_t n;
 
     if (!path_of(dir, name, path) || (readlink(path, &target, 1) > 0 && !file_resolve(path, true))) {
-        return now;
+        return;
     }
     n = strlen(path);
-    if (access(beside(path, n, "-fence"), F_OK) != 0) {
-        return now; /* and a FILE-pos may be the program's own, with locks on it */
+    if (access(beside(path, n, "-fence"), F_OK) != 0 || real_stat()(beside(path, n, "-wal"), &wal) != 0 ||
+        wal.st_size == 0) {
+        return;
     }
-    n_slots = posfile_slots_of(beside(path, n, "-pos"), inode, slots);
-    if (n_slots == 2 && size_of(&slots[0]) == size_of(&slots[1]) && size_of(&slots[0]) == now) {
-        return now;
+    if (is_later(wal.st_mtim, st->st_ctim)) { /* a time that the program has set since stays */
+        st->st_mtim = st->st_ctim = wal.st_mtim;
     }
-    for (int i = 0; i < n_slots && slots[i].mx_frame > 0; i++) {
-        if (is_committed(beside(path, n, "-wal"), &slots[i])) {
-            return size_of(&slots[i]);
-        }
+    size = grown_size(path, n, st);
+    if (size > 0 && access(beside(path, n, ""), W_OK) == 0 && file_resolve(path, true) &&
+        db_below_node(path) != NULL) { /* else opening it checkpoints nothing */
+        st->st_size = size;
     }
-    return now;
 }
 
-/* Not for a user who may only read, for example, nor for the daemon itself. */
-__attribute__((noinline)) static bool is_checkpointed_at_open(int dir, const char *name)
+/* Returns rc, the result of the call that has filled st. A daemon may run under `flotilla run`, too. */
+static int with_wal(int rc, int dir, const char *name, struct stat *st)
 {
-    struct file_op op = {.verb = FILE_READ, .pid = getpid()};
+    static _Thread_local bool is_adding __attribute__((tls_model("initial-exec")));
 
-    return path_of(dir, name, op.from) && file_op_matters(&op);
-}
+    if (rc == 0 && S_ISREG(st->st_mode) && st->st_size > 0 && st->st_size % PAGE_SIZE_LEAST == 0 &&
+        !is_adding && !is_sqlite_shell() && strcmp(program_invocation_short_name, "flotillad") != 0) {
+        int errno_before = errno;
 
-static off_t size_when_opened(int dir, const char *name, ino_t inode, off_t now)
-{
-    static _Thread_local bool is_reading __attribute__((tls_model("initial-exec")));
-    int errno_before = errno;
-    off_t size;
-
-    if (now == 0 || now % PAGE_SIZE_LEAST != 0 || is_reading || is_sqlite_shell()) {
-        return now;
-    }
-    is_reading = true;
-    size = committed_size(dir, name, inode, now);
-    if (size != now && !is_checkpointed_at_open(dir, name)) {
-        size = now;
-    }
-    is_reading = false;
-    errno = errno_before;
-    return size;
-}
-
-/* ---- The functions ------------------------------------------------------------------------- */
-
-REAL(stat)
-REAL(lstat)
-REAL(fstatat)
-REAL(statx)
-
-static int with_size(int rc, int dir, const char *name, struct stat *st)
-{
-    if (rc == 0 && S_ISREG(st->st_mode)) {
-        st->st_size = size_when_opened(dir, name, st->st_ino, st->st_size);
+        is_adding = true;
+        add_wal(dir, name, st);
+        is_adding = false;
+        errno = errno_before;
     }
     return rc;
 }
 
-int stat(const char *name, struct stat *st)
-{
-    return with_size(real_stat()(name, st), AT_FDCWD, name, st);
-}
-ALSO_64(stat);
+/* ---- The functions ------------------------------------------------------------------------- */
 
-int lstat(const char *name, struct stat *st)
+static int serve_stat(const char *name, struct stat *st)
 {
-    return with_size(real_lstat()(name, st), AT_FDCWD, name, st);
+    return with_wal(real_stat()(name, st), AT_FDCWD, name, st);
 }
-ALSO_64(lstat);
 
-int fstatat(int dir, const char *name, struct stat *st, int flags)
+static int serve_lstat(const char *name, struct stat *st)
+{
+    return with_wal(real_lstat()(name, st), AT_FDCWD, name, st);
+}
+
+static int serve_fstatat(int dir, const char *name, struct stat *st, int flags)
 {
     int rc = real_fstatat()(dir, name, st, flags);
 
-    return (flags & AT_EMPTY_PATH) != 0 ? rc : with_size(rc, dir, name, st);
+    return (flags & AT_EMPTY_PATH) != 0 ? rc : with_wal(rc, dir, name, st);
 }
-ALSO_64(fstatat);
+
+/* Programs that were built for glibc before 2.33, such as conda's Python, use the old name. It must not
+ * call the new one, which may be fakeroot's and call the old one. */
+/* NOLINTBEGIN(bugprone-macro-parentheses) */
+#define SERVED(function, old, arguments, ...)                                                  \
+    int function(__VA_ARGS__)                                                                  \
+    {                                                                                          \
+        return serve_##function arguments;                                                     \
+    }                                                                                          \
+    int old_##function(int version, __VA_ARGS__) __asm__(old);                                 \
+    int old_##function(int version, __VA_ARGS__)                                               \
+    {                                                                                          \
+        (void)version;                                                                         \
+        return serve_##function arguments;                                                     \
+    }                                                                                          \
+    ALSO_64(function);                                                                         \
+    __typeof__(old_##function) old_##function##64 __asm__(old "64") __attribute__((alias(old)))
+/* NOLINTEND(bugprone-macro-parentheses) */
+
+SERVED(stat, "__xstat", (name, st), const char *name, struct stat *st);
+SERVED(lstat, "__lxstat", (name, st), const char *name, struct stat *st);
+SERVED(fstatat, "__fxstatat", (dir, name, st, flags), int dir, const char *name, struct stat *st, int flags);
 
 /* Programs use it if the name exists, which it does not in musl before 1.2.5. */
 int statx(int dir, const char *name, int flags, unsigned mask, struct statx *x)
@@ -148,26 +171,17 @@ int statx(int dir, const char *name, int flags, unsigned mask, struct statx *x)
     int rc = real_statx() != NULL ? real_statx()(dir, name, flags, mask, x)
                                   : (int)syscall(SYS_statx, dir, name, flags, mask, x);
 
-    if (rc == 0 && (flags & AT_EMPTY_PATH) == 0 && (mask & STATX_SIZE) != 0 && S_ISREG(x->stx_mode)) {
-        x->stx_size = (uint64_t)size_when_opened(dir, name, x->stx_ino, (off_t)x->stx_size);
+    if (rc == 0 && (flags & AT_EMPTY_PATH) == 0 && (mask & (STATX_SIZE | STATX_MTIME | STATX_CTIME)) != 0) {
+        struct stat st = {.st_mode = x->stx_mode, .st_ino = x->stx_ino, .st_size = (off_t)x->stx_size,
+                          .st_mtim = {x->stx_mtime.tv_sec, x->stx_mtime.tv_nsec},
+                          .st_ctim = {x->stx_ctime.tv_sec, x->stx_ctime.tv_nsec}};
+
+        rc = with_wal(rc, dir, name, &st);
+        x->stx_size = (uint64_t)st.st_size;
+        x->stx_mtime = (struct statx_timestamp){st.st_mtim.tv_sec, (uint32_t)st.st_mtim.tv_nsec, 0};
+        x->stx_ctime = (struct statx_timestamp){st.st_ctim.tv_sec, (uint32_t)st.st_ctim.tv_nsec, 0};
     }
     return rc;
 }
-
-/* The names that programs use which were built for glibc before 2.33, such as conda's Python. */
-/* NOLINTBEGIN(bugprone-macro-parentheses) */
-#define OLD_NAME(old, call, ...)                                                               \
-    int old_##old(int version, __VA_ARGS__) __asm__("__" #old);                                \
-    int old_##old(int version, __VA_ARGS__)                                                    \
-    {                                                                                          \
-        (void)version;                                                                         \
-        return call;                                                                           \
-    }                                                                                          \
-    __typeof__(old_##old) old_##old##64 __asm__("__" #old "64") __attribute__((alias("__" #old)))
-/* NOLINTEND(bugprone-macro-parentheses) */
-
-OLD_NAME(xstat, stat(name, st), const char *name, struct stat *st);
-OLD_NAME(lxstat, lstat(name, st), const char *name, struct stat *st);
-OLD_NAME(fxstatat, fstatat(dir, name, st, flags), int dir, const char *name, struct stat *st, int flags);
 
 #endif

@@ -278,39 +278,90 @@ class TestByExtension(EitherWay, FileTest):
         self.file("copy", "a.db", self.cluster.base / "behind.db")
         self.assertEqual(query(self.cluster.base / "behind.db"), "a,b", self.p.stderr())
 
-    def test_a_read_that_makes_the_file_longer_says_so(self):
-        """The WAL is checkpointed a second after the last write, unless the daemon is down."""
+
+class TestBesideAnOpenConnection(FileTest):
+    """The daemon is down, or it would checkpoint a second after the last write."""
+    kind = SHARED
+
+    def setUp(self):
+        super().setUp()
+        self.copy = self.cluster.base / f"{self.database}.copy"
         self.add("a.db", "a")
         self.p.do(".open a.db")
         self.p.do("INSERT INTO t VALUES ('b')")
         self.cluster.make_follow(self.cluster[1])
         self.cluster[1].kill()
+
+    def grow(self):
         self.p.do("INSERT INTO t VALUES (zeroblob(90000))")
-        self.file("copy", "a.db", self.cluster.base / "grown.db", reason="copies too little")
+        size = int(self.p.one("PRAGMA page_count")) * 4096
+        self.assertLess((self.folder / "a.db").stat().st_size, size)
+        return size
+
+    def test_a_read_that_changes_the_size_says_so(self):
+        self.grow()
+        self.file("copy", "a.db", self.copy, reason="copies too little")
+        self.p.do("DELETE FROM t; VACUUM")
+        self.assertEqual(int(self.shell("stat -c %s a.db")), (self.folder / "a.db").stat().st_size)
+        self.file("copy", "a.db", self.copy, reason="too short")
+
+    def test_it_says_so_if_stderr_is_close_on_exec(self):
+        self.grow()
+        script = "import os; os.set_inheritable(2, False); open('a.db')"
+        self.assertIn("changed its size", self.shell(f'{harness.PYTHON} -c "{script}" 2>&1'))
 
     def test_an_archiver_that_takes_the_size_first_gets_the_whole_database(self):
-        """The daemon is down, so that it cannot checkpoint first."""
-        archive, copy = self.cluster.base / "a.tar", self.cluster.base / "unpacked.db"
-        self.add("a.db", "a")
+        size = self.grow()
         (self.folder / "link").symlink_to("a.db")
-        self.p.do(".open a.db")
-        self.p.do("INSERT INTO t VALUES ('b')")
-        self.cluster.make_follow(self.cluster[1])
-        self.cluster[1].kill()
-        for sql in "CREATE TABLE u AS SELECT zeroblob(90000)", "DROP TABLE u; VACUUM":
-            self.p.do(sql)
-            size = int(self.p.one("PRAGMA page_count")) * 4096
-            self.assertNotEqual((self.folder / "a.db").stat().st_size, size)
-            self.assertEqual(self.shell("stat -L -c %s a.db link; find . -name a.db -printf %s").split(),
-                             [str(size)] * 3)
-            self.shell(f"{harness.PYTHON} -m tarfile -c {archive} a.db")
-            with tarfile.open(archive) as tar:
-                copy.write_bytes(tar.extractfile("a.db").read())
-            self.assertEqual((copy.stat().st_size, query(copy, "PRAGMA integrity_check")), (size, "ok"))
-        self.cluster[1].start()
-        self.add("a.db", "c")
-        self.everywhere("a.db", "a,b,c")
-        self.assertEqual(list(self.folder.glob("*.kept-*")), [])
+        self.assertEqual(self.shell("stat -L -c %s a.db link; find . -name a.db -printf %s").split(),
+                         [str(size)] * 3)
+        self.shell(f"{harness.PYTHON} -m tarfile -c a.tar a.db")
+        with tarfile.open(self.folder / "a.tar") as tar:
+            self.copy.write_bytes(tar.extractfile("a.db").read())
+        self.assertEqual((self.copy.stat().st_size, query(self.copy, "PRAGMA integrity_check")), (size, "ok"))
+
+    def test_an_incremental_copy_sees_a_commit(self):
+        self.shell(f"cp a.db {self.copy}")
+        tick = self.folder / "tick"
+        wait_for("the clock to tick",
+                 lambda: tick.touch() or tick.stat().st_mtime_ns > self.copy.stat().st_ctime_ns)
+        self.p.do("UPDATE t SET x = upper(x)")
+        self.shell(f"cp -u a.db {self.copy}")
+        self.assertEqual(query(self.copy), "A,B")
+
+    def test_a_file_that_is_opened_to_read_and_write_is_whole(self):
+        size = self.grow()
+        self.assertEqual(int(self.shell("cat <>a.db | wc -c")), size)
+
+
+class TestOtherFiles(FileTest):
+    def test_fakeroot_works(self):
+        self.assertEqual(self.shell("touch f; fakeroot sh -c 'chown 7 f; find f -printf %U'"), "7")
+
+
+class TestRestart(FileTest):
+    def test_old_drops_spare_what_has_their_names_now(self):
+        def listing():
+            return {p: p.lstat().st_ino for p in self.folder.rglob("*") if "-" not in p.name or "kept" in p.name}
+        for name in "gone/a.db", "moved/a.db", "file/a.db", "folder", "link.db", "text.db", "empty.db":
+            (self.folder / name).parent.mkdir(exist_ok=True)
+            self.add(name, "old")
+        self.shell("rm -r gone file folder text.db; mkdir folder; echo text >text.db; : >empty.db; "
+                   "mv link.db target.db; ln -s target.db link.db; mv moved target; ln -s target moved")
+        self.add("file", "new")
+        self.add("folder/a.db", "new")
+        before, node = listing(), self.cluster[1]
+        node.kill(signal.SIGTERM)
+        node.start()
+        for name in "file", "folder/a.db", "target.db", "target/a.db":
+            self.add(name, "later")
+        self.cluster.wait_healthy()
+        self.assertEqual(listing(), before)
+        self.assertNotRegex(node.log(), "database_not_removed|files_removed")
+
+
+class TestRestartAlone(TestRestart):
+    nodes = 1
 
 
 class TestBySeccomp(EitherWay, FileTest):
@@ -392,6 +443,22 @@ class TestBySeccomp(EitherWay, FileTest):
         self.assertEqual(self.p.receive(), ["0"], self.p.stderr())
         self.everywhere("y/missed.db", "missed")
 
+    def test_side_files_are_not_moved_without_their_database(self):
+        """The folder is listed without b.db, once the rename has waited 2 s for the daemon."""
+        (self.folder / "x").mkdir()
+        self.add("x/a.db", "a")
+        self.add("x/b.db", "b")
+        self.cluster.make_follow(self.cluster[1])
+        self.cluster[1].kill()
+        for ending in "", "-wal", "-shm", "-pos":
+            (self.folder / f"x/b.db{ending}").unlink()
+        self.p.send(".file rename|x|y")
+        wait_for("the rename to begin", (self.folder / "y").exists, 30)
+        self.cluster[1].start()
+        self.assertEqual(self.p.receive(), ["0"], self.p.stderr())
+        self.everywhere("y/b.db", "b")
+        self.everywhere("x/b.db", None)
+
     def test_other_folders_are_renamed_without_the_daemon_but_not_silently(self):
         (self.folder / "x").mkdir()
         self.file("rename", "x", "y")
@@ -402,21 +469,19 @@ class TestBySeccomp(EitherWay, FileTest):
         self.assertEqual(os.listdir(self.folder), ["z"])
 
     def test_folders_whose_databases_have_not_arrived_yet(self):
-        """A drained node knows of new databases, but does not make their files."""
-        for folder in "x", "other", "plain":
+        for folder in "x", "other":
             (self.folder / folder).mkdir()
-        self.assertEqual(self.cluster.cli("drain", "--node", "1").returncode, 0)
-        self.addCleanup(self.cluster.cli, "drain", "--node", "1", "--off")
+        second = self.start(cwd=self.folder)
+        self.cluster.make_follow(self.cluster[1])
+        self.stop([self.cluster[1]])
         for folder in "x", "taken":
             (self.cluster[2].dir / self.database / folder).mkdir(parents=True)
             with harness.Client(self.cluster[2].dir / self.database / folder / "a.db", timeout=20.0) as c:
                 c.sql("CREATE TABLE t AS SELECT 'missed' AS x")
-        self.file("rename", "plain", "renamed")
-        second = self.start(cwd=self.folder)
         self.p.send(".file rename|x|y")
         second.send(".file rename|other|taken")
         self.assertFalse(self.p.has_answer(0.5) or second.has_answer(0))
-        self.assertEqual(self.cluster.cli("drain", "--node", "1", "--off").returncode, 0)
+        self.cluster[1].kill(signal.SIGCONT)
         self.assertEqual(self.p.receive() + second.receive(), ["0", str(errno.ENOTEMPTY)], self.p.stderr())
         self.everywhere("y/a.db", "missed")
         self.everywhere("x/a.db", None)
