@@ -18,6 +18,7 @@
 #define WALK_DESCRIPTORS 8
 
 const char db_is_folder[] = "a folder has that name";
+const char db_is_link[] = "a symbolic link has that name";
 
 /* Where everybody may make files, as in /tmp, a stranger could have every program wait for a
  * daemon: there it counts only what root, this process's user or the directory's owner made. */
@@ -108,6 +109,15 @@ const char *db_namesake(const char *path)
     return found;
 }
 
+bool db_has_position_file(const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, dir, name, "");
+    return db_inode(path, "-pos") != 0 &&
+           (maker_of(path, "-pos") != BY_USER || maker_of(path, "-fence") == BY_NODE);
+}
+
 bool db_key_is_foreign(const char *key_path)
 {
     struct stat st;
@@ -132,7 +142,10 @@ const char *db_place_obstacle(const char *dir, const char *name)
             return "one of its folders is another node's directory";
         }
     }
-    return lstat(path, &st) == 0 && S_ISDIR(st.st_mode) ? db_is_folder : NULL;
+    if (lstat(path, &st) != 0) {
+        return NULL;
+    }
+    return S_ISDIR(st.st_mode) ? db_is_folder : S_ISLNK(st.st_mode) ? db_is_link : NULL;
 }
 
 static bool is_denied(const char *path)

@@ -12,7 +12,7 @@ const char *db_below_node(const char *path);
 
 /* What is in the way of a new database of this name in dir, or NULL. */
 const char *db_place_obstacle(const char *dir, const char *name);
-extern const char db_is_folder[]; /* one of its answers */
+extern const char db_is_folder[], db_is_link[]; /* two of its answers */
 
 /* May this process write the database's file and its folder, as far as they exist? */
 bool db_place_is_writable(const char *dir, const char *name);
@@ -22,6 +22,9 @@ void db_remove_empty_folder(const char *dir, const char *name);
 
 /* The suffix of a user's file that a new replica at this path would overwrite; or NULL. */
 const char *db_namesake(const char *path);
+
+/* Has the database a position file, even a damaged one, and not a user's file of that name? */
+bool db_has_position_file(const char *dir, const char *name);
 
 /* Is this file, which is named like a database's key, too long or too short to be one? */
 #define DB_KEY_BYTES 65

@@ -27,6 +27,7 @@
 #define ENTRY_AT 296
 #define NAME_AT 320
 #define RELABELLED_AT 328
+#define BIRTH_AT 336
 #define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
 
@@ -304,6 +305,32 @@ void posfile_set_name(struct posfile *p, const char *name)
     uint64_t hash = posfile_name_hash(name);
 
     memcpy(p->map + NAME_AT, &hash, sizeof hash);
+}
+
+/* 0: not known. */
+static uint64_t birth_of(int dir, const char *path)
+{
+    struct statx x = {0};
+
+    if (statx(dir, path, AT_EMPTY_PATH, STATX_INO | STATX_BTIME, &x) != 0) {
+        return 0;
+    }
+    return x.stx_ino ^ ((uint64_t)x.stx_btime.tv_sec * 1000000000 + x.stx_btime.tv_nsec);
+}
+
+void posfile_note_birth(struct posfile *p)
+{
+    uint64_t birth = birth_of(p->fd, "");
+
+    memcpy(p->head + BIRTH_AT, &birth, sizeof birth);
+}
+
+bool posfile_is_copy(const char *path)
+{
+    uint64_t noted, birth = birth_of(AT_FDCWD, path);
+
+    peek(path, &noted, sizeof noted, BIRTH_AT);
+    return noted != 0 && birth != 0 && noted != birth && posfile_is_one(path);
 }
 
 bool posfile_is_one(const char *path)

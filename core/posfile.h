@@ -46,6 +46,8 @@
  *
  *   relabelled: at 328, a u64: from the database file's ctime (core/replica_own.c); 0: not noted
  *
+ *   birth:  at 336, a u64: from this file's own inode and time of creation; 0: not noted
+ *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of
  * 16. An all-zero slot is empty. The numbers are in the machine's byte order: the file never
@@ -179,6 +181,11 @@ bool posfile_describes(const char *path, const char *name, uint64_t inode);
 uint64_t posfile_name_hash(const char *name);
 uint64_t posfile_name_of(const char *path);
 void posfile_set_name(struct posfile *p, const char *name);
+
+/* Is the file at path a copy of the one in which the birth was noted? The inode alone does not tell:
+ * a file that is deleted and copied back often gets the same one. */
+void posfile_note_birth(struct posfile *p);
+bool posfile_is_copy(const char *path);
 
 /* Is it a position file, and not somebody's file that is named like one? */
 bool posfile_is_one(const char *path);

@@ -170,6 +170,9 @@ int replica_disown(struct replica *r, const char *dir, const char *name);
 /* True if the position file was copied or moved here from a database of another name. */
 bool replica_is_of_other_name(const char *dir, const char *name);
 
+/* True if somebody has copied the files here, and no daemon has opened them since. */
+bool replica_is_copy(const char *dir, const char *name);
+
 /* Any thread: are the files where they were opened? Somebody may have deleted, moved or
  * replaced them; what is open is still all there. */
 bool replica_in_place(const struct replica *r);

@@ -510,14 +510,15 @@ static int prepare(struct replica *r, const char *dir, const char *name)
 
 static int make_room(struct replica *r, const char *dir)
 {
-    const char *path = r->impl->path;
+    const char *path = r->impl->path, *obstacle = db_place_obstacle(dir, r->name);
 
     if (!db_make_folders(dir, r->name)) {
         return replica_error(r, flo_file_error(errno), "%s: cannot make its folder: %s", path,
                              strerror(errno));
     }
-    if (db_place_obstacle(dir, r->name) == db_is_folder) {
-        return replica_error(r, FLO_IO, "%s: a folder has the database's name: move it", path);
+    if (obstacle == db_is_folder || obstacle == db_is_link) {
+        return replica_error(r, FLO_IO, "%s: a %s has the database's name: move it", path,
+                             obstacle == db_is_link ? "symbolic link" : "folder");
     }
     return replica_keep_namesakes(r);
 }

@@ -100,6 +100,7 @@ int replica_set_created(struct replica *r, uint64_t created, uint64_t identity)
         o.created = is.created; /* the caller does not know better */
     }
     posfile_set_name(p, r->name);
+    posfile_note_birth(p);
     if (memcmp(&is, &o, sizeof o) == 0) {
         return FLO_OK;
     }
@@ -153,6 +154,14 @@ bool replica_is_of_other_name(const char *dir, const char *name)
     return posfile_is_one(path) && posfile_name_of(path) != 0 && was_moved(dir, name);
 }
 
+bool replica_is_copy(const char *dir, const char *name)
+{
+    char path[PATH_BYTES];
+
+    db_path(path, dir, name, "-pos");
+    return posfile_is_copy(path);
+}
+
 /* A client may have the fence open already, and would look for its grant there. */
 int replica_disown(struct replica *r, const char *dir, const char *name)
 {
@@ -178,7 +187,8 @@ int replica_clear(struct replica *r, const char *dir, const char *name,
     kept[0] = '\0';
     db_path(path, dir, name, "");
     there = stat(path, &st) == 0 && st.st_size > 0;
-    if (there && (o.identity != identity || o.inode != (uint64_t)st.st_ino || was_moved(dir, name))) {
+    if (there && (o.identity != identity || o.inode != (uint64_t)st.st_ino || was_moved(dir, name) ||
+                  replica_is_copy(dir, name))) {
         return replica_disown(r, dir, name);
     }
     rc = replica_open(r, dir, name, REMOVE_WAIT_MS);

@@ -47,8 +47,8 @@ struct db_job
 /* Is the node applying entries that it may have applied before it was restarted? */
 bool db_repeats_log(const struct db *db);
 
-/* On the worker: has no replica been made under this name, or has it been removed? */
-bool db_has_no_replica(const struct db *db);
+/* On the worker: are there files of this name that a daemon has had open in this place? */
+bool db_has_own_files(const struct db *db);
 
 /* A job, zeroed; out of memory stops the node. */
 struct db_job *db_job_new(struct db *db, void (*run)(struct job *),

@@ -16,13 +16,13 @@ int db_open_finished(struct db *db, struct db_job *j)
     struct replica *r = &db->replica;
     int rc;
 
-    if (j->repeats && db_has_no_replica(db)) {
+    if (j->repeats && !db_has_own_files(db)) {
         return FLO_EXISTS; /* see db_remove.c */
     }
     if (j->replayed) { /* until then, the folder may be newer than the database */
         db_remove_empty_folder(dir, db->name);
     }
-    if (replica_is_of_other_name(dir, db->name) && !db_has_no_replica(db)) {
+    if (replica_is_of_other_name(dir, db->name) && db_place_obstacle(dir, db->name) == NULL) {
         rc = replica_disown(r, dir, db->name);
         if (rc != FLO_OK) {
             return rc;

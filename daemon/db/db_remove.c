@@ -10,8 +10,8 @@
  *   of a later one                   left alone: the log will come to its CREATE
  *
  * A restart repeats the CREATE and DROP of databases that are long gone, and by then the name may be a
- * user's file, link or folder. So while the log is repeated, a name without a position file is
- * neither opened nor removed.
+ * user's file, link, folder or restored backup. So while the log is repeated, only files that this
+ * node has had open are opened or removed.
  *
  * Removing deletes names. Whoever has the files open, this node's own backups and a client
  * in its transaction among them, goes on with what it has; the next database of that
@@ -42,23 +42,13 @@ bool db_repeats_log(const struct db *db)
     return !db->node->replayed && raft_last_applied(&db->node->raft) < db->node->start_index;
 }
 
-static bool is_obstructed(const struct db *db)
-{
-    return db_place_obstacle(db->node->settings.dir, db->name) != NULL;
-}
-
-static bool has_position_file(const struct db *db)
-{
-    char path[DB_PATH_BYTES];
-
-    db_path(path, db->node->settings.dir, db->name, "");
-    return db_inode(path, "-pos") != 0;
-}
-
 /* A link in a folder's place may lead to another database's files. */
-bool db_has_no_replica(const struct db *db)
+bool db_has_own_files(const struct db *db)
 {
-    return !has_position_file(db) || is_obstructed(db);
+    const char *dir = db->node->settings.dir;
+
+    return db_place_obstacle(dir, db->name) == NULL && db_has_position_file(dir, db->name) &&
+           !replica_is_copy(dir, db->name);
 }
 
 /* ---- Opening --------------------------------------------------------------------- */
@@ -87,7 +77,7 @@ int db_open_files(struct db *db, const struct db_job *j)
     }
     rc = replica_open_guarded(&db->replica, dir, db->name, OPEN_WAIT_MS, &db->guard);
     if (rc == FLO_OK && there != 0 && there < db->created && db->created_exact) {
-        db->replica.foreign |= j->strayed;
+        db->replica.foreign |= j->strayed || replica_is_copy(dir, db->name);
         rc = replica_discard(&db->replica, kept, sizeof kept);
         log_kept(db, kept, j->strayed);
         replica_close(&db->replica);
@@ -130,18 +120,18 @@ static int remove_closed(struct db_job *j)
 {
     struct db *db = j->db;
     const struct node *node = db->node;
-    const char *dir = node->settings.dir;
+    const char *dir = node->settings.dir, *obstacle = db_place_obstacle(dir, db->name);
     struct replica *r = &db->replica;
     int rc;
 
-    if (db->keeps_content) {
+    if (j->repeats ? !db_has_own_files(db) : obstacle != NULL && !db_has_position_file(dir, db->name)) {
+        return FLO_OK;
+    }
+    if (db->keeps_content || obstacle == db_is_folder || obstacle == db_is_link) {
         return replica_disown(r, dir, db->name);
     }
     if (db->unknown && !j->strayed) {
         return replica_clear(r, dir, db->name, node->identity, j->kept, sizeof j->kept);
-    }
-    if (j->repeats ? db_has_no_replica(db) : is_obstructed(db) && !has_position_file(db)) {
-        return FLO_OK;
     }
     if (db->created != 0 &&
         replica_created(dir, db->name, node->identity) > db->created) {
@@ -149,6 +139,7 @@ static int remove_closed(struct db_job *j)
     }
     rc = replica_open(r, dir, db->name, OPEN_WAIT_MS);
     if (rc == FLO_OK) {
+        r->foreign |= replica_is_copy(dir, db->name);
         rc = discard(j);
         replica_close(r);
     }

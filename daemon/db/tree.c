@@ -15,6 +15,7 @@
 
 #include "core/clock.h"
 #include "core/db_name.h"
+#include "core/db_place.h"
 #include "core/newfile.h"
 #include "core/nodefile.h"
 #include "core/posfile.h"
@@ -124,7 +125,7 @@ static void see_name(struct walk *w, const char *file, const char *name, const s
     char pos[PATH_MAX];
     struct stat beside;
     bool has_pos = full_path(w, file, "-pos", pos) && access(pos, F_OK) == 0 &&
-                   (db_name_is_plain(name) || posfile_is_one(pos));
+                   (db_name_is_plain(name) ? db_has_position_file(w->tree->dir, name) : posfile_is_one(pos));
     bool may_be_one = S_ISREG(st->st_mode) && st->st_size > 0 &&
                       (ends_in_db(file) || st->st_size % SQLITE_BLOCK == 0);
     const char *never = S_ISLNK(st->st_mode) ? link_obstacle(w, file) : NULL;

@@ -338,6 +338,28 @@ class TestOtherFiles(FileTest):
     def test_fakeroot_works(self):
         self.assertEqual(self.shell("touch f; fakeroot sh -c 'chown 7 f; find f -printf %U'"), "7")
 
+    def test_a_file_that_is_named_like_a_position_file_stays(self):
+        """Real ones without a database are removed, which shows that the node has looked."""
+        mine = self.cluster[1].dir / "never.db-pos"
+        (self.folder / "whole").write_text("mine")
+        (self.folder / "whole").rename(mine)
+        for left in mine.with_name("first.db-pos"), mine.with_name("second.db-pos"):
+            left.write_text("FLOPOS01")
+            wait_for(f"{left.name} to be removed", lambda: not left.exists(), 30)
+        self.assertEqual(mine.read_text(), "mine")
+
+    def test_no_replica_is_written_through_a_link(self):
+        target, link = self.cluster.base / "target", self.cluster[2].dir / self.database / "a.db"
+        target.write_text("mine")
+        link.parent.mkdir()
+        link.symlink_to(target)
+        self.cluster.make_lead(self.cluster[1])
+        self.add("a.db", "a")
+        wait_for("the link to be named", lambda: "a symbolic link has" in self.cluster[2].http("/readyz")[1])
+        link.unlink()
+        self.everywhere("a.db", "a")
+        self.assertEqual(target.read_text(), "mine")
+
 
 class TestRestart(FileTest):
     def test_old_drops_spare_what_has_their_names_now(self):
@@ -358,6 +380,20 @@ class TestRestart(FileTest):
         self.cluster.wait_healthy()
         self.assertEqual(listing(), before)
         self.assertNotRegex(node.log(), "database_not_removed|files_removed")
+
+    def test_old_drops_spare_a_backup_that_was_put_back(self):
+        backup, node = self.cluster.base / "backup", self.cluster[1]
+        for name in "copied", "moved":
+            (self.folder / name).mkdir()
+            self.add(f"{name}/a.db", name)
+        self.shell(f"cp -a . {backup}; rm -r copied moved")
+        node.kill(signal.SIGTERM)
+        self.shell(f"cp -a {backup}/copied .")
+        (backup / "moved").rename(self.folder / "moved")
+        node.start()
+        for name in "copied", "moved":
+            self.cluster.wait_converged(f"{self.database}/{name}/a.db")
+            self.everywhere(f"{name}/a.db", name)
 
 
 class TestRestartAlone(TestRestart):
