@@ -742,6 +742,7 @@ tests_unit_test_faults_LDFLAGS = $(AM_LDFLAGS) \
     $(wrap)fdatasync $(wrap)sync_file_range $(wrap)statvfs
 tests_unit_test_owner_of_LDFLAGS = $(AM_LDFLAGS) $(wrap)fopen $(wrap)fopen64
 tests_unit_test_parcel_replicate_LDFLAGS = $(AM_LDFLAGS) $(wrap)fdatasync $(wrap)sync_file_range
+tests_unit_test_trust_LDFLAGS = $(AM_LDFLAGS) $(wrap)fsync
 tests_unit_test_store_LDFLAGS = $(AM_LDFLAGS) $(wrap)syscall $(wrap)pwrite
 tests_unit_test_failover_LDADD = ext/libextension.a $(LDADD)
 tests_unit_test_failover_LDFLAGS = $(AM_LDFLAGS) $(wrap)leader_link_members $(wrap)leader_link_connect \

@@ -138,6 +138,31 @@ static bool set_owner(int fd, const char *dir, gid_t group)
     return group == ANY_GROUP || dirfile_give_group(fd, group);
 }
 
+/* A drop deletes the database's file and its fence before its key. */
+static bool is_of_dropped_database(const char *key_path)
+{
+    char path[DIRFILE_PATH_BYTES];
+    size_t n = db_side_file(key_path);
+
+    snprintf(path, sizeof path, "%.*s", (int)n, key_path);
+    return n > 0 && db_inode(path, "") == 0 && db_inode(path, "-fence") == 0;
+}
+
+/* The database may be dropped at any time. A key that stayed would keep its folder from being removed. */
+static bool move_in(const char *from, const char *path)
+{
+    if (is_of_dropped_database(path)) {
+        return unlink(from) == 0;
+    }
+    if (rename(from, path) != 0) {
+        return false;
+    }
+    if (is_of_dropped_database(path)) {
+        (void)unlink(path);
+    }
+    return true;
+}
+
 static int replace(const char *dir, const char *path, const char *text, mode_t mode, gid_t group)
 {
     char beside[DIRFILE_PATH_BYTES];
@@ -150,7 +175,7 @@ static int replace(const char *dir, const char *path, const char *text, mode_t m
         return FLO_IO;
     }
     ok = set_owner(fd, dir, group) && fchmod(fd, mode) == 0 &&
-         write(fd, text, TEXT_BYTES) == TEXT_BYTES && fsync(fd) == 0 && rename(beside, path) == 0;
+         write(fd, text, TEXT_BYTES) == TEXT_BYTES && fsync(fd) == 0 && move_in(beside, path);
     saved = errno;
     close(fd);
     if (!ok) {

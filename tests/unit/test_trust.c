@@ -357,6 +357,46 @@ static void test_node_that_stops_writes_no_guest_key(void **state)
     assert_int_equal(rmdir(dir), 0);
 }
 
+static char node_dir[] = "/tmp/test_trust.XXXXXX";
+static const char *const node_files[] = {"a.db", "a.db-fence", "a.db-pos"};
+static int syncs_until_drop;
+
+static const char *in_node(const char *file)
+{
+    static char path[64];
+
+    snprintf(path, sizeof path, "%s/%s", node_dir, file);
+    return path;
+}
+
+int __real_fsync(int fd);
+int __wrap_fsync(int fd);
+int __wrap_fsync(int fd)
+{
+    if (--syncs_until_drop == 0) {
+        for (int i = 0; i < 3; i++) {
+            assert_int_equal(unlink(in_node(node_files[i])), 0);
+        }
+    }
+    return __real_fsync(fd);
+}
+
+/* The first sync is that of the node's key, the second that of the database's. */
+static void test_database_that_is_dropped_meanwhile_leaves_no_key(void **state)
+{
+    (void)state;
+    assert_non_null(mkdtemp(node_dir));
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(mknod(in_node(node_files[i]), S_IFREG, 0), 0);
+        assert_int_equal(chmod(in_node(node_files[i]), 0660), 0);
+    }
+    syncs_until_drop = 2;
+    assert_int_equal(guest_keys_update(node_dir, one.bytes[0], 1, 1, NULL), FLO_OK);
+    assert_int_equal(syncs_until_drop, 0);
+    assert_int_equal(unlink(in_node("guest.key")), 0);
+    assert_int_equal(rmdir(node_dir), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -374,6 +414,7 @@ int main(void)
         cmocka_unit_test(test_revoked_tokens),
         cmocka_unit_test(test_no_token_for_that),
         cmocka_unit_test(test_node_that_stops_writes_no_guest_key),
+        cmocka_unit_test(test_database_that_is_dropped_meanwhile_leaves_no_key),
     };
 
     return cmocka_run_group_tests(tests, make_all, forget_all);
