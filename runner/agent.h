@@ -21,8 +21,8 @@
 #include "core/client.h"
 #include "runner/file_op.h"
 
-#define AGENT_LOCK_MS 5000     /* for another writer, as a drop waits */
-#define AGENT_CATCH_UP_MS 2000 /* where the operation goes on in any case; longer than an election */
+#define AGENT_LOCK_MS 5000     /* the wait for another writer; a drop waits as long */
+#define AGENT_CATCH_UP_MS 2000 /* the wait of operations that can go on without the cluster */
 
 extern struct file_op agent_op;
 

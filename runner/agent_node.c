@@ -179,7 +179,7 @@ int place_catch_up(struct place *p)
     return rc == FLO_OK || rc == FLO_NOTFOUND ? 0 : failed(p, rc);
 }
 
-/* p is any name in the folder: reading it brings the node's list of databases up to date. */
+/* p is a made-up database in the folder. A READ of it waits until the node has caught up. */
 static int ask_first_in_folder(struct place *p)
 {
     char *folder = directory_of(p->name);

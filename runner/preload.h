@@ -39,7 +39,7 @@ static inline bool path_of(int dir, const char *name, char out[PATH_MAX])
     return snprintf(out, PATH_MAX, "/proc/self/fd/%d/%s", dir, name) < PATH_MAX;
 }
 
-/* It reads the header of each database that it opens, which is not worth a checkpoint. */
+/* The shell reads the header of each database that it opens, which is not worth a checkpoint. */
 static inline bool is_sqlite_shell(void)
 {
     return strcmp(program_invocation_short_name, "sqlite3") == 0;

@@ -131,7 +131,7 @@ static bool opens_to_read(int flags)
     return (flags & (O_ACCMODE | O_PATH | O_DIRECTORY)) == O_RDONLY && flags != (O_NOFOLLOW | O_CLOEXEC);
 }
 
-/* Most files are ruled out by one call. */
+/* Checkpoints a replica that was just opened. One fstat() rules out most other files. */
 static void serve_read(int fd, int dir, const char *name, int flags)
 {
     struct stat st;

@@ -67,7 +67,7 @@ __attribute__((noinline)) static off_t grown_size(char path[PATH_MAX], size_t n,
         off_t size = (off_t)slots[i].n_pages * slots[i].page_size;
 
         if (size <= st->st_size && slots[i].n_pages >= slots[n_slots - 1].n_pages) {
-            return 0; /* whichever is committed */
+            return 0; /* neither slot is larger than the file */
         }
         if (is_committed(beside(path, n, "-wal"), &slots[i])) {
             return size > st->st_size ? size : 0;
@@ -81,7 +81,7 @@ static bool is_later(struct timespec a, struct timespec b)
     return a.tv_sec != b.tv_sec ? a.tv_sec > b.tv_sec : a.tv_nsec > b.tv_nsec;
 }
 
-/* Not inlined: for most files, the callers are to need little stack. */
+/* Not inlined, so that stat() of most other files needs little stack. */
 __attribute__((noinline)) static void add_wal(int dir, const char *name, struct stat *st)
 {
     char path[PATH_MAX], target;
@@ -97,7 +97,7 @@ __attribute__((noinline)) static void add_wal(int dir, const char *name, struct 
         wal.st_size == 0) {
         return;
     }
-    if (is_later(wal.st_mtim, st->st_ctim)) { /* a time that the program has set since stays */
+    if (is_later(wal.st_mtim, st->st_ctim)) { /* else the file was written or touched last */
         st->st_mtim = st->st_ctim = wal.st_mtim;
     }
     size = grown_size(path, n, st);

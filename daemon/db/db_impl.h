@@ -47,7 +47,7 @@ struct db_job
 /* Is the node applying entries that it may have applied before it was restarted? */
 bool db_repeats_log(const struct db *db);
 
-/* On the worker: are there files of this name that a daemon has had open in this place? */
+/* True if the files under this name are a replica, not a user's files or copy. Worker thread. */
 bool db_has_own_files(const struct db *db);
 
 /* A job, zeroed; out of memory stops the node. */
