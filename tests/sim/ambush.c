@@ -9,7 +9,9 @@
  *
  * Most are followed by a second one, for a client that carries on without the daemon. When that
  * takes over, asks for the lock, proposes or publishes, it is killed or stopped, or loses its
- * link, the network or the leader; or the daemon is back at once. */
+ * link, the network or the leader; or the daemon is back at once.
+ *
+ * To add an ambush: report its moment with ambush_at() in trail.c, and add the fault here. */
 #include "tests/sim/sim.h"
 
 #define PATIENCE_US 2000000 /* then an ambush is given up */

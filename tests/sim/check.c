@@ -3,7 +3,8 @@
  * The model is what the cluster may never take back: the entry at each raft
  * index that some node holds for committed, and the position (txid, checksum)
  * that it led to. To add an invariant: state it above a function of one node,
- * call it from check_node, and break it once by hand.
+ * call it from check_node, and break it once by hand. It reports with broken(),
+ * which ends the process at once, so that no later event hides the failure.
  *
  * What applications see is judged by a counter: every write transaction of
  * theirs adds 1 to meta.n and folds its number into meta.h, so n says which

@@ -9,6 +9,7 @@
  *
  * A libraft that commits entries of an earlier term by counting (0.15) holds X
  * for committed in (c), and check.c finds Y, or S5's log, against it in (d).
+ * Random seeds are unlikely to reach this order of events, so it is scripted.
  * The schedule is made by cutting links and filtering messages: only the node
  * whose turn it is may ask for votes, and in (c) messages lose the entries of
  * the new term, as if each had gone in a message of its own. */

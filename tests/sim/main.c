@@ -5,9 +5,9 @@
  *   sim --figure8 [--trace]                  the scripted schedule
  *
  * A run of at least 40 seeds fails when a kind of fault or of operation never
- * happened. Seeds alternate between 3 and 5 nodes unless told. The first three
- * seeds run twice, and must do the same. Exit: 0 good, 1 an invariant does not
- * hold, 2 usage. */
+ * happened. Without --nodes, every third seed has 5 nodes and the others 3.
+ * The first three seeds run twice, and must do the same. Exit: 0 good, 1 an
+ * invariant does not hold, 2 usage. */
 #include <errno.h>
 #include <ftw.h>
 #include <getopt.h>

@@ -1,6 +1,9 @@
 /* What goes wrong, and when: drawn from the seed, one fault after the other,
  * each undone after a time of its own, so several are there at once. Healing
- * undoes all of them, and then nothing goes wrong any more. */
+ * undoes all of them, and then nothing goes wrong any more.
+ *
+ * To add a fault: write a function, list it in strike(), and give it a counter
+ * in SIM_COUNTERS, so that a run fails if the fault never happens. */
 #include <string.h>
 
 #include "daemon/leader/leader.h"

@@ -5,6 +5,9 @@
  * ends, the trail says which counter it belongs to. On the way, ambush.c is told of the moments
  * at which a fault hurts most.
  *
+ * The table flotilla_client cannot tell the same: all nodes share one process, so it would list
+ * the connections of all of them.
+ *
  * Nothing here knows how the extension or the daemon works inside. */
 #include "core/error.h"
 #include "core/frames.h"

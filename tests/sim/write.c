@@ -11,7 +11,8 @@
  *
  *  - an explicit transaction. Some write much (a cache spill), use savepoints, or roll back
  *  - one statement, which shares the lock with others. A trigger does the work. The SQL function
- *    saw() tells the application what the statement has read, and so its place in the list */
+ *    saw() tells the application what the statement has read, and so its place in the list.
+ *    SQLite runs a refused statement again, so a lost link taken for a refusal commits it twice */
 #include <stdio.h>
 
 #include "tests/sim/app.h"
