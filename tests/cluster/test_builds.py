@@ -61,6 +61,8 @@ class TestBuild(harness.ClusterTest):
             self.assertEqual(host.one("SELECT count(*) FROM x.t"), 2 * i)
 
     def test_writes_while_the_daemon_is_away(self):
+        """A guest opens the files with its own SQLite, whose default locking mode would lock
+        the node's other clients out."""
         node = self.cluster.followers()[0]
         host, other = self.hosts(node, node, timeout=10.0)
         host.sql("CREATE TABLE t(x)")

@@ -157,6 +157,7 @@ class TestFirstLock(harness.ClusterTest):
         wait_for("the daemon to end", lambda: not node.pid())
 
     def test_a_file_that_was_adopted_meanwhile_is_not_overwritten(self):
+        """The files are small so that their transaction 1 looks like an empty first page."""
         for write, read in self.cases(("CREATE TABLE t AS SELECT 7", "SELECT * FROM t"),
                                       ("CREATE VIEW v AS SELECT 7", "SELECT * FROM v"),
                                       ("PRAGMA user_version=7", "PRAGMA user_version")):

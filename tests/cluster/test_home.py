@@ -42,6 +42,7 @@ class TestItsDirectory(HomeTest):
         self.write(next(n for n in self.cluster if n.process.poll() is None), "the others go on")
 
     def test_moved_away_and_replaced_by_an_empty_one(self):
+        """Nodes that kept running could form a majority whose data is on no disk."""
         def replace(path, away):
             os.rename(path, away)
             path.mkdir()

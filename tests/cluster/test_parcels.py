@@ -312,7 +312,8 @@ class TestSomebodyDies(ParcelTest):
 
 class TestCutOff(ParcelTest, faultproxy.PartitionTest):
     def test_others_drop_the_database_meanwhile(self):
-        """The client hears of an error, soon, and its daemon goes on."""
+        """The client hears of an error, soon, and its daemon goes on. The sanitizers check
+        that pages still being sent do not call back into the freed database."""
         node = self.cluster.followers()[0]
         others = [n.id for n in self.cluster if n is not node]
         c, pid = self.make_table(node), node.pid()

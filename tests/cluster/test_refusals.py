@@ -103,7 +103,8 @@ class TestReadsFirst(harness.ClusterTest):
     """Transactions that read before they write, as most ORMs begin them."""
 
     def test_the_wal_is_restarted_and_nobody_is_refused(self):
-        """A writer that never pauses, alone at first, then beside readers that always overlap."""
+        """A writer that never pauses, alone at first, then beside readers that always overlap.
+        Such readers can share an old read mark, which keeps checkpoints from finishing."""
         node = self.cluster.leader()
         writer = self.client(node)
         writer.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, b)")

@@ -86,6 +86,7 @@ class TestCleanStart(StartTest):
             self.check(nodes, "together", list(range(1, nodes + 1)), [0] * nodes)
 
     def test_one_after_another(self):
+        """The first nodes must not form the cluster without the last, and then refuse it."""
         for nodes in (3, 5):
             self.check(nodes, "one after another", list(range(1, nodes + 1)),
                        [0] + [0.6] * (nodes - 1))

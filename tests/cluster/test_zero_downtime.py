@@ -47,7 +47,8 @@ class ZeroDowntime(harness.ClusterTest):
     def test_kill_9(self):
         def one(node):
             node.kill(signal.SIGKILL)
-            # Back before the next leader is elected, and after.
+            # Back before the next leader is elected, and after. An early return must not end
+            # the time in which clients of the killed daemon can claim their lock.
             time.sleep(2.0 if node is self.cluster[1] else 0.3)
             node.start()
         load = self.roll("kill -9", one)

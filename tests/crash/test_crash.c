@@ -76,6 +76,7 @@ static const struct scenario scenarios[] = {
     {"apply_grow_512", 512, 0, "aaaa", "a", "", false},
     {"apply_grow_4096", 4096, 0, "aaaa", "a", "", false},
     {"apply_fragments_65536", 65536, 0, "aaaa", "a", "", false},
+    /* A power loss may leave another modification time: that is no reason to drop the WAL. */
     {"apply_shrink_512", 512, 0, "aaaaa", "aaa", "", false},
     {"apply_shrink_4096", 4096, 0, "aaaaaa", "aa", "", false},
     {"apply_shrink_65536", 65536, 0, "aaaaaa", "a", "", false},

@@ -151,7 +151,8 @@ static void test_no_snapshot_within_a_transaction(void **state)
     txn_builder_close(&b);
 }
 
-/* G14. */
+/* libraft ignores a finished write whose entries were compacted meanwhile, so a leader with a slow
+ * disk could stay behind for good (G14 in doc/libraft.md). */
 static void test_no_snapshot_of_what_is_not_stored(void **state)
 {
     struct fixture *f = *state;

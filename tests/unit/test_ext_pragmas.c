@@ -206,6 +206,7 @@ static void test_plain(void **state)
     all_live("x", lives_plainly);
 }
 
+/* With journal_mode=persist SQLite ends a journal with zeros, which are not a new one's header. */
 static void test_attached(void **state)
 {
     (void)state;

@@ -374,6 +374,7 @@ static void a_replica_that_stands_still_holds_up_no_other_node(void **state)
     assert_int_equal(w.n_requests, 2);
 }
 
+/* The next client must not wait for the fence while its node holds the cluster's write lock. */
 static void nor_does_a_client_that_keeps_the_fence(void **state)
 {
     struct fence fence;

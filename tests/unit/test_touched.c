@@ -64,6 +64,7 @@ static void assert_noticed_after_a_checkpoint(void)
     assert_int_equal(replica_check_touched(&rep, 60000), FLO_CORRUPT);
 }
 
+/* Our own checkpoint must not seem to explain the size that cp has left. */
 static void before_a_checkpoint(void **state)
 {
     (void)state;
@@ -197,6 +198,8 @@ static void the_wal_starts_over_after_another_programs_checkpoint(void **state)
     assert_int_equal(replica_check_touched(&rep, 60000), FLO_OK);
 }
 
+/* SQLite removes the WAL of an empty database file, and a backup may begin just when cp has
+ * emptied it. */
 static void a_view_of_an_emptied_file_leaves_the_wal(void **state)
 {
     struct replica_view view;
