@@ -343,12 +343,13 @@ static void prepare_here(const struct load *d, char *error, size_t n)
     }
     if (sqlite3_open(path, &db) == SQLITE_OK) {
         d->shared->run = begin_run(db, d->plan);
-        /* 'txid:id': SQLite takes the number before the colon. */
-        d->shared->txid = query(
-            db, "SELECT CAST(flotilla_last_commit() AS INT)");
     }
     if (d->shared->run == 0) {
         snprintf(error, n, "%s: %s", path, sqlite3_errmsg(db));
+    } else {
+        /* 'txid:id': SQLite takes the number before the colon. */
+        d->shared->txid = query(
+            db, "SELECT CAST(flotilla_last_commit() AS INT)");
     }
     sqlite3_close(db);
     free(path);
