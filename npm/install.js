@@ -13,7 +13,7 @@ const OUTPUT = "npm/flotilla.so";
 const COMPILER = (process.env.CC || "cc").split(" ");
 const CFLAGS = (process.env.CFLAGS || "-O2").split(" ");
 
-// As for ext/flotilla.so in Makefile.am.
+// As for ext/flotilla.so in ext/local.mk.
 const FLAGS = [
   "-I.", "-D_GNU_SOURCE=", "-DXXH_INLINE_ALL", `-DFLOTILLA_VERSION="${version}"`,
   "-include", "ext/host_sqlite.h", "-fPIC", "-fvisibility=hidden",

@@ -14,10 +14,9 @@
 /* Without the prefix. Of the command, of the load commands, and of the tests. */
 static const char *const others[] = {
     "CONFIG",           "CACERT",         "TOKEN",         "SEED",          "VERBOSE",
-    "KILL_SECONDS",     "KILL_SEED",      "LEADER_KILLS",  "NODE_MODULES",  "PARTITION_SECONDS",
-    "PARTITION_SEED",   "POWER_NAMESPACE", "POWER_ROUNDS", "POWER_SEED",    "ROLLOUTS",
-    "NODES",            "START_SEED",     "FORGET",        "RUN",           "RUN_EXTENSION",
-    "RUN_FILTER",       "ARCHIVE_MODULES",
+    "KILL_SECONDS",     "LEADER_KILLS",   "NODE_MODULES",  "PARTITION_SECONDS",
+    "POWER_NAMESPACE",  "POWER_ROUNDS",   "ROLLOUTS",      "NODES",         "FORGET",
+    "RUN",              "RUN_EXTENSION",  "RUN_FILTER",    "ARCHIVE_MODULES",
 };
 #define N_OTHERS (sizeof others / sizeof others[0])
 

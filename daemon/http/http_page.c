@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "daemon/http/http_routes.h"
-#include "daemon/http/page_files.h" /* made from web/, see Makefile.am */
+#include "daemon/http/page_files.h" /* made from web/, see daemon/local.mk */
 
 static const struct page_file
 {

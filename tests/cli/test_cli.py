@@ -12,10 +12,10 @@ import sqlite3
 import subprocess
 import sys
 import time
-import unittest
 
 from fixture import (CLI, OK, REFUSED, TIMEOUT, UNREACHABLE, USAGE, CliTest, command_line,
                      wait_until)
+import suite  # fixture.py has put its folder on the path
 
 COMMANDS = ["cluster", "cluster start", "cluster stop", "cluster status", "cluster sync-status",
             "cluster resync", "status", "sync-status", "resync", "verify", "watch", "member",
@@ -566,11 +566,12 @@ class TestStatus(CliTest):
         for command in ("status", "sync-status", "resync --target 2"):
             self.cli(*command.split(), code=UNREACHABLE)
 
+    @suite.alone
     def test_one_that_hangs_does_not_hang_the_command(self):
         self.start_unready(FAKE_HANG="3")
         begin = time.monotonic()
         out, _ = self.cli("status", code=REFUSED)
-        self.assertLess(time.monotonic() - begin, 9)
+        suite.assert_deadline(time.monotonic() - begin, 9)
         self.assertEqual(self.row(out, "1")[2], "leader")
         self.assertIn("cannot reach", out)
 
@@ -714,4 +715,4 @@ class TestVerify(CliTest):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    suite.main()

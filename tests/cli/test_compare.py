@@ -3,9 +3,9 @@
 not which page of which node, and of nodes that it could not compare neither.
 Nodes that take writes are the business of tests/cluster/test_verify.py."""
 import json
-import unittest
 
 from fixture import OK, REFUSED, TIMEOUT, UNREACHABLE, CliTest
+import suite  # fixture.py has put its folder on the path
 
 
 class CompareTest(CliTest):
@@ -118,4 +118,4 @@ class TestNotCompared(CompareTest):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    suite.main()

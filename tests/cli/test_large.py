@@ -20,12 +20,13 @@ LARGE = SOURCE / "bench" / "large"
 LIMIT_S = 300
 
 sys.dont_write_bytecode = True
-sys.path[:0] = [str(LARGE), str(SOURCE / "bench" / "peers")]
+sys.path[:0] = [str(LARGE), str(SOURCE / "bench" / "peers"), str(SOURCE / "tests" / "cluster")]
 
 import data
 import others
 import report
 import room
+import suite
 from statements import STATEMENTS
 
 MB = 1 << 20
@@ -165,4 +166,4 @@ class TestRun(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main()
+    suite.main()

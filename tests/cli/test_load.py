@@ -19,6 +19,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
 import harness  # noqa: E402
+import suite  # noqa: E402
 from harness import wait_for  # noqa: E402
 
 OK, REFUSED, USAGE, UNREACHABLE, TIMEOUT = range(5)
@@ -153,6 +154,12 @@ class TestLoad(LoadTest):
         self.assert_all_done(report, 3000)
         self.assertEqual(report["clients"], 50)
 
+    def test_a_run_that_cannot_begin_says_why(self):
+        self.client(self.cluster.leader()).sql("CREATE TABLE load_run(other)")
+        done = self.cluster.cli("flood", "--dir", str(self.cluster.dir), "--db", self.database)
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("has no column named command", done.stderr)
+
     def test_bursts_have_their_size_and_pauses_between_them(self):
         report = self.load("burst", "--size", "30", "--bursts", "4", "--pause", "300", "--history", "h",
                            *SMALL)
@@ -204,9 +211,11 @@ class TestLoad(LoadTest):
         only = self.load("storm", "--count", "100", "--read-pct", "100", *SMALL)
         self.assertEqual(only["by_operation"].keys(), {"read"})
 
+    @suite.alone
     def test_a_storm_of_seconds_lasts_as_long_and_keeps_to_its_rate(self):
         report = self.load("storm", "--seconds", "2", "--rate", "100", "--history", "h", *SMALL)
-        self.assertTrue(1.5 < report["seconds"] < 12, report["seconds"])  # the last ones may wait
+        self.assertGreater(report["seconds"], 1.5)
+        suite.assert_deadline(report["seconds"], 12)  # the last ones may wait
         self.assertLessEqual(report["operations"]["total"], 100 * report["seconds"] + 8)
         begun = collections.defaultdict(list)
         for o in self.history():
@@ -214,7 +223,7 @@ class TestLoad(LoadTest):
                 begun[o["process"]].append(o["start_ns"])
         gaps = [b - a for own in begun.values() for a, b in zip(own, own[1:])]
         if harness.SLOWNESS == 1:
-            self.assertLess(statistics.median(gaps), 100e6)  # each has its turn every 80 ms
+            suite.assert_deadline(statistics.median(gaps) / 1e9, 0.1)  # each has its turn every 80 ms
 
     def test_the_seed_repeats_the_operations_and_another_one_does_not(self):
         asked = []
@@ -394,6 +403,7 @@ def change_bytes(path, body):
 # ---- Load under faults ----------------------------------------------------------------
 
 
+@suite.extra
 class TestChaos(LoadTest):
 
     def assert_kept(self, report, *kinds):
@@ -447,6 +457,7 @@ class TestChaos(LoadTest):
         self.assert_invalid(report, "faults", "no recovery", f"kill of node {node}")
         self.assert_invalid(report, "positions", f"node {node}")
 
+    @suite.benchmark
     def test_kill_one(self):
         before = self.pids()
         report = self.load("chaos", "kill-one", "--kill-interval", "1", *SMALL)
@@ -454,8 +465,8 @@ class TestChaos(LoadTest):
         fault, = report["faults"]
         self.assertFalse(fault["led"])
         self.assertEqual([n for n, pid in self.pids().items() if pid != before[n]], [fault["node"]])
-        # The other two went on meanwhile.
-        self.assertLess(report["longest_without_write_ms"], 2500 * harness.SLOWNESS)
+        suite.speed("longest pause of writes while a follower is killed",
+                    report["longest_without_write_ms"] / 1000, 2.5)
 
     def test_kill_leader(self):
         report = self.load("chaos", "kill-leader", "--kill-interval", "1", *SMALL)

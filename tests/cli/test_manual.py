@@ -34,7 +34,7 @@ def anchors(page):
 
 def installed():
     """{place below docdir: source file}"""
-    makefile = (SOURCE / "Makefile.am").read_text().replace("\\\n", " ")
+    makefile = (SOURCE / "doc/local.mk").read_text().replace("\\\n", " ")
     return {folder + posixpath.basename(name): SOURCE / name
             for variable, folder in (("dist_doc_DATA", ""), ("dist_images_DATA", "images/"))
             for name in re.search(rf"^{variable} =(.*)$", makefile, re.M)[1].split()}

@@ -2,7 +2,7 @@
 """The npm package: installed in each way that its README names, without the registry, and
 used by Node programs on a cluster.
 
-better-sqlite3 is taken from $FLOTILLA_NODE_MODULES, where ./check puts it."""
+better-sqlite3 is taken from $FLOTILLA_NODE_MODULES, where ./check --all puts it."""
 import functools
 import http.server
 import io
@@ -18,6 +18,7 @@ import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
 import harness  # noqa: E402
+import suite  # noqa: E402
 
 PACKAGE = json.loads((harness.SOURCE / "package.json").read_text())
 
@@ -152,6 +153,7 @@ def has_node_sqlite():
 
 
 @unittest.skipUnless(shutil.which("npm"), "needs npm")
+@suite.extra
 class TestInstall(unittest.TestCase):
     def assert_works(self, project):
         """The path that load() hands to a connection is that of the extension."""
@@ -217,6 +219,7 @@ class TestInstall(unittest.TestCase):
 
 
 @unittest.skipUnless(shutil.which("npm"), "needs npm")
+@suite.extra
 class TestPrograms(harness.ClusterTest):
     @classmethod
     def setUpClass(cls):
@@ -246,6 +249,7 @@ class TestPrograms(harness.ClusterTest):
 
 @unittest.skipUnless(shutil.which("npm") and harness.node_modules_with("better-sqlite3"),
                      harness.NEEDS_NODE_MODULES)
+@suite.extra
 class TestExamples(harness.ClusterTest):
     """The command and the program of a page as printed, in a project outside of the clone."""
 

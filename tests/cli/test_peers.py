@@ -25,9 +25,10 @@ CLIENT = BUILD / "bench" / "peers" / "client"
 LIMIT_S = 120
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(PEERS))
+sys.path[:0] = [str(PEERS), str(SOURCE / "tests" / "cluster")]
 
 import figures
+import suite
 import svg
 import table
 from results import Results
@@ -305,4 +306,4 @@ class TestRun(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    unittest.main()
+    suite.main()

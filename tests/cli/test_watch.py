@@ -11,9 +11,9 @@ import signal
 import subprocess
 import termios
 import time
-import unittest
 
 from fixture import CLI, OK, REFUSED, UNREACHABLE, CliTest, wait_until
+import suite  # fixture.py has put its folder on the path
 
 ENTER, LEAVE = b"\033[?1049h\033[?25l", b"\033[?25h\033[?1049l"
 
@@ -122,17 +122,18 @@ class TestScreen(CliTest):
         self.assertEqual(t.end(), OK)
         self.assertNotIn(b"\033", t.text)
 
+    @suite.alone
     def test_a_node_that_hangs_does_not_stall_it_or_the_keys(self):
         self.start("--timeout", "1", code=REFUSED, FAKE_HANG="3")
         t = Terminal(self, "--interval", "0.5")
         t.wait_frame("reached: 2 of 3")
         n, begin = len(t.frames()), time.monotonic()
         t.wait_for("four more frames", lambda: len(t.frames()) >= n + 4)
-        self.assertLess(time.monotonic() - begin, 5)
+        suite.assert_deadline(time.monotonic() - begin, 5)
         os.write(t.main, b"q")
         begin = time.monotonic()
         t.end()
-        self.assertLess(time.monotonic() - begin, 2)
+        suite.assert_deadline(time.monotonic() - begin, 2)
 
 
 class TestLines(CliTest):
@@ -174,4 +175,4 @@ class TestLines(CliTest):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    suite.main()

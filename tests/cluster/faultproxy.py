@@ -40,11 +40,14 @@ class FaultProxy:
         self.control.settimeout(10 * harness.SLOWNESS)
         self.control.connect(control)
         self.answers = self.control.makefile()
+        self.has_faults = False
 
     def command(self, *words):
         self.control.sendall((" ".join(map(str, words)) + "\n").encode())
         answer = self.answers.readline()
         assert answer and not answer.startswith("error"), f"{words}: {answer or 'proxy died'}"
+        if words[0] != "stats":
+            self.has_faults = words[0] != "heal"
         return answer
 
     def stats(self):
@@ -97,6 +100,9 @@ class ProxiedCluster(harness.Cluster):
             node.start(wait=False)
         for node in self:
             node.wait_ready()
+
+    def is_cut(self):
+        return self.proxy.has_faults
 
     def make_directory(self, node):
         node.dir.mkdir(parents=True)

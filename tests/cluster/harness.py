@@ -10,12 +10,13 @@ clients in processes of their own.
 What it promises: every wait has a limit and says what it waited for; ports are
 free ones; whatever was started is ended, also when the test is killed; on a
 failure the end of each node's log is shown; a report of a sanitizer in any log
-is a failure.
+is a failure; a test that changes node finds its last write there (last_write.py).
 
 Environment: TEST_BUILDDIR (where the binaries are; default: the source tree),
-TEST_PRELOAD (for sanitized builds), TEST_KEEP=1 (keep the directories).
+TEST_PRELOAD (for sanitized builds), TEST_KEEP=1 (keep the directories), and those of suite.py.
 """
 import atexit
+import fcntl
 import json
 import os
 import pathlib
@@ -37,13 +38,15 @@ import urllib.error
 import urllib.request
 
 import forkserver
+import last_write
 import sqlworker
+import suite
 from ports import free_base_port
 
-SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).parents[2])
-BUILD = pathlib.Path(os.environ.get("TEST_BUILDDIR") or SOURCE)
+SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).parents[2]).resolve()
+BUILD = pathlib.Path(os.environ.get("TEST_BUILDDIR") or SOURCE).resolve()
 EXTENSION = BUILD / "ext" / "flotilla.so"
-DAEMON = BUILD / "daemon" / "flotillad"
+DAEMON = BUILD / ("late" if suite.LATE else "daemon") / "flotillad"
 CLI = BUILD / "cli" / "flotilla"
 # A Python built by hand often cannot load extensions; the system's own can.
 PYTHON = (sys.executable if hasattr(sqlite3.Connection, "enable_load_extension")
@@ -93,7 +96,7 @@ def wait_for(what, condition, seconds=10):
         pause = min(1.2 * pause, 0.1)
 
 
-NEEDS_NODE_MODULES = ("needs better-sqlite3 and knex in $FLOTILLA_NODE_MODULES, where ./check "
+NEEDS_NODE_MODULES = ("needs better-sqlite3 and knex in $FLOTILLA_NODE_MODULES, where ./check --all "
                       "puts them if there is npm")
 
 
@@ -101,6 +104,22 @@ def node_modules_with(name):
     """That folder if it has the module, else "": better-sqlite3 is compiled for half a minute."""
     modules = os.environ.get("FLOTILLA_NODE_MODULES", "")
     return modules if (pathlib.Path(modules) / name).is_dir() and shutil.which("node") else ""
+
+
+def built_once(name, build):
+    """A folder that build(folder) fills once for all test programs. It is beside this build,
+    so that builds with and without sanitizers share it."""
+    folder = (BUILD / "build" if BUILD == SOURCE else BUILD.parent) / name
+    part = folder.with_name(f"{name}.part")
+    folder.parent.mkdir(exist_ok=True)
+    with open(folder.with_name(f"{name}.lock"), "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            shutil.rmtree(part, ignore_errors=True)
+            part.mkdir()
+            build(part)
+            part.rename(folder)
+    return folder
 
 
 def child_environment(extra=None, sanitized_extension=False):
@@ -111,6 +130,8 @@ def child_environment(extra=None, sanitized_extension=False):
     env["FLOTILLA_DRAIN_GRACE"] = env["FLOTILLA_DRAIN_DURATION"] = "0"
     # Tests stop daemons for as long as they like: test_watchdog.py does not.
     env["FLOTILLA_WATCHDOG"] = "0"
+    if suite.LATE:
+        env["FLOTILLAD"] = str(DAEMON)
     if PRELOAD:
         leaks = 0 if sanitized_extension else 1
         env["ASAN_OPTIONS"] = (f"{env.get('ASAN_OPTIONS', '')}:detect_leaks={leaks}"
@@ -162,6 +183,8 @@ class Client:
         self.process = new_worker(extension, child_environment(env, sanitized_extension=extension))
         self.timeout = timeout
         self.received = b""
+        self.connections = {}
+        self.running = None  # (connection, its SQL) until the answer has come
         if path is not None:
             try:
                 self.open(path, timeout, uri=uri)
@@ -189,15 +212,29 @@ class Client:
         return self.receive(limit)
 
     def send(self, operation, *arguments):
-        """Ask without waiting; receive() gets the answer."""
+        """Ask without waiting for the answer, which receive() gets."""
+        self.prepare(operation, *arguments)
         try:
             sqlworker.write_message(self.process.stdin, (operation, arguments))
         except BrokenPipeError as e:
             raise ClientDied(f"exit {self.process.wait()}") from e
 
+    def prepare(self, operation, name=None, argument=None, *_):
+        """Operations on a connection have its name first, and then the path or the SQL."""
+        if operation == "open":
+            self.connections[name] = last_write.Connection(clusters, argument)
+        connection = self.connections.get(name) if isinstance(name, str) else None
+        if connection and operation != "close":
+            connection.will_run(str(argument))
+            if operation not in ("open", "fingerprint"):
+                self.running = connection, str(argument)
+
     def receive(self, limit=None):
         limit = (limit or self.timeout * 2 + 10) * SLOWNESS
         message = self.receive_raw(limit)
+        if self.running:
+            (connection, sql), self.running = self.running, None
+            connection.has_run(sql)
         if message is None:
             raise ClientDied(f"exit {self.process.wait(10)}")
         status, value = message
@@ -259,13 +296,16 @@ class Client:
 # ---- Nodes --------------------------------------------------------------------
 
 
+def process_state(pid):
+    return pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0]
+
+
 def has_ended(pid):
     """Is everything that the process held released? Its command line goes
     earlier: a killed daemon keeps ports and locks until its last thread and its
     last disk write are done."""
     try:
-        state = pathlib.Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()[0]
-        return state in "ZX" and len(os.listdir(f"/proc/{pid}/task")) <= 1
+        return process_state(pid) in "ZX" and len(os.listdir(f"/proc/{pid}/task")) <= 1
     except (FileNotFoundError, ProcessLookupError, IndexError):
         return True
 
@@ -310,9 +350,15 @@ class Node:
             self.process.poll()
         return not has_ended(pid)
 
+    def is_awake(self):
+        """True if its daemon runs, and no signal has stopped it."""
+        pid = self.pid()
+        return bool(pid) and process_state(pid) not in "TtZX"
+
     def start(self, wait=True, env=None, more_flags=()):
         """Start the daemon again with the command line it had."""
         assert self.argv, "the node was never started"
+        self.cluster.behind.pop(self, None)
         with open(self.log_path or self.dir / "test-restart.log", "ab") as log:
             self.process = subprocess.Popen(
                 [*self.argv, *more_flags], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
@@ -384,6 +430,12 @@ class Node:
         counts = pathlib.Path(f"/proc/{self.pid()}/io").read_text()
         return int(re.search(r"wchar: (\d+)", counts)[1])
 
+    def catch_up(self, file):
+        """Wait until its replica has all that is committed now, unless it cannot."""
+        index = last_write.commit_index(self.cluster)
+        wait_for(f"node {self.id} to have the last write to {file} (see last_write.py)",
+                 lambda: not last_write.is_coming(self, file, index), 30)
+
     def log(self):
         return "".join(p.read_text(errors="replace") for p in self.log_files())
 
@@ -439,6 +491,8 @@ def running_daemons(directory, pids=None):
 
 # ---- Clusters -----------------------------------------------------------------
 
+clusters = []  # the newest first, for it may have the directory of an older one
+
 
 class Cluster:
     """Started by the CLI; or, by_hand, not started at all: then node.start()
@@ -453,10 +507,12 @@ class Cluster:
         self.env = env or {}
         self.size = nodes
         self.by_hand = by_hand
+        self.behind = {}  # for last_write.py
         if by_hand:
             self.plan_with_free_ports()
         else:
             self.start_with_free_ports()
+        clusters.insert(0, self)
 
     def plan_with_free_ports(self):
         port = free_base_port(self.size)
@@ -532,6 +588,10 @@ class Cluster:
             os.kill(pid, signal.SIGKILL)
         for n, pid in pids:
             wait_for(f"the killed node {n.id} to be gone", lambda n=n, pid=pid: not n.alive(pid), 20)
+
+    def is_cut(self):
+        """True while the test disturbs the network between the nodes."""
+        return False
 
     def running(self):
         return [n for n in self if n.pid()]
@@ -786,5 +846,4 @@ class ClusterTest(unittest.TestCase):
         wait_for(f"{sql} = {expected} on {node if isinstance(node, int) else node.id}", same, seconds)
 
 
-def main():
-    unittest.main(module="__main__", verbosity=2, failfast=False)
+main = suite.main

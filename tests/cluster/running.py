@@ -8,6 +8,7 @@ import tempfile
 import time
 
 import harness
+import last_write
 
 # How it is linked. The first takes the extension's way, the others that of seccomp.
 SHARED, BUNDLED, STATIC = (harness.BUILD / "tests" / "cluster" / f"program-{name}"
@@ -31,6 +32,7 @@ class Program:
         """before: the command line up to the program, if it is not `flotilla run` with these."""
         self.errors = tempfile.TemporaryFile()
         self.received = b""
+        self.connection, self.line = last_write.Connection([], ""), ""
         before = [harness.CLI, "run", "--quiet", *options, "--"] if before is None else before
         self.process = subprocess.Popen(
             [*before, program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.errors,
@@ -43,6 +45,10 @@ class Program:
         return self
 
     def send(self, line):
+        if line.startswith(".open "):
+            self.connection = last_write.Connection(harness.clusters, line.removeprefix(".open "))
+        self.connection.will_run(line)
+        self.line = line
         self.process.stdin.write(f"{line}\n".encode())
 
     def has_answer(self, within):
@@ -67,6 +73,7 @@ class Program:
                 _, code, text = line.split(" ", 2)
                 raise harness.SqlError(int(code), text, f"{rows} {self.stderr()}")
             rows.append(line)
+        self.connection.has_run(self.line)
         return rows
 
     def do(self, line):

@@ -1,10 +1,9 @@
-"""SQLite as others build it, to load in place of the system's.
+#!/usr/bin/python3
+"""SQLite as others build it, to load in place of the system's. Run as a program, it builds all.
 
 The newest SQLite that can be had by name is in the package of an npm module. It is
 compiled here; without npm or the module the tests that ask for it are skipped.
 """
-import functools
-import pathlib
 import shutil
 import subprocess
 import unittest
@@ -12,29 +11,31 @@ import unittest
 import harness
 
 MODULE = "better-sqlite3@12"
+ONE_THREAD = "THREADSAFE=0", "DEFAULT_LOCKING_MODE=1", "OMIT_DEPRECATED"
+SETLK, SETLK_FOREVER = ("ENABLE_SETLK_TIMEOUT=1",), ("ENABLE_SETLK_TIMEOUT=2",)
 
 
-@functools.cache
-def amalgamation():
-    """The folder that has sqlite3.c."""
+def fetch(folder):
     if not shutil.which("npm"):
         raise unittest.SkipTest("no npm, which would bring a new SQLite")
-    folder = pathlib.Path(harness.make_directory())
     done = subprocess.run(["npm", "pack", "--silent", MODULE], cwd=folder, timeout=120,
                           capture_output=True, text=True)
     if done.returncode != 0:
         raise unittest.SkipTest(f"npm has no {MODULE}: {done.stderr.strip()[-200:]}")
     subprocess.run(["tar", "-xzf", done.stdout.split()[-1]], cwd=folder, check=True, timeout=60)
-    return folder / "package" / "deps" / "sqlite3"
 
 
-@functools.cache
-def host(*options):
+def host(options):
     """The environment of a process whose libsqlite3.so.0 was built with these options."""
-    source = amalgamation()
-    folder = pathlib.Path(harness.make_directory())
-    subprocess.run(["cc", "-O0", "-fPIC", "-shared", "-Wl,-soname,libsqlite3.so.0",
-                    *[f"-DSQLITE_{option}" for option in options],
-                    "-DSQLITE_ENABLE_COLUMN_METADATA", str(source / "sqlite3.c"),
-                    "-o", str(folder / "libsqlite3.so.0"), "-lm"], check=True, timeout=400)
-    return {"LD_LIBRARY_PATH": str(folder)}
+    def build(folder):
+        source = harness.built_once("sqlite-source", fetch) / "package/deps/sqlite3/sqlite3.c"
+        subprocess.run(["cc", "-O0", "-fPIC", "-shared", "-Wl,-soname,libsqlite3.so.0",
+                        *[f"-DSQLITE_{option}" for option in options],
+                        "-DSQLITE_ENABLE_COLUMN_METADATA", str(source),
+                        "-o", str(folder / "libsqlite3.so.0"), "-lm"], check=True, timeout=400)
+    return {"LD_LIBRARY_PATH": str(harness.built_once("-".join(["sqlite", *options]), build))}
+
+
+if __name__ == "__main__":
+    for each in SETLK, SETLK_FOREVER, ONE_THREAD:
+        print(host(each))

@@ -14,6 +14,7 @@ import unittest
 
 import harness
 import load
+import suite
 from harness import SLOWNESS, wait_for
 from ports import free_base_port
 from test_rewind import backup, now
@@ -235,6 +236,7 @@ class TestBucket(InBothPlaces, ArchiveTest):
 
 class TestAllIsLost(ArchiveTest):
 
+    @suite.alone
     def test_leaders_die_then_all_nodes_and_a_new_cluster_has_all_but_the_last_seconds(self):
         self.database = "app"
         load.make_tables(self.client(1))
@@ -283,7 +285,7 @@ class TestAllIsLost(ArchiveTest):
             self.assertEqual((n, c.one("PRAGMA integrity_check")), (last, "ok"))
         lost_s = lost_at - times.get(n + 1, lost_at)
         harness.figure(f"all nodes lost: the last {lost_s:.1f} s are missing")
-        self.assertLess(lost_s, LOST_S * SLOWNESS)
+        suite.assert_deadline(lost_s, LOST_S * SLOWNESS)
 
         # The new cluster sends to the same place, and leaves the old one's files alone.
         self.wait_sent(cluster)

@@ -16,6 +16,7 @@ import time
 
 import harness
 import rot
+import suite
 from harness import wait_for
 
 MB = 1 << 20
@@ -322,15 +323,17 @@ class TestTransfers(BackupTest):
         s = self.begin(node)
         with harness.Timed() as t:
             node.kill(how)
-        self.assertLess(t.seconds, 15)
+        suite.speed(f"{how.name} ends a node that serves a backup", t.seconds, 15)
         self.assertLess(self.drain(s), 16 * MB)
         node.start()
         self.cluster.assert_same_bytes(self, self.database)
         self.assertEqual(self.get(node)[0], 200)
 
+    @suite.benchmark
     def test_the_node_is_stopped_in_the_middle(self):
         self.stopped_in_the_middle(signal.SIGTERM)
 
+    @suite.benchmark
     def test_the_node_is_killed_in_the_middle(self):
         self.stopped_in_the_middle(signal.SIGKILL)
 

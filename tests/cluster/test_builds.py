@@ -9,8 +9,6 @@ import subprocess
 import harness
 import sqlitebuild
 
-OPTIONS = "THREADSAFE=0", "DEFAULT_LOCKING_MODE=1", "OMIT_DEPRECATED"
-
 # How most hosts do it: connect first, then load.
 LATE = """
 import sqlite3, sys
@@ -24,7 +22,7 @@ db.execute("INSERT INTO t VALUES (1)")
 class TestBuild(harness.ClusterTest):
     @classmethod
     def setUpClass(cls):
-        cls.host = sqlitebuild.host(*OPTIONS)
+        cls.host = sqlitebuild.host(sqlitebuild.ONE_THREAD)
         super().setUpClass()
 
     def hosts(self, *nodes, **options):
@@ -33,12 +31,11 @@ class TestBuild(harness.ClusterTest):
     def test_it_is_such_a_build(self):
         host, = self.hosts(1)
         options = {o for o, in host.sql("PRAGMA compile_options")}
-        self.assertLessEqual(set(OPTIONS), options)
+        self.assertLessEqual(set(sqlitebuild.ONE_THREAD), options)
 
     def test_writes_on_all_nodes(self):
         hosts = self.hosts(1, 1, 2, 3)
         hosts[0].sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)
         for i in range(30):
             host = hosts[i % len(hosts)]
             host.sql("INSERT INTO t VALUES (?)", i)

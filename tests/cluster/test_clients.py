@@ -9,6 +9,7 @@ import statistics
 import subprocess
 
 import harness
+import suite
 from harness import BUSY, BUSY_SNAPSHOT
 
 ROUNDS = 25
@@ -30,12 +31,9 @@ class TestDyingClients(harness.ClusterTest):
 
     def test_after_a_client_was_killed_in_a_transaction_the_next_writer_proceeds(self):
         """At any point between BEGIN and the end of COMMIT."""
-        seed = random.randrange(1 << 32)
-        print(f"seed {seed}")
-        rng = random.Random(seed)
+        rng = random.Random(suite.SEED)
         probe = [self.client(i, timeout=5.0) for i in (1, 2, 3)]
         probe[0].sql("CREATE TABLE t(who, n, b)")
-        self.cluster.wait_converged(self.database)
 
         def statements(number):
             return ["PRAGMA cache_size = 5",  # most pages are spilled early
@@ -70,7 +68,6 @@ class TestDyingClients(harness.ClusterTest):
     def test_a_client_killed_while_it_waits_for_the_lock_does_not_get_it(self):
         holder, victim, probe = self.client(1), self.client(2), self.client(3)
         holder.sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)
         holder.sql("BEGIN IMMEDIATE")
         victim.send("sql", "main", "INSERT INTO t VALUES ('victim')", ())
         self.assertTrue(victim.waiting(0.2))
@@ -83,7 +80,6 @@ class TestDyingClients(harness.ClusterTest):
     def test_a_client_that_sits_in_a_transaction_loses_the_lock_when_others_wait(self):
         holder, other = self.client(1), self.client(2, timeout=10.0)
         holder.sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)
         holder.sql("BEGIN IMMEDIATE")
         holder.sql("INSERT INTO t VALUES ('holder')")
         other.sql("INSERT INTO t VALUES ('other')")
@@ -99,7 +95,6 @@ class TestDyingClients(harness.ClusterTest):
             holder = self.client(node)
             others = [self.client(n, timeout=15.0) for n in self.cluster if n is not node]
             holder.sql("CREATE TABLE IF NOT EXISTS t(x)")
-            self.cluster.wait_converged(self.database)
             holder.sql("BEGIN IMMEDIATE")
             holder.sql("INSERT INTO t VALUES ('stopped')")
             holder.kill(signal.SIGSTOP)
@@ -152,25 +147,25 @@ class TestWithoutMajority(harness.ClusterTest):
 class TestWaiting(harness.ClusterTest):
     env = {"FLOTILLA_MAX_TRANSACTION_MS": "60000"}  # a holder's, for all who wait in turn
 
+    @suite.alone
     def test_a_waiting_writer_gives_up_after_about_its_busy_timeout(self):
         holder = self.client(1)
         holder.sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)
         holder.sql("BEGIN IMMEDIATE")
         for node in self.cluster:
             waiter = self.client(node, timeout=0.8)
             with harness.Timed() as t:
                 self.assert_sql_fails([BUSY], lambda w=waiter: w.sql("INSERT INTO t VALUES (1)"))
             self.assertGreater(t.seconds, 0.5, f"node {node.id}")
-            self.assertLess(t.seconds, 2 * 0.8 + 0.5 * harness.SLOWNESS, f"node {node.id}")
+            suite.assert_deadline(t.seconds, 2 * 0.8 + 0.5 * harness.SLOWNESS, f"node {node.id}")
         holder.sql("COMMIT")
 
+    @suite.alone
     def test_the_next_in_the_queue_gets_the_lock_at_once(self):
         """Not when a sleeping busy handler happens to wake up."""
         holder, waiter = self.client(1), self.client(1, timeout=20.0)
         holder.sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)
-        slow = 0
+        extra = []
         for _ in range(20):
             holder.sql("BEGIN IMMEDIATE")
             waiter.send("sql", "main", "BEGIN IMMEDIATE", ())  # no COMMIT: it would be timed, too
@@ -182,8 +177,8 @@ class TestWaiting(harness.ClusterTest):
             with harness.Timed() as free:  # the same without a queue, on the same machine
                 waiter.sql("BEGIN IMMEDIATE")
             waiter.sql("ROLLBACK")
-            slow += t.seconds - free.seconds > 0.04 * harness.SLOWNESS
-        self.assertLess(slow, 5, "of 20")
+            extra.append(t.seconds - free.seconds)
+        suite.assert_deadline(sorted(extra)[-5], 0.04 * harness.SLOWNESS, "the fifth longest wait")
 
     def test_the_default_busy_timeout_of_a_replicated_database_is_not_zero(self):
         """Hosts that set none (the sqlite3 shell) wait five seconds."""

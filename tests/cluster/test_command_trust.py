@@ -414,7 +414,8 @@ class TestFiles(TrustTest):
                      umask=0)
             self.assertEqual(oct(mode(self.here / "copy")), oct(expected), told)
 
-    def test_a_backup_is_for_the_group_that_can_use_the_database_here(self):
+    def backups_of_a_replica_here(self):
+        """The replica, and a function that makes a backup and returns its mode."""
         replica = self.here / "run/node1/app.db"
         replica.parent.mkdir(parents=True)
         replica.parent.parent.chmod(0o755)
@@ -427,14 +428,21 @@ class TestFiles(TrustTest):
                 {"nodes": 1, "base_port": self.node_that_tells(told).server_port - 1}))
             self.cli("backup", "app", "copy", "--force", "--dir", "run", umask=umask)
             return oct(mode(self.here / "copy"))
+        return replica, made
 
+    def test_a_backup_is_for_the_group_that_can_use_the_database_here(self):
+        _, made = self.backups_of_a_replica_here()
         self.assertEqual([made(), made(umask=0o022), made(told="0666", file=0o666)],
                          ["0o660", "0o640", "0o660"])
         self.assertEqual({made(told=None), made(told="0600"), made(file=0o600), made(directory=0o700)},
                          {"0o600"})
-        if os.geteuid() == 0:
-            os.chown(replica, 0, DAEMON_ID)
-            self.assertEqual(made(), "0o600")
+
+    @as_root
+    def test_a_backup_is_not_for_another_group_than_the_replicas(self):
+        replica, made = self.backups_of_a_replica_here()
+        self.assertEqual(made(), "0o660")
+        os.chown(replica, 0, DAEMON_ID)
+        self.assertEqual(made(), "0o600")
 
     def commands_that_read(self, file):
         return (["restore", file, self.database, "--yes", "--dir", self.cluster.dir],

@@ -39,7 +39,6 @@ class TestSql(harness.ClusterTest):
         for name in names:
             self.client(1, name).sql("CREATE TABLE t AS SELECT ? AS name", name)
         for name in names:
-            self.cluster.wait_converged(name)
             self.assertEqual(self.plain(2, name).one("SELECT name FROM t"), name)
 
     def test_a_backup_restored_into_a_new_database_keeps_its_format(self):
@@ -50,7 +49,6 @@ class TestSql(harness.ClusterTest):
                 db.execute(f"PRAGMA {name} = {value!r}")
             db.execute("CREATE TABLE t AS SELECT 'é'")
         self.client(1).call("restore", "main", str(source))
-        self.cluster.wait_converged(self.database)
         other = self.client(2)
         self.assertEqual(other.one("SELECT * FROM t"), "é")
         self.assertEqual({name: other.one(f"PRAGMA {name}") for name in chosen}, chosen)

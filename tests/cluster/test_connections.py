@@ -7,6 +7,7 @@ import subprocess
 import time
 
 import harness
+import suite
 from harness import BUSY, BUSY_SNAPSHOT, wait_for
 
 CANTOPEN = 14
@@ -206,14 +207,12 @@ class TestSharedCache(harness.ClusterTest):
         """Its snapshot is stale, and SQLite does not ask again while the other reads."""
         c, other = self.client(1), self.client(2, timeout=2.0)
         c.sql("CREATE TABLE t(n)")
-        self.cluster.wait_converged(self.database)
         uri = f"file:{self.cluster[1].db(self.database)}?cache=shared"
         c.open(uri, name="reader", uri=True)
         c.open(uri, name="writer", uri=True)
         c.sql("BEGIN", connection="reader")
         c.sql("SELECT * FROM t", connection="reader")
         other.sql("INSERT INTO t VALUES (1)")
-        self.cluster.wait_converged(self.database)
         self.assert_sql_fails([BUSY, BUSY_SNAPSHOT],
                               lambda: c.sql("BEGIN IMMEDIATE", connection="writer"))
         other.sql("INSERT INTO t VALUES (2)")
@@ -279,7 +278,6 @@ class TestReplacedFiles(harness.ClusterTest):
             r.call("close", "main")
             r.open(node.db(self.database))
             r.sql("INSERT INTO t VALUES (3)")
-        self.cluster.wait_converged(self.database)
         self.assertEqual(other.one("SELECT count(*) FROM t"), 4)
 
 
@@ -292,6 +290,7 @@ class TestWithoutItsDaemon(harness.ClusterTest):
         self.c.sql("CREATE TABLE t(n)")
         self.cluster.wait_converged(self.database)
 
+    @suite.benchmark
     def test_linearizable_reads_go_on_while_the_daemon_comes_and_goes(self):
         readers = [self.client(self.node, timeout=5.0) for _ in range(3)]
         for r in readers:
@@ -305,11 +304,11 @@ class TestWithoutItsDaemon(harness.ClusterTest):
         for r in readers:
             r.kill(signal.SIGUSR1)
         for r in readers:
-            reads, errors, longest = r.receive(60)
-            harness.figure(f"{reads} linearizable reads, the longest took {longest:.2f} s")
+            _, errors, longest = r.receive(60)
             self.assertEqual(errors, [])
-            self.assertLess(longest, 2.5 * harness.SLOWNESS)
+            suite.speed("longest linearizable read while its daemon restarts", longest, 2.5)
 
+    @suite.alone
     def test_who_waits_in_its_place_gives_it_its_files_back(self):
         """For a transaction that is not there yet, with the replica open."""
         txid = int(self.c.one("SELECT flotilla_position()").split(":")[0]) + 1
@@ -319,7 +318,7 @@ class TestWithoutItsDaemon(harness.ClusterTest):
         with harness.Timed() as t:
             self.node.start()
             self.cluster.wait_healthy()
-        self.assertLess(t.seconds, 5 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 5 * harness.SLOWNESS)
         self.client(self.cluster.leader()).sql("INSERT INTO t VALUES (1)")
         self.assertEqual(self.c.receive(30), [(1,)])
 

@@ -11,6 +11,7 @@ import sys
 import unittest
 
 import harness
+import suite
 from harness import BUSY, FULL, UNKNOWN, wait_for
 
 MB = 1 << 20
@@ -36,6 +37,7 @@ def fill(mount, free):
                 return
 
 
+@suite.no_waiting
 class FullDisk(harness.ClusterTest):
     env = {"FLOTILLA_MIN_FREE": str(MIN_FREE)}
     size_mb = 400
@@ -260,6 +262,7 @@ class TestTwoDisks(harness.ClusterTest):
         self.cluster.wait_converged(self.database)
         self.cluster.assert_same_bytes(self, self.database)
 
+    @suite.alone
     def test_writes_are_refused_at_once_on_all_nodes_and_taken_again_with_room(self):
         """Also on the one that has room and leads: COMMIT would wait there."""
         clients = [self.client(n, timeout=10.0) for n in self.cluster]
@@ -273,7 +276,7 @@ class TestTwoDisks(harness.ClusterTest):
         for c in clients:
             with harness.Timed() as t:
                 wait_for("SQLITE_FULL", lambda c=c: self.is_full(c))
-            self.assertLess(t.seconds, 2 * harness.SLOWNESS)
+            suite.assert_deadline(t.seconds, 2 * harness.SLOWNESS)
             self.assertEqual(c.one("SELECT count(*) FROM t"), 0)
         for mount in self.mounts:
             (mount / "filler").unlink()

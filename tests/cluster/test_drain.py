@@ -12,6 +12,7 @@ import threading
 import time
 
 import harness
+import suite
 from harness import BUSY, SLOWNESS, wait_for
 
 LOCKED = 6
@@ -174,6 +175,7 @@ class TestPhases(DrainTest):
                  lambda: c.one("SELECT lame_duck FROM flotilla_client") == 0)
         wait_for("node to be ready", node.ready)
 
+    @suite.alone
     def test_each_phase_is_one_line_in_the_log_and_takes_its_time(self):
         node = self.follower()
         c = self.client(node)
@@ -188,7 +190,7 @@ class TestPhases(DrainTest):
         lines = self.said(node, before, "lame_duck")
         self.assertEqual([re.search(r'phase="?([a-z ]+?)"? clients', x)[1] for x in lines], PHASES)
         self.assertGreater(took, GRACE + DURATION - 0.1)
-        self.assertLess(took, WAITS)  # max-transaction-ms; nobody writes
+        suite.assert_deadline(took, WAITS)  # max-transaction-ms; nobody writes
 
     def test_a_leader_hands_leadership_over_first_and_does_not_get_it_back(self):
         """Node 1, which the next leader would choose before the third, were it not a
@@ -269,11 +271,9 @@ class TestPhases(DrainTest):
         self.assertEqual(waiter.next()[0], LAME_DUCK)
         waiter.lock(self.database, 10000)
         self.assertEqual(code_of(waiter.next()), SHUTDOWN)
-        # One that asks afterwards does not wait.
-        with harness.Timed() as t:
-            waiter.lock(self.database, 5000)
-            self.assertEqual(code_of(waiter.next()), SHUTDOWN)
-        self.assertLess(t.seconds, 5)
+        # One that asks afterwards does not wait: next() would give up first.
+        waiter.lock(self.database, 600000)
+        self.assertEqual(code_of(waiter.next(5)), SHUTDOWN)
         holder.sql("COMMIT")
         # An application's write goes through another node until this one is back.
         c.sql("INSERT INTO t VALUES (2)")
@@ -286,6 +286,7 @@ class TestPhases(DrainTest):
         self.assertEqual(c.one("SELECT swapped FROM flotilla_client"), 0)
         self.cluster.assert_same_bytes(self, self.database)
 
+    @suite.no_waiting
     def test_replicas_are_closed_and_reads_go_on(self):
         node = self.follower()
         c = self.client(node)
@@ -437,13 +438,14 @@ class StopTest(DrainTest):
 class TestStops(StopTest):
     env = {"FLOTILLA_DRAIN_GRACE": "700", "FLOTILLA_DRAIN_DURATION": "1s"}
 
+    @suite.alone
     def test_with_clients_that_wrote_it_takes_grace_and_duration(self):
         node = self.follower()
         c = self.client(node)
         c.sql("CREATE TABLE t(x)")
         seconds = self.end(node)
         self.assertGreater(seconds, 1.6)
-        self.assertLess(seconds, WAITS)  # max-transaction-ms; nobody writes
+        suite.assert_deadline(seconds, WAITS)  # max-transaction-ms; nobody writes
         node.start()
         c.sql("INSERT INTO t VALUES (1)")
 
@@ -465,6 +467,7 @@ class TestStops(StopTest):
         self.assertEqual(c.one("SELECT count(*) FROM t"), 1)
 
 
+@suite.alone
 class TestStopsAtOnce(StopTest):
     """Where it would help nobody to wait: neither for the grace nor for the duration."""
     env = {"FLOTILLA_DRAIN_GRACE": f"{WAITS}s", "FLOTILLA_DRAIN_DURATION": f"{WAITS}s"}
@@ -487,7 +490,7 @@ class TestStopsAtOnce(StopTest):
             self.cluster.wait_healthy()
         harness.figure(f"a node without writers stops in {seconds[0]:.2f} s, "
                        f"the leader in {seconds[1]:.2f} s")
-        self.assertLess(max(seconds), WAITS)
+        suite.assert_deadline(max(seconds), WAITS)
 
     def test_it_goes_as_soon_as_its_last_writer_has_gone(self):
         node = self.follower()
@@ -498,7 +501,7 @@ class TestStopsAtOnce(StopTest):
             self.wait_phase(node, "grace")
             c.close()
             self.assertEqual(node.process.wait(30 * SLOWNESS), 0)
-        self.assertLess(t.seconds, WAITS)
+        suite.assert_deadline(t.seconds, WAITS)
         node.start()
 
     def test_a_second_signal_ends_it_at_once_and_nothing_is_lost(self):
@@ -508,7 +511,7 @@ class TestStopsAtOnce(StopTest):
         c.sql("INSERT INTO t VALUES (1)")
         node.process.send_signal(signal.SIGTERM)
         self.wait_phase(node, "grace")
-        self.assertLess(self.end(node), WAITS)
+        suite.assert_deadline(self.end(node), WAITS)
         node.start()
         c.sql("INSERT INTO t VALUES (2)")
         self.cluster.assert_same_bytes(self, self.database)
@@ -528,7 +531,7 @@ class TestStopsAtOnce(StopTest):
             for node in self.cluster:
                 self.assertEqual(node.process.wait(30 * SLOWNESS), 0)
         harness.figure(f"three nodes with writers stop together in {t.seconds:.2f} s")
-        self.assertLess(t.seconds, WAITS)
+        suite.assert_deadline(t.seconds, WAITS)
         self.cluster.start_all()
 
     def test_a_drained_node_stops_at_once(self):
@@ -536,7 +539,7 @@ class TestStopsAtOnce(StopTest):
         self.client(node).sql("CREATE TABLE t(x)")
         self.drain(node, "?grace_ms=0&duration_ms=0")
         self.wait_phase(node, "drained")
-        self.assertLess(self.end(node), WAITS)
+        suite.assert_deadline(self.end(node), WAITS)
         node.start()
 
 
@@ -567,6 +570,7 @@ class TestCommand(DrainTest):
 WAITERS = 1000
 
 
+@suite.alone
 class TestBuffer(DrainTest):
     env = {"FLOTILLA_MAX_CLIENTS": "3000", "FLOTILLA_BUFFER_SIZE": str(WAITERS)}
 
@@ -593,6 +597,7 @@ class TestBuffer(DrainTest):
     def waiting(self, node):
         return node.http("/status")[1]["buffer"]["waiting"]
 
+    @suite.benchmark
     def test_a_thousand_wait_without_a_leader_in_order_and_are_served(self):
         """Two of three nodes are stopped for a while. Served within 50 ms more than
         it takes a thousand who wait for each other's locks; in the order in which
@@ -629,10 +634,10 @@ class TestBuffer(DrainTest):
             refused = one_more.next()
         self.assertEqual(code_of(refused), BUFFER_FULL_CODE)
         self.assertIn(b"write buffer full", refused[2])
-        self.assertLess(t.seconds, 5)
+        suite.assert_deadline(t.seconds, 5)
         with harness.Timed() as t:
             self.assert_sql_fails([BUFFER_FULL], lambda: c.sql("INSERT INTO t VALUES (1)"))
-        self.assertLess(t.seconds, 4)  # of 5
+        suite.assert_deadline(t.seconds, 4)  # of 5
         metrics = node.http("/metrics")[1]
         self.assertIn(f"\nflotilla_waiting {WAITERS}\n", metrics)
         self.assertGreaterEqual(int(re.search(r"\nflotilla_buffer_refused_total (\d+)", metrics)[1]), 2)
@@ -649,7 +654,7 @@ class TestBuffer(DrainTest):
                        f"the node {each:.0f} bytes each")
         self.assertEqual(self.waiting(node), 0)
         self.assertLess(each, 1280 * SLOWNESS)  # RSS comes in pages
-        self.assertLess(more, 5.0 * SLOWNESS)  # the figure is what counts
+        suite.speed(f"serving {WAITERS} waiters, more after an election than without", more, 5.0)
         c.sql("INSERT INTO t VALUES (1)")
 
     def test_deadlines_are_kept(self):
@@ -676,7 +681,7 @@ class TestBuffer(DrainTest):
                            f"{values[-1] * 1000:.1f} ms late, p99 {p99 * 1000:.1f} ms")
             self.assertGreaterEqual(values[0], -0.0015, "too early")
             # They are 10 ms apart: one that stands still for 300 ms makes 30 late.
-            self.assertLess(statistics.median(values), 0.25 * SLOWNESS)
+            suite.assert_deadline(statistics.median(values), 0.25 * SLOWNESS)
 
     def lateness(self, node):
         clients = self.raw_clients(node, 100)

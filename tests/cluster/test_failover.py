@@ -9,6 +9,7 @@ import statistics
 import time
 
 import harness
+import suite
 from harness import BUSY, UNKNOWN, wait_for
 
 
@@ -66,6 +67,7 @@ class TestLeaderDies(FailoverTest):
         """That the one saw which saw most of them, since it began."""
         return max(n.http("/status")[1]["counters"]["elections"] for n in nodes)
 
+    @suite.alone
     def test_writes_succeed_again_soon_and_nothing_acknowledged_is_lost(self):
         """From SIGKILL until a write that began after it succeeds on a survivor;
         each write is committed, certainly not, or unknown until it is asked for."""
@@ -91,7 +93,7 @@ class TestLeaderDies(FailoverTest):
                        f"all: {[round(s, 2) for s in seconds]}; elections: {elections}; "
                        f"{dict(outcomes)}")
         for took, n in zip(seconds, elections):
-            self.assertLess(took, (WRITES_AGAIN + max(0, n - 1) * ELECTION) * harness.SLOWNESS)
+            suite.assert_deadline(took, (WRITES_AGAIN + max(0, n - 1) * ELECTION) * harness.SLOWNESS)
         self.assertEqual(outcomes["unknown"], 0, "asked for, and nobody could tell")
         self.assert_kept(done)
 
@@ -116,6 +118,7 @@ class TestLeaderStops(FailoverTest):
         self.assertRegex(said, r"event=leadership_transfer to=\d reason=stopping")
         return t.seconds
 
+    @suite.alone
     def test_clients_on_other_nodes_notice_one_short_wait_at_most(self):
         gaps, next_gaps, seconds = [], [], []
         for _ in range(3):
@@ -140,9 +143,9 @@ class TestLeaderStops(FailoverTest):
         harness.figure(f"leader stopped 3 times under load: it exits after at most {max(seconds):.2f} s; "
                        f"the longest gap between two commits on another node was "
                        f"{max(gaps) * 1000:.0f} ms")
-        self.assertLess(max(gaps), LONGEST_HANDOVER * harness.SLOWNESS)
+        suite.assert_deadline(max(gaps), LONGEST_HANDOVER * harness.SLOWNESS)
         # A second wait that belongs to the handover comes each time; a busy machine's does not.
-        self.assertLess(statistics.median(next_gaps), 0.3 * harness.SLOWNESS, "more than one wait")
+        suite.assert_deadline(statistics.median(next_gaps), 0.3 * harness.SLOWNESS, "a second wait")
 
     def test_an_open_transaction_is_waited_for_and_commits(self):
         leader = self.cluster.leader()
@@ -222,6 +225,7 @@ class TestUnknown(harness.ClusterTest):
 
 class TestNoMajority(harness.ClusterTest):
 
+    @suite.alone
     def test_a_write_waits_its_timeout_and_reads_go_on(self):
         survivor = self.cluster[1]
         c = self.client(survivor, timeout=1.0)
@@ -237,7 +241,7 @@ class TestNoMajority(harness.ClusterTest):
             self.assertEqual(self.plain(survivor).one("SELECT count(*) FROM t"), 2)
             if e.code == BUSY and len(codes) > 1:  # the first may have been given the lock
                 self.assertGreater(t.seconds, 0.5)
-                self.assertLess(t.seconds, 2.5 * harness.SLOWNESS)
+                suite.assert_deadline(t.seconds, 2.5 * harness.SLOWNESS)
             self.assertEqual(c.one("SELECT count(*) FROM t"), 2)
         # Only a proposal that was already under way may be unknown.
         self.assertEqual(codes[1:], [BUSY, BUSY])
@@ -290,6 +294,7 @@ class TestNoMajority(harness.ClusterTest):
         self.cluster.assert_same_bytes(self, self.database)
         self.assertEqual(self.plain(others[0]).one("SELECT count(*) FROM t"), rows)
 
+    @suite.benchmark
     def test_a_hung_follower_does_not_hold_the_others_up(self):
         """And catches up when it wakes."""
         hung = self.cluster.followers()[0]
@@ -299,7 +304,7 @@ class TestNoMajority(harness.ClusterTest):
         with harness.Timed() as t:
             for i in range(50):
                 c.sql("INSERT INTO t VALUES (randomblob(2000))")
-        self.assertLess(t.seconds, 10 * harness.SLOWNESS)
+        suite.speed("50 commits beside a follower that hangs", t.seconds, 10)
         hung.kill(signal.SIGCONT)
         self.wait_rows(hung, 50, seconds=20)
         self.cluster.assert_same_bytes(self, self.database)

@@ -15,11 +15,12 @@ import os
 import random
 
 import harness
+import suite
 from harness import SqlError, wait_for
 from running import SHARED, STATIC, Programs
 from test_file_ops import query
 
-SEEDS = [int(seed) for seed in os.environ.get("TEST_SEEDS", "1").split()]
+SEEDS = [int(seed) for seed in os.environ.get("TEST_SEEDS", str(suite.SEED)).split()]
 STEPS = int(os.environ.get("TEST_STEPS", "120"))
 
 # Below a root, in which "in" is the node's folder and "out" is not.

@@ -8,6 +8,7 @@ import sqlite3
 import subprocess
 
 import harness
+import suite
 from harness import BUSY, BUSY_SNAPSHOT, EXTENSION, PYTHON, wait_for
 
 # The connection that writes the first transaction, by {first}, is used again when the daemon has
@@ -213,6 +214,7 @@ class TestOpening(harness.ClusterTest):
         client.sql("CREATE TABLE t(n)")
         self.assertEqual(client.one("PRAGMA journal_mode"), "wal")
 
+    @suite.no_waiting
     def test_it_has_a_position_and_can_be_waited_for(self):
         waiter = self.client(2)
         self.assertEqual(waiter.sql("SELECT flotilla_position(), flotilla_wait(0), flotilla_wait(1, 50)"),
@@ -224,6 +226,7 @@ class TestOpening(harness.ClusterTest):
         self.assertEqual(waiter.sql("SELECT * FROM t"), [])
 
 
+@suite.no_waiting
 class TestLinearizable(harness.ClusterTest):
     """A database that is empty on this node may have been written to elsewhere."""
     env = harness.PATIENT

@@ -7,6 +7,7 @@ import socket
 import struct
 
 import harness
+import suite
 from harness import wait_for
 
 MB = 1 << 20
@@ -47,8 +48,7 @@ class TestGarbage(harness.ClusterTest):
 
     def setUp(self):
         super().setUp()
-        self.seed = random.randrange(1 << 32)
-        self.rng = random.Random(self.seed)
+        self.rng = random.Random(suite.SEED)
         self.client(1).sql("CREATE TABLE t(x)")
         self.cluster.wait_converged(self.database)
 
@@ -100,7 +100,7 @@ class TestGarbage(harness.ClusterTest):
                 # Never a valid start: the first byte decides on two, the first line on HTTP.
                 data = b"\xfe" + self.rng.randbytes(self.rng.randrange(200, 100000)) + b"\r\n"
                 self.send_until_closed(connect(), data)
-            self.assertEqual(node.pid(), pid, f"{name}, seed {self.seed}")
+            self.assertEqual(node.pid(), pid, name)
         self.assertLess(node.rss_bytes() - before, 32 * MB * harness.SLOWNESS)
 
     def test_connections_that_say_nothing_keep_nobody_out(self):

@@ -105,7 +105,6 @@ class TestGroup(harness.ClusterTest):
         c.receive(30)
         lost = [client.one("SELECT busy FROM flotilla_client") for client in (a, c)]
         self.assertGreater(sum(lost), 0, "both were committed, or never begun")
-        self.cluster.wait_converged(self.database)
         for n in self.cluster:
             self.assertEqual(self.plain(n).one("SELECT group_concat(n) FROM t WHERE n > 0"), "7,8")
 
@@ -167,10 +166,8 @@ class TestGroup(harness.ClusterTest):
 
         self.client(self.leader).sql("CREATE TABLE counter(n)")
         self.client(self.leader).sql("INSERT INTO counter VALUES (0)")
-        self.cluster.wait_converged(self.database)
         clients = [c for n in self.cluster for c in self.writers(3, n)]
         self.at_once(clients, count)
-        self.cluster.wait_converged(self.database)
         for n in self.cluster:
             self.assertEqual(self.plain(n).one("SELECT n FROM counter"), 40 * len(clients))
         self.cluster.assert_same_bytes(self, self.database)
@@ -219,7 +216,6 @@ class TestGroup(harness.ClusterTest):
         late.kill(signal.SIGCONT)
         late.receive(30)
         later.receive(30)
-        self.cluster.wait_converged(self.database)  # the holder reads on another node
         self.assertEqual(holder.sql("SELECT n FROM t WHERE n > 0 ORDER BY rowid"), [(1,), (2,)])
 
     def lock_waiters(self):

@@ -12,6 +12,7 @@ import threading
 import time
 
 import harness
+import suite
 from harness import BUSY, Timed, wait_for
 
 GUEST = harness.BUILD / "tests" / "cluster" / "guest"
@@ -175,10 +176,9 @@ class TestStandingIn(GuestTest):
         self.table()
         g = self.guest()
         self.ok(g("resync", self.database))
+        self.cluster.make_follow(self.home)
         first = self.ok(g("lock", self.database, 5000, 5000))
         leader = self.cluster.leader()
-        if leader is self.home:
-            self.skipTest("its own node leads")
         leader.kill()
         answer = g("commit", self.database, 1)
         self.assertIn(answer["rc"], {LOST, UNKNOWN}, answer)
@@ -287,6 +287,7 @@ class TestStandingIn(GuestTest):
         self.ok(g("commit", self.database, 7))
         self.wait_version(self.cluster, 7)
 
+    @suite.alone
     def test_a_dead_guest_frees_the_lock_at_once(self):
         c = self.table()
         g = self.guest()
@@ -296,7 +297,7 @@ class TestStandingIn(GuestTest):
         with Timed() as t:
             g.kill()
             c.receive()
-        self.assertLess(t.seconds, 5, "not before its transaction's 10 s are over")
+        suite.assert_deadline(t.seconds, 5)  # its transaction may last 10 s
 
     def test_the_queue_is_one_for_guests_and_others(self):
         """First come, first served: a guest, a client, a guest."""
@@ -361,6 +362,7 @@ class TestStandingIn(GuestTest):
         self.wait_version(self.cluster, 4 * rounds)
         self.cluster.assert_same_bytes(self, self.database)
 
+    @suite.alone
     def test_waiting_ends_when_it_should(self):
         """A timeout is kept within 50 ms; a wait that is given up leaves the link, and
         nothing in the queue."""
@@ -378,9 +380,10 @@ class TestStandingIn(GuestTest):
         late = [wait(timeout, timeout) - timeout for timeout in (100, 300, 500)]
         harness.figure(f"guest: lock timeouts late by {late} ms")
         self.assertGreaterEqual(min(late), -1)
-        self.assertLess(min(late), 50 * harness.SLOWNESS)
-        self.assertLess(min(wait(0, 0) for _ in range(3)), 50 * harness.SLOWNESS)
-        self.assertLess(min(wait(10000, 200) for _ in range(3)), 300 * harness.SLOWNESS)  # CANCEL
+        suite.assert_deadline(min(late) / 1000, 0.05 * harness.SLOWNESS)
+        suite.assert_deadline(min(wait(0, 0) for _ in range(3)) / 1000, 0.05 * harness.SLOWNESS)
+        cancelled = min(wait(10000, 200) for _ in range(3))
+        suite.assert_deadline(cancelled / 1000, 0.3 * harness.SLOWNESS)
         self.assertEqual(self.waiters(self.cluster.leader()), 0)
         c.sql("COMMIT")
         answer = self.ok(g("lock", self.database, 2000, 2000, start))
@@ -429,6 +432,7 @@ class TestStandingIn(GuestTest):
             for node in stopped:
                 node.kill(signal.SIGCONT)
 
+    @suite.alone
     def test_too_far_behind_is_resynced(self):
         """More than the ring has: FLO_STALE, nothing granted or queued; then pages whose
         hashes are the checksum, and only those that differ."""
@@ -445,7 +449,7 @@ class TestStandingIn(GuestTest):
         self.assertEqual(self.waiters(self.cluster.leader()), 0)
         with Timed() as t:
             c.sql("UPDATE t SET v='y' WHERE id=1")
-        self.assertLess(t.seconds, 3 * harness.SLOWNESS, "somebody held the lock")
+        suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)  # nobody held the lock
         self.cluster.wait_converged(self.database)  # the source is a replica
         part = self.ok(g("resync", self.database))
         self.assertGreater(part["pages"], 1000)
@@ -460,6 +464,7 @@ class TestStandingIn(GuestTest):
         self.assertEqual(whole["pages"], whole["n_pages"])
         self.wait_version(self.cluster, 4)
 
+    @suite.alone
     def test_left_behind_while_it_waits(self):
         """What the others committed while it waited is more than the ring has: its turn
         comes to nothing, and the lock goes on at once."""
@@ -477,7 +482,7 @@ class TestStandingIn(GuestTest):
         self.assertEqual(answer["rc"], STALE, answer)
         with Timed() as t:
             c.sql("INSERT INTO t(v) VALUES ('next')")
-        self.assertLess(t.seconds, 3 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)
 
     def test_a_forked_child_leaves_the_link_alone(self):
         self.table()
@@ -499,6 +504,7 @@ class TestStandingIn(GuestTest):
         self.assertEqual(answer["rc"], IO, answer)
         self.ok(g("connect", 5000))
 
+    @suite.alone
     def test_a_client_of_a_wiped_directory_is_refused(self):
         """Whoever shows another identity under a member's number is let in nowhere."""
         self.table()
@@ -515,7 +521,7 @@ class TestStandingIn(GuestTest):
         before = self.metric(leader, "flotilla_guest_refused_total")
         answer = g("connect", 2000)
         self.assertEqual(answer["rc"], IDENTITY, answer)
-        self.assertLess(answer["ms"], 1000 * harness.SLOWNESS)
+        suite.assert_deadline(answer["ms"] / 1000, 1 * harness.SLOWNESS)
         self.assertGreater(self.metric(leader, "flotilla_guest_refused_total"), before)
         self.assertIn("guest_refused", leader.log())
 

@@ -8,6 +8,7 @@ import subprocess
 import unittest
 
 import harness
+import suite
 from harness import EXTENSION, PYTHON
 
 EXTENSION_NAME = str(EXTENSION.with_suffix(""))  # as people write it
@@ -186,6 +187,7 @@ class TestHosts(harness.ClusterTest):
              f"INSERT INTO t VALUES ({number})"]))
 
     @unittest.skipUnless(harness.node_modules_with("knex"), harness.NEEDS_NODE_MODULES)
+    @suite.extra
     def test_knex_loads_after_create(self):
         program = self.cluster.base / "knex.js"
         program.write_text(KNEX)

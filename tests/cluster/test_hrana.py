@@ -16,6 +16,7 @@ import sqlite3
 import time
 
 import harness
+import suite
 from harness import SLOWNESS, wait_for
 from test_sql import FOR_EVER, SqlTest, worker_pids
 
@@ -154,9 +155,7 @@ class HranaTest(SqlTest):
 class TestProtocol(HranaTest):
     def test_a_stream_over_all_nodes_is_one_connection_of_sqlite(self):
         """Random statements, each sent to a random node: rows, errors and what is left are the same."""
-        seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-        print(f"seed {seed}; again with SEED={seed}")
-        rng = random.Random(seed)
+        rng = random.Random(suite.SEED)
         oracle = sqlite3.connect(":memory:", isolation_level=None)
         self.addCleanup(oracle.close)
         oracle.execute("PRAGMA foreign_keys = on")
@@ -388,12 +387,13 @@ class TestStreams(HranaTest):
         self.assertEqual(self.ask(1, {"sql": "DELETE FROM t"}, "?timeout=4")[1]["results"][0]["changes"], 1)
 
 
+@suite.alone
 class TestLeaving(HranaTest):
     def assert_lock_comes_back(self, seconds):
         with harness.Timed() as t:
             Stream(self, 3).sql("INSERT INTO t(x) VALUES ('other')", close=True)
         harness.figure(f"another node had the lock after {t.seconds:.1f} s")
-        self.assertLess(t.seconds, seconds + 2 * SLOWNESS)
+        suite.assert_deadline(t.seconds, seconds + 2 * SLOWNESS)
         self.assertEqual(self.rows(), ["other"])
 
     def test_a_client_that_is_silent(self):

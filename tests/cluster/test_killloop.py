@@ -4,7 +4,7 @@ time; then every acknowledged row is on every node, no refused one is, unknown
 outcomes are what flotilla_committed() said, checksums are equal, and SQLite finds
 all replicas sound.
 
-FLOTILLA_KILL_SECONDS: how long (default 20, sanitized 40). FLOTILLA_KILL_SEED: the
+FLOTILLA_KILL_SECONDS: how long (default 20, sanitized 40). TEST_SEED: the
 order of the faults and their times (not what the scheduler makes of them)."""
 import collections
 import os
@@ -14,11 +14,11 @@ import time
 
 import harness
 import load
+import suite
 from harness import BUSY, wait_for
 
 # Longer by as much as the pauses between the faults are.
 SECONDS = float(os.environ.get("FLOTILLA_KILL_SECONDS", 20 * harness.SLOWNESS ** 0.5))
-SEED = int(os.environ.get("FLOTILLA_KILL_SEED", random.randrange(1 << 32)))
 CLIENTS_PER_NODE = 2
 
 
@@ -101,19 +101,19 @@ class Nemesis:
 class TestKillLoop(harness.ClusterTest):
 
     def test_every_acknowledged_row_survives_on_every_node(self):
-        replay = f"FLOTILLA_KILL_SEED={SEED} FLOTILLA_KILL_SECONDS={SECONDS:g} {__file__}"
-        print(f"seed {SEED}; again: {replay}", flush=True)
+        replay = f"TEST_SEED={suite.SEED} FLOTILLA_KILL_SECONDS={SECONDS:g} {__file__}"
+        print(f"seed {suite.SEED}; again: {replay}", flush=True)
         try:
             self.kill_loop()
         finally:
-            print(f"seed {SEED}; again: {replay}", flush=True)
+            print(f"seed {suite.SEED}; again: {replay}", flush=True)
 
     def kill_loop(self):
         load.make_tables(self.client(1, database="app"))
         self.cluster.wait_converged()
         ledger, end = load.Ledger(), time.monotonic() + SECONDS
         clients = [load.LoadClient(n, ledger, end) for n in self.cluster for _ in range(CLIENTS_PER_NODE)]
-        nemesis = Nemesis(self.cluster, clients, random.Random(SEED))
+        nemesis = Nemesis(self.cluster, clients, random.Random(suite.SEED))
         for t in clients:
             t.start()
         nemesis.run(end)

@@ -16,6 +16,7 @@ import time
 import uuid
 
 import harness
+import suite
 from harness import wait_for
 
 TIMEOUT = 4  # seconds; --kv-timeout of these clusters
@@ -513,6 +514,7 @@ class TestBadDays(BadDays):
 
     # Without a majority writes and linearizable reads are refused in time, and reads
     # of this node go on at once, though writers wait.
+    @suite.alone
     def test_no_majority(self):
         node = self.cluster.followers()[0]
         made = self.post(node, self.key())["id"]
@@ -534,10 +536,11 @@ class TestBadDays(BadDays):
         for a in answers:
             self.assert_refused(a, 503)
             self.assertEqual(a.headers["Retry-After"], "1")
-            self.assertLess(a.seconds, (TIMEOUT + 4) * harness.SLOWNESS)
+            suite.assert_deadline(a.seconds, (TIMEOUT + 4) * harness.SLOWNESS)
         self.assertIn("no_leader", {a.document["error"]["code"] for a in answers})
 
     # A node that is stopped while its writers wait for a majority tells them so.
+    @suite.alone
     def test_a_node_is_stopped_while_writers_wait(self):
         node = self.cluster.followers()[0]
         self.stopped(*(n for n in self.cluster if n is not node))
@@ -550,7 +553,7 @@ class TestBadDays(BadDays):
                  lambda: (s := kv(node))["running"] + s["queued"] == len(threads))
         with harness.Timed() as t:
             node.kill(signal.SIGTERM)
-        self.assertLess(t.seconds, 6 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 6 * harness.SLOWNESS)
         for thread in threads:
             thread.join()
         for a in answers:
@@ -579,6 +582,7 @@ class TestUnknownOutcome(BadDays):
 
     # A leader that loses its majority in the middle of a COMMIT cannot know what
     # becomes of it: 504, with the id by which it is found out later.
+    @suite.alone
     def test_an_unknown_outcome(self):
         leader = self.cluster.leader()
         self.stop_with_free_lock(leader)
@@ -586,7 +590,7 @@ class TestUnknownOutcome(BadDays):
         a = self.ask(leader, "POST", "", {"key": "load", "value": "unknown"})
         error = self.assert_refused(a, 504)
         self.assertEqual(error["code"], "unknown_outcome")
-        self.assertLess(a.seconds, (TIMEOUT + 4) * harness.SLOWNESS)
+        suite.assert_deadline(a.seconds, (TIMEOUT + 4) * harness.SLOWNESS)
         self.assertEqual(kv(leader)["unknown"], before + 1)
         self.doCleanups()
         self.cluster.leader(20)

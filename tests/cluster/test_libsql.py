@@ -16,6 +16,7 @@ import urllib.request
 
 import harness
 import libsql_expected as expected
+import suite
 from balancer import Balancer
 from harness import SLOWNESS, figure, wait_for
 from ports import free_base_port
@@ -114,7 +115,8 @@ class Shop:
 
 
 @unittest.skipUnless(SQLD and shutil.which("node"), "needs libSQL's clients and sqld in "
-                     "$TEST_CLIENT_MODULES, where ./check puts them if there is npm")
+                     "$TEST_CLIENT_MODULES, where ./check --all puts them if there is npm")
+@suite.extra
 class TestLibsql(harness.ClusterTest):
     env = harness.PATIENT
     maxDiff = None

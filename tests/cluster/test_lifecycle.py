@@ -6,6 +6,7 @@ import subprocess
 import threading
 
 import harness
+import suite
 from harness import BUSY, wait_for
 
 
@@ -13,7 +14,6 @@ class TestLifecycle(harness.ClusterTest):
 
     def test_what_any_node_writes_all_nodes_read_with_and_without_extension(self):
         self.client(1).sql("CREATE TABLE t(node INTEGER, r INTEGER DEFAULT (random()))")
-        self.cluster.wait_converged(self.database)
         for i in (1, 2, 3):
             self.client(i).sql("INSERT INTO t(node) VALUES (?)", i)
         for i in (1, 2, 3):
@@ -26,7 +26,6 @@ class TestLifecycle(harness.ClusterTest):
         a, b = self.client(1), self.client(2)
         a.sql("CREATE TABLE t(n INTEGER)")
         a.sql("INSERT INTO t VALUES (0)")
-        self.cluster.wait_converged(self.database)
         for _ in range(20):
             for c in (a, b):
                 c.sql("UPDATE t SET n = n + 1")
@@ -69,7 +68,6 @@ class TestLifecycle(harness.ClusterTest):
         c.sql("DELETE FROM f WHERE rowid > 20")
         c.sql("VACUUM")
         c.sql("PRAGMA user_version = 7")
-        self.cluster.wait_converged(self.database)
         for i in (1, 3):
             r = self.plain(i)
             self.assertEqual(r.one("SELECT count(*) FROM f WHERE f MATCH 'common'"), 20)
@@ -87,7 +85,6 @@ class TestLifecycle(harness.ClusterTest):
         writers[1].sql("INSERT INTO t VALUES (1)")
         writers[0].sql("ROLLBACK")
         for i, n in enumerate(names):
-            self.cluster.wait_converged(n)
             for node in (1, 2, 3):
                 self.assertEqual(self.plain(node, n).one("SELECT min(x) FROM t"), i)
 
@@ -142,7 +139,6 @@ class TestLifecycle(harness.ClusterTest):
     def test_upgrading_a_stale_snapshot_is_refused_as_sqlite_does(self):
         w, r = self.client(1), self.client(1)
         w.sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)
         r.sql("BEGIN")
         r.sql("SELECT count(*) FROM t")
         w.sql("INSERT INTO t VALUES (1)")
@@ -250,6 +246,7 @@ class TestOutsiders(harness.ClusterTest):
         self.client(1).sql("INSERT INTO t VALUES (1)")
         self.cluster.assert_same_bytes(self, self.database)
 
+    @suite.no_waiting
     def test_many_plain_readers_read_while_all_is_written(self):
         w = self.client(1)
         w.sql("CREATE TABLE t(a, b)")
@@ -314,6 +311,7 @@ class TestRestart(harness.ClusterTest):
                  lambda: c.sql("INSERT INTO t VALUES (1) RETURNING 1"), 10)
         self.wait_rows(1, c.one("SELECT count(*) FROM t"))
 
+    @suite.alone
     def test_without_any_daemon_a_write_is_busy_within_its_timeout_and_reads_go_on(self):
         """With its own away, but not all, see test_swap.py."""
         self.client(2).sql("CREATE TABLE t AS SELECT 1 AS x")
@@ -321,7 +319,7 @@ class TestRestart(harness.ClusterTest):
         self.cluster.kill_all()
         with harness.Timed() as t:
             self.assert_sql_fails([BUSY], lambda: c.sql("INSERT INTO t VALUES (2)"))
-        self.assertLess(t.seconds, 2.5 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 2.5 * harness.SLOWNESS)
         self.assertEqual(c.one("SELECT count(*) FROM t"), 1)
         fresh = self.client(2, timeout=0.3)  # opened while nobody is there
         self.assertEqual(fresh.one("SELECT count(*) FROM t"), 1)

@@ -9,6 +9,7 @@ import struct
 import time
 
 import harness
+import suite
 from harness import wait_for
 from test_guest import Guest
 
@@ -120,6 +121,7 @@ class TestLongTransactions(harness.ClusterTest):
     def test_work_on_a_follower(self):
         self.works_for_long(self.cluster.followers()[0])
 
+    @suite.alone
     def test_a_guest_claims_what_it_has(self):
         """Nobody sees what a client does that stands in for its daemon: it says so."""
         node = self.cluster.followers()[0]
@@ -136,6 +138,7 @@ class TestLongTransactions(harness.ClusterTest):
             self.assertTrue(others[0].waiting(MAX / 5))
         self.others_have_it_in_time(others)
 
+    @suite.alone
     def test_a_client_that_cannot_be_seen_says_so(self):
         """CANCEL of nothing, which every daemon takes, will do."""
         node = self.cluster.followers()[0]
@@ -161,7 +164,7 @@ class TestLongTransactions(harness.ClusterTest):
         harness.figure(f"{self.database}: the others wrote after {seconds * 1000:.0f} ms, "
                        f"max-transaction-ms {MAX_MS}")
         self.assertGreater(seconds, 0.98 * MAX)
-        self.assertLess(seconds, MAX + LATE)
+        suite.assert_deadline(seconds, MAX + LATE)
 
     def loses_it(self, node, idle):
         holder, others = self.clients_for(node)
@@ -172,12 +175,15 @@ class TestLongTransactions(harness.ClusterTest):
         holder.kill(signal.SIGCONT)
         self.assert_sql_fails([harness.BUSY_SNAPSHOT], lambda: holder.sql("COMMIT"))
 
+    @suite.alone
     def test_stopped(self):
         self.loses_it(self.cluster.leader(), lambda holder: holder.kill(signal.SIGSTOP))
 
+    @suite.alone
     def test_waiting_for_its_user(self):
         self.loses_it(self.cluster.followers()[0], lambda holder: None)
 
+    @suite.alone
     def test_idle_after_long_work(self):
         def idle(holder):
             self.work(holder)

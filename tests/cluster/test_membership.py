@@ -9,6 +9,7 @@ import subprocess
 import time
 
 import harness
+import suite
 from harness import BUSY, UNKNOWN, Timed, wait_for
 
 
@@ -248,6 +249,7 @@ class TestCompaction(MembershipTest):
 
 class TestLeadership(MembershipTest):
 
+    @suite.benchmark
     def test_transfer(self):
         """Leadership goes to the voter that was named, and writers elsewhere
         notice at most a short wait."""
@@ -260,8 +262,8 @@ class TestLeadership(MembershipTest):
             self.assertEqual(self.cluster.leader().id, target)
             with Timed() as write:
                 c.sql("INSERT INTO t(v) VALUES ('after')")
-            figure(f"leadership handed over in {t.seconds:.2f} s; next write {write.seconds:.3f} s")
-            self.assertLess(write.seconds, 2 * harness.SLOWNESS)
+            figure(f"leadership handed over in {t.seconds:.2f} s")
+            suite.speed("a write after a change of leader", write.seconds, 2)
         self.cluster.assert_same_bytes(self, self.database)
 
     def test_transfer_to_a_voter_that_is_behind(self):
@@ -381,6 +383,7 @@ class TestWiped(MembershipTest):
         self.assertNotEqual(peers.read_text(), before)
         self.assertEqual(peers.read_text(), (self.cluster.leader().dir / "peers").read_text())
 
+    @suite.alone
     def test_let_in_at_once(self):
         """A wiped node that both others have refused is connected to when it is
         taken back, not when they would have asked it again (PEER_REFUSED_MS)."""
@@ -396,7 +399,7 @@ class TestWiped(MembershipTest):
         with Timed() as t:
             self.assertEqual(self.member("replace", str(wiped.id))[wiped.id]["role"], "voter")
         figure(f"refused node let in in {t.seconds:.2f} s")
-        self.assertLess(t.seconds, 3 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)
         self.assert_equal_on(self.cluster)
 
     def test_replaced_after_it_was_taken_out(self):

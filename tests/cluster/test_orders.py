@@ -12,6 +12,7 @@ import threading
 import unittest
 
 import harness
+import suite
 from harness import Timed, wait_for
 from ports import free_base_port
 from test_membership import MembershipTest
@@ -63,6 +64,7 @@ class TestAddresses(MembershipTest):
         """What the leader says of the last order; nothing before the first."""
         return self.cluster.leader().http("/_raft/members")[1]["change"] or {"running": False, "step": ""}
 
+    @suite.benchmark
     def test_a_wrong_address_is_refused_with_its_reason(self):
         """Whoever is there instead, the log has heard nothing of it, and the next order is
         taken at once."""
@@ -81,7 +83,7 @@ class TestAddresses(MembershipTest):
                     (["address", f"{leader.id}=localhost:{other.port}"], f"node {other.id}")):
                 with self.subTest(order), Timed() as t:
                     self.assertIn(reason, self.member(*order, code=1))
-                self.assertLess(t.seconds, 15 * harness.SLOWNESS)
+                suite.speed("refusing a wrong address", t.seconds, 15)
         self.assertNotIn("event=member id=4", leader.log())
         self.assertEqual({i: m["address"] for i, m in self.member("list").items()},
                          {n.id: f"127.0.0.1:{n.port}" for n in self.cluster})
@@ -98,6 +100,7 @@ class TestAddresses(MembershipTest):
         self.assertIn("4", self.member("add", f"5=127.0.0.1:{new.port}", code=1))
         self.assertEqual(self.member("add", f"4=127.0.0.1:{new.port}")[4]["role"], "voter")
 
+    @suite.alone
     def test_an_order_that_waits_is_taken_back_at_once(self):
         """--force waits for a node that does not run yet; nobody else's change comes
         between, and 'remove' ends it."""
@@ -107,10 +110,11 @@ class TestAddresses(MembershipTest):
         self.assertIn("member remove 4", self.member("add", f"5=127.0.0.1:{port}", code=1))
         with Timed() as t:
             self.member("remove", "4")
-        self.assertLess(t.seconds, 3 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)
         self.assertIn("remove node 4", waiting.communicate(timeout=20 * harness.SLOWNESS)[0])
         self.assertEqual(waiting.returncode, 4)
 
+    @suite.alone
     def test_taken_back_while_somebody_is_silent(self):
         """Who listens and says nothing holds up no other order."""
         with Listener() as silent:
@@ -118,7 +122,7 @@ class TestAddresses(MembershipTest):
             wait_for("it to be asked", lambda: silent.open)
             with Timed() as t:
                 self.member("remove", "4")
-            self.assertLess(t.seconds, 3 * harness.SLOWNESS)
+            suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)
             waiting.communicate(timeout=20 * harness.SLOWNESS)
 
     def test_a_node_that_is_started_later(self):
@@ -129,6 +133,7 @@ class TestAddresses(MembershipTest):
         output = waiting.communicate(timeout=60 * harness.SLOWNESS)[0]
         self.assertEqual(waiting.returncode, 0, output)
 
+    @suite.alone
     def test_a_member_that_never_came_back_is_removed_while_it_is_added(self):
         """It was let in, and died before it had the data."""
         new = self.new_node(4)
@@ -139,7 +144,7 @@ class TestAddresses(MembershipTest):
         wait_for("the order", lambda: self.change()["verb"] == "promote")
         with Timed() as t:
             self.assertNotIn(4, self.member("remove", "4"))
-        self.assertLess(t.seconds, 5 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 5 * harness.SLOWNESS)
         waiting.communicate(timeout=20 * harness.SLOWNESS)
 
     def test_transfer_names_who_leads(self):

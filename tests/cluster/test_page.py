@@ -10,6 +10,7 @@ import urllib.request
 
 import browser
 import harness
+import suite
 from harness import wait_for
 
 # What is asked of the page itself: its largest width, and what the keyboard must reach.
@@ -118,7 +119,7 @@ class PageTest(harness.ClusterTest):
     @classmethod
     def setUpClass(cls):
         if not browser.PROGRAM:
-            raise unittest.SkipTest("chromium is not installed: build-aux/install-packages --tests")
+            raise unittest.SkipTest("chromium is not installed: build-aux/install-packages --all-tests")
         PageTest.browser = PageTest.browser or browser.Browser()
         super().setUpClass()
 
@@ -142,6 +143,7 @@ class PageTest(harness.ClusterTest):
             client.sql("INSERT INTO t VALUES (?)", i)
 
 
+@suite.extra
 class TestPage(PageTest):
     env = {"FLOTILLA_WATCHDOG": "0"}  # it would kill the node that is frozen
 
@@ -262,6 +264,7 @@ class TestPage(PageTest):
             self.assertEqual(self.browser.run("document.querySelectorAll('main img, main b b').length"), 0)
 
 
+@suite.extra
 class TestToken(PageTest):
     def test_a_stranger_pastes_a_token(self):
         node = self.cluster[1]

@@ -9,6 +9,7 @@ import time
 
 import faultproxy
 import harness
+import suite
 from harness import BUSY, UNKNOWN, own_database, wait_for
 
 ROWS = 8000  # of 1 KB, which do not compress
@@ -86,7 +87,6 @@ class TestEveryStatement(ParcelTest):
         plain.close()
         c = self.client(2, timeout=60.0)
         c.call("restore", "main", str(source), limit=120)
-        self.cluster.wait_converged(self.database, seconds=60)
         for n in self.cluster:
             with n.plain(self.database) as reader:
                 self.assertEqual(
@@ -103,7 +103,6 @@ class TestEveryStatement(ParcelTest):
         for r in readers:
             self.assertEqual(r.one("SELECT sum(v) FROM t"), 0)
             r.sql("COMMIT")
-        self.cluster.wait_converged(self.database, seconds=60)
         for r in readers:
             self.assertEqual(r.one("SELECT sum(v) FROM t"), ROWS)
 
@@ -122,10 +121,11 @@ class TestEveryStatement(ParcelTest):
                     version += 1
                 except harness.SqlError as e:
                     self.assertEqual(e.primary, INTERRUPT, e)
-            self.assertLess(waited.seconds, 1 * harness.SLOWNESS)
+            suite.speed("an interrupted large statement ends", waited.seconds, 1)
             self.revive()
         return version
 
+    @suite.benchmark
     def test_an_interrupted_statement_ends_soon(self):
         """And what was there before stays."""
         c = self.make_table()
@@ -134,6 +134,7 @@ class TestEveryStatement(ParcelTest):
         self.assert_whole([self.interrupt(c, t.seconds, 1)])
         self.assert_nothing_left()
 
+    @suite.benchmark
     def test_an_interrupted_statement_ends_soon_without_the_daemon(self):
         """Whether the client has to go on without it, or has begun so."""
         node = self.cluster.followers()[0]
@@ -159,16 +160,18 @@ class TestEveryStatement(ParcelTest):
         c.kill(signal.SIGUSR2)
         with harness.Timed() as t:
             self.assert_sql_fails([INTERRUPT], lambda: c.receive(90))
-        self.assertLess(t.seconds, 1 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 1 * harness.SLOWNESS)
         c.close()
         self.revive()
         self.assert_whole([0])
         self.assert_nothing_left()
 
+    @suite.alone
     def test_an_interrupt_ends_the_wait_for_a_majority(self):
         node, other = self.cluster.followers()
         self.assert_interrupt_ends_the_commit(node, [other], signal.SIGSTOP)
 
+    @suite.alone
     def test_an_interrupt_ends_the_wait_for_a_leader(self):
         node = self.cluster.followers()[0]
         others = [n for n in self.cluster if n is not node]
@@ -205,9 +208,7 @@ class TestSomebodyDies(ParcelTest):
 
     def setUp(self):
         super().setUp()
-        self.seed = int(os.environ.get("TEST_SEED") or time.time())
-        print(f"TEST_SEED={self.seed}", flush=True)
-        self.random = random.Random(self.seed)
+        self.random = random.Random(suite.SEED)
 
     def break_it(self, node, what):
         """Have node's client write all rows anew, and do `what` meanwhile, several times."""
@@ -311,6 +312,7 @@ class TestSomebodyDies(ParcelTest):
 
 
 class TestCutOff(ParcelTest, faultproxy.PartitionTest):
+    @suite.benchmark
     def test_others_drop_the_database_meanwhile(self):
         """The client hears of an error, soon, and its daemon goes on. The sanitizers check
         that pages still being sent do not call back into the freed database."""
@@ -328,7 +330,7 @@ class TestCutOff(ParcelTest, faultproxy.PartitionTest):
         self.proxy.command("heal")
         with harness.Timed() as t:
             self.assert_sql_fails([BUSY, CANTOPEN, UNKNOWN], lambda: c.receive(60))
-        self.assertLess(t.seconds, 5 * harness.SLOWNESS)
+        suite.speed("an error for a large COMMIT whose database was dropped", t.seconds, 5)
         wait_for("its files to go", lambda: not node.db(self.database).exists(), 30)
         self.assert_nothing_left()
         self.assertEqual(node.pid(), pid)

@@ -3,7 +3,7 @@
 latency. What was acknowledged stays, what was refused never appears, and healed
 nodes are one cluster again. Lines "figure: …" are what was measured.
 
-FLOTILLA_PARTITION_SEED: the order of the moving partition and its times (not what
+TEST_SEED: the order of the moving partition and its times (not what
 the scheduler makes of them). FLOTILLA_PARTITION_SECONDS: how long it moves
 (default 20)."""
 import collections
@@ -19,10 +19,10 @@ import unittest
 
 import faultproxy
 import harness
+import suite
 from harness import BUSY, BUSY_SNAPSHOT, UNKNOWN, SqlError, Timed, wait_for
 from load import LoadClient, Ledger
 
-SEED = int(os.environ.get("FLOTILLA_PARTITION_SEED", random.randrange(1 << 32)))
 SECONDS = float(os.environ.get("FLOTILLA_PARTITION_SECONDS", 12))
 
 LOCKED = 6
@@ -292,7 +292,7 @@ class PartitionTest(faultproxy.PartitionTest):
         with Timed() as t:
             self.assert_sql_fails([BUSY], lambda: self.write(client, value))
         self.refused.add(value)
-        self.assertLess(t.seconds, timeout + 1 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, timeout + 1 * harness.SLOWNESS)
 
     def check_rows(self):
         """All nodes equal; acknowledged rows once, refused ones never, nothing
@@ -341,7 +341,7 @@ class SymmetricCut(PartitionTest):
         self.proxy.cut(self.ids(majority), self.ids(minority))
         seconds = self.write_soon(clients[majority[0].id], "majority")
         figure(f"{name}: first write on the majority after the cut: {seconds:.2f} s")
-        self.assertLess(seconds, 3 * harness.SLOWNESS)
+        suite.assert_deadline(seconds, 3 * harness.SLOWNESS)
         self.check_majority(majority, clients)
         for node in minority:
             self.check_minority(node, rows)
@@ -364,7 +364,7 @@ class SymmetricCut(PartitionTest):
         with Timed() as t:
             self.assertEqual(c.one("SELECT flotilla_wait(?, 300)", self.txid), 0)
         self.assertGreater(t.seconds, 0.25)
-        self.assertLess(t.seconds, 1 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 1 * harness.SLOWNESS)
 
     def check_linearizable(self, node):
         """It would miss what the majority has acknowledged by now."""
@@ -373,7 +373,7 @@ class SymmetricCut(PartitionTest):
         with Timed() as t:
             self.assert_sql_fails([BUSY, LOCKED], lambda: reader.one("SELECT count(*) FROM t"))
         figure(f"linearizable read on the minority: failed after {t.seconds:.2f} s of 0.5 s")
-        self.assertLess(t.seconds, 1.5 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 1.5 * harness.SLOWNESS)
 
     def reunite(self, name, minority):
         self.assert_hit("held_bytes", "held_connections")
@@ -387,6 +387,7 @@ class SymmetricCut(PartitionTest):
 
 class CutOff:
 
+    @suite.alone
     def test_a_follower_is_cut_off(self):
         """And its leader says so within the silence that peers allow."""
         lost = self.cluster.followers()[0]
@@ -396,10 +397,11 @@ class CutOff:
         def watch():
             with Timed() as t:
                 wait_for("the leader to miss the follower", lambda: told_healthy(False))
-            self.assertLess(t.seconds, PEER_SILENCE_S + 1 * harness.SLOWNESS)
+            suite.assert_deadline(t.seconds, PEER_SILENCE_S + 1 * harness.SLOWNESS)
         wait_for("the follower to be healthy", lambda: told_healthy(True))
         self.split([lost], watch)
 
+    @suite.alone
     def test_the_leader_is_cut_off(self):
         self.split([self.cluster.leader()])
 
@@ -408,6 +410,7 @@ class TestFiveNodes(SymmetricCut):
 
     nodes = 5
 
+    @suite.alone
     def test_two_with_the_leader_are_cut_off(self):
         self.split([self.cluster.leader(), self.cluster.followers()[0]])
 
@@ -415,6 +418,7 @@ class TestFiveNodes(SymmetricCut):
 # ---- 2: a COMMIT under way on the wrong side ------------------------------------------
 
 
+@suite.alone
 class TestCommitUnderWay(PartitionTest):
 
     env = {"FLOTILLA_COMMIT_TIMEOUT": "2000"}
@@ -436,7 +440,7 @@ class TestCommitUnderWay(PartitionTest):
             e = self.assert_sql_fails([BUSY, BUSY_SNAPSHOT, UNKNOWN],
                                       lambda: self.writer.receive(30))
         figure(f"COMMIT under way: code {e.code} after {t.seconds:.2f} s")
-        self.assertLess(t.seconds, 3 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)
         return e.code, self.writer.one("SELECT flotilla_last_commit()")
 
     def resolve_everywhere(self, token, expected):
@@ -552,7 +556,7 @@ class HalfOpen:
                      lambda: f"peer_lost peer={gone.id} " in left.log()[heard:])
         figure(f"{self.database}: node {left.id} noticed after {t.seconds:.2f} s")
         self.assertGreater(t.seconds, PEER_SILENCE_S - 0.5)
-        self.assertLess(t.seconds, PEER_SILENCE_S + 1 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, PEER_SILENCE_S + 1 * harness.SLOWNESS)
         for node in working:
             self.write_soon(clients[node.id], f"during {node.id}")
         self.assert_hit("half_open_connections", "half_open_bytes", "held_connections")
@@ -565,10 +569,12 @@ class HalfOpen:
             self.write_soon(clients[node.id], f"after {node.id}")
         self.check_rows()
 
+    @suite.alone
     def test_a_follower_vanishes_from_its_leader(self):
         leader, (gone, third) = self.cluster.leader(), self.cluster.followers()
         self.vanish(gone, leader, [leader, third])
 
+    @suite.alone
     def test_a_leader_vanishes_from_a_follower(self):
         leader, (left, third) = self.cluster.leader(), self.cluster.followers()
         self.vanish(leader, left, [third])
@@ -713,13 +719,13 @@ class TestMovingPartition(faultproxy.PartitionTest):
     env = {"FLOTILLA_COMMIT_TIMEOUT": "300"}
 
     def test_every_acknowledged_row_survives_exactly_once(self):
-        replay = (f"FLOTILLA_PARTITION_SEED={SEED} FLOTILLA_PARTITION_SECONDS={SECONDS:g} "
+        replay = (f"TEST_SEED={suite.SEED} FLOTILLA_PARTITION_SECONDS={SECONDS:g} "
                   f"{__file__} TestMovingPartition")
-        print(f"seed {SEED}; again: {replay}", flush=True)
+        print(f"seed {suite.SEED}; again: {replay}", flush=True)
         try:
             self.move()
         finally:
-            print(f"seed {SEED}; again: {replay}", flush=True)
+            print(f"seed {suite.SEED}; again: {replay}", flush=True)
 
     def move(self):
         c = self.client(1, database="app")
@@ -731,7 +737,7 @@ class TestMovingPartition(faultproxy.PartitionTest):
         self.cluster.wait_converged()
         ledger, end = Ledger(), time.monotonic() + SECONDS
         clients = [ImpatientClient(n, ledger, end) for n in self.cluster]
-        mover = Mover(self.proxy, sorted(self.cluster.nodes), random.Random(SEED))
+        mover = Mover(self.proxy, sorted(self.cluster.nodes), random.Random(suite.SEED))
         for t in clients:
             t.start()
         mover.run(end)

@@ -123,7 +123,6 @@ class TestPipeline(harness.ClusterTest):
             self.assertEqual(c.call("transactions", "main", [
                 "BEGIN IMMEDIATE", f"INSERT INTO t SELECT count(*) + {i * 100} + 10 FROM t",
                 "COMMIT"], 1), 0)
-        self.cluster.wait_converged(self.database)
         for n in self.cluster:
             self.assertEqual(self.rows(n), "7,11,112")
 

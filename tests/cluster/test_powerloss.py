@@ -14,7 +14,7 @@ also takes the mounts away however the test ends.
 The fault model is a disk without a volatile cache, so a missing flush of the disk
 is not seen; a missing fsync is. Needs root and loop devices, or is skipped.
 
-FLOTILLA_POWER_ROUNDS: how many losses (default 5). FLOTILLA_POWER_SEED: when."""
+FLOTILLA_POWER_ROUNDS: how many losses (default 5). TEST_SEED: when."""
 import collections
 import hashlib
 import os
@@ -30,10 +30,10 @@ import uuid
 
 import harness
 import load
+import suite
 from harness import wait_for
 
 ROUNDS = int(os.environ.get("FLOTILLA_POWER_ROUNDS", 5))
-SEED = int(os.environ.get("FLOTILLA_POWER_SEED", random.randrange(1 << 32)))
 IMAGE_BYTES = 512 << 20
 INSIDE = "FLOTILLA_POWER_NAMESPACE"  # set in the process that has a mount namespace
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
@@ -132,15 +132,15 @@ class TestPowerLoss(unittest.TestCase):
         self.machine.close()
 
     def test_all_nodes_lose_power_and_everything_acknowledged_is_there(self):
-        replay = f"FLOTILLA_POWER_SEED={SEED} FLOTILLA_POWER_ROUNDS={ROUNDS} {__file__}"
-        print(f"seed {SEED}; again: {replay}", flush=True)
+        replay = f"TEST_SEED={suite.SEED} FLOTILLA_POWER_ROUNDS={ROUNDS} {__file__}"
+        print(f"seed {suite.SEED}; again: {replay}", flush=True)
         try:
-            self.power_losses(random.Random(SEED))
+            self.power_losses(random.Random(suite.SEED))
         except BaseException:
             print(self.cluster.logs() if self.cluster else "", file=sys.stderr)
             raise
         finally:
-            print(f"seed {SEED}; again: {replay}", flush=True)
+            print(f"seed {suite.SEED}; again: {replay}", flush=True)
 
     def power_losses(self, rng):
         self.cluster = harness.Cluster(3, LIMITS, directory=self.machine.mounted, by_hand=True)

@@ -5,6 +5,7 @@ import signal
 import time
 
 import harness
+import suite
 from harness import wait_for
 
 MAX_TRANSACTION_MS = 1000
@@ -28,6 +29,7 @@ class PromiseTest(harness.ClusterTest):
         return c
 
 
+@suite.no_waiting
 class TestLinearizableReads(PromiseTest):
     """On every node they see every write that was acknowledged before they began."""
 
@@ -97,6 +99,7 @@ class TestLinearizableReads(PromiseTest):
         self.assertEqual(stale, 5, "the fault was not injected each time")
 
 
+@suite.no_waiting
 class TestWait(PromiseTest):
 
     def test_flotilla_wait_makes_each_node_read_what_any_node_wrote(self):
@@ -128,6 +131,7 @@ class TestWait(PromiseTest):
         self.assertEqual(waiter.one("SELECT n FROM t"), 1)
 
 
+@suite.no_waiting
 class TestCommitted(PromiseTest):
     env = {**PromiseTest.env, **harness.PATIENT}
 
@@ -167,6 +171,7 @@ class TestStuckApplications(PromiseTest):
         self.assertEqual([d for one in done for d in one if d[1] != "ok"], [])
         return [[ended - begun for _, _, begun, ended in one] for one in done]
 
+    @suite.alone
     def test_one_in_a_write_transaction_delays_others_once_and_only_its_node_lags(self):
         """The node says who it is; when it goes on, all is as before."""
         self.client(1).sql("CREATE TABLE t(node, n)")
@@ -201,12 +206,13 @@ class TestStuckApplications(PromiseTest):
                        f"{MAX_TRANSACTION_MS}: the longest write elsewhere took {longest * 1000:.0f} ms; "
                        f"its node was level again {t.seconds:.2f} s after it went on")
         waiting.receive(60)
-        self.assertLess(longest, (MAX_TRANSACTION_MS / 1000 + 1) * harness.SLOWNESS)
+        suite.assert_deadline(longest, (MAX_TRANSACTION_MS / 1000 + 1) * harness.SLOWNESS)
         revoked = f"event=grant_revoked db={self.database} node={home.id} "
         self.assertEqual(sum(n.log().count(revoked) for n in self.cluster), 1)
         holder.sql("INSERT INTO t VALUES (0, 1)")
         self.cluster.assert_same_bytes(self, self.database)
 
+    @suite.benchmark
     def test_a_reader_that_never_ends_keeps_its_own_nodes_wal_and_nothing_else(self):
         """Other readers of its node are fresh, other nodes start their WAL over,
         and so does its node when it ends."""
@@ -249,11 +255,12 @@ class TestStuckApplications(PromiseTest):
         harness.figure(f"a reader that does not end: its node's WAL grew to {kept} frames, the longest "
                        f"write elsewhere took {longest * 1000:.0f} ms")
         # What a busy machine takes from all, each meets once; a reader in the way, again and again.
-        slow = sum(s > 1.0 * harness.SLOWNESS for one in latencies for s in one)
-        self.assertLessEqual(slow, len(writers))
+        slowest = sorted((s for one in latencies for s in one), reverse=True)
+        suite.speed("slow writes beside an endless reader on another node", slowest[len(writers)], 1)
         self.cluster.assert_same_bytes(self, self.database)
 
 
+@suite.no_waiting
 class StuckForLong(PromiseTest):
     """While a client has a node's replica, raft's log cannot be compacted there. It
     is kept in memory: it must not grow with all that the others write."""

@@ -24,6 +24,7 @@ import urllib.error
 import urllib.request
 
 import harness
+import suite
 from harness import wait_for
 from test_sql import OK, REFUSED, USAGE, SqlTest, worker_pids
 
@@ -357,9 +358,7 @@ class TestInput(PromptTest):
     # ---- .import
 
     def test_import_gives_what_the_sqlite3_shell_gives(self):
-        seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-        print(f"seed {seed}; again with SEED={seed}")
-        rng = random.Random(seed)
+        rng = random.Random(suite.SEED)
         values = ["", "1", "-2.50", "1e3", " 7 ", "a,b", 'say "x"', '"', "it's", "two\nlines\r\n",
                   "日本", "\x1b[1m", "\udcff\udcfe", "NULL", "%s", "x" * 30000]
         oracle, path = self.files / "oracle.db", self.files / "a b.csv"

@@ -5,6 +5,7 @@ import signal
 import statistics
 
 import harness
+import suite
 from harness import BUSY, BUSY_SNAPSHOT, TOOBIG, wait_for
 
 
@@ -60,6 +61,7 @@ class TestOtherNodes(harness.ClusterTest):
         self.client(1).sql("CREATE TABLE t(n)")
         self.cluster.wait_converged(self.database)
 
+    @suite.alone
     def test_a_writer_is_not_waited_for(self):
         """Without a busy timeout, or after a read. A wait in the leader's queue takes 10 ms."""
         for here, there in itertools.permutations(self.cluster, 2):
@@ -73,7 +75,7 @@ class TestOtherNodes(harness.ClusterTest):
                     harness.figure(f"node {here.id} beside a writer on {there.id}, {name}: "
                                    f"refused in {statistics.median(seconds) * 1e6:.0f} us")
                     self.assertEqual(len(seconds), 50)
-                    self.assertLess(min(seconds), 0.008)
+                    suite.assert_deadline(min(seconds), 0.008)
 
     def test_a_writer_that_has_ended_refuses_nobody(self):
         """Its node may not have heard of the end yet."""
@@ -140,8 +142,6 @@ class TestReadsFirst(harness.ClusterTest):
             clients[0].sql("PRAGMA journal_mode=WAL")
             clients[0].sql("CREATE TABLE IF NOT EXISTS t(n)")
             clients[0].sql("INSERT INTO t VALUES (0)")
-            if clients[0] in places["three nodes"]:
-                self.cluster.wait_converged(self.database)
             for client in clients:
                 client.sql("PRAGMA synchronous=FULL")
                 client.send("transactions", "main", ["BEGIN", "SELECT n FROM t",

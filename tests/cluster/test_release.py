@@ -2,7 +2,6 @@
 """From the releases that are out there to this one, and from the first of them to encryption, node
 by node and under load: the released programs are built from git, and no operation of their clients
 fails. And every name that a program could use with a release is still there."""
-import fcntl
 import itertools
 import re
 import subprocess
@@ -10,53 +9,15 @@ import unittest
 from unittest import mock
 
 import harness
+from releases import FIRST, SECOND, THIRD, released
 from rollout import Rollout
-from test_any_name import CANTOPEN, Files, make_plain
+from test_any_name import CANTOPEN, NAMES, Files, make_plain
 from test_archive import ArchiveTest
 from test_limits import insert_megabytes
 from test_rewind import backup
 from test_security import install
 from test_upgrade import UpgradeTest
 from test_verdict import wait_verdict
-
-FIRST, SECOND, THIRD = "b32abfb", "29291c4", "ffbe68a"
-# Beside this build: those with and without sanitizers share it.
-BESIDE = (harness.BUILD / "build" if harness.BUILD == harness.SOURCE else harness.BUILD.parent)
-
-BUILD = """set -e
-commit=$1 released=$2
-mkdir -p "$released.part"
-cd "$(git rev-parse --show-toplevel)"
-git archive "$commit" | tar -x -C "$released.part"
-cd "$released.part"
-./autogen.sh
-./configure CFLAGS=-O0
-make -j2 daemon/flotillad ext/flotilla.so cli/flotilla
-[ ! -d archive ] || make -j2 archive/flotilla-archiver
-rm -rf "$released"
-mv "$released.part" "$released\""""
-
-
-def released(commit):
-    return BESIDE / f"released-{commit}"
-
-
-def has_history(commit):
-    return subprocess.run(["git", "cat-file", "-e", f"{commit}^{{commit}}"],
-                          cwd=harness.SOURCE, capture_output=True).returncode == 0
-
-
-def build_released(commit):
-    if not has_history(commit):
-        raise unittest.SkipTest(f"git does not have {commit} here")
-    BESIDE.mkdir(exist_ok=True)
-    with open(f"{released(commit)}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another test program may be building it
-        if not (released(commit) / "cli" / "flotilla").exists():
-            done = subprocess.run(["sh", "-c", BUILD, "build", commit, released(commit)],
-                                  cwd=harness.SOURCE, text=True, stdout=subprocess.PIPE,
-                                  stderr=subprocess.STDOUT, timeout=600)
-            assert done.returncode == 0, done.stdout[-3000:]
 
 
 class ReleasedTest(UpgradeTest):
@@ -66,7 +27,6 @@ class ReleasedTest(UpgradeTest):
 
     @classmethod
     def setUpClass(cls):
-        build_released(cls.commit)
         cls.env = {**cls.env, "FLOTILLAD": str(released(cls.commit) / "daemon" / "flotillad")}
         super().setUpClass()
 
@@ -183,6 +143,39 @@ class TestPastOfTheThird(ArchiveTest, ReleasedTest):
             self.cluster.wait_converged(name)
             self.assertTrue(backup(self.cluster[1], name)[1] == moments[txid], f"{txid} {source}")
         self.assertFalse(self.place.files(f"{self.database}.db~2", 9), "the archive has started over")
+
+
+class TestFoldersOfTheThird(Files, ArchiveTest, ReleasedTest):
+    commit = THIRD
+
+    def test_names_with_folders_keep_their_rows_their_history_and_their_archive(self):
+        """They are written on every node after each step of the upgrade."""
+        names, rows = [name for name in NAMES if "/" in name and len(name) < 100], [0]
+        for name in names:
+            self.make(self.cluster[1], name, 0)
+            self.everywhere(name, rows)
+        first = {name: self.cluster.wait_converged(name)[0] for name in names}
+        for name in names:
+            harness.wait_for(f"{name} to be archived",
+                             lambda: self.place.files(name.replace("/", "%2F"), 9), 30)
+        for upgraded in self.cluster:
+            self.change(upgraded, harness.DAEMON)
+            for node in self.cluster:
+                rows.append(len(rows))
+                for name in names:
+                    with harness.Client(node.dir / name, timeout=30.0) as c:
+                        c.sql("INSERT INTO t VALUES (?)", rows[-1])
+        for name in names:
+            self.everywhere(name, rows)
+        self.wait_sent()
+        for number, name in enumerate(names):
+            for i, (source, expected) in enumerate([(("--at", first[name]), [0]),
+                                                    (("--from", self.place.url, "--at", first[name]), [0]),
+                                                    (("--from", self.place.url), rows)]):
+                copy = f"restored/{number}/{i}.db"
+                self.run_cli("restore", name, *source, "--as", copy)
+                self.everywhere(copy, expected)
+        self.run_cli("verify", "--pages")
 
 
 class TestCheckpointsOfTheFirst(ReleasedTest):
@@ -331,7 +324,6 @@ class TestNamesOfTheFirst(unittest.TestCase):
 
     @classmethod
     def setUpClass(cls):
-        build_released(cls.commit)
         cls.clusters = {}
         for build in (released(cls.commit), harness.BUILD):
             with programs_of(build):

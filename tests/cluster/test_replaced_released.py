@@ -3,7 +3,7 @@
 from unittest import mock
 
 import harness
-from test_release import FIRST, SECOND, THIRD, build_released, released
+from releases import FIRST, SECOND, THIRD, released
 from test_replaced import AnyClient, Swaps
 
 
@@ -12,7 +12,6 @@ class TestReplacedUnderTheFirst(AnyClient, Swaps, harness.ClusterTest):
     commit = FIRST
 
     def spawn(self):
-        build_released(self.commit)
         with mock.patch.object(harness, "EXTENSION", released(self.commit) / "ext" / "flotilla.so"):
             return super().spawn()
 

@@ -6,19 +6,19 @@ import signal
 import time
 
 import harness
+import suite
 from harness import wait_for
 
 TRANSACTIONS = 1000
-LONGEST_LAG = 2.0
 
 
 class TestReplication(harness.ClusterTest):
 
+    @suite.benchmark
     def test_all_transactions_of_one_node_arrive_everywhere_in_order(self):
         """On every node, at any moment, the rows are the first ones of all."""
         writer = self.client(self.cluster.leader(), timeout=20.0)
         writer.sql("CREATE TABLE t(n)")
-        self.cluster.wait_converged(self.database)
         watchers = [self.plain(n) for n in self.cluster]
         for w in watchers:
             w.send("watch_prefix", "main", "t", TRANSACTIONS)
@@ -28,9 +28,8 @@ class TestReplication(harness.ClusterTest):
         seen = [w.receive(60) for w in watchers]
         self.assertEqual([d for d in done if d[1] != "ok"], [])
         lag = max(self.longest_lag(done, s) for s in seen)
-        harness.figure(f"{TRANSACTIONS} transactions of one client: {TRANSACTIONS / seconds:.0f} per "
-                       f"second; longest lag of a node {lag * 1000:.0f} ms")
-        self.assertLess(lag, LONGEST_LAG * harness.SLOWNESS)
+        harness.figure(f"{TRANSACTIONS} transactions of one client: {TRANSACTIONS / seconds:.0f} per second")
+        suite.speed("longest lag of a node", lag, 2)
         self.cluster.assert_same_bytes(self, self.database)
         self.assertEqual(len(set(self.cluster.positions(self.database).values())), 1)
         for node in self.cluster:

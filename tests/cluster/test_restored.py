@@ -30,6 +30,7 @@ def make_copy(node):
 def never_ready_with_anything_else(test, node, database, position, limit):
     """Until it is ready for good; how long that took."""
     start, since = time.monotonic(), None
+    deadline = start + limit * harness.SLOWNESS
     while since is None or time.monotonic() - since < 1:
         try:
             ready = node.ready()
@@ -38,7 +39,7 @@ def never_ready_with_anything_else(test, node, database, position, limit):
         if ready:
             test.assertEqual(harness.own_position(node, database), position)
         since = since or time.monotonic() if ready else None
-        test.assertLess(time.monotonic() - start, limit * harness.SLOWNESS)
+        test.assertLess(time.monotonic(), deadline, f"node {node.id} is not ready for good")
     return since - start
 
 

@@ -146,7 +146,6 @@ class TestCost(ResyncTest):
             r["result"] for r in node.http("/_raft/resync_stats")[1]["last"]
             if r["target"] == node.id and r["database"] == self.database] == ["finished"])
         writer.sql("INSERT INTO t VALUES (2)")
-        self.cluster.wait_converged(self.database)
         self.assertEqual(c.sql("SELECT x FROM t"), [(1,), (2,)])
         self.cluster.assert_same_bytes(self, self.database)
 

@@ -102,7 +102,6 @@ class TestMoments(RewindTest):
                 "INSERT INTO t VALUES ('two')"]):
             txid = self.write(clients[i % 3], sql)
             moments.append((txid, now(), backup(self.cluster[1 + i % 3], self.database)))
-            self.cluster.wait_converged(self.database)  # the next node reads its own schema
         for txid, when, (backed_up, data) in moments:
             self.assertEqual(txid, backed_up)
             for client in clients:

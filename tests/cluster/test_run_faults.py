@@ -9,6 +9,7 @@ import unittest
 
 import faultproxy
 import harness
+import suite
 from harness import ClientDied, SqlError, Timed, has_ended, wait_for
 from running import SHARED, STATIC, Programs
 
@@ -181,6 +182,7 @@ class TestWhereLeads(FaultTest):
         self.runs[old].process.terminate()
         self.assertEqual(self.runs[old].process.wait(10), 0)
 
+    @suite.alone
     def test_a_dead_machines_program_runs_elsewhere_soon(self):
         """How long the election takes is test_failover.py's to judge."""
         self.make_table()
@@ -199,7 +201,7 @@ class TestWhereLeads(FaultTest):
             _, p = self.running()
         self.assertEqual(p.one("SELECT count(*) FROM t"), str(rows))
         harness.figure(f"a dead machine's program runs {t.seconds:.2f} s after the election")
-        self.assertLess(t.seconds, 4)
+        suite.assert_deadline(t.seconds, 4)
         self.proxy.command("heal")
         node.start()
 

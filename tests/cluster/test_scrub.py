@@ -7,6 +7,7 @@ import struct
 import time
 
 import harness
+import suite
 from harness import wait_for
 from rot import MARK, PAGE, RotTest, flip
 
@@ -216,6 +217,7 @@ class TestNotFound(ScrubTest):
         found = re.search(rf'flotilla_scrub_pages_total{{db="{self.database}"}} (\d+)', text)
         return int(found[1]) if found else 0
 
+    @suite.alone
     def test_a_node_that_stops_in_the_middle_of_a_round(self):
         """With 0, at once."""
         self.fill(20000)
@@ -229,7 +231,7 @@ class TestNotFound(ScrubTest):
         with harness.Timed() as t:
             node.kill(signal.SIGTERM)
         self.assertEqual(node.process.wait(10), 0)
-        self.assertLess(t.seconds, 5 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 5 * harness.SLOWNESS)
         node.start()
         self.cluster.assert_same_bytes(self, self.database)
 

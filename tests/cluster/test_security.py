@@ -22,6 +22,7 @@ import urllib.error
 import urllib.request
 
 import harness
+import suite
 from harness import wait_for
 from rollout import Rollout
 from test_guest import GUEST, IDENTITY, NOLEADER, OK, Guest
@@ -158,10 +159,13 @@ class TestHttp(SecureTest):
         as_another = {"User-Agent": "curl/8", "Accept-Language": ""}  # as far as a page can go
         answer = ask(node, "/status", headers={**mine, "Host": name, **as_another})
         self.assertEqual((answer[0], code_of(answer)), (403, "unknown_host"))
-        if os.geteuid() == 0:
-            program = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-H", f"Host: {name}",
-                       f"http://127.0.0.1:{node.http_port}/status"]
-            self.assertEqual(subprocess.run(program, capture_output=True, text=True).stdout, "200")
+
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_a_program_of_root_may_use_any_name(self):
+        port = self.cluster[1].http_port
+        program = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}",
+                   "-H", f"Host: evil.example:{port}", f"http://127.0.0.1:{port}/status"]
+        self.assertEqual(subprocess.run(program, capture_output=True, text=True).stdout, "200")
 
     def test_a_browser_may_use_the_nodes_own_names_only(self):
         node = self.cluster[3]
@@ -181,22 +185,24 @@ class TestHttp(SecureTest):
         node.start(more_flags=["--http-names", "evil.local,192.0.2.1"])
         self.assertEqual([name for name in others if not refused(name)], ["evil.local", "192.0.2.1"])
 
-    @unittest.skipUnless(shutil.which("chromium"), "needs chromium")
-    def test_a_browser(self):
-        """What a real one shows of a name that was made to lead here, and of the right one."""
-        node = self.cluster[1]
+    def in_a_browser(self, host):
+        if not shutil.which("chromium"):
+            self.skipTest("needs chromium")
+        command = ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom",
+                   f"--user-data-dir={self.cluster.base}/browser",
+                   "--host-resolver-rules=MAP evil.example 127.0.0.1",
+                   f"http://{host}:{self.cluster[1].http_port}/_raft/health"]
+        return subprocess.run(command, capture_output=True, text=True,
+                              timeout=60 * harness.SLOWNESS).stdout
 
-        def page(host):
-            command = ["chromium", "--headless", "--no-sandbox", "--disable-gpu", "--dump-dom",
-                       f"--user-data-dir={self.cluster.base}/browser",
-                       "--host-resolver-rules=MAP evil.example 127.0.0.1",
-                       f"http://{host}:{node.http_port}/_raft/health"]
-            return subprocess.run(command, capture_output=True, text=True,
-                                  timeout=60 * harness.SLOWNESS).stdout
+    @suite.extra
+    def test_a_browser_gets_nothing_by_a_name_that_was_made_to_lead_here(self):
+        self.assertIn("unknown_host", self.in_a_browser("evil.example"))
 
-        self.assertIn("unknown_host", page("evil.example"))
-        if os.geteuid() == 0:
-            self.assertIn("is_leader", page("127.0.0.1"))
+    @suite.extra
+    @unittest.skipUnless(os.geteuid() == 0, "needs root")
+    def test_a_browser_of_root_gets_in_by_the_right_name(self):
+        self.assertIn("is_leader", self.in_a_browser("127.0.0.1"))
 
 
 class TestNodes(SecureTest):

@@ -7,15 +7,16 @@ plain file.
 """
 import harness
 import sqlitebuild
+import suite
 from harness import BUSY, Timed
 
 
 class TestSetlk(harness.ClusterTest):
-    kind = 1
+    options = sqlitebuild.SETLK
 
     @classmethod
     def setUpClass(cls):
-        cls.host = sqlitebuild.host(f"ENABLE_SETLK_TIMEOUT={cls.kind}")
+        cls.host = sqlitebuild.host(cls.options)
         super().setUpClass()
 
     def setUp(self):
@@ -47,7 +48,6 @@ class TestSetlk(harness.ClusterTest):
     def test_writes_on_all_nodes(self):
         hosts = self.hosts(1, 2, 3)
         hosts[0].sql("CREATE TABLE t(x)")
-        self.cluster.wait_converged(self.database)
         for i in range(30):
             hosts[i % 3].sql("INSERT INTO t VALUES (?)", i)
             hosts[i % 3].sql("BEGIN IMMEDIATE")
@@ -57,18 +57,22 @@ class TestSetlk(harness.ClusterTest):
             self.wait_rows(node, 30)
         self.cluster.assert_same_bytes(self, self.database)
 
+    @suite.alone
     def test_waits_for_its_busy_timeout(self):
         for path in self.plain_db, self.cluster[1].db(self.database):
             waited = self.seconds_until_busy(path, 1.0)
-            self.assertTrue(0.9 < waited < 3 * harness.SLOWNESS, f"{path}: {waited:.2f} s")
+            self.assertGreater(waited, 0.9, path)
+            suite.assert_deadline(waited, 3 * harness.SLOWNESS, path)
 
+    @suite.alone
     def test_setlk_timeout(self):
         """SQLite's own VFS for Unix has no blocking locks: alone, the timeout is none."""
         for path in self.plain_db, self.cluster[1].db(self.database):
             waited = self.seconds_until_busy(path, 0, setlk_ms=4000)
-            self.assertLess(waited, 2 * harness.SLOWNESS, path)
+            suite.assert_deadline(waited, 2 * harness.SLOWNESS, path)
             waited = self.seconds_until_busy(path, 1.0, setlk_ms=1)
-            self.assertTrue(0.9 < waited < 3 * harness.SLOWNESS, f"{path}: {waited:.2f} s")
+            self.assertGreater(waited, 0.9, path)
+            suite.assert_deadline(waited, 3 * harness.SLOWNESS, path)
 
     def test_writes_while_the_daemon_is_away(self):
         node = self.cluster.followers()[0]
@@ -90,7 +94,7 @@ class TestSetlk(harness.ClusterTest):
 
 class TestSetlkForever(TestSetlk):
     """Built with 2, which waits for a lock however long it takes, where it can."""
-    kind = 2
+    options = sqlitebuild.SETLK_FOREVER
 
 
 if __name__ == "__main__":

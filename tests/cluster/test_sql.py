@@ -19,6 +19,7 @@ import urllib.error
 import urllib.request
 
 import harness
+import suite
 from harness import wait_for
 
 OK, REFUSED, USAGE, UNREACHABLE, UNKNOWN = range(5)
@@ -114,9 +115,7 @@ class TestAnswers(SqlTest):
 
     def test_the_same_as_the_sqlite3_shell(self):
         """Random queries over values of all types, as JSON and as CSV."""
-        seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-        print(f"seed {seed}; again with SEED={seed}")
-        rng = random.Random(seed)
+        rng = random.Random(suite.SEED)
         client = self.client(1)
         client.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, a, b, c)")
         values = [None, 0, 1, -7, 2 ** 53 + 1, -2 ** 63, 0.1, -2.5, 1e300, 5e-324, float("inf"), "",
@@ -260,12 +259,13 @@ class TestOutcomes(SqlTest):
         holder.sql("COMMIT")
         self.assertEqual(self.run_sql("--node", "1", "SELECT count(*) AS n FROM t"), "n\n0\n")
 
+    @suite.alone
     def test_what_never_ends_is_ended(self):
         """At its time, or when its client goes: then others get its place."""
         self.make()
         begun = time.monotonic()
         self.assertIn("was ended", self.run_sql("--timeout", "1", FOR_EVER, code=REFUSED))
-        self.assertLess(time.monotonic() - begun, 10 * harness.SLOWNESS)
+        suite.assert_deadline(time.monotonic() - begun, 10 * harness.SLOWNESS)
         clients = [self.start_sql("--node", "1", "--timeout", "600", FOR_EVER) for _ in range(5)]
         used = self.cpu(1)
         wait_for("them to run", lambda: self.cpu(1) > used + 0.3)

@@ -2,8 +2,7 @@
 """A cluster that starts: nodes may come in any order and at any time, nothing is
 served before there is a leader, and each node says what it waits for.
 
-FLOTILLA_START_SEED: the random orders and pauses."""
-import os
+TEST_SEED: the random orders and pauses."""
 import random
 import re
 import shutil
@@ -14,9 +13,9 @@ import time
 import unittest
 
 import harness
+import suite
 from harness import BUSY, wait_for
 
-SEED = int(os.environ.get("FLOTILLA_START_SEED", random.randrange(1 << 32)))
 READY_SECONDS = 5
 LOCKED = 6
 CANTOPEN = 14
@@ -69,8 +68,8 @@ class TestCleanStart(StartTest):
         cluster = self.plan(nodes)
         try:
             seconds = self.start(cluster, order, pauses)
-            harness.figure(f"{nodes} nodes {how} {order}: ready {seconds:.2f} s after the last start")
-            self.assertLess(seconds, READY_SECONDS * harness.SLOWNESS)
+            print(f"{nodes} nodes {how} {order}")
+            suite.speed("a new cluster is ready after its last node's start", seconds, READY_SECONDS)
             for node in cluster:
                 with node.client(timeout=10.0) as c:
                     c.sql("CREATE TABLE IF NOT EXISTS t(node)")
@@ -81,19 +80,22 @@ class TestCleanStart(StartTest):
             print(cluster.logs())
             raise
 
+    @suite.benchmark
     def test_together(self):
         for nodes in (3, 5):
             self.check(nodes, "together", list(range(1, nodes + 1)), [0] * nodes)
 
+    @suite.benchmark
     def test_one_after_another(self):
         """The first nodes must not form the cluster without the last, and then refuse it."""
         for nodes in (3, 5):
             self.check(nodes, "one after another", list(range(1, nodes + 1)),
                        [0] + [0.6] * (nodes - 1))
 
+    @suite.benchmark
     def test_in_any_order_with_any_pauses(self):
-        print(f"seed {SEED}; again: FLOTILLA_START_SEED={SEED} {__file__}", flush=True)
-        rng = random.Random(SEED)
+        print(f"seed {suite.SEED}; again: TEST_SEED={suite.SEED} {__file__}", flush=True)
+        rng = random.Random(suite.SEED)
         for nodes in (3, 5, 3, 5):
             order = rng.sample(range(1, nodes + 1), nodes)
             self.check(nodes, "in order", order, [rng.uniform(0, 1.2) for _ in order])

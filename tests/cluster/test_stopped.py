@@ -1,13 +1,12 @@
 #!/usr/bin/python3
 """A daemon stands still for a moment while its clients write: a suspended machine, a debugger, a
 disk that does not answer. What they finish without it is no damage, and nobody else's work."""
-import os
 import random
 import signal
 import time
-import unittest
 
 import harness
+import suite
 from harness import BUSY, UNKNOWN
 
 ROWS = 300  # of 30 KB: too much for raft's log. All write the same ones anew
@@ -22,9 +21,7 @@ class TestStopped(harness.ClusterTest):
 
     def setUp(self):
         super().setUp()
-        seed = int(os.environ.get("TEST_SEED") or time.time())
-        print(f"TEST_SEED={seed}", flush=True)
-        self.random = random.Random(seed)
+        self.random = random.Random(suite.SEED)
         c = self.client(1, timeout=20.0)
         c.sql("CREATE TABLE t(i INTEGER PRIMARY KEY, n, b)")
         c.sql("CREATE TABLE done(n INTEGER PRIMARY KEY)")
@@ -100,4 +97,4 @@ class TestStopped(harness.ClusterTest):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    harness.main()

@@ -5,9 +5,9 @@ import pathlib
 import signal
 import statistics
 import time
-import unittest
 
 import harness
+import suite
 from harness import BUSY, BUSY_SNAPSHOT, wait_for
 
 
@@ -158,6 +158,7 @@ class TestAlone(SwapTest):
         self.assertLess(wal.stat().st_size, 48 << 20)  # of 80 written
         self.bring_back()
 
+    @suite.alone
     def test_a_client_that_dies_leaves_nothing_locked(self):
         self.take_away()
         victim = self.client(self.node)
@@ -166,7 +167,7 @@ class TestAlone(SwapTest):
         victim.kill(signal.SIGKILL)
         with harness.Timed() as t:
             self.c.sql("INSERT INTO t VALUES (2, 2)")
-        self.assertLess(t.seconds, 8)  # max-transaction-ms is 10 s
+        suite.assert_deadline(t.seconds, 8)  # max-transaction-ms is 10 s
         self.assertEqual(self.c.sql("SELECT n FROM t"), [(2,)])
         self.bring_back()
 
@@ -359,13 +360,14 @@ class TestHangingFollower(SwapTest):
         self.assertEqual(self.other.sql("SELECT n FROM t"), [(1,), (2,)])
         self.wake()
 
+    @suite.alone
     def test_who_waits_for_its_lock_does_not_wait_for_its_connections_to_end(self):
         """These are given up after 3 s."""
         self.hang_in_a_transaction()
         with harness.Timed() as t:
             self.other.sql("INSERT INTO t VALUES (2, 2)")
         harness.figure(f"a follower hung with the write lock: the next write took {t.seconds:.2f} s")
-        self.assertLess(t.seconds, 2.5 * harness.SLOWNESS)
+        suite.assert_deadline(t.seconds, 2.5 * harness.SLOWNESS)
         self.node.kill(signal.SIGCONT)
         self.assert_sql_fails([BUSY_SNAPSHOT], lambda: self.c.sql("COMMIT"))
         self.wake()
@@ -393,19 +395,21 @@ class TestComingBack(SwapTest):
 
 class TestNot(SwapTest):
 
+    @suite.alone
     def test_a_daemon_that_hangs_is_waited_for(self):
         self.node.kill(signal.SIGSTOP)
         try:
             c = self.client(self.node, timeout=1.0)
             with harness.Timed() as t:
                 self.assert_sql_fails([BUSY], lambda: c.sql("INSERT INTO t VALUES (1, 1)"))
-            self.assertLess(t.seconds, 2.5 * harness.SLOWNESS)
+            suite.assert_deadline(t.seconds, 2.5 * harness.SLOWNESS)
             self.assertEqual(c.one("SELECT count(*) FROM t"), 0)
         finally:
             self.node.kill(signal.SIGCONT)
         self.cluster.wait_healthy()
         self.c.sql("INSERT INTO t VALUES (2, 2)")
 
+    @suite.alone
     def test_without_a_majority_it_waits_its_timeout(self):
         self.take_away()
         other = next(n for n in self.others if n is not self.cluster.leader())
@@ -415,7 +419,8 @@ class TestNot(SwapTest):
         c = self.client(self.node, timeout=1.0)
         with harness.Timed() as t:
             self.assert_sql_fails([BUSY], lambda: c.sql("INSERT INTO t VALUES (1, 1)"))
-        self.assertTrue(0.9 < t.seconds < 3 * harness.SLOWNESS, t.seconds)
+        self.assertGreater(t.seconds, 0.9)
+        suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)
         other.start()
         self.c.sql("INSERT INTO t VALUES (2, 2)")
         self.assertEqual(self.c.sql("SELECT n FROM t"), [(2,)])
@@ -423,4 +428,4 @@ class TestNot(SwapTest):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    harness.main()

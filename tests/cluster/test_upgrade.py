@@ -17,7 +17,7 @@ class TestBuild(unittest.TestCase):
 
     def test_all_that_reads_a_version_is_compiled_for_the_other_releases(self):
         """The rest of them comes from this release's libraries."""
-        makefile = (harness.SOURCE / "Makefile.am").read_text()
+        makefile = (harness.SOURCE / "tests/cluster/local.mk").read_text()
         listed = re.search(r"^upgrade_sources = ((?:.*\\\n)*.*)", makefile, re.M)[1]
         reads = re.compile(r"\b(WIRE|HANDSHAKE|FLOTILLA)_VERSION\b|_OLDEST\b|\bENTRY_FORMAT\b")
         found = {str(f.relative_to(harness.SOURCE)) for folder in ("core", "daemon", "ext")

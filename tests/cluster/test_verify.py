@@ -12,6 +12,7 @@ import threading
 import time
 
 import harness
+import suite
 from harness import wait_for
 from rot import PAGE, RotTest, flip
 
@@ -261,6 +262,7 @@ class TestPages(VerifyTest):
             self.assertEqual(node.http("/livez")[0], 200)
         return c
 
+    @suite.benchmark
     def test_lines_positions_and_refusals(self):
         self.fill()
         node = self.cluster[2]
@@ -283,7 +285,7 @@ class TestPages(VerifyTest):
         begin = time.monotonic()
         status, _, body = self.get(node, f"{path}?at={txid + 1}")
         self.assertEqual((status, json.loads(body)["error"]["code"]), (503, "not_reached"))
-        self.assertLess(time.monotonic() - begin, 10 * harness.SLOWNESS)
+        suite.speed("refusing the pages of a future transaction", time.monotonic() - begin, 10)
 
     def test_one_after_the_other_is_always_served(self):
         """Two may run at once. One that has all of its answer is none of them, though

@@ -5,7 +5,6 @@ import os
 import pathlib
 import signal
 import time
-import unittest
 
 import harness
 import test_swap
@@ -89,4 +88,4 @@ class TestWatchdog(test_swap.SwapTest):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    harness.main()

@@ -5,7 +5,6 @@ twice (rollout.py). FLOTILLA_ROLLOUTS says how often; 1 by default."""
 import os
 import signal
 import time
-import unittest
 
 import harness
 import rollout
@@ -103,4 +102,4 @@ class ZeroDowntime(harness.ClusterTest):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    harness.main()

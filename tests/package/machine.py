@@ -42,7 +42,7 @@ def look_for_what_it_takes() -> None:
         raise NoMachine("clean machines take root")
     for tool in "mmdebstrap", "systemd-nspawn":
         if not shutil.which(tool):
-            raise NoMachine(f"no {tool}: run build-aux/install-packages --tests")
+            raise NoMachine(f"no {tool}: run build-aux/install-packages --all-tests")
     if not package_sources(codename()):
         raise NoMachine(f"apt names no mirror for {codename()}")
 

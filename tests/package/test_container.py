@@ -117,7 +117,7 @@ class TestContainers(unittest.TestCase):
         except NoMachine as e:
             raise unittest.SkipTest(str(e)) from e
         except ModuleNotFoundError as e:
-            raise unittest.SkipTest(f"{e}: run build-aux/install-packages --tests") from e
+            raise unittest.SkipTest(f"{e}: run build-aux/install-packages --all-tests") from e
         cls.network = Network()
         cls.work = pathlib.Path(tempfile.mkdtemp(dir=ROOTS))
         os.chown(cls.work, OPERATOR, OPERATOR)

@@ -21,7 +21,7 @@ import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "cluster"))
 import bucket
-from harness import BUILD, PRELOAD, wait_for
+from harness import BUILD, PRELOAD, main, wait_for
 from machine import Machine, NoMachine, look_for_what_it_takes, make_root
 from ports import free_base_port
 
@@ -298,4 +298,4 @@ class TestPackagesOnTrixie(TestPackages):
 
 
 if __name__ == "__main__":
-    unittest.main(verbosity=2)
+    main()

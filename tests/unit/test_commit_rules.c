@@ -1,4 +1,4 @@
-/* The rules of a commit (core/commit_rules.h): the cases that were once bugs (tests/TRACK.md), and
+/* The rules of a commit (core/commit_rules.h): the cases that were once bugs, and
  * both kinds of driver against a cluster that answers, loses and repeats at random. */
 #include <setjmp.h>
 #include <signal.h>

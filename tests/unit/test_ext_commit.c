@@ -21,6 +21,7 @@
 #include "core/wal.h"
 #include "core/wire.h"
 #include "tests/unit/ext_fixture.h"
+#include "tests/unit/kind.h"
 
 /* ---- transactions ------------------------------------------------------------------- */
 
@@ -262,7 +263,7 @@ static int sleep_among_commits(sqlite3_vfs *v, int microseconds)
 
 /* SQLite begins again when somebody has committed since it looked, and pauses when that happens
  * often. A pause must not be why it happens again. */
-static void test_read_among_commits(void **state)
+static void test_read_among_commits_in_time(void **state)
 {
     sqlite3_vfs *v = sqlite3_vfs_find("unix");
     sqlite3 *db = open_app();
@@ -398,7 +399,7 @@ static void test_checksums_after_rollback_to(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        EXT_TEST(test_no_room_in_index), EXT_TEST(test_read_among_commits),
+        EXT_TEST(test_no_room_in_index), EXT_TEST(test_read_among_commits_in_time),
         EXT_TEST(test_headers_fail_after_commit), EXT_TEST(test_transactions),
         EXT_TEST(test_commit_codes), EXT_TEST(test_pages_are_not_the_measure),
         EXT_TEST(test_too_big), EXT_TEST(test_empty_write),
@@ -406,5 +407,6 @@ int main(int argc, char **argv)
     };
 
     ext_main(argc, argv);
+    choose_by_kind();
     return cmocka_run_group_tests(tests, group_setup, group_teardown);
 }

@@ -20,8 +20,9 @@
 #include "core/error.h"
 #include "core/wire.h"
 #include "tests/unit/ext_fixture.h"
+#include "tests/unit/kind.h"
 
-static void test_daemon_down(void **state)
+static void test_daemon_down_in_time(void **state)
 {
     sqlite3 *db = app_with_rows(3), *fresh;
     int64_t t;
@@ -305,7 +306,7 @@ static void test_replaced_files(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        EXT_TEST(test_daemon_down), EXT_TEST(test_daemon_silent), EXT_TEST(test_read_only),
+        EXT_TEST(test_daemon_down_in_time), EXT_TEST(test_daemon_silent), EXT_TEST(test_read_only),
         EXT_TEST(test_dies_at_lock), EXT_TEST(test_dies_before_commit),
         EXT_TEST(test_dies_at_commit), EXT_TEST(test_commit_outcomes),
         EXT_TEST(test_full_backlog), EXT_TEST(test_a_large_commit_is_given_more_time),
@@ -313,5 +314,6 @@ int main(int argc, char **argv)
     };
 
     ext_main(argc, argv);
+    choose_by_kind();
     return cmocka_run_group_tests(tests, group_setup, group_teardown);
 }

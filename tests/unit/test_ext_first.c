@@ -15,6 +15,7 @@
 #include "core/error.h"
 #include "core/wire.h"
 #include "tests/unit/ext_fixture.h"
+#include "tests/unit/kind.h"
 
 /* -1: it is not there. */
 static long bytes_of(const char *name)
@@ -119,7 +120,7 @@ static void test_first_after_read_without_timeout(void **state)
 
 /* The lock is had with the first change, as in SQLite: a second writer waits, and does not
  * find out at its COMMIT. */
-static void test_first_has_the_lock(void **state)
+static void test_first_has_the_lock_in_time(void **state)
 {
     sqlite3 *db = open_app();
     int64_t t;
@@ -215,7 +216,7 @@ static void test_first_attached(void **state)
 }
 
 /* The first write waits as any other does, once, and leaves nothing behind. */
-static void test_first_without_daemon(void **state)
+static void test_first_without_daemon_in_time(void **state)
 {
     sqlite3 *db = open_app();
     int64_t t;
@@ -320,14 +321,15 @@ int main(int argc, char **argv)
         EXT_TEST(test_first_deferred), EXT_TEST(test_first_exclusive_without_timeout),
         EXT_TEST(test_first_without_timeout), EXT_TEST(test_first_properties),
         EXT_TEST(test_first_journal_mode), EXT_TEST(test_first_after_read),
-        EXT_TEST(test_first_after_read_without_timeout), EXT_TEST(test_first_has_the_lock),
+        EXT_TEST(test_first_after_read_without_timeout), EXT_TEST(test_first_has_the_lock_in_time),
         EXT_TEST(test_first_rolled_back), EXT_TEST(test_first_under_a_reader),
         EXT_TEST(test_first_backup), EXT_TEST(test_first_attached),
-        EXT_TEST(test_first_without_daemon), EXT_TEST(test_create_without_daemon),
+        EXT_TEST(test_first_without_daemon_in_time), EXT_TEST(test_create_without_daemon),
         EXT_TEST(test_opening_makes_the_file), EXT_TEST(test_first_of_each_page_size),
         EXT_TEST(test_first_then_an_empty_wal),
     };
 
     ext_main(argc, argv);
+    choose_by_kind();
     return cmocka_run_group_tests(tests, group_setup, group_teardown);
 }

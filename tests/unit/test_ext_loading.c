@@ -18,6 +18,7 @@
 #include "core/wire.h"
 #include "ext/host_sqlite.h"
 #include "tests/unit/ext_fixture.h"
+#include "tests/unit/kind.h"
 
 /* ---- other files ------------------------------------------------------------------ */
 
@@ -262,7 +263,7 @@ static void test_join_new(void **state)
 }
 
 /* Its busy handler is called, and obeyed, as that of any other. */
-static void test_join_keeps_its_busy_handler(void **state)
+static void test_join_keeps_its_busy_handler_in_time(void **state)
 {
     sqlite3 *db = app_with_rows(1), *late = open_early("app.db");
     int limit = 5;
@@ -434,10 +435,11 @@ int main(int argc, char **argv)
         EXT_TEST(test_load_another_copy), EXT_TEST(test_load_after_shutdown),
         EXT_TEST(test_missing_routine),
         EXT_TEST(test_join_unused), EXT_TEST(test_join_after_reading), EXT_TEST(test_join_new),
-        EXT_TEST(test_join_keeps_its_busy_handler), EXT_TEST(test_cannot_join),
+        EXT_TEST(test_join_keeps_its_busy_handler_in_time), EXT_TEST(test_cannot_join),
         EXT_TEST(test_unseen), EXT_TEST(test_sqlite_shell), EXT_TEST(test_python),
     };
 
     ext_main(argc, argv);
+    choose_by_kind();
     return cmocka_run_group_tests(tests, group_setup, group_teardown);
 }

@@ -18,6 +18,7 @@
 #include "core/error.h"
 #include "core/wire.h"
 #include "tests/unit/ext_fixture.h"
+#include "tests/unit/kind.h"
 
 /* What may pass is waited for; anything else is told when it is first heard. */
 static void test_lock_codes(void **state)
@@ -60,7 +61,7 @@ static void *wait_for_lock(void *arg)
 
 /* So many connections of the process may wait as flotilla_buffer_size says, and
  * one more is refused at once, with a code of its own: nobody is asked. */
-static void test_buffer_size(void **state)
+static void test_buffer_size_in_time(void **state)
 {
     sqlite3 *db = app_with_rows(1), *waiter[2];
     int i, status, locks = fake->count[MSG_LOCK];
@@ -117,7 +118,7 @@ static void test_buffer_size(void **state)
 
 /* Nobody waits longer than flotilla_buffer_timeout: it ends the wait, and not
  * the busy timeout of 5 s. */
-static void test_buffer_timeout(void **state)
+static void test_buffer_timeout_in_time(void **state)
 {
     sqlite3 *db = app_with_rows(1);
     int64_t t;
@@ -149,13 +150,13 @@ static void waits(const char *begin, int timeout_ms)
     sqlite3_close(db);
 }
 
-static void test_busy_timeout(void **state)
+static void test_busy_timeout_in_time(void **state)
 {
     (void)state;
     waits("INSERT INTO t(b) VALUES(9)", 1000);
 }
 
-static void test_busy_timeout_immediate(void **state)
+static void test_busy_timeout_immediate_in_time(void **state)
 {
     (void)state;
     waits("BEGIN IMMEDIATE", 1000);
@@ -324,7 +325,7 @@ static void *let_go_at_once(void *arg)
 }
 
 /* But a lock that nobody in sight writes with is waited for: it may only be lent. */
-static void test_upgrade_waits_for_a_lock_that_is_lent(void **state)
+static void test_upgrade_waits_for_a_lock_that_is_lent_in_time(void **state)
 {
     sqlite3 *db = app_with_rows(1);
     pthread_t thread;
@@ -469,7 +470,7 @@ static void test_parked_lock_is_released(void **state)
 
 /* Opened through another VFS and attached by URI: SQLite's sleeps are not ours
  * to skip, and the caller waits at most twice its timeout. */
-static void test_foreign_vfs(void **state)
+static void test_foreign_vfs_in_time(void **state)
 {
     char sql[512];
     sqlite3 *db = app_with_rows(1);
@@ -672,23 +673,24 @@ static void test_upgrade_waits_for_a_busy_daemon(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        EXT_TEST(test_lock_codes), EXT_TEST(test_buffer_size), EXT_TEST(test_buffer_timeout),
-        EXT_TEST(test_busy_timeout), EXT_TEST(test_busy_timeout_immediate),
+        EXT_TEST(test_lock_codes), EXT_TEST(test_buffer_size_in_time), EXT_TEST(test_buffer_timeout_in_time),
+        EXT_TEST(test_busy_timeout_in_time), EXT_TEST(test_busy_timeout_immediate_in_time),
         EXT_TEST(test_busy_timeout_zero),
         EXT_TEST(test_upgrade_does_not_wait_for_a_writer),
         EXT_TEST(test_upgrade_after_its_own_commit),
         EXT_TEST(test_no_timeout_beside_a_writer),
         EXT_TEST(test_lock_is_reserved_after_a_refusal),
         EXT_TEST(test_reservation_ends_without_the_parked_lock),
-        EXT_TEST(test_upgrade_waits_for_a_lock_that_is_lent),
+        EXT_TEST(test_upgrade_waits_for_a_lock_that_is_lent_in_time),
         EXT_TEST(test_upgrade_waits_for_a_busy_daemon), EXT_TEST(test_sleep_after_a_refusal),
         EXT_TEST(test_custom_busy_handler), EXT_TEST(test_always_stale),
         EXT_TEST(test_always_stale_without_a_timeout), EXT_TEST(test_always_stale_after_a_bounce),
-        EXT_TEST(test_parked_lock_is_released), EXT_TEST(test_foreign_vfs),
+        EXT_TEST(test_parked_lock_is_released), EXT_TEST(test_foreign_vfs_in_time),
         EXT_TEST(test_grant_is_prompt), EXT_TEST(test_late_grant), EXT_TEST(test_interrupt),
         EXT_TEST(test_stale_snapshot), EXT_TEST(test_wrong_fence), EXT_TEST(test_contention),
     };
 
     ext_main(argc, argv);
+    choose_by_kind();
     return cmocka_run_group_tests(tests, group_setup, group_teardown);
 }

@@ -1,5 +1,5 @@
 /* Budgets that are shared among sources (daemon/base/fair.c), under random input and a clock that
- * the test sets. Prints its seed; FLOTILLA_SEED=n replays. */
+ * the test sets. Prints its seed; TEST_SEED=n replays. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -13,6 +13,7 @@
 #include <uv.h>
 
 #include "daemon/base/fair.h"
+#include "tests/unit/seed.h"
 
 #define PER_S 100
 
@@ -223,11 +224,9 @@ int main(void)
         cmocka_unit_test(test_one_line_for_each_source_and_a_bound_for_all),
         cmocka_unit_test(test_a_repetition_waits_longer),
     };
-    const char *given = getenv("FLOTILLA_SEED");
-    unsigned seed = given != NULL ? (unsigned)strtoul(given, NULL, 10) : (unsigned)time(NULL);
+    unsigned seed = test_seed();
     int failed;
 
-    printf("seed %u; replay: FLOTILLA_SEED=%u tests/unit/test_fair\n", seed, seed);
     srandom(seed);
     failed = cmocka_run_group_tests(tests, NULL, NULL);
     printf("seed %u\n", seed);

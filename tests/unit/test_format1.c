@@ -25,6 +25,7 @@
 #include "core/error.h"
 #include "daemon/journal/begin.h"
 #include "daemon/journal/format1_impl.h"
+#include "tests/unit/seed.h"
 
 #define LOG_MAX 2000
 #define CHANGES 60
@@ -587,10 +588,8 @@ int main(void)
         cmocka_unit_test(test_term_and_vote_are_needed),
         cmocka_unit_test(test_the_door_is_closed),
     };
-    const char *given = getenv("FORMAT1_SEED");
 
     truth = mmap(NULL, sizeof *truth, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    seed = given != NULL ? strtoull(given, NULL, 10) : (uint64_t)getpid();
-    printf("again: FORMAT1_SEED=%llu\n", (unsigned long long)seed);
+    seed = test_seed();
     return truth == MAP_FAILED ? 1 : cmocka_run_group_tests(tests, NULL, NULL);
 }

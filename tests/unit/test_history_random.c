@@ -11,7 +11,7 @@
  * The reference for short histories tries all orders of all operations, with
  * every subset of the unknown ones. It shares no code with the checkers.
  *
- * The seed is printed first and last; TEST_SEED=N replays it. */
+ * The seed is printed; TEST_SEED=N replays it. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -27,6 +27,7 @@
 #include "attack/history/mem.h"
 #include "core/error.h"
 #include "tests/unit/effort.h"
+#include "tests/unit/seed.h"
 
 /* ---- Fixture ------------------------------------------------------------ */
 
@@ -688,13 +689,6 @@ static void test_speed(void **state)
     is_fast(false);
 }
 
-static void print_seed(void)
-{
-    printf("seed %llu; replay: TEST_SEED=%llu tests/unit/test_history_random\n",
-           (unsigned long long)seed, (unsigned long long)seed);
-    fflush(stdout);
-}
-
 /* Each test starts from the seed, so one can be run by itself. */
 static int start_test(void **state)
 {
@@ -713,14 +707,11 @@ int main(void)
         cmocka_unit_test_setup(test_replay, start_test),
         cmocka_unit_test_setup(test_speed, start_test),
     };
-    const char *given = getenv("TEST_SEED");
     int rc;
 
-    seed = given != NULL ? strtoull(given, NULL, 10) : (uint64_t)time(NULL);
+    seed = test_seed();
     ops = mem_zero(OPS_MAX, sizeof *ops);
-    print_seed();
     rc = cmocka_run_group_tests(tests, NULL, NULL);
-    print_seed();
     free(ops);
     return rc;
 }

@@ -17,6 +17,7 @@
 #include "core/error.h"
 #include "daemon/journal/begin.h"
 #include "tests/unit/journal_model.h"
+#include "tests/unit/seed.h"
 
 #define FILE_BYTES (1u << 20) /* smaller than usual: the tests open them often */
 #define SECTOR 512
@@ -471,10 +472,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_disowned_log_that_is_damaged_says_so, set_up,
                                         tear_down),
     };
-    const char *given = getenv("JOURNAL_SEED");
 
-    model_seed = given != NULL ? strtoull(given, NULL, 10) : (uint64_t)getpid() * 7919;
-    printf("seed %llu; again: JOURNAL_SEED=%llu\n", (unsigned long long)model_seed,
-           (unsigned long long)model_seed);
+    model_seed = test_seed();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

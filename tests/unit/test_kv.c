@@ -34,6 +34,7 @@
 #include "daemon/kv/kv_entry.h"
 #include "daemon/kv/kv_sql.h"
 #include "daemon/kv/kv_worker.h"
+#include "tests/unit/kind.h"
 
 /* ---- Fixture: workers that behave badly ---------------------------------- */
 
@@ -636,7 +637,7 @@ static void test_readers(void **state)
 }
 
 /* What never ends is ended at its time; a file that is not there is not made. */
-static void test_limits_of_sql(void **state)
+static void test_limits_of_sql_in_time(void **state)
 {
     int64_t begun = kv_now();
 
@@ -1172,7 +1173,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_all_or_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(test_refused_sql, setup, teardown),
         cmocka_unit_test_setup_teardown(test_readers, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_limits_of_sql, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_limits_of_sql_in_time, setup, teardown),
         cmocka_unit_test_setup_teardown(test_unknown_outcome_of_sql, setup, teardown),
         cmocka_unit_test_setup_teardown(test_on_demand, setup, teardown),
         cmocka_unit_test_setup_teardown(test_cancel, setup, teardown),
@@ -1206,6 +1207,7 @@ int main(int argc, char **argv)
     kv_hang_ms = 300;
     log_init(0, LOG_ERROR);
     register_bad_vfs();
+    choose_by_kind();
     failed = cmocka_run_group_tests(tests, NULL, NULL);
     snprintf(command, sizeof command, "rm -rf %s", dir);
     return system(command) != 0 || failed != 0;

@@ -7,7 +7,7 @@
  * messages by type. Where it is silent or hangs up is up to the pieces. A test
  * may have it be two nodes, of which one leads and the other one says so.
  *
- * The last test sends damaged bytes; it prints its seed, FLOTILLA_SEED=n
+ * The last test sends damaged bytes; it prints its seed, TEST_SEED=n
  * replays. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -35,6 +35,8 @@
 #include "core/handshake.h"
 #include "core/pages.h"
 #include "ext/leader_link.h"
+#include "tests/unit/kind.h"
+#include "tests/unit/seed.h"
 
 #define SELF 1
 #define NODE 2
@@ -558,7 +560,7 @@ static void lies_at_the_door(void **state)
 }
 
 /* Until the deadline it goes on asking. */
-static void waits_for_a_leader(void **state)
+static void waits_for_a_leader_in_time(void **state)
 {
     int64_t started = frames_now();
 
@@ -617,7 +619,7 @@ static void believes_what_it_is_told(void **state)
 
 /* A node that hangs costs connect_ms, once, and the next one is asked; another
  * host comes before this one's. The next one has to greet in that time, too. */
-static void a_hanging_node(void **state)
+static void a_hanging_node_in_time(void **state)
 {
     int before = fake->connections;
     int64_t started;
@@ -912,13 +914,11 @@ static void lies_about_pages(void **state)
 
 /* Right bytes with some damaged: whatever comes of it, it ends in time, and
  * with a code that says so. */
-static void damaged(void **state)
+static void damaged_in_time(void **state)
 {
-    const char *env = getenv("FLOTILLA_SEED");
-    unsigned seed = env != NULL ? (unsigned)atoi(env) : (unsigned)time(NULL);
+    unsigned seed = test_seed();
     int ok = 0, bad = 0;
 
-    printf("seed %u; FLOTILLA_SEED=%u tests/unit/test_leader_link\n", seed, seed);
     srand(seed);
     for (int i = 0; i < 300; i++) {
         struct wire_msg entry = {.type = MSG_ENTRY};
@@ -956,9 +956,9 @@ int main(void)
         TEST(says_who_it_is),
         TEST(notices_a_closed_link),
         TEST(lies_at_the_door),
-        TEST(waits_for_a_leader),
+        TEST(waits_for_a_leader_in_time),
         TEST(goes_where_it_is_sent),
-        TEST(a_hanging_node),
+        TEST(a_hanging_node_in_time),
         TEST(believes_what_it_is_told),
         TEST(lies_about_the_lock),
         TEST(lock_and_entries),
@@ -970,8 +970,9 @@ int main(void)
         TEST(proposal_refused),
         TEST(resync_pages),
         TEST(lies_about_pages),
-        TEST(damaged),
+        TEST(damaged_in_time),
     };
 
+    choose_by_kind();
     return cmocka_run_group_tests(tests, group_setup, group_teardown);
 }

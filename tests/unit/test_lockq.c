@@ -1,5 +1,5 @@
 /* The write-lock queue (daemon/db/lockq.h), rule by rule, and against a dumb
- * reference under random input. Prints its seed; FLOTILLA_SEED=n replays. */
+ * reference under random input. Prints its seed; TEST_SEED=n replays. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,6 +14,7 @@
 
 #include "core/error.h"
 #include "daemon/db/lockq.h"
+#include "tests/unit/seed.h"
 
 /* ======== fixture =========================================================== */
 
@@ -1052,9 +1053,7 @@ static void tick_tells_when(void **state)
 
 int main(void)
 {
-    const char *given = getenv("FLOTILLA_SEED");
-    unsigned seed = given != NULL ? (unsigned)strtoul(given, NULL, 10)
-                                  : (unsigned)time(NULL);
+    unsigned seed = test_seed();
     const struct CMUnitTest tests[] = {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         T(granted_when_free),
@@ -1091,8 +1090,6 @@ int main(void)
     };
     int rc;
 
-    printf("seed %u; replay: FLOTILLA_SEED=%u tests/unit/test_lockq\n", seed,
-           seed);
     srand(seed);
     rc = cmocka_run_group_tests(tests, NULL, NULL);
     printf("seed %u\n", seed);

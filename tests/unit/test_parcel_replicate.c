@@ -10,7 +10,7 @@
  * fakes check by themselves: who says that he has all of it has synced it; a file is there until
  * the replica was synced.
  *
- * Prints its seed; FLOTILLA_SEED=n replays. */
+ * Prints its seed; TEST_SEED=n replays. */
 #define _GNU_SOURCE
 #include <setjmp.h>
 #include <stdarg.h>
@@ -37,6 +37,7 @@
 #include "daemon/host.h"
 #include "daemon/members/peers.h"
 #include "tests/unit/fake_worker.h"
+#include "tests/unit/seed.h"
 
 #define NODES 5
 #define STEPS_MAX 100000
@@ -1234,8 +1235,7 @@ static void test_found_at_the_start(void **state)
 
 int main(void)
 {
-    const char *given = getenv("FLOTILLA_SEED");
-    unsigned seed = given != NULL ? (unsigned)strtoul(given, NULL, 10) : (unsigned)time(NULL);
+    unsigned seed = test_seed();
     const struct CMUnitTest tests[] = {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         cmocka_unit_test(test_majority),
@@ -1274,7 +1274,6 @@ int main(void)
     };
     int rc;
 
-    printf("seed %u; replay: FLOTILLA_SEED=%u tests/unit/test_parcel_replicate\n", seed, seed);
     srand(seed);
     rc = cmocka_run_group_tests(tests, NULL, NULL);
     printf("seed %u\n", seed);

@@ -14,7 +14,7 @@
  * the window, the sizes of messages, that a source's view is open only while
  * n_readers says so.
  *
- * Prints its seed; FLOTILLA_SEED=n replays. */
+ * Prints its seed; TEST_SEED=n replays. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -45,6 +45,7 @@
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 #include "tests/unit/fake_worker.h"
+#include "tests/unit/seed.h"
 
 #define NODES 3
 #define STEPS_MAX 100000
@@ -1648,9 +1649,7 @@ static void nonsense(void **state)
 
 int main(void)
 {
-    const char *given = getenv("FLOTILLA_SEED");
-    unsigned seed = given != NULL ? (unsigned)strtoul(given, NULL, 10)
-                                  : (unsigned)time(NULL);
+    unsigned seed = test_seed();
     const struct CMUnitTest tests[] = {
 #define T(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         T(sends_only_the_difference),
@@ -1696,8 +1695,6 @@ int main(void)
     };
     int rc;
 
-    printf("seed %u; replay: FLOTILLA_SEED=%u tests/unit/test_resync\n", seed,
-           seed);
     srand(seed);
     rc = cmocka_run_group_tests(tests, NULL, NULL);
     printf("seed %u\n", seed);

@@ -1,0 +1,22 @@
+# The history off the cluster, and the process that sends it.
+
+noinst_LIBRARIES += archive/libstore.a
+archive_libstore_a_SOURCES = \
+    archive/feed.c archive/feed.h \
+    archive/keys.c \
+    archive/line.c archive/line.h \
+    archive/retrieve.c archive/retrieve.h \
+    archive/s3_answer.c archive/s3_answer.h \
+    archive/s3_request.c archive/s3_request.h \
+    archive/s3_signature.c archive/s3_signature.h \
+    archive/store.h archive/store_directory.c archive/store_s3.c \
+    archive/url.c archive/url.h
+
+# The daemon takes only url.o from the archive's library, and so needs neither libcurl nor expat.
+HISTORY_LIBS = archive/libstore.a history/libtrack.a
+ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS)
+
+archiverdir = $(libexecdir)/flotilla
+archiver_PROGRAMS = archive/flotilla-archiver
+archive_flotilla_archiver_SOURCES = archive/main.c
+archive_flotilla_archiver_LDADD = $(ARCHIVE_LIBS) $(CORE_LIBS) -lpthread

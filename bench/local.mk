@@ -1,0 +1,62 @@
+# The benchmarks, and the client of bench/run and bench/peers/run.
+
+noinst_PROGRAMS += bench/peers/client
+bench_peers_client_SOURCES = \
+    bench/harness.c bench/harness.h \
+    bench/peers/client.c bench/peers/client.h \
+    bench/peers/client_demo.c \
+    bench/peers/client_disk.c \
+    bench/peers/client_dqlite.c \
+    bench/peers/client_http.c bench/peers/client_http.h \
+    bench/peers/client_libsql.c \
+    bench/peers/client_rqlite.c \
+    bench/peers/client_sqlite.c \
+    bench/peers/client_tcp.c
+bench_peers_client_CPPFLAGS = $(AM_CPPFLAGS)
+bench_peers_client_LDADD = $(CURL_LIBS) $(CORE_LIBS)
+if HAVE_NGHTTP2
+bench_peers_client_SOURCES += \
+    bench/peers/client_etcd.c \
+    bench/peers/client_grpc.c bench/peers/client_grpc.h
+bench_peers_client_CPPFLAGS += -DHAVE_NGHTTP2 $(NGHTTP2_CFLAGS)
+bench_peers_client_LDADD += $(NGHTTP2_LIBS)
+endif
+
+BENCH_PEERS = \
+    bench/peers/dqlite.py \
+    bench/peers/etcd.py \
+    bench/peers/figures.py \
+    bench/peers/flotilla.py \
+    bench/peers/godqlite.py \
+    bench/peers/machine.py \
+    bench/peers/peer.py \
+    bench/peers/results.py \
+    bench/peers/rqlite.py \
+    bench/peers/sqlite.py \
+    bench/peers/svg.py \
+    bench/peers/table.py \
+    bench/peers/work.py
+
+BENCH_LARGE = \
+    bench/large/client.py \
+    bench/large/cluster.py \
+    bench/large/data.py \
+    bench/large/insert.py \
+    bench/large/memory.py \
+    bench/large/others.py \
+    bench/large/report.py \
+    bench/large/room.py \
+    bench/large/rounds.py \
+    bench/large/run \
+    bench/large/statements.py
+
+# A peer's server; only where its library is, and nothing else needs it.
+if HAVE_DQLITE
+noinst_PROGRAMS += bench/peers/dqlite-node
+bench_peers_dqlite_node_SOURCES = bench/peers/dqlite_node.c
+bench_peers_dqlite_node_CFLAGS = $(AM_CFLAGS) $(DQLITE_CFLAGS)
+bench_peers_dqlite_node_LDADD = $(DQLITE_LIBS)
+endif
+
+EXTRA_DIST += bench/README.md bench/encryption bench/history bench/http bench/many bench/programs \
+    bench/requests bench/run bench/waits bench/zero-downtime bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE)

@@ -1,0 +1,67 @@
+# The flotilla command.
+
+bin_PROGRAMS += cli/flotilla
+cli_flotilla_CPPFLAGS = $(AM_CPPFLAGS) -DFLOTILLA_EXTDIR=\"$(sqliteextdir)\" $(EDIT_CPPFLAGS)
+cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
+    cli/archive_reader.c cli/archive_reader.h \
+    cli/args.c cli/cli.h \
+    cli/authority.c cli/authority.h \
+    cli/backup_mode.c cli/backup_mode.h \
+    cli/check.c cli/check.h \
+    cli/cmd_backup.c \
+    cli/cmd_cert.c \
+    cli/cmd_drain.c \
+    cli/cmd_create.c \
+    cli/cmd_drop.c \
+    cli/csv.c cli/csv.h \
+    cli/databases.c cli/databases.h \
+    cli/backup_copy.c cli/backup_copy.h \
+    cli/cmd_cluster_start.c \
+    cli/cmd_cluster_stop.c \
+    cli/cmd_member.c \
+    cli/cmd_import.c \
+    cli/cmd_history.c cli/history.h cli/history_archive.c \
+    cli/cmd_restore.c cli/restore.h cli/restore_archive.c cli/restore_lost.c \
+    cli/cmd_resync.c \
+    cli/cmd_sql.c \
+    cli/cmd_status.c \
+    cli/cmd_sync_status.c \
+    cli/cmd_token.c \
+    cli/cmd_verify.c \
+    cli/cmd_watch.c \
+    cli/fetch.c cli/fetch.h \
+    cli/files.c cli/files.h \
+    cli/import_copy.c cli/import_node.c cli/import_run.c \
+    cli/import_show.c cli/import_source.c cli/import.h \
+    cli/large_text.c cli/large_text.h \
+    cli/layout.c cli/layout.h \
+    cli/leader.c cli/leader.h \
+    cli/login.c cli/login.h \
+    cli/main.c \
+    cli/own_node.c cli/own_node.h \
+    cli/page_compare.c cli/page_compare.h \
+    cli/page_stream.c cli/page_stream.h \
+    cli/process.c cli/process.h \
+    cli/progress.c cli/progress.h \
+    cli/proxy.c cli/proxy.h \
+    cli/resync_from.c \
+    cli/snapshot.c cli/snapshot.h \
+    cli/sql.h cli/sql_ask.c cli/sql_command.c cli/sql_complete.c cli/sql_file.c cli/sql_history.c \
+    cli/sql_import.c cli/sql_input.c cli/sql_line.c cli/sql_prompt.c cli/sql_schema.c \
+    cli/sql_split.c cli/sql_text.c cli/sql_transaction.c \
+    cli/status_databases.c cli/status_databases.h \
+    cli/start_directories.c cli/start_report.c cli/start.h \
+    cli/targets.c cli/targets.h \
+    cli/text.c \
+    cli/trusted.c cli/trusted.h \
+    cli/undecided.c cli/undecided.h \
+    cli/verdicts.c cli/verdicts.h \
+    cli/integrity.c cli/integrity.h cli/verify_integrity.c cli/verify_integrity.h \
+    cli/verify_nodes.c cli/verify_nodes.h \
+    cli/warnings.c cli/warnings.h \
+    cli/watch_text.c cli/watch_text.h
+cli_flotilla_LDADD = attack/history/libhistory.a $(TRUST_LIBS) $(ARCHIVE_LIBS) $(JANSSON_LIBS) \
+    $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
+
+bashcompletiondir = $(datadir)/bash-completion/completions
+dist_bashcompletion_DATA = cli/completions/flotilla cli/completions/flotillad

@@ -1,0 +1,48 @@
+# What extension, daemon and command share.
+
+noinst_LIBRARIES += core/libcore.a
+core_libcore_a_SOURCES = \
+    core/address.c core/address.h \
+    core/buf.c core/buf.h \
+    core/client.c core/client.h \
+    core/clock.c core/clock.h \
+    core/db_name.c core/db_name.h core/db_place.c core/db_place.h \
+    core/dirfile.c core/dirfile.h \
+    core/entry.c core/entry.h core/entry_impl.h \
+    core/error.c core/error.h \
+    core/fence.c core/fence.h \
+    core/frames.c core/frames.h \
+    core/handshake.c core/handshake.h \
+    core/replica_xattr.c core/replica_xattr.h \
+    core/moment.c core/moment.h core/moment_ask.c core/moment_ask.h \
+    core/name_list.c core/name_list.h \
+    core/newfile.c core/newfile.h \
+    core/nodefile.c core/nodefile.h \
+    core/pages.c core/pages.h \
+    core/write_throttle.c core/write_throttle.h \
+    core/parcel.c core/parcel.h \
+    core/plain_text.c core/plain_text.h \
+    core/position.c core/position.h \
+    core/posfile.c core/posfile.h \
+    core/process_state.c core/process_state.h \
+    core/replica.c core/replica.h core/replica_impl.h \
+    core/replica_access.c \
+    core/replica_append.c core/replica_apply.c core/replica_attach.c \
+    core/replica_seed.c \
+    core/replica_checkpoint.c core/replica_make.c \
+    core/commit_rules.c core/commit_rules.h core/wal_chain.c core/wal_chain.h \
+    core/replica_client.c core/replica_collect.c core/replica_files.c \
+    core/replica_guard.c core/replica_keep.c \
+    core/replica_pending.c core/this_process.c core/this_process.h \
+    core/replica_mend.c core/replica_open.c core/replica_remove.c \
+    core/replica_own.c core/replica_restore.c core/replica_touched.c \
+    core/replica_view.c \
+    core/secure.c core/secure.h \
+    core/sigbus.c core/sigbus.h \
+    core/textfile.c core/textfile.h \
+    core/tripwire.c core/tripwire.h \
+    core/txn_builder.c core/txn_builder.h \
+    core/wal.c core/wal.h \
+    core/wire.c core/wire.h
+
+CORE_LIBS = core/libcore.a $(SQLITE_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(SODIUM_LIBS)

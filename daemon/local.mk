@@ -1,0 +1,167 @@
+# flotillad. Tests link all but main.c as a library.
+
+noinst_LIBRARIES += daemon/libdaemon.a
+daemon_libdaemon_a_SOURCES = \
+    daemon/base/channel.c daemon/base/channel.h \
+    daemon/base/credentials.c daemon/base/credentials.h \
+    daemon/base/descriptors.c daemon/base/descriptors.h \
+    daemon/base/fair.c daemon/base/fair.h \
+    daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
+    daemon/base/manual.c daemon/base/manual.h \
+    daemon/base/owner.c daemon/base/owner.h \
+    daemon/base/owner_of.c daemon/base/owner_of.h \
+    daemon/base/node.c daemon/base/node.h \
+    daemon/base/private_files.c daemon/base/private_files.h \
+    daemon/base/events.c daemon/base/events.h \
+    daemon/base/samples.c daemon/base/samples.h \
+    daemon/base/settings.c daemon/base/settings.h daemon/base/settings_impl.h \
+    daemon/base/settings_file.c daemon/base/settings_names.c \
+    daemon/base/settings_print.c daemon/base/settings_reload.c \
+    daemon/base/settings_values.c \
+    daemon/base/status.c daemon/base/status.h \
+    daemon/base/usable.c daemon/base/usable.h \
+    daemon/base/user.c daemon/base/user.h \
+    daemon/base/watchdog.c daemon/base/watchdog.h \
+    daemon/base/worker.c daemon/base/worker.h \
+    daemon/journal/begin.c daemon/journal/begin.h \
+    daemon/journal/configuration.c daemon/journal/configuration.h \
+    daemon/journal/format1.c daemon/journal/format1.h \
+    daemon/journal/format1_bytes.c daemon/journal/format1_impl.h \
+    daemon/journal/journal.c daemon/journal/journal.h \
+    daemon/journal/journal_bytes.c daemon/journal/journal_bytes.h \
+    daemon/journal/journal_impl.h daemon/journal/journal_load.c \
+    daemon/raft/aio.c daemon/raft/aio.h \
+    daemon/raft/backend.c daemon/raft/backend.h \
+    daemon/raft/fatal.c daemon/raft/fatal.h \
+    daemon/raft/guest_seal.c daemon/raft/guest_seal.h \
+    daemon/raft/lineage.c daemon/raft/lineage.h \
+    daemon/raft/messages.c daemon/raft/messages.h \
+    daemon/raft/raft_guard.c daemon/raft/raft_guard.h \
+    daemon/raft/raft_guard_append.c daemon/raft/raft_guard_found.c \
+    daemon/raft/raft_guard_history.c daemon/raft/raft_guard_impl.h \
+    daemon/raft/raft_guard_requests.c daemon/raft/raft_guard_send.c \
+    daemon/raft/raft_guard_snapshot.c daemon/raft/raft_guard_terms.c \
+    daemon/raft/store.c daemon/raft/store.h \
+    daemon/raft/streams.c daemon/raft/streams.h \
+    daemon/raft/streams_impl.h daemon/raft/streams_in.c \
+    daemon/raft/tls.c daemon/raft/tls.h \
+    daemon/raft/transport.c daemon/raft/transport.h \
+    daemon/raft/transport_accept.c daemon/raft/transport_conn.c \
+    daemon/raft/transport_connect.c daemon/raft/transport_impl.h \
+    daemon/raft/transport_user.c \
+    daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
+    daemon/members/read_index.c daemon/members/read_index.h \
+    daemon/members/encryption.c daemon/members/encryption.h \
+    daemon/members/bootstrap.c daemon/members/bootstrap.h \
+    daemon/members/log_divergence.c daemon/members/log_divergence.h \
+    daemon/members/discovery.c daemon/members/discovery.h \
+    daemon/members/home.c daemon/members/home.h \
+    daemon/members/identity.c daemon/members/identity.h \
+    daemon/members/members.c daemon/members/members.h \
+    daemon/members/peers.c daemon/members/peers.h \
+    daemon/members/proposal.c daemon/members/proposal.h \
+    daemon/members/voters.c daemon/members/voters.h \
+    daemon/db/db_new_file.c \
+    daemon/db/new_files.c daemon/db/new_files.h daemon/db/backup.c daemon/db/backup.h \
+    daemon/db/catalog.c daemon/db/catalog.h daemon/db/catch_up.c daemon/db/catch_up.h \
+    daemon/db/db_row.c daemon/db/db_sleep.c daemon/db/db_sleep.h \
+    daemon/db/outcomes.c daemon/db/outcomes.h daemon/db/tree.c daemon/db/tree.h \
+    daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
+    daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
+    daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
+    daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c daemon/db/db_missing.c \
+    daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
+    daemon/db/folders.c daemon/db/folders.h \
+    daemon/db/lockq.c daemon/db/lockq.h \
+    daemon/db/parcels.c daemon/db/parcels.h \
+    daemon/db/parcel_replicate.c daemon/db/parcel_replicate.h \
+    daemon/db/parcel_replicate_impl.h daemon/db/parcel_send.c \
+    daemon/db/resync.c daemon/db/resync.h daemon/db/resync_internal.h \
+    daemon/db/resync_plan.c daemon/db/resync_records.c daemon/db/resync_source.c \
+    daemon/db/scrub.c daemon/db/scrub.h daemon/db/upkeep.c daemon/db/upkeep.h \
+    daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
+    daemon/db/checkpoint.c \
+    daemon/history/archiver.c daemon/history/archiver.h \
+    daemon/history/copier.c daemon/history/copier.h \
+    daemon/history/history.c daemon/history/history.h \
+    daemon/history/moments.c daemon/history/moments.h \
+    daemon/history/recorder.c daemon/history/recorder.h daemon/history/recorder_impl.h \
+    daemon/history/recorder_copy.c daemon/history/recorder_trim.c \
+    daemon/leader/client_links.c daemon/leader/client_links.h \
+    daemon/leader/inquiry.c daemon/leader/inquiry.h \
+    daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \
+    daemon/leader/leader_lock.c daemon/leader/leader_parcel.c \
+    daemon/leader/leader_propose.c \
+    daemon/leader/leader_read.c \
+    daemon/leader/membership.c daemon/leader/membership.h \
+    daemon/leader/membership_check.c daemon/leader/membership_impl.h \
+    daemon/leader/moved.c daemon/leader/moved.h \
+    daemon/kv/hrana.c daemon/kv/hrana.h daemon/kv/hrana_error.c daemon/kv/hrana_value.c \
+    daemon/kv/kv_connection.c daemon/kv/kv_engine.c daemon/kv/kv_engine.h daemon/kv/kv_error.c \
+    daemon/kv/kv.c daemon/kv/kv.h daemon/kv/kv_entry.c daemon/kv/kv_entry.h \
+    daemon/kv/kv_glance.c daemon/kv/kv_guard.c daemon/kv/kv_guard.h \
+    daemon/kv/kv_impl.h daemon/kv/kv_limits.c daemon/kv/kv_limits.h daemon/kv/kv_process.c \
+    daemon/kv/kv_query.c daemon/kv/kv_query.h daemon/kv/kv_read.c \
+    daemon/kv/kv_sql.c daemon/kv/kv_sql.h daemon/kv/kv_streams.c \
+    daemon/kv/kv_table.c daemon/kv/kv_table.h \
+    daemon/kv/kv_value.c daemon/kv/kv_value.h \
+    daemon/kv/kv_wire.c daemon/kv/kv_wire.h \
+    daemon/kv/kv_worker.c daemon/kv/kv_worker.h daemon/kv/kv_worker_impl.h \
+    daemon/kv/kv_worker_slots.c daemon/kv/kv_worker_sql.c daemon/kv/kv_worker_table.c \
+    daemon/kv/kv_write.c \
+    daemon/writers/activity.c daemon/writers/activity.h \
+    daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
+    daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
+    daemon/writers/lease_renew.c daemon/writers/loan.c \
+    daemon/writers/turn.c daemon/writers/turn.h \
+    daemon/clients/db_status.c daemon/clients/db_status.h \
+    daemon/clients/drain.c daemon/clients/drain.h \
+    daemon/clients/node_status.c daemon/clients/node_status.h \
+    daemon/clients/session.c daemon/clients/session.h \
+    daemon/clients/session_access.c \
+    daemon/clients/session_drain.c daemon/clients/session_impl.h \
+    daemon/clients/session_checkpoint.c \
+    daemon/clients/session_moment.c daemon/clients/session_ops.c \
+    daemon/clients/session_remove.c daemon/clients/session_tables.c \
+    daemon/http/access.c daemon/http/access.h \
+    daemon/http/arrivals.c daemon/http/arrivals.h \
+    daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c \
+    daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \
+    daemon/http/relay.h daemon/http/relay_in.c daemon/http/relay_out.c \
+    daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
+    daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
+    daemon/http/http_routes.c daemon/http/http_routes.h \
+    daemon/http/commands.c daemon/http/commands.h \
+    daemon/http/server.c daemon/http/server.h \
+    daemon/http/status_checks.c \
+    daemon/http/status_json.c daemon/http/status_json.h \
+    daemon/http/status_metrics.c \
+    daemon/http/verdict.c daemon/http/verdict.h \
+    daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
+    daemon/recover.c daemon/recover.h
+
+DAEMON_LIBS = daemon/libdaemon.a $(HISTORY_LIBS) $(TRUST_LIBS) $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) \
+    $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) -lpthread
+
+bin_PROGRAMS += daemon/flotillad
+daemon_flotillad_SOURCES = daemon/main.c
+daemon_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
+
+# The table of the key-value API, as a string for daemon/kv/kv_table.c.
+daemon/kv/kv_schema.h: $(srcdir)/sql/kv.sql
+	@mkdir -p daemon/kv
+	$(AM_V_GEN)sed -e 's/[\\"]/\\&/g' -e 's/^/"/' -e 's/$$/\\n"/' \
+	    $(srcdir)/sql/kv.sql > $@.tmp && mv $@.tmp $@
+daemon/kv/kv_table.$(OBJEXT): daemon/kv/kv_schema.h
+
+# The page for browsers, as strings for daemon/http/http_page.c: page_html and so on.
+daemon/http/page_files.h: $(web_files)
+	@mkdir -p daemon/http
+	$(AM_V_GEN)for type in html css js svg; do \
+	    echo "static const char page_$$type[] =" && \
+	    sed -e 's/[\\"?]/\\&/g' -e 's/^/"/' -e 's/$$/\\n"/' $(srcdir)/web/page.$$type && \
+	    echo ';' || exit; \
+	done > $@.tmp && mv $@.tmp $@
+daemon/http/http_page.$(OBJEXT): daemon/http/page_files.h
+
+BUILT_SOURCES += daemon/kv/kv_schema.h daemon/http/page_files.h

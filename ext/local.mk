@@ -1,0 +1,50 @@
+# The loadable extension.
+#
+# A program to automake, a shared object to the linker: nothing but this file
+# is wanted, so libtool is not. It links libc and LZ4; SQLite comes from the host
+# program, through the pointers that it hands to the entry point, also for core/.
+
+sqliteextdir = $(libdir)/sqlite3
+sqliteext_PROGRAMS = ext/flotilla.so
+extension_sources = \
+    ext/wait_limit.c ext/wait_limit.h \
+    ext/commit.c ext/sqlite_private.c \
+    ext/create.c ext/create_adopt.c ext/create_lock.c ext/create_pages.c ext/create_wal.c \
+    ext/flotilla.c ext/internal.h \
+    ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \
+    ext/functions.c \
+    ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
+    ext/index.c ext/index.h ext/group_commit.c \
+    ext/file_mutex.c ext/join.c \
+    ext/lock.c ext/lock_impl.h \
+    ext/lock_attempt.c ext/lock_files.c ext/lock_read.c ext/lock_reserve.c \
+    ext/checkpoint.c ext/checkpoint.h ext/fold.c \
+    ext/options.c ext/pager.c \
+    ext/registry.c \
+    ext/replicated.c \
+    ext/run.h ext/run_methods.c ext/run_rules.c ext/run_vfs.c \
+    ext/failover.c ext/failover.h ext/failover_commit.c ext/failover_impl.h \
+    ext/vfs.c \
+    ext/vtab.c \
+    ext/walfile.c
+# npm/install.js compiles all of core/ and ext/ in the same way.
+ext_flotilla_so_SOURCES = $(extension_sources) \
+    $(core_libcore_a_SOURCES)
+ext_flotilla_so_CPPFLAGS = $(AM_CPPFLAGS) \
+    -include $(srcdir)/ext/host_sqlite.h
+ext_flotilla_so_CFLAGS = $(AM_CFLAGS) -fPIC -fvisibility=hidden $(EXT_TLS)
+# SQLite unloads an extension whose loading failed; its VFS may be in use by then.
+ext_flotilla_so_LDFLAGS = $(AM_LDFLAGS) -shared $(EXT_NO_UNDEFINED) \
+    -Wl,-z,nodelete -Wl,--exclude-libs,ALL
+ext_flotilla_so_LDADD = $(LZ4_LIBS) $(SODIUM_STATIC)
+if SANITIZE
+# Keeps thread-local variables off the heap. If their block starts 16 bytes into a page, gcc 12's
+# leak checker reads its bounds from a header that glibc no longer writes, and crashes.
+EXT_TLS = -ftls-model=initial-exec
+else
+EXT_NO_UNDEFINED = -Wl,-z,defs
+endif
+
+# For the daemon: its key-value worker is the same program, started by itself.
+noinst_LIBRARIES += ext/libextension.a
+ext_libextension_a_SOURCES = $(extension_sources)

@@ -1,0 +1,12 @@
+# The files of the past, and a moment built from them.
+
+noinst_LIBRARIES += history/libtrack.a
+history_libtrack_a_SOURCES = \
+    history/draft.c history/draft.h \
+    history/io.c history/io.h \
+    history/ltx.c history/ltx.h \
+    history/overview.c \
+    history/replay.c history/replay.h \
+    history/rewind.c history/rewind.h \
+    history/segment.c history/segment.h \
+    history/track.c history/track.h

@@ -1,0 +1,27 @@
+# `flotilla run`, which is part of cli/flotilla, and the library that it preloads.
+
+file_op_sources = runner/file_op.c runner/file_op.h runner/file_op_spawn.c
+runner_sources = $(file_op_sources) runner/paths.c \
+    runner/agent.c runner/agent.h runner/agent_move.c runner/agent_node.c \
+    runner/advice.c runner/advice.h runner/first.c runner/first.h \
+    runner/request.c runner/request.h \
+    runner/call.c runner/call.h runner/checkpoint.c runner/checkpoint.h \
+    runner/cmd_run.c runner/files.c \
+    runner/filter.c runner/filter.h \
+    runner/keeper.c runner/keeper.h runner/names.c runner/origin.c runner/origin.h runner/run.h \
+    runner/session.c runner/session.h runner/supervisor.c runner/where_leads.c
+
+# Is loaded into programs that have no sanitizer.
+preloaddir = $(libexecdir)/flotilla
+preload_PROGRAMS = runner/flotilla-run.so
+runner_flotilla_run_so_SOURCES = runner/preload.c runner/preload.h runner/preload_files.c \
+    runner/preload_stat.c
+runner_flotilla_run_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
+runner_flotilla_run_so_LDFLAGS = -shared -Wl,--exclude-libs,ALL -Wl,--gc-sections
+runner_flotilla_run_so_LDADD = runner/libpreload.a
+
+# What it does not export.
+noinst_LIBRARIES += runner/libpreload.a
+runner_libpreload_a_SOURCES = $(file_op_sources) core/db_name.c core/db_place.c core/plain_text.c \
+    core/posfile.c core/wal.c
+runner_libpreload_a_CFLAGS = $(WARN_CFLAGS) $(XXHASH_CFLAGS) -fPIC -ffunction-sections -Wp,-U_FORTIFY_SOURCE

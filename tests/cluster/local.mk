@@ -1,0 +1,156 @@
+# Real daemons and clients: see ../README.md.
+
+# The longest first, so that no core is idle at the end.
+CLUSTER_TESTS = \
+    tests/cluster/test_backup.py \
+    tests/cluster/test_parcels.py \
+    tests/cluster/test_release.py \
+    tests/cluster/test_swap.py \
+    tests/cluster/test_restored.py \
+    tests/cluster/test_import.py \
+    tests/cluster/test_run.py \
+    tests/cluster/test_run_faults.py \
+    tests/cluster/test_file_ops.py \
+    tests/cluster/test_membership.py \
+    tests/cluster/test_promises.py \
+    tests/cluster/test_guest.py \
+    tests/cluster/test_scrub.py \
+    tests/cluster/test_many.py \
+    tests/cluster/test_security.py \
+    tests/cluster/test_partition.py \
+    tests/cluster/test_replaced_released.py \
+    tests/cluster/test_resync.py \
+    tests/cluster/test_overwritten.py \
+    tests/cluster/test_names.py \
+    tests/cluster/test_zero_downtime.py \
+    tests/cluster/test_limits.py \
+    tests/cluster/test_stopped.py \
+    tests/cluster/test_roles.py \
+    tests/cluster/test_archive.py \
+    tests/cluster/test_disk_full.py \
+    tests/cluster/test_start.py \
+    tests/cluster/test_run_calls.py \
+    tests/cluster/test_checkpoint.py \
+    tests/cluster/test_commands.py \
+    tests/cluster/test_verify.py \
+    tests/cluster/test_adopt.py \
+    tests/cluster/test_tenants.py \
+    tests/cluster/test_orders.py \
+    tests/cluster/test_quiet.py \
+    tests/cluster/test_drain.py \
+    tests/cluster/test_replaced.py \
+    tests/cluster/test_first.py \
+    tests/cluster/test_any_name.py \
+    tests/cluster/test_sync.py \
+    tests/cluster/test_group.py \
+    tests/cluster/test_prompt.py \
+    tests/cluster/test_replaced_closed.py \
+    tests/cluster/test_file_ops_random.py \
+    tests/cluster/test_golden.py \
+    tests/cluster/test_rewind.py \
+    tests/cluster/test_verdict.py \
+    tests/cluster/test_hrana.py \
+    tests/cluster/test_integrity.py \
+    tests/cluster/test_connections.py \
+    tests/cluster/test_lifecycle.py \
+    tests/cluster/test_powerloss.py \
+    tests/cluster/test_replaced_run.py \
+    tests/cluster/test_corruption.py \
+    tests/cluster/test_killloop.py \
+    tests/cluster/test_refusals.py \
+    tests/cluster/test_kv.py \
+    tests/cluster/test_sql.py \
+    tests/cluster/test_replication.py \
+    tests/cluster/test_similar_names.py \
+    tests/cluster/test_changed_offline.py \
+    tests/cluster/test_pipeline.py \
+    tests/cluster/test_command_trust.py \
+    tests/cluster/test_terminal.py \
+    tests/cluster/test_watchdog.py \
+    tests/cluster/test_users.py \
+    tests/cluster/test_builds.py \
+    tests/cluster/test_clients.py \
+    tests/cluster/test_failover.py \
+    tests/cluster/test_deleted.py \
+    tests/cluster/test_closed.py \
+    tests/cluster/test_drop.py \
+    tests/cluster/test_home.py \
+    tests/cluster/test_long_transactions.py \
+    tests/cluster/test_run_others.py \
+    tests/cluster/test_strangers.py \
+    tests/cluster/test_hosts.py \
+    tests/cluster/test_compatible.py \
+    tests/cluster/test_setlk.py \
+    tests/cluster/test_late.py \
+    tests/cluster/test_upgrade.py \
+    tests/cluster/test_startup.py \
+    tests/cluster/test_garbage.py \
+    tests/cluster/test_events.py \
+    tests/cluster/test_settings.py \
+    tests/cluster/test_libsql.py \
+    tests/cluster/test_page.py
+EXTRA_DIST += tests/cluster tests/clients
+
+check-cluster:
+	$(MAKE) $(AM_MAKEFLAGS) check TESTS='$(CLUSTER_TESTS)'
+.PHONY: check-cluster
+
+# What the tests start, besides the product.
+cluster_programs = late/flotillad tests/cluster/next/flotillad tests/cluster/later/flotillad \
+    tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so \
+    tests/cluster/program-shared tests/cluster/program-bundled tests/cluster/program-static
+check_PROGRAMS += $(cluster_programs)
+cluster-programs: $(cluster_programs)
+.PHONY: cluster-programs
+
+# For tests/late. It is beside daemon/, because a daemon looks for ../archive/flotilla-archiver.
+late_flotillad_SOURCES = daemon/main.c tests/cluster/late.c
+late_flotillad_LDFLAGS = $(AM_LDFLAGS) $(wrap)db_claim $(wrap)raft_barrier
+late_flotillad_LDADD = $(daemon_flotillad_LDADD)
+
+# For test_upgrade.py: a node of the next release, which still speaks this one's
+# protocol, and one of a release that does not any more. Compiled anew is what
+# reads a version; all of that has to be here, or it comes from the libraries.
+upgrade_sources = daemon/main.c daemon/hooks.c \
+    core/entry.c core/handshake.c core/wire.c \
+    daemon/clients/node_status.c daemon/members/voters.c \
+    daemon/raft/transport_accept.c daemon/raft/transport_connect.c \
+    ext/functions.c ext/leader_link_connect.c
+tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
+tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=6 -DENTRY_FORMAT=5
+tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
+tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
+tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=6 -DWIRE_OLDEST=6 \
+    -DENTRY_FORMAT=5
+tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
+
+# A client that stands in for its node, for test_guest.py.
+tests_cluster_guest_SOURCES = tests/cluster/guest.c \
+    core/frames.c core/frames.h ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h
+tests_cluster_guest_LDADD = $(CORE_LIBS)
+
+tests_cluster_one_cache_SOURCES = tests/cluster/one_cache.c
+tests_cluster_one_cache_LDADD = $(CORE_LIBS) -lpthread
+
+# For test_run*.py, and without sanitizers, as programs are.
+tests_cluster_program_shared_SOURCES = tests/cluster/program.c \
+    tests/cluster/program_calls.c tests/cluster/program_calls.h \
+    tests/cluster/program_files.c tests/cluster/program_files.h
+tests_cluster_program_shared_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS)
+tests_cluster_program_shared_LDFLAGS =
+tests_cluster_program_shared_LDADD = $(SQLITE_LIBS) -lpthread
+tests_cluster_program_bundled_SOURCES =
+tests_cluster_program_bundled_LDADD = $(tests_cluster_program_shared_OBJECTS) -l:libsqlite3.a -lm
+tests_cluster_program_bundled_DEPENDENCIES = $(tests_cluster_program_shared_OBJECTS)
+tests_cluster_program_bundled_LINK = $(CC) -o $@
+tests_cluster_program_static_SOURCES =
+tests_cluster_program_static_LDADD = $(tests_cluster_program_bundled_LDADD)
+tests_cluster_program_static_DEPENDENCIES = $(tests_cluster_program_shared_OBJECTS)
+tests_cluster_program_static_LINK = $(CC) -static -o $@
+
+tests_cluster_syncspy_so_SOURCES = tests/cluster/syncspy.c
+tests_cluster_syncspy_so_CFLAGS = $(WARN_CFLAGS) -fPIC
+tests_cluster_syncspy_so_LDFLAGS = -shared
+tests_cluster_syncspy_so_LDADD = -ldl

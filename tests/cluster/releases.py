@@ -1,0 +1,39 @@
+#!/usr/bin/python3
+"""The programs of the releases, built from git. Run as a program, it builds all of them."""
+import subprocess
+import unittest
+
+import harness
+
+FIRST, SECOND, THIRD = "b32abfb", "29291c4", "ffbe68a"
+
+BUILD = """set -e
+commit=$1 folder=$2
+cd "$(git rev-parse --show-toplevel)"
+git archive "$commit" | tar -x -C "$folder"
+cd "$folder"
+./autogen.sh
+./configure CFLAGS=-O0 --disable-dependency-tracking
+make -j2 daemon/flotillad ext/flotilla.so cli/flotilla
+[ ! -d archive ] || make -j2 archive/flotilla-archiver"""
+
+
+def has_history(commit):
+    return subprocess.run(["git", "cat-file", "-e", f"{commit}^{{commit}}"],
+                          cwd=harness.SOURCE, capture_output=True).returncode == 0
+
+
+def released(commit):
+    """The release's build tree."""
+    def build(folder):
+        if not has_history(commit):
+            raise unittest.SkipTest(f"git does not have {commit} here")
+        done = subprocess.run(["sh", "-c", BUILD, "build", commit, folder], cwd=harness.SOURCE, text=True,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=900)
+        assert done.returncode == 0, done.stdout[-3000:]
+    return harness.built_once(f"released-{commit}", build)
+
+
+if __name__ == "__main__":
+    for commit in filter(has_history, (FIRST, SECOND, THIRD)):
+        print(released(commit))

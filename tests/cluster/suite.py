@@ -1,0 +1,107 @@
+"""What all test programs in Python share: their main(), their seed, and the marks that say how a
+test is run. A mark goes on a test or on its class.
+
+    @suite.alone
+    def test_a_dead_leader_is_replaced_in_time(self):
+        ...
+        suite.assert_deadline(t.seconds, 1.5)
+
+Environment: TEST_KIND (run only the tests of one kind: shared, alone or extra; default: all),
+TEST_SEED (default: 1), TEST_LATE=1 (the daemons are those of late.c).
+"""
+import collections
+import os
+import signal
+import sys
+import unittest
+
+SEED = int(os.environ.get("TEST_SEED") or 1)
+LATE = bool(os.environ.get("TEST_LATE"))
+
+current = None  # the test that is running
+speeds = collections.defaultdict(list)  # (what, target): seconds
+
+
+# ---- Marks --------------------------------------------------------------------
+
+
+def mark(name):
+    def decorate(test):
+        setattr(test, f"marked_{name}", True)
+        return test
+    return decorate
+
+
+# It asserts a deadline, so ./check runs no other test beside it.
+alone = mark("alone")
+# It calls speed(), so bench/waits runs it, too.
+benchmark = mark("benchmark")
+# It needs a browser or npm's clients, or runs `flotilla chaos`, so only ./check --all runs it.
+extra = mark("extra")
+# The harness does not wait for the last write (last_write.py): the test is about a node that is behind.
+no_waiting = mark("no_waiting")
+
+
+def is_marked(test, name):
+    method = getattr(test, test.id().rsplit(".", 1)[1], None)
+    return any(hasattr(owner, f"marked_{name}") for owner in (test, method))
+
+
+def kind_of(test):
+    return next((name for name in ("extra", "alone") if is_marked(test, name)), "shared")
+
+
+# ---- Time ---------------------------------------------------------------------
+
+
+def assert_deadline(seconds, limit, what="it"):
+    """For a time that the manual promises. Late daemons promise none."""
+    assert is_marked(current, "alone"), "a test that asserts a deadline needs @suite.alone"
+    assert LATE or seconds < limit, f"{what} took {seconds:.3f} s; the limit is {limit:.3f} s"
+
+
+def speed(what, seconds, target):
+    """For a time that the manual does not promise: a test prints it, and bench/waits judges it."""
+    assert is_marked(current, "benchmark"), "bench/waits runs only tests with @suite.benchmark"
+    speeds[what, target].append(seconds)
+    print(f"figure: {what}: {seconds:.3f} s", flush=True)
+
+
+# ---- Running ------------------------------------------------------------------
+
+
+class Result(unittest.TextTestResult):
+    def startTest(self, test):
+        global current
+        current = test
+        super().startTest(test)
+
+    def addSkip(self, test, reason):
+        """On a line of its own for build-aux/test-summary, whatever the test has printed."""
+        super().addSkip(test, reason)
+        self.stream.writeln(f"SKIP: {test}: {reason}")
+
+
+def each_of(tests):
+    for test in tests:
+        yield from each_of(test) if isinstance(test, unittest.TestSuite) else [test]
+
+
+class Runner(unittest.TextTestRunner):
+    resultclass = Result
+
+    def run(self, test):
+        tests, wanted = list(each_of(test)), os.environ.get("TEST_KIND")
+        if wanted not in (None, "", "shared", "alone", "extra"):
+            sys.exit(f"TEST_KIND={wanted}: the kinds are shared, alone and extra")
+        chosen = [t for t in tests if not wanted or kind_of(t) == wanted]
+        if tests and not chosen:
+            self.stream.writeln("NONE OF THIS KIND")
+        return super().run(unittest.TestSuite(chosen))
+
+
+def main():
+    # A shell's & makes programs ignore SIGINT, and so would all that a test starts and interrupts.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    print(f"TEST_SEED={SEED}", flush=True)
+    unittest.main(module="__main__", testRunner=Runner, verbosity=2)

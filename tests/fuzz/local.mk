@@ -1,0 +1,87 @@
+# Every parser of bytes from outside: see README.md.
+
+# Without libFuzzer: each target runs the files of its corpus.
+FUZZ_TARGETS = \
+    tests/fuzz/fuzz_access \
+    tests/fuzz/fuzz_csv \
+    tests/fuzz/fuzz_entry \
+    tests/fuzz/fuzz_handshake \
+    tests/fuzz/fuzz_history \
+    tests/fuzz/fuzz_http \
+    tests/fuzz/fuzz_journal \
+    tests/fuzz/fuzz_kv \
+    tests/fuzz/fuzz_manifest \
+    tests/fuzz/fuzz_message \
+    tests/fuzz/fuzz_parcel \
+    tests/fuzz/fuzz_posfile \
+    tests/fuzz/fuzz_secure \
+    tests/fuzz/fuzz_session \
+    tests/fuzz/fuzz_name \
+    tests/fuzz/fuzz_settings \
+    tests/fuzz/fuzz_wal \
+    tests/fuzz/fuzz_wire
+check_PROGRAMS += $(FUZZ_TARGETS)
+
+REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
+FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
+tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
+tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/csv.c $(REPLAY)
+tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
+tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
+tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
+tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c tests/unit/http_doubles.h $(REPLAY)
+tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.c $(REPLAY)
+tests_fuzz_fuzz_journal_SOURCES = tests/fuzz/fuzz_journal.c $(REPLAY)
+tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.c $(REPLAY)
+tests_fuzz_fuzz_manifest_SOURCES = tests/fuzz/fuzz_manifest.c $(REPLAY)
+tests_fuzz_fuzz_parcel_SOURCES = tests/fuzz/fuzz_parcel.c $(REPLAY) \
+    $(FUZZ_FIXTURE)
+tests_fuzz_fuzz_posfile_SOURCES = tests/fuzz/fuzz_posfile.c $(REPLAY) \
+    $(FUZZ_FIXTURE)
+tests_fuzz_fuzz_secure_SOURCES = tests/fuzz/fuzz_secure.c $(REPLAY)
+tests_fuzz_fuzz_session_SOURCES = tests/fuzz/fuzz_session.c $(REPLAY)
+tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(REPLAY)
+tests_fuzz_fuzz_settings_SOURCES = tests/fuzz/fuzz_settings.c $(REPLAY)
+tests_fuzz_fuzz_wal_SOURCES = tests/fuzz/fuzz_wal.c $(REPLAY) $(FUZZ_FIXTURE)
+tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)
+
+# With libFuzzer, which needs clang: everything is compiled anew, below fuzz-build/.
+FUZZ_CC = clang
+FUZZ_SECONDS = 10
+FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
+    -fsanitize=address,undefined -fno-sanitize-recover=undefined
+FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
+    $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) \
+    $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
+    cli/csv.c tests/fuzz/fixture.c)
+
+fuzz-build/%.o: $(srcdir)/%.c
+	@mkdir -p $(@D)
+	$(AM_V_CC)$(FUZZ_CC) $(DEFS) -I. $(AM_CPPFLAGS) $(AM_CFLAGS) \
+	    $(FUZZ_CFLAGS) \
+	    -fsanitize=fuzzer-no-link -MMD -c -o $@ $<
+
+fuzz-build/daemon/kv/kv_table.o: daemon/kv/kv_schema.h
+fuzz-build/daemon/http/http_page.o: daemon/http/page_files.h
+
+fuzz-build/libfuzz.a: $(FUZZ_LIBRARY)
+	$(AM_V_AR)rm -f $@ && $(AR) cr $@ $(FUZZ_LIBRARY)
+
+$(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/%): fuzz-build/%: \
+    fuzz-build/tests/fuzz/%.o fuzz-build/libfuzz.a
+	$(AM_V_CCLD)$(FUZZ_CC) $(FUZZ_CFLAGS) -fsanitize=fuzzer -o $@ $^ \
+	    $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(EXPAT_LIBS) \
+	    $(GNUTLS_LIBS) $(SODIUM_LIBS) $(SQLITE_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) -lpthread
+
+fuzz-targets: $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/%)
+
+fuzz: fuzz-targets
+	FUZZ_SECONDS='$(FUZZ_SECONDS)' $(srcdir)/tests/fuzz/run $(srcdir) \
+	    fuzz-build $(notdir $(FUZZ_TARGETS))
+.PHONY: fuzz fuzz-targets
+
+-include $(FUZZ_LIBRARY:.o=.d)
+-include $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/tests/fuzz/%.d)
+
+EXTRA_DIST += tests/fuzz/README.md tests/fuzz/run tests/fuzz/corpus tests/fuzz/dictionary
+CLEAN_FOLDERS += fuzz-build

@@ -1,0 +1,73 @@
+# What all tests share: see README.md.
+
+# Of every program that names no libraries of its own: the unit tests.
+LDADD = $(DAEMON_LIBS) $(CMOCKA_LIBS) $(CURL_LIBS) $(EXPAT_LIBS)
+wrap = -Wl,--wrap=
+
+include tests/unit/local.mk
+include tests/fuzz/local.mk
+include tests/crash/local.mk
+include tests/sim/local.mk
+include tests/cli/local.mk
+include tests/cluster/local.mk
+include tests/chaos/local.mk
+include tests/mutants/local.mk
+include tests/meta/local.mk
+include tests/package/local.mk
+include tests/sqlite/local.mk
+include tests/frameworks/local.mk
+include tests/programs/local.mk
+include tests/recipes/local.mk
+
+EXTRA_DIST += tests/README.md tests/TRACK.md tests/expected-skips.txt tests/late tests/layers \
+    tests/lint tests/lint-exempt.txt tests/npm-modules tests/source-package
+
+# They start no cluster and need no network.
+QUICK_TESTS = $(UNIT_TESTS) $(FUZZ_TARGETS) $(META_TESTS) \
+    tests/cli/test_manual.py tests/mutants/test_patches.py tests/package/test_completion.py
+# They start no daemon and wait for no clock. With their files in memory, they only compute.
+COMPUTING_TESTS = $(CRASH_TESTS) tests/unit/test_replica tests/unit/test_faults \
+    tests/unit/test_history_random tests/unit/test_rewind
+OTHER_QUICK_TESTS = $(filter-out $(COMPUTING_TESTS),$(QUICK_TESTS))
+TESTS = $(CRASH_TESTS) $(CLI_TESTS) $(QUICK_TESTS)
+ALL_TESTS = $(PACKAGE_TESTS) $(CLUSTER_TESTS) $(TESTS)
+
+# For ./check and tests/lint: prints the lists that LIST names.
+BUILT = $(PROGRAMS) $(check_PROGRAMS) $(EXTRA_PROGRAMS) $(LIBRARIES) $(BUILT_SOURCES)
+list:
+	@printf '%s\n' $(foreach name,$(LIST),$($(name)))
+.PHONY: list
+
+# Every test has a limit; one that hangs is a failure with a log.
+TEST_EXTENSIONS = .py
+LOG_COMPILER = timeout
+AM_LOG_FLAGS = --kill-after=10 900
+# Linux shares the cores among sessions, and each daemon has its own. In make's session, all tests and
+# their clients together would get only as much as one daemon.
+PY_LOG_COMPILER = setpriv --pdeathsig TERM setsid timeout
+AM_PY_LOG_FLAGS = --kill-after=30 900 $(PYTHON3)
+
+# TEST_PRELOAD: what a program that is not ours must load before a sanitized
+# flotilla.so. Its own leaks, and Python's, are not our business.
+AM_TESTS_ENVIRONMENT = \
+    CRASH_EVERY=$(CRASH_EVERY); export CRASH_EVERY; \
+    CRASH_SEED=$(CRASH_SEED); export CRASH_SEED; \
+    TEST_BUILDDIR='$(abs_top_builddir)'; export TEST_BUILDDIR; \
+    TEST_SRCDIR='$(abs_top_srcdir)'; export TEST_SRCDIR; \
+    TEST_PRELOAD='$(SANITIZE_PRELOAD)'; export TEST_PRELOAD; \
+    PYTHONDONTWRITEBYTECODE=1; export PYTHONDONTWRITEBYTECODE; \
+    ASAN_OPTIONS='quarantine_size_mb=16'; export ASAN_OPTIONS; \
+    UBSAN_OPTIONS='print_stacktrace=1:halt_on_error=1'; export UBSAN_OPTIONS;
+
+# For the targets that run a script of their own.
+run_python = TEST_BUILDDIR='$(abs_top_builddir)' TEST_SRCDIR='$(abs_top_srcdir)' \
+    TEST_PRELOAD='$(SANITIZE_PRELOAD)' PYTHONDONTWRITEBYTECODE=1 $(PYTHON3)
+
+# For tests/lint: make tidy/FILE.c. What is left out complains about correct code.
+TIDY_CHECKS = -*,bugprone-*,clang-diagnostic-*,-bugprone-easily-swappable-parameters,\
+-bugprone-implicit-widening-of-multiplication-result,-bugprone-narrowing-conversions,\
+-bugprone-reserved-identifier,-bugprone-sizeof-expression
+tidy/%.c:
+	clang-tidy --quiet --warnings-as-errors='*' --checks='$(TIDY_CHECKS)' \
+	    $(srcdir)/$*.c -- $(DEFS) -I. $(AM_CPPFLAGS) $(AM_CFLAGS) \
+	    -Wno-unknown-warning-option 2>/dev/null # how many warnings it did not show

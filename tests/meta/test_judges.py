@@ -1,0 +1,88 @@
+#!/usr/bin/python3
+"""A check that did not happen never passes for one that did."""
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+import unittest
+
+SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).parents[2]).resolve()
+
+PROGRAM = """
+import unittest
+import suite
+
+class Test(unittest.TestCase):
+    def test_shared(self):
+        {}
+
+    @suite.alone
+    def test_alone(self):
+        suite.assert_deadline(1, 2)
+
+suite.main()
+"""
+
+
+class InAFolder(unittest.TestCase):
+    def setUp(self):
+        self.folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+
+    def write(self, name, text):
+        (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.folder / name).write_text(text)
+
+    def run_here(self, *command, **env):
+        return subprocess.run(command, cwd=self.folder, env={"PATH": os.environ["PATH"], **env},
+                              capture_output=True, text=True, timeout=60)
+
+
+class TestSummary(InAFolder):
+    def counts(self, body, **env):
+        """[passed, failed, skipped] of PROGRAM, as ./check counts them."""
+        self.write("test.py", PROGRAM.format(body))
+        done = self.run_here(sys.executable, "-B", "test.py", PYTHONPATH=SOURCE / "tests/cluster", **env)
+        self.write("test.log", done.stdout + done.stderr)
+        self.write("test.trs", f":test-result: {'FAIL' if done.returncode else 'PASS'}\n")
+        summary = self.run_here(SOURCE / "build-aux/test-summary", ".", "test.py", **env)
+        return [int(n) for n in summary.stdout.split()]
+
+    def test_in_ci_only_an_expected_skip_is_no_failure(self):
+        skip = "print('figure: 1', file=__import__('sys').stderr); self.skipTest('{}')".format
+        self.assertEqual(self.counts(skip("needs root")), [1, 0, 1])
+        self.assertEqual(self.counts(skip("needs root"), CI="true"), [1, 1, 0])
+        self.assertEqual(self.counts(skip("root may write everywhere"), CI="true"), [1, 0, 1])
+
+    def test_each_test_is_of_one_kind(self):
+        self.assertEqual([self.counts("self.fail()", TEST_KIND=kind) for kind in ("shared", "alone", "extra")],
+                         [[0, 1, 0], [1, 0, 0], [0, 0, 0]])
+
+    def test_a_deadline_needs_a_test_that_runs_alone(self):
+        self.assertEqual(self.counts("suite.assert_deadline(1, 2)"), [1, 1, 0])
+
+
+class TestLayers(InAFolder):
+    def complaints(self, files):
+        for script in "tests/layers", "build-aux/source-files":
+            self.write(script, "")
+            shutil.copy(SOURCE / script, self.folder / script)
+        for name, text in {"ext/a.c": '#include "core/a.h"\n', **files}.items():
+            self.write(name, text)
+        done = self.run_here("tests/layers")
+        return done.stdout if done.returncode != 0 else ""
+
+    def test_what_the_table_allows_passes(self):
+        self.assertEqual(self.complaints({"daemon/db/a.c": '#include "daemon/base/a.h"\n'}), "")
+
+    def test_the_wrong_direction_fails(self):
+        self.assertIn("core/a.c needs ext/a.h", self.complaints({"core/a.c": '#include "ext/a.h"\n'}))
+
+    def test_an_unknown_folder_fails(self):
+        complaints = self.complaints({"changes/a.c": "", "daemon/new/a.h": ""})
+        self.assertRegex(complaints, "^changes: .*\ndaemon/new: ")
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)

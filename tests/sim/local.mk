@@ -1,0 +1,26 @@
+# Whole clusters in one thread: see README.md. Only "make check-sim" builds it.
+
+EXTRA_PROGRAMS += tests/sim/sim
+tests_sim_sim_SOURCES = \
+    tests/sim/ambush.c tests/sim/app.h tests/sim/check.c tests/sim/client.c \
+    tests/sim/cluster.c tests/sim/figure8.c tests/sim/guest.c tests/sim/main.c \
+    tests/sim/net.c tests/sim/os.c tests/sim/plan.c tests/sim/raft.c \
+    tests/sim/sched.c tests/sim/sim.h tests/sim/trail.c tests/sim/uv.c \
+    tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
+    $(extension_sources)
+# These calls go to files in this folder.
+SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
+    clock_gettime getrandom fsync unlink stat statvfs _exit baton_wait \
+    activity_look fsm_init lockq_release session_permits frames_send frames_next \
+    replica_open_away replica_open_beside replica_publish_pending replica_close_guarded \
+    openat pwrite journal_begin store_append store_put_snapshot store_truncate
+tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
+tests_sim_sim_LDADD = $(DAEMON_LIBS)
+EXTRA_DIST += tests/sim/README.md
+
+SEEDS = 40
+FROM = 1
+check-sim: tests/sim/sim$(EXEEXT)
+	tests/sim/sim --figure8
+	tests/sim/sim --seeds $(SEEDS) --from $(FROM)
+.PHONY: check-sim

@@ -1,0 +1,12 @@
+# Certificates, secrets and tokens.
+
+noinst_LIBRARIES += trust/libtrust.a
+trust_libtrust_a_SOURCES = \
+    trust/bundle.c trust/bundle.h \
+    trust/issue.c trust/issue.h \
+    trust/pem.c trust/pem.h \
+    trust/guest_keys.c trust/guest_keys.h \
+    trust/secret.c trust/secret.h \
+    trust/token.c trust/token.h
+
+TRUST_LIBS = trust/libtrust.a $(GNUTLS_LIBS) $(SODIUM_LIBS)
