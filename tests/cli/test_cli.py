@@ -566,12 +566,12 @@ class TestStatus(CliTest):
         for command in ("status", "sync-status", "resync --target 2"):
             self.cli(*command.split(), code=UNREACHABLE)
 
-    @suite.alone
+    @suite.benchmark
     def test_one_that_hangs_does_not_hang_the_command(self):
         self.start_unready(FAKE_HANG="3")
         begin = time.monotonic()
         out, _ = self.cli("status", code=REFUSED)
-        suite.assert_deadline(time.monotonic() - begin, 9)
+        suite.speed("status beside a node that hangs", time.monotonic() - begin, 9)
         self.assertEqual(self.row(out, "1")[2], "leader")
         self.assertIn("cannot reach", out)
 

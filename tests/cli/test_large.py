@@ -123,6 +123,7 @@ class TestReport(unittest.TestCase):
         self.assertEqual(report.failures(size((1, 10))), [])
 
 
+@suite.extra
 class TestRun(unittest.TestCase):
     def start(self, directory, *arguments):
         return subprocess.Popen([sys.executable, LARGE / "run", "--build", BUILD, "--dir",

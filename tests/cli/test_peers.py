@@ -171,6 +171,7 @@ class TestPicture(unittest.TestCase):
         self.assertIn("» 100000", svg.render(r))
 
 
+@suite.extra
 class TestClient(unittest.TestCase):
     def client(self, *servers, verb="write", arguments=("-t", "0.3"), driver="rqlite"):
         for s in servers:
@@ -233,6 +234,7 @@ class TestClient(unittest.TestCase):
         self.assertLess(r["traffic_bytes"], 12000 * r["acknowledged"])
 
 
+@suite.extra
 class TestRun(unittest.TestCase):
     def run_it(self, directory, *arguments, program=PEERS / "run"):
         return subprocess.run([sys.executable, program, "--build", BUILD, "--dir", directory,

@@ -122,18 +122,18 @@ class TestScreen(CliTest):
         self.assertEqual(t.end(), OK)
         self.assertNotIn(b"\033", t.text)
 
-    @suite.alone
+    @suite.benchmark
     def test_a_node_that_hangs_does_not_stall_it_or_the_keys(self):
         self.start("--timeout", "1", code=REFUSED, FAKE_HANG="3")
         t = Terminal(self, "--interval", "0.5")
         t.wait_frame("reached: 2 of 3")
         n, begin = len(t.frames()), time.monotonic()
         t.wait_for("four more frames", lambda: len(t.frames()) >= n + 4)
-        suite.assert_deadline(time.monotonic() - begin, 5)
+        suite.speed("four frames of watch beside a node that hangs", time.monotonic() - begin, 5)
         os.write(t.main, b"q")
         begin = time.monotonic()
         t.end()
-        suite.assert_deadline(time.monotonic() - begin, 2)
+        suite.speed("watch quits beside a node that hangs", time.monotonic() - begin, 2)
 
 
 class TestLines(CliTest):

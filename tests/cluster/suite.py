@@ -36,7 +36,8 @@ def mark(name):
 alone = mark("alone")
 # It calls speed(), so bench/waits runs it, too.
 benchmark = mark("benchmark")
-# It needs a browser or npm's clients, or runs `flotilla chaos`, so only ./check --all runs it.
+# Only ./check --all runs it: it needs a browser or npm's clients, is chaos (random faults under
+# load), or tests a benchmark.
 extra = mark("extra")
 # The harness does not wait for the last write (last_write.py): the test is about a node that is behind.
 no_waiting = mark("no_waiting")

@@ -293,7 +293,7 @@ class TestMembersPort(CommandTest):
                 told += piece
         return told
 
-    @suite.alone
+    @suite.benchmark
     def test_who_speaks_http_is_told_where(self):
         for request in (b"GET / HTTP/1.1\r\n\r\n", b"HEAD", b"POST /x HTTP/1.1\r\n\r\n" + b"a" * 9000):
             with self.subTest(request[:10]), harness.Timed() as took:
@@ -301,7 +301,7 @@ class TestMembersPort(CommandTest):
                 self.assertTrue(told.startswith(b"HTTP/1.1 400 "), told)
                 self.assertIn(self.address(1).encode(), told)
                 self.assertLess(len(told), 400)
-            suite.assert_deadline(took.seconds, 3 * harness.SLOWNESS)
+            suite.speed("an answer to HTTP on the nodes' port", took.seconds, 3)
 
     def test_who_does_not_stop_sending_is_cut_off(self):
         with socket.create_connection(("127.0.0.1", self.cluster[1].port), timeout=20) as s:

@@ -201,7 +201,7 @@ class TestOneDisk(FullDisk):
         self.assertLess(self.plain(node).one("SELECT count(*) FROM t"), 2400)
         terms = {n.http("/status")[1]["term"] for n in self.cluster}
         self.assertEqual(len(terms), 1, "it stood for election")
-        subprocess.run(["mount", "-o", "remount,size=900m", self.mount], check=True)
+        subprocess.run(["mount", "--options-mode=ignore", "-o", "remount,size=900m", self.mount], check=True)
         self.wait_rows(node, 2400)
         self.cluster.assert_same_bytes(self, self.database)
         self.assertEqual({n.id: n.pid() for n in self.cluster}, before, "a daemon ended")

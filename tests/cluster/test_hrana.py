@@ -387,26 +387,28 @@ class TestStreams(HranaTest):
         self.assertEqual(self.ask(1, {"sql": "DELETE FROM t"}, "?timeout=4")[1]["results"][0]["changes"], 1)
 
 
-@suite.alone
 class TestLeaving(HranaTest):
-    def assert_lock_comes_back(self, seconds):
+    def until_another_node_writes(self):
         with harness.Timed() as t:
             Stream(self, 3).sql("INSERT INTO t(x) VALUES ('other')", close=True)
         harness.figure(f"another node had the lock after {t.seconds:.1f} s")
-        suite.assert_deadline(t.seconds, seconds + 2 * SLOWNESS)
         self.assertEqual(self.rows(), ["other"])
+        return t.seconds
 
+    @suite.alone
     def test_a_client_that_is_silent(self):
         s = self.writing()
-        self.assert_lock_comes_back(5)
+        suite.assert_deadline(self.until_another_node_writes(), 5 + 2 * SLOWNESS)
         self.refused("STREAM_EXPIRED", lambda: s.on(2).sql("COMMIT"), 400)
 
+    @suite.alone
     def test_a_client_that_hangs_up_on_another_node(self):
         s, used = self.writing(), self.cpu(1)
         with contextlib.closing(s.on(2).send("v2/pipeline", {"requests": [execute(FOR_EVER)]})):
             wait_for("it to run", lambda: self.cpu(1) > used + 0.1)
-        self.assert_lock_comes_back(2)
+        suite.assert_deadline(self.until_another_node_writes(), 2 + 2 * SLOWNESS)
 
+    @suite.benchmark
     def test_a_writer_that_keeps_talking(self):
         """Its role may have the lock for 10 s in all."""
         s, begun = self.writing(token=self.token("write")), time.monotonic()
@@ -415,7 +417,7 @@ class TestLeaving(HranaTest):
                 s.sql("SELECT 1")
                 time.sleep(0.2)
         self.assertIn(caught.exception.code, ("STREAM_EXPIRED", "TRANSACTION_TIMEOUT"))
-        self.assert_lock_comes_back(0)
+        suite.speed("a write after a stream has lost the lock", self.until_another_node_writes(), 2)
 
 
 class TestFaults(HranaTest):

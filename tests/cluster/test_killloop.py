@@ -98,6 +98,7 @@ class Nemesis:
         return True
 
 
+@suite.extra
 class TestKillLoop(harness.ClusterTest):
 
     def test_every_acknowledged_row_survives_on_every_node(self):

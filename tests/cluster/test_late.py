@@ -9,26 +9,26 @@ import suite
 class TestLate(harness.ClusterTest):
     env = {**harness.PATIENT, "FLOTILLAD": str(harness.BUILD / "late" / "flotillad")}
 
-    def stale_reads(self):
-        """For each pair of nodes, how many of five reads on one missed a write on the other."""
+    def pairs(self):
+        """A writer on one node and a reader on another, for each two nodes."""
         self.client(1).sql("CREATE TABLE t(x)")
         self.cluster.wait_converged(self.database)
-        stale = []
-        for here, there in itertools.permutations(self.cluster, 2):
-            writer, reader = self.client(here, timeout=30), self.plain(there)
-            stale.append(0)
-            for _ in range(5):
-                row = writer.one("INSERT INTO t VALUES (1) RETURNING rowid")
-                stale[-1] += reader.one("SELECT max(rowid) FROM t") != row
-        return stale
+        return [(self.client(here, timeout=30), self.plain(there))
+                for here, there in itertools.permutations(self.cluster, 2)]
 
-    @suite.alone  # on a busy machine the reader may be later still
     @suite.no_waiting
-    def test_without_waiting_every_node_is_behind_and_the_leader_too(self):
-        self.assertNotIn(0, self.stale_reads())
+    def test_every_node_applies_late_and_the_leader_too(self):
+        for rows, (writer, reader) in enumerate(self.pairs(), 1):
+            self.cluster.wait_converged(self.database)
+            with harness.Timed() as t:
+                writer.sql("INSERT INTO t VALUES (1)")
+                harness.wait_for("the row", lambda: reader.one("SELECT count(*) FROM t") == rows)
+            self.assertGreater(t.seconds, 0.04)
 
-    def test_a_test_that_changes_node_finds_its_last_write(self):
-        self.assertEqual(set(self.stale_reads()), {0})
+    def test_a_reader_that_changes_node_finds_the_last_write(self):
+        for rows, (writer, reader) in enumerate(self.pairs(), 1):
+            writer.sql("INSERT INTO t VALUES (1)")
+            self.assertEqual(reader.one("SELECT count(*) FROM t"), rows)
 
     def test_a_writer_that_changes_node_finds_a_new_table(self):
         first, second = self.client(1, timeout=30), self.client(2, timeout=30)

@@ -203,9 +203,9 @@ class TestStartErrors(NamesTest):
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4k", "test", directory], check=True)
         self.addCleanup(subprocess.run, ["umount", "--lazy", directory], check=True)
         for size in 4, 8, 12:
-            subprocess.run(["mount", "-o", f"remount,size={size}k", directory], check=True)
+            subprocess.run(["mount", "--options-mode=ignore", "-o", f"remount,size={size}k", directory], check=True)
             self.assertEqual(self.exit_codes(f"1=127.0.0.1:{PORT}"), [TEMPFAIL, 2], size)
-        subprocess.run(["mount", "-o", "remount,size=400m", directory], check=True)
+        subprocess.run(["mount", "--options-mode=ignore", "-o", "remount,size=400m", directory], check=True)
         self.starts()
 
     def test_wrong_settings_and_damage_stay(self):

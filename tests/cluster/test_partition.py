@@ -714,6 +714,7 @@ class ImpatientClient(LoadClient):
     timeout = 0.4
 
 
+@suite.extra
 class TestMovingPartition(faultproxy.PartitionTest):
 
     env = {"FLOTILLA_COMMIT_TIMEOUT": "300"}

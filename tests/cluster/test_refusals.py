@@ -59,7 +59,6 @@ class TestOtherNodes(harness.ClusterTest):
     def setUp(self):
         super().setUp()
         self.client(1).sql("CREATE TABLE t(n)")
-        self.cluster.wait_converged(self.database)
 
     @suite.alone
     def test_a_writer_is_not_waited_for(self):

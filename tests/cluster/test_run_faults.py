@@ -182,7 +182,7 @@ class TestWhereLeads(FaultTest):
         self.runs[old].process.terminate()
         self.assertEqual(self.runs[old].process.wait(10), 0)
 
-    @suite.alone
+    @suite.benchmark
     def test_a_dead_machines_program_runs_elsewhere_soon(self):
         """How long the election takes is test_failover.py's to judge."""
         self.make_table()
@@ -200,8 +200,7 @@ class TestWhereLeads(FaultTest):
         with Timed() as t:
             _, p = self.running()
         self.assertEqual(p.one("SELECT count(*) FROM t"), str(rows))
-        harness.figure(f"a dead machine's program runs {t.seconds:.2f} s after the election")
-        suite.assert_deadline(t.seconds, 4)
+        suite.speed("a dead machine's program runs again after the election", t.seconds, 4)
         self.proxy.command("heal")
         node.start()
 

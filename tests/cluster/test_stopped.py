@@ -16,6 +16,7 @@ FALSE_ALARMS = ("another program wrote", "event=page_corrupt", "event=settle_fai
                 "event=collect_failed", "event=file_kept")
 
 
+@suite.extra
 class TestStopped(harness.ClusterTest):
     rounds = 12
 

@@ -101,7 +101,6 @@ class TestAnotherUser(harness.ClusterTest):
             c.sql("INSERT INTO t VALUES (?)", n.id)
             c = self.application(n, f"{self.database}-{n.id}")
             c.sql("CREATE TABLE t(x)")
-            self.cluster.wait_converged(self.database)
         self.assertEqual(c.sql("SELECT count(*) FROM t"), [(0,)])
         self.wait_rows(1, 3)
 
