@@ -44,6 +44,11 @@ class TestQuiet(harness.ClusterTest):
 
     def test_a_database_that_cannot_be_repaired(self):
         """Nothing can write to its file, not even root."""
+        trial = self.cluster.base / "trial"  # first, or the next test would meet the repair
+        trial.touch()
+        if subprocess.run(["chattr", "+i", str(trial)], capture_output=True, check=False).returncode:
+            raise unittest.SkipTest("needs root, and a file system with chattr +i")
+        subprocess.run(["chattr", "-i", str(trial)], check=True)
         self.client(1).sql("CREATE TABLE t(x)")
         self.cluster.wait_converged(self.database)
         node = self.cluster.followers()[0]
@@ -52,8 +57,7 @@ class TestQuiet(harness.ClusterTest):
         path.write_bytes(b"x" * 50_000)
         for suffix in ".db-wal", ".db-pos":
             path.with_suffix(suffix).unlink(missing_ok=True)
-        if subprocess.run(["chattr", "+i", str(path)], capture_output=True, check=False).returncode:
-            raise unittest.SkipTest("needs root, and a file system with chattr +i")
+        subprocess.run(["chattr", "+i", str(path)], check=True)
         self.addCleanup(subprocess.run, ["chattr", "-i", str(path)], check=False)
         node.start(wait=False)
         wait_for("an attempt", lambda: "event=resync_failed" in node.log())
