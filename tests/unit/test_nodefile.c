@@ -101,7 +101,7 @@ static void identity_refused(void **state)
 /* Any name that the nodes take is read back as it was. */
 static void cluster_names(void **state)
 {
-    static const char *const good[] = {"a", "my cluster", " a ", "O'R \"x\",=\\", "Gr\xc3\xb6\xc3\x9f" "e"};
+    static const char *const good[] = {"a", "my cluster", " a ", "O'R \"x\",=\\", "Gr\303\266\303\237e"};
     struct identity_file in = {.node = 3, .identity = 7}, out;
     char text[IDENTITY_FILE_BYTES], longest[CLUSTER_NAME_MAX + 2];
 
