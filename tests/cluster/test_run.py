@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 import unittest
+from unittest import mock
 
 import harness
 from harness import BUSY, SqlError, has_ended, wait_for
@@ -254,6 +255,8 @@ class TestWriters(RunTest):
 class TestProcesses(RunTest):
     env = harness.PATIENT
 
+    # A folder in $PATH that the user may not search turns "not found" into "permission denied".
+    @mock.patch.dict(os.environ, PATH="/usr/bin:/bin")
     def test_the_exit_code_is_the_programs(self):
         for arguments, code in ((["sh", "-c", "exit 7"], 7), (["sh", "-c", "kill -ABRT $$"], -6),
                                 (["no-such-program"], 127), (["/dev/null"], 126), ([], 2)):
