@@ -290,12 +290,11 @@ static void run(struct streams *all, CURLM *multi, uint64_t txid)
     progress_end(&p);
 }
 
-bool stream_compare(char *const *http, unsigned n, const char *db,
+bool stream_compare(CURLM *multi, char *const *http, unsigned n, const char *db,
                     uint64_t txid, bool whole, struct page_compare *cmp,
                     struct stream_answer *answers)
 {
     struct streams all = {.n = n, .whole = whole, .cmp = cmp};
-    CURLM *multi = must(curl_multi_init());
     char rest[40];
 
     snprintf(rest, sizeof rest, "/pages?at=%llu", (unsigned long long)txid);
@@ -317,7 +316,6 @@ bool stream_compare(char *const *http, unsigned n, const char *db,
         curl_multi_remove_handle(multi, all.s[i].curl);
         curl_easy_cleanup(all.s[i].curl);
     }
-    curl_multi_cleanup(multi);
     if (all.failed && all.comparing) {
         compare_close(cmp);
     }

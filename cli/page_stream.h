@@ -22,8 +22,9 @@ struct stream_answer
 
 /* With whole: pages too, into cmp, which is the caller's to close if true comes
  * back; else only the positions. True if every node answered for txid, and sent
- * everything. answers[i] in any case. */
-bool stream_compare(char *const *http, unsigned n, const char *db,
+ * everything. answers[i] in any case. multi keeps the connections for the next
+ * call, which saves a TLS handshake per database and node. */
+bool stream_compare(CURLM *multi, char *const *http, unsigned n, const char *db,
                     uint64_t txid, bool whole, struct page_compare *cmp,
                     struct stream_answer *answers);
 

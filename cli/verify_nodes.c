@@ -55,6 +55,7 @@ struct verify
     struct targets t;
     struct fetch f[MEMBERS_MAX]; /* the newest /status of each */
     bool fetched;
+    CURLM *streams;
     uint64_t sampled_ms; /* when all of them had answered; 0: not all have */
     long long id[MEMBERS_MAX];
     bool pages, wants_all;
@@ -252,8 +253,8 @@ static bool compare(const struct verify *v, struct database *d)
     uint64_t lead = d->per_ms > 0 ? (uint64_t)(d->per_ms * LEAD_MS) + 1 : 0;
 
     if (!all_good(v, d) ||
-        !stream_compare(v->t.http, v->t.n, d->name, d->newest + lead, v->pages,
-                        &d->cmp, d->answer)) {
+        !stream_compare(v->streams, v->t.http, v->t.n, d->name, d->newest + lead,
+                        v->pages, &d->cmp, d->answer)) {
         return false;
     }
     d->aligned = true;
@@ -529,7 +530,9 @@ int verify_nodes(const struct args *a, json_t **databases)
 
     if (rc == CLI_OK) {
         *databases = must(json_array());
+        v.streams = must(curl_multi_init());
         rc = judge_all(&v, names, *databases);
+        curl_multi_cleanup(v.streams);
     }
     if (rc == CLI_UNREACHABLE) {
         targets_blame_source(&v.t);

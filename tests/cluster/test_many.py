@@ -25,6 +25,11 @@ def name(i):
     return f"t/{i % 7}/{i:03}.db"
 
 
+def connections_to(node):
+    ends = (line.split()[1:3] for line in pathlib.Path("/proc/net/tcp").read_text().splitlines())
+    return {frozenset(pair) for pair in ends if f"0100007F:{node.http_port:04X}" in pair}
+
+
 class TestMany(Files, harness.ClusterTest):
     env = {"FLOTILLA_CLOSE_AFTER": "1s", "FLOTILLA_SNAPSHOT_BYTES": "1M"}
 
@@ -147,7 +152,13 @@ class TestMany(Files, harness.ClusterTest):
         self.cli("resync", "--target", str(node.id))
         compared = re.findall(r"event=resync_finished db=(\S+) .* compared=[1-9]", node.log()[before:])
         self.assertLessEqual(set(map(name, range(MANY))), set(compared))
-        self.cli("verify", "--pages")
+        earlier, seen = connections_to(node), set()
+        with concurrent.futures.ThreadPoolExecutor(1) as pool:
+            verify = pool.submit(self.cli, "verify", "--pages")
+            while not concurrent.futures.wait([verify], 0.02).done:
+                seen |= connections_to(node)
+        verify.result()
+        self.assertLess(len(seen - earlier), 20, "verify connects anew for each database")
 
     def test_at_the_limit_of_descriptors_the_least_used_are_closed_and_nothing_is_refused(self):
         node = self.cluster.leader()
