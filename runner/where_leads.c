@@ -156,12 +156,34 @@ static void end_program(struct keeper *k, timer_t timer)
     wake_from(timer, 0);
 }
 
+/* Returns the exit code. */
+static int take_turns(struct keeper *k, struct lead *l, timer_t timer)
+{
+    while (wait_for_turn(k, l)) {
+        bool is_lost;
+
+        k->page->permit.until = l->latest + LOST_MS + k->run->grace_ms;
+        complain("this node leads: starting %s", k->run->argv[0]);
+        if (!keeper_start(k)) {
+            return CANNOT_RUN;
+        }
+        is_lost = keep(k, l, timer);
+        end_program(k, timer);
+        if (!is_lost) {
+            return keeper_end(k);
+        }
+        complain("this node is not known to lead any more: %s was ended", k->run->argv[0]);
+    }
+    return CLI_OK;
+}
+
 int run_where_leads(const struct run *run)
 {
     struct sigevent wake = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGCONT};
     struct lead l = {0};
     struct keeper k;
     timer_t timer;
+    int rc;
 
     if (timer_create(CLOCK_BOOTTIME, &wake, &timer) != 0) {
         complain("cannot make a timer: %s", strerror(errno));
@@ -172,20 +194,7 @@ int run_where_leads(const struct run *run)
     }
     client_init(&l.client, run->node_dir);
     l.client.once = true;
-    while (wait_for_turn(&k, &l)) {
-        bool is_lost;
-
-        k.page->permit.until = l.latest + LOST_MS + run->grace_ms;
-        complain("this node leads: starting %s", run->argv[0]);
-        if (!keeper_start(&k)) {
-            return CANNOT_RUN;
-        }
-        is_lost = keep(&k, &l, timer);
-        end_program(&k, timer);
-        if (!is_lost) {
-            return keeper_end(&k);
-        }
-        complain("this node is not known to lead any more: %s was ended", run->argv[0]);
-    }
-    return CLI_OK;
+    rc = take_turns(&k, &l, timer);
+    client_close(&l.client);
+    return rc;
 }
