@@ -223,7 +223,7 @@ class Client:
         """Operations on a connection have its name first, and then the path or the SQL."""
         if operation == "open":
             self.connections[name] = last_write.Connection(clusters, argument)
-        connection = self.connections.get(name) if isinstance(name, str) else None
+        connection = self.connections.get(name) if isinstance(name, (str, int)) else None
         if connection and operation != "close":
             connection.will_run(str(argument))
             if operation not in ("open", "fingerprint"):

@@ -30,6 +30,15 @@ class TestLate(harness.ClusterTest):
             writer.sql("INSERT INTO t VALUES (1)")
             self.assertEqual(reader.one("SELECT count(*) FROM t"), rows)
 
+    def test_so_does_another_connection_of_the_same_client(self):
+        client = self.client(1, timeout=30)
+        client.sql("CREATE TABLE t(x)")
+        for name in "second", 2:
+            client.open(self.cluster[2].db(self.database), name=name)
+        for rows, name in enumerate(("second", 2), 1):
+            client.sql("INSERT INTO t VALUES (1)")
+            self.assertEqual(client.one("SELECT count(*) FROM t", connection=name), rows)
+
     def test_a_writer_that_changes_node_finds_a_new_table(self):
         first, second = self.client(1, timeout=30), self.client(2, timeout=30)
         for i, (begin, commit) in enumerate([("SELECT 1", "SELECT 1"), ("BEGIN", "COMMIT")]):
