@@ -21,6 +21,9 @@ static inline void choose_by_kind(void)
         cmocka_set_test_filter("*_in_time");
     } else if (kind != NULL && strcmp(kind, "shared") == 0) {
         cmocka_set_skip_filter("*_in_time");
+    } else if (kind != NULL && kind[0] != '\0') {
+        print_error("TEST_KIND=%s: the kinds of unit tests are shared and alone\n", kind);
+        exit(EXIT_FAILURE);
     }
 }
 
