@@ -48,7 +48,8 @@ PY_LOG_COMPILER = setpriv --pdeathsig TERM setsid timeout
 AM_PY_LOG_FLAGS = --kill-after=30 900 $(PYTHON3)
 
 # TEST_PRELOAD: what a program that is not ours must load before a sanitized
-# flotilla.so. Its own leaks, and Python's, are not our business.
+# flotilla.so. Its own leaks, and Python's, are not our business. The benchmarks' clients
+# load it without that, hence verify_asan_link_order.
 AM_TESTS_ENVIRONMENT = \
     CRASH_EVERY=$(CRASH_EVERY); export CRASH_EVERY; \
     CRASH_SEED=$(CRASH_SEED); export CRASH_SEED; \
@@ -56,7 +57,7 @@ AM_TESTS_ENVIRONMENT = \
     TEST_SRCDIR='$(abs_top_srcdir)'; export TEST_SRCDIR; \
     TEST_PRELOAD='$(SANITIZE_PRELOAD)'; export TEST_PRELOAD; \
     PYTHONDONTWRITEBYTECODE=1; export PYTHONDONTWRITEBYTECODE; \
-    ASAN_OPTIONS='quarantine_size_mb=16'; export ASAN_OPTIONS; \
+    ASAN_OPTIONS='quarantine_size_mb=16:verify_asan_link_order=0'; export ASAN_OPTIONS; \
     UBSAN_OPTIONS='print_stacktrace=1:halt_on_error=1'; export UBSAN_OPTIONS;
 
 # For the targets that run a script of their own.

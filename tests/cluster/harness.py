@@ -134,8 +134,10 @@ def child_environment(extra=None, sanitized_extension=False):
         env["FLOTILLAD"] = str(DAEMON)
     if PRELOAD:
         leaks = 0 if sanitized_extension else 1
+        # `flotilla run` loads the extension into any program. Without the preload, the sanitizer
+        # then comes after libc, and checks all but the heap.
         env["ASAN_OPTIONS"] = (f"{env.get('ASAN_OPTIONS', '')}:detect_leaks={leaks}"
-                               ":abort_on_error=1:disable_coredump=1")
+                               ":abort_on_error=1:disable_coredump=1:verify_asan_link_order=0")
         if sanitized_extension:
             env["LD_PRELOAD"] = PRELOAD
     env.update(extra or {})

@@ -36,7 +36,7 @@ class Program:
         before = [harness.CLI, "run", "--quiet", *options, "--"] if before is None else before
         self.process = subprocess.Popen(
             [*before, program], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.errors,
-            env=harness.child_environment(), bufsize=0, **more)
+            env=harness.child_environment(sanitized_extension=program == SHARED), bufsize=0, **more)
         harness.started_processes.append(self.process)
 
     def open(self, path, timeout_ms=5000):

@@ -237,6 +237,13 @@ static void lose_power(void)
 
 /* ---- System calls ----------------------------------------------------------------------------- */
 
+/* A process that ends while it writes a snapshot cannot free it. unit/test_journal would see a real leak. */
+const char *__lsan_default_suppressions(void);
+const char *__lsan_default_suppressions(void)
+{
+    return "leak:encode_snapshot";
+}
+
 static void end(void)
 {
     crash.armed = false;
