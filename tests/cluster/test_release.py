@@ -148,8 +148,12 @@ class TestPastOfTheThird(ArchiveTest, ReleasedTest):
 class TestFoldersOfTheThird(Files, ArchiveTest, ReleasedTest):
     commit = THIRD
 
+    def folders(self):
+        histories = [node.dir / "flotilla.history" / "databases" for node in self.cluster]
+        return {folder.name for place in (self.place.root, *histories) for folder in place.glob("*%*")}
+
     def test_names_with_folders_keep_their_rows_their_history_and_their_archive(self):
-        """They are written on every node after each step of the upgrade."""
+        """They are written on every node before and after each step of the upgrade."""
         names, rows = [name for name in NAMES if "/" in name and len(name) < 100], [0]
         for name in names:
             self.make(self.cluster[1], name, 0)
@@ -158,16 +162,24 @@ class TestFoldersOfTheThird(Files, ArchiveTest, ReleasedTest):
         for name in names:
             harness.wait_for(f"{name} to be archived",
                              lambda: self.place.files(name.replace("/", "%2F"), 9), 30)
-        for upgraded in self.cluster:
-            self.change(upgraded, harness.DAEMON)
+
+        def write_on_each_node():
             for node in self.cluster:
                 rows.append(len(rows))
                 for name in names:
                     with harness.Client(node.dir / name, timeout=30.0) as c:
                         c.sql("INSERT INTO t VALUES (?)", rows[-1])
+
+        write_on_each_node()
+        folders = self.folders()
+        for upgraded in self.cluster:
+            self.change(upgraded, harness.DAEMON)
+            write_on_each_node()
         for name in names:
             self.everywhere(name, rows)
         self.wait_sent()
+        # A node that did not find its folders would fill new ones from raft's log.
+        self.assertEqual(self.folders(), folders)
         for number, name in enumerate(names):
             for i, (source, expected) in enumerate([(("--at", first[name]), [0]),
                                                     (("--from", self.place.url, "--at", first[name]), [0]),

@@ -56,12 +56,9 @@ class Workshop:
         self.src, self.build = self.dir / "src", self.dir / "build"
 
     def copy(self):
-        listed = self.must(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
-                           SOURCE)
-        for name in filter(None, listed.split("\0")):
-            if (SOURCE / name).is_file():  # a deleted one may still be in git's index
-                (self.src / name).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy2(SOURCE / name, self.src / name)
+        for name in self.must(["build-aux/source-files"], SOURCE).splitlines():
+            (self.src / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(SOURCE / name, self.src / name)
         self.must(["./autogen.sh"], self.src)
         self.build.mkdir()
         self.must([str(self.src / "configure"), "-q"], self.build)
