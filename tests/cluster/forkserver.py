@@ -30,8 +30,8 @@ class ForkServer:
 
     def __init__(self, command, env):
         self.control, its_end = socket.socketpair()
-        with its_end:
-            self.process = subprocess.Popen([*command, str(its_end.fileno())], env=env,
+        with its_end:  # in a group of its own: Ctrl-C must not end it before it has ended its children
+            self.process = subprocess.Popen([*command, str(its_end.fileno())], env=env, process_group=0,
                                             stdin=subprocess.DEVNULL, pass_fds=[its_end.fileno()])
 
     def start(self):

@@ -738,7 +738,9 @@ def end_everything():
         end_process(process)
     for directory in made_directories:
         end_daemons(directory)
-        if not os.environ.get("TEST_KEEP"):
+        if os.environ.get("TEST_KEEP") == "1":
+            print(f"kept {directory}", file=sys.stderr)
+        else:
             shutil.rmtree(directory, ignore_errors=True)
 
 

@@ -101,8 +101,14 @@ class Runner(unittest.TextTestRunner):
         return super().run(unittest.TestSuite(chosen))
 
 
+def interrupt(*_):
+    """Only once: another Ctrl-C would cut the cleanup short and leave daemons running."""
+    signal.signal(signal.SIGINT, lambda *_: None)
+    raise KeyboardInterrupt
+
+
 def main():
     # A shell's & makes programs ignore SIGINT, and so would all that a test starts and interrupts.
-    signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGINT, interrupt)
     print(f"TEST_SEED={SEED}", flush=True)
     unittest.main(module="__main__", testRunner=Runner, verbosity=2)

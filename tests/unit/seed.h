@@ -9,8 +9,13 @@
 static inline unsigned test_seed(void)
 {
     const char *given = getenv("TEST_SEED");
-    unsigned seed = given != NULL ? (unsigned)strtoul(given, NULL, 10) : 1;
+    char *rest;
+    unsigned seed = (unsigned)strtoul(given != NULL && given[0] != '\0' ? given : "1", &rest, 10);
 
+    if (rest[0] != '\0') {
+        fprintf(stderr, "TEST_SEED=%s is not a number\n", given);
+        exit(EXIT_FAILURE);
+    }
     printf("TEST_SEED=%u\n", seed);
     return seed;
 }
