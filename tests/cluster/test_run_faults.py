@@ -174,6 +174,7 @@ class TestWhereLeads(FaultTest):
                 wait_for("the old one to end", lambda pid=pid: has_ended(pid))
             p.send(".pid")
             node, p = self.running(ignores=False)
+            self.assertGreater(time.monotonic() - t.start, 0.7 + 1, "the old one has this long to end")
             self.assertIsNot(node, old)
             self.assertEqual(p.one("SELECT count(*) FROM t"), str(rows))
             harness.figure(f"ended {t.seconds:.2f} s after the lead moved")

@@ -8,7 +8,7 @@ what it breaks and a line that names the rung of tests/README.md that must
 catch it, the cheapest one that does:
 
     Rung: unit PROGRAM          tests/unit/PROGRAM
-    Rung: crash                 tests/crash/test_crash
+    Rung: crash [TEST]          tests/crash/test_crash
     Rung: cluster FILE [TEST]   tests/cluster/FILE
     Rung: chaos OPTIONS         tests/chaos/chaos.py
 
