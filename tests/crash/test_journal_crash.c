@@ -237,7 +237,7 @@ static void lose_power(void)
 
 /* ---- System calls ----------------------------------------------------------------------------- */
 
-/* A process that ends while it writes a snapshot cannot free it. unit/test_journal would see a real leak. */
+/* The longjmp() below skips the code that frees a snapshot, so the leak checker must ignore that buffer. */
 const char *__lsan_default_suppressions(void);
 const char *__lsan_default_suppressions(void)
 {
