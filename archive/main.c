@@ -470,7 +470,7 @@ int main(int argc, char **argv)
     }
     act_as_owner();
     find_tracks();
-    if (lines_list(&s, found_line, NULL) != FLO_OK) {
+    if (s.methods->prepare(&s, true) != FLO_OK || lines_list(&s, found_line, NULL) != FLO_OK) {
         die(s.why);
     }
     s.methods->close(&s);

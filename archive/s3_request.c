@@ -187,7 +187,8 @@ static bool add_signed_headers(struct curl_slist **list, const struct store *s,
     snprintf(token, sizeof token, "x-amz-security-token: %s", s->keys->token);
     authorization = s3_authorization(&request, s->keys);
     ok = authorization != NULL && add_header(list, authorization) &&
-         (is_amazons || add_header(list, r->header));
+         (is_amazons || add_header(list, r->header)) &&
+         (!r->only_if_new || add_header(list, "If-None-Match: *"));
     for (size_t i = 0; i < sizeof request.headers / sizeof *request.headers; i++) {
         ok = ok && add_header(list, request.headers[i]);
     }

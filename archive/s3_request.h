@@ -15,6 +15,7 @@ struct s3_request
     const char *object; /* "": the bucket */
     const char *query;  /* encoded, in the order of the names, each with its "="; or NULL */
     const char *header; /* one more, or NULL; if it is "x-amz-meta-...", in lower case */
+    bool only_if_new;   /* If-None-Match */
 
     /* What is sent: this text, or else a part of a file. */
     const char *text;

@@ -5,8 +5,13 @@
  *   bucket      ROOT/LINE/LEVEL/NAME              LEVEL has four digits; the time is metadata
  *
  * A file appears whole or not at all. Calls block, each for a limited time; a store is for one
- * thread. Errors: FLO_NOTFOUND: no such file; FLO_IDENTITY: the keys are refused; FLO_IO, FLO_FULL.
- * Then `why` says more, and never has a key in it. */
+ * thread, and any number of stores may be used at once. After an error `why` says more, and never
+ * has a key in it.
+ *
+ *   FLO_NOTFOUND       the archive is there, and has no such file
+ *   FLO_CORRUPT        the file is there, but its storage class keeps it from being read
+ *   FLO_IDENTITY       the keys are refused
+ *   FLO_IO, FLO_FULL   anything else, such as a missing bucket or archive folder */
 #ifndef FLOTILLA_ARCHIVE_STORE_H
 #define FLOTILLA_ARCHIVE_STORE_H
 
@@ -42,8 +47,12 @@ typedef int store_found(void *data, const char *name, uint64_t bytes);
 
 struct store_methods
 {
-    /* The names in the key's folder; those up to the key's name may be left out. An error of `found`
-     * ends it. */
+    /* Checks that a directory archive's own folder exists; no other method makes it. With may_make
+     * a missing one is made, unless its parent is missing or its disk is not mounted. */
+    int (*prepare)(struct store *s, bool may_make);
+
+    /* The files in the key's folder, or without a line the archive's folders. Names up to the key's
+     * may be left out. An error of `found` ends it. */
     int (*list)(struct store *s, const struct store_key *key, store_found *found, void *data);
 
     /* The first bytes of a file: *n is how many are wanted, and how many there were. */
@@ -52,6 +61,11 @@ struct store_methods
     /* All of it, for reading: the descriptor is the caller's. */
     int (*get)(struct store *s, const struct store_key *key, int *fd);
     int (*put)(struct store *s, const struct store_key *key, int fd, int64_t time_us);
+
+    /* Like put, for a small file that must not replace another: FLO_EXISTS. Some servers and file
+     * systems cannot do that atomically, and after a lost answer the existing file may be the
+     * caller's own. So read it back. */
+    int (*create)(struct store *s, const struct store_key *key, int fd, int64_t time_us);
 
     /* One that is not there is no error. */
     int (*remove)(struct store *s, const struct store_key *key);
@@ -68,7 +82,7 @@ struct store
     struct archive_url url;
     const struct archive_keys *keys; /* borrowed */
     const char *temporary;           /* a folder; borrowed */
-    bool is_writer; /* it makes the directory, and removes what writers left in it */
+    bool is_writer; /* it removes abandoned partial files, and retries only briefly */
     void *curl;
     char why[MOMENT_WHY_BYTES];
 };

@@ -216,7 +216,29 @@ static int put_in_parts(struct store *s, const struct s3_request *whole)
     return rc;
 }
 
-static int put(struct store *s, const struct store_key *key, int fd, int64_t time_us)
+static int put_if_new(struct store *s, const struct store_key *key, struct s3_request *r)
+{
+    char where[STORE_PATH_BYTES], byte;
+    bool exists;
+    int rc;
+
+    r->only_if_new = true;
+    rc = ask(s, r);
+    exists = r->status == 412 || r->status == 409; /* 409: another writer is creating it */
+    if (rc == FLO_IO && (r->status == 501 || r->status == 400)) {
+        /* The server has no conditional writes. */
+        rc = peek(s, key, &byte, &(size_t){1});
+        exists = rc == FLO_OK || rc == FLO_CORRUPT;
+        if (rc == FLO_NOTFOUND) {
+            r->only_if_new = false;
+            rc = ask(s, r);
+        }
+    }
+    return exists ? fail_with(s->why, FLO_EXISTS, "%s exists", describe(s, key, where)) : rc;
+}
+
+static int put_object(struct store *s, const struct store_key *key, int fd, int64_t time_us,
+                      bool only_if_new)
 {
     char object[STORE_PATH_BYTES], header[S3_HEADER_BYTES], time[MOMENT_TIME_BYTES];
     struct s3_request r = {
@@ -229,7 +251,27 @@ static int put(struct store *s, const struct store_key *key, int fd, int64_t tim
     r.n = (uint64_t)st.st_size;
     snprintf(header, sizeof header, "x-amz-meta-litestream-timestamp: %s",
              moment_exact_time(time_us, time));
+    if (only_if_new) {
+        return put_if_new(s, key, &r);
+    }
     return r.n > PART_BYTES ? put_in_parts(s, &r) : ask(s, &r);
+}
+
+static int put(struct store *s, const struct store_key *key, int fd, int64_t time_us)
+{
+    return put_object(s, key, fd, time_us, false);
+}
+
+static int create(struct store *s, const struct store_key *key, int fd, int64_t time_us)
+{
+    return put_object(s, key, fd, time_us, true);
+}
+
+static int prepare_nothing(struct store *s, bool may_make)
+{
+    (void)s;
+    (void)may_make;
+    return FLO_OK;
 }
 
 static int remove_object(struct store *s, const struct store_key *key)
@@ -247,4 +289,13 @@ static void close_connection(struct store *s)
 }
 
 const struct store_methods store_s3 = {
-    list, peek, get, put, remove_object, describe, close_connection};
+    .prepare = prepare_nothing,
+    .list = list,
+    .peek = peek,
+    .get = get,
+    .put = put,
+    .create = create,
+    .remove = remove_object,
+    .describe = describe,
+    .close = close_connection,
+};
