@@ -1,8 +1,10 @@
 /* The keys for S3; see store.h. */
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "archive/store.h"
 #include "core/error.h"
@@ -29,59 +31,143 @@ static int set_key(struct archive_keys *k, unsigned i, const char *value, size_t
     return FLO_OK;
 }
 
-/* Files for a shell, for systemd and for Amazon's tools all pass; of several profiles the first
- * counts. */
-int archive_keys_parse(struct archive_keys *k, char *text)
+static bool is_complete(const struct archive_keys *k)
 {
-    int rc = FLO_OK;
+    return k->id[0] != '\0' && k->secret[0] != '\0';
+}
 
-    *k = (struct archive_keys){0};
-    while (text != NULL && rc == FLO_OK) {
-        char *line = strsep(&text, "\n"), *value = strchr(line, '=');
-        size_t n;
+/* An empty variable counts as unset. */
+static const char *variable(const char *name, const char *otherwise)
+{
+    const char *value = getenv(name);
 
-        line += strspn(line, AROUND);
-        line += strncmp(line, "export ", 7) == 0 ? 7 : 0;
-        if (line[0] == '[' && k->id[0] != '\0') {
-            break;
-        }
-        n = strcspn(line, AROUND "=");
-        for (unsigned i = 0; i < 3 && value != NULL; i++) {
-            if (n == strlen(names[i]) && strncasecmp(line, names[i], n) == 0) {
-                value += 1 + strspn(value + 1, AROUND);
-                rc = set_key(k, i, value, strcspn(value, AROUND));
-            }
+    return value != NULL && value[0] != '\0' ? value : otherwise;
+}
+
+static const char *skip_word(const char *text, const char *word)
+{
+    text += strspn(text, AROUND);
+    return strncmp(text, word, strlen(word)) == 0 ? text + strlen(word) : text;
+}
+
+/* Lines for a shell, for systemd and for Amazon's tools all pass. */
+static int take_line(struct archive_keys *k, const char *line)
+{
+    const char *value = line + strcspn(line, "=\n");
+    size_t n = strcspn(line, AROUND "=\n");
+
+    for (unsigned i = 0; i < 3 && *value == '='; i++) {
+        if (n == strlen(names[i]) && strncasecmp(line, names[i], n) == 0) {
+            value += 1 + strspn(value + 1, AROUND);
+            return set_key(k, i, value, strcspn(value, AROUND "\n"));
         }
     }
-    return rc == FLO_OK && k->id[0] != '\0' && k->secret[0] != '\0' ? FLO_OK : FLO_INVALID;
+    return FLO_OK;
+}
+
+/* Is this line "[NAME]" or "[profile NAME]"? */
+static bool begins_profile(const char *line, const char *profile)
+{
+    const char *name = skip_word(line + 1, "profile ");
+    size_t n = strlen(profile);
+
+    return strncmp(name, profile, n) == 0 && name[n + strspn(name + n, AROUND)] == ']';
+}
+
+/* profile: "" for the lines above all profiles, NULL for the first that has a key.
+ * FLO_NOTFOUND: it has no keys. FLO_INVALID: they are malformed or incomplete. */
+static int take_profile(struct archive_keys *k, const char *text, const char *profile)
+{
+    bool is_wanted = profile == NULL || profile[0] == '\0';
+
+    *k = (struct archive_keys){0};
+    while (*text != '\0') {
+        const char *line = skip_word(text, "export ");
+
+        if (line[0] == '[') {
+            if (k->id[0] != '\0') {
+                break;
+            }
+            is_wanted = profile == NULL || begins_profile(line, profile);
+        } else if (is_wanted && take_line(k, line) != FLO_OK) {
+            return FLO_INVALID;
+        }
+        text += strcspn(text, "\n");
+        text += strspn(text, "\n");
+    }
+    if (k->id[0] == '\0') {
+        return FLO_NOTFOUND;
+    }
+    return is_complete(k) ? FLO_OK : FLO_INVALID;
+}
+
+int archive_keys_parse(struct archive_keys *k, const char *text)
+{
+    const char *const profiles[] = {variable("AWS_PROFILE", ""), "", "default", NULL};
+    int rc = FLO_NOTFOUND;
+
+    for (size_t i = 0; i < sizeof profiles / sizeof *profiles && rc == FLO_NOTFOUND; i++) {
+        rc = take_profile(k, text, profiles[i]);
+    }
+    return rc == FLO_OK ? FLO_OK : FLO_INVALID;
+}
+
+/* profile: the only one that may be used, or NULL. */
+static int read_file(struct archive_keys *k, const char *file, const char *profile, char *why)
+{
+    char error[TEXTFILE_ERROR_BYTES], *text = textfile_read(file, true, error);
+    int rc;
+
+    if (text == NULL) {
+        return fail_with(why, FLO_INVALID, "%s", error);
+    }
+    rc = profile != NULL ? take_profile(k, text, profile) : archive_keys_parse(k, text);
+    free(text);
+    if (rc == FLO_OK) {
+        return FLO_OK;
+    }
+    if (profile != NULL) {
+        return fail_with(why, FLO_INVALID,
+                         "%s has no keys in the profile [%s]: choose another with AWS_PROFILE, or "
+                         "set %s and %s",
+                         file, profile, names[0], names[1]);
+    }
+    return fail_with(why, FLO_INVALID, "%s has no keys: it needs the lines %s=… and %s=…", file,
+                     names[0], names[1]);
+}
+
+/* The credentials file of Amazon's tools, or NULL. */
+static const char *shared_file(char path[PATH_MAX])
+{
+    snprintf(path, PATH_MAX, "%s/.aws/credentials", variable("HOME", ""));
+    return variable("AWS_SHARED_CREDENTIALS_FILE", access(path, F_OK) == 0 ? path : NULL);
 }
 
 int archive_keys_read(struct archive_keys *k, const char *file, char *why)
 {
-    char error[TEXTFILE_ERROR_BYTES], *text;
-    int rc = FLO_OK;
+    char path[PATH_MAX];
 
     if (file[0] != '\0') {
-        text = textfile_read(file, true, error);
-        if (text == NULL) {
-            return fail_with(why, FLO_INVALID, "%s", error);
-        }
-        rc = archive_keys_parse(k, text);
-        free(text);
-        return rc == FLO_OK ? rc
-                            : fail_with(why, rc, "%s has no keys: it needs the lines %s=… and %s=…",
-                                        file, names[0], names[1]);
+        return read_file(k, file, NULL, why);
     }
     *k = (struct archive_keys){0};
-    for (unsigned i = 0; i < 3 && rc == FLO_OK; i++) {
-        const char *value = getenv(names[i]);
+    for (unsigned i = 0; i < 3; i++) {
+        const char *value = variable(names[i], "");
 
-        rc = value != NULL ? set_key(k, i, value, strlen(value)) : FLO_OK;
+        if (set_key(k, i, value, strlen(value)) != FLO_OK) {
+            return fail_with(why, FLO_INVALID,
+                             "%s is too long, or has a space or an unusual character: correct it",
+                             names[i]);
+        }
     }
-    return rc == FLO_OK && k->id[0] != '\0' && k->secret[0] != '\0'
-               ? FLO_OK
-               : fail_with(why, FLO_INVALID,
-                           "there are no keys for S3: set %s and %s, or name a file with "
-                           "--archive-keys",
-                           names[0], names[1]);
+    if (is_complete(k)) {
+        return FLO_OK;
+    }
+    file = shared_file(path);
+    if (file != NULL && k->id[0] == '\0' && k->secret[0] == '\0') {
+        return read_file(k, file, variable("AWS_PROFILE", "default"), why);
+    }
+    return fail_with(why, FLO_INVALID,
+                     "there are no keys for S3: set %s and %s, or name a file with --archive-keys",
+                     names[0], names[1]);
 }

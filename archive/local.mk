@@ -9,12 +9,13 @@ archive_libstore_a_SOURCES = \
     archive/s3_answer.c archive/s3_answer.h \
     archive/s3_request.c archive/s3_request.h \
     archive/s3_signature.c archive/s3_signature.h \
+    archive/s3_verdict.c archive/s3_verdict.h \
     archive/store.h archive/store_directory.c archive/store_s3.c \
     archive/url.c archive/url.h
 
 # The daemon takes only url.o from the archive's library, and so needs neither libcurl nor expat.
 HISTORY_LIBS = archive/libstore.a history/libtrack.a
-ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS)
+ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(GNUTLS_LIBS)
 
 archiverdir = $(libexecdir)/flotilla
 archiver_PROGRAMS = archive/flotilla-archiver

@@ -1,8 +1,10 @@
 /* See s3_answer.h. */
 #include "archive/s3_answer.h"
 
+#include <ctype.h>
 #include <expat.h>
 #include <limits.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -35,7 +37,9 @@ static void on_start(void *data, const char *name, const char **attributes)
     struct parse *p = data;
 
     (void)attributes;
-    p->answer->is_listing |= p->depth == 0 && strcmp(name, "ListBucketResult") == 0;
+    if (p->depth == 0) {
+        snprintf(p->answer->root, sizeof p->answer->root, "%s", name);
+    }
     if (++p->depth == 2) {
         p->key[0] = '\0';
         p->bytes = 0;
@@ -93,15 +97,20 @@ int s3_answer_parse(const void *xml, size_t n, store_found *found, void *data,
 {
     struct parse p = {
         .parser = XML_ParserCreate(NULL), .answer = out, .found = found, .data = data};
+    const char *text = xml;
 
     memset(out, 0, sizeof *out);
     if (p.parser == NULL) {
         return FLO_NOMEM;
     }
+    /* Servers send blanks to keep a slow request alive, some even before the XML declaration. */
+    for (; n > 0 && isspace((unsigned char)*text); n--) {
+        text++;
+    }
     XML_SetUserData(p.parser, &p);
     XML_SetElementHandler(p.parser, on_start, on_end);
     XML_SetCharacterDataHandler(p.parser, on_text);
-    if ((n > INT_MAX || XML_Parse(p.parser, xml, (int)n, XML_TRUE) != XML_STATUS_OK) &&
+    if ((n > INT_MAX || XML_Parse(p.parser, text, (int)n, XML_TRUE) != XML_STATUS_OK) &&
         p.rc == FLO_OK) {
         p.rc = FLO_PROTOCOL;
     }

@@ -1,4 +1,4 @@
-/* What S3 answers in XML: a listing, an error, or the beginning of an upload in parts. */
+/* What S3 answers in XML: a listing, an error, or the beginning or end of an upload in parts. */
 #ifndef FLOTILLA_ARCHIVE_S3_ANSWER_H
 #define FLOTILLA_ARCHIVE_S3_ANSWER_H
 
@@ -9,7 +9,8 @@
 /* What the answer does not have is "". */
 struct s3_answer
 {
-    bool is_listing, is_truncated;
+    char root[64]; /* the outermost element; set even if the document is unfinished */
+    bool is_truncated;
     char next[S3_TEXT_BYTES]; /* the token that goes on with the listing */
     char upload[S3_TEXT_BYTES];
     char code[S3_TEXT_BYTES], message[S3_TEXT_BYTES];

@@ -16,7 +16,7 @@ struct s3_signed
     const char *body_hash; /* SHA-256, in hex */
     const char *region;
     /* "name: value", with the names in lower case and in order. NULL stands for none. */
-    const char *headers[5];
+    const char *headers[6];
 };
 
 /* The header "Authorization: ...": malloc'd, or NULL. */

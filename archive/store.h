@@ -37,10 +37,14 @@ struct archive_keys
     char id[256], secret[256], token[4096];
 };
 
-/* From AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN; or, unless file is "", from
- * lines NAME=VALUE with these names in it. FLO_INVALID, with why. */
+/* From the lines NAME=VALUE of a file. If file is "": from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY
+ * and AWS_SESSION_TOKEN, or else from the credentials file of Amazon's tools. FLO_INVALID, with
+ * why. */
 int archive_keys_read(struct archive_keys *k, const char *file, char *why);
-int archive_keys_parse(struct archive_keys *k, char *text);
+
+/* The text of a file that the user has named. Takes the first of these that has keys: the profile
+ * AWS_PROFILE, the lines above all profiles, [default], the first profile. */
+int archive_keys_parse(struct archive_keys *k, const char *text);
 
 struct store;
 typedef int store_found(void *data, const char *name, uint64_t bytes);
@@ -84,6 +88,7 @@ struct store
     const char *temporary;           /* a folder; borrowed */
     bool is_writer; /* it removes abandoned partial files, and retries only briefly */
     void *curl;
+    int64_t clock_offset_s; /* how far the server's clock is ahead, once it has refused ours */
     char why[MOMENT_WHY_BYTES];
 };
 

@@ -13,7 +13,6 @@
 
 #define PART_BYTES (32u << 20) /* a longer file goes in parts */
 #define PARTS_MAX 10000
-#define PART_TRIES 3
 #define PAGES_MAX 100000 /* of a listing */
 #define QUERY_BYTES (3 * S3_ENCODED_BYTES + 128)
 
@@ -58,10 +57,17 @@ static int ask(struct store *s, struct s3_request *r)
     return rc;
 }
 
-static int nonsense(struct store *s)
+/* s3_perform has checked the whole answer, so `found` sees nothing of a try that has failed. */
+static int ask_and_parse(struct store *s, struct s3_request *r, store_found *found, void *data,
+                         struct s3_answer *out)
 {
-    return fail_with(s->why, FLO_IO, "s3://%s: the answer is not S3's: is the endpoint right?",
-                     s->url.bucket);
+    int rc = s3_perform(s, r);
+
+    if (rc == FLO_OK) {
+        rc = s3_answer_parse(r->body.data, r->body.len, found, data, out);
+    }
+    buf_close(&r->body);
+    return rc == FLO_NOMEM ? fail_with(s->why, rc, "%s", flo_strerror(rc)) : rc;
 }
 
 /* ---- Reading ------------------------------------------------------------------------------- */
@@ -81,7 +87,8 @@ static int take_key(void *data, const char *key, uint64_t bytes)
     char name[S3_TEXT_BYTES];
     size_t n;
 
-    if (strncmp(key, l->prefix, l->n) != 0) {
+    /* Some servers list the folder itself. */
+    if (strncmp(key, l->prefix, l->n) != 0 || key[l->n] == '\0') {
         return FLO_OK;
     }
     n = strcspn(key + l->n, "/");
@@ -100,18 +107,20 @@ static int list(struct store *s, const struct store_key *key, store_found *found
     l.n = prefix_of(s, key, l.prefix);
     s3_encode(l.prefix, false, prefix);
     for (unsigned page = 0; rc == FLO_OK && a.is_truncated; page++) {
-        struct s3_request r = {.method = "GET", .object = "", .query = query};
+        struct s3_request r = {
+            .method = "GET", .expects = S3_LISTING, .object = "", .query = query};
+        char token[sizeof a.next];
 
         s3_encode(page == 0 && key->name[0] != '\0' ? object_of(s, key, object) : "", false, after);
         snprintf(query, sizeof query, "%s%s%sdelimiter=%%2F&list-type=2&prefix=%s%s%s",
                  page > 0 ? "continuation-token=" : "", s3_encode(a.next, false, next),
                  page > 0 ? "&" : "", prefix, after[0] != '\0' ? "&start-after=" : "", after);
-        rc = s3_perform(s, &r);
-        rc = rc == FLO_OK ? s3_answer_parse(r.body.data, r.body.len, take_key, &l, &a) : rc;
-        buf_close(&r.body);
-        if (rc == FLO_PROTOCOL || (rc == FLO_OK && !a.is_listing) ||
-            (rc == FLO_OK && a.is_truncated && (a.next[0] == '\0' || page == PAGES_MAX))) {
-            rc = nonsense(s);
+        memcpy(token, a.next, sizeof token);
+        rc = ask_and_parse(s, &r, take_key, &l, &a);
+        if (rc == FLO_OK && a.is_truncated && (strcmp(a.next, token) == 0 || page == PAGES_MAX)) {
+            rc = fail_with(s->why, FLO_IO,
+                           "%s: the listing does not end: does the server support ListObjectsV2?",
+                           s3_describe(s, l.prefix, object));
         }
     }
     return rc;
@@ -119,12 +128,11 @@ static int list(struct store *s, const struct store_key *key, store_found *found
 
 static int peek(struct store *s, const struct store_key *key, void *bytes, size_t *n)
 {
-    char object[STORE_PATH_BYTES], range[64];
-    struct s3_request r = {.method = "GET", .object = object_of(s, key, object), .header = range};
-    int rc;
+    char object[STORE_PATH_BYTES];
+    struct s3_request r = {
+        .method = "GET", .expects = S3_FILE, .object = object_of(s, key, object), .peek_bytes = *n};
+    int rc = s3_perform(s, &r);
 
-    snprintf(range, sizeof range, "Range: bytes=0-%zu", *n - 1);
-    rc = s3_perform(s, &r);
     *n = rc != FLO_OK ? 0 : r.body.len < *n ? r.body.len : *n;
     if (*n > 0) {
         memcpy(bytes, r.body.data, *n);
@@ -137,6 +145,7 @@ static int get(struct store *s, const struct store_key *key, int *fd)
 {
     char object[STORE_PATH_BYTES];
     struct s3_request r = {.method = "GET",
+                           .expects = S3_FILE,
                            .object = object_of(s, key, object),
                            .to_fd = open_temporary(s->temporary)};
     int rc = r.to_fd >= 0 ? ask(s, &r) : fail_at(s->why, s->temporary);
@@ -161,18 +170,15 @@ static int put_parts(struct store *s, const struct s3_request *whole, const char
     fputs("<CompleteMultipartUpload>", xml);
     for (unsigned i = 0; i * size < whole->n && rc == FLO_OK; i++) {
         struct s3_request r = {.method = "PUT",
+                               .expects = S3_PART_STORED,
                                .object = whole->object,
                                .query = query,
                                .from_fd = whole->from_fd,
                                .offset = i * size};
-        unsigned tries = 0;
 
         r.n = whole->n - r.offset < size ? whole->n - r.offset : size;
         snprintf(query, sizeof query, "partNumber=%u&%s", i + 1, upload);
-        do {
-            rc = ask(s, &r);
-        } while (rc == FLO_IO && ++tries < PART_TRIES);
-        rc = rc == FLO_OK && strpbrk(r.etag, "<&") != NULL ? nonsense(s) : rc;
+        rc = ask(s, &r);
         fprintf(xml, "<Part><PartNumber>%u</PartNumber><ETag>%s</ETag></Part>", i + 1, r.etag);
     }
     fputs("</CompleteMultipartUpload>", xml);
@@ -181,19 +187,17 @@ static int put_parts(struct store *s, const struct s3_request *whole, const char
 
 static int put_in_parts(struct store *s, const struct s3_request *whole)
 {
-    struct s3_request r = {
-        .method = "POST", .object = whole->object, .query = "uploads=", .header = whole->header};
+    struct s3_request r = {.method = "POST",
+                           .expects = S3_UPLOAD_BEGUN,
+                           .object = whole->object,
+                           .query = "uploads=",
+                           .header = whole->header};
     char upload[S3_ENCODED_BYTES + 16], encoded[S3_ENCODED_BYTES], why[sizeof s->why], *text = NULL;
     struct s3_answer a;
     size_t n;
     FILE *xml;
-    int rc = s3_perform(s, &r);
+    int rc = ask_and_parse(s, &r, NULL, NULL, &a);
 
-    if (rc == FLO_OK && (s3_answer_parse(r.body.data, r.body.len, NULL, NULL, &a) != FLO_OK ||
-                         a.upload[0] == '\0')) {
-        rc = nonsense(s);
-    }
-    buf_close(&r.body);
     if (rc != FLO_OK) {
         return rc;
     }
@@ -203,9 +207,13 @@ static int put_in_parts(struct store *s, const struct s3_request *whole)
     if (xml == NULL || fclose(xml) != 0) {
         rc = fail_with(s->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
     }
-    r = (struct s3_request){
-        .method = "POST", .object = whole->object, .query = upload, .text = text};
-    rc = rc == FLO_OK ? ask(s, &r) : rc;
+    if (rc == FLO_OK) {
+        rc = ask(s, &(struct s3_request){.method = "POST",
+                                         .expects = S3_UPLOAD_COMPLETED,
+                                         .object = whole->object,
+                                         .query = upload,
+                                         .text = text});
+    }
     free(text);
     if (rc != FLO_OK) { /* or the parts are paid for; the first failure is the one to tell */
         memcpy(why, s->why, sizeof why);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
@@ -61,10 +62,15 @@ static const char *take_endpoint(struct archive_url *u, char *value)
     return NULL;
 }
 
+static void choose_style(struct archive_url *u)
+{
+    if (!u->is_style_given) { /* Amazon's certificates do not cover a name with dots */
+        u->is_path_style = u->endpoint[0] != '\0' || strchr(u->bucket, '.') != NULL;
+    }
+}
+
 static const char *take_arguments(struct archive_url *u, const char *query)
 {
-    bool is_style_given = false;
-
     while (*query != '\0') {
         size_t n = strcspn(++query, "&"), name = strcspn(query, "=&") + 1;
         char value[sizeof u->endpoint - 8];
@@ -81,7 +87,7 @@ static const char *take_arguments(struct archive_url *u, const char *query)
         } else if (strncmp(query, "force-path-style=", name) == 0 &&
                    (strcmp(value, "true") == 0 || strcmp(value, "false") == 0)) {
             u->is_path_style = value[0] == 't';
-            is_style_given = true;
+            u->is_style_given = true;
         } else {
             wrong = "an s3:// URL takes endpoint=URL, region=NAME and force-path-style=true or "
                     "false; keys "
@@ -92,9 +98,7 @@ static const char *take_arguments(struct archive_url *u, const char *query)
         }
         query += n;
     }
-    if (!is_style_given) { /* Amazon's certificates do not cover a name with dots */
-        u->is_path_style = u->endpoint[0] != '\0' || strchr(u->bucket, '.') != NULL;
-    }
+    choose_style(u);
     return NULL;
 }
 
@@ -134,4 +138,31 @@ const char *archive_url_parse(const char *text, struct archive_url *out)
         *out = u;
     }
     return wrong;
+}
+
+const char *archive_url_complete(struct archive_url *u)
+{
+    static const char *const endpoints[] = {"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"};
+    const char *regions[] = {getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION"), "us-east-1"};
+    const char *ignore = getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS");
+
+    for (size_t i = 0; i < sizeof regions / sizeof *regions && u->region[0] == '\0'; i++) {
+        if (regions[i] != NULL && has_only(regions[i], NAME_LETTERS)) {
+            snprintf(u->region, sizeof u->region, "%s", regions[i]);
+        }
+    }
+    if (ignore != NULL && strcasecmp(ignore, "true") == 0) {
+        return NULL;
+    }
+    for (size_t i = 0; i < sizeof endpoints / sizeof *endpoints && u->endpoint[0] == '\0'; i++) {
+        const char *text = getenv(endpoints[i]);
+        char value[sizeof u->endpoint - 8];
+
+        if (text != NULL && text[0] != '\0' &&
+            (!decode(text, strlen(text), value, sizeof value) || take_endpoint(u, value) != NULL)) {
+            return endpoints[i];
+        }
+    }
+    choose_style(u);
+    return NULL;
 }

@@ -22,10 +22,14 @@ struct archive_url
     char bucket[64];
     char endpoint[256]; /* with its scheme; "": Amazon's */
     char region[64];    /* "": not given */
-    bool is_path_style;
+    bool is_path_style, is_style_given;
 };
 
 /* Returns NULL, or what is wrong. That never quotes the text. */
 const char *archive_url_parse(const char *text, struct archive_url *out);
+
+/* Takes the region and the endpoint from Amazon's environment variables, where an s3:// URL has
+ * none. Afterwards it has a region. Returns NULL, or the name of a variable that is malformed. */
+const char *archive_url_complete(struct archive_url *u);
 
 #endif

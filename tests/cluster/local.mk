@@ -77,6 +77,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_home.py \
     tests/cluster/test_long_transactions.py \
     tests/cluster/test_run_others.py \
+    tests/cluster/test_s3.py \
     tests/cluster/test_strangers.py \
     tests/cluster/test_hosts.py \
     tests/cluster/test_compatible.py \

@@ -11,6 +11,7 @@ UNIT_TESTS = \
     tests/unit/test_watchdog \
     tests/unit/test_kv \
     tests/unit/test_activity \
+    tests/unit/test_archive_store \
     tests/unit/test_arrivals \
     tests/unit/test_checks \
     tests/unit/test_commands \
@@ -128,6 +129,8 @@ tests_unit_test_faults_LDFLAGS = $(AM_LDFLAGS) \
 tests_unit_test_owner_of_LDFLAGS = $(AM_LDFLAGS) $(wrap)fopen $(wrap)fopen64
 tests_unit_test_parcel_replicate_LDFLAGS = $(AM_LDFLAGS) $(wrap)fdatasync $(wrap)sync_file_range
 tests_unit_test_trust_LDFLAGS = $(AM_LDFLAGS) $(wrap)fsync
+tests_unit_test_archive_store_LDFLAGS = $(AM_LDFLAGS) \
+    $(wrap)renameat2 $(wrap)link $(wrap)fchmod $(wrap)setmntent
 tests_unit_test_store_LDFLAGS = $(AM_LDFLAGS) $(wrap)syscall $(wrap)pwrite
 tests_unit_test_failover_LDADD = ext/libextension.a $(LDADD)
 tests_unit_test_failover_LDFLAGS = $(AM_LDFLAGS) $(wrap)leader_link_members $(wrap)leader_link_connect \

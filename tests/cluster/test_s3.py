@@ -1,0 +1,209 @@
+#!/usr/bin/python3
+"""The archive in a bucket that fails and refuses as S3's providers document it (s3mock.py)."""
+import dataclasses
+import pathlib
+import subprocess
+import unittest
+
+import harness
+import s3mock
+import suite
+from harness import SLOWNESS, wait_for
+from s3mock import Answer, error
+
+WEB_PAGE = Answer(200, b"<!doctype html><p>Down for maintenance", {"Content-Type": "text/html"})
+
+
+# ---- Fixture ------------------------------------------------------------------
+
+
+def profile(name, key=s3mock.KEY):
+    return f"[{name}]\naws_access_key_id = {key}\naws_secret_access_key = {s3mock.SECRET}\n"
+
+
+class Site:
+    """A bucket, and a node that archives to it once start() is called."""
+
+    def __init__(self, add_cleanup):
+        self.add_cleanup = add_cleanup
+        self.s3 = s3mock.Server()
+        add_cleanup(self.s3.close)
+        self.url = self.s3.url("a b+c")
+        self.home = pathlib.Path(harness.make_directory())
+        self.keys = self.home / "keys"
+        self.keys.write_text(profile("default") + "aws_session_token = a+/=\n")
+
+    def start(self):
+        self.cluster = harness.Cluster(1, {**self.s3.env, "FLOTILLA_ARCHIVE": self.url,
+                                           "FLOTILLA_ARCHIVE_KEYS": str(self.keys)})
+        self.add_cleanup(self.cluster.stop)
+
+    def insert(self, value="1", database="app"):
+        """Returns when the node says that the row is archived."""
+        node = self.cluster[1]
+        before = set(self.s3.keys(".ltx"))
+        with node.client(database, timeout=60.0) as client:
+            for sql in "BEGIN", "CREATE TABLE IF NOT EXISTS t(x)", f"INSERT INTO t VALUES ({value})", "COMMIT":
+                client.sql(sql, limit=60)
+
+        def is_archived():
+            node.http(f"/_db/{database}/history")  # the recorder writes its queue for this
+            archive = node.http("/status")[1]["archive"]
+            return set(self.s3.keys(".ltx")) - before and archive["behind_ms"] == 0 and not archive["error"]
+        wait_for("the row to be archived", is_archived, 60)
+
+    def restored_rows(self):
+        done = self.cluster.cli("restore", "app", "--from", self.url, "--as", "restored")
+        assert done.returncode == 0, done.stdout + done.stderr
+        with self.cluster[1].client("restored") as client:
+            return client.one("SELECT count(*) FROM t")
+
+    def history(self, *words, url=None, code=0, **variables):
+        """What `flotilla history --from` prints. It sees none of the tester's own AWS settings, and
+        a request for any other host than the bucket's ends at the bucket, as its proxy."""
+        env = {name: value for name, value in harness.child_environment().items() if not name.startswith("AWS_")}
+        env.update(self.s3.env, HOME=str(self.home), https_proxy=self.s3.endpoint, **variables)
+        done = subprocess.run([harness.CLI, "history", "--from", url or self.url, *words], env=env, cwd=self.home,
+                              text=True, capture_output=True, timeout=60 * SLOWNESS)
+        assert done.returncode == code, f"exit code {done.returncode}: {done.stdout}{done.stderr}"
+        return done.stdout if code == 0 else done.stdout + done.stderr
+
+
+class Once:
+    """A hook that spoils the first request of each named kind, with an answer or a function that makes one."""
+
+    def __init__(self, **faults):
+        self.left = faults
+
+    def __call__(self, request):
+        fault = self.left.pop(request.kind, None)
+        return fault(request) if callable(fault) else fault
+
+
+# ---- Tests --------------------------------------------------------------------
+
+
+class TestReading(unittest.TestCase):
+
+    @classmethod
+    def setUpClass(cls):
+        cls.site = Site(cls.addClassCleanup)
+        cls.s3 = cls.site.s3
+        cls.site.start()
+        for database in "app", "other":
+            cls.site.insert(database=database)
+        cls.site.cluster.stop()
+        cls.s3.page_size = 1
+
+    def tearDown(self):
+        self.s3.hook = None
+
+    def read_all(self):
+        """The first word of each line: the rest may depend on the time."""
+        output = self.site.history() + self.site.history("--verify")
+        return [line.split()[:1] for line in output.splitlines()]
+
+    def assert_unnoticed(self, fault, kinds=("list", "peek", "get")):
+        expected = self.read_all()
+        self.s3.hook = Once(**dict.fromkeys(kinds, fault))
+        self.assertEqual(self.read_all(), expected)
+        self.assertFalse(self.s3.hook.left)
+
+    def test_overload_is_waited_out(self):
+        for answer in error(503, "SlowDown"), Answer(429):
+            self.assert_unnoticed(answer)
+
+    def test_a_read_is_repeated_when_its_connection_breaks(self):
+        self.assert_unnoticed(lambda request: dataclasses.replace(self.s3.answer(request), is_cut=True))
+
+    def test_an_error_with_the_status_200_is_not_taken_for_data(self):
+        for answer in WEB_PAGE, error(200, "InternalError", "longer than the file" * 90):
+            self.assert_unnoticed(answer)
+
+    def test_an_unfinished_body_loses_nothing_and_doubles_nothing(self):
+        def shorten(request):
+            answer = self.s3.answer(request)
+            return dataclasses.replace(answer, body=answer.body[:-5])
+        self.assert_unnoticed(shorten, ["list", "peek"])
+
+    def test_a_lasting_failure_is_reported(self):
+        self.s3.hook = lambda _: WEB_PAGE
+        self.assertIn("unfinished or not S3's", self.site.history(code=3))
+
+    def test_a_file_in_cold_storage_is_explained(self):
+        self.s3.hook = lambda request: request.key.endswith(".ltx") and error(403, "InvalidObjectState")
+        self.assertIn("storage class", self.site.history("--verify", code=1))
+
+    def test_endpoint_and_region_come_from_the_environment(self):
+        regions = set()
+        self.s3.hook = lambda request: regions.add(request.region)
+        url = self.site.url.partition("?")[0]
+        self.site.history(url=url, AWS_ENDPOINT_URL=self.s3.endpoint, AWS_DEFAULT_REGION="eu-north-1")
+        self.assertEqual(regions, {"eu-north-1"})
+        self.assertIn("AWS_ENDPOINT_URL", self.site.history(url=url, AWS_ENDPOINT_URL="not a URL", code=3))
+
+    def test_without_other_keys_a_profile_of_the_credentials_file_is_used(self):
+        no_keys = {"AWS_ACCESS_KEY_ID": "", "AWS_SECRET_ACCESS_KEY": ""}
+        file = self.site.home / ".aws" / "credentials"
+        file.parent.mkdir()
+        file.write_text(profile("staging", "WRONG") + profile("default"))
+        self.site.history(**no_keys)
+        self.site.history(AWS_PROFILE="staging")
+        self.assertIn("InvalidAccessKeyId", self.site.history(**no_keys, AWS_PROFILE="staging", code=1))
+        self.assertIn("[typo]", self.site.history(**no_keys, AWS_PROFILE="typo", code=2))
+        self.site.history(**no_keys, AWS_SHARED_CREDENTIALS_FILE=str(file.rename(file.with_name("moved"))))
+
+
+class TestWriting(unittest.TestCase):
+
+    def setUp(self):
+        self.site = Site(self.addCleanup)
+        self.s3 = self.site.s3
+
+    def test_an_upload_in_parts_counts_only_when_it_is_completed(self):
+        faults = Once(part=error(503, "SlowDown"), complete=Answer(200, s3mock.PROLOG + b"   "))
+        checksums = []
+
+        def hook(request):
+            if request.kind == "part":
+                checksums.append(request.headers["Content-MD5"])
+            return faults(request)
+        self.s3.hook = hook
+        self.site.start()
+        self.site.insert("randomblob(34000000)")
+        self.assertFalse(faults.left)
+        self.assertNotIn(None, checksums)
+        wait_for("each upload to be completed or aborted", lambda: not self.s3.uploads, 60)
+        self.site.history("--verify")
+
+    def test_a_bucket_with_object_lock_and_no_conditional_writes_takes_the_files(self):
+        def hook(request):
+            if request.kind == "put" and "Content-MD5" not in request.headers:
+                return error(400, "InvalidRequest", "Object Lock requires a checksum")
+            return "If-None-Match" in request.headers and error(501, "NotImplemented")
+        self.s3.hook = hook
+        self.site.start()
+        self.site.insert()
+        self.assertEqual(self.site.restored_rows(), 1)
+
+    def test_after_401_the_keys_are_read_again(self):
+        self.site.start()
+        self.site.insert()
+        self.s3.secrets["NEW"] = s3mock.SECRET
+        self.site.keys.write_text(profile("default", "NEW"))
+        self.s3.hook = lambda request: request.key_id != "NEW" and error(401, "Unauthorized")
+        self.site.insert()
+        self.s3.hook = None
+        self.assertEqual(self.site.restored_rows(), 2)
+
+    def test_a_wrong_clock_stops_neither_archiving_nor_restoring(self):
+        self.s3.clock_ahead_s = 86400
+        self.site.start()
+        self.site.insert()
+        self.s3.clock_ahead_s = -3600
+        self.site.insert()
+        self.assertEqual(self.site.restored_rows(), 2)
+
+
+if __name__ == "__main__":
+    suite.main()
