@@ -3,7 +3,7 @@
  *   0  a moment       what is taken can be written down and read again, the same
  *   1  a URL          what is taken names a directory or a bucket, and has no password or control character
  *   2  a file of keys they are fit for a header
- *   3  S3's XML       every key fits, and it ends
+ *   3  S3's XML       every key fits, and a listing is accepted only if it is whole
  *   4  a folder       a database has exactly one
  *   5  an LTX file    a draft comes to a moment only with that moment's checksum
  *   6  a segment      the same for its changes; the hashes of its frames are put right */
@@ -14,6 +14,7 @@
 #include <xxhash.h>
 
 #include "archive/s3_answer.h"
+#include "archive/s3_verdict.h"
 #include "core/error.h"
 #include "history/replay.h"
 #include "tests/fuzz/fuzz.h"
@@ -60,6 +61,21 @@ static int take_key(void *data, const char *name, uint64_t bytes)
     (void)bytes;
     REQUIRE(name[0] != '\0' && strlen(name) < S3_TEXT_BYTES);
     return FLO_OK;
+}
+
+static void check_answer(char *text, size_t n)
+{
+    static const struct archive_keys keys = {.id = "id", .secret = "secret"};
+    static struct store store = {.keys = &keys};
+    static struct s3_answer answer;
+    struct s3_request r = {.method = "GET", .expects = S3_LISTING, .status = 200};
+    enum s3_failure failure;
+    int rc = s3_answer_parse(text, n, take_key, NULL, &answer);
+
+    r.body = (struct buf){.data = (uint8_t *)text, .len = n};
+    if (s3_verdict(&store, &r, "there", &failure) == FLO_OK) {
+        REQUIRE(rc == FLO_OK && (!answer.is_truncated || answer.next[0] != '\0'));
+    }
 }
 
 static void check_folder(const char *text)
@@ -155,7 +171,6 @@ static void check_file(uint8_t *bytes, size_t n, bool is_segment)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
-    static struct s3_answer answer;
     char *text = n > 0 ? calloc(1, n) : NULL;
 
     if (text == NULL) {
@@ -173,7 +188,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             check_keys(text);
             break;
         case 3:
-            (void)s3_answer_parse(text, n, take_key, NULL, &answer);
+            check_answer(text, n);
             break;
         case 4:
             check_folder(text);
