@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/at.h"
 #include "cli/databases.h"
 #include "cli/history.h"
 #include "cli/targets.h"
@@ -329,10 +330,9 @@ static int ask_database(const struct targets *t, const struct args *a, unsigned 
 
 /* ---- The command --------------------------------------------------------------------------- */
 
-static int check_options(const struct args *a, unsigned *count)
+static int check_options(struct args *a, unsigned *count)
 {
-    struct moment_wanted w;
-    const char *wrong = a->at != NULL ? moment_parse(a->at, wall_us(), &w) : NULL;
+    const char *wrong;
 
     if (a->count != NULL && !parse_number(a->count, 1, COUNT_MAX, count)) {
         wrong = "--count is a number from 1 to 1000";
@@ -341,6 +341,8 @@ static int check_options(const struct args *a, unsigned *count)
         wrong = "--at and --count are for one database in the nodes' history";
     } else if (a->words[1] != NULL) {
         wrong = "name one database";
+    } else {
+        wrong = at_resolve(a);
     }
     if (wrong != NULL) {
         complain("history: %s", wrong);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/at.h"
 #include "cli/databases.h"
 #include "cli/fetch.h"
 #include "cli/restore.h"
@@ -186,10 +187,10 @@ static int wrong(const char *what)
     return CLI_USAGE;
 }
 
-static int check_moment_words(const struct args *a)
+static int check_moment_words(struct args *a)
 {
-    struct moment_wanted w = {0};
-    const char *why = a->at != NULL ? moment_parse(a->at, wall_us(), &w) : NULL;
+    const char *why = at_resolve(a);
+    bool by_txid = a->at != NULL && a->at[strspn(a->at, "0123456789")] == '\0';
 
     if (why != NULL) {
         return wrong(why);
@@ -197,7 +198,7 @@ static int check_moment_words(const struct args *a)
     if (a->words[1] != NULL) {
         return wrong("--at and --from take one database, and no file");
     }
-    if (a->words[0] == NULL && (a->archive == NULL || a->as != NULL || w.by_txid)) {
+    if (a->words[0] == NULL && (a->archive == NULL || a->as != NULL || by_txid)) {
         return wrong("say which database");
     }
     return (a->words[0] == NULL || databases_check_text("restore", a->words[0])) &&
@@ -206,7 +207,7 @@ static int check_moment_words(const struct args *a)
                : CLI_USAGE;
 }
 
-static int restore_past(const struct args *a)
+static int restore_past(struct args *a)
 {
     struct restore_to to = {.args = a,
                             .timeout_s = IMPORT_TIMEOUT_S,

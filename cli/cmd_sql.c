@@ -7,9 +7,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/at.h"
 #include "cli/databases.h"
 #include "cli/sql.h"
-#include "core/clock.h"
 #include "core/wire.h"
 
 #define TIMEOUT_DEFAULT_S 30
@@ -34,7 +34,7 @@ static const char usage[] =
     "are one each. A result has 7 MiB at most. The command .help lists the others.\n"
     "\n"
     "  --at MOMENT        read it as it was then: 5120 (a transaction), '10 minutes\n"
-    "                     ago', or '2026-12-22 09:41:07' (UTC)\n"
+    "                     ago', 'yesterday 14:00' or '2026-12-22 09:41:07' (UTC)\n"
     "  --node N           ask that node (default: the first that answers)\n"
     "  --timeout SECONDS  a statement that takes longer is ended (default 30)\n"
     "  -o, --output F     table (default), json or csv\n"
@@ -147,7 +147,6 @@ static int run(struct sql *s, const struct args *a)
 int cmd_sql(int argc, char **argv)
 {
     struct sql s = {.timeout_s = TIMEOUT_DEFAULT_S, .interrupt = -1};
-    struct moment_wanted wanted;
     const char *wrong;
     struct args a;
     int rc = args_parse(&a, argc, argv,
@@ -169,7 +168,7 @@ int cmd_sql(int argc, char **argv)
     if (!databases_check_text("sql", a.words[0])) {
         return CLI_USAGE;
     }
-    wrong = a.at != NULL ? moment_parse(a.at, wall_us(), &wanted) : NULL;
+    wrong = at_resolve(&a);
     if (wrong != NULL) {
         complain("sql: %s", wrong);
         return CLI_USAGE;

@@ -4,7 +4,7 @@ bin_PROGRAMS += cli/flotilla
 cli_flotilla_CPPFLAGS = $(AM_CPPFLAGS) -DFLOTILLA_EXTDIR=\"$(sqliteextdir)\" $(EDIT_CPPFLAGS)
 cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/archive_reader.c cli/archive_reader.h \
-    cli/args.c cli/cli.h \
+    cli/args.c cli/at.c cli/at.h cli/cli.h \
     cli/authority.c cli/authority.h \
     cli/backup_mode.c cli/backup_mode.h \
     cli/check.c cli/check.h \

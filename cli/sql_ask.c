@@ -119,7 +119,8 @@ static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
     return done;
 }
 
-/* An age would be another moment for each statement. */
+/* "now", or a time that the leader's clock has not reached, would be another moment for each
+ * statement. */
 static void keep_moment(struct sql *s, json_t *answer)
 {
     const char *time = json_text(answer, "at.time", "");

@@ -15,6 +15,7 @@ core_libcore_a_SOURCES = \
     core/handshake.c core/handshake.h \
     core/replica_xattr.c core/replica_xattr.h \
     core/moment.c core/moment.h core/moment_ask.c core/moment_ask.h \
+    core/moment_date.c core/moment_date.h \
     core/name_list.c core/name_list.h \
     core/newfile.c core/newfile.h \
     core/nodefile.c core/nodefile.h \

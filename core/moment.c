@@ -9,11 +9,10 @@
 #include <strings.h>
 #include <time.h>
 
-#define DIGITS "0123456789"
-#define CLOCKS_DIFFER_US (60 * SECOND_US) /* a client's may be ahead of the node's */
+#include "core/moment_date.h"
 
-static const char forms[] = "a moment is a transaction's number (5120), an age ('10 minutes ago') "
-                            "or a time in UTC ('2026-12-22 09:41:07')";
+#define DIGITS "0123456789"
+#define WHITE_SPACE " \t\n\v\f\r"
 
 static const char *skip_blanks(const char *s)
 {
@@ -41,7 +40,7 @@ static int64_t take_unit(const char **s)
         n++;
     }
     *s += n;
-    n -= n > 3 && tolower((unsigned char)word[n - 1]) == 's'; /* the plural; "ms" is none */
+    n -= n > 2 && tolower((unsigned char)word[n - 1]) == 's'; /* the plural; "ms" is none */
     for (size_t i = 0; i < sizeof units / sizeof *units; i++) {
         for (size_t k = 0; k < 3; k++) {
             if (strlen(units[i].names[k]) == n && strncasecmp(units[i].names[k], word, n) == 0) {
@@ -50,6 +49,20 @@ static int64_t take_unit(const char **s)
         }
     }
     return 0;
+}
+
+/* A number, or the article in "an hour ago". -1: neither. */
+static int64_t take_count(const char **s)
+{
+    const char *word = *s;
+    size_t n = strspn(word, DIGITS);
+
+    if (strncasecmp(word, "a ", 2) == 0 || strncasecmp(word, "an ", 3) == 0) {
+        *s = skip_blanks(word + 2);
+        return 1;
+    }
+    *s = skip_blanks(word + n);
+    return n >= 1 && n <= 9 ? strtoll(word, NULL, 10) : -1;
 }
 
 static bool parse_age(const char *s, int64_t now_us, int64_t *time_us)
@@ -61,11 +74,8 @@ static bool parse_age(const char *s, int64_t now_us, int64_t *time_us)
         return true;
     }
     do {
-        size_t n = strspn(s, DIGITS);
-        int64_t count = n >= 1 && n <= 9 ? strtoll(s, NULL, 10) : -1, unit;
+        int64_t count = take_count(&s), unit = take_unit(&s);
 
-        s = skip_blanks(s + n);
-        unit = take_unit(&s);
         if (count < 0 || unit == 0) {
             return false;
         }
@@ -76,105 +86,47 @@ static bool parse_age(const char *s, int64_t now_us, int64_t *time_us)
     return true;
 }
 
-/* ---- Times --------------------------------------------------------------------------------- */
+/* ---- All of it ----------------------------------------------------------------------------- */
 
-/* Exactly n digits, behind one of the signs in `after` unless that is empty. -1: they are not
- * there, and *s stays. */
-static int take_number(const char **s, const char *after, size_t n)
+/* False if the text is too long even without the white space around it. */
+static bool trim(const char *text, char out[MOMENT_TEXT_MAX + 1])
 {
-    const char *p = *s;
-    int value = 0;
+    size_t n;
 
-    if (after[0] != '\0' && (*p == '\0' || strchr(after, *p++) == NULL)) {
-        return -1;
+    text += strspn(text, WHITE_SPACE);
+    n = strlen(text);
+    while (n > 0 && strchr(WHITE_SPACE, text[n - 1]) != NULL) {
+        n--;
     }
-    if (strspn(p, DIGITS) < n) {
-        return -1;
-    }
-    for (size_t i = 0; i < n; i++) {
-        value = value * 10 + (*p++ - '0');
-    }
-    *s = p;
-    return value;
-}
-
-static int64_t take_fraction(const char **s)
-{
-    int64_t us = 0, worth = SECOND_US;
-
-    if (**s == '.' && isdigit((unsigned char)(*s)[1])) {
-        for (++*s; isdigit((unsigned char)**s); ++*s) {
-            worth /= 10;
-            us += (**s - '0') * worth;
-        }
-    }
-    return us;
-}
-
-/* All that is left of the text. */
-static bool parse_zone(const char *s, int64_t *east_s)
-{
-    int sign = *s == '-' ? -1 : 1, hours, minutes;
-
-    *east_s = 0;
-    if (*s == '\0' || strcasecmp(s, "Z") == 0 || strcasecmp(s, "UTC") == 0) {
-        return true;
-    }
-    hours = take_number(&s, "+-", 2);
-    minutes = *s == '\0' ? 0 : take_number(&s, *s == ':' ? ":" : "", 2);
-    *east_s = (int64_t)sign * (hours * 3600 + minutes * 60);
-    return *s == '\0' && hours >= 0 && hours <= 23 && minutes >= 0 && minutes <= 59;
-}
-
-static bool parse_time(const char *s, int64_t *time_us)
-{
-    struct tm tm = {0}, normal;
-    int64_t fraction_us = 0, east_s, seconds;
-
-    tm.tm_year = take_number(&s, "", 4) - 1900;
-    tm.tm_mon = take_number(&s, "-", 2) - 1;
-    tm.tm_mday = take_number(&s, "-", 2);
-    tm.tm_hour = take_number(&s, " Tt", 2);
-    tm.tm_min = take_number(&s, ":", 2);
-    if (*s == ':') {
-        tm.tm_sec = take_number(&s, ":", 2);
-        fraction_us = take_fraction(&s);
-    }
-    normal = tm;
-    seconds = timegm(&normal); /* makes February 30 a day in March */
-    if (tm.tm_year < 70 || normal.tm_mon != tm.tm_mon || normal.tm_mday != tm.tm_mday ||
-        normal.tm_hour != tm.tm_hour || normal.tm_min != tm.tm_min || normal.tm_sec != tm.tm_sec ||
-        !parse_zone(skip_blanks(s), &east_s) || seconds < east_s) {
+    if (n > MOMENT_TEXT_MAX) {
         return false;
     }
-    *time_us = (seconds - east_s) * SECOND_US + fraction_us;
+    memcpy(out, text, n);
+    out[n] = '\0';
     return true;
 }
 
-/* ---- All of it ----------------------------------------------------------------------------- */
-
 const char *moment_parse(const char *text, int64_t now_us, struct moment_wanted *out)
 {
-    struct moment_wanted w = {.by_txid = text[0] != '\0' && text[strspn(text, DIGITS)] == '\0'};
+    struct moment_wanted w = {.now_us = now_us};
+    char s[MOMENT_TEXT_MAX + 1] = "";
+    const char *why = NULL;
 
-    if (strlen(text) > MOMENT_TEXT_MAX) {
-        return forms;
+    if (!trim(text, s) || s[0] == '\0') {
+        return MOMENT_FORMS;
     }
+    w.by_txid = s[strspn(s, DIGITS)] == '\0';
     if (w.by_txid) {
         errno = 0;
-        w.txid = strtoull(text, NULL, 10);
-        if (errno != 0) {
-            return forms;
-        }
-    } else if (parse_time(text, &w.time_us)) {
-        if (w.time_us > now_us + CLOCKS_DIFFER_US) {
-            return "that time is in the future: a time without an offset such as +01:00 is in UTC";
-        }
-    } else if (!parse_age(text, now_us, &w.time_us)) {
-        return forms;
+        w.txid = strtoull(s, NULL, 10);
+        why = errno != 0 ? MOMENT_FORMS : NULL;
+    } else if (!parse_age(s, now_us, &w.time_us)) {
+        why = moment_parse_date(s, now_us, &w.time_us);
     }
-    *out = w;
-    return NULL;
+    if (why == NULL) {
+        *out = w;
+    }
+    return why;
 }
 
 static size_t print_time(int64_t time_us, char between, char out[MOMENT_TIME_BYTES])
@@ -195,7 +147,7 @@ const char *moment_time(int64_t time_us, char out[MOMENT_TIME_BYTES])
 {
     size_t n = print_time(time_us, ' ', out);
 
-    snprintf(out + n, MOMENT_TIME_BYTES - n, " UTC");
+    snprintf(out + n, MOMENT_TIME_BYTES - n, ".%06d UTC", (int)(time_us % SECOND_US));
     return out;
 }
 

@@ -112,10 +112,10 @@ class TestMoments(RewindTest):
         c, txids = self.fill()
         count = "sql", self.database, "-o", "csv", "SELECT count(*) n FROM t", "--at"
         time.sleep(1.2)
-        self.assertEqual(self.run_cli(*count, "1 second ago").split(), ["n", "5"])
+        self.assertEqual(self.run_cli(*count, "1 second ago").split()[:2], ["n", "5"])
         before = now()  # a relative time would depend on how soon the command starts
         c.sql("DELETE FROM t")
-        self.assertEqual(self.run_cli(*count, before + "Z").split(), ["n", "5"])
+        self.assertEqual(self.run_cli(*count, before + "Z").split()[:2], ["n", "5"])
         status, answer = sql_at(self.cluster[2], self.database, txids[1], "SELECT x FROM t")
         self.assertEqual((status, answer["results"][0]["rows"], answer["at"]["txid"]),
                          (200, [[0], [1]], str(txids[1])))
@@ -129,7 +129,7 @@ class TestMoments(RewindTest):
 
     def test_what_is_no_moment_is_refused_with_what_there_is(self):
         c, txids = self.fill()
-        self.assertIn("10 minutes ago", self.run_cli("restore", self.database, "--at", "yesterday", code=2))
+        self.assertIn("10 minutes ago", self.run_cli("restore", self.database, "--at", "soon", code=2))
         self.assertIn("UTC", self.run_cli("sql", self.database, "--at", "2999-01-01 00:00", "SELECT 1", code=2))
         self.assertIn(f"before it is transaction {txids[-1]} ",
                       self.run_cli("restore", self.database, "--at", 999, "--yes", code=1))

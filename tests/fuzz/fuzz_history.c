@@ -28,7 +28,10 @@ static void check_moment(const char *text)
     struct moment_wanted w, same;
 
     if (moment_parse(text, NOW_US, &w) == NULL && !w.by_txid && w.time_us != INT64_MAX) {
-        REQUIRE(w.time_us >= 0 && w.time_us <= NOW_US + 60 * SECOND_US);
+        REQUIRE(w.time_us >= 0 && w.now_us == NOW_US);
+        REQUIRE(w.time_us <= NOW_US + CLOCKS_DIFFER_US || strpbrk(text, ".,") != NULL);
+        REQUIRE(moment_parse(moment_time(w.time_us, again), NOW_US, &same) == NULL);
+        REQUIRE(!same.by_txid && same.time_us == w.time_us);
         REQUIRE(moment_parse(moment_exact_time(w.time_us, again), NOW_US, &same) == NULL);
         REQUIRE(!same.by_txid && same.time_us == w.time_us);
     }

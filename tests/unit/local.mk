@@ -48,6 +48,7 @@ UNIT_TESTS = \
     tests/unit/test_lockq \
     tests/unit/test_members \
     tests/unit/test_messages \
+    tests/unit/test_moment \
     tests/unit/test_newfile \
     tests/unit/test_nodefile \
     tests/unit/test_owner_of \

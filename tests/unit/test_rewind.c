@@ -427,54 +427,6 @@ static void a_damaged_or_missing_file_is_named_and_never_believed(void **state)
     end();
 }
 
-static void moments_are_read_as_people_write_them(void **state)
-{
-    static const struct
-    {
-        const char *text;
-        int64_t seconds_ago;
-    } good[] = {{"10 minutes ago", 600},
-                {"1 hour ago", 3600},
-                {"1h30m", 5400},
-                {"2 Days AGO", 172800},
-                {"45s", 45},
-                {"1 week 1 sec ago", 604801},
-                {"2027-01-15 08:00", 0},
-                {"2027-01-15T07:59:53Z", 7},
-                {"2027-01-15 07:00:00 UTC", 3600},
-                {"2027-01-15 09:00:00+02:00", 3600},
-                {"2027-01-15T02:30:00-0530", 0}};
-    static const char *const bad[] = {"",
-                                      "-5",
-                                      "10 ms ago",
-                                      "ago",
-                                      "5 parsecs",
-                                      "2027-01-15",
-                                      "2026-02-30 10:00",
-                                      "2027-01-15 24:00",
-                                      "2027-01-15 08:02:00",
-                                      "2027-01-15 07:00 CET",
-                                      "99999999999999999999999",
-                                      "12:0123456789abcdef"};
-    struct moment_wanted w;
-    char text[MOMENT_TIME_BYTES];
-
-    (void)state;
-    for (size_t i = 0; i < sizeof good / sizeof *good; i++) {
-        assert_null(moment_parse(good[i].text, PAST_BEGIN_US, &w));
-        assert_false(w.by_txid);
-        assert_int_equal(PAST_BEGIN_US - w.time_us, good[i].seconds_ago * SECOND_US);
-    }
-    for (size_t i = 0; i < sizeof bad / sizeof *bad; i++) {
-        assert_non_null(moment_parse(bad[i], PAST_BEGIN_US, &w));
-    }
-    assert_null(moment_parse("5120", PAST_BEGIN_US, &w));
-    assert_true(w.by_txid && w.txid == 5120);
-    assert_null(moment_parse(moment_exact_time(PAST_BEGIN_US - 7, text), PAST_BEGIN_US, &w));
-    assert_int_equal(w.time_us, PAST_BEGIN_US - 7);
-    assert_string_equal(moment_time(PAST_BEGIN_US, text), "2027-01-15 08:00:00 UTC");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -490,7 +442,6 @@ int main(void)
         cmocka_unit_test(when_space_is_short_the_oldest_goes_first),
         cmocka_unit_test(a_database_that_does_not_fit_is_named_and_not_tried_for_ever),
         cmocka_unit_test(a_damaged_or_missing_file_is_named_and_never_believed),
-        cmocka_unit_test(moments_are_read_as_people_write_them),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

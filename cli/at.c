@@ -1,0 +1,34 @@
+/* See at.h. */
+#include "cli/at.h"
+
+#include <inttypes.h>
+
+#include "core/moment.h"
+
+const char *at_resolve(struct args *a)
+{
+    static char exact[MOMENT_TIME_BYTES];
+    char time[MOMENT_TIME_BYTES], span[MOMENT_TIME_BYTES];
+    struct moment_wanted w;
+    const char *wrong;
+
+    if (a->at == NULL) {
+        return NULL;
+    }
+    wrong = moment_parse(a->at, wall_us(), &w);
+    if (wrong != NULL) {
+        return wrong;
+    }
+    if (w.by_txid) {
+        snprintf(exact, sizeof exact, "%" PRIu64, w.txid);
+    } else if (w.time_us == INT64_MAX) {
+        snprintf(exact, sizeof exact, "now");
+    } else {
+        complain("--at means %s (%s %s)", moment_time(w.time_us, time),
+                 moment_span(imaxabs(w.now_us - w.time_us), span),
+                 w.time_us <= w.now_us ? "ago" : "from now");
+        moment_exact_time(w.time_us, exact);
+    }
+    a->at = exact;
+    return NULL;
+}
