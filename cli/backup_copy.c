@@ -13,6 +13,7 @@
 #include "cli/backup_mode.h"
 #include "cli/check.h"
 #include "cli/databases.h"
+#include "core/moment.h"
 
 /* ---- The files ----------------------------------------------------------- */
 
@@ -134,6 +135,8 @@ static size_t on_header(char *line, size_t size, size_t n, void *arg)
     static const char length[] = "Content-Length:";
     static const char mode[] = "X-Flotilla-Mode:";
     static const char unsure[] = "X-Flotilla-Current: unknown";
+    static const char time[] = "X-Flotilla-Time:";
+    struct moment_wanted w;
     struct copy *c = arg;
     char *text = format("%.*s", (int)(size * n), line);
 
@@ -147,6 +150,9 @@ static size_t on_header(char *line, size_t size, size_t n, void *arg)
         c->mode = (mode_t)strtoul(text + sizeof mode - 1, NULL, 8);
     } else if (strncasecmp(text, unsure, sizeof unsure - 1) == 0) {
         c->may_be_old = true;
+    } else if (strncasecmp(text, time, sizeof time - 1) == 0 &&
+               moment_parse(text + sizeof time - 1, wall_us(), &w) == NULL) {
+        c->time_us = w.time_us;
     }
     free(text);
     return size * n;
@@ -180,6 +186,12 @@ static bool write_all(struct copy *c, const char *data, size_t n)
     return true;
 }
 
+/* Older releases ignore ?at= and send the present state. */
+static bool ignores_moment(const struct copy *c)
+{
+    return c->at != NULL && c->code == 200 && c->time_us < 0;
+}
+
 static size_t on_data(char *data, size_t size, size_t n, void *arg)
 {
     struct copy *c = arg;
@@ -192,7 +204,7 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
         keep_refusal(c, data, n);
         return n;
     }
-    if (!write_all(c, data, n)) {
+    if (ignores_moment(c) || !write_all(c, data, n)) {
         return 0; /* curl ends the transfer with an error */
     }
     progress_tell(&c->progress, c->n, c->total);
@@ -202,6 +214,7 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
 static void configure(struct copy *c, const char *path)
 {
     fetch_prepare(c->curl, c->http, path, c->error);
+    curl_easy_setopt(c->curl, CURLOPT_TCP_KEEPALIVE, 1L); /* stall_s may be long */
     curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_LIMIT, 1L);
     curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_TIME, (long)c->stall_s);
     curl_easy_setopt(c->curl, CURLOPT_HEADERFUNCTION, on_header);
@@ -219,6 +232,14 @@ static int judge(struct copy *c, CURLcode rc)
                  strerror(c->write_errno));
         return CLI_REFUSED;
     }
+    if (rc == CURLE_OK) {
+        curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &c->code);
+    }
+    if (ignores_moment(c)) {
+        complain("%s is of a release that cannot send a moment: upgrade it, or restore through "
+                 "that node, on its machine", c->http);
+        return CLI_REFUSED;
+    }
     if (rc != CURLE_OK) {
         fetch_explain(c->curl, rc, c->error);
         complain("%s: %s, after %llu of %llu bytes; run it again", c->http, c->error,
@@ -227,7 +248,6 @@ static int judge(struct copy *c, CURLcode rc)
                : rc == CURLE_OPERATION_TIMEDOUT ? CLI_TIMEOUT
                                                 : CLI_REFUSED;
     }
-    curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &c->code);
     if (c->code == 404 && c->may_be_gone) {
         return CLI_REFUSED;
     }
@@ -249,7 +269,9 @@ static int judge(struct copy *c, CURLcode rc)
 
 int backup_copy_transfer(struct copy *c)
 {
-    char *path = database_route(c->db, "/backup");
+    char *at = url_encode(c->at != NULL ? c->at : "");
+    char *rest = format("/backup%s%s", c->at != NULL ? "?at=" : "", at);
+    char *path = database_route(c->db, rest);
     CURLcode rc;
     int code;
 
@@ -260,6 +282,8 @@ int backup_copy_transfer(struct copy *c)
     code = judge(c, rc);
     curl_easy_cleanup(c->curl);
     free(path);
+    free(rest);
+    free(at);
     return code;
 }
 
@@ -284,7 +308,7 @@ static int finish(struct copy *c, const struct args *a)
 
 void backup_copy_init(struct copy *c, const char *path, unsigned stall_s)
 {
-    *c = (struct copy){.path = path, .fd = -1, .mode = 0600, .stall_s = stall_s};
+    *c = (struct copy){.path = path, .time_us = -1, .fd = -1, .mode = 0600, .stall_s = stall_s};
     c->partial = strcmp(path, "-") != 0 ? format("%s.partial", path) : NULL;
 }
 

@@ -23,6 +23,8 @@
 struct copy
 {
     char *db; /* owned */
+    const char *at;  /* a moment of the node's history; NULL: the present */
+    int64_t time_us; /* of that moment; -1: the node has named none */
     const char *path;
     char *partial; /* owned; NULL: it goes to standard output */
     unsigned stall_s;

@@ -1,6 +1,6 @@
 /* flotilla restore: replace the content of a replicated database by that of an SQLite file
  * (import_run.c). Until it is committed, every reader on every node has the old content, then all
- * of the new. For a moment of the past, the node or restore_archive.c makes that file first. */
+ * of the new. For a moment, restore_history.c or restore_archive.c gets that file first. */
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,7 +12,6 @@
 #include "cli/restore.h"
 #include "core/clock.h"
 #include "core/error.h"
-#include "core/moment_ask.h"
 
 static const char usage[] =
     "usage: flotilla restore DB --at MOMENT [--as NEW]          from the history\n"
@@ -37,7 +36,8 @@ static const char usage[] =
     "                   AWS_SECRET_ACCESS_KEY\n"
     "  --yes            do not ask; without a terminal it has to be given, unless\n"
     "                   DB is new or empty\n"
-    "  --node N         through this node; else through any that runs here\n"
+    "  --node N         write through this node; else through any that runs here.\n"
+    "                   A moment comes from whichever node has it\n"
     "  --no-check       do not run PRAGMA quick_check on FILE\n"
     "  --timeout S      wait so many seconds for others who write (default 30)\n"
     "  -o, --output F   table (default) or json\n"
@@ -148,34 +148,6 @@ int restore_moment(struct restore_to *to, const char *db, struct source *s, cons
         free(word);
     }
     free(what);
-    return rc;
-}
-
-static int restore_from_history(struct restore_to *to)
-{
-    char name[DB_NAME_MAX + 1], exact[DB_EXACT_MAX + 1];
-    struct source s = {0};
-    struct moment_file f;
-    int rc;
-
-    if (!import_name(to->dir, to->args->words[0], true, name)) {
-        return CLI_REFUSED;
-    }
-    rc = moment_ask(to->dir, db_exact(name, exact), to->args->at, NULL, NULL, &f);
-    if (rc != FLO_OK) {
-        complain("%s", f.why);
-        if (rc == FLO_NOTFOUND || rc == FLO_CORRUPT) {
-            char *word = database_argument(name, to->args);
-
-            complain("nothing was restored; each node has a history of its own, and this shows "
-                     "them: %s history %s", cli_program, word);
-            free(word);
-        }
-        return rc == FLO_IO || rc == FLO_TIMEOUT ? CLI_UNREACHABLE : CLI_REFUSED;
-    }
-    rc = source_open(&s, f.path, false); /* it has its checksum */
-    rc = rc == CLI_OK ? restore_moment(to, name, &s, &f.moment) : rc;
-    source_close(&s);
     return rc;
 }
 

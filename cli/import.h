@@ -44,6 +44,12 @@ bool query_number(sqlite3 *db, const char *sql, uint32_t *v);
  * CLI_UNREACHABLE. */
 int import_find_node(const struct args *a, char **dir);
 
+/* True if the node in dir is among the members in this /status, which may be NULL. */
+bool import_is_member(json_t *status, const char *dir);
+
+/* True if that node has the database, or a history of it. */
+bool import_knows(const char *dir, const char *name);
+
 /* The database that is meant (core/db_name.h) by what was given, which databases_check_text has
  * passed: one that the node in dir has; with or_dropped, one in its history; or a new one. False
  * after a complaint, if that is in doubt. */

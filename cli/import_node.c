@@ -69,6 +69,11 @@ static bool is_wanted(const struct search *s, const char *dir)
            (s->members == NULL || is_member(s->members, id.identity));
 }
 
+bool import_is_member(json_t *status, const char *dir)
+{
+    return status != NULL && is_wanted(&(struct search){.members = status}, dir);
+}
+
 /* ---- Where it may be ----------------------------------------------------- */
 
 /* CLI_OK: s->found. -1: that is no place for a node. option: see trusted.h. */
@@ -215,6 +220,11 @@ static bool has_database(const char *dir, const char *name)
 
     db_path(path, dir, name, "-pos");
     return access(path, F_OK) == 0;
+}
+
+bool import_knows(const char *dir, const char *name)
+{
+    return has_database(dir, name) || track_exists(dir, name);
 }
 
 /* Released programs count on this: a new "app.db" is app.db, and a new "app.v2" is app.v2.db. For

@@ -1,4 +1,4 @@
-/* The parts of `flotilla restore`: cmd_restore.c (a file, or a node's history), restore_archive.c. */
+/* The parts of `flotilla restore`: cmd_restore.c (a file), restore_history.c, restore_archive.c. */
 #ifndef FLOTILLA_CLI_RESTORE_H
 #define FLOTILLA_CLI_RESTORE_H
 
@@ -21,6 +21,9 @@ struct restore_to
  * that --as names, or of the same. Asks if something is replaced. The exit code, after a
  * complaint. */
 int restore_moment(struct restore_to *to, const char *db, struct source *s, const struct moment *m);
+
+/* --at without --from */
+int restore_from_history(struct restore_to *to);
 
 /* --from URL */
 int restore_from_archive(struct restore_to *to);

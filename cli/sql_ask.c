@@ -51,7 +51,7 @@ static bool only_reads(const char *text)
 }
 
 /* It was not done for a reason that only this node has. */
-static bool another_may(const struct fetch *f)
+static bool another_may(const struct sql *s, const struct fetch *f)
 {
     static const char *const codes[] = {"shutting_down", "overloaded", "worker_down", "no_history",
                                         "history_damaged", "starting"};
@@ -61,7 +61,8 @@ static bool another_may(const struct fetch *f)
             return true;
         }
     }
-    return false;
+    /* Each node builds the past on its own disk, which may be full or failing. */
+    return s->moment[0] != '\0' && (f->code == 500 || f->code == 503);
 }
 
 /* The exit code, and the reason. */
@@ -107,7 +108,8 @@ static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
         *rc = interrupted(a);
     } else {
         again = a->r->baton != NULL ? strcmp(json_text(f.json, "error.code", ""), "overloaded") == 0
-                                    : another_may(&f) || (f.code == 0 && (f.unsent || a->reads));
+                                    : another_may(s, &f) ||
+                                          (f.code == 0 && (f.unsent || a->reads));
         done = last || !again;
         *rc = done ? judge(a, &f) : *rc;
     }

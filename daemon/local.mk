@@ -125,7 +125,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session_remove.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
-    daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c \
+    daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \
     daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \
     daemon/http/relay.h daemon/http/relay_in.c daemon/http/relay_out.c \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \

@@ -387,6 +387,15 @@ void moment_end(struct moment_request *r)
     }
 }
 
+bool moments_post(struct node *n, struct job *job)
+{
+    if (n->history->is_closing || start_worker(&n->history->moments) != FLO_OK) {
+        return false;
+    }
+    worker_post(&n->history->moments.worker, job);
+    return true;
+}
+
 /* ---- Its life ------------------------------------------------------------------------------ */
 
 static void sweep_done(struct job *job)

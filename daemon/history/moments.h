@@ -76,6 +76,7 @@ struct moments
     struct job sweep;
     bool is_sweeping, is_short, has_files;
     uint64_t swept_at; /* uv_now() */
+    unsigned n_downloads[2]; /* files that HTTP is sending: to others, to administrators */
 
     /* The worker's. */
     struct kept_moment kept[MOMENT_FILES_MAX]; /* the least recently used first */
@@ -94,5 +95,8 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
 
 /* The caller is done with it, or does not wait any more. */
 void moment_end(struct moment_request *r);
+
+/* Run a short job on the same thread, between requests. False: the node stops, or has no memory. */
+bool moments_post(struct node *n, struct job *job);
 
 #endif

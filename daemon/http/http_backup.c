@@ -101,22 +101,26 @@ static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
     return got;
 }
 
+void http_backup_headers(struct MHD_Response *r, const char *type, struct position position)
+{
+    char text[32];
+
+    MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, type);
+    MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
+    snprintf(text, sizeof text, "%llu", (unsigned long long)position.txid);
+    MHD_add_response_header(r, "X-Flotilla-Txid", text);
+    snprintf(text, sizeof text, "%016llx", (unsigned long long)position.checksum);
+    MHD_add_response_header(r, "X-Flotilla-Checksum", text);
+}
+
 static void add_headers(struct MHD_Response *r, const struct backup_info *info,
                         bool hashes)
 {
     char text[32];
 
-    MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE,
-                            hashes ? "text/plain; charset=utf-8"
-                                   : "application/vnd.sqlite3");
-    MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
-    MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
-    snprintf(text, sizeof text, "%llu",
-             (unsigned long long)info->position.txid);
-    MHD_add_response_header(r, "X-Flotilla-Txid", text);
-    snprintf(text, sizeof text, "%016llx",
-             (unsigned long long)info->position.checksum);
-    MHD_add_response_header(r, "X-Flotilla-Checksum", text);
+    http_backup_headers(r, hashes ? "text/plain; charset=utf-8" : "application/vnd.sqlite3",
+                        info->position);
     snprintf(text, sizeof text, "%u", info->page_size);
     MHD_add_response_header(r, "X-Flotilla-Page-Size", text);
     if (!hashes) {

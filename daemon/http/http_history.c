@@ -33,6 +33,26 @@ static void on_done(void *data)
     }
 }
 
+bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Result *result)
+{
+    if (catalog_find(req->node->catalog, name) != NULL) {
+        return true;
+    }
+    if (!req->node->replayed) {
+        *result = http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "starting",
+                                   HTTP_TEXT_STARTING, NULL);
+        return false;
+    }
+    if (req->role != ROLE_ADMIN) {
+        *result = http_reply_error(
+            req->c, MHD_HTTP_NOT_FOUND, "not_found",
+            "this node knows no such database; the past of a dropped one is for the role admin",
+            NULL);
+        return false;
+    }
+    return true;
+}
+
 bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
                  enum MHD_Result *result)
 {
@@ -120,7 +140,6 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
     const char *at = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "at");
     const char *count = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "count");
     unsigned long n = count != NULL ? strtoul(count, NULL, 10) : CHANGES_DEFAULT;
-    bool is_known = catalog_find(req->node->catalog, name) != NULL;
     enum MHD_Result result;
 
     (void)path;
@@ -130,17 +149,8 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
         return http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_request",
                                 "count is a number from 1 to 1000", NULL);
     }
-    if (!is_known && !req->node->replayed) {
-        return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "starting",
-                                HTTP_TEXT_STARTING, NULL);
-    }
-    if (!is_known && req->role != ROLE_ADMIN) {
-        return http_reply_error(
-            req->c, MHD_HTTP_NOT_FOUND, "not_found",
-            "this node knows no such database; the past of a dropped one is for the role admin",
-            NULL);
-    }
-    if (!http_moment(req, name, at, (unsigned)n, &result)) {
+    if (!http_may_read_past(req, name, &result) ||
+        !http_moment(req, name, at, (unsigned)n, &result)) {
         return result;
     }
     return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node), NULL);

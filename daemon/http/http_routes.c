@@ -374,9 +374,11 @@ static enum MHD_Result post_lame_duck(const struct exchange *x)
 static enum MHD_Result get_backup(struct http_request *req, const char *path, const char *name,
                                   const char *method)
 {
+    const char *at = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "at");
+
     (void)path;
     (void)method;
-    return http_backup(req, name, false);
+    return at != NULL ? http_backup_at(req, name, at) : http_backup(req, name, false);
 }
 
 static enum MHD_Result get_pages(struct http_request *req, const char *path, const char *name,

@@ -123,10 +123,18 @@ enum MHD_Result http_resync_from(struct node *n, struct MHD_Connection *c,
 /* http_backup.c: GET /_db/NAME/backup and /_db/NAME/pages */
 enum MHD_Result http_backup(struct http_request *req, const char *name,
                             bool hashes);
+void http_backup_headers(struct MHD_Response *r, const char *type, struct position position);
+
+/* http_backup_at.c: GET /_db/NAME/backup?at=MOMENT */
+enum MHD_Result http_backup_at(struct http_request *req, const char *name, const char *at);
 
 /* http_history.c: GET /_db/NAME/history */
 enum MHD_Result http_history(struct http_request *req, const char *path, const char *name,
                              const char *method);
+
+/* The same. False: the node knows no such database, and is starting or the caller is no
+ * administrator. The route then returns *result. */
+bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Result *result);
 
 /* The same: ask for the past (struct moment_query). True: req->moment has it. False: the request is
  * suspended until it has, or is refused, and the route returns *result. */

@@ -210,7 +210,7 @@ class TestMoments(RewindTest):
         with open(log, "r+b") as f:
             f.seek(log.stat().st_size // 2)
             f.write(b"damage")
-        refusal = self.run_cli("restore", self.database, "--at", txids[-2], "--yes", "--node", 1, code=1)
+        refusal = self.run_cli("restore", self.database, "--at", txids[-2], "--as", "mended", "--node", 1)
         self.assertRegex(refusal, rf"{log.name} is damaged; the nearest whole moment before it is transaction \d+")
         self.assertEqual(c.one("SELECT count(*) FROM t"), 30)
         self.assertIn("29", self.run_cli("sql", self.database, "--at", txids[-2], "SELECT count(*) FROM t"))

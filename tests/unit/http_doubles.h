@@ -89,4 +89,11 @@ void moment_end(struct moment_request *r)
     abort();
 }
 
+bool moments_post(struct node *n, struct job *job)
+{
+    (void)n;
+    (void)job;
+    abort();
+}
+
 #endif

@@ -1,0 +1,199 @@
+/* GET /_db/NAME/backup?at=MOMENT: a database as it was, from this node's history.
+ *
+ *   - the request is suspended until the moment's file is built (http_moment)
+ *   - the moments thread opens the file and reads it, a piece whenever the last one is sent
+ *   - the reply names the moment in X-Flotilla-Txid, X-Flotilla-Checksum and X-Flotilla-Time. Older
+ *     releases ignore ?at= and send the present, so clients must look for X-Flotilla-Time
+ *
+ * After a read error the connection is closed before Content-Length bytes were sent. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "daemon/base/node.h"
+#include "daemon/history/history.h"
+#include "daemon/history/moments.h"
+#include "daemon/http/http.h"
+#include "daemon/http/http_routes.h"
+
+#define PIECE_BYTES (1u << 20)
+
+/* Of administrators, and as many of others. An open file keeps its disk space after it is swept. */
+#define DOWNLOADS_MAX 4
+
+struct download
+{
+    struct job job; /* first */
+    struct node *node;
+    struct http_request *req; /* NULL: it has ended */
+    bool is_reading;          /* the fields below are then the thread's */
+
+    char path[DB_PATH_BYTES];
+    int fd, error;        /* error: an errno */
+    uint64_t bytes;       /* of the file */
+    uint64_t from, until; /* the part of it that is in piece */
+    char piece[PIECE_BYTES];
+};
+
+static unsigned *count_of(const struct http_request *req)
+{
+    return &req->node->history->moments.n_downloads[req->role == ROLE_ADMIN];
+}
+
+/* ---- The file ------------------------------------------------------------------------------ */
+
+static void close_run(struct job *job)
+{
+    const struct download *d = (struct download *)job;
+
+    if (d->fd >= 0) {
+        close(d->fd);
+    }
+}
+
+static void close_done(struct job *job)
+{
+    free(job);
+}
+
+/* Closing a large file that was removed meanwhile waits for the disk, too. */
+static void discard(struct download *d)
+{
+    d->job = (struct job){.run = close_run, .done = close_done};
+    if (!moments_post(d->node, &d->job)) {
+        close_run(&d->job);
+        free(d);
+    }
+}
+
+static void read_run(struct job *job)
+{
+    struct download *d = (struct download *)job;
+    struct stat st;
+    ssize_t n;
+
+    if (d->fd < 0) {
+        d->fd = open(d->path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+        if (d->fd < 0 || fstat(d->fd, &st) != 0) {
+            d->error = errno;
+            return;
+        }
+        d->bytes = (uint64_t)st.st_size;
+    }
+    n = pread(d->fd, d->piece, sizeof d->piece, (off_t)d->until);
+    if (n < 0 || (n == 0 && d->until < d->bytes)) {
+        d->error = n < 0 ? errno : EIO;
+        return;
+    }
+    d->from = d->until;
+    d->until += (uint64_t)n;
+}
+
+static void read_done(struct job *job)
+{
+    struct download *d = (struct download *)job;
+
+    d->is_reading = false;
+    if (d->req == NULL) {
+        discard(d);
+    } else if (d->req->suspended) {
+        http_resume(d->req);
+    }
+}
+
+/* Suspends the request until the next piece is there. False: the node stops. */
+static bool read_piece(struct download *d)
+{
+    d->job = (struct job){.run = read_run, .done = read_done};
+    d->is_reading = moments_post(d->node, &d->job);
+    if (d->is_reading) {
+        http_suspend(d->req);
+    }
+    return d->is_reading;
+}
+
+static void end_download(void *task)
+{
+    struct download *d = task;
+
+    --*count_of(d->req);
+    d->req = NULL;
+    if (!d->is_reading) {
+        discard(d);
+    }
+}
+
+/* ---- The reply ----------------------------------------------------------------------------- */
+
+/* A request is resumed during a read only if its client has left, or the node stops. */
+static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
+{
+    struct download *d = cls;
+
+    if (d->is_reading || d->error != 0) {
+        return MHD_CONTENT_READER_END_WITH_ERROR;
+    }
+    http_progress(d->req);
+    if (pos == d->until) {
+        return read_piece(d) ? 0 : MHD_CONTENT_READER_END_WITH_ERROR;
+    }
+    n = n < d->until - pos ? n : (size_t)(d->until - pos);
+    memcpy(buf, d->piece + (pos - d->from), n);
+    return (ssize_t)n;
+}
+
+static enum MHD_Result reply(struct download *d)
+{
+    const struct moment *m = &d->req->moment->moment;
+    char text[MOMENT_WHY_BYTES];
+    struct MHD_Response *r;
+
+    if (d->error != 0) {
+        snprintf(text, sizeof text,
+                 "the file of that moment cannot be read (%s): try again, or ask another node",
+                 strerror(d->error));
+        return http_reply_error(d->req->c, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal", text, NULL);
+    }
+    r = MHD_create_response_from_callback(d->bytes, HTTP_BACKUP_BLOCK, on_read, d, NULL);
+    if (r == NULL) {
+        return MHD_NO;
+    }
+    http_backup_headers(r, "application/vnd.sqlite3", m->position);
+    MHD_add_response_header(r, "X-Flotilla-Time", moment_exact_time(m->time_us, text));
+    return http_send(d->req->c, MHD_HTTP_OK, r);
+}
+
+enum MHD_Result http_backup_at(struct http_request *req, const char *name, const char *at)
+{
+    struct download *d = req->task;
+    enum MHD_Result result;
+
+    if (d != NULL) {
+        return d->is_reading ? MHD_NO : reply(d);
+    }
+    if (!http_may_read_past(req, name, &result) || !http_moment(req, name, at, 0, &result)) {
+        return result;
+    }
+    if (*count_of(req) == DOWNLOADS_MAX) {
+        return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded",
+                                "this node is sending too many moments: try again, or ask another",
+                                NULL);
+    }
+    d = calloc(1, sizeof *d);
+    if (d == NULL) {
+        return MHD_NO;
+    }
+    d->node = req->node;
+    d->req = req;
+    d->fd = -1;
+    snprintf(d->path, sizeof d->path, "%s/" MOMENTS_DIRECTORY "/%s", req->node->settings.dir,
+             req->moment->file);
+    ++*count_of(req);
+    req->task = d;
+    req->end_task = end_download;
+    return read_piece(d) ? MHD_YES : MHD_NO;
+}
