@@ -94,6 +94,7 @@ static int open_target(struct target *t)
     t->is_exact =
         rc == SQLITE_OK && t->source->moment != NULL &&
         sqlite3_file_control(t->source->db, "main", SQLITE_FCNTL_FILE_POINTER, &file) == SQLITE_OK &&
+        file->pMethods != NULL && /* an empty moment is in memory, and has no file */
         sqlite3_file_control(t->db, "main", MOMENT_FCNTL_BECOME, file) == SQLITE_OK;
     if (rc == SQLITE_OK && !t->is_exact) {
         rc = sqlite3_exec(t->db, "COMMIT", NULL, NULL, NULL);
