@@ -16,10 +16,12 @@
 static const char usage[] =
     "usage: flotilla history [DB [--at MOMENT] [--count N]] [--dir D | --nodes …]\n"
     "       flotilla history [DB] [--from URL] [--verify] [--archive-keys FILE]\n"
+    "                        [--cluster ID]\n"
     "       each with [--timeout S] [-o table|json]\n"
     "\n"
     "Show how far back one can go: on each node, or in an archive. With DB, its last\n"
-    "transactions are listed, too. To read or restore a moment:\n"
+    "transactions are listed, too; without, administrators also see the dropped\n"
+    "databases. To read or restore a moment:\n"
     "\n"
     "  flotilla sql app --at '10 minutes ago' 'SELECT * FROM note'\n"
     "  flotilla restore app --at 5120\n"
@@ -30,6 +32,7 @@ static const char usage[] =
     "  --from URL         look at this archive; that needs no cluster\n"
     "  --verify           read every file of the archive, and build every moment.\n"
     "                     Without --from it is the one that the nodes send to\n"
+    "  --cluster ID       with --from or --verify: only this cluster's databases\n"
     "  --archive-keys F   the keys for S3; else AWS_ACCESS_KEY_ID and\n"
     "                     AWS_SECRET_ACCESS_KEY\n"
     "  -o, --output F     table (default) or json\n"
@@ -65,30 +68,88 @@ static void bytes_cell(struct table *t, long long bytes)
 
 /* ---- All databases ------------------------------------------------------------------------- */
 
-static void show_archive(const struct fetch *f, unsigned n)
+/* The status that says most about the archive: the sender's, else one with an error, else any that
+ * has the setting. NULL: there is no archive. */
+static json_t *archive_witness(const struct fetch *f, unsigned n)
 {
-    char span[MOMENT_TIME_BYTES];
-    json_t *archive = NULL;
-    long long node = 0, behind_ms;
+    json_t *best = NULL;
 
     for (unsigned i = 0; i < n; i++) {
-        if (archive == NULL || json_flag(f[i].json, "archive.sender")) {
-            archive = has_text(f[i].json, "archive.url") ? json_at(f[i].json, "archive") : archive;
-            node = json_flag(f[i].json, "archive.sender") ? json_number(f[i].json, "node_id", 0)
-                                                          : node;
+        if (has_text(f[i].json, "archive.url") &&
+            (best == NULL || json_flag(f[i].json, "archive.sender") ||
+             (!json_flag(best, "archive.sender") && has_text(f[i].json, "archive.error")))) {
+            best = f[i].json;
         }
     }
-    if (archive == NULL) {
+    return best;
+}
+
+static void show_archive(const struct fetch *f, unsigned n)
+{
+    json_t *status = archive_witness(f, n), *archive = json_at(status, "archive");
+    json_t *notes = json_at(archive, "notes");
+    long long behind_ms = json_number(archive, "behind_ms", 0);
+    bool is_sender = json_flag(archive, "sender");
+    char span[MOMENT_TIME_BYTES];
+
+    if (status == NULL) {
         return;
     }
-    behind_ms = json_number(archive, "behind_ms", 0);
     say(stdout, "Archive: %s, ", json_text(archive, "url", "?"));
-    if (node == 0) {
-        printf("but none of the nodes that answer sends to it: the leader has to\n");
-    } else if (behind_ms < 1000 && !has_text(archive, "error")) {
-        printf("up to date (node %lld sends)\n", node);
+    if (behind_ms >= 1000) {
+        printf("%s behind%s", moment_span(behind_ms * 1000, span), is_sender ? "" : ", and");
+    } else if (!is_sender) {
+        printf("but");
+    } else if (has_text(archive, "error")) {
+        printf("failing");
     } else {
-        printf("%s behind (node %lld sends)\n", moment_span(behind_ms * 1000, span), node);
+        printf(has_text(archive, "complete_until") ? "up to date" : "not complete yet");
+    }
+    if (is_sender) {
+        printf(" (node %lld sends)\n", json_number(status, "node_id", 0));
+    } else {
+        printf(" none of the nodes that answer sends to it: the leader has to\n");
+    }
+    if (has_text(archive, "error")) {
+        say(stdout, "  %s\n", json_text(archive, "error", "?"));
+    }
+    for (size_t i = 0; i < json_array_size(notes); i++) {
+        const char *note = json_string_value(json_array_get(notes, i));
+
+        say(stdout, "  %s\n", note != NULL ? note : "?");
+    }
+}
+
+/* Begins a line about n databases, of which the node names one. */
+static void say_whose(json_t *status, const char *name_path, long long n)
+{
+    say(stdout, "Warning: node %lld's history of %s", json_number(status, "node_id", 0),
+        json_text(status, name_path, "a database"));
+    if (n > 1) {
+        printf(" and %lld more", n - 1);
+    }
+}
+
+static void show_warnings(const struct fetch *f, unsigned n)
+{
+    char text[MOMENT_TIME_BYTES];
+
+    for (unsigned i = 0; i < n; i++) {
+        json_t *h = json_at(f[i].json, "history");
+        long long n_gaps = json_number(h, "databases_with_gaps", 0);
+        long long n_short = json_number(h, "databases_shortened", 0);
+        int64_t since_us = time_at(h, "since");
+
+        if (n_gaps > 0) {
+            say_whose(f[i].json, "history.with_gap", n_gaps);
+            printf(" has a gap%s%s: see '%s history DB'\n", since_us != 0 ? " before " : "",
+                   time_text(since_us, text), cli_program);
+        }
+        if (n_short > 0) {
+            say_whose(f[i].json, "history.shortened", n_short);
+            printf(" is shorter than the configured %s: free some disk space, or raise "
+                   "history-bytes\n", moment_span(json_number(h, "window_ms", 0) * 1000, text));
+        }
     }
 }
 
@@ -116,6 +177,7 @@ void history_summarise(const struct fetch *f, unsigned n)
                    : "\n",
                cli_program);
     }
+    show_warnings(f, n);
     show_archive(f, n);
 }
 
@@ -162,6 +224,7 @@ static void show_nodes(const struct fetch *f, unsigned n)
     }
     table_print(&t, stdout);
     table_close(&t);
+    show_warnings(f, n);
     show_archive(f, n);
 }
 
@@ -178,6 +241,22 @@ static json_t *nodes_json(const struct fetch *f, unsigned n)
         }
     }
     return must(json_pack("{s:o}", "nodes", nodes));
+}
+
+static void show_all(const struct fetch *f, unsigned n, const struct args *a)
+{
+    json_t *dropped = history_dropped(f, n, a);
+
+    if (a->json) {
+        json_t *all = nodes_json(f, n);
+
+        json_object_update(all, dropped);
+        print_json(all);
+    } else {
+        show_nodes(f, n);
+        history_show_dropped(dropped);
+    }
+    json_decref(dropped);
 }
 
 static int verify_own_archive(const struct fetch *f, unsigned n, const struct args *a)
@@ -202,16 +281,37 @@ static int ask_status(const struct targets *t, const struct args *a)
                                      : CLI_OK;
     if (rc == CLI_OK && a->verify) {
         rc = verify_own_archive(f, t->n, a);
-    } else if (rc == CLI_OK && a->json) {
-        print_json(nodes_json(f, t->n));
     } else if (rc == CLI_OK) {
-        show_nodes(f, t->n);
+        show_all(f, t->n, a);
     }
     targets_forget(t, f);
     return rc;
 }
 
 /* ---- One database -------------------------------------------------------------------------- */
+
+/* Why a stretch ends. next may be NULL. */
+static void ending_cell(struct table *t, json_t *stretch, json_t *next)
+{
+    unsigned long long last = strtoull(json_text(stretch, "to.txid", "0"), NULL, 10);
+    unsigned long long resumes = strtoull(json_text(next, "from.txid", "0"), NULL, 10);
+    int64_t dropped_us = time_at(stretch, "dropped_at");
+    char time[MOMENT_TIME_BYTES];
+
+    if (dropped_us != 0) {
+        table_cell(t, COLOUR_WARN, "dropped at %s", moment_time(dropped_us, time));
+    } else if (next == NULL) {
+        table_cell(t, COLOUR_NONE, "%s", "");
+    } else if (resumes > last + 2) {
+        table_cell(t, COLOUR_WARN, "a gap follows: %llu to %llu are missing", last + 1, resumes - 1);
+    } else if (resumes == last + 2) {
+        table_cell(t, COLOUR_WARN, "a gap follows: %llu is missing", last + 1);
+    } else if (resumes < last) { /* the txids start over, so the node has missed a drop */
+        table_cell(t, COLOUR_WARN, "a gap follows: any after %llu are missing", last);
+    } else {
+        table_cell(t, COLOUR_WARN, "a gap follows");
+    }
+}
 
 static void show_stretches(json_t *answers)
 {
@@ -225,18 +325,13 @@ static void show_stretches(json_t *answers)
 
         for (size_t k = 0; k < json_array_size(stretches); k++) {
             json_t *s = json_array_get(stretches, k);
-            int64_t dropped_us = time_at(s, "dropped_at");
 
             table_cell(&t, COLOUR_NONE, "%lld", json_number(answer, "node_id", 0));
             table_cell(&t, COLOUR_NONE, "%s", json_text(s, "from.txid", "?"));
             table_cell(&t, COLOUR_NONE, "%s", time_text(time_at(s, "from.time"), time));
             table_cell(&t, COLOUR_NONE, "%s", json_text(s, "to.txid", "?"));
             table_cell(&t, COLOUR_NONE, "%s", time_text(time_at(s, "to.time"), time));
-            table_cell(&t, COLOUR_WARN, "%s%s",
-                       dropped_us != 0                      ? "dropped at "
-                       : k + 1 < json_array_size(stretches) ? "a gap follows"
-                                                            : "",
-                       time_text(dropped_us, time));
+            ending_cell(&t, s, json_array_get(stretches, k + 1));
         }
     }
     table_print(&t, stdout);
@@ -339,6 +434,8 @@ static int check_options(struct args *a, unsigned *count)
     } else if ((a->at != NULL || a->count != NULL) &&
                (a->words[0] == NULL || a->archive != NULL || a->verify)) {
         wrong = "--at and --count are for one database in the nodes' history";
+    } else if (a->cluster != NULL && a->archive == NULL && !a->verify) {
+        wrong = "--cluster needs --from or --verify";
     } else if (a->words[1] != NULL) {
         wrong = "name one database";
     } else {
@@ -358,7 +455,7 @@ int cmd_history(int argc, char **argv)
     struct targets t = {0};
     struct args a;
     int rc = args_parse(&a, argc, argv,
-                        ARG_MAY_WORD | ARG_DATABASE | ARG_AT | ARG_COUNT | ARG_ARCHIVE |
+                        ARG_MAY_WORD | ARG_DATABASE | ARG_AT | ARG_COUNT | ARG_ARCHIVE | ARG_CLUSTER |
                             ARG_ARCHIVE_KEYS | ARG_VERIFY | ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT,
                         "history", usage);
 

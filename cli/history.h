@@ -1,4 +1,5 @@
-/* The parts of `flotilla history`: cmd_history.c (what the nodes have), history_archive.c. */
+/* The parts of `flotilla history`: cmd_history.c (what the nodes have), history_archive.c,
+ * history_dropped.c. */
 #ifndef FLOTILLA_CLI_HISTORY_H
 #define FLOTILLA_CLI_HISTORY_H
 
@@ -11,5 +12,10 @@ int history_of_archive(const char *url, const struct args *a);
 /* For `flotilla status`, from the nodes' documents: how far back one can go, and how the archive
  * is. */
 void history_summarise(const struct fetch *f, unsigned n);
+
+/* Ask the nodes that gave these answers to /status for their dropped databases. Returns a new object
+ * with "dropped", which is null if no node gives this user a list, and "more_dropped". */
+json_t *history_dropped(const struct fetch *status, unsigned n, const struct args *a);
+void history_show_dropped(json_t *found);
 
 #endif

@@ -20,7 +20,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_cluster_stop.c \
     cli/cmd_member.c \
     cli/cmd_import.c \
-    cli/cmd_history.c cli/history.h cli/history_archive.c \
+    cli/cmd_history.c cli/history.h cli/history_archive.c cli/history_dropped.c \
     cli/cmd_restore.c cli/restore.h cli/restore_archive.c cli/restore_history.c cli/restore_lost.c \
     cli/cmd_resync.c \
     cli/cmd_sql.c \

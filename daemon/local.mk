@@ -84,6 +84,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/history/archiver.c daemon/history/archiver.h \
     daemon/history/copier.c daemon/history/copier.h \
     daemon/history/history.c daemon/history/history.h \
+    daemon/history/dropped.c daemon/history/dropped.h \
     daemon/history/moments.c daemon/history/moments.h \
     daemon/history/recorder.c daemon/history/recorder.h daemon/history/recorder_impl.h \
     daemon/history/recorder_copy.c daemon/history/recorder_trim.c \

@@ -199,6 +199,9 @@ static void request_run(struct job *job)
     struct track t = {.dir = node_of(r->of)->settings.dir, .db = r->db};
     char path[TRACK_PATH_BYTES];
 
+    if (r->db[0] == '\0') {
+        return;
+    }
     if (r->is_admin && r->newest_txid == UINT64_MAX) {
         find_dropped(r);
     }

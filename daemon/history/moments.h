@@ -25,7 +25,7 @@ struct node;
 
 struct moment_query
 {
-    const char *db;
+    const char *db;     /* "": none; an overview that only waits until the files are current */
     const char *at;     /* core/moment.h; NULL: only for an overview */
     bool is_admin;      /* others do not see what may be of an earlier database of this name */
     unsigned n_changes; /* not 0: an overview with so many, and no file */

@@ -1,4 +1,4 @@
-/* A database's past over HTTP: GET /_db/NAME/history, and what ?at= needs of SQL. The request is
+/* The past over HTTP: GET /_db/NAME/history, GET /_dropped, and what ?at= needs. The request is
  * suspended while daemon/history/moments.h works. */
 #include <inttypes.h>
 #include <jansson.h>
@@ -9,6 +9,7 @@
 #include "core/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/catalog.h"
+#include "daemon/history/dropped.h"
 #include "daemon/history/moments.h"
 #include "daemon/http/http_routes.h"
 
@@ -154,4 +155,62 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
         return result;
     }
     return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node), NULL);
+}
+
+/* ---- GET /_dropped ------------------------------------------------------------------------- */
+
+/* NULL: out of memory. */
+static json_t *dropped_json(const struct dropped_list *l, const struct node *n)
+{
+    json_t *list = json_array();
+
+    for (unsigned i = 0; i < l->n; i++) {
+        const struct dropped *d = &l->of[i];
+        json_t *entry = json_pack("{s:s, s:s+, s:o, s:o}", "name", catalog_label(n->catalog, d->db),
+                                  "file", db_label(d->db), db_ending(d->db), "dropped_at",
+                                  time_json(d->last.dropped_us), "last", moment_json(&d->last.to));
+
+        if (json_array_append_new(list, entry) != 0) {
+            json_decref(list);
+            return NULL;
+        }
+    }
+    return json_pack("{s:I, s:o, s:b}", "node_id", (json_int_t)n->settings.id, "dropped", list,
+                     "more_dropped", l->has_more);
+}
+
+static void end_search(void *task)
+{
+    dropped_end(task);
+}
+
+enum MHD_Result http_dropped(struct http_request *req, const char *path, const char *name,
+                             const char *method)
+{
+    const struct dropped_list *l;
+    enum MHD_Result result;
+
+    (void)path;
+    (void)name;
+    (void)method;
+    /* A drop that was committed before the request must be in the files first. */
+    if (!http_may_read_past(req, "", &result) || !http_moment(req, "", NULL, 1, &result)) {
+        return result;
+    }
+    if (req->task == NULL) {
+        req->task = dropped_begin(req->node, on_done, req);
+        req->end_task = end_search;
+    }
+    if (req->task == NULL) {
+        return http_reply_refusal(req->c, refusals, FLO_SHUTDOWN, "", NULL);
+    }
+    l = dropped_result(req->task);
+    if (l == NULL) {
+        http_suspend(req);
+        return MHD_YES;
+    }
+    if (l->rc != FLO_OK) {
+        return http_reply_refusal(req->c, refusals, l->rc, l->why, NULL);
+    }
+    return http_reply_json(req->c, MHD_HTTP_OK, dropped_json(l, req->node), NULL);
 }

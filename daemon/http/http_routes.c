@@ -118,7 +118,7 @@ enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
                             "no such path; there are / (for browsers), /status, /history, "
                             "/events, /livez, /readyz, /metrics, /_raft/…, "
                             "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/v2/pipeline, "
-                            "/_db/NAME/backup, "
+                            "/_dropped, /_db/NAME/backup, "
                             "/_db/NAME/pages, /_db/NAME/history and, "
                             "with --kv, /api/kv",
                             NULL);
@@ -482,6 +482,7 @@ static const struct route routes[] = {
     {"/_db", SHOW, ROLE_MONITOR, NULL, http_list},
     {"/_db", "DELETE", ROLE_ADMIN, NULL, http_drop},
     {"/_backup", "GET", ROLE_ADMIN, NULL, http_archive},
+    {"/_dropped", SHOW, ROLE_ADMIN, NULL, http_dropped},
     {"/api/kv", SHOW, ROLE_READ, NULL, key_value},
     {"/api/kv", "POST", ROLE_WRITE, NULL, key_value},
     {"/api/kv/", SHOW, ROLE_READ, NULL, key_value},

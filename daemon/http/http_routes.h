@@ -128,7 +128,9 @@ void http_backup_headers(struct MHD_Response *r, const char *type, struct positi
 /* http_backup_at.c: GET /_db/NAME/backup?at=MOMENT */
 enum MHD_Result http_backup_at(struct http_request *req, const char *name, const char *at);
 
-/* http_history.c: GET /_db/NAME/history */
+/* http_history.c: GET /_dropped and GET /_db/NAME/history */
+enum MHD_Result http_dropped(struct http_request *req, const char *path, const char *name,
+                             const char *method);
 enum MHD_Result http_history(struct http_request *req, const char *path, const char *name,
                              const char *method);
 

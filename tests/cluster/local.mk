@@ -47,6 +47,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_replaced_closed.py \
     tests/cluster/test_file_ops_random.py \
     tests/cluster/test_golden.py \
+    tests/cluster/test_moments.py \
     tests/cluster/test_rewind.py \
     tests/cluster/test_verdict.py \
     tests/cluster/test_hrana.py \

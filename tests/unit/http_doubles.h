@@ -67,7 +67,7 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
     (void)done;
     (void)data;
     (void)out;
-    if (!db_name_valid(q->db) || q->n_changes > REWIND_CHANGES_MAX) {
+    if ((q->db[0] != '\0' && !db_name_valid(q->db)) || q->n_changes > REWIND_CHANGES_MAX) {
         abort();
     }
     *why = "this node keeps no history";
