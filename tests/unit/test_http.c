@@ -1437,7 +1437,7 @@ static void test_pages(void **state)
     assert_true(store.want.hashes && store.want.exact);
     assert_true(store.want.txid == UINT64_MAX);
     wait_all_ended();
-    ask(*state, "GET", "/_db/app/backup?at=7", NULL, 0);
+    ask(*state, "GET", "/_db/app/backup", NULL, 0);
     assert_false(store.want.hashes || store.want.exact);
     wait_all_ended();
     store.begin_rc = FLO_IO; /* would be 500 */
