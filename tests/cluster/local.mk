@@ -5,6 +5,9 @@ CLUSTER_TESTS = \
     tests/cluster/test_backup.py \
     tests/cluster/test_parcels.py \
     tests/cluster/test_release.py \
+    tests/cluster/test_backup_archive.py \
+    tests/cluster/test_backup_history.py \
+    tests/cluster/test_backup_model.py \
     tests/cluster/test_swap.py \
     tests/cluster/test_restored.py \
     tests/cluster/test_import.py \
@@ -99,7 +102,7 @@ check-cluster:
 
 # What the tests start, besides the product.
 cluster_programs = late/flotillad tests/cluster/next/flotillad tests/cluster/later/flotillad \
-    tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so \
+    tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so tests/cluster/clockshift.so \
     tests/cluster/program-shared tests/cluster/program-bundled tests/cluster/program-static
 check_PROGRAMS += $(cluster_programs)
 cluster-programs: $(cluster_programs)
@@ -151,6 +154,11 @@ tests_cluster_program_static_SOURCES =
 tests_cluster_program_static_LDADD = $(tests_cluster_program_bundled_LDADD)
 tests_cluster_program_static_DEPENDENCIES = $(tests_cluster_program_shared_OBJECTS)
 tests_cluster_program_static_LINK = $(CC) -static -o $@
+
+tests_cluster_clockshift_so_SOURCES = tests/cluster/clockshift.c
+tests_cluster_clockshift_so_CFLAGS = $(WARN_CFLAGS) -fPIC
+tests_cluster_clockshift_so_LDFLAGS = -shared
+tests_cluster_clockshift_so_LDADD =
 
 tests_cluster_syncspy_so_SOURCES = tests/cluster/syncspy.c
 tests_cluster_syncspy_so_CFLAGS = $(WARN_CFLAGS) -fPIC
