@@ -59,4 +59,5 @@ bench_peers_dqlite_node_LDADD = $(DQLITE_LIBS)
 endif
 
 EXTRA_DIST += bench/README.md bench/encryption bench/history bench/http bench/many bench/programs \
-    bench/requests bench/run bench/waits bench/zero-downtime bench/peers/run $(BENCH_PEERS) $(BENCH_LARGE)
+    bench/requests bench/restore bench/run bench/waits bench/zero-downtime bench/peers/run \
+    $(BENCH_PEERS) $(BENCH_LARGE)
