@@ -1,41 +1,17 @@
-/* See feed.h. */
-#include "archive/feed.h"
-
+/* A feed follows its track, and sends what has changed; see feed.h. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
-#include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "core/error.h"
-#include "history/rewind.h"
+#include "archive/feed_impl.h"
 
 #define FILES_IN_A_TURN 32
 #define LATE_US (SECOND_US / 4)      /* from a transaction's time to its commit, mostly */
 #define BACKLOG_US (60 * SECOND_US)  /* what is older goes in slices of this length */
 #define COPY_AFTER_BYTES (16u << 20) /* fewer changes are no reason for a copy before its time */
-
-struct feed_work
-{
-    struct track track;
-    bool is_open; /* the next two */
-    struct replay replay;
-    struct draft draft;
-    int64_t first_us; /* of the first change in the draft that is not sent; 0: there is none */
-    bool is_part;     /* the draft is in the middle of a file that is being adopted */
-    char why[MOMENT_WHY_BYTES];
-};
-
-static struct line line_of(const struct feed *f, const struct feed_turn *turn)
-{
-    struct line l;
-
-    line_init(&l, turn->store, f->db, f->number);
-    return l;
-}
 
 static void close_draft(struct feed_work *w)
 {
@@ -75,73 +51,14 @@ static int track_failed(const struct feed *f, struct feed_turn *turn, int rc)
     return fail_with(turn->store->why, rc, "%s", f->work->why);
 }
 
-/* ---- Where the line ends ------------------------------------------------------------------- */
-
-/* The moment of the last file that can be read, if it is later. */
-static int take_last(const struct line *l, const struct line_files *files, struct moment *m)
-{
-    for (size_t i = files->n; i-- > 0 && files->of[i].last > m->position.txid;) {
-        struct ltx_head head;
-        int rc = line_peek(l, &files->of[i], &head);
-
-        if (rc != FLO_CORRUPT && rc != FLO_NOTFOUND) {
-            *m = rc == FLO_OK ? head.last : *m;
-            return rc;
-        }
-    }
-    return FLO_OK;
-}
-
-static uint64_t bytes_after(const struct line_files *files, uint64_t txid)
-{
-    uint64_t bytes = 0;
-
-    for (size_t i = 0; i < files->n; i++) {
-        bytes += files->of[i].last > txid ? files->of[i].bytes : 0;
-    }
-    return bytes;
-}
-
-static int look(struct feed *f, struct feed_turn *turn)
-{
-    struct line_files copies = {0}, merged = {0}, slices = {0};
-    struct line l = line_of(f, turn);
-    int rc = FLO_OK;
-
-    *f = (struct feed){.db = f->db, .number = f->number, .work = f->work};
-    if (f->number > 0) {
-        rc = line_list(&l, LEVEL_WHOLE, 0, &copies);
-        rc = rc == FLO_OK ? line_list(&l, LEVEL_MERGED, 0, &merged) : rc;
-        f->merged_txid = merged.n > 0 ? merged.of[merged.n - 1].last : 0;
-        rc = rc == FLO_OK ? line_list(&l, LEVEL_SLICE, f->merged_txid, &slices) : rc;
-        rc = rc == FLO_OK ? take_last(&l, &copies, &f->copied) : rc;
-        f->sent = f->copied;
-        rc = rc == FLO_OK ? take_last(&l, &slices, &f->sent) : rc;
-        rc = rc == FLO_OK ? take_last(&l, &merged, &f->sent) : rc;
-        rc = rc == FLO_OK ? line_dropped(&l, &f->dropped_us) : rc;
-    }
-    if (merged.n == 0) {
-        f->merged_txid = slices.n > 0 ? slices.of[0].first - 1 : f->sent.position.txid;
-    }
-    f->has_files = copies.n + merged.n + slices.n > 0;
-    f->n_unmerged = (unsigned)slices.n;
-    f->bytes_since_copy = bytes_after(&merged, f->copied.position.txid) +
-                          bytes_after(&slices, f->copied.position.txid);
-    f->is_known = rc == FLO_OK;
-    line_files_close(&copies);
-    line_files_close(&merged);
-    line_files_close(&slices);
-    return rc;
-}
-
 /* ---- Sending ------------------------------------------------------------------------------- */
 
-int feed_send_copy(const struct line *l, const char *dir, const char *db,
-                   const struct track_file *copy, struct ltx_head *head)
+int feed_send_copy(const struct line *l, const char *dir, const struct track_file *copy,
+                   struct ltx_head *head)
 {
-    const struct track t = {.dir = dir, .db = db};
+    const struct track t = {.dir = dir, .db = l->db};
     char path[TRACK_PATH_BYTES];
-    int fd = open(track_path(dir, db, copy, path), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    int fd = open(track_path(dir, l->db, copy, path), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     int rc = fd >= 0 ? ltx_read_head(fd, head) : errno == ENOENT ? FLO_NOTFOUND : FLO_IO;
 
     rc = rc == FLO_OK ? ltx_read(fd, NULL, NULL) : rc; /* older ones will be removed for it */
@@ -156,9 +73,18 @@ int feed_send_copy(const struct line *l, const char *dir, const char *db,
     return rc;
 }
 
+static void note_sent(struct feed *f, struct moment m)
+{
+    f->sent = m;
+    f->label.txid = m.position.txid > f->label.txid ? m.position.txid : f->label.txid;
+    f->label.first_txid = f->label.first_txid != 0 ? f->label.first_txid : m.position.txid;
+    f->work->n_files++;
+}
+
 static void note_copy(struct feed *f, struct moment m)
 {
-    f->copied = f->sent = m;
+    f->offered = m;
+    f->copy = m.position;
     f->merged_txid = m.position.txid;
     f->n_unmerged = 0;
     f->bytes_since_copy = 0;
@@ -168,7 +94,7 @@ static int send_changes(struct feed *f, struct feed_turn *turn, enum level level
                         uint64_t after_txid)
 {
     struct store *s = turn->store;
-    struct line l = line_of(f, turn);
+    struct line l = feed_line(f, turn);
     struct ltx_head head;
     int fd = open_temporary(s->temporary), rc;
 
@@ -200,7 +126,7 @@ static int send_slice(struct feed *f, struct feed_turn *turn)
         return rc;
     }
     f->work->first_us = 0;
-    f->sent = d->at;
+    note_sent(f, d->at);
     if (is_first) {
         note_copy(f, d->at);
     } else if (++f->n_unmerged >= MERGED_FILES && from < d->at.position.txid) {
@@ -224,7 +150,7 @@ static int open_draft(struct feed *f, struct feed_turn *turn, const struct track
         return rc;
     }
     w->is_open = true;
-    rc = replay_from_base(&w->replay, &w->track, base, &w->draft, true, w->why);
+    rc = replay_from_base(&w->replay, &w->life, base, &w->draft, true, w->why);
     rc = rc == FLO_OK ? replay_until(&w->replay, &w->draft, f->sent.position) : rc;
     if (rc != FLO_OK) {
         close_draft(w);
@@ -232,157 +158,154 @@ static int open_draft(struct feed *f, struct feed_turn *turn, const struct track
     return rc;
 }
 
-/* Go on from this base, of which the line has nothing yet. */
-static int jump(struct feed *f, struct feed_turn *turn, const struct track_file *base,
-                bool is_another)
+/* Go on from this copy, of which the line has nothing yet. */
+static int skip_to(struct feed *f, struct feed_turn *turn, const struct track_file *copy)
 {
     uint64_t txid = f->sent.position.txid;
-    struct ltx_head head = {0};
-    struct line l;
-    int rc;
+    struct line l = feed_line(f, turn);
+    struct ltx_head head;
+    int rc = feed_send_copy(&l, turn->dir, copy, &head);
 
-    close_draft(f->work);
-    is_another = is_another || f->dropped_us != 0 || (txid > 0 && base->number <= txid);
-    if (txid > 0 && f->dropped_us == 0) {
-        fail_with(turn->note, FLO_OK,
-                  is_another
-                      ? "the archive has another database named %s, up to transaction %" PRIu64
-                        "; that one stays, and this one gets a new folder"
-                      : "this node's history of %s does not go on from transaction %" PRIu64
-                        ", where the archive ends; the archive goes on from a whole copy",
-                  db_label(f->db), txid);
-    }
-    f->number += is_another || f->number == 0;
-    f->dropped_us = 0;
-    f->has_files = false;
-    turn->needs_pruning = txid > 0;
-    l = line_of(f, turn);
-    rc = line_begin(&l, f->db);
-    rc = rc == FLO_OK && base->kind == TRACK_COPY
-             ? feed_send_copy(&l, turn->dir, f->db, base, &head)
-             : rc;
     if (rc != FLO_OK) {
-        turn->is_damaged = rc == FLO_CORRUPT;
         return rc;
     }
+    if (txid > 0) {
+        turn->needs_pruning = true;
+        fail_with(turn->note, FLO_OK,
+                  "this node's history of %s does not go on from transaction %" PRIu64
+                  ", where the archive ends; the archive goes on from a whole copy",
+                  db_label(f->db), txid);
+    }
+    note_sent(f, head.last);
     note_copy(f, head.last);
-    rc = open_draft(f, turn, base);
-    turn->is_damaged = rc == FLO_CORRUPT;
-    return rc == FLO_OK ? rc : track_failed(f, turn, rc);
+    return FLO_OK;
 }
 
-static bool is_whole(const struct track *t, const struct track_file *base)
+static uint64_t last_txid(const struct feed *f, const struct feed_turn *turn)
 {
-    char path[TRACK_PATH_BYTES];
-    int fd, rc;
-
-    if (base->kind != TRACK_COPY) {
-        return true;
-    }
-    fd = open(track_path(t->dir, t->db, base, path), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-    rc = fd >= 0 ? ltx_read(fd, NULL, NULL) : FLO_IO; /* other errors are found again */
-    if (fd >= 0) {
-        close(fd);
-    }
-    return rc != FLO_CORRUPT;
+    return feed_is_live(f, turn) ? turn->goal.position.txid : UINT64_MAX;
 }
 
-/* The track cannot be followed any further from this segment, for the reason rc. Without a later base
- * there is nothing to do; the daemon's status tells of a track that has none. */
-static int jump_on(struct feed *f, struct feed_turn *turn, uint32_t serial, int rc)
+/* The line cannot go on, for the reason rc. A live database will get a new copy. */
+static int give_up(struct feed *f, struct feed_turn *turn, int rc)
 {
-    const struct track *t = &f->work->track;
+    if (!feed_is_live(f, turn)) {
+        /* A cluster that has come back from older copies never created it, and so did not drop it. */
+        bool is_undone = turn->goal.life != LIFE_UNKNOWN ? turn->goal.life < f->label.life
+                                                         : turn->first_index <= f->label.life;
+
+        return feed_end_line(f, turn, is_undone ? LINE_DIVERGED : LINE_CUT_OFF, turn->mark_us);
+    }
+    turn->is_damaged = rc != FLO_BUSY && turn->goal.is_recorded;
+    if (rc == FLO_CORRUPT || rc == FLO_BUSY) {
+        return track_failed(f, turn, rc);
+    }
+    return fail_with(turn->store->why, FLO_BUSY, "this node's history has no copy of %s yet",
+                     db_label(f->db));
+}
+
+/* The track cannot be followed from the end of the line in this segment, for the reason rc. */
+static int cross_gap(struct feed *f, struct feed_turn *turn, uint32_t serial, int rc)
+{
+    const struct track *t = &f->work->life;
 
     close_draft(f->work);
-    if (rc != FLO_STALE && rc != FLO_CORRUPT && rc != FLO_BUSY) {
+    if (rc != FLO_STALE && rc != FLO_BUSY && !line_is_fault(rc)) {
         return track_failed(f, turn, rc);
     }
     for (size_t i = 0; i < t->n; i++) {
         const struct track_file *base = &t->files[i];
-        bool is_later = track_run_of(t, base->serial) > serial ||
-                        (base->serial >= serial && base->number > f->sent.position.txid);
+        int sent;
 
-        if (!track_is_base(base) ||
-            !(f->dropped_us != 0 ? base->time_us >= f->dropped_us - 1 : is_later)) {
-            continue;
-        }
-        if (!is_whole(t, base)) {
-            rc = track_blame(t, base, FLO_CORRUPT, f->work->why);
+        if (!track_is_base(base) || base->serial < serial || base->number > last_txid(f, turn)) {
             continue;
         }
         /* A gap in which nothing was written is none. */
-        if (f->dropped_us == 0 && base->kind == TRACK_COPY &&
-            base->number == f->sent.position.txid && open_draft(f, turn, base) == FLO_OK) {
+        if (base->number == f->sent.position.txid && base->serial > serial &&
+            open_draft(f, turn, base) == FLO_OK) {
             return FLO_OK;
         }
-        return jump(f, turn, base, false);
+        if (base->number > f->sent.position.txid) {
+            if (!line_is_fault(sent = skip_to(f, turn, base))) {
+                return sent;
+            }
+            rc = track_blame(t, base, sent, f->work->why);
+        }
     }
-    turn->is_damaged = rc == FLO_CORRUPT;
-    return rc == FLO_STALE ? FLO_OK : track_failed(f, turn, rc);
+    return give_up(f, turn, rc);
 }
 
-/* The time of the track's last change. */
-static int64_t end_of(struct feed_work *w)
+/* A life whose birth is known is sent whole. Otherwise the present comes first. */
+static int begin_line(struct feed *f, struct feed_turn *turn)
 {
-    struct replay r;
-    int rc = replay_open(&r, &w->track, track_last_segment(&w->track)->serial, w->why);
+    const struct track *t = &f->work->life;
+    const struct track_file *base = track_base_for(t, UINT32_MAX, last_txid(f, turn));
 
-    while (rc == FLO_OK) {
-        rc = replay_next(&r);
+    if (!feed_is_live(f, turn) || (f->label.born_us != 0 && !feed_is_repairing(f))) {
+        return cross_gap(f, turn, 0, FLO_NOTFOUND);
     }
-    replay_close(&r);
-    return r.at.time_us;
+    if (base == NULL || !turn->goal.is_recorded) {
+        return give_up(f, turn, FLO_NOTFOUND);
+    }
+    if (base->kind == TRACK_START && open_draft(f, turn, base) == FLO_OK) {
+        return FLO_OK;
+    }
+    return cross_gap(f, turn, base->serial, FLO_NOTFOUND);
 }
 
-/* Leaves the work open at the end of the line, unless there is nothing to send. */
+/* Opens the work at the end of the line, or brings the line to where that can be done. */
 static int find_place(struct feed *f, struct feed_turn *turn)
 {
     struct feed_work *w = f->work;
-    const struct track *t = &w->track;
-    const struct track_file *newest = track_base_for(t, UINT32_MAX, UINT64_MAX), *base;
     struct moment_wanted wanted = {.by_txid = true, .txid = f->sent.position.txid};
+    const struct track_file *older, *newer;
     struct spot s;
     int rc;
 
-    if (f->dropped_us != 0 || track_last_segment(t) == NULL) {
-        return jump_on(f, turn, 0, FLO_STALE);
+    if (feed_is_live(f, turn) && position_equal(f->sent.position, turn->goal.position) &&
+        !feed_is_repairing(f)) {
+        return FEED_DONE;
+    }
+    if (wanted.txid >= last_txid(f, turn) || f->label.txid > last_txid(f, turn)) {
+        return feed_end_line(f, turn, LINE_DIVERGED, 0);
     }
     if (wanted.txid == 0) {
-        return newest != NULL ? jump(f, turn, newest, f->has_files) : FLO_OK;
+        return begin_line(f, turn);
     }
-    rc = rewind_find(t, wanted, 0, &s, w->why);
-    if (rc == FLO_OK && position_equal(s.moment.position, f->sent.position)) {
-        base = track_base_for(t, s.serial, f->merged_txid);
-        base = base != NULL ? base : track_base_for(t, s.serial, wanted.txid);
-        rc = base != NULL ? open_draft(f, turn, base) : FLO_STALE;
-        if (rc == FLO_CORRUPT && base != track_base_for(t, s.serial, wanted.txid)) {
-            rc = open_draft(f, turn, track_base_for(t, s.serial, wanted.txid));
-        }
-        return rc == FLO_OK ? rc : jump_on(f, turn, s.serial, rc);
+    rc = rewind_find(&w->life, wanted, 0, &s, w->why);
+    if (rc == FLO_INVALID || (rc == FLO_OK && !position_equal(s.moment.position, f->sent.position))) {
+        return feed_end_line(f, turn, LINE_DIVERGED, 0);
     }
-    if (rc != FLO_OK && rc != FLO_NOTFOUND && rc != FLO_INVALID) {
-        return jump_on(f, turn, s.serial, rc);
+    newer = rc == FLO_OK ? track_base_for(&w->life, s.serial, wanted.txid) : NULL;
+    if (newer == NULL) {
+        return cross_gap(f, turn, 0, rc == FLO_OK ? FLO_NOTFOUND : rc);
     }
-    /* If the line ends later than the track, another node knows more than this one. */
-    if (newest == NULL || (end_of(w) <= f->sent.time_us && newest->number <= wanted.txid)) {
+    /* From an older base, the next merged file can begin where the last one has ended. */
+    older = track_base_for(&w->life, s.serial, f->merged_txid);
+    if (older != NULL && older != newer && open_draft(f, turn, older) == FLO_OK) {
         return FLO_OK;
     }
-    return jump(f, turn, newest, rc != FLO_NOTFOUND);
+    rc = open_draft(f, turn, newer);
+    return rc == FLO_OK ? rc : cross_gap(f, turn, newer->serial, rc);
 }
 
-/* ---- A turn -------------------------------------------------------------------------------- */
+/* ---- Following the track ------------------------------------------------------------------- */
 
-static int64_t slice_end(int64_t time_us, int64_t mark_us)
+static int64_t slice_end(int64_t time_us, const struct feed_turn *turn)
 {
-    int64_t length = time_us < mark_us - 2 * BACKLOG_US ? BACKLOG_US : SLICE_US;
+    bool is_backlog = time_us < turn->mark_us - 2 * BACKLOG_US && turn->interval_us < BACKLOG_US;
+    int64_t length = is_backlog ? BACKLOG_US : turn->interval_us;
 
     return (time_us / length + 1) * length;
 }
 
 /* A time far ahead is of a leader whose clock was wrong. */
-static bool is_slice_over(const struct feed_work *w, int64_t mark_us)
+static bool is_slice_over(const struct feed *f, const struct feed_turn *turn)
 {
-    return mark_us >= slice_end(w->first_us, mark_us) + LATE_US || w->first_us > mark_us + SLICE_US;
+    int64_t first_us = f->work->first_us;
+
+    return turn->is_last || feed_is_repairing(f) || first_us > turn->mark_us + SECOND_US ||
+           turn->mark_us >= slice_end(first_us, turn) + LATE_US;
 }
 
 /* The draft may grow by what is applied to it, and the file that is sent is written first. */
@@ -393,7 +316,7 @@ static int check_disk(struct feed_turn *turn, uint64_t bytes)
     if (statvfs(turn->dir, &v) == 0 &&
         (uint64_t)v.f_bavail * v.f_frsize < turn->min_free_bytes + 2 * bytes) {
         return fail_with(turn->store->why, FLO_FULL,
-                         "this node's disk has no room for what is to be sent");
+                         "this node's disk has no room for what is to be sent: free some space");
     }
     return FLO_OK;
 }
@@ -402,76 +325,108 @@ static int check_disk(struct feed_turn *turn, uint64_t bytes)
 static int end_run(struct feed *f, struct feed_turn *turn, int rc)
 {
     struct feed_work *w = f->work;
-    struct line l = line_of(f, turn);
     int64_t dropped_us = w->replay.dropped_us;
-    int sent = send_slice(f, turn);
+    int sent = w->is_part ? FLO_OK : send_slice(f, turn);
 
-    if (sent == FLO_OK && dropped_us != 0) { /* later than its bases, whatever the clocks say */
-        const struct track_file *base = track_base_for(&w->track, w->replay.file.serial,
-                                                       UINT64_MAX);
-
-        f->dropped_us = base != NULL && base->time_us + 2 > dropped_us ? base->time_us + 2
-                                                                       : dropped_us;
-        sent = line_mark_dropped(&l, f->dropped_us);
-        turn->needs_pruning = true;
+    if (sent != FLO_OK) {
+        return sent;
     }
-    return sent == FLO_OK ? jump_on(f, turn, w->replay.file.serial, rc) : sent;
+    if (dropped_us == 0) {
+        return cross_gap(f, turn, w->replay.file.serial, rc);
+    }
+    close_draft(w);
+    return feed_end_line(f, turn, LINE_DROPPED, dropped_us);
 }
 
+/* The draft has all that the log has. */
+static int arrive(struct feed *f, struct feed_turn *turn)
+{
+    struct feed_work *w = f->work;
+    int rc = FLO_OK;
+
+    if (!position_equal(w->replay.at.position, turn->goal.position)) {
+        close_draft(w);
+        return feed_end_line(f, turn, LINE_DIVERGED, 0);
+    }
+    if (!w->is_part && is_slice_over(f, turn)) {
+        rc = send_slice(f, turn);
+    }
+    return rc == FLO_OK ? FEED_DONE : rc;
+}
+
+/* A file ends with the origin, so that no time falls between the empty database and its first file. */
+static int send_origin(struct feed *f, struct feed_turn *turn)
+{
+    struct label label = f->label;
+    int rc;
+
+    if (draft_checksum_with(&f->work->draft, NULL, &label.origin_content) != FLO_OK) {
+        return fail_at(turn->store->why, turn->store->temporary);
+    }
+    label.origin = f->work->draft.at;
+    label.origin_pages = f->work->draft.n_pages;
+    label.is_written = true;
+    rc = feed_relabel(f, turn, label);
+    return rc == FLO_OK ? send_slice(f, turn) : rc;
+}
+
+/* One change. */
 static int follow(struct feed *f, struct feed_turn *turn)
 {
     struct feed_work *w = f->work;
     const struct change *c = &w->replay.change;
-    unsigned n_files = 0;
-    int rc = FLO_OK;
+    uint32_t serial = w->replay.file.serial;
+    bool was_blank = w->draft.n_pages <= 1 || w->is_part;
+    int rc = replay_next(&w->replay);
 
-    while (rc == FLO_OK && w->is_open && n_files < FILES_IN_A_TURN) {
-        rc = replay_next(&w->replay);
-        if (rc == FLO_NOTFOUND) {
-            return !w->is_part && is_slice_over(w, turn->mark_us) ? send_slice(f, turn) : FLO_OK;
-        }
-        if (rc != FLO_OK) {
-            rc = end_run(f, turn, rc);
-            continue;
-        }
-        /* A parcel may be missing, and that must not cost what came before it. */
-        if (w->first_us != 0 && !w->is_part &&
-            (c->has_parcel || c->after.time_us >= slice_end(w->first_us, turn->mark_us))) {
-            rc = send_slice(f, turn);
-            n_files++;
-        }
-        rc = rc == FLO_OK && (c->has_parcel || w->first_us == 0) ? check_disk(turn, c->bytes) : rc;
-        if (rc == FLO_OK && (rc = replay_apply(&w->replay, &w->draft)) != FLO_OK) {
-            rc = jump_on(f, turn, w->replay.file.serial, rc);
-        } else if (rc == FLO_OK) {
-            w->first_us = w->first_us != 0 ? w->first_us : c->after.time_us;
-            w->is_part = c->is_part;
-        }
+    if (rc != FLO_OK) {
+        return end_run(f, turn, rc);
     }
-    turn->has_more = rc == FLO_OK && w->is_open;
-    return rc;
+    /* A parcel may be missing, and that must not cost what came before it. */
+    if (w->first_us != 0 && !w->is_part &&
+        (c->has_parcel || c->after.time_us >= slice_end(w->first_us, turn) ||
+         (w->replay.file.serial > serial && feed_last_jump(w, w->replay.file.serial) > serial))) {
+        rc = send_slice(f, turn);
+    }
+    if (rc == FLO_OK && (c->has_parcel || w->first_us == 0)) {
+        rc = check_disk(turn, c->bytes);
+    }
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    rc = replay_apply(&w->replay, &w->draft);
+    if (rc != FLO_OK) {
+        return cross_gap(f, turn, w->replay.file.serial, rc);
+    }
+    w->first_us = w->first_us != 0 ? w->first_us : c->after.time_us;
+    w->is_part = c->is_part;
+    if (was_blank && c->n_pages > 1 && !c->is_part && !f->label.is_inherited &&
+        (f->label.origin.position.txid == 0 || f->sent.position.txid == 0)) {
+        return send_origin(f, turn);
+    }
+    return FLO_OK;
 }
+
+/* ---- A turn -------------------------------------------------------------------------------- */
 
 /* A restore fetches a copy and all changes since, and only a copy lets older files go. */
 static void offer_copy(struct feed *f, struct feed_turn *turn)
 {
     struct feed_work *w = f->work;
-    const struct track_file *copy = track_base_for(&w->track, w->replay.file.serial,
-                                                   f->sent.position.txid);
-    int64_t due_us = f->copied.time_us + turn->copy_every_us;
+    const struct track_file *copy = track_base_for(&w->life, UINT32_MAX, f->sent.position.txid);
 
-    if (copy != NULL && copy->kind == TRACK_COPY && copy->number > f->copied.position.txid) {
-        if (turn->mark_us < due_us && f->bytes_since_copy < 2 * copy->bytes + COPY_AFTER_BYTES) {
-            turn->again_us = due_us;
-        } else {
-            turn->copy = *copy;
-            f->copied = (struct moment){{copy->number, 0}, copy->time_us};
-            f->bytes_since_copy = 0;
-        }
+    if (copy == NULL || !turn->goal.is_recorded) {
+        return;
+    }
+    if (copy->number > f->offered.position.txid &&
+        (llabs(turn->mark_us - f->offered.time_us) >= turn->copy_every_us ||
+         f->bytes_since_copy >= 2 * copy->bytes + COPY_AFTER_BYTES)) {
+        turn->copy = *copy;
+        f->offered = (struct moment){{copy->number, 0}, copy->time_us};
+        f->bytes_since_copy = 0;
     }
     /* On a newer base the draft is smaller, and the old one's space is given back. */
-    if (copy != NULL && copy->number > w->draft.copy_txid && copy->number <= f->merged_txid &&
-        w->first_us == 0) {
+    if (copy->number > w->draft.copy_txid && copy->number <= f->merged_txid && w->first_us == 0) {
         close_draft(w);
     }
 }
@@ -479,37 +434,97 @@ static void offer_copy(struct feed *f, struct feed_turn *turn)
 /* The recorder removes what is old, and begins anew when a track has been removed altogether. */
 static bool has_lost_its_place(const struct feed_work *w)
 {
-    const struct track_file *f = track_segment_from(&w->track, w->replay.file.serial);
+    const struct track_file *f = track_segment_from(&w->life, w->replay.file.serial);
 
     return f == NULL || f->serial != w->replay.file.serial || f->time_us != w->replay.file.time_us;
+}
+
+/* A loss ends the turn, so that it is reported before its repair. */
+static int look(struct feed *f, struct feed_turn *turn)
+{
+    struct position was = f->sent.position;
+    int rc = feed_look(f, turn);
+
+    /* A leader of ffbe68a writes no roster, and shows only in this way. */
+    if (rc == FLO_OK && f->has_agreed && feed_is_live(f, turn) &&
+        (f->label.txid > turn->goal.position.txid || f->label.state != LINE_OPEN)) {
+        return fail_with(turn->store->why, FLO_NOTLEADER, ROSTER_SUPERSEDED);
+    }
+    if (!feed_has_line(f) || !position_equal(was, f->sent.position)) {
+        close_draft(f->work);
+    }
+    if (turn->has_lost) {
+        f->work->n_files = FILES_IN_A_TURN;
+    }
+    return rc;
+}
+
+static int step(struct feed *f, struct feed_turn *turn)
+{
+    struct feed_work *w = f->work;
+    struct label label = f->label;
+    int rc = FLO_OK;
+
+    w->life = track_of_life(&w->track, label.life);
+    if (!feed_has_line(f)) {
+        return feed_next_line(f, turn);
+    }
+    if (!f->is_known || turn->check == CHECK_ALL) {
+        return look(f, turn);
+    }
+    if (turn->check == CHECK_COPY) {
+        return feed_glance(f, turn);
+    }
+    label.is_written |= label.txid > 0 || (feed_is_live(f, turn) && turn->goal.position.txid > 0);
+    if (label.is_written != f->label.is_written || feed_last_jump(w, UINT32_MAX) > f->jump_serial) {
+        return feed_relabel(f, turn, label);
+    }
+    if (!w->is_open || has_lost_its_place(w)) {
+        close_draft(w);
+        return find_place(f, turn);
+    }
+    while (rc == FLO_OK && w->is_open && w->n_files < FILES_IN_A_TURN) {
+        rc = w->replay.at.position.txid < last_txid(f, turn) ? follow(f, turn) : arrive(f, turn);
+    }
+    return rc;
 }
 
 int feed_send(struct feed *f, struct feed_turn *turn)
 {
     struct feed_work *w = f->work = f->work != NULL ? f->work : calloc(1, sizeof *w);
     char path[TRACK_PATH_BYTES];
-    int rc;
+    int rc = FLO_OK;
 
     if (w == NULL) {
         return fail_with(turn->store->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
     }
     w->track.dir = turn->dir;
     w->track.db = f->db;
-    rc = track_list(&w->track) == FLO_OK
-             ? FLO_OK
-             : fail_at(turn->store->why, track_path(turn->dir, f->db, NULL, path));
-    if (w->is_open && has_lost_its_place(w)) {
-        close_draft(w);
+    w->n_files = 0;
+    if (track_list(&w->track) != FLO_OK) {
+        rc = fail_at(turn->store->why, track_path(turn->dir, f->db, NULL, path));
     }
-    rc = rc == FLO_OK && !f->is_known ? look(f, turn) : rc;
-    rc = rc == FLO_OK && !w->is_open ? find_place(f, turn) : rc;
-    rc = rc == FLO_OK ? follow(f, turn) : rc;
-    turn->unsent_us = w->is_part ? 0 : w->first_us;
-    if (rc == FLO_OK && w->is_open) {
+    /* Changes are of no use without their copy. */
+    if (turn->check == CHECK_NOTHING && f->copy.txid > 0 && w->first_us == 0 &&
+        !position_equal(f->sent.position, turn->goal.position)) {
+        turn->check = CHECK_COPY;
+    }
+    while (rc == FLO_OK && w->n_files < FILES_IN_A_TURN) {
+        rc = step(f, turn);
+    }
+    turn->has_more = rc == FLO_OK;
+    turn->unsent_us = w->first_us;
+    turn->due_us = slice_end(w->first_us, turn) + LATE_US;
+    if (feed_has_line(f)) {
+        turn->labelled(turn->data, &f->label);
+    }
+    if (rc == FEED_DONE && feed_has_line(f)) {
+        f->has_agreed = true;
         offer_copy(f, turn);
     }
+    rc = rc == FEED_DONE ? FLO_OK : rc;
     if (rc != FLO_OK || !w->is_open) {
-        f->is_known = rc == FLO_OK;
+        f->is_known = f->is_known && (rc == FLO_OK || rc == FLO_BUSY || turn->is_damaged);
         feed_rest(f);
     }
     return rc;

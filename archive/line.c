@@ -6,21 +6,58 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 #include "core/clock.h"
 #include "core/error.h"
 
 #define FILES_MAX (32u << 20) /* of a level */
-#define NAME "name"
+#define FOLDER_MAX 240          /* with its number, it fits any file system */
+#define SAFE "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
 #define DROPPED "dropped"
 
-void line_init(struct line *l, struct store *s, const char *db, unsigned number)
+/* Servers keep folders of their own that begin with a dot, or end with ".versions". */
+const char *line_escape(const char *db, char out[LINE_NAME_BYTES])
 {
-    l->store = s;
-    track_folder(db, l->name);
-    if (number > 1) {
-        snprintf(l->name + strlen(l->name), 12, "~%u", number);
+    char exact[DB_EXACT_MAX + 1];
+    size_t n = 0;
+
+    for (const char *c = db_exact(db, exact) + strlen("./"); *c != '\0'; c++) {
+        bool is_safe = *c == '.' ? n > 0 && c[1] != '\0' && strcmp(c, ".versions") != 0
+                                 : strchr(SAFE, *c) != NULL;
+
+        n += (size_t)snprintf(out + n, LINE_NAME_BYTES - n, is_safe ? "%c" : "%%%02X",
+                              (unsigned char)*c);
     }
+    return out;
+}
+
+void line_init(struct line *l, struct store *s, const char *db, struct line_id id)
+{
+    *l = (struct line){.store = s, .db = db, .id = id};
+    if (!id.is_escaped) {
+        track_folder(db, l->name);
+    } else if (strlen(line_escape(db, l->name)) > FOLDER_MAX) {
+        snprintf(l->name + FOLDER_MAX - 18, 19, "%%-%016" PRIx64, XXH3_64bits(db, strlen(db)));
+    }
+    if (id.number > 1) {
+        snprintf(l->name + strlen(l->name), 12, "~%u", id.number);
+    }
+}
+
+struct line_id line_new_id(const struct store *s, const char *db, unsigned number)
+{
+    char plain[TRACK_FOLDER_BYTES], escaped[LINE_NAME_BYTES];
+
+    track_folder(db, plain);
+    return (struct line_id){number, strlen(plain) > FOLDER_MAX ||
+                                        (s->url.is_s3 && strcmp(plain, line_escape(db, escaped)) != 0)};
+}
+
+int line_id_order(struct line_id a, struct line_id b)
+{
+    return a.number != b.number ? (a.number > b.number) - (a.number < b.number)
+                                : a.is_escaped - b.is_escaped;
 }
 
 static struct store_key key_of(const struct line *l, const struct line_file *f)
@@ -58,7 +95,7 @@ static int listed(struct store *s, int rc)
 
 struct lines
 {
-    int (*found)(void *data, const char *db, unsigned number);
+    int (*found)(void *data, const char *db, struct line_id id);
     void *data;
 };
 
@@ -72,14 +109,19 @@ static int take_line(void *data, const char *name, uint64_t bytes)
 
     (void)bytes;
     snprintf(folder, sizeof folder, "%.*s", (int)n, name);
-    if (number == 0 || number > INT32_MAX || !track_database(folder, db)) {
+    if (number == 0 || number > INT32_MAX || !track_unescape(folder, db)) {
         return FLO_OK;
     }
-    line_init(&same, NULL, db, (unsigned)number);
-    return strcmp(same.name, name) == 0 ? lines->found(lines->data, db, (unsigned)number) : FLO_OK;
+    for (int is_escaped = 0; is_escaped <= 1; is_escaped++) {
+        line_init(&same, NULL, db, (struct line_id){(unsigned)number, is_escaped});
+        if (strcmp(same.name, name) == 0) {
+            return lines->found(lines->data, db, same.id);
+        }
+    }
+    return FLO_OK;
 }
 
-int lines_list(struct store *s, int (*found)(void *data, const char *db, unsigned number),
+int lines_list(struct store *s, int (*found)(void *data, const char *db, struct line_id id),
                void *data)
 {
     struct lines lines = {found, data};
@@ -135,6 +177,11 @@ int line_list(const struct line *l, enum level level, uint64_t after_txid, struc
         out->of = (struct line_file *)(void *)buf_detach(&found.files);
         qsort(out->of, out->n, sizeof *out->of, compare_files);
     }
+    for (size_t i = 0; i < out->n; i++) {
+        struct line_file *f = &out->of[i];
+
+        f->reach = i > 0 && f[-1].reach > f->last ? f[-1].reach : f->last;
+    }
     buf_close(&found.files);
     return rc;
 }
@@ -181,7 +228,7 @@ int line_get(const struct line *l, const struct line_file *f, struct ltx_head *h
 int line_put(const struct line *l, enum level level, const struct ltx_head *head, int fd)
 {
     struct store_key key = key_of(l, &(struct line_file){level, head->first_txid,
-                                                         head->last.position.txid, 0});
+                                                         head->last.position.txid, 0, 0});
 
     return l->store->methods->put(l->store, &key, fd, head->last.time_us);
 }
@@ -196,15 +243,27 @@ static struct store_key mark_key(const struct line *l, const char *name)
     return key;
 }
 
-static int put_mark(const struct line *l, const char *name, const char *text)
+int line_read_text(const struct line *l, const char *name, char *text, size_t size)
+{
+    struct store_key key = mark_key(l, name);
+    size_t n = size - 1;
+    int rc = l->store->methods->peek(l->store, &key, text, &n);
+
+    text[rc == FLO_OK ? n : 0] = '\0';
+    return rc;
+}
+
+int line_write_text(const struct line *l, const char *name, const char *text, bool replaces)
 {
     struct store_key key = mark_key(l, name);
     int fd = open_temporary(l->store->temporary), rc;
 
-    if (fd < 0 || dprintf(fd, "%s\n", text) < 0) {
+    if (fd < 0 || dprintf(fd, "%s", text) < 0) {
         rc = fail_at(l->store->why, l->store->temporary);
-    } else {
+    } else if (replaces) {
         rc = l->store->methods->put(l->store, &key, fd, wall_us());
+    } else {
+        rc = l->store->methods->create(l->store, &key, fd, wall_us());
     }
     if (fd >= 0) {
         close(fd);
@@ -219,32 +278,26 @@ static int remove_mark(const struct line *l, const char *name)
     return l->store->methods->remove(l->store, &key);
 }
 
-int line_begin(const struct line *l, const char *db)
-{
-    return put_mark(l, NAME, db_label(db));
-}
-
 /* A mark that cannot be read counts as none, so the line is kept. */
 int line_dropped(const struct line *l, int64_t *time_us)
 {
-    struct store_key key = mark_key(l, DROPPED);
-    char text[MOMENT_TIME_BYTES] = "";
+    char text[MOMENT_TIME_BYTES];
     struct moment_wanted w;
-    size_t n = sizeof text - 1;
-    int rc = l->store->methods->peek(l->store, &key, text, &n);
+    int rc = line_read_text(l, DROPPED, text, sizeof text);
 
     text[strcspn(text, "\n")] = '\0';
     *time_us = strchr(text, 'T') != NULL && moment_parse(text, INT64_MAX / 2, &w) == NULL
                    ? w.time_us
                    : 0;
-    return rc == FLO_NOTFOUND ? FLO_OK : rc;
+    return line_is_fault(rc) ? FLO_OK : rc;
 }
 
 int line_mark_dropped(const struct line *l, int64_t time_us)
 {
-    char text[MOMENT_TIME_BYTES];
+    char time[MOMENT_TIME_BYTES], text[MOMENT_TIME_BYTES + 1];
 
-    return put_mark(l, DROPPED, moment_exact_time(time_us, text));
+    snprintf(text, sizeof text, "%s\n", moment_exact_time(time_us, time));
+    return line_write_text(l, DROPPED, text, true);
 }
 
 /* ---- Pruning ------------------------------------------------------------------------------- */
@@ -270,20 +323,24 @@ static int remove_up_to(const struct line *l, uint64_t txid)
     return rc;
 }
 
+int line_remove(const struct line *l, bool keeps_label)
+{
+    int rc = remove_up_to(l, UINT64_MAX);
+
+    if (rc != FLO_OK || keeps_label) {
+        return rc;
+    }
+    rc = remove_mark(l, LINE_LABEL);
+    return rc == FLO_OK ? remove_mark(l, DROPPED) : rc;
+}
+
 int line_prune(const struct line *l, int64_t before_us, int64_t *next_us)
 {
     struct line_files copies = {0};
     uint64_t oldest_txid = 0; /* of the copies that stay */
-    int64_t dropped_us;
-    int rc = line_dropped(l, &dropped_us);
+    int rc = line_list(l, LEVEL_WHOLE, 0, &copies);
 
-    *next_us = dropped_us > before_us ? dropped_us : INT64_MAX;
-    if (rc == FLO_OK && dropped_us != 0 && dropped_us <= before_us) {
-        rc = remove_up_to(l, UINT64_MAX);
-        rc = rc == FLO_OK ? remove_mark(l, NAME) : rc;
-        return rc == FLO_OK ? remove_mark(l, DROPPED) : rc;
-    }
-    rc = rc == FLO_OK ? line_list(l, LEVEL_WHOLE, 0, &copies) : rc;
+    *next_us = INT64_MAX;
     for (size_t i = 0; i < copies.n && rc == FLO_OK; i++) {
         struct ltx_head head;
 
@@ -291,10 +348,10 @@ int line_prune(const struct line *l, int64_t before_us, int64_t *next_us)
         if (rc == FLO_OK && head.last.time_us <= before_us) {
             oldest_txid = copies.of[i].last;
         } else if (rc == FLO_OK && i > 0) {
-            *next_us = head.last.time_us < *next_us ? head.last.time_us : *next_us;
+            *next_us = head.last.time_us;
             break;
         }
-        rc = rc == FLO_CORRUPT || rc == FLO_NOTFOUND ? FLO_OK : rc; /* it replaces no older one */
+        rc = line_is_fault(rc) ? FLO_OK : rc; /* it replaces no older one */
     }
     line_files_close(&copies);
     return rc == FLO_OK && oldest_txid > 0 ? remove_up_to(l, oldest_txid) : rc;

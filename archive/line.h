@@ -5,12 +5,15 @@
  *   app.db~2     the next one, after a drop or in a new cluster. Each counts its transactions from 1,
  *                and none ever writes into another's line
  *
+ * Servers change or hide some characters. So a new line in a bucket is *escaped*: it has %XX for all
+ * but letters, digits and "._-". If that is too long, it ends with "%-" and a hash.
+ *
  * Its files are LTX files (history/ltx.h), named by their first and last txid:
  *
  *   level 9   whole copies
- *   level 0   what has changed in SLICE_US; each follows the one before
+ *   level 0   what has changed in one interval; each follows the one before
  *   level 1   MERGED_FILES of these in one, so that a restore has fewer to fetch
- *   name      a text file with the database's name. Some servers list a folder only if it has a file
+ *   name      its label (label.h)
  *   dropped   a text file with the time at which the database was dropped
  *
  * Errors are those of store.h, and FLO_CORRUPT for a damaged file. */
@@ -18,18 +21,28 @@
 #define FLOTILLA_ARCHIVE_LINE_H
 
 #include "archive/store.h"
+#include "core/error.h"
 #include "history/ltx.h"
 #include "history/track.h"
 
-#define SLICE_US (2 * SECOND_US)
+#define LINE_NAME_BYTES (TRACK_FOLDER_BYTES + 12)
+#define LINE_LABEL "name"
 #define MERGED_FILES 64
 
 enum level { LEVEL_SLICE = 0, LEVEL_MERGED = 1, LEVEL_WHOLE = 9 };
 
+struct line_id
+{
+    unsigned number; /* from 1 on */
+    bool is_escaped; /* false if that makes no difference */
+};
+
 struct line
 {
     struct store *store; /* borrowed */
-    char name[TRACK_FOLDER_BYTES + 12];
+    const char *db;      /* borrowed */
+    struct line_id id;
+    char name[LINE_NAME_BYTES];
 };
 
 struct line_file
@@ -37,6 +50,7 @@ struct line_file
     enum level level;
     uint64_t first, last; /* txids */
     uint64_t bytes;
+    uint64_t reach; /* in a list: the highest txid of this file and of those before it */
 };
 
 /* Zeroed, it is empty. */
@@ -46,11 +60,22 @@ struct line_files
     size_t n;
 };
 
-/* number: from 1 on. */
-void line_init(struct line *l, struct store *s, const char *db, unsigned number);
+/* Is the file to blame, so that another one may do? */
+static inline bool line_is_fault(int rc)
+{
+    return rc == FLO_CORRUPT || rc == FLO_NOTFOUND;
+}
 
-/* Gives each line of the archive to found, in no order. */
-int lines_list(struct store *s, int (*found)(void *data, const char *db, unsigned number),
+void line_init(struct line *l, struct store *s, const char *db, struct line_id id);
+struct line_id line_new_id(const struct store *s, const char *db, unsigned number);
+int line_id_order(struct line_id a, struct line_id b);
+
+/* The database's file, escaped but not shortened. Returns out. */
+const char *line_escape(const char *db, char out[LINE_NAME_BYTES]);
+
+/* Gives each line of the archive to found, in no order; but not those with a hash, which only a
+ * roster names. */
+int lines_list(struct store *s, int (*found)(void *data, const char *db, struct line_id id),
                void *data);
 
 /* The files of a level whose first txid is above this one. out is closed first. */
@@ -70,16 +95,19 @@ const char *line_describe(const struct line *l, const struct line_file *f,
                           char out[STORE_PATH_BYTES]);
 int line_blame(const struct line *l, const struct line_file *f);
 
-/* Before its first file. */
-int line_begin(const struct line *l, const char *db);
+/* A small file in the line's own folder. Unless it replaces one, FLO_EXISTS. */
+int line_read_text(const struct line *l, const char *name, char *text, size_t size);
+int line_write_text(const struct line *l, const char *name, const char *text, bool replaces);
 
 /* *time_us is 0 unless the database was dropped. */
 int line_dropped(const struct line *l, int64_t *time_us);
 int line_mark_dropped(const struct line *l, int64_t time_us);
 
-/* Remove what is needed only for moments before this time. The last state stays, however old, unless
- * the database was dropped before then. *next_us: the earliest such time that would remove more;
- * INT64_MAX: there is none. */
+/* Remove what is needed only for moments before this time. The last state stays, however old.
+ * *next_us: the earliest such time that would remove more; INT64_MAX: there is none. */
 int line_prune(const struct line *l, int64_t before_us, int64_t *next_us);
+
+/* Remove all of a dropped database, or all but the files that say so. */
+int line_remove(const struct line *l, bool keeps_label);
 
 #endif

@@ -2,10 +2,13 @@
 
 noinst_LIBRARIES += archive/libstore.a
 archive_libstore_a_SOURCES = \
-    archive/feed.c archive/feed.h \
+    archive/choice.c archive/choice.h \
+    archive/feed.c archive/feed.h archive/feed_impl.h archive/feed_line.c archive/feed_look.c \
     archive/keys.c \
+    archive/label.c archive/label.h \
     archive/line.c archive/line.h \
     archive/retrieve.c archive/retrieve.h \
+    archive/roster.c archive/roster.h \
     archive/s3_answer.c archive/s3_answer.h \
     archive/s3_request.c archive/s3_request.h \
     archive/s3_signature.c archive/s3_signature.h \
@@ -15,9 +18,10 @@ archive_libstore_a_SOURCES = \
 
 # The daemon takes only url.o from the archive's library, and so needs neither libcurl nor expat.
 HISTORY_LIBS = archive/libstore.a history/libtrack.a
-ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(GNUTLS_LIBS)
+ARCHIVE_LIBS = $(HISTORY_LIBS) $(CURL_LIBS) $(EXPAT_LIBS) $(GNUTLS_LIBS) $(JANSSON_LIBS)
 
 archiverdir = $(libexecdir)/flotilla
 archiver_PROGRAMS = archive/flotilla-archiver
-archive_flotilla_archiver_SOURCES = archive/main.c
+archive_flotilla_archiver_SOURCES = archive/main.c archive/tasks.c archive/tasks.h \
+    archive/tasks_roster.c
 archive_flotilla_archiver_LDADD = $(ARCHIVE_LIBS) $(CORE_LIBS) -lpthread

@@ -50,6 +50,8 @@ static const struct
     {"from", required_argument, ARG_ARCHIVE},
     {"archive-keys", required_argument, ARG_ARCHIVE_KEYS},
     {"verify", no_argument, ARG_VERIFY},
+    {"folder", required_argument, ARG_FOLDER},
+    {"to", required_argument, ARG_TO},
 };
 #define N_OPTIONS (sizeof all_options / sizeof all_options[0])
 #define FIRST_OPTION 256 /* what getopt returns for the first; above all letters */
@@ -175,6 +177,12 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
     case ARG_ALL:
         a->all = true;
         return true;
+    case ARG_FOLDER:
+        a->folder = value;
+        return value[0] != '\0';
+    case ARG_TO:
+        a->to = value;
+        return value[0] != '\0';
     case ARG_AT:
             a->at = value;
             return value[0] != '\0';

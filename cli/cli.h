@@ -100,6 +100,8 @@ enum {
     ARG_VERIFY = 1ull << 37,
     ARG_MATCH = 1ull << 38,
     ARG_INTEGRITY = 1ull << 39,
+    ARG_FOLDER = 1ull << 40,
+    ARG_TO = 1ull << 41,
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
@@ -110,7 +112,7 @@ struct args
     const char *dir, *nodes, *target, *leader, *base_port, *timeout, *socket;
     const char *history, *checker, *db, *database, *interval, *count;
     const char *authority, *cluster;
-    const char *at, *as, *archive, *archive_keys;
+    const char *at, *as, *archive, *archive_keys, *folder, *to;
     const char *words[2];
     unsigned days; /* 0: not given */
     unsigned node; /* 0: not given */
@@ -151,8 +153,12 @@ bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v);
 /* One line on stderr: "flotilla: …". */
 void complain(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
-/* While set, complaints are not shown: what fails is tried again. */
-extern bool cli_quiet;
+/* While set, this thread's complaints are not shown: what fails is tried again. */
+extern _Thread_local bool cli_quiet;
+
+/* A progress line is on the terminal. complain() and say() erase it first. */
+extern _Atomic bool cli_shows_progress;
+void erase_progress(void);
 
 /* A malloc'd string. */
 char *format(const char *fmt, ...) __attribute__((format(printf, 1, 2)));

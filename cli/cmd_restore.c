@@ -1,6 +1,8 @@
 /* flotilla restore: replace the content of a replicated database by that of an SQLite file
  * (import_run.c). Until it is committed, every reader on every node has the old content, then all
  * of the new. For a moment, restore_history.c or restore_archive.c gets that file first. */
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -9,13 +11,15 @@
 #include "cli/at.h"
 #include "cli/databases.h"
 #include "cli/fetch.h"
+#include "cli/files.h"
 #include "cli/restore.h"
 #include "core/clock.h"
 #include "core/error.h"
 
 static const char usage[] =
     "usage: flotilla restore DB --at MOMENT [--as NEW]          from the history\n"
-    "       flotilla restore [DB] --from URL [--at MOMENT] [--as NEW]\n"
+    "       flotilla restore [DB] --from URL [--at MOMENT] [--as NEW | --to FILE]\n"
+    "                        [--cluster ID] [--folder NAME]\n"
     "                        [--archive-keys FILE]              from an archive\n"
     "       flotilla restore FILE DB [--no-check]               from an SQLite file\n"
     "       each with [--yes] [--dir D | --nodes HOST:PORT,…] [--node N]\n"
@@ -32,6 +36,10 @@ static const char usage[] =
     "                   what there is. With --from the default is the last one\n"
     "  --as NEW         make a new database of it, and leave DB as it is\n"
     "  --from URL       an archive, as flotillad --archive names it\n"
+    "  --to FILE        write a plain SQLite file instead; that needs no cluster.\n"
+    "                   Without DB, FILE is a directory for all of them\n"
+    "  --cluster ID     whose data, if the archive has that of several clusters\n"
+    "  --folder NAME    from this folder of the archive, such as app.db~2\n"
     "  --archive-keys F the keys for S3; else AWS_ACCESS_KEY_ID and\n"
     "                   AWS_SECRET_ACCESS_KEY\n"
     "  --yes            do not ask; without a terminal it has to be given, unless\n"
@@ -97,30 +105,131 @@ static int ask(struct import_into *into, const struct args *a, const char *by)
 
 /* ---- A moment ------------------------------------------------------------------------------ */
 
+/* The file has a name only while SQLite opens it, so that an interrupted command leaves nothing. */
+int restore_open_temporary(struct source *s, int fd, const char *what)
+{
+    char *path = format("%s/flotilla-restore-%d-%" PRId64, file_temporary_folder(), (int)gettid(),
+                        wall_us());
+    int rc = CLI_REFUSED;
+
+    if (name_temporary(fd, path) != FLO_OK) {
+        complain("%s: %s; set TMPDIR to a local folder with room for the database", path,
+                 strerror(errno));
+    } else {
+        rc = source_open(s, path, false);
+        unlink(path);
+    }
+    s->path = what;
+    free(path);
+    return rc;
+}
+
+json_t *restore_moment_json(const struct moment *m)
+{
+    char time[MOMENT_TIME_BYTES];
+
+    return must(json_pack("{s:o, s:s?, s:o}", "txid", json_sprintf("%" PRIu64, m->position.txid),
+                          "time", m->time_us != 0 ? moment_exact_time(m->time_us, time) : NULL,
+                          "checksum", json_sprintf("%016" PRIx64, m->position.checksum)));
+}
+
+char *restore_describe(const char *label, const struct moment *m)
+{
+    char time[MOMENT_TIME_BYTES], age[MOMENT_TIME_BYTES];
+
+    if (m->position.txid == 0) {
+        return format("%s as it was before its first transaction (empty)", label);
+    }
+    return format("%s as it was after transaction %" PRIu64 " (%s, %s ago)", label, m->position.txid,
+                  moment_time(m->time_us, time), moment_span(wall_us() - m->time_us, age));
+}
+
 static json_t *result_json(const struct source *s, const struct imported *im,
                            const struct moment *m)
 {
     json_t *v = import_json(s, im);
-    char time[MOMENT_TIME_BYTES];
 
-    json_object_set_new(v, "restored",
-                        must(json_pack("{s:o, s:s, s:o}", "txid",
-                                       json_sprintf("%" PRIu64, m->position.txid), "time",
-                                       moment_exact_time(m->time_us, time), "checksum",
-                                       json_sprintf("%016" PRIx64, m->position.checksum))));
+    json_object_set_new(v, "restored", restore_moment_json(m));
     json_object_set_new(v, "undo_txid",
                         im->has_replaced ? json_sprintf("%llu", strtoull(im->txid, NULL, 10) - 1)
                                          : json_null());
     return v;
 }
 
+/* No connection of this process has the file open, so closing it drops no lock. A header that is
+ * older than the WAL's only makes the answer no. */
+static bool differs_only_in_counters(const char *path, uint64_t checksum, const struct draft *d)
+{
+    uint8_t header[SQLITE_HEADER_BYTES];
+    int fd = d != NULL && d->n_pages > 0 ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    uint64_t ours;
+    bool same = fd >= 0 && read_at(fd, header, sizeof header, 0) == FLO_OK &&
+                draft_checksum_with(d, header, &ours) == FLO_OK && ours == checksum;
+
+    if (fd >= 0) {
+        close(fd);
+    }
+    return same;
+}
+
+/* An empty database is only made: a transaction would fix its page size and its encoding. */
+bool restore_is_there(struct restore_to *to, const char *db, const struct ltx_head *head,
+                      const struct draft *d)
+{
+    const struct source size = {.page_size = head->page_size, .n_pages = head->n_pages};
+    const struct moment *m = &head->last;
+    char name[DB_NAME_MAX + 1], path[DB_PATH_BYTES], *what;
+    struct imported im = {.has_replaced = false};
+    struct position p;
+    bool is_there;
+
+    snprintf(name, sizeof name, "%s", db);
+    cli_quiet = true; /* the restore itself will say what is wrong */
+    is_there = to->args->as == NULL || import_name(to->dir, to->args->as, false, name);
+    db_path(path, to->dir, name, "");
+    is_there = is_there && (m->position.txid > 0 || import_make(to->dir, name, to->timeout_s)) &&
+               access(path, F_OK) == 0 && file_check_for_writing(path) && file_check_beside(path) &&
+               import_position(path, to->timeout_s, &p) &&
+               (p.checksum == m->position.checksum || differs_only_in_counters(path, p.checksum, d));
+    cli_quiet = false;
+    if (!is_there) {
+        return false;
+    }
+    snprintf(im.name, sizeof im.name, "%s", import_label(to->dir, name));
+    snprintf(im.txid, sizeof im.txid, "%" PRIu64, p.txid);
+    snprintf(im.checksum, sizeof im.checksum, "%016" PRIx64, p.checksum);
+    json_array_append_new(to->results, result_json(&size, &im, m));
+    what = restore_describe(import_label(to->dir, db), m);
+    if (!to->args->json) {
+        say(stdout, p.txid > 0 ? "Already there: %s.\n" : "Restored %s.\n", what);
+    }
+    free(what);
+    return true;
+}
+
+json_t *restore_new(const struct restore_to *to, const char *db, const struct draft *d)
+{
+    struct import_order order = {to->args, to->dir, db, "restore", to->timeout_s, NULL, ""};
+    char path[DB_PATH_BYTES];
+    struct source s = {0};
+    json_t *result = NULL;
+    struct imported im;
+
+    db_path(path, to->dir, db, "");
+    cli_quiet = true;
+    if (d->n_pages > 0 && access(path, F_OK) != 0 && restore_open_temporary(&s, d->fd, "") == CLI_OK) {
+        s.moment = &d->at.position;
+        result = import_into(&s, &order, &im) == CLI_OK ? result_json(&s, &im, &d->at) : NULL;
+    }
+    cli_quiet = false;
+    source_close(&s);
+    return result;
+}
+
 int restore_moment(struct restore_to *to, const char *db, struct source *s, const struct moment *m)
 {
     const struct args *a = to->args;
-    char time[MOMENT_TIME_BYTES], age[MOMENT_TIME_BYTES], name[DB_NAME_MAX + 1];
-    char *what = format("%s as it was after transaction %" PRIu64 " (%s, %s ago)",
-                        import_label(to->dir, db), m->position.txid, moment_time(m->time_us, time),
-                        moment_span(wall_us() - m->time_us, age));
+    char name[DB_NAME_MAX + 1], *what = restore_describe(import_label(to->dir, db), m);
     struct imported im;
     int rc;
 
@@ -170,8 +279,11 @@ static int check_moment_words(struct args *a)
     if (a->words[1] != NULL) {
         return wrong("--at and --from take one database, and no file");
     }
-    if (a->words[0] == NULL && (a->archive == NULL || a->as != NULL || by_txid)) {
+    if (a->words[0] == NULL && (a->archive == NULL || a->as != NULL || a->folder != NULL || by_txid)) {
         return wrong("say which database");
+    }
+    if (a->to != NULL && (a->as != NULL || strcmp(a->to, "-") == 0)) {
+        return wrong(a->as != NULL ? "give --as or --to, not both" : "--to needs the name of a file");
     }
     return (a->words[0] == NULL || databases_check_text("restore", a->words[0])) &&
                    (a->as == NULL || databases_check_text("restore", a->as))
@@ -188,7 +300,7 @@ static int restore_past(struct args *a)
     int rc = check_moment_words(a);
 
     rc = rc == CLI_OK ? args_timeout(a, "restore", &to.timeout_s) : rc;
-    rc = rc == CLI_OK ? import_find_node(a, &dir) : rc;
+    rc = rc == CLI_OK && a->to == NULL ? import_find_node(a, &dir) : rc;
     if (rc == CLI_OK) {
         to.dir = dir;
         rc = a->archive != NULL ? restore_from_archive(&to) : restore_from_history(&to);
@@ -207,7 +319,7 @@ int cmd_restore(int argc, char **argv)
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         IMPORT_OPTIONS | ARG_YES | ARG_AT | ARG_AS | ARG_ARCHIVE |
-                            ARG_ARCHIVE_KEYS | ARG_ANY_WORDS,
+                            ARG_ARCHIVE_KEYS | ARG_CLUSTER | ARG_FOLDER | ARG_TO | ARG_ANY_WORDS,
                         "restore", usage);
 
     if (rc != -1) {
@@ -215,6 +327,9 @@ int cmd_restore(int argc, char **argv)
     }
     if (a.database != NULL && a.words[1] != NULL) {
         return wrong("there is an argument too many");
+    }
+    if (a.archive == NULL && (a.to != NULL || a.cluster != NULL || a.folder != NULL)) {
+        return wrong("--to, --cluster and --folder need --from");
     }
     if (a.at != NULL || a.archive != NULL) {
         args_place_database(&a, 0);

@@ -127,3 +127,10 @@ bool file_check_beside(const char *database)
     free(real);
     return good;
 }
+
+const char *file_temporary_folder(void)
+{
+    const char *folder = getenv("TMPDIR");
+
+    return folder != NULL && folder[0] != '\0' ? folder : "/var/tmp";
+}

@@ -58,7 +58,8 @@ bool import_name(const char *dir, const char *given, bool or_dropped, char name[
 /* What that node calls the database: its label, unless that is the name of another one. */
 const char *import_label(const char *dir, const char *name);
 
-/* Have the node make the database if its folder is missing. False after a complaint. */
+/* Have the node make the database; or only if its folder is missing. False after a complaint. */
+bool import_make(const char *dir, const char *name, unsigned timeout_s);
 bool import_make_folder(const char *dir, const char *name, unsigned timeout_s);
 
 /* ---- The database (import_copy.c) ---------------------------------------- */
@@ -87,6 +88,9 @@ struct imported
  * CLI_TIMEOUT (it is not known whether it is committed) after a complaint. */
 int import_copy(const struct source *s, const struct import_into *into, struct progress *p,
                 struct imported *out);
+
+/* Where the cluster has the database in this file. False: that is not known. */
+bool import_position(const char *path, unsigned timeout_s, struct position *out);
 
 /* ---- The command (import_run.c) ------------------------------------------- */
 

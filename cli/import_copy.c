@@ -107,7 +107,11 @@ static int refuse_page_size(const struct target *t, uint32_t page_size, bool emp
 {
     const char *path = t->source->path;
 
-    if (empty) {
+    if (t->source->moment != NULL) { /* it is no file that could be converted */
+        complain("%s: has pages of %u bytes, and that moment has %u: restore it with --as NEW; or, "
+                 "if the present content is not needed, first run: %s drop %s",
+                 t->name, page_size, t->source->page_size, cli_program, t->into->argument);
+    } else if (empty) {
         complain("%s: is there already, empty, with pages of %u bytes, and %s "
                  "has %u: import under another name, or remove it first: %s drop %s",
                  t->name, page_size, path, t->source->page_size, cli_program, t->into->argument);
@@ -226,34 +230,59 @@ static int commit(struct target *t, struct progress *p)
 
 /* ---- What the node tells ------------------------------------------------- */
 
+/* sql selects flotilla_position(). */
+static bool query_position(sqlite3 *db, const char *sql, struct position *out)
+{
+    char text[64], *end;
+
+    if (!query(db, sql, text, sizeof text) || strchr(text, ':') == NULL) {
+        return false;
+    }
+    out->txid = strtoull(text, &end, 10);
+    out->checksum = strtoull(end + 1, NULL, 16);
+    return true;
+}
+
 /* What others have written since is not compared. */
 static int compare(const struct target *t, struct imported *out)
 {
+    char text[64], *sql = must(sqlite3_mprintf("SELECT flotilla_wait(%s)", out->txid));
+    bool is_here = query(t->db, sql, text, sizeof text);
+    struct position p;
     uint32_t n_pages;
-    char text[64];
-    char *sql;
 
-    sql = must(sqlite3_mprintf("SELECT flotilla_wait(%s)", out->txid));
-    (void)query(t->db, sql, text, sizeof text);
     sqlite3_free(sql);
-    sql = must(sqlite3_mprintf("SELECT n_pages || ' ' || checksum FROM "
-                               "flotilla_databases WHERE name = %Q AND txid = %s",
-                               t->name, out->txid));
-    (void)query(t->db, sql, text, sizeof text);
-    sqlite3_free(sql);
-    if (sscanf(text, "%u %19s", &n_pages, out->checksum) == 2 &&
-        n_pages != t->source->n_pages) {
+    if (!is_here || !query_number(t->db, "PRAGMA page_count", &n_pages) ||
+        !query_position(t->db, "SELECT flotilla_position()", &p) ||
+        p.txid != strtoull(out->txid, NULL, 10)) {
+        return CLI_OK;
+    }
+    snprintf(out->checksum, sizeof out->checksum, "%016" PRIx64, p.checksum);
+    if (n_pages != t->source->n_pages) {
         complain("%s: has %u pages, and %s has %u: a bug, please report it",
                  t->name, n_pages, t->source->path, t->source->n_pages);
         return CLI_REFUSED;
     }
-    if (t->is_exact && out->checksum[0] != '\0' &&
-        strtoull(out->checksum, NULL, 16) != t->source->moment->checksum) {
+    if (t->is_exact && p.checksum != t->source->moment->checksum) {
         complain("%s: has the checksum %s, and not %016" PRIx64 ": a bug, please report it",
                  t->name, out->checksum, t->source->moment->checksum);
         return CLI_REFUSED;
     }
     return CLI_OK;
+}
+
+bool import_position(const char *path, unsigned timeout_s, struct position *out)
+{
+    char text[256];
+    sqlite3 *db = NULL;
+    bool ok = load_extension(text, sizeof text) &&
+              sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) == SQLITE_OK &&
+              sqlite3_busy_timeout(db, (int)timeout_s * 1000) == SQLITE_OK &&
+              query(db, "PRAGMA flotilla_read = linearizable", text, sizeof text) &&
+              query_position(db, "SELECT flotilla_position(), count(*) FROM sqlite_schema", out);
+
+    (void)sqlite3_close(db);
+    return ok;
 }
 
 int import_copy(const struct source *s, const struct import_into *into, struct progress *p,

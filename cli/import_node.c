@@ -266,16 +266,19 @@ const char *import_label(const char *dir, const char *name)
 
 bool import_make_folder(const char *dir, const char *name, unsigned timeout_s)
 {
-    struct wire_msg m = {.type = MSG_OPEN}, answer;
     char path[DB_PATH_BYTES];
-    struct client c;
-    int rc;
 
     db_path(path, dir, name, "");
     *strrchr(path, '/') = '\0';
-    if (access(path, F_OK) == 0) {
-        return true;
-    }
+    return access(path, F_OK) == 0 || import_make(dir, name, timeout_s);
+}
+
+bool import_make(const char *dir, const char *name, unsigned timeout_s)
+{
+    struct wire_msg m = {.type = MSG_OPEN}, answer;
+    struct client c;
+    int rc;
+
     snprintf(m.open.db, sizeof m.open.db, "%s", name);
     m.open.create = 1;
     m.open.timeout_ms = timeout_s * 1000;

@@ -3,7 +3,7 @@
 bin_PROGRAMS += cli/flotilla
 cli_flotilla_CPPFLAGS = $(AM_CPPFLAGS) -DFLOTILLA_EXTDIR=\"$(sqliteextdir)\" $(EDIT_CPPFLAGS)
 cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
-    cli/archive_reader.c cli/archive_reader.h \
+    cli/archive_jobs.c cli/archive_reader.c cli/archive_reader.h \
     cli/args.c cli/at.c cli/at.h cli/cli.h \
     cli/authority.c cli/authority.h \
     cli/backup_mode.c cli/backup_mode.h \
@@ -21,7 +21,8 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_member.c \
     cli/cmd_import.c \
     cli/cmd_history.c cli/history.h cli/history_archive.c cli/history_dropped.c \
-    cli/cmd_restore.c cli/restore.h cli/restore_archive.c cli/restore_history.c cli/restore_lost.c \
+    cli/cmd_restore.c cli/restore.h cli/restore_archive.c cli/restore_file.c \
+    cli/restore_history.c cli/restore_lost.c \
     cli/cmd_resync.c \
     cli/cmd_sql.c \
     cli/cmd_status.c \

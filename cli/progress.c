@@ -12,7 +12,7 @@
 void progress_begin(struct progress *p, const char *what)
 {
     *p = (struct progress){.what = what,
-                           .shown = isatty(STDERR_FILENO) != 0,
+                           .shown = !cli_quiet && isatty(STDERR_FILENO) != 0,
                            .began_at = now_ms()};
 }
 
@@ -21,10 +21,11 @@ static bool is_due(struct progress *p, uint64_t total)
 {
     uint64_t now = now_ms();
 
-    if (!p->shown || now - p->told_at < TELL_MS || total == 0) {
+    if (!p->shown || (cli_shows_progress && now - p->told_at < TELL_MS) || total == 0) {
         return false;
     }
     p->told_at = now;
+    cli_shows_progress = true;
     return true;
 }
 
@@ -66,11 +67,19 @@ void progress_count(struct progress *p, uint64_t done, uint64_t total,
     }
 }
 
+void progress_databases(struct progress *p, uint64_t done, uint64_t total)
+{
+    if (is_due(p, total)) {
+        fprintf(stderr, "\r\033[K%s: %llu of %llu databases", p->what, (unsigned long long)done,
+                (unsigned long long)total);
+        tell_rest(p, done, total);
+    }
+}
+
 void progress_end(struct progress *p)
 {
     if (p->told_at != 0) {
-        fputs("\r\033[K", stderr);
-        fflush(stderr);
+        erase_progress();
         p->told_at = 0;
     }
 }

@@ -22,6 +22,7 @@ void progress_tell(struct progress *p, uint64_t done, uint64_t total);
  * operations that was. */
 void progress_count(struct progress *p, uint64_t done, uint64_t total,
                     uint64_t operations);
+void progress_databases(struct progress *p, uint64_t done, uint64_t total);
 void progress_end(struct progress *p);
 
 /* Since the beginning. */

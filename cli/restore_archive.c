@@ -1,157 +1,330 @@
-/* flotilla restore --from URL: for each database, choose its line in the archive, build the moment
- * in a temporary file, and restore that. One that fails does not keep the others from being
- * restored. */
-#include <errno.h>
+/* flotilla restore --from URL: choose a line for each database (archive/choice.h), build their moments
+ * in temporary files, many at once, and restore these. One that fails does not keep the
+ * others from being restored, and a second run leaves alone what the first has done. */
 #include <inttypes.h>
 #include <stdlib.h>
-#include <string.h>
-#include <unistd.h>
 
 #include "cli/archive_reader.h"
+#include "cli/process.h"
 #include "cli/restore.h"
-#include "core/clock.h"
-#include "core/error.h"
 
-/* ---- Which line ---------------------------------------------------------------------------- */
+#define SMALL_BYTES (4u << 20) /* such databases wait mostly for round trips, and so go side by side */
 
-static bool has_moment(const struct inventory *inv, struct moment_wanted w)
+struct item
 {
-    return w.by_txid ? w.txid >= inv->from.position.txid && w.txid <= inv->to.position.txid
-                     : inv->from.time_us <= w.time_us && inv->copies.n + inv->slices.n > 0;
+    struct choice choice;
+    struct draft draft;
+    json_t *result; /* owned; NULL: it is not restored yet */
+};
+
+struct run
+{
+    struct restore_to *to;
+    struct archive_reader reader;
+    struct moment_wanted wanted;
+    bool is_all;
+    bool is_parallel; /* small new databases are restored by the threads that build them */
+    struct item *items; /* owned */
+    size_t n_items, n_failed;
+    int worst;
+};
+
+static void fail(struct run *run, const char *db, int exit_code)
+{
+    complain("%s was not restored", db_label(db));
+    run->n_failed++;
+    run->worst = exit_code > run->worst ? exit_code : run->worst;
 }
 
-static void tell_of_earlier(const char *db, const struct inventory *inv)
+/* ---- Which cluster ------------------------------------------------------------------------- */
+
+static void add_cluster_row(struct table *t, const struct archive_reader *r,
+                            const struct archived_cluster *c)
+{
+    char id[CLUSTER_ID_BYTES], time[MOMENT_TIME_BYTES], *size;
+    int64_t from_us = INT64_MAX, to_us = 0;
+    uint64_t n = 0, bytes = 0;
+
+    for (const struct archived_line *l = r->lines; l < r->lines + r->n; l++) {
+        if (l->cluster == c && !label_is_dropped(&l->inv.label)) {
+            n++;
+            bytes += inventory_database_bytes(&l->inv);
+        }
+        if (l->cluster == c && l->inv.from.position.txid > 0) {
+            from_us = l->inv.from.time_us < from_us ? l->inv.from.time_us : from_us;
+            to_us = l->inv.to.time_us > to_us ? l->inv.to.time_us : to_us;
+        }
+    }
+    size = format_bytes(bytes);
+    table_cell(t, COLOUR_NONE, "%s", archive_cluster_id(c, id));
+    table_cell(t, COLOUR_NONE, "%s", c->roster.name);
+    table_cell(t, COLOUR_NONE, "%" PRIu64, n);
+    table_cell(t, COLOUR_NONE, "%s", size);
+    table_cell(t, COLOUR_NONE, "%s", to_us != 0 ? moment_time(from_us, time) : "");
+    table_cell(t, COLOUR_NONE, "%s", to_us != 0 ? moment_time(to_us, time) : "");
+    free(size);
+}
+
+static int ask_for_cluster(const struct archive_reader *r)
+{
+    static const char *const headers[] = {"CLUSTER", "NAME", "DATABASES",
+                                          "SIZE",    "FROM", "LAST WRITE"};
+    char *url = shell_word(r->url);
+    unsigned n = 0;
+    struct table t;
+
+    table_init(&t, sizeof headers / sizeof *headers, headers);
+    for (size_t i = 0; i < r->n_clusters; i++) {
+        if (r->clusters[i].counts) {
+            add_cluster_row(&t, r, &r->clusters[i]);
+            n++;
+        }
+    }
+    complain("nothing was restored, because the archive has the data of several clusters:");
+    table_print(&t, stderr);
+    complain("choose %s; this lists all: %s history --from %s",
+             n > 1 ? "one with --cluster ID" : "each database's folder with --folder", cli_program, url);
+    table_close(&t);
+    free(url);
+    return CLI_REFUSED;
+}
+
+/* False after a complaint: there may have been databases of which the archive says nothing. */
+static bool knows_all(const struct run *run)
+{
+    const struct archive_reader *r = &run->reader;
+    char time[MOMENT_TIME_BYTES];
+    bool ok = true;
+
+    for (size_t i = 0; i < r->n; i++) {
+        r->lines[i].cluster->counts |= r->lines[i].counts; /* also if it has only empty ones */
+    }
+    for (const struct archived_cluster *c = r->clusters; c < r->clusters + r->n_clusters; c++) {
+        if (c->counts && !archive_knows_all(c)) {
+            ok = false;
+        }
+        if (c->counts && run->wanted.time_us < c->roster.expired_us) {
+            complain("databases may be missing: those that were dropped until %s have expired",
+                     moment_time(c->roster.expired_us, time));
+            ok = false;
+        }
+    }
+    return ok;
+}
+
+/* ---- Which lines --------------------------------------------------------------------------- */
+
+static bool wants_last(const struct run *run)
+{
+    return !run->wanted.by_txid && run->wanted.time_us == INT64_MAX;
+}
+
+/* Of all databases, those are restored that were there at that time. */
+static bool is_left_out(struct run *run, const char *db, const struct choice *c)
 {
     char time[MOMENT_TIME_BYTES];
 
-    complain("note: the archive also has an earlier cluster's %s, up to transaction %" PRIu64
-             "; for that one, "
-             "say --at %s",
-             db_label(db), inv->to.position.txid, moment_exact_time(inv->to.time_us, time));
+    if (c->kind == CHOICE_UNBORN && !run->is_all) {
+        complain("the archive does not reach back so far: %s was created later", db_label(db));
+        fail(run, db, CLI_REFUSED);
+    } else if (c->kind == CHOICE_UNBORN && !wants_last(run)) {
+        complain("note: %s was created after that time, and is left out", db_label(db));
+    } else if (c->kind == CHOICE_DROPPED) {
+        const struct label *label = &c->line->inv.label;
+        bool is_exact = label->state == LINE_DROPPED;
+
+        complain("note: %s was dropped %s %s%s", db_label(db), is_exact ? "at" : "before",
+                 moment_time(label->dropped_us, time),
+                 run->is_all ? ", and is left out"
+                 : is_exact  ? ""
+                             : ", and the archive may lack its last transactions");
+    }
+    return c->kind == CHOICE_UNBORN || (c->kind == CHOICE_DROPPED && run->is_all);
 }
 
-/* Of lines[from, to), which have one name: the newest that has the moment, or else the oldest. A new
- * cluster may have archived an empty database before the restore; that one does not count. */
-static int choose(struct archive_reader *r, size_t from, size_t to, struct moment_wanted w,
-                  struct inventory *inv)
+static void tell_of_earlier(const struct archived_line *earlier, const struct inventory *chosen)
 {
-    int rc = archive_reader_take(r, from, inv);
+    const struct inventory *inv = &earlier->inv;
+    bool has_diverged = inv->label.state == LINE_DIVERGED;
+    char time[MOMENT_TIME_BYTES], *folder = shell_word(inv->line.name);
 
-    for (size_t i = from + 1; i < to && rc == CLI_OK; i++) {
-        bool wants_last = !w.by_txid && w.time_us == INT64_MAX;
-        struct inventory earlier;
-
-        if (has_moment(inv, w) && !wants_last) {
-            break;
-        }
-        rc = archive_reader_take(r, i, &earlier);
-        if (rc == CLI_OK && has_moment(inv, w) && (inv->n_pages != 1 || earlier.dropped_us != 0)) {
-            if (earlier.dropped_us == 0 && earlier.to.position.txid > 0) {
-                tell_of_earlier(r->lines[i].db, &earlier);
-            }
-            inventory_close(&earlier);
-            break;
-        }
-        inventory_close(inv);
-        *inv = earlier;
+    if (has_diverged || (earlier->cluster->id == 0 && inv->label.state == LINE_OPEN &&
+                         chosen->label.origin.position.txid == 0)) {
+        complain("note: the archive also has %s %s, up to transaction %" PRIu64
+                 " (%s); for that one, say --folder %s",
+                 db_label(earlier->db),
+                 has_diverged ? "from before the cluster went back to an older state"
+                              : "of an earlier cluster",
+                 inv->to.position.txid, moment_time(inv->to.time_us, time), folder);
     }
-    return rc;
+    free(folder);
+}
+
+/* Before its download. */
+static bool is_restored(struct run *run, const struct inventory *inv)
+{
+    struct ltx_head last = {inv->page_size, inv->n_pages, 1, inv->to};
+
+    return run->to->dir != NULL && wants_last(run) && inv->n_pages > 0 &&
+           inv->to.position.txid == inv->label.txid &&
+           restore_is_there(run->to, inv->line.db, &last, NULL);
+}
+
+/* The lines have one name. */
+static void plan(struct run *run, const struct archived_line *lines, size_t n)
+{
+    const struct inventory *inv;
+    struct choice c;
+    int rc;
+
+    for (size_t i = 0; i < n; i++) {
+        if (lines[i].rc != FLO_OK) {
+            fail(run, lines->db, archive_exit_code(lines[i].rc));
+            return;
+        }
+    }
+    /* After a drop by mistake, the application may have opened the name again. */
+    if (!run->is_all && run->to->args->at == NULL && n > 1 && !lines[n - 1].inv.label.is_written &&
+        lines[n - 2].counts && lines[n - 2].inv.bytes > 0) {
+        n--;
+    }
+    rc = choose_line(&run->reader.store, lines, n, run->wanted, &c);
+    if (rc != FLO_OK) {
+        complain("%s", run->reader.store.why);
+        fail(run, lines->db, archive_exit_code(rc));
+        return;
+    }
+    if (is_left_out(run, lines->db, &c)) {
+        return;
+    }
+    inv = &c.line->inv;
+    if (c.line > lines) {
+        tell_of_earlier(c.line - 1, inv);
+    }
+    if (!is_restored(run, inv)) {
+        run->items[run->n_items++].choice = c;
+    }
 }
 
 /* ---- One database -------------------------------------------------------------------------- */
 
-/* SQLite needs a name, though only to open it. */
-static int open_source(struct source *s, struct draft *d, const char *folder)
+static uint64_t bytes_of(void *run, size_t i)
 {
-    char *path = format("%s/flotilla-restore-%d-%" PRId64, folder, (int)getpid(), wall_us());
-    int rc = CLI_REFUSED;
+    return inventory_database_bytes(&((struct run *)run)->items[i].choice.line->inv);
+}
 
-    if (draft_seal(d) != FLO_OK || name_temporary(d->fd, path) != FLO_OK) {
-        complain("%s: %s; set TMPDIR to a local folder with room for the database", path,
-                 strerror(errno));
-    } else {
-        rc = source_open(s, path, false); /* it has its checksum */
-        unlink(path);
+static int build(void *data, size_t i, struct store *s)
+{
+    struct run *run = data;
+    struct item *item = &run->items[i];
+    struct inventory inv = item->choice.line->inv;
+    int rc = archive_draft(s, &item->draft);
+
+    inv.line.store = s;
+    if (rc == FLO_OK) {
+        rc = retrieve(&inv, item->choice.aim, &item->draft);
     }
-    s->path = "the archive's copy";
-    free(path);
+    if (rc == FLO_OK && draft_seal(&item->draft) != FLO_OK) {
+        return fail_at(s->why, s->temporary);
+    }
+    if (rc == FLO_OK && run->is_parallel && bytes_of(run, i) <= SMALL_BYTES) {
+        item->result = restore_new(run->to, inv.line.db, &item->draft);
+    }
     return rc;
 }
 
-static int restore_line(struct restore_to *to, struct archive_reader *r, const char *db,
-                        const struct inventory *inv, struct moment_wanted w)
+static int restore_to_cluster(struct run *run, const char *db, struct draft *d)
 {
     struct source s = {0};
-    struct draft d;
-    int rc = archive_reader_draft(r, &d), got = rc == CLI_OK ? retrieve(inv, w, &d) : FLO_OK;
+    int rc = restore_open_temporary(&s, d->fd, "the archive's copy");
 
-    if (got != FLO_OK) {
-        rc = archive_reader_failed(r, got);
-        complain("%s was not restored", db_label(db));
-    }
-    rc = rc == CLI_OK ? open_source(&s, &d, r->store.temporary) : rc;
-    rc = rc == CLI_OK ? restore_moment(to, db, &s, &d.at) : rc;
-    if (rc == CLI_OK && !to->args->json && d.at.position.txid == inv->to.position.txid) {
-        say(stdout, "Transaction %" PRIu64 " is the last one of %s in the archive.\n",
-            d.at.position.txid, db_label(db));
+    if (rc == CLI_OK) {
+        rc = restore_moment(run->to, db, &s, &d->at);
     }
     source_close(&s);
-    draft_close(&d);
     return rc;
 }
 
-/* Of all databases, those are restored that were there at that time. */
-static bool is_left_out(const struct restore_to *to, const char *db, const struct inventory *inv,
-                        struct moment_wanted w)
+static void show_result(const struct run *run, const struct item *item)
 {
-    char time[MOMENT_TIME_BYTES];
-    bool is_all = to->args->words[0] == NULL;
+    char *what = restore_describe(import_label(run->to->dir, item->choice.line->db), &item->draft.at);
 
-    if (inv->dropped_us != 0 && !w.by_txid && inv->dropped_us <= w.time_us) {
-        complain("note: %s was dropped at %s%s", db_label(db), moment_time(inv->dropped_us, time),
-                 is_all ? ", and is left out" : "");
-        return is_all;
+    json_array_append_new(run->to->results, item->result);
+    if (!run->to->args->json) {
+        say(stdout, "Restored %s.\n", what);
     }
-    if (is_all && !has_moment(inv, w)) {
-        complain("note: the archive has nothing of %s from before that time; it is left out",
-                 db_label(db));
-        return true;
+    free(what);
+}
+
+static void built(void *data, size_t i, int rc, const char *why)
+{
+    struct run *run = data;
+    const struct archived_line *l = run->items[i].choice.line;
+    struct draft *d = &run->items[i].draft;
+    struct ltx_head head = {d->page_size, d->n_pages, 1, d->at};
+    uint64_t txid = d->at.position.txid;
+    int exit_code = CLI_OK;
+
+    if (rc != FLO_OK) {
+        complain("%s%s", why, rc == FLO_FULL ? "; set TMPDIR to a folder with room for the database" : "");
+        exit_code = archive_exit_code(rc);
+    } else if (run->items[i].result != NULL) {
+        show_result(run, &run->items[i]);
+    } else if (run->to->dir == NULL) {
+        exit_code = restore_to_file(run->to, l->db, d);
+    } else if (!restore_is_there(run->to, l->db, &head, d)) {
+        exit_code = restore_to_cluster(run, l->db, d);
     }
-    return false;
+    if (exit_code != CLI_OK) {
+        fail(run, l->db, exit_code);
+    } else if (!run->to->args->json && txid > 0 && txid == l->inv.to.position.txid) {
+        say(stdout, "Transaction %" PRIu64 " is the last one of %s in the archive.\n", txid,
+            db_label(l->db));
+    }
+    draft_close(d);
+}
+
+/* ---- All of it ----------------------------------------------------------------------------- */
+
+static int restore_lines(struct run *run)
+{
+    struct archive_reader *r = &run->reader;
+    char unused[256];
+    size_t n_restored;
+
+    if (!choose_cluster(r->clusters, r->n_clusters, r->lines, r->n, run->wanted)) {
+        return ask_for_cluster(r);
+    }
+    run->items = must(calloc(r->n, sizeof *run->items));
+    for (size_t i = 0, end; i < r->n; i = end) {
+        end = archive_next_name(r, i);
+        plan(run, r->lines + i, end - i);
+    }
+    run->is_parallel = run->n_items > 1 && run->to->dir != NULL && load_extension(unused, sizeof unused);
+    archive_run_jobs(r, &(struct archive_jobs){"restore", run->n_items, run, build, built, bytes_of});
+    free(run->items);
+    n_restored = json_array_size(run->to->results);
+    if (run->is_all && (!knows_all(run) || run->n_failed > 0 || n_restored == 0)) {
+        complain("%zu %s restored, and %zu failed%s", n_restored,
+                 n_restored == 1 ? "database was" : "databases were", run->n_failed,
+                 run->n_failed > 0 ? "; once the cause is mended, run this again" : "");
+        return run->worst != CLI_OK ? run->worst : CLI_REFUSED;
+    }
+    return run->worst;
 }
 
 int restore_from_archive(struct restore_to *to)
 {
     const struct args *a = to->args;
-    struct moment_wanted w = {.time_us = INT64_MAX};
-    struct archive_reader r;
-    unsigned n_failed = 0;
-    int opened = archive_reader_open(&r, a->archive, a->words[0], a), worst = opened;
+    struct run run = {.to = to, .wanted.time_us = INT64_MAX, .is_all = a->words[0] == NULL};
+    int rc = archive_reader_open(&run.reader, a->archive, a);
 
     if (a->at != NULL) {
-        (void)moment_parse(a->at, wall_us(), &w); /* the command has checked it */
+        (void)moment_parse(a->at, wall_us(), &run.wanted); /* the command has checked it */
     }
-    for (size_t i = 0, end = 0; opened == CLI_OK && i < r.n; i = end) {
-        struct inventory inv;
-        int rc;
-
-        while (end < r.n && strcmp(r.lines[end].db, r.lines[i].db) == 0) {
-            end++;
-        }
-        rc = choose(&r, i, end, w, &inv);
-        if (rc == CLI_OK && !is_left_out(to, r.lines[i].db, &inv, w)) {
-            rc = restore_line(to, &r, r.lines[i].db, &inv, w);
-        }
-        inventory_close(&inv);
-        n_failed += rc != CLI_OK;
-        worst = rc > worst ? rc : worst;
+    if (rc == CLI_OK) {
+        rc = restore_lines(&run);
     }
-    if (opened == CLI_OK && a->words[0] == NULL &&
-        (n_failed > 0 || json_array_size(to->results) == 0)) {
-        complain("%zu databases were restored, and %u failed", json_array_size(to->results),
-                 n_failed);
-        worst = worst != CLI_OK ? worst : CLI_REFUSED;
-    }
-    archive_reader_close(&r);
-    return worst;
+    archive_reader_close(&run.reader);
+    return rc;
 }

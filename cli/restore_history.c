@@ -13,6 +13,7 @@
 
 #include "cli/backup_copy.h"
 #include "cli/databases.h"
+#include "cli/files.h"
 #include "cli/login.h"
 #include "cli/own_node.h"
 #include "cli/restore.h"
@@ -242,27 +243,22 @@ static bool download(struct search *s, unsigned i, struct copy *c)
     return true;
 }
 
-/* CLI_OK; -1: try the next node; else the exit code. The file has a name only while SQLite opens it,
- * so that a command that is interrupted leaves nothing behind. */
+/* CLI_OK; -1: try the next node; else the exit code. */
 static int open_from(struct search *s, unsigned i, struct source *source)
 {
-    const char *tmpdir = getenv("TMPDIR");
-    const char *folder = tmpdir != NULL && tmpdir[0] != '\0' ? tmpdir : "/var/tmp";
-    char *path = format("%s/flotilla-restore-%d-%lld", folder, (int)getpid(), (long long)wall_us());
+    const char *folder = file_temporary_folder();
     struct copy c;
     int rc = -1, error = 0;
 
-    backup_copy_init(&c, path, MOMENT_ASK_MS / 1000); /* nothing comes until the file is built */
+    backup_copy_init(&c, folder, MOMENT_ASK_MS / 1000); /* nothing comes until the file is built */
     c.fd = open_temporary(folder);
     if (c.fd >= 0 && !download(s, i, &c)) {
         error = c.write_errno;
-    } else if (c.fd < 0 || name_temporary(c.fd, path) != FLO_OK) {
+    } else if (c.fd < 0) {
         error = errno;
     } else {
         complain("using the history of node %u instead", s->others.id[i]);
-        rc = source_open(source, path, false);
-        source->path = "the history's copy";
-        unlink(path);
+        rc = restore_open_temporary(source, c.fd, "the history's copy");
     }
     if (error != 0) {
         complain("%s: %s; set TMPDIR to a local folder with room for the database", folder,
@@ -270,7 +266,6 @@ static int open_from(struct search *s, unsigned i, struct source *source)
         rc = CLI_REFUSED;
     }
     backup_copy_close(&c);
-    free(path);
     return rc;
 }
 
@@ -298,6 +293,13 @@ static int open_moment(struct search *s, struct source *source)
     char exact[DB_EXACT_MAX + 1], *word;
     int rc, asked = moment_ask(s->to->dir, db_exact(s->name, exact), a->at, NULL, NULL, &s->file);
 
+    /* The request has made the node write its history, which may show what the name means. */
+    if (asked == FLO_NOTFOUND && !import_knows(s->to->dir, s->name)) {
+        if (!import_name(s->to->dir, a->words[0], true, s->name)) {
+            return CLI_REFUSED;
+        }
+        asked = moment_ask(s->to->dir, db_exact(s->name, exact), a->at, NULL, NULL, &s->file);
+    }
     if (asked == FLO_OK) {
         return source_open(source, s->file.path, false); /* it has its checksum */
     }

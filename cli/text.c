@@ -20,7 +20,18 @@ void *must(void *p)
 
 const char *cli_program = "flotilla";
 
-bool cli_quiet;
+_Thread_local bool cli_quiet;
+
+_Atomic bool cli_shows_progress;
+
+void erase_progress(void)
+{
+    if (cli_shows_progress) {
+        cli_shows_progress = false;
+        fputs("\r\033[K", stderr);
+        fflush(stderr);
+    }
+}
 
 void complain(const char *fmt, ...)
 {
@@ -36,6 +47,7 @@ void complain(const char *fmt, ...)
     va_end(ap);
     must(n < 0 ? NULL : text);
     plain_text(text, '?');
+    erase_progress();
     fprintf(stderr, "flotilla: %s\n", text);
     free(text);
 }
@@ -50,6 +62,7 @@ void say(FILE *f, const char *fmt, ...)
     n = vasprintf(&text, fmt, ap);
     va_end(ap);
     rest = must(n < 0 ? NULL : text);
+    erase_progress();
     while ((line = strsep(&rest, "\n")) != NULL) {
         plain_text(line, '?');
         fprintf(f, "%s%s", line, rest != NULL ? "\n" : "");

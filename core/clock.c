@@ -2,12 +2,17 @@
 
 #include <time.h>
 
-uint64_t now_ms(void)
+int64_t uptime_us(void)
 {
     struct timespec ts;
 
     clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
+    return (int64_t)ts.tv_sec * 1000000 + ts.tv_nsec / 1000;
+}
+
+uint64_t now_ms(void)
+{
+    return (uint64_t)uptime_us() / 1000;
 }
 
 int64_t wall_us(void)

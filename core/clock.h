@@ -5,6 +5,7 @@
 #include <stdint.h>
 
 uint64_t now_ms(void);
+int64_t uptime_us(void); /* the same, finer; one clock for all processes of a machine */
 int64_t wall_us(void); /* since 1970 */
 void sleep_ms(unsigned ms);
 

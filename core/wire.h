@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 5
+#define WIRE_VERSION 6
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -284,6 +284,10 @@ enum wire_relay_step {
  * No answer. Since version 5. */
 #define WIRE_FOLDER_GONE(F) F(str, folder) F(u64, index)
 
+/* What the sender knows of the archive (daemon/history/memo.h), on a new link and when that changes.
+ * A node that has never heard of one sends none. No answer. Since version 6. */
+#define WIRE_ARCHIVE(F) F(u64, cluster) F(u64, used_url) F(u8, has_setting)
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -341,7 +345,8 @@ enum wire_relay_step {
     M(PARCEL_OFF, parcel_off, 52)             \
     M(RELAY, relay, 53)                       \
     M(RELAYED, relayed, 54)                   \
-    M(FOLDER_GONE, folder_gone, 55)
+    M(FOLDER_GONE, folder_gone, 55)           \
+    M(ARCHIVE, archive, 56)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

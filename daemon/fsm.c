@@ -46,7 +46,8 @@ static uint64_t this_index(struct node *n)
 }
 
 /* The database that it was a transaction of, if any. */
-static struct db *apply_record(struct node *n, const void *bytes, size_t len, bool *has_parcel)
+static struct db *apply_record(struct node *n, const void *bytes, size_t len,
+                               struct entry_facts *facts)
 {
     struct record rec;
     struct db_row *row;
@@ -57,6 +58,9 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len, bo
         die("record", rc);
     }
     row = catalog_find(n->catalog, rec.db);
+    if (row != NULL || rec.kind == RECORD_CREATE) {
+        facts->life = row != NULL ? history_life(row) : this_index(n);
+    }
     switch (rec.kind) {
         case RECORD_CREATE:
             if (row == NULL &&
@@ -70,7 +74,7 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len, bo
             }
             break;
         case RECORD_TRANSACTION:
-            *has_parcel |= rec.parcel_bytes != 0;
+            facts->has_parcel |= rec.parcel_bytes != 0;
             db = row != NULL && (row->db != NULL || !n->closing) ? db_wake_row(n, row) : NULL;
             if (db != NULL) {
                 db_touch(db);
@@ -89,7 +93,7 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
 {
     struct node *n = fsm->data;
     struct db *db = NULL;
-    bool has_parcel = false;
+    struct entry_facts facts = {.index = this_index(n)};
     struct cursor c;
     const void *bytes;
     size_t len;
@@ -100,7 +104,7 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
         die("entry", rc);
     }
     while ((rc = entry_next(&c, &bytes, &len)) == FLO_OK) {
-        db = apply_record(n, bytes, len, &has_parcel);
+        db = apply_record(n, bytes, len, &facts);
     }
     if (rc != FLO_NOTFOUND) {
         die("entry", rc);
@@ -111,7 +115,7 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
     if (entry_format(buf->base, buf->len) > n->log_format) {
         n->log_format = entry_format(buf->base, buf->len);
     }
-    history_entry(n->history, this_index(n), buf->base, buf->len, has_parcel);
+    history_entry(n->history, &facts, buf->base, buf->len);
     upkeep_entry(n->upkeep, buf->len);
     return 0;
 }

@@ -6,6 +6,7 @@
 #include "daemon/db/folders.h"
 #include "daemon/db/resync.h"
 #include "daemon/host.h"
+#include "daemon/history/history.h"
 #include "daemon/http/relay.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
@@ -228,6 +229,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_PARCEL_OFF:
             parcels_handle(n->parcels, from, m);
             break;
+        case MSG_ARCHIVE:
+            archiver_hear(&n->history->archiver, from, m);
+            break;
         case MSG_FOLDER_GONE:
             folders_handle(n, m);
             break;
@@ -271,7 +275,7 @@ static void peer_down(struct node *n, uint32_t id)
 
 static void peer_up(struct node *n, uint32_t id)
 {
-    (void)id;
+    archiver_greet(&n->history->archiver, id);
     changed(n);
 }
 

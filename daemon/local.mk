@@ -81,13 +81,14 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/scrub.c daemon/db/scrub.h daemon/db/upkeep.c daemon/db/upkeep.h \
     daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
     daemon/db/checkpoint.c \
+    daemon/history/aging.c daemon/history/aging.h \
     daemon/history/archiver.c daemon/history/archiver.h \
     daemon/history/copier.c daemon/history/copier.h \
-    daemon/history/history.c daemon/history/history.h \
+    daemon/history/history.c daemon/history/history.h daemon/history/memo.c daemon/history/memo.h \
     daemon/history/dropped.c daemon/history/dropped.h \
     daemon/history/moments.c daemon/history/moments.h \
     daemon/history/recorder.c daemon/history/recorder.h daemon/history/recorder_impl.h \
-    daemon/history/recorder_copy.c daemon/history/recorder_trim.c \
+    daemon/history/recorder_clock.c daemon/history/recorder_copy.c daemon/history/recorder_trim.c \
     daemon/leader/client_links.c daemon/leader/client_links.h \
     daemon/leader/inquiry.c daemon/leader/inquiry.h \
     daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \

@@ -204,6 +204,26 @@ int draft_seal(struct draft *d)
     return d->n_pages > 0 ? write_at(d->fd, rollback, sizeof rollback, AT_VERSIONS) : FLO_OK;
 }
 
+int draft_checksum_with(const struct draft *d, const uint8_t *header, uint64_t *checksum)
+{
+    static const size_t counters[] = {24, 40, 92, 96};
+    uint8_t *page = d->pages;
+    int rc;
+
+    assert(d->n_pages > 0);
+    rc = get_page(d, 1, page);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    page[AT_VERSIONS] = page[AT_VERSIONS + 1] = 2; /* it may be sealed */
+    *checksum = d->checksum ^ page_hash(1, page, d->page_size);
+    for (size_t i = 0; i < sizeof counters / sizeof *counters; i++) {
+        store_u32(page + counters[i], header != NULL ? load_u32(header + counters[i]) : 0);
+    }
+    *checksum ^= page_hash(1, page, d->page_size);
+    return FLO_OK;
+}
+
 /* ---- Leaning on a copy --------------------------------------------------------------------- */
 
 /* The copy's checksum is taken on trust. A damaged page shows once it is changed, and no other

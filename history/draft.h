@@ -50,6 +50,11 @@ int draft_arrive(struct draft *d, uint32_t n_pages, struct moment at);
  * it can be read where nothing can be written. Nothing can be applied afterwards. */
 int draft_seal(struct draft *d);
 
+/* A restore into an existing database changes some counters in SQLite's header. This is the checksum
+ * that the draft, which is not empty, would have with those of this header; with NULL, with zeros. */
+#define SQLITE_HEADER_BYTES 100
+int draft_checksum_with(const struct draft *d, const uint8_t *header, uint64_t *checksum);
+
 /* For a caller that needs only the pages that change: an empty draft becomes the whole copy in fd
  * without reading it, and takes the descriptor. -1 stands for an empty database. */
 int draft_lean_on(struct draft *d, int fd);

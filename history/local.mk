@@ -3,10 +3,11 @@
 noinst_LIBRARIES += history/libtrack.a
 history_libtrack_a_SOURCES = \
     history/draft.c history/draft.h \
+    history/era.c history/era.h \
     history/io.c history/io.h \
     history/ltx.c history/ltx.h \
     history/overview.c \
     history/replay.c history/replay.h \
-    history/rewind.c history/rewind.h \
+    history/rewind.c history/rewind.h history/rewind_find.c \
     history/segment.c history/segment.h \
     history/track.c history/track.h

@@ -30,6 +30,7 @@ enum {
     AT_FIRST = 16,
     AT_LAST = 24,
     AT_TIME = 32,
+    AT_ROUNDING = 48,
     AT_NODE = 72
 };
 
@@ -96,7 +97,7 @@ int ltx_decode_head(const uint8_t bytes[LTX_HEADER], struct ltx_head *out)
         h.first_txid == 0 || h.first_txid > h.last.position.txid || ms > INT64_MAX / 1000) {
         return FLO_CORRUPT;
     }
-    h.last.time_us = (int64_t)ms * 1000;
+    h.last.time_us = (int64_t)ms * 1000 - (int64_t)(load_u64_be(bytes + AT_ROUNDING) % 1000);
     *out = h;
     return FLO_OK;
 }
@@ -143,9 +144,9 @@ static int put_varint(struct buf *b, uint64_t v)
 int ltx_begin(struct ltx_writer *w, int fd, const struct ltx_head *head)
 {
     uint8_t bytes[LTX_HEADER] = "LTX1";
+    uint64_t ms = ((uint64_t)head->last.time_us + 999) / 1000;
 
     *w = (struct ltx_writer){.fd = fd, .head = *head};
-    w->head.last.time_us = (head->last.time_us + 999) / 1000 * 1000;
     buf_init(&w->out, SIZE_MAX);
     buf_init(&w->index, SIZE_MAX);
     store_u32_be(bytes + AT_FLAGS, FLAG_NO_CHECKSUMS);
@@ -153,7 +154,8 @@ int ltx_begin(struct ltx_writer *w, int fd, const struct ltx_head *head)
     store_u32_be(bytes + AT_PAGES, head->n_pages);
     store_u64_be(bytes + AT_FIRST, head->first_txid);
     store_u64_be(bytes + AT_LAST, head->last.position.txid);
-    store_u64_be(bytes + AT_TIME, (uint64_t)w->head.last.time_us / 1000);
+    store_u64_be(bytes + AT_TIME, ms);
+    store_u64_be(bytes + AT_ROUNDING, ms * 1000 - (uint64_t)head->last.time_us);
     store_u64_be(bytes + AT_NODE, head->last.position.checksum);
     return put_summed(w, bytes, sizeof bytes);
 }

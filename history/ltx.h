@@ -3,7 +3,8 @@
  *
  *   header    "LTX1", u32 flags (2: no checksums of Litestream's kind), u32 page size,
  *             u32 pages of the database afterwards, u64 first txid, u64 last txid,
- *             i64 milliseconds since 1970, 32 zero bytes, u64 node, 20 zero bytes
+ *             i64 milliseconds since 1970, 8 zero bytes, u64 WAL offset, 16 zero bytes,
+ *             u64 node, 20 zero bytes
  *   page …    u32 number, u16 1, u32 length, an LZ4 block; ascending
  *             6 zero bytes
  *   index     for each page three varints: its number, its offset, its length with these 10 bytes;
@@ -13,7 +14,8 @@
  *
  * `node` is the writer's to choose. Here it has the checksum of the database after the last
  * transaction (core/position.h). A file whose first txid is 1 has all pages but the lock page: it is
- * a whole copy.
+ * a whole copy. The time is rounded up; `WAL offset`, which readers do not use, says by how many
+ * microseconds.
  *
  * Errors: FLO_CORRUPT for whatever is not like this; FLO_FULL and FLO_IO with errno. */
 #ifndef FLOTILLA_LTX_H
@@ -29,7 +31,7 @@ struct ltx_head
 {
     uint32_t page_size, n_pages;
     uint64_t first_txid;
-    struct moment last; /* its time is rounded up to a millisecond */
+    struct moment last;
 };
 
 int ltx_decode_head(const uint8_t bytes[LTX_HEADER], struct ltx_head *out);

@@ -4,51 +4,108 @@
 #include "core/error.h"
 #include "history/rewind.h"
 
+#define READ_BYTES (64u << 20) /* of the newest segments; of older ones, only some are read */
+
 /* A damaged file ends what can be told; it is named when somebody asks for its moments. */
 static int ignore_end(int rc)
 {
     return rc == FLO_NOTFOUND || rc == FLO_STALE || rc == FLO_CORRUPT ? FLO_OK : rc;
 }
 
-static int add_stretch(const struct track *t, const struct track_file *base,
-                       const struct track_file *last, struct overview *o, char *why)
+static bool has_file(const struct track *t, const struct track_file *wanted)
 {
-    struct stretch s = {.from = {{base->number, 0}, base->time_us}};
-    struct replay r;
-    int rc = replay_open(&r, t, last->serial, why);
+    for (size_t i = 0; i < t->n; i++) {
+        const struct track_file *f = &t->files[i];
 
-    while (rc == FLO_OK) {
+        if (f->serial == wanted->serial && f->kind == wanted->kind && f->number == wanted->number) {
+            return f->bytes == wanted->bytes;
+        }
+    }
+    return false;
+}
+
+/* The next segment to read, from this one on. The recorder answers a missing parcel with a copy, so
+ * old segments are read only just before a copy or the end of their run. */
+static uint32_t worth_reading(const struct track *t, uint32_t serial)
+{
+    uint32_t last = serial;
+    uint64_t bytes = 0;
+    size_t n_old = t->n;
+
+    for (; n_old > 0 && bytes < READ_BYTES; n_old--) {
+        bytes += track_is_segment(&t->files[n_old - 1]) ? t->files[n_old - 1].bytes : 0;
+    }
+    for (size_t i = 0; i < n_old; i++) {
+        const struct track_file *f = &t->files[i];
+
+        if (f->serial > serial && (f->kind == TRACK_START || f->kind == TRACK_COPY)) {
+            break;
+        }
+        last += f->kind == TRACK_LOG && f->serial == last + 1;
+    }
+    return last > serial + 2 ? last - 2 : serial;
+}
+
+/* The moments that can be built on this base. FLO_CORRUPT: there are none. */
+static int read_stretch(const struct track *t, const struct track_file *base, struct stretch *s,
+                        char *why)
+{
+    uint32_t serial = base->serial;
+    struct replay r;
+    int rc = replay_open(&r, t, serial, why);
+
+    while (rc == FLO_OK && r.at.position.txid < base->number) {
         rc = replay_next(&r);
     }
-    s.to = r.at.position.txid > base->number ? r.at : s.from;
-    s.dropped_us = r.dropped_us;
-    replay_close(&r);
-    if (o->n_stretches == REWIND_STRETCHES_MAX) {
-        memmove(o->stretches, o->stretches + 1, --o->n_stretches * sizeof s);
+    if (rc != FLO_OK) {
+        replay_close(&r);
+        return ignore_end(rc) == FLO_OK ? FLO_CORRUPT : rc;
     }
-    o->stretches[o->n_stretches++] = s;
+    s->from = r.at;
+    do {
+        s->to = r.at;
+        if (r.file.serial > serial && (serial = worth_reading(t, r.file.serial)) > r.file.serial) {
+            replay_close(&r);
+            rc = replay_open(&r, t, serial, why);
+        } else {
+            rc = replay_next(&r);
+        }
+        if (rc == FLO_OK && r.change.has_parcel && !has_file(t, &r.change.parcel)) {
+            rc = FLO_CORRUPT;
+        }
+    } while (rc == FLO_OK);
+    s->dropped_us = r.dropped_us;
+    replay_close(&r);
     return ignore_end(rc);
 }
 
 static int list_stretches(const struct track *t, struct overview *o, char *why)
 {
-    const struct track_file *base = NULL, *last = NULL;
-    int rc = FLO_OK;
+    uint64_t next_txid = 0; /* the first one of this run that no stretch has */
 
-    for (size_t i = 0; i <= t->n && rc == FLO_OK; i++) {
-        const struct track_file *f = i < t->n ? &t->files[i] : NULL;
+    for (size_t i = 0; i < t->n; i++) {
+        const struct track_file *f = &t->files[i];
+        struct stretch s = {0};
+        int rc;
 
-        if (f == NULL || f->kind == TRACK_START) {
-            rc = base != NULL && last != NULL ? add_stretch(t, base, last, o, why) : FLO_OK;
-            base = NULL;
+        o->bytes += f->bytes;
+        if (f->kind == TRACK_START) {
+            next_txid = 0;
         }
-        if (f != NULL) {
-            base = base == NULL && track_is_base(f) ? f : base;
-            last = track_is_segment(f) ? f : last;
-            o->bytes += f->bytes;
+        if (!track_is_base(f) || f->number < next_txid ||
+            (rc = read_stretch(t, f, &s, why)) == FLO_CORRUPT) {
+            continue;
         }
+        if (rc != FLO_OK) {
+            return rc;
+        }
+        if (o->n_stretches == REWIND_STRETCHES_MAX) {
+            memmove(o->stretches, o->stretches + 1, --o->n_stretches * sizeof s);
+        }
+        o->stretches[o->n_stretches++] = s;
+        next_txid = s.to.position.txid + 1;
     }
-    return rc;
+    return FLO_OK;
 }
 
 /* Fills o->changes with the last n of those from that segment on, up to n / 2 behind that txid. */

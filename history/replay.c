@@ -137,6 +137,10 @@ static int take_frame(struct replay *r, const struct segment_frame *f)
     r->change.n_pages = last->n_pages;
     r->change.origin = first->origin;
     r->change.has_parcel = first->parcel_bytes != 0;
+    r->change.parcel = (struct track_file){.serial = r->file.serial,
+                                           .kind = TRACK_PARCEL,
+                                           .number = first->commit_id,
+                                           .bytes = first->parcel_bytes};
     r->change.is_part = commit_id_is_part(last->commit_id);
     return FLO_OK;
 }
@@ -168,9 +172,7 @@ int replay_next(struct replay *r)
 
 static int apply_parcel(struct replay *r, const struct record *name, struct draft *d)
 {
-    struct track_file f = {.serial = r->file.serial,
-                           .kind = TRACK_PARCEL,
-                           .number = name->commit_id};
+    const struct track_file f = r->change.parcel;
     char path[TRACK_PATH_BYTES];
     struct parcel_reader p;
     struct record rec;
@@ -249,6 +251,6 @@ int replay_from_base(struct replay *r, const struct track *t, const struct track
         return track_blame(t, base, rc != FLO_OK ? rc : FLO_CORRUPT, why);
     }
     rc = replay_until(r, NULL, d->at.position);
-    d->at.time_us = r->at.time_us; /* the copy has the time at which it was made */
+    d->at.time_us = r->at.time_us; /* the copy may have a later one */
     return rc;
 }

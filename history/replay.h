@@ -17,6 +17,7 @@ struct change
     uint64_t bytes;
     uint32_t origin; /* the node that it was written on */
     bool has_parcel;
+    struct track_file parcel;
     bool is_part; /* of a file that is being adopted, and more of it follows */
 };
 

@@ -20,7 +20,8 @@ struct spot
 
 /* The track has all of the database up to this txid, unless something is lost; UINT64_MAX: the
  * cluster has no such database. After an error, out is the last moment before the wanted one that
- * was seen, if any. */
+ * was seen, if any. A txid refers to the track's last life. FLO_INVALID: there never was such a
+ * moment; FLO_MISMATCH: a clock's jump leaves the time in doubt. */
 int rewind_find(const struct track *t, struct moment_wanted w, uint64_t newest_txid,
                 struct spot *out, char *why);
 
@@ -31,8 +32,8 @@ int rewind_build(const struct track *t, const struct spot *s, struct draft *d, c
  * see that they are whole. */
 void rewind_offer(const struct track *t, const struct spot *before, struct draft *d, char *why);
 
-/* Forget the files that may be of an earlier database of this name. */
-void rewind_keep_last_run(struct track *t);
+/* FLO_NOTFOUND, and its sentence. */
+int rewind_not_kept(const struct track *t, char *why);
 
 /* ---- What there is (overview.c) ---- */
 

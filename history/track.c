@@ -12,11 +12,12 @@
 
 #include "core/buf.h"
 #include "core/error.h"
+#include "history/segment.h"
 
 #define ESCAPED "/%~" /* an archive numbers its lines with a tilde */
 #define NAME_BYTES 64
 
-static const char *const endings[] = {"start", "log", "ltx", "parcel"};
+static const char *const endings[] = {"start", "log", "ltx", "parcel", "life", "jump", "gap"};
 
 /* ---- Names --------------------------------------------------------------------------------- */
 
@@ -31,12 +32,12 @@ void track_folder(const char *db, char out[TRACK_FOLDER_BYTES])
     snprintf(out + n, TRACK_FOLDER_BYTES - n, "%s", db_ending(db));
 }
 
-bool track_database(const char *folder, char db[DB_NAME_MAX + 1])
+bool track_unescape(const char *text, char db[DB_NAME_MAX + 1])
 {
-    char file[DB_NAME_MAX + 1], name[DB_NAME_MAX + 1], same[TRACK_FOLDER_BYTES];
+    char file[DB_NAME_MAX + 1];
     size_t n = 0;
 
-    for (const char *c = folder; *c != '\0' && n < DB_NAME_MAX; c++) {
+    for (const char *c = text; *c != '\0' && n < DB_NAME_MAX; c++) {
         file[n++] = *c;
         if (c[0] == '%' && c[1] != '\0' && c[2] != '\0') {
             file[n - 1] = (char)strtoul((char[]){c[1], c[2], '\0'}, NULL, 16);
@@ -44,7 +45,14 @@ bool track_database(const char *folder, char db[DB_NAME_MAX + 1])
         }
     }
     file[n] = '\0';
-    if (db_name_of_file(file, name) != NULL) {
+    return db_name_of_file(file, db) == NULL;
+}
+
+bool track_database(const char *folder, char db[DB_NAME_MAX + 1])
+{
+    char name[DB_NAME_MAX + 1], same[TRACK_FOLDER_BYTES];
+
+    if (!track_unescape(folder, name)) {
         return false;
     }
     track_folder(name, same);
@@ -67,7 +75,7 @@ static bool parse_file(const char *name, struct track_file *f)
     f->serial = (uint32_t)strtoul(name, &end, 16);
     f->time_us = (int64_t)(strtoull(end + (*end != '\0'), &end, 16) & INT64_MAX);
     f->number = strtoull(end + (*end != '\0'), &end, 16);
-    for (f->kind = TRACK_START; f->kind <= TRACK_PARCEL; f->kind++) {
+    for (f->kind = TRACK_START; f->kind <= TRACK_GAP; f->kind++) {
         name_file(f, same);
         if (strcmp(same, name) == 0) {
             return f->serial != 0 && f->serial != UINT32_MAX;
@@ -108,13 +116,33 @@ static int read_folder(DIR *d, struct buf *files)
         struct track_file f;
         struct stat st;
 
-        if (parse_file(e->d_name, &f) &&
-            fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISREG(st.st_mode)) {
+        if (!parse_file(e->d_name, &f)) {
+            continue;
+        }
+        if (fstatat(dirfd(d), e->d_name, &st, AT_SYMLINK_NOFOLLOW) != 0) {
+            rc = errno == ENOENT ? FLO_OK : FLO_IO;
+        } else if (S_ISREG(st.st_mode)) {
             f.bytes = (uint64_t)st.st_size;
             rc = buf_append(files, &f, sizeof f);
         }
     }
     return rc == FLO_OK && errno != 0 ? FLO_IO : rc;
+}
+
+static void spread_lives(struct track *t)
+{
+    uint64_t life = LIFE_UNKNOWN;
+
+    for (struct track_file *f = t->files; f < t->files + t->n; f++) {
+        const struct track_file *note = track_note_of(t, f, TRACK_LIFE);
+
+        if (note != NULL) {
+            life = note->number;
+        } else if (f->kind == TRACK_START) {
+            life = LIFE_UNKNOWN;
+        }
+        f->life = life;
+    }
 }
 
 bool track_exists(const char *dir, const char *db)
@@ -144,6 +172,7 @@ int track_list(struct track *t)
         t->n = files.len / sizeof *t->files;
         t->files = (struct track_file *)(void *)buf_detach(&files);
         qsort(t->files, t->n, sizeof *t->files, compare_files);
+        spread_lives(t);
     }
     buf_close(&files);
     return rc;
@@ -200,4 +229,63 @@ const struct track_file *track_base_for(const struct track *t, uint32_t serial, 
         }
     }
     return NULL;
+}
+
+const struct track_file *track_note_of(const struct track *t, const struct track_file *segment,
+                                       enum track_kind kind)
+{
+    for (const struct track_file *f = segment; f < t->files + t->n && f->serial == segment->serial;
+         f++) {
+        if (f->kind == kind) {
+            return f;
+        }
+    }
+    return NULL;
+}
+
+/* ---- Lives --------------------------------------------------------------------------------- */
+
+struct track track_of_life(const struct track *t, uint64_t life)
+{
+    struct track part = {.dir = t->dir, .db = t->db};
+    size_t i = t->n;
+
+    while (i > 0 && t->files[i - 1].life != life) {
+        i--;
+    }
+    while (i > 0 && t->files[i - 1].life == life) {
+        part.files = &t->files[--i];
+        part.n++;
+        if (track_is_birth(part.files) || (part.files->kind == TRACK_START && life == LIFE_UNKNOWN)) {
+            break;
+        }
+    }
+    return part;
+}
+
+uint64_t track_last_life(const struct track *t)
+{
+    return t->n > 0 ? t->files[t->n - 1].life : LIFE_UNKNOWN;
+}
+
+void track_assume_life(struct track *t, uint64_t life)
+{
+    char path[TRACK_PATH_BYTES];
+    size_t end = t->n;
+
+    for (size_t i = t->n; i-- > 0 && t->files[i].life == LIFE_UNKNOWN;) {
+        struct segment s;
+
+        if (!track_is_segment(&t->files[i]) ||
+            segment_open(&s, track_path(t->dir, t->db, &t->files[i], path)) != FLO_OK) {
+            continue;
+        }
+        segment_close(&s);
+        while (s.index >= life && end > i) {
+            t->files[--end].life = life;
+        }
+        if (s.index < life || track_is_birth(&t->files[i])) {
+            return;
+        }
+    }
 }

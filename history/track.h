@@ -9,6 +9,13 @@
  *   ltx      a whole copy (ltx.h) at txid NUMBER, which is reached in segment SERIAL or after it
  *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
  *
+ * and three kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
+ *
+ *   life     the run is of the database that entry NUMBER of raft's log created. A name has a new
+ *            *life* each time that it is created
+ *   jump     an era (era.h) begins, at TIME; NUMBER is the clock's step
+ *   gap      it cannot be replayed to its end: a parcel never came, or a file is damaged
+ *
  * A *run* is a start and the logs that follow it. A *base* is what a database can be built on: a
  * whole copy, or a start at txid 0. A run gives every moment from its first base on. Files with a
  * lower serial than a base are not needed for the moments after it.
@@ -26,7 +33,18 @@
 #define TRACK_FOLDER_BYTES (3 * DB_NAME_MAX + 4)
 #define TRACK_FILES_MAX (1u << 20)
 
-enum track_kind { TRACK_START, TRACK_LOG, TRACK_COPY, TRACK_PARCEL };
+#define LIFE_UNKNOWN 0
+#define LIFE_ANCIENT 1 /* created under b32abfb, whose manifests do not say when */
+
+enum track_kind {
+    TRACK_START,
+    TRACK_LOG,
+    TRACK_COPY,
+    TRACK_PARCEL,
+    TRACK_LIFE,
+    TRACK_JUMP,
+    TRACK_GAP
+};
 
 struct track_file
 {
@@ -35,6 +53,7 @@ struct track_file
     int64_t time_us;
     uint64_t number;
     uint64_t bytes;
+    uint64_t life; /* of its run */
 };
 
 struct track
@@ -49,14 +68,22 @@ static inline bool track_is_segment(const struct track_file *f)
     return f->kind == TRACK_START || f->kind == TRACK_LOG;
 }
 
-static inline bool track_is_base(const struct track_file *f)
+static inline bool track_is_birth(const struct track_file *f)
 {
-    return f->kind == TRACK_COPY || (f->kind == TRACK_START && f->number == 0);
+    return f->kind == TRACK_START && f->number == 0;
 }
 
-/* A database's folder, here and in an archive, and back. False: it is no database's. */
+static inline bool track_is_base(const struct track_file *f)
+{
+    return f->kind == TRACK_COPY || track_is_birth(f);
+}
+
+/* A database's folder, and back. False: it is no database's. */
 void track_folder(const char *db, char out[TRACK_FOLDER_BYTES]);
 bool track_database(const char *folder, char db[DB_NAME_MAX + 1]);
+
+/* The database whose file this is, with %XX for any byte. */
+bool track_unescape(const char *text, char db[DB_NAME_MAX + 1]);
 
 /* f NULL: of the folder. Returns out. */
 const char *track_path(const char *dir, const char *db, const struct track_file *f,
@@ -78,5 +105,18 @@ uint32_t track_run_of(const struct track *t, uint32_t serial);
 
 /* The newest base of that run, up to that segment, whose txid is not above this one; or NULL. */
 const struct track_file *track_base_for(const struct track *t, uint32_t serial, uint64_t txid);
+
+/* The note of this kind about one of the track's segments, or NULL. */
+const struct track_file *track_note_of(const struct track *t, const struct track_file *segment,
+                                       enum track_kind kind);
+
+/* The files of one life; of LIFE_UNKNOWN, only the last such run. They stay t's: do not list or close
+ * the result. */
+struct track track_of_life(const struct track *t, uint64_t life);
+uint64_t track_last_life(const struct track *t);
+
+/* The name has this life now. Give it, in memory, to the last runs that have no note and began after
+ * its creation. */
+void track_assume_life(struct track *t, uint64_t life);
 
 #endif

@@ -108,14 +108,15 @@ const struct setting settings_table[] = {
     {"history", SPAN, AT(history_s), 0, "24h", 0, 3660 * DAY,
      "every moment of each database is kept for so long; 0: none is", LIVE},
     {"history-bytes", SIZE, AT(history_bytes), 0, "0", MIB, 1024 * 1024 * GIB,
-     "disk space for that; 0: a quarter of what is free", LIVE},
+     "disk space for that; 0: half of what is free", LIVE},
     {"archive", STRING, TEXT(archive), "", 0, 0,
-     "file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL: the leader sends all changes there, every few "
-     "seconds", FIXED},
+     "file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL: the leader sends all changes there", FIXED},
     {"archive-keys", STRING, TEXT(archive_keys), "", 0, 0,
      "file with AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; empty: these are in the environment", FIXED},
     {"archive-keep", SPAN, AT(archive_keep_s), 0, "7d", 1, 36600 * DAY,
      "the archive keeps every moment for so long", FIXED},
+    {"archive-interval", MS, AT(archive_interval_ms), 0, "2000", 100, 3600000,
+     "a database's changes are sent to the archive so often", FIXED},
     {"log-level", LEVEL, AT(log_level), 0, "info", 0, 0,
      "error, warn, info or debug", LIVE},
 };

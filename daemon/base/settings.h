@@ -72,6 +72,7 @@ struct settings
     char archive[512];               /* --archive URL; "": none */
     char archive_keys[512];          /* a file; "": they are in the environment */
     uint32_t archive_keep_s;         /* 7 days */
+    uint32_t archive_interval_ms;    /* 2000 */
     enum log_level log_level;        /* info */
 };
 

@@ -69,7 +69,8 @@ static uint64_t factor_of(enum setting_kind kind, const char *suffix)
         uint64_t factor;
     } factors[] = {{SIZE, "K", KIB},   {SIZE, "KiB", KIB}, {SIZE, "M", MIB},
                    {SIZE, "MiB", MIB}, {SIZE, "G", GIB},   {SIZE, "GiB", GIB},
-                   {MS, "ms", 1},      {MS, "s", 1000},    {SPAN, "s", 1},
+                   {MS, "ms", 1},      {MS, "s", 1000},    {MS, "m", 60000},
+                   {MS, "h", 3600000}, {SPAN, "s", 1},
                    {SPAN, "m", 60},    {SPAN, "h", 3600},  {SPAN, "d", 86400}};
     size_t i;
 
@@ -90,7 +91,7 @@ static const char *number_hint(enum setting_kind kind)
         case SIZE:
             return "a number of bytes, or one with K, M or G";
         case MS:
-            return "a number of milliseconds, or one with ms or s";
+            return "a number of milliseconds, or one with ms, s, m or h";
         case SPAN:
             return "a number of seconds, or one with s, m, h or d";
         default:

@@ -177,17 +177,23 @@ struct history_status
     uint64_t bytes, share_bytes;
     uint64_t n_without, n_too_large; /* databases that have none; the second are among the first */
     char too_large[DB_NAME_MAX + 1]; /* one of them */
+    uint64_t n_with_gap, n_shortened; /* databases that have less than the window, and one of each */
+    char with_gap[DB_NAME_MAX + 1], shortened[DB_NAME_MAX + 1];
     char error[STATUS_ERROR_BYTES];
 };
 
 struct archive_status
 {
     const char *url; /* NULL: there is none */
-    int64_t keep_us;
-    bool is_sender;    /* the rest is empty otherwise */
+    int64_t keep_us, interval_us;
+    uint64_t n_losses;
+    bool is_sender;    /* else the rest is empty, unless nobody sends */
+    uint64_t cluster;  /* its id there */
     int64_t behind_us; /* the age of the oldest transaction that it may lack */
     int64_t sent_us;   /* it has all from before; 0: not known yet */
     char error[STATUS_ERROR_BYTES];
+    char notes[2][STATUS_ERROR_BYTES];
+    unsigned n_notes;
 };
 
 /* Lame duck mode; drain.h. */

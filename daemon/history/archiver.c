@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 #include "core/clock.h"
 #include "core/error.h"
@@ -15,11 +16,17 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"
+#include "daemon/members/members.h"
+#include "daemon/members/peers.h"
 
 #define NAME "flotilla-archiver"
 #define RESTART_MS 2000
+#define RESTART_MORE_MS 60000
 #define LAST_WORDS_MS 2000
-#define UNREAD_MAX (16u << 20) /* then it hangs */
+#define UNREAD_MAX (256u << 20) /* then it hangs; a line for each of CATALOG_MAX databases fits */
+#define VERSION_ARCHIVE 6         /* of the protocol, since which it has that message */
+#define GREETING_US (2 * SECOND_US) /* for the leader to send it */
+#define LOSS_SHOWN_US (86400 * SECOND_US)
 
 static struct node *node_of(const struct archiver *a)
 {
@@ -34,6 +41,7 @@ static void set_error(struct archiver *a, const char *text)
     } else if (text[0] == '\0' && a->error[0] != '\0') {
         log_info("archive_ok", "archive=%s", log_quote(node_of(a)->settings.archive));
     }
+    a->failing_us = a->error[0] == '\0' ? uptime_us() : a->failing_us;
     snprintf(a->error, sizeof a->error, "%.*s", (int)sizeof a->error - 1, text);
     plain_text(a->error, '?');
 }
@@ -45,7 +53,109 @@ static void end(struct archiver *a)
     }
 }
 
+/* ---- What the nodes tell each other -------------------------------------------------------- */
+
+static uint64_t url_hash(const struct archiver *a)
+{
+    const char *url = node_of(a)->settings.archive;
+
+    return XXH3_64bits(url, strlen(url));
+}
+
+static void tell_member(const struct archiver *a, const struct peer *p)
+{
+    struct wire_msg m = {.type = MSG_ARCHIVE};
+
+    m.archive.cluster = a->history->memo.cluster;
+    m.archive.used_url = a->history->memo.used_url;
+    m.archive.has_setting = node_of(a)->settings.archive[0] != '\0';
+    if (p->version >= VERSION_ARCHIVE && (m.archive.has_setting || m.archive.cluster != 0)) {
+        (void)peers_send(node_of(a)->peers, p->id, &m); /* else on its next link */
+    }
+}
+
+static void remember(struct archiver *a, uint64_t *field, uint64_t value)
+{
+    const struct peers *peers = node_of(a)->peers;
+
+    if (*field != value) {
+        *field = value;
+        history_save_memo(a->history);
+        for (unsigned i = 0; i < peers->n; i++) {
+            tell_member(a, &peers->list[i]);
+        }
+    }
+}
+
+void archiver_greet(struct archiver *a, uint32_t id)
+{
+    struct peer *p = a->history != NULL ? peers_find(node_of(a)->peers, id) : NULL;
+
+    if (p != NULL) {
+        p->has_archive = false;
+        tell_member(a, p);
+    }
+}
+
+void archiver_hear(struct archiver *a, uint32_t from, const struct wire_msg *m)
+{
+    struct peer *p = a->history != NULL ? peers_find(node_of(a)->peers, from) : NULL;
+
+    if (p == NULL) {
+        return;
+    }
+    p->has_archive = m->archive.has_setting != 0;
+    if (m->archive.cluster != 0 && (a->history->memo.cluster == 0 || from == node_of(a)->view.id)) {
+        remember(a, &a->history->memo.cluster, m->archive.cluster);
+    }
+    if (m->archive.used_url == url_hash(a)) {
+        remember(a, &a->history->memo.used_url, url_hash(a));
+    }
+}
+
+/* From the log's random identity of the first member, so that any leader would choose the same. The
+ * memos keep it when that member is replaced. */
+static uint64_t new_cluster_id(const struct node *n)
+{
+    struct member_record first = {.id = n->settings.id, .identity = n->identity};
+    uint8_t bytes[8];
+
+    for (unsigned i = 0; i < n->members->n; i++) {
+        const struct member_record *m = &n->members->list[i].rec;
+
+        if (m->identity != 0 && m->id < first.id) {
+            first = *m;
+        }
+    }
+    store_u64(bytes, first.identity);
+    return XXH3_64bits(bytes, sizeof bytes);
+}
+
+static void watch_leader(struct archiver *a)
+{
+    struct node *n = node_of(a);
+    const struct peer *p = peers_find(n->peers, n->view.id);
+
+    if (p == NULL || p->version < VERSION_ARCHIVE || p->has_archive) {
+        a->unserved_us = 0;
+    } else if (a->unserved_us == 0) {
+        a->unserved_us = uptime_us();
+    }
+}
+
 /* ---- What it says -------------------------------------------------------------------------- */
+
+/* An emptied archive has lost thousands at once, so only the first of a series is logged. */
+static void note_loss(struct archiver *a, const char *db)
+{
+    if (a->n_losses++ == 0 || uptime_us() - a->lost_us > 60 * SECOND_US) {
+        log_warn("archive_lost_files", "db=%s hint=%s", log_quote(db),
+                 log_quote("what this node has is sent again; does a lifecycle rule remove them?"));
+    }
+    snprintf(a->lost, sizeof a->lost, "%s", db);
+    a->lost_us = a->changed_us = uptime_us();
+    a->behind_us = a->behind_us != 0 ? a->behind_us : a->lost_us;
+}
 
 static void take_line(struct archiver *a, char *line)
 {
@@ -64,7 +174,13 @@ static void take_line(struct archiver *a, char *line)
     } else if (strcmp(line, "error") == 0) {
         set_error(a, rest);
     } else if (strcmp(line, "damaged") == 0 && db_name_valid(rest)) {
-        history_distrust(a->history, rest);
+        history_distrust(a->history, rest, 0);
+    } else if (strcmp(line, "reached") == 0) {
+        remember(a, &a->history->memo.used_url, url_hash(a));
+    } else if (strcmp(line, "others") == 0) {
+        snprintf(a->others, sizeof a->others, "%s", rest);
+    } else if (strcmp(line, "lost") == 0) {
+        note_loss(a, rest);
     } else if (strcmp(line, "note") == 0) {
         log_warn("archive_begins_anew", "reason=%s", log_quote(rest));
     }
@@ -143,19 +259,24 @@ static void send_lines(struct archiver *a, struct buf *lines, const char *last)
     }
 }
 
-void archiver_tell(struct archiver *a, struct buf *changed, int64_t time_us)
+/* A round that began before the archiver may know less than the last leader has sent. */
+void archiver_tell(struct archiver *a, struct round *round)
 {
-    char mark[32];
+    const struct history *h = a->history;
+    char mark[64];
 
-    if (!listens(a)) {
+    if (!listens(a) || h->n_done <= a->first_round) {
         return;
     }
-    if (changed->len > 0) {
-        a->changed_us = time_us;
-        a->behind_us = a->behind_us != 0 ? a->behind_us : time_us;
+    if (round->changed.len > 0) {
+        a->changed_us = round->began_us;
     }
-    snprintf(mark, sizeof mark, "/%" PRId64 "\n", time_us);
-    send_lines(a, changed, mark);
+    if (round->changed.len > 0 && a->behind_us == 0) {
+        a->behind_us = round->queued_us != 0 ? round->queued_us : round->began_us;
+    }
+    snprintf(mark, sizeof mark, "/%" PRId64 " %" PRId64 " %d\n", round->began_us,
+             round->memo.archive.now_us, !h->needs_roll_call && !h->is_calling);
+    send_lines(a, &round->changed, mark);
 }
 
 bool archiver_is_behind(const struct archiver *a)
@@ -182,6 +303,14 @@ static void close_handles(struct archiver *a)
     uv_close((uv_handle_t *)&a->timer, on_closed);
 }
 
+/* Each start lists the archive, so starts get rarer while a failure lasts. */
+static uint64_t restart_pause_ms(const struct archiver *a)
+{
+    uint64_t more_ms = (uint64_t)(uptime_us() - a->failing_us) / 1000 / 8;
+
+    return RESTART_MS + (more_ms < RESTART_MORE_MS ? more_ms : RESTART_MORE_MS);
+}
+
 static void on_end(uv_process_t *process, int64_t code, int sig)
 {
     struct archiver *a = process->data;
@@ -192,7 +321,7 @@ static void on_end(uv_process_t *process, int64_t code, int sig)
                  sig != 0 ? sig : (int)code);
         set_error(a, text);
     }
-    a->start_at = a->is_killed ? 0 : uv_now(node_of(a)->loop) + RESTART_MS;
+    a->start_at = a->is_killed ? 0 : uv_now(node_of(a)->loop) + restart_pause_ms(a);
     close_handles(a);
 }
 
@@ -200,8 +329,13 @@ static void start(struct archiver *a)
 {
     struct node *n = node_of(a);
     struct settings *s = &n->settings;
-    char name[] = NAME, keep[16], min_free[24], parent[16], text[STATUS_ERROR_BYTES];
-    char *args[] = {name, s->dir, s->archive, s->archive_keys, keep, min_free, parent, NULL};
+    const struct memo *memo = &a->history->memo;
+    const uint64_t numbers[] = {memo->cluster,     memo->used_url == url_hash(a),
+                                s->archive_keep_s, s->archive_interval_ms,
+                                s->min_free_bytes, raft_last_applied(&n->raft),
+                                (uint64_t)getpid()};
+    char name[] = NAME, digits[7][24], text[STATUS_ERROR_BYTES];
+    char *args[13] = {name, s->dir, s->archive, s->archive_keys, s->cluster};
     uv_stdio_container_t stdio[] = {{.flags = UV_CREATE_PIPE | UV_READABLE_PIPE | UV_WRITABLE_PIPE,
                                      .data.stream = (uv_stream_t *)&a->pipe},
                                     {.flags = UV_IGNORE},
@@ -210,9 +344,10 @@ static void start(struct archiver *a)
         .file = a->program, .args = args, .stdio = stdio, .stdio_count = 3, .exit_cb = on_end};
     int rv;
 
-    snprintf(keep, sizeof keep, "%" PRIu32, s->archive_keep_s);
-    snprintf(min_free, sizeof min_free, "%" PRIu64, s->min_free_bytes);
-    snprintf(parent, sizeof parent, "%d", (int)getpid());
+    for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
+        snprintf(digits[i], sizeof *digits, "%" PRIu64, numbers[i]);
+        args[5 + i] = digits[i];
+    }
     uv_pipe_init(n->loop, &a->pipe, 0);
     uv_timer_init(n->loop, &a->timer);
     rv = uv_spawn(n->loop, &a->process, &options);
@@ -221,7 +356,8 @@ static void start(struct archiver *a)
     a->n_handles = 3;
     a->n_in = 0;
     a->has_ended = a->is_killed = false;
-    a->changed_us = wall_us();
+    a->first_round = a->history->n_begun;
+    a->changed_us = uptime_us();
     a->behind_us = a->behind_us != 0 ? a->behind_us : a->changed_us;
     n->n_workers++;
     if (rv != 0) {
@@ -232,7 +368,7 @@ static void start(struct archiver *a)
         return;
     }
     uv_read_start((uv_stream_t *)&a->pipe, on_alloc, on_read);
-    history_hurry(a->history);
+    history_roll_call(a->history);
 }
 
 static bool is_in_charge(const struct archiver *a)
@@ -246,9 +382,14 @@ void archiver_tick(struct archiver *a)
 {
     struct node *n = node_of(a);
 
-    if (is_in_charge(a) && n->view.ready && a->n_handles == 0 && uv_now(n->loop) >= a->start_at) {
+    if (is_in_charge(a) && n->view.ready && a->n_handles == 0 && uv_now(n->loop) >= a->start_at &&
+        a->history->n_done > 0) { /* the first round makes the folder for its temporary files */
+        if (a->history->memo.cluster == 0) {
+            remember(a, &a->history->memo.cluster, new_cluster_id(n));
+        }
         start(a);
     }
+    watch_leader(a);
     /* Without any leader it goes on: what it has is committed, and may be all that is left. In a
      * later term, another node may have sent something meanwhile. */
     if (n->view.id != 0 && !a->is_killed &&
@@ -297,11 +438,56 @@ void archiver_init(struct archiver *a, struct history *h)
     snprintf(a->program, sizeof a->program, "%s/" NAME, FLOTILLA_LIBEXECDIR);
 }
 
-int64_t archiver_age_us(int64_t since_us)
-{
-    int64_t age_us = wall_us() - since_us;
+/* ---- Its status ---------------------------------------------------------------------------- */
 
-    return age_us > 0 ? age_us : 1;
+/* Never 0, which means that the archive lacks nothing. */
+static void behind_since(struct archive_status *s, int64_t since_us)
+{
+    int64_t age_us = uptime_us() - since_us + 1;
+
+    if (since_us != 0 && age_us > s->behind_us) {
+        s->behind_us = age_us;
+    }
+}
+
+static void add_notes(const struct archiver *a, struct archive_status *s)
+{
+    char span[MOMENT_TIME_BYTES];
+
+    if (a->others[0] != '\0') {
+        snprintf(s->notes[s->n_notes++], sizeof *s->notes,
+                 "it also has the files of another cluster (%s), which this one (%016" PRIx64
+                 ") leaves alone; unless that cluster is lost, give each an archive of its own",
+                 a->others, s->cluster);
+    }
+    if (a->n_losses > 0 && uptime_us() - a->lost_us < LOSS_SHOWN_US) {
+        snprintf(s->notes[s->n_notes++], sizeof *s->notes,
+                 "files of %s were found missing %s ago; the last state is sent again, but earlier "
+                 "moments may be lost: does a lifecycle rule remove them?",
+                 a->lost, moment_span(uptime_us() - a->lost_us, span));
+    }
+}
+
+static void sender_status(const struct archiver *a, struct archive_status *s)
+{
+    const struct history *h = a->history;
+
+    s->cluster = h->memo.cluster;
+    s->sent_us = a->sent_us != 0 ? a->sent_us + h->boot_us : 0;
+    behind_since(s, a->behind_us);
+    behind_since(s, h->queued_us);
+    behind_since(s, h->round.queued_us);
+    if (a->error[0] != '\0') {
+        behind_since(s, a->failing_us);
+    }
+    /* Only what is in the history gets to the archive. */
+    if (h->status.n_too_large > 0) {
+        snprintf(s->error, sizeof s->error, "it lacks %s, for which this node's history has no room",
+                 h->status.too_large);
+    } else {
+        memcpy(s->error, h->status.error[0] != '\0' ? h->status.error : a->error, sizeof s->error);
+    }
+    add_notes(a, s);
 }
 
 void archiver_status(const struct archiver *a, struct archive_status *s)
@@ -310,8 +496,15 @@ void archiver_status(const struct archiver *a, struct archive_status *s)
 
     *s = (struct archive_status){.url = settings->archive[0] != '\0' ? settings->archive : NULL,
                                  .keep_us = settings->archive_keep_s * SECOND_US,
+                                 .interval_us = (int64_t)settings->archive_interval_ms * 1000,
                                  .is_sender = is_in_charge(a) || listens(a),
-                                 .sent_us = a->sent_us};
-    s->behind_us = a->behind_us != 0 ? archiver_age_us(a->behind_us) : 0;
-    memcpy(s->error, a->error, sizeof s->error);
+                                 .n_losses = a->n_losses};
+    if (s->is_sender) {
+        sender_status(a, s);
+    } else if (s->url != NULL && a->unserved_us != 0 && uptime_us() - a->unserved_us > GREETING_US) {
+        behind_since(s, a->unserved_us);
+        snprintf(s->error, sizeof s->error,
+                 "the leader, node %u, lacks the setting archive: add it there and restart that node",
+                 node_of(a)->view.id);
+    }
 }

@@ -11,6 +11,8 @@
 #include "daemon/base/status.h"
 
 struct history;
+struct round;
+struct wire_msg;
 
 struct archiver
 {
@@ -21,33 +23,41 @@ struct archiver
     uv_timer_t timer;   /* for its last words, when the node stops */
     unsigned n_handles; /* 0: none runs */
     uint64_t term;      /* in which it was started */
+    uint64_t first_round; /* it is told of those after this one */
     bool has_ended, is_killed;
     uint64_t start_at; /* uv_now(): not before */
     char in[2048];
     size_t n_in;
 
+    /* Uptimes. */
+    int64_t failing_us; /* since when there is an error, if there is one */
+    int64_t unserved_us; /* since when the leader lacks the setting; 0: it has it */
+    int64_t lost_us;    /* when files were last found missing */
     int64_t changed_us; /* the last round that has changed a track */
     int64_t behind_us;  /* the archive lacks nothing from before; 0: it lacks nothing at all */
     int64_t sent_us;    /* when it last lacked nothing that it was told of; 0: not yet */
+
     char error[STATUS_ERROR_BYTES];
+    char others[80];            /* the ids of other clusters in the archive */
+    char lost[DB_NAME_MAX + 1]; /* whose files were last found missing */
+    uint64_t n_losses;
 };
 
 void archiver_init(struct archiver *a, struct history *h);
 void archiver_tick(struct archiver *a);
 
-/* A round is done: the tracks have all that was committed before this time. changed has a line for
- * each database that it has written to, and may be taken. */
-void archiver_tell(struct archiver *a, struct buf *changed, int64_t time_us);
+/* A round is done. Its lines about what has changed may be taken. */
+void archiver_tell(struct archiver *a, struct round *round);
+
+/* The link to a member is new; a member has sent ARCHIVE. */
+void archiver_greet(struct archiver *a, uint32_t id);
+void archiver_hear(struct archiver *a, uint32_t from, const struct wire_msg *m);
 
 /* Does it wait to be told of further rounds? */
 bool archiver_is_behind(const struct archiver *a);
 
 /* It gets a moment to send what is left. */
 void archiver_close(struct archiver *a);
-
-/* The age of what the archive lacks. Never 0, which means that it lacks nothing, even if the clock
- * was set back. */
-int64_t archiver_age_us(int64_t since_us);
 
 void archiver_status(const struct archiver *a, struct archive_status *s);
 

@@ -50,6 +50,7 @@ static void run(struct job *job)
     struct recorder *r = &c->history->recorder;
 
     r->now_us = wall_us();
+    r->uptime_us = uptime_us();
     c->rc = FLO_BUSY;
     if (c->state == COPIER_BEGINNING) {
         c->rc = recorder_begin_copy(r, c->db, &c->txid);
@@ -58,7 +59,7 @@ static void run(struct job *job)
     } else {
         c->rc = c->n_read > c->n
                     ? FLO_OK
-                    : recorder_copy_head(r, c->info.position, c->info.page_size, c->info.n_pages);
+                    : recorder_copy_head(r, c->moment, c->info.page_size, c->info.n_pages);
         c->rc = c->rc == FLO_OK ? recorder_copy_pages(r, c->pages, c->n) : c->rc;
     }
 }
@@ -145,6 +146,7 @@ static void read_on(struct copier *c)
     if (got < 0) {
         give_up(c);
     } else if (got > 0) {
+        c->moment = (struct moment){c->info.position, c->history->log_us};
         c->n = (size_t)got;
         c->n_read += c->n;
         post(c, COPIER_READING);

@@ -9,6 +9,7 @@
 #define FLOTILLA_COPIER_H
 
 #include "core/db_name.h"
+#include "core/moment.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/backup.h"
 
@@ -38,6 +39,7 @@ struct copier
     int rc;
     uint64_t txid;
     struct backup_info info;
+    struct moment moment;
     uint64_t n_read; /* bytes */
     uint8_t *pages;  /* owned */
     size_t n;

@@ -13,6 +13,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
+#include "history/era.h"
 
 #define ROUND_MS 1000
 #define ROUND_BYTES (2u << 20) /* with so much in the queue, a round begins at once */
@@ -20,18 +21,19 @@
 #define ROLL_CALL_ROWS 512 /* in a round */
 #define HOUR_US (3600 * SECOND_US)
 #define DAY_US (24 * HOUR_US)
+#define SAVE_US (30 * SECOND_US) /* of the memo */
 #define NICE 10
 
-enum item_kind { ITEM_ENTRY, ITEM_REPLAYED, ITEM_CALL, ITEM_SHOW, ITEM_CALLED, ITEM_DISTRUST };
+enum item_kind { ITEM_ENTRY, ITEM_CLOCK, ITEM_CALL, ITEM_SHOW, ITEM_CALLED, ITEM_DISTRUST };
 
 /* In the queue. An entry or a name with its NUL follows. */
 struct item
 {
     enum item_kind kind;
     uint32_t n;
-    uint64_t index;
-    int64_t time_us;
+    struct log_entry entry;
     struct position position;
+    uint32_t serial;
 };
 
 static bool is_wanted(const struct settings *s)
@@ -71,7 +73,7 @@ static void set_policy(struct recorder *r, struct round *round)
     space = w->window_us != 0 && round->room_bytes > w->reserve_bytes
                 ? round->room_bytes - w->reserve_bytes
                 : 0;
-    r->policy = (struct recorder_policy){w->window_us, w->copy_every_us, space / 4, space / 2};
+    r->policy = (struct recorder_policy){w->window_us, w->copy_every_us, space / 2, space / 4 * 3};
     if (w->bytes != 0) {
         r->policy.share_bytes = w->bytes < space / 8 * 7 ? w->bytes : space / 8 * 7;
         r->policy.most_bytes = r->policy.share_bytes;
@@ -98,6 +100,40 @@ static void put(struct history *h, struct item item, const void *bytes, size_t n
     history_roll_call(h);
 }
 
+/* ---- The clock ----------------------------------------------------------------------------- */
+
+/* Returns the time. The thread may stall between reading the two clocks, so a step is read twice. */
+static int64_t read_clock(struct history *h)
+{
+    int64_t now_us = wall_us(), up_us = uptime_us();
+
+    if (is_step(now_us - up_us - h->boot_us)) {
+        now_us = wall_us();
+        up_us = uptime_us();
+    }
+    if (is_step(now_us - up_us - h->boot_us)) {
+        if (h->boot_us != 0) {
+            log_warn("clock_jumped", "seconds=%lld hint=%s",
+                     (long long)((now_us - up_us - h->boot_us) / SECOND_US),
+                     log_quote("near the jump, name a moment of the history by its transaction"));
+        }
+        h->boot_us = now_us - up_us;
+        h->saved_us = 0;
+        put(h, (struct item){.kind = ITEM_CLOCK, .entry.time_us = h->boot_us}, "", 1);
+    }
+    aging_advance(&h->memo.history, up_us - h->aged_us, now_us, wish_of(h).window_us);
+    aging_advance(&h->memo.archive, up_us - h->aged_us, now_us,
+                  h->node->settings.archive_keep_s * SECOND_US);
+    h->aged_us = up_us;
+    return now_us;
+}
+
+void history_save_memo(struct history *h)
+{
+    h->saved_us = 0;
+    history_hurry(h);
+}
+
 /* ---- A round ------------------------------------------------------------------------------- */
 
 static struct history *history_of(struct job *job)
@@ -109,21 +145,22 @@ static void take_item(struct recorder *r, const struct item *item, const uint8_t
 {
     switch (item->kind) {
         case ITEM_ENTRY:
-        case ITEM_REPLAYED:
-            recorder_entry(r, item->index, item->time_us, item->kind == ITEM_REPLAYED, bytes,
-                           item->n);
+            recorder_entry(r, &item->entry, bytes, item->n);
+            break;
+        case ITEM_CLOCK:
+            recorder_set_clock(r, item->entry.time_us);
             break;
         case ITEM_CALL:
             recorder_begin_roll_call(r);
             break;
         case ITEM_SHOW:
-            recorder_show(r, (const char *)bytes, item->position, item->index);
+            recorder_show(r, (const char *)bytes, item->entry.life, item->position, item->entry.index);
             break;
         case ITEM_CALLED:
             recorder_end_roll_call(r);
             break;
         case ITEM_DISTRUST:
-            recorder_distrust(r, (const char *)bytes);
+            recorder_distrust(r, (const char *)bytes, item->serial);
             break;
     }
 }
@@ -139,13 +176,18 @@ static void round_run(struct job *job)
         setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
     }
     r->now_us = wall_us();
+    r->uptime_us = uptime_us();
+    r->doubt_us = r->now_us - round->memo.history.now_us;
     set_policy(r, round);
     round->lost_tracks = recorder_look(r);
+    if (round->saves_memo || round->lost_tracks) {
+        round->saves_memo = memo_write(&round->memo, r->dir) != FLO_OK;
+    }
     for (size_t at = 0; at < round->items.len; at += sizeof item + item.n) {
         memcpy(&item, round->items.data + at, sizeof item);
         take_item(r, &item, round->items.data + at + sizeof item);
     }
-    recorder_flush(r, round->lists_changes ? &round->changed : NULL);
+    round->lost_tracks |= !recorder_flush(r, round->lists_changes ? &round->changed : NULL);
     set_policy(r, round); /* it may have come to know more tracks */
     recorder_tidy(r, &round->plan, &round->status);
 }
@@ -160,6 +202,11 @@ static void log_changes(const struct history_status *was, const struct history_s
         log_warn("history_too_large", "db=%s hint=%s", log_quote(is->too_large),
                  log_quote("this database has no history, and is not archived: free some disk "
                            "space, or raise history-bytes"));
+    }
+    if (is->n_shortened > 0 && was->n_shortened == 0) {
+        log_warn("history_shortened", "db=%s hint=%s", log_quote(is->shortened),
+                 log_quote("the history is shorter than configured: free some disk space, or raise "
+                           "history-bytes"));
     }
     if (is->n_without == 0 && (was->n_too_large > 0 || was->error[0] != '\0')) {
         log_info("history_ok", "bytes=%llu", (unsigned long long)is->bytes);
@@ -184,12 +231,11 @@ static void round_done(struct job *job)
     if (round->lost_tracks) {
         history_roll_call(h);
     }
-    if (!h->needs_roll_call && !h->is_calling && h->status.n_without == 0) {
-        h->lacking_us = 0;
-    } else if (h->lacking_us == 0) {
-        h->lacking_us = round->began_us;
+    if (round->saves_memo) {
+        h->saved_us = 0;
     }
-    archiver_tell(&h->archiver, &round->changed, round->began_us);
+    archiver_tell(&h->archiver, round);
+    round->queued_us = 0;
     buf_close(&round->items);
     buf_close(&round->changed);
     if (round->plan.copy[0] != '\0' && !h->is_closing) {
@@ -203,10 +249,16 @@ static void begin_round(struct history *h)
 {
     struct round *round = &h->round;
 
+    read_clock(h);
     round->job = (struct job){.run = round_run, .done = round_done};
     round->items = h->queue;
     round->wish = wish_of(h);
-    round->began_us = wall_us();
+    round->began_us = h->aged_us;
+    round->queued_us = h->queued_us;
+    round->memo = h->memo;
+    round->saves_memo = h->saved_us == 0 || h->aged_us - h->saved_us >= SAVE_US;
+    h->saved_us = round->saves_memo ? h->aged_us : h->saved_us;
+    h->queued_us = 0;
     round->lists_changes = h->node->settings.archive[0] != '\0';
     buf_init(&round->changed, SIZE_MAX);
     buf_init(&h->queue, QUEUE_MAX);
@@ -223,7 +275,7 @@ static void begin_round(struct history *h)
 static void call_some(struct history *h)
 {
     struct node *n = h->node;
-    struct item item = {.kind = ITEM_SHOW, .index = raft_last_applied(&n->raft)};
+    struct item item = {.kind = ITEM_SHOW, .entry.index = raft_last_applied(&n->raft)};
     struct db_row *row;
 
     if (h->needs_roll_call) {
@@ -236,6 +288,7 @@ static void call_some(struct history *h)
     while (!h->called.is_over && (row = catalog_next(n->catalog, &h->called)) != NULL) {
         db_update_row(row);
         item.position = row->fsm;
+        item.entry.life = history_life(row);
         put(h, item, row->name, strlen(row->name) + 1);
     }
     if (h->called.is_over && !h->needs_roll_call) {
@@ -248,6 +301,7 @@ static void call_some(struct history *h)
 void history_roll_call(struct history *h)
 {
     h->needs_roll_call = h->is_running;
+    h->log_us = wall_us();
 }
 
 /* ---- When ---------------------------------------------------------------------------------- */
@@ -272,11 +326,14 @@ static bool has_other_limits(const struct history *h)
 
 static bool is_due(const struct history *h)
 {
-    bool has_waited = uv_now(h->node->loop) - h->round_at >= ROUND_MS;
+    const struct settings *s = &h->node->settings;
+    uint64_t waited_ms = uv_now(h->node->loop) - h->round_at;
+    bool has_waited = waited_ms >= ROUND_MS ||
+                      (s->archive[0] != '\0' && waited_ms >= s->archive_interval_ms / 2);
 
     return h->is_urgent || h->queue.len >= ROUND_BYTES ||
            (has_waited && (h->queue.len > 0 || archiver_is_behind(&h->archiver) ||
-                           wall_us() >= h->due_us || has_other_limits(h)));
+                           uptime_us() >= h->due_us || has_other_limits(h)));
 }
 
 static void step(struct history *h)
@@ -298,17 +355,26 @@ void history_hurry(struct history *h)
     step(h);
 }
 
-void history_entry(struct history *h, uint64_t index, const void *entry, size_t n, bool has_parcel)
+void history_entry(struct history *h, const struct entry_facts *facts, const void *entry, size_t n)
 {
-    struct item item = {.index = index, .time_us = entry_time_us(entry, n)};
+    struct log_entry e = {facts->index, facts->life, entry_time_us(entry, n), 0, false};
+    int64_t now_us;
 
-    if (!h->is_on || !h->is_running) {
+    if (!h->is_on || !h->is_running || e.life == LIFE_UNKNOWN) {
         return;
     }
-    item.kind = h->node->replayed ? ITEM_ENTRY : ITEM_REPLAYED;
-    h->log_us = item.time_us = item.time_us != 0 ? item.time_us : wall_us();
-    put(h, item, entry, n);
-    if (has_parcel) {
+    now_us = read_clock(h);
+    h->log_us = e.time_us = e.time_us != 0 ? e.time_us : now_us;
+    e.ahead_us = e.time_us - now_us;
+    e.is_replayed = !h->node->replayed;
+    if (e.index > h->memo.index || !e.is_replayed) {
+        h->memo.index = e.index;
+        aging_hold(&h->memo.history, e.time_us);
+        aging_hold(&h->memo.archive, e.time_us);
+    }
+    h->queued_us = h->queued_us != 0 ? h->queued_us : h->aged_us;
+    put(h, (struct item){.kind = ITEM_ENTRY, .entry = e}, entry, n);
+    if (facts->has_parcel) {
         h->node->holds_parcels = h->has_parcel = h->is_urgent = true;
     }
     if (h->is_urgent || h->queue.len >= ROUND_BYTES) {
@@ -316,10 +382,10 @@ void history_entry(struct history *h, uint64_t index, const void *entry, size_t 
     }
 }
 
-void history_distrust(struct history *h, const char *db)
+void history_distrust(struct history *h, const char *db, uint32_t serial)
 {
     if (h->is_running) {
-        put(h, (struct item){.kind = ITEM_DISTRUST}, db, strlen(db) + 1);
+        put(h, (struct item){.kind = ITEM_DISTRUST, .serial = serial}, db, strlen(db) + 1);
     }
 }
 
@@ -352,6 +418,9 @@ int history_start(struct history *h, struct node *n)
                           .is_on = is_wanted(&n->settings),
                           .recorder.dir = n->settings.dir};
     buf_init(&h->queue, QUEUE_MAX);
+    memo_read(&h->memo, n->settings.dir, n->identity);
+    h->aged_us = uptime_us();
+    h->log_us = wall_us();
     copier_init(&h->copier, h);
     moments_init(&h->moments, h);
     archiver_init(&h->archiver, h);
@@ -370,6 +439,7 @@ void history_tick(struct history *h)
     if (!h->is_running) {
         return;
     }
+    read_clock(h);
     if (n->replayed && h->n_begun == h->n_done && (h->needs_roll_call || h->is_calling)) {
         call_some(h);
     }
@@ -389,23 +459,6 @@ void history_stop(struct history *h)
     step(h);
 }
 
-/* Only what is in the history gets to the archive. */
-static void add_what_is_lacking(const struct history *h, struct archive_status *a)
-{
-    if (h->lacking_us != 0) {
-        int64_t age_us = archiver_age_us(h->lacking_us);
-
-        a->behind_us = age_us > a->behind_us ? age_us : a->behind_us;
-        a->sent_us = 0;
-    }
-    if (a->error[0] == '\0' && h->status.n_too_large > 0) {
-        snprintf(a->error, sizeof a->error,
-                 "it lacks %s, for which this node's history has no room", h->status.too_large);
-    } else if (a->error[0] == '\0') {
-        memcpy(a->error, h->status.error, sizeof a->error);
-    }
-}
-
 void history_status(const struct history *h, struct node_status *s)
 {
     if (h->is_on) {
@@ -413,8 +466,5 @@ void history_status(const struct history *h, struct node_status *s)
         s->history.is_on = true;
         s->history.window_us = wish_of(h).window_us;
         archiver_status(&h->archiver, &s->archive);
-    }
-    if (s->archive.is_sender) {
-        add_what_is_lacking(h, &s->archive);
     }
 }

@@ -3,7 +3,7 @@
  *   raft --history_entry--> queue --a round, each second--> recorder (its own thread) --> tracks
  *   replica --backup--> copier.c --------------------------^                               |
  *   tracks --moments.c (another thread)--> a file for a client                             |
- *   the leader's archiver.c --names of what has changed--> flotilla-archiver <-------------+
+ *   the leader's archiver.c --where each database is-----> flotilla-archiver <-------------+
  *
  * A commit pays for one memcpy. If the recorder falls behind by QUEUE_MAX, entries are dropped, and
  * the tracks go on from new copies. Zeroed, it is off. Loop thread only. */
@@ -14,6 +14,7 @@
 #include "daemon/db/catalog.h"
 #include "daemon/history/archiver.h"
 #include "daemon/history/copier.h"
+#include "daemon/history/memo.h"
 #include "daemon/history/moments.h"
 #include "daemon/history/recorder.h"
 
@@ -32,7 +33,10 @@ struct round
     struct buf items, changed;
     struct history_wish wish;
     uint64_t room_bytes; /* that the disk would have free without the history */
-    int64_t began_us;    /* all that was committed here before is in it */
+    int64_t began_us;    /* uptime; all that was committed here before is in it */
+    int64_t queued_us;
+    struct memo memo;
+    bool saves_memo; /* and afterwards: that has failed */
     bool lists_changes, lost_tracks;
     struct recorder_plan plan;
     struct history_status status;
@@ -49,19 +53,23 @@ struct history
     struct buf queue;
     bool has_parcel; /* the queue names one */
     bool is_behind;  /* logged: entries were dropped */
-    int64_t log_us;  /* the time of the last entry */
+    int64_t log_us;  /* the time of the last entry, or a later one */
+
+    struct memo memo;
+    int64_t boot_us;           /* the clock's time at uptime 0 */
+    int64_t aged_us, saved_us; /* the uptimes of the memo, and of its file; 0: save it now */
 
     struct round round;
     uint64_t n_begun, n_done; /* rounds */
     uint64_t round_at;        /* uv_now() when the last one began */
     bool is_urgent;
-    int64_t due_us; /* of the next round, if there are no entries */
+    int64_t queued_us; /* the uptime of the oldest change in the queue; 0: none */
+    int64_t due_us; /* the uptime of the next round, if there are no entries */
 
     bool needs_roll_call, is_calling;
     struct catalog_walk called;
 
     struct history_status status;
-    int64_t lacking_us; /* since when some database may be without a history; 0: none is */
     struct copier copier;
     struct moments moments;
     struct archiver archiver;
@@ -72,15 +80,30 @@ int history_start(struct history *h, struct node *n);
 void history_stop(struct history *h);
 void history_tick(struct history *h);
 
-/* Raft has committed it. has_parcel: it names one. */
-void history_entry(struct history *h, uint64_t index, const void *entry, size_t n, bool has_parcel);
+static inline uint64_t history_life(const struct db_row *row)
+{
+    return row->created_exact ? row->created : LIFE_ANCIENT;
+}
+
+struct entry_facts
+{
+    uint64_t index;
+    uint64_t life; /* LIFE_UNKNOWN: it is about no database */
+    bool has_parcel;
+};
+
+/* Raft has committed it. */
+void history_entry(struct history *h, const struct entry_facts *facts, const void *entry, size_t n);
+
+/* The memo has news of the archive. */
+void history_save_memo(struct history *h);
 
 /* Raft is about to forget entries; a manifest has moved the databases. */
 void history_hurry(struct history *h);
 void history_roll_call(struct history *h);
 
-/* A reader could not use this database's track. */
-void history_distrust(struct history *h, const char *db);
+/* As recorder_distrust. */
+void history_distrust(struct history *h, const char *db, uint32_t serial);
 
 /* Is something under way that the next tick will bring on? */
 bool history_is_busy(const struct history *h);

@@ -150,13 +150,21 @@ static int build(struct moment_request *r, const struct track *t, const struct s
     return rc;
 }
 
-static int answer(struct moment_request *r, struct track *t, struct spot *s)
+/* A txid means the live database. Only administrators reach earlier ones, and only by a time. */
+static struct track visible_part(const struct moment_request *r, struct track *t)
 {
+    if (r->life == LIFE_UNKNOWN) {
+        return r->is_admin ? *t : (struct track){.dir = t->dir, .db = t->db};
+    }
+    track_assume_life(t, r->life);
+    return r->is_admin && !r->wanted.by_txid ? *t : track_of_life(t, r->life);
+}
+
+static int answer(struct moment_request *r, const struct track *t, struct spot *s)
+{
+    uint64_t newest_txid = track_last_life(t) == r->life ? r->newest_txid : UINT64_MAX;
     int rc;
 
-    if (!r->is_admin) {
-        rewind_keep_last_run(t);
-    }
     if (t->n == 0 && (r->overview == NULL || r->has_moment || r->newest_txid == UINT64_MAX)) {
         return fail_with(r->why, FLO_NOTFOUND,
                          r->newest_txid == UINT64_MAX
@@ -166,7 +174,10 @@ static int answer(struct moment_request *r, struct track *t, struct spot *s)
                              : "this node has no history of %s; its status says why",
                          db_label(r->db));
     }
-    rc = r->has_moment ? rewind_find(t, r->wanted, r->newest_txid, s, r->why) : FLO_OK;
+    rc = r->has_moment ? rewind_find(t, r->wanted, newest_txid, s, r->why) : FLO_OK;
+    if (rc == FLO_MISMATCH) { /* another node may know more of the clock */
+        return FLO_NOTFOUND;
+    }
     r->moment = s->moment;
     if (r->overview != NULL && rc == FLO_OK) {
         return rewind_overview(t, r->has_moment ? s : NULL, r->n_changes, r->overview, r->why);
@@ -210,12 +221,11 @@ static void request_run(struct job *job)
     } else if (track_list(&t) != FLO_OK) {
         r->rc = fail_at(r->why, track_path(t.dir, t.db, NULL, path));
     } else {
-        const struct track_file *base;
+        struct track part = visible_part(r, &t);
         struct spot s = {0};
 
-        r->rc = answer(r, &t, &s);
-        base = track_base_for(&t, UINT32_MAX, UINT64_MAX);
-        r->needs_base = r->rc == FLO_CORRUPT && (base == NULL || s.serial >= base->serial);
+        r->rc = answer(r, &part, &s);
+        r->damaged = r->rc == FLO_CORRUPT ? s.serial : 0;
     }
     track_close(&t);
 }
@@ -265,8 +275,8 @@ static void request_done(struct job *job)
         log_warn("history_damaged", "db=%s reason=%s hint=%s", log_db(r->db), log_quote(r->why),
                  log_quote("other nodes have a history of their own: ask one of them"));
     }
-    if (r->needs_base) {
-        history_distrust(r->of->history, r->db);
+    if (r->damaged != 0) {
+        history_distrust(r->of->history, r->db, r->damaged);
     }
     finish(r);
 }
@@ -277,12 +287,10 @@ static bool has_caught_up(struct moment_request *r)
     const struct db_row *row = catalog_find(n->catalog, r->db);
     uint64_t txid = row == NULL ? 0 : row->db != NULL ? row->db->fsm.txid : row->fsm.txid;
     uint64_t waited = uv_now(n->loop) - r->since;
-    bool is_past = r->overview == NULL &&
-                   (r->wanted.by_txid ? r->wanted.txid <= txid
-                                      : r->wanted.time_us < r->of->history->log_us);
 
     r->newest_txid = row != NULL ? txid : UINT64_MAX;
-    if ((is_past && n->replayed) || waited >= CATCH_UP_CONFIRM_MS) {
+    r->life = row != NULL ? history_life(row) : LIFE_UNKNOWN;
+    if (waited >= CATCH_UP_CONFIRM_MS) {
         return true;
     }
     if (waited < HURRY_MS) {

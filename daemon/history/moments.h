@@ -27,7 +27,7 @@ struct moment_query
 {
     const char *db;     /* "": none; an overview that only waits until the files are current */
     const char *at;     /* core/moment.h; NULL: only for an overview */
-    bool is_admin;      /* others do not see what may be of an earlier database of this name */
+    bool is_admin;      /* others do not see earlier databases of this name */
     unsigned n_changes; /* not 0: an overview with so many, and no file */
     const char *typed;  /* what the user wrote for db, which may also mean a dropped database */
 };
@@ -47,7 +47,8 @@ struct moment_request
     enum { MOMENT_CATCHING_UP, MOMENT_FLUSHING, MOMENT_WORKING, MOMENT_DONE } state;
     uint64_t since, index, round;
     uint64_t newest_txid, room_bytes;
-    bool needs_base; /* what is damaged is needed for the newest moments, too */
+    uint64_t life;      /* of the database that has the name; LIFE_UNKNOWN: none has */
+    uint32_t damaged;   /* the segment of a moment that cannot be built; 0: none */
     atomic_bool cancelled;
     struct job job;
 

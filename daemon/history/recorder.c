@@ -2,6 +2,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -43,7 +44,7 @@ static int failed(struct recorder *r, struct book *b, const char *path)
 
     buf_close(&b->pending);
     b->is_torn = true;
-    b->retry_us = r->now_us + RETRY_US;
+    b->retry_us = r->uptime_us + RETRY_US;
     book_break(r, b);
     return rc;
 }
@@ -55,7 +56,30 @@ static void count(struct recorder *r, struct book *b, uint64_t bytes)
     r->bytes += bytes;
 }
 
+int book_note(struct recorder *r, struct book *b, const struct track_file *note)
+{
+    char path[TRACK_PATH_BYTES];
+    int fd = open(track_path(r->dir, b->name, note, path),
+                  O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+
+    return fd >= 0 && close(fd) == 0 ? FLO_OK : failed(r, b, path);
+}
+
+int book_note_life(struct recorder *r, struct book *b, uint32_t serial, uint64_t life)
+{
+    return book_note(r, b, &(struct track_file){.serial = serial, .kind = TRACK_LIFE, .number = life});
+}
+
 /* ---- Parcels ------------------------------------------------------------------------------- */
+
+/* The track cannot be replayed to the end of this segment. */
+static void note_gap(struct recorder *r, struct book *b, uint32_t serial)
+{
+    if (b->bytes > 0) {
+        book_note(r, b, &(struct track_file){.serial = serial, .kind = TRACK_GAP});
+        (void)book_survey(r, b); /* if it fails, the gap shows from the next one on */
+    }
+}
 
 /* False: it is whole, or never will be. The link may be made while the parcel is still on its way. */
 static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
@@ -67,18 +91,19 @@ static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
 
     parcel_path(r->dir, b->name, p->file.number, from);
     track_path(r->dir, b->name, &p->file, to);
-    p->is_linked = p->is_linked || link(from, to) == 0 || errno == EEXIST;
-    is_there = p->is_linked && stat(to, &st) == 0;
+    is_there = stat(to, &st) == 0 || (link(from, to) == 0 && stat(to, &st) == 0);
     if (is_there && (uint64_t)st.st_size == p->file.bytes) {
         (void)book_survey(r, b); /* if it fails, the parcel counts from the next one on */
         book_touch(r, b);
         return false;
     }
-    if (is_there ? st.st_nlink > 1 : r->now_us - p->since_us < PARCEL_WAIT_US) {
+    if (is_there ? st.st_nlink > 1 : r->uptime_us - p->since_us < PARCEL_WAIT_US) {
         return true;
     }
-    (void)unlink(to);
-    b->is_distrusted = true;
+    if (is_there) {
+        (void)unlink(to);
+    }
+    note_gap(r, b, p->file.serial);
     return false;
 }
 
@@ -88,7 +113,7 @@ static void await_parcel(struct recorder *r, struct book *b, const struct record
                               .kind = TRACK_PARCEL,
                               .number = name->commit_id,
                               .bytes = name->parcel_bytes};
-    struct awaited_parcel p = {.book = b, .file = file, .since_us = r->now_us};
+    struct awaited_parcel p = {b, file, r->uptime_us};
 
     if (!still_awaited(r, &p)) {
         return;
@@ -96,7 +121,7 @@ static void await_parcel(struct recorder *r, struct book *b, const struct record
     if (r->n_parcels < RECORDER_PARCELS_MAX) {
         r->parcels[r->n_parcels++] = p;
     } else {
-        b->is_distrusted = true;
+        note_gap(r, b, file.serial);
     }
 }
 
@@ -170,7 +195,10 @@ int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
                                      .number = b->tip.position.txid};
     b->is_torn = false;
     rc = create_segment(r, b, track_path(r->dir, b->name, &b->segment, path));
-    return rc == FLO_OK && kind == TRACK_LOG && sync_path(path) != FLO_OK ? failed(r, b, path) : rc;
+    if (rc == FLO_OK && kind == TRACK_START) {
+        return book_note_life(r, b, b->segment.serial, b->life);
+    }
+    return rc == FLO_OK && sync_path(path) != FLO_OK ? failed(r, b, path) : rc;
 }
 
 static void append(struct recorder *r, struct book *b, const struct segment_frame *f)
@@ -185,7 +213,6 @@ static void append(struct recorder *r, struct book *b, const struct segment_fram
         return;
     }
     b->written_us = f->time_us;
-    book_touch(r, b);
     if (f->first.parcel_bytes != 0) {
         await_parcel(r, b, &f->first);
     }
@@ -216,7 +243,6 @@ static void advance(struct book *b, const struct segment_frame *f)
 
     b->index = f->index;
     b->next_fragment = is_whole ? 0 : f->first.fragment + 1;
-    b->heard_us = f->time_us;
     if (is_whole) {
         b->tip = (struct moment){{f->last.txid, f->last.after}, f->time_us};
     }
@@ -229,6 +255,7 @@ static void advance(struct book *b, const struct segment_frame *f)
 
 static void read_last_segment(struct recorder *r, struct book *b, const struct track *t)
 {
+    const struct track_file *jump = track_note_of(t, track_last_segment(t), TRACK_JUMP);
     char path[TRACK_PATH_BYTES];
     uint64_t whole_index; /* of the last entry before the transaction that is half there */
     struct segment s;
@@ -241,10 +268,11 @@ static void read_last_segment(struct recorder *r, struct book *b, const struct t
     b->tip = s.start;
     b->index = whole_index = s.index;
     b->written_us = s.start.time_us;
+    b->latest_us = jump != NULL ? jump->time_us : s.start.time_us;
     while (segment_next(&s, &f) == FLO_OK) {
         whole_index = f.first.fragment == 0 ? b->index : whole_index;
         advance(b, &f);
-        b->written_us = f.time_us;
+        b->written_us = b->latest_us = f.time_us;
         if (f.first.parcel_bytes != 0) {
             await_parcel(r, b, &f.first);
         }
@@ -284,6 +312,7 @@ static void load(struct recorder *r, struct book *b)
     last = track_last_segment(&t);
     if (last != NULL) {
         b->segment = *last;
+        b->life = last->life;
         read_last_segment(r, b, &t);
     }
     if (t.n > 0 && t.files[t.n - 1].serial > b->segment.serial) { /* its segment is lost */
@@ -310,6 +339,8 @@ static struct book *book_of(struct recorder *r, const char *name)
     }
     b->name = memcpy(b->letters, name, strlen(name) + 1);
     b->roll_call = r->roll_call - 1;
+    b->boot_us = b->former_boot_us = r->boot_us;
+    b->heard_us = r->uptime_us;
     buf_init(&b->pending, 2 * (size_t)INPUT_LOOK_MAX);
     if (!name_list_add(&r->books, b)) {
         free(b);
@@ -321,44 +352,109 @@ static struct book *book_of(struct recorder *r, const char *name)
 
 /* ---- What it is told ----------------------------------------------------------------------- */
 
-static void begin_run(struct recorder *r, struct book *b, const struct segment_frame *f)
+/* ffbe68a wrote no notes, and a crash may have come before one. */
+static void note_old_runs(struct recorder *r, struct book *b, uint64_t life)
+{
+    struct track t = {.dir = r->dir, .db = b->name}, own;
+
+    (void)track_list(&t); /* if it fails, a new run begins */
+    track_assume_life(&t, life);
+    own = track_of_life(&t, life);
+    for (size_t i = 0; i < own.n; i++) {
+        if (i == 0 || own.files[i].kind == TRACK_START) {
+            book_note_life(r, b, own.files[i].serial, life);
+        }
+    }
+    b->life = track_last_life(&t);
+    track_close(&t);
+}
+
+/* The log says that the name has this life now. False: the book was about another one. */
+static bool meet(struct recorder *r, struct book *b, uint64_t life)
+{
+    bool is_same;
+
+    if (b->life == LIFE_UNKNOWN && b->bytes > 0) {
+        note_old_runs(r, b, life);
+    }
+    is_same = b->life == life;
+    b->life = life;
+    b->is_live = true;
+    b->roll_call = r->roll_call;
+    book_touch(r, b);
+    return is_same;
+}
+
+/* The database is at this moment, and the track does not lead there. */
+static void skip_to(struct recorder *r, struct book *b, struct moment m, uint64_t index)
 {
     book_break(r, b);
-    b->tip = (struct moment){{f->first.txid - 1, f->first.before}, f->time_us - 1};
-    b->index = f->index - 1;
-    if (f->first.txid == 1 && follows(b, &f->first) && r->policy.most_bytes > 0 &&
-        book_next_segment(r, b, TRACK_START) == FLO_OK) {
+    b->tip = m;
+    b->index = index;
+    b->next_fragment = 0;
+    b->latest_us = 0;
+    b->boot_us = b->former_boot_us = r->boot_us;
+    b->is_clock_foreign = false;
+}
+
+static void begin_life(struct recorder *r, struct book *b, int64_t time_us, uint64_t index)
+{
+    skip_to(r, b, (struct moment){.time_us = time_us}, index);
+    b->written_us = b->latest_us = time_us;
+    if (r->policy.most_bytes > 0 && book_next_segment(r, b, TRACK_START) == FLO_OK) {
         b->has_base = book_survey(r, b) == FLO_OK;
         b->needs_bytes = 0;
         b->is_distrusted = false;
     }
 }
 
-void recorder_entry(struct recorder *r, uint64_t index, int64_t time_us, bool is_replayed,
-                    const void *entry, size_t n)
+/* Bring the book to the position before this transaction. */
+static void line_up(struct recorder *r, struct book *b, const struct segment_frame *f)
 {
-    struct segment_frame f = {.index = index, .time_us = time_us};
+    const struct record *rec = &f->first;
+
+    if (!follows(b, rec)) {
+        skip_to(r, b, (struct moment){{rec->txid - 1, rec->before}, f->time_us - 1}, f->index - 1);
+    }
+    if (rec->txid == 1 && rec->fragment == 0 && !b->has_base && follows(b, rec)) {
+        begin_life(r, b, f->time_us - 1, f->index - 1);
+    }
+}
+
+void recorder_entry(struct recorder *r, const struct log_entry *e, const void *bytes, size_t n)
+{
+    struct segment_frame f = {.index = e->index, .time_us = e->time_us};
     struct book *b;
 
-    if (segment_decode_entry(entry, n, &f) != FLO_OK ||
-        (f.first.kind != RECORD_TRANSACTION && f.first.kind != RECORD_DROP)) {
+    if (e->life == LIFE_UNKNOWN || segment_decode_entry(bytes, n, &f) != FLO_OK ||
+        (f.first.kind == RECORD_CREATE && e->life != e->index)) {
         return;
     }
     b = book_of(r, f.first.db);
-    if (b == NULL || (is_replayed && index <= b->index)) {
+    if (b == NULL || (e->is_replayed && e->index <= b->index)) {
         return;
     }
-    b->roll_call = r->roll_call;
-    if (f.first.kind == RECORD_TRANSACTION &&
-        (!follows(b, &f.first) || (f.first.txid == 1 && f.first.fragment == 0 && !b->has_base))) {
-        begin_run(r, b, &f);
+    if (!meet(r, b, e->life)) {
+        book_break(r, b);
     }
-    if (b->has_base || r->copying == b) {
+    b->heard_us = r->uptime_us;
+    if (f.first.kind == RECORD_CREATE) {
+        begin_life(r, b, e->time_us, e->index);
+        return;
+    }
+    if (f.first.kind == RECORD_TRANSACTION) {
+        line_up(r, b, &f);
+    }
+    if (f.first.fragment == 0) {
+        book_check_time(r, b, e);
+    }
+    if (book_is_recorded(r, b)) {
         append(r, b, &f);
     }
     advance(b, &f);
     if (f.first.kind == RECORD_DROP) {
         book_break(r, b);
+        b->is_live = false;
     }
 }
 
@@ -367,19 +463,13 @@ void recorder_begin_roll_call(struct recorder *r)
     r->roll_call++;
 }
 
-void recorder_show(struct recorder *r, const char *db, struct position p, uint64_t index)
+void recorder_show(struct recorder *r, const char *db, uint64_t life, struct position p,
+                   uint64_t index)
 {
     struct book *b = book_of(r, db);
 
-    if (b == NULL) {
-        return;
-    }
-    b->roll_call = r->roll_call;
-    if (!position_equal(b->tip.position, p)) {
-        book_break(r, b);
-        b->tip = (struct moment){p, r->now_us};
-        b->index = index;
-        b->next_fragment = 0;
+    if (b != NULL && (!meet(r, b, life) || !position_equal(b->tip.position, p))) {
+        skip_to(r, b, (struct moment){p, r->now_us}, index);
     }
 }
 
@@ -404,22 +494,41 @@ void recorder_end_roll_call(struct recorder *r)
 
         if (b->roll_call != r->roll_call) {
             book_break(r, b);
+            book_touch(r, b);
             b->tip = (struct moment){0};
+            b->is_live = false;
+            b->roll_call = r->roll_call;
         }
     }
 }
 
-void recorder_distrust(struct recorder *r, const char *db)
+void recorder_distrust(struct recorder *r, const char *db, uint32_t serial)
 {
     struct book *b = name_list_find(&r->books, db);
 
-    if (b != NULL) {
+    if (b == NULL || (serial != 0 && book_is_awaited(r, b))) { /* its parcel may still come */
+        return;
+    }
+    if (serial != 0) {
+        note_gap(r, b, serial);
+    } else {
         b->is_distrusted = true;
     }
 }
 
-void recorder_flush(struct recorder *r, struct buf *changed)
+static int tell(const struct book *b, struct buf *changed)
 {
+    char line[DB_NAME_MAX + 80];
+    int n = snprintf(line, sizeof line, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %s\n", b->is_live,
+                     b->has_base, b->life, b->tip.position.txid, b->tip.position.checksum, b->name);
+
+    return buf_append(changed, line, (size_t)n);
+}
+
+bool recorder_flush(struct recorder *r, struct buf *changed)
+{
+    bool has_told_all = true;
+
     for (unsigned i = r->n_parcels; i-- > 0;) {
         if (!still_awaited(r, &r->parcels[i])) {
             r->parcels[i] = r->parcels[--r->n_parcels];
@@ -427,16 +536,15 @@ void recorder_flush(struct recorder *r, struct buf *changed)
     }
     while (r->dirty != NULL) {
         struct book *b = r->dirty;
-        size_t n = strlen(b->name);
 
         r->dirty = b->next_dirty;
         b->is_dirty = false;
         (void)write_pending(r, b); /* a failure has broken the track */
-        if (changed != NULL && buf_reserve(changed, n + 1) == FLO_OK) {
-            (void)buf_append(changed, b->name, n);
-            (void)buf_put_u8(changed, '\n');
+        if (changed != NULL && b->roll_call == r->roll_call && tell(b, changed) != FLO_OK) {
+            has_told_all = false;
         }
     }
+    return has_told_all;
 }
 
 /* ---- Its life ------------------------------------------------------------------------------ */

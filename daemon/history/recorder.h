@@ -29,7 +29,7 @@ struct recorder_policy
     int64_t window_us;     /* moments are kept for so long */
     int64_t copy_every_us; /* of a database that changes */
     uint64_t share_bytes;  /* beyond it, moments go before their time */
-    uint64_t most_bytes;   /* beyond it, whole tracks go; not less than the share */
+    uint64_t most_bytes;   /* beyond it, also those before a recent mistake, then whole tracks */
 };
 
 /* A parcel that the log has named, and that is not whole in the track yet. */
@@ -37,16 +37,29 @@ struct awaited_parcel
 {
     struct book *book;
     struct track_file file;
-    int64_t since_us;
-    bool is_linked;
+    int64_t since_us; /* uptime */
+};
+
+/* An entry that raft has committed. */
+struct log_entry
+{
+    uint64_t index;
+    uint64_t life; /* of its database (history/track.h) */
+    int64_t time_us;
+    int64_t ahead_us; /* of this node's clock, when it arrived */
+    bool is_replayed; /* it may have been given before this process began */
 };
 
 struct recorder
 {
     const char *dir; /* the node's; borrowed */
-    int64_t now_us;  /* the caller keeps these two up to date */
+
+    /* The caller keeps these four up to date. */
+    int64_t now_us, uptime_us;
+    int64_t doubt_us; /* files may be so much younger than the clock says (aging.h) */
     struct recorder_policy policy;
 
+    int64_t boot_us;        /* see recorder_set_clock */
     struct name_list books; /* owned; one for each track */
     struct book *dirty;     /* have changed since the last flush */
     uint64_t bytes;         /* of all files */
@@ -59,6 +72,7 @@ struct recorder
     struct book *copying; /* NULL: no copy is under way, or it is of no use any more */
     struct ltx_writer copy;
     struct track_file copy_segment;
+    int64_t copy_us; /* when its pages were read */
     uint32_t copy_pgno;
     uint64_t copy_room, copy_checksum;
 };
@@ -70,29 +84,32 @@ void recorder_close(struct recorder *r);
  * be shown to it again. */
 bool recorder_look(struct recorder *r);
 
-/* An entry that raft has committed; those that are about no database are ignored. is_replayed: it
- * may have been given before this process began. */
-void recorder_entry(struct recorder *r, uint64_t index, int64_t time_us, bool is_replayed,
-                    const void *entry, size_t n);
+/* Entries that are about no database are ignored. */
+void recorder_entry(struct recorder *r, const struct log_entry *e, const void *bytes, size_t n);
+
+/* This node's clock has been set: by it, the uptime was 0 at this time. */
+void recorder_set_clock(struct recorder *r, int64_t boot_us);
 
 /* A roll call: each database is shown with its position after all entries so far. At its end, the
  * tracks that were not shown are known to be of databases that are gone. */
 void recorder_begin_roll_call(struct recorder *r);
-void recorder_show(struct recorder *r, const char *db, struct position p, uint64_t index);
+void recorder_show(struct recorder *r, const char *db, uint64_t life, struct position p,
+                   uint64_t index);
 void recorder_end_roll_call(struct recorder *r);
 
-/* A reader could not use this track. */
-void recorder_distrust(struct recorder *r, const char *db);
+/* A reader could not build a moment in this segment. With serial 0, the track only needs a new copy. */
+void recorder_distrust(struct recorder *r, const char *db, uint32_t serial);
 
-/* Write what was given. Appends to `changed` a line with each database's name; it may be NULL. */
-void recorder_flush(struct recorder *r, struct buf *changed);
+/* Write what was given. Appends to `changed`, unless that is NULL, a line for the archiver about each
+ * database that has changed or was shown (archive/main.c). False: out of memory for those. */
+bool recorder_flush(struct recorder *r, struct buf *changed);
 
 /* ---- Keeping within the policy (recorder_trim.c) ---- */
 
 struct recorder_plan
 {
     char copy[DB_NAME_MAX + 1]; /* the database that needs a copy most; "": none */
-    int64_t due_us;             /* when there will be something to do without a new entry */
+    int64_t due_us;             /* the uptime at which there is work without a new entry */
 };
 
 /* Of the tracks that it knows, and of the copy that is under way. */
@@ -106,7 +123,9 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
 
 /* *txid: the pages have to be of this transaction, or of a later one. */
 int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid);
-int recorder_copy_head(struct recorder *r, struct position p, uint32_t page_size, uint32_t n_pages);
+
+/* m's time is that of an entry at or after its transaction. */
+int recorder_copy_head(struct recorder *r, struct moment m, uint32_t page_size, uint32_t n_pages);
 
 /* The next whole pages, the lock page among them. The last one completes the copy. FLO_STALE: the
  * track has had a gap meanwhile. FLO_TOOBIG: the policy has no room for it. */

@@ -40,9 +40,12 @@ static int give_up(struct recorder *r, int rc, int64_t retry_us)
     struct book *b = r->copying;
 
     recorder_drop_copy(r);
-    b->retry_us = r->now_us + retry_us;
+    b->retry_us = r->uptime_us + retry_us;
     if (!b->has_base && b->base_us == 0) {
         book_cut(r, b, UINT32_MAX);
+        if (b->segment.serial == 1 && b->bytes == 0) { /* nothing is lost: see is_cut */
+            b->segment.serial = 0;
+        }
     }
     return rc;
 }
@@ -58,8 +61,8 @@ void recorder_put_off_copy(struct recorder *r, const char *db)
 
     if (b != NULL && b == r->copying) {
         give_up(r, FLO_BUSY, RETRY_US);
-    } else if (b != NULL && b->retry_us < r->now_us + RETRY_US) {
-        b->retry_us = r->now_us + RETRY_US;
+    } else if (b != NULL && b->retry_us < r->uptime_us + RETRY_US) {
+        b->retry_us = r->uptime_us + RETRY_US;
     }
 }
 
@@ -73,8 +76,8 @@ int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid)
     if (b == NULL || b->tip.position.txid == 0) {
         return FLO_STALE;
     }
-    if (b->next_fragment != 0 && r->now_us - b->heard_us < FRAGMENT_WAIT_US) {
-        b->retry_us = r->now_us + SECOND_US / 10;
+    if (b->next_fragment != 0 && r->uptime_us - b->heard_us < FRAGMENT_WAIT_US) {
+        b->retry_us = r->uptime_us + SECOND_US / 10;
         return FLO_BUSY;
     }
     b->next_fragment = 0;
@@ -94,18 +97,22 @@ int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid)
     return FLO_OK;
 }
 
-int recorder_copy_head(struct recorder *r, struct position p, uint32_t page_size, uint32_t n_pages)
+int recorder_copy_head(struct recorder *r, struct moment m, uint32_t page_size, uint32_t n_pages)
 {
-    struct ltx_head head = {page_size, n_pages, 1, {p, r->now_us}};
+    struct ltx_head head = {page_size, n_pages, 1, m};
     char path[TRACK_PATH_BYTES];
     int fd;
 
     if (r->copying == NULL) {
         return FLO_STALE;
     }
-    if (n_pages == 0 || p.txid < r->copy_segment.number) { /* another database has its name now */
+    if (n_pages == 0 || m.position.txid < r->copy_segment.number) { /* it is of another life */
         return give_up(r, FLO_STALE, RETRY_US);
     }
+    if (position_equal(m.position, r->copying->tip.position)) {
+        head.last = r->copying->tip;
+    }
+    r->copy_us = r->now_us;
     fd = open(part_path(r, path), O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0 || ltx_begin(&r->copy, fd, &head) != FLO_OK) {
         return failed(r, path);
@@ -119,7 +126,7 @@ static int finish(struct recorder *r)
     const struct ltx_head *h = &r->copy.head;
     struct track_file file = {.serial = r->copy_segment.serial,
                               .kind = TRACK_COPY,
-                              .time_us = h->last.time_us,
+                              .time_us = r->copy_us,
                               .number = h->last.position.txid};
     char part[TRACK_PATH_BYTES], path[TRACK_PATH_BYTES];
     struct book *b = r->copying;
@@ -141,7 +148,7 @@ static int finish(struct recorder *r)
     }
     recorder_drop_copy(r);
     b->has_base = book_survey(r, b) == FLO_OK;
-    b->retry_us = b->is_distrusted ? r->now_us + SECOND_US : 0; /* this one may be, too */
+    b->retry_us = b->is_distrusted ? r->uptime_us + SECOND_US : 0; /* this one may be, too */
     b->is_distrusted = false;
     b->needs_bytes = 0;
     book_touch(r, b);

@@ -16,10 +16,17 @@ struct book
     unsigned roll_call; /* the last one that it was heard of in */
 
     /* Where the database is. Entries are followed also while they are not written. */
+    uint64_t life; /* its last one */
+    bool is_live;
     struct moment tip;
     uint64_t index;
     uint32_t next_fragment; /* 0: no transaction is half there */
-    int64_t heard_us;       /* the time of the last entry */
+    int64_t heard_us;       /* the uptime at the last entry */
+
+    /* recorder_clock.c's. */
+    int64_t latest_us; /* an earlier time is a jump; 0: not known */
+    int64_t boot_us, former_boot_us; /* by the clock of the last entry, and before its last step */
+    bool is_clock_foreign;           /* that clock has jumped, and was not this node's */
 
     /* The last segment. */
     struct track_file segment;
@@ -30,17 +37,25 @@ struct book
     bool has_base; /* the last run has one, and reaches the tip */
     bool is_distrusted;
     uint64_t needs_bytes; /* for a copy, as far as known; 0: not known */
-    int64_t retry_us;     /* no copy before */
+    int64_t retry_us;     /* no copy before this uptime */
 
     /* As book_survey has found; the sizes are kept up to date. */
     uint64_t bytes;
     uint64_t newest_bytes, copy_bytes; /* from the newest base on; of that base alone */
-    int64_t base_us, since_us;         /* of the newest base, and of the first in the last run */
+    int64_t base_us, since_us;         /* of the newest base; of the first after all gaps, or 0 */
     bool is_from_birth;                /* that first one is the empty database */
+    uint64_t base_txid;
+    bool has_gap;                      /* in its last life, before since_us */
+    bool is_cut;                       /* the beginning of its history has been removed */
     uint32_t cut_serial;               /* the files before this one are the next to go; 0: none */
     int64_t cut_us;                    /* they are needed for moments before this time */
     char letters[];
 };
+
+static inline bool book_is_recorded(const struct recorder *r, const struct book *b)
+{
+    return b->has_base || r->copying == b;
+}
 
 /* FLO_IO and the like, with r->why. */
 int book_survey(struct recorder *r, struct book *b);
@@ -48,6 +63,13 @@ void book_touch(struct recorder *r, struct book *b);
 
 /* Write what is pending, and begin a segment at the tip. */
 int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind);
+
+/* Add a note (history/track.h). A failure breaks the track. */
+int book_note(struct recorder *r, struct book *b, const struct track_file *note);
+int book_note_life(struct recorder *r, struct book *b, uint32_t serial, uint64_t life);
+
+/* Before the first entry of a change is appended. */
+void book_check_time(struct recorder *r, struct book *b, const struct log_entry *e);
 
 /* The track does not reach the tip any more. */
 void book_break(struct recorder *r, struct book *b);
@@ -58,6 +80,9 @@ void book_cut(struct recorder *r, struct book *b, uint32_t serial);
 /* The room that the policy has for a copy of this one, if all tracks together have so many bytes from
  * their newest bases on. */
 uint64_t book_room(const struct recorder *r, const struct book *b, uint64_t newest_bytes);
+
+/* Is one of its parcels on its way? */
+bool book_is_awaited(const struct recorder *r, const struct book *b);
 
 void recorder_drop_copy(struct recorder *r);
 

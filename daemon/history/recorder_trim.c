@@ -12,6 +12,7 @@
 #define COPY_PAUSE_US (60 * SECOND_US) /* between two copies for the sake of a shorter log */
 #define LOG_MIN_BYTES (1u << 20)       /* a shorter one is no reason for a copy */
 #define LOOK_US (60 * SECOND_US)
+#define RECENT_US (3600 * SECOND_US) /* the time to notice a mistake */
 
 static struct book *book_at(const struct recorder *r, size_t i)
 {
@@ -25,12 +26,44 @@ static int64_t earlier(int64_t a, int64_t b)
 
 /* ---- The files of one track ---------------------------------------------------------------- */
 
+/* From when on the last life has every moment. */
+static void find_since(struct book *b, const struct track *all)
+{
+    struct track t = track_of_life(all, track_last_life(all));
+    uint32_t whole = 0, serial = 0; /* the segments from `whole` on follow each other */
+
+    for (size_t i = 0; i < t.n; i++) {
+        const struct track_file *f = &t.files[i];
+
+        if (f->kind == TRACK_START || (f->kind == TRACK_LOG && f->serial != serial + 1)) {
+            whole = f->serial;
+        } else if (f->kind == TRACK_GAP) {
+            whole = f->serial + 1;
+        }
+        serial = track_is_segment(f) ? f->serial : serial;
+    }
+    b->since_us = 0;
+    b->has_gap = false;
+    b->is_cut = t.n > 0 && t.n == all->n && t.files[0].serial > 1;
+    for (size_t i = 0; i < t.n && b->since_us == 0; i++) {
+        const struct track_file *f = &t.files[i];
+
+        if (track_is_base(f) && f->serial >= whole) {
+            b->since_us = f->time_us;
+            b->is_from_birth = f->kind == TRACK_START;
+        } else if (track_is_base(f)) {
+            b->has_gap = true;
+        }
+    }
+}
+
 static void take_stock(struct book *b, const struct track *t)
 {
-    uint32_t run = track_run_of(t, UINT32_MAX), newest = 0;
+    uint32_t newest = 0;
 
+    find_since(b, t);
     b->bytes = b->newest_bytes = b->copy_bytes = 0;
-    b->base_us = b->since_us = 0;
+    b->base_us = 0;
     b->cut_serial = 0;
     for (size_t i = 0; i < t->n; i++) {
         const struct track_file *f = &t->files[i];
@@ -42,10 +75,8 @@ static void take_stock(struct book *b, const struct track *t)
             b->cut_serial = f->serial;
             b->cut_us = newest != 0 ? f->time_us : 0; /* without a base, they are of no use */
         }
-        if (b->since_us == 0 && f->serial >= run) {
-            b->since_us = f->time_us;
-            b->is_from_birth = f->kind == TRACK_START;
-        }
+        b->cut_us = earlier(b->cut_us, f->time_us); /* a clock may have been ahead */
+        b->base_txid = f->number;
         newest = f->serial;
         b->base_us = f->time_us;
         b->copy_bytes = f->kind == TRACK_COPY ? f->bytes : 0;
@@ -77,7 +108,11 @@ void book_cut(struct recorder *r, struct book *b, uint32_t serial)
     struct track t = {.dir = r->dir, .db = b->name};
     char path[TRACK_PATH_BYTES];
     bool is_stuck = track_list(&t) != FLO_OK;
+    const struct track_file *first = track_segment_from(&t, serial);
 
+    if (first != NULL && first->life != LIFE_UNKNOWN) {
+        book_note_life(r, b, first->serial, first->life);
+    }
     for (int copies = 1; copies >= 0; copies--) {
         for (size_t i = 0; i < t.n && t.files[i].serial < serial; i++) {
             if ((t.files[i].kind == TRACK_COPY) == copies &&
@@ -98,26 +133,23 @@ void book_cut(struct recorder *r, struct book *b, uint32_t serial)
 
 /* ---- What goes ----------------------------------------------------------------------------- */
 
-static bool is_recorded(const struct recorder *r, const struct book *b)
-{
-    return b->has_base || r->copying == b;
-}
-
 /* The time of the last moment that is lost with the files that are next to go. */
 static int64_t next_loss_us(const struct recorder *r, const struct book *b)
 {
-    return b->cut_serial != 0                   ? b->cut_us
-           : !is_recorded(r, b) && b->bytes > 0 ? b->written_us
-                                                : NEVER;
+    if (b->cut_serial != 0) {
+        return b->cut_us;
+    }
+    return !book_is_recorded(r, b) && b->bytes > 0 ? b->written_us : NEVER;
 }
 
 /* False: nothing could be removed. */
 static bool cut_oldest(struct recorder *r, struct book *b)
 {
     uint64_t before = b->bytes;
+    uint32_t serial = b->cut_serial;
 
-    book_cut(r, b, b->cut_serial != 0 ? b->cut_serial : UINT32_MAX);
-    return b->bytes < before;
+    book_cut(r, b, serial != 0 ? serial : UINT32_MAX);
+    return b->bytes < before || b->cut_serial != serial;
 }
 
 uint64_t recorder_bytes(const struct recorder *r)
@@ -141,17 +173,25 @@ static int largest_first(const void *a, const void *b, void *r)
     return (x < y) - (x > y);
 }
 
-/* True if something went. A pass ends where a track that it has cut has the oldest files again. */
-static bool shed_oldest(struct recorder *r, struct book **sorted)
+/* Would the next cut take the state just before the newest copy, or before a drop, while a mistake
+ * may still be noticed? */
+static bool is_precious(const struct recorder *r, const struct book *b)
 {
+    return (b->cut_serial == 0 || b->cut_us == b->base_us) &&
+           next_loss_us(r, b) > r->now_us - r->doubt_us - RECENT_US;
+}
+
+/* True if something went. A pass ends where a track that it has cut has the oldest files again. */
+static bool shed_oldest(struct recorder *r, struct book **sorted, bool spares)
+{
+    uint64_t bytes = spares ? r->policy.share_bytes : r->policy.most_bytes;
     int64_t until = NEVER - 1;
     bool went = false;
 
     qsort_r(sorted, r->books.n, sizeof *sorted, oldest_first, r);
-    for (size_t i = 0; i < r->books.n && recorder_bytes(r) > r->policy.share_bytes &&
-                       next_loss_us(r, sorted[i]) <= until;
-         i++) {
-        if (cut_oldest(r, sorted[i])) {
+    for (size_t i = 0;
+         i < r->books.n && recorder_bytes(r) > bytes && next_loss_us(r, sorted[i]) <= until; i++) {
+        if (!(spares && is_precious(r, sorted[i])) && cut_oldest(r, sorted[i])) {
             went = true;
             until = earlier(until, next_loss_us(r, sorted[i]));
         }
@@ -187,14 +227,14 @@ static void shed(struct recorder *r)
     sorted = malloc(r->books.n * sizeof *sorted);
     if (sorted != NULL) { /* else next time */
         memcpy(sorted, r->books.items, r->books.n * sizeof *sorted);
-        while (shed_oldest(r, sorted) && recorder_bytes(r) > r->policy.share_bytes) {
+        while (shed_oldest(r, sorted, true) || shed_oldest(r, sorted, false)) {
         }
         shed_tracks(r, sorted);
     }
     free(sorted);
 }
 
-static bool is_awaited(const struct recorder *r, const struct book *b)
+bool book_is_awaited(const struct recorder *r, const struct book *b)
 {
     for (unsigned i = 0; i < r->n_parcels; i++) {
         if (r->parcels[i].book == b) {
@@ -204,15 +244,20 @@ static bool is_awaited(const struct recorder *r, const struct book *b)
     return false;
 }
 
+/* Moments before this time need not be kept. */
+static int64_t horizon_us(const struct recorder *r)
+{
+    return r->now_us - r->doubt_us - r->policy.window_us;
+}
+
 static void expire(struct recorder *r)
 {
     for (size_t i = r->books.n; i-- > 0;) {
         struct book *b = book_at(r, i);
 
-        while (next_loss_us(r, b) <= r->now_us - r->policy.window_us && cut_oldest(r, b)) {
+        while (next_loss_us(r, b) <= horizon_us(r) && cut_oldest(r, b)) {
         }
-        if (b->bytes == 0 && b->tip.position.txid == 0 && b->next_fragment == 0 && !b->is_dirty &&
-            !is_awaited(r, b)) {
+        if (b->bytes == 0 && !b->is_live && !b->is_dirty && !book_is_awaited(r, b)) {
             name_list_remove(&r->books, b);
             buf_close(&b->pending);
             free(b);
@@ -230,24 +275,46 @@ uint64_t book_room(const struct recorder *r, const struct book *b, uint64_t newe
     return all > others ? all - others : 0;
 }
 
-/* When it should be copied. A moment costs its reader the base and the log behind it, so that log is
- * kept at about twice the copy; and shorter if it would crowd out the other tracks. */
-static int64_t copy_due_us(const struct recorder *r, const struct book *b)
+static bool is_whole(const struct book *b)
+{
+    return b->has_base && b->since_us != 0;
+}
+
+/* A copy after a large mistake could take the room of the state before it. Such a copy waits until
+ * that state is old, or the log itself needs the room. */
+static bool would_evict(const struct recorder *r, const struct book *b, uint64_t newest_bytes)
+{
+    uint64_t copy_bytes = b->copy_bytes != 0 ? b->copy_bytes : b->newest_bytes;
+
+    return newest_bytes + copy_bytes > r->policy.share_bytes &&
+           newest_bytes < r->policy.most_bytes / 8 * 7 &&
+           b->base_us > horizon_us(r) - r->policy.copy_every_us;
+}
+
+/* The uptime at which it should be copied. A moment costs its reader the base and the log behind it,
+ * so that log is kept at about twice the copy; and shorter if it would crowd out the other tracks. */
+static int64_t copy_due_us(const struct recorder *r, const struct book *b, uint64_t newest_bytes)
 {
     uint64_t log = b->newest_bytes - b->copy_bytes;
+    int64_t based_us = r->uptime_us - (r->now_us - b->base_us);
 
     if (b->tip.position.txid == 0 || r->copying == b) {
         return NEVER;
     }
-    if (!b->has_base || b->is_distrusted ||
+    if (!is_whole(b) || b->is_distrusted) {
+        return 0;
+    }
+    if (b->tip.position.txid <= b->base_txid || would_evict(r, b, newest_bytes)) {
+        return NEVER;
+    }
+    if (b->base_us > r->now_us + CLOCKS_DIFFER_US ||
         (log > r->policy.share_bytes / 8 && log > b->copy_bytes / 2 && log > LOG_MIN_BYTES / 16)) {
         return 0;
     }
     if (log > LOG_MIN_BYTES && log > 2 * b->copy_bytes) {
-        return b->base_us + earlier(COPY_PAUSE_US, r->policy.copy_every_us);
+        return based_us + earlier(COPY_PAUSE_US, r->policy.copy_every_us);
     }
-    return b->written_us > b->base_us || b->copy_bytes == 0 ? b->base_us + r->policy.copy_every_us
-                                                            : NEVER;
+    return based_us + r->policy.copy_every_us;
 }
 
 static bool fits(const struct recorder *r, const struct book *b, uint64_t newest_bytes)
@@ -256,16 +323,30 @@ static bool fits(const struct recorder *r, const struct book *b, uint64_t newest
            book_room(r, b, newest_bytes);
 }
 
-static void count_book(const struct book *b, bool has_room, struct history_status *s,
-                       int64_t *oldest_us)
+static void count_as(uint64_t *n, char example[DB_NAME_MAX + 1], const struct book *b)
 {
-    if (b->has_base) {
+    if ((*n)++ == 0) {
+        snprintf(example, DB_NAME_MAX + 1, "%s", db_label(b->name));
+    }
+}
+
+static void count_book(const struct recorder *r, const struct book *b, bool has_room,
+                       struct history_status *s, int64_t *oldest_us)
+{
+    bool is_short = !b->is_from_birth && b->since_us > r->now_us - r->policy.window_us;
+
+    if (is_whole(b)) {
         *oldest_us = earlier(*oldest_us, b->since_us);
         s->since_us = !b->is_from_birth && b->since_us > s->since_us ? b->since_us : s->since_us;
+        if (is_short && b->has_gap) {
+            count_as(&s->n_with_gap, s->with_gap, b);
+        } else if (is_short && b->is_cut) {
+            count_as(&s->n_shortened, s->shortened, b);
+        }
     } else if (b->tip.position.txid > 0) {
         s->n_without++;
-        if (!has_room && s->n_too_large++ == 0) {
-            snprintf(s->too_large, sizeof s->too_large, "%s", db_label(b->name));
+        if (!has_room) {
+            count_as(&s->n_too_large, s->too_large, b);
         }
     }
 }
@@ -280,14 +361,15 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
     shed(r);
     *status = (struct history_status){.bytes = recorder_bytes(r),
                                       .share_bytes = r->policy.share_bytes};
-    plan->due_us = r->now_us + (r->n_parcels > 0 ? SECOND_US : LOOK_US);
+    plan->due_us = r->uptime_us + (r->n_parcels > 0 ? SECOND_US : LOOK_US);
     for (size_t i = 0; i < r->books.n; i++) {
         newest_bytes += book_at(r, i)->newest_bytes;
     }
     for (size_t i = 0; i < r->books.n; i++) {
         const struct book *b = book_at(r, i);
         bool has_room = fits(r, b, newest_bytes);
-        int64_t due_us = has_room ? copy_due_us(r, b) : NEVER, loss_us = next_loss_us(r, b);
+        int64_t due_us = has_room ? copy_due_us(r, b, newest_bytes) : NEVER;
+        int64_t loss_us = next_loss_us(r, b);
 
         due_us = due_us > b->retry_us ? due_us : b->retry_us;
         /* Of those that are due at once, the one that was written to last. */
@@ -296,9 +378,10 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
             next = b;
             next_us = due_us;
         }
-        plan->due_us = loss_us != NEVER ? earlier(plan->due_us, loss_us + r->policy.window_us)
-                                        : plan->due_us;
-        count_book(b, has_room, status, &oldest_us);
+        if (loss_us != NEVER) {
+            plan->due_us = earlier(plan->due_us, r->uptime_us + (loss_us - horizon_us(r)));
+        }
+        count_book(r, b, has_room, status, &oldest_us);
     }
     status->since_us = status->since_us == 0 && oldest_us != NEVER ? oldest_us : status->since_us;
     if (status->n_without == status->n_too_large) {
@@ -306,6 +389,6 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
     }
     snprintf(status->error, sizeof status->error, "%.*s", (int)sizeof status->error - 1, r->why);
     snprintf(plan->copy, sizeof plan->copy, "%s",
-             next != NULL && next_us <= r->now_us ? next->name : "");
+             next != NULL && next_us <= r->uptime_us ? next->name : "");
     plan->due_us = earlier(plan->due_us, next_us);
 }

@@ -158,7 +158,7 @@ const char *status_archive_problem(const struct archive_status *a, char out[STAT
     int n = 0;
 
     out[0] = '\0';
-    if (a->behind_us >= ARCHIVE_LATE_US || (a->behind_us > 0 && a->error[0] != '\0')) {
+    if (a->behind_us >= a->interval_us + ARCHIVE_LATE_US || (a->behind_us > 0 && a->error[0] != '\0')) {
         n = snprintf(out, STATUS_PROBLEM_BYTES, "is %s behind", moment_span(a->behind_us, span));
     }
     if (a->error[0] != '\0') {
@@ -182,7 +182,7 @@ static void check_history(struct checks *c, const struct node_status *s)
               h->n_too_large > 0 ? REMEDY("free some disk space, or raise history-bytes", FIX_ROOM)
                                  : REMEDY(NULL, FIX_LOG));
     }
-    if (s->archive.is_sender) {
+    if (s->archive.is_sender || s->archive.error[0] != '\0') {
         check(c, "archive", status_archive_problem(&s->archive, why)[0] == '\0', '!', why,
               REMEDY("writes go on, and what is missing is sent once that is mended", FIX_LOG));
     }

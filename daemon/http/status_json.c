@@ -516,7 +516,10 @@ static json_t *history_json(const struct history_status *h)
     if (!h->is_on) {
         return json_null();
     }
-    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "since", time_text((h->since_us + 999) / 1000),
+    return json_pack("{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}",
+                     "since", time_text((h->since_us + 999) / 1000),
+                     "databases_with_gaps", number(h->n_with_gap), "with_gap", text_or_null(h->with_gap),
+                     "databases_shortened", number(h->n_shortened), "shortened", text_or_null(h->shortened),
                      "window_ms", number((uint64_t)h->window_us / 1000), "size_bytes", number(h->bytes),
                      "share_bytes", number(h->share_bytes), "databases_without", number(h->n_without),
                      "too_large", text_or_null(h->too_large), "error", text_or_null(h->error));
@@ -526,15 +529,23 @@ static json_t *archive_json(const struct archive_status *a)
 {
     uint64_t behind_ms = ((uint64_t)a->behind_us + 999) / 1000; /* 0 only if it lacks nothing */
     char problem[STATUS_PROBLEM_BYTES];
+    json_t *notes;
 
     if (a->url == NULL) {
         return json_null();
     }
-    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o}", "url", text(a->url), "keep_ms",
+    notes = json_array();
+    for (unsigned i = 0; i < a->n_notes; i++) {
+        append(&notes, text(a->notes[i]));
+    }
+    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "url", text(a->url), "keep_ms",
                      number((uint64_t)a->keep_us / 1000), "sender", a->is_sender, "behind_ms",
-                     a->is_sender ? number(behind_ms) : json_null(), "complete_until",
+                     a->is_sender || behind_ms > 0 ? number(behind_ms) : json_null(), "complete_until",
                      time_text(a->sent_us / 1000), "error", text_or_null(a->error), "problem",
-                     text_or_null(status_archive_problem(a, problem)));
+                     text_or_null(status_archive_problem(a, problem)), "interval_ms",
+                     number((uint64_t)a->interval_us / 1000), "cluster",
+                     a->cluster != 0 ? json_sprintf("%016" PRIx64, a->cluster) : json_null(),
+                     "losses", number(a->n_losses), "notes", notes);
 }
 
 static void add_command(void *list, const char *label, const char *command)

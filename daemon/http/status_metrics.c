@@ -249,12 +249,18 @@ static void history_metrics(FILE *f, const struct node_status *s)
               "How far back one can go; 0: there is no history yet.");
         gauge(f, "flotilla_history_databases_without", h->n_without,
               "Databases that have no history here.");
+        gauge(f, "flotilla_history_databases_with_gaps", h->n_with_gap,
+              "Databases whose history has a gap here.");
+        gauge(f, "flotilla_history_databases_shortened", h->n_shortened,
+              "Databases whose history is shorter than configured here.");
     }
     if (a->url != NULL) {
         gauge(f, "flotilla_archive_sender", a->is_sender, "1 if this node sends to the archive.");
         gauge(f, "flotilla_archive_failing", a->error[0] != '\0', "1 if something cannot be sent.");
         gauge(f, "flotilla_archive_behind_seconds", (uint64_t)a->behind_us / 1000000,
               "Age of the oldest transaction that the archive may lack.");
+        counter(f, "flotilla_archive_losses_total", a->n_losses,
+                "How often this node has found files of a database missing from the archive.");
     }
 }
 

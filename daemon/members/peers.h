@@ -68,6 +68,7 @@ struct peer
     uint64_t reported_at; /* uv_now() */
     uint64_t term, index, ready_term, ready_index, leader_term, free_bytes;
     bool lame_duck, no_room;
+    bool has_archive; /* the setting */
     uint32_t format; /* of log entries that it reads; 0: not heard yet */
     struct peer_db *dbs; /* owned; in the order of their names */
     unsigned n_dbs;

@@ -8,7 +8,7 @@ import subprocess
 import time
 
 import harness
-from backups import PATIENCE_S, BackupTest, ask, metric, seconds_of, true_time, words_in
+from backups import PATIENCE_S, BackupTest, ask, metric, true_time, words_in
 from harness import wait_for
 from releases import THIRD, released
 from test_archive import archive_of, txids_of
@@ -48,7 +48,8 @@ class FilledTest(BackupTest):
         return [txids_of(file)[1] for level in levels for file in self.place.files(folder, level)]
 
     def wait_pruned(self, folder):
-        wait_for(f"{folder} to be pruned", lambda: not (self.place.root / folder).exists(), PATIENCE_S)
+        """The files that say "dropped" stay while the name has an earlier folder."""
+        wait_for(f"{folder} to be pruned", lambda: not (self.place.root / folder / "ltx").exists(), PATIENCE_S)
 
 
 # ---- Tests --------------------------------------------------------------------
@@ -126,6 +127,9 @@ class TestClusters(FilledTest):
         self.assertIn("--cluster", self.restore(new, "app", code=1).said)
         self.restore(new, "--cluster", lost["cluster"])
         self.assertEqual(contents(new), {"app": ["precious"]})
+        new.add("app", "mistake")
+        self.restore(new, "--cluster", lost["cluster"], "--yes")
+        self.assertEqual(contents(new), {"app": ["precious"]})
 
     def test_clusters_that_take_over_from_each_other_need_no_choice(self):
         self.filled("first", "app", "idle").stop()
@@ -153,6 +157,32 @@ class TestClusters(FilledTest):
         self.wait_pruned("erased.db~2")
         second.stop()
         self.assertEqual(contents(self.recovered()), {"app": ["one", "two"]})
+
+    def test_rows_that_were_erased_after_a_takeover_do_not_return(self):
+        self.filled("secret", "app").stop()
+        second = self.site()
+        self.restore(second)
+        second.run("restore", "app", "--at", 1, "--yes")
+        second.wait_sent()
+        self.assertEqual(self.recovered().sql("app", "SELECT * FROM sqlite_schema")["results"][0]["rows"], [])
+
+    def test_a_cluster_that_comes_back_from_an_older_disk_prunes_nothing_that_it_has_lost(self):
+        site = self.filled("one", "app")
+        site.stop()
+        subprocess.run(["cp", "-a", site[1].dir, self.base / "snapshot"], check=True)
+        site.start(site[1])
+        site.add("app", "two")
+        site.make("later", "precious")
+        site.wait_sent()
+        site.stop()
+        shutil.rmtree(site[1].dir)
+        shutil.move(self.base / "snapshot", site[1].dir)
+        site.start(site[1])
+        site.wait_sent()
+        self.assertEqual([row["folder"] for row in self.listing() if row["dropped_at"]], [])
+        self.assertIn("--folder app.db", self.fetch("app").said)
+        self.assertEqual(self.archived("app", "--folder", "app.db"), ["one", "two"])
+        self.assertEqual(self.archived("later"), ["precious"])
 
 
 class TestLives(FilledTest):
@@ -303,6 +333,22 @@ class TestUpToDate(FilledTest):
         shutil.rmtree(self.place.root / "idle.db")
         self.assertIn("idle", self.read_archive("history", "--verify", code=1).said)
 
+    def test_verify_misses_a_dropped_database_that_has_not_expired(self):
+        site = self.filled("one", "app", "dropped")
+        site.drop("dropped")
+        site.wait_sent()
+        shutil.rmtree(self.place.root / "dropped.db")
+        self.assertIn("dropped.db has no whole copy", self.read_archive("history", "--verify", code=1).said)
+
+    def test_without_the_list_of_databases_a_restore_of_all_fails(self):
+        site = self.filled("one", "app")
+        site.create("empty")
+        site.wait_sent()
+        site.stop()
+        for folder in "app.db", "flotilla~clusters":
+            shutil.rmtree(self.place.root / folder)
+        self.assertIn("may be missing", self.read_archive("restore", "--to", self.base / "all", code=1).said)
+
     def test_the_listing_shows_missing_transactions_as_a_gap(self):
         site, txids = self.filled("one", "app"), []
         for word in "two", "three":
@@ -356,6 +402,19 @@ class TestRestore(FilledTest):
         self.restore(new)
         self.assertEqual(contents(new), {"app": ["one"], "users": ["one"]})
 
+    def test_a_database_that_an_interrupted_run_has_left_empty_counts_as_taken_over(self):
+        first = self.filled("one", "app")
+        first.sql("app", "CREATE TABLE IF NOT EXISTS u(x)")
+        first.wait_sent()
+        first.stop()
+        new = self.site()
+        new.create("app")
+        new.sql("app", "PRAGMA user_version = 0")
+        self.restore(new)
+        new.add("app", "two")
+        new.wait_sent()
+        self.assertEqual(contents(self.recovered()), {"app": ["one", "two"]})
+
     def test_a_second_run_does_not_replace_what_was_written_since(self):
         self.filled("one", "app").stop()
         new = self.recovered()
@@ -390,8 +449,7 @@ class TestRestore(FilledTest):
         done = self.fetch("app")
         restored = json.loads(done.stdout)["restored"]
         self.assertEqual(restored["txid"], str(txid))
-        # The archive's files have their times in milliseconds.
-        self.assertTrue(abs(seconds_of(restored["time"]) - seconds_of(shown)) < 0.002, (restored, shown))
+        self.assertEqual(restored["time"], shown)
         self.assertTrue(done.file.read_bytes() == data)
 
     def test_to_replaces_a_different_file_only_with_yes(self):

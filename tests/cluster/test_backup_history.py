@@ -170,6 +170,14 @@ class TestClocks(BackupTest):
     def test_true_times_select_the_right_state_after_a_jump_back(self):
         self.check_true_times(-HOUR)
 
+    def test_a_label_that_is_sent_again_has_the_jumps(self):
+        _, moments = self.write_across(HOUR)
+        label = self.place.root / "app.db" / "name"
+        label.unlink()
+        wait_for("the label", lambda: '"jumps":[[' in label.read_text(), PATIENCE_S)
+        for _, when, words in moments:
+            self.assertEqual(self.archived("app", "--at", when), words)
+
     def check_shown_times(self, shift):
         site, moments = self.write_across(shift)
         table = site.run("history", "app").stdout
@@ -274,9 +282,9 @@ class TestMistake(RewindTest, test_disk_full.FullDisk):
                 time.sleep(0.1)
             time.sleep(1.5)
         settle(self.write(c, "CREATE TABLE t AS WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 20000) "
-                             "SELECT i AS price, randomblob(990) FROM n"))
+                             "SELECT i AS price, randomblob(990) AS b FROM n"))
         before = self.write(c, "INSERT INTO t VALUES (20001, NULL)")
-        settle(self.write(c, "UPDATE t SET price = 0"))
+        settle(self.write(c, "UPDATE t SET price = 0, b = randomblob(990)"))
         status, answer = ask(node, self.database, f"/sql?at={before}", "POST", "SELECT max(price) FROM t")
         self.assertEqual(status, 200, answer)
         self.assertEqual(answer["results"][0]["rows"], [[20001]])

@@ -182,8 +182,16 @@ class Story:
             step()
         self.place.start()
 
-    def jump(self, sign):
+    def settled_leader(self):
+        """A copy after a gap is dated by the node's own clock, so that must not be wrong meanwhile."""
         leader = self.site.leader()
+        for life in self.live():
+            wait_for(f"the leader to have {life.name}",
+                     lambda: ask_at(leader, life.name, life.states[-1].txid)[0] == 200, PATIENCE_S)
+        return leader
+
+    def jump(self, sign):
+        leader = self.settled_leader()
         self.site.shift_clock(leader, sign * self.random.choice([90, HOUR, 30 * DAY]))
         for life in self.random.choices(self.live(), k=3):
             self.written_in_jump.add(life.name)
@@ -197,7 +205,7 @@ class Story:
         self.jump(-1)
 
     def recreate_in_jump(self):
-        leader, name = self.site.leader(), self.drop()
+        leader, name = self.settled_leader(), self.drop()
         self.site.shift_clock(leader, self.random.choice([-HOUR, HOUR]))
         self.misdated.add(name)
         self.write(name)
@@ -292,7 +300,8 @@ class Model:
         what = f"node {node.id}, txid {state.txid} by {way} {at}: {answer}"
         if status != 200:
             is_excused = way == "true time" and self.blames_clock(name, str(answer))
-            self.assertTrue(is_excused or (status == 404 and not is_claimed), what)
+            is_gap = status == 404 or ".parcel is missing" in str(answer)
+            self.assertTrue(is_excused or (is_gap and not is_claimed), what)
             self.checked["history refused"] += 1
             return set()
         self.assertEqual((int(answer["at"]["txid"]), words_of(answer)), (state.txid, state.words), what)

@@ -15,6 +15,7 @@ import harness
 from harness import SqlError, wait_for
 from running import SHARED, STATIC, Programs
 from test_any_name import make_plain
+from test_rewind import now
 
 
 def query(path, sql="SELECT group_concat(x) FROM t"):
@@ -60,8 +61,8 @@ class FileTest(Programs, harness.ClusterTest):
             wait_for(f"{rows} in {name} on node {node.id}",
                      lambda: query(node.dir / self.database / name) == rows, 20)
 
-    def restored(self, name, txid):
-        done = self.cluster.cli("restore", f"{self.database}/{name}", "--at", str(txid), "--as",
+    def restored(self, name, at):
+        done = self.cluster.cli("restore", f"{self.database}/{name}", "--at", str(at), "--as",
                                 f"{self.database}/restored.db", "--node", "1")
         self.assertEqual(done.returncode, 0, done.stderr)
         return query(self.folder / "restored.db")
@@ -71,6 +72,7 @@ class EitherWay:
     def test_delete_then_create_is_empty_and_the_old_one_restorable(self):
         self.add("a.db", "old")
         self.add("a.db", "older")
+        before = now()  # a txid would mean the new database
         for ending in "-shm", "", "-wal":
             self.file("unlink", "a.db" + ending)
         self.assertEqual(os.listdir(self.folder), [])
@@ -78,7 +80,7 @@ class EitherWay:
         self.everywhere("a.db", None)
         self.add("a.db", "new")
         self.everywhere("a.db", "new")
-        self.assertEqual(self.restored("a.db", 4), "old,older")
+        self.assertEqual(self.restored("a.db", before), "old,older")
 
     def test_build_then_rename(self):
         outside = self.cluster.base / "built.db"

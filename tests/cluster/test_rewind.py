@@ -206,7 +206,7 @@ class TestMoments(RewindTest):
     def test_a_damaged_file_is_named_and_another_node_has_the_moment(self):
         c, txids = self.fill(n=30)
         self.assertEqual(self.count_at(self.cluster[1], "now"), 30)
-        log, = track(self.cluster[1], self.database).iterdir()
+        log, = track(self.cluster[1], self.database).glob("*.start")
         with open(log, "r+b") as f:
             f.seek(log.stat().st_size // 2)
             f.write(b"damage")
@@ -300,7 +300,7 @@ class TestSmallDisk(RewindTest, test_disk_full.FullDisk):
 
         def fits():
             try:
-                return sum(os.stat(f).st_size for f in track(node, self.database).glob("*")) < 25 * MB
+                return sum(os.stat(f).st_size for f in track(node, self.database).glob("*")) < self.size_mb // 2 * MB
             except FileNotFoundError:  # it is being cut
                 return False
         for i in range(100):
@@ -308,7 +308,7 @@ class TestSmallDisk(RewindTest, test_disk_full.FullDisk):
             if i % 4 == 0:
                 self.count_at(node, "now")  # so that it is not all one round
                 wait_for("the history to fit", fits)
-        self.assertTrue(4 * MB < history(node)["size_bytes"] and history(node)["share_bytes"] < 25 * MB, history(node))
+        self.assertTrue(4 * MB < history(node)["size_bytes"] and history(node)["share_bytes"] < self.size_mb // 2 * MB, history(node))
         self.assertEqual(self.count_at(node, last - 2), 5)
         self.assertEqual(sql_at(node, self.database, txids[0], "SELECT 1")[0], 404)
 

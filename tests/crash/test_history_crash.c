@@ -244,11 +244,11 @@ int __wrap_unlink(const char *path)
 
 static void live(unsigned from, unsigned to)
 {
-    struct feed feed = {.db = PAST_DB, .number = from > 0};
+    struct feed feed = node_feed(&node, &store);
     int64_t next_us;
     struct line l;
 
-    line_init(&l, &store, PAST_DB, 1);
+    line_init(&l, &store, PAST_DB, (struct line_id){1, false});
     for (unsigned i = from; i < to; i++) {
         unsigned n_copies = node.n_copies;
         int64_t now_us = past->steps[i].at.time_us + (i + 1 < past->n ? 1 : 2 * SLICE_US);
@@ -263,7 +263,7 @@ static void live(unsigned from, unsigned to)
             (void)line_prune(&l, now_us - WINDOW_US, &next_us); /* a failure leaves more */
         }
     }
-    assert_int_equal(feed.number, 1);
+    assert_int_equal(feed.label.id.number, 1);
     feed_rest(&feed);
 }
 

@@ -6,13 +6,16 @@
  *   3  S3's XML       every key fits, and a listing is accepted only if it is whole
  *   4  a folder       a database has exactly one
  *   5  an LTX file    a draft comes to a moment only with that moment's checksum
- *   6  a segment      the same for its changes; the hashes of its frames are put right */
+ *   6  a segment      the same for its changes; the hashes of its frames are put right
+ *   7  a record       with its hash put right, a label or a roster is written and read again, the same */
+#include <inttypes.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "archive/roster.h"
 #include "archive/s3_answer.h"
 #include "archive/s3_verdict.h"
 #include "core/error.h"
@@ -83,7 +86,7 @@ static void check_answer(char *text, size_t n)
 
 static void check_folder(const char *text)
 {
-    char db[DB_NAME_MAX + 1], folder[TRACK_FOLDER_BYTES];
+    char db[DB_NAME_MAX + 1], folder[TRACK_FOLDER_BYTES], escaped[LINE_NAME_BYTES];
 
     if (track_database(text, db)) {
         track_folder(db, folder);
@@ -92,6 +95,37 @@ static void check_folder(const char *text)
     if (db_name_valid(text)) {
         track_folder(text, folder);
         REQUIRE(track_database(folder, db) && strcmp(db, text) == 0);
+        REQUIRE(track_unescape(line_escape(text, escaped), db) && strcmp(db, text) == 0);
+    }
+}
+
+/* False: it is neither a label nor a roster. */
+static bool rewrite_record(const char *record, char out[RECORD_MAX])
+{
+    FILE *f = fmemopen(out, RECORD_MAX, "w");
+    char db[DB_NAME_MAX + 1];
+    struct roster roster;
+    struct label label;
+    struct jumps jumps;
+    bool is_taken = label_parse(record, db, &label, &jumps);
+
+    REQUIRE(f != NULL);
+    if (is_taken) {
+        REQUIRE(db_name_valid(db) && label_print(f, db, &label, &jumps));
+    } else {
+        is_taken = roster_parse(record, &roster) && roster_print(f, &roster);
+    }
+    REQUIRE(fclose(f) == 0);
+    return is_taken;
+}
+
+static void check_record(const char *text)
+{
+    char record[RECORD_MAX], once[RECORD_MAX], twice[RECORD_MAX];
+
+    snprintf(record, sizeof record, "%s %016" PRIx64 "\n", text, XXH3_64bits(text, strlen(text)));
+    if (rewrite_record(record, once)) {
+        REQUIRE(rewrite_record(once, twice) && strcmp(once, twice) == 0);
     }
 }
 
@@ -180,7 +214,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         return 0;
     }
     memcpy(text, data + 1, --n);
-    switch (data[0] % 7) {
+    switch (data[0] % 8) {
         case 0:
             check_moment(text);
             break;
@@ -196,8 +230,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         case 4:
             check_folder(text);
             break;
+        case 7:
+            check_record(text);
+            break;
         default:
-            check_file((uint8_t *)text, n, data[0] % 7 == 6);
+            check_file((uint8_t *)text, n, data[0] % 8 == 6);
     }
     free(text);
     return 0;

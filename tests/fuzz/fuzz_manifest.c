@@ -140,13 +140,12 @@ void worker_post(struct worker *w, struct job *job)
     REQUIRE(false);
 }
 
-void history_entry(struct history *h, uint64_t index, const void *entry, size_t n, bool has_parcel)
+void history_entry(struct history *h, const struct entry_facts *facts, const void *entry, size_t n)
 {
     (void)h;
-    (void)index;
+    (void)facts;
     (void)entry;
     (void)n;
-    (void)has_parcel;
 }
 
 void history_roll_call(struct history *h)

@@ -25,6 +25,7 @@ UNIT_TESTS = \
     tests/unit/test_db_ring \
     tests/unit/test_drain \
     tests/unit/test_entry \
+    tests/unit/test_era \
     tests/unit/test_events \
     tests/unit/test_ext \
     tests/unit/test_ext_commit \

@@ -19,6 +19,7 @@
 #include "core/parcel.h"
 #include "core/txn_builder.h"
 
+#define INDEX(step) ((step) + 3) /* after that of a CREATE */
 #define OK(call) assert_int_equal(call, FLO_OK)
 
 static uint64_t state;
@@ -61,7 +62,8 @@ static struct past_step *add_step(struct past *p, const struct buf *records, uin
     assert_true(p->n < PAST_STEPS_MAX);
     *s = p->n > 0 ? s[-1] : (struct past_step){.at.time_us = PAST_BEGIN_US};
     s->at.time_us += 2000 + (int64_t)(past_random() % (uint64_t)pause_us);
-    s->is_moment = false;
+    s->life = p->n == 0 || s->is_drop ? INDEX(p->n) - 1 : s->life;
+    s->is_moment = s->is_drop = false;
     buf_init(&s->entry, SIZE_MAX);
     buf_init(&s->parcel, SIZE_MAX);
     entry_head(records->data, records->len, n_records, ENTRY_FORMAT_PATHS, head);
@@ -215,6 +217,7 @@ void past_drop(struct past *p)
     s = add_step(p, &record, 1, SECOND_US);
     s->at.position = (struct position){0};
     s->n_pages = 0;
+    s->is_drop = true;
     buf_close(&record);
 }
 
@@ -269,7 +272,7 @@ void node_make(struct past_node *n, const struct past *p)
 {
     char parcels[128];
 
-    *n = (struct past_node){.past = p};
+    *n = (struct past_node){.past = p, .writer = {PAST_CLUSTER, 1}};
     snprintf(n->dir, sizeof n->dir, "%s/flotilla-past-XXXXXX",
              access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
     assert_non_null(mkdtemp(n->dir));
@@ -308,7 +311,7 @@ static void copy(struct past_node *n, unsigned i)
         r->now_us = r->now_us > s->at.time_us ? r->now_us : s->at.time_us;
     }
     if (recorder_begin_copy(r, PAST_DB, &txid) == FLO_OK &&
-        recorder_copy_head(r, s->at.position, PAST_PAGE, s->n_pages) == FLO_OK &&
+        recorder_copy_head(r, s->at, PAST_PAGE, s->n_pages) == FLO_OK &&
         recorder_copy_pages(r, s->pages[0], PAST_PAGE) == FLO_OK &&
         recorder_copy_pages(r, s->pages[1], (size_t)(s->n_pages - 1) * PAST_PAGE) == FLO_OK) {
         n->n_copies++;
@@ -322,6 +325,7 @@ void node_round(struct past_node *n, unsigned i)
 
     r->now_us = r->now_us > n->past->steps[i].at.time_us ? r->now_us
                                                          : n->past->steps[i].at.time_us + 1;
+    r->uptime_us = r->now_us;
     recorder_flush(r, NULL);
     recorder_tidy(r, &plan, &n->status);
     if (plan.copy[0] != '\0') {
@@ -338,7 +342,8 @@ void node_show(struct past_node *n, unsigned i)
     r->now_us = r->now_us > n->past->steps[i].at.time_us ? r->now_us
                                                          : n->past->steps[i].at.time_us + 1;
     recorder_begin_roll_call(r);
-    recorder_show(r, PAST_DB, n->past->steps[i].at.position, i + 1);
+    n->step = i;
+    recorder_show(r, PAST_DB, n->past->steps[i].life, n->past->steps[i].at.position, INDEX(i));
     recorder_end_roll_call(r);
 }
 
@@ -364,8 +369,11 @@ void node_play(struct past_node *n, unsigned from, unsigned to, bool is_replayed
         if (s->parcel.len > 0) {
             put_parcel(n, s);
         }
-        recorder_entry(&n->recorder, i + 1, s->at.time_us, is_replayed, s->entry.data,
-                       s->entry.len);
+        n->step = i;
+        n->recorder.uptime_us = s->at.time_us;
+        recorder_entry(&n->recorder,
+                       &(struct log_entry){INDEX(i), s->life, s->at.time_us, 0, is_replayed},
+                       s->entry.data, s->entry.len);
         if (!is_replayed && (i % 3 == 2 || i + 1 == to)) {
             node_round(n, i);
         }
@@ -398,6 +406,44 @@ int node_rewind(const struct past_node *n, struct moment_wanted w, uint64_t newe
 
 /* ---- An archive ---------------------------------------------------------------------------- */
 
+struct feed node_feed(const struct past_node *n, struct store *s)
+{
+    struct feed f = {.db = PAST_DB};
+
+    for (unsigned number = 1;; number++) {
+        struct label label;
+        struct line l;
+
+        line_init(&l, s, PAST_DB, (struct line_id){number, false});
+        if (label_read(&l, &label, NULL) != FLO_OK) {
+            return f;
+        }
+        feed_meet(&f, &label, n->writer.cluster);
+    }
+}
+
+static void check_label(void *data, const struct label *label)
+{
+    (void)data;
+    assert_true(label->id.number > 0);
+}
+
+struct feed_turn node_turn(const struct past_node *n, struct store *s, int64_t mark_us)
+{
+    const struct past_step *step = &n->past->steps[n->step];
+
+    return (struct feed_turn){
+        .store = s,
+        .dir = n->dir,
+        .writer = n->writer,
+        .goal = {!step->is_drop, n->status.n_without == 0, step->life, step->at.position},
+        .mark_us = mark_us,
+        .first_index = UINT64_MAX,
+        .interval_us = SLICE_US,
+        .copy_every_us = INT64_MAX,
+        .labelled = check_label};
+}
+
 int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_t mark_us,
               int64_t keep_us)
 {
@@ -408,12 +454,13 @@ int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_
         struct ltx_head head;
         struct line l;
 
-        turn = (struct feed_turn){
-            .store = s, .dir = n->dir, .mark_us = mark_us, .copy_every_us = keep_us};
+        turn = node_turn(n, s, mark_us);
+        turn.copy_every_us = keep_us;
+        turn.horizon_us = mark_us - keep_us;
         rc = feed_send(f, &turn);
-        line_init(&l, s, f->db, f->number);
+        line_init(&l, s, f->db, f->label.id);
         if (rc == FLO_OK && turn.copy.serial != 0) {
-            rc = feed_send_copy(&l, n->dir, f->db, &turn.copy, &head);
+            rc = feed_send_copy(&l, n->dir, &turn.copy, &head);
         }
     }
     return rc;
@@ -436,10 +483,10 @@ int archive_rewind(struct store *s, const struct past *p, unsigned number, struc
     struct draft d;
     int rc;
 
-    line_init(&inv.line, s, PAST_DB, number);
+    line_init(&inv.line, s, PAST_DB, (struct line_id){number, false});
     OK(inventory_take(&inv));
     OK(draft_open(&d, s->temporary));
-    rc = retrieve(&inv, w, &d);
+    rc = retrieve(&inv, aim_of(w), &d);
     if (rc == FLO_OK) {
         assert_true(past_has(p, &d));
         *out = d.at;
@@ -461,7 +508,7 @@ unsigned archive_faults(struct store *s, unsigned number)
     unsigned n_faults;
     struct draft d;
 
-    line_init(&inv.line, s, PAST_DB, number);
+    line_init(&inv.line, s, PAST_DB, (struct line_id){number, false});
     OK(inventory_take(&inv));
     OK(draft_open(&d, s->temporary));
     OK(retrieve_verify(&inv, &d, &n_faults));

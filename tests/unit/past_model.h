@@ -3,8 +3,8 @@
 #ifndef FLOTILLA_TESTS_PAST_MODEL_H
 #define FLOTILLA_TESTS_PAST_MODEL_H
 
+#include "archive/choice.h"
 #include "archive/feed.h"
-#include "archive/retrieve.h"
 #include "daemon/history/recorder.h"
 #include "history/rewind.h"
 
@@ -12,13 +12,16 @@
 #define PAST_PAGE 512
 #define PAST_PAGES_MAX 48
 #define PAST_STEPS_MAX 1200
+#define SLICE_US (2 * SECOND_US)
+#define PAST_CLUSTER 7
 #define PAST_BEGIN_US (1800000000 * SECOND_US)
 
 /* One entry of raft's log, and the database after it. */
 struct past_step
 {
     struct buf entry, parcel; /* the second is empty unless the entry names one */
-    uint64_t commit_id;
+    uint64_t commit_id, life;
+    bool is_drop;
     bool is_moment; /* not in the middle of a transaction, and no drop */
     struct moment at;
     uint32_t n_pages;
@@ -57,6 +60,8 @@ struct past_node
     struct recorder recorder;
     struct history_status status;
     unsigned n_copies;
+    unsigned step; /* the last one that it was told of */
+    struct roster_name writer;
 };
 
 /* In a new directory. It keeps everything for a day, unless recorder.policy is changed. */
@@ -84,8 +89,12 @@ static inline struct moment_wanted by_txid(uint64_t txid)
 
 static inline struct moment_wanted by_time(int64_t time_us)
 {
-    return (struct moment_wanted){.time_us = time_us};
+    return (struct moment_wanted){.time_us = time_us, .now_us = 2 * PAST_BEGIN_US};
 }
+
+/* The feed of a new process on that node, which knows the lines' labels. */
+struct feed node_feed(const struct past_node *n, struct store *s);
+struct feed_turn node_turn(const struct past_node *n, struct store *s, int64_t mark_us);
 
 /* Turns of a feed as the archiver gives them, until it has no more to send. */
 int node_send(const struct past_node *n, struct feed *f, struct store *s, int64_t mark_us,

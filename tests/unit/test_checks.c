@@ -9,8 +9,6 @@
 #include <cmocka.h>
 #include <jansson.h>
 
-#include "core/clock.h"
-#include "daemon/history/archiver.h"
 #include "daemon/http/status_json.h"
 
 static struct db_status own, theirs;
@@ -159,8 +157,6 @@ static void test_an_archive_that_lacks_anything_is_behind(void **state)
     assert_int_equal(behind_ms(0), 0);
     assert_int_equal(behind_ms(1), 1);
     assert_int_equal(behind_ms(2000), 2);
-    assert_true(behind_ms(archiver_age_us(wall_us() - 60000000)) >= 60000);
-    assert_int_equal(behind_ms(archiver_age_us(wall_us() + 60000000)), 1); /* a clock set back */
 }
 
 int main(void)

@@ -45,25 +45,18 @@ static void end(void)
     past_free(past);
 }
 
-static int found_line(void *data, const char *db, unsigned number)
-{
-    (void)data;
-    assert_string_equal(db, PAST_DB);
-    feed.number = number > feed.number ? number : feed.number;
-    return FLO_OK;
-}
-
 /* Another process sends from now on. */
 static void take_over(void)
 {
     feed_rest(&feed);
-    feed = (struct feed){.db = PAST_DB};
-    assert_int_equal(lines_list(&store, found_line, NULL), FLO_OK);
+    feed = node_feed(&nodes[1], &store);
 }
 
 static void send_at(const struct past_node *n, int64_t mark_us, int64_t keep_us)
 {
-    if (node_send(n, &feed, &store, mark_us, keep_us) != FLO_OK) {
+    int rc = node_send(n, &feed, &store, mark_us, keep_us);
+
+    if (rc != FLO_OK && rc != FLO_BUSY) { /* its copy may be ahead of its log */
         fail_msg("%s", store.why);
     }
 }
@@ -82,7 +75,7 @@ static struct inventory inventory_of(unsigned number)
 {
     struct inventory inv = {0};
 
-    line_init(&inv.line, &store, PAST_DB, number);
+    line_init(&inv.line, &store, PAST_DB, (struct line_id){number, false});
     assert_int_equal(inventory_take(&inv), FLO_OK);
     return inv;
 }
@@ -140,7 +133,7 @@ static void nodes_take_over_from_each_other_without_gap_or_double(void **state)
                     past->steps[i].at.time_us + (i + 1 < past->n ? 1 : 2 * SLICE_US), DAY_US);
         }
         inv = inventory_of(1);
-        assert_int_equal(feed.number, 1);
+        assert_int_equal(feed.label.id.number, 1);
         assert_int_equal(inv.copies.n, 1);
         assert_true(inv.merged.n >= 2);
         for (const struct line_files *files = &inv.slices; files != NULL;
@@ -161,7 +154,7 @@ static void nodes_take_over_from_each_other_without_gap_or_double(void **state)
 /* One that has lost the lead may not know it yet, however late it is. */
 static void two_nodes_make_the_same_files(void **state)
 {
-    struct feed late = {.db = PAST_DB};
+    struct feed late;
     struct inventory before, after;
 
     (void)state;
@@ -169,7 +162,7 @@ static void two_nodes_make_the_same_files(void **state)
     node_play(&nodes[1], 0, 20, false);
     node_play(&nodes[0], 0, 20, false);
     send_at(&nodes[0], past->steps[19].at.time_us, DAY_US);
-    late.number = 1;
+    late = node_feed(&nodes[1], &store);
     assert_int_equal(node_send(&nodes[1], &late, &store, past->steps[19].at.time_us, DAY_US),
                      FLO_OK);
     run(&nodes[0], 20, 60, DAY_US);
@@ -190,14 +183,80 @@ static void two_nodes_make_the_same_files(void **state)
 
 static void a_node_that_knows_less_than_the_archive_sends_nothing(void **state)
 {
+    struct store_key newer = roster_key((struct roster_name){PAST_CLUSTER, 2});
+    int fd;
+
     (void)state;
     begin(2, 60);
     run(&nodes[0], 0, 60, DAY_US);
+    fd = open_temporary(store.temporary);
+    assert_int_equal(store.methods->put(&store, &newer, fd, 0), FLO_OK);
+    close(fd);
     take_over();
-    run(&nodes[1], 0, 30, DAY_US);
-    assert_int_equal(feed.number, 1);
+    node_play(&nodes[1], 0, 30, false);
+    assert_int_equal(node_send(&nodes[1], &feed, &store, PAST_BEGIN_US + DAY_US, DAY_US),
+                     FLO_NOTLEADER);
+    assert_int_equal(node_feed(&nodes[1], &store).n_lines, 1);
+    assert_int_equal(node_feed(&nodes[1], &store).label.state, LINE_OPEN);
+
+    /* Unless it is the newest leader: then the cluster has come back from older copies. */
+    nodes[1].writer.generation = 3;
+    send_at(&nodes[1], PAST_BEGIN_US + DAY_US, DAY_US);
     assert_ends_with(past, 1, 59);
+    assert_ends_with(past, 2, 29);
     end();
+}
+
+/* As under a leader of ffbe68a, which writes no roster. */
+static void a_former_leader_that_finds_the_line_ahead_of_it_stops(void **state)
+{
+    struct feed_turn turn;
+    struct feed former;
+
+    (void)state;
+    begin(2, 60);
+    run(&nodes[0], 0, 30, DAY_US);
+    feed_rest(&feed);
+    former = feed;
+    node_play(&nodes[1], 0, 30, false);
+    run(&nodes[1], 30, 60, DAY_US);
+    turn = node_turn(&nodes[0], &store, PAST_BEGIN_US + DAY_US);
+    turn.check = CHECK_ALL;
+    assert_int_equal(feed_send(&former, &turn), FLO_NOTLEADER);
+    assert_int_equal(node_feed(&nodes[1], &store).n_lines, 1);
+    end();
+}
+
+static void lost_files_are_noticed_and_sent_again(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= 12; seed++) {
+        char path[STORE_PATH_BYTES];
+        struct feed_turn turn;
+        struct inventory inv;
+
+        begin(seed, 220);
+        run(&nodes[0], 0, past->n, DAY_US);
+        inv = inventory_of(1);
+        for (size_t i = 0; i < inv.slices.n; i++) {
+            if (i == seed * 7 % inv.slices.n || past_random() % (2 * seed) == 0) {
+                assert_int_equal(unlink(line_describe(&inv.line, &inv.slices.of[i], path)), 0);
+            }
+        }
+        if (seed % 3 == 0) {
+            assert_int_equal(unlink(line_describe(&inv.line, inv.copies.of, path)), 0);
+        }
+        turn = node_turn(&nodes[0], &store, PAST_BEGIN_US + DAY_US);
+        turn.check = seed % 3 == 0 ? CHECK_COPY : CHECK_ALL;
+        assert_int_equal(feed_send(&feed, &turn), FLO_OK);
+        assert_true(turn.has_lost && feed_is_repairing(&feed));
+        send_at(&nodes[0], turn.mark_us, 2 * DAY_US); /* in longer files, as it is late */
+        assert_false(feed_is_repairing(&feed));
+        assert_ends_with(past, 1, past->n - 1);
+        assert_int_equal(archive_faults(&store, 1), 0);
+        inventory_close(&inv);
+        end();
+    }
 }
 
 static void a_history_that_does_not_reach_back_goes_on_with_a_copy(void **state)
@@ -209,7 +268,7 @@ static void a_history_that_does_not_reach_back_goes_on_with_a_copy(void **state)
     run(&nodes[0], 0, 40, DAY_US);
     take_over();
     run(&nodes[1], 70, 120, DAY_US);
-    assert_int_equal(feed.number, 1);
+    assert_int_equal(feed.label.id.number, 1);
     assert_ends_with(past, 1, 119);
     assert_int_equal(archive_rewind(&store, past, 1, by_time(past->steps[55].at.time_us), &m),
                      FLO_CORRUPT);
@@ -232,10 +291,12 @@ static void another_cluster_never_writes_into_the_line(void **state)
             other->steps[i].at.time_us += DAY_US;
         }
         nodes[1].past = other;
+        nodes[1].writer.cluster++;
         take_over();
+        feed.n_lines = n_steps == 20 ? 0 : feed.n_lines; /* it had listed an empty archive */
         node_play(&nodes[1], 0, n_steps - 1, false);
         run(&nodes[1], n_steps - 1, n_steps, DAY_US);
-        assert_int_equal(feed.number, 2);
+        assert_int_equal(feed.label.id.number, 2);
         assert_ends_with(past, 1, 49);
         assert_ends_with(other, 2, n_steps - 1);
         assert_int_equal(archive_faults(&store, 1) + archive_faults(&store, 2), 0);
@@ -249,7 +310,6 @@ static void a_drop_ends_a_line_and_the_next_database_has_its_own(void **state)
     (void)state;
     for (unsigned at = 30; at <= 34; at++) { /* where another process takes over */
         struct inventory inv;
-        int64_t next_us, dropped_us;
 
         begin(6, 32);
         past_drop(past);
@@ -257,20 +317,16 @@ static void a_drop_ends_a_line_and_the_next_database_has_its_own(void **state)
         run(&nodes[0], 0, at, DAY_US);
         take_over();
         run(&nodes[0], at, 80, DAY_US);
-        assert_int_equal(feed.number, 2);
+        assert_int_equal(feed.label.id.number, 2);
         assert_ends_with(past, 1, 31);
         assert_ends_with(past, 2, 79);
 
         inv = inventory_of(1);
-        dropped_us = past->steps[32].at.time_us;
-        assert_int_equal(inv.dropped_us, dropped_us);
-        assert_int_equal(line_prune(&inv.line, dropped_us - 1, &next_us), FLO_OK);
-        assert_int_equal(next_us, dropped_us);
-        assert_ends_with(past, 1, 31);
-        assert_int_equal(line_prune(&inv.line, dropped_us, &next_us), FLO_OK);
+        assert_int_equal(inv.label.dropped_us, past->steps[32].at.time_us);
+        assert_int_equal(line_remove(&inv.line, false), FLO_OK);
         inventory_close(&inv);
         inv = inventory_of(1);
-        assert_int_equal(inv.bytes + (uint64_t)inv.dropped_us, 0);
+        assert_int_equal(inv.bytes + (uint64_t)inv.label.dropped_us, 0);
         inventory_close(&inv);
         end();
     }
@@ -401,12 +457,12 @@ static struct track_file last_file(enum track_kind kind, char path[TRACK_PATH_BY
 
 static void assert_asks_for_a_copy(const char *path, unsigned step)
 {
-    struct feed_turn turn = {.store = &store, .dir = nodes[0].dir, .copy_every_us = DAY_US};
+    struct feed_turn turn = node_turn(&nodes[0], &store, 0);
 
     assert_int_equal(feed_send(&feed, &turn), FLO_CORRUPT);
     assert_true(turn.is_damaged);
     assert_non_null(strstr(store.why, strrchr(path, '/')));
-    recorder_distrust(&nodes[0].recorder, PAST_DB);
+    recorder_distrust(&nodes[0].recorder, PAST_DB, 0);
     nodes[0].recorder.now_us += 2 * SECOND_US;
     node_round(&nodes[0], step);
 }
@@ -429,7 +485,7 @@ static void a_damaged_track_is_told_of_and_the_line_goes_on_from_a_copy(void **s
     flip(path, last_file(TRACK_COPY, path).bytes / 2);
     assert_asks_for_a_copy(path, written);
     run(&nodes[0], written + 1, past->n, DAY_US);
-    assert_int_equal(feed.number, 1);
+    assert_int_equal(feed.label.id.number, 1);
     assert_ends_with(past, 1, past->n - 1);
     end();
 }
@@ -448,7 +504,7 @@ static void a_gap_in_which_nothing_was_written_begins_no_new_line(void **state)
     node_round(&nodes[0], last);
     assert_int_equal(nodes[0].n_copies, 1);
     run(&nodes[0], last + 1, past->n, DAY_US);
-    assert_int_equal(feed.number, 1);
+    assert_int_equal(feed.label.id.number, 1);
     assert_int_equal(archive_faults(&store, 1), 0);
     assert_has_times(10);
     end();
@@ -543,6 +599,8 @@ int main(void)
         cmocka_unit_test(nodes_take_over_from_each_other_without_gap_or_double),
         cmocka_unit_test(two_nodes_make_the_same_files),
         cmocka_unit_test(a_node_that_knows_less_than_the_archive_sends_nothing),
+        cmocka_unit_test(a_former_leader_that_finds_the_line_ahead_of_it_stops),
+        cmocka_unit_test(lost_files_are_noticed_and_sent_again),
         cmocka_unit_test(a_history_that_does_not_reach_back_goes_on_with_a_copy),
         cmocka_unit_test(another_cluster_never_writes_into_the_line),
         cmocka_unit_test(a_drop_ends_a_line_and_the_next_database_has_its_own),

@@ -239,7 +239,9 @@ static void a_parcel_that_never_came_makes_for_a_new_copy(void **state)
     assert_int_equal(ask(by_txid(past->steps[i].at.position.txid), &m), FLO_CORRUPT);
     assert_non_null(strstr(why, ".parcel is missing"));
     assert_int_equal(take_offers(), 2);
-    assert_has(past->n - 10, past->n);
+    assert_int_equal(node.status.n_with_gap, 1);
+    assert_true(node.status.since_us > past->steps[i].at.time_us);
+    assert_has(first_step_from(node.status.since_us), past->n);
     end();
 }
 
@@ -272,11 +274,9 @@ static void a_dropped_database_stays_for_the_window_and_no_longer(void **state)
     end();
 }
 
-static void a_new_database_of_the_name_can_hide_the_old_one(void **state)
+static void a_txid_never_means_an_earlier_database_of_the_name(void **state)
 {
     struct moment m;
-    struct spot s;
-    struct track t;
 
     (void)state;
     begin(4, 60);
@@ -286,15 +286,14 @@ static void a_new_database_of_the_name_can_hide_the_old_one(void **state)
     assert_has(61, past->n);
     assert_int_equal(ask(by_time(past->steps[10].at.time_us), &m), FLO_OK);
     assert_true(position_equal(m.position, past->steps[10].at.position));
-    assert_int_equal(ask(by_txid(past->steps[59].at.position.txid), &m), FLO_OK);
+    assert_int_equal(ask(by_txid(past->steps[59].at.position.txid), &m), FLO_NOTFOUND);
 
-    t = listed();
-    rewind_keep_last_run(&t);
-    assert_int_equal(rewind_find(&t, by_time(past->steps[10].at.time_us), 0, &s, why),
-                     FLO_NOTFOUND);
-    assert_int_equal(rewind_find(&t, by_txid(past->steps[59].at.position.txid), 0, &s, why),
-                     FLO_NOTFOUND);
-    track_close(&t);
+    /* Nor on a node that has missed the drop, and finds the new one further on than the old. */
+    node_remove(&node);
+    node_make(&node, past);
+    node_play(&node, 0, 5, false);
+    node_play(&node, 72, past->n, false);
+    assert_int_equal(ask(by_txid(past_moment(past, 4)->at.position.txid), &m), FLO_NOTFOUND);
     end();
 }
 
@@ -409,7 +408,7 @@ static void a_damaged_or_missing_file_is_named_and_never_believed(void **state)
         const struct track_file *f = &t.files[i];
 
         track_path(node.dir, PAST_DB, f, path);
-        for (unsigned k = 0; k < 4; k++) {
+        for (unsigned k = 0; k < 4 && f->bytes > 0; k++) {
             uint64_t at = past_random() % (k == 0 ? 48 : f->bytes);
 
             flip(path, at);
@@ -437,7 +436,7 @@ int main(void)
         cmocka_unit_test(the_last_moment_before_a_gap_is_not_given_for_a_later_time),
         cmocka_unit_test(a_parcel_that_never_came_makes_for_a_new_copy),
         cmocka_unit_test(a_dropped_database_stays_for_the_window_and_no_longer),
-        cmocka_unit_test(a_new_database_of_the_name_can_hide_the_old_one),
+        cmocka_unit_test(a_txid_never_means_an_earlier_database_of_the_name),
         cmocka_unit_test(the_window_is_kept_and_twice_as_much_at_most),
         cmocka_unit_test(when_space_is_short_the_oldest_goes_first),
         cmocka_unit_test(a_database_that_does_not_fit_is_named_and_not_tried_for_ever),

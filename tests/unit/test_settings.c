@@ -333,9 +333,9 @@ static void bad_values(void **state)
     refused(OK_FLAGS "--max-transaction 5T", "one with K, M or G");
     refused(OK_FLAGS "--max-transaction 99999999999G", "between 65536 and");
     refused(OK_FLAGS "--max-transaction 99999999999999999999", "must be");
-    refused(OK_FLAGS "--commit-timeout 5K", "one with ms or s");
+    refused(OK_FLAGS "--commit-timeout 5K", "one with ms, s, m or h");
     refused(OK_FLAGS "--buffer-size 0", "between 1 and 100000");
-    refused(OK_FLAGS "--drain-grace 2h", "one with ms or s");
+    refused(OK_FLAGS "--drain-grace 2d", "one with ms, s, m or h");
     refused(OK_FLAGS "--drain-duration 3601s", "between 0 and 3600000");
     refused(OK_FLAGS "--kv a/b", "kv must be the name of a database");
     refused(OK_FLAGS "--kv .a", "kv must be the name of a database");

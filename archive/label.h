@@ -1,0 +1,81 @@
+/* A line's label: whose database it has, and which life of that name (history/track.h). It is the
+ * file `name`, which has the database's name and then a *record*: one line with a JSON object, a blank
+ * and the object's XXH3-64. ffbe68a wrote only the name.
+ *
+ * A cluster writes to a line, and prunes it, only if the label has its id. Errors are those of
+ * line.h. */
+#ifndef FLOTILLA_ARCHIVE_LABEL_H
+#define FLOTILLA_ARCHIVE_LABEL_H
+
+#include <stdio.h>
+
+#include "archive/line.h"
+
+#define RECORD_MAX 8192
+#define JUMPS_MAX 48
+
+struct json_t;
+
+enum line_state {
+    LINE_OPEN,
+    LINE_DROPPED,
+    LINE_CUT_OFF,  /* dropped before dropped_us, and its last transactions may be missing */
+    LINE_DIVERGED, /* the cluster went on from an earlier state. It is never pruned */
+    LINE_STATES
+};
+
+struct label
+{
+    struct line_id id;
+    uint64_t cluster; /* 0: ffbe68a wrote the line, and nothing else is known */
+    uint64_t life;
+    enum line_state state;
+    int64_t born_us, dropped_us; /* 0: not known */
+    struct moment origin;        /* its first state with a table; txid 0: not known */
+    uint64_t origin_content;     /* its checksum without the header's counters (history/draft.h) */
+    uint32_t origin_pages;
+    bool is_written;             /* else the database is empty, and needs no file */
+    bool is_inherited;           /* ffbe68a began the line */
+    uint64_t first_txid, txid;   /* the oldest copy and the last file that were seen in it */
+};
+
+/* Where eras begin (history/era.h); the newest ones. */
+struct jumps
+{
+    struct jump
+    {
+        uint64_t txid; /* the last one before it */
+        int64_t before_us, after_us, step_us;
+    } of[JUMPS_MAX];
+    unsigned n;
+};
+
+static inline bool label_is_dropped(const struct label *label)
+{
+    return label->state == LINE_DROPPED || label->state == LINE_CUT_OFF;
+}
+
+/* False: it has that jump, or a later one. */
+bool jumps_add(struct jumps *jumps, struct jump jump);
+
+/* Here and below, jumps may be NULL. */
+int label_read(const struct line *l, struct label *out, struct jumps *jumps);
+int label_write(const struct line *l, const struct label *label, const struct jumps *jumps);
+
+/* Write it unless the line has a label. Afterwards *label is the one that the line has. */
+int label_claim(const struct line *l, struct label *label);
+
+/* Complete it by the file `dropped`, which is all that ffbe68a writes after a drop. */
+int label_read_drop(const struct line *l, struct label *label);
+
+/* ---- Records, also for rosters. False: out of memory or space; damaged ---- */
+
+bool label_print(FILE *f, const char *db, const struct label *label, const struct jumps *jumps);
+bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out,
+                 struct jumps *jumps);
+
+/* record_print takes the object; record_parse gives one, or NULL. */
+bool record_print(FILE *f, struct json_t *object);
+struct json_t *record_parse(const char *record);
+
+#endif

@@ -1,0 +1,255 @@
+/* The archiver's roster (roster.h): read at the start, written when lines begin and end, and looked at
+ * now and then, which shows that the archive is still there. See tasks.h. */
+#include <inttypes.h>
+#include <string.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
+#include "archive/tasks.h"
+#include "core/clock.h"
+#include "core/error.h"
+
+#define CHECKS_TO_A_LISTING 6
+#define RETRY_US SECOND_US
+#define US_PER_BYTE 1        /* between two writes, so that a long roster takes 1 MB/s at most */
+#define TXID_US_PER_BYTE 100 /* the same, if only txids have changed */
+
+static struct store store;
+static int64_t written_at, written_bytes;
+
+/* All of the following have the lock, and give it up between these two. */
+static void begin_request(void)
+{
+    all.asked_at = uptime_us();
+    pthread_mutex_unlock(&all.lock);
+}
+
+static int end_request(int rc)
+{
+    pthread_mutex_lock(&all.lock);
+    all.asked_at = NEVER;
+    return rc;
+}
+
+/* ---- Writing ------------------------------------------------------------------------------- */
+
+/* f NULL: only count them. */
+static bool print_lines(FILE *f)
+{
+    all.roster.n_lines = 0;
+    for (size_t i = 0; i < all.tasks.n; i++) {
+        const struct task *t = all.tasks.items[i];
+
+        for (unsigned k = 0; k < t->n_lines; k++) {
+            bool is_own = t->lines[k].cluster == all.writer.cluster;
+
+            all.roster.n_lines += is_own;
+            if (is_own && f != NULL && !label_print(f, t->name, &t->lines[k], NULL)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+static int write_roster(void)
+{
+    struct store_key key = roster_key(all.writer);
+    int fd = open_temporary(all.temporary), rc;
+    FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
+
+    all.listing_at = earlier(all.unlisted_at, all.mark_at);
+    all.unlisted_at = NEVER;
+    all.has_new_txids = all.doubts_keys = false;
+    print_lines(NULL);
+    if (f != NULL && roster_print(f, &all.roster) && print_lines(f) && fflush(f) == 0) {
+        written_bytes = ftell(f);
+        begin_request();
+        rc = end_request(store.methods->put(&store, &key, fd, wall_us()));
+    } else {
+        rc = fail_at(store.why, all.temporary);
+    }
+    if (f != NULL) {
+        fclose(f);
+    } else if (fd >= 0) {
+        close(fd);
+    }
+    if (rc != FLO_OK) {
+        all.unlisted_at = earlier(all.unlisted_at, all.listing_at);
+    }
+    all.listing_at = NEVER;
+    written_at = uptime_us();
+    return rc;
+}
+
+/* Keys that one database's files refuse may be good for the others. The roster decides. */
+static bool is_write_due(int64_t now_at)
+{
+    int64_t age_us = now_at - written_at;
+
+    if (all.unlisted_at != NEVER || (all.is_ending && all.has_new_txids)) {
+        return age_us >= written_bytes * US_PER_BYTE;
+    }
+    if (all.doubts_keys && age_us >= check_every_us() / 2 + written_bytes * US_PER_BYTE) {
+        return true;
+    }
+    return all.has_new_txids && age_us >= CHECKS_TO_A_LISTING * check_every_us() &&
+           age_us >= written_bytes * TXID_US_PER_BYTE;
+}
+
+/* ---- Checking ------------------------------------------------------------------------------ */
+
+static void meet_clusters(const struct roster_names *names)
+{
+    char ids[MOMENT_WHY_BYTES] = "";
+    struct roster was = all.roster;
+
+    all.roster.n_seen = 0;
+    for (unsigned i = 0; i < names->n; i++) {
+        uint64_t cluster = names->of[i].cluster;
+
+        if (cluster == all.writer.cluster) {
+            continue;
+        }
+        if (!roster_has_seen(&was, cluster)) {
+            all.unlisted_at = earlier(all.unlisted_at, all.mark_at);
+        }
+        if (all.roster.n_seen <= 3) {
+            add_reason(ids, FLO_OK, all.roster.n_seen < 3 ? "%s%016" PRIx64 : "%sand more",
+                       ids[0] != '\0' ? ", " : "", cluster);
+        }
+        all.roster.seen[all.roster.n_seen++] = cluster;
+    }
+    say("others", ids);
+}
+
+static int check_archive(bool lists)
+{
+    struct store_key key = roster_key(all.writer);
+    struct roster_names names;
+    uint8_t byte;
+    bool is_lost;
+    int rc;
+
+    begin_request();
+    rc = end_request(store.methods->peek(&store, &key, &byte, &(size_t){1}));
+    is_lost = line_is_fault(rc);
+    if (!is_lost && (rc != FLO_OK || !lists)) {
+        return rc;
+    }
+    begin_request();
+    rc = end_request(rosters_list(&store, &names));
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    if (rosters_find(&names, all.writer.cluster).generation > all.writer.generation) {
+        die(ROSTER_SUPERSEDED);
+    }
+    meet_clusters(&names);
+    if (is_lost) {
+        all.suspect_at = uptime_us();
+        return write_roster();
+    }
+    return FLO_OK;
+}
+
+/* If the keys are refused, the process ends, and the next one reads them anew. */
+static void *keep_roster(void *unused)
+{
+    int64_t check_at = uptime_us() + check_every_us(), suspect_at = 0;
+    unsigned n_checks = 0;
+    int rc = FLO_OK;
+
+    (void)unused;
+    pthread_mutex_lock(&all.lock);
+    for (;;) {
+        int64_t now_at = uptime_us();
+
+        if (now_at >= check_at || suspect_at != all.suspect_at) {
+            rc = check_archive(++n_checks % CHECKS_TO_A_LISTING == 0 || !all.url.is_s3);
+            suspect_at = all.suspect_at;
+            check_at = now_at + check_every_us();
+        } else if (rc != FLO_OK || !is_write_due(now_at)) {
+            pthread_cond_wait(&all.planned, &all.lock);
+            continue;
+        }
+        if (rc == FLO_OK && is_write_due(now_at)) {
+            rc = write_roster();
+        }
+        if (rc == FLO_IDENTITY) {
+            die(store.why);
+        }
+        if (rc != FLO_OK) {
+            check_at = uptime_us() + RETRY_US;
+        }
+        snprintf(all.roster_error, sizeof all.roster_error, "%s", rc != FLO_OK ? store.why : "");
+        eventfd_write(all.wake_fd, 1);
+    }
+    return NULL;
+}
+
+/* ---- The start ----------------------------------------------------------------------------- */
+
+static int found_folder(void *data, const char *db, struct line_id id)
+{
+    (void)data;
+    task_put_line(task_of(db), &(struct label){.id = id, .cluster = CLUSTER_UNREAD});
+    return FLO_OK;
+}
+
+static void found_label(void *data, const char *db, const struct label *label)
+{
+    (void)data;
+    task_put_line(task_of(db), label);
+}
+
+/* What a damaged roster lacks is read from the labels. */
+static void read_roster(struct roster_name name, struct roster *out)
+{
+    int rc = name.generation > 0 ? roster_read(&store, name, out, found_label, NULL) : FLO_OK;
+
+    if (rc != FLO_OK && !line_is_fault(rc)) {
+        die(store.why);
+    }
+    out->is_complete = out->is_complete && rc == FLO_OK;
+}
+
+void tasks_open_archive(const char *cluster_name, bool may_make)
+{
+    struct roster_names names;
+    struct roster other = {.n_seen = 0};
+
+    open_store(&store);
+    pthread_mutex_lock(&all.lock);
+    if (store.methods->prepare(&store, may_make) != FLO_OK ||
+        rosters_list(&store, &names) != FLO_OK || lines_list(&store, found_folder, NULL) != FLO_OK) {
+        die(store.why);
+    }
+    for (unsigned i = 0; i < names.n; i++) {
+        if (names.of[i].cluster != all.writer.cluster) {
+            read_roster(names.of[i], &other);
+        }
+    }
+    all.writer = rosters_find(&names, all.writer.cluster);
+    read_roster(all.writer, &all.roster);
+    if (all.writer.generation++ == 0 && !may_make) {
+        say("lost", "this cluster");
+    }
+    all.roster.keep_us = all.keep_us;
+    snprintf(all.roster.name, sizeof all.roster.name, "%s", cluster_name);
+    for (char *c = all.roster.name; *c != '\0'; c++) {
+        if ((unsigned char)*c > '~') {
+            *c = '?';
+        }
+    }
+    meet_clusters(&names);
+    if (write_roster() != FLO_OK) {
+        die(store.why);
+    }
+    say("reached", "");
+    if (rosters_prune(&store, all.writer) != FLO_OK) { /* no reason to send nothing */
+        say("note", store.why);
+    }
+    pthread_mutex_unlock(&all.lock);
+    start_thread(keep_roster, NULL);
+}
