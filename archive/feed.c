@@ -158,10 +158,23 @@ static int open_draft(struct feed *f, struct feed_turn *turn, const struct track
     return rc;
 }
 
+/* The line has gone on with a copy after this txid. */
+static int label_skip(struct feed *f, struct feed_turn *turn, uint64_t txid)
+{
+    struct label label = f->label;
+
+    label_add_skip(&label, (struct skip){txid, f->sent.position.txid});
+    if (f->sent.position.txid > txid + 1) {
+        label.gap_us = f->sent.time_us;
+    }
+    return feed_relabel(f, turn, label);
+}
+
 /* Go on from this copy, of which the line has nothing yet. */
 static int skip_to(struct feed *f, struct feed_turn *turn, const struct track_file *copy)
 {
     uint64_t txid = f->sent.position.txid;
+    bool is_repair = feed_is_repairing(f);
     struct line l = feed_line(f, turn);
     struct ltx_head head;
     int rc = feed_send_copy(&l, turn->dir, copy, &head);
@@ -178,7 +191,7 @@ static int skip_to(struct feed *f, struct feed_turn *turn, const struct track_fi
     }
     note_sent(f, head.last);
     note_copy(f, head.last);
-    return FLO_OK;
+    return txid > 0 && !is_repair ? label_skip(f, turn, txid) : FLO_OK;
 }
 
 static uint64_t last_txid(const struct feed *f, const struct feed_turn *turn)

@@ -12,7 +12,7 @@
 
 #define HASH_BYTES 18 /* with its blank and its newline */
 #define LABEL_FIELDS \
-    "{s:s, s:i, s:b, s:s, s:I, s:s, s:I, s:I, s:[I, I, I, I, I], s:b, s:b, s:[I, I], s:o}"
+    "{s:s, s:i, s:b, s:s, s:I, s:s, s:I, s:I, s:[I, I, I, I, I], s:b, s:b, s:[I, I], s:I, s:o, s:o}"
 #define TIME_MAX_US (INT64_MAX / 4)
 
 static const char *const states[LINE_STATES] = {"open", "dropped", "cut off", "diverged"};
@@ -32,6 +32,24 @@ bool jumps_add(struct jumps *jumps, struct jump jump)
     }
     jumps->of[jumps->n++] = jump;
     return true;
+}
+
+void label_add_skip(struct label *label, struct skip skip)
+{
+    if (label->n_skips == SKIPS_MAX) {
+        memmove(label->skips, label->skips + 1, --label->n_skips * sizeof skip);
+    }
+    label->skips[label->n_skips++] = skip;
+}
+
+bool label_has_skipped(const struct label *label, struct skip hole)
+{
+    for (const struct skip *s = label->skips; s < label->skips + label->n_skips; s++) {
+        if (s->from_txid <= hole.from_txid && s->to_txid > hole.from_txid) {
+            hole.from_txid = s->to_txid;
+        }
+    }
+    return hole.from_txid >= hole.to_txid;
 }
 
 /* ---- Records ------------------------------------------------------------------------------- */
@@ -77,6 +95,20 @@ static json_t *jumps_json(const struct jumps *jumps)
     return list;
 }
 
+static json_t *skips_json(const struct label *label)
+{
+    json_t *list = json_array();
+
+    for (const struct skip *s = label->skips; s < label->skips + label->n_skips; s++) {
+        if (json_array_append_new(
+                list, json_pack("[I, I]", (json_int_t)s->from_txid, (json_int_t)s->to_txid)) != 0) {
+            json_decref(list);
+            return NULL;
+        }
+    }
+    return list;
+}
+
 bool label_print(FILE *f, const char *db, const struct label *l, const struct jumps *jumps)
 {
     char file[LINE_NAME_BYTES], cluster[17];
@@ -92,7 +124,8 @@ bool label_print(FILE *f, const char *db, const struct label *l, const struct ju
                      (json_int_t)l->origin.time_us, (json_int_t)l->origin_content,
                      (json_int_t)l->origin_pages, "written", l->is_written, "inherited",
                      l->is_inherited, "txids", (json_int_t)l->first_txid, (json_int_t)l->txid,
-                     "jumps", jumps_json(jumps)));
+                     "gap_us", (json_int_t)l->gap_us, "skips", skips_json(l), "jumps",
+                     jumps_json(jumps)));
 }
 
 static bool is_time(json_int_t time_us)
@@ -115,11 +148,24 @@ static bool parse_jumps(json_t *list, struct jumps *jumps)
     return true;
 }
 
+static bool parse_skips(json_t *list, struct label *label)
+{
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        json_int_t from, to;
+
+        if (json_unpack(json_array_get(list, i), "[I, I]", &from, &to) != 0) {
+            return false;
+        }
+        label_add_skip(label, (struct skip){(uint64_t)from, (uint64_t)to});
+    }
+    return true;
+}
+
 bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out,
                  struct jumps *jumps)
 {
-    json_t *v = record_parse(record), *list;
-    json_int_t life, born, dropped, origin[5], txids[2];
+    json_t *v = record_parse(record), *list, *skips;
+    json_int_t life, born, dropped, gap, origin[5], txids[2];
     const char *file, *cluster, *state;
     int number, is_escaped, is_written, is_inherited;
     enum line_state k = LINE_OPEN;
@@ -128,8 +174,8 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
                   "file", &file, "number", &number, "escaped", &is_escaped, "cluster", &cluster,
                   "life", &life, "state", &state, "born_us", &born, "dropped_us", &dropped, "origin",
                   &origin[0], &origin[1], &origin[2], &origin[3], &origin[4],
-                  "written", &is_written, "inherited",
-                  &is_inherited, "txids", &txids[0], &txids[1], "jumps", &list) == 0;
+                  "written", &is_written, "inherited", &is_inherited, "txids", &txids[0], &txids[1],
+                  "gap_us", &gap, "skips", &skips, "jumps", &list) == 0;
 
     while (ok && strcmp(state, states[k]) != 0) {
         ok = ++k < LINE_STATES;
@@ -149,7 +195,9 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
                               .is_written = is_written,
                               .is_inherited = is_inherited,
                               .first_txid = (uint64_t)txids[0],
-                              .txid = (uint64_t)txids[1]};
+                              .txid = (uint64_t)txids[1],
+                              .gap_us = gap};
+        ok = is_time(gap) && parse_skips(skips, out);
     }
     json_decref(v);
     return ok;

@@ -13,6 +13,7 @@
 
 #define RECORD_MAX 8192
 #define JUMPS_MAX 48
+#define SKIPS_MAX 16
 
 struct json_t;
 
@@ -22,6 +23,12 @@ enum line_state {
     LINE_CUT_OFF,  /* dropped before dropped_us, and its last transactions may be missing */
     LINE_DIVERGED, /* the cluster went on from an earlier state. It is never pruned */
     LINE_STATES
+};
+
+/* The leader's history did not have the changes between these txids, so it sent a whole copy. */
+struct skip
+{
+    uint64_t from_txid, to_txid;
 };
 
 struct label
@@ -37,6 +44,9 @@ struct label
     bool is_written;             /* else the database is empty, and needs no file */
     bool is_inherited;           /* ffbe68a began the line */
     uint64_t first_txid, txid;   /* the oldest copy and the last file that were seen in it */
+    struct skip skips[SKIPS_MAX]; /* the newest ones, in order */
+    unsigned n_skips;
+    int64_t gap_us; /* the end of the last skip that left out a transaction; 0: there is none */
 };
 
 /* Where eras begin (history/era.h); the newest ones. */
@@ -54,6 +64,11 @@ static inline bool label_is_dropped(const struct label *label)
 {
     return label->state == LINE_DROPPED || label->state == LINE_CUT_OFF;
 }
+
+void label_add_skip(struct label *label, struct skip skip);
+
+/* Were these changes never sent? Otherwise their files have been lost. */
+bool label_has_skipped(const struct label *label, struct skip hole);
 
 /* False: it has that jump, or a later one. */
 bool jumps_add(struct jumps *jumps, struct jump jump);

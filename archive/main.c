@@ -13,6 +13,7 @@
  *               error TEXT          something cannot be sent; without a text: that is over
  *               others IDS          it has these clusters' rosters, too
  *               lost NAME           it has lost files of this database
+ *               gap NAME            it has a gap in this database; without a name: in none
  *               damaged NAME        this track needs a new base
  *               note TEXT           for the log */
 #include <curl/curl.h>

@@ -271,6 +271,13 @@ static int name_hole(const struct inventory *inv, uint64_t after_txid, uint64_t 
 {
     char path[STORE_PATH_BYTES];
 
+    if (label_has_skipped(&inv->label, (struct skip){after_txid, end})) {
+        return fail_with(why_of(inv), FLO_CORRUPT,
+                         "%s has a gap between transactions %" PRIu64 " and %" PRIu64
+                         ", which the leader's history did not have; another node's may, so try "
+                         "without --from",
+                         inv->line.name, after_txid, end);
+    }
     line_describe(&inv->line, &(struct line_file){LEVEL_SLICE, after_txid + 1, end, 0, 0}, path);
     return fail_with(why_of(inv), FLO_CORRUPT,
                      "transactions %" PRIu64 " to %" PRIu64 " are missing: there is no %s",
@@ -433,7 +440,7 @@ static int check(struct verification *v, const struct line_file *f, bool applies
 }
 
 /* Goes through one level from the first copy on, and begins again with a copy wherever it cannot go
- * on. Slices have to be there without a hole; merged files need not. */
+ * on. All slices that were sent have to be there; merged files need not. */
 static int check_level(struct verification *v, const struct line_files *files, bool is_slices)
 {
     const struct line_files *copies = &v->inv->copies;
@@ -446,7 +453,8 @@ static int check_level(struct verification *v, const struct line_files *files, b
         const struct line_file *f = i < files->n ? &files->of[i] : NULL;
         uint64_t before = f != NULL ? f->first - 1 : v->inv->label.txid;
 
-        if (is_slices && before > seen && seen > 0) {
+        if (is_slices && before > seen && seen > 0 &&
+            !label_has_skipped(&v->inv->label, (struct skip){seen, before})) {
             name_hole(v->inv, seen, before);
             complain(v->inv);
             v->n_faults++;

@@ -117,6 +117,8 @@ int rosters_prune(struct store *s, struct roster_name name)
 
 /* ---- Contents ------------------------------------------------------------------------------ */
 
+#define ROSTER_FIELDS "{s:I, s:s, s:b, s:I, s:I, s:I, s:I, s:o}"
+
 bool roster_print(FILE *f, const struct roster *r)
 {
     json_t *seen = json_array();
@@ -125,8 +127,8 @@ bool roster_print(FILE *f, const struct roster *r)
     for (unsigned i = 0; i < r->n_seen; i++) {
         ok = ok && json_array_append_new(seen, json_sprintf("%016" PRIx64, r->seen[i])) == 0;
     }
-    return record_print(f, json_pack("{s:s, s:b, s:I, s:I, s:I, s:I, s:o}", "name", r->name, "complete",
-                                     r->is_complete, "lines", (json_int_t)r->n_lines,
+    return record_print(f, json_pack(ROSTER_FIELDS, "serial", (json_int_t)r->serial, "name", r->name,
+                                     "complete", r->is_complete, "lines", (json_int_t)r->n_lines,
                                      "keep_us", (json_int_t)r->keep_us,
                                      "expired_life", (json_int_t)r->expired_life, "expired_us",
                                      (json_int_t)r->expired_us, "seen", seen)) &&
@@ -136,16 +138,17 @@ bool roster_print(FILE *f, const struct roster *r)
 bool roster_parse(const char *record, struct roster *out)
 {
     json_t *v = record_parse(record), *seen;
-    json_int_t n_lines, keep_us, life, time_us;
+    json_int_t serial, n_lines, keep_us, life, time_us;
     const char *name;
     int is_complete;
-    bool ok = json_unpack(v, "{s:s, s:b, s:I, s:I, s:I, s:I, s:o}", "name", &name, "complete",
+    bool ok = json_unpack(v, ROSTER_FIELDS, "serial", &serial, "name", &name, "complete",
                           &is_complete, "lines", &n_lines, "keep_us", &keep_us, "expired_life",
                           &life, "expired_us", &time_us, "seen", &seen) == 0 &&
               keep_us >= 0;
 
     if (ok) {
-        *out = (struct roster){.is_complete = is_complete,
+        *out = (struct roster){.serial = (uint64_t)serial,
+                               .is_complete = is_complete,
                                .n_lines = (uint64_t)n_lines,
                                .keep_us = keep_us,
                                .expired_life = (uint64_t)life,

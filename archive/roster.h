@@ -29,6 +29,7 @@ struct roster_names
 
 struct roster
 {
+    uint64_t serial;  /* rises with each write */
     char name[64];    /* the cluster's, as far as it is ASCII */
     bool is_complete; /* each database of the cluster has a line */
     uint64_t n_lines;

@@ -108,7 +108,7 @@ void task_put_line(struct task *t, const struct label *label)
     l = &t->lines[i];
     if ((l->cluster == all.writer.cluster || label->cluster == all.writer.cluster) &&
         (l->cluster != label->cluster || l->state != label->state ||
-         l->is_written != label->is_written)) {
+         l->is_written != label->is_written || l->gap_us != label->gap_us)) {
         all.unlisted_at = earlier(all.unlisted_at, t->complete_at);
     }
     all.has_new_txids |= l->txid != label->txid;
@@ -525,6 +525,33 @@ static void review_lines(void)
     }
 }
 
+/* Name the database with the newest gap that has not expired. Tasks are never freed. */
+static void tell_gap(int64_t now_at)
+{
+    static const struct task *said;
+    static bool has_said;
+    const struct task *newest = NULL;
+    int64_t newest_us = horizon_us(now_at);
+
+    for (size_t i = 0; i < all.tasks.n; i++) {
+        const struct task *t = all.tasks.items[i];
+
+        for (unsigned k = 0; k < t->n_lines; k++) {
+            const struct label *l = &t->lines[k];
+
+            if (l->cluster == all.writer.cluster && l->gap_us != 0 && l->gap_us > newest_us) {
+                newest = t;
+                newest_us = l->gap_us;
+            }
+        }
+    }
+    if (!has_said || newest != said) {
+        has_said = true;
+        said = newest;
+        say("gap", newest != NULL ? db_label(newest->name) : "");
+    }
+}
+
 /* The first report also ends the error with which the last process has ended. */
 static void tell(int64_t complete_at, const char *error)
 {
@@ -550,6 +577,7 @@ void tasks_plan(void)
 
     queue_tasks(now_at);
     review_lines();
+    tell_gap(now_at);
     pending_at = all.is_called ? earlier(all.unlisted_at, all.listing_at) : 0;
     if (all.asked_at < now_at - PATIENCE_US) {
         error = "it does not answer: does its disk or its network hang?";

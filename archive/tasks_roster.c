@@ -16,6 +16,7 @@
 
 static struct store store;
 static int64_t written_at, written_bytes;
+static uint64_t written_serial;
 
 /* All of the following have the lock, and give it up between these two. */
 static void begin_request(void)
@@ -61,6 +62,7 @@ static int write_roster(void)
     all.listing_at = earlier(all.unlisted_at, all.mark_at);
     all.unlisted_at = NEVER;
     all.has_new_txids = all.doubts_keys = false;
+    all.roster.serial++;
     print_lines(NULL);
     if (f != NULL && roster_print(f, &all.roster) && print_lines(f) && fflush(f) == 0) {
         written_bytes = ftell(f);
@@ -76,6 +78,8 @@ static int write_roster(void)
     }
     if (rc != FLO_OK) {
         all.unlisted_at = earlier(all.unlisted_at, all.listing_at);
+    } else {
+        written_serial = all.roster.serial;
     }
     all.listing_at = NEVER;
     written_at = uptime_us();
@@ -123,17 +127,31 @@ static void meet_clusters(const struct roster_names *names)
     say("others", ids);
 }
 
-static int check_archive(bool lists)
+/* FLO_NOTFOUND also if it is an earlier one: the archive has been put back to an older copy. */
+static int find_roster(void)
 {
     struct store_key key = roster_key(all.writer);
-    struct roster_names names;
-    uint8_t byte;
-    bool is_lost;
+    char record[RECORD_MAX] = "", *newline;
+    struct roster found;
     int rc;
 
     begin_request();
-    rc = end_request(store.methods->peek(&store, &key, &byte, &(size_t){1}));
-    is_lost = line_is_fault(rc);
+    rc = end_request(store.methods->peek(&store, &key, record, &(size_t){sizeof record - 1}));
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    if ((newline = strchr(record, '\n')) != NULL) {
+        newline[1] = '\0';
+    }
+    return roster_parse(record, &found) && found.serial >= written_serial ? FLO_OK : FLO_NOTFOUND;
+}
+
+static int check_archive(bool lists)
+{
+    struct roster_names names;
+    int rc = find_roster();
+    bool is_lost = line_is_fault(rc);
+
     if (!is_lost && (rc != FLO_OK || !lists)) {
         return rc;
     }

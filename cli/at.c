@@ -5,6 +5,8 @@
 
 #include "core/moment.h"
 
+#define YEAR_2020_S 1577836800
+
 const char *at_resolve(struct args *a)
 {
     static char exact[MOMENT_TIME_BYTES];
@@ -21,6 +23,9 @@ const char *at_resolve(struct args *a)
     }
     if (w.by_txid) {
         snprintf(exact, sizeof exact, "%" PRIu64, w.txid);
+        if (w.txid > YEAR_2020_S && w.txid <= (uint64_t)(wall_us() / SECOND_US)) {
+            complain("--at means transaction %s; for seconds since 1970, say @%s", exact, exact);
+        }
     } else if (w.time_us == INT64_MAX) {
         snprintf(exact, sizeof exact, "now");
     } else {

@@ -234,6 +234,8 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
         return CLI_REFUSED;
     }
     backup_copy_init(&c, path, stall_s);
+    free(c.partial);
+    c.partial = format("%s.partial-new", path); /* no database's name has this ending */
     c.db = format("%s", json_text(d, "name", ""));
     c.may_be_gone = true;
     rc = backup_copy_check_free(&c, a->force);

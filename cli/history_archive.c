@@ -184,8 +184,8 @@ static int judge(const struct survey *s, const struct args *a)
     }
     if (n_faults > 0) {
         complain("%u file%s damaged or missing; a restore uses others where it can, or names the "
-                 "nearest whole moment. A leader's own gap also leaves files missing. Move a damaged "
-                 "file aside, and the leader sends it again if the last state needs it",
+                 "nearest whole moment. Move a damaged file aside, and the leader sends it again if "
+                 "the last state needs it",
                  n_faults, n_faults == 1 ? " is" : "s are");
         rc = CLI_REFUSED;
     }

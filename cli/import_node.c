@@ -25,7 +25,7 @@ struct search
     char *found;      /* owned */
 };
 
-static bool answers(const char *dir)
+bool import_node_answers(const char *dir)
 {
     struct client c;
     bool yes;
@@ -92,7 +92,7 @@ static int look_in(struct search *s, const char *place, const char *option)
     for (unsigned i = 1; i <= (own ? 1 : l.nodes); i++) {
         free(s->found);
         s->found = own ? format("%s", place) : layout_node_dir(&l, i);
-        if (is_wanted(s, s->found) && answers(s->found)) {
+        if (is_wanted(s, s->found) && import_node_answers(s->found)) {
             return CLI_OK;
         }
     }
@@ -184,7 +184,7 @@ static int find_node(struct search *s, const struct args *a)
     }
     if (a->socket != NULL) { /* whatever else is in there */
         s->found = format("%s", a->socket);
-        return answers(s->found) ? CLI_OK : CLI_UNREACHABLE;
+        return import_node_answers(s->found) ? CLI_OK : CLI_UNREACHABLE;
     }
     if (dir == NULL && (a->nodes != NULL || targets_are_given())) {
         return find_member(s, a);

@@ -2,6 +2,7 @@
  * in temporary files, many at once, and restore these. One that fails does not keep the
  * others from being restored, and a second run leaves alone what the first has done. */
 #include <inttypes.h>
+#include <stdatomic.h>
 #include <stdlib.h>
 
 #include "cli/archive_reader.h"
@@ -24,6 +25,7 @@ struct run
     struct moment_wanted wanted;
     bool is_all;
     bool is_parallel; /* small new databases are restored by the threads that build them */
+    atomic_bool is_node_gone; /* each further database would wait for it in vain */
     struct item *items; /* owned */
     size_t n_items, n_failed;
     int worst;
@@ -220,6 +222,9 @@ static int build(void *data, size_t i, struct store *s)
     struct inventory inv = item->choice.line->inv;
     int rc = archive_draft(s, &item->draft);
 
+    if (run->is_node_gone) {
+        return FLO_IO;
+    }
     inv.line.store = s;
     if (rc == FLO_OK) {
         rc = retrieve(&inv, item->choice.aim, &item->draft);
@@ -242,6 +247,10 @@ static int restore_to_cluster(struct run *run, const char *db, struct draft *d)
         rc = restore_moment(run->to, db, &s, &d->at);
     }
     source_close(&s);
+    if (rc != CLI_OK && run->is_all && !import_node_answers(run->to->dir)) {
+        run->is_node_gone = true;
+        return rc == CLI_TIMEOUT ? rc : CLI_UNREACHABLE;
+    }
     return rc;
 }
 
@@ -265,6 +274,11 @@ static void built(void *data, size_t i, int rc, const char *why)
     uint64_t txid = d->at.position.txid;
     int exit_code = CLI_OK;
 
+    if (run->is_node_gone && run->items[i].result == NULL) {
+        run->n_failed++;
+        draft_close(d);
+        return;
+    }
     if (rc != FLO_OK) {
         complain("%s%s", why, rc == FLO_FULL ? "; set TMPDIR to a folder with room for the database" : "");
         exit_code = archive_exit_code(rc);

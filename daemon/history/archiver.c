@@ -179,6 +179,8 @@ static void take_line(struct archiver *a, char *line)
         remember(a, &a->history->memo.used_url, url_hash(a));
     } else if (strcmp(line, "others") == 0) {
         snprintf(a->others, sizeof a->others, "%s", rest);
+    } else if (strcmp(line, "gap") == 0) {
+        snprintf(a->gap, sizeof a->gap, "%s", rest);
     } else if (strcmp(line, "lost") == 0) {
         note_loss(a, rest);
     } else if (strcmp(line, "note") == 0) {
@@ -459,6 +461,12 @@ static void add_notes(const struct archiver *a, struct archive_status *s)
                  "it also has the files of another cluster (%s), which this one (%016" PRIx64
                  ") leaves alone; unless that cluster is lost, give each an archive of its own",
                  a->others, s->cluster);
+    }
+    if (a->gap[0] != '\0') {
+        snprintf(s->notes[s->n_notes++], sizeof *s->notes,
+                 "it has a gap in %s, where a leader's history had one; 'flotilla history --from URL' "
+                 "lists all gaps",
+                 a->gap);
     }
     if (a->n_losses > 0 && uptime_us() - a->lost_us < LOSS_SHOWN_US) {
         snprintf(s->notes[s->n_notes++], sizeof *s->notes,

@@ -2,6 +2,7 @@
 """What status says the archive has, can be restored; and a restore that exits with 0 has restored
 all that was asked for. The archive is a directory."""
 import json
+import os
 import shutil
 import signal
 import subprocess
@@ -328,6 +329,23 @@ class TestUpToDate(FilledTest):
             self.place.root.mkdir()
         self.check_sent_again(replace_disk)
 
+    def test_an_archive_that_is_put_back_to_an_older_copy_learns_of_a_drop_again(self):
+        site = self.filled("one", "app", "erased")
+        site.stop()
+        shutil.copytree(self.place.root, self.base / "older", ignore=shutil.ignore_patterns("flotilla~clusters"))
+        site.start(site[1])
+        site.wait_sent()
+        roster = max((self.place.root / "flotilla~clusters").glob("?" * 16 + "-*[0-9a-f]"))
+        older = self.base / "older" / roster.relative_to(self.place.root)
+        older.parent.mkdir()
+        older.write_bytes(roster.read_bytes())
+        site.drop("erased")
+        site.wait_sent()
+        self.unmount()
+        (self.base / "older").rename(self.place.root)
+        wait_for("the drop", lambda: any(row["dropped_at"] for row in self.listing()), PATIENCE_S)
+        self.assertEqual(contents(self.recovered()), {"app": ["one"]})
+
     def test_verify_misses_a_database_whose_folder_is_gone(self):
         self.filled("one", "app", "idle").stop()
         shutil.rmtree(self.place.root / "idle.db")
@@ -386,6 +404,27 @@ class TestRestore(FilledTest):
         (self.base / "aside").rename(folder)
         self.restore(new)
         self.assertEqual(contents(new), {"a": ["one"], "missing": ["one"], "z": ["one"]})
+
+    def test_it_stops_when_its_node_has_died(self):
+        names = [f"tenant{i:02}" for i in range(20)]
+        self.filled("one", *names).stop()
+        new = self.site(archives=False)
+        new.make(names[0], "early")
+        for name in names:
+            new.create(name)
+        keyboard, terminal = os.openpty()
+        self.addCleanup(os.close, keyboard)
+        self.addCleanup(os.close, terminal)
+        with subprocess.Popen([harness.CLI, "restore", "--from", self.place.url, "--dir", new[1].dir, "--timeout", "1"],
+                              env=harness.child_environment(), stdin=terminal, stderr=subprocess.PIPE, text=True) as run:
+            said = ""
+            while "This replaces" not in said and run.poll() is None:
+                said += run.stderr.read(1)
+            new[1].kill(signal.SIGKILL)
+            os.write(keyboard, f"{names[0]}\n".encode())
+            said += run.stderr.read()
+        self.assertEqual((run.returncode, said.count("was not restored")), (3, 1), said)
+        self.assertIn("20 failed", said)
 
     def test_a_second_run_writes_nothing(self):
         self.filled("one", "app").stop()
@@ -461,6 +500,14 @@ class TestRestore(FilledTest):
         self.read_archive("restore", "app", "--to", file, "--yes")
         self.read_archive("restore", "app", "--to", file)
         self.assertEqual(words_in(file), ["one"])
+
+    def test_a_copy_of_all_has_a_database_that_is_named_like_an_unfinished_copy(self):
+        names = "app.db", "app.db.partial"
+        site = self.site(archives=False)
+        for name in names:
+            site.make(name, name)
+        site.run("backup", "--all", self.base / "all")
+        self.assertEqual(sorted(words_in(path) for path in files_below(self.base / "all")), [[name] for name in names])
 
     def test_to_without_a_database_fills_a_directory(self):
         names = "app.db", "tenants/ACME GmbH/main.sqlite3"

@@ -60,6 +60,28 @@ class TestGaps(BackupTest):
         wait_for("status to show it", lambda: "gap" in site.run("status", code=None).said, PATIENCE_S)
         self.assertIn("gap", site.run("history", "app").said)
 
+    def test_a_leaders_gap_in_the_archive_is_shown_and_is_no_damage(self):
+        site = self.site(3, snapshot_bytes="1M")
+        site.make("app", "one")
+        site.wait_sent()
+        site.add("app", "two")
+        site.wait_sent()
+        self.place.stop()
+        node, missed = self.leave_gap(site)
+        site.make_lead(node)
+        wait_for("the new leader's archiver", lambda: site.archive()["error"], PATIENCE_S)
+        self.place.start()
+        site.wait_sent()
+        self.assertIn("has a gap in app", str(site.archive()["notes"]))
+        site.make_follow(node)
+        site.wait_sent()
+        self.assertIn("has a gap in app", site.run("status", code=None).said)
+        self.assertIn(f"gap from {missed} ", self.read_archive("history", "--verify").said)
+        self.assertIn("without --from", self.fetch("app", "--at", missed, code=1).said)
+        site.stop()
+        self.place.files("app.db", 0)[0].unlink()
+        self.assertIn("are missing", self.read_archive("history", "--verify", code=1).said)
+
     def test_a_txid_in_a_gap_is_not_taken_from_a_dropped_namesake(self):
         site = self.site(3, archives=False, snapshot_bytes="1M")
         site.create("app")

@@ -272,8 +272,8 @@ static void a_history_that_does_not_reach_back_goes_on_with_a_copy(void **state)
     assert_ends_with(past, 1, 119);
     assert_int_equal(archive_rewind(&store, past, 1, by_time(past->steps[55].at.time_us), &m),
                      FLO_CORRUPT);
-    assert_non_null(strstr(store.why, "are missing"));
-    assert_int_equal(archive_faults(&store, 1), 1);
+    assert_non_null(strstr(store.why, "has a gap"));
+    assert_int_equal(archive_faults(&store, 1), 0);
     end();
 }
 
