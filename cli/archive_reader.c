@@ -7,9 +7,12 @@
 #include <string.h>
 
 #include "cli/files.h"
+#include "core/clock.h"
 
 #define CLUSTERS_ROOM ((size_t)2 * CLUSTERS_MAX) /* some may have lost their rosters */
 #define ROSTER_TRIES 3
+#define FIRST_COPY_US (10 * SECOND_US) /* to wait for all of them together */
+#define FIRST_COPY_PAUSE_MS 250
 
 int archive_exit_code(int rc)
 {
@@ -236,13 +239,32 @@ static void tell(void *data, const char *why)
     complain("%s", why);
 }
 
+/* A running cluster labels a new database's line before it sends the first copy. */
+static bool awaits_first_copy(const struct inventory *inv, const struct label *listed)
+{
+    return listed->txid == 0 && inv->has_label && inv->label.cluster != 0 &&
+           inv->label.state == LINE_OPEN && inv->label.is_written && inv->copies.n == 0;
+}
+
 static int take_line(void *reader, size_t i, struct store *s)
 {
-    struct archived_line *l = &((struct archive_reader *)reader)->lines[i];
+    struct archive_reader *r = reader;
+    struct archived_line *l = &r->lines[i];
+    const struct label listed = l->inv.label;
 
-    l->inv.complain = tell;
-    line_init(&l->inv.line, s, l->db, l->inv.label.id);
-    return inventory_take(&l->inv);
+    for (;;) {
+        int rc;
+
+        l->inv = (struct inventory){.label = listed, .complain = tell};
+        line_init(&l->inv.line, s, l->db, listed.id);
+        rc = inventory_take(&l->inv);
+        if (rc != FLO_OK || !awaits_first_copy(&l->inv, &listed) ||
+            uptime_us() - r->opened_at > FIRST_COPY_US) {
+            return rc;
+        }
+        inventory_close(&l->inv);
+        sleep_ms(FIRST_COPY_PAUSE_MS);
+    }
 }
 
 static void line_taken(void *reader, size_t i, int rc, const char *why)
@@ -283,6 +305,7 @@ int archive_reader_open(struct archive_reader *r, const char *url, const struct 
     int rc;
 
     *r = (struct archive_reader){.url = url,
+                                 .opened_at = uptime_us(),
                                  .clusters = must(calloc(CLUSTERS_ROOM, sizeof *r->clusters))};
     json_object_seed(0); /* before there are threads */
     store_init(&r->store, &parsed, &r->keys, file_temporary_folder());

@@ -15,6 +15,7 @@ struct archive_reader
     size_t n_clusters;
     struct archived_line *lines; /* owned; by name, and of one name the oldest first */
     size_t n;
+    int64_t opened_at; /* an uptime */
 };
 
 /* With the lines that the database's name, --cluster and --folder leave; at least one. A line that

@@ -3,6 +3,7 @@
 import dataclasses
 import pathlib
 import subprocess
+import threading
 import unittest
 
 import harness
@@ -185,6 +186,23 @@ class TestWriting(unittest.TestCase):
         self.site.start()
         self.site.insert()
         self.assertEqual(self.site.restored_rows(), 1)
+
+    def test_verify_waits_for_a_first_copy_that_is_on_its_way(self):
+        is_held, was_missed = threading.Event(), threading.Event()
+
+        def hook(request):
+            if request.kind == "put" and request.key.endswith(".ltx"):
+                is_held.set()
+                was_missed.wait(60)
+            elif request.key_id == "READER" and request.query.get("prefix", "").endswith("0/"):
+                was_missed.set()  # level 0 is listed after the copies
+        self.s3.secrets["READER"] = s3mock.SECRET
+        self.s3.hook = hook
+        self.site.start()
+        with self.site.cluster[1].client("app", timeout=60.0) as client:
+            client.sql("CREATE TABLE t(x)", limit=60)
+        self.assertTrue(is_held.wait(60))
+        self.assertIn("whole", self.site.history("app", "--verify", AWS_ACCESS_KEY_ID="READER"))
 
     def test_after_401_the_keys_are_read_again(self):
         self.site.start()
