@@ -297,6 +297,8 @@ static void another_cluster_never_writes_into_the_line(void **state)
         node_play(&nodes[1], 0, n_steps - 1, false);
         run(&nodes[1], n_steps - 1, n_steps, DAY_US);
         assert_int_equal(feed.label.id.number, 2);
+        assert_int_equal(node_feed(&nodes[0], &store).label.id.number, 1);
+        assert_int_equal(node_feed(&nodes[0], &store).label.state, LINE_OPEN);
         assert_ends_with(past, 1, 49);
         assert_ends_with(other, 2, n_steps - 1);
         assert_int_equal(archive_faults(&store, 1) + archive_faults(&store, 2), 0);
