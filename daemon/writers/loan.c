@@ -105,6 +105,7 @@ static void serve(struct lease *l, struct turn *first)
 
 static void lend_done(struct lease *l)
 {
+    l->begins_wal = false;
     l->db->wal_frames = l->db->replica.wal_frames;
     node_look_for_stall(l->node);
     if (l->job_rc == FLO_OK && lease_next(l) != NULL) {

@@ -174,6 +174,13 @@ bool turn_awaits_upkeep(const struct turn *t)
            lease_now(t->lease) - t->since < UPKEEP_MS;
 }
 
+/* Its answer waits for the job that is restarting the WAL. Refused now, the client would go on to
+ * read, and the restart would then cost it its write. */
+static bool awaits_new_wal(const struct turn *t)
+{
+    return t->lease->begins_wal && t->lease->queue == t && t->fresh;
+}
+
 /* A turn that wants the lock only if it is free waits a moment, as at the leader: a RELEASE and the
  * next request come over different sockets, and may be read in the wrong order. */
 void turns_expire(struct lease *l)
@@ -189,6 +196,10 @@ void turns_expire(struct lease *l)
         bool has_waited = t->if_free && now - t->since >= LOCKQ_LEAST_MS;
 
         next = t->next;
+        if (awaits_new_wal(t)) {
+            is_behind_writer = !t->if_free;
+            continue;
+        }
         t->deadline = turn_awaits_upkeep(t) ? now + IF_FREE_MS : t->deadline;
         if ((t->if_free && loan_in_use(l)) ||
             (has_waited && is_behind_writer && l->node->view.ready)) {
@@ -271,7 +282,9 @@ void turn_cancel_lock(struct turn *t)
 {
     struct lease *l = t->lease;
 
-    if (is_queued(t)) {
+    if (is_queued(t) && awaits_new_wal(t)) {
+        t->deadline = lease_now(l);
+    } else if (is_queued(t)) {
         refuse_as_busy(t, l->db, 0);
         lease_step(l);
     }

@@ -3,8 +3,9 @@
  *
  *  - Every replica applies what other nodes wrote APPLY_MS late, the leader's too.
  *  - A new leader is ready LEADER_MS after its election.
+ *  - A WAL that is restarted with a write is restarted RESTART_MS late.
  *
- * Both happen on a busy machine, so nothing but a deadline may depend on them. */
+ * All of these happen on a busy machine, so nothing but a deadline may depend on them. */
 #include <assert.h>
 #include <raft.h>
 #include <stdlib.h>
@@ -14,11 +15,14 @@
 
 #define APPLY_MS 40
 #define LEADER_MS 200
+#define RESTART_MS 80
 
 bool __real_db_claim(struct db *db, enum db_owner reason);
 bool __wrap_db_claim(struct db *db, enum db_owner reason);
 int __real_raft_barrier(struct raft *r, struct raft_barrier *req, raft_barrier_cb cb);
 int __wrap_raft_barrier(struct raft *r, struct raft_barrier *req, raft_barrier_cb cb);
+int __real_replica_restart_wal_now(struct replica *r);
+int __wrap_replica_restart_wal_now(struct replica *r);
 
 static void pause_run(struct job *job)
 {
@@ -57,4 +61,10 @@ int __wrap_raft_barrier(struct raft *r, struct raft_barrier *req, raft_barrier_c
         elected_at = now_ms();
     }
     return now_ms() - elected_at < LEADER_MS ? RAFT_BUSY : __real_raft_barrier(r, req, cb);
+}
+
+int __wrap_replica_restart_wal_now(struct replica *r)
+{
+    sleep_ms(RESTART_MS);
+    return __real_replica_restart_wal_now(r);
 }

@@ -110,7 +110,8 @@ cluster-programs: $(cluster_programs)
 
 # For tests/late. It is beside daemon/, because a daemon looks for ../archive/flotilla-archiver.
 late_flotillad_SOURCES = daemon/main.c tests/cluster/late.c
-late_flotillad_LDFLAGS = $(AM_LDFLAGS) $(wrap)db_claim $(wrap)raft_barrier
+late_flotillad_LDFLAGS = $(AM_LDFLAGS) $(wrap)db_claim $(wrap)raft_barrier \
+	$(wrap)replica_restart_wal_now
 late_flotillad_LDADD = $(daemon_flotillad_LDADD)
 
 # For test_upgrade.py: a node of the next release, which still speaks this one's
