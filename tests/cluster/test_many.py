@@ -30,6 +30,17 @@ def connections_to(node):
     return {frozenset(pair) for pair in ends if f"0100007F:{node.http_port:04X}" in pair}
 
 
+def wait_copied(node):
+    """After a resync the history opens and copies each database in turn, at the pace of the disk."""
+    def uncopied():
+        return node.http("/status")[1]["history"]["databases_without"]
+    for _ in range(2 * MANY):
+        if not (before := uncopied()):
+            return
+        wait_for(f"node {node.id} to copy one of {before} databases", lambda: uncopied() != before, 30)
+    raise AssertionError(f"node {node.id} keeps losing its copies")
+
+
 class TestMany(Files, harness.ClusterTest):
     env = {"FLOTILLA_CLOSE_AFTER": "1s", "FLOTILLA_SNAPSHOT_BYTES": "1M"}
 
@@ -54,6 +65,8 @@ class TestMany(Files, harness.ClusterTest):
                 c.call("close", "main")
 
     def assert_all_the_same(self):
+        for node in self.cluster:
+            wait_copied(node)
         wait_closed(*self.cluster)
         self.assertRegex(self.cli("verify"), r"^(\d+) of \1 databases are identical")
         for i in range(MANY):
