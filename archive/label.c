@@ -42,16 +42,6 @@ void label_add_skip(struct label *label, struct skip skip)
     label->skips[label->n_skips++] = skip;
 }
 
-bool label_has_skipped(const struct label *label, struct skip hole)
-{
-    for (const struct skip *s = label->skips; s < label->skips + label->n_skips; s++) {
-        if (s->from_txid <= hole.from_txid && s->to_txid > hole.from_txid) {
-            hole.from_txid = s->to_txid;
-        }
-    }
-    return hole.from_txid >= hole.to_txid;
-}
-
 /* ---- Records ------------------------------------------------------------------------------- */
 
 bool record_print(FILE *f, json_t *object)

@@ -46,7 +46,7 @@ struct label
     uint64_t first_txid, txid;   /* the oldest copy and the last file that were seen in it */
     struct skip skips[SKIPS_MAX]; /* the newest ones, in order */
     unsigned n_skips;
-    int64_t gap_us; /* the end of the last skip that left out a transaction; 0: there is none */
+    int64_t gap_us; /* the time of the copy that follows the newest gap; 0: there is no gap */
 };
 
 /* Where eras begin (history/era.h); the newest ones. */
@@ -66,9 +66,6 @@ static inline bool label_is_dropped(const struct label *label)
 }
 
 void label_add_skip(struct label *label, struct skip skip);
-
-/* Were these changes never sent? Otherwise their files have been lost. */
-bool label_has_skipped(const struct label *label, struct skip hole);
 
 /* False: it has that jump, or a later one. */
 bool jumps_add(struct jumps *jumps, struct jump jump);

@@ -267,11 +267,34 @@ static int name_missing_copy(const struct inventory *inv)
                      inv->line.name);
 }
 
+static bool has_copy(const struct inventory *inv, uint64_t txid)
+{
+    for (size_t i = 0; i < inv->copies.n; i++) {
+        if (inv->copies.of[i].last == txid) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Did the leader skip these transactions, and are the copies that it sent instead still there? */
+static bool is_skipped(const struct inventory *inv, uint64_t after_txid, uint64_t end)
+{
+    for (unsigned i = 0; i < inv->label.n_skips; i++) {
+        const struct skip *s = &inv->label.skips[i];
+
+        if (s->from_txid <= after_txid && s->to_txid > after_txid && has_copy(inv, s->to_txid)) {
+            after_txid = s->to_txid;
+        }
+    }
+    return after_txid >= end;
+}
+
 static int name_hole(const struct inventory *inv, uint64_t after_txid, uint64_t end)
 {
     char path[STORE_PATH_BYTES];
 
-    if (label_has_skipped(&inv->label, (struct skip){after_txid, end})) {
+    if (is_skipped(inv, after_txid, end)) {
         return fail_with(why_of(inv), FLO_CORRUPT,
                          "%s has a gap between transactions %" PRIu64 " and %" PRIu64
                          ", which the leader's history did not have; another node's may, so try "
@@ -453,8 +476,7 @@ static int check_level(struct verification *v, const struct line_files *files, b
         const struct line_file *f = i < files->n ? &files->of[i] : NULL;
         uint64_t before = f != NULL ? f->first - 1 : v->inv->label.txid;
 
-        if (is_slices && before > seen && seen > 0 &&
-            !label_has_skipped(&v->inv->label, (struct skip){seen, before})) {
+        if (is_slices && before > seen && seen > 0 && !is_skipped(v->inv, seen, before)) {
             name_hole(v->inv, seen, before);
             complain(v->inv);
             v->n_faults++;

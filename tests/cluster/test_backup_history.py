@@ -79,8 +79,10 @@ class TestGaps(BackupTest):
         self.assertIn(f"gap from {missed} ", self.read_archive("history", "--verify").said)
         self.assertIn("without --from", self.fetch("app", "--at", missed, code=1).said)
         site.stop()
-        self.place.files("app.db", 0)[0].unlink()
-        self.assertIn("are missing", self.read_archive("history", "--verify", code=1).said)
+        for file in self.place.files("app.db", 0)[0], self.place.files("app.db", 9)[1]:  # around the gap
+            aside = file.rename(self.base / "aside")
+            self.assertIn("are missing", self.read_archive("history", "--verify", code=1).said)
+            aside.rename(file)
 
     def test_a_txid_in_a_gap_is_not_taken_from_a_dropped_namesake(self):
         site = self.site(3, archives=False, snapshot_bytes="1M")
