@@ -158,7 +158,7 @@ static int open_draft(struct feed *f, struct feed_turn *turn, const struct track
     return rc;
 }
 
-/* The line has gone on with a copy after this txid. */
+/* Record in the label that a whole copy was sent instead of the changes after this txid. */
 static int label_skip(struct feed *f, struct feed_turn *turn, uint64_t txid)
 {
     struct label label = f->label;

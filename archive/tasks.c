@@ -525,10 +525,10 @@ static void review_lines(void)
     }
 }
 
-/* Name the database with the newest gap that has not expired. Tasks are never freed. */
+/* Tell the daemon which database has the newest gap that has not expired. */
 static void tell_gap(int64_t now_at)
 {
-    static const struct task *said;
+    static const struct task *said; /* stays valid: tasks are never freed */
     static bool has_said;
     const struct task *newest = NULL;
     int64_t newest_us = horizon_us(now_at);

@@ -127,7 +127,8 @@ static void meet_clusters(const struct roster_names *names)
     say("others", ids);
 }
 
-/* FLO_NOTFOUND also if it is an earlier one: the archive has been put back to an older copy. */
+/* FLO_NOTFOUND: the stored roster is missing, damaged, or older than the last one written, as after
+ * the archive was put back to an older copy. */
 static int find_roster(void)
 {
     struct store_key key = roster_key(all.writer);

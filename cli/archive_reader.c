@@ -11,7 +11,7 @@
 
 #define CLUSTERS_ROOM ((size_t)2 * CLUSTERS_MAX) /* some may have lost their rosters */
 #define ROSTER_TRIES 3
-#define FIRST_COPY_US (10 * SECOND_US) /* to wait for all of them together */
+#define FIRST_COPY_US (10 * SECOND_US) /* the total wait for first copies that are on their way */
 #define FIRST_COPY_PAUSE_MS 250
 
 int archive_exit_code(int rc)

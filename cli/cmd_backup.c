@@ -234,8 +234,9 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
         return CLI_REFUSED;
     }
     backup_copy_init(&c, path, stall_s);
+    /* FILE.partial may be another database's copy, but no database's name ends in -new. */
     free(c.partial);
-    c.partial = format("%s.partial-new", path); /* no database's name has this ending */
+    c.partial = format("%s.partial-new", path);
     c.db = format("%s", json_text(d, "name", ""));
     c.may_be_gone = true;
     rc = backup_copy_check_free(&c, a->force);

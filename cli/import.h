@@ -58,7 +58,7 @@ bool import_name(const char *dir, const char *given, bool or_dropped, char name[
 /* What that node calls the database: its label, unless that is the name of another one. */
 const char *import_label(const char *dir, const char *name);
 
-/* False after a complaint. */
+/* Does the node with this directory answer? False after a complaint. */
 bool import_node_answers(const char *dir);
 
 /* Have the node make the database; or only if its folder is missing. False after a complaint. */

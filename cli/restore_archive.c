@@ -1,6 +1,6 @@
 /* flotilla restore --from URL: choose a line for each database (archive/choice.h), build their moments
  * in temporary files, many at once, and restore these. One that fails does not keep the
- * others from being restored, and a second run leaves alone what the first has done. */
+ * others from being restored, unless the node has died. A second run skips what the first has done. */
 #include <inttypes.h>
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -25,7 +25,7 @@ struct run
     struct moment_wanted wanted;
     bool is_all;
     bool is_parallel; /* small new databases are restored by the threads that build them */
-    atomic_bool is_node_gone; /* each further database would wait for it in vain */
+    atomic_bool is_node_gone; /* the remaining databases fail without waiting for the node */
     struct item *items; /* owned */
     size_t n_items, n_failed;
     int worst;

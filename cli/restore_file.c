@@ -71,7 +71,7 @@ static bool make_folders(char *path, size_t n)
 
 static bool write_file(const char *path, struct draft *d)
 {
-    char *partial = format("%s.partial-%d", path, (int)getpid()), *folder = directory_of(path);
+    char *partial = format("%s.partial-%d-new", path, (int)getpid()), *folder = directory_of(path);
     bool ok = name_temporary(d->fd, partial) == FLO_OK && sync_path(partial) == FLO_OK &&
               rename(partial, path) == 0 && sync_path(folder) == FLO_OK;
 

@@ -40,7 +40,7 @@ struct archiver
     char error[STATUS_ERROR_BYTES];
     char others[80];            /* the ids of other clusters in the archive */
     char lost[DB_NAME_MAX + 1]; /* whose files were last found missing */
-    char gap[DB_NAME_MAX + 1];  /* a database that has one */
+    char gap[DB_NAME_MAX + 1];  /* the database with the archive's newest gap, or empty */
     uint64_t n_losses;
 };
 

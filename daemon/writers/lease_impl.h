@@ -98,7 +98,7 @@ struct lease
     struct job job; /* first; one at a time */
     lease_job *run, *done;
     bool working;   /* the job is under way */
-    bool begins_wal; /* until the job that lends is done */
+    bool begins_wal; /* the running job restarts the WAL before it lends the fence */
     int job_rc;
 
     struct node *node;

@@ -174,8 +174,8 @@ bool turn_awaits_upkeep(const struct turn *t)
            lease_now(t->lease) - t->since < UPKEEP_MS;
 }
 
-/* Its answer waits for the job that is restarting the WAL. Refused now, the client would go on to
- * read, and the restart would then cost it its write. */
+/* Is the WAL being restarted for this turn? Then the answer waits: a refused client would begin to
+ * read, and the restart would make its snapshot too old to write. */
 static bool awaits_new_wal(const struct turn *t)
 {
     return t->lease->begins_wal && t->lease->queue == t && t->fresh;
