@@ -30,7 +30,7 @@ COMPUTING_TESTS = $(CRASH_TESTS) tests/unit/test_replica tests/unit/test_faults 
     tests/unit/test_history_random tests/unit/test_rewind
 OTHER_QUICK_TESTS = $(filter-out $(COMPUTING_TESTS),$(QUICK_TESTS))
 TESTS = $(CRASH_TESTS) $(CLI_TESTS) $(QUICK_TESTS)
-ALL_TESTS = $(PACKAGE_TESTS) $(CLUSTER_TESTS) $(TESTS)
+ALL_TESTS = $(PACKAGE_TESTS) $(LAB_TESTS) $(CLUSTER_TESTS) $(TESTS)
 
 # For ./check and tests/lint: prints the lists that LIST names.
 BUILT = $(PROGRAMS) $(check_PROGRAMS) $(EXTRA_PROGRAMS) $(LIBRARIES) $(BUILT_SOURCES)

@@ -315,6 +315,8 @@ def has_ended(pid):
 class Node:
     """One flotillad. Knows nothing that a user could not find out."""
 
+    host = "127.0.0.1"
+
     def __init__(self, cluster, number, port):
         self.cluster = cluster
         self.id = number
@@ -390,7 +392,7 @@ class Node:
 
     def http(self, path, method="GET", limit=5):
         """(status, document): JSON when it is, else text."""
-        url = f"http://127.0.0.1:{self.http_port}{path}"
+        url = f"http://{self.host}:{self.http_port}{path}"
         request = urllib.request.Request(url, method=method)
         try:
             with urllib.request.urlopen(request, timeout=limit * SLOWNESS) as answer:

@@ -94,6 +94,9 @@ CLUSTER_TESTS = \
     tests/cluster/test_settings.py \
     tests/cluster/test_libsql.py \
     tests/cluster/test_page.py
+# Those of lab.py.
+LAB_TESTS = \
+    tests/cluster/test_lab.py
 EXTRA_DIST += tests/cluster tests/clients
 
 check-cluster:
