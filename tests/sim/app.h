@@ -23,6 +23,7 @@ struct app
     bool done;
     unsigned writing;  /* its intent + 1; 0: none */
     uint64_t began;    /* when that write began */
+    uint64_t trying_since; /* while sim.steady; 0: its last write was committed */
     struct state read; /* by its current write; n is -1 before that */
 };
 

@@ -3,7 +3,8 @@
  * Each is a coroutine with a connection of its own. The first SIM_REGULARS of a node read and
  * write (write.c) all the time, with pauses. The others open the database only for a rush, in
  * which all applications of a node write as fast as they can, so that their commits overlap.
- * During healing each application makes one more write, which must succeed. */
+ * During healing each application makes one more write, which must succeed. In the liveness phase
+ * the regulars only write, and try again until they succeed. */
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -225,6 +226,29 @@ static void rest(struct app *a, uint64_t us)
     a->resting = false;
 }
 
+/* A client that gives up loses its place in the queue, so those of healthy nodes are patient. */
+static void write_steadily(struct app *a)
+{
+    bool committed;
+
+    if (a->trying_since == 0) {
+        a->trying_since = sim.now;
+    }
+    app_open(a);
+    sqlite3_busy_timeout(a->db, sick.nodes[a->node] ? (int)rnd_below(5000) : 5000);
+    sim.counters[COUNT_sick_node_tried] += sick_disk_hangs(a->node);
+    committed = chance(500) ? write_transaction(a) : write_statement(a);
+    if (committed) {
+        a->trying_since = 0;
+    }
+    pause_ms(1, committed && chance(700) ? 1000 : 20);
+}
+
+uint64_t client_trying_since(int i, int k)
+{
+    return apps[i][k].trying_since != 0 ? apps[i][k].trying_since : sim.now;
+}
+
 static void client_main(void *arg)
 {
     struct app *a = arg;
@@ -243,6 +267,9 @@ static void client_main(void *arg)
             app_close(a);
             rest(a, 500000);
         }
+    }
+    while (sim.steady) {
+        write_steadily(a);
     }
     app_open(a);
     while (!(a->k < SIM_REGULARS ? write_transaction(a) : write_statement(a))) {
@@ -291,6 +318,17 @@ void client_kill(int i, int k, bool silently)
         trail_killed(p);
     }
     proc_end(p, silently);
+}
+
+void clients_write_steadily(void)
+{
+    sim.steady = true;
+    for (int i = 0; i < (int)sim.n; i++) {
+        for (int k = 0; k < SIM_REGULARS; k++) {
+            client_kill(i, k, false);
+            client_up(i, k);
+        }
+    }
 }
 
 bool clients_done(void)

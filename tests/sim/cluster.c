@@ -61,7 +61,7 @@ static void settings_for(int i, struct settings *s)
     s->heartbeat_ms = 50;
     s->election_ms = 500;
     s->max_transaction_bytes = 64u << 20;
-    s->max_transaction_ms = 2000;
+    s->max_transaction_ms = SIM_TRANSACTION_MS;
     s->commit_timeout_ms = sim.commit_timeout_ms;
     s->min_free_bytes = 64u << 20;
     s->replica_queue_bytes = 256u << 10;

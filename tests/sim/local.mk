@@ -7,6 +7,7 @@ tests_sim_sim_SOURCES = \
     tests/sim/net.c tests/sim/os.c tests/sim/plan.c tests/sim/raft.c \
     tests/sim/sched.c tests/sim/sim.h tests/sim/trail.c tests/sim/uv.c \
     tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
+    tests/sim/liveness.c tests/sim/sick.c tests/sim/truth.c \
     $(extension_sources)
 # These calls go to files in this folder.
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \

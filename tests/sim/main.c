@@ -4,6 +4,8 @@
  *   sim --seed S [--nodes 3|5] [--trace]     one seed, again
  *   sim --figure8 [--trace]                  the scripted schedule
  *
+ * --chaos SECONDS shortens the random faults before the liveness phase.
+ *
  * A run of at least 40 seeds fails when a kind of fault or of operation never
  * happened. Without --nodes, every third seed has 5 nodes and the others 3.
  * The first three seeds run twice, and must do the same. Exit: 0 good, 1 an
@@ -22,7 +24,7 @@
 
 #include "tests/sim/sim.h"
 
-#define FAULTS_US 25000000 /* so long things go wrong */
+#define CHAOS_S 25         /* so long things go wrong */
 #define HEAL_US 60000000   /* and so long they may take to be good again */
 #define PARALLEL 2
 #define REPEATED 3
@@ -41,9 +43,9 @@ struct result
 
 static struct
 {
-    uint64_t seeds, from, seed, nodes, jobs;
-    bool one, trace, figure8;
-} want = {.seeds = 40, .from = 1, .jobs = PARALLEL};
+    uint64_t seeds, from, seed, nodes, jobs, chaos_s;
+    bool one, trace, figure8, liveness;
+} want = {.seeds = 40, .from = 1, .jobs = PARALLEL, .chaos_s = CHAOS_S};
 
 /* ---- One seed ------------------------------------------------------------------------ */
 
@@ -74,8 +76,12 @@ static void run_seed(void)
     }
     clients_setup();
     plan_start();
-    run_until(sim.now + FAULTS_US);
+    run_until(sim.now + want.chaos_s * 1000000);
     heal();
+    if (want.liveness) {
+        liveness_run();
+        heal();
+    }
     check_final();
 }
 
@@ -166,18 +172,21 @@ static char self[400];
 
 static void print_replay(uint64_t seed)
 {
-    char nodes_text[32] = "";
+    char nodes_text[32] = "", chaos_text[32] = "";
 
     if (want.nodes != 0) {
         snprintf(nodes_text, sizeof nodes_text, " --nodes %u",
                  (unsigned)want.nodes);
     }
+    if (want.chaos_s != CHAOS_S) {
+        snprintf(chaos_text, sizeof chaos_text, " --chaos %u", (unsigned)want.chaos_s);
+    }
     if (want.figure8) {
         printf("sim: FAILED; again: %s --figure8 --trace\n", self);
     } else {
-        printf("sim: seed %llu FAILED; again: %s --seed %llu%s --trace\n",
+        printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s --trace\n",
                (unsigned long long)seed, self, (unsigned long long)seed,
-               nodes_text);
+               nodes_text, chaos_text);
     }
 }
 
@@ -262,8 +271,8 @@ static unsigned print_counters(bool demand)
                (unsigned long long)total.counters[k]);
     }
     printf("\n");
-    for (int k = 0; k < COUNT_N && demand; k++) {
-        if (total.counters[k] == 0) {
+    for (int k = want.chaos_s < CHAOS_S ? COUNT_LIVENESS_FIRST : 0; k < COUNT_N && demand; k++) {
+        if (total.counters[k] == 0 && (want.liveness || k < COUNT_LIVENESS_FIRST)) {
             printf("sim: %s never happened\n", counter_names[k]);
             missing++;
         }
@@ -277,7 +286,9 @@ static void parse(int argc, char **argv)
         {"seeds", 1, NULL, 'n'}, {"from", 1, NULL, 'f'},
         {"seed", 1, NULL, 's'},  {"nodes", 1, NULL, 'N'},
         {"trace", 0, NULL, 't'}, {"figure8", 0, NULL, '8'},
-        {"jobs", 1, NULL, 'j'},  {0}};
+        {"jobs", 1, NULL, 'j'},  {"chaos", 1, NULL, 'c'},
+        {"liveness", 0, NULL, 'l'},
+        {0}};
     int c;
 
     while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
@@ -290,6 +301,8 @@ static void parse(int argc, char **argv)
                 break;
             case 'N': want.nodes = strtoull(optarg, NULL, 10); break;
             case 'j': want.jobs = strtoull(optarg, NULL, 10); break;
+            case 'c': want.chaos_s = strtoull(optarg, NULL, 10); break;
+            case 'l': want.liveness = true; break;
             case 't': want.trace = true; break;
             case '8': want.figure8 = true; break;
             default: exit(2);

@@ -33,6 +33,7 @@ struct end
     size_t in_n;
     uint8_t *way; /* on the way to this end */
     size_t way_n;
+    size_t slow_n;   /* the last of these, which a slow link still holds */
     bool way_closed; /* … and then the end of it */
     bool finished;   /* the other side closed, or reset */
     bool closed;     /* by its owner */
@@ -48,7 +49,7 @@ static uv_pipe_t *listeners[SIM_NODES_MAX];
 
 bool net_cut(int from, int to)
 {
-    return from != to && cuts[from][to];
+    return from != to && (cuts[from][to] || sick.links[from][to].cut);
 }
 
 void net_set_cut(int from, int to, bool cut)
@@ -124,7 +125,7 @@ static void arrive(void *arg, uint64_t number)
     if (e->closed || e->finished || is_cut(e)) {
         return;
     }
-    n = e->way_n;
+    n = e->way_n - e->slow_n;
     if (n > 1 && chance(30)) {
         count(stream_fragmented);
         n = rnd_between(1, n - 1);
@@ -136,9 +137,9 @@ static void arrive(void *arg, uint64_t number)
         e->way_n -= n;
         memmove(e->way, e->way + n, e->way_n);
     }
-    if (e->way_n > 0) {
+    if (e->way_n > e->slow_n) {
         later(e, rnd_between(10, 1000));
-    } else if (e->way_closed) {
+    } else if (e->way_n == 0 && e->way_closed) {
         e->finished = true;
     }
     tell(e);
@@ -161,6 +162,14 @@ static uint64_t latency(const struct end *e)
                              : rnd_between(50, 400);
 }
 
+static void pass_slow_link(void *arg, uint64_t n)
+{
+    struct end *e = arg;
+
+    e->slow_n -= n;
+    later(e, 1);
+}
+
 size_t end_room(const struct end *e)
 {
     size_t used = e->peer->way_n + e->peer->in_n;
@@ -180,10 +189,17 @@ size_t end_send(struct end *e, const void *data, size_t n)
         return n; /* the reset is on its way */
     }
     if (n > 0) {
+        uint64_t slow_us = sick_link_us(e->proc->node, to->proc->node, n);
+
         to->way = realloc(to->way, to->way_n + n);
         memcpy(to->way + to->way_n, data, n);
         to->way_n += n;
-        later(to, latency(to));
+        if (slow_us > 0) {
+            to->slow_n += n;
+            at(to->proc, slow_us, pass_slow_link, to, n);
+        } else {
+            later(to, latency(to));
+        }
     }
     return n;
 }
@@ -405,7 +421,8 @@ static void connect_accept(void *arg, uint64_t number)
     }
     net_pair(h->from, nodes[h->to].daemon, &h->end, &theirs);
     h->identity = t->identity;
-    at(h->from, rnd_between(50, 400), connect_done, h, 0);
+    at(h->from, rnd_between(50, 400) + sick_link_us(h->to, h->from->node, ANSWER_BYTES),
+       connect_done, h, 0);
     t->hooks.peer_accepted(t->hooks.data, h->t->id,
                            channel_new((uv_stream_t *)uv_stream_of(nodes[h->to].daemon, theirs)),
                            WIRE_VERSION);
@@ -421,7 +438,8 @@ static void connect_try(void *arg, uint64_t number)
         net_cut(h->to, from) || nodes[h->to].daemon->stopped_until > sim.now) {
         at(h->from, rnd_between(1000, 500000), connect_failed, h, FLO_IO);
     } else {
-        at(nodes[h->to].daemon, rnd_between(50, 400), connect_accept, h, 0);
+        at(nodes[h->to].daemon, rnd_between(50, 400) + sick_link_us(from, h->to, HELLO_BYTES),
+           connect_accept, h, 0);
     }
 }
 

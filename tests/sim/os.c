@@ -126,6 +126,10 @@ void __wrap__exit(int code)
 
 /* ---- Files ------------------------------------------------------------------------ */
 
+/* Raft's journal. What is written to it is on the disk when the call returns; a daemon that
+ * ends during the call leaves a part of it. */
+static bool is_journal[SIM_FDS];
+
 static int noted(int fd)
 {
     if (fd >= SIM_FDS) {
@@ -133,6 +137,7 @@ static int noted(int fd)
     }
     if (fd >= 0 && sim.cur != NULL) {
         sim.cur->fds[fd] = true;
+        is_journal[fd] = false;
     }
     return fd;
 }
@@ -172,10 +177,6 @@ int __wrap_open(const char *path, int flags, ...)
     return noted(__real_open(path, flags, mode));
 }
 
-/* Raft's journal. What is written to it is on the disk when the call returns; a daemon that
- * ends during the call leaves a part of it. */
-static bool is_journal[SIM_FDS];
-
 int __wrap_openat(int dir, const char *path, int flags, ...)
 {
     mode_t mode = 0;
@@ -198,7 +199,7 @@ int __wrap_openat(int dir, const char *path, int flags, ...)
 
 static uint64_t disk_time(void)
 {
-    if (nodes[sim.cur->node].slow_disk) {
+    if (disk_is_slow(sim.cur->node)) {
         return rnd_between(1000, 400000);
     }
     return chance(100) ? rnd_between(2000, 30000) : rnd_between(100, 2000);
@@ -209,6 +210,7 @@ ssize_t __wrap_pwrite(int fd, const void *data, size_t n, off_t offset)
     size_t part = rnd_below(n + 1);
     ssize_t done;
 
+    sick_disk_access(is_journal[fd] ? ACCESS_JOURNAL : ACCESS_WRITE);
     if (!is_journal[fd] || coro_current() == NULL) {
         return __real_pwrite(fd, data, n, offset);
     }
@@ -270,10 +272,10 @@ int __wrap_stat(const char *path, struct stat *st)
 }
 
 /* All processes here are one. A part of the transactions that take long, and of those whose
- * application is stopped, keep the lock. */
+ * application is stopped, keep the lock. In the liveness phase none has that much to do. */
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now)
 {
-    bool works = chance(300);
+    bool works = !sim.steady && chance(300);
 
     (void)wal;
     a->looked_at = now;
@@ -337,6 +339,7 @@ int __wrap_fsync(int fd)
     char link[64], path[256];
     ssize_t n;
 
+    sick_disk_access(ACCESS_WRITE);
     snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
     n = readlink(link, path, sizeof path - 1);
     if (n > 0) {

@@ -275,9 +275,20 @@ static struct proc *the_network(void)
     return p;
 }
 
+static size_t flight_bytes(const struct flight *f)
+{
+    size_t bytes = 64 + f->data.len;
+
+    for (unsigned i = 0; f->entries != NULL && i < f->m.append_entries.n_entries; i++) {
+        bytes += f->entries[i].buf.len;
+    }
+    return bytes;
+}
+
 static void fly(struct flight *f)
 {
-    uint64_t us = rnd_between(50, 500);
+    uint64_t slow_us = sick_link_us(f->from, f->to, flight_bytes(f));
+    uint64_t us = slow_us > 0 ? slow_us : rnd_between(50, 500);
 
     if (chance(sim.delay)) {
         count(message_delayed);

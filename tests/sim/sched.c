@@ -101,7 +101,7 @@ void broken(const char *fmt, ...)
     va_start(ap, fmt);
     vfprintf(stderr, fmt, ap);
     va_end(ap);
-    fprintf(stderr, "\n");
+    fprintf(stderr, "%s\n", sick.story);
     fflush(NULL);
     kill(getpid(), SIGKILL); /* nothing of the daemon's runs any more */
     abort();

@@ -9,6 +9,8 @@
  *   guest.c    the port for guest links      check.c    invariants
  *   vfs.c      SQLite's files                figure8.c  a scripted schedule
  *   raft.c     raft's messages, and its log as check.c sees it
+ *   liveness.c a minority stays sick         truth.c    is the status true?
+ *   sick.c     its disks and links
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
  * its events, coroutines, descriptors and files end with it, at any event, as
@@ -29,9 +31,11 @@
 #define SIM_CLIENTS 4  /* applications per node */
 #define SIM_REGULARS 2 /* of them; the others write only in a rush */
 #define SIM_FDS 1024
+#define SIM_TRANSACTION_MS 2000 /* max-transaction-ms */
 
 /* What is counted; each must happen in a run over many seeds. */
-#define SIM_COUNTERS(X)                                                      \
+#define SIM_COUNTERS(X) SIM_CHAOS_COUNTERS(X) SIM_LIVENESS_COUNTERS(X)
+#define SIM_CHAOS_COUNTERS(X)                                                \
     X(message_dropped) X(message_duplicated) X(message_delayed)              \
     X(message_cut) X(stream_cut) X(stream_fragmented)                        \
     X(stream_reset) X(partition) X(partition_one_way) X(daemon_killed) X(power_lost)         \
@@ -52,6 +56,12 @@
     X(write_beside) X(outcome_beside)                                        \
     X(guest_proposed_several) X(guest_proposed_again) X(guest_resync)        \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
+#define SIM_LIVENESS_COUNTERS(X)                                             \
+    X(sick_leader) X(sick_follower) X(sick_with_lock) X(sick_node_tried)     \
+    X(hung_journal) X(hung_job) X(hung_application) X(hung_loop)             \
+    X(hung_beside_loop) X(slowed_write) X(slowed_message) X(sick_link_cut)   \
+    X(sick_one_way) X(sick_link_spared) X(verdict_checked)
+#define COUNT_LIVENESS_FIRST COUNT_sick_leader
 
 enum sim_counter {
 #define X(name) COUNT_##name,
@@ -104,7 +114,8 @@ struct sim
     uint64_t counters[COUNT_N];
     char dir[64];
     struct proc *cur; /* whose event it is */
-    bool healing;     /* no more faults */
+    bool healing;     /* no more random faults */
+    bool steady;      /* the liveness phase: applications make short writes only */
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
     /* the daemons' settings */
@@ -165,6 +176,48 @@ void coro_wake(struct coro *c);
 /* Run until there is nothing left to do, or `until`. */
 void run_until(uint64_t until);
 
+/* ---- sick.c -------------------------------------------------------------------- */
+
+enum disk_state {
+    DISK_WELL,
+    DISK_SLOW,
+    DISK_FROZEN, /* no write or sync returns; reads come from the cache */
+    DISK_DEAD    /* nor does a read, or any job of a worker */
+};
+enum disk_access { ACCESS_READ, ACCESS_WRITE, ACCESS_JOURNAL };
+
+struct sick_disk
+{
+    enum disk_state state;
+    bool blocks_loop;
+};
+
+/* One direction between two nodes. All their connections share it. */
+struct sick_link
+{
+    bool cut;
+    uint64_t delay_us, bytes_per_s; /* delay 0: it is not slow */
+    uint64_t busy_until;
+};
+
+struct sickness
+{
+    uint64_t until;
+    char story[400];           /* in words, for the report of a failure */
+    bool nodes[SIM_NODES_MAX]; /* the minority */
+    struct sick_disk disks[SIM_NODES_MAX];
+    struct sick_link links[SIM_NODES_MAX][SIM_NODES_MAX]; /* from, to */
+};
+extern struct sickness sick;
+
+void sick_disk_access(enum disk_access access); /* by the current proc, which may sleep */
+bool sick_disk_hangs(int node);
+bool disk_is_slow(int node);    /* for a while, or for good */
+void sick_block_loop(int node); /* if its disk is of that kind */
+/* Queues bytes on a link, and returns how much later than usual they arrive. */
+uint64_t sick_link_us(int from, int to, size_t bytes);
+void sick_cure(void);
+
 /* ---- the other parts ------------------------------------------------------------ */
 
 void uv_after_event(struct proc *p);
@@ -223,6 +276,12 @@ void plan_heal(void);
 bool clients_done(void);
 void clients_setup(void);
 void figure8_run(void);
+
+void liveness_run(void);
+void clients_write_steadily(void);          /* starts them again, and sets sim.steady */
+uint64_t client_trying_since(int i, int k); /* its first try after its last commit, or now */
+void truth_observe(void);
+void truth_check(int i);
 
 /* Faults that end by themselves after so many microseconds. */
 void plan_down(int i, bool power, uint64_t us);

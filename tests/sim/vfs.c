@@ -63,6 +63,7 @@ static int f_close(sqlite3_file *f)
 
 static int f_read(sqlite3_file *f, void *data, int n, sqlite3_int64 offset)
 {
+    sick_disk_access(ACCESS_READ);
     return of(f)->real->pMethods->xRead(of(f)->real, data, n, offset);
 }
 
@@ -70,6 +71,7 @@ static int f_write(sqlite3_file *f, const void *data, int n,
                    sqlite3_int64 offset)
 {
     disk_delay(60, 300);
+    sick_disk_access(ACCESS_WRITE);
     if (of(f)->path != NULL) {
         disk_written(of(f)->path);
     }
@@ -79,6 +81,7 @@ static int f_write(sqlite3_file *f, const void *data, int n,
 static int f_truncate(sqlite3_file *f, sqlite3_int64 n)
 {
     disk_delay(300, 300);
+    sick_disk_access(ACCESS_WRITE);
     if (of(f)->path != NULL) {
         disk_written(of(f)->path);
     }
@@ -89,10 +92,9 @@ static int f_sync(sqlite3_file *f, int flags)
 {
     (void)flags;
     if (coro_current() != NULL) {
-        coro_sleep(rnd_between(100, nodes[of(f)->owner->node].slow_disk
-                                        ? 200000
-                                        : 3000));
+        coro_sleep(rnd_between(100, disk_is_slow(of(f)->owner->node) ? 200000 : 3000));
     }
+    sick_disk_access(ACCESS_WRITE);
     if (of(f)->path != NULL) {
         disk_synced(of(f)->path);
     }

@@ -77,6 +77,7 @@ static void thread_main(void *arg)
 
     while (w->todo_head != NULL) {
         struct job *job = pop(&w->todo_head, &w->todo_tail);
+        sick_disk_access(ACCESS_READ);
         job->run(job);
         push(&w->done_head, &w->done_tail, job);
         /* The next one starts later, so completions keep their order. */

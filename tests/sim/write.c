@@ -164,7 +164,7 @@ static int change_list(struct app *a, unsigned id, int64_t n, int64_t h)
     char sql[300];
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
 
-    if (chance(10)) {
+    if (!sim.steady && chance(10)) {
         count(write_fragmented); /* more than a record holds */
         bytes = 2500000;
         app_run(a, "UPDATE list SET v=NULL WHERE length(v) > 1000000");
@@ -204,10 +204,10 @@ static int change(struct app *a, unsigned id)
     if (rc == SQLITE_OK && !a->pipelines) {
         check_read(a);
     }
-    if (rc == SQLITE_OK && chance(100)) {
+    if (rc == SQLITE_OK && !sim.steady && chance(100)) {
         rc = change_and_undo(a);
     }
-    if (rc == SQLITE_OK && chance(12)) {
+    if (rc == SQLITE_OK && !sim.steady && chance(12)) {
         pause_ms(1, 4000); /* over its share, maybe */
     }
     if (rc == SQLITE_OK) {
@@ -272,7 +272,7 @@ bool write_statement(struct app *a)
     char sql[200];
     int rc;
 
-    if (chance(2)) {
+    if (!sim.steady && chance(2)) {
         bytes = 1100000; /* too long to be committed with others */
     }
     snprintf(sql, sizeof sql,
