@@ -11,6 +11,7 @@
 #include "cli/fetch.h"
 #include "cli/history.h"
 #include "cli/large_text.h"
+#include "cli/sickness.h"
 #include "cli/status_databases.h"
 #include "cli/targets.h"
 #include "cli/undecided.h"
@@ -30,7 +31,7 @@ static const char usage[] =
     "  -o, --output F   table (default) or json\n"
     "\n"
     "Exit code 0 if all nodes answer, are ready and name no error, and no member\n"
-    "is missing; 1 if not; 3 if none answers.\n";
+    "is missing or sick; 1 if not; 3 if none answers.\n";
 
 /* A list that grows: "a; b". */
 static void add(char **list, const char *separator, char *item)
@@ -293,7 +294,8 @@ static void show_files(const struct fetch *f, unsigned n)
 }
 
 static void show_json(const struct fetch *f, const struct targets *t,
-                      long long committed, json_t *missing, bool healthy, bool databases)
+                      long long committed, json_t *missing, json_t *sick, bool healthy,
+                      bool databases)
 {
     json_t *nodes = must(json_array());
     json_t *doc;
@@ -314,7 +316,8 @@ static void show_json(const struct fetch *f, const struct targets *t,
                            "status", ok ? f[i].json : NULL)));
         free(errors);
     }
-    doc = must(json_pack("{s:b, s:o, s:O}", "healthy", healthy, "nodes", nodes, "missing", missing));
+    doc = must(json_pack("{s:b, s:o, s:O, s:O}", "healthy", healthy, "nodes", nodes, "missing", missing,
+                         "sick", sick));
     if (databases) {
         json_object_set_new(doc, "databases", status_databases_json(f, t->n));
     }
@@ -369,10 +372,11 @@ static void show_databases(const struct fetch *f, unsigned n, bool all)
 }
 
 static void show(const struct fetch *f, const struct targets *t, long long committed,
-                 json_t *missing, const struct args *a)
+                 json_t *missing, json_t *sick, const struct args *a)
 {
     show_table(f, t, committed);
     show_missing(missing);
+    sickness_show(sick);
     show_databases(f, t->n, a->databases);
     show_files(f, t->n);
     undecided_show(f, t->n, a);
@@ -388,25 +392,30 @@ static int run(const struct args *a)
     struct fetch f[MEMBERS_MAX];
     struct targets t;
     long long committed;
-    json_t *missing;
+    json_t *missing, *sick;
     int rc = targets_find(&t, a);
 
     if (rc == CLI_OK) {
         targets_ask(&t, "/status", f);
         missing = missing_members(f, t.n);
+        sick = must(json_array());
+        for (unsigned i = 0; i < t.n; i++) {
+            sickness_gather(sick, f[i].json);
+        }
         rc = judge(f, t.n, &committed);
-        if (rc == CLI_OK && json_object_size(missing) > 0) {
+        if (rc == CLI_OK && json_object_size(missing) + json_array_size(sick) > 0) {
             rc = CLI_REFUSED;
         }
         if (a->databases && !databases_complete(f, t.n)) {
             rc = CLI_REFUSED;
         }
         if (a->json) {
-            show_json(f, &t, committed, missing, rc == CLI_OK, a->databases);
+            show_json(f, &t, committed, missing, sick, rc == CLI_OK, a->databases);
         } else {
-            show(f, &t, committed, missing, a);
+            show(f, &t, committed, missing, sick, a);
         }
         json_decref(missing);
+        json_decref(sick);
         if (rc == CLI_UNREACHABLE) {
             targets_blame_source(&t);
         }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cli/leader.h"
+#include "cli/sickness.h"
 #include "cli/targets.h"
 
 #define DATABASES_SHOWN 8
@@ -110,6 +111,7 @@ static void show_table(json_t *sync)
     }
     table_print(&t, stdout);
     table_close(&t);
+    sickness_show(json_at(sync, "problems"));
 }
 
 static bool all_healthy(json_t *sync)
@@ -123,7 +125,7 @@ static bool all_healthy(json_t *sync)
             return false;
         }
     }
-    return true;
+    return json_array_size(json_at(sync, "problems")) == 0;
 }
 
 int cmd_sync_status(int argc, char **argv)

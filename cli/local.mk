@@ -59,7 +59,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/verdicts.c cli/verdicts.h \
     cli/integrity.c cli/integrity.h cli/verify_integrity.c cli/verify_integrity.h \
     cli/verify_nodes.c cli/verify_nodes.h \
-    cli/warnings.c cli/warnings.h \
+    cli/sickness.c cli/sickness.h cli/warnings.c cli/warnings.h \
     cli/watch_text.c cli/watch_text.h
 cli_flotilla_LDADD = attack/history/libhistory.a $(TRUST_LIBS) $(ARCHIVE_LIBS) $(JANSSON_LIBS) \
     $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread

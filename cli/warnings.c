@@ -51,21 +51,21 @@ static void show_open(const struct fetch *f, unsigned n)
 }
 
 /* From the beginning of "2029-02-28T04:00:07.000Z"; INT64_MAX: there is none. */
-static int64_t days_until(const char *text)
+static int64_t seconds_until(const char *text)
 {
     struct tm tm = {0};
 
-    return strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) != NULL ? (timegm(&tm) - time(NULL)) / DAY_S
-                                                            : INT64_MAX;
+    return strptime(text, "%Y-%m-%dT%H:%M:%S", &tm) != NULL ? timegm(&tm) - time(NULL) : INT64_MAX;
 }
 
 static void show_expiring(const struct fetch *f, unsigned n)
 {
     for (unsigned i = 0; i < n; i++) {
-        int64_t days = days_until(json_text(f[i].json, "encryption.expires_at", ""));
+        int64_t seconds = seconds_until(json_text(f[i].json, "encryption.expires_at", ""));
+        int64_t days = seconds / DAY_S;
         long long node = json_number(f[i].json, "node_id", 0);
 
-        if (days < 0) {
+        if (seconds < 0) {
             printf("\nThe certificate of node %lld has expired: " RENEW, node, cli_program);
         } else if (days < WARN_DAYS) {
             printf("\nThe certificate of node %lld expires in %lld days: " RENEW, node,

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 6
+#define WIRE_VERSION 7
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -288,6 +288,14 @@ enum wire_relay_step {
  * A node that has never heard of one sends none. No answer. Since version 6. */
 #define WIRE_ARCHIVE(F) F(u64, cluster) F(u64, used_url) F(u8, has_setting)
 
+/* What only the sender can see (daemon/members/health.h), on a new link and when that changes.
+ * has_expired: its certificate. pid, is_stuck, db: a client that holds others up; pid 0: none.
+ * linked: the members that it has a link to, a u32 each. behind: if it leads, those that do not
+ * store what it sends. No answer. Since version 7. */
+#define WIRE_HEALTH(F) \
+    F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) \
+    F(u32, pid) F(u8, is_stuck) F(str, db) F(blob, linked) F(blob, behind)
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -346,7 +354,8 @@ enum wire_relay_step {
     M(RELAY, relay, 53)                       \
     M(RELAYED, relayed, 54)                   \
     M(FOLDER_GONE, folder_gone, 55)           \
-    M(ARCHIVE, archive, 56)
+    M(ARCHIVE, archive, 56)                   \
+    M(HEALTH, health, 57)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

@@ -232,6 +232,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_ARCHIVE:
             archiver_hear(&n->history->archiver, from, m);
             break;
+        case MSG_HEALTH:
+            health_hear(n->health, from, m);
+            break;
         case MSG_FOLDER_GONE:
             folders_handle(n, m);
             break;
@@ -275,6 +278,7 @@ static void peer_down(struct node *n, uint32_t id)
 
 static void peer_up(struct node *n, uint32_t id)
 {
+    health_greet(n->health, id);
     archiver_greet(&n->history->archiver, id);
     changed(n);
 }

@@ -82,6 +82,7 @@ void node_close(struct node *n)
         next = db->next;
         db_close(db);
     }
+    health_close(n->health);
     new_files_close(n->new_files);
     peers_close(n->peers);
     parcels_close(n->parcels);
@@ -243,6 +244,7 @@ static void tick(uv_timer_t *timer)
         }
     }
     peers_tick(n->peers);
+    health_tick(n->health, leases_blocker(n));
     discovery_tick(n->discovery);
     home_tick(n->home);
     drops_tick(n);
@@ -565,6 +567,9 @@ static int start_threads(struct node *n)
     n->background_running = true;
     if (new_files_start(n->new_files, n) != FLO_OK) {
         return fail(n, FLO_NOMEM, "adoption thread", why);
+    }
+    if (health_start(n->health, n) != FLO_OK) {
+        return fail(n, FLO_NOMEM, "disk probe's thread", why);
     }
     rc = parcels_start(n->parcels, n);
     if (rc != FLO_OK) {

@@ -30,6 +30,7 @@
 #include "daemon/members/bootstrap.h"
 #include "daemon/members/discovery.h"
 #include "daemon/members/log_divergence.h"
+#include "daemon/members/health.h"
 #include "daemon/members/home.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -49,6 +50,7 @@ struct host
     struct moved moved;
     struct bootstrap bootstrap;
     struct discovery discovery;
+    struct health health;
     struct home home;
     struct log_divergence log_divergence;
     struct read_index read_index;
@@ -78,6 +80,7 @@ static inline void host_connect(struct host *h)
     h->node.moved = &h->moved;
     h->node.bootstrap = &h->bootstrap;
     h->node.discovery = &h->discovery;
+    h->node.health = &h->health;
     h->node.home = &h->home;
     h->node.log_divergence = &h->log_divergence;
     h->node.read_index = &h->read_index;

@@ -5,8 +5,10 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/channel.c daemon/base/channel.h \
     daemon/base/credentials.c daemon/base/credentials.h \
     daemon/base/descriptors.c daemon/base/descriptors.h \
+    daemon/base/disk_probe.c daemon/base/disk_probe.h \
     daemon/base/fair.c daemon/base/fair.h \
     daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
+    daemon/base/log_file.c daemon/base/log_file.h \
     daemon/base/manual.c daemon/base/manual.h \
     daemon/base/owner.c daemon/base/owner.h \
     daemon/base/owner_of.c daemon/base/owner_of.h \
@@ -55,6 +57,8 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/bootstrap.c daemon/members/bootstrap.h \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
     daemon/members/discovery.c daemon/members/discovery.h \
+    daemon/members/health.c daemon/members/health.h \
+    daemon/members/health_rules.c daemon/members/health_rules.h \
     daemon/members/home.c daemon/members/home.h \
     daemon/members/identity.c daemon/members/identity.h \
     daemon/members/members.c daemon/members/members.h \
@@ -138,6 +142,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/status_checks.c \
     daemon/http/status_json.c daemon/http/status_json.h \
     daemon/http/status_metrics.c \
+    daemon/http/sickness.c daemon/http/sickness.h \
     daemon/http/verdict.c daemon/http/verdict.h \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
     daemon/recover.c daemon/recover.h

@@ -18,6 +18,7 @@
 #include "core/sigbus.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
+#include "daemon/base/log_file.h"
 #include "daemon/base/owner.h"
 #include "daemon/base/settings.h"
 #include "daemon/base/watchdog.h"
@@ -140,6 +141,7 @@ int main(int argc, char **argv)
     /* Or each connection begins with 20 pages of cache, which those of a replica never use. */
     (void)sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0);
     log_init(settings.id, settings.log_level);
+    log_file_start();
     warn_of_variables();
     descriptors_raise(&settings);
     uv_loop_init(&loop);

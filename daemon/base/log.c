@@ -11,7 +11,7 @@
  * hangs) is lost, for the event loop must not wait for it; the next line that can be
  * says how many were, lines_lost=N. stderr stays as it is, blocking: others share
  * it. So it is asked first, and only somebody who fills the last room in between
- * could still make a line wait. */
+ * could still make a line wait. A file cannot be asked: see log_file.h. */
 #include "daemon/base/log.h"
 
 #include <errno.h>
@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "core/plain_text.h"
+#include "daemon/base/log_file.h"
 
 #define LINE_MAX_BYTES 1024
 #define QUOTE_MAX_BYTES 512
@@ -64,9 +65,8 @@ static void format_time(char *out, size_t n)
 }
 
 static size_t format_head(char *line, size_t n, enum log_level level,
-                          const char *event)
+                          const char *event, unsigned n_lost)
 {
-    unsigned n_lost = atomic_exchange(&lost, 0);
     char ts[48];
     char who[24] = "", gap[32] = "";
     int used;
@@ -100,6 +100,7 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
 {
     char line[LINE_MAX_BYTES];
     size_t used;
+    unsigned n_lost;
     va_list args;
     int saved = errno;
     int n;
@@ -112,7 +113,8 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
         errno = saved;
         return;
     }
-    used = format_head(line, sizeof line, level, event);
+    n_lost = atomic_exchange(&lost, 0);
+    used = format_head(line, sizeof line, level, event, n_lost);
     if (fmt[0] != '\0' && used < sizeof line - 1) {
         line[used++] = ' ';
         va_start(args, fmt);
@@ -121,7 +123,8 @@ void log_event(enum log_level level, const char *event, const char *fmt, ...)
         used += n < 0 ? 0 : (size_t)n;
     }
     used = finish_line(line, used);
-    while (write(STDERR_FILENO, line, used) < 0 && errno == EINTR) {
+    if (!log_file_write(line, used)) {
+        lost += n_lost + 1;
     }
     errno = saved;
 }

@@ -107,6 +107,8 @@ struct node
     uint64_t started_at; /* uv_now() */
     uint64_t alive_at;     /* uv_hrtime(), the last tick */
     uint64_t alive_cpu_ns; /* node_cpu_ns() then */
+    bool disk_is_busy; /* so the loop leaves even short jobs to workers; members/health.h */
+    bool disk_hangs;
     bool closing;
 
     struct credentials *credentials;
@@ -126,6 +128,7 @@ struct node
     struct moved *moved;
     struct bootstrap *bootstrap;
     struct discovery *discovery;
+    struct health *health;
     struct home *home;
     struct log_divergence *log_divergence;
     struct read_index *read_index;
@@ -190,6 +193,13 @@ static inline const char *node_address(const struct node *n)
 
 /* The raft state, a peer's report or a replica changed. */
 void node_changed(struct node *n);
+
+/* Runs a job that normally touches only cached pages: on the loop, which saves two thread switches,
+ * unless the worker or the disk is busy. */
+static inline void node_run_short(const struct node *n, struct worker *w, struct job *job)
+{
+    (n->disk_is_busy ? worker_post : worker_run_or_post)(w, job);
+}
 
 /* The next tick comes in a millisecond. */
 void node_tick_soon(struct node *n);

@@ -48,3 +48,13 @@ const char *db_health_name(enum db_health h)
     }
     return "unknown";
 }
+
+const char *ailment_name(enum ailment a)
+{
+    static const char *const names[] = {[AILMENT_CERTIFICATE] = "certificate_expired",
+                                        [AILMENT_BEHIND] = "link_slow",
+                                        [AILMENT_DISK_SLOW] = "disk_slow",
+                                        [AILMENT_DISK_HANGS] = "disk_hangs"};
+
+    return names[a];
+}

@@ -93,6 +93,28 @@ struct file_status
     uint64_t bytes;
 };
 
+/* What is wrong with a member that answers; members/health.h. */
+enum ailment {
+    AILMENT_NONE,
+    AILMENT_CERTIFICATE, /* expired: it keeps its connections, but can make no new one */
+    AILMENT_BEHIND,      /* it does not store in time what the leader sends, and its disk is fast */
+    AILMENT_DISK_SLOW,   /* the same, and its disk is slow */
+    AILMENT_DISK_HANGS
+};
+
+static inline bool ailment_stops_storing(enum ailment a)
+{
+    return a >= AILMENT_BEHIND;
+}
+
+/* A client whose write transaction is older than max-transaction-ms, and has kept others waiting. */
+struct blocker
+{
+    uint32_t pid;  /* 0: there is none */
+    bool is_stuck; /* it has lost the write lock, and holds up only its own node */
+    char database[DB_NAME_MAX + 1];
+};
+
 struct member_status
 {
     uint32_t id;
@@ -105,6 +127,9 @@ struct member_status
     bool disk_low;        /* of another node: judged by this node's min-free */
     bool disk_roomy;      /* enough to be handed leadership */
     uint64_t leader_term; /* of the ready leader that it follows, or is; 0: none */
+    enum ailment ailment;
+    struct blocker blocker; /* one of them */
+    unsigned cut_from;      /* bit i: it has no link to members[i], although both run */
     bool encrypted; /* the link to it */
     uint64_t identity;  /* of its directory; 0: never seen */
     const char *role;   /* "voter", "stand-by", "spare", "none", "unknown" */
@@ -213,6 +238,7 @@ struct encryption_status
     bool certificate; /* it has one, and encrypts with whoever can */
     bool required;    /* and speaks to nobody without */
     bool open; /* it speaks to strangers without */
+    bool has_expired;
     int64_t expires_ms; /* UTC; 0: no certificate */
 };
 
@@ -249,6 +275,10 @@ struct node_counters
 
 /* What an administrator has to order before this node is a member. */
 enum waits_for { WAITS_FOR_NO_ORDER, WAITS_FOR_ADD, WAITS_FOR_REPLACE };
+
+/* Values of ready_reason that the node's ailment explains. */
+#define REASON_DISK_HANGS "disk hangs"
+#define REASON_BEHIND "seconds behind the leader"
 
 struct node_status
 {
@@ -297,6 +327,9 @@ struct node_status
 void commit_latency_add(struct node_counters *c, double ms);
 
 void node_status_close(struct node_status *s);
+
+/* "disk_hangs" and so on; NULL for AILMENT_NONE. */
+const char *ailment_name(enum ailment a);
 
 /* "healthy", "lagging", "desynced", "unknown" */
 const char *db_health_name(enum db_health h);

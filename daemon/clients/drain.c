@@ -121,25 +121,6 @@ static bool locks_held(const struct node *n)
     return n->leader->inflight > 0;
 }
 
-static void transferred(struct raft_transfer *req)
-{
-    struct node *n = req->data;
-
-    n->transferring = false;
-}
-
-static void transfer(struct node *n, uint32_t to)
-{
-    n->transfer.data = n;
-    n->transferring = true;
-    if (raft_transfer(&n->raft, &n->transfer, to, transferred) != 0) {
-        n->transferring = false;
-        return;
-    }
-    log_info("leadership_transfer", "to=%" PRIu32 " reason=%s", to,
-             n->exits ? "stopping" : "draining");
-}
-
 static void keep_leading(struct node *n, uint64_t retry_at)
 {
     struct drain *d = n->drain;
@@ -183,7 +164,7 @@ static bool hand_over(struct node *n)
         return false;
     }
     if (!n->transferring) {
-        transfer(n, to);
+        (void)voters_transfer(n, to, n->exits ? "stopping" : "draining"); /* else at the next step */
     }
     return true;
 }

@@ -22,6 +22,7 @@
 #include "daemon/leader/membership.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/bootstrap.h"
+#include "daemon/members/health.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
@@ -169,13 +170,28 @@ static void explain(const struct node *n, const struct db_status *d, char *why, 
              d->name, copies, db_name_is_plain(d->name) ? d->name : db_argument(d->name, word));
 }
 
+/* Do the others commit without this node? Then its readers see old data. */
+static bool is_left_behind(const struct node *n, const struct node_status *s)
+{
+    const struct peer *leader = peers_find(n->peers, n->view.id);
+
+    for (unsigned i = 0; i < s->n_members; i++) {
+        if (s->members[i].self && ailment_stops_storing(s->members[i].ailment)) {
+            return leader != NULL && leader->index > s->last_applied;
+        }
+    }
+    return false;
+}
+
 static void fill_ready(const struct node *n, struct node_status *s)
 {
     char *why = s->ready_reason;
     size_t max = sizeof s->ready_reason;
     char missing[300];
 
-    if (n->lame_duck) {
+    if (n->disk_hangs) {
+        snprintf(why, max, REASON_DISK_HANGS);
+    } else if (n->lame_duck) {
         snprintf(why, max, "lame duck (%s%s)",
                  drain_phase_name(n->drain->phase),
                  n->exits ? ", then it stops" : "");
@@ -201,6 +217,8 @@ static void fill_ready(const struct node *n, struct node_status *s)
                  (unsigned long long)s->last_applied);
     } else if (!n->view.ready) {
         snprintf(why, max, "leader %u is not ready yet", n->view.id);
+    } else if (is_left_behind(n, s)) {
+        snprintf(why, max, REASON_BEHIND);
     } else if (s->summary.opening > 0) {
         snprintf(why, max, "starting: %llu databases that were in use are being opened",
                  (unsigned long long)s->summary.opening);
@@ -299,6 +317,7 @@ int node_status_get(struct node *n, struct node_status *s)
             rc = fill_member(n, rec, s, &s->members[s->n_members++]);
         }
     }
+    health_status(n->health, s);
     fill_change(n->membership, s);
     s->format = voters_format(n);
     if (rc != FLO_OK) {

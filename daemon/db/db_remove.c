@@ -197,7 +197,7 @@ void db_remove_files(struct db *db, bool open)
     j->strayed = db_has_strayed(db);
     if (open && worker_idle(&db->worker) && db->replica.impl != NULL &&
         replica_look(&db->replica) == FILES_OURS) {
-        worker_run_or_post(&db->worker, &j->job);
+        node_run_short(db->node, &db->worker, &j->job);
     } else {
         worker_post(&db->worker, &j->job);
     }

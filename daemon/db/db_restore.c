@@ -201,5 +201,5 @@ void db_look_for_files(struct db *db)
         return;
     }
     db->looking = true;
-    worker_run_or_post(&db->worker, &db_job_new(db, look_run, look_done)->job);
+    node_run_short(db->node, &db->worker, &db_job_new(db, look_run, look_done)->job);
 }

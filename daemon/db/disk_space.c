@@ -137,7 +137,7 @@ static const struct peer *roomiest(const struct node *n)
 
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
-        if (p->link != NULL && !p->lame_duck && !p->no_room &&
+        if (peer_takes_part(p) && !p->lame_duck && !p->no_room &&
             voters_role(n, p->id) == RAFT_VOTER && p->free_bytes >= most) {
             best = p;
             most = p->free_bytes;
@@ -171,18 +171,10 @@ bool upkeep_handing_over(const struct upkeep *u)
     return should_not_lead(u) && roomiest(u->node) != NULL;
 }
 
-static void transferred(struct raft_transfer *req)
-{
-    struct node *n = req->data;
-
-    n->transferring = false;
-}
-
 void upkeep_hand_over(struct upkeep *u)
 {
     struct node *n = u->node;
     const struct peer *to;
-    int rv;
 
     if (!should_not_lead(u) || n->transferring || n->closing || !n->raft_started ||
         raft_state(&n->raft) != RAFT_LEADER || now(n) < u->next_transfer) {
@@ -193,17 +185,7 @@ void upkeep_hand_over(struct upkeep *u)
         return;
     }
     u->next_transfer = now(n) + DISK_TRANSFER_MS;
-    n->transfer.data = n;
-    n->transferring = true;
-    rv = raft_transfer(&n->raft, &n->transfer, to->id, transferred);
-    if (rv != 0) {
-        n->transferring = false;
-        log_debug("transfer_refused", "to=%u reason=%s", to->id,
-                  log_quote(raft_strerror(rv)));
-        return;
-    }
-    log_info("leadership_transfer", "to=%u reason=%s", to->id,
-             log_quote(u->disk_low ? "disk low here" : "log full here"));
+    (void)voters_transfer(n, to->id, u->disk_low ? "disk low here" : "log full here");
 }
 
 static unsigned interval(const struct upkeep *u)

@@ -107,7 +107,7 @@ static bool is_gone_here(struct drop *d)
     return db == NULL && raft_last_applied(&d->node->raft) >= d->index;
 }
 
-/* The members that are not there yet: " 2, 3", of which *n_away are not connected. */
+/* The members that are not there yet: " 2, 3", of which *n_away are not connected, or sick. */
 static unsigned list_late(const struct drop *d, char *out, size_t size, unsigned *n_away)
 {
     const struct peers *peers = d->node->peers;
@@ -123,7 +123,7 @@ static unsigned list_late(const struct drop *d, char *out, size_t size, unsigned
             len += (size_t)snprintf(out + len, size - len, "%s%u", n > 0 ? ", " : " ",
                                     p->id);
             len = len < size ? len : size - 1;
-            *n_away += p->link == NULL;
+            *n_away += !peer_takes_part(p);
             n++;
         }
     }

@@ -41,7 +41,7 @@ uint32_t resync_pick_source(const struct db *db)
         const struct peer *peer = &n->peers->list[i];
         struct peer_db d;
         int rank = peer->id != failed ? 1 : 0;
-        if (!offers(peer, db, &d) || d.position.txid < least) {
+        if (!offers(peer, db, &d) || d.position.txid < least || peer->ailment == AILMENT_DISK_HANGS) {
             continue;
         }
         if (peer->id == n->view.id && peer->id != failed) {

@@ -246,6 +246,17 @@ int commands_each(const struct node_status *s, const struct site *site, const st
         case FIX_CERTIFICATE:
             say_certificate(&w);
             break;
+        case FIX_DISK:
+            say(&w, w.there, "sudo dmesg --ctime | tail -n 30");
+            say(&w, "how long processes wait for disks there", "cat /proc/pressure/io");
+            break;
+        case FIX_LINK:
+            say(&w, w.there, "ss --tcp --info");
+            say_log(&w);
+            break;
+        case FIX_BLOCKER:
+            say(&w, w.there, "ps -o pid,stat,etime,args -p %u", fix->pid);
+            break;
         case FIX_MEMBERS:
             say(&w, "on the machine of a member", "flotilla member list");
             break;

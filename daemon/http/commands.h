@@ -29,6 +29,9 @@ enum fix_kind {
     FIX_UNDRAIN,     /* of a member */
     FIX_ADD,         /* of a member */
     FIX_CERTIFICATE, /* of a member */
+    FIX_DISK,        /* of a member */
+    FIX_LINK,        /* of a member */
+    FIX_BLOCKER,     /* of a member */
     FIX_MEMBERS,
     FIX_HELD,  /* of a database */
     FIX_DECIDE /* of a database */
@@ -39,6 +42,7 @@ struct fix
     enum fix_kind kind;
     const struct member_status *member; /* NULL: this node */
     const struct db_status *database;
+    uint32_t pid; /* of FIX_BLOCKER */
 };
 
 /* label: where or when to type it. */

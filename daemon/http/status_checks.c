@@ -21,7 +21,7 @@ struct checks
     FILE *f; /* writes into text */
     char *text;
     size_t n;
-    void (*cb)(void *data, const struct problem *p); /* instead of lines */
+    problem_cb *cb; /* instead of lines */
     void *data;
     enum detail detail;
     unsigned n_failed;
@@ -47,7 +47,8 @@ static void check(struct checks *c, const char *name, bool passed, char mark, co
         c->n_failed++;
     }
     if (!passed && c->cb != NULL) {
-        c->cb(c->data, &(struct problem){name, why, r.text, mark == '-', r.fix});
+        c->cb(c->data, &(struct problem){.check = name, .why = why, .remedy = r.text,
+                                         .serious = mark == '-', .fix = r.fix});
     } else if (!passed && c->detail >= WHAT_FAILS) {
         fprintf(c->f, "[%c]%s %s%s%s\n", mark, name, why, advise ? "; " : "",
                 advise ? r.text : "");
@@ -78,6 +79,9 @@ static void check_disk(struct checks *c, const struct node_status *s)
     snprintf(why, sizeof why,
              "low: %" PRIu64 " bytes free, writes are refused",
              s->free_bytes);
+    if (strcmp(s->ready_reason, REASON_DISK_HANGS) == 0) {
+        return; /* it is not "ok", and is named as a sickness */
+    }
     check(c, "disk", !s->disk_low, '!', why,
           REMEDY("free some space outside the node's directory", FIX_ROOM));
 }
@@ -141,12 +145,8 @@ static void check_encryption(struct checks *c, const struct node_status *s)
         fprintf(c->f, "[+]encryption %s: this node listens on loopback only, and serves the owner "
                 "and the group of its directory\n", e->certificate ? "not required" : "none");
     }
-    if (e->certificate) {
-        if (days < 0) {
-            snprintf(why, sizeof why, "has expired: " RENEW);
-        } else {
-            snprintf(why, sizeof why, "expires in %" PRId64 " days: " RENEW, days);
-        }
+    if (e->certificate && !e->has_expired) { /* else it is a sickness */
+        snprintf(why, sizeof why, "expires in %" PRId64 " days: " RENEW, days);
         check(c, "certificate", days >= CERTIFICATE_WARN_DAYS, '!', why,
               REMEDY(NULL, FIX_CERTIFICATE));
     }
@@ -207,6 +207,9 @@ static void check_member(struct checks *c, const struct member_status *m)
     char name[24], text[64 + DB_NAME_MAX];
 
     snprintf(name, sizeof name, "node %" PRIu32, m->id);
+    if (!m->connected && m->cut_from != 0) {
+        return; /* it runs, and the link is named as a sickness */
+    }
     if (!m->connected) {
         check(c, name, false, '!', "does not answer",
               REMEDY("start it, or look into its log", FIX_START, .member = m));
@@ -228,6 +231,9 @@ static void check_room(struct checks *c, const struct member_status *m)
     char name[24];
 
     snprintf(name, sizeof name, "node %" PRIu32, m->id);
+    if (m->ailment == AILMENT_DISK_HANGS) {
+        return; /* that is why its log cannot be compacted */
+    }
     if (m->no_room && !(m->self && m->disk_low)) {
         check(c, name, false, '!', "has no room for more writes, and falls behind",
               REMEDY("free some space outside its directory, or end a client that is stuck there",
@@ -245,6 +251,26 @@ static bool begins_with(const char *s, const char *begin)
     return strncmp(s, begin, strlen(begin)) == 0;
 }
 
+static bool is_unready_by_ailment(const struct node_status *s)
+{
+    return strcmp(s->ready_reason, REASON_DISK_HANGS) == 0 || strcmp(s->ready_reason, REASON_BEHIND) == 0;
+}
+
+static void check_sickness(void *data, const struct problem *p)
+{
+    struct checks *c = data;
+    const struct member_status *m = p->fix.member;
+
+    if (p->fix.kind == FIX_BLOCKER && m->self && m->blocker.is_stuck) {
+        return; /* check_held names them all */
+    }
+    if (c->cb != NULL) {
+        c->cb(c->data, p);
+    } else if (c->detail == ALL_CHECKS) {
+        check(c, p->check, false, '!', p->why, &(struct remedy){p->remedy, p->fix});
+    }
+}
+
 /* The node's reason for not being ready, and the check of the leader or of a database, may be
  * about the same. Then a list of problems has the one that tells more. */
 static bool reason_tells_of_leader(const struct node_status *s)
@@ -260,7 +286,7 @@ static bool reason_was_told(const struct node_status *s)
     for (unsigned i = 0; i < s->n_databases; i++) {
         undecided |= s->databases[i].copies.n != 0;
     }
-    return begins_with(s->ready_reason, "leader unknown") ||
+    return begins_with(s->ready_reason, "leader unknown") || is_unready_by_ailment(s) ||
            (begins_with(s->ready_reason, "database ") && !undecided);
 }
 
@@ -294,6 +320,7 @@ static void check_all(struct checks *c, const struct node_status *s)
     check_databases(c, s, mark);
     check_held(c, s);
     check_disk(c, s);
+    sickness_each(s, check_sickness, c);
     check_encryption(c, s);
     check_history(c, s);
     if ((s->ready_reason[0] != '\0' || c->n_failed == 0) &&
@@ -304,8 +331,7 @@ static void check_all(struct checks *c, const struct node_status *s)
     }
 }
 
-void status_each_problem(const struct node_status *s,
-                         void (*cb)(void *data, const struct problem *p), void *data)
+void status_each_problem(const struct node_status *s, problem_cb *cb, void *data)
 {
     struct checks c = {.cb = cb, .data = data, .detail = ALL_CHECKS};
 

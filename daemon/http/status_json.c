@@ -380,7 +380,7 @@ const char *status_health_word(const struct node_status *s)
     if (s->leader_id == 0) {
         return "no_leader";
     }
-    if (!self_well(s) || (s->is_leader && !members_well(s))) {
+    if (!self_well(s) || (s->is_leader && !members_well(s)) || sickness_each(s, NULL, NULL) > 0) {
         return "degraded";
     }
     return "healthy";
@@ -431,24 +431,6 @@ static json_t *encryption_json(const struct encryption_status *e)
     return json_pack("{s:b, s:b, s:b, s:o}", "certificate", e->certificate, "required",
                      e->required, "open_to_network", e->open, "expires_at",
                      time_text(e->expires_ms));
-}
-
-json_t *status_sync_json(const struct node_status *s)
-{
-    json_t *v = json_pack(
-        "{s:I, s:b, s:o, s:o, s:o, s:o, s:o}", "node_id", (json_int_t)s->id,
-        "is_leader", s->is_leader, "leader", status_leader_json(s), "term",
-        number(s->term), "commit_index", number(s->commit_index),
-        "last_applied", number(s->last_applied), "databases",
-        databases_json(s));
-
-    set(&v, "database_summary", summary_json(s));
-    set(&v, "lame_duck", lame_duck_json(&s->lame_duck));
-    /* Only the leader hears from all; what others know is old. */
-    if (s->is_leader) {
-        set(&v, "followers", followers_json(s));
-    }
-    return v;
 }
 
 /* null before the first one, and on nodes that do not lead. */
@@ -572,14 +554,30 @@ struct problems
     json_t *list;
 };
 
+static json_t *problem_json(const struct problem *p)
+{
+    json_t *v = json_pack("{s:o, s:b, s:o, s:o}", "check", text(p->check), "serious", p->serious, "why",
+                          text(p->why), "remedy", p->remedy != NULL ? text(p->remedy) : json_null());
+
+    if (p->cause != NULL) {
+        set(&v, "cause", text(p->cause));
+        set(&v, "nodes", json_pack(p->peer != 0 ? "[i, i]" : "[i]", (int)p->node, (int)p->peer));
+    }
+    return v;
+}
+
+static void add_sickness(void *list, const struct problem *p)
+{
+    append(list, problem_json(p));
+}
+
 static void add_problem(void *data, const struct problem *p)
 {
     struct problems *all = data;
+    json_t *v = problem_json(p);
 
-    append(&all->list,
-           json_pack("{s:o, s:b, s:o, s:o, s:o}", "check", text(p->check), "serious", p->serious,
-                     "why", text(p->why), "remedy", p->remedy != NULL ? text(p->remedy) : json_null(),
-                     "commands", commands_json(all->s, all->site, &p->fix)));
+    set(&v, "commands", commands_json(all->s, all->site, &p->fix));
+    append(&all->list, v);
 }
 
 static json_t *problems_json(const struct node_status *s, const struct site *site)
@@ -599,6 +597,28 @@ static json_t *writes_json(const struct node_status *s)
                      v.may_fail >= 0 ? json_integer(v.may_fail) : json_null(), "headline", v.headline,
                      "margin", text_or_null(v.margin), "why", text(v.why), "voters", number(v.voters),
                      "voters_needed", number(v.needed), "voters_able", number(v.able));
+}
+
+json_t *status_sync_json(const struct node_status *s)
+{
+    json_t *v = json_pack(
+        "{s:I, s:b, s:o, s:o, s:o, s:o, s:o}", "node_id", (json_int_t)s->id,
+        "is_leader", s->is_leader, "leader", status_leader_json(s), "term",
+        number(s->term), "commit_index", number(s->commit_index),
+        "last_applied", number(s->last_applied), "databases",
+        databases_json(s));
+    json_t *sick = json_array();
+
+    sickness_each(s, add_sickness, &sick);
+    set(&v, "writes", writes_json(s));
+    set(&v, "problems", sick);
+    set(&v, "database_summary", summary_json(s));
+    set(&v, "lame_duck", lame_duck_json(&s->lame_duck));
+    /* Only the leader hears from all; what others know is old. */
+    if (s->is_leader) {
+        set(&v, "followers", followers_json(s));
+    }
+    return v;
 }
 
 json_t *status_node_json(const struct node_status *s, const struct site *site)

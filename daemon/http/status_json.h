@@ -15,7 +15,7 @@
 #include <stdint.h>
 
 #include "daemon/base/status.h"
-#include "daemon/http/commands.h"
+#include "daemon/http/sickness.h"
 
 struct json_t; /* jansson's */
 struct events;
@@ -45,20 +45,10 @@ struct json_t *status_error_json(const char *code, const char *message,
                                  const struct node_status *s);
 
 /* "healthy", "degraded" or "no_leader". The leader judges all members, another
- * node only itself. */
+ * node only itself and the sicknesses that it knows of. */
 const char *status_health_word(const struct node_status *s);
 
-/* One thing that is wrong with this node, or that it knows of another, in the words of
- * /readyz. */
-struct problem
-{
-    const char *check, *why; /* "leader" "unknown: …" */
-    const char *remedy;      /* NULL: why says it, or it passes by itself */
-    bool serious;            /* it keeps somebody from working */
-    struct fix fix;          /* never FIX_NONE if there is a remedy */
-};
-void status_each_problem(const struct node_status *s,
-                         void (*cb)(void *data, const struct problem *p), void *data);
+void status_each_problem(const struct node_status *s, problem_cb *cb, void *data);
 
 /* "is 5 min behind: …", if the archive needs looking at; else "". Returns out. */
 #define STATUS_PROBLEM_BYTES (STATUS_ERROR_BYTES + 64)

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "daemon/http/status_json.h"
+#include "daemon/http/verdict.h"
 
 static void head(FILE *f, const char *name, const char *type, const char *help)
 {
@@ -203,6 +204,30 @@ static void follower_metrics(FILE *f, const struct node_status *s)
     }
 }
 
+static void sickness_metric(void *f, const struct problem *p)
+{
+    fprintf(f, "flotilla_sick{cause=\"%s\",id=\"%" PRIu32 "\"", p->cause, p->node);
+    if (p->peer != 0) {
+        fprintf(f, ",peer=\"%" PRIu32 "\"", p->peer);
+    }
+    fputs("} 1\n", f);
+}
+
+static void verdict_metrics(FILE *f, const struct node_status *s)
+{
+    struct verdict v;
+
+    verdict_of(s, &v);
+    gauge(f, "flotilla_writes_work", v.state == WRITES_WORK,
+          "Whether this node's clients can write to all databases.");
+    gauge(f, "flotilla_voters_able", v.able, "Voters that have lately stored what they were sent.");
+    if (v.may_fail >= 0) {
+        gauge(f, "flotilla_nodes_may_fail", (uint64_t)v.may_fail, "How many more nodes may fail.");
+    }
+    head(f, "flotilla_sick", "gauge", "1 for each node or link that runs but is sick, by cause.");
+    sickness_each(s, sickness_metric, f);
+}
+
 static void resync_metrics(FILE *f, const struct resync_stats *r)
 {
     head(f, "flotilla_resyncs_total", "counter", "Resyncs, by outcome.");
@@ -346,6 +371,7 @@ char *status_metrics_text(const struct node_status *s,
     database_metrics(f, s);
     scrub_metrics(f, s);
     follower_metrics(f, s);
+    verdict_metrics(f, s);
     resync_metrics(f, &s->resync);
     kv_metrics(f, &s->kv);
     history_metrics(f, s);

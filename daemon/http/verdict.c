@@ -5,6 +5,9 @@
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
+
+#include "daemon/http/sickness.h"
 
 static const struct
 {
@@ -22,9 +25,11 @@ static const struct
 struct census
 {
     unsigned there;      /* that answer */
+    unsigned hung;       /* of these, whose disk hangs */
     unsigned with_room;  /* of these, that take more of the log */
-    unsigned could_lead; /* of the able ones, whose disk is not low */
-    const struct member_status *leader;
+    unsigned electors;   /* a bit for each able one that can make the connections for an election */
+    unsigned could_lead; /* a bit for each able one whose disk is not low */
+    const struct member_status *self, *leader;
     bool has_successor; /* a leader that is short of room would hand over */
     uint32_t led;       /* another member that says it has a leader; 0: none */
 };
@@ -36,8 +41,10 @@ static struct census count(const struct node_status *s, struct verdict *v)
     for (unsigned i = 0; i < s->n_members; i++) {
         const struct member_status *m = &s->members[i];
         bool has_room = m->connected && (m->leader || !m->no_room);
-        bool is_able = has_room && s->leader_ready && m->leader_term == s->term;
+        bool is_able = has_room && s->leader_ready && m->leader_term == s->term &&
+                       !ailment_stops_storing(m->ailment);
 
+        c.self = m->self ? m : c.self;
         c.leader = m->leader ? m : c.leader;
         c.led = !m->self && m->connected && m->leader_term != 0 ? m->id : c.led;
         if (m->votes) {
@@ -45,8 +52,11 @@ static struct census count(const struct node_status *s, struct verdict *v)
             v->able += is_able;
             c.there += m->connected;
             c.with_room += has_room;
-            c.could_lead += is_able && !m->disk_low;
-            c.has_successor |= has_room && !m->leader && !m->lame_duck && m->disk_roomy;
+            c.hung += m->ailment == AILMENT_DISK_HANGS;
+            c.electors |= (unsigned)(is_able && m->ailment == AILMENT_NONE) << i;
+            c.could_lead |= (unsigned)(is_able && !m->disk_low) << i;
+            c.has_successor |= has_room && !m->leader && !m->lame_duck && m->disk_roomy &&
+                               !ailment_stops_storing(m->ailment);
         }
     }
     v->needed = v->voters / 2 + 1;
@@ -100,10 +110,24 @@ static bool has_blocked_database(const struct node_status *s)
     return s->summary.behind > 0;
 }
 
+static bool has_long_lock(const struct node_status *s)
+{
+    for (unsigned i = 0; i < s->n_members; i++) {
+        if (s->members[i].blocker.pid != 0 && !s->members[i].blocker.is_stuck) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* The cluster takes writes, as far as can be seen. Does this node? */
 static void judge_this_node(const struct node_status *s, struct verdict *v)
 {
-    if (has_blocked_database(s)) {
+    if (strcmp(s->ready_reason, REASON_BEHIND) == 0) {
+        say(v, WRITES_WAIT, "This node's writers wait until it has caught up. Write through another node.");
+    } else if (has_long_lock(s)) {
+        say(v, WRITES_WORK_PARTLY, "A database is locked.");
+    } else if (has_blocked_database(s)) {
         say(v, WRITES_WORK_PARTLY, "Some database of this node is being repaired, is held by a "
             "process, or waits for a decision.");
     } else if (s->lame_duck.on) {
@@ -147,22 +171,64 @@ static void judge_with_leader(const struct node_status *s, const struct census *
     }
 }
 
-/* A majority has to remain, and in it a node with room to lead. */
-static void judge_margin(const struct census *c, struct verdict *v)
+/* Could these voters elect a leader? It needs room, and links to a majority. */
+static bool can_elect(const struct node_status *s, const struct census *c, unsigned left, unsigned needed)
 {
-    unsigned spare;
+    for (unsigned i = 0; i < s->n_members; i++) {
+        if (((left & c->could_lead) >> i & 1) != 0 &&
+            (unsigned)__builtin_popcount(left & ~s->members[i].cut_from) >= needed) {
+            return true;
+        }
+    }
+    return false;
+}
 
+/* Tries every set of voters that could fail: there are at most 2^MEMBERS_MAX. */
+static void judge_margin(const struct node_status *s, const struct census *c, struct verdict *v)
+{
     if (v->state == WRITES_FAIL || v->state == WRITES_UNKNOWN || v->able < v->needed ||
         c->could_lead == 0) {
         return;
     }
-    spare = v->able - v->needed;
-    v->may_fail = (int)(spare < c->could_lead - 1 ? spare : c->could_lead - 1);
+    v->may_fail = __builtin_popcount(c->electors);
+    for (unsigned failed = c->electors; failed != 0; failed = (failed - 1) & c->electors) {
+        if (__builtin_popcount(failed) <= v->may_fail &&
+            !can_elect(s, c, c->electors & ~failed, v->needed)) {
+            v->may_fail = __builtin_popcount(failed) - 1;
+        }
+    }
     if (v->may_fail == 0) {
         snprintf(v->margin, sizeof v->margin, "No more nodes may fail");
     } else {
         snprintf(v->margin, sizeof v->margin, "%d more node%s may fail", v->may_fail,
                  v->may_fail > 1 ? "s" : "");
+    }
+}
+
+/* A disk that hangs overrules all else, also an election: that needs disks too. */
+static void judge_disks(const struct census *c, struct verdict *v)
+{
+    bool is_leader = c->leader != NULL && c->leader->self;
+
+    if (c->hung > 0 && (is_leader ? c->there : v->voters) - c->hung < v->needed) {
+        say(v, WRITES_FAIL, "Only %u of %u voters can store anything, and writes need %u.",
+            c->there - c->hung, v->voters, v->needed);
+    } else if (c->self != NULL && c->self->ailment == AILMENT_DISK_HANGS) {
+        say(v, WRITES_FAIL_HERE, "Try another node.");
+    } else if (c->hung > 0 && c->there - c->hung < v->needed && c->leader == NULL) {
+        say(v, WRITES_FAIL_HERE, "No majority: this node reaches %u of %u voters that can store "
+            "anything, and writes need %u.", c->there - c->hung, v->voters, v->needed);
+    }
+}
+
+/* As many as fit. */
+static void name_sickness(void *data, const struct problem *p)
+{
+    struct verdict *v = data;
+    size_t at = strlen(v->why), room = sizeof v->why - at;
+
+    if ((size_t)snprintf(v->why + at, room, " Node %" PRIu32 " %s.", p->node, p->why) >= room) {
+        v->why[at] = '\0';
     }
 }
 
@@ -174,10 +240,12 @@ void verdict_of(const struct node_status *s, struct verdict *v)
     c = count(s, v);
     if (s->leader_ready && c.leader != NULL) {
         judge_with_leader(s, &c, v);
-        judge_margin(&c, v);
+        judge_margin(s, &c, v);
     } else {
         judge_without_leader(s, &c, v);
     }
+    judge_disks(&c, v);
+    sickness_each(s, name_sickness, v);
     v->name = states[v->state].name;
     v->headline = states[v->state].headline;
 }

@@ -2,8 +2,8 @@
  * page. A pure function of the node's status.
  *
  * A node says only what it can know. Without a majority in reach it cannot tell whether the others
- * are down or it is cut off, so it speaks for itself. It needs nothing of its peers that the first
- * release did not report. That leaves out their min-free: it is taken to be this node's, and such an
+ * are down or it is cut off, so it speaks for itself. Peers do not report their
+ * min-free: it is taken to be this node's, and such an
  * estimate never makes the verdict WRITES_FAIL. */
 #ifndef FLOTILLA_VERDICT_H
 #define FLOTILLA_VERDICT_H
@@ -24,7 +24,7 @@ struct verdict
     enum writes state;
     int may_fail; /* whichever they are, and some node still takes writes; -1: not known */
     unsigned voters, needed;
-    unsigned able; /* voters that answer, follow the leader and take more of its log */
+    unsigned able; /* voters that answer, follow the leader and have lately stored what it sent */
     const char *name, *headline; /* of the state: for programs, for people */
     char margin[48];             /* may_fail in words; "": not known */
     char why[sizeof((struct node_status *)0)->ready_reason + 32];

@@ -519,17 +519,8 @@ int membership_order(struct membership *m, const struct member_order *order,
     return FLO_OK;
 }
 
-static void transferred(struct raft_transfer *req)
-{
-    struct node *n = req->data;
-
-    n->transferring = false;
-}
-
 int membership_transfer(struct node *n, uint32_t to, char *text, size_t text_n)
 {
-    int rv;
-
     if (!leads(n)) {
         snprintf(text, text_n, "this node does not lead; ask node %u",
                  n->view.id);
@@ -544,6 +535,10 @@ int membership_transfer(struct node *n, uint32_t to, char *text, size_t text_n)
     if (to != 0 && !voters_connected(n, to)) {
         return membership_refuse(text, text_n, FLO_NOLEADER, "that node is not connected");
     }
+    if (to != 0 && !voters_takes_part(n, to)) {
+        return membership_refuse(text, text_n, FLO_NOLEADER,
+                                 "that node does not store what it is sent: see 'flotilla status'");
+    }
     if (to != 0 && peers_find(n->peers, to)->lame_duck) {
         return membership_refuse(text, text_n, FLO_NOLEADER,
                                  "that node is a lame duck: it is being drained");
@@ -553,14 +548,9 @@ int membership_transfer(struct node *n, uint32_t to, char *text, size_t text_n)
                                  "a transfer of leadership is under way");
     }
     to = to != 0 ? to : voters_successor(n); /* 0 still: raft chooses */
-    n->transfer.data = n;
-    n->transferring = true;
-    rv = raft_transfer(&n->raft, &n->transfer, to, transferred);
-    if (rv != 0) {
-        n->transferring = false;
+    if (!voters_transfer(n, to, "ordered")) {
         return membership_refuse(text, text_n, FLO_BUSY, raft_errmsg(&n->raft));
     }
-    log_info("leadership_transfer", "to=%" PRIu32 " reason=ordered", to);
     snprintf(text, text_n, "leadership is being handed over");
     return FLO_OK;
 }

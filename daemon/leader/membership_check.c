@@ -25,7 +25,7 @@ static bool quorum_without(const struct node *n, uint32_t id)
     for (unsigned i = 0; i < c->n; i++) {
         if (c->servers[i].role == RAFT_VOTER && c->servers[i].id != id) {
             voters++;
-            there += voters_connected(n, (uint32_t)c->servers[i].id) ? 1 : 0;
+            there += voters_takes_part(n, (uint32_t)c->servers[i].id) ? 1 : 0;
         }
     }
     return voters > 0 && there > voters / 2;
@@ -123,7 +123,7 @@ static int check_leaving(const struct node *n, const struct member_order *o,
         !quorum_without(n, o->id)) {
         return membership_refuse(text, text_n, FLO_MISMATCH,
                                  "the voters that would be left have no majority that is "
-                                 "connected, so nothing could be written any more; bring "
+                                 "connected and well, so nothing could be written any more; bring "
                                  "others back first, or force it");
     }
     return FLO_OK;

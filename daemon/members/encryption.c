@@ -133,6 +133,7 @@ void encryption_status(const struct node *n, struct encryption_status *s)
                                     .open = is_open(n)};
     if (c->pass != NULL) {
         s->expires_ms = c->pass->bundle.expires * 1000;
+        s->has_expired = node_wall_ms() > s->expires_ms;
     }
 }
 

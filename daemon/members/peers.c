@@ -627,7 +627,7 @@ bool peers_lag(const struct peers *p, const char *db, uint64_t txid, unsigned mo
     for (unsigned i = 0; i < p->n; i++) {
         const struct peer_db *d = peer_report(&p->list[i], db);
 
-        if (d != NULL && p->list[i].link != NULL &&
+        if (d != NULL && peer_takes_part(&p->list[i]) &&
             (d->health == DB_HEALTHY || d->health == DB_LAGGING) &&
             d->position.txid + most < txid) {
             return true;

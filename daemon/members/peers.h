@@ -19,6 +19,7 @@
 #include "core/position.h"
 #include "daemon/base/link.h"
 #include "daemon/base/settings.h"
+#include "daemon/base/status.h"
 #include "daemon/raft/transport.h"
 
 #define PEER_TICK_MS 100
@@ -46,6 +47,21 @@ struct peer_db
     enum db_health health;
 };
 
+struct id_list
+{
+    unsigned n;
+    uint8_t ids[PEERS_MAX][4]; /* as in a message */
+};
+
+/* HEALTH in core/wire.h. */
+struct health_report
+{
+    bool is_known;
+    bool disk_is_slow, disk_hangs, has_expired;
+    struct blocker blocker;
+    struct id_list linked, behind;
+};
+
 /* One other member. Everything below progress is as it last reported. */
 struct peer
 {
@@ -68,6 +84,8 @@ struct peer
     uint64_t reported_at; /* uv_now() */
     uint64_t term, index, ready_term, ready_index, leader_term, free_bytes;
     bool lame_duck, no_room;
+    struct health_report health;
+    enum ailment ailment; /* as health.c judges it */
     bool has_archive; /* the setting */
     uint32_t format; /* of log entries that it reads; 0: not heard yet */
     struct peer_db *dbs; /* owned; in the order of their names */
@@ -75,6 +93,12 @@ struct peer
     bool leaves_out;     /* the databases that it has closed: see db_on_peer */
     uint32_t n_unsure, n_behind; /* of these */
 };
+
+/* Is it connected, and does it store what it is sent? */
+static inline bool peer_takes_part(const struct peer *p)
+{
+    return p->link != NULL && !ailment_stops_storing(p->ailment);
+}
 
 /* A request under way. Embed it; it lives until cb was called. cb is called
  * exactly once: with the answer, or with NULL and FLO_NOLEADER (link lost or

@@ -2,6 +2,7 @@
 #include "daemon/members/voters.h"
 
 #include "core/entry.h"
+#include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
@@ -48,6 +49,13 @@ bool voters_connected(const struct node *n, uint32_t id)
     return p != NULL && p->link != NULL;
 }
 
+bool voters_takes_part(const struct node *n, uint32_t id)
+{
+    const struct peer *p = peers_find(n->peers, id);
+
+    return id == n->settings.id ? !n->disk_hangs : p != NULL && peer_takes_part(p);
+}
+
 bool voters_without_room(const struct node *n)
 {
     const struct raft_configuration *c = &n->raft.configuration;
@@ -68,24 +76,64 @@ bool voters_without_room(const struct node *n)
     return there > voters / 2 && there - full <= voters / 2;
 }
 
+static bool is_fit(const struct peer *p)
+{
+    return p->link != NULL && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
+}
+
+bool voters_can_elect(const struct node *n)
+{
+    const struct raft_configuration *c = &n->raft.configuration;
+    unsigned voters = 0, fit = 0;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        const struct peer *p = peers_find(n->peers, (uint32_t)c->servers[i].id);
+
+        if (c->servers[i].role == RAFT_VOTER) {
+            voters++;
+            fit += p != NULL && is_fit(p);
+        }
+    }
+    return fit > voters / 2;
+}
+
 uint32_t voters_successor(struct node *n)
 {
     raft_index most = 0;
-    uint32_t best = 0;
+    const struct peer *best = NULL;
 
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
         raft_index match = 1;
-        if (p->link == NULL || p->gone || p->lame_duck ||
+        if (!peer_takes_part(p) || p->gone || p->lame_duck ||
             voters_role(n, p->id) != RAFT_VOTER ||
             (raft_state(&n->raft) == RAFT_LEADER &&
              raft_match_index(&n->raft, p->id, &match) != 0)) {
             continue;
         }
-        if (best == 0 || match > most) {
-            best = p->id;
+        if (best == NULL || (is_fit(p) != is_fit(best) ? is_fit(p) : match > most)) {
+            best = p;
             most = match;
         }
     }
-    return best;
+    return best != NULL ? best->id : 0;
+}
+
+static void transferred(struct raft_transfer *req)
+{
+    struct node *n = req->data;
+
+    n->transferring = false;
+}
+
+bool voters_transfer(struct node *n, uint32_t to, const char *reason)
+{
+    n->transfer.data = n;
+    n->transferring = true;
+    if (raft_transfer(&n->raft, &n->transfer, to, transferred) != 0) {
+        n->transferring = false;
+        return false;
+    }
+    log_info("leadership_transfer", "to=%u reason=%s", to, log_quote(reason));
+    return true;
 }

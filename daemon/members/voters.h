@@ -14,6 +14,9 @@ int voters_role(const struct node *n, uint32_t id);
 /* This node, or is there a link to it? */
 bool voters_connected(const struct node *n, uint32_t id);
 
+/* Is it this node or connected, and does it store what it is sent? */
+bool voters_takes_part(const struct node *n, uint32_t id);
+
 /* Is a majority of the voters there, but not one that takes more of raft's log? */
 bool voters_without_room(const struct node *n);
 
@@ -21,8 +24,15 @@ bool voters_without_room(const struct node *n);
  * far as this node has heard, now or before: what is in the log was read by all. */
 uint32_t voters_format(const struct node *n);
 
-/* The voter that this node, leading, hands leadership to: the most advanced one
- * that is connected and no lame duck. 0: none. */
+/* Are the other voters that are well, and whose disks have lately been fast, a majority? */
+bool voters_can_elect(const struct node *n);
+
+/* The voter that this node, leading, hands leadership to: one that takes part and is no lame duck.
+ * A fit one comes first, then the most advanced one. 0: none. */
 uint32_t voters_successor(struct node *n);
+
+/* Hand leadership over; to 0: raft chooses. n->transferring is set until that has ended, either
+ * way. False: raft refuses, and raft_errmsg says why. */
+bool voters_transfer(struct node *n, uint32_t to, const char *reason);
 
 #endif

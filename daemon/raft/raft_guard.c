@@ -233,7 +233,6 @@ static void on_tick(struct raft_io *io)
 {
     struct raft_guard *g = guard_of(io);
 
-    guard_watch_appends(g);
     if (leader_is_lost(g) && io->time(io) >= g->impl->stands_at) {
         g->raft->election_timer_start = 0; /* it is over */
     }
@@ -487,7 +486,6 @@ int raft_guard_init(struct raft_guard *g, uv_loop_t *loop, struct raft *raft,
     g->hooks = *hooks;
     g->heartbeat_ms = heartbeat_ms;
     g->impl = impl;
-    TAILQ_INIT(&impl->appends);
     impl->guard = g;
     impl->next = guards;
     guards = g;

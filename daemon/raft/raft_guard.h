@@ -75,7 +75,7 @@ struct raft_guard
  *  recv, tick    G1 InstallSnapshot waits while a snapshot is being taken;
  *                G8 every tick of a leader is a heartbeat; last contact per
  *                peer; hooks.changed
- *  append        how long it takes; hooks.changed
+ *  append        hooks.changed
  *  snapshot_put  waits for hooks.before_snapshot (local ones); cancelled with
  *                RAFT_CANCELED when io is closed meanwhile
  *  close         cancels what the guard holds back
@@ -119,11 +119,6 @@ raft_id raft_guard_leader(const struct raft_guard *g);
 
 /* uv_hrtime() of the last message from that server, 0: never. */
 uint64_t raft_guard_last_contact(const struct raft_guard *g, raft_id id);
-
-/* uv_hrtime() at which the oldest log write that has not finished was given to
- * the disk, 0: none is under way. A leader whose oldest write is seconds old
- * should hand over. */
-uint64_t raft_guard_oldest_append(const struct raft_guard *g);
 
 /* G6: propose one entry; the only way to raft_apply. Takes the malloc'd entry
  * (length a multiple of 8) in every case. At most GUARD_WINDOW entries and

@@ -1,7 +1,7 @@
 /* What the parts of the guard share:
  *
  *   raft_guard.c           set-up, start, recv and tick, proposals (G1, G6, G8)
- *   raft_guard_append.c    how long raft's writes take
+ *   raft_guard_append.c    the end of raft's writes
  *   raft_guard_found.c     the first entry of a new cluster
  *   raft_guard_history.c   a leader of another history (G18)
  *   raft_guard_terms.c     a leader's term is the time (G17)
@@ -13,8 +13,6 @@
  * all of it runs on the loop's thread. */
 #ifndef FLOTILLA_RAFT_GUARD_IMPL_H
 #define FLOTILLA_RAFT_GUARD_IMPL_H
-
-#include <sys/queue.h>
 
 #include "daemon/raft/raft_guard.h"
 
@@ -31,8 +29,6 @@ struct follower
     unsigned waiting;       /* messages with entries, not in the stream yet */
     uint64_t stored_ns;     /* when a slow disk has the last that was sent */
 };
-
-struct append;
 
 /* raft has at most one at a time: local ones and installed ones exclude each
  * other, the latter thanks to G1. */
@@ -54,8 +50,6 @@ struct raft_guard_impl
     struct raft_guard *next; /* in the thread's list */
     uv_prepare_t prepare;
     struct follower peers[GUARD_PEERS_MAX];
-    TAILQ_HEAD(append_list, append) appends; /* in the order of the disk */
-    bool append_slow;                        /* logged */
     struct put put;
     bool has_held; /* G1 */
     struct raft_message held;
@@ -97,7 +91,6 @@ bool guard_contradicts(const struct raft_guard *g, const struct raft_message *me
 int guard_append(struct raft_io *io, struct raft_io_append *req,
                  const struct raft_entry entries[], unsigned n,
                  raft_io_append_cb cb);
-void guard_watch_appends(struct raft_guard *g);
 
 /* ---- raft_guard_requests.c ---- */
 

@@ -186,7 +186,7 @@ static bool write_without_job(struct store *s)
     struct journal_run runs[RUNS_MAX];
     struct journal_write w;
 
-    if (s->ops->kind != OP_ENTRIES) {
+    if (s->ops->kind != OP_ENTRIES || s->avoids_aio) {
         return false;
     }
     take_runs(s, runs);
@@ -200,6 +200,7 @@ void store_write(struct store *s)
         return;
     }
     s->busy = true;
+    s->n_writes++;
     s->n_taken = count_runs(s->ops);
     if (!write_without_job(s)) {
         post_job(s);

@@ -31,6 +31,8 @@ struct store
     struct job job;
     struct aio aio;
     bool busy;                       /* with either of them */
+    bool avoids_aio;                 /* the user's: io_submit may wait for a busy disk */
+    uint64_t n_writes;
     bool full;                       /* the disk is: nothing is tried until the timer */
     int rc;                          /* the job's */
     struct store_op *ops, **last_op; /* owned, in order */
@@ -58,6 +60,12 @@ int store_start(struct store *s, uv_loop_t *loop, const struct journal_content *
 /* Begins to write what has gathered, unless a write is under way. Called when the loop is about
  * to wait: a leader's messages are on their way by then, and its followers write meanwhile. */
 void store_write(struct store *s);
+
+/* The number of the write in progress, or 0. */
+static inline uint64_t store_writing(const struct store *s)
+{
+    return s->busy ? s->n_writes : 0;
+}
 
 /* As in struct raft_io, but for who begins the writing. */
 void store_set_term(struct store *s, uint64_t term);

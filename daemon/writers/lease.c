@@ -348,7 +348,11 @@ void lease_work(struct lease *l, lease_job *run, lease_job *done, bool is_short)
     l->job = (struct job){.run = run_job, .done = end_job};
     l->run = run;
     l->done = done;
-    (is_short ? worker_run_or_post : worker_post)(&l->db->worker, &l->job);
+    if (is_short) {
+        node_run_short(l->node, &l->db->worker, &l->job);
+    } else {
+        worker_post(&l->db->worker, &l->job);
+    }
 }
 
 static void replica_moved(struct db_waiter *w)
@@ -565,6 +569,25 @@ uint32_t lease_writer_pid(const struct db *db)
 uint32_t lease_stuck_pid(const struct db *db)
 {
     return db->owner == DB_FOR_WRITER && db->lease->loan.stuck ? db->lease->loan.pid : 0;
+}
+
+struct blocker leases_blocker(const struct node *n)
+{
+    struct blocker b = {0};
+
+    for (const struct db *db = n->dbs; db != NULL && (b.pid == 0 || b.is_stuck); db = db->next) {
+        const struct lease *l = db->lease;
+        bool is_long = lease_writer_pid(db) != 0 && l->state == LEASE_LENT &&
+                       l->watch.grant == l->loan.grant && l->watch.told;
+
+        if (lease_stuck_pid(db) != 0 ||
+            (is_long && (l->queue != NULL || l->wanted_until > l->watch.since))) {
+            b.pid = l->loan.pid;
+            b.is_stuck = l->loan.stuck;
+            snprintf(b.database, sizeof b.database, "%s", catalog_label(n->catalog, db->name));
+        }
+    }
+    return b;
 }
 
 uint32_t lease_waiters(const struct db *db)

@@ -92,4 +92,7 @@ uint32_t lease_waiters(const struct db *db);
 
 void leases_status(const struct node *n, struct buffer_status *s);
 
+/* One that has the lock, if there is any; else one that is stuck. */
+struct blocker leases_blocker(const struct node *n);
+
 #endif

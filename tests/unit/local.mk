@@ -38,6 +38,7 @@ UNIT_TESTS = \
     tests/unit/test_feed \
     tests/unit/test_fence \
     tests/unit/test_format1 \
+    tests/unit/test_health \
     tests/unit/test_history \
     tests/unit/test_http \
     tests/unit/test_journal \

@@ -171,6 +171,70 @@ static void test_a_database_that_takes_no_writes(void **state)
     expect("work", 1, "");
 }
 
+static void test_only_voters_that_store_count(void **state)
+{
+    (void)state;
+    s.members[2].ailment = AILMENT_BEHIND;
+    expect("work", 0, "Node 3 is seconds behind: its link with the leader, node 2");
+    s.members[2].ailment = AILMENT_DISK_SLOW;
+    expect("work", 0, "Node 3 is seconds behind: its disk is slow");
+    s.members[2].ailment = AILMENT_DISK_HANGS;
+    expect("work", 0, "2 of 3 voters take part, and writes need 2. Node 3 stores nothing: its disk hangs");
+    s.members[1].ailment = AILMENT_DISK_HANGS;
+    expect("fail", -1, "Only 1 of 3");
+    cluster(3, 0, 2);
+    self->ailment = AILMENT_DISK_HANGS;
+    expect("fail_here", 0, "Node 1 stores nothing");
+}
+
+static void test_an_election_needs_disks(void **state)
+{
+    (void)state;
+    cluster(3, 0, 0);
+    s.members[1].ailment = AILMENT_DISK_HANGS;
+    expect("wait", -1, "being elected");
+    s.members[2].connected = false;
+    expect("fail_here", -1, "No majority");
+}
+
+static void cut(unsigned a, unsigned b)
+{
+    s.members[a - 1].cut_from |= 1U << (b - 1);
+    s.members[b - 1].cut_from |= 1U << (a - 1);
+}
+
+/* The leader reaches all, but those that outlive it must reach each other. */
+static void test_links_between_followers(void **state)
+{
+    (void)state;
+    cluster(3, 0, 1);
+    cut(2, 3);
+    expect("work", 0, "Node 2 has no link with node 3");
+    cluster(5, 0, 1);
+    cut(2, 3);
+    expect("work", 2, "");
+    cut(2, 4);
+    expect("work", 1, "");
+}
+
+static void test_expired_certificates_leave_no_margin(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 3; i++) {
+        s.members[i].ailment = AILMENT_CERTIFICATE;
+        expect("work", 0, "expired");
+    }
+}
+
+static void test_a_process_on_another_node(void **state)
+{
+    (void)state;
+    s.members[2].blocker = (struct blocker){.pid = 77, .database = "app"};
+    expect("work_partly", 1, "Node 3 keeps other writers of app waiting: its process 77");
+    s.members[2].blocker.is_stuck = true;
+    expect("work", 1, "Node 3 cannot update app: process 77");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -184,6 +248,11 @@ int main(void)
         cmocka_unit_test_setup(test_low_disks, setup),
         cmocka_unit_test_setup(test_a_leader_without_room, setup),
         cmocka_unit_test_setup(test_a_database_that_takes_no_writes, setup),
+        cmocka_unit_test_setup(test_only_voters_that_store_count, setup),
+        cmocka_unit_test_setup(test_an_election_needs_disks, setup),
+        cmocka_unit_test_setup(test_links_between_followers, setup),
+        cmocka_unit_test_setup(test_expired_certificates_leave_no_margin, setup),
+        cmocka_unit_test_setup(test_a_process_on_another_node, setup),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,13 @@
+/* The problems that have a cause, from /status or sync-status: sick disks and links, expired
+ * certificates, and processes that hold others up. Nodes report each other's, so many repeat. */
+#ifndef FLOTILLA_CLI_SICKNESS_H
+#define FLOTILLA_CLI_SICKNESS_H
+
+#include <jansson.h>
+
+/* Adds those of a document, which may be NULL, to a list that has each once. */
+void sickness_gather(json_t *list, json_t *doc);
+
+void sickness_show(json_t *list);
+
+#endif

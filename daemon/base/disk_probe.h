@@ -1,0 +1,31 @@
+/* One small synced write a second to the node's directory, on a thread of its own. Without it an
+ * idle node would not know that its disk hangs. The file has no name.
+ *
+ * Only the time counts. An error is an answer too: a disk that is full or broken is reported by
+ * the parts that lose a write to it. */
+#ifndef FLOTILLA_DISK_PROBE_H
+#define FLOTILLA_DISK_PROBE_H
+
+#include "daemon/base/node.h"
+
+struct disk_probe
+{
+    struct job job; /* first */
+    struct node *node;
+    struct worker worker;
+    int fd;           /* owned, and the job's; -1: not open yet */
+    uint64_t next_at; /* uv_now() */
+    uint64_t n_writes;
+    bool is_writing;
+};
+
+/* FLO_NOMEM. */
+int disk_probe_start(struct disk_probe *p, struct node *n);
+
+/* Begins a write if one is due. Returns the number of the write in progress, or 0. */
+uint64_t disk_probe_tick(struct disk_probe *p);
+
+/* It counts in node.n_workers until its last write has ended. */
+void disk_probe_close(struct disk_probe *p);
+
+#endif

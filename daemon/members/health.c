@@ -1,0 +1,339 @@
+/* See health.h. Each tick makes this node's report, sends it if it has changed, and judges the
+ * members by all reports. */
+#include "daemon/members/health.h"
+
+#include <stdio.h>
+
+#include "core/error.h"
+#include "daemon/base/log.h"
+#include "daemon/members/encryption.h"
+#include "daemon/members/voters.h"
+#include "daemon/raft/backend.h"
+#include "daemon/raft/raft_guard.h"
+
+#define VERSION_HEALTH 7
+#define SELF PEERS_MAX
+#define TICK_MS_MAX 250 /* in a longer gap this process did not run, which is nobody else's fault */
+#define CUT_MS 1500     /* when a node starts or ends, the others notice at different moments */
+#define HAND_OVER_AGAIN_MS 2000
+
+static uint64_t limit_ms(const struct health *h)
+{
+    uint64_t ms = 3 * (uint64_t)h->node->settings.election_ms;
+
+    return ms > SICK_MS ? ms : SICK_MS;
+}
+
+static bool has(const struct id_list *l, uint32_t id)
+{
+    for (unsigned i = 0; i < l->n; i++) {
+        if (load_u32(l->ids[i]) == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add(struct id_list *l, uint32_t id)
+{
+    store_u32(l->ids[l->n++], id);
+}
+
+/* ---- This node's report -------------------------------------------------------------------- */
+
+static void look_at_disk(struct health *h)
+{
+    struct node *n = h->node;
+    struct store *store = &n->backend->store;
+    enum disk_pace pace = disk_watch_look(&h->disk, store_writing(store), disk_probe_tick(&h->probe),
+                                          h->clock, limit_ms(h));
+
+    if (pace == DISK_HANGS && !n->disk_hangs) {
+        log_error("disk_hangs", "dir=%s ms=%llu hint=%s", log_quote(n->settings.dir),
+                  (unsigned long long)limit_ms(h),
+                  log_quote("a write does not finish, so this node is out of service until the disk "
+                            "answers; see dmesg"));
+    } else if (pace != DISK_HANGS && n->disk_hangs) {
+        log_info("disk_answers", "dir=%s", log_quote(n->settings.dir));
+    }
+    n->disk_is_busy = store->avoids_aio = pace >= DISK_BUSY;
+    n->disk_hangs = h->own.disk_hangs = pace == DISK_HANGS;
+    h->own.disk_is_slow = pace >= DISK_SLOW;
+}
+
+/* A spare is sent nothing, and a member without room has said why it stores nothing. */
+static bool is_behind(struct health *h, const struct peer *p, struct follower_watch *w)
+{
+    struct node *n = h->node;
+    raft_index stored;
+
+    if (raft_state(&n->raft) != RAFT_LEADER || p->link == NULL || p->no_room ||
+        voters_role(n, p->id) == RAFT_SPARE || raft_match_index(&n->raft, p->id, &stored) != 0) {
+        *w = (struct follower_watch){0};
+        return false;
+    }
+    follower_watch_look(w,
+                        (struct follower_progress){.sent = raft_last_index(&n->raft),
+                                                   .stored = stored,
+                                                   .contact = raft_guard_last_contact(n->guard, p->id)},
+                        h->clock, limit_ms(h));
+    return w->is_behind;
+}
+
+static void look_at_members(struct health *h)
+{
+    const struct peers *peers = h->node->peers;
+
+    h->own.linked.n = h->own.behind.n = 0;
+    for (unsigned i = 0; i < peers->n; i++) {
+        const struct peer *p = &peers->list[i];
+
+        if (p->link != NULL) {
+            add(&h->own.linked, p->id);
+        }
+        if (is_behind(h, p, &h->followers[i])) {
+            add(&h->own.behind, p->id);
+        }
+    }
+}
+
+/* ---- Messages ------------------------------------------------------------------------------ */
+
+static struct wire_msg message_of(const struct health_report *r)
+{
+    struct wire_msg m = {.type = MSG_HEALTH};
+
+    m.health.disk_is_slow = r->disk_is_slow;
+    m.health.disk_hangs = r->disk_hangs;
+    m.health.has_expired = r->has_expired;
+    m.health.pid = r->blocker.pid;
+    m.health.is_stuck = r->blocker.is_stuck;
+    snprintf(m.health.db, sizeof m.health.db, "%s", r->blocker.database);
+    m.health.linked = (struct wire_blob){(const uint8_t *)r->linked.ids, 4 * r->linked.n};
+    m.health.behind = (struct wire_blob){(const uint8_t *)r->behind.ids, 4 * r->behind.n};
+    return m;
+}
+
+static void tell(const struct health *h, const struct peer *p)
+{
+    struct wire_msg m = message_of(&h->own);
+
+    if (p->version >= VERSION_HEALTH) {
+        (void)peers_send(h->node->peers, p->id, &m); /* else on its next link */
+    }
+}
+
+static bool same_ids(const struct id_list *a, const struct id_list *b)
+{
+    return a->n == b->n && memcmp(a->ids, b->ids, a->n * sizeof *a->ids) == 0;
+}
+
+static bool same_report(const struct health_report *a, const struct health_report *b)
+{
+    return a->disk_is_slow == b->disk_is_slow && a->disk_hangs == b->disk_hangs &&
+           a->has_expired == b->has_expired && a->blocker.pid == b->blocker.pid &&
+           a->blocker.is_stuck == b->blocker.is_stuck &&
+           strcmp(a->blocker.database, b->blocker.database) == 0 &&
+           same_ids(&a->linked, &b->linked) && same_ids(&a->behind, &b->behind);
+}
+
+void health_greet(struct health *h, uint32_t id)
+{
+    struct peer *p = peers_find(h->node->peers, id);
+
+    p->health = (struct health_report){0};
+    tell(h, p);
+}
+
+static bool read_ids(struct wire_blob blob, struct id_list *out)
+{
+    if (blob.len % 4 != 0 || blob.len > sizeof out->ids) {
+        return false;
+    }
+    for (size_t at = 0; at < blob.len; at += 4) {
+        add(out, load_u32(blob.data + at));
+    }
+    return true;
+}
+
+void health_hear(struct health *h, uint32_t from, const struct wire_msg *m)
+{
+    struct peer *p = peers_find(h->node->peers, from);
+    struct health_report r = {.is_known = true,
+                              .disk_is_slow = m->health.disk_is_slow != 0,
+                              .disk_hangs = m->health.disk_hangs != 0,
+                              .has_expired = m->health.has_expired != 0,
+                              .blocker = {.pid = m->health.pid, .is_stuck = m->health.is_stuck != 0}};
+
+    snprintf(r.blocker.database, sizeof r.blocker.database, "%.*s", DB_NAME_MAX, m->health.db);
+    if (read_ids(m->health.linked, &r.linked) && read_ids(m->health.behind, &r.behind)) {
+        p->health = r;
+    } else {
+        peers_cut(h->node->peers, from);
+    }
+}
+
+/* ---- Judging ------------------------------------------------------------------------------- */
+
+/* NULL: nothing current is known from that member. */
+static const struct health_report *report_of(const struct health *h, uint32_t id)
+{
+    const struct peer *p = peers_find(h->node->peers, id);
+
+    if (id == h->node->settings.id) {
+        return &h->own;
+    }
+    return p != NULL && p->link != NULL && p->health.is_known ? &p->health : NULL;
+}
+
+static enum ailment ailment_of(const struct health *h, uint32_t id)
+{
+    const struct health_report *r = report_of(h, id), *leader = report_of(h, h->node->view.id);
+
+    if (r != NULL && r->disk_hangs) {
+        return AILMENT_DISK_HANGS;
+    }
+    if (leader != NULL && has(&leader->behind, id) && voters_connected(h->node, id)) {
+        return r != NULL && r->disk_is_slow ? AILMENT_DISK_SLOW : AILMENT_BEHIND;
+    }
+    return r != NULL && r->has_expired ? AILMENT_CERTIFICATE : AILMENT_NONE;
+}
+
+static uint32_t id_at(const struct health *h, unsigned place)
+{
+    return place == SELF ? h->node->settings.id : h->node->peers->list[place].id;
+}
+
+/* Does this node, or any that it hears, have a link to that member? */
+static bool is_running(const struct health *h, uint32_t id)
+{
+    bool runs = voters_connected(h->node, id);
+
+    for (unsigned i = 0; i < h->node->peers->n && !runs; i++) {
+        const struct health_report *r = report_of(h, id_at(h, i));
+
+        runs = r != NULL && has(&r->linked, id);
+    }
+    return runs;
+}
+
+static bool misses(const struct health *h, uint32_t id, uint32_t other)
+{
+    const struct health_report *r = report_of(h, id);
+
+    return r != NULL && !has(&r->linked, other) && is_running(h, other);
+}
+
+static void look_at_link(struct health *h, unsigned a, unsigned b)
+{
+    uint32_t one = id_at(h, a), other = id_at(h, b);
+
+    if (voters_role(h->node, one) < 0 || voters_role(h->node, other) < 0 ||
+        !(misses(h, one, other) || misses(h, other, one))) {
+        h->cut_since[a][b] = 0;
+    } else if (h->cut_since[a][b] == 0) {
+        h->cut_since[a][b] = h->clock;
+    }
+}
+
+static void judge_members(struct health *h)
+{
+    struct peers *peers = h->node->peers;
+
+    for (unsigned a = 0; a < peers->n; a++) {
+        struct peer *p = &peers->list[a];
+        enum ailment ailment = ailment_of(h, p->id);
+
+        if (ailment != p->ailment && ailment != AILMENT_NONE) {
+            log_warn("peer_sick", "peer=%u cause=%s hint=%s", p->id, ailment_name(ailment),
+                     log_quote("'flotilla status' says more"));
+        }
+        p->ailment = ailment;
+        look_at_link(h, a, SELF);
+        for (unsigned b = a + 1; b < peers->n; b++) {
+            look_at_link(h, a, b);
+        }
+    }
+}
+
+/* This node cannot store a vote, so the others must be a majority without it. */
+static void hand_over(struct health *h)
+{
+    struct node *n = h->node;
+    uint32_t to;
+
+    if (!n->disk_hangs || raft_state(&n->raft) != RAFT_LEADER || n->transferring ||
+        h->clock < h->hand_over_at || !voters_can_elect(n)) {
+        return;
+    }
+    to = voters_successor(n);
+    if (to != 0) {
+        h->hand_over_at = h->clock + HAND_OVER_AGAIN_MS;
+        (void)voters_transfer(n, to, "disk hangs here"); /* else it is tried again */
+    }
+}
+
+/* ---- Entry points -------------------------------------------------------------------------- */
+
+void health_tick(struct health *h, struct blocker blocker)
+{
+    struct node *n = h->node;
+    struct health_report before = h->own;
+    uint64_t gap_ms = uv_now(n->loop) - h->ticked_at;
+    struct encryption_status encryption;
+
+    h->ticked_at += gap_ms;
+    h->clock += gap_ms < TICK_MS_MAX ? gap_ms : TICK_MS_MAX;
+    look_at_disk(h);
+    look_at_members(h);
+    encryption_status(n, &encryption);
+    h->own.has_expired = encryption.has_expired;
+    h->own.blocker = blocker;
+    if (!same_report(&before, &h->own)) {
+        for (unsigned i = 0; i < n->peers->n; i++) {
+            tell(h, &n->peers->list[i]);
+        }
+    }
+    judge_members(h);
+    hand_over(h);
+}
+
+static bool is_cut(const struct health *h, uint32_t one, uint32_t other)
+{
+    struct peers *peers = h->node->peers;
+    const struct peer *p = peers_find(peers, one), *q = peers_find(peers, other);
+    ptrdiff_t a = p != NULL ? p - peers->list : SELF, b = q != NULL ? q - peers->list : SELF;
+    uint64_t since = a == b ? 0 : h->cut_since[a < b ? a : b][a < b ? b : a];
+
+    return since != 0 && h->clock - since >= CUT_MS;
+}
+
+void health_status(const struct health *h, struct node_status *s)
+{
+    for (unsigned i = 0; i < s->n_members; i++) {
+        struct member_status *m = &s->members[i];
+        const struct health_report *r = report_of(h, m->id);
+
+        m->ailment = ailment_of(h, m->id);
+        if (ailment_stops_storing(m->ailment) && m->health == DB_HEALTHY) {
+            m->health = DB_LAGGING;
+        }
+        if (r != NULL) {
+            m->blocker = r->blocker;
+        }
+        for (unsigned k = 0; k < s->n_members; k++) {
+            m->cut_from |= (unsigned)is_cut(h, m->id, s->members[k].id) << k;
+        }
+    }
+}
+
+int health_start(struct health *h, struct node *n)
+{
+    *h = (struct health){.node = n, .clock = 1, .ticked_at = uv_now(n->loop)};
+    return disk_probe_start(&h->probe, n);
+}
+
+void health_close(struct health *h)
+{
+    disk_probe_close(&h->probe);
+}
