@@ -291,9 +291,9 @@ enum wire_relay_step {
 /* What only the sender can see (daemon/members/health.h), on a new link and when that changes.
  * has_expired: its certificate. pid, is_stuck, db: a client that holds others up; pid 0: none.
  * linked: the members that it has a link to, a u32 each. behind: if it leads, those that do not
- * store what it sends. No answer. Since version 7. */
+ * store what it sends. slow_links: how many (daemon/leader/reach.h). No answer. Since version 7. */
 #define WIRE_HEALTH(F) \
-    F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) \
+    F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) F(u8, slow_links) \
     F(u32, pid) F(u8, is_stuck) F(str, db) F(blob, linked) F(blob, behind)
 
 /* ---- Guest -> leader ------------------------------------------------------ */

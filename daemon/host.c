@@ -250,6 +250,7 @@ static void tick(uv_timer_t *timer)
     drops_tick(n);
     folders_tick(n);
     leader_tick(n->leader);
+    reach_tick(&n->leader->reach, n);
     client_links_tick(n->client_links);
     members_tick(n->members);
     bootstrap_tick(n->bootstrap);

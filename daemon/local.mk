@@ -102,6 +102,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/membership.c daemon/leader/membership.h \
     daemon/leader/membership_check.c daemon/leader/membership_impl.h \
     daemon/leader/moved.c daemon/leader/moved.h \
+    daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
     daemon/kv/hrana.c daemon/kv/hrana.h daemon/kv/hrana_error.c daemon/kv/hrana_value.c \
     daemon/kv/kv_connection.c daemon/kv/kv_engine.c daemon/kv/kv_engine.h daemon/kv/kv_error.c \
     daemon/kv/kv.c daemon/kv/kv.h daemon/kv/kv_entry.c daemon/kv/kv_entry.h \

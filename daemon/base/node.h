@@ -120,6 +120,7 @@ struct node
     bool raft_started;
     bool raft_closed;
     unsigned last_raft_state;
+    uint8_t slow_links; /* leader/reach.h */
     struct raft_transfer transfer;
     bool transferring;
 

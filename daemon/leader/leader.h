@@ -13,6 +13,7 @@
 
 #include "core/wire.h"
 #include "daemon/db/lockq.h"
+#include "daemon/leader/reach.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
 
@@ -46,6 +47,7 @@ struct leader
     bool doubting; /* this process stood still: another may lead by now */
     struct raft_barrier barrier;
     struct read_round reads;
+    struct reach reach;
     uint64_t next_grant;
     unsigned inflight; /* entries in raft's hands */
     unsigned creating; /* of these, CREATEs and DROPs */

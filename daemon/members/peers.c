@@ -312,10 +312,9 @@ static void progress(struct peer *peer, const struct wire_msg *m)
     if (m->progress.echo_us != 0) {
         uint64_t rtt = uv_hrtime() / 1000 - m->progress.echo_us;
         peer->latency_ms = (double)rtt / 1000.0;
-    } else {
-        peer->echo_us = m->progress.sent_us;
-        peer->echo_at = uv_hrtime() / 1000;
     }
+    peer->echo_us = m->progress.sent_us;
+    peer->echo_at = uv_hrtime() / 1000;
     peer->node->hooks->peer_reported(peer->node);
 }
 

@@ -58,6 +58,7 @@ struct health_report
 {
     bool is_known;
     bool disk_is_slow, disk_hangs, has_expired;
+    uint8_t slow_links;
     struct blocker blocker;
     struct id_list linked, behind;
 };

@@ -11,6 +11,7 @@ catch it, the cheapest one that does:
     Rung: crash [TEST]          tests/crash/test_crash
     Rung: cluster FILE [TEST]   tests/cluster/FILE
     Rung: chaos OPTIONS         tests/chaos/chaos.py
+    Rung: sim OPTIONS           tests/sim/sim
 
 The sources are copied and built once. Each rung that is needed must pass
 there; then each patch is applied, what depends on it is built again, and its
@@ -36,10 +37,11 @@ LIMIT = 240  # seconds for one rung
 NEEDS = {"cluster": ["all", "tests/cluster/syncspy.so", "tests/cluster/guest",
                      *(f"tests/cluster/program-{way}" for way in ("shared", "bundled", "static"))],
          "chaos": ["all"],
+         "sim": ["tests/sim/sim"],
          "crash": ["tests/crash/test_crash"]}
-# What tells of a failure, in the words of cmocka, unittest and chaos.
+# What tells of a failure, in the words of cmocka, unittest, chaos and the simulation.
 TELLING = re.compile(r"WRONG .*|AssertionError.*|harness\.\w*Error.*|FAIL: .*|\[  FAILED  \] \w+"
-                     r"|\[   LINE   \].*|.*Assertion.*failed.*")
+                     r"|\[   LINE   \].*|.*Assertion.*failed.*|sim: seed \d+: .*")
 
 
 class Mutant:
@@ -91,6 +93,8 @@ class Workshop:
             return [str(self.build / "tests/unit" / words[0]), *words[1:]]
         if kind == "crash":
             return [str(self.build / "tests/crash/test_crash"), *words]
+        if kind == "sim":
+            return [str(self.build / "tests/sim/sim"), *words]
         if kind == "cluster":
             return [sys.executable, str(self.src / "tests/cluster" / words[0]), *words[1:]]
         return [sys.executable, str(self.src / "tests/chaos/chaos.py"),

@@ -88,9 +88,9 @@ static void hang_disk(int i)
 {
     struct sick_disk *d = &sick.disks[i];
 
-    d->state = chance(500) ? DISK_FROZEN : DISK_DEAD;
+    d->state = chance(500) ? DISK_IS_FROZEN : DISK_IS_DEAD;
     d->blocks_loop = chance(400);
-    tell("disk %s, loop %s", d->state == DISK_FROZEN ? "frozen" : "dead",
+    tell("disk %s, loop %s", d->state == DISK_IS_FROZEN ? "frozen" : "dead",
          d->blocks_loop ? "blocked" : "free");
     sim.counters[COUNT_hung_beside_loop] += !d->blocks_loop;
     at(nodes[i].daemon, rnd_below(1000000), block_loop, NULL, (uint64_t)i);
@@ -99,7 +99,7 @@ static void hang_disk(int i)
 static void slow_disk(int i)
 {
     tell("disk slow");
-    sick.disks[i].state = DISK_SLOW;
+    sick.disks[i].state = DISK_IS_SLOW;
 }
 
 static int any_well_node(void)
@@ -110,6 +110,13 @@ static int any_well_node(void)
         i = (int)rnd_below(sim.n);
     } while (sick.nodes[i]);
     return i;
+}
+
+static void worsen(struct sick_link *l, struct sick_link how)
+{
+    if (how.cut || (!l->cut && how.delay_us > l->delay_us)) {
+        *l = how;
+    }
 }
 
 /* All of its links, or some; outwards, inwards or both. The link to another sick node is always
@@ -129,11 +136,11 @@ static void spoil_links(int i, struct sick_link how)
             continue;
         }
         tell(" %s-%s%d", in ? "<" : "", out ? ">" : "", k + 1);
-        if (out && !sick.links[i][k].cut) {
-            sick.links[i][k] = how;
+        if (out) {
+            worsen(&sick.links[i][k], how);
         }
-        if (in && !sick.links[k][i].cut) {
-            sick.links[k][i] = how;
+        if (in) {
+            worsen(&sick.links[k][i], how);
         }
     }
 }
@@ -191,7 +198,7 @@ static void choose_minority(void)
 
 static bool is_slow(int i)
 {
-    bool slow = sick.disks[i].state == DISK_SLOW;
+    bool slow = sick.disks[i].state == DISK_IS_SLOW;
 
     for (int k = 0; k < (int)sim.n; k++) {
         slow |= !sick.nodes[k] && sick.links[i][k].delay_us + sick.links[k][i].delay_us > 0;

@@ -13,7 +13,7 @@ struct sickness sick;
 
 bool sick_disk_hangs(int node)
 {
-    return sick.disks[node].state == DISK_FROZEN || sick.disks[node].state == DISK_DEAD;
+    return sick.disks[node].state == DISK_IS_FROZEN || sick.disks[node].state == DISK_IS_DEAD;
 }
 
 void sick_block_loop(int node)
@@ -55,9 +55,9 @@ void sick_disk_access(enum disk_access access)
         return;
     }
     state = sick.disks[sim.cur->node].state;
-    if (state == DISK_DEAD || (state == DISK_FROZEN && access != ACCESS_READ)) {
+    if (state == DISK_IS_DEAD || (state == DISK_IS_FROZEN && access != ACCESS_READ)) {
         hang(access);
-    } else if (state == DISK_SLOW && access != ACCESS_READ && coro_current() != NULL) {
+    } else if (state == DISK_IS_SLOW && access != ACCESS_READ && coro_current() != NULL) {
         count(slowed_write);
         coro_sleep(rnd_between(1, SLOW_WRITE_US));
     }
@@ -65,7 +65,7 @@ void sick_disk_access(enum disk_access access)
 
 bool disk_is_slow(int node)
 {
-    return nodes[node].slow_disk || sick.disks[node].state == DISK_SLOW;
+    return nodes[node].slow_disk || sick.disks[node].state == DISK_IS_SLOW;
 }
 
 uint64_t sick_link_us(int from, int to, size_t bytes)

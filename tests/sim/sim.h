@@ -60,7 +60,8 @@
     X(sick_leader) X(sick_follower) X(sick_with_lock) X(sick_node_tried)     \
     X(hung_journal) X(hung_job) X(hung_application) X(hung_loop)             \
     X(hung_beside_loop) X(slowed_write) X(slowed_message) X(sick_link_cut)   \
-    X(sick_one_way) X(sick_link_spared) X(verdict_checked)
+    X(sick_one_way) X(sick_link_spared) X(verdict_checked) X(named_disk)     \
+    X(named_link)
 #define COUNT_LIVENESS_FIRST COUNT_sick_leader
 
 enum sim_counter {
@@ -179,10 +180,10 @@ void run_until(uint64_t until);
 /* ---- sick.c -------------------------------------------------------------------- */
 
 enum disk_state {
-    DISK_WELL,
-    DISK_SLOW,
-    DISK_FROZEN, /* no write or sync returns; reads come from the cache */
-    DISK_DEAD    /* nor does a read, or any job of a worker */
+    DISK_IS_WELL,
+    DISK_IS_SLOW,
+    DISK_IS_FROZEN, /* no write or sync returns; reads come from the cache */
+    DISK_IS_DEAD    /* nor does a read, or any job of a worker */
 };
 enum disk_access { ACCESS_READ, ACCESS_WRITE, ACCESS_JOURNAL };
 

@@ -56,6 +56,47 @@ static void check_verdict(const struct node_status *s)
     count(verdict_checked);
 }
 
+/* A cut link is named by its two ends, since nobody can tell which of them is at fault. */
+static void check_links(const struct node_status *s, const struct member_status *m)
+{
+    for (unsigned k = 0; k < s->n_members; k++) {
+        const struct member_status *other = &s->members[k];
+        int a = (int)m->id - 1, b = (int)other->id - 1;
+        bool is_named = (m->cut_from >> k & 1) != 0;
+
+        if (is_named && !sick.nodes[a] && !sick.nodes[b]) {
+            broken("healthy node %u blames the good link from %u to %u", s->id, m->id, other->id);
+        }
+        if (!is_named && is_cut(a, b) && !sick.nodes[a] && other->connected) {
+            broken("healthy node %u does not name the cut from %u to %u", s->id, m->id, other->id);
+        }
+        sim.counters[COUNT_named_link] += is_named;
+    }
+}
+
+/* A slow node that keeps up need not be named. One whose loop is blocked cannot tell why. */
+static void check_member(const struct node_status *s, const struct member_status *m)
+{
+    int i = (int)m->id - 1;
+    const struct sick_disk *disk = &sick.disks[i];
+    const char *said = m->connected ? ailment_name(m->ailment) : "not connected";
+    bool blames_disk = m->ailment == AILMENT_DISK_HANGS || m->ailment == AILMENT_DISK_SLOW;
+
+    if ((said != NULL && !sick.nodes[i]) || (blames_disk && disk->state == DISK_IS_WELL)) {
+        broken("healthy node %u wrongly says of node %u: %s", s->id, m->id, said);
+    }
+    if (m->blocker.pid != 0 && !sick.nodes[i]) {
+        broken("healthy node %u blames a client of healthy node %u", s->id, m->id);
+    }
+    if (said == NULL && m->cut_from == 0 && is_useless(i, (int)s->leader_id - 1)) {
+        broken("healthy node %u does not name node %u, which stores nothing", s->id, m->id);
+    }
+    if (sick_disk_hangs(i) && !disk->blocks_loop && m->ailment != AILMENT_DISK_HANGS) {
+        broken("healthy node %u does not say that the disk of node %u hangs", s->id, m->id);
+    }
+    sim.counters[COUNT_named_disk] += blames_disk;
+}
+
 void truth_check(int i)
 {
     struct node_status s;
@@ -65,5 +106,9 @@ void truth_check(int i)
         broken("node %d has no status", i + 1);
     }
     check_verdict(&s);
+    for (unsigned k = 0; k < s.n_members; k++) {
+        check_member(&s, &s.members[k]);
+        check_links(&s, &s.members[k]);
+    }
     node_status_close(&s);
 }

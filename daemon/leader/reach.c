@@ -1,0 +1,85 @@
+/* See reach.h. */
+#include "daemon/leader/reach.h"
+
+#include "daemon/base/node.h"
+#include "daemon/db/parcels.h"
+#include "daemon/db/upkeep.h"
+#include "daemon/leader/membership.h"
+#include "daemon/members/voters.h"
+
+/* A round trip is late beyond this part of an election timeout. A successor must meet the stricter
+ * limit, so that links which are all alike cause no handover. */
+#define LEADER_SHARE 5
+#define SUCCESSOR_SHARE 10
+
+#define WORSE_MS 1200 /* when a node starts or ends, the others notice at different moments */
+
+/* A parcel fills any link, so round trips say nothing meanwhile. */
+static struct link_count count_links(const struct node *n, struct link_watch *watches,
+                                     unsigned share)
+{
+    struct link_count c = {0};
+
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        const struct peer *p = &n->peers->list[i];
+        struct link_watch *w = &watches[i];
+        bool is_late = p->latency_ms * share > n->settings.election_ms && n->parcels->list == NULL;
+
+        if (p->gone) {
+            *w = (struct link_watch){0};
+        }
+        if (p->link == NULL) {
+            w->late_since = 0;
+            continue;
+        }
+        link_watch_note(w, is_late, p->reported_at, n->counters.record_bytes);
+        c.all++;
+        c.slow += uv_now(n->loop) < w->slow_until;
+    }
+    return c;
+}
+
+/* Not one that would hand leadership back for a reason of its own. */
+static bool could_lead(const struct node *n, const struct peer *p)
+{
+    return peer_takes_part(p) && p->health.is_known && !p->health.disk_is_slow &&
+           !p->health.has_expired && !p->lame_duck && !p->no_room &&
+           p->free_bytes >= n->settings.min_free_bytes + DISK_HYSTERESIS &&
+           voters_role(n, p->id) == RAFT_VOTER;
+}
+
+/* NULL: none is better than `best`. */
+static const struct peer *best_connected(const struct node *n, struct link_count best)
+{
+    const struct peer *found = NULL;
+
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        const struct peer *p = &n->peers->list[i];
+        struct link_count c = {p->health.linked.n, p->health.slow_links};
+
+        if (could_lead(n, p) && link_count_is_better(c, best)) {
+            found = p;
+            best = c;
+        }
+    }
+    return found;
+}
+
+void reach_tick(struct reach *r, struct node *n)
+{
+    struct link_count own = count_links(n, r->as_leader, LEADER_SHARE);
+    const struct peer *to = raft_state(&n->raft) == RAFT_LEADER ? best_connected(n, own) : NULL;
+    uint64_t now = uv_now(n->loop);
+
+    n->slow_links = (uint8_t)count_links(n, r->as_successor, SUCCESSOR_SHARE).slow;
+    if (to == NULL || n->transferring || n->membership->active) {
+        r->worse_since = 0;
+    } else if (r->worse_since == 0) {
+        r->worse_since = now;
+    } else if (now - r->worse_since >= WORSE_MS) {
+        r->worse_since = 0; /* if it fails, it is tried again */
+        (void)voters_transfer(n, to->id, to->health.linked.n > own.all
+                                             ? "that node has links to more members"
+                                             : "that node has fewer slow links");
+    }
+}

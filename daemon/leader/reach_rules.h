@@ -1,0 +1,49 @@
+/* When a link counts as slow, and which of two nodes is better connected. No I/O and no clock;
+ * times are in ms. */
+#ifndef FLOTILLA_REACH_RULES_H
+#define FLOTILLA_REACH_RULES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* A link is slow if all its round trips were late for this long, and less than this was committed
+ * meanwhile. Otherwise it may merely be full, as any other leader's would be. */
+#define LINK_SLOW_AFTER_MS 1000
+#define LINK_FULL_BYTES (256u << 10)
+
+/* A leader's own traffic may still be the cause. If its links counted as quick again as soon as it
+ * had handed over, leadership would go round in circles. */
+#define LINK_SLOW_FOR_MS 300000
+
+/* Begins as zeros. */
+struct link_watch
+{
+    uint64_t late_since; /* all round trips since then were late; 0: the last was not */
+    uint64_t bytes;      /* committed by then */
+    uint64_t slow_until;
+};
+
+/* A round trip has ended at that time; the same one may be noted again. bytes: committed so far. */
+static inline void link_watch_note(struct link_watch *w, bool is_late, uint64_t at, uint64_t bytes)
+{
+    if (!is_late) {
+        w->late_since = 0;
+    } else if (w->late_since == 0 || bytes - w->bytes >= LINK_FULL_BYTES) {
+        w->late_since = at;
+        w->bytes = bytes;
+    } else if (at - w->late_since >= LINK_SLOW_AFTER_MS) {
+        w->slow_until = at + LINK_SLOW_FOR_MS;
+    }
+}
+
+struct link_count
+{
+    unsigned all, slow;
+};
+
+static inline bool link_count_is_better(struct link_count a, struct link_count b)
+{
+    return a.all != b.all ? a.all > b.all : a.slow < b.slow;
+}
+
+#endif
