@@ -39,6 +39,21 @@ static struct link_count count_links(const struct node *n, struct link_watch *wa
     return c;
 }
 
+/* A slow link is blamed on the end that has more of them. A follower behind a thin line is slow for
+ * each leader in turn, and must not unseat them all. */
+static bool is_to_blame(const struct reach *r, const struct node *n)
+{
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        const struct peer *p = &n->peers->list[i];
+
+        if (p->link != NULL && uv_now(n->loop) < r->as_leader[i].slow_until &&
+            p->health.slow_links <= n->slow_links) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Not one that would hand leadership back for a reason of its own. */
 static bool could_lead(const struct node *n, const struct peer *p)
 {
@@ -72,7 +87,8 @@ void reach_tick(struct reach *r, struct node *n)
     uint64_t now = uv_now(n->loop);
 
     n->slow_links = (uint8_t)count_links(n, r->as_successor, SUCCESSOR_SHARE).slow;
-    if (to == NULL || n->transferring || n->membership->active) {
+    if (to == NULL || n->transferring || n->membership->active ||
+        (to->health.linked.n == own.all && !is_to_blame(r, n))) {
         r->worse_since = 0;
     } else if (r->worse_since == 0) {
         r->worse_since = now;
