@@ -45,6 +45,9 @@ spec:
   ordinals: {start: 1}
   # The first start needs all nodes, so none may wait until another is ready.
   podManagementPolicy: Parallel
+  # Kubernetes' own rolling update would delete a pod while another is down, and lose the majority.
+  # Run kubernetes-rollout.sh after each change. The null lets this apply over a RollingUpdate.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   # The cluster's DNS may give out a pod's old address for 30 s. A rollout waits that out.
   minReadySeconds: 30
   selector:
@@ -111,6 +114,7 @@ spec:
             - *id
             - name: FLOTILLA_MEMBERS
               value: 1=flotilla-1.flotilla-nodes:7400,2=flotilla-2.flotilla-nodes:7400,3=flotilla-3.flotilla-nodes:7400
+            - {name: TMPDIR, value: /tmp}
           ports:
             - {name: members, containerPort: 7400}
             - {name: https, containerPort: 7401}
@@ -157,7 +161,7 @@ spec:
       volumes:
         - name: certificates
           secret: {secretName: flotilla-certificates, defaultMode: 0440}
-        # SQLite sorts in temporary files.
+        # SQLite sorts in temporary files. `flotilla restore` and `verify` put whole databases there.
         - {name: daemon-tmp, emptyDir: {}}
         - {name: app-tmp, emptyDir: {}}
 

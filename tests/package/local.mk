@@ -1,4 +1,4 @@
 # The Debian packages and the container images.
 
-PACKAGE_TESTS = tests/package/test_package.py tests/package/test_container.py
+PACKAGE_TESTS = tests/package/test_package.py tests/package/test_container.py tests/package/test_rollout.py
 EXTRA_DIST += tests/package

@@ -19,7 +19,7 @@ from container import Container
 from pod_network import DOMAIN, RESOLV_CONF, Sandbox
 
 NOT_RUN = {"affinity", "automountServiceAccountToken", "imagePullPolicy", "minReadySeconds",
-           "resources", "seccompProfile"}
+           "resources", "seccompProfile", "updateStrategy"}
 POWERLESS = {"readOnlyRootFilesystem": True, "allowPrivilegeEscalation": False,
              "capabilities": {"drop": ["ALL"]}}
 

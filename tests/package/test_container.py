@@ -308,6 +308,12 @@ class TestContainers(unittest.TestCase):
             self.wait_for("the note", lambda: "hello" in self.ask(pod, "/_db/app/sql", token, query)[1])
             self.assertIn("[+]encryption ok", self.ask(pod, "/readyz?verbose", token)[1])
 
+    def test_commands_find_a_place_for_temporary_files(self):
+        """Also without TMPDIR, which the manifest of release ffbe68a does not set."""
+        for prefix in (), ("env", "-u", "TMPDIR"):
+            self.wait_for("a check of all replicas", lambda: self.pods[1].container("flotillad").run(
+                *prefix, "flotilla", "verify", "--integrity"))
+
     def test_an_application_cannot_read_the_key(self):
         app = self.pods[1].container("app")
         for path in f"{DATA}/flotilla.pem", f"{DATA}/raft":
