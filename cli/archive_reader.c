@@ -1,10 +1,12 @@
 /* What an archive has: the lines in its rosters, and its folders. See archive_reader.h. */
 #include "cli/archive_reader.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <jansson.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "cli/files.h"
 #include "core/clock.h"
@@ -314,6 +316,11 @@ int archive_reader_open(struct archive_reader *r, const char *url, const struct 
                                            r->store.why) != FLO_OK)) {
         complain("%s", wrong != NULL ? wrong : r->store.why);
         return CLI_USAGE;
+    }
+    if (parsed.is_s3 && access(r->store.temporary, W_OK | X_OK) != 0) {
+        complain("%s: %s; set TMPDIR to a folder with room for downloads", r->store.temporary,
+                 strerror(errno));
+        return CLI_REFUSED;
     }
     rc = find_lines(r);
     if (rc != FLO_OK) {

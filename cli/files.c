@@ -132,5 +132,8 @@ const char *file_temporary_folder(void)
 {
     const char *folder = getenv("TMPDIR");
 
-    return folder != NULL && folder[0] != '\0' ? folder : "/var/tmp";
+    if (folder != NULL && folder[0] != '\0') {
+        return folder;
+    }
+    return access("/var/tmp", W_OK | X_OK) == 0 ? "/var/tmp" : "/tmp";
 }

@@ -26,7 +26,7 @@ bool file_check_for_writing(const char *path);
 /* The same, but the user's own links are fine. */
 bool file_check_owner(const char *path);
 
-/* For copies of databases: $TMPDIR, or /var/tmp. */
+/* For copies of databases: $TMPDIR, or /var/tmp; /tmp if that is read-only, as in many containers. */
 const char *file_temporary_folder(void);
 
 #endif

@@ -13,6 +13,7 @@
 
 #include "cli/backup_copy.h"
 #include "cli/databases.h"
+#include "cli/files.h"
 #include "cli/integrity.h"
 #include "cli/targets.h"
 #include "core/plain_text.h"
@@ -204,13 +205,10 @@ static int check_all(struct survey *s, const char *typed, json_t *replicas)
 
 int verify_integrity(const struct args *a, json_t **replicas)
 {
-    const char *temporary = getenv("TMPDIR");
+    const char *temporary = file_temporary_folder();
     struct survey s = {.timeout_s = TIMEOUT_S};
     int rc = CLI_TIMEOUT;
 
-    if (temporary == NULL || temporary[0] == '\0') {
-        temporary = "/var/tmp";
-    }
     s.folder = format("%s/flotilla-verify-XXXXXX", temporary);
     if (args_timeout(a, "verify", &s.timeout_s) != CLI_OK || targets_find(&s.t, a) != CLI_OK) {
         rc = CLI_USAGE;

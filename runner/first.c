@@ -42,7 +42,7 @@ static int file_failure(const struct session *s)
 {
     int error = errno;
 
-    complain("%s: cannot write the temporary file for its first transaction: %s", s->path,
+    complain("%s: cannot write the temporary file for its first transaction in /tmp: %s", s->path,
              strerror(error));
     return -error;
 }

@@ -110,6 +110,9 @@ class TestReading(unittest.TestCase):
         self.assertEqual(self.read_all(), expected)
         self.assertFalse(self.s3.hook.left)
 
+    def test_without_a_temporary_folder_the_error_names_the_variable(self):
+        self.assertIn("set TMPDIR", self.site.history(code=1, TMPDIR=str(self.site.home / "nosuch")))
+
     def test_overload_is_waited_out(self):
         for answer in error(503, "SlowDown"), Answer(429):
             self.assert_unnoticed(answer)
