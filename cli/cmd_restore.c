@@ -27,7 +27,8 @@ static const char usage[] =
     "\n"
     "Replace the content of a database on all nodes, in one transaction. Others read\n"
     "what was there until all of it is replaced, and that stays in the history. A\n"
-    "database that is not there is made.\n"
+    "database that is not there is made. One that is damaged on all nodes is dropped\n"
+    "first, and its files are kept.\n"
     "\n"
     "  DB               the name of the database; with --from and without DB: all\n"
     "  FILE             an SQLite database; it is only read\n"
@@ -89,7 +90,7 @@ static bool confirmed(const char *name, const char *what, const char *by)
 /* Only what was named is written over: one that is empty now must be so when it is locked. */
 static int ask(struct import_into *into, const struct args *a, const char *by)
 {
-    char *what = describe(into);
+    char *what = into->is_damaged ? format("damaged") : describe(into);
     bool is_empty = what == NULL;
 
     if (!is_empty && a->as != NULL) {
@@ -189,6 +190,7 @@ bool restore_is_there(struct restore_to *to, const char *db, const struct ltx_he
     db_path(path, to->dir, name, "");
     is_there = is_there && (m->position.txid > 0 || import_make(to->dir, name, to->timeout_s)) &&
                access(path, F_OK) == 0 && file_check_for_writing(path) && file_check_beside(path) &&
+               !import_needs_repair(to->dir, name, to->timeout_s) &&
                import_position(path, to->timeout_s, &p) &&
                (p.checksum == m->position.checksum || differs_only_in_counters(path, p.checksum, d));
     cli_quiet = false;

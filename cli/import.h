@@ -72,6 +72,7 @@ struct import_into
     const char *path, *name; /* of the database: its file, its label; borrowed */
     const char *argument;    /* it and its cluster, for commands in hints; borrowed */
     bool replace;           /* whatever is in it; else it must be empty */
+    bool is_damaged;        /* no node had an intact copy */
     bool had_content;       /* when the user was asked */
     unsigned timeout_s;     /* for the write lock, and for an outcome that is not known */
 };
@@ -115,6 +116,13 @@ struct import_order
 /* If no node has the files of the database at path, a restore frees its name (restore_lost.c).
  * False after a complaint. */
 bool import_clear_lost(const struct import_order *o, const char *path);
+
+/* The same if no node has an intact copy: then it sets into->is_damaged, and asks first. It waits for
+ * a replica that another node can repair. */
+bool import_clear_damaged(const struct import_order *o, struct import_into *into);
+
+/* Has the node check all pages. True if its replica is wrong, and was not repaired in time. */
+bool import_needs_repair(const char *dir, const char *name, unsigned timeout_s);
 
 /* Ask, and copy. Returns as import_copy does. */
 int import_into(const struct source *s, const struct import_order *o, struct imported *out);

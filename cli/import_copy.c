@@ -66,6 +66,10 @@ static int failed(const struct target *t, int rc)
                  ? text
                  : sqlite3_errstr(rc),
              (rc & 0xff) == SQLITE_BUSY ? ": run this again" : "");
+    if ((rc & 0xff) == SQLITE_CORRUPT || rc == SQLITE_NOTADB) {
+        complain("if SQLite cannot read %s, keep a copy of its file, and first run: %s drop %s",
+                 t->name, cli_program, t->into->argument);
+    }
     return CLI_REFUSED;
 }
 

@@ -29,12 +29,12 @@ int import_into(const struct source *s, const struct import_order *o, struct imp
     int rc;
 
     db_path(path, o->dir, o->name, "");
-    if (!import_clear_lost(o, path)) {
+    if (!import_clear_damaged(o, &into) || !import_clear_lost(o, path)) {
         free(argument);
         return CLI_REFUSED;
     }
     rc = import_make_folder(o->dir, o->name, o->timeout_s) ? check_replica(path) : CLI_REFUSED;
-    if (rc == CLI_OK && o->ask != NULL) {
+    if (rc == CLI_OK && o->ask != NULL && !into.is_damaged) {
         rc = o->ask(&into, o->args, o->what);
     }
     if (rc == CLI_OK) {

@@ -74,20 +74,32 @@ static void show_expiring(const struct fetch *f, unsigned n)
     }
 }
 
-/* One hint for all of them: the table names each. */
-static void show_lost(const struct fetch *f, unsigned n)
+static bool any_database_is(const struct fetch *f, unsigned n, const char *state)
 {
     for (unsigned i = 0; i < n; i++) {
         json_t *list = json_at(f[i].json, "databases");
 
         for (size_t k = 0; k < json_array_size(list); k++) {
-            if (strcmp(json_text(json_array_get(list, k), "state", ""), "lost") == 0) {
-                printf("\nNo node has the files of a lost database. '%s restore' brings it back "
-                       "from the history\nor a backup, and '%s drop' removes it.\n",
-                       cli_program, cli_program);
-                return;
+            if (strcmp(json_text(json_array_get(list, k), "state", ""), state) == 0) {
+                return true;
             }
         }
+    }
+    return false;
+}
+
+/* One hint for all of them: the table names each. */
+static void show_lost(const struct fetch *f, unsigned n)
+{
+    if (any_database_is(f, n, "lost")) {
+        printf("\nNo node has the files of a lost database. '%s restore' brings it back "
+               "from the history\nor a backup, and '%s drop' removes it.\n",
+               cli_program, cli_program);
+    }
+    if (any_database_is(f, n, "damaged")) {
+        printf("\nNo running node has an intact copy of a damaged database. Start any node that is "
+               "down.\nIf that does not repair it, '%s restore' replaces it from the history or a "
+               "backup.\n", cli_program);
     }
 }
 

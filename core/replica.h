@@ -152,6 +152,10 @@ int replica_keep(const char *dir, const char *name, char kept[], size_t n);
 /* The same, but to dir itself, with '+' for each '/': its folder may be about to be removed. */
 int replica_keep_at_top(const char *dir, const char *name, char kept[], size_t n);
 
+/* The same for files that are about to be deleted. If possible they only get a second name, which
+ * works on a full disk and with pages that cannot be read. */
+int replica_keep_files(const char *dir, const char *name, char kept[], size_t n);
+
 /* The same for a database that was dropped, maybe while this node was away: what is
  * of no known position was changed by somebody, and is set aside first. Its name is in
  * kept then, or "". */

@@ -370,6 +370,11 @@ int replica_keep_at_top(const char *dir, const char *name, char kept[], size_t n
     return keep(dir, name, AT_TOP, kept, n);
 }
 
+int replica_keep_files(const char *dir, const char *name, char kept[], size_t n)
+{
+    return keep(dir, name, ITSELF, kept, n);
+}
+
 int replica_keep_alone(struct replica *r)
 {
     char dir[PATH_BYTES];

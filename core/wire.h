@@ -156,6 +156,11 @@ struct wire_blob
 #define WIRE_VERB_RMDIR "rmdir"   /* arg: a folder that is gone here; send FOLDER_GONE */
 #define WIRE_VERB_FIRST "first"   /* arg: a folder; text: the first database below it, or "" */
 
+/* Of `flotilla restore`: check the next pages of the database in arg. FLO_OK: all are intact.
+ * FLO_STALE: ask again for the rest. FLO_BUSY: ask again later, after a repair for example.
+ * FLO_CORRUPT: no node has an intact copy. Any other answer: it cannot be checked. */
+#define WIRE_VERB_CHECK "check"
+
 /* Make a file that has the database as it was at a moment (core/moment.h). Answer: MOMENT_IS, or
  * RESULT. text: the file's name in MOMENTS_DIRECTORY if code is FLO_OK, else why there is none.
  * A daemon of a release without history ends the connection. */

@@ -82,6 +82,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/parcel_replicate_impl.h daemon/db/parcel_send.c \
     daemon/db/resync.c daemon/db/resync.h daemon/db/resync_internal.h \
     daemon/db/resync_plan.c daemon/db/resync_records.c daemon/db/resync_source.c \
+    daemon/db/db_damage.c daemon/db/db_damage.h \
     daemon/db/scrub.c daemon/db/scrub.h daemon/db/upkeep.c daemon/db/upkeep.h \
     daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
     daemon/db/checkpoint.c \
@@ -129,7 +130,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \
     daemon/clients/session_checkpoint.c \
     daemon/clients/session_moment.c daemon/clients/session_ops.c \
-    daemon/clients/session_remove.c daemon/clients/session_tables.c \
+    daemon/clients/session_check.c daemon/clients/session_remove.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \

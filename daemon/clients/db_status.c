@@ -9,6 +9,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_copies.h"
+#include "daemon/db/db_damage.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/writers/lease.h"
@@ -54,7 +55,11 @@ static void fill_awake(const struct db *db, struct db_status *d)
     if (db_loss(db) != DB_NOT_LOST) {
         d->loss = db_loss(db) == DB_LOST ? DB_LOST_ADVICE : DB_MISSING_ADVICE;
     }
-    if (db->state == DB_IS_SUSPECT && db->copies[0] != '\0') {
+    if (db_damage(db) != DB_NOT_DAMAGED) {
+        d->state = "damaged";
+        d->health = DB_DESYNCED;
+        d->loss = db_damage_advice(db);
+    } else if (db->state == DB_IS_SUSPECT && db->copies[0] != '\0') {
         db_copies_look(db, &d->copies);
         d->modified_ms = db->modified_ms;
         d->lacks = db_lacks(db);

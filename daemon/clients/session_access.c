@@ -2,6 +2,7 @@
  * (daemon/base/user.h).
  *
  *   take a database's write lock, write its first page, drop it   whoever may write its file
+ *   have its pages checked                                        the same
  *   have the other nodes remove an empty folder                   whoever may write in it
  *   read its past (session_moment.c)                              whoever may read its file
  *   any other order                                               root and the directory's owner
@@ -69,6 +70,9 @@ static bool may_order(struct session *s, const struct wire_msg *m)
     if ((strcmp(m->admin.verb, WIRE_VERB_RMDIR) == 0 || strcmp(m->admin.verb, WIRE_VERB_FIRST) == 0) &&
         folder_name_inside(m->admin.arg, inside)) {
         return may_write(s, m, inside);
+    }
+    if (strcmp(m->admin.verb, WIRE_VERB_CHECK) == 0) {
+        return may_write(s, m, m->admin.arg);
     }
     if (strcmp(m->admin.verb, "drop") == 0) {
         char name[DB_NAME_MAX + 1];

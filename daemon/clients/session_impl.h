@@ -60,6 +60,7 @@ struct session
     uint64_t order_request; /* of that, or of "keep" */
     struct moment_request *moment; /* NULL: none is under way */
     uint64_t moment_request;
+    uint32_t n_checked; /* pages, by session_check */
     bool job_running; /* OP_MAKE: the session must live */
     bool gone;
     unsigned handles; /* link, timer: not closed yet */
@@ -110,6 +111,9 @@ bool session_permits(struct session *s, const struct wire_msg *m);
 
 /* The same: what its user may do with this database, or with the node if that is "". */
 enum role session_role(const struct session *s, const char *database);
+
+/* session_check.c */
+void session_check(struct session *s, const struct wire_msg *m);
 
 /* session_checkpoint.c */
 void session_checkpoint(struct session *s, const struct wire_msg *m);

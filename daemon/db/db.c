@@ -16,6 +16,7 @@
 #include "daemon/db/new_files.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/db_copies.h"
+#include "daemon/db/db_damage.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/parcel_replicate.h"
@@ -89,6 +90,9 @@ void db_set_state(struct db *db, enum db_state state)
     if (db->state == state || db->state == DB_IS_DROPPED) {
         return;
     }
+    if (state == DB_IS_GOOD && (db->state != DB_IS_OPENING || !db->scrub.unrepaired)) {
+        scrub_forget(&db->scrub); /* merely reopening the files repairs no page */
+    }
     db->state = state;
     db->is_routine = false;
     catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */
@@ -115,9 +119,8 @@ void db_desync(struct db *db, const char *why)
     db_set_state(db, DB_IS_DESYNCED);
     if (db_is_only_copy(db) && db_loss(db) == DB_NOT_LOST) {
         log_error("replica_not_repaired", "db=%s hint=%s", log_db(db->name),
-                  log_quote("there is no other node to repair it from: restart "
-                            "this one; if that does not help, stop it, put a "
-                            "backup in the place of the file, and start it"));
+                  log_quote("there is no other node to repair it from: run 'flotilla restore' "
+                            "if status calls it damaged, and otherwise restart this node"));
     }
     db_tell(db);
 }
@@ -208,13 +211,16 @@ const char *db_why_busy(const struct db *db, wire_str text)
     if (db_loss(db) != DB_NOT_LOST) {
         return db_loss(db) == DB_LOST ? DB_LOST_ADVICE : DB_MISSING_ADVICE;
     }
+    if (db_damage(db) != DB_NOT_DAMAGED) {
+        return db_damage_advice(db);
+    }
     if (db->seed != NULL || db_is_coming(db)) {
         return "the database is being adopted: its pages are on their way to all nodes";
     }
     if (db_is_waking(db)) {
         return "this node has not opened the database yet";
     }
-    if (db->state == DB_IS_GOOD && !db->displaced) {
+    if (db->state == DB_IS_GOOD && !db->displaced && !db->scrub.unrepaired) {
         return db_why_locked(db, text);
     }
     snprintf(text, sizeof(wire_str), "this node's replica is being repaired%s%s",
@@ -293,6 +299,7 @@ static void opened(struct db *db)
             break;
         case REPLICA_BROKEN:
             db_set_state(db, DB_IS_SUSPECT);
+            db->scrub.found.is_unreadable = true;
             db_desync(db, "unreadable");
             break;
     }
@@ -587,10 +594,12 @@ void db_drop(struct db *db)
     db->dropped = true;
     leave_catalog(db);
     if (db->state != DB_IS_DROPPED) {
+        db->keeps_files =
+            db_has_met_corruption(db) || (db->state == DB_IS_SUSPECT && db->copies[0] != '\0');
         shut(db);
         db->retry_at = 0;
         db->leaving = true;
-        db_remove_files(db, open);
+        db_remove_files(db, open && !db->keeps_files);
     }
     close_when_unused(db);
 }

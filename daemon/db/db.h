@@ -201,6 +201,7 @@ struct db
     struct db_waiter *waiters;
     bool dropped;
     bool leaving;    /* db_remove.c: dropped, and its files are still there */
+    bool keeps_files; /* the same: they may be the last copy (db_damage.h) */
     bool removing;   /* a job is at it */
     bool unknown;    /* to the cluster: there are only its files */
     bool keeps_content; /* the same: SQLite's own files stay */

@@ -111,7 +111,12 @@ static int discard(struct db_job *j)
 {
     struct replica *r = &j->db->replica;
 
-    r->foreign |= j->strayed; /* it is set aside, too */
+    if (j->db->keeps_files && replica_in_place(r)) {
+        int rc = replica_keep_files(j->db->node->settings.dir, r->name, j->kept, sizeof j->kept);
+
+        return rc == FLO_OK || rc == FLO_NOTFOUND ? replica_unlink(r) : rc;
+    }
+    r->foreign |= j->strayed || j->db->keeps_files; /* it is set aside, too */
     return replica_discard(r, j->kept, sizeof j->kept);
 }
 
@@ -161,7 +166,13 @@ static void remove_done(struct job *job)
     int rc = j->rc;
 
     db->removing = false;
-    log_kept(db, j->kept, j->strayed);
+    if (db->keeps_files && j->kept[0] != '\0') {
+        log_warn("database_kept", "db=%s file=%s hint=%s", log_db(db->name), log_quote(j->kept),
+                 log_quote("the database was damaged when it was dropped or restored; sqlite3's "
+                           ".recover may salvage rows from this file"));
+    } else {
+        log_kept(db, j->kept, j->strayed);
+    }
     free(j);
     if (rc == FLO_OK) {
         db->leaving = false;

@@ -9,6 +9,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_damage.h"
 #include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
@@ -211,6 +212,13 @@ static void propose(struct drop *d)
 
 /* ---- The lock -------------------------------------------------------------------------- */
 
+static bool is_damaged(const struct drop *d)
+{
+    const struct db *db = db_find(d->node, d->name);
+
+    return db != NULL && (db_damage(db) != DB_NOT_DAMAGED || db_awaits_choice(db));
+}
+
 static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
 {
     struct drop *d = r->data;
@@ -232,6 +240,10 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
     }
     if (rc == FLO_NOTFOUND && d->tried) {
         committed(d);
+        return;
+    }
+    if (rc == FLO_NOTLEADER && is_damaged(d)) {
+        propose(d); /* the leader grants no lock while most replicas differ from the log */
         return;
     }
     switch (rc) {
@@ -286,7 +298,7 @@ static int check(const struct drop *d, const char **text)
         *text = "this node is draining: ask another one";
         return FLO_SHUTDOWN;
     }
-    if (strcmp(d->name, n->settings.kv) == 0) {
+    if (strcmp(d->name, n->settings.kv) == 0 && !is_damaged(d)) {
         *text = "the key-value API has its keys there: start the nodes without --kv "
                 "first";
         return FLO_INVALID;

@@ -41,19 +41,25 @@ static int open_work(struct held_view *h)
     const struct settings *settings = &h->db->node->settings;
     char path[DB_PATH_BYTES];
     struct stat s;
+    int rc;
 
     if (h->db->replica.impl == NULL) {
         return FLO_DESYNCED; /* the job before this one has closed the files */
     }
     db_path(path, settings->dir, h->db->name, "");
     h->mode = stat(path, &s) == 0 ? s.st_mode & 0777 : 0;
-    return replica_view_open_part(&h->db->replica, 1, h->n_hashes, &h->view);
+    rc = replica_view_open_part(&h->db->replica, 1, h->n_hashes, &h->view);
+    h->rotten = scrub_blames_page_1(&h->db->replica, &rc, &h->rotten_in_wal) ? 1 : 0;
+    return h->rotten != 0 ? FLO_CORRUPT : rc;
 }
 
 static void opened(struct job *job)
 {
     struct held_view *h = held_view_of(job);
 
+    if (h->rotten != 0) {
+        scrub_page_corrupt(h->db, h->rotten, h->rotten_in_wal);
+    }
     h->busy = false;
     h->open = h->rc == FLO_OK;
     if (!h->open) {
@@ -96,7 +102,8 @@ int held_view_page(struct held_view *h, uint32_t pgno, uint8_t *image)
 {
     int rc = replica_view_read(&h->view, pgno, image);
 
-    if (rc == FLO_OK && replica_view_check(&h->view, pgno, image) != FLO_OK) {
+    if (rc == FLO_IO || rc == FLO_CORRUPT ||
+        (rc == FLO_OK && replica_view_check(&h->view, pgno, image) != FLO_OK)) {
         h->rotten = pgno;
         h->rotten_in_wal = replica_view_in_wal(&h->view, pgno);
         rc = FLO_CORRUPT;

@@ -43,7 +43,7 @@ void held_view_open(struct held_view *h, struct db *db, uint32_t n_hashes,
 void held_view_work(struct held_view *h, int (*work)(struct held_view *h),
                     void (*done)(struct held_view *h));
 
-/* In work: read a page whose hash the view has. FLO_CORRUPT if the page does not have that
+/* In work: read a page whose hash the view has. FLO_CORRUPT if it cannot be read, or has another
  * hash: it has rotted on this disk, and is repaired from elsewhere after done. */
 int held_view_page(struct held_view *h, uint32_t pgno, uint8_t *image);
 

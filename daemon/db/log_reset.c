@@ -32,6 +32,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_copies.h"
+#include "daemon/db/db_damage.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
@@ -186,6 +187,9 @@ static const char *reason(const struct db *db)
     }
     if (uv_now(n->loop) < db->adopt_until) {
         return "this node's copy is the database now, as ordered; the others get it";
+    }
+    if (db_has_met_corruption(db)) {
+        return NULL; /* the same damage on all nodes is still damage */
     }
     if (n->view.id != n->settings.id || db_lacks(db) > 0 || db->copies[0] == '\0' ||
         uv_now(n->loop) - db->copies_since < STEADY_MS) {

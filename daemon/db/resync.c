@@ -412,6 +412,9 @@ static void answered(struct peer_request *r, const struct wire_msg *answer,
     } else if (answer->type == MSG_RESYNC_END) {
         received_end(rs, answer);
     } else if (answer->type == MSG_RESULT && answer->result.code != FLO_OK) {
+        if (answer->result.code == FLO_CORRUPT) {
+            rs->db->scrub.found.bad_source = rs->source;
+        }
         end(rs, (int)answer->result.code);
     } else {
         end(rs, FLO_PROTOCOL);

@@ -160,6 +160,7 @@ static void end(struct source *s, int rc, const char *text)
 {
     if (s->state != SOURCE_ENDING) {
         s->state = SOURCE_ENDING;
+        s->db->scrub.found.has_failed_as_source |= rc == FLO_CORRUPT;
         if (rc != FLO_OK && rc != FLO_NOLEADER) {
             refuse(s->node, s->target, s->request, rc, text);
         }

@@ -44,6 +44,9 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/resync.h"
+#include "daemon/members/peers.h"
+
+#define HOLD_BACK_MS 1000 /* until the other nodes' reports have arrived */
 
 static void start(struct scrub *s);
 
@@ -54,9 +57,23 @@ static uint64_t now(const struct scrub *s)
 
 /* ---- What was found ---------------------------------------------------------- */
 
+/* If all nodes found a corrupt page at once and gave up their replicas, none could repair another.
+ * So the lowest number holds back, unless a client is waiting to write. */
+static bool holds_back(const struct db *db)
+{
+    const struct peers *peers = db->node->peers;
+
+    for (unsigned i = 0; i < peers->n; i++) {
+        if (peers->list[i].link != NULL && peers->list[i].id < db->node->settings.id) {
+            return false;
+        }
+    }
+    return db->owner != DB_FOR_WRITER && uv_now(db->node->loop) < db->scrub.found.repair_at;
+}
+
 static void repair(struct db *db)
 {
-    db->scrub.unrepaired = !resync_has_source(db);
+    db->scrub.unrepaired = !resync_has_source(db) || holds_back(db);
     if (!db->scrub.unrepaired) {
         db_desync(db, "page corrupt on disk");
     }
@@ -70,6 +87,13 @@ void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
     if (db->overwritten || replica_is_touched(&db->replica)) {
         return; /* it is not the disk's fault: db_overwritten.c */
     }
+    if (db->scrub.found.page == 0 && !alone) {
+        db->scrub.found.repair_at = uv_now(db->node->loop) + HOLD_BACK_MS;
+    } else if (db->scrub.found.page == pgno && !alone) {
+        repair(db); /* found again while this node held back */
+        return;
+    }
+    db->scrub.found.page = pgno;
     db->scrub.corrupt++;
     snprintf(file, sizeof file, "%s%s%s", db_label(db->name), db_ending(db->name),
              in_wal ? "-wal" : "");
@@ -80,6 +104,22 @@ void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
                               : "this node's copy is repaired from another "
                                 "node; check its disk"));
     repair(db);
+}
+
+void scrub_forget(struct scrub_db *d)
+{
+    d->unrepaired = false;
+    d->found = (struct corruption){0};
+}
+
+bool scrub_blames_page_1(struct replica *r, int *rc, bool *in_wal)
+{
+    int checked = *rc == FLO_CORRUPT || *rc == FLO_IO ? replica_check_page(r, 1, in_wal) : FLO_OK;
+
+    if (checked == FLO_BUSY) {
+        *rc = FLO_BUSY;
+    }
+    return checked == FLO_CORRUPT || checked == FLO_IO;
 }
 
 static void round_over(struct scrub *s, struct scrub_db *d)
@@ -176,6 +216,8 @@ static void judge(struct scrub *s)
     }
     if (corrupt != 0) {
         scrub_page_corrupt(db, corrupt, s->corrupt_in_wal);
+    } else if (d->found.page >= s->first && d->found.page < s->at) {
+        scrub_forget(d);
     }
 }
 
@@ -211,12 +253,7 @@ static void open_run(struct job *job)
     s->rc = replica_view_open_part(
         &s->db->replica, s->first,
         page_size != 0 ? SCRUB_BATCH_BYTES / page_size : 1, &s->view);
-    if (s->rc == FLO_CORRUPT || s->rc == FLO_IO) {
-        /* Does SQLite find fault with the page that it reads first? */
-        int rc = replica_check_page(&s->db->replica, 1, &s->corrupt_in_wal);
-        s->corrupt = rc == FLO_CORRUPT || rc == FLO_IO ? 1 : 0;
-        s->rc = rc == FLO_BUSY ? rc : s->rc;
-    }
+    s->corrupt = scrub_blames_page_1(&s->db->replica, &s->rc, &s->corrupt_in_wal) ? 1 : 0;
 }
 
 static void open_failed(struct scrub *s)

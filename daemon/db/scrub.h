@@ -20,6 +20,16 @@ struct db;
 /* The first check begins within this after the start, or the interval. */
 #define SCRUB_FIRST_MS 3600000
 
+/* What is wrong with a replica until it is repaired; all zero if nothing is. */
+struct corruption
+{
+    uint32_t page;             /* the latest that was found corrupt */
+    uint32_t bad_source;       /* the last node that could not read a page for this one's resync */
+    bool has_failed_as_source; /* this node could not read one for another's */
+    bool is_unreadable;        /* SQLite could not open the files */
+    uint64_t repair_at;        /* uv_now(): the replica stays in use at least until then */
+};
+
 /* What is known of one database; a part of struct db. */
 struct scrub_db
 {
@@ -29,6 +39,7 @@ struct scrub_db
     uint64_t pages, corrupt; /* since the node started */
     int64_t last_ms;         /* end of the last round, UTC; 0: none yet */
     bool unrepaired; /* a page is corrupt, and nobody had a good copy */
+    struct corruption found;
 };
 
 /* The node's; one batch of one database at a time. */
@@ -67,5 +78,12 @@ void scrub_close(struct scrub *s);
  * repaired by resync, as soon as there is a good copy elsewhere. Until then this one
  * stays in use: it may be the last one, and others may be repaired from it. */
 void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal);
+
+/* On the replica's worker, after a view has failed to open with *rc: is page 1 the cause? *rc becomes
+ * FLO_BUSY if that cannot be told now. */
+bool scrub_blames_page_1(struct replica *r, int *rc, bool *in_wal);
+
+/* The replica has new content, or the corrupt page has been read intact. */
+void scrub_forget(struct scrub_db *d);
 
 #endif

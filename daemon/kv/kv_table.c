@@ -50,6 +50,12 @@ static int try_open(struct kv_sql *k, int64_t deadline)
 
 int kv_table_open(struct kv_sql *k, int64_t deadline)
 {
+    int has_moved = 0;
+
+    if (k->db != NULL &&
+        sqlite3_file_control(k->db, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved) == SQLITE_OK && has_moved) {
+        kv_disconnect(k); /* a restore has replaced a damaged database */
+    }
     while (k->db == NULL && !atomic_load(k->stopping)) {
         int rc = try_open(k, deadline);
 

@@ -18,6 +18,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_promises.py \
     tests/cluster/test_guest.py \
     tests/cluster/test_scrub.py \
+    tests/cluster/test_damaged.py \
     tests/cluster/test_many.py \
     tests/cluster/test_security.py \
     tests/cluster/test_partition.py \

@@ -1,0 +1,76 @@
+/* See db_damage.h.
+ *
+ * The last node to find a corrupt page goes on reporting a healthy replica, because it can repair
+ * the others' different pages (scrub.h). A resync that fails there shows both ends that it cannot. */
+#include "daemon/db/db_damage.h"
+
+#include "daemon/db/db_copies.h"
+#include "daemon/db/db_impl.h"
+#include "daemon/db/resync.h"
+
+bool db_has_met_corruption(const struct db *db)
+{
+    const struct corruption *found = &db->scrub.found;
+
+    return db->fsm.txid > 0 && (found->page != 0 || found->is_unreadable || found->bad_source != 0);
+}
+
+enum db_damage db_damage(const struct db *db)
+{
+    const struct corruption *found = &db->scrub.found;
+    const struct node *n = db->node;
+    enum db_damage damage = DB_DAMAGED;
+    struct db_copies copies;
+
+    if (!db_has_met_corruption(db) || !n->replayed || !n->view.ready ||
+        (found->bad_source == 0 && resync_has_source(db))) {
+        return DB_NOT_DAMAGED;
+    }
+    db_copies_look(db, &copies);
+    for (const struct db_copy *c = copies.of; c < copies.of + copies.n; c++) {
+        if (c->node == n->settings.id) {
+            if (c->kind == COPY_GOOD && copies.n > 1 && !found->has_failed_as_source) {
+                return DB_NOT_DAMAGED;
+            }
+        } else if (c->kind == COPY_GOOD && c->node != found->bad_source) {
+            return DB_NOT_DAMAGED;
+        } else if (c->kind == COPY_UNHEARD) {
+            damage = DB_MAYBE_DAMAGED;
+        }
+    }
+    return damage;
+}
+
+const char *db_damage_advice(const struct db *db)
+{
+    static const char *const advice[] = {
+        [DB_NOT_DAMAGED] = NULL,
+        [DB_MAYBE_DAMAGED] = "no node that answers has an intact copy: start the nodes that are down; "
+                             "or, to give up their copies, run 'flotilla drop' and then restore it",
+        [DB_DAMAGED] = "no node has an intact copy: 'flotilla restore' replaces it from the history "
+                       "or a backup, and keeps the damaged files"};
+
+    return advice[db_damage(db)];
+}
+
+bool db_awaits_choice(const struct db *db)
+{
+    return db->state == DB_IS_SUSPECT && db->fsm.txid > 0 && db->seed == NULL &&
+           db->copies[0] != '\0' && db->copies_told;
+}
+
+bool db_is_beyond_repair(const struct db *db)
+{
+    struct db_copies copies;
+
+    if (!db_awaits_choice(db)) {
+        return db_damage(db) == DB_DAMAGED;
+    }
+    db_copies_look(db, &copies);
+    for (unsigned i = 0; i < copies.n; i++) {
+        if (copies.of[i].kind == COPY_GOOD || copies.of[i].kind == COPY_UNHEARD) {
+            return false;
+        }
+    }
+    return true;
+}

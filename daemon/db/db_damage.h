@@ -1,0 +1,34 @@
+/* A database is *damaged* when no node has an intact copy to repair the others from.
+ *
+ * A transaction cannot replace it, because it is logged as differences from the old pages, and SQLite
+ * may not even open the file. So `flotilla restore` drops it and makes it anew. Each node keeps its
+ * files at that drop, since any of them may have the last copy of a row. */
+#ifndef FLOTILLA_DB_DAMAGE_H
+#define FLOTILLA_DB_DAMAGE_H
+
+#include <stdbool.h>
+
+struct db;
+
+enum db_damage {
+    DB_NOT_DAMAGED,   /* this replica is intact, or can be repaired as far as is known */
+    DB_MAYBE_DAMAGED, /* only a node that does not answer could have an intact copy */
+    DB_DAMAGED
+};
+
+enum db_damage db_damage(const struct db *db);
+
+/* What the operator should do; NULL if it is not damaged. */
+const char *db_damage_advice(const struct db *db);
+
+/* True if this replica is corrupt or unreadable, or the source of its resync was. */
+bool db_has_met_corruption(const struct db *db);
+
+/* True if no replica hashes to what the log says, and the operator has been asked to choose one. Damage
+ * to closed files looks like that, so a restore and a drop treat the two alike. */
+bool db_awaits_choice(const struct db *db);
+
+/* True if it is damaged or awaits that choice, and all nodes have answered. */
+bool db_is_beyond_repair(const struct db *db);
+
+#endif
