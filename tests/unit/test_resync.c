@@ -162,6 +162,14 @@ int voters_role(const struct node *n, uint32_t id)
     return RAFT_VOTER;
 }
 
+bool voters_transfer(struct node *n, uint32_t to, const char *reason)
+{
+    (void)n;
+    (void)to;
+    (void)reason;
+    return false;
+}
+
 void peers_announce(struct peers *p)
 {
     (void)p; /* what has room does not change here */
