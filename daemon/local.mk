@@ -36,6 +36,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/backend.c daemon/raft/backend.h \
     daemon/raft/fatal.c daemon/raft/fatal.h \
     daemon/raft/guest_seal.c daemon/raft/guest_seal.h \
+    daemon/raft/inflight.c daemon/raft/inflight.h \
     daemon/raft/lineage.c daemon/raft/lineage.h \
     daemon/raft/messages.c daemon/raft/messages.h \
     daemon/raft/raft_guard.c daemon/raft/raft_guard.h \

@@ -6,8 +6,11 @@
 #include "daemon/base/channel.h"
 
 #include <assert.h>
+#include <linux/sockios.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/ioctl.h>
 
 #include "core/error.h"
 
@@ -141,6 +144,38 @@ int channel_send(struct channel *ch, const void *bytes, size_t n)
     return rc == FLO_BUSY ? FLO_OK : rc;
 }
 
+/* ---- What the kernel has yet to deliver ----------------------------------------------------- */
+
+static int socket_of(const struct channel *ch)
+{
+    uv_os_fd_t fd;
+
+    return uv_fileno((const uv_handle_t *)ch->stream, &fd) == 0 ? fd : -1;
+}
+
+size_t channel_unsent(const struct channel *ch)
+{
+    int n = 0;
+
+    return ioctl(socket_of(ch), SIOCOUTQNSD, &n) == 0 ? (size_t)n : 0;
+}
+
+bool channel_is_stuck(const struct channel *ch)
+{
+    struct tcp_info info = {0};
+    socklen_t n = sizeof info;
+
+    return getsockopt(socket_of(ch), IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
+           info.tcpi_retransmits >= 2;
+}
+
+void channel_discard_unsent(struct channel *ch)
+{
+    struct linger none = {.l_onoff = 1, .l_linger = 0};
+
+    (void)setsockopt(socket_of(ch), SOL_SOCKET, SO_LINGER, &none, sizeof none);
+}
+
 /* ---- Receiving ------------------------------------------------------------------------------ */
 
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buf)
@@ -213,6 +248,9 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *buf)
     struct channel *ch = stream->data;
 
     (void)buf;
+    if (n > 0) {
+        ch->heard_at = uv_now(ch->loop);
+    }
     if (n < 0 || ch->seal == NULL) {
         ch->read(ch, n);
         return;
@@ -258,6 +296,7 @@ struct channel *channel_new(uv_stream_t *stream)
     }
     ch->stream = stream;
     ch->loop = stream->loop;
+    ch->heard_at = uv_now(ch->loop);
     ch->open_handles = 1;
     stream->data = ch;
     return ch;

@@ -30,6 +30,7 @@ struct channel
 {
     void *data; /* the user's */
     uv_loop_t *loop;
+    uint64_t heard_at; /* uv_now() when a byte last came, even of a sealed record that is incomplete */
     /* The rest is channel.c's. */
     uv_stream_t *stream; /* owned */
     const struct seal *seal; /* NULL: as they are */
@@ -71,6 +72,16 @@ int channel_write(struct channel *ch, struct channel_write *w, uv_buf_t *bufs, u
 
 /* Send a few bytes, which need not stay. */
 int channel_send(struct channel *ch, const void *bytes, size_t n);
+
+/* The bytes that the kernel has taken and not yet sent; 0 unless it is TCP. */
+size_t channel_unsent(const struct channel *ch);
+
+/* True if TCP has timed out twice in a row. A thin link does not cause that, nor does a peer that
+ * does not read. */
+bool channel_is_stuck(const struct channel *ch);
+
+/* Keeps the kernel from sending what is left after channel_close. */
+void channel_discard_unsent(struct channel *ch);
 
 /* closed (may be NULL) is called once, later; the channel is gone after it. */
 void channel_close(struct channel *ch, void (*closed)(struct channel *ch));

@@ -35,8 +35,9 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
 
-/* No more hashes are queued while the link has this much to send. */
-#define HASHES_QUEUED_MAX (4u << 20)
+/* No more hashes are queued while the link has this much to send: RESYNC_STALL_MS counts from when
+ * the last one is queued. */
+#define HASHES_QUEUED_MAX (32u << 10)
 
 enum target_state {
     TARGET_HASHING,
@@ -455,7 +456,7 @@ static void send_hashes(struct resync *rs)
             end(rs, FLO_NOLEADER);
             return;
         }
-        if (peer->link->out_bytes > HASHES_QUEUED_MAX) {
+        if (peer->link->out_bytes + channel_unsent(peer->link->channel) > HASHES_QUEUED_MAX) {
             return;
         }
         rc = send_chunk(rs);
@@ -601,6 +602,9 @@ void resync_tick(struct node *n)
     source_tick(n);
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
         struct resync *rs = db->resync;
+        if (rs != NULL) {
+            peers_expect_congestion(n->peers, rs->source);
+        }
         if (rs != NULL && stalled(rs)) {
             end(rs, FLO_TIMEOUT);
         } else if (rs != NULL && rs->state == TARGET_ASKING) {

@@ -15,7 +15,9 @@ struct db;
 
 #define RESYNC_SOURCES_MAX 4 /* served at once; more are told FLO_BUSY */
 #define RESYNC_TARGETS_MAX 4 /* of this node at once */
-#define RESYNC_HASHES_CHUNK (64u << 10) /* hashes in a message */
+#define RESYNC_HASHES_CHUNK (4u << 10) /* hashes in a message */
+#define RESYNC_BATCH_FIRST (32u << 10) /* bytes */
+#define RESYNC_ANSWER_MS 1000
 #define RESYNC_RETRY_MS 1000
 #define RESYNC_DOUBLINGS 6 /* of that pause: 64 s at most */
 
@@ -47,6 +49,10 @@ uint32_t resync_pick_source(const struct db *db);
 /* After so many failures in a row, the last one for that reason. What another node or a client is
  * the reason of may be over soon. */
 uint64_t resync_pause_after(int rc, unsigned failures);
+
+/* The size of the next batch of pages, given how long one of `bytes` took to be acknowledged. It aims
+ * at RESYNC_ANSWER_MS, because all other messages on the link wait behind the batches. */
+size_t resync_batch_after(size_t bytes, uint64_t took_ms);
 
 /* Of the same again and again, the first, the second, the fourth, the eighth … is an event. */
 static inline bool resync_is_event(unsigned times)

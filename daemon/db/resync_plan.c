@@ -1,4 +1,4 @@
-/* Resync: from which node, and when again after a failure. */
+/* Resync: from which node, in batches of what size, and when again after a failure. */
 #include "core/error.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
@@ -56,6 +56,14 @@ uint32_t resync_pick_source(const struct db *db)
         best_txid = d.position.txid;
     }
     return best;
+}
+
+size_t resync_batch_after(size_t bytes, uint64_t took_ms)
+{
+    /* One quick answer may be a burst that the link allows, so it only doubles the size. */
+    size_t next = took_ms > RESYNC_ANSWER_MS / 2 ? bytes * RESYNC_ANSWER_MS / took_ms : 2 * bytes;
+
+    return next < RESYNC_CHUNK_BYTES ? next : RESYNC_CHUNK_BYTES;
 }
 
 uint64_t resync_pause_after(int rc, unsigned failures)

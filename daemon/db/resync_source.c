@@ -4,7 +4,7 @@
  *    target has
  *  - when the table is full, a view of the replica is opened (its worker)
  *  - one batch after the other is built in the background: pages whose hashes
- *    differ, compressed, at most RESYNC_CHUNK_BYTES
+ *    differ, compressed, at most RESYNC_CHUNK_BYTES, and fewer on a thin link
  *  - each batch is one PAGES message; RESYNC_WINDOW of them may be without an
  *    answer
  *  - after the last one RESYNC_END, and the view is closed (background)
@@ -63,10 +63,17 @@ struct source
     /* The job's, while held.busy. */
     uint32_t at; /* pages up to here were looked at */
     struct buf batch;
+    size_t batch_bytes; /* it ends with the page that exceeds this */
     uint32_t batch_images;
     uint8_t *image, *packed; /* owned */
 
-    unsigned unacked; /* PAGES messages */
+    unsigned n_sent, n_acked; /* PAGES messages */
+    struct
+    {
+        uint64_t at;
+        size_t bytes;
+    } sent[RESYNC_WINDOW]; /* a ring of those not yet acknowledged */
+    size_t next_batch_bytes;
     uint64_t progress_at;
     struct resync_record rec;
 };
@@ -101,7 +108,9 @@ static int send_batch(struct source *s)
     m.pages.n_images = s->batch_images;
     m.pages.pages = (struct wire_blob){.data = s->batch.data,
                                        .len = (uint32_t)s->batch.len};
-    s->unacked++;
+    s->sent[s->n_sent % RESYNC_WINDOW].at = now(s);
+    s->sent[s->n_sent % RESYNC_WINDOW].bytes = s->batch.len;
+    s->n_sent++;
     s->rec.pages_sent += s->batch_images;
     s->rec.bytes_sent += s->batch.len;
     s->node->resync_stats.pages_sent += s->batch_images;
@@ -265,7 +274,7 @@ static int build_batch(struct held_view *h)
     size_t room = PAGES_HEADER + h->view.page_size;
     int rc = prepare(s);
 
-    while (rc == FLO_OK && s->at < h->view.n_pages &&
+    while (rc == FLO_OK && s->at < h->view.n_pages && s->batch.len <= s->batch_bytes &&
            s->batch.len + room <= RESYNC_CHUNK_BYTES) {
         if (!target_has(s, s->at + 1)) {
             rc = add_page(s, s->at + 1);
@@ -300,7 +309,8 @@ static void step_sending(struct source *s)
 {
     if (s->at == s->held.view.n_pages) {
         end(s, send_end(s), "");
-    } else if (s->unacked < RESYNC_WINDOW) {
+    } else if (s->n_sent - s->n_acked < RESYNC_WINDOW) {
+        s->batch_bytes = s->next_batch_bytes;
         held_view_work(&s->held, build_batch, batch_built);
     }
 }
@@ -379,6 +389,7 @@ static struct source *source_new(struct node *n, struct db *db, uint32_t from,
     s->db = db;
     s->target = from;
     s->request = m->request;
+    s->next_batch_bytes = RESYNC_BATCH_FIRST;
     s->page_size = m->resync_begin.page_size;
     s->n_hashes = m->resync_begin.n_pages;
     s->progress_at = now(s);
@@ -468,11 +479,14 @@ static void handle_hashes(struct source *s, const struct wire_msg *m)
 
 static void handle_ack(struct source *s)
 {
-    if (s->unacked == 0) {
+    unsigned oldest = s->n_acked % RESYNC_WINDOW;
+
+    if (s->n_acked == s->n_sent) {
         end(s, FLO_PROTOCOL, "PAGES_ACK without PAGES");
         return;
     }
-    s->unacked--;
+    s->n_acked++;
+    s->next_batch_bytes = resync_batch_after(s->sent[oldest].bytes, now(s) - s->sent[oldest].at);
     s->progress_at = now(s);
     step(s);
 }
@@ -509,6 +523,7 @@ void source_tick(struct node *n)
             continue;
         }
         db_touch(s->db);
+        peers_expect_congestion(n->peers, s->target);
         if (s->db->state != DB_IS_GOOD && !db_is_waking(s->db)) {
             end(s, FLO_DESYNCED, "the source's replica is not good any more");
         } else if (!s->held.busy && now(s) - s->progress_at >= RESYNC_STALL_MS) {

@@ -490,6 +490,23 @@ void peers_renew(struct peers *p)
     }
 }
 
+void peers_expect_congestion(struct peers *p, uint32_t id)
+{
+    struct peer *peer = peers_find(p, id);
+
+    if (peer != NULL) {
+        peer->congested_until = now(p) + PEER_SILENCE_MS;
+    }
+}
+
+/* It counts bytes, because a message can take any time on a thin link. */
+static bool is_silent(const struct peers *p, const struct peer *peer)
+{
+    uint64_t heard_at = peer->link->channel->heard_at;
+
+    return now(p) - heard_at > (now(p) < peer->congested_until ? PEER_CONGESTED_MS : PEER_SILENCE_MS);
+}
+
 void peers_tick(struct peers *p)
 {
     bool alone;
@@ -502,7 +519,7 @@ void peers_tick(struct peers *p)
     for (unsigned i = 0; i < p->n; i++) {
         struct peer *peer = &p->list[i];
         if (peer->link != NULL) {
-            if (now(p) - peer->link->last_in > PEER_SILENCE_MS) {
+            if (is_silent(p, peer)) {
                 link_close(peer->link, FLO_TIMEOUT);
             }
         } else if (!peer->connecting && !peer->gone &&

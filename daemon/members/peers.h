@@ -25,6 +25,7 @@
 #define PEER_TICK_MS 100
 #define PEER_IDLE_MS 500 /* between the reports of an idle node */
 #define PEER_SILENCE_MS 3000
+#define PEER_CONGESTED_MS 10000 /* the same, after peers_expect_congestion */
 #define PEER_RETRY_MS 100
 #define PEER_REFUSED_MS 5000 /* refused for what it is: ask less often */
 #define PEER_OUT_MAX (96u << 20)
@@ -72,6 +73,7 @@ struct peer
     bool gone; /* no member any more; the place is free once link is NULL */
     struct link *link; /* NULL while not connected */
     uint64_t linked_at; /* uv_now() */
+    uint64_t congested_until; /* uv_now() */
     uint16_t version; /* of the protocol, on its last link; 0: there was none */
     bool connecting;
     bool brief; /* its last link ended before anything came over it */
@@ -137,6 +139,10 @@ void peers_sync(struct peers *p);
 /* Make the links anew that are not encrypted, one after the other: raft's connections go on
  * meanwhile, so that nobody takes the leader for dead. */
 void peers_renew(struct peers *p);
+
+/* Call it at each tick of a transfer that fills the link to this member and would have to start over
+ * without it. TCP can pause for seconds on a congested link, so that one may be silent for longer. */
+void peers_expect_congestion(struct peers *p, uint32_t id);
 
 /* Close the link to it; a new one is made. */
 void peers_cut(struct peers *p, uint32_t id);

@@ -18,6 +18,7 @@ static void tick_now(struct backend *b, unsigned later_ms)
 
     b->ticked_at = uv_now(b->ticker.loop);
     uv_timer_start(&b->ticker, on_tick, ms + later_ms, 0);
+    streams_tick(&b->streams);
     b->tick(&b->io);
     if (b->ticked != NULL) {
         b->ticked(b->data);

@@ -1,6 +1,7 @@
 /* The bytes of raft's messages; see messages.h. */
 #include "daemon/raft/messages.h"
 
+#include <assert.h>
 #include <string.h>
 
 #include "core/error.h"
@@ -283,4 +284,36 @@ void message_free(struct raft_message *m)
         raft_free(m->append_entries.entries[0].batch);
         raft_free(m->append_entries.entries);
     }
+}
+
+size_t message_body_bytes(const struct raft_message *m)
+{
+    size_t bytes = 0;
+
+    if (m->type == RAFT_APPEND_ENTRIES) {
+        for (unsigned i = 0; i < m->append_entries.n_entries; i++) {
+            bytes += m->append_entries.entries[i].buf.len;
+        }
+    } else if (m->type == RAFT_INSTALL_SNAPSHOT) {
+        bytes = m->install_snapshot.data.len;
+    }
+    return bytes;
+}
+
+struct raft_message message_heartbeat(const struct raft_message *m)
+{
+    struct raft_message heartbeat = *m;
+    struct raft_append_entries *p = &heartbeat.append_entries;
+
+    assert(m->type == RAFT_APPEND_ENTRIES || m->type == RAFT_INSTALL_SNAPSHOT);
+    if (m->type == RAFT_INSTALL_SNAPSHOT) { /* every log matches at index 0 */
+        heartbeat.type = RAFT_APPEND_ENTRIES;
+        *p = (struct raft_append_entries){.term = m->install_snapshot.term};
+    }
+    p->entries = NULL;
+    p->n_entries = 0;
+    if (p->leader_commit > p->prev_log_index) { /* it could move the follower's commit index back (G3) */
+        p->leader_commit = p->prev_log_index;
+    }
+    return heartbeat;
 }

@@ -50,4 +50,10 @@ void message_take_body(struct raft_message *m, void *body);
 /* Free what it owns. */
 void message_free(struct raft_message *m);
 
+/* The size of its entries or its snapshot. */
+size_t message_body_bytes(const struct raft_message *m);
+
+/* The heartbeat that a leader could have sent in place of these entries or this snapshot. */
+struct raft_message message_heartbeat(const struct raft_message *m);
+
 #endif

@@ -91,9 +91,8 @@ static void note_contact(struct raft_guard *g,
     if (message->type == RAFT_APPEND_ENTRIES_RESULT) {
         if (message->append_entries_result.rejected == 0) {
             peer->installing = false;
-        } else {
-            peer->sent_last = 0;
         }
+        inflight_answered(&peer->inflight, &message->append_entries_result, g->io->time(g->io));
     }
 }
 

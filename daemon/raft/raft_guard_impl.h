@@ -14,6 +14,7 @@
 #ifndef FLOTILLA_RAFT_GUARD_IMPL_H
 #define FLOTILLA_RAFT_GUARD_IMPL_H
 
+#include "daemon/raft/inflight.h"
 #include "daemon/raft/raft_guard.h"
 
 struct follower
@@ -24,10 +25,8 @@ struct follower
     uint64_t contact_ns;    /* last message from it */
     raft_index told_commit; /* the highest it was sent */
     bool installing;        /* was sent a snapshot and has not accepted since */
-    raft_term sent_term;    /* of the last message with entries to it */
-    raft_index sent_last;   /* its last entry; 0: nothing is under way */
-    unsigned waiting;       /* messages with entries, not in the stream yet */
-    uint64_t stored_ns;     /* when a slow disk has the last that was sent */
+    unsigned waiting;       /* messages with a body, not in the stream yet */
+    struct inflight inflight;
 };
 
 /* raft has at most one at a time: local ones and installed ones exclude each

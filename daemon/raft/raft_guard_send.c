@@ -5,7 +5,7 @@
  *
  * A message over the peer's bound is dropped through its callback, from within
  * send: after send() returned 0 libraft 0.22.1 does not touch the request. So is
- * a repetition of entries that are on their way.
+ * a repetition of a snapshot that is on its way (inflight.h).
  *
  * Failure modes: a peer that is connected but does not read loses messages, one
  * line when that begins; raft sends them again. Out of memory is fatal. */
@@ -16,9 +16,9 @@
 
 #include "daemon/base/log.h"
 #include "daemon/raft/fatal.h"
+#include "daemon/raft/messages.h"
 
 #define MESSAGE_OVERHEAD 256 /* what a message without entries counts */
-#define DISK_NS_PER_BYTE 100 /* a follower stores 10 MB a second at least */
 
 struct send
 {
@@ -27,7 +27,7 @@ struct send
     raft_io_send_cb cb;
     struct follower *peer; /* NULL: not counted */
     size_t bytes;
-    bool has_entries;
+    bool has_body;
 };
 
 /* --- peers ---------------------------------------------------------------- */
@@ -81,30 +81,12 @@ struct follower *guard_get_peer(struct raft_guard *g, raft_id id)
 
 /* --- send ----------------------------------------------------------------- */
 
-static size_t message_bytes(const struct raft_message *message)
-{
-    size_t bytes = MESSAGE_OVERHEAD;
-    unsigned i;
-
-    if (message->type == RAFT_APPEND_ENTRIES) {
-        for (i = 0; i < message->append_entries.n_entries; i++) {
-            bytes += message->append_entries.entries[i].buf.len;
-        }
-    } else if (message->type == RAFT_INSTALL_SNAPSHOT) {
-        bytes += message->install_snapshot.data.len;
-    }
-    return bytes;
-}
-
 static void note_sent(struct follower *peer, const struct send *send, int status)
 {
     peer->bytes -= send->bytes;
-    if (send->has_entries) {
-        peer->waiting--;
-        peer->stored_ns = uv_hrtime() + send->bytes * DISK_NS_PER_BYTE;
-    }
+    peer->waiting -= send->has_body;
     if (status != 0 && peer->waiting == 0) {
-        peer->sent_last = 0; /* what was in the stream may be lost */
+        inflight_lost(&peer->inflight);
     }
 }
 
@@ -154,13 +136,6 @@ static void note_told(struct follower *peer, const struct raft_message *message)
     }
 }
 
-static void note_entries(struct follower *peer, const struct raft_append_entries *p)
-{
-    peer->sent_term = p->term;
-    peer->sent_last = p->prev_log_index + p->n_entries;
-    peer->waiting++;
-}
-
 static int forward(struct raft_guard *g, struct follower *peer,
                    struct raft_io_send *req, const struct raft_message *message,
                    raft_io_send_cb cb)
@@ -171,55 +146,32 @@ static int forward(struct raft_guard *g, struct follower *peer,
     send->orig = req;
     send->cb = cb;
     send->peer = peer;
-    send->bytes = message_bytes(message);
-    send->has_entries = message->type == RAFT_APPEND_ENTRIES &&
-                        message->append_entries.n_entries > 0;
+    send->bytes = MESSAGE_OVERHEAD + message_body_bytes(message);
+    send->has_body = send->bytes > MESSAGE_OVERHEAD;
     if (peer != NULL) {
         peer->bytes += send->bytes;
+        peer->waiting += send->has_body;
         peer->installing |= message->type == RAFT_INSTALL_SNAPSHOT;
         note_told(peer, message);
-    }
-    if (peer != NULL && send->has_entries) {
-        note_entries(peer, &message->append_entries);
     }
     return g->inner.send(g->io, &send->req, message, on_sent);
 }
 
-/* Raft sends a follower that did not answer for a tick the same entries again
- * with every tick. On a link that needs longer for them they only pile up
- * behind the first, the next transaction behind them, and no answer is in time
- * again, ever. And for a peer that is down libraft keeps the last three messages:
- * it would get three copies of all it missed. What waits for the stream, or is in
- * it, arrives, unless the stream breaks (on_sent) or it is rejected; for the rest,
- * again half an election timeout after it should be on the follower's disk. */
-static bool is_under_way(const struct raft_guard *g, const struct follower *peer,
-                         const struct raft_message *message)
-{
-    const struct raft_append_entries *p = &message->append_entries;
-    uint64_t again_ns = (uint64_t)g->raft->election_timeout / 2 * 1000000u;
-
-    return message->type == RAFT_APPEND_ENTRIES && p->n_entries > 0 &&
-           p->term == peer->sent_term && p->prev_log_index < peer->sent_last &&
-           (peer->waiting > 0 || uv_hrtime() < peer->stored_ns + again_ns);
-}
-
 /* A follower that has not got its snapshot yet rejects heartbeats, and raft
- * sends the snapshot again for each of them: so it is spared announcements. */
+ * sends the snapshot again for each of them: so it is spared announcements.
+ * Entries in flight are removed from the message. */
 static bool is_wanted(const struct raft_guard *g, struct follower *peer,
-                      const struct raft_message *message)
+                      struct raft_message *message)
 {
     if (peer == NULL) {
         return true;
-    }
-    if (is_under_way(g, peer, message)) {
-        return false;
     }
     if (g->impl->announcing && peer->installing &&
         message->type == RAFT_APPEND_ENTRIES &&
         message->append_entries.n_entries == 0) {
         return false;
     }
-    return has_room(peer);
+    return has_room(peer) && inflight_send(&peer->inflight, message, g->io->time(g->io));
 }
 
 int guard_send(struct raft_io *io, struct raft_io_send *req,

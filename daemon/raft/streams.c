@@ -6,7 +6,6 @@
  * The other side never writes to this stream: whatever is read from it is its end. */
 #include "daemon/raft/streams.h"
 
-#include <assert.h>
 #include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
@@ -158,7 +157,9 @@ static void try_again(uv_timer_t *timer)
     struct outgoing *o = timer->data;
 
     o->retries = false;
-    connect_to(o);
+    if (o->channel == NULL) {
+        connect_to(o);
+    }
 }
 
 static void wait_and_try(struct outgoing *o)
@@ -211,9 +212,13 @@ static void connected(struct transport_connect *req, struct channel *channel, in
     o->failures = status == FLO_OK ? 0 : o->failures + 1;
     if (status == FLO_OK) {
         s->refs++;
-        if (s->closing) {
+        if (s->closing || (o->channel != NULL && !channel_is_stuck(o->channel))) {
             drop(s, channel);
         } else {
+            if (o->channel != NULL) {
+                channel_discard_unsent(o->channel);
+                drop(s, o->channel);
+            }
             o->channel = channel;
             channel->data = o;
             channel_read(channel, on_alloc, on_read);
@@ -231,9 +236,12 @@ static void connected(struct transport_connect *req, struct channel *channel, in
 static void connect_to(struct outgoing *o)
 {
     const struct transport_hooks *hooks = &o->streams->transport->hooks;
-    const char *address = hooks->address_of(hooks->data, o->id, o->failures);
+    const char *address;
 
-    assert(!o->connecting && o->channel == NULL);
+    if (o->connecting || o->retries) {
+        return;
+    }
+    address = hooks->address_of(hooks->data, o->id, o->failures);
     if (address == NULL) {
         keep_newest(o, 0);
         return;
@@ -292,8 +300,15 @@ void streams_send(struct streams *s, struct raft_io_send *req, const struct raft
         last = &(*last)->next;
     }
     *last = out;
-    if (!o->connecting && !o->retries) {
-        connect_to(o);
+    connect_to(o);
+}
+
+void streams_tick(struct streams *s)
+{
+    for (struct outgoing *o = s->out; o != NULL; o = o->next) {
+        if (o->channel != NULL && channel_is_stuck(o->channel)) {
+            connect_to(o);
+        }
     }
 }
 

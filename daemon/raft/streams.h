@@ -25,6 +25,7 @@ struct streams
     struct incoming *in; /* owned */
     struct outgoing *out; /* owned */
     unsigned refs;       /* what has to be closed before `closed` */
+    uint64_t tolerant_until; /* uv_now(); see heartbeat_in_body */
     bool closing;
     void (*closed)(struct streams *s);
 };
@@ -36,6 +37,10 @@ void streams_start(struct streams *s);
  * the kernel takes all of it at once, or if it can go nowhere. */
 void streams_send(struct streams *s, struct raft_io_send *req, const struct raft_message *m,
                   raft_io_send_cb cb);
+
+/* Call it often. It opens a second connection beside one whose packets are being lost, as behind a
+ * firewall that has forgotten it, and keeps the one that works first. */
+void streams_tick(struct streams *s);
 
 /* Make the connections anew that are not encrypted: raft sends again what is lost. */
 void streams_renew(struct streams *s);

@@ -15,6 +15,9 @@
 #include "daemon/raft/streams_impl.h"
 
 #define READ_BYTES 65536
+#define HEARTBEAT_MS 20    /* see heartbeat_in_body */
+#define OVERDUE_MS 2000
+#define TOLERANT_MS 600000
 
 struct incoming
 {
@@ -27,6 +30,8 @@ struct incoming
     struct raft_message message; /* whose body is being read */
     uint8_t *body;               /* owned; NULL: heads are being read */
     size_t n_body, n_read;
+    uint64_t begun_at, heartbeat_at; /* uv_now(), for this body */
+    bool may_be_overdue;
 };
 
 /* ---- The end ------------------------------------------------------------------------------ */
@@ -87,7 +92,30 @@ static void begin_body(struct incoming *in, size_t n, struct cursor *c)
     in->body = raft_need(raft_malloc(n));
     in->n_body = n;
     in->n_read = here;
+    in->begun_at = in->heartbeat_at = uv_now(in->streams->loop);
+    in->may_be_overdue = in->begun_at < in->streams->tolerant_until;
     memcpy(in->body, cursor_bytes(c, here), here);
+}
+
+/* The leader's heartbeats wait behind a large message, so its bytes count as heartbeats. Raft answers
+ * them, which tells the leader that this node is alive, too.
+ *
+ * The first overdue message is an exception. If only the leader's link is thin, the other nodes
+ * should elect another. If messages are still overdue after that, more elections would not help. */
+static void heartbeat_in_body(struct incoming *in)
+{
+    uint64_t now = uv_now(in->streams->loop);
+    bool overdue = now - in->begun_at > OVERDUE_MS;
+
+    if (overdue) {
+        in->streams->tolerant_until = now + TOLERANT_MS;
+    }
+    if (now - in->heartbeat_at >= HEARTBEAT_MS && (!overdue || in->may_be_overdue)) {
+        struct raft_message heartbeat = message_heartbeat(&in->message);
+
+        in->heartbeat_at = now;
+        deliver(in, &heartbeat);
+    }
 }
 
 static void end_body(struct incoming *in)
@@ -174,6 +202,8 @@ static void on_read(struct channel *ch, ssize_t n)
         in->n_read += (size_t)n;
         if (in->n_read == in->n_body) {
             end_body(in);
+        } else {
+            heartbeat_in_body(in);
         }
     }
     if (rc != FLO_OK) {

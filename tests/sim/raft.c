@@ -347,6 +347,11 @@ static void closed(void *arg, uint64_t number)
     s->closed(s);
 }
 
+void streams_tick(struct streams *s)
+{
+    (void)s;
+}
+
 void streams_renew(struct streams *s)
 {
     (void)s;

@@ -44,6 +44,7 @@ UNIT_TESTS = \
     tests/unit/test_journal \
     tests/unit/test_keep \
     tests/unit/test_leader \
+    tests/unit/test_inflight \
     tests/unit/test_leader_link \
     tests/unit/test_lease \
     tests/unit/test_link \
@@ -66,6 +67,7 @@ UNIT_TESTS = \
     tests/unit/test_secure \
     tests/unit/test_seed \
     tests/unit/test_settings \
+    tests/unit/test_streams_in \
     tests/unit/test_store \
     tests/unit/test_touched \
     tests/unit/test_transport \

@@ -653,19 +653,20 @@ static void slow_peer_is_bounded(void **state)
     fake.send_cbs[17](fake.send_reqs[17], RAFT_NOCONNECTION);
 }
 
-/* Is the message handed on, and not dropped? */
-static bool is_sent(const struct raft_message *m)
+/* Sends the message, and ends that with this status. Returns how many entries were handed on. */
+static unsigned entries_sent(const struct raft_message *m, int status)
 {
     static struct raft_io_send req;
-    unsigned n = fake.n_sent;
+    unsigned i = fake.n_sent;
 
     assert_int_equal(fake.io.send(&fake.io, &req, m, send_done), 0);
-    return fake.n_sent > n;
+    assert_int_equal(fake.n_sent, i + 1);
+    fake.send_cbs[i](fake.send_reqs[i], status);
+    return fake.sent[i].append_entries.n_entries;
 }
 
-/* Entries that are on their way to a follower are not sent again, as raft would
- * with every tick; but after a rejection, a broken stream, in a new term, or half
- * an election timeout after they were written they are. Others are not concerned. */
+/* Entries on their way to a follower are sent again only after a rejection or a broken stream.
+ * test_inflight.c has the details. */
 static void entries_under_way_are_not_repeated(void **state)
 {
     struct raft_message rejection = {.type = RAFT_APPEND_ENTRIES_RESULT,
@@ -673,44 +674,18 @@ static void entries_under_way_are_not_repeated(void **state)
                                      .server_address = "b:1"};
     struct raft_entry entry;
     struct raft_message m = append_message(5, 8, &entry);
-    struct raft_message next = append_message(6, 8, &entry);
-    struct raft_message empty = append_message(5, 8, &entry);
 
     (void)state;
-    empty.append_entries.n_entries = 0;
     rejection.append_entries_result.rejected = 5;
-    fake.raft.election_timeout = 60000;
-    assert_true(is_sent(&m));
-    assert_false(is_sent(&m));
-    assert_int_equal(fake.last_status, RAFT_NOCONNECTION);
-    fake.send_cbs[0](fake.send_reqs[0], 0);
-    assert_false(is_sent(&m));
-    assert_true(is_sent(&empty)); /* a heartbeat is no repetition */
-    assert_true(is_sent(&next));
-    assert_false(is_sent(&m));
+    assert_int_equal(entries_sent(&m, 0), 1);
+    fake.later = 3600000;
+    assert_int_equal(entries_sent(&m, 0), 0);
     fake.recv(&fake.io, &rejection);
-    assert_true(is_sent(&m));
-    assert_false(is_sent(&m));
-    fake.send_cbs[3](fake.send_reqs[3], RAFT_NOCONNECTION);
-    assert_false(is_sent(&m)); /* its stream may take the one before */
-    fake.send_cbs[2](fake.send_reqs[2], RAFT_NOCONNECTION);
-    assert_true(is_sent(&m));
-    m.append_entries.term++;
-    assert_true(is_sent(&m));
-    assert_false(is_sent(&m));
-    fake.raft.election_timeout = 0;
-    assert_false(is_sent(&m)); /* but these wait for the stream */
-    fake.send_cbs[4](fake.send_reqs[4], 0);
-    fake.send_cbs[5](fake.send_reqs[5], 0);
-    uv_sleep(1); /* for the follower's disk */
-    assert_true(is_sent(&m));
-    fake.raft.election_timeout = 60000;
+    assert_int_equal(entries_sent(&m, 0), 1);
+    assert_int_equal(entries_sent(&m, RAFT_NOCONNECTION), 0);
+    assert_int_equal(entries_sent(&m, 0), 1);
     m.server_id = 3;
-    assert_true(is_sent(&m));
-    fake.send_cbs[1](fake.send_reqs[1], 0);
-    for (unsigned i = 6; i < fake.n_sent; i++) {
-        fake.send_cbs[i](fake.send_reqs[i], 0);
-    }
+    assert_int_equal(entries_sent(&m, 0), 1);
 }
 
 /* ---------------------------- tests: G8 ---------------------------- */

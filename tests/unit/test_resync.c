@@ -67,6 +67,7 @@ struct world
     struct db db[NODES + 1];
     struct peer_db report[NODES + 1][NODES];
     struct link link;
+    size_t unsent; /* of the link's bytes, in the kernel */
     struct message *queue[NODES + 1][NODES + 1], *tail[NODES + 1][NODES + 1];
     bool cut[NODES + 1][NODES + 1];
     uint64_t now, numbers;
@@ -183,6 +184,18 @@ struct peer *peers_find(struct peers *p, uint32_t id)
         }
     }
     return NULL;
+}
+
+void peers_expect_congestion(struct peers *p, uint32_t id)
+{
+    (void)p;
+    (void)id;
+}
+
+size_t channel_unsent(const struct channel *ch)
+{
+    (void)ch;
+    return w->unsent;
 }
 
 static bool is_fault(const struct wire_msg *m, uint32_t from,
@@ -812,11 +825,26 @@ static void shrinks(void **state)
     assert_same(1, 2);
 }
 
+/* At any rate, a window of batches soon takes about RESYNC_ANSWER_MS, or has the largest size. */
+static void batches_fit_the_link(void **state)
+{
+    (void)state;
+    for (size_t bytes_per_ms = 1; bytes_per_ms < 10000000; bytes_per_ms *= 3) {
+        size_t bytes = RESYNC_BATCH_FIRST, fits = bytes_per_ms * RESYNC_ANSWER_MS / RESYNC_WINDOW;
+
+        for (unsigned i = 0; i < 5; i++) {
+            bytes = resync_batch_after(bytes, RESYNC_WINDOW * bytes / bytes_per_ms);
+        }
+        fits = fits < RESYNC_CHUNK_BYTES ? fits : RESYNC_CHUNK_BYTES;
+        assert_in_range(bytes, fits * 99 / 100, fits * 101 / 100);
+    }
+}
+
 /* More hashes than one message holds; they wait while the link has much to
  * send. */
 static void many_hashes(void **state)
 {
-    unsigned n;
+    unsigned n, n_hashes;
 
     (void)state;
     make_content(1, 512, 1800);
@@ -835,8 +863,13 @@ static void many_hashes(void **state)
     run_steps(200);
     assert_int_equal(w->n_hashes_messages, 0);
     w->link.out_bytes = 0;
+    w->unsent = 100000;
+    run_steps(200);
+    assert_int_equal(w->n_hashes_messages, 0);
+    w->unsent = 0;
+    n_hashes = w->db[2].replica.n_pages;
     run_until(settled);
-    assert_int_equal(w->n_hashes_messages, 2);
+    assert_int_equal(w->n_hashes_messages, (n_hashes - 1) / RESYNC_HASHES_CHUNK + 1);
     assert_int_equal(newest(1)->pages_sent, n);
     assert_same(1, 2);
 }
@@ -1665,6 +1698,7 @@ int main(void)
         T(page_sizes),
         T(other_page_size),
         T(shrinks),
+        T(batches_fit_the_link),
         T(many_hashes),
         T(adopts_the_position),
         T(broken_file),
