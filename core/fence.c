@@ -219,6 +219,15 @@ int fence_set(struct fence *f, uint64_t grant)
     return n == (ssize_t)sizeof raw ? FLO_OK : flo_file_error(errno);
 }
 
+int fence_clear(struct fence *f)
+{
+    if (f->baton == NULL) {
+        return fence_set(f, 0);
+    }
+    store_u64((uint8_t *)f->baton - BATON_AT + sizeof magic, 0);
+    return FLO_OK;
+}
+
 int fence_get(const struct fence *f, uint64_t *grant)
 {
     uint8_t raw[8];

@@ -108,4 +108,7 @@ bool fence_client_writes(const struct fence *f);
 int fence_set(struct fence *f, uint64_t grant);
 int fence_get(const struct fence *f, uint64_t *grant);
 
+/* As fence_set with 0, but through the mapping: a write(2) may wait for the file system's journal. */
+int fence_clear(struct fence *f);
+
 #endif

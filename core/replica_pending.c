@@ -40,7 +40,7 @@ int replica_stop_clients(struct replica *r)
 {
     int rc = fence_try_lock(&r->impl->fence);
 
-    return rc == FLO_OK ? fence_set(&r->impl->fence, 0) : rc;
+    return rc == FLO_OK ? fence_clear(&r->impl->fence) : rc;
 }
 
 /* ---- Collecting ------------------------------------------------------------------ */

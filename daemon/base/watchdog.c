@@ -123,6 +123,7 @@ static bool hangs(pid_t daemon, int limit_ms)
     struct pollfd in = {.fd = STDIN_FILENO, .events = POLLIN};
     int wait_ms = -1; /* it has to start first */
     int silent_ms = 0;
+    unsigned disk_looks = 0;
     struct process_times times = {0};
     char bytes[64];
 
@@ -130,11 +131,18 @@ static bool hangs(pid_t daemon, int limit_ms)
         int n = poll(&in, 1, wait_ms);
         if (n == 0) {
             silent_ms += silence(daemon, wait_ms, &times);
-            silent_ms = process_state(daemon) == 'D' ? 0 : silent_ms;
+            if (process_state(daemon) == 'D') {
+                silent_ms = 0;
+                if (++disk_looks == LOOKS) {
+                    log_error("daemon_waits_for_disk", "pid=%d ms=%d hint=%s", (int)daemon, limit_ms,
+                              log_quote("it answers nobody until the disk does; see dmesg"));
+                }
+            }
         } else if (n > 0 && read(STDIN_FILENO, bytes, sizeof bytes) == 0) {
             return false;
         } else if (n > 0) {
             silent_ms = 0;
+            disk_looks = 0;
             wait_ms = limit_ms / LOOKS;
             times = process_times(daemon);
         }

@@ -65,7 +65,7 @@ static void fill_awake(const struct db *db, struct db_status *d)
         d->lacks = db_lacks(db);
     }
     d->held_pid = lease_held_pid(db, &d->held_ms);
-    d->stuck_pid = lease_stuck_pid(db);
+    d->stuck_pid = db->node->disk_hangs ? 0 : lease_stuck_pid(db); /* it waits for the disk too */
     if (d->stuck_pid != 0) {
         d->state = "stuck";
     }
