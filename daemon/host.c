@@ -299,6 +299,13 @@ static bool has_room(void *data)
     return upkeep_takes_entries(n->upkeep);
 }
 
+static bool is_voting(void *data)
+{
+    const struct node *n = data;
+
+    return store_is_voting(&n->backend->store);
+}
+
 static void contradicted(void *data)
 {
     const struct node *n = data;
@@ -518,6 +525,7 @@ static int start_raft(struct node *n)
     struct raft_guard_hooks hooks = {.data = n,
                                      .admit = admit,
                                      .has_room = has_room,
+                                     .is_voting = is_voting,
                                      .contradicted = contradicted,
                                      .changed = raft_moved,
                                      .before_snapshot = before_snapshot,

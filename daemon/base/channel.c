@@ -169,6 +169,15 @@ bool channel_is_stuck(const struct channel *ch)
            info.tcpi_retransmits >= 2;
 }
 
+bool channel_is_mute(const struct channel *ch, unsigned ms)
+{
+    struct tcp_info info = {0};
+    socklen_t n = sizeof info;
+
+    return getsockopt(socket_of(ch), IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
+           info.tcpi_last_ack_recv <= ms && info.tcpi_last_data_recv > ms;
+}
+
 void channel_discard_unsent(struct channel *ch)
 {
     struct linger none = {.l_onoff = 1, .l_linger = 0};

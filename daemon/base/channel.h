@@ -80,6 +80,10 @@ size_t channel_unsent(const struct channel *ch);
  * does not read. */
 bool channel_is_stuck(const struct channel *ch);
 
+/* True if the other machine has sent acknowledgements but no data in the last ms. Its kernel does
+ * that for a process that does not run. */
+bool channel_is_mute(const struct channel *ch, unsigned ms);
+
 /* Keeps the kernel from sending what is left after channel_close. */
 void channel_discard_unsent(struct channel *ch);
 

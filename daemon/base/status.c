@@ -54,7 +54,8 @@ const char *ailment_name(enum ailment a)
     static const char *const names[] = {[AILMENT_CERTIFICATE] = "certificate_expired",
                                         [AILMENT_BEHIND] = "link_slow",
                                         [AILMENT_DISK_SLOW] = "disk_slow",
-                                        [AILMENT_DISK_HANGS] = "disk_hangs"};
+                                        [AILMENT_DISK_HANGS] = "disk_hangs",
+                                        [AILMENT_SILENT] = "daemon_silent"};
 
     return names[a];
 }

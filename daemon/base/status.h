@@ -93,13 +93,14 @@ struct file_status
     uint64_t bytes;
 };
 
-/* What is wrong with a member that answers; members/health.h. */
+/* What is wrong with a member whose machine answers; members/health.h. */
 enum ailment {
     AILMENT_NONE,
     AILMENT_CERTIFICATE, /* expired: it keeps its connections, but can make no new one */
     AILMENT_BEHIND,      /* it does not store in time what the leader sends, and its disk is fast */
     AILMENT_DISK_SLOW,   /* the same, and its disk is slow */
-    AILMENT_DISK_HANGS
+    AILMENT_DISK_HANGS,
+    AILMENT_SILENT       /* its daemon is, but not its machine */
 };
 
 static inline bool ailment_stops_storing(enum ailment a)

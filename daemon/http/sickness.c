@@ -60,6 +60,12 @@ static void tell_ailment(struct listener *l, const struct node_status *s, const 
             p.fix.kind = FIX_DISK;
             tell(l, m, p, "stores nothing: its disk hangs");
             break;
+        case AILMENT_SILENT:
+            p.remedy = "its log says daemon_waits_for_disk if it is the disk";
+            p.fix.kind = FIX_DISK;
+            tell(l, m, p, "does not answer, although its machine still did: its disk hangs, or its "
+                 "daemon is stopped");
+            break;
     }
 }
 

@@ -207,8 +207,8 @@ static void check_member(struct checks *c, const struct member_status *m)
     char name[24], text[64 + DB_NAME_MAX];
 
     snprintf(name, sizeof name, "node %" PRIu32, m->id);
-    if (!m->connected && m->cut_from != 0) {
-        return; /* it runs, and the link is named as a sickness */
+    if (!m->connected && (m->cut_from != 0 || m->ailment != AILMENT_NONE)) {
+        return; /* it runs, and a sickness says why it does not answer */
     }
     if (!m->connected) {
         check(c, name, false, '!', "does not answer",

@@ -15,6 +15,7 @@
 #define SELF PEERS_MAX
 #define TICK_MS_MAX 250 /* in a longer gap this process did not run, which is nobody else's fault */
 #define CUT_MS 1500     /* when a node starts or ends, the others notice at different moments */
+#define MUTE_MS (4 * PEER_IDLE_MS)
 #define HAND_OVER_AGAIN_MS 2000
 
 static uint64_t limit_ms(const struct health *h)
@@ -80,14 +81,25 @@ static bool is_behind(struct health *h, const struct peer *p, struct follower_wa
     return w->is_behind;
 }
 
+/* A daemon whose loop waits for the disk cannot say so. The finding outlasts the link. */
+static void look_for_silence(struct peer *p)
+{
+    const struct channel *ch = p->link != NULL && !p->link->closing ? p->link->channel : NULL;
+
+    if (ch != NULL) {
+        p->is_mute = uv_now(ch->loop) - ch->heard_at >= MUTE_MS && channel_is_mute(ch, MUTE_MS / 2);
+    }
+}
+
 static void look_at_members(struct health *h)
 {
-    const struct peers *peers = h->node->peers;
+    struct peers *peers = h->node->peers;
 
     h->own.linked.n = h->own.behind.n = 0;
     for (unsigned i = 0; i < peers->n; i++) {
-        const struct peer *p = &peers->list[i];
+        struct peer *p = &peers->list[i];
 
+        look_for_silence(p);
         if (p->link != NULL) {
             add(&h->own.linked, p->id);
         }
@@ -191,9 +203,13 @@ static const struct health_report *report_of(const struct health *h, uint32_t id
 static enum ailment ailment_of(const struct health *h, uint32_t id)
 {
     const struct health_report *r = report_of(h, id), *leader = report_of(h, h->node->view.id);
+    const struct peer *p = peers_find(h->node->peers, id);
 
     if (r != NULL && r->disk_hangs) {
         return AILMENT_DISK_HANGS;
+    }
+    if (p != NULL && p->is_mute) {
+        return AILMENT_SILENT;
     }
     if (leader != NULL && has(&leader->behind, id) && voters_connected(h->node, id)) {
         return r != NULL && r->disk_is_slow ? AILMENT_DISK_SLOW : AILMENT_BEHIND;

@@ -424,6 +424,7 @@ static void connected(struct transport_connect *req, struct channel *channel, in
     struct peers *p = peer->node->peers;
 
     peer->connecting = false;
+    peer->is_mute = peer->is_mute && rc == FLO_TIMEOUT;
     if (rc == FLO_OK && !p->closing && !peer->gone) {
         link_up(p, peer, channel, req->version);
         return;
@@ -523,7 +524,7 @@ void peers_tick(struct peers *p)
                 link_close(peer->link, FLO_TIMEOUT);
             }
         } else if (!peer->connecting && !peer->gone &&
-                   (alone || p->node->settings.id < peer->id) &&
+                   (alone || peer->is_mute || p->node->settings.id < peer->id) &&
                    now(p) >= peer->retry_at) {
             connect_to(p, peer);
         }

@@ -88,6 +88,7 @@ struct peer
     uint64_t term, index, ready_term, ready_index, leader_term, free_bytes;
     bool lame_duck, no_room;
     struct health_report health;
+    bool is_mute;         /* its daemon fell silent while its machine still answered */
     enum ailment ailment; /* as health.c judges it */
     bool has_archive; /* the setting */
     uint32_t format; /* of log entries that it reads; 0: not heard yet */

@@ -234,6 +234,9 @@ static void on_tick(struct raft_io *io)
 
     if (leader_is_lost(g) && io->time(io) >= g->impl->stands_at) {
         g->raft->election_timer_start = 0; /* it is over */
+    } else if (raft_state(g->raft) != RAFT_LEADER && raft_guard_leader(g) == 0 &&
+               g->hooks.is_voting != NULL && g->hooks.is_voting(g->hooks.data)) {
+        g->raft->election_timer_start = io->time(io); /* G19 */
     }
     heartbeat(g);
     guard_notify(g);

@@ -38,6 +38,8 @@ struct raft_guard_hooks
     /* May entries come into the log? False: a message is taken without those
      * that it brings. The leader sends them again. NULL: always. */
     bool (*has_room)(void *data);
+    /* G19: may an election still be waiting for disks? May be NULL. */
+    bool (*is_voting)(void *data);
     /* G18: a leader's log has other entries than those that are committed here. Called for each
      * of its messages, which are dropped. May be NULL. */
     void (*contradicted)(void *data);

@@ -25,6 +25,7 @@
 #define RUN_BYTES_MAX (4u << 20) /* over which no more are added to a write */
 #define RETRY_MS 1000
 #define SEAL_MS 1000
+#define VOTER_MS_MAX 6000
 #define FULL_QUIET_MS 10000
 
 enum op_kind { OP_ENTRIES, OP_VOTE, OP_SNAPSHOT, OP_SEAL };
@@ -209,6 +210,9 @@ void store_write(struct store *s)
 
 static void forget_vote(struct store *s)
 {
+    uint64_t now = uv_now(s->loop), voter_ms = 2 * (now - s->votes_since);
+
+    s->votes_until = now + (voter_ms < VOTER_MS_MAX ? voter_ms : VOTER_MS_MAX);
     if (--s->n_votes == 0 && !s->closing) {
         s->hooks.voted(s->hooks.data);
     }
@@ -353,13 +357,28 @@ static void make_room(struct store *s)
 
 /* ---- What raft says ------------------------------------------------------------------------------ */
 
+/* Raft sets a term and then the vote. Nobody hears of either until both are stored, so one write does. */
 static void write_vote(struct store *s, uint64_t vote)
 {
-    struct store_op *op = add(s, OP_VOTE);
+    struct store_op *op = s->ops;
 
+    while (op != NULL && op->next != NULL) {
+        op = op->next;
+    }
+    if (s->n_votes == 0) {
+        s->votes_since = uv_now(s->loop);
+    }
+    if (op == NULL || op->kind != OP_VOTE || (op == s->ops && s->busy)) {
+        op = add(s, OP_VOTE);
+        s->n_votes++;
+    }
     op->term = s->term;
     op->vote = vote;
-    s->n_votes++;
+}
+
+bool store_is_voting(const struct store *s)
+{
+    return s->n_votes > 0 || uv_now(s->loop) < s->votes_until;
 }
 
 void store_set_term(struct store *s, uint64_t term)

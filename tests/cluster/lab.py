@@ -19,6 +19,8 @@ LAB_TESTS: ./check --all runs those one at a time, so they may assert deadlines.
 
 The faults:
     node.disk.hang(), .release()    the device answers no request; the kernel's cache still works
+    node.disk.freeze()              the file system takes no write, not even into the cache
+    node.disk.slow_down(seconds)    the device answers that seldom; release() ends all three
     node.throttle(mbit)             its link carries that much in each direction
     node.ignore(*others)            it loses their packets, while its own arrive
     cluster.cut(node)               all packets between it and the other nodes are lost
@@ -30,12 +32,14 @@ node.http() asks on the node's own machine, and cluster.cli() on a fourth that i
 import collections
 import contextlib
 import ctypes
+import fcntl
 import os
 import pathlib
 import re
 import signal
 import subprocess
 import sys
+import threading
 import time
 import unittest
 
@@ -48,6 +52,7 @@ HUB = "192.0.2.9"
 
 CLONE_NEWNS, CLONE_NEWPID, CLONE_NEWNET = 0x20000, 0x20000000, 0x40000000
 PR_SET_PDEATHSIG = 1
+FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 libc = ctypes.CDLL(None, use_errno=True)
 
 disks_folder = None  # set by enter()
@@ -124,9 +129,13 @@ class Disk:
         self.mount_point = mount_point
         self.below = disks_folder / mount_point.name
         self.image = self.below.with_suffix(".image")
-        self.blocker = None
+        self.top = self.below.with_suffix(".top")  # where release_disks() finds it
+        self.blocker = self.brake = None
+        self.released = threading.Event()
         make_file_system(self.image, "1200M", NO_JOURNAL, self.below)
         make_file_system(self.below / "image", "1G", features, mount_point)
+        self.top.mkdir()
+        run("mount", "--bind", mount_point, self.top)
         run("dd", "if=/dev/zero", f"of={mount_point}/blocker", "bs=4k", "count=1", "conv=fsync")
 
     def hang(self):
@@ -136,13 +145,34 @@ class Disk:
                                          "count=1", "conv=notrunc", "oflag=direct", "status=none"])
         harness.wait_for("the disk to hang", lambda: harness.process_state(self.blocker.pid) == "D")
 
+    def freeze(self):
+        run("fsfreeze", "--freeze", self.top)
+
+    def slow_down(self, seconds):
+        def brake():
+            folder = os.open(self.below, os.O_RDONLY)
+            while not self.released.is_set():
+                fcntl.ioctl(folder, FIFREEZE)
+                self.released.wait(seconds)
+                fcntl.ioctl(folder, FITHAW)
+                time.sleep(0.0002)  # for the writes that wait
+            os.close(folder)
+        self.released.clear()
+        self.brake = threading.Thread(target=brake, daemon=True)
+        self.brake.start()
+
     def release(self):
+        self.released.set()
+        if self.brake:
+            self.brake.join(30)
         thaw(self.below)
+        thaw(self.top)
         if self.blocker:
             self.blocker.wait(30)
 
     def remove(self):
-        run("umount", "--lazy", self.mount_point, self.below)
+        run("umount", "--lazy", self.top, self.mount_point, self.below)
+        self.top.rmdir()
         self.below.rmdir()
         self.image.unlink()
 
@@ -159,7 +189,7 @@ def thaw(mount_point):
 
 
 def release_disks():
-    for path in filter(os.path.ismount, disks_folder.iterdir()):
+    for path in filter(os.path.ismount, sorted(disks_folder.iterdir())):
         thaw(path)
 
 

@@ -97,6 +97,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_page.py
 # Those of lab.py.
 LAB_TESTS = \
+    tests/cluster/test_sick_disk.py \
     tests/cluster/test_sick_links.py \
     tests/cluster/test_lab.py
 EXTRA_DIST += tests/cluster tests/clients

@@ -12,6 +12,7 @@ import harness
 import suite
 from harness import wait_for
 from test_guest import Guest
+from test_verdict import wait_verdict
 
 MAX_MS = 800
 MAX = MAX_MS / 1000
@@ -108,12 +109,15 @@ class TestLongTransactions(harness.ClusterTest):
         self.assertIn("another transaction holds the write lock",
                       impatient.one("SELECT group_concat(last_error) FROM flotilla_client"))
         self.assertTrue(others[0].waiting(0) and others[1].waiting(0))
+        for n in self.cluster:
+            wait_verdict(n, "work_partly", 1, f"its process {holder.process.pid} holds the write lock")
         times = self.end_work(holder)
         holder.sql("COMMIT")
         for o in others:
             o.receive()
         self.cluster.assert_same_bytes(self, self.database)
         self.assertEqual(holder.sql("SELECT * FROM t"), [("holder", times), ("other", 0), ("other", 0)])
+        wait_verdict(self.cluster.leader(), "work", 1)
 
     def test_work_on_the_leader(self):
         self.works_for_long(self.cluster.leader())

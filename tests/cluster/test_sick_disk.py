@@ -1,11 +1,13 @@
 #!/usr/bin/python3
 """Disks hang or are slow: who leads, and what every form of the status says."""
 import contextlib
+import datetime
 import json
 import time
 
 import lab
 import suite
+from backups import CLOCKSHIFT
 from harness import wait_for
 
 
@@ -89,11 +91,9 @@ class TestFrozenFileSystem(SickTest):
 
     @contextlib.contextmanager
     def frozen(self):
-        lab.run("fsfreeze", "--freeze", self.cluster[1].disk.mount_point)
-        try:
-            yield
-        finally:
-            lab.thaw(self.cluster[1].disk.mount_point)
+        self.cluster[1].disk.freeze()
+        yield
+        self.cluster[1].disk.release()
 
     def test_the_others_go_on_and_suspect_the_disk(self):
         writer = self.writer(2, pause=0)
@@ -143,7 +143,7 @@ class TestAllDisks(SickTest):
     def test_slow_disks_keep_their_leader_and_can_elect_another(self):
         writer, before = self.writer(2, timeout=30), self.elections()
         for node in self.cluster:
-            node.disk.slow_down(1.2)
+            node.disk.slow_down(0.5 + node.id / 10)
         seen, = lab.watch([writer], 20)
         self.assertTrue(0 < seen.commits < 100, seen)
         self.assertEqual(self.elections(), before)
@@ -166,6 +166,16 @@ class TestOtherCauses(SickTest):
         self.writer(1, "INSERT INTO t VALUES (randomblob(50000))")
         self.assert_all_name((1, 2), ("link_slow", 3, 1), "its link with the leader, node 1")
         wait_for("node 3 to be unready", lambda: self.cluster[3].http("/readyz")[0] == 503, 30)
+
+    def test_a_certificate_that_expired_a_minute_ago(self):
+        node, clock = self.cluster[3], self.cluster.base / "clock"
+        node.kill()
+        node.start(env={"LD_PRELOAD": str(CLOCKSHIFT), "CLOCKSHIFT": str(clock)})
+        self.wait_well()
+        end = datetime.datetime.fromisoformat(node.status()["encryption"]["expires_at"]).timestamp()
+        clock.symlink_to(str(int(end - time.time()) + 60))
+        self.assert_all_name((1, 2, 3), ("certificate_expired", 3), "has expired")
+        self.assertEqual([p["serious"] for p in node.status()["problems"] if "cause" in p], [True])
 
     def test_a_node_that_is_cut_off_is_not_taken_for_a_hung_one(self):
         self.cluster.cut(self.cluster[3])
