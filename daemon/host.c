@@ -303,7 +303,7 @@ static bool is_voting(void *data)
 {
     const struct node *n = data;
 
-    return store_is_voting(&n->backend->store);
+    return health_awaits_votes(n->health);
 }
 
 static void contradicted(void *data)

@@ -274,6 +274,43 @@ static void judge_members(struct health *h)
     }
 }
 
+/* ---- Elections ----------------------------------------------------------------------------- */
+
+static bool majority_needs_slow_disk(const struct health *h)
+{
+    const struct raft_configuration *c = &h->node->raft.configuration;
+    unsigned voters = 0, there = 0, slow = 0;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        uint32_t id = (uint32_t)c->servers[i].id;
+        const struct health_report *r = report_of(h, id);
+
+        if (c->servers[i].role == RAFT_VOTER) {
+            voters++;
+            there += voters_connected(h->node, id);
+            slow += r != NULL && r->disk_is_slow;
+        }
+    }
+    return there > voters / 2 && there - slow <= voters / 2;
+}
+
+/* A vote may have to wait for one other write. Disks that are not slow are taken to be like this one. */
+bool health_awaits_votes(const struct health *h)
+{
+    const struct store *s = &h->node->backend->store;
+    uint64_t write_ms = s->voted_at - s->voting_since;
+
+    if (s->n_votes > 0) {
+        return true;
+    }
+    if (majority_needs_slow_disk(h)) {
+        write_ms = SICK_MS;
+    } else if (write_ms > DISK_SLOW_MS) {
+        write_ms = DISK_SLOW_MS;
+    }
+    return uv_now(h->node->loop) < s->voted_at + 2 * write_ms;
+}
+
 /* This node cannot store a vote, so the others must be a majority without it. */
 static void hand_over(struct health *h)
 {

@@ -41,6 +41,9 @@ void health_tick(struct health *h, struct blocker blocker);
 void health_greet(struct health *h, uint32_t id);
 void health_hear(struct health *h, uint32_t from, const struct wire_msg *m);
 
+/* True while this node stores a term or vote, and then for as long as the others' disks may need. */
+bool health_awaits_votes(const struct health *h);
+
 /* Adds ailments, blockers and cut links to a status that has its members. */
 void health_status(const struct health *h, struct node_status *s);
 

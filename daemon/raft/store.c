@@ -25,7 +25,6 @@
 #define RUN_BYTES_MAX (4u << 20) /* over which no more are added to a write */
 #define RETRY_MS 1000
 #define SEAL_MS 1000
-#define VOTER_MS_MAX 6000
 #define FULL_QUIET_MS 10000
 
 enum op_kind { OP_ENTRIES, OP_VOTE, OP_SNAPSHOT, OP_SEAL };
@@ -210,9 +209,7 @@ void store_write(struct store *s)
 
 static void forget_vote(struct store *s)
 {
-    uint64_t now = uv_now(s->loop), voter_ms = 2 * (now - s->votes_since);
-
-    s->votes_until = now + (voter_ms < VOTER_MS_MAX ? voter_ms : VOTER_MS_MAX);
+    s->voted_at = uv_now(s->loop);
     if (--s->n_votes == 0 && !s->closing) {
         s->hooks.voted(s->hooks.data);
     }
@@ -366,7 +363,7 @@ static void write_vote(struct store *s, uint64_t vote)
         op = op->next;
     }
     if (s->n_votes == 0) {
-        s->votes_since = uv_now(s->loop);
+        s->voting_since = uv_now(s->loop);
     }
     if (op == NULL || op->kind != OP_VOTE || (op == s->ops && s->busy)) {
         op = add(s, OP_VOTE);
@@ -374,11 +371,6 @@ static void write_vote(struct store *s, uint64_t vote)
     }
     op->term = s->term;
     op->vote = vote;
-}
-
-bool store_is_voting(const struct store *s)
-{
-    return s->n_votes > 0 || uv_now(s->loop) < s->votes_until;
 }
 
 void store_set_term(struct store *s, uint64_t term)

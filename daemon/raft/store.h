@@ -38,7 +38,7 @@ struct store
     struct store_op *ops, **last_op; /* owned, in order */
     unsigned n_taken;                /* of ops, by the job */
     unsigned n_votes;                /* terms and votes that are not on the disk yet */
-    uint64_t votes_since, votes_until; /* uv_now(); see store_is_voting */
+    uint64_t voting_since, voted_at; /* uv_now() when n_votes last rose from 0, and fell to it */
     uint64_t term;                   /* that raft set last */
     uint64_t next;                   /* index of the entry that raft appends next */
     struct raft_snapshot *snapshot;  /* owned: the newest that raft knows of */
@@ -67,10 +67,6 @@ static inline uint64_t store_writing(const struct store *s)
 {
     return s->busy ? s->n_writes : 0;
 }
-
-/* True while a term or vote is being written, and then for as long as another node with such a disk
- * may need for its own. */
-bool store_is_voting(const struct store *s);
 
 /* As in struct raft_io, but for who begins the writing. */
 void store_set_term(struct store *s, uint64_t term);

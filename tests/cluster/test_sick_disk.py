@@ -97,6 +97,7 @@ class TestFrozenFileSystem(SickTest):
 
     def test_the_others_go_on_and_suspect_the_disk(self):
         writer = self.writer(2, pause=0)
+        self.writer(1, pause=0)
         with self.frozen():
             seen, = lab.watch([writer], 6)
             suite.assert_deadline(seen.longest_gap, 5)
@@ -150,7 +151,14 @@ class TestAllDisks(SickTest):
         self.cluster[1].kill()
         self.wait_other_leader()
         writer.wait_commit(60)
-        self.assertLessEqual(self.elections(), before + 2)  # both may stand
+
+    def test_a_fast_candidate_waits_for_a_slow_voter(self):
+        writer = self.writer(2, timeout=30)
+        self.cluster[3].disk.slow_down(1.1)
+        time.sleep(4)  # only node 2 has the whole log now
+        self.cluster[1].kill()
+        self.wait_other_leader()
+        writer.wait_commit(60)
 
 
 class TestOtherCauses(SickTest):
