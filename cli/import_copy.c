@@ -55,6 +55,15 @@ static void last_error(const struct target *t, sqlite3 *db, char *text, size_t n
     sqlite3_free(sql);
 }
 
+/* Damage that the cluster has adopted or committed passes the check of the pages. */
+static void advise_drop(const struct target *t, int rc)
+{
+    if ((rc & 0xff) == SQLITE_CORRUPT || rc == SQLITE_NOTADB) {
+        complain("if SQLite cannot read %s, keep a copy of its file, and first run: %s drop %s",
+                 t->name, cli_program, t->into->argument);
+    }
+}
+
 /* rc is an SQLite code; the extension may know more. */
 static int failed(const struct target *t, int rc)
 {
@@ -66,10 +75,7 @@ static int failed(const struct target *t, int rc)
                  ? text
                  : sqlite3_errstr(rc),
              (rc & 0xff) == SQLITE_BUSY ? ": run this again" : "");
-    if ((rc & 0xff) == SQLITE_CORRUPT || rc == SQLITE_NOTADB) {
-        complain("if SQLite cannot read %s, keep a copy of its file, and first run: %s drop %s",
-                 t->name, cli_program, t->into->argument);
-    }
+    advise_drop(t, rc);
     return CLI_REFUSED;
 }
 
@@ -138,6 +144,7 @@ static int check_content(struct target *t, sqlite3 *db)
     if (!query_number(db, "SELECT count(*) FROM sqlite_schema", &n) ||
         !query_number(db, "PRAGMA page_size", &page_size)) {
         complain("%s: %s", t->path, sqlite3_errmsg(db));
+        advise_drop(t, sqlite3_errcode(db));
         return CLI_REFUSED;
     }
     if (n > 0 && !t->into->replace) {

@@ -4,11 +4,12 @@ works while the daemons run, and no file is deleted that may be the last copy.""
 import concurrent.futures
 import contextlib
 import http.client
+import shlex
 import signal
 import urllib.request
 
 import harness
-from backups import PATIENCE_S, BackupTest, words_in
+from backups import PATIENCE_S, BackupTest, flotilla, words_in
 from harness import wait_for
 from rot import PAGE, flip, wait_copied
 
@@ -208,6 +209,16 @@ class TestOneNode(DamagedTest):
         self.wait_state("damaged")
         self.restore_file()
         self.assert_well(["one"])
+
+    def test_a_malformed_schema_that_was_committed_needs_a_drop(self):
+        site = self.begin(1)
+        with site[1].client() as c:
+            c.sql("PRAGMA writable_schema = ON")
+            c.sql("UPDATE sqlite_schema SET sql = 'nonsense' WHERE name = 't'")
+        advice = shlex.split(self.restore_file(code=1).said.split("first run: ")[1])
+        flotilla(*advice[1:], "--yes", cwd=self.base, env={})
+        self.restore_file()
+        self.assert_well(["one"], n_kept=0)
 
     def test_a_page_that_reads_well_again_is_no_damage(self):
         self.begin(1, scrub_interval="1s")
