@@ -63,16 +63,19 @@ static bool could_lead(const struct node *n, const struct peer *p)
            voters_role(n, p->id) == RAFT_VOTER;
 }
 
-/* NULL: none is better than `best`. */
-static const struct peer *best_connected(const struct node *n, struct link_count best)
+/* NULL: none is better than `best`. A report that comes over a slow link and knows of none is out
+ * of date. */
+static const struct peer *best_connected(const struct reach *r, const struct node *n,
+                                         struct link_count best)
 {
     const struct peer *found = NULL;
 
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
         struct link_count c = {p->health.linked.n, p->health.slow_links};
+        bool is_stale = c.slow == 0 && uv_now(n->loop) < r->as_leader[i].slow_until;
 
-        if (could_lead(n, p) && link_count_is_better(c, best)) {
+        if (could_lead(n, p) && !is_stale && link_count_is_better(c, best)) {
             found = p;
             best = c;
         }
@@ -83,7 +86,7 @@ static const struct peer *best_connected(const struct node *n, struct link_count
 void reach_tick(struct reach *r, struct node *n)
 {
     struct link_count own = count_links(n, r->as_leader, LEADER_SHARE);
-    const struct peer *to = raft_state(&n->raft) == RAFT_LEADER ? best_connected(n, own) : NULL;
+    const struct peer *to = raft_state(&n->raft) == RAFT_LEADER ? best_connected(r, n, own) : NULL;
     uint64_t now = uv_now(n->loop);
 
     n->slow_links = (uint8_t)count_links(n, r->as_successor, SUCCESSOR_SHARE).slow;
