@@ -26,6 +26,7 @@
 #define STEADY_US 6000000 /* more than the longest gap */
 #define LOOK_US 100000
 #define ELECTIONS_MAX 2 /* for each sick node */
+#define SNAPSHOT_BYTES (400u << 10)
 
 static unsigned n_sick;
 
@@ -61,6 +62,10 @@ static void settle(void)
             broken("the liveness phase cannot begin: %s", why);
         }
         run_until(sim.now + LOOK_US);
+    }
+    /* With a log of a few entries, a healthy node would need a resync after one late write. */
+    for (unsigned i = 0; i < sim.n; i++) {
+        nodes[i].node->settings.snapshot_bytes = SNAPSHOT_BYTES;
     }
 }
 

@@ -58,6 +58,8 @@ ssize_t __wrap_getrandom(void *data, size_t n, unsigned flags);
 int __wrap_fsync(int fd);
 int __wrap_unlink(const char *path);
 int __wrap_stat(const char *path, struct stat *st);
+int __wrap_lstat(const char *path, struct stat *st);
+int __wrap_db_stat(const char *path, struct stat *st);
 int __wrap_statvfs(const char *path, struct statvfs *st);
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now);
 bool __wrap_session_permits(struct session *s, const struct wire_msg *m);
@@ -243,13 +245,20 @@ struct disk_file
 };
 static struct disk_file *disk;
 
-static struct disk_file *disk_find(const char *path)
+static struct disk_file *disk_look_up(const char *path)
 {
     struct disk_file *f = disk;
 
     while (f != NULL && strcmp(f->path, path) != 0) {
         f = f->next;
     }
+    return f;
+}
+
+static struct disk_file *disk_find(const char *path)
+{
+    struct disk_file *f = disk_look_up(path);
+
     if (f == NULL) {
         f = calloc(1, sizeof *f);
         snprintf(f->path, sizeof f->path, "%s", path);
@@ -261,14 +270,26 @@ static struct disk_file *disk_find(const char *path)
 
 /* When it was written decides whether a replica thinks that somebody else
  * wrote it: that must not depend on the real clock. */
-int __wrap_stat(const char *path, struct stat *st)
+int __wrap_db_stat(const char *path, struct stat *st)
 {
     int rv = __real_stat(path, st);
-    struct disk_file *f = disk_find(path);
+    const struct disk_file *f = disk_look_up(path);
 
-    st->st_mtim = (struct timespec){.tv_sec = (time_t)f->written_at};
+    st->st_mtim = (struct timespec){.tv_sec = f != NULL ? (time_t)f->written_at : 0};
     st->st_ctim = st->st_mtim;
     return rv;
+}
+
+/* There are no symbolic links here. */
+int __wrap_lstat(const char *path, struct stat *st)
+{
+    return __wrap_db_stat(path, st);
+}
+
+int __wrap_stat(const char *path, struct stat *st)
+{
+    (void)disk_find(path);
+    return __wrap_db_stat(path, st);
 }
 
 /* All processes here are one. A part of the transactions that take long, and of those whose

@@ -6,11 +6,14 @@
 #include "tests/sim/sim.h"
 
 #define LATELY_US 5000000
+#define ELECTION_US 200000
 
 static struct
 {
     uint64_t next, at; /* the journal's next index, and when that last changed */
 } stored[SIM_NODES_MAX];
+
+static uint64_t term, term_since; /* the newest among the healthy nodes */
 
 void truth_observe(void)
 {
@@ -20,6 +23,10 @@ void truth_observe(void)
         if (next != stored[i].next) {
             stored[i].next = next;
             stored[i].at = sim.now;
+        }
+        if (!sick.nodes[i] && nodes[i].node->view.term > term) {
+            term = nodes[i].node->view.term;
+            term_since = sim.now;
         }
     }
 }
@@ -42,7 +49,8 @@ static void check_verdict(const struct node_status *s)
 
     verdict_of(s, &v);
     if (v.state != WRITES_WORK) {
-        broken("healthy node %u says \"%s. %s\"", s->id, v.headline, v.why);
+        broken("healthy node %u says \"%s. %s\" Its replica is %s", s->id, v.headline, v.why,
+               s->databases[0].state);
     }
     if (!s->ready) {
         broken("healthy node %u is not ready: %s", s->id, s->ready_reason);
@@ -101,6 +109,9 @@ void truth_check(int i)
 {
     struct node_status s;
 
+    if (sim.now - term_since < ELECTION_US) {
+        return; /* a thin link may cause a late handover, and writes do wait for that */
+    }
     sim.cur = nodes[i].daemon;
     if (node_status_get(nodes[i].node, &s) != FLO_OK) {
         broken("node %d has no status", i + 1);
