@@ -4,7 +4,7 @@
  *   raft_guard_append.c    the end of raft's writes
  *   raft_guard_found.c     the first entry of a new cluster
  *   raft_guard_history.c   a leader of another history (G18)
- *   raft_guard_terms.c     a leader's term is the time (G17)
+ *   raft_guard_terms.c     a leader's term is the time (G17); old pre-votes (G20)
  *   raft_guard_requests.c  the end of proposals
  *   raft_guard_send.c      what goes out (G5)
  *   raft_guard_snapshot.c  snapshots: held, gated (G1)
@@ -77,7 +77,7 @@ void guard_notify(struct raft_guard *g);
 /* ---- raft_guard_terms.c ---- */
 
 /* Before a message is sent, and before raft is given one. */
-void guard_open_pre_vote(struct raft_message *message);
+void guard_open_pre_vote(const struct raft_guard *g, struct raft_message *message);
 void guard_date_term(struct raft_guard *g, struct raft_message *message);
 
 /* ---- raft_guard_history.c ---- */

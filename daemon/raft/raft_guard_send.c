@@ -181,7 +181,7 @@ int guard_send(struct raft_io *io, struct raft_io_send *req,
     struct follower *peer = guard_get_peer(g, message->server_id);
     struct raft_message m = *message;
 
-    guard_open_pre_vote(&m);
+    guard_open_pre_vote(g, &m);
     if (guard_closing(g)) {
         cb(req, RAFT_CANCELED);
         return 0;

@@ -11,17 +11,21 @@
  * A pre-vote asks whether the log is good enough and the leader is gone. raft also refuses one
  * for a term that is lower than the voter's, without saying which that is: a node that missed
  * an election would never stand again, though only its log may be good enough. So it is asked
- * for with a term that nobody refuses. */
+ * for with a term that nobody refuses.
+ *
+ * G20: that term also carries the time of asking, and the answer repeats it. raft would count a
+ * pre-vote of any age. A node behind a slow link would then win with those that it was given during
+ * the last election, and unseat the new leader. */
 #include "daemon/raft/raft_guard_impl.h"
 
 #include <time.h>
 
-#define ANY_TERM (UINT64_MAX >> 1)
+#define ANY_TERM (UINT64_C(1) << 62) /* and above */
 
-void guard_open_pre_vote(struct raft_message *message)
+void guard_open_pre_vote(const struct raft_guard *g, struct raft_message *message)
 {
     if (message->type == RAFT_REQUEST_VOTE && message->request_vote.pre_vote) {
-        message->request_vote.term = ANY_TERM;
+        message->request_vote.term = ANY_TERM + g->io->time(g->io);
     }
 }
 
@@ -57,8 +61,11 @@ void guard_date_term(struct raft_guard *g, struct raft_message *message)
     bool asking = r->state == RAFT_CANDIDATE && r->candidate_state.in_pre_vote;
     raft_term now = wall_ms();
 
-    if (message->type != RAFT_REQUEST_VOTE_RESULT || !vote->pre_vote || vote->term != ANY_TERM) {
+    if (message->type != RAFT_REQUEST_VOTE_RESULT || !vote->pre_vote || vote->term < ANY_TERM) {
         return;
+    }
+    if (g->io->time(g->io) - (vote->term - ANY_TERM) > r->election_timeout) {
+        vote->vote_granted = false;
     }
     if (vote->vote_granted && now > r->current_term + 1 && asking && wins(r, message)) {
         r->current_term = now - 1;

@@ -28,7 +28,7 @@
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/raft/backend.h"
-#include "daemon/raft/raft_guard.h"
+#include "daemon/raft/raft_guard_impl.h"
 #include "daemon/raft/transport.h"
 
 /* ======================= fixture: the fake ======================= */
@@ -818,6 +818,28 @@ static void who_lost_its_leader_stands_at_once(void **state)
     assert_false(stands_after(1000));
 }
 
+static bool pre_vote_counts_after(raft_time ms)
+{
+    struct raft_message ask = {.type = RAFT_REQUEST_VOTE, .request_vote.pre_vote = true};
+    struct raft_message answer = {.type = RAFT_REQUEST_VOTE_RESULT,
+                                  .request_vote_result = {.pre_vote = true, .vote_granted = true}};
+
+    guard_open_pre_vote(&fake.guard, &ask);
+    answer.request_vote_result.term = ask.request_vote.term;
+    fake.later += ms;
+    guard_date_term(&fake.guard, &answer);
+    assert_int_equal(answer.request_vote_result.term, fake.raft.current_term);
+    return answer.request_vote_result.vote_granted;
+}
+
+/* G20 */
+static void old_pre_votes_do_not_count(void **state)
+{
+    (void)state;
+    assert_true(pre_vote_counts_after(fake.raft.election_timeout));
+    assert_false(pre_vote_counts_after(fake.raft.election_timeout + 1));
+}
+
 static void last_contact(void **state)
 {
     uint64_t before = uv_hrtime();
@@ -1510,6 +1532,7 @@ int main(void)
         FAKE(who_lost_its_leader_stands_at_once),
         FAKE(commit_is_announced_once),
         FAKE(commit_waits_for_an_entry),
+        FAKE(old_pre_votes_do_not_count),
         FAKE(last_contact),
         REAL(elect_and_apply),
         REAL(window_and_refusals),
