@@ -84,9 +84,11 @@ struct wire_blob
  * will retry with a new read snapshot if told that it is busy, so the daemon
  * may answer FLO_STALE to get an old snapshot out of the WAL. Answer: GRANT or
  * RESULT (FLO_BUSY, FLO_FULL, FLO_NOLEADER, FLO_DESYNCED, FLO_STALE, …). FLO_BUSY with txid
- * WIRE_IN_USE: another client is in a write transaction, so the lock is not about to be free. */
+ * WIRE_IN_USE: another client is in a write transaction, so the lock is not about to be free.
+ * WIRE_UPKEEP: only the node's own work was in the way; a request with timeout_ms 0 waits for it. */
 #define WIRE_LOCK(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
 #define WIRE_IN_USE UINT64_MAX
+#define WIRE_UPKEEP (UINT64_MAX - 1)
 
 /* grant names this grant on this node; the holder takes the write fence and
  * finds the same number there (core/fence.h) before it touches the WAL. held is

@@ -120,8 +120,9 @@ daemon_libdaemon_a_SOURCES = \
     daemon/kv/kv_write.c \
     daemon/writers/activity.c daemon/writers/activity.h \
     daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
+    daemon/writers/lag.c daemon/writers/lag.h \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
-    daemon/writers/lease_renew.c daemon/writers/loan.c \
+    daemon/writers/lease_progress.c daemon/writers/lease_renew.c daemon/writers/loan.c \
     daemon/writers/turn.c daemon/writers/turn.h \
     daemon/clients/db_status.c daemon/clients/db_status.h \
     daemon/clients/drain.c daemon/clients/drain.h \

@@ -6,7 +6,8 @@
  * is then not writing, but re-reading or recovering the wal-index.
  *
  * Waiting: up to the connection's busy timeout, in the leader's queue; then the
- * busy handler is used up (lock_attempt.c).
+ * busy handler is used up (lock_attempt.c). If the time runs out during the node's own work on
+ * the replica, we ask once more, for a lock that is free: that request waits for such work.
  *
  * A transaction that has read does not wait for another writer, whose commit would make its
  * snapshot old: SQLite refuses it at once, and the thread that waits may be the one that would
@@ -60,7 +61,7 @@
 
 /* The answer to a LOCK, in slices, so that sqlite3_interrupt() ends the wait. A request that is
  * given up is cancelled: the answer may then be a grant that was under way. A lock that is free is
- * waited for as long as the daemon says that it is working on the WAL. */
+ * waited for as long as the daemon says that it is working on the replica. */
 static int await_grant(struct replicated *r, const struct wire_msg *m, struct wire_msg *answer,
                        int64_t deadline, bool *interrupted)
 {
@@ -95,6 +96,12 @@ static bool may_fail_over(struct replicated *r)
     return r->index.shared != NULL && failover_possible(r);
 }
 
+static bool is_refused_for_upkeep(const struct wire_msg *answer)
+{
+    return answer->type == MSG_RESULT && answer->result.code == FLO_BUSY &&
+           answer->result.txid == WIRE_UPKEEP;
+}
+
 /* One LOCK request, to its answer: FLO_OK with *grant, or why not. */
 static int request_lock(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
@@ -110,9 +117,9 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     if (rc != FLO_OK) {
         return rc;
     }
-    r->asked_to_share = group_possible(r);
-    m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     now = client_now();
+    r->asked_to_share = r->deadline > now && group_possible(r);
+    m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
     m.lock.timeout_ms = r->deadline > now && !r->only_free ? (uint32_t)(r->deadline - now) : 0;
     m.lock.fresh = lock_can_retry(r);
@@ -122,6 +129,13 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
         rc = client_await_welcome(&r->client, r->deadline);
     }
     rc = rc == FLO_OK ? await_grant(r, &m, answer, until, interrupted) : rc;
+    if (rc == FLO_OK && !*interrupted && is_refused_for_upkeep(answer)) {
+        r->asked_to_share = false;
+        m.type = MSG_LOCK;
+        m.lock.timeout_ms = 0;
+        rc = client_send(&r->client, &m);
+        rc = rc == FLO_OK ? await_grant(r, &m, answer, client_now() + FREE_MS, interrupted) : rc;
+    }
     if (rc == FLO_OK && answer->type == MSG_GRANT) {
         return FLO_OK;
     }
@@ -295,7 +309,7 @@ void lock_send_release(struct replicated *r, uint64_t grant, uint32_t linger)
 }
 
 /* A grant, and the fence with its number. A grant whose fence is not there was
- * taken back on its way here. */
+ * taken back on its way here. A shared grant is tried even if it arrives at the deadline. */
 static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     int rc;
@@ -319,7 +333,7 @@ static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool 
             lock_send_release(r, answer->grant.grant, 0);
         }
     } while (rc != FLO_OK && rc != FLO_FILES && !*interrupted &&
-             client_now() < r->deadline);
+             (r->asked_to_share || client_now() < r->deadline));
     return rc;
 }
 
@@ -503,6 +517,7 @@ int lock_for_program(struct replicated *r, int ms)
     return rc;
 }
 
+/* Being sent back for a restart of the WAL is no reason to give up at the busy timeout. */
 int lock_wait_unread(struct replicated *r)
 {
     for (;;) {
@@ -510,8 +525,11 @@ int lock_wait_unread(struct replicated *r)
 
         r->bounced = false;
         rc = lock_wait(r);
-        if (!r->bounced || client_now() >= r->deadline) {
+        if (!r->bounced || client_now() >= r->deadline + r->buffer_timeout_ms) {
             return rc;
+        }
+        if (lock_busy_timeout(r) < 0) {
+            return SQLITE_INTERRUPT;
         }
         client_sleep(BOUNCE_MS);
     }

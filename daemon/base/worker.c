@@ -130,11 +130,14 @@ static void thread_main(void *arg)
         struct job *job = pop(&w->todo_head, &w->todo_tail);
 
         w->running_job = true;
+        w->n_jobs++;
+        (void)pthread_getcpuclockid(pthread_self(), &w->cpu_clock);
         p->n_busy++;
         uv_mutex_unlock(&p->mutex);
         job->run(job);
         uv_mutex_lock(&p->mutex);
         p->n_busy--;
+        w->cpu_clock = 0;
         w->running_job = false;
         push(&w->done_head, &w->done_tail, job);
         enqueue(w, NEWS);
@@ -317,6 +320,22 @@ bool worker_idle(struct worker *w)
     is = idle(w);
     uv_mutex_unlock(&w->pool->mutex);
     return is;
+}
+
+uint64_t worker_progress(struct worker *w)
+{
+    struct timespec ran = {0};
+    uint64_t n_jobs;
+    clockid_t clock;
+
+    uv_mutex_lock(&w->pool->mutex);
+    n_jobs = w->n_jobs;
+    clock = w->cpu_clock;
+    uv_mutex_unlock(&w->pool->mutex);
+    if (clock != 0) {
+        (void)clock_gettime(clock, &ran); /* fails if the thread has just ended */
+    }
+    return n_jobs + (uint64_t)ran.tv_sec * 1000000000u + (uint64_t)ran.tv_nsec;
 }
 
 void worker_post(struct worker *w, struct job *job)

@@ -8,6 +8,8 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
+#include <time.h>
 #include <uv.h>
 
 /* Embed one in the request; it must live until done was called. */
@@ -38,6 +40,8 @@ struct worker
     bool quit;        /* and its last job is done */
     bool running_job; /* by a thread, or inline on the loop's thread */
     bool delivering_inline; /* loop's thread: in the done of an inline job */
+    uint64_t n_jobs;        /* that have begun */
+    clockid_t cpu_clock;    /* of the thread that is running its job; or 0 */
     void (*close_cb)(struct worker *w);
     void *data; /* the user's */
 };
@@ -61,6 +65,10 @@ void worker_run_or_post(struct worker *w, struct job *job);
 /* Loop thread: is nothing queued, running or waiting for its completion? Then a
  * job posted now keeps no other waiting. */
 bool worker_idle(struct worker *w);
+
+/* Loop thread: a value that changes whenever a job begins or uses the processor. A slow disk wakes
+ * the job with each request that it completes; under a disk that hangs, the value stays. */
+uint64_t worker_progress(struct worker *w);
 
 /* Loop thread: finish all queued jobs, deliver their completions, and call cb on the loop, later. */
 void worker_close(struct worker *w, void (*cb)(struct worker *w));

@@ -134,6 +134,7 @@ struct db
     struct db_record *pending_head, *pending_tail;
     size_t pending_bytes;
     uint64_t pending_txid; /* newest complete transaction in pending or applied */
+    uint64_t n_applies;    /* jobs that have applied their records */
     bool applied_open; /* the last record applied was not its transaction's */
     bool resting;      /* to be CLOSED: nothing more is begun */
     uint64_t rest_at;  /* uv_now() since when */

@@ -315,6 +315,7 @@ static void apply_done(struct job *job)
             apply_failed(db, j);
         } else {
             db->disk_full = false;
+            db->n_applies++;
             backup_moved(db);
             upkeep_wal(db);
             db_check_gap(db);

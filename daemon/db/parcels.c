@@ -109,6 +109,18 @@ bool parcels_progress(const struct parcels *p, const char *db, struct large_stat
     return k != NULL;
 }
 
+uint64_t parcels_missing_bytes(const struct parcels *p, const char *db)
+{
+    uint64_t bytes = 0;
+
+    for (const struct kept_parcel *k = p->list; k != NULL; k = k->next) {
+        if (k->has < k->bytes && !k->unwanted && strcmp(k->db, db) == 0) {
+            bytes += k->bytes - k->has;
+        }
+    }
+    return bytes;
+}
+
 /* ---- What others send ------------------------------------------------------------ */
 
 struct arrival

@@ -52,6 +52,9 @@ void parcels_drop(struct parcels *p, const char *db, uint64_t commit_id);
 /* How far is a large transaction of this database that another node sends? False: none does. */
 bool parcels_progress(const struct parcels *p, const char *db, struct large_status *out);
 
+/* How much of this database's parcels is known to be still on its way here. */
+uint64_t parcels_missing_bytes(const struct parcels *p, const char *db);
+
 /* Is it still on its way here? */
 bool parcels_is_coming(const struct parcels *p, const char *db, uint64_t commit_id);
 

@@ -14,9 +14,10 @@
 #include "daemon/leader/membership.h"
 #include "daemon/members/voters.h"
 
-/* What a member is sent ahead of raft, at most. */
+/* What a member is sent ahead of raft, at most. The grant travels behind it, so on a thin link
+ * the lock is unused for that long. */
 #define AHEAD_RECORDS 256
-#define AHEAD_BYTES (4u << 20)
+#define AHEAD_BYTES (256u << 10)
 
 /* A member gets them through raft as well: is it little enough to be sent
  * twice? */

@@ -11,8 +11,6 @@
 #include "daemon/raft/raft_guard.h"
 #include "daemon/writers/lease_impl.h"
 
-#define WANTED_MS 100   /* after another node wanted the lock */
-#define GIVE_WAY_MS 250 /* a replica that stands still for so long holds up nobody else */
 #define ASK_MS (24u * 3600 * 1000) /* the turns have the deadlines */
 
 void lease_enter(struct lease *l, enum lease_state next)
@@ -38,7 +36,7 @@ void lease_enter(struct lease *l, enum lease_state next)
 bool lease_is_sound(const struct lease *l)
 {
     return l->lock.number != 0 && !l->lock.spent && l->db->state == DB_IS_GOOD &&
-           !l->db->displaced;
+           !l->db->displaced && !lease_node_is_sick(l);
 }
 
 /* May it go on to another turn? A leader of the first release ends the lock with each commit. */
@@ -131,7 +129,6 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
     lease_enter(l, granted ? LEASE_HELD : LEASE_NONE);
     if (granted) {
         l->in_demand = l->in_demand && m->peer_grant.txid == l->lock.base.txid;
-        l->moved_at = lease_now(l);
         l->lock = (struct lease_lock){.number = m->peer_grant.grant,
                                       .term = m->peer_grant.term,
                                       .leader = r->to,
@@ -188,11 +185,9 @@ static void step_none(struct lease *l)
 {
     struct db *db = l->db;
 
-    if (db->applied.txid >= l->usable_at) {
-        l->usable_at = 0;
-    }
     if (l->queue != NULL && !l->quiet && l->node->view.ready && db->state == DB_IS_GOOD &&
-        !db->displaced && l->usable_at == 0 && !db_is_coming(db)) {
+        !db->displaced && lease_could_use_lock(l) && !db_is_coming(db)) {
+        l->asked_at = lease_now(l);
         l->asks_if_free = l->queue->if_free;
         lease_enter(l, LEASE_ASKING);
         ask_leader(l, l->asks_if_free ? 0 : ASK_MS, db->applied.txid, asked);
@@ -234,10 +229,6 @@ static void step_held(struct lease *l)
     } else if (db->applied.txid >= l->lock.base.txid && db_may_claim(db, DB_FOR_WRITER)) {
         turn_refuse(l->queue, FLO_BUSY, 0, "the grant was taken back");
         lease_give_back(l);
-    } else if (db->owner == DB_NOBODY && lease_now(l) - l->moved_at >= GIVE_WAY_MS) {
-        l->usable_at = l->lock.base.txid;
-        lease_give_back(l);
-        lease_set_due(l);
     }
 }
 
@@ -307,6 +298,7 @@ void lease_step(struct lease *l)
     while (l->due) {
         l->due = false;
         l->wake_at = 0;
+        lease_look_at_replica(l);
         turns_expire(l);
         steps[l->state](l);
     }
@@ -357,10 +349,7 @@ void lease_work(struct lease *l, lease_job *run, lease_job *done, bool is_short)
 
 static void replica_moved(struct db_waiter *w)
 {
-    struct lease *l = w->data;
-
-    l->moved_at = lease_now(l);
-    lease_step(l);
+    lease_step(w->data);
 }
 
 struct lease *lease_of(struct db *db)

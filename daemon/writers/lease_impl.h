@@ -2,6 +2,7 @@
  *
  *   lease.c           the lock at the leader; events of the node
  *   loan.c            the fence is lent, and comes back
+ *   lease_progress.c  who waits for a replica that is not ready, and for how long
  *   lease_renew.c     the lock is kept while the client works
  *   turn.c            the clients' requests and answers
  *   commit.c          what they wrote is committed
@@ -21,11 +22,14 @@
 #include "daemon/db/db.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/activity.h"
+#include "daemon/writers/lag.h"
 #include "daemon/writers/lease.h"
 #include "daemon/writers/turn.h"
 
 #define LEASE_MS 100 /* then the leader is asked anew, and the WAL can be restarted */
 #define IDLE_MS 3    /* it is kept for so long without a transaction */
+#define WANTED_MS 100  /* after another node wanted the lock */
+#define HANGS_MS 10000 /* a job that stands still for so long is no longer waited for */
 #define FOR_INIT UINT64_MAX       /* reserved_until */
 #define INLINE_BYTES (256u << 10) /* more is published by the worker, not on the loop */
 #define NO_LEADER "no leader: is there a majority of nodes?"
@@ -56,7 +60,7 @@ struct lease_loan
     bool open;        /* shared: clients may begin to write */
     bool stopped;     /* shared: none of them is writing any more */
     unsigned n_told;  /* shared: so many were told of the grant */
-    uint64_t since;   /* it was lent, closed, or began to come back */
+    uint64_t since;   /* it was lent, closed, or began to come back; 0: not lent yet */
     uint64_t retry_at;
     bool failed;      /* a commit has: so does all that comes behind it */
     bool stuck;       /* the client keeps the fence; logged */
@@ -69,6 +73,17 @@ struct lease_watch
     struct activity client;
     uint64_t grant, since, worked_at;
     bool told; /* that it takes long; logged */
+};
+
+/* Does the replica move? See lease_progress.c. */
+struct lease_progress
+{
+    uint64_t looked_at;
+    uint64_t worker, n_applies, received, index, bytes_missing; /* as they were then */
+    bool was_busy, was_unused;
+    uint64_t worked_at; /* a job made progress, or there was none */
+    struct lag lag;
+    enum lag_verdict verdict; /* why the lock was given back, while that reason lasts */
 };
 
 /* What is being committed. */
@@ -107,6 +122,7 @@ struct lease
     struct lease_lock lock;
     struct lease_loan loan;
     struct lease_watch watch;
+    struct lease_progress progress;
     struct lease_commit commit;
 
     struct turn *queue, *holders;
@@ -117,11 +133,10 @@ struct lease
     struct peer_request ask; /* for the lock, or to keep it; under way while it has a number */
     bool asks_if_free;
     bool quiet;            /* the leader was not ready: it is asked again at the next kick */
-    uint64_t usable_at;    /* txid: it is not asked before the replica is there */
+    uint64_t asked_at;     /* for the lock */
     uint64_t wanted_until; /* other nodes wait, or did so lately, and will again */
     uint64_t active_at;    /* the last request of a client, or answer to one */
     bool in_demand;        /* the last turn came right after the one before, on this node */
-    uint64_t moved_at;     /* the replica did, or the lock was granted */
     struct db_waiter waiter;
 
     bool stepping, due;
@@ -180,6 +195,24 @@ void lease_give_back(struct lease *l);
 
 /* Ask the leader that leads now to confirm the lock, and to count its time anew. */
 void lease_claim(struct lease *l);
+
+/* ---- lease_progress.c -------------------------------------------------------------------- */
+
+/* Begins each step. Gives the lock back if others have waited long enough for this replica. */
+void lease_look_at_replica(struct lease *l);
+
+/* Does this node's disk hang while another's is well? If all are that slow, all go on writing. */
+bool lease_node_is_sick(const struct lease *l);
+
+/* False while a grant would only hold up the other nodes. */
+bool lease_could_use_lock(const struct lease *l);
+
+/* How long the work on the replica has made no progress; 0 if there is none. */
+uint64_t lease_still_ms(const struct lease *l);
+bool lease_disk_hangs(const struct lease *l);
+
+/* Is the node's own work on the replica in a writer's way, and making progress? */
+bool lease_awaits_upkeep(const struct lease *l);
 
 /* ---- loan.c ----------------------------------------------------------------------------- */
 

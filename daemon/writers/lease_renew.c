@@ -3,7 +3,7 @@
  *  - the client is watched (activity.h), for a part of max-transaction-ms at a time; one
  *    that says something to its daemon works, too
  *  - it worked: the leader is asked for the lock once more, and counts anew; after the
- *    next part, too, as nobody knows when in this one it stopped
+ *    next part, too, as nobody knows when in this one it stopped, unless it is stuck on its disk
  *  - it did not: nothing is said, and the leader takes the lock back when other nodes want it.
  *    For clients of this node that want it, the lease gives it back itself
  *
@@ -14,15 +14,16 @@
 #include "daemon/writers/lease_impl.h"
 
 #define PARTS 8
-#define PART_MS 1250 /* at most: the leader's setting may be another one */
-#define LOOKS 12     /* in each */
+#define PART_MS 750  /* at most; a client that stops keeps the lock up to two parts longer */
+#define LOOKS 10     /* in each */
 
 /* A part of its time is over. */
 static void judge(struct lease *l, bool works)
 {
     struct lease_watch *w = &l->watch;
     uint64_t now = lease_now(l), most_ms = l->node->settings.max_transaction_ms;
-    bool renews = works || w->worked_at == w->client.since;
+    bool awaits_disk = l->working || w->client.waiter != 0;
+    bool renews = works || (w->worked_at == w->client.since && !awaits_disk);
 
     w->worked_at = works ? now : w->worked_at;
     if (renews && !w->told && now - w->since >= most_ms) {
@@ -53,7 +54,21 @@ static struct turn *writer_of(const struct lease *l)
     return t;
 }
 
-/* While the daemon reads a large transaction, its client only waits, or is gone. */
+/* While the daemon reads or sends a transaction, its client only waits, or is gone. Sending has a
+ * deadline of its own. Under a disk that hangs, only pages read or written prove progress. */
+static bool has_worked(struct lease *l, const struct turn *t, bool is_active)
+{
+    const struct activity *a = &l->watch.client;
+
+    if (l->working) {
+        return l->progress.worked_at >= a->since;
+    }
+    if (a->wrote || (t != NULL && t->spoke)) {
+        return true;
+    }
+    return !lease_node_is_sick(l) && (is_active || lease_rules(l)->state == COMMIT_WRITTEN);
+}
+
 static void watch(struct lease *l)
 {
     const struct settings *s = &l->node->settings;
@@ -63,7 +78,6 @@ static void watch(struct lease *l)
     uint64_t part_ms = s->max_transaction_ms / PARTS < PART_MS ? s->max_transaction_ms / PARTS
                                                                : PART_MS;
     char wal[DB_PATH_BYTES];
-    bool works;
 
     db_path(wal, s->dir, l->db->name, "-wal");
     if (w->grant != l->loan.grant || (t != NULL && t->pid != l->loan.pid)) {
@@ -71,14 +85,14 @@ static void watch(struct lease *l)
         l->loan.pid = t != NULL ? t->pid : l->loan.pid;
         activity_begin(&w->client, t != NULL ? t->seen_pid : 0, wal, now);
     } else if (now - w->client.looked_at >= part_ms / LOOKS) {
-        works = activity_look(&w->client, wal, now) || (t != NULL && t->spoke) ||
-                lease_rules(l)->state == COMMIT_WRITTEN;
+        bool works = has_worked(l, t, activity_look(&w->client, wal, now));
+
         if (now - w->client.since >= part_ms) {
             if (t != NULL) {
                 t->spoke = false;
             }
             judge(l, works);
-            activity_begin(&w->client, w->client.pid, wal, now);
+            activity_next(&w->client);
         }
     }
 }

@@ -85,6 +85,7 @@ static void serve(struct lease *l, struct turn *first)
     struct turn *next;
 
     l->lock.served = true;
+    l->progress.lag = (struct lag){0};
     l->reserved = NULL;
     l->loan.pid = first->pid;
     l->loan.since = l->active_at = lease_now(l);
@@ -168,6 +169,15 @@ static bool has_had_its_time(struct lease *l)
            (lease_rules(l)->state == COMMIT_IDLE && now - l->active_at >= IDLE_MS);
 }
 
+/* Is nothing left to propose under a shared grant? */
+static bool is_all_decided(struct lease *l)
+{
+    const struct commit *rules = lease_rules(l);
+
+    return l->loan.failed || (l->loan.stopped && rules->state == COMMIT_DECIDED &&
+                              commit_last_txid(rules) >= lease_baton(l)->txid);
+}
+
 static void step_shared(struct lease *l)
 {
     bool is_over = !lease_is_sound(l) || l->loan.failed || l->node->refuses;
@@ -184,6 +194,9 @@ static void step_shared(struct lease *l)
     }
     if (!l->loan.open && !l->loan.stopped) {
         l->loan.stopped = replica_stop_clients(&l->db->replica) == FLO_OK;
+    }
+    if (lease_still_ms(l) >= LAG_GRACE_MS && is_all_decided(l)) {
+        lease_give_back(l);
     }
     commits = lease_commit_step(l);
     if (!commits && (l->loan.stopped || l->db->state == DB_IS_DROPPED)) {
@@ -247,7 +260,6 @@ static void returned(struct lease *l)
     }
     db_done(db, DB_FOR_WRITER);
     lease_enter(l, LEASE_HELD);
-    l->moved_at = lease_now(l);
     if (l->job_rc == FLO_BUSY) {
         return; /* the node stops */
     }

@@ -8,7 +8,8 @@
 #include "daemon/writers/lease_impl.h"
 
 #define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
-#define UPKEEP_MS 5000    /* that wait is prolonged by up to this while a long WAL is restarted */
+#define UPKEEP_MAX_MS 3600000 /* that wait is prolonged while the node's upkeep makes progress */
+#define EXCUSED_MS 250    /* after the upkeep, to get the lock from the leader */
 #define LINGER_MAX_MS 100
 
 /* ---- Places ------------------------------------------------------------------------------ */
@@ -116,12 +117,12 @@ void turn_grant(struct turn *t)
     t->on_lock(t, &m);
 }
 
-/* Not if the client goes on by itself: with a new snapshot, through another node, or after it has
- * asked whether the lock happens to be free. */
-static bool fails_the_write(const struct turn *t, int rc)
+/* Not if the client goes on by itself: with a new snapshot, through another node, after the upkeep,
+ * or after it has asked whether the lock happens to be free. */
+static bool fails_the_write(const struct turn *t, int rc, uint64_t txid)
 {
-    return rc != FLO_STALE && rc != FLO_SHUTDOWN &&
-           !(rc == FLO_BUSY && t->if_free && t->node->view.ready);
+    return rc != FLO_STALE && rc != FLO_SHUTDOWN && txid != WIRE_UPKEEP &&
+           !(rc == FLO_BUSY && t->if_free && t->node->view.ready && !t->node->disk_hangs);
 }
 
 static void note_failure(struct turn *t, const struct db *db, int rc, const char *text)
@@ -134,7 +135,7 @@ static void refuse(struct turn *t, const struct db *db, int rc, uint64_t txid, c
     struct wire_msg m = {.type = MSG_RESULT};
 
     assert(rc != FLO_OK);
-    if (fails_the_write(t, rc)) {
+    if (fails_the_write(t, rc, txid)) {
         note_failure(t, db, rc, text);
     }
     turn_leave(t);
@@ -149,17 +150,6 @@ void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text)
     refuse(t, t->lease != NULL ? t->lease->db : NULL, rc, txid, text);
 }
 
-static void refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
-{
-    const struct lease *l = db->lease;
-    wire_str text;
-
-    refuse(t, db, FLO_BUSY, txid,
-           !t->node->view.ready ? NO_LEADER
-           : l->state == LEASE_HELD && lease_next(l) == t ? "this node's replica lags behind"
-                                                          : db_why_busy(db, text));
-}
-
 /* Has another client of this node the lock, and needs it still? */
 static bool is_taken(struct lease *l, const struct turn *t)
 {
@@ -168,17 +158,51 @@ static bool is_taken(struct lease *l, const struct turn *t)
             (l->loan.shared || lease_rules(l)->state != COMMIT_DECIDED));
 }
 
-bool turn_awaits_upkeep(const struct turn *t)
+static uint64_t newest_txid(const struct lease *l)
 {
-    return is_queued(t) && t->if_free && t->lease->db->owner == DB_FOR_WAL_RESTART &&
-           lease_now(t->lease) - t->since < UPKEEP_MS;
+    return l->lock.base.txid > l->db->fsm.txid ? l->lock.base.txid : l->db->fsm.txid;
 }
 
-/* Is the WAL being restarted for this turn? Then the answer waits: a refused client would begin to
- * read, and the restart would make its snapshot too old to write. */
-static bool awaits_new_wal(const struct turn *t)
+/* Applying is not upkeep while others go on committing. The client's own last transaction, through
+ * another node, may become known here after its next request. */
+static bool is_behind_upkeep(const struct turn *t)
 {
-    return t->lease->begins_wal && t->lease->queue == t && t->fresh;
+    const struct lease *l = t->lease;
+
+    return lease_awaits_upkeep(l) && lease_now(l) - t->since < UPKEEP_MAX_MS &&
+           (l->db->owner != DB_FOR_APPLY || newest_txid(l) <= t->newest_txid + 1);
+}
+
+bool turn_awaits_upkeep(const struct turn *t)
+{
+    return is_queued(t) && t->if_free && is_behind_upkeep(t);
+}
+
+static const char *why_busy(const struct turn *t, const struct lease *l, wire_str text)
+{
+    bool is_next = l->state == LEASE_HELD && lease_next(l) == t;
+
+    if (lease_disk_hangs(l)) {
+        return "this node's disk does not answer: write on another node, and check the disk";
+    }
+    if (!t->node->view.ready) {
+        return NO_LEADER;
+    }
+    if (l->db->state != DB_IS_GOOD || l->db->displaced || (!is_next && lease_could_use_lock(l))) {
+        return db_why_busy(l->db, text);
+    }
+    return l->db->owner == DB_FOR_WAL_RESTART ? "this node is restarting the WAL"
+                                              : "this node's replica lags behind";
+}
+
+static void refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
+{
+    struct lease *l = db->lease;
+    bool is_excused = !t->if_free && l->queue == t && !is_taken(l, t) &&
+                      (lease_now(l) < t->excused_until || is_behind_upkeep(t));
+    wire_str text;
+
+    refuse(t, db, FLO_BUSY, is_excused ? WIRE_UPKEEP : txid, why_busy(t, l, text));
 }
 
 /* A turn that wants the lock only if it is free waits a moment, as at the leader: a RELEASE and the
@@ -196,11 +220,10 @@ void turns_expire(struct lease *l)
         bool has_waited = t->if_free && now - t->since >= LOCKQ_LEAST_MS;
 
         next = t->next;
-        if (awaits_new_wal(t)) {
-            is_behind_writer = !t->if_free;
-            continue;
+        if (is_behind_upkeep(t)) {
+            t->excused_until = now + EXCUSED_MS;
+            t->deadline = t->if_free ? now + IF_FREE_MS : t->deadline;
         }
-        t->deadline = turn_awaits_upkeep(t) ? now + IF_FREE_MS : t->deadline;
         if ((t->if_free && loan_in_use(l)) ||
             (has_waited && is_behind_writer && l->node->view.ready)) {
             refuse_as_busy(t, l->db, WIRE_IN_USE);
@@ -220,7 +243,6 @@ static void resume_after_init(struct lease *l)
     l->reserved_until = lease_now(l);
     l->lock.spent = l->db->applied.txid != 1;
     l->lock.base = l->db->applied;
-    l->moved_at = lease_now(l);
 }
 
 static void queue_or_refuse(struct turn *t, struct lease *l)
@@ -231,7 +253,7 @@ static void queue_or_refuse(struct turn *t, struct lease *l)
         turn_refuse(t, FLO_SHUTDOWN, 0, "this node is draining");
     } else if (n->upkeep->disk_low) {
         refuse(t, l->db, FLO_FULL, 0, "this node's disk is full: free some space");
-    } else if (t->fresh && l->db->wal_bouncing) {
+    } else if (t->fresh && l->db->wal_bouncing && lease_still_ms(l) < HANGS_MS) {
         turn_refuse(t, FLO_STALE, 0, "the WAL is being restarted");
     } else if (t->if_free &&
                (!n->view.ready || (l->db->state != DB_IS_GOOD && !db_is_waking(l->db)))) {
@@ -264,6 +286,8 @@ void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
     }
     t->ticket = ++l->tickets;
     t->since = lease_now(l);
+    t->newest_txid = newest_txid(l);
+    t->excused_until = 0;
     t->if_free = m->lock.timeout_ms == 0;
     t->deadline = t->since + (t->if_free ? IF_FREE_MS : m->lock.timeout_ms);
     t->fresh = m->lock.fresh != 0;
@@ -282,9 +306,7 @@ void turn_cancel_lock(struct turn *t)
 {
     struct lease *l = t->lease;
 
-    if (is_queued(t) && awaits_new_wal(t)) {
-        t->deadline = lease_now(l);
-    } else if (is_queued(t)) {
+    if (is_queued(t)) {
         refuse_as_busy(t, l->db, 0);
         lease_step(l);
     }

@@ -32,6 +32,8 @@ struct turn
     /* LOCK or SHARE */
     uint64_t ticket;          /* its place in the order of arrival */
     uint64_t since, deadline; /* uv_now() */
+    uint64_t newest_txid;     /* that was known to be committed when it came */
+    uint64_t excused_until;   /* uv_now(): a refusal before then is due to the node's upkeep */
     bool if_free;             /* its timeout is 0 */
     bool fresh;               /* it may be answered FLO_STALE */
     bool shares;
@@ -79,7 +81,7 @@ void turn_end(struct turn *t);
 /* Would its client notice if the session ended now? */
 bool turn_is_busy(const struct turn *t);
 
-/* Does it want the lock only if it is free, and wait for the daemon's own work on the WAL? */
+/* Does it want the lock only if it is free, and wait for the daemon's own work on the replica? */
 bool turn_awaits_upkeep(const struct turn *t);
 
 /* Is its transaction still being read, or brought to the others as a parcel? */

@@ -15,7 +15,7 @@
 
 #define APPLY_MS 40
 #define LEADER_MS 200
-#define RESTART_MS 80
+#define RESTART_MS 400
 
 bool __real_db_claim(struct db *db, enum db_owner reason);
 bool __wrap_db_claim(struct db *db, enum db_owner reason);

@@ -99,6 +99,7 @@ CLUSTER_TESTS = \
 LAB_TESTS = \
     tests/cluster/test_sick_disk.py \
     tests/cluster/test_sick_links.py \
+    tests/cluster/test_sick_writers.py \
     tests/cluster/test_lab.py
 EXTRA_DIST += tests/cluster tests/clients
 

@@ -78,6 +78,7 @@ static void thread_main(void *arg)
     while (w->todo_head != NULL) {
         struct job *job = pop(&w->todo_head, &w->todo_tail);
         sick_disk_access(ACCESS_READ);
+        w->n_jobs++;
         job->run(job);
         push(&w->done_head, &w->done_tail, job);
         /* The next one starts later, so completions keep their order. */
@@ -111,6 +112,11 @@ int worker_start(struct worker *w, uv_loop_t *loop, const char *name)
 bool worker_idle(struct worker *w)
 {
     return idle(w);
+}
+
+uint64_t worker_progress(struct worker *w)
+{
+    return w->n_jobs;
 }
 
 int worker_start_pooled(struct worker *w, uv_loop_t *loop, const char *name, struct pool **pool)

@@ -56,6 +56,11 @@ bool worker_idle(struct worker *k)
     return k->todo_head == NULL && k->done_head == NULL;
 }
 
+uint64_t worker_progress(struct worker *k)
+{
+    return k->n_jobs;
+}
+
 void worker_close(struct worker *k, void (*cb)(struct worker *k))
 {
     k->close_cb = cb;
@@ -66,6 +71,7 @@ bool fake_worker_run(struct worker *k)
     struct job *job = pop(&k->todo_head);
 
     if (job != NULL) {
+        k->n_jobs++;
         job->run(job);
         push(&k->done_head, &k->done_tail, job);
     }

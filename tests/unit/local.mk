@@ -46,6 +46,7 @@ UNIT_TESTS = \
     tests/unit/test_leader \
     tests/unit/test_inflight \
     tests/unit/test_leader_link \
+    tests/unit/test_lag \
     tests/unit/test_lease \
     tests/unit/test_link \
     tests/unit/test_lockq \

@@ -134,24 +134,47 @@ static void turn_an_event_loop(void)
 }
 
 /* The kernel holds the parent of a vfork in the state of one that waits for a disk. */
-static void *wait_for_disk(void *arg)
+static void wait_for_disk(int ms)
 {
     pid_t pid = vfork();
 
     if (pid == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL);
-        pause();
+        poll(NULL, 0, ms);
         _exit(0);
     }
+}
+
+static void *use_disk(void *ms)
+{
+    for (;;) {
+        wait_for_disk(*(int *)ms);
+    }
+    return NULL;
+}
+
+static void use_a_slow_disk_in_a_thread(void)
+{
+    pthread_t thread;
+    int ms = 2 * LOOK_MS;
+
+    signal(SIGCHLD, SIG_IGN);
+    pthread_create(&thread, NULL, use_disk, &ms);
+    pthread_join(thread, NULL);
+}
+
+static void *spin_in_a_thread(void *arg)
+{
+    spin();
     return arg;
 }
 
-static void wait_for_disk_in_a_thread(void)
+static void hang_beside_a_busy_thread(void)
 {
     pthread_t thread;
 
-    pthread_create(&thread, NULL, wait_for_disk, NULL);
-    pthread_join(thread, NULL);
+    pthread_create(&thread, NULL, spin_in_a_thread, NULL);
+    wait_for_disk(-1);
 }
 
 /* ======== tests ================================================================ */
@@ -175,10 +198,34 @@ static void one_that_computes_works(void **state)
     assert_true(was_seen);
 }
 
-static void one_that_waits_for_its_disk_works(void **state)
+static void one_that_waits_for_a_slow_disk_works(void **state)
 {
+    uint64_t deadline = now_ms() + STARVED_MS;
+
     (void)state;
-    assert_int_equal(rounds_of_work(wait_for_disk_in_a_thread, 0), ROUNDS);
+    while (rounds_of_work(use_a_slow_disk_in_a_thread, 0) <= ROUNDS / 2) {
+        assert_true(now_ms() < deadline);
+    }
+}
+
+static void one_whose_disk_hangs_does_nothing(void **state)
+{
+    uint64_t deadline = now_ms() + STARVED_MS;
+    pid_t pid = start(hang_beside_a_busy_thread);
+    struct activity a;
+
+    (void)state;
+    activity_begin(&a, (uint32_t)pid, wal, now_ms());
+    for (int idle_rounds = 0; idle_rounds < ROUNDS;) {
+        uint64_t had = cpu_ms(pid);
+
+        assert_true(now_ms() < deadline);
+        activity_next(&a);
+        usleep(WATCHED_MS * 1000);
+        idle_rounds = activity_look(&a, wal, now_ms()) ? 0 : idle_rounds + (cpu_ms(pid) > had);
+    }
+    kill(pid, SIGKILL);
+    waitpid(pid, NULL, 0);
 }
 
 static void one_that_is_stopped_does_nothing(void **state)
@@ -206,7 +253,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(one_that_computes_works),
-        cmocka_unit_test(one_that_waits_for_its_disk_works),
+        cmocka_unit_test(one_that_waits_for_a_slow_disk_works),
+        cmocka_unit_test(one_whose_disk_hangs_does_nothing),
         cmocka_unit_test(one_that_is_stopped_does_nothing),
         cmocka_unit_test(one_that_idles_in_its_event_loop_does_nothing),
         cmocka_unit_test(of_one_that_cannot_be_seen_only_its_frames_count),

@@ -17,6 +17,7 @@
 #define TERM 7
 #define WAITS (-1) /* it has no answer */
 #define PATIENT_MS 5000
+#define TICK_MS 10
 
 /* ======== fixture ============================================================= */
 
@@ -26,6 +27,7 @@ static struct
     struct node_hooks hooks;
     struct turn turns[TURNS];
     int answers[TURNS];
+    struct wire_msg answer;  /* the last of these */
     struct wire_msg request; /* the last PEER_LOCK */
     unsigned n_requests;
     uint64_t proposal; /* the request of the last one */
@@ -55,6 +57,7 @@ static void never_stalls(struct node *n)
 static void on_lock(struct turn *t, struct wire_msg *m)
 {
     assert_int_equal(w.answers[t - w.turns], WAITS);
+    w.answer = *m;
     w.answers[t - w.turns] = m->type == MSG_GRANT ? FLO_OK : (int)m->result.code;
 }
 
@@ -162,6 +165,40 @@ static bool has_lock(void)
     return w.released != w.number;
 }
 
+enum pace { HANGS, WORKS };
+
+/* Time passes, and the worker's job does not end. */
+static void job_takes(unsigned ms, enum pace pace)
+{
+    for (unsigned i = 0; i < ms; i += TICK_MS) {
+        w.f->loop.time += TICK_MS;
+        w.f->db->worker.n_jobs += pace == WORKS;
+        leases_kick(w.f->n);
+    }
+}
+
+/* For a minute, a client keeps trying while another node wants the lock. */
+static unsigned ms_held_against_others(unsigned timeout_ms, enum pace pace)
+{
+    struct wire_msg m = {.type = MSG_LOCK};
+    unsigned held_ms = 0;
+
+    m.lock.timeout_ms = timeout_ms;
+    for (unsigned ms = 0; ms < 60000; ms += TICK_MS) {
+        if (!turn_is_busy(&w.turns[0])) {
+            w.answers[0] = WAITS;
+            turn_lock(&w.turns[0], w.f->db, &m);
+        }
+        if (w.f->db->lease->state == LEASE_ASKING) {
+            grant_at(w.f->db->fsm);
+            leases_wanted(w.f->n, TERM, w.number);
+        }
+        held_ms += has_lock() ? TICK_MS : 0;
+        job_takes(TICK_MS, pace);
+    }
+    return held_ms;
+}
+
 static struct buffer_status status(void)
 {
     struct buffer_status s;
@@ -267,28 +304,170 @@ static void the_lock_is_kept_for_a_client_that_writes_without_a_pause(void **sta
 }
 
 /* Nobody else writes, so SQLite would not be busy. */
-static void a_timeout_of_0_waits_while_a_long_wal_is_restarted(void **state)
+static void a_timeout_of_0_waits_for_upkeep_that_makes_progress(void **state)
+{
+    static const enum db_owner jobs[] = {DB_FOR_WAL_RESTART, DB_FOR_APPLY};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof jobs / sizeof *jobs; i++) {
+        assert_true(db_claim(w.f->db, jobs[i]));
+        ask(0, 0);
+        grant();
+        job_takes(60000, WORKS);
+        assert_true(turn_awaits_upkeep(&w.turns[0]));
+        db_done(w.f->db, jobs[i]);
+        pass(100);
+        release(0, 0);
+        pass(100);
+    }
+}
+
+static void it_also_waits_while_the_fence_is_lent_or_taken_back(void **state)
+{
+    struct wire_msg m = {.type = MSG_LOCK};
+
+    (void)state;
+    ask(0, 0);
+    grant_at(w.f->db->applied);
+    job_takes(60000, WORKS);
+    run_all(w.f->db);
+    assert_int_equal(w.answers[0], FLO_OK);
+    turn_release(&w.turns[0], w.turns[0].grant, 0);
+    w.answers[0] = WAITS;
+    turn_lock(&w.turns[0], w.f->db, &m);
+    job_takes(60000, WORKS);
+    run_all(w.f->db);
+    grant();
+    release(0, 0);
+}
+
+static void upkeep_that_stands_still_is_blamed_on_the_disk(void **state)
 {
     (void)state;
     assert_true(db_claim(w.f->db, DB_FOR_WAL_RESTART));
     ask(0, 0);
     grant();
-    for (int i = 0; i < 30; i++) {
-        pass(100);
-    }
+    job_takes(HANGS_MS, HANGS);
+    assert_int_equal(w.answers[0], WAITS);
+    job_takes(1000, HANGS);
+    assert_int_equal(w.answers[0], FLO_BUSY);
+    assert_non_null(strstr(w.answer.result.text, "disk"));
     db_done(w.f->db, DB_FOR_WAL_RESTART);
-    pass(100);
-    release(0, 0);
-    pass(100);
+}
 
+static void a_refusal_says_whether_only_upkeep_was_in_the_way(void **state)
+{
+    (void)state;
     assert_true(db_claim(w.f->db, DB_FOR_WAL_RESTART));
-    ask(1, 0);
+    ask(0, 50);
     grant();
-    for (int i = 0; i < 70; i++) {
-        pass(100);
-    }
-    assert_int_equal(w.answers[1], FLO_BUSY);
+    pass(50);
+    assert_int_equal(w.answer.result.txid, WIRE_UPKEEP);
+    ask(0, 50);
+    ask(1, 50);
+    grant();
     db_done(w.f->db, DB_FOR_WAL_RESTART);
+    pass(1);
+    pass(50);
+    assert_int_equal(w.answers[1], FLO_BUSY);
+    assert_int_equal(w.answer.result.txid, 0);
+}
+
+static void applying_is_no_upkeep_while_others_go_on_committing(void **state)
+{
+    (void)state;
+    assert_true(db_claim(w.f->db, DB_FOR_APPLY));
+    ask(0, 0);
+    grant_at((struct position){5, 0});
+    job_takes(1000, WORKS);
+    assert_int_equal(w.answers[0], FLO_BUSY);
+    db_done(w.f->db, DB_FOR_APPLY);
+}
+
+/* However soon its client gives up, and however often it tries again. */
+static void a_node_whose_job_hangs_holds_up_the_others_once(void **state)
+{
+    static const unsigned timeouts_ms[] = {0, 30, PATIENT_MS};
+
+    (void)state;
+    for (size_t i = 0; i < sizeof timeouts_ms / sizeof *timeouts_ms; i++) {
+        commit_next(w.f->db);
+        assert_in_range(ms_held_against_others(timeouts_ms[i], HANGS), 1, LAG_GRACE_MS);
+        turn_end(&w.turns[0]);
+        run_all(w.f->db);
+        ask(0, PATIENT_MS);
+        grant();
+        release(0, 0);
+        pass(1000);
+    }
+}
+
+static void one_that_makes_progress_holds_them_up_within_a_budget(void **state)
+{
+    (void)state;
+    commit_next(w.f->db);
+    assert_in_range(ms_held_against_others(PATIENT_MS, WORKS), LAG_BUDGET_MS,
+                    LAG_BUDGET_MS + LAG_GRACE_MS);
+}
+
+static void a_fence_that_cannot_be_lent_holds_up_no_other_node(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    grant_at(w.f->db->applied);
+    leases_wanted(w.f->n, TERM, w.number);
+    job_takes(LAG_GRACE_MS, HANGS);
+    assert_false(has_lock());
+    run_all(w.f->db);
+    grant();
+    release(0, 0);
+}
+
+static void a_node_does_not_ask_while_only_its_disk_hangs(void **state)
+{
+    struct peers *peers = w.f->n->peers;
+    struct link link;
+
+    (void)state;
+    peers->list[peers->n++] = (struct peer){.id = 9, .link = &link};
+    w.f->n->disk_hangs = true;
+    ask(0, 100);
+    ask(1, PATIENT_MS);
+    pass(100);
+    assert_int_equal(w.n_requests, 0);
+    assert_non_null(strstr(w.answer.result.text, "disk"));
+    peers->list[peers->n - 1].health.disk_is_slow = true;
+    pass(1);
+    assert_int_equal(w.n_requests, 1);
+    peers->list[--peers->n].link = NULL;
+    grant();
+    release(1, 0);
+}
+
+static void a_commit_keeps_the_lock_only_while_its_pages_are_being_read(void **state)
+{
+    static const uint8_t header[24];
+    struct wire_msg m = {.type = MSG_COMMIT};
+
+    (void)state;
+    w.f->n->settings.max_transaction_ms = 10000;
+    ask(0, PATIENT_MS);
+    grant();
+    m.commit.grant = w.turns[0].grant;
+    m.commit.commit_id = 99;
+    m.commit.header = (struct wire_blob){header, sizeof header};
+    turn_commit(&w.turns[0], &m);
+    for (int ms = 0; ms < 20000; ms += TICK_MS) {
+        unsigned n_requests = w.n_requests;
+
+        job_takes(TICK_MS, ms < 10000 ? WORKS : HANGS);
+        leases_renew(w.f->n);
+        if (w.n_requests > n_requests) {
+            assert_true(ms < 11000);
+            grant_at(w.f->db->applied);
+        }
+    }
+    assert_true(w.n_requests > 10);
 }
 
 /* The RELEASE of the last one may be read after the request. */
@@ -522,7 +701,16 @@ int main(void)
         T(no_turn_begins_under_an_old_grant),
         T(the_lock_is_kept_for_a_client_that_writes_without_a_pause),
         T(a_timeout_of_0_waits_for_a_release_that_is_on_its_way),
-        T(a_timeout_of_0_waits_while_a_long_wal_is_restarted),
+        T(a_timeout_of_0_waits_for_upkeep_that_makes_progress),
+        T(it_also_waits_while_the_fence_is_lent_or_taken_back),
+        T(upkeep_that_stands_still_is_blamed_on_the_disk),
+        T(a_refusal_says_whether_only_upkeep_was_in_the_way),
+        T(applying_is_no_upkeep_while_others_go_on_committing),
+        T(a_node_whose_job_hangs_holds_up_the_others_once),
+        T(one_that_makes_progress_holds_them_up_within_a_budget),
+        T(a_fence_that_cannot_be_lent_holds_up_no_other_node),
+        T(a_node_does_not_ask_while_only_its_disk_hangs),
+        T(a_commit_keeps_the_lock_only_while_its_pages_are_being_read),
         T(a_lock_that_lingers_is_nobody_elses),
         T(the_wal_is_restarted_after_the_transaction_whose_lock_lingers),
         T(a_daemon_that_stood_still_asks_again),
