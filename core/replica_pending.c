@@ -182,6 +182,18 @@ int replica_forget_pending(struct replica *r)
 
 /* ---- Finding them ---------------------------------------------------------------- */
 
+/* Was somebody killed in write_salts? The transactions that still have their ids are then only a part
+ * of their batch, and publishing them would give a content that Raft's log never had. */
+static bool is_half_published(const struct commit_batch *batch, const struct wal_header *chain)
+{
+    unsigned i = 0;
+
+    while (i < batch->n && memcmp(&batch->ids[i], chain->salt, sizeof chain->salt) != 0) {
+        i++;
+    }
+    return i > 0 && i < batch->n;
+}
+
 /* A frame belongs to them if it continues the chain, whatever its salt is. */
 int replica_find_pending(struct replica *r, struct replica_pending *found)
 {
@@ -205,6 +217,9 @@ int replica_find_pending(struct replica *r, struct replica_pending *found)
     free(buf);
     if (rc != SQLITE_OK && rc != SQLITE_IOERR_SHORT_READ) {
         return replica_wal_error(r, rc);
+    }
+    if (is_half_published(&found->batch, &chain)) {
+        found->batch.n = 0;
     }
     return found->batch.n > 0 ? FLO_OK : FLO_NOTFOUND;
 }

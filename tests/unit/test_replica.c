@@ -878,6 +878,20 @@ static void assert_left_is_not_recovered(const struct fixture *f)
     free(image);
 }
 
+/* As if a publisher had been killed after it wrote the last transaction's salt. */
+static void assert_half_published_is_not_found(unsigned last)
+{
+    sqlite3_file *wal = pair.a.impl->walf;
+    int64_t at = wal_frame_offset(client.left[last].last_frame, pair.a.page_size) + 8;
+    struct replica_pending found;
+    uint8_t salt[8];
+
+    assert_int_equal(wal->pMethods->xRead(wal, salt, sizeof salt, 16), SQLITE_OK);
+    assert_int_equal(wal->pMethods->xWrite(wal, salt, sizeof salt, at), SQLITE_OK);
+    assert_int_equal(replica_find_pending(&pair.a, &found), FLO_NOTFOUND);
+    assert_int_equal(wal->pMethods->xWrite(wal, &client.left[last].commit_id, 8, at), SQLITE_OK);
+}
+
 /* As the daemon does it; or, with the files opened anew, whoever finds it dead. */
 static void commit_left(struct fixture *f, bool away)
 {
@@ -900,6 +914,9 @@ static void commit_left(struct fixture *f, bool away)
         for (unsigned i = 0; i < n; i++) {
             assert_int_equal(found.last_frames[i], client.left[i].last_frame);
             assert_true(found.batch.ids[i] == client.left[i].commit_id);
+        }
+        if (n > 1) {
+            assert_half_published_is_not_found(n - 1);
         }
     }
     assert_int_equal(replica_collect_pending(&pair.a, client.left[n - 1].last_frame, 1,
