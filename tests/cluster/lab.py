@@ -39,6 +39,7 @@ import re
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import unittest
@@ -74,7 +75,8 @@ def enter():
     global disks_folder
     if libc.unshare(CLONE_NEWPID) != 0:
         return
-    disks_folder = pathlib.Path(harness.make_directory())
+    disks_folder = pathlib.Path(harness.make_directory()) / "disks"
+    disks_folder.mkdir()
     sys.stdout.flush()
     if init := os.fork():
         sys.exit(supervise(init, lambda: None))
@@ -92,6 +94,7 @@ def enter():
     if test := os.fork():
         os._exit(supervise(test, release_disks))
 
+    signal.signal(signal.SIGINT, suite.interrupt)
     os.environ["no_proxy"] = "*"
     run("ip", "-batch", "-", stdin=f"""link set lo up
         link add name hub address 02:00:00:00:00:09 up type bridge
@@ -100,10 +103,10 @@ def enter():
 
 def supervise(child, clean_up):
     """Returns the child's exit code. Calls clean_up() before it passes a signal on, and at the end."""
-    def pass_on(number, _):
+    def pass_on(*_):
         clean_up()
         with contextlib.suppress(ProcessLookupError):
-            os.kill(child, number)
+            os.kill(child, signal.SIGINT)  # after SIGTERM, unittest would go on to the next test
     signal.signal(signal.SIGINT, pass_on)
     signal.signal(signal.SIGTERM, pass_on)
     while True:
@@ -301,7 +304,8 @@ class Cluster(harness.Cluster):
 
     def __init__(self, disks, settings):
         self.disks, self.settings = disks, settings
-        super().__init__(by_hand=True)
+        # enter() deletes it from outside the namespaces, where nothing is mounted in it.
+        super().__init__(directory=tempfile.mkdtemp(dir=disks_folder.parent), by_hand=True)
 
     def plan_with_free_ports(self):
         self.dir.mkdir()
