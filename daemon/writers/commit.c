@@ -194,6 +194,15 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
     lease_step(l);
 }
 
+/* The lease would be over before the answer came. If the lock were kept, other nodes would wait
+ * one more round trip for its release. */
+static bool leader_is_far(const struct lease *l)
+{
+    const struct peer *leader = peers_find(l->node->peers, l->lock.leader);
+
+    return leader != NULL && leader->latency_ms >= LEASE_MS && l->reserved == NULL;
+}
+
 static void propose(struct lease *l)
 {
     struct lease_commit *c = &l->commit;
@@ -208,7 +217,7 @@ static void propose(struct lease *l)
     p->records = is_batch ? &c->joined : c->builder.records;
     p->n_records = is_batch ? 1 : c->builder.n_records;
     p->grant = l->lock.number != 0 ? l->lock.number : NO_GRANT;
-    p->keep = l->lock.number != 0 && (more_follow || lease_goes_on(l));
+    p->keep = l->lock.number != 0 && (more_follow || (lease_goes_on(l) && !leader_is_far(l)));
     p->all = is_batch || p->keep;
     p->data = l;
     p->done = proposed;
