@@ -14,6 +14,7 @@
 #include <xxhash.h>
 
 #include "daemon/raft/backend.h"
+#include "daemon/raft/messages.h"
 #include "tests/sim/sim.h"
 
 static int node_of(const uv_loop_t *loop)
@@ -285,11 +286,26 @@ static size_t flight_bytes(const struct flight *f)
     return bytes;
 }
 
+/* As in streams_in.c, the first seconds of a long message count as heartbeats. */
+static void beat_meanwhile(const struct flight *f, uint64_t ends_us)
+{
+    uint64_t takes_us = flight_bytes(f) * 1000000 / sick.links[f->from][f->to].bytes_per_s;
+    struct raft_message beat = message_heartbeat(&f->m);
+
+    beat.server_id = f->m.server_id;
+    for (uint64_t us = 20000; us < takes_us && us <= 2000000; us += 20000) {
+        at(the_network(), ends_us - takes_us + us, depart, flight_new(f->from, &beat), 0);
+    }
+}
+
 static void fly(struct flight *f)
 {
     uint64_t slow_us = sick_link_us(f->from, f->to, flight_bytes(f));
     uint64_t us = slow_us > 0 ? slow_us : rnd_between(50, 500);
 
+    if (slow_us > 0 && f->entries != NULL) {
+        beat_meanwhile(f, slow_us);
+    }
     if (chance(sim.delay)) {
         count(message_delayed);
         us = rnd_between(1000, 600000);
