@@ -535,6 +535,17 @@ class OneWay:
     def test_the_leader_does_not_hear_a_follower(self):
         self.one_way(lambda l, f: ([f[0]], [l], [l, f[1]]))
 
+    def test_the_node_that_reaches_both_takes_over(self):
+        self.create_table()
+        leader, (cut, third) = self.cluster.leader(), self.cluster.followers()
+        client = self.client(cut, timeout=1.0)
+        self.proxy.between("cut-one-way", [leader.id], [cut.id])
+        seconds = self.write_soon(client, "during", 30)
+        figure(f"{self.database}: the node without a link wrote after {seconds:.2f} s")
+        self.assertIs(self.cluster.leader(), third)
+        self.heal()
+        self.check_rows()
+
     def test_the_leader_hears_but_is_not_heard(self):
         self.one_way(lambda l, f: ([l], f, f))
 
