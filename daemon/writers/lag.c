@@ -54,7 +54,7 @@ enum lag_verdict lag_judge(struct lag *g, const struct lag_sample *s, uint64_t n
         verdict = LAG_FAR;
     } else if (is_stalled(g, s)) {
         verdict = LAG_STALLED;
-    } else if (g->held_ms >= LAG_SLICE_MS + s->queued_ms) {
+    } else if (g->held_ms >= LAG_SLICE_MS && s->granted_ms >= LAG_SLICE_MS + s->queued_ms) {
         verdict = LAG_REQUEUE;
     } else {
         return LAG_KEEP;

@@ -35,7 +35,7 @@ struct lag_sample
     bool awaits_entries; /* a few are on their way, and each shows only when it is whole */
     uint64_t txns_arrived, txns_missing;   /* in this node's log */
     uint64_t bytes_arrived, bytes_missing; /* of parcels */
-    uint64_t queued_ms;                    /* how long the node had waited for this grant */
+    uint64_t queued_ms, granted_ms;        /* how long the node waited for this grant, and has had it */
 };
 
 /* Zeroed whenever a client gets its turn. */

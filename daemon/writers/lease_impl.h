@@ -159,6 +159,12 @@ static inline struct baton *lease_baton(const struct lease *l)
     return replica_baton(&l->db->replica);
 }
 
+/* Has another node asked for the lock since it was granted? */
+static inline bool lease_was_wanted(const struct lease *l)
+{
+    return l->wanted_until >= l->lock.since + WANTED_MS;
+}
+
 /* ---- lease.c --------------------------------------------------------------------------- */
 
 /* The lease of db, made when it is first needed. NULL: out of memory. */

@@ -81,7 +81,8 @@ static struct lag_sample take_sample(struct lease *l)
                            .txns_arrived = excess(received, p->received),
                            .txns_missing = excess(l->lock.base.txid, received),
                            .bytes_missing = parcels_missing_bytes(l->node->parcels, db->name),
-                           .queued_ms = excess(l->lock.since, l->asked_at)};
+                           .queued_ms = excess(l->lock.since, l->asked_at),
+                           .granted_ms = now - l->lock.since};
 
     s.bytes_arrived = excess(p->bytes_missing, s.bytes_missing);
     s.moved = has_applied || (has_job ? has_run && job_catches_up(db, &s) : s.bytes_arrived > 0);
@@ -110,13 +111,12 @@ static struct lag_sample take_sample(struct lease *l)
 static bool holds_unused(const struct lease *l)
 {
     const struct db *db = l->db;
-    bool is_wanted = l->wanted_until >= l->lock.since + WANTED_MS;
 
     if (l->lock.number == 0 || (l->state == LEASE_LENT && !is_lending(l)) || lease_awaits_init(db)) {
         return false;
     }
     if (db->owner != DB_NOBODY) {
-        return is_wanted && l->reserved == NULL;
+        return lease_was_wanted(l) && l->reserved == NULL;
     }
     return db->applied.txid < l->lock.base.txid || !db_may_claim(db, DB_FOR_WRITER);
 }

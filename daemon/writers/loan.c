@@ -169,6 +169,18 @@ static bool has_had_its_time(struct lease *l)
            (lease_rules(l)->state == COMMIT_IDLE && now - l->active_at >= IDLE_MS);
 }
 
+/* The client of a large transaction counts itself in the baton only after its commit, and would
+ * begin a second one before the grant is closed. */
+static bool all_await_outcomes(const struct lease *l)
+{
+    const struct turn *t = l->holders;
+
+    while (t != NULL && t->txid != 0) {
+        t = t->next;
+    }
+    return l->holders != NULL && t == NULL;
+}
+
 /* Is nothing left to propose under a shared grant? */
 static bool is_all_decided(struct lease *l)
 {
@@ -189,7 +201,8 @@ static void step_shared(struct lease *l)
     while (l->loan.open && !is_over && l->queue != NULL && l->queue->shares) {
         turn_grant(l->queue);
     }
-    if (l->loan.open && (is_over || (all_have_come(l) && has_had_its_time(l)))) {
+    if (l->loan.open && (is_over || (all_have_come(l) && has_had_its_time(l)) ||
+                         (lease_was_wanted(l) && all_await_outcomes(l)))) {
         loan_close(l);
     }
     if (!l->loan.open && !l->loan.stopped) {

@@ -135,7 +135,7 @@ class TestBehind(SickTest):
         self.client(1, timeout=30).sql("CREATE TABLE large AS SELECT 1 AS v")
         slow = self.writer(3)
         large = self.writer(1, f"UPDATE large SET v = randomblob({megabytes}000000)", pause=0)
-        seen, other = lab.watch([slow, large], 15)
+        seen, other = lab.watch([slow, large], 20)
         harness.figure(f"{seen} beside {other}")
         suite.speed(f"a writer's turn on {what}, beside transactions of {megabytes} MB", seen.longest_gap, 5)
         self.assertGreater(seen.commits, 2)

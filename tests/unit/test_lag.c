@@ -35,6 +35,7 @@ static void expect(struct lag_sample s, enum lag_verdict wanted, uint64_t after_
     while (verdict == LAG_KEEP && s.txns_missing + s.bytes_missing > 0) {
         s.txns_missing -= s.txns_arrived;
         s.bytes_missing -= s.bytes_arrived;
+        s.granted_ms += TICK_MS;
         now += TICK_MS;
         verdict = lag_judge(&lag, &s, now);
     }
