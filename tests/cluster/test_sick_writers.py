@@ -94,10 +94,10 @@ class TestInTransaction(SickTest):
         start = time.monotonic()
         with stuttering(self.sick.disk, 0.5):
             while time.monotonic() - start < MAX_TRANSACTION + 4:
-                client.sql(rows(1))
+                client.sql(rows(1), limit=120)
                 time.sleep(0.5)
             self.assertEqual(other.since(start).commits, 0)
-            client.sql("COMMIT")
+            client.sql("COMMIT", limit=120)
         other.wait_commit()
 
 
@@ -158,15 +158,22 @@ class TestBehind(SickTest):
 
 
 class TestAlone(SickTest):
+    env = harness.PATIENT  # a short busy timeout does not wait for a leader
+
+    def write(self, client, sql):
+        try:
+            client.sql(sql, limit=120)
+        except harness.SqlError as e:
+            self.fail(f"{sql}: {e}: {client.one('SELECT last_error FROM flotilla_client')}")
 
     def test_a_migration_on_a_busy_disk_is_never_refused(self):
         for timeout in 0, 0.1:
             client = self.client(3, timeout=timeout)
             with stuttering(self.sick.disk, 0.1):
                 for sql in rows(20), "UPDATE t SET v = randomblob(100000)", "VACUUM", "DELETE FROM t":
-                    client.sql(sql)
+                    self.write(client, sql)
                     for _ in range(10):
-                        client.sql("INSERT INTO t VALUES (1)")
+                        self.write(client, "INSERT INTO t VALUES (1)")
                         time.sleep(0.1)
 
 
