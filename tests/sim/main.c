@@ -4,7 +4,7 @@
  *   sim --seed S [--nodes 3|5] [--trace]     one seed, again
  *   sim --figure8 [--trace]                  the scripted schedule
  *
- * --chaos SECONDS shortens the random faults before the liveness phase.
+ * --liveness adds the phase of liveness.c; --chaos SECONDS shortens the random faults before it.
  *
  * A run of at least 40 seeds fails when a kind of fault or of operation never
  * happened. Without --nodes, every third seed has 5 nodes and the others 3.
@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -28,7 +29,8 @@
 #define HEAL_US 60000000   /* and so long they may take to be good again */
 #define PARALLEL 2
 #define REPEATED 3
-#define REAL_SECONDS 100 /* of one seed */
+#define CPU_SECONDS 100   /* of one seed */
+#define REAL_SECONDS 1000 /* the same on a busy machine */
 #define DEMANDING 40 /* so many seeds must have seen everything */
 
 int __real_clock_gettime(clockid_t id, struct timespec *t);
@@ -107,6 +109,7 @@ static void run_child(uint64_t seed, int out)
     }
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);
+    setrlimit(RLIMIT_CPU, &(struct rlimit){CPU_SECONDS, CPU_SECONDS});
     alarm(REAL_SECONDS);
     run_seed();
     r.hash = sim.hash;
@@ -184,9 +187,9 @@ static void print_replay(uint64_t seed)
     if (want.figure8) {
         printf("sim: FAILED; again: %s --figure8 --trace\n", self);
     } else {
-        printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s --trace\n",
+        printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s%s --trace\n",
                (unsigned long long)seed, self, (unsigned long long)seed,
-               nodes_text, chaos_text);
+               nodes_text, chaos_text, want.liveness ? " --liveness" : "");
     }
 }
 
