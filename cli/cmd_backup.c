@@ -55,17 +55,17 @@ static bool has_good(json_t *status, const char *name)
     return strcmp(state, "good") == 0 || strcmp(state, "unchecked") == 0;
 }
 
-/* 0: cannot; 1: it knows no leader; 2: the leader; 3: a follower. */
+/* 0: cannot; 1: it is not ready; 2: the leader; 3: a follower. */
 static int rank(json_t *status, const struct args *a, const char *name)
 {
     if (status == NULL || !has_good(status, name) ||
         (a->node != 0 && json_number(status, "node_id", 0) != a->node)) {
         return 0;
     }
-    if (json_flag(status, "is_leader")) {
-        return 2;
+    if (!json_flag(status, "ready")) {
+        return 1;
     }
-    return json_number(status, "leader.id", 0) != 0 ? 3 : 1;
+    return json_flag(status, "is_leader") ? 2 : 3;
 }
 
 static unsigned long long txid_of(json_t *status, const char *name)

@@ -132,6 +132,12 @@ static int await(const char *http, const char *wanted, unsigned timeout_s,
     return CLI_TIMEOUT;
 }
 
+/* A drained node still votes, and another may be down or sick. */
+static bool is_needed(json_t *status)
+{
+    return json_number(status, "writes.may_fail", -1) == 0 && json_number(status, "writes.voters", 0) > 2;
+}
+
 static void show(json_t *status, const char *http, bool as_json)
 {
     long long id = json_number(status, "node_id", 0);
@@ -148,6 +154,9 @@ static void show(json_t *status, const char *http, bool as_json)
         json_decref(v);
     } else if (strcmp(phase_of(status), "off") == 0) {
         printf("node %lld is in service\n", id);
+    } else if (is_needed(status)) {
+        printf("node %lld is drained, but no more nodes may fail: see '%s status' before you stop it\n",
+               id, cli_program);
     } else {
         printf("node %lld is drained: it can be stopped; '%s drain --node %lld "
                "--off' puts it back\n",

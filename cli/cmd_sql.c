@@ -15,6 +15,8 @@
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600
 
+#define READY_MS 2000
+
 static const char usage[] =
     "usage: flotilla sql DATABASE [STATEMENTS] [--at MOMENT] [--node N]\n"
     "                [--timeout SECONDS] [--dir D | --nodes HOST:PORT,…]\n"
@@ -65,6 +67,25 @@ static int choose_node(struct targets *t, unsigned node)
         free(t->http[--t->n]);
     }
     return rc;
+}
+
+/* A node that is sick or cut off would let the statement wait, and a write cannot be repeated on
+ * another. If none is ready, the first one says why. */
+static unsigned first_ready(const struct targets *t)
+{
+    for (unsigned i = 0; i < t->n && t->n > 1; i++) {
+        struct fetch f;
+        bool is_ready;
+
+        fetch_init(&f, t->http[i], "/readyz");
+        (void)fetch_all_unless(&f, 1, READY_MS, -1);
+        is_ready = f.code != 0 && f.code != 503;
+        fetch_close(&f);
+        if (is_ready) {
+            return i;
+        }
+    }
+    return 0;
 }
 
 /* For nodes of older releases, which do not take NAME.db for NAME by themselves. */
@@ -138,6 +159,7 @@ static int run(struct sql *s, const struct args *a)
         snprintf(name, sizeof name, "%s", a->words[0]);
         find_database(s, name);
         s->database = name;
+        s->at = first_ready(&s->t);
         rc = run_input(s, a->words[1]);
     }
     targets_close(&s->t);

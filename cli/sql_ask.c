@@ -54,7 +54,7 @@ static bool only_reads(const char *text)
 static bool another_may(const struct sql *s, const struct fetch *f)
 {
     static const char *const codes[] = {"shutting_down", "overloaded", "worker_down", "no_history",
-                                        "history_damaged", "starting"};
+                                        "history_damaged", "starting", "disk_hangs"};
 
     for (size_t i = 0; f->code >= 400 && i < sizeof codes / sizeof codes[0]; i++) {
         if (strcmp(json_text(f->json, "error.code", ""), codes[i]) == 0) {

@@ -85,6 +85,21 @@ static unsigned count_reachable(const struct snapshot *s)
     return n;
 }
 
+/* The cause of a sickness that it reports of itself; or NULL. */
+static const char *sickness_of(const struct snapshot_node *n)
+{
+    json_t *problems = n->reachable ? json_at(n->status, "problems") : NULL;
+
+    for (size_t i = 0; i < json_array_size(problems); i++) {
+        json_t *p = json_array_get(problems, i);
+
+        if (json_equal(json_array_get(json_at(p, "nodes"), 0), json_at(n->status, "node_id"))) {
+            return json_text(p, "cause", NULL);
+        }
+    }
+    return NULL;
+}
+
 /* What is wrong with a node, in some words; malloc'd. */
 static char *state_text(const struct snapshot_node *n)
 {
@@ -95,6 +110,9 @@ static char *state_text(const struct snapshot_node *n)
     }
     if (!json_flag(n->status, "ready")) {
         return format("%s", why[0] != '\0' ? why : "not ready");
+    }
+    if (sickness_of(n) != NULL) {
+        return format("%s", sickness_of(n));
     }
     return format(json_flag(n->status, "disk_low") ? "disk low" : "ok");
 }
@@ -496,6 +514,11 @@ char *watch_line(const struct snapshot *before, const struct snapshot *now,
     {
         fprintf(f, " txid.%s=%llu", name,
                 (unsigned long long)snapshot_newest(now, name));
+    }
+    for (unsigned i = 0; i < now->n; i++) {
+        if (sickness_of(&now->node[i]) != NULL) {
+            fprintf(f, " sick.%u=%s", now->node[i].id, sickness_of(&now->node[i]));
+        }
     }
     write_events(f, events);
     fclose(f);

@@ -160,22 +160,32 @@ size_t channel_unsent(const struct channel *ch)
     return ioctl(socket_of(ch), SIOCOUTQNSD, &n) == 0 ? (size_t)n : 0;
 }
 
+static bool ask_tcp(const struct channel *ch, struct tcp_info *info)
+{
+    socklen_t n = sizeof *info;
+
+    return getsockopt(socket_of(ch), IPPROTO_TCP, TCP_INFO, info, &n) == 0;
+}
+
 bool channel_is_stuck(const struct channel *ch)
 {
-    struct tcp_info info = {0};
-    socklen_t n = sizeof info;
+    struct tcp_info info;
 
-    return getsockopt(socket_of(ch), IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
-           info.tcpi_retransmits >= 2;
+    return ask_tcp(ch, &info) && info.tcpi_retransmits >= 2;
 }
 
 bool channel_is_mute(const struct channel *ch, unsigned ms)
 {
-    struct tcp_info info = {0};
-    socklen_t n = sizeof info;
+    struct tcp_info info;
 
-    return getsockopt(socket_of(ch), IPPROTO_TCP, TCP_INFO, &info, &n) == 0 &&
-           info.tcpi_last_ack_recv <= ms && info.tcpi_last_data_recv > ms;
+    return ask_tcp(ch, &info) && info.tcpi_last_ack_recv <= ms && info.tcpi_last_data_recv > ms;
+}
+
+double channel_round_trip_ms(const struct channel *ch)
+{
+    struct tcp_info info;
+
+    return ask_tcp(ch, &info) ? info.tcpi_rtt / 1000.0 : -1;
 }
 
 void channel_discard_unsent(struct channel *ch)

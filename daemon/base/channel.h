@@ -84,6 +84,9 @@ bool channel_is_stuck(const struct channel *ch);
  * that for a process that does not run. */
 bool channel_is_mute(const struct channel *ch, unsigned ms);
 
+/* The round trip as TCP measures it, without the time that either process takes; < 0: unknown. */
+double channel_round_trip_ms(const struct channel *ch);
+
 /* Keeps the kernel from sending what is left after channel_close. */
 void channel_discard_unsent(struct channel *ch);
 

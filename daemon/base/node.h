@@ -109,6 +109,7 @@ struct node
     uint64_t alive_cpu_ns; /* node_cpu_ns() then */
     bool disk_is_busy; /* so the loop leaves even short jobs to workers; members/health.h */
     bool disk_hangs;
+    bool is_sick; /* its disk hangs while another's is well; if all are that slow, all go on working */
     bool closing;
 
     struct credentials *credentials;

@@ -31,6 +31,7 @@
 #include "daemon/db/catch_up.h"
 #include "daemon/db/db.h"
 #include "daemon/db/held_view.h"
+#include "daemon/db/resync.h"
 #include "daemon/db/upkeep.h"
 
 #define HURRY_MS 20
@@ -392,7 +393,8 @@ static int check_begin(const struct node *n, const struct db *db,
     if (db == NULL) {
         return n->replayed ? FLO_NOTFOUND : FLO_NOLEADER;
     }
-    if (db->state != DB_IS_GOOD && !db_is_waking(db)) {
+    if ((db->state != DB_IS_GOOD && !db_is_waking(db)) ||
+        (db->scrub.unrepaired && resync_has_source(db))) { /* its repair is about to begin */
         return FLO_DESYNCED;
     }
     if (want.exact && db->applied.txid > want.txid) {

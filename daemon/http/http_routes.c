@@ -646,6 +646,12 @@ static enum MHD_Result answer_from_status(const struct route *r, const char *res
     return result;
 }
 
+static bool reads_files(const struct route *r)
+{
+    return r->serve == get_backup || r->serve == get_pages || r->serve == http_history ||
+           r->serve == http_dropped || r->serve == http_archive;
+}
+
 enum MHD_Result http_route(struct http_request *req, const char *path,
                            const char *method)
 {
@@ -661,6 +667,10 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
     }
     if (r == NULL) {
         return http_reply_no_path(req->c);
+    }
+    if (req->node->is_sick && reads_files(r)) {
+        return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS,
+                                NULL);
     }
     star = strchr(r->path, '*');
     if (star != NULL) {

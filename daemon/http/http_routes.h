@@ -9,6 +9,7 @@
 #include "trust/token.h"
 
 /* The text of 503 "starting". */
+#define HTTP_TEXT_DISK_HANGS "this node's disk does not answer; nothing was done: ask another node"
 #define HTTP_TEXT_STARTING                                                                         \
     "this node has not heard from a leader since it started, and does not know yet whether there " \
     "is such a database; nothing was done: ask another node"

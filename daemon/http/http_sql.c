@@ -134,7 +134,9 @@ bool http_sql_admit(struct node *n, enum role role, struct kv_job *job)
     const struct db *db = db_find(n, job->request.id);
 
     job->request.limits = limits_of(n, role);
-    if (db == NULL && !n->replayed) {
+    if (n->is_sick && job->request.baton[0] == '\0') { /* a stream cannot move to another node */
+        kv_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS);
+    } else if (db == NULL && !n->replayed) {
         kv_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "starting", HTTP_TEXT_STARTING);
     } else if (db == NULL) {
         kv_job_refuse(job, MHD_HTTP_NOT_FOUND, "not_found",

@@ -14,7 +14,20 @@
 
 #define WORSE_MS 1200 /* when a node starts or ends, the others notice at different moments */
 
-/* A parcel fills any link, so round trips say nothing meanwhile. */
+/* A parcel or resync fills any link, so round trips say nothing meanwhile. TCP must agree, or a busy
+ * processor would pass for a slow link. */
+static bool is_late(const struct node *n, const struct peer *p, unsigned share)
+{
+    double tcp_ms;
+
+    if (p->latency_ms * share <= n->settings.election_ms || n->parcels->list != NULL ||
+        uv_now(n->loop) < p->congested_until || p->link->closing) {
+        return false;
+    }
+    tcp_ms = channel_round_trip_ms(p->link->channel);
+    return tcp_ms < 0 || tcp_ms * share > n->settings.election_ms;
+}
+
 static struct link_count count_links(const struct node *n, struct link_watch *watches,
                                      unsigned share)
 {
@@ -23,7 +36,6 @@ static struct link_count count_links(const struct node *n, struct link_watch *wa
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
         struct link_watch *w = &watches[i];
-        bool is_late = p->latency_ms * share > n->settings.election_ms && n->parcels->list == NULL;
 
         if (p->gone) {
             *w = (struct link_watch){0};
@@ -32,7 +44,7 @@ static struct link_count count_links(const struct node *n, struct link_watch *wa
             w->late_since = 0;
             continue;
         }
-        link_watch_note(w, is_late, p->reported_at, n->counters.record_bytes);
+        link_watch_note(w, is_late(n, p, share), p->reported_at, n->counters.record_bytes);
         c.all++;
         c.slow += uv_now(n->loop) < w->slow_until;
     }
@@ -47,6 +59,7 @@ static bool is_to_blame(const struct reach *r, const struct node *n)
         const struct peer *p = &n->peers->list[i];
 
         if (p->link != NULL && uv_now(n->loop) < r->as_leader[i].slow_until &&
+            r->as_leader[i].late_since != 0 && /* else it has recovered */
             p->health.slow_links <= n->slow_links) {
             return true;
         }

@@ -62,7 +62,8 @@ static void look_at_disk(struct health *h)
     h->own.disk_is_slow = pace >= DISK_SLOW;
 }
 
-/* A spare is sent nothing, and a member without room has said why it stores nothing. */
+/* A spare is sent nothing, and a member without room has said why it stores nothing. The peer link
+ * counts too, because large transactions travel on it. */
 static bool is_behind(struct health *h, const struct peer *p, struct follower_watch *w)
 {
     struct node *n = h->node;
@@ -78,7 +79,7 @@ static bool is_behind(struct health *h, const struct peer *p, struct follower_wa
                                                    .stored = stored,
                                                    .contact = raft_guard_last_contact(n->guard, p->id)},
                         h->clock, limit_ms(h));
-    return w->is_behind;
+    return w->is_behind || p->latency_ms >= (double)limit_ms(h);
 }
 
 /* A daemon whose loop waits for the disk cannot say so. The finding outlasts the link. */
@@ -96,12 +97,14 @@ static void look_at_members(struct health *h)
     struct peers *peers = h->node->peers;
 
     h->own.linked.n = h->own.behind.n = 0;
+    h->node->is_sick = false;
     for (unsigned i = 0; i < peers->n; i++) {
         struct peer *p = &peers->list[i];
 
         look_for_silence(p);
         if (p->link != NULL) {
             add(&h->own.linked, p->id);
+            h->node->is_sick |= h->own.disk_hangs && !p->health.disk_is_slow;
         }
         if (is_behind(h, p, &h->followers[i])) {
             add(&h->own.behind, p->id);
@@ -200,6 +203,20 @@ static const struct health_report *report_of(const struct health *h, uint32_t id
     return p != NULL && p->link != NULL && p->health.is_known ? &p->health : NULL;
 }
 
+static bool others_hear(const struct health *h, uint32_t id)
+{
+    const struct peers *peers = h->node->peers;
+
+    for (unsigned i = 0; i < peers->n; i++) {
+        const struct health_report *r = report_of(h, peers->list[i].id);
+
+        if (r != NULL && has(&r->linked, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static enum ailment ailment_of(const struct health *h, uint32_t id)
 {
     const struct health_report *r = report_of(h, id), *leader = report_of(h, h->node->view.id);
@@ -208,7 +225,7 @@ static enum ailment ailment_of(const struct health *h, uint32_t id)
     if (r != NULL && r->disk_hangs) {
         return AILMENT_DISK_HANGS;
     }
-    if (p != NULL && p->is_mute) {
+    if (p != NULL && p->is_mute && !others_hear(h, id)) {
         return AILMENT_SILENT;
     }
     if (leader != NULL && has(&leader->behind, id) && voters_connected(h->node, id)) {
@@ -222,24 +239,12 @@ static uint32_t id_at(const struct health *h, unsigned place)
     return place == SELF ? h->node->settings.id : h->node->peers->list[place].id;
 }
 
-/* Does this node, or any that it hears, have a link to that member? */
-static bool is_running(const struct health *h, uint32_t id)
-{
-    bool runs = voters_connected(h->node, id);
-
-    for (unsigned i = 0; i < h->node->peers->n && !runs; i++) {
-        const struct health_report *r = report_of(h, id_at(h, i));
-
-        runs = r != NULL && has(&r->linked, id);
-    }
-    return runs;
-}
-
 static bool misses(const struct health *h, uint32_t id, uint32_t other)
 {
     const struct health_report *r = report_of(h, id);
 
-    return r != NULL && !has(&r->linked, other) && is_running(h, other);
+    return r != NULL && !has(&r->linked, other) &&
+           (voters_connected(h->node, other) || others_hear(h, other));
 }
 
 static void look_at_link(struct health *h, unsigned a, unsigned b)

@@ -81,6 +81,10 @@ class TestOneDisk(SickTest):
         self.assert_all_name((2, 3), ("disk_hangs", 1), "its disk hangs")
         self.assertIn("does not store", self.cluster.cli("transfer", "--node", "1").stderr)
         self.assertIn("no majority", self.cluster.cli("member", "demote", "3").stderr)
+        self.assertIn("no more nodes may fail", self.cluster.order("drain", "--node", "3"))
+        self.cluster.order("sql", "app", "INSERT INTO t VALUES (1)")
+        self.cluster.order("backup", "app", "copy.db")
+        self.assertIn("disk does not answer", self.cluster.cli("history", "app").stderr)
         self.cluster[3].kill()
         wait_for("the verdict", lambda: self.cluster[2].status()["writes"]["state"].startswith("fail"))
 
@@ -193,6 +197,8 @@ class TestOtherCauses(SickTest):
             self.assertLessEqual(set(causes(problems)), {("link_slow", 3, 1)})
             time.sleep(0.2)
         self.assertEqual([(p["check"], p["why"]) for p in problems], [("node 3", "does not answer")])
+        self.cluster.order("sql", "app", "INSERT INTO t VALUES (1)", "--nodes",
+                           ",".join(f"{self.cluster[n].host}:{self.cluster[n].http_port}" for n in (3, 1)))
 
 
 if __name__ == "__main__":
