@@ -108,7 +108,8 @@ static inline bool ailment_stops_storing(enum ailment a)
     return a >= AILMENT_BEHIND;
 }
 
-/* A client whose write transaction is older than max-transaction-ms, and has kept others waiting. */
+/* A client whose write transaction has kept others waiting, and is older than max-transaction-ms or
+ * on a disk that hangs. */
 struct blocker
 {
     uint32_t pid;  /* 0: there is none */

@@ -81,8 +81,8 @@ static void tell_blocker(struct listener *l, const struct member_status *m)
     } else if (b->pid != 0) {
         p.cause = "lock_held";
         p.remedy = "wait for it, or end that process, which rolls its transaction back";
-        tell(l, m, p, "keeps other writers of %s waiting: its process %u holds the write lock for a "
-             "long transaction", b->database, b->pid);
+        tell(l, m, p, "keeps other writers of %s waiting: its process %u holds the write lock",
+             b->database, b->pid);
     }
 }
 
@@ -104,7 +104,7 @@ unsigned sickness_each(const struct node_status *s, problem_cb *cb, void *data)
                 tell(&l, m, p, "has no link with node %u, although both run", p.peer);
             }
         }
-        if (m->ailment != AILMENT_DISK_HANGS) { /* else the process waits for the disk too */
+        if (m->ailment != AILMENT_DISK_HANGS || !m->blocker.is_stuck) { /* else the disk is to blame */
             tell_blocker(&l, m);
         }
     }

@@ -25,7 +25,8 @@ static bool is_late(const struct node *n, const struct peer *p, unsigned share)
         return false;
     }
     tcp_ms = channel_round_trip_ms(p->link->channel);
-    return tcp_ms < 0 || tcp_ms * share > n->settings.election_ms;
+    return tcp_ms < 0 || tcp_ms * share > n->settings.election_ms ||
+           channel_unsent(p->link->channel) > 0;
 }
 
 static struct link_count count_links(const struct node *n, struct link_watch *watches,

@@ -36,7 +36,7 @@ void lease_enter(struct lease *l, enum lease_state next)
 bool lease_is_sound(const struct lease *l)
 {
     return l->lock.number != 0 && !l->lock.spent && l->db->state == DB_IS_GOOD &&
-           !l->db->displaced && !lease_node_is_sick(l);
+           !l->db->displaced && !l->node->is_sick;
 }
 
 /* May it go on to another turn? A leader of the first release ends the lock with each commit. */
@@ -567,7 +567,7 @@ struct blocker leases_blocker(const struct node *n)
     for (const struct db *db = n->dbs; db != NULL && (b.pid == 0 || b.is_stuck); db = db->next) {
         const struct lease *l = db->lease;
         bool is_long = lease_writer_pid(db) != 0 && l->state == LEASE_LENT &&
-                       l->watch.grant == l->loan.grant && l->watch.told;
+                       l->watch.grant == l->loan.grant && (l->watch.told || n->is_sick);
 
         if (lease_stuck_pid(db) != 0 ||
             (is_long && (l->queue != NULL || l->wanted_until > l->watch.since))) {

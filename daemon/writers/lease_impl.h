@@ -207,9 +207,6 @@ void lease_claim(struct lease *l);
 /* Begins each step. Gives the lock back if others have waited long enough for this replica. */
 void lease_look_at_replica(struct lease *l);
 
-/* Does this node's disk hang while another's is well? If all are that slow, all go on writing. */
-bool lease_node_is_sick(const struct lease *l);
-
 /* False while a grant would only hold up the other nodes. */
 bool lease_could_use_lock(const struct lease *l);
 

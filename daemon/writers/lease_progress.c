@@ -140,21 +140,9 @@ void lease_look_at_replica(struct lease *l)
     }
 }
 
-bool lease_node_is_sick(const struct lease *l)
-{
-    const struct peers *p = l->node->peers;
-
-    for (unsigned i = 0; l->node->disk_hangs && i < p->n; i++) {
-        if (p->list[i].link != NULL && !p->list[i].health.disk_is_slow) {
-            return true;
-        }
-    }
-    return false;
-}
-
 bool lease_could_use_lock(const struct lease *l)
 {
     enum lag_verdict verdict = l->progress.verdict;
 
-    return verdict != LAG_STALLED && verdict != LAG_FAR && !lease_node_is_sick(l);
+    return verdict != LAG_STALLED && verdict != LAG_FAR && !l->node->is_sick;
 }

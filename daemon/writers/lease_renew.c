@@ -66,7 +66,7 @@ static bool has_worked(struct lease *l, const struct turn *t, bool is_active)
     if (a->wrote || (t != NULL && t->spoke)) {
         return true;
     }
-    return !lease_node_is_sick(l) && (is_active || lease_rules(l)->state == COMMIT_WRITTEN);
+    return !l->node->is_sick && (is_active || lease_rules(l)->state == COMMIT_WRITTEN);
 }
 
 static void watch(struct lease *l)

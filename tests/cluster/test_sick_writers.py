@@ -1,7 +1,6 @@
 #!/usr/bin/python3
 """The write lock beside a sick node: it keeps the lock only while it makes progress."""
 import contextlib
-import threading
 import time
 
 import harness
@@ -18,21 +17,9 @@ def rows(megabytes):
 
 @contextlib.contextmanager
 def stuttering(disk, seconds):
-    """A slow disk: it answers for a moment after each pause of that length."""
-    done = threading.Event()
-
-    def stutter():
-        while not done.is_set():
-            lab.run("fsfreeze", "--freeze", disk.below)
-            done.wait(seconds)
-            disk.release()
-    thread = threading.Thread(target=stutter)
-    thread.start()
-    try:
-        yield
-    finally:
-        done.set()
-        thread.join()
+    disk.slow_down(seconds)
+    yield
+    disk.release()
 
 
 class SickTest(lab.LabTest):

@@ -425,21 +425,16 @@ static void a_fence_that_cannot_be_lent_holds_up_no_other_node(void **state)
 
 static void a_node_does_not_ask_while_only_its_disk_hangs(void **state)
 {
-    struct peers *peers = w.f->n->peers;
-    struct link link;
-
     (void)state;
-    peers->list[peers->n++] = (struct peer){.id = 9, .link = &link};
-    w.f->n->disk_hangs = true;
+    w.f->n->disk_hangs = w.f->n->is_sick = true;
     ask(0, 100);
     ask(1, PATIENT_MS);
     pass(100);
     assert_int_equal(w.n_requests, 0);
     assert_non_null(strstr(w.answer.result.text, "disk"));
-    peers->list[peers->n - 1].health.disk_is_slow = true;
+    w.f->n->is_sick = false;
     pass(1);
     assert_int_equal(w.n_requests, 1);
-    peers->list[--peers->n].link = NULL;
     grant();
     release(1, 0);
 }
