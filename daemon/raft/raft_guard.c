@@ -38,6 +38,7 @@
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/raft/fatal.h"
+#include "daemon/raft/messages.h"
 
 #define INFLIGHT_MAX 32
 #define INSTALL_TIMEOUT_MS 1000
@@ -71,8 +72,37 @@ void guard_notify(struct raft_guard *g)
 
 /* --- G1, G8, G13: recv, tick, and what runs before the loop sleeps ------------- */
 
+/* G21: raft answers a message of an earlier term with the current term and an uninitialised last
+ * index, and rejects only its previous index. A snapshot has none, so the answer reads as a success.
+ * If the sender leads again by then, it takes its whole log for acknowledged. */
+static void ensure_rejection(const struct raft_guard *g, struct raft_message *message)
+{
+    raft_term term = raft_current_term(g->raft);
+
+    if (message->type == RAFT_INSTALL_SNAPSHOT && message->install_snapshot.term < term) {
+        struct raft_message heartbeat = message_heartbeat(message);
+
+        guard_free_install(message);
+        *message = heartbeat;
+    }
+    if (message->type == RAFT_APPEND_ENTRIES && message->append_entries.term < term &&
+        message->append_entries.prev_log_index == 0) {
+        message->append_entries.prev_log_index = 1;
+    }
+}
+
+/* G21: such an answer from a node of an older release. */
+static bool acknowledges_too_much(const struct raft_guard *g, const struct raft_message *message)
+{
+    const struct raft_append_entries_result *r = &message->append_entries_result;
+
+    return message->type == RAFT_APPEND_ENTRIES_RESULT && r->term == raft_current_term(g->raft) &&
+           r->rejected == 0 && r->last_log_index > raft_last_index(g->raft);
+}
+
 void guard_deliver(struct raft_guard *g, struct raft_message *message)
 {
+    ensure_rejection(g, message);
     g->depth++;
     g->recv(g->io, message);
     g->depth--;
@@ -183,7 +213,7 @@ static void on_recv(struct raft_io *io, struct raft_message *message)
 {
     struct raft_guard *g = guard_of(io);
 
-    if (!admit(g, message)) {
+    if (!admit(g, message) || acknowledges_too_much(g, message)) {
         drop(message);
         return;
     }

@@ -57,6 +57,7 @@ static struct fake
     /* what reached raft's side */
     unsigned n_ticks, n_received, n_changed, n_before, n_contradicted;
     unsigned n_received_entries;
+    raft_index received_prev;
     unsigned heartbeat_in_tick;
     raft_time mark_in_tick;
     raft_time later; /* ms since the start */
@@ -152,6 +153,7 @@ static void raft_recv(struct raft_io *io, struct raft_message *message)
              message->server_address);
     if (message->type == RAFT_APPEND_ENTRIES) {
         fake.n_received_entries = message->append_entries.n_entries;
+        fake.received_prev = message->append_entries.prev_log_index;
     }
     if (message->type == RAFT_INSTALL_SNAPSHOT) {
         raft_configuration_close(&message->install_snapshot.conf);
@@ -532,6 +534,26 @@ static void installing_peer_is_spared_announcements(void **state)
     fake.send_cbs[0](fake.send_reqs[0], 0);
     raft_configuration_close(&m.install_snapshot.conf);
     raft_free(m.install_snapshot.data.base);
+}
+
+/* G21: raft rejects a stale message by its previous index, and 0 would mean success. */
+static void stale_messages_acknowledge_nothing(void **state)
+{
+    struct raft_message answer = {.type = RAFT_APPEND_ENTRIES_RESULT, .server_id = 2};
+
+    (void)state;
+    fake.raft.current_term = 9;
+    receive_install(100);
+    assert_int_equal(fake.received, RAFT_APPEND_ENTRIES);
+    assert_int_not_equal(fake.received_prev, 0);
+
+    answer.server_address = "b:1";
+    answer.append_entries_result = (struct raft_append_entries_result){.term = 9, .last_log_index = 1};
+    fake.recv(&fake.io, &answer);
+    assert_int_equal(fake.n_received, 1);
+    answer.append_entries_result.term = 10;
+    fake.recv(&fake.io, &answer);
+    assert_int_equal(fake.n_received, 2);
 }
 
 /* A held message dies with the guard; ASAN sees a leak. */
@@ -1519,6 +1541,7 @@ int main(void)
         FAKE(install_waits_for_local_snapshot),
         FAKE(install_passes_otherwise),
         FAKE(install_held_at_close),
+        FAKE(stale_messages_acknowledge_nothing),
         FAKE(installing_peer_is_spared_announcements),
         FAKE(cancelled_append_at_close),
         FAKE(local_snapshot_waits_for_go),
