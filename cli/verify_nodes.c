@@ -639,23 +639,36 @@ static void show_difference(const char *name, json_t *x)
     json_decref(told);
 }
 
+static bool is_corrupt(json_t *node)
+{
+    const char *sum = json_text(node, "pages_checksum", NULL);
+
+    return sum != NULL && strcmp(sum, json_text(node, "checksum", "")) != 0;
+}
+
 /* Whose pages are not those of its position, and what to do about it. */
 static void show_culprits(const char *name, json_t *d)
 {
     json_t *nodes = json_at(d, "nodes");
+    bool all = true;
 
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        all = all && is_corrupt(json_array_get(nodes, i));
+    }
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         json_t *n = json_array_get(nodes, i);
         const char *sum = json_text(n, "pages_checksum", NULL);
         long long id = json_number(n, "id", 0);
 
-        if (sum == NULL || strcmp(sum, json_text(n, "checksum", "")) == 0) {
+        if (!is_corrupt(n)) {
             continue;
         }
         printf("%s: node %lld does not hold what was written: its pages add up "
                "to %s, not to %s; ",
                name, id, sum, json_text(n, "checksum", "?"));
-        if (json_flag(n, "leads")) {
+        if (all) {
+            printf("no node compared is intact: see '%s restore --help'\n", cli_program);
+        } else if (json_flag(n, "leads")) {
             printf("it leads: '%s transfer', then '%s resync --target %lld'\n",
                    cli_program, cli_program, id);
         } else {
