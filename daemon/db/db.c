@@ -93,6 +93,9 @@ void db_set_state(struct db *db, enum db_state state)
     if (state == DB_IS_GOOD && (db->state != DB_IS_OPENING || !db->scrub.unrepaired)) {
         scrub_forget(&db->scrub); /* merely reopening the files repairs no page */
     }
+    if (state == DB_IS_GOOD && db->state == DB_IS_OPENING) { /* a grant may take it ahead of the log at once */
+        db->proven |= db->node->replayed && db->applied.txid <= db->fsm.txid;
+    }
     db->state = state;
     db->is_routine = false;
     catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */

@@ -42,10 +42,12 @@ static struct link_count count_links(const struct node *n, struct link_watch *wa
             *w = (struct link_watch){0};
         }
         if (p->link == NULL) {
-            w->late_since = 0;
+            w->noted_at = w->late_ms = 0;
             continue;
         }
-        link_watch_note(w, is_late(n, p, share), p->reported_at, n->counters.record_bytes);
+        if (p->latency_ms >= 0) {
+            link_watch_note(w, is_late(n, p, share), p->reported_at, n->counters.record_bytes);
+        }
         c.all++;
         c.slow += uv_now(n->loop) < w->slow_until;
     }
@@ -60,7 +62,7 @@ static bool is_to_blame(const struct reach *r, const struct node *n)
         const struct peer *p = &n->peers->list[i];
 
         if (p->link != NULL && uv_now(n->loop) < r->as_leader[i].slow_until &&
-            r->as_leader[i].late_since != 0 && /* else it has recovered */
+            r->as_leader[i].late_ms != 0 && /* else it has recovered */
             p->health.slow_links <= n->slow_links) {
             return true;
         }

@@ -23,12 +23,14 @@
 #define RECOVERY_US 5000000 /* for each sick node */
 #define GAP_US 1000000
 #define SLOW_TURN_US (SIM_TRANSACTION_MS * 1000)
-#define STEADY_US 6000000 /* more than the longest gap */
+#define STEADY_US 6000000
+#define FULL_US 3000000 /* a leader's thin links may be full for so long after the recovery */
 #define LOOK_US 100000
 #define ELECTIONS_MAX 2 /* for each sick node */
 #define SNAPSHOT_BYTES (400u << 10)
 
 static unsigned n_sick;
+static uint64_t full_us, full_at; /* how long they have been, and when last */
 
 /* ---- Before ------------------------------------------------------------------------------ */
 
@@ -201,25 +203,47 @@ static void choose_minority(void)
 
 /* ---- What must hold ---------------------------------------------------------------------- */
 
-static bool is_slow(int i)
+/* A slow node still gets its turns, and its release of the lock takes a round trip. One that hangs or
+ * is cut off may cost the others nothing. */
+static uint64_t turn_us(int i)
 {
-    bool slow = sick.disks[i].state == DISK_IS_SLOW;
+    uint64_t trip_us = 0;
 
     for (int k = 0; k < (int)sim.n; k++) {
-        slow |= !sick.nodes[k] && sick.links[i][k].delay_us + sick.links[k][i].delay_us > 0;
+        uint64_t us = sick.links[i][k].delay_us + sick.links[k][i].delay_us;
+
+        trip_us = !sick.nodes[k] && us > trip_us ? us : trip_us;
     }
-    return slow;
+    return trip_us > 0 || sick.disks[i].state == DISK_IS_SLOW ? SLOW_TURN_US + trip_us : 0;
 }
 
-/* A slow node still gets its turns. One that hangs or is cut off may cost the others nothing. */
 static uint64_t gap_us(void)
 {
-    uint64_t us = GAP_US;
+    uint64_t us = GAP_US + full_us;
 
     for (int i = 0; i < (int)sim.n; i++) {
-        us += sick.nodes[i] && is_slow(i) ? SLOW_TURN_US : 0;
+        us += sick.nodes[i] ? turn_us(i) : 0;
     }
     return us;
+}
+
+/* A thin link shows only when a large write fills it, which may be after the recovery. */
+static void watch_thin_leader(uint64_t recovered_at)
+{
+    int leader = leader_now();
+    bool is_full = false;
+
+    for (int k = 0; leader >= 0 && sick.nodes[leader] && k < (int)sim.n; k++) {
+        is_full |= !sick.nodes[k] && (sick.links[leader][k].busy_until > sim.now + LOOK_US ||
+                                      sick.links[k][leader].busy_until > sim.now + LOOK_US);
+    }
+    if (is_full) {
+        full_at = sim.now;
+        full_us += sim.now >= recovered_at ? LOOK_US : 0;
+    }
+    if (full_us > FULL_US) {
+        broken("node %d leads on with full links", leader + 1);
+    }
 }
 
 static void check_clients(int i, uint64_t recovered_at)
@@ -239,10 +263,13 @@ static void watch(uint64_t recovered_at, uint64_t until)
     while (sim.now + LOOK_US < until) {
         run_until(sim.now + LOOK_US);
         truth_observe();
+        watch_thin_leader(recovered_at);
         for (int i = 0; i < (int)sim.n; i++) {
             if (!sick.nodes[i] && sim.now >= recovered_at) {
                 check_clients(i, recovered_at);
-                truth_check(i);
+                if (sim.now > full_at + GAP_US) {
+                    truth_check(i);
+                }
             }
         }
     }

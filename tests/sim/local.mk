@@ -24,4 +24,5 @@ FROM = 1
 check-sim: tests/sim/sim$(EXEEXT)
 	tests/sim/sim --figure8
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM)
+	tests/sim/sim --seeds $(SEEDS) --from $(FROM) --liveness --chaos 0
 .PHONY: check-sim

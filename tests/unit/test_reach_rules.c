@@ -21,15 +21,19 @@ static void a_slow_link_is_remembered(void **state)
     assert_int_equal(w.slow_until, 1 + LINK_SLOW_AFTER_MS + LINK_SLOW_FOR_MS);
 }
 
-static void a_link_that_is_quick_now_and_then_is_not_slow(void **state)
+static void a_link_is_slow_only_if_it_is_often_late(void **state)
 {
     struct link_watch w = {0};
 
     (void)state;
     for (uint64_t at = 100; at < 60000; at += 100) {
-        link_watch_note(&w, at % LINK_SLOW_AFTER_MS != 0, at, 0);
+        link_watch_note(&w, at % 5000 < 500, at, 0);
     }
     assert_int_equal(w.slow_until, 0);
+    for (uint64_t at = 60000; at < 64000; at += 100) {
+        link_watch_note(&w, at % 1000 < 500, at, 0);
+    }
+    assert_int_not_equal(w.slow_until, 0);
 }
 
 static void a_full_link_is_not_slow(void **state)
@@ -58,7 +62,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_slow_link_is_remembered),
-        cmocka_unit_test(a_link_that_is_quick_now_and_then_is_not_slow),
+        cmocka_unit_test(a_link_is_slow_only_if_it_is_often_late),
         cmocka_unit_test(a_full_link_is_not_slow),
         cmocka_unit_test(a_slow_link_beats_none_and_equals_stay),
     };
