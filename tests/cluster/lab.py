@@ -151,14 +151,15 @@ class Disk:
     def freeze(self):
         run("fsfreeze", "--freeze", self.top)
 
-    def slow_down(self, seconds):
+    def slow_down(self, seconds, answers_for=0.0002):
+        """By default, about one write gets through after each pause."""
         def brake():
             folder = os.open(self.below, os.O_RDONLY)
             while not self.released.is_set():
                 fcntl.ioctl(folder, FIFREEZE)
                 self.released.wait(seconds)
                 fcntl.ioctl(folder, FITHAW)
-                time.sleep(0.0002)  # for the writes that wait
+                time.sleep(answers_for)
             os.close(folder)
         self.released.clear()
         self.brake = threading.Thread(target=brake, daemon=True)

@@ -17,7 +17,7 @@ def rows(megabytes):
 
 @contextlib.contextmanager
 def stuttering(disk, seconds):
-    disk.slow_down(seconds)
+    disk.slow_down(seconds, answers_for=0.01)
     yield
     disk.release()
 
