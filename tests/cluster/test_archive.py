@@ -126,12 +126,12 @@ class ArchiveTest(harness.ClusterTest):
         done = subprocess.run(
             ["sqlite3", "-bail", ":memory:", f".load {readers[0]} sqlite3_litestreamvfs_init",
              ".open file:archived.db?vfs=litestream", "SELECT 1 FROM sqlite_schema LIMIT 0",
-             f".system timeout 30 sh -c 'until grep -q \"hydration [cf]\" {log}; do sleep 0.05; done'", *statements],
+             f".system timeout 30 sh -c 'until grep -q hydration.[cf] {log}; do sleep 0.05; done'", *statements],
             env={"PATH": os.environ["PATH"], **self.place.env, "LITESTREAM_LOG_FILE": str(log),
                  "LITESTREAM_LOG_LEVEL": "debug", "LITESTREAM_HYDRATION_ENABLED": "true",
                  "LITESTREAM_REPLICA_URL": self.place.line_url(f"{self.database}.db"), "TMPDIR": str(self.cluster.base)},
             cwd=self.cluster.base, text=True, capture_output=True, timeout=60 * SLOWNESS)
-        self.assertEqual(done.returncode, 0, done.stderr + log.read_text()[-2000:])
+        self.assertEqual((done.returncode, done.stderr), (0, ""), log.read_text()[-2000:])
         self.assertIn("hydration complete", log.read_text())
         return done.stdout.split()
 
