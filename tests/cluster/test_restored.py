@@ -7,6 +7,7 @@ import signal
 import time
 
 import harness
+import suite
 from harness import wait_for
 
 
@@ -119,7 +120,6 @@ ORDERS = {
     "it_has_compacted_others_are_beyond": (40, 60000, 150, 100, False),
     "all_have_compacted": (80, 60000, 40, 60000, False),
     "all_have_compacted_others_are_beyond": (40, 60000, 80, 60000, True),
-    "large_transactions": (1, 30_000_000, 2, 30_000_000, False),
 }
 
 
@@ -222,6 +222,11 @@ class TestOrders(harness.ClusterTest):
         self.assert_follows(late)
         kept = {d: rows for d, rows in latest.items() if rows - older.get(d, set())}
         wait_for("what only it had to be kept", lambda: self.kept_by(late) == kept)
+
+    @suite.alone
+    def test_large_transactions(self):
+        """The 10 s include a resync of 60 MB, which other tests would slow down."""
+        self.check(1, 30_000_000, 2, 30_000_000, False)
 
     def test_one_that_was_only_away(self):
         """Nothing is set aside, though all that it knew was compacted."""
