@@ -16,8 +16,8 @@ struct db;
 #define RESYNC_SOURCES_MAX 4 /* served at once; more are told FLO_BUSY */
 #define RESYNC_TARGETS_MAX 4 /* of this node at once */
 #define RESYNC_HASHES_CHUNK (4u << 10) /* hashes in a message */
-#define RESYNC_BATCH_FIRST (32u << 10) /* bytes */
-#define RESYNC_ANSWER_MS 1000
+#define RESYNC_FLIGHT_FIRST (4u << 10) /* bytes */
+#define RESYNC_QUEUE_MS 400
 #define RESYNC_RETRY_MS 1000
 #define RESYNC_DOUBLINGS 6 /* of that pause: 64 s at most */
 
@@ -50,9 +50,17 @@ uint32_t resync_pick_source(const struct db *db);
  * the reason of may be over soon. */
 uint64_t resync_pause_after(int rc, unsigned failures);
 
-/* The size of the next batch of pages, given how long one of `bytes` took to be acknowledged. It aims
- * at RESYNC_ANSWER_MS, because all other messages on the link wait behind the batches. */
-size_t resync_batch_after(size_t bytes, uint64_t took_ms);
+/* Limits the pages in flight so that they queue for RESYNC_QUEUE_MS. All other messages wait behind
+ * them, and once a thin link's queue overflows, TCP pauses until the link seems dead. */
+struct resync_pace
+{
+    size_t flight_bytes;  /* one page may always be in flight */
+    uint64_t quickest_ms; /* of all answers: the delay that sending less would not cure */
+};
+#define RESYNC_PACE_FIRST ((struct resync_pace){RESYNC_FLIGHT_FIRST, UINT64_MAX})
+
+/* A batch was acknowledged. bytes: what was in flight once it had been sent. */
+void resync_pace_note(struct resync_pace *p, size_t bytes, uint64_t took_ms);
 
 /* Of the same again and again, the first, the second, the fourth, the eighth … is an event. */
 static inline bool resync_is_event(unsigned times)

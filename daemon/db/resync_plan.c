@@ -58,12 +58,19 @@ uint32_t resync_pick_source(const struct db *db)
     return best;
 }
 
-size_t resync_batch_after(size_t bytes, uint64_t took_ms)
+void resync_pace_note(struct resync_pace *p, size_t bytes, uint64_t took_ms)
 {
-    /* One quick answer may be a burst that the link allows, so it only doubles the size. */
-    size_t next = took_ms > RESYNC_ANSWER_MS / 2 ? bytes * RESYNC_ANSWER_MS / took_ms : 2 * bytes;
+    size_t most = (size_t)RESYNC_WINDOW * RESYNC_CHUNK_BYTES;
+    uint64_t queued_ms;
 
-    return next < RESYNC_CHUNK_BYTES ? next : RESYNC_CHUNK_BYTES;
+    p->quickest_ms = took_ms < p->quickest_ms ? took_ms : p->quickest_ms;
+    queued_ms = took_ms - p->quickest_ms;
+    if (queued_ms > RESYNC_QUEUE_MS / 2) {
+        bytes = bytes * RESYNC_QUEUE_MS / queued_ms;
+    } else { /* a quick answer may be a burst that the link allows, so grow by steps */
+        bytes = p->flight_bytes + bytes / RESYNC_WINDOW + 1;
+    }
+    p->flight_bytes = bytes < most ? bytes : most;
 }
 
 uint64_t resync_pause_after(int rc, unsigned failures)

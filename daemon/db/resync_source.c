@@ -5,8 +5,8 @@
  *  - when the table is full, a view of the replica is opened (its worker)
  *  - one batch after the other is built in the background: pages whose hashes
  *    differ, compressed, at most RESYNC_CHUNK_BYTES, and fewer on a thin link
- *  - each batch is one PAGES message; RESYNC_WINDOW of them may be without an
- *    answer
+ *  - each batch is one PAGES message; up to RESYNC_WINDOW of them may be without
+ *    an answer
  *  - after the last one RESYNC_END, and the view is closed (background)
  *
  * Failure modes: the replica is not good (any more), a page cannot be read, the
@@ -71,9 +71,10 @@ struct source
     struct
     {
         uint64_t at;
-        size_t bytes;
+        size_t bytes, in_flight;
     } sent[RESYNC_WINDOW]; /* a ring of those not yet acknowledged */
-    size_t next_batch_bytes;
+    size_t in_flight; /* their bytes */
+    struct resync_pace pace;
     uint64_t progress_at;
     struct resync_record rec;
 };
@@ -110,6 +111,8 @@ static int send_batch(struct source *s)
                                        .len = (uint32_t)s->batch.len};
     s->sent[s->n_sent % RESYNC_WINDOW].at = now(s);
     s->sent[s->n_sent % RESYNC_WINDOW].bytes = s->batch.len;
+    s->in_flight += s->batch.len;
+    s->sent[s->n_sent % RESYNC_WINDOW].in_flight = s->in_flight;
     s->n_sent++;
     s->rec.pages_sent += s->batch_images;
     s->rec.bytes_sent += s->batch.len;
@@ -309,8 +312,8 @@ static void step_sending(struct source *s)
 {
     if (s->at == s->held.view.n_pages) {
         end(s, send_end(s), "");
-    } else if (s->n_sent - s->n_acked < RESYNC_WINDOW) {
-        s->batch_bytes = s->next_batch_bytes;
+    } else if (s->n_sent - s->n_acked < RESYNC_WINDOW && s->in_flight <= s->pace.flight_bytes) {
+        s->batch_bytes = s->pace.flight_bytes / RESYNC_WINDOW;
         held_view_work(&s->held, build_batch, batch_built);
     }
 }
@@ -389,7 +392,7 @@ static struct source *source_new(struct node *n, struct db *db, uint32_t from,
     s->db = db;
     s->target = from;
     s->request = m->request;
-    s->next_batch_bytes = RESYNC_BATCH_FIRST;
+    s->pace = RESYNC_PACE_FIRST;
     s->page_size = m->resync_begin.page_size;
     s->n_hashes = m->resync_begin.n_pages;
     s->progress_at = now(s);
@@ -486,7 +489,8 @@ static void handle_ack(struct source *s)
         return;
     }
     s->n_acked++;
-    s->next_batch_bytes = resync_batch_after(s->sent[oldest].bytes, now(s) - s->sent[oldest].at);
+    s->in_flight -= s->sent[oldest].bytes;
+    resync_pace_note(&s->pace, s->sent[oldest].in_flight, now(s) - s->sent[oldest].at);
     s->progress_at = now(s);
     step(s);
 }

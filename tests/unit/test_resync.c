@@ -825,18 +825,24 @@ static void shrinks(void **state)
     assert_same(1, 2);
 }
 
-/* At any rate, a window of batches soon takes about RESYNC_ANSWER_MS, or has the largest size. */
+/* At any rate and latency, a window of batches soon queues for about RESYNC_QUEUE_MS, or has the
+ * largest size. */
 static void batches_fit_the_link(void **state)
 {
     (void)state;
     for (size_t bytes_per_ms = 1; bytes_per_ms < 10000000; bytes_per_ms *= 3) {
-        size_t bytes = RESYNC_BATCH_FIRST, fits = bytes_per_ms * RESYNC_ANSWER_MS / RESYNC_WINDOW;
+        for (uint64_t latency_ms = 0; latency_ms <= 2000; latency_ms += 500) {
+            struct resync_pace p = RESYNC_PACE_FIRST;
+            size_t fits = bytes_per_ms * RESYNC_QUEUE_MS;
+            size_t most = (size_t)RESYNC_WINDOW * RESYNC_CHUNK_BYTES;
 
-        for (unsigned i = 0; i < 5; i++) {
-            bytes = resync_batch_after(bytes, RESYNC_WINDOW * bytes / bytes_per_ms);
+            resync_pace_note(&p, 1, latency_ms);
+            for (unsigned i = 0; i < 30; i++) {
+                resync_pace_note(&p, p.flight_bytes, latency_ms + p.flight_bytes / bytes_per_ms);
+            }
+            fits = fits < most ? fits : most;
+            assert_in_range(p.flight_bytes, fits * 99 / 100, fits * 101 / 100);
         }
-        fits = fits < RESYNC_CHUNK_BYTES ? fits : RESYNC_CHUNK_BYTES;
-        assert_in_range(bytes, fits * 99 / 100, fits * 101 / 100);
     }
 }
 
@@ -1510,12 +1516,13 @@ static void stalled_target(void **state)
     one_empty(4096, 400);
     w->lose = MSG_PAGES_ACK;
     w->fault_from = 2;
-    w->faults_left = 4;
-    while (w->faults_left > 0) {
+    w->faults_left = RESYNC_WINDOW;
+    while (w->faults_left == RESYNC_WINDOW) {
         step();
     }
     run_steps(100);
     assert_true(w->db[1].n_readers > 0);
+    w->faults_left = 0;
     w->in_flight = 0;
     tick(RESYNC_STALL_MS);
     run_until(settled);
