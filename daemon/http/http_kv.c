@@ -392,6 +392,9 @@ static enum MHD_Result first_time(struct http_request *req, const char *id,
     if (req->kv_rc != FLO_OK) {
         return no_room(req);
     }
+    if (req->node->is_sick) {
+        return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", "", HTTP_TEXT_DISK_HANGS);
+    }
     return fill_job(req, m, id, &result) ? http_kv_submit(req, 0) : result;
 }
 

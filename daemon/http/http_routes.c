@@ -646,8 +646,12 @@ static enum MHD_Result answer_from_status(const struct route *r, const char *res
     return result;
 }
 
-static bool reads_files(const struct route *r)
+/* A change that has begun must report its own outcome. */
+static bool needs_disk(const struct route *r, const struct http_request *req)
 {
+    if (r->serve == http_create || r->serve == http_drop) {
+        return req->task == NULL;
+    }
     return r->serve == get_backup || r->serve == get_pages || r->serve == http_history ||
            r->serve == http_dropped || r->serve == http_archive;
 }
@@ -668,7 +672,7 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
     if (r == NULL) {
         return http_reply_no_path(req->c);
     }
-    if (req->node->is_sick && reads_files(r)) {
+    if (req->node->is_sick && needs_disk(r, req)) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS,
                                 NULL);
     }

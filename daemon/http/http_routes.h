@@ -8,7 +8,7 @@
 #include "daemon/http/arrivals.h"
 #include "trust/token.h"
 
-/* The text of 503 "starting". */
+/* The texts of 503 "disk_hangs" and "starting". */
 #define HTTP_TEXT_DISK_HANGS "this node's disk does not answer; nothing was done: ask another node"
 #define HTTP_TEXT_STARTING                                                                         \
     "this node has not heard from a leader since it started, and does not know yet whether there " \

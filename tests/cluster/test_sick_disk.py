@@ -89,6 +89,24 @@ class TestOneDisk(SickTest):
         wait_for("the verdict", lambda: self.cluster[2].status()["writes"]["state"].startswith("fail"))
 
 
+class TestRequests(SickTest):
+    disks = {3: lab.NO_JOURNAL}
+    env = {"FLOTILLA_KV": "kv"}
+
+    def test_what_needs_the_hung_disk_is_refused_and_not_done(self):
+        sick, well = self.cluster[3], self.cluster[1]
+        sick.disk.hang()
+        wait_for("node 3 to be unready", lambda: not sick.ready())
+        for method, path in [("GET", "/api/kv"), ("DELETE", "/api/kv/x"), ("PUT", "/_db/new"),
+                             ("DELETE", "/_db/app"), ("GET", "/_db/app/backup")]:
+            with self.subTest(f"{method} {path}"):
+                code, answer = sick.http(path, method)
+                self.assertEqual((code, "disk_hangs" in str(answer)), (503, True), answer)
+        sick.disk.release()
+        self.wait_well()
+        self.assertEqual((well.db("app").exists(), well.db("new").exists()), (True, False))
+
+
 class TestFrozenFileSystem(SickTest):
     """Even a write to the kernel's cache waits, and so may the event loop."""
     disks = {1: lab.JOURNAL}
