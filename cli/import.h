@@ -121,7 +121,7 @@ bool import_clear_lost(const struct import_order *o, const char *path);
  * a replica that another node can repair. */
 bool import_clear_damaged(const struct import_order *o, struct import_into *into);
 
-/* Has the node check all pages. True if its replica is wrong, and was not repaired in time. */
+/* Asks the node to check all pages. True if its replica is wrong, and was not repaired in time. */
 bool import_needs_repair(const char *dir, const char *name, unsigned timeout_s);
 
 /* Ask, and copy. Returns as import_copy does. */

@@ -5,7 +5,7 @@
 
 #include <jansson.h>
 
-/* Adds those of a document, which may be NULL, to a list that has each once. */
+/* Adds a document's problems to the list, without duplicates. The document may be NULL. */
 void sickness_gather(json_t *list, json_t *doc);
 
 void sickness_show(json_t *list);

@@ -3,8 +3,8 @@
  *   ts=2026-01-31T12:00:00.123Z level=info node=1 event=leader_elected term=7
  *
  * Each state change is logged once, and each error says what to do next in
- * hint="…". Thread-safe: one line is one write(2). Never waits: lines that cannot be
- * written at once are counted instead. */
+ * hint="…". Thread-safe, and lines are never split. It waits only for a file, and briefly
+ * (log_file.h): lines that cannot be written are counted instead. */
 #ifndef FLOTILLA_LOG_H
 #define FLOTILLA_LOG_H
 

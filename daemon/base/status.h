@@ -100,7 +100,7 @@ enum ailment {
     AILMENT_BEHIND,      /* it does not store in time what the leader sends, and its disk is fast */
     AILMENT_DISK_SLOW,   /* the same, and its disk is slow */
     AILMENT_DISK_HANGS,
-    AILMENT_SILENT       /* its daemon is, but not its machine */
+    AILMENT_SILENT       /* its machine answers, but its daemon does not */
 };
 
 static inline bool ailment_stops_storing(enum ailment a)
@@ -278,10 +278,6 @@ struct node_counters
 /* What an administrator has to order before this node is a member. */
 enum waits_for { WAITS_FOR_NO_ORDER, WAITS_FOR_ADD, WAITS_FOR_REPLACE };
 
-/* Values of ready_reason that the node's ailment explains. */
-#define REASON_DISK_HANGS "disk hangs"
-#define REASON_BEHIND "seconds behind the leader"
-
 struct node_status
 {
     const char *version;
@@ -305,6 +301,7 @@ struct node_status
     bool live;  /* restart me? */
     bool ready; /* route to me? */
     char ready_reason[700]; /* what it waits for; "" when ready */
+    enum ailment unready_by; /* DISK_HANGS or BEHIND, if that is the reason */
     enum waits_for waits_for;
     unsigned n_members;
     struct member_status members[STATUS_MEMBERS_MAX]; /* self included */

@@ -170,7 +170,7 @@ static void explain(const struct node *n, const struct db_status *d, char *why, 
              d->name, copies, db_name_is_plain(d->name) ? d->name : db_argument(d->name, word));
 }
 
-/* Do the others commit without this node? Then its readers see old data. */
+/* True if the other nodes commit without this one, so that its readers see old data. */
 static bool is_left_behind(const struct node *n, const struct node_status *s)
 {
     const struct peer *leader = peers_find(n->peers, n->view.id);
@@ -190,7 +190,8 @@ static void fill_ready(const struct node *n, struct node_status *s)
     char missing[300];
 
     if (n->disk_hangs) {
-        snprintf(why, max, REASON_DISK_HANGS);
+        s->unready_by = AILMENT_DISK_HANGS;
+        snprintf(why, max, "disk hangs");
     } else if (n->lame_duck) {
         snprintf(why, max, "lame duck (%s%s)",
                  drain_phase_name(n->drain->phase),
@@ -218,7 +219,8 @@ static void fill_ready(const struct node *n, struct node_status *s)
     } else if (!n->view.ready) {
         snprintf(why, max, "leader %u is not ready yet", n->view.id);
     } else if (is_left_behind(n, s)) {
-        snprintf(why, max, REASON_BEHIND);
+        s->unready_by = AILMENT_BEHIND;
+        snprintf(why, max, "seconds behind the leader");
     } else if (s->summary.opening > 0) {
         snprintf(why, max, "starting: %llu databases that were in use are being opened",
                  (unsigned long long)s->summary.opening);

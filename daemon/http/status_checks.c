@@ -79,7 +79,7 @@ static void check_disk(struct checks *c, const struct node_status *s)
     snprintf(why, sizeof why,
              "low: %" PRIu64 " bytes free, writes are refused",
              s->free_bytes);
-    if (strcmp(s->ready_reason, REASON_DISK_HANGS) == 0) {
+    if (s->unready_by == AILMENT_DISK_HANGS) {
         return; /* it is not "ok", and is named as a sickness */
     }
     check(c, "disk", !s->disk_low, '!', why,
@@ -251,11 +251,6 @@ static bool begins_with(const char *s, const char *begin)
     return strncmp(s, begin, strlen(begin)) == 0;
 }
 
-static bool is_unready_by_ailment(const struct node_status *s)
-{
-    return strcmp(s->ready_reason, REASON_DISK_HANGS) == 0 || strcmp(s->ready_reason, REASON_BEHIND) == 0;
-}
-
 static void check_sickness(void *data, const struct problem *p)
 {
     struct checks *c = data;
@@ -286,7 +281,7 @@ static bool reason_was_told(const struct node_status *s)
     for (unsigned i = 0; i < s->n_databases; i++) {
         undecided |= s->databases[i].copies.n != 0;
     }
-    return begins_with(s->ready_reason, "leader unknown") || is_unready_by_ailment(s) ||
+    return begins_with(s->ready_reason, "leader unknown") || s->unready_by != AILMENT_NONE ||
            (begins_with(s->ready_reason, "database ") && !undecided);
 }
 

@@ -123,7 +123,7 @@ static bool has_long_lock(const struct node_status *s)
 /* The cluster takes writes, as far as can be seen. Does this node? */
 static void judge_this_node(const struct node_status *s, struct verdict *v)
 {
-    if (strcmp(s->ready_reason, REASON_BEHIND) == 0) {
+    if (s->unready_by == AILMENT_BEHIND) {
         say(v, WRITES_WAIT, "This node's writers wait until it has caught up. Write through another node.");
     } else if (has_long_lock(s)) {
         say(v, WRITES_WORK_PARTLY, "A database is locked.");

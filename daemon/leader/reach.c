@@ -70,11 +70,10 @@ static bool is_to_blame(const struct reach *r, const struct node *n)
     return false;
 }
 
-/* Not one that would hand leadership back for a reason of its own. */
+/* False for a peer that would hand leadership back for a reason of its own. */
 static bool could_lead(const struct node *n, const struct peer *p)
 {
-    return peer_takes_part(p) && p->health.is_known && !p->health.disk_is_slow &&
-           !p->health.has_expired && !p->lame_duck && !p->no_room &&
+    return peer_is_fit(p) && p->health.is_known && !p->lame_duck &&
            p->free_bytes >= n->settings.min_free_bytes + DISK_HYSTERESIS &&
            voters_role(n, p->id) == RAFT_VOTER;
 }

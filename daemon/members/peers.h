@@ -98,10 +98,16 @@ struct peer
     uint32_t n_unsure, n_behind; /* of these */
 };
 
-/* Is it connected, and does it store what it is sent? */
+/* True if the peer is connected and stores what it is sent. */
 static inline bool peer_takes_part(const struct peer *p)
 {
     return p->link != NULL && !ailment_stops_storing(p->ailment);
+}
+
+/* True if the peer is also well enough to lead, or to vote without delay. */
+static inline bool peer_is_fit(const struct peer *p)
+{
+    return p->link != NULL && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
 }
 
 /* A request under way. Embed it; it lives until cb was called. cb is called

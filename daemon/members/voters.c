@@ -76,11 +76,6 @@ bool voters_without_room(const struct node *n)
     return there > voters / 2 && there - full <= voters / 2;
 }
 
-static bool is_fit(const struct peer *p)
-{
-    return p->link != NULL && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
-}
-
 bool voters_can_elect(const struct node *n)
 {
     const struct raft_configuration *c = &n->raft.configuration;
@@ -91,7 +86,7 @@ bool voters_can_elect(const struct node *n)
 
         if (c->servers[i].role == RAFT_VOTER) {
             voters++;
-            fit += p != NULL && is_fit(p);
+            fit += p != NULL && peer_is_fit(p);
         }
     }
     return fit > voters / 2;
@@ -111,7 +106,7 @@ uint32_t voters_successor(struct node *n)
              raft_match_index(&n->raft, p->id, &match) != 0)) {
             continue;
         }
-        if (best == NULL || (is_fit(p) != is_fit(best) ? is_fit(p) : match > most)) {
+        if (best == NULL || (peer_is_fit(p) != peer_is_fit(best) ? peer_is_fit(p) : match > most)) {
             best = p;
             most = match;
         }

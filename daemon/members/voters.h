@@ -14,7 +14,7 @@ int voters_role(const struct node *n, uint32_t id);
 /* This node, or is there a link to it? */
 bool voters_connected(const struct node *n, uint32_t id);
 
-/* Is it this node or connected, and does it store what it is sent? */
+/* Like peer_takes_part, but the member may also be this node. */
 bool voters_takes_part(const struct node *n, uint32_t id);
 
 /* Is a majority of the voters there, but not one that takes more of raft's log? */
