@@ -58,7 +58,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/undecided.c cli/undecided.h \
     cli/verdicts.c cli/verdicts.h \
     cli/integrity.c cli/integrity.h cli/verify_integrity.c cli/verify_integrity.h \
-    cli/verify_nodes.c cli/verify_nodes.h \
+    cli/verify_nodes.c cli/verify_nodes.h cli/verify_show.c \
     cli/sickness.c cli/sickness.h cli/warnings.c cli/warnings.h \
     cli/watch_text.c cli/watch_text.h
 cli_flotilla_LDADD = attack/history/libhistory.a $(TRUST_LIBS) $(ARCHIVE_LIBS) $(JANSSON_LIBS) \
