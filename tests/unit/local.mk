@@ -50,6 +50,7 @@ UNIT_TESTS = \
     tests/unit/test_lease \
     tests/unit/test_link \
     tests/unit/test_lockq \
+    tests/unit/test_log_file \
     tests/unit/test_reach_rules \
     tests/unit/test_members \
     tests/unit/test_messages \
