@@ -180,6 +180,7 @@ static int receive(struct frames *f, struct buf *b, int64_t deadline)
         n = recv(f->fd, b->data + b->len, b->cap - b->len, 0);
         if (n > 0) {
             b->len += (size_t)n;
+            f->n_received += (size_t)n;
             return FLO_OK;
         }
         if (n == 0) {

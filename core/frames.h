@@ -33,6 +33,7 @@ struct frames
     struct secure *secure; /* owned; NULL: as it is */
     struct buf sealed_in, sealed_out;
     bool asked;       /* nothing was received since the last message was sent */
+    uint64_t n_received; /* bytes, even of messages that are incomplete */
     size_t at;        /* the first byte of in that was not handed out */
     size_t used;      /* bytes from there on that the caller still uses */
     const char *what; /* why the last call failed: a literal */

@@ -303,6 +303,10 @@ enum wire_relay_step {
     F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) F(u8, slow_links) \
     F(u32, pid) F(u8, is_stuck) F(str, db) F(blob, linked) F(blob, behind)
 
+/* To a guest that waits or holds a lock, so that both ends notice a dead link. No answer. */
+#define WIRE_ALIVE(F) F(u8, unused)
+#define WIRE_ALIVE_VERSION 7
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -362,7 +366,8 @@ enum wire_relay_step {
     M(RELAYED, relayed, 54)                   \
     M(FOLDER_GONE, folder_gone, 55)           \
     M(ARCHIVE, archive, 56)                   \
-    M(HEALTH, health, 57)
+    M(HEALTH, health, 57)                     \
+    M(ALIVE, alive, 58)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

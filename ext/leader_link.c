@@ -54,12 +54,24 @@ struct call
     int entry_rc;     /* of the first that failed */
     bool heeds;       /* interrupted() ends the wait, */
     bool interrupted; /* and has */
+    uint64_t n_received; /* the link's count at heard_at */
+    int64_t heard_at;
     struct wire_msg answer;
 };
 
 bool leader_link_is_interrupted(const struct leader_link *g)
 {
     return g->interrupted != NULL && g->interrupted(g->interrupted_arg);
+}
+
+/* Older leaders send no ALIVE, so their silence means nothing. */
+static bool is_silent(const struct leader_link *g, struct call *c)
+{
+    if (c->heard_at == 0 || c->n_received != g->frames.n_received) {
+        c->n_received = g->frames.n_received;
+        c->heard_at = frames_now();
+    }
+    return g->frames.version >= WIRE_ALIVE_VERSION && frames_now() - c->heard_at >= GUEST_SILENCE_MS;
 }
 
 /* Waits for the answer to the last request, and ignores other messages. FLO_TIMEOUT leaves the
@@ -70,16 +82,24 @@ static int receive(struct leader_link *g, struct call *c, int64_t deadline)
     int64_t look_at = frames_now() + SLICE_MS;
 
     for (;;) {
-        bool looks = c->heeds && !c->interrupted && look_at < deadline;
+        bool looks = look_at < deadline;
         int rc = frames_next(&g->frames, m, looks ? look_at : deadline);
 
-        if (rc == FLO_TIMEOUT && looks && !(c->interrupted = leader_link_is_interrupted(g))) {
+        if (rc == FLO_TIMEOUT && looks) {
+            if (c->heeds && !c->interrupted && leader_link_is_interrupted(g)) {
+                c->interrupted = true;
+                return leader_link_fail_frames(g, rc);
+            }
+            if (is_silent(g, c)) {
+                leader_link_disconnect(g);
+                return leader_link_fail(g, FLO_IO, "the leader has fallen silent", "");
+            }
             look_at = frames_now() + SLICE_MS;
         } else if (rc != FLO_OK) {
             return leader_link_fail_frames(g, rc);
         } else if (m->type == MSG_ENTRY && c->on_entry != NULL && c->entry_rc == FLO_OK) {
             c->entry_rc = c->on_entry(c->arg, m->entry.record);
-        } else if (m->type != MSG_REVOKED && m->type != MSG_ENTRY) {
+        } else if (m->type != MSG_REVOKED && m->type != MSG_ENTRY && m->type != MSG_ALIVE) {
             break;
         }
     }

@@ -32,11 +32,13 @@
 #include "trust/guest_keys.h"
 
 #define NOTE_QUIET_MS 60000
-#define LOOK_MS 1000
+#define LOOK_MS 500
+#define STUCK_LOOKS 4
+#define HOLDER_ALIVE_MS 10000 /* a guest does not read during its transaction, so ALIVEs pile up */
 #define GREET_MS 50 /* a guest waits 100 or 200 (ext/leader_link.h) */
 
 /* What a guest may wait for an answer to. */
-enum due { DUE_LOCK, DUE_READ, DUE_RESYNC, DUE_PROPOSAL, DUE_KINDS };
+enum due { DUE_LOCK, DUE_READ, DUE_RESYNC, DUE_PROPOSAL, DUE_PARCEL, DUE_KINDS };
 
 struct guest_link
 {
@@ -50,6 +52,7 @@ struct guest_link
     uint64_t greet_by;  /* uv_now(); 0: it was greeted */
     uint64_t active_at; /* last message, or answer */
     uint64_t due[DUE_KINDS]; /* request numbers; 0: none */
+    unsigned n_stuck;        /* looks in a row at which its packets were being lost */
 };
 
 static uint64_t now(const struct client_links *g)
@@ -350,6 +353,7 @@ static void on_message(struct link *link, const struct wire_msg *m)
             leader_handle(n->leader, l->number, m);
             break;
         case MSG_PARCEL:
+            l->due[DUE_PARCEL] = m->request;
             leader_take_parcel(n->leader, l->number, m);
             break;
         case MSG_RESYNC_BEGIN:
@@ -472,14 +476,35 @@ static bool holds_a_lock(const struct guest_link *l)
     return false;
 }
 
-static bool is_idle(const struct guest_link *l)
+static bool awaits_answer(const struct guest_link *l)
 {
     for (unsigned i = 0; i < DUE_KINDS; i++) {
         if (l->due[i] != 0) {
-            return false;
+            return true;
         }
     }
-    return now(l->owner) - l->active_at >= GUEST_IDLE_MS && !holds_a_lock(l);
+    return false;
+}
+
+static bool is_idle(const struct guest_link *l)
+{
+    return !awaits_answer(l) && now(l->owner) - l->active_at >= GUEST_IDLE_MS && !holds_a_lock(l);
+}
+
+/* A waiting guest gives up on a silent leader. The same messages show whether a holder's link has
+ * died, because its kernel acknowledges them even while the application is busy. */
+static void keep_alive(struct guest_link *l)
+{
+    const struct channel *ch = l->link.channel;
+    bool is_sending = ch->heard_at > l->active_at;
+
+    l->n_stuck = channel_is_stuck(ch) ? l->n_stuck + 1 : 0;
+    if (l->n_stuck >= STUCK_LOOKS) {
+        link_close(&l->link, FLO_TIMEOUT);
+    } else if (is_sending || awaits_answer(l) ||
+               (now(l->owner) - l->active_at < HOLDER_ALIVE_MS && holds_a_lock(l))) {
+        deliver(l, &(struct wire_msg){.type = MSG_ALIVE});
+    }
 }
 
 /* Made before the node was told to speak to nobody without encryption. */
@@ -510,6 +535,8 @@ void client_links_tick(struct client_links *g)
             link_close(&l->link, FLO_OPENLY);
         } else if (is_idle(l)) {
             link_close(&l->link, FLO_OK);
+        } else if (!l->link.closing && l->greet_by == 0 && l->link.version >= WIRE_ALIVE_VERSION) {
+            keep_alive(l);
         }
     }
 }

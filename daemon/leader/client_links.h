@@ -15,6 +15,7 @@
  *   RESYNC_BEGIN, RESYNC_HASHES,  -->  the source of a resync (resync.h), as a
  *     PAGES_ACK                        member's
  *   OUTCOME                       -->  answered from the chain, as a session's
+ *                                 <--  ALIVE, while the guest waits or holds a lock
  *
  * A request for a database outside of the link's scope (transport.h) is refused.
  * Anything else ends it, with one line in the log. To leader.c and resync.c a

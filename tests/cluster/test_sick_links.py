@@ -124,6 +124,20 @@ class TestFirewalls(lab.LabTest):
     def test_all_connections_are_forgotten(self):
         self.assert_writes_resume("all", list(self.cluster))
 
+    def test_those_of_a_guest(self):
+        self.cluster.order("drain", "--node", "3")
+        self.assert_writes_resume("a guest's", list(self.cluster))
+
+    def test_that_of_a_guest_with_the_lock(self):
+        self.cluster.order("drain", "--node", "3")
+        other = self.writer(1)
+        self.client(3, timeout=5).sql("BEGIN IMMEDIATE")
+        self.cluster.forget_connections([self.cluster[3]])
+        with harness.Timed() as t:
+            other.wait_commit()
+        suite.speed("a firewall forgets a guest that has the lock", t.seconds, 4)
+        suite.assert_deadline(t.seconds, 4)
+
     def test_those_of_the_leader(self):
         self.assert_writes_resume("the leader's", [self.cluster[1]])
 
