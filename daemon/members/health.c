@@ -67,9 +67,12 @@ static void look_at_disk(struct health *h)
 static bool is_behind(struct health *h, const struct peer *p, struct follower_watch *w)
 {
     struct node *n = h->node;
+    uint64_t contact = raft_guard_last_contact(n->guard, p->id);
+    /* On a thin line the peer link comes and goes while Raft's stream lasts. That is no recovery. */
+    bool is_there = p->link != NULL || (w->is_behind && (uv_hrtime() - contact) / 1000000 < limit_ms(h));
     raft_index stored;
 
-    if (raft_state(&n->raft) != RAFT_LEADER || p->link == NULL || p->no_room ||
+    if (raft_state(&n->raft) != RAFT_LEADER || !is_there || p->no_room ||
         voters_role(n, p->id) == RAFT_SPARE || raft_match_index(&n->raft, p->id, &stored) != 0) {
         *w = (struct follower_watch){0};
         return false;
@@ -77,7 +80,7 @@ static bool is_behind(struct health *h, const struct peer *p, struct follower_wa
     follower_watch_look(w,
                         (struct follower_progress){.sent = raft_last_index(&n->raft),
                                                    .stored = stored,
-                                                   .contact = raft_guard_last_contact(n->guard, p->id)},
+                                                   .contact = contact},
                         h->clock, limit_ms(h));
     return w->is_behind || p->latency_ms >= (double)limit_ms(h);
 }
