@@ -7,6 +7,7 @@
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_damage.h"
+#include "daemon/db/resync.h"
 
 #define SLICE_NS 20000000 /* commits wait for the same worker */
 
@@ -124,6 +125,7 @@ void session_check(struct session *s, const struct wire_msg *m)
     } else if (db_is_beyond_repair(db)) {
         session_result(s, m->request, FLO_CORRUPT, 0, "no node has an intact copy: see 'flotilla status'");
     } else if (is_worth_waiting_for(db)) {
+        resync_hurry(db);
         session_result(s, m->request, FLO_BUSY, 0, db_why_busy(db, text));
     } else if (db->state != DB_IS_GOOD) {
         session_result(s, m->request, FLO_DESYNCED, 0, db_why_busy(db, text));

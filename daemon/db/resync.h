@@ -35,6 +35,9 @@ void resync_tick(struct node *n);
  * already, only those: one that waits for its next attempt has it now. */
 void resync_force(struct node *n, const char *reason);
 
+/* A user is waiting: cut short the pause that repeated failures have made long. */
+void resync_hurry(struct db *db);
+
 /* Is there another node that db could be repaired from, as far as was heard? */
 bool resync_has_source(const struct db *db);
 

@@ -73,6 +73,13 @@ void resync_pace_note(struct resync_pace *p, size_t bytes, uint64_t took_ms)
     p->flight_bytes = bytes < most ? bytes : most;
 }
 
+void resync_hurry(struct db *db)
+{
+    uint64_t soon = uv_now(db->node->loop) + RESYNC_RETRY_MS;
+
+    db->resync_after = soon < db->resync_after ? soon : db->resync_after;
+}
+
 uint64_t resync_pause_after(int rc, unsigned failures)
 {
     unsigned doublings = failures - 1 < RESYNC_DOUBLINGS ? failures - 1 : RESYNC_DOUBLINGS;

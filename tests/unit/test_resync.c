@@ -1509,6 +1509,19 @@ static void failing_disk(void **state)
     assert_same(1, 2);
 }
 
+static void a_waiting_user_shortens_the_pause(void **state)
+{
+    (void)state;
+    one_empty(4096, 10);
+    w->db[2].resync_after = UINT64_MAX;
+    tick(RESYNC_RETRY_MS);
+    assert_int_equal(w->db[2].state, DB_IS_DESYNCED);
+    resync_hurry(&w->db[2]);
+    tick(RESYNC_RETRY_MS);
+    assert_int_equal(w->db[2].state, DB_IS_RESYNCING);
+    run_until(settled);
+}
+
 /* Acknowledgements vanish: the source ends, and closes its view. */
 static void stalled_target(void **state)
 {
@@ -1735,6 +1748,7 @@ int main(void)
         T(scrub_closed_at_each_step),
         T(damaged_pages),
         T(failing_disk),
+        T(a_waiting_user_shortens_the_pause),
         T(stalled_target),
         T(stalled_source),
         T(bounded_sources),
