@@ -29,6 +29,8 @@
 #define POLL_MS 200
 #define QUIET_MS 3000  /* nothing new: no further database will come */
 #define BEGIN_MS 10000 /* within which the first one must have begun */
+#define SILENT_MS 120000
+#define BACK_OFF_MS 5000
 #define TIMEOUT_S 3600
 #define RECORDS_MAX 16 /* that a node keeps */
 
@@ -256,13 +258,14 @@ static uint64_t database_size(const struct resync *r, const char *name)
     return (uint64_t)json_number(json_database(r->sync, name), "size_bytes", 0);
 }
 
-/* The records of this order that a node has, newest first. NULL: no answer. */
-static json_t *ask_records(const struct resync *r, const char *http)
+/* The records of this order that a node has, newest first. Returns as get_document does. */
+static int ask_records(const struct resync *r, const char *http, json_t **records)
 {
     json_t *doc = NULL, *ours, *last;
+    int rc = get_document(http, stats_path, &doc);
 
-    if (get_document(http, stats_path, &doc) != CLI_OK) {
-        return NULL;
+    if (rc != CLI_OK) {
+        return rc;
     }
     ours = must(json_array());
     last = json_at(doc, "last");
@@ -272,21 +275,22 @@ static json_t *ask_records(const struct resync *r, const char *http)
         }
     }
     json_decref(doc);
-    return ours;
+    *records = ours;
+    return CLI_OK;
 }
 
 /* In between: what was compared of all databases, on a terminal. Until its end
  * only the source knows that: the leader, as a rule. */
 static void tell_compared(const struct resync *r, struct progress *p)
 {
-    json_t *list = json_at(r->sync, "databases"), *records;
+    json_t *list = json_at(r->sync, "databases"), *records = NULL;
     uint64_t done = 0, total = 0;
 
     if (!p->shown) {
         return;
     }
     cli_quiet = true;
-    records = ask_records(r, r->http);
+    (void)ask_records(r, r->http, &records);
     cli_quiet = false;
     for (size_t i = 0; i < json_array_size(list); i++) {
         total += (uint64_t)json_number(json_array_get(list, i), "size_bytes",
@@ -305,10 +309,11 @@ static void tell_compared(const struct resync *r, struct progress *p)
 
 static int poll_once(struct resync *r)
 {
-    json_t *records = ask_records(r, r->asked), *status = NULL;
+    json_t *records = NULL, *status = NULL;
+    int rc = ask_records(r, r->asked, &records);
 
-    if (records == NULL) {
-        return CLI_TIMEOUT; /* it was ordered; how it ends is not known */
+    if (rc != CLI_OK) {
+        return rc;
     }
     json_decref(r->records);
     r->records = records;
@@ -318,6 +323,20 @@ static int poll_once(struct resync *r)
     }
     json_decref(status);
     return CLI_OK;
+}
+
+/* A node answers late while the resync fills its link, and each request takes bandwidth from it. */
+static int poll_patiently(struct resync *r, uint64_t end)
+{
+    uint64_t since = now_ms();
+    int rc = poll_once(r);
+
+    while (rc == CLI_TIMEOUT && now_ms() + BACK_OFF_MS < end && now_ms() - since < SILENT_MS) {
+        fprintf(stderr, "asking again: the resync may be filling that node's link\n");
+        sleep_ms(BACK_OFF_MS);
+        rc = poll_once(r);
+    }
+    return rc;
 }
 
 static size_t expected(const struct resync *r)
@@ -340,18 +359,18 @@ static bool is_over(const struct resync *r, uint64_t quiet_ms)
 /* CLI_OK at the end; CLI_TIMEOUT after a complaint. */
 static int watch(struct resync *r, unsigned timeout_s)
 {
-    uint64_t begin = now_ms(), changed = begin;
+    uint64_t begin = now_ms(), changed = begin, end = begin + (uint64_t)timeout_s * 1000;
     struct progress p;
     size_t n_seen = 0;
 
     progress_begin(&p, "comparing with the leader");
-    while (now_ms() - begin < (uint64_t)timeout_s * 1000) {
+    while (now_ms() < end) {
         long long n_left = r->n_left;
         size_t n;
 
-        if (poll_once(r) != CLI_OK) {
+        if (poll_patiently(r, end) != CLI_OK) {
             progress_end(&p);
-            return CLI_TIMEOUT;
+            return CLI_TIMEOUT; /* it was ordered; how it ends is not known */
         }
         n = json_array_size(r->records);
         if (n > n_seen || n_left != r->n_left || count(r->records, "running") > 0) {

@@ -9,7 +9,7 @@ answers HTTP as a leader or a follower would. It replicates nothing. What goes w
     FAKE_KEEP=2           node 2 ignores SIGTERM
     FAKE_LEADER=2         node 2 leads (default 1; 0: nobody)
     FAKE_HANG=3           node 3 takes connections and never answers
-    FAKE_RESYNC=409|fail|never|slow
+    FAKE_RESYNC=409|fail|never|slow|late
                           how force-resync goes (default: done in 300 ms)
     FAKE_SOURCE=3         the follower takes its pages from node 3 (default: the leader)
     FAKE_REASON=text      ready_reason of a node that is not ready
@@ -163,6 +163,10 @@ def resync_stats():
     lines = resyncs.read_text().splitlines() if resyncs.exists() else []
     known = [(int(target), float(began)) for target, began in map(str.split, reversed(lines))
              if me in (source, int(target))]
+    was_late = resyncs.with_name("was-late")
+    if lines and os.environ.get("FAKE_RESYNC") == "late" and not was_late.exists():
+        was_late.touch()
+        time.sleep(8)
     old = resync_record(2, 1.0e9)
     return {"started": len(known), "last": [resync_record(*r) for r in known] + [old]}
 

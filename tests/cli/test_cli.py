@@ -607,6 +607,12 @@ class TestResync(CliTest):
         self.assertEqual(self.row(out, "app")[:2], ["app", "finished"])
         self.assertIn("node 3 to node 2", err)
 
+    def test_a_late_answer_does_not_end_the_wait(self):
+        self.start(FAKE_RESYNC="late")
+        out, err = self.cli("resync", "--target", "2")
+        self.assertEqual(self.row(out, "app")[:2], ["app", "finished"])
+        self.assertIn("asking again", err)
+
     def test_a_failed_one_is_1(self):
         self.start(FAKE_RESYNC="fail")
         out, _ = self.cli("resync", "--target", "2", code=REFUSED)
