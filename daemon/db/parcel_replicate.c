@@ -165,9 +165,11 @@ static void find_recipients(struct replication *s)
 
     s->to = calloc(c->n, sizeof *s->to);
     for (unsigned i = 0; i < c->n && s->to != NULL; i++) {
-        if (c->servers[i].id != s->node->settings.id) {
+        uint32_t id = (uint32_t)c->servers[i].id;
+
+        if (id != s->node->settings.id) {
             s->to[s->n++] = (struct recipient){
-                .spread = s, .id = (uint32_t)c->servers[i].id, .window = WINDOW_MAX};
+                .spread = s, .id = id, .window = voters_takes_part(s->node, id) ? WINDOW_MAX : 1};
         }
     }
 }

@@ -228,8 +228,11 @@ void replication_send(struct recipient *r)
     struct replication *s = r->spread;
     unsigned window = is_in_a_hurry(r) ? r->window : 1;
 
-    if (s->over || r->rc != FLO_OK || now(s) < r->again_at ||
-        !voters_connected(s->node, r->id)) {
+    if (!voters_connected(s->node, r->id)) {
+        r->window = 1; /* it may return on a thin link, with several parcels waiting for it */
+        return;
+    }
+    if (s->over || r->rc != FLO_OK || now(s) < r->again_at) {
         return;
     }
     for (unsigned k = 0; k < window && ready_bytes(r) > 0; k++) {

@@ -69,6 +69,20 @@ class TestThinLinks(lab.LabTest):
     def test_a_resync_over_128_kbit(self):
         self.resync(0.128, 500000)
 
+    def test_missed_parcels_leave_room_for_other_databases(self):
+        node = self.cluster[3]
+        node.kill()
+        for name in "abcd":
+            with self.cluster[1].client(name) as client:
+                client.sql("CREATE TABLE t(v)")
+                client.sql("INSERT INTO t VALUES (randomblob(9000000))")
+        node.throttle(1)
+        node.start(wait=False)
+        wait_for("node 3 to receive parcels", lambda: node.received_bytes() > 300000, 30)
+        with harness.Timed() as t:
+            self.writer(3, timeout=40, wait=False).wait_commit(40)
+        suite.speed("a write behind four missed parcels on 1 Mbit/s", t.seconds, 20)
+
     def test_entries_that_take_longer_than_an_election_cause_none(self):
         for node in self.cluster.followers():
             node.throttle(5)
