@@ -199,6 +199,7 @@ class Worker:
         if mode == "flotilla" and self.clusters is None:
             self.clusters = Clusters(self.files)
         env = harness.child_environment({
+            "SQLITE_TMPDIR": str(self.files),  # every testfixture draws the same "random" file names
             "SUITE_HOME": str(HERE), "SUITE_MODE": mode, "SUITE_FILES": str(self.files),
             "SUITE_EXTENSION": str(harness.EXTENSION.with_suffix("")), "SUITE_SCRIPT": str(script)})
         begun = time.monotonic()
