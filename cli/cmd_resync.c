@@ -370,7 +370,7 @@ static int watch(struct resync *r, unsigned timeout_s)
 
         if (poll_patiently(r, end) != CLI_OK) {
             progress_end(&p);
-            return CLI_TIMEOUT; /* it was ordered; how it ends is not known */
+            return CLI_TIMEOUT; /* the resync was ordered, and its outcome is unknown */
         }
         n = json_array_size(r->records);
         if (n > n_seen || n_left != r->n_left || count(r->records, "running") > 0) {

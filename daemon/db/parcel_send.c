@@ -229,7 +229,7 @@ void replication_send(struct recipient *r)
     unsigned window = is_in_a_hurry(r) ? r->window : 1;
 
     if (!voters_connected(s->node, r->id)) {
-        r->window = 1; /* it may return on a thin link, with several parcels waiting for it */
+        r->window = 1; /* the member may return on a thin link, with several parcels to get */
         return;
     }
     if (s->over || r->rc != FLO_OK || now(s) < r->again_at) {

@@ -54,7 +54,7 @@ uint64_t resync_pause_after(int rc, unsigned failures);
  * them, and once a thin link's queue overflows, TCP pauses until the link seems dead. */
 struct resync_pace
 {
-    size_t flight_bytes;  /* one page may always be in flight */
+    size_t flight_bytes;  /* the limit; even at 0, one page is sent at a time */
     uint64_t quickest_ms; /* of all answers: the delay that sending less would not cure */
 };
 #define RESYNC_PACE_FIRST ((struct resync_pace){RESYNC_FLIGHT_FIRST, UINT64_MAX})

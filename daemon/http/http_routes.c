@@ -646,7 +646,7 @@ static enum MHD_Result answer_from_status(const struct route *r, const char *res
     return result;
 }
 
-/* A change that has begun must report its own outcome. */
+/* A create or drop that has begun is not refused: "nothing was done" might be false. */
 static bool needs_disk(const struct route *r, const struct http_request *req)
 {
     if (r->serve == http_create || r->serve == http_drop) {

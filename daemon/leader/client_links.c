@@ -52,7 +52,7 @@ struct guest_link
     uint64_t greet_by;  /* uv_now(); 0: it was greeted */
     uint64_t active_at; /* last message, or answer */
     uint64_t due[DUE_KINDS]; /* request numbers; 0: none */
-    unsigned n_stuck;        /* looks in a row at which its packets were being lost */
+    unsigned n_stuck;        /* consecutive checks that found the link losing packets */
 };
 
 static uint64_t now(const struct client_links *g)
@@ -491,7 +491,7 @@ static bool is_idle(const struct guest_link *l)
     return !awaits_answer(l) && now(l->owner) - l->active_at >= GUEST_IDLE_MS && !holds_a_lock(l);
 }
 
-/* A waiting guest gives up on a silent leader. The same messages show whether a holder's link has
+/* A waiting guest gives up on a silent leader. ALIVE also shows whether a holder's link has
  * died, because its kernel acknowledges them even while the application is busy. */
 static void keep_alive(struct guest_link *l)
 {
