@@ -133,6 +133,7 @@ struct wire_blob
  * applied all that was committed when the question was asked (raft
  * dissertation, section 6.4). Answer: RESULT. */
 #define WIRE_READ(F) F(str, db) F(u32, timeout_ms)
+#define WIRE_READ_NOTHING "flotilla-run" /* unless this database exists: only confirm leadership */
 
 /* Was this commit committed? Answer: RESULT: FLO_OK yes, FLO_NOTFOUND
  * certainly not, FLO_UNKNOWN cannot tell yet; or, with txid 0, any more. */
@@ -216,7 +217,9 @@ enum wire_checkpoint {
  * that is gone, to have it confirmed before all who wait; 0: none.
  * Answer: any ENTRYs that it lacks, then PEER_GRANT; or RESULT. A guest has no
  * other way to learn what it lacks: FLO_STALE when the leader has not all of it
- * any more. */
+ * any more. A lease asks with WIRE_LEASE_MS. Since WIRE_EARLY_VERSION, it may then be granted a
+ * position that is proposed and not yet committed. */
+#define WIRE_LEASE_MS (24u * 3600 * 1000)
 #define WIRE_PEER_LOCK(F) F(str, db) F(u32, timeout_ms) F(u64, txid) F(u64, held)
 #define WIRE_PEER_GRANT(F) \
     F(u64, term) F(u64, grant) F(u64, txid) F(u64, checksum)
@@ -228,8 +231,17 @@ enum wire_checkpoint {
  * answered: RESULT. Refused unless the receiver leads this very term. */
 #define WIRE_PROPOSE(F) F(u64, term) F(u64, grant) F(u8, last) F(blob, record)
 /* As the last PROPOSE; or, if these are the records of several transactions, one after the
- * other, all of them are committed together, or none. keep: the lock does not end with them.
+ * other, all of them are committed together, or none. keep: enum wire_keep.
  * Answer: RESULT with the last one's txid. Since version 2. */
+enum wire_keep {
+    WIRE_KEEP_NOT, /* the lock ends with this commit */
+    WIRE_KEEP,
+    WIRE_KEEP_RENEWED /* and is not taken away for WIRE_CLAIM_MS. Since WIRE_EARLY_VERSION */
+};
+
+/* How long the lock waits for its holder after that one's leader or link has gone. A client notices
+ * at once, but may wait for the processor: 100 ms were too few for one write in 30,000. */
+#define WIRE_CLAIM_MS 250
 #define WIRE_PROPOSE_ALL(F) F(u64, term) F(u64, grant) F(u8, keep) F(blob, records)
 #define WIRE_PEER_RELEASE(F) F(u64, term) F(u64, grant)
 
@@ -244,6 +256,7 @@ enum wire_checkpoint {
 /* Read index. Answer: READ_INDEX_IS or RESULT. Before it answers the leader has a
  * majority CONFIRM_TERM: RESULT, FLO_OK when the voter knows of no later one. */
 #define WIRE_READ_INDEX(F) F(u32, timeout_ms)
+#define WIRE_TERM_ONLY UINT32_MAX /* as timeout_ms: wait for no commit, and so for no disk */
 #define WIRE_READ_INDEX_IS(F) F(u64, index)
 #define WIRE_CONFIRM_TERM(F) F(u64, term)
 
@@ -307,6 +320,11 @@ enum wire_relay_step {
 #define WIRE_ALIVE(F) F(u8, unused)
 #define WIRE_ALIVE_VERSION 7
 
+/* The sender has raft's log on disk up to this entry (daemon/members/early_commit.h). From a leader
+ * it also says that the two are a majority. No answer. */
+#define WIRE_STORED(F) F(u64, term) F(u64, index)
+#define WIRE_EARLY_VERSION 7
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -367,7 +385,8 @@ enum wire_relay_step {
     M(FOLDER_GONE, folder_gone, 55)           \
     M(ARCHIVE, archive, 56)                   \
     M(HEALTH, health, 57)                     \
-    M(ALIVE, alive, 58)
+    M(ALIVE, alive, 58)                       \
+    M(STORED, stored, 59)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

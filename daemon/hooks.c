@@ -8,6 +8,7 @@
 #include "daemon/host.h"
 #include "daemon/history/history.h"
 #include "daemon/http/relay.h"
+#include "daemon/members/early_commit.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
 
@@ -209,6 +210,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             break;
         case MSG_ENTRY:
             learn(n, m);
+            break;
+        case MSG_STORED:
+            early_commit_hear(n, from, m);
             break;
         case MSG_WANTED:
             wanted(n, from, m);

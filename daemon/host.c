@@ -21,6 +21,7 @@
 #include "daemon/base/manual.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/http/relay.h"
+#include "daemon/members/early_commit.h"
 #include "daemon/members/proposal.h"
 #include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
@@ -325,6 +326,7 @@ static void before_waiting(void *data)
 {
     struct node *n = data;
 
+    early_commit_step(n);
     store_write(&n->backend->store);
     if (n->idle && is_busy(n)) {
         set_pace(n);

@@ -40,7 +40,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/lineage.c daemon/raft/lineage.h \
     daemon/raft/messages.c daemon/raft/messages.h \
     daemon/raft/raft_guard.c daemon/raft/raft_guard.h \
-    daemon/raft/raft_guard_append.c daemon/raft/raft_guard_found.c \
+    daemon/raft/raft_guard_append.c daemon/raft/raft_guard_early.c daemon/raft/raft_guard_found.c \
     daemon/raft/raft_guard_history.c daemon/raft/raft_guard_impl.h \
     daemon/raft/raft_guard_requests.c daemon/raft/raft_guard_send.c \
     daemon/raft/raft_guard_snapshot.c daemon/raft/raft_guard_terms.c \
@@ -54,6 +54,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/transport_user.c \
     daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
     daemon/members/read_index.c daemon/members/read_index.h \
+    daemon/members/early_commit.c daemon/members/early_commit.h daemon/members/early_rules.h \
     daemon/members/encryption.c daemon/members/encryption.h \
     daemon/members/bootstrap.c daemon/members/bootstrap.h \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
@@ -121,6 +122,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/writers/activity.c daemon/writers/activity.h \
     daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
     daemon/writers/lag.c daemon/writers/lag.h \
+    daemon/writers/gather.c daemon/writers/gather.h \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
     daemon/writers/lease_progress.c daemon/writers/lease_renew.c daemon/writers/loan.c \
     daemon/writers/turn.c daemon/writers/turn.h \

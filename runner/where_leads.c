@@ -24,7 +24,6 @@
 #define MARGIN_MS 300
 #define STATE_COLUMN 2 /* of TABLE_STATUS */
 #define TERM_COLUMN 5
-#define ANY_DATABASE "flotilla-run" /* need not exist */
 
 struct lead
 {
@@ -68,7 +67,7 @@ static wire_str *cells_of(struct client *c, uint8_t table, unsigned *n_rows, uns
 static void ask(struct lead *l)
 {
     int64_t asked_at = run_now();
-    bool confirmed = l->term != 0 && read_barrier(&l->client, ANY_DATABASE);
+    bool confirmed = l->term != 0 && read_barrier(&l->client, WIRE_READ_NOTHING);
     unsigned n_rows, n_columns;
     wire_str *status = cells_of(&l->client, TABLE_STATUS, &n_rows, &n_columns);
     uint64_t term = status != NULL && strcmp(status[STATE_COLUMN], "leader") == 0

@@ -262,6 +262,7 @@ struct node_counters
     uint64_t txn_committed, txn_rejected, txn_unknown;
     uint64_t elections; /* terms, also those that nobody led in */
     uint64_t leader_changes, proposals_committed, proposals_failed;
+    uint64_t early_commits, early_grants, lease_renewals;
     uint64_t snapshots, checkpoints;
     uint64_t record_bytes; /* of transactions that raft committed, seen here */
     uint64_t clients_accepted, protocol_errors;

@@ -131,7 +131,9 @@ static void check_ask(struct session *s)
     struct wire_msg m = {.type = MSG_READ_INDEX};
 
     if (n->view.ready) {
-        m.read_index.timeout_ms = (uint32_t)(s->op_deadline - session_now(s));
+        bool reads = strcmp(s->op_db, WIRE_READ_NOTHING) != 0 || catalog_find(n->catalog, s->op_db) != NULL;
+
+        m.read_index.timeout_ms = reads ? 0 : WIRE_TERM_ONLY;
         s->op = OP_INDEX;
         s->ask.data = s;
         s->ask.cb = index_answered;
@@ -423,7 +425,7 @@ static void make_done(struct job *job)
                                .n_records = 1,
                                .grant = kept,
                                .all = kept != 0,
-                               .keep = kept != 0,
+                               .keep = kept != 0 ? WIRE_KEEP : WIRE_KEEP_NOT,
                                .txid = 1,
                                .commit_id = j->commit_id,
                                .data = s,

@@ -192,6 +192,7 @@ struct db
     bool unsynced;    /* the replica has changed since it woke */
 
     /* the leader's part */
+    uint64_t successor_txid; /* of the replica that was last granted the lock early */
     struct lockq lockq;
     struct peer_request probe; /* is the lock's holder writing? */
     struct proposed *proposed; /* leader.c: the proposal under way */

@@ -93,6 +93,7 @@ static void vacate(struct lockq *q)
     q->holder = 0;
     q->holder_node = 0;
     q->holder_request = 0;
+    q->promised_until = 0;
     q->pinned = false;
     q->adopted = false;
     q->kept_until = 0;
@@ -108,7 +109,7 @@ static void pump(struct lockq *q, uint64_t now)
     }
     q->busy = true;
     while (q->holder == 0 && q->head != NULL && !q->paused &&
-           now >= q->reserved_until) {
+           now >= q->reserved_until && (!q->undecided || q->follows_early(q, q->head))) {
         struct lock_waiter *w = take_after(q, NULL);
         if (now >= w->deadline) {
             refuse(q, w, FLO_BUSY);
@@ -138,7 +139,7 @@ bool lockq_try(struct lockq *q, uint32_t node, uint64_t request, uint64_t txid,
     struct lock_waiter asked = {
         .node = node, .request = request, .deadline = now, .txid = txid};
 
-    if (q->holder != 0 || q->head != NULL || q->busy || q->paused ||
+    if (q->holder != 0 || q->head != NULL || q->busy || q->paused || q->undecided ||
         now < q->reserved_until) {
         return false;
     }
@@ -158,7 +159,7 @@ void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
                                                        ? timeout_ms
                                                        : LOCKQ_LEAST_MS),
                                 .txid = txid,
-                                .only_free = timeout_ms == 0};
+                                .timeout_ms = timeout_ms};
     struct lock_waiter *w;
 
     if (lockq_try(q, node, request, txid, now)) {
@@ -177,13 +178,20 @@ void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
     push(q, w);
 }
 
+void lockq_await_release(struct lockq *q, uint64_t until)
+{
+    if (q->tail != NULL && q->tail->deadline < until) {
+        q->tail->deadline = until;
+    }
+}
+
 void lockq_in_use(struct lockq *q)
 {
     struct lock_waiter *prev = NULL, *w;
 
     /* Marked first: this does not apply to those that ask from within refused(). */
     for (w = q->head; w != NULL; w = w->next) {
-        w->in_use = w->only_free;
+        w->in_use = w->timeout_ms == 0;
     }
     while ((w = prev != NULL ? prev->next : q->head) != NULL) {
         if (w->in_use) {
@@ -222,6 +230,27 @@ void lockq_release(struct lockq *q, uint64_t grant, uint64_t now)
         return; /* was revoked before */
     }
     vacate(q);
+    pump(q, now);
+}
+
+void lockq_pass_on(struct lockq *q, uint64_t now)
+{
+    if (q->pinned && now >= q->promised_until && q->head != NULL && q->follows_early(q, q->head)) {
+        vacate(q);
+        q->undecided = true;
+    }
+    pump(q, now);
+}
+
+void lockq_finish(struct lockq *q, uint64_t grant, uint64_t now)
+{
+    assert(!q->undecided);
+    if (q->holder == grant && now < q->promised_until) {
+        q->kept_until = q->promised_until;
+        q->silent = false;
+    } else if (q->holder == grant) {
+        vacate(q);
+    }
     pump(q, now);
 }
 
@@ -353,7 +382,7 @@ void lockq_clear(struct lockq *q, int rc)
 
     vacate(q);
     q->reserved_until = 0;
-    q->paused = false;
+    q->paused = q->undecided = false;
     q->busy = true;
     for (; n > 0 && q->head != NULL; n--) {
         refuse(q, take_after(q, NULL), rc);
@@ -408,7 +437,7 @@ uint64_t lockq_tick(struct lockq *q, uint64_t max_ms, uint64_t now)
     while ((w = take_expired(q, now)) != NULL) {
         refuse(q, w, FLO_BUSY);
     }
-    if (q->holder != 0 && !q->pinned &&
+    if (q->holder != 0 && !q->pinned && now >= q->promised_until &&
         (q->kept_until != 0 ? now >= q->kept_until
                             : q->head != NULL && quiet_ms(q, now) >= max_ms)) {
         revoke(q, now);

@@ -21,7 +21,7 @@ struct lock_waiter
     uint64_t request;  /* the request number that the answer must carry */
     uint64_t deadline; /* ms */
     uint64_t txid;     /* position of the asking replica */
-    bool only_free;    /* it asked with a timeout of 0 */
+    unsigned timeout_ms; /* as it asked; 0: only if the lock is free */
     bool in_use;       /* it is being refused by lockq_in_use */
     struct lock_waiter *next;
 };
@@ -37,6 +37,8 @@ struct lockq
     uint64_t renewed_at; /* ms; when the holder was heard of last */
     bool pinned; /* a whole proposal of the holder is under way: not revocable; the
                     user's to set, false again with each new holder */
+    bool undecided; /* the last holder's proposal is under way (lockq_pass_on); the user's to clear */
+    uint64_t promised_until; /* ms; the holder is not revoked before; the user's to set */
     bool adopted; /* nobody asked for it: it came along with a proposal */
     uint64_t kept_until; /* ms; the holder's node is gone, and it may come by
                             another way until then; 0: it is not */
@@ -50,6 +52,7 @@ struct lockq
     void (*granted)(struct lockq *q, const struct lock_waiter *w);
     void (*refused)(struct lockq *q, const struct lock_waiter *w, int rc);
     void (*revoked)(struct lockq *q, uint32_t node, uint64_t grant);
+    bool (*follows_early)(struct lockq *q, const struct lock_waiter *w); /* while undecided */
     uint64_t (*next_grant)(struct lockq *q); /* never 0, never one used before */
 };
 
@@ -65,6 +68,9 @@ bool lockq_try(struct lockq *q, uint32_t node, uint64_t request, uint64_t txid,
 void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
                unsigned timeout_ms, uint64_t txid, uint64_t now);
 
+/* The holder may be idle, and its release far away: the last waiter waits until then at least. */
+void lockq_await_release(struct lockq *q, uint64_t until);
+
 /* The holder was seen writing after the last request with a timeout of 0 came. So none of these
  * has overtaken a release: they are refused with FLO_BUSY. */
 void lockq_in_use(struct lockq *q);
@@ -79,6 +85,13 @@ void lockq_cancel_grant(struct lockq *q, uint32_t node, uint64_t request,
 
 /* The holder is done; grants the next. No-op for another grant number. */
 void lockq_release(struct lockq *q, uint64_t grant, uint64_t now);
+
+/* The holder has proposed its last transaction. If the next waiter follows early, it gets the lock
+ * now. No other kind of waiter does until that proposal is decided. */
+void lockq_pass_on(struct lockq *q, uint64_t now);
+
+/* The last proposal under this grant is decided. The grant ends, but not before promised_until. */
+void lockq_finish(struct lockq *q, uint64_t grant, uint64_t now);
 
 /* The node is gone: its waiters are dropped without an answer, and its grant is kept
  * until then for who claims it: its client may do without its node. Pinned, it stays. */

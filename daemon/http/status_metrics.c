@@ -61,6 +61,12 @@ static void raft_metrics(FILE *f, const struct node_status *s)
             "Elections seen by this node, also those that nobody won.");
     counter(f, "flotilla_leader_changes_seen_total", c->leader_changes,
             "Leader changes seen by this node.");
+    counter(f, "flotilla_early_commits_total", c->early_commits,
+            "Times that this follower saw a commit without waiting for the leader's verdict.");
+    counter(f, "flotilla_early_grants_total", c->early_grants,
+            "Write locks that this leader passed on while the previous commit was under way.");
+    counter(f, "flotilla_lease_renewals_total", c->lease_renewals,
+            "Commits after which this follower kept the write lock for its next transaction.");
     counter(f, "flotilla_proposals_committed_total", c->proposals_committed,
             "Entries proposed by this node that were committed.");
     counter(f, "flotilla_proposals_failed_total", c->proposals_failed,

@@ -23,12 +23,7 @@
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 
-/* How long the lock waits for who held it, when its leader or its node went. A
- * client notices at once, finds its way in some milliseconds, and on a busy machine
- * waits for the processor: 100 ms were not enough for one write in some 30000. */
-#define CLAIM_MS 250
-
-/* The same, when the holder's node went or hangs and this leader stays: nobody waits
+/* As WIRE_CLAIM_MS, when the holder's node went or hangs and this leader stays: nobody waits
  * for a leader as well, so a client may need longer for the processor. */
 #define KEEP_MS 500
 
@@ -115,7 +110,7 @@ static void begin_term(struct leader *l)
     /* Unlike those of any other term: a proposal that was made for an earlier
      * leader brings that one's grant along. */
     l->next_grant = l->ready_term << 32;
-    reserve(l, leader_clock(l) + CLAIM_MS);
+    reserve(l, leader_clock(l) + WIRE_CLAIM_MS);
     log_info("leader_ready", "term=%llu index=%llu",
              (unsigned long long)l->ready_term,
              (unsigned long long)l->ready_index);
@@ -171,6 +166,7 @@ void leader_changed(struct leader *l)
     if (l->ready_term != 0 && l->ready_term != term) {
         lost(l);
     }
+    leader_reads_answer(l);
     if (l->barrier_term == term || l->barrier_pending ||
         membership_introducing(n)) {
         return;
@@ -230,7 +226,7 @@ void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m)
 
 void leader_drop_node(struct leader *l, uint32_t id)
 {
-    uint64_t keep_ms = is_guest(id) ? CLAIM_MS : KEEP_MS;
+    uint64_t keep_ms = is_guest(id) ? WIRE_CLAIM_MS : KEEP_MS;
 
     node_look_for_stall(l->node);
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
@@ -278,8 +274,7 @@ void leader_tick(struct leader *l)
         look_for_silence(l, &p->list[i]);
     }
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
-        lockq_tick(&db->lockq, l->node->settings.max_transaction_ms,
-                   leader_clock(l));
+        leader_lock_tick(l, db);
     }
 }
 

@@ -24,9 +24,8 @@ struct db;
 struct read_round
 {
     struct read_req *asked, *waiting; /* owned; of this round, of the next */
-    struct read_req *confirmed; /* owned; of guests, whose answers are long */
-    size_t room; /* bytes that they may be sent until the next tick */
-    uint64_t index; /* committed when it began */
+    struct read_req *confirmed; /* owned; these wait for their index, and guests for room */
+    size_t room; /* bytes that guests may be sent until the next tick */
     uint64_t began_at; /* uv_now() */
     unsigned n_voters, n_yes, n_open;
     bool beginning;

@@ -33,6 +33,11 @@ void leader_cancel_lock(struct leader *l, uint32_t from, uint64_t request);
 void leader_release_lock(struct leader *l, uint32_t from,
                          const struct wire_msg *m);
 
+void leader_lock_tick(struct leader *l, struct db *db);
+
+/* The proposal that the holder was granted the lock behind is committed. */
+void leader_help_successor(struct db *db);
+
 /* The transactions after *txid, as ENTRYs. None is begun when there is no *room; each
  * takes its bytes of it, or what is left; none if the link is gone. *txid becomes that
  * of the last one. False: they are not all here, or for a member too many, and nothing
@@ -48,7 +53,7 @@ struct offer
     uint32_t from;
     uint64_t request, term, grant;
     bool is_last; /* of its transaction, and to be answered */
-    bool keep;    /* the grant does not end with it */
+    enum wire_keep keep;
     struct wire_blob records;
     uint32_t n;
     struct record first, last; /* of these */
@@ -58,6 +63,15 @@ void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m);
 
 /* One for which nothing is left to be brought to the other nodes. */
 void leader_take_offer(struct leader *l, const struct offer *o);
+
+/* Where the database is once the proposal under way, if any, is committed. */
+struct position leader_next_position(const struct db *db);
+
+/* Has a node at this txid seen the proposal under way commit before this one? */
+bool leader_is_overtaken(const struct db *db, uint64_t txid);
+
+/* If the holder's last proposal is under way, the next member may get the lock already. */
+void leader_pass_lock_on(struct db *db);
 
 /* The last proposal that kept the lock is over, if it was applied. */
 void leader_finish_applied(struct db *db);
@@ -83,6 +97,9 @@ void leader_parcels_tick(struct leader *l);
 
 void leader_read_index(struct leader *l, uint32_t from,
                        const struct wire_msg *m);
+
+/* Raft may have applied what confirmed reads wait for. */
+void leader_reads_answer(struct leader *l);
 
 /* Ask again who has not answered; and refuse all, when leadership is lost. */
 void leader_reads_tick(struct leader *l);

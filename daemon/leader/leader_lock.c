@@ -1,6 +1,10 @@
 /* The write lock, at the leader: PEER_LOCK waits in the database's queue; the grant
  * carries what the asking replica lacks, if it is recent.
  *
+ * A lease on a follower that can commit early (members/early_commit.h) gets the lock as soon as the
+ * holder's last transaction is proposed. As with any grant, it begins once its replica has reached the
+ * grant's position, and only committed transactions take it there.
+ *
  * A guest learns what it lacks from this node alone, so it is refused with
  * FLO_STALE where a member is granted the lock and waits for raft to bring it. */
 #include "daemon/leader/leader_impl.h"
@@ -12,12 +16,15 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
+#include "daemon/members/early_commit.h"
 #include "daemon/members/voters.h"
 
 /* What a member is sent ahead of raft, at most. The grant travels behind it, so on a thin link
  * the lock is unused for that long. */
 #define AHEAD_RECORDS 256
 #define AHEAD_BYTES (256u << 10)
+
+#define RECALL_MAX_MS 500 /* of a round trip to the holder, for a request with a timeout of 0 */
 
 /* A member gets them through raft as well: is it little enough to be sent
  * twice? */
@@ -100,14 +107,38 @@ static void say_wanted(struct db *db, bool probes)
 static void send_grant(struct db *db, const struct lock_waiter *w)
 {
     struct wire_msg m = {.type = MSG_PEER_GRANT, .request = w->request};
+    struct position at = leader_next_position(db);
 
     m.peer_grant.term = db->node->leader->ready_term;
     m.peer_grant.grant = db->lockq.holder;
-    m.peer_grant.txid = db->fsm.txid;
-    m.peer_grant.checksum = db->fsm.checksum;
+    m.peer_grant.txid = at.txid;
+    m.peer_grant.checksum = at.checksum;
     peers_send(db->node->peers, w->node, &m);
-    if (db->lockq.head != NULL) {
+    if (db->lockq.head != NULL || db->lockq.undecided) { /* the last holder cannot have asked yet */
         say_wanted(db, false);
+    }
+}
+
+/* Never a guest, which takes a grant for the end of all doubt (commit_locked). */
+static bool follows_early(struct lockq *q, const struct lock_waiter *w)
+{
+    const struct db *db = q->data;
+
+    return w->timeout_ms == WIRE_LEASE_MS && early_commit_possible(db->node, w->node);
+}
+
+/* Unless raft's log is behind there, it has all that it needs. */
+void leader_help_successor(struct db *db)
+{
+    struct node *n = db->node;
+    uint32_t to = db->lockq.holder_node;
+    size_t room = SIZE_MAX;
+    raft_index stored;
+
+    if (to != 0 && raft_match_index(&n->raft, to, &stored) == 0 && stored + 1 < db->fsm_index) {
+        peers_gather(n->peers, to);
+        (void)leader_send_missing(db, to, &db->successor_txid, &room);
+        peers_flush(n->peers, to);
     }
 }
 
@@ -120,9 +151,13 @@ static void granted(struct lockq *q, const struct lock_waiter *w)
 
     leader_void_parcels(db->node->leader, db->name);
     peers_gather(peers, w->node);
-    /* A member catches up through raft without them: slower, not wrong. */
-    if (w->node != db->node->settings.id &&
-        !leader_send_missing(db, w->node, &txid, &room) && is_guest(w->node)) {
+    if (q->undecided) {
+        db->successor_txid = txid;
+        db->node->counters.early_grants++;
+        early_commit_await(db->node, w->node);
+    } else if (w->node != db->node->settings.id &&
+               !leader_send_missing(db, w->node, &txid, &room) && is_guest(w->node)) {
+        /* A member catches up through raft without them: slower, not wrong. */
         leader_reply_stale(db, w->node, w->request);
         lockq_release(q, q->holder, leader_clock(db->node->leader));
         return;
@@ -170,6 +205,7 @@ void leader_db_init(struct leader *l, struct db *db)
                                .granted = granted,
                                .refused = refused,
                                .revoked = revoked,
+                               .follows_early = follows_early,
                                .next_grant = next_grant};
     lockq_reserve(&db->lockq, is_new && !l->doubting ? 0 : l->reserved_until);
     lockq_pause(&db->lockq, l->paused, uv_now(db->node->loop));
@@ -184,6 +220,21 @@ static bool claim(struct leader *l, struct db *db, uint32_t from,
            db->proposed == NULL &&
            lockq_claim(&db->lockq, from, m->request, m->peer_lock.txid,
                        m->peer_lock.held, leader_clock(l));
+}
+
+/* To its clients the lock is free while a lease is idle, and once they have seen their commit. The
+ * leader may need a round trip to learn that. */
+static void await_release(struct db *db, uint64_t now)
+{
+    struct lockq *q = &db->lockq;
+    const struct peer *holder = peers_find(db->node->peers, q->holder_node);
+    uint64_t from = q->promised_until > now ? q->promised_until : now;
+
+    if (holder != NULL && holder->latency_ms > 0) {
+        uint64_t trip_ms = holder->latency_ms < RECALL_MAX_MS ? (uint64_t)holder->latency_ms : RECALL_MAX_MS;
+
+        lockq_await_release(q, from + trip_ms + LOCKQ_LEAST_MS);
+    }
 }
 
 /* A claim whose grant has gone gets a new one if the lock is free. It does not queue: by
@@ -202,6 +253,8 @@ static void ask(struct leader *l, struct db *db, uint32_t from,
         }
         lockq_ask(&db->lockq, from, m->request, m->peer_lock.timeout_ms,
                   m->peer_lock.txid, now);
+        await_release(db, now);
+        leader_pass_lock_on(db);
         if (db->lockq.holder != 0 && db->lockq.head != NULL &&
             (only_free || db->lockq.n_waiters == 1)) {
             say_wanted(db, only_free);
@@ -218,13 +271,44 @@ static bool takes_requests(const struct leader *l, const struct wire_msg *m)
     return leader_serves(l) || (l->doubting && m->peer_lock.held == 0);
 }
 
+/* NULL: there is room for writes. */
+static const char *why_full(const struct node *n)
+{
+    if (n->upkeep->disk_low) {
+        return "the leader's disk is full: free some space";
+    }
+    if (upkeep_log_is_over(n->upkeep)) {
+        return "the leader's log cannot be compacted, and no other node can lead: "
+               "end the client that is stuck on the leader's node, or start the others";
+    }
+    if (voters_without_room(n)) {
+        return "too many nodes take no more of raft's log for a majority: "
+               "free some space there, or end the clients that are stuck";
+    }
+    return NULL;
+}
+
+/* A lease that renews itself never asks again, so it is recalled whenever it would not be granted. */
+void leader_lock_tick(struct leader *l, struct db *db)
+{
+    struct lockq *q = &db->lockq;
+
+    if (leader_clock(l) < q->promised_until &&
+        (q->head != NULL || q->kept_until != 0 || l->paused || !leader_serves(l) ||
+         why_full(l->node) != NULL)) {
+        say_wanted(db, false);
+    }
+    lockq_tick(q, l->node->settings.max_transaction_ms, leader_clock(l));
+}
+
 void leader_ask_lock(struct leader *l, uint32_t from, const struct wire_msg *m)
 {
     struct node *n = l->node;
     struct db *db = db_find(n, m->peer_lock.db);
+    bool is_ahead = db != NULL && leader_is_overtaken(db, m->peer_lock.txid);
     bool reaches = true;
 
-    if (db != NULL && is_guest(from)) {
+    if (db != NULL && is_guest(from) && !is_ahead) {
         db_ring_after(db, m->peer_lock.txid, &reaches);
     }
     if (!takes_requests(l, m)) {
@@ -233,22 +317,13 @@ void leader_ask_lock(struct leader *l, uint32_t from, const struct wire_msg *m)
         leader_reply(l, from, m->request, FLO_NOTFOUND, 0, "no such database");
     } else if (claim(l, db, from, m)) {
         return; /* whatever the disks say: it has the lock already */
-    } else if (is_guest(from) && m->peer_lock.held != 0 &&
+    } else if (is_guest(from) && m->peer_lock.held != 0 && !is_ahead &&
                m->peer_lock.txid != db->fsm.txid) {
         /* A member learns this from the position that it is granted the lock at. */
         leader_reply(l, from, m->request, FLO_LOST, db->fsm.txid,
                      "somebody has written since");
-    } else if (n->upkeep->disk_low) {
-        leader_reply(l, from, m->request, FLO_FULL, 0,
-                     "the leader's disk is full: free some space");
-    } else if (upkeep_log_is_over(n->upkeep)) {
-        leader_reply(l, from, m->request, FLO_FULL, 0,
-                     "the leader's log cannot be compacted, and no other node can lead: "
-                     "end the client that is stuck on the leader's node, or start the others");
-    } else if (voters_without_room(n)) {
-        leader_reply(l, from, m->request, FLO_FULL, 0,
-                     "too many nodes take no more of raft's log for a majority: "
-                     "free some space there, or end the clients that are stuck");
+    } else if (why_full(n) != NULL) {
+        leader_reply(l, from, m->request, FLO_FULL, 0, why_full(n));
     } else if (!db_is_spread(db)) {
         leader_reply(l, from, m->request, FLO_NOTLEADER, 0, ""); /* asked again soon */
     } else if (!reaches) {
@@ -278,9 +353,12 @@ void leader_release_lock(struct leader *l, uint32_t from,
         if (db->lockq.holder_node != from || db->lockq.holder != m->peer_release.grant) {
             continue;
         }
+        db->lockq.promised_until = 0;
         leader_finish_applied(db);
         leader_proposer_gone(db, from);
-        if (!db->lockq.pinned) {
+        if (db->lockq.pinned) {
+            leader_pass_lock_on(db);
+        } else {
             lockq_release(&db->lockq, m->peer_release.grant, leader_clock(l));
         }
     }

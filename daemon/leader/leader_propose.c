@@ -11,6 +11,7 @@
 #include "daemon/db/db.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
+#include "daemon/members/early_commit.h"
 #include "daemon/members/voters.h"
 
 /* The transaction that a database has in raft's hands; or several, and then the last. */
@@ -21,10 +22,11 @@ struct proposed
     uint64_t request; /* 0 until the last record was received */
     uint32_t also_from; /* a daemon and its client may both propose it: the other one */
     uint64_t also_request;
-    uint64_t grant, txid, commit_id;
+    uint64_t grant, txid, checksum, commit_id;
     uint32_t next_fragment;
     unsigned inflight; /* raft_guard_apply's not called back yet */
     bool keep;         /* the grant does not end with it */
+    bool is_small;     /* one entry, and no parcel */
     bool detached;     /* no longer db->proposed; freed with the last callback */
 };
 
@@ -42,7 +44,7 @@ struct propose_req
 static void proposed_detach(struct proposed *p)
 {
     if (p->db != NULL) {
-        p->db->lockq.pinned = false;
+        p->db->lockq.pinned = p->db->lockq.undecided = false;
         p->db->proposed = NULL;
         p->db = NULL;
     }
@@ -61,6 +63,30 @@ void leader_proposer_gone(struct db *db, uint32_t id)
         if (p->request == 0) {
             proposed_detach(p);
         }
+    }
+}
+
+struct position leader_next_position(const struct db *db)
+{
+    const struct proposed *p = db->proposed;
+
+    return p != NULL && p->request != 0 ? (struct position){p->txid, p->checksum} : db->fsm;
+}
+
+bool leader_is_overtaken(const struct db *db, uint64_t txid)
+{
+    const struct proposed *p = db->proposed;
+
+    return p != NULL && p->request != 0 && (txid == p->txid || (txid > db->fsm.txid && txid < p->txid));
+}
+
+/* Behind a large transaction, the next node would hold the lock unused until it gave it back. */
+void leader_pass_lock_on(struct db *db)
+{
+    const struct proposed *p = db->proposed;
+
+    if (p != NULL && p->is_small && !p->keep) {
+        lockq_pass_on(&db->lockq, leader_clock(db->node->leader));
     }
 }
 
@@ -89,6 +115,9 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
     struct proposed was = *p;
 
     assert(!p->detached && db != NULL && db->proposed == p);
+    if (rc == FLO_OK && db->lockq.undecided) {
+        leader_help_successor(db);
+    }
     proposed_detach(p);
     if (rc == FLO_OK) {
         l->node->counters.proposals_committed++;
@@ -105,7 +134,7 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
     if (!db->dropped && was.keep && rc == FLO_OK) {
         lockq_adopt(&db->lockq, was.from, was.grant, leader_clock(l));
     } else if (!db->dropped) {
-        lockq_release(&db->lockq, was.grant, leader_clock(l));
+        lockq_finish(&db->lockq, was.grant, leader_clock(l));
     }
     if (rc == FLO_OK && own_entry_follows(l, db, was.from)) {
         raft_guard_entry_follows(l->node->guard);
@@ -181,6 +210,9 @@ static int submit(struct leader *l, struct proposed *p, const struct offer *o)
         return rc;
     }
     l->inflight++;
+    if (p != NULL && o->is_last) {
+        early_commit_await(l->node, o->from);
+    }
     if (p != NULL) {
         p->inflight++;
     } else {
@@ -216,7 +248,7 @@ static int begin(struct db *db, const struct offer *o)
 
     leader_finish_applied(db);
     if (!may_begin(db, o)) {
-        return FLO_LOST;
+        return leader_is_overtaken(db, o->first.txid - 1) ? FLO_BUSY : FLO_LOST;
     }
     p = malloc(sizeof *p);
     if (p == NULL) {
@@ -240,7 +272,7 @@ static void ask_again(struct proposed *p, const struct offer *o)
     if (is_guest(o->from) == is_guest(p->from)) {
         p->from = o->from;
         p->request = o->request;
-        p->keep = o->keep;
+        p->keep = o->keep != WIRE_KEEP_NOT && !p->db->lockq.undecided;
     } else {
         p->also_from = o->from;
         p->also_request = o->request;
@@ -256,6 +288,23 @@ static void give_up(struct leader *l, struct db *db)
     proposed_detach(db->proposed);
     if (adopted) {
         lockq_release(&db->lockq, grant, leader_clock(l));
+    }
+}
+
+/* Its last record has come. */
+static void complete(struct proposed *p, const struct offer *o, uint64_t now)
+{
+    struct lockq *q = &p->db->lockq;
+
+    p->request = o->request;
+    p->checksum = o->last.after;
+    p->keep = o->keep != WIRE_KEEP_NOT;
+    p->is_small = o->first.fragment == 0 && o->first.parcel_bytes == 0;
+    q->pinned = true;
+    if (o->keep == WIRE_KEEP_RENEWED) {
+        q->promised_until = now + WIRE_CLAIM_MS;
+    } else if (o->keep == WIRE_KEEP_NOT) {
+        q->promised_until = 0;
     }
 }
 
@@ -284,6 +333,9 @@ static int propose_records(struct leader *l, struct db *db, const struct offer *
         p->next_fragment != o->first.fragment || o->is_last != record_is_last(&o->last)) {
         /* The record before it was refused, as this node was in doubt or had too much under way.
          * A member sends all of them again, if they can still be begun. */
+        if (leader_is_overtaken(db, o->first.txid - 1)) {
+            return FLO_BUSY;
+        }
         rc = may_begin(db, o) && !is_guest(o->from) ? FLO_BUSY : FLO_LOST;
         leader_proposer_gone(db, o->from);
         return rc;
@@ -291,13 +343,13 @@ static int propose_records(struct leader *l, struct db *db, const struct offer *
     p->next_fragment++;
     lockq_adopt(&db->lockq, o->from, p->grant, leader_clock(l));
     if (o->is_last) {
-        p->request = o->request;
-        p->keep = o->keep;
-        db->lockq.pinned = true;
+        complete(p, o, leader_clock(l));
     }
     rc = submit(l, p, o);
     if (rc != FLO_OK) {
         give_up(l, db);
+    } else {
+        leader_pass_lock_on(db);
     }
     return rc;
 }
@@ -413,7 +465,7 @@ void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m)
                       .term = all ? m->propose_all.term : m->propose.term,
                       .grant = all ? m->propose_all.grant : m->propose.grant,
                       .is_last = all || m->propose.last,
-                      .keep = all && m->propose_all.keep,
+                      .keep = all ? m->propose_all.keep : WIRE_KEEP_NOT,
                       .records = all ? m->propose_all.records : m->propose.record,
                       .n = 1};
     int rc;

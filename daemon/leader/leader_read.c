@@ -8,10 +8,12 @@
  *    that answers
  *  - who asks meanwhile waits for the next round: what was committed after a round
  *    began is none of its business
+ *  - a follower may know of a commit before this node (members/early_commit.h). So a confirmed read
+ *    waits until all that was announced when it came is applied here
  *
- * Failure modes: voters that do not answer: the round begins anew after AGAIN_MS, as
- * others may be there by now; the callers have their own deadlines. A majority that
- * cannot be had, or leadership lost: FLO_NOTLEADER, and the next leader is asked. */
+ * Failure modes: voters that do not answer: the round begins anew after AGAIN_MS and two
+ * round trips, as others may be there by now; the callers have their own deadlines. A majority
+ * that cannot be had or does not store, or leadership lost: FLO_NOTLEADER, and they ask again. */
 #include "daemon/leader/leader_impl.h"
 
 #include <stdio.h>
@@ -19,8 +21,10 @@
 
 #include "core/error.h"
 #include "daemon/db/db.h"
+#include "daemon/members/early_commit.h"
 
 #define AGAIN_MS 100
+#define UNAPPLIED_MS 3000
 #define TURN_BYTES (4u << 20) /* sent to guests between two ticks; one transaction more */
 
 struct read_req
@@ -28,6 +32,7 @@ struct read_req
     struct read_req *next;
     uint32_t from;
     uint64_t request;
+    uint64_t index, since; /* what any node may have taken for committed, when it came */
     char db[DB_NAME_MAX + 1]; /* GUEST_READ; else "" */
     uint64_t txid, deadline;  /* GUEST_READ; what it has, what was sent included */
 };
@@ -54,49 +59,64 @@ static bool read_level(struct leader *l, struct read_req *r)
     return true;
 }
 
-/* Some guests at once may lack a ring each, and copying it takes 10 ms: what is sent
- * in one turn is bounded, or the heartbeats came late and another node was elected. */
-static void answer_guests(struct leader *l)
+/* False: not yet. Some guests at once may lack a ring each, and copying it takes 10 ms: what is sent
+ * in one turn is bounded, or the heartbeats would come late and another node be elected. */
+static bool answer(struct leader *l, struct read_req *r)
 {
-    struct read_round *round = &l->reads;
+    struct wire_msg m = {.type = MSG_READ_INDEX_IS, .request = r->request};
 
-    while (round->confirmed != NULL && round->room > 0) {
-        struct read_req *r = round->confirmed;
-        if (!read_level(l, r)) {
-            return;
+    if (raft_last_applied(&l->node->raft) < r->index) {
+        if (leader_clock(l) - r->since < UNAPPLIED_MS) {
+            return false;
         }
-        round->confirmed = r->next;
-        free(r);
+        leader_reply(l, r->from, r->request, FLO_NOTLEADER, 0, "");
+        return true;
     }
+    if (r->db[0] != '\0') {
+        return l->reads.room > 0 && read_level(l, r);
+    }
+    m.read_index_is.index = r->index;
+    peers_send(l->node->peers, r->from, &m);
+    return true;
 }
 
-static void answer_all(struct leader *l, struct read_req *list, int rc)
+static void append(struct read_req **list, struct read_req *more)
 {
-    struct wire_msg m = {.type = MSG_READ_INDEX_IS};
-    struct read_req **end = &l->reads.confirmed;
-
-    m.read_index_is.index = l->reads.index;
-    while (*end != NULL) {
-        end = &(*end)->next;
+    while (*list != NULL) {
+        list = &(*list)->next;
     }
+    *list = more;
+}
+
+/* An answer to this node itself may bring new requests, so the list is taken out meanwhile. */
+void leader_reads_answer(struct leader *l)
+{
+    struct read_req *list = l->reads.confirmed, **link = &list;
+
+    l->reads.confirmed = NULL;
+    while (*link != NULL) {
+        struct read_req *r = *link;
+
+        if (answer(l, r)) {
+            *link = r->next;
+            free(r);
+        } else {
+            link = &r->next;
+        }
+    }
+    *link = l->reads.confirmed;
+    l->reads.confirmed = list;
+}
+
+static void refuse_all(struct leader *l, struct read_req *list)
+{
     while (list != NULL) {
         struct read_req *r = list;
+
         list = r->next;
-        if (rc == FLO_OK && r->db[0] != '\0') {
-            r->next = NULL;
-            *end = r;
-            end = &r->next;
-            continue;
-        }
-        if (rc == FLO_OK) {
-            m.request = r->request;
-            peers_send(l->node->peers, r->from, &m);
-        } else {
-            leader_reply(l, r->from, r->request, rc, 0, "");
-        }
+        leader_reply(l, r->from, r->request, FLO_NOTLEADER, 0, "");
         free(r);
     }
-    answer_guests(l);
 }
 
 /* ---- Rounds ------------------------------------------------------------------- */
@@ -120,9 +140,12 @@ static void end_round(struct leader *l, int rc)
 
     forget_asks(l);
     round->asked = NULL;
-    answer_all(l, asked, rc);
     if (rc == FLO_OK) {
+        append(&round->confirmed, asked);
+        leader_reads_answer(l);
         raft_guard_announce(l->node->guard);
+    } else {
+        refuse_all(l, asked);
     }
     if (round->asked == NULL && round->waiting != NULL) {
         begin_round(l);
@@ -138,8 +161,7 @@ static void look(struct leader *l)
     }
     if (round->n_yes + round->n_open <= round->n_voters / 2) {
         end_round(l, FLO_NOTLEADER);
-    } else if (round->n_yes > round->n_voters / 2 &&
-               raft_last_applied(&l->node->raft) >= round->index) {
+    } else if (round->n_yes > round->n_voters / 2) {
         end_round(l, FLO_OK);
     }
 }
@@ -175,7 +197,6 @@ static void begin_round(struct leader *l)
     round->asked = round->waiting;
     round->waiting = NULL;
     round->began_at = leader_clock(l);
-    round->index = raft_commit_index(&l->node->raft);
     round->n_voters = round->n_yes = round->n_open = 0;
     round->beginning = true; /* who is not connected answers at once */
     for (unsigned i = 0; i < c->n; i++) {
@@ -193,21 +214,29 @@ static void begin_round(struct leader *l)
     look(l);
 }
 
+static uint64_t again_ms(const struct node *n)
+{
+    double trip_ms = 0;
+
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        double ms = n->peers->list[i].latency_ms;
+
+        trip_ms = ms > trip_ms && ms < n->settings.election_ms ? ms : trip_ms;
+    }
+    return AGAIN_MS + 2 * (uint64_t)trip_ms;
+}
+
 void leader_reads_tick(struct leader *l)
 {
     struct read_round *round = &l->reads;
-    struct read_req **end = &round->asked;
 
     round->room = TURN_BYTES;
-    answer_guests(l);
-    if (round->asked == NULL || leader_clock(l) - round->began_at < AGAIN_MS) {
+    leader_reads_answer(l);
+    if (round->asked == NULL || leader_clock(l) - round->began_at < again_ms(l->node)) {
         return;
     }
     forget_asks(l);
-    while (*end != NULL) {
-        end = &(*end)->next;
-    }
-    *end = round->waiting;
+    append(&round->asked, round->waiting);
     round->waiting = round->asked;
     begin_round(l);
 }
@@ -219,9 +248,9 @@ void leader_reads_lost(struct leader *l)
 
     forget_asks(l);
     l->reads.asked = l->reads.waiting = l->reads.confirmed = NULL;
-    answer_all(l, confirmed, FLO_NOTLEADER);
-    answer_all(l, asked, FLO_NOTLEADER);
-    answer_all(l, waiting, FLO_NOTLEADER);
+    refuse_all(l, confirmed);
+    refuse_all(l, asked);
+    refuse_all(l, waiting);
 }
 
 void leader_read_index(struct leader *l, uint32_t from,
@@ -237,6 +266,10 @@ void leader_read_index(struct leader *l, uint32_t from,
     }
     r->from = from;
     r->request = m->request;
+    r->since = leader_clock(l);
+    if (m->type == MSG_GUEST_READ || m->read_index.timeout_ms != WIRE_TERM_ONLY) {
+        r->index = early_commit_horizon(l->node);
+    }
     if (m->type == MSG_GUEST_READ) {
         snprintf(r->db, sizeof r->db, "%.*s", DB_NAME_MAX, m->guest_read.db);
         r->txid = m->guest_read.txid;

@@ -177,6 +177,20 @@ static void dispatch(struct peers *p, uint32_t from, const struct wire_msg *m)
     p->node->hooks->peer_message(p->node, from, m);
 }
 
+static int send_after_owed(struct peer *peer, const struct wire_msg *m)
+{
+    struct log_place owed = peer->early.owed;
+    struct wire_msg stored = {.type = MSG_STORED, .stored = {owed.term, owed.index}};
+    int rc;
+
+    peer->early.owed.index = 0;
+    link_gather(peer->link);
+    rc = link_send(peer->link, &stored);
+    rc = rc != FLO_OK ? rc : link_send(peer->link, m);
+    link_flush(peer->link);
+    return rc;
+}
+
 int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m)
 {
     struct peer *peer;
@@ -191,6 +205,9 @@ int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m)
     peer = peers_find(p, to);
     if (peer == NULL || peer->link == NULL) {
         return FLO_NOLEADER;
+    }
+    if (peer->early.owed.index != 0 && peer->version >= WIRE_EARLY_VERSION) {
+        return send_after_owed(peer, m);
     }
     return link_send(peer->link, m);
 }
@@ -312,6 +329,7 @@ static void progress(struct peer *peer, const struct wire_msg *m)
     if (m->progress.echo_us != 0) {
         uint64_t rtt = uv_hrtime() / 1000 - m->progress.echo_us;
         peer->latency_ms = (double)rtt / 1000.0;
+        peer->n_far = peer->latency_ms >= PEER_FAR_MS ? peer->n_far + 1 : 0;
     }
     peer->echo_us = m->progress.sent_us;
     peer->echo_at = uv_hrtime() / 1000;

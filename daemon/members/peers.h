@@ -26,6 +26,8 @@
 #define PEER_IDLE_MS 500 /* between the reports of an idle node */
 #define PEER_SILENCE_MS 3000
 #define PEER_CONGESTED_MS 10000 /* the same, after peers_expect_congestion */
+#define PEER_FAR_MS 1
+#define PEER_FAR_TRIPS 8 /* fewer may be due to a busy machine */
 #define PEER_RETRY_MS 100
 #define PEER_REFUSED_MS 5000 /* refused for what it is: ask less often */
 #define PEER_OUT_MAX (96u << 20)
@@ -64,6 +66,14 @@ struct health_report
     struct id_list linked, behind;
 };
 
+/* The STORED messages between this node and a member (early_commit.h). */
+struct peer_early
+{
+    uint64_t awaits; /* the index that the member waits for, while this node leads */
+    struct log_place told, heard;
+    struct log_place owed; /* to be sent before the next message */
+};
+
 /* One other member. Everything below progress is as it last reported. */
 struct peer
 {
@@ -82,6 +92,8 @@ struct peer
     uint64_t retry_at; /* uv_now() */
     unsigned failures; /* since the last success */
     double latency_ms; /* < 0: not measured yet */
+    unsigned n_far;    /* round trips in a row that took PEER_FAR_MS or more */
+    struct peer_early early;
     uint64_t echo_us;  /* the peer's sent_us, to be echoed */
     uint64_t echo_at;  /* when it came, µs */
     uint64_t reported_at; /* uv_now() */

@@ -70,7 +70,7 @@ static void ask(struct proposal *p, struct wire_blob record)
     if (p->all) {
         m.propose_all.term = p->term;
         m.propose_all.grant = p->grant;
-        m.propose_all.keep = p->keep;
+        m.propose_all.keep = (uint8_t)p->keep;
         m.propose_all.records = record;
     } else {
         m.propose.term = p->term;

@@ -33,8 +33,8 @@ struct proposal
     size_t n_records;
     uint64_t grant; /* 0: not under the write lock */
     uint64_t txid, commit_id; /* what leaders know a transaction by; or 0 */
-    bool all;  /* the last buffer is sent as PROPOSE_ALL: it has several transactions, or */
-    bool keep; /* the lock is not to end with it */
+    bool all;  /* the last buffer is sent as PROPOSE_ALL: it has several transactions, or a keep */
+    enum wire_keep keep;
     bool is_patient; /* while it is in doubt, it has no deadline */
     struct commit commit;
     unsigned attempts;

@@ -122,6 +122,7 @@ static void note_contact(struct raft_guard *g,
         if (message->append_entries_result.rejected == 0) {
             peer->installing = false;
         }
+        peer->answer = message->append_entries_result;
         inflight_answered(&peer->inflight, &message->append_entries_result, g->io->time(g->io));
     }
 }

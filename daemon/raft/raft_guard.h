@@ -110,6 +110,13 @@ void raft_guard_announce(struct raft_guard *g);
  * it: the guard announces it by itself only if none came within a millisecond or two. */
 void raft_guard_entry_follows(struct raft_guard *g);
 
+/* G22, on a follower: this entry of the current term is committed. Not from within raft. */
+void raft_guard_committed(struct raft_guard *g, raft_index index);
+
+/* G22: that server has stored the log up to this entry. If this one leads that term, whatever is
+ * committed by now is applied and called back before this returns. Not from within raft. */
+void raft_guard_acknowledged(struct raft_guard *g, raft_id id, raft_term term, raft_index index);
+
 /* G15: the connection with that server was closed. If it leads, its process has most
  * likely ended: unless it is heard of again, this one stands for election two heartbeats
  * later, and two more for each `turn`, and rejects nobody else's on its behalf. Those

@@ -2,6 +2,7 @@
  *
  *   raft_guard.c           set-up, start, recv and tick, proposals (G1, G6, G8)
  *   raft_guard_append.c    the end of raft's writes
+ *   raft_guard_early.c     commits that are known before raft's message comes (G22)
  *   raft_guard_found.c     the first entry of a new cluster
  *   raft_guard_history.c   a leader of another history (G18)
  *   raft_guard_terms.c     a leader's term is the time (G17); old pre-votes (G20)
@@ -27,6 +28,7 @@ struct follower
     bool installing;        /* was sent a snapshot and has not accepted since */
     unsigned waiting;       /* messages with a body, not in the stream yet */
     struct inflight inflight;
+    struct raft_append_entries_result answer; /* its last one */
 };
 
 /* raft has at most one at a time: local ones and installed ones exclude each
@@ -57,6 +59,7 @@ struct raft_guard_impl
     raft_time lost_at, stands_at;
     raft_index announced;
     bool announcing;
+    bool mutes_answer; /* G22 */
     uv_timer_t entry_follows; /* runs while the commit index waits for an entry */
     bool closing;
 };

@@ -166,6 +166,9 @@ static bool is_wanted(const struct raft_guard *g, struct follower *peer,
     if (peer == NULL) {
         return true;
     }
+    if (g->impl->mutes_answer && message->type == RAFT_APPEND_ENTRIES_RESULT) {
+        return false;
+    }
     if (g->impl->announcing && peer->installing &&
         message->type == RAFT_APPEND_ENTRIES &&
         message->append_entries.n_entries == 0) {

@@ -220,6 +220,11 @@ static void call_back(struct store *s, struct store_op *op, int status)
     s->sealed = op->kind == OP_SEAL;
     switch (op->kind) {
         case OP_ENTRIES:
+            if (status == 0) {
+                unsigned last = op->run.n - 1;
+
+                s->stored = (struct log_place){op->first + last, op->run.entries[last].term};
+            }
             op->append_cb(op->append, status);
             break;
         case OP_VOTE:
@@ -395,6 +400,7 @@ void store_append(struct store *s, struct raft_io_append *req,
 {
     struct store_op *op = add(s, OP_ENTRIES);
 
+    assert(n > 0);
     op->first = s->next;
     op->run = (struct journal_run){.entries = entries, .n = n};
     op->append = req;

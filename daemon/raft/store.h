@@ -11,6 +11,7 @@
 
 #include <uv.h>
 
+#include "core/position.h"
 #include "daemon/base/worker.h"
 #include "daemon/journal/journal.h"
 #include "daemon/raft/aio.h"
@@ -41,6 +42,7 @@ struct store
     uint64_t voting_since, voted_at; /* uv_now() when n_votes last rose from 0, and fell to it */
     uint64_t term;                   /* that raft set last */
     uint64_t next;                   /* index of the entry that raft appends next */
+    struct log_place stored;         /* the last entry that this process has brought to the disk */
     struct raft_snapshot *snapshot;  /* owned: the newest that raft knows of */
     uv_timer_t timer;                /* try again, or seal the last frame */
     bool sealed;

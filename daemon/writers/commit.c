@@ -17,7 +17,6 @@
 #include "daemon/writers/lease_impl.h"
 
 #define INLINE_FRAMES 64 /* are read on the loop: microseconds */
-#define PATIENCE_MS 2    /* for more transactions to join a batch */
 
 /* ---- Collecting -------------------------------------------------------------------------- */
 
@@ -117,11 +116,13 @@ static bool begin_batch(struct lease *l)
         c->waits_since = 0;
         return false;
     }
-    c->waits_since = c->waits_since != 0 ? c->waits_since : lease_now(l);
     if (last_frame == 0 && !l->loan.stopped) {
+        c->waits_since = 0;
         return true;
     }
-    if (loan_more_will_come(l) && lease_now(l) - c->waits_since < PATIENCE_MS) {
+    c->waits_since = c->waits_since != 0 ? c->waits_since : lease_now(l);
+    if (loan_more_will_come(l) &&
+        lease_now(l) - c->waits_since < gather_patience_ms(&l->gather, lease_is_wanted(l))) {
         lease_wake_at(l, lease_now(l) + 1);
         return true;
     }
@@ -189,18 +190,14 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
             db_note_outcome(l->db, batch->txid + i, batch->ids[i]);
         }
         l->lock.base = (struct position){txid, l->commit.builder.head.after};
-        l->lock.number = p->keep ? l->lock.number : 0;
+        l->lock.number = p->keep != WIRE_KEEP_NOT ? l->lock.number : 0;
+        gather_committed(&l->gather, lease_now(l) - l->commit.proposed_at);
+    }
+    if (rc == FLO_OK && p->keep == WIRE_KEEP_RENEWED) {
+        l->lock.renewed_until = l->commit.proposed_at + RENEWED_MS;
+        l->node->counters.lease_renewals++;
     }
     lease_step(l);
-}
-
-/* The lease would be over before the answer came. If the lock were kept, other nodes would wait
- * one more round trip for its release. */
-static bool leader_is_far(const struct lease *l)
-{
-    const struct peer *leader = peers_find(l->node->peers, l->lock.leader);
-
-    return leader != NULL && leader->latency_ms >= LEASE_MS && l->reserved == NULL;
 }
 
 static void propose(struct lease *l)
@@ -217,8 +214,8 @@ static void propose(struct lease *l)
     p->records = is_batch ? &c->joined : c->builder.records;
     p->n_records = is_batch ? 1 : c->builder.n_records;
     p->grant = l->lock.number != 0 ? l->lock.number : NO_GRANT;
-    p->keep = l->lock.number != 0 && (more_follow || (lease_goes_on(l) && !leader_is_far(l)));
-    p->all = is_batch || p->keep;
+    p->keep = lease_keep(l, more_follow);
+    p->all = is_batch || p->keep != WIRE_KEEP_NOT;
     p->data = l;
     p->done = proposed;
     lease_hold_begin(l);

@@ -11,8 +11,6 @@
 #include "daemon/raft/raft_guard.h"
 #include "daemon/writers/lease_impl.h"
 
-#define ASK_MS (24u * 3600 * 1000) /* the turns have the deadlines */
-
 void lease_enter(struct lease *l, enum lease_state next)
 {
 #define TO(state) (1u << LEASE_##state)
@@ -39,18 +37,18 @@ bool lease_is_sound(const struct lease *l)
            !l->db->displaced && !l->node->is_sick;
 }
 
-/* May it go on to another turn? A leader of the first release ends the lock with each commit. */
-static bool is_young(const struct lease *l)
+static bool is_renewed(const struct lease *l)
+{
+    return lease_now(l) < l->lock.renewed_until;
+}
+
+/* A leader of the first release ends the lock with each commit. */
+bool lease_is_young(const struct lease *l)
 {
     const struct node *n = l->node;
 
-    return lease_now(l) - l->lock.since < LEASE_MS && n->view.ready && !n->refuses &&
-           n->view.term == l->lock.term && peers_speak(n->peers, 2);
-}
-
-static bool is_wanted(const struct lease *l)
-{
-    return lease_now(l) < l->wanted_until;
+    return (lease_now(l) - l->lock.since < LEASE_MS || is_renewed(l)) && n->view.ready &&
+           !n->refuses && n->view.term == l->lock.term && peers_speak(n->peers, 2);
 }
 
 struct turn *lease_next(const struct lease *l)
@@ -61,20 +59,40 @@ struct turn *lease_next(const struct lease *l)
         return NULL;
     }
     return !l->lock.served || l->reserved == t ||
-                   (is_young(l) && (!is_wanted(l) || t->ticket <= l->lock.round))
+                   (lease_is_young(l) && (!lease_is_wanted(l) || t->ticket <= l->lock.round))
                ? t : NULL;
 }
 
-/* With nobody waiting, the lock is kept only for clients that write without a pause: a writer on
- * another node would have to wait for it to be given back. */
+/* With nobody waiting, the lock is kept only if it was renewed, or for clients that write without a
+ * pause: a writer on another node would have to wait for it to be given back. */
 bool lease_goes_on(const struct lease *l)
 {
     if (l->reserved != NULL) {
         return l->reserved_until == FOR_INIT ? l->lock.number != 0 : lease_is_sound(l);
     }
     return lease_next(l) != NULL ||
-           (l->in_demand && lease_is_sound(l) && is_young(l) && !is_wanted(l) &&
-            lease_now(l) - l->active_at < IDLE_MS);
+           (lease_is_sound(l) && lease_is_young(l) && !lease_is_wanted(l) &&
+            (is_renewed(l) || (l->in_demand && lease_now(l) - l->active_at < IDLE_MS)));
+}
+
+/* A lease is not kept if it would be over before the answer came: other nodes would wait one more
+ * round trip for its release. */
+enum wire_keep lease_keep(const struct lease *l, bool more_follow)
+{
+    const struct node *n = l->node;
+    const struct peer *leader = peers_find(n->peers, l->lock.leader);
+    double trip_ms = leader != NULL ? leader->latency_ms : 0;
+
+    if (l->lock.number == 0) {
+        return WIRE_KEEP_NOT;
+    }
+    if (leader != NULL && leader->n_far >= PEER_FAR_TRIPS && trip_ms * 1.1 < WIRE_CLAIM_MS &&
+        l->lock.is_sole && lease_is_sound(l) && !lease_is_wanted(l) && !n->lame_duck &&
+        peers_speak(n->peers, WIRE_EARLY_VERSION)) {
+        return WIRE_KEEP_RENEWED;
+    }
+    return more_follow || (lease_goes_on(l) && (trip_ms < LEASE_MS || l->reserved != NULL))
+               ? WIRE_KEEP : WIRE_KEEP_NOT;
 }
 
 /* ---- The leader -------------------------------------------------------------------------- */
@@ -128,12 +146,15 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
     rc = is_result ? (int)m->result.code : rc;
     lease_enter(l, granted ? LEASE_HELD : LEASE_NONE);
     if (granted) {
-        l->in_demand = l->in_demand && m->peer_grant.txid == l->lock.base.txid;
+        bool is_sole = m->peer_grant.txid == l->lock.base.txid;
+
+        l->in_demand = l->in_demand && is_sole;
         l->lock = (struct lease_lock){.number = m->peer_grant.grant,
                                       .term = m->peer_grant.term,
                                       .leader = r->to,
                                       .base = {m->peer_grant.txid, m->peer_grant.checksum},
                                       .since = lease_now(l),
+                                      .is_sole = is_sole,
                                       .round = l->tickets};
     } else if (rc == FLO_NOTLEADER || rc == FLO_NOLEADER) {
         l->quiet = true;
@@ -190,7 +211,7 @@ static void step_none(struct lease *l)
         l->asked_at = lease_now(l);
         l->asks_if_free = l->queue->if_free;
         lease_enter(l, LEASE_ASKING);
-        ask_leader(l, l->asks_if_free ? 0 : ASK_MS, db->applied.txid, asked);
+        ask_leader(l, l->asks_if_free ? 0 : WIRE_LEASE_MS, db->applied.txid, asked);
     }
 }
 
@@ -223,7 +244,9 @@ static void step_held(struct lease *l)
         lease_give_back(l);
         lease_enter(l, LEASE_NONE);
     } else if (lease_next(l) == NULL) {
-        lease_wake_at(l, l->reserved != NULL ? l->reserved_until : l->active_at + IDLE_MS);
+        lease_wake_at(l, l->reserved != NULL ? l->reserved_until
+                         : is_renewed(l)     ? l->lock.renewed_until
+                                             : l->active_at + IDLE_MS);
     } else if (position_equal(db->applied, l->lock.base) && db_claim(db, DB_FOR_WRITER)) {
         loan_begin(l);
     } else if (db->applied.txid >= l->lock.base.txid && db_may_claim(db, DB_FOR_WRITER)) {
@@ -376,12 +399,26 @@ struct lease *lease_of(struct db *db)
     for (struct db *db = (n)->dbs; db != NULL; db = db->next) \
         for (struct lease *l = db->lease; l != NULL; l = NULL) /* NOLINT: l is a name */
 
+/* The position of an early grant may have been lost with its leader, and then the replica would
+ * never get there. */
+static void follow_new_term(struct lease *l)
+{
+    if (l->lock.served || position_equal(l->db->applied, l->lock.base)) {
+        lease_claim(l);
+        return;
+    }
+    l->lock.base = l->db->applied;
+    if (l->lock.number != 0) {
+        lease_give_back(l);
+    }
+}
+
 void leases_kick(struct node *n)
 {
     FOR_LEASES(l, n) {
         l->quiet = false;
         if (l->lock.term != n->view.term) {
-            lease_claim(l);
+            follow_new_term(l);
         }
         lease_step(l);
     }

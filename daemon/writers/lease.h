@@ -12,7 +12,12 @@
  *
  * Turns are served in the order in which they came. The lease goes from one turn to the next
  * without the leader, for LEASE_MS at most. Once another node wants the lock, only those are
- * served that were waiting when it was granted. Loop thread only. */
+ * served that were waiting when it was granted.
+ *
+ * A follower that is far from the leader, and the only node that writes, renews its lease with each
+ * commit, and keeps it for RENEWED_MS even without clients. It must end before any leader could give
+ * the lock to another node: a transaction that only reads, or fails, makes no proposal that would
+ * reveal its stale data. Loop thread only. */
 #ifndef FLOTILLA_LEASE_H
 #define FLOTILLA_LEASE_H
 

@@ -27,6 +27,7 @@
 #include "daemon/writers/turn.h"
 
 #define LEASE_MS 100 /* then the leader is asked anew, and the WAL can be restarted */
+#define RENEWED_MS (WIRE_CLAIM_MS * 9 / 10) /* from sending a commit; clocks differ in rate */
 #define IDLE_MS 3    /* it is kept for so long without a transaction */
 #define WANTED_MS 100  /* after another node wanted the lock */
 #define HANGS_MS 10000 /* a job that stands still for so long is no longer waited for */
@@ -44,6 +45,8 @@ struct lease_lock
     uint32_t leader;
     struct position base; /* where the database is */
     uint64_t since;       /* uv_now(), as all times here */
+    uint64_t renewed_until; /* 0: it was not renewed */
+    bool is_sole;         /* no other node has written since this one's last lease */
     uint64_t round;       /* the last ticket that was waiting then */
     bool served;          /* a turn has had the fence under it */
     bool stood_still;     /* this process has, since then */
@@ -124,6 +127,7 @@ struct lease
     struct lease_watch watch;
     struct lease_progress progress;
     struct lease_commit commit;
+    struct gather gather;
 
     struct turn *queue, *holders;
     uint64_t tickets;
@@ -165,6 +169,12 @@ static inline bool lease_was_wanted(const struct lease *l)
     return l->wanted_until >= l->lock.since + WANTED_MS;
 }
 
+/* Or shortly before? */
+static inline bool lease_is_wanted(const struct lease *l)
+{
+    return lease_now(l) < l->wanted_until || lease_was_wanted(l);
+}
+
 /* ---- lease.c --------------------------------------------------------------------------- */
 
 /* The lease of db, made when it is first needed. NULL: out of memory. */
@@ -190,6 +200,13 @@ void lease_work(struct lease *l, lease_job *run, lease_job *done, bool is_short)
 
 /* May something new begin under the lock? */
 bool lease_is_sound(const struct lease *l);
+
+/* May it go on to another turn? */
+bool lease_is_young(const struct lease *l);
+
+/* What becomes of the lock with the commit that is about to be proposed. more_follow: clients have
+ * written behind it, or still may. */
+enum wire_keep lease_keep(const struct lease *l, bool more_follow);
 
 /* The turn that gets the fence next under this lock; or NULL. */
 struct turn *lease_next(const struct lease *l);

@@ -143,12 +143,27 @@ static bool all_have_come(const struct lease *l)
     return lease_baton(l)->come >= l->loan.n_told || lease_now(l) - l->loan.since >= AWAITED_MS;
 }
 
+/* Has a client left the fence whose PENDING is still unread? The baton is read without the fence,
+ * but this only chooses how long to wait. */
+static bool is_pending_unread(const struct lease *l)
+{
+    uint64_t told = l->db->applied.txid;
+
+    for (const struct turn *t = l->holders; t != NULL; t = t->next) {
+        told = t->txid > told ? t->txid : told;
+    }
+    return lease_baton(l)->txid > told;
+}
+
 bool loan_more_will_come(const struct lease *l)
 {
     const struct baton *b = lease_baton(l);
 
-    return !l->loan.stopped &&
-           (b->writing || (l->loan.open && (b->waiting > 0 || !all_have_come(l))));
+    if (!l->loan.open) {
+        return (!l->loan.stopped && b->writing) || is_pending_unread(l);
+    }
+    return b->writing || b->waiting > 0 || !all_have_come(l) || is_pending_unread(l) ||
+           gather_expects(&l->gather, lease_now(l));
 }
 
 void loan_close(struct lease *l)
@@ -161,12 +176,19 @@ void loan_close(struct lease *l)
     }
 }
 
+/* Age alone does not close it while a batch gathers, which would split that in two. */
 static bool has_had_its_time(struct lease *l)
 {
-    uint64_t now = lease_now(l);
+    uint64_t now = lease_now(l), since = l->lock.renewed_until != 0 ? l->loan.since : l->lock.since;
+    bool is_idle = lease_rules(l)->state == COMMIT_IDLE;
 
-    return l->queue != NULL || now < l->wanted_until || now - l->lock.since >= LEASE_MS ||
-           (lease_rules(l)->state == COMMIT_IDLE && now - l->active_at >= IDLE_MS);
+    if (l->queue != NULL || lease_is_wanted(l)) {
+        return true;
+    }
+    if (is_idle && (l->commit.waits_since != 0 || gather_expects(&l->gather, now))) {
+        return false;
+    }
+    return now - since >= LEASE_MS || (is_idle && now - l->active_at >= IDLE_MS);
 }
 
 /* The client of a large transaction counts itself in the baton only after its commit, and would
@@ -192,7 +214,8 @@ static bool is_all_decided(struct lease *l)
 
 static void step_shared(struct lease *l)
 {
-    bool is_over = !lease_is_sound(l) || l->loan.failed || l->node->refuses;
+    bool is_over = !lease_is_sound(l) || l->loan.failed || l->node->refuses ||
+                   (l->lock.renewed_until != 0 && !lease_is_young(l));
     bool commits;
 
     if (l->loan.open && l->queue != NULL && l->queue->shares) { /* it may just have opened them */

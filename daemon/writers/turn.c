@@ -180,6 +180,7 @@ bool turn_awaits_upkeep(const struct turn *t)
 
 static const char *why_busy(const struct turn *t, const struct lease *l, wire_str text)
 {
+    const struct peer *leader = peers_find(t->node->peers, t->node->view.id);
     bool is_next = l->state == LEASE_HELD && lease_next(l) == t;
 
     if (lease_disk_hangs(l)) {
@@ -187,6 +188,10 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
     }
     if (!t->node->view.ready) {
         return NO_LEADER;
+    }
+    if (l->state == LEASE_ASKING && leader != NULL && leader->n_far >= PEER_FAR_TRIPS &&
+        (double)(t->deadline - t->since) <= leader->latency_ms) {
+        return "the busy timeout is shorter than a round trip to the leader: raise it";
     }
     if (l->db->state != DB_IS_GOOD || l->db->displaced || (!is_next && lease_could_use_lock(l))) {
         return db_why_busy(l->db, text);
@@ -284,6 +289,7 @@ void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
         turn_refuse(t, db->state != DB_IS_DROPPED ? FLO_NOMEM : FLO_SHUTDOWN, 0, "");
         return;
     }
+    gather_returned(&l->gather, &t->pace, lease_now(l));
     t->ticket = ++l->tickets;
     t->since = lease_now(l);
     t->newest_txid = newest_txid(l);
@@ -395,6 +401,9 @@ void turns_answer(struct lease *l, uint64_t txid, int rc)
     for (struct turn *t = l->holders; t != NULL; t = t->next) {
         if (t->txid != 0 && t->txid <= txid) {
             l->active_at = lease_now(l);
+            if (l->loan.shared) {
+                gather_answered(&l->gather, &t->pace, lease_now(l));
+            }
             answer(t, rc);
         }
     }
@@ -468,6 +477,7 @@ void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
         answer(t, late_outcome(db, m->pending.txid, m->pending.commit_id));
     } else {
         l->active_at = lease_now(l);
+        gather_returned(&l->gather, &t->pace, lease_now(l));
         lease_step(l);
     }
 }

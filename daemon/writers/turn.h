@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "core/wire.h"
+#include "daemon/writers/gather.h"
 
 struct db;
 struct lease;
@@ -44,6 +45,7 @@ struct turn
     uint64_t txid;       /* whose outcome it waits for; 0: none */
     uint32_t last_frame; /* 0: it has only read what others wrote */
     uint64_t asked_at;   /* uv_hrtime() */
+    struct gather_client pace;
 
     void *data;
     void (*on_lock)(struct turn *t, struct wire_msg *answer); /* GRANT, or RESULT */

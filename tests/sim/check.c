@@ -18,6 +18,7 @@
 #include "core/error.h"
 #include "daemon/db/db.h"
 #include "daemon/leader/leader.h"
+#include "daemon/members/voters.h"
 #include "daemon/writers/lease_impl.h"
 #include "tests/sim/sim.h"
 
@@ -96,6 +97,26 @@ static void check_leader(int i, struct raft *r)
     }
 }
 
+/* When the first node takes an entry for committed, a majority of the voters has it on disk. At most
+ * one member is without a vote here, so a majority is always of the same size. */
+static void check_durable(int i, uint64_t index, uint64_t term)
+{
+    const struct node *n = nodes[i].node;
+    bool is_changing = n->raft.configuration_uncommitted_index != 0;
+    unsigned copies = 0;
+
+    for (int k = 0; k < (int)sim.n; k++) {
+        struct log_view v;
+
+        copies += raft_log_stored(k, index) && (!raft_log_entry(k, index, &v) || v.term == term) &&
+                  (is_changing || voters_role(n, (uint32_t)k + 1) == RAFT_VOTER);
+    }
+    if (term > 1 && copies <= sim.n / 2) {
+        broken("node %d commits entry %llu, which %u voters have on disk", i + 1,
+               (unsigned long long)index, copies);
+    }
+}
+
 /* State machine safety: what is committed at an index never changes. */
 static void check_commit(int i, struct raft *r)
 {
@@ -114,6 +135,7 @@ static void check_commit(int i, struct raft *r)
             continue;
         }
         if (committed[k].term == 0) {
+            check_durable(i, k, v.term);
             committed[k] = v;
             committed_in[k] = raft_current_term(r);
         } else if (committed[k].term != v.term ||
@@ -294,6 +316,7 @@ static void check_grants(int i, struct node *leader)
         broken("node %d leads, and %u transactions have its grant", i + 1,
                holders);
     }
+    shortcuts_check(db);
 }
 
 /* A grant is not given back while a transaction of another node relies on it.
@@ -349,6 +372,11 @@ void check_restarted(int i, bool power_loss)
 }
 
 /* ---- What applications see ------------------------------------------------------------ */
+
+uint64_t check_newest_txid(void)
+{
+    return txid_max;
+}
 
 void check_offset(uint64_t txid)
 {

@@ -14,6 +14,8 @@
 
 static struct app apps[SIM_NODES_MAX][SIM_CLIENTS];
 static unsigned rush[SIM_NODES_MAX]; /* so many writes are still to begin */
+static int soloist;
+static uint64_t solo_until;
 static bool setup_done;
 
 int sqlite3_flotilla_init(sqlite3 *db, char **error,
@@ -185,7 +187,8 @@ static void order_resync(struct app *a)
 
 static void act(struct app *a)
 {
-    unsigned what = (unsigned)rnd_below(100);
+    bool only_reads = sim.now < solo_until && a->node != soloist;
+    unsigned what = (unsigned)rnd_between(only_reads ? 50 : 0, 99);
 
     a->proc->trail = (struct trail){0};
     if (what < 35) {
@@ -288,6 +291,12 @@ void clients_rush(int i)
             coro_wake(apps[i][k].coro);
         }
     }
+}
+
+void clients_solo(int i, uint64_t us)
+{
+    soloist = i;
+    solo_until = sim.now + us;
 }
 
 void client_up(int i, int k)

@@ -7,13 +7,14 @@ tests_sim_sim_SOURCES = \
     tests/sim/net.c tests/sim/os.c tests/sim/plan.c tests/sim/raft.c \
     tests/sim/sched.c tests/sim/sim.h tests/sim/trail.c tests/sim/uv.c \
     tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
-    tests/sim/liveness.c tests/sim/sick.c tests/sim/truth.c \
+    tests/sim/liveness.c tests/sim/shortcuts.c tests/sim/sick.c tests/sim/truth.c \
     $(extension_sources)
 # These calls go to files in this folder.
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     clock_gettime getrandom fsync unlink stat statvfs _exit baton_wait \
     activity_look fsm_init lockq_release session_permits frames_send frames_next \
     replica_open_away replica_open_beside replica_publish_pending replica_close_guarded \
+    early_commit_hear raft_guard_committed lockq_pass_on lease_keep loan_begin \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

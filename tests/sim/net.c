@@ -159,7 +159,7 @@ static uint64_t latency(const struct end *e)
         return rnd_between(5, 40);
     }
     return chance(sim.delay) ? rnd_between(1000, 300000)
-                             : rnd_between(50, 400);
+                             : sim.distance_us + rnd_between(50, 400);
 }
 
 static void pass_slow_link(void *arg, uint64_t n)

@@ -333,15 +333,18 @@ void plan_start(void)
     sim.drop = chance(700) ? (unsigned)rnd_below(60) : 0;
     sim.duplicate = chance(700) ? (unsigned)rnd_below(40) : 0;
     sim.delay = chance(700) ? (unsigned)rnd_below(40) : 0;
+    sim.distance_us = chance(500) ? rnd_between(1000, 10000) : 0;
     at(fate, rnd_between(100000, 1000000), strike, NULL, 0);
     at(fate, 1000, look, NULL, 0);
     ambush_start();
+    shortcuts_start();
 }
 
 void plan_heal(void)
 {
     sim.healing = true;
     sim.drop = sim.duplicate = sim.delay = 0;
+    sim.distance_us = 0;
     heal_net(NULL, 0);
     for (unsigned i = 0; i < sim.n; i++) {
         nodes[i].slow_disk = false;

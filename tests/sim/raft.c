@@ -301,7 +301,7 @@ static void beat_meanwhile(const struct flight *f, uint64_t ends_us)
 static void fly(struct flight *f)
 {
     uint64_t slow_us = sick_link_us(f->from, f->to, flight_bytes(f));
-    uint64_t us = slow_us > 0 ? slow_us : rnd_between(50, 500);
+    uint64_t us = slow_us > 0 ? slow_us : sim.distance_us + rnd_between(50, 500);
 
     if (slow_us > 0 && f->entries != NULL) {
         beat_meanwhile(f, slow_us);

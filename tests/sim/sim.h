@@ -10,7 +10,7 @@
  *   vfs.c      SQLite's files                figure8.c  a scripted schedule
  *   raft.c     raft's messages, and its log as check.c sees it
  *   liveness.c a minority stays sick         truth.c    is the status true?
- *   sick.c     its disks and links
+ *   sick.c     its disks and links           shortcuts.c  early commits and grants, renewals
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
  * its events, coroutines, descriptors and files end with it, at any event, as
@@ -55,6 +55,8 @@
     X(finisher_killed) X(pending_after_finisher)                             \
     X(write_beside) X(outcome_beside)                                        \
     X(guest_proposed_several) X(guest_proposed_again) X(guest_resync)        \
+    X(committed_early) X(acknowledgement_overtaken) X(granted_early)         \
+    X(began_under_renewal) X(shortcut_hit)                                   \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
 #define SIM_LIVENESS_COUNTERS(X)                                             \
     X(sick_leader) X(sick_follower) X(sick_with_lock) X(sick_node_tried)     \
@@ -119,6 +121,7 @@ struct sim
     bool steady;      /* the liveness phase: applications make short writes only */
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
+    uint64_t distance_us; /* between any two nodes, one way */
     /* the daemons' settings */
     uint32_t commit_timeout_ms, snapshot_bytes, close_after_ms;
 };
@@ -270,6 +273,7 @@ void node_power_loss(int i); /* and of everything else there */
 void client_up(int i, int k);
 void client_kill(int i, int k, bool silently);
 void clients_rush(int i); /* all of the node write at once, for a moment */
+void clients_solo(int i, uint64_t us); /* the other nodes only read for so long */
 int leader_now(void); /* -1: none */
 void plan_start(void);
 void plan_burnt(struct proc *p);
@@ -303,6 +307,9 @@ enum ambush_moment {
 void ambush_start(void);
 void ambush_at(enum ambush_moment moment); /* the current application is there */
 
+void shortcuts_start(void);
+void shortcuts_check(const struct db *at_leader); /* whose lock is held */
+
 void trail_committed(void); /* the current application's write has succeeded */
 void trail_killed(const struct proc *p);
 
@@ -325,6 +332,7 @@ void check_final(void);
 bool check_converged(char *why, size_t n);
 void check_acknowledged(uint64_t txid);
 void check_seen(int node, uint64_t n, uint64_t h, bool plain);
+uint64_t check_newest_txid(void);
 void check_offset(uint64_t txid);
 uint64_t check_offset_get(void);
 struct db *db_seen(struct node *n);
