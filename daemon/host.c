@@ -327,6 +327,8 @@ static void before_waiting(void *data)
     struct node *n = data;
 
     early_commit_step(n);
+    streams_flush(&n->backend->streams);
+    peers_flush(n->peers);
     store_write(&n->backend->store);
     if (n->idle && is_busy(n)) {
         set_pace(n);

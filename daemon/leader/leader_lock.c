@@ -136,21 +136,17 @@ void leader_help_successor(struct db *db)
     raft_index stored;
 
     if (to != 0 && raft_match_index(&n->raft, to, &stored) == 0 && stored + 1 < db->fsm_index) {
-        peers_gather(n->peers, to);
         (void)leader_send_missing(db, to, &db->successor_txid, &room);
-        peers_flush(n->peers, to);
     }
 }
 
 static void granted(struct lockq *q, const struct lock_waiter *w)
 {
     struct db *db = q->data;
-    struct peers *peers = db->node->peers;
     uint64_t txid = w->txid;
     size_t room = SIZE_MAX;
 
     leader_void_parcels(db->node->leader, db->name);
-    peers_gather(peers, w->node);
     if (q->undecided) {
         db->successor_txid = txid;
         db->node->counters.early_grants++;
@@ -163,7 +159,6 @@ static void granted(struct lockq *q, const struct lock_waiter *w)
         return;
     }
     send_grant(db, w);
-    peers_flush(peers, w->node);
 }
 
 static void refused(struct lockq *q, const struct lock_waiter *w, int rc)

@@ -177,18 +177,16 @@ static void dispatch(struct peers *p, uint32_t from, const struct wire_msg *m)
     p->node->hooks->peer_message(p->node, from, m);
 }
 
-static int send_after_owed(struct peer *peer, const struct wire_msg *m)
+static void send_owed(struct peer *peer)
 {
     struct log_place owed = peer->early.owed;
-    struct wire_msg stored = {.type = MSG_STORED, .stored = {owed.term, owed.index}};
-    int rc;
 
-    peer->early.owed.index = 0;
-    link_gather(peer->link);
-    rc = link_send(peer->link, &stored);
-    rc = rc != FLO_OK ? rc : link_send(peer->link, m);
-    link_flush(peer->link);
-    return rc;
+    if (owed.index != 0 && peer->version >= WIRE_EARLY_VERSION) {
+        struct wire_msg m = {.type = MSG_STORED, .stored = {owed.term, owed.index}};
+
+        peer->early.owed.index = 0;
+        link_send(peer->link, &m);
+    }
 }
 
 int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m)
@@ -206,27 +204,17 @@ int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m)
     if (peer == NULL || peer->link == NULL) {
         return FLO_NOLEADER;
     }
-    if (peer->early.owed.index != 0 && peer->version >= WIRE_EARLY_VERSION) {
-        return send_after_owed(peer, m);
-    }
+    link_gather(peer->link);
+    send_owed(peer);
     return link_send(peer->link, m);
 }
 
-void peers_gather(struct peers *p, uint32_t to)
+void peers_flush(struct peers *p)
 {
-    struct peer *peer = peers_find(p, to);
-
-    if (peer != NULL && peer->link != NULL) {
-        link_gather(peer->link);
-    }
-}
-
-void peers_flush(struct peers *p, uint32_t to)
-{
-    struct peer *peer = peers_find(p, to);
-
-    if (peer != NULL && peer->link != NULL) {
-        link_flush(peer->link);
+    for (unsigned i = 0; i < p->n; i++) {
+        if (p->list[i].link != NULL) {
+            link_flush(p->list[i].link);
+        }
     }
 }
 
@@ -575,6 +563,7 @@ static void say_goodbye(struct peer *peer)
 
     m.result.code = FLO_IDENTITY;
     link_send(peer->link, &m);
+    link_flush(peer->link);
     link_close(peer->link, FLO_OK);
 }
 
@@ -649,6 +638,7 @@ void peers_close(struct peers *p)
         return;
     }
     p->closing = true;
+    peers_flush(p);
     for (unsigned i = 0; i < p->n; i++) {
         if (p->list[i].link != NULL) {
             link_close(p->list[i].link, FLO_SHUTDOWN);

@@ -196,9 +196,8 @@ void peers_forget(struct peers *p, struct peer_request *r);
  * to may be a guest link's number (client_links.h). FLO_NOLEADER when not connected. */
 int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m);
 
-/* What a member is sent in between goes out together. */
-void peers_gather(struct peers *p, uint32_t to);
-void peers_flush(struct peers *p, uint32_t to);
+/* Messages to members gather until this is called, before the loop waits. */
+void peers_flush(struct peers *p);
 
 /* What this member has reported of a database, or NULL. */
 static inline int peer_db_order(const void *a, const void *b)

@@ -21,6 +21,18 @@ static void skip_entries(struct raft_append_entries *p, unsigned n)
     p->n_entries -= n;
 }
 
+/* Raft bounds only their number. The follower rejects the next message, and then gets the rest. */
+static void bound_bytes(struct raft_append_entries *p)
+{
+    size_t bytes = 0;
+    unsigned n = 0;
+
+    while (n < p->n_entries && bytes < INFLIGHT_MESSAGE_BYTES) {
+        bytes += p->entries[n++].buf.len;
+    }
+    p->n_entries = n;
+}
+
 static void send_entries(struct inflight *f, struct raft_message *m, uint64_t now_ms)
 {
     struct raft_append_entries *p = &m->append_entries;
@@ -46,6 +58,7 @@ static void send_entries(struct inflight *f, struct raft_message *m, uint64_t no
 bool inflight_send(struct inflight *f, struct raft_message *m, uint64_t now_ms)
 {
     if (m->type == RAFT_APPEND_ENTRIES && m->append_entries.n_entries > 0) {
+        bound_bytes(&m->append_entries);
         send_entries(f, m, now_ms);
     } else if (m->type == RAFT_INSTALL_SNAPSHOT) {
         const struct raft_install_snapshot *p = &m->install_snapshot;

@@ -20,6 +20,8 @@
  * It gets no second copy for this long, plus the time that a slow disk needs for the first. */
 #define INFLIGHT_PAUSE_MS 250
 
+#define INFLIGHT_MESSAGE_BYTES (48u << 20) /* and one entry more */
+
 struct inflight
 {
     enum { INFLIGHT_NONE, INFLIGHT_SENT, INFLIGHT_ACCEPTED, INFLIGHT_SNAPSHOT } state;

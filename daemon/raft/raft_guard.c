@@ -40,7 +40,7 @@
 #include "daemon/raft/fatal.h"
 #include "daemon/raft/messages.h"
 
-#define INFLIGHT_MAX 32
+#define INFLIGHT_ENTRIES 32 /* to a follower that is catching up */
 #define INSTALL_TIMEOUT_MS 1000
 
 /* --- finding things ------------------------------------------------------- */
@@ -401,6 +401,12 @@ static int map_status(int status)
     }
 }
 
+/* Commits to many databases must not wait for each other's round trips. */
+static void set_window(const struct raft_guard *g)
+{
+    raft_set_max_inflight_entries(g->raft, INFLIGHT_ENTRIES + g->apply_count);
+}
+
 static void on_applied(struct raft_apply *raft_req, int status, void *result)
 {
     struct raft_guard_apply *req = raft_req->data;
@@ -409,6 +415,7 @@ static void on_applied(struct raft_apply *raft_req, int status, void *result)
     (void)result;
     g->apply_count--;
     g->apply_bytes -= req->bytes;
+    set_window(g);
     req->cb(req, map_status(status));
 }
 
@@ -468,6 +475,7 @@ int raft_guard_apply(struct raft_guard *g, struct raft_guard_apply *req,
     if (rv == 0) {
         g->apply_count++;
         g->apply_bytes += n;
+        set_window(g);
         return FLO_OK;
     }
     if (rv != RAFT_NOTLEADER && rv != RAFT_NOSPACE) {
@@ -547,7 +555,7 @@ void raft_guard_configure(struct raft_guard *g, unsigned election_ms)
     }
     raft_set_pre_vote(r, true);
     raft_set_capacity_threshold(r, 0);
-    raft_set_max_inflight_entries(r, INFLIGHT_MAX);
+    set_window(g);
     /* Our snapshots are manifests: a lost one should not cost 30 s. */
     raft_set_install_snapshot_timeout(r, INSTALL_TIMEOUT_MS);
 }

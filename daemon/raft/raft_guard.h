@@ -88,7 +88,7 @@ int raft_guard_init(struct raft_guard *g, uv_loop_t *loop, struct raft *raft,
                     const struct raft_guard_hooks *hooks);
 
 /* After raft_init, before raft_start: timeouts (checks what took effect),
- * pre-vote, max inflight 32 (G5). The caller sets snapshot threshold and trailing;
+ * pre-vote, entries in flight (G5). The caller sets snapshot threshold and trailing;
  * trailing must not be 0, which tells an installed snapshot from a local one. */
 void raft_guard_configure(struct raft_guard *g, unsigned election_ms);
 

@@ -1,7 +1,7 @@
 /* Sending raft's messages; see streams.h.
  *
- * The happy path: a message is encoded and written to its receiver's stream, its entries from
- * where they are in raft's log; when all is in the kernel's hands, raft is told.
+ * The happy path: a message is encoded and queued. Before the loop waits, the queue is written to its
+ * receiver's stream, entries from where they are in raft's log. Once the kernel has all, raft is told.
  *
  * The other side never writes to this stream: whatever is read from it is its end. */
 #include "daemon/raft/streams.h"
@@ -18,16 +18,19 @@
 
 #define RETRY_MS 100
 #define WAITING_MAX 3
+#define JOINED_BUFS 128 /* of short messages in one write */
+#define JOINED_BYTES (64u << 10)
 
 struct sending
 {
-    struct sending *next;
+    struct sending *next; /* in the queue, or in the same write */
     struct outgoing *to;
     struct channel *channel; /* that it was written to; compared only */
     struct raft_io_send *req;
     raft_io_send_cb cb;
     struct channel_write write;
     struct buf head;
+    size_t bytes;
     unsigned n_bufs;
     uv_buf_t bufs[]; /* the head; the entries, or the data, which are raft's */
 };
@@ -45,7 +48,7 @@ struct outgoing
     /* Until try_again(). uv_is_active() does not tell: newer libuvs stop all timers that are due
      * before they call the first, and that one may be raft's tick, which sends. */
     bool retries;
-    struct sending *waiting; /* owned: for the connection, in order */
+    struct sending *waiting; /* owned: for streams_flush and a connection, in order */
     char ignored[8];
 };
 
@@ -64,14 +67,18 @@ void streams_unref(struct streams *s)
 
 /* ---- Messages -------------------------------------------------------------------------- */
 
-static void sent(struct sending *m, int status)
+static void sent(struct sending *list, int status)
 {
-    struct raft_io_send *req = m->req;
-    raft_io_send_cb cb = m->cb;
+    while (list != NULL) {
+        struct sending *m = list;
+        struct raft_io_send *req = m->req;
+        raft_io_send_cb cb = m->cb;
 
-    buf_close(&m->head);
-    free(m);
-    cb(req, status);
+        list = m->next;
+        buf_close(&m->head);
+        free(m);
+        cb(req, status);
+    }
 }
 
 static struct sending *encode(const struct raft_message *m)
@@ -91,6 +98,7 @@ static struct sending *encode(const struct raft_message *m)
         out->bufs[i + 1] = uv_buf_init(b->base, (unsigned)b->len);
     }
     out->n_bufs = n + 1;
+    out->bytes = out->head.len + message_body_bytes(m);
     return out;
 }
 
@@ -107,15 +115,50 @@ static void written(struct channel_write *write, int status)
     sent(m, status == 0 ? 0 : RAFT_NOCONNECTION);
 }
 
-/* What the kernel takes at once costs the loop no turn of its own. */
-static void write_message(struct outgoing *o, struct sending *m)
+static struct sending *take_waiting(struct outgoing *o)
 {
+    struct sending *m = o->waiting;
+
+    o->waiting = m->next;
+    m->next = NULL;
+    return m;
+}
+
+/* Takes as many messages as fit into one write. NULL: the first one is too long for that. */
+static struct sending *take_short(struct outgoing *o, uv_buf_t bufs[JOINED_BUFS], unsigned *n)
+{
+    struct sending *list = NULL, **end = &list;
+    size_t bytes = 0;
+
+    while (o->waiting != NULL && *n + o->waiting->n_bufs <= JOINED_BUFS &&
+           bytes + o->waiting->bytes <= JOINED_BYTES) {
+        struct sending *m = *end = take_waiting(o);
+
+        memcpy(bufs + *n, m->bufs, m->n_bufs * sizeof *bufs);
+        *n += m->n_bufs;
+        bytes += m->bytes;
+        end = &m->next;
+    }
+    return list;
+}
+
+/* What the kernel takes at once costs the loop no turn of its own. */
+static void write_next(struct outgoing *o)
+{
+    uv_buf_t joined[JOINED_BUFS], *bufs = joined;
+    unsigned n = 0;
+    struct sending *m = take_short(o, joined, &n);
     int rc;
 
+    if (m == NULL) {
+        m = take_waiting(o);
+        bufs = m->bufs;
+        n = m->n_bufs;
+    }
     m->to = o;
     m->channel = o->channel;
     m->write = (struct channel_write){.data = m, .done = written};
-    rc = channel_write(o->channel, &m->write, m->bufs, m->n_bufs);
+    rc = channel_write(o->channel, &m->write, bufs, n);
     if (rc == FLO_NOMEM) {
         raft_fatal("send", "out of memory");
     }
@@ -126,14 +169,6 @@ static void write_message(struct outgoing *o, struct sending *m)
         disconnect(o);
     }
     sent(m, rc == FLO_OK ? 0 : RAFT_NOCONNECTION);
-}
-
-static struct sending *take_waiting(struct outgoing *o)
-{
-    struct sending *m = o->waiting;
-
-    o->waiting = m->next;
-    return m;
 }
 
 static void keep_newest(struct outgoing *o, unsigned most)
@@ -222,9 +257,6 @@ static void connected(struct transport_connect *req, struct channel *channel, in
             o->channel = channel;
             channel->data = o;
             channel_read(channel, on_alloc, on_read);
-            while (o->channel != NULL && o->waiting != NULL) {
-                write_message(o, take_waiting(o));
-            }
         }
     } else if (!s->closing) {
         wait_and_try(o);
@@ -292,15 +324,22 @@ void streams_send(struct streams *s, struct raft_io_send *req, const struct raft
 
     out->req = req;
     out->cb = cb;
-    if (o->channel != NULL) {
-        write_message(o, out);
-        return;
-    }
     while (*last != NULL) {
         last = &(*last)->next;
     }
     *last = out;
-    connect_to(o);
+    if (o->channel == NULL) {
+        connect_to(o);
+    }
+}
+
+void streams_flush(struct streams *s)
+{
+    for (struct outgoing *o = s->out; o != NULL; o = o->next) {
+        while (o->channel != NULL && o->waiting != NULL) {
+            write_next(o);
+        }
+    }
 }
 
 void streams_tick(struct streams *s)
@@ -339,6 +378,7 @@ void streams_close(struct streams *s, void (*closed)(struct streams *s))
     s->closing = true;
     s->closed = closed;
     s->refs++;
+    streams_flush(s);
     streams_close_incoming(s, false);
     for (struct outgoing *o = s->out; o != NULL; o = o->next) {
         keep_newest(o, 0);

@@ -34,9 +34,12 @@ struct streams
 void streams_start(struct streams *s);
 
 /* The message's entries, or its data, stay until cb, which is called once; from within, if
- * the kernel takes all of it at once, or if it can go nowhere. */
+ * it can go nowhere. */
 void streams_send(struct streams *s, struct raft_io_send *req, const struct raft_message *m,
                   raft_io_send_cb cb);
+
+/* Messages gather until this is called, before the loop waits. */
+void streams_flush(struct streams *s);
 
 /* Call it often. It opens a second connection beside one whose packets are being lost, as behind a
  * firewall that has forgotten it, and keeps the one that works first. */

@@ -97,6 +97,14 @@ static void watch(struct lease *l)
     }
 }
 
+/* Reading /proc is costly, and needless while all clients wait for the leader. */
+static bool needs_watching(struct lease *l)
+{
+    enum commit_state state = lease_rules(l)->state;
+
+    return l->loan.shared ? state != COMMIT_PROPOSED || lease_baton(l)->writing : state <= COMMIT_WRITTEN;
+}
+
 void leases_renew(struct node *n)
 {
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
@@ -105,7 +113,7 @@ void leases_renew(struct node *n)
         if (l != NULL && l->state == LEASE_LENT && db->state != DB_IS_DROPPED) {
             lease_parcel_send_early(l);
             lease_hold_look(l);
-            if (l->loan.shared || lease_rules(l)->state <= COMMIT_WRITTEN) {
+            if (needs_watching(l)) {
                 watch(l);
             }
         }

@@ -363,6 +363,11 @@ static void closed(void *arg, uint64_t number)
     s->closed(s);
 }
 
+void streams_flush(struct streams *s)
+{
+    (void)s;
+}
+
 void streams_tick(struct streams *s)
 {
     (void)s;

@@ -994,6 +994,7 @@ static void node_before_waiting(void *data)
 {
     struct node *n = data;
 
+    streams_flush(&n->backend.streams);
     store_write(&n->backend.store);
 }
 
