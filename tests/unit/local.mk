@@ -46,6 +46,8 @@ UNIT_TESTS = \
     tests/unit/test_leader \
     tests/unit/test_inflight \
     tests/unit/test_leader_link \
+    tests/unit/test_early_rules \
+    tests/unit/test_gather \
     tests/unit/test_lag \
     tests/unit/test_lease \
     tests/unit/test_link \

@@ -135,6 +135,15 @@ static void a_snapshot_is_sent_again_only_if_it_was_lost(void **state)
     sends(60, 70, 60, 70);
 }
 
+static void a_message_is_bounded_in_bytes(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i <= LAST; i++) {
+        entries[i].buf.len = INFLIGHT_MESSAGE_BYTES / 10 + 1;
+    }
+    sends(20, 90, 20, 30);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -142,6 +151,7 @@ int main(void)
         cmocka_unit_test_setup(a_loss_with_many_rejections_causes_one_copy, setup),
         cmocka_unit_test_setup(entries_that_are_discarded_are_repeated_after_a_pause, setup),
         cmocka_unit_test_setup(a_mismatch_a_new_term_and_a_broken_stream_start_over, setup),
+        cmocka_unit_test_setup(a_message_is_bounded_in_bytes, setup),
         cmocka_unit_test_setup(a_snapshot_is_sent_again_only_if_it_was_lost, setup),
     };
 

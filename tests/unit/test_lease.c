@@ -685,6 +685,87 @@ static void the_beginning_of_what_is_given_up_is_applied(void **state)
     assert_int_equal(db->applied.txid, 2);
 }
 
+static void an_early_grant_waits_for_its_position(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    grant_at((struct position){w.f->db->applied.txid + 1, 1});
+    pass(50);
+    assert_int_equal(w.answers[0], WAITS);
+    assert_true(has_lock());
+}
+
+/* Even after the node has given up waiting for that position. */
+static void an_early_grant_ends_with_its_term(void **state)
+{
+    (void)state;
+    ask(0, PATIENT_MS);
+    grant_at((struct position){w.f->db->applied.txid + 1, 1});
+    job_takes(LAG_STILL_MS, HANGS);
+    w.f->n->view.term++;
+    pass(1);
+    grant();
+    assert_int_equal(w.answers[0], FLO_OK);
+}
+
+/* Turn 0 has the fence under this node's second lease in a row. Its leader seems far away. */
+static struct lease *write_alone_from_afar(void)
+{
+    struct peers *p = w.f->n->peers;
+
+    p->n = 1;
+    p->list[0] = (struct peer){.id = w.f->n->settings.id, .version = WIRE_VERSION, .latency_ms = 20,
+                               .n_far = PEER_FAR_TRIPS};
+    ask(0, PATIENT_MS);
+    grant();
+    assert_int_equal(lease_keep(w.f->db->lease, false), WIRE_KEEP_NOT);
+    release(0, 0);
+    pass(1000);
+    ask(0, PATIENT_MS);
+    grant();
+    assert_int_equal(lease_keep(w.f->db->lease, false), WIRE_KEEP_RENEWED);
+    return w.f->db->lease;
+}
+
+static void a_renewal_counts_from_sending_and_ends_before_a_claim_would(void **state)
+{
+    struct lease *l = write_alone_from_afar();
+
+    (void)state;
+    propose(make_next);
+    pass(100);
+    answer_proposal(FLO_OK);
+    pass(RENEWED_MS - 101);
+    assert_true(has_lock() && lease_is_young(l));
+    pass(WIRE_CLAIM_MS - RENEWED_MS);
+    assert_false(has_lock() || lease_is_young(l));
+    assert_true(lease_now(l) - l->commit.proposed_at < WIRE_CLAIM_MS);
+}
+
+static void a_renewal_ends_with_its_term(void **state)
+{
+    (void)state;
+    write_alone_from_afar();
+    propose(make_next);
+    answer_proposal(FLO_OK);
+    w.f->n->view.term++;
+    pass(1);
+    assert_false(has_lock());
+}
+
+static void nothing_is_renewed_beside_an_older_release_or_a_waiting_node(void **state)
+{
+    struct lease *l = write_alone_from_afar();
+
+    (void)state;
+    w.f->n->peers->list[0].version = WIRE_EARLY_VERSION - 1;
+    assert_int_equal(lease_keep(l, false), WIRE_KEEP_NOT);
+    w.f->n->peers->list[0].version = WIRE_VERSION;
+    leases_wanted(w.f->n, TERM, w.number);
+    pass(1000);
+    assert_int_equal(lease_keep(l, false), WIRE_KEEP_NOT);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -714,6 +795,11 @@ int main(void)
         T(the_lock_is_claimed_from_a_new_leader),
         T(the_lock_of_an_empty_database_is_not_shared),
         T(a_first_transaction_that_fails_costs_the_next_one_nothing),
+        T(an_early_grant_waits_for_its_position),
+        T(an_early_grant_ends_with_its_term),
+        T(a_renewal_counts_from_sending_and_ends_before_a_claim_would),
+        T(a_renewal_ends_with_its_term),
+        T(nothing_is_renewed_beside_an_older_release_or_a_waiting_node),
         T(what_the_leader_refuses_is_not_applied),
         T(the_beginning_of_what_is_given_up_is_applied),
     };

@@ -1051,6 +1051,71 @@ static void tick_tells_when(void **state)
     }
 }
 
+/* ======== shortcuts ============================================================= */
+
+static bool is_node_2(struct lockq *q, const struct lock_waiter *w)
+{
+    (void)q;
+    return w->node == 2;
+}
+
+/* Node 1 has the lock, and has proposed. Returns its grant. */
+static uint64_t first_has_proposed(struct fixture *f)
+{
+    f->q.follows_early = is_node_2;
+    ask(f, 1, 1, 5000);
+    f->q.pinned = true;
+    return f->q.holder;
+}
+
+/* Not even if the early one has given the lock back. */
+static void others_wait_for_an_undecided_proposal(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t grant = first_has_proposed(f);
+
+    ask(f, 2, 2, 5000);
+    lockq_pass_on(&f->q, f->now);
+    assert_said(f, 1, 'g', 2, 2);
+    release(f);
+    ask(f, 3, 3, 5000);
+    tick(f);
+    assert_int_equal(f->q.holder, 0);
+    f->q.undecided = false;
+    lockq_finish(&f->q, grant, f->now);
+    assert_said(f, 2, 'g', 3, 3);
+}
+
+static void an_early_one_does_not_jump_the_queue(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t grant = first_has_proposed(f);
+
+    ask(f, 3, 3, 5000);
+    ask(f, 2, 2, 5000);
+    lockq_pass_on(&f->q, f->now);
+    assert_int_equal(f->q.holder, grant);
+}
+
+static void a_promised_lock_is_not_taken_away(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t grant = first_has_proposed(f);
+
+    f->q.promised_until = f->now + 250;
+    ask(f, 2, 2, 5000);
+    lockq_pass_on(&f->q, f->now);
+    assert_int_equal(f->q.holder, grant);
+    f->q.pinned = false;
+    f->now += 249;
+    tick(f);
+    lockq_finish(&f->q, grant, f->now);
+    assert_int_equal(f->q.holder, grant);
+    f->now++;
+    tick(f);
+    assert_int_equal(f->q.holder_node, 2);
+}
+
 int main(void)
 {
     unsigned seed = test_seed();
@@ -1084,6 +1149,9 @@ int main(void)
         T(claimed_again),
         T(reserved_in_vain),
         T(goes_on),
+        T(others_wait_for_an_undecided_proposal),
+        T(an_early_one_does_not_jump_the_queue),
+        T(a_promised_lock_is_not_taken_away),
         T(same_as_reference),
         T(tick_tells_when),
 #undef T
