@@ -15,6 +15,8 @@
  * is pinned, because raft may already have its transaction. What it sends afterwards
  * names a grant that nobody holds, and is ignored.
  *
+ * While the last holder's proposal is undecided, only a waiter that follows early is granted.
+ *
  * While paused the queue grows and nobody leaves it by being granted; the
  * deadlines hold all the same.
  *
