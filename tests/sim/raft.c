@@ -37,6 +37,8 @@ int __real_journal_begin(struct journal *j, const char *dir,
 int __wrap_journal_begin(struct journal *j, const char *dir,
                          const struct raft_configuration *first, format1_covers covers,
                          struct journal_content *out);
+void __real_journal_close(struct journal *j);
+void __wrap_journal_close(struct journal *j);
 void __real_store_truncate(struct store *s, uint64_t index);
 void __wrap_store_truncate(struct store *s, uint64_t index);
 void __real_store_append(struct store *s, struct raft_io_append *req,
@@ -89,10 +91,23 @@ uint64_t raft_log_first(int i)
     return logs[i].first;
 }
 
+/* A journal that is closed has forgotten where it ends. */
+static uint64_t next_on_disk(int i)
+{
+    uint64_t next = nodes[i].daemon != NULL ? nodes[i].host->backend.store.journal.next : 0;
+
+    return next != 0 ? next : logs[i].stored;
+}
+
 bool raft_log_stored(int i, uint64_t index)
 {
-    return index < (nodes[i].daemon != NULL ? nodes[i].host->backend.store.journal.next
-                                            : logs[i].stored);
+    return index < next_on_disk(i);
+}
+
+void __wrap_journal_close(struct journal *j)
+{
+    logs[sim.cur->node].stored = next_on_disk(sim.cur->node);
+    __real_journal_close(j);
 }
 
 /* Small files, so that there are several. */
@@ -155,7 +170,7 @@ void raft_daemon_died(int i)
 {
     sim.counters[COUNT_log_write_torn] += nodes[i].torn;
     nodes[i].torn = false;
-    logs[i].stored = nodes[i].host->backend.store.journal.next;
+    logs[i].stored = next_on_disk(i);
 }
 
 /* ---- Messages ------------------------------------------------------------------------- */
