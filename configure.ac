@@ -98,6 +98,8 @@ dnl Only bench/peers has a use for these: the server of one peer, and the
 dnl protocol of another. The product neither needs nor uses them.
 PKG_CHECK_MODULES([NGHTTP2], [libnghttp2], [have_nghttp2=yes], [have_nghttp2=no])
 AM_CONDITIONAL([HAVE_NGHTTP2], [test "$have_nghttp2" = yes])
+PKG_CHECK_MODULES([LIBPQ], [libpq], [have_libpq=yes], [have_libpq=no])
+AM_CONDITIONAL([HAVE_LIBPQ], [test "$have_libpq" = yes])
 PKG_CHECK_MODULES([DQLITE], [dqlite], [have_dqlite=yes], [have_dqlite=no])
 AM_CONDITIONAL([HAVE_DQLITE], [test "$have_dqlite" = yes])
 

@@ -1,6 +1,7 @@
 # The benchmarks, and the client of bench/run and bench/peers/run.
 
-noinst_PROGRAMS += bench/peers/client
+noinst_PROGRAMS += bench/peers/client bench/peers/wire
+bench_peers_wire_LDADD =
 bench_peers_client_SOURCES = \
     bench/harness.c bench/harness.h \
     bench/peers/client.c bench/peers/client.h \
@@ -9,6 +10,7 @@ bench_peers_client_SOURCES = \
     bench/peers/client_dqlite.c \
     bench/peers/client_http.c bench/peers/client_http.h \
     bench/peers/client_libsql.c \
+    bench/peers/client_orm.c \
     bench/peers/client_rqlite.c \
     bench/peers/client_sqlite.c \
     bench/peers/client_tcp.c
@@ -21,6 +23,11 @@ bench_peers_client_SOURCES += \
 bench_peers_client_CPPFLAGS += -DHAVE_NGHTTP2 $(NGHTTP2_CFLAGS)
 bench_peers_client_LDADD += $(NGHTTP2_LIBS)
 endif
+if HAVE_LIBPQ
+bench_peers_client_SOURCES += bench/peers/client_postgresql.c
+bench_peers_client_CPPFLAGS += -DHAVE_LIBPQ $(LIBPQ_CFLAGS)
+bench_peers_client_LDADD += $(LIBPQ_LIBS)
+endif
 
 BENCH_PEERS = \
     bench/peers/dqlite.py \
@@ -28,8 +35,11 @@ BENCH_PEERS = \
     bench/peers/figures.py \
     bench/peers/flotilla.py \
     bench/peers/godqlite.py \
+    bench/peers/hosts.py \
     bench/peers/machine.py \
     bench/peers/peer.py \
+    bench/peers/postgresql.py \
+    bench/peers/program.py \
     bench/peers/results.py \
     bench/peers/rqlite.py \
     bench/peers/sqlite.py \
@@ -60,4 +70,4 @@ endif
 
 EXTRA_DIST += bench/README.md bench/encryption bench/history bench/http bench/many bench/programs \
     bench/requests bench/restore bench/run bench/waits bench/zero-downtime bench/peers/run \
-    $(BENCH_PEERS) $(BENCH_LARGE)
+    bench/network $(BENCH_PEERS) $(BENCH_LARGE)

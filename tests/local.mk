@@ -70,5 +70,5 @@ TIDY_CHECKS = -*,bugprone-*,clang-diagnostic-*,-bugprone-easily-swappable-parame
 -bugprone-reserved-identifier,-bugprone-sizeof-expression
 tidy/%.c:
 	clang-tidy --quiet --warnings-as-errors='*' --checks='$(TIDY_CHECKS)' \
-	    $(srcdir)/$*.c -- $(DEFS) -I. $(AM_CPPFLAGS) $(AM_CFLAGS) \
+	    $(srcdir)/$*.c -- $(DEFS) -I. $(AM_CPPFLAGS) $(AM_CFLAGS) $(LIBPQ_CFLAGS) \
 	    -Wno-unknown-warning-option 2>/dev/null # how many warnings it did not show

@@ -18,9 +18,14 @@
  *           INSERT, and with the drivers rqlite and libsql so are many rows
  *   -P      PRAGMA flotilla_pipeline = on
  *   -T MS   give a request up after so long, its outcome unknown
+ *   -w WORK with sqlite and postgresql, a write is SQL as ORMs send it. insert: one INSERT;
+ *           returning: the same with RETURNING; transfer: BEGIN, SELECT and UPDATE of one of
+ *           100,000 rows of "account", INSERT, COMMIT
+ *   -W MS   write for so long before the gate      -z MS   pause between writes
+ *   -N FILE a network namespace; of several, process i enters the i-th
  *
  * Drivers: sqlite (also Flotilla), dqlite, demo (go-dqlite's), rqlite, libsql (sqld,
- * and Flotilla over HTTP), and etcd if libnghttp2 was there when this was built;
+ * and Flotilla over HTTP), etcd if this was built with libnghttp2, postgresql if with libpq;
  * disk, disk-append: bare writes.
  * Process i begins with the i-th TARGET; when a node refuses it as the wrong
  * one, or is gone, it takes the next.
@@ -38,8 +43,10 @@
  * Rows are random text, so that nothing can be compressed much. */
 #include "bench/peers/client.h"
 
+#include <fcntl.h>
 #include <linux/tcp.h>
 #include <netinet/in.h>
+#include <sched.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -62,6 +69,10 @@ struct options
     double seconds;
     char **targets;
     unsigned n_targets;
+    const char *work;
+    unsigned warm_ms, pause_ms;
+    const char *hosts[HARNESS_PROCS_MAX];
+    unsigned n_hosts;
 };
 
 /* One process. */
@@ -211,10 +222,23 @@ static void note_refusal(struct result *r, uint64_t waited_ns)
     r->busy++;
 }
 
+static const struct dialect *dialect(void)
+{
+#ifdef HAVE_LIBPQ
+    if (opt.driver == &driver_postgresql) {
+        return &dialect_postgresql;
+    }
+#endif
+    return opt.driver == &driver_sqlite ? &dialect_sqlite : NULL;
+}
+
 static enum outcome try_once(struct session *s, unsigned n, uint64_t id)
 {
     if (!connected(s)) {
         return MOVED;
+    }
+    if (opt.work != NULL) {
+        return orm_write(dialect(), s->connection, opt.work, s->bodies, harness_prng(&s->random));
     }
     return n > 0 ? opt.driver->write(s->connection, s->rows, n)
                  : opt.driver->read(s->connection, id);
@@ -275,11 +299,24 @@ static void rows_choose(struct session *s, uint64_t first)
 
 /* ---- One process --------------------------------------------------------- */
 
+static void enter_host(const char *namespace)
+{
+    int fd = open(namespace, O_RDONLY | O_CLOEXEC);
+
+    if (fd < 0 || setns(fd, CLONE_NEWNET) != 0) {
+        harness_die(namespace, "cannot enter this network namespace");
+    }
+    close(fd);
+}
+
 static struct session session_start(unsigned i, struct result *r)
 {
     struct session s = {.r = r, .target = i % opt.n_targets,
                         .random = harness_seed()};
 
+    if (opt.n_hosts > 0) {
+        enter_host(opt.hosts[i % opt.n_hosts]);
+    }
     s.rows = calloc(opt.rows_per_txn, sizeof *s.rows);
     s.bodies = calloc(opt.rows_per_txn, opt.bytes + 1);
     if (s.rows == NULL || s.bodies == NULL) {
@@ -303,12 +340,16 @@ static uint64_t any_row(struct session *s)
 static void work_write(unsigned i, struct result *r)
 {
     struct session s = session_start(i, r);
-    uint64_t begin;
+    uint64_t begin = harness_now_ns();
 
-    rows_choose(&s, any_row(&s));
-    operate(&s, opt.rows_per_txn, 0);
+    do {
+        rows_choose(&s, any_row(&s));
+    } while (operate(&s, opt.rows_per_txn, 0) && (harness_now_ns() - begin) / 1000000 < opt.warm_ms);
     harness_gate();
     while (!harness_over() && r->errors < ERRORS_MAX) {
+        if (opt.pause_ms > 0) {
+            nap_ms(opt.pause_ms);
+        }
         rows_choose(&s, any_row(&s));
         begin = harness_now_ns();
         if (operate(&s, opt.rows_per_txn, 0)) {
@@ -372,7 +413,8 @@ static int usage(void)
 {
     fprintf(stderr, "usage: client write|read|fill DRIVER [-p PROCS] "
                     "[-t SECONDS] [-b BYTES] [-r ROWS] [-n ROWS] [-f FIRST] "
-                    "[-l] [-x] [-P] [-e SO] [-s FULL|NORMAL] [-T MS] TARGET...\n"
+                    "[-l] [-x] [-P] [-e SO] [-s FULL|NORMAL] [-T MS] "
+                    "[-w WORK] [-W MS] [-z MS] [-N FILE]... TARGET...\n"
                     "see the head of bench/peers/client.c\n");
     return 2;
 }
@@ -380,6 +422,9 @@ static int usage(void)
 static const struct driver *const drivers[] = {
 #ifdef HAVE_NGHTTP2
     &driver_etcd,
+#endif
+#ifdef HAVE_LIBPQ
+    &driver_postgresql,
 #endif
     &driver_sqlite, &driver_dqlite, &driver_demo, &driver_rqlite, &driver_libsql,
     &driver_disk, &driver_disk_append};
@@ -412,6 +457,9 @@ static bool options_good(void)
            opt.bytes <= BODY_MAX && opt.seconds > 0 && opt.rows_per_txn >= 1 &&
            opt.rows_per_txn <= ROWS_MAX && settings.request_ms > 0 &&
            opt.first > 0 && (opt.rows > 0 || strcmp(opt.verb, "write") == 0) &&
+           (opt.work != NULL ? dialect() != NULL && strcmp(opt.verb, "write") == 0
+                             : opt.driver->write != NULL) &&
+           opt.n_hosts <= HARNESS_PROCS_MAX &&
            (level == NULL || strcmp(level, "FULL") == 0 ||
             strcmp(level, "NORMAL") == 0);
 }
@@ -431,6 +479,10 @@ static bool option_take(int c)
     case 't': opt.seconds = strtod(optarg, NULL); break;
     case 'T': settings.request_ms = (unsigned)strtoul(optarg, NULL, 10); break;
     case 'x': settings.explicit = true; break;
+    case 'N': opt.hosts[opt.n_hosts++ % HARNESS_PROCS_MAX] = optarg; break;
+    case 'w': opt.work = optarg; break;
+    case 'W': opt.warm_ms = (unsigned)strtoul(optarg, NULL, 10); break;
+    case 'z': opt.pause_ms = (unsigned)strtoul(optarg, NULL, 10); break;
     default: return false;
     }
     return true;
@@ -450,7 +502,7 @@ int main(int argc, char **argv)
     opt = (struct options){.verb = argv[1], .driver = driver_find(argv[2]),
                            .procs = 1, .bytes = 100, .rows_per_txn = 1,
                            .first = 1, .seconds = 1};
-    while ((c = getopt(argc - 2, argv + 2, "b:e:f:ln:p:Pr:s:t:T:x")) != -1) {
+    while ((c = getopt(argc - 2, argv + 2, "b:e:f:ln:p:Pr:s:t:T:xN:w:W:z:")) != -1) {
         if (!option_take(c)) {
             return usage();
         }

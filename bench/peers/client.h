@@ -38,7 +38,19 @@ struct driver
 };
 
 extern const struct driver driver_sqlite, driver_dqlite, driver_demo,
-    driver_etcd, driver_rqlite, driver_libsql, driver_disk, driver_disk_append;
+    driver_etcd, driver_rqlite, driver_libsql, driver_disk, driver_disk_append, driver_postgresql;
+
+/* For -w: a driver that runs statements one at a time. One that fails rolls back. */
+struct dialect
+{
+    enum outcome (*execute)(void *connection, const char *sql);
+    const char *begin, *for_update;
+};
+
+extern const struct dialect dialect_sqlite, dialect_postgresql;
+
+enum outcome orm_write(const struct dialect *d, void *connection, const char *work,
+                       const char *body, uint64_t random);
 
 /* What the command line says about all drivers. */
 struct settings

@@ -152,11 +152,8 @@ static enum outcome sqlite_failure(struct connection *c)
     return client_failure(outcome, "%d: %s", rc, sqlite3_errmsg(c->db));
 }
 
-static enum outcome sqlite_write(void *connection, const struct row *rows,
-                                 unsigned n)
+static enum outcome end_write(struct connection *c, int rc)
 {
-    struct connection *c = connection;
-    int rc = n == 1 && !settings.explicit ? write_row(c, rows) : write_rows(c, rows, n);
     enum outcome outcome;
 
     if (rc == SQLITE_OK) {
@@ -167,6 +164,21 @@ static enum outcome sqlite_write(void *connection, const struct row *rows,
         (void)run(c->rollback);
     }
     return outcome;
+}
+
+static enum outcome sqlite_write(void *connection, const struct row *rows,
+                                 unsigned n)
+{
+    struct connection *c = connection;
+
+    return end_write(c, n == 1 && !settings.explicit ? write_row(c, rows) : write_rows(c, rows, n));
+}
+
+static enum outcome sqlite_execute(void *connection, const char *sql)
+{
+    struct connection *c = connection;
+
+    return end_write(c, sqlite3_exec(c->db, sql, NULL, NULL, NULL));
 }
 
 static enum outcome sqlite_read(void *connection, uint64_t id)
@@ -204,3 +216,4 @@ static void sqlite_close(void *connection)
 
 const struct driver driver_sqlite = {"sqlite", sqlite_open, sqlite_write,
                                      sqlite_read, sqlite_fd, sqlite_close};
+const struct dialect dialect_sqlite = {sqlite_execute, "BEGIN IMMEDIATE", ""};

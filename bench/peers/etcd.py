@@ -2,7 +2,7 @@
 import base64
 import shutil
 
-from machine import ask, first_line, free_ports, package_version, spawn, wait_for
+from machine import ask, first_line, free_ports, package_version, wait_for
 from peer import NODES, START_S, Peer
 
 
@@ -39,22 +39,22 @@ class Etcd(Peer):
         self.wait_leader()
 
     def peer_url(self, node):
-        return f"http://127.0.0.1:{self.ports[node][1]}"
+        return f"http://{self.network.address(node)}:{self.ports[node][1]}"
 
     def start_node(self, node, state="new"):
         members = ",".join(f"n{i}={self.peer_url(i)}" for i in NODES)
-        self.processes[node] = spawn(
+        self.spawn_node(
+            node,
             [self.program, "--name", f"n{node}", "--data-dir", self.node_dir(node),
              "--listen-client-urls", self.url(node),
              "--advertise-client-urls", self.url(node),
              "--listen-peer-urls", self.peer_url(node),
              "--initial-advertise-peer-urls", self.peer_url(node),
              "--initial-cluster", members, "--initial-cluster-state", state,
-             "--quota-backend-bytes", 8 << 30, "--logger", "zap", "--log-level", "error"],
-            self.log(node))
+             "--quota-backend-bytes", 8 << 30, "--logger", "zap", "--log-level", "error"])
 
     def target(self, node):
-        return f"127.0.0.1:{self.ports[node][0]}"
+        return f"{self.network.address(node)}:{self.ports[node][0]}"
 
     def url(self, node):
         return "http://" + self.target(node)

@@ -1,4 +1,5 @@
 """The machine that is measured on: its network, its processes, and waiting."""
+import contextlib
 import ctypes
 import fcntl
 import json
@@ -70,6 +71,13 @@ class Network:
 
     def __exit__(self, *exception):
         self._go(self.outside)
+
+    def address(self, node: int) -> str:
+        return "127.0.0.1"
+
+    def on(self, node: int) -> contextlib.AbstractContextManager:
+        """Processes that start within it run on that node's host; see hosts.py."""
+        return contextlib.nullcontext()
 
     def close(self):
         os.close(self.inside)

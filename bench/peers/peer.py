@@ -3,7 +3,7 @@ and taken back, and a driver of bench/peers/client that speaks to it."""
 import pathlib
 import shutil
 
-from machine import Failed, Network, cpu_s, end, kill, resident_bytes, wait_for
+from machine import Failed, Network, cpu_s, end, kill, resident_bytes, spawn, wait_for
 
 NODES = (1, 2, 3)
 BODY_KB = 4000  # bytes of a row of the recovery work
@@ -84,10 +84,10 @@ class Peer:
 
     # -- the same for most
 
-    def prepare(self):
+    def prepare(self, network=None):
         self.processes = {}
         self.dir.mkdir()
-        self.network = Network()
+        self.network = network or Network()
         with self.network:
             self.start()
 
@@ -96,6 +96,10 @@ class Peer:
 
     def log(self, node):
         return self.dir / f"node{node}.log"
+
+    def spawn_node(self, node: int, command: list, **more: object) -> None:
+        with self.network.on(node):
+            self.processes[node] = spawn(command, self.log(node), **more)
 
     def pids(self):
         return {n: p.pid for n, p in self.processes.items() if p.poll() is None}

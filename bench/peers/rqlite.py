@@ -5,7 +5,7 @@ import pathlib
 import shutil
 import subprocess
 
-from machine import Failed, ask, first_line, free_ports, spawn, wait_for
+from machine import Failed, ask, first_line, free_ports, wait_for
 from peer import NODES, START_S, Peer
 from sqlite import SCHEMA
 
@@ -65,15 +65,16 @@ class Rqlite(Peer):
     def start_node(self, node):
         # Node 1 begins the cluster, and is in it already when it is restarted.
         join = [] if node == 1 and not self.node_dir(node).exists() and not self.processes else \
-            ["-join", ",".join(f"127.0.0.1:{self.ports[n][1]}" for n in NODES if n != node)]
-        self.processes[node] = spawn(
+            ["-join", ",".join(f"{self.network.address(n)}:{self.ports[n][1]}" for n in NODES if n != node)]
+        self.spawn_node(
+            node,
             [self.program, "-node-id", f"n{node}",
-             "-http-addr", f"127.0.0.1:{self.ports[node][0]}",
-             "-raft-addr", f"127.0.0.1:{self.ports[node][1]}",
-             "-raft-log-level", "ERROR", *join, self.node_dir(node)], self.log(node))
+             "-http-addr", f"{self.network.address(node)}:{self.ports[node][0]}",
+             "-raft-addr", f"{self.network.address(node)}:{self.ports[node][1]}",
+             "-raft-log-level", "ERROR", *join, self.node_dir(node)])
 
     def target(self, node):
-        return f"http://127.0.0.1:{self.ports[node][0]}"
+        return f"http://{self.network.address(node)}:{self.ports[node][0]}"
 
     def is_ready(self, node):
         return ask(self.target(node) + "/status")["store"]["ready"]
