@@ -19,10 +19,15 @@ bool early_commit_possible(const struct node *n, uint32_t id)
 
 void early_commit_await(struct node *n, uint32_t id)
 {
-    struct peer *p = peers_find(n->peers, id);
+    if (!early_commit_possible(n, id)) {
+        return;
+    }
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        struct peer *p = &n->peers->list[i];
 
-    if (p != NULL) {
-        p->early.awaits = raft_last_index(&n->raft);
+        if (p->id == id || peer_is_far(p)) {
+            p->early.awaits = raft_last_index(&n->raft);
+        }
     }
 }
 

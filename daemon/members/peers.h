@@ -110,6 +110,12 @@ struct peer
     uint32_t n_unsure, n_behind; /* of these */
 };
 
+/* Is a round trip to it worth saving? False for NULL, which is this node. */
+static inline bool peer_is_far(const struct peer *p)
+{
+    return p != NULL && p->n_far >= PEER_FAR_TRIPS;
+}
+
 /* True if the peer is connected and stores what it is sent. */
 static inline bool peer_takes_part(const struct peer *p)
 {

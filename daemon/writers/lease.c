@@ -86,7 +86,7 @@ enum wire_keep lease_keep(const struct lease *l, bool more_follow)
     if (l->lock.number == 0) {
         return WIRE_KEEP_NOT;
     }
-    if (leader != NULL && leader->n_far >= PEER_FAR_TRIPS && trip_ms * 1.1 < WIRE_CLAIM_MS &&
+    if (peer_is_far(leader) && trip_ms * 1.1 < WIRE_CLAIM_MS &&
         l->lock.is_sole && lease_is_sound(l) && !lease_is_wanted(l) && !n->lame_duck &&
         peers_speak(n->peers, WIRE_EARLY_VERSION)) {
         return WIRE_KEEP_RENEWED;

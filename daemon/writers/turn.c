@@ -189,7 +189,7 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
     if (!t->node->view.ready) {
         return NO_LEADER;
     }
-    if (l->state == LEASE_ASKING && leader != NULL && leader->n_far >= PEER_FAR_TRIPS &&
+    if (l->state == LEASE_ASKING && peer_is_far(leader) &&
         (double)(t->deadline - t->since) <= leader->latency_ms) {
         return "the busy timeout is shorter than a round trip to the leader: raise it";
     }

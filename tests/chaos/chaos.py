@@ -3,7 +3,7 @@
 its processes, network and disks are broken at random; then everything heals,
 must converge, and what the clients recorded is judged (attack/history/check.h).
 
-    chaos.py [--seconds 60] [--nodes 3] [--seed N] [--kinds a,b] [--verbose]
+    chaos.py [--seconds 60] [--nodes 3] [--rtt MS] [--seed N] [--kinds a,b] [--verbose]
 
 A run is: set up, load and faults, heal, load once more until every client has
 written, converge, last reads, judge, report. What makes it fail:
@@ -193,6 +193,7 @@ class Load(threading.Thread):
                 "db": str(self.run_.cluster[node].db(database)), "node": node,
                 "process": number, "seed": self.run_.seed, "history": history,
                 "start_ns": self.start_ns, "timeout": BUSY_SECONDS, "accounts": ACCOUNTS,
+                "soloists": self.run_.options.nodes if self.run_.options.rtt else 0,
                 "base": self.run_.base, "cache": random.Random(number).choice([10, 2000])}
         with open(f"{self.run_.dir}/clients.log", "ab") as log:
             client = subprocess.Popen(
@@ -679,6 +680,7 @@ def enter_namespace():
 
 def parse_options(parser):
     parser.add_argument("--nodes", type=int, default=3)
+    parser.add_argument("--rtt", type=int, help="ms of a round trip between the nodes")
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
     parser.add_argument("--kinds", help="only these kinds of faults, separated by commas")
     parser.add_argument("--databases", help="only the load of these")
@@ -696,7 +698,9 @@ def make_cluster(options):
         if not binary.exists():
             sys.exit(f"{binary} is missing; run make first")
     ChaosCluster.own_disks = os.environ["CHAOS_NAMESPACE"] == "1"
-    return ChaosCluster(options.nodes, SETTINGS)
+    cluster = ChaosCluster(options.nodes, SETTINGS)
+    cluster.proxy.set_round_trip(options.rtt or 0)
+    return cluster
 
 
 def finish(run, good):

@@ -414,6 +414,12 @@ def open_database(spec, interrupt):
     sys.exit(0)
 
 
+def gives_way(spec):
+    """Every other second belongs to one node, because only a node that writes alone renews its lease."""
+    turn, is_solo = divmod(int(time.monotonic()), 2)
+    return spec["soloists"] and is_solo and turn % spec["soloists"] + 1 != spec["node"]
+
+
 def main():
     spec = json.loads(sys.argv[1])
     interrupt = Interrupt()
@@ -426,7 +432,10 @@ def main():
                  for name in spec["workloads"]]
     chance = random.Random(spec["process"])
     while not interrupt.ended:
-        chance.choice(workloads).step()
+        if gives_way(spec):
+            time.sleep(0.02)
+        else:
+            chance.choice(workloads).step()
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@ N = 3
 H = 1
 check-chaos: all
 	$(run_python) $(srcdir)/tests/chaos/chaos.py --seconds '$(S)' --nodes '$(N)' \
-	    $(if $(SEED),--seed '$(SEED)')
+	    $(if $(RTT),--rtt '$(RTT)') $(if $(SEED),--seed '$(SEED)')
 soak: all
 	$(run_python) $(srcdir)/tests/chaos/soak.py --hours '$(H)' --nodes '$(N)' \
 	    $(if $(SEED),--seed '$(SEED)')

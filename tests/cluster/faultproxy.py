@@ -41,11 +41,21 @@ class FaultProxy:
         self.control.connect(control)
         self.answers = self.control.makefile()
         self.has_faults = False
+        self.pairs = list(itertools.combinations(ports, 2))
+        self.round_trip_ms = 0
+
+    def set_round_trip(self, ms):
+        """Between any two nodes. It is no fault, so it stays when they are healed."""
+        self.round_trip_ms = ms
+        self.command("heal")
 
     def command(self, *words):
         self.control.sendall((" ".join(map(str, words)) + "\n").encode())
         answer = self.answers.readline()
         assert answer and not answer.startswith("error"), f"{words}: {answer or 'proxy died'}"
+        if words[0] == "heal" and self.round_trip_ms:
+            for a, b in self.pairs:
+                self.command("latency", a, b, self.round_trip_ms // 2)
         if words[0] != "stats":
             self.has_faults = words[0] != "heal"
         return answer

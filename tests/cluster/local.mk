@@ -22,6 +22,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_many.py \
     tests/cluster/test_security.py \
     tests/cluster/test_partition.py \
+    tests/cluster/test_round_trips.py \
     tests/cluster/test_replaced_released.py \
     tests/cluster/test_resync.py \
     tests/cluster/test_overwritten.py \

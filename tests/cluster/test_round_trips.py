@@ -1,0 +1,169 @@
+#!/usr/bin/python3
+"""How many round trips a commit takes, and that no client notices the shortcuts otherwise."""
+import re
+import signal
+import statistics
+import time
+
+import faultproxy
+import releases
+import suite
+from harness import SqlError, wait_for
+
+INSERT = "INSERT INTO t VALUES (1)"
+FULL = 13
+
+
+def counter(node, name):
+    return int(re.search(rf"^flotilla_{name}_total (\d+)", node.http("/metrics")[1], re.M)[1])
+
+
+class DistantTest(faultproxy.PartitionTest):
+    """Node 1 leads, and all have the table t."""
+
+    trip_ms = 60
+    env = {"FLOTILLA_ELECTION": "2000"}
+
+    def setUp(self):
+        super().setUp()
+        self.proxy.set_round_trip(self.trip_ms)
+        self.cluster.make_lead(self.cluster[1])
+        self.client(1).sql("CREATE TABLE t(n)")
+        self.cluster.wait_converged(self.database)
+
+    def renewing(self, node=2):
+        """A client whose last commit has renewed its node's lease."""
+        client, before = self.client(node), counter(self.cluster[node], "lease_renewals")
+        wait_for("a renewal", lambda: client.sql(INSERT) or
+                 counter(self.cluster[node], "lease_renewals") > before)
+        return client
+
+    def write_together(self, nodes, times):
+        clients = [self.client(node, timeout=30) for node in nodes]
+        for client in clients:
+            client.send("repeat", "main", INSERT, times)
+        for client in clients:
+            self.assertEqual(client.receive(60), times)
+
+    def assert_trips(self, seconds, trips, what):
+        """Half a round trip is for the processors and disks."""
+        suite.assert_deadline(seconds, (trips + 0.5) * self.trip_ms / 1000, what)
+
+    def median_write(self, client, pause):
+        def write():
+            time.sleep(pause)
+            return client.call("how_long", "main", ["BEGIN IMMEDIATE", INSERT, "COMMIT"])
+        return statistics.median(write() for _ in range(7))
+
+
+@suite.alone
+class TestThreeVoters(DistantTest):
+
+    def test_a_follower_that_writes_alone_takes_one(self):
+        client = self.renewing()
+        self.assert_trips(self.median_write(client, 0), 1, "a write")
+        self.assert_trips(self.median_write(client, 0.1), 1, "a write after a pause")
+        self.assert_trips(self.median_write(client, 0.3), 2, "a write after a long pause")
+
+    def test_the_lock_goes_round_in_three(self):
+        """Either shortcut alone makes it four or more."""
+        clients = [self.client(node, timeout=30) for node in (1, 2, 3)]
+        for client in clients[1:]:
+            client.send("repeat", "main", INSERT, 14)
+        self.median_write(clients[0], 0)
+        self.assert_trips(self.median_write(clients[0], 0), 3.4, "a round")
+        for client in clients[1:]:
+            client.receive(30)
+
+    def test_clients_of_one_node_do_not_split_into_groups(self):
+        before = counter(self.cluster[1], "proposals_committed")
+        self.write_together([1] * 4, 30)
+        if not suite.LATE:
+            self.assertLess(counter(self.cluster[1], "proposals_committed") - before, 45)
+
+    def test_without_a_busy_timeout_nobody_is_refused_for_an_idle_lease(self):
+        for node in 1, 3:
+            impatient = self.client(node, timeout=0)
+            self.renewing().sql(INSERT)
+            impatient.sql(INSERT)
+
+    def test_a_lease_that_keeps_renewing_gives_way(self):
+        busy = self.renewing()
+        busy.send("transactions", "main", [INSERT], 10000)
+        self.client(3).sql(INSERT)
+        busy.process.send_signal(signal.SIGUSR1)
+        self.assertEqual(busy.receive(), 0)
+
+    def test_a_busy_timeout_below_the_round_trip_is_named(self):
+        client = self.client(2, timeout=0.02)
+
+        def is_named():
+            self.assertRaises(SqlError, client.sql, INSERT)
+            return "round trip" in str(self.cluster[2].http("/events")[1])
+        wait_for("the cause", is_named)
+
+
+@suite.alone
+class TestFullLeader(DistantTest):
+
+    def test_a_renewed_lease_ends_when_the_other_disks_are_full(self):
+        config = self.cluster.base / "full.conf"
+        config.write_text("")
+        others = self.cluster[1], self.cluster[3]
+        for node in others:
+            node.kill()
+            node.start(more_flags=[f"--config={config}"])
+        self.cluster.make_lead(self.cluster[1])
+        client = self.renewing()
+        client.send("repeat", "main", INSERT, 200)
+        config.write_text('min_free = "1024G";\n')
+        for node in others:
+            node.kill(signal.SIGHUP)
+        try:
+            self.assert_sql_fails([FULL], lambda: client.receive(60))
+        finally:
+            config.write_text("")
+            for node in others:
+                node.kill(signal.SIGHUP)
+
+
+class TestVeryFar(DistantTest):
+    trip_ms = 160
+
+    def test_linearizable_reads_are_answered(self):
+        client = self.client(2, timeout=30)
+        client.sql("PRAGMA flotilla_read=linearizable")
+        self.assertEqual(client.one("SELECT count(*) FROM t", limit=40), 0)
+
+
+class TestFiveVoters(DistantTest):
+    nodes = 5
+    trip_ms = 10
+
+    def test_nothing_is_early(self):
+        self.write_together([1, 2, 3, 4, 5], 10)
+        self.wait_rows(self.cluster[5], 50)
+        for node in self.cluster:
+            self.assertEqual(counter(node, "early_commits") + counter(node, "early_grants"), 0)
+
+
+class TestOlderRelease(DistantTest):
+    trip_ms = 10
+
+    def test_it_follows_and_leads(self):
+        old = self.cluster[3]
+        old.kill()
+        old.argv[0] = str(releases.released("ffbe68a") / "daemon" / "flotillad")
+        old.start()
+        renewals = counter(self.cluster[2], "lease_renewals")
+        for leader in 1, 3:
+            self.cluster.make_lead(self.cluster[leader])
+            self.write_together([1, 2, 3], 10)
+            self.write_together([2], 10)
+        self.wait_rows(old, 80)
+        self.assertEqual(counter(self.cluster[2], "lease_renewals"), renewals)
+        self.assertNotIn("peer_protocol", self.cluster.logs())
+
+
+if __name__ == "__main__":
+    suite.main()
