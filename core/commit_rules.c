@@ -134,6 +134,16 @@ void commit_missed(struct commit *c)
     }
 }
 
+void commit_learned(struct commit *c, int outcome)
+{
+    assert(c->state == COMMIT_READY || c->state == COMMIT_PROPOSED);
+    if (outcome == FLO_UNKNOWN) {
+        c->in_doubt = true;
+    } else {
+        decide(c, outcome);
+    }
+}
+
 void commit_give_up(struct commit *c, int why)
 {
     assert(why != FLO_OK && why != FLO_UNKNOWN);

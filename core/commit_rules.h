@@ -31,7 +31,9 @@
  *   published by   the client's SQLite               the driver, a batch at a time
  *
  * No I/O and no clock: the drivers have those. They are the daemon (daemon/writers/commit.c and
- * daemon/members/proposal.c) and a client without its daemon (ext/failover_commit.c). */
+ * daemon/members/proposal.c) and a client without its daemon (ext/failover_commit.c). A client
+ * follows its own transaction by the same rules, with its daemon in the leader's place
+ * (ext/commit.c). */
 #ifndef FLOTILLA_COMMIT_RULES_H
 #define FLOTILLA_COMMIT_RULES_H
 
@@ -88,6 +90,10 @@ void commit_locked(struct commit *c, uint64_t txid);
 /* The log has transactions from the batch's place on that the driver cannot see. An earlier attempt
  * may be among them, even after a new grant: a dead daemon's proposal can arrive late. */
 void commit_missed(struct commit *c);
+
+/* The outcome that another driver of the same commit has found, which must hold for all attempts so
+ * far. FLO_UNKNOWN decides nothing, and leaves the commit in doubt. */
+void commit_learned(struct commit *c, int outcome);
 
 /* The driver stops trying, for this reason. No effect once it is DECIDED. */
 void commit_give_up(struct commit *c, int why);

@@ -86,7 +86,7 @@ static int exclude_readers(struct replicated *r)
     if (r->checkpoint.excludes_readers) {
         return SQLITE_OK;
     }
-    if (r->write != WRITE_CLUSTER || r->txn.wrote) {
+    if (r->write != WRITE_CLUSTER || r->txn.state != TXN_BEGUN) {
         return SQLITE_BUSY;
     }
     rc = copy_all(r);
@@ -160,9 +160,9 @@ int checkpoint_step(struct replicated *r, enum run_checkpoint step)
 void checkpoint_note_write(struct replicated *r)
 {
     uint32_t frames = index_frames(&r->index);
+    bool has_commit = r->txn.state == TXN_COMMITTED || r->txn.state == TXN_SEALED;
 
-    r->checkpoint.next_is_automatic = r->write == WRITE_CLUSTER && r->pdb != NULL &&
-                                      (r->txn.committed || r->txn.sealed) &&
+    r->checkpoint.next_is_automatic = r->write == WRITE_CLUSTER && r->pdb != NULL && has_commit &&
                                       connection_checkpoints_at(*r->pdb, frames);
 }
 
@@ -178,7 +178,7 @@ static int begin(struct replicated *r)
     index_refresh(&r->index);
     r->checkpoint.is_running = rc == SQLITE_OK;
     if (rc == SQLITE_OK) {
-        r->retry = false;
+        r->retry_since = 0;
         (void)lock_attempt_begin(r); /* SQLite notices an interrupt itself */
         wait_limit_apply(r);
     }
@@ -191,7 +191,7 @@ static int lock_writers_out(struct replicated *r)
     int rc = r->readonly ? SQLITE_READONLY : lock_wait_unread(r);
 
     if (rc == SQLITE_OK) {
-        assert(!r->txn.shares);
+        assert(!transaction_shares(&r->txn));
         rc = copy_all(r);
         if (rc != SQLITE_OK) {
             lock_give_back(r, 0);

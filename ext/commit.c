@@ -13,6 +13,7 @@
 #include <assert.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/random.h>
 
 #include "core/buf.h"
@@ -56,6 +57,7 @@ void commit_name(struct replicated *r)
 {
     r->commit_id = random_id();
     r->commit_txid = r->txn.txid + 1;
+    commit_begin(&r->txn.commit);
 }
 
 /* ---- The outcome ------------------------------------------------------------------------- */
@@ -115,144 +117,215 @@ static int count(struct replicated *r, int code)
     return code;
 }
 
+/* ---- Finding it -------------------------------------------------------------------------- */
+
+/* Where the outcome is looked for next. */
+enum way {
+    AWAIT_ANSWER, /* the daemon has the request */
+    AS_GUEST,     /* the transaction began without the daemon */
+    TAKE_OVER,    /* the daemon may be gone: commit without it, or else ask the next one */
+    ASK_DAEMON,   /* it has refused, but an attempt beside it may have succeeded */
+    OUT_OF_TIME   /* the commit is still in doubt */
+};
+
+struct search
+{
+    enum way way;
+    int64_t begun, until;
+    int slice_ms;      /* of the wait for the answer */
+    int refusal;       /* the daemon's answer, and its text; FLO_OK: none */
+    wire_str text;
+    bool is_forgotten; /* the daemon will never know the outcome */
+    bool is_overtime;  /* run.h: the search goes on past its time */
+    bool said_held;    /* run.h: stderr was told that the program waits */
+};
+
+/* There is no answer that counts. The next way gets time of its own. */
+static void turn_to(const struct replicated *r, struct search *s, enum way way)
+{
+    int least = r->timeout_ms > OUTCOME_MS ? r->timeout_ms : OUTCOME_MS;
+
+    s->way = way;
+    s->until = client_now() + (transaction_shares(&r->txn) ? r->commit_timeout_ms : least);
+}
+
+static void say_held(const struct replicated *r, struct search *s)
+{
+    if (!s->said_held) {
+        s->said_held = true;
+        run_say(r, "is held until its outcome is known: is there a majority of nodes?");
+    }
+}
+
 /* FLO_OK; FLO_NOTFOUND: certainly not committed; FLO_UNKNOWN. */
-static int ask_daemon(struct replicated *r)
+static int ask_daemon(struct replicated *r, struct search *s)
 {
     struct wire_msg m = {.type = MSG_OUTCOME}, answer;
     int rc;
 
     snprintf(m.outcome.db, sizeof m.outcome.db, "%s", r->db);
-    m.outcome.txid = r->txn.asked_txid;
-    m.outcome.commit_id = r->txn.asked_id;
+    m.outcome.txid = r->txn.commit.batch.txid;
+    m.outcome.commit_id = r->txn.commit.batch.ids[0];
     rc = client_call(&r->client, &m, &answer, client_now());
     if (rc != FLO_OK || answer.type != MSG_RESULT) {
         return FLO_UNKNOWN;
     }
-    r->txn.is_forgotten = answer.result.code == FLO_UNKNOWN && answer.result.txid == 0;
+    s->is_forgotten = answer.result.code == FLO_UNKNOWN && answer.result.txid == 0;
     return answer.result.code == FLO_OK || answer.result.code == FLO_NOTFOUND
                ? (int)answer.result.code : FLO_UNKNOWN;
 }
 
-static void say_held(struct replicated *r)
+/* A slice of the wait has passed. The daemon says now and then that it works; while it is silent,
+ * a held transaction is tried beside it. */
+static int bear_delay(struct replicated *r, struct search *s)
 {
-    if (!r->txn.said_held) {
-        r->txn.said_held = true;
-        run_say(r, "is held until its outcome is known: is there a majority of nodes?");
-    }
-}
+    struct wire_msg cancel = {.type = MSG_CANCEL, .cancel.cancelled = r->txn.request};
+    int64_t heard_at = r->client.heard_at;
 
-/* There is no answer that counts. A daemon that has closed the connection may be gone, or only
- * have made room; or there is a new one. */
-static int find_outcome(struct replicated *r, bool may_be_gone)
-{
-    const struct transaction *t = &r->txn;
-    int least = r->timeout_ms > OUTCOME_MS ? r->timeout_ms : OUTCOME_MS;
-    int64_t deadline = client_now() + (t->shares ? r->commit_timeout_ms : least);
-
-    for (;;) {
-        int rc = may_be_gone && failover_possible(r) ? failover_commit(r, deadline)
-                 : t->in_doubt                       ? FLO_UNKNOWN
-                                                     : FLO_BUSY;
-
-        rc = rc == FLO_UNKNOWN ? ask_daemon(r) : rc;
-        if (rc != FLO_UNKNOWN || client_now() >= deadline) {
-            return rc;
-        }
-        r->txn.in_doubt = true;
-        client_sleep(t->shares ? 1 : SILENT_AGAIN_MS); /* others wait for the fence in turn */
-    }
-}
-
-/* Wait for the daemon's answer, in slices, so that sqlite3_interrupt() ends a large commit. The
- * daemon says now and then that it works; while it is silent, look for another way. FLO_DUPLICATE:
- * that has led to *outcome. */
-static int receive(struct replicated *r, struct wire_msg *answer, int *outcome)
-{
-    struct wire_msg cancel = {.type = MSG_CANCEL};
-    struct transaction *t = &r->txn;
-    int64_t begun = client_now();
-
-    cancel.cancel.cancelled = t->request;
-    for (int ms = SILENT_MS;;) {
-        int64_t soon = client_now() + ms;
-        int rc = client_receive(&r->client, t->request, answer, soon < t->until ? soon : t->until);
-
-        if (rc == FLO_TIMEOUT && run_is_on()) { /* its daemon does not give up, either */
-            t->until = client_now() + r->commit_timeout_ms;
-            if (client_now() - (r->client.heard_at > begun ? r->client.heard_at : begun) > HELD_MS) {
-                say_held(r);
-            }
-        }
-        if (rc != FLO_TIMEOUT || client_now() >= t->until) {
-            return rc;
-        }
-        if (lock_busy_timeout(r) < 0) {
-            (void)client_send(&r->client, &cancel); /* lost: so is the answer */
-        }
-        if (!t->shares && client_now() - r->client.heard_at >= SILENT_MS) {
-            *outcome = failover_possible(r) ? failover_commit_beside(r, t->until) : FLO_UNKNOWN;
-            if (*outcome != FLO_UNKNOWN) {
-                return FLO_DUPLICATE;
-            }
-            ms = SILENT_AGAIN_MS;
+    if (run_is_on()) { /* its daemon does not give up, either */
+        s->until = client_now() + r->commit_timeout_ms;
+        if (client_now() - (heard_at > s->begun ? heard_at : s->begun) > HELD_MS) {
+            say_held(r, s);
         }
     }
+    if (client_now() >= s->until) { /* it is alive, and does not know */
+        client_disconnect(&r->client);
+        commit_answered(&r->txn.commit, FLO_UNKNOWN);
+        s->way = OUT_OF_TIME;
+        return FLO_UNKNOWN;
+    }
+    if (lock_busy_timeout(r) < 0) {
+        (void)client_send(&r->client, &cancel); /* lost: so is the answer */
+    }
+    if (transaction_shares(&r->txn) || client_now() - heard_at < SILENT_MS) {
+        return FLO_UNKNOWN;
+    }
+    s->slice_ms = SILENT_AGAIN_MS;
+    return failover_possible(r) ? failover_commit_beside(r, s->until) : FLO_UNKNOWN;
 }
 
-/* The outcome of what ask() has asked. Under r->mutex. */
-static int await_outcome(struct replicated *r)
+/* Wait for one slice, so that sqlite3_interrupt() ends a large commit. Unlike a leader's refusal,
+ * the daemon's does not hold for an attempt beside it. */
+static int await_answer(struct replicated *r, struct search *s)
 {
-    struct transaction *t = &r->txn;
+    struct commit *c = &r->txn.commit;
     struct wire_msg answer;
-    int outcome = FLO_UNKNOWN;
-    int rc = t->request != 0 ? receive(r, &answer, &outcome) : FLO_IO;
+    int64_t soon = client_now() + s->slice_ms;
+    int rc = client_receive(&r->client, r->txn.request, &answer, soon < s->until ? soon : s->until);
 
-    if (rc == FLO_TIMEOUT) { /* it is alive, and does not know */
-        client_disconnect(&r->client);
+    if (rc == FLO_TIMEOUT) {
+        return bear_delay(r, s);
     }
-    if (rc == FLO_TIMEOUT || rc == FLO_DUPLICATE) {
-        return outcome;
+    if (rc != FLO_OK || answer.type != MSG_RESULT) { /* it is gone, or has only made room */
+        r->txn.request = 0;
+        turn_to(r, s, TAKE_OVER);
+    } else if (answer.result.code == FLO_OK) {
+        return FLO_OK;
+    } else {
+        s->refusal = (int)answer.result.code;
+        memcpy(s->text, answer.result.text, sizeof s->text);
+        if (s->refusal != FLO_UNKNOWN && !c->in_doubt) {
+            return s->refusal;
+        }
+        turn_to(r, s, c->in_doubt ? ASK_DAEMON : OUT_OF_TIME);
     }
-    if (rc != FLO_OK || answer.type != MSG_RESULT) {
-        /* Whoever finds a pending transaction commits it, also if no daemon has heard of it. */
-        t->in_doubt = t->in_doubt || t->request != 0 || t->shares;
-        t->request = 0;
-        return find_outcome(r, true);
-    }
-    outcome = (int)answer.result.code;
-    if (outcome != FLO_OK && t->in_doubt) { /* it was proposed beside the daemon, too */
-        outcome = find_outcome(r, false);
-    }
-    if (outcome != FLO_OK && t->last_frame != 0) {
-        replicated_error(r, 0, "commit: %s: %s", flo_strerror((int)answer.result.code),
-                         answer.result.text);
-    }
-    return outcome;
+    commit_answered(c, FLO_UNKNOWN);
+    return FLO_UNKNOWN;
 }
 
-/* Under `flotilla run` an outcome that is unknown is asked for until it is known, or forgotten. The
- * connection is ended first, so that a daemon that lives waits for the fence and not for RELEASE.
- * Under r->mutex. */
-static int hold(struct replicated *r, int rc)
+/* One round of TAKE_OVER or ASK_DAEMON. */
+static int inquire(struct replicated *r, struct search *s)
 {
-    struct transaction *t = &r->txn;
+    int rc = r->txn.commit.in_doubt ? FLO_UNKNOWN : FLO_BUSY;
 
-    if (rc == FLO_UNKNOWN && run_is_on()) {
-        say_held(r);
-        client_disconnect(&r->client);
-        t->request = 0;
-        t->in_doubt = true;
-        while ((rc = ask_daemon(r)) == FLO_UNKNOWN && !t->is_forgotten &&
-               (rc = find_outcome(r, true)) == FLO_UNKNOWN) {
-        }
-        if (rc == FLO_NOTFOUND) {
-            replicated_error(r, 0, "commit: another transaction was committed in its place");
-        }
+    if (s->way == TAKE_OVER && failover_possible(r)) {
+        rc = failover_commit(r, s->until);
     }
-    if (t->said_held && rc != FLO_UNKNOWN) {
-        run_say(r, rc == FLO_OK ? "has succeeded" : "has failed");
+    if (rc == FLO_UNKNOWN) {
+        rc = ask_daemon(r, s);
+    }
+    if (client_now() >= s->until) {
+        s->way = OUT_OF_TIME;
+    } else if (rc == FLO_UNKNOWN) { /* under a shared lock, others wait for the fence in turn */
+        client_sleep(transaction_shares(&r->txn) ? 1 : SILENT_AGAIN_MS);
     }
     return rc;
+}
+
+/* Under `flotilla run` the search goes on until the outcome is known, or forgotten. The connection
+ * is ended first, so that a daemon that lives waits for the fence and not for RELEASE. */
+static int prolong(struct replicated *r, struct search *s)
+{
+    int rc;
+
+    if (!s->is_overtime) {
+        s->is_overtime = true;
+        say_held(r, s);
+        client_disconnect(&r->client);
+        r->txn.request = 0;
+    }
+    rc = ask_daemon(r, s);
+    if (!s->is_forgotten) {
+        turn_to(r, s, TAKE_OVER);
+    }
+    return rc;
+}
+
+static void explain(struct replicated *r, const struct search *s, int outcome)
+{
+    if (s->is_overtime && outcome == FLO_NOTFOUND) {
+        replicated_error(r, 0, "commit: another transaction was committed in its place");
+    }
+    if (!s->is_overtime && outcome != FLO_OK && s->refusal != FLO_OK && r->txn.last_frame != 0) {
+        replicated_error(r, 0, "commit: %s: %s", flo_strerror(s->refusal), s->text);
+    }
+    if (s->said_held && outcome != FLO_UNKNOWN) {
+        run_say(r, outcome == FLO_OK ? "has succeeded" : "has failed");
+    }
+}
+
+/* Drive the commit until it is DECIDED. Each step returns the outcome or FLO_UNKNOWN, and may
+ * choose another way. Under r->mutex. */
+static int find_outcome(struct replicated *r, enum way first)
+{
+    struct commit *c = &r->txn.commit;
+    struct search s = {
+        .way = first, .begun = client_now(), .until = r->txn.until, .slice_ms = SILENT_MS};
+    int rc;
+
+    if (first == AWAIT_ANSWER && c->state != COMMIT_PROPOSED) {
+        turn_to(r, &s, TAKE_OVER);
+    }
+    while (c->state != COMMIT_DECIDED) {
+        assert((s.way == AWAIT_ANSWER) == (c->state == COMMIT_PROPOSED));
+        switch (s.way) {
+        case AWAIT_ANSWER:
+            rc = await_answer(r, &s);
+            if (rc != FLO_UNKNOWN) { /* a late answer is no reason for doubt */
+                commit_learned(c, rc);
+            }
+            break;
+        case AS_GUEST:
+            commit_learned(c, failover_commit(r, s.until));
+            s.way = OUT_OF_TIME;
+            break;
+        case TAKE_OVER:
+        case ASK_DAEMON:
+            commit_learned(c, inquire(r, &s));
+            break;
+        case OUT_OF_TIME:
+            assert(c->in_doubt);
+            if (run_is_on()) {
+                commit_learned(c, prolong(r, &s));
+            }
+            if (s.way == OUT_OF_TIME) {
+                commit_give_up(c, FLO_TIMEOUT);
+            }
+            break;
+        }
+    }
+    explain(r, &s, c->outcome);
+    return c->outcome;
 }
 
 /* ---- Asking ------------------------------------------------------------------------------ */
@@ -263,19 +336,32 @@ static int hold(struct replicated *r, int rc)
 static void prepare(struct replicated *r, uint32_t last_frame)
 {
     struct transaction *t = &r->txn;
+    struct commit_batch batch = {.n = 1};
     uint64_t bytes = last_frame != 0 ? ((uint64_t)last_frame - t->first) * t->page_size : 0;
 
     assert(last_frame > t->first || (last_frame == 0 && t->behind != 0));
     t->last_frame = last_frame;
-    t->asked_txid = last_frame != 0 ? r->commit_txid : t->txid;
-    t->asked_id = last_frame != 0 ? r->commit_id : t->behind;
+    if (t->commit.state == COMMIT_IDLE) { /* it has no name of its own */
+        commit_begin(&t->commit);
+    }
+    batch.txid = last_frame != 0 ? r->commit_txid : t->txid;
+    batch.ids[0] = last_frame != 0 ? r->commit_id : t->behind;
+    commit_collected(&t->commit, &batch, FLO_OK);
     t->until = client_now() + r->commit_timeout_ms + (int64_t)(bytes / BYTES_PER_MS);
 }
 
-/* What was not sent whole was not understood. Under r->mutex. */
+/* What was not sent whole was not understood. But whoever finds a pending transaction commits it,
+ * also if no daemon has heard of it. Under r->mutex. */
 static void ask(struct replicated *r, struct wire_msg *m)
 {
-    r->txn.request = client_send(&r->client, m) == FLO_OK ? m->request : 0;
+    struct transaction *t = &r->txn;
+
+    if (client_send(&r->client, m) == FLO_OK) {
+        t->request = m->request;
+        commit_sent(&t->commit);
+    } else if (t->state == TXN_PENDING) {
+        commit_learned(&t->commit, FLO_UNKNOWN);
+    }
 }
 
 /* SQLite makes the wal-index longer only when the commit frame is written. On a
@@ -299,7 +385,8 @@ int commit_held(struct replicated *r, uint32_t last_frame)
     struct transaction *t = &r->txn;
     int code;
 
-    assert(t->held && !t->shares && !t->committed && !t->lost);
+    assert(t->state == TXN_HELD);
+    transaction_enter(t, TXN_DECIDING);
     commit_name(r);
     prepare(r, last_frame);
     m.commit.grant = t->grant;
@@ -314,12 +401,11 @@ int commit_held(struct replicated *r, uint32_t last_frame)
         if (!r->in_failover) {
             ask(r, &m);
         }
-        code = sqlite_code(hold(r, r->in_failover ? failover_commit(r, t->until)
-                                                  : await_outcome(r)));
+        code = sqlite_code(find_outcome(r, r->in_failover ? AS_GUEST : AWAIT_ANSWER));
         sqlite3_mutex_leave(r->mutex);
         code = commit_code_interrupted(r, code);
     }
-    t->lost = code != SQLITE_OK;
+    transaction_enter(t, code == SQLITE_OK ? TXN_COMMITTED : TXN_FAILED);
     return count(r, code);
 }
 
@@ -328,14 +414,13 @@ void commit_pending(struct replicated *r, uint32_t last_frame)
     struct wire_msg m = {.type = MSG_PENDING};
     struct transaction *t = &r->txn;
 
-    assert(t->shares && !t->awaited);
+    transaction_enter(t, TXN_PENDING);
     prepare(r, last_frame);
     snprintf(m.pending.db, sizeof m.pending.db, "%s", r->db);
     m.pending.grant = t->grant;
-    m.pending.txid = t->asked_txid;
-    m.pending.commit_id = t->asked_id;
+    m.pending.txid = t->commit.batch.txid;
+    m.pending.commit_id = t->commit.batch.ids[0];
     m.pending.last_frame = last_frame;
-    t->awaited = true;
     sqlite3_mutex_enter(r->mutex);
     ask(r, &m);
     sqlite3_mutex_leave(r->mutex);
@@ -346,14 +431,15 @@ int commit_await(struct replicated *r)
     struct transaction *t = &r->txn;
     int rc;
 
-    if (t->awaited) {
-        t->awaited = false;
+    if (t->state == TXN_PENDING) {
+        transaction_enter(t, TXN_DECIDING);
         sqlite3_mutex_enter(r->mutex);
-        rc = hold(r, await_outcome(r));
+        rc = find_outcome(r, AWAIT_ANSWER);
+        transaction_enter(t, rc == FLO_OK ? TXN_COMMITTED : TXN_FAILED);
         fence_know_outcome(&r->fence);
         sqlite3_mutex_leave(r->mutex);
         if (rc == FLO_OK && t->request == 0 && t->last_frame != 0) {
-            wait_until_here(r, t->asked_txid, 0); /* the cluster may know before this replica */
+            wait_until_here(r, r->commit_txid, 0); /* the cluster may know before this replica */
         }
         t->outcome = t->last_frame != 0 ? count(r, sqlite_code(rc))
                      : rc == FLO_OK     ? SQLITE_OK

@@ -39,8 +39,7 @@ int create_await_file(struct replicated *r)
     sqlite3_mutex_leave(r->mutex);
 
     /* If the statement goes on to write, it does not wait for its busy timeout a second time. */
-    r->retry_since = client_now();
-    r->retry = r->retry_since + ANSWER_SLACK_MS >= deadline;
+    r->retry_since = client_now() + ANSWER_SLACK_MS >= deadline ? client_now() : 0;
     if (rc != FLO_OK) {
         return rc;
     }

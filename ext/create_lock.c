@@ -142,7 +142,7 @@ void create_lock_release(struct replicated *r)
 {
     if (r->write != WRITE_NONE) {
         lock_give_back(r, 0);
-        r->txn.held = false;
+        transaction_drop_header(&r->txn);
     }
     if (r->index.shared != NULL) {
         index_close(&r->index);

@@ -34,7 +34,8 @@ static bool is_given_up(void *arg)
 {
     struct replicated *r = arg;
 
-    return !r->txn.shares && !r->failover->commit.in_doubt && lock_busy_timeout(r) < 0;
+    return !transaction_shares(&r->txn) && !r->failover->commit.in_doubt &&
+           lock_busy_timeout(r) < 0;
 }
 
 /* ---- Collecting -------------------------------------------------------------------------- */
@@ -55,10 +56,10 @@ static int collect(struct replicated *r, struct failover *s, unsigned n, struct 
     most = most != 0 ? most : takes_parcels ? UINT64_MAX : MAX_TRANSACTION;
     failover_drop_records(s);
     replica_use_parcel(&s->replica, takes_parcels ? &s->parcel : NULL, NULL);
-    *batch = (struct commit_batch){t->asked_txid, 1, {t->asked_id}};
-    if (!t->shares) {
+    *batch = t->commit.batch;
+    if (!transaction_shares(t)) {
         return replica_collect(&s->replica, t->last_frame, load_u32_be(t->header + 4), t->header,
-                               t->asked_id, s->link.self.node, most, &s->txn);
+                               batch->ids[0], s->link.self.node, most, &s->txn);
     }
     return s->pending.batch.n == 0
                ? FLO_LOST /* its frames are gone */
@@ -190,7 +191,8 @@ static int decide(struct replicated *r, struct failover *s, int64_t deadline)
 /* What the leader remembers, without the lock. */
 static int ask_outcome(struct replicated *r, struct failover *s, int64_t deadline)
 {
-    int rc = leader_link_outcome(&s->link, r->db, r->txn.asked_txid, r->txn.asked_id, deadline);
+    const struct commit_batch *own = &r->txn.commit.batch;
+    int rc = leader_link_outcome(&s->link, r->db, own->txid, own->ids[0], deadline);
 
     return rc == FLO_NOTFOUND ? FLO_LOST : rc;
 }
@@ -230,10 +232,10 @@ static int take_over(struct replicated *r, struct failover *s, int64_t deadline)
 /* SQLite publishes it; failover_end records that, by the records. */
 static int finish_held(struct replicated *r, struct failover *s, int64_t deadline)
 {
-    struct commit_batch batch = {r->txn.asked_txid, 1, {r->txn.asked_id}};
+    struct commit_batch batch = r->txn.commit.batch;
     int rc;
 
-    if (r->txn.in_doubt) {
+    if (r->txn.commit.in_doubt) {
         commit_resume(&s->commit, &batch);
     } else {
         commit_begin(&s->commit);
@@ -259,20 +261,21 @@ static int finish_held(struct replicated *r, struct failover *s, int64_t deadlin
  * that one alone, without frames: the daemon has given it up, and it may be committed or not. */
 static void resume_pending(struct replicated *r, struct failover *s)
 {
-    const struct transaction *t = &r->txn;
-    struct commit_batch *found = &s->pending.batch, own = {t->asked_txid, 1, {t->asked_id}};
+    const struct commit_batch *own = &r->txn.commit.batch;
+    struct commit_batch *found = &s->pending.batch;
     bool any = replica_find_pending(&s->replica, &s->pending) == FLO_OK;
-    uint64_t i = t->asked_txid - found->txid;
+    uint64_t i = own->txid - found->txid;
 
-    if (!any || (i < found->n ? found->ids[i] != t->asked_id : found->n < COMMIT_BATCH_MAX)) {
+    if (!any || (i < found->n ? found->ids[i] != own->ids[0] : found->n < COMMIT_BATCH_MAX)) {
         found->n = 0;
     }
-    commit_resume(&s->commit, found->n > 0 ? found : &own);
+    commit_resume(&s->commit, found->n > 0 ? found : own);
 }
 
 /* One batch. True: the next one is due. *outcome: of the transaction that we wait for. */
 static bool finish_batch(struct replicated *r, struct failover *s, int64_t deadline, int *outcome)
 {
+    const struct commit_batch *own = &r->txn.commit.batch;
     struct commit *c = &s->commit;
     struct commit_batch batch;
     bool goes_on = false;
@@ -282,12 +285,12 @@ static bool finish_batch(struct replicated *r, struct failover *s, int64_t deadl
     resume_pending(r, s);
     rc = decide(r, s, deadline);
     if (rc == FLO_OK) {
-        *outcome = commit_has(c, r->txn.asked_txid, r->txn.asked_id) ? FLO_OK : *outcome;
+        *outcome = commit_has(c, own->txid, own->ids[0]) ? FLO_OK : *outcome;
         goes_on = (s->txn.n_records > 0 || collect(r, s, c->batch.n, &batch) == FLO_OK) &&
                   replica_publish_pending(&s->replica) == FLO_OK;
     } else if (rc != FLO_UNKNOWN &&
                (s->pending.batch.n == 0 || replica_forget_pending(&s->replica) == FLO_OK)) {
-        *outcome = commit_outcome_of(c, r->txn.asked_txid);
+        *outcome = commit_outcome_of(c, own->txid);
     }
     commit_end(c);
     if (s->grant.txid != s->replica.position.txid) {
@@ -311,7 +314,7 @@ static int finish_pending(struct replicated *r, struct failover *s, int64_t dead
         return FLO_UNKNOWN;
     }
     while (goes_on && s->replica.state == REPLICA_GOOD &&
-           s->replica.position.txid < r->txn.asked_txid) {
+           s->replica.position.txid < r->txn.commit.batch.txid) {
         goes_on = finish_batch(r, s, deadline, &outcome);
     }
     failover_give_lock_back(s);
@@ -326,9 +329,10 @@ int failover_commit(struct replicated *r, int64_t deadline)
     struct failover *s = failover_of(r);
 
     if (s == NULL) {
-        return r->txn.in_doubt ? FLO_UNKNOWN : FLO_NOMEM;
+        return r->txn.commit.in_doubt ? FLO_UNKNOWN : FLO_NOMEM;
     }
-    return report(r, s, (r->txn.shares ? finish_pending : finish_held)(r, s, deadline));
+    return report(r, s, transaction_shares(&r->txn) ? finish_pending(r, s, deadline)
+                                                    : finish_held(r, s, deadline));
 }
 
 /* ---- Beside a daemon that hangs ---------------------------------------------------------- */
@@ -366,7 +370,9 @@ int failover_commit_beside(struct replicated *r, int64_t deadline)
     failover_close(s);
     if (rc == FLO_OK) {
         rc = failover_propose_once(s, within(BESIDE_MS, deadline));
-        r->txn.in_doubt = r->txn.in_doubt || rc == FLO_UNKNOWN;
+        if (rc == FLO_UNKNOWN) {
+            commit_learned(&r->txn.commit, rc);
+        }
     } else if (rc != FLO_BUSY) {
         r->txn.claim = 0; /* or it would be claimed again and again, of no use */
     }

@@ -74,8 +74,6 @@ sqlite3_stmt *group_running(sqlite3 *db)
     return running;
 }
 
-enum writer { WRITER_ALONE, WRITER_STATEMENT, WRITER_EXPLICIT };
-
 /* What asks for the lock, or is about to? An explicit transaction that has read is alone: with
  * pending transactions before it, its snapshot would be too old. */
 static enum writer writer_of(struct replicated *r)
@@ -89,18 +87,23 @@ static enum writer writer_of(struct replicated *r)
         return WRITER_ALONE;
     }
     if (is_explicit) {
-        return changes_rows(s) && lock_retried_by_sqlite(r) ? WRITER_EXPLICIT : WRITER_ALONE;
+        return changes_rows(s) && lock_retried_by_sqlite(r) ? WRITER_PIPELINED : WRITER_ALONE;
     }
     if (changes_rows(s) && sqlite3_column_count(s) == 0) {
         return WRITER_STATEMENT;
     }
-    return r->pipelines && begins_with(s, "BEGIN") ? WRITER_EXPLICIT : WRITER_ALONE;
+    return r->pipelines && begins_with(s, "BEGIN") ? WRITER_PIPELINED : WRITER_ALONE;
+}
+
+static bool can_share(const struct replicated *r)
+{
+    return r->client.shares && r->fence.baton != NULL && index_is_own(&r->index) &&
+           r->timeout_ms > 0 && r->create == NULL;
 }
 
 bool group_possible(struct replicated *r)
 {
-    return r->client.shares && r->fence.baton != NULL && index_is_own(&r->index) &&
-           r->timeout_ms > 0 && r->create == NULL && writer_of(r) != WRITER_ALONE;
+    return can_share(r) && writer_of(r) != WRITER_ALONE;
 }
 
 /* What the statement writes to is not known yet: it may be a temporary table. */
@@ -208,8 +211,9 @@ void group_came(struct replicated *r)
 
 int group_take(struct replicated *r, int64_t deadline, struct wire_msg *m)
 {
-    int rc = r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && group_possible(r) ? FLO_BUSY
-                                                                                       : FLO_LOST;
+    bool has_grant = r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && can_share(r);
+    enum writer writer = has_grant ? writer_of(r) : WRITER_ALONE;
+    int rc = writer != WRITER_ALONE ? FLO_BUSY : FLO_LOST;
     struct baton *b = r->fence.baton;
 
     rc = rc == FLO_BUSY && b->waiting == 0 ? try_to_take(r, r->shared_grant) : rc;
@@ -217,7 +221,7 @@ int group_take(struct replicated *r, int64_t deadline, struct wire_msg *m)
     if (rc == FLO_OK) {
         m->grant.grant = r->shared_grant;
         m->grant.held = r->shared_held;
-        r->txn.shares = true;
+        r->txn.writer = writer;
         r->txn.after_death = b->writing;
         b->writing = 1;
         b->invited = 0;
@@ -237,7 +241,6 @@ void group_begin(struct replicated *r)
     struct transaction *t = &r->txn;
 
     r->shared_once = true;
-    t->is_explicit = r->pipelines && writer_of(r) == WRITER_EXPLICIT;
     t->txid = b->txid;
     if (b->has_index) {
         t->behind = index_is_published(&r->index, b->index) ? 0 : b->commit_id;
@@ -254,17 +257,19 @@ int group_seal(struct replicated *r, uint8_t header[FRAME_HEADER])
 {
     struct transaction *t = &r->txn;
 
-    if (t->is_explicit && !has_one_database(*r->pdb)) {
+    if (t->writer == WRITER_PIPELINED && !has_one_database(*r->pdb)) {
         replicated_error(r, SQLITE_BUSY_SNAPSHOT, "with flotilla_pipeline, ATTACH has to come "
                          "before the transaction begins; nothing was committed");
         return SQLITE_BUSY_SNAPSHOT;
     }
-    if (!t->sealed && run_check_permit(r) != SQLITE_OK) {
-        return SQLITE_READONLY;
-    }
-    if (!t->sealed) {
-        t->sealed = true;
+    if (t->commit.state == COMMIT_IDLE) { /* SQLite may write the header again */
+        if (run_check_permit(r) != SQLITE_OK) {
+            return SQLITE_READONLY;
+        }
         commit_name(r);
+    }
+    if (t->state != TXN_SEALED) {
+        transaction_enter(t, TXN_SEALED);
     }
     memcpy(header + 8, &r->commit_id, sizeof r->commit_id);
     return SQLITE_OK;
@@ -286,7 +291,7 @@ static bool has_to_be_last(struct replicated *r, uint32_t last_frame)
     const struct transaction *t = &r->txn;
 
     return (uint64_t)(last_frame - t->first) * t->page_size > RECORD_BYTES_TARGET ||
-           (t->is_explicit &&
+           (t->writer == WRITER_PIPELINED &&
             replica_changes_schema(r->file, r->wal->file, t->page_size, t->first, last_frame));
 }
 
@@ -296,6 +301,7 @@ static void unseal(struct replicated *r)
     static const uint8_t none[FRAME_HEADER];
     const struct wal_file *w = r->wal;
 
+    transaction_enter(&r->txn, TXN_WRITING);
     if (w->under->xWrite(w->file, none, sizeof none, (sqlite3_int64)r->txn.held_at) != SQLITE_OK) {
         replicated_error(r, SQLITE_IOERR_WRITE, "a commit that failed could not be taken out of "
                          "the WAL; ask flotilla_committed()");
@@ -308,7 +314,7 @@ static int await_outcome(struct replicated *r)
 {
     int rc = commit_code_interrupted(r, commit_await(r));
 
-    if (rc != SQLITE_OK && r->txn.is_explicit && !r->snapshot_is_lost) {
+    if (rc != SQLITE_OK && r->txn.writer == WRITER_PIPELINED && !r->snapshot_is_lost) {
         r->snapshot_is_lost = true;
         if (group_running(*r->pdb) == NULL) {
             sqlite3_interrupt(*r->pdb);
@@ -326,7 +332,7 @@ void group_end(struct replicated *r)
     uint32_t last_frame = index_frames(&r->index) > t->first ? index_frames(&r->index) : 0;
     bool waits = last_frame != 0 || t->behind != 0, is_last;
 
-    assert(t->shares && (t->sealed || last_frame == 0));
+    assert(transaction_shares(t) && (t->state == TXN_SEALED || last_frame == 0));
     index_publish_frames(&r->index);
     r->write = WRITE_NONE;
     is_last = last_frame != 0 && has_to_be_last(r, last_frame);
@@ -336,7 +342,7 @@ void group_end(struct replicated *r)
         b->txid = r->commit_txid;
         b->commit_id = r->commit_id;
         b->has_index = 1;
-    } else if (t->sealed) {
+    } else if (t->state == TXN_SEALED) {
         unseal(r);
     }
     if (waits) {
@@ -363,14 +369,13 @@ void group_end(struct replicated *r)
 int group_outcome(struct replicated *r)
 {
     int rc = await_outcome(r);
-    bool is_lost = (rc & 0xff) == SQLITE_BUSY;
+    bool is_lost = (rc & 0xff) == SQLITE_BUSY, is_pipelined = r->txn.writer == WRITER_PIPELINED;
 
-    r->runs = is_lost && !r->txn.is_explicit && r->runs < RUNS_MAX ? r->runs + 1 : 0;
+    r->runs = is_lost && !is_pipelined && r->runs < RUNS_MAX ? r->runs + 1 : 0;
     if (r->runs > 0 && client_now() < r->deadline) {
-        r->retry = true;
         r->retry_since = client_now();
         return SQLITE_SCHEMA;
     }
     lock_explain(r, rc);
-    return is_lost && r->txn.is_explicit ? SQLITE_BUSY_SNAPSHOT : rc;
+    return is_lost && is_pipelined ? SQLITE_BUSY_SNAPSHOT : rc;
 }

@@ -10,6 +10,7 @@
  *   options.c     its PRAGMAs and URI options
  *   create.c      the first transaction of a database that is not there yet, with
  *                 create_adopt.c, create_lock.c, create_pages.c and create_wal.c
+ *   transaction.c the states of a write transaction
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
  *   commit.c      asking the daemon for a commit, and how it ended
  *   group_commit.c   transactions that are committed together with others'
@@ -58,14 +59,13 @@
 #include "ext/index.h"
 #include "ext/failover.h"
 #include "ext/run.h"
+#include "ext/transaction.h"
 
 #ifndef FLOTILLA_VERSION /* from configure */
 #define FLOTILLA_VERSION "0.1.0"
 #endif
 #define BUSY_TIMEOUT_MS 5000    /* default of a replicated main database */
 #define COMMIT_TIMEOUT_MS 15000 /* for the answer to a COMMIT */
-#define WAL_HEADER 32
-#define FRAME_HEADER 24
 
 /* Where the write lock of a connection is. From WRITE_CLUSTER on, it has the fence. */
 enum write_state {
@@ -74,44 +74,6 @@ enum write_state {
     WRITE_CLUSTER, /* granted by the leader, and SQLite writes */
     WRITE_PARKED,  /* granted, but SQLite is to take a fresh snapshot first; see lock.c */
     WRITE_RESUMING /* it has that, and is about to ask again */
-};
-
-/* The write transaction under way. */
-struct transaction
-{
-    uint64_t grant;
-    uint64_t claim;     /* the leader's number of the grant */
-    uint64_t txid;      /* position before it */
-    uint32_t first;     /* mxFrame when it began */
-    uint32_t page_size; /* 0: not known yet */
-
-    /* walfile.c */
-    bool wrote;       /* something was written to the WAL */
-    bool held;        /* a commit frame's header is held back: */
-    uint64_t held_at; /*   its offset */
-    uint8_t header[FRAME_HEADER];
-    bool committed;  /* the commit frame is out: no error may say otherwise */
-    bool unfinished; /* its other frames' headers are the daemon's to write */
-    uint32_t blank;  /* the first frame whose header has no checksum yet; or 0 */
-    bool lost;       /* the grant is gone: every commit is refused */
-
-    /* group_commit.c */
-    bool shares;      /* the lock, with others */
-    bool is_explicit; /* and is not a single statement */
-    bool after_death; /* the last one with the fence was killed in the middle of it */
-    uint64_t behind;  /* the commit id of the pending transaction before it; or 0 */
-    bool sealed;      /* its commit frame is out, with the commit id */
-
-    /* commit.c */
-    uint32_t last_frame;           /* 0: it has written nothing */
-    uint64_t asked_txid, asked_id; /* its own; or then those of the transaction before it */
-    uint64_t request;              /* 0: the daemon was not asked, or is gone */
-    int64_t until;                 /* client_now(): the answer is awaited */
-    bool in_doubt;                 /* see core/commit_rules.h */
-    bool is_forgotten;             /* the daemon will never know its outcome */
-    bool said_held;                /* run.h: stderr was told that it is held */
-    bool awaited;                  /* PENDING is not answered yet */
-    int outcome;                   /* then an SQLite code */
 };
 
 struct counters
@@ -127,6 +89,20 @@ struct counters
 
 /* The lock is kept for a transaction while it reads; lock_reserve.c. */
 enum reservation { RESERVE_NONE, RESERVE_TRIED, RESERVE_HAD };
+
+/* What a connection's transactions have done so far; lock_reserve.c. */
+enum habit {
+    HABIT_WRITES_FIRST,
+    HABIT_READS_FIRST, /* some have read before they wrote */
+    HABIT_REFUSED      /* and lately one was refused for what others wrote */
+};
+
+/* Does the attempt under way wait for other writers? */
+enum queuing {
+    QUEUE_ALWAYS,
+    QUEUE_IF_FREE, /* no: their commit would make its snapshot stale */
+    QUEUE_IN_USE   /* and the daemon has said that there is one */
+};
 
 struct replicated
 {
@@ -188,17 +164,14 @@ struct replicated
     uint64_t shared_held;  /* the leader's number for it */
     int runs;           /* of the statement, in which others' loss was its own */
     int ahead_rc;       /* why the lock was not had before the statement began to read */
-    bool reads_first;   /* transactions of this connection have read before they wrote */
-    bool was_refused;   /* the last that did so was, for what others wrote */
+    enum habit habit;
     enum reservation reservation; /* for the transaction that reads now */
     bool bounced;       /* the daemon answered FLO_STALE */
-    bool retry;         /* SQLite repeats the attempt after a stale snapshot */
-    int64_t retry_since;
+    int64_t retry_since; /* SQLite is to repeat the attempt, as after a stale snapshot; or 0 */
     bool explained;     /* why the last attempt failed is in error */
     int timeout_ms;     /* the connection's busy timeout at the last attempt */
     int64_t deadline;   /* and when that attempt ends */
-    bool only_free;     /* a lock that somebody has is not waited for */
-    bool in_use;        /* and the daemon has said that somebody writes with it */
+    enum queuing queuing;
     bool program_reads; /* run.h: the program that wants the lock has a snapshot */
     bool others_wrote;  /* and since it last had the lock, the database has changed */
     bool program_pads;  /* it has published more frames than were committed */

@@ -24,6 +24,7 @@ extension_sources = \
     ext/replicated.c \
     ext/run.h ext/run_methods.c ext/run_rules.c ext/run_vfs.c \
     ext/failover.c ext/failover.h ext/failover_commit.c ext/failover_impl.h \
+    ext/transaction.c ext/transaction.h \
     ext/vfs.c \
     ext/vtab.c \
     ext/walfile.c

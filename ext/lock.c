@@ -121,7 +121,8 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     r->asked_to_share = r->deadline > now && group_possible(r);
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
-    m.lock.timeout_ms = r->deadline > now && !r->only_free ? (uint32_t)(r->deadline - now) : 0;
+    m.lock.timeout_ms = r->deadline > now && r->queuing == QUEUE_ALWAYS
+                            ? (uint32_t)(r->deadline - now) : 0;
     m.lock.fresh = lock_can_retry(r);
     until = m.lock.timeout_ms > 0 ? r->deadline + ANSWER_SLACK_MS : now + FREE_MS;
     rc = client_send(&r->client, &m);
@@ -143,7 +144,9 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
         answer->result.code != FLO_OK) {
         replicated_error(r, 0, "%s: %s", flo_strerror((int)answer->result.code),
                          answer->result.text);
-        r->in_use = answer->result.txid == WIRE_IN_USE && r->only_free;
+        if (r->queuing != QUEUE_ALWAYS) {
+            r->queuing = answer->result.txid == WIRE_IN_USE ? QUEUE_IN_USE : QUEUE_IF_FREE;
+        }
         return (int)answer->result.code;
     }
     return rc == FLO_OK ? FLO_PROTOCOL : rc;
@@ -199,7 +202,8 @@ static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *i
             rc = create_make_known(r, r->deadline);
             rc = rc == FLO_OK ? FLO_BUSY : rc;
         }
-        if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted || r->in_use) {
+        if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted ||
+            r->queuing == QUEUE_IN_USE) {
             return rc;
         }
         client_sleep(pause < left ? pause : (int)left);
@@ -343,8 +347,8 @@ static int lock_cluster(struct replicated *r)
     bool interrupted = false;
     int rc;
 
-    assert(r->write == WRITE_NONE && !r->txn.awaited);
-    memset(&r->txn, 0, sizeof r->txn);
+    assert(r->write == WRITE_NONE);
+    transaction_begin(&r->txn);
     rc = grant_with_fence(r, &answer, &interrupted);
     if (rc != FLO_OK) {
         group_came(r);
@@ -353,7 +357,7 @@ static int lock_cluster(struct replicated *r)
         return SQLITE_INTERRUPT;
     }
     if (rc == FLO_OK && lock_check_granted_files(r, answer.grant.grant) != SQLITE_OK) {
-        if (r->txn.shares) {
+        if (transaction_shares(&r->txn)) {
             group_pass_on(r);
         } else {
             lock_drop_fence(r);
@@ -376,7 +380,7 @@ static int lock_cluster(struct replicated *r)
         r->txn.claim = answer.grant.held;
         r->txn.txid = answer.grant.txid;
         index_refresh(&r->index);
-        if (r->txn.shares) {
+        if (transaction_shares(&r->txn)) {
             group_begin(r);
         } else {
             say_writing(r, true);
@@ -439,17 +443,17 @@ static int lock_wait_if_free(struct replicated *r)
     int64_t end = r->deadline, now = client_now();
     int rc;
 
-    r->only_free = true;
+    r->queuing = QUEUE_IF_FREE;
     do {
         r->deadline = end < now + SLICE_MS ? end : now + SLICE_MS;
         rc = lock_wait(r);
         now = client_now();
-        if (rc != SQLITE_BUSY || r->in_use || now < r->deadline || now >= end) {
+        if (rc != SQLITE_BUSY || r->queuing == QUEUE_IN_USE || now < r->deadline || now >= end) {
             break;
         }
         rc = lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : refuse_at_once(r, true);
     } while (rc == SQLITE_OK);
-    r->only_free = r->in_use = false;
+    r->queuing = QUEUE_ALWAYS;
     r->deadline = end; /* a first transaction has more to wait for */
     return rc;
 }
@@ -580,8 +584,7 @@ int lock_write(struct replicated *r)
     if (rc == SQLITE_OK) {
         rc = lock_or_refuse(r, has_read);
         if (r->bounced) {
-            r->retry = lock_retry(r, BOUNCE_MS);
-            r->retry_since = client_now();
+            r->retry_since = lock_retry(r, BOUNCE_MS) ? client_now() : 0;
         } else {
             lock_attempt_failed(r, rc);
         }
@@ -616,8 +619,8 @@ void lock_give_back(struct replicated *r, uint32_t linger_ms)
 
 int lock_write_release(struct replicated *r)
 {
-    bool linger = r->write == WRITE_CLUSTER && !r->txn.wrote && lock_snapshot_is_stale(r) &&
-                  !r->in_failover && lock_retried_by_sqlite(r);
+    bool linger = r->write == WRITE_CLUSTER && r->txn.state == TXN_BEGUN &&
+                  lock_snapshot_is_stale(r) && !r->in_failover && lock_retried_by_sqlite(r);
 
     assert(r->write != WRITE_NONE);
     if (r->write == WRITE_LOCAL) {
@@ -626,17 +629,16 @@ int lock_write_release(struct replicated *r)
         lock_drop_fence(r);
         return r->under->xShmLock(r->file, 0, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
     }
-    if (r->txn.shares) {
+    transaction_drop_header(&r->txn);
+    if (transaction_shares(&r->txn)) {
         group_end(r);
     } else {
-        if (r->txn.wrote) {
+        if (r->txn.state != TXN_BEGUN) {
             index_publish(&r->index);
             index_copy(&r->index, r->read_index); /* it may go on reading */
         }
         lock_give_back(r, linger ? LINGER_MS : 0);
     }
-    r->txn.held = false;
-    r->retry = linger;
-    r->retry_since = client_now();
+    r->retry_since = linger ? client_now() : 0;
     return SQLITE_OK;
 }

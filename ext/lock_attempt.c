@@ -132,11 +132,11 @@ int lock_attempt_begin(struct replicated *r)
 {
     int ms;
 
-    if (r->retry && client_now() - r->retry_since < RETRY_WITHIN_MS) {
-        r->retry = false;
+    if (r->retry_since != 0 && client_now() - r->retry_since < RETRY_WITHIN_MS) {
+        r->retry_since = 0;
         return SQLITE_OK;
     }
-    r->retry = false; /* SQLite gave up instead: this is another attempt */
+    r->retry_since = 0; /* SQLite gave up instead: this is another attempt */
     ms = lock_busy_timeout(r);
     if (ms < 0) {
         return SQLITE_INTERRUPT;

@@ -28,14 +28,14 @@ static bool is_in_transaction(const struct replicated *r)
 
 static bool is_worth_it(const struct replicated *r)
 {
-    return r->reads_first && !r->shared && is_in_transaction(r) &&
-           ((r->was_refused && !atomic_load(&r->counters.swapped)) ||
+    return r->habit != HABIT_WRITES_FIRST && !r->shared && is_in_transaction(r) &&
+           ((r->habit == HABIT_REFUSED && !atomic_load(&r->counters.swapped)) ||
             index_frames(&r->index) >= INDEX_FRAMES_LONG);
 }
 
 bool lock_have_kept(struct replicated *r, unsigned doublings)
 {
-    r->retry = false;
+    r->retry_since = 0;
     r->timeout_ms = PATIENCE_MS << doublings;
     r->deadline = client_now() + r->timeout_ms;
     if (lock_wait_unread(r) != SQLITE_OK) {
@@ -58,7 +58,7 @@ bool lock_reserve(struct replicated *r)
 void lock_reserve_end(struct replicated *r)
 {
     if (r->reservation == RESERVE_HAD && r->write == WRITE_NONE) {
-        r->was_refused = false;
+        r->habit = HABIT_READS_FIRST;
         sqlite3_mutex_enter(r->mutex);
         lock_send_release(r, r->txn.grant, 0);
         sqlite3_mutex_leave(r->mutex);
@@ -69,8 +69,7 @@ void lock_reserve_end(struct replicated *r)
 void lock_learn(struct replicated *r, bool has_read, bool refused)
 {
     r->reservation = RESERVE_NONE;
-    if (has_read) {
-        r->reads_first = true;
-        r->was_refused = r->was_refused || refused;
+    if (has_read && r->habit != HABIT_REFUSED) {
+        r->habit = refused ? HABIT_REFUSED : HABIT_READS_FIRST;
     }
 }

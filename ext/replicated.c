@@ -56,7 +56,7 @@ void replicated_spare_descriptors(struct replicated *r)
     int highest = r->fence.fd > r->client.frames.fd ? r->fence.fd : r->client.frames.fd;
     struct rlimit limit;
 
-    if (highest < DESCRIPTORS_LEAST || r->retry ||
+    if (highest < DESCRIPTORS_LEAST || r->retry_since != 0 ||
         getrlimit(RLIMIT_NOFILE, &limit) != 0 || (rlim_t)highest < limit.rlim_cur / 4) {
         return;
     }

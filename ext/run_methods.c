@@ -63,17 +63,18 @@ static int lock(struct replicated *r, int ms, bool is_first)
 /* A program that has written nothing may have found its snapshot stale. */
 static bool unlock(struct replicated *r)
 {
-    bool was_stale = !r->txn.wrote && r->others_wrote;
+    bool was_stale = r->txn.state == TXN_BEGUN && r->others_wrote;
 
     if (r->create != NULL) {
         create_unlock(r, SQLITE_LOCK_NONE);
         return false;
     }
     if (r->write != WRITE_NONE) {
-        if (r->txn.committed && index_frames(&r->index) <= r->txn.first) {
+        if (r->txn.state == TXN_COMMITTED && index_frames(&r->index) <= r->txn.first) {
             (void)run_unknown(r); /* its SQLite has failed behind the commit, and would say so */
         }
-        r->program_pads = r->txn.committed && index_frames(&r->index) > r->txn.last_frame;
+        r->program_pads = r->txn.state == TXN_COMMITTED &&
+                          index_frames(&r->index) > r->txn.last_frame;
         lock_give_back(r, 0);
         index_copy(&r->index, r->read_index);
     }
@@ -122,7 +123,7 @@ static int write_wal(struct replicated *r, const void *data, int n, int64_t at)
     for (int done = 0, piece; done < n; done += piece) {
         int rc;
 
-        piece = r->txn.committed ? n - done : piece_at(r, at + done);
+        piece = r->txn.state == TXN_COMMITTED ? n - done : piece_at(r, at + done);
         if (piece == 0 || piece > n - done) {
             replicated_error(r, 0, "a write does not match the frames of the WAL: open the "
                              "database again, with SQLite's default VFS");

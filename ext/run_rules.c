@@ -52,7 +52,7 @@ int run_check_permit(struct replicated *r)
 void run_say(const struct replicated *r, const char *what)
 {
     dprintf(STDERR_FILENO, "flotilla: %s%s: COMMIT of transaction %llu %s\n", db_label(r->db),
-            db_ending(r->db), (unsigned long long)r->txn.asked_txid, what);
+            db_ending(r->db), (unsigned long long)r->txn.commit.batch.txid, what);
 }
 
 int run_unknown(const struct replicated *r)

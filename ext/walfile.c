@@ -89,7 +89,7 @@ static int check_grant(struct replicated *r)
                          "a write without the cluster's write lock is refused");
         return SQLITE_BUSY;
     }
-    if (r->txn.lost) {
+    if (r->txn.state == TXN_FAILED) {
         return SQLITE_BUSY_SNAPSHOT; /* this transaction can only roll back */
     }
     return SQLITE_OK;
@@ -150,8 +150,8 @@ static int write_sealed(struct wal_file *w, const void *header)
     int rc;
 
     memcpy(hidden, header, sizeof hidden);
-    t->held = false;
     rc = group_seal(w->db, hidden);
+    transaction_drop_header(t); /* if it was refused */
     return rc == SQLITE_OK ? write_through(w, hidden, FRAME_HEADER, (sqlite3_int64)t->held_at) : rc;
 }
 
@@ -162,14 +162,15 @@ static int write_commit_page(struct wal_file *w, const void *p, int n,
     struct transaction *t = &w->db->txn;
     int rc = write_through(w, p, n, at);
 
-    if (rc == SQLITE_OK && t->shares) {
+    if (rc != SQLITE_OK) {
+        transaction_drop_header(t);
+        return rc;
+    }
+    if (transaction_shares(t)) {
         return write_sealed(w, t->header);
     }
+    rc = commit_held(w->db, frame_at(t, at));
     if (rc == SQLITE_OK) {
-        rc = commit_held(w->db, frame_at(t, at));
-    }
-    if (rc == SQLITE_OK) {
-        t->committed = true;
         rc = write_through(w, t->header, FRAME_HEADER,
                            (sqlite3_int64)t->held_at);
         if (rc != SQLITE_OK) {
@@ -178,13 +179,12 @@ static int write_commit_page(struct wal_file *w, const void *p, int n,
             rc = run_unknown(w->db);
         }
     }
-    t->held = false;
     return rc;
 }
 
 static bool is_committed(const struct replicated *r)
 {
-    return r->write == WRITE_CLUSTER && r->txn.committed;
+    return r->write == WRITE_CLUSTER && r->txn.state == TXN_COMMITTED;
 }
 
 /* A frame's header, anew. After a failure the rest is left out, too: the last frame
@@ -224,20 +224,22 @@ static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    if (t->committed) {
+    if (t->state == TXN_COMMITTED) {
         return write_after_commit(w, p, n, at);
     }
-    if (t->sealed && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
+    if (t->state == TXN_SEALED && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
         return write_sealed(w, p); /* with another checksum */
     }
-    t->wrote = true;
+    if (t->state == TXN_BEGUN) {
+        transaction_enter(t, TXN_WRITING);
+    }
     if (at == 0 && n == WAL_HEADER) {
         t->page_size = load_u32_be((const uint8_t *)p + 8);
         t->first = 0;
         w->header_written = true;
         return write_through(w, p, n, at);
     }
-    if (t->held && (uint64_t)at == t->held_at + FRAME_HEADER) {
+    if (t->state == TXN_HELD && (uint64_t)at == t->held_at + FRAME_HEADER) {
         return write_commit_page(w, p, n, at);
     }
     size = page_size(w);
@@ -254,7 +256,7 @@ static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     if (rc != SQLITE_OK || load_u32_be((const uint8_t *)p + 4) == 0) {
         return rc != SQLITE_OK ? rc : write_through(w, p, n, at);
     }
-    t->held = true;
+    transaction_enter(t, TXN_HELD);
     t->held_at = (uint64_t)at;
     memcpy(t->header, p, FRAME_HEADER);
     return SQLITE_OK;
@@ -276,7 +278,7 @@ static int fill_in(struct wal_file *w, uint32_t last)
 
         rc = wal_chain_next(w->file, frame, &chain, buf, header);
         if (rc == SQLITE_OK) {
-            rc = t->sealed && (uint64_t)at == t->held_at
+            rc = t->state == TXN_SEALED && (uint64_t)at == t->held_at
                      ? write_sealed(w, header)
                      : write_through(w, header, FRAME_HEADER, at);
         }
@@ -328,10 +330,10 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
         return SQLITE_ABORT;
     }
     if (n == 8 && at > WAL_HEADER && self(f)->db->write == WRITE_CLUSTER &&
-        (t->committed || t->sealed)) {
+        (t->state == TXN_COMMITTED || t->state == TXN_SEALED)) {
         at = fill_in_before(self(f), at);
-        if (t->sealed && t->unfinished) { /* the next writer would continue a wrong checksum */
-            return SQLITE_IOERR_WRITE;
+        if (t->state == TXN_SEALED && t->unfinished) {
+            return SQLITE_IOERR_WRITE; /* the next writer would continue a wrong checksum */
         }
     }
     rc = self(f)->under->xRead(f, p, n, at);
@@ -340,7 +342,7 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
                          "not be read; the daemon will apply it");
         return run_unknown(self(f)->db);
     }
-    for (int i = 0; t->held && i < FRAME_HEADER; i++) { /* over what the file has there */
+    for (int i = 0; t->state == TXN_HELD && i < FRAME_HEADER; i++) { /* over the file's bytes */
         int64_t to = (int64_t)t->held_at + i - at;
 
         if (to >= 0 && to < n) {

@@ -200,6 +200,20 @@ static void what_is_behind_an_unknown_batch_is_lost(void **state)
     assert_int_equal(commit_outcome_of(&c, TXID + 2), FLO_LOST);
 }
 
+/* Unlike a leader's answer, FLO_BUSY is a verdict here. */
+static void another_driver_raises_and_ends_the_doubt(void **state)
+{
+    struct commit c = ready(1), given_up;
+
+    (void)state;
+    commit_learned(&c, FLO_UNKNOWN);
+    given_up = c;
+    commit_give_up(&given_up, FLO_BUSY);
+    assert_outcome(&given_up, FLO_UNKNOWN);
+    commit_learned(&c, FLO_BUSY);
+    assert_outcome(&c, FLO_BUSY);
+}
+
 /* The daemon stood still, and the client had it committed through another node. */
 static void published_already_is_committed(void **state)
 {
@@ -384,6 +398,7 @@ int main(void)
         cmocka_unit_test(another_transaction_in_its_place_is_a_loss),
         cmocka_unit_test(the_beginning_of_a_batch_may_be_committed),
         cmocka_unit_test(what_is_behind_an_unknown_batch_is_lost),
+        cmocka_unit_test(another_driver_raises_and_ends_the_doubt),
         cmocka_unit_test(published_already_is_committed),
         cmocka_unit_test(an_illegal_move_stops_the_process),
         cmocka_unit_test(no_outcome_is_ever_wrong),

@@ -1,0 +1,95 @@
+/* A connection's write transaction: its states and its legal moves.
+ *
+ *            a frame            commit header         its page, with the lock alone
+ *     BEGUN --------> WRITING <---------------> HELD -------------------.
+ *       |                |  ^     or an error    ^                      |
+ *       |                |  |                    | its page, with       |
+ *       |                |  |    SQLite fails    v a shared lock        v       .--> COMMITTED
+ *       |                |  '----------------- SEALED                DECIDING --|
+ *       |                |                       | unlock               ^       '--> FAILED
+ *       |                |                       v                      |
+ *       '----------------'------------------> PENDING ------------------'
+ *        unlock, having read pending transactions
+ *
+ *   BEGUN      nothing is in the WAL
+ *   WRITING    frames are, but no commit frame
+ *   HELD       the commit frame's header is held back in memory (walfile.c)
+ *   SEALED     it is in the WAL, with the commit id in place of the salt (group_commit.c)
+ *   PENDING    SQLite has unlocked; the outcome has to be awaited before the next transaction
+ *   DECIDING   the client waits for the outcome (commit.c)
+ *   COMMITTED  no error may say otherwise
+ *   FAILED     it is not committed, or nobody knows. SQLite can only roll back
+ *
+ * A rollback is no move: the state stays until the connection next asks for the write lock.
+ * The table of moves is in transaction.c. */
+#ifndef FLOTILLA_EXT_TRANSACTION_H
+#define FLOTILLA_EXT_TRANSACTION_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/commit_rules.h"
+
+#define WAL_HEADER 32
+#define FRAME_HEADER 24
+
+enum transaction_state {
+    TXN_BEGUN,
+    TXN_WRITING,
+    TXN_HELD,
+    TXN_SEALED,
+    TXN_PENDING,
+    TXN_DECIDING,
+    TXN_COMMITTED,
+    TXN_FAILED
+};
+
+/* How a transaction has the write lock. */
+enum writer {
+    WRITER_ALONE,
+    WRITER_STATEMENT, /* shared. It tells the application nothing early, so it can be rerun */
+    WRITER_PIPELINED  /* shared. The application may have seen what it read: it is never rerun */
+};
+
+struct transaction
+{
+    enum transaction_state state; /* changed only by the functions below */
+    enum writer writer;
+    uint64_t grant;
+    uint64_t claim;     /* the leader's number of the grant */
+    uint64_t txid;      /* position before it */
+    uint32_t first;     /* mxFrame when it began */
+    uint32_t page_size; /* 0: not known yet */
+
+    /* walfile.c */
+    uint8_t header[FRAME_HEADER]; /* of the commit frame, from HELD on */
+    uint64_t held_at;             /* its offset */
+    uint32_t blank;               /* the first frame whose header has no checksum yet; or 0 */
+    bool unfinished;              /* such headers could not be written: the daemon has to */
+
+    /* group_commit.c */
+    bool after_death; /* the last client with the fence was killed while it wrote */
+    uint64_t behind;  /* the commit id of the pending transaction before it; or 0 */
+
+    /* commit.c */
+    uint32_t last_frame;  /* 0: it has written nothing */
+    struct commit commit; /* of this transaction; with last_frame 0, of the one before it */
+    uint64_t request;     /* 0: the daemon was not asked, or is gone */
+    int64_t until;        /* client_now(): the answer is awaited */
+    int outcome;          /* an SQLite code, once a pending transaction is decided */
+};
+
+/* Forget the last transaction, whose outcome must not be outstanding. */
+void transaction_begin(struct transaction *t);
+
+void transaction_enter(struct transaction *t, enum transaction_state next);
+
+/* If a header is held back, its commit is not going to happen. */
+void transaction_drop_header(struct transaction *t);
+
+static inline bool transaction_shares(const struct transaction *t)
+{
+    return t->writer != WRITER_ALONE;
+}
+
+#endif
