@@ -11,8 +11,9 @@
  *
  * A statement that commits by itself and returns no rows tells the application nothing before
  * that, and runs again if it is lost. An explicit transaction may tell at any time what it has
- * read, so it takes part only with PRAGMA flotilla_pipeline. A transaction that fails, or is rolled
- * back, waits for those before it, too. */
+ * read, and RETURNING delivers its rows before it commits. So these take part only with
+ * flotilla_pipeline, and never run again. A transaction that fails, or is rolled back, waits for
+ * those before it, too. */
 #include "ext/internal.h"
 
 #include <assert.h>
@@ -92,7 +93,8 @@ static enum writer writer_of(struct replicated *r)
     if (changes_rows(s) && sqlite3_column_count(s) == 0) {
         return WRITER_STATEMENT;
     }
-    return r->pipelines && begins_with(s, "BEGIN") ? WRITER_PIPELINED : WRITER_ALONE;
+    return r->pipelines && (changes_rows(s) || begins_with(s, "BEGIN")) ? WRITER_PIPELINED
+                                                                        : WRITER_ALONE;
 }
 
 static bool can_share(const struct replicated *r)
@@ -309,7 +311,7 @@ static void unseal(struct replicated *r)
 }
 
 /* The snapshot has frames that others are about to write over. Statements that still read it, after
- * an explicit transaction has ended, are made to fail. */
+ * a pipelined transaction has ended, are made to fail. */
 static int await_outcome(struct replicated *r)
 {
     int rc = commit_code_interrupted(r, commit_await(r));

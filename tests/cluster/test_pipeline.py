@@ -1,6 +1,6 @@
 #!/usr/bin/python3
-"""Explicit transactions with PRAGMA flotilla_pipeline follow each other before a majority has the
-last one (doc/sql.md). No COMMIT succeeds that rests on a lost one."""
+"""With flotilla_pipeline, explicit transactions and RETURNING follow each other before a majority
+has the last one (doc/sql.md). No COMMIT succeeds that rests on a lost one."""
 import signal
 import time
 
@@ -10,9 +10,11 @@ from harness import SqlError, wait_for
 BUSY_SNAPSHOT, INTERRUPT = 517, 9
 TRANSFER = ["BEGIN IMMEDIATE", "UPDATE account SET n = n - 1 WHERE id = 1",
             "SELECT sum(n) FROM account", "UPDATE account SET n = n + 1 WHERE id = 2", "COMMIT"]
+BEGIN = ("sql", "main", "BEGIN IMMEDIATE", ())
+RETURNING = ("begin_reading", "main", "INSERT INTO t SELECT n + 100 FROM t RETURNING n")
 
 
-class TestPipeline(harness.ClusterTest):
+class PipelineTest(harness.ClusterTest):
     def setUp(self):
         super().setUp()
         self.leader = self.cluster.leader()
@@ -41,13 +43,13 @@ class TestPipeline(harness.ClusterTest):
         for n in nodes:
             n.kill(signal.SIGCONT)
 
-    def behind(self, first, second, *statements):
+    def behind(self, first, second, *statements, asks=BEGIN):
         """The second client asks for the lock while the first has it for these; then the first
         sends COMMIT. The second is stopped meanwhile, and keeps its turn on a busy machine."""
         holder = self.client(self.leader)
         holder.sql("BEGIN IMMEDIATE")
         for i, c in enumerate((first, second)):
-            c.send("sql", "main", "BEGIN IMMEDIATE", ())
+            c.send(*(BEGIN if c is first else asks))
             wait_for(f"{i + 1} to wait",
                      lambda n=i + 1: self.leader.http("/status")[1]["buffer"]["waiting"] == n)
         second.kill(signal.SIGSTOP)
@@ -60,6 +62,37 @@ class TestPipeline(harness.ClusterTest):
     def rows(self, node):
         return self.plain(node).one("SELECT group_concat(n) FROM t")
 
+    def assert_waits(self, second, sql, asks=BEGIN):
+        followers = self.cluster.followers()
+        first, = self.writers(1)
+        commit = self.behind(first, second, sql, asks=asks)
+        self.stop(followers)
+        commit()
+        self.assertFalse(second.has_answer(0.2))
+        self.go_on(followers)
+        first.receive()
+        second.receive()
+
+    def begin_behind(self, second, sql, asks=BEGIN):
+        """The client begins while no majority has this statement. Returns the stopped followers."""
+        followers = self.cluster.followers()
+        commit = self.behind(self.writers(1)[0], second, sql, asks=asks)
+        self.stop(followers)
+        commit()
+        self.assertTrue(second.has_answer(5), "it waits for the commit before it")
+        second.receive()
+        return followers
+
+    def overtake_leader(self, dead):
+        """These nodes commit the row 7 in place of what only the leader has."""
+        self.stop([self.leader])
+        for n in dead:
+            n.start(wait=False)
+        self.client(dead[0], timeout=30.0).sql("INSERT INTO t VALUES (7)")
+        self.go_on([self.leader])
+
+
+class TestPipeline(PipelineTest):
     def test_it_reads_what_is_being_committed_and_waits_for_it(self):
         for end, rows in ("ROLLBACK", "1"), ("COMMIT", "1,2,102"):
             a, b = self.writers(2)
@@ -79,15 +112,6 @@ class TestPipeline(harness.ClusterTest):
             b.receive()
             self.assertEqual(self.rows(self.leader), rows)
             self.cluster.wait_converged(self.database)
-
-    def assert_waits(self, second, sql):
-        followers = self.cluster.followers()
-        commit = self.behind(self.writers(1)[0], second, sql)
-        self.stop(followers)
-        commit()
-        self.assertFalse(second.has_answer(0.2))
-        self.go_on(followers)
-        second.receive()
 
     def test_without_the_pragma_it_waits_before_it_begins(self):
         b, = self.writers(1, pipeline="off")
@@ -111,11 +135,7 @@ class TestPipeline(harness.ClusterTest):
         b.receive()
         b.sql("INSERT INTO t VALUES (4)")
         b.call("begin_reading", "main", "SELECT n FROM t")
-        self.stop([self.leader])
-        for n in others:
-            n.start(wait=False)
-        self.client(others[0], timeout=30.0).sql("INSERT INTO t VALUES (7)")
-        self.go_on([self.leader])
+        self.overtake_leader(others)
         self.assert_sql_fails([BUSY_SNAPSHOT], lambda: b.sql("COMMIT"))
         self.assert_sql_fails([BUSY_SNAPSHOT], a.receive)
         self.assert_sql_fails([INTERRUPT], lambda: b.call("read_on"))
@@ -186,6 +206,74 @@ class TestPipeline(harness.ClusterTest):
         with self.assertRaisesRegex(SqlError, '"on" or "off", not "fast"'):
             c.sql("PRAGMA flotilla_pipeline = fast")
         self.assertEqual(c.one("PRAGMA flotilla_pipeline = 1"), "on")
+
+
+class TestReturning(PipelineTest):
+    def begin(self):
+        """A client that is at the first of the rows 101 and 102, made from pending ones."""
+        b, = self.writers(1)
+        return b, self.begin_behind(b, "INSERT INTO t VALUES (1), (2)", RETURNING)
+
+    def assert_commits(self, client, followers, *request):
+        client.send(*request)
+        self.assertFalse(client.has_answer(0.1), "no majority has the rows")
+        self.go_on(followers)
+        answer = client.receive()
+        self.assertEqual(self.rows(self.leader), "1,2,101,102")
+        return answer
+
+    def test_the_last_fetch_waits_for_a_majority(self):
+        self.assertEqual(self.assert_commits(*self.begin(), "read_on"), [(101,), (102,)])
+
+    def test_an_early_reset_commits_all_rows(self):
+        """Python resets the statement when another cursor replaces its own."""
+        self.assert_commits(*self.begin(), "begin_reading", "main", "SELECT 1 WHERE 0")
+
+    def test_slow_fetching_holds_up_only_later_writers(self):
+        b, followers = self.begin()
+        self.go_on(followers)
+        reader = self.plain(self.leader)
+        wait_for("the earlier commit", lambda: reader.one("SELECT count(*) FROM t") == 2)
+        later = self.client(followers[0], timeout=20.0)
+        later.send("sql", "main", "INSERT INTO t SELECT max(n) + 1 FROM t", ())
+        self.assertFalse(later.has_answer(0.3))  # longer than a lease
+        self.assertEqual(b.call("read_on"), [(101,), (102,)])
+        later.receive()
+        self.assertEqual(self.rows(self.leader), "1,2,101,102,103")
+
+    def test_statements_between_rows_are_committed_with_it(self):
+        b, followers = self.begin()
+        self.go_on(followers)
+        self.assertEqual(b.one("SELECT count(*) FROM t"), 4)
+        b.sql("UPDATE account SET n = 5")
+        b.sql("CREATE TABLE u AS SELECT n FROM account")
+        self.assertEqual(self.plain(self.leader).one("SELECT sum(n) FROM account"), 0)
+        self.assertEqual(b.call("read_on"), [(101,), (102,)])
+        self.cluster.wait_converged(self.database)
+        for n in self.cluster:
+            self.assertEqual(self.rows(n), "1,2,101,102")
+            self.assertEqual(self.plain(n).one("SELECT sum(n) FROM u"), 10)
+
+    def test_a_lost_one_fails_and_is_not_rerun(self):
+        a, b = self.writers(2)
+        others = self.cluster.followers()
+        commit = self.behind(a, b, "INSERT INTO t VALUES (1), (2)", asks=RETURNING)
+        for n in others:
+            n.kill()
+        commit()
+        b.receive()
+        b.sql("INSERT INTO t VALUES (3)")
+        self.overtake_leader(others)
+        self.assert_sql_fails([BUSY_SNAPSHOT], lambda: b.call("read_on"))
+        self.assert_sql_fails([BUSY_SNAPSHOT], a.receive)
+        self.assertEqual(b.sql(RETURNING[2]), [(107,)])
+        for n in self.cluster:
+            self.assertEqual(self.rows(n), "7,107")
+
+    def test_without_the_pragma_it_returns_only_committed_data(self):
+        b, = self.writers(1, pipeline="off")
+        self.assert_waits(b, "INSERT INTO t VALUES (1)", RETURNING)
+        self.assertEqual(b.call("read_on"), [(101,)])
 
 
 if __name__ == "__main__":
