@@ -111,6 +111,7 @@ static struct load_sql *try_open(const struct load *d, const char *path,
     if (sqlite3_open_v2(path, &s->db, SQLITE_OPEN_READWRITE |
                         SQLITE_OPEN_NOMUTEX, NULL) != SQLITE_OK ||
         sqlite3_busy_timeout(s->db, (int)d->plan->busy_ms) != SQLITE_OK ||
+        sqlite3_exec(s->db, "PRAGMA flotilla_pipeline = off", NULL, NULL, NULL) != SQLITE_OK ||
         !has_run(s) || !prepare_all(s)) {
         snprintf(error, n, "%s: %s", path,
                  s->db != NULL ? sqlite3_errmsg(s->db) : "out of memory");

@@ -98,7 +98,8 @@ static int open_target(struct target *t)
         return CLI_REFUSED;
     }
     sqlite3_busy_timeout(t->db, (int)t->into->timeout_s * 1000);
-    sql = must(sqlite3_mprintf("PRAGMA page_size = %u; BEGIN IMMEDIATE", t->source->page_size));
+    sql = must(sqlite3_mprintf("PRAGMA flotilla_pipeline = off; PRAGMA page_size = %u; "
+                               "BEGIN IMMEDIATE", t->source->page_size));
     rc = sqlite3_exec(t->db, sql, NULL, NULL, NULL);
     sqlite3_free(sql);
     t->is_exact =

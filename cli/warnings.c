@@ -103,9 +103,27 @@ static void show_lost(const struct fetch *f, unsigned n)
     }
 }
 
+static void show_contended(const struct fetch *f, unsigned n)
+{
+    bool any = false;
+
+    for (unsigned i = 0; i < n; i++) {
+        if (json_flag(f[i].json, "pipeline.advised")) {
+            printf("%s%lld", any ? ", " : "\nAdvice: transactions on node ",
+                   json_number(f[i].json, "node_id", 0));
+            any = true;
+        }
+    }
+    if (any) {
+        printf(" mostly wait for each other's commits.\nThe setting 'pipeline' lets them overlap; "
+               "\"Pipelining\" in frameworks.md says when that is safe.\n");
+    }
+}
+
 void warnings_show(const struct fetch *f, unsigned n)
 {
     show_lost(f, n);
     show_open(f, n);
     show_expiring(f, n);
+    show_contended(f, n);
 }

@@ -4,8 +4,8 @@
 
 #include "cli/fetch.h"
 
-/* Nodes that strangers can use, and certificates that expire, with what to do. f: n answers to
- * /status. */
+/* Nodes that strangers can use, certificates that expire, and writers that queue, with what to do.
+ * f: n answers to /status. */
 void warnings_show(const struct fetch *f, unsigned n);
 
 #endif

@@ -120,6 +120,10 @@ struct wire_blob
 #define WIRE_SHARES 1
 #define WIRE_LOCKS_NEW 2
 
+/* In the text of that RESULT: the node's setting `pipeline` is on. When that has changed, the RESULT
+ * is sent again, before the client's next request is handled. */
+#define WIRE_PIPELINES "pipeline"
+
 /* Under a shared grant, transaction txid is pending (core/commit_rules.h), and the
  * fence was unlocked. last_frame 0: nothing was written, but what others wrote was read, up to
  * txid. Answer: RESULT when that is decided, and published here. */

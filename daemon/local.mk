@@ -14,6 +14,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/owner_of.c daemon/base/owner_of.h \
     daemon/base/node.c daemon/base/node.h \
     daemon/base/private_files.c daemon/base/private_files.h \
+    daemon/base/contention.c daemon/base/contention.h \
     daemon/base/events.c daemon/base/events.h \
     daemon/base/samples.c daemon/base/samples.h \
     daemon/base/settings.c daemon/base/settings.h daemon/base/settings_impl.h \

@@ -80,8 +80,8 @@ sqlite3_stmt *group_running(sqlite3 *db)
 static enum writer writer_of(struct replicated *r)
 {
     sqlite3 *db = !r->shared && r->pdb != NULL ? *r->pdb : NULL;
-    bool is_explicit = db != NULL && !sqlite3_get_autocommit(db);
-    sqlite3_stmt *s = db != NULL && (r->pipelines || !is_explicit) && has_one_database(db)
+    bool is_explicit = db != NULL && !sqlite3_get_autocommit(db), pipelines = options_pipelines(r);
+    sqlite3_stmt *s = db != NULL && (pipelines || !is_explicit) && has_one_database(db)
                           ? group_running(db) : NULL;
 
     if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running) {
@@ -93,8 +93,8 @@ static enum writer writer_of(struct replicated *r)
     if (changes_rows(s) && sqlite3_column_count(s) == 0) {
         return WRITER_STATEMENT;
     }
-    return r->pipelines && (changes_rows(s) || begins_with(s, "BEGIN")) ? WRITER_PIPELINED
-                                                                        : WRITER_ALONE;
+    return pipelines && (changes_rows(s) || begins_with(s, "BEGIN")) ? WRITER_PIPELINED
+                                                                     : WRITER_ALONE;
 }
 
 static bool can_share(const struct replicated *r)
@@ -200,6 +200,9 @@ bool group_granted(struct replicated *r, const struct wire_msg *m)
     r->shared_grant = m->grant.grant;
     r->shared_held = m->grant.held;
     r->is_awaited = true;
+    if (!group_possible(r)) { /* the node has just turned pipelining off: LOCK follows */
+        group_came(r);
+    }
     return true;
 }
 

@@ -104,6 +104,9 @@ enum queuing {
     QUEUE_IN_USE   /* and the daemon has said that there is one */
 };
 
+/* The option flotilla_pipeline. */
+enum pipeline { PIPELINE_AS_NODE, PIPELINE_OFF, PIPELINE_ON };
+
 struct replicated
 {
     sqlite3_io_methods methods;      /* first: what file points to */
@@ -140,7 +143,7 @@ struct replicated
     bool readonly;
 
     bool linearizable;
-    bool pipelines; /* PRAGMA flotilla_pipeline */
+    enum pipeline pipeline;
     int commit_timeout_ms;
     int buffer_timeout_ms;
 
@@ -284,6 +287,9 @@ int wal_take(sqlite3_file *f, struct replicated *db);
 
 /* The PRAGMA of SQLITE_FCNTL_PRAGMA, with its arguments. */
 int options_pragma(struct replicated *r, char **args);
+
+/* Is flotilla_pipeline on, by the connection's choice or else the node's? */
+bool options_pipelines(const struct replicated *r);
 
 /* Those in the URI; an error is in SQLite's log. */
 int options_of_uri(struct replicated *r, const char *path);

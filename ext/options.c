@@ -69,6 +69,24 @@ static int option_buffer_size(const char *name, const char *value, char **text)
     return rc;
 }
 
+bool options_pipelines(const struct replicated *r)
+{
+    return r->pipeline == PIPELINE_AS_NODE ? r->client.pipelines : r->pipeline == PIPELINE_ON;
+}
+
+/* The node's setting comes before the answer to any request. A transaction does not ask: a late
+ * answer would cost it the connection. */
+static void learn_node_pipeline(struct replicated *r)
+{
+    struct wire_msg m = {.type = MSG_TABLE, .table.table = TABLE_STATUS}, answer;
+
+    if (r->write == WRITE_NONE && r->txn.state != TXN_PENDING) {
+        sqlite3_mutex_enter(r->mutex);
+        (void)client_call(&r->client, &m, &answer, client_now());
+        sqlite3_mutex_leave(r->mutex);
+    }
+}
+
 static int option_pipeline(struct replicated *r, const char *value, char **text)
 {
     static const char *const words[] = {"off", "on", "0", "1", "no", "yes", "false", "true"};
@@ -81,8 +99,12 @@ static int option_pipeline(struct replicated *r, const char *value, char **text)
         *text = sqlite3_mprintf("flotilla_pipeline is \"on\" or \"off\", not \"%s\"", value);
         return SQLITE_ERROR;
     }
-    r->pipelines = value != NULL ? i % 2 == 1 : r->pipelines;
-    *text = sqlite3_mprintf("%s", words[r->pipelines]);
+    if (value != NULL) {
+        r->pipeline = i % 2 == 1 ? PIPELINE_ON : PIPELINE_OFF;
+    } else if (r->pipeline == PIPELINE_AS_NODE) {
+        learn_node_pipeline(r);
+    }
+    *text = sqlite3_mprintf("%s", words[options_pipelines(r)]);
     return SQLITE_OK;
 }
 

@@ -28,6 +28,7 @@
 
 #include "core/entry.h"
 #include "core/wire.h"
+#include "daemon/base/contention.h"
 #include "daemon/base/events.h"
 #include "daemon/base/samples.h"
 #include "daemon/base/settings.h"
@@ -94,6 +95,7 @@ struct node
     struct worker background;
     bool background_running;
     struct node_counters counters;
+    struct contention contention;
     struct samples samples;
     struct events events;
     char errmsg[512];

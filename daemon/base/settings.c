@@ -89,6 +89,9 @@ const struct setting settings_table[] = {
      "connections of applications to this node", LIVE},
     {"buffer-size", U32, AT(buffer_size), 0, "1000", 1, 100000,
      "clients of this node that may wait for a write lock", LIVE},
+    {"pipeline", SWITCH, AT(pipeline), 0, "no", 0, 0,
+     "applications' write transactions may read what earlier ones are still committing, unless "
+     "they set flotilla_pipeline", LIVE},
     {"drain-grace", MS, AT(drain_grace_ms), 0, "2000", 0, 3600000,
      "a node that drains still gives write locks for so long", LIVE},
     {"drain-duration", MS, AT(drain_duration_ms), 0, "10000", 0, 3600000,

@@ -59,6 +59,7 @@ struct settings
     uint32_t close_after_ms;         /* 30000; 0: never */
     uint32_t max_clients;            /* 512 */
     uint32_t buffer_size;            /* 1000: clients that wait for a lock */
+    bool pipeline;                   /* no: the default of flotilla_pipeline */
     uint32_t drain_grace_ms;         /* 2000: a lame duck still gives locks */
     uint32_t drain_duration_ms;      /* 10000: then it lets its clients go */
     uint32_t watchdog_ms;            /* 3000; at least election; 0: none */

@@ -320,6 +320,7 @@ struct node_status
     struct archive_status archive;
     struct lame_duck_status lame_duck;
     struct buffer_status buffer;
+    bool pipeline, is_contended; /* the setting; and contention.h */
     struct encryption_status encryption;
 };
 

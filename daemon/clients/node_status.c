@@ -306,6 +306,8 @@ int node_status_get(struct node *n, struct node_status *s)
     history_status(n->history, s);
     fill_lame_duck(n, &s->lame_duck);
     leases_status(n, &s->buffer);
+    s->pipeline = n->settings.pipeline;
+    s->is_contended = contention_is_high(&n->contention, uv_now(n->loop));
     encryption_status(n, &s->encryption);
     s->raft_state = "unavailable";
     if (n->raft_started) {

@@ -206,6 +206,16 @@ static void note_program(struct turn *t, const char *program)
     }
 }
 
+/* An older client ignores what it does not know. */
+static void tell_features(struct session *s)
+{
+    struct node *n = s->owner->node;
+
+    s->told_pipeline = n->settings.pipeline;
+    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES,
+                   s->told_pipeline ? WIRE_CHECKPOINTS " " WIRE_PIPELINES : WIRE_CHECKPOINTS);
+}
+
 static void handle_hello(struct session *s, const struct wire_msg *q)
 {
     struct node *n = s->owner->node;
@@ -220,9 +230,7 @@ static void handle_hello(struct session *s, const struct wire_msg *q)
     snprintf(m.welcome.cluster, sizeof m.welcome.cluster, "%s",
              n->settings.cluster);
     link_send(&s->link, &m);
-    /* An older client drops it. */
-    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES,
-                   WIRE_CHECKPOINTS);
+    tell_features(s);
     session_tell_lame_duck(s);
 }
 
@@ -236,6 +244,9 @@ static void on_message(struct link *l, const struct wire_msg *m)
     }
     if (!session_permits(s, m)) {
         return;
+    }
+    if (s->hello && s->told_pipeline != s->owner->node->settings.pipeline) {
+        tell_features(s);
     }
     s->turn.spoke = true;
     switch (m->type) {

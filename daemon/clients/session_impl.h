@@ -38,6 +38,7 @@ struct session
     struct session *prev, *next;
     struct link link;
     bool hello;
+    bool told_pipeline; /* settings.pipeline, as the client knows it */
     bool wrote;   /* it had the write lock once, or made page 1 */
     bool leaving; /* let go by a lame duck before its drain-duration is over */
     uint32_t pid;

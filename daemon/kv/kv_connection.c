@@ -121,6 +121,12 @@ void kv_option(struct kv_sql *k, const char *name, const char *value)
     sqlite3_free((void *)(uintptr_t)args[0]);
 }
 
+void kv_set_pipeline(struct kv_sql *k, bool on)
+{
+    k->connection.pipelines = on;
+    kv_option(k, "flotilla_pipeline", on ? "on" : "off");
+}
+
 /* ---- Clients' statements --------------------------------------------------------------------- */
 
 static sqlite3_stmt *find_compiled(const struct kv_sql *k, const char *sql)
@@ -164,8 +170,7 @@ static int compile_with_lock(struct kv_sql *k, const char *sql, struct kv_statem
 {
     int rc;
 
-    kv_option(k, "flotilla_pipeline", "off");
-    k->connection.pipelines = false;
+    kv_set_pipeline(k, false);
     rc = kv_note_error(k, kv_exec(k, "BEGIN IMMEDIATE"));
     if (rc == SQLITE_OK) {
         rc = compile(k, sql, s, rest);
@@ -267,6 +272,9 @@ static int open_database(struct kv_sql *k, const char *path)
         path, &db, (writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) | SQLITE_OPEN_NOMUTEX);
 
     kv_set_db(k, db);
+    if (rc == SQLITE_OK) {
+        kv_set_pipeline(k, false);
+    }
     if (rc == SQLITE_OK && !writes) {
         rc = sqlite3_exec(db, "PRAGMA query_only = 1", NULL, NULL, NULL);
     }

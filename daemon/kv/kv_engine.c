@@ -98,8 +98,7 @@ static void choose_sharing(struct kv_sql *k, bool is_whole)
 {
     k->run.shares = is_whole && k->run.may_share && kv_class_of_slot(k->slot) >= KV_WRITE;
     if (k->connection.pipelines != k->run.shares) {
-        k->connection.pipelines = k->run.shares;
-        kv_option(k, "flotilla_pipeline", k->run.shares ? "on" : "off");
+        kv_set_pipeline(k, k->run.shares);
     }
 }
 

@@ -59,6 +59,9 @@ int64_t kv_stream_changes(const struct kv_sql *k);
 /* Set an option of the extension. Plain SQLite ignores it. */
 void kv_option(struct kv_sql *k, const char *name, const char *value);
 
+/* A new connection calls this, too, so that the node's setting `pipeline` never applies. */
+void kv_set_pipeline(struct kv_sql *k, bool on);
+
 /* Our own statements; sql is a literal. Give *st back with kv_release, also if it is NULL. */
 int kv_prepare(struct kv_sql *k, const char *sql, sqlite3_stmt **st);
 void kv_release(struct kv_sql *k, sqlite3_stmt *st);

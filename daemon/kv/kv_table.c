@@ -38,6 +38,7 @@ static int try_open(struct kv_sql *k, int64_t deadline)
     if (rc == SQLITE_OK) {
         sqlite3_busy_timeout(db, kv_left_ms(deadline));
         sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL); /* as in kv_guard.c */
+        kv_set_pipeline(k, false);
         rc = make_table(k);
     }
     if (kv_note_error(k, rc) != SQLITE_OK) {

@@ -404,6 +404,8 @@ void turns_answer(struct lease *l, uint64_t txid, int rc)
             if (l->loan.shared) {
                 gather_answered(&l->gather, &t->pace, lease_now(l));
             }
+            contention_note(&l->node->contention, lease_now(l), holds_alone(t) && l->queue != NULL,
+                            lease_now(l) - l->loan.since, (uv_hrtime() - t->asked_at) / 1000000);
             answer(t, rc);
         }
     }

@@ -1,13 +1,16 @@
 #!/usr/bin/python3
 """With flotilla_pipeline, explicit transactions and RETURNING follow each other before a majority
 has the last one (doc/sql.md). No COMMIT succeeds that rests on a lost one."""
+import json
 import signal
 import time
+import urllib.request
 
 import harness
 from harness import SqlError, wait_for
 
 BUSY_SNAPSHOT, INTERRUPT = 517, 9
+BATON_SHARED = 132  # its offset in the fence
 TRANSFER = ["BEGIN IMMEDIATE", "UPDATE account SET n = n - 1 WHERE id = 1",
             "SELECT sum(n) FROM account", "UPDATE account SET n = n + 1 WHERE id = 2", "COMMIT"]
 BEGIN = ("sql", "main", "BEGIN IMMEDIATE", ())
@@ -274,6 +277,95 @@ class TestReturning(PipelineTest):
         b, = self.writers(1, pipeline="off")
         self.assert_waits(b, "INSERT INTO t VALUES (1)", RETURNING)
         self.assertEqual(b.call("read_on"), [(101,)])
+
+
+class TestSetting(PipelineTest):
+    by_hand = True
+
+    @classmethod
+    def setUpClass(cls):
+        super().setUpClass()
+        cls.file = cls.cluster.base / "flotillad.conf"
+        cls.file.write_text("")
+        for n in cls.cluster:
+            n.kill()
+            n.argv.append(f"--config={cls.file}")
+            n.start(wait=False)
+        for n in cls.cluster:
+            n.wait_ready()
+
+    def status(self, node):
+        return node.http("/status")[1]["pipeline"]
+
+    def set(self, value):
+        self.file.write_text(f'pipeline = "{value}";\n')
+        for n in self.cluster:
+            n.kill(signal.SIGHUP)
+            wait_for("the reload", lambda n=n: self.status(n)["on"] == (value == "yes"))
+
+    def test_open_connections_follow_it(self):
+        self.set("no")
+        b = self.client(self.leader, timeout=20.0)
+        self.assertEqual(b.one("PRAGMA flotilla_pipeline"), "off")
+        self.set("yes")
+        b.sql("INSERT INTO t VALUES (1)")
+        self.go_on(self.begin_behind(b, "INSERT INTO t VALUES (2)"))
+        b.sql("COMMIT")
+        self.set("no")  # the client hears of it only when it has asked to share the lock
+        self.assert_waits(b, "INSERT INTO t VALUES (3)")
+
+    def test_pragma_and_uri_override_it(self):
+        self.set("yes")
+        c = self.client(self.leader)
+        wait_for("the node's default", lambda: c.one("PRAGMA flotilla_pipeline") == "on")
+        by_uri = harness.Client(f"file:{self.leader.db(self.database)}?flotilla_pipeline=off",
+                                timeout=20.0, uri=True)
+        self.addCleanup(by_uri.close)
+        by_uri.sql("INSERT INTO t VALUES (0)")
+        for b in by_uri, *self.writers(1, pipeline="off"):
+            self.assert_waits(b, "INSERT INTO t SELECT max(n) + 1 FROM t")
+            b.sql("ROLLBACK")
+
+    def stream(self, baton, *statements):
+        body = {"baton": baton,
+                "requests": [{"type": "execute", "stmt": {"sql": s}} for s in statements]}
+        url = f"http://{self.leader.host}:{self.leader.http_port}/_db/{self.database}/v2/pipeline"
+        request = urllib.request.Request(url, json.dumps(body).encode(),
+                                         {"Content-Type": "application/json"})
+        with urllib.request.urlopen(request, timeout=60) as answer:
+            answer = json.load(answer)
+        self.assertEqual({r["type"] for r in answer["results"]}, {"ok"}, answer)
+        return answer["baton"]
+
+    def test_a_transaction_over_http_has_the_lock_alone(self):
+        """Under a shared lock, the fence would say so (core/fence.h)."""
+        self.set("yes")
+        baton = self.stream(None, "BEGIN IMMEDIATE", "INSERT INTO t VALUES (1)", "COMMIT",
+                            "BEGIN IMMEDIATE")
+        fence = (self.leader.dir / f"{self.database}.db-fence").read_bytes()
+        self.stream(baton, "ROLLBACK")
+        self.assertEqual(fence[BATON_SHARED:BATON_SHARED + 4], bytes(4))
+
+    def test_status_advises_it_while_transactions_queue(self):
+        self.set("no")
+        node = self.cluster.followers()[0]
+        clients = [self.client(node, timeout=20.0) for _ in range(4)]
+        clients[0].call("transactions", "main", TRANSFER, 40)
+        self.assertFalse(self.status(node)["advised"], "a lone writer waits for nobody")
+        for c in clients:
+            c.send("transactions", "main", TRANSFER, 10 ** 9)
+        wait_for("the advice", lambda: self.status(node)["advised"], 60)
+        command = "status", "--nodes", f"{node.host}:{node.http_port}"
+        done = self.cluster.cli(*command)
+        self.assertIn(f"Advice: transactions on node {node.id} mostly wait", done.stdout)
+        self.assertEqual(done.returncode, 0, done.stdout)
+        for value in "yes", "no", "yes":
+            self.set(value)
+        self.assertNotIn("Advice", self.cluster.cli(*command).stdout)
+        for c in clients:
+            c.kill(signal.SIGUSR1)
+            c.receive(60)
+        self.assertEqual(self.plain(node).one("SELECT sum(n) FROM account"), 0)
 
 
 if __name__ == "__main__":

@@ -37,6 +37,7 @@ UNIT_TESTS = \
     tests/unit/test_fair \
     tests/unit/test_feed \
     tests/unit/test_fence \
+    tests/unit/test_contention \
     tests/unit/test_format1 \
     tests/unit/test_health \
     tests/unit/test_history \
