@@ -59,7 +59,8 @@ static const char transfer_usage[] =
     "                [-o table|json]\n"
     "\n"
     "Let the leader hand leadership to another voter: the one that is furthest,\n"
-    "or the one with that number. Waits until it leads.\n";
+    "or the one with that number. Waits until it leads. If the setting\n"
+    "prefer-leader names other nodes, leadership returns to them soon.\n";
 
 /* ---- Showing ------------------------------------------------------------------- */
 

@@ -120,10 +120,23 @@ static void show_contended(const struct fetch *f, unsigned n)
     }
 }
 
+static void show_preferred(json_t *status)
+{
+    long long id = json_number(status, "preferred_leader.id", 0);
+
+    if (id != 0) {
+        printf("\nThe setting prefer-leader names node %lld, which does not lead: %s.\n", id,
+               json_text(status, "preferred_leader.why_not", ""));
+    }
+}
+
 void warnings_show(const struct fetch *f, unsigned n)
 {
     show_lost(f, n);
     show_open(f, n);
     show_expiring(f, n);
     show_contended(f, n);
+    for (unsigned i = 0; i < n; i++) {
+        show_preferred(f[i].json);
+    }
 }

@@ -105,7 +105,8 @@ uint64_t commit_last_txid(const struct commit *c);
 
 bool commit_has(const struct commit *c, uint64_t txid, uint64_t commit_id);
 
-/* Of a commit that failed: the outcome of a transaction in the batch, or written behind it. */
+/* Of a commit that failed: the outcome of a transaction in the batch, or written behind it and
+ * never sent. */
 int commit_outcome_of(const struct commit *c, uint64_t txid);
 
 #endif

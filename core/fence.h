@@ -55,6 +55,7 @@ struct baton
     _Atomic uint32_t come;    /* of those that were told of the grant, so many have had
                                  their turn, or given up */
     struct granted_files files;
+    _Atomic uint32_t is_distant; /* the other nodes are, so that even a first transaction should share */
 };
 
 /* Sleep until somebody calls baton_wake: true. False: after ms, or at once if this is not

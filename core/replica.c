@@ -122,7 +122,9 @@ int replica_give_fence(struct replica *r, uint64_t grant)
         return replica_error(r, rc, "%s-fence: cannot write", r->impl->path);
     }
     if (r->impl->fence.baton != NULL) {
-        *r->impl->fence.baton = (struct baton){.txid = r->position.txid, .turn = 1};
+        struct baton *b = r->impl->fence.baton;
+
+        *b = (struct baton){.txid = r->position.txid, .turn = 1, .is_distant = b->is_distant};
         replica_name_files(r, grant);
     }
     r->impl->col.valid = false;

@@ -324,6 +324,18 @@ struct replica_pending
 int replica_collect_pending(struct replica *r, uint32_t last_frame, uint32_t origin,
                             uint64_t max_bytes, struct txn_builder *b, struct commit_batch *batch);
 
+/* Pending transactions behind others, which end with after_frame and lead to base. */
+struct replica_span
+{
+    struct position base;
+    uint32_t after_frame, last_frame;
+};
+
+/* What replica_collect_pending will give for them once the others are published. The first of those
+ * must be collected. It changes nothing; after any error, wait for that function. Close b always. */
+int replica_preview(struct replica *r, const struct replica_span *span, uint32_t origin,
+                    uint64_t max_bytes, struct txn_builder *b, struct commit_batch *batch);
+
 /* They are committed: publish them, while others may write behind them. */
 int replica_publish_pending(struct replica *r);
 

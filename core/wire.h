@@ -292,7 +292,10 @@ enum wire_keep {
  * sender's number for it. route: 0 is /sql, 1 a pipeline, 2 a cursor. role: the caller's. Each
  * step but WIRE_RELAY_CANCEL is answered with RELAYED: with status 0 while more of the body is to
  * come, then with a piece of the `bytes` that are the answer. These are str code, str field,
- * str commit, str message, and the body. Since version 4. */
+ * str commit, str message, and the body. Since version 4.
+ *
+ * Since WIRE_EARLY_VERSION, one without a baton is a forwarded write. Its answer begins with a u64:
+ * a txid that includes all that it has read and written. */
 #define WIRE_RELAY(F) \
     F(u64, relay) F(u8, step) F(u8, route) F(u8, role) F(u8, linearizable) F(u32, timeout_ms) \
     F(str, db) F(str, baton) F(blob, piece)
@@ -315,9 +318,10 @@ enum wire_relay_step {
 /* What only the sender can see (daemon/members/health.h), on a new link and when that changes.
  * has_expired: its certificate. pid, is_stuck, db: a client that holds others up; pid 0: none.
  * linked: the members that it has a link to, a u32 each. behind: if it leads, those that do not
- * store what it sends. slow_links: how many (daemon/leader/reach.h). No answer. Since version 7. */
+ * store what it sends. slow_links: how many (daemon/leader/reach.h). wants_to_lead: see
+ * daemon/leader/prefer.h. No answer. Since version 7. */
 #define WIRE_HEALTH(F) \
-    F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) F(u8, slow_links) \
+    F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) F(u8, slow_links) F(u8, wants_to_lead) \
     F(u32, pid) F(u8, is_stuck) F(str, db) F(blob, linked) F(blob, behind)
 
 /* To a guest that waits or holds a lock, so that both ends notice a dead link. No answer. */

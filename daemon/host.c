@@ -252,6 +252,7 @@ static void tick(uv_timer_t *timer)
     folders_tick(n);
     leader_tick(n->leader);
     reach_tick(&n->leader->reach, n);
+    prefer_tick(&n->leader->prefer, n);
     client_links_tick(n->client_links);
     members_tick(n->members);
     bootstrap_tick(n->bootstrap);
@@ -327,6 +328,7 @@ static void before_waiting(void *data)
     struct node *n = data;
 
     early_commit_step(n);
+    relay_deliver_held(n);
     streams_flush(&n->backend->streams);
     peers_flush(n->peers);
     store_write(&n->backend->store);

@@ -72,7 +72,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/new_files.c daemon/db/new_files.h daemon/db/backup.c daemon/db/backup.h \
     daemon/db/catalog.c daemon/db/catalog.h daemon/db/catch_up.c daemon/db/catch_up.h \
     daemon/db/db_row.c daemon/db/db_sleep.c daemon/db/db_sleep.h \
-    daemon/db/outcomes.c daemon/db/outcomes.h daemon/db/tree.c daemon/db/tree.h \
+    daemon/db/outcomes.c daemon/db/outcomes.h daemon/db/traffic.h daemon/db/tree.c daemon/db/tree.h \
     daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
     daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
@@ -106,6 +106,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/membership.c daemon/leader/membership.h \
     daemon/leader/membership_check.c daemon/leader/membership_impl.h \
     daemon/leader/moved.c daemon/leader/moved.h \
+    daemon/leader/prefer.c daemon/leader/prefer.h daemon/leader/prefer_rules.h \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
     daemon/kv/hrana.c daemon/kv/hrana.h daemon/kv/hrana_error.c daemon/kv/hrana_value.c \
     daemon/kv/kv_connection.c daemon/kv/kv_engine.c daemon/kv/kv_engine.h daemon/kv/kv_error.c \
@@ -123,7 +124,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/writers/activity.c daemon/writers/activity.h \
     daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
     daemon/writers/lag.c daemon/writers/lag.h \
-    daemon/writers/gather.c daemon/writers/gather.h \
+    daemon/writers/commit_overlap.c daemon/writers/gather.c daemon/writers/gather.h \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
     daemon/writers/lease_progress.c daemon/writers/lease_renew.c daemon/writers/loan.c \
     daemon/writers/turn.c daemon/writers/turn.h \
@@ -140,6 +141,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \
     daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \
+    daemon/http/forward.c daemon/http/forward.h \
     daemon/http/relay.h daemon/http/relay_in.c daemon/http/relay_out.c \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \

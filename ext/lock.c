@@ -102,12 +102,21 @@ static bool is_refused_for_upkeep(const struct wire_msg *answer)
            answer->result.txid == WIRE_UPKEEP;
 }
 
+/* If not, a connection's first request goes out before the daemon has said that it shares the lock.
+ * That saves microseconds, but the lock alone costs the other clients a round trip between the nodes. */
+static bool nodes_are_distant(struct replicated *r)
+{
+    return r->create == NULL && lock_fence_ready(r) == FLO_OK && r->fence.baton != NULL &&
+           r->fence.baton->is_distant;
+}
+
 /* One LOCK request, to its answer: FLO_OK with *grant, or why not. */
 static int request_lock(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     struct wire_msg m = {.type = MSG_LOCK};
     int64_t now, until;
-    bool is_ahead = client_connect_ahead(&r->client);
+    bool is_first = r->fence.fd < 0, is_distant = nodes_are_distant(r);
+    bool is_ahead = !is_distant && client_connect_ahead(&r->client);
     int rc = FLO_OK;
 
     if (!is_ahead) {
@@ -117,8 +126,11 @@ static int request_lock(struct replicated *r, struct wire_msg *answer, bool *int
     if (rc != FLO_OK) {
         return rc;
     }
+    if (is_distant && !r->client.shares) {
+        client_listen(&r->client); /* it comes right behind WELCOME */
+    }
     now = client_now();
-    r->asked_to_share = r->deadline > now && group_possible(r);
+    r->asked_to_share = (is_distant || !is_first) && r->deadline > now && group_possible(r);
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
     m.lock.timeout_ms = r->deadline > now && r->queuing == QUEUE_ALWAYS

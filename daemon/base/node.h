@@ -124,6 +124,7 @@ struct node
     bool raft_closed;
     unsigned last_raft_state;
     uint8_t slow_links; /* leader/reach.h */
+    bool wants_to_lead; /* leader/prefer.h */
     struct raft_transfer transfer;
     bool transferring;
 
@@ -169,6 +170,7 @@ struct node
     struct kv *kv;                  /* NULL: without --kv */
     struct kv *sql[ROLE_ADMIN + 1]; /* SQL over HTTP, by role; NULL below ROLE_READ */
     struct relayed *relayed;        /* its requests that other nodes have passed on */
+    struct relay_out *held_relays;  /* forwarded ones whose answers wait for a replica */
 
     struct sessions *sessions;
     unsigned n_waiting; /* turns, for the write lock of any database */

@@ -92,6 +92,10 @@ const struct setting settings_table[] = {
     {"pipeline", SWITCH, AT(pipeline), 0, "no", 0, 0,
      "applications' write transactions may read what earlier ones are still committing, unless "
      "they set flotilla_pipeline", LIVE},
+    {"forward-writes", SWITCH, AT(forward_writes), 0, "yes", 0, 0,
+     "writes over HTTP go to a distant leader while several nodes compete for the lock", LIVE},
+    {"prefer-leader", NODES, AT(prefer_leader), 0, "", 0, 0,
+     "numbers of the nodes that should lead when they are well, as 1,2", LIVE},
     {"drain-grace", MS, AT(drain_grace_ms), 0, "2000", 0, 3600000,
      "a node that drains still gives write locks for so long", LIVE},
     {"drain-duration", MS, AT(drain_duration_ms), 0, "10000", 0, 3600000,

@@ -16,6 +16,12 @@
 #include "daemon/base/log.h"
 
 
+struct node_list
+{
+    unsigned n;
+    uint32_t ids[MEMBERS_MAX];
+};
+
 struct member
 {
     uint32_t id;                   /* 1 … 65535 */
@@ -60,6 +66,8 @@ struct settings
     uint32_t max_clients;            /* 512 */
     uint32_t buffer_size;            /* 1000: clients that wait for a lock */
     bool pipeline;                   /* no: the default of flotilla_pipeline */
+    bool forward_writes;             /* yes */
+    struct node_list prefer_leader;
     uint32_t drain_grace_ms;         /* 2000: a lame duck still gives locks */
     uint32_t drain_duration_ms;      /* 10000: then it lets its clients go */
     uint32_t watchdog_ms;            /* 3000; at least election; 0: none */

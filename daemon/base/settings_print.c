@@ -53,6 +53,16 @@ static void put_members(const struct settings *s, char *out, size_t size)
     }
 }
 
+static void put_nodes(const struct node_list *list, char *out, size_t size)
+{
+    size_t at = 0;
+
+    out[0] = '\0';
+    for (unsigned i = 0; i < list->n && at < size; i++) {
+        at += (size_t)snprintf(out + at, size - at, "%s%u", i > 0 ? "," : "", list->ids[i]);
+    }
+}
+
 void settings_value(const struct settings *s, const struct setting *def, char *out, size_t size)
 {
     const void *field = (const char *)s + def->offset;
@@ -75,6 +85,9 @@ void settings_value(const struct settings *s, const struct setting *def, char *o
             break;
         case SWITCH:
             snprintf(out, size, "%s", *(const bool *)field ? "yes" : "no");
+            break;
+        case NODES:
+            put_nodes(field, out, size);
             break;
         case MEMBERS:
             put_members(s, out, size);

@@ -268,6 +268,24 @@ static int set_members(struct settings *s, const char *text, const char *where)
     return 0;
 }
 
+static int set_nodes(const struct setting *def, void *field, const char *text, const char *where)
+{
+    struct node_list list = {0};
+
+    for (const char *rest = text; *rest != '\0';) {
+        uint64_t id;
+
+        if (list.n == MEMBERS_MAX || (list.n > 0 && *rest++ != ',') ||
+            !parse_number(rest + strspn(rest, " "), &id, &rest) || id < 1 || id > 65535) {
+            return settings_fail("%s: %s must be up to %d node numbers, as 1,2, not \"%s\"", where,
+                                 def->name, MEMBERS_MAX, text);
+        }
+        list.ids[list.n++] = (uint32_t)id;
+    }
+    *(struct node_list *)field = list;
+    return 0;
+}
+
 static int set_switch(const struct setting *def, void *field, const char *text,
                       const char *where)
 {
@@ -299,6 +317,8 @@ int settings_set(struct settings *s, const struct setting *def,
             return set_level(def, field, text, where);
         case MEMBERS:
             return set_members(s, text, where);
+        case NODES:
+            return set_nodes(def, field, text, where);
         case SWITCH:
             return set_switch(def, field, text, where);
     }

@@ -262,7 +262,7 @@ struct node_counters
     uint64_t txn_committed, txn_rejected, txn_unknown;
     uint64_t elections; /* terms, also those that nobody led in */
     uint64_t leader_changes, proposals_committed, proposals_failed;
-    uint64_t early_commits, early_grants, lease_renewals;
+    uint64_t early_commits, early_grants, lease_renewals, overlapping_commits, forwarded_writes;
     uint64_t snapshots, checkpoints;
     uint64_t record_bytes; /* of transactions that raft committed, seen here */
     uint64_t clients_accepted, protocol_errors;
@@ -320,6 +320,8 @@ struct node_status
     struct archive_status archive;
     struct lame_duck_status lame_duck;
     struct buffer_status buffer;
+    uint32_t preferred; /* on the leader: a node that should lead instead, or 0 */
+    const char *why_not_preferred; /* a literal */
     bool pipeline, is_contended; /* the setting; and contention.h */
     struct encryption_status encryption;
 };

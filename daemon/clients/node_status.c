@@ -22,6 +22,7 @@
 #include "daemon/leader/membership.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/bootstrap.h"
+#include "daemon/leader/leader.h"
 #include "daemon/members/health.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -306,6 +307,8 @@ int node_status_get(struct node *n, struct node_status *s)
     history_status(n->history, s);
     fill_lame_duck(n, &s->lame_duck);
     leases_status(n, &s->buffer);
+    s->preferred = n->leader->prefer.unmet;
+    s->why_not_preferred = n->leader->prefer.why;
     s->pipeline = n->settings.pipeline;
     s->is_contended = contention_is_high(&n->contention, uv_now(n->loop));
     encryption_status(n, &s->encryption);

@@ -229,9 +229,11 @@ static void handle_hello(struct session *s, const struct wire_msg *q)
     m.welcome.max_transaction_bytes = n->settings.max_transaction_bytes;
     snprintf(m.welcome.cluster, sizeof m.welcome.cluster, "%s",
              n->settings.cluster);
+    link_gather(&s->link);
     link_send(&s->link, &m);
     tell_features(s);
     session_tell_lame_duck(s);
+    link_flush(&s->link);
 }
 
 static void on_message(struct link *l, const struct wire_msg *m)

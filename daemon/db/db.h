@@ -43,6 +43,7 @@
 #include "daemon/db/db_owner.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/scrub.h"
+#include "daemon/db/traffic.h"
 #include "daemon/members/peers.h"
 
 /* Recent records that are kept for whoever asks for the lock: of one database,
@@ -192,6 +193,7 @@ struct db
     bool unsynced;    /* the replica has changed since it woke */
 
     /* the leader's part */
+    struct traffic traffic;
     uint64_t successor_txid; /* of the replica that was last granted the lock early */
     struct lockq lockq;
     struct peer_request probe; /* is the lock's holder writing? */

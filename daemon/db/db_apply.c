@@ -531,6 +531,8 @@ static void advance(struct db *db, const struct record *rec)
     db->fsm_since = db->fsm_index;
     db->unsynced = true;
     db->heat++;
+    db->traffic.own_commits += rec->origin == db->node->settings.id;
+    db->traffic.foreign_commits += rec->origin != db->node->settings.id;
     db->fsm_pages = rec->n_pages;
     db->part_at = commit_id_is_part(rec->commit_id) &&
                           rec->origin != db->node->settings.id

@@ -13,6 +13,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/moments.h"
+#include "daemon/http/forward.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/kv/kv.h"
 #include "daemon/kv/kv_sql.h"
@@ -203,10 +204,13 @@ static enum MHD_Result submit(struct http_request *req, const char *path, const 
     } else if (!http_sql_admit(req->node, req->role, job)) {
         return http_kv_reply(req);
     }
-    if (r->has_key && !http_moment(req, name, a.at, 0, &result)) {
+    if (!r->has_key) {
+        return http_kv_submit(req, forward_target(req->node, job));
+    }
+    if (!http_moment(req, name, a.at, 0, &result)) {
         return result;
     }
-    return !r->has_key || name_moment(job, req->moment) == FLO_OK ? http_kv_submit(req, 0) : MHD_NO;
+    return name_moment(job, req->moment) == FLO_OK ? http_kv_submit(req, 0) : MHD_NO;
 }
 
 enum MHD_Result http_sql(struct http_request *req, const char *path, const char *name,

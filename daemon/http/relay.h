@@ -14,6 +14,10 @@
  *   it is lost later                      unknown_outcome: the request may have had a COMMIT
  *   the client goes                       the job is ended, and its stream with it
  *
+ * A forwarded write (forward.h) goes the same way, without a baton. If it was certainly not run, or is
+ * refused with 503, the first node does it itself. Its answer is held until that node's replica has
+ * the write, so that the client can read it there.
+ *
  * Loop thread only. */
 #ifndef FLOTILLA_RELAY_H
 #define FLOTILLA_RELAY_H
@@ -31,6 +35,9 @@ struct node;
 /* Have that node do the request's job. True: job->done will be called, from the loop. False: the
  * job is answered already. */
 bool relay_submit(struct http_request *req, uint32_t node);
+
+/* Before the loop waits: deliver the held answers that are due. */
+void relay_deliver_held(struct node *n);
 
 /* ---- relay_in.c ---- */
 

@@ -6,9 +6,11 @@
 
 #include "core/error.h"
 #include "daemon/base/node.h"
+#include "daemon/db/db.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/kv/kv.h"
 #include "daemon/members/peers.h"
+#include "daemon/writers/lease.h"
 
 /* Lives until its answer is sent, or the other node cancels it or loses its link. */
 struct relayed
@@ -49,10 +51,21 @@ static void reply(struct node *n, uint32_t to, uint64_t request, uint32_t status
     peers_send(n->peers, to, &m); /* without a link, relay_forget follows */
 }
 
-static int encode_answer(struct buf *out, const struct kv_answer *a)
+/* This node may have stopped leading, and then its writers hear of a commit before its log does. */
+static uint64_t newest_txid(struct node *n, const char *name)
 {
-    int rc = wire_put_str(out, a->code);
+    const struct db *db = db_find(n, name);
 
+    return db != NULL ? lease_newest_txid(db) : 0;
+}
+
+static int encode_answer(struct relayed *r)
+{
+    const struct kv_answer *a = &r->job->answer;
+    struct buf *out = &r->answer;
+    int rc = r->job->is_forwarded ? buf_put_u64(out, newest_txid(r->node, r->job->request.id)) : FLO_OK;
+
+    rc = rc == FLO_OK ? wire_put_str(out, a->code) : rc;
     rc = rc == FLO_OK ? wire_put_str(out, a->field) : rc;
     rc = rc == FLO_OK ? wire_put_str(out, a->status == 504 ? a->id : "") : rc;
     rc = rc == FLO_OK ? wire_put_str(out, a->message) : rc;
@@ -65,7 +78,7 @@ static void send_piece(void *data)
     struct node *n = r->node;
     struct wire_blob piece = {0};
 
-    if (r->sent > 0 || encode_answer(&r->answer, &r->job->answer) == FLO_OK) {
+    if (r->sent > 0 || encode_answer(r) == FLO_OK) {
         size_t left = r->answer.len - r->sent;
 
         piece = (struct wire_blob){r->answer.data + r->sent,
@@ -82,12 +95,13 @@ static void send_piece(void *data)
 static struct relayed *begin(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     enum role role = (enum role)m->relay.role;
+    bool is_forwarded = m->relay.baton[0] == '\0';
     struct relayed *r;
     struct kv_job *job;
 
     if (m->relay.step > WIRE_RELAY_RUN || role < ROLE_READ || role > ROLE_ADMIN ||
         n->sql[role] == NULL || m->relay.route > KV_CURSOR - KV_SQL || m->relay.timeout_ms == 0 ||
-        !db_name_valid(m->relay.db) || !kv_baton_is_kept(m->relay.baton)) {
+        !db_name_valid(m->relay.db) || !(is_forwarded ? role >= ROLE_WRITE : kv_baton_is_kept(m->relay.baton))) {
         return NULL;
     }
     r = malloc(sizeof *r);
@@ -101,6 +115,8 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     buf_init(&r->answer, KV_FRAME_MAX);
     n->relayed = r;
     job->may_write = role >= ROLE_WRITE;
+    job->is_forwarded = is_forwarded;
+    job->class = is_forwarded ? KV_WRITE : KV_LOCAL;
     job->timeout_ms = m->relay.timeout_ms;
     job->request.op = (enum kv_op)(KV_SQL + m->relay.route);
     job->request.linearizable = m->relay.linearizable != 0;
@@ -115,6 +131,8 @@ static void take_piece(struct relayed *r, const struct wire_msg *m)
 
     if (kv_job_body(job, m->relay.piece.data, m->relay.piece.len) != FLO_OK) {
         kv_job_refuse(job, 503, "overloaded", "too many bodies wait here; nothing was written");
+    } else if (job->is_forwarded && r->node->lame_duck) {
+        kv_job_refuse(job, 503, "shutting_down", "the leader is draining; nothing was written");
     } else if (m->relay.step == WIRE_RELAY_PIECE) {
         reply(r->node, r->from, r->request, 0, 0, (struct wire_blob){0});
         return;

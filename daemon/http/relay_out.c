@@ -6,11 +6,12 @@
 
 #include "core/error.h"
 #include "daemon/base/node.h"
+#include "daemon/db/db.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/kv/kv.h"
 #include "daemon/members/peers.h"
 
-struct relay
+struct relay_out
 {
     struct http_request *req;
     struct peer_request ask;
@@ -19,15 +20,39 @@ struct relay
     size_t sent;  /* of the body */
     bool may_run; /* the other node may have all of it */
     struct buf answer;
+    uint32_t status;
+
+    /* A forwarded write. */
+    uint64_t deadline; /* uv_now() */
+    struct relay_out *next_held;
 };
 
 static void on_answer(struct peer_request *ask, const struct wire_msg *m, int rc);
 
-static void fail(struct relay *r)
+static bool is_forwarded(const struct relay_out *r)
+{
+    return r->req->kv->request.baton[0] == '\0';
+}
+
+static void run_here(struct relay_out *r)
+{
+    uint64_t now = uv_now(r->req->node->loop);
+
+    r->req->kv->timeout_ms = r->deadline > now ? (uint32_t)(r->deadline - now) : 1;
+    (void)kv_submit(r->req->kv); /* either way it calls done */
+}
+
+static void fail(struct relay_out *r)
 {
     struct kv_job *job = r->req->kv;
 
-    if (r->may_run && job->may_write) {
+    if (is_forwarded(r) && !r->may_run) {
+        run_here(r);
+    } else if (is_forwarded(r)) {
+        kv_job_refuse(job, 504, "unknown_outcome",
+                      "this request was passed to the leader, which was then lost. It may or may not "
+                      "have been written: look before you write it again");
+    } else if (r->may_run && job->may_write) {
         kv_job_refuse(job, 504, "unknown_outcome",
                       "the node that has this stream was lost in the middle of this request. If "
                       "the request commits, that may or may not have been written: look before you "
@@ -39,7 +64,7 @@ static void fail(struct relay *r)
     }
 }
 
-static void send_next(struct relay *r)
+static void send_next(struct relay_out *r)
 {
     const struct kv_job *job = r->req->kv;
     size_t left = job->body.len - r->sent, n = left < RELAY_PIECE ? left : RELAY_PIECE;
@@ -60,25 +85,79 @@ static void send_next(struct relay *r)
     peers_request(r->req->node->peers, &r->ask, r->to, &m);
 }
 
-static void deliver(struct relay *r, uint32_t status)
+static void deliver(struct relay_out *r)
 {
     struct cursor c = cursor_of(r->answer.data, r->answer.len);
-    struct kv_answer a = {.status = (uint16_t)status};
+    struct kv_answer a = {.status = (uint16_t)r->status};
 
+    if (is_forwarded(r)) {
+        (void)cursor_u64(&c);
+    }
     wire_get_str(&c, a.code);
     wire_get_str(&c, a.field);
     wire_get_str(&c, a.id);
     wire_get_str(&c, a.message);
     a.body = (struct wire_blob){c.p, (uint32_t)c.n};
-    if (c.bad || status < 200 || status > 599 || kv_job_answer(r->req->kv, &a) != FLO_OK) {
+    if (c.bad || r->status < 200 || r->status > 599 || kv_job_answer(r->req->kv, &a) != FLO_OK) {
         fail(r);
     }
     buf_close(&r->answer);
 }
 
+/* The outcome is known, so the client gets it at its deadline even if the replica stands still. */
+static bool is_due(const struct relay_out *r)
+{
+    struct node *n = r->req->node;
+    const struct db *db = n->refuses || n->closing ? NULL : db_find(n, r->req->kv->request.id);
+    struct cursor c = cursor_of(r->answer.data, r->answer.len);
+
+    return db == NULL || db->applied.txid >= cursor_u64(&c) || uv_now(n->loop) >= r->deadline;
+}
+
+static void stop_holding(struct relay_out *r)
+{
+    struct relay_out **link = &r->req->node->held_relays;
+
+    while (*link != NULL && *link != r) {
+        link = &(*link)->next_held;
+    }
+    if (*link != NULL) {
+        *link = r->next_held;
+    }
+}
+
+void relay_deliver_held(struct node *n)
+{
+    for (struct relay_out **link = &n->held_relays; *link != NULL;) {
+        struct relay_out *r = *link;
+
+        if (is_due(r)) {
+            *link = r->next_held;
+            deliver(r);
+        } else {
+            link = &r->next_held;
+        }
+    }
+}
+
+static void answered(struct relay_out *r, uint32_t status)
+{
+    struct node *n = r->req->node;
+
+    r->status = status;
+    if (!is_forwarded(r) || uv_now(n->loop) >= r->deadline) {
+        deliver(r);
+    } else if (status == 503) {
+        run_here(r);
+    } else {
+        r->next_held = n->held_relays;
+        n->held_relays = r;
+    }
+}
+
 static void on_answer(struct peer_request *ask, const struct wire_msg *m, int rc)
 {
-    struct relay *r = ask->data;
+    struct relay_out *r = ask->data;
     bool is_answer = rc == FLO_OK && m->type == MSG_RELAYED;
     bool wants_more = is_answer && m->relayed.status == 0 && !r->may_run;
     bool has_piece = is_answer && !wants_more && m->relayed.piece.len > 0 &&
@@ -87,7 +166,7 @@ static void on_answer(struct peer_request *ask, const struct wire_msg *m, int rc
     if (wants_more || (has_piece && r->answer.len < m->relayed.bytes)) {
         send_next(r);
     } else if (has_piece) {
-        deliver(r, m->relayed.status);
+        answered(r, m->relayed.status);
     } else {
         fail(r);
     }
@@ -95,10 +174,11 @@ static void on_answer(struct peer_request *ask, const struct wire_msg *m, int rc
 
 static void end(void *task)
 {
-    struct relay *r = task;
+    struct relay_out *r = task;
     struct peers *peers = r->req->node->peers;
     struct wire_msg m = {.type = MSG_RELAY};
 
+    stop_holding(r);
     if (!r->req->kv->answered) {
         peers_forget(peers, &r->ask);
         m.relay.relay = r->number;
@@ -113,7 +193,7 @@ bool relay_submit(struct http_request *req, uint32_t node)
 {
     static uint64_t numbers;
     const struct peer *peer = peers_find(req->node->peers, node);
-    struct relay *r;
+    struct relay_out *r;
 
     if (!kv_job_accept(req->kv)) {
         return false;
@@ -123,11 +203,12 @@ bool relay_submit(struct http_request *req, uint32_t node)
         kv_job_refuse(req->kv, 503, "overloaded", "out of memory; nothing was written");
         return false;
     }
-    *r = (struct relay){.req = req, .number = ++numbers, .to = node};
+    *r = (struct relay_out){.req = req, .number = ++numbers, .to = node,
+                        .deadline = uv_now(req->node->loop) + req->kv->timeout_ms};
     buf_init(&r->answer, KV_FRAME_MAX);
     req->task = r;
     req->end_task = end;
-    if (peer == NULL || peer->link == NULL || peer->version < RELAY_VERSION) {
+    if (peer == NULL || peer->link == NULL || peer->link->closing || peer->version < RELAY_VERSION) {
         fail(r);
     } else {
         send_next(r);

@@ -653,6 +653,8 @@ json_t *status_node_json(const struct node_status *s, const struct site *site)
     set(&v, "archive", archive_json(&s->archive));
     set(&v, "lame_duck", lame_duck_json(&s->lame_duck));
     set(&v, "buffer", buffer_json(&s->buffer));
+    set(&v, "preferred_leader", s->preferred == 0 ? json_null()
+                                : json_pack("{s:i, s:s}", "id", (int)s->preferred, "why_not", s->why_not_preferred));
     set(&v, "pipeline", json_pack("{s:b, s:b}", "on", s->pipeline, "advised",
                                   s->is_contended && !s->pipeline));
     set(&v, "encryption", encryption_json(&s->encryption));

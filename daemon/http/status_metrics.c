@@ -67,6 +67,10 @@ static void raft_metrics(FILE *f, const struct node_status *s)
             "Write locks that this leader passed on while the previous commit was under way.");
     counter(f, "flotilla_lease_renewals_total", c->lease_renewals,
             "Commits after which this follower kept the write lock for its next transaction.");
+    counter(f, "flotilla_overlapping_commits_total", c->overlapping_commits,
+            "Groups of transactions that this leader sent before the previous one was committed.");
+    counter(f, "flotilla_forwarded_writes_total", c->forwarded_writes,
+            "Writes over HTTP that this follower passed to the leader.");
     counter(f, "flotilla_proposals_committed_total", c->proposals_committed,
             "Entries proposed by this node that were committed.");
     counter(f, "flotilla_proposals_failed_total", c->proposals_failed,

@@ -117,6 +117,7 @@ static void push(struct kv_queue *q, struct kv_job *job)
     }
     q->last = job;
     q->n++;
+    q->n_forwarded += job->is_forwarded;
 }
 
 static void unlink_job(struct kv_queue *q, struct kv_job *job)
@@ -133,6 +134,7 @@ static void unlink_job(struct kv_queue *q, struct kv_job *job)
     }
     job->queued = false;
     q->n--;
+    q->n_forwarded -= job->is_forwarded;
 }
 
 /* ---- Slots --------------------------------------------------------------- */
@@ -510,8 +512,8 @@ int kv_job_body(struct kv_job *job, const void *data, size_t n)
 
 bool kv_job_accept(struct kv_job *job)
 {
+    job->kv->open += !job->submitted;
     job->submitted = true;
-    job->kv->open++;
     if (*budget(job) > KV_MEMORY_MAX) {
         kv_job_refuse(job, 503, "overloaded", text_full);
     }
@@ -536,16 +538,18 @@ static void continue_stream(struct kv_job *job)
     }
 }
 
+/* Forwarded jobs take no places from this node's own clients: their nodes can do them, too. */
 static void enqueue(struct kv_job *job)
 {
     struct kv *kv = job->kv;
+    const struct kv_queue *q = &kv->queues[job->class];
 
     if (kv->draining) {
         kv_job_refuse(job, 503, "shutting_down", text_shutdown);
     } else if (!kv_process_any(kv) && kv->failures > KV_FAILURES_MAX &&
                uv_now(kv->loop) < kv->restart_at) {
         kv_job_refuse(job, 503, "worker_down", text_down);
-    } else if (kv->queues[job->class].n >= kv->o.queue_max) {
+    } else if (q->n - (job->is_forwarded ? 0 : q->n_forwarded) >= kv->o.queue_max) {
         kv_job_refuse(job, 503, "overloaded", text_full);
     } else {
         job->request.write = kv->next_write++ & INT64_MAX;
@@ -567,6 +571,11 @@ bool kv_submit(struct kv_job *job)
         (kv_baton_is_kept(job->request.baton) ? continue_stream : enqueue)(job);
     }
     return !job->answered;
+}
+
+unsigned kv_n_open(const struct kv *kv)
+{
+    return kv->open;
 }
 
 uint64_t kv_body_max(const struct kv *kv)

@@ -86,6 +86,7 @@ struct kv_job
     struct buf key, body;      /* what its blobs are */
     uint32_t timeout_ms;       /* 0: as all */
     bool may_write;            /* the caller's role; set before kv_job_body */
+    bool is_forwarded;         /* by another node */
     void (*done)(void *data);  /* NULL: nobody waits any more */
     void *data;
     bool answered;
@@ -145,6 +146,7 @@ void kv_job_refuse(struct kv_job *job, unsigned status, const char *code, const 
 /* End a pending job that has not begun to write, with a 503. done is called from here. */
 void kv_job_end(struct kv_job *job, const char *code, const char *message);
 
+unsigned kv_n_open(const struct kv *kv); /* jobs whose replies are not sent yet */
 uint64_t kv_body_max(const struct kv *kv);
 void kv_status_get(const struct kv *kv, struct kv_status *s);
 

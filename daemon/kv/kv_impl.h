@@ -46,7 +46,7 @@ struct kv_slot
 struct kv_queue
 {
     struct kv_job *first, *last;
-    uint32_t n;
+    uint32_t n, n_forwarded;
 };
 
 struct kv

@@ -59,7 +59,7 @@
 enum kv_class { KV_LOCAL, KV_LINEARIZABLE, KV_WRITE, KV_STREAM, KV_CLASSES };
 #define KV_LOCAL_SLOTS 4
 #define KV_LINEARIZABLE_SLOTS 2
-#define KV_WRITE_SLOTS 32 /* whose transactions are committed together */
+#define KV_WRITE_SLOTS 48 /* whose transactions are committed together */
 #define KV_STREAM_SLOTS 16
 #define KV_SLOTS (KV_LOCAL_SLOTS + KV_LINEARIZABLE_SLOTS + KV_WRITE_SLOTS + KV_STREAM_SLOTS)
 

@@ -13,6 +13,7 @@
 
 #include "core/wire.h"
 #include "daemon/db/lockq.h"
+#include "daemon/leader/prefer.h"
 #include "daemon/leader/reach.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
@@ -47,6 +48,7 @@ struct leader
     struct raft_barrier barrier;
     struct read_round reads;
     struct reach reach;
+    struct prefer prefer;
     uint64_t next_grant;
     unsigned inflight; /* entries in raft's hands */
     unsigned creating; /* of these, CREATEs and DROPs */
@@ -65,6 +67,11 @@ bool leader_serves(const struct leader *l);
  * with GUEST_READ instead of READ_INDEX, from a guest link (client_links.h), to which
  * all that it lacks is sent before the answer, or FLO_STALE. */
 void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m);
+
+/* From this node's own lease: a batch that follows the proposal under way, whose last transaction has
+ * that commit id. There is no answer: the lease proposes it again in its turn. Unless FLO_OK is
+ * returned, it was not taken. */
+int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, const struct buf *records);
 
 /* PARCEL from a guest. */
 void leader_take_parcel(struct leader *l, uint32_t from, const struct wire_msg *m);

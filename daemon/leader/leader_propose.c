@@ -14,10 +14,13 @@
 #include "daemon/members/early_commit.h"
 #include "daemon/members/voters.h"
 
+#define UNASKED 1 /* no request has this number, so the answer is dropped */
+
 /* The transaction that a database has in raft's hands; or several, and then the last. */
 struct proposed
 {
     struct db *db;
+    struct proposed *next; /* by leader_propose_behind; it takes this one's place */
     uint32_t from;
     uint64_t request; /* 0 until the last record was received */
     uint32_t also_from; /* a daemon and its client may both propose it: the other one */
@@ -44,8 +47,9 @@ struct propose_req
 static void proposed_detach(struct proposed *p)
 {
     if (p->db != NULL) {
-        p->db->lockq.pinned = p->db->lockq.undecided = false;
-        p->db->proposed = NULL;
+        p->db->lockq.pinned = p->next != NULL;
+        p->db->lockq.undecided = false;
+        p->db->proposed = p->next;
         p->db = NULL;
     }
     p->detached = true;
@@ -54,9 +58,19 @@ static void proposed_detach(struct proposed *p)
     }
 }
 
-void leader_proposer_gone(struct db *db, uint32_t id)
+static struct proposed *last_proposed(const struct db *db)
 {
     struct proposed *p = db->proposed;
+
+    while (p != NULL && p->next != NULL) {
+        p = p->next;
+    }
+    return p;
+}
+
+void leader_proposer_gone(struct db *db, uint32_t id)
+{
+    struct proposed *p = last_proposed(db);
 
     if (p != NULL && p->from == id) {
         p->keep = false;
@@ -68,14 +82,14 @@ void leader_proposer_gone(struct db *db, uint32_t id)
 
 struct position leader_next_position(const struct db *db)
 {
-    const struct proposed *p = db->proposed;
+    const struct proposed *p = last_proposed(db);
 
     return p != NULL && p->request != 0 ? (struct position){p->txid, p->checksum} : db->fsm;
 }
 
 bool leader_is_overtaken(const struct db *db, uint64_t txid)
 {
-    const struct proposed *p = db->proposed;
+    const struct proposed *p = last_proposed(db);
 
     return p != NULL && p->request != 0 && (txid == p->txid || (txid > db->fsm.txid && txid < p->txid));
 }
@@ -85,7 +99,7 @@ void leader_pass_lock_on(struct db *db)
 {
     const struct proposed *p = db->proposed;
 
-    if (p != NULL && p->is_small && !p->keep) {
+    if (p != NULL && p->is_small && !p->keep && p->next == NULL) {
         lockq_pass_on(&db->lockq, leader_clock(db->node->leader));
     }
 }
@@ -94,7 +108,7 @@ void leader_db_close(struct db *db)
 {
     lockq_clear(&db->lockq, FLO_NOTFOUND);
     peers_forget(db->node->peers, &db->probe);
-    if (db->proposed != NULL) {
+    while (db->proposed != NULL) {
         proposed_detach(db->proposed);
     }
 }
@@ -133,7 +147,7 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
     }
     if (!db->dropped && was.keep && rc == FLO_OK) {
         lockq_adopt(&db->lockq, was.from, was.grant, leader_clock(l));
-    } else if (!db->dropped) {
+    } else if (!db->dropped && was.next == NULL) {
         lockq_finish(&db->lockq, was.grant, leader_clock(l));
     }
     if (rc == FLO_OK && own_entry_follows(l, db, was.from)) {
@@ -235,9 +249,9 @@ static bool may_begin(const struct db *db, const struct offer *o)
 /* It was applied here, and raft is about to say so: its node has seen it, and is faster. */
 void leader_finish_applied(struct db *db)
 {
-    struct proposed *p = db->proposed;
+    struct proposed *p;
 
-    if (p != NULL && p->keep && p->txid <= db->fsm.txid) {
+    while ((p = db->proposed) != NULL && (p->keep || p->next != NULL) && p->txid <= db->fsm.txid) {
         proposed_done(db->node->leader, p, FLO_OK);
     }
 }
@@ -246,7 +260,6 @@ static int begin(struct db *db, const struct offer *o)
 {
     struct proposed *p;
 
-    leader_finish_applied(db);
     if (!may_begin(db, o)) {
         return leader_is_overtaken(db, o->first.txid - 1) ? FLO_BUSY : FLO_LOST;
     }
@@ -376,6 +389,7 @@ static int propose_transaction(struct leader *l, const struct offer *o)
     if (rc == FLO_UNKNOWN && o->last.txid <= db->fsm.txid) {
         return FLO_UNKNOWN; /* too long ago: it may be this one's txid */
     }
+    leader_finish_applied(db);
     return propose_records(l, db, o);
 }
 
@@ -455,6 +469,35 @@ static int decode_batch(struct offer *o)
         o->last = r;
     }
     return rc == FLO_NOTFOUND && o->n > 0 ? FLO_OK : FLO_CORRUPT;
+}
+
+int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, const struct buf *records)
+{
+    struct leader *l = db->node->leader;
+    struct proposed *last = last_proposed(db), *p;
+    struct offer o = {.from = l->node->settings.id, .request = UNASKED, .is_last = true, .keep = WIRE_KEEP,
+                      .records = {records->data, (uint32_t)records->len}};
+    int rc;
+
+    if (!leader_is_ready(l) || last == NULL || !last->keep || last->commit_id != commit_id ||
+        db->lockq.holder != grant || decode_batch(&o) != FLO_OK) {
+        return FLO_BUSY;
+    }
+    assert(o.first.txid == last->txid + 1 && o.first.before == last->checksum);
+    p = malloc(sizeof *p);
+    if (p == NULL) {
+        return FLO_NOMEM;
+    }
+    *p = (struct proposed){.db = db, .from = o.from, .grant = grant, .txid = o.last.txid,
+                           .commit_id = o.last.commit_id};
+    complete(p, &o, leader_clock(l));
+    rc = submit(l, p, &o);
+    if (rc != FLO_OK) {
+        free(p);
+        return rc;
+    }
+    last->next = p;
+    return FLO_OK;
 }
 
 void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m)

@@ -5,6 +5,7 @@
 #include "daemon/db/parcels.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/membership.h"
+#include "daemon/members/health.h"
 #include "daemon/members/voters.h"
 
 /* A round trip is late beyond this part of an election timeout. A successor must meet the stricter
@@ -70,8 +71,7 @@ static bool is_to_blame(const struct reach *r, const struct node *n)
     return false;
 }
 
-/* False for a peer that would hand leadership back for a reason of its own. */
-static bool could_lead(const struct node *n, const struct peer *p)
+bool reach_could_lead(const struct node *n, const struct peer *p)
 {
     return peer_is_fit(p) && p->health.is_known && !p->lame_duck &&
            p->free_bytes >= n->settings.min_free_bytes + DISK_HYSTERESIS &&
@@ -90,12 +90,20 @@ static const struct peer *best_connected(const struct reach *r, const struct nod
         struct link_count c = {p->health.linked.n, p->health.slow_links};
         bool is_stale = c.slow == 0 && uv_now(n->loop) < r->as_leader[i].slow_until;
 
-        if (could_lead(n, p) && !is_stale && link_count_is_better(c, best)) {
+        if (reach_could_lead(n, p) && !is_stale && link_count_is_better(c, best)) {
             found = p;
             best = c;
         }
     }
     return found;
+}
+
+bool reach_would_keep(const struct reach *r, const struct node *n, const struct peer *p)
+{
+    struct link_count theirs = {p->health.linked.n, p->health.slow_links};
+    struct link_count own = {n->health->own.linked.n, n->slow_links};
+
+    return !link_count_is_better(own, theirs) && best_connected(r, n, theirs) == NULL;
 }
 
 void reach_tick(struct reach *r, struct node *n)

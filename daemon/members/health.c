@@ -125,6 +125,7 @@ static struct wire_msg message_of(const struct health_report *r)
     m.health.disk_hangs = r->disk_hangs;
     m.health.has_expired = r->has_expired;
     m.health.slow_links = r->slow_links;
+    m.health.wants_to_lead = r->wants_to_lead;
     m.health.pid = r->blocker.pid;
     m.health.is_stuck = r->blocker.is_stuck;
     snprintf(m.health.db, sizeof m.health.db, "%s", r->blocker.database);
@@ -152,6 +153,7 @@ static bool same_report(const struct health_report *a, const struct health_repor
     return a->disk_is_slow == b->disk_is_slow && a->disk_hangs == b->disk_hangs &&
            a->has_expired == b->has_expired && a->blocker.pid == b->blocker.pid &&
            a->blocker.is_stuck == b->blocker.is_stuck && a->slow_links == b->slow_links &&
+           a->wants_to_lead == b->wants_to_lead &&
            strcmp(a->blocker.database, b->blocker.database) == 0 &&
            same_ids(&a->linked, &b->linked) && same_ids(&a->behind, &b->behind);
 }
@@ -183,6 +185,7 @@ void health_hear(struct health *h, uint32_t from, const struct wire_msg *m)
                               .disk_hangs = m->health.disk_hangs != 0,
                               .has_expired = m->health.has_expired != 0,
                               .slow_links = m->health.slow_links,
+                              .wants_to_lead = m->health.wants_to_lead != 0,
                               .blocker = {.pid = m->health.pid, .is_stuck = m->health.is_stuck != 0}};
 
     snprintf(r.blocker.database, sizeof r.blocker.database, "%.*s", DB_NAME_MAX, m->health.db);
@@ -352,6 +355,7 @@ void health_tick(struct health *h, struct blocker blocker)
     encryption_status(n, &encryption);
     h->own.has_expired = encryption.has_expired;
     h->own.slow_links = n->slow_links;
+    h->own.wants_to_lead = n->wants_to_lead;
     h->own.blocker = blocker;
     if (!same_report(&before, &h->own)) {
         for (unsigned i = 0; i < n->peers->n; i++) {

@@ -122,6 +122,17 @@ bool peers_speak(const struct peers *p, uint16_t version)
     return true;
 }
 
+bool peers_are_far(const struct peers *p)
+{
+    unsigned linked = 0, far = 0;
+
+    for (unsigned i = 0; i < p->n; i++) {
+        linked += p->list[i].link != NULL;
+        far += p->list[i].link != NULL && peer_is_far(&p->list[i]);
+    }
+    return far > 0 && far == linked;
+}
+
 void peers_leader_is(struct peers *p, uint64_t term)
 {
     struct peer_request *r = p->requests;
@@ -318,6 +329,9 @@ static void progress(struct peer *peer, const struct wire_msg *m)
         uint64_t rtt = uv_hrtime() / 1000 - m->progress.echo_us;
         peer->latency_ms = (double)rtt / 1000.0;
         peer->n_far = peer->latency_ms >= PEER_FAR_MS ? peer->n_far + 1 : 0;
+        if (peer->n_far <= 2 || peer->latency_ms < peer->least_far_ms) { /* the first may be half near */
+            peer->least_far_ms = peer->latency_ms;
+        }
     }
     peer->echo_us = m->progress.sent_us;
     peer->echo_at = uv_hrtime() / 1000;

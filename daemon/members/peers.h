@@ -60,7 +60,7 @@ struct id_list
 struct health_report
 {
     bool is_known;
-    bool disk_is_slow, disk_hangs, has_expired;
+    bool disk_is_slow, disk_hangs, has_expired, wants_to_lead;
     uint8_t slow_links;
     struct blocker blocker;
     struct id_list linked, behind;
@@ -93,6 +93,7 @@ struct peer
     unsigned failures; /* since the last success */
     double latency_ms; /* < 0: not measured yet */
     unsigned n_far;    /* round trips in a row that took PEER_FAR_MS or more */
+    double least_far_ms; /* the shortest of these */
     struct peer_early early;
     uint64_t echo_us;  /* the peer's sent_us, to be echoed */
     uint64_t echo_at;  /* when it came, µs */
@@ -191,6 +192,9 @@ void peers_ask_leader(struct peers *p, struct peer_request *r,
 
 /* Have all members spoken this version of the protocol, or a later one? */
 bool peers_speak(const struct peers *p, uint16_t version);
+
+/* Are all connected members far, and is there one? */
+bool peers_are_far(const struct peers *p);
 
 /* The leader of that term is ready. */
 void peers_leader_is(struct peers *p, uint64_t term);

@@ -92,6 +92,12 @@ bool voters_can_elect(const struct node *n)
     return fit > voters / 2;
 }
 
+/* A preferred node that has just started may be far behind, and the handover would wait for it. */
+static int rank(const struct node *n, const struct peer *p)
+{
+    return !peer_is_fit(p) ? 0 : p->health.wants_to_lead && p->leader_term == n->view.term ? 2 : 1;
+}
+
 uint32_t voters_successor(struct node *n)
 {
     raft_index most = 0;
@@ -106,7 +112,7 @@ uint32_t voters_successor(struct node *n)
              raft_match_index(&n->raft, p->id, &match) != 0)) {
             continue;
         }
-        if (best == NULL || (peer_is_fit(p) != peer_is_fit(best) ? peer_is_fit(p) : match > most)) {
+        if (best == NULL || (rank(n, p) != rank(n, best) ? rank(n, p) > rank(n, best) : match > most)) {
             best = p;
             most = match;
         }

@@ -28,7 +28,7 @@ uint32_t voters_format(const struct node *n);
 bool voters_can_elect(const struct node *n);
 
 /* The voter that this node, leading, hands leadership to: one that takes part and is no lame duck.
- * A fit one comes first, then the most advanced one. 0: none. */
+ * A fit one comes first, then a preferred one, then the most advanced one. 0: none. */
 uint32_t voters_successor(struct node *n);
 
 /* Hand leadership over; to 0: raft chooses. n->transferring is set until that has ended, either

@@ -7,8 +7,9 @@
  *  - DECIDED: pending transactions are published here, and the next batch begins. A held one is
  *    published by its client, and recorded when the fence is back (loan.c)
  *
- * Failure modes: it is refused, or its outcome unknown: all that was written behind it is lost, and
- * the lease is over. Should raft commit it after all, it is applied like another node's. */
+ * Failure modes: it is refused, or its outcome unknown: all that was written behind it is lost, unless
+ * it overlaps (commit_overlap.c), and the lease is over.
+ * Should raft commit it after all, it is applied like another node's. */
 #include <assert.h>
 #include <string.h>
 
@@ -83,9 +84,7 @@ void lease_commit_held(struct lease *l, const struct wire_msg *m)
     collect(l, m->commit.last_frame, m->commit.n_pages);
 }
 
-/* The end of the last pending transaction that fits into one record with those before it; or of
- * the first. 0: no client has told of one. */
-static uint32_t end_of_batch(const struct lease *l, bool *any_waits)
+uint32_t lease_end_of_batch(const struct lease *l, bool *any_waits)
 {
     const struct db *db = l->db;
     uint32_t limit = db->wal_frames + RECORD_BYTES_TARGET / db->page_size, fits = 0, first = 0;
@@ -102,44 +101,57 @@ static uint32_t end_of_batch(const struct lease *l, bool *any_waits)
     return fits != 0 ? fits : first;
 }
 
-/* A batch costs as much as one transaction, so clients that are about to join it are waited for.
- * False: nothing is pending. */
-static bool begin_batch(struct lease *l)
+/* A batch costs as much as one transaction. But if the next one can overlap, little is lost by missing
+ * this one. */
+bool lease_gathers(struct lease *l)
 {
     struct lease_commit *c = &l->commit;
-    const struct baton *b = lease_baton(l);
-    bool any_waits = false;
-    uint32_t last_frame = end_of_batch(l, &any_waits);
-    struct wal_index_hdr h;
+    uint64_t now = lease_now(l);
+    uint64_t patience_ms = gather_patience_ms(&l->gather, lease_is_wanted(l), now);
 
-    if (!any_waits && !(l->loan.stopped && b->txid > l->db->applied.txid)) {
-        c->waits_since = 0;
-        return false;
+    if (overlap_is_possible(l) && !l->overlap.has_failed) {
+        patience_ms = l->overlap.n < overlap_room(l) / 2 ? 0 : 1;
     }
-    if (last_frame == 0 && !l->loan.stopped) {
-        c->waits_since = 0;
-        return true;
-    }
-    c->waits_since = c->waits_since != 0 ? c->waits_since : lease_now(l);
-    if (loan_more_will_come(l) &&
-        lease_now(l) - c->waits_since < gather_patience_ms(&l->gather, lease_is_wanted(l))) {
-        lease_wake_at(l, lease_now(l) + 1);
+    c->waits_since = c->waits_since != 0 ? c->waits_since : now;
+    if (loan_more_will_come(l) && now - c->waits_since < patience_ms) {
+        lease_wake_at(l, now + 1);
         return true;
     }
     c->waits_since = 0;
-    c->batch.n = 0;
+    return false;
+}
+
+/* False: nothing is pending. */
+static bool begin_batch(struct lease *l)
+{
+    const struct baton *b = lease_baton(l);
+    uint32_t last_frame = overlap_take(l);
+    struct wal_index_hdr h;
+
+    if (last_frame == 0) {
+        bool any_waits = false;
+
+        last_frame = lease_end_of_batch(l, &any_waits);
+        if (last_frame == 0 && !(l->loan.stopped && (any_waits || b->txid > l->db->applied.txid))) {
+            l->commit.waits_since = 0;
+            return any_waits;
+        }
+        if (lease_gathers(l)) {
+            return true;
+        }
+    }
+    l->commit.batch.n = 0;
     memcpy(&h, b->index, sizeof h); /* without the fence, but it only chooses the thread */
     collect(l, last_frame, h.n_page);
     return true;
 }
 
-/* One entry of raft's log for all of a batch. */
-static int join_records(struct lease_commit *c)
+int lease_join_records(const struct txn_builder *b, struct buf *out)
 {
     int rc = FLO_OK;
 
-    for (size_t i = 0; i < c->builder.n_records && rc == FLO_OK; i++) {
-        rc = buf_append(&c->joined, c->builder.records[i].data, c->builder.records[i].len);
+    for (size_t i = 0; i < b->n_records && rc == FLO_OK; i++) {
+        rc = buf_append(out, b->records[i].data, b->records[i].len);
     }
     return rc;
 }
@@ -151,7 +163,7 @@ void lease_commit_prepared(struct lease *l, int rc)
     const struct replica *r = &l->db->replica;
 
     if (rc == FLO_OK && l->commit.batch.n > 1) {
-        rc = join_records(&l->commit);
+        rc = lease_join_records(&l->commit.builder, &l->commit.joined);
     }
     if (rc == FLO_DUPLICATE) {
         txn_builder_close(&l->commit.builder);
@@ -166,7 +178,11 @@ void lease_commit_prepared(struct lease *l, int rc)
             rc = FLO_DESYNCED; /* busy until it is repaired */
         }
     }
-    commit_collected(lease_rules(l), &l->commit.batch, rc);
+    if (overlap_is_current(l)) {
+        overlap_collected(l, rc);
+    } else {
+        commit_collected(lease_rules(l), &l->commit.batch, rc);
+    }
     lease_step(l);
 }
 
@@ -205,7 +221,7 @@ static void propose(struct lease *l)
     struct lease_commit *c = &l->commit;
     struct proposal *p = &c->proposal;
     bool is_batch = c->batch.n > 1;
-    bool more_follow = l->loan.shared && (!l->loan.stopped ||
+    bool more_follow = l->loan.shared && (!l->loan.stopped || overlap_is_current(l) ||
                                           commit_last_txid(&p->commit) < lease_baton(l)->txid);
 
     assert(c->builder.head.txid == c->batch.txid && c->batch.txid == l->db->applied.txid + 1);
@@ -218,6 +234,7 @@ static void propose(struct lease *l)
     p->all = is_batch || p->keep != WIRE_KEEP_NOT;
     p->data = l;
     p->done = proposed;
+    c->proposed_at = overlap_is_current(l) ? l->overlap.current.sent_at : lease_now(l);
     lease_hold_begin(l);
     proposal_send(p, l->node->settings.commit_timeout_ms);
 }
@@ -313,6 +330,7 @@ static void fail(struct lease *l)
     if (rules->outcome == FLO_UNKNOWN) {
         l->commit.unknown_txid = commit_last_txid(rules);
     } else {
+        l->overlap.doubtful_txid = 0;
         lease_parcel_drop(l);
     }
     if (l->loan.shared && l->db->state != DB_IS_DROPPED) {
@@ -338,8 +356,10 @@ bool lease_commit_step(struct lease *l)
                 propose(l);
             }
             return true;
-        case COMMIT_WRITTEN:
         case COMMIT_PROPOSED:
+            overlap_step(l);
+            return true;
+        case COMMIT_WRITTEN:
             return true;
         case COMMIT_DECIDED:
             break;

@@ -26,7 +26,6 @@ void lease_hold_begin(struct lease *l)
     const struct turn *t = waiter(l);
 
     l->commit.proposal.is_patient = t != NULL && t->is_patient;
-    l->commit.proposed_at = lease_now(l);
     l->commit.held_pid = 0;
 }
 

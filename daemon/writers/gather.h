@@ -1,6 +1,6 @@
 /* How long a batch waits for more transactions. No I/O and no clock; times are in ms.
  *
- * One batch of a database is in flight at a time, so a transaction that just misses one waits for
+ * Unless batches overlap (commit_overlap.c), a transaction that just misses one waits for
  * two commits. The slower commits are, the longer it pays to wait for:
  *
  *  - clients that are writing, or queue for the fence
@@ -20,7 +20,7 @@ struct gather
 {
     uint64_t last_ms;   /* that the last commit took */
     uint64_t commit_ms; /* the shorter of the last two, so that one stall changes nothing */
-    uint64_t answered_at;
+    uint64_t answered_at, returned_at;
     unsigned n_expected; /* of the clients that were answered then */
 };
 
@@ -37,8 +37,8 @@ void gather_returned(struct gather *g, struct gather_client *c, uint64_t now);
 /* Is a client that was just answered about to write again? */
 bool gather_expects(const struct gather *g, uint64_t now);
 
-/* How long the first transaction of a batch may wait. is_last: the lock goes to another node
- * afterwards, so a second batch would hold up that node too. */
-uint64_t gather_patience_ms(const struct gather *g, bool is_last);
+/* How long the first transaction of a batch may wait. That is longer while clients keep coming, and
+ * longer still if the lock goes to another node afterwards (is_last), which a second batch would hold up. */
+uint64_t gather_patience_ms(const struct gather *g, bool is_last, uint64_t now);
 
 #endif

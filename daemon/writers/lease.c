@@ -587,6 +587,14 @@ bool lease_awaits_init(const struct db *db)
     return lease_is_reserved(db) && db->lease->reserved_until == FOR_INIT;
 }
 
+uint64_t lease_newest_txid(const struct db *db)
+{
+    const struct lease *l = db->lease;
+    uint64_t txid = l != NULL && l->state >= LEASE_LENT ? l->lock.base.txid : db->applied.txid;
+
+    return txid > db->fsm.txid ? txid : db->fsm.txid;
+}
+
 uint32_t lease_writer_pid(const struct db *db)
 {
     return db->owner == DB_FOR_WRITER && db->lease->lock.number != 0 ? db->lease->loan.pid : 0;

@@ -85,6 +85,9 @@ bool lease_has_clients(const struct db *db);
 bool lease_is_reserved(const struct db *db);
 bool lease_awaits_init(const struct db *db);
 
+/* No client of this node has been told of a later commit. */
+uint64_t lease_newest_txid(const struct db *db);
+
 /* The client that has the lock, and the one that keeps the fence without it; or 0. */
 uint32_t lease_writer_pid(const struct db *db);
 uint32_t lease_stuck_pid(const struct db *db);

@@ -7,6 +7,7 @@
  *   turn.c            the clients' requests and answers
  *   commit.c          what they wrote is committed
  *   commit_parcel.c   a transaction that is too large for raft's log
+ *   commit_overlap.c  batches that are sent before their turn
  *   commit_hold.c     a commit whose client cannot be told "unknown"
  *
  * Events and callbacks only record what happened, and call lease_step. That looks at the lease as
@@ -109,6 +110,28 @@ struct lease_commit
     uint64_t unknown_txid; /* the last one whose outcome nobody could tell; or 0 */
 };
 
+#define OVERLAP_MAX 9
+
+struct overlap_batch
+{
+    struct commit_batch batch;
+    uint32_t last_frame;
+    uint64_t checksum, sent_at;
+};
+
+/* Batches in raft's hands behind the one that is being committed; see commit_overlap.c. */
+struct lease_overlap
+{
+    struct overlap_batch sent[OVERLAP_MAX];
+    unsigned n;
+    struct overlap_batch current; /* is being committed now; last_frame 0: that one did not overlap */
+    uint64_t doubtful_txid;       /* up to it, no client of this loan may be told "not committed" */
+    bool is_stopped;              /* until the next batch has its turn */
+    bool has_failed;              /* a batch of this loan was too large for it, or too odd */
+    struct replica_span span;     /* these two are the job's */
+    struct txn_builder builder;
+};
+
 typedef void lease_job(struct lease *l);
 
 struct lease
@@ -127,6 +150,7 @@ struct lease
     struct lease_watch watch;
     struct lease_progress progress;
     struct lease_commit commit;
+    struct lease_overlap overlap;
     struct gather gather;
 
     struct turn *queue, *holders;
@@ -278,6 +302,16 @@ void lease_commit_held(struct lease *l, const struct wire_msg *m);
 /* The step of the commit while the lease is LENT. False: there is nothing to commit. */
 bool lease_commit_step(struct lease *l);
 
+/* The end of the last pending transaction that fits into one record with those before it; or of
+ * the first. 0: no client has told of one. */
+uint32_t lease_end_of_batch(const struct lease *l, bool *any_waits);
+
+/* A transaction is pending. True: others are about to join it, and the lease will be woken. */
+bool lease_gathers(struct lease *l);
+
+/* One entry of raft's log for all of a batch. */
+int lease_join_records(const struct txn_builder *b, struct buf *out);
+
 /* Stop trying, as the database is closed. */
 void lease_commit_abort(struct lease *l);
 
@@ -303,6 +337,27 @@ void lease_parcel_cancel(struct lease *l, int rc);
 
 /* The transaction will not be committed. */
 void lease_parcel_drop(struct lease *l);
+
+/* ---- commit_overlap.c --------------------------------------------------------------------- */
+
+bool overlap_is_possible(const struct lease *l);
+
+/* If so: how many batches may be in flight behind the first. */
+unsigned overlap_room(const struct lease *l);
+
+/* While a batch is PROPOSED: send the next one, if it is due. */
+void overlap_step(struct lease *l);
+
+/* The next batch has its turn. Returns its last frame if it was sent already, else 0. */
+uint32_t overlap_take(struct lease *l);
+
+/* In place of commit_collected, for such a batch. */
+void overlap_collected(struct lease *l, int rc);
+
+static inline bool overlap_is_current(const struct lease *l)
+{
+    return l->overlap.current.last_frame != 0;
+}
 
 /* ---- commit_hold.c ------------------------------------------------------------------------ */
 

@@ -17,6 +17,8 @@
 #include "daemon/writers/lease_impl.h"
 
 #define AWAITED_MS 1000 /* for a client that was told that it can write, and is slow to begin */
+#define LOAN_COMMITS 48
+#define LOAN_MAX_MS 1000
 #define STUCK_MS 1000
 #define FULL_MS 1000 /* between two attempts on a full disk */
 
@@ -90,6 +92,9 @@ static void serve(struct lease *l, struct turn *first)
     l->loan.pid = first->pid;
     l->loan.since = l->active_at = lease_now(l);
     l->loan.shared = l->loan.open = may_share(l, first);
+    if (lease_baton(l) != NULL) {
+        lease_baton(l)->is_distant = peers_are_far(l->node->peers);
+    }
     if (!l->loan.shared) {
         turn_grant(first);
         return;
@@ -176,10 +181,25 @@ void loan_close(struct lease *l)
     }
 }
 
+/* Closing a shared grant may cost a round trip. So between distant nodes it lasts longer, if the lock
+ * is certain to last as well: renewed, or granted by this very node. */
+static bool is_old(const struct lease *l)
+{
+    const struct node *n = l->node;
+    bool leads = l->lock.leader == n->settings.id && l->lock.term == n->view.term && n->view.ready;
+    uint64_t age_ms = lease_now(l) - l->loan.since;
+
+    if (l->lock.renewed_until == 0 && !(leads && lease_baton(l)->is_distant)) {
+        return lease_now(l) - l->lock.since >= LEASE_MS;
+    }
+    return age_ms >= LEASE_MS && (age_ms >= LOAN_COMMITS * l->gather.commit_ms || age_ms >= LOAN_MAX_MS ||
+                                  n->lame_duck || n->upkeep->disk_low);
+}
+
 /* Age alone does not close it while a batch gathers, which would split that in two. */
 static bool has_had_its_time(struct lease *l)
 {
-    uint64_t now = lease_now(l), since = l->lock.renewed_until != 0 ? l->loan.since : l->lock.since;
+    uint64_t now = lease_now(l);
     bool is_idle = lease_rules(l)->state == COMMIT_IDLE;
 
     if (l->queue != NULL || lease_is_wanted(l)) {
@@ -188,7 +208,7 @@ static bool has_had_its_time(struct lease *l)
     if (is_idle && (l->commit.waits_since != 0 || gather_expects(&l->gather, now))) {
         return false;
     }
-    return now - since >= LEASE_MS || (is_idle && now - l->active_at >= IDLE_MS);
+    return is_old(l) || (is_idle && now - l->active_at >= IDLE_MS);
 }
 
 /* The client of a large transaction counts itself in the baton only after its commit, and would
@@ -293,6 +313,12 @@ static void returned(struct lease *l)
     turns_answer(l, UINT64_MAX, FLO_LOST);
     while (l->holders != NULL) {
         turn_leave(l->holders);
+    }
+    if (l->overlap.doubtful_txid > db->applied.txid && l->overlap.doubtful_txid > l->commit.unknown_txid) {
+        l->commit.unknown_txid = l->overlap.doubtful_txid;
+    }
+    if (l->loan.shared) {
+        l->overlap = (struct lease_overlap){0};
     }
     db_done(db, DB_FOR_WRITER);
     lease_enter(l, LEASE_HELD);

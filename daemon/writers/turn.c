@@ -406,7 +406,7 @@ void turns_answer(struct lease *l, uint64_t txid, int rc)
             }
             contention_note(&l->node->contention, lease_now(l), holds_alone(t) && l->queue != NULL,
                             lease_now(l) - l->loan.since, (uv_hrtime() - t->asked_at) / 1000000);
-            answer(t, rc);
+            answer(t, rc != FLO_OK && t->txid <= l->overlap.doubtful_txid ? FLO_UNKNOWN : rc);
         }
     }
 }
@@ -416,7 +416,8 @@ void turns_answer_failed(struct lease *l)
 {
     for (struct turn *t = l->holders; t != NULL; t = t->next) {
         if (t->txid != 0) {
-            int rc = commit_outcome_of(lease_rules(l), t->txid);
+            int rc = t->txid <= l->overlap.doubtful_txid ? FLO_UNKNOWN
+                                                         : commit_outcome_of(lease_rules(l), t->txid);
             bool of_leader = l->commit.proposal.attempts > 0 &&
                              (rc == FLO_NOTFOUND || rc == FLO_CORRUPT || rc == FLO_INVALID);
 
@@ -450,7 +451,9 @@ static int late_outcome(const struct db *db, uint64_t txid, uint64_t commit_id)
     int rc = db_outcome(db, txid, commit_id);
 
     if (txid > db->applied.txid) { /* "committed" would promise that it can be read here */
-        return rc == FLO_OK || (db->lease != NULL && txid <= db->lease->commit.unknown_txid)
+        const struct lease *l = db->lease;
+
+        return rc == FLO_OK || (l != NULL && (txid <= l->commit.unknown_txid || txid <= l->overlap.doubtful_txid))
                    ? FLO_UNKNOWN : FLO_LOST;
     }
     return rc == FLO_NOTFOUND ? FLO_LOST : rc;

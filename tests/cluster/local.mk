@@ -23,6 +23,8 @@ CLUSTER_TESTS = \
     tests/cluster/test_security.py \
     tests/cluster/test_partition.py \
     tests/cluster/test_round_trips.py \
+    tests/cluster/test_forward.py \
+    tests/cluster/test_prefer.py \
     tests/cluster/test_replaced_released.py \
     tests/cluster/test_resync.py \
     tests/cluster/test_overwritten.py \

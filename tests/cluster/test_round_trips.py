@@ -1,35 +1,19 @@
 #!/usr/bin/python3
 """How many round trips a commit takes, and that no client notices the shortcuts otherwise."""
-import re
 import signal
 import statistics
 import time
 
-import faultproxy
 import releases
 import suite
+from distant import DistantTest, counter
 from harness import SqlError, wait_for
 
 INSERT = "INSERT INTO t VALUES (1)"
 FULL = 13
 
 
-def counter(node, name):
-    return int(re.search(rf"^flotilla_{name}_total (\d+)", node.http("/metrics")[1], re.M)[1])
-
-
-class DistantTest(faultproxy.PartitionTest):
-    """Node 1 leads, and all have the table t."""
-
-    trip_ms = 60
-    env = {"FLOTILLA_ELECTION": "2000"}
-
-    def setUp(self):
-        super().setUp()
-        self.proxy.set_round_trip(self.trip_ms)
-        self.cluster.make_lead(self.cluster[1])
-        self.client(1).sql("CREATE TABLE t(n)")
-        self.cluster.wait_converged(self.database)
+class RoundTripTest(DistantTest):
 
     def renewing(self, node=2):
         """A client whose last commit has renewed its node's lease."""
@@ -57,7 +41,7 @@ class DistantTest(faultproxy.PartitionTest):
 
 
 @suite.alone
-class TestThreeVoters(DistantTest):
+class TestThreeVoters(RoundTripTest):
 
     def test_a_follower_that_writes_alone_takes_one(self):
         client = self.renewing()
@@ -77,9 +61,25 @@ class TestThreeVoters(DistantTest):
 
     def test_clients_of_one_node_do_not_split_into_groups(self):
         before = counter(self.cluster[1], "proposals_committed")
-        self.write_together([1] * 4, 30)
+        self.write_together([2] * 4, 30)
         if not suite.LATE:
             self.assertLess(counter(self.cluster[1], "proposals_committed") - before, 45)
+
+    def await_overlap(self):
+        """Returns a client that keeps writing on the leader."""
+        busy, other = self.client(1, timeout=30), self.client(1, timeout=30)
+        before = counter(self.cluster[1], "overlapping_commits")
+        busy.send("transactions", "main", [INSERT], 10000)
+        wait_for("an overlap", lambda: other.sql(INSERT) or counter(self.cluster[1], "overlapping_commits") > before)
+        return busy
+
+    def test_on_the_leader_not_even_a_new_connection_waits_for_the_commit_under_way(self):
+        busy = self.await_overlap()
+        before = counter(self.cluster[1], "overlapping_commits")
+        wait_for("a first write that overlaps", lambda: self.client(1).sql(INSERT) or
+                 counter(self.cluster[1], "overlapping_commits") > before, 3)
+        busy.process.send_signal(signal.SIGUSR1)
+        self.assertEqual(busy.receive(), 0)
 
     def test_without_a_busy_timeout_nobody_is_refused_for_an_idle_lease(self):
         for node in 1, 3:
@@ -104,7 +104,7 @@ class TestThreeVoters(DistantTest):
 
 
 @suite.alone
-class TestFullLeader(DistantTest):
+class TestFullLeader(RoundTripTest):
 
     def test_a_renewed_lease_ends_when_the_other_disks_are_full(self):
         config = self.cluster.base / "full.conf"
@@ -127,7 +127,7 @@ class TestFullLeader(DistantTest):
                 node.kill(signal.SIGHUP)
 
 
-class TestVeryFar(DistantTest):
+class TestVeryFar(RoundTripTest):
     trip_ms = 160
 
     def test_linearizable_reads_are_answered(self):
@@ -136,7 +136,7 @@ class TestVeryFar(DistantTest):
         self.assertEqual(client.one("SELECT count(*) FROM t", limit=40), 0)
 
 
-class TestFiveVoters(DistantTest):
+class TestFiveVoters(RoundTripTest):
     nodes = 5
     trip_ms = 10
 
@@ -147,7 +147,7 @@ class TestFiveVoters(DistantTest):
             self.assertEqual(counter(node, "early_commits") + counter(node, "early_grants"), 0)
 
 
-class TestOlderRelease(DistantTest):
+class TestOlderRelease(RoundTripTest):
     trip_ms = 10
 
     def test_it_follows_and_leads(self):

@@ -15,6 +15,7 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     activity_look fsm_init lockq_release session_permits frames_send frames_next \
     replica_open_away replica_open_beside replica_publish_pending replica_close_guarded \
     early_commit_hear raft_guard_committed lockq_pass_on lease_keep loan_begin journal_close \
+    leader_propose_behind overlap_collected leader_reply leader_ask_lock \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

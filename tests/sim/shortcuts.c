@@ -3,9 +3,11 @@
  *   a follower hears STORED, or commits early    daemon/members/early_commit.h
  *   the lock is granted early                    daemon/leader/leader_lock.c
  *   a lease is renewed                           daemon/writers/lease.h
+ *   batches overlap                              daemon/writers/commit_overlap.c
  *
  * Each leaves two nodes with different knowledge for less than a round trip, so the fault comes at
  * that very moment. The linker sends the calls here (--wrap). */
+#include "daemon/leader/leader_impl.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/writers/lease_impl.h"
 #include "tests/sim/sim.h"
@@ -15,12 +17,13 @@
     type __wrap_##name(__VA_ARGS__); \
     type __wrap_##name(__VA_ARGS__)
 
-enum shortcut { NO_SHORTCUT, STORED, EARLY_COMMIT, EARLY_GRANT, RENEWAL };
+enum shortcut { NO_SHORTCUT, STORED, EARLY_COMMIT, EARLY_GRANT, RENEWAL, OVERLAP };
 
 static struct proc *fate;
 static enum shortcut awaited;
 static unsigned skipped; /* so many of them pass first */
 static uint64_t deaf_until;
+static uint64_t asker_txid; /* while the leader handles a PEER_LOCK */
 
 /* ---- Faults ------------------------------------------------------------------------------ */
 
@@ -64,12 +67,40 @@ static void strike(void *arg, uint64_t node)
     }
 }
 
-static void reached(enum shortcut shortcut, uint32_t follower)
+/* A long partition makes the lease give up, while the other nodes may commit all that they got. */
+static void strike_leader(void *arg, uint64_t node)
+{
+    int leader = (int)node;
+    unsigned what = (unsigned)rnd_below(6);
+
+    if (sim.healing || nodes[leader].daemon == NULL) {
+        return;
+    }
+    count(overlap_hit);
+    if (what < 2) {
+        plan_down(leader, false, rnd_between(10000, 1200000));
+    } else if (what < 4) {
+        plan_partition(leader, leader, sim.commit_timeout_ms * 1000 + 500000);
+    } else {
+        strike(arg, (node + 1) % sim.n);
+    }
+}
+
+static void reached(enum shortcut shortcut, uint32_t node)
 {
     if (shortcut == awaited && !sim.healing && skipped-- == 0) {
         awaited = NO_SHORTCUT;
         deaf_until = chance(600) ? sim.now + rnd_between(10000, 300000) : 0;
-        at(fate, chance(500) ? 0 : rnd_below(2000 + 4 * sim.distance_us), strike, NULL, follower - 1);
+        at(fate, chance(500) ? 0 : rnd_below(2000 + 4 * sim.distance_us),
+           shortcut == OVERLAP ? strike_leader : strike, NULL, node - 1);
+    }
+}
+
+static void rush(void *arg, uint64_t node)
+{
+    (void)arg;
+    if (awaited == OVERLAP) {
+        clients_rush((int)node);
     }
 }
 
@@ -84,7 +115,14 @@ static void lay_next(void *arg, uint64_t number)
     }
     awaited = (enum shortcut)rnd_between(STORED, EARLY_GRANT);
     skipped = 0;
-    if (leader >= 0 && sim.distance_us > 0 && chance(500)) {
+    if (leader >= 0 && sim.distance_us > 0 && chance(350)) {
+        awaited = OVERLAP;
+        skipped = (unsigned)rnd_below(4);
+        clients_solo(leader, 1500000);
+        for (uint64_t us = 150000; us < 900000; us += 150000) {
+            at(fate, us, rush, NULL, (uint64_t)leader);
+        }
+    } else if (leader >= 0 && sim.distance_us > 0 && chance(500)) {
         awaited = RENEWAL;
         skipped = (unsigned)rnd_below(8);
         clients_solo((leader + (int)rnd_between(1, sim.n - 1)) % (int)sim.n, 1500000);
@@ -142,6 +180,43 @@ WRAP(enum wire_keep, lease_keep, const struct lease *l, bool more_follow)
         reached(RENEWAL, l->node->settings.id);
     }
     return keep;
+}
+
+WRAP(int, leader_propose_behind, struct db *db, uint64_t grant, uint64_t commit_id, const struct buf *records)
+{
+    int rc = __real_leader_propose_behind(db, grant, commit_id, records);
+
+    if (rc == FLO_OK) {
+        count(overlapped);
+        reached(OVERLAP, db->node->settings.id);
+    }
+    return rc;
+}
+
+/* Both ways to collect a batch agree, and whatever ends it now leaves it in doubt. */
+WRAP(void, overlap_collected, struct lease *l, int rc)
+{
+    __real_overlap_collected(l, rc);
+    if (!lease_rules(l)->in_doubt || (rc == FLO_OK && lease_rules(l)->state != COMMIT_READY)) {
+        broken("node %u: a batch that overlapped is not the same in its turn", l->node->settings.id);
+    }
+}
+
+/* A guest that is ahead of the leader is not sent back by a resync. */
+WRAP(void, leader_reply, struct leader *l, uint32_t to, uint64_t request, int rc, uint64_t txid, const char *text)
+{
+    if (rc == FLO_STALE && asker_txid > txid) {
+        broken("a guest at %llu is told to resync to %llu", (unsigned long long)asker_txid,
+               (unsigned long long)txid);
+    }
+    __real_leader_reply(l, to, request, rc, txid, text);
+}
+
+WRAP(void, leader_ask_lock, struct leader *l, uint32_t from, const struct wire_msg *m)
+{
+    asker_txid = leader_is_ready(l) && leader_now() + 1 == (int)l->node->settings.id ? m->peer_lock.txid : 0;
+    __real_leader_ask_lock(l, from, m);
+    asker_txid = 0;
 }
 
 /* A transaction that begins under a renewed lease sees every commit. */

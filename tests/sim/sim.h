@@ -56,7 +56,7 @@
     X(write_beside) X(outcome_beside)                                        \
     X(guest_proposed_several) X(guest_proposed_again) X(guest_resync)        \
     X(committed_early) X(acknowledgement_overtaken) X(granted_early)         \
-    X(began_under_renewal) X(shortcut_hit)                                   \
+    X(began_under_renewal) X(shortcut_hit) X(overlapped) X(overlap_hit)      \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
 #define SIM_LIVENESS_COUNTERS(X)                                             \
     X(sick_leader) X(sick_follower) X(sick_with_lock) X(sick_node_tried)     \

@@ -49,6 +49,8 @@ UNIT_TESTS = \
     tests/unit/test_leader_link \
     tests/unit/test_early_rules \
     tests/unit/test_gather \
+    tests/unit/test_prefer_rules \
+    tests/unit/test_traffic \
     tests/unit/test_lag \
     tests/unit/test_lease \
     tests/unit/test_link \

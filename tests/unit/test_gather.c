@@ -23,10 +23,12 @@ static void patience_grows_with_commits_but_not_with_one_stall(void **state)
                   slow = after_commits(900, 900);
 
     (void)state;
-    assert_int_equal(gather_patience_ms(&far, false), 5);
-    assert_int_equal(gather_patience_ms(&far, true), 40);
-    assert_int_equal(gather_patience_ms(&stalled, true), GATHER_LEAST_MS);
-    assert_int_equal(gather_patience_ms(&slow, false), GATHER_MOST_MS);
+    assert_int_equal(gather_patience_ms(&far, false, 100), 5);
+    assert_int_equal(gather_patience_ms(&far, true, 100), 40);
+    assert_int_equal(gather_patience_ms(&stalled, true, 100), GATHER_LEAST_MS);
+    assert_int_equal(gather_patience_ms(&slow, false, 100), GATHER_MOST_MS);
+    gather_returned(&far, &(struct gather_client){0}, 99);
+    assert_int_equal(gather_patience_ms(&far, false, 100), 10);
 }
 
 static void only_clients_that_came_back_promptly_are_expected(void **state)

@@ -766,6 +766,22 @@ static void nothing_is_renewed_beside_an_older_release_or_a_waiting_node(void **
     assert_int_equal(lease_keep(l, false), WIRE_KEEP_NOT);
 }
 
+/* Clients recover one batch's worth at once, and take what is behind it for lost. */
+static void no_more_is_in_flight_than_fits_into_one_batch(void **state)
+{
+    static struct turn pending[COMMIT_BATCH_MAX + 5];
+    struct lease l = {.db = w.f->db};
+    bool any_waits = false;
+
+    (void)state;
+    for (unsigned i = 0; i < COMMIT_BATCH_MAX + 5; i++) {
+        pending[i] = (struct turn){.next = l.holders, .txid = l.db->applied.txid + 1 + i,
+                                   .last_frame = l.db->wal_frames + 1 + i};
+        l.holders = &pending[i];
+    }
+    assert_int_equal(lease_end_of_batch(&l, &any_waits), l.db->wal_frames + COMMIT_BATCH_MAX);
+}
+
 int main(void)
 {
 #define T(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -800,6 +816,7 @@ int main(void)
         T(a_renewal_counts_from_sending_and_ends_before_a_claim_would),
         T(a_renewal_ends_with_its_term),
         T(nothing_is_renewed_beside_an_older_release_or_a_waiting_node),
+        T(no_more_is_in_flight_than_fits_into_one_batch),
         T(what_the_leader_refuses_is_not_applied),
         T(the_beginning_of_what_is_given_up_is_applied),
     };

@@ -1,0 +1,97 @@
+/* See prefer.h. */
+#include "daemon/leader/prefer.h"
+
+#include "daemon/base/node.h"
+#include "daemon/db/upkeep.h"
+#include "daemon/leader/leader.h"
+#include "daemon/leader/membership.h"
+#include "daemon/members/voters.h"
+
+#define BEHIND_ENTRIES 1024 /* more than can be in flight */
+
+static bool is_named(const struct node *n, uint32_t id)
+{
+    const struct node_list *list = &n->settings.prefer_leader;
+
+    for (unsigned i = 0; i < list->n; i++) {
+        if (list->ids[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_caught_up(struct node *n, const struct peer *p)
+{
+    raft_index stored;
+
+    for (unsigned i = 0; i < p->n_dbs; i++) {
+        if (p->dbs[i].health == DB_DESYNCED) {
+            return false;
+        }
+    }
+    return p->n_behind == 0 && p->leader_term == n->view.term &&
+           raft_match_index(&n->raft, p->id, &stored) == 0 &&
+           stored + BEHIND_ENTRIES >= raft_last_index(&n->raft);
+}
+
+/* NULL: it could lead now. */
+static const char *obstacle(struct node *n, uint32_t id)
+{
+    const struct peer *p = peers_find(n->peers, id);
+
+    if (p == NULL || voters_role(n, id) != RAFT_VOTER) {
+        return "it is no voter of this cluster";
+    }
+    if (p->link == NULL) {
+        return "it is not connected";
+    }
+    if (p->version < WIRE_EARLY_VERSION) {
+        return "it runs an older release";
+    }
+    if (p->lame_duck) {
+        return "it is draining";
+    }
+    if (!reach_could_lead(n, p)) {
+        return "it is sick, or its disk is slow or nearly full";
+    }
+    if (!p->health.wants_to_lead) {
+        return "its own prefer-leader does not name it, or it is short of disk space";
+    }
+    if (!has_caught_up(n, p)) {
+        return "it is catching up";
+    }
+    return reach_would_keep(&n->leader->reach, n, p) ? NULL : "another node is better connected";
+}
+
+static uint32_t candidate(struct node *n)
+{
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        const struct peer *p = &n->peers->list[i];
+
+        if (p->health.wants_to_lead && obstacle(n, p->id) == NULL) {
+            return p->id;
+        }
+    }
+    return 0;
+}
+
+void prefer_tick(struct prefer *p, struct node *n)
+{
+    bool is_preferred = is_named(n, n->settings.id);
+    bool yields = !is_preferred && leader_serves(n->leader) && !n->lame_duck;
+    uint32_t to = yields ? candidate(n) : 0;
+
+    n->wants_to_lead = is_preferred && !n->upkeep->disk_low && !n->upkeep->log_full;
+    p->unmet = to;
+    p->why = "it takes over once it has been well for a while";
+    if (yields && to == 0 && n->settings.prefer_leader.n > 0) {
+        p->unmet = n->settings.prefer_leader.ids[0];
+        p->why = obstacle(n, p->unmet);
+    }
+    if (to != 0 && (n->transferring || n->membership->active)) {
+        p->why = "a change of members or of the leader is under way";
+    } else if (prefer_is_due(&p->watch, to, uv_now(n->loop))) {
+        (void)voters_transfer(n, to, "prefer-leader names that node"); /* else it is tried again */
+    }
+}
