@@ -25,6 +25,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
 #include "daemon/db/upkeep.h"
+#include "daemon/http/forward.h"
 #include "daemon/kv/kv.h"
 #include "daemon/kv/kv_sql.h"
 #include "daemon/leader/membership.h"
@@ -234,6 +235,13 @@ void kv_job_refuse(struct kv_job *job, unsigned status, const char *code, const 
 
 uint64_t kv_job_age(const struct kv_job *job)
 {
+    (void)job;
+    return 0;
+}
+
+uint32_t forward_target(struct node *n, const struct kv_job *job)
+{
+    (void)n;
     (void)job;
     return 0;
 }
