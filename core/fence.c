@@ -18,6 +18,7 @@
 #define FENCE_BYTES 16
 #define BATON_AT 64
 #define FILE_BYTES 4096
+#define LINE_AT FILE_BYTES
 
 static const char magic[8] = {'F', 'L', 'O', 'F', 'E', 'N', 'C', '1'};
 
@@ -154,13 +155,23 @@ void fence_unlock(struct fence *f)
     (void)set_lock(f->fd, 0, F_UNLCK);
 }
 
-int fence_try_next(struct fence *f)
+int fence_try_next(struct fence *f, int64_t came_us)
 {
+    struct flock earlier = {.l_type = F_WRLCK, .l_whence = SEEK_SET, .l_start = LINE_AT, .l_len = came_us};
+
+    if (set_lock(f->fd, LINE_AT + came_us, F_RDLCK) != FLO_OK || fcntl(f->fd, F_OFD_GETLK, &earlier) != 0) {
+        return FLO_IO;
+    }
+    if (earlier.l_type != F_UNLCK) {
+        (void)set_lock(f->fd, 1, F_UNLCK); /* an earlier one is back from looking for its daemon */
+        return FLO_BUSY;
+    }
     return set_lock(f->fd, 1, F_WRLCK);
 }
 
-void fence_leave_next(struct fence *f)
+void fence_leave_line(struct fence *f, int64_t came_us)
 {
+    (void)set_lock(f->fd, LINE_AT + came_us, F_UNLCK);
     (void)set_lock(f->fd, 1, F_UNLCK);
 }
 

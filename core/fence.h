@@ -84,10 +84,11 @@ bool fence_is_whole(const struct fence *f);
 int fence_try_lock(struct fence *f);
 void fence_unlock(struct fence *f);
 
-/* A lock on byte 1, for those that want the files while the daemon is away: who has it
- * comes next, and not whoever was there just now. FLO_OK, FLO_BUSY, FLO_IO. */
-int fence_try_next(struct fence *f);
-void fence_leave_next(struct fence *f);
+/* The line of those that want the files while the daemon is away. Each locks the byte that is as far
+ * beyond the file's end as the time of its coming. The first of them also takes byte 1, which is all
+ * that older releases look at. FLO_OK: this one is next; FLO_BUSY, FLO_IO. */
+int fence_try_next(struct fence *f, int64_t came_us);
+void fence_leave_line(struct fence *f, int64_t came_us);
 
 /* Transactions behind the last commit are to stay until their clients know what becomes of
  * them. Is there such a one? FLO_BUSY: yes; FLO_OK, FLO_IO. */

@@ -85,7 +85,8 @@ struct wire_blob
  * may answer FLO_STALE to get an old snapshot out of the WAL. Answer: GRANT or
  * RESULT (FLO_BUSY, FLO_FULL, FLO_NOLEADER, FLO_DESYNCED, FLO_STALE, …). FLO_BUSY with txid
  * WIRE_IN_USE: another client is in a write transaction, so the lock is not about to be free.
- * WIRE_UPKEEP: only the node's own work was in the way; a request with timeout_ms 0 waits for it. */
+ * WIRE_UPKEEP: no writer is known to be in the way, only the node's own work or the network.
+ * A request with timeout_ms 0 waits for those. */
 #define WIRE_LOCK(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
 #define WIRE_IN_USE UINT64_MAX
 #define WIRE_UPKEEP (UINT64_MAX - 1)

@@ -17,7 +17,6 @@
 #include "core/this_process.h"
 #include "ext/lock_impl.h"
 
-#define FILES_MS 50       /* for fence and WRITE lock; then look for a daemon */
 #define NEXT_MS 25        /* for who is next; it may have been stopped */
 #define LEADER_MS 100     /* to find a leader; then look for a daemon */
 #define WAL_FRAMES_MAX 4000 /* then it is begun anew: no daemon does it */
@@ -105,7 +104,7 @@ static int opened(struct replicated *r, struct failover *s, int rc)
 int failover_open(struct replicated *r, struct failover *s, bool has_fence, int64_t deadline)
 {
     int64_t left = deadline - client_now();
-    unsigned ms = left < 0 ? 0 : left < FILES_MS ? (unsigned)left : FILES_MS;
+    unsigned ms = left < 0 ? 0 : left < FAILOVER_FILES_MS ? (unsigned)left : FAILOVER_FILES_MS;
 
     failover_close(s);
     inside = true;
@@ -368,20 +367,21 @@ static bool files_are_free(struct replicated *r)
 }
 
 /* Others of this directory may stand in, too, one transaction after the other, and one
- * that never pauses would always be there first. So one of those that wait is next. */
-static bool wait_for_files(struct replicated *r, int64_t deadline)
+ * that never pauses would always be there first. So they wait in line. */
+static bool wait_for_files(struct replicated *r, int64_t came_us, int64_t deadline)
 {
-    int64_t begun = client_now();
-    bool next = false;
+    int64_t begun = client_now(), used_at = begun;
 
     for (;;) {
         int64_t now = client_now();
+        bool is_next = fence_try_next(&r->fence, came_us) == FLO_OK;
 
-        next = next || fence_try_next(&r->fence) == FLO_OK;
-        if ((next || now >= begun + NEXT_MS) && files_are_free(r)) {
+        if (!files_are_free(r)) {
+            used_at = now;
+        } else if (is_next || now >= used_at + NEXT_MS) {
             return true;
         }
-        if (now >= begun + FILES_MS || now >= deadline) {
+        if (now >= begun + FAILOVER_FILES_MS || now >= deadline) {
             return false;
         }
         client_sleep(1);
@@ -393,9 +393,10 @@ int failover_open_free(struct replicated *r, struct failover *s, int64_t deadlin
     int rc = lock_fence_ready(r);
 
     if (rc == FLO_OK) {
-        rc = wait_for_files(r, deadline) ? failover_open(r, s, false, deadline)
-                                         : FLO_BUSY;
-        fence_leave_next(&r->fence);
+        s->came_us = s->came_us != 0 ? s->came_us : now_us();
+        rc = wait_for_files(r, s->came_us, deadline) ? failover_open(r, s, false, deadline) : FLO_BUSY;
+        fence_leave_line(&r->fence, s->came_us);
+        s->came_us = rc == FLO_BUSY ? s->came_us : 0;
     }
     return rc;
 }

@@ -34,6 +34,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#define FAILOVER_FILES_MS 50 /* a wait for fence and WRITE lock; then it looks for a daemon */
+
 struct replicated;
 struct failover;
 

@@ -25,6 +25,7 @@
 #include "core/error.h"
 #include "core/handshake.h"
 
+#define CONNECT_TRIPS 3 /* TCP, the handshake, the greeting */
 #define PAUSE_FIRST_MS 5
 #define PAUSE_MAX_MS 20 /* a new leader waits 250 ms for claims */
 
@@ -366,14 +367,26 @@ static int shake_hands(struct leader_link *g, const struct link_member *m, struc
     return rc == FLO_OK ? FLO_OK : leader_link_fail_frames(g, rc);
 }
 
-static int reach(struct leader_link *g, struct link_member *m, bool encrypts, int64_t deadline)
+static int64_t round_trip_ms(int fd)
+{
+    struct tcp_info info;
+    socklen_t n = sizeof info;
+
+    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 ? info.tcpi_rtt / 1000 : 0;
+}
+
+/* The deadline is for the node, so it is moved by the time that the network takes. */
+static int reach(struct leader_link *g, struct link_member *m, bool encrypts, int64_t *deadline)
 {
     struct secure *secure = encrypts ? malloc(sizeof *secure) : NULL;
     int rc = encrypts && (secure == NULL || sodium_init() < 0)
                  ? leader_link_fail(g, FLO_NOMEM, flo_strerror(FLO_NOMEM), "")
-                 : open_link(g, m, deadline);
+                 : open_link(g, m, *deadline);
 
-    rc = rc == FLO_OK ? shake_hands(g, m, &secure, deadline) : rc;
+    if (rc == FLO_OK) {
+        *deadline += CONNECT_TRIPS * round_trip_ms(g->frames.fd);
+        rc = shake_hands(g, m, &secure, *deadline);
+    }
     free(secure);
     return rc;
 }
@@ -426,11 +439,11 @@ static int try_member(struct leader_link *g, struct link_member *m)
         return leader_link_fail(g, FLO_OPENLY, "cannot read guest.key, to encrypt with", g->dir);
     }
     if (g->has_key) {
-        rc = reach(g, m, true, deadline);
+        rc = reach(g, m, true, &deadline);
     }
     /* A node without a certificate does not know this kind of hello. */
     if (rc == FLO_PROTOCOL && !g->tls_only) {
-        rc = reach(g, m, false, deadline);
+        rc = reach(g, m, false, &deadline);
     }
     if (rc == FLO_OK) {
         rc = hear_greeting(g, m, deadline);

@@ -207,6 +207,7 @@ static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *i
     int pause = RETRY_FIRST_MS;
 
     for (;;) {
+        int64_t begun = client_now();
         int rc = lock_anywhere(r, answer, interrupted);
         int64_t left = r->deadline - client_now();
 
@@ -218,7 +219,9 @@ static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *i
             r->queuing == QUEUE_IN_USE) {
             return rc;
         }
-        client_sleep(pause < left ? pause : (int)left);
+        if (client_now() - begun < FAILOVER_FILES_MS) { /* else a guest would miss its turn */
+            client_sleep(pause < left ? pause : (int)left);
+        }
         pause = pause * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : pause * 2;
     }
 }

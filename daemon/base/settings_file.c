@@ -153,7 +153,8 @@ static int read_setting(const struct source *s, const config_setting_t *value)
 
     snprintf(where, sizeof where, "%.200s:%u", s->path, config_setting_source_line(value));
     if (i == N_SETTINGS) {
-        return settings_fail("%s: unknown setting \"%s\"", where, key);
+        return settings_fail("%s: unknown setting \"%s\"%s", where, key,
+                             strchr(key, '-') != NULL ? ": in a file, write _ instead of -" : "");
     }
     if (!value_text(value, text, sizeof text)) {
         return settings_fail("%s: %s must be a number or a \"text\"", where, key);

@@ -101,7 +101,7 @@ void db_set_state(struct db *db, enum db_state state)
     catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */
     db_seed_end(db);
     log_event(is_news || !db->has_slept ? LOG_INFO : LOG_DEBUG, "replica_state",
-              "db=%s state=%s txid=%llu why=%s", log_db(db->name), db_state_name(db),
+              "db=%s state=%s txid=%llu why=%s", log_db(db->name), log_quote(db_state_name(db)),
               (unsigned long long)db->applied.txid,
               log_quote(state == DB_IS_DESYNCED ? db->why : ""));
     if (is_news && db->node->catalog->rows.n <= CATALOG_LISTED) {

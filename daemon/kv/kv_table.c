@@ -89,6 +89,7 @@ static int attempt(struct kv_sql *k, void *data)
     const struct kv_request *r = k->run.r;
     int rc = kv_table_open(k, k->run.deadline);
 
+    *t->a = (struct kv_answer){.slot = t->a->slot};
     if (rc != FLO_OK) {
         return rc == FLO_BUSY ? SQLITE_BUSY : SQLITE_ERROR;
     }
@@ -101,6 +102,7 @@ void kv_table_run(struct kv_sql *k, struct kv_answer *a)
     struct table_request t = {.a = a, .unsure = r->again && r->op > KV_GET};
     int rc = SQLITE_OK;
 
+    k->run.may_share = !t.unsure; /* only committed rows can end the doubt */
     if ((r->op != KV_POST && r->op != KV_PUT) ||
         kv_body_parse(r->body, r->op == KV_POST, &t.body, a)) {
         rc = kv_attempts(k, attempt, &t, a);

@@ -6,6 +6,8 @@
  *   note its number           in kv_state, the row of this node and slot
  *   COMMIT
  *
+ * The first attempt is pipelined. If it changes nothing, it is repeated on committed data.
+ *
  * The number makes the answer exact after a SIGKILL: the same request is given to the same slot of
  * the next process, marked `again`, before any other, and finds under the write lock whether its
  * number is the last one noted.

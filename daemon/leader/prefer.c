@@ -61,7 +61,9 @@ static const char *obstacle(struct node *n, uint32_t id)
     if (!has_caught_up(n, p)) {
         return "it is catching up";
     }
-    return reach_would_keep(&n->leader->reach, n, p) ? NULL : "another node is better connected";
+    return reach_would_keep(&n->leader->reach, n, p)
+               ? NULL
+               : "it has lost a link to another node, or one was slow in the last 5 minutes";
 }
 
 static uint32_t candidate(struct node *n)
@@ -84,7 +86,7 @@ void prefer_tick(struct prefer *p, struct node *n)
 
     n->wants_to_lead = is_preferred && !n->upkeep->disk_low && !n->upkeep->log_full;
     p->unmet = to;
-    p->why = "it takes over once it has been well for a while";
+    p->why = "it takes over once it has been well for 5 s, or up to 320 s after repeated handovers";
     if (yields && to == 0 && n->settings.prefer_leader.n > 0) {
         p->unmet = n->settings.prefer_leader.ids[0];
         p->why = obstacle(n, p->unmet);

@@ -331,6 +331,8 @@ static void progress(struct peer *peer, const struct wire_msg *m)
         peer->n_far = peer->latency_ms >= PEER_FAR_MS ? peer->n_far + 1 : 0;
         if (peer->n_far <= 2 || peer->latency_ms < peer->least_far_ms) { /* the first may be half near */
             peer->least_far_ms = peer->latency_ms;
+        } else if (peer->latency_ms > peer->least_far_ms * PEER_FAR_GROWTH) {
+            peer->least_far_ms *= PEER_FAR_GROWTH;
         }
     }
     peer->echo_us = m->progress.sent_us;

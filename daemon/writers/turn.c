@@ -10,6 +10,7 @@
 #define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
 #define UPKEEP_MAX_MS 3600000 /* that wait is prolonged while the node's upkeep makes progress */
 #define EXCUSED_MS 250    /* after the upkeep, to get the lock from the leader */
+#define SHORT_TIMEOUT_MS 400 /* two long round trips */
 #define LINGER_MAX_MS 100
 
 /* ---- Places ------------------------------------------------------------------------------ */
@@ -200,11 +201,18 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
                                               : "this node's replica lags behind";
 }
 
+/* Even a free lock takes a round trip or two, and no busy timeout should do worse than none. */
+static bool is_behind_network(const struct turn *t, const struct lease *l)
+{
+    return (l->state == LEASE_ASKING || l->state == LEASE_HELD) &&
+           t->deadline - t->since <= SHORT_TIMEOUT_MS && t->node->view.ready && peers_are_far(t->node->peers);
+}
+
 static void refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
 {
     struct lease *l = db->lease;
     bool is_excused = !t->if_free && l->queue == t && !is_taken(l, t) &&
-                      (lease_now(l) < t->excused_until || is_behind_upkeep(t));
+                      (lease_now(l) < t->excused_until || is_behind_upkeep(t) || is_behind_network(t, l));
     wire_str text;
 
     refuse(t, db, FLO_BUSY, is_excused ? WIRE_UPKEEP : txid, why_busy(t, l, text));

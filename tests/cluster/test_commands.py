@@ -131,6 +131,7 @@ class TestRestoreUnknown(CommandTest):
         self.fill_table()
         leader = self.cluster.leader()
         others = [n for n in self.cluster if n is not leader]
+        self.client(leader).sql("DELETE FROM t WHERE 0")  # no follower keeps the lock
         for n in others:
             n.kill(signal.SIGSTOP)
         told = self.run_cli("restore", self.source(1), self.database, "--yes", "--timeout", 2,

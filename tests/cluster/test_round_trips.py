@@ -1,13 +1,17 @@
 #!/usr/bin/python3
 """How many round trips a commit takes, and that no client notices the shortcuts otherwise."""
+import concurrent.futures
+import itertools
 import signal
 import statistics
 import time
+import uuid
 
 import releases
 import suite
 from distant import DistantTest, counter
-from harness import SqlError, wait_for
+from harness import wait_for
+from test_kv import Connection
 
 INSERT = "INSERT INTO t VALUES (1)"
 FULL = 13
@@ -81,9 +85,10 @@ class TestThreeVoters(RoundTripTest):
         busy.process.send_signal(signal.SIGUSR1)
         self.assertEqual(busy.receive(), 0)
 
-    def test_without_a_busy_timeout_nobody_is_refused_for_an_idle_lease(self):
-        for node in 1, 3:
-            impatient = self.client(node, timeout=0)
+    def test_no_busy_timeout_is_too_short_for_an_idle_lease(self):
+        for node, timeout in itertools.product((1, 3), (0, 0.02, 0.09)):
+            self.client(node).sql(INSERT)
+            impatient = self.client(node, timeout=timeout)
             self.renewing().sql(INSERT)
             impatient.sql(INSERT)
 
@@ -94,13 +99,19 @@ class TestThreeVoters(RoundTripTest):
         busy.process.send_signal(signal.SIGUSR1)
         self.assertEqual(busy.receive(), 0)
 
-    def test_a_busy_timeout_below_the_round_trip_is_named(self):
-        client = self.client(2, timeout=0.02)
-
-        def is_named():
-            self.assertRaises(SqlError, client.sql, INSERT)
-            return "round trip" in str(self.cluster[2].http("/events")[1])
-        wait_for("the cause", is_named)
+    def test_guests_write_in_the_order_of_their_coming(self):
+        guests = [self.client(3, timeout=30) for _ in range(5)]
+        for guest in guests:
+            guest.sql("SELECT * FROM t")
+        self.cluster[3].kill()
+        for i, guest in enumerate(guests):
+            guest.send("repeat", "main", f"INSERT INTO t VALUES ({i})", 8)
+        for guest in guests:
+            self.assertEqual(guest.receive(60), 8)
+        self.revive()
+        order = [n for n, in self.client(1).sql("SELECT n FROM t ORDER BY rowid")]
+        in_turn = sum(a == b for a, b in zip(order, order[len(guests):]))
+        self.assertGreater(in_turn, len(order) / 2, order)
 
 
 @suite.alone
@@ -125,6 +136,25 @@ class TestFullLeader(RoundTripTest):
             config.write_text("")
             for node in others:
                 node.kill(signal.SIGHUP)
+
+
+@suite.alone
+class TestKeyValue(RoundTripTest):
+    env = {**RoundTripTest.env, "FLOTILLA_KV": "kv"}
+
+    def test_writes_share_commits_and_one_of_two_rivals_wins(self):
+        ids = [str(uuid.uuid4()) for _ in range(64)]
+
+        def post(n):
+            c = Connection(self.cluster[2])
+            self.addCleanup(c.close)
+            return c.ask("POST", "/api/kv", {"key": "k", "value": str(n)}, {"Idempotency-Key": ids[n % 64]}).status
+
+        with concurrent.futures.ThreadPoolExecutor(16) as pool:
+            self.assertEqual(sorted(pool.map(post, (0, 64))), [201, 409])
+            before = counter(self.cluster[1], "proposals_committed")
+            self.assertEqual(set(pool.map(post, range(1, 64))), {201})
+        self.assertLess(counter(self.cluster[1], "proposals_committed") - before, 48)
 
 
 class TestVeryFar(RoundTripTest):

@@ -272,8 +272,10 @@ class TestWriter(ScrubTest):
         self.fill(database=database)
         rot(self.into_the_file(node, database))
         update = "UPDATE t SET v = v || 'more' WHERE id = 1000"
-        with self.assertRaises(harness.SqlError) as e:
-            self.client(node, database).sql(update)
+        client = self.client(node, database)
+        with self.assertRaises(harness.SqlError) as e:  # a single statement might be rerun
+            client.call("how_long", "main", ["BEGIN IMMEDIATE", update, "COMMIT"])
+        client.sql("ROLLBACK")
         self.assertEqual(e.exception.primary, harness.BUSY)
         with harness.Timed() as t:
             self.client(node, database, timeout=20).sql(update)

@@ -406,7 +406,7 @@ static void bad_files(void **state)
     refused_in_file("heartbeat = 50;\nnonsense = 1;\n",
                     "/conf:2: unknown setting \"nonsense\"");
     refused_in_file("max-clients = 1;\n",
-                    "/conf:1: unknown setting \"max-clients\"");
+                    "/conf:1: unknown setting \"max-clients\": in a file, write _ instead of -");
     refused_in_file("\n\nheartbeat = 5;\n", "/conf:3: heartbeat must be between");
     refused_in_file("heartbeat = true;\n", "/conf:1: heartbeat must be a number");
     refused_in_file("heartbeat = [1];\n", "/conf:1: heartbeat must be a number");
