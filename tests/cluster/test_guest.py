@@ -555,8 +555,10 @@ class TestStandingIn(GuestTest):
         self.ok(holder("commit", self.database, 1))
 
 
+@suite.alone
 class TestNotReading(GuestTest):
-    """Guests that ask for much and do not take it."""
+    """Guests that ask for much and do not take it. The leader must reach its bounds within the
+    10 s after which the kernel closes such a link, so it needs a free core."""
 
     # A heartbeat may come as late as a sanitized build sends it.
     env = {"FLOTILLA_ELECTION": str(500 * harness.SLOWNESS)}
