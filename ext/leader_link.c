@@ -177,9 +177,9 @@ static int lock(struct leader_link *g, struct wire_msg *m, int64_t deadline,
     struct leader_grant got;
     int rc = send_request(g, m);
 
-    deadline += ANSWER_SLACK_MS;
+    /* The leader enforces the timeout. An early CANCEL would end its wait for an idle lease. */
     if (rc == FLO_OK) {
-        rc = receive(g, &c, m->peer_lock.timeout_ms == 0 ? with_grace(deadline) : deadline);
+        rc = receive(g, &c, with_grace(deadline + ANSWER_SLACK_MS));
     }
     rc = rc == FLO_TIMEOUT ? cancel(g, &c, frames_now() + g->grace_ms) : rc;
     if (rc != FLO_OK || c.answer.type != MSG_PEER_GRANT) {

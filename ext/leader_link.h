@@ -136,7 +136,8 @@ int leader_link_members(struct leader_link *g);
 int leader_link_connect(struct leader_link *g, int64_t deadline);
 
 /* Wait in the leader's queue for the write lock, timeout_ms at most (0: only if
- * it is free), until deadline at the latest. txid: where the replica is. The
+ * it is free). An unanswered request is cancelled at the deadline, but not within
+ * GUEST_GRACE_MS. txid: where the replica is. The
  * records after it come through on_entry, before FLO_OK with *grant. FLO_STALE:
  * the leader has not all of them any more: leader_link_resync, and ask again.
  * FLO_BUSY: not in time, or interrupted. A grant that crosses the cancelling is

@@ -92,6 +92,20 @@ class TestThreeVoters(RoundTripTest):
             self.renewing().sql(INSERT)
             impatient.sql(INSERT)
 
+    def test_no_busy_timeout_is_too_short_for_a_guest_that_writes_alone(self):
+        guests = {timeout: self.client(3, timeout=timeout) for timeout in (30, 0, 0.02, 0.09)}
+        for guest in guests.values():
+            guest.sql("SELECT * FROM t")
+        self.cluster[3].kill()
+        for timeout, guest in guests.items():
+            with self.subTest(timeout=timeout, lock="free"):
+                guest.sql(INSERT)
+                guest.sql(INSERT)
+            with self.subTest(timeout=timeout, lock="in an idle lease"):
+                self.renewing().sql(INSERT)
+                guest.sql(INSERT)
+        self.revive()
+
     def test_a_lease_that_keeps_renewing_gives_way(self):
         busy = self.renewing()
         busy.send("transactions", "main", [INSERT], 10000)
