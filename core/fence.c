@@ -163,7 +163,7 @@ int fence_try_next(struct fence *f, int64_t came_us)
         return FLO_IO;
     }
     if (earlier.l_type != F_UNLCK) {
-        (void)set_lock(f->fd, 1, F_UNLCK); /* an earlier one is back from looking for its daemon */
+        (void)set_lock(f->fd, 1, F_UNLCK); /* in case this guest was first until now */
         return FLO_BUSY;
     }
     return set_lock(f->fd, 1, F_WRLCK);

@@ -84,9 +84,9 @@ bool fence_is_whole(const struct fence *f);
 int fence_try_lock(struct fence *f);
 void fence_unlock(struct fence *f);
 
-/* The line of those that want the files while the daemon is away. Each locks the byte that is as far
- * beyond the file's end as the time of its coming. The first of them also takes byte 1, which is all
- * that older releases look at. FLO_OK: this one is next; FLO_BUSY, FLO_IO. */
+/* While the daemon is away, guests wait in line for the replica's files. Each guest locks one byte
+ * past the end of the fence file, with its arrival time as the offset. The earliest guest also locks
+ * byte 1, the only byte that older releases check. FLO_OK: the caller is next; FLO_BUSY, FLO_IO. */
 int fence_try_next(struct fence *f, int64_t came_us);
 void fence_leave_line(struct fence *f, int64_t came_us);
 

@@ -2,6 +2,8 @@
 #include "core/frames.h"
 
 #include <errno.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
@@ -29,6 +31,14 @@ void frames_sleep(int ms)
     struct timespec t = {.tv_sec = ms / 1000,
                          .tv_nsec = (long)(ms % 1000) * 1000000};
     nanosleep(&t, NULL);
+}
+
+double frames_round_trip_ms(int fd)
+{
+    struct tcp_info info;
+    socklen_t n = sizeof info;
+
+    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 ? info.tcpi_rtt / 1000.0 : -1;
 }
 
 int frames_wait(int fd, short events, int64_t deadline)

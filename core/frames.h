@@ -47,6 +47,9 @@ void frames_sleep(int ms);
 /* Wait for events on a descriptor: 1 ready, 0 the deadline passed. */
 int frames_wait(int fd, short events, int64_t deadline);
 
+/* The kernel's estimate of a TCP socket's round trip; negative for any other descriptor. */
+double frames_round_trip_ms(int fd);
+
 void frames_init(struct frames *f);
 
 /* From now on this connected, non-blocking socket is spoken on. */

@@ -366,8 +366,8 @@ static bool files_are_free(struct replicated *r)
     return rc == SQLITE_OK;
 }
 
-/* Others of this directory may stand in, too, one transaction after the other, and one
- * that never pauses would always be there first. So they wait in line. */
+/* The guests of one directory wait in line. Otherwise a guest that never pauses between its
+ * transactions would always get the files first. */
 static bool wait_for_files(struct replicated *r, int64_t came_us, int64_t deadline)
 {
     int64_t begun = client_now(), used_at = begun;

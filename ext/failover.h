@@ -34,7 +34,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define FAILOVER_FILES_MS 50 /* a wait for fence and WRITE lock; then it looks for a daemon */
+/* How long a guest waits for the fence and the WRITE lock before it checks for its daemon again. */
+#define FAILOVER_FILES_MS 50
 
 struct replicated;
 struct failover;

@@ -29,7 +29,7 @@ struct failover
     struct parcel parcel;           /* its pages, if they are many */
     bool committed;                 /* a held transaction is, and SQLite publishes it */
     bool interrupted; /* while it waited for the lock, by sqlite3_interrupt() */
-    int64_t came_us;  /* its place in the line for the files; 0: none */
+    int64_t came_us;  /* when this guest began to wait for the files; 0: not waiting */
     int64_t wal_at;   /* the last attempt to begin the WAL anew */
     bool wal_bounced; /* the writer was sent to take a fresh snapshot for it */
 };

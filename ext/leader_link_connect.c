@@ -25,7 +25,7 @@
 #include "core/error.h"
 #include "core/handshake.h"
 
-#define CONNECT_TRIPS 3 /* TCP, the handshake, the greeting */
+#define CONNECT_TRIPS 3 /* one round trip each for TCP, our handshake and the greeting */
 #define PAUSE_FIRST_MS 5
 #define PAUSE_MAX_MS 20 /* a new leader waits 250 ms for claims */
 
@@ -367,15 +367,7 @@ static int shake_hands(struct leader_link *g, const struct link_member *m, struc
     return rc == FLO_OK ? FLO_OK : leader_link_fail_frames(g, rc);
 }
 
-static int64_t round_trip_ms(int fd)
-{
-    struct tcp_info info;
-    socklen_t n = sizeof info;
-
-    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &n) == 0 ? info.tcpi_rtt / 1000 : 0;
-}
-
-/* The deadline is for the node, so it is moved by the time that the network takes. */
+/* Extends *deadline by the network's delay, so that a distant node has as long to answer as a near one. */
 static int reach(struct leader_link *g, struct link_member *m, bool encrypts, int64_t *deadline)
 {
     struct secure *secure = encrypts ? malloc(sizeof *secure) : NULL;
@@ -384,7 +376,9 @@ static int reach(struct leader_link *g, struct link_member *m, bool encrypts, in
                  : open_link(g, m, *deadline);
 
     if (rc == FLO_OK) {
-        *deadline += CONNECT_TRIPS * round_trip_ms(g->frames.fd);
+        double trip_ms = frames_round_trip_ms(g->frames.fd);
+
+        *deadline += trip_ms > 0 ? CONNECT_TRIPS * (int64_t)trip_ms : 0;
         rc = shake_hands(g, m, &secure, *deadline);
     }
     free(secure);

@@ -219,7 +219,8 @@ static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *i
             r->queuing == QUEUE_IN_USE) {
             return rc;
         }
-        if (client_now() - begun < FAILOVER_FILES_MS) { /* else a guest would miss its turn */
+        /* A guest that has just waited in line would miss its turn if it slept now. */
+        if (client_now() - begun < FAILOVER_FILES_MS) {
             client_sleep(pause < left ? pause : (int)left);
         }
         pause = pause * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : pause * 2;

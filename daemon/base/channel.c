@@ -13,6 +13,7 @@
 #include <sys/ioctl.h>
 
 #include "core/error.h"
+#include "core/frames.h"
 
 #define READ_BYTES (64u << 10)
 #define SEALED_MAX (256u << 20) /* of one write; its user has a limit of its own */
@@ -183,9 +184,7 @@ bool channel_is_mute(const struct channel *ch, unsigned ms)
 
 double channel_round_trip_ms(const struct channel *ch)
 {
-    struct tcp_info info;
-
-    return ask_tcp(ch, &info) ? info.tcpi_rtt / 1000.0 : -1;
+    return frames_round_trip_ms(socket_of(ch));
 }
 
 void channel_discard_unsent(struct channel *ch)

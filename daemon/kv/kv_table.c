@@ -102,7 +102,7 @@ void kv_table_run(struct kv_sql *k, struct kv_answer *a)
     struct table_request t = {.a = a, .unsure = r->again && r->op > KV_GET};
     int rc = SQLITE_OK;
 
-    k->run.may_share = !t.unsure; /* only committed rows can end the doubt */
+    k->run.may_share = !t.unsure; /* only committed rows show whether an earlier try succeeded */
     if ((r->op != KV_POST && r->op != KV_PUT) ||
         kv_body_parse(r->body, r->op == KV_POST, &t.body, a)) {
         rc = kv_attempts(k, attempt, &t, a);

@@ -28,7 +28,9 @@
 #define PEER_CONGESTED_MS 10000 /* the same, after peers_expect_congestion */
 #define PEER_FAR_MS 1
 #define PEER_FAR_TRIPS 8 /* fewer may be due to a busy machine */
-#define PEER_FAR_GROWTH 1.03 /* for each report: a longer route shows within seconds, a burst does not */
+/* least_far_ms may grow by this factor with each measurement, so that it follows a slower route
+ * within seconds but hardly moves during a short delay. */
+#define PEER_FAR_GROWTH 1.03
 #define PEER_RETRY_MS 100
 #define PEER_REFUSED_MS 5000 /* refused for what it is: ask less often */
 #define PEER_OUT_MAX (96u << 20)
@@ -94,7 +96,7 @@ struct peer
     unsigned failures; /* since the last success */
     double latency_ms; /* < 0: not measured yet */
     unsigned n_far;    /* round trips in a row that took PEER_FAR_MS or more */
-    double least_far_ms; /* the shortest of these, which is slowly forgotten */
+    double least_far_ms; /* the shortest of those round trips; see PEER_FAR_GROWTH */
     struct peer_early early;
     uint64_t echo_us;  /* the peer's sent_us, to be echoed */
     uint64_t echo_at;  /* when it came, µs */

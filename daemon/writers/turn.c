@@ -201,7 +201,8 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
                                               : "this node's replica lags behind";
 }
 
-/* Even a free lock takes a round trip or two, and no busy timeout should do worse than none. */
+/* Getting even a free lock takes a round trip or two. A client without a busy timeout waits for
+ * that, so a client with a short timeout must not fail sooner. */
 static bool is_behind_network(const struct turn *t, const struct lease *l)
 {
     return (l->state == LEASE_ASKING || l->state == LEASE_HELD) &&

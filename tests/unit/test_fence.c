@@ -103,6 +103,25 @@ static void test_one_process(void **state)
     fence_close(&a);
 }
 
+static void test_the_earliest_guest_is_next(void **state)
+{
+    struct fence early;
+    struct fence late;
+
+    (void)state;
+    assert_int_equal(fence_open(&early, path, 1), FLO_OK);
+    assert_int_equal(fence_open(&late, path, 0), FLO_OK);
+    assert_int_equal(fence_try_next(&late, 200), FLO_OK);
+    assert_int_equal(fence_try_next(&early, 100), FLO_BUSY);
+    assert_int_equal(fence_try_next(&late, 200), FLO_BUSY);
+    assert_int_equal(fence_try_next(&early, 100), FLO_OK);
+    fence_leave_line(&early, 100);
+    assert_int_equal(fence_try_next(&late, 200), FLO_OK);
+    fence_close(&early);
+    fence_close(&late);
+    assert_int_equal(fence_try_next(&late, 200), FLO_IO);
+}
+
 /* The lock ends with the process that has it, not before. */
 static void test_kill(void **state)
 {
@@ -254,6 +273,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_absent, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_one_process, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_the_earliest_guest_is_next, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_kill, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_number, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_damaged_fence, set_up, tear_down),
