@@ -13,7 +13,6 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_drain.c \
     cli/cmd_create.c \
     cli/cmd_drop.c \
-    cli/csv.c cli/csv.h \
     cli/databases.c cli/databases.h \
     cli/backup_copy.c cli/backup_copy.h \
     cli/cmd_cluster_start.c \
@@ -24,7 +23,6 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_restore.c cli/restore.h cli/restore_archive.c cli/restore_file.c \
     cli/restore_history.c cli/restore_lost.c \
     cli/cmd_resync.c \
-    cli/cmd_sql.c \
     cli/cmd_status.c \
     cli/cmd_sync_status.c \
     cli/cmd_token.c \
@@ -47,9 +45,10 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/proxy.c cli/proxy.h \
     cli/resync_from.c \
     cli/snapshot.c cli/snapshot.h \
-    cli/sql.h cli/sql_ask.c cli/sql_command.c cli/sql_complete.c cli/sql_file.c cli/sql_history.c \
-    cli/sql_import.c cli/sql_input.c cli/sql_line.c cli/sql_prompt.c cli/sql_schema.c \
-    cli/sql_split.c cli/sql_text.c cli/sql_transaction.c \
+    cli/sql/ask.c cli/sql/cmd_sql.c cli/sql/command.c cli/sql/complete.c cli/sql/csv.c \
+    cli/sql/csv.h cli/sql/file.c cli/sql/history.c cli/sql/import.c cli/sql/input.c cli/sql/line.c \
+    cli/sql/prompt.c cli/sql/schema.c cli/sql/split.c cli/sql/sql.h cli/sql/text.c \
+    cli/sql/transaction.c \
     cli/status_databases.c cli/status_databases.h \
     cli/start_directories.c cli/start_report.c cli/start.h \
     cli/targets.c cli/targets.h \

@@ -31,8 +31,8 @@
 #include "daemon/db/resync.h"
 #include "daemon/fsm.h"
 #include "daemon/http/http.h"
-#include "daemon/kv/kv.h"
-#include "daemon/kv/kv_worker.h"
+#include "daemon/sql/service.h"
+#include "daemon/sql/worker.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/identity.h"
 
@@ -91,12 +91,12 @@ void node_close(struct node *n)
     http_stop(n->http, NULL, NULL);
     relay_forget(n, 0);
     if (n->kv != NULL) {
-        kv_close(n->kv, NULL, NULL);
+        sql_close(n->kv, NULL, NULL);
         n->kv = NULL;
     }
     for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
         if (n->sql[r] != NULL) {
-            kv_close(n->sql[r], NULL, NULL);
+            sql_close(n->sql[r], NULL, NULL);
             n->sql[r] = NULL;
         }
     }
@@ -616,18 +616,18 @@ static int start_sql(struct node *n)
 {
     const struct settings *s = &n->settings;
     char path[sizeof s->dir + 8];
-    struct kv_options o = {.program = "/proc/self/exe",
+    struct sql_options o = {.program = "/proc/self/exe",
                            .path = path,
-                           .name = KV_ANY_DATABASE,
+                           .name = SQL_ANY_DATABASE,
                            .sql = true,
                            .node = s->id,
                            .log_level = s->log_level,
                            .queue_max = SQL_QUEUE_MAX,
                            .body_max = SQL_BODY_MAX};
 
-    snprintf(path, sizeof path, "%s/" KV_ANY_DATABASE, s->dir);
+    snprintf(path, sizeof path, "%s/" SQL_ANY_DATABASE, s->dir);
     for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
-        if (kv_start(&n->sql[r], n->loop, &o) != FLO_OK) {
+        if (sql_start(&n->sql[r], n->loop, &o) != FLO_OK) {
             return fail(n, FLO_NOMEM, "SQL over HTTP", "out of memory");
         }
     }
@@ -639,7 +639,7 @@ static int start_kv(struct node *n)
 {
     const struct settings *s = &n->settings;
     char path[DB_PATH_BYTES];
-    struct kv_options o = {.program = "/proc/self/exe",
+    struct sql_options o = {.program = "/proc/self/exe",
                            .path = path,
                            .name = s->kv,
                            .node = s->id,
@@ -652,7 +652,7 @@ static int start_kv(struct node *n)
         return 0;
     }
     db_path(path, s->dir, s->kv, "");
-    if (kv_start(&n->kv, n->loop, &o) != FLO_OK) {
+    if (sql_start(&n->kv, n->loop, &o) != FLO_OK) {
         return fail(n, FLO_NOMEM, "key-value API", "out of memory");
     }
     http_serve_kv(n->http, n->kv);

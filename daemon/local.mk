@@ -108,19 +108,16 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/moved.c daemon/leader/moved.h \
     daemon/leader/prefer.c daemon/leader/prefer.h daemon/leader/prefer_rules.h \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
-    daemon/kv/hrana.c daemon/kv/hrana.h daemon/kv/hrana_error.c daemon/kv/hrana_value.c \
-    daemon/kv/kv_connection.c daemon/kv/kv_engine.c daemon/kv/kv_engine.h daemon/kv/kv_error.c \
-    daemon/kv/kv.c daemon/kv/kv.h daemon/kv/kv_entry.c daemon/kv/kv_entry.h \
-    daemon/kv/kv_glance.c daemon/kv/kv_guard.c daemon/kv/kv_guard.h \
-    daemon/kv/kv_impl.h daemon/kv/kv_limits.c daemon/kv/kv_limits.h daemon/kv/kv_process.c \
-    daemon/kv/kv_query.c daemon/kv/kv_query.h daemon/kv/kv_read.c \
-    daemon/kv/kv_sql.c daemon/kv/kv_sql.h daemon/kv/kv_streams.c \
-    daemon/kv/kv_table.c daemon/kv/kv_table.h \
-    daemon/kv/kv_value.c daemon/kv/kv_value.h \
-    daemon/kv/kv_wire.c daemon/kv/kv_wire.h \
-    daemon/kv/kv_worker.c daemon/kv/kv_worker.h daemon/kv/kv_worker_impl.h \
-    daemon/kv/kv_worker_slots.c daemon/kv/kv_worker_sql.c daemon/kv/kv_worker_table.c \
-    daemon/kv/kv_write.c \
+    daemon/kv/kv_entry.c daemon/kv/kv_entry.h daemon/kv/kv_read.c daemon/kv/kv_table.c \
+    daemon/kv/kv_table.h daemon/kv/kv_worker.c daemon/kv/kv_write.c \
+    daemon/sql/connection.c daemon/sql/engine.c daemon/sql/engine.h daemon/sql/explain.c \
+    daemon/sql/frames.c daemon/sql/frames.h daemon/sql/glance.c daemon/sql/guard.c \
+    daemon/sql/guard.h daemon/sql/hrana.c daemon/sql/hrana.h daemon/sql/hrana_error.c \
+    daemon/sql/hrana_value.c daemon/sql/limits.c daemon/sql/limits.h daemon/sql/process.c \
+    daemon/sql/query.c daemon/sql/query.h daemon/sql/service.c daemon/sql/service.h \
+    daemon/sql/service_impl.h daemon/sql/slot.c daemon/sql/slot.h daemon/sql/streams.c \
+    daemon/sql/value.c daemon/sql/value.h daemon/sql/worker.c daemon/sql/worker.h \
+    daemon/sql/worker_serve.c daemon/sql/worker_slots.c daemon/sql/worker_slots.h \
     daemon/writers/activity.c daemon/writers/activity.h \
     daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
     daemon/writers/lag.c daemon/writers/lag.h \

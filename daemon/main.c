@@ -1,7 +1,7 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
  * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
  * --kv-worker or --watchdog-of, it is one of the daemon's other processes;
- * daemon/kv/kv_worker.h, daemon/base/watchdog.h. */
+ * daemon/sql/worker.h, daemon/base/watchdog.h. */
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -23,7 +23,8 @@
 #include "daemon/base/settings.h"
 #include "daemon/base/watchdog.h"
 #include "daemon/host.h"
-#include "daemon/kv/kv_worker.h"
+#include "daemon/kv/kv_table.h"
+#include "daemon/sql/worker.h"
 #include "daemon/recover.h"
 
 /* Tell systemd, if it asked (sd_notify(3)'s protocol). */
@@ -117,8 +118,8 @@ int main(int argc, char **argv)
     uv_loop_t loop;
     int code;
 
-    if (argc > 1 && strcmp(argv[1], KV_WORKER_FLAG) == 0) {
-        return kv_worker_main(argc, argv, sqlite3_flotilla_init);
+    if (argc > 1 && strcmp(argv[1], SQL_WORKER_FLAG) == 0) {
+        return sql_worker_main(argc, argv, sqlite3_flotilla_init, kv_worker_serve);
     }
     if (argc > 1 && strcmp(argv[1], WATCHDOG_FLAG) == 0) {
         return watchdog_main(argc, argv);

@@ -167,8 +167,8 @@ struct node
     struct leader *leader;
     struct client_links *client_links;
 
-    struct kv *kv;                  /* NULL: without --kv */
-    struct kv *sql[ROLE_ADMIN + 1]; /* SQL over HTTP, by role; NULL below ROLE_READ */
+    struct sql_service *kv;                  /* NULL: without --kv */
+    struct sql_service *sql[ROLE_ADMIN + 1]; /* SQL over HTTP, by role; NULL below ROLE_READ */
     struct relayed *relayed;        /* its requests that other nodes have passed on */
     struct relay_out *held_relays;  /* forwarded ones whose answers wait for a replica */
 

@@ -179,7 +179,7 @@ struct resync_stats
     unsigned n_last;
 };
 
-/* The key-value API of this node; kv.h. */
+/* The key-value API of this node; daemon/sql/service.h. */
 struct kv_status
 {
     bool enabled; /* the rest is empty without --kv */

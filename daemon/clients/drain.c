@@ -14,7 +14,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/upkeep.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/peers.h"
@@ -239,10 +239,10 @@ static void rest_all(struct node *n)
 
 static bool http_requests_open(const struct node *n)
 {
-    bool open = kv_busy(n->kv);
+    bool open = sql_busy(n->kv);
 
     for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
-        open = open || kv_busy(n->sql[r]);
+        open = open || sql_busy(n->sql[r]);
     }
     return open;
 }
@@ -286,9 +286,9 @@ static void enter(struct node *n, enum drain_phase phase)
             leases_refuse_waiting(n);
             dbs_release_guards(n);
             if (d->exits) {
-                kv_drain(n->kv);
+                sql_drain(n->kv);
                 for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
-                    kv_drain(n->sql[r]);
+                    sql_drain(n->sql[r]);
                 }
             }
             break;

@@ -17,7 +17,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/db_copies.h"
 #include "daemon/db/upkeep.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/encryption.h"

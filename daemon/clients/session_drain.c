@@ -3,7 +3,7 @@
 
 #include "daemon/clients/session.h"
 #include "daemon/clients/session_impl.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/members/proposal.h"
 
 static void tell(struct session *s, bool lame_duck)
@@ -24,10 +24,10 @@ void session_tell_lame_duck(struct session *s)
 static bool is_own(const struct session *s)
 {
     const struct node *n = s->owner->node;
-    bool own = kv_has_worker(n->kv, s->pid);
+    bool own = sql_has_worker(n->kv, s->pid);
 
     for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
-        own = own || kv_has_worker(n->sql[r], s->pid);
+        own = own || sql_has_worker(n->sql[r], s->pid);
     }
     return own;
 }

@@ -7,7 +7,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/http/relay.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/members/peers.h"
 
 #define DISTANT_MS 5 /* below that, the leader's processors are the limit rather than round trips */
@@ -28,9 +28,9 @@ static bool may_ask_about_node(const struct buf *body)
     return false;
 }
 
-static bool is_portable(const struct kv_job *job)
+static bool is_portable(const struct sql_job *job)
 {
-    return job->class == KV_WRITE && job->request.baton[0] == '\0' && job->body.len <= RELAY_PIECE &&
+    return job->class == SQL_WRITE && job->request.baton[0] == '\0' && job->body.len <= RELAY_PIECE &&
            !may_ask_about_node(&job->body);
 }
 
@@ -47,7 +47,7 @@ static bool keeps_up(const struct node *n, const struct db *db)
            !n->lame_duck && !n->upkeep->disk_low;
 }
 
-uint32_t forward_target(struct node *n, const struct kv_job *job)
+uint32_t forward_target(struct node *n, const struct sql_job *job)
 {
     const struct peer *leader = n->view.ready ? peers_find(n->peers, n->view.id) : NULL;
     struct db *db;
@@ -56,7 +56,7 @@ uint32_t forward_target(struct node *n, const struct kv_job *job)
         return 0;
     }
     db = db_find(n, job->request.id);
-    if (!keeps_up(n, db) || !traffic_request(&db->traffic, kv_n_open(job->kv),
+    if (!keeps_up(n, db) || !traffic_request(&db->traffic, sql_n_open(job->service),
                                              PERIOD_TRIPS * (uint64_t)leader->least_far_ms, uv_now(n->loop))) {
         return 0;
     }

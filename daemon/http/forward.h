@@ -7,10 +7,10 @@
 
 #include <stdint.h>
 
-struct kv_job;
+struct sql_job;
 struct node;
 
 /* The node that should do this job, which was admitted here; 0: this one. Call it once for each. */
-uint32_t forward_target(struct node *n, const struct kv_job *job);
+uint32_t forward_target(struct node *n, const struct sql_job *job);
 
 #endif

@@ -42,7 +42,7 @@
 #include "daemon/http/http_routes.h"
 #include "daemon/http/server.h"
 #include "daemon/http/status_json.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 
 /* A body that goes on for so long after its 413 is due is cut off. */
 #define BODY_ABORT_MAX (1u << 20)
@@ -73,7 +73,7 @@ struct http
     struct http_request *suspended;
     uv_loop_t *loop;
     struct node *node;
-    struct kv *kv; /* NULL: not served */
+    struct sql_service *kv; /* NULL: not served */
     struct arrivals *arrivals;
     struct server *plain;
     struct tls_server *tls; /* the newest; NULL until somebody asks for TLS. Older ones
@@ -96,7 +96,7 @@ struct http
 
 static uint64_t body_max(const struct http_request *req)
 {
-    return req->kv != NULL ? kv_body_max(req->kv->kv) : HTTP_BODY_MAX;
+    return req->kv != NULL ? sql_body_max(req->kv->service) : HTTP_BODY_MAX;
 }
 
 static enum MHD_Result refuse_body(struct http_request *req)
@@ -109,7 +109,7 @@ static enum MHD_Result refuse_body(struct http_request *req)
     snprintf(text, sizeof text, "the body is over %llu bytes%s",
              (unsigned long long)body_max(req),
              req->kv == NULL                   ? "; no request needs one"
-             : req->kv->kv == req->http->kv ? "; see kv-max-body"
+             : req->kv->service == req->http->kv ? "; see kv-max-body"
                                               : "");
     return http_reply_problem(req, MHD_HTTP_CONTENT_TOO_LARGE,
                               status_error_json("too_large", text, NULL), NULL);
@@ -151,7 +151,7 @@ static struct conn *conn_of(struct MHD_Connection *c)
 }
 
 /* The service that a request with a body is for; NULL: none. */
-static struct kv *service_of(const struct http *h, const char *path, enum role role)
+static struct sql_service *service_of(const struct http *h, const char *path, enum role role)
 {
     return http_kv_path(path)    ? h->kv
            : http_sql_path(path) ? h->node->sql[role]
@@ -164,7 +164,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     const struct conn *conn = conn_of(c);
     const struct caller *caller = conn != NULL ? &conn->caller : NULL;
     struct http_request *req = calloc(1, sizeof *req);
-    struct kv *kv;
+    struct sql_service *kv;
 
     if (req == NULL) {
         return MHD_NO;
@@ -175,7 +175,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     req->refused = http_judge(req, caller, path, method);
     kv = service_of(h, path, req->role);
     if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
-        req->kv = kv_job_new(kv);
+        req->kv = sql_job_new(kv);
         if (req->kv == NULL) {
             return MHD_NO;
         }
@@ -190,7 +190,7 @@ static enum MHD_Result take_body(struct http_request *req, const char *data,
 {
     req->body_bytes += n;
     if (req->kv != NULL && req->kv_rc == FLO_OK) {
-        req->kv_rc = kv_job_body(req->kv, data, n);
+        req->kv_rc = sql_job_body(req->kv, data, n);
     }
     return req->body_bytes <= body_max(req) + BODY_ABORT_MAX ? MHD_YES
                                                              : MHD_NO;
@@ -250,7 +250,7 @@ static void completed(void *cls, struct MHD_Connection *c, void **data,
             req->end_task(req->task);
         }
         if (req->kv != NULL) {
-            kv_job_free(req->kv);
+            sql_job_free(req->kv);
         }
         free(req);
     }
@@ -347,7 +347,7 @@ static void look_at_suspended(struct http *h)
     for (struct http_request *req = h->suspended; req != NULL; req = next) {
         const struct conn *conn = conn_of(req->c);
         struct pollfd p = {.fd = conn != NULL ? conn->caller.fd : -1, .events = POLLRDHUP};
-        bool sql = req->kv != NULL && req->kv->request.op >= KV_SQL;
+        bool sql = req->kv != NULL && req->kv->request.op >= SQL_QUERY;
 
         next = req->next;
         if ((sql || req->moment != NULL || backup_waits(req)) && poll(&p, 1, 0) > 0) {
@@ -710,7 +710,7 @@ failed:
     return rc;
 }
 
-void http_serve_kv(struct http *h, struct kv *kv)
+void http_serve_kv(struct http *h, struct sql_service *kv)
 {
     h->kv = kv;
 }

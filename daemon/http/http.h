@@ -48,7 +48,7 @@
 extern unsigned http_deadline_ms;
 
 struct http;
-struct kv;
+struct sql_service;
 struct node;
 
 /* Bind address (host:port) and serve. The loop and n must live
@@ -68,7 +68,7 @@ bool http_is_on_network(const struct http *h);
 const char *http_machine_name(const struct http *h);
 
 /* Serve /api/kv, too. kv must live until http_stop. */
-void http_serve_kv(struct http *h, struct kv *kv);
+void http_serve_kv(struct http *h, struct sql_service *kv);
 
 /* Close all connections at once; cb (may be NULL) on the loop, when h is gone.
  * Not from inside node_status_get or node_force_resync. */

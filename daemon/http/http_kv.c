@@ -1,4 +1,4 @@
-/* /api/kv and /api/kv/ID: from HTTP to a kv_job, and back. doc/key-value.md
+/* /api/kv and /api/kv/ID: from HTTP to a sql_job, and back. doc/key-value.md
  * says what each request answers.
  *
  *   - the head makes a job, pieces of the body fill it (http.c)
@@ -26,8 +26,9 @@
 #include "daemon/http/http_routes.h"
 #include "daemon/http/relay.h"
 #include "daemon/http/status_json.h"
-#include "daemon/kv/kv.h"
-#include "daemon/kv/kv_sql.h"
+#include "daemon/kv/kv_entry.h"
+#include "daemon/sql/service.h"
+#include "daemon/sql/slot.h"
 
 #define UUID_LEN 36
 #define RETRY_AFTER "1"
@@ -44,13 +45,13 @@ bool http_kv_path(const char *path)
 /* ---- Replies ------------------------------------------------------------- */
 
 /* The id is of no use where the request itself was wrong. */
-static bool names_id(const struct kv_answer *a)
+static bool names_id(const struct sql_answer *a)
 {
     return a->id[0] != '\0' && (a->status >= 500 || a->status == 404 ||
                                 a->status == 409);
 }
 
-static json_t *error_json(const struct kv_answer *a,
+static json_t *error_json(const struct sql_answer *a,
                           const struct node_status *s, const char *id)
 {
     bool no_leader = strcmp(a->code, "busy") == 0 && s != NULL &&
@@ -76,13 +77,13 @@ static json_t *error_json(const struct kv_answer *a,
 }
 
 static enum MHD_Result reply_error(struct http_request *req,
-                                   const struct kv_answer *a)
+                                   const struct sql_answer *a)
 {
     static const struct http_header retry[] = {
         {MHD_HTTP_HEADER_RETRY_AFTER, RETRY_AFTER}, {NULL, NULL}};
     struct node_status s;
     bool known = node_status_get(req->node, &s) == FLO_OK;
-    bool sql = req->kv != NULL && req->kv->request.op >= KV_SQL;
+    bool sql = req->kv != NULL && req->kv->request.op >= SQL_QUERY;
     enum MHD_Result rc =
         http_reply_problem(req, a->status, error_json(a, known ? &s : NULL, sql ? "commit" : "id"),
                            a->status == MHD_HTTP_SERVICE_UNAVAILABLE ? retry : NULL);
@@ -97,7 +98,7 @@ enum MHD_Result http_kv_refuse(struct http_request *req, unsigned status,
                               const char *code, const char *field,
                               const char *message)
 {
-    struct kv_answer a = {.status = (uint16_t)status};
+    struct sql_answer a = {.status = (uint16_t)status};
 
     snprintf(a.code, sizeof a.code, "%s", code);
     snprintf(a.field, sizeof a.field, "%s", field);
@@ -105,7 +106,7 @@ enum MHD_Result http_kv_refuse(struct http_request *req, unsigned status,
     return reply_error(req, &a);
 }
 
-static void add_headers(struct MHD_Response *r, const struct kv_answer *a)
+static void add_headers(struct MHD_Response *r, const struct sql_answer *a)
 {
     char location[PREFIX_LEN + 1 + sizeof a->id];
 
@@ -124,7 +125,7 @@ static void add_headers(struct MHD_Response *r, const struct kv_answer *a)
 /* The body stays the job's, which lives until the reply has been sent. */
 enum MHD_Result http_kv_reply(struct http_request *req)
 {
-    const struct kv_answer *a = &req->kv->answer;
+    const struct sql_answer *a = &req->kv->answer;
     struct MHD_Response *r;
 
     if (a->code[0] != '\0') {
@@ -187,7 +188,7 @@ static bool make_uuid(char *out)
 
 struct query
 {
-    struct kv_job *job;
+    struct sql_job *job;
     unsigned allowed, seen; /* bits of names[] */
     const char *field;      /* what is wrong with one of them; NULL: nothing */
     const char *message;
@@ -217,7 +218,7 @@ static bool parse_number(const char *text, size_t n, uint64_t max,
 }
 
 /* NULL, or what is wrong. */
-static const char *take_argument(struct kv_job *job, unsigned i,
+static const char *take_argument(struct sql_job *job, unsigned i,
                                  const char *v, size_t n)
 {
     uint64_t limit;
@@ -238,7 +239,7 @@ static const char *take_argument(struct kv_job *job, unsigned i,
                        ? NULL : "it is the next of the page before, a seq";
         default:
             if (n == 12 && memcmp(v, "linearizable", n) == 0) {
-                job->class = KV_LINEARIZABLE;
+                job->class = SQL_LINEARIZABLE;
                 return NULL;
             }
             return n == 5 && memcmp(v, "local", n) == 0
@@ -279,21 +280,21 @@ struct method
 {
     const char *name;
     bool item; /* for /api/kv/ID, else for /api/kv */
-    enum kv_op op;
-    enum kv_class class;
+    enum sql_op op;
+    enum sql_class class;
     unsigned arguments;
 };
 
 static const struct method methods[] = {
-    {"GET", false, KV_LIST, KV_LOCAL,
+    {"GET", false, KV_LIST, SQL_LOCAL,
      BIT(Q_KEY) | BIT(Q_LIMIT) | BIT(Q_AFTER) | BIT(Q_LEVEL)},
-    {"HEAD", false, KV_LIST, KV_LOCAL,
+    {"HEAD", false, KV_LIST, SQL_LOCAL,
      BIT(Q_KEY) | BIT(Q_LIMIT) | BIT(Q_AFTER) | BIT(Q_LEVEL)},
-    {"POST", false, KV_POST, KV_WRITE, 0},
-    {"GET", true, KV_GET, KV_LOCAL, BIT(Q_LEVEL)},
-    {"HEAD", true, KV_GET, KV_LOCAL, BIT(Q_LEVEL)},
-    {"PUT", true, KV_PUT, KV_WRITE, 0},
-    {"DELETE", true, KV_DELETE, KV_WRITE, 0},
+    {"POST", false, KV_POST, SQL_WRITE, 0},
+    {"GET", true, KV_GET, SQL_LOCAL, BIT(Q_LEVEL)},
+    {"HEAD", true, KV_GET, SQL_LOCAL, BIT(Q_LEVEL)},
+    {"PUT", true, KV_PUT, SQL_WRITE, 0},
+    {"DELETE", true, KV_DELETE, SQL_WRITE, 0},
 };
 #define N_METHODS (sizeof methods / sizeof methods[0])
 
@@ -331,7 +332,7 @@ static bool new_id(struct http_request *req, char *id, bool *bad)
 static bool fill_job(struct http_request *req, const struct method *m,
                      const char *id, enum MHD_Result *result)
 {
-    struct kv_job *job = req->kv;
+    struct sql_job *job = req->kv;
     struct query q = {.job = job, .allowed = m->arguments};
     bool bad = false;
 
@@ -369,7 +370,7 @@ enum MHD_Result http_kv_submit(struct http_request *req, uint32_t other_node)
 {
     req->kv->done = on_done;
     req->kv->data = req;
-    if (other_node != 0 ? !relay_submit(req, other_node) : !kv_submit(req->kv)) {
+    if (other_node != 0 ? !relay_submit(req, other_node) : !sql_submit(req->kv)) {
         return http_kv_reply(req);
     }
     http_suspend(req);

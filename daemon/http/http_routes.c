@@ -18,7 +18,7 @@
 #include "daemon/http/access.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
-#include "daemon/kv/hrana.h"
+#include "daemon/sql/hrana.h"
 #include "daemon/members/encryption.h"
 
 /* ---- Replies ------------------------------------------------------------- */

@@ -48,8 +48,8 @@ struct backup;
 struct catalog_walk;
 struct http;
 struct json_t; /* jansson's */
-struct kv;
-struct kv_job;
+struct sql_service;
+struct sql_job;
 struct moment_request;
 
 /* One request; http.c's, from its headers to the end of its reply. */
@@ -66,7 +66,7 @@ struct http_request
     struct moment_request *moment; /* http_history.c's; the same */
     void *task;             /* what else a route has under way; NULL: nothing */
     void (*end_task)(void *task);
-    struct kv_job *kv;     /* http_kv.c's; NULL: it is for another path */
+    struct sql_job *kv;     /* http_kv.c's; NULL: it is for another path */
     int kv_rc;             /* why its body could not be kept */
     bool is_libsql;        /* its errors have the form that libSQL's clients read */
     bool suspended;
@@ -186,10 +186,10 @@ enum MHD_Result http_sql(struct http_request *req, const char *path, const char 
                          const char *method);
 
 /* Give a job its role's limits. False: it is refused, and has its answer. */
-bool http_sql_admit(struct node *n, enum role role, struct kv_job *job);
+bool http_sql_admit(struct node *n, enum role role, struct sql_job *job);
 
 /* Now and then while it runs: a reader whose snapshot has become too costly is ended. */
-void http_sql_look(struct node *n, enum role role, struct kv_job *job);
+void http_sql_look(struct node *n, enum role role, struct sql_job *job);
 
 /* http.c: send r, which is the caller's no more. To a connection that began with an older
  * certificate it is the last. */

@@ -1,4 +1,4 @@
-/* SQL for one database: POST /_db/NAME/sql, and libSQL's routes beside it. From HTTP to a kv_job, and
+/* SQL for one database: POST /_db/NAME/sql, and libSQL's routes beside it. From HTTP to a sql_job, and
  * back, as http_kv.c does it for the key-value API; doc/http-sql.md shows bodies and answers.
  *
  * Each role has a service of its own, and the limits below. */
@@ -15,8 +15,8 @@
 #include "daemon/history/moments.h"
 #include "daemon/http/forward.h"
 #include "daemon/http/http_routes.h"
-#include "daemon/kv/kv.h"
-#include "daemon/kv/kv_sql.h"
+#include "daemon/sql/service.h"
+#include "daemon/sql/slot.h"
 
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600
@@ -30,12 +30,12 @@ static bool ends_with(const char *text, const char *end)
 }
 
 /* 0: the path is for none of them. */
-static enum kv_op op_of(const char *path)
+static enum sql_op op_of(const char *path)
 {
     return strncmp(path, "/_db/", 5) != 0                                       ? 0
-           : ends_with(path, "/sql")                                            ? KV_SQL
-           : ends_with(path, "/v2/pipeline") || ends_with(path, "/v3/pipeline") ? KV_PIPELINE
-           : ends_with(path, "/v3/cursor")                                      ? KV_CURSOR
+           : ends_with(path, "/sql")                                            ? SQL_QUERY
+           : ends_with(path, "/v2/pipeline") || ends_with(path, "/v3/pipeline") ? SQL_PIPELINE
+           : ends_with(path, "/v3/cursor")                                      ? SQL_CURSOR
                                                                                 : 0;
 }
 
@@ -46,19 +46,19 @@ bool http_sql_path(const char *path)
 
 bool http_libsql_path(const char *path)
 {
-    return op_of(path) > KV_SQL;
+    return op_of(path) > SQL_QUERY;
 }
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
 
 struct arguments
 {
-    struct kv_job *job;
+    struct sql_job *job;
     const char *at; /* NULL: the present */
     const char *field, *message; /* what is wrong with one of them; NULL: nothing */
 };
 
-static const char *take_level(struct kv_job *job, const char *v)
+static const char *take_level(struct sql_job *job, const char *v)
 {
     if (strcmp(v, "linearizable") == 0) {
         job->request.linearizable = true;
@@ -67,7 +67,7 @@ static const char *take_level(struct kv_job *job, const char *v)
     return strcmp(v, "local") == 0 ? NULL : "it is local or linearizable";
 }
 
-static const char *take_timeout(struct kv_job *job, const char *v)
+static const char *take_timeout(struct sql_job *job, const char *v)
 {
     char *end;
     unsigned long s = strtoul(v, &end, 10);
@@ -83,7 +83,7 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
                                    const char *v)
 {
     struct arguments *a = cls;
-    bool is_at = strcmp(name, "at") == 0 && a->job->request.op == KV_SQL;
+    bool is_at = strcmp(name, "at") == 0 && a->job->request.op == SQL_QUERY;
 
     (void)kind;
     v = v != NULL ? v : "";
@@ -98,7 +98,7 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
 
 /* ---- Limits ---------------------------------------------------------------------------------- */
 
-static const struct kv_limits limits[] = {
+static const struct sql_limits limits[] = {
     [ROLE_READ] = {.memory_mib = 128, .length_mib = 64, .temp_mib = 256, .nice = 10},
     [ROLE_WRITE] = {.memory_mib = 256, .length_mib = 128, .temp_mib = 1024, .lock_ms = 10000},
     [ROLE_ADMIN] = {.memory_mib = 256},
@@ -109,10 +109,10 @@ static const char text_wal[] =
     "try again with a shorter query, or ask another node";
 
 /* Temporary files may be on the node's disk. Readers together get at most what it can spare. */
-static struct kv_limits limits_of(const struct node *n, enum role role)
+static struct sql_limits limits_of(const struct node *n, enum role role)
 {
     uint64_t share_mib = (upkeep_spare_bytes(n->upkeep) >> 20) / TEMP_SHARES;
-    struct kv_limits l = limits[role];
+    struct sql_limits l = limits[role];
 
     assert(role >= ROLE_READ);
     if (l.temp_mib > share_mib) {
@@ -124,44 +124,44 @@ static struct kv_limits limits_of(const struct node *n, enum role role)
 /* A snapshot keeps the WAL from being started over. Roles that write are not stopped for that,
  * since they can fill the disk anyway. */
 static bool must_yield(const struct node *n, enum role role, const struct db *db,
-                       const struct kv_job *job)
+                       const struct sql_job *job)
 {
     return role == ROLE_READ && !job->request.has_key &&
-           (upkeep_wal_crowds_disk(n->upkeep, db) || db_view_too_slow(db, kv_job_age(job), 0));
+           (upkeep_wal_crowds_disk(n->upkeep, db) || db_view_too_slow(db, sql_job_age(job), 0));
 }
 
-bool http_sql_admit(struct node *n, enum role role, struct kv_job *job)
+bool http_sql_admit(struct node *n, enum role role, struct sql_job *job)
 {
     const struct db *db = db_find(n, job->request.id);
 
     job->request.limits = limits_of(n, role);
     if (n->is_sick && job->request.baton[0] == '\0') { /* a stream cannot move to another node */
-        kv_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS);
+        sql_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS);
     } else if (db == NULL && !n->replayed) {
-        kv_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "starting", HTTP_TEXT_STARTING);
+        sql_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "starting", HTTP_TEXT_STARTING);
     } else if (db == NULL) {
-        kv_job_refuse(job, MHD_HTTP_NOT_FOUND, "not_found",
-                      "this node knows no such database; /_db lists those it knows, and "
-                      "'flotilla create' makes one");
+        sql_job_refuse(job, MHD_HTTP_NOT_FOUND, "not_found",
+                       "this node knows no such database; /_db lists those it knows, and "
+                       "'flotilla create' makes one");
     } else if (must_yield(n, role, db, job)) {
-        kv_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", text_wal);
+        sql_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "wal_too_long", text_wal);
     }
     return !job->answered;
 }
 
-void http_sql_look(struct node *n, enum role role, struct kv_job *job)
+void http_sql_look(struct node *n, enum role role, struct sql_job *job)
 {
     const struct db *db = job->pending ? db_find(n, job->request.id) : NULL;
 
     if (db != NULL && must_yield(n, role, db, job)) {
-        kv_job_end(job, "wal_too_long", text_wal);
+        sql_job_end(job, "wal_too_long", text_wal);
     }
 }
 
 /* ---- Requests -------------------------------------------------------------------------------- */
 
-/* For the worker: see kv_query.h. */
-static int name_moment(struct kv_job *job, const struct moment_request *m)
+/* For the worker: see daemon/sql/query.h. */
+static int name_moment(struct sql_job *job, const struct moment_request *m)
 {
     char key[KV_KEY_MAX], time[MOMENT_TIME_BYTES];
     int n = snprintf(key, sizeof key, "%s \"at\":{\"txid\":\"%" PRIu64 "\",\"time\":\"%s\"}", m->file,
@@ -172,8 +172,8 @@ static int name_moment(struct kv_job *job, const struct moment_request *m)
 
 static enum MHD_Result submit(struct http_request *req, const char *path, const char *name)
 {
-    struct kv_job *job = req->kv;
-    struct kv_request *r = &job->request;
+    struct sql_job *job = req->kv;
+    struct sql_request *r = &job->request;
     struct arguments a = {.job = job};
     enum MHD_Result result;
     uint32_t node;
@@ -189,13 +189,13 @@ static enum MHD_Result submit(struct http_request *req, const char *path, const 
     }
     r->has_key = a.at != NULL;
     r->linearizable = r->linearizable && !r->has_key;
-    job->class = r->linearizable ? KV_LINEARIZABLE : KV_LOCAL;
-    kv_job_glance(job);
+    job->class = r->linearizable ? SQL_LINEARIZABLE : SQL_LOCAL;
+    sql_job_glance(job);
     if (r->has_key && r->baton[0] != '\0') {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", "baton",
                               "the past is read one request at a time, without a baton");
     }
-    node = kv_baton_node(r->baton);
+    node = sql_baton_node(r->baton);
     if (node != 0 && node != req->node->settings.id) {
         return http_kv_submit(req, node);
     }

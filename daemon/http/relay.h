@@ -2,7 +2,7 @@
  * balancer may send each request of a transaction anywhere.
  *
  *   the node with the client            the node with the stream
- *   RELAY piece, …, RELAY run   ---->   a kv_job, as if the client had asked here
+ *   RELAY piece, …, RELAY run   ---->   a sql_job, as if the client had asked here
  *                               <----   RELAYED: the first piece of its answer
  *   RELAY fetch                 ---->   the next piece, …
  *

@@ -8,7 +8,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/http/http_routes.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/members/peers.h"
 #include "daemon/writers/lease.h"
 
@@ -21,7 +21,7 @@ struct relayed
     uint64_t number;
     uint64_t request; /* the message that waits for its answer */
     enum role role;
-    struct kv_job *job;
+    struct sql_job *job;
     struct buf answer;
     size_t sent; /* of that */
 };
@@ -34,7 +34,7 @@ static void forget(struct relayed *r)
         at = &(*at)->next;
     }
     *at = r->next;
-    kv_job_free(r->job);
+    sql_job_free(r->job);
     buf_close(&r->answer);
     free(r);
 }
@@ -61,7 +61,7 @@ static uint64_t newest_txid(struct node *n, const char *name)
 
 static int encode_answer(struct relayed *r)
 {
-    const struct kv_answer *a = &r->job->answer;
+    const struct sql_answer *a = &r->job->answer;
     struct buf *out = &r->answer;
     int rc = r->job->is_forwarded ? buf_put_u64(out, newest_txid(r->node, r->job->request.id)) : FLO_OK;
 
@@ -97,28 +97,28 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     enum role role = (enum role)m->relay.role;
     bool is_forwarded = m->relay.baton[0] == '\0';
     struct relayed *r;
-    struct kv_job *job;
+    struct sql_job *job;
 
     if (m->relay.step > WIRE_RELAY_RUN || role < ROLE_READ || role > ROLE_ADMIN ||
-        n->sql[role] == NULL || m->relay.route > KV_CURSOR - KV_SQL || m->relay.timeout_ms == 0 ||
-        !db_name_valid(m->relay.db) || !(is_forwarded ? role >= ROLE_WRITE : kv_baton_is_kept(m->relay.baton))) {
+        n->sql[role] == NULL || m->relay.route > SQL_CURSOR - SQL_QUERY || m->relay.timeout_ms == 0 ||
+        !db_name_valid(m->relay.db) || !(is_forwarded ? role >= ROLE_WRITE : sql_baton_is_kept(m->relay.baton))) {
         return NULL;
     }
     r = malloc(sizeof *r);
-    job = r != NULL ? kv_job_new(n->sql[role]) : NULL;
+    job = r != NULL ? sql_job_new(n->sql[role]) : NULL;
     if (job == NULL) {
         free(r);
         return NULL;
     }
     *r = (struct relayed){.next = n->relayed, .node = n, .from = from, .number = m->relay.relay,
                           .role = role, .job = job};
-    buf_init(&r->answer, KV_FRAME_MAX);
+    buf_init(&r->answer, SQL_FRAME_MAX);
     n->relayed = r;
     job->may_write = role >= ROLE_WRITE;
     job->is_forwarded = is_forwarded;
-    job->class = is_forwarded ? KV_WRITE : KV_LOCAL;
+    job->class = is_forwarded ? SQL_WRITE : SQL_LOCAL;
     job->timeout_ms = m->relay.timeout_ms;
-    job->request.op = (enum kv_op)(KV_SQL + m->relay.route);
+    job->request.op = (enum sql_op)(SQL_QUERY + m->relay.route);
     job->request.linearizable = m->relay.linearizable != 0;
     memcpy(job->request.id, m->relay.db, sizeof job->request.id);
     memcpy(job->request.baton, m->relay.baton, sizeof job->request.baton);
@@ -127,16 +127,16 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
 
 static void take_piece(struct relayed *r, const struct wire_msg *m)
 {
-    struct kv_job *job = r->job;
+    struct sql_job *job = r->job;
 
-    if (kv_job_body(job, m->relay.piece.data, m->relay.piece.len) != FLO_OK) {
-        kv_job_refuse(job, 503, "overloaded", "too many bodies wait here; nothing was written");
+    if (sql_job_body(job, m->relay.piece.data, m->relay.piece.len) != FLO_OK) {
+        sql_job_refuse(job, 503, "overloaded", "too many bodies wait here; nothing was written");
     } else if (job->is_forwarded && r->node->lame_duck) {
-        kv_job_refuse(job, 503, "shutting_down", "the leader is draining; nothing was written");
+        sql_job_refuse(job, 503, "shutting_down", "the leader is draining; nothing was written");
     } else if (m->relay.step == WIRE_RELAY_PIECE) {
         reply(r->node, r->from, r->request, 0, 0, (struct wire_blob){0});
         return;
-    } else if (http_sql_admit(r->node, r->role, job) && kv_submit(job) && !job->answered) {
+    } else if (http_sql_admit(r->node, r->role, job) && sql_submit(job) && !job->answered) {
         job->done = send_piece;
         job->data = r;
         return;

@@ -8,7 +8,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/http/http_routes.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/members/peers.h"
 
 struct relay_out
@@ -39,40 +39,40 @@ static void run_here(struct relay_out *r)
     uint64_t now = uv_now(r->req->node->loop);
 
     r->req->kv->timeout_ms = r->deadline > now ? (uint32_t)(r->deadline - now) : 1;
-    (void)kv_submit(r->req->kv); /* either way it calls done */
+    (void)sql_submit(r->req->kv); /* either way it calls done */
 }
 
 static void fail(struct relay_out *r)
 {
-    struct kv_job *job = r->req->kv;
+    struct sql_job *job = r->req->kv;
 
     if (is_forwarded(r) && !r->may_run) {
         run_here(r);
     } else if (is_forwarded(r)) {
-        kv_job_refuse(job, 504, "unknown_outcome",
-                      "this request was passed to the leader, which was then lost. It may or may not "
-                      "have been written: look before you write it again");
+        sql_job_refuse(job, 504, "unknown_outcome",
+                       "this request was passed to the leader, which was then lost. It may or may not "
+                       "have been written: look before you write it again");
     } else if (r->may_run && job->may_write) {
-        kv_job_refuse(job, 504, "unknown_outcome",
-                      "the node that has this stream was lost in the middle of this request. If "
-                      "the request commits, that may or may not have been written: look before you "
-                      "write it again. Else the transaction is rolled back: begin again");
+        sql_job_refuse(job, 504, "unknown_outcome",
+                       "the node that has this stream was lost in the middle of this request. If "
+                       "the request commits, that may or may not have been written: look before you "
+                       "write it again. Else the transaction is rolled back: begin again");
     } else {
-        kv_job_refuse(job, 400, "stream_expired",
-                      "the node that had this stream cannot be reached. Its transaction is rolled "
-                      "back, and this request has written nothing: begin again");
+        sql_job_refuse(job, 400, "stream_expired",
+                       "the node that had this stream cannot be reached. Its transaction is rolled "
+                       "back, and this request has written nothing: begin again");
     }
 }
 
 static void send_next(struct relay_out *r)
 {
-    const struct kv_job *job = r->req->kv;
+    const struct sql_job *job = r->req->kv;
     size_t left = job->body.len - r->sent, n = left < RELAY_PIECE ? left : RELAY_PIECE;
     struct wire_msg m = {.type = MSG_RELAY};
 
     m.relay.relay = r->number;
     m.relay.step = r->may_run ? WIRE_RELAY_FETCH : n == left ? WIRE_RELAY_RUN : WIRE_RELAY_PIECE;
-    m.relay.route = (uint8_t)(job->request.op - KV_SQL);
+    m.relay.route = (uint8_t)(job->request.op - SQL_QUERY);
     m.relay.role = (uint8_t)r->req->role;
     m.relay.linearizable = job->request.linearizable;
     m.relay.timeout_ms = job->timeout_ms;
@@ -88,7 +88,7 @@ static void send_next(struct relay_out *r)
 static void deliver(struct relay_out *r)
 {
     struct cursor c = cursor_of(r->answer.data, r->answer.len);
-    struct kv_answer a = {.status = (uint16_t)r->status};
+    struct sql_answer a = {.status = (uint16_t)r->status};
 
     if (is_forwarded(r)) {
         (void)cursor_u64(&c);
@@ -98,7 +98,7 @@ static void deliver(struct relay_out *r)
     wire_get_str(&c, a.id);
     wire_get_str(&c, a.message);
     a.body = (struct wire_blob){c.p, (uint32_t)c.n};
-    if (c.bad || r->status < 200 || r->status > 599 || kv_job_answer(r->req->kv, &a) != FLO_OK) {
+    if (c.bad || r->status < 200 || r->status > 599 || sql_job_answer(r->req->kv, &a) != FLO_OK) {
         fail(r);
     }
     buf_close(&r->answer);
@@ -195,17 +195,17 @@ bool relay_submit(struct http_request *req, uint32_t node)
     const struct peer *peer = peers_find(req->node->peers, node);
     struct relay_out *r;
 
-    if (!kv_job_accept(req->kv)) {
+    if (!sql_job_accept(req->kv)) {
         return false;
     }
     r = malloc(sizeof *r);
     if (r == NULL) {
-        kv_job_refuse(req->kv, 503, "overloaded", "out of memory; nothing was written");
+        sql_job_refuse(req->kv, 503, "overloaded", "out of memory; nothing was written");
         return false;
     }
     *r = (struct relay_out){.req = req, .number = ++numbers, .to = node,
                         .deadline = uv_now(req->node->loop) + req->kv->timeout_ms};
-    buf_init(&r->answer, KV_FRAME_MAX);
+    buf_init(&r->answer, SQL_FRAME_MAX);
     req->task = r;
     req->end_task = end;
     if (peer == NULL || peer->link == NULL || peer->link->closing || peer->version < RELAY_VERSION) {

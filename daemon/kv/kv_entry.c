@@ -6,28 +6,19 @@
 #include <string.h>
 
 #include "core/error.h"
-#include "daemon/kv/kv_sql.h"
-
-void kv_answer_error(struct kv_answer *a, unsigned status, const char *code,
-                     const char *field, const char *message)
-{
-    a->status = (uint16_t)status;
-    snprintf(a->code, sizeof a->code, "%s", code);
-    snprintf(a->field, sizeof a->field, "%s", field);
-    snprintf(a->message, sizeof a->message, "%s", message);
-}
+#include "daemon/sql/slot.h"
 
 /* ---- Bodies -------------------------------------------------------------- */
 
-static bool bad(struct kv_answer *a, const char *field, const char *message)
+static bool bad(struct sql_answer *a, const char *field, const char *message)
 {
-    kv_answer_error(a, 400, "bad_request", field, message);
+    sql_answer_error(a, 400, "bad_request", field, message);
     return false;
 }
 
 /* A member that is text; *text stays NULL if it is missing and may be. */
 static bool get_text(const json_t *object, const char *name, bool needed,
-                     const char **text, size_t *n, struct kv_answer *a)
+                     const char **text, size_t *n, struct sql_answer *a)
 {
     const json_t *v = json_object_get(object, name);
 
@@ -48,7 +39,7 @@ static bool get_text(const json_t *object, const char *name, bool needed,
     return true;
 }
 
-static bool get_members(struct kv_body *b, bool needs_key, struct kv_answer *a)
+static bool get_members(struct kv_body *b, bool needs_key, struct sql_answer *a)
 {
     char message[64];
 
@@ -68,7 +59,7 @@ static bool get_members(struct kv_body *b, bool needs_key, struct kv_answer *a)
 }
 
 bool kv_body_parse(struct wire_blob raw, bool needs_key, struct kv_body *b,
-                   struct kv_answer *a)
+                   struct sql_answer *a)
 {
     json_error_t error;
     char message[sizeof error.text + 64];

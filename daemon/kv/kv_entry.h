@@ -6,7 +6,12 @@
 #include <jansson.h>
 #include <sqlite3.h>
 
-#include "daemon/kv/kv_wire.h"
+#include "daemon/sql/frames.h"
+
+#define KV_LIMIT_DEFAULT 100
+#define KV_LIMIT_MAX 1000
+#define KV_PAGE_BYTES (1u << 20)
+#define KV_ENTRY_MAX (5u << 20)
 
 /* The columns of an entry, in the order in which the functions here expect them
  * in a row. */
@@ -23,16 +28,12 @@ struct kv_body
 /* Parse a body; the key may be missing where it is not needed. False: a is a
  * 400 that names the field, and there is nothing to free. */
 bool kv_body_parse(struct wire_blob raw, bool needs_key, struct kv_body *b,
-                   struct kv_answer *a);
+                   struct sql_answer *a);
 
 /* The row that st is at. NULL: out of memory. */
 json_t *kv_entry_of_row(sqlite3_stmt *st);
 
 /* Append the entry's JSON; takes the reference. FLO_NOMEM, FLO_TOOBIG. */
 int kv_entry_print(struct buf *out, json_t *entry);
-
-/* Make a the error status, code; field and message may be "". */
-void kv_answer_error(struct kv_answer *a, unsigned status, const char *code,
-                     const char *field, const char *message);
 
 #endif

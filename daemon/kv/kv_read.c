@@ -9,27 +9,27 @@
 
 /* ---- One entry --------------------------------------------------------- */
 
-int kv_find_entry(struct kv_sql *k, const char *id, json_t **entry)
+int kv_find_entry(struct sql_slot *k, const char *id, json_t **entry)
 {
     sqlite3_stmt *st = NULL;
-    int rc = kv_prepare(k, "SELECT " KV_COLUMNS " FROM kv WHERE id = ?1", &st);
+    int rc = sql_prepare(k, "SELECT " KV_COLUMNS " FROM kv WHERE id = ?1", &st);
 
     *entry = NULL;
     if (rc == SQLITE_OK) {
-        kv_bind_text(st, 1, id, strlen(id));
-        rc = kv_extended(k, sqlite3_step(st));
+        sql_bind_text(st, 1, id, strlen(id));
+        rc = sql_extended(k, sqlite3_step(st));
     }
     if (rc == SQLITE_ROW) {
         *entry = kv_entry_of_row(st);
         rc = *entry != NULL ? SQLITE_DONE : SQLITE_NOMEM;
     }
-    kv_release(k, st);
+    sql_release(k, st);
     return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
-void kv_not_found(struct kv_answer *a)
+void kv_not_found(struct sql_answer *a)
 {
-    kv_answer_error(a, 404, "not_found", "", "there is no entry with this id");
+    sql_answer_error(a, 404, "not_found", "", "there is no entry with this id");
 }
 
 static int print_code(int rc)
@@ -38,7 +38,7 @@ static int print_code(int rc)
            : rc == FLO_TOOBIG ? SQLITE_TOOBIG : SQLITE_NOMEM;
 }
 
-int kv_answer_entry(struct kv_sql *k, struct kv_answer *a, unsigned status,
+int kv_answer_entry(struct sql_slot *k, struct sql_answer *a, unsigned status,
                     json_t *entry)
 {
     int rc = kv_entry_print(&k->body, entry);
@@ -52,8 +52,8 @@ int kv_answer_entry(struct kv_sql *k, struct kv_answer *a, unsigned status,
 
 /* ---- Pages --------------------------------------------------------------- */
 
-static int get(struct kv_sql *k, const struct kv_request *r,
-               struct kv_answer *a)
+static int get(struct sql_slot *k, const struct sql_request *r,
+               struct sql_answer *a)
 {
     json_t *entry;
     int rc = kv_find_entry(k, r->id, &entry);
@@ -67,14 +67,14 @@ static int get(struct kv_sql *k, const struct kv_request *r,
 
 /* Rows until the page is full; *next is the seq of the last one if there are
  * more, else 0. */
-static int print_rows(struct kv_sql *k, sqlite3_stmt *st, uint32_t limit,
+static int print_rows(struct sql_slot *k, sqlite3_stmt *st, uint32_t limit,
                       int64_t *next)
 {
     uint32_t n = 0;
     int64_t seq = 0;
-    int rc = kv_extended(k, sqlite3_step(st));
+    int rc = sql_extended(k, sqlite3_step(st));
 
-    for (; rc == SQLITE_ROW; rc = kv_extended(k, sqlite3_step(st))) {
+    for (; rc == SQLITE_ROW; rc = sql_extended(k, sqlite3_step(st))) {
         if (n == limit || k->body.len >= KV_PAGE_BYTES) {
             *next = seq;
             return SQLITE_OK;
@@ -92,7 +92,7 @@ static int print_rows(struct kv_sql *k, sqlite3_stmt *st, uint32_t limit,
     return rc == SQLITE_DONE ? SQLITE_OK : rc;
 }
 
-static int print_page(struct kv_sql *k, sqlite3_stmt *st, uint32_t limit)
+static int print_page(struct sql_slot *k, sqlite3_stmt *st, uint32_t limit)
 {
     char tail[64] = "],\"next\":null}\n";
     int64_t next = 0;
@@ -109,31 +109,31 @@ static int print_page(struct kv_sql *k, sqlite3_stmt *st, uint32_t limit)
                : rc;
 }
 
-static int list(struct kv_sql *k, const struct kv_request *r,
-                struct kv_answer *a)
+static int list(struct sql_slot *k, const struct sql_request *r,
+                struct sql_answer *a)
 {
     sqlite3_stmt *st = NULL;
-    int rc = kv_prepare(k, r->has_key
-                            ? "SELECT " KV_COLUMNS " FROM kv WHERE key = ?3 "
-                              "AND seq > ?1 ORDER BY seq LIMIT ?2"
-                            : "SELECT " KV_COLUMNS " FROM kv WHERE seq > ?1 "
-                              "ORDER BY seq LIMIT ?2",
+    int rc = sql_prepare(k, r->has_key
+                             ? "SELECT " KV_COLUMNS " FROM kv WHERE key = ?3 "
+                               "AND seq > ?1 ORDER BY seq LIMIT ?2"
+                             : "SELECT " KV_COLUMNS " FROM kv WHERE seq > ?1 "
+                               "ORDER BY seq LIMIT ?2",
                      &st);
 
     if (rc == SQLITE_OK) {
         sqlite3_bind_int64(st, 1, (sqlite3_int64)r->after);
         sqlite3_bind_int64(st, 2, (sqlite3_int64)r->limit + 1);
         if (r->has_key) {
-            kv_bind_text(st, 3, (const char *)r->key.data, r->key.len);
+            sql_bind_text(st, 3, (const char *)r->key.data, r->key.len);
         }
         rc = print_page(k, st, r->limit);
     }
-    kv_release(k, st);
+    sql_release(k, st);
     a->status = 200;
     return rc;
 }
 
-int kv_read(struct kv_sql *k, const struct kv_request *r, struct kv_answer *a)
+int kv_read(struct sql_slot *k, const struct sql_request *r, struct sql_answer *a)
 {
-    return kv_note_error(k, r->op == KV_LIST ? list(k, r, a) : get(k, r, a));
+    return sql_note_error(k, r->op == KV_LIST ? list(k, r, a) : get(k, r, a));
 }

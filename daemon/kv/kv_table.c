@@ -11,51 +11,51 @@ static const char schema[] =
     ;
 
 /* The trigger is the last thing that sql/kv.sql makes. */
-static int make_table(struct kv_sql *k)
+static int make_table(struct sql_slot *k)
 {
     int64_t one;
     bool there;
-    int rc = kv_ask_int(k, "SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND name = ?1",
-                        "kv_seq", &one, &there);
+    int rc = sql_ask_int(k, "SELECT 1 FROM sqlite_master WHERE type = 'trigger' AND name = ?1",
+                         "kv_seq", &one, &there);
 
     if (rc != SQLITE_OK || there) {
         return rc;
     }
-    rc = kv_exec(k, "BEGIN IMMEDIATE");
+    rc = sql_exec(k, "BEGIN IMMEDIATE");
     if (rc == SQLITE_OK) {
-        rc = kv_extended(k, sqlite3_exec(k->db, schema, NULL, NULL, NULL));
+        rc = sql_extended(k, sqlite3_exec(k->db, schema, NULL, NULL, NULL));
     }
-    return rc == SQLITE_OK ? kv_exec(k, "COMMIT") : rc;
+    return rc == SQLITE_OK ? sql_exec(k, "COMMIT") : rc;
 }
 
-static int try_open(struct kv_sql *k, int64_t deadline)
+static int try_open(struct sql_slot *k, int64_t deadline)
 {
     sqlite3 *db = NULL;
     int rc = sqlite3_open_v2(k->path, &db,
                              SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX, NULL);
 
-    kv_set_db(k, db);
+    sql_set_db(k, db);
     if (rc == SQLITE_OK) {
-        sqlite3_busy_timeout(db, kv_left_ms(deadline));
-        sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL); /* as in kv_guard.c */
-        kv_set_pipeline(k, false);
+        sqlite3_busy_timeout(db, sql_left_ms(deadline));
+        sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL); /* as in daemon/sql/guard.c */
+        sql_set_pipeline(k, false);
         rc = make_table(k);
     }
-    if (kv_note_error(k, rc) != SQLITE_OK) {
-        kv_disconnect(k);
-    } else if (kv_class_of_slot(k->slot) == KV_LINEARIZABLE) {
-        kv_option(k, "flotilla_read", "linearizable");
+    if (sql_note_error(k, rc) != SQLITE_OK) {
+        sql_disconnect(k);
+    } else if (sql_class_of_slot(k->slot) == SQL_LINEARIZABLE) {
+        sql_option(k, "flotilla_read", "linearizable");
     }
     return rc;
 }
 
-int kv_table_open(struct kv_sql *k, int64_t deadline)
+int kv_table_open(struct sql_slot *k, int64_t deadline)
 {
     int has_moved = 0;
 
     if (k->db != NULL &&
         sqlite3_file_control(k->db, "main", SQLITE_FCNTL_HAS_MOVED, &has_moved) == SQLITE_OK && has_moved) {
-        kv_disconnect(k); /* a restore has replaced a damaged database */
+        sql_disconnect(k); /* a restore has replaced a damaged database */
     }
     while (k->db == NULL && !atomic_load(k->stopping)) {
         int rc = try_open(k, deadline);
@@ -65,13 +65,13 @@ int kv_table_open(struct kv_sql *k, int64_t deadline)
         }
         /* Without a majority a database cannot be created: CANTOPEN. Whether the table was made
          * after all is seen at the next attempt. */
-        if (!kv_passes(rc) && rc != SQLITE_CANTOPEN && rc != FLOTILLA_SQLITE_UNKNOWN) {
+        if (!sql_passes(rc) && rc != SQLITE_CANTOPEN && rc != FLOTILLA_SQLITE_UNKNOWN) {
             return FLO_IO;
         }
-        if (kv_now() >= deadline) {
+        if (sql_now() >= deadline) {
             return FLO_BUSY;
         }
-        kv_pause_ms(KV_RETRY_MS);
+        sql_pause_ms(SQL_RETRY_MS);
     }
     return k->db != NULL ? FLO_OK : FLO_BUSY;
 }
@@ -79,42 +79,42 @@ int kv_table_open(struct kv_sql *k, int64_t deadline)
 struct table_request
 {
     struct kv_body body;
-    struct kv_answer *a;
+    struct sql_answer *a;
     bool unsure; /* a process that was killed may have done it */
 };
 
-static int attempt(struct kv_sql *k, void *data)
+static int attempt(struct sql_slot *k, void *data)
 {
     struct table_request *t = data;
-    const struct kv_request *r = k->run.r;
+    const struct sql_request *r = k->run.r;
     int rc = kv_table_open(k, k->run.deadline);
 
-    *t->a = (struct kv_answer){.slot = t->a->slot};
+    *t->a = (struct sql_answer){.slot = t->a->slot};
     if (rc != FLO_OK) {
         return rc == FLO_BUSY ? SQLITE_BUSY : SQLITE_ERROR;
     }
     return r->op <= KV_GET ? kv_read(k, r, t->a) : kv_write(k, r, &t->body, t->a, &t->unsure);
 }
 
-void kv_table_run(struct kv_sql *k, struct kv_answer *a)
+void kv_table_run(struct sql_slot *k, struct sql_answer *a)
 {
-    const struct kv_request *r = k->run.r;
+    const struct sql_request *r = k->run.r;
     struct table_request t = {.a = a, .unsure = r->again && r->op > KV_GET};
     int rc = SQLITE_OK;
 
     k->run.may_share = !t.unsure; /* only committed rows show whether an earlier try succeeded */
     if ((r->op != KV_POST && r->op != KV_PUT) ||
         kv_body_parse(r->body, r->op == KV_POST, &t.body, a)) {
-        rc = kv_attempts(k, attempt, &t, a);
+        rc = sql_attempts(k, attempt, &t, a);
         json_decref(t.body.json);
     }
     if (rc == FLOTILLA_SQLITE_UNKNOWN || (rc != SQLITE_OK && t.unsure)) {
-        kv_answer_error(a, 504, "unknown_outcome", "",
-                        "this may or may not have been written, and nobody could tell in time: "
-                        "GET the id before you write it again");
+        sql_answer_error(a, 504, "unknown_outcome", "",
+                         "this may or may not have been written, and nobody could tell in time: "
+                         "GET the id before you write it again");
     } else if (rc == SQLITE_TOOBIG) {
-        kv_answer_error(a, 413, "too_large", "body",
-                        "over the limit of a transaction; nothing was written");
+        sql_answer_error(a, 413, "too_large", "body",
+                         "over the limit of a transaction; nothing was written");
     }
     memcpy(a->id, r->id, sizeof a->id);
 }

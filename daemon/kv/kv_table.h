@@ -18,32 +18,38 @@
 #ifndef FLOTILLA_KV_TABLE_H
 #define FLOTILLA_KV_TABLE_H
 
-#include "daemon/kv/kv_engine.h"
+#include "daemon/sql/engine.h"
 #include "daemon/kv/kv_entry.h"
 
 /* ---- kv_table.c ---- */
 
 /* Have the connection, and the table, which is made if it is not there. FLO_OK; FLO_BUSY: not by
  * the deadline, or stopping; FLO_IO. k->error says why. */
-int kv_table_open(struct kv_sql *k, int64_t deadline);
+int kv_table_open(struct sql_slot *k, int64_t deadline);
 
-void kv_table_run(struct kv_sql *k, struct kv_answer *a);
+void kv_table_run(struct sql_slot *k, struct sql_answer *a);
 
 /* ---- kv_read.c ---- */
 
 /* The entry with this id, or *entry NULL. */
-int kv_find_entry(struct kv_sql *k, const char *id, json_t **entry);
+int kv_find_entry(struct sql_slot *k, const char *id, json_t **entry);
 
 /* Takes the reference to entry. */
-int kv_answer_entry(struct kv_sql *k, struct kv_answer *a, unsigned status, json_t *entry);
-void kv_not_found(struct kv_answer *a);
+int kv_answer_entry(struct sql_slot *k, struct sql_answer *a, unsigned status, json_t *entry);
+void kv_not_found(struct sql_answer *a);
 
-int kv_read(struct kv_sql *k, const struct kv_request *r, struct kv_answer *a);
+int kv_read(struct sql_slot *k, const struct sql_request *r, struct sql_answer *a);
 
 /* ---- kv_write.c ---- */
 
 /* One attempt. *unsure: whether a killed process did it is not known yet. */
-int kv_write(struct kv_sql *k, const struct kv_request *r, const struct kv_body *b,
-             struct kv_answer *a, bool *unsure);
+int kv_write(struct sql_slot *k, const struct sql_request *r, const struct kv_body *b,
+             struct sql_answer *a, bool *unsure);
+
+/* ---- kv_worker.c ---- */
+
+/* For sql_worker_main: serve until the daemon closes its end. */
+struct worker_process;
+void kv_worker_serve(struct worker_process *w);
 
 #endif

@@ -1,129 +1,107 @@
-/* How a worker process starts and ends; see kv_worker.h.
+/* The worker of the key-value API.
  *
- * It is an application like any other: a client of the daemon's socket, through
- * the extension, which is compiled in. So the daemon's own process never opens
- * the replica through SQLite, whose close() would drop its locks.
+ *   main thread    reads frames, and puts each request into its slot
+ *   slot threads   one connection each: take the request, do it, write the answer
  *
- * How it ends: at the end of the stream, which is how the daemon stops it and
- * how the daemon's own death looks; and by SIGKILL when the thread that started
- * it is gone (PR_SET_PDEATHSIG). Signals that a terminal or a supervisor sends
- * to all processes of a service are ignored: the daemon needs it while it
- * drains. */
-#include "daemon/kv/kv_worker.h"
+ * Each slot opens its connection when the process starts. The first one that writes makes the
+ * table, and STATE tells how that went. */
+#include "daemon/sql/worker_slots.h"
 
-#include <fcntl.h>
-#include <libgen.h>
-#include <signal.h>
-#include <stdio.h>
-#include <stdlib.h>
-#include <string.h>
-#include <sys/prctl.h>
-#include <sys/resource.h>
+#include <time.h>
 #include <unistd.h>
 
-#include "core/dirfile.h"
-#include "daemon/base/log.h"
-#include "daemon/base/owner.h"
-#include "daemon/kv/kv_limits.h"
-#include "daemon/kv/kv_worker_impl.h"
+#include "core/error.h"
+#include "daemon/kv/kv_table.h"
 
-/* ---- The process --------------------------------------------------------- */
+#define OPEN_MS 1000      /* one attempt to open while idle */
+#define OPEN_PAUSE_MS 200 /* between two of them */
 
-/* Nothing of the daemon's is needed: what it has open without O_CLOEXEC, raft's
- * segments, must not stay open here. */
-static void leave_parent(int parent)
+static void wait_for_news(struct slot *s, int ms)
 {
-    static const int ignored[] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
+    struct timespec until;
 
-    for (size_t i = 0; i < sizeof ignored / sizeof *ignored; i++) {
-        signal(ignored[i], SIG_IGN);
-    }
-    prctl(PR_SET_NAME, KV_WORKER_NAME);
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent) {
-        _exit(0); /* it died before the line above */
-    }
-    closefrom(KV_WORKER_FD + 1);
+    clock_gettime(CLOCK_MONOTONIC, &until);
+    until.tv_nsec += (long)ms * 1000000;
+    until.tv_sec += until.tv_nsec / 1000000000;
+    until.tv_nsec %= 1000000000;
+    pthread_cond_timedwait(&s->news, &s->w->lock, &until);
 }
 
-/* When the machine runs out of memory, the kernel shall take a statement rather than the daemon. */
-static void die_first(void)
+/* Those that write know whether the table can be used. */
+static void report(struct slot *s)
 {
-    int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-
-    if (fd >= 0) {
-        dprintf(fd, "1000");
-        close(fd);
+    if (sql_class_of_slot(s->sql.slot) == SQL_WRITE && !atomic_load(&s->w->stopping)) {
+        sql_slots_tell_state(s->w, s->sql.db != NULL, s->sql.error.text);
     }
 }
 
-/* ---- The extension ------------------------------------------------------- */
-
-static const struct sqlite3_api_routines *routines;
-
-/* The table of functions that a loadable extension gets is handed to automatic
- * ones only. */
-static int take_routines(sqlite3 *db, char **error,
-                         const struct sqlite3_api_routines *api)
+/* Without a request: have the connection, and then wait for one. */
+static void idle(struct slot *s)
 {
-    (void)db;
-    (void)error;
-    routines = api;
-    return SQLITE_OK;
+    struct worker_process *w = s->w;
+    int rc;
+
+    if (s->sql.db != NULL) {
+        pthread_cond_wait(&s->news, &w->lock);
+        return;
+    }
+    pthread_mutex_unlock(&w->lock);
+    rc = kv_table_open(&s->sql, sql_now() + OPEN_MS);
+    report(s);
+    pthread_mutex_lock(&w->lock);
+    if (rc != FLO_OK && s->frame.len == 0 && !w->leaving) {
+        wait_for_news(s, OPEN_PAUSE_MS);
+    }
 }
 
-/* As sqlite3_load_extension does it, but for the loading. */
-static bool load_extension(kv_extension extension)
+static void *slot_main(void *arg)
 {
-    void (*take)(void) = (void (*)(void))take_routines;
-    sqlite3 *db = NULL;
-    char *error = NULL;
-    int rc = sqlite3_auto_extension(take);
+    struct slot *s = arg;
+    struct worker_process *w = s->w;
 
-    if (rc == SQLITE_OK) {
-        rc = sqlite3_open(":memory:", &db);
+    pthread_mutex_lock(&w->lock);
+    while (!w->leaving) {
+        if (s->frame.len == 0) {
+            idle(s);
+            continue;
+        }
+        pthread_mutex_unlock(&w->lock);
+        sql_slot_serve(s);
+        report(s);
+        pthread_mutex_lock(&w->lock);
     }
-    sqlite3_cancel_auto_extension(take);
-    if (rc == SQLITE_OK && extension != NULL) {
-        rc = extension(db, &error, routines);
-    }
-    sqlite3_free(error);
-    sqlite3_close(db);
-    return rc == SQLITE_OK || rc == SQLITE_OK_LOAD_PERMANENTLY;
+    pthread_mutex_unlock(&w->lock);
+    return NULL;
 }
 
-int kv_worker_main(int argc, char **argv, kv_extension extension)
+/* Threads that are in the middle of something end with the process, which for
+ * what they write is the same as being killed. */
+static void stop_slots(struct worker_process *w)
 {
-    static struct worker_process w = {.lock = PTHREAD_MUTEX_INITIALIZER,
-                                      .out = PTHREAD_MUTEX_INITIALIZER,
-                                      .in = PTHREAD_MUTEX_INITIALIZER,
-                                      .told = -1};
-    char dir[DIRFILE_PATH_BYTES], name[DIRFILE_PATH_BYTES];
+    pthread_mutex_lock(&w->lock);
+    w->leaving = true;
+    for (unsigned i = 0; i < w->n_slots; i++) {
+        if (w->slots[i].frame.len > 0 || w->slots[i].sql.db == NULL) {
+            _exit(0);
+        }
+        pthread_cond_signal(&w->slots[i].news);
+    }
+    pthread_mutex_unlock(&w->lock);
+    for (unsigned i = 0; i < w->n_slots; i++) {
+        pthread_join(w->slots[i].thread, NULL);
+        sql_slot_close(&w->slots[i].sql);
+        buf_close(&w->slots[i].frame);
+    }
+}
 
-    if (argc != 6) {
-        fputs("flotillad: " KV_WORKER_FLAG " is for flotillad itself\n",
-              stderr);
-        return 2;
+void kv_worker_serve(struct worker_process *w)
+{
+    for (unsigned i = 0; i < w->n_slots; i++) {
+        w->slots[i].sql.run_table = kv_table_run;
     }
-    leave_parent(atoi(argv[5]));
-    log_init((unsigned)atoi(argv[3]), (enum log_level)atoi(argv[4]));
-    snprintf(dir, sizeof dir, "%s", argv[2]);
-    snprintf(name, sizeof name, "%s", argv[2]);
-    w.any = strcmp(basename(name), KV_ANY_DATABASE) == 0;
-    w.n_slots = w.any ? 1 : KV_TABLE_SLOTS;
-    w.nice = getpriority(PRIO_PROCESS, 0);
-    if (w.any) {
-        die_first();
-        kv_limits_count_json();
-        /* The main thread only interrupts, which takes no mutex. */
-        sqlite3_config(SQLITE_CONFIG_SINGLETHREAD);
+    sql_slots_start(w, slot_main);
+    while (sql_slots_receive(w, sql_slots_interrupt(w))) {
     }
-    owner_follow(dirname(dir));
-    if (!load_extension(extension)) {
-        log_error("kv_extension_failed", "by=%s", KV_WORKER_NAME);
-        return 1;
-    }
-    kv_slots_init(&w, argv[2], (uint32_t)atoi(argv[3]));
-    (w.any ? kv_worker_sql : kv_worker_table)(&w);
-    return 0;
+    buf_close(&w->unread);
+    stop_slots(w);
 }

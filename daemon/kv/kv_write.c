@@ -9,50 +9,50 @@
 
 /* ---- Statements ---------------------------------------------------------- */
 
-static int insert(struct kv_sql *k, const char *id, const struct kv_body *b)
+static int insert(struct sql_slot *k, const char *id, const struct kv_body *b)
 {
     sqlite3_stmt *st = NULL;
-    int rc = kv_prepare(k, "INSERT INTO kv (" KV_COLUMNS ") SELECT ?1, ?2, ?3, "
-                           "last + 1, ?4, strftime('%Y-%m-%dT%H:%M:%fZ') "
-                           "FROM kv_state WHERE name = 'seq'", &st);
+    int rc = sql_prepare(k, "INSERT INTO kv (" KV_COLUMNS ") SELECT ?1, ?2, ?3, "
+                            "last + 1, ?4, strftime('%Y-%m-%dT%H:%M:%fZ') "
+                            "FROM kv_state WHERE name = 'seq'", &st);
 
     if (rc != SQLITE_OK) {
         return rc;
     }
-    kv_bind_text(st, 1, id, strlen(id));
-    kv_bind_text(st, 2, b->key, b->key_n);
-    kv_bind_text(st, 3, b->value, b->value_n);
+    sql_bind_text(st, 1, id, strlen(id));
+    sql_bind_text(st, 2, b->key, b->key_n);
+    sql_bind_text(st, 3, b->value, b->value_n);
     sqlite3_bind_int64(st, 4, k->node);
-    return kv_finish(k, st);
+    return sql_finish(k, st);
 }
 
-static int update(struct kv_sql *k, const char *id, const struct kv_body *b)
+static int update(struct sql_slot *k, const char *id, const struct kv_body *b)
 {
     sqlite3_stmt *st = NULL;
-    int rc = kv_prepare(k, "UPDATE kv SET value = ?3, key = coalesce(?2, key) "
-                           "WHERE id = ?1", &st);
+    int rc = sql_prepare(k, "UPDATE kv SET value = ?3, key = coalesce(?2, key) "
+                            "WHERE id = ?1", &st);
 
     if (rc != SQLITE_OK) {
         return rc;
     }
-    kv_bind_text(st, 1, id, strlen(id));
+    sql_bind_text(st, 1, id, strlen(id));
     if (b->key != NULL) {
-        kv_bind_text(st, 2, b->key, b->key_n);
+        sql_bind_text(st, 2, b->key, b->key_n);
     }
-    kv_bind_text(st, 3, b->value, b->value_n);
-    return kv_finish(k, st);
+    sql_bind_text(st, 3, b->value, b->value_n);
+    return sql_finish(k, st);
 }
 
-static int delete(struct kv_sql *k, const char *id)
+static int delete(struct sql_slot *k, const char *id)
 {
     sqlite3_stmt *st = NULL;
-    int rc = kv_prepare(k, "DELETE FROM kv WHERE id = ?1", &st);
+    int rc = sql_prepare(k, "DELETE FROM kv WHERE id = ?1", &st);
 
     if (rc != SQLITE_OK) {
         return rc;
     }
-    kv_bind_text(st, 1, id, strlen(id));
-    return kv_finish(k, st);
+    sql_bind_text(st, 1, id, strlen(id));
+    return sql_finish(k, st);
 }
 
 static bool is_text(const json_t *entry, const char *name, const char *text)
@@ -64,21 +64,21 @@ static bool is_text(const json_t *entry, const char *name, const char *text)
 
 /* POST with an id that is there: it is the same POST once more, or a mistake.
  * */
-static int post_again(struct kv_sql *k, const struct kv_body *b,
-                      struct kv_answer *a, json_t *entry)
+static int post_again(struct sql_slot *k, const struct kv_body *b,
+                      struct sql_answer *a, json_t *entry)
 {
     if (is_text(entry, "key", b->key) && is_text(entry, "value", b->value)) {
         return kv_answer_entry(k, a, 201, entry);
     }
     json_decref(entry);
-    kv_answer_error(a, 409, "exists", "Idempotency-Key",
-                    "it is the id of an entry with another key or value");
+    sql_answer_error(a, 409, "exists", "Idempotency-Key",
+                     "it is the id of an entry with another key or value");
     return SQLITE_OK;
 }
 
 /* Change the row, if there is something to change. *changed: commit it. */
-static int change(struct kv_sql *k, const struct kv_request *r,
-                  const struct kv_body *b, struct kv_answer *a, bool *changed)
+static int change(struct sql_slot *k, const struct sql_request *r,
+                  const struct kv_body *b, struct sql_answer *a, bool *changed)
 {
     json_t *entry;
     int rc = kv_find_entry(k, r->id, &entry);
@@ -113,29 +113,29 @@ static int change(struct kv_sql *k, const struct kv_request *r,
 }
 
 /* The name of this slot's row in kv_state. */
-static void state_name(const struct kv_sql *k, char name[32])
+static void state_name(const struct sql_slot *k, char name[32])
 {
     snprintf(name, 32, "node %" PRIu32 " slot %u", k->node, k->slot);
 }
 
-static int note(struct kv_sql *k, uint64_t write)
+static int note(struct sql_slot *k, uint64_t write)
 {
     sqlite3_stmt *st = NULL;
     char name[32];
-    int rc = kv_prepare(k, "INSERT OR REPLACE INTO kv_state VALUES (?1, ?2)",
-                        &st);
+    int rc = sql_prepare(k, "INSERT OR REPLACE INTO kv_state VALUES (?1, ?2)",
+                         &st);
 
     if (rc != SQLITE_OK) {
         return rc;
     }
     state_name(k, name);
-    kv_bind_text(st, 1, name, strlen(name));
+    sql_bind_text(st, 1, name, strlen(name));
     sqlite3_bind_int64(st, 2, (sqlite3_int64)write);
-    return kv_finish(k, st);
+    return sql_finish(k, st);
 }
 
 /* Was this write, of a process that was killed, done? */
-static int was_done(struct kv_sql *k, const struct kv_request *r, bool *done)
+static int was_done(struct sql_slot *k, const struct sql_request *r, bool *done)
 {
     char name[32];
     int64_t last = 0;
@@ -143,15 +143,15 @@ static int was_done(struct kv_sql *k, const struct kv_request *r, bool *done)
     int rc;
 
     state_name(k, name);
-    rc = kv_ask_int(k, "SELECT last FROM kv_state WHERE name = ?1", name, &last,
-                    &found);
+    rc = sql_ask_int(k, "SELECT last FROM kv_state WHERE name = ?1", name, &last,
+                     &found);
     *done = rc == SQLITE_OK && found && last == (int64_t)r->write;
     return rc;
 }
 
 /* It was: answer as it would have. What others have written since is theirs. */
-static int answer_done(struct kv_sql *k, const struct kv_request *r,
-                       const struct kv_body *b, struct kv_answer *a)
+static int answer_done(struct sql_slot *k, const struct sql_request *r,
+                       const struct kv_body *b, struct sql_answer *a)
 {
     json_t *entry = NULL;
     int rc = SQLITE_OK;
@@ -171,11 +171,11 @@ static int answer_done(struct kv_sql *k, const struct kv_request *r,
     return kv_answer_entry(k, a, r->op == KV_POST ? 201 : 200, entry);
 }
 
-int kv_write(struct kv_sql *k, const struct kv_request *r,
-             const struct kv_body *b, struct kv_answer *a, bool *unsure)
+int kv_write(struct sql_slot *k, const struct sql_request *r,
+             const struct kv_body *b, struct sql_answer *a, bool *unsure)
 {
     bool changed = false, done = false;
-    int rc = kv_begin(k);
+    int rc = sql_begin(k);
 
     if (rc == SQLITE_OK && *unsure) {
         rc = was_done(k, r, &done);
@@ -187,5 +187,5 @@ int kv_write(struct kv_sql *k, const struct kv_request *r,
     if (rc == SQLITE_OK && changed) {
         rc = note(k, r->write);
     }
-    return rc == SQLITE_OK && changed ? kv_commit(k) : kv_note_error(k, rc);
+    return rc == SQLITE_OK && changed ? sql_commit(k) : sql_note_error(k, rc);
 }

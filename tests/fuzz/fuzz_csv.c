@@ -1,4 +1,4 @@
-/* CSV for .import (cli/csv.h): the input is a file.
+/* CSV for .import (cli/sql/csv.h): the input is a file.
  *
  *  - a field lies inside what it consumes, and only the end of the input consumes nothing
  *  - a beginning of the input gives "partial" or what the whole input gives, so it does not matter
@@ -6,7 +6,7 @@
  *  - any bytes, written as a field in quotes, are read back as they were */
 #include <string.h>
 
-#include "cli/csv.h"
+#include "cli/sql/csv.h"
 #include "tests/fuzz/fuzz.h"
 
 #define CUTS_MAX 64 /* for each field */

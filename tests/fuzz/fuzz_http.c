@@ -26,8 +26,9 @@
 #include "daemon/db/drop.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/http/forward.h"
-#include "daemon/kv/kv.h"
-#include "daemon/kv/kv_sql.h"
+#include "daemon/kv/kv_entry.h"
+#include "daemon/sql/service.h"
+#include "daemon/sql/slot.h"
 #include "daemon/leader/membership.h"
 #include "daemon/http/http.c" /* answer() and completed() are its own */
 #include "tests/fuzz/fuzz.h"
@@ -181,43 +182,43 @@ int node_force_resync(struct node *n, const char *target, char *text,
 
 #define KV_BODY_MAX 4096
 
-static struct kv
+static struct sql_service
 {
     unsigned n_jobs;
 } service;
 
-uint64_t kv_body_max(const struct kv *kv)
+uint64_t sql_body_max(const struct sql_service *kv)
 {
     REQUIRE(kv == &service);
     return KV_BODY_MAX;
 }
 
-struct kv_job *kv_job_new(struct kv *kv)
+struct sql_job *sql_job_new(struct sql_service *kv)
 {
-    struct kv_job *job = calloc(1, sizeof *job);
+    struct sql_job *job = calloc(1, sizeof *job);
 
     REQUIRE(job != NULL);
-    job->kv = kv;
+    job->service = kv;
     buf_init(&job->key, KV_KEY_MAX);
     buf_init(&job->body, KV_BODY_MAX);
     kv->n_jobs++;
     return job;
 }
 
-void kv_job_free(struct kv_job *job)
+void sql_job_free(struct sql_job *job)
 {
-    job->kv->n_jobs--;
+    job->service->n_jobs--;
     buf_close(&job->key);
     buf_close(&job->body);
     free(job);
 }
 
-int kv_job_body(struct kv_job *job, const void *data, size_t n)
+int sql_job_body(struct sql_job *job, const void *data, size_t n)
 {
     return buf_append(&job->body, data, n);
 }
 
-void kv_job_end(struct kv_job *job, const char *code, const char *message)
+void sql_job_end(struct sql_job *job, const char *code, const char *message)
 {
     (void)job;
     (void)code;
@@ -225,7 +226,7 @@ void kv_job_end(struct kv_job *job, const char *code, const char *message)
     REQUIRE(false);
 }
 
-void kv_job_refuse(struct kv_job *job, unsigned status, const char *code, const char *message)
+void sql_job_refuse(struct sql_job *job, unsigned status, const char *code, const char *message)
 {
     job->answered = true;
     job->answer.status = (uint16_t)status;
@@ -233,13 +234,13 @@ void kv_job_refuse(struct kv_job *job, unsigned status, const char *code, const 
     snprintf(job->answer.message, sizeof job->answer.message, "%s", message);
 }
 
-uint64_t kv_job_age(const struct kv_job *job)
+uint64_t sql_job_age(const struct sql_job *job)
 {
     (void)job;
     return 0;
 }
 
-uint32_t forward_target(struct node *n, const struct kv_job *job)
+uint32_t forward_target(struct node *n, const struct sql_job *job)
 {
     (void)n;
     (void)job;
@@ -273,22 +274,22 @@ struct db *db_find(struct node *n, const char *name)
     return name[0] != 'x' ? &db : NULL;
 }
 
-static void check_sql(const struct kv_job *job)
+static void check_sql(const struct sql_job *job)
 {
     REQUIRE(memmem(input, input_n, "POST", 4) != NULL && db_name_valid(job->request.id));
-    REQUIRE(job->class <= KV_LINEARIZABLE || job->may_write);
+    REQUIRE(job->class <= SQL_LINEARIZABLE || job->may_write);
     REQUIRE(job->timeout_ms >= 1000 && job->timeout_ms <= 3600000 && job->done != NULL);
 }
 
-bool kv_submit(struct kv_job *job)
+bool sql_submit(struct sql_job *job)
 {
     static const char *const words[] = {"", "GET", "GET", "POST", "PUT",
                                         "DELETE"};
-    const struct kv_request *r = &job->request;
+    const struct sql_request *r = &job->request;
     bool head = memmem(input, input_n, "HEAD", 4) != NULL;
 
     job->answered = true;
-    if (r->op >= KV_SQL) {
+    if (r->op >= SQL_QUERY) {
         check_sql(job);
         job->answer.status = 200;
         job->answer.body = (struct wire_blob){(const uint8_t *)"{}", 2};
@@ -297,7 +298,7 @@ bool kv_submit(struct kv_job *job)
     REQUIRE(r->op >= KV_LIST && r->op <= KV_DELETE && job->done != NULL);
     REQUIRE(memmem(input, input_n, words[r->op], strlen(words[r->op])) != NULL ||
             (head && r->op <= KV_GET));
-    REQUIRE((job->class == KV_WRITE) == (r->op > KV_GET));
+    REQUIRE((job->class == SQL_WRITE) == (r->op > KV_GET));
     REQUIRE(r->limit >= 1 && r->limit <= KV_LIMIT_MAX);
     REQUIRE(r->after <= INT64_MAX && r->has_key == (job->key.len > 0));
     REQUIRE(strlen(r->id) <= WIRE_STR_MAX);

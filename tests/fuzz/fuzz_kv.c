@@ -1,7 +1,7 @@
-/* The key-value worker's parsers (daemon/kv/kv_wire.h, daemon/kv/kv_entry.h), and SQL
- * from those who may only read (daemon/kv/kv_query.h). The first byte says what the rest
+/* The key-value worker's parsers (daemon/sql/frames.h, daemon/kv/kv_entry.h), and SQL
+ * from those who may only read (daemon/sql/query.h). The first byte says what the rest
  * is: 0 a stream of frames, 1 the body of a POST, 2 of a PUT, 3 of a request for SQL, 4
- * its statements alone, 5 of a pipeline (daemon/kv/hrana.h), 6 of a cursor.
+ * its statements alone, 5 of a pipeline (daemon/sql/hrana.h), 6 of a cursor.
  *
  *  - frames that decode encode to the same bytes, and what is in them is in
  *    range; the beginning of a frame is never an error
@@ -18,49 +18,49 @@
 #include <unistd.h>
 
 #include "core/error.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/kv/kv_entry.h"
-#include "daemon/kv/kv_query.h"
-#include "daemon/kv/kv_sql.h"
+#include "daemon/sql/query.h"
+#include "daemon/sql/slot.h"
 #include "tests/fuzz/fuzz.h"
 
 /* ---- Frames -------------------------------------------------------------- */
 
-static int encode(struct buf *out, const struct kv_frame *f)
+static int encode(struct buf *out, const struct sql_frame *f)
 {
     switch (f->type) {
-        case KV_REQUEST:
-            REQUIRE(f->request.slot < KV_SLOTS);
-            REQUIRE(f->request.op >= KV_LIST && f->request.op <= KV_CURSOR);
-            return kv_encode_request(out, &f->request);
-        case KV_ANSWER:
-            REQUIRE(f->answer.slot < KV_SLOTS);
+        case SQL_REQUEST:
+            REQUIRE(f->request.slot < SQL_SLOTS);
+            REQUIRE(f->request.op >= KV_LIST && f->request.op <= SQL_CURSOR);
+            return sql_encode_request(out, &f->request);
+        case SQL_ANSWER:
+            REQUIRE(f->answer.slot < SQL_SLOTS);
             REQUIRE(f->answer.status >= 200 && f->answer.status < 600);
-            return kv_encode_answer(out, &f->answer);
-        case KV_STATE:
-            return kv_encode_state(out, f->ready, f->why);
-        case KV_CANCEL:
-            REQUIRE(f->slot < KV_SLOTS);
-            return kv_encode_cancel(out, f->slot);
+            return sql_encode_answer(out, &f->answer);
+        case SQL_STATE:
+            return sql_encode_state(out, f->ready, f->why);
+        case SQL_CANCEL:
+            REQUIRE(f->slot < SQL_SLOTS);
+            return sql_encode_cancel(out, f->slot);
         default:
-            REQUIRE(f->type == KV_STOP);
-            return kv_encode_stop(out);
+            REQUIRE(f->type == SQL_STOP);
+            return sql_encode_stop(out);
     }
 }
 
 static void check_frames(const uint8_t *p, size_t n)
 {
-    static struct kv_frame f, g;
+    static struct sql_frame f, g;
     size_t used = 1, less;
 
-    while (used > 0 && kv_decode(p, n, &f, &used) == FLO_OK && used > 0) {
+    while (used > 0 && sql_decode(p, n, &f, &used) == FLO_OK && used > 0) {
         struct buf out;
 
-        buf_init(&out, KV_FRAME_MAX + KV_FRAME_HEADER);
+        buf_init(&out, SQL_FRAME_MAX + SQL_FRAME_HEADER);
         REQUIRE(used <= n && encode(&out, &f) == FLO_OK);
         REQUIRE(out.len == used && memcmp(out.data, p, used) == 0);
         buf_close(&out);
-        REQUIRE(kv_decode(p, used - 1, &g, &less) == FLO_OK && less == 0);
+        REQUIRE(sql_decode(p, used - 1, &g, &less) == FLO_OK && less == 0);
         p += used;
         n -= used;
     }
@@ -79,7 +79,7 @@ static void check_text(const char *text, size_t n)
 
 static void check_body(const uint8_t *p, size_t n, bool needs_key)
 {
-    struct kv_answer a = {0};
+    struct sql_answer a = {0};
     struct kv_body b;
 
     if (!kv_body_parse((struct wire_blob){p, (uint32_t)n}, needs_key, &b, &a)) {
@@ -162,14 +162,14 @@ static json_t *parse(const uint8_t *p, size_t n)
     return v;
 }
 
-static void check_answer(const struct kv_request *r, struct wire_blob body)
+static void check_answer(const struct sql_request *r, struct wire_blob body)
 {
-    const uint8_t *end = r->op == KV_CURSOR ? memchr(body.data, '\n', body.len) : NULL;
+    const uint8_t *end = r->op == SQL_CURSOR ? memchr(body.data, '\n', body.len) : NULL;
     json_t *v = parse(body.data, end != NULL ? (size_t)(end - body.data) : body.len);
     json_t *asked = parse(r->body.data, r->body.len), *results = json_object_get(v, "results");
 
-    REQUIRE(v == NULL || r->op == KV_CURSOR || json_is_array(results));
-    REQUIRE(v == NULL || r->op != KV_PIPELINE ||
+    REQUIRE(v == NULL || r->op == SQL_CURSOR || json_is_array(results));
+    REQUIRE(v == NULL || r->op != SQL_PIPELINE ||
             json_array_size(results) == json_array_size(json_object_get(asked, "requests")));
     json_decref(v);
     json_decref(asked);
@@ -182,29 +182,29 @@ static void check_answer(const struct kv_request *r, struct wire_blob body)
     }
 }
 
-static void check_sql(enum kv_op op, const uint8_t *p, size_t n)
+static void check_sql(enum sql_op op, const uint8_t *p, size_t n)
 {
     static char after[FILE_MAX_BYTES];
     static atomic_bool stopping;
-    struct kv_job job = {.request = {.op = op, .timeout_ms = 50, .id = "app", .next_baton = "1.a"},
+    struct sql_job job = {.request = {.op = op, .timeout_ms = 50, .id = "app", .next_baton = "1.a"},
                          .body = {.data = (uint8_t *)(uintptr_t)p, .len = n},
                          .may_write = true};
-    struct kv_answer a;
-    struct kv_sql k;
+    struct sql_answer a;
+    struct sql_slot k;
 
     if (n_before == 0) {
         make_database();
     }
-    kv_job_glance(&job);
+    sql_job_glance(&job);
     job.request.body = (struct wire_blob){p, (uint32_t)n};
-    kv_sql_init(&k, any, 1, op == KV_SQL ? 0 : KV_SLOTS - 1, &stopping);
-    kv_sql_run(&k, &job.request, &a);
+    sql_slot_init(&k, any, 1, op == SQL_QUERY ? 0 : SQL_SLOTS - 1, &stopping);
+    sql_slot_run(&k, &job.request, &a);
     if (a.status == 200) {
         check_answer(&job.request, a.body);
     } else {
         REQUIRE(a.status >= 400 && a.status <= 503 && a.code[0] != '\0' && a.message[0] != '\0');
     }
-    kv_sql_close(&k);
+    sql_slot_close(&k);
     REQUIRE(read_database(after) == n_before && memcmp(before, after, n_before) == 0);
     REQUIRE(n_files() == 3);
 }
@@ -216,7 +216,7 @@ static void check_statements(const uint8_t *p, size_t n)
     char *body = v != NULL ? json_dumps(v, 0) : NULL;
 
     if (body != NULL) {
-        check_sql(KV_SQL, (const uint8_t *)body, strlen(body));
+        check_sql(SQL_QUERY, (const uint8_t *)body, strlen(body));
     }
     free(body);
     json_decref(v);
@@ -232,11 +232,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             check_frames(data + 1, n - 1);
             break;
         case 3:
-            check_sql(KV_SQL, data + 1, n - 1);
+            check_sql(SQL_QUERY, data + 1, n - 1);
             break;
         case 5:
         case 6:
-            check_sql(data[0] % 7 == 5 ? KV_PIPELINE : KV_CURSOR, data + 1, n - 1);
+            check_sql(data[0] % 7 == 5 ? SQL_PIPELINE : SQL_CURSOR, data + 1, n - 1);
             break;
         case 4:
             check_statements(data + 1, n - 1);

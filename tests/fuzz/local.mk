@@ -25,7 +25,7 @@ check_PROGRAMS += $(FUZZ_TARGETS)
 REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
-tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/csv.c $(REPLAY)
+tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
 tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
@@ -53,7 +53,7 @@ FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) \
     $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
-    cli/csv.c tests/fuzz/fixture.c)
+    cli/sql/csv.c tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
 	@mkdir -p $(@D)

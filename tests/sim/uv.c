@@ -497,7 +497,7 @@ void relay_forget(struct node *n, uint32_t from)
     (void)from;
 }
 
-void http_serve_kv(struct http *h, struct kv *kv)
+void http_serve_kv(struct http *h, struct sql_service *kv)
 {
     (void)h;
     (void)kv;

@@ -11,7 +11,7 @@
 #include "daemon/history/moments.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/relay.h"
-#include "daemon/kv/kv.h"
+#include "daemon/sql/service.h"
 #include "daemon/members/proposal.h"
 
 static struct catalog no_databases;
@@ -76,10 +76,10 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
 
 bool relay_submit(struct http_request *req, uint32_t node)
 {
-    if (node == 0 || kv_baton_node(req->kv->request.baton) != node) {
+    if (node == 0 || sql_baton_node(req->kv->request.baton) != node) {
         abort();
     }
-    kv_job_refuse(req->kv, 400, "stream_expired", "there is no other node");
+    sql_job_refuse(req->kv, 400, "stream_expired", "there is no other node");
     return false;
 }
 

@@ -1,7 +1,7 @@
 /* The key-value service without a cluster: its frames, its SQL on plain SQLite,
  * and how the daemon treats its worker.
  *
- * The worker processes are this program, started again by kv_process.c just as
+ * The worker processes are this program, started again by daemon/sql/process.c just as
  * flotillad is. What is given as the path of the database says how they behave:
  *
  *   a path         the real worker, on plain SQLite
@@ -30,29 +30,29 @@
 #include <uv.h>
 
 #include "core/error.h"
-#include "daemon/kv/kv.h"
-#include "daemon/kv/kv_entry.h"
-#include "daemon/kv/kv_sql.h"
-#include "daemon/kv/kv_worker.h"
+#include "daemon/sql/service.h"
+#include "daemon/kv/kv_table.h"
+#include "daemon/sql/slot.h"
+#include "daemon/sql/worker.h"
 #include "tests/unit/kind.h"
 
 /* ---- Fixture: workers that behave badly ---------------------------------- */
 
 static void put(const struct buf *b)
 {
-    if (write(KV_WORKER_FD, b->data, b->len) != (ssize_t)b->len) {
+    if (write(SQL_WORKER_FD, b->data, b->len) != (ssize_t)b->len) {
         _exit(3);
     }
 }
 
 static void answer(uint8_t slot, const char *text)
 {
-    struct kv_answer a = {.slot = slot, .status = 200};
+    struct sql_answer a = {.slot = slot, .status = 200};
     struct buf out;
 
     a.body = (struct wire_blob){(const uint8_t *)text, (uint32_t)strlen(text)};
-    buf_init(&out, KV_FRAME_MAX);
-    if (kv_encode_answer(&out, &a) != FLO_OK) {
+    buf_init(&out, SQL_FRAME_MAX);
+    if (sql_encode_answer(&out, &a) != FLO_OK) {
         _exit(3);
     }
     put(&out);
@@ -60,13 +60,13 @@ static void answer(uint8_t slot, const char *text)
 }
 
 /* The next request; ends with the stream. */
-static void take(struct buf *in, struct kv_frame *f, size_t *n)
+static void take(struct buf *in, struct sql_frame *f, size_t *n)
 {
     buf_consume(in, *n);
     for (;;) {
         ssize_t got;
 
-        if (kv_decode(in->data, in->len, f, n) != FLO_OK) {
+        if (sql_decode(in->data, in->len, f, n) != FLO_OK) {
             _exit(3);
         }
         if (*n > 0) {
@@ -75,7 +75,7 @@ static void take(struct buf *in, struct kv_frame *f, size_t *n)
         if (buf_reserve(in, 4096) != FLO_OK) {
             _exit(3);
         }
-        got = read(KV_WORKER_FD, in->data + in->len, 4096);
+        got = read(SQL_WORKER_FD, in->data + in->len, 4096);
         if (got <= 0) {
             _exit(0);
         }
@@ -85,20 +85,20 @@ static void take(struct buf *in, struct kv_frame *f, size_t *n)
 
 static void serve(const char *how)
 {
-    static struct kv_frame f;
+    static struct sql_frame f;
     struct buf in, ready;
     size_t n = 0;
 
-    buf_init(&in, KV_FRAME_MAX);
-    buf_init(&ready, KV_FRAME_MAX);
-    if (kv_encode_state(&ready, true, "") != FLO_OK) {
+    buf_init(&in, SQL_FRAME_MAX);
+    buf_init(&ready, SQL_FRAME_MAX);
+    if (sql_encode_state(&ready, true, "") != FLO_OK) {
         _exit(3);
     }
     put(&ready);
     buf_close(&ready);
     for (;;) {
         take(&in, &f, &n);
-        if (f.type != KV_REQUEST || strcmp(how, ":hangs") == 0) {
+        if (f.type != SQL_REQUEST || strcmp(how, ":hangs") == 0) {
             continue;
         }
         if (strcmp(how, ":dies") == 0 && !f.request.again) {
@@ -230,8 +230,8 @@ static void register_bad_vfs(void)
 static char dir[64];
 static char path[96];
 static atomic_bool stopping;
-static struct kv_sql a_sql, b_sql; /* two slots that write */
-static struct kv_limits limits;    /* of ask() */
+static struct sql_slot a_sql, b_sql; /* two slots that write */
+static struct sql_limits limits;    /* of ask() */
 static uint32_t ask_ms;
 
 static int setup(void **state)
@@ -242,7 +242,7 @@ static int setup(void **state)
     (void)state;
     memset(&bad.fail, 0, sizeof bad.fail);
     bad.failed = bad.asked = 0;
-    limits = (struct kv_limits){0};
+    limits = (struct sql_limits){0};
     ask_ms = 60000; /* a test that waits for the deadline sets a short one */
     snprintf(path, sizeof path, "%s/%d.db", dir, number++);
     assert_int_equal(sqlite3_open(path, &db), SQLITE_OK);
@@ -250,31 +250,32 @@ static int setup(void **state)
                                   NULL), SQLITE_OK);
     sqlite3_close(db);
     atomic_store(&stopping, false);
-    kv_sql_init(&a_sql, path, 3, (uint8_t)kv_first_slot(KV_WRITE), &stopping);
-    kv_sql_init(&b_sql, path, 3, (uint8_t)(kv_first_slot(KV_WRITE) + 1), &stopping);
+    sql_slot_init(&a_sql, path, 3, (uint8_t)sql_first_slot(SQL_WRITE), &stopping);
+    sql_slot_init(&b_sql, path, 3, (uint8_t)(sql_first_slot(SQL_WRITE) + 1), &stopping);
+    a_sql.run_table = b_sql.run_table = kv_table_run;
     return 0;
 }
 
 static int teardown(void **state)
 {
     (void)state;
-    kv_sql_close(&a_sql);
-    kv_sql_close(&b_sql);
+    sql_slot_close(&a_sql);
+    sql_slot_close(&b_sql);
     return 0;
 }
 
 /* ---- Helpers ------------------------------------------------------------- */
 
 static const char one[] = "{\"key\":\"k\",\"value\":\"1\"}";
-static struct kv_answer got;
+static struct sql_answer got;
 
-static unsigned ask(struct kv_sql *k, enum kv_op op, const char *id,
+static unsigned ask(struct sql_slot *k, enum sql_op op, const char *id,
                     const char *body, uint64_t number, bool again)
 {
-    struct kv_request r = {.op = op,
+    struct sql_request r = {.op = op,
                            .slot = k->slot,
                            .again = again,
-                           .may_write = kv_class_of_slot(k->slot) >= KV_WRITE,
+                           .may_write = sql_class_of_slot(k->slot) >= SQL_WRITE,
                            .limit = 100,
                            .timeout_ms = ask_ms,
                            .limits = limits,
@@ -282,7 +283,7 @@ static unsigned ask(struct kv_sql *k, enum kv_op op, const char *id,
 
     snprintf(r.id, sizeof r.id, "%s", id);
     r.body = (struct wire_blob){(const uint8_t *)body, (uint32_t)strlen(body)};
-    kv_sql_run(k, &r, &got);
+    sql_slot_run(k, &r, &got);
     return got.status;
 }
 
@@ -311,23 +312,23 @@ static const char *stored(const char *id)
  * wrong type, op, slot or flag, is refused. */
 static void test_frames(void **state)
 {
-    struct kv_request r = {.op = KV_PUT, .slot = 7, .again = true,
+    struct sql_request r = {.op = KV_PUT, .slot = 7, .again = true,
                            .has_key = true, .limit = 5, .after = 1ull << 40,
                            .timeout_ms = 9, .write = ~0ull, .id = "an id",
                            .key = {(const uint8_t *)"key", 3},
                            .body = {(const uint8_t *)"body", 4}};
-    static struct kv_frame f;
+    static struct sql_frame f;
     struct buf b;
     size_t n = 1;
 
     (void)state;
     buf_init(&b, 4096);
-    assert_int_equal(kv_encode_request(&b, &r), FLO_OK);
+    assert_int_equal(sql_encode_request(&b, &r), FLO_OK);
     for (size_t i = 0; i < b.len; i++) {
-        assert_int_equal(kv_decode(b.data, i, &f, &n), FLO_OK);
+        assert_int_equal(sql_decode(b.data, i, &f, &n), FLO_OK);
         assert_int_equal(n, 0);
     }
-    assert_int_equal(kv_decode(b.data, b.len, &f, &n), FLO_OK);
+    assert_int_equal(sql_decode(b.data, b.len, &f, &n), FLO_OK);
     assert_int_equal(n, b.len);
     assert_true(f.request.again && f.request.has_key);
     assert_int_equal(f.request.after, 1ull << 40);
@@ -337,29 +338,29 @@ static void test_frames(void **state)
     for (unsigned at = 4; at < 8; at++) { /* type, op, slot, flags */
         uint8_t right = b.data[at];
         b.data[at] = 99;
-        assert_int_equal(kv_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
+        assert_int_equal(sql_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
         b.data[at] = right;
     }
     b.data[0]++;
     assert_int_equal(buf_put_u8(&b, 0), FLO_OK);
-    assert_int_equal(kv_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
-    store_u32(b.data, KV_FRAME_MAX + 1);
-    assert_int_equal(kv_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
+    assert_int_equal(sql_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
+    store_u32(b.data, SQL_FRAME_MAX + 1);
+    assert_int_equal(sql_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
     buf_close(&b);
 }
 
 /* What does not fit a frame is refused, and leaves nothing behind. */
 static void test_frames_have_a_limit(void **state)
 {
-    uint8_t *large = calloc(1, KV_FRAME_MAX);
-    struct kv_answer a = {.slot = 0, .status = 200};
+    uint8_t *large = calloc(1, SQL_FRAME_MAX);
+    struct sql_answer a = {.slot = 0, .status = 200};
     struct buf b;
 
     (void)state;
     assert_non_null(large);
-    a.body = (struct wire_blob){large, KV_FRAME_MAX};
-    buf_init(&b, 2 * KV_FRAME_MAX);
-    assert_int_equal(kv_encode_answer(&b, &a), FLO_TOOBIG);
+    a.body = (struct wire_blob){large, SQL_FRAME_MAX};
+    buf_init(&b, 2 * SQL_FRAME_MAX);
+    assert_int_equal(sql_encode_answer(&b, &a), FLO_TOOBIG);
     assert_int_equal(b.len, 0);
     buf_close(&b);
     free(large);
@@ -371,12 +372,12 @@ static void test_slots(void **state)
     unsigned n = 0;
 
     (void)state;
-    for (enum kv_class c = KV_LOCAL; c < KV_CLASSES; c++) {
-        for (unsigned i = 0; i < kv_n_slots(c); i++, n++) {
-            assert_int_equal(kv_class_of_slot(kv_first_slot(c) + i), c);
+    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+        for (unsigned i = 0; i < sql_n_slots(c); i++, n++) {
+            assert_int_equal(sql_class_of_slot(sql_first_slot(c) + i), c);
         }
     }
-    assert_int_equal(n, KV_SLOTS);
+    assert_int_equal(n, SQL_SLOTS);
 }
 
 /* ---- SQL ----------------------------------------------------------------- */
@@ -513,24 +514,24 @@ static char any[96];
 static char name[16]; /* of the test's database */
 
 /* The request's JSON, in a slot of that class. */
-static unsigned query(enum kv_class class, const char *body)
+static unsigned query(enum sql_class class, const char *body)
 {
-    struct kv_sql k;
+    struct sql_slot k;
     static char answer[4096];
     unsigned rc;
 
-    snprintf(any, sizeof any, "%s/" KV_ANY_DATABASE, dir);
+    snprintf(any, sizeof any, "%s/" SQL_ANY_DATABASE, dir);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(strrchr(path, '/') + 1, "."),
              strrchr(path, '/') + 1);
-    kv_sql_init(&k, any, 3, (uint8_t)kv_first_slot(class), &stopping);
-    rc = ask(&k, KV_SQL, name, body, 0, false);
+    sql_slot_init(&k, any, 3, (uint8_t)sql_first_slot(class), &stopping);
+    rc = ask(&k, SQL_QUERY, name, body, 0, false);
     snprintf(answer, sizeof answer, "%.*s", (int)got.body.len, (const char *)got.body.data);
     got.body = (struct wire_blob){(uint8_t *)answer, (uint32_t)strlen(answer)};
-    kv_sql_close(&k);
+    sql_slot_close(&k);
     return rc;
 }
 
-static void assert_answer(enum kv_class class, const char *body, const char *answer)
+static void assert_answer(enum sql_class class, const char *body, const char *answer)
 {
     assert_int_equal(query(class, body), 200);
     assert_string_equal((const char *)got.body.data, answer);
@@ -553,7 +554,7 @@ static void test_values(void **state)
         snprintf(body, sizeof body, "{\"sql\":\"SELECT ? AS a\",\"params\":[%s]}", values[i]);
         snprintf(wanted, sizeof wanted, "{\"results\":[{\"columns\":[\"a\"],\"rows\":[[%s]]}]}\n",
                  values[i]);
-        assert_answer(KV_LOCAL, body, wanted);
+        assert_answer(SQL_LOCAL, body, wanted);
     }
 }
 
@@ -574,7 +575,7 @@ static void test_wrong_queries(void **state)
 
     (void)state;
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
-        assert_int_equal(query(KV_LOCAL, wrong[i].body), 400);
+        assert_int_equal(query(SQL_LOCAL, wrong[i].body), 400);
         assert_string_equal(got.field, wrong[i].field);
     }
 }
@@ -583,14 +584,14 @@ static void test_wrong_queries(void **state)
 static void test_all_or_nothing(void **state)
 {
     (void)state;
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)\"}"),
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a); INSERT INTO t VALUES (1), (2)\"}"),
                      200);
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"DELETE FROM t; SELECT nonsense\"}"), 500);
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"DELETE FROM t; SELECT zeroblob(4000000)\"}"), 413);
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"DELETE FROM t; SELECT nonsense\"}"), 500);
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"DELETE FROM t; SELECT zeroblob(4000000)\"}"), 413);
     assert_string_equal(got.code, "result_too_large");
-    assert_answer(KV_LOCAL, "{\"sql\":\"SELECT sum(a) AS s FROM t -- all\"}",
+    assert_answer(SQL_LOCAL, "{\"sql\":\"SELECT sum(a) AS s FROM t -- all\"}",
                   "{\"results\":[{\"columns\":[\"s\"],\"rows\":[[3]]}]}\n");
-    assert_answer(KV_LOCAL, "{\"sql\":\" ; -- nothing\"}", "{\"results\":[]}\n");
+    assert_answer(SQL_LOCAL, "{\"sql\":\" ; -- nothing\"}", "{\"results\":[]}\n");
 }
 
 /* Nobody reaches another file, ends the transaction, or changes how SQLite works. */
@@ -609,11 +610,11 @@ static void test_refused_sql(void **state)
         char body[200];
 
         snprintf(body, sizeof body, "{\"sql\":\"%s\"}", refused[i / 2]);
-        assert_int_equal(query(i % 2 == 0 ? KV_LOCAL : KV_WRITE, body), 400);
+        assert_int_equal(query(i % 2 == 0 ? SQL_LOCAL : SQL_WRITE, body), 400);
         assert_string_equal(got.code, "not_allowed");
     }
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"VACUUM INTO 'x.db'\"}"), 500);
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"VACUUM\"}"), 500);
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"VACUUM INTO 'x.db'\"}"), 500);
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"VACUUM\"}"), 500);
 }
 
 /* A reader writes nothing, in whatever way. */
@@ -625,29 +626,29 @@ static void test_readers(void **state)
         "SELECT 1; CREATE VIEW v AS SELECT 1", "INSERT INTO t VALUES (1) RETURNING a"};
 
     (void)state;
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a); CREATE INDEX i ON t(a)\"}"),
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a); CREATE INDEX i ON t(a)\"}"),
                      200);
     for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
         char body[200];
 
         snprintf(body, sizeof body, "{\"sql\":\"%s\"}", writes[i]);
-        assert_int_equal(query(KV_LOCAL, body), 403);
-        assert_int_equal(query(KV_LINEARIZABLE, body), 403);
+        assert_int_equal(query(SQL_LOCAL, body), 403);
+        assert_int_equal(query(SQL_LINEARIZABLE, body), 403);
     }
 }
 
 /* What never ends is ended at its time; a file that is not there is not made. */
 static void test_limits_of_sql_in_time(void **state)
 {
-    int64_t begun = kv_now();
+    int64_t begun = sql_now();
 
     (void)state;
     ask_ms = 300;
-    assert_int_equal(query(KV_LOCAL, "{\"sql\":\"" FOR_EVER "\"}"), 400);
+    assert_int_equal(query(SQL_LOCAL, "{\"sql\":\"" FOR_EVER "\"}"), 400);
     assert_string_equal(got.code, "timeout");
-    assert_in_range(kv_now() - begun, 300, 5000);
+    assert_in_range(sql_now() - begun, 300, 5000);
     unlink(path);
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 500);
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 500);
     assert_int_equal(access(path, F_OK), -1);
 }
 
@@ -663,11 +664,11 @@ static void test_temporary_files(void **state)
         " SELECT 1 FROM a, d, e LIMIT 1\"}";
 
     (void)state;
-    assert_int_equal(query(KV_LOCAL, three_files), 200);
+    assert_int_equal(query(SQL_LOCAL, three_files), 200);
     limits.temp_mib = 6;
-    assert_int_equal(query(KV_LOCAL, three_files), 500);
+    assert_int_equal(query(SQL_LOCAL, three_files), 500);
     assert_non_null(strstr(got.message, "6 MiB of temporary files"));
-    assert_int_equal(query(KV_LOCAL, one_file), 200);
+    assert_int_equal(query(SQL_LOCAL, one_file), 200);
 }
 
 /* The time with the write lock is limited; that of a request which only reads is not. */
@@ -676,19 +677,19 @@ static void test_lock_limit(void **state)
     (void)state;
     limits.lock_ms = 1;
     ask_ms = 300;
-    assert_int_equal(query(KV_LOCAL, "{\"sql\":\"" FOR_EVER "\"}"), 400);
+    assert_int_equal(query(SQL_LOCAL, "{\"sql\":\"" FOR_EVER "\"}"), 400);
     assert_non_null(strstr(got.message, "not done in its time"));
     ask_ms = 60000;
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a); " FOR_EVER "\"}"), 400);
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a); " FOR_EVER "\"}"), 400);
     assert_non_null(strstr(got.message, "write lock for 0.001 s"));
-    assert_int_equal(query(KV_LOCAL, "{\"sql\":\"SELECT * FROM t\"}"), 500);
+    assert_int_equal(query(SQL_LOCAL, "{\"sql\":\"SELECT * FROM t\"}"), 500);
 }
 
 static unsigned insert_with_unknown(int outcome)
 {
     bad.fail = 1;
     bad.committed = outcome;
-    return query(KV_WRITE, "{\"sql\":\"INSERT INTO t VALUES (1)\"}");
+    return query(SQL_WRITE, "{\"sql\":\"INSERT INTO t VALUES (1)\"}");
 }
 
 /* As for the key-value API; the transaction is named, so that it can be asked for. */
@@ -696,33 +697,33 @@ static void test_unknown_outcome_of_sql(void **state)
 {
     (void)state;
     bad.committed = 1;
-    assert_int_equal(query(KV_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 200);
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 200);
     assert_non_null(strstr((const char *)got.body.data, "\"commit\":\"12:ab\""));
     assert_int_equal(insert_with_unknown(1), 200);
     assert_int_equal(insert_with_unknown(-1), 504);
     assert_string_equal(got.code, "unknown_outcome");
     assert_string_equal(got.id, "12:ab");
     assert_int_equal(insert_with_unknown(0), 200); /* tried again */
-    assert_answer(KV_LOCAL, "{\"sql\":\"SELECT count(*) AS n FROM t\"}",
+    assert_answer(SQL_LOCAL, "{\"sql\":\"SELECT count(*) AS n FROM t\"}",
                   "{\"results\":[{\"columns\":[\"n\"],\"rows\":[[1]]}]}\n");
 }
 
 /* ---- The daemon's side --------------------------------------------------- */
 
 static uv_loop_t loop;
-static struct kv *kv;
+static struct sql_service *kv;
 static struct kv_status status;
 
 static void start_as(const char *how, uint32_t timeout_ms, bool sql)
 {
-    struct kv_options o = {.sql = sql,
+    struct sql_options o = {.sql = sql,
                            .program = "/proc/self/exe", .path = how,
                            .name = "kv", .node = 3, .log_level = LOG_ERROR,
                            .timeout_ms = timeout_ms, .queue_max = 2,
                            .body_max = 1 << 20};
 
     assert_int_equal(uv_loop_init(&loop), 0);
-    assert_int_equal(kv_start(&kv, &loop, &o), FLO_OK);
+    assert_int_equal(sql_start(&kv, &loop, &o), FLO_OK);
 }
 
 static void start(const char *how, uint32_t timeout_ms)
@@ -739,15 +740,15 @@ static void stop(void)
 {
     bool closed = false;
 
-    kv_close(kv, on_closed, &closed);
+    sql_close(kv, on_closed, &closed);
     uv_run(&loop, UV_RUN_DEFAULT);
     assert_true(closed);
     assert_int_equal(uv_loop_close(&loop), 0);
 }
 
-static struct kv_job *job_of(bool may_write, enum kv_class class, enum kv_op op, const char *body)
+static struct sql_job *job_of(bool may_write, enum sql_class class, enum sql_op op, const char *body)
 {
-    struct kv_job *j = kv_job_new(kv);
+    struct sql_job *j = sql_job_new(kv);
 
     assert_non_null(j);
     j->may_write = may_write;
@@ -755,13 +756,13 @@ static struct kv_job *job_of(bool may_write, enum kv_class class, enum kv_op op,
     j->request.op = op;
     j->request.limit = 10;
     snprintf(j->request.id, sizeof j->request.id, "an-id");
-    assert_int_equal(kv_job_body(j, body, strlen(body)), FLO_OK);
+    assert_int_equal(sql_job_body(j, body, strlen(body)), FLO_OK);
     return j;
 }
 
-static struct kv_job *job(enum kv_class class, enum kv_op op, const char *body)
+static struct sql_job *job(enum sql_class class, enum sql_op op, const char *body)
 {
-    return job_of(class == KV_WRITE, class, op, body);
+    return job_of(class == SQL_WRITE, class, op, body);
 }
 
 /* Run the loop until the worker takes requests: what is submitted then is its
@@ -775,11 +776,11 @@ static void await_worker(void)
 }
 
 /* Run the loop until the job is answered, or for 20 seconds. */
-static unsigned await(struct kv_job *j)
+static unsigned await(struct sql_job *j)
 {
-    int64_t until = kv_now() + 20000;
+    int64_t until = sql_now() + 20000;
 
-    while (!j->answered && kv_now() < until) {
+    while (!j->answered && sql_now() < until) {
         uv_run(&loop, UV_RUN_ONCE);
     }
     assert_true(j->answered);
@@ -787,13 +788,13 @@ static unsigned await(struct kv_job *j)
     return j->answer.status;
 }
 
-static unsigned submit(struct kv_job *j)
+static unsigned submit(struct sql_job *j)
 {
-    kv_submit(j);
+    sql_submit(j);
     return await(j);
 }
 
-static void assert_body(const struct kv_job *j, const char *text)
+static void assert_body(const struct sql_job *j, const char *text)
 {
     assert_int_equal(j->answer.body.len, strlen(text));
     assert_memory_equal(j->answer.body.data, text, strlen(text));
@@ -802,18 +803,18 @@ static void assert_body(const struct kv_job *j, const char *text)
 /* The real worker, as the daemon starts it. */
 static void test_worker(void **state)
 {
-    struct kv_job *post, *get;
+    struct sql_job *post, *get;
 
     (void)state;
     start(path, 5000);
-    post = job(KV_WRITE, KV_POST, "{\"key\":\"k\",\"value\":\"v\"}");
+    post = job(SQL_WRITE, KV_POST, "{\"key\":\"k\",\"value\":\"v\"}");
     assert_int_equal(submit(post), 201);
-    get = job(KV_LINEARIZABLE, KV_GET, "");
+    get = job(SQL_LINEARIZABLE, KV_GET, "");
     assert_int_equal(submit(get), 200);
     assert_int_equal(post->answer.body.len, get->answer.body.len);
     assert_int_equal(status.served, 2);
-    kv_job_free(post);
-    kv_job_free(get);
+    sql_job_free(post);
+    sql_job_free(get);
     stop();
 }
 
@@ -821,38 +822,38 @@ static void test_worker(void **state)
  * only waited is not. */
 static void test_worker_dies(void **state)
 {
-    struct kv_job *a, *b;
+    struct sql_job *a, *b;
 
     (void)state;
     start(":dies", 5000);
-    a = job(KV_WRITE, KV_DELETE, "");
+    a = job(SQL_WRITE, KV_DELETE, "");
     assert_int_equal(submit(a), 200);
     assert_body(a, "again");
     assert_int_equal(status.restarts, 1);
-    b = job(KV_LOCAL, KV_GET, "");
+    b = job(SQL_LOCAL, KV_GET, "");
     assert_int_equal(submit(b), 200);
     assert_body(b, "again");
     assert_int_equal(status.restarts, 2);
-    kv_job_free(a);
-    kv_job_free(b);
+    sql_job_free(a);
+    sql_job_free(b);
     stop();
 }
 
 /* As many requests as there are slots, whose clients then go. */
 static void abandon_all(void)
 {
-    struct kv_job *jobs[KV_TABLE_WRITERS];
+    struct sql_job *jobs[KV_TABLE_WRITERS];
 
     await_worker();
     for (unsigned i = 0; i < KV_TABLE_WRITERS; i++) {
-        jobs[i] = job(KV_WRITE, KV_DELETE, "");
-        assert_true(kv_submit(jobs[i]));
+        jobs[i] = job(SQL_WRITE, KV_DELETE, "");
+        assert_true(sql_submit(jobs[i]));
     }
     kv_status_get(kv, &status);
     assert_int_equal(status.running, KV_TABLE_WRITERS);
     for (unsigned i = 0; i < KV_TABLE_WRITERS; i++) {
         assert_false(jobs[i]->answered);
-        kv_job_free(jobs[i]);
+        sql_job_free(jobs[i]);
     }
 }
 
@@ -866,16 +867,16 @@ static void test_clients_go(void **state)
 
     (void)state;
     for (unsigned i = 0; i < 2; i++) {
-        struct kv_job *j;
+        struct sql_job *j;
 
         start(ways[i], 5000);
         abandon_all();
-        j = job(KV_WRITE, KV_DELETE, "");
+        j = job(SQL_WRITE, KV_DELETE, "");
         snprintf(j->request.id, sizeof j->request.id, "another");
         assert_int_equal(submit(j), 200);
         assert_body(j, answers[i]);
         assert_int_equal(status.running, 0);
-        kv_job_free(j);
+        sql_job_free(j);
         stop();
     }
 }
@@ -884,15 +885,15 @@ static void test_clients_go(void **state)
  * has not, and the next request has another worker. */
 static void test_worker_hangs(void **state)
 {
-    struct kv_job *w, *r;
+    struct sql_job *w, *r;
     uint32_t pid;
 
     (void)state;
     start(":hangs", 200);
     await_worker();
-    w = job(KV_WRITE, KV_DELETE, "");
-    r = job(KV_LOCAL, KV_GET, "");
-    assert_true(kv_submit(w) && kv_submit(r));
+    w = job(SQL_WRITE, KV_DELETE, "");
+    r = job(SQL_LOCAL, KV_GET, "");
+    assert_true(sql_submit(w) && sql_submit(r));
     kv_status_get(kv, &status);
     assert_int_equal(status.running, 2);
     pid = status.pid;
@@ -904,8 +905,8 @@ static void test_worker_hangs(void **state)
         kv_status_get(kv, &status);
     }
     assert_int_equal(status.restarts, 1);
-    kv_job_free(w);
-    kv_job_free(r);
+    sql_job_free(w);
+    sql_job_free(r);
     stop();
 }
 
@@ -917,7 +918,7 @@ static void test_worker_is_wrong(void **state)
     (void)state;
     for (unsigned i = 0; i < 2; i++) {
         char how[128];
-        struct kv_job *j;
+        struct sql_job *j;
 
         snprintf(how, sizeof how, ":%s:%s/%s", ways[i], dir, ways[i]);
         start(how, 5000);
@@ -925,10 +926,10 @@ static void test_worker_is_wrong(void **state)
             uv_run(&loop, UV_RUN_ONCE);
             kv_status_get(kv, &status);
         } while (status.restarts == 0);
-        j = job(KV_WRITE, KV_DELETE, "");
+        j = job(SQL_WRITE, KV_DELETE, "");
         assert_int_equal(submit(j), 200);
         assert_int_equal(status.restarts, 1);
-        kv_job_free(j);
+        sql_job_free(j);
         stop();
     }
 }
@@ -937,22 +938,22 @@ static void test_worker_is_wrong(void **state)
  * once when it has failed often enough. */
 static void test_worker_does_not_start(void **state)
 {
-    struct kv_job *j;
+    struct sql_job *j;
 
     (void)state;
     start(":quits", 100);
-    j = job(KV_WRITE, KV_DELETE, "");
+    j = job(SQL_WRITE, KV_DELETE, "");
     assert_int_equal(submit(j), 503);
-    kv_job_free(j);
+    sql_job_free(j);
     do {
         uv_run(&loop, UV_RUN_ONCE);
         kv_status_get(kv, &status);
-    } while (status.restarts <= KV_FAILURES_MAX || status.pid != 0);
-    j = job(KV_WRITE, KV_DELETE, "");
-    assert_false(kv_submit(j)); /* answered already */
+    } while (status.restarts <= SQL_FAILURES_MAX || status.pid != 0);
+    j = job(SQL_WRITE, KV_DELETE, "");
+    assert_false(sql_submit(j)); /* answered already */
     assert_int_equal(j->answer.status, 503);
     assert_string_equal(j->answer.code, "worker_down");
-    kv_job_free(j);
+    sql_job_free(j);
     stop();
 }
 
@@ -960,32 +961,32 @@ static void test_worker_does_not_start(void **state)
  * Other kinds are not concerned. A stop refuses what waits. */
 static void test_queue(void **state)
 {
-    struct kv_job *jobs[KV_TABLE_WRITERS + 2], *more, *other;
+    struct sql_job *jobs[KV_TABLE_WRITERS + 2], *more, *other;
 
     (void)state;
     start(":hangs", 60000);
     await_worker();
     for (unsigned i = 0; i < KV_TABLE_WRITERS + 2; i++) {
-        jobs[i] = job(KV_WRITE, KV_DELETE, "");
-        assert_true(kv_submit(jobs[i]));
+        jobs[i] = job(SQL_WRITE, KV_DELETE, "");
+        assert_true(sql_submit(jobs[i]));
     }
-    more = job(KV_WRITE, KV_DELETE, "");
-    assert_false(kv_submit(more));
+    more = job(SQL_WRITE, KV_DELETE, "");
+    assert_false(sql_submit(more));
     assert_string_equal(more->answer.code, "overloaded");
-    other = job(KV_LOCAL, KV_GET, "");
-    assert_true(kv_submit(other));
-    kv_drain(kv);
+    other = job(SQL_LOCAL, KV_GET, "");
+    assert_true(sql_submit(other));
+    sql_drain(kv);
     assert_int_equal(await(jobs[KV_TABLE_WRITERS]), 503);
     assert_string_equal(jobs[KV_TABLE_WRITERS]->answer.code, "shutting_down");
     assert_false(jobs[0]->answered);
-    assert_int_equal(await(jobs[0]), 504); /* after KV_DRAIN_MS */
-    assert_true(kv_busy(kv));
+    assert_int_equal(await(jobs[0]), 504); /* after SQL_DRAIN_MS */
+    assert_true(sql_busy(kv));
     for (unsigned i = 0; i < KV_TABLE_WRITERS + 2; i++) {
-        kv_job_free(jobs[i]);
+        sql_job_free(jobs[i]);
     }
-    kv_job_free(more);
-    kv_job_free(other);
-    assert_false(kv_busy(kv));
+    sql_job_free(more);
+    sql_job_free(other);
+    assert_false(sql_busy(kv));
     stop();
 }
 
@@ -994,34 +995,34 @@ static void test_queue(void **state)
 static void test_memory(void **state)
 {
     static char block[1 << 20];
-    struct kv_job *jobs[KV_MEMORY_MAX >> 20], *more;
-    unsigned n = KV_MEMORY_MAX >> 20;
+    struct sql_job *jobs[SQL_MEMORY_MAX >> 20], *more;
+    unsigned n = SQL_MEMORY_MAX >> 20;
 
     (void)state;
     start(":hangs", 1000);
     for (unsigned i = 0; i < n; i++) {
-        jobs[i] = job(KV_WRITE, KV_PUT, "");
-        assert_int_equal(kv_job_body(jobs[i], block, sizeof block), FLO_OK);
+        jobs[i] = job(SQL_WRITE, KV_PUT, "");
+        assert_int_equal(sql_job_body(jobs[i], block, sizeof block), FLO_OK);
     }
-    assert_int_equal(kv_job_body(jobs[0], block, 1), FLO_TOOBIG);
-    more = job(KV_WRITE, KV_PUT, "");
-    assert_int_equal(kv_job_body(more, block, 1), FLO_BUSY);
-    kv_job_free(jobs[0]);
-    assert_int_equal(kv_job_body(more, block, sizeof block), FLO_OK);
-    kv_job_free(more);
+    assert_int_equal(sql_job_body(jobs[0], block, 1), FLO_TOOBIG);
+    more = job(SQL_WRITE, KV_PUT, "");
+    assert_int_equal(sql_job_body(more, block, 1), FLO_BUSY);
+    sql_job_free(jobs[0]);
+    assert_int_equal(sql_job_body(more, block, sizeof block), FLO_OK);
+    sql_job_free(more);
     for (unsigned i = 1; i < n; i++) {
-        kv_job_free(jobs[i]);
+        sql_job_free(jobs[i]);
     }
     stop();
 }
 
-static struct kv_job *sql_job(bool may_write, const char *sql)
+static struct sql_job *sql_job(bool may_write, const char *sql)
 {
     char body[256];
-    struct kv_job *j;
+    struct sql_job *j;
 
     snprintf(body, sizeof body, "{\"sql\":\"%s\"}", sql);
-    j = job_of(may_write, KV_LOCAL, KV_SQL, body);
+    j = job_of(may_write, SQL_LOCAL, SQL_QUERY, body);
     snprintf(j->request.id, sizeof j->request.id, "%.*s",
              (int)strcspn(strrchr(path, '/') + 1, "."), strrchr(path, '/') + 1);
     return j;
@@ -1035,11 +1036,11 @@ static uint32_t first_pid(void)
 
 static unsigned submit_sql(const char *sql, bool may_write)
 {
-    struct kv_job *j = sql_job(may_write, sql);
+    struct sql_job *j = sql_job(may_write, sql);
     unsigned code;
 
     code = submit(j);
-    kv_job_free(j);
+    sql_job_free(j);
     return code;
 }
 
@@ -1048,15 +1049,15 @@ static unsigned submit_sql(const char *sql, bool may_write)
 static void test_on_demand(void **state)
 {
     (void)state;
-    snprintf(any, sizeof any, "%s/" KV_ANY_DATABASE, dir);
+    snprintf(any, sizeof any, "%s/" SQL_ANY_DATABASE, dir);
     start_as(any, 5000, true);
-    kv_idle_ms = 100;
+    sql_idle_ms = 100;
     assert_int_equal(uv_run(&loop, UV_RUN_NOWAIT), 0); /* not even a timer */
     assert_int_equal(first_pid(), 0);
     for (unsigned i = 0; i < 2; i++) {
         assert_int_equal(submit_sql("CREATE TABLE IF NOT EXISTS t(a)", true), 200);
         assert_int_equal(submit_sql("INSERT INTO t VALUES (1)", false), 403);
-        assert_true(kv_has_worker(kv, first_pid()));
+        assert_true(sql_has_worker(kv, first_pid()));
         uv_run(&loop, UV_RUN_DEFAULT); /* until nothing is left to do */
         assert_int_equal(first_pid(), 0);
     }
@@ -1068,22 +1069,22 @@ static void test_on_demand(void **state)
 /* A statement whose client goes makes room for another's. */
 static void test_cancel(void **state)
 {
-    struct kv_job *jobs[KV_LOCAL_SLOTS];
+    struct sql_job *jobs[SQL_LOCAL_SLOTS];
 
     (void)state;
-    snprintf(any, sizeof any, "%s/" KV_ANY_DATABASE, dir);
+    snprintf(any, sizeof any, "%s/" SQL_ANY_DATABASE, dir);
     start_as(any, 60000, true);
     assert_int_equal(submit_sql("SELECT 1", false), 200);
-    for (unsigned i = 0; i < KV_LOCAL_SLOTS; i++) {
+    for (unsigned i = 0; i < SQL_LOCAL_SLOTS; i++) {
         jobs[i] = sql_job(false, FOR_EVER);
-        assert_true(kv_submit(jobs[i]));
+        assert_true(sql_submit(jobs[i]));
         do {
             uv_run(&loop, UV_RUN_ONCE);
             kv_status_get(kv, &status);
         } while (status.running <= i);
     }
-    for (unsigned i = 0; i < KV_LOCAL_SLOTS; i++) {
-        kv_job_free(jobs[i]);
+    for (unsigned i = 0; i < SQL_LOCAL_SLOTS; i++) {
+        sql_job_free(jobs[i]);
     }
     assert_int_equal(submit_sql("SELECT 1", false), 200);
     stop();
@@ -1092,11 +1093,11 @@ static void test_cancel(void **state)
 /* Answers that nobody fetches have a limit, also for requests that wait already. */
 static void test_answers_have_a_limit(void **state)
 {
-    enum { N = KV_MEMORY_MAX / 6000000 + 2 };
-    struct kv_job *jobs[N];
+    enum { N = SQL_MEMORY_MAX / 6000000 + 2 };
+    struct sql_job *jobs[N];
 
     (void)state;
-    snprintf(any, sizeof any, "%s/" KV_ANY_DATABASE, dir);
+    snprintf(any, sizeof any, "%s/" SQL_ANY_DATABASE, dir);
     start_as(any, 60000, true);
     for (unsigned i = 0; i < N - 2; i++) {
         jobs[i] = sql_job(false, "SELECT zeroblob(3000000)");
@@ -1104,11 +1105,11 @@ static void test_answers_have_a_limit(void **state)
     }
     for (unsigned i = N - 2; i < N; i++) {
         jobs[i] = sql_job(false, "SELECT zeroblob(3000000)");
-        assert_true(kv_submit(jobs[i]));
+        assert_true(sql_submit(jobs[i]));
     }
     assert_int_equal(await(jobs[N - 2]) + await(jobs[N - 1]), 200 + 503);
     for (unsigned i = 0; i < N; i++) {
-        kv_job_free(jobs[i]);
+        sql_job_free(jobs[i]);
     }
     stop();
 }
@@ -1116,22 +1117,22 @@ static void test_answers_have_a_limit(void **state)
 /* Workers that have failed often are tried again for a later request. */
 static void test_sql_comes_back(void **state)
 {
-    struct kv_job *j;
+    struct sql_job *j;
     bool waits = false;
 
     (void)state;
     start_as(":dies", 60000, true);
-    for (unsigned i = 0; i <= KV_FAILURES_MAX; i++) {
-        j = job(KV_LOCAL, KV_SQL, "");
+    for (unsigned i = 0; i <= SQL_FAILURES_MAX; i++) {
+        j = job(SQL_LOCAL, SQL_QUERY, "");
         assert_int_equal(submit(j), 503);
-        kv_job_free(j);
+        sql_job_free(j);
     }
     uv_run(&loop, UV_RUN_DEFAULT);
-    for (int64_t until = kv_now() + 20000; !waits && kv_now() < until; usleep(10000)) {
+    for (int64_t until = sql_now() + 20000; !waits && sql_now() < until; usleep(10000)) {
         uv_update_time(&loop);
-        j = job(KV_LOCAL, KV_SQL, "");
-        waits = kv_submit(j);
-        kv_job_free(j);
+        j = job(SQL_LOCAL, SQL_QUERY, "");
+        waits = sql_submit(j);
+        sql_job_free(j);
     }
     assert_true(waits);
     stop();
@@ -1140,16 +1141,16 @@ static void test_sql_comes_back(void **state)
 /* SQL that a worker had when it died is not given to another. */
 static void test_sql_is_not_repeated(void **state)
 {
-    struct kv_job *w = NULL, *r = NULL;
+    struct sql_job *w = NULL, *r = NULL;
 
     (void)state;
     start_as(":dies", 5000, true);
-    w = job(KV_WRITE, KV_SQL, "");
+    w = job(SQL_WRITE, SQL_QUERY, "");
     assert_int_equal(submit(w), 504);
-    r = job(KV_LOCAL, KV_SQL, "");
+    r = job(SQL_LOCAL, SQL_QUERY, "");
     assert_int_equal(submit(r), 503);
-    kv_job_free(w);
-    kv_job_free(r);
+    sql_job_free(w);
+    sql_job_free(r);
     stop();
 }
 
@@ -1194,17 +1195,17 @@ int main(int argc, char **argv)
     char command[128];
     int failed;
 
-    if (argc > 2 && strcmp(argv[1], KV_WORKER_FLAG) == 0) {
+    if (argc > 2 && strcmp(argv[1], SQL_WORKER_FLAG) == 0) {
         return argv[2][0] == ':' ? bad_worker(argv[2])
-                                 : kv_worker_main(argc, argv, NULL);
+                                 : sql_worker_main(argc, argv, NULL, kv_worker_serve);
     }
     signal(SIGPIPE, SIG_IGN);
     snprintf(dir, sizeof dir, "/tmp/test_kv.XXXXXX");
     if (mkdtemp(dir) == NULL) {
         return 1;
     }
-    kv_backoff_ms = 10;
-    kv_hang_ms = 300;
+    sql_backoff_ms = 10;
+    sql_hang_ms = 300;
     log_init(0, LOG_ERROR);
     register_bad_vfs();
     choose_by_kind();

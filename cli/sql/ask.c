@@ -1,0 +1,200 @@
+/* One request for SQL, and its outcome: done, certainly not, or unknown. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cli/databases.h"
+#include "cli/sql/sql.h"
+
+#define ANSWER_MS 20000L /* more than a node needs beyond a statement's own time */
+#define UNASKED_MS 10000L
+#define SLOW_MS 2000
+#define OVERLOADED_TRIES 10 /* with their pauses, they end before a stream expires */
+#define OVERLOADED_PAUSE_MS 250
+#define UNKNOWN "the outcome is unknown: look before you write it again"
+
+/* One request on its way from node to node. */
+struct asking
+{
+    struct sql_request *r;
+    char *body;
+    bool reads;       /* whatever becomes of its answer, nothing was written */
+    uint64_t slow_ms; /* when to say that it takes long; 0: never */
+};
+
+/* The baton comes first: a node finds it there without parsing the rest. */
+static char *body_of(const struct sql_request *r)
+{
+    json_t *v = r->on_stream ? json_pack("{s:s?, s:s, s:b}", "baton", r->baton, "sql", r->text,
+                                         "close", r->closes)
+                             : json_pack("{s:s}", "sql", r->text);
+    char *body = v != NULL ? json_dumps(v, JSON_COMPACT) : NULL;
+
+    json_decref(v);
+    return body;
+}
+
+/* One statement that certainly reads: whatever becomes of its answer, it can be asked again. */
+static bool only_reads(const char *text)
+{
+    static const char *const writing[] = {"INSERT", "UPDATE", "DELETE", "REPLACE"};
+    const char *word = sql_skip(text);
+    size_t n = sql_first(text);
+    bool reads = sql_is(word, "SELECT") || sql_is(word, "VALUES") || sql_is(word, "EXPLAIN") ||
+                 sql_is(word, "WITH");
+
+    for (size_t i = 0; i < 4 && sql_is(word, "WITH"); i++) {
+        reads = reads && strcasestr(text, writing[i]) == NULL;
+    }
+    return reads && (n == 0 || *sql_skip(text + n) == '\0');
+}
+
+/* It was not done for a reason that only this node has. */
+static bool another_may(const struct sql *s, const struct fetch *f)
+{
+    static const char *const codes[] = {"shutting_down", "overloaded", "worker_down", "no_history",
+                                        "history_damaged", "starting", "disk_hangs"};
+
+    for (size_t i = 0; f->code >= 400 && i < sizeof codes / sizeof codes[0]; i++) {
+        if (strcmp(json_text(f->json, "error.code", ""), codes[i]) == 0) {
+            return true;
+        }
+    }
+    /* Each node builds the past on its own disk, which may be full or failing. */
+    return s->moment[0] != '\0' && (f->code == 500 || f->code == 503);
+}
+
+/* The exit code, and the reason. */
+static int judge(struct asking *a, const struct fetch *f)
+{
+    bool certain = f->unsent || a->reads;
+
+    a->r->answer = json_incref(f->json);
+    if (f->code == 200 && f->json != NULL) {
+        return CLI_OK;
+    }
+    if (f->code == 0 || f->code == 200) {
+        a->r->why = format("%s: %s%s", f->base, f->code == 0 ? f->error : "its answer is no JSON",
+                           certain ? "" : "; " UNKNOWN);
+        return certain ? CLI_UNREACHABLE : CLI_TIMEOUT;
+    }
+    a->r->why = format("%s", json_text(f->json, "error.message", "no reason given"));
+    return f->code == 504 && !a->r->harmless ? CLI_TIMEOUT : CLI_REFUSED;
+}
+
+static int interrupted(struct asking *a)
+{
+    a->r->why = format("interrupted%s", a->reads ? "" : "; if this writes, " UNKNOWN);
+    return a->reads ? CLI_REFUSED : CLI_TIMEOUT;
+}
+
+/* True: that node has answered, or may have done it. */
+static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
+{
+    char *at = url_encode(s->moment);
+    char *rest = format("/sql?timeout=%u%s%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at,
+                        a->r->baton != NULL ? "&stream" : "");
+    char *path = database_route(s->database, rest);
+    bool done = true, again;
+    struct fetch f;
+
+    fetch_init(&f, s->t.http[s->at], path);
+    f.post = f.verbatim = true;
+    f.data = a->body;
+    f.slow_ms = a->slow_ms;
+    if (!fetch_all_unless(&f, 1, a->r->unasked ? UNASKED_MS : s->timeout_s * 1000L + ANSWER_MS,
+                          a->r->unasked ? -1 : s->interrupt)) {
+        *rc = interrupted(a);
+    } else {
+        again = a->r->baton != NULL ? strcmp(json_text(f.json, "error.code", ""), "overloaded") == 0
+                                    : another_may(s, &f) ||
+                                          (f.code == 0 && (f.unsent || a->reads));
+        done = last || !again;
+        *rc = done ? judge(a, &f) : *rc;
+    }
+    a->slow_ms = f.slow_ms;
+    fetch_close(&f);
+    free(path);
+    free(rest);
+    free(at);
+    return done;
+}
+
+/* "now", or a time that the leader's clock has not reached, would be another moment for each
+ * statement. */
+static void keep_moment(struct sql *s, json_t *answer)
+{
+    const char *time = json_text(answer, "at.time", "");
+    char text[MOMENT_TIME_BYTES];
+    struct moment_wanted w;
+
+    if (s->has_told_moment || moment_parse(time, INT64_MAX / 2, &w) != NULL) {
+        return;
+    }
+    s->has_told_moment = true;
+    if (strspn(s->moment, "0123456789") != strlen(s->moment)) {
+        snprintf(s->moment, sizeof s->moment, "%s", time);
+    }
+    if (isatty(STDERR_FILENO)) {
+        say(stderr, "%s as it was after transaction %s (%s)\n", s->database,
+            json_text(answer, "at.txid", "?"),
+            moment_time(w.time_us, text));
+    }
+}
+
+/* A baton stays with the node that gave it. If that node is away, so is the stream. */
+int sql_ask(struct sql *s, struct sql_request *r)
+{
+    struct asking a = {.r = r, .body = body_of(r),
+                       .reads = r->harmless || s->moment[0] != '\0' || only_reads(r->text),
+                       .slow_ms = !r->unasked && isatty(STDERR_FILENO) ? now_ms() + SLOW_MS : 0};
+    unsigned left = r->baton != NULL ? OVERLOADED_TRIES : s->t.n;
+    int rc = CLI_USAGE;
+
+    if (a.body == NULL) {
+        r->why = format("the statement is no UTF-8");
+        return rc;
+    }
+    while (!ask_one(s, &a, --left == 0, &rc)) {
+        if (r->baton != NULL) {
+            sleep_ms(OVERLOADED_PAUSE_MS);
+        } else {
+            s->at = (s->at + 1) % s->t.n;
+        }
+    }
+    if (rc == CLI_OK) {
+        keep_moment(s, r->answer);
+    }
+    free(a.body);
+    return rc;
+}
+
+bool sql_failed_with(const struct sql_request *r, const char *code)
+{
+    return strcmp(json_text(r->answer, "error.code", ""), code) == 0;
+}
+
+void sql_complain(const struct sql_request *r)
+{
+    const char *commit = json_text(r->answer, "error.commit", "");
+
+    if (r->why != NULL) {
+        complain("%s", r->why);
+    }
+    if (commit[0] != '\0') {
+        complain("ask for it with SELECT flotilla_committed('%s'): 1 is committed, 0 certainly not",
+                 commit);
+    }
+}
+
+void sql_request_close(struct sql_request *r)
+{
+    json_decref(r->answer);
+    free(r->why);
+}
+
+json_t *sql_rows(json_t *answer)
+{
+    return json_object_get(json_array_get(json_object_get(answer, "results"), 0), "rows");
+}

@@ -1,0 +1,442 @@
+/* Requests, their transactions and their statements; engine.h says what is promised. */
+#include "daemon/sql/engine.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "core/error.h"
+
+#define LOOK_EVERY 1000      /* instructions of SQLite's machine */
+#define COMMIT_LEAST_MS 1000 /* that a COMMIT gets, however late it begins */
+#define COMMIT_MORE_MS 5000  /* that it may take beyond the deadline */
+#define RESOLVE_MS 2000      /* for learning an outcome that COMMIT does not know */
+
+/* ---- Time ------------------------------------------------------------------------------------ */
+
+int64_t sql_now(void)
+{
+    struct timespec t;
+
+    clock_gettime(CLOCK_MONOTONIC, &t);
+    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+void sql_pause_ms(int ms)
+{
+    struct timespec t = {.tv_nsec = (long)ms * 1000000};
+
+    nanosleep(&t, NULL);
+}
+
+int sql_left_ms(int64_t deadline)
+{
+    int64_t left = deadline - sql_now();
+
+    return left < 1 ? 1 : left > INT32_MAX ? INT32_MAX : (int)left;
+}
+
+static bool is_over(const struct sql_slot *k)
+{
+    return sql_now() >= k->run.end || atomic_load(&k->cancelled) || atomic_load(k->stopping);
+}
+
+static int on_progress(void *data)
+{
+    const struct sql_slot *k = data;
+
+    return atomic_load(&k->statements_until) != 0 && is_over(k);
+}
+
+/* Only watched statements are ended at their time, so a COMMIT is never watched. Nor are the
+ * key-value API's statements, whose process has other requests, too. */
+static void watch(struct sql_slot *k, bool on)
+{
+    int64_t until = on && k->run.r->op >= SQL_QUERY ? k->run.end : 0;
+
+    if (atomic_exchange(&k->statements_until, until) == SQL_ABANDONED) {
+        for (;;) {
+            pause(); /* the client was told that nothing more is written */
+        }
+    }
+}
+
+/* The time with the write lock counts from now, unless it does already; or it is over. */
+static void time_lock(struct sql_slot *k, bool holds)
+{
+    struct sql_stream *s = &k->stream;
+    uint32_t lock_ms = k->run.r->limits.lock_ms;
+
+    if (!holds) {
+        s->lock_end = 0;
+    } else if (s->lock_end == 0 && lock_ms != 0) {
+        s->lock_end = sql_now() + lock_ms;
+    }
+    k->run.end = s->lock_end != 0 && s->lock_end < k->run.deadline ? s->lock_end : k->run.deadline;
+    if (k->db != NULL) {
+        sqlite3_busy_timeout(k->db, sql_left_ms(k->run.end));
+    }
+    watch(k, true);
+}
+
+/* ---- Transactions ---------------------------------------------------------------------------- */
+
+static bool is_open(const struct sql_slot *k)
+{
+    return k->db != NULL && !sqlite3_get_autocommit(k->db);
+}
+
+static bool holds_lock(const struct sql_slot *k)
+{
+    return k->db != NULL && sqlite3_txn_state(k->db, NULL) == SQLITE_TXN_WRITE;
+}
+
+/* Before a transaction begins. is_whole: it will end within this request. */
+static void choose_sharing(struct sql_slot *k, bool is_whole)
+{
+    k->run.shares = is_whole && k->run.may_share && sql_class_of_slot(k->slot) >= SQL_WRITE;
+    if (k->connection.pipelines != k->run.shares) {
+        sql_set_pipeline(k, k->run.shares);
+    }
+}
+
+int sql_begin(struct sql_slot *k)
+{
+    int rc;
+
+    choose_sharing(k, true);
+    if (sql_class_of_slot(k->slot) >= SQL_WRITE) {
+        rc = sql_exec(k, "BEGIN IMMEDIATE");
+    } else {
+        rc = sql_exec(k, "BEGIN");
+        rc = rc == SQLITE_OK ? sql_exec(k, "SELECT 1 FROM sqlite_schema LIMIT 0") : rc;
+    }
+    time_lock(k, holds_lock(k));
+    return sql_note_error(k, rc);
+}
+
+/* After an unknown outcome: SQLITE_OK committed, SQLITE_BUSY certainly not. */
+static int resolve(struct sql_slot *k)
+{
+    int64_t until = sql_now() + RESOLVE_MS, committed = 0;
+    bool known = false;
+
+    while (sql_now() < until) {
+        if (sql_ask_int(k, "SELECT flotilla_committed(flotilla_last_commit())", "", &committed,
+                        &known) == SQLITE_OK && known) {
+            return committed ? SQLITE_OK : SQLITE_BUSY;
+        }
+        sql_pause_ms(SQL_RETRY_MS);
+    }
+    return FLOTILLA_SQLITE_UNKNOWN;
+}
+
+/* A transaction that changed nothing has no name: the connection still tells the one before. */
+static void name_commit(struct sql_slot *k, bool is_unknown)
+{
+    char *last = k->connection.last_commit;
+    sqlite3_stmt *st = NULL;
+    const char *name = NULL;
+
+    if (sql_prepare(k, "SELECT flotilla_last_commit()", &st) == SQLITE_OK &&
+        sqlite3_step(st) == SQLITE_ROW) {
+        name = (const char *)sqlite3_column_text(st, 0);
+    }
+    if (name != NULL && (is_unknown || strcmp(name, last) != 0)) {
+        snprintf(last, sizeof(wire_str), "%s", name);
+        memcpy(k->run.commit, last, sizeof(wire_str));
+    } else if (is_unknown) {
+        k->run.commit[0] = '\0';
+    }
+    sql_release(k, st);
+}
+
+/* st is COMMIT, or about a savepoint: releasing the outermost one commits, too. */
+static int commit(struct sql_slot *k, sqlite3_stmt *st)
+{
+    int ms = sql_left_ms(k->run.deadline), rc;
+    bool wrote = holds_lock(k);
+    char timeout[16];
+
+    watch(k, false);
+    if (wrote) {
+        snprintf(timeout, sizeof timeout, "%d", ms > COMMIT_LEAST_MS ? ms : COMMIT_LEAST_MS);
+        sql_option(k, "flotilla_commit_timeout", timeout);
+    }
+    rc = sql_extended(k, sqlite3_step(st));
+    rc = sql_note_error(k, rc == SQLITE_DONE ? SQLITE_OK : rc);
+    sqlite3_reset(st);
+    if (wrote && !is_open(k)) {
+        k->connection.guard.has_committed = true;
+        rc = rc == FLOTILLA_SQLITE_UNKNOWN ? resolve(k) : rc;
+        name_commit(k, rc == FLOTILLA_SQLITE_UNKNOWN);
+    }
+    if (!is_open(k) && (rc == SQLITE_OK || rc == FLOTILLA_SQLITE_UNKNOWN)) {
+        k->run.shares = false;
+        k->run.has_committed = k->run.has_committed || wrote;
+        k->run.may_share = k->run.may_share && !wrote;
+    }
+    k->run.commits = rc != SQLITE_OK;
+    return rc;
+}
+
+int sql_commit(struct sql_slot *k)
+{
+    sqlite3_stmt *st = NULL;
+    int rc = sql_note_error(k, sql_prepare(k, "COMMIT", &st));
+
+    rc = rc == SQLITE_OK ? commit(k, st) : rc;
+    sql_release(k, st);
+    return rc;
+}
+
+/* An interrupt can make ROLLBACK fail. Then nothing else may follow on this connection. */
+static void roll_back(struct sql_slot *k)
+{
+    watch(k, false);
+    if (is_open(k) && sql_exec(k, "ROLLBACK") != SQLITE_OK && is_open(k)) {
+        k->connection.is_spoiled = true;
+        atomic_store(&k->cancelled, true);
+    }
+}
+
+/* ---- Statements ------------------------------------------------------------------------------ */
+
+void sql_printed(struct sql_slot *k, int flo_rc)
+{
+    if (k->run.printed == FLO_OK) {
+        k->run.printed = flo_rc;
+    }
+}
+
+void sql_put(struct sql_slot *k, const char *text)
+{
+    sql_printed(k, buf_append(&k->body, text, strlen(text)));
+}
+
+static int move_to(struct sql_slot *k, enum sql_class class)
+{
+    assert(!k->run.has_committed && !k->run.r->continues);
+    k->run.move = class;
+    return sql_refuse(k, 503, "shutting_down", "", /* if the daemon does not move it */
+                      "this node stops; nothing was written: ask another node");
+}
+
+static int may_write(struct sql_slot *k)
+{
+    enum sql_class class = sql_class_of_slot(k->slot);
+
+    if (k->run.r->has_key) {
+        return sql_refuse(k, 400, "not_allowed", "",
+                          "the past can only be read; to write to it, restore it under another name");
+    }
+    if (!k->run.r->may_write) {
+        return sql_refuse(k, 403, "role_too_low", "",
+                          "this writes, and that token's role may only read; nothing was written");
+    }
+    if (k->stream.read_only && is_open(k)) {
+        return sql_refuse(k, 400, "read_only", "",
+                          "attempt to write a readonly database: the transaction began as READONLY");
+    }
+    if (class == SQL_STREAM || (class == SQL_WRITE && k->run.closes)) {
+        return SQLITE_OK;
+    }
+    return move_to(k, k->run.closes ? SQL_WRITE : SQL_STREAM);
+}
+
+/* Columns are asked for after the first step, which may compile the statement again. */
+static int print_rows(struct sql_slot *k, sqlite3_stmt *st, sql_printer *print, void *data)
+{
+    int64_t before = sqlite3_total_changes64(k->db);
+    int rc = sql_extended(k, sqlite3_step(st));
+
+    if (rc == SQLITE_ROW || rc == SQLITE_DONE) {
+        print(k, st, SQL_NAMES, data);
+    }
+    for (enum sql_part part = SQL_FIRST_ROW; rc == SQLITE_ROW; part = SQL_NEXT_ROW) {
+        print(k, st, part, data);
+        rc = k->run.printed != FLO_OK || k->body.len > SQL_RESULT_MAX
+                 ? sql_refuse_result(k)
+                 : sql_extended(k, sqlite3_step(st));
+    }
+    rc = sql_note_error(k, rc == SQLITE_DONE ? SQLITE_OK : rc);
+    sqlite3_reset(st);
+    /* A statement that is no INSERT, UPDATE or DELETE leaves the number of the last one. */
+    k->run.changes = sqlite3_total_changes64(k->db) != before ? sqlite3_changes64(k->db) : 0;
+    return rc;
+}
+
+/* A write outside a transaction gets one of ours. So its time with the lock is known, its COMMIT
+ * is a step of its own, and it can share the lock even if it returns rows. */
+static int run_alone(struct sql_slot *k, sqlite3_stmt *st, sql_printer *print, void *data)
+{
+    int rc = sql_begin(k);
+
+    rc = rc == SQLITE_OK ? print_rows(k, st, print, data) : rc;
+    /* INSERT OR FAIL keeps the rows before the one that fails. */
+    if (rc == SQLITE_OK || ((rc & 0xff) == SQLITE_CONSTRAINT && is_open(k) && !k->run.shares)) {
+        int outcome = sql_commit(k);
+
+        rc = outcome != SQLITE_OK ? outcome : rc;
+    }
+    roll_back(k);
+    return rc;
+}
+
+static int refuse_aborted(struct sql_slot *k, const struct sql_statement *s)
+{
+    k->stream.in_transaction = s->kind != SQL_COMMIT && s->kind != SQL_ROLLBACK;
+    return s->kind == SQL_ROLLBACK
+               ? SQLITE_OK
+               : sql_refuse(k, 400, "transaction_aborted", "",
+                            "an earlier error has rolled this transaction back, and nothing of it "
+                            "was written: %sbegin again",
+                            k->stream.in_transaction ? "end it with ROLLBACK, and " : "");
+}
+
+static int run(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
+{
+    bool writes = !sqlite3_stmt_readonly(s->st), was_open = is_open(k);
+    int rc = s->kind != SQL_ROLLBACK && is_over(k) ? SQLITE_INTERRUPT
+             : writes                             ? may_write(k)
+                                                  : SQLITE_OK;
+
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    if (!was_open && s->kind >= SQL_BEGIN) {
+        choose_sharing(k, s->kind == SQL_BEGIN && k->run.closes);
+        /* To SQLite, libSQL's READONLY is the name of the transaction. */
+        k->stream.read_only = s->kind == SQL_BEGIN && strcasestr(sqlite3_sql(s->st), "N READONLY");
+    }
+    if (s->kind == SQL_COMMIT || s->kind == SQL_SAVEPOINT) {
+        print(k, s->st, SQL_NAMES, data);
+        return commit(k, s->st);
+    }
+    if (writes && !was_open && s->kind != SQL_BEGIN) {
+        return run_alone(k, s->st, print, data);
+    }
+    if (writes && was_open) {
+        time_lock(k, true); /* it takes the lock somewhere within its first step */
+    }
+    rc = print_rows(k, s->st, print, data);
+    return rc == SQLITE_OK && s->kind == SQL_ROLLBACK && k->run.shares ? SQLITE_BUSY_SNAPSHOT : rc;
+}
+
+int sql_execute(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
+{
+    bool was_open = is_open(k), writes = !sqlite3_stmt_readonly(s->st);
+    int rc;
+
+    k->run.changes = 0;
+    if (k->stream.in_transaction && !was_open) {
+        print(k, s->st, SQL_NAMES, data);
+        return refuse_aborted(k, s);
+    }
+    rc = run(k, s, print, data);
+    /* A write whose rows were too many has been done, and must not be committed with the rest. */
+    if (rc == SQLITE_INTERRUPT || (writes && k->error.status == 413)) {
+        roll_back(k);
+    }
+    k->stream.in_transaction =
+        is_open(k) || (was_open && rc != SQLITE_OK && rc != FLOTILLA_SQLITE_UNKNOWN &&
+                       s->kind != SQL_COMMIT && s->kind != SQL_ROLLBACK);
+    if (writes && s->kind != SQL_BEGIN) {
+        k->stream.changes = k->run.changes;
+    }
+    if (rc != SQLITE_OK) {
+        sql_explain(k, rc); /* while run.end still tells which time was over */
+    }
+    time_lock(k, holds_lock(k));
+    return rc;
+}
+
+/* ---- Requests -------------------------------------------------------------------------------- */
+
+static bool may_repeat(const struct sql_slot *k)
+{
+    return !k->run.r->continues && !k->run.has_committed && !is_over(k);
+}
+
+bool sql_ends_attempt(const struct sql_slot *k, int rc)
+{
+    return k->run.move != SQL_LOCAL || k->run.shares || (sql_passes(rc) && may_repeat(k));
+}
+
+static int attempt_once(struct sql_slot *k, int (*attempt)(struct sql_slot *k, void *data), void *data)
+{
+    int rc = k->run.r->op >= SQL_QUERY ? sql_connect(k) : SQLITE_OK;
+
+    k->body.len = 0;
+    k->run.printed = FLO_OK;
+    k->run.shares = k->run.commits = false;
+    k->run.commit[0] = '\0';
+    time_lock(k, holds_lock(k));
+    if (rc == SQLITE_OK && k->db != NULL) {
+        sqlite3_progress_handler(k->db, LOOK_EVERY, on_progress, k);
+    }
+    rc = rc == SQLITE_OK ? attempt(k, data) : rc;
+    watch(k, false);
+    if (rc == SQLITE_OK && k->run.shares) {
+        return SQLITE_BUSY_SNAPSHOT; /* it was left open, to be rolled back */
+    }
+    if (!k->run.closes && k->run.move == SQL_LOCAL && sql_class_of_slot(k->slot) != SQL_STREAM &&
+        sql_stream_has_state(k)) {
+        return move_to(k, SQL_STREAM);
+    }
+    return rc;
+}
+
+static bool is_worth_repeating(const struct sql_slot *k, int rc)
+{
+    return rc != SQLITE_OK && k->run.move == SQL_LOCAL && may_repeat(k) &&
+           (sql_passes(rc) || (k->run.shares && rc != SQLITE_INTERRUPT));
+}
+
+static uint32_t time_to_keep(const struct sql_slot *k)
+{
+    int left;
+
+    if (k->run.closes || k->run.move != SQL_LOCAL || atomic_load(&k->cancelled) ||
+        atomic_load(k->stopping) || !sql_stream_has_state(k)) {
+        return 0;
+    }
+    if (!holds_lock(k)) {
+        return SQL_STREAM_IDLE_MS;
+    }
+    left = k->stream.lock_end != 0 ? sql_left_ms(k->stream.lock_end) : SQL_LOCK_IDLE_MS;
+    return (uint32_t)(left < SQL_LOCK_IDLE_MS ? left : SQL_LOCK_IDLE_MS);
+}
+
+int sql_attempts(struct sql_slot *k, int (*attempt)(struct sql_slot *k, void *data), void *data,
+                 struct sql_answer *a)
+{
+    int rc;
+
+    atomic_store(&k->until, k->run.deadline + COMMIT_MORE_MS);
+    for (;;) {
+        sql_forget_error(k);
+        rc = attempt_once(k, attempt, data);
+        if (!is_worth_repeating(k, rc)) {
+            break;
+        }
+        sql_end_stream(k);
+        if (!k->run.shares) {
+            sql_pause_ms(SQL_RETRY_MS);
+        }
+        k->run.may_share = false;
+    }
+    atomic_store(&k->until, 0);
+    if (k->run.shares && rc != SQLITE_INTERRUPT) {
+        sql_forget_error(k); /* it may be about rows that will never be committed */
+        rc = SQLITE_BUSY;
+    }
+    if (rc != SQLITE_OK) {
+        sql_answer_failure(k, rc, a);
+    }
+    a->move = (uint8_t)k->run.move;
+    a->keep_ms = time_to_keep(k);
+    return rc;
+}

@@ -1,0 +1,187 @@
+/* POST /_db/NAME/sql; see query.h. */
+#include "daemon/sql/query.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/sql/engine.h"
+#include "daemon/sql/value.h"
+
+/* What was asked; borrowed from the parsed body. */
+struct query
+{
+    const char *sql;
+    const json_t *params; /* an array, or NULL */
+    int n_used;           /* of these */
+};
+
+static int bad(struct sql_slot *k, const char *field, const char *message)
+{
+    return sql_refuse(k, 400, "bad_request", field, "%s", message);
+}
+
+static int get_members(struct sql_slot *k, const json_t *body, struct query *q)
+{
+    const json_t *sql = json_object_get(body, "sql");
+
+    *q = (struct query){.sql = json_string_value(sql), .params = json_object_get(body, "params")};
+    k->run.closes = json_object_get(body, "baton") == NULL;
+    if (q->sql == NULL) {
+        return bad(k, "sql", "it must be a string");
+    }
+    if (strlen(q->sql) != json_string_length(sql)) {
+        return bad(k, "sql", "it must not contain U+0000");
+    }
+    if (!k->run.closes && k->run.r->has_key) { /* null; the daemon has refused any other */
+        return bad(k, "baton", "the past is read one request at a time, without a baton");
+    }
+    return q->params == NULL || json_is_array(q->params) ? SQLITE_OK
+                                                         : bad(k, "params", "it must be an array");
+}
+
+static int bind(struct sql_slot *k, struct query *q, sqlite3_stmt *st)
+{
+    int n = sqlite3_bind_parameter_count(st);
+    int given = (int)json_array_size(q->params);
+
+    if (n > given) {
+        return sql_refuse(k, 400, "bad_request", "params",
+                          "a statement has %d parameters, and %d were given", n, given);
+    }
+    q->n_used = n > q->n_used ? n : q->n_used;
+    for (int i = 1; i <= n; i++) {
+        if (!sql_value_bind(st, i, json_array_get(q->params, (size_t)i - 1))) {
+            return sql_refuse(k, 400, "bad_request", "params", "number %d is no value of SQLite", i);
+        }
+    }
+    return SQLITE_OK;
+}
+
+static void print(struct sql_slot *k, sqlite3_stmt *st, enum sql_part part, void *data)
+{
+    (void)data;
+    sql_put(k, part == SQL_NAMES ? "{\"columns\":[" : part == SQL_FIRST_ROW ? "[" : ",[");
+    for (int i = 0; i < sqlite3_column_count(st); i++) {
+        const char *name = part == SQL_NAMES ? sqlite3_column_name(st, i) : NULL;
+
+        sql_put(k, i > 0 ? "," : "");
+        sql_printed(k, part != SQL_NAMES ? sql_value_put(&k->body, st, i)
+                       : name != NULL   ? sql_text_put(&k->body, name, strlen(name))
+                                        : FLO_NOMEM);
+    }
+    sql_put(k, part == SQL_NAMES ? "],\"rows\":[" : "]");
+}
+
+static int run_statement(struct sql_slot *k, struct query *q, const struct sql_statement *s)
+{
+    static const char *const words[] = {
+        [SQL_BEGIN] = "BEGIN", [SQL_COMMIT] = "COMMIT", [SQL_ROLLBACK] = "ROLLBACK"};
+    char end[64] = "]}";
+    int rc;
+
+    if (k->run.closes && s->kind >= SQL_BEGIN && s->kind <= SQL_ROLLBACK) {
+        return sql_refuse(k, 400, "not_allowed", "",
+                          "%s is not needed: one request is one transaction, so put all its "
+                          "statements into one request, without BEGIN and COMMIT",
+                          words[s->kind]);
+    }
+    rc = bind(k, q, s->st);
+    rc = rc == SQLITE_OK ? sql_execute(k, s, print, NULL) : rc;
+    if (!sqlite3_stmt_readonly(s->st) && s->kind != SQL_BEGIN) {
+        snprintf(end, sizeof end, "],\"changes\":%" PRId64 "}", k->run.changes);
+    }
+    sql_put(k, end);
+    if (rc == SQLITE_OK && (k->run.printed != FLO_OK || k->body.len > SQL_RESULT_MAX)) {
+        rc = sql_refuse_result(k);
+    }
+    return rc;
+}
+
+static int attempt(struct sql_slot *k, void *data)
+{
+    struct query *q = data;
+    const char *sql = q->sql, *comma = "";
+    int rc = k->run.closes ? sql_begin(k) : SQLITE_OK;
+
+    q->n_used = 0;
+    sql_put(k, "{\"results\":[");
+    while (rc == SQLITE_OK && *sql != '\0') {
+        struct sql_statement s;
+
+        rc = sql_compile(k, &sql, &s);
+        if (rc == SQLITE_OK && s.st != NULL) {
+            sql_put(k, comma);
+            comma = ",";
+            rc = run_statement(k, q, &s);
+        }
+        sql_release(k, s.st);
+    }
+    if (rc != SQLITE_OK || !k->run.closes) {
+        return rc;
+    }
+    if (q->n_used != (int)json_array_size(q->params)) {
+        return bad(k, "params", "more were given than the statements use");
+    }
+    return buf_reserve(&k->body, KV_KEY_MAX) == FLO_OK ? sql_commit(k) : SQLITE_NOMEM;
+}
+
+/* The members that say how the stream goes on. */
+static void print_stream(struct sql_slot *k, const struct sql_answer *a)
+{
+    if (a->keep_ms == 0) {
+        sql_put(k, "\"baton\":null");
+        return;
+    }
+    sql_put(k, "\"baton\":\"");
+    sql_put(k, k->run.r->next_baton);
+    sql_put(k, k->stream.in_transaction ? "\",\"transaction\":true" : "\",\"transaction\":false");
+}
+
+static void print_end(struct sql_slot *k, const struct sql_answer *a)
+{
+    struct wire_blob key = k->run.r->key;
+    const uint8_t *moment = k->run.r->has_key ? memchr(key.data, ' ', key.len) : NULL;
+
+    sql_put(k, "]");
+    if (k->run.commit[0] != '\0') {
+        sql_put(k, ",\"commit\":\"");
+        sql_put(k, k->run.commit);
+        sql_put(k, "\"");
+    }
+    if (moment != NULL) {
+        sql_put(k, ",");
+        sql_printed(k, buf_append(&k->body, moment + 1, (size_t)(key.data + key.len - moment - 1)));
+    }
+    if (!k->run.closes) {
+        sql_put(k, ",");
+        print_stream(k, a);
+    }
+    sql_put(k, "}\n");
+}
+
+void sql_query(struct sql_slot *k, struct sql_answer *a)
+{
+    json_t *body = sql_parse(k, 0);
+    struct query q;
+    int rc = body != NULL ? get_members(k, body, &q) : SQLITE_ERROR;
+
+    if (rc == SQLITE_OK) {
+        rc = sql_attempts(k, attempt, &q, a);
+    } else {
+        sql_answer_failure(k, rc, a);
+    }
+    if (json_is_true(json_object_get(body, "close"))) {
+        a->keep_ms = 0;
+    }
+    if (rc == SQLITE_OK) {
+        a->status = 200;
+        print_end(k, a);
+    } else if (a->keep_ms != 0) {
+        sql_put(k, "{");
+        print_stream(k, a);
+        sql_put(k, "}");
+    }
+    json_decref(body);
+}

@@ -1,0 +1,683 @@
+/* Jobs, queues and slots of a service; service.h says how it behaves.
+ *
+ * A job is owned by its HTTP request. It is pending from sql_submit until it is
+ * answered: first in its class's queue, then in a slot. Freed while in a slot,
+ * it leaves an orphan there until the worker has answered. */
+#include "daemon/sql/service_impl.h"
+
+#include <assert.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/random.h>
+
+#include "core/error.h"
+#include "daemon/sql/slot.h"
+
+#define TICK_MS 20
+
+unsigned sql_hang_ms = 8000;
+unsigned sql_idle_ms = 60000;
+
+static const char text_shutdown[] =
+    "this node stops; nothing was written: ask another node";
+static const char text_full[] =
+    "too many requests wait here; nothing was written";
+static const char text_no_room[] =
+    "too many answers wait here for clients that read them slowly: try again";
+static const char text_late[] =
+    "the requests before it took all its time; nothing was written";
+static const char text_down[] =
+    "the worker process cannot be started: see this node's log; nothing was "
+    "written";
+static const char text_unknown[] =
+    "the worker process was lost in the middle of it, or this node stops: this "
+    "may or may not have been written; GET the id before you write it again";
+static const char text_sql_unknown[] =
+    "the worker process was lost in the middle of it, or this node stops: this "
+    "may or may not have been written; look before you write it again";
+static const char text_expired[] =
+    "this stream has ended: it was idle, or had the write lock, for too long, or its node has "
+    "stopped. Its transaction was rolled back, and this request was not run: begin again";
+static const char text_reused[] =
+    "another request has used this baton, and may have been committed; this one was not run: "
+    "look before you write it again";
+static const char text_sql_lost[] =
+    "the worker process was lost in the middle of it, or this node stops; "
+    "nothing was written";
+
+/* ---- Answers ------------------------------------------------------------- */
+
+static void count(struct sql_service *service, unsigned status)
+{
+    service->refused += status == 503;
+    service->unknown += status == 504;
+    service->failed += status == 500;
+    service->served += status < 500;
+}
+
+/* The answer is in the job. */
+static void finish(struct sql_job *job)
+{
+    count(job->service, job->answer.status);
+    job->answered = true;
+    job->pending = false;
+    if (job->done != NULL) {
+        job->done(job->data);
+    }
+}
+
+void sql_job_refuse(struct sql_job *job, unsigned status, const char *code, const char *message)
+{
+    struct sql_answer *a = &job->answer;
+
+    memset(a, 0, sizeof *a);
+    a->status = (uint16_t)status;
+    snprintf(a->code, sizeof a->code, "%s", code);
+    snprintf(a->message, sizeof a->message, "%s", message);
+    snprintf(a->id, sizeof a->id, "%s", job->request.op < SQL_QUERY ? job->request.id : "");
+    finish(job);
+}
+
+/* Callers that may only read have their own, so that they cannot use up that of writers. */
+static uint64_t *budget(const struct sql_job *job)
+{
+    return &job->service->bytes[job->may_write];
+}
+
+static bool may_commit(const struct sql_job *job)
+{
+    return job->class == SQL_WRITE || (job->class == SQL_STREAM && job->may_write);
+}
+
+/* What a slot had under way is not known to be done or not. */
+static void finish_lost(struct sql_job *job)
+{
+    bool sql = job->request.op >= SQL_QUERY;
+
+    if (may_commit(job)) {
+        sql_job_refuse(job, 504, "unknown_outcome",
+                     sql ? text_sql_unknown : text_unknown);
+    } else {
+        sql_job_refuse(job, 503, "busy", sql ? text_sql_lost : text_late);
+    }
+}
+
+/* ---- Queues -------------------------------------------------------------- */
+
+static void push(struct sql_queue *q, struct sql_job *job)
+{
+    job->queued = true;
+    job->next = NULL;
+    job->prev = q->last;
+    if (q->last != NULL) {
+        q->last->next = job;
+    } else {
+        q->first = job;
+    }
+    q->last = job;
+    q->n++;
+    q->n_forwarded += job->is_forwarded;
+}
+
+static void unlink_job(struct sql_queue *q, struct sql_job *job)
+{
+    if (job->prev != NULL) {
+        job->prev->next = job->next;
+    } else {
+        q->first = job->next;
+    }
+    if (job->next != NULL) {
+        job->next->prev = job->prev;
+    } else {
+        q->last = job->prev;
+    }
+    job->queued = false;
+    q->n--;
+    q->n_forwarded -= job->is_forwarded;
+}
+
+/* ---- Slots --------------------------------------------------------------- */
+
+static void send_slot(struct sql_service *service, unsigned i)
+{
+    struct sql_seat *s = &service->slots[i];
+    struct sql_request *r = &s->job->request;
+    uint64_t now = uv_now(service->loop);
+    struct buf frame;
+    int rc;
+
+    r->slot = (uint8_t)i;
+    r->may_write = s->job->may_write;
+    if (sql_class_of_slot(i) == SQL_STREAM) {
+        sql_stream_offer(*sql_worker_of(service, i), r);
+    }
+    r->timeout_ms = s->job->deadline > now ? (uint32_t)(s->job->deadline - now)
+                                           : 1;
+    r->key = (struct wire_blob){s->job->key.data, (uint32_t)s->job->key.len};
+    r->body = (struct wire_blob){s->job->body.data,
+                                 (uint32_t)s->job->body.len};
+    buf_init(&frame, SQL_FRAME_MAX + SQL_FRAME_HEADER);
+    rc = sql_encode_request(&frame, r);
+    if (rc != FLO_OK) {
+        struct sql_job *job = s->job;
+
+        buf_close(&frame);
+        s->job = NULL;
+        if (r->continues) {
+            sql_process_leave(*sql_worker_of(service, i));
+        }
+        sql_job_refuse(job, 503, "busy", flo_strerror(rc));
+        return;
+    }
+    s->sent = true;
+    s->deadline = s->job->deadline;
+    sql_process_send(*sql_worker_of(service, i), &frame);
+}
+
+static void fill_slots(struct sql_service *service, enum sql_class c)
+{
+    unsigned first = sql_first_slot(c), end = service->o.sql ? SQL_SLOTS : KV_TABLE_SLOTS;
+
+    for (unsigned i = first; i < first + sql_n_slots(c) && i < end; i++) {
+        struct sql_seat *s = &service->slots[i];
+        struct sql_job *job = service->queues[c].first;
+        const struct sql_process *p = *sql_worker_of(service, i);
+
+        if (!sql_process_ready(p) || p->stream.began_at != 0) {
+            continue;
+        }
+        if (s->job == NULL && !s->orphan && job != NULL) {
+            unlink_job(&service->queues[c], job);
+            s->job = job;
+            s->sent = false;
+        }
+        if (s->job != NULL && !s->sent) {
+            send_slot(service, i);
+        }
+    }
+}
+
+static void dispatch(struct sql_service *service)
+{
+    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+        fill_slots(service, c);
+    }
+}
+
+/* ---- The workers --------------------------------------------------------- */
+
+int sql_job_answer(struct sql_job *job, const struct sql_answer *a)
+{
+    uint8_t *copy = a->body.len > 0 ? malloc(a->body.len) : NULL;
+
+    if (a->body.len > 0 && copy == NULL) {
+        return FLO_NOMEM;
+    }
+    if (a->body.len > 0) {
+        memcpy(copy, a->body.data, a->body.len);
+    }
+    job->answer = *a;
+    job->answer.body.data = copy;
+    *budget(job) += a->body.len;
+    finish(job);
+    return FLO_OK;
+}
+
+static void take_answer(struct sql_job *job, const struct sql_answer *a)
+{
+    if (a->move > job->class && !job->service->draining) {
+        job->class = (enum sql_class)a->move;
+        push(&job->service->queues[job->class], job);
+    } else if (job->class < SQL_WRITE && a->body.len > 0 && *budget(job) > SQL_MEMORY_MAX) {
+        sql_job_refuse(job, 503, "overloaded", text_no_room);
+    } else if (sql_job_answer(job, a) != FLO_OK) {
+        finish_lost(job); /* a write was done, and its entry can be asked for */
+    }
+}
+
+int sql_answered(struct sql_process *p, const struct sql_answer *a)
+{
+    struct sql_service *service = p->service;
+    struct sql_seat *s = &service->slots[a->slot];
+    struct sql_job *job = s->job;
+
+    if (*sql_worker_of(service, a->slot) != p || !s->sent || (job == NULL && !s->orphan)) {
+        return FLO_PROTOCOL;
+    }
+    *s = (struct sql_seat){0};
+    p->worked_at = uv_now(service->loop);
+    sql_stream_answered(p, a->keep_ms, job != NULL);
+    if (job != NULL) {
+        take_answer(job, a);
+    }
+    dispatch(service);
+    return FLO_OK;
+}
+
+void sql_worker_up(struct sql_service *service)
+{
+    dispatch(service);
+}
+
+/* Those that no worker has, or all. */
+static void give_up_slots(struct sql_service *service, bool all)
+{
+    for (unsigned i = 0; i < SQL_SLOTS; i++) {
+        struct sql_seat *s = &service->slots[i];
+        struct sql_job *job = s->job;
+
+        if (job != NULL && (all || !s->sent)) {
+            s->job = NULL;
+            s->orphan = s->sent;
+            finish_lost(job);
+        }
+    }
+}
+
+void sql_worker_down(struct sql_process *p)
+{
+    struct sql_service *service = p->service;
+
+    for (unsigned i = 0; i < SQL_SLOTS; i++) {
+        struct sql_seat *s = &service->slots[i];
+
+        if (*sql_worker_of(service, i) != p) {
+            continue;
+        }
+        s->orphan = false;
+        if (s->job != NULL && s->sent && s->job->request.op >= SQL_QUERY) {
+            struct sql_job *job = s->job;
+
+            *s = (struct sql_seat){0};
+            finish_lost(job);
+        } else if (s->job != NULL && s->sent) {
+            s->job->request.again = true;
+        }
+        s->sent = false;
+    }
+    if (service->draining) {
+        give_up_slots(service, false);
+    }
+}
+
+/* ---- Time ---------------------------------------------------------------- */
+
+static void expire_queues(struct sql_service *service, uint64_t now)
+{
+    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+        struct sql_queue *q = &service->queues[c];
+        struct sql_job *next;
+
+        for (struct sql_job *job = q->first; job != NULL; job = next) {
+            next = job->next;
+            if (now >= job->deadline) {
+                unlink_job(q, job);
+                sql_job_refuse(job, 503, "busy", text_late);
+            }
+        }
+    }
+}
+
+/* What the worker has is its own to end, but it must not hang. */
+static void expire_slots(struct sql_service *service, uint64_t now)
+{
+    for (unsigned i = 0; i < SQL_SLOTS; i++) {
+        struct sql_seat *s = &service->slots[i];
+        struct sql_job *job = s->job;
+        struct sql_process *p = *sql_worker_of(service, i);
+
+        if (job != NULL && !s->sent && now >= job->deadline) {
+            *s = (struct sql_seat){0};
+            finish_lost(job);
+        } else if (s->sent && now >= s->deadline + sql_hang_ms && !p->dying) {
+            log_error("kv_worker_hung", "pid=%d slot=%u hint=%s", p->process.pid, i,
+                      log_quote("it is killed and started again"));
+            sql_process_kill(p);
+        }
+    }
+}
+
+static void on_timer_closed(uv_handle_t *handle)
+{
+    struct sql_service *service = handle->data;
+
+    if (service->close_cb != NULL) {
+        service->close_cb(service->close_data);
+    }
+    free(service->program);
+    free(service->path);
+    free(service);
+}
+
+static void close_rest(struct sql_service *service, uint64_t now)
+{
+    if (!sql_process_any(service)) {
+        if (!service->timer_closed) {
+            service->timer_closed = true;
+            uv_close((uv_handle_t *)&service->timer, on_timer_closed);
+        }
+    } else if (now >= service->kill_at) {
+        service->kill_at = UINT64_MAX;
+        sql_process_each(service, sql_process_kill);
+    }
+}
+
+/* SQL: start a worker for each request of the class that waits, and end those that are idle. */
+static void adjust_workers(struct sql_service *service, enum sql_class c, uint64_t now)
+{
+    unsigned first = sql_first_slot(c);
+    uint32_t waiting = service->queues[c].n;
+
+    for (unsigned i = first; i < first + sql_n_slots(c); i++) {
+        struct sql_process *p = service->workers[i];
+
+        if (service->slots[i].sent || (p != NULL && (p->dying || p->stream.began_at != 0))) {
+            continue;
+        }
+        if (waiting > 0) {
+            waiting--;
+            if (p == NULL) {
+                sql_process_start(service, i);
+            }
+        } else if (p != NULL && now - p->worked_at >= sql_idle_ms) {
+            sql_process_leave(p);
+        }
+    }
+}
+
+static uint32_t n_queued(const struct sql_service *service)
+{
+    uint32_t n = 0;
+
+    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+        n += service->queues[c].n;
+    }
+    return n;
+}
+
+static void on_tick(uv_timer_t *timer)
+{
+    struct sql_service *service = timer->data;
+    uint64_t now = uv_now(service->loop);
+
+    if (service->closing) {
+        close_rest(service, now);
+        return;
+    }
+    expire_queues(service, now);
+    expire_slots(service, now);
+    sql_streams_expire(service, now);
+    if (service->draining && now >= service->drain_until) {
+        give_up_slots(service, true);
+    }
+    dispatch(service);
+    if (!service->o.sql) {
+        if (service->workers[0] == NULL && !service->draining) {
+            sql_process_start(service, 0);
+        }
+        return;
+    }
+    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+        adjust_workers(service, c, now);
+    }
+    if (!sql_process_any(service) && n_queued(service) == 0) {
+        uv_timer_stop(&service->timer); /* until the next request */
+    }
+}
+
+/* ---- Jobs ---------------------------------------------------------------- */
+
+struct sql_job *sql_job_new(struct sql_service *service)
+{
+    struct sql_job *job = calloc(1, sizeof *job);
+
+    if (job != NULL) {
+        job->service = service;
+        buf_init(&job->key, KV_KEY_MAX);
+        buf_init(&job->body, service->o.body_max);
+    }
+    return job;
+}
+
+/* What cannot be said now, its deadline ends. */
+static void cancel(struct sql_service *service, uint8_t slot)
+{
+    struct sql_process *p = *sql_worker_of(service, slot);
+    struct buf frame;
+
+    buf_init(&frame, SQL_FRAME_MAX);
+    if (!p->dying && sql_encode_cancel(&frame, slot) == FLO_OK) {
+        sql_process_send(p, &frame);
+    }
+    buf_close(&frame);
+}
+
+static void leave_slot(struct sql_job *job)
+{
+    struct sql_seat *s = &job->service->slots[job->request.slot];
+
+    if (s->job == job) {
+        s->job = NULL;
+        s->orphan = s->sent;
+        if (s->sent && job->request.op >= SQL_QUERY) {
+            cancel(job->service, job->request.slot);
+        }
+    }
+}
+
+static void withdraw(struct sql_job *job)
+{
+    if (job->queued) {
+        unlink_job(&job->service->queues[job->class], job);
+    } else if (job->pending) {
+        leave_slot(job);
+    }
+}
+
+void sql_job_end(struct sql_job *job, const char *code, const char *message)
+{
+    assert(job->pending && !may_commit(job));
+    withdraw(job);
+    sql_job_refuse(job, 503, code, message);
+}
+
+void sql_job_free(struct sql_job *job)
+{
+    withdraw(job);
+    job->service->open -= job->submitted ? 1 : 0;
+    *budget(job) -= job->body.len + job->answer.body.len;
+    free((void *)(uintptr_t)job->answer.body.data);
+    buf_close(&job->key);
+    buf_close(&job->body);
+    free(job);
+}
+
+int sql_job_body(struct sql_job *job, const void *data, size_t n)
+{
+    int rc;
+
+    if (n > job->body.max - job->body.len) {
+        return FLO_TOOBIG;
+    }
+    if (*budget(job) + n > SQL_MEMORY_MAX) {
+        return FLO_BUSY;
+    }
+    rc = buf_append(&job->body, data, n);
+    if (rc == FLO_OK) {
+        *budget(job) += n;
+    }
+    return rc;
+}
+
+bool sql_job_accept(struct sql_job *job)
+{
+    job->service->open += !job->submitted;
+    job->submitted = true;
+    if (*budget(job) > SQL_MEMORY_MAX) {
+        sql_job_refuse(job, 503, "overloaded", text_full);
+    }
+    return !job->answered;
+}
+
+static void continue_stream(struct sql_job *job)
+{
+    struct sql_service *service = job->service;
+    int i = sql_stream_find(service, &job->request);
+
+    if (i < 0 && sql_baton_was_used(service, job->request.baton)) {
+        sql_job_refuse(job, 400, "baton_reused", text_reused);
+    } else if (i < 0) {
+        sql_job_refuse(job, 400, "stream_expired", text_expired);
+    } else {
+        sql_stream_take(service->workers[i]);
+        job->class = SQL_STREAM;
+        job->request.continues = job->pending = true;
+        service->slots[i].job = job;
+        send_slot(service, (unsigned)i);
+    }
+}
+
+/* Forwarded jobs take no places from this node's own clients: their nodes can do them, too. */
+static void enqueue(struct sql_job *job)
+{
+    struct sql_service *service = job->service;
+    const struct sql_queue *q = &service->queues[job->class];
+
+    if (service->draining) {
+        sql_job_refuse(job, 503, "shutting_down", text_shutdown);
+    } else if (!sql_process_any(service) && service->failures > SQL_FAILURES_MAX &&
+               uv_now(service->loop) < service->restart_at) {
+        sql_job_refuse(job, 503, "worker_down", text_down);
+    } else if (q->n - (job->is_forwarded ? 0 : q->n_forwarded) >= service->o.queue_max) {
+        sql_job_refuse(job, 503, "overloaded", text_full);
+    } else {
+        job->request.write = service->next_write++ & INT64_MAX;
+        job->pending = true;
+        push(&service->queues[job->class], job);
+        if (!uv_is_active((uv_handle_t *)&service->timer)) {
+            uv_timer_start(&service->timer, on_tick, 0, TICK_MS);
+        }
+        fill_slots(service, job->class);
+    }
+}
+
+bool sql_submit(struct sql_job *job)
+{
+    struct sql_service *service = job->service;
+
+    job->deadline = uv_now(service->loop) + (job->timeout_ms != 0 ? job->timeout_ms : service->o.timeout_ms);
+    if (sql_job_accept(job)) {
+        (sql_baton_is_kept(job->request.baton) ? continue_stream : enqueue)(job);
+    }
+    return !job->answered;
+}
+
+unsigned sql_n_open(const struct sql_service *service)
+{
+    return service->open;
+}
+
+uint64_t sql_body_max(const struct sql_service *service)
+{
+    return service->o.body_max;
+}
+
+/* ---- Start and stop ------------------------------------------------------ */
+
+int sql_start(struct sql_service **service, uv_loop_t *loop, const struct sql_options *o)
+{
+    struct sql_service *new = calloc(1, sizeof *new);
+
+    if (new == NULL) {
+        return FLO_NOMEM;
+    }
+    new->loop = loop;
+    new->o = *o;
+    new->program = strdup(o->program);
+    new->path = strdup(o->path);
+    snprintf(new->name, sizeof new->name, "%s", o->name);
+    if (new->program == NULL || new->path == NULL ||
+        getrandom(&new->next_write, sizeof new->next_write, 0) !=
+            sizeof new->next_write) {
+        free(new->program);
+        free(new->path);
+        free(new);
+        return FLO_NOMEM;
+    }
+    uv_timer_init(loop, &new->timer);
+    new->timer.data = new;
+    if (!o->sql) {
+        uv_timer_start(&new->timer, on_tick, 0, TICK_MS);
+    }
+    *service = new;
+    return FLO_OK;
+}
+
+static void tell_stop(struct sql_process *p)
+{
+    struct buf frame;
+
+    buf_init(&frame, SQL_FRAME_MAX);
+    if (!p->dying && p->stream.began_at == 0 && sql_encode_stop(&frame) == FLO_OK) {
+        sql_process_send(p, &frame);
+    }
+    buf_close(&frame);
+}
+
+void sql_drain(struct sql_service *service)
+{
+    if (service == NULL || service->draining) {
+        return;
+    }
+    service->draining = true;
+    service->drain_until = uv_now(service->loop) + SQL_DRAIN_MS;
+    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+        while (service->queues[c].first != NULL) {
+            struct sql_job *job = service->queues[c].first;
+
+            unlink_job(&service->queues[c], job);
+            sql_job_refuse(job, 503, "shutting_down", text_shutdown);
+        }
+    }
+    give_up_slots(service, false);
+    sql_process_each(service, tell_stop);
+}
+
+bool sql_busy(const struct sql_service *service)
+{
+    return service != NULL && (service->open > 0 || sql_streams_any(service));
+}
+
+void sql_close(struct sql_service *service, void (*cb)(void *data), void *data)
+{
+    assert(!service->closing && service->open == 0);
+    service->draining = true;
+    service->closing = true;
+    service->close_cb = cb;
+    service->close_data = data;
+    service->kill_at = uv_now(service->loop) + SQL_EXIT_MS;
+    uv_timer_start(&service->timer, on_tick, 0, TICK_MS);
+    sql_process_each(service, sql_process_leave);
+}
+
+void kv_status_get(const struct sql_service *service, struct kv_status *s)
+{
+    const struct sql_process *p = service->workers[0];
+
+    *s = (struct kv_status){.enabled = true};
+    snprintf(s->database, sizeof s->database, "%s", service->name);
+    s->ready = p != NULL && p->ready && !p->ended;
+    snprintf(s->why, sizeof s->why, "%s",
+             s->ready ? "" : p == NULL ? "the worker is not running" : service->why);
+    s->pid = p != NULL ? (uint32_t)p->process.pid : 0;
+    s->restarts = service->restarts;
+    s->served = service->served;
+    s->refused = service->refused;
+    s->unknown = service->unknown;
+    s->failed = service->failed;
+    s->queued = n_queued(service);
+    for (unsigned i = 0; i < SQL_SLOTS; i++) {
+        s->running += service->slots[i].job != NULL;
+    }
+}
