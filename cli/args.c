@@ -86,11 +86,11 @@ static void select_options(struct option *out, uint64_t allowed)
     *out = (struct option){NULL, 0, NULL, 0};
 }
 
-static bool set_output(struct args *a, const char *value, bool may_be_csv)
+static bool set_output(struct args *a, const char *value, bool any_form)
 {
     a->json = strcmp(value, "json") == 0;
-    a->csv = may_be_csv && strcmp(value, "csv") == 0;
-    return a->json || a->csv || strcmp(value, "table") == 0;
+    a->form = value;
+    return a->json || any_form || strcmp(value, "table") == 0;
 }
 
 static bool set_value(struct args *a, uint64_t option, const char *value)
@@ -328,7 +328,7 @@ int args_parse(struct args *a, int argc, char **argv, uint64_t allowed,
         if (c == ':') {
             return wrong(command, "a value is missing after ", culprit(argv));
         }
-        if (option == ARG_OUTPUT ? !set_output(a, optarg, (allowed & ARG_CSV) != 0)
+        if (option == ARG_OUTPUT ? !set_output(a, optarg, (allowed & ARG_FORM) != 0)
                                  : !set_value(a, option, optarg)) {
             return wrong(command, "bad value in ", argv[optind - 1]);
         }

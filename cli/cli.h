@@ -89,7 +89,7 @@ enum {
     ARG_AUTHORITY = 1 << 26,
     ARG_CLUSTER = 1 << 27,
     ARG_DAYS = 1 << 28,
-    ARG_CSV = 1 << 29, /* --output csv, too */
+    ARG_FORM = 1 << 29, /* the command checks the value of --output */
     ARG_DATABASES = 1 << 30,
     ARG_ALL = 1ull << 31,       /* instead of the database's name */
     ARG_ANY_WORDS = 1ull << 32, /* up to two; the command checks them */
@@ -117,7 +117,8 @@ struct args
     unsigned days; /* 0: not given */
     unsigned node; /* 0: not given */
     unsigned from; /* the same */
-    bool json, csv; /* else a table */
+    bool json;        /* else a table */
+    const char *form; /* the value of --output, or NULL */
     bool force;
     bool standby;
     bool no_check;

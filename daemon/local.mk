@@ -110,14 +110,17 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
     daemon/kv/kv_entry.c daemon/kv/kv_entry.h daemon/kv/kv_read.c daemon/kv/kv_table.c \
     daemon/kv/kv_table.h daemon/kv/kv_worker.c daemon/kv/kv_write.c \
-    daemon/sql/connection.c daemon/sql/engine.c daemon/sql/engine.h daemon/sql/explain.c \
-    daemon/sql/frames.c daemon/sql/frames.h daemon/sql/glance.c daemon/sql/guard.c \
-    daemon/sql/guard.h daemon/sql/hrana.c daemon/sql/hrana.h daemon/sql/hrana_error.c \
-    daemon/sql/hrana_value.c daemon/sql/limits.c daemon/sql/limits.h daemon/sql/process.c \
-    daemon/sql/query.c daemon/sql/query.h daemon/sql/service.c daemon/sql/service.h \
+    daemon/sql/adopt.c daemon/sql/adopt.h daemon/sql/connection.c daemon/sql/engine.c \
+    daemon/sql/engine.h daemon/sql/explain.c daemon/sql/frames.c daemon/sql/frames.h \
+    daemon/sql/glance.c daemon/sql/guard.c daemon/sql/guard.h daemon/sql/hrana.c \
+    daemon/sql/hrana.h daemon/sql/hrana_error.c daemon/sql/hrana_value.c daemon/sql/limits.c \
+    daemon/sql/limits.h daemon/sql/pragmas.c daemon/sql/pragmas.h daemon/sql/process.c \
+    daemon/sql/query.c daemon/sql/query.h daemon/sql/result.c daemon/sql/result.h \
+    daemon/sql/script.c daemon/sql/script.h daemon/sql/service.c daemon/sql/service.h \
     daemon/sql/service_impl.h daemon/sql/slot.c daemon/sql/slot.h daemon/sql/streams.c \
-    daemon/sql/value.c daemon/sql/value.h daemon/sql/worker.c daemon/sql/worker.h \
-    daemon/sql/worker_serve.c daemon/sql/worker_slots.c daemon/sql/worker_slots.h \
+    daemon/sql/unistr.c daemon/sql/unistr.h daemon/sql/value.c daemon/sql/value.h \
+    daemon/sql/worker.c daemon/sql/worker.h daemon/sql/worker_serve.c daemon/sql/worker_slots.c \
+    daemon/sql/worker_slots.h \
     daemon/writers/activity.c daemon/writers/activity.h \
     daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
     daemon/writers/lag.c daemon/writers/lag.h \

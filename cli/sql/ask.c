@@ -19,35 +19,21 @@ struct asking
 {
     struct sql_request *r;
     char *body;
+    bool is_kept;     /* it continues a stream that one node keeps */
     bool reads;       /* whatever becomes of its answer, nothing was written */
     uint64_t slow_ms; /* when to say that it takes long; 0: never */
 };
 
-/* The baton comes first: a node finds it there without parsing the rest. */
-static char *body_of(const struct sql_request *r)
+bool sql_is_kept(const char *baton)
 {
-    json_t *v = r->on_stream ? json_pack("{s:s?, s:s, s:b}", "baton", r->baton, "sql", r->text,
-                                         "close", r->closes)
-                             : json_pack("{s:s}", "sql", r->text);
-    char *body = v != NULL ? json_dumps(v, JSON_COMPACT) : NULL;
-
-    json_decref(v);
-    return body;
+    return baton != NULL && strncmp(baton, "0.", 2) != 0;
 }
 
-/* One statement that certainly reads: whatever becomes of its answer, it can be asked again. */
-static bool only_reads(const char *text)
+bool sql_was_put_off(json_t *answer)
 {
-    static const char *const writing[] = {"INSERT", "UPDATE", "DELETE", "REPLACE"};
-    const char *word = sql_skip(text);
-    size_t n = sql_first(text);
-    bool reads = sql_is(word, "SELECT") || sql_is(word, "VALUES") || sql_is(word, "EXPLAIN") ||
-                 sql_is(word, "WITH");
+    const char *code = json_text(answer, "error.code", "");
 
-    for (size_t i = 0; i < 4 && sql_is(word, "WITH"); i++) {
-        reads = reads && strcasestr(text, writing[i]) == NULL;
-    }
-    return reads && (n == 0 || *sql_skip(text + n) == '\0');
+    return strcmp(code, "overloaded") == 0 || strcmp(code, "starting") == 0;
 }
 
 /* It was not done for a reason that only this node has. */
@@ -79,6 +65,11 @@ static int judge(struct asking *a, const struct fetch *f)
                            certain ? "" : "; " UNKNOWN);
         return certain ? CLI_UNREACHABLE : CLI_TIMEOUT;
     }
+    if (json_at(f->json, "error.message") == NULL) { /* a proxy's own answer */
+        certain = certain || f->code < 500;
+        a->r->why = format("%s answers with HTTP status %ld%s", f->base, f->code, certain ? "" : "; " UNKNOWN);
+        return certain ? CLI_REFUSED : CLI_TIMEOUT;
+    }
     a->r->why = format("%s", json_text(f->json, "error.message", "no reason given"));
     return f->code == 504 && !a->r->harmless ? CLI_TIMEOUT : CLI_REFUSED;
 }
@@ -92,9 +83,9 @@ static int interrupted(struct asking *a)
 /* True: that node has answered, or may have done it. */
 static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
 {
-    char *at = url_encode(s->moment);
+    char *at = url_encode(a->is_kept ? "" : s->moment);
     char *rest = format("/sql?timeout=%u%s%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at,
-                        a->r->baton != NULL ? "&stream" : "");
+                        json_object_get(a->r->body, "baton") != NULL ? "&stream" : "");
     char *path = database_route(s->database, rest);
     bool done = true, again;
     struct fetch f;
@@ -107,9 +98,8 @@ static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
                           a->r->unasked ? -1 : s->interrupt)) {
         *rc = interrupted(a);
     } else {
-        again = a->r->baton != NULL ? strcmp(json_text(f.json, "error.code", ""), "overloaded") == 0
-                                    : another_may(s, &f) ||
-                                          (f.code == 0 && (f.unsent || a->reads));
+        again = a->is_kept ? sql_was_put_off(f.json)
+                           : another_may(s, &f) || (f.code == 0 && (f.unsent || a->reads));
         done = last || !again;
         *rc = done ? judge(a, &f) : *rc;
     }
@@ -146,10 +136,11 @@ static void keep_moment(struct sql *s, json_t *answer)
 /* A baton stays with the node that gave it. If that node is away, so is the stream. */
 int sql_ask(struct sql *s, struct sql_request *r)
 {
-    struct asking a = {.r = r, .body = body_of(r),
-                       .reads = r->harmless || s->moment[0] != '\0' || only_reads(r->text),
+    struct asking a = {.r = r, .body = json_dumps(r->body, JSON_COMPACT),
+                       .is_kept = sql_is_kept(json_text(r->body, "baton", NULL)),
+                       .reads = r->harmless || s->moment[0] != '\0',
                        .slow_ms = !r->unasked && isatty(STDERR_FILENO) ? now_ms() + SLOW_MS : 0};
-    unsigned left = r->baton != NULL ? OVERLOADED_TRIES : s->t.n;
+    unsigned left = a.is_kept ? OVERLOADED_TRIES : s->t.n;
     int rc = CLI_USAGE;
 
     if (a.body == NULL) {
@@ -157,7 +148,7 @@ int sql_ask(struct sql *s, struct sql_request *r)
         return rc;
     }
     while (!ask_one(s, &a, --left == 0, &rc)) {
-        if (r->baton != NULL) {
+        if (a.is_kept) {
             sleep_ms(OVERLOADED_PAUSE_MS);
         } else {
             s->at = (s->at + 1) % s->t.n;
@@ -175,14 +166,14 @@ bool sql_failed_with(const struct sql_request *r, const char *code)
     return strcmp(json_text(r->answer, "error.code", ""), code) == 0;
 }
 
-void sql_complain(const struct sql_request *r)
+void sql_complain(const struct sql_request *r, const char *place)
 {
-    const char *commit = json_text(r->answer, "error.commit", "");
+    const char *commit = json_text(r->answer, "error.commit", json_text(r->answer, "commit", ""));
 
     if (r->why != NULL) {
-        complain("%s", r->why);
+        complain("%s%s", place, r->why);
     }
-    if (commit[0] != '\0') {
+    if (commit[0] != '\0' && sql_failed_with(r, "unknown_outcome")) {
         complain("ask for it with SELECT flotilla_committed('%s'): 1 is committed, 0 certainly not",
                  commit);
     }
@@ -190,6 +181,7 @@ void sql_complain(const struct sql_request *r)
 
 void sql_request_close(struct sql_request *r)
 {
+    json_decref(r->body);
     json_decref(r->answer);
     free(r->why);
 }

@@ -3,6 +3,7 @@
  *   an argument     all its statements as one transaction; or a command, such as .tables
  *   a terminal      a prompt (prompt.c)
  *   anything else   statements and commands from standard input, until the first that fails */
+#include <locale.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -20,7 +21,7 @@
 static const char usage[] =
     "usage: flotilla sql DATABASE [STATEMENTS] [--at MOMENT] [--node N]\n"
     "                [--timeout SECONDS] [--dir D | --nodes HOST:PORT,…]\n"
-    "                [-o table|json|csv]\n"
+    "                [-o MODE]\n"
     "\n"
     "Read and write a replicated database, over any node's HTTP port. Without\n"
     "STATEMENTS it is a prompt, or reads them from standard input until one fails:\n"
@@ -28,18 +29,20 @@ static const char usage[] =
     "  flotilla sql app 'SELECT * FROM note'\n"
     "  flotilla sql app -o csv 'SELECT * FROM note' > note.csv\n"
     "  flotilla sql app < changes.sql\n"
+    "  sqlite3 old.db .dump | flotilla sql app\n"
     "  flotilla sql app .tables\n"
     "  flotilla sql app '.import note.csv note'\n"
     "\n"
     "STATEMENTS, with semicolons between them, are one transaction: all are done, or\n"
     "none. So are those between BEGIN and COMMIT at the prompt and in a file; others\n"
-    "are one each. A result has 7 MiB at most. The command .help lists the others.\n"
+    "are one each. The command .help lists the others.\n"
     "\n"
     "  --at MOMENT        read it as it was then: 5120 (a transaction), '10 minutes\n"
     "                     ago', 'yesterday 14:00' or '2026-12-22 09:41:07' (UTC)\n"
     "  --node N           ask that node (default: the first that answers)\n"
     "  --timeout SECONDS  a statement that takes longer is ended (default 30)\n"
-    "  -o, --output F     table (default), json or csv\n"
+    "  -o, --output MODE  table (default), box, line, list, tabs, csv, json, or\n"
+    "                     spreadsheet: CSV in which no text becomes a formula\n"
     "\n"
     "Exit code 0 when done; 1 if refused, or an error in SQL: nothing was written;\n"
     "3 if no node answers; 4 if nobody knows whether it was written.\n";
@@ -105,45 +108,109 @@ static void find_database(struct sql *s, char name[DB_NAME_MAX + 3])
     }
 }
 
-/* An argument that begins with a command is read as a file would be. */
-static int run_argument(struct sql *s, const char *text)
+static int show_answer(struct sql *s, const char *text, json_t *results)
 {
-    struct sql_input in;
-    int rc;
+    long long changed = -1;
+    json_t *result;
+    size_t i;
 
-    if (!sql_is_command(text)) {
-        return sql_run(s, text);
+    json_array_foreach(results, i, result) {
+        if (sql_print(s, result) != CLI_OK) {
+            return CLI_REFUSED;
+        }
+        while (*(text = sql_skip(text)) == ';') { /* an empty statement has no result */
+            text++;
+        }
+        if (json_object_get(result, "changes") != NULL && sql_changes_rows(text)) {
+            changed = (changed > 0 ? changed : 0) + json_number(result, "changes", 0);
+        }
+        text += sql_first(text);
     }
-    sql_input_init(&in, false);
-    rc = sql_input_lines(s, &in, text);
-    rc = rc == CLI_OK ? sql_input_end(s, &in) : rc;
-    sql_input_close(&in);
+    sql_print_changes(s, changed);
+    return CLI_OK;
+}
+
+/* The same transaction on the connection, where rows come in pages. */
+static int run_in_pages(struct sql *s, const char *text)
+{
+    struct sql_batch b = {0};
+
+    sql_batch_add(&b, "BEGIN", 0);
+    for (size_t n; *(text = sql_skip(text)) != '\0'; text += n) {
+        char *statement;
+
+        if (sql_verb(text) >= VERB_BEGIN && sql_verb(text) <= VERB_ROLLBACK) {
+            complain("the argument is one transaction: leave out BEGIN, COMMIT and ROLLBACK");
+            sql_batch_clear(&b);
+            return CLI_REFUSED;
+        }
+        n = sql_first(text) > 0 ? sql_first(text) : strlen(text);
+        statement = must(strndup(text, n));
+        if (*text != ';') {
+            sql_batch_add(&b, statement, 0);
+            b.may_commit = b.may_commit || !sql_only_reads(statement);
+        }
+        free(statement);
+    }
+    sql_batch_add(&b, "COMMIT", 0);
+    return sql_batch_send(s, &b);
+}
+
+/* As one request, which shares its commit with others and which any release takes. */
+static int run_statements(struct sql *s, const char *text)
+{
+    struct sql_request r = {.body = json_pack("{s:s}", "sql", text), .harmless = sql_only_reads(text)};
+    int rc = sql_ask(s, &r);
+
+    if (rc == CLI_OK) {
+        rc = show_answer(s, text, json_object_get(r.answer, "results"));
+    } else if (sql_failed_with(&r, "result_too_large")) {
+        rc = run_in_pages(s, text);
+    } else {
+        sql_complain(&r, "");
+    }
+    sql_request_close(&r);
     return rc;
 }
 
 /* Whether there is such a database is told before anything is typed. */
 static int run_prompt(struct sql *s)
 {
-    struct sql_request r = {.text = "SELECT 1"};
-    int rc = sql_send(s, &r);
+    struct sql_request r = {.body = json_pack("{s:s}", "sql", "SELECT 1"), .harmless = true};
+    int rc = sql_ask(s, &r);
 
+    sql_complain(&r, "");
     sql_request_close(&r);
     return rc == CLI_OK ? sql_prompt(s) : rc;
+}
+
+/* An argument that begins with a command is read as a file would be. */
+static int run_script(struct sql *s, const char *argument)
+{
+    int rc = argument != NULL ? sql_input_text(s, argument) : sql_input_file(s, NULL);
+
+    if (s->connection.state == SQL_OPEN) {
+        complain(rc == CLI_OK ? "there was no COMMIT after BEGIN: nothing since then was done"
+                              : "the transaction was rolled back: nothing since its BEGIN was written");
+        s->has_failed = true;
+    }
+    return rc == CLI_OK && s->has_failed ? CLI_REFUSED : rc;
 }
 
 static int run_input(struct sql *s, const char *argument)
 {
     int rc;
 
-    sql_transaction_init(s);
-    rc = argument != NULL       ? run_argument(s, argument)
-         : isatty(STDIN_FILENO) ? run_prompt(s)
-                                : sql_input_file(s, NULL);
-    if (rc == CLI_OK && !s->prompts && s->tx.state != SQL_NONE) {
-        complain("there was no COMMIT after BEGIN: nothing since then was done");
-        rc = CLI_REFUSED;
+    setlocale(LC_CTYPE, "C.UTF-8"); /* what a node takes and sends, whatever the terminal is set to */
+    sql_connection_init(s);
+    if (argument != NULL && !sql_is_command(argument)) {
+        rc = run_statements(s, argument);
+    } else if (argument == NULL && isatty(STDIN_FILENO)) {
+        rc = run_prompt(s);
+    } else {
+        rc = run_script(s, argument);
     }
-    sql_transaction_close(s);
+    sql_connection_close(s);
     return rc;
 }
 
@@ -168,12 +235,12 @@ static int run(struct sql *s, const struct args *a)
 
 int cmd_sql(int argc, char **argv)
 {
-    struct sql s = {.timeout_s = TIMEOUT_DEFAULT_S, .interrupt = -1};
+    struct sql s = {.timeout_s = TIMEOUT_DEFAULT_S, .bail = true, .interrupt = -1};
     const char *wrong;
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_ONE_WORD | ARG_MAY_WORD | ARG_NODE | ARG_TIMEOUT | ARG_WHERE |
-                            ARG_DATABASE | ARG_OUTPUT | ARG_CSV | ARG_AT,
+                            ARG_DATABASE | ARG_OUTPUT | ARG_FORM | ARG_AT,
                         "sql", usage);
 
     if (rc != -1) {
@@ -196,6 +263,9 @@ int cmd_sql(int argc, char **argv)
         return CLI_USAGE;
     }
     snprintf(s.moment, sizeof s.moment, "%s", a.at != NULL ? a.at : "");
-    s.format = a.json ? SQL_JSON : a.csv ? SQL_CSV : SQL_TABLE;
+    if (!sql_set_mode(&s.style, a.form != NULL ? a.form : "table")) {
+        complain("sql: bad value in --output: there are " SQL_MODES);
+        return CLI_USAGE;
+    }
     return run(&s, &a);
 }

@@ -9,7 +9,6 @@
 #define WORDS_MAX 8
 #define DEPTH_MAX 16 /* of files that read files */
 #define BLANKS " \t\r"
-#define COUNT(array) (sizeof(array) / sizeof(array)[0])
 
 static const char help[] =
     "A statement ends with a semicolon, and may have several lines. Each is a transaction of its\n"
@@ -21,7 +20,13 @@ static const char help[] =
     "  \\d TABLE                      its columns and indexes\n"
     "  .read FILE                    run its statements and commands, until one fails\n"
     "  .import [--skip N] FILE TABLE add the rows of a CSV file: all, or none\n"
-    "  .mode [table|json|csv]        how results are shown\n"
+    "  .dump [TABLE]                 SQL that makes an exact copy\n"
+    "  .databases          \\l        the cluster's databases\n"
+    "  .mode [MODE]                  " SQL_MODES "\n"
+    "  .headers on|off               show the names of the columns\n"
+    "  .separator COLUMN [ROW]       for .import, and the modes from list to spreadsheet\n"
+    "  .nullvalue TEXT               what is shown for NULL\n"
+    "  .bail on|off                  off: a file goes on after an error\n"
     "  .timer on|off                 show how long statements take\n"
     "  .help               \\?        this text\n"
     "  .quit               \\q        or exit, or Ctrl-D\n"
@@ -40,37 +45,74 @@ static int show_help(struct sql *s, char **words)
 
 static int set_mode(struct sql *s, char **words)
 {
-    static const char *const names[] = {
-        [SQL_TABLE] = "table", [SQL_JSON] = "json", [SQL_CSV] = "csv"};
-
     if (words[0] == NULL) {
-        printf("%s: there are table, json and csv\n", names[s->format]);
-        return CLI_OK;
+        printf("%s: there are " SQL_MODES "\n", sql_mode_name(s->style.mode));
+    } else if (!sql_set_mode(&s->style, words[0])) {
+        complain("no such mode: there are " SQL_MODES);
+        return CLI_REFUSED;
     }
-    for (unsigned i = 0; i < COUNT(names); i++) {
-        if (strcmp(words[0], names[i]) == 0) {
-            s->format = (enum sql_format)i;
+    return CLI_OK;
+}
+
+static int set_flag(bool *flag, const char *command, const char *word)
+{
+    static const char *const words[] = {"off", "on", "no", "yes", "0", "1"};
+
+    for (size_t i = 0; i < COUNT(words); i++) {
+        if (strcasecmp(word, words[i]) == 0) {
+            *flag = i % 2 == 1;
             return CLI_OK;
         }
     }
-    complain("no such mode: there are table, json and csv");
+    complain("usage: %s on|off", command);
     return CLI_REFUSED;
 }
 
 static int set_timer(struct sql *s, char **words)
 {
-    if (strcasecmp(words[0], "on") != 0 && strcasecmp(words[0], "off") != 0) {
-        complain("usage: .timer on|off");
+    return set_flag(&s->timer, ".timer", words[0]);
+}
+
+static int set_bail(struct sql *s, char **words)
+{
+    return set_flag(&s->bail, ".bail", words[0]);
+}
+
+static int set_headers(struct sql *s, char **words)
+{
+    s->style.chose_headers = true;
+    return set_flag(&s->style.headers, ".headers", words[0]);
+}
+
+static int set_word(char place[SQL_WORD_BYTES], const char *word)
+{
+    if (strlen(word) >= SQL_WORD_BYTES) {
+        complain("a separator, or the text for NULL, may have %d bytes", SQL_WORD_BYTES - 1);
         return CLI_REFUSED;
     }
-    s->timer = strcasecmp(words[0], "on") == 0;
+    snprintf(place, SQL_WORD_BYTES, "%s", word);
     return CLI_OK;
+}
+
+static int set_null(struct sql *s, char **words)
+{
+    s->style.chose_null = true;
+    return set_word(s->style.null, words[0]);
+}
+
+static int set_separator(struct sql *s, char **words)
+{
+    if (set_word(s->style.separator, words[0]) != CLI_OK) {
+        return CLI_REFUSED;
+    }
+    s->style.chose_separator = true;
+    return words[1] != NULL ? set_word(s->style.row_end, words[1]) : CLI_OK;
 }
 
 /* A transaction that the file began does not outlive the file's failure. */
 static int read_file(struct sql *s, char **words)
 {
-    bool outside = s->tx.state == SQL_NONE;
+    bool outside = s->connection.state == SQL_IDLE;
     int rc;
 
     if (s->depth == DEPTH_MAX) {
@@ -80,8 +122,8 @@ static int read_file(struct sql *s, char **words)
     s->depth++;
     rc = sql_input_file(s, words[0]);
     s->depth--;
-    if (rc != CLI_OK && outside && s->tx.state != SQL_NONE) {
-        if (s->tx.state != SQL_LOST) {
+    if (rc != CLI_OK && outside) {
+        if (s->connection.state == SQL_OPEN) {
             complain("the transaction of %s was rolled back", words[0]);
         }
         sql_rollback(s);
@@ -96,20 +138,27 @@ static const struct command
     unsigned least, most;                    /* words after the name */
     const char *usage;
 } commands[] = {
+    {".bail", set_bail, 1, 1, " on|off"},
+    {".databases", sql_databases, 0, 0, ""},
+    {".dump", sql_dump, 0, 1, " [TABLE]"},
     {".exit", NULL, 0, 0, ""},
+    {".headers", set_headers, 1, 1, " on|off"},
     {".help", show_help, 0, 1, ""},
-    {".import", sql_import, 2, 5, " [--csv] [--skip N] FILE TABLE"},
+    {".import", sql_import, 2, 7, SQL_IMPORT_WORDS},
     {".indexes", sql_indexes, 0, 1, " [TABLE]"},
-    {".mode", set_mode, 0, 1, " [table|json|csv]"},
+    {".mode", set_mode, 0, 1, " [MODE]"},
+    {".nullvalue", set_null, 1, 1, " TEXT"},
     {".quit", NULL, 0, 0, ""},
     {".read", read_file, 1, 1, " FILE"},
     {".schema", sql_schema, 0, 1, " [TABLE]"},
+    {".separator", set_separator, 1, 2, " COLUMN [ROW]"},
     {".tables", sql_tables, 0, 1, " [PATTERN]"},
     {".timer", set_timer, 1, 1, " on|off"},
     {"\\?", show_help, 0, 0, ""},
     {"\\d", sql_describe, 0, 1, " [TABLE]"},
     {"\\di", sql_indexes, 0, 1, " [TABLE]"},
     {"\\dt", sql_tables, 0, 1, " [PATTERN]"},
+    {"\\l", sql_databases, 0, 0, ""},
     {"\\q", NULL, 0, 0, ""},
     {"exit", NULL, 0, 0, ""},
     {"help", show_help, 0, 0, ""},
@@ -120,17 +169,15 @@ static const struct command
 static const char *const instead[][2] = {
     {"\\c", ".quit, and then flotilla sql DATABASE"},
     {".open", ".quit, and then flotilla sql DATABASE"},
-    {"\\l", ".quit, and then flotilla status"},
-    {".databases", ".quit, and then flotilla status"},
     {".backup", ".quit, and then flotilla backup"},
-    {".dump", ".quit, and then flotilla backup"},
+    {".output", ".quit, and then flotilla sql DATABASE STATEMENT > FILE"},
     {"\\copy", ".import FILE TABLE"},
     {"\\d+", "\\d TABLE"},
     {"\\dv", ".tables"},
     {"\\i", ".read FILE"},
     {"\\pset", ".mode"},
     {"\\timing", ".timer on"},
-    {"\\x", ".mode json"},
+    {"\\x", ".mode line"},
 };
 
 const char *sql_command_name(size_t i)
@@ -146,6 +193,12 @@ static const struct command *find(const char *name)
     const struct command *found = NULL;
     unsigned n = 0;
 
+    /* Released abbreviations, which other commands share. */
+    if (strcmp(name, ".s") == 0) {
+        name = ".schema";
+    } else if (strcmp(name, ".h") == 0 || strcmp(name, ".he") == 0) {
+        name = ".help";
+    }
     for (const struct command *c = commands; c < commands + COUNT(commands); c++) {
         if (strcasecmp(c->name, name) == 0) {
             return c;
@@ -181,17 +234,54 @@ bool sql_is_command(const char *line)
     return rest[strspn(rest, BLANKS ";")] == '\0';
 }
 
+/* The escapes of the sqlite3 shell: \t and the like, and up to three octal digits. */
+static void unescape(char *word)
+{
+    static const char letters[] = "abtnvfr"; /* from character 7 on */
+    char *to = word;
+
+    for (const char *p = word; *p != '\0'; to++) {
+        *to = *p++;
+        if (*to != '\\' || *p == '\0') {
+            continue;
+        }
+        if (*p >= '0' && *p <= '7') {
+            *to = 0;
+            for (int i = 0; i < 3 && *p >= '0' && *p <= '7'; i++) {
+                *to = (char)(*to * 8 + *p++ - '0');
+            }
+        } else {
+            *to = (char)(strchr(letters, *p) != NULL ? '\a' + (strchr(letters, *p) - letters) : *p);
+            p++;
+        }
+    }
+    *to = '\0';
+}
+
+/* Its words are characters to print, so semicolons and escapes count. */
+static bool takes_characters(const char *line)
+{
+    const char *start = line + strspn(line, BLANKS);
+    char *name = must(strndup(start, strcspn(start, BLANKS)));
+    const struct command *c = find(name);
+
+    free(name);
+    return c != NULL && (c->run == set_separator || c->run == set_null);
+}
+
 /* Cuts line into words, and returns how many; -1 after a complaint. */
 static int split(char *line, char *words[WORDS_MAX + 1])
 {
+    bool are_characters = takes_characters(line);
     size_t length = strlen(line);
     int n = 0;
 
-    while (length > 0 && strchr(BLANKS ";", line[length - 1]) != NULL) {
+    while (!are_characters && length > 0 && strchr(BLANKS ";", line[length - 1]) != NULL) {
         line[--length] = '\0';
     }
     while (*(line += strspn(line, BLANKS)) != '\0') {
         bool quoted = *line == '"' || *line == '\'';
+        bool has_escapes = are_characters && *line != '\'';
         char *end = quoted ? strchr(line + 1, *line) : line + strcspn(line, BLANKS);
 
         if (end == NULL || n == WORDS_MAX) {
@@ -201,6 +291,9 @@ static int split(char *line, char *words[WORDS_MAX + 1])
         words[n++] = line + quoted;
         line = end + (*end != '\0');
         *end = '\0';
+        if (has_escapes) {
+            unescape(words[n - 1]);
+        }
     }
     words[n] = NULL;
     return n;
@@ -209,7 +302,6 @@ static int split(char *line, char *words[WORDS_MAX + 1])
 static int run(struct sql *s, char **words, unsigned n, bool *quit)
 {
     const struct command *c = find(words[0]);
-    int rc;
 
     if (c == NULL) {
         return unknown(words[0]);
@@ -222,9 +314,7 @@ static int run(struct sql *s, char **words, unsigned n, bool *quit)
         *quit = true;
         return CLI_OK;
     }
-    /* The statements before a command come first. A file only adds more of them. */
-    rc = c->run != read_file ? sql_flush(s) : CLI_OK;
-    return rc == CLI_OK ? c->run(s, words + 1) : rc;
+    return c->run(s, words + 1);
 }
 
 int sql_command(struct sql *s, const char *line, bool *quit)

@@ -60,7 +60,7 @@ static bool ask_names(struct sql *s, const char *condition, const char *word, js
         "AND substr(name, 1, 7) <> 'sqlite_') SELECT name FROM (SELECT name FROM t UNION "
         "SELECT c.name FROM (SELECT name FROM t WHERE %s) AS o, pragma_table_info(o.name) AS c) "
         "WHERE name LIKE %Q || '%%' ORDER BY name", condition, word);
-    struct sql_request r = {.text = text, .harmless = true, .unasked = true};
+    struct sql_request r = {.body = json_pack("{s:s}", "sql", text), .harmless = true, .unasked = true};
     bool refused = sql_ask(s, &r) != CLI_OK && sql_failed_with(&r, "sql_error");
     json_t *row;
     size_t i;

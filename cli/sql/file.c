@@ -2,15 +2,15 @@
  * while a read would block. */
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cli/sql/sql.h"
-#include "core/error.h"
 
-#define READ_BYTES (64u << 10)
+#define LOOK_BYTES 4 /* at the start, which tell the encoding */
 
-int sql_file_open(struct sql_file *f, const char *path)
+int sql_file_open(struct sql_file *f, const char *path, const char *encoding)
 {
     /* O_NONBLOCK: open() would wait for the writer of a named pipe. */
     int fd = path != NULL ? open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY | O_NONBLOCK) : STDIN_FILENO;
@@ -19,8 +19,9 @@ int sql_file_open(struct sql_file *f, const char *path)
         complain("cannot open %s: %s", path, strerror(errno));
         return CLI_REFUSED;
     }
-    *f = (struct sql_file){.name = path != NULL ? path : "standard input", .fd = fd};
-    buf_init(&f->bytes, SQL_TEXT_MAX + READ_BYTES);
+    *f = (struct sql_file){.name = path != NULL ? path : "standard input", .fd = fd, .encoding = encoding};
+    buf_init(&f->raw, SIZE_MAX);
+    buf_init(&f->bytes, SIZE_MAX);
     return CLI_OK;
 }
 
@@ -29,12 +30,108 @@ void sql_file_close(struct sql_file *f)
     if (f->fd != STDIN_FILENO) {
         close(f->fd);
     }
+    if (f->converts) {
+        iconv_close(f->converter);
+    }
+    buf_close(&f->raw);
     buf_close(&f->bytes);
 }
 
+/* ---- Encodings ------------------------------------------------------------------------------- */
+
+static bool begins_with(const struct buf *b, const char *bytes)
+{
+    return b->len >= strlen(bytes) && memcmp(b->data, bytes, strlen(bytes)) == 0;
+}
+
+/* NULL: it is taken as it is. Without a mark, wide encodings show by the zeros in ASCII characters. */
+static const char *guess_encoding(const struct buf *b)
+{
+    uint8_t p[LOOK_BYTES] = {1, 1, 1, 1};
+
+    memcpy(p, b->data, b->len < sizeof p ? b->len : sizeof p);
+    if (begins_with(b, "\xff\xfe") || (p[0] != 0 && p[1] == 0 && p[3] == 0)) {
+        return p[2] == 0 && p[3] == 0 ? "UTF-32LE" : "UTF-16LE";
+    }
+    return begins_with(b, "\xfe\xff") || (p[0] == 0 && p[1] != 0 && p[2] == 0) ? "UTF-16BE" : NULL;
+}
+
+static int look_at_start(struct sql_file *f)
+{
+    static const char *const others[][2] = {
+        {"PK\3\4", "a workbook or a ZIP file; save the sheet as CSV"},
+        {"\xd0\xcf\x11\xe0", "an Excel workbook; save the sheet as CSV"},
+        {"\x1f\x8b", "compressed with gzip; unpack it first"},
+        {"SQLite format 3", "a database, not a text; 'flotilla import' takes it"}};
+
+    for (size_t i = 0; i < COUNT(others); i++) {
+        if (begins_with(&f->raw, others[i][0])) {
+            complain("%s is %s", f->name, others[i][1]);
+            return CLI_REFUSED;
+        }
+    }
+    if (f->encoding == NULL) {
+        f->encoding = guess_encoding(&f->raw);
+    }
+    if (f->encoding == NULL || strcmp(f->encoding, SQL_AS_IT_IS) == 0) {
+        return CLI_OK;
+    }
+    f->converter = iconv_open("UTF-8", f->encoding);
+    f->converts = (intptr_t)f->converter != -1;
+    if (!f->converts) {
+        complain("cannot read %s as %s; 'iconv -l' lists this machine's encodings", f->name, f->encoding);
+    }
+    return f->converts ? CLI_OK : CLI_REFUSED;
+}
+
+/* A character that a read has cut stays in raw. */
+static int convert(struct sql_file *f)
+{
+    char *from = (char *)f->raw.data;
+    size_t left = f->raw.len;
+    int error;
+
+    do {
+        char chunk[4096], *to = chunk;
+        size_t room = sizeof chunk;
+
+        error = iconv(f->converter, &from, &left, &to, &room) == (size_t)-1 ? errno : 0;
+        if (error == 0 && f->ended) { /* some encodings hold a letter back until its accents have come */
+            error = iconv(f->converter, NULL, NULL, &to, &room) == (size_t)-1 ? errno : 0;
+        }
+        sql_append(&f->bytes, chunk, sizeof chunk - room);
+    } while (error == E2BIG);
+    buf_consume(&f->raw, f->raw.len - left);
+    if (error != 0 && (error != EINVAL || f->ended)) {
+        complain("%s is not valid %s; save it as UTF-8", f->name, f->encoding);
+        return CLI_REFUSED;
+    }
+    return CLI_OK;
+}
+
+static int decode(struct sql_file *f)
+{
+    int rc = f->has_begun ? CLI_OK : look_at_start(f);
+
+    if (f->converts) {
+        rc = convert(f);
+    } else {
+        sql_append(&f->bytes, (char *)f->raw.data, f->raw.len);
+        f->raw.len = 0;
+    }
+    if (!f->has_begun && begins_with(&f->bytes, SQL_BOM)) {
+        f->at = strlen(SQL_BOM);
+    }
+    f->has_begun = true;
+    return rc;
+}
+
+/* ---- Reading --------------------------------------------------------------------------------- */
+
 int sql_file_more(struct sql *s, struct sql_file *f)
 {
-    int rc = sql_wait(s, f->fd);
+    static char chunk[SQL_READ_BYTES];
+    int rc = sql_wait(s, f->fd, POLLIN);
     ssize_t n;
 
     if (rc != CLI_OK) {
@@ -42,39 +139,42 @@ int sql_file_more(struct sql *s, struct sql_file *f)
     }
     buf_consume(&f->bytes, f->at);
     f->at = 0;
-    if (buf_reserve(&f->bytes, READ_BYTES) != FLO_OK) {
-        complain("a line of %s has over 4 MiB; '%s import' takes whole databases", f->name,
-                 cli_program);
+    if (f->bytes.len > SQL_TEXT_MAX) {
+        complain("a line of %s has over 96 MiB; '%s import' takes whole databases", f->name, cli_program);
         return CLI_REFUSED;
     }
-    n = read(f->fd, f->bytes.data + f->bytes.len, READ_BYTES);
+    n = read(f->fd, chunk, sizeof chunk);
     if (n < 0 && errno != EINTR && errno != EAGAIN) {
         complain("cannot read %s: %s", f->name, strerror(errno));
         return CLI_REFUSED;
     }
-    f->bytes.len += n > 0 ? (size_t)n : 0;
+    sql_append(&f->raw, chunk, n > 0 ? (size_t)n : 0);
     f->ended = n == 0;
-    return CLI_OK;
+    if (!f->has_begun && !f->ended && f->raw.len < LOOK_BYTES && memchr(f->raw.data, '\n', f->raw.len) == NULL) {
+        return CLI_OK;
+    }
+    return decode(f);
 }
 
-int sql_file_line(struct sql *s, struct sql_file *f, char **line)
+/* As in the sqlite3 shell, CR LF is a line's end even inside a string. */
+char *sql_file_line(struct sql_file *f, size_t *n)
 {
-    int rc = CLI_OK;
+    size_t left = f->bytes.len - f->at;
+    char *start, *end;
 
-    *line = NULL;
-    while (rc == CLI_OK && !(f->ended && f->at == f->bytes.len)) {
-        size_t left = f->bytes.len - f->at;
-        const char *start = left > 0 ? (char *)f->bytes.data + f->at : "";
-        const char *end = memchr(start, '\n', left);
-
-        if (end != NULL || f->ended) {
-            size_t n = end != NULL ? (size_t)(end - start) : left;
-
-            *line = must(strndup(start, n));
-            f->at += n + (end != NULL);
-            break;
-        }
-        rc = sql_file_more(s, f);
+    if (left == 0) {
+        return NULL;
     }
-    return rc;
+    start = (char *)f->bytes.data + f->at;
+    end = memchr(start + f->searched, '\n', left - f->searched);
+    if (end == NULL && !f->ended) {
+        f->searched = left;
+        return NULL;
+    }
+    *n = end != NULL ? (size_t)(end - start) : left;
+    f->at += *n + (end != NULL);
+    f->searched = 0;
+    *n -= *n > 0 && start[*n - 1] == '\r';
+    start[*n] = '\0';
+    return start;
 }

@@ -1,406 +1,289 @@
 /* .import: the rows of a CSV file into a table, all or none.
  *
  * Each row becomes an INSERT of texts, as in the sqlite3 shell, so the columns' affinities apply.
- * They go over a stream in pieces: in a transaction of their own, or under a savepoint in the
- * user's. A node does not say which statement of a piece has failed. So each piece has a savepoint
- * too, and one that fails is tried again by halves until the row is found. */
+ * They run in a transaction of their own, or under a savepoint in the user's. */
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "cli/sql/csv.h"
-#include "cli/sql/sql.h"
+#include <sqlite3.h>
 
-/* SQL and JSON together make a byte two at most, so a piece and a row more fit into a request. */
-#define PIECE_BYTES (512u << 10)
-#define ROW_BYTES_MAX (1u << 20)
-#define PIECE_ROWS 10000
-#define COLUMNS_MAX 2000 /* SQLite's */
-#define BOM "\xef\xbb\xbf"
+#include "cli/sql/sheet.h"
+
+#define HEAD_ROWS 20 /* among which a header or a title is expected */
 
 struct import
 {
-    struct sql *s;
-    const char *table;
-    unsigned skip;
-    struct sql_file file;
-    unsigned long long line, row_line; /* where the next field begins, and where its row did */
-    unsigned columns;                  /* of the table; 0: there is none */
+    const char *path, *table, *encoding;
+    bool is_csv;   /* --csv: .separator does not apply */
+    json_t *known; /* the names of an existing table's columns, as a result */
     unsigned long long imported;
-
-    struct row
-    {
-        unsigned n; /* 0: the file has ended */
-        bool blank;
-        size_t end[COLUMNS_MAX]; /* of each value in bytes */
-        char bytes[ROW_BYTES_MAX];
-    } row;
-
-    struct piece
-    {
-        struct buf sql;
-        size_t n;
-        size_t start[PIECE_ROWS + 1]; /* of each statement in sql, and the end of the last */
-        unsigned long long line[PIECE_ROWS];
-    } piece;
+    struct sql_batch batch;
+    struct sheet sheet;
 };
 
-static int refuse(const struct import *im, unsigned long long line, const char *why)
-{
-    complain("%s:%llu: %s", im->file.name, line, why);
-    return CLI_REFUSED;
-}
-
-/* ---- Reading --------------------------------------------------------------------------------- */
-
-static int need_bytes(struct import *im, size_t n)
-{
-    int rc = CLI_OK;
-
-    while (rc == CLI_OK && im->file.bytes.len - im->file.at < n && !im->file.ended) {
-        rc = sql_file_more(im->s, &im->file);
-    }
-    return rc;
-}
-
-/* room: how many bytes of the file it may take. */
-static int read_field(struct import *im, size_t room, struct csv_field *field)
-{
-    struct sql_file *f = &im->file;
-    enum csv_result result = CSV_PARTIAL;
-    int rc = CLI_OK;
-
-    while (rc == CLI_OK && result == CSV_PARTIAL) {
-        size_t left = f->bytes.len - f->at;
-
-        result = csv_field((char *)f->bytes.data + f->at, left, f->ended, field);
-        if ((result == CSV_FIELD ? field->consumed : left) > room && result != CSV_STRAY_QUOTE) {
-            return refuse(im, im->row_line, "a row may have 1 MiB; is a quote not closed?");
-        }
-        rc = result == CSV_PARTIAL ? sql_file_more(im->s, f) : CLI_OK;
-    }
-    if (rc == CLI_OK && result != CSV_FIELD) {
-        return refuse(im, im->line, result == CSV_OPEN_QUOTE
-                                        ? "a quote is not closed"
-                                        : "a quote inside quotes must be doubled");
-    }
-    for (size_t i = 0; rc == CLI_OK && i < field->consumed; i++) {
-        im->line += f->bytes.data[f->at++] == '\n';
-    }
-    return rc;
-}
-
-static int read_row(struct import *im)
-{
-    struct row *row = &im->row;
-    struct csv_field field = {0};
-    size_t taken = 0, length = 0;
-    int rc = need_bytes(im, 1);
-
-    row->n = 0;
-    im->row_line = im->line;
-    if (im->file.at == im->file.bytes.len) {
-        return rc;
-    }
-    while (rc == CLI_OK && !field.last) {
-        rc = row->n < COLUMNS_MAX ? read_field(im, ROW_BYTES_MAX - taken, &field)
-                                  : refuse(im, im->row_line, "a row may have 2000 fields");
-        if (rc == CLI_OK) {
-            taken += field.consumed;
-            length += csv_value(&field, row->bytes + length);
-            row->end[row->n++] = length;
-        }
-    }
-    row->blank = row->n == 1 && length == 0 && !field.quoted;
-    return rc;
-}
-
-static int skip_start(struct import *im)
-{
-    int rc = need_bytes(im, strlen(BOM));
-
-    if (im->file.bytes.len >= strlen(BOM) && memcmp(im->file.bytes.data, BOM, strlen(BOM)) == 0) {
-        im->file.at = strlen(BOM);
-    }
-    for (unsigned i = 0; rc == CLI_OK && i < im->skip && (i == 0 || im->row.n > 0); i++) {
-        rc = read_row(im);
-    }
-    return rc;
-}
-
-/* ---- Writing SQL ----------------------------------------------------------------------------- */
-
 /* Takes text over. */
-static int put(struct buf *to, char *text)
+static void put(struct buf *to, char *text)
 {
-    int rc = sql_append(to, text, strlen(text));
-
+    sql_append(to, text, strlen(text));
     free(text);
-    return rc;
 }
 
-/* Can it stand in a request as it is? JSON takes UTF-8 only, and six bytes for most controls. */
-static bool is_plain(const char *p, size_t n)
+static char *field_of(const struct sheet_row *row, unsigned i)
 {
-    json_t *v = json_stringn(p, n);
-    bool plain = v != NULL;
+    return must(strndup(row->bytes + row->start[i], row->start[i + 1] - row->start[i]));
+}
 
-    json_decref(v);
-    for (size_t i = 0; plain && i < n; i++) {
-        plain = (unsigned char)p[i] >= ' ' || p[i] == '\t' || p[i] == '\n' || p[i] == '\r';
+/* Ends the statement's list, and takes the buffer over. */
+static void add_statement(struct import *im, struct buf *text)
+{
+    sql_append(text, ")", 1);
+    sql_batch_add(&im->batch, (char *)text->data, im->sheet.row_line);
+    buf_close(text);
+}
+
+/* ---- A new table ----------------------------------------------------------------------------- */
+
+static unsigned count_name(char *const *names, unsigned n, const char *name)
+{
+    unsigned count = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        count += sqlite3_stricmp(names[i], name) == 0;
     }
-    return plain;
+    return count;
 }
 
-static char *literal(const char *p, size_t n)
+/* As in the sqlite3 shell, a repeated name gets its column's number, with zeros until it is new. */
+static char *unique_name(char *const *names, unsigned n, unsigned i)
 {
-    char *text, *to;
+    char *name = format("%s", names[i]);
 
-    if (is_plain(p, n)) {
-        return sql_format("'%.*q'", (int)n, p);
+    for (int digits = 1; count_name(names, n, name) > (digits == 1); digits++) {
+        free(name);
+        name = format("%s_%0*u", names[i], digits, i + 1);
     }
-    text = must(malloc(2 * n + sizeof "CAST(x'' AS TEXT)"));
-    to = stpcpy(text, "CAST(x'");
-    for (size_t i = 0; i < n; i++) {
-        to += sprintf(to, "%02x", (unsigned char)p[i]);
-    }
-    stpcpy(to, "' AS TEXT)");
-    return text;
-}
-
-static char *column(const char *p, size_t n)
-{
-    return n > 0 ? sql_format("\"%.*w\" TEXT", (int)n, p) : format("\"?\" TEXT");
-}
-
-/* The row as a list in parentheses, and the end of the statement. */
-static int put_row(struct buf *to, const struct row *row, char *(*write)(const char *p, size_t n))
-{
-    int rc = CLI_OK;
-
-    for (size_t i = 0, start = 0; rc == CLI_OK && i < row->n; start = row->end[i++]) {
-        rc = i == 0 ? sql_append(to, "(", 1) : sql_append(to, ", ", 2);
-        rc = rc == CLI_OK ? put(to, write(row->bytes + start, row->end[i] - start)) : rc;
-    }
-    return rc == CLI_OK ? sql_append(to, ");", 2) : rc;
-}
-
-/* ---- Sending --------------------------------------------------------------------------------- */
-
-static int send_text(struct sql *s, const char *text, bool harmless)
-{
-    struct sql_request r = {.text = text, .harmless = harmless};
-    int rc = sql_send(s, &r);
-
-    sql_request_close(&r);
-    return rc;
-}
-
-/* Statements from..to of the piece. again: the attempt before has failed, and is undone first. */
-static int try_rows(struct import *im, size_t from, size_t to, bool again, struct sql_request *r)
-{
-    const struct piece *p = &im->piece;
-    char *text = format("%s flotilla_piece; %.*s RELEASE flotilla_piece",
-                        again ? "ROLLBACK TO" : "SAVEPOINT", (int)(p->start[to] - p->start[from]),
-                        (char *)p->sql.data + p->start[from]);
-    int rc;
-
-    *r = (struct sql_request){.text = text, .harmless = true};
-    rc = sql_try(im->s, r);
-    r->text = NULL;
-    free(text);
-    return rc;
-}
-
-static bool row_is_at_fault(const struct import *im, const struct sql_request *r)
-{
-    return im->s->tx.state == SQL_OPEN && sql_failed_with(r, "sql_error");
-}
-
-/* The piece has failed, as `failed` tells: name the first line that does. */
-static void blame(struct import *im, const struct sql_request *failed)
-{
-    const struct piece *p = &im->piece;
-    bool searching = row_is_at_fault(im, failed), again = true;
-    size_t from = 0, to = p->n;
-
-    while (searching && to - from > 1) {
-        size_t middle = from + (to - from) / 2;
-        struct sql_request r;
-
-        again = try_rows(im, from, middle, again, &r) != CLI_OK;
-        searching = !again || row_is_at_fault(im, &r);
-        from = again ? from : middle;
-        to = again && searching ? middle : to;
-        sql_request_close(&r);
-    }
-    if (to - from == 1) {
-        refuse(im, p->line[from], failed->why != NULL ? failed->why : "not imported");
-    } else {
-        complain("%s, lines %llu to %llu: %s", im->file.name, p->line[from], p->line[to - 1],
-                 failed->why != NULL ? failed->why : "not imported");
-    }
-}
-
-static int send_piece(struct import *im)
-{
-    struct sql_request r = {0};
-    int rc = im->piece.n > 0 ? try_rows(im, 0, im->piece.n, false, &r) : CLI_OK;
-
-    if (rc != CLI_OK) {
-        blame(im, &r);
-    }
-    sql_request_close(&r);
-    im->piece.n = im->piece.sql.len = 0;
-    return rc;
-}
-
-/* The row as a statement that begins with head, which is taken over. */
-static int add_row(struct import *im, char *head, char *(*write)(const char *p, size_t n))
-{
-    struct piece *p = &im->piece;
-    int rc = put(&p->sql, head);
-
-    rc = rc == CLI_OK ? put_row(&p->sql, &im->row, write) : rc;
-    p->line[p->n++] = im->row_line;
-    p->start[p->n] = p->sql.len;
-    return rc == CLI_OK && (p->n == PIECE_ROWS || p->sql.len >= PIECE_BYTES) ? send_piece(im) : rc;
-}
-
-static int count_columns(struct import *im)
-{
-    char *text = sql_format("SELECT name FROM pragma_table_info(%Q)", im->table);
-    struct sql_request r = {.text = text, .harmless = true};
-    int rc = sql_send(im->s, &r);
-
-    im->columns = (unsigned)json_array_size(sql_rows(r.answer));
-    sql_request_close(&r);
-    free(text);
-    return rc;
+    return name;
 }
 
 static int create_table(struct import *im)
 {
-    int rc = read_row(im);
+    struct sheet *sh = &im->sheet;
+    char *names[SHEET_COLUMNS];
+    struct buf text;
+    int rc = sheet_next(sh);
+    unsigned n = sh->row.n;
 
-    if (rc == CLI_OK && (im->row.n == 0 || !is_plain(im->row.bytes, im->row.end[im->row.n - 1]))) {
-        return refuse(im, im->row_line, "a new table needs a line of column names, in UTF-8");
+    if (rc != CLI_OK) {
+        return rc;
     }
-    im->columns = im->row.n;
-    return rc == CLI_OK ? add_row(im, sql_format("CREATE TABLE \"%w\"", im->table), column) : rc;
+    if (n == 0 || memchr(sh->row.bytes, '\0', sh->row.start[n]) != NULL || !sql_is_utf8(sh->row.bytes, sh->row.start[n])) {
+        return sheet_refuse(sh, sh->row_line, "a new table needs a line of column names, in UTF-8");
+    }
+    for (unsigned i = 0; i < n; i++) {
+        names[i] = sh->row.start[i] < sh->row.start[i + 1] ? field_of(&sh->row, i) : format("?");
+    }
+    buf_init(&text, SIZE_MAX);
+    put(&text, sql_format("CREATE TABLE \"%w\"(", im->table));
+    for (unsigned i = 0; i < n; i++) {
+        char *name = unique_name(names, n, i);
+
+        if (strcmp(name, names[i]) != 0) {
+            complain("%s: the name of column %u is empty or repeated, so it is called %s", im->path, i + 1, name);
+        }
+        put(&text, sql_format("%s\"%w\" TEXT", i > 0 ? ", " : "", name));
+        free(name);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        free(names[i]);
+    }
+    sh->columns = n;
+    add_statement(im, &text);
+    return CLI_OK;
 }
 
-static int copy_rows(struct import *im)
-{
-    int rc = skip_start(im);
+/* ---- Rows ------------------------------------------------------------------------------------ */
 
-    rc = rc == CLI_OK ? count_columns(im) : rc;
-    rc = rc == CLI_OK && im->columns == 0 ? create_table(im) : rc;
-    while (rc == CLI_OK && (rc = read_row(im)) == CLI_OK && im->row.n > 0) {
-        if (im->row.n == im->columns) {
-            rc = add_row(im, sql_format("INSERT INTO \"%w\" VALUES ", im->table), literal);
-            im->imported++;
-        } else if (!im->row.blank) {
-            complain("%s:%llu: expected %u fields, as %s has columns, but found %u", im->file.name,
-                     im->row_line, im->columns, im->table, im->row.n);
-            rc = CLI_REFUSED;
-        }
+static char *literal(const char *p, size_t n)
+{
+    char *hex, *text;
+
+    if (memchr(p, '\0', n) == NULL) {
+        return sql_format("'%.*q'", (int)n, p);
     }
-    return rc == CLI_OK ? send_piece(im) : rc;
+    hex = sql_hex(p, n);
+    text = format("CAST(x'%s' AS TEXT)", hex);
+    free(hex);
+    return text;
+}
+
+static bool is_header(const struct import *im)
+{
+    json_t *names = json_object_get(im->known, "rows");
+    bool is_same = json_array_size(names) > 0;
+
+    for (unsigned i = 0; is_same && i < im->sheet.row.n; i++) {
+        char *field = field_of(&im->sheet.row, i);
+
+        is_same = sqlite3_stricmp(field, json_string_value(json_array_get(json_array_get(names, i), 0))) == 0;
+        free(field);
+    }
+    return is_same;
+}
+
+static int add_row(struct import *im)
+{
+    const struct sheet *sh = &im->sheet;
+    const struct sheet_row *row = &sh->row;
+    struct buf text;
+
+    if (row->n != sh->columns) {
+        complain("%s:%llu: expected %u fields, as %s has columns, but found %u%s", im->path, sh->row_line,
+                 sh->columns, im->table, row->n,
+                 im->imported > 1 ? "" : "; --skip N leaves out a title, and .separator sets the separator");
+        return CLI_REFUSED;
+    }
+    if (im->imported < HEAD_ROWS && is_header(im)) {
+        complain("%s:%llu: this header is taken as a row, since %s exists; --skip %llu would leave it out",
+                 im->path, sh->row_line, im->table, sh->rows);
+    }
+    buf_init(&text, SIZE_MAX);
+    put(&text, sql_format("INSERT INTO \"%w\" VALUES (", im->table));
+    for (unsigned i = 0; i < row->n; i++) {
+        sql_append(&text, ",", i > 0);
+        put(&text, literal(row->bytes + row->start[i], row->start[i + 1] - row->start[i]));
+    }
+    add_statement(im, &text);
+    im->imported++;
+    return sql_batch_is_full(&im->batch) ? sql_batch_send(sh->s, &im->batch) : CLI_OK;
+}
+
+static int copy_rows(struct sql *s, struct import *im)
+{
+    struct sheet *sh = &im->sheet;
+    int rc = sql_query(s, sql_format("SELECT name FROM pragma_table_info(%Q)", im->table), &im->known);
+
+    sh->columns = (unsigned)json_array_size(json_object_get(im->known, "rows"));
+    if (rc == CLI_OK) {
+        rc = sheet_begin(sh);
+    }
+    if (rc == CLI_OK && sh->columns == 0) {
+        rc = create_table(im);
+    }
+    while (rc == CLI_OK && (rc = sheet_next(sh)) == CLI_OK && sh->row.n > 0) {
+        rc = add_row(im);
+    }
+    return rc == CLI_OK ? sql_batch_send(s, &im->batch) : rc;
 }
 
 /* ---- The transaction ------------------------------------------------------------------------- */
 
-static int need_stream(const struct sql *s)
+static int import_alone(struct sql *s, struct import *im)
 {
-    if (s->tx.state == SQL_OPEN) {
-        return CLI_OK;
-    }
-    complain(s->tx.state == SQL_LOST ? "the transaction was rolled back; type ROLLBACK; to go on"
-             : s->moment[0] != '\0'  ? "the past can only be read"
-                                     : ".import needs a node of a newer release");
-    return CLI_REFUSED;
-}
-
-static int import_alone(struct import *im)
-{
-    struct sql *s = im->s;
-    int rc;
+    int rc = sql_do(s, "BEGIN IMMEDIATE");
 
     s->depth++;
-    rc = sql_statement(s, "BEGIN IMMEDIATE", true);
-    rc = rc == CLI_OK ? need_stream(s) : rc;
-    rc = rc == CLI_OK ? copy_rows(im) : rc;
-    rc = rc == CLI_OK ? send_text(s, "COMMIT", false) : rc;
+    if (rc == CLI_OK) {
+        rc = copy_rows(s, im);
+    }
+    if (rc == CLI_OK) {
+        rc = sql_do(s, "COMMIT");
+    }
     sql_rollback(s);
     s->depth--;
     return rc;
 }
 
-static int import_inside(struct import *im)
+static int import_inside(struct sql *s, struct import *im)
 {
-    struct sql_request undo = {.text = "ROLLBACK TO flotilla_import; RELEASE flotilla_import",
-                               .harmless = true, .unasked = true};
-    struct sql *s = im->s;
-    int rc = need_stream(s);
+    struct sql_request undo = {.harmless = true, .unasked = true};
+    int rc = sql_do(s, "SAVEPOINT flotilla_import");
 
-    rc = rc == CLI_OK ? send_text(s, "SAVEPOINT flotilla_import", true) : rc;
     if (rc != CLI_OK) {
         return rc;
     }
-    rc = copy_rows(im);
-    rc = rc == CLI_OK ? send_text(s, "RELEASE flotilla_import", true) : rc;
-    if (rc != CLI_OK && s->tx.state == SQL_OPEN && sql_send(s, &undo) != CLI_OK &&
-        s->tx.state == SQL_OPEN) {
+    rc = copy_rows(s, im);
+    if (rc == CLI_OK) {
+        rc = sql_do(s, "RELEASE flotilla_import");
+    }
+    if (rc != CLI_OK && s->connection.state == SQL_OPEN &&
+        sql_exchange(s, json_pack("[s, s]", "ROLLBACK TO flotilla_import", "RELEASE flotilla_import"), NULL,
+                     &undo) != CLI_OK) {
         sql_rollback(s); /* a COMMIT would keep a part of the file */
         complain("the whole transaction was rolled back");
-        sql_lose(s);
+        sql_refuse_rest(s);
     }
     sql_request_close(&undo);
     return rc;
 }
 
-static bool parse_words(struct import *im, char **words, const char **path)
+/* ---- The command ----------------------------------------------------------------------------- */
+
+static bool parse_words(struct import *im, char **words)
 {
     for (; *words != NULL; words++) {
         const char *option = *words + (strncmp(*words, "--", 2) == 0); /* -csv is --csv */
 
-        if (strcmp(option, "-skip") == 0) {
-            if (*++words == NULL || !parse_number(*words, 0, INT_MAX, &im->skip)) {
-                return false;
-            }
+        if (strcmp(option, "-skip") == 0 && words[1] != NULL && parse_number(words[1], 0, INT_MAX, &im->sheet.skip)) {
+            im->sheet.chose_skip = true;
+            words++;
+        } else if (strcmp(option, "-encoding") == 0 && words[1] != NULL) {
+            im->encoding = *++words;
+        } else if (strcmp(option, "-csv") == 0) {
+            im->is_csv = true;
         } else if (option[0] != '-' && im->table == NULL) {
-            *(*path == NULL ? path : &im->table) = *words;
-        } else if (strcmp(option, "-csv") != 0) {
+            *(im->path == NULL ? &im->path : &im->table) = *words;
+        } else {
             return false;
         }
     }
     return im->table != NULL;
 }
 
+static bool take_separators(struct csv_form *form, const struct sql_style *style)
+{
+    bool ends_as_usual = style->row_end[strspn(style->row_end, "\r\n")] == '\0';
+
+    form->separator = style->separator[0];
+    form->row_end = (char)(ends_as_usual ? 0 : style->row_end[0]);
+    return strlen(style->separator) == 1 && (ends_as_usual || strlen(style->row_end) == 1);
+}
+
+static void report(const struct sql *s, const struct import *im)
+{
+    unsigned long long empty = im->sheet.empty_rows;
+
+    if (empty > 0) {
+        complain("%s: %llu blank row%s %s", im->path, empty, empty == 1 ? " was" : "s were",
+                 im->sheet.columns == 1 ? "imported too, since there is only one column" : "left out");
+    }
+    if (s->to_terminal) {
+        printf("%llu row%s imported\n", im->imported, im->imported == 1 ? "" : "s");
+    }
+}
+
 int sql_import(struct sql *s, char **words)
 {
     struct import *im = must(calloc(1, sizeof *im));
-    const char *path = NULL;
     int rc = CLI_REFUSED;
 
-    im->s = s;
-    im->line = 1;
-    buf_init(&im->piece.sql, SQL_TEXT_MAX);
-    if (!parse_words(im, words, &path)) {
-        complain("usage: .import [--csv] [--skip N] FILE TABLE");
-    } else if (sql_file_open(&im->file, path) == CLI_OK) {
-        rc = s->tx.state == SQL_NONE ? import_alone(im) : import_inside(im);
-        sql_file_close(&im->file);
-        if (rc != CLI_OK && rc != CLI_TIMEOUT) {
+    im->sheet.s = s;
+    if (!parse_words(im, words)) {
+        complain("usage: .import" SQL_IMPORT_WORDS);
+    } else if (s->style.chose_separator && !im->is_csv && !take_separators(&im->sheet.form, &s->style)) {
+        complain(".import needs separators of one byte each; see .separator");
+    } else if (sql_file_open(&im->sheet.file, im->path, im->encoding) == CLI_OK) {
+        im->batch.file = im->path;
+        rc = s->connection.state == SQL_IDLE ? import_alone(s, im) : import_inside(s, im);
+        sql_file_close(&im->sheet.file);
+        if (rc == CLI_OK) {
+            report(s, im);
+        } else if (rc != CLI_TIMEOUT) {
             complain("nothing was imported");
         }
     }
-    if (rc == CLI_OK && isatty(STDOUT_FILENO)) {
-        printf("%llu row%s imported\n", im->imported, im->imported == 1 ? "" : "s");
-    }
-    buf_close(&im->piece.sql);
+    sql_batch_clear(&im->batch);
+    json_decref(im->known);
     free(im);
     return rc;
 }

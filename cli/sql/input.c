@@ -1,8 +1,14 @@
-/* Lines become statements and commands, whether they are typed or read; see sql.h. */
+/* Lines become statements and commands, whether they are typed or read; see sql.h.
+ *
+ * Every statement is sent, in order. Those of a file's transaction go in one batch, as long as more
+ * input is at hand. */
+#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "cli/sql/sql.h"
+
+#define PAUSE_MS 200 /* without input: the pipe's writer may be waiting for rows */
 
 void sql_input_init(struct sql_input *in, bool typed)
 {
@@ -13,25 +19,106 @@ void sql_input_init(struct sql_input *in, bool typed)
 void sql_input_close(struct sql_input *in)
 {
     buf_close(&in->text);
-}
-
-static bool has_statement(const struct sql_input *in)
-{
-    return in->text.len > 0 && *sql_skip((char *)in->text.data) != '\0';
+    sql_batch_clear(&in->batch);
+    json_decref(in->load.virtual_tables);
+    sql_input_init(in, in->typed);
 }
 
 bool sql_input_waits(const struct sql_input *in)
 {
-    char *ended;
-    bool in_comment;
+    return in->scan.place != SCAN_NOTHING || in->scan.closer != 0;
+}
 
-    if (in->text.len == 0 || has_statement(in)) {
-        return in->text.len > 0;
+/* ---- Statements ------------------------------------------------------------------------------ */
+
+static int send_batch(struct sql *s, struct sql_input *in)
+{
+    int rc = sql_batch_send(s, &in->batch);
+
+    if (rc != CLI_OK && in->begins) {
+        sql_refuse_rest(s);
     }
-    ended = format("%s;", (char *)in->text.data);
-    in_comment = *sql_skip(ended) != ';';
-    free(ended);
-    return in_comment;
+    in->begins = false;
+    return rc;
+}
+
+/* The statements before the fault come first, and so does an error of theirs. */
+static int refuse(struct sql *s, struct sql_input *in, unsigned long long line, const char *why)
+{
+    int rc = send_batch(s, in);
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    if (in->typed) {
+        complain("%s", why);
+    } else if (in->batch.file != NULL) {
+        complain("%s:%llu: %s", in->batch.file, line, why);
+    } else {
+        complain("line %llu: %s", line, why);
+    }
+    return CLI_REFUSED;
+}
+
+/* After `.bail off`, a file goes on unless an outcome is unknown or the connection is lost. */
+static int unless_forgiven(struct sql *s, const struct sql_input *in, int rc)
+{
+    if (rc != CLI_REFUSED || in->typed || s->bail || s->connection.state == SQL_GONE || sql_is_interrupted(s)) {
+        return rc;
+    }
+    s->has_failed = true;
+    return CLI_OK;
+}
+
+static int send_statement(struct sql *s, struct sql_input *in, const char *text)
+{
+    uint64_t begun_ms = now_ms();
+    int rc = send_batch(s, in);
+
+    if (rc == CLI_OK && in->typed && sql_changes_rows(text)) {
+        sql_print_changes(s, in->batch.changes);
+    }
+    if (s->timer) {
+        printf("Run Time: real %.3f\n", (double)(now_ms() - begun_ms) / 1000);
+    }
+    return rc;
+}
+
+static int take_statement(struct sql *s, struct sql_input *in, const char *text)
+{
+    enum sql_verb verb = sql_verb(text);
+    bool ends = verb == VERB_COMMIT || verb == VERB_ROLLBACK, inside;
+    int rc;
+
+    if (s->connection.state == SQL_ROLLED_BACK && ends) {
+        sql_rollback(s);
+        return verb == VERB_ROLLBACK
+                   ? CLI_OK
+                   : refuse(s, in, in->first_line, "nothing was committed: the transaction had been rolled back");
+    }
+    if (s->connection.state == SQL_IDLE && (verb == VERB_BEGIN || verb == VERB_SAVEPOINT)) {
+        in->begins = true;
+    }
+    inside = in->begins || s->connection.state == SQL_OPEN;
+    sql_load_notice(&in->load, text);
+    if (!sql_load_is_dump(&in->load) && !sql_is_utf8(text, strlen(text))) {
+        refuse(s, in, in->first_line, "this statement is not UTF-8. If the file is Windows-1252, pipe it "
+                                      "through 'iconv -f windows-1252 -t utf-8'");
+        return CLI_USAGE;
+    }
+    if (!inside || !sql_load(&in->load, &in->batch, text, in->first_line)) {
+        sql_batch_add(&in->batch, text, in->first_line);
+    }
+    in->batch.may_commit = inside ? verb == VERB_COMMIT || verb == VERB_RELEASE : !sql_only_reads(text);
+    if (inside && !ends && !in->batch.may_commit && !in->typed && !s->timer && s->bail &&
+        !sql_batch_is_full(&in->batch)) {
+        return CLI_OK;
+    }
+    rc = send_statement(s, in, text);
+    if (ends && s->connection.state == SQL_ROLLED_BACK) {
+        sql_rollback(s); /* nothing of the transaction is left to refuse */
+    }
+    return rc;
 }
 
 /* Typing goes on after an error. If a BEGIN is forgotten with the rest of its line, the lines after
@@ -43,99 +130,181 @@ static void forget(struct sql *s, const char *rest)
     for (size_t n; (n = sql_first(rest)) > 0; rest += n) {
         enum sql_verb verb = sql_verb(rest);
 
-        begins = verb == SQL_BEGIN || verb == SQL_SAVEPOINT ||
-                 (begins && verb != SQL_COMMIT && verb != SQL_ROLLBACK);
+        begins = verb == VERB_BEGIN || verb == VERB_SAVEPOINT ||
+                 (begins && verb != VERB_COMMIT && verb != VERB_ROLLBACK);
     }
-    if (begins && s->tx.state == SQL_NONE) {
-        sql_lose(s);
+    if (begins) {
+        sql_refuse_rest(s);
     }
 }
 
-static int take_statements(struct sql *s, struct sql_input *in)
+/* ---- Lines ----------------------------------------------------------------------------------- */
+
+static int take_statements(struct sql *s, struct sql_input *in, const char *line)
 {
-    const char *text = (char *)in->text.data;
-    size_t at = 0, n;
     int rc = CLI_OK;
 
-    while (rc == CLI_OK && (n = sql_first(text + at)) > 0) {
-        char *statement = must(strndup(text + at, n));
+    while (rc == CLI_OK) {
+        const char *text;
+        size_t end, n;
 
-        rc = *sql_skip(statement) != ';' ? sql_statement(s, statement, in->typed) : CLI_OK;
-        free(statement);
-        at += n;
+        if (!sql_input_waits(in)) {
+            in->text.len = 0;
+        }
+        if (in->scan.place == SCAN_NOTHING) {
+            in->first_line = in->line;
+        }
+        end = sql_scan(&in->scan, line);
+        n = end > 0 ? end : strlen(line);
+        if (in->text.len + n + 2 > SQL_TEXT_MAX) {
+            return refuse(s, in, in->first_line, "a statement may have 96 MiB; 'flotilla import' takes whole databases");
+        }
+        sql_append(&in->text, line, n);
+        if (end == 0) {
+            sql_append(&in->text, "\n", 1);
+            return CLI_OK;
+        }
+        line += n;
+        text = sql_skip((char *)in->text.data);
+        if (*text != ';') {
+            rc = unless_forgiven(s, in, take_statement(s, in, text));
+        }
     }
-    if (rc != CLI_OK && in->typed) {
-        forget(s, text + at);
+    if (in->typed) {
+        forget(s, line);
     }
-    buf_consume(&in->text, at);
-    in->text.data[in->text.len] = '\0';
     return rc;
+}
+
+static int take_command(struct sql *s, struct sql_input *in, const char *line)
+{
+    int rc = send_batch(s, in);
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    rc = sql_command(s, line, &in->quit);
+    if (rc != CLI_OK && !in->typed && (in->batch.file != NULL || in->line > 1)) {
+        refuse(s, in, in->line, "this command has failed");
+    }
+    return unless_forgiven(s, in, rc);
 }
 
 static int take_line(struct sql *s, struct sql_input *in, const char *line)
 {
-    int rc;
-
-    if (sql_is_command(line) && !sql_input_waits(in)) {
-        return sql_command(s, line, &in->quit);
+    in->line += !in->typed;
+    if (sql_input_waits(in)) {
+        return take_statements(s, in, line);
     }
-    rc = sql_append(&in->text, line, strlen(line));
-    rc = rc == CLI_OK ? sql_append(&in->text, "\n", 1) : rc;
-    return rc == CLI_OK && strchr(line, ';') != NULL ? take_statements(s, in) : rc;
+    if (line[0] == '#') {
+        return CLI_OK;
+    }
+    if (strcmp(line, SQL_DUMP_FAILED) == 0 && !in->typed) {
+        return refuse(s, in, in->line, "the dump says that it is incomplete; if the original database is "
+                                       "damaged, try sqlite3's .recover on a copy of it");
+    }
+    return sql_is_command(line) ? take_command(s, in, line) : take_statements(s, in, line);
+}
+
+static int take_lines(struct sql *s, struct sql_input *in, char *lines, const char *line_end)
+{
+    int rc = CLI_OK;
+
+    while (rc == CLI_OK && !in->quit && lines != NULL) {
+        rc = take_line(s, in, strsep(&lines, line_end));
+    }
+    return rc;
 }
 
 int sql_input_lines(struct sql *s, struct sql_input *in, const char *lines)
 {
-    char *copy = must(strdup(lines)), *rest = copy;
-    int rc = CLI_OK;
+    char *copy = must(strdup(lines));
+    int rc = take_lines(s, in, copy, "\n");
 
-    while (rc == CLI_OK && !in->quit && rest != NULL) {
-        rc = take_line(s, in, strsep(&rest, "\n"));
-    }
     if (rc != CLI_OK) {
-        sql_input_close(in);
+        in->scan = (struct sql_scan){0};
     }
     free(copy);
     return rc;
 }
 
-int sql_input_end(struct sql *s, struct sql_input *in)
+static int finish(struct sql *s, struct sql_input *in, int rc)
 {
-    int rc = has_statement(in) ? take_line(s, in, ";") : CLI_OK;
-
-    if (rc == CLI_OK && has_statement(in)) {
-        complain("the last statement has no end, and was not done");
-        return CLI_REFUSED;
+    if (rc == CLI_OK && in->scan.place != SCAN_NOTHING) {
+        rc = take_statements(s, in, ";");
     }
+    if (rc == CLI_OK && in->scan.place != SCAN_NOTHING) {
+        rc = refuse(s, in, in->first_line, "the last statement has no end, and was not done");
+    }
+    if (rc == CLI_OK && in->load.virtual_tables != NULL) {
+        rc = refuse(s, in, in->line, "the dump ends before its COMMIT; is the file cut short?");
+    }
+    if (rc == CLI_OK) {
+        rc = send_batch(s, in);
+    }
+    sql_input_close(in);
     return rc;
+}
+
+int sql_input_text(struct sql *s, const char *text)
+{
+    struct sql_input in;
+
+    sql_input_init(&in, false);
+    return finish(s, &in, sql_input_lines(s, &in, text));
+}
+
+/* ---- Files ----------------------------------------------------------------------------------- */
+
+/* A file whose lines end with CR alone is read as one line, with a CR outside of quotes. */
+static bool has_cr_ends(const char *line)
+{
+    char *first = must(strndup(line, strcspn(line, "\r")));
+    struct sql_scan scan = {0};
+
+    for (size_t at = 0, n; (n = sql_scan(&scan, first + at)) > 0;) {
+        at += n;
+    }
+    free(first);
+    return scan.closer == 0 || scan.closer == '*';
+}
+
+static int read_more(struct sql *s, struct sql_input *in, struct sql_file *f)
+{
+    int rc = CLI_OK;
+
+    if (in->batch.bytes > 0 && poll(&(struct pollfd){.fd = f->fd, .events = POLLIN}, 1, PAUSE_MS) == 0) {
+        rc = send_batch(s, in);
+    }
+    return rc == CLI_OK ? sql_file_more(s, f) : rc;
 }
 
 int sql_input_file(struct sql *s, const char *path)
 {
-    unsigned long long number = 0;
     struct sql_input in;
     struct sql_file f;
-    char *line;
-    int rc = sql_file_open(&f, path);
+    int rc = sql_file_open(&f, path, NULL);
 
     if (rc != CLI_OK) {
         return rc;
     }
     sql_input_init(&in, false);
-    while (rc == CLI_OK && !in.quit) {
-        rc = sql_file_line(s, &f, &line);
+    in.batch.file = path;
+    while (rc == CLI_OK && !in.quit && !(f.ended && f.at == f.bytes.len)) {
+        size_t n;
+        char *line = sql_file_line(&f, &n);
+
         if (line == NULL) {
-            break;
+            rc = read_more(s, &in, &f);
+        } else if (strlen(line) != n) {
+            rc = refuse(s, &in, in.line + 1, "there is a NUL byte, so this is not a text file");
+        } else if (in.line == 0 && has_cr_ends(line)) {
+            rc = take_lines(s, &in, line, "\r");
+        } else {
+            rc = take_line(s, &in, line);
         }
-        number++;
-        rc = sql_input_lines(s, &in, line);
-        free(line);
     }
-    rc = rc == CLI_OK ? sql_input_end(s, &in) : rc;
-    if (rc != CLI_OK && path != NULL && number > 0) {
-        complain("%s:%llu: stopped reading here", path, number);
-    }
-    sql_input_close(&in);
+    rc = finish(s, &in, rc);
     sql_file_close(&f);
     return rc;
 }

@@ -17,29 +17,28 @@ static bool continues;
 static char *prompt(void)
 {
     static char text[DB_NAME_MAX + sizeof "rolled back> "];
-    enum sql_state state = session->tx.state;
+    enum sql_state state = session->connection.state;
 
     snprintf(text, sizeof text, "%*s> ", (int)strlen(session->database),
              continues           ? "..."
-             : state == SQL_NONE ? session->database
-             : state == SQL_LOST ? "rolled back"
-                                 : "BEGIN");
+             : state == SQL_IDLE ? session->database
+             : state == SQL_OPEN ? "BEGIN"
+                                 : "rolled back");
     return text;
 }
 
-/* False after Ctrl-C. redraw is called when a message has come between the keys. */
+/* False after Ctrl-C, or if the connection is lost.
+ * redraw is called when a message has come between the keys. */
 static bool wait_for_key(void (*redraw)(void))
 {
     for (;;) {
-        const struct sql_transaction *tx = &session->tx;
-        bool had_stream = tx->baton != NULL;
-        enum sql_state before = tx->state;
+        bool was_kept = session->connection.baton != NULL;
         int rc;
 
         session->in_line = true;
-        rc = sql_wait(session, STDIN_FILENO);
+        rc = sql_wait(session, STDIN_FILENO, POLLIN);
         session->in_line = false;
-        if (rc == CLI_OK || (before == tx->state && had_stream == (tx->baton != NULL))) {
+        if (rc == CLI_OK || !was_kept || sql_is_interrupted(session) || session->connection.state == SQL_GONE) {
             return rc == CLI_OK;
         }
         redraw();

@@ -2,10 +2,10 @@
 #include <ctype.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <locale.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <termios.h>
 #include <unistd.h>
 
 #include "cli/sql/sql.h"
@@ -72,9 +72,7 @@ static void take_line(struct sql *s, struct sql_input *in, const char *line)
              "Ctrl-C)");
     }
     sql_input_lines(s, in, line);
-    if (!was_interrupted() && !in->quit) {
-        sql_flush(s); /* a file may have left a transaction open */
-    }
+    (void)was_interrupted(); /* that was meant for this line */
 }
 
 int sql_prompt(struct sql *s)
@@ -86,12 +84,11 @@ int sql_prompt(struct sql *s)
         complain("cannot catch Ctrl-C: %s", strerror(errno));
         return CLI_REFUSED;
     }
-    setlocale(LC_CTYPE, "C.UTF-8"); /* a node takes nothing else */
     s->prompts = true;
     sql_input_init(&in, true);
     say(stdout, "%s on %s. Statements end with a semicolon; .help tells more, .quit ends.\n",
         s->database, s->t.http[s->at]);
-    while (!in.quit) {
+    while (!in.quit && s->connection.state != SQL_GONE) {
         char *line = sql_line(s, sql_input_waits(&in));
 
         if (was_interrupted()) {
@@ -109,11 +106,16 @@ int sql_prompt(struct sql *s)
         }
         free(line);
     }
-    if (s->tx.state != SQL_NONE && s->tx.state != SQL_LOST) {
+    end_entry(&entry);
+    if (s->connection.state == SQL_OPEN) {
         sql_rollback(s);
         complain("there was no COMMIT: the transaction was rolled back");
     }
     sql_line_close();
     sql_input_close(&in);
+    if (s->connection.state == SQL_GONE) {
+        tcflush(STDIN_FILENO, TCIFLUSH); /* the user's shell must not get the rest of a pasted script */
+        return CLI_REFUSED;
+    }
     return CLI_OK;
 }

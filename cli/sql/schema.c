@@ -1,6 +1,5 @@
 /* Commands that show what a database consists of. Inside a transaction they see its changes. */
 #include <stdlib.h>
-#include <unistd.h>
 
 #include "cli/sql/sql.h"
 
@@ -15,26 +14,25 @@ static const char *pattern(char **words)
     return words[0] != NULL ? words[0] : "%";
 }
 
-/* Takes text over. *answer is the caller's to free. */
-static int ask(struct sql *s, char *text, json_t **answer)
+/* Takes text over. With least 1, a result without rows is not shown. */
+static int show(struct sql *s, char *text, size_t least, size_t *rows)
 {
-    struct sql_request r = {.text = text, .harmless = true};
-    int rc = sql_send(s, &r);
+    json_t *result;
+    int rc = sql_query(s, text, &result);
 
-    *answer = rc == CLI_OK ? json_incref(r.answer) : NULL;
-    sql_request_close(&r);
-    free(text);
+    *rows = json_array_size(json_object_get(result, "rows"));
+    if (rc == CLI_OK && *rows >= least) {
+        rc = sql_print(s, result);
+    }
+    json_decref(result);
     return rc;
 }
 
 static int list(struct sql *s, char *text)
 {
-    json_t *answer;
-    int rc = ask(s, text, &answer);
+    size_t rows;
 
-    sql_print(s, answer, stdout);
-    json_decref(answer);
-    return rc;
+    return show(s, text, 0, &rows);
 }
 
 int sql_tables(struct sql *s, char **words)
@@ -54,50 +52,90 @@ int sql_indexes(struct sql *s, char **words)
 /* Statements keep their lines; into a file they go as they are, so that they can be run. */
 int sql_schema(struct sql *s, char **words)
 {
-    json_t *answer, *row;
+    json_t *result, *row;
     size_t i;
-    int rc = ask(s, sql_format("SELECT sql FROM " OBJECTS " WHERE sql IS NOT NULL AND " NOT_SQLITES
-                               " AND tbl_name LIKE %Q ORDER BY is_temp, place", pattern(words)),
-                 &answer);
+    int rc = sql_query(s, sql_format("SELECT sql FROM " OBJECTS " WHERE sql IS NOT NULL AND " NOT_SQLITES
+                                     " AND tbl_name LIKE %Q ORDER BY is_temp, place", pattern(words)),
+                       &result);
 
-    json_array_foreach(sql_rows(answer), i, row) {
+    json_array_foreach(json_object_get(result, "rows"), i, row) {
         char *text = sql_value(json_array_get(row, 0));
         char *shown = sql_visible(text != NULL ? text : "", true);
 
-        printf("%s;\n", text == NULL || isatty(STDOUT_FILENO) ? shown : text);
+        fprintf(s->out, "%s;\n", text == NULL || s->to_terminal ? shown : text);
         free(shown);
         free(text);
     }
-    json_decref(answer);
-    return rc;
+    json_decref(result);
+    return rc == CLI_OK ? sql_flush(s) : rc;
 }
 
 int sql_describe(struct sql *s, char **words)
 {
-    json_t *answer, *results;
+    size_t rows;
     int rc;
 
     if (words[0] == NULL) {
         return sql_tables(s, words);
     }
-    rc = ask(s, sql_format(
+    rc = show(s, sql_format(
         "SELECT name AS \"column\", type, iif(\"notnull\", 'not null', '') AS nullable, "
         "coalesce(dflt_value, '') AS \"default\", iif(pk, 'primary', '') AS \"key\" "
-        "FROM pragma_table_xinfo(%Q) WHERE hidden <> 1;"
+        "FROM pragma_table_xinfo(%Q) WHERE hidden <> 1", words[0]), 1, &rows);
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    if (rows == 0) {
+        complain("there is no table or view %s; .tables lists them", words[0]);
+        return CLI_REFUSED;
+    }
+    return show(s, sql_format(
         "SELECT l.name AS \"index\", iif(l.\"unique\", 'unique', '') AS kind, "
         "(SELECT group_concat(coalesce(name, '(expression)'), ', ') "
         "FROM pragma_index_info(l.name)) AS columns "
-        "FROM pragma_index_list(%Q) AS l ORDER BY 1", words[0], words[0]), &answer);
-    results = json_object_get(answer, "results");
-    if (json_array_size(json_object_get(json_array_get(results, 1), "rows")) == 0) {
-        json_array_remove(results, 1);
+        "FROM pragma_index_list(%Q) AS l ORDER BY 1", words[0]), 1, &rows);
+}
+
+/* Adds one page of /_db to rows. *after becomes the start of the next one, or NULL. */
+static int ask_databases(struct sql *s, char **after, json_t *rows)
+{
+    char *path = format("/_db?after=%s", *after);
+    const char *next;
+    json_t *database;
+    struct fetch f;
+    size_t i;
+    int rc = CLI_OK;
+
+    fetch_init(&f, s->t.http[s->at], path);
+    fetch_all(&f, 1);
+    if (f.code != 200) {
+        complain("%s does not list its databases: %s", f.base, json_text(f.json, "error.message", f.error));
+        rc = f.code == 0 ? CLI_UNREACHABLE : CLI_REFUSED;
     }
-    if (rc == CLI_OK && json_array_size(sql_rows(answer)) == 0) {
-        complain("there is no table or view %s; .tables lists them", words[0]);
-        rc = CLI_REFUSED;
-    } else {
-        sql_print(s, answer, stdout);
+    json_array_foreach(json_object_get(f.json, "databases"), i, database) {
+        json_array_append_new(rows, json_pack("[s]", json_text(database, "name", "")));
     }
-    json_decref(answer);
+    next = json_text(f.json, "next", NULL);
+    free(*after);
+    *after = rc == CLI_OK && next != NULL ? url_encode(next) : NULL;
+    fetch_close(&f);
+    free(path);
+    return rc;
+}
+
+int sql_databases(struct sql *s, char **words)
+{
+    json_t *result = must(json_pack("{s:[s], s:[]}", "columns", "name", "rows"));
+    char *after = format("%s", "");
+    int rc = CLI_OK;
+
+    (void)words;
+    while (after != NULL) {
+        rc = ask_databases(s, &after, json_object_get(result, "rows"));
+    }
+    if (rc == CLI_OK) {
+        rc = sql_print(s, result);
+    }
+    json_decref(result);
     return rc;
 }

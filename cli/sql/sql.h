@@ -1,45 +1,63 @@
 /* The parts of `flotilla sql`; doc/prompt.md is its manual. From the user to the node:
  *
- *   cmd_sql.c          options, and where the input comes from
- *   prompt.c       the prompt, with line.c (the keyboard), history.c, complete.c
- *   file.c         bytes and lines of a file or a pipe
- *   input.c        lines become statements (split.c) and commands
- *   command.c      .tables, \d and the like, with schema.c and import.c (csv.c)
- *   transaction.c  which statements go together, and the stream that a node keeps for them
- *   ask.c          one request and its outcome
- *   text.c         results
+ *   cmd_sql.c     options, and where the input comes from
+ *   prompt.c      the prompt, with line.c (the keyboard), history.c, complete.c
+ *   file.c        bytes and lines of a file or a pipe, as UTF-8
+ *   input.c       lines become statements (split.c) and commands; load.c adapts those of a dump
+ *   command.c     .tables and the like, with schema.c, dump.c and import.c (sheet.c, csv.c)
+ *   batch.c       statements on their way to the node, and their results on the way back
+ *   connection.c  the node's connection: its baton, its state, and its loss
+ *   ask.c         one request and its outcome; older.c rewrites it for older releases
+ *   output.c      results in each mode, with table.c and text.c
  *
  * A function that returns int returns CLI_OK, or an exit code after a complaint. */
 #ifndef FLOTILLA_CLI_SQL_H
 #define FLOTILLA_CLI_SQL_H
 
+#include <iconv.h>
 #include <jansson.h>
 
+#include "cli/sql/split.h"
 #include "cli/targets.h"
 #include "core/buf.h"
 #include "core/moment.h"
 
-#define SQL_TEXT_MAX (4u << 20) /* a request's; a node takes no more */
+#define SQL_TEXT_MAX (96u << 20) /* of a statement; a node takes no more */
+#define SQL_WORD_BYTES 20        /* of a separator and the like, as in the sqlite3 shell */
+#define SQL_MODES "table, box, line, list, tabs, csv, spreadsheet and json"
+#define SQL_DUMP_FAILED "ROLLBACK; -- due to errors"
+#define SQL_BOM "\xef\xbb\xbf"
+#define COUNT(array) (sizeof(array) / sizeof(array)[0])
 
-enum sql_format { SQL_TABLE, SQL_JSON, SQL_CSV };
+enum sql_mode { SQL_TABLE, SQL_BOX, SQL_LINE, SQL_LIST, SQL_TABS, SQL_CSV, SQL_SPREADSHEET, SQL_JSON };
 
-/* transaction.c draws how one leads to another. */
-enum sql_state {
-    SQL_NONE, /* no transaction */
-    SQL_HELD, /* there was a BEGIN, and no node knows of it yet */
-    SQL_KEPT, /* the same, until COMMIT: the node is of a release without streams */
-    SQL_OPEN, /* a node has the transaction */
-    SQL_LOST  /* it was rolled back, and its remaining statements must not run */
+struct sql_style
+{
+    enum sql_mode mode;
+    bool headers;
+    char null[SQL_WORD_BYTES], separator[SQL_WORD_BYTES], row_end[SQL_WORD_BYTES];
+    bool chose_headers, chose_null, chose_separator; /* the user did; else they are the mode's */
+    bool has_bom;                                    /* one was printed */
 };
 
-struct sql_transaction
+/* Input does not stop when a transaction does. Without SQL_ROLLED_BACK, the rest of a pasted
+ * transaction would commit statement by statement. */
+enum sql_state {
+    SQL_IDLE,
+    SQL_OPEN,        /* the connection has a transaction */
+    SQL_ROLLED_BACK, /* statements are refused until the user ends the transaction, too */
+    SQL_GONE         /* the connection's state is lost: nothing more may run */
+};
+
+struct sql_connection
 {
     enum sql_state state;
-    char *begin;       /* the BEGIN statement, while SQL_HELD */
-    struct buf held;   /* statements that are not sent yet */
-    bool has_question; /* one of these returns rows */
-    char *baton;       /* for the stream's next request; NULL: there is no stream */
-    bool has_settings; /* the stream has temporary tables or PRAGMAs */
+    char *baton;       /* of a stream that one node keeps for us; or NULL */
+    char *counters;    /* else the baton that any node takes; NULL at first */
+    bool has_settings; /* the stream has temporary tables or options */
+    bool is_printing;  /* more rows may be waiting on the node */
+    bool is_older;     /* the stream's node is of an older release */
+    bool lost_counters; /* such a node has forgotten last_insert_rowid() and changes() */
     uint64_t answered_ms;
 };
 
@@ -51,119 +69,168 @@ struct sql
     char moment[MOMENT_TEXT_MAX + 1]; /* "": the present */
     bool has_told_moment;
     unsigned timeout_s;
-    enum sql_format format;
+    struct sql_style style;
+    FILE *out; /* standard output, which keeps the connection alive while its reader is slow */
+    int out_rc; /* for sql_flush */
+    bool to_terminal;
     bool timer;
-    int interrupt;  /* readable once Ctrl-C was pressed; -1: that ends the program */
-    bool prompts;   /* errors do not end the program */
-    bool in_line;   /* the cursor is in a line that is being typed */
-    unsigned depth; /* of files that are being read */
-    struct sql_transaction tx;
+    bool bail;       /* a file ends at its first error */
+    bool has_failed; /* one has gone on after an error */
+    int interrupt;   /* readable once Ctrl-C was pressed; -1: that ends the program */
+    bool prompts;    /* errors do not end the program */
+    bool in_line;    /* the cursor is in a line that is being typed */
+    unsigned depth;  /* of files that are being read */
+    struct sql_connection connection;
 };
 
 /* ---- ask.c ---- */
 
 struct sql_request
 {
-    const char *text;
-    bool on_stream;    /* else all its statements are one transaction */
-    const char *baton; /* NULL: a new stream */
-    bool closes;       /* the stream ends with it */
-    bool harmless;     /* it cannot commit anything */
-    bool unasked;      /* the user did not ask for it: it is brief, silent, and ignores Ctrl-C */
+    json_t *body;  /* owned; NULL: its text was not UTF-8 */
+    bool harmless; /* it cannot commit anything */
+    bool unasked;  /* the user did not ask for it: it is brief, silent, and ignores Ctrl-C */
 
     json_t *answer; /* also that of an error; NULL: there was none */
     char *why;      /* it failed */
 };
 
 /* Returns the exit code, without a complaint. What certainly was not done is asked of the next
- * node, where that can help; what only reads, also when an answer is lost. */
+ * node, where that can help; what is harmless, also when an answer is lost. */
 int sql_ask(struct sql *s, struct sql_request *r);
 
 bool sql_failed_with(const struct sql_request *r, const char *code);
-void sql_complain(const struct sql_request *r); /* if it failed */
+bool sql_was_put_off(json_t *answer); /* the request has not reached its stream, which lives on */
+void sql_complain(const struct sql_request *r, const char *place); /* if it failed */
 void sql_request_close(struct sql_request *r);
+
+/* Is it the baton of a stream that a node keeps? baton may be NULL. */
+bool sql_is_kept(const char *baton);
 
 /* The rows of an answer's first result; borrowed. */
 json_t *sql_rows(json_t *answer);
 
-/* ---- transaction.c ---- */
+/* ---- older.c ---- */
 
-void sql_transaction_init(struct sql *s);
-void sql_transaction_close(struct sql *s); /* rolls back */
+/* As sql_ask, for a script and a node that knows no scripts. */
+int sql_ask_older(struct sql *s, struct sql_request *r);
 
-/* All statements of text as one transaction, apart from any other, and print the results. */
-int sql_run(struct sql *s, const char *text);
+/* Do these steps, which are about to be sent, ask for a counter that such a node has forgotten? */
+bool sql_needs_lost_counters(struct sql_connection *c, json_t *steps);
 
-/* One whole statement. Unless it is typed, it may be held back inside a transaction. */
-int sql_statement(struct sql *s, const char *text, bool typed);
+/* ---- connection.c ---- */
 
-/* Send what is held back, if the node can take it before COMMIT. */
-int sql_flush(struct sql *s);
+void sql_connection_init(struct sql *s);
+void sql_connection_close(struct sql *s); /* rolls back */
 
-/* A request of this program's own: on the stream, if there is one. The caller closes r. */
-int sql_send(struct sql *s, struct sql_request *r);
+/* Send steps, which are taken over, as daemon/sql/script.h describes. Returns the exit code without
+ * a complaint. The caller closes r; after an error it complains, and then calls sql_tell_loss. */
+int sql_exchange(struct sql *s, json_t *steps, const char *pending, struct sql_request *r);
 
-/* The same without a complaint about an error in SQL that leaves the transaction open. */
-int sql_try(struct sql *s, struct sql_request *r);
+/* Say what was lost since the connection was in that state, if anything. */
+void sql_tell_loss(const struct sql *s, enum sql_state before);
 
 /* End the transaction, if there is one, and keep nothing of it. */
 void sql_rollback(struct sql *s);
 
 /* A transaction failed to begin or to go on: refuse the statements that were meant for it. */
-void sql_lose(struct sql *s);
+void sql_refuse_rest(struct sql *s);
 
-/* Wait until fd can be read, and keep the stream alive. CLI_REFUSED without a complaint after
- * Ctrl-C. */
-int sql_wait(struct sql *s, int fd);
+/* Wait for poll()'s events on fd, and keep the connection alive. CLI_REFUSED without a complaint
+ * after Ctrl-C. */
+int sql_wait(struct sql *s, int fd, short events);
+bool sql_is_interrupted(const struct sql *s);
 
-/* ---- split.c ---- */
+/* Fails if anything since the last call could not be written to s->out. */
+int sql_flush(struct sql *s);
 
-/* The length of the first statement in text, with its semicolon; 0: it does not end here.
- * Semicolons in strings, names, comments and triggers end none. */
-size_t sql_first(const char *text);
+/* ---- batch.c ---- */
 
-/* Without white space and comments before it. */
-const char *sql_skip(const char *text);
+/* Gets each result that has columns, {"columns", "rows"}: a long one in pages, all but the last of
+ * them with "more". It may print to s->out. */
+typedef void sql_reader(struct sql *s, json_t *page, void *data);
 
-/* Does text begin with that word, in any case? */
-bool sql_is(const char *text, const char *word);
+/* Statements that are sent together, to save round trips. Only the last one may commit. */
+struct sql_batch
+{
+    const char *file; /* for errors; NULL: standard input */
+    sql_reader *read; /* NULL: results are printed */
+    void *data;
+    bool may_commit;
+    long long changes; /* rows that the last statement has changed; -1: it only read */
+    size_t bytes;
+    struct buf steps; /* batch.c's */
+};
 
-/* What a statement does to a transaction. ROLLBACK TO is SQL_OTHER. */
-enum sql_verb { SQL_OTHER, SQL_BEGIN, SQL_COMMIT, SQL_ROLLBACK, SQL_SAVEPOINT, SQL_RELEASE };
-enum sql_verb sql_verb(const char *statement);
+/* line 0: errors name no line. A step is taken over. */
+void sql_batch_add(struct sql_batch *b, const char *statement, unsigned long long line);
+void sql_batch_add_step(struct sql_batch *b, json_t *step, size_t bytes, unsigned long long line);
+bool sql_batch_is_full(const struct sql_batch *b);
+void sql_batch_clear(struct sql_batch *b);
 
-/* Add to a buffer of SQL_TEXT_MAX, with a NUL behind it that does not count. */
-int sql_append(struct buf *to, const char *text, size_t n);
+/* Run the statements until one fails. b is empty afterwards, and owns nothing. */
+int sql_batch_send(struct sql *s, struct sql_batch *b);
 
-/* As sqlite3_mprintf, where %Q quotes a text and "%w" a name. Malloc'd. */
-char *sql_format(const char *fmt, ...);
+/* One statement of this program's own. sql_query takes text over, and gives the caller the whole
+ * result, or NULL after an error. */
+int sql_do(struct sql *s, const char *text);
+int sql_query(struct sql *s, char *text, json_t **result);
 
 /* ---- file.c ---- */
+
+#define SQL_READ_BYTES (64u << 10)
+#define SQL_AS_IT_IS "binary" /* as an encoding */
 
 struct sql_file
 {
     const char *name; /* borrowed */
     int fd;
+    const char *encoding; /* borrowed; or NULL */
+    bool has_begun, converts;
+    iconv_t converter;
+    struct buf raw; /* read, and not converted yet */
     struct buf bytes;
-    size_t at;  /* bytes before it are used up */
-    bool ended; /* no more will come */
+    size_t at;       /* bytes before it are used up */
+    size_t searched; /* from there on, so many are no line's end */
+    bool ended;      /* no more will come */
 };
 
-/* path NULL: standard input. It needs closing only after CLI_OK. */
-int sql_file_open(struct sql_file *f, const char *path);
+/* path NULL: standard input. encoding NULL: UTF-16 if it looks so. A byte order mark is dropped.
+ * It needs closing only after CLI_OK. */
+int sql_file_open(struct sql_file *f, const char *path, const char *encoding);
 void sql_file_close(struct sql_file *f);
 
 /* Wait for more bytes, or the end. Those that are used up go. */
 int sql_file_more(struct sql *s, struct sql_file *f);
 
-/* The next line without its end, malloc'd; NULL: there are no more. */
-int sql_file_line(struct sql *s, struct sql_file *f, char **line);
+/* The next line, if it has been read whole: *n bytes and a NUL, valid until sql_file_more. */
+char *sql_file_line(struct sql_file *f, size_t *n);
+
+/* ---- load.c ---- */
+
+struct sql_load
+{
+    unsigned opening;       /* how many of a dump's first two statements have come */
+    json_t *virtual_tables; /* that wait for their shadow tables: [statement, line]; or NULL */
+};
+
+/* For every statement. A dump's texts are kept byte for byte, UTF-8 or not. */
+void sql_load_notice(struct sql_load *l, const char *statement);
+bool sql_load_is_dump(const struct sql_load *l);
+
+/* For a statement inside a transaction. True: b has got what stands in its place. */
+bool sql_load(struct sql_load *l, struct sql_batch *b, const char *statement, unsigned long long line);
 
 /* ---- input.c ---- */
 
 struct sql_input
 {
     struct buf text; /* read, and not a whole statement yet */
+    struct sql_scan scan;
+    unsigned long long line, first_line; /* the last one read, and the statement's; 0 if typed */
+    struct sql_batch batch;
+    bool begins; /* the batch begins a transaction */
+    struct sql_load load;
     bool typed;
     bool quit; /* a command has ended this input */
 };
@@ -177,10 +244,8 @@ int sql_input_lines(struct sql *s, struct sql_input *in, const char *lines);
 /* Has a statement or a comment begun that is not whole? */
 bool sql_input_waits(const struct sql_input *in);
 
-/* The end of the input: a last statement needs no semicolon. */
-int sql_input_end(struct sql *s, struct sql_input *in);
-
-/* A whole file, until something fails. path NULL: standard input. */
+/* A whole text or file. Its last statement needs no semicolon. path NULL: standard input. */
+int sql_input_text(struct sql *s, const char *text);
 int sql_input_file(struct sql *s, const char *path);
 
 /* ---- command.c ---- */
@@ -192,21 +257,70 @@ int sql_command(struct sql *s, const char *line, bool *quit);
 /* Their names, from 0 until NULL. */
 const char *sql_command_name(size_t i);
 
-/* ---- schema.c, import.c: commands. words follow the name, and end with NULL ---- */
+/* ---- schema.c, import.c, dump.c: commands. words follow the name, and end with NULL ---- */
+
+#define SQL_IMPORT_WORDS " [--csv] [--skip N] [--encoding NAME] FILE TABLE"
 
 int sql_tables(struct sql *s, char **words);
 int sql_indexes(struct sql *s, char **words);
 int sql_schema(struct sql *s, char **words);
 int sql_describe(struct sql *s, char **words);
 int sql_import(struct sql *s, char **words);
+int sql_databases(struct sql *s, char **words);
+int sql_dump(struct sql *s, char **words);
+
+/* ---- output.c ---- */
+
+/* False: there is no such mode. */
+bool sql_set_mode(struct sql_style *style, const char *name);
+const char *sql_mode_name(enum sql_mode mode);
+
+/* A result that is being printed; all zero between two of them. */
+struct sql_printing
+{
+    unsigned long long pages, rows;
+    json_t *held; /* table.c: rows that wait until the columns' widths are known */
+    int *widths;
+    size_t columns;
+};
+
+/* A page as a sql_reader gets it. Closing p gives up an unfinished result. */
+void sql_print_page(struct sql *s, json_t *page, struct sql_printing *p);
+void sql_printing_close(struct sql_printing *p);
+
+/* A whole result. */
+int sql_print(struct sql *s, json_t *result);
+
+/* "2 rows changed", on a terminal, unless rows is negative. */
+void sql_print_changes(const struct sql *s, long long rows);
+
+/* ---- table.c ---- */
+
+void sql_print_table(struct sql *s, json_t *page, struct sql_printing *p);
+void sql_print_lines(struct sql *s, json_t *page, struct sql_printing *p);
 
 /* ---- text.c ---- */
 
-/* All results of an answer that have columns. */
-void sql_print(const struct sql *s, json_t *answer, FILE *f);
+/* As sqlite3_mprintf, where %Q quotes a text and "%w" a name. Malloc'd. */
+char *sql_format(const char *fmt, ...);
 
-/* "2 rows changed", if text, to which this is the answer, has an INSERT, UPDATE or DELETE. */
-void sql_print_changes(const char *text, json_t *answer, FILE *f);
+/* Add to a buffer whose limit the caller has checked, with a NUL behind it that does not count. */
+void sql_append(struct buf *to, const char *text, size_t n);
+
+bool sql_is_utf8(const char *text, size_t n);
+
+/* Hexadecimal digits of bytes, and back; NULL: those are no text. Malloc'd. */
+char *sql_hex(const char *bytes, size_t n);
+char *sql_text_of_hex(const char *hex);
+
+/* A number that every version of SQLite reads as exactly v. Malloc'd. */
+char *sql_exact_real(double v);
+
+/* Columns on the screen. */
+int sql_width(const char *text);
+
+/* As a JSON string that no terminal obeys. */
+void sql_print_string(const char *text, FILE *f);
 
 /* A value as text, the way SQLite writes it; bytes that are no text as X'00FF'. NULL for NULL.
  * Malloc'd. */

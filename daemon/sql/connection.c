@@ -9,11 +9,13 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 
 #include "core/dirfile.h"
 #include "core/moment.h"
 #include "daemon/sql/limits.h"
+#include "daemon/sql/unistr.h"
 #include "daemon/sql/worker.h"
 
 #define COMPILED_TEXT_MAX 8192 /* longer statements are not kept */
@@ -129,6 +131,22 @@ void sql_set_pipeline(struct sql_slot *k, bool on)
 
 /* ---- Clients' statements --------------------------------------------------------------------- */
 
+const char *sql_first_word(const char *sql)
+{
+    for (;;) {
+        sql += strspn(sql, " \t\r\n\f;");
+        if (strncmp(sql, "--", 2) == 0) {
+            sql += strcspn(sql, "\n");
+        } else if (strncmp(sql, "/*", 2) == 0) {
+            const char *end = strstr(sql + 2, "*/");
+
+            sql = end != NULL ? end + 2 : "";
+        } else {
+            return sql;
+        }
+    }
+}
+
 static sqlite3_stmt *find_compiled(const struct sql_slot *k, const char *sql)
 {
     for (unsigned i = 0; i < SQL_COMPILED; i++) {
@@ -143,13 +161,17 @@ static sqlite3_stmt *find_compiled(const struct sql_slot *k, const char *sql)
 
 /* SQLite notices that its schema is old when a statement reads. Until then, some statements would
  * be refused or explained by the old one. A transaction that has not read yet must not begin to:
- * it could not wait for the write lock any more. */
+ * it could not wait for the write lock any more. And the end of a read would switch
+ * defer_foreign_keys off. */
 static int read_schema(struct sql_slot *k)
 {
     bool waits = !sqlite3_get_autocommit(k->db) &&
                  sqlite3_txn_state(k->db, "main") == SQLITE_TXN_NONE;
 
-    return waits ? SQLITE_OK : sql_exec(k, "SELECT 1 FROM sqlite_schema LIMIT 0");
+    if (waits || k->connection.guard.has_deferred) {
+        return SQLITE_OK;
+    }
+    return sql_exec(k, "SELECT 1 FROM sqlite_schema LIMIT 0");
 }
 
 static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s, const char **rest)
@@ -157,10 +179,16 @@ static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s,
     int rc = read_schema(k);
 
     k->connection.guard.kind = SQL_PLAIN;
+    k->connection.guard.pragma_writes = false;
     if (rc == SQLITE_OK) {
         rc = sql_extended(k, sqlite3_prepare_v2(k->db, sql, -1, &s->st, rest));
     }
     s->kind = k->connection.guard.kind;
+    s->writes = !sqlite3_stmt_readonly(s->st);
+    /* SQLite takes PRAGMA journal_mode for a write, and PRAGMA optimize for a read. */
+    if (strncasecmp(sql_first_word(sql), "PRAGMA", 6) == 0) {
+        s->writes = k->connection.guard.pragma_writes;
+    }
     return sql_note_error(k, rc);
 }
 
@@ -182,7 +210,8 @@ static int compile_with_lock(struct sql_slot *k, const char *sql, struct sql_sta
 static bool may_be_behind(const struct sql_slot *k, int rc)
 {
     return rc == SQLITE_ERROR && k->run.r->may_write && sql_class_of_slot(k->slot) >= SQL_WRITE &&
-           !k->run.r->continues && !k->run.has_committed && sqlite3_get_autocommit(k->db) &&
+           !k->run.r->has_key && !k->run.r->continues && !k->run.has_committed &&
+           sqlite3_get_autocommit(k->db) &&
            strstr(k->error.text, "no ") != NULL; /* "no such table", "has no column named" */
 }
 
@@ -194,6 +223,7 @@ int sql_compile(struct sql_slot *k, const char **sql, struct sql_statement *s)
     *s = (struct sql_statement){.st = find_compiled(k, text), .kind = SQL_PLAIN};
     if (s->st != NULL) {
         *sql += strlen(text);
+        s->writes = !sqlite3_stmt_readonly(s->st);
         return SQLITE_OK;
     }
     rc = compile(k, text, s, sql);
@@ -240,10 +270,15 @@ void sql_disconnect(struct sql_slot *k)
     memset(&k->connection, 0, sizeof k->connection);
 }
 
-int64_t sql_stream_changes(const struct sql_slot *k)
+static int64_t changes(const struct sql_slot *k)
 {
     return sqlite3_total_changes64(k->db) != k->stream.total_before ? sqlite3_changes64(k->db)
                                                                     : k->stream.changes;
+}
+
+static int64_t total_changes(const struct sql_slot *k)
+{
+    return k->stream.total + sqlite3_total_changes64(k->db) - k->stream.total_before;
 }
 
 /* SQLite's own two functions would count what earlier streams have done. */
@@ -251,22 +286,20 @@ static void on_changes(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     (void)n;
     (void)v;
-    sqlite3_result_int64(ctx, sql_stream_changes(sqlite3_user_data(ctx)));
+    sqlite3_result_int64(ctx, changes(sqlite3_user_data(ctx)));
 }
 
 static void on_total_changes(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
-    const struct sql_slot *k = sqlite3_user_data(ctx);
-
     (void)n;
     (void)v;
-    sqlite3_result_int64(ctx, sqlite3_total_changes64(k->db) - k->stream.total_before);
+    sqlite3_result_int64(ctx, total_changes(sqlite3_user_data(ctx)));
 }
 
 static int open_database(struct sql_slot *k, const char *path)
 {
     const int harmless = SQLITE_UTF8 | SQLITE_INNOCUOUS;
-    bool writes = k->run.r->may_write && sql_class_of_slot(k->slot) >= SQL_WRITE;
+    bool writes = k->run.r->may_write && !k->run.r->has_key && sql_class_of_slot(k->slot) >= SQL_WRITE;
     sqlite3 *db = NULL;
     int rc = sql_limits_open(
         path, &db, (writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) | SQLITE_OPEN_NOMUTEX);
@@ -284,6 +317,9 @@ static int open_database(struct sql_slot *k, const char *path)
     if (rc == SQLITE_OK) {
         rc = sqlite3_create_function(db, "total_changes", 0, harmless, k, on_total_changes, NULL,
                                      NULL);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sql_add_unistr(db);
     }
     return rc == SQLITE_OK ? sql_guard_on(&k->connection.guard, db) : rc;
 }
@@ -329,16 +365,46 @@ static int have_database(struct sql_slot *k)
 
 /* ---- Streams --------------------------------------------------------------------------------- */
 
-/* The baton of a stream that no slot has kept is "0.ROWID.CHANGES"; see hrana.h. */
+const char *sql_stream_baton(const struct sql_slot *k, const struct sql_answer *a, wire_str room)
+{
+    int n;
+
+    if (a->keep_ms != 0) {
+        return k->run.r->next_baton;
+    }
+    if (sql_stream_has_state(k)) {
+        return "ended"; /* it was given up, and the client must not go on without that state */
+    }
+    n = snprintf(room, sizeof(wire_str), "0.%lld.%" PRId64, sqlite3_last_insert_rowid(k->db), changes(k));
+    if (k->run.is_script) {
+        snprintf(room + n, sizeof(wire_str) - (size_t)n, ".%" PRId64 ".%u", total_changes(k),
+                 k->stream.wrote_on);
+    }
+    return room;
+}
+
+/* The number behind the point at *baton, which is moved on; 0 if there is none. */
+static int64_t next_number(const char **baton)
+{
+    char *end = NULL;
+    int64_t n = **baton == '.' ? strtoll(*baton + 1, &end, 10) : 0;
+
+    *baton = end != NULL ? end : "";
+    return n;
+}
+
 static void begin_stream(struct sql_slot *k)
 {
     const struct sql_request *r = k->run.r;
-    char *rest = NULL;
-    int64_t rowid = strncmp(r->baton, "0.", 2) == 0 ? strtoll(r->baton + 2, &rest, 10) : 0;
+    const char *baton = r->baton[0] == '0' ? r->baton + 1 : "";
+    int64_t rowid = next_number(&baton);
 
+    k->stream.changes = next_number(&baton);
+    k->stream.total = next_number(&baton) & (INT64_MAX / 2); /* so that no sum overflows */
+    k->stream.wrote_on = (uint32_t)next_number(&baton);
+    k->stream.is_past = r->has_key;
     k->stream.foreign_keys = r->op != SQL_QUERY;
     k->stream.total_before = sqlite3_total_changes64(k->db);
-    k->stream.changes = rest != NULL && *rest == '.' ? strtoll(rest + 1, NULL, 10) : 0;
     k->connection.guard.is_stream = r->op != SQL_QUERY || !k->run.closes;
     k->connection.guard.has_committed = false;
     sqlite3_set_last_insert_rowid(k->db, rowid);
@@ -349,6 +415,7 @@ int sql_connect(struct sql_slot *k)
 {
     const struct sql_request *r = k->run.r;
     int rc = r->continues ? SQLITE_OK : have_database(k);
+    bool linearizable;
 
     if (rc != SQLITE_OK) {
         return rc;
@@ -356,29 +423,48 @@ int sql_connect(struct sql_slot *k)
     if (!r->continues) {
         begin_stream(k);
     }
-    if (k->connection.linearizable != r->linearizable) {
-        k->connection.linearizable = r->linearizable;
-        sql_option(k, "flotilla_read", r->linearizable ? "linearizable" : "local");
+    if (!k->run.is_script) {
+        sql_drop_pending(k);
+    }
+    /* A script that has come from another node must see what it wrote there. */
+    linearizable = r->linearizable || (k->stream.wrote_on != 0 && k->stream.wrote_on != k->node);
+    if (k->connection.linearizable != linearizable) {
+        k->connection.linearizable = linearizable;
+        sql_option(k, "flotilla_read", linearizable ? "linearizable" : "local");
     }
     return SQLITE_OK;
 }
 
-bool sql_stream_has_state(const struct sql_slot *k)
+bool sql_stream_has_settings(const struct sql_slot *k)
 {
+    const struct sql_guard *g = &k->connection.guard;
     int foreign_keys = 0;
 
-    if (k->db == NULL) {
-        return false;
-    }
     sqlite3_db_config(k->db, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &foreign_keys);
-    return k->stream.in_transaction || json_object_size(k->stream.stored) > 0 ||
-           k->connection.guard.has_settings || (foreign_keys != 0) != k->stream.foreign_keys;
+    return g->has_settings || (g->has_deferred && k->run.is_script) ||
+           (foreign_keys != 0) != k->stream.foreign_keys;
+}
+
+bool sql_stream_has_state(const struct sql_slot *k)
+{
+    const struct sql_stream *s = &k->stream;
+
+    return k->db != NULL && (s->in_transaction || json_object_size(s->stored) > 0 ||
+                             s->cursor.st != NULL || s->text.len > 0 || sql_stream_has_settings(k));
+}
+
+void sql_drop_pending(struct sql_slot *k)
+{
+    sql_release(k, k->stream.cursor.st);
+    k->stream.cursor = (struct sql_cursor){0};
+    buf_close(&k->stream.text);
 }
 
 void sql_end_stream(struct sql_slot *k)
 {
     const struct sql_connection *c = &k->connection;
 
+    sql_drop_pending(k);
     json_decref(k->stream.stored);
     k->stream = (struct sql_stream){0};
     if (k->db == NULL) {

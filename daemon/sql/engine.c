@@ -170,6 +170,7 @@ static int commit(struct sql_slot *k, sqlite3_stmt *st)
     sqlite3_reset(st);
     if (wrote && !is_open(k)) {
         k->connection.guard.has_committed = true;
+        k->stream.wrote_on = k->node;
         rc = rc == FLOTILLA_SQLITE_UNKNOWN ? resolve(k) : rc;
         name_commit(k, rc == FLOTILLA_SQLITE_UNKNOWN);
     }
@@ -193,7 +194,7 @@ int sql_commit(struct sql_slot *k)
 }
 
 /* An interrupt can make ROLLBACK fail. Then nothing else may follow on this connection. */
-static void roll_back(struct sql_slot *k)
+void sql_roll_back(struct sql_slot *k)
 {
     watch(k, false);
     if (is_open(k) && sql_exec(k, "ROLLBACK") != SQLITE_OK && is_open(k)) {
@@ -228,7 +229,7 @@ static int may_write(struct sql_slot *k)
 {
     enum sql_class class = sql_class_of_slot(k->slot);
 
-    if (k->run.r->has_key) {
+    if (k->stream.is_past) {
         return sql_refuse(k, 400, "not_allowed", "",
                           "the past can only be read; to write to it, restore it under another name");
     }
@@ -246,17 +247,30 @@ static int may_write(struct sql_slot *k)
     return move_to(k, k->run.closes ? SQL_WRITE : SQL_STREAM);
 }
 
-/* Columns are asked for after the first step, which may compile the statement again. */
-static int print_rows(struct sql_slot *k, sqlite3_stmt *st, sql_printer *print, void *data)
+static int first_step(struct sql_slot *k, const struct sql_statement *s)
 {
+    if (s->st == k->stream.cursor.st) {
+        k->stream.cursor.st = NULL;
+        return SQLITE_ROW;
+    }
+    return s->instead != NULL ? s->instead(k, s->st) : sql_extended(k, sqlite3_step(s->st));
+}
+
+/* Columns are asked for after the first step, which may compile the statement again. */
+static int print_rows(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
+{
+    sqlite3_stmt *st = s->st;
     int64_t before = sqlite3_total_changes64(k->db);
-    int rc = sql_extended(k, sqlite3_step(st));
+    int rc = first_step(k, s);
 
     if (rc == SQLITE_ROW || rc == SQLITE_DONE) {
         print(k, st, SQL_NAMES, data);
     }
     for (enum sql_part part = SQL_FIRST_ROW; rc == SQLITE_ROW; part = SQL_NEXT_ROW) {
         print(k, st, part, data);
+        if (st == k->stream.cursor.st) {
+            return SQLITE_OK;
+        }
         rc = k->run.printed != FLO_OK || k->body.len > SQL_RESULT_MAX
                  ? sql_refuse_result(k)
                  : sql_extended(k, sqlite3_step(st));
@@ -270,18 +284,18 @@ static int print_rows(struct sql_slot *k, sqlite3_stmt *st, sql_printer *print, 
 
 /* A write outside a transaction gets one of ours. So its time with the lock is known, its COMMIT
  * is a step of its own, and it can share the lock even if it returns rows. */
-static int run_alone(struct sql_slot *k, sqlite3_stmt *st, sql_printer *print, void *data)
+static int run_alone(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
 {
     int rc = sql_begin(k);
 
-    rc = rc == SQLITE_OK ? print_rows(k, st, print, data) : rc;
+    rc = rc == SQLITE_OK ? print_rows(k, s, print, data) : rc;
     /* INSERT OR FAIL keeps the rows before the one that fails. */
     if (rc == SQLITE_OK || ((rc & 0xff) == SQLITE_CONSTRAINT && is_open(k) && !k->run.shares)) {
         int outcome = sql_commit(k);
 
         rc = outcome != SQLITE_OK ? outcome : rc;
     }
-    roll_back(k);
+    sql_roll_back(k);
     return rc;
 }
 
@@ -298,7 +312,7 @@ static int refuse_aborted(struct sql_slot *k, const struct sql_statement *s)
 
 static int run(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
 {
-    bool writes = !sqlite3_stmt_readonly(s->st), was_open = is_open(k);
+    bool writes = s->writes, was_open = is_open(k);
     int rc = s->kind != SQL_ROLLBACK && is_over(k) ? SQLITE_INTERRUPT
              : writes                             ? may_write(k)
                                                   : SQLITE_OK;
@@ -316,18 +330,32 @@ static int run(struct sql_slot *k, const struct sql_statement *s, sql_printer *p
         return commit(k, s->st);
     }
     if (writes && !was_open && s->kind != SQL_BEGIN) {
-        return run_alone(k, s->st, print, data);
+        return run_alone(k, s, print, data);
     }
     if (writes && was_open) {
         time_lock(k, true); /* it takes the lock somewhere within its first step */
     }
-    rc = print_rows(k, s->st, print, data);
+    rc = print_rows(k, s, print, data);
     return rc == SQLITE_OK && s->kind == SQL_ROLLBACK && k->run.shares ? SQLITE_BUSY_SNAPSHOT : rc;
+}
+
+/* Any other write, such as CREATE TABLE, leaves changes() as it was. */
+static bool sets_changes(const struct sql_statement *s)
+{
+    static const char *const words[] = {"INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"};
+    const char *word = sql_first_word(sqlite3_sql(s->st));
+
+    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
+        if (sqlite3_strnicmp(word, words[i], (int)strlen(words[i])) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 int sql_execute(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
 {
-    bool was_open = is_open(k), writes = !sqlite3_stmt_readonly(s->st);
+    bool was_open = is_open(k), writes = s->writes;
     int rc;
 
     k->run.changes = 0;
@@ -338,12 +366,12 @@ int sql_execute(struct sql_slot *k, const struct sql_statement *s, sql_printer *
     rc = run(k, s, print, data);
     /* A write whose rows were too many has been done, and must not be committed with the rest. */
     if (rc == SQLITE_INTERRUPT || (writes && k->error.status == 413)) {
-        roll_back(k);
+        sql_roll_back(k);
     }
     k->stream.in_transaction =
         is_open(k) || (was_open && rc != SQLITE_OK && rc != FLOTILLA_SQLITE_UNKNOWN &&
                        s->kind != SQL_COMMIT && s->kind != SQL_ROLLBACK);
-    if (writes && s->kind != SQL_BEGIN) {
+    if (writes && sets_changes(s)) {
         k->stream.changes = k->run.changes;
     }
     if (rc != SQLITE_OK) {

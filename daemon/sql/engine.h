@@ -36,6 +36,8 @@ struct sql_statement
 {
     sqlite3_stmt *st; /* NULL: there was none, only comments */
     enum sql_kind kind;
+    bool writes;
+    int (*instead)(struct sql_slot *k, sqlite3_stmt *st); /* runs st in its own way; or NULL */
 };
 
 /* ---- connection.c: the connection, and compiled statements ---- */
@@ -53,8 +55,16 @@ void sql_end_stream(struct sql_slot *k);
 /* Would the client lose something if the stream ended now? */
 bool sql_stream_has_state(const struct sql_slot *k);
 
-/* What changes() returns. */
-int64_t sql_stream_changes(const struct sql_slot *k);
+/* Has it temporary tables, or options that a PRAGMA has changed? */
+bool sql_stream_has_settings(const struct sql_slot *k);
+
+/* Forget its paused statement, and the pieces of its next one. */
+void sql_drop_pending(struct sql_slot *k);
+
+/* The baton for a client that always needs one. If the slot keeps the stream, that is the daemon's
+ * (service.h). Otherwise it is "0.ROWID.CHANGES", and for a script "….TOTAL.NODE": the connection's
+ * counters, and where it wrote. Such a stream never expires, and goes on in any slot of any node. */
+const char *sql_stream_baton(const struct sql_slot *k, const struct sql_answer *a, wire_str room);
 
 /* Set an option of the extension. Plain SQLite ignores it. */
 void sql_option(struct sql_slot *k, const char *name, const char *value);
@@ -74,6 +84,9 @@ int sql_exec(struct sql_slot *k, const char *sql);
 /* The first column of the first row; *found is false if there is none, or it is NULL. */
 int sql_ask_int(struct sql_slot *k, const char *sql, const char *arg, int64_t *value, bool *found);
 
+/* sql without the white space, semicolons and comments at its start. */
+const char *sql_first_word(const char *sql);
+
 /* The first statement of *sql, which is moved behind it. Give s->st back with sql_release. */
 int sql_compile(struct sql_slot *k, const char **sql, struct sql_statement *s);
 
@@ -92,8 +105,10 @@ bool sql_ends_attempt(const struct sql_slot *k, int rc);
 /* A transaction of our own, with the write lock if the slot is a writer's. */
 int sql_begin(struct sql_slot *k);
 int sql_commit(struct sql_slot *k);
+void sql_roll_back(struct sql_slot *k);
 
-/* Prints a statement's columns, which come first, or the row that it is at. */
+/* Prints a statement's columns, which come first, or the row that it is at. A printer pauses the
+ * statement by making it the stream's cursor; the next sql_execute goes on with the same row. */
 enum sql_part { SQL_NAMES, SQL_FIRST_ROW, SQL_NEXT_ROW };
 typedef void sql_printer(struct sql_slot *k, sqlite3_stmt *st, enum sql_part part, void *data);
 

@@ -39,6 +39,9 @@ static bool begins_to_write(const char *body, size_t n)
     const char *end = body + (n < LOOK_BYTES ? n : LOOK_BYTES);
     const char *p = value_of(body, end, "\"sql\"");
 
+    if (p == NULL && (p = value_of(body, end, "\"script\"")) != NULL && p < end) {
+        p++; /* the bracket */
+    }
     p = p != NULL && p < end ? skip_blanks(p + 1, end) : end;
     for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
         size_t length = strlen(words[i]);

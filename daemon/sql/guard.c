@@ -7,30 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
-/* Who may give a PRAGMA a value. */
-enum setter { NOBODY, ANYBODY, STREAMS };
-
-static const struct pragma
-{
-    const char *name;
-    enum setter setter;
-} pragmas[] = {
-    {"table_info", ANYBODY},         {"table_xinfo", ANYBODY},
-    {"table_list", ANYBODY},         {"index_list", ANYBODY},
-    {"index_info", ANYBODY},         {"index_xinfo", ANYBODY},
-    {"foreign_key_list", ANYBODY},   {"foreign_key_check", ANYBODY},
-    {"integrity_check", ANYBODY},    {"quick_check", ANYBODY},
-    {"user_version", ANYBODY},       {"application_id", ANYBODY},
-    {"defer_foreign_keys", ANYBODY}, {"foreign_keys", STREAMS},
-    {"legacy_alter_table", STREAMS}, {"recursive_triggers", STREAMS},
-    {"page_size", NOBODY},           {"page_count", NOBODY},
-    {"freelist_count", NOBODY},      {"encoding", NOBODY},
-    {"auto_vacuum", NOBODY},         {"journal_mode", NOBODY},
-    {"schema_version", NOBODY},      {"data_version", NOBODY},
-    {"collation_list", NOBODY},      {"function_list", NOBODY},
-    {"module_list", NOBODY},         {"pragma_list", NOBODY},
-    {"compile_options", NOBODY},
-};
+#include "daemon/sql/pragmas.h"
 
 /* flotilla_drop() and flotilla_resync() are an administrator's; flotilla_wait()
  * is not ended at the deadline; flotilla_at() reads other databases. */
@@ -47,35 +24,36 @@ static int refuse(struct sql_guard *g, const char *what, const char *name,
     return SQLITE_DENY;
 }
 
-/* SQLite's own dumps begin with PRAGMA foreign_keys=OFF, which it is. */
-static bool says_off(const char *name, const char *value)
-{
-    return strcasecmp(name, "foreign_keys") == 0 &&
-           (strcasecmp(value, "off") == 0 || strcasecmp(value, "0") == 0);
-}
-
-static bool may_set(struct sql_guard *g, const struct pragma *p, const char *value)
-{
-    if (p->setter == STREAMS && g->is_stream) {
-        /* The engine sees for itself whether foreign keys are on. */
-        g->has_settings = g->has_settings || strcmp(p->name, "foreign_keys") != 0;
-        return true;
-    }
-    g->has_deferred = g->has_deferred || strcmp(p->name, "defer_foreign_keys") == 0;
-    return p->setter == ANYBODY || says_off(p->name, value);
-}
-
 static int judge_pragma(struct sql_guard *g, const char *name, const char *value)
 {
     g->kind = SQL_ONCE;
-    for (size_t i = 0; i < sizeof pragmas / sizeof pragmas[0]; i++) {
-        if (strcasecmp(pragmas[i].name, name) == 0 &&
-            (value == NULL || may_set(g, &pragmas[i], value))) {
+    switch (sql_pragma_effect(name, value)) {
+        case PRAGMA_READS:
             return SQLITE_OK;
-        }
+        case PRAGMA_WRITES:
+            g->pragma_writes = true;
+            return SQLITE_OK;
+        case PRAGMA_SETS:
+            g->has_settings = true;
+            return SQLITE_OK;
+        case PRAGMA_DEFERS:
+            g->has_deferred = true;
+            return SQLITE_OK;
+        case PRAGMA_FOREIGN_KEYS: /* the engine sees for itself whether they are on */
+            if (g->is_stream || strcasecmp(value, "off") == 0 || strcmp(value, "0") == 0) {
+                return SQLITE_OK;
+            }
+            return refuse(g, "PRAGMA ", name,
+                          "cannot be set here, inside a transaction: use a script or a stream");
+        case PRAGMA_TUNES:
+            if (g->is_stream) {
+                return SQLITE_IGNORE;
+            }
+            break;
+        case PRAGMA_FORBIDDEN:
+            break;
     }
-    return refuse(g, "PRAGMA ", name,
-                  value != NULL ? "cannot be set here" : "is not allowed here");
+    return refuse(g, "PRAGMA ", name, value != NULL ? "cannot be set here" : "is not allowed here");
 }
 
 static int judge_function(struct sql_guard *g, const char *name)
@@ -98,6 +76,9 @@ static int judge(void *data, int action, const char *a, const char *b,
     struct sql_guard *g = data;
 
     (void)within;
+    if (g->observer != NULL) {
+        g->observer(g->observer_data, action, a, b, db);
+    }
     switch (action) {
         case SQLITE_ATTACH:
         case SQLITE_DETACH:
@@ -113,7 +94,7 @@ static int judge(void *data, int action, const char *a, const char *b,
             g->has_settings = g->has_settings || (db != NULL && strcmp(db, "temp") == 0);
             return SQLITE_OK;
         case SQLITE_PRAGMA:
-            return judge_pragma(g, a, b);
+            return g->trusts_pragma ? SQLITE_OK : judge_pragma(g, a, b);
         case SQLITE_FUNCTION:
             return judge_function(g, b);
         default:

@@ -3,7 +3,7 @@
  * does when it is compiled.
  *
  * Refused: other databases and files (ATTACH, VACUUM INTO, load_extension()),
- * PRAGMAs that are not listed in guard.c, and functions that give orders to
+ * PRAGMAs that pragmas.h forbids, and functions that give orders to
  * the cluster.
  * SQLite does not ask about every call: not about a column's DEFAULT, for one.
  * So these functions are also replaced, for the rest of the connection's life.
@@ -25,8 +25,13 @@ struct sql_guard
 {
     bool is_stream;     /* its statements may set options of the connection */
     bool has_committed; /* else flotilla_last_commit() is NULL: it would name another stream's */
+    bool trusts_pragma; /* the engine's own is being run */
+    /* Sees what SQLite asks, too; or NULL. */
+    void (*observer)(void *data, int action, const char *a, const char *b, const char *db);
+    void *observer_data;
 
     enum sql_kind kind; /* of the statement that is being compiled */
+    bool pragma_writes; /* that statement is a PRAGMA that writes to the database */
     bool has_settings; /* options or temporary tables, which last as long as the connection */
     bool has_deferred; /* defer_foreign_keys was set, and may still be on */
     char why[200];     /* what was refused last, and what to do instead; "": nothing */

@@ -78,23 +78,6 @@ static int text_of(struct sql_slot *k, const json_t *object, const char **sql)
     return SQLITE_OK;
 }
 
-/* Is there more than semicolons and comments? It is not compiled: a PRAGMA would take effect. */
-static bool has_statement(const char *sql)
-{
-    for (;;) {
-        sql += strspn(sql, " \t\r\n\f;");
-        if (strncmp(sql, "--", 2) == 0) {
-            sql += strcspn(sql, "\n");
-        } else if (strncmp(sql, "/*", 2) == 0) {
-            const char *end = strstr(sql + 2, "*/");
-
-            sql = end != NULL ? end + 2 : "";
-        } else {
-            return *sql != '\0';
-        }
-    }
-}
-
 /* Exactly one statement. s->st is to be released in any case. */
 static int compile_one(struct sql_slot *k, const json_t *object, struct sql_statement *s)
 {
@@ -106,7 +89,7 @@ static int compile_one(struct sql_slot *k, const json_t *object, struct sql_stat
     if (rc == SQLITE_OK && s->st == NULL) {
         return sql_refuse(k, 400, "sql_no_statement", "", "the text has no statement");
     }
-    if (rc == SQLITE_OK && has_statement(sql)) {
+    if (rc == SQLITE_OK && *sql_first_word(sql) != '\0') { /* compiling a PRAGMA would run it */
         return sql_refuse(k, 400, "sql_many_statements", "",
                           "the text has more than one statement; send them as a batch");
     }
@@ -158,7 +141,7 @@ static int run_statement(struct sql_slot *k, const json_t *stmt, struct result *
     rc = rc == SQLITE_OK ? hrana_bind(k, s.st, stmt) : rc;
     rc = rc == SQLITE_OK ? sql_execute(k, &s, print, r) : rc;
     if (rc == SQLITE_OK) {
-        if (!sqlite3_stmt_readonly(s.st) && s.kind != SQL_BEGIN) {
+        if (s.writes && s.kind != SQL_BEGIN) {
             snprintf(rowid, sizeof rowid, "\"%lld\"", sqlite3_last_insert_rowid(k->db));
         }
         snprintf(end, sizeof end, "%s,\"affected_row_count\":%" PRId64 ",\"last_insert_rowid\":%s}%s",
@@ -464,16 +447,11 @@ static int attempt_cursor(struct sql_slot *k, void *batch)
 static void put_baton(struct sql_slot *k, const struct sql_answer *a)
 {
     char baton[64] = "null", members[FIRST_LINE];
+    wire_str room;
     int n;
 
-    if (a->keep_ms != 0) {
-        snprintf(baton, sizeof baton, "\"%.60s\"", k->run.r->next_baton);
-    } else if (!k->run.closes && sql_stream_has_state(k)) {
-        /* It was given up. With null, the client would go on outside its transaction. */
-        snprintf(baton, sizeof baton, "\"ended\"");
-    } else if (!k->run.closes) {
-        snprintf(baton, sizeof baton, "\"0.%lld.%" PRId64 "\"", sqlite3_last_insert_rowid(k->db),
-                 sql_stream_changes(k));
+    if (!k->run.closes) {
+        snprintf(baton, sizeof baton, "\"%.60s\"", sql_stream_baton(k, a, room));
     }
     n = snprintf(members, sizeof members, "\"baton\":%s,\"base_url\":null}", baton);
     if (k->run.r->op == SQL_CURSOR) {

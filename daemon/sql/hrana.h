@@ -6,10 +6,7 @@
  * done, so their rows have the limit of any other answer. What is not of this form is refused before
  * anything runs.
  *
- * A stream that is not closed gets a baton. If the slot keeps it, that is the daemon's (service.h).
- * If there is nothing to keep, it is "0.ROWID.CHANGES": all that a client could still ask of the
- * connection, by last_insert_rowid() and changes(). Such a stream never expires, and goes on in any
- * slot of any node. */
+ * A stream that is not closed gets a baton; see sql_stream_baton. */
 #ifndef FLOTILLA_HRANA_H
 #define FLOTILLA_HRANA_H
 

@@ -1,12 +1,12 @@
 /* POST /_db/NAME/sql; see query.h. */
 #include "daemon/sql/query.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
 #include "daemon/sql/engine.h"
+#include "daemon/sql/result.h"
+#include "daemon/sql/script.h"
 #include "daemon/sql/value.h"
 
 /* What was asked; borrowed from the parsed body. */
@@ -59,26 +59,10 @@ static int bind(struct sql_slot *k, struct query *q, sqlite3_stmt *st)
     return SQLITE_OK;
 }
 
-static void print(struct sql_slot *k, sqlite3_stmt *st, enum sql_part part, void *data)
-{
-    (void)data;
-    sql_put(k, part == SQL_NAMES ? "{\"columns\":[" : part == SQL_FIRST_ROW ? "[" : ",[");
-    for (int i = 0; i < sqlite3_column_count(st); i++) {
-        const char *name = part == SQL_NAMES ? sqlite3_column_name(st, i) : NULL;
-
-        sql_put(k, i > 0 ? "," : "");
-        sql_printed(k, part != SQL_NAMES ? sql_value_put(&k->body, st, i)
-                       : name != NULL   ? sql_text_put(&k->body, name, strlen(name))
-                                        : FLO_NOMEM);
-    }
-    sql_put(k, part == SQL_NAMES ? "],\"rows\":[" : "]");
-}
-
 static int run_statement(struct sql_slot *k, struct query *q, const struct sql_statement *s)
 {
     static const char *const words[] = {
         [SQL_BEGIN] = "BEGIN", [SQL_COMMIT] = "COMMIT", [SQL_ROLLBACK] = "ROLLBACK"};
-    char end[64] = "]}";
     int rc;
 
     if (k->run.closes && s->kind >= SQL_BEGIN && s->kind <= SQL_ROLLBACK) {
@@ -88,15 +72,7 @@ static int run_statement(struct sql_slot *k, struct query *q, const struct sql_s
                           words[s->kind]);
     }
     rc = bind(k, q, s->st);
-    rc = rc == SQLITE_OK ? sql_execute(k, s, print, NULL) : rc;
-    if (!sqlite3_stmt_readonly(s->st) && s->kind != SQL_BEGIN) {
-        snprintf(end, sizeof end, "],\"changes\":%" PRId64 "}", k->run.changes);
-    }
-    sql_put(k, end);
-    if (rc == SQLITE_OK && (k->run.printed != FLO_OK || k->body.len > SQL_RESULT_MAX)) {
-        rc = sql_refuse_result(k);
-    }
-    return rc;
+    return rc == SQLITE_OK ? sql_result(k, s, false) : rc;
 }
 
 static int attempt(struct sql_slot *k, void *data)
@@ -144,7 +120,6 @@ static void print_end(struct sql_slot *k, const struct sql_answer *a)
     struct wire_blob key = k->run.r->key;
     const uint8_t *moment = k->run.r->has_key ? memchr(key.data, ' ', key.len) : NULL;
 
-    sql_put(k, "]");
     if (k->run.commit[0] != '\0') {
         sql_put(k, ",\"commit\":\"");
         sql_put(k, k->run.commit);
@@ -154,16 +129,15 @@ static void print_end(struct sql_slot *k, const struct sql_answer *a)
         sql_put(k, ",");
         sql_printed(k, buf_append(&k->body, moment + 1, (size_t)(key.data + key.len - moment - 1)));
     }
-    if (!k->run.closes) {
+    if (!k->run.closes && !k->run.is_script) {
         sql_put(k, ",");
         print_stream(k, a);
     }
     sql_put(k, "}\n");
 }
 
-void sql_query(struct sql_slot *k, struct sql_answer *a)
+static int run_text(struct sql_slot *k, const json_t *body, struct sql_answer *a)
 {
-    json_t *body = sql_parse(k, 0);
     struct query q;
     int rc = body != NULL ? get_members(k, body, &q) : SQLITE_ERROR;
 
@@ -176,12 +150,23 @@ void sql_query(struct sql_slot *k, struct sql_answer *a)
         a->keep_ms = 0;
     }
     if (rc == SQLITE_OK) {
-        a->status = 200;
-        print_end(k, a);
+        sql_put(k, "]");
     } else if (a->keep_ms != 0) {
         sql_put(k, "{");
         print_stream(k, a);
         sql_put(k, "}");
+    }
+    return rc;
+}
+
+void sql_query(struct sql_slot *k, struct sql_answer *a)
+{
+    json_t *body = sql_parse(k, 0);
+    bool is_script = json_object_get(body, "sql") == NULL && json_is_array(json_object_get(body, "script"));
+
+    if ((is_script ? sql_script(k, body, a) : run_text(k, body, a)) == SQLITE_OK) {
+        a->status = 200;
+        print_end(k, a);
     }
     json_decref(body);
 }

@@ -3,6 +3,7 @@
  *
  * Without a member "baton" all statements are one transaction: all of it is done, or nothing. With
  * one they are part of a stream, and run as they would in the sqlite3 shell, until one fails.
+ * script.h has a third form.
  *
  * A request with a key reads a moment of the past. The key is the name of a file in
  * MOMENTS_DIRECTORY, a blank, and a member for the answer that says which moment it is. */

@@ -52,6 +52,16 @@ struct sql_stream
     int64_t lock_end;     /* when its time with the write lock is over; 0: never */
     int64_t total_before; /* sqlite3_total_changes() when it began */
     int64_t changes;      /* for changes(), until that number has moved */
+    int64_t total;        /* total_changes() when it began */
+    uint32_t wrote_on;    /* the node on which a script committed last; 0: none */
+    bool is_past;         /* it reads a moment of the past */
+    struct buf text;      /* the pieces of a statement that have come so far */
+    struct sql_cursor
+    {
+        sqlite3_stmt *st; /* paused at a row that is not wholly printed; NULL: none */
+        int column;       /* where that row goes on */
+        size_t offset;
+    } cursor;
     json_t *stored;       /* texts of statements, by their ids; or NULL */
 };
 
@@ -62,6 +72,7 @@ struct sql_run
     int64_t deadline;
     int64_t end;        /* of its statements: the deadline, or the stream's lock_end */
     bool closes;        /* the stream ends with it */
+    bool is_script;     /* see script.h */
     bool may_share;     /* its first write transaction may be pipelined */
     bool shares;        /* the transaction is, so what it reads must not be told yet */
     bool has_committed; /* or may have: the request cannot be run again */

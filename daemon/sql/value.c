@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
+#include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -108,29 +109,42 @@ int sql_value_put(struct buf *out, sqlite3_stmt *st, int i)
     }
 }
 
+int sql_part_put(struct buf *out, sqlite3_stmt *st, int i, size_t offset, size_t n)
+{
+    bool is_text = sqlite3_column_type(st, i) == SQLITE_TEXT;
+    const uint8_t *p = is_text ? sqlite3_column_text(st, i) : sqlite3_column_blob(st, i);
+
+    return p != NULL ? put_bytes(out, is_text ? "text" : "blob", p + offset, n) : FLO_NOMEM;
+}
+
 /* ---- From JSON ----------------------------------------------------------- */
 
-static int digit(char c)
+int sql_text_get(struct buf *out, const json_t *v)
 {
-    return c >= '0' && c <= '9'   ? c - '0'
-           : c >= 'a' && c <= 'f' ? c - 'a' + 10
-           : c >= 'A' && c <= 'F' ? c - 'A' + 10
-                                  : -1;
+    const json_t *hex = json_object_get(v, "text");
+    size_t n = json_string_length(hex);
+    int rc;
+
+    if (json_is_string(v)) {
+        return buf_append(out, json_string_value(v), json_string_length(v));
+    }
+    rc = n >= 2 ? buf_reserve(out, n / 2) : FLO_INVALID;
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    if (sodium_hex2bin(out->data + out->len, n / 2, json_string_value(hex), n, NULL, NULL, NULL) != 0) {
+        return FLO_INVALID;
+    }
+    out->len += n / 2;
+    return FLO_OK;
 }
 
 static bool bind_bytes(sqlite3_stmt *st, int i, const char *hex, bool is_text)
 {
     size_t n = strlen(hex);
     uint8_t *p = malloc(n / 2 + 1);
-    bool ok = p != NULL && n % 2 == 0;
 
-    for (size_t at = 0; ok && at < n; at += 2) {
-        int high = digit(hex[at]), low = digit(hex[at + 1]);
-
-        ok = high >= 0 && low >= 0;
-        p[at / 2] = ok ? (uint8_t)(high << 4 | low) : 0;
-    }
-    if (!ok) {
+    if (p == NULL || sodium_hex2bin(p, n / 2, hex, n, NULL, NULL, NULL) != 0) {
         free(p);
         return false;
     }

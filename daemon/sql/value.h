@@ -18,6 +18,12 @@
 /* Append column i of the row that st is at. FLO_TOOBIG, FLO_NOMEM. */
 int sql_value_put(struct buf *out, sqlite3_stmt *st, int i);
 
+/* The same for n bytes of a text or blob, always as digits. */
+int sql_part_put(struct buf *out, sqlite3_stmt *st, int i, size_t offset, size_t n);
+
+/* Append the bytes of the TEXT v. FLO_INVALID: v is something else. */
+int sql_text_get(struct buf *out, const json_t *v);
+
 /* Append text as a JSON string. FLO_INVALID: it is no UTF-8, and nothing was appended. */
 int sql_string_put(struct buf *out, const char *text, size_t n);
 

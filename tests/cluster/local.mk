@@ -51,6 +51,8 @@ CLUSTER_TESTS = \
     tests/cluster/test_sync.py \
     tests/cluster/test_group.py \
     tests/cluster/test_prompt.py \
+    tests/cluster/test_scripts.py \
+    tests/cluster/test_sheets.py \
     tests/cluster/test_replaced_closed.py \
     tests/cluster/test_file_ops_random.py \
     tests/cluster/test_golden.py \

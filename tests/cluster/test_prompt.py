@@ -78,9 +78,7 @@ class Prompt:
 
 
 class Relay(http.server.BaseHTTPRequestHandler):
-    """Stands before a node and keeps the requests. With server.old it drops the baton and garbles
-    ?stream, so that the node answers as one of a release without streams does. It refuses the next
-    server.overloaded requests itself."""
+    """Stands before a node and keeps the requests. It refuses the next server.overloaded ones itself."""
 
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -88,15 +86,13 @@ class Relay(http.server.BaseHTTPRequestHandler):
             self.server.overloaded -= 1
             self.reply(503, b'{"error": {"code": "overloaded", "message": "too many wait"}}')
             return
-        sent = {k: v for k, v in body.items() if k != "baton" or not self.server.old}
-        path = self.path.replace("&stream", "&unknown") if self.server.old else self.path
         try:
-            answer = urllib.request.urlopen(self.server.node + path, json.dumps(sent).encode(),
+            answer = urllib.request.urlopen(self.server.node + self.path, json.dumps(body).encode(),
                                             timeout=LIMIT)
         except urllib.error.HTTPError as e:
             answer = e
         with answer:
-            text = answer.read().replace(b'"unknown"', b'"stream"')
+            text = answer.read()
         self.server.bodies.append(body)
         self.reply(answer.status, text)
 
@@ -122,11 +118,11 @@ class PromptTest(SqlTest):
     def command(self, *arguments):
         return [str(harness.CLI), "sql", self.database, *self.where, *arguments]
 
-    def relay(self, old=False):
+    def relay(self):
         """Commands go through it from now on."""
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay)
         server.node = f"http://127.0.0.1:{self.cluster[1].http_port}"
-        server.old, server.overloaded, server.bodies = old, 0, []
+        server.overloaded, server.bodies = 0, []
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
@@ -226,10 +222,10 @@ class TestInput(PromptTest):
         self.database = "none"
         self.assertIn("no such database", self.run_sql("SELECT 1", code=REFUSED))
 
-    def test_a_small_transaction_is_one_request_without_a_stream(self):
+    def test_a_small_transaction_is_one_request(self):
         relay = self.relay()
         self.run_sql(".read " + self.file("a.sql", f"BEGIN;\n{inserts(1, 100, 10)}COMMIT;\n"))
-        self.assertEqual([list(body) for body in relay.bodies], [["sql"]])
+        self.assertEqual(len(relay.bodies), 1)
         self.assertEqual(len(self.ids()), 100)
 
     def test_a_transaction_beyond_a_request_is_whole_or_not_there(self):
@@ -259,13 +255,6 @@ class TestInput(PromptTest):
         self.assertEqual((relay.bodies[-1]["close"], status, answer["error"]["code"]),
                          (True, 400, "baton_reused"))
 
-    def test_a_slow_pipe_that_only_writes_holds_no_lock(self):
-        relay, pipe = self.relay(), self.pipe()
-        self.answer(pipe, f"SELECT 1; BEGIN; {inserts(1, 1, 1)}")
-        time.sleep(0.8)  # longer than the pause after which a SELECT is sent
-        self.assertEqual(pipe.communicate(b"COMMIT;", LIMIT)[1], b"")
-        self.assertEqual(([list(body) for body in relay.bodies], self.ids()), ([["sql"]] * 2, [1]))
-
     def test_a_pipe_whose_stream_ends_runs_nothing_more(self):
         pipe = self.pipe()
         self.assertEqual(self.answer(pipe, f"BEGIN; {inserts(1, 1, 1)} SELECT id FROM t;\n"),
@@ -281,22 +270,6 @@ class TestInput(PromptTest):
         relay.overloaded = 2
         self.assertEqual(pipe.communicate(inserts(2, 1, 1).encode() + b"COMMIT;\n", LIMIT)[1], b"")
         self.assertEqual((relay.overloaded, self.ids()), (0, [1, 2]))
-
-    def test_an_older_node_gets_transactions_in_one_piece(self):
-        relay = self.relay(old=True)
-        self.run_sql(text="BEGIN;\n" + inserts(1, 20, 100000) + "COMMIT;\n")
-        self.assertIn("4 MiB", self.run_sql(text="BEGIN;\n" + inserts(21, 50, 10**5), code=REFUSED))
-        self.assertIn("newer", self.run_sql(f".import {self.file('a.csv', '0,1')} t", code=REFUSED))
-        p = self.prompt()
-        self.assertIn("older release", p.enter("BEGIN;", "BEGIN> "))
-        p.enter("DELETE FROM t WHERE id > 1;", "BEGIN> ")
-        self.assertEqual(len(self.ids()), 20)
-        self.assertEqual(p.enter("COMMIT;"), "19 rows changed\n")
-        relay.old = False
-        p.enter("BEGIN;", "BEGIN> ")
-        relay.old = True
-        self.assertIn("older release", p.enter("DELETE FROM t;", "rolled back> "))
-        self.assertEqual(self.ids(), [1])
 
     # ---- Commands
 
@@ -336,7 +309,7 @@ class TestInput(PromptTest):
                 ".read 'a": "quote", f".read {self.files}/none": "No such file",
                 "\\d none": ".tables",
                 f".read {self.files}": "directory", ".import --skip x a t": "usage",
-                ".read /dev/zero": "4 MiB", ".tables" + " a" * 20: "words"}.items():
+                ".read /dev/zero": "96 MiB", ".tables" + " a" * 20: "words"}.items():
             self.assertIn(told, self.run_sql(command, code=REFUSED))
         self.run_sql(text=f".nonsense\n{inserts(1, 1, 1)}", code=REFUSED)
         for command in ("exit", "QUIT;", "\\q", ".quit", ".exit"):
@@ -349,7 +322,7 @@ class TestInput(PromptTest):
     def test_files_read_files_but_not_for_ever(self):
         inner = self.file("inner.sql", inserts(1, 1, 1) + "\nSELECT nonsense;\n" + inserts(2, 1, 1))
         told = self.run_sql(f".read {self.file('outer.sql', f'.read {inner}')}", code=REFUSED)
-        self.assertRegex(told, r"no such column.*\n.*inner.sql:3: .*\n.*outer.sql:1: ")
+        self.assertRegex(told, r"inner.sql:3: no such column.*\n.*outer.sql:1: ")
         self.assertEqual(self.ids(), [1])
         loop = f".read {self.files}/loop.sql"
         self.file("loop.sql", loop)
@@ -368,13 +341,13 @@ class TestInput(PromptTest):
                 csv.writer(f, lineterminator=rng.choice(["\n", "\r\n"]),
                            quoting=rng.choice([csv.QUOTE_ALL, csv.QUOTE_MINIMAL])).writerows(
                     [["a", 'b "c', ""], ["select", "é", "d\ne"]] +
-                    [rng.choices(values, k=3) for _ in range(30)])
+                    [rng.sample(values, 3) for _ in range(30)])
             if i % 2:
                 table = f"CREATE TABLE u{i}(a INTEGER, b REAL, c)"
                 self.run_sql(table)
                 shell(oracle, table)
             command = f".import --csv --skip {i // 4} {shlex.quote(str(path))} u{i}"
-            self.assertEqual(self.run_sql(command), "")
+            self.assertEqual(self.run_sql(command + " --encoding binary"), "")
             shell(oracle, command)
             for sql in (f"SELECT * FROM u{i}", f"PRAGMA table_info(u{i})"):
                 self.assertEqual(self.rows(sql), self.rows(sql, oracle))
@@ -386,7 +359,7 @@ class TestInput(PromptTest):
                 ("t", '1,2\n3,"4\n5,6\n', ":2: a quote is not closed"),
                 ("t", '1,"a"b', ":1: a quote"),
                 ("t", "1,a\n2,b\n3,c\n2,d\n1,e\n", ":4: UNIQUE"), ("t", "x,a", ":1: datatype"),
-                ("new", "", ":1: a new table"), ("new", "a,a\n1,2\n", ":1: duplicate column"),
+                ("new", "", ":1: a new table"),
                 ("t", "1,2\n3," + "x" * 2 ** 20, ":2: a row may"),
                 ("new", "," * 2000, "2000 fields")):
             self.assertIn(told, self.run_sql(f".import {self.file('a.csv', content)} {table}",
@@ -461,13 +434,23 @@ class TestPrompt(PromptTest):
                       "BEGIN; INSERT INTO t VALUES (1, 1);\n"
                       "INSERT OR ROLLBACK INTO t VALUES (1, 1);\n"):
             p.type(start + rest)
-            self.assertIn("rolled back", p.wait("\nthe end\n"))
+            self.assertRegex(p.wait("\nthe end\n"), "rolled (this transaction )?back")
             p.wait(p.first)
             self.assertEqual(self.ids(), [], start)
         failing = self.file("b.sql", f"BEGIN;\n{inserts(6, 1, 1)}.tables\nSELECT no;\n.tables")
         self.assertIn("rolled back", p.enter(f".read {failing}"))
         p.enter("INSERT INTO t VALUES (7, 7);")
         self.assertEqual(self.ids(), [7])
+
+    def test_a_prompt_is_one_connection_and_ends_with_it(self):
+        p = self.prompt()
+        p.enter("INSERT INTO t VALUES (41, 0);")
+        p.enter("INSERT INTO t VALUES (last_insert_rowid() + 1, 0);")
+        p.enter("CREATE TEMP TABLE t(id);")
+        self.end_streams()
+        p.type("SELECT 1;\nROLLBACK;\nDELETE FROM t;\n")
+        p.wait("lost with its temporary tables")
+        self.assertEqual((p.process.wait(LIMIT), self.ids()), (REFUSED, [41, 42]))
 
     def test_time_passes(self):
         """All that needs seconds, side by side: streams outlive the node's 5 s while a prompt and a
@@ -495,7 +478,7 @@ class TestPrompt(PromptTest):
         self.assertEqual(slow.wait(slow.first).count("no answer"), 0)
         self.assertEqual(slow.enter("SELECT 1 AS n;"), "n\n1\n")
         self.assertNotIn("no answer", unseen.communicate(timeout=LIMIT)[1])
-        wait_for("signs of life", lambda: [b["sql"] for b in relay.bodies].count("") >= 3, 20)
+        wait_for("signs of life", lambda: [b.get("script") for b in relay.bodies].count([]) >= 3, 20)
         self.assertEqual(pipe.communicate(b"COMMIT;", LIMIT)[1], b"")
         self.assertEqual(self.ids(), [2])
         self.database = database

@@ -120,6 +120,38 @@ class TestFromTheThird(TestFromTheSecond):
     commit = THIRD
 
 
+class TestScriptsOnTheSecond(ReleasedTest):
+    commit = SECOND
+
+    def script(self, program, text):
+        done = subprocess.run([program, "sql", self.database, "--dir", self.cluster.dir, "-o", "csv"],
+                              input=text, capture_output=True, text=True, timeout=60 * harness.SLOWNESS,
+                              env=harness.child_environment())
+        return done.returncode, done.stdout + done.stderr
+
+    def test_each_command_runs_scripts_on_the_other_nodes_or_says_why_not(self):
+        self.client(1).sql("CREATE TABLE t(id INTEGER PRIMARY KEY)")
+        self.cluster.wait_converged(self.database)
+        both = "INSERT INTO t VALUES (41); INSERT INTO t VALUES (last_insert_rowid() + 1);"
+        whole = f"PRAGMA foreign_keys=OFF; DELETE FROM t; BEGIN; {both} COMMIT; SELECT id FROM t;"
+        self.assertEqual(self.script(harness.CLI, whole), (0, "id\n41\n42\n"))
+        self.assertEqual(self.script(harness.CLI, "BEGIN; DELETE FROM t; nonsense; COMMIT;")[0], 1)
+        self.script(harness.CLI, "BEGIN; CREATE TEMP TABLE t(x); COMMIT; DELETE FROM t;")
+        self.assertEqual(self.script(harness.CLI, "SELECT id FROM t;"), (0, "id\n41\n42\n"))
+        self.assertIn("older release", self.script(harness.CLI, f"DELETE FROM t; {both}")[1])
+        if self.commit != SECOND:
+            (self.cluster.base / "a.csv").write_text("a\n1\n")
+            self.assertEqual(self.script(harness.CLI, f".import {self.cluster.base}/a.csv u\nSELECT * FROM u"),
+                             (0, "a\n1\n"))
+        for node in self.cluster:
+            self.change(node, harness.DAEMON)
+        self.assertEqual(self.script(released(self.commit) / "cli" / "flotilla", whole), (0, "id\n41\n42\n"))
+
+
+class TestScriptsOnTheThird(TestScriptsOnTheSecond):
+    commit = THIRD
+
+
 class TestPastOfTheThird(ArchiveTest, ReleasedTest):
     commit = THIRD
 

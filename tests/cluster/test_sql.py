@@ -170,7 +170,9 @@ class TestAnswers(SqlTest):
 
     def test_a_result_that_is_too_large_is_an_error(self):
         self.make()
-        self.assertIn("7 MiB", self.run_sql("DELETE FROM t; SELECT hex(zeroblob(4000000))", code=REFUSED))
+        status, answer = self.ask(1, {"sql": "DELETE FROM t; SELECT hex(zeroblob(4000000))"})
+        self.assertEqual(status, 413)
+        self.assertIn("7 MiB", answer["error"]["message"])
 
     def test_linearizable(self):
         """What one node has acknowledged, any other one shows."""

@@ -11,6 +11,8 @@
 
 #define CUTS_MAX 64 /* for each field */
 
+static struct csv_form form;
+
 /* Each beginning is a copy, so that the sanitizer sees a read beyond it. */
 static void check_beginnings(const char *p, size_t n, enum csv_result whole, struct csv_field f)
 {
@@ -21,7 +23,7 @@ static void check_beginnings(const char *p, size_t n, enum csv_result whole, str
 
         REQUIRE(copy != NULL);
         memcpy(copy, p, cut);
-        result = csv_field(copy, cut, false, &g);
+        result = csv_field(form, copy, cut, false, &g);
         REQUIRE(result == CSV_PARTIAL || result == whole);
         REQUIRE(result != CSV_FIELD ||
                 (g.n == f.n && g.consumed == f.consumed && g.last == f.last));
@@ -44,7 +46,7 @@ static void check_round_trip(const char *p, size_t n)
         text[length++] = p[i];
     }
     text[length++] = '"';
-    REQUIRE(csv_field(text, length, true, &f) == CSV_FIELD && f.last && f.consumed == length);
+    REQUIRE(csv_field(form, text, length, true, &f) == CSV_FIELD && f.last && f.consumed == length);
     REQUIRE(csv_value(&f, value) == n && (n == 0 || memcmp(value, p, n) == 0));
     free(value);
     free(text);
@@ -54,10 +56,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     const char *p = (const char *)data;
 
+    form = (struct csv_form){0};
+    REQUIRE(csv_guess(&form, p, n, true, n % 4) != ',' && form.separator != 0 && form.row_end != 0);
     check_round_trip(p, n);
     while (n > 0) {
         struct csv_field f = {0};
-        enum csv_result result = csv_field(p, n, true, &f);
+        enum csv_result result = csv_field(form, p, n, true, &f);
 
         REQUIRE(result != CSV_PARTIAL);
         check_beginnings(p, n, result, f);

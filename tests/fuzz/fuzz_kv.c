@@ -197,7 +197,7 @@ static void check_sql(enum sql_op op, const uint8_t *p, size_t n)
     }
     sql_job_glance(&job);
     job.request.body = (struct wire_blob){p, (uint32_t)n};
-    sql_slot_init(&k, any, 1, op == SQL_QUERY ? 0 : SQL_SLOTS - 1, &stopping);
+    sql_slot_init(&k, any, 1, op == SQL_QUERY && job.request.baton[0] == 0 ? 0 : SQL_SLOTS - 1, &stopping);
     sql_slot_run(&k, &job.request, &a);
     if (a.status == 200) {
         check_answer(&job.request, a.body);

@@ -14,6 +14,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_message \
     tests/fuzz/fuzz_parcel \
     tests/fuzz/fuzz_posfile \
+    tests/fuzz/fuzz_script \
     tests/fuzz/fuzz_secure \
     tests/fuzz/fuzz_session \
     tests/fuzz/fuzz_name \
@@ -24,6 +25,8 @@ check_PROGRAMS += $(FUZZ_TARGETS)
 
 REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
+FUZZ_PROMPT = cli/text.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
+    cli/sql/text.c
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
@@ -38,6 +41,7 @@ tests_fuzz_fuzz_parcel_SOURCES = tests/fuzz/fuzz_parcel.c $(REPLAY) \
     $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_posfile_SOURCES = tests/fuzz/fuzz_posfile.c $(REPLAY) \
     $(FUZZ_FIXTURE)
+tests_fuzz_fuzz_script_SOURCES = tests/fuzz/fuzz_script.c $(FUZZ_PROMPT) $(REPLAY)
 tests_fuzz_fuzz_secure_SOURCES = tests/fuzz/fuzz_secure.c $(REPLAY)
 tests_fuzz_fuzz_session_SOURCES = tests/fuzz/fuzz_session.c $(REPLAY)
 tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(REPLAY)
@@ -53,7 +57,7 @@ FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) \
     $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
-    cli/sql/csv.c tests/fuzz/fixture.c)
+    $(FUZZ_PROMPT) tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
 	@mkdir -p $(@D)

@@ -602,7 +602,7 @@ static void test_refused_sql(void **state)
         "DETACH main", "SELECT load_extension('x')", "PRAGMA journal_mode = delete", "PRAGMA wal_checkpoint",
         "PRAGMA locking_mode = exclusive", "PRAGMA writable_schema = 1", "PRAGMA query_only = 0",
         "PRAGMA temp_store_directory = '/tmp'", "PRAGMA hard_heap_limit = 0",
-        "PRAGMA foreign_keys = on", "PRAGMA database_list", "SELECT * FROM pragma_database_list",
+        "PRAGMA foreign_keys = on", "PRAGMA schema_version = 1",
         "PRAGMA temp_store = memory", "PRAGMA flotilla_buffer_size = 1", "SELECT flotilla_drop('x')"};
 
     (void)state;

@@ -1,0 +1,165 @@
+/* The statements of a dump that a node does not take as they are.
+ *
+ * sqlite3's .dump switches on writable_schema, which no client of a node may do, and relies on the
+ * SQLite that wrote it. Each such statement is replaced by ordinary ones with the same effect. */
+#include <ctype.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <sqlite3.h>
+
+#include "cli/sql/sql.h"
+
+static const char *const opening[] = {"PRAGMA foreign_keys=OFF;", "BEGIN TRANSACTION;"};
+
+static bool matches(const char *statement, const char *pattern)
+{
+    return sqlite3_strglob(pattern, statement) == 0;
+}
+
+bool sql_load_is_dump(const struct sql_load *l)
+{
+    return l->opening == COUNT(opening);
+}
+
+void sql_load_notice(struct sql_load *l, const char *statement)
+{
+    if (!sql_load_is_dump(l)) {
+        l->opening = strcmp(statement, opening[l->opening]) == 0 ? l->opening + 1
+                                                                 : strcmp(statement, opening[0]) == 0;
+    } else if (sql_verb(statement) == VERB_COMMIT || sql_verb(statement) == VERB_ROLLBACK) {
+        l->opening = 0;
+    }
+}
+
+/* ---- Virtual tables -------------------------------------------------------------------------- */
+
+/* The value of the last string in text, as JSON; NULL: it is not UTF-8. */
+static json_t *last_string(const char *text)
+{
+    char *value = must(malloc(strlen(text) + 1));
+    bool inside = false;
+    size_t n = 0;
+    json_t *v;
+
+    for (const char *p = text; *p != '\0'; p++) {
+        if (*p == '\'' && !(inside && p[1] == '\'')) {
+            inside = !inside;
+            n = inside ? 0 : n;
+        } else if (inside) {
+            value[n++] = *p;
+            p += *p == '\'';
+        }
+    }
+    v = json_stringn(value, n);
+    free(value);
+    return v;
+}
+
+/* Its shadow tables may come before or after it, so it is created at the dump's end. */
+static bool put_off(struct sql_load *l, const char *statement, unsigned long long line)
+{
+    if (l->virtual_tables == NULL) {
+        l->virtual_tables = must(json_array());
+    }
+    return json_array_append_new(l->virtual_tables,
+                                 json_pack("[o, I]", last_string(statement), (json_int_t)line)) == 0;
+}
+
+static void add_virtual_tables(struct sql_load *l, struct sql_batch *b)
+{
+    json_t *table;
+    size_t i;
+
+    json_array_foreach(l->virtual_tables, i, table) {
+        json_t *step = must(json_pack("{s:O}", "adopt", json_array_get(table, 0)));
+
+        sql_batch_add_step(b, step, json_dumpb(step, NULL, 0, 0) + 1,
+                           (unsigned long long)json_integer_value(json_array_get(table, 1)));
+    }
+    json_decref(l->virtual_tables);
+    l->virtual_tables = NULL;
+}
+
+/* ---- Rows ------------------------------------------------------------------------------------ */
+
+/* The length of the real number that is a whole value at p, or 0. */
+static size_t real_at(const char *p, double *v)
+{
+    const char *digits = p + (*p == '-');
+    char *end;
+
+    if (!sql_is(digits, "Inf") && !(isdigit((unsigned char)*digits) && digits[strspn(digits, "0123456789")] == '.')) {
+        return 0;
+    }
+    *v = strtod(p, &end);
+    return *end == ',' || *end == ')' ? (size_t)(end - p) : 0;
+}
+
+/* New shells write the fewest digits that name a number, which an older SQLite may round to its
+ * neighbour. Some write infinity as Inf, which no SQLite reads. */
+static void add_row(struct sql_batch *b, const char *statement, unsigned long long line)
+{
+    const char *copied = statement;
+    bool in_values = false;
+    struct buf text;
+
+    buf_init(&text, SIZE_MAX);
+    for (const char *p = statement; *p != '\0';) {
+        const char *behind = sql_skip_quoted(p);
+        double v;
+        size_t n = in_values && (*p == '(' || *p == ',') ? real_at(p + 1, &v) : 0;
+
+        if (n > 0) {
+            char *exact = sql_exact_real(v);
+
+            sql_append(&text, copied, (size_t)(p + 1 - copied));
+            sql_append(&text, exact, strlen(exact));
+            free(exact);
+            behind = copied = p + 1 + n;
+        } else if (*p == ' ') { /* a dump has none between its values */
+            in_values = strncmp(p, " VALUES(", 8) == 0;
+        }
+        p = behind != p ? behind : p + 1;
+    }
+    sql_append(&text, copied, strlen(copied));
+    sql_batch_add(b, (char *)text.data, line);
+    buf_close(&text);
+}
+
+/* SQLite makes sqlite_sequence with the first table that needs it, and never drops it. */
+static void add_sequence_table(struct sql_batch *b, unsigned long long line)
+{
+    sql_batch_add(b, "CREATE TABLE flotilla_sequence(id INTEGER PRIMARY KEY AUTOINCREMENT)", line);
+    sql_batch_add(b, "DROP TABLE flotilla_sequence", line);
+}
+
+bool sql_load(struct sql_load *l, struct sql_batch *b, const char *statement, unsigned long long line)
+{
+    bool ends_writing = matches(statement, "PRAGMA writable_schema=OFF;");
+
+    if (ends_writing || sql_verb(statement) == VERB_COMMIT || sql_verb(statement) == VERB_ROLLBACK) {
+        add_virtual_tables(l, b);
+        return ends_writing;
+    }
+    /* Only some builds of SQLite have these tables. Their samples merely guide the query planner. */
+    if (matches(statement, "INSERT INTO sqlite_stat[234] VALUES(*") ||
+        matches(statement, "INSERT INTO \"sqlite_stat[234]\" VALUES(*")) {
+        return true;
+    }
+    if (matches(statement, "INSERT INTO sqlite_[ms]*(type,name,tbl_name,rootpage,sql)VALUES('table',*,0,"
+                           "'CREATE VIRTUAL TABLE *');")) {
+        return put_off(l, statement, line);
+    }
+    if (matches(statement, "CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);")) {
+        add_sequence_table(b, line);
+        return true;
+    }
+    if (sql_load_is_dump(l) && matches(statement, "DELETE FROM sqlite_sequence;")) {
+        add_sequence_table(b, line); /* the last table that used it may have been dropped */
+    } else if (sql_load_is_dump(l) && matches(statement, "INSERT INTO *")) {
+        add_row(b, statement, line);
+        return true;
+    }
+    return matches(statement, "PRAGMA writable_schema=ON;");
+}

@@ -1,0 +1,189 @@
+/* See sheet.h. */
+#include "cli/sql/sheet.h"
+
+#include <string.h>
+
+#define TITLE_ROWS_MAX 20
+
+int sheet_refuse(const struct sheet *sh, unsigned long long line, const char *why)
+{
+    complain("%s:%llu: %s", sh->file.name, line, why);
+    return CLI_REFUSED;
+}
+
+/* ---- Rows ------------------------------------------------------------------------------------ */
+
+static int need_bytes(struct sheet *sh, size_t n)
+{
+    int rc = CLI_OK;
+
+    while (rc == CLI_OK && sh->file.bytes.len - sh->file.at < n && !sh->file.ended) {
+        rc = sql_file_more(sh->s, &sh->file);
+    }
+    return rc;
+}
+
+/* room: how many bytes of the file it may take. */
+static int read_field(struct sheet *sh, size_t room, struct csv_field *field)
+{
+    struct sql_file *f = &sh->file;
+    enum csv_result result = CSV_PARTIAL;
+    int rc = CLI_OK;
+
+    while (rc == CLI_OK && result == CSV_PARTIAL) {
+        size_t left = f->bytes.len - f->at;
+
+        result = csv_field(sh->form, (char *)f->bytes.data + f->at, left, f->ended, field);
+        if ((result == CSV_FIELD ? field->consumed : left) > room && result != CSV_STRAY_QUOTE) {
+            return sheet_refuse(sh, sh->row_line, "a row may have 1 MiB; is a quote not closed?");
+        }
+        rc = result == CSV_PARTIAL ? sql_file_more(sh->s, f) : CLI_OK;
+    }
+    if (rc == CLI_OK && result != CSV_FIELD) {
+        return sheet_refuse(sh, sh->line, result == CSV_OPEN_QUOTE
+                                        ? "a quote is not closed"
+                                        : "a quote inside quotes must be doubled");
+    }
+    for (size_t i = 0; rc == CLI_OK && i < field->consumed; i++) {
+        sh->line += f->bytes.data[f->at++] == (uint8_t)sh->form.row_end;
+    }
+    return rc;
+}
+
+static int read_row(struct sheet *sh)
+{
+    struct sheet_row *row = &sh->row;
+    struct csv_field field = {0};
+    size_t taken = 0, length = 0;
+    int rc = need_bytes(sh, 1);
+
+    row->n = 0;
+    row->blank = true;
+    sh->row_line = sh->line;
+    if (sh->file.at == sh->file.bytes.len) {
+        return rc;
+    }
+    while (rc == CLI_OK && !field.last) {
+        rc = row->n < SHEET_COLUMNS ? read_field(sh, SHEET_ROW_BYTES - taken, &field)
+                                    : sheet_refuse(sh, sh->row_line, "a row may have 2000 fields");
+        if (rc == CLI_OK) {
+            taken += field.consumed;
+            length += csv_value(&field, row->bytes + length);
+            row->start[++row->n] = length;
+            row->blank = row->blank && !field.quoted;
+        }
+    }
+    for (size_t i = 0; row->blank && i < length; i++) {
+        row->blank = row->n == 1 && (row->bytes[i] == ' ' || row->bytes[i] == '\t');
+    }
+    sh->rows++;
+    return rc;
+}
+
+static bool is_text(const struct sheet_row *row)
+{
+    for (unsigned i = 0; i < row->n; i++) {
+        if (row->start[i] < row->start[i + 1] && (row->bytes[row->start[i]] & 0xc0) == 0x80) {
+            return false; /* it could complete the end of the field before it */
+        }
+    }
+    return sql_is_utf8(row->bytes, row->start[row->n]);
+}
+
+int sheet_next(struct sheet *sh)
+{
+    const struct sheet_row *row = &sh->row;
+    int rc;
+
+    do {
+        rc = read_row(sh);
+        if (rc != CLI_OK || row->n == 0) {
+            return rc;
+        }
+        sh->empty_rows += row->blank && row->n == sh->columns;
+    } while (row->blank && sh->columns != 1);
+    if (sh->file.encoding == NULL && !is_text(row)) {
+        return sheet_refuse(sh, sh->row_line,
+                            "this is not UTF-8. If it is Windows-1252, as from Excel, add --encoding "
+                            "windows-1252; --encoding " SQL_AS_IT_IS " keeps the bytes as they are");
+    }
+    return CLI_OK;
+}
+
+/* ---- The start ------------------------------------------------------------------------------- */
+
+/* A title is one or more rows with text in the first field only, above a row that begins with a
+ * name and has several. Returns how many rows are above that header; 0: there is no title. */
+static unsigned title_rows(struct csv_form form, const char *p, size_t n, bool ended)
+{
+    unsigned rows = 0, filled = 0;
+    bool has_title = false, is_name = false, begins_with_text = false, is_first = true;
+    struct csv_field f;
+
+    while (rows < TITLE_ROWS_MAX && n > 0 && csv_field(form, p, n, ended, &f) == CSV_FIELD) {
+        p += f.consumed;
+        n -= f.consumed;
+        if (is_first) {
+            begins_with_text = f.n > 0;
+        }
+        is_first = f.last;
+        if (f.n > 0 && filled++ == 0) {
+            is_name = strchr("0123456789+-.", f.text[0]) == NULL;
+        }
+        if (f.last && filled > 1) {
+            return has_title && is_name ? rows : 0;
+        }
+        if (f.last) {
+            has_title = has_title || begins_with_text;
+            filled = 0;
+            rows++;
+        }
+    }
+    return 0;
+}
+
+static const char *name_of(char separator)
+{
+    return separator == ',' ? "commas" : separator == ';' ? "semicolons" : separator == '\t' ? "tabs" : "bars";
+}
+
+/* Excel reads a first line such as sep=; as an instruction. */
+static void take_instruction(struct sheet *sh)
+{
+    const char *p = (char *)sh->file.bytes.data + sh->file.at;
+
+    if (sh->file.bytes.len - sh->file.at > 5 && strncmp(p, "sep=", 4) == 0 && (uint8_t)p[4] < 0x80 &&
+        strspn(p + 5, "\r\n") > 0) {
+        sh->form.separator = p[4];
+        sh->skip += sh->skip == 0;
+    }
+}
+
+int sheet_begin(struct sheet *sh)
+{
+    const struct sql_file *f = &sh->file;
+    int rc = need_bytes(sh, SQL_READ_BYTES);
+    unsigned above;
+    char rival;
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    sh->line = 1;
+    take_instruction(sh);
+    rival = csv_guess(&sh->form, (char *)f->bytes.data + f->at, f->bytes.len - f->at, f->ended, sh->columns);
+    if (rival != 0) {
+        complain("%s is read as separated by %s, but %s would fit too; .separator chooses", f->name,
+                 name_of(sh->form.separator), name_of(rival));
+    }
+    for (unsigned i = 0; rc == CLI_OK && i < sh->skip && (i == 0 || sh->row.n > 0); i++) {
+        rc = read_row(sh);
+    }
+    above = title_rows(sh->form, (char *)f->bytes.data + f->at, f->bytes.len - f->at, f->ended);
+    if (rc == CLI_OK && above > 0 && sh->columns == 0 && !sh->chose_skip) {
+        complain("%s:%llu: this looks like a title above the header: add --skip %u to leave it out, or "
+                 "--skip 0 if it is the header", f->name, sh->line, sh->skip + above);
+        return CLI_REFUSED;
+    }
+    return rc;
+}

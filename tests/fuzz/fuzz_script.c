@@ -1,0 +1,98 @@
+/* A file for `flotilla sql` (cli/sql/), read as a script and as a sheet.
+ *
+ *  - read line by line, a statement ends where sqlite3_complete() says
+ *  - a statement of a dump is replaced by whole statements
+ *  - a row that is taken is UTF-8 in each field, whatever the file's encoding */
+#include <sqlite3.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include "cli/sql/sheet.h"
+#include "tests/fuzz/fuzz.h"
+
+int sql_wait(struct sql *s, int fd, short events)
+{
+    (void)s;
+    (void)fd;
+    (void)events;
+    return CLI_OK;
+}
+
+void sql_batch_add(struct sql_batch *b, const char *statement, unsigned long long line)
+{
+    (void)b;
+    (void)line;
+    REQUIRE(!sql_is(statement, "INSERT") || sql_first(statement) == strlen(statement));
+}
+
+void sql_batch_add_step(struct sql_batch *b, json_t *step, size_t bytes, unsigned long long line)
+{
+    (void)b;
+    (void)line;
+    REQUIRE(json_string_length(json_object_get(step, "adopt")) < bytes);
+    json_decref(step);
+}
+
+static void check_ends(const char *text)
+{
+    char *copy = must(strdup(text));
+    struct sql_scan scan = {0};
+    bool any = false;
+
+    for (char *rest = copy, *line; (line = strsep(&rest, "\n")) != NULL;) {
+        for (size_t n; (n = sql_scan(&scan, line)) > 0; line += n) {
+            any = true;
+        }
+    }
+    /* The two differ only on nonsense between EXPLAIN and CREATE. */
+    REQUIRE(strcasestr(text, "EXPLAIN") != NULL ||
+            sqlite3_complete(text) == (any && scan.place == SCAN_NOTHING && scan.closer == 0));
+    free(copy);
+}
+
+static void check_dump(const char *text)
+{
+    struct sql_load load = {0};
+
+    for (size_t n; (n = sql_first(text)) > 0; text += n) {
+        char *statement = must(strndup(text, n));
+
+        sql_load_notice(&load, sql_skip(statement));
+        sql_load(&load, NULL, sql_skip(statement), 1);
+        free(statement);
+    }
+    json_decref(load.virtual_tables);
+}
+
+static void check_sheet(const uint8_t *data, size_t n)
+{
+    struct sheet *sh = must(calloc(1, sizeof *sh));
+    const struct sheet_row *row = &sh->row;
+    int fd = memfd_create("sheet", 0), rc;
+    char *path = format("/proc/self/fd/%d", fd);
+
+    REQUIRE(write(fd, data, n) == (ssize_t)n && sql_file_open(&sh->file, path, NULL) == CLI_OK);
+    rc = sheet_begin(sh);
+    while (rc == CLI_OK && (rc = sheet_next(sh)) == CLI_OK && row->n > 0) {
+        for (unsigned i = 0; i < row->n; i++) {
+            REQUIRE(sql_is_utf8(row->bytes + row->start[i], row->start[i + 1] - row->start[i]));
+        }
+    }
+    sql_file_close(&sh->file);
+    close(fd);
+    free(path);
+    free(sh);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
+{
+    char *text = must(strndup(n > 0 ? (const char *)data : "", n));
+
+    cli_quiet = true;
+    check_ends(text);
+    check_dump(text);
+    check_sheet(data, n);
+    free(text);
+    return 0;
+}
