@@ -52,8 +52,13 @@ static json_t *text_of(const char *text, size_t n, size_t *bytes)
 
         v = json_pack("{s:s}", "text", hex);
         free(hex);
+        *bytes = 2 * n + STEP_BYTES;
+        return v;
     }
-    *bytes = json_dumpb(must(v), NULL, 0, JSON_ENCODE_ANY | JSON_COMPACT) + 1;
+    *bytes = n + strlen("\"\",");
+    for (size_t i = 0; i < n; i++) {
+        *bytes += text[i] == '"' || text[i] == '\\' || text[i] == '\n' ? 1 : (uint8_t)text[i] < ' ' ? 5 : 0;
+    }
     return v;
 }
 

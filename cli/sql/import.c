@@ -88,7 +88,7 @@ static int create_table(struct import *im)
     for (unsigned i = 0; i < n; i++) {
         char *name = unique_name(names, n, i);
 
-        if (strcmp(name, names[i]) != 0) {
+        if (sh->s->to_terminal && strcmp(name, names[i]) != 0) {
             complain("%s: the name of column %u is empty or repeated, so it is called %s", im->path, i + 1, name);
         }
         put(&text, sql_format("%s\"%w\" TEXT", i > 0 ? ", " : "", name));

@@ -313,7 +313,7 @@ bool sql_is_utf8(const char *text, size_t n);
 char *sql_hex(const char *bytes, size_t n);
 char *sql_text_of_hex(const char *hex);
 
-/* A number that every version of SQLite reads as exactly v. Malloc'd. */
+/* An expression that old and new versions of SQLite read as exactly v. Malloc'd. */
 char *sql_exact_real(double v);
 
 /* Columns on the screen. */

@@ -70,6 +70,9 @@ char *sql_exact_real(double v)
     if (isinf(v)) {
         return format("%s", v < 0 ? "-1e999" : "1e999");
     }
+    if (v != 0 && fabs(v) < 1e-280) { /* older versions round such a literal twice */
+        return format("%.19g*%.19g", v * 0x1p200, 0x1p-200);
+    }
     snprintf(text, sizeof text, "%.19g", v);
     return format("%s%s", text, strpbrk(text, ".e") == NULL ? ".0" : "");
 }

@@ -179,11 +179,11 @@ class TestScripts(ScriptTest):
         self.assertEqual({n for n in names if self.ask(1, {"sql": f"PRAGMA {n}"}, token=token)[0] != 200}, acting)
 
     def test_time_is_linear(self):
-        def seconds(lines):
+        def cpu_used(lines):
             before = resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime
             self.feed("INSERT INTO t(x) VALUES\n" + "('Mozilla/5.0 (X11; Linux)'),\n" * lines + "('');")
             return resource.getrusage(resource.RUSAGE_CHILDREN).ru_utime - before
-        self.assertLess(seconds(40000), 20 * seconds(4000) + 0.3)
+        self.assertLess(cpu_used(40000), 20 * cpu_used(4000) + 0.3)
 
 
 class TestDumps(ScriptTest):
@@ -208,11 +208,11 @@ class TestDumps(ScriptTest):
 
     def test_the_forms_of_new_shells(self):
         self.feed(DUMP.format(r"""INSERT INTO t VALUES(1,unistr('\u000a\\\00e9\+0020ac\U0001f600'));
-            INSERT INTO t VALUES(2,-Inf); ANALYZE sqlite_schema;
+            INSERT INTO t VALUES(2,-Inf); INSERT INTO t VALUES(3,1.6814159785044312e-307); ANALYZE sqlite_schema;
             INSERT INTO sqlite_stat4 VALUES('t','i','1 1','0 0','0 0',x'030909');
             PRAGMA writable_schema=ON; CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
             DELETE FROM sqlite_sequence; PRAGMA writable_schema=OFF;"""))
-        self.assertEqual(self.rows("SELECT x FROM t"), [("\n\\é€😀".encode(),), (-math.inf,)])
+        self.assertEqual(self.rows("SELECT x FROM t"), [("\n\\é€😀".encode(),), (-math.inf,), (1.6814159785044312e-307,)])
         self.assertIn(b"escape", self.feed(r"SELECT unistr('\u12');", code=REFUSED).stderr)
 
     def test_large_values_go_in_and_out(self):
