@@ -146,6 +146,8 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_drop.c daemon/http/http_kv.c daemon/http/http_members.c \
     daemon/http/http_page.c daemon/http/http_resync.c daemon/http/http_sql.c \
     daemon/http/http_routes.c daemon/http/http_routes.h \
+    daemon/http/http_arguments.c daemon/http/http_no_route.c \
+    daemon/http/http_path.c daemon/http/http_path.h \
     daemon/http/commands.c daemon/http/commands.h \
     daemon/http/server.c daemon/http/server.h \
     daemon/http/status_checks.c \

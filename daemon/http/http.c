@@ -44,8 +44,10 @@
 #include "daemon/http/status_json.h"
 #include "daemon/sql/service.h"
 
-/* A body that goes on for so long after its 413 is due is cut off. */
-#define BODY_ABORT_MAX (1u << 20)
+/* MHD cannot answer in the middle of a body. So much beyond the limit is read and thrown away, so
+ * that the client gets its 413; then the connection is cut. Callers who may send a body get more. */
+#define EXCESS_MAX (1u << 20)
+#define EXCESS_WITH_JOB_MAX (256u << 20)
 #define SWEEP_MS 1000
 #define BACKLOG (2 * HTTP_CONNECTIONS_MAX)
 #define NO_DEADLINE UINT64_MAX
@@ -99,31 +101,39 @@ static uint64_t body_max(const struct http_request *req)
     return req->kv != NULL ? sql_body_max(req->kv->service) : HTTP_BODY_MAX;
 }
 
+static uint64_t read_max(const struct http_request *req)
+{
+    return body_max(req) + (req->kv != NULL ? EXCESS_WITH_JOB_MAX : EXCESS_MAX);
+}
+
 static enum MHD_Result refuse_body(struct http_request *req)
 {
-    char text[80];
+    char text[120];
 
     if (req->refused != ACCESS_OK) {
         return http_refuse(req);
+    }
+    if (req->route == NULL && req->op != 0) {
+        return http_no_route(req);
     }
     snprintf(text, sizeof text, "the body is over %llu bytes%s",
              (unsigned long long)body_max(req),
              req->kv == NULL                   ? "; no request needs one"
              : req->kv->service == req->http->kv ? "; see kv-max-body"
-                                              : "");
+                                              : "; nothing was written: split it into several requests");
     return http_reply_problem(req, MHD_HTTP_CONTENT_TOO_LARGE,
                               status_error_json("too_large", text, NULL), NULL);
 }
 
 /* Most clients send all of a body before they look for an answer, and would not
  * see one that is followed by a close: unless they ask first (Expect), a value
- * that is somewhat too long is read, thrown away, and refused at its end. */
+ * that is too long is read, thrown away, and refused at its end. */
 static uint64_t announced_max(const struct http_request *req)
 {
     bool asks = MHD_lookup_connection_value(req->c, MHD_HEADER_KIND,
                                             "Expect") != NULL;
 
-    return body_max(req) + (req->kv != NULL && !asks ? BODY_ABORT_MAX : 0);
+    return req->kv != NULL && !asks ? read_max(req) : body_max(req);
 }
 
 /* A length that is not a number is MHD's to refuse. */
@@ -151,11 +161,28 @@ static struct conn *conn_of(struct MHD_Connection *c)
 }
 
 /* The service that a request with a body is for; NULL: none. */
-static struct sql_service *service_of(const struct http *h, const char *path, enum role role)
+static struct sql_service *service_of(const struct http_request *req, const char *path)
 {
-    return http_kv_path(path)    ? h->kv
-           : http_sql_path(path) ? h->node->sql[role]
-                                 : NULL;
+    if (req->op != 0) {
+        return req->node->sql[req->role];
+    }
+    return http_kv_path(path) ? req->http->kv : NULL;
+}
+
+/* MHD passes the decoded path as a C string, so only the raw URL shows a %00. The address of this
+ * variable stands in for such a request until begin() makes the real one. */
+static char nul_in_path;
+
+static void *on_url(void *cls, const char *url, struct MHD_Connection *c)
+{
+    (void)cls;
+    (void)c;
+    return url != NULL && http_path_has_nul(url) ? &nul_in_path : NULL;
+}
+
+static struct http_request *request_of(void *data)
+{
+    return data != &nul_in_path ? data : NULL;
 }
 
 static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
@@ -170,10 +197,11 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
         return MHD_NO;
     }
     *req = (struct http_request){.http = h, .node = h->node, .c = c};
+    req->path_has_nul = *data == &nul_in_path;
     *data = req; /* completed() frees it */
-    req->is_libsql = http_libsql_path(path);
-    req->refused = http_judge(req, caller, path, method);
-    kv = service_of(h, path, req->role);
+    http_resolve(req, path, method);
+    req->refused = http_judge(req, caller);
+    kv = service_of(req, path);
     if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
         req->kv = sql_job_new(kv);
         if (req->kv == NULL) {
@@ -192,8 +220,7 @@ static enum MHD_Result take_body(struct http_request *req, const char *data,
     if (req->kv != NULL && req->kv_rc == FLO_OK) {
         req->kv_rc = sql_job_body(req->kv, data, n);
     }
-    return req->body_bytes <= body_max(req) + BODY_ABORT_MAX ? MHD_YES
-                                                             : MHD_NO;
+    return req->body_bytes <= read_max(req) ? MHD_YES : MHD_NO;
 }
 
 static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
@@ -201,8 +228,7 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
                               const char *version, const char *upload,
                               size_t *upload_n, void **data)
 {
-    struct http_request *req = *data;
-
+    struct http_request *req = request_of(*data);
     size_t n = *upload_n;
 
     (void)version;
@@ -235,7 +261,7 @@ static void push_deadline(struct http *h, struct conn *conn)
 static void completed(void *cls, struct MHD_Connection *c, void **data,
                       enum MHD_RequestTerminationCode how)
 {
-    struct http_request *req = *data;
+    struct http_request *req = request_of(*data);
 
     (void)how;
     if (req != NULL) {
@@ -509,6 +535,7 @@ static void on_connection(void *cls, struct MHD_Connection *c, void **context,
 static const struct server_calls *calls_of(struct http *h, struct server_calls *calls)
 {
     *calls = (struct server_calls){.data = h,
+                                   .url = on_url,
                                    .answer = answer,
                                    .completed = completed,
                                    .connection = on_connection};

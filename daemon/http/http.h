@@ -15,7 +15,7 @@
  *                              a line with its hash for each page
  *   POST /_db/NAME/sql         statements, as one transaction (http_sql.c)
  *   POST /_db/NAME/v2/pipeline, v3/pipeline, v3/cursor
- *                              the same for libSQL's clients
+ *                              the same for libSQL's clients; also below /_libsql/ (http_path.h)
  *   /api/kv  /api/kv/ID        the key-value API, with --kv (http_kv.c)
  *
  * HEAD is answered where GET is. Anything else is 404, or 405 with Allow. An

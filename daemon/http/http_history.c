@@ -57,7 +57,7 @@ bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Res
 bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
                  enum MHD_Result *result)
 {
-    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->typed};
+    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->path.typed};
     const char *why = "";
     int rc = FLO_OK;
 

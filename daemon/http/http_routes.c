@@ -112,18 +112,6 @@ enum MHD_Result http_reply_refusal(struct MHD_Connection *c,
                             text[0] != '\0' ? text : flo_strerror(rc), s);
 }
 
-enum MHD_Result http_reply_no_path(struct MHD_Connection *c)
-{
-    return http_reply_error(c, MHD_HTTP_NOT_FOUND, "not_found",
-                            "no such path; there are / (for browsers), /status, /history, "
-                            "/events, /livez, /readyz, /metrics, /_raft/…, "
-                            "/_backup, /_db, /_db/NAME, /_db/NAME/sql, /_db/NAME/v2/pipeline, "
-                            "/_dropped, /_db/NAME/backup, "
-                            "/_db/NAME/pages, /_db/NAME/history and, "
-                            "with --kv, /api/kv",
-                            NULL);
-}
-
 enum MHD_Result http_reply_started(struct MHD_Connection *c, const char *text,
                                    const char *see)
 {
@@ -399,21 +387,6 @@ static enum MHD_Result get_version(struct http_request *req, const char *path, c
     return http_reply_json(req->c, MHD_HTTP_OK, json_object(), NULL);
 }
 
-/* @libsql/client replaces the last part of a URL that does not end with a slash. */
-static enum MHD_Result no_slash(struct http_request *req, const char *path, const char *name,
-                                const char *method)
-{
-    (void)path;
-    (void)name;
-    (void)method;
-    return http_reply_problem(req, MHD_HTTP_NOT_FOUND,
-                              status_error_json("not_found",
-                                                "the URL names no database: it is "
-                                                "http://NODE/_db/NAME/, with a slash at its end",
-                                                NULL),
-                              NULL);
-}
-
 static enum MHD_Result key_value(struct http_request *req, const char *path, const char *name,
                                  const char *method)
 {
@@ -438,8 +411,8 @@ static enum MHD_Result post_encrypt(const struct exchange *x)
 
 #define SHOW "GET, HEAD"
 
-/* All that is served, and to whom. A path that ends in "/" stands for all below it (but not "/"
- * itself), "*" for a database's name. */
+/* All that is served, and to whom. http_path.h explains the patterns; http_arguments.c has each
+ * route's arguments. */
 struct route
 {
     const char *path, *methods;
@@ -478,7 +451,6 @@ static const struct route routes[] = {
     {"/_db/*", "DELETE", ROLE_ADMIN, NULL, http_drop},
     {"/_db/*/v2", SHOW, ROLE_NONE, NULL, get_version},
     {"/_db/*/v3", SHOW, ROLE_NONE, NULL, get_version},
-    {"/_db/v2/pipeline", "POST", ROLE_NONE, NULL, no_slash},
     {"/_db", SHOW, ROLE_MONITOR, NULL, http_list},
     {"/_db", "DELETE", ROLE_ADMIN, NULL, http_drop},
     {"/_backup", "GET", ROLE_ADMIN, NULL, http_archive},
@@ -490,63 +462,11 @@ static const struct route routes[] = {
 };
 #define N_ROUTES (sizeof routes / sizeof routes[0])
 
-/* The database that is meant; or the name that a new one would get; or, if there can be none, "". */
-static void name_of(const struct node *n, const char *text, char name[DB_NAME_MAX + 1])
+/* An invalid name fits only the route that creates, which says why it is invalid. */
+static bool match(const struct node *n, const struct route *r, const char *path, struct http_path *p)
 {
-    const struct db_row *row = catalog_resolve(n->catalog, text);
-
-    if (row != NULL) {
-        snprintf(name, DB_NAME_MAX + 1, "%s", row->name);
-    } else if (db_name_of_text(text, name) != NULL) {
-        name[0] = '\0';
-    }
-}
-
-/* The same in a URL for libSQL's clients: some add a slash to the one that it ends with. A last part
- * "linearizable" asks for such reads, unless there is a database of that very name. */
-static void name_of_base(const struct node *n, char *text, char name[DB_NAME_MAX + 1])
-{
-    size_t length = strlen(text);
-    char *last;
-
-    if (length > 0 && text[length - 1] == '/') {
-        text[length - 1] = '\0';
-    }
-    last = strrchr(text, '/');
-    if (last != NULL && strcmp(last, "/linearizable") == 0 &&
-        catalog_resolve(n->catalog, text) == NULL) {
-        *last = '\0';
-    }
-    name_of(n, text, name);
-}
-
-/* What of the path is not in the route: behind a "/", or in the place of "*". NULL: it is
- * another path. */
-static const char *match(const struct node *node, const struct route *r, const char *path,
-                         char name[DB_NAME_MAX + 1])
-{
-    char text[DB_NAME_MAX + 24];
-    const char *star = strchr(r->path, '*');
-    size_t n = star != NULL ? (size_t)(star - r->path) : strlen(r->path);
-    size_t whole = strlen(path), end = star != NULL ? strlen(star + 1) : 0;
-
-    name[0] = '\0';
-    if (strncmp(r->path, path, n) != 0) {
-        return NULL;
-    }
-    if (star == NULL) {
-        return path[n] == '\0' || (n > 1 && r->path[n - 1] == '/') ? path + n : NULL;
-    }
-    if (whole <= n + end || strcmp(path + whole - end, star + 1) != 0) {
-        return NULL;
-    }
-    snprintf(text, sizeof text, "%.*s", (int)(whole - n - end), path + n);
-    if (strncmp(star, "*/v", 3) == 0) {
-        name_of_base(node, text, name);
-    } else {
-        name_of(node, text, name);
-    }
-    return name[0] != '\0' || r->serve == http_create ? path + n : NULL; /* that one says why not */
+    return http_path_match(n->catalog, r->path, path, p) &&
+           (p->name[0] != '\0' || strchr(r->path, '*') == NULL || r->serve == http_create);
 }
 
 static bool has_method(const char *list, const char *method)
@@ -565,8 +485,9 @@ static bool has_method(const char *list, const char *method)
 
 /* NULL: with allow "", there is no such path; else it takes only those methods. */
 static const struct route *route_of(const struct node *n, const char *path, const char *method,
-                                    const char **rest, char name[DB_NAME_MAX + 1], char allow[64])
+                                    struct http_path *p, char allow[HTTP_ALLOW_BYTES])
 {
+    const char *name = p->name;
     const char *other = NULL; /* a route that has this path, and takes other methods */
 
     allow[0] = '\0';
@@ -574,13 +495,12 @@ static const struct route *route_of(const struct node *n, const char *path, cons
         const struct route *r = &routes[i];
         bool has_it = has_method(r->methods, method), takes_all = strcmp(r->path, "/_db/*") == 0;
 
-        *rest = match(n, r, path, name);
-        if (*rest == NULL || (takes_all && name[0] == '\0' && !has_it)) {
+        if (!match(n, r, path, p) || (takes_all && name[0] == '\0' && !has_it)) {
             continue;
         }
         /* "app/backup" is app's backup, unless there is a database of that very name, or the name
          * is exact. */
-        if (takes_all && other != NULL && strcmp(other, r->path) != 0 && strncmp(*rest, "./", 2) != 0 &&
+        if (takes_all && other != NULL && strcmp(other, r->path) != 0 && strncmp(p->rest, "./", 2) != 0 &&
             catalog_find(n->catalog, name) == NULL) {
             continue;
         }
@@ -589,19 +509,28 @@ static const struct route *route_of(const struct node *n, const char *path, cons
         }
         if (!takes_all || strchr(name, '/') == NULL || catalog_find(n->catalog, name) != NULL) {
             other = r->path;
-            snprintf(allow + strlen(allow), 64 - strlen(allow), "%s%s",
+            snprintf(allow + strlen(allow), HTTP_ALLOW_BYTES - strlen(allow), "%s%s",
                      allow[0] != '\0' ? ", " : "", r->methods);
         }
     }
     return NULL;
 }
 
-enum access http_judge(struct http_request *req, const struct caller *caller, const char *path,
-                       const char *method)
+void http_resolve(struct http_request *req, const char *path, const char *method)
 {
-    char name[DB_NAME_MAX + 1], allow[64];
-    const char *rest;
-    const struct route *r = route_of(req->node, path, method, &rest, name, allow);
+    if (!req->path_has_nul && !http_wants_websocket(req->c)) {
+        req->route = route_of(req->node, path, method, &req->path, req->allow);
+    }
+    if (req->route != NULL ? req->route->serve == http_sql : strcmp(method, "POST") == 0) {
+        req->op = http_path_op(path);
+    }
+    req->is_libsql = req->op > SQL_QUERY;
+}
+
+enum access http_judge(struct http_request *req, const struct caller *caller)
+{
+    const struct route *r = req->route;
+    const char *name = req->path.name;
     const struct exchange x = {.c = req->c};
 
     if (r == NULL) {
@@ -611,18 +540,6 @@ enum access http_judge(struct http_request *req, const struct caller *caller, co
         return http_access(req, caller, ROLE_MONITOR, "");
     }
     return http_access(req, caller, r->role, r->serve == key_value ? req->node->settings.kv : name);
-}
-
-static enum MHD_Result wrong_method(struct MHD_Connection *c, const char *allow)
-{
-    const struct http_header more[] = {{MHD_HTTP_HEADER_ALLOW, allow},
-                                       {NULL, NULL}};
-    char text[80];
-
-    snprintf(text, sizeof text, "use %s", allow);
-    return http_reply_json(c, MHD_HTTP_METHOD_NOT_ALLOWED,
-                           status_error_json("method_not_allowed", text, NULL),
-                           more);
 }
 
 static enum MHD_Result answer_from_status(const struct route *r, const char *rest,
@@ -659,27 +576,23 @@ static bool needs_disk(const struct route *r, const struct http_request *req)
 enum MHD_Result http_route(struct http_request *req, const char *path,
                            const char *method)
 {
-    char name[DB_NAME_MAX + 1], allow[64];
-    const char *rest = NULL, *star;
-    const struct route *r = route_of(req->node, path, method, &rest, name, allow);
+    const struct route *r = req->route;
+    const char *problem, *argument;
 
     if (req->refused != ACCESS_OK) {
         return http_refuse(req);
     }
-    if (r == NULL && allow[0] != '\0') {
-        return wrong_method(req->c, allow);
-    }
     if (r == NULL) {
-        return http_reply_no_path(req->c);
+        return http_no_route(req);
+    }
+    problem = http_arguments_problem(req->c, r->path, method, &argument);
+    if (problem != NULL) {
+        return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", argument, problem);
     }
     if (req->node->is_sick && needs_disk(r, req)) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS,
                                 NULL);
     }
-    star = strchr(r->path, '*');
-    if (star != NULL) {
-        snprintf(req->typed, sizeof req->typed, "%.*s", (int)(strlen(rest) - strlen(star + 1)), rest);
-    }
-    return r->serve != NULL ? r->serve(req, path, name, method)
-                            : answer_from_status(r, rest, req);
+    return r->serve != NULL ? r->serve(req, path, req->path.name, method)
+                            : answer_from_status(r, req->path.rest, req);
 }

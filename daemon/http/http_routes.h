@@ -6,7 +6,10 @@
 
 #include "daemon/base/status.h"
 #include "daemon/http/arrivals.h"
+#include "daemon/http/http_path.h"
 #include "trust/token.h"
+
+#define HTTP_ALLOW_BYTES 64
 
 /* The texts of 503 "disk_hangs" and "starting". */
 #define HTTP_TEXT_DISK_HANGS "this node's disk does not answer; nothing was done: ask another node"
@@ -51,6 +54,7 @@ struct json_t; /* jansson's */
 struct sql_service;
 struct sql_job;
 struct moment_request;
+struct route;
 
 /* One request; http.c's, from its headers to the end of its reply. */
 struct http_request
@@ -60,7 +64,11 @@ struct http_request
     struct MHD_Connection *c;
     enum access refused; /* judged at its head */
     enum role role;      /* the caller's; for the database that the path names, if any */
-    char typed[DB_EXACT_MAX + 1]; /* that database, as the path spells it */
+    const struct route *route;    /* NULL: none takes it */
+    struct http_path path;        /* with a route: the database that the path names */
+    char allow[HTTP_ALLOW_BYTES]; /* without a route: the methods that the path takes */
+    enum sql_op op;               /* 0: it is no request for SQL */
+    bool path_has_nul;
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
     struct moment_request *moment; /* http_history.c's; the same */
@@ -79,9 +87,12 @@ struct http_request
 enum MHD_Result http_route(struct http_request *req, const char *path,
                            const char *method);
 
+/* Find the request's route and database. This is done once, at its head, so that it is served for the
+ * database that it was judged for, even if others are created or dropped meanwhile. */
+void http_resolve(struct http_request *req, const char *path, const char *method);
+
 /* May that caller (NULL: a stranger) ask this? Before any of its body is read. */
-enum access http_judge(struct http_request *req, const struct caller *caller, const char *path,
-                       const char *method);
+enum access http_judge(struct http_request *req, const struct caller *caller);
 
 /* Takes the reference to v; NULL: out of memory. more may be NULL. */
 enum MHD_Result http_reply_json(struct MHD_Connection *c, unsigned code,
@@ -103,12 +114,19 @@ enum MHD_Result http_reply_refusal(struct MHD_Connection *c,
                                    const char *text,
                                    const struct node_status *s);
 
-/* 404, with a list of what there is. */
-enum MHD_Result http_reply_no_path(struct MHD_Connection *c);
-
 /* 202: text, and the path that shows how it goes on. */
 enum MHD_Result http_reply_started(struct MHD_Connection *c, const char *text,
                                    const char *see);
+
+/* http_no_route.c: say why no route takes the request; or just 404, with a list of what there is. */
+enum MHD_Result http_no_route(const struct http_request *req);
+enum MHD_Result http_reply_no_path(struct MHD_Connection *c);
+bool http_wants_websocket(struct MHD_Connection *c);
+
+/* http_arguments.c: NULL if the route with that pattern takes the request's arguments; else what is
+ * wrong with the argument *name. */
+const char *http_arguments_problem(struct MHD_Connection *c, const char *pattern, const char *method,
+                                   const char **name);
 
 /* http_members.c. word: what follows /_raft/members/ */
 enum MHD_Result http_members_order(struct node *n, struct MHD_Connection *c,
@@ -180,8 +198,6 @@ enum MHD_Result http_kv_refuse(struct http_request *req, unsigned status, const 
                                const char *field, const char *message);
 
 /* http_sql.c: POST /_db/NAME/sql and libSQL's routes, which get a job like those above. */
-bool http_sql_path(const char *path);
-bool http_libsql_path(const char *path);
 enum MHD_Result http_sql(struct http_request *req, const char *path, const char *name,
                          const char *method);
 

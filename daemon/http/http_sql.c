@@ -22,33 +22,6 @@
 #define TIMEOUT_MAX_S 3600
 #define TEMP_SHARES 10 /* for a reader's 6 slots, and a quarter for each of its 16 streams */
 
-static bool ends_with(const char *text, const char *end)
-{
-    size_t n = strlen(text), n_end = strlen(end);
-
-    return n >= n_end && strcmp(text + n - n_end, end) == 0;
-}
-
-/* 0: the path is for none of them. */
-static enum sql_op op_of(const char *path)
-{
-    return strncmp(path, "/_db/", 5) != 0                                       ? 0
-           : ends_with(path, "/sql")                                            ? SQL_QUERY
-           : ends_with(path, "/v2/pipeline") || ends_with(path, "/v3/pipeline") ? SQL_PIPELINE
-           : ends_with(path, "/v3/cursor")                                      ? SQL_CURSOR
-                                                                                : 0;
-}
-
-bool http_sql_path(const char *path)
-{
-    return op_of(path) != 0;
-}
-
-bool http_libsql_path(const char *path)
-{
-    return op_of(path) > SQL_QUERY;
-}
-
 /* ---- Arguments ------------------------------------------------------------------------------- */
 
 struct arguments
@@ -79,19 +52,21 @@ static const char *take_timeout(struct sql_job *job, const char *v)
     return NULL;
 }
 
+/* http_arguments.c has checked the names. "stream" does nothing but make older releases refuse. */
 static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const char *name,
                                    const char *v)
 {
     struct arguments *a = cls;
-    bool is_at = strcmp(name, "at") == 0 && a->job->request.op == SQL_QUERY;
 
     (void)kind;
     v = v != NULL ? v : "";
-    a->at = is_at ? v : a->at;
-    a->message = is_at || strcmp(name, "stream") == 0 ? NULL /* that only older releases refuse */
-                 : strcmp(name, "level") == 0         ? take_level(a->job, v)
-                 : strcmp(name, "timeout") == 0       ? take_timeout(a->job, v)
-                                                      : "this request has no such argument";
+    if (strcmp(name, "at") == 0) {
+        a->at = v;
+    } else if (strcmp(name, "level") == 0) {
+        a->message = take_level(a->job, v);
+    } else if (strcmp(name, "timeout") == 0) {
+        a->message = take_timeout(a->job, v);
+    }
     a->field = a->message != NULL ? name : NULL;
     return a->field == NULL ? MHD_YES : MHD_NO;
 }
@@ -170,7 +145,7 @@ static int name_moment(struct sql_job *job, const struct moment_request *m)
     return buf_append(&job->key, key, (size_t)n);
 }
 
-static enum MHD_Result submit(struct http_request *req, const char *path, const char *name)
+static enum MHD_Result submit(struct http_request *req, const char *name)
 {
     struct sql_job *job = req->kv;
     struct sql_request *r = &job->request;
@@ -179,10 +154,9 @@ static enum MHD_Result submit(struct http_request *req, const char *path, const 
     uint32_t node;
 
     job->timeout_ms = TIMEOUT_DEFAULT_S * 1000;
-    r->op = op_of(path);
+    r->op = req->op;
     strcpy(r->id, name); /* valid: it fits */
-    /* libSQL's clients take no arguments in their URL; see name_of_base() in http_routes.c. */
-    r->linearizable = req->is_libsql && strstr(path + strlen("/_db/"), "/linearizable/") != NULL;
+    r->linearizable = req->path.linearizable; /* libSQL's clients take no arguments in their URL */
     MHD_get_connection_values(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &a);
     if (a.field != NULL) {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", a.field, a.message);
@@ -216,7 +190,13 @@ static enum MHD_Result submit(struct http_request *req, const char *path, const 
 enum MHD_Result http_sql(struct http_request *req, const char *path, const char *name,
                          const char *method)
 {
+    (void)path;
     (void)method;
+    if (req->path.is_ambiguous) {
+        return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", "",
+                              "this URL could mean the database NAME or NAME/linearizable: "
+                              "use " HTTP_LIBSQL_URL);
+    }
     if (req->kv == NULL) {
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down", "",
                               "this node does not take SQL now: ask another node");
@@ -225,5 +205,5 @@ enum MHD_Result http_sql(struct http_request *req, const char *path, const char 
         return http_kv_refuse(req, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded", "",
                               "too many bodies wait here; nothing was written");
     }
-    return submit(req, path, name);
+    return submit(req, name);
 }

@@ -126,6 +126,7 @@ static struct MHD_Daemon *start_mhd(struct server *s, const struct server_calls 
         MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_USE_ERROR_LOG | MHD_ALLOW_SUSPEND_RESUME |
             (b != NULL ? MHD_USE_TLS : 0),
         0, NULL, NULL, calls->answer, calls->data, MHD_OPTION_EXTERNAL_LOGGER, on_mhd_log, s,
+        MHD_OPTION_URI_LOG_CALLBACK, calls->url, calls->data,
         MHD_OPTION_CONNECTION_LIMIT, CONNECTIONS_MAX, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
         (size_t)HTTP_CONNECTION_MEMORY, MHD_OPTION_CONNECTION_TIMEOUT, IDLE_S,
         MHD_OPTION_NOTIFY_COMPLETED, calls->completed, calls->data, MHD_OPTION_NOTIFY_CONNECTION,

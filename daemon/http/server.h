@@ -12,6 +12,7 @@
 struct server_calls
 {
     void *data;
+    void *(*url)(void *data, const char *url, struct MHD_Connection *c); /* before it is decoded */
     MHD_AccessHandlerCallback answer;
     MHD_RequestCompletedCallback completed;
     MHD_NotifyConnectionCallback connection;

@@ -13,6 +13,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_manifest \
     tests/fuzz/fuzz_message \
     tests/fuzz/fuzz_parcel \
+    tests/fuzz/fuzz_path \
     tests/fuzz/fuzz_posfile \
     tests/fuzz/fuzz_script \
     tests/fuzz/fuzz_secure \
@@ -39,6 +40,7 @@ tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.c $(REPLAY)
 tests_fuzz_fuzz_manifest_SOURCES = tests/fuzz/fuzz_manifest.c $(REPLAY)
 tests_fuzz_fuzz_parcel_SOURCES = tests/fuzz/fuzz_parcel.c $(REPLAY) \
     $(FUZZ_FIXTURE)
+tests_fuzz_fuzz_path_SOURCES = tests/fuzz/fuzz_path.c $(REPLAY)
 tests_fuzz_fuzz_posfile_SOURCES = tests/fuzz/fuzz_posfile.c $(REPLAY) \
     $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_script_SOURCES = tests/fuzz/fuzz_script.c $(FUZZ_PROMPT) $(REPLAY)

@@ -1,0 +1,116 @@
+/* Paths and the databases that they name; see http_path.h. */
+#include "daemon/http/http_path.h"
+
+#include <string.h>
+
+#include "daemon/db/catalog.h"
+
+static const char libsql_prefix[] = "/_libsql/";
+
+/* If the first *n bytes of text have that end, shortens *n by it. */
+static bool cut_end(const char *text, size_t *n, const char *end)
+{
+    size_t n_end = strlen(end);
+
+    if (*n < n_end || memcmp(text + *n - n_end, end, n_end) != 0) {
+        return false;
+    }
+    *n -= n_end;
+    return true;
+}
+
+/* The database is the first n bytes of p->rest. Returns true if it exists. */
+static bool resolve(const struct catalog *c, struct http_path *p, size_t n)
+{
+    const struct db_row *row;
+
+    p->name[0] = p->typed[0] = '\0';
+    if (n >= sizeof p->typed) {
+        return false;
+    }
+    memcpy(p->typed, p->rest, n);
+    p->typed[n] = '\0';
+    row = catalog_resolve(c, p->typed);
+    if (row != NULL) {
+        memcpy(p->name, row->name, strlen(row->name) + 1);
+    } else if (db_name_of_text(p->typed, p->name) != NULL) {
+        p->name[0] = '\0';
+    }
+    return row != NULL;
+}
+
+/* NAME/LEVEL[/db] */
+static void resolve_base(const struct catalog *c, struct http_path *p, size_t n)
+{
+    (void)cut_end(p->rest, &n, "/db");
+    p->linearizable = cut_end(p->rest, &n, "/linearizable");
+    if (p->linearizable || cut_end(p->rest, &n, "/local")) {
+        (void)resolve(c, p, n);
+    }
+}
+
+/* NAME[/linearizable] */
+static void resolve_released_base(const struct catalog *c, struct http_path *p, size_t n)
+{
+    size_t shorter = n;
+    bool whole_exists = resolve(c, p, n);
+
+    p->linearizable = cut_end(p->rest, &shorter, "/linearizable");
+    if (!p->linearizable) {
+        return;
+    }
+    if (resolve(c, p, shorter)) {
+        p->is_ambiguous = whole_exists;
+    } else if (whole_exists) {
+        (void)resolve(c, p, n);
+    }
+}
+
+bool http_path_match(const struct catalog *c, const char *pattern, const char *path,
+                     struct http_path *out)
+{
+    size_t fixed = strcspn(pattern, "*"), n;
+    bool has_base = strncmp(pattern + fixed, "*/v", 3) == 0;
+    bool has_level = has_base && strncmp(path, libsql_prefix, strlen(libsql_prefix)) == 0;
+
+    if (!has_level && strncmp(pattern, path, fixed) != 0) {
+        return false;
+    }
+    *out = (struct http_path){.rest = path + (has_level ? strlen(libsql_prefix) : fixed)};
+    n = strlen(out->rest);
+    if (pattern[fixed] == '\0') {
+        return n == 0 || (fixed > 1 && pattern[fixed - 1] == '/');
+    }
+    if (!cut_end(out->rest, &n, pattern + fixed + 1) || n == 0) {
+        return false;
+    }
+    if (!has_base) {
+        (void)resolve(c, out, n);
+        return true;
+    }
+    (void)cut_end(out->rest, &n, "/"); /* some clients add a slash to the final one */
+    if (has_level) {
+        resolve_base(c, out, n);
+    } else {
+        resolve_released_base(c, out, n);
+    }
+    return true;
+}
+
+enum sql_op http_path_op(const char *path)
+{
+    size_t n = strlen(path);
+
+    if (cut_end(path, &n, "/sql")) {
+        return SQL_QUERY;
+    }
+    if (cut_end(path, &n, "/v2/pipeline") || cut_end(path, &n, "/v3/pipeline")) {
+        return SQL_PIPELINE;
+    }
+    return cut_end(path, &n, "/v3/cursor") ? SQL_CURSOR : 0;
+}
+
+bool http_path_has_nul(const char *url)
+{
+    return memmem(url, strcspn(url, "?"), "%00", 3) != NULL;
+}
