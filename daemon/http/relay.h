@@ -9,6 +9,7 @@
  * The first node has judged the caller's role; the second one applies that role's limits. One piece
  * of a request is under way at a time, so relays cannot fill a link that raft's commits need.
  *
+ *   no link yet, just after a start       the request waits 2 s for the link; then 503 "starting"
  *   no link, or it is lost before "run"   stream_expired: the request was not run, and the stream
  *                                         expires, if its node lives
  *   it is lost later                      unknown_outcome: the request may have had a COMMIT
@@ -36,7 +37,8 @@ struct node;
  * job is answered already. */
 bool relay_submit(struct http_request *req, uint32_t node);
 
-/* Before the loop waits: deliver the held answers that are due. */
+/* Before the loop waits: deliver the held answers that are due, and send the requests whose link
+ * has come. */
 void relay_deliver_held(struct node *n);
 
 /* ---- relay_in.c ---- */

@@ -11,6 +11,9 @@
 #include "daemon/sql/service.h"
 #include "daemon/members/peers.h"
 
+#define LINK_WAIT_MS 2000 /* well below the time after which an idle stream loses the write lock */
+#define STARTING_MS 10000 /* a member that has not connected by then counts as lost */
+
 struct relay_out
 {
     struct http_request *req;
@@ -21,8 +24,10 @@ struct relay_out
     bool may_run; /* the other node may have all of it */
     struct buf answer;
     uint32_t status;
+    bool name_is_guess; /* this node was starting, and did not know the database yet */
 
-    /* A forwarded write. */
+    /* While it is held: a request that waits for a link, or the answer to a forwarded write. */
+    bool awaits_link;
     uint64_t deadline; /* uv_now() */
     struct relay_out *next_held;
 };
@@ -60,8 +65,33 @@ static void fail(struct relay_out *r)
     } else {
         sql_job_refuse(job, 400, "stream_expired",
                        "the node that had this stream cannot be reached. Its transaction is rolled "
-                       "back, and this request has written nothing: begin again");
+                       "back, at the latest when it expires there. This request has written nothing: "
+                       "begin again");
     }
+}
+
+static void refuse_as_starting(struct relay_out *r)
+{
+    sql_job_refuse(r->req->kv, 503, "starting",
+                   "this node has just started, and cannot reach this stream yet. The request did not "
+                   "run: send it again with the same baton, to any node");
+}
+
+static bool has_link(const struct relay_out *r)
+{
+    const struct peer *peer = peers_find(r->req->node->peers, r->to);
+
+    return peer != NULL && peer->link != NULL && !peer->link->closing && peer->version >= RELAY_VERSION;
+}
+
+/* True if this node started so recently that a missing link says nothing about the other node. */
+static bool expects_link(const struct relay_out *r)
+{
+    struct node *n = r->req->node;
+    const struct peer *peer = peers_find(n->peers, r->to);
+
+    return !n->replayed ||
+           (peer != NULL && peer->version == 0 && uv_now(n->loop) - n->started_at < STARTING_MS);
 }
 
 static void send_next(struct relay_out *r)
@@ -98,7 +128,10 @@ static void deliver(struct relay_out *r)
     wire_get_str(&c, a.id);
     wire_get_str(&c, a.message);
     a.body = (struct wire_blob){c.p, (uint32_t)c.n};
-    if (c.bad || r->status < 200 || r->status > 599 || sql_job_answer(r->req->kv, &a) != FLO_OK) {
+    if (r->name_is_guess && strcmp(a.code, "stream_expired") == 0) {
+        refuse_as_starting(r); /* a baton is valid only with the right name */
+    } else if (c.bad || r->status < 200 || r->status > 599 ||
+               sql_job_answer(r->req->kv, &a) != FLO_OK) {
         fail(r);
     }
     buf_close(&r->answer);
@@ -112,6 +145,25 @@ static bool is_due(const struct relay_out *r)
     struct cursor c = cursor_of(r->answer.data, r->answer.len);
 
     return db == NULL || db->applied.txid >= cursor_u64(&c) || uv_now(n->loop) >= r->deadline;
+}
+
+static bool may_release(const struct relay_out *r)
+{
+    if (r->awaits_link) {
+        return has_link(r) || uv_now(r->req->node->loop) >= r->deadline;
+    }
+    return is_due(r);
+}
+
+static void release(struct relay_out *r)
+{
+    if (!r->awaits_link) {
+        deliver(r);
+    } else if (has_link(r)) {
+        send_next(r);
+    } else {
+        refuse_as_starting(r);
+    }
 }
 
 static void stop_holding(struct relay_out *r)
@@ -131,9 +183,9 @@ void relay_deliver_held(struct node *n)
     for (struct relay_out **link = &n->held_relays; *link != NULL;) {
         struct relay_out *r = *link;
 
-        if (is_due(r)) {
+        if (may_release(r)) {
             *link = r->next_held;
-            deliver(r);
+            release(r);
         } else {
             link = &r->next_held;
         }
@@ -189,10 +241,20 @@ static void end(void *task)
     free(r);
 }
 
+/* libSQL's clients give a stream up at any error, so a short wait saves their transaction. */
+static void await_link(struct relay_out *r)
+{
+    struct node *n = r->req->node;
+
+    r->awaits_link = true;
+    r->deadline = uv_now(n->loop) + LINK_WAIT_MS;
+    r->next_held = n->held_relays;
+    n->held_relays = r;
+}
+
 bool relay_submit(struct http_request *req, uint32_t node)
 {
     static uint64_t numbers;
-    const struct peer *peer = peers_find(req->node->peers, node);
     struct relay_out *r;
 
     if (!sql_job_accept(req->kv)) {
@@ -208,10 +270,13 @@ bool relay_submit(struct http_request *req, uint32_t node)
     buf_init(&r->answer, SQL_FRAME_MAX);
     req->task = r;
     req->end_task = end;
-    if (peer == NULL || peer->link == NULL || peer->link->closing || peer->version < RELAY_VERSION) {
-        fail(r);
-    } else {
+    r->name_is_guess = !req->node->replayed && catalog_find(req->node->catalog, req->path.name) == NULL;
+    if (has_link(r)) {
         send_next(r);
+    } else if (!is_forwarded(r) && expects_link(r)) {
+        await_link(r);
+    } else {
+        fail(r);
     }
     return !req->kv->answered;
 }
