@@ -98,6 +98,8 @@ CLUSTER_TESTS = \
     tests/cluster/test_garbage.py \
     tests/cluster/test_events.py \
     tests/cluster/test_settings.py \
+    tests/cluster/test_urls.py \
+    tests/cluster/test_proxies.py \
     tests/cluster/test_libsql.py \
     tests/cluster/test_page.py
 # Those of lab.py.

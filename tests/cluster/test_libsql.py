@@ -24,10 +24,19 @@ from ports import free_base_port
 MODULES = pathlib.Path(os.environ.get("TEST_CLIENT_MODULES", "/nonexistent")).absolute()
 SQLD = next(MODULES.glob("@sqld/linux-*/sqld"), None)
 MANUAL = (harness.SOURCE / "doc/clients.md").read_text()
-MANUAL_URL = "http://127.0.0.1:7401/_db/app/"
+MANUAL_URL = "http://127.0.0.1:7401/_libsql/app/local/db"
 LIMIT_S = 90 * SLOWNESS
 # The programs end too soon for V8's optimizing compilers to pay off.
 NODE = ["node", "--no-opt", "--liftoff-only"]
+KIT_SCHEMA = """import { integer, sqliteTable, text } from "drizzle-orm/sqlite-core";
+export const parent = sqliteTable("parent", { id: integer().primaryKey(), name: text().default("%s") });
+export const child = sqliteTable("child", { parent: integer().references(() => parent.id, { onDelete: "cascade" }) });
+"""
+LAST_VALUE = """import { createClient } from "@libsql/client";
+const [url, ...statements] = process.argv.slice(1);
+const results = await createClient({ url, authToken: process.env.DB_TOKEN }).batch(statements);
+console.log(results.at(-1).rows[0]?.[0]);
+"""
 
 
 # ---- Fixture ------------------------------------------------------------------
@@ -145,7 +154,7 @@ class TestLibsql(harness.ClusterTest):
     def balanced_url(self):
         """Of a new database, self.database."""
         self.create(self.database)
-        return f"{self.balancer.url}/_db/{self.database}/linearizable/"
+        return f"{self.balancer.url}/_libsql/{self.database}/linearizable/db"
 
     def sqld_url(self):
         """Of a new server."""
@@ -162,6 +171,10 @@ class TestLibsql(harness.ClusterTest):
                 return True
         wait_for("sqld to listen", listens, 30)
         return f"http://{address}/"
+
+    def value(self, url, *statements):
+        """The first value of the last statement, as text."""
+        return output_of("--input-type=module", "-e", LAST_VALUE, url, *statements, DB_TOKEN=self.token).strip()
 
     # ---- Each client on both servers ------------------------------------------
 
@@ -222,11 +235,62 @@ class TestLibsql(harness.ClusterTest):
         self.assertNotEqual(distrustful.returncode, 0)
         self.assertIn("certificate", distrustful.stderr)
 
+    def test_every_client_reaches_its_database_with_or_without_a_final_slash(self):
+        generate_prisma_client()
+        name = "tenants/acme.db"
+        self.run_cli("create", "tenants")
+        self.run_cli("create", name)
+        base = f"http://127.0.0.1:{self.cluster.leader().http_port}/_libsql/{name}"
+        for end in ("local/db", "local/db/", "linearizable/db", "linearizable/db/"):
+            for code in EXAMPLES:
+                output_of(self.example(code, f"{base}/{end}"), DB_TOKEN=self.token)
+        self.assertEqual(self.value(f"{base}/local/db/", "SELECT count(*) FROM note"), str(4 * len(EXAMPLES)))
+
+    def test_the_client_shows_what_is_wrong_with_a_url(self):
+        node = f"127.0.0.1:{self.cluster[1].http_port}"
+        for url, expected_text in ((f"http://{node}", "/_libsql/NAME/"),
+                                   (f"ws://{node}/_db/app/", "Unexpected server response: 400")):
+            self.assertIn(expected_text, run_node(self.example(EXAMPLES[0], url), DB_TOKEN=self.token).stderr)
+
     def test_without_a_token_the_client_shows_the_reason(self):
         """It reads the body of a refusal only if the content type is exactly application/json."""
         done = run_node(self.example(EXAMPLES[0], self.balanced_url()), DB_TOKEN="")
         self.assertNotEqual(done.returncode, 0)
         self.assertRegex(done.stderr, r"(?m)^Libsql\w*Error: (?!SERVER_ERROR)\w+: .*token")
+
+    # ---- drizzle-kit ----------------------------------------------------------
+
+    def configure_kit(self, url, dialect="sqlite"):
+        config, = printed("ts")
+        (project() / "drizzle.config.ts").write_text(
+            config.replace(MANUAL_URL, url).replace('"sqlite"', f'"{dialect}"'))
+        shutil.rmtree(project() / "migrations", ignore_errors=True)
+
+    def run_kit(self, default, *commands):
+        (project() / "schema.ts").write_text(KIT_SCHEMA % default)
+        for command in commands:
+            output_of("node_modules/drizzle-kit/bin.cjs", command, DB_TOKEN=self.token)
+
+    def children_after_a_changed_default(self, url, *commands):
+        self.configure_kit(url)
+        self.run_kit("old", *commands)
+        self.value(url, "INSERT INTO parent(id) VALUES (1)", "INSERT INTO child VALUES (1)")
+        self.run_kit("new", *commands)
+        self.assertEqual(self.value(url, "INSERT INTO parent(id) VALUES (2) RETURNING name"), "new")
+        return int(self.value(url, "SELECT count(*) FROM child"))
+
+    def test_kit_migrate_keeps_child_rows(self):
+        self.assertEqual(self.children_after_a_changed_default(self.balanced_url(), "generate", "migrate"), 1)
+
+    def test_kit_push_deletes_child_rows_on_both_servers(self):
+        for url in (self.sqld_url(), self.balanced_url()):
+            self.assertEqual(self.children_after_a_changed_default(url, "push"), 0, url)
+
+    def test_kit_writes_alter_column_in_the_dialect_turso(self):
+        self.configure_kit(self.balanced_url(), "turso")
+        self.run_kit("old", "generate")
+        self.run_kit("new", "generate")
+        self.assertIn("ALTER COLUMN", next(project().glob("migrations/0001*.sql")).read_text())
 
     # ---- The shop -------------------------------------------------------------
 
