@@ -143,6 +143,8 @@ class TestProxies(harness.ClusterTest):
                 outcomes[key] = "ok"
             except Failed as e:
                 outcomes[key] = str(e)
+            except ConnectionError:  # HAProxy hangs up instead, if it had used the node's connection before
+                outcomes[key] = "502"
 
     def write_during_restarts(self, port):
         """Returns the outcome of each key."""
