@@ -1,9 +1,9 @@
 /* Which arguments a route takes.
  *
  * Ignoring an argument would send other data, or drop another database, than the caller meant:
- * "/_backup?at=1h", or a "?" in a name that was not encoded. So the routes below refuse what they
- * would not use. Routes that only show the node's status ignore it, because monitors add arguments
- * of their own. /api/kv does its own checks, on values with lengths. */
+ * "/_backup?at=1h", or a "?" in a name that was not encoded. So the routes below refuse an argument
+ * that chooses data if they would not use it. PUT, DELETE and SQL refuse all unknown ones. Elsewhere
+ * callers may add their own, to defeat a cache for example. /api/kv does its own checks. */
 #include <string.h>
 
 #include "daemon/http/http_routes.h"
@@ -39,9 +39,22 @@ static const struct rule
 struct check
 {
     const struct rule *rule;
+    bool is_strict;
     const char *values[NAMES_MAX]; /* seen so far */
     const char *name, *problem;    /* of the last argument */
 };
+
+static bool chooses_data(const char *name)
+{
+    static const char *const names[] = {"at", "txid", "match", "name", "db", "database", "id", "node"};
+
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (strcmp(name, names[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
 
 static const char *take(struct check *k, const char *name, const char *value)
 {
@@ -61,6 +74,9 @@ static const char *take(struct check *k, const char *name, const char *value)
         }
         return NULL;
     }
+    if (!k->is_strict && !chooses_data(name)) {
+        return NULL;
+    }
     return "this request has no such argument; flotillad(8) lists those of each route";
 }
 
@@ -73,7 +89,7 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
     k->name = name;
     if (strlen(name) != name_n || (value != NULL && strlen(value) != value_n)) {
         k->problem = "it contains %00, which no name or value has: remove that";
-    } else if (name_n + value_n > 0 && strcmp(name, "_") != 0) { /* "_" only defeats caches */
+    } else if (name_n + value_n > 0) {
         k->problem = take(k, name, value);
     }
     return k->problem == NULL ? MHD_YES : MHD_NO;
@@ -82,8 +98,10 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
 const char *http_arguments_problem(struct MHD_Connection *c, const char *pattern, const char *method,
                                    const char **name)
 {
+    bool is_strict = strcmp(method, "PUT") == 0 || strcmp(method, "DELETE") == 0 || http_path_op(pattern) != 0;
+
     for (size_t i = 0; i < sizeof rules / sizeof rules[0]; i++) {
-        struct check k = {.rule = &rules[i]};
+        struct check k = {.rule = &rules[i], .is_strict = is_strict};
 
         if (strcmp(k.rule->pattern, pattern) == 0 &&
             (k.rule->method == NULL || strcmp(k.rule->method, method) == 0)) {

@@ -97,7 +97,7 @@ class TestUrls(harness.ClusterTest):
             with self.subTest(request):
                 self.assertEqual(ask(self.node, *request.split(), {"sql": "SELECT 1"})[0], 400)
         self.assertEqual(who(self.node, "/_db/acme/v2/pipeline"), "acme")
-        for harmless in ("/status?job=x", "/_db/acme/backup?_=1", "/_db?&name=acme&name=acme&"):
+        for harmless in ("/status?job=x", "/_db/acme/backup?nocache=1", "/_db?&name=acme&name=acme&"):
             self.assertEqual(ask(self.node, "GET", harmless)[0], 200, harmless)
 
     def test_a_url_without_a_database_is_told_the_right_form(self):
