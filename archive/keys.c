@@ -6,6 +6,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "archive/environment.h"
 #include "archive/store.h"
 #include "core/error.h"
 #include "core/textfile.h"
@@ -103,7 +104,8 @@ static int take_profile(struct archive_keys *k, const char *text, const char *pr
 
 int archive_keys_parse(struct archive_keys *k, const char *text)
 {
-    const char *const profiles[] = {variable("AWS_PROFILE", ""), "", "default", NULL};
+    char chosen[VARIABLE_BYTES];
+    const char *const profiles[] = {archive_variable("AWS_PROFILE", "", chosen), "", "default", NULL};
     int rc = FLO_NOTFOUND;
 
     for (size_t i = 0; i < sizeof profiles / sizeof *profiles && rc == FLO_NOTFOUND; i++) {
@@ -145,14 +147,14 @@ static const char *shared_file(char path[PATH_MAX])
 
 int archive_keys_read(struct archive_keys *k, const char *file, char *why)
 {
-    char path[PATH_MAX];
+    char path[PATH_MAX], text[VARIABLE_BYTES];
 
     if (file[0] != '\0') {
         return read_file(k, file, NULL, why);
     }
     *k = (struct archive_keys){0};
     for (unsigned i = 0; i < 3; i++) {
-        const char *value = variable(names[i], "");
+        const char *value = archive_variable(names[i], "", text);
 
         if (set_key(k, i, value, strlen(value)) != FLO_OK) {
             return fail_with(why, FLO_INVALID,
@@ -165,7 +167,7 @@ int archive_keys_read(struct archive_keys *k, const char *file, char *why)
     }
     file = shared_file(path);
     if (file != NULL && k->id[0] == '\0' && k->secret[0] == '\0') {
-        return read_file(k, file, variable("AWS_PROFILE", "default"), why);
+        return read_file(k, file, archive_variable("AWS_PROFILE", "default", text), why);
     }
     return fail_with(why, FLO_INVALID,
                      "there are no keys for S3: set %s and %s, or name a file with --archive-keys",

@@ -4,7 +4,7 @@ noinst_LIBRARIES += archive/libstore.a
 archive_libstore_a_SOURCES = \
     archive/choice.c archive/choice.h \
     archive/feed.c archive/feed.h archive/feed_impl.h archive/feed_line.c archive/feed_look.c \
-    archive/keys.c \
+    archive/environment.h archive/keys.c \
     archive/label.c archive/label.h \
     archive/line.c archive/line.h \
     archive/retrieve.c archive/retrieve.h \

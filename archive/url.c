@@ -7,6 +7,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "archive/environment.h"
+
 #define NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
 static const char forms[] = "an archive is file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL";
@@ -143,22 +145,28 @@ const char *archive_url_parse(const char *text, struct archive_url *out)
 const char *archive_url_complete(struct archive_url *u)
 {
     static const char *const endpoints[] = {"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"};
-    const char *regions[] = {getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION"), "us-east-1"};
+    static const char *const regions[] = {"AWS_REGION", "AWS_DEFAULT_REGION"};
     const char *ignore = getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS");
+    char trimmed[VARIABLE_BYTES];
 
     for (size_t i = 0; i < sizeof regions / sizeof *regions && u->region[0] == '\0'; i++) {
-        if (regions[i] != NULL && has_only(regions[i], NAME_LETTERS)) {
-            snprintf(u->region, sizeof u->region, "%s", regions[i]);
+        const char *region = archive_variable(regions[i], "", trimmed);
+
+        if (has_only(region, NAME_LETTERS)) {
+            snprintf(u->region, sizeof u->region, "%.*s", (int)sizeof u->region - 1, region);
         }
+    }
+    if (u->region[0] == '\0') {
+        strcpy(u->region, "us-east-1");
     }
     if (ignore != NULL && strcasecmp(ignore, "true") == 0) {
         return NULL;
     }
     for (size_t i = 0; i < sizeof endpoints / sizeof *endpoints && u->endpoint[0] == '\0'; i++) {
-        const char *text = getenv(endpoints[i]);
+        const char *text = archive_variable(endpoints[i], NULL, trimmed);
         char value[sizeof u->endpoint - 8];
 
-        if (text != NULL && text[0] != '\0' &&
+        if (text != NULL &&
             (!decode(text, strlen(text), value, sizeof value) || take_endpoint(u, value) != NULL)) {
             return endpoints[i];
         }

@@ -324,6 +324,7 @@ static void the_environment_supplies_only_what_the_url_lacks(void **state)
         {"AWS_REGION", "", "s3://b", "", "us-east-1"},
         {"AWS_DEFAULT_REGION", "one", "s3://b", "", "one"},
         {"AWS_REGION", "two", "s3://b", "", "two"},
+        {"AWS_REGION", "two\r\n", "s3://b", "", "two"},
         {"AWS_ENDPOINT_URL", "http://all:1/", "s3://b", "http://all:1", "two"},
         {"AWS_ENDPOINT_URL_S3", "http://s3", "s3://b", "http://s3", "two"},
         {"AWS_ENDPOINT_URL_S3", "?", "s3://b?endpoint=own&region=own", "https://own", "own"},
@@ -344,10 +345,31 @@ static void the_environment_supplies_only_what_the_url_lacks(void **state)
     assert_string_equal(archive_url_complete(&u), "AWS_ENDPOINT_URL_S3");
 }
 
+static void test_keys_may_end_in_white_space(void **state)
+{
+    struct archive_keys k;
+    char why[1024];
+
+    (void)state;
+    setenv("AWS_ACCESS_KEY_ID", "id\n", 1);
+    setenv("AWS_SECRET_ACCESS_KEY", " secret \r\n", 1);
+    setenv("AWS_SESSION_TOKEN", "\n", 1);
+    assert_int_equal(archive_keys_read(&k, "", why), FLO_OK);
+    assert_string_equal(k.id, "id");
+    assert_string_equal(k.secret, "secret");
+    assert_string_equal(k.token, "");
+    setenv("AWS_SESSION_TOKEN", "two\nlines", 1);
+    assert_int_equal(archive_keys_read(&k, "", why), FLO_INVALID);
+    unsetenv("AWS_ACCESS_KEY_ID");
+    unsetenv("AWS_SECRET_ACCESS_KEY");
+    unsetenv("AWS_SESSION_TOKEN");
+}
+
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_keys_may_end_in_white_space),
         TEST(a_missing_folder_is_not_an_empty_archive),
         TEST(no_archive_is_made_on_a_bare_mount_point),
         TEST(create_replaces_nothing_on_any_file_system),
