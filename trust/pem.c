@@ -35,7 +35,7 @@ static int read_revoked(const char *text, struct secrets *s)
         size_t n;
 
         p += sizeof "\n" PEM_REVOKED - 1;
-        n = strcspn(p, "\r\n");
+        n = strcspn(p, " \t\r\n");
         if (s->n_revoked == REVOKED_MAX || n == 0 || n >= REVOKED_BYTES) {
             return FLO_CORRUPT;
         }

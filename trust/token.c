@@ -1,6 +1,7 @@
 /* Tokens; see token.h. */
 #include "trust/token.h"
 
+#include <ctype.h>
 #include <inttypes.h>
 #include <sodium.h>
 #include <stdio.h>
@@ -31,11 +32,42 @@ bool token_name_valid(const char *s)
     return n > 0 && n <= TOKEN_NAME_MAX && s[n] == '\0';
 }
 
-/* "ROLE.NAME.DAY" into out; its length. */
+bool token_trim(const char *text, char out[TOKEN_BYTES])
+{
+    size_t n;
+
+    while (isspace((unsigned char)*text)) {
+        text++;
+    }
+    n = strlen(text);
+    while (n > 0 && isspace((unsigned char)text[n - 1])) {
+        n--;
+    }
+    snprintf(out, TOKEN_BYTES, "%.*s", (int)n, text);
+    return n < TOKEN_BYTES;
+}
+
+static bool is_valid(const struct token *t)
+{
+    if (scope_is_limited(&t->scope) && t->role != ROLE_READ && t->role != ROLE_WRITE) {
+        return false;
+    }
+    return t->role > ROLE_NONE && t->role <= ROLE_ADMIN && token_name_valid(t->name);
+}
+
+/* All that stands before the proof, into out; its length. */
 static size_t print_claim(const struct token *t, char out[TOKEN_BYTES])
 {
-    return (size_t)snprintf(out, TOKEN_BYTES, "%s.%s.%" PRIu32, role_names[t->role], t->name,
-                            t->last_day);
+    size_t n = (size_t)snprintf(out, TOKEN_BYTES, "%s.%s.%" PRIu32, role_names[t->role], t->name,
+                                t->last_day);
+
+    _Static_assert(SCOPE_BYTES_MAX * 4 / 3 + 128 < TOKEN_BYTES, "the longest token fits");
+    if (scope_is_limited(&t->scope)) {
+        out[n++] = '.';
+        sodium_bin2base64(out + n, TOKEN_BYTES - n, (const uint8_t *)t->scope.text,
+                          strlen(t->scope.text), VARIANT);
+    }
+    return strlen(out);
 }
 
 static void prove(const uint8_t *secret, const char *claim, size_t n, char proof[PROOF_CHARS + 1])
@@ -52,7 +84,7 @@ int token_make(const struct secrets *s, const struct token *t, char out[TOKEN_BY
 {
     size_t n;
 
-    if (s->n == 0 || t->role <= ROLE_NONE || t->role > ROLE_ADMIN || !token_name_valid(t->name)) {
+    if (s->n == 0 || !is_valid(t)) {
         return FLO_INVALID;
     }
     n = print_claim(t, out);
@@ -64,20 +96,33 @@ int token_make(const struct secrets *s, const struct token *t, char out[TOKEN_BY
 /* Whether it is genuine is not known yet. */
 static bool parse(const char *text, struct token *t)
 {
-    char name[8], rest[PROOF_CHARS + 1];
+    const char *last_dot = strrchr(text, '.');
+    char name[8];
     int role, end = 0;
 
-    if (sscanf(text, "%7[a-z].%32[^.].%9" SCNu32 ".%43[^.]%n", name, t->name, &t->last_day, rest,
-               &end) != 4 ||
-        text[end] != '\0' || !token_name_valid(t->name)) {
+    *t = (struct token){0};
+    if (sscanf(text, "%7[a-z].%32[^.].%9" SCNu32 ".%n", name, t->name, &t->last_day, &end) != 3 ||
+        end == 0) {
+        return false;
+    }
+    if (last_dot >= text + end &&
+        sodium_base642bin((uint8_t *)t->scope.text, SCOPE_BYTES_MAX, text + end,
+                          (size_t)(last_dot - text - end), NULL, NULL, NULL, VARIANT) != 0) {
         return false;
     }
     role = role_of_name(name);
     t->role = role < 0 ? ROLE_NONE : (enum role)role;
-    return role > ROLE_NONE;
+    return is_valid(t);
 }
 
-static bool is_revoked(const struct secrets *s, const char *name)
+bool token_looks_limited(const char *text)
+{
+    struct token t;
+
+    return parse(text, &t) && scope_is_limited(&t.scope);
+}
+
+bool token_is_revoked(const struct secrets *s, const char *name)
 {
     for (unsigned i = 0; i < s->n_revoked; i++) {
         if (strcmp(s->revoked[i], name) == 0) {
@@ -98,7 +143,7 @@ int token_check(const struct secrets *s, const char *text, int64_t now, struct t
         return FLO_IDENTITY;
     }
     n = print_claim(&claimed, wanted);
-    if (strncmp(text, wanted, n) != 0 || strlen(text) != n + 1 + PROOF_CHARS) {
+    if (strncmp(text, wanted, n) != 0 || text[n] != '.' || strlen(text) != n + 1 + PROOF_CHARS) {
         return FLO_IDENTITY; /* "007", and the like */
     }
     for (unsigned i = 0; i < s->n; i++) {
@@ -107,7 +152,7 @@ int token_check(const struct secrets *s, const char *text, int64_t now, struct t
     }
     if (rc == FLO_OK) {
         *t = claimed;
-        rc = is_revoked(s, t->name)                           ? FLO_LOST
+        rc = token_is_revoked(s, t->name)                     ? FLO_LOST
              : t->last_day != 0 && now / DAY_S > t->last_day ? FLO_TIMEOUT
                                                               : FLO_OK;
     }

@@ -1,20 +1,26 @@
 /* Tokens: what lets somebody use a node's HTTP port, and for what.
  *
  *   monitor.prometheus.0.Kx3…        ROLE.NAME.DAY.PROOF
+ *   write.acme.0.KmFjbWUvCg.9fQ…     ROLE.NAME.DAY.SCOPE.PROOF
  *
  * DAY: the last on which it is good, counted from 1970; 0: it does not end. PROOF: 43
  * characters, made with the cluster's secret, so every node can check a token that it
- * never saw, and nothing has to be stored. */
+ * never saw, and nothing has to be stored.
+ *
+ * SCOPE: the text of scope.h in base64url. The proof covers it, and releases that know no scopes
+ * refuse a token of five parts. */
 #ifndef FLOTILLA_TOKEN_H
 #define FLOTILLA_TOKEN_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "trust/scope.h"
 #include "trust/secret.h"
 
 #define TOKEN_NAME_MAX (REVOKED_BYTES - 1)
-#define TOKEN_BYTES 128 /* more than the longest, with its NUL */
+#define TOKEN_BYTES 1024 /* more than the longest, with its NUL */
+#define TOKEN_OWN_NAME "flotilla" /* of the tokens that the command makes for itself */
 
 /* Each may do what those before it may. */
 enum role { ROLE_NONE, ROLE_MONITOR, ROLE_READ, ROLE_WRITE, ROLE_ADMIN };
@@ -29,12 +35,22 @@ struct token
     enum role role;
     char name[TOKEN_NAME_MAX + 1];
     uint32_t last_day;
+    struct scope scope; /* limited only for the roles read and write */
 };
 
 /* Letters, digits, '-' and '_'. */
 bool token_name_valid(const char *name);
 
-/* FLO_INVALID: not such a name, or a role that needs no token. */
+/* Copy a token without the white space around it. False: it is too long, and was cut. */
+bool token_trim(const char *text, char out[TOKEN_BYTES]);
+
+/* Does it claim to be limited? For clients, which cannot check it. */
+bool token_looks_limited(const char *text);
+
+/* Does the certificate, or the authority, list that name as revoked? See also denylist.h. */
+bool token_is_revoked(const struct secrets *s, const char *name);
+
+/* FLO_INVALID: not such a name, a role that needs no token, or one that cannot be limited. */
 int token_make(const struct secrets *s, const struct token *t, char out[TOKEN_BYTES]);
 
 /* FLO_OK; FLO_TIMEOUT: it was good until t->last_day; FLO_LOST: it was revoked; FLO_IDENTITY: no

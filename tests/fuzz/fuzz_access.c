@@ -1,5 +1,5 @@
 /* What a stranger writes into two headers of HTTP (daemon/http/access.c). The first byte says
- * which: 0 Authorization, 1 Host.
+ * which: 0 Authorization, 1 Host. Or 2, a pattern for a token; 3, a member's list of revoked names.
  *
  *  - a token is good only if it is, byte for byte, what token_make() makes
  *  - a name is taken whole or not at all, never cut to what might be one of the node's */
@@ -9,6 +9,7 @@
 #include "core/error.h"
 #include "daemon/http/access.h"
 #include "tests/fuzz/fuzz.h"
+#include "trust/denylist.h"
 
 #define INPUT_MAX 1000
 
@@ -37,6 +38,38 @@ static void check_host(const char *header)
     }
 }
 
+/* One pattern stays one, and survives in a token. */
+static void check_scope(const char *typed)
+{
+    static const struct secrets s = {.n = 1, .bytes = {{7}}};
+    struct token t = {.role = ROLE_READ, .name = "a"}, read;
+    struct scope_pattern p;
+    char made[TOKEN_BYTES];
+    const char *at = typed;
+
+    (void)scope_next(&at, &p);
+    if (scope_add(&t.scope, typed) == NULL) {
+        at = t.scope.text;
+        REQUIRE(scope_next(&at, &p) && *at == '\0');
+        REQUIRE(token_make(&s, &t, made) == FLO_OK && token_check(&s, made, 0, &read) == FLO_OK);
+        REQUIRE(strcmp(t.scope.text, read.scope.text) == 0);
+    }
+}
+
+/* Whatever is merged, the list stays valid and keeps its names. */
+static void check_denylist(const char *text, size_t n)
+{
+    static const struct secrets s = {.n = 1, .bytes = {{7}}};
+    struct denylist d = {0}, copy = {0};
+
+    REQUIRE(denylist_add(&d, &s, "lost") == FLO_OK);
+    (void)denylist_merge(&d, &s, text, n);
+    REQUIRE(denylist_merge(&copy, &s, d.text, strlen(d.text)) == FLO_OK && copy.digest == d.digest);
+    REQUIRE(denylist_has(&copy, &s, "lost"));
+    denylist_close(&d);
+    denylist_close(&copy);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     char text[INPUT_MAX + 1];
@@ -46,6 +79,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     }
     memcpy(text, data + 1, n - 1);
     text[n - 1] = '\0';
-    (data[0] == 0 ? check_token : check_host)(text);
+    if (data[0] == 3) {
+        check_denylist((const char *)data + 1, n - 1);
+    } else {
+        (data[0] == 0 ? check_token : data[0] == 2 ? check_scope : check_host)(text);
+    }
     return 0;
 }

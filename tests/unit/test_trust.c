@@ -17,6 +17,7 @@
 
 #include "core/error.h"
 #include "trust/bundle.h"
+#include "trust/denylist.h"
 #include "trust/guest_keys.h"
 #include "trust/issue.h"
 #include "trust/pem.h"
@@ -397,6 +398,69 @@ static void test_database_that_is_dropped_meanwhile_leaves_no_key(void **state)
     assert_int_equal(rmdir(node_dir), 0);
 }
 
+static void test_a_scope_cannot_be_changed_or_removed(void **state)
+{
+    const struct secrets s = {.n = 1, .bytes = {{1}}};
+    struct token t = {.role = ROLE_READ, .name = "a"};
+    char text[TOKEN_BYTES], other[TOKEN_BYTES];
+
+    (void)state;
+    assert_null(scope_add(&t.scope, "acme/*"));
+    assert_int_equal(token_make(&s, &t, text), FLO_OK);
+    assert_int_equal(token_check(&s, text, 0, &t), FLO_OK);
+    for (size_t i = 0; text[i] != '\0'; i++) {
+        for (char c = '!'; c <= '~'; c++) {
+            strcpy(other, text);
+            other[i] = c;
+            assert_int_equal(token_check(&s, other, 0, &t), c == text[i] ? FLO_OK : FLO_IDENTITY);
+        }
+    }
+    snprintf(other, sizeof other, "read.a.0%s", strrchr(text, '.'));
+    assert_int_equal(token_check(&s, other, 0, &t), FLO_IDENTITY);
+}
+
+static void fill_denylist(struct denylist *d, const struct secrets *s)
+{
+    static char text[DENYLIST_NAMES_MAX * DENYLIST_LINE + 1];
+    struct denylist one = {0};
+
+    assert_int_equal(denylist_add(&one, s, "x"), FLO_OK);
+    for (size_t i = 0; i < DENYLIST_NAMES_MAX; i++) {
+        sprintf(text + i * DENYLIST_LINE, "%.8s %-32.5zu\n", one.text, i);
+    }
+    assert_int_equal(denylist_merge(d, s, text, strlen(text)), FLO_OK);
+    denylist_close(&one);
+}
+
+static void test_a_full_denylist_has_room_after_each_rotation(void **state)
+{
+    struct denylist d = {0};
+
+    (void)state;
+    for (uint8_t i = 0; i < 4; i++) {
+        const struct secrets s = {.n = 1, .bytes = {{i}}};
+
+        assert_false(denylist_has(&d, &s, "00007"));
+        assert_int_equal(denylist_add(&d, &s, "00007"), FLO_OK);
+        fill_denylist(&d, &s);
+        assert_int_equal(denylist_add(&d, &s, "more"), FLO_TOOBIG);
+        assert_int_equal(denylist_add(&d, &s, "00007"), FLO_OK);
+        assert_true(denylist_has(&d, &s, "09999") && d.bytes <= DENYLIST_BYTES_MAX);
+    }
+    denylist_close(&d);
+}
+
+static void test_a_name_revoked_during_a_rotation_stays_revoked(void **state)
+{
+    const struct secrets both = {.n = 2, .bytes = {{1}, {2}}}, next = {.n = 1, .bytes = {{2}}};
+    struct denylist d = {0};
+
+    (void)state;
+    assert_int_equal(denylist_add(&d, &both, "lost"), FLO_OK);
+    assert_true(denylist_has(&d, &next, "lost"));
+    denylist_close(&d);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -413,6 +477,9 @@ int main(void)
         cmocka_unit_test(test_two_secrets),
         cmocka_unit_test(test_revoked_tokens),
         cmocka_unit_test(test_no_token_for_that),
+        cmocka_unit_test(test_a_scope_cannot_be_changed_or_removed),
+        cmocka_unit_test(test_a_full_denylist_has_room_after_each_rotation),
+        cmocka_unit_test(test_a_name_revoked_during_a_rotation_stays_revoked),
         cmocka_unit_test(test_node_that_stops_writes_no_guest_key),
         cmocka_unit_test(test_database_that_is_dropped_meanwhile_leaves_no_key),
     };
