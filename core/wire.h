@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 7
+#define WIRE_VERSION 8
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -301,6 +301,7 @@ enum wire_keep {
     F(u64, relay) F(u8, step) F(u8, route) F(u8, role) F(u8, linearizable) F(u32, timeout_ms) \
     F(str, db) F(str, baton) F(blob, piece)
 #define WIRE_RELAYED(F) F(u32, status) F(u32, bytes) F(blob, piece)
+#define WIRE_RELAY_CONFINED 0x80u /* in role: the token is limited. Since WIRE_TOKENS_VERSION */
 enum wire_relay_step {
     WIRE_RELAY_PIECE, /* of the body */
     WIRE_RELAY_RUN,   /* its last piece */
@@ -333,6 +334,11 @@ enum wire_relay_step {
  * it also says that the two are a majority. No answer. */
 #define WIRE_STORED(F) F(u64, term) F(u64, index)
 #define WIRE_EARLY_VERSION 7
+
+/* The names of revoked tokens (daemon/members/revocation.h). text: the sender's list, or nothing if
+ * that has not changed. stored: the digest of the list on its disk. No answer. */
+#define WIRE_DENYLIST(F) F(u64, stored) F(blob, text)
+#define WIRE_TOKENS_VERSION 8
 
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
@@ -395,7 +401,8 @@ enum wire_relay_step {
     M(ARCHIVE, archive, 56)                   \
     M(HEALTH, health, 57)                     \
     M(ALIVE, alive, 58)                       \
-    M(STORED, stored, 59)
+    M(STORED, stored, 59)                     \
+    M(DENYLIST, denylist, 60)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

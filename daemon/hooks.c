@@ -10,6 +10,7 @@
 #include "daemon/http/relay.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/revocation.h"
 #include "daemon/writers/lease.h"
 
 /* ---- Who leads -------------------------------------------------------------------- */
@@ -239,6 +240,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_HEALTH:
             health_hear(n->health, from, m);
             break;
+        case MSG_DENYLIST:
+            revocation_hear(n, from, m);
+            break;
         case MSG_FOLDER_GONE:
             folders_handle(n, m);
             break;
@@ -282,6 +286,7 @@ static void peer_down(struct node *n, uint32_t id)
 
 static void peer_up(struct node *n, uint32_t id)
 {
+    revocation_greet(n, id);
     health_greet(n->health, id);
     archiver_greet(&n->history->archiver, id);
     changed(n);

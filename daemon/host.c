@@ -35,6 +35,7 @@
 #include "daemon/sql/worker.h"
 #include "daemon/members/encryption.h"
 #include "daemon/members/identity.h"
+#include "daemon/members/revocation.h"
 
 #define TICK_MS 20
 #define IDLE_AFTER_MS 1000
@@ -262,6 +263,7 @@ static void tick(uv_timer_t *timer)
     proposals_tick(n);
     sessions_tick(n);
     relay_tick(n);
+    revocation_tick(n);
     leases_kick(n);
     leases_renew(n);
     parcels_tick(n->parcels);
@@ -431,7 +433,11 @@ static int start_credentials(struct node *n)
     c->node = n->settings.id;
     c->identity = n->identity;
     rc = credentials_open(c, n->fresh, why);
-    return rc == FLO_OK ? encryption_check(n) : fail(n, rc, n->settings.dir, why);
+    if (rc != FLO_OK) {
+        return fail(n, rc, n->settings.dir, why);
+    }
+    rc = encryption_check(n);
+    return rc == FLO_OK ? revocation_open(n) : rc;
 }
 
 static int start_transport(struct node *n)

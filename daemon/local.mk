@@ -57,6 +57,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/read_index.c daemon/members/read_index.h \
     daemon/members/early_commit.c daemon/members/early_commit.h daemon/members/early_rules.h \
     daemon/members/encryption.c daemon/members/encryption.h \
+    daemon/members/revocation.c daemon/members/revocation.h \
     daemon/members/bootstrap.c daemon/members/bootstrap.h \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
     daemon/members/discovery.c daemon/members/discovery.h \
@@ -111,6 +112,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/kv/kv_entry.c daemon/kv/kv_entry.h daemon/kv/kv_read.c daemon/kv/kv_table.c \
     daemon/kv/kv_table.h daemon/kv/kv_worker.c daemon/kv/kv_write.c \
     daemon/sql/connection.c daemon/sql/engine.c daemon/sql/engine.h daemon/sql/explain.c \
+    daemon/sql/confine.c daemon/sql/confine.h \
     daemon/sql/frames.c daemon/sql/frames.h daemon/sql/glance.c daemon/sql/guard.c \
     daemon/sql/guard.h daemon/sql/hrana.c daemon/sql/hrana.h daemon/sql/hrana_error.c \
     daemon/sql/hrana_value.c daemon/sql/limits.c daemon/sql/limits.h daemon/sql/process.c \
@@ -135,6 +137,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session_moment.c daemon/clients/session_ops.c \
     daemon/clients/session_check.c daemon/clients/session_remove.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
+    daemon/http/http_revoke.c daemon/http/visible.c daemon/http/visible.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \
     daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \

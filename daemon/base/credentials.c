@@ -369,4 +369,5 @@ void credentials_close(struct credentials *c)
     uv_close((uv_handle_t *)&c->timer, NULL);
     pass_drop(c->pass);
     c->pass = NULL;
+    denylist_close(&c->revoked.list);
 }

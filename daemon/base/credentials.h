@@ -19,6 +19,7 @@
 #include <gnutls/gnutls.h>
 
 #include "trust/bundle.h"
+#include "trust/denylist.h"
 
 /* From then on status and log warn. */
 #define CERTIFICATE_WARN_DAYS 42
@@ -31,6 +32,15 @@ struct pass
     gnutls_certificate_credentials_t tls; /* between nodes: both sides show a certificate */
 };
 
+/* Kept by daemon/members/revocation.h. */
+struct revoked
+{
+    struct denylist list;
+    uint64_t sent, stored;      /* digests of the list, as the members and the disk last got it */
+    uint64_t send_at, retry_at; /* uv_now() */
+    bool is_saving;
+};
+
 struct credentials
 {
     char dir[512];
@@ -39,6 +49,7 @@ struct credentials
     char cluster[64];
     struct pass *pass; /* NULL: there is no file */
     bool tls_only;
+    struct revoked revoked;
     /* Called when a node that runs gets its first certificate, and when it is to speak to nobody
      * without any more: connections that are open have to end. May be NULL. */
     void (*encrypts)(void *data);

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include <gnutls/x509.h>
+#include <jansson.h>
 #include <sodium.h>
 
 #include "core/error.h"
@@ -32,8 +33,8 @@ bool access_token(const char *authorization, char token[TOKEN_BYTES])
         return false;
     }
     if (strncasecmp(authorization, "Bearer ", 7) == 0) {
-        snprintf(token, TOKEN_BYTES, "%s", authorization + 7);
-        return true;
+        (void)token_trim(authorization + 7, token);
+        return token[0] != '\0';
     }
     if (strncasecmp(authorization, "Basic ", 6) != 0) {
         return false;
@@ -44,7 +45,7 @@ bool access_token(const char *authorization, char token[TOKEN_BYTES])
                           sodium_base64_VARIANT_ORIGINAL) == 0) {
         decoded[n] = '\0';
         password = strchr(decoded, ':');
-        snprintf(token, TOKEN_BYTES, "%s", password != NULL ? password + 1 : "");
+        (void)token_trim(password != NULL ? password + 1 : "", token);
     }
     sodium_memzero(decoded, sizeof decoded);
     return true;
@@ -191,20 +192,46 @@ struct rights
     enum access limit;
 };
 
-static struct rights rights_by_token(const struct credentials *c, const char *text)
+static bool is_denied(const struct credentials *c, const struct token *t)
 {
-    struct token t;
+    return denylist_has(&c->revoked.list, &c->pass->bundle.secrets, t->name);
+}
 
-    switch (token_check(&c->pass->bundle.secrets, text, time(NULL), &t)) {
+static enum access judge_token(const struct credentials *c, const char *text, struct token *t)
+{
+    switch (token_check(&c->pass->bundle.secrets, text, time(NULL), t)) {
         case FLO_OK:
-            return (struct rights){t.role, ACCESS_ROLE};
+            return is_denied(c, t) ? ACCESS_TOKEN_REVOKED : ACCESS_OK;
         case FLO_TIMEOUT:
-            return (struct rights){ROLE_NONE, ACCESS_TOKEN_OLD};
+            return ACCESS_TOKEN_OLD;
         case FLO_LOST:
-            return (struct rights){ROLE_NONE, ACCESS_TOKEN_REVOKED};
+            return ACCESS_TOKEN_REVOKED;
         default:
-            return (struct rights){ROLE_NONE, ACCESS_TOKEN_BAD};
+            return ACCESS_TOKEN_BAD;
     }
+}
+
+void access_identify(struct http_request *req)
+{
+    const struct credentials *c = req->node->credentials;
+    char text[TOKEN_BYTES];
+
+    req->shown = ACCESS_TOKEN_MISSING;
+    if (c != NULL && c->pass != NULL && access_token(header(req->c, "Authorization"), text)) {
+        req->shown = judge_token(c, text, &req->token);
+        sodium_memzero(text, sizeof text);
+    }
+}
+
+static struct rights rights_by_token(const struct http_request *req, const char *database)
+{
+    if (req->shown != ACCESS_OK) {
+        return (struct rights){ROLE_NONE, req->shown};
+    }
+    if (database != NULL && !scope_has(&req->token.scope, database)) {
+        return (struct rights){ROLE_NONE, ACCESS_LIMITED};
+    }
+    return (struct rights){req->token.role, ACCESS_ROLE};
 }
 
 static struct rights rights_without_token(const struct http_request *req,
@@ -223,7 +250,7 @@ static struct rights rights_without_token(const struct http_request *req,
     }
     /* Until tokens are required, a proxy has no other rights to lend than its own. */
     if (caller != NULL && caller->known && !(required && is_forwarded(req->c))) {
-        role = user_role(&caller->user, req->node->settings.dir, database);
+        role = user_role(&caller->user, req->node->settings.dir, database != NULL ? database : "");
     }
     return (struct rights){role, role != ROLE_NONE ? ACCESS_GROUP
                                  : has_tokens      ? ACCESS_TOKEN_MISSING
@@ -235,7 +262,6 @@ static struct rights rights_of(const struct http_request *req, const struct call
 {
     const struct credentials *c = req->node->credentials;
     struct rights shown, own;
-    char token[TOKEN_BYTES];
 
     if (c == NULL || c->pass == NULL) {
         return rights_without_token(req, caller, database);
@@ -243,12 +269,11 @@ static struct rights rights_of(const struct http_request *req, const struct call
     if (c->tls_only && (caller == NULL || (!caller->tls && !caller->local))) {
         return (struct rights){ROLE_NONE, ACCESS_PLAIN};
     }
-    if (!access_token(header(req->c, "Authorization"), token)) {
+    if (req->shown == ACCESS_TOKEN_MISSING) {
         return rights_without_token(req, caller, database);
     }
-    shown = rights_by_token(c, token); /* no page can have a good one, so the Host does not matter */
-    sodium_memzero(token, sizeof token);
-    if (c->tls_only) {
+    shown = rights_by_token(req, database); /* no page can have a good one, so the Host does not matter */
+    if (c->tls_only || scope_is_limited(&req->token.scope)) {
         return shown;
     }
     /* Until tokens are required, it may be a password that is meant for a proxy. */
@@ -264,6 +289,20 @@ enum access http_access(struct http_request *req, const struct caller *caller, e
 
     req->role = r.role;
     return r.role >= needed ? ACCESS_OK : r.limit;
+}
+
+enum access access_confirm(const struct http_request *req, enum role needed, const char *database)
+{
+    if (req->role < needed) {
+        return ACCESS_ROLE;
+    }
+    if (needed == ROLE_NONE || req->shown != ACCESS_OK) {
+        return ACCESS_OK;
+    }
+    if (is_denied(req->node->credentials, &req->token)) {
+        return ACCESS_TOKEN_REVOKED;
+    }
+    return database == NULL || scope_has(&req->token.scope, database) ? ACCESS_OK : ACCESS_LIMITED;
 }
 
 /* ---- Saying why not -------------------------------------------------------------------------------- */
@@ -287,9 +326,13 @@ static const struct refusal
                           "that token was not made for this cluster, or its secret was replaced"},
     [ACCESS_TOKEN_OLD] = {MHD_HTTP_UNAUTHORIZED, "token_expired",
                           "that token has expired: make one with 'flotilla token'"},
-    [ACCESS_TOKEN_REVOKED] = {MHD_HTTP_UNAUTHORIZED, "token_revoked", "that token was revoked"},
+    [ACCESS_TOKEN_REVOKED] = {MHD_HTTP_UNAUTHORIZED, "token_revoked",
+                              "that token was revoked, with all others of its name: make one with another name"},
     [ACCESS_ROLE] = {MHD_HTTP_FORBIDDEN, "role_too_low",
                      "that token's role may not ask this; doc/security.md lists the roles"},
+    [ACCESS_LIMITED] = {MHD_HTTP_FORBIDDEN, "token_limited",
+                        "that token is limited to some databases, and this request is not for one of "
+                        "them: GET /_db lists them"},
     [ACCESS_GROUP] = {MHD_HTTP_FORBIDDEN, "not_permitted",
                       "the group of the node's directory may read and write a database as its "
                       "file's mode allows; orders are for root, the directory's owner, and admin "
@@ -306,7 +349,10 @@ enum MHD_Result http_refuse(struct http_request *req)
         {MHD_HTTP_HEADER_WWW_AUTHENTICATE, "Basic realm=\"flotilla\", charset=\"UTF-8\""},
         {NULL, NULL}};
     const struct refusal *r = &refusals[req->refused];
+    json_t *v = status_error_json(r->code, r->message, NULL);
 
-    return http_reply_problem(req, r->http, status_error_json(r->code, r->message, NULL),
-                              r->http == MHD_HTTP_UNAUTHORIZED ? challenge : NULL);
+    if (req->refused == ACCESS_LIMITED) { /* --node looks for this in the answer to /status */
+        json_object_set_new(v, "node_id", json_integer(req->node->settings.id));
+    }
+    return http_reply_problem(req, r->http, v, r->http == MHD_HTTP_UNAUTHORIZED ? challenge : NULL);
 }

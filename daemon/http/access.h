@@ -3,7 +3,7 @@
  * - A page of another site, which a browser shows, has none: its Origin or Sec-Fetch-Site says so,
  *   or the Host, if its name was made to lead here (DNS rebinding). Programs may call the node by
  *   any name.
- * - A token gives its role.
+ * - A token gives its role. A limited one gives it only for its databases (visible.h).
  * - A user of this machine has what the node's files allow (daemon/base/user.h).
  * - A port that is on the network and does not require encryption is open to everybody.
  *
@@ -16,16 +16,24 @@
 #include "daemon/http/http_routes.h"
 
 /* What a client shows, from its Authorization header: Bearer, or Basic with any user name.
- * false: nothing of the kind. */
+ * false: nothing of the kind, or the empty Bearer that some clients send when they have no token. */
 bool access_token(const char *authorization, char token[TOKEN_BYTES]);
 
 /* The host in "host:port", without brackets and a port; "" if it does not fit. */
 void access_host(const char *address, char *out, size_t size);
 
+/* The first step: sets req->shown and req->token. */
+void access_identify(struct http_request *req);
+
 /* Sets req->role, and says why it is less than needed, if it is. caller: NULL, a stranger.
- * database: the one that the request is for, or "". */
+ * database: the one that the request is for. "": it is about the whole node, so a limited token has
+ * no role. NULL: it is about those databases that the caller may see. */
 enum access http_access(struct http_request *req, const struct caller *caller, enum role needed,
                         const char *database);
+
+/* While the body of an admitted request arrived, its token may have been revoked, or its path may have
+ * come to mean another database or route. */
+enum access access_confirm(const struct http_request *req, enum role needed, const char *database);
 
 /* The reply that says why not. */
 enum MHD_Result http_refuse(struct http_request *req);

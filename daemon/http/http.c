@@ -172,6 +172,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     *req = (struct http_request){.http = h, .node = h->node, .c = c};
     *data = req; /* completed() frees it */
     req->is_libsql = http_libsql_path(path);
+    access_identify(req);
     req->refused = http_judge(req, caller, path, method);
     kv = service_of(h, path, req->role);
     if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
@@ -180,6 +181,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
             return MHD_NO;
         }
         req->kv->may_write = req->role >= ROLE_WRITE;
+        req->kv->request.is_confined = scope_is_limited(&req->token.scope);
     }
     return announces_too_much(req) ? refuse_body(req) : MHD_YES;
 }

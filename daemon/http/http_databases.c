@@ -14,6 +14,7 @@
 #include "daemon/db/new_files.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/status_json.h"
+#include "daemon/http/visible.h"
 #include "daemon/members/proposal.h"
 
 #define PAGE_ROWS 250   /* some milliseconds of the loop */
@@ -39,11 +40,12 @@ enum MHD_Result http_reply_bad_match(struct http_request *req)
                             "say which databases, in 200 bytes at most: ?match=tenants/*", NULL);
 }
 
-static void list_row(const struct node *n, const struct db_row *row, json_t **list)
+static void list_row(const struct http_request *req, const struct db_row *row, json_t **list)
 {
     struct db_status d;
 
-    db_status_of(n, row, &d);
+    db_status_of(req->node, row, &d);
+    snprintf(d.name, sizeof d.name, "%s", visible_label(req, row->name));
     if (json_array_append_new(*list, status_database_json(&d)) != 0) {
         json_decref(*list);
         *list = NULL;
@@ -56,7 +58,7 @@ enum MHD_Result http_list(struct http_request *req, const char *path, const char
 {
     struct node *n = req->node;
     const char *after = argument(req, "after"), *only = argument(req, "name");
-    const struct db_row *row = only != NULL ? catalog_resolve(n->catalog, only) : NULL;
+    const struct db_row *row = only != NULL ? visible_resolve(req, only) : NULL;
     struct catalog_walk w;
     json_t *list;
 
@@ -68,17 +70,17 @@ enum MHD_Result http_list(struct http_request *req, const char *path, const char
     }
     list = json_array();
     snprintf(w.after, sizeof w.after, "%s", after != NULL ? after : "");
-    w.looks = PAGE_LOOKS;
+    w.looks = scope_is_limited(&req->token.scope) ? PAGE_ROWS : PAGE_LOOKS; /* its looks cost more */
     w.is_over = only != NULL;
     if (row != NULL && row->files != ROW_GOOD && !n->refuses) {
         (void)db_find(n, row->name);
     }
     if (row != NULL) {
-        list_row(n, row, &list);
+        list_row(req, row, &list);
     }
     while (!w.is_over && json_array_size(list) < PAGE_ROWS &&
-           (row = catalog_next(n->catalog, &w)) != NULL) {
-        list_row(n, row, &list);
+           (row = visible_next(req, &w)) != NULL) {
+        list_row(req, row, &list);
     }
     return http_reply_json(req->c, MHD_HTTP_OK,
                            json_pack("{s:o, s:s?}", "databases", list, "next",
@@ -192,7 +194,7 @@ static enum MHD_Result reply_made(struct http_request *req, const char *name, bo
     snprintf(file, sizeof file, "%s%s", db_label(name), db_ending(name));
     return http_reply_json(req->c, is_new ? MHD_HTTP_CREATED : MHD_HTTP_OK,
                            json_pack("{s:s, s:s, s:s}", "status", is_new ? "created" : "exists",
-                                     "database", catalog_label(req->node->catalog, name), "file",
+                                     "database", visible_label(req, name), "file",
                                      file),
                            NULL);
 }

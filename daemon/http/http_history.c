@@ -12,6 +12,7 @@
 #include "daemon/history/dropped.h"
 #include "daemon/history/moments.h"
 #include "daemon/http/http_routes.h"
+#include "daemon/http/visible.h"
 
 #define CHANGES_DEFAULT 20
 
@@ -111,9 +112,10 @@ static json_t *change_json(const struct change *c)
 }
 
 /* NULL: out of memory. */
-static json_t *overview_json(const struct moment_request *r, const struct node *n)
+static json_t *overview_json(const struct moment_request *r, const struct http_request *req)
 {
-    const char *label = catalog_label(n->catalog, r->db);
+    const struct node *n = req->node;
+    const char *label = visible_label(req, r->db);
     const struct overview *o = r->overview;
     json_t *stretches = json_array(), *changes = json_array();
     int failed = 0;
@@ -154,7 +156,7 @@ enum MHD_Result http_history(struct http_request *req, const char *path, const c
         !http_moment(req, name, at, (unsigned)n, &result)) {
         return result;
     }
-    return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req->node), NULL);
+    return http_reply_json(req->c, MHD_HTTP_OK, overview_json(req->moment, req), NULL);
 }
 
 /* ---- GET /_dropped ------------------------------------------------------------------------- */

@@ -18,6 +18,7 @@
 #include "daemon/http/access.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
+#include "daemon/http/visible.h"
 #include "daemon/sql/hrana.h"
 #include "daemon/members/encryption.h"
 
@@ -467,6 +468,7 @@ static const struct route routes[] = {
     {"/_raft/transfer", "POST", ROLE_ADMIN, post_transfer, NULL},
     {"/_raft/lame-duck", "POST", ROLE_ADMIN, post_lame_duck, NULL},
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
+    {"/_raft/revoke", "POST", ROLE_ADMIN, NULL, http_revoke},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
     {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},
@@ -491,9 +493,9 @@ static const struct route routes[] = {
 #define N_ROUTES (sizeof routes / sizeof routes[0])
 
 /* The database that is meant; or the name that a new one would get; or, if there can be none, "". */
-static void name_of(const struct node *n, const char *text, char name[DB_NAME_MAX + 1])
+static void name_of(const struct http_request *req, const char *text, char name[DB_NAME_MAX + 1])
 {
-    const struct db_row *row = catalog_resolve(n->catalog, text);
+    const struct db_row *row = visible_resolve(req, text);
 
     if (row != NULL) {
         snprintf(name, DB_NAME_MAX + 1, "%s", row->name);
@@ -504,7 +506,7 @@ static void name_of(const struct node *n, const char *text, char name[DB_NAME_MA
 
 /* The same in a URL for libSQL's clients: some add a slash to the one that it ends with. A last part
  * "linearizable" asks for such reads, unless there is a database of that very name. */
-static void name_of_base(const struct node *n, char *text, char name[DB_NAME_MAX + 1])
+static void name_of_base(const struct http_request *req, char *text, char name[DB_NAME_MAX + 1])
 {
     size_t length = strlen(text);
     char *last;
@@ -514,15 +516,15 @@ static void name_of_base(const struct node *n, char *text, char name[DB_NAME_MAX
     }
     last = strrchr(text, '/');
     if (last != NULL && strcmp(last, "/linearizable") == 0 &&
-        catalog_resolve(n->catalog, text) == NULL) {
+        visible_resolve(req, text) == NULL) {
         *last = '\0';
     }
-    name_of(n, text, name);
+    name_of(req, text, name);
 }
 
 /* What of the path is not in the route: behind a "/", or in the place of "*". NULL: it is
  * another path. */
-static const char *match(const struct node *node, const struct route *r, const char *path,
+static const char *match(const struct http_request *req, const struct route *r, const char *path,
                          char name[DB_NAME_MAX + 1])
 {
     char text[DB_NAME_MAX + 24];
@@ -542,9 +544,12 @@ static const char *match(const struct node *node, const struct route *r, const c
     }
     snprintf(text, sizeof text, "%.*s", (int)(whole - n - end), path + n);
     if (strncmp(star, "*/v", 3) == 0) {
-        name_of_base(node, text, name);
+        name_of_base(req, text, name);
     } else {
-        name_of(node, text, name);
+        name_of(req, text, name);
+    }
+    if (r->role == ROLE_NONE) { /* what strangers get must not depend on which databases there are */
+        return path + n;
     }
     return name[0] != '\0' || r->serve == http_create ? path + n : NULL; /* that one says why not */
 }
@@ -564,7 +569,7 @@ static bool has_method(const char *list, const char *method)
 }
 
 /* NULL: with allow "", there is no such path; else it takes only those methods. */
-static const struct route *route_of(const struct node *n, const char *path, const char *method,
+static const struct route *route_of(const struct http_request *req, const char *path, const char *method,
                                     const char **rest, char name[DB_NAME_MAX + 1], char allow[64])
 {
     const char *other = NULL; /* a route that has this path, and takes other methods */
@@ -574,20 +579,20 @@ static const struct route *route_of(const struct node *n, const char *path, cons
         const struct route *r = &routes[i];
         bool has_it = has_method(r->methods, method), takes_all = strcmp(r->path, "/_db/*") == 0;
 
-        *rest = match(n, r, path, name);
+        *rest = match(req, r, path, name);
         if (*rest == NULL || (takes_all && name[0] == '\0' && !has_it)) {
             continue;
         }
         /* "app/backup" is app's backup, unless there is a database of that very name, or the name
          * is exact. */
         if (takes_all && other != NULL && strcmp(other, r->path) != 0 && strncmp(*rest, "./", 2) != 0 &&
-            catalog_find(n->catalog, name) == NULL) {
+            visible_find(req, name) == NULL) {
             continue;
         }
         if (has_it) {
             return r;
         }
-        if (!takes_all || strchr(name, '/') == NULL || catalog_find(n->catalog, name) != NULL) {
+        if (!takes_all || strchr(name, '/') == NULL || visible_find(req, name) != NULL) {
             other = r->path;
             snprintf(allow + strlen(allow), 64 - strlen(allow), "%s%s",
                      allow[0] != '\0' ? ", " : "", r->methods);
@@ -596,21 +601,29 @@ static const struct route *route_of(const struct node *n, const char *path, cons
     return NULL;
 }
 
+/* The database for http_access. A route without one in its path is closed to limited tokens, unless
+ * it is named here. */
+static const char *subject_of(const struct http_request *req, const struct route *r, const char *name)
+{
+    return r->serve == key_value ? req->node->settings.kv : r->serve == http_list ? NULL : name;
+}
+
 enum access http_judge(struct http_request *req, const struct caller *caller, const char *path,
                        const char *method)
 {
     char name[DB_NAME_MAX + 1], allow[64];
     const char *rest;
-    const struct route *r = route_of(req->node, path, method, &rest, name, allow);
+    const struct route *r = route_of(req, path, method, &rest, name, allow);
     const struct exchange x = {.c = req->c};
 
     if (r == NULL) {
-        return ACCESS_OK; /* everybody may learn that there is no such route */
+        /* Below /_db/, the choice between 404 and 405 shows whether a database exists. */
+        return strncmp(path, "/_db/", 5) == 0 ? http_access(req, caller, ROLE_MONITOR, NULL) : ACCESS_OK;
     }
     if (r->role == ROLE_NONE && asked(&x, "verbose")) {
         return http_access(req, caller, ROLE_MONITOR, "");
     }
-    return http_access(req, caller, r->role, r->serve == key_value ? req->node->settings.kv : name);
+    return http_access(req, caller, r->role, subject_of(req, r, name));
 }
 
 static enum MHD_Result wrong_method(struct MHD_Connection *c, const char *allow)
@@ -661,8 +674,11 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
 {
     char name[DB_NAME_MAX + 1], allow[64];
     const char *rest = NULL, *star;
-    const struct route *r = route_of(req->node, path, method, &rest, name, allow);
+    const struct route *r = route_of(req, path, method, &rest, name, allow);
 
+    if (req->refused == ACCESS_OK && r != NULL && req->task == NULL) {
+        req->refused = access_confirm(req, r->role, subject_of(req, r, name));
+    }
     if (req->refused != ACCESS_OK) {
         return http_refuse(req);
     }

@@ -25,6 +25,7 @@ enum access {
     ACCESS_TOKEN_OLD,
     ACCESS_TOKEN_REVOKED,
     ACCESS_ROLE,
+    ACCESS_LIMITED,
     ACCESS_GROUP,
     ACCESS_USER
 };
@@ -60,6 +61,8 @@ struct http_request
     struct MHD_Connection *c;
     enum access refused; /* judged at its head */
     enum role role;      /* the caller's; for the database that the path names, if any */
+    enum access shown;   /* ACCESS_OK: the caller has shown a valid token; else why not */
+    struct token token;  /* that token, if it is genuine; else all zeros */
     char typed[DB_EXACT_MAX + 1]; /* that database, as the path spells it */
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
@@ -118,6 +121,9 @@ enum MHD_Result http_transfer(struct node *n, struct MHD_Connection *c,
                               const struct node_status *s);
 enum MHD_Result http_lame_duck(struct node *n, struct MHD_Connection *c,
                                const struct node_status *s);
+/* http_revoke.c */
+enum MHD_Result http_revoke(struct http_request *req, const char *path, const char *database,
+                            const char *method);
 /* http_resync.c */
 enum MHD_Result http_resync_from(struct node *n, struct MHD_Connection *c,
                                  const struct node_status *s);

@@ -94,7 +94,7 @@ static void send_piece(void *data)
 /* NULL: it is no request that could be run here. */
 static struct relayed *begin(struct node *n, uint32_t from, const struct wire_msg *m)
 {
-    enum role role = (enum role)m->relay.role;
+    enum role role = (enum role)(m->relay.role & ~WIRE_RELAY_CONFINED);
     bool is_forwarded = m->relay.baton[0] == '\0';
     struct relayed *r;
     struct sql_job *job;
@@ -119,6 +119,7 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     job->class = is_forwarded ? SQL_WRITE : SQL_LOCAL;
     job->timeout_ms = m->relay.timeout_ms;
     job->request.op = (enum sql_op)(SQL_QUERY + m->relay.route);
+    job->request.is_confined = (m->relay.role & WIRE_RELAY_CONFINED) != 0;
     job->request.linearizable = m->relay.linearizable != 0;
     memcpy(job->request.id, m->relay.db, sizeof job->request.id);
     memcpy(job->request.baton, m->relay.baton, sizeof job->request.baton);

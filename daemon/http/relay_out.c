@@ -73,7 +73,7 @@ static void send_next(struct relay_out *r)
     m.relay.relay = r->number;
     m.relay.step = r->may_run ? WIRE_RELAY_FETCH : n == left ? WIRE_RELAY_RUN : WIRE_RELAY_PIECE;
     m.relay.route = (uint8_t)(job->request.op - SQL_QUERY);
-    m.relay.role = (uint8_t)r->req->role;
+    m.relay.role = (uint8_t)(r->req->role | (job->request.is_confined ? WIRE_RELAY_CONFINED : 0));
     m.relay.linearizable = job->request.linearizable;
     m.relay.timeout_ms = job->timeout_ms;
     memcpy(m.relay.db, job->request.id, sizeof m.relay.db);
@@ -193,6 +193,7 @@ bool relay_submit(struct http_request *req, uint32_t node)
 {
     static uint64_t numbers;
     const struct peer *peer = peers_find(req->node->peers, node);
+    uint16_t version = req->kv->request.is_confined ? WIRE_TOKENS_VERSION : RELAY_VERSION;
     struct relay_out *r;
 
     if (!sql_job_accept(req->kv)) {
@@ -208,7 +209,7 @@ bool relay_submit(struct http_request *req, uint32_t node)
     buf_init(&r->answer, SQL_FRAME_MAX);
     req->task = r;
     req->end_task = end;
-    if (peer == NULL || peer->link == NULL || peer->link->closing || peer->version < RELAY_VERSION) {
+    if (peer == NULL || peer->link == NULL || peer->link->closing || peer->version < version) {
         fail(r);
     } else {
         send_next(r);

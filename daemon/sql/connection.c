@@ -13,6 +13,7 @@
 
 #include "core/dirfile.h"
 #include "core/moment.h"
+#include "daemon/sql/confine.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker.h"
 
@@ -160,6 +161,9 @@ static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s,
     if (rc == SQLITE_OK) {
         rc = sql_extended(k, sqlite3_prepare_v2(k->db, sql, -1, &s->st, rest));
     }
+    if (rc == SQLITE_OK && k->connection.is_confined) {
+        rc = sql_confine_check(&k->connection.guard, &s->st);
+    }
     s->kind = k->connection.guard.kind;
     return sql_note_error(k, rc);
 }
@@ -275,6 +279,10 @@ static int open_database(struct sql_slot *k, const char *path)
     if (rc == SQLITE_OK) {
         sql_set_pipeline(k, false);
     }
+    k->connection.is_confined = k->run.r->is_confined;
+    if (rc == SQLITE_OK && k->connection.is_confined) {
+        rc = sql_confine(&k->connection.guard, db);
+    }
     if (rc == SQLITE_OK && !writes) {
         rc = sqlite3_exec(db, "PRAGMA query_only = 1", NULL, NULL, NULL);
     }
@@ -315,7 +323,7 @@ static int have_database(struct sql_slot *k)
 
     path_of(k, path);
     if (stat(path, &file) == 0 && k->db != NULL && strcmp(c->name, k->run.r->id) == 0 &&
-        file.st_dev == c->device && file.st_ino == c->inode) {
+        file.st_dev == c->device && file.st_ino == c->inode && c->is_confined == k->run.r->is_confined) {
         return SQLITE_OK;
     }
     sql_disconnect(k);

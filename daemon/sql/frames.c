@@ -15,7 +15,8 @@
 #define FLAG_MAY_WRITE 4u
 #define FLAG_LINEARIZABLE 8u
 #define FLAG_CONTINUES 16u
-#define FLAGS_ALL 31u
+#define FLAG_CONFINED 32u
+#define FLAGS_ALL 63u
 
 void sql_answer_error(struct sql_answer *a, unsigned status, const char *code,
                       const char *field, const char *message)
@@ -104,6 +105,7 @@ int sql_encode_request(struct buf *out, const struct sql_request *r)
                               (r->has_key ? FLAG_HAS_KEY : 0) |
                               (r->may_write ? FLAG_MAY_WRITE : 0) |
                               (r->linearizable ? FLAG_LINEARIZABLE : 0) |
+                              (r->is_confined ? FLAG_CONFINED : 0) |
                               (r->continues ? FLAG_CONTINUES : 0));
     int rc = begin(out, SQL_REQUEST);
 
@@ -192,6 +194,7 @@ static bool get_request(struct cursor *c, struct sql_request *r)
     r->has_key = (flags & FLAG_HAS_KEY) != 0;
     r->may_write = (flags & FLAG_MAY_WRITE) != 0;
     r->linearizable = (flags & FLAG_LINEARIZABLE) != 0;
+    r->is_confined = (flags & FLAG_CONFINED) != 0;
     r->continues = (flags & FLAG_CONTINUES) != 0;
     r->limit = cursor_u32(c);
     r->after = cursor_u64(c);

@@ -7,7 +7,7 @@
  *   1 REQUEST   5  u8   op, enum sql_op; from SQL_QUERY on, id is a database
  *               6  u8   slot: the connection that is to do it
  *               7  u8   bits from 0 on: again, has_key, may_write,
- *                       linearizable, continues
+ *                       linearizable, continues, is_confined
  *               8  u32  limit     (LIST: entries of a page)
  *              12  u64  after     (LIST: seq)
  *              20  u32  timeout_ms
@@ -88,6 +88,7 @@ struct sql_request
     bool has_key; /* LIST: only entries of this key */
     bool may_write, linearizable;
     bool continues; /* the stream that this slot has kept */
+    bool is_confined; /* see confine.h */
     uint32_t limit;
     uint64_t after;
     uint32_t timeout_ms;

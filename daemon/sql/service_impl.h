@@ -13,6 +13,7 @@ struct sql_kept
 {
     char baton[SQL_BATON_BYTES];
     wire_str db;
+    bool is_confined;
     uint64_t began_at;   /* 0: it has none */
     uint64_t expires_at; /* 0: a request of it is under way */
 };

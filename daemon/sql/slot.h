@@ -38,6 +38,7 @@ struct sql_connection
     } compiled[SQL_COMPILED];
     unsigned next;                /* of these, the one to be replaced */
     bool linearizable, pipelines; /* the extension's options */
+    bool is_confined;             /* see confine.h */
     bool is_spoiled;              /* it is closed when the stream ends */
     wire_str last_commit;
 };

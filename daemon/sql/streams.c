@@ -21,6 +21,7 @@ void sql_stream_offer(struct sql_process *p, struct sql_request *r)
     sodium_bin2hex(digits, sizeof digits, secret, sizeof secret);
     snprintf(p->stream.baton, sizeof p->stream.baton, "%u.%s", p->service->o.node, digits);
     memcpy(p->stream.db, r->id, sizeof p->stream.db);
+    p->stream.is_confined = r->is_confined;
     memcpy(r->next_baton, p->stream.baton, sizeof p->stream.baton);
     r->limits.temp_mib = (r->limits.temp_mib + 3) / 4; /* there are four times as many slots */
 }
@@ -37,7 +38,7 @@ int sql_stream_find(const struct sql_service *service, const struct sql_request 
     for (unsigned i = sql_first_slot(SQL_STREAM); i < SQL_SLOTS; i++) {
         const struct sql_process *p = service->workers[i];
 
-        if (sql_process_ready(p) && p->stream.expires_at != 0 &&
+        if (sql_process_ready(p) && p->stream.expires_at != 0 && p->stream.is_confined == r->is_confined &&
             same_baton(p->stream.baton, r->baton) && strcmp(p->stream.db, r->id) == 0) {
             return (int)i;
         }

@@ -1,0 +1,72 @@
+/* See confine.h. */
+#include "daemon/sql/confine.h"
+
+#include <ctype.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+/* All tables of ext/vtab.c; test_tokens.py fails if one is missing. */
+static const char *const tables[] = {"flotilla_status", "flotilla_nodes", "flotilla_databases",
+                                     "flotilla_client"};
+#define N_TABLES (sizeof tables / sizeof tables[0])
+
+static const char refusal[] = "the flotilla_ tables tell of the whole node, and this token is limited to "
+                              "some databases: GET /_db lists them";
+
+static int refuse_table(sqlite3 *db, void *data, int argc, const char *const *argv, sqlite3_vtab **table,
+                        char **error)
+{
+    struct sql_guard *g = data;
+
+    (void)db, (void)argc, (void)argv, (void)table;
+    snprintf(g->why, sizeof g->why, "%s", refusal);
+    *error = sqlite3_mprintf("%s", refusal);
+    return SQLITE_AUTH;
+}
+
+int sql_confine(struct sql_guard *g, sqlite3 *db)
+{
+    static const sqlite3_module refusing = {.xConnect = refuse_table};
+    int rc = SQLITE_OK;
+
+    for (size_t i = 0; i < N_TABLES && rc == SQLITE_OK; i++) {
+        rc = sqlite3_create_module(db, tables[i], &refusing, g);
+    }
+    return rc;
+}
+
+/* SQLite has compiled the statement, so its first letter outside a comment begins a keyword. */
+static const char *first_keyword(const char *sql)
+{
+    while (*sql != '\0' && !isalpha((unsigned char)*sql)) {
+        if (strncmp(sql, "--", 2) == 0) {
+            sql += strcspn(sql, "\n");
+        } else if (strncmp(sql, "/*", 2) == 0) {
+            const char *end = strstr(sql + 2, "*/");
+
+            sql = end != NULL ? end + 2 : "";
+        } else {
+            sql++;
+        }
+    }
+    return sql;
+}
+
+/* SQL has no escapes for the letters of a name, so searching the text finds every spelling. */
+int sql_confine_check(struct sql_guard *g, sqlite3_stmt **st)
+{
+    const char *sql = *st != NULL ? first_keyword(sqlite3_sql(*st)) : "";
+    bool changes_schema = strncasecmp(sql, "CREATE", 6) == 0 || strncasecmp(sql, "ALTER", 5) == 0;
+
+    for (size_t i = 0; i < N_TABLES && changes_schema; i++) {
+        if (strcasestr(sql, tables[i]) != NULL) {
+            snprintf(g->why, sizeof g->why, "%s", refusal);
+            sqlite3_finalize(*st);
+            *st = NULL;
+            return SQLITE_AUTH;
+        }
+    }
+    return SQLITE_OK;
+}
