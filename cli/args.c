@@ -31,6 +31,7 @@ static const struct
     {"no-check", no_argument, ARG_NO_CHECK},
     {"socket", required_argument, ARG_SOCKET},
     {"database", required_argument, ARG_DATABASE},
+    {"database", required_argument, ARG_SCOPE},
     {"pages", no_argument, ARG_PAGES},
     {"integrity", no_argument, ARG_INTEGRITY},
     {"match", no_argument, ARG_MATCH},
@@ -150,6 +151,12 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
     case ARG_DATABASE:
         a->database = value;
         return value[0] != '\0';
+    case ARG_SCOPE:
+        if (a->n_scope < ARG_SCOPE_MAX) {
+            a->scope[a->n_scope] = value;
+        }
+        a->n_scope++;
+        return true;
     case ARG_INTEGRITY:
         a->integrity = true;
         return true;

@@ -102,10 +102,13 @@ enum {
     ARG_INTEGRITY = 1ull << 39,
     ARG_FOLDER = 1ull << 40,
     ARG_TO = 1ull << 41,
+    ARG_SCOPE = 1ull << 42, /* --database PATTERN, several times */
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
 };
+
+#define ARG_SCOPE_MAX 16
 
 struct args
 {
@@ -114,6 +117,8 @@ struct args
     const char *authority, *cluster;
     const char *at, *as, *archive, *archive_keys, *folder, *to;
     const char *words[2];
+    const char *scope[ARG_SCOPE_MAX];
+    unsigned n_scope; /* as given, so it may be more than fit */
     unsigned days; /* 0: not given */
     unsigned node; /* 0: not given */
     unsigned from; /* the same */

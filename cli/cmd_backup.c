@@ -350,6 +350,7 @@ int cmd_backup(int argc, char **argv)
     rc = rc != CLI_OK ? rc : targets_find(&n.t, &a);
     if (rc == CLI_OK) {
         targets_ask(&n.t, "/status", n.f);
+        databases_instead_of_status(n.f, n.t.n);
         rc = (a.all ? copy_all : copy_one)(&n, &a, stall_s);
         targets_forget(&n.t, n.f);
     }

@@ -7,6 +7,7 @@
 
 #include "cli/databases.h"
 #include "cli/leader.h"
+#include "cli/login.h"
 #include "cli/own_node.h"
 
 #define TIMEOUT_S 30 /* the daemon's own limits are shorter */
@@ -60,6 +61,10 @@ static int create_here(const struct args *a, unsigned timeout_s)
     rc = rc == CLI_OK ? -1 : rc;
     for (unsigned i = 0; id != 0 && i < t.n; i++) {
         rc = t.id[i] == id ? create(t.http[i], a, timeout_s, true) : rc;
+    }
+    /* A limited token may not ask which node leads. */
+    for (unsigned i = 0; rc == -1 && login_is_limited() && i < t.n; i++) {
+        rc = create(t.http[i], a, timeout_s, i + 1 < t.n);
     }
     targets_close(&t);
     return rc;

@@ -7,7 +7,7 @@
 #include "cli/authority.h"
 #include "cli/cli.h"
 #include "cli/layout.h"
-#include "cli/login.h"
+#include "cli/revoke.h"
 #include "core/error.h"
 #include "trust/bundle.h"
 #include "trust/issue.h"
@@ -17,11 +17,12 @@
 #define DAY_S 86400
 
 static const char usage[] =
-    "usage: flotilla token ROLE NAME [--days N] [--authority FILE | --dir DIR]\n"
-    "                      [-o table|json]\n"
-    "       flotilla token revoke NAME [--authority FILE]\n"
+    "usage: flotilla token ROLE NAME [--database PATTERN]… [--days N]\n"
+    "                      [--authority FILE | --dir DIR] [-o table|json]\n"
+    "       flotilla token revoke NAME [--dir DIR | --nodes HOST:PORT,…]\n"
+    "                      [--authority FILE] [--timeout S] [-o table|json]\n"
     "\n"
-    "Print a token: who shows it to a node may do what its role allows, on every\n"
+    "Print a token that grants a role, for all databases or for some, on every\n"
     "node. Use it as \"Authorization: Bearer TOKEN\", or as a password with any user\n"
     "name. Keep it off command lines, which all users see in ps:\n"
     "\n"
@@ -33,15 +34,19 @@ static const char usage[] =
     "  write    also writing, with SQL and the key-value API\n"
     "  admin    also orders: members, resync, drain, drop\n"
     "\n"
-    "  revoke   all tokens of that name are good no more, as soon as every node has a\n"
-    "           new certificate: 'flotilla cert node', and 'flotilla cert install'\n"
+    "  revoke   make all nodes refuse the tokens of that name. Exit code 4 if some\n"
+    "           have not confirmed it; they learn it when they connect again\n"
     "\n"
     "  NAME              whom it is for: letters, digits, - and _\n"
+    "  --database P      for read and write: only this database, or with a final *\n"
+    "                    all that begin so, as in 'tenants/acme/*'. Up to 16 times\n"
     "  --days N          it is valid for so long (default: until the cluster's secret\n"
     "                    is replaced, see 'flotilla cert rotate')\n"
     "  --authority FILE  made by 'flotilla cert' (default ./authority.pem)\n"
     "  --dir DIR         instead, the directory of a node, or of a cluster that\n"
     "                    'flotilla cluster start' made (default ./run)\n"
+    "  --nodes LIST      for revoke: nodes to ask; one is enough\n"
+    "  --timeout S       for revoke: wait so long for all nodes (default 10)\n"
     "  -o, --output F    table (default): the token alone; or json\n";
 
 /* The file that has the cluster's secret; malloc'd. */
@@ -68,15 +73,16 @@ static char *secret_file(const struct args *a)
     return file;
 }
 
-static int read_secret_file(const struct args *a, const char *file, char **text)
+/* See trusted.h. */
+static const char *option_of(const struct args *a)
 {
-    return read_private(file, a->authority != NULL || a->dir != NULL ? NULL : "--authority", text);
+    return a->authority != NULL || a->dir != NULL ? NULL : "--authority";
 }
 
 static int read_secrets(const struct args *a, struct secrets *s)
 {
     char *file = secret_file(a), *text;
-    int rc = read_secret_file(a, file, &text);
+    int rc = read_private(file, option_of(a), &text);
 
     if (rc == CLI_OK) {
         if (pem_secrets(text, s) != FLO_OK) {
@@ -89,34 +95,44 @@ static int read_secrets(const struct args *a, struct secrets *s)
     return rc;
 }
 
-/* The nodes learn it with their next certificate, and so does one that is added later. */
 static int revoke_name(const struct args *a)
 {
-    char *file = secret_file(a), *text = NULL, *longer = NULL;
-    char *line = format(PEM_REVOKED "%s\n", a->words[1]);
-    struct secrets s;
-    int rc = CLI_USAGE;
+    bool has_authority;
+    char *file;
+    int rc;
 
-    if (strstr(file, AUTHORITY_FILE) == NULL && a->authority == NULL) {
-        complain("token revoke: say where the cluster's authority is with --authority");
-    } else if (read_secret_file(a, file, &text) == CLI_OK) {
-        longer = format("%s%s", text, strstr(text, line) == NULL ? line : "");
-        if (pem_secrets(longer, &s) != FLO_OK) {
-            complain("%s: no file of a cluster's authority, or %d names are revoked already: see "
-                     "'%s cert rotate'", file, REVOKED_MAX, cli_program);
-        } else {
-            rc = write_private(file, longer);
-        }
+    if (a->n_scope > 0) {
+        complain("token revoke: a name is revoked for all databases; leave out --database");
+        return CLI_USAGE;
     }
-    if (rc == CLI_OK) {
-        puts("Now make and install the certificates of all nodes anew: 'flotilla cert node', and "
-             "'flotilla cert install'");
-    }
-    issue_forget(text);
-    issue_forget(longer);
-    free(line);
+    file = secret_file(a);
+    has_authority = a->authority != NULL || (strstr(file, AUTHORITY_FILE) != NULL && access(file, R_OK) == 0);
+    rc = revoke_tokens(a, a->words[1], has_authority ? file : NULL, option_of(a));
     free(file);
     return rc;
+}
+
+static int take_scope(const struct args *a, struct token *t)
+{
+    if (a->n_scope > 0 && t->role != ROLE_READ && t->role != ROLE_WRITE) {
+        complain("token: the role %s is about the whole cluster; --database goes with read or write",
+                 role_names[t->role]);
+        return CLI_USAGE;
+    }
+    if (a->n_scope > ARG_SCOPE_MAX) {
+        complain("token: --database may be given %d times: put the databases into one folder", ARG_SCOPE_MAX);
+        return CLI_USAGE;
+    }
+    for (unsigned i = 0; i < a->n_scope; i++) {
+        const char *why = scope_add(&t->scope, a->scope[i]);
+
+        if (why != NULL) {
+            complain("token: --database '%s': %s; name a database, or several as in 'tenants/acme/*'",
+                     a->scope[i], why);
+            return CLI_USAGE;
+        }
+    }
+    return CLI_OK;
 }
 
 static int make(const struct args *a, enum role role)
@@ -124,8 +140,16 @@ static int make(const struct args *a, enum role role)
     struct token t = {.role = role};
     char text[TOKEN_BYTES];
     struct secrets s;
-    int rc = read_secrets(a, &s);
+    int rc;
 
+    if (a->nodes != NULL || a->timeout != NULL) {
+        complain("token: a token is made without asking a node; --nodes and --timeout go with revoke");
+        return CLI_USAGE;
+    }
+    rc = take_scope(a, &t);
+    if (rc == CLI_OK) {
+        rc = read_secrets(a, &s);
+    }
     if (rc != CLI_OK) {
         return rc;
     }
@@ -148,7 +172,9 @@ int cmd_token(int argc, char **argv)
     struct args a;
     bool revokes;
     int role, rc = args_parse(&a, argc, argv,
-                              ARG_TWO_WORDS | ARG_DAYS | ARG_AUTHORITY | ARG_DIR | ARG_OUTPUT, "token", usage);
+                              ARG_TWO_WORDS | ARG_DAYS | ARG_AUTHORITY | ARG_DIR | ARG_OUTPUT | ARG_SCOPE |
+                                  ARG_NODES | ARG_TIMEOUT,
+                              "token", usage);
 
     if (rc != -1) {
         return rc;
@@ -163,8 +189,8 @@ int cmd_token(int argc, char **argv)
         complain("token: a name has 1 to %d letters, digits, - and _", TOKEN_NAME_MAX);
         return CLI_USAGE;
     }
-    if (strcmp(a.words[1], LOGIN_NAME) == 0) {
-        complain("token: %s is the name that this command itself uses; choose another", LOGIN_NAME);
+    if (strcmp(a.words[1], TOKEN_OWN_NAME) == 0) {
+        complain("token: %s is the name that this command itself uses; choose another", TOKEN_OWN_NAME);
         return CLI_USAGE;
     }
     return revokes ? revoke_name(&a) : make(&a, (enum role)role);

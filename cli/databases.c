@@ -152,6 +152,16 @@ bool databases_complete(const struct fetch *f, unsigned n)
     return ok;
 }
 
+void databases_instead_of_status(struct fetch *f, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++) {
+        if (strcmp(json_text(f[i].json, "error.code", ""), "token_limited") == 0 && complete(&f[i])) {
+            json_object_del(f[i].json, "error");
+            f[i].code = 200;
+        }
+    }
+}
+
 static void refresh(const struct fetch *f, const char *typed)
 {
     char *encoded = url_encode(typed);

@@ -19,6 +19,10 @@ json_t *json_database(json_t *status, const char *name);
 /* Have each of n answers list all. False after a complaint. */
 bool databases_complete(const struct fetch *f, unsigned n);
 
+/* Where a node has refused /status to a limited token, make f a status that has only the node's number
+ * and that token's databases. */
+void databases_instead_of_status(struct fetch *f, unsigned n);
+
 /* The name of the database that a user means, if one of the nodes knows it; else NULL. From nodes
  * that leave some out it is fetched anew. Borrowed from f, until the next call. */
 const char *databases_find(const struct fetch *f, unsigned n, const char *typed);

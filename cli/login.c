@@ -25,6 +25,7 @@
 static struct
 {
     bool looked;
+    const char *preferred;   /* an authority's file; may be NULL */
     char *source;            /* the file that shows that there are certificates; NULL: none */
     char *authorities;       /* PEM; NULL: none known */
     char token[TOKEN_BYTES]; /* "": none */
@@ -63,7 +64,7 @@ static bool has_known_authority(const char *text)
 /* Valid until tomorrow, for clocks that differ. */
 static void make_token(const struct secrets *s)
 {
-    struct token t = {.role = ROLE_ADMIN, .name = LOGIN_NAME,
+    struct token t = {.role = ROLE_ADMIN, .name = TOKEN_OWN_NAME,
                       .last_day = (uint32_t)(time(NULL) / DAY_S) + 1};
 
     if (token_make(s, &t, login.token) != FLO_OK) {
@@ -82,7 +83,10 @@ static int take_environment(void)
     const char *token = getenv("FLOTILLA_TOKEN"), *file = getenv("FLOTILLA_CACERT");
     char *text;
 
-    snprintf(login.token, sizeof login.token, "%s", token != NULL ? token : "");
+    if (token != NULL && (!token_trim(token, login.token) || strpbrk(login.token, "\r\n") != NULL)) {
+        complain("FLOTILLA_TOKEN is too long, or has several lines: set it to what 'flotilla token' prints");
+        return CLI_USAGE;
+    }
     if (file == NULL || file[0] == '\0') {
         return CLI_OK;
     }
@@ -145,6 +149,12 @@ static int take_token(const char *path, const char *option)
 }
 
 /* -1: look further. */
+static int look_at(const char *path, const char *option)
+{
+    return login.authorities == NULL ? take_authority(path, option) : take_token(path, option);
+}
+
+/* -1: look further. */
 static int look_in(const char *dir, const char *option)
 {
     static const char *const names[] = {AUTHORITY_FILE, BUNDLE_FILE, ("node1/" BUNDLE_FILE)};
@@ -153,7 +163,7 @@ static int look_in(const char *dir, const char *option)
     for (size_t i = 0; rc == -1 && i < sizeof names / sizeof names[0]; i++) {
         char *path = format("%s/%s", dir, names[i]);
 
-        rc = login.authorities == NULL ? take_authority(path, option) : take_token(path, option);
+        rc = look_at(path, option);
         free(path);
     }
     return rc;
@@ -173,6 +183,11 @@ static bool no_node_has(const char *home, const char *name)
     return none;
 }
 
+void login_prefer(const char *path)
+{
+    login.preferred = path;
+}
+
 int login_find(const char *home, const char *option)
 {
     static const char variables[] = "FLOTILLA_CACERT, and set FLOTILLA_TOKEN";
@@ -188,7 +203,10 @@ int login_find(const char *home, const char *option)
     }
     given = login.authorities != NULL || login.token[0] != '\0';
     login.open_here = home != NULL && no_node_has(home, given ? BUNDLE_FILE : TLS_ONLY_FILE);
-    rc = home != NULL ? look_in(home, option) : -1;
+    rc = login.preferred != NULL ? look_at(login.preferred, NULL) : -1;
+    if (rc == -1 && home != NULL) {
+        rc = look_in(home, option);
+    }
     if (rc == -1) {
         rc = look_in(".", variables);
     }
@@ -202,6 +220,11 @@ int login_find(const char *home, const char *option)
 }
 
 /* ---- Using it -------------------------------------------------------------------------------- */
+
+bool login_is_limited(void)
+{
+    return token_looks_limited(login.token);
+}
 
 static bool is_url(const char *base)
 {

@@ -17,14 +17,18 @@
 #define FLOTILLA_CLI_LOGIN_H
 
 #include <curl/curl.h>
+#include <stdbool.h>
 
-/* Whom its own tokens are for. */
-#define LOGIN_NAME "flotilla"
+/* Before login_find: look at this authority first. The caller trusts it; path is borrowed. */
+void login_prefer(const char *path);
 
 /* Before the first request; later calls change nothing. home: the directory of the cluster or of
  * one of its nodes, NULL if none is known; option: see trusted.h. CLI_OK, or CLI_USAGE after a
  * complaint. */
 int login_find(const char *home, const char *option);
+
+/* After it: is the token limited to some databases? Nodes then refuse to tell their status. */
+bool login_is_limited(void);
 
 /* What to put before it: "https://", "http://", or "" if it is a URL. */
 const char *login_scheme(const char *base);

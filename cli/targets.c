@@ -199,6 +199,18 @@ int targets_find(struct targets *t, const struct args *a)
     return rc == CLI_OK ? login_find(t->home, t->option) : rc;
 }
 
+bool targets_have_default(void)
+{
+    struct targets t = {0};
+    int rc;
+
+    cli_quiet = true;
+    rc = targets_default(&t);
+    cli_quiet = false;
+    targets_close(&t);
+    return rc != -1;
+}
+
 void targets_help(void)
 {
     struct targets t = {0};

@@ -29,6 +29,9 @@ int targets_obey_timeout(const struct args *a, const char *command);
 /* Does FLOTILLA_NODES or a configuration file name some? */
 bool targets_are_given(void);
 
+/* Is there a cluster for a user who names none? */
+bool targets_have_default(void);
+
 /* What --help says of all this, and which it would be now. */
 void targets_help(void);
 

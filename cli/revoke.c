@@ -1,0 +1,179 @@
+/* See revoke.h. */
+#include "cli/revoke.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/authority.h"
+#include "cli/login.h"
+#include "cli/targets.h"
+#include "core/error.h"
+#include "trust/issue.h"
+#include "trust/pem.h"
+#include "trust/token.h"
+
+#define TIMEOUT_S 10
+#define POLL_MS 50
+#define RENEW "make and install new certificates: 'flotilla cert node', and 'flotilla cert install'"
+
+/* ---- The authority --------------------------------------------------------------------------- */
+
+/* Certificates carry the authority's names to nodes of older releases, and `flotilla token` refuses
+ * to use them again. Those releases read only REVOKED_MAX names, so further ones are not noted. */
+static int note_in_authority(const char *file, const char *option, const char *name, bool *is_noted)
+{
+    struct secrets s;
+    char *text;
+    int rc = read_private(file, option, &text);
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    if (pem_secrets(text, &s) != FLO_OK) {
+        complain("%s: there is no secret of a cluster in it", file);
+        rc = CLI_USAGE;
+    } else if (token_is_revoked(&s, name)) {
+        *is_noted = true;
+    } else if (s.n_revoked < REVOKED_MAX) {
+        char *longer = format("%s%s" PEM_REVOKED "%s\n", text, text[strlen(text) - 1] == '\n' ? "" : "\n", name);
+
+        *is_noted = write_private(file, longer) == CLI_OK;
+        issue_forget(longer);
+    }
+    issue_forget(text);
+    return rc;
+}
+
+/* ---- The nodes ------------------------------------------------------------------------------- */
+
+static unsigned count(json_t *answer, const char *state)
+{
+    json_t *nodes = json_at(answer, "nodes");
+    unsigned n = 0;
+
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        n += strcmp(json_text(json_array_get(nodes, i), "state", ""), state) == 0;
+    }
+    return n;
+}
+
+/* All nodes are asked, since they may be cut off from each other. Returns the answer that confirms
+ * most, borrowed from f; NULL: no node has taken the name. */
+static json_t *ask_all(const struct targets *t, const char *name, struct fetch *f)
+{
+    char *path = format("/_raft/revoke?name=%s", name);
+    json_t *best = NULL;
+
+    for (unsigned i = 0; i < t->n; i++) {
+        fetch_init(&f[i], t->http[i], path);
+        f[i].post = true;
+    }
+    free(path);
+    fetch_all(f, t->n);
+    for (unsigned i = 0; i < t->n; i++) {
+        if (f[i].code / 100 == 2 && (best == NULL || count(f[i].json, "revoked") > count(best, "revoked"))) {
+            best = f[i].json;
+        }
+    }
+    return best;
+}
+
+static const char *explain(const char *state, bool is_noted)
+{
+    if (strcmp(state, "older_release") == 0) {
+        return is_noted ? "runs an older release, and still accepts the tokens: upgrade it, or " RENEW
+                        : "runs an older release, and still accepts the tokens: upgrade it";
+    }
+    if (strcmp(state, "unreachable") == 0) {
+        return "cannot be reached: it may accept the tokens until it connects to another node";
+    }
+    return "has not confirmed that the name is on its disk: see its log";
+}
+
+static int report(json_t *answer, const struct args *a, const char *name, bool is_noted)
+{
+    json_t *nodes = json_at(answer, "nodes");
+
+    if (a->json) {
+        print_json(json_incref(answer));
+    } else {
+        say(stdout, "The tokens of %s are revoked on %u of %zu nodes\n", name, count(answer, "revoked"),
+            json_array_size(nodes));
+    }
+    if (json_flag(answer, "confirmed")) {
+        return CLI_OK;
+    }
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        json_t *node = json_array_get(nodes, i);
+        const char *state = json_text(node, "state", "");
+
+        if (strcmp(state, "revoked") != 0) {
+            complain("node %lld %s", json_number(node, "node_id", 0), explain(state, is_noted));
+        }
+    }
+    complain("not confirmed for the whole cluster: run this again to check");
+    return CLI_TIMEOUT;
+}
+
+static int report_failure(const struct targets *t, const struct fetch *f, bool is_noted)
+{
+    int rc = CLI_UNREACHABLE;
+
+    for (unsigned i = 0; i < t->n; i++) {
+        if (f[i].code == 0) {
+            complain("%s: %s", t->http[i], f[i].error);
+            continue;
+        }
+        rc = CLI_REFUSED;
+        complain("%s: %s", t->http[i], f[i].code == 404 ? explain("older_release", is_noted)
+                                                        : json_text(f[i].json, "error.message", "refused"));
+    }
+    complain("no node has confirmed it, so the tokens may still be valid");
+    return rc;
+}
+
+static int tell_nodes(const struct targets *t, const struct args *a, const char *name, unsigned timeout_s,
+                      bool is_noted)
+{
+    uint64_t deadline = now_ms() + 1000ull * timeout_s;
+    struct fetch f[MEMBERS_MAX];
+    json_t *answer = ask_all(t, name, f);
+    int rc;
+
+    while (answer != NULL && !json_flag(answer, "confirmed") && now_ms() < deadline) {
+        targets_forget(t, f);
+        sleep_ms(POLL_MS);
+        answer = ask_all(t, name, f);
+    }
+    rc = answer != NULL ? report(answer, a, name, is_noted) : report_failure(t, f, is_noted);
+    targets_forget(t, f);
+    return rc;
+}
+
+int revoke_tokens(const struct args *a, const char *name, const char *authority, const char *option)
+{
+    unsigned timeout_s = TIMEOUT_S;
+    bool is_noted = false;
+    struct targets t;
+    int rc = args_timeout(a, "token revoke", &timeout_s);
+
+    if (rc == CLI_OK && authority != NULL) {
+        rc = note_in_authority(authority, option, name, &is_noted);
+        login_prefer(authority);
+    }
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    /* An authority may be kept offline, and scripts for earlier releases count on this success. */
+    if (is_noted && a->nodes == NULL && a->dir == NULL && !targets_have_default()) {
+        complain("noted in %s, but THE NODES STILL ACCEPT THE TOKENS: run this again with --nodes "
+                 "HOST:PORT, or " RENEW, authority);
+        return CLI_OK;
+    }
+    rc = targets_find(&t, a);
+    if (rc == CLI_OK) {
+        rc = tell_nodes(&t, a, name, timeout_s, is_noted);
+    }
+    targets_close(&t);
+    return rc;
+}
