@@ -409,9 +409,9 @@ static void test_a_scope_cannot_be_changed_or_removed(void **state)
     assert_int_equal(token_make(&s, &t, text), FLO_OK);
     assert_int_equal(token_check(&s, text, 0, &t), FLO_OK);
     for (size_t i = 0; text[i] != '\0'; i++) {
-        for (char c = '!'; c <= '~'; c++) {
+        for (int c = '!'; c <= '~'; c++) {
             strcpy(other, text);
-            other[i] = c;
+            other[i] = (char)c;
             assert_int_equal(token_check(&s, other, 0, &t), c == text[i] ? FLO_OK : FLO_IDENTITY);
         }
     }
@@ -422,14 +422,14 @@ static void test_a_scope_cannot_be_changed_or_removed(void **state)
 static void fill_denylist(struct denylist *d, const struct secrets *s)
 {
     static char text[DENYLIST_NAMES_MAX * DENYLIST_LINE + 1];
-    struct denylist one = {0};
+    struct denylist sample = {0};
 
-    assert_int_equal(denylist_add(&one, s, "x"), FLO_OK);
+    assert_int_equal(denylist_add(&sample, s, "x"), FLO_OK);
     for (size_t i = 0; i < DENYLIST_NAMES_MAX; i++) {
-        sprintf(text + i * DENYLIST_LINE, "%.8s %-32.5zu\n", one.text, i);
+        sprintf(text + i * DENYLIST_LINE, "%.8s %-32.5zu\n", sample.text, i);
     }
     assert_int_equal(denylist_merge(d, s, text, strlen(text)), FLO_OK);
-    denylist_close(&one);
+    denylist_close(&sample);
 }
 
 static void test_a_full_denylist_has_room_after_each_rotation(void **state)
