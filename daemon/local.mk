@@ -57,6 +57,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/read_index.c daemon/members/read_index.h \
     daemon/members/early_commit.c daemon/members/early_commit.h daemon/members/early_rules.h \
     daemon/members/encryption.c daemon/members/encryption.h \
+    daemon/members/revocation.c daemon/members/revocation.h \
     daemon/members/bootstrap.c daemon/members/bootstrap.h \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
     daemon/members/discovery.c daemon/members/discovery.h \
@@ -110,17 +111,17 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
     daemon/kv/kv_entry.c daemon/kv/kv_entry.h daemon/kv/kv_read.c daemon/kv/kv_table.c \
     daemon/kv/kv_table.h daemon/kv/kv_worker.c daemon/kv/kv_write.c \
-    daemon/sql/adopt.c daemon/sql/adopt.h daemon/sql/connection.c daemon/sql/engine.c \
-    daemon/sql/engine.h daemon/sql/explain.c daemon/sql/frames.c daemon/sql/frames.h \
-    daemon/sql/glance.c daemon/sql/guard.c daemon/sql/guard.h daemon/sql/hrana.c \
-    daemon/sql/hrana.h daemon/sql/hrana_error.c daemon/sql/hrana_value.c daemon/sql/limits.c \
-    daemon/sql/limits.h daemon/sql/pragmas.c daemon/sql/pragmas.h daemon/sql/process.c \
-    daemon/sql/query.c daemon/sql/query.h daemon/sql/result.c daemon/sql/result.h \
-    daemon/sql/script.c daemon/sql/script.h daemon/sql/service.c daemon/sql/service.h \
-    daemon/sql/service_impl.h daemon/sql/slot.c daemon/sql/slot.h daemon/sql/streams.c \
-    daemon/sql/unistr.c daemon/sql/unistr.h daemon/sql/value.c daemon/sql/value.h \
-    daemon/sql/worker.c daemon/sql/worker.h daemon/sql/worker_serve.c daemon/sql/worker_slots.c \
-    daemon/sql/worker_slots.h \
+    daemon/sql/adopt.c daemon/sql/adopt.h daemon/sql/confine.c daemon/sql/confine.h \
+    daemon/sql/connection.c daemon/sql/engine.c daemon/sql/engine.h daemon/sql/explain.c \
+    daemon/sql/frames.c daemon/sql/frames.h daemon/sql/glance.c daemon/sql/guard.c \
+    daemon/sql/guard.h daemon/sql/hrana.c daemon/sql/hrana.h daemon/sql/hrana_error.c \
+    daemon/sql/hrana_value.c daemon/sql/limits.c daemon/sql/limits.h daemon/sql/pragmas.c \
+    daemon/sql/pragmas.h daemon/sql/process.c daemon/sql/query.c daemon/sql/query.h \
+    daemon/sql/result.c daemon/sql/result.h daemon/sql/script.c daemon/sql/script.h \
+    daemon/sql/service.c daemon/sql/service.h daemon/sql/service_impl.h daemon/sql/slot.c \
+    daemon/sql/slot.h daemon/sql/streams.c daemon/sql/unistr.c daemon/sql/unistr.h \
+    daemon/sql/value.c daemon/sql/value.h daemon/sql/worker.c daemon/sql/worker.h \
+    daemon/sql/worker_serve.c daemon/sql/worker_slots.c daemon/sql/worker_slots.h \
     daemon/writers/activity.c daemon/writers/activity.h \
     daemon/writers/commit.c daemon/writers/commit_hold.c daemon/writers/commit_parcel.c \
     daemon/writers/lag.c daemon/writers/lag.h \
@@ -138,6 +139,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session_moment.c daemon/clients/session_ops.c \
     daemon/clients/session_check.c daemon/clients/session_remove.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
+    daemon/http/http_revoke.c daemon/http/visible.c daemon/http/visible.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \
     daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \

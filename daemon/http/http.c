@@ -199,8 +199,9 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     *req = (struct http_request){.http = h, .node = h->node, .c = c};
     req->path_has_nul = *data == &nul_in_path;
     *data = req; /* completed() frees it */
+    access_identify(req);
     http_resolve(req, path, method);
-    req->refused = http_judge(req, caller);
+    req->refused = http_judge(req, caller, path);
     kv = service_of(req, path);
     if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
         req->kv = sql_job_new(kv);
@@ -208,6 +209,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
             return MHD_NO;
         }
         req->kv->may_write = req->role >= ROLE_WRITE;
+        req->kv->request.is_confined = scope_is_limited(&req->token.scope);
     }
     return announces_too_much(req) ? refuse_body(req) : MHD_YES;
 }

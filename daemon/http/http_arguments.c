@@ -33,6 +33,7 @@ static const struct rule
     {"/_raft/members/", NULL, {"id", "address", "standby", "force"}},
     {"/_raft/transfer", NULL, {"to="}},
     {"/_raft/lame-duck", NULL, {"off", "grace_ms=", "duration_ms="}},
+    {"/_raft/revoke", NULL, {"name"}},
     {"/_raft/require-encryption", NULL, {NULL}},
 };
 

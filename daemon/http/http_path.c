@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "daemon/db/catalog.h"
+#include "daemon/http/visible.h"
 
 static const char libsql_prefix[] = "/_libsql/";
 
@@ -20,7 +20,7 @@ static bool cut_end(const char *text, size_t *n, const char *end)
 }
 
 /* The database is the first n bytes of p->rest. Returns true if it exists. */
-static bool resolve(const struct catalog *c, struct http_path *p, size_t n)
+static bool resolve(const struct http_request *req, struct http_path *p, size_t n)
 {
     const struct db_row *row;
 
@@ -30,7 +30,7 @@ static bool resolve(const struct catalog *c, struct http_path *p, size_t n)
     }
     memcpy(p->typed, p->rest, n);
     p->typed[n] = '\0';
-    row = catalog_resolve(c, p->typed);
+    row = visible_resolve(req, p->typed);
     if (row != NULL) {
         memcpy(p->name, row->name, strlen(row->name) + 1);
     } else if (db_name_of_text(p->typed, p->name) != NULL) {
@@ -40,33 +40,33 @@ static bool resolve(const struct catalog *c, struct http_path *p, size_t n)
 }
 
 /* NAME/LEVEL[/db] */
-static void resolve_base(const struct catalog *c, struct http_path *p, size_t n)
+static void resolve_base(const struct http_request *req, struct http_path *p, size_t n)
 {
     (void)cut_end(p->rest, &n, "/db");
     p->linearizable = cut_end(p->rest, &n, "/linearizable");
     if (p->linearizable || cut_end(p->rest, &n, "/local")) {
-        (void)resolve(c, p, n);
+        (void)resolve(req, p, n);
     }
 }
 
 /* NAME[/linearizable] */
-static void resolve_released_base(const struct catalog *c, struct http_path *p, size_t n)
+static void resolve_released_base(const struct http_request *req, struct http_path *p, size_t n)
 {
     size_t shorter = n;
-    bool whole_exists = resolve(c, p, n);
+    bool whole_exists = resolve(req, p, n);
 
     p->linearizable = cut_end(p->rest, &shorter, "/linearizable");
     if (!p->linearizable) {
         return;
     }
-    if (resolve(c, p, shorter)) {
+    if (resolve(req, p, shorter)) {
         p->is_ambiguous = whole_exists;
     } else if (whole_exists) {
-        (void)resolve(c, p, n);
+        (void)resolve(req, p, n);
     }
 }
 
-bool http_path_match(const struct catalog *c, const char *pattern, const char *path,
+bool http_path_match(const struct http_request *req, const char *pattern, const char *path,
                      struct http_path *out)
 {
     size_t fixed = strcspn(pattern, "*"), n;
@@ -85,14 +85,14 @@ bool http_path_match(const struct catalog *c, const char *pattern, const char *p
         return false;
     }
     if (!has_base) {
-        (void)resolve(c, out, n);
+        (void)resolve(req, out, n);
         return true;
     }
     (void)cut_end(out->rest, &n, "/"); /* some clients add a slash to the final one */
     if (has_level) {
-        resolve_base(c, out, n);
+        resolve_base(req, out, n);
     } else {
-        resolve_released_base(c, out, n);
+        resolve_released_base(req, out, n);
     }
     return true;
 }

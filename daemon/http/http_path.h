@@ -17,7 +17,7 @@
 
 #define HTTP_LIBSQL_URL "http://NODE/_libsql/NAME/linearizable/db"
 
-struct catalog;
+struct http_request;
 
 struct http_path
 {
@@ -30,7 +30,7 @@ struct http_path
 
 /* True if the decoded path fits the pattern. A pattern that ends in "/" stands for all below it (but
  * not "/" itself), and "*" for a database. The patterns of libSQL's routes fit both forms above. */
-bool http_path_match(const struct catalog *c, const char *pattern, const char *path,
+bool http_path_match(const struct http_request *req, const char *pattern, const char *path,
                      struct http_path *out);
 
 /* The kind of SQL request that the end of the path stands for; 0: none. */

@@ -18,6 +18,7 @@
 #include "daemon/http/access.h"
 #include "daemon/http/http.h"
 #include "daemon/http/status_json.h"
+#include "daemon/http/visible.h"
 #include "daemon/sql/hrana.h"
 #include "daemon/members/encryption.h"
 
@@ -440,6 +441,7 @@ static const struct route routes[] = {
     {"/_raft/transfer", "POST", ROLE_ADMIN, post_transfer, NULL},
     {"/_raft/lame-duck", "POST", ROLE_ADMIN, post_lame_duck, NULL},
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
+    {"/_raft/revoke", "POST", ROLE_ADMIN, NULL, http_revoke},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
     {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},
@@ -462,11 +464,12 @@ static const struct route routes[] = {
 };
 #define N_ROUTES (sizeof routes / sizeof routes[0])
 
-/* An invalid name fits only the route that creates, which says why it is invalid. */
-static bool match(const struct node *n, const struct route *r, const char *path, struct http_path *p)
+/* An invalid name fits only the route that creates, which says why it is invalid, and those for
+ * strangers, whose answers must not depend on which databases there are. */
+static bool match(const struct http_request *req, const struct route *r, const char *path, struct http_path *p)
 {
-    return http_path_match(n->catalog, r->path, path, p) &&
-           (p->name[0] != '\0' || strchr(r->path, '*') == NULL || r->serve == http_create);
+    return http_path_match(req, r->path, path, p) &&
+           (p->name[0] != '\0' || strchr(r->path, '*') == NULL || r->serve == http_create || r->role == ROLE_NONE);
 }
 
 static bool has_method(const char *list, const char *method)
@@ -484,7 +487,7 @@ static bool has_method(const char *list, const char *method)
 }
 
 /* NULL: with allow "", there is no such path; else it takes only those methods. */
-static const struct route *route_of(const struct node *n, const char *path, const char *method,
+static const struct route *route_of(const struct http_request *req, const char *path, const char *method,
                                     struct http_path *p, char allow[HTTP_ALLOW_BYTES])
 {
     const char *name = p->name;
@@ -495,19 +498,19 @@ static const struct route *route_of(const struct node *n, const char *path, cons
         const struct route *r = &routes[i];
         bool has_it = has_method(r->methods, method), takes_all = strcmp(r->path, "/_db/*") == 0;
 
-        if (!match(n, r, path, p) || (takes_all && name[0] == '\0' && !has_it)) {
+        if (!match(req, r, path, p) || (takes_all && name[0] == '\0' && !has_it)) {
             continue;
         }
         /* "app/backup" is app's backup, unless there is a database of that very name, or the name
          * is exact. */
         if (takes_all && other != NULL && strcmp(other, r->path) != 0 && strncmp(p->rest, "./", 2) != 0 &&
-            catalog_find(n->catalog, name) == NULL) {
+            visible_find(req, name) == NULL) {
             continue;
         }
         if (has_it) {
             return r;
         }
-        if (!takes_all || strchr(name, '/') == NULL || catalog_find(n->catalog, name) != NULL) {
+        if (!takes_all || strchr(name, '/') == NULL || visible_find(req, name) != NULL) {
             other = r->path;
             snprintf(allow + strlen(allow), HTTP_ALLOW_BYTES - strlen(allow), "%s%s",
                      allow[0] != '\0' ? ", " : "", r->methods);
@@ -519,7 +522,7 @@ static const struct route *route_of(const struct node *n, const char *path, cons
 void http_resolve(struct http_request *req, const char *path, const char *method)
 {
     if (!req->path_has_nul && !http_wants_websocket(req->c)) {
-        req->route = route_of(req->node, path, method, &req->path, req->allow);
+        req->route = route_of(req, path, method, &req->path, req->allow);
     }
     if (req->route != NULL ? req->route->serve == http_sql : strcmp(method, "POST") == 0) {
         req->op = http_path_op(path);
@@ -527,19 +530,31 @@ void http_resolve(struct http_request *req, const char *path, const char *method
     req->is_libsql = req->op > SQL_QUERY;
 }
 
-enum access http_judge(struct http_request *req, const struct caller *caller)
+/* The database for http_access. A route without one in its path is closed to limited tokens, unless
+ * it is named here. */
+static const char *subject_of(const struct http_request *req)
+{
+    if (req->route->serve == key_value) {
+        return req->node->settings.kv;
+    }
+    return req->route->serve == http_list ? NULL : req->path.name;
+}
+
+enum access http_judge(struct http_request *req, const struct caller *caller, const char *path)
 {
     const struct route *r = req->route;
-    const char *name = req->path.name;
     const struct exchange x = {.c = req->c};
 
     if (r == NULL) {
-        return ACCESS_OK; /* everybody may learn that there is no such route */
+        /* The choice between 404 and 405 shows whether a database exists. */
+        bool names_one = strncmp(path, "/_db/", 5) == 0 || strncmp(path, "/_libsql/", 9) == 0;
+
+        return names_one && !http_wants_websocket(req->c) ? http_access(req, caller, ROLE_MONITOR, NULL) : ACCESS_OK;
     }
     if (r->role == ROLE_NONE && asked(&x, "verbose")) {
         return http_access(req, caller, ROLE_MONITOR, "");
     }
-    return http_access(req, caller, r->role, r->serve == key_value ? req->node->settings.kv : name);
+    return http_access(req, caller, r->role, subject_of(req));
 }
 
 static enum MHD_Result answer_from_status(const struct route *r, const char *rest,
@@ -579,6 +594,10 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
     const struct route *r = req->route;
     const char *problem, *argument;
 
+    if (req->refused == ACCESS_OK && r != NULL && r->role != ROLE_NONE && req->task == NULL &&
+        access_was_revoked(req)) {
+        req->refused = ACCESS_TOKEN_REVOKED;
+    }
     if (req->refused != ACCESS_OK) {
         return http_refuse(req);
     }

@@ -28,6 +28,7 @@ enum access {
     ACCESS_TOKEN_OLD,
     ACCESS_TOKEN_REVOKED,
     ACCESS_ROLE,
+    ACCESS_LIMITED,
     ACCESS_GROUP,
     ACCESS_USER
 };
@@ -64,6 +65,8 @@ struct http_request
     struct MHD_Connection *c;
     enum access refused; /* judged at its head */
     enum role role;      /* the caller's; for the database that the path names, if any */
+    enum access shown;   /* ACCESS_OK: the caller has shown a valid token; else why not */
+    struct token token;  /* that token, if it is genuine; else all zeros */
     const struct route *route;    /* NULL: none takes it */
     struct http_path path;        /* with a route: the database that the path names */
     char allow[HTTP_ALLOW_BYTES]; /* without a route: the methods that the path takes */
@@ -92,7 +95,7 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
 void http_resolve(struct http_request *req, const char *path, const char *method);
 
 /* May that caller (NULL: a stranger) ask this? Before any of its body is read. */
-enum access http_judge(struct http_request *req, const struct caller *caller);
+enum access http_judge(struct http_request *req, const struct caller *caller, const char *path);
 
 /* Takes the reference to v; NULL: out of memory. more may be NULL. */
 enum MHD_Result http_reply_json(struct MHD_Connection *c, unsigned code,
@@ -136,6 +139,9 @@ enum MHD_Result http_transfer(struct node *n, struct MHD_Connection *c,
                               const struct node_status *s);
 enum MHD_Result http_lame_duck(struct node *n, struct MHD_Connection *c,
                                const struct node_status *s);
+/* http_revoke.c */
+enum MHD_Result http_revoke(struct http_request *req, const char *path, const char *database,
+                            const char *method);
 /* http_resync.c */
 enum MHD_Result http_resync_from(struct node *n, struct MHD_Connection *c,
                                  const struct node_status *s);

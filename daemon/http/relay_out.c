@@ -80,8 +80,9 @@ static void refuse_as_starting(struct relay_out *r)
 static bool has_link(const struct relay_out *r)
 {
     const struct peer *peer = peers_find(r->req->node->peers, r->to);
+    uint16_t version = r->req->kv->request.is_confined ? WIRE_TOKENS_VERSION : RELAY_VERSION;
 
-    return peer != NULL && peer->link != NULL && !peer->link->closing && peer->version >= RELAY_VERSION;
+    return peer != NULL && peer->link != NULL && !peer->link->closing && peer->version >= version;
 }
 
 /* True if this node started so recently that a missing link says nothing about the other node. */
@@ -103,7 +104,7 @@ static void send_next(struct relay_out *r)
     m.relay.relay = r->number;
     m.relay.step = r->may_run ? WIRE_RELAY_FETCH : n == left ? WIRE_RELAY_RUN : WIRE_RELAY_PIECE;
     m.relay.route = (uint8_t)(job->request.op - SQL_QUERY);
-    m.relay.role = (uint8_t)r->req->role;
+    m.relay.role = (uint8_t)(r->req->role | (job->request.is_confined ? WIRE_RELAY_CONFINED : 0));
     m.relay.linearizable = job->request.linearizable;
     m.relay.timeout_ms = job->timeout_ms;
     memcpy(m.relay.db, job->request.id, sizeof m.relay.db);

@@ -5,19 +5,22 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "daemon/base/node.h"
 #include "daemon/db/catalog.h"
-#include "daemon/http/http_path.h"
+#include "daemon/http/http_routes.h"
 #include "tests/fuzz/fuzz.h"
 
 #define TEXT_MAX 400
 
-static const struct catalog empty;
+static struct catalog empty;
+static struct node node = {.catalog = &empty};
+static const struct http_request request = {.node = &node};
 
 static void check_path(const char *pattern, const char *path)
 {
     struct http_path p;
 
-    if (http_path_match(&empty, pattern, path, &p)) {
+    if (http_path_match(&request, pattern, path, &p)) {
         REQUIRE(p.name[0] == '\0' || db_name_valid(p.name));
     }
 }
@@ -31,7 +34,7 @@ static void check_url(const char *text, bool linearizable, const char *end)
     snprintf(path, sizeof path, "/_libsql/%s/%s%s/v2/pipeline", text,
              linearizable ? "linearizable" : "local", end);
     REQUIRE(http_path_op(path) == SQL_PIPELINE);
-    REQUIRE(http_path_match(&empty, "/_db/*/v2/pipeline", path, &p));
+    REQUIRE(http_path_match(&request, "/_db/*/v2/pipeline", path, &p));
     REQUIRE(strcmp(p.name, is_valid ? name : "") == 0 && p.linearizable == linearizable);
 }
 
