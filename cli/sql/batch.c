@@ -92,7 +92,7 @@ void sql_batch_clear(struct sql_batch *b)
     }
     buf_close(&b->steps);
     b->bytes = 0;
-    b->may_commit = false;
+    b->may_commit = b->has_dump = false;
 }
 
 /* ---- Results --------------------------------------------------------------------------------- */
@@ -182,6 +182,9 @@ static void complain_at(const struct sending *g, const struct sql_request *r, si
     }
     sql_complain(r, place);
     free(place);
+    if (g->b->has_dump && r->why != NULL && sql_failed_with(r, "sql_error") && strstr(r->why, "already exists") == NULL) {
+        complain("a dump may need a newer SQLite than the node has: compare SELECT sqlite_version()");
+    }
 }
 
 static int send_next(struct sql *s, struct sending *g)

@@ -44,8 +44,8 @@ static const char usage[] =
     "  -o, --output MODE  table (default), box, line, list, tabs, csv, json, or\n"
     "                     spreadsheet: CSV in which no text becomes a formula\n"
     "\n"
-    "Exit code 0 when done; 1 if refused, or an error in SQL: nothing was written;\n"
-    "3 if no node answers; 4 if nobody knows whether it was written.\n";
+    "Exit code 0 when done; 1 if refused, or an error in SQL: that transaction was\n"
+    "not written; 3 if no node answers; 4 if nobody knows whether it was written.\n";
 
 /* Only the one with that number stays. */
 static int choose_node(struct targets *t, unsigned node)

@@ -20,7 +20,7 @@ static const char help[] =
     "  \\d TABLE                      its columns and indexes\n"
     "  .read FILE                    run its statements and commands, until one fails\n"
     "  .import [--skip N] FILE TABLE add the rows of a CSV file: all, or none\n"
-    "  .dump [TABLE]                 SQL that makes an exact copy\n"
+    "  .dump [TABLE]                 a copy as SQL, with NULLs and blobs\n"
     "  .databases          \\l        the cluster's databases\n"
     "  .mode [MODE]                  " SQL_MODES "\n"
     "  .headers on|off               show the names of the columns\n"

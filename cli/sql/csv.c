@@ -138,12 +138,11 @@ char csv_guess(struct csv_form *form, const char *p, size_t n, bool ended, unsig
         if (fit.fields < 2) {
             continue;
         }
-        fit.rows += fit.fields == columns ? GUESS_ROWS : 0; /* that outweighs any number of rows */
-        if (fit.rows > best.rows) {
+        if (fit.rows > best.rows || (fit.rows == best.rows && fit.fields == columns && best.fields != columns)) {
+            rival = 0;
             best = fit;
             form->separator = *c;
-            rival = 0;
-        } else if (fit.rows == best.rows && fit.fields >= best.fields) {
+        } else if (fit.rows == best.rows) {
             rival = *c;
         }
     }

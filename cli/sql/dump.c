@@ -12,6 +12,8 @@
     "AND name NOT GLOB 'sqlite_stat[234]' AND (tbl_name LIKE %Q OR name IN "                       \
     "(SELECT name FROM pragma_table_list WHERE type = 'shadow' "                                   \
     "AND rtrim(name, 'abcdefghijklmnopqrstuvwxyz') LIKE %Q || '_')) "                              \
+    "AND (name <> 'sqlite_sequence' OR EXISTS "                                                    \
+    "(SELECT 1 FROM main.sqlite_schema WHERE sql LIKE '%%AUTOINCREMENT%%')) "                      \
     "ORDER BY type <> 'table', type = 'trigger', name GLOB 'sqlite_*', rowid"
 
 /* Takes text over. */
@@ -107,6 +109,9 @@ static void put_statement(const struct sql *s, const char *sql)
     char *ended = format("%s;", sql);
     bool is_whole = sql_scan(&scan, ended) > 0;
 
+    for (const char *end; (end = strstr(sql, "\r\n")) != NULL; sql = end + 1) {
+        put(s, format("%.*s\r\r", (int)(end - sql), sql)); /* a reader drops one of them */
+    }
     put(s, format("%s%s;\n", sql, is_whole ? "" : scan.closer == '*' ? "*/" : "\n"));
     free(ended);
 }

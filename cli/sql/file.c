@@ -72,6 +72,8 @@ static int look_at_start(struct sql_file *f)
     }
     if (f->encoding == NULL) {
         f->encoding = guess_encoding(&f->raw);
+    } else if (strcmp(f->encoding, SQL_AS_IT_IS) != 0 && begins_with(&f->raw, SQL_BOM)) {
+        f->encoding = NULL; /* the file says that it is UTF-8 */
     }
     if (f->encoding == NULL || strcmp(f->encoding, SQL_AS_IT_IS) == 0) {
         return CLI_OK;

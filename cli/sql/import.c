@@ -17,6 +17,7 @@ struct import
     const char *path, *table, *encoding;
     bool is_csv;   /* --csv: .separator does not apply */
     json_t *known; /* the names of an existing table's columns, as a result */
+    bool has_odd_header; /* a new table's has numbers or gaps */
     unsigned long long imported;
     struct sql_batch batch;
     struct sheet sheet;
@@ -98,6 +99,7 @@ static int create_table(struct import *im)
         free(names[i]);
     }
     sh->columns = n;
+    im->has_odd_header = !sheet_has_only_names(&sh->row);
     add_statement(im, &text);
     return CLI_OK;
 }
@@ -142,6 +144,10 @@ static int add_row(struct import *im)
                  sh->columns, im->table, row->n,
                  im->imported > 1 ? "" : "; --skip N leaves out a title, and .separator sets the separator");
         return CLI_REFUSED;
+    }
+    if (im->imported == 0 && im->has_odd_header && sheet_has_only_names(row)) {
+        complain("%s:%llu: if this is the header, a title was taken for it; --skip %llu would leave the title out",
+                 im->path, sh->row_line, sh->rows - 1);
     }
     if (im->imported < HEAD_ROWS && is_header(im)) {
         complain("%s:%llu: this header is taken as a row, since %s exists; --skip %llu would leave it out",

@@ -106,6 +106,7 @@ static int take_statement(struct sql *s, struct sql_input *in, const char *text)
                                       "through 'iconv -f windows-1252 -t utf-8'");
         return CLI_USAGE;
     }
+    in->batch.has_dump = in->batch.has_dump || sql_load_is_dump(&in->load);
     if (!inside || !sql_load(&in->load, &in->batch, text, in->first_line)) {
         sql_batch_add(&in->batch, text, in->first_line);
     }
@@ -260,13 +261,14 @@ int sql_input_text(struct sql *s, const char *text)
 static bool has_cr_ends(const char *line)
 {
     char *first = must(strndup(line, strcspn(line, "\r")));
+    bool has_more = strlen(first) + 1 < strlen(line);
     struct sql_scan scan = {0};
 
     for (size_t at = 0, n; (n = sql_scan(&scan, first + at)) > 0;) {
         at += n;
     }
     free(first);
-    return scan.closer == 0 || scan.closer == '*';
+    return has_more && (scan.closer == 0 || scan.closer == '*');
 }
 
 static int read_more(struct sql *s, struct sql_input *in, struct sql_file *f)
@@ -283,6 +285,7 @@ int sql_input_file(struct sql *s, const char *path)
 {
     struct sql_input in;
     struct sql_file f;
+    bool ends_with_cr = false;
     int rc = sql_file_open(&f, path, NULL);
 
     if (rc != CLI_OK) {
@@ -298,7 +301,8 @@ int sql_input_file(struct sql *s, const char *path)
             rc = read_more(s, &in, &f);
         } else if (strlen(line) != n) {
             rc = refuse(s, &in, in.line + 1, "there is a NUL byte, so this is not a text file");
-        } else if (in.line == 0 && has_cr_ends(line)) {
+        } else if (ends_with_cr || (in.line == 0 && has_cr_ends(line))) {
+            ends_with_cr = true;
             rc = take_lines(s, &in, line, "\r");
         } else {
             rc = take_line(s, &in, line);

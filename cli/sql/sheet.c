@@ -112,6 +112,11 @@ int sheet_next(struct sheet *sh)
 
 /* ---- The start ------------------------------------------------------------------------------- */
 
+static bool may_begin_name(char c)
+{
+    return strchr("0123456789+-.", c) == NULL;
+}
+
 /* A title is one or more rows with text in the first field only, above a row that begins with a
  * name and has several. Returns how many rows are above that header; 0: there is no title. */
 static unsigned title_rows(struct csv_form form, const char *p, size_t n, bool ended)
@@ -128,7 +133,7 @@ static unsigned title_rows(struct csv_form form, const char *p, size_t n, bool e
         }
         is_first = f.last;
         if (f.n > 0 && filled++ == 0) {
-            is_name = strchr("0123456789+-.", f.text[0]) == NULL;
+            is_name = may_begin_name(f.text[0]);
         }
         if (f.last && filled > 1) {
             return has_title && is_name ? rows : 0;
@@ -140,6 +145,22 @@ static unsigned title_rows(struct csv_form form, const char *p, size_t n, bool e
         }
     }
     return 0;
+}
+
+/* True if it is valid CSV of one column, whose header lacks the guessed separator. */
+static bool may_be_one_column(struct csv_form guessed, const char *p, size_t n, bool ended)
+{
+    enum csv_result result = CSV_FIELD;
+    struct csv_field f;
+
+    if (csv_field(guessed, p, n, ended, &f) != CSV_FIELD || !f.last || f.n == 0) {
+        return false;
+    }
+    while (n > 0 && (result = csv_field((struct csv_form){',', guessed.row_end}, p, n, ended, &f)) == CSV_FIELD && f.last) {
+        p += f.consumed;
+        n -= f.consumed;
+    }
+    return n == 0 || result == CSV_PARTIAL;
 }
 
 static const char *name_of(char separator)
@@ -159,23 +180,36 @@ static void take_instruction(struct sheet *sh)
     }
 }
 
+static void guess_form(struct sheet *sh)
+{
+    const struct sql_file *f = &sh->file;
+    const char *p = (char *)f->bytes.data + f->at;
+    size_t n = f->bytes.len - f->at;
+    bool is_all_guessed = sh->form.separator == 0 && sh->columns == 0 && sh->skip == 0;
+    char rival = csv_guess(&sh->form, p, n, f->ended, sh->columns);
+
+    if (is_all_guessed && sh->form.separator != ',' && may_be_one_column(sh->form, p, n, f->ended)) {
+        complain("%s is read as one column, although its rows have %s; if it begins with a title, --skip N "
+                 "leaves that out", f->name, name_of(sh->form.separator));
+        sh->form.separator = ',';
+    } else if (rival != 0) {
+        complain("%s is read as separated by %s, but %s would fit too; .separator chooses", f->name,
+                 name_of(sh->form.separator), name_of(rival));
+    }
+}
+
 int sheet_begin(struct sheet *sh)
 {
     const struct sql_file *f = &sh->file;
     int rc = need_bytes(sh, SQL_READ_BYTES);
     unsigned above;
-    char rival;
 
     if (rc != CLI_OK) {
         return rc;
     }
     sh->line = 1;
     take_instruction(sh);
-    rival = csv_guess(&sh->form, (char *)f->bytes.data + f->at, f->bytes.len - f->at, f->ended, sh->columns);
-    if (rival != 0) {
-        complain("%s is read as separated by %s, but %s would fit too; .separator chooses", f->name,
-                 name_of(sh->form.separator), name_of(rival));
-    }
+    guess_form(sh);
     for (unsigned i = 0; rc == CLI_OK && i < sh->skip && (i == 0 || sh->row.n > 0); i++) {
         rc = read_row(sh);
     }
@@ -186,4 +220,14 @@ int sheet_begin(struct sheet *sh)
         return CLI_REFUSED;
     }
     return rc;
+}
+
+bool sheet_has_only_names(const struct sheet_row *row)
+{
+    for (unsigned i = 0; i < row->n; i++) {
+        if (row->start[i] == row->start[i + 1] || !may_begin_name(row->bytes[row->start[i]])) {
+            return false;
+        }
+    }
+    return true;
 }

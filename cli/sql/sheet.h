@@ -37,6 +37,9 @@ int sheet_begin(struct sheet *sh);
 /* Read the next row. Blank ones are passed over, unless there is only one column. */
 int sheet_next(struct sheet *sh);
 
+/* True if no field is empty or looks like a number. */
+bool sheet_has_only_names(const struct sheet_row *row);
+
 int sheet_refuse(const struct sheet *sh, unsigned long long line, const char *why);
 
 #endif

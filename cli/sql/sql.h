@@ -156,7 +156,7 @@ struct sql_batch
     const char *file; /* for errors; NULL: standard input */
     sql_reader *read; /* NULL: results are printed */
     void *data;
-    bool may_commit;
+    bool may_commit, has_dump;
     long long changes; /* rows that the last statement has changed; -1: it only read */
     size_t bytes;
     struct buf steps; /* batch.c's */

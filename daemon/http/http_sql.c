@@ -110,6 +110,7 @@ bool http_sql_admit(struct node *n, enum role role, struct sql_job *job)
     const struct db *db = db_find(n, job->request.id);
 
     job->request.limits = limits_of(n, role);
+    job->request.after = db != NULL && db->created_exact ? db->created : 0;
     if (n->is_sick && job->request.baton[0] == '\0') { /* a stream cannot move to another node */
         sql_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS);
     } else if (db == NULL && !n->replayed) {

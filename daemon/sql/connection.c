@@ -385,8 +385,8 @@ const char *sql_stream_baton(const struct sql_slot *k, const struct sql_answer *
     }
     n = snprintf(room, sizeof(wire_str), "0.%lld.%" PRId64, sqlite3_last_insert_rowid(k->db), changes(k));
     if (k->run.is_script) {
-        snprintf(room + n, sizeof(wire_str) - (size_t)n, ".%" PRId64 ".%u", total_changes(k),
-                 k->stream.wrote_on);
+        snprintf(room + n, sizeof(wire_str) - (size_t)n, ".%" PRId64 ".%u.%" PRIu64, total_changes(k),
+                 k->stream.wrote_on, k->stream.created);
     }
     return room;
 }
@@ -410,6 +410,7 @@ static void begin_stream(struct sql_slot *k)
     k->stream.changes = next_number(&baton);
     k->stream.total = next_number(&baton) & (INT64_MAX / 2); /* so that no sum overflows */
     k->stream.wrote_on = (uint32_t)next_number(&baton);
+    k->stream.created = (uint64_t)next_number(&baton);
     k->stream.is_past = r->has_key;
     k->stream.foreign_keys = r->op != SQL_QUERY;
     k->stream.total_before = sqlite3_total_changes64(k->db);
@@ -430,6 +431,13 @@ int sql_connect(struct sql_slot *k)
     }
     if (!r->continues) {
         begin_stream(k);
+    }
+    if (k->stream.created == 0) {
+        k->stream.created = r->after;
+    } else if (r->after != 0 && r->after != k->stream.created) {
+        return sql_refuse(k, 404, "not_found", "",
+                          "this connection's database was dropped, and another has its name now; nothing "
+                          "was written: connect again");
     }
     if (!k->run.is_script) {
         sql_drop_pending(k);

@@ -62,8 +62,8 @@ bool sql_stream_has_settings(const struct sql_slot *k);
 void sql_drop_pending(struct sql_slot *k);
 
 /* The baton for a client that always needs one. If the slot keeps the stream, that is the daemon's
- * (service.h). Otherwise it is "0.ROWID.CHANGES", and for a script "….TOTAL.NODE": the connection's
- * counters, and where it wrote. Such a stream never expires, and goes on in any slot of any node. */
+ * (service.h). Otherwise it is "0.ROWID.CHANGES", and for a script "….TOTAL.NODE.CREATED": what struct
+ * sql_stream remembers. Such a stream never expires, and goes on in any slot of any node. */
 const char *sql_stream_baton(const struct sql_slot *k, const struct sql_answer *a, wire_str room);
 
 /* Set an option of the extension. Plain SQLite ignores it. */

@@ -9,7 +9,7 @@
  *               7  u8   bits from 0 on: again, has_key, may_write,
  *                       linearizable, continues, is_confined
  *               8  u32  limit     (LIST: entries of a page)
- *              12  u64  after     (LIST: seq)
+ *              12  u64  after     (LIST: seq. SQL: raft's index of the database's CREATE, or 0)
  *              20  u32  timeout_ms
  *              24  u64  write     (a number that no other write has)
  *              32  u32  five times: struct sql_limits (SQL)

@@ -55,6 +55,7 @@ struct sql_stream
     int64_t changes;      /* for changes(), until that number has moved */
     int64_t total;        /* total_changes() when it began */
     uint32_t wrote_on;    /* the node on which a script committed last; 0: none */
+    uint64_t created;     /* tells its database from a later one of that name; 0: not known */
     bool is_past;         /* it reads a moment of the past */
     struct buf text;      /* the pieces of a statement that have come so far */
     struct sql_cursor

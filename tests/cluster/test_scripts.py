@@ -165,10 +165,21 @@ class TestScripts(ScriptTest):
         self.assertIn(b"temporary tables", pipe.communicate(b"SELECT 1;\nDELETE FROM t;\n", LIMIT)[1])
         self.assertEqual((pipe.returncode != OK, self.ids()), (True, [1]))
 
+    def test_a_script_stops_when_its_database_is_replaced(self):
+        pipes = self.pipe(), self.pipe()
+        for pipe, start in zip(pipes, ("", "PRAGMA foreign_keys = ON;")):
+            self.answer(pipe, start + "SELECT 1;\n")
+        for method in "DELETE", "PUT":
+            self.assertLess(self.cluster[1].http(f"/_db/{self.database}", method, limit=60)[0], 300)
+        for pipe in pipes:
+            self.assertRegex(pipe.communicate(b"CREATE TABLE u(x);", LIMIT)[1], b"was dropped|no such database")
+            self.assertEqual(pipe.returncode, REFUSED)
+
     def test_a_script_as_editors_save_it(self):
         script = ".mode list\n-- it's\nSELECT hex('é\n');\n"
         for saved in (script.encode("utf-8-sig"), script.encode("utf-16"), script.encode("utf-16-be"),
-                      script.replace("\n", "\r\n"), script.replace("\n", "\r")):
+                      script.replace("\n", "\r\n"), script.replace("\n", "\r"),
+                      ".mode list\rSELECT hex('é\n'\r-- a\r);\r"):
             self.assertEqual(self.feed(saved).stdout, b"C3A90A\n")
         self.assertRegex(self.feed(script.encode("cp1252"), code=USAGE).stderr, b"line 3: .*Windows-1252")
         self.assertIn(b"NUL", self.feed("DELETE FROM t \0WHERE 0\n;", code=REFUSED).stderr)
@@ -222,6 +233,7 @@ class TestDumps(ScriptTest):
         self.feed(in_shell(oracle, ".dump").stdout)
         self.assert_same(oracle)
         self.feed("INSERT INTO b VALUES (3, CAST(x'410042' AS TEXT), 1); CREATE VIEW v AS SELECT 1")
+        self.ask(1, {"sql": "CREATE TABLE d(a DEFAULT 'x\r\ny')"})
         in_shell(self.files / "copy.db", self.feed(".dump").stdout)
         self.assert_same(self.files / "copy.db")
 

@@ -37,6 +37,7 @@ class TestImport(ScriptTest):
             data = saved([[], *SHEET[:2], [], [" "], *SHEET[2:], []], separator, end).encode(next(encodings))
             self.assertEqual(self.imported(data), (SHEET, ""), data)
         self.assertEqual(self.imported("sep=:\n" + saved(SHEET, ":")), (SHEET, ""))
+        self.assertEqual(self.imported(saved(SHEET).encode("utf-8-sig"), "--encoding cp1252"), (SHEET, ""))
         long = [["a", "b"], *[["😀" * 999, "é"]] * 40]  # a read ends inside a character
         self.assertEqual(self.imported(saved(long).encode("utf-16")), (long, ""))
 
@@ -50,10 +51,17 @@ class TestImport(ScriptTest):
         for data, cause in ((b"PK\3\4abc", "workbook"), (b"\xff\xfea\0b", "UTF-16"), ("May, 2026\n" + saved(SHEET), "title")):
             self.assertIn(cause, self.run_sql(f".import {self.file('a.csv', data)} n", code=REFUSED))
 
+    def test_a_separator_is_not_chosen_to_fit_the_table(self):
+        path = self.file("a.csv", "name;price;n\na;1,5;3\nb;2,5;4\n")
+        self.assertIn(b"found 3", self.feed(f"CREATE TABLE n(a, b);\n.import --skip 1 {path} n", code=REFUSED).stderr)
+
     def test_a_doubt_is_mentioned(self):
         for data, before, rows, said in (
                 (saved([*SHEET, [""] * 3]), "", SHEET, "1 blank row was left out"),
                 ("x;1,5\n", "CREATE TABLE n(a, b);", [["a", "b"], ["x;1", "5"]], "semicolons would fit"),
+                ("a\tb,c,d\n", "", [["a\tb", "c", "d"]], "tabs would fit"),
+                ("tags\na;b\nc;d\n", "", [["tags"], ["a;b"], ["c;d"]], "one column"),
+                (",May\na,b\n", "", [["?", "May"], ["a", "b"]], "--skip 1"),
                 ("A,B\n", "CREATE TABLE n(a, b);", [["a", "b"], ["A", "B"]], "--skip 1")):
             got = self.imported(data, before=before)
             self.assertEqual(got[0], rows)
