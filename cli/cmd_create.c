@@ -39,7 +39,9 @@ static int create(const char *http, const struct args *a, unsigned timeout_s, bo
     f.method = "PUT";
     fetch_all_unless(&f, 1, 1000L * timeout_s, -1);
     rc = or_else && (f.code == 0 || f.code == 503) ? -1 : leader_judge(&f);
-    if (rc == CLI_OK && a->json) {
+    if (f.code == 405 && strchr(a->words[0], '/') != NULL) {
+        complain("that name ends like a route of a database: write ./%s", a->words[0]);
+    } else if (rc == CLI_OK && a->json) {
         json_dumpf(f.json, stdout, JSON_DUMP_FLAGS);
         putchar('\n');
     } else if (rc == CLI_OK) {

@@ -220,7 +220,7 @@ static void fill_node(struct snapshot_node *n, const struct fetch *f)
     n->reachable = f->code == 200 && json_is_object(f->json);
     n->status = n->reachable ? json_incref(f->json) : NULL;
     snprintf(n->error, sizeof n->error, "%.*s", (int)sizeof n->error - 1,
-             f->code != 0 ? "it does not answer like a node" : f->error);
+             f->code != 0 ? json_text(f->json, "error.message", "it does not answer like a node") : f->error);
 }
 
 /* False: a key or a signal came first. */

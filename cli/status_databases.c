@@ -161,7 +161,12 @@ void status_databases_show(const struct fetch *f, unsigned n)
     struct table t;
 
     if (n_names == 0) {
-        puts("\nthere is no database yet");
+        for (unsigned i = 0; i < n; i++) {
+            if (f[i].code == 200) {
+                puts("\nthere is no database yet");
+                break;
+            }
+        }
         free(names);
         return;
     }

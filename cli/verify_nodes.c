@@ -96,7 +96,7 @@ static int sample(struct verify *v)
         if (v->f[i].code != 200 || !json_is_object(v->f[i].json)) {
             complain("verify: %s: %s", v->t.http[i],
                      v->f[i].code == 0 ? v->f[i].error
-                                       : "it does not answer like a node");
+                                       : json_text(v->f[i].json, "error.message", "it does not answer like a node"));
             rc = CLI_UNREACHABLE;
         }
     }

@@ -10,8 +10,8 @@
 #define ANSWER_MS 20000L /* more than a node needs beyond a statement's own time */
 #define UNASKED_MS 10000L
 #define SLOW_MS 2000
-#define OVERLOADED_TRIES 10 /* with their pauses, they end before a stream expires */
-#define OVERLOADED_PAUSE_MS 250
+#define RETRIES 10 /* with their pauses, they end before a stream expires */
+#define RETRY_PAUSE_MS 250
 #define UNKNOWN "the outcome is unknown: look before you write it again"
 
 /* One request on its way from node to node. */
@@ -19,6 +19,7 @@ struct asking
 {
     struct sql_request *r;
     char *body;
+    unsigned tries;
     bool is_kept;     /* it continues a stream that one node keeps */
     bool reads;       /* whatever becomes of its answer, nothing was written */
     uint64_t slow_ms; /* when to say that it takes long; 0: never */
@@ -39,8 +40,8 @@ bool sql_was_put_off(json_t *answer)
 /* It was not done for a reason that only this node has. */
 static bool another_may(const struct sql *s, const struct fetch *f)
 {
-    static const char *const codes[] = {"shutting_down", "overloaded", "worker_down", "no_history",
-                                        "history_damaged", "starting", "disk_hangs"};
+    static const char *const codes[] = {"overloaded", "worker_down", "no_history", "history_damaged",
+                                        "disk_hangs"};
 
     for (size_t i = 0; f->code >= 400 && i < sizeof codes / sizeof codes[0]; i++) {
         if (strcmp(json_text(f->json, "error.code", ""), codes[i]) == 0) {
@@ -51,11 +52,20 @@ static bool another_may(const struct sql *s, const struct fetch *f)
     return s->moment[0] != '\0' && (f->code == 500 || f->code == 503);
 }
 
+static void forget_outcome(struct sql_request *r)
+{
+    json_decref(r->answer);
+    free(r->why);
+    r->answer = NULL;
+    r->why = NULL;
+}
+
 /* The exit code, and the reason. */
 static int judge(struct asking *a, const struct fetch *f)
 {
     bool certain = f->unsent || a->reads;
 
+    forget_outcome(a->r);
     a->r->answer = json_incref(f->json);
     if (f->code == 200 && f->json != NULL) {
         return CLI_OK;
@@ -70,24 +80,48 @@ static int judge(struct asking *a, const struct fetch *f)
         a->r->why = format("%s answers with HTTP status %ld%s", f->base, f->code, certain ? "" : "; " UNKNOWN);
         return certain ? CLI_REFUSED : CLI_TIMEOUT;
     }
+    if (f->code == 504 && a->reads) { /* the node does not know that it could not commit */
+        a->r->why = format("%s: the node or process that ran this was lost", f->base);
+        return CLI_REFUSED;
+    }
     a->r->why = format("%s", json_text(f->json, "error.message", "no reason given"));
-    return f->code == 504 && !a->r->harmless ? CLI_TIMEOUT : CLI_REFUSED;
+    return f->code == 504 ? CLI_TIMEOUT : CLI_REFUSED;
 }
 
 static int interrupted(struct asking *a)
 {
+    forget_outcome(a->r);
     a->r->why = format("interrupted%s", a->reads ? "" : "; if this writes, " UNKNOWN);
     return a->reads ? CLI_REFUSED : CLI_TIMEOUT;
 }
 
+static bool is_from_proxy(const struct fetch *f)
+{
+    return f->code >= 502 && json_at(f->json, "error.message") == NULL;
+}
+
+/* Each address is asked once. It may be a load balancer's, so signs of a restart earn more tries. */
+static bool may_ask_again(const struct sql *s, const struct asking *a, const struct fetch *f)
+{
+    const char *code = json_text(f->json, "error.code", "");
+
+    if (a->is_kept) {
+        return sql_was_put_off(f->json) && a->tries < RETRIES;
+    }
+    if (strcmp(code, "shutting_down") == 0 || strcmp(code, "starting") == 0 || (a->reads && is_from_proxy(f))) {
+        return a->tries < s->t.n + RETRIES;
+    }
+    return (another_may(s, f) || (f->code == 0 && (f->unsent || a->reads))) && a->tries < s->t.n;
+}
+
 /* True: that node has answered, or may have done it. */
-static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
+static bool ask_one(struct sql *s, struct asking *a, int *rc)
 {
     char *at = url_encode(a->is_kept ? "" : s->moment);
     char *rest = format("/sql?timeout=%u%s%s%s", s->timeout_s, at[0] != '\0' ? "&at=" : "", at,
                         json_object_get(a->r->body, "baton") != NULL ? "&stream" : "");
     char *path = database_route(s->database, rest);
-    bool done = true, again;
+    bool done = true;
     struct fetch f;
 
     fetch_init(&f, s->t.http[s->at], path);
@@ -98,10 +132,12 @@ static bool ask_one(struct sql *s, struct asking *a, bool last, int *rc)
                           a->r->unasked ? -1 : s->interrupt)) {
         *rc = interrupted(a);
     } else {
-        again = a->is_kept ? sql_was_put_off(f.json)
-                           : another_may(s, &f) || (f.code == 0 && (f.unsent || a->reads));
-        done = last || !again;
-        *rc = done ? judge(a, &f) : *rc;
+        a->tries++;
+        done = !may_ask_again(s, a, &f);
+        /* If an extra try reaches nobody, the refusal before it stands. */
+        if (a->is_kept || a->tries <= s->t.n || f.code != 0 || !(f.unsent || a->reads)) {
+            *rc = judge(a, &f);
+        }
     }
     a->slow_ms = f.slow_ms;
     fetch_close(&f);
@@ -140,17 +176,17 @@ int sql_ask(struct sql *s, struct sql_request *r)
                        .is_kept = sql_is_kept(json_text(r->body, "baton", NULL)),
                        .reads = r->harmless || s->moment[0] != '\0',
                        .slow_ms = !r->unasked && isatty(STDERR_FILENO) ? now_ms() + SLOW_MS : 0};
-    unsigned left = a.is_kept ? OVERLOADED_TRIES : s->t.n;
     int rc = CLI_USAGE;
 
     if (a.body == NULL) {
         r->why = format("the statement is no UTF-8");
         return rc;
     }
-    while (!ask_one(s, &a, --left == 0, &rc)) {
-        if (a.is_kept) {
-            sleep_ms(OVERLOADED_PAUSE_MS);
-        } else {
+    while (!ask_one(s, &a, &rc)) {
+        if (a.is_kept || a.tries >= s->t.n) {
+            sleep_ms(RETRY_PAUSE_MS);
+        }
+        if (!a.is_kept) {
             s->at = (s->at + 1) % s->t.n;
         }
     }
@@ -182,8 +218,7 @@ void sql_complain(const struct sql_request *r, const char *place)
 void sql_request_close(struct sql_request *r)
 {
     json_decref(r->body);
-    json_decref(r->answer);
-    free(r->why);
+    forget_outcome(r);
 }
 
 json_t *sql_rows(json_t *answer)

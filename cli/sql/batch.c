@@ -231,6 +231,9 @@ int sql_batch_send(struct sql *s, struct sql_batch *b)
     while (rc == CLI_OK && g.done < g.n) {
         rc = send_next(s, &g);
     }
+    if (g.has_more) {
+        complain("the output is incomplete");
+    }
     json_decref(g.row);
     buf_close(&g.digits);
     sql_printing_close(&g.printing);

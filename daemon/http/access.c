@@ -322,8 +322,8 @@ static const struct refusal
     [ACCESS_ROLE] = {MHD_HTTP_FORBIDDEN, "role_too_low",
                      "that token's role may not ask this; doc/security.md lists the roles"},
     [ACCESS_LIMITED] = {MHD_HTTP_FORBIDDEN, "token_limited",
-                        "that token is limited to some databases, and this request is not for one of "
-                        "them: GET /_db lists them"},
+                        "that token is limited to some databases, which GET /_db lists, and this request is "
+                        "about another one or about the whole node"},
     [ACCESS_GROUP] = {MHD_HTTP_FORBIDDEN, "not_permitted",
                       "the group of the node's directory may read and write a database as its "
                       "file's mode allows; orders are for root, the directory's owner, and admin "

@@ -55,8 +55,8 @@ enum MHD_Result http_no_route(const struct http_request *req)
     }
     if (req->op != 0) {
         return refuse(req, MHD_HTTP_NOT_FOUND, "not_found",
-                      "the URL names no database: use " HTTP_LIBSQL_URL
-                      ", or http://NODE/_db/NAME/ with the slash at its end");
+                      "the URL names no database, or no level: use " HTTP_LIBSQL_URL
+                      " (or /local/db), or http://NODE/_db/NAME/ with the slash at its end");
     }
     return req->allow[0] != '\0' ? wrong_method(req->c, req->allow) : http_reply_no_path(req->c);
 }

@@ -19,33 +19,40 @@ static bool cut_end(const char *text, size_t *n, const char *end)
     return true;
 }
 
-/* The database is the first n bytes of p->rest. Returns true if it exists. */
+/* The database is the first n bytes of p->rest, named as for `flotilla create`. */
+static void take_name(struct http_path *p, size_t n)
+{
+    p->name[0] = p->typed[0] = '\0';
+    if (n >= sizeof p->typed) {
+        return;
+    }
+    memcpy(p->typed, p->rest, n);
+    p->typed[n] = '\0';
+    if (db_name_of_text(p->typed, p->name) != NULL) {
+        p->name[0] = '\0';
+    }
+}
+
+/* The same, but any existing database that the text may mean comes first. Returns true if there is one. */
 static bool resolve(const struct http_request *req, struct http_path *p, size_t n)
 {
     const struct db_row *row;
 
-    p->name[0] = p->typed[0] = '\0';
-    if (n >= sizeof p->typed) {
-        return false;
-    }
-    memcpy(p->typed, p->rest, n);
-    p->typed[n] = '\0';
-    row = visible_resolve(req, p->typed);
+    take_name(p, n);
+    row = p->typed[0] != '\0' ? visible_resolve(req, p->typed) : NULL;
     if (row != NULL) {
         memcpy(p->name, row->name, strlen(row->name) + 1);
-    } else if (db_name_of_text(p->typed, p->name) != NULL) {
-        p->name[0] = '\0';
     }
     return row != NULL;
 }
 
-/* NAME/LEVEL[/db] */
-static void resolve_base(const struct http_request *req, struct http_path *p, size_t n)
+/* NAME/LEVEL[/db]. Its meaning never depends on which databases exist. */
+static void read_base(struct http_path *p, size_t n)
 {
     (void)cut_end(p->rest, &n, "/db");
     p->linearizable = cut_end(p->rest, &n, "/linearizable");
     if (p->linearizable || cut_end(p->rest, &n, "/local")) {
-        (void)resolve(req, p, n);
+        take_name(p, n);
     }
 }
 
@@ -90,7 +97,7 @@ bool http_path_match(const struct http_request *req, const char *pattern, const 
     }
     (void)cut_end(out->rest, &n, "/"); /* some clients add a slash to the final one */
     if (has_level) {
-        resolve_base(req, out, n);
+        read_base(out, n);
     } else {
         resolve_released_base(req, out, n);
     }

@@ -547,7 +547,7 @@ enum access http_judge(struct http_request *req, const struct caller *caller, co
 
     if (r == NULL) {
         /* The choice between 404 and 405 shows whether a database exists. */
-        bool names_one = strncmp(path, "/_db/", 5) == 0 || strncmp(path, "/_libsql/", 9) == 0;
+        bool names_one = strncmp(path, "/_db/", 5) == 0;
 
         return names_one && !http_wants_websocket(req->c) ? http_access(req, caller, ROLE_MONITOR, NULL) : ACCESS_OK;
     }

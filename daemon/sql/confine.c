@@ -7,13 +7,14 @@
 #include <string.h>
 #include <strings.h>
 
-/* All tables of ext/vtab.c; test_tokens.py fails if one is missing. */
+/* All tables of ext/vtab.c; test_tokens.py fails if one is missing. sqlite_stmt has the statements
+ * of the connection's earlier callers. */
 static const char *const tables[] = {"flotilla_status", "flotilla_nodes", "flotilla_databases",
-                                     "flotilla_client"};
+                                     "flotilla_client", "sqlite_stmt"};
 #define N_TABLES (sizeof tables / sizeof tables[0])
 
-static const char refusal[] = "the flotilla_ tables tell of the whole node, and this token is limited to "
-                              "some databases: GET /_db lists them";
+static const char refusal[] = "this token is limited to some databases, so it may neither read the flotilla_ "
+                              "tables and sqlite_stmt, nor use their names anywhere in CREATE or ALTER";
 
 static int refuse_table(sqlite3 *db, void *data, int argc, const char *const *argv, sqlite3_vtab **table,
                         char **error)

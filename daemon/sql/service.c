@@ -23,6 +23,9 @@ static const char text_shutdown[] =
     "this node stops; nothing was written: ask another node";
 static const char text_full[] =
     "too many requests wait here; nothing was written";
+static const char text_no_stream[] =
+    "this role's 16 streams on this node were in use all the time; nothing was written: end open "
+    "transactions and prompts, or ask another node";
 static const char text_no_room[] =
     "too many answers wait here for clients that read them slowly: try again";
 static const char text_late[] =
@@ -313,7 +316,7 @@ static void expire_queues(struct sql_service *service, uint64_t now)
             next = job->next;
             if (now >= job->deadline) {
                 unlink_job(q, job);
-                sql_job_refuse(job, 503, "busy", text_late);
+                sql_job_refuse(job, 503, "busy", c == SQL_STREAM ? text_no_stream : text_late);
             }
         }
     }

@@ -84,7 +84,7 @@ class Relay(http.server.BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if self.server.overloaded > 0:
             self.server.overloaded -= 1
-            self.reply(503, b'{"error": {"code": "overloaded", "message": "too many wait"}}')
+            self.reply(503, b'{"error": {"code": "%s", "message": "not now"}}' % self.server.code)
             return
         try:
             answer = urllib.request.urlopen(self.server.node + self.path, json.dumps(body).encode(),
@@ -122,7 +122,7 @@ class PromptTest(SqlTest):
         """Commands go through it from now on."""
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay)
         server.node = f"http://127.0.0.1:{self.cluster[1].http_port}"
-        server.overloaded, server.bodies = 0, []
+        server.overloaded, server.code, server.bodies = 0, b"overloaded", []
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
@@ -270,6 +270,12 @@ class TestInput(PromptTest):
         relay.overloaded = 2
         self.assertEqual(pipe.communicate(inserts(2, 1, 1).encode() + b"COMMIT;\n", LIMIT)[1], b"")
         self.assertEqual((relay.overloaded, self.ids()), (0, [1, 2]))
+
+    def test_a_load_balancer_is_asked_again_when_its_node_stops(self):
+        relay = self.relay()
+        relay.overloaded, relay.code = 2, b"shutting_down"
+        self.run_sql(text=inserts(1, 1, 1))
+        self.assertEqual((relay.overloaded, self.ids()), (0, [1]))
 
     # ---- Commands
 

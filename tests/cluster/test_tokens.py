@@ -82,7 +82,8 @@ class TokenTest(harness.ClusterTest):
         self.create(OWN, OTHER)
         self.acme, self.all = self.token("write", "tenants/acme/*"), self.token("write")
         self.ok(self.sql(self.acme, "CREATE TABLE IF NOT EXISTS t(x)"))
-        self.cluster.wait_converged(OWN)
+        for node in self.cluster:  # /status names only some databases once there are many
+            wait_for("the table", lambda node=node: self.sql(self.all, "SELECT * FROM t", node.id)[0] == 200, 20)
 
     def revoke(self, name, **more):
         return self.cli("token", "revoke", name, "--timeout", "1" if "code" in more else "60", **more)
@@ -165,6 +166,9 @@ class TestLimited(TokenTest):
                 self.ok(self.sql(self.acme, "SELECT 1"))
                 self.ok(self.sql(self.all, sql))  # the connection now has it compiled
                 self.assert_error(self.sql(self.acme, sql), "not_allowed")
+
+    def test_it_does_not_see_the_statements_of_other_callers(self):
+        self.assert_error(self.sql(self.acme, "SELECT sql FROM sqlite_stmt"), "not_allowed")
 
     def test_each_function_of_the_extension_is_refused_or_known_to_be_harmless(self):
         harmless = {f"flotilla_{name}" for name in ("position", "leader", "last_commit", "committed", "version")}

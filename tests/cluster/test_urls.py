@@ -74,6 +74,13 @@ class TestUrls(harness.ClusterTest):
         for path in as_clients_send("/_libsql/t/acme.db"):
             self.assertEqual(who(self.node, path), "NOT_FOUND", path)
 
+    def test_a_url_keeps_its_meaning_when_similar_names_come_and_go(self):
+        for name in "shop.io", "shop.io.db":
+            create(self.node, name)
+        self.assertEqual(who(self.node, "/_libsql/shop.io/local/v2/pipeline"), "shop.io")
+        self.assertEqual(ask(self.node, "DELETE", "/_db/.%2Fshop.io")[0], 200)
+        self.assertEqual(who(self.node, "/_libsql/shop.io/local/v2/pipeline"), "NOT_FOUND")
+
     def test_a_released_url_works_unless_it_has_two_meanings(self):
         for name in ("one", "two/linearizable", "both", "both/linearizable"):
             create(self.node, name)
