@@ -100,7 +100,8 @@ static bool is_from_proxy(const struct fetch *f)
     return f->code >= 502 && json_at(f->json, "error.message") == NULL;
 }
 
-/* Each address is asked once. It may be a load balancer's, so signs of a restart earn more tries. */
+/* Each address is asked once. A single one may be a load balancer's, so it is asked again while a
+ * node stops or starts. */
 static bool may_ask_again(const struct sql *s, const struct asking *a, const struct fetch *f)
 {
     const char *code = json_text(f->json, "error.code", "");
@@ -109,7 +110,7 @@ static bool may_ask_again(const struct sql *s, const struct asking *a, const str
         return sql_was_put_off(f->json) && a->tries < RETRIES;
     }
     if (strcmp(code, "shutting_down") == 0 || strcmp(code, "starting") == 0 || (a->reads && is_from_proxy(f))) {
-        return a->tries < s->t.n + RETRIES;
+        return a->tries < (s->t.n == 1 ? RETRIES : s->t.n);
     }
     return (another_may(s, f) || (f->code == 0 && (f->unsent || a->reads))) && a->tries < s->t.n;
 }
