@@ -157,7 +157,7 @@ void sql_connection_close(struct sql *s)
 {
     struct sql_request r = {.harmless = true, .unasked = true};
 
-    fclose(s->out); /* each result was flushed, and checked */
+    fclose(s->out); /* sql_flush has already reported any write error */
     if (s->connection.baton != NULL) {
         r.body = json_pack("{s:s, s:s, s:b}", "baton", s->connection.baton, "sql", "", "close", true);
         (void)sql_ask(s, &r); /* or it expires */

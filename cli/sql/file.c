@@ -44,7 +44,8 @@ static bool begins_with(const struct buf *b, const char *bytes)
     return b->len >= strlen(bytes) && memcmp(b->data, bytes, strlen(bytes)) == 0;
 }
 
-/* NULL: it is taken as it is. Without a mark, wide encodings show by the zeros in ASCII characters. */
+/* Returns NULL if the file needs no conversion. Without a byte order mark, UTF-16 and UTF-32 are
+ * recognized by the zero bytes in ASCII characters. */
 static const char *guess_encoding(const struct buf *b)
 {
     uint8_t p[LOOK_BYTES] = {1, 1, 1, 1};

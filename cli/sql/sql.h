@@ -162,7 +162,7 @@ struct sql_batch
     struct buf steps; /* batch.c's */
 };
 
-/* line 0: errors name no line. A step is taken over. */
+/* With line 0, errors name no line. The batch takes ownership of step. */
 void sql_batch_add(struct sql_batch *b, const char *statement, unsigned long long line);
 void sql_batch_add_step(struct sql_batch *b, json_t *step, size_t bytes, unsigned long long line);
 bool sql_batch_is_full(const struct sql_batch *b);

@@ -12,7 +12,7 @@
 
 #include <stdint.h>
 
-/* Every release keeps databases away from names that begin like the certificate's. */
+/* No release lets a database's name begin with "flotilla.pem", so this file cannot collide with one. */
 #define DENYLIST_FILE "flotilla.pem.revoked"
 
 struct node;

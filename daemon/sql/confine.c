@@ -38,7 +38,8 @@ int sql_confine(struct sql_guard *g, sqlite3 *db)
     return rc;
 }
 
-/* SQLite has compiled the statement, so its first letter outside a comment begins a keyword. */
+/* SQLite has compiled the statement, so its first letter outside a comment begins a keyword.
+ * Unlike sql_first_word, this also skips a byte order mark, which must not hide a CREATE. */
 static const char *first_keyword(const char *sql)
 {
     while (*sql != '\0' && !isalpha((unsigned char)*sql)) {

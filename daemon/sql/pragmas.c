@@ -43,7 +43,7 @@ enum pragma_effect sql_pragma_effect(const char *name, const char *value)
     const struct pragma *p = value != NULL ? with_value : without_value;
 
     if (value != NULL && strcasecmp(name, "journal_mode") == 0 && strcasecmp(value, "wal") == 0) {
-        return PRAGMA_READS; /* callers check that it answers "wal" */
+        return PRAGMA_READS; /* not ignored, because applications expect the answer "wal" */
     }
     while (p->name != NULL && strcasecmp(p->name, name) != 0) {
         p++;
