@@ -80,6 +80,11 @@ class Worker:
     def sql(self, name, sql, params=()):
         return self.connections[name].execute(sql, params).fetchall()
 
+    def stop_within(self, name, sql):
+        """The process stops where the statement calls stop()."""
+        self.connections[name].create_function("stop", 0, lambda: signal.raise_signal(signal.SIGSTOP))
+        self.sql(name, sql)
+
     def begin_reading(self, name, sql):
         """The statement stays open until read_on()."""
         self.cursor = self.connections[name].execute(sql)

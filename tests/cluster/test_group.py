@@ -146,11 +146,11 @@ class TestGroup(harness.ClusterTest):
             except Exception as e:
                 errors.append(e)
 
-        threads = [threading.Thread(target=run, args=(c, i)) for i, c in enumerate(clients)]
+        threads = [threading.Thread(target=run, args=(c, i), daemon=True)
+                   for i, c in enumerate(clients)]
         for t in threads:
             t.start()
-        for t in threads:
-            t.join(120)
+        wait_for("all clients to finish", lambda: not any(t.is_alive() for t in threads), 120)
         self.assertEqual(errors, [])
 
     def test_they_come_one_after_the_other_on_all_nodes(self):
@@ -178,9 +178,9 @@ class TestGroup(harness.ClusterTest):
         def write(c, i):
             if c is stuck:
                 wait_for("the others to write", lambda: min(done[1:]) > 0, 20)
-                c.send("sql", "main", LONG.format(400000000), ())
-                wait_for("it to have the lock", lambda: self.lock_pid() == c.process.pid)
-                c.process.send_signal(signal.SIGSTOP)
+                c.send("stop_within", "main", "INSERT INTO t VALUES (stop())")
+                wait_for("it to stop", lambda: harness.process_state(c.process.pid) == "T", 20)
+                wait_for("the status to name it", lambda: self.lock_pid() == c.process.pid)
                 return
             while True:
                 try:

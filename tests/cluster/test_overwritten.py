@@ -15,7 +15,11 @@ ROWS = 2000
 ZEROS = "dd if=/dev/zero of=$f bs=4096 seek=150 count=3 conv=notrunc status=none"
 SLOW_CAT = """
 [ -e $from ] || cp $f $from
-(head -c 100000 $from; read || true; tail -c +100001 $from) > $f
+{
+    head -c 100000
+    while read -u 3 -t 0.1; [ $? -gt 128 ]; do head -c 1; done  # a quiet second counts as the end
+    cat
+} 3<&0 < $from > $f
 """
 BACK_S = 5  # a second of quiet, a copy to another name, and a resync
 
@@ -125,6 +129,8 @@ class TestCopied(OverwrittenTest):
                 ["bash", "-ec", SLOW_CAT], stdin=subprocess.PIPE,
                 env={**os.environ, "f": str(node.db(self.database)), "from": str(backup)}) as cat:
             self.wait_noticed(node)
+            # Opening the empty file would delete the WAL: see test_cp_and_the_wal_is_gone.
+            wait_for("the first bytes", lambda: node.db(self.database).stat().st_size > 0)
             wait_for("readers to wait", lambda: self.is_busy(node), 1)
             reader.send("sql", "main", "SELECT count(*) FROM t", ())
             cat.stdin.close()
