@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "core/position.h"
+#include "core/program.h"
 #include "core/wire.h"
 #include "daemon/base/settings.h"
 
@@ -228,6 +229,31 @@ struct archive_status
     unsigned n_notes;
 };
 
+/* daemon/programs/programs.h */
+enum program_state {
+    PROGRAM_UNKNOWN, /* this node has no leader to tell it */
+    PROGRAM_NOWHERE, /* no runner has the lease */
+    PROGRAM_SILENT,  /* the holder has stopped reporting, and its lease is running out */
+    PROGRAM_STOPPING,
+    PROGRAM_STARTING,
+    PROGRAM_RUNNING
+};
+
+struct node_ids
+{
+    unsigned n;
+    uint32_t ids[STATUS_MEMBERS_MAX]; /* ascending */
+};
+
+struct program_status
+{
+    char name[PROGRAM_NAME_MAX + 1];
+    enum program_state state;
+    uint32_t node, lease, grace_ms; /* of the holder; 0 if there is none */
+    struct node_ids standby;        /* have a runner without the lease */
+    struct node_ids failed;         /* of these: the program kept failing when it was last there */
+};
+
 /* Lame duck mode; drain.h. */
 struct lame_duck_status
 {
@@ -272,6 +298,7 @@ struct node_counters
     uint64_t record_bytes; /* of transactions that raft committed, seen here */
     uint64_t clients_accepted, protocol_errors;
     uint64_t guest_commits, guest_refused;
+    uint64_t late_commits; /* refused by this leader, because their program's lease had ended */
     uint64_t waiting_refused, waited_longest_ms; /* of turns that no longer wait */
     /* commit latency as seen by this daemon, COMMIT to answer: cumulative
      * buckets of bounds_ms in status.c */
@@ -318,6 +345,8 @@ struct node_status
     struct db_summary summary;
     unsigned n_files;
     struct file_status files[STATUS_FILES_MAX];
+    unsigned n_programs;
+    struct program_status *programs; /* owned */
     struct resync_stats resync;
     struct node_counters counters;
     struct kv_status kv;
