@@ -136,7 +136,7 @@ static int say_hello(struct client *c)
     }
     rc = client_send(c, &m);
     c->hello_request = m.request;
-    c->shares = c->locks_new = c->checkpoints = c->pipelines = false; /* until it says otherwise */
+    c->shares = c->locks_new = c->checkpoints = c->leases = c->pipelines = false; /* until it says otherwise */
     return rc;
 }
 
@@ -225,6 +225,7 @@ static int drop_answer(struct client *c, const struct wire_msg *m)
         c->shares = true;
         c->locks_new = m->result.txid >= WIRE_LOCKS_NEW;
         c->checkpoints = strstr(m->result.text, WIRE_CHECKPOINTS) != NULL;
+        c->leases = strstr(m->result.text, WIRE_LEASES) != NULL;
         c->pipelines = strstr(m->result.text, WIRE_PIPELINES) != NULL;
     }
     if (m->type != MSG_GRANT) {

@@ -32,6 +32,7 @@ struct client
     bool shares; /* the node understands SHARE */
     bool locks_new; /* it grants the lock of a database without pages */
     bool checkpoints; /* it understands CHECKPOINT */
+    bool leases;      /* it understands RUNNER */
     bool pipelines; /* its setting `pipeline`, as last heard */
     bool lame_duck; /* the node said so: it is about to end this connection, or
                        has done so; as last heard */

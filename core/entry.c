@@ -182,12 +182,42 @@ int member_decode(struct cursor *c, struct member_record *m)
     return check_padding(c, n + 2u);
 }
 
+static bool lease_valid(const struct program_lease *lease)
+{
+    return program_name_valid(lease->name) && lease->number != 0 && (lease->node != 0 || lease->runner == 0) &&
+           lease->grace_ms <= PROGRAM_GRACE_MAX_MS;
+}
+
+int program_lease_decode(struct cursor *c, struct program_lease *lease)
+{
+    struct program_lease out = {.number = cursor_u32(c)};
+    const uint8_t *name;
+    uint32_t n;
+
+    out.node = cursor_u32(c);
+    out.runner = cursor_u64(c);
+    out.grace_ms = cursor_u32(c);
+    n = cursor_u32(c);
+    name = cursor_bytes(c, n);
+    if (name == NULL || n > PROGRAM_NAME_MAX) {
+        return FLO_CORRUPT;
+    }
+    memcpy(out.name, name, n);
+    if (strlen(out.name) != n || !lease_valid(&out) || check_padding(c, n) != FLO_OK) {
+        return FLO_CORRUPT;
+    }
+    *lease = out;
+    return FLO_OK;
+}
+
 static int decode_body(struct cursor *c, struct record *r, bool in_parcel)
 {
     int rc = FLO_OK;
 
     if (r->kind == RECORD_MEMBER) {
         rc = r->db[0] == '\0' ? member_decode(c, &r->member) : FLO_CORRUPT;
+    } else if (r->kind == RECORD_PROGRAM) {
+        rc = r->db[0] == '\0' ? program_lease_decode(c, &r->lease) : FLO_CORRUPT;
     } else if (!db_name_valid(r->db)) {
         rc = FLO_CORRUPT;
     } else if (r->kind == RECORD_TRANSACTION) {
@@ -209,7 +239,7 @@ int record_decode(const void *data, size_t n, struct record *r)
     if (c.bad || bytes != n || n % 8 != 0 || zero != 0) {
         return FLO_CORRUPT;
     }
-    if (kind < RECORD_TRANSACTION || kind > RECORD_PARCEL) {
+    if (kind < RECORD_TRANSACTION || kind > RECORD_PROGRAM) {
         return FLO_VERSION;
     }
     out.kind = kind == RECORD_PARCEL ? RECORD_TRANSACTION : (enum record_kind)kind;
@@ -274,18 +304,52 @@ int member_encode(struct buf *out, const struct member_record *m)
     return FLO_OK;
 }
 
+int program_lease_encode(struct buf *out, const struct program_lease *lease)
+{
+    size_t n = strlen(lease->name);
+    int rc = buf_reserve(out, 24 + pad8(n));
+
+    assert(lease_valid(lease));
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    (void)buf_put_u32(out, lease->number);
+    (void)buf_put_u32(out, lease->node);
+    (void)buf_put_u64(out, lease->runner);
+    (void)buf_put_u32(out, lease->grace_ms);
+    (void)buf_put_u32(out, (uint32_t)n);
+    (void)buf_append(out, lease->name, n);
+    while (n++ % 8 != 0) {
+        (void)buf_put_u8(out, 0);
+    }
+    return FLO_OK;
+}
+
+/* Stores the length of the record that begins at `start`; or, after an error, takes it back. */
+static int end_record(struct buf *out, size_t start, int rc)
+{
+    if (rc == FLO_OK) {
+        store_u32(out->data + start, (uint32_t)(out->len - start));
+    } else {
+        out->len = start;
+    }
+    return rc;
+}
+
 int record_encode_member(struct buf *out, const struct member_record *m)
 {
     size_t start = out->len;
     int rc = record_put_header(out, RECORD_MEMBER, "");
 
-    rc = rc != FLO_OK ? rc : member_encode(out, m);
-    if (rc != FLO_OK) {
-        out->len = start;
-        return rc;
-    }
-    store_u32(out->data + start, (uint32_t)(out->len - start));
-    return FLO_OK;
+    return end_record(out, start, rc == FLO_OK ? member_encode(out, m) : rc);
+}
+
+int record_encode_program(struct buf *out, const struct program_lease *lease)
+{
+    size_t start = out->len;
+    int rc = record_put_header(out, RECORD_PROGRAM, "");
+
+    return end_record(out, start, rc == FLO_OK ? program_lease_encode(out, lease) : rc);
 }
 
 /* ---- Entries --------------------------------------------------------------- */

@@ -56,6 +56,11 @@
  *   u64 identity       of its directory: the one that is a member
  *   u16 n, bytes       the address that peers connect to; padded to 8
  *
+ * PROGRAM begins or ends a program's lease (core/program.h); its name is empty, too. Body:
+ *
+ *   u32 number, u32 node, u64 runner, u32 grace_ms
+ *   u32 n, bytes       the program's name; padded to 8
+ *
  * Each page occurs once in a transaction, in ascending page order. An unknown
  * kind, encoding or magic is FLO_VERSION: the node stops, never skips. */
 #ifndef FLOTILLA_ENTRY_H
@@ -67,14 +72,15 @@
 
 #include "core/buf.h"
 #include "core/position.h"
+#include "core/program.h"
 #include "core/wire.h"
 
 #define ENTRY_HEADER 24
 
 /* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
- * any number of databases; 4 has times. */
+ * any number of databases; 4 has times; 5 has PROGRAMs. */
 #ifndef ENTRY_FORMAT
-#define ENTRY_FORMAT 4
+#define ENTRY_FORMAT 5
 #endif
 
 /* A transaction is cut into records of about this many bytes. Stays below
@@ -84,12 +90,14 @@
 #define ENTRY_FORMAT_PARCEL 2
 #define ENTRY_FORMAT_PATHS 3
 #define ENTRY_FORMAT_TIME 4
+#define ENTRY_FORMAT_PROGRAMS 5
 
 enum record_kind {
     RECORD_TRANSACTION = 1,
     RECORD_CREATE = 2,
     RECORD_DROP = 3,
-    RECORD_MEMBER = 4
+    RECORD_MEMBER = 4,
+    RECORD_PROGRAM = 6
 };
 
 /* What the handshake between nodes has room for, less its NUL. */
@@ -106,8 +114,9 @@ struct member_record
 struct record
 {
     enum record_kind kind;
-    char db[DB_NAME_MAX + 1];    /* "" for RECORD_MEMBER */
+    char db[DB_NAME_MAX + 1];    /* "" for RECORD_MEMBER and RECORD_PROGRAM */
     struct member_record member; /* for RECORD_MEMBER only */
+    struct program_lease lease;  /* for RECORD_PROGRAM only */
     /* The rest for RECORD_TRANSACTION only. */
     uint64_t txid;
     uint64_t before;
@@ -158,6 +167,11 @@ int record_encode_member(struct buf *out, const struct member_record *m);
 /* The body of a MEMBER record by itself, which manifests contain, too. */
 int member_encode(struct buf *out, const struct member_record *m);
 int member_decode(struct cursor *c, struct member_record *m);
+
+/* The same three for PROGRAM. The lease must be valid. */
+int record_encode_program(struct buf *out, const struct program_lease *lease);
+int program_lease_encode(struct buf *out, const struct program_lease *lease);
+int program_lease_decode(struct cursor *c, struct program_lease *lease);
 
 /* Walk the images of a decoded record: c starts as cursor_of(r->images.data,
  * r->images.len). Writes the page into image (page_size bytes) and its number

@@ -13,13 +13,13 @@
  * COMMITS, by the order of the log. Leases are numbered from 1, and the program's commit ids contain
  * that number. No such transaction enters the log behind the record that ends its lease.
  *
- *     63     56                 24             0
+ *     63     60                 28             0
  *     +------+------------------+--------------+
- *     | 'L'  | lease            | serial       |
+ *     | 0xa  | lease            | serial       |
  *     +------+------------------+--------------+
  *
  * The id follows a transaction everywhere, even if another process proposes it. The random id of an
- * older extension names a given lease once in 2^40 commits, and may then be refused like any conflict. */
+ * older extension names a given lease once in 2^36 commits, and may then be refused like any conflict. */
 #ifndef FLOTILLA_PROGRAM_H
 #define FLOTILLA_PROGRAM_H
 
@@ -30,6 +30,8 @@
 #define PROGRAM_NAME_RULE "1 to 63 letters, digits, '.', '_' or '-', beginning with a letter or digit"
 #define PROGRAM_NAME_LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 #define PROGRAM_OF_LEADER "@leader" /* --where-leads adds this to the command's name */
+
+#define PROGRAM_LEASE_ENDED "this program's lease has ended, and it may be running on another node"
 
 #define PROGRAM_REPORT_MS 100
 #define PROGRAM_MARGIN_MS 300
@@ -50,7 +52,7 @@ enum runner_host { HOST_WELL, HOST_DRAINS, HOST_SICK, HOST_WITHOUT_DAEMON };
 
 enum runner_order {
     ORDER_WAIT, /* the runner has no lease */
-    ORDER_SOON, /* its lease is on the way through the log */
+    ORDER_SOON, /* the same, but the lease is changing hands: ask again at once */
     ORDER_RUN,
     ORDER_STOP /* end the program within its grace, and give the lease back */
 };
@@ -82,13 +84,13 @@ uint32_t program_lease_ms(const char *name, uint32_t grace_ms);
 
 static inline uint64_t commit_id_under_lease(uint32_t lease, uint32_t serial)
 {
-    return (uint64_t)'L' << 56 | (uint64_t)lease << 24 | (serial & 0xffffff);
+    return (uint64_t)0xa << 60 | (uint64_t)lease << 28 | (serial & 0xfffffff);
 }
 
 /* 0: it names none. */
 static inline uint32_t commit_id_lease(uint64_t id)
 {
-    return id >> 56 == 'L' ? (uint32_t)(id >> 24) : 0;
+    return id >> 60 == 0xa ? (uint32_t)(id >> 28) : 0;
 }
 
 #endif

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 9
+#define WIRE_VERSION 10
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -163,6 +163,7 @@ struct wire_blob
 #define WIRE_VERB_REMOVE "remove" /* drop it */
 #define WIRE_VERB_RMDIR "rmdir"   /* arg: a folder that is gone here; send FOLDER_GONE */
 #define WIRE_VERB_FIRST "first"   /* arg: a folder; text: the first database below it, or "" */
+#define WIRE_VERB_LEASE "lease"   /* arg: a lease's number; FLO_IDENTITY: it has ended */
 
 /* Of `flotilla restore`: check the next pages of the database in arg. FLO_OK: all are intact.
  * FLO_STALE: ask again for the rest. FLO_BUSY: ask again later, after a repair for example.
@@ -259,7 +260,8 @@ enum wire_keep {
 #define WIRE_WANTED(F) F(u64, term) F(u64, grant)
 
 /* Read index. Answer: READ_INDEX_IS or RESULT. Before it answers the leader has a
- * majority CONFIRM_TERM: RESULT, FLO_OK when the voter knows of no later one. */
+ * majority CONFIRM_TERM: RESULT, FLO_OK when the voter knows of no later one. Its txid is
+ * what confirmation_give() returns (daemon/members/confirmation.h). */
 #define WIRE_READ_INDEX(F) F(u32, timeout_ms)
 #define WIRE_TERM_ONLY UINT32_MAX /* as timeout_ms: wait for no commit, and so for no disk */
 #define WIRE_READ_INDEX_IS(F) F(u64, index)
@@ -348,6 +350,21 @@ enum wire_relay_step {
 #define WIRE_VOUCH(F) F(u64, index) F(blob, record)
 #define WIRE_VOUCH_VERSION 9
 
+/* A runner's report (core/program.h): to its daemon, which fills in host and passes it on to the leader; or
+ * as a guest. left_ms: until it would stop the program. Answer: ORDER, or RESULT; FLO_VERSION: not all
+ * members are known to have leases. A daemon that understands this has WIRE_LEASES in the text of the
+ * RESULT behind its WELCOME (see SHARE). */
+#define WIRE_RUNNER(F) \
+    F(str, name) F(u64, runner) F(u64, serial) F(u32, grace_ms) F(u32, lease) F(u32, left_ms) \
+    F(u8, state) F(u8, host) F(u8, failures)
+#define WIRE_ORDER(F) F(u8, order) F(u32, lease) F(u32, node)
+#define WIRE_LEASES "leases"
+#define WIRE_RUNNER_VERSION 10
+
+/* The runners that the leader of this term knows, on a new link and when that changes. Each is a str name,
+ * u64 runner, u32 node, u8 state and u8 failures. No answer. */
+#define WIRE_RUNNERS(F) F(u64, term) F(blob, list)
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -412,7 +429,10 @@ enum wire_relay_step {
     M(STORED, stored, 59)                     \
     M(DENYLIST, denylist, 60)                 \
     M(PROGRAM, program, 61)                   \
-    M(VOUCH, vouch, 62)
+    M(VOUCH, vouch, 62)                       \
+    M(RUNNER, runner, 63)                     \
+    M(ORDER, order, 64)                       \
+    M(RUNNERS, runners, 65)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

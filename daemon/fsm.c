@@ -20,6 +20,7 @@
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/programs/programs.h"
 #include "daemon/raft/raft_guard.h"
 
 #define MANIFEST_MAGIC 0x314d4c46u /* "FLM1" */
@@ -83,6 +84,11 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
             return db;
         case RECORD_MEMBER:
             members_applied(n->members, &rec.member, this_index(n));
+            break;
+        case RECORD_PROGRAM:
+            if (!programs_apply(n, &rec.lease)) {
+                die("program", FLO_CORRUPT);
+            }
             break;
     }
     return NULL;
@@ -187,6 +193,7 @@ int manifest_encode(const struct node *n, uint64_t index, struct buf *out)
         rc = put_database(row, n_outcomes, count == 0 ? &n->guard->lineage : NULL, out);
     }
     rc = rc != FLO_OK ? rc : members_encode(n->members, out);
+    rc = rc != FLO_OK ? rc : programs_encode(n, out);
     rc = rc != FLO_OK ? rc : buf_pad(out, 8);
     if (rc != FLO_OK) {
         return rc;
@@ -459,7 +466,7 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
             die("manifest", FLO_CORRUPT);
         }
     }
-    if (!members_decode(n->members, &c) || !is_padding(&c)) {
+    if (!members_decode(n->members, &c) || !programs_decode(n, &c) || !is_padding(&c)) {
         die("manifest", FLO_CORRUPT);
     }
     drop_others(n);

@@ -13,9 +13,11 @@
  *             database, struct lineage: index, term, index, term, …
  *   behind the databases: u32 n members; u32 0;
  *             n × (u64 index of its record, the body of a MEMBER: core/entry.h)
+ *   then, if a program has ever had a lease: u32 the last lease's number; u32 n;
+ *             n × the body of a PROGRAM
  *
  * valid if and only if the magic matches, bytes is the buffer's length, the
- * hash is that of all that follows it, and databases and members fill it but
+ * hash is that of all that follows it, and these parts fill it but
  * for zero padding. It holds positions and the newest outcomes, never data: the pages
  * are in the replica, which is made durable before a manifest is written
  * (upkeep_before_snapshot), or come from a peer (resync). */

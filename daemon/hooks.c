@@ -157,6 +157,10 @@ static void confirm(struct node *n, uint32_t from, const struct wire_msg *m)
     bool led = n->raft_started && raft_current_term(&n->raft) <= m->confirm_term.term;
 
     answer.result.code = (uint32_t)(led ? FLO_OK : FLO_NOTLEADER);
+    if (led) {
+        answer.result.txid = confirmation_give(n->confirmation, m->confirm_term.term, raft_current_term(&n->raft),
+                                               node_now_ms());
+    }
     peers_send(n->peers, from, &answer);
 }
 
@@ -237,6 +241,12 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_VOUCH:
             vouch_hear(n, m);
             break;
+        case MSG_RUNNER:
+            programs_hear(n, from, from, m);
+            break;
+        case MSG_RUNNERS:
+            programs_hear_runners(n, m);
+            break;
         case MSG_DENYLIST:
             revocation_hear(n, from, m);
             break;
@@ -287,6 +297,7 @@ static void peer_up(struct node *n, uint32_t id)
     presence_greet(n, id, FLOTILLA_VERSION);
     revocation_greet(n, id);
     vouch_to(n, id);
+    programs_greet(n);
     health_greet(n->health, id);
     archiver_greet(&n->history->archiver, id);
     changed(n);

@@ -252,6 +252,7 @@ static void tick(uv_timer_t *timer)
     drops_tick(n);
     folders_tick(n);
     leader_tick(n->leader);
+    programs_tick(n);
     reach_tick(&n->leader->reach, n);
     prefer_tick(&n->leader->prefer, n);
     client_links_tick(n->client_links);
@@ -687,6 +688,7 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     moved_init(n->moved, n);
     log_divergence_init(n->log_divergence, n);
     read_index_init(n->read_index, n);
+    n->confirmation->at = node_now_ms();
     upkeep_init(n->upkeep, n);
     scrub_init(n->scrub, n);
     dbs_measure_room(n);

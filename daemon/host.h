@@ -26,7 +26,9 @@
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
 #include "daemon/leader/moved.h"
+#include "daemon/members/confirmation.h"
 #include "daemon/members/read_index.h"
+#include "daemon/programs/programs.h"
 #include "daemon/members/bootstrap.h"
 #include "daemon/members/discovery.h"
 #include "daemon/members/log_divergence.h"
@@ -54,6 +56,8 @@ struct host
     struct home home;
     struct log_divergence log_divergence;
     struct read_index read_index;
+    struct confirmation confirmation;
+    struct programs programs;
     struct peers peers;
     struct catalog catalog;
     struct new_files new_files;
@@ -84,6 +88,8 @@ static inline void host_connect(struct host *h)
     h->node.home = &h->home;
     h->node.log_divergence = &h->log_divergence;
     h->node.read_index = &h->read_index;
+    h->node.confirmation = &h->confirmation;
+    h->node.programs = &h->programs;
     h->node.peers = &h->peers;
     h->node.catalog = &h->catalog;
     h->node.new_files = &h->new_files;

@@ -56,6 +56,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/transport_connect.c daemon/raft/transport_impl.h \
     daemon/raft/transport_user.c \
     daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
+    daemon/members/confirmation.h \
     daemon/members/read_index.c daemon/members/read_index.h \
     daemon/members/early_commit.c daemon/members/early_commit.h daemon/members/early_rules.h \
     daemon/members/encryption.c daemon/members/encryption.h \
@@ -114,6 +115,8 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/moved.c daemon/leader/moved.h \
     daemon/leader/prefer.c daemon/leader/prefer.h daemon/leader/prefer_rules.h \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
+    daemon/programs/ledger.c daemon/programs/ledger.h \
+    daemon/programs/programs.c daemon/programs/programs.h daemon/programs/whereabouts.c \
     daemon/kv/kv_entry.c daemon/kv/kv_entry.h daemon/kv/kv_read.c daemon/kv/kv_table.c \
     daemon/kv/kv_table.h daemon/kv/kv_worker.c daemon/kv/kv_write.c \
     daemon/sql/adopt.c daemon/sql/adopt.h daemon/sql/confine.c daemon/sql/confine.h \
@@ -142,7 +145,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \
     daemon/clients/session_checkpoint.c \
     daemon/clients/session_moment.c daemon/clients/session_ops.c \
-    daemon/clients/session_check.c daemon/clients/session_remove.c daemon/clients/session_tables.c \
+    daemon/clients/session_check.c daemon/clients/session_remove.c daemon/clients/session_runner.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/http_invitation.c \
     daemon/http/http_revoke.c daemon/http/visible.c daemon/http/visible.h \

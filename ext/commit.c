@@ -49,13 +49,15 @@ static uint64_t random_id(void)
         id = (id ^ id >> 30) * 0xbf58476d1ce4e5b9u;
         id = (id ^ id >> 27) * 0x94d049bb133111ebu;
         id ^= id >> 31;
-    } while (id == 0);
+    } while (id == 0 || commit_id_lease(id) != 0);
     return id;
 }
 
 void commit_name(struct replicated *r)
 {
-    r->commit_id = random_id();
+    uint64_t under_lease = run_commit_id();
+
+    r->commit_id = under_lease != 0 ? under_lease : random_id();
     r->commit_txid = r->txn.txid + 1;
     commit_begin(&r->txn.commit);
 }

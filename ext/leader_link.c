@@ -167,6 +167,18 @@ static int cancel(struct leader_link *g, struct call *c, int64_t deadline)
     return rc;
 }
 
+int leader_link_report(struct leader_link *g, struct wire_msg *report, struct wire_msg *order, int64_t deadline)
+{
+    struct call c = {0};
+    int rc = call(g, report, &c, deadline);
+
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    *order = c.answer;
+    return order->type == MSG_ORDER ? FLO_OK : refused(g, order);
+}
+
 /* ---- The write lock ------------------------------------------------------ */
 
 /* PEER_LOCK to the grant, or why not. */

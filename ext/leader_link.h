@@ -189,6 +189,9 @@ int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid,
 int leader_link_read(struct leader_link *g, const char *db, uint64_t txid, int64_t deadline,
                      link_entry_cb *on_entry, void *arg, uint64_t *reached);
 
+/* Send a RUNNER. FLO_OK: *order is the leader's ORDER. */
+int leader_link_report(struct leader_link *g, struct wire_msg *report, struct wire_msg *order, int64_t deadline);
+
 /* Bring a replica level by pages: n_pages hashes say what it has (page_hash()
  * of its pages as they are; 0: nothing, hashes may be NULL). The pages that
  * differ come through on_page. FLO_OK with *end: where that is, which may be

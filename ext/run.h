@@ -6,7 +6,7 @@
  *   - no commit ends as "unknown". It is held until its outcome is known. If that cannot be told
  *     any more, the program is killed, which SQLite's users know as a crash during COMMIT
  *   - if the variable names a file, that is a struct run_permit, and nothing is committed after
- *     its time
+ *     its time. Its lease is part of each commit id, so that the leader checks that too (core/program.h)
  *
  * A program with a SQLite of its own has a supervisor, which opens a connection for it and calls
  * struct run_methods where that SQLite locks and writes. The program's SQLite publishes the
@@ -18,17 +18,21 @@
 #include <stdint.h>
 #include <time.h>
 
+#include "core/program.h"
+
 #define RUN_VARIABLE "FLOTILLA_RUN"
 
+/* After an upgrade, the file may be that of an older `flotilla run`, which ends before `lease`. */
 struct run_permit
 {
     _Atomic int64_t until; /* run_now() */
+    uint64_t reserved;
+    _Atomic uint32_t lease;  /* 0: none */
+    _Atomic uint32_t serial; /* counts the commits of all the program's processes */
 };
 
-#define RUN_PERMIT_ENDED "this node no longer leads, and the program may be running on another one"
-#define RUN_PERMIT_UNREADABLE                                                                   \
-    "this process cannot read the permit of 'flotilla run --where-leads', which " \
-    "has exited or runs as another user"
+#define RUN_PERMIT_UNREADABLE \
+    "this process cannot read the permit of 'flotilla run', which has exited or runs as another user"
 
 /* Milliseconds that go on while the machine is suspended. */
 static inline int64_t run_now(void)

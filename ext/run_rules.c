@@ -11,8 +11,8 @@
 #include "core/error.h"
 #include "core/this_process.h"
 
-static const struct run_permit none_given;
-static const struct run_permit *permit; /* NULL: none is needed */
+static struct run_permit none_given;
+static struct run_permit *permit; /* NULL: none is needed */
 static bool is_on;
 
 void run_learn(void)
@@ -25,8 +25,8 @@ void run_learn(void)
     if (path == NULL || path[0] == '\0' || permit != NULL) {
         return;
     }
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    page = mmap(NULL, sizeof *permit, PROT_READ, MAP_SHARED, fd, 0);
+    fd = open(path, O_RDWR | O_CLOEXEC);
+    page = mmap(NULL, sizeof *permit, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     permit = page != MAP_FAILED ? page : &none_given;
     if (fd >= 0) {
         close(fd);
@@ -44,8 +44,13 @@ int run_check_permit(struct replicated *r)
         return SQLITE_OK;
     }
     replicated_error(r, SQLITE_READONLY, "%s",
-                     permit == &none_given ? RUN_PERMIT_UNREADABLE : RUN_PERMIT_ENDED);
+                     permit == &none_given ? RUN_PERMIT_UNREADABLE : PROGRAM_LEASE_ENDED);
     return SQLITE_READONLY;
+}
+
+uint64_t run_commit_id(void)
+{
+    return permit != NULL && permit->lease != 0 ? commit_id_under_lease(permit->lease, permit->serial++) : 0;
 }
 
 /* The program has no handler for SQLite's log. */

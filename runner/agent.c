@@ -36,27 +36,42 @@ int agent_refuse(int error, const char *path, const char *why)
 
 /* ---- The caller ---------------------------------------------------------------------------- */
 
+/* False: the caller needs one, and it cannot be read. */
+static bool read_permit(struct run_permit *permit)
+{
+    const char *path = getenv(RUN_VARIABLE);
+    bool is_read;
+    int fd;
+
+    if (path == NULL || path[0] == '\0') {
+        permit->until = INT64_MAX;
+        return true;
+    }
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    is_read = read(fd, permit, sizeof *permit) >= (ssize_t)sizeof permit->until;
+    close(fd);
+    return is_read;
+}
+
+uint32_t agent_lease(void)
+{
+    struct run_permit permit = {0};
+
+    return read_permit(&permit) ? permit.lease : 0;
+}
+
 /* A program that was killed may have been started again, and use the database by now. */
 int agent_check_caller(void)
 {
-    const char *path = getenv(RUN_VARIABLE);
     struct run_permit permit = {0};
-    bool is_read;
-    int fd;
 
     if ((kill(agent_op.pid, 0) != 0 && errno == ESRCH) || process_state(agent_op.pid) == 'Z') {
         return ESRCH;
     }
-    if (path == NULL || path[0] == '\0') {
-        return 0;
+    if (!read_permit(&permit)) {
+        return agent_refuse(EROFS, agent_op.from, RUN_PERMIT_UNREADABLE);
     }
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    is_read = read(fd, &permit, sizeof permit) == sizeof permit;
-    close(fd);
-    if (is_read && run_now() < permit.until) {
-        return 0;
-    }
-    return agent_refuse(EROFS, agent_op.from, is_read ? RUN_PERMIT_ENDED : RUN_PERMIT_UNREADABLE);
+    return run_now() < permit.until ? 0 : agent_refuse(EROFS, agent_op.from, PROGRAM_LEASE_ENDED);
 }
 
 /* The numbers of a line in the caller's status in /proc. Returns how many. */

@@ -102,6 +102,17 @@ static int ask_read(struct place *p)
     return rc;
 }
 
+/* A drop has no commit id to name its lease. But if the lease still holds once the lock is taken, no
+ * successor has written to the database. */
+static int check_lease(struct place *p)
+{
+    char number[16];
+    int rc = ask_read(p);
+
+    snprintf(number, sizeof number, "%u", agent_lease());
+    return rc == FLO_OK ? ask_order(p, WIRE_VERB_LEASE, number, PATIENCE_MS) : rc;
+}
+
 /* A node that is behind may grant the lock on an earlier database of this name. */
 static int try_lock(struct place *p)
 {
@@ -113,7 +124,7 @@ static int try_lock(struct place *p)
         rc = ask(p, &m, PATIENCE_MS);
     }
     p->is_locked = rc == FLO_OK;
-    return rc;
+    return p->is_locked && agent_lease() != 0 ? check_lease(p) : rc;
 }
 
 static int insist(struct place *p, int (*request)(struct place *), int64_t deadline)
@@ -165,6 +176,8 @@ static int failed(const struct place *p, int rc)
             return agent_refuse(ENOSPC, p->path, why);
         case FLO_INVALID:
             return agent_refuse(EACCES, p->path, why);
+        case FLO_IDENTITY:
+            return agent_refuse(EROFS, p->path, why);
         case FLO_NOTFOUND:
             return ENOENT;
         default:

@@ -21,15 +21,27 @@ static const char usage[] =
     "  --how            show which method each process uses\n"
     "  --how=WAY        use only this method: extension (for programs with the\n"
     "                   shared libsqlite3) or seccomp (for all)\n"
-    "  --where-leads    run it only while this machine's node leads, so that it\n"
-    "                   never runs twice. Start the same on every node\n"
-    "  --grace S        with --where-leads: seconds from SIGTERM to SIGKILL\n"
-    "                   (default 2); use the same on every node\n"
-    "  --dir D          with --where-leads: the node's directory, or a cluster's\n"
-    "  --node N         with --where-leads: which node of a cluster on this machine\n"
+    "  --singleton NAME run it on one node at a time. Start the same on every node\n"
+    "                   that may take over; see also 'flotilla program'\n"
+    "  --where-leads    likewise, but only while this machine's node leads\n"
+    "  --grace S        with either: seconds from SIGTERM to SIGKILL (default 2)\n"
+    "  --dir D          with either: the node's directory, or a cluster's\n"
+    "  --node N         with either: which node of a cluster on this machine\n"
     "  --quiet          do not warn of what might go wrong later\n"
     "\n"
-    "The exit code is the program's; 126 if it cannot be run, 127 if not found.\n";
+    "The exit code is the program's; 126 if it cannot be run, 127 if not found.\n"
+    "A singleton that fails otherwise is started again, here or on another node.\n";
+
+/* How status calls a program under --where-leads. */
+static const char *name_after_command(const char *path)
+{
+    static char name[PROGRAM_NAME_MAX + 1];
+    const char *file = basename(path);
+    size_t n = strspn(file, PROGRAM_NAME_LETTERS), most = sizeof name - sizeof PROGRAM_OF_LEADER;
+
+    snprintf(name, sizeof name, "%.*s" PROGRAM_OF_LEADER, (int)(n < most ? n : most), file);
+    return program_name_valid(name) ? name : "program" PROGRAM_OF_LEADER;
+}
 
 /* -1: go on; else the exit code. */
 static int parse(int argc, char **argv, struct run *run, struct args *a, const char **way)
@@ -38,9 +50,9 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
         {"how", optional_argument, NULL, 'w'},  {"where-leads", no_argument, NULL, 'l'},
         {"grace", required_argument, NULL, 'g'}, {"dir", required_argument, NULL, 'd'},
         {"node", required_argument, NULL, 'n'},  {"quiet", no_argument, NULL, 'q'},
-        {"help", no_argument, NULL, 'h'},        {0}};
+        {"help", no_argument, NULL, 'h'},        {"singleton", required_argument, NULL, 's'}, {0}};
     unsigned grace_s = 2;
-    bool needs_node = false;
+    bool needs_node = false, follows_leader = false;
 
     opterr = 0;
     for (int o; (o = getopt_long(argc, argv, "+h", options, NULL)) != -1;) {
@@ -48,7 +60,7 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
             fputs(usage, stdout);
             return CLI_OK;
         }
-        if (o == '?' || (o == 'g' && !parse_number(optarg, 1, 3600, &grace_s)) ||
+        if (o == '?' || (o == 'g' && !parse_number(optarg, 1, PROGRAM_GRACE_MAX_MS / 1000, &grace_s)) ||
             (o == 'n' && !parse_number(optarg, 1, UINT32_MAX, &a->node))) {
             complain("run: cannot use %s; see '%s run --help'", argv[optind - 1], cli_program);
             return CLI_USAGE;
@@ -61,19 +73,25 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
         a->dir = o == 'd' ? optarg : a->dir;
         run->shows = run->shows || o == 'w';
         run->is_quiet = run->is_quiet || o == 'q';
-        run->node_dir = o == 'l' ? "" : run->node_dir;
+        run->name = o == 's' ? optarg : run->name;
+        follows_leader = follows_leader || o == 'l';
         needs_node = needs_node || o == 'g' || o == 'd' || o == 'n';
     }
     run->argv = argv + optind;
     run->grace_ms = 1000 * grace_s;
     if (*way != NULL && strcmp(*way, "extension") != 0 && strcmp(*way, "seccomp") != 0) {
         complain("run: --how must be extension or seccomp, not %s", *way);
-    } else if (needs_node && run->node_dir == NULL) {
-        complain("run: --dir, --node and --grace go with --where-leads; a program finds its "
+    } else if (run->name != NULL && follows_leader) {
+        complain("run: give --singleton or --where-leads, not both");
+    } else if (run->name != NULL && (!program_name_valid(run->name) || program_follows_leader(run->name))) {
+        complain("run: --singleton needs a name of " PROGRAM_NAME_RULE);
+    } else if (needs_node && run->name == NULL && !follows_leader) {
+        complain("run: --dir, --node and --grace go with --singleton or --where-leads; a program finds its "
                  "databases by itself");
     } else if (optind == argc) {
         complain("run: no program given; see '%s run --help'", cli_program);
     } else {
+        run->name = follows_leader ? name_after_command(run->argv[0]) : run->name;
         return -1;
     }
     return CLI_USAGE;
@@ -115,7 +133,7 @@ static int run_as_asked(int argc, char **argv)
     if (rc != -1) {
         return rc;
     }
-    if (run.node_dir != NULL) { /* a node's own directory will do while its daemon is away */
+    if (run.name != NULL) { /* a node's own directory will do while its daemon is away */
         bool is_named = a.dir != NULL && a.node == 0 && own_node_is(a.dir);
 
         rc = is_named ? CLI_OK : import_find_node(&a, &dir);
@@ -136,7 +154,7 @@ static int run_as_asked(int argc, char **argv)
         unsetenv(RUN_FILTER_VARIABLE);
         complain("only processes with the shared libsqlite3 can write, and they do so by the extension");
     }
-    return run.node_dir != NULL ? run_where_leads(&run) : run_program(&run);
+    return run.name != NULL ? run_singleton(&run) : run_program(&run);
 }
 
 int cmd_run(int argc, char **argv)

@@ -1,7 +1,6 @@
 /* The process that the user has started; see run.h. */
 #include "runner/keeper.h"
 
-#include <dirent.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -12,39 +11,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
-#include "core/process_state.h"
-
-static void signal_once(int signal)
-{
-    DIR *all = opendir("/proc");
-
-    for (struct dirent *e; all != NULL && (e = readdir(all)) != NULL;) {
-        pid_t pid = (pid_t)strtol(e->d_name, NULL, 10), above = pid;
-
-        while (above > 0 && (above = process_parent(above)) != getpid()) {
-        }
-        if (above > 0) {
-            kill(pid, signal);
-        }
-    }
-    if (all != NULL) {
-        closedir(all);
-    }
-}
-
-/* Orphans become children of this process, so it has descendants for as long as it has children. */
-void signal_descendants(int signal)
-{
-    pid_t ended = 0;
-
-    signal_once(signal);
-    while (signal == SIGKILL && (ended = waitpid(-1, NULL, WNOHANG)) >= 0) {
-        if (ended == 0) {
-            sleep_ms(5);
-            signal_once(signal);
-        }
-    }
-}
+#include "runner/descendants.h"
 
 /* All but those of job control, which stop this process together with the program. */
 static sigset_t awaited(void)
@@ -71,7 +38,7 @@ bool keeper_init(struct keeper *k, const struct run *run)
         complain("cannot supervise a program: %s", strerror(errno));
         return false;
     }
-    if (run->node_dir != NULL) {
+    if (run->name != NULL) {
         char *path = format("/proc/%d/fd/%d", (int)k->pid, fd);
 
         setenv(RUN_VARIABLE, path, 1);
@@ -82,23 +49,48 @@ bool keeper_init(struct keeper *k, const struct run *run)
     return true;
 }
 
-bool keeper_start(struct keeper *k)
+void keeper_start(struct keeper *k)
 {
     k->page->has_ended = false;
+    k->page->is_stopped = false;
+    k->started_at = run_now();
     k->supervisor = fork();
     if (k->supervisor == 0) {
         supervise(k);
     }
     if (k->supervisor < 0) {
         complain("cannot start a process: %s", strerror(errno));
+        k->supervisor = 0;
+        k->page->status = W_EXITCODE(CANNOT_RUN, 0);
+        k->page->has_ended = true;
     }
-    return k->supervisor > 0;
+}
+
+void keeper_set_deadlines(struct keeper *k, int64_t stop_at, int64_t kill_at)
+{
+    bool is_sooner = stop_at < k->page->stop_at || kill_at < k->page->permit.until;
+
+    k->page->permit.until = kill_at;
+    k->page->stop_at = stop_at;
+    if (is_sooner && k->supervisor > 0) {
+        kill(k->supervisor, SIGCONT);
+    }
+}
+
+void keeper_kill(struct keeper *k)
+{
+    descendants_kill();
+    if (k->supervisor > 0 && !k->page->has_ended) {
+        k->page->status = SIGKILL;
+        k->page->has_ended = true;
+    }
+    k->supervisor = 0;
 }
 
 /* What the terminal sends, the program has got itself; but a hangup goes to a session's leader. */
 static bool is_for_program(const siginfo_t *s)
 {
-    return s->si_signo != SIGCHLD && s->si_code != SI_TIMER &&
+    return s->si_signo != SIGCHLD &&
            (s->si_code != SI_KERNEL || (s->si_signo == SIGHUP && getsid(0) == getpid()));
 }
 
@@ -126,7 +118,7 @@ int keeper_end(const struct keeper *k)
     sigset_t set;
 
     if (!k->page->has_ended) {
-        signal_descendants(SIGKILL);
+        descendants_kill();
         complain("the supervisor of %s was killed, and the program with it", k->run->argv[0]);
         return CLI_REFUSED;
     }
@@ -146,9 +138,10 @@ int run_program(const struct run *run)
 {
     struct keeper k;
 
-    if (!keeper_init(&k, run) || !keeper_start(&k)) {
+    if (!keeper_init(&k, run)) {
         return CANNOT_RUN;
     }
+    keeper_start(&k);
     while (!k.page->has_ended && k.supervisor > 0) {
         keeper_wait(&k, 60000);
     }

@@ -9,6 +9,7 @@
 
 #define PASS_ON SIGRTMIN /* to the supervisor; its value is a signal for the program */
 #define CANNOT_RUN 126   /* as the shell says */
+#define NOT_FOUND 127
 
 /* Memory of both, and of extensions that look at the permit. */
 struct keeper_page
@@ -16,6 +17,8 @@ struct keeper_page
     struct run_permit permit; /* first */
     _Atomic bool has_ended;   /* the program, with */
     _Atomic int status;
+    _Atomic int64_t stop_at; /* see keeper_set_deadlines */
+    _Atomic bool is_stopped; /* SIGTERM was sent for that */
 };
 
 struct keeper
@@ -25,11 +28,18 @@ struct keeper
     sigset_t program_mask;
     struct keeper_page *page;
     int stop_signal; /* SIGTERM or SIGINT has come */
+    int64_t started_at; /* run_now() */
+    void (*on_orphaned)(struct keeper *k); /* in the supervisor: the keeper and the program are gone */
 };
 
 /* False after a complaint. */
 bool keeper_init(struct keeper *k, const struct run *run);
-bool keeper_start(struct keeper *k);
+
+/* If that fails, the program has ended with CANNOT_RUN. */
+void keeper_start(struct keeper *k);
+
+/* For a program with a lease: when the supervisor sends SIGTERM to all its processes, and when SIGKILL. */
+void keeper_set_deadlines(struct keeper *k, int64_t stop_at, int64_t kill_at);
 
 /* Wait up to ms for a signal, or for the end of the program or of the supervisor. */
 void keeper_wait(struct keeper *k, int ms);
@@ -37,10 +47,10 @@ void keeper_wait(struct keeper *k, int ms);
 /* End this process as the program has ended; or return an exit code. */
 int keeper_end(const struct keeper *k);
 
-/* To all processes below this one. With SIGKILL it returns when they are gone. */
-void signal_descendants(int signal);
+/* Kills what is left of the program and the supervisor, and waits until they are gone. */
+void keeper_kill(struct keeper *k);
 
 /* In the keeper's child. */
-_Noreturn void supervise(const struct keeper *k);
+_Noreturn void supervise(struct keeper *k);
 
 #endif

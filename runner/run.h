@@ -28,13 +28,14 @@ struct run
     const char *command;  /* the path of `flotilla`, to start agents */
     bool by_seccomp;      /* is that way open? The other one is set in the environment */
     bool shows, is_quiet; /* the way of each process; about what might go wrong later */
-    const char *node_dir; /* for run_where_leads */
+    const char *name;     /* of its lease (core/program.h). NULL: it has none, nor the next two */
+    const char *node_dir;
     unsigned grace_ms;
 };
 
 /* Both end this process as the program has ended, or return an exit code. */
 int run_program(const struct run *run);
-int run_where_leads(const struct run *run);
+int run_singleton(const struct run *run);
 
 /* `flotilla run --as-agent NUMBERS FROM TO`: see agent.h. Returns the exit code. */
 int run_agent(char *numbers, const char *from, const char *to);

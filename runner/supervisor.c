@@ -11,10 +11,14 @@
 #include "cli/process.h"
 #include "core/sigbus.h"
 #include "runner/advice.h"
+#include "runner/descendants.h"
 #include "runner/handlers.h"
 #include "runner/keeper.h"
 #include "runner/session.h"
 
+#define WAKE_AGAIN_MS 50
+
+static timer_t alarm_clock;
 static const char *command;
 static bool warns_of_handlers;
 
@@ -63,10 +67,14 @@ static _Noreturn void become_program(const struct keeper *k, pid_t parent)
 
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     sigprocmask(SIG_SETMASK, &k->program_mask, NULL);
+    if (k->run->name != NULL && run_now() >= k->page->stop_at) { /* the machine has stood still */
+        k->page->is_stopped = true;
+        _exit(CANNOT_RUN);
+    }
     if (getppid() == parent) {
         execvp(k->run->argv[0], k->run->argv);
     }
-    status = errno == ENOENT ? 127 : CANNOT_RUN;
+    status = errno == ENOENT ? NOT_FOUND : CANNOT_RUN;
     complain("%s: %s", k->run->argv[0], strerror(errno));
     _exit(status);
 }
@@ -89,9 +97,51 @@ static void report(const struct keeper *k, int status)
     let_go_of(STDERR_FILENO);
 }
 
-/* The keeper's death comes as SIGCONT, which also wakes a supervisor that was stopped. Once the
- * program has ended, the keeper ends, too; but not that of --where-leads. */
-static void watch(const struct keeper *k, pid_t program)
+/* ---- A lease's deadlines ------------------------------------------------------------------- */
+
+static void wake_from(int64_t at)
+{
+    struct itimerspec t = {{0, WAKE_AGAIN_MS * 1000000L}, {at / 1000, at % 1000 * 1000000}};
+
+    timer_settime(alarm_clock, TIMER_ABSTIME, &t, NULL);
+}
+
+/* The alarm is SIGCONT, which wakes this process even if it was stopped. It is set before the program
+ * exists, and goes off before each deadline, so the keeper can postpone these without a word. */
+static bool set_alarm(const struct keeper *k)
+{
+    struct sigevent wake = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = SIGCONT};
+
+    if (timer_create(CLOCK_BOOTTIME, &wake, &alarm_clock) != 0) {
+        complain("cannot make a timer: %s", strerror(errno));
+        return false;
+    }
+    wake_from(k->page->stop_at);
+    return true;
+}
+
+static void keep_deadlines(struct keeper_page *page)
+{
+    int64_t now = run_now(), stop_at = page->stop_at, kill_at = page->permit.until;
+
+    if (now >= kill_at) {
+        page->is_stopped = true;
+        descendants_signal(SIGKILL);
+        wake_from(now + WAKE_AGAIN_MS);
+        return;
+    }
+    if (now >= stop_at && !page->is_stopped) {
+        page->is_stopped = true;
+        descendants_signal(SIGTERM);
+    }
+    wake_from(page->is_stopped || kill_at < stop_at ? kill_at : stop_at);
+}
+
+/* ---- Watching ------------------------------------------------------------------------------ */
+
+/* The keeper's death comes as SIGCONT, too. Once the program has ended, so does the keeper, unless it
+ * has a lease. */
+static void watch(struct keeper *k, pid_t program)
 {
     sigset_t set;
     siginfo_t s;
@@ -103,9 +153,15 @@ static void watch(const struct keeper *k, pid_t program)
     sigaddset(&set, SIGCONT);
     sigaddset(&set, PASS_ON);
     while (ended >= 0) {
-        if (getppid() != k->pid && (program != 0 || k->run->node_dir != NULL)) {
-            signal_descendants(SIGKILL);
+        if (getppid() != k->pid && (program != 0 || k->run->name != NULL)) {
+            descendants_kill();
+            if (k->on_orphaned != NULL) {
+                k->on_orphaned(k);
+            }
             return;
+        }
+        if (k->run->name != NULL) {
+            keep_deadlines(k->page);
         }
         if (sigwaitinfo(&set, &s) == PASS_ON && s.si_pid == k->pid && program != 0) {
             kill(program, s.si_value.sival_int);
@@ -119,10 +175,11 @@ static void watch(const struct keeper *k, pid_t program)
     }
 }
 
-void supervise(const struct keeper *k)
+void supervise(struct keeper *k)
 {
     pid_t self = getpid(), program;
     struct rlimit files;
+    bool is_ready;
     sigset_t all;
 
     sigfillset(&all);
@@ -131,7 +188,8 @@ void supervise(const struct keeper *k)
     sigprocmask(SIG_SETMASK, &all, NULL);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     prctl(PR_SET_PDEATHSIG, SIGCONT);
-    program = !k->run->by_seccomp || begin_to_serve(k->run) ? fork() : -2;
+    is_ready = (k->run->name == NULL || set_alarm(k)) && (!k->run->by_seccomp || begin_to_serve(k->run));
+    program = is_ready ? fork() : -2;
     if (program == 0) {
         become_program(k, self);
     }

@@ -240,6 +240,27 @@ static int update_for_databases(const char *dir, const uint8_t all[SECRET_BYTES]
     return error == 0 ? FLO_OK : FLO_IO;
 }
 
+bool guest_keys_find_database(const char *given, char name[DB_NAME_MAX + 1])
+{
+    char dir[PATH_MAX], all[DIRFILE_PATH_BYTES], path[DB_PATH_BYTES];
+    bool is_found = false;
+    FTS *tree;
+
+    dirfile_path(given, GUEST_KEY_FILE, all);
+    if (access(all, R_OK) == 0 || errno != EACCES || realpath(given, dir) == NULL) {
+        return false;
+    }
+    tree = open_tree(dir);
+    while (!is_found && next_name(tree, dir, DATABASE_KEY_SUFFIX, NULL, name)) {
+        db_path(path, dir, name, DATABASE_KEY_SUFFIX);
+        is_found = access(path, R_OK) == 0;
+    }
+    if (tree != NULL) {
+        fts_close(tree);
+    }
+    return is_found;
+}
+
 bool guest_keys_have_secret(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,
                             uint64_t identity)
 {

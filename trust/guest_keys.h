@@ -14,10 +14,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/db_name.h"
 #include "trust/secret.h"
 
 /* May the group of the node's files read and write that database? */
 bool database_is_for_group(const char *dir, const char *database);
+
+/* If guest.key is closed to this user: finds a database whose key it may read. */
+bool guest_keys_find_database(const char *dir, char name[DB_NAME_MAX + 1]);
 
 /* Is guest.key the one of this secret? Unlike an update, this does not go through all databases. */
 bool guest_keys_have_secret(const char *dir, const uint8_t secret[SECRET_BYTES], uint32_t node,

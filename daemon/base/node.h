@@ -8,6 +8,7 @@
  *   members/  who they are, and requests to them and to the leader
  *   db/       databases: their replicas, the disk, resync, files that come and go
  *   history/  what the databases were: tracks, moments, the archiver
+ *   programs/ the leases of programs that run on one node at a time
  *   leader/   what the leader does: the write locks, transactions into the log
  *   kv/       the key-value API's process
  *   clients/  the applications of this node, and their transactions
@@ -137,6 +138,7 @@ struct node
     struct home *home;
     struct log_divergence *log_divergence;
     struct read_index *read_index;
+    struct confirmation *confirmation;
     struct peers *peers;
     struct proposal *proposals;
     struct leader_view view;
@@ -163,6 +165,8 @@ struct node
     struct parcels *parcels;
     bool holds_parcels; /* none is deleted: the history is about to link one */
     struct history *history;
+
+    struct programs *programs;
 
     struct leader *leader;
     struct client_links *client_links;
@@ -222,5 +226,11 @@ uint64_t node_cpu_ns(void);
 void node_is_alive(struct node *n);
 
 int64_t node_wall_ms(void);
+
+/* Monotonic. Unlike uv_now(), it is never older than the message that is being handled. */
+static inline uint64_t node_now_ms(void)
+{
+    return uv_hrtime() / 1000000;
+}
 
 #endif

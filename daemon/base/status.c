@@ -31,6 +31,7 @@ void node_status_close(struct node_status *s)
         free(s->members[i].databases);
     }
     free(s->databases);
+    free(s->programs);
     memset(s, 0, sizeof *s);
 }
 

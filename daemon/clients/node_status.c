@@ -27,6 +27,7 @@
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
+#include "daemon/programs/programs.h"
 #include "daemon/raft/raft_guard.h"
 
 #define LAGGING_ENTRIES 64
@@ -331,6 +332,9 @@ int node_status_get(struct node *n, struct node_status *s)
     health_status(n->health, s);
     fill_change(n->membership, s);
     s->format = voters_format(n);
+    if (rc == FLO_OK) {
+        rc = programs_status(n, s);
+    }
     if (rc != FLO_OK) {
         node_status_close(s);
         return rc;

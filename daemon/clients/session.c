@@ -31,12 +31,15 @@
 #include "daemon/db/drop.h"
 #include "daemon/history/moments.h"
 #include "daemon/members/proposal.h"
+#include "daemon/programs/programs.h"
 #include "daemon/writers/lease.h"
 
 #define CLIENT_OUT_MAX (8u << 20)
 #define HELLO_MS 10000 /* within which a client says who it is */
 #define ALIVE_MS 50
 #define ROOM_MS 500
+#define FEATURES WIRE_CHECKPOINTS " " WIRE_LEASES
+
 uint64_t session_now(const struct session *s)
 {
     return uv_now(s->owner->node->loop);
@@ -94,6 +97,7 @@ static void on_close(struct link *l, int reason)
     s->gone = true;
     s->handles--;
     session_op_cancel(s);
+    peers_forget(s->owner->node->peers, &s->report);
     if (s->drop != NULL) {
         drop_forget(s->drop);
         s->drop = NULL;
@@ -137,6 +141,8 @@ static void on_commit(struct turn *t, int rc, uint64_t txid)
     } else if (rc == FLO_IO) {
         snprintf(text, sizeof text, "a disk failed on this node or on too many others: see the "
                                     "nodes' logs, check the disk, and write again");
+    } else if (rc == FLO_LOST && programs_admit(t->node, s->commit_lease) == FLO_LOST) {
+        snprintf(text, sizeof text, PROGRAM_LEASE_ENDED);
     }
     session_result(s, s->commit_request, rc, txid, text);
 }
@@ -176,6 +182,7 @@ static void handle_commit(struct session *s, const struct wire_msg *m)
     struct db *db = m->type == MSG_PENDING ? db_find(s->owner->node, m->pending.db) : NULL;
 
     s->commit_request = m->request;
+    s->commit_lease = commit_id_lease(m->type == MSG_COMMIT ? m->commit.commit_id : m->pending.commit_id);
     if (m->type == MSG_COMMIT) {
         turn_commit(&s->turn, m);
     } else if (db != NULL) {
@@ -213,7 +220,7 @@ static void tell_features(struct session *s)
 
     s->told_pipeline = n->settings.pipeline;
     session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES,
-                   s->told_pipeline ? WIRE_CHECKPOINTS " " WIRE_PIPELINES : WIRE_CHECKPOINTS);
+                   s->told_pipeline ? FEATURES " " WIRE_PIPELINES : FEATURES);
 }
 
 static void handle_hello(struct session *s, const struct wire_msg *q)
@@ -297,6 +304,9 @@ static void on_message(struct link *l, const struct wire_msg *m)
             break;
         case MSG_CHECKPOINT:
             session_checkpoint(s, m);
+            break;
+        case MSG_RUNNER:
+            session_runner(s, m);
             break;
         case MSG_ADMIN:
             session_admin(s, m);

@@ -45,6 +45,7 @@ struct session
     char writable[DB_NAME_MAX + 1]; /* the last database that its user was allowed to write */
     struct turn turn;
     uint64_t lock_request, commit_request;
+    uint32_t commit_lease; /* of that commit's program, or 0 */
     uint64_t alive_at; /* uv_now(): the client was told so */
 
     enum op_state op;
@@ -61,6 +62,8 @@ struct session
     uint64_t order_request; /* of that, or of "keep" */
     struct moment_request *moment; /* NULL: none is under way */
     uint64_t moment_request;
+    struct peer_request report; /* a runner's, on its way to the leader */
+    uint64_t report_request;
     uint32_t n_checked; /* pages, by session_check */
     bool job_running; /* OP_MAKE: the session must live */
     bool gone;
@@ -127,6 +130,10 @@ void session_moment(struct session *s, const struct wire_msg *m);
 void session_drop(struct session *s, const struct wire_msg *m);
 void session_keep(struct session *s, const struct wire_msg *m);
 void session_remove(struct session *s, const struct wire_msg *m);
+
+/* session_runner.c */
+void session_runner(struct session *s, const struct wire_msg *m);
+void session_check_lease(struct session *s, const struct wire_msg *m);
 
 /* session_tables.c */
 void session_table(struct session *s, const struct wire_msg *m);

@@ -155,6 +155,10 @@ void session_admin(struct session *s, const struct wire_msg *m)
         session_remove(s, m);
         return;
     }
+    if (strcmp(m->admin.verb, WIRE_VERB_LEASE) == 0) {
+        session_check_lease(s, m);
+        return;
+    }
     if (strcmp(m->admin.verb, WIRE_VERB_RMDIR) == 0) {
         folders_announce(s->owner->node, m->admin.arg);
         rc = FLO_OK;

@@ -28,6 +28,7 @@
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/programs/programs.h"
 #include "daemon/raft/transport.h"
 #include "trust/guest_keys.h"
 
@@ -364,6 +365,9 @@ static void on_message(struct link *link, const struct wire_msg *m)
         case MSG_RESYNC_HASHES:
         case MSG_PAGES_ACK:
             resync_handle(n, l->number, m);
+            break;
+        case MSG_RUNNER:
+            programs_hear(n, l->number, l->member, m);
             break;
         case MSG_OUTCOME:
             tell_outcome(l, m);

@@ -14,6 +14,7 @@
  *     PEER_RELEASE, GUEST_READ
  *   RESYNC_BEGIN, RESYNC_HASHES,  -->  the source of a resync (resync.h), as a
  *     PAGES_ACK                        member's
+ *   RUNNER                        -->  programs.h, as from that node
  *   OUTCOME                       -->  answered from the chain, as a session's
  *                                 <--  ALIVE, while the guest waits or holds a lock
  *

@@ -28,6 +28,7 @@ struct read_round
     struct read_req *confirmed; /* owned; these wait for their index, and guests for room */
     size_t room; /* bytes that guests may be sent until the next tick */
     uint64_t began_at; /* uv_now() */
+    uint64_t earlier_at; /* the last time that one of the n_yes confirmed an earlier term */
     unsigned n_voters, n_yes, n_open;
     bool beginning;
     struct peer_request asks[PEERS_MAX];

@@ -13,6 +13,7 @@
 #include "daemon/leader/membership.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/members/voters.h"
+#include "daemon/programs/programs.h"
 
 #define UNASKED 1 /* no request has this number, so the answer is dropped */
 
@@ -321,6 +322,24 @@ static void complete(struct proposed *p, const struct offer *o, uint64_t now)
     }
 }
 
+/* Is none of these transactions from a program whose lease has ended (core/program.h)? */
+static int check_leases(const struct node *n, const struct offer *o)
+{
+    struct cursor c = cursor_of(o->records.data, o->records.len);
+    const void *bytes;
+    struct record r;
+    size_t len;
+    int rc = FLO_OK;
+
+    while (rc == FLO_OK && n->programs->ledger.last_number != 0 && entry_next(&c, &bytes, &len) == FLO_OK) {
+        rc = record_decode(bytes, len, &r);
+        if (rc == FLO_OK) {
+            rc = programs_admit(n, commit_id_lease(r.commit_id));
+        }
+    }
+    return rc;
+}
+
 /* The next record of a transaction, or a batch. FLO_DUPLICATE: it is under way already. */
 static int propose_records(struct leader *l, struct db *db, const struct offer *o)
 {
@@ -336,6 +355,16 @@ static int propose_records(struct leader *l, struct db *db, const struct offer *
     }
     if (again && p->from != o->from) {
         return FLO_BUSY; /* its client or its daemon is sending it */
+    }
+    rc = check_leases(l->node, o);
+    if (rc != FLO_OK) {
+        if (rc == FLO_LOST && o->is_last) {
+            programs_count_late(l->node, db->name);
+        }
+        if (again) {
+            give_up(l, db);
+        }
+        return rc;
     }
     rc = o->first.fragment == 0 ? begin(db, o) : FLO_OK;
     if (rc != FLO_OK) {
@@ -480,7 +509,7 @@ int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, con
     int rc;
 
     if (!leader_is_ready(l) || last == NULL || !last->keep || last->commit_id != commit_id ||
-        db->lockq.holder != grant || decode_batch(&o) != FLO_OK) {
+        db->lockq.holder != grant || decode_batch(&o) != FLO_OK || check_leases(l->node, &o) != FLO_OK) {
         return FLO_BUSY;
     }
     assert(o.first.txid == last->txid + 1 && o.first.before == last->checksum);

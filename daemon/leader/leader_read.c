@@ -21,6 +21,7 @@
 
 #include "core/error.h"
 #include "daemon/db/db.h"
+#include "daemon/members/confirmation.h"
 #include "daemon/members/early_commit.h"
 
 #define AGAIN_MS 100
@@ -141,6 +142,8 @@ static void end_round(struct leader *l, int rc)
     forget_asks(l);
     round->asked = NULL;
     if (rc == FLO_OK) {
+        l->node->confirmation->majority_term = l->ready_term;
+        l->node->confirmation->majority_at = round->earlier_at;
         append(&round->confirmed, asked);
         leader_reads_answer(l);
         raft_guard_announce(l->node->guard);
@@ -166,14 +169,25 @@ static void look(struct leader *l)
     }
 }
 
+static void count_yes(struct read_round *round, uint64_t quiet_ms)
+{
+    uint64_t now = node_now_ms();
+
+    round->n_yes++;
+    if (quiet_ms < now - round->earlier_at) {
+        round->earlier_at = now - quiet_ms;
+    }
+}
+
 static void confirmed(struct peer_request *r, const struct wire_msg *m, int rc)
 {
     struct leader *l = r->data;
 
     (void)rc;
     l->reads.n_open--;
-    l->reads.n_yes += m != NULL && m->type == MSG_RESULT &&
-                      m->result.code == FLO_OK;
+    if (m != NULL && m->type == MSG_RESULT && m->result.code == FLO_OK) {
+        count_yes(&l->reads, m->result.txid);
+    }
     look(l);
 }
 
@@ -198,6 +212,7 @@ static void begin_round(struct leader *l)
     round->waiting = NULL;
     round->began_at = leader_clock(l);
     round->n_voters = round->n_yes = round->n_open = 0;
+    round->earlier_at = 0;
     round->beginning = true; /* who is not connected answers at once */
     for (unsigned i = 0; i < c->n; i++) {
         if (c->servers[i].role != RAFT_VOTER) {
@@ -205,7 +220,8 @@ static void begin_round(struct leader *l)
         }
         round->n_voters++;
         if (c->servers[i].id == l->node->settings.id) {
-            round->n_yes++;
+            count_yes(round, confirmation_give(l->node->confirmation, l->ready_term,
+                                               raft_current_term(&l->node->raft), node_now_ms()));
         } else if (round->n_asks < PEERS_MAX) {
             ask_voter(l, (uint32_t)c->servers[i].id);
         }

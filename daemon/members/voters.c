@@ -18,7 +18,7 @@ int voters_role(const struct node *n, uint32_t id)
     return -1;
 }
 
-uint32_t voters_format(const struct node *n)
+uint32_t voters_readable_format(const struct node *n)
 {
     const struct raft_configuration *c = &n->raft.configuration;
     uint32_t known = n->log_format > 1 ? n->log_format : 1;
@@ -36,6 +36,14 @@ uint32_t voters_format(const struct node *n)
         least = p->format < least ? p->format : least;
     }
     return least > known ? least : known;
+}
+
+/* Format 5 adds only PROGRAMs. Until there is one, the nodes can go back to an older release. */
+uint32_t voters_format(const struct node *n)
+{
+    uint32_t format = voters_readable_format(n);
+
+    return format == ENTRY_FORMAT_PROGRAMS && n->log_format < format ? ENTRY_FORMAT_TIME : format;
 }
 
 bool voters_connected(const struct node *n, uint32_t id)

@@ -22,6 +22,9 @@ bool voters_without_room(const struct node *n);
 
 /* The newest format of log entries that all of raft's configuration reads, as
  * far as this node has heard, now or before: what is in the log was read by all. */
+uint32_t voters_readable_format(const struct node *n);
+
+/* The format in which entries are written: that one, unless nothing needs it. */
 uint32_t voters_format(const struct node *n);
 
 /* Are the other voters that are well, and whose disks have lately been fast, a majority? */

@@ -1,11 +1,74 @@
 /* The programs that run on one node at a time (core/program.h), as the rest of the daemon sees them.
+ *
+ *   ledger.c        the rules
+ *   programs.c      connects them to Raft's log and to the runners
+ *   whereabouts.c   where each program runs, as any node can tell
+ *
  * Loop thread only. */
 #ifndef FLOTILLA_PROGRAMS_H
 #define FLOTILLA_PROGRAMS_H
 
 #include "daemon/base/status.h"
+#include "daemon/programs/ledger.h"
+#include "daemon/raft/raft_guard.h"
 
 struct node;
+
+struct local_holder
+{
+    char name[PROGRAM_NAME_MAX + 1];
+    uint32_t lease;
+    uint64_t runner, until;
+};
+
+/* Ready when zeroed. Times are node_now_ms(). */
+struct programs
+{
+    struct ledger ledger;
+    uint64_t term, led_since; /* in which this node last led */
+    struct raft_guard_apply apply;
+    bool is_applying;
+    unsigned n_unconfirmed; /* answers */
+    uint64_t late_logged_at;
+    uint64_t listed_term; /* of the leader that the list of runners is from */
+    uint64_t announced;   /* a digest of the list that all members have; 0: send it again */
+    uint64_t unleased_until;
+    struct local_holder local[LEDGER_LEASES];
+};
+
+void programs_tick(struct node *n);
+
+/* ---- Raft's state machine ------------------------------------------------------------------ */
+
+/* False: the record, or the end of the manifest (daemon/fsm.h), is damaged. */
+bool programs_apply(struct node *n, const struct program_lease *record);
+bool programs_decode(struct node *n, struct cursor *c);
+int programs_encode(const struct node *n, struct buf *out);
+
+/* As ledger_admits. */
+int programs_admit(const struct node *n, uint32_t lease);
+
+/* The leader has refused a commit for that reason. */
+void programs_count_late(struct node *n, const char *db);
+
+/* ---- Messages ------------------------------------------------------------------------------ */
+
+/* Checks a RUNNER from that node. */
+bool programs_read_report(const struct wire_msg *m, uint32_t node, struct runner_report *r);
+
+/* Answers a RUNNER. `from` is that member, or one of its guests. */
+void programs_hear(struct node *n, uint32_t from, uint32_t member, const struct wire_msg *m);
+
+/* A runner on this node has reported. */
+void programs_note_local(struct node *n, const struct runner_report *r, uint32_t left_ms);
+
+/* A --where-leads on this node has asked whether it leads, as it does without a lease. */
+void programs_note_unleased(struct node *n);
+
+/* RUNNERS: the leader sends it if the list has changed, or after programs_greet for a new link. */
+void programs_announce(struct node *n);
+void programs_greet(struct node *n);
+void programs_hear_runners(struct node *n, const struct wire_msg *m);
 
 /* ---- For administrators -------------------------------------------------------------------- */
 

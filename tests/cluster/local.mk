@@ -143,12 +143,12 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=10 -DENTRY_FORMAT=5
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=11 -DENTRY_FORMAT=6
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=10 -DWIRE_OLDEST=10 \
-    -DENTRY_FORMAT=5
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=11 -DWIRE_OLDEST=11 \
+    -DENTRY_FORMAT=6
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.

@@ -1,0 +1,348 @@
+/* The rules of programs' leases; see ledger.h. */
+#include "daemon/programs/ledger.h"
+
+#include <assert.h>
+#include <string.h>
+
+#include "core/error.h"
+
+/* ---- Leases -------------------------------------------------------------------------------- */
+
+/* A singleton's lease, whoever holds it; or the one that this runner of --where-leads holds. */
+static struct ledger_lease *find_lease(struct ledger *l, const char *name, uint64_t runner)
+{
+    for (struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
+        if (strcmp(e->is.name, name) == 0 && (!program_follows_leader(name) || e->is.runner == runner)) {
+            return e;
+        }
+    }
+    return NULL;
+}
+
+static bool replaces(const struct program_lease *record, const struct program_lease *old)
+{
+    return program_follows_leader(record->name) ? record->number == old->number
+                                                : strcmp(record->name, old->name) == 0;
+}
+
+bool ledger_apply(struct ledger *l, const struct program_lease *record, uint64_t now)
+{
+    unsigned i = 0;
+
+    while (i < l->n_leases && !replaces(record, &l->leases[i].is)) {
+        i++;
+    }
+    if (i == LEDGER_LEASES) {
+        return false;
+    }
+    if (i == l->n_leases) {
+        l->leases[l->n_leases++] = (struct ledger_lease){0};
+    }
+    if (record->node == 0) {
+        l->leases[i] = l->leases[--l->n_leases];
+    } else if (record->runner == 0) {
+        l->leases[i].is = *record; /* a move goes on */
+    } else {
+        l->leases[i] = (struct ledger_lease){.is = *record, .renewed_at = now};
+    }
+    if (record->number > l->last_number) {
+        l->last_number = record->number;
+    }
+    return true;
+}
+
+static bool is_ending(const struct ledger *l, const struct ledger_lease *e)
+{
+    return l->is_changing && l->change.number == e->is.number && l->change.runner == 0;
+}
+
+int ledger_admits(const struct ledger *l, uint32_t lease)
+{
+    if (lease == 0 || lease > l->last_number) {
+        return FLO_OK;
+    }
+    for (const struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
+        if (e->is.number == lease && e->is.runner != 0) {
+            return is_ending(l, e) ? FLO_BUSY : FLO_OK;
+        }
+    }
+    return FLO_LOST;
+}
+
+static void propose(struct ledger *l, const struct program_lease *change)
+{
+    assert(!l->is_changing);
+    l->is_changing = true;
+    l->change = *change;
+}
+
+static bool is_over(const struct ledger_lease *e, uint64_t now)
+{
+    return e->is_given_back || now >= e->renewed_at + program_lease_ms(e->is.name, e->is.grace_ms);
+}
+
+static void end_if_over(struct ledger *l, const struct ledger_lease *e, uint64_t now)
+{
+    if (e->is.runner != 0 && is_over(e, now) && !l->is_changing) {
+        struct program_lease ended = e->is;
+
+        ended.runner = 0;
+        ended.node = program_follows_leader(ended.name) ? 0 : ended.node;
+        propose(l, &ended);
+    }
+}
+
+/* ---- Runners ------------------------------------------------------------------------------- */
+
+static unsigned place_of(const struct ledger *l, uint64_t runner)
+{
+    unsigned i = 0;
+
+    while (i < l->n_runners && l->runners[i].said.runner != runner) {
+        i++;
+    }
+    return i;
+}
+
+const struct ledger_runner *ledger_runner(const struct ledger *l, uint64_t runner)
+{
+    unsigned i = place_of(l, runner);
+
+    return i < l->n_runners ? &l->runners[i] : NULL;
+}
+
+static int note_report(struct ledger *l, const struct runner_report *said, uint64_t now)
+{
+    unsigned i = place_of(l, said->runner);
+    struct ledger_runner *r = l->runners + i;
+
+    if (i == LEDGER_RUNNERS) {
+        return FLO_TOOBIG;
+    }
+    if (i == l->n_runners) {
+        l->runners[l->n_runners++].is_heard = false;
+    }
+    if (!r->is_heard) {
+        *r = (struct ledger_runner){.is_heard = true, .first_heard_at = now, .state_since = now, .host_since = now};
+    } else if (said->serial < r->said.serial) {
+        return FLO_STALE;
+    }
+    if (said->state != r->said.state) {
+        r->state_since = now;
+    }
+    if (said->host != r->said.host) {
+        r->host_since = now;
+    }
+    r->said = *said;
+    r->heard_at = now;
+    return FLO_OK;
+}
+
+/* ---- Choosing the next holder of a singleton ----------------------------------------------- */
+
+/* An administrator's choice cuts a rest short. */
+static bool is_candidate(const struct ledger_runner *r, const char *name, uint32_t move_to, uint64_t now)
+{
+    return r->is_heard && now - r->heard_at < RUNNER_FRESH_MS && r->said.host != HOST_WITHOUT_DAEMON &&
+           (r->said.state == RUNNER_STANDS_BY || (r->said.state == RUNNER_RESTS && r->said.node == move_to)) &&
+           strcmp(r->said.name, name) == 0;
+}
+
+/* Among equals, the last holder's node has the program's other files. */
+static bool is_better(const struct runner_report *a, const struct runner_report *b, const struct ledger_lease *e)
+{
+    if ((a->node == e->move_to) != (b->node == e->move_to)) {
+        return a->node == e->move_to;
+    }
+    if (a->host != b->host) {
+        return a->host < b->host;
+    }
+    if (a->failures != b->failures) {
+        return a->failures < b->failures;
+    }
+    return a->node == e->is.node && b->node != e->is.node;
+}
+
+/* While the lease is held, only other nodes count. NULL: there is none. */
+static const struct runner_report *best_candidate(const struct ledger *l, const struct ledger_lease *e, uint64_t now)
+{
+    const struct runner_report *best = NULL;
+
+    for (const struct ledger_runner *r = l->runners; r < l->runners + l->n_runners; r++) {
+        if (is_candidate(r, e->is.name, e->move_to, now) && (e->is.runner == 0 || r->said.node != e->is.node) &&
+            (best == NULL || is_better(&r->said, best, e))) {
+            best = &r->said;
+        }
+    }
+    return best;
+}
+
+static bool is_hindered(const struct ledger_runner *holder, uint64_t now)
+{
+    enum runner_host host = holder->said.host;
+
+    return (holder->said.state == RUNNER_STARTS && now - holder->state_since >= HOLDER_STARTING_MS) ||
+           (host != HOST_WELL && now - holder->host_since >= (host == HOST_SICK ? HOLDER_SICK_MS : HOLDER_UNSERVED_MS));
+}
+
+/* ---- Answers ------------------------------------------------------------------------------- */
+
+static struct runner_answer renew(struct ledger *l, struct ledger_lease *e, const struct ledger_runner *r,
+                                  uint64_t now)
+{
+    e->renewed_at = now;
+    e->is_inherited = false;
+    if (program_follows_leader(e->is.name)) {
+        e->move_to = e->is.node != l->leader ? l->leader : 0;
+    } else if (e->move_to == 0 && is_hindered(r, now)) {
+        const struct runner_report *next = best_candidate(l, e, now);
+
+        e->move_to = next != NULL && next->host == HOST_WELL && next->failures == 0 ? next->node : 0;
+    }
+    return (struct runner_answer){e->move_to != 0 ? ORDER_STOP : ORDER_RUN, e->is.number, e->move_to};
+}
+
+static bool is_leaders_turn(const struct ledger *l, const struct ledger_runner *r, uint64_t now)
+{
+    for (const struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
+        if (e->is.node != l->leader && strcmp(e->is.name, r->said.name) == 0) {
+            return false;
+        }
+    }
+    return r->said.node == l->leader && now - r->first_heard_at >= program_lease_ms(r->said.name, r->said.grace_ms);
+}
+
+/* e: the program's ended lease, or NULL. */
+static bool is_next(const struct ledger *l, const struct ledger_lease *e, const struct ledger_runner *r, uint64_t now)
+{
+    const struct runner_report *best;
+
+    if (!is_candidate(r, r->said.name, e != NULL ? e->move_to : 0, now)) {
+        return false;
+    }
+    if (program_follows_leader(r->said.name)) {
+        return is_leaders_turn(l, r, now);
+    }
+    best = e != NULL ? best_candidate(l, e, now) : NULL;
+    return best == NULL || !is_better(best, &r->said, e);
+}
+
+int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, struct runner_answer *answer)
+{
+    struct ledger_lease *e = find_lease(l, r->name, r->runner);
+    int rc = note_report(l, r, now);
+    const struct ledger_runner *runner = l->runners + place_of(l, r->runner);
+
+    assert(r->runner != 0 && r->node != 0);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    *answer = (struct runner_answer){.order = ORDER_WAIT};
+    if (e != NULL && e->is.runner == r->runner) {
+        if (r->state == RUNNER_LEAVES || (!runner_has_lease(r->state) && r->lease == e->is.number)) {
+            e->is_given_back = true;
+        }
+        end_if_over(l, e, now);
+        if (!is_over(e, now)) {
+            *answer = renew(l, e, runner, now);
+        }
+    } else if (e != NULL && e->is.runner != 0) {
+        end_if_over(l, e, now);
+        *answer = (struct runner_answer){.order = is_over(e, now) ? ORDER_SOON : ORDER_WAIT, .node = e->is.node};
+    } else if (is_next(l, e, runner, now)) {
+        struct program_lease lease = {.number = l->last_number + 1, .node = r->node, .runner = r->runner,
+                                      .grace_ms = r->grace_ms};
+
+        if ((e == NULL && l->n_leases == LEDGER_LEASES) || lease.number == 0) {
+            return FLO_TOOBIG;
+        }
+        memcpy(lease.name, r->name, sizeof lease.name);
+        if (!l->is_changing) {
+            propose(l, &lease);
+        }
+        answer->order = ORDER_SOON;
+    }
+    return FLO_OK;
+}
+
+/* ---- Time and terms ------------------------------------------------------------------------ */
+
+void ledger_lead(struct ledger *l, uint32_t node, uint64_t now)
+{
+    l->leader = node;
+    for (struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
+        *e = (struct ledger_lease){.is = e->is, .renewed_at = now, .is_inherited = true};
+    }
+    for (struct ledger_runner *r = l->runners; r < l->runners + l->n_runners; r++) {
+        r->is_heard = false;
+        r->heard_at = now;
+    }
+}
+
+void ledger_inherit(struct ledger *l, uint64_t at)
+{
+    for (struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
+        if (e->is_inherited && at < e->renewed_at) {
+            e->renewed_at = at;
+        }
+    }
+}
+
+void ledger_tick(struct ledger *l, uint64_t now)
+{
+    for (unsigned i = l->n_runners; i-- > 0;) {
+        if (now - l->runners[i].heard_at >= RUNNER_GONE_MS) {
+            l->runners[i] = l->runners[--l->n_runners];
+        }
+    }
+    for (unsigned i = 0; i < l->n_leases; i++) {
+        end_if_over(l, &l->leases[i], now);
+    }
+}
+
+/* ---- Orders -------------------------------------------------------------------------------- */
+
+int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now)
+{
+    struct ledger_lease *e = find_lease(l, name, 0), moved;
+    const struct runner_report *next;
+
+    if (e == NULL) {
+        return FLO_NOTFOUND;
+    }
+    if (e->is.runner != 0 && e->is.node == *to) {
+        e->move_to = 0;
+        return FLO_OK;
+    }
+    moved = *e;
+    moved.move_to = *to;
+    next = best_candidate(l, &moved, now);
+    if (next == NULL || (*to != 0 && next->node != *to) || next->host != HOST_WELL) {
+        return FLO_INVALID;
+    }
+    *to = e->move_to = next->node;
+    return FLO_OK;
+}
+
+int ledger_forget(struct ledger *l, const char *name, uint32_t *node)
+{
+    const struct ledger_lease *e = find_lease(l, name, 0);
+    struct program_lease removed;
+
+    if (e == NULL) {
+        return FLO_NOTFOUND;
+    }
+    for (const struct ledger_runner *r = l->runners; r < l->runners + l->n_runners; r++) {
+        if (r->said.state != RUNNER_LEAVES && strcmp(r->said.name, name) == 0) {
+            *node = r->said.node;
+            return FLO_EXISTS;
+        }
+    }
+    if (e->is.runner != 0 || l->is_changing) {
+        return FLO_BUSY;
+    }
+    removed = e->is;
+    removed.node = 0;
+    propose(l, &removed);
+    return FLO_OK;
+}

@@ -1,0 +1,11 @@
+/* Signals to all processes below this one, which must be a subreaper. */
+#ifndef FLOTILLA_RUNNER_DESCENDANTS_H
+#define FLOTILLA_RUNNER_DESCENDANTS_H
+
+/* A process that starts or loses its parent meanwhile may be missed. */
+void descendants_signal(int signal);
+
+/* Returns when all are gone. */
+void descendants_kill(void);
+
+#endif
