@@ -51,6 +51,7 @@ int cmd_token(int argc, char **argv);
 int cmd_import(int argc, char **argv);
 int cmd_sql(int argc, char **argv);
 int cmd_run(int argc, char **argv);
+int cmd_program(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
 int cmd_history(int argc, char **argv);
 int cmd_flood(int argc, char **argv);

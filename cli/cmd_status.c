@@ -16,6 +16,7 @@
 #include "cli/sickness.h"
 #include "cli/status_databases.h"
 #include "cli/status_members.h"
+#include "cli/status_programs.h"
 #include "cli/targets.h"
 #include "cli/undecided.h"
 #include "cli/warnings.h"
@@ -34,8 +35,8 @@ static const char usage[] =
     "  --timeout S      seconds to wait for answers (default 5)\n"
     "  -o, --output F   table (default) or json\n"
     "\n"
-    "Exit code 0 if all nodes answer, are ready and report no error, and no member\n"
-    "is missing or sick; 1 if not; 3 if none answers.\n";
+    "Exit code 0 if all nodes answer, are ready and report no error, no member is\n"
+    "missing or sick, and no program is down; 1 if not; 3 if none answers.\n";
 
 /* A list that grows: "a; b". */
 static void add(char **list, const char *separator, char *item)
@@ -251,7 +252,7 @@ static void show_json(const struct fetch *f, const struct targets *t,
                       bool databases)
 {
     json_t *nodes = must(json_array());
-    json_t *doc;
+    json_t *doc, *programs = programs_among(f, t->n);
 
     for (unsigned i = 0; i < t->n; i++) {
         char *errors = errors_text(&f[i]);
@@ -271,6 +272,7 @@ static void show_json(const struct fetch *f, const struct targets *t,
     }
     doc = must(json_pack("{s:b, s:o, s:O, s:O}", "healthy", healthy, "nodes", nodes, "missing", missing,
                          "sick", sick));
+    json_object_set_new(doc, "programs", programs != NULL ? json_incref(programs) : json_array());
     if (databases) {
         json_object_set_new(doc, "databases", status_databases_json(f, t->n));
     }
@@ -330,6 +332,7 @@ static void show(const struct fetch *f, const struct targets *t, long long commi
     show_table(f, t, committed);
     status_members_show(t, f, missing);
     sickness_show(sick);
+    programs_write(stdout, programs_among(f, t->n));
     show_databases(f, t->n, a->databases);
     show_files(f, t->n);
     undecided_show(f, t->n, a);
@@ -358,6 +361,9 @@ static int run(const struct args *a)
         }
         rc = judge(f, t.n, &committed);
         if (rc == CLI_OK && json_object_size(missing) + json_array_size(sick) > 0) {
+            rc = CLI_REFUSED;
+        }
+        if (rc == CLI_OK && programs_have_problem(programs_among(f, t.n))) {
             rc = CLI_REFUSED;
         }
         if (a->databases && !databases_complete(f, t.n)) {

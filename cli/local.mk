@@ -18,6 +18,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/cmd_cluster_start.c \
     cli/cmd_cluster_stop.c \
     cli/cmd_member.c \
+    cli/cmd_program.c cli/status_programs.c cli/status_programs.h \
     cli/cmd_import.c \
     cli/cmd_history.c cli/history.h cli/history_archive.c cli/history_dropped.c \
     cli/cmd_restore.c cli/restore.h cli/restore_archive.c cli/restore_file.c \

@@ -45,6 +45,7 @@ static const struct cli_command commands[] = {
     {"import", "make an SQLite file a replicated database", cmd_import},
     {"sql", "read and write a database: a prompt, or one statement", cmd_sql},
     {"run", "run a program that uses SQLite on the cluster, unchanged", cmd_run},
+    {"program", "list or move the programs that run on one node at a time", cmd_program},
     {"history", "list the moments that can be restored; check an archive", cmd_history},
     {"restore", "take a database back to a moment, an archive or a file", cmd_restore},
     {"cert", "certificates and keys for the nodes: encryption", cmd_cert},

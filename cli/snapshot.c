@@ -8,6 +8,7 @@
 #include "cli/cli.h"
 #include "cli/databases.h"
 #include "cli/fetch.h"
+#include "cli/status_programs.h"
 
 void snapshot_inherit(struct snapshot *now, const struct snapshot *before)
 {
@@ -477,6 +478,33 @@ static void member_events(json_t *events, json_t *was, json_t *is)
     }
 }
 
+json_t *snapshot_programs(const struct snapshot *s)
+{
+    json_t *best = NULL;
+
+    for (unsigned i = 0; i < s->n; i++) {
+        if (s->node[i].reachable) {
+            best = programs_better_source(best, s->node[i].status);
+        }
+    }
+    return json_at(best, "programs");
+}
+
+static void program_events(json_t *events, json_t *was, json_t *is)
+{
+    for (size_t i = 0; was != NULL && i < json_array_size(is); i++) {
+        json_t *p = json_array_get(is, i);
+        const char *name = json_text(p, "name", "?"), *state = json_text(p, "state", "");
+        json_t *old = programs_find(was, name);
+        bool has_changed = strcmp(state, json_text(old, "state", "")) != 0 ||
+                           json_number(p, "lease", 0) != json_number(old, "lease", 0);
+
+        if (has_changed && strcmp(state, "unknown") != 0) {
+            tell(events, format("program %s %s", name, json_text(p, "summary", "?")));
+        }
+    }
+}
+
 json_t *snapshot_events(const struct snapshot *before,
                         const struct snapshot *now)
 {
@@ -487,6 +515,7 @@ json_t *snapshot_events(const struct snapshot *before,
         node_events(events, &before->node[i], &now->node[i]);
     }
     member_events(events, members_of(before), members_of(now));
+    program_events(events, snapshot_programs(before), snapshot_programs(now));
     database_events(events, before, now);
     for (unsigned i = 0; i < now->n; i++) {
         resync_events(events, &before->node[i], &now->node[i]);

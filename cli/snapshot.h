@@ -73,6 +73,9 @@ struct rates rates_of_all(const struct snapshot *before,
 double rate_of_database(const struct snapshot *before,
                         const struct snapshot *now, const char *name);
 
+/* "programs" of the node that knows best; borrowed. NULL: no node that answers lists them. */
+json_t *snapshot_programs(const struct snapshot *s);
+
 /* What happened in between, as an array of sentences; the caller's. */
 json_t *snapshot_events(const struct snapshot *before,
                         const struct snapshot *now);

@@ -8,6 +8,7 @@
 #include "cli/cli.h"
 #include "cli/large_text.h"
 #include "cli/fetch.h"
+#include "cli/status_programs.h"
 #include "core/plain_text.h"
 
 /* ---- Events -------------------------------------------------------------- */
@@ -346,6 +347,7 @@ static char *whole_screen(const struct snapshot *before,
     write_head(f, before, now);
     write_nodes(f, before, now, coloured);
     write_others(f, now);
+    programs_write(f, snapshot_programs(now));
     write_databases(f, before, now, coloured);
     for (unsigned i = 0; i < now->n; i++) {
         if (now->node[i].reachable) {
@@ -608,7 +610,7 @@ json_t *watch_json(const struct snapshot *before, const struct snapshot *now,
                    json_t *events)
 {
     json_t *nodes = must(json_array()), *databases = must(json_array());
-    json_t *names = snapshot_names(now), *unused, *v;
+    json_t *names = snapshot_names(now), *programs = snapshot_programs(now), *unused, *v;
     char *time = watch_time(now->wall_ms);
     long long term;
     unsigned leader = snapshot_leader(now, &term);
@@ -625,6 +627,7 @@ json_t *watch_json(const struct snapshot *before, const struct snapshot *now,
                        leader != 0 ? json_integer(leader) : json_null(),
                        "term", (json_int_t)term, "nodes", nodes, "databases",
                        databases, "events", events));
+    json_object_set_new(v, "programs", programs != NULL ? json_incref(programs) : json_array());
     set_rates(v, rates_of_all(before, now));
     json_decref(names);
     free(time);

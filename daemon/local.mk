@@ -165,6 +165,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/status_checks.c \
     daemon/http/status_json.c daemon/http/status_json.h \
     daemon/http/status_metrics.c \
+    daemon/http/http_programs.c daemon/http/status_programs.c daemon/http/status_programs.h \
     daemon/http/sickness.c daemon/http/sickness.h \
     daemon/http/verdict.c daemon/http/verdict.h \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \

@@ -115,7 +115,7 @@ function headline(text, detail, tone = "", margin = "") {
 function showVerdict() {
   const w = status.writes;
   const isSafe = w.may_fail > 0 || w.voters === 1; // a cluster of one is as good as it can be
-  const isSick = status.problems.some(p => p.cause);
+  const isSick = status.problems.some(p => p.cause) || status.programs?.some(p => p.problem);
   const tone = w.state.startsWith("fail") ? "failing" : w.state === "work" && isSafe && !isSick ? "well" : "shaky";
   headline(w.headline, w.why, tone, w.margin ?? "");
 }
@@ -177,6 +177,27 @@ function showNodes() {
     [nodeState(m, furthest - m.applied_index),
       ...(m.connected ? [] : [["small", absence(m)]]),
       ...(m.connected && m.free_bytes ? [["small", `${bytes(m.free_bytes)} free`]] : [])],
+  ]));
+}
+
+/* ---- Programs ------------------------------------------------------------------------------- */
+
+const nodeList = ids => `node${ids.length > 1 ? "s" : ""} ${ids.join(", ")}`;
+
+function programState(p) {
+  const text = p.state === "nowhere" ? "runs nowhere" : p.node ? `${p.state} on node ${p.node}` : p.state;
+  if (p.problem) return ["span", `✕ ${text}`, {class: "bad"}];
+  return p.state === "running" ? ["span", `✓ ${text}`, {class: "good"}] : ["span", `! ${text}`, {class: "warn"}];
+}
+
+/* Behind a balancer, a node of an older release may answer, which has no such list. */
+function showPrograms(programs = []) {
+  $("programs").hidden = !programs.length;
+  table($("program-rows"), programs.map(p => [
+    [p.name],
+    [programState(p)],
+    [p.state === "unknown" ? "–" : p.standby.length ? nodeList(p.standby) : "no node",
+      ...(p.failed.length ? [["small", `has failed on ${nodeList(p.failed)}`, {class: "warn"}]] : [])],
   ]));
 }
 
@@ -284,6 +305,7 @@ function showCluster() {
   showProblems(status.problems);
   showEvents("");
   showNodes();
+  showPrograms(status.programs);
   showDatabases(databases, status);
   showCurves();
 }

@@ -288,6 +288,15 @@ int commands_each(const struct node_status *s, const struct site *site, const st
         case FIX_MEMBERS:
             say(&w, "on the machine of a member", "flotilla member list");
             break;
+        case FIX_PROGRAMS:
+            say(&w, w.here, "flotilla program list%D");
+            break;
+        case FIX_FORGET:
+            say(&w, "only if it is no longer needed", "flotilla program forget %s%D", fix->program->name);
+            break;
+        case FIX_TRANSFER:
+            say(&w, w.here, "flotilla transfer --node %u%D", fix->program->standby.ids[0]);
+            break;
         case FIX_HELD:
             say_held(&w, fix->database);
             break;

@@ -35,6 +35,9 @@ enum fix_kind {
     FIX_LINK,        /* of a member */
     FIX_BLOCKER,     /* of a member */
     FIX_MEMBERS,
+    FIX_PROGRAMS,
+    FIX_FORGET,   /* of a program */
+    FIX_TRANSFER, /* of a program: to a node that stands by */
     FIX_HELD,  /* of a database */
     FIX_DECIDE /* of a database */
 };
@@ -44,6 +47,7 @@ struct fix
     enum fix_kind kind;
     const struct member_status *member; /* NULL: this node */
     const struct db_status *database;
+    const struct program_status *program;
     uint32_t pid; /* of FIX_BLOCKER */
 };
 

@@ -9,6 +9,7 @@
  *   GET  /status               the whole node as one document
  *   GET  /events               the last changes of leader and nodes, resyncs and refused writes
  *   GET  /livez  /readyz       200 or 503; lines of text; ?verbose
+ *   GET  /readyz?program=NAME  200 only where that program runs (http_programs.c)
  *   GET  /metrics              Prometheus text
  *   GET  /_db/NAME/backup      the database as an SQLite file (http_backup.c)
  *   GET  /_db/NAME/pages[?at=TXID]

@@ -4,6 +4,7 @@
  * "/_backup?at=1h", or a "?" in a name that was not encoded. So the routes below refuse an argument
  * that chooses data if they would not use it. PUT, DELETE and SQL refuse all unknown ones. Elsewhere
  * callers may add their own, to defeat a cache for example. /api/kv does its own checks. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "daemon/http/http_routes.h"
@@ -35,8 +36,11 @@ static const struct rule
     {"/_raft/join", NULL, {"address=", "identity=", "joined", "replace=", "standby"}},
     {"/_raft/transfer", NULL, {"to="}},
     {"/_raft/lame-duck", NULL, {"off", "grace_ms=", "duration_ms="}},
+    {"/_raft/programs/move", NULL, {"name=", "to="}},
+    {"/_raft/programs/forget", NULL, {"name="}},
     {"/_raft/revoke", NULL, {"name"}},
     {"/_raft/require-encryption", NULL, {NULL}},
+    {"/readyz?program", NULL, {"program="}}, /* without it, /readyz takes any argument */
 };
 
 struct check
@@ -114,4 +118,16 @@ const char *http_arguments_problem(struct MHD_Connection *c, const char *pattern
         }
     }
     return NULL;
+}
+
+uint32_t http_node_number(const char *v)
+{
+    char *end;
+    unsigned long n;
+
+    if (v == NULL || v[0] < '0' || v[0] > '9' || strlen(v) > 5) {
+        return 0;
+    }
+    n = strtoul(v, &end, 10);
+    return *end == '\0' && n <= 65535 ? (uint32_t)n : 0;
 }

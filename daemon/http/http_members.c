@@ -29,19 +29,6 @@ static bool is_set(struct MHD_Connection *c, const char *name)
            (v == NULL || strcmp(v, "0") != 0);
 }
 
-/* A node's number, 1 to 65535; 0: missing or something else. */
-static uint32_t number(const char *v)
-{
-    char *end;
-    unsigned long n;
-
-    if (v == NULL || v[0] < '0' || v[0] > '9' || strlen(v) > 5) {
-        return 0;
-    }
-    n = strtoul(v, &end, 10);
-    return *end == '\0' && n <= 65535 ? (uint32_t)n : 0;
-}
-
 /* Milliseconds, up to an hour; false: something else. Missing: *ms stays. */
 static bool milliseconds(const char *v, uint32_t *ms)
 {
@@ -97,7 +84,7 @@ enum MHD_Result http_members_order(struct node *n, struct MHD_Connection *c,
                                    const struct node_status *s,
                                    const char *word)
 {
-    struct member_order order = {.id = number(argument(c, "id")),
+    struct member_order order = {.id = http_node_number(argument(c, "id")),
                                  .standby = is_set(c, "standby"),
                                  .force = is_set(c, "force")};
     const char *address = argument(c, "address");
@@ -150,7 +137,7 @@ enum MHD_Result http_join(struct node *n, struct MHD_Connection *c, const struct
     struct applicant a = {.address = argument(c, "address"),
                           .identity = strtoull(identity != NULL ? identity : "0", &end, 16),
                           .has_joined = is_set(c, "joined"),
-                          .replaces = number(replace),
+                          .replaces = http_node_number(replace),
                           .standby = is_set(c, "standby")};
     int rc;
 
@@ -174,10 +161,10 @@ enum MHD_Result http_transfer(struct node *n, struct MHD_Connection *c,
     char text[256] = "";
     int rc = FLO_INVALID;
 
-    if (to != NULL && number(to) == 0) {
+    if (to != NULL && http_node_number(to) == 0) {
         snprintf(text, sizeof text, "say to which node: ?to=NUMBER");
     } else {
-        rc = membership_transfer(n, number(to), text, sizeof text);
+        rc = membership_transfer(n, http_node_number(to), text, sizeof text);
     }
     return outcome(c, s, rc, text);
 }

@@ -60,6 +60,11 @@ static enum MHD_Result reply(struct MHD_Connection *c, unsigned code,
     return http_send(c, code, r);
 }
 
+enum MHD_Result http_reply_text(struct MHD_Connection *c, unsigned code, const char *text)
+{
+    return reply(c, code, type_text, strdup(text), NULL);
+}
+
 enum MHD_Result http_reply_json(struct MHD_Connection *c, unsigned code,
                                 json_t *v, const struct http_header *more)
 {
@@ -364,6 +369,16 @@ static enum MHD_Result post_lame_duck(const struct exchange *x)
     return http_lame_duck(x->node, x->c, x->s);
 }
 
+static enum MHD_Result post_move(const struct exchange *x)
+{
+    return http_program_move(x->node, x->c, x->s);
+}
+
+static enum MHD_Result post_forget(const struct exchange *x)
+{
+    return http_program_forget(x->node, x->c, x->s);
+}
+
 static enum MHD_Result get_backup(struct http_request *req, const char *path, const char *name,
                                   const char *method)
 {
@@ -448,6 +463,8 @@ static const struct route routes[] = {
     {"/_raft/join", "POST", ROLE_ADMIN, post_join, NULL},
     {"/_raft/transfer", "POST", ROLE_ADMIN, post_transfer, NULL},
     {"/_raft/lame-duck", "POST", ROLE_ADMIN, post_lame_duck, NULL},
+    {"/_raft/programs/move", "POST", ROLE_ADMIN, post_move, NULL},
+    {"/_raft/programs/forget", "POST", ROLE_ADMIN, post_forget, NULL},
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
     {"/_raft/revoke", "POST", ROLE_ADMIN, NULL, http_revoke},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
@@ -619,6 +636,9 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
     if (req->node->is_sick && needs_disk(r, req)) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS,
                                 NULL);
+    }
+    if (r->answer == get_ready && asked(&(struct exchange){.c = req->c}, "program")) {
+        return http_program_ready(req);
     }
     return r->serve != NULL ? r->serve(req, path, req->path.name, method)
                             : answer_from_status(r, req->path.rest, req);

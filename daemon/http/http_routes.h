@@ -97,6 +97,9 @@ void http_resolve(struct http_request *req, const char *path, const char *method
 /* May that caller (NULL: a stranger) ask this? Before any of its body is read. */
 enum access http_judge(struct http_request *req, const struct caller *caller, const char *path);
 
+/* The text is copied. */
+enum MHD_Result http_reply_text(struct MHD_Connection *c, unsigned code, const char *text);
+
 /* Takes the reference to v; NULL: out of memory. more may be NULL. */
 enum MHD_Result http_reply_json(struct MHD_Connection *c, unsigned code,
                                 struct json_t *v,
@@ -131,6 +134,9 @@ bool http_wants_websocket(struct MHD_Connection *c);
 const char *http_arguments_problem(struct MHD_Connection *c, const char *pattern, const char *method,
                                    const char **name);
 
+/* The same: a node's number, 1 to 65535; 0 if v is NULL or something else. */
+uint32_t http_node_number(const char *v);
+
 /* http_members.c. word: what follows /_raft/members/ */
 enum MHD_Result http_members_order(struct node *n, struct MHD_Connection *c,
                                    const struct node_status *s,
@@ -140,6 +146,10 @@ enum MHD_Result http_transfer(struct node *n, struct MHD_Connection *c,
 enum MHD_Result http_lame_duck(struct node *n, struct MHD_Connection *c,
                                const struct node_status *s);
 enum MHD_Result http_join(struct node *n, struct MHD_Connection *c, const struct node_status *s);
+/* http_programs.c */
+enum MHD_Result http_program_ready(struct http_request *req);
+enum MHD_Result http_program_move(struct node *n, struct MHD_Connection *c, const struct node_status *s);
+enum MHD_Result http_program_forget(struct node *n, struct MHD_Connection *c, const struct node_status *s);
 /* http_invitation.c */
 enum MHD_Result http_authority(struct http_request *req, const char *path, const char *name, const char *method);
 enum MHD_Result http_invitation(struct http_request *req, const char *path, const char *name, const char *method);

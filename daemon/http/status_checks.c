@@ -11,6 +11,7 @@
 #include "daemon/base/credentials.h"
 #include "daemon/db/db_copies.h"
 #include "daemon/http/status_json.h"
+#include "daemon/http/status_programs.h"
 
 #define RENEW "make and install a new certificate with 'flotilla cert'"
 #define ARCHIVE_LATE_US (60 * SECOND_US)
@@ -337,6 +338,7 @@ void status_each_problem(const struct node_status *s, problem_cb *cb, void *data
         }
         check_room(&c, &s->members[i]);
     }
+    status_each_program_problem(s, cb, data);
 }
 
 static int checks_begin(struct checks *c, enum detail detail)

@@ -17,6 +17,7 @@
 #include "core/error.h"
 #include "daemon/base/events.h"
 #include "daemon/base/samples.h"
+#include "daemon/http/status_programs.h"
 #include "daemon/http/verdict.h"
 
 /* ---- Values -------------------------------------------------------------- */
@@ -332,7 +333,7 @@ static json_t *buckets_json(const struct node_counters *c)
 static json_t *counters_json(const struct node_counters *c)
 {
     return json_pack(
-        "{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:f, s:o, s:o}",
+        "{s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:f, s:o, s:o, s:o}",
         "txn_committed", number(c->txn_committed), "txn_rejected",
         number(c->txn_rejected), "txn_unknown", number(c->txn_unknown),
         "elections", number(c->elections), "leader_changes",
@@ -343,7 +344,7 @@ static json_t *counters_json(const struct node_counters *c)
         number(c->clients_accepted), "protocol_errors",
         number(c->protocol_errors), "commit_seconds_sum",
         c->commit_seconds_sum, "commit_ms_buckets", buckets_json(c),
-        "record_bytes", number(c->record_bytes));
+        "record_bytes", number(c->record_bytes), "late_commits", number(c->late_commits));
 }
 
 /* ---- Documents ----------------------------------------------------------- */
@@ -649,6 +650,7 @@ json_t *status_node_json(const struct node_status *s, const struct site *site)
     set(&v, "files", files_json(s));
     set(&v, "resync", status_resync_json(s));
     set(&v, "counters", counters_json(&s->counters));
+    set(&v, "programs", status_programs_json(s));
     set(&v, "kv", kv_json(&s->kv));
     set(&v, "history", history_json(&s->history));
     set(&v, "archive", archive_json(&s->archive));

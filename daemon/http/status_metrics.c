@@ -299,6 +299,33 @@ static void history_metrics(FILE *f, const struct node_status *s)
     }
 }
 
+static void program_metrics(FILE *f, const struct node_status *s)
+{
+    static const struct
+    {
+        const char *name, *help;
+    } gauges[] = {
+        {"flotilla_program_running", "Whether the program runs on some node."},
+        {"flotilla_program_node", "The node that has the program's lease; 0: none."},
+        {"flotilla_program_standbys", "Nodes that stand by for the program."},
+        {"flotilla_program_failed_standbys", "Nodes that stand by, and on which the program has failed."},
+    };
+
+    counter(f, "flotilla_late_commits_total", s->counters.late_commits,
+            "Commits that this leader refused because their program's lease had ended.");
+    for (size_t k = 0; k < sizeof gauges / sizeof gauges[0]; k++) {
+        head(f, gauges[k].name, "gauge", gauges[k].help);
+        for (unsigned i = 0; i < s->n_programs; i++) {
+            const struct program_status *p = &s->programs[i];
+            const uint64_t values[] = {p->state == PROGRAM_RUNNING, p->node, p->standby.n, p->failed.n};
+
+            if (p->state != PROGRAM_UNKNOWN) {
+                labelled(f, gauges[k].name, "program", p->name, values[k]);
+            }
+        }
+    }
+}
+
 static void drain_metrics(FILE *f, const struct node_status *s)
 {
     const struct buffer_status *b = &s->buffer;
@@ -385,6 +412,7 @@ char *status_metrics_text(const struct node_status *s,
     resync_metrics(f, &s->resync);
     kv_metrics(f, &s->kv);
     history_metrics(f, s);
+    program_metrics(f, s);
     drain_metrics(f, s);
     encryption_metrics(f, &s->encryption);
     process_metrics(f, s, u);

@@ -1,4 +1,4 @@
-/* What the routes of /_db ask of a node that has no database and makes none. For programs that link
+/* What the routes ask of a node that has no database and no program, and makes none. For tests that link
  * daemon/http against doubles of everything else; tests/cluster/test_many.py has the real thing. */
 #ifndef FLOTILLA_TESTS_HTTP_DOUBLES_H
 #define FLOTILLA_TESTS_HTTP_DOUBLES_H
@@ -13,6 +13,7 @@
 #include "daemon/http/relay.h"
 #include "daemon/sql/service.h"
 #include "daemon/members/proposal.h"
+#include "daemon/programs/programs.h"
 
 static struct catalog no_databases;
 
@@ -106,6 +107,34 @@ bool moments_post(struct node *n, struct job *job)
     (void)n;
     (void)job;
     abort();
+}
+
+int programs_status(const struct node *n, struct node_status *s)
+{
+    (void)n;
+    s->n_programs = 0;
+    return FLO_OK;
+}
+
+bool programs_runs_here(const struct node *n, const char *name)
+{
+    (void)n;
+    if (!program_name_valid(name)) {
+        abort();
+    }
+    return false;
+}
+
+int programs_forget(struct node *n, const char *name, wire_str why)
+{
+    why[0] = '\0';
+    return programs_runs_here(n, name) ? FLO_INVALID : FLO_NOTFOUND;
+}
+
+int programs_move(struct node *n, const char *name, uint32_t *to, wire_str why)
+{
+    *to = 0;
+    return programs_forget(n, name, why);
 }
 
 #endif

@@ -1,0 +1,352 @@
+/* flotilla program: list, move and forget the programs that run on one node at a time.
+ *
+ *   1. find the leader, and read its /status
+ *   2. POST /_raft/programs/VERB
+ *   3. read the leader's /status until it shows the outcome
+ *
+ * Only the leader's memory has the order, so each new leader is given it again. A repeated move
+ * names the node that the first leader chose: otherwise the program could move twice. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/leader.h"
+#include "cli/login.h"
+#include "cli/status_programs.h"
+#include "cli/targets.h"
+#include "core/program.h"
+
+#define POLL_MS 100
+#define TIMEOUT_S 60
+#define SETTLE_MS 1000  /* a program that cannot start is also "running" for a moment */
+#define REFUSAL_MS 3000 /* a new leader may refuse until the runners have found it */
+#define GO_ON (-1)      /* instead of an exit code */
+
+static const char usage[] =
+    "usage: flotilla program list\n"
+    "       flotilla program move NAME [--to NUMBER]\n"
+    "       flotilla program forget NAME\n"
+    "                [--dir D | --nodes HOST:PORT,…] [--timeout S]\n"
+    "                [-o table|json]\n"
+    "\n"
+    "Manage the programs of 'flotilla run --singleton' and '--where-leads'.\n"
+    "\n"
+    "  list      where each program runs, and which nodes stand by\n"
+    "  move      stop a program and start it on a node that stands by. Waits until\n"
+    "            it has run there for a second\n"
+    "  forget    remove a program from the list, once its runners have been stopped\n"
+    "\n"
+    "  --to NUMBER      move: to that node (default: the leader chooses)\n"
+    "  --timeout S      seconds to wait (default 60 plus the program's grace;\n"
+    "                   list: 5)\n"
+    "  -o, --output F   table (default) or json\n"
+    "\n"
+    "Exit code 0 when done, 1 if refused or failed, 3 if no node answers, 4 if\n"
+    "the outcome is unknown: then look at 'flotilla program list'.\n";
+
+struct order
+{
+    const struct args *args;
+    const char *verb, *name;
+    unsigned to; /* 0: not chosen yet, or the order is no move */
+    int (*judge)(struct order *o);
+
+    /* The last look at the leader. */
+    char *http;
+    json_t *status;
+    json_t *program; /* borrowed from status; NULL: it is not listed */
+
+    /* When the order was last accepted. */
+    long long term; /* 0: never */
+    long long lease;
+    uint64_t refused_since_ms; /* 0: it has not been refused since */
+
+    /* What a move has seen. */
+    bool failure_is_old; /* the target's mark "failed" dates from before the order */
+    long long running_lease;
+    uint64_t running_since_ms;
+};
+
+static int complain_of_release(const char *http)
+{
+    complain("%s runs an older release, which does not keep track of programs: upgrade all nodes", http);
+    return CLI_REFUSED;
+}
+
+/* ---- Listing --------------------------------------------------------------------------------- */
+
+static int show_list(const struct targets *t, const struct fetch *f, bool json)
+{
+    json_t *programs = programs_among(f, t->n);
+
+    if (programs == NULL) {
+        for (unsigned i = 0; i < t->n; i++) {
+            if (f[i].code == 200) {
+                return complain_of_release(f[i].base);
+            }
+        }
+        return targets_complain(t, f) == 0 ? CLI_UNREACHABLE : CLI_REFUSED;
+    }
+    if (json) {
+        print_json(must(json_pack("{s:O}", "programs", programs)));
+    } else {
+        programs_show_table(programs);
+    }
+    return CLI_OK;
+}
+
+static int list(const struct args *a)
+{
+    struct fetch f[MEMBERS_MAX];
+    struct targets t;
+    int rc = targets_obey_timeout(a, "program");
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    login_only_monitors();
+    rc = targets_find(&t, a);
+    if (rc == CLI_OK) {
+        targets_ask(&t, "/status", f);
+        rc = show_list(&t, f, a->json);
+        targets_forget(&t, f);
+    }
+    targets_close(&t);
+    return rc;
+}
+
+/* ---- Talking to the leader ------------------------------------------------------------------- */
+
+/* Searching for the leader asks all nodes, and waits for those that hang. So the last leader is
+ * asked for as long as it leads. */
+static int look(struct order *o)
+{
+    json_t *sync = NULL;
+    int rc = CLI_OK;
+
+    if (!json_flag(o->status, "is_leader")) {
+        free(o->http);
+        o->http = NULL;
+        rc = leader_find(o->args, &o->http, &sync);
+        json_decref(sync);
+    }
+    json_decref(o->status);
+    o->status = NULL;
+    if (rc == CLI_OK) {
+        rc = get_document(o->http, "/status", &o->status);
+    }
+    o->program = programs_find(json_at(o->status, "programs"), o->name);
+    return rc;
+}
+
+static bool target_has_failed(const struct order *o)
+{
+    json_t *failed = json_at(o->program, "failed");
+
+    for (size_t i = 0; i < json_array_size(failed); i++) {
+        if (json_integer_value(json_array_get(failed, i)) == o->to) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int judge_refusal(struct order *o, const struct fetch *f)
+{
+    const char *code = json_text(f->json, "error.code", "");
+
+    if (strcmp(code, "not_leader") == 0 || strcmp(code, "change_running") == 0) {
+        return GO_ON;
+    }
+    if (f->code == 0 && (f->unsent || o->to != 0 || o->term != 0)) {
+        return GO_ON;
+    }
+    if (f->code == 0) {
+        complain("%s: %s; the order may have arrived: see '%s program list'", f->base, f->error, cli_program);
+        return CLI_TIMEOUT;
+    }
+    if (o->refused_since_ms == 0) {
+        o->refused_since_ms = now_ms();
+    }
+    return o->term != 0 && now_ms() - o->refused_since_ms < REFUSAL_MS ? GO_ON : leader_judge(f);
+}
+
+static int give(struct order *o)
+{
+    char *path = o->to != 0 ? format("/_raft/programs/%s?name=%s&to=%u", o->verb, o->name, o->to)
+                            : format("/_raft/programs/%s?name=%s", o->verb, o->name);
+    struct fetch f;
+    int rc = GO_ON;
+
+    fetch_init(&f, o->http, path);
+    f.post = true;
+    fetch_all(&f, 1);
+    if (f.code == 202) {
+        o->to = (unsigned)json_number(f.json, "to", 0);
+        if (o->term == 0 && o->to != 0 && o->to != json_number(o->program, "node", 0)) {
+            say(stderr, "moving %s to node %u\n", o->name, o->to);
+            o->failure_is_old = target_has_failed(o);
+        }
+        o->term = json_number(o->status, "term", 0);
+        o->lease = json_number(o->program, "lease", 0);
+        o->refused_since_ms = 0;
+    } else {
+        rc = judge_refusal(o, &f);
+    }
+    fetch_close(&f);
+    free(path);
+    return rc;
+}
+
+/* ---- Outcomes -------------------------------------------------------------------------------- */
+
+static const char *summary(const struct order *o)
+{
+    return json_text(o->program, "summary", "is not listed");
+}
+
+/* True once the program has run for SETTLE_MS under one lease, on whichever node. */
+static bool has_settled(struct order *o)
+{
+    bool runs = strcmp(json_text(o->program, "state", ""), "running") == 0;
+    long long lease = runs ? json_number(o->program, "lease", 0) : 0;
+
+    if (lease != o->running_lease) {
+        o->running_lease = lease;
+        o->running_since_ms = now_ms();
+    }
+    return runs && now_ms() - o->running_since_ms >= SETTLE_MS;
+}
+
+static int complain_of_move(const struct order *o)
+{
+    complain("%s %s node %u: read the output of 'flotilla run' there. Now it %s", o->name,
+             target_has_failed(o) ? "failed on" : "did not end up on", o->to, summary(o));
+    return CLI_REFUSED;
+}
+
+static int judge_move(struct order *o)
+{
+    long long node = json_number(o->program, "node", 0);
+    bool is_settled = has_settled(o);
+    bool has_successor = json_array_size(json_at(o->program, "standby")) >
+                         json_array_size(json_at(o->program, "failed"));
+
+    if (node == o->to) {
+        o->failure_is_old = false;
+        if (is_settled && o->args->json) {
+            print_json(json_incref(o->program));
+        } else if (is_settled) {
+            say(stdout, "%s runs on node %u\n", o->name, o->to);
+        }
+        return is_settled ? CLI_OK : GO_ON;
+    }
+    /* Repeating the order would now stop the program again, for nothing. Wait to see where it goes. */
+    if (target_has_failed(o) && !o->failure_is_old) {
+        return node != 0 || !has_successor ? complain_of_move(o) : GO_ON;
+    }
+    if (json_number(o->status, "term", 0) != o->term || o->program == NULL) {
+        return give(o);
+    }
+    if (!is_settled) {
+        return GO_ON;
+    }
+    /* If the program was never stopped, the leader has dropped the order, and its answer says why. */
+    return o->running_lease == o->lease ? give(o) : complain_of_move(o);
+}
+
+static int judge_forget(struct order *o)
+{
+    if (o->program != NULL) {
+        return give(o);
+    }
+    if (o->args->json) {
+        print_json(must(json_pack("{s:s, s:s}", "status", "forgotten", "name", o->name)));
+    } else {
+        say(stdout, "%s is no longer listed\n", o->name);
+    }
+    return CLI_OK;
+}
+
+static int carry_out(struct order *o, unsigned timeout_s)
+{
+    int rc = look(o);
+    uint64_t deadline = now_ms() + 1000ULL * timeout_s;
+
+    if (rc != CLI_OK) {
+        return rc;
+    }
+    if (o->args->timeout == NULL) {
+        deadline += (uint64_t)json_number(o->program, "grace_ms", 0);
+    }
+    for (;;) {
+        if (json_flag(o->status, "is_leader")) {
+            if (json_at(o->status, "programs") == NULL) {
+                return complain_of_release(o->http);
+            }
+            rc = o->term == 0 ? give(o) : o->judge(o);
+            if (rc != GO_ON) {
+                return rc;
+            }
+        }
+        if (now_ms() >= deadline) {
+            complain("timed out, and the order may still take effect: %s %s; see '%s program list'", o->name,
+                     o->status != NULL ? summary(o) : "cannot be seen without a leader", cli_program);
+            return CLI_TIMEOUT;
+        }
+        sleep_ms(POLL_MS);
+        cli_quiet = true; /* an election is no failure */
+        look(o);
+        cli_quiet = false;
+    }
+}
+
+/* ---- The command line ------------------------------------------------------------------------ */
+
+static int order(const struct args *a, const char *verb, int (*judge)(struct order *o))
+{
+    struct order o = {.args = a, .verb = verb, .name = a->words[0], .judge = judge};
+    unsigned timeout_s = TIMEOUT_S;
+    int rc;
+
+    if (!program_name_valid(o.name)) {
+        complain("program: a name has " PROGRAM_NAME_RULE);
+        return CLI_USAGE;
+    }
+    if (a->to != NULL && !parse_number(a->to, 1, 65535, &o.to)) {
+        complain("program: --to takes a node's number");
+        return CLI_USAGE;
+    }
+    rc = args_timeout(a, "program", &timeout_s);
+    if (rc == CLI_OK) {
+        rc = carry_out(&o, timeout_s);
+    }
+    json_decref(o.status);
+    free(o.http);
+    return rc;
+}
+
+int cmd_program(int argc, char **argv)
+{
+    const uint64_t common = ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT;
+    const char *verb = argc > 1 ? argv[1] : "";
+    struct args a;
+    int rc;
+
+    if (strcmp(verb, "list") == 0) {
+        rc = args_parse(&a, argc - 1, argv + 1, common, "program", usage);
+        return rc != GO_ON ? rc : list(&a);
+    }
+    if (strcmp(verb, "move") == 0) {
+        rc = args_parse(&a, argc - 1, argv + 1, common | ARG_ONE_WORD | ARG_TO, "program", usage);
+        return rc != GO_ON ? rc : order(&a, verb, judge_move);
+    }
+    if (strcmp(verb, "forget") == 0) {
+        rc = args_parse(&a, argc - 1, argv + 1, common | ARG_ONE_WORD, "program", usage);
+        return rc != GO_ON ? rc : order(&a, verb, judge_forget);
+    }
+    if (strcmp(verb, "--help") == 0 || strcmp(verb, "-h") == 0) {
+        return args_parse(&a, argc, argv, common, "program", usage);
+    }
+    complain("program: say list, move or forget; see '%s program --help'", cli_program);
+    return CLI_USAGE;
+}
