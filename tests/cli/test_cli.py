@@ -19,7 +19,7 @@ import suite  # fixture.py has put its folder on the path
 
 COMMANDS = ["cluster", "cluster start", "cluster stop", "cluster status", "cluster sync-status",
             "cluster resync", "status", "sync-status", "resync", "verify", "watch", "member",
-            "transfer", "drain", "drop", "backup", "import", "restore", "token"]
+            "transfer", "drain", "drop", "backup", "import", "restore", "token", "program"]
 
 # What these commands need beside the options that all of them take.
 ABOUT_A_CLUSTER = [["status"], ["sync-status"], ["resync", "--node", "2"], ["verify"],

@@ -60,6 +60,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_golden.py \
     tests/cluster/test_moments.py \
     tests/cluster/test_rewind.py \
+    tests/cluster/test_program_status.py \
     tests/cluster/test_verdict.py \
     tests/cluster/test_hrana.py \
     tests/cluster/test_integrity.py \

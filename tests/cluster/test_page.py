@@ -3,6 +3,7 @@
 import http.server
 import json
 import signal
+import subprocess
 import threading
 import unittest
 import urllib.error
@@ -93,6 +94,7 @@ def put_html(path, d):
         d["cluster"] = d["version"] = d["writes"]["why"] = HTML
         for m in d["members"]:
             m["http"] = m["role"] = m["version"] = HTML
+        d["programs"] = [{"name": HTML, "state": HTML, "standby": [HTML], "failed": [HTML]}]
         d["problems"] = [{"check": HTML, "why": HTML, "remedy": HTML, "serious": True,
                           "commands": [{"label": HTML, "command": HTML}]}]
     elif path.startswith("/databases"):
@@ -141,6 +143,29 @@ class PageTest(harness.ClusterTest):
         client.sql("CREATE TABLE IF NOT EXISTS t(x)")
         for i in range(rows):
             client.sql("INSERT INTO t VALUES (?)", i)
+
+
+@suite.extra
+class TestPrograms(PageTest):
+    def test_a_program_runs_and_then_runs_nowhere(self):
+        name = "wiki" * 15
+        self.browser.open(url_of(self.cluster[1]), width=360)
+        self.wait_text("#headline", "Writes work")
+        self.assertNotIn("Programs", self.browser.text("body"))
+        runners = []
+        for node, standby in (2, "no node"), (3, "node 3"):
+            runners.append(subprocess.Popen(
+                [harness.CLI, "run", "--singleton", name, "--dir", self.cluster[node].dir, "--", "sleep", "1000"],
+                env=harness.child_environment()))
+            harness.started_processes.append(runners[-1])
+            self.wait_text("#programs", name, "✓ running on node 2", standby)
+        for runner in reversed(runners):
+            runner.terminate()
+            runner.wait(30 * harness.SLOWNESS)
+        self.wait_text("#programs", "✕ runs nowhere")
+        self.wait_text("#wrong", "no node has a runner", f"flotilla program forget {name}")
+        self.assertEqual(self.browser.run("document.title[0]"), "!")
+        self.assertLessEqual(self.browser.run(WIDTH), 360)
 
 
 @suite.extra

@@ -44,6 +44,8 @@ def add_trouble(document):
     if isinstance(document, dict) and isinstance(document.get("databases"), list):
         document["files"] = [{"name": "x.db.kept", "state": "set aside"}]
         document["errors"] = ["an error"]
+        document["programs"] = [{"name": "wiki", "state": "nowhere", "summary": "runs nowhere",
+                                 "problem": True, "remedy": "start it"}]
         for database in document["databases"]:
             database.update(TROUBLE)
     return document
@@ -106,6 +108,7 @@ class TestNodesThatForge(harness.ClusterTest):
         yield "watch", "--count", "2", "--interval", "0.1"
         yield "watch", "--count", "2", "--interval", "0.1", "-o", "json"
         yield "member", "list"
+        yield "program", "list"
         yield "sql", self.database, "SELECT 'x'"
         yield "sql", self.database, "-o", "json", "SELECT 'x'"
         yield "resync", "--target", "2", "--timeout", "3"

@@ -80,6 +80,7 @@ UNIT_TESTS = \
     tests/unit/test_touched \
     tests/unit/test_transport \
     tests/unit/test_trust \
+    tests/unit/test_status_programs \
     tests/unit/test_user \
     tests/unit/test_verdict \
     tests/unit/test_wal \

@@ -37,7 +37,7 @@ static void add(void *data, const char *label, const char *command)
 static const char *commands(enum fix_kind kind, const struct member_status *m)
 {
     found[0] = '\0';
-    assert_int_equal(commands_each(&s, &site, &(struct fix){kind, m, &db, 77}, add, NULL), FLO_OK);
+    assert_int_equal(commands_each(&s, &site, &(struct fix){kind, m, &db, .pid = 77}, add, NULL), FLO_OK);
     return found;
 }
 

@@ -496,6 +496,29 @@ static void test_json(void **state)
     snapshot_close(&b);
 }
 
+static void set_program(struct snapshot *s, unsigned i, int lease, const char *summary)
+{
+    set(s, i, "programs",
+        json_pack("[{s:s, s:s, s:i, s:s}]", "name", "wiki", "state", "running", "lease", lease, "summary", summary));
+}
+
+/* A move is an event, in the words of the newest leader. Node 1 has not noticed that it is deposed. */
+static void test_programs(void **state)
+{
+    struct snapshot a = moment(0), b = moment(1);
+    char *screen;
+
+    (void)state;
+    set_program(&a, 1, 1, "runs on node 1");
+    set_program(&b, 1, 1, "runs on node 1");
+    set_program(&b, 2, 2, "runs on node 3");
+    set(&b, 2, "term", json_integer(8));
+    screen = watch_screen(&a, &b, &(struct watch_log){0}, 200, 50, false);
+    assert_non_null(strstr(screen, "\nProgram wiki runs on node 3\n"));
+    assert_non_null(strstr(events(&a, &b), "program wiki runs on node 3"));
+    free(screen);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -511,6 +534,7 @@ int main(void)
         cmocka_unit_test(test_screen_fits),
         cmocka_unit_test(test_line),
         cmocka_unit_test(test_json),
+        cmocka_unit_test(test_programs),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
