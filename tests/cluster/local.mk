@@ -13,6 +13,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_import.py \
     tests/cluster/test_run.py \
     tests/cluster/test_run_faults.py \
+    tests/cluster/test_singleton.py \
     tests/cluster/test_file_ops.py \
     tests/cluster/test_membership.py \
     tests/cluster/test_promises.py \

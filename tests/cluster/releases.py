@@ -15,7 +15,8 @@ cd "$folder"
 ./autogen.sh
 ./configure CFLAGS=-O0 --disable-dependency-tracking
 make -j2 daemon/flotillad ext/flotilla.so cli/flotilla
-[ ! -d archive ] || make -j2 archive/flotilla-archiver"""
+[ ! -d archive ] || make -j2 archive/flotilla-archiver
+[ ! -d runner ] || make -j2 runner/flotilla-run.so"""
 
 
 def has_history(commit):

@@ -9,6 +9,7 @@ import unittest
 from unittest import mock
 
 import harness
+from leases import INSERT, Runners
 from releases import FIRST, SECOND, THIRD, released
 from rollout import Rollout
 from test_any_name import CANTOPEN, NAMES, Files, make_plain
@@ -118,6 +119,43 @@ class TestFromTheSecond(ReleasedTest):
 
 class TestFromTheThird(TestFromTheSecond):
     commit = THIRD
+
+
+class TestRunnersOfTheThird(Runners, ReleasedTest):
+    commit = THIRD
+    env = harness.PATIENT
+
+    def test_where_leads_moves_between_old_and_new_runners_and_daemons(self):
+        """A singleton starts once all daemons are new."""
+        def move_to(node):
+            self.cluster.make_lead(node)
+            started, p = self.running(ignores=False)
+            self.assertIs(started, node)
+            p.do(INSERT)
+            for last in instances[-1:]:
+                self.assertTrue(harness.has_ended(last.program))
+                last.send(".pid")
+            instances.append(p)
+
+        first, (old, third) = self.cluster.leader(), self.cluster.followers()
+        options, instances, self.runs = ["--where-leads", "--grace=1"], [], {}
+        self.make_table()
+        self.start_runner(old, [], before=[released(THIRD) / "cli" / "flotilla", "run", *options, "--dir", old.dir, "--"])
+        for node in first, third:
+            self.start_runner(node, options)
+        singleton = self.start(options=["--singleton=new", "--dir", third.dir])
+        move_to(first)
+        harness.wait_for("the reason", lambda: "older release" in singleton.stderr())
+        for node in old, third:
+            self.change(node, harness.DAEMON)
+        move_to(third)
+        self.assertNotIn("starting", singleton.stderr())
+        self.change(first, harness.DAEMON)
+        singleton.pid()
+        move_to(old)
+        harness.wait_for("status to miss no program", lambda: self.cluster.cli("status").returncode == 0)
+        move_to(first)
+        self.assertRegex(first.log(), r"program_lease_granted.*program-static@leader")
 
 
 class TestScriptsOnTheSecond(ReleasedTest):

@@ -271,7 +271,8 @@ class TestProcesses(RunTest):
         for arguments, code in ((["sh", "-c", "exit 7"], 7), (["sh", "-c", "kill -ABRT $$"], -6),
                                 (["no-such-program"], 127), (["/dev/null"], 126), ([], 2)):
             self.assertEqual(self.cluster.cli("run", "--", *arguments).returncode, code, arguments)
-        for options in ["--how=fuse"], ["--grace", "3"], ["--where-leads", "--grace=0"], ["--x"]:
+        for options in (["--how=fuse"], ["--grace", "3"], ["--where-leads", "--grace=0"], ["--x"], ["--singleton"],
+                        ["--singleton=a b"], ["--singleton=a@leader"], ["--singleton=a", "--where-leads"]):
             self.assertEqual(self.cluster.cli("run", *options, "--", "true").returncode, 2, options)
 
     def test_signals_go_through(self):

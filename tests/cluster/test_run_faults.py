@@ -1,7 +1,6 @@
 #!/usr/bin/python3
 """`flotilla run` when nodes are cut off, hang or die: a COMMIT that may have succeeded is never
 reported as failed, and with --where-leads a program never runs twice (doc/programs.md)."""
-import ctypes
 import os
 import signal
 import time
@@ -11,13 +10,13 @@ import faultproxy
 import harness
 import suite
 from harness import ClientDied, SqlError, Timed, has_ended, wait_for
-from running import SHARED, STATIC, Programs
+from leases import INSERT, Runners, freeze, stop_clock
+from running import SHARED, STATIC
 
-INSERT = "INSERT INTO t VALUES (1)"
 TIMEOUT_S = 1
 
 
-class FaultTest(Programs, faultproxy.PartitionTest):
+class FaultTest(Runners, faultproxy.PartitionTest):
     env = harness.PATIENT
 
     def cut_off(self, node):
@@ -140,26 +139,10 @@ class TestHeld(FaultTest):
 
 
 class TestWhereLeads(FaultTest):
-    """Each instance ignores SIGTERM, unless a test says otherwise."""
-
     def start_all(self, kind=STATIC, table=True):
         if table:
             self.make_table()
-        self.runs = {n: self.start(kind, ["--where-leads", "--dir", n.dir, "--grace", "1"])
-                     for n in self.cluster}
-        for p in self.runs.values():
-            p.send(".pid")
-
-    def running(self, ignores=True):
-        """The node whose instance answers next, and that. At this moment the last one is gone."""
-        node = wait_for("an instance to start",
-                        lambda: next((n for n, p in self.runs.items() if p.has_answer(0)), None), 20)
-        p = self.runs[node]
-        p.program = int(p.receive()[0])
-        p.open(node.db(self.database))
-        if ignores:
-            p.do(f".ignore {signal.SIGTERM:d}")
-        return node, p
+        self.start_runners(["--where-leads", "--grace", "1"], kind)
 
     def test_it_moves_with_the_lead_and_is_asked_to_end_first(self):
         self.start_all()
@@ -187,9 +170,7 @@ class TestWhereLeads(FaultTest):
     def test_a_dead_machines_program_runs_elsewhere_soon(self):
         """How long the election takes is test_failover.py's to judge."""
         self.make_table()
-        self.runs = {n: self.start(STATIC, ["--where-leads", "--dir", n.dir]) for n in self.cluster}
-        for p in self.runs.values():
-            p.send(".pid")
+        self.start_runners(["--where-leads"])
         node, p = self.running()
         p.send(f".repeat 1 0.5 {INSERT}")
         rows = p.repeated()[0][0]
@@ -228,32 +209,29 @@ class TestWhereLeads(FaultTest):
             self.cluster.wait_healthy()
 
     def test_what_it_writes_after_its_time_is_refused(self):
-        """The whole machine stood still, and the program is the first to go on."""
-        for kind in STATIC, SHARED:
-            self.start_all(kind, table=kind is STATIC)
+        """The whole machine stood still, and the program is the first to go on. The permit refuses it, or
+        the leader if the clock stood still, too."""
+        for kind, has_clock in (STATIC, True), (SHARED, True), (STATIC, False):
+            self.start_all(kind, table=kind is STATIC and has_clock)
             node, p = self.running()
             p.do(f"{INSERT}; DELETE FROM t")
-            release = self.freeze(p.process.pid)
+            thaws = [freeze(p.process.pid), freeze(p.supervisor())] if has_clock else [stop_clock(p)]
             self.cluster.make_lead(self.others(node)[0])
             self.running()
             for sql in INSERT, f"BEGIN; {INSERT}; COMMIT":
                 with self.assertRaises(SqlError) as caught:
                     p.do(sql)
-                self.assertRegex(str(caught.exception), "no longer leads|readonly")
-            release()
+                self.assertRegex(str(caught.exception), "lease has ended|readonly")
+            for thaw in reversed(thaws):
+                thaw()
             wait_for("it to be killed", lambda p=p: has_ended(p.program))
             self.cluster.assert_same_bytes(self, self.database)
             self.wait_rows(node, 0)
-            for run in self.runs.values():
-                run.close()
+            self.close_runners()
 
-    def freeze(self, pid):
-        """No SIGCONT wakes a process that is traced and stopped."""
-        ptrace = ctypes.CDLL(None).ptrace
-        attach, detach = 16, 17
-        self.assertEqual(ptrace(attach, pid, None, None), 0)
-        os.waitpid(pid, 0)
-        return lambda: ptrace(detach, pid, None, None)
+    def test_the_same_command_may_be_started_twice(self):
+        runs = [self.start(STATIC, ["--where-leads", "--grace=1", "--dir", self.cluster.leader().dir]) for _ in "ab"]
+        self.assertEqual(len({p.pid() for p in runs}), 2)
 
     def test_a_commit_that_was_cut_off_does_not_arrive_later(self):
         self.start_all()

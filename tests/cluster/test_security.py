@@ -581,6 +581,22 @@ class TestUsers(SecureTest):
         client.open(self.cluster[node].db(database), timeout=20)
         return client
 
+    def test_a_members_singleton_keeps_its_lease_without_the_daemon(self):
+        """It may not read guest.key."""
+        node, base = self.cluster.followers()[0], public_directory()
+        for file in "cli/flotilla", "ext/flotilla.so", "runner/flotilla-run.so":
+            (base / file).parent.mkdir(mode=0o755)
+            shutil.copy(harness.BUILD / file, base / file)
+        run = subprocess.Popen([base / "cli/flotilla", "run", "--singleton=members", "--dir", node.dir, "--", "sh",
+                                "-c", "echo; sleep 4"], stdout=subprocess.PIPE, cwd="/", **USERS["member"])
+        self.addCleanup(run.kill)
+        wait_for("it to run", lambda: node.http("/readyz?program=members")[0] == 200)
+        node.kill()
+        self.assertEqual((run.communicate(timeout=20)[0], run.returncode), (b"\n", 0))
+        self.revive()
+        wait_for("it to be forgotten", lambda: self.cluster.cli("program", "forget", "members", "--dir",
+                                                                self.cluster.leader().dir).returncode == 0)
+
     def allowed(self, method, path, sql=None):
         """The users whom HTTP does not refuse."""
         def status(who):
