@@ -364,7 +364,7 @@ static int propose_records(struct leader *l, struct db *db, const struct offer *
         if (again) {
             give_up(l, db);
         }
-        return rc;
+        return rc == FLO_LOST && is_guest(o->from) ? FLO_IDENTITY : rc; /* after FLO_LOST, a guest tries again */
     }
     rc = o->first.fragment == 0 ? begin(db, o) : FLO_OK;
     if (rc != FLO_OK) {
