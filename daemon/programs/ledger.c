@@ -149,29 +149,32 @@ static bool is_candidate(const struct ledger_runner *r, const char *name, uint32
 }
 
 /* Among equals, the last holder's node has the program's other files. */
-static bool is_better(const struct runner_report *a, const struct runner_report *b, const struct ledger_lease *e)
+static bool is_better(const struct ledger_runner *a, const struct ledger_runner *b, const struct ledger_lease *e)
 {
-    if ((a->node == e->move_to) != (b->node == e->move_to)) {
-        return a->node == e->move_to;
+    if ((a->said.node == e->move_to) != (b->said.node == e->move_to)) {
+        return a->said.node == e->move_to;
     }
-    if (a->host != b->host) {
-        return a->host < b->host;
+    if (a->is_deaf != b->is_deaf) {
+        return b->is_deaf;
     }
-    if (a->failures != b->failures) {
-        return a->failures < b->failures;
+    if (a->said.host != b->said.host) {
+        return a->said.host < b->said.host;
     }
-    return a->node == e->is.node && b->node != e->is.node;
+    if (a->said.failures != b->said.failures) {
+        return a->said.failures < b->said.failures;
+    }
+    return a->said.node == e->is.node && b->said.node != e->is.node;
 }
 
 /* While the lease is held, only other nodes count. NULL: there is none. */
-static const struct runner_report *best_candidate(const struct ledger *l, const struct ledger_lease *e, uint64_t now)
+static const struct ledger_runner *best_candidate(const struct ledger *l, const struct ledger_lease *e, uint64_t now)
 {
-    const struct runner_report *best = NULL;
+    const struct ledger_runner *best = NULL;
 
     for (const struct ledger_runner *r = l->runners; r < l->runners + l->n_runners; r++) {
         if (is_candidate(r, e->is.name, e->move_to, now) && (e->is.runner == 0 || r->said.node != e->is.node) &&
-            (best == NULL || is_better(&r->said, best, e))) {
-            best = &r->said;
+            (best == NULL || is_better(r, best, e))) {
+            best = r;
         }
     }
     return best;
@@ -187,6 +190,18 @@ static bool is_hindered(const struct ledger_runner *holder, uint64_t now)
 
 /* ---- Answers ------------------------------------------------------------------------------- */
 
+/* Over a slow or one-way link, a runner's reports may arrive while it gets no answer in time. Such reports
+ * must not renew the lease for ever. */
+static bool misses_answers(struct ledger_lease *e, const struct runner_report *holder, uint64_t now)
+{
+    if (runner_has_lease(holder->state) || e->is_given_back) {
+        e->offered_at = 0;
+    } else if (e->offered_at == 0) {
+        e->offered_at = now;
+    }
+    return e->offered_at != 0 && now - e->offered_at >= HOLDER_UNAWARE_MS;
+}
+
 static struct runner_answer renew(struct ledger *l, struct ledger_lease *e, const struct ledger_runner *r,
                                   uint64_t now)
 {
@@ -195,9 +210,9 @@ static struct runner_answer renew(struct ledger *l, struct ledger_lease *e, cons
     if (program_follows_leader(e->is.name)) {
         e->move_to = e->is.node != l->leader ? l->leader : 0;
     } else if (e->move_to == 0 && is_hindered(r, now)) {
-        const struct runner_report *next = best_candidate(l, e, now);
+        const struct ledger_runner *next = best_candidate(l, e, now);
 
-        e->move_to = next != NULL && next->host == HOST_WELL && next->failures == 0 ? next->node : 0;
+        e->move_to = next != NULL && next->said.host == HOST_WELL && next->said.failures == 0 ? next->said.node : 0;
     }
     return (struct runner_answer){e->move_to != 0 ? ORDER_STOP : ORDER_RUN, e->is.number, e->move_to};
 }
@@ -215,7 +230,7 @@ static bool is_leaders_turn(const struct ledger *l, const struct ledger_runner *
 /* e: the program's ended lease, or NULL. */
 static bool is_next(const struct ledger *l, const struct ledger_lease *e, const struct ledger_runner *r, uint64_t now)
 {
-    const struct runner_report *best;
+    const struct ledger_runner *best;
 
     if (!is_candidate(r, r->said.name, e != NULL ? e->move_to : 0, now)) {
         return false;
@@ -224,14 +239,14 @@ static bool is_next(const struct ledger *l, const struct ledger_lease *e, const 
         return is_leaders_turn(l, r, now);
     }
     best = e != NULL ? best_candidate(l, e, now) : NULL;
-    return best == NULL || !is_better(best, &r->said, e);
+    return best == NULL || !is_better(best, r, e);
 }
 
 int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, struct runner_answer *answer)
 {
     struct ledger_lease *e = find_lease(l, r->name, r->runner);
     int rc = note_report(l, r, now);
-    const struct ledger_runner *runner = l->runners + place_of(l, r->runner);
+    struct ledger_runner *runner = l->runners + place_of(l, r->runner);
 
     assert(r->runner != 0 && r->node != 0);
     if (rc != FLO_OK) {
@@ -243,7 +258,8 @@ int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, s
             e->is_given_back = true;
         }
         end_if_over(l, e, now);
-        if (!is_over(e, now)) {
+        runner->is_deaf = misses_answers(e, r, now);
+        if (!is_over(e, now) && !runner->is_deaf) {
             *answer = renew(l, e, runner, now);
         }
     } else if (e != NULL && e->is.runner != 0) {
@@ -305,7 +321,7 @@ void ledger_tick(struct ledger *l, uint64_t now)
 int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now)
 {
     struct ledger_lease *e = find_lease(l, name, 0), moved;
-    const struct runner_report *next;
+    const struct ledger_runner *next;
 
     if (e == NULL) {
         return FLO_NOTFOUND;
@@ -317,10 +333,10 @@ int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now)
     moved = *e;
     moved.move_to = *to;
     next = best_candidate(l, &moved, now);
-    if (next == NULL || (*to != 0 && next->node != *to) || next->host != HOST_WELL) {
+    if (next == NULL || (*to != 0 && next->said.node != *to) || next->said.host != HOST_WELL) {
         return FLO_INVALID;
     }
-    *to = e->move_to = next->node;
+    *to = e->move_to = next->said.node;
     return FLO_OK;
 }
 

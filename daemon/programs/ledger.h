@@ -29,6 +29,8 @@
 #define HOLDER_SICK_MS 10000
 #define HOLDER_UNSERVED_MS 60000 /* drained or without a daemon: more than any restart should take */
 
+#define HOLDER_UNAWARE_MS 1500 /* for a new holder to report that it has the lease */
+
 struct runner_report
 {
     char name[PROGRAM_NAME_MAX + 1];
@@ -52,6 +54,7 @@ struct ledger_runner
 {
     struct runner_report said;
     bool is_heard; /* in this term, rather than copied from an earlier leader */
+    bool is_deaf;  /* it never learned of its last lease */
     uint64_t first_heard_at, heard_at, state_since, host_since;
 };
 
@@ -60,6 +63,7 @@ struct ledger_lease
     struct program_lease is;
     /* The rest is the leader's. */
     uint64_t renewed_at;
+    uint64_t offered_at; /* the first answer to a holder that still stands by; else 0 */
     bool is_inherited; /* only an earlier leader has renewed it */
     bool is_given_back;
     uint32_t move_to; /* 0: no move is under way */
