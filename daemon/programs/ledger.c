@@ -188,6 +188,13 @@ static bool is_hindered(const struct ledger_runner *holder, uint64_t now)
            (host != HOST_WELL && now - holder->host_since >= (host == HOST_SICK ? HOLDER_SICK_MS : HOLDER_UNSERVED_MS));
 }
 
+/* Only a long run clears a runner's failures. So they do not count against a holder that cannot start. */
+static bool can_relieve(const struct ledger_runner *next, const struct ledger_runner *holder)
+{
+    return next->said.host == HOST_WELL &&
+           (holder->said.state == RUNNER_STARTS || (next->said.failures == 0 && !next->is_deaf));
+}
+
 /* ---- Answers ------------------------------------------------------------------------------- */
 
 /* Over a slow or one-way link, a runner's reports may arrive while it gets no answer in time. Such reports
@@ -212,7 +219,7 @@ static struct runner_answer renew(struct ledger *l, struct ledger_lease *e, cons
     } else if (e->move_to == 0 && is_hindered(r, now)) {
         const struct ledger_runner *next = best_candidate(l, e, now);
 
-        e->move_to = next != NULL && next->said.host == HOST_WELL && next->said.failures == 0 ? next->said.node : 0;
+        e->move_to = next != NULL && can_relieve(next, r) ? next->said.node : 0;
     }
     return (struct runner_answer){e->move_to != 0 ? ORDER_STOP : ORDER_RUN, e->is.number, e->move_to};
 }
