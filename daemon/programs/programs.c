@@ -103,11 +103,25 @@ static void submit_change(struct node *n)
     buf_close(&record);
 }
 
+/* After changes of the voters, today's majority may share no node with the one that last confirmed a lease.
+ * So its word counts only back to the latest change. */
+static void watch_configuration(struct node *n)
+{
+    raft_index pending = n->raft.configuration_uncommitted_index;
+    raft_index latest = pending != 0 ? pending : n->raft.configuration_committed_index;
+
+    if (n->programs->configuration != latest) {
+        n->programs->configuration = latest;
+        n->programs->configured_at = node_now_ms();
+    }
+}
+
 /* True if this node leads, in which case the ledger is brought up to its term. */
 static bool take_lead(struct node *n)
 {
     struct programs *p = n->programs;
 
+    watch_configuration(n);
     if (n->closing || !n->view.ready || n->view.id != n->settings.id || raft_state(&n->raft) != RAFT_LEADER ||
         raft_current_term(&n->raft) != n->view.term) {
         return false;
@@ -118,7 +132,9 @@ static bool take_lead(struct node *n)
         ledger_lead(&p->ledger, n->settings.id, p->led_since);
     }
     if (n->confirmation->majority_term == p->term) {
-        ledger_inherit(&p->ledger, n->confirmation->majority_at);
+        uint64_t at = n->confirmation->majority_at;
+
+        ledger_inherit(&p->ledger, at > p->configured_at ? at : p->configured_at);
     }
     return true;
 }

@@ -26,6 +26,7 @@ struct programs
 {
     struct ledger ledger;
     uint64_t term, led_since; /* in which this node last led */
+    uint64_t configuration, configured_at; /* the index of Raft's latest, and when this node first saw it */
     struct raft_guard_apply apply;
     bool is_applying;
     unsigned n_unconfirmed; /* answers */
