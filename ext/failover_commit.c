@@ -128,7 +128,8 @@ static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
     return rc == FLO_OK && s->commit.state != COMMIT_DECIDED;
 }
 
-/* A grant or a link that is gone is no verdict on the transaction: the lock may be had again. */
+/* A grant or a link that is gone is no verdict on the transaction: the lock may be had again.
+ * FLO_IDENTITY is a verdict: a transaction of the batch is from a program whose lease has ended. */
 static void propose(struct failover *s, int64_t deadline)
 {
     struct record name;
@@ -144,8 +145,8 @@ static void propose(struct failover *s, int64_t deadline)
         commit_sent(&s->commit);
         rc = leader_link_propose(&s->link, &s->grant, s->txn.records, s->txn.n_records, deadline,
                                  &txid);
-        commit_answered(&s->commit,
-                        rc == FLO_OK || rc == FLO_UNKNOWN || is_final(rc) ? rc : FLO_NOTLEADER);
+        commit_answered(&s->commit, rc == FLO_OK || rc == FLO_UNKNOWN || rc == FLO_IDENTITY || is_final(rc)
+                                        ? rc : FLO_NOTLEADER);
         s->granted = rc != FLO_OK;
     } else if (is_final(rc)) {
         commit_give_up(&s->commit, rc);
@@ -197,10 +198,14 @@ static int ask_outcome(struct replicated *r, struct failover *s, int64_t deadlin
     return rc == FLO_NOTFOUND ? FLO_LOST : rc;
 }
 
-/* Count it, and keep the reason; returns rc. */
+/* Count it, and keep the reason; returns the outcome. */
 static int report(struct replicated *r, const struct failover *s, int rc)
 {
     atomic_fetch_add(&r->counters.swapped_writes, rc == FLO_OK);
+    if (rc == FLO_IDENTITY) {
+        replicated_error(r, 0, "commit without the daemon: %s", PROGRAM_LEASE_ENDED);
+        return FLO_LOST;
+    }
     if (rc != FLO_OK && rc != FLO_UNKNOWN) {
         replicated_error(r, 0, "commit without the daemon: %s%s%s", flo_strerror(rc),
                          s->link.error[0] != '\0' ? ": " : "", s->link.error);
@@ -284,9 +289,20 @@ static bool finish_batch(struct replicated *r, struct failover *s, int64_t deadl
     failover_drop_records(s);
     resume_pending(r, s);
     rc = decide(r, s, deadline);
+    if (rc == FLO_IDENTITY && c->batch.n > 1) {
+        /* The first transaction may be another program's, and the dead daemon's proposal of it may
+         * still arrive. So it needs a verdict of its own. */
+        batch = c->batch;
+        batch.n = 1;
+        commit_end(c);
+        failover_drop_records(s);
+        commit_resume(c, &batch);
+        rc = decide(r, s, deadline);
+    }
     if (rc == FLO_OK) {
         *outcome = commit_has(c, own->txid, own->ids[0]) ? FLO_OK : *outcome;
-        goes_on = (s->txn.n_records > 0 || collect(r, s, c->batch.n, &batch) == FLO_OK) &&
+        /* The log may have cut the batch since it was collected. */
+        goes_on = (s->txn.n_records == c->batch.n || collect(r, s, c->batch.n, &batch) == FLO_OK) &&
                   replica_publish_pending(&s->replica) == FLO_OK;
     } else if (rc != FLO_UNKNOWN &&
                (s->pending.batch.n == 0 || replica_forget_pending(&s->replica) == FLO_OK)) {

@@ -333,6 +333,9 @@ int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now)
     if (e == NULL) {
         return FLO_NOTFOUND;
     }
+    if (l->is_changing && l->change.runner != 0 && strcmp(l->change.name, name) == 0) {
+        return FLO_BUSY; /* a new lease ends any move */
+    }
     if (e->is.runner != 0 && e->is.node == *to) {
         e->move_to = 0;
         return FLO_OK;

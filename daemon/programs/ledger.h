@@ -107,7 +107,7 @@ int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, s
 
 void ledger_tick(struct ledger *l, uint64_t now);
 
-/* Of a singleton. If *to is 0, the node is chosen. FLO_NOTFOUND; FLO_INVALID: no runner stands by there. */
+/* Of a singleton. If *to is 0, the node is chosen. FLO_NOTFOUND, FLO_BUSY; FLO_INVALID: no runner stands by there. */
 int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now);
 
 /* Of a singleton. FLO_NOTFOUND, FLO_BUSY; FLO_EXISTS: it has a runner on *node. */

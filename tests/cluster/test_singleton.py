@@ -16,7 +16,6 @@ import suite
 from harness import SqlError, Timed, has_ended, wait_for
 from leases import INSERT, Runners, freeze, stop_clock
 from running import SHARED, STATIC
-from test_limits import insert_megabytes
 
 numbers = itertools.count()
 
@@ -85,7 +84,8 @@ class TestStays(SingletonTest):
         restored = late.log().count("manifest_restored")
         writer = self.client(node, "filler", timeout=30.0)
         writer.sql("CREATE TABLE t(b)")
-        insert_megabytes(writer, 10)
+        for _ in range(200):
+            writer.sql("INSERT INTO t VALUES (randomblob(30000))")
         late.start()
         self.cluster.wait_healthy()
         self.assertGreater(late.log().count("manifest_restored"), restored)
@@ -190,7 +190,7 @@ class TestNeverTwo(SingletonTest):
             self.assertNotIn("within a transaction", str(caught.exception))
 
     def test_the_cluster_refuses_a_holder_whose_clock_has_stopped(self):
-        """Shared, held, cut into records and as a parcel; with its daemon and without; and a delete."""
+        """Shared, held, cut into records and as a parcel; with its daemon and without; a delete; a first table."""
         for rows, kind in (2, STATIC), (4, SHARED):
             node = self.cluster.followers()[0]
             p = self.start_on(node, kind, grace=["--grace=1"])
@@ -202,6 +202,8 @@ class TestNeverTwo(SingletonTest):
             node.kill()
             self.assert_refused(p)
             node.start()
+            p.open(node.db(f"new{rows}"), 300)
+            self.assertRaises(SqlError, p.do, "CREATE TABLE t(x)")
             successor.do(INSERT)
             thaw()
             wait_for("it to be killed", lambda p=p: has_ended(p.program))
@@ -217,7 +219,9 @@ class TestNeverTwo(SingletonTest):
 
         def cost_of_a_turn():
             before = reads()
-            self.assertEqual(self.cluster.cli("program", "move", self.name, "--dir", self.cluster.dir).returncode, 0)
+            wait_for("the order to be taken",
+                     lambda: self.cluster.leader().http(f"/_raft/programs/move?name={self.name}", "POST")[0] == 202)
+            self.running()
             return reads() - before  # which includes its children's, now that they are gone
 
         if not os.path.exists("/proc/thread-self/children"):
