@@ -15,6 +15,7 @@
 #include "cli/roster.h"
 #include "cli/sickness.h"
 #include "cli/status_databases.h"
+#include "cli/status_local_files.h"
 #include "cli/status_members.h"
 #include "cli/status_programs.h"
 #include "cli/targets.h"
@@ -335,6 +336,7 @@ static void show(const struct fetch *f, const struct targets *t, long long commi
     programs_write(stdout, programs_among(f, t->n));
     show_databases(f, t->n, a->databases);
     show_files(f, t->n);
+    status_local_files_show(f, t->n);
     undecided_show(f, t->n, a);
     for (unsigned i = 0; i < t->n; i++) {
         large_write(stdout, f[i].json);

@@ -25,6 +25,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/restore_history.c cli/restore_lost.c \
     cli/cmd_resync.c \
     cli/cmd_status.c \
+    cli/status_local_files.c cli/status_local_files.h \
     cli/cmd_sync_status.c \
     cli/cmd_token.c cli/revoke.c cli/revoke.h \
     cli/cmd_verify.c \

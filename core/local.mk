@@ -13,6 +13,7 @@ core_libcore_a_SOURCES = \
     core/fence.c core/fence.h \
     core/frames.c core/frames.h \
     core/handshake.c core/handshake.h \
+    core/local_files.c core/local_files.h \
     core/replica_xattr.c core/replica_xattr.h \
     core/moment.c core/moment.h core/moment_ask.c core/moment_ask.h \
     core/moment_date.c core/moment_date.h \

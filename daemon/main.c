@@ -22,6 +22,7 @@
 #include "daemon/base/owner.h"
 #include "daemon/base/settings.h"
 #include "daemon/base/watchdog.h"
+#include "daemon/db/local_scan.h"
 #include "daemon/host.h"
 #include "daemon/kv/kv_table.h"
 #include "daemon/sql/worker.h"
@@ -154,6 +155,7 @@ int main(int argc, char **argv)
     if (code != 0) {
         _exit(start_failed(code, host.node.errmsg)); /* nothing was promised to anybody yet */
     }
+    local_scan_start(settings.dir);
     hold_reload(SIG_UNBLOCK);
     log_info("started", "dir=%s members=%u listen=%s http=%s",
              log_quote(settings.dir), settings.n_members,

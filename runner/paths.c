@@ -12,6 +12,7 @@
 #include "core/db_place.h"
 #include "runner/file_op.h"
 #include "runner/session.h"
+#include "runner/written.h"
 
 /* Which argument is what, counted from 1; 0: the call has none. */
 static const struct signature
@@ -208,6 +209,7 @@ int64_t paths_serve(struct call *c, const char *command)
     if (s == end || !decode(c, s, &d)) {
         return GO_ON;
     }
+    written_note(&d.op);
     if (!is_file_op(&d)) {
         return serve_sqlite(c, &d);
     }

@@ -19,6 +19,7 @@
 #include "runner/file_op.h"
 #include "runner/preload.h"
 #include "runner/run.h"
+#include "runner/written.h"
 
 #ifdef __LP64__ /* elsewhere NAME and NAME64 differ */
 
@@ -31,6 +32,9 @@ __attribute__((constructor)) static void find_command(void)
 
     snprintf(command, sizeof command, "%s", path != NULL ? path : "");
     serves_changes = path != NULL && getenv(RUN_FILTER_VARIABLE) == NULL;
+    if (serves_changes) {
+        written_attach();
+    }
 }
 
 struct request
@@ -48,8 +52,11 @@ __attribute__((noinline)) static int serve_now(const struct request *r)
     int rc = FILE_OP_GO_ON, errno_before = errno;
 
     if (path_of(r->dir, r->name, op.from) &&
-        (r->to_name == NULL || path_of(r->to_dir, r->to_name, op.to)) && file_op_matters(&op)) {
-        rc = file_op_run(&op, command);
+        (r->to_name == NULL || path_of(r->to_dir, r->to_name, op.to))) {
+        written_note(&op);
+        if ((op.verb != FILE_OPEN || file_op_may_overwrite(op.flags)) && file_op_matters(&op)) {
+            rc = file_op_run(&op, command);
+        }
     }
     errno = errno_before;
     return rc;
@@ -117,7 +124,7 @@ REAL(freopen)
 
 static int serve_open(int dir, const char *name, int flags)
 {
-    return file_op_may_overwrite(flags)
+    return (flags & (O_ACCMODE | O_TRUNC)) != O_RDONLY
                ? serve((struct request){FILE_OPEN, dir, .flags = flags, .name = name})
                : FILE_OP_GO_ON;
 }
@@ -248,6 +255,27 @@ FILE *freopen(const char *name, const char *mode, FILE *f)
     return mode != NULL ? real_freopen()(name, mode, f) : NULL;
 }
 ALSO_64(freopen);
+
+/* The C library opens these files without calling open(), and some programs keep them. */
+/* NOLINTBEGIN(bugprone-macro-parentheses) */
+#define NOTED(function, parameters, arguments)                                                 \
+    REAL(function)                                                                             \
+    int function parameters                                                                    \
+    {                                                                                          \
+        int fd = real_##function() arguments;                                                  \
+                                                                                               \
+        if (fd >= 0) {                                                                         \
+            (void)serve_open(AT_FDCWD, name, O_RDWR | O_NOFOLLOW);                             \
+        }                                                                                      \
+        return fd;                                                                             \
+    }                                                                                          \
+    ALSO_64(function)
+/* NOLINTEND(bugprone-macro-parentheses) */
+
+NOTED(mkstemp, (char *name), (name));
+NOTED(mkostemp, (char *name, int flags), (name, flags));
+NOTED(mkstemps, (char *name, int n_suffix), (name, n_suffix));
+NOTED(mkostemps, (char *name, int n_suffix, int flags), (name, n_suffix, flags));
 
 /* ---- Descriptors --------------------------------------------------------------------------- */
 

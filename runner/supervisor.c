@@ -14,6 +14,7 @@
 #include "runner/descendants.h"
 #include "runner/handlers.h"
 #include "runner/keeper.h"
+#include "runner/local_note.h"
 #include "runner/session.h"
 
 #define WAKE_AGAIN_MS 50
@@ -91,6 +92,7 @@ static void let_go_of(int fd)
 static void report(const struct keeper *k, int status)
 {
     sessions_advise();
+    local_note_finish(k->run->name != NULL ? k->page->permit.until - run_now() : INT64_MAX);
     k->page->status = status;
     k->page->has_ended = true;
     kill(k->pid, SIGCHLD);
@@ -188,6 +190,7 @@ void supervise(struct keeper *k)
     sigprocmask(SIG_SETMASK, &all, NULL);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     prctl(PR_SET_PDEATHSIG, SIGCONT);
+    local_note_start(k->run);
     is_ready = (k->run->name == NULL || set_alarm(k)) && (!k->run->by_seccomp || begin_to_serve(k->run));
     program = is_ready ? fork() : -2;
     if (program == 0) {

@@ -292,6 +292,17 @@ function showCurves() {
   draw($("latency"), [past.mean, past.slowest], powerScale, "Time of a commit");
 }
 
+/* ---- Files that are not replicated ---------------------------------------------------------- */
+
+/* Behind a load balancer the status may come from an older node, which has no such list. */
+function showLocalFiles({entries = [], omitted_files: omitted} = {}) {
+  const rows = entries.map(e => e.files
+    ? [[e.name], [count(e.files) + (e.partial ? "+" : "")], [bytes(e.size_bytes)]]
+    : [[e.name], ["unreadable"], []]);
+  $("local").hidden = !rows.length;
+  table($("local-rows"), omitted ? [...rows, [["and others"], [count(omitted)], []]] : rows);
+}
+
 /* ---- The states of the page ----------------------------------------------------------------- */
 
 function showCluster() {
@@ -308,6 +319,7 @@ function showCluster() {
   showPrograms(status.programs);
   showDatabases(databases, status);
   showCurves();
+  showLocalFiles(status.local_files);
 }
 
 /* Nothing of the cluster stays: it may no longer be true. */

@@ -6,6 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/local_files.h"
 #include "core/position.h"
 #include "core/program.h"
 #include "core/wire.h"
@@ -345,6 +346,7 @@ struct node_status
     struct db_summary summary;
     unsigned n_files;
     struct file_status files[STATUS_FILES_MAX];
+    struct local_files local_files;
     unsigned n_programs;
     struct program_status *programs; /* owned */
     struct resync_stats resync;

@@ -215,6 +215,19 @@ static json_t *files_json(const struct node_status *s)
     return list;
 }
 
+static json_t *local_files_json(const struct local_files *files)
+{
+    json_t *list = json_array();
+
+    for (unsigned i = 0; i < files->n; i++) {
+        const struct local_entry *e = &files->entries[i];
+
+        append(&list, json_pack("{s:o, s:o, s:o, s:b}", "name", text(e->name), "files", number(e->n_files),
+                                "size_bytes", number(e->bytes), "partial", e->is_partial));
+    }
+    return json_pack("{s:o, s:o}", "entries", list, "omitted_files", number(files->omitted.n_files));
+}
+
 /* Another node's databases, of which only position and health are known. */
 static json_t *positions_json(const struct member_status *m)
 {
@@ -648,6 +661,7 @@ json_t *status_node_json(const struct node_status *s, const struct site *site)
     set(&v, "databases", databases_json(s));
     set(&v, "database_summary", summary_json(s));
     set(&v, "files", files_json(s));
+    set(&v, "local_files", local_files_json(&s->local_files));
     set(&v, "resync", status_resync_json(s));
     set(&v, "counters", counters_json(&s->counters));
     set(&v, "programs", status_programs_json(s));

@@ -92,6 +92,7 @@ class Liar(http.server.ThreadingHTTPServer):
 def put_html(path, d):
     if path == "/status":
         d["cluster"] = d["version"] = d["writes"]["why"] = HTML
+        d["local_files"]["entries"] = [{"name": HTML, "files": 2, "size_bytes": 5}]
         for m in d["members"]:
             m["http"] = m["role"] = m["version"] = HTML
         d["programs"] = [{"name": HTML, "state": HTML, "standby": [HTML], "failed": [HTML]}]
@@ -285,7 +286,7 @@ class TestPage(PageTest):
         with Liar(self.cluster[1], put_html) as liar:
             self.browser.open(f"http://127.0.0.1:{liar.server_port}/")
             for part in ("#place", "#detail", "#problems", "#problems code", "#events", "#nodes",
-                         "#databases", "#version"):
+                         "#databases", "#local", "#version"):
                 self.wait_text(part, HTML[2:])  # the page may begin it with a capital letter
             self.assertEqual(self.browser.run("document.querySelectorAll('main img, main b b').length"), 0)
 

@@ -43,6 +43,7 @@ def poison(value, spare, key=""):
 def add_trouble(document):
     if isinstance(document, dict) and isinstance(document.get("databases"), list):
         document["files"] = [{"name": "x.db.kept", "state": "set aside"}]
+        document["local_files"] = {"entries": [{"name": "uploads/", "files": 2}]}
         document["errors"] = ["an error"]
         document["programs"] = [{"name": "wiki", "state": "nowhere", "summary": "runs nowhere",
                                  "problem": True, "remedy": "start it"}]

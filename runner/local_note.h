@@ -1,0 +1,18 @@
+/* Names on stderr, once each, the local files (core/local_files.h) that the program has written
+ * (written.h). A thread of the supervisor looks for them; the daemon takes no part. */
+#ifndef FLOTILLA_RUNNER_LOCAL_NOTE_H
+#define FLOTILLA_RUNNER_LOCAL_NOTE_H
+
+#include <stdint.h>
+
+#include "runner/run.h"
+
+/* Before the supervisor has other threads or a filter, with signals blocked. If this fails, the
+ * program runs without the note. */
+void local_note_start(const struct run *run);
+
+/* The program has ended: name the remaining files. Whatever the disk does, this returns within 2 s,
+ * or 0.25 s if a successor may be waiting, and in any case within left_ms. */
+void local_note_finish(int64_t left_ms);
+
+#endif
