@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "core/error.h"
+#include "daemon/base/log.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/status_programs.h"
 #include "daemon/programs/programs.h"
@@ -105,6 +106,7 @@ enum MHD_Result http_program_move(struct node *n, struct MHD_Connection *c, cons
     if (rc != FLO_OK) {
         return reply_refusal(c, s, rc, text);
     }
+    log_info("program_move_ordered", "program=%s to=%u by=http", name, to);
     snprintf(text, sizeof text, "moving %s to node %u", name, to);
     return http_reply_json(c, MHD_HTTP_ACCEPTED,
                            json_pack("{s:s, s:s, s:s, s:I}", "status", "started", "message", text, "see",

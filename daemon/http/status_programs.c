@@ -102,13 +102,13 @@ static void explain_nowhere(struct description *d, const struct node_status *s, 
     } else if (follows_leader && !contains(&p->standby, s->leader_id)) {
         add(d, ": node %" PRIu32 " leads, and has no runner for it", s->leader_id);
         add_standbys(d, s, p);
-        d->remedy = "start 'flotilla run --where-leads' there, or find out why it has ended; or let a node "
-                    "that stands by lead, with 'flotilla transfer'";
+        d->remedy = "start 'flotilla run --where-leads' on the leader's machine, or hand leadership to a "
+                    "node that stands by with 'flotilla transfer'";
         d->fix = FIX_TRANSFER;
     } else if (follows_leader && !contains(&p->failed, s->leader_id)) {
         add(d, ": node %" PRIu32 " leads, and its runner is waiting for its turn", s->leader_id);
-        d->remedy = "it starts once the previous program must have ended; if this lasts longer than the "
-                    "grace, read the output of 'flotilla run' there";
+        d->remedy = "the wait is a little longer than the grace; if it lasts or recurs, the program may "
+                    "keep failing: read the output of 'flotilla run' there";
     } else if (follows_leader || p->failed.n == p->standby.n) {
         add_nodes(d, ": it has failed on", &p->failed);
         d->remedy = "read the output of 'flotilla run' there, and fix the cause; each runner tries again "

@@ -3,6 +3,7 @@
 `flotilla program`."""
 import http.server
 import json
+import os
 import signal
 import subprocess
 import tempfile
@@ -11,6 +12,7 @@ import unittest
 
 import harness
 from harness import wait_for
+from running import children
 from test_security import ask
 
 RUNS = "exec sleep 1000"
@@ -38,10 +40,11 @@ class TestPrograms(harness.ClusterTest):
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
-    def start(self, node, script=RUNS):
+    def start(self, node, script=RUNS, grace=2):
         how = ["--where-leads"] if self.name.endswith("@leader") else ["--singleton", self.name]
         runner = subprocess.Popen(
-            [harness.CLI, "run", "--quiet", *how, "--dir", self.cluster[node].dir, "--", "sh", "-c", script],
+            [harness.CLI, "run", "--quiet", *how, f"--grace={grace}", "--dir", self.cluster[node].dir,
+             "--", "sh", "-c", script],
             stdin=subprocess.DEVNULL, env=harness.child_environment())
         harness.started_processes.append(runner)
         self.runners.append(runner)
@@ -158,6 +161,21 @@ class TestPrograms(harness.ClusterTest):
     def test_a_program_that_fails_everywhere(self):
         self.start(2, FAILS)
         self.wait_status("runs nowhere: it has failed on node 2\n", 1)
+
+    def test_a_runner_that_hangs(self):
+        """The long grace keeps the lease from running out."""
+        self.start(1, grace=600)
+        self.wait_traffic(1)
+        pids = [self.runners[0].pid, *children(self.runners[0].pid)]
+        try:
+            for pid in pids:
+                os.kill(pid, signal.SIGSTOP)
+            self.wait_status("has stopped reporting from node 1", 1)
+            self.wait_traffic(None)
+        finally:
+            for pid in reversed(pids):
+                os.kill(pid, signal.SIGCONT)
+        self.wait_traffic(1)
 
     def test_no_runner_is_only_the_programs_problem(self):
         self.start_on_1()
