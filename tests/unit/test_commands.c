@@ -36,8 +36,10 @@ static void add(void *data, const char *label, const char *command)
 
 static const char *commands(enum fix_kind kind, const struct member_status *m)
 {
+    const struct program_status program = {.name = "wiki", .standby = {1, {2}}};
+
     found[0] = '\0';
-    assert_int_equal(commands_each(&s, &site, &(struct fix){kind, m, &db, .pid = 77}, add, NULL), FLO_OK);
+    assert_int_equal(commands_each(&s, &site, &(struct fix){kind, m, &db, &program, 77}, add, NULL), FLO_OK);
     return found;
 }
 
