@@ -175,8 +175,9 @@ static void check_simple(const struct record *r, const void *data, size_t n)
     struct buf out;
 
     buf_init(&out, 1024);
-    REQUIRE((r->kind == RECORD_MEMBER ? record_encode_member(&out, &r->member)
-                                      : record_encode_simple(&out, r->kind, r->db)) == FLO_OK);
+    REQUIRE((r->kind == RECORD_MEMBER    ? record_encode_member(&out, &r->member)
+             : r->kind == RECORD_PROGRAM ? record_encode_program(&out, &r->lease)
+                                         : record_encode_simple(&out, r->kind, r->db)) == FLO_OK);
     REQUIRE(out.len == n && memcmp(out.data, data, n) == 0);
     buf_close(&out);
 }
@@ -209,7 +210,7 @@ static void check_record(const void *data, size_t n)
         REQUIRE(rc == FLO_CORRUPT || rc == FLO_VERSION);
         return;
     }
-    REQUIRE(r.kind == RECORD_MEMBER || db_name_valid(r.db));
+    REQUIRE(r.kind == RECORD_MEMBER || r.kind == RECORD_PROGRAM || db_name_valid(r.db));
     if (r.kind != RECORD_TRANSACTION) {
         check_simple(&r, data, n);
         return;

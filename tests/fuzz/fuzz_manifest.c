@@ -5,8 +5,8 @@
  * remember; where it would end the process, the input counts as refused.
  *
  *  - what is accepted is what the format says: as many databases as the header
- *    counts, of valid names, the members, and nothing behind them but less than
- *    8 zeros
+ *    counts, of valid names, the members, the leases, and nothing behind them but
+ *    less than 8 zeros
  *  - what was restored, encoded again and restored again, is the same
  *  - databases that a manifest does not name are dropped */
 #include <setjmp.h>
@@ -120,6 +120,20 @@ struct peer *peers_find(struct peers *p, uint32_t id)
     return NULL;
 }
 
+int peers_send(struct peers *p, uint32_t to, const struct wire_msg *m)
+{
+    (void)p;
+    (void)to;
+    (void)m;
+    REQUIRE(false);
+}
+
+void peers_ask_leader(struct peers *p, struct peer_request *r, struct wire_msg *m)
+{
+    (void)r;
+    peers_send(p, 0, m);
+}
+
 static void member_left(struct node *n, uint32_t id)
 {
     (void)n;
@@ -192,7 +206,7 @@ static bool restored(struct node *n, const void *data, size_t len)
     return true;
 }
 
-/* A parser that is written another way: where do the members end? */
+/* A parser that is written another way: where do its parts end? */
 static size_t reference_end(const uint8_t *p, size_t n, uint32_t count)
 {
     size_t at = 32;
@@ -211,6 +225,14 @@ static size_t reference_end(const uint8_t *p, size_t n, uint32_t count)
         REQUIRE(n - at >= 8 + 24);
         at += 8 + 16 + ((2u + load_u16(p + at + 24) + 7) & ~7u);
         REQUIRE(at <= n);
+    }
+    if (n - at >= 8) {
+        count = load_u32(p + at + 4);
+        for (at += 8; count > 0; count--) {
+            REQUIRE(n - at >= 24);
+            at += 24 + (((size_t)load_u32(p + at + 20) + 7) & ~(size_t)7);
+            REQUIRE(at <= n);
+        }
     }
     return at;
 }
@@ -260,6 +282,17 @@ static void check_same_members(const struct node *a, const struct node *b)
     }
 }
 
+static void check_same_leases(const struct ledger *a, const struct ledger *b)
+{
+    REQUIRE(a->last_number == b->last_number && a->n_leases == b->n_leases);
+    for (unsigned i = 0; i < a->n_leases; i++) {
+        const struct program_lease *x = &a->leases[i].is, *y = &b->leases[i].is;
+
+        REQUIRE(x->number <= a->last_number && x->number == y->number && strcmp(x->name, y->name) == 0);
+        REQUIRE(x->node == y->node && x->runner == y->runner && x->grace_ms == y->grace_ms);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     uint8_t *copy;
@@ -292,6 +325,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         check_same(first, second);
         check_same(second, first);
         check_same_members(first, second);
+        check_same_leases(&one.programs.ledger, &two.programs.ledger);
         check_same_lineage(&first->guard->lineage, &second->guard->lineage);
         buf_close(&out);
     }

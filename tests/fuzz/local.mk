@@ -15,6 +15,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_parcel \
     tests/fuzz/fuzz_path \
     tests/fuzz/fuzz_posfile \
+    tests/fuzz/fuzz_programs \
     tests/fuzz/fuzz_script \
     tests/fuzz/fuzz_secure \
     tests/fuzz/fuzz_session \
@@ -43,6 +44,7 @@ tests_fuzz_fuzz_parcel_SOURCES = tests/fuzz/fuzz_parcel.c $(REPLAY) \
 tests_fuzz_fuzz_path_SOURCES = tests/fuzz/fuzz_path.c $(REPLAY)
 tests_fuzz_fuzz_posfile_SOURCES = tests/fuzz/fuzz_posfile.c $(REPLAY) \
     $(FUZZ_FIXTURE)
+tests_fuzz_fuzz_programs_SOURCES = tests/fuzz/fuzz_programs.c $(REPLAY)
 tests_fuzz_fuzz_script_SOURCES = tests/fuzz/fuzz_script.c $(FUZZ_PROMPT) $(REPLAY)
 tests_fuzz_fuzz_secure_SOURCES = tests/fuzz/fuzz_secure.c $(REPLAY)
 tests_fuzz_fuzz_session_SOURCES = tests/fuzz/fuzz_session.c $(REPLAY)

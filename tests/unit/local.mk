@@ -54,6 +54,7 @@ UNIT_TESTS = \
     tests/unit/test_traffic \
     tests/unit/test_lag \
     tests/unit/test_lease \
+    tests/unit/test_ledger \
     tests/unit/test_link \
     tests/unit/test_lockq \
     tests/unit/test_log_file \

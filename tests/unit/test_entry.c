@@ -480,6 +480,40 @@ static void test_page_rules(void **state)
     txn_builder_close(&b);
 }
 
+/* A lease comes back with a name of any length, and no field may be out of range. */
+static void test_program(void **state)
+{
+    enum { NUMBER = 8, NODE = 12, GRACE = 24, LENGTH = 28, NAME = 32 };
+    static const uint32_t damages[][2] = {
+        {NUMBER, 0}, {NODE, 0},   {GRACE, PROGRAM_GRACE_MAX_MS + 1}, {LENGTH, 0}, {LENGTH, PROGRAM_NAME_MAX + 1},
+        {NAME, 0},   {NAME, '-'}, {LENGTH, UINT32_MAX}};
+    struct program_lease lease = {"", UINT32_MAX, 3, UINT64_MAX - 1, PROGRAM_GRACE_MAX_MS};
+    struct record r;
+    struct buf b;
+
+    (void)state;
+    buf_init(&b, 1024);
+    for (size_t n = 0; n < PROGRAM_NAME_MAX; n++, b.len = 0) {
+        lease.name[n] = 'w';
+        assert_int_equal(record_encode_program(&b, &lease), FLO_OK);
+        assert_int_equal(record_decode(b.data, b.len, &r), FLO_OK);
+        assert_int_equal(r.kind, RECORD_PROGRAM);
+        assert_memory_equal(&r.lease, &lease, offsetof(struct program_lease, grace_ms) + 4);
+        for (size_t i = 0; i < sizeof damages / sizeof *damages; i++) {
+            uint32_t was = load_u32(b.data + damages[i][0]);
+
+            store_u32(b.data + damages[i][0], damages[i][1]);
+            assert_int_equal(record_decode(b.data, b.len, &r), FLO_CORRUPT);
+            store_u32(b.data + damages[i][0], was);
+        }
+        while (--b.len > 0) {
+            store_u32(b.data, (uint32_t)b.len);
+            assert_int_equal(record_decode(b.data, b.len, &r), FLO_CORRUPT);
+        }
+    }
+    buf_close(&b);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -489,6 +523,7 @@ int main(void)
         cmocka_unit_test(test_member),     cmocka_unit_test(test_later_format),
         cmocka_unit_test(test_damage),     cmocka_unit_test(test_hostile),
         cmocka_unit_test(test_unknown),    cmocka_unit_test(test_page_rules),
+        cmocka_unit_test(test_program),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

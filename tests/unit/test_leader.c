@@ -126,6 +126,28 @@ static void test_reserved_when_it_wakes(void **state)
     assert_int_equal(f->db->lockq.reserved_until, 0);
 }
 
+/* ---- a program's lease from an earlier leader ------------------------------------------- */
+
+/* The voters have confirmed nobody for ages, but they may have been promoted just now. */
+static void test_new_voters_do_not_date_a_lease(void **state)
+{
+    struct node *n = ((struct fixture *)*state)->n;
+    struct program_lease lease = {"wiki", 1, 2, 99, PROGRAM_GRACE_MAX_MS};
+    uint64_t changed_at = node_now_ms();
+
+    assert_true(programs_apply(n, &lease));
+    n->view.ready = true;
+    n->view.id = n->settings.id;
+    n->view.term = n->confirmation->majority_term = TERM;
+    n->confirmation->majority_at = changed_at - 1000;
+    n->raft.configuration_committed_index = 5;
+    programs_tick(n);
+    assert_true(n->programs->ledger.leases[0].renewed_at >= changed_at);
+    n->programs->configured_at = 0;
+    programs_tick(n);
+    assert_int_equal(n->programs->ledger.leases[0].renewed_at, changed_at - 1000);
+}
+
 /* ---- a node that has just started ------------------------------------------------------- */
 
 /* It does not say what databases there are before it is where the leader was. */
@@ -176,6 +198,7 @@ static void test_no_majority_to_ask(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(test_new_voters_do_not_date_a_lease, setup_leader, teardown),
         cmocka_unit_test_setup_teardown(test_committed_and_proposed_again, setup_leader, teardown),
         cmocka_unit_test_setup_teardown(test_claimed_twice, setup_leader, teardown),
         cmocka_unit_test_setup_teardown(test_reserved_when_it_wakes, setup_leader, teardown),
