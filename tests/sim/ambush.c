@@ -209,6 +209,12 @@ static void hit_group(struct proc *client)
 
 /* ---- The plan ------------------------------------------------------------------------------ */
 
+void ambush_group(int node)
+{
+    lay(node, AT_PENDING, (unsigned)rnd_below(8), hit_group);
+    clients_rush(node);
+}
+
 static void next_ambush(void *arg, uint64_t number)
 {
     int node = (int)rnd_below(sim.n);
@@ -225,8 +231,7 @@ static void next_ambush(void *arg, uint64_t number)
         return;
     }
     if (what < 50) {
-        lay(node, AT_PENDING, (unsigned)rnd_below(8), hit_group);
-        clients_rush(node);
+        ambush_group(node);
     } else if (what < 62) {
         lay(node, AT_GRANT, 0, kill_daemon_at_once);
     } else if (what < 76) {

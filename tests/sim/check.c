@@ -20,7 +20,7 @@
 #include "daemon/leader/leader.h"
 #include "daemon/members/voters.h"
 #include "daemon/writers/lease_impl.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/programs.h"
 
 #define INDEXES 400000
 #define TXIDS 100000
@@ -253,6 +253,7 @@ static int checked_apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
         broken("node %d applies another entry %llu than was committed", i + 1,
                (unsigned long long)index);
     }
+    leases_check_entry(n, index, buf);
     rv = real_apply(fsm, buf, result);
     db = db_seen(n);
     if (db != NULL) {

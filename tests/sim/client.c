@@ -244,7 +244,7 @@ static void write_steadily(struct app *a)
     if (committed) {
         a->trying_since = 0;
     }
-    pause_ms(1, committed && chance(700) ? 1000 : 20);
+    pause_ms(1, (committed || a->k == SIM_ZOMBIE) && chance(700) ? 1000 : 20);
 }
 
 uint64_t client_trying_since(int i, int k)
@@ -333,9 +333,11 @@ void clients_write_steadily(void)
 {
     sim.steady = true;
     for (int i = 0; i < (int)sim.n; i++) {
-        for (int k = 0; k < SIM_REGULARS; k++) {
-            client_kill(i, k, false);
-            client_up(i, k);
+        for (int k = 0; k < SIM_CLIENTS; k++) {
+            if (k < SIM_REGULARS || (sim.programs && k == SIM_ZOMBIE && chance(500))) {
+                client_kill(i, k, false);
+                client_up(i, k);
+            }
         }
     }
 }

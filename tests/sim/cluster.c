@@ -11,7 +11,7 @@
 #include "daemon/host.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/voters.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/programs.h"
 
 struct sim_node nodes[SIM_NODES_MAX];
 
@@ -221,6 +221,7 @@ void node_power_loss(int i)
     for (int k = 0; k < SIM_CLIENTS; k++) {
         client_kill(i, k, true);
     }
+    runners_lose_power(i);
     daemon_end(i, true);
     nodes[i].boot++;
     nodes[i].unpowered = true;

@@ -16,13 +16,14 @@
 #include "daemon/leader/membership.h"
 #include "daemon/members/voters.h"
 #include "daemon/writers/lease.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/programs.h"
 
 #define SETTLE_US 60000000
 #define ONSET_US 500000     /* a sickness waits so long for its moment */
 #define RECOVERY_US 5000000 /* for each sick node */
 #define GAP_US 1000000
 #define SLOW_TURN_US (SIM_TRANSACTION_MS * 1000)
+#define PROGRAM_US 5000000 /* more time, for a lease to run out twice */
 #define STEADY_US 6000000
 #define FULL_US 3000000 /* a leader's thin links may be full for so long after the recovery */
 #define LOOK_US 100000
@@ -284,7 +285,7 @@ void liveness_run(void)
     run_until(sim.now + rnd_between(200000, 600000));
     choose_minority();
     elections = sim.counters[COUNT_leader_elected];
-    sick.until = sim.now + n_sick * (ONSET_US + RECOVERY_US) + STEADY_US;
+    sick.until = sim.now + n_sick * (ONSET_US + RECOVERY_US) + STEADY_US + (sim.programs ? PROGRAM_US : 0);
     for (int i = 0; i < (int)sim.n; i++) {
         if (sick.nodes[i]) {
             fall_sick(i);
@@ -296,6 +297,9 @@ void liveness_run(void)
         broken("%u sick nodes have caused %llu elections", n_sick, (unsigned long long)elections);
     }
     run_until(sick.until);
+    if (runners_missing(sim.now - STEADY_US) != NULL) {
+        broken("%s runs nowhere beside a healthy majority", runners_missing(sim.now - STEADY_US));
+    }
     sick_cure();
     sim.steady = false;
 }

@@ -8,6 +8,8 @@ tests_sim_sim_SOURCES = \
     tests/sim/sched.c tests/sim/sim.h tests/sim/trail.c tests/sim/uv.c \
     tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
     tests/sim/liveness.c tests/sim/shortcuts.c tests/sim/sick.c tests/sim/truth.c \
+    tests/sim/keeper.c tests/sim/leases.c tests/sim/programs.h tests/sim/runners.c \
+    runner/catch_up.c runner/older_leader.c runner/reporter.c runner/singleton.c \
     $(extension_sources)
 # These calls go to files in this folder.
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
@@ -16,6 +18,7 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     replica_open_away replica_open_beside replica_publish_pending replica_close_guarded \
     early_commit_hear raft_guard_committed lockq_pass_on lease_keep loan_begin journal_close \
     leader_propose_behind overlap_collected leader_reply leader_ask_lock \
+    leader_propose programs_decode programs_hear run_commit_id run_is_on \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)
@@ -27,4 +30,6 @@ check-sim: tests/sim/sim$(EXEEXT)
 	tests/sim/sim --figure8
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM)
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM) --liveness --chaos 0
+	tests/sim/sim --seeds $$(($(SEEDS) / 5 + 1)) --from $(FROM) --programs
+	tests/sim/sim --seeds $$(($(SEEDS) / 20 + 1)) --from $(FROM) --programs --liveness --chaos 0
 .PHONY: check-sim

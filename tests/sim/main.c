@@ -5,6 +5,7 @@
  *   sim --figure8 [--trace]                  the scripted schedule
  *
  * --liveness adds the phase of liveness.c; --chaos SECONDS shortens the random faults before it.
+ * --programs adds runners, and writes under their leases (programs.h).
  *
  * A run of at least 40 seeds fails when a kind of fault or of operation never
  * happened. Without --nodes, every third seed has 5 nodes and the others 3.
@@ -23,7 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "tests/sim/sim.h"
+#include "tests/sim/programs.h"
 
 #define CHAOS_S 25         /* so long things go wrong */
 #define HEAL_US 60000000   /* and so long they may take to be good again */
@@ -46,7 +47,7 @@ struct result
 static struct
 {
     uint64_t seeds, from, seed, nodes, jobs, chaos_s;
-    bool one, trace, figure8, liveness;
+    bool one, trace, figure8, liveness, programs;
 } want = {.seeds = 40, .from = 1, .jobs = PARALLEL, .chaos_s = CHAOS_S};
 
 /* ---- One seed ------------------------------------------------------------------------ */
@@ -57,6 +58,12 @@ static void heal(void)
     char why[200] = "";
 
     plan_heal();
+    while (runners_missing(sim.now) != NULL) {
+        if (sim.now > deadline) {
+            broken("%s runs nowhere %u s after the last fault", runners_missing(sim.now), HEAL_US / 1000000);
+        }
+        run_until(sim.now + 20000);
+    }
     while (!clients_done() || !check_converged(why, sizeof why)) {
         if (sim.now > deadline) {
             broken("not good again %u s after the last fault: %s",
@@ -103,6 +110,7 @@ static void run_child(uint64_t seed, int out)
 
     sim.seed = seed;
     sim.trace = want.trace;
+    sim.programs = want.programs;
     sim.n = want.nodes != 0 ? (unsigned)want.nodes : seed % 3 == 0 ? 5 : 3;
     if (want.figure8) {
         sim.n = 5;
@@ -187,9 +195,9 @@ static void print_replay(uint64_t seed)
     if (want.figure8) {
         printf("sim: FAILED; again: %s --figure8 --trace\n", self);
     } else {
-        printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s%s --trace\n",
+        printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s%s%s --trace\n",
                (unsigned long long)seed, self, (unsigned long long)seed,
-               nodes_text, chaos_text, want.liveness ? " --liveness" : "");
+               nodes_text, chaos_text, want.liveness ? " --liveness" : "", want.programs ? " --programs" : "");
     }
 }
 
@@ -265,6 +273,14 @@ static unsigned run_all(uint64_t n)
     return failed;
 }
 
+static bool is_expected(int counter)
+{
+    if (counter >= COUNT_LIVENESS_FIRST) {
+        return want.liveness;
+    }
+    return want.chaos_s >= CHAOS_S && want.programs == (counter >= COUNT_PROGRAM_FIRST);
+}
+
 static unsigned print_counters(bool demand)
 {
     unsigned missing = 0;
@@ -274,8 +290,8 @@ static unsigned print_counters(bool demand)
                (unsigned long long)total.counters[k]);
     }
     printf("\n");
-    for (int k = want.chaos_s < CHAOS_S ? COUNT_LIVENESS_FIRST : 0; k < COUNT_N && demand; k++) {
-        if (total.counters[k] == 0 && (want.liveness || k < COUNT_LIVENESS_FIRST)) {
+    for (int k = 0; k < COUNT_N && demand; k++) {
+        if (total.counters[k] == 0 && is_expected(k)) {
             printf("sim: %s never happened\n", counter_names[k]);
             missing++;
         }
@@ -290,7 +306,7 @@ static void parse(int argc, char **argv)
         {"seed", 1, NULL, 's'},  {"nodes", 1, NULL, 'N'},
         {"trace", 0, NULL, 't'}, {"figure8", 0, NULL, '8'},
         {"jobs", 1, NULL, 'j'},  {"chaos", 1, NULL, 'c'},
-        {"liveness", 0, NULL, 'l'},
+        {"liveness", 0, NULL, 'l'}, {"programs", 0, NULL, 'p'},
         {0}};
     int c;
 
@@ -306,6 +322,7 @@ static void parse(int argc, char **argv)
             case 'j': want.jobs = strtoull(optarg, NULL, 10); break;
             case 'c': want.chaos_s = strtoull(optarg, NULL, 10); break;
             case 'l': want.liveness = true; break;
+            case 'p': want.programs = true; break;
             case 't': want.trace = true; break;
             case '8': want.figure8 = true; break;
             default: exit(2);

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "daemon/leader/leader.h"
-#include "tests/sim/sim.h"
+#include "tests/sim/programs.h"
 
 static struct proc *fate; /* the plan's own */
 
@@ -338,6 +338,9 @@ void plan_start(void)
     at(fate, 1000, look, NULL, 0);
     ambush_start();
     shortcuts_start();
+    if (sim.programs) {
+        runners_start();
+    }
 }
 
 void plan_heal(void)
@@ -346,6 +349,7 @@ void plan_heal(void)
     sim.drop = sim.duplicate = sim.delay = 0;
     sim.distance_us = 0;
     heal_net(NULL, 0);
+    runners_heal();
     for (unsigned i = 0; i < sim.n; i++) {
         nodes[i].slow_disk = false;
         if (nodes[i].daemon != NULL) {

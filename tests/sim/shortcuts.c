@@ -10,12 +10,7 @@
 #include "daemon/leader/leader_impl.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/writers/lease_impl.h"
-#include "tests/sim/sim.h"
-
-#define WRAP(type, name, ...)        \
-    type __real_##name(__VA_ARGS__); \
-    type __wrap_##name(__VA_ARGS__); \
-    type __wrap_##name(__VA_ARGS__)
+#include "tests/sim/programs.h"
 
 enum shortcut { NO_SHORTCUT, STORED, EARLY_COMMIT, EARLY_GRANT, RENEWAL, OVERLAP };
 
@@ -185,7 +180,11 @@ WRAP(enum wire_keep, lease_keep, const struct lease *l, bool more_follow)
 WRAP(int, leader_propose_behind, struct db *db, uint64_t grant, uint64_t commit_id, const struct buf *records)
 {
     int rc = __real_leader_propose_behind(db, grant, commit_id, records);
+    struct record late;
 
+    if (leases_find_late(db->node, (struct wire_blob){records->data, (uint32_t)records->len}, &late)) {
+        count(late_overlap);
+    }
     if (rc == FLO_OK) {
         count(overlapped);
         reached(OVERLAP, db->node->settings.id);

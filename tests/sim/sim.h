@@ -11,6 +11,7 @@
  *   raft.c     raft's messages, and its log as check.c sees it
  *   liveness.c a minority stays sick         truth.c    is the status true?
  *   sick.c     its disks and links           shortcuts.c  early commits and grants, renewals
+ *   programs.h programs with a lease
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
  * its events, coroutines, descriptors and files end with it, at any event, as
@@ -30,11 +31,13 @@
 #define SIM_NODES_MAX 5
 #define SIM_CLIENTS 4  /* applications per node */
 #define SIM_REGULARS 2 /* of them; the others write only in a rush */
+#define SIM_ZOMBIE 3   /* in the liveness phase, this one writes under a lease that has ended */
+#define SIM_GRACE_MS 2000 /* at most */
 #define SIM_FDS 1024
 #define SIM_TRANSACTION_MS 2000 /* max-transaction-ms */
 
 /* What is counted; each must happen in a run over many seeds. */
-#define SIM_COUNTERS(X) SIM_CHAOS_COUNTERS(X) SIM_LIVENESS_COUNTERS(X)
+#define SIM_COUNTERS(X) SIM_CHAOS_COUNTERS(X) SIM_PROGRAM_COUNTERS(X) SIM_LIVENESS_COUNTERS(X)
 #define SIM_CHAOS_COUNTERS(X)                                                \
     X(message_dropped) X(message_duplicated) X(message_delayed)              \
     X(message_cut) X(stream_cut) X(stream_fragmented)                        \
@@ -58,12 +61,22 @@
     X(committed_early) X(acknowledgement_overtaken) X(granted_early)         \
     X(began_under_renewal) X(shortcut_hit) X(overlapped) X(overlap_hit)      \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
+#define SIM_PROGRAM_COUNTERS(X)                                              \
+    X(started_singleton) X(started_on_leader) X(reported_as_guest)           \
+    X(program_crashed) X(program_killed) X(runner_left) X(runner_stopped)    \
+    X(move_ordered) X(lease_given_back) X(lease_expired)                     \
+    X(inherited_expired) X(lease_outlived_term) X(leases_restored)           \
+    X(leased_held) X(leased_shared) X(leased_as_guest) X(leased_taken_over)  \
+    X(leased_fragment) X(late_from_daemon) X(late_from_guest)                \
+    X(late_taken_over) X(late_overlap) X(late_fragment) X(late_while_ending) \
+    X(mixed_from_daemon) X(mixed_from_guest)
 #define SIM_LIVENESS_COUNTERS(X)                                             \
     X(sick_leader) X(sick_follower) X(sick_with_lock) X(sick_node_tried)     \
     X(hung_journal) X(hung_job) X(hung_application) X(hung_loop)             \
     X(hung_beside_loop) X(slowed_write) X(slowed_message) X(sick_link_cut)   \
     X(sick_one_way) X(sick_link_spared) X(verdict_checked) X(named_disk)     \
     X(named_link)
+#define COUNT_PROGRAM_FIRST COUNT_started_singleton
 #define COUNT_LIVENESS_FIRST COUNT_sick_leader
 
 enum sim_counter {
@@ -105,6 +118,7 @@ struct proc
     struct shim *files;
     bool fds[SIM_FDS];
     struct trail trail;
+    uint32_t lease; /* of the program that its current write belongs to, or 0 */
 };
 
 struct sim
@@ -112,6 +126,7 @@ struct sim
     uint64_t seed, now; /* now: microseconds */
     unsigned n;         /* nodes */
     bool trace;
+    bool programs;      /* there are runners */
     uint64_t hash;      /* of all that happened */
     uint64_t events;
     uint64_t counters[COUNT_N];
@@ -144,6 +159,12 @@ struct sim_node
 extern struct sim_node nodes[SIM_NODES_MAX];
 
 #define count(what) (sim.counters[COUNT_##what]++)
+
+/* Defines the function that the linker calls instead: see SIM_WRAP in local.mk. */
+#define WRAP(type, name, ...)        \
+    type __real_##name(__VA_ARGS__); \
+    type __wrap_##name(__VA_ARGS__); \
+    type __wrap_##name(__VA_ARGS__)
 
 /* ---- sched.c ------------------------------------------------------------------- */
 
@@ -305,6 +326,7 @@ enum ambush_moment {
     AT_PUBLISH /* it is about to publish a shared commit */
 };
 void ambush_start(void);
+void ambush_group(int node); /* a rush there, whose daemon is hit */
 void ambush_at(enum ambush_moment moment); /* the current application is there */
 
 void shortcuts_start(void);

@@ -16,6 +16,7 @@
 #include <stdio.h>
 
 #include "tests/sim/app.h"
+#include "tests/sim/programs.h"
 
 #define UNKNOWN (SQLITE_IOERR | (200 << 8))
 #define REPLICA_WAIT_US 2000000
@@ -51,6 +52,7 @@ static unsigned intend(struct app *a)
     intents[id].fate = FATE_WRITING;
     a->writing = id + 1;
     a->began = sim.now;
+    a->proc->lease = runners_choose_lease();
     a->read.n = -1;
     a->proc->trail = (struct trail){0};
     return id;
@@ -102,6 +104,7 @@ static void ask_outcome(struct app *a, struct intent *it)
 /* rc: what COMMIT, or the statement that commits by itself, has returned. */
 static void committed(struct app *a, struct intent *it, int rc)
 {
+    leases_count_write(rc == SQLITE_OK);
     if (rc == SQLITE_OK) {
         count(write_ok);
         trail_committed();
@@ -164,9 +167,10 @@ static int change_list(struct app *a, unsigned id, int64_t n, int64_t h)
     char sql[300];
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
 
-    if (!sim.steady && chance(10)) {
+    if (!sim.steady && chance(a->proc->lease != 0 ? 30 : 10)) {
         count(write_fragmented); /* more than a record holds */
         bytes = 2500000;
+        runners_aim(a->proc->lease);
         app_run(a, "UPDATE list SET v=NULL WHERE length(v) > 1000000");
     }
     h = (int64_t)(mix((uint64_t)h, id) >> 1);
