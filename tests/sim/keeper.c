@@ -83,6 +83,7 @@ void keeper_set_deadlines(struct keeper *k, int64_t stop_at, int64_t kill_at)
     runner_supervise(runner_of(k));
     k->page->permit.until = kill_at;
     k->page->stop_at = stop_at;
+    leases_check_renewal(runner_of(k));
 }
 
 void keeper_wait(struct keeper *k, int ms)

@@ -52,6 +52,23 @@ void leases_check_start(const struct runner *r)
     }
 }
 
+/* A majority has confirmed a leader since the moment from which the holder counts. A daemon that is down
+ * may have been part of it. */
+void leases_check_renewal(const struct runner *r)
+{
+    int64_t since = r->page.stop_at - program_patience_ms(r->run.name);
+    unsigned n_confirmed = 0;
+
+    for (unsigned i = 0; i < sim.n; i++) {
+        const struct node *n = nodes[i].node;
+
+        n_confirmed += n == NULL || !n->raft_started || (int64_t)n->confirmation->at >= since;
+    }
+    if (n_confirmed <= sim.n / 2) {
+        broken("node %d renews the lease of %s on the word of %u nodes", r->proc->node + 1, r->run.name, n_confirmed);
+    }
+}
+
 /* ---- The log ----------------------------------------------------------------------------- */
 
 /* Numbers count up, and no two nodes have a lease of one program. */

@@ -51,6 +51,7 @@ const char *runners_missing(uint64_t since);
 /* ---- leases.c ---- */
 
 void leases_check_start(const struct runner *r);
+void leases_check_renewal(const struct runner *r);
 void leases_check_entry(const struct node *n, uint64_t index, const struct raft_buffer *entry);
 bool leases_find_late(const struct node *n, struct wire_blob records, struct record *late);
 void leases_count_write(bool is_committed);

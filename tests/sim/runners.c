@@ -13,7 +13,7 @@
 #define TICK_US 20000
 
 enum { SINGLETONS = 2, PROGRAMS };
-static const char *const names[PROGRAMS] = {"wiki", "shop", "cron" PROGRAM_OF_LEADER};
+static const char *const names[PROGRAMS] = {"wiki", "shop", ("cron" PROGRAM_OF_LEADER)};
 
 static struct runner *runners[SIM_NODES_MAX][PROGRAMS];
 static uint64_t ran_at[PROGRAMS];
