@@ -108,6 +108,7 @@ struct wire_blob
 #define WIRE_COMMIT(F) \
     F(u64, grant) F(u64, commit_id) F(u32, last_frame) F(u32, n_pages) \
     F(blob, header)
+#define WIRE_LEASE_ENDED UINT64_MAX /* as the txid of FLO_LOST: the program's lease (core/program.h) */
 
 /* The holder is done. linger_ms > 0: keep the lock for it that long, because
  * it will ask again with a fresh snapshot. No answer. */

@@ -62,6 +62,16 @@ void commit_name(struct replicated *r)
     commit_begin(&r->txn.commit);
 }
 
+/* A late transaction costs the others in its batch their commit, and all of them would try again together. */
+int commit_check_lease(struct replicated *r)
+{
+    if (r->ended_lease != 0 && commit_id_lease(run_commit_id()) == r->ended_lease) {
+        replicated_error(r, SQLITE_READONLY, "%s", PROGRAM_LEASE_ENDED);
+        return SQLITE_READONLY;
+    }
+    return run_check_permit(r);
+}
+
 /* ---- The outcome ------------------------------------------------------------------------- */
 
 /* What an outcome means for SQLite. A code that no daemon of this protocol sends says nothing. */
@@ -226,6 +236,9 @@ static int await_answer(struct replicated *r, struct search *s)
     } else {
         s->refusal = (int)answer.result.code;
         memcpy(s->text, answer.result.text, sizeof s->text);
+        if (r->txn.last_frame != 0 && s->refusal == FLO_LOST && answer.result.txid == WIRE_LEASE_ENDED) {
+            r->ended_lease = commit_id_lease(r->commit_id);
+        }
         if (s->refusal != FLO_UNKNOWN && !c->in_doubt) {
             return s->refusal;
         }
@@ -396,7 +409,7 @@ int commit_held(struct replicated *r, uint32_t last_frame)
     m.commit.last_frame = last_frame;
     m.commit.n_pages = load_u32_be(t->header + 4);
     m.commit.header = (struct wire_blob){t->header, FRAME_HEADER};
-    code = run_check_permit(r);
+    code = commit_check_lease(r);
     code = code == SQLITE_OK ? make_room_in_index(r) : code;
     if (code == SQLITE_OK) {
         sqlite3_mutex_enter(r->mutex);

@@ -388,6 +388,9 @@ int failover_commit_beside(struct replicated *r, int64_t deadline)
         rc = failover_propose_once(s, within(BESIDE_MS, deadline));
         if (rc == FLO_UNKNOWN) {
             commit_learned(&r->txn.commit, rc);
+        } else if (rc == FLO_IDENTITY) { /* its successor needs the lock */
+            failover_give_lock_back(s);
+            r->txn.claim = 0;
         }
     } else if (rc != FLO_BUSY) {
         r->txn.claim = 0; /* or it would be claimed again and again, of no use */

@@ -268,7 +268,7 @@ int group_seal(struct replicated *r, uint8_t header[FRAME_HEADER])
         return SQLITE_BUSY_SNAPSHOT;
     }
     if (t->commit.state == COMMIT_IDLE) { /* SQLite may write the header again */
-        if (run_check_permit(r) != SQLITE_OK) {
+        if (commit_check_lease(r) != SQLITE_OK) {
             return SQLITE_READONLY;
         }
         commit_name(r);

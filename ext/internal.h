@@ -182,6 +182,7 @@ struct replicated
     uint64_t commit_txid; /* last commit attempt; 0: none */
     uint64_t commit_id;
     bool commit_is_unknown;
+    uint32_t ended_lease; /* a commit under this program's lease was refused; or 0 */
     struct counters counters;
     char error[256]; /* under registry_enter() */
 };
@@ -453,6 +454,9 @@ uint8_t *pager_locking_mode(sqlite3_file *f, const char *path);
 
 /* The transaction gets its position and its id. */
 void commit_name(struct replicated *r);
+
+/* As run_check_permit, but also refuses a lease that the cluster has called ended. */
+int commit_check_lease(struct replicated *r);
 
 /* Every frame but the held header is in the file: have it committed. An SQLite code. */
 int commit_held(struct replicated *r, uint32_t last_frame);

@@ -143,6 +143,7 @@ static void on_commit(struct turn *t, int rc, uint64_t txid)
                                     "nodes' logs, check the disk, and write again");
     } else if (rc == FLO_LOST && programs_admit(t->node, s->commit_lease) == FLO_LOST) {
         snprintf(text, sizeof text, PROGRAM_LEASE_ENDED);
+        txid = WIRE_LEASE_ENDED;
     }
     session_result(s, s->commit_request, rc, txid, text);
 }
