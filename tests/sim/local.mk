@@ -13,7 +13,7 @@ tests_sim_sim_SOURCES = \
     $(extension_sources)
 # These calls go to files in this folder.
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
-    clock_gettime getrandom fsync unlink stat statvfs _exit baton_wait \
+    clock_gettime getpid getrandom fsync unlink stat statvfs _exit baton_wait \
     activity_look fsm_init lockq_release session_permits frames_send frames_next \
     replica_open_away replica_open_beside replica_publish_pending replica_close_guarded \
     early_commit_hear raft_guard_committed lockq_pass_on lease_keep loan_begin journal_close \

@@ -121,6 +121,12 @@ ssize_t __wrap_getrandom(void *data, size_t n, unsigned flags)
     return (ssize_t)n;
 }
 
+/* Messages name pids, and their length decides how they are fragmented. No real process has this one. */
+WRAP(pid_t, getpid, void)
+{
+    return 5000000;
+}
+
 void __wrap__exit(int code)
 {
     broken("a daemon ended with _exit(%d)", code);

@@ -103,7 +103,7 @@ void broken(const char *fmt, ...)
     va_end(ap);
     fprintf(stderr, "%s\n", sick.story);
     fflush(NULL);
-    kill(getpid(), SIGKILL); /* nothing of the daemon's runs any more */
+    raise(SIGKILL); /* nothing of the daemon's runs any more */
     abort();
 }
 
