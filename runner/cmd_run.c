@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <unistd.h>
 
 #include "cli/import.h"
 #include "cli/own_node.h"
@@ -60,8 +61,11 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
             fputs(usage, stdout);
             return CLI_OK;
         }
-        if (o == '?' || (o == 'g' && !parse_number(optarg, 1, PROGRAM_GRACE_MAX_MS / 1000, &grace_s)) ||
-            (o == 'n' && !parse_number(optarg, 1, UINT32_MAX, &a->node))) {
+        if (o == 'g' && !parse_number(optarg, 1, PROGRAM_GRACE_MAX_MS / 1000, &grace_s)) {
+            complain("run: --grace takes whole seconds, from 1 to %d", PROGRAM_GRACE_MAX_MS / 1000);
+            return CLI_USAGE;
+        }
+        if (o == '?' || (o == 'n' && !parse_number(optarg, 1, UINT32_MAX, &a->node))) {
             complain("run: cannot use %s; see '%s run --help'", argv[optind - 1], cli_program);
             return CLI_USAGE;
         }
@@ -132,6 +136,10 @@ static int run_as_asked(int argc, char **argv)
 
     if (rc != -1) {
         return rc;
+    }
+    if (a.dir != NULL && access(a.dir, X_OK) != 0 && errno == EACCES) {
+        complain("run: %s: %s; add this user to that directory's group", a.dir, strerror(errno));
+        return CLI_USAGE;
     }
     if (run.name != NULL) { /* a node's own directory will do while its daemon is away */
         bool is_named = a.dir != NULL && a.node == 0 && own_node_is(a.dir);

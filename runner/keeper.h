@@ -18,7 +18,7 @@ struct keeper_page
     _Atomic bool has_ended;   /* the program, with */
     _Atomic int status;
     _Atomic int64_t stop_at; /* see keeper_set_deadlines */
-    _Atomic bool is_stopped; /* SIGTERM was sent for that */
+    _Atomic bool is_stopped; /* the supervisor has told all processes to end */
 };
 
 struct keeper

@@ -128,6 +128,7 @@ static enum ending keep(struct singleton *s)
     struct reporter *r = &s->reporter;
     enum ending ending = STILL_RUNS;
     int64_t kill_at = INT64_MAX, grace_ms = k->run->grace_ms;
+    bool is_late;
 
     while (k->supervisor > 0 && run_now() < k->page->permit.until) {
         bool stops = ending != STILL_RUNS || k->page->has_ended || k->stop_signal != 0;
@@ -149,7 +150,12 @@ static enum ending keep(struct singleton *s)
     if (ending == STILL_RUNS) {
         ending = look(s);
     }
+    is_late = run_now() >= kill_at && r->is_holder;
     keeper_kill(k);
+    if (is_late) {
+        complain("%s was killed, because it had not ended after %u s; raise --grace if it needs longer", s->label,
+                 k->run->grace_ms / 1000);
+    }
     return ending == STILL_RUNS ? LEASE_LOST : ending;
 }
 
@@ -214,6 +220,10 @@ static bool take_turn(struct singleton *s)
         if (ending != PROGRAM_ENDED) {
             explain_stop(s, ending);
             break;
+        }
+        if (!s->follows_leader && k->page->has_ended && k->page->status == 0) {
+            complain("%s exited with code 0, which ends this runner and all its processes; a server must stay in "
+                     "the foreground", s->label);
         }
         if (!has_failed(s)) {
             return true;

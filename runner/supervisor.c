@@ -141,6 +141,17 @@ static void keep_deadlines(struct keeper_page *page)
 
 /* ---- Watching ------------------------------------------------------------------------------ */
 
+/* A singleton is killed after its grace, so a server behind a shell script must hear of that, too. */
+static void pass_on(const struct keeper *k, pid_t program, int signal)
+{
+    if (signal == SIGTERM && k->run->name != NULL && !program_follows_leader(k->run->name)) {
+        k->page->is_stopped = true;
+        descendants_signal(signal);
+    } else {
+        kill(program, signal);
+    }
+}
+
 /* The keeper's death comes as SIGCONT, too. Once the program has ended, so does the keeper, unless it
  * has a lease. */
 static void watch(struct keeper *k, pid_t program)
@@ -166,7 +177,7 @@ static void watch(struct keeper *k, pid_t program)
             keep_deadlines(k->page);
         }
         if (sigwaitinfo(&set, &s) == PASS_ON && s.si_pid == k->pid && program != 0) {
-            kill(program, s.si_value.sival_int);
+            pass_on(k, program, s.si_value.sival_int);
         }
         while ((ended = waitpid(-1, &status, WNOHANG)) > 0) {
             if (ended == program) {

@@ -131,6 +131,7 @@ class TestMoves(SingletonTest):
             self.assertEqual(old.process.wait(10), -number)
         p.send(".exec exit 0")
         self.assertEqual(p.process.wait(10), 0)
+        self.assertIn("must stay in the foreground", p.stderr())
 
     def test_a_program_that_ignores_its_runners_end_has_its_grace(self):
         p = self.start_on(self.cluster[1], grace=["--grace=3"])
@@ -141,6 +142,16 @@ class TestMoves(SingletonTest):
             self.running()
         self.assertGreater(t.seconds, 3)
         self.assertEqual(p.process.wait(10), -signal.SIGKILL)
+        self.assertIn("had not ended after 3 s", p.stderr())
+
+    def test_sigterm_also_reaches_the_children_of_a_program_that_ignores_it(self):
+        p = self.start_on(self.cluster[1], grace=["--grace=60"])
+        file = self.cluster.base / "child"
+        p.do(f".spawn env --default-signal sh -c 'echo $$ >{file}; exec sleep 60' &")
+        child = int(wait_for("the child", lambda: file.exists() and file.read_text()))
+        p.process.terminate()
+        wait_for("the child to end", lambda: has_ended(child))
+        p.do(INSERT)
 
     def test_after_a_second_failure_and_back_if_no_other_node_is_left(self):
         first = self.cluster[1]
