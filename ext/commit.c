@@ -55,7 +55,7 @@ static uint64_t random_id(void)
 
 void commit_name(struct replicated *r)
 {
-    uint64_t under_lease = run_commit_id();
+    uint64_t under_lease = run_commit_id(r->dir);
 
     r->commit_id = under_lease != 0 ? under_lease : random_id();
     r->commit_txid = r->txn.txid + 1;
@@ -65,7 +65,7 @@ void commit_name(struct replicated *r)
 /* A late transaction costs the others in its batch their commit, and all of them would try again together. */
 int commit_check_lease(struct replicated *r)
 {
-    if (r->ended_lease != 0 && commit_id_lease(run_commit_id()) == r->ended_lease) {
+    if (r->ended_lease != 0 && commit_id_lease(run_commit_id(r->dir)) == r->ended_lease) {
         replicated_error(r, SQLITE_READONLY, "%s", PROGRAM_LEASE_ENDED);
         return SQLITE_READONLY;
     }

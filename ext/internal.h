@@ -567,8 +567,8 @@ bool run_is_on(void);
 /* Before a commit. SQLITE_OK, or SQLITE_READONLY. */
 int run_check_permit(struct replicated *r);
 
-/* A new commit id under the program's lease; 0 if it has none. */
-uint64_t run_commit_id(void);
+/* A new commit id under the program's lease; 0 if it has none for that node's directory. */
+uint64_t run_commit_id(const char *dir);
 
 /* One line on stderr about the commit that is under way. */
 void run_say(const struct replicated *r, const char *what);

@@ -16,6 +16,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <sys/stat.h>
 #include <time.h>
 
 #include "core/program.h"
@@ -29,7 +30,16 @@ struct run_permit
     uint64_t reserved;
     _Atomic uint32_t lease;  /* 0: none */
     _Atomic uint32_t serial; /* counts the commits of all the program's processes */
+    uint64_t device, inode;  /* of the runner's node directory; 0: not known */
 };
+
+/* Another directory may belong to another cluster, where the lease's number means something else. */
+static inline bool run_lease_covers(const struct run_permit *permit, const char *dir)
+{
+    struct stat st;
+
+    return permit->inode == 0 || stat(dir, &st) != 0 || (st.st_dev == permit->device && st.st_ino == permit->inode);
+}
 
 #define RUN_PERMIT_UNREADABLE \
     "this process cannot read the permit of 'flotilla run', which has exited or runs as another user"

@@ -48,9 +48,12 @@ int run_check_permit(struct replicated *r)
     return SQLITE_READONLY;
 }
 
-uint64_t run_commit_id(void)
+uint64_t run_commit_id(const char *dir)
 {
-    return permit != NULL && permit->lease != 0 ? commit_id_under_lease(permit->lease, permit->serial++) : 0;
+    if (permit == NULL || permit->lease == 0 || !run_lease_covers(permit, dir)) {
+        return 0;
+    }
+    return commit_id_under_lease(permit->lease, permit->serial++);
 }
 
 /* The program has no handler for SQLite's log. */

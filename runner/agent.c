@@ -53,11 +53,11 @@ static bool read_permit(struct run_permit *permit)
     return is_read;
 }
 
-uint32_t agent_lease(void)
+uint32_t agent_lease(const char *dir)
 {
     struct run_permit permit = {0};
 
-    return read_permit(&permit) ? permit.lease : 0;
+    return read_permit(&permit) && run_lease_covers(&permit, dir) ? permit.lease : 0;
 }
 
 /* A program that was killed may have been started again, and use the database by now. */

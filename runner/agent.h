@@ -32,8 +32,8 @@ int agent_refuse(int error, const char *path, const char *why);
 /* Before a change: does the caller still wait, and may it write (ext/run.h)? */
 int agent_check_caller(void);
 
-/* The number of the caller's lease (core/program.h), or 0. */
-uint32_t agent_lease(void);
+/* The number of the caller's lease (core/program.h) for that node's directory, or 0. */
+uint32_t agent_lease(const char *dir);
 
 /* ---- One file, and its node (agent_node.c) ---- */
 

@@ -109,7 +109,7 @@ static int check_lease(struct place *p)
     char number[16];
     int rc = ask_read(p);
 
-    snprintf(number, sizeof number, "%u", agent_lease());
+    snprintf(number, sizeof number, "%u", agent_lease(p->dir));
     return rc == FLO_OK ? ask_order(p, WIRE_VERB_LEASE, number, PATIENCE_MS) : rc;
 }
 
@@ -124,7 +124,7 @@ static int try_lock(struct place *p)
         rc = ask(p, &m, PATIENCE_MS);
     }
     p->is_locked = rc == FLO_OK;
-    return p->is_locked && agent_lease() != 0 ? check_lease(p) : rc;
+    return p->is_locked && agent_lease(p->dir) != 0 ? check_lease(p) : rc;
 }
 
 static int insist(struct place *p, int (*request)(struct place *), int64_t deadline)

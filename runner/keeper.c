@@ -51,6 +51,12 @@ bool keeper_init(struct keeper *k, const struct run *run)
 
 void keeper_start(struct keeper *k)
 {
+    struct stat dir;
+
+    if (k->run->name != NULL && stat(k->run->node_dir, &dir) == 0) {
+        k->page->permit.device = dir.st_dev;
+        k->page->permit.inode = dir.st_ino;
+    }
     k->page->has_ended = false;
     k->page->is_stopped = false;
     k->started_at = run_now();

@@ -128,6 +128,8 @@ const char *reporter_explain(struct reporter *r, int rc)
             return r->error;
         case FLO_VERSION:
             return "a node runs an older release, or the leader has not heard from it yet; upgrade or start it";
+        case FLO_IDENTITY:
+            return "the other members refuse this node, as they do after 'member remove'; see 'flotilla status'";
         case FLO_TOOBIG:
             return "the cluster has 256 programs or 1024 runners already; stop some, and use 'flotilla program forget'";
         default:

@@ -21,6 +21,7 @@
 #define SOON_MS 10
 #define QUIET_MS 3000   /* a trouble that passes sooner is not mentioned */
 #define STEADY_MS 60000 /* a run of this length makes up for earlier failures */
+#define FORGIVE_MS 600000 /* and so does standing by for this long */
 #define REST_FIRST_MS 1000
 #define REST_MAX_MS 30000
 
@@ -59,6 +60,9 @@ static void stand_by(struct singleton *s)
 
         if (rc == FLO_OK && (r->order == ORDER_RUN || r->order == ORDER_STOP)) {
             return;
+        }
+        if (s->rest_until != 0 && run_now() - s->rest_until >= FORGIVE_MS) {
+            s->failures = r->failures = 0;
         }
         if (rc == FLO_OK) {
             answered_at = run_now();

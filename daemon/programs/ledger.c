@@ -188,7 +188,7 @@ static bool is_hindered(const struct ledger_runner *holder, uint64_t now)
            (host != HOST_WELL && now - holder->host_since >= (host == HOST_SICK ? HOLDER_SICK_MS : HOLDER_UNSERVED_MS));
 }
 
-/* Only a long run clears a runner's failures. So they do not count against a holder that cannot start. */
+/* A runner's failures are remembered for minutes. So they do not count against a holder that cannot start. */
 static bool can_relieve(const struct ledger_runner *next, const struct ledger_runner *holder)
 {
     return next->said.host == HOST_WELL &&

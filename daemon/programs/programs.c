@@ -287,7 +287,7 @@ int programs_move(struct node *n, const char *name, uint32_t *to, wire_str why)
                                         "'flotilla run --singleton %s' standing by", *to, name);
     } else if (rc == FLO_INVALID) {
         snprintf(why, sizeof(wire_str), "no healthy node stands by: start 'flotilla run --singleton %s' on another "
-                                        "node", name);
+                                        "node. A node where it has just failed must be named as the target", name);
     }
     return rc;
 }

@@ -9,7 +9,7 @@ from harness import wait_for
 from running import STATIC, Programs
 
 INSERT = "INSERT INTO t VALUES (1)"
-KILL_AT, STOP_AT = 0, 32  # in struct keeper_page
+KILL_AT, STOP_AT = 0, 48  # in struct keeper_page
 
 
 def freeze(pid):

@@ -94,6 +94,15 @@ class TestStays(SingletonTest):
         wait_for("it to stand by", lambda: f"node {node.id} has the lease" in self.runs[late].stderr())
         self.assert_stayed(p)
 
+    def test_its_lease_means_nothing_to_another_cluster(self):
+        """That cluster's first lease has the same number as this one's, which has ended."""
+        other = harness.Cluster(1)
+        self.addCleanup(other.stop)
+        self.assertEqual(self.cluster.cli("run", "--singleton=a", "--dir", self.cluster[1].dir, "true").returncode, 0)
+        p = self.start(options=["--singleton=a", "--dir", other[1].dir])
+        p.open(self.cluster[1].db(self.database)).do(INSERT)
+        self.wait_rows(2, 1)
+
     def test_different_programs_on_different_nodes(self):
         for p in [self.start_on(node) for node in self.cluster]:
             p.do(INSERT)

@@ -53,10 +53,11 @@ WRAP(bool, run_is_on, void)
     return sim.programs && sim.cur != NULL && sim.cur->slot % 2 == 1;
 }
 
-WRAP(uint64_t, run_commit_id, void)
+WRAP(uint64_t, run_commit_id, const char *dir)
 {
     static uint32_t serial;
 
+    (void)dir;
     return sim.cur->lease != 0 ? commit_id_under_lease(sim.cur->lease, serial++) : 0;
 }
 
