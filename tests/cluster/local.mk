@@ -31,6 +31,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_overwritten.py \
     tests/cluster/test_names.py \
     tests/cluster/test_zero_downtime.py \
+    tests/cluster/test_singleton_traffic.py \
     tests/cluster/test_limits.py \
     tests/cluster/test_stopped.py \
     tests/cluster/test_roles.py \
