@@ -8,19 +8,19 @@ import os
 import pathlib
 import subprocess
 import sys
-import threading
-import time
 import unittest
 import urllib.request
 
 sys.path.insert(0, str(pathlib.Path(__file__).parents[1] / "cluster"))
 import applications
 import harness
-from harness import Timed, figure, wait_for
+import traffic
+from harness import figure, wait_for
 from ports import free_base_port
 
 HERE = pathlib.Path(__file__).resolve().parent
 FETCHED = pathlib.Path(sys.argv[1]).resolve()
+ROLLOUTS = int(os.environ.get("FLOTILLA_ROLLOUTS", "2"))
 ROWS = 400  # of each writer
 # What Docker gives a container unless it is told otherwise.
 CAPABILITIES = [f"CAP_{name}" for name in (
@@ -155,62 +155,92 @@ class TestPrograms(harness.ClusterTest):
             run.wait(60)
             self.assert_sound()
 
-    def move(self, kind):
-        """It installs itself on the leader. That machine dies while it stores; the session of
-        its user, and all that it has acknowledged, are there on another."""
-        app, runs = kind(FETCHED / self.database, free_base_port(1)), {}
-        for node in self.cluster:
+    def install(self, kind):
+        site = traffic.Site(self, FETCHED)
+        site.start_proxy()
+        app = kind(FETCHED / self.database, site)
+        for node, port in site.ports.items():
             home = self.cluster.base / f"{self.database}{node.id}"
             home.mkdir()
-            command, env = app.command(node.db(self.database), home)
-            runs[node] = self.start(["--where-leads", "--dir", node.dir], command,
-                                    FETCHED / f"{self.database}-{node.id}.log", cwd=home,
-                                    env={"PATH": os.environ["PATH"], "HOME": str(home), **env})
+            command, env = app.command(node.db(self.database), home, port)
+            site.start_runner(node, "--how", command, cwd=home,
+                              env={"PATH": os.environ["PATH"], "HOME": str(home), **env})
 
         def is_installed():
-            self.assertEqual([run.poll() for run in runs.values()], [None] * 3, "see its logs")
+            self.assertLessEqual(len(site.starts()), 1, site.log())
             app.set_up()
             return True
-        wait_for("it to be installed", is_installed, 120)
-        stored, leader = [], self.cluster.leader()
+        wait_for("it to be installed", is_installed, 300)
+        self.assertRegex((FETCHED / f"{site.name}-{site.holder().id}.log").read_text(), f"by (the )?{app.method}")
+        return site, app
 
-        def die():
-            time.sleep(3)
-            runs[leader].kill()
-            leader.kill()
-        machine = threading.Thread(target=die)
-        machine.start()
-        with self.assertRaises(OSError):
-            while True:
-                app.store(f"note {len(stored)}")
-                stored.append(f"note {len(stored)}")
-        self.assertGreater(len(stored), 3)
-        with Timed() as away:
-            machine.join()
-            self.assertEqual(runs[leader].returncode or runs[leader].wait(10), -9)
-            found = wait_for("it to run elsewhere", app.names, 90)
-        self.assertIn(sorted(found), (sorted(stored), sorted([*stored, f"note {len(stored)}"])))
-        app.store("elsewhere")
-        self.assertIn("elsewhere", app.names())
-        self.assertIn("by seccomp", (FETCHED / f"{self.database}-{leader.id}.log").read_text())
-        figure(f"{self.database}: {len(stored)} stored, none lost; it answered again after "
-               f"{away.seconds:.1f} s")
-        for run in runs.values():
-            run.terminate()
-            run.wait(60)
-        leader.start()
+    def keep_up(self, kind):
+        """Behind HAProxy, the application does not notice a rollout. After a move, and after its machine
+        has died, its user is still logged in, and all that it has acknowledged is there."""
+        site, app = self.install(kind)
+        visitors, stages = traffic.Visitors(site, app, pause_s=0.3), []
+
+        def check(stage):
+            visitors.assert_nothing_lost()
+            app.work(stage, stages)
+            stages.append(stage)
+        check("installed")
+
+        with visitors:
+            for _ in range(ROLLOUTS):
+                site.roll(visitors)
+        figure(f"{site.name}, {ROLLOUTS} rollouts: {len(site.starts()) - 1} restarts, {visitors.figures()}")
+        self.assertEqual((len(site.starts()), visitors.failures), (1, []), site.log())
+        check("rolled")
+
+        with visitors:
+            site.move()
+            visitors.wait_served()
+        figure(f"{site.name}, a move: {visitors.figures()}")
+        check("moved")
+
+        dead = site.holder()
+        self.cluster.make_lead(dead)  # the slowest case: an election comes first
+        with visitors:
+            started = site.kill_machine()
+            visitors.wait_served()
+        figure(f"{site.name}, a dead machine: starts after {started:.1f} s, {visitors.figures()}")
+        check("failed-over")
+        self.assertEqual(len(site.starts()), 3, site.log())
+        figure(f"{site.name}: {len(visitors.stored)} stored, none lost")
+
+        site.stop()
+        dead.start()
         self.cluster.assert_same_bytes(self, self.database)
 
     def test_directus(self):
-        self.move(applications.Directus)
+        self.keep_up(applications.Directus)
 
     def test_strapi(self):
-        self.move(applications.Strapi)
+        self.keep_up(applications.Strapi)
 
     def test_n8n(self):
-        self.move(applications.N8n)
+        self.keep_up(applications.N8n)
+
+    def test_gitea(self):
+        self.keep_up(applications.Gitea)
+
+    def test_jupyterhub(self):
+        self.keep_up(applications.JupyterHub)
+
+    def test_temporal(self):
+        self.keep_up(applications.Temporal)
+
+
+def leave_network():
+    """Others' programs get only a loopback interface, so they can neither report home nor be reached."""
+    if "TEST_IN_NAMESPACES" not in os.environ:
+        unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() != 0 else [])]
+        os.execvpe(unshare[0], [*unshare, sys.executable, "-B", *sys.argv], {**os.environ, "TEST_IN_NAMESPACES": "1"})
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
 
 
 if __name__ == "__main__":
+    leave_network()
     unittest.main(argv=[sys.argv[0], *(f"TestPrograms.test_{name}" for name in sys.argv[2:])],
                   verbosity=2)
