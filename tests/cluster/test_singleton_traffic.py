@@ -62,6 +62,7 @@ class TrafficTest(harness.ClusterTest):
             event()
             self.visitors.wait_served()
         figure(f"{event.__name__} by {self.how}: {self.visitors.figures()}")
+        self.assertNotIn("Error 503", str(self.visitors.failures), self.site.log())
         self.assertLessEqual(len(self.visitors.failures), 2 * traffic.VISITORS,
                              f"{self.visitors.failures}{self.site.log()}")
         self.visitors.assert_nothing_lost()
