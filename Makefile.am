@@ -25,6 +25,7 @@ EXTRA_DIST = README.md CONTRIBUTING.md autogen.sh quickstart .ci/run .gitignore 
 include core/local.mk
 include trust/local.mk
 include history/local.mk
+include changes/local.mk
 include archive/local.mk
 include ext/local.mk
 include sql/local.mk
