@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 10
+#define WIRE_VERSION 11
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -177,6 +177,13 @@ struct wire_blob
 #define WIRE_MOMENT(F) F(str, db) F(str, at)
 #define WIRE_MOMENT_IS(F) \
     F(u32, code) F(u64, txid) F(u64, checksum) F(u64, time_us) F(blob, text)
+
+/* The next frames of a stream of changes (core/changes_frame.h), up to transaction `to`. Members ask
+ * each other, too. Answer: CHANGES_ARE, with the frames if code is FLO_OK, else with the reason; its
+ * `to` is at most the newest transaction. A daemon of an older release ends the connection. */
+#define WIRE_CHANGES(F) F(str, db) F(u8, form) F(blob, tables) F(blob, place) F(u64, to)
+#define WIRE_CHANGES_ARE(F) F(u32, code) F(u64, to) F(blob, bytes)
+#define WIRE_CHANGES_VERSION 11
 
 /* Copy the WAL into the database file. Answer: RESULT; FLO_BUSY: a reader is in the way of some
  * of it. timeout_ms is for a replica that is not open. A daemon that understands this has
@@ -400,6 +407,8 @@ enum wire_relay_step {
     M(MOMENT, moment, 21)                     \
     M(MOMENT_IS, moment_is, 22)               \
     M(CHECKPOINT, checkpoint, 23)             \
+    M(CHANGES, changes, 24)                   \
+    M(CHANGES_ARE, changes_are, 25)           \
     M(PROGRESS, progress, 32)                 \
     M(PEER_LOCK, peer_lock, 33)               \
     M(PEER_GRANT, peer_grant, 34)             \

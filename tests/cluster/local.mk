@@ -147,11 +147,11 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=11 -DENTRY_FORMAT=6
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=12 -DENTRY_FORMAT=6
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=11 -DWIRE_OLDEST=11 \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=12 -DWIRE_OLDEST=12 \
     -DENTRY_FORMAT=6
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
