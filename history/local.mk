@@ -7,6 +7,7 @@ history_libtrack_a_SOURCES = \
     history/io.c history/io.h \
     history/ltx.c history/ltx.h \
     history/overview.c \
+    history/page_source.c history/page_source.h \
     history/replay.c history/replay.h \
     history/rewind.c history/rewind.h history/rewind_find.c \
     history/segment.c history/segment.h \

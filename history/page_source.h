@@ -18,4 +18,7 @@ struct page_source
  * SQLite's code; *db is to be closed after an error, too. */
 int page_source_connect(const struct page_source *source, sqlite3 **db);
 
+/* Before the first connection: open temporary files through this VFS instead of the default one. */
+void page_source_set_temp_vfs(const char *name);
+
 #endif
