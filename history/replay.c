@@ -67,6 +67,7 @@ int replay_open(struct replay *r, const struct track *t, uint32_t serial, char *
 
     *r = (struct replay){.track = t, .segment.in.fd = -1, .why = why};
     buf_init(&r->records, RECORDS_MAX);
+    buf_init(&r->places, RECORDS_MAX);
     if (f == NULL || f->serial != serial) {
         return segment_is_missing(r, serial);
     }
@@ -80,6 +81,7 @@ void replay_close(struct replay *r)
 {
     segment_close(&r->segment);
     buf_close(&r->records);
+    buf_close(&r->places);
 }
 
 static int next_segment(struct replay *r)
@@ -108,46 +110,99 @@ static int next_segment(struct replay *r)
 
 /* ---- Changes ------------------------------------------------------------------------------- */
 
-/* FLO_BUSY: more of the transaction follows. One whose rest never came begins again. */
-static int take_frame(struct replay *r, const struct segment_frame *f)
+/* Decodes the next unread record, which has *n bytes. */
+static bool peek_record(const struct replay *r, struct record *rec, size_t *n)
 {
-    const struct record *first = &f->first, *last = &f->last;
-    int rc;
+    struct cursor c = r->unread;
+    const void *bytes;
 
-    if (first->kind != RECORD_TRANSACTION || last->kind != RECORD_TRANSACTION ||
-        first->txid != r->at.position.txid + 1 || first->before != r->at.position.checksum ||
-        last->txid < first->txid || (first->fragment != 0 && first->fragment != r->next_fragment)) {
-        return blame(r, FLO_CORRUPT);
-    }
-    if (first->fragment == 0) {
-        r->records.len = 0;
-        r->change = (struct change){.before = r->at};
-    }
-    rc = buf_append(&r->records, f->records.data, f->records.len);
-    if (rc != FLO_OK) {
-        return blame(r, rc);
-    }
-    r->change.n_images += first->n_images;
-    r->change.bytes += f->entry.len + first->parcel_bytes;
-    r->next_fragment = record_is_last(last) ? 0 : first->fragment + 1;
-    if (!record_is_last(last)) {
-        return FLO_BUSY;
-    }
-    r->at = r->change.after = (struct moment){{last->txid, last->after}, f->time_us};
-    r->change.n_pages = last->n_pages;
-    r->change.origin = first->origin;
-    r->change.has_parcel = first->parcel_bytes != 0;
-    r->change.parcel = (struct track_file){.serial = r->file.serial,
-                                           .kind = TRACK_PARCEL,
-                                           .number = first->commit_id,
-                                           .bytes = first->parcel_bytes};
-    r->change.is_part = commit_id_is_part(last->commit_id);
-    return FLO_OK;
+    return entry_next(&c, &bytes, n) == FLO_OK && record_decode(bytes, *n, rec) == FLO_OK &&
+           rec->kind == RECORD_TRANSACTION;
 }
 
-int replay_next(struct replay *r)
+/* Adds that record to the change. */
+static int keep_record(struct replay *r, const struct record *rec, size_t n)
 {
-    while (r->dropped_us == 0) {
+    const struct record_place place = {r->file.serial, r->segment.in.offset - r->unread.n};
+    int rc = buf_append(&r->records, cursor_bytes(&r->unread, n), n);
+
+    if (rc == FLO_OK) {
+        rc = buf_append(&r->places, &place, sizeof place);
+    }
+    r->change.n_images += rec->n_images;
+    r->change.bytes += n + rec->parcel_bytes;
+    return rc == FLO_OK ? rc : blame(r, rc);
+}
+
+/* Adds the records without pages that follow in an older release's group. */
+static int take_rest_of_group(struct replay *r)
+{
+    struct position *after = &r->change.after.position;
+    int rc = FLO_OK;
+
+    while (rc == FLO_OK && r->unread.n > 0) {
+        struct record rec;
+        size_t n;
+
+        if (!peek_record(r, &rec, &n)) {
+            return blame(r, FLO_CORRUPT);
+        }
+        if (rec.n_images > 0 || rec.parcel_bytes != 0) {
+            break;
+        }
+        if (rec.txid != after->txid + 1 || rec.after != after->checksum) {
+            return blame(r, FLO_CORRUPT);
+        }
+        after->txid = rec.txid;
+        rc = keep_record(r, &rec, n);
+    }
+    return rc;
+}
+
+/* FLO_BUSY: more of the transaction follows. One whose rest never came begins again. */
+static int take_record(struct replay *r)
+{
+    struct record rec;
+    size_t n;
+    int rc;
+
+    if (!peek_record(r, &rec, &n) || rec.txid != r->at.position.txid + 1 ||
+        rec.before != r->at.position.checksum ||
+        (rec.fragment != 0 && rec.fragment != r->next_fragment)) {
+        return blame(r, FLO_CORRUPT);
+    }
+    if (rec.fragment == 0) {
+        r->records.len = r->places.len = 0;
+        r->change = (struct change){.before = r->at};
+    }
+    rc = keep_record(r, &rec, n);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    r->next_fragment = record_is_last(&rec) ? 0 : rec.fragment + 1;
+    if (!record_is_last(&rec)) {
+        return FLO_BUSY;
+    }
+    r->change.after = (struct moment){{rec.txid, rec.after}, r->frame_us};
+    r->change.n_pages = rec.n_pages;
+    r->change.origin = rec.origin;
+    r->change.has_parcel = rec.parcel_bytes != 0;
+    r->change.parcel = (struct track_file){.serial = r->file.serial,
+                                           .kind = TRACK_PARCEL,
+                                           .number = rec.commit_id,
+                                           .bytes = rec.parcel_bytes};
+    r->change.is_part = commit_id_is_part(rec.commit_id);
+    rc = take_rest_of_group(r);
+    if (rc == FLO_OK) {
+        r->at = r->change.after;
+    }
+    return rc;
+}
+
+/* Reads on until there are unread records. */
+static int find_records(struct replay *r)
+{
+    while (r->unread.n == 0 && r->dropped_us == 0) {
         struct segment_frame f;
         int rc = segment_next(&r->segment, &f);
 
@@ -161,11 +216,25 @@ int replay_next(struct replay *r)
             return blame(r, rc);
         } else if (f.first.kind == RECORD_DROP) {
             r->dropped_us = f.time_us > 0 ? f.time_us : 1;
-        } else if ((rc = take_frame(r, &f)) != FLO_BUSY) {
-            return rc;
+        } else {
+            r->unread = cursor_of(f.records.data, f.records.len);
+            r->frame_us = f.time_us;
         }
     }
-    return FLO_STALE;
+    return r->dropped_us == 0 ? FLO_OK : FLO_STALE;
+}
+
+int replay_next(struct replay *r)
+{
+    int rc;
+
+    do {
+        rc = find_records(r);
+        if (rc == FLO_OK) {
+            rc = take_record(r);
+        }
+    } while (rc == FLO_BUSY);
+    return rc;
 }
 
 /* ---- Applying ------------------------------------------------------------------------------ */

@@ -1,7 +1,8 @@
 /* Reading a track (track.h) forwards, one change at a time.
  *
- * A change is what readers of the database saw at once: one transaction, or several that were
- * committed together. The log has their pages as one, so there is no moment between them. */
+ * A change is one transaction, with one exception. Releases up to ffbe68a put all pages of a group
+ * into its first record, and none into the others. Such a group has no moments inside it, so it is
+ * one change. */
 #ifndef FLOTILLA_REPLAY_H
 #define FLOTILLA_REPLAY_H
 
@@ -21,6 +22,13 @@ struct change
     bool is_part; /* of a file that is being adopted, and more of it follows */
 };
 
+/* Where a record is in the track. */
+struct record_place
+{
+    uint32_t serial; /* of its segment */
+    uint64_t offset;
+};
+
 struct replay
 {
     const struct track *track; /* borrowed; it may be listed anew between two calls */
@@ -29,6 +37,9 @@ struct replay
     struct moment at;
     struct change change; /* the last one */
     struct buf records;   /* of that change, or of the next one so far */
+    struct buf places;    /* a struct record_place for each of those records */
+    struct cursor unread; /* the remaining records of the segment's current frame */
+    int64_t frame_us;     /* that frame's time */
     uint32_t next_fragment;
     int64_t dropped_us; /* 0: the database has not been dropped */
     char *why;          /* borrowed; what is wrong, after FLO_CORRUPT and the like */
