@@ -2,13 +2,17 @@
 
 noinst_LIBRARIES += history/libtrack.a
 history_libtrack_a_SOURCES = \
+    history/copy.c history/copy.h \
     history/draft.c history/draft.h \
     history/era.c history/era.h \
+    history/images.c history/images.h \
     history/io.c history/io.h \
     history/ltx.c history/ltx.h \
     history/overview.c \
+    history/page_index.c history/page_index.h \
     history/page_source.c history/page_source.h \
     history/replay.c history/replay.h \
     history/rewind.c history/rewind.h history/rewind_find.c \
     history/segment.c history/segment.h \
-    history/track.c history/track.h
+    history/track.c history/track.h \
+    history/versions.c history/versions.h

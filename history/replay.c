@@ -2,7 +2,6 @@
 #include "history/replay.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
 #include <unistd.h>
@@ -67,7 +66,6 @@ int replay_open(struct replay *r, const struct track *t, uint32_t serial, char *
 
     *r = (struct replay){.track = t, .segment.in.fd = -1, .why = why};
     buf_init(&r->records, RECORDS_MAX);
-    buf_init(&r->places, RECORDS_MAX);
     if (f == NULL || f->serial != serial) {
         return segment_is_missing(r, serial);
     }
@@ -81,7 +79,6 @@ void replay_close(struct replay *r)
 {
     segment_close(&r->segment);
     buf_close(&r->records);
-    buf_close(&r->places);
 }
 
 static int next_segment(struct replay *r)
@@ -123,12 +120,10 @@ static bool peek_record(const struct replay *r, struct record *rec, size_t *n)
 /* Adds that record to the change. */
 static int keep_record(struct replay *r, const struct record *rec, size_t n)
 {
-    const struct record_place place = {r->file.serial, r->segment.in.offset - r->unread.n};
-    int rc = buf_append(&r->records, cursor_bytes(&r->unread, n), n);
+    const uint8_t *bytes = cursor_bytes(&r->unread, n);
+    uint64_t images_offset = r->segment.in.offset - r->unread.n - rec->images.len;
+    int rc = r->take != NULL ? r->take(r->data, rec, images_offset) : buf_append(&r->records, bytes, n);
 
-    if (rc == FLO_OK) {
-        rc = buf_append(&r->places, &place, sizeof place);
-    }
     r->change.n_images += rec->n_images;
     r->change.bytes += n + rec->parcel_bytes;
     return rc == FLO_OK ? rc : blame(r, rc);
@@ -172,7 +167,7 @@ static int take_record(struct replay *r)
         return blame(r, FLO_CORRUPT);
     }
     if (rec.fragment == 0) {
-        r->records.len = r->places.len = 0;
+        r->records.len = 0;
         r->change = (struct change){.before = r->at};
     }
     rc = keep_record(r, &rec, n);
@@ -300,15 +295,13 @@ int replay_until(struct replay *r, struct draft *d, struct position p)
 int replay_from_base(struct replay *r, const struct track *t, const struct track_file *base,
                      struct draft *d, bool leans, char *why)
 {
-    char path[TRACK_PATH_BYTES];
     int fd = -1, rc = replay_open(r, t, base->serial, why);
 
     if (rc != FLO_OK) {
         return rc;
     }
     if (base->kind == TRACK_COPY) {
-        fd = open(track_path(t->dir, t->db, base, path), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
-        rc = fd >= 0 ? FLO_OK : errno == ENOENT ? FLO_NOTFOUND : FLO_IO;
+        rc = track_open_file(t, base, &fd);
     }
     if (rc == FLO_OK && leans) {
         rc = draft_lean_on(d, fd);

@@ -22,13 +22,6 @@ struct change
     bool is_part; /* of a file that is being adopted, and more of it follows */
 };
 
-/* Where a record is in the track. */
-struct record_place
-{
-    uint32_t serial; /* of its segment */
-    uint64_t offset;
-};
-
 struct replay
 {
     const struct track *track; /* borrowed; it may be listed anew between two calls */
@@ -37,12 +30,16 @@ struct replay
     struct moment at;
     struct change change; /* the last one */
     struct buf records;   /* of that change, or of the next one so far */
-    struct buf places;    /* a struct record_place for each of those records */
     struct cursor unread; /* the remaining records of the segment's current frame */
     int64_t frame_us;     /* that frame's time */
     uint32_t next_fragment;
     int64_t dropped_us; /* 0: the database has not been dropped */
     char *why;          /* borrowed; what is wrong, after FLO_CORRUPT and the like */
+
+    /* If set, this is given each record, with the offset of its images in `file`, and `records` stays
+     * empty. */
+    int (*take)(void *data, const struct record *rec, uint64_t images_offset);
+    void *data;
 };
 
 /* Stand at the beginning of that segment. To be closed after an error, too. */

@@ -17,7 +17,7 @@
 #define ESCAPED "/%~" /* an archive numbers its lines with a tilde */
 #define NAME_BYTES 64
 
-static const char *const endings[] = {"start", "log", "ltx", "parcel", "life", "jump", "gap"};
+static const char *const endings[] = {"start", "log", "ltx", "hashes", "parcel", "life", "jump", "gap"};
 
 /* ---- Names --------------------------------------------------------------------------------- */
 
@@ -96,6 +96,30 @@ const char *track_path(const char *dir, const char *db, const struct track_file 
     snprintf(out, TRACK_PATH_BYTES, "%s/" TRACKS_DIRECTORY "/%s%s%s", dir, folder,
              f != NULL ? "/" : "", name);
     return out;
+}
+
+/* ---- Opening ------------------------------------------------------------------------------- */
+
+int track_open_file(const struct track *t, const struct track_file *f, int *fd)
+{
+    char path[TRACK_PATH_BYTES];
+
+    *fd = open(track_path(t->dir, t->db, f, path), O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
+    if (*fd < 0) {
+        return errno == ENOENT ? FLO_NOTFOUND : FLO_IO;
+    }
+    return FLO_OK;
+}
+
+int track_write_temporary(const struct track *t, int *fd, const void *data, size_t n, uint64_t offset)
+{
+    char folder[TRACK_PATH_BYTES];
+
+    if (*fd < 0) {
+        snprintf(folder, sizeof folder, "%s/" HISTORY_DIRECTORY, t->dir);
+        *fd = open_temporary(folder);
+    }
+    return *fd >= 0 ? write_at(*fd, data, n, offset) : flo_file_error(errno);
 }
 
 /* ---- Listing ------------------------------------------------------------------------------- */

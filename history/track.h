@@ -7,6 +7,7 @@
  *            this node has missed something. NUMBER is the txid before its first entry
  *   log      a segment that goes on from the one before
  *   ltx      a whole copy (ltx.h) at txid NUMBER, which is reached in segment SERIAL or after it
+ *   hashes   of the pages of the copy with the same name (copy.h); ffbe68a ignores it
  *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
  *
  * and three kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
@@ -40,6 +41,7 @@ enum track_kind {
     TRACK_START,
     TRACK_LOG,
     TRACK_COPY,
+    TRACK_HASHES,
     TRACK_PARCEL,
     TRACK_LIFE,
     TRACK_JUMP,
@@ -78,6 +80,12 @@ static inline bool track_is_base(const struct track_file *f)
     return f->kind == TRACK_COPY || track_is_birth(f);
 }
 
+static inline bool track_is_same_file(const struct track_file *a, const struct track_file *b)
+{
+    return a->serial == b->serial && a->kind == b->kind && a->time_us == b->time_us &&
+           a->number == b->number;
+}
+
 /* A database's folder, and back. False: it is no database's. */
 void track_folder(const char *db, char out[TRACK_FOLDER_BYTES]);
 bool track_database(const char *folder, char db[DB_NAME_MAX + 1]);
@@ -88,6 +96,13 @@ bool track_unescape(const char *text, char db[DB_NAME_MAX + 1]);
 /* f NULL: of the folder. Returns out. */
 const char *track_path(const char *dir, const char *db, const struct track_file *f,
                        char out[TRACK_PATH_BYTES]);
+
+/* For reading. FLO_NOTFOUND; FLO_IO with errno. */
+int track_open_file(const struct track *t, const struct track_file *f, int *fd);
+
+/* Write to a file without a name on the track's disk, which is opened first if *fd is -1. FLO_FULL,
+ * FLO_IO. */
+int track_write_temporary(const struct track *t, int *fd, const void *data, size_t n, uint64_t offset);
 
 /* List its files, or list them anew. A folder that is not there has none. FLO_IO with errno. */
 int track_list(struct track *t);

@@ -30,6 +30,10 @@ struct versions_step
  * borrowed. */
 int versions_open(struct versions **out, const char *dir, const char *db, uint64_t life,
                   uint64_t txid, char *why);
+
+/* The same for the life that this segment belongs to, as far as the segment's end. */
+int versions_open_in(struct versions **out, const char *dir, const char *db, uint32_t serial,
+                     uint64_t txid, char *why);
 void versions_close(struct versions *v);
 
 /* Where the index stands, and the database there. The source is valid until versions_next. */

@@ -71,6 +71,7 @@ struct recorder
 
     struct book *copying; /* NULL: no copy is under way, or it is of no use any more */
     struct ltx_writer copy;
+    struct buf copy_hashes; /* history/copy.h */
     struct track_file copy_segment;
     int64_t copy_us; /* when its pages were read */
     uint32_t copy_pgno;

@@ -2,6 +2,7 @@
  *
  *   - a segment begins, so that the files before it can go once the copy is old enough
  *   - the pages are written to RECORDER_COPY_FILE, while entries go on to that segment
+ *   - their hashes are written to the track (history/copy.h)
  *   - the copy and the segment are synced, and the copy gets its name */
 #include <assert.h>
 #include <fcntl.h>
@@ -30,6 +31,7 @@ void recorder_drop_copy(struct recorder *r)
         (void)unlink(part_path(r, path)); /* else the next copy writes over it */
     }
     ltx_writer_close(&r->copy);
+    buf_close(&r->copy_hashes);
     r->copy = (struct ltx_writer){0};
     r->copying = NULL;
 }
@@ -93,6 +95,7 @@ int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid)
     r->copy_room = book_room(r, b, newest_bytes);
     r->copy_pgno = 0;
     r->copy_checksum = 0;
+    buf_init(&r->copy_hashes, SIZE_MAX);
     *txid = b->tip.position.txid;
     return FLO_OK;
 }
@@ -121,6 +124,22 @@ int recorder_copy_head(struct recorder *r, struct moment m, uint32_t page_size, 
     return FLO_OK;
 }
 
+/* The file is not synced: readers check it, and without it they are only slower. */
+static int write_hashes(const struct recorder *r, struct track_file file, char path[TRACK_PATH_BYTES])
+{
+    int fd, rc;
+
+    file.kind = TRACK_HASHES;
+    fd = open(track_path(r->dir, r->copying->name, &file, path),
+              O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return FLO_IO;
+    }
+    rc = write_at(fd, r->copy_hashes.data, r->copy_hashes.len, 0);
+    close(fd);
+    return rc;
+}
+
 static int finish(struct recorder *r)
 {
     const struct ltx_head *h = &r->copy.head;
@@ -141,7 +160,8 @@ static int finish(struct recorder *r)
     if (ltx_finish(&r->copy) != FLO_OK || fsync(r->copy.fd) != 0) {
         return failed(r, part);
     }
-    if (sync_path(track_path(r->dir, b->name, &r->copy_segment, path)) != FLO_OK ||
+    if (write_hashes(r, file, path) != FLO_OK ||
+        sync_path(track_path(r->dir, b->name, &r->copy_segment, path)) != FLO_OK ||
         rename(part, track_path(r->dir, b->name, &file, path)) != 0 ||
         sync_path(track_path(r->dir, b->name, NULL, path)) != FLO_OK) {
         return failed(r, path);
@@ -159,13 +179,12 @@ static int finish(struct recorder *r)
 static bool is_too_large(struct recorder *r)
 {
     uint32_t n_pages = r->copy.head.n_pages;
-    uint64_t likely = r->copy.bytes / r->copy_pgno * n_pages;
+    uint64_t bytes = r->copy.bytes + r->copy_hashes.len, likely = bytes / r->copy_pgno * n_pages;
 
-    if (r->copy.bytes <= r->copy_room &&
-        (r->copy_pgno < n_pages / 16 || likely / 2 <= r->copy_room)) {
+    if (bytes <= r->copy_room && (r->copy_pgno < n_pages / 16 || likely / 2 <= r->copy_room)) {
         return false;
     }
-    r->copying->needs_bytes = likely > r->copy.bytes ? likely : r->copy.bytes;
+    r->copying->needs_bytes = likely > bytes ? likely : bytes;
     return true;
 }
 
@@ -179,11 +198,12 @@ int recorder_copy_pages(struct recorder *r, const uint8_t *pages, size_t n)
     }
     assert(n > 0 && n % size == 0 && n / size <= r->copy.head.n_pages - r->copy_pgno);
     for (const uint8_t *page = pages; page < pages + n; page += size) {
-        if (++r->copy_pgno == wal_lock_page(size)) {
-            continue;
-        }
-        r->copy_checksum ^= page_hash(r->copy_pgno, page, size);
-        if (ltx_put(&r->copy, r->copy_pgno, page) != FLO_OK) {
+        bool is_lock_page = ++r->copy_pgno == wal_lock_page(size);
+        uint64_t hash = is_lock_page ? 0 : page_hash(r->copy_pgno, page, size);
+
+        r->copy_checksum ^= hash;
+        if (buf_put_u64(&r->copy_hashes, hash) != FLO_OK ||
+            (!is_lock_page && ltx_put(&r->copy, r->copy_pgno, page) != FLO_OK)) {
             return failed(r, part_path(r, path));
         }
     }

@@ -80,6 +80,9 @@ static void take_stock(struct book *b, const struct track *t)
         newest = f->serial;
         b->base_us = f->time_us;
         b->copy_bytes = f->kind == TRACK_COPY ? f->bytes : 0;
+        if (i + 1 < t->n && f[1].kind == TRACK_HASHES) {
+            b->copy_bytes += f[1].bytes;
+        }
     }
     for (size_t i = 0; i < t->n; i++) {
         b->bytes += t->files[i].bytes;
@@ -154,7 +157,7 @@ static bool cut_oldest(struct recorder *r, struct book *b)
 
 uint64_t recorder_bytes(const struct recorder *r)
 {
-    return r->bytes + r->copy.bytes;
+    return r->bytes + r->copy.bytes + r->copy_hashes.len;
 }
 
 static int oldest_first(const void *a, const void *b, void *r)

@@ -8,6 +8,7 @@ UNIT_TESTS = \
     tests/unit/test_history_random \
     tests/unit/test_ext_daemon \
     tests/unit/test_rewind \
+    tests/unit/test_versions \
     tests/unit/test_watchdog \
     tests/unit/test_kv \
     tests/unit/test_activity \
@@ -116,6 +117,7 @@ tests_unit_test_journal_SOURCES = tests/unit/test_journal.c \
 past_model = tests/unit/past_model.c tests/unit/past_model.h
 tests_unit_test_feed_SOURCES = tests/unit/test_feed.c $(past_model)
 tests_unit_test_rewind_SOURCES = tests/unit/test_rewind.c $(past_model)
+tests_unit_test_versions_SOURCES = tests/unit/test_versions.c $(past_model)
 node_fixture = tests/unit/node_fixture.c tests/unit/node_fixture.h \
     tests/unit/fake_worker.c tests/unit/fake_worker.h
 db_fixture = tests/unit/commits.c tests/unit/commits.h $(node_fixture)
