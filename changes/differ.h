@@ -2,15 +2,17 @@
  *
  * Changes are net effects, and come in an order in which they can be applied by key:
  *
- *   - the schema's: what was dropped, then what was altered, then what was created, tables first
+ *   - the schema's: what was dropped, tables last; what was altered, and then what was created, tables
+ *     first; the pragmas
  *   - then table by table: the deleted rows, then the created and updated ones
  *
  * A row whose key or rowid has changed is deleted and created. A dropped table has no rows.
  * The result depends only on the two databases, so it is the same on every node, wherever its differ
  * began. Cursors count changes, so a new order needs a new DIFFER_ORDER.
  *
- * Errors: a source's or a sink's own, with why untouched. Else with a sentence in why: FLO_CORRUPT:
- * the pages are no valid database; FLO_NOMEM, FLO_FULL, FLO_IO. The differ can then only be closed. */
+ * Errors: a source's or a sink's own, with why untouched unless it is FLO_NOMEM. Else with a sentence in
+ * why: FLO_CORRUPT: the pages are no valid database; FLO_VERSION: a table whose rows are wanted needs a newer
+ * SQLite; FLO_TOOBIG, FLO_NOMEM, FLO_FULL, FLO_IO. The differ can then only be closed. */
 #ifndef FLOTILLA_DIFFER_H
 #define FLOTILLA_DIFFER_H
 
