@@ -10,15 +10,15 @@
 #ifndef FLOTILLA_CHANGES_ASK_H
 #define FLOTILLA_CHANGES_ASK_H
 
+#include "core/changes_frame.h"
 #include "core/client.h"
-#include "core/moment.h"
-
-#define CHANGES_TO_NOW (UINT64_MAX - 1) /* all that was committed before the first request */
 
 struct changes_ask
 {
     struct client client; /* a connection of its own, so that it holds up no transaction */
     struct wire_msg request;
+    struct cursor frames; /* the rest of the last answer */
+    struct changes_place place;
     bool is_over;
     char why[MOMENT_WHY_BYTES]; /* after an error */
 };

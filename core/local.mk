@@ -4,6 +4,7 @@ noinst_LIBRARIES += core/libcore.a
 core_libcore_a_SOURCES = \
     core/address.c core/address.h \
     core/buf.c core/buf.h \
+    core/changes_ask.c core/changes_ask.h core/changes_frame.c core/changes_frame.h \
     core/client.c core/client.h \
     core/clock.c core/clock.h \
     core/db_name.c core/db_name.h core/db_place.c core/db_place.h \

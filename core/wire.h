@@ -179,9 +179,10 @@ struct wire_blob
     F(u32, code) F(u64, txid) F(u64, checksum) F(u64, time_us) F(blob, text)
 
 /* The next frames of a stream of changes (core/changes_frame.h), up to transaction `to`. Members ask
- * each other, too. Answer: CHANGES_ARE, with the frames if code is FLO_OK, else with the reason; its
+ * each other, too, and name the database's life; clients send 0. tables: names, each with a NUL.
+ * Answer: CHANGES_ARE, with the frames if code is FLO_OK, else with the reason; its
  * `to` is at most the newest transaction. A daemon of an older release ends the connection. */
-#define WIRE_CHANGES(F) F(str, db) F(u8, form) F(blob, tables) F(blob, place) F(u64, to)
+#define WIRE_CHANGES(F) F(str, db) F(u64, life) F(u8, form) F(blob, tables) F(blob, place) F(u64, to)
 #define WIRE_CHANGES_ARE(F) F(u32, code) F(u64, to) F(blob, bytes)
 #define WIRE_CHANGES_VERSION 11
 

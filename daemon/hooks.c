@@ -2,6 +2,7 @@
 #include "core/entry.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
+#include "daemon/changes/pull.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/folders.h"
 #include "daemon/db/resync.h"
@@ -252,6 +253,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             break;
         case MSG_FOLDER_GONE:
             folders_handle(n, m);
+            break;
+        case MSG_CHANGES:
+            pull_for_member(n, from, m);
             break;
         case MSG_RELAY:
             relay_message(n, from, m);

@@ -78,6 +78,7 @@ void node_close(struct node *n)
     n->closing = true;
     drops_close(n);
     folders_tick(n);
+    consumers_close(n);
     history_stop(n->history);
     sessions_close(n);
     for (struct db *db = n->dbs; db != NULL; db = next) {
@@ -332,6 +333,7 @@ static void before_waiting(void *data)
 
     early_commit_step(n);
     relay_deliver_held(n);
+    consumers_step(n);
     streams_flush(&n->backend->streams);
     peers_flush(n->peers);
     store_write(&n->backend->store);

@@ -15,6 +15,7 @@
 
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
+#include "daemon/changes/consumers.h"
 #include "daemon/clients/drain.h"
 #include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
@@ -63,6 +64,7 @@ struct host
     struct new_files new_files;
     struct parcels parcels;
     struct history history;
+    struct consumers consumers;
     struct scrub scrub;
     struct upkeep upkeep;
     struct leader leader;
@@ -95,6 +97,7 @@ static inline void host_connect(struct host *h)
     h->node.new_files = &h->new_files;
     h->node.parcels = &h->parcels;
     h->node.history = &h->history;
+    h->node.consumers = &h->consumers;
     h->node.scrub = &h->scrub;
     h->node.upkeep = &h->upkeep;
     h->node.leader = &h->leader;

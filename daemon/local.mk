@@ -2,6 +2,16 @@
 
 noinst_LIBRARIES += daemon/libdaemon.a
 daemon_libdaemon_a_SOURCES = \
+    daemon/base/child.c daemon/base/child.h \
+    daemon/changes/backlog.c daemon/changes/backlog.h \
+    daemon/changes/consumers.c daemon/changes/consumers.h \
+    daemon/changes/event.c daemon/changes/event.h \
+    daemon/changes/output.c daemon/changes/output.h \
+    daemon/changes/pull.c daemon/changes/pull.h \
+    daemon/changes/query.c daemon/changes/query.h \
+    daemon/changes/source.c daemon/changes/source.h \
+    daemon/changes/worker.c daemon/changes/worker.h \
+    daemon/changes/process.c daemon/http/http_changes.c \
     daemon/base/channel.c daemon/base/channel.h \
     daemon/base/credentials.c daemon/base/credentials.h \
     daemon/base/renewal.c daemon/base/renewal.h \
@@ -172,7 +182,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
     daemon/recover.c daemon/recover.h
 
-DAEMON_LIBS = daemon/libdaemon.a $(HISTORY_LIBS) $(TRUST_LIBS) $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) \
+DAEMON_LIBS = daemon/libdaemon.a changes/libdiffer.a $(HISTORY_LIBS) $(TRUST_LIBS) $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) \
     $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) -lpthread
 
 bin_PROGRAMS += daemon/flotillad

@@ -1,7 +1,7 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
  * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
- * --kv-worker or --watchdog-of, it is one of the daemon's other processes;
- * daemon/sql/worker.h, daemon/base/watchdog.h. */
+ * --kv-worker, --changes-worker or --watchdog-of, it is one of the daemon's other processes;
+ * daemon/sql/worker.h, daemon/changes/worker.h, daemon/base/watchdog.h. */
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -22,6 +22,7 @@
 #include "daemon/base/owner.h"
 #include "daemon/base/settings.h"
 #include "daemon/base/watchdog.h"
+#include "daemon/changes/worker.h"
 #include "daemon/db/local_scan.h"
 #include "daemon/host.h"
 #include "daemon/kv/kv_table.h"
@@ -121,6 +122,9 @@ int main(int argc, char **argv)
 
     if (argc > 1 && strcmp(argv[1], SQL_WORKER_FLAG) == 0) {
         return sql_worker_main(argc, argv, sqlite3_flotilla_init, kv_worker_serve);
+    }
+    if (argc > 1 && strcmp(argv[1], CHANGES_WORKER_FLAG) == 0) {
+        return changes_worker_main(argc, argv);
     }
     if (argc > 1 && strcmp(argv[1], WATCHDOG_FLAG) == 0) {
         return watchdog_main(argc, argv);

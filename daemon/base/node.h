@@ -10,6 +10,7 @@
  *   history/  what the databases were: tracks, moments, the archiver
  *   programs/ the leases of programs that run on one node at a time
  *   leader/   what the leader does: the write locks, transactions into the log
+ *   changes/  streams of changed rows
  *   kv/       the key-value API's process
  *   clients/  the applications of this node, and their transactions
  *   http/     HTTP
@@ -165,6 +166,7 @@ struct node
     struct parcels *parcels;
     bool holds_parcels; /* none is deleted: the history is about to link one */
     struct history *history;
+    struct consumers *consumers;
 
     struct programs *programs;
 

@@ -23,6 +23,7 @@
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/changes/pull.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/db/new_files.h"
@@ -105,6 +106,10 @@ static void on_close(struct link *l, int reason)
     if (s->moment != NULL) {
         moment_end(s->moment);
         s->moment = NULL;
+    }
+    if (s->pull != NULL) {
+        pull_cancel(s->pull);
+        s->pull = NULL;
     }
     turn_end(&s->turn);
     uv_close((uv_handle_t *)&s->timer, timer_closed);
@@ -299,6 +304,9 @@ static void on_message(struct link *l, const struct wire_msg *m)
             break;
         case MSG_TABLE:
             session_table(s, m);
+            break;
+        case MSG_CHANGES:
+            session_changes(s, m);
             break;
         case MSG_MOMENT:
             session_moment(s, m);

@@ -62,6 +62,7 @@ struct session
     uint64_t order_request; /* of that, or of "keep" */
     struct moment_request *moment; /* NULL: none is under way */
     uint64_t moment_request;
+    struct pull *pull; /* NULL: no changes are asked for */
     struct peer_request report; /* a runner's, on its way to the leader */
     uint64_t report_request;
     uint32_t n_checked; /* pages, by session_check */
@@ -124,6 +125,7 @@ void session_checkpoint(struct session *s, const struct wire_msg *m);
 void session_checkpoint_check(struct session *s);
 
 /* session_moment.c */
+void session_changes(struct session *s, const struct wire_msg *m);
 void session_moment(struct session *s, const struct wire_msg *m);
 
 /* session_remove.c */

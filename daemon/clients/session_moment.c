@@ -1,8 +1,9 @@
-/* MOMENT: a client asks for a database as it was. The work is daemon/history/moments.h's. */
+/* A client asks for a database's past: MOMENT for daemon/history/moments.h, CHANGES for daemon/changes/pull.h. */
 #include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
+#include "daemon/changes/pull.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/history/moments.h"
 
@@ -66,4 +67,13 @@ void session_moment(struct session *s, const struct wire_msg *m)
     if (rc != FLO_OK) {
         refuse(s, m->request, rc, why);
     }
+}
+
+void session_changes(struct session *s, const struct wire_msg *m)
+{
+    struct node *n = s->owner->node;
+    char db[DB_NAME_MAX + 1];
+
+    catalog_meant(n->catalog, m->changes.db, db);
+    pull_for_client(n, &s->link, &s->pull, db, session_role(s, db), m);
 }

@@ -166,12 +166,21 @@ static void take_item(struct recorder *r, const struct item *item, const uint8_t
     }
 }
 
+static void take_items(struct recorder *r, const struct buf *items)
+{
+    struct item item;
+
+    for (size_t at = 0; at < items->len; at += sizeof item + item.n) {
+        memcpy(&item, items->data + at, sizeof item);
+        take_item(r, &item, items->data + at + sizeof item);
+    }
+}
+
 static void round_run(struct job *job)
 {
     struct history *h = history_of(job);
     struct recorder *r = &h->recorder;
     struct round *round = &h->round;
-    struct item item;
 
     if (r->now_us == 0) { /* the first time; of this thread only */
         setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
@@ -184,10 +193,7 @@ static void round_run(struct job *job)
     if (round->saves_memo || round->lost_tracks) {
         round->saves_memo = memo_write(&round->memo, r->dir) != FLO_OK;
     }
-    for (size_t at = 0; at < round->items.len; at += sizeof item + item.n) {
-        memcpy(&item, round->items.data + at, sizeof item);
-        take_item(r, &item, round->items.data + at + sizeof item);
-    }
+    take_items(r, &round->items);
     round->lost_tracks |= !recorder_flush(r, round->lists_changes ? &round->changed : NULL);
     set_policy(r, round); /* it may have come to know more tracks */
     recorder_tidy(r, &round->plan, &round->status);
@@ -264,10 +270,58 @@ static void begin_round(struct history *h)
     round->lists_changes = h->node->settings.archive[0] != '\0';
     buf_init(&round->changed, SIZE_MAX);
     buf_init(&h->queue, QUEUE_MAX);
-    h->has_parcel = h->is_urgent = false;
+    h->has_parcel = h->is_urgent = h->wants_flush = false;
+    h->flushed_bytes = 0;
     h->round_at = uv_now(h->node->loop);
     h->n_begun++;
     worker_post(&h->worker, &round->job);
+}
+
+/* ---- A round that only writes -------------------------------------------------------------- */
+
+static void flush_run(struct job *job)
+{
+    struct history *h = history_of(job);
+
+    h->recorder.now_us = wall_us();
+    h->recorder.uptime_us = uptime_us();
+    take_items(&h->recorder, &h->round.items);
+    recorder_write(&h->recorder);
+}
+
+static void flush_done(struct job *job)
+{
+    struct history *h = history_of(job);
+
+    h->n_done++;
+    buf_close(&h->round.items);
+    step(h);
+}
+
+static void begin_flush(struct history *h)
+{
+    h->round.job = (struct job){.run = flush_run, .done = flush_done};
+    h->round.items = h->queue;
+    h->flushed_bytes += h->queue.len;
+    buf_init(&h->queue, QUEUE_MAX);
+    h->wants_flush = false;
+    h->n_begun++;
+    worker_post(&h->worker, &h->round.job);
+}
+
+uint64_t history_flush(struct history *h)
+{
+    uint64_t round = h->n_begun + 1;
+
+    h->wants_flush = true;
+    h->is_urgent |= h->n_begun == 0; /* the recorder has no policy yet */
+    step(h);
+    return round;
+}
+
+uint64_t history_txid(const struct db_row *row)
+{
+    return row->db != NULL ? row->db->fsm.txid : row->fsm.txid;
 }
 
 /* ---- The roll call ------------------------------------------------------------------------- */
@@ -330,11 +384,12 @@ static bool is_due(const struct history *h)
 {
     const struct settings *s = &h->node->settings;
     uint64_t waited_ms = uv_now(h->node->loop) - h->round_at;
+    size_t bytes = h->queue.len + h->flushed_bytes;
     bool has_waited = waited_ms >= ROUND_MS ||
                       (s->archive[0] != '\0' && waited_ms >= s->archive_interval_ms / 2);
 
-    return h->is_urgent || h->queue.len >= ROUND_BYTES ||
-           (has_waited && (h->queue.len > 0 || archiver_is_behind(&h->archiver) ||
+    return h->is_urgent || bytes >= ROUND_BYTES ||
+           (has_waited && (bytes > 0 || archiver_is_behind(&h->archiver) ||
                            uptime_us() >= h->due_us || has_other_limits(h)));
 }
 
@@ -343,11 +398,13 @@ static void step(struct history *h)
     if (!h->is_running || h->n_begun != h->n_done) {
         return;
     }
-    if (h->is_closing && h->queue.len == 0) {
+    if (h->is_closing && h->queue.len + h->flushed_bytes == 0) {
         h->is_running = false;
         worker_close(&h->worker, closed);
     } else if (h->is_closing || is_due(h)) {
         begin_round(h);
+    } else if (h->wants_flush) {
+        begin_flush(h);
     }
 }
 

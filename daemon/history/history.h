@@ -51,6 +51,7 @@ struct history
     struct recorder recorder; /* the worker's */
 
     struct buf queue;
+    size_t flushed_bytes; /* that have left it since the last full round */
     bool has_parcel; /* the queue names one */
     bool is_behind;  /* logged: entries were dropped */
     int64_t log_us;  /* the time of the last entry, or a later one */
@@ -62,8 +63,8 @@ struct history
     struct round round;
     uint64_t n_begun, n_done; /* rounds */
     uint64_t round_at;        /* uv_now() when the last one began */
-    bool is_urgent;
-    int64_t queued_us; /* the uptime of the oldest change in the queue; 0: none */
+    bool is_urgent, wants_flush;
+    int64_t queued_us; /* the uptime of the oldest change since the last full round; 0: none */
     int64_t due_us; /* the uptime of the next round, if there are no entries */
 
     bool needs_roll_call, is_calling;
@@ -85,6 +86,15 @@ static inline uint64_t history_life(const struct db_row *row)
     return row->created_exact ? row->created : LIFE_ANCIENT;
 }
 
+/* A node that began from a manifest of b32abfb does not know the lives that the others may know. */
+static inline bool life_may_equal(uint64_t a, uint64_t b)
+{
+    return a == b || a == LIFE_ANCIENT || b == LIFE_ANCIENT;
+}
+
+/* The database's last transaction that the history was given. */
+uint64_t history_txid(const struct db_row *row);
+
 struct entry_facts
 {
     uint64_t index;
@@ -101,6 +111,10 @@ void history_save_memo(struct history *h);
 /* Raft is about to forget entries; a manifest has moved the databases. */
 void history_hurry(struct history *h);
 void history_roll_call(struct history *h);
+
+/* Have the queue written, without a round's other work. It is in the tracks once n_done reaches the
+ * result. */
+uint64_t history_flush(struct history *h);
 
 /* As recorder_distrust. */
 void history_distrust(struct history *h, const char *db, uint32_t serial);

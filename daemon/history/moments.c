@@ -285,7 +285,7 @@ static bool has_caught_up(struct moment_request *r)
 {
     struct node *n = node_of(r->of);
     const struct db_row *row = catalog_find(n->catalog, r->db);
-    uint64_t txid = row == NULL ? 0 : row->db != NULL ? row->db->fsm.txid : row->fsm.txid;
+    uint64_t txid = row == NULL ? 0 : history_txid(row);
     uint64_t waited = uv_now(n->loop) - r->since;
 
     r->newest_txid = row != NULL ? txid : UINT64_MAX;

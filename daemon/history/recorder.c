@@ -525,6 +525,13 @@ static int tell(const struct book *b, struct buf *changed)
     return buf_append(changed, line, (size_t)n);
 }
 
+void recorder_write(struct recorder *r)
+{
+    for (struct book *b = r->dirty; b != NULL; b = b->next_dirty) {
+        (void)write_pending(r, b); /* a failure has broken the track */
+    }
+}
+
 bool recorder_flush(struct recorder *r, struct buf *changed)
 {
     bool has_told_all = true;

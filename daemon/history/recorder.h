@@ -105,6 +105,9 @@ void recorder_distrust(struct recorder *r, const char *db, uint32_t serial);
  * database that has changed or was shown (archive/main.c). False: out of memory for those. */
 bool recorder_flush(struct recorder *r, struct buf *changed);
 
+/* Only write it. The next recorder_flush does the rest. */
+void recorder_write(struct recorder *r);
+
 /* ---- Keeping within the policy (recorder_trim.c) ---- */
 
 struct recorder_plan

@@ -214,6 +214,14 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     return announces_too_much(req) ? refuse_body(req) : MHD_YES;
 }
 
+bool http_is_still_allowed(struct http_request *req)
+{
+    const struct conn *conn = conn_of(req->c);
+
+    access_identify(req);
+    return http_judge(req, conn != NULL ? &conn->caller : NULL, "") == ACCESS_OK;
+}
+
 /* What does not fit is thrown away; the end of the request tells. */
 static enum MHD_Result take_body(struct http_request *req, const char *data,
                                  size_t n)
@@ -367,7 +375,7 @@ static bool backup_waits(const struct http_request *req)
 }
 
 /* While a connection is suspended, MHD does not see that its client has gone. Statements,
- * moments and backups that wait end then; what else was begun for a client is done all the same. */
+ * moments, changes and backups that wait end then; what else was begun for a client is done all the same. */
 static void look_at_suspended(struct http *h)
 {
     struct http_request *next;
@@ -378,7 +386,7 @@ static void look_at_suspended(struct http *h)
         bool sql = req->kv != NULL && req->kv->request.op >= SQL_QUERY;
 
         next = req->next;
-        if ((sql || req->moment != NULL || backup_waits(req)) && poll(&p, 1, 0) > 0) {
+        if ((sql || req->moment != NULL || req->ends_with_client || backup_waits(req)) && poll(&p, 1, 0) > 0) {
             req->left = true;
             http_resume(req);
         } else if (sql && req->moment == NULL) {

@@ -14,6 +14,7 @@
  *   GET  /_db/NAME/backup      the database as an SQLite file (http_backup.c)
  *   GET  /_db/NAME/pages[?at=TXID]
  *                              a line with its hash for each page
+ *   GET  /_db/NAME/changes     the rows of each transaction, as a stream (http_changes.c)
  *   POST /_db/NAME/sql         statements, as one transaction (http_sql.c)
  *   POST /_db/NAME/v2/pipeline, v3/pipeline, v3/cursor
  *                              the same for libSQL's clients; also below /_libsql/ (http_path.h)

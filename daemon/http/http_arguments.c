@@ -2,7 +2,7 @@
  *
  * Ignoring an argument would send other data, or drop another database, than the caller meant:
  * "/_backup?at=1h", or a "?" in a name that was not encoded. So the routes below refuse an argument
- * that chooses data if they would not use it. PUT, DELETE and SQL refuse all unknown ones. Elsewhere
+ * that chooses data if they would not use it. PUT, DELETE, SQL and changes refuse all unknown ones. Elsewhere
  * callers may add their own, to defeat a cache for example. /api/kv does its own checks. */
 #include <stdlib.h>
 #include <string.h>
@@ -16,11 +16,12 @@ static const struct rule
 {
     const char *pattern;          /* as in the table of routes */
     const char *method;           /* NULL: any */
-    const char *names[NAMES_MAX]; /* with "=": it needs a value */
+    const char *names[NAMES_MAX]; /* with "=": it needs a value; with "=*": it may have several */
 } rules[] = {
     {"/_db/*/backup", NULL, {"at="}},
     {"/_db/*/pages", NULL, {"at="}},
     {"/_db/*/history", NULL, {"at=", "count="}},
+    {"/_db/*/changes", NULL, {"from=", "to=", "table=*", "snapshot", "summary"}},
     {"/_db/*/sql", NULL, {"at", "level", "timeout", "stream"}},
     {"/_db/*/v2/pipeline", NULL, {"level", "timeout", "stream"}},
     {"/_db/*/v3/pipeline", NULL, {"level", "timeout", "stream"}},
@@ -76,7 +77,7 @@ static const char *take(struct check *k, const char *name, const char *value)
             return "it has no value: give one, or leave the argument out";
         }
         k->values[i] = value != NULL ? value : "";
-        if (earlier != NULL && strcmp(earlier, k->values[i]) != 0) {
+        if (earlier != NULL && strchr(known, '*') == NULL && strcmp(earlier, k->values[i]) != 0) {
             return "it is given twice, with different values: give it once";
         }
         return NULL;
@@ -105,7 +106,8 @@ static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const cha
 const char *http_arguments_problem(struct MHD_Connection *c, const char *pattern, const char *method,
                                    const char **name)
 {
-    bool is_strict = strcmp(method, "PUT") == 0 || strcmp(method, "DELETE") == 0 || http_path_op(pattern) != 0;
+    bool is_strict = strcmp(method, "PUT") == 0 || strcmp(method, "DELETE") == 0 || http_path_op(pattern) != 0 ||
+                     strcmp(pattern, "/_db/*/changes") == 0;
 
     for (size_t i = 0; i < sizeof rules / sizeof rules[0]; i++) {
         struct check k = {.rule = &rules[i], .is_strict = is_strict};

@@ -470,6 +470,7 @@ static const struct route routes[] = {
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
     {"/_db/*/history", SHOW, ROLE_READ, NULL, http_history},
+    {"/_db/*/changes", "GET", ROLE_READ, NULL, http_changes},
     {"/_db/*/sql", "POST", ROLE_READ, NULL, http_sql}, /* and write, for those who may */
     {"/_db/*/v2/pipeline", "POST", ROLE_READ, NULL, http_sql}, /* these three, too */
     {"/_db/*/v3/pipeline", "POST", ROLE_READ, NULL, http_sql},
@@ -536,7 +537,7 @@ static const struct route *route_of(const struct http_request *req, const char *
             return r;
         }
         if (!takes_all || strchr(name, '/') == NULL || visible_find(req, name) != NULL) {
-            other = r->path;
+            other = r->serve != http_changes ? r->path : other; /* released nodes create "app/changes" */
             snprintf(allow + strlen(allow), HTTP_ALLOW_BYTES - strlen(allow), "%s%s",
                      allow[0] != '\0' ? ", " : "", r->methods);
         }

@@ -77,6 +77,7 @@ struct http_request
     struct moment_request *moment; /* http_history.c's; the same */
     void *task;             /* what else a route has under way; NULL: nothing */
     void (*end_task)(void *task);
+    bool ends_with_client;  /* the task is of no use once the client has gone */
     struct sql_job *kv;     /* http_kv.c's; NULL: it is for another path */
     int kv_rc;             /* why its body could not be kept */
     bool is_libsql;        /* its errors have the form that libSQL's clients read */
@@ -182,6 +183,9 @@ bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Res
 bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
                  enum MHD_Result *result);
 
+/* http_changes.c: GET /_db/NAME/changes */
+enum MHD_Result http_changes(struct http_request *req, const char *path, const char *name, const char *method);
+
 /* http_page.c: / and /page/… */
 enum MHD_Result http_page(struct http_request *req, const char *path, const char *name,
                           const char *method);
@@ -238,6 +242,9 @@ enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Re
  * stands still. From the loop, or from one of MHD's callbacks. */
 void http_suspend(struct http_request *req);
 void http_resume(struct http_request *req);
+
+/* http.c: judge a long request again. Its token may have expired, or a file's mode may have changed. */
+bool http_is_still_allowed(struct http_request *req);
 
 /* http.c: the client took something: its deadline starts anew. */
 void http_progress(struct http_request *req);

@@ -64,7 +64,7 @@ int sql_text_put(struct buf *out, const char *text, size_t n)
     return rc == FLO_INVALID ? put_bytes(out, "text", (const uint8_t *)text, n) : rc;
 }
 
-static int put_integer(struct buf *out, int64_t v)
+int sql_integer_put(struct buf *out, int64_t v)
 {
     char text[48];
 
@@ -74,7 +74,7 @@ static int put_integer(struct buf *out, int64_t v)
     return put(out, text);
 }
 
-static int put_real(struct buf *out, double v)
+int sql_real_put(struct buf *out, double v)
 {
     char text[48];
 
@@ -94,9 +94,9 @@ int sql_value_put(struct buf *out, sqlite3_stmt *st, int i)
 
     switch (sqlite3_column_type(st, i)) {
         case SQLITE_INTEGER:
-            return put_integer(out, sqlite3_column_int64(st, i));
+            return sql_integer_put(out, sqlite3_column_int64(st, i));
         case SQLITE_FLOAT:
-            return put_real(out, sqlite3_column_double(st, i));
+            return sql_real_put(out, sqlite3_column_double(st, i));
         case SQLITE_TEXT:
             p = sqlite3_column_text(st, i);
             return p != NULL ? sql_text_put(out, p, (size_t)sqlite3_column_bytes(st, i))

@@ -17,6 +17,8 @@
 
 /* Append column i of the row that st is at. FLO_TOOBIG, FLO_NOMEM. */
 int sql_value_put(struct buf *out, sqlite3_stmt *st, int i);
+int sql_integer_put(struct buf *out, int64_t v);
+int sql_real_put(struct buf *out, double v);
 
 /* The same for n bytes of a text or blob, always as digits. */
 int sql_part_put(struct buf *out, sqlite3_stmt *st, int i, size_t offset, size_t n);

@@ -6,56 +6,21 @@
  *
  * How it ends: at the end of the stream, which is how the daemon stops it and
  * how the daemon's own death looks; and by SIGKILL when the thread that started
- * it is gone (PR_SET_PDEATHSIG). Signals that a terminal or a supervisor sends
- * to all processes of a service are ignored: the daemon needs it while it
- * drains. */
+ * it is gone (daemon/base/child.h). */
 #include "daemon/sql/worker.h"
 
-#include <fcntl.h>
 #include <libgen.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
-#include <unistd.h>
 
 #include "core/dirfile.h"
+#include "daemon/base/child.h"
 #include "daemon/base/log.h"
 #include "daemon/base/owner.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker_slots.h"
-
-/* ---- The process --------------------------------------------------------- */
-
-/* Nothing of the daemon's is needed: what it has open without O_CLOEXEC, raft's
- * segments, must not stay open here. */
-static void leave_parent(int parent)
-{
-    static const int ignored[] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
-
-    for (size_t i = 0; i < sizeof ignored / sizeof *ignored; i++) {
-        signal(ignored[i], SIG_IGN);
-    }
-    prctl(PR_SET_NAME, SQL_WORKER_NAME);
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent) {
-        _exit(0); /* it died before the line above */
-    }
-    closefrom(SQL_WORKER_FD + 1);
-}
-
-/* When the machine runs out of memory, the kernel shall take a statement rather than the daemon. */
-static void die_first(void)
-{
-    int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
-
-    if (fd >= 0) {
-        dprintf(fd, "1000");
-        close(fd);
-    }
-}
 
 /* ---- The extension ------------------------------------------------------- */
 
@@ -106,7 +71,7 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
               stderr);
         return 2;
     }
-    leave_parent(atoi(argv[5]));
+    child_leave_parent(SQL_WORKER_NAME, atoi(argv[5]), SQL_WORKER_FD);
     log_init((unsigned)atoi(argv[3]), (enum log_level)atoi(argv[4]));
     snprintf(dir, sizeof dir, "%s", argv[2]);
     snprintf(name, sizeof name, "%s", argv[2]);
@@ -114,7 +79,7 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
     w.n_slots = w.any ? 1 : KV_TABLE_SLOTS;
     w.nice = getpriority(PRIO_PROCESS, 0);
     if (w.any) {
-        die_first();
+        child_die_first();
         sql_limits_count_json();
         /* The main thread only interrupts, which takes no mutex. */
         sqlite3_config(SQLITE_CONFIG_SINGLETHREAD);

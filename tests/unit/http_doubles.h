@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "daemon/clients/db_status.h"
+#include "daemon/changes/consumers.h"
 #include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
 #include "daemon/history/moments.h"
@@ -85,6 +86,26 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
     }
     *why = "this node keeps no history";
     return FLO_NOTFOUND;
+}
+
+void consumer_open(struct consumer *c, struct node *n)
+{
+    if (!db_name_valid(c->query.db)) {
+        abort();
+    }
+    c->node = n;
+}
+
+int consumer_read(struct consumer *c, struct buf *out, size_t enough)
+{
+    (void)out;
+    (void)enough;
+    return fail_with(c->why, FLO_VERSION, "this node keeps no history");
+}
+
+void consumer_close(struct consumer *c)
+{
+    c->node = NULL;
 }
 
 bool relay_submit(struct http_request *req, uint32_t node)

@@ -1,0 +1,372 @@
+/* See consumers.h. */
+#include "daemon/changes/consumers.h"
+
+#include <assert.h>
+#include <inttypes.h>
+
+#include "core/error.h"
+#include "daemon/base/node.h"
+#include "daemon/changes/source.h"
+#include "daemon/db/catch_up.h"
+#include "daemon/history/history.h"
+#include "daemon/members/read_index.h"
+
+#define WAKE_MS 1000
+#define RETRY_MS 100
+#define LINGER_MS 2000       /* a source without consumers stays for the next request */
+#define LINGER_PULL_MS 30000 /* or for the rest of a pull */
+#define STALLED_MS 2000      /* a source whose consumers do not read gives way */
+#define CROWDED_MS 10000
+#define START_MS 5 /* between two workers, because starting one holds up the loop */
+#define LEADERLESS_MS 5000
+
+/* News is fetched at once after a pause, and else in batches: each batch wakes a thread, a process, and
+ * every consumer. */
+#define BATCH_MS 3
+#define CONSUMERS_PER_MS 4
+
+/* ---- Admission ----------------------------------------------------------------------------- */
+
+static bool has_caught_up(struct consumer *c)
+{
+    struct node *n = c->node;
+
+    return (c->log_index != 0 || read_index_after(n->read_index, c->since, &c->log_index)) &&
+           raft_last_applied(&n->raft) >= c->log_index;
+}
+
+static int check_place(struct consumer *c, const struct db_row *row)
+{
+    uint64_t life = c->place.life != LIFE_UNKNOWN ? c->place.life : c->query.life;
+    uint64_t txid = c->place.at.position.txid;
+
+    if (row == NULL && life == LIFE_UNKNOWN) {
+        return fail_with(c->why, FLO_INVALID, "there is no such database");
+    }
+    if (row == NULL) {
+        return fail_with(c->why, FLO_MISMATCH, "there is no such database any more");
+    }
+    if (life != LIFE_UNKNOWN && !life_may_equal(life, history_life(row))) {
+        return fail_with(c->why, FLO_MISMATCH, "that cursor is from another database, such as an earlier one of "
+                                               "this name: begin again with a snapshot");
+    }
+    if (txid != CHANGES_TO_NOW && txid > history_txid(row)) {
+        return fail_with(c->why, FLO_MISMATCH, "this database has no transaction %" PRIu64 ": its last one is %" PRIu64,
+                         txid, history_txid(row));
+    }
+    return FLO_OK;
+}
+
+static int fail_without_leader(struct consumer *c)
+{
+    return fail_with(c->why, FLO_NOLEADER,
+                     "this node is behind or cut off from a majority, so it may lack changes: ask another node");
+}
+
+/* This node may be behind the consumer. So "now", and every refusal, wait until it has caught up. */
+static int admit(struct consumer *c)
+{
+    const struct db_row *row = catalog_find(c->node->catalog, c->query.db);
+    uint64_t *from = &c->place.at.position.txid, newest = row != NULL ? history_txid(row) : 0;
+    bool ends_now = c->to == CHANGES_TO_NOW || (c->is_pull && c->to > newest);
+    int rc = check_place(c, row);
+
+    if (!c->node->replayed || ((rc != FLO_OK || ends_now || *from == CHANGES_TO_NOW) && !has_caught_up(c))) {
+        return uv_now(c->node->loop) - c->since < CATCH_UP_CONFIRM_MS ? FLO_STALE : fail_without_leader(c);
+    }
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    assert(row != NULL);
+    c->query.life = history_life(row);
+    *from = *from == CHANGES_TO_NOW ? newest : *from;
+    c->to = ends_now ? newest : c->to;
+    c->state = CONSUMER_SEEKING;
+    return FLO_OK;
+}
+
+/* ---- Sources ------------------------------------------------------------------------------- */
+
+static void use_source(struct consumer *c, struct changes_source *s)
+{
+    if (c->source != NULL) {
+        c->source->n_consumers--;
+    }
+    c->source = s;
+    if (s != NULL) {
+        s->n_consumers++;
+        s->read_at = uv_now(c->node->loop);
+        s->keep_until = s->read_at + LINGER_MS;
+        c->n_news = s->n_news;
+        c->since = 0;
+    }
+}
+
+static void remove_source(struct consumers *all, struct changes_source **link)
+{
+    struct changes_source *s = *link;
+
+    for (struct consumer *c = all->list; c != NULL; c = c->next) {
+        if (c->source == s) {
+            use_source(c, NULL);
+        }
+    }
+    *link = s->next;
+    all->n_sources--;
+    source_free(s);
+}
+
+/* Returns FLO_STALE unless it fails. */
+static int add_source(struct consumer *c)
+{
+    struct consumers *all = c->node->consumers;
+    struct changes_source **link = &all->sources;
+    unsigned most = c->is_admin ? SOURCES_MAX : SOURCES_MAX - SOURCES_FOR_ADMINS;
+    uint64_t now = uv_now(c->node->loop);
+
+    use_source(c, NULL);
+    c->since = c->since != 0 ? c->since : now;
+    if (now - all->started_at < START_MS) {
+        return FLO_STALE;
+    }
+    while (*link != NULL) {
+        if (all->n_sources >= most && now - (*link)->read_at >= ((*link)->n_consumers > 0 ? STALLED_MS : RETRY_MS)) {
+            remove_source(all, link);
+        } else {
+            link = &(*link)->next;
+        }
+    }
+    if (all->n_sources >= most) {
+        return now - c->since < CROWDED_MS
+                   ? FLO_STALE
+                   : fail_with(c->why, FLO_BUFFER_FULL, "this node already serves %u different streams of changes: "
+                                                        "ask another node", all->n_sources);
+    }
+    *link = source_new(c->node, &c->query, &c->place);
+    if (*link == NULL) {
+        return fail_with(c->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
+    }
+    all->n_sources++;
+    all->started_at = now;
+    use_source(c, *link);
+    return FLO_STALE;
+}
+
+/* ---- Reading ------------------------------------------------------------------------------- */
+
+/* The consumer has the bytes of the first frame already. */
+static int copy_frames(struct consumer *c, struct cursor frames, struct buf *out, size_t enough)
+{
+    struct changes_frame f;
+    size_t before = out->len;
+    int rc = changes_frame_next(&frames, &f);
+
+    assert(rc == FLO_OK);
+    if (c->state == CONSUMER_SEEKING) {
+        c->state = CONSUMER_READING;
+        c->place = f.place;
+        f.bytes.len = 0;
+        rc = changes_frame_put(out, &f);
+    }
+    while (rc == FLO_OK && out->len < enough && !consumer_is_done(c) && changes_frame_next(&frames, &f) == FLO_OK) {
+        c->place = f.place;
+        rc = changes_frame_put(out, &f);
+    }
+    backlog_was_read(&c->source->backlog, frames.n);
+    if (rc != FLO_OK) {
+        return fail_with(c->why, rc, "%s", flo_strerror(rc));
+    }
+    return out->len > before ? FLO_OK : FLO_STALE;
+}
+
+/* A source's failure counts only for its own consumers at that very place. Others try for themselves. */
+static int read_frames(struct consumer *c, struct buf *out, size_t enough)
+{
+    for (struct changes_source *s = c->node->consumers->sources; s != NULL; s = s->next) {
+        bool has_failed = s->state == SOURCE_FAILED;
+        enum backlog_verdict verdict;
+        struct cursor frames;
+        int rc = FLO_STALE;
+
+        if (!query_equal(&s->query, &c->query) || (has_failed && s != c->source)) {
+            continue;
+        }
+        verdict = backlog_find(&s->backlog, &c->place, &frames);
+        if (verdict == BACKLOG_LACKS || (verdict == BACKLOG_NEAR && s->state != SOURCE_LOCAL)) {
+            continue;
+        }
+        use_source(c, s);
+        if (verdict == BACKLOG_HAS) {
+            rc = copy_frames(c, frames, out, enough);
+        } else {
+            backlog_was_read(&s->backlog, 0);
+        }
+        return rc == FLO_STALE && has_failed ? fail_with(c->why, s->rc, "%s", s->why) : rc;
+    }
+    return add_source(c);
+}
+
+/* Silence must mean that nothing has changed. */
+static bool waits_in_vain(const struct consumer *c)
+{
+    const struct node *n = c->node;
+
+    return !n->view.ready && uv_now(n->loop) - n->led_until >= LEADERLESS_MS && c->state == CONSUMER_READING &&
+           c->source != NULL && changes_place_is_past(&c->place, c->source->newest_txid);
+}
+
+static int try_read(struct consumer *c, struct buf *out, size_t enough)
+{
+    int rc;
+
+    if (!c->node->history->is_on) {
+        return fail_with(c->why, c->query.is_for_member ? FLO_NOTFOUND : FLO_VERSION,
+                         "this node keeps no history: its 'history' setting is 0");
+    }
+    if (c->node->closing) {
+        return fail_with(c->why, FLO_SHUTDOWN, "this node is stopping: ask another one");
+    }
+    if (c->node->is_sick) {
+        return fail_with(c->why, FLO_DESYNCED, "this node's disk does not answer: ask another node");
+    }
+    if (c->state == CONSUMER_CATCHING_UP && (rc = admit(c)) != FLO_OK) {
+        return rc;
+    }
+    rc = read_frames(c, out, enough);
+    return rc == FLO_STALE && waits_in_vain(c) ? fail_without_leader(c) : rc;
+}
+
+int consumer_read(struct consumer *c, struct buf *out, size_t enough)
+{
+    uint64_t now = uv_now(c->node->loop);
+    int rc;
+
+    assert(!consumer_is_done(c) && out->len < enough);
+    rc = try_read(c, out, enough);
+    if (rc != FLO_STALE) {
+        c->wake_at = 0;
+    } else if (c->source != NULL) {
+        c->wake_at = now + WAKE_MS;
+    } else {
+        c->wake_at = now + 1 + (now - c->since) / 16; /* less often the longer it takes */
+    }
+    return rc;
+}
+
+void consumer_open(struct consumer *c, struct node *n)
+{
+    struct consumers *all = n->consumers;
+
+    if (all->alarm.loop == NULL) {
+        uv_timer_init(n->loop, &all->alarm);
+    }
+    c->node = n;
+    c->since = uv_now(n->loop);
+    c->next = all->list;
+    all->list = c;
+    all->n++;
+}
+
+void consumer_close(struct consumer *c)
+{
+    struct consumers *all = c->node->consumers;
+    struct consumer **link = &all->list;
+
+    if (c->source != NULL && c->is_pull && c->place.kind != PLACE_AFTER) {
+        c->source->keep_until = uv_now(c->node->loop) + LINGER_PULL_MS;
+    }
+    use_source(c, NULL);
+    while (*link != c) {
+        link = &(*link)->next;
+    }
+    *link = c->next;
+    all->n--;
+}
+
+/* ---- All of them --------------------------------------------------------------------------- */
+
+static void look_at_log(struct node *n)
+{
+    struct consumers *all = n->consumers;
+    bool is_known = true;
+
+    if (all->log_index == raft_last_applied(&n->raft) || uv_now(n->loop) < all->look_at) {
+        return;
+    }
+    for (struct changes_source *s = all->sources; s != NULL; s = s->next) {
+        is_known &= source_look_at_log(s);
+    }
+    if (is_known) {
+        all->log_index = raft_last_applied(&n->raft);
+    }
+    all->look_at = uv_now(n->loop) + BATCH_MS + all->n / CONSUMERS_PER_MS;
+}
+
+/* The uv_now() at which it is to be woken. */
+static uint64_t due_at(const struct consumer *c)
+{
+    if (c->wake_at == 0) {
+        return UINT64_MAX;
+    }
+    return c->source != NULL && c->n_news != c->source->n_news ? 0 : c->wake_at;
+}
+
+static void on_alarm(uv_timer_t *alarm)
+{
+    (void)alarm;
+}
+
+static void set_alarm(struct node *n)
+{
+    struct consumers *all = n->consumers;
+    uint64_t now = uv_now(n->loop);
+    uint64_t at = all->log_index != raft_last_applied(&n->raft) ? all->look_at : now + WAKE_MS;
+
+    for (const struct consumer *c = all->list; c != NULL; c = c->next) {
+        at = due_at(c) < at ? due_at(c) : at;
+    }
+    uv_timer_start(&all->alarm, on_alarm, at > now ? at - now : 0, 0);
+}
+
+void consumers_step(struct node *n)
+{
+    struct consumers *all = n->consumers;
+
+    if (n->closing || (all->list == NULL && all->sources == NULL)) {
+        return;
+    }
+    for (struct consumer *c = all->list, *next; c != NULL; c = next) {
+        next = c->next;
+        if (due_at(c) <= uv_now(n->loop)) {
+            c->wake_at = 0;
+            c->wake(c->data);
+        }
+    }
+    for (struct changes_source **link = &all->sources; *link != NULL;) {
+        if ((*link)->n_consumers == 0 && uv_now(n->loop) >= (*link)->keep_until) {
+            remove_source(all, link);
+        } else {
+            source_step(*link);
+            link = &(*link)->next;
+        }
+    }
+    look_at_log(n);
+    set_alarm(n);
+}
+
+void consumers_close(struct node *n)
+{
+    struct consumers *all = n->consumers;
+
+    assert(n->closing);
+    for (struct consumer *c = all->list, *next; c != NULL; c = next) {
+        next = c->next;
+        c->wake(c->data);
+    }
+    while (all->sources != NULL) {
+        remove_source(all, &all->sources);
+    }
+    if (all->alarm.loop != NULL) {
+        uv_close((uv_handle_t *)&all->alarm, NULL);
+    }
+}

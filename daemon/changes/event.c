@@ -1,0 +1,294 @@
+/* See event.h. */
+#include "daemon/changes/event.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/error.h"
+
+#define PART_BYTES (64u << 10)
+#define END_BYTES (EVENT_TEXT_BYTES / 2) /* of an event's head, and of its tail */
+
+enum op { OP_CREATE, OP_UPDATE, OP_DELETE, OP_SCHEMA, N_OPS };
+
+struct tally
+{
+    char *table; /* owned */
+    int64_t n[N_OPS];
+};
+
+struct writer
+{
+    struct output *out;
+    const struct changes_query *query;
+    char head[END_BYTES]; /* of each event; with FORM_FIELDS, of each line */
+    uint64_t n_changes;   /* so far, including those that the consumer has already */
+    struct buf tallies;   /* for a summary */
+};
+
+/* ---- Around the changes -------------------------------------------------------------------- */
+
+static void make_head(unsigned form, const struct changes_place *p, uint64_t first_txid, char out[END_BYTES])
+{
+    uint64_t txid = p->at.position.txid;
+    char time[MOMENT_TIME_BYTES], extra[48] = "";
+
+    moment_exact_time(p->at.time_us, time);
+    if (form == FORM_FIELDS) {
+        snprintf(out, END_BYTES, "%" PRIu64 "\t%" PRIu64 "\t%s\t", txid, first_txid, time);
+        return;
+    }
+    if (p->kind == PLACE_IN_SNAPSHOT) {
+        snprintf(extra, sizeof extra, ",\"snapshot\":true");
+    } else if (first_txid != txid) {
+        snprintf(extra, sizeof extra, ",\"first_txid\":\"%" PRIu64 "\"", first_txid);
+    }
+    snprintf(out, END_BYTES, "%s{\"txid\":\"%" PRIu64 "\",\"time\":\"%s\"%s,\"%s\":[",
+             form & FORM_SSE ? "data: " : "", txid, time, extra, form & FORM_SUMMARY ? "tables" : "changes");
+}
+
+static void make_tail(const struct changes_query *q, const struct changes_place *p, char out[END_BYTES])
+{
+    char cursor[QUERY_CURSOR_BYTES];
+    int n = snprintf(out, END_BYTES, "],\"cursor\":\"%s\"%s}\n", query_cursor(q, p, cursor),
+                     p->kind == PLACE_AFTER ? "" : ",\"more\":true");
+
+    if (q->form & FORM_SSE) {
+        snprintf(out + n, END_BYTES - (size_t)n, "id: %s\n\n", cursor);
+    }
+}
+
+const char *event_without_changes(const struct changes_query *q, const struct changes_place *p,
+                                  char out[EVENT_TEXT_BYTES])
+{
+    make_head(q->form, p, p->at.position.txid, out);
+    make_tail(q, p, out + strlen(out));
+    return out;
+}
+
+static uint64_t event_bytes(const struct writer *w)
+{
+    return w->out->place.n_bytes + w->out->n_pending;
+}
+
+static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n_changes)
+{
+    const struct changes_place next = {kind, w->out->place.life, w->out->place.at, n_changes, 0};
+    char tail[END_BYTES];
+
+    if (w->query->form != FORM_FIELDS && event_bytes(w) > 0) {
+        make_tail(w->query, &next, tail);
+        output_text(w->out, tail);
+    }
+    output_arrive(w->out, &next);
+}
+
+/* ---- Summaries ----------------------------------------------------------------------------- */
+
+static int count(struct writer *w, enum op op, const char *table)
+{
+    struct tally *all = (void *)w->tallies.data, added = {0};
+
+    for (size_t i = w->tallies.len / sizeof *all; i-- > 0;) {
+        if (strcmp(all[i].table, table) == 0) {
+            all[i].n[op]++;
+            return FLO_OK;
+        }
+    }
+    added.table = strdup(table);
+    added.n[op] = 1;
+    if (added.table == NULL || buf_append(&w->tallies, &added, sizeof added) != FLO_OK) {
+        free(added.table);
+        w->out->rc = FLO_NOMEM;
+    }
+    return w->out->rc;
+}
+
+static void put_tally(struct writer *w, const struct tally *t)
+{
+    static const char *const members[N_OPS] = {",\"created\":", ",\"updated\":", ",\"deleted\":", ",\"schema\":"};
+
+    output_text(w->out, event_bytes(w) == 0 ? w->head : ",");
+    output_text(w->out, "{\"table\":");
+    output_name(w->out, t->table);
+    for (unsigned op = 0; op < N_OPS; op++) {
+        output_text(w->out, members[op]);
+        output_integer(w->out, t->n[op]);
+    }
+    output_text(w->out, "}");
+}
+
+/* ---- Changes ------------------------------------------------------------------------------- */
+
+/* Write what the form has between two values. */
+static void put(struct writer *w, const char *in_json, const char *in_fields)
+{
+    output_text(w->out, w->query->form == FORM_FIELDS ? in_fields : in_json);
+}
+
+/* False: the consumer has this change already. A part ends only when another change follows, so the
+ * last part is never empty. */
+static bool begin_change(struct writer *w, enum op op, const char *table)
+{
+    static const char *const ops[N_OPS] = {"c", "u", "d", "schema"};
+
+    if (event_bytes(w) >= PART_BYTES) {
+        end_event(w, w->out->place.kind, w->n_changes);
+    }
+    if (w->n_changes++ < w->out->place.n_changes) {
+        return false;
+    }
+    put(w, event_bytes(w) == 0 ? w->head : ",", w->head);
+    put(w, "{\"op\":\"", "");
+    output_text(w->out, ops[op]);
+    put(w, "\",\"table\":", "\t");
+    if (w->query->form == FORM_FIELDS) {
+        output_hex(w->out, (const uint8_t *)table, strlen(table));
+    } else {
+        output_name(w->out, table);
+    }
+    put(w, "", "\t");
+    return true;
+}
+
+/* chosen: the indexes of n columns; NULL: the first n. */
+static void put_columns(struct writer *w, const struct row_shape *shape, const struct row_value *row,
+                        const unsigned *chosen, unsigned n)
+{
+    if (row == NULL) {
+        put(w, "null", "");
+        return;
+    }
+    output_text(w->out, "{");
+    for (unsigned i = 0; i < n; i++) {
+        unsigned column = chosen != NULL ? chosen[i] : i;
+
+        output_text(w->out, i > 0 ? "," : "");
+        output_name(w->out, shape->columns[column]);
+        output_text(w->out, ":");
+        output_value(w->out, &row[column]);
+    }
+    output_text(w->out, "}");
+}
+
+static void put_key(struct writer *w, const struct row_change *c)
+{
+    char digits[24];
+
+    if (c->shape->has_hidden_rowid && w->query->form == FORM_FIELDS) {
+        snprintf(digits, sizeof digits, "%" PRId64, c->rowid);
+        output_text(w->out, digits);
+    } else if (c->shape->has_hidden_rowid) {
+        output_text(w->out, ",\"rowid\":");
+        output_integer(w->out, c->rowid);
+    }
+    put(w, ",\"key\":", "\t");
+    if (c->shape->n_key > 0) {
+        put_columns(w, c->shape, c->after != NULL ? c->after : c->before, c->shape->key, c->shape->n_key);
+    } else {
+        output_text(w->out, "{\"rowid\":");
+        output_integer(w->out, c->rowid);
+        output_text(w->out, "}");
+    }
+}
+
+static int on_row(void *data, const struct row_change *c)
+{
+    enum op op = c->before == NULL ? OP_CREATE : c->after == NULL ? OP_DELETE : OP_UPDATE;
+    struct writer *w = data;
+
+    if (w->query->form & FORM_SUMMARY) {
+        return count(w, op, c->shape->table);
+    }
+    if (begin_change(w, op, c->shape->table)) {
+        put_key(w, c);
+        put(w, ",\"before\":", "\t");
+        put_columns(w, c->shape, c->before, NULL, c->shape->n_columns);
+        put(w, ",\"after\":", "\t");
+        put_columns(w, c->shape, c->after, NULL, c->shape->n_columns);
+        put(w, "}", "\n");
+    }
+    return w->out->rc;
+}
+
+static void put_sql(struct writer *w, const char *sql)
+{
+    if (sql != NULL) {
+        output_name(w->out, sql);
+    } else {
+        put(w, "null", "");
+    }
+}
+
+static int on_schema(void *data, const struct schema_change *c)
+{
+    struct writer *w = data;
+
+    if (!query_has_table(w->query, c->table) && (c->old_name == NULL || !query_has_table(w->query, c->old_name))) {
+        return FLO_OK;
+    }
+    if (w->query->form & FORM_SUMMARY) {
+        return count(w, OP_SCHEMA, c->table);
+    }
+    if (begin_change(w, OP_SCHEMA, c->table)) {
+        put(w, ",\"type\":", "\t{\"type\":");
+        output_name(w->out, c->type);
+        output_text(w->out, ",\"name\":");
+        output_name(w->out, c->name);
+        if (c->old_name != NULL) {
+            output_text(w->out, ",\"old_name\":");
+            output_name(w->out, c->old_name);
+        }
+        output_text(w->out, c->is_reset ? ",\"reset\":true" : "");
+        put(w, ",\"before\":", "}\t");
+        put_sql(w, c->before);
+        put(w, ",\"after\":", "\t");
+        put_sql(w, c->after);
+        put(w, "}", "\n");
+    }
+    return w->out->rc;
+}
+
+static bool wants_rows(void *data, const char *table)
+{
+    const struct writer *w = data;
+
+    return query_has_table(w->query, table);
+}
+
+int event_write_all(struct output *o, const struct changes_query *q, struct differ *differ,
+                    const struct versions_step *step, const struct changes_place *from)
+{
+    struct writer w = {.out = o, .query = q};
+    const struct differ_sink sink = {&w, wants_rows, on_schema, on_row};
+    int rc;
+
+    o->place = *from;
+    o->place.n_bytes = 0;
+    o->skip_bytes = from->n_bytes;
+    make_head(q->form, from, step->change.before.position.txid + 1, w.head);
+    buf_init(&w.tallies, SIZE_MAX);
+    rc = differ_step(differ, &step->before, &step->after, step->written, step->n_written, &sink);
+    for (size_t at = 0; at < w.tallies.len; at += sizeof(struct tally)) {
+        struct tally *t = (void *)(w.tallies.data + at);
+
+        if (rc == FLO_OK) {
+            put_tally(&w, t);
+        }
+        free(t->table);
+    }
+    buf_close(&w.tallies);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    if (from->n_changes > 0 && w.n_changes <= from->n_changes) {
+        return FLO_MISMATCH;
+    }
+    if (event_bytes(&w) == 0 && (q->tables_bytes == 0 || from->kind == PLACE_IN_SNAPSHOT)) {
+        put(&w, w.head, "");
+    }
+    end_event(&w, PLACE_AFTER, 0);
+    return o->rc;
+}

@@ -1,0 +1,23 @@
+/* The process that turns a track into a stream of changes, so that the daemon never parses pages.
+ *
+ * It is this same program, with a socket as CHANGES_WORKER_FD. The daemon sends a struct changes_order, and
+ * then a u64 whenever the recorder has written more: the txid that the track should reach. The worker
+ * answers with frames (core/changes_frame.h). The first is empty, and confirms the place. */
+#ifndef FLOTILLA_CHANGES_WORKER_H
+#define FLOTILLA_CHANGES_WORKER_H
+
+#include "daemon/changes/query.h"
+
+#define CHANGES_WORKER_NAME "flotilla-changes"
+#define CHANGES_WORKER_FLAG "--changes-worker" /* then the node's directory, and the daemon's pid */
+#define CHANGES_WORKER_FD 3
+
+struct changes_order
+{
+    struct changes_query query;
+    struct changes_place from;
+};
+
+int changes_worker_main(int argc, char **argv);
+
+#endif

@@ -1,0 +1,334 @@
+/* GET /_db/NAME/changes: a consumer (daemon/changes/consumers.h) as the body of a reply.
+ *
+ *   - the request is suspended until its place is confirmed, so that a bad cursor gets a status
+ *   - MHD asks for more when the socket has taken the rest; the request is suspended while there is none
+ *   - a later error is a last event. The connection is then cut, so that no client takes it for the end
+ *
+ * An EventSource gives up for good at any status but 200. So it gets passing errors as events, too. */
+#include <jansson.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/base/node.h"
+#include "daemon/changes/consumers.h"
+#include "daemon/changes/event.h"
+#include "daemon/http/http_routes.h"
+#include "daemon/http/status_json.h"
+
+#define BLOCK_BYTES (32u << 10)
+#define HEARTBEAT_MS 10000
+#define JUDGE_MS 1000
+
+static const struct http_refusal refusals[] = {
+    {FLO_IDENTITY, MHD_HTTP_FORBIDDEN, "access_ended"},
+    {FLO_INVALID, MHD_HTTP_NOT_FOUND, "not_found"},
+    {FLO_VERSION, MHD_HTTP_NOT_FOUND, "no_history"},
+    {FLO_MISMATCH, MHD_HTTP_GONE, "gone"},
+    {FLO_NOTFOUND, MHD_HTTP_GONE, "gone"},
+    {FLO_CORRUPT, MHD_HTTP_INTERNAL_SERVER_ERROR, "history_damaged"},
+    {FLO_BUSY, MHD_HTTP_SERVICE_UNAVAILABLE, "not_yet"},
+    {FLO_LOST, MHD_HTTP_SERVICE_UNAVAILABLE, "not_yet"},
+    {FLO_BUFFER_FULL, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded"},
+    {FLO_NOLEADER, MHD_HTTP_SERVICE_UNAVAILABLE, "no_leader"},
+    {FLO_FULL, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_full"},
+    {FLO_DESYNCED, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs"},
+    {FLO_SHUTDOWN, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down"},
+    {-1, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal"},
+};
+
+struct stream
+{
+    struct consumer consumer;
+    struct buf frames, text;
+    size_t n_sent;       /* of the text */
+    int rc;              /* the error that the text ends with */
+    bool begins_now;     /* so its first event is only a cursor */
+    uint64_t shown_txid; /* of the client's cursor */
+    uint64_t sent_at, judged_at; /* uv_now() */
+};
+
+static const struct http_refusal *refusal_of(int rc)
+{
+    const struct http_refusal *r = refusals;
+
+    while (r->rc != rc && r->rc != -1) {
+        r++;
+    }
+    return r;
+}
+
+static bool is_sse(const struct stream *s)
+{
+    return (s->consumer.query.form & FORM_SSE) != 0;
+}
+
+/* ---- The body ------------------------------------------------------------------------------ */
+
+static int put_text(struct stream *s, const char *text)
+{
+    return buf_append(&s->text, text, strlen(text));
+}
+
+static int put_cursor(struct stream *s, const struct changes_place *place)
+{
+    char event[EVENT_TEXT_BYTES];
+
+    s->shown_txid = place->at.position.txid;
+    return put_text(s, event_without_changes(&s->consumer.query, place, event));
+}
+
+/* A filter may pass nothing for days, and the client's cursor must not expire meanwhile. */
+static int put_heartbeat(struct stream *s)
+{
+    const struct changes_place *place = &s->consumer.place;
+
+    if (place->kind == PLACE_AFTER && place->at.position.txid > s->shown_txid) {
+        return put_cursor(s, place);
+    }
+    return put_text(s, is_sse(s) ? ":\n" : " ");
+}
+
+/* Without memory for it, or in the middle of a line, the cut alone tells. */
+static void put_error(struct stream *s)
+{
+    json_t *v = status_error_json(refusal_of(s->rc)->code, s->consumer.why, NULL);
+    char *line = v != NULL && s->consumer.place.n_bytes == 0 ? json_dumps(v, JSON_COMPACT) : NULL;
+
+    s->text.len = 0;
+    if (line != NULL && put_text(s, is_sse(s) ? "event: error\ndata: " : "") == FLO_OK && put_text(s, line) == FLO_OK) {
+        (void)put_text(s, is_sse(s) ? "\n\n" : "\n");
+    }
+    free(line);
+    json_decref(v);
+}
+
+static int put_frames(struct stream *s)
+{
+    struct cursor c = cursor_of(s->frames.data, s->frames.len);
+    struct changes_frame f;
+    int rc = FLO_OK;
+
+    while (rc == FLO_OK && changes_frame_next(&c, &f) == FLO_OK) {
+        if (s->begins_now) {
+            s->begins_now = false;
+            rc = put_cursor(s, &f.place);
+        } else if (f.bytes.len > 0) {
+            s->shown_txid = f.place.at.position.txid;
+            rc = buf_append(&s->text, f.bytes.data, f.bytes.len);
+        }
+    }
+    s->frames.len = 0;
+    return rc == FLO_OK ? rc : fail_with(s->consumer.why, rc, "%s", flo_strerror(rc));
+}
+
+/* Replace the text, which was sent, with the next one, if there is any yet. */
+static void refill(struct http_request *req)
+{
+    struct stream *s = req->task;
+    struct consumer *c = &s->consumer;
+    uint64_t now = uv_now(req->node->loop);
+    int rc = FLO_OK;
+
+    s->text.len = s->n_sent = 0;
+    if (now - s->judged_at >= JUDGE_MS) {
+        s->judged_at = now;
+        if (!http_is_still_allowed(req)) {
+            rc = fail_with(c->why, FLO_IDENTITY, "the caller may no longer read this database: ask again to see why");
+        }
+    }
+    while (rc == FLO_OK && s->text.len == 0 && !consumer_is_done(c)) {
+        rc = consumer_read(c, &s->frames, BLOCK_BYTES);
+        if (rc == FLO_OK) {
+            rc = put_frames(s);
+        }
+    }
+    if (rc != FLO_OK && rc != FLO_STALE) {
+        s->rc = rc;
+        put_error(s);
+    } else if (rc == FLO_STALE && c->state == CONSUMER_READING && c->place.n_bytes == 0 &&
+               now - s->sent_at >= HEARTBEAT_MS) {
+        s->rc = put_heartbeat(s);
+    }
+}
+
+static ssize_t on_read(void *data, uint64_t offset, char *out, size_t n)
+{
+    struct http_request *req = data;
+    struct stream *s = req->task;
+
+    (void)offset;
+    if (s->n_sent == s->text.len && s->rc == FLO_OK && !consumer_is_done(&s->consumer)) {
+        refill(req);
+    }
+    n = s->text.len - s->n_sent < n ? s->text.len - s->n_sent : n;
+    if (req->left || (n == 0 && s->rc != FLO_OK)) {
+        return MHD_CONTENT_READER_END_WITH_ERROR;
+    }
+    if (n == 0 && consumer_is_done(&s->consumer)) {
+        return MHD_CONTENT_READER_END_OF_STREAM;
+    }
+    if (n == 0) {
+        http_suspend(req);
+        return 0;
+    }
+    memcpy(out, s->text.data + s->n_sent, n);
+    s->n_sent += n;
+    s->sent_at = uv_now(req->node->loop);
+    http_progress(req);
+    return (ssize_t)n;
+}
+
+/* 204 tells an EventSource that has reached `to` not to connect again. */
+static enum MHD_Result reply(struct http_request *req)
+{
+    const struct stream *s = req->task;
+    bool is_over = is_sse(s) && consumer_is_done(&s->consumer) && s->text.len == 0;
+    struct MHD_Response *r = is_over ? MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT)
+                                     : MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, BLOCK_BYTES, on_read, req, NULL);
+
+    if (r == NULL) {
+        return MHD_NO;
+    }
+    MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, is_sse(s) ? "text/event-stream" : "application/x-ndjson");
+    MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
+    MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
+    MHD_add_response_header(r, "X-Accel-Buffering", "no"); /* nginx would hold events back */
+    return http_send(req->c, is_over ? MHD_HTTP_NO_CONTENT : MHD_HTTP_OK, r);
+}
+
+/* ---- The request --------------------------------------------------------------------------- */
+
+struct arguments
+{
+    struct consumer consumer;
+    const char *from, *to;
+    bool snapshot, summary;
+    const char *name, *problem; /* of the one that is wrong */
+};
+
+static const char *read_flag(const char *value, bool *flag)
+{
+    *flag = value == NULL || value[0] == '\0' || strcmp(value, "true") == 0 || strcmp(value, "1") == 0;
+    return *flag || strcmp(value, "false") == 0 || strcmp(value, "0") == 0 ? NULL : "give true or false, or no value";
+}
+
+static enum MHD_Result on_argument(void *data, enum MHD_ValueKind kind, const char *name, const char *value)
+{
+    struct arguments *a = data;
+
+    (void)kind;
+    a->name = name;
+    if (strcmp(name, "from") == 0) {
+        a->from = value;
+    } else if (strcmp(name, "to") == 0) {
+        a->to = value;
+    } else if (strcmp(name, "snapshot") == 0) {
+        a->problem = read_flag(value, &a->snapshot);
+    } else if (strcmp(name, "summary") == 0) {
+        a->problem = read_flag(value, &a->summary);
+    } else if (strcmp(name, "table") == 0 && !query_add_table(&a->consumer.query, value)) {
+        a->problem = QUERY_TOO_MANY_TABLES;
+    }
+    return a->problem == NULL ? MHD_YES : MHD_NO;
+}
+
+static void read_arguments(struct MHD_Connection *connection, struct arguments *a)
+{
+    const char *accept = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Accept");
+    const char *last_id = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Last-Event-ID");
+    bool resumes = last_id != NULL && last_id[0] != '\0';
+    struct changes_place to = {.at.position.txid = CHANGES_ENDLESS};
+    struct consumer *c = &a->consumer;
+
+    MHD_get_connection_values(connection, MHD_GET_ARGUMENT_KIND, on_argument, a);
+    c->query.form = accept != NULL && strcasestr(accept, "text/event-stream") != NULL ? FORM_SSE : FORM_LINES;
+    c->query.form |= a->summary ? FORM_SUMMARY : 0;
+    if (a->problem == NULL) {
+        a->name = resumes ? "Last-Event-ID" : "from";
+        a->problem = query_parse_place(&c->query, resumes ? last_id : a->from, &c->place);
+    }
+    if (a->problem != NULL) {
+        return;
+    }
+    a->name = "to";
+    if (a->to != NULL && (query_parse_place(&c->query, a->to, &to) != NULL || to.life != LIFE_UNKNOWN)) {
+        a->problem = "give a transaction's number, or 'now'";
+    } else if (c->place.life == LIFE_UNKNOWN && to.at.position.txid < c->place.at.position.txid) {
+        a->problem = "it needs a 'from' that is not after it";
+    }
+    c->to = to.at.position.txid;
+    if (a->snapshot && c->place.life == LIFE_UNKNOWN) {
+        c->place.kind = PLACE_IN_SNAPSHOT;
+    }
+}
+
+static void on_wake(void *data)
+{
+    struct http_request *req = data;
+
+    if (req->suspended) {
+        http_resume(req);
+    }
+}
+
+static void end_stream(void *task)
+{
+    struct stream *s = task;
+
+    consumer_close(&s->consumer);
+    buf_close(&s->frames);
+    buf_close(&s->text);
+    free(s);
+}
+
+static bool begin_stream(struct http_request *req, const struct consumer *c)
+{
+    struct stream *s = calloc(1, sizeof *s);
+
+    if (s == NULL) {
+        return false;
+    }
+    s->consumer = *c;
+    s->shown_txid = c->place.at.position.txid;
+    s->begins_now = c->place.kind == PLACE_AFTER && s->shown_txid == CHANGES_TO_NOW;
+    s->sent_at = s->judged_at = uv_now(req->node->loop);
+    buf_init(&s->frames, BLOCK_BYTES + CHANGES_FRAME_HEADER + CHANGES_FRAME_MAX);
+    buf_init(&s->text, s->frames.max + EVENT_TEXT_BYTES);
+    consumer_open(&s->consumer, req->node);
+    req->task = s;
+    req->end_task = end_stream;
+    req->ends_with_client = true;
+    return true;
+}
+
+enum MHD_Result http_changes(struct http_request *req, const char *path, const char *name, const char *method)
+{
+    const struct stream *s;
+
+    (void)path;
+    (void)method;
+    if (req->task == NULL) {
+        struct arguments a = {{.is_admin = req->role == ROLE_ADMIN, .wake = on_wake, .data = req}, .from = "now"};
+
+        snprintf(a.consumer.query.db, sizeof a.consumer.query.db, "%s", name);
+        read_arguments(req->c, &a);
+        if (a.problem != NULL) {
+            return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", a.name, a.problem);
+        }
+        if (!begin_stream(req, &a.consumer)) {
+            return MHD_NO;
+        }
+    }
+    s = req->task;
+    refill(req);
+    if (s->rc != FLO_OK && (!is_sse(s) || refusal_of(s->rc)->http != MHD_HTTP_SERVICE_UNAVAILABLE)) {
+        return http_reply_refusal(req->c, refusals, s->rc, s->consumer.why, NULL);
+    }
+    if (s->rc == FLO_OK && s->consumer.state != CONSUMER_READING) {
+        http_suspend(req);
+        return MHD_YES;
+    }
+    return reply(req);
+}
