@@ -14,7 +14,7 @@
 #include "daemon/base/node.h"
 #include "daemon/changes/consumers.h"
 #include "daemon/changes/event.h"
-#include "daemon/http/http_routes.h"
+#include "daemon/http/access.h"
 #include "daemon/http/status_json.h"
 
 #define BLOCK_BYTES (32u << 10)
@@ -24,7 +24,7 @@
 static const struct http_refusal refusals[] = {
     {FLO_IDENTITY, MHD_HTTP_FORBIDDEN, "access_ended"},
     {FLO_INVALID, MHD_HTTP_NOT_FOUND, "not_found"},
-    {FLO_VERSION, MHD_HTTP_NOT_FOUND, "no_history"},
+    {FLO_UNKNOWN, MHD_HTTP_NOT_FOUND, "no_history"},
     {FLO_MISMATCH, MHD_HTTP_GONE, "gone"},
     {FLO_NOTFOUND, MHD_HTTP_GONE, "gone"},
     {FLO_CORRUPT, MHD_HTTP_INTERNAL_SERVER_ERROR, "history_damaged"},
@@ -132,7 +132,7 @@ static void refill(struct http_request *req)
     int rc = FLO_OK;
 
     s->text.len = s->n_sent = 0;
-    if (now - s->judged_at >= JUDGE_MS) {
+    if (now - s->judged_at >= JUDGE_MS || access_was_revoked(req)) {
         s->judged_at = now;
         if (!http_is_still_allowed(req)) {
             rc = fail_with(c->why, FLO_IDENTITY, "the caller may no longer read this database: ask again to see why");

@@ -100,7 +100,7 @@ int consumer_read(struct consumer *c, struct buf *out, size_t enough)
 {
     (void)out;
     (void)enough;
-    return fail_with(c->why, FLO_VERSION, "this node keeps no history");
+    return fail_with(c->why, FLO_UNKNOWN, "this node keeps no history");
 }
 
 void consumer_close(struct consumer *c)
