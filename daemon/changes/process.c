@@ -7,9 +7,11 @@
 #include "daemon/base/node.h"
 #include "daemon/changes/source.h"
 #include "daemon/changes/worker.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
 
 #define READ_BYTES (64u << 10)
+#define DISK_SHARE 10 /* as for SQL over HTTP */
 
 struct changes_process
 {
@@ -117,7 +119,7 @@ static int spawn(struct changes_process *p, struct node *n)
 /* Returns libuv's code. */
 static int start(struct changes_source *s)
 {
-    struct changes_order order = {s->query, s->backlog.end};
+    struct changes_order order = {s->query, s->backlog.end, upkeep_spare_bytes(s->node->upkeep) / DISK_SHARE};
     struct changes_process *p;
     int rc;
 

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <poll.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
@@ -138,13 +139,14 @@ static int stream(struct reader *r, const char *dir)
     return r->out.rc == FLO_OK ? rc : fail_with(r->why, r->out.rc, "%s", flo_strerror(r->out.rc));
 }
 
-static void limit_resources(void)
+/* setrlimit fails only if a limit is lower already. */
+static void limit_resources(const struct changes_order *order)
 {
 #ifndef __SANITIZE_ADDRESS__
-    const struct rlimit memory = {MEMORY_MAX, MEMORY_MAX};
-
-    (void)setrlimit(RLIMIT_DATA, &memory); /* fails only if the limit is lower already */
+    (void)setrlimit(RLIMIT_DATA, &(struct rlimit){MEMORY_MAX, MEMORY_MAX});
 #endif
+    signal(SIGXFSZ, SIG_IGN);
+    (void)setrlimit(RLIMIT_FSIZE, &(struct rlimit){order->file_bytes_max, order->file_bytes_max});
     child_die_first();
     setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
 }
@@ -159,7 +161,7 @@ int changes_worker_main(int argc, char **argv)
         return 2;
     }
     child_leave_parent(CHANGES_WORKER_NAME, (pid_t)strtol(argv[3], NULL, 10), CHANGES_WORKER_FD);
-    limit_resources();
+    limit_resources(&r.order);
     owner_follow(argv[2]);
     snprintf(folder, sizeof folder, "%s/" MOMENTS_DIRECTORY, argv[2]);
     output_init(&r.out, CHANGES_WORKER_FD);

@@ -16,6 +16,7 @@ struct changes_order
 {
     struct changes_query query;
     struct changes_place from;
+    uint64_t file_bytes_max; /* of each temporary file */
 };
 
 int changes_worker_main(int argc, char **argv);

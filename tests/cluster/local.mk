@@ -41,6 +41,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_disk_full.py \
     tests/cluster/test_start.py \
     tests/cluster/test_run_calls.py \
+    tests/cluster/test_changes.py \
     tests/cluster/test_checkpoint.py \
     tests/cluster/test_commands.py \
     tests/cluster/test_verify.py \

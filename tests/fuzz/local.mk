@@ -4,6 +4,7 @@
 FUZZ_TARGETS = \
     tests/fuzz/fuzz_access \
     tests/fuzz/fuzz_csv \
+    tests/fuzz/fuzz_cursor \
     tests/fuzz/fuzz_entry \
     tests/fuzz/fuzz_handshake \
     tests/fuzz/fuzz_history \
@@ -30,6 +31,7 @@ FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 FUZZ_PROMPT = cli/text.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
     cli/sql/text.c
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
+tests_fuzz_fuzz_cursor_SOURCES = tests/fuzz/fuzz_cursor.c $(REPLAY)
 tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
