@@ -134,7 +134,8 @@ daemon_libdaemon_a_SOURCES = \
     daemon/sql/connection.c daemon/sql/engine.c daemon/sql/engine.h daemon/sql/explain.c \
     daemon/sql/frames.c daemon/sql/frames.h daemon/sql/glance.c daemon/sql/guard.c \
     daemon/sql/guard.h daemon/sql/hrana.c daemon/sql/hrana.h daemon/sql/hrana_error.c \
-    daemon/sql/hrana_value.c daemon/sql/limits.c daemon/sql/limits.h daemon/sql/pragmas.c \
+    daemon/sql/hrana_value.c daemon/sql/limits.c daemon/sql/limits.h \
+    daemon/sql/past.c daemon/sql/past.h daemon/sql/pragmas.c \
     daemon/sql/pragmas.h daemon/sql/process.c daemon/sql/query.c daemon/sql/query.h \
     daemon/sql/result.c daemon/sql/result.h daemon/sql/script.c daemon/sql/script.h \
     daemon/sql/service.c daemon/sql/service.h daemon/sql/service_impl.h daemon/sql/slot.c \

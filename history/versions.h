@@ -41,7 +41,7 @@ struct moment versions_moment(const struct versions *v);
 struct page_source versions_source(struct versions *v);
 
 /* Move on by one change. After FLO_BUSY the call can be repeated. FLO_STALE: the database was
- * dropped here. */
+ * dropped here. After other errors, too, the index can only be closed. */
 int versions_next(struct versions *v, struct versions_step *out);
 
 #endif

@@ -23,6 +23,7 @@
 #define SWEEP_MS 30000
 #define SHORT_SWEEP_MS 1000 /* while the disk is short of space */
 #define HURRY_MS 20
+#define INDEXED_LOG_MAX ((uint64_t)4 << 30) /* takes a few seconds of a request's time */
 
 static struct node *node_of(const struct moments *m)
 {
@@ -160,6 +161,22 @@ static struct track visible_part(const struct moment_request *r, struct track *t
     return r->is_admin && !r->wanted.by_txid ? *t : track_of_life(t, r->life);
 }
 
+/* Each request builds its own index, whereas a file is kept. So a file is better if the index would
+ * have to read a whole copy, or a very long log. */
+static bool is_quick_to_index(const struct track *t, const struct spot *s)
+{
+    const struct track_file *base = track_base_for(t, s->serial, s->moment.position.txid);
+    uint64_t log_bytes = 0;
+
+    if (base == NULL || (base->kind == TRACK_COPY && track_note_of(t, base, TRACK_HASHES) == NULL)) {
+        return false;
+    }
+    for (const struct track_file *f = base; f < t->files + t->n && f->serial <= s->serial; f++) {
+        log_bytes += track_is_segment(f) ? f->bytes : 0;
+    }
+    return log_bytes <= INDEXED_LOG_MAX;
+}
+
 static int answer(struct moment_request *r, const struct track *t, struct spot *s)
 {
     uint64_t newest_txid = track_last_life(t) == r->life ? r->newest_txid : UINT64_MAX;
@@ -182,7 +199,15 @@ static int answer(struct moment_request *r, const struct track *t, struct spot *
     if (r->overview != NULL && rc == FLO_OK) {
         return rewind_overview(t, r->has_moment ? s : NULL, r->n_changes, r->overview, r->why);
     }
-    return rc == FLO_INVALID || (rc == FLO_OK && find_kept(r)) ? rc : build(r, t, s, rc);
+    if (rc == FLO_INVALID || (rc == FLO_OK && find_kept(r))) {
+        return rc;
+    }
+    if (rc == FLO_OK && r->can_index && is_quick_to_index(t, s)) {
+        r->file[0] = '\0';
+        r->serial = s->serial;
+        return FLO_OK;
+    }
+    return build(r, t, s, rc);
 }
 
 static struct moment_request *request_of(struct job *job)
@@ -266,14 +291,19 @@ static void finish(struct moment_request *r)
     }
 }
 
+void moments_log_damage(const char *db, const char *why)
+{
+    log_warn("history_damaged", "db=%s reason=%s hint=%s", log_db(db), log_quote(why),
+             log_quote("each node keeps its own history: ask another one"));
+}
+
 static void request_done(struct job *job)
 {
     struct moment_request *r = request_of(job);
 
     r->of->has_files = true;
     if (r->rc == FLO_CORRUPT) {
-        log_warn("history_damaged", "db=%s reason=%s hint=%s", log_db(r->db), log_quote(r->why),
-                 log_quote("each node keeps its own history: ask another one"));
+        moments_log_damage(r->db, r->why);
     }
     if (r->damaged != 0) {
         history_distrust(r->of->history, r->db, r->damaged);
@@ -375,6 +405,7 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
                                  .wanted = wanted,
                                  .has_moment = q->at != NULL,
                                  .is_admin = q->is_admin,
+                                 .can_index = q->can_index,
                                  .n_changes = q->n_changes,
                                  .done = done,
                                  .data = data,

@@ -4,7 +4,8 @@
  *   - catch up: the history is to have all that was committed before the request. Without a majority
  *     it goes on after CATCH_UP_CONFIRM_MS, and the answer says which transaction it is
  *   - the recorder writes its queue
- *   - a thread finds the moment and builds the file (history/rewind.h), one request at a time
+ *   - a thread finds the moment and builds the file (history/rewind.h), one request at a time. SQL
+ *     mostly needs no file
  *
  * The files are in MOMENTS_DIRECTORY, which cannot be listed, under random names, and may be read by
  * whoever may read the database. Each is kept for MOMENT_KEEP_MS after its last request, while the
@@ -30,16 +31,17 @@ struct moment_query
     bool is_admin;      /* others do not see earlier databases of this name */
     unsigned n_changes; /* not 0: an overview with so many, and no file */
     const char *typed;  /* what the user wrote for db, which may also mean a dropped database */
+    bool can_index;     /* the caller can read the track itself (history/versions.h) */
 };
 
-/* The caller reads the last five, once done was called. */
+/* The caller reads the last six, once done was called. */
 struct moment_request
 {
     struct moment_request *next;
     struct moments *of;
     char db[DB_NAME_MAX + 1], typed[DB_EXACT_MAX + 1];
     struct moment_wanted wanted;
-    bool has_moment, is_admin;
+    bool has_moment, is_admin, can_index;
     unsigned n_changes;
     void (*done)(void *data); /* NULL: nobody waits any more */
     void *data;
@@ -55,7 +57,8 @@ struct moment_request
     int rc; /* as in rewind.h, or FLO_INVALID: there never was such a moment */
     char why[MOMENT_WHY_BYTES];
     struct moment moment;
-    char file[MOMENT_NAME_BYTES];
+    uint32_t serial;              /* of the moment's segment */
+    char file[MOMENT_NAME_BYTES]; /* "": the caller is to read the track */
     struct overview *overview; /* owned */
 };
 
@@ -96,6 +99,8 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
 
 /* The caller is done with it, or does not wait any more. */
 void moment_end(struct moment_request *r);
+
+void moments_log_damage(const char *db, const char *why);
 
 /* Run a short job on the same thread, between requests. False: the node stops, or has no memory. */
 bool moments_post(struct node *n, struct job *job);

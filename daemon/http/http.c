@@ -248,7 +248,7 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
     if (req->left) {
         return MHD_NO;
     }
-    if (req->kv != NULL && req->kv->answered) {
+    if (req->kv != NULL && req->kv->answered && !http_sql_begin_again(req)) {
         return http_kv_reply(req);
     }
     if (n > 0) {

@@ -58,7 +58,8 @@ bool http_may_read_past(struct http_request *req, const char *name, enum MHD_Res
 bool http_moment(struct http_request *req, const char *name, const char *at, unsigned n_changes,
                  enum MHD_Result *result)
 {
-    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->path.typed};
+    bool can_index = req->kv != NULL && !req->kv->submitted; /* see http_sql_begin_again */
+    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->path.typed, can_index};
     const char *why = "";
     int rc = FLO_OK;
 

@@ -228,6 +228,10 @@ enum MHD_Result http_kv_refuse(struct http_request *req, unsigned status, const 
 enum MHD_Result http_sql(struct http_request *req, const char *path, const char *name,
                          const char *method);
 
+/* The job is answered. True: its worker could not read the history, so the request is to be routed
+ * again, and will then get a file. */
+bool http_sql_begin_again(struct http_request *req);
+
 /* Give a job its role's limits. False: it is refused, and has its answer. */
 bool http_sql_admit(struct node *n, enum role role, struct sql_job *job);
 

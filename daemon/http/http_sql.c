@@ -12,9 +12,10 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
-#include "daemon/history/moments.h"
+#include "daemon/history/history.h"
 #include "daemon/http/forward.h"
 #include "daemon/http/http_routes.h"
+#include "daemon/sql/past.h"
 #include "daemon/sql/service.h"
 #include "daemon/sql/slot.h"
 
@@ -139,11 +140,37 @@ void http_sql_look(struct node *n, enum role role, struct sql_job *job)
 /* For the worker: see daemon/sql/query.h. */
 static int name_moment(struct sql_job *job, const struct moment_request *m)
 {
-    char key[KV_KEY_MAX], time[MOMENT_TIME_BYTES];
-    int n = snprintf(key, sizeof key, "%s \"at\":{\"txid\":\"%" PRIu64 "\",\"time\":\"%s\"}", m->file,
-                     m->moment.position.txid, moment_exact_time(m->moment.time_us, time));
+    struct position p = m->moment.position;
+    char key[KV_KEY_MAX], spot[MOMENT_NAME_BYTES], time[MOMENT_TIME_BYTES];
 
-    return buf_append(&job->key, key, (size_t)n);
+    snprintf(spot, sizeof spot, SQL_PAST_MARK "%" PRIu32 ".%" PRIu64 ".%" PRIu64, m->serial, p.txid,
+             p.checksum);
+    snprintf(key, sizeof key, "%s \"at\":{\"txid\":\"%" PRIu64 "\",\"time\":\"%s\"}",
+             m->file[0] != '\0' ? m->file : spot, p.txid, moment_exact_time(m->moment.time_us, time));
+    strcpy(job->request.id, m->db); /* the name may have meant a dropped database */
+    job->key.len = 0;
+    return buf_append(&job->key, key, strlen(key));
+}
+
+bool http_sql_begin_again(struct http_request *req)
+{
+    struct sql_job *job = req->kv;
+    bool is_damaged = strcmp(job->answer.code, SQL_PAST_DAMAGED) == 0;
+
+    if (is_damaged && job->request.continues) { /* a stream cannot begin again */
+        moments_log_damage(job->request.id, job->answer.message);
+        history_distrust(req->node->history, job->request.id, 0);
+    }
+    if ((!is_damaged && strcmp(job->answer.code, SQL_PAST_LOST) != 0) || req->moment == NULL ||
+        req->moment->file[0] != '\0') {
+        return false;
+    }
+    log_debug("moment_needs_file", "db=%s reason=%s", log_db(job->request.id),
+              log_quote(job->answer.message));
+    moment_end(req->moment);
+    req->moment = NULL;
+    job->answered = false;
+    return true;
 }
 
 static enum MHD_Result submit(struct http_request *req, const char *name)

@@ -16,6 +16,7 @@
 #include "core/moment.h"
 #include "daemon/sql/confine.h"
 #include "daemon/sql/limits.h"
+#include "daemon/sql/past.h"
 #include "daemon/sql/unistr.h"
 #include "daemon/sql/worker.h"
 
@@ -271,6 +272,7 @@ void sql_disconnect(struct sql_slot *k)
         sqlite3_finalize(k->connection.compiled[i].st);
     }
     sqlite3_close(db);
+    sql_past_close(k->connection.past);
     memset(&k->connection, 0, sizeof k->connection);
 }
 
@@ -305,8 +307,8 @@ static int open_database(struct sql_slot *k, const char *path)
     const int harmless = SQLITE_UTF8 | SQLITE_INNOCUOUS;
     bool writes = k->run.r->may_write && !k->run.r->has_key && sql_class_of_slot(k->slot) >= SQL_WRITE;
     sqlite3 *db = NULL;
-    int rc = sql_limits_open(
-        path, &db, (writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) | SQLITE_OPEN_NOMUTEX);
+    int flags = (writes ? SQLITE_OPEN_READWRITE : SQLITE_OPEN_READONLY) | SQLITE_OPEN_NOMUTEX;
+    int rc = sql_past_is_wanted(k->run.r) ? sql_past_open(k, &db) : sql_limits_open(path, &db, flags);
 
     sql_set_db(k, db);
     if (rc == SQLITE_OK) {

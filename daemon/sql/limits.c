@@ -99,6 +99,9 @@ static int open_file(sqlite3_vfs *v, const char *path, sqlite3_file *f, int flag
 
 static void register_vfs(void)
 {
+    if (real_vfs != NULL) {
+        return;
+    }
     real_vfs = sqlite3_vfs_find(NULL);
     assert(real_vfs != NULL);
     vfs = *real_vfs;
@@ -106,6 +109,7 @@ static void register_vfs(void)
     vfs.szOsFile = (int)(temp_offset() + sizeof(struct temp_file));
     vfs.xOpen = open_file;
     sqlite3_vfs_register(&vfs, 0);
+    page_source_set_temp_vfs(VFS_NAME);
 }
 
 /* ---- Memory -------------------------------------------------------------- */
@@ -163,18 +167,24 @@ void sql_limits_set(const struct sql_limits *l)
     sqlite3_hard_heap_limit64(MIB(limits.memory_mib));
 }
 
-int sql_limits_open(const char *path, sqlite3 **db, int flags)
+static int limit_length(int rc, sqlite3 **db)
 {
-    int rc;
-
-    if (real_vfs == NULL) {
-        register_vfs();
-    }
-    rc = sqlite3_open_v2(path, db, flags, VFS_NAME);
     if (rc == SQLITE_OK && limits.length_mib != 0) {
         sqlite3_limit(*db, SQLITE_LIMIT_LENGTH, (int)MIB(limits.length_mib));
     }
     return rc;
+}
+
+int sql_limits_open(const char *path, sqlite3 **db, int flags)
+{
+    register_vfs();
+    return limit_length(sqlite3_open_v2(path, db, flags, VFS_NAME), db);
+}
+
+int sql_limits_connect(const struct page_source *source, sqlite3 **db)
+{
+    register_vfs();
+    return limit_length(page_source_connect(source, db), db);
 }
 
 void sql_limits_forget(void)

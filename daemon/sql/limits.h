@@ -13,6 +13,7 @@
 #include <stdbool.h>
 
 #include "daemon/sql/frames.h"
+#include "history/page_source.h"
 
 /* Once, before anything in the process uses JSON: count its memory with SQLite's. */
 void sql_limits_count_json(void);
@@ -23,8 +24,9 @@ json_t *sql_limits_parse(struct wire_blob text, size_t flags, json_error_t *erro
 /* A request begins. */
 void sql_limits_set(const struct sql_limits *limits);
 
-/* As sqlite3_open_v2, for a connection that keeps to the limits. */
+/* As sqlite3_open_v2 and page_source_connect, for a connection that keeps to the limits. */
 int sql_limits_open(const char *path, sqlite3 **db, int flags);
+int sql_limits_connect(const struct page_source *source, sqlite3 **db);
 
 /* Has this request been refused memory for JSON, or space for a temporary file? */
 bool sql_limits_json_refused(void);

@@ -6,7 +6,8 @@
  * script.h has a third form.
  *
  * A request with a key reads a moment of the past. The key is the name of a file in
- * MOMENTS_DIRECTORY, a blank, and a member for the answer that says which moment it is. */
+ * MOMENTS_DIRECTORY or a place in the history (past.h), a blank, and a member for the answer that
+ * says which moment it is. */
 #ifndef FLOTILLA_SQL_QUERY_H
 #define FLOTILLA_SQL_QUERY_H
 

@@ -7,6 +7,7 @@
 #include "daemon/sql/engine.h"
 #include "daemon/sql/hrana.h"
 #include "daemon/sql/limits.h"
+#include "daemon/sql/past.h"
 #include "daemon/sql/query.h"
 
 #define BODY_MAX (SQL_FRAME_MAX - 4096) /* the rest of the frame is for the answer's other fields */
@@ -49,6 +50,7 @@ void sql_slot_run(struct sql_slot *k, const struct sql_request *r, struct sql_an
         k->run.may_share = !r->continues;
         sql_limits_set(&r->limits);
         (r->op == SQL_QUERY ? sql_query : hrana_run)(k, a);
+        sql_past_check(k, a);
     }
     k->stream.is_kept = a->keep_ms != 0;
     if (!k->stream.is_kept) {

@@ -30,6 +30,7 @@ struct sql_connection
     wire_str name; /* of the database */
     dev_t device;  /* of its file */
     ino_t inode;
+    struct sql_past *past; /* owned; NULL unless it reads the history instead of a file (past.h) */
     struct sql_guard guard;
     struct sql_compiled
     {

@@ -36,11 +36,10 @@ def without_counters(data):
     return data[:24] + data[28:40] + data[44:92] + data[100:]
 
 
-def sql_at(node, database, at, sql, token=None):
+def post(node, path, body, token=None):
     """(status, document)"""
     request = urllib.request.Request(
-        f"http://127.0.0.1:{node.http_port}/_db/{database}/sql?at={urllib.parse.quote(str(at))}",
-        json.dumps({"sql": sql}).encode(),
+        f"http://127.0.0.1:{node.http_port}{path}", json.dumps(body).encode(),
         {"Authorization": f"Bearer {token}", "X-Forwarded-For": "192.0.2.1"} if token else {})
     try:
         with urllib.request.urlopen(request, timeout=30 * SLOWNESS) as answer:
@@ -48,6 +47,10 @@ def sql_at(node, database, at, sql, token=None):
     except urllib.error.HTTPError as e:
         with e:
             return e.code, json.load(e)
+
+
+def sql_at(node, database, at, sql, token=None):
+    return post(node, f"/_db/{database}/sql?at={urllib.parse.quote(str(at))}", {"sql": sql}, token)
 
 
 def history(node):
@@ -126,6 +129,31 @@ class TestMoments(RewindTest):
         self.assert_sql_fails([harness.READONLY], lambda: c.sql("DELETE FROM old.t"))
         c.sql("INSERT INTO t SELECT * FROM old.t")
         self.wait_rows(3, 3)
+
+    def test_sql_needs_no_file_and_reports_damage_where_it_meets_it(self):
+        node = self.cluster[1]
+        c, _ = self.fill()
+        txid = self.write(c, "INSERT INTO t WITH n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n LIMIT 2500) "
+                             "SELECT randomblob(4000) FROM n")
+        moments = node.dir / "flotilla.history" / "moments"
+        files = set(moments.iterdir())
+        sort = "SELECT count(DISTINCT x) FROM t"
+        self.assertEqual(sql_at(node, self.database, txid, sort)[1]["results"][0]["rows"], [[2505]])
+        self.assertEqual(sql_at(node, self.database, 0, "SELECT * FROM sqlite_schema")[1]["results"][0]["rows"], [])
+        self.assertLessEqual(set(moments.iterdir()), files)
+        parcel, = track(node, self.database).glob("*.parcel")
+        data = parcel.read_bytes()
+        parcel.unlink()  # the other nodes may still read it through its second link
+        parcel.write_bytes(data[:11 * MB // 2] + b"damage" + data[11 * MB // 2 + 6:])
+        self.assertEqual(sql_at(node, self.database, txid, "SELECT x FROM t LIMIT 1")[0], 200)
+
+        path = f"/_db/{self.database}/sql"
+        baton = post(node, f"{path}?at={txid}", {"script": ["BEGIN"]})[1]["baton"]
+        status, answer = post(node, path, {"script": [sort], "baton": baton})
+        self.assertEqual((status, answer.get("error", {}).get("code")), (500, "history_damaged"), answer)
+        self.assertIn(parcel.name, answer["error"]["message"])
+        wait_for("a new copy", lambda: list(track(node, self.database).glob("*.ltx")))
+        self.assertEqual(self.count_at(node, txid), 2505)
 
     def test_what_is_no_moment_is_refused_with_what_there_is(self):
         c, txids = self.fill()

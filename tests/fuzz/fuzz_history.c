@@ -6,8 +6,10 @@
  *   3  S3's XML       every key fits, and a listing is accepted only if it is whole
  *   4  a folder       a database has exactly one
  *   5  an LTX file    a draft comes to a moment only with that moment's checksum
- *   6  a segment      the same for its changes; the hashes of its frames are put right
+ *   6  a segment      the same for its changes; the hashes of its frames are put right. The index
+ *                     has the same pages as the draft, and takes the entries as a parcel, too
  *   7  a record       with its hash put right, a label or a roster is written and read again, the same */
+#include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -19,7 +21,8 @@
 #include "archive/s3_answer.h"
 #include "archive/s3_verdict.h"
 #include "core/error.h"
-#include "history/replay.h"
+#include "history/page_index.h"
+#include "history/versions.h"
 #include "tests/fuzz/fuzz.h"
 
 #define NOW_US (1800000000 * SECOND_US)
@@ -141,6 +144,104 @@ static void check_draft(const struct draft *d)
     REQUIRE(checksum == d->at.position.checksum);
 }
 
+/* ---- A track on the disk, with one file at a time ---- */
+
+static char dir[] = "/tmp/flotilla-fuzz-XXXXXX", path[TRACK_PATH_BYTES];
+static const struct track track = {.dir = dir, .db = "app"};
+static const char *const folders[] = {"", HISTORY_DIRECTORY, TRACKS_DIRECTORY, TRACKS_DIRECTORY "/app.db"};
+
+static void remove_track(void)
+{
+    unlink(path);
+    for (unsigned i = 4; i-- > 0;) {
+        snprintf(path, sizeof path, "%s/%s", dir, folders[i]);
+        rmdir(path);
+    }
+}
+
+static void put_file(const struct track_file *f, const uint8_t *bytes, size_t n)
+{
+    int fd;
+
+    if (path[0] == '\0') {
+        REQUIRE(mkdtemp(dir) != NULL && atexit(remove_track) == 0);
+        for (unsigned i = 1; i < 4; i++) {
+            snprintf(path, sizeof path, "%s/%s", dir, folders[i]);
+            REQUIRE(mkdir(path, 0700) == 0);
+        }
+    }
+    unlink(path);
+    fd = open(track_path(dir, track.db, f, path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    REQUIRE(write_at(fd, bytes, n, 0) == FLO_OK && close(fd) == 0);
+}
+
+/* d, unless it is NULL, has the same pages. */
+static void check_source(struct page_source s, const struct draft *d)
+{
+    static uint8_t page[PAGE_BYTES_MAX], expected[PAGE_BYTES_MAX];
+
+    for (uint32_t i = 0; i < s.n_pages; i++) {
+        if (s.read(s.data, i + 1, page) == FLO_OK && d != NULL) {
+            REQUIRE(read_at(d->fd, expected, s.page_size, (uint64_t)i * s.page_size) == FLO_OK);
+            REQUIRE(memcmp(page, expected, s.page_size) == 0);
+        }
+    }
+}
+
+static void check_versions(const struct draft *d, bool is_draft_whole)
+{
+    char why[MOMENT_WHY_BYTES];
+    struct versions_step s;
+    struct versions *v;
+
+    if (versions_open_in(&v, dir, track.db, 1, 0, why) != FLO_OK) {
+        return;
+    }
+    while (versions_next(v, &s) == FLO_OK) {
+        bool is_same = is_draft_whole && position_equal(s.change.after.position, d->at.position);
+
+        check_source(s.before, NULL);
+        check_source(s.after, is_same ? d : NULL);
+    }
+    versions_close(v);
+}
+
+/* Of the entries in a segment. Overwrites p. */
+static void check_parcel(uint8_t *p, size_t n)
+{
+    static uint8_t page[PAGE_BYTES_MAX];
+    struct change c = {.has_parcel = true, .parcel = {.serial = 1, .kind = TRACK_PARCEL}};
+    const struct track_file birth = {.serial = 1};
+    char why[MOMENT_WHY_BYTES];
+    struct segment_frame f;
+    struct page_index x;
+
+    for (size_t at = SEGMENT_HEADER + SEGMENT_FRAME_HEADER; at + ENTRY_HEADER <= n;) {
+        size_t len = load_u32(p + at + 4) < n - at ? load_u32(p + at + 4) : n - at;
+
+        memmove(p + c.parcel.bytes, p + at, len);
+        c.parcel.bytes += len;
+        at += len + SEGMENT_FRAME_HEADER;
+    }
+    if (c.parcel.bytes < ENTRY_HEADER || load_u32(p + 4) > c.parcel.bytes ||
+        segment_decode_entry(p, load_u32(p + 4), &f) != FLO_OK || f.first.kind != RECORD_TRANSACTION) {
+        return;
+    }
+    c.parcel.number = f.first.commit_id;
+    c.n_pages = f.first.n_pages;
+    put_file(&c.parcel, p, c.parcel.bytes);
+    REQUIRE(page_index_open(&x, &track, &birth, why) == FLO_OK);
+    x.page_size = f.first.page_size;
+    if (page_index_commit(&x, &birth, &c) == FLO_OK) {
+        for (uint32_t pgno = 1; pgno <= c.n_pages; pgno++) {
+            int rc = page_index_read(&x, SIDE_AFTER, pgno, page);
+
+            REQUIRE(rc == FLO_OK || rc == FLO_CORRUPT);
+        }
+    }
+    page_index_close(&x);
+}
+
 static void check_ltx(int fd, struct draft *d)
 {
     static uint8_t page[65536];
@@ -181,14 +282,16 @@ static void check_segment(int fd, struct draft *d)
     const struct track t = {.dir = "/nonexistent", .db = "app", .files = &file, .n = 1};
     char why[MOMENT_WHY_BYTES];
     struct replay r = {.track = &t, .file = file, .why = why};
+    int rc = FLO_OK;
 
     buf_init(&r.records, DRAFT_MAX);
     input_init(&r.segment.in, dup(fd), SEGMENT_HEADER);
-    while (replay_next(&r) == FLO_OK && replay_apply(&r, d) == FLO_OK) {
+    while (replay_next(&r) == FLO_OK && (rc = replay_apply(&r, d)) == FLO_OK) {
         REQUIRE(r.change.after.position.txid > r.change.before.position.txid);
         check_draft(d);
     }
     replay_close(&r);
+    check_versions(d, rc == FLO_OK);
 }
 
 static void check_file(uint8_t *bytes, size_t n, bool is_segment)
@@ -198,10 +301,14 @@ static void check_file(uint8_t *bytes, size_t n, bool is_segment)
 
     if (is_segment) {
         put_hashes_right(bytes, n);
+        put_file(&(struct track_file){.serial = 1}, bytes, n);
     }
     REQUIRE(write_at(fd, bytes, n, 0) == FLO_OK && draft_open(&d, "/tmp") == FLO_OK);
     d.max_bytes = DRAFT_MAX;
     (is_segment ? check_segment : check_ltx)(fd, &d);
+    if (is_segment) {
+        check_parcel(bytes, n);
+    }
     draft_close(&d);
     close(fd);
 }

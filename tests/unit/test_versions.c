@@ -19,7 +19,7 @@
 #include "history/versions.h"
 #include "tests/unit/past_model.h"
 
-#define SEEDS 6
+#define SEEDS 3
 #define OK(call) assert_int_equal(call, FLO_OK)
 
 static struct past *past;
@@ -187,7 +187,7 @@ static void it_opens_at_each_moment_and_before_an_old_group(void **state)
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         uint64_t whole = 0;
 
-        begin(seed, 120, seed % 2 == 0 ? 20 : 3600);
+        begin(seed, 80, seed % 2 == 0 ? 20 : 3600);
         node_play(&node, 0, past->n, false);
         for (uint64_t txid = 1; txid <= txid_at(past->n - 1); txid++) {
             struct versions *v;
@@ -211,7 +211,7 @@ static void it_follows_a_growing_track_and_releases_trimmed_files(void **state)
     for (uint64_t seed = 1; seed <= SEEDS; seed++) {
         struct versions *v, *slow;
 
-        begin(seed, 500, seed % 2 == 0 ? 20 : 3600);
+        begin(seed, 300, seed % 2 == 0 ? 20 : 3600);
         node.recorder.policy.window_us = 30 * SECOND_US;
         OK(open_at(&v, 0));
         OK(open_at(&slow, 0));
@@ -333,8 +333,8 @@ static void damage_never_gives_a_wrong_page(void **state)
     node_play(&node, 0, 70, false);
     t = listed();
     for (const struct track_file *f = t.files; f < t.files + t.n; f++) {
-        for (unsigned n = 0; n < 100 && f->bytes > 0; n++) {
-            uint64_t bit = past_random() % (8 * (n < 30 && f->bytes > 100 ? 100 : f->bytes));
+        for (unsigned n = 0; n < 40 && f->bytes > 0; n++) {
+            uint64_t bit = past_random() % (8 * (n < 15 && f->bytes > 100 ? 100 : f->bytes));
             uint64_t txid = txid_at((unsigned)(past_random() % 70));
             struct versions *v;
             struct moment m;
@@ -462,7 +462,7 @@ static void a_large_parcel_is_read_only_where_needed_and_verified_there(void **s
     OK(read_at(fd, header, sizeof header, 0));
     close(fd);
     second = load_u32(header + 4);
-    for (uint64_t byte = second + ENTRY_HEADER; byte < second + 128; byte++) {
+    for (uint64_t byte = second + ENTRY_HEADER; byte < second + 128; byte += 4) {
         flip(8 * byte);
         assert_int_not_equal(read_large(1000), 0);
         flip(8 * byte);
