@@ -36,8 +36,8 @@ core_libcore_a_SOURCES = \
     core/replica_checkpoint.c core/replica_make.c \
     core/commit_rules.c core/commit_rules.h core/wal_chain.c core/wal_chain.h \
     core/replica_client.c core/replica_collect.c core/replica_files.c \
-    core/replica_guard.c core/replica_keep.c \
-    core/replica_pending.c core/replica_preview.c core/this_process.c core/this_process.h \
+    core/replica_group.c core/replica_guard.c core/replica_keep.c core/replica_merge.c \
+    core/replica_pending.c core/this_process.c core/this_process.h \
     core/replica_mend.c core/replica_open.c core/replica_remove.c \
     core/replica_own.c core/replica_restore.c core/replica_touched.c \
     core/replica_view.c \

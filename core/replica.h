@@ -264,6 +264,12 @@ int replica_identify(struct replica *r, struct position p);
  * published); FLO_NOTFOUND (its parcel is not here); FLO_FULL; FLO_IO; FLO_CORRUPT; FLO_BUSY (fence is away). */
 int replica_apply(struct replica *r, const struct record *rec);
 
+/* Apply the first *n_applied of these encoded records as one commit in the WAL, which is cheaper.
+ * Each one's checksum is verified. FLO_OK with none applied: give the first record to
+ * replica_apply. After an error of writing, such as FLO_FULL, none is applied. */
+int replica_apply_merged(struct replica *r, const struct wire_blob *records, size_t n,
+                         size_t *n_applied);
+
 /* ---- A client's transaction --------------------------------------------------
  * give_fence → client writes → collect → (raft) → client publishes →
  * take_fence → settle. */
@@ -318,11 +324,14 @@ struct replica_pending
     uint32_t last_frames[COMMIT_BATCH_MAX];
 };
 
-/* Read the pending transactions up to the one that ends with this frame. The records in b are
- * those of all of them: the first has all pages, and the others none. batch says which they are;
- * it is empty after an error. Else as replica_collect. */
-int replica_collect_pending(struct replica *r, uint32_t last_frame, uint32_t origin,
+/* Read the pending transactions up to the one that ends with *last_frame; or only the first few,
+ * if they cannot all be one group. batch and *last_frame say which were read; batch is empty after
+ * an error. If they are several, b has exactly one record for each. Else as replica_collect. */
+int replica_collect_pending(struct replica *r, uint32_t *last_frame, uint32_t origin,
                             uint64_t max_bytes, struct txn_builder *b, struct commit_batch *batch);
+
+/* Read all of them up to this frame, only to publish them: raft's log has them already. */
+int replica_collect_committed(struct replica *r, uint32_t last_frame);
 
 /* Pending transactions behind others, which end with after_frame and lead to base. */
 struct replica_span

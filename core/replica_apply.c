@@ -129,7 +129,7 @@ static int append_images(struct replica *r, const struct record *rec)
     return rc;
 }
 
-/* One that was committed together with the last, which has its pages, too. */
+/* As in an older release's group, whose first record has all the pages. */
 static bool changes_nothing(const struct replica *r, const struct record *rec)
 {
     return r->state == REPLICA_GOOD && rec->n_images == 0 && rec->n_fragments == 1 &&

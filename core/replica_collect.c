@@ -1,4 +1,5 @@
 /* What a client of this node wrote into the WAL, read as a transaction. */
+#include <assert.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -10,12 +11,6 @@
 /* ---- The frames ------------------------------------------------------------------- */
 
 #define RUN_BYTES (128u << 10)
-
-struct frame_ref
-{
-    uint32_t pgno;
-    uint32_t frame;
-};
 
 static int compare_refs(const void *a, const void *b)
 {
@@ -196,13 +191,13 @@ static int take_out(struct replica *r, uint32_t pgno, uint8_t *before, uint64_t 
     return rc;
 }
 
-/* b NULL: only the hash is wanted. before: room for the page as it was; not used then. */
+/* b NULL: only the hash is wanted. before: as take_out. */
 static int add_page(struct replica *r, struct txn_builder *b, uint32_t pgno,
                     const uint8_t *image, uint8_t *before, uint64_t *sum)
 {
     uint64_t hash = page_hash(pgno, image, r->page_size);
     bool is_new = pgno > r->n_pages;
-    int rc = is_new ? FLO_OK : take_out(r, pgno, b != NULL ? before : NULL, sum);
+    int rc = is_new ? FLO_OK : take_out(r, pgno, before, sum);
 
     if (rc == FLO_OK && b != NULL) {
         rc = txn_builder_page(b, pgno, image, is_new ? NULL : before);
@@ -241,47 +236,56 @@ static int add_pages(struct replica *r, struct txn_builder *b, struct run *run,
                      const struct frame_ref *refs, size_t n, uint8_t *page, uint64_t *sum)
 {
     uint32_t n_pages = r->impl->col.n_pages, next = 1;
+    bool is_published = b == NULL && r->impl->col.pending.batch.n == 0;
+    uint8_t *before = is_published ? NULL : page;
     const uint8_t *image;
     int rc = FLO_OK;
 
     for (size_t i = 0; i < n && refs[i].pgno <= n_pages && rc == FLO_OK; i++) {
         rc = add_holes(r, b, next, refs[i].pgno, page, sum);
         rc = rc == FLO_OK ? read_page(r, run, refs + i, n - i, &image) : rc;
-        rc = rc == FLO_OK ? add_page(r, b, refs[i].pgno, image, page, sum) : rc;
+        rc = rc == FLO_OK ? add_page(r, b, refs[i].pgno, image, before, sum) : rc;
         next = refs[i].pgno + 1;
     }
     rc = rc == FLO_OK ? add_holes(r, b, next, n_pages + 1, page, sum) : rc;
     for (uint32_t pgno = n_pages + 1; pgno <= r->n_pages && rc == FLO_OK; pgno++) {
         if (pgno != wal_lock_page(r->page_size)) {
-            rc = take_out(r, pgno, b != NULL ? page : NULL, sum);
+            rc = take_out(r, pgno, before, sum);
         }
     }
     return rc;
 }
 
 /* The position to come goes to disk before the client may publish it. */
-static void store_collected(struct replica *r)
+static void store_collected(struct replica *r, uint64_t after)
 {
     struct collected *c = &r->impl->col;
     struct wal_index_hdr hdr = r->impl->hdr;
-    struct position p = {.txid = c->txid, .checksum = c->after};
     struct pos_slot slot;
 
+    c->after = after;
+    c->txid += c->pending.batch.n > 0 ? c->pending.batch.n - 1 : 0;
     hdr.mx_frame = c->last_frame;
     memcpy(hdr.salt, c->salt, sizeof hdr.salt);
     memcpy(hdr.frame_cksum, c->cksum, sizeof hdr.frame_cksum);
-    slot = replica_slot(r, p, c->n_pages, &hdr);
+    slot = replica_slot(r, (struct position){c->txid, after}, c->n_pages, &hdr);
     replica_store_pending(r, &slot);
+    c->valid = true;
 }
 
-static int build(struct replica *r, struct frame_ref *refs, struct run *run, uint8_t *page,
-                 struct txn_builder *b)
+/* All frames as one transaction. b NULL: as add_page. */
+static int build(struct replica *r, struct frame_ref *refs, struct txn_builder *b)
 {
     struct collected *c = &r->impl->col;
     size_t n = sort_refs(refs, c->last_frame - c->first_frame + 1);
     uint64_t sum = r->position.checksum;
-    int rc = add_pages(r, b, run, refs, n, page, &sum);
+    uint8_t *page = malloc(r->page_size);
+    struct run run;
+    int rc = make_run(r, (uint32_t)n, &run);
 
+    rc = rc == FLO_OK && page != NULL ? add_pages(r, b, &run, refs, n, page, &sum) : FLO_NOMEM;
+    free(run.bytes);
+    free(page);
     if (rc == FLO_OK && !r->impl->beside) {
         rc = posfile_reserve(&r->impl->pos, c->n_pages);
     }
@@ -294,12 +298,37 @@ static int build(struct replica *r, struct frame_ref *refs, struct run *run, uin
                              r->name);
     }
     if (rc == FLO_OK && !r->impl->beside) {
-        c->after = sum;
-        c->txid += c->pending.batch.n > 0 ? c->pending.batch.n - 1 : 0;
-        store_collected(r);
-        c->valid = true;
+        store_collected(r, sum);
     }
     return rc;
+}
+
+static int build_records(struct replica *r, struct frame_ref *refs, struct record *head,
+                         uint64_t max_bytes, struct txn_builder *b)
+{
+    const struct collected *c = &r->impl->col;
+    int rc;
+
+    if (c->pending.batch.n > 1) {
+        assert(!r->impl->beside);
+        rc = replica_build_group(r, refs, head->origin, max_bytes, b);
+        if (rc == FLO_OK) {
+            rc = posfile_reserve(&r->impl->pos, c->n_pages);
+        }
+        if (rc == FLO_OK) {
+            store_collected(r, b->head.after);
+        }
+        return rc;
+    }
+    if (c->pending.batch.n == 1) {
+        head->commit_id = c->pending.batch.ids[0];
+    }
+    rc = txn_builder_init(b, head, max_bytes);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    txn_builder_use_parcel(b, r->impl->parcel, r->impl->parcel_dir);
+    return build(r, refs, b);
 }
 
 /* A database grows by what was written, and by the page of SQLite's lock bytes, which
@@ -377,22 +406,12 @@ static int read_frames(struct replica *r, const uint8_t *header, struct record *
 {
     uint32_t n = r->impl->col.last_frame - r->impl->hdr.mx_frame;
     struct frame_ref *refs = calloc(n, sizeof *refs);
-    uint8_t *page = malloc(r->page_size);
-    struct run run;
-    int rc = make_run(r, n, &run);
+    int rc = refs != NULL ? load_refs(r, header, refs) : FLO_NOMEM;
 
-    rc = rc == FLO_OK && refs != NULL && page != NULL ? load_refs(r, header, refs) : FLO_NOMEM;
-    if (rc == FLO_OK && b != NULL) {
-        head->commit_id = header == NULL ? r->impl->col.pending.batch.ids[0] : head->commit_id;
-        rc = txn_builder_init(b, head, max_bytes);
+    if (rc == FLO_OK) {
+        rc = b != NULL ? build_records(r, refs, head, max_bytes, b) : build(r, refs, NULL);
     }
-    if (rc == FLO_OK && b != NULL) {
-        txn_builder_use_parcel(b, r->impl->parcel, r->impl->parcel_dir);
-    }
-    rc = rc == FLO_OK ? build(r, refs, &run, page, b) : rc;
     free(refs);
-    free(run.bytes);
-    free(page);
     return rc;
 }
 
@@ -442,7 +461,9 @@ int replica_collect(struct replica *r, uint32_t last_frame, uint32_t n_pages,
     struct record head;
     int rc;
 
-    *b = (struct txn_builder){0};
+    if (b != NULL) {
+        *b = (struct txn_builder){0};
+    }
     r->corrupt_page = 0;
     r->errmsg[0] = '\0';
     rc = begin_collect(r, last_frame, n_pages);

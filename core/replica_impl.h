@@ -9,9 +9,11 @@
  *   replica_open.c        opening, and finding the position
  *   replica_append.c      frames by hand, and publishing them
  *   replica_apply.c       records and resync through replica_append
+ *   replica_merge.c       several records as one commit
  *   replica_collect.c     what a client wrote, read as a transaction
  *   replica_client.c      and taken over once it is committed
  *   replica_pending.c     what clients wrote, for others to publish
+ *   replica_group.c       a record for each of several such transactions
  *   replica_seed.c        transactions that take a file's content to the others
  *   replica_keep.c        a copy beside it, before something else takes its place
  *   replica_mend.c        frame headers that SQLite left unfinished
@@ -98,7 +100,7 @@ struct collected
     uint32_t last_pgno;
     uint32_t n_pages;
     uint8_t salt[8];
-    struct page_list pages; /* ascending */
+    struct page_list pages; /* of several entries of a page, the last one counts */
     struct page_list holes; /* grown pages without a frame */
     struct replica_pending pending; /* none: a client waits for it, and publishes it */
     bool unfinished; /* a frame's header lacks its salt */
@@ -432,6 +434,19 @@ int replica_adopt(struct replica *r, struct wal_index_hdr *h);
 
 /* One more pending transaction ends with this frame. False: they are too many. */
 bool replica_note_pending(struct replica_pending *p, uint32_t frame, const struct wal_frame *f);
+
+/* ---- replica_group.c ------------------------------------------------------------- */
+
+struct frame_ref
+{
+    uint32_t pgno;
+    uint32_t frame;
+};
+
+/* Build the records of the pending transactions that are being collected, and list their pages.
+ * refs: their frames, in order. FLO_INVALID, whatever the cause: try fewer. */
+int replica_build_group(struct replica *r, const struct frame_ref *refs, uint32_t origin,
+                        uint64_t max_bytes, struct txn_builder *b);
 
 /* ---- replica_mend.c ----------------------------------------------------------- */
 

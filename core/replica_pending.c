@@ -55,22 +55,39 @@ bool replica_note_pending(struct replica_pending *p, uint32_t frame, const struc
     return true;
 }
 
-int replica_collect_pending(struct replica *r, uint32_t last_frame, uint32_t origin,
-                            uint64_t max_bytes, struct txn_builder *b, struct commit_batch *batch)
+static int collect_up_to(struct replica *r, uint32_t last_frame, uint32_t origin, uint64_t max_bytes,
+                         struct txn_builder *b)
 {
-    const struct commit_batch *found = &r->impl->col.pending.batch;
     struct wal_frame f;
     int rc = read_frame(r, last_frame, &f);
 
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    return replica_collect(r, last_frame, f.commit, NULL, 0, origin, max_bytes, b);
+}
+
+/* A group that cannot be built is halved. The transaction at fault is alone in the end, and is
+ * then committed, or refused with its own error. */
+int replica_collect_pending(struct replica *r, uint32_t *last_frame, uint32_t origin,
+                            uint64_t max_bytes, struct txn_builder *b, struct commit_batch *batch)
+{
+    const struct replica_pending *found = &r->impl->col.pending;
+    int rc;
+
     *b = (struct txn_builder){0};
-    if (rc == FLO_OK) {
-        rc = replica_collect(r, last_frame, f.commit, NULL, 0, origin, max_bytes, b);
+    while ((rc = collect_up_to(r, *last_frame, origin, max_bytes, b)) == FLO_INVALID &&
+           found->batch.n > 1) {
+        txn_builder_close(b);
+        *last_frame = found->last_frames[found->batch.n / 2 - 1];
     }
-    for (unsigned i = 1; i < found->n && rc == FLO_OK; i++) {
-        rc = txn_builder_follow(b, found->ids[i]);
-    }
-    *batch = rc == FLO_OK ? *found : (struct commit_batch){0};
+    *batch = rc == FLO_OK ? found->batch : (struct commit_batch){0};
     return rc;
+}
+
+int replica_collect_committed(struct replica *r, uint32_t last_frame)
+{
+    return collect_up_to(r, last_frame, 0, 0, NULL);
 }
 
 bool replica_changes_schema(sqlite3_file *db, sqlite3_file *wal, uint32_t page_size,

@@ -74,7 +74,7 @@ static int put_fixed(struct buf *out, const struct record *r)
     return FLO_OK;
 }
 
-static int start_record(struct txn_builder *b)
+static int start_record(struct txn_builder *b, const struct record *head)
 {
     size_t fixed = body_offset(b) + RECORD_FIXED;
     struct buf *out;
@@ -93,7 +93,7 @@ static int start_record(struct txn_builder *b)
     b->spare = (struct buf){0};
     rc = record_put_header(out, RECORD_TRANSACTION, b->head.db);
     if (rc == FLO_OK) {
-        rc = put_fixed(out, &b->head);
+        rc = put_fixed(out, head);
     }
     if (rc != FLO_OK) {
         buf_close(out);
@@ -211,10 +211,13 @@ static int next_record(struct txn_builder *b)
 {
     int rc = FLO_OK;
 
+    if (b->n_earlier > 0) {
+        return FLO_TOOBIG;
+    }
     if (b->parcel != NULL && b->bytes >= TXN_IN_LOG) {
         rc = fill_parcel(b);
     }
-    return rc == FLO_OK ? start_record(b) : rc;
+    return rc == FLO_OK ? start_record(b, &b->head) : rc;
 }
 
 int txn_builder_page(struct txn_builder *b, uint32_t pgno, const void *image,
@@ -240,7 +243,7 @@ static int name_parcel(struct txn_builder *b)
     struct buf *out = b->records;
     int rc = fill_parcel(b);
 
-    rc = rc == FLO_OK ? start_record(b) : rc;
+    rc = rc == FLO_OK ? start_record(b, &b->head) : rc;
     rc = rc == FLO_OK ? buf_reserve(out, 16) : rc;
     if (rc == FLO_OK) {
         b->parcel_bytes = b->parcel->written;
@@ -255,40 +258,41 @@ static int name_parcel(struct txn_builder *b)
 
 int txn_builder_finish(struct txn_builder *b, uint64_t after)
 {
-    int rc = b->has_parcel ? name_parcel(b) : b->n_records == 0 ? start_record(b) : FLO_OK;
-    size_t i;
+    int rc = FLO_OK;
 
+    if (b->has_parcel) {
+        rc = name_parcel(b);
+    } else if (b->n_records == 0) {
+        rc = start_record(b, &b->head);
+    }
     if (rc != FLO_OK) {
         return rc;
     }
-    for (i = 0; i < b->n_records; i++) {
-        uint8_t *body = b->records[i].data + body_offset(b);
-        store_u64(body + AT_AFTER, after);
-        store_u32(body + AT_FRAGMENT, (uint32_t)i);
-        store_u32(body + AT_FRAGMENTS, (uint32_t)b->n_records);
-    }
     b->head.after = after;
-    b->head.n_fragments = (uint32_t)b->n_records;
+    b->head.n_fragments = (uint32_t)(b->n_records - b->n_earlier);
+    for (uint32_t i = 0; i < b->head.n_fragments; i++) {
+        uint8_t *body = b->records[b->n_earlier + i].data + body_offset(b);
+
+        store_u64(body + AT_AFTER, after);
+        store_u32(body + AT_FRAGMENT, i);
+        store_u32(body + AT_FRAGMENTS, b->head.n_fragments);
+    }
     return FLO_OK;
 }
 
-int txn_builder_follow(struct txn_builder *b, uint64_t commit_id)
+int txn_builder_follow(struct txn_builder *b, uint64_t commit_id, uint32_t n_pages)
 {
-    struct record first = b->head;
-    uint8_t *body;
-    int rc;
+    struct record next = b->head;
 
-    b->head.txid += b->n_records;
-    b->head.before = first.after;
-    b->head.commit_id = commit_id;
-    rc = start_record(b);
-    b->head = first;
-    if (rc == FLO_OK) {
-        body = b->records[b->n_records - 1].data + body_offset(b);
-        store_u64(body + AT_AFTER, first.after);
-        store_u32(body + AT_FRAGMENTS, 1);
+    if (b->head.n_fragments != 1 || b->has_parcel) {
+        return FLO_TOOBIG;
     }
-    return rc;
+    b->n_earlier = b->n_records;
+    next.txid += b->n_earlier;
+    next.before = b->head.after;
+    next.commit_id = commit_id;
+    next.n_pages = b->head.n_pages = n_pages;
+    return start_record(b, &next);
 }
 
 void txn_builder_close(struct txn_builder *b)

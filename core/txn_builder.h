@@ -15,6 +15,7 @@ struct txn_builder
     struct buf *records; /* n_records, each one encoded record; owned */
     size_t n_records;
     size_t n_cap;
+    size_t n_earlier; /* transactions before the current one; see txn_builder_follow */
     uint64_t bytes;
     uint64_t max_bytes;
     struct parcel *parcel;  /* borrowed; NULL: none may be made */
@@ -43,8 +44,10 @@ int txn_builder_page(struct txn_builder *b, uint32_t pgno, const void *image,
 /* Fix up after, fragment and n_fragments in every record. */
 int txn_builder_finish(struct txn_builder *b, uint64_t after);
 
-/* After txn_builder_finish: another transaction follows that changes nothing more. */
-int txn_builder_follow(struct txn_builder *b, uint64_t commit_id);
+/* After txn_builder_finish: begin the next transaction of a group, which leaves n_pages. Add its
+ * pages and finish it like the first. head then spans the group: after and n_pages are the last
+ * transaction's. FLO_TOOBIG, here or with a page: each transaction must fit into one record. */
+int txn_builder_follow(struct txn_builder *b, uint64_t commit_id, uint32_t n_pages);
 
 /* Free everything; safe on a zeroed builder and after a failed init. */
 void txn_builder_close(struct txn_builder *b);

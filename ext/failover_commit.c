@@ -46,12 +46,13 @@ void failover_drop_records(struct failover *s)
     parcel_close(&s->parcel);
 }
 
-/* The held transaction, or the first n pending ones. */
+/* The held transaction, or as many of the first n pending ones as can be one group. */
 static int collect(struct replicated *r, struct failover *s, unsigned n, struct commit_batch *batch)
 {
     const struct transaction *t = &r->txn;
     bool takes_parcels = s->link.frames.version >= 3; /* this leader, and most likely the next */
     uint64_t most = r->client.max_transaction_bytes;
+    uint32_t last_frame;
 
     most = most != 0 ? most : takes_parcels ? UINT64_MAX : MAX_TRANSACTION;
     failover_drop_records(s);
@@ -61,21 +62,18 @@ static int collect(struct replicated *r, struct failover *s, unsigned n, struct 
         return replica_collect(&s->replica, t->last_frame, load_u32_be(t->header + 4), t->header,
                                batch->ids[0], s->link.self.node, most, &s->txn);
     }
-    return s->pending.batch.n == 0
-               ? FLO_LOST /* its frames are gone */
-               : replica_collect_pending(&s->replica, s->pending.last_frames[n - 1],
-                                         s->link.self.node, most, &s->txn, batch);
+    if (s->pending.batch.n == 0) {
+        return FLO_LOST; /* its frames are gone */
+    }
+    last_frame = s->pending.last_frames[n - 1];
+    return replica_collect_pending(&s->replica, &last_frame, s->link.self.node, most, &s->txn, batch);
 }
 
-/* A transaction of more than one record goes alone. */
 static void prepare(struct replicated *r, struct failover *s)
 {
     struct commit_batch batch;
     int rc = collect(r, s, s->commit.batch.n, &batch);
 
-    if (rc == FLO_OK && batch.n > 1 && (s->txn.has_parcel || s->txn.n_records > batch.n)) {
-        rc = collect(r, s, 1, &batch);
-    }
     commit_collected(&s->commit, &batch, rc);
 }
 
@@ -277,6 +275,22 @@ static void resume_pending(struct replicated *r, struct failover *s)
     commit_resume(&s->commit, found->n > 0 ? found : own);
 }
 
+/* The batch may have been found in the log, or cut by it since it was collected. All of it is
+ * published at once: inside an older release's group, the log has other checksums than the WAL. */
+static int publish_batch(struct failover *s)
+{
+    unsigned n = s->commit.batch.n;
+    int rc = FLO_OK;
+
+    if (s->pending.batch.n == 0) {
+        return FLO_LOST;
+    }
+    if (s->txn.n_records != n) {
+        rc = replica_collect_committed(&s->replica, s->pending.last_frames[n - 1]);
+    }
+    return rc == FLO_OK ? replica_publish_pending(&s->replica) : rc;
+}
+
 /* One batch. True: the next one is due. *outcome: of the transaction that we wait for. */
 static bool finish_batch(struct replicated *r, struct failover *s, int64_t deadline, int *outcome)
 {
@@ -301,9 +315,7 @@ static bool finish_batch(struct replicated *r, struct failover *s, int64_t deadl
     }
     if (rc == FLO_OK) {
         *outcome = commit_has(c, own->txid, own->ids[0]) ? FLO_OK : *outcome;
-        /* The log may have cut the batch since it was collected. */
-        goes_on = (s->txn.n_records == c->batch.n || collect(r, s, c->batch.n, &batch) == FLO_OK) &&
-                  replica_publish_pending(&s->replica) == FLO_OK;
+        goes_on = publish_batch(s) == FLO_OK;
     } else if (rc != FLO_UNKNOWN &&
                (s->pending.batch.n == 0 || replica_forget_pending(&s->replica) == FLO_OK)) {
         *outcome = commit_outcome_of(c, own->txid);

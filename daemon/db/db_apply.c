@@ -2,8 +2,8 @@
  *
  *  - db_committed: the chain moves on, the record waits in pending (or is the
  *    writer's own, and only the writer is told)
- *  - db_pump: all that waits goes to the worker in one job, which applies it
- *    record by record; in two, if somebody wants a view in between (backup.h)
+ *  - db_pump: all that waits goes to the worker in one job, which merges small
+ *    records; in two jobs, if somebody wants a view in between (backup.h)
  *  - the job is done: the loop's copy of the position moves, waiters are told
  *
  * Failure modes of an apply: the record does not extend the replica, its result has
@@ -186,9 +186,29 @@ static bool contradicts(struct position at, const struct record *rec)
            rec->after != at.checksum;
 }
 
-static int apply_record(struct replica *r, const struct record *rec)
+/* Applies the first *n_applied records of the list: at least one, unless it fails. */
+static int apply_some(struct replica *r, const struct db_record *list, size_t *n_applied)
 {
-    return contradicts(r->position, rec) ? FLO_MISMATCH : replica_apply(r, rec);
+    struct wire_blob records[COMMIT_BATCH_MAX];
+    struct record rec;
+    size_t n = 0;
+    int rc;
+
+    for (const struct db_record *i = list; i != NULL && n < COMMIT_BATCH_MAX; i = i->next) {
+        records[n++] = (struct wire_blob){i->bytes, (uint32_t)i->n};
+    }
+    if (n > 1) {
+        rc = replica_apply_merged(r, records, n, n_applied);
+        if (rc != FLO_OK || *n_applied > 0) {
+            return rc;
+        }
+    }
+    *n_applied = 1;
+    rc = record_decode(list->bytes, list->n, &rec);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    return contradicts(r->position, &rec) ? FLO_MISMATCH : replica_apply(r, &rec);
 }
 
 static void apply_run(struct job *job)
@@ -205,16 +225,17 @@ static void apply_run(struct job *job)
     if (j->begins_wal) {
         (void)replica_restart_wal_now(&j->db->replica);
     }
-    for (struct db_record *r = j->records; r != NULL; r = r->next) {
-        struct record rec;
-        int rc = record_decode(r->bytes, r->n, &rec);
-        if (rc == FLO_OK) {
-            rc = apply_record(&j->db->replica, &rec);
-        }
+    for (struct db_record *r = j->records; r != NULL;) {
+        size_t n;
+        int rc = apply_some(&j->db->replica, r, &n);
+
         if (rc != FLO_OK && rc != FLO_DUPLICATE) {
             j->rc = rc;
             j->stopped_at = r;
             return;
+        }
+        while (n-- > 0) {
+            r = r->next;
         }
     }
 }

@@ -1,9 +1,9 @@
 /* The daemon's driver of a commit (core/commit_rules.h), while the fence is lent.
  *
  *  - WRITTEN: the worker reads the pages of the held transaction, or of as many pending ones as
- *    fit into a record. A large transaction goes to a majority as a parcel (commit_parcel.c)
+ *    fit into an entry. A large transaction goes to a majority as a parcel (commit_parcel.c)
  *  - READY, PROPOSED: daemon/members/proposal.c. A batch is one entry of raft's log, with a record
- *    for each transaction, so that each has a position and an outcome of its own
+ *    for each transaction, so that each has pages, a position and an outcome of its own
  *  - DECIDED: pending transactions are published here, and the next batch begins. A held one is
  *    published by its client, and recorded when the fence is back (loan.c)
  *
@@ -25,18 +25,17 @@ static int collect_pending(struct lease *l, uint64_t most)
 {
     struct lease_commit *c = &l->commit;
     struct replica *r = &l->db->replica;
-    uint32_t last_frame = c->last_frame;
     struct replica_pending found;
 
-    if (last_frame == 0) { /* their clients are dead, or have not said so yet */
+    if (c->last_frame == 0) { /* their clients are dead, or have not said so yet */
         int rc = replica_find_pending(r, &found);
 
         if (rc != FLO_OK) {
             return rc;
         }
-        last_frame = found.last_frames[found.batch.n - 1];
+        c->last_frame = found.last_frames[found.batch.n - 1];
     }
-    return replica_collect_pending(r, last_frame, l->node->settings.id, most, &c->builder,
+    return replica_collect_pending(r, &c->last_frame, l->node->settings.id, most, &c->builder,
                                    &c->batch);
 }
 

@@ -55,6 +55,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_any_name.py \
     tests/cluster/test_sync.py \
     tests/cluster/test_group.py \
+    tests/cluster/test_group_moments.py \
     tests/cluster/test_prompt.py \
     tests/cluster/test_scripts.py \
     tests/cluster/test_sheets.py \

@@ -156,6 +156,7 @@ static void add_parcel(struct past *p, const struct past_step *was, const struct
     txn_builder_close(&b);
 }
 
+/* As older releases wrote it: the first record has all pages. */
 static void add_group(struct past *p, const struct past_step *was, const struct past_step *is,
                       int64_t pause_us)
 {
@@ -164,7 +165,8 @@ static void add_group(struct past *p, const struct past_step *was, const struct 
 
     build(&b, was, is, 0, is->n_pages);
     for (uint64_t txid = was->at.position.txid + 1; txid < is->at.position.txid; txid++) {
-        OK(txn_builder_follow(&b, past_random()));
+        OK(txn_builder_follow(&b, past_random(), is->n_pages));
+        OK(txn_builder_finish(&b, is->at.position.checksum));
     }
     buf_init(&records, SIZE_MAX);
     for (size_t i = 0; i < b.n_records; i++) {

@@ -204,8 +204,10 @@ static void test_followers(void **state)
 
     (void)state;
     build(&b, 3);
-    assert_int_equal(txn_builder_follow(&b, 71), FLO_OK);
-    assert_int_equal(txn_builder_follow(&b, 72), FLO_OK);
+    for (unsigned i = 1; i < 3; i++) {
+        assert_int_equal(txn_builder_follow(&b, 70 + i, head.n_pages + i), FLO_OK);
+        assert_int_equal(txn_builder_finish(&b, 99 + i), FLO_OK);
+    }
     assert_int_equal(b.n_records, 3);
     buf_init(&all, MAX);
     for (size_t i = 0; i < b.n_records; i++) {
@@ -218,8 +220,9 @@ static void test_followers(void **state)
         assert_int_equal(record_decode(bytes, n, &r), FLO_OK);
         assert_int_equal(r.txid, head.txid + i);
         assert_int_equal(r.commit_id, i == 0 ? head.commit_id : 70 + i);
-        assert_int_equal(r.before, i == 0 ? head.before : 99);
-        assert_int_equal(r.after, 99);
+        assert_int_equal(r.before, i == 0 ? head.before : 98 + i);
+        assert_int_equal(r.after, 99 + i);
+        assert_int_equal(r.n_pages, head.n_pages + i);
         assert_true(record_is_last(&r));
         assert_int_equal(r.images.len == 0, i > 0);
     }

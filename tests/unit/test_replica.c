@@ -32,6 +32,7 @@
 
 #include <cmocka.h>
 
+#include "core/entry_impl.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 #include "tests/unit/effort.h"
@@ -272,6 +273,7 @@ static struct
     {
         uint64_t commit_id;
         uint32_t last_frame;
+        uint64_t checksum; /* of the database as SQLite read it afterwards */
     } left[COMMIT_BATCH_MAX];
     unsigned n_left;
     bool committed; /* in this transaction */
@@ -892,14 +894,57 @@ static void assert_half_published_is_not_found(unsigned last)
     assert_int_equal(wal->pMethods->xWrite(wal, &client.left[last].commit_id, 8, at), SQLITE_OK);
 }
 
+/* As a follower does it. */
+static void apply_merged(struct replica *r, const struct txn_builder *b)
+{
+    struct wire_blob records[COMMIT_BATCH_MAX];
+
+    for (size_t i = 0; i < b->n_records; i++) {
+        records[i] = (struct wire_blob){b->records[i].data, (uint32_t)b->records[i].len};
+    }
+    for (size_t i = 0, n; i < b->n_records; i += n) {
+        assert_int_equal(replica_apply_merged(r, records + i, b->n_records - i, &n), FLO_OK);
+        if (n == 0) {
+            apply_records(r, &(struct txn_builder){.records = b->records + i, .n_records = 1});
+            n = 1;
+        }
+    }
+}
+
+/* Commits one group of the transactions from left[first] on, and returns how many it has. */
+static unsigned commit_group(unsigned first)
+{
+    const struct left *left = &client.left[first];
+    uint32_t last_frame = client.left[client.n_left - 1].last_frame;
+    struct commit_batch batch;
+    struct txn_builder b;
+
+    assert_int_equal(replica_collect_pending(&pair.a, &last_frame, 1, 64 << 20, &b, &batch), FLO_OK);
+    assert_int_equal(batch.txid, pair.a.position.txid + 1);
+    assert_int_equal(last_frame, left[batch.n - 1].last_frame);
+    assert_true(batch.n == 1 || (b.n_records == batch.n && b.bytes < WIRE_BODY_MAX * 3 / 4));
+    for (unsigned i = 0; i < batch.n; i++) {
+        struct record rec;
+
+        assert_int_equal(record_decode(b.records[i].data, b.records[i].len, &rec), FLO_OK);
+        assert_true(rec.commit_id == left[i].commit_id && batch.ids[i] == left[i].commit_id);
+        assert_true(rec.after == left[i].checksum && rec.n_images > 0);
+    }
+    (rnd(2) == 0 ? apply_records : apply_merged)(&pair.b, &b);
+    if (rnd(4) == 0) { /* as a guest that has found them in the log */
+        assert_int_equal(replica_collect_committed(&pair.a, last_frame), FLO_OK);
+    }
+    assert_int_equal(replica_publish_pending(&pair.a), FLO_OK);
+    txn_builder_close(&b);
+    return batch.n;
+}
+
 /* As the daemon does it; or, with the files opened anew, whoever finds it dead. */
 static void commit_left(struct fixture *f, bool away)
 {
     uint64_t txid = pair.a.position.txid;
     struct wal_index_hdr as_sqlite_made_it = published(&pair.a);
     struct wal_index_hdr h;
-    struct commit_batch batch;
-    struct txn_builder b;
     unsigned n = client.n_left;
 
     assert_left_is_not_recovered(f);
@@ -919,36 +964,58 @@ static void commit_left(struct fixture *f, bool away)
             assert_half_published_is_not_found(n - 1);
         }
     }
-    assert_int_equal(replica_collect_pending(&pair.a, client.left[n - 1].last_frame, 1,
-                                             64 << 20, &b, &batch), FLO_OK);
-    assert_int_equal(b.n_records, b.head.n_fragments + n - 1);
-    apply_records(&pair.b, &b);
-    assert_int_equal(replica_publish_pending(&pair.a), FLO_OK);
+    for (unsigned i = 0; i < n;) {
+        i += commit_group(i);
+    }
     assert_int_equal(pair.a.position.txid, txid + n);
-    assert_int_equal(batch.txid + batch.n - 1, txid + n);
-    assert_true(batch.ids[n - 1] == client.left[n - 1].commit_id);
     h = published(&pair.a);
     assert_true(wal_index_equal(&h, &as_sqlite_made_it));
     assert_int_equal(replica_take_fence(&pair.a), FLO_OK);
     assert_int_equal(replica_check_foreign(&pair.a), FLO_OK);
-    txn_builder_close(&b);
     client.n_left = 0;
 }
 
-static void check_left(struct fixture *f, bool away)
+static sqlite3 *open_leaving(struct fixture *f, uint32_t page_size, int auto_vacuum)
 {
     sqlite3 *db;
 
-    pair_open(f, 4096, 0);
+    pair_open(f, page_size, auto_vacuum);
     db = open_client(f->a);
     exec_ok(db, "CREATE TABLE main_t(id INTEGER PRIMARY KEY, v)");
     client.locked = left_locked;
     client.unlocked = left_unlocked;
     client.leaves = true;
+    return db;
+}
+
+static void leave(sqlite3 *db, const char *sql)
+{
+    sqlite3_int64 bytes;
+    uint8_t *image;
+
+    exec_ok(db, sql);
+    image = sqlite3_serialize(db, "main", &bytes, 0);
+    assert_non_null(image);
+    if (client.n_left > 0) {
+        client.left[client.n_left - 1].checksum =
+            image_checksum(image, (uint32_t)(bytes / pair.a.page_size), pair.a.page_size);
+    }
+    sqlite3_free(image);
+}
+
+/* With auto_vacuum, the database shrinks and grows within a group. */
+static void check_left(struct fixture *f, bool away)
+{
+    static const char *const sql[] = {"UPDATE main_t SET v = randomblob(900) WHERE id % 3 = 1",
+                                      "DELETE FROM main_t WHERE id % 4 = 2 OR length(v) > 5000",
+                                      "INSERT INTO main_t(v) VALUES(randomblob(20000))",
+                                      "INSERT INTO main_t(v) VALUES(randomblob(2000))",
+                                      "INSERT INTO main_t(v) VALUES(1)"};
+    sqlite3 *db = open_leaving(f, 4096, 1);
+
     for (int i = 0; i < ROUNDS(40); i++) {
-        for (unsigned n = 1 + rnd(6); n > 0; n--) {
-            exec_ok(db, rnd(3) == 0 ? "UPDATE main_t SET v = randomblob(900) WHERE id % 3 = 1"
-                                    : "INSERT INTO main_t(v) VALUES(randomblob(2000))");
+        for (unsigned n = 1 + rnd(8); n > 0; n--) {
+            leave(db, sql[rnd(sizeof sql / sizeof *sql)]);
         }
         if (client.n_left > 0) {
             commit_left(f, away);
@@ -961,7 +1028,7 @@ static void check_left(struct fixture *f, bool away)
     pair_close();
 }
 
-/* They are committed together, each with a position of its own; what readers see then is
+/* They are committed together, each with its own pages and checksum; what readers see then is
  * what SQLite made of the last one. */
 static void test_left(void **state)
 {
@@ -971,6 +1038,55 @@ static void test_left(void **state)
 static void test_left_without_daemon(void **state)
 {
     check_left(*state, true);
+}
+
+/* Transactions that do not fit into one message become several groups. One that needs two records
+ * goes alone, whether or not its pages exceed 1 MiB. */
+static void test_left_too_large_for_one_group(void **state)
+{
+    static const int sizes[] = {9, 1025000, 1025000, 9, 400000, 400000, 400000, 1500000};
+    struct fixture *f = *state;
+    sqlite3 *db = open_leaving(f, 512, 0);
+
+    for (size_t i = 0; i < sizeof sizes / sizeof *sizes; i++) {
+        char sql[80];
+
+        snprintf(sql, sizeof sql, "INSERT INTO main_t(v) VALUES(randomblob(%d))", sizes[i]);
+        leave(db, sql);
+    }
+    commit_left(f, false);
+    check_same(&pair.a, f->a, &pair.b, f->b);
+    sqlite3_close(db);
+    pair_close();
+}
+
+/* A follower writes a group's page once, but not if a checksum inside the group is wrong. */
+static void test_left_are_merged_and_verified(void **state)
+{
+    sqlite3 *db = open_leaving(*state, 4096, 0);
+    uint32_t frames = pair.b.wal_frames;
+    struct wire_blob records[2];
+    struct commit_batch batch;
+    struct txn_builder b;
+    size_t body = RECORD_HEADER + pad8(strlen(pair.a.name)), n;
+
+    leave(db, "INSERT INTO main_t(v) VALUES(1)");
+    leave(db, "INSERT INTO main_t(v) VALUES(2)");
+    assert_int_equal(replica_collect_pending(&pair.a, &client.left[1].last_frame, 1, 1 << 20, &b, &batch),
+                     FLO_OK);
+    assert_int_equal(batch.n, 2);
+    for (int i = 0; i < 2; i++) {
+        records[i] = (struct wire_blob){b.records[i].data, (uint32_t)b.records[i].len};
+    }
+    for (unsigned is_right = 0; is_right < 2; is_right++) {
+        b.records[0].data[body + AT_AFTER] ^= 1;
+        assert_int_equal(replica_apply_merged(&pair.b, records, 2, &n), FLO_OK);
+        assert_int_equal(n, 2 * is_right);
+        assert_int_equal(pair.b.wal_frames, frames + is_right);
+    }
+    txn_builder_close(&b);
+    sqlite3_close(db);
+    pair_close();
 }
 
 /* ---- Helpers: a recorded chain of transactions ------------------------------------------------ */
@@ -2162,6 +2278,8 @@ int main(int argc, char **argv)
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_left, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_left_without_daemon, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_left_too_large_for_one_group, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_left_are_merged_and_verified, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_churn, set_up, tear_down),
     };
 

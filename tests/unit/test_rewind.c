@@ -143,7 +143,7 @@ static void every_moment_is_the_database_as_it_was(void **state)
     }
 }
 
-static void transactions_that_were_committed_together_are_one_moment(void **state)
+static void a_group_of_an_older_release_is_one_moment(void **state)
 {
     unsigned n_groups = 0;
 
@@ -430,7 +430,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_moment_is_the_database_as_it_was),
-        cmocka_unit_test(transactions_that_were_committed_together_are_one_moment),
+        cmocka_unit_test(a_group_of_an_older_release_is_one_moment),
         cmocka_unit_test(a_restart_loses_and_doubles_nothing),
         cmocka_unit_test(a_gap_is_refused_and_the_history_goes_on_behind_it),
         cmocka_unit_test(the_last_moment_before_a_gap_is_not_given_for_a_later_time),
