@@ -586,10 +586,11 @@ void run_check_uri(const char *path, int flags);
 /* Returns SQLITE_CANTOPEN. The reason goes to SQLite's log, and under `flotilla run` to stderr. */
 int run_refuse_open(const char *path, const char *why);
 
-/* ---- functions.c, vtab.c ---------------------------------------------------------- */
+/* ---- functions.c, vtab.c, changes.c ----------------------------------------------- */
 
 int functions_register(sqlite3 *db);
 int vtabs_register(sqlite3 *db);
+int changes_register(sqlite3 *db); /* part of vtabs_register */
 
 /* Which of our tables this thread's statements were last planned with; NULL: none since the last
  * call. */

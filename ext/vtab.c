@@ -410,7 +410,7 @@ static const sqlite3_module module = {
 
 int vtabs_register(sqlite3 *db)
 {
-    int rc = SQLITE_OK;
+    int rc = changes_register(db);
     unsigned i;
 
     for (i = 0; i < sizeof tables / sizeof *tables && rc == SQLITE_OK; i++) {

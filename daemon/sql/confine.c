@@ -8,7 +8,7 @@
 #include <strings.h>
 
 /* All tables of ext/vtab.c; test_tokens.py fails if one is missing. sqlite_stmt has the statements
- * of the connection's earlier callers. */
+ * of the connection's earlier callers. flotilla_changes reads only the caller's own database. */
 static const char *const tables[] = {"flotilla_status", "flotilla_nodes", "flotilla_databases",
                                      "flotilla_client", "sqlite_stmt"};
 #define N_TABLES (sizeof tables / sizeof tables[0])

@@ -75,6 +75,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_corruption.py \
     tests/cluster/test_killloop.py \
     tests/cluster/test_refusals.py \
+    tests/cluster/test_changes_sql.py \
     tests/cluster/test_kv.py \
     tests/cluster/test_sql.py \
     tests/cluster/test_replication.py \

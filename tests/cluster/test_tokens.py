@@ -159,7 +159,7 @@ class TestLimited(TokenTest):
 
     def test_sql_reaches_no_table_about_the_node(self):
         self.assertIn("flotilla_databases", self.extension("module"))
-        for i, table in enumerate(self.extension("module")):
+        for i, table in enumerate(self.extension("module") - {"flotilla_changes"}):
             self.ok(self.sql(self.all, f"CREATE VIEW v{i} AS SELECT * FROM {table}; CREATE TABLE t{i}(x);"
                                        f"CREATE TRIGGER g{i} AFTER INSERT ON t{i} BEGIN SELECT * FROM v{i}; END"))
             for sql in f"SELECT count(*) FROM {table.upper()}", f"SELECT * FROM v{i}", f"INSERT INTO t{i} VALUES (1)":
