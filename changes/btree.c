@@ -5,7 +5,6 @@
  * A cell is [child(4)] [payload's size] [rowid] [payload's beginning] [overflow page(4)]. */
 #include "changes/btree.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "core/error.h"
@@ -47,20 +46,34 @@ int side_read(const struct side *side, uint32_t pgno, uint8_t *page)
     if (pgno == 0 || pgno > side->source.n_pages) {
         return side_damaged(side, pgno, "does not exist");
     }
-    return side->source.read(side->source.data, pgno, page);
+    struct page_cache *cache = side->cache;
+    size_t size = side->source.page_size, slot = pgno % (sizeof cache->bytes / size);
+
+    if (cache->pgnos[slot] != pgno) {
+        int rc = side->source.read(side->source.data, pgno, cache->bytes + slot * size);
+
+        if (rc != FLO_OK) {
+            return rc;
+        }
+        cache->pgnos[slot] = pgno;
+    }
+    memcpy(page, cache->bytes + slot * size, size);
+    return FLO_OK;
 }
 
-int side_read_header(struct side *side)
+int side_begin(struct side *side)
 {
     uint8_t page[BTREE_PAGE_MAX];
     uint32_t size = side->source.page_size;
     int rc;
 
-    *side = (struct side){.source = side->source, .folder = side->folder, .why = side->why};
+    *side = (struct side){
+        .source = side->source, .cache = side->cache, .folder = side->folder, .why = side->why};
+    memset(side->cache->pgnos, 0, sizeof side->cache->pgnos);
     if (side->source.n_pages == 0) {
         return FLO_OK;
     }
-    if (size < USABLE_MIN || size > BTREE_PAGE_MAX) {
+    if (size < BTREE_PAGE_MIN || size > BTREE_PAGE_MAX) {
         return side_damaged(side, 1, "has an invalid size");
     }
     rc = side_read(side, 1, page);
@@ -187,22 +200,21 @@ static inline int visit(struct walk *w, uint32_t pgno, uint32_t parent, int dept
 
 static int walk_page(struct walk *w, uint32_t pgno, int depth)
 {
-    struct btree_page *p = malloc(sizeof *p);
-    int rc = p != NULL ? load_page(w->side, pgno, p) : FLO_NOMEM;
+    struct btree_page p;
+    int rc = load_page(w->side, pgno, &p);
 
-    if (rc == FLO_OK && p->is_leaf) {
+    if (rc == FLO_OK && p.is_leaf) {
         w->leaf_depth = depth;
         rc = add_span(w->spans, (struct span){.pgno = pgno});
     }
-    for (uint32_t i = 0; rc == FLO_OK && !p->is_leaf && i <= p->n_cells; i++) {
-        const uint8_t *child = i < p->n_cells ? cell_start(w->side, p, i) : p->pointers - 4;
+    for (uint32_t i = 0; rc == FLO_OK && !p.is_leaf && i <= p.n_cells; i++) {
+        const uint8_t *child = i < p.n_cells ? cell_start(w->side, &p, i) : p.pointers - 4;
 
         rc = visit(w, load_u32_be(child), pgno, depth + 1);
-        if (rc == FLO_OK && p->is_index && i < p->n_cells) {
+        if (rc == FLO_OK && p.is_index && i < p.n_cells) {
             rc = add_span(w->spans, (struct span){pgno, i, i + 1});
         }
     }
-    free(p);
     return rc;
 }
 

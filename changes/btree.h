@@ -9,14 +9,24 @@
 #include "history/page_source.h"
 
 #define BTREE_DEPTH_MAX 20 /* as in SQLite */
+#define BTREE_PAGE_MIN 512
 #define BTREE_PAGE_MAX 65536
+#define BTREE_CACHE_BYTES (2 * BTREE_PAGE_MAX)
 
 enum { BEFORE, AFTER };
+
+/* A small transaction visits its pages several times, and the source verifies each read. */
+struct page_cache
+{
+    uint32_t pgnos[BTREE_CACHE_BYTES / BTREE_PAGE_MIN];
+    uint8_t bytes[BTREE_CACHE_BYTES];
+};
 
 /* The database on one side of a transaction. */
 struct side
 {
     struct page_source source;
+    struct page_cache *cache;
     const char *folder;
     char *why;
     uint32_t usable; /* bytes of a page */
@@ -59,7 +69,8 @@ struct scan
     struct btree_page page;
 };
 
-int side_read_header(struct side *side);
+/* For a new source: empty the cache, and read the members after why from page 1. */
+int side_begin(struct side *side);
 int side_read(const struct side *side, uint32_t pgno, uint8_t *page);
 
 /* Returns FLO_CORRUPT. The fault continues the words "page 7". */

@@ -17,6 +17,7 @@ struct differ
     struct page_map map;
     struct tree catalog; /* sqlite_schema's own tree; its root is 0 until there is a database */
     struct schema schema;
+    struct page_cache caches[2];
 };
 
 struct differ *differ_new(const char *folder, char *why)
@@ -24,6 +25,7 @@ struct differ *differ_new(const char *folder, char *why)
     struct differ *d = calloc(1, sizeof *d);
 
     if (d != NULL) {
+        d->sides[AFTER].cache = &d->caches[0];
         d->sides[AFTER].folder = folder;
         d->sides[AFTER].why = why;
         page_map_init(&d->map, d->sides);
@@ -44,7 +46,7 @@ void differ_free(struct differ *d)
 
 static int start(struct differ *d)
 {
-    int rc = side_read_header(&d->sides[BEFORE]);
+    int rc = side_begin(&d->sides[BEFORE]);
 
     schema_close(&d->schema);
     page_map_close(&d->map);
@@ -204,10 +206,11 @@ int differ_step(struct differ *d, const struct page_source *before, const struct
     d->sides[BEFORE] = d->sides[AFTER];
     d->sides[BEFORE].source = *before;
     d->sides[AFTER].source = *after;
+    d->sides[AFTER].cache = d->sides[BEFORE].cache == &d->caches[0] ? &d->caches[1] : &d->caches[0];
     int rc = is_first ? start(d) : page_map_begin(&d->map);
 
     if (rc == FLO_OK) {
-        rc = side_read_header(&d->sides[AFTER]);
+        rc = side_begin(&d->sides[AFTER]);
     }
     if (rc == FLO_OK) {
         rc = page_map_mark(&d->map, written, n_written);

@@ -1,6 +1,7 @@
 /* There is one pass for each side, which looks up each of its rows on the other side. No row is kept.
  * Usually the other side's scan just moves along. If only the application knows the order of the keys,
- * the other side is first listed in a key file. Both ways give the same result. */
+ * it does so until two keys differ, and its remaining rows are then listed in a key file. The result is the
+ * same either way. */
 #include "changes/rows.h"
 
 #include <stdlib.h>
@@ -22,6 +23,7 @@ struct join
     const struct differ_sink *sink;
     struct scan *scans; /* BEFORE and AFTER */
     struct record records[2];
+    bool is_order_known; /* of a table WITHOUT ROWID */
 };
 
 static int read_row(struct join *j, int k)
@@ -77,9 +79,6 @@ static bool is_same_row(const struct join *j)
 /* SQLite orders UTF-16 by its own bytes, and ignores DESC before schema format 4. */
 static bool is_order_known(const struct layout *l, const struct side *side)
 {
-    if (!l->is_without_rowid) {
-        return true;
-    }
     for (unsigned i = 0; i < l->shape.n_key; i++) {
         if (sqlite3_stricmp(l->orders[i].collation, "BINARY") != 0 &&
             sqlite3_stricmp(l->orders[i].collation, "NOCASE") != 0) {
@@ -216,6 +215,24 @@ static int fill_file(struct join *j, int k, struct key_file *file)
     return rc;
 }
 
+static int find_in_step(struct join *j, int k, struct key_file *file, enum match *match)
+{
+    if (!j->scans[!k].has_row) {
+        return FLO_OK;
+    }
+    if (is_same_cell(j)) {
+        *match = MATCH_CELL;
+        return FLO_OK;
+    }
+    int rc = read_both(j);
+
+    if (rc != FLO_OK || (*match = match_keys(j)) == MATCH_KEY) {
+        return rc;
+    }
+    rc = fill_file(j, !k, file);
+    return rc == FLO_OK ? find_in_file(j, k, file, match) : rc;
+}
+
 /* ---- Reporting ---- */
 
 static int report_row(struct join *j, int k, struct key_file *file)
@@ -223,12 +240,14 @@ static int report_row(struct join *j, int k, struct key_file *file)
     enum match match = MATCH_NONE;
     int rc;
 
-    if (file->db != NULL) {
-        rc = find_in_file(j, k, file, &match);
-    } else if (j->layout->is_without_rowid) {
-        rc = find_by_order(j, k, &match);
-    } else {
+    if (!j->layout->is_without_rowid) {
         rc = find_by_rowid(j, k, &match);
+    } else if (j->is_order_known) {
+        rc = find_by_order(j, k, &match);
+    } else if (file->db == NULL) {
+        rc = find_in_step(j, k, file, &match);
+    } else {
+        rc = find_in_file(j, k, file, &match);
     }
     if (rc != FLO_OK || match == MATCH_CELL || (match == MATCH_KEY && k == BEFORE)) {
         return rc;
@@ -256,12 +275,11 @@ static int report_side(struct join *j, int k)
         return rc;
     }
     rc = scan_first(&j->scans[!k], &sides[!k], &j->map->spans[!k]);
-    if (rc == FLO_OK && j->scans[!k].has_row &&
-        !(is_order_known(j->layout, &sides[BEFORE]) && is_order_known(j->layout, &sides[AFTER]))) {
-        rc = fill_file(j, !k, &file);
-    }
     while (rc == FLO_OK && j->scans[k].has_row) {
         rc = report_row(j, k, &file);
+        if (rc == FLO_OK && j->layout->is_without_rowid && !j->is_order_known && file.db == NULL) {
+            rc = scan_next(&j->scans[!k]); /* stay in step */
+        }
         if (rc == FLO_OK) {
             rc = scan_next(&j->scans[k]);
         }
@@ -274,6 +292,9 @@ int rows_report(const struct page_map *map, const struct layout *layout, const s
 {
     struct scan scans[2];
     struct join j = {.map = map, .layout = layout, .sink = sink, .scans = scans};
+
+    j.is_order_known = is_order_known(layout, &map->sides[BEFORE]) &&
+                       is_order_known(layout, &map->sides[AFTER]);
     int rc = report_side(&j, BEFORE);
 
     if (rc == FLO_OK) {

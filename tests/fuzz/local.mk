@@ -5,6 +5,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_access \
     tests/fuzz/fuzz_csv \
     tests/fuzz/fuzz_cursor \
+    tests/fuzz/fuzz_differ \
     tests/fuzz/fuzz_entry \
     tests/fuzz/fuzz_handshake \
     tests/fuzz/fuzz_history \
@@ -33,6 +34,8 @@ FUZZ_PROMPT = cli/text.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/she
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_cursor_SOURCES = tests/fuzz/fuzz_cursor.c $(REPLAY)
 tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)
+tests_fuzz_fuzz_differ_SOURCES = tests/fuzz/fuzz_differ.c $(REPLAY)
+tests_fuzz_fuzz_differ_LDADD = changes/libdiffer.a $(LDADD)
 tests_fuzz_fuzz_entry_SOURCES = tests/fuzz/fuzz_entry.c $(REPLAY)
 tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
 tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
@@ -61,7 +64,7 @@ FUZZ_SECONDS = 10
 FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
     -fsanitize=address,undefined -fno-sanitize-recover=undefined
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
-    $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) \
+    $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) $(changes_libdiffer_a_SOURCES) \
     $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
     $(FUZZ_PROMPT) tests/fuzz/fixture.c)
 

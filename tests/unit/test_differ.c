@@ -584,7 +584,8 @@ static void every_error_of_source_and_sink_is_returned(void **state)
     commit("CREATE TABLE t(b); CREATE TABLE u(a PRIMARY KEY COLLATE backwards, b) WITHOUT ROWID;"
            "CREATE TABLE v(a); INSERT INTO t VALUES(zeroblob(4000)); INSERT INTO u SELECT 1, b FROM t");
     write_blob("t", 1, 3000);
-    commit("ALTER TABLE u ADD c; UPDATE u SET c = 1; DROP TABLE v; PRAGMA application_id = 1");
+    commit("ALTER TABLE u ADD c; UPDATE u SET c = 1; INSERT INTO u VALUES(0, 0, 0);"
+           "DROP TABLE v; PRAGMA application_id = 1");
     assert_int_equal(step(renew(&late), NULL, 0), FLO_OK);
     for (failing_call = n_calls; failing_call > 0; failing_call--) {
         assert_int_equal(step(renew(&late), NULL, 0), FLO_SHUTDOWN);

@@ -1,0 +1,118 @@
+/* Rows from pages (changes/differ.h). The input is a log: each frame is a byte and a page of 512 bytes.
+ * The byte is the page's number minus 1, plus COMMIT, plus RESUME if a new differ is to take over.
+ *
+ *  - only pages that exist are read, and every step ends
+ *  - every change is well formed, and an update changes a value but not the key
+ *  - a step succeeds, or says what is wrong with the database */
+#include <string.h>
+#include <xxhash.h>
+
+#include "changes/layout.h"
+#include "core/error.h"
+#include "core/moment.h"
+#include "tests/fuzz/fuzz.h"
+
+enum { PAGE_BYTES = 512, PAGES_MAX = 64, RESUME = 64, COMMIT = 128 };
+
+struct image
+{
+    const uint8_t *pages[PAGES_MAX]; /* NULL: zeros */
+    uint32_t n_pages;
+};
+
+static volatile uint64_t seen; /* so that the sanitizer sees all bytes being read */
+
+static int read_page(void *data, uint32_t pgno, uint8_t *page)
+{
+    static const uint8_t zeros[PAGE_BYTES];
+    const struct image *image = data;
+
+    REQUIRE(pgno >= 1 && pgno <= image->n_pages);
+    memcpy(page, image->pages[pgno - 1] != NULL ? image->pages[pgno - 1] : zeros, PAGE_BYTES);
+    return FLO_OK;
+}
+
+static bool wants_rows(void *data, const char *table)
+{
+    (void)data;
+    return table[0] != 'r';
+}
+
+static int take_schema(void *data, const struct schema_change *c)
+{
+    (void)data;
+    REQUIRE(c->before != NULL || c->after != NULL);
+    REQUIRE((c->before != NULL && c->after != NULL) || (!c->is_reset && c->old_name == NULL));
+    seen = strlen(c->type) + strlen(c->name) + strlen(c->table);
+    return FLO_OK;
+}
+
+static void check_values(const struct row_shape *shape, const struct row_value *row)
+{
+    for (unsigned i = 0; row != NULL && i < shape->n_columns; i++) {
+        REQUIRE(row[i].type >= SQLITE_INTEGER && row[i].type <= SQLITE_NULL);
+        REQUIRE((row[i].bytes != NULL) == (row[i].type == SQLITE_TEXT || row[i].type == SQLITE_BLOB));
+        seen = XXH64(row[i].bytes, row[i].n, strlen(shape->table) + strlen(shape->columns[i]));
+    }
+}
+
+static int take_row(void *data, const struct row_change *c)
+{
+    const struct row_shape *s = c->shape;
+    bool is_update = c->before != NULL && c->after != NULL, differs = !is_update;
+
+    REQUIRE(wants_rows(data, s->table) && (c->before != NULL || c->after != NULL));
+    REQUIRE(s->n_key > 0 || s->has_hidden_rowid);
+    check_values(s, c->before);
+    check_values(s, c->after);
+    for (unsigned i = 0; i < s->n_key; i++) {
+        REQUIRE(s->key[i] < s->n_columns);
+        REQUIRE(!is_update || row_value_equal(&c->before[s->key[i]], &c->after[s->key[i]]));
+    }
+    for (unsigned i = 0; !differs && i < s->n_columns; i++) {
+        differs = !row_value_equal(&c->before[i], &c->after[i]);
+    }
+    REQUIRE(differs);
+    return FLO_OK;
+}
+
+static int step(struct differ *d, struct image *before, struct image *after)
+{
+    uint32_t written[PAGES_MAX];
+    size_t n = 0;
+
+    for (uint32_t i = 0; i < after->n_pages; i++) {
+        if (before->pages[i] != after->pages[i]) {
+            written[n++] = i + 1;
+        }
+    }
+    return differ_step(d, &(struct page_source){read_page, before, PAGE_BYTES, before->n_pages},
+                       &(struct page_source){read_page, after, PAGE_BYTES, after->n_pages}, written, n,
+                       &(struct differ_sink){NULL, wants_rows, take_schema, take_row});
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
+{
+    struct image before = {0}, after = {0};
+    char why[MOMENT_WHY_BYTES];
+    struct differ *d = NULL;
+    int rc = FLO_OK;
+
+    for (; n > PAGE_BYTES; data += 1 + PAGE_BYTES, n -= 1 + PAGE_BYTES) {
+        after.pages[data[0] % PAGES_MAX] = data + 1;
+        if (!(data[0] & COMMIT)) {
+            continue;
+        }
+        if (d == NULL || rc != FLO_OK || (data[0] & RESUME)) {
+            differ_free(d);
+            d = differ_new("/tmp", why);
+        }
+        after.n_pages = after.pages[0] != NULL ? after.pages[0][31] % PAGES_MAX : 0; /* as in the header */
+        why[0] = '\0';
+        rc = step(d, &before, &after);
+        REQUIRE(rc == FLO_OK || ((rc == FLO_CORRUPT || rc == FLO_VERSION) && why[0] != '\0'));
+        before = after;
+    }
+    differ_free(d);
+    return 0;
+}
