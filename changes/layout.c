@@ -56,8 +56,8 @@ static bool is_word(const char *p, const char *end, const char *word)
     return (size_t)(end - p) == strlen(word) && sqlite3_strnicmp(p, word, (int)(end - p)) == 0;
 }
 
-/* Copy the statement from its first parenthesis on; the copy is never longer. New versions of SQLite
- * mostly add syntax to expressions, so those of CHECK and of generated columns become 0, and 1_000
+/* Copy the statement from its first parenthesis on; the copy is at most twice as long. New versions of SQLite
+ * mostly add syntax to expressions, so those of CHECK and of generated columns become NULL, and 1_000
  * becomes 1000. */
 static void simplify(const char *p, char *out)
 {
@@ -69,10 +69,10 @@ static void simplify(const char *p, char *out)
     }
     for (const char *end; *p != '\0'; p = end) {
         end = token_end(p);
-        if (depth > 0 || (expects_expression && p[0] == '(' && p[1] != ')')) {
+        if (depth > 0 || (expects_expression && *p == '(')) {
             depth += (*p == '(') - (*p == ')');
             if (depth == 0) {
-                out = stpcpy(out, "(0)");
+                out = stpcpy(out, "(NULL)");
             }
             expects_expression = false;
         } else if (is_comment(p) || isspace((unsigned char)*p)) {
@@ -287,7 +287,7 @@ static int describe(sqlite3 *db, uint32_t encoding, char *definition, struct lay
 int layout_parse(const struct side *side, const char *table, const char *sql, struct layout **out)
 {
     struct layout *l = calloc(1, sizeof *l);
-    char *definition = malloc(strlen(sql) + 1);
+    char *definition = malloc(2 * strlen(sql) + 1);
     sqlite3 *db = NULL;
     int rc = FLO_NOMEM;
 

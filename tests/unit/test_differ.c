@@ -386,7 +386,7 @@ static const char *const definitions[] = {
     "(a, b, c DEFAULT (1 + 1))",
     "(a PRIMARY KEY, b)",
     "(a, b, PRIMARY KEY(b, b, a))",
-    "(a ANY, b ANY, c ANY DEFAULT '1') STRICT",
+    "(a ANY, b ANY, v BLOB AS (zeroblob(1)), c ANY DEFAULT '1') STRICT",
     "(v AS (show(a)), a CHECK (show(a) != ')'), s AS (typeof(b)) STORED, b FLOATING POINT UNIQUE)",
     "(a PRIMARY KEY, b) WITHOUT ROWID",
     "(a PRIMARY KEY DESC, b) WITHOUT ROWID",
@@ -400,8 +400,8 @@ static const char *const names[] = {"t", "u", "U", "[a \"(' é]"};
 
 /* $t and $u are tables, $d is a definition, $n a small number, and $w chooses rows. */
 static const char *const row_scripts[] = {
-    "WITH s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < 12 * $n) "
-    "INSERT OR IGNORE INTO $t(a, b) SELECT any(), any() FROM s",
+    ("WITH s(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM s WHERE i < 12 * $n) "
+     "INSERT OR IGNORE INTO $t(a, b) SELECT any(), any() FROM s"),
     "REPLACE INTO $t(a, b) VALUES(any(), any())",
     "UPDATE OR IGNORE $t SET b = any() $w",
     "UPDATE OR IGNORE $t SET a = any() $w",
@@ -418,8 +418,8 @@ static const char *const schema_scripts[] = {
     "DROP TABLE $t; CREATE TABLE $u $d",
     "ALTER TABLE $t RENAME TO x; ALTER TABLE x RENAME TO $u",
     "ALTER TABLE $t RENAME TO x; ALTER TABLE $u RENAME TO $t; ALTER TABLE x RENAME TO $u",
-    "CREATE TABLE x $d; INSERT OR IGNORE INTO x(a, b) SELECT a, b FROM $t; DROP TABLE $t;"
-    "ALTER TABLE x RENAME TO $t",
+    ("CREATE TABLE x $d; INSERT OR IGNORE INTO x(a, b) SELECT a, b FROM $t; DROP TABLE $t;"
+     "ALTER TABLE x RENAME TO $t"),
     "ALTER TABLE $t ADD c REAL DEFAULT $n",
     "ALTER TABLE $t ADD c$n TEXT DEFAULT 'é$n'",
     "ALTER TABLE $t ADD c$n",
