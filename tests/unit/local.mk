@@ -139,7 +139,6 @@ tests_unit_test_watch_SOURCES = tests/unit/test_watch.c \
     cli/authority.c cli/databases.c cli/fetch.c cli/files.c cli/large_text.c cli/login.c cli/route.c \
     cli/snapshot.c cli/status_programs.c cli/text.c cli/trusted.c cli/watch_text.c
 
-tests_unit_test_differ_LDADD = changes/libdiffer.a $(LDADD)
 tests_unit_test_history_LDADD = attack/history/libhistory.a $(LDADD)
 tests_unit_test_history_random_LDADD = attack/history/libhistory.a $(LDADD)
 tests_unit_test_faults_LDFLAGS = $(AM_LDFLAGS) \
