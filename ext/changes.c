@@ -214,6 +214,9 @@ static int scan_filter(sqlite3_vtab_cursor *cursor, int plan, const char *plan_t
         return fail(s, "the arguments (from_txid [, to_txid]) must be transaction numbers, as listed "
                        "by \"flotilla history\"");
     }
+    if (plan & 1 << TO_TXID && s->to_txid < s->from_txid) {
+        return fail(s, "to_txid must not be less than from_txid");
+    }
     if (r == NULL) {
         return fail(s, "no replicated database is open on this connection");
     }

@@ -112,7 +112,8 @@ class TestFunction(harness.ClusterTest):
     def test_mistakes_are_named(self):
         for arguments in "", "NULL", "-1", "1.5", "'10 minutes ago'", "1, 'x'", f"'{1 << 64}'":
             self.assert_refused(f"SELECT * FROM flotilla_changes({arguments})", "must be transaction numbers")
-        self.assert_refused("SELECT * FROM flotilla_changes(99)", "99")
+        self.assert_refused("SELECT * FROM flotilla_changes(99)", "no transaction 99")
+        self.assert_refused("SELECT * FROM flotilla_changes(3, 2)", "less than from_txid")
         self.c.sql("CREATE VIEW v AS SELECT * FROM flotilla_changes(0)")
         self.assert_refused("SELECT * FROM v", "unsafe use")
         with harness.Client(":memory:") as c:
