@@ -21,7 +21,8 @@ function cells(d, members) {
   const good = `${d.copies.length} of ${members}`;
   const state = bad.length ? ["span", `! ${bad.join("; ")}`, {class: "warn"}]
     : d.copies.length < members ? good : ["span", `✓ ${good}`, {class: "good"}];
-  return [[d.name], [bytes(d.size_bytes)], [count(newest)], [state]];
+  const name = ["button", d.name, {type: "button", title: "Show its last transactions"}];
+  return [[name], [bytes(d.size_bytes)], [count(newest)], [state]];
 }
 
 export function showDatabases(answer, status) {

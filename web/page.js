@@ -2,6 +2,7 @@
  * is new in /history, and shows them. It asks no other host. */
 import {databasesPath, isWell, onBrowse, showDatabases} from "./databases.js";
 import {$, bytes, command, count, each, milliseconds, moment, prose, put, table, time, whole} from "./text.js";
+import {showTransactions} from "./transactions.js";
 
 const SECONDS = 300; // that the curves show
 const LIMIT_MS = 5000; // for one answer
@@ -32,17 +33,16 @@ class Refusal extends Error {
   }
 }
 
-async function ask(path) {
+async function request(path, signal) {
   const headers = {Accept: "application/json"};
   if (token) headers.Authorization = `Bearer ${token}`;
-  const answer = await fetch(path, {
-    headers, credentials: "omit", cache: "no-store", redirect: "error",
-    signal: AbortSignal.timeout(LIMIT_MS),
-  });
-  const document = await answer.json();
-  if (!answer.ok) throw new Refusal(document.error.code, document.error.message);
-  return document;
+  const answer = await fetch(path, {headers, credentials: "omit", cache: "no-store", redirect: "error", signal});
+  if (answer.ok) return answer;
+  const {error} = await answer.json();
+  throw new Refusal(error.code, error.message);
 }
+
+const ask = async path => (await request(path, AbortSignal.timeout(LIMIT_MS))).json();
 
 /* A number that was counted by the machine's clock: it starts anew with the machine. */
 function remember(news) {
@@ -307,7 +307,7 @@ function showLocalFiles({entries = [], omitted_files: omitted} = {}) {
 
 function showCluster() {
   $("login").hidden = true;
-  $("cluster").hidden = $("pause").hidden = false;
+  $("cluster").hidden = $("transactions").hidden = $("pause").hidden = false;
   $("forget").hidden = !token;
   put($("place"), ["b", status.cluster], ["small", `from node ${status.node_id}`]);
   put($("clock"), `live, ${time(heardAt)}`);
@@ -331,7 +331,7 @@ function showOnly(...words) {
 
 /* It may be the network, too; the other nodes' pages tell more. */
 function showSilence() {
-  $("cluster").hidden = $("pause").hidden = $("login").hidden = true;
+  $("cluster").hidden = $("transactions").hidden = $("pause").hidden = $("login").hidden = true;
   put($("clock"), "not live");
   if (!status) {
     showOnly("This node does not answer", "This page keeps trying.", "gone");
@@ -359,6 +359,8 @@ function showRefusal({code, message}) {
     $("token").focus();
   }
   put($("token-error"), token ? message : "");
+  $("forget").hidden = !token;
+  $("transactions").hidden = code !== "token_limited"; // such a token may read databases, but not the status
 }
 
 /* ---- What the reader does ------------------------------------------------------------------- */
@@ -404,11 +406,23 @@ $("more").addEventListener("click", () => {
 });
 
 /* navigator.clipboard is not there without https. If this fails, too, the command stays selected. */
-$("problems").addEventListener("click", ({target}) => {
-  if (!target.matches("button")) return;
+addEventListener("click", ({target}) => {
+  if (!target.matches(".command button")) return;
   getSelection().selectAllChildren(target.nextElementSibling);
   target.textContent = document.execCommand("copy") ? "Copied" : "Selected";
   setTimeout(() => { target.textContent = "Copy"; }, 2000);
+});
+
+$("choose").addEventListener("submit", event => {
+  event.preventDefault();
+  showTransactions(request, $("chosen").value);
+});
+
+$("database-rows").addEventListener("click", ({target}) => {
+  if (!target.matches("button")) return;
+  $("chosen").value = target.textContent;
+  $("show").focus();
+  showTransactions(request, target.textContent).then(() => $("transactions").scrollIntoView({block: "nearest"}));
 });
 
 /* Also while the page is paused. If the request fails, the next round says why. */

@@ -16,6 +16,7 @@ static const struct page_file
     {"/page/page.js", "text/javascript; charset=utf-8", page_js},
     {"/page/databases.js", "text/javascript; charset=utf-8", databases_js},
     {"/page/text.js", "text/javascript; charset=utf-8", text_js},
+    {"/page/transactions.js", "text/javascript; charset=utf-8", transactions_js},
     {"/page/page.svg", "image/svg+xml", page_svg},
 };
 

@@ -17,8 +17,8 @@ from harness import wait_for
 # What is asked of the page itself: its largest width, and what the keyboard must reach.
 WIDTH = "document.documentElement.scrollWidth"
 CONTROLS = """[...document.querySelectorAll('a, button, input')]
-    .filter(e => e.checkVisibility()).map(e => e.id || e.href)"""
-FOCUSED = "document.activeElement.id || document.activeElement.href"
+    .filter(e => e.checkVisibility()).map(e => e.id || e.href || e.innerText)"""
+FOCUSED = "document.activeElement.id || document.activeElement.href || document.activeElement.innerText"
 # What is to be seen in the colour of good news.
 GREEN = """(() => {
     const probe = document.body.appendChild(document.createElement('i'));
@@ -68,10 +68,11 @@ class Liar(http.server.ThreadingHTTPServer):
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_GET(self):
                 status, headers, text = get(node, self.path[1:])
-                if headers["Content-Type"] == "application/json":
-                    document = json.loads(text)
-                    change(self.path, document)
-                    text = json.dumps(document)
+                if "json" in headers["Content-Type"]:
+                    documents = [json.loads(t) for t in (text.splitlines() if "/changes" in self.path else [text])]
+                    for document in documents:
+                        change(self.path, document)
+                    text = "".join(f"{json.dumps(document)}\n" for document in documents)
                 self.send_response(status)
                 for name in ("Content-Type", "Content-Security-Policy"):
                     if name in headers:
@@ -272,7 +273,7 @@ class TestPage(PageTest):
         self.wait_text("#databases", self.database)
         self.assertLessEqual(self.browser.run(WIDTH), 360)
         controls = self.browser.run(CONTROLS)
-        self.assertEqual(len([c for c in controls if c != "more"]), 8, controls)  # pause, nodes, search, sorting
+        self.assertLess({"pause", url_of(self.cluster[2]), "search", "by-size", self.database, "show"}, set(controls))
         reached = []
         for _ in controls:
             self.browser.press("Tab")
@@ -350,6 +351,68 @@ class TestToken(PageTest):
         with self.browser.next_page():
             self.browser.run("document.getElementById('forget').click()")
         self.wait_text("h1", "asks for a token")
+
+
+@suite.extra
+class TestTransactions(PageTest):
+    nodes = 1
+
+    def enter(self, field, text):
+        self.browser.run(f"document.getElementById('{field}').select()")
+        self.browser.type(text)
+        self.browser.press("Enter")
+
+    def test_the_copied_command_undoes_a_mistake(self):
+        def questions():
+            return len([u for u in self.browser.requests if "/_db/" in u])
+        self.database = "-it's $HOME <b>#?*%41"
+        self.write(1, rows=30)
+        client = self.client(1)
+        client.sql(f'CREATE TABLE "{HTML}"(x)')
+        client.sql("DELETE FROM t WHERE x >= 5")
+        self.browser.open(url_of(self.cluster[1]), width=360)
+        self.wait_text("#database-rows button", self.database)
+        self.assertEqual(questions(), 0)
+        self.browser.run("document.querySelector('#database-rows button').click()")
+        self.wait_text("#transaction-rows li", "34", "t: 25 deleted")
+        self.wait_text("#transaction-rows li:nth-child(2)", f"{HTML}: schema changed", "No undo")
+        self.assertEqual(self.browser.text("#transaction-rows").count("flotilla undo"), 19)
+        self.assertLessEqual(self.browser.run(WIDTH), 360)
+        self.browser.run("document.addEventListener('copy', () => window.copied = `${getSelection()}`)")
+        self.browser.press("Tab")
+        self.browser.press("Enter")
+        subprocess.run(self.browser.run("window.copied").replace("flotilla undo", f"{harness.CLI} undo --yes"), shell=True,
+                       check=True, cwd=self.cluster.base, env=harness.child_environment(), timeout=60 * harness.SLOWNESS)
+        self.wait_text("#database-rows td:nth-child(3)", "35")
+        self.assertEqual(questions(), 2)
+        self.browser.run("document.getElementById('show').click()")
+        self.wait_text("#transaction-rows li", "t: 25 created")
+        self.assertEqual(self.browser.errors, [])
+
+    def test_a_group_of_an_older_release_has_no_command(self):
+        def group(path, event):
+            if "/changes" in path:
+                event["first_txid"] = "1"
+        self.write(1, rows=1)
+        with Liar(self.cluster[1], group) as liar:
+            self.browser.open(f"http://127.0.0.1:{liar.server_port}/")
+            self.wait_text("#transactions", "Show")
+            self.enter("chosen", self.database)
+            self.wait_text("#transaction-rows li", "1–3", "t: 1 created", "No undo: an older release")
+
+    def test_only_readers_of_the_database_see_them(self):
+        self.write(1)
+        for arguments, shown in ((["monitor"], "flotilla token read"), (["read", "--database=other"], "is limited"),
+                                 (["read", f"--database={self.database}"], "t: 1 created")):
+            self.browser.new_tab()
+            self.browser.call("Network.setExtraHTTPHeaders", headers={"X-Forwarded-For": "192.0.2.1"})
+            self.browser.open(url_of(self.cluster[1]))
+            self.wait_text("h1", "asks for a token")
+            self.assertEqual(self.browser.text("#transactions"), "")
+            self.enter("token", self.cluster.cli("token", *arguments, "page").stdout.strip())
+            self.wait_text("#transactions", "Show")
+            self.enter("chosen", self.database)
+            self.wait_text("#transactions", shown)
 
 
 class TestRoutes(harness.ClusterTest):
