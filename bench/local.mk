@@ -70,4 +70,4 @@ endif
 
 EXTRA_DIST += bench/README.md bench/encryption bench/history bench/http bench/many bench/programs \
     bench/requests bench/restore bench/run bench/waits bench/zero-downtime bench/peers/run \
-    bench/network $(BENCH_PEERS) $(BENCH_LARGE)
+    bench/changes bench/network $(BENCH_PEERS) $(BENCH_LARGE)

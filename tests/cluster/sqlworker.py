@@ -210,6 +210,15 @@ class Worker:
         self.stopping = False
         return done
 
+    def write_at(self, name, sql, times):
+        """Execute it with 0, 1 … at these times of time.monotonic(). Returns when each had ended."""
+        ended = []
+        for number, due in enumerate(times):
+            time.sleep(max(0, due - time.monotonic()))
+            self.sql(name, sql, (number,))
+            ended.append(time.monotonic())
+        return ended
+
     def tell(self, db, number, e):
         """For the test's log: which error, and what the extension knows of it."""
         why = db.execute("SELECT last_error FROM flotilla_client LIMIT 1").fetchone()
