@@ -17,6 +17,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_file_ops.py \
     tests/cluster/test_membership.py \
     tests/cluster/test_promises.py \
+    tests/cluster/test_changes_random.py \
     tests/cluster/test_guest.py \
     tests/cluster/test_scrub.py \
     tests/cluster/test_damaged.py \
