@@ -58,6 +58,11 @@ static const struct
     {"replace", required_argument, ARG_REPLACE},
     {"minutes", required_argument, ARG_MINUTES},
     {"revoke", required_argument, ARG_REVOKE},
+    {"table", required_argument, ARG_TABLE},
+    {"from", required_argument, ARG_AFTER},
+    {"follow", no_argument, ARG_FOLLOW},
+    {"snapshot", no_argument, ARG_SNAPSHOT},
+    {"sql", no_argument, ARG_SQL},
 };
 #define N_OPTIONS (sizeof all_options / sizeof all_options[0])
 #define FIRST_OPTION 256 /* what getopt returns for the first; above all letters */
@@ -175,6 +180,21 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
             a->scope[a->n_scope] = value;
         }
         a->n_scope++;
+        return true;
+    case ARG_TABLE:
+        a->tables[a->n_tables++] = value;
+        return value[0] != '\0';
+    case ARG_AFTER:
+        a->after = value;
+        return value[0] != '\0';
+    case ARG_FOLLOW:
+        a->follow = true;
+        return true;
+    case ARG_SNAPSHOT:
+        a->snapshot = true;
+        return true;
+    case ARG_SQL:
+        a->sql = true;
         return true;
     case ARG_INTEGRITY:
         a->integrity = true;
@@ -353,6 +373,9 @@ int args_parse(struct args *a, int argc, char **argv, uint64_t allowed,
         }
         if (c == ':') {
             return wrong(command, "a value is missing after ", culprit(argv));
+        }
+        if (option == ARG_TABLE && a->n_tables == ARG_TABLES_MAX) {
+            return wrong(command, "too many tables", "");
         }
         if (option == ARG_OUTPUT ? !set_output(a, optarg, (allowed & ARG_FORM) != 0)
                                  : !set_value(a, option, optarg)) {

@@ -54,6 +54,8 @@ int cmd_run(int argc, char **argv);
 int cmd_program(int argc, char **argv);
 int cmd_restore(int argc, char **argv);
 int cmd_history(int argc, char **argv);
+int cmd_changes(int argc, char **argv);
+int cmd_undo(int argc, char **argv);
 int cmd_flood(int argc, char **argv);
 int cmd_burst(int argc, char **argv);
 int cmd_mixed(int argc, char **argv);
@@ -107,6 +109,11 @@ enum {
     ARG_FOLDER = 1ull << 40,
     ARG_TO = 1ull << 41,
     ARG_SCOPE = 1ull << 42, /* --database PATTERN, several times */
+    ARG_TABLE = 1ull << 43, /* several times */
+    ARG_AFTER = 1ull << 44, /* --from TXID */
+    ARG_FOLLOW = 1ull << 45,
+    ARG_SNAPSHOT = 1ull << 46,
+    ARG_SQL = 1ull << 47,
     ARG_ADDRESS = 1ull << 50,
     ARG_LISTEN = 1ull << 51,
     ARG_REPLACE = 1ull << 52,
@@ -118,17 +125,20 @@ enum {
 };
 
 #define ARG_SCOPE_MAX 16
+#define ARG_TABLES_MAX 16
 
 struct args
 {
     const char *dir, *nodes, *target, *leader, *base_port, *timeout, *socket;
     const char *history, *checker, *db, *database, *interval, *count;
     const char *authority, *cluster;
-    const char *at, *as, *archive, *archive_keys, *folder, *to;
+    const char *at, *as, *archive, *archive_keys, *folder, *after, *to;
     const char *address, *listen, *minutes, *revoke;
     const char *words[2];
     const char *scope[ARG_SCOPE_MAX];
     unsigned n_scope; /* as given, so it may be more than fit */
+    const char *tables[ARG_TABLES_MAX];
+    unsigned n_tables;
     unsigned days; /* 0: not given */
     unsigned node; /* 0: not given */
     unsigned from; /* the same */
@@ -147,6 +157,9 @@ struct args
     bool verify;
     bool match;
     bool integrity;
+    bool follow;
+    bool snapshot;
+    bool sql;
 };
 
 /* Returns -1 to go on, else the exit code: 0 after --help, CLI_USAGE after one

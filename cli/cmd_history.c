@@ -14,7 +14,8 @@
 #define COUNT_MAX 1000
 
 static const char usage[] =
-    "usage: flotilla history [DB [--at MOMENT] [--count N]] [--dir D | --nodes …]\n"
+    "usage: flotilla history [DB [--at MOMENT] [--count N] [--table NAME]]\n"
+    "                        [--dir D | --nodes …]\n"
     "       flotilla history [DB] [--from URL] [--verify] [--archive-keys FILE]\n"
     "                        [--cluster ID]\n"
     "       each with [--timeout S] [-o table|json]\n"
@@ -29,6 +30,8 @@ static const char usage[] =
     "  --at MOMENT        list the transactions around it: 5120 (a transaction),\n"
     "                     '10 minutes ago', or '2026-12-22 09:41:07' (UTC)\n"
     "  --count N          how many to list (default 20, at most 1000)\n"
+    "  --table NAME       only those that changed this table, with their numbers of\n"
+    "                     rows, for 'flotilla changes' and 'undo'; up to 16 times\n"
     "  --from URL         look at this archive; that needs no cluster\n"
     "  --verify           read every file of the archive, and build every moment.\n"
     "                     Without --from it is the one that the nodes send to\n"
@@ -38,7 +41,7 @@ static const char usage[] =
     "  -o, --output F     table (default) or json\n"
     "\n"
     "Exit code 0; 1 if there is no such history, or a file is damaged or missing;\n"
-    "3 if no node answers, or the archive does not.\n";
+    "3 if no node answers, or the archive does not; 4 if --table ran out of time.\n";
 
 static bool has_text(json_t *v, const char *path)
 {
@@ -391,7 +394,8 @@ static json_t *collect_answers(const struct targets *t, const struct fetch *f)
     return answers;
 }
 
-static int ask_database(const struct targets *t, const struct args *a, unsigned count)
+static int ask_database(const struct targets *t, const struct args *a, unsigned count,
+                        unsigned timeout_s)
 {
     char *at = url_encode(a->at != NULL ? a->at : "");
     char *query = format("/history?count=%u%s%s", count, a->at != NULL ? "&at=" : "", at);
@@ -409,11 +413,15 @@ static int ask_database(const struct targets *t, const struct args *a, unsigned 
             fullest = f[i].json;
         }
     }
-    if (rc == CLI_OK && a->json) {
+    if (rc == CLI_OK && a->n_tables > 0) {
+        rc = history_of_tables(t, f, a, count, timeout_s);
+    } else if (rc == CLI_OK && a->json) {
         print_json(must(json_pack("{s:O}", "nodes", answers)));
     } else if (rc == CLI_OK) {
         show_stretches(answers);
         show_transactions(fullest);
+        fflush(stdout);
+        fputs("To see how many rows they changed in a table, add --table NAME.\n", stderr);
     }
     json_decref(answers);
     targets_forget(t, f);
@@ -431,9 +439,9 @@ static int check_options(struct args *a, unsigned *count)
 
     if (a->count != NULL && !parse_number(a->count, 1, COUNT_MAX, count)) {
         wrong = "--count must be a number from 1 to 1000";
-    } else if ((a->at != NULL || a->count != NULL) &&
+    } else if ((a->at != NULL || a->count != NULL || a->n_tables > 0) &&
                (a->words[0] == NULL || a->archive != NULL || a->verify)) {
-        wrong = "--at and --count are for one database in the nodes' history";
+        wrong = "--table, --at and --count are for one database in the nodes' history";
     } else if (a->cluster != NULL && a->archive == NULL && !a->verify) {
         wrong = "--cluster needs --from or --verify";
     } else if (a->words[1] != NULL) {
@@ -456,7 +464,8 @@ int cmd_history(int argc, char **argv)
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_MAY_WORD | ARG_DATABASE | ARG_AT | ARG_COUNT | ARG_ARCHIVE | ARG_CLUSTER |
-                            ARG_ARCHIVE_KEYS | ARG_VERIFY | ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT,
+                            ARG_ARCHIVE_KEYS | ARG_VERIFY | ARG_TABLE | ARG_WHERE | ARG_TIMEOUT |
+                            ARG_OUTPUT,
                         "history", usage);
 
     if (rc != -1) {
@@ -471,7 +480,8 @@ int cmd_history(int argc, char **argv)
     fetch_give_up_after(timeout_s);
     rc = targets_find(&t, &a);
     if (rc == CLI_OK) {
-        rc = a.words[0] != NULL && !a.verify ? ask_database(&t, &a, count) : ask_status(&t, &a);
+        rc = a.words[0] != NULL && !a.verify ? ask_database(&t, &a, count, timeout_s)
+                                             : ask_status(&t, &a);
     }
     targets_close(&t);
     return rc;

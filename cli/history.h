@@ -1,13 +1,17 @@
 /* The parts of `flotilla history`: cmd_history.c (what the nodes have), history_archive.c,
- * history_dropped.c. */
+ * history_dropped.c, changes/history_tables.c. */
 #ifndef FLOTILLA_CLI_HISTORY_H
 #define FLOTILLA_CLI_HISTORY_H
 
 #include "cli/cli.h"
-#include "cli/fetch.h"
+#include "cli/targets.h"
 
 /* List the archive, or with --verify read all of it. Returns the exit code. */
 int history_of_archive(const char *url, const struct args *a);
+
+/* --table, given the nodes' answers to /_db/NAME/history. Returns the exit code. */
+int history_of_tables(const struct targets *t, const struct fetch *answers, const struct args *a,
+                      unsigned count, unsigned timeout_s);
 
 /* For `flotilla status`, from the nodes' documents: how far back one can go, and how the archive
  * is. */

@@ -93,6 +93,9 @@ struct imported
 int import_copy(const struct source *s, const struct import_into *into, struct progress *p,
                 struct imported *out);
 
+/* After a COMMIT whose outcome is unknown: ask the node. Returns as import_copy does. */
+int import_ask_outcome(sqlite3 *db, const char *name, unsigned timeout_s);
+
 /* Where the cluster has the database in this file. False: that is not known. */
 bool import_position(const char *path, unsigned timeout_s, struct position *out);
 

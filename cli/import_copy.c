@@ -199,14 +199,13 @@ static int copy_pages(struct target *t, struct progress *p)
     return sqlite3_backup_finish(b);
 }
 
-/* The leader was lost while it had the transaction. */
-static int ask_outcome(const struct target *t)
+int import_ask_outcome(sqlite3 *db, const char *name, unsigned timeout_s)
 {
-    uint64_t deadline = now_ms() + 1000 * (uint64_t)t->into->timeout_s;
+    uint64_t deadline = now_ms() + 1000 * (uint64_t)timeout_s;
     char answer[8];
 
     do {
-        (void)query(t->db, "SELECT flotilla_committed(flotilla_last_commit())",
+        (void)query(db, "SELECT flotilla_committed(flotilla_last_commit())",
                     answer, sizeof answer);
         if (answer[0] != '\0') {
             break;
@@ -219,12 +218,12 @@ static int ask_outcome(const struct target *t)
     if (answer[0] == '0') {
         complain("%s: the leader was lost during the commit; nothing was "
                  "written: run this again",
-                 t->name);
+                 name);
         return CLI_REFUSED;
     }
     complain("%s: the outcome of the commit is not known: check the database, and run this again "
              "if it is unchanged",
-             t->name);
+             name);
     return CLI_TIMEOUT;
 }
 
@@ -235,7 +234,7 @@ static int commit(struct target *t, struct progress *p)
     rc = t->is_exact && rc != SQLITE_OK ? sqlite3_extended_errcode(t->db) : rc;
     progress_end(p);
     return rc == SQLITE_OK ? CLI_OK
-           : rc == FLOTILLA_SQLITE_UNKNOWN ? ask_outcome(t)
+           : rc == FLOTILLA_SQLITE_UNKNOWN ? import_ask_outcome(t->db, t->name, t->into->timeout_s)
                                            : failed(t, rc);
 }
 

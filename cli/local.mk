@@ -7,6 +7,11 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/args.c cli/at.c cli/at.h cli/cli.h \
     cli/authority.c cli/authority.h \
     cli/backup_mode.c cli/backup_mode.h \
+    cli/changes/cmd_changes.c cli/changes/cmd_undo.c cli/changes/consumer.c cli/changes/consumer.h \
+    cli/changes/history_tables.c cli/changes/show.c cli/changes/show.h cli/changes/undo.h \
+    cli/changes/undo_foreign.c cli/changes/undo_plan.c cli/changes/undo_run.c \
+    cli/changes/undo_script.c cli/changes/undo_spool.c cli/changes/undo_sql.c \
+    cli/changes/undo_table.c cli/changes/undo_virtual.c \
     cli/check.c cli/check.h \
     cli/cmd_backup.c \
     cli/cmd_cert.c cli/cert_install.c cli/cert_install.h \

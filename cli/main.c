@@ -47,6 +47,8 @@ static const struct cli_command commands[] = {
     {"run", "run a program that uses SQLite on the cluster, unchanged", cmd_run},
     {"program", "list or move the programs that run on one node at a time", cmd_program},
     {"history", "list the moments that can be restored; check an archive", cmd_history},
+    {"changes", "show or follow the rows that transactions change", cmd_changes},
+    {"undo", "take back one transaction, and keep later writes", cmd_undo},
     {"restore", "take a database back to a moment, an archive or a file", cmd_restore},
     {"cert", "certificates and keys for the nodes: encryption", cmd_cert},
     {"token", "make or revoke a token for the nodes' HTTP port", cmd_token},

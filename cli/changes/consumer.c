@@ -1,0 +1,246 @@
+/* The stream of changes, across failures of nodes; see consumer.h. */
+#include "cli/changes/consumer.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "cli/databases.h"
+#include "cli/login.h"
+#include "core/buf.h"
+#include "core/error.h"
+
+#define SILENCE_MS 25000 /* two heartbeats are missing */
+#define AGAIN_MS 250
+#define LINE_BYTES_MAX UINT32_MAX /* SQLite's largest row, before and after, in hexadecimal */
+
+/* How a request has ended. In a round over all nodes, the highest one counts. */
+enum ending { END_NONE, END_UNREACHABLE, END_REFUSED, END_INTERRUPTED, END_DONE };
+
+struct request
+{
+    struct consumer *consumer;
+    CURL *curl;
+    struct buf line;
+    long status;
+    uint64_t heard_at;
+    bool has_worked; /* an event or a heartbeat has come */
+    enum ending ending;
+    int rc; /* with END_DONE */
+    char why[FETCH_ERROR_BYTES];
+};
+
+bool txid_parse(const char *text, uint64_t *txid)
+{
+    size_t n = strspn(text, "0123456789");
+
+    if (n == 0 || n > 18 || text[n] != '\0') {
+        return false;
+    }
+    *txid = strtoull(text, NULL, 10);
+    return true;
+}
+
+uint64_t txid_at(json_t *v, const char *path)
+{
+    return strtoull(json_text(v, path, "0"), NULL, 10);
+}
+
+void consumer_set_range(struct consumer *c, uint64_t from, uint64_t to)
+{
+    snprintf(c->from, sizeof c->from, "%" PRIu64, from);
+    snprintf(c->to, sizeof c->to, "%" PRIu64, to);
+}
+
+/* ---- One request --------------------------------------------------------------------------- */
+
+static void end(struct request *r, enum ending ending, const char *why)
+{
+    r->ending = ending;
+    snprintf(r->why, sizeof r->why, "%s", why);
+}
+
+static void take_error(struct request *r, json_t *answer)
+{
+    static const char *const transient[] = {"no_leader", "overloaded", "starting", "shutting_down",
+                                            "disk_full", "not_yet"};
+    const char *code = json_text(answer, "error.code", ""), *advice = login_advice(code);
+
+    r->ending = r->status > 500 ? END_INTERRUPTED : END_REFUSED;
+    for (size_t i = 0; i < sizeof transient / sizeof *transient; i++) {
+        if (strcmp(code, transient[i]) == 0) {
+            r->ending = END_INTERRUPTED;
+        }
+    }
+    snprintf(r->why, sizeof r->why, "%s%s%s",
+             json_text(answer, "error.message", "the answer is not a stream of changes"),
+             advice != NULL ? "; " : "", advice != NULL ? advice : "");
+}
+
+/* r->line has an event, or all of an error. */
+static void take_line(struct request *r)
+{
+    json_t *event = json_loadb((char *)r->line.data, r->line.len, 0, NULL);
+    const char *cursor = json_text(event, "cursor", "");
+    struct consumer *c = r->consumer;
+
+    if (r->status != 200 || cursor[0] == '\0' || strlen(cursor) >= sizeof c->from) {
+        take_error(r, event);
+    } else {
+        r->line.data[r->line.len - 1] = '\0';
+        r->has_worked = true;
+        r->rc = c->on_event(c->data, event, (char *)r->line.data);
+        if (r->rc != CONSUMER_GO_ON) {
+            r->ending = END_DONE;
+        }
+        snprintf(c->from, sizeof c->from, "%s", cursor);
+    }
+    json_decref(event);
+    r->line.len = 0;
+}
+
+static size_t on_data(char *data, size_t size, size_t n, void *arg)
+{
+    struct request *r = arg;
+    char *limit = data + size * n;
+
+    curl_easy_getinfo(r->curl, CURLINFO_RESPONSE_CODE, &r->status);
+    while (data < limit && r->ending == END_NONE) {
+        char *newline = r->status == 200 ? memchr(data, '\n', (size_t)(limit - data)) : NULL;
+        char *next = newline != NULL ? newline + 1 : limit;
+
+        if (r->status == 200 && r->line.len == 0 && *data == ' ') {
+            r->has_worked = true;
+            next = data + 1;
+        } else if (buf_append(&r->line, data, (size_t)(next - data)) != FLO_OK) {
+            end(r, END_REFUSED, "a row is too large for this machine's memory");
+        } else if (newline != NULL) {
+            take_line(r);
+        }
+        data = next;
+    }
+    r->heard_at = now_ms(); /* only now: waiting for a slow reader of stdout is not the node's silence */
+    return r->ending == END_NONE ? size * n : 0;
+}
+
+static int on_tick(void *arg, curl_off_t to_get, curl_off_t got, curl_off_t to_send, curl_off_t sent)
+{
+    struct request *r = arg;
+
+    (void)to_get, (void)got, (void)to_send, (void)sent;
+    if (r->ending == END_NONE && now_ms() - r->heard_at > SILENCE_MS) {
+        end(r, END_INTERRUPTED, "the node has stopped answering");
+    }
+    return r->ending != END_NONE;
+}
+
+/* value is NULL for an argument that has none. */
+static void add_argument(char **route, const char *name, const char *value)
+{
+    char *encoded = url_encode(value != NULL ? value : ""), *shorter = *route;
+
+    *route = format("%s%c%s%s%s", shorter, strchr(shorter, '?') != NULL ? '&' : '?', name,
+                    value != NULL ? "=" : "", encoded);
+    free(shorter);
+    free(encoded);
+}
+
+static char *route_of(const struct consumer *c)
+{
+    char *route = database_route(c->db, "/changes");
+
+    if (c->from[0] != '\0') {
+        add_argument(&route, "from", c->from);
+    }
+    if (c->to[0] != '\0') {
+        add_argument(&route, "to", c->to);
+    }
+    if (c->mode != NULL) {
+        add_argument(&route, c->mode, NULL);
+    }
+    for (unsigned i = 0; c->filter != NULL && i < c->filter->n_tables; i++) {
+        add_argument(&route, "table", c->filter->tables[i]);
+    }
+    return route;
+}
+
+static void ask_node(struct consumer *c, struct request *r)
+{
+    char error[FETCH_ERROR_BYTES] = "", *route = route_of(c);
+    CURLcode code;
+
+    *r = (struct request){.consumer = c, .curl = must(curl_easy_init()), .heard_at = now_ms()};
+    buf_init(&r->line, LINE_BYTES_MAX);
+    fetch_prepare(r->curl, c->nodes->http[c->node], route, error);
+    curl_easy_setopt(r->curl, CURLOPT_WRITEFUNCTION, on_data);
+    curl_easy_setopt(r->curl, CURLOPT_WRITEDATA, r);
+    curl_easy_setopt(r->curl, CURLOPT_XFERINFOFUNCTION, on_tick);
+    curl_easy_setopt(r->curl, CURLOPT_XFERINFODATA, r);
+    curl_easy_setopt(r->curl, CURLOPT_NOPROGRESS, 0L);
+    code = curl_easy_perform(r->curl);
+    curl_easy_getinfo(r->curl, CURLINFO_RESPONSE_CODE, &r->status);
+    if (r->ending != END_NONE) {
+        /* A callback has ended the request. */
+    } else if (code != CURLE_OK) {
+        fetch_explain(r->curl, code, error);
+        end(r, r->status == 0 ? END_UNREACHABLE : END_INTERRUPTED, error);
+    } else if (r->status != 200) {
+        take_line(r);
+    } else if (r->line.len > 0 || c->to[0] == '\0') {
+        end(r, END_INTERRUPTED, "the stream has ended early");
+    } else {
+        r->ending = END_DONE;
+        r->rc = CLI_OK;
+    }
+    curl_easy_cleanup(r->curl);
+    buf_close(&r->line);
+    free(route);
+}
+
+/* ---- All nodes ----------------------------------------------------------------------------- */
+
+/* Nodes that fail for the same reason are named once. */
+static int give_up(const struct consumer *c, const struct request *last, enum ending ending)
+{
+    for (unsigned i = 0; i < c->nodes->n; i++) {
+        if (i == 0 || strcmp(last[i].why, last[i - 1].why) != 0) {
+            complain("%s: %s", c->nodes->http[i], last[i].why);
+        }
+    }
+    if (ending == END_UNREACHABLE) {
+        targets_blame_source(c->nodes);
+    }
+    return ending == END_REFUSED ? CLI_REFUSED : CLI_UNREACHABLE;
+}
+
+int consumer_read(struct consumer *c)
+{
+    struct request last[MEMBERS_MAX];
+    uint64_t worked_at = now_ms();
+    bool has_begun = false;
+
+    for (;; sleep_ms(AGAIN_MS)) {
+        enum ending ending = END_NONE;
+
+        for (unsigned i = 0; i < c->nodes->n; i++) {
+            struct request *r = &last[c->node];
+
+            ask_node(c, r);
+            if (r->ending == END_DONE) {
+                return r->rc;
+            }
+            if (r->has_worked) {
+                has_begun = true;
+                worked_at = now_ms();
+            }
+            if (r->ending > ending) {
+                ending = r->ending;
+            }
+            c->node = (c->node + 1) % c->nodes->n;
+        }
+        if (ending == END_REFUSED || (ending == END_UNREACHABLE && !has_begun) ||
+            now_ms() - worked_at > 1000 * (uint64_t)c->timeout_s) {
+            return give_up(c, last, ending);
+        }
+    }
+}
