@@ -7,6 +7,7 @@ history_libtrack_a_SOURCES = \
     history/era.c history/era.h \
     history/images.c history/images.h \
     history/io.c history/io.h \
+    history/listing.c history/listing.h \
     history/ltx.c history/ltx.h \
     history/overview.c \
     history/page_index.c history/page_index.h \

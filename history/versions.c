@@ -11,12 +11,10 @@
 
 #include "core/clock.h"
 #include "core/error.h"
+#include "history/listing.h"
 #include "history/page_index.h"
 #include "history/rewind.h"
 
-/* A folder can change twice within one tick of its file system's clock. */
-#define FINE_TICK_MS 20
-#define COARSE_TICK_MS 2000
 #define PARCEL_WAIT_S 60 /* the recorder gives up sooner, and notes a gap */
 
 struct walk
@@ -30,94 +28,35 @@ struct walk
 
 struct versions
 {
-    struct track track, own; /* own: the files of this life */
-    uint64_t life;
-    uint32_t last_serial; /* not 0: instead of a life, the one that this segment belongs to */
+    struct listing list;
     char *why;
-
-    char folder[TRACK_PATH_BYTES];
-    struct timespec folder_time;
-    uint64_t settles_ms;
-    bool is_settled; /* the list is current until folder_time changes */
-
-    struct walk *walk;  /* NULL: at txid 0, and the track has not begun */
-    uint32_t tried;     /* the serial of the newest base that was tried */
-    uint64_t move_txid; /* of the next copy after it */
+    struct walk *walk;                 /* NULL: at txid 0, and the track has not begun */
+    uint32_t tried;                    /* the serial of the newest base that was tried */
     uint32_t damaged_from, damaged_to; /* the copies with these serials are avoided */
     struct buf written;                /* of the last step; it outlives a walk */
 };
 
-/* ---- The list of files --------------------------------------------------------------------- */
-
-static void find_next_copy(struct versions *v)
-{
-    v->move_txid = UINT64_MAX;
-    for (size_t i = v->own.n; i-- > 0 && v->own.files[i].serial > v->tried;) {
-        if (v->own.files[i].kind == TRACK_COPY) {
-            v->move_txid = v->own.files[i].number;
-        }
-    }
-}
-
-/* Costs one stat while the folder stays the same. A list that was made while it changed may lack any
- * new file, so it is made again. */
-static int refresh(struct versions *v)
-{
-    for (unsigned n_lists = 0; n_lists < 4; n_lists++) {
-        struct stat st = {0};
-
-        (void)stat(v->folder, &st); /* track_list reports what is wrong */
-        if (st.st_mtim.tv_sec != v->folder_time.tv_sec || st.st_mtim.tv_nsec != v->folder_time.tv_nsec) {
-            v->folder_time = st.st_mtim;
-            v->settles_ms = now_ms() + (st.st_mtim.tv_nsec != 0 ? FINE_TICK_MS : COARSE_TICK_MS);
-        } else if (v->is_settled || n_lists > 0) {
-            break;
-        }
-        v->is_settled = now_ms() >= v->settles_ms;
-        if (track_list(&v->track) != FLO_OK) {
-            v->is_settled = false;
-            v->own = v->track;
-            return fail_at(v->why, v->folder);
-        }
-        if (v->last_serial == 0) {
-            track_assume_life(&v->track, v->life);
-        } else {
-            while (v->track.n > 0 && v->track.files[v->track.n - 1].serial > v->last_serial) {
-                v->track.n--;
-            }
-            v->life = track_last_life(&v->track);
-        }
-        v->own = track_of_life(&v->track, v->life);
-        find_next_copy(v);
-    }
-    return FLO_OK;
-}
-
-static const struct track_file *find_listed(const struct versions *v, const struct track_file *f)
-{
-    for (size_t i = v->track.n; i-- > 0;) {
-        if (track_is_same_file(&v->track.files[i], f)) {
-            return &v->track.files[i];
-        }
-    }
-    return NULL;
-}
+/* ---- Errors -------------------------------------------------------------------------------- */
 
 static int not_kept(const struct versions *v)
 {
-    return rewind_not_kept(&v->track, v->why);
+    return rewind_not_kept(&v->list.track, v->why);
 }
 
 static int not_yet(const struct versions *v)
 {
     return fail_with(v->why, FLO_BUSY, "this node's history of %s does not have that moment yet",
-                     db_label(v->track.db));
+                     db_label(v->list.track.db));
 }
 
 /* A file that is missing because the history was trimmed is no damage. */
 static int unless_trimmed(struct versions *v, const struct track_file *f, int rc)
 {
-    return rc == FLO_CORRUPT && refresh(v) == FLO_OK && find_listed(v, f) == NULL ? not_kept(v) : rc;
+    if (rc == FLO_CORRUPT && listing_refresh(&v->list, v->why) == FLO_OK &&
+        listing_find(&v->list, f) == NULL) {
+        return not_kept(v);
+    }
+    return rc;
 }
 
 /* ---- A walk -------------------------------------------------------------------------------- */
@@ -147,13 +86,13 @@ static int take_record(void *walk, const struct record *rec, uint64_t offset)
 /* Go on in the next run, if that begins where this one ends. */
 static bool cross_to_next_run(struct versions *v, struct replay *r)
 {
-    const struct track_file *f = track_segment_from(&v->own, r->file.serial + 1);
+    const struct track_file *f = track_segment_from(&v->list.own, r->file.serial + 1);
     struct replay next;
 
     if (f == NULL || f->kind != TRACK_START) {
         return false;
     }
-    if (replay_open(&next, &v->track, f->serial, v->why) != FLO_OK ||
+    if (replay_open(&next, &v->list.track, f->serial, v->why) != FLO_OK ||
         !position_equal(next.at.position, r->at.position)) {
         replay_close(&next);
         return false;
@@ -173,11 +112,11 @@ static int read_change(struct versions *v, struct walk *w)
         r->data = w;
         rc = replay_next(r);
         if (r->dropped_us != 0) {
-            return fail_with(v->why, FLO_STALE, "%s was dropped", db_label(v->track.db));
+            return fail_with(v->why, FLO_STALE, "%s was dropped", db_label(v->list.track.db));
         }
     } while ((rc == FLO_STALE || rc == FLO_CORRUPT) && cross_to_next_run(v, r));
 
-    if (rc == FLO_NOTFOUND && find_listed(v, &r->file) != NULL) {
+    if (rc == FLO_NOTFOUND && listing_find(&v->list, &r->file) != NULL) {
         return not_yet(v);
     }
     return rc == FLO_NOTFOUND || rc == FLO_STALE ? not_kept(v) : unless_trimmed(v, &r->file, rc);
@@ -189,20 +128,20 @@ static int check_parcel(struct versions *v, const struct replay *r)
     const struct track_file *parcel = &r->change.parcel, *segment;
     char path[TRACK_PATH_BYTES];
     struct stat st;
-    bool is_there = stat(track_path(v->track.dir, v->track.db, parcel, path), &st) == 0;
+    bool is_there = stat(track_path(v->list.track.dir, v->list.track.db, parcel, path), &st) == 0;
 
     if (is_there && (uint64_t)st.st_size == parcel->bytes) {
         return FLO_OK;
     }
-    segment = find_listed(v, &r->file);
-    if (segment == NULL || track_note_of(&v->track, segment, TRACK_GAP) != NULL) {
+    segment = listing_find(&v->list, &r->file);
+    if (segment == NULL || track_note_of(&v->list.track, segment, TRACK_GAP) != NULL) {
         return not_kept(v);
     }
     if ((is_there && st.st_nlink > 1) ||
         (fstat(r->segment.in.fd, &st) == 0 && st.st_mtime > wall_us() / SECOND_US - PARCEL_WAIT_S)) {
         return not_yet(v);
     }
-    return track_blame(&v->track, parcel, is_there ? FLO_CORRUPT : FLO_NOTFOUND, v->why);
+    return track_blame(&v->list.track, parcel, is_there ? FLO_CORRUPT : FLO_NOTFOUND, v->why);
 }
 
 /* Move on by one change. One that leads beyond last_txid stays staged. */
@@ -230,20 +169,20 @@ static int walk_step(struct versions *v, struct walk *w, uint64_t last_txid)
 /* Open the base, and find its place in the log. */
 static int walk_begin(struct versions *v, struct walk *w, const struct track_file *base)
 {
-    int rc = page_index_open(&w->index, &v->track, base, v->why);
+    int rc = page_index_open(&w->index, &v->list.track, base, v->why);
 
     w->replay.segment.in.fd = -1;
     w->at = w->index.copy.head.last;
     w->before_txid = base->number;
     if (rc == FLO_OK) {
         page_index_begin(&w->index);
-        rc = replay_open(&w->replay, &v->track, base->serial, v->why);
+        rc = replay_open(&w->replay, &v->list.track, base->serial, v->why);
     }
     while (rc == FLO_OK && w->replay.at.position.txid < base->number) {
         rc = read_change(v, w);
     }
     if (rc == FLO_OK && !position_equal(w->replay.at.position, w->at.position)) {
-        return track_blame(&v->track, base, FLO_CORRUPT, v->why);
+        return track_blame(&v->list.track, base, FLO_CORRUPT, v->why);
     }
     w->at = w->replay.at;
     return rc;
@@ -254,8 +193,8 @@ static int walk_begin(struct versions *v, struct walk *w, const struct track_fil
 /* Replace *base by the newest one before it whose txid is not above this one. */
 static bool find_earlier_base(const struct versions *v, uint64_t txid, struct track_file *base)
 {
-    for (size_t i = v->own.n; i-- > 0;) {
-        const struct track_file *f = &v->own.files[i];
+    for (size_t i = v->list.own.n; i-- > 0;) {
+        const struct track_file *f = &v->list.own.files[i];
 
         if (track_is_base(f) && f->serial < base->serial && f->number <= txid &&
             (f->serial < v->damaged_from || f->serial > v->damaged_to)) {
@@ -278,10 +217,9 @@ static int walk_anew(struct versions *v, uint32_t after_serial, uint64_t base_tx
         bool is_base_damaged;
 
         if (w == NULL) {
-            return track_blame(&v->track, &base, FLO_NOMEM, v->why);
+            return track_blame(&v->list.track, &base, FLO_NOMEM, v->why);
         }
         v->tried = base.serial > v->tried ? base.serial : v->tried;
-        find_next_copy(v);
         rc = unless_trimmed(v, &base, walk_begin(v, w, &base));
         is_base_damaged = rc == FLO_CORRUPT;
         while (rc == FLO_OK && w->at.position.txid < txid && !w->is_staged) {
@@ -300,23 +238,11 @@ static int walk_anew(struct versions *v, uint32_t after_serial, uint64_t base_tx
     return rc == FLO_OK || rc == FLO_STALE ? not_kept(v) : rc;
 }
 
-/* Has this life's track yet to begin, or its last run yet to get the copy that txid needs? */
-static bool is_base_awaited(const struct versions *v, uint64_t txid)
-{
-    const struct track_file *start = track_segment_from(&v->own, track_run_of(&v->own, UINT32_MAX));
-
-    if (track_last_life(&v->track) > v->life) {
-        return false;
-    }
-    return start == NULL ||
-           (start->number <= txid && track_base_for(&v->own, UINT32_MAX, UINT64_MAX) == NULL);
-}
-
 static int walk_first(struct versions *v, uint64_t txid)
 {
     int rc = walk_anew(v, 0, txid, txid);
 
-    return rc == FLO_NOTFOUND && is_base_awaited(v, txid) ? not_yet(v) : rc;
+    return rc == FLO_NOTFOUND && listing_awaits_base(&v->list, txid) ? not_yet(v) : rc;
 }
 
 /* ---- Pages --------------------------------------------------------------------------------- */
@@ -334,7 +260,8 @@ static bool change_base(struct versions *v)
         v->damaged_from = serial;
         serial = 0;
     }
-    if (refresh(v) == FLO_OK && walk_anew(v, serial, w->before_txid, w->at.position.txid) == FLO_OK) {
+    if (listing_refresh(&v->list, v->why) == FLO_OK &&
+        walk_anew(v, serial, w->before_txid, w->at.position.txid) == FLO_OK) {
         return true;
     }
     memcpy(v->why, why, sizeof why);
@@ -381,8 +308,7 @@ static int open_like(struct versions **out, const struct versions *model, uint64
     }
     *v = *model;
     buf_init(&v->written, SIZE_MAX);
-    track_path(v->track.dir, v->track.db, NULL, v->folder);
-    rc = refresh(v);
+    rc = listing_refresh(&v->list, v->why);
     if (rc == FLO_OK) {
         rc = walk_first(v, txid);
     }
@@ -397,7 +323,7 @@ static int open_like(struct versions **out, const struct versions *model, uint64
 int versions_open(struct versions **out, const char *dir, const char *db, uint64_t life,
                   uint64_t txid, char *why)
 {
-    struct versions v = {.track = {.dir = dir, .db = db}, .life = life, .why = why};
+    struct versions v = {.list = {.track = {.dir = dir, .db = db}, .life = life}, .why = why};
 
     return open_like(out, &v, txid);
 }
@@ -405,7 +331,7 @@ int versions_open(struct versions **out, const char *dir, const char *db, uint64
 int versions_open_in(struct versions **out, const char *dir, const char *db, uint32_t serial,
                      uint64_t txid, char *why)
 {
-    struct versions v = {.track = {.dir = dir, .db = db}, .last_serial = serial, .why = why};
+    struct versions v = {.list = {.track = {.dir = dir, .db = db}, .last_serial = serial}, .why = why};
 
     return open_like(out, &v, txid);
 }
@@ -414,7 +340,7 @@ void versions_close(struct versions *v)
 {
     if (v != NULL) {
         walk_free(v->walk);
-        track_close(&v->track);
+        track_close(&v->list.track);
         buf_close(&v->written);
         free(v);
     }
@@ -433,12 +359,13 @@ struct page_source versions_source(struct versions *v)
 int versions_next(struct versions *v, struct versions_step *out)
 {
     uint64_t txid = versions_moment(v).position.txid;
+    struct track_file base = {.serial = UINT32_MAX};
     struct buf spare = v->written;
-    int rc = refresh(v);
+    int rc = listing_refresh(&v->list, v->why);
 
     if (rc == FLO_OK && v->walk == NULL) {
         rc = walk_first(v, 0);
-    } else if (rc == FLO_OK && txid >= v->move_txid) {
+    } else if (rc == FLO_OK && find_earlier_base(v, txid, &base) && base.serial > v->tried) {
         (void)walk_anew(v, v->tried, txid, txid); /* if it fails, the present walk goes on */
     }
     if (rc == FLO_OK) {
