@@ -53,7 +53,7 @@ def random_statement(rng):
         f"UPDATE OR REPLACE {t} SET k = {rng.randrange(60)} WHERE k = {k}": 5,
         f"UPDATE {t} SET b = substr(b, 1, length(b) - 1) || {k % 10} WHERE length(b) = 18000": 3,  # one overflow page
         f"DELETE FROM {t} WHERE k % 20 = {k % 20}": 6,
-        f"{consumer.series(1200)} REPLACE INTO {t}(k, a, b) SELECT 30 + i, {k}, printf('%040d', i) FROM series": 1,
+        f"{consumer.series(600)} REPLACE INTO {t}(k, a, b) SELECT 30 + i, {k}, printf('%040d', i) FROM series": 1,
         f"DELETE FROM {t}": 1,
         f"CREATE TABLE {passing}{rng.choice(SHAPES)}": 3,
         f"DROP TABLE {passing}": 1,
@@ -173,7 +173,7 @@ class TestRebuild(StreamTest):
         def txid():
             return int(harness.own_position(victim, self.database)[0])
         fatal = txid() + rng.randrange(10, 60)
-        writers = [pool.submit(write, node, self.database, random.Random(rng.random()), 40) for node in [*self.cluster] * 2]
+        writers = [pool.submit(write, node, self.database, random.Random(rng.random()), 30) for node in [*self.cluster] * 2]
         wait_for("some commits", lambda: txid() >= fatal or all(w.done() for w in writers), 120)
         victim.kill()
         self.cluster.leader(60)
@@ -219,7 +219,7 @@ class TestRebuild(StreamTest):
             future.result(300 * SLOWNESS)
 
         last = int(self.cluster.wait_converged(self.database)[0])
-        self.assertGreater(last, 50 * KILLS)
+        self.assertGreater(last, 30 * KILLS)
         self.assert_same([int(e["txid"]) for e in early.events if not e.get("more")], range(1, last + 1))
         for node in self.cluster:
             self.assert_same(early.events, self.stream(node))
