@@ -1,13 +1,14 @@
 #!/usr/bin/python3
 """Each transaction of a group is a moment of its own, unless an older release committed the group."""
-import re
+import itertools
 import signal
 from unittest import mock
 
 import harness
 from harness import wait_for
 from releases import THIRD, released
-from test_rewind import RewindTest, sql_at
+from test_changes import ChangesTest
+from test_rewind import sql_at
 from test_upgrade import UpgradeTest
 
 # The nth of these transactions writes row n.
@@ -18,7 +19,7 @@ ENTRIES = "SELECT commit_index FROM flotilla_status"
 # ---- Helpers ------------------------------------------------------------------
 
 
-class GroupsTest(RewindTest, UpgradeTest):
+class GroupsTest(ChangesTest, UpgradeTest):
 
     def writers(self, node, n=16, release=None):
         extension = released(release) / "ext" / "flotilla.so" if release else harness.EXTENSION
@@ -49,11 +50,11 @@ class GroupsTest(RewindTest, UpgradeTest):
         self.write_in_groups(clients)
         begun = self.rows + len(clients)
         self.start_writing(clients, 20)
-        while reader.one("SELECT count(*) FROM t") < begun and not clients[0].has_answer(0):
+        while reader.one("SELECT count(*) FROM t") < begun and not clients[0].has_answer(0.001):
             pass
         leader.kill(signal.SIGSTOP)
         self.addCleanup(leader.kill, signal.SIGCONT)
-        clients[0].has_answer(0.05)
+        clients[0].has_answer(0.05)  # time for each to leave a pending transaction
         node.kill()
         leader.kill(signal.SIGCONT)
         for c in clients:
@@ -61,20 +62,25 @@ class GroupsTest(RewindTest, UpgradeTest):
         node.start()
 
     def ranges(self, node):
-        """Checks every txid, and returns (first, last) of the groups that have no moments inside."""
+        """Checks every txid's row, and returns (first, last) of the groups that have no moments inside."""
         self.cluster.assert_same_bytes(self, self.database)
         self.assertEqual(self.plain(node).one("SELECT count(*) FROM t"), self.rows)
         for other in self.cluster:
             self.assertNotIn("diverged", other.log())
-        found = set()
-        for n in range(1, self.rows + 1):
-            status, answer = sql_at(node, self.database, self.created + n, "SELECT count(*), max(n) FROM t")
-            if group := re.search(r"transactions (\d+) to (\d+) were committed together", str(answer)):
-                found.add((int(group[1]), int(group[2])))
-            else:
-                self.assertEqual(status, 200, answer)
-                self.assertEqual(answer["results"][0]["rows"], [[n, n]])
-        return sorted(found)
+        found, last = [], self.created
+        for event in self.events(node.id, f"from={self.created}"):
+            first, last = last + 1, int(event["txid"])
+            self.assertEqual(int(event.get("first_txid", last)), first)
+            self.assertEqual([self.created + c["after"]["n"] for c in event["changes"]], list(range(first, last + 1)))
+            if first < last:
+                found.append((first, last))
+        self.assertEqual(last, self.created + self.rows)
+        return found
+
+    def a_group(self, node):
+        """The longest run of txids with the same time."""
+        by_time = itertools.groupby(self.events(node.id, f"from={self.created}"), lambda e: e["time"])
+        return max(([int(e["txid"]) for e in events] for _, events in by_time), key=len)
 
 
 # ---- Tests --------------------------------------------------------------------
@@ -86,6 +92,8 @@ class TestGroups(GroupsTest):
         self.write_in_groups(self.writers(self.cluster.leader()))
         for node in self.cluster:
             self.assertEqual(self.ranges(node), [])
+        for txid in self.a_group(node):
+            self.assertEqual(self.count_at(node, txid), txid - self.created)
 
     def test_guests_keep_the_transactions_apart(self):
         node, other = self.cluster.followers()
@@ -115,12 +123,15 @@ class TestBesideTheThird(GroupsTest):
         self.write_in_groups(self.writers(2))
         ranges = self.ranges(self.cluster[1])
         self.assertNotEqual(ranges, [])
-        self.assertEqual(ranges, self.ranges(self.cluster[2]))
+        first, last = ranges[0]
+        self.assertIn(f"transactions {first} to {last} were committed together",
+                      str(sql_at(self.cluster[1], self.database, first, "SELECT 1")))
+        self.assertEqual(self.count_at(self.cluster[1], last), last - self.created)
 
-    def test_an_old_history_reads_a_new_group_as_a_whole(self):
+    def test_an_old_history_reads_new_groups(self):
         self.write_in_groups(self.writers(1))
         self.assertEqual(self.ranges(self.cluster[1]), [])
-        self.assertNotEqual(self.ranges(self.cluster[2]), [])
+        self.assertEqual(self.count_at(self.cluster[2], self.created + self.rows), self.rows)
 
     def test_new_guests_finish_what_an_old_daemon_began(self):
         node = next(n for n in self.cluster.followers() if n.id != 1)
