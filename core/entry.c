@@ -59,9 +59,10 @@ static int parse_image(struct cursor *c, uint32_t page_size, struct image *im)
 
 void page_xor(uint8_t *image, const uint8_t *before, uint32_t page_size)
 {
-    uint64_t a, b;
+    uint64_t __attribute__((vector_size(16))) a, b;
 
-    for (uint32_t i = 0; i < page_size; i += sizeof a) {
+#pragma GCC unroll 4
+    for (size_t i = 0; i < page_size; i += sizeof a) {
         memcpy(&a, image + i, sizeof a);
         memcpy(&b, before + i, sizeof b);
         a ^= b;
