@@ -1044,7 +1044,7 @@ static void test_left_without_daemon(void **state)
  * goes alone, whether or not its pages exceed 1 MiB. */
 static void test_left_too_large_for_one_group(void **state)
 {
-    static const int sizes[] = {9, 1025000, 1025000, 9, 400000, 400000, 400000, 1500000};
+    static const int sizes[] = {9, 1025000, 1025000, 9, 1500000, 800000, 800000, 800000};
     struct fixture *f = *state;
     sqlite3 *db = open_leaving(f, 512, 0);
 
