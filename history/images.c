@@ -98,8 +98,7 @@ void images_truncate(struct images *l, uint32_t n)
     l->recent.len = (n - l->n_spilled) * PLACE;
 }
 
-/* record_decode has checked the image's header. */
-static void describe(struct image_place *p, const uint8_t *image, uint64_t offset)
+void image_describe(struct image_place *p, const uint8_t *image, uint64_t offset)
 {
     p->offset = offset;
     p->bytes = (uint32_t)(IMAGE_HEADER + pad8(load_u32(image + 8)));
@@ -142,6 +141,14 @@ static int read_file(struct images *l, uint32_t file, uint64_t offset, size_t n)
 
 /* ---- Records ------------------------------------------------------------------------------- */
 
+int images_add(struct images *l, const struct track_file *f, uint32_t pgno, struct image_place p,
+               struct image_visitor v)
+{
+    int rc = number_file(l, f, &p.file);
+
+    return rc == FLO_OK ? add(l, pgno, &p, v) : rc;
+}
+
 int images_add_record(struct images *l, const struct track_file *f, const struct record *rec,
                       uint64_t offset, struct image_visitor v)
 {
@@ -149,7 +156,7 @@ int images_add_record(struct images *l, const struct track_file *f, const struct
     int rc = number_file(l, f, &p.file);
 
     for (size_t at = 0; rc == FLO_OK && at < rec->images.len; at += p.bytes) {
-        describe(&p, rec->images.data + at, offset + at);
+        image_describe(&p, rec->images.data + at, offset + at);
         rc = add(l, load_u32(rec->images.data + at), &p, v);
     }
     return rc;
@@ -262,7 +269,7 @@ static int complete_places(struct images *l, uint32_t id, uint32_t pgno, struct 
             rc = FLO_CORRUPT;
         }
         if (rc == FLO_OK) {
-            describe(&p, rec.images.data + at, offset + at);
+            image_describe(&p, rec.images.data + at, offset + at);
             rc = set_place(l, other, &p);
         }
     }

@@ -54,6 +54,13 @@ extern uint32_t images_in_memory;
 void images_init(struct images *l, const struct track *t, char *why);
 void images_close(struct images *l);
 
+/* Set the offset, bytes and hash for an image of a decoded record. */
+void image_describe(struct image_place *p, const uint8_t *image, uint64_t offset);
+
+/* Add an image of f that was described so. */
+int images_add(struct images *l, const struct track_file *f, uint32_t pgno, struct image_place p,
+               struct image_visitor v);
+
 /* Add the images of a verified record, which begin at that offset of f. */
 int images_add_record(struct images *l, const struct track_file *f, const struct record *rec,
                       uint64_t offset, struct image_visitor v);

@@ -91,6 +91,21 @@ int write_at(int fd, const void *data, size_t n, uint64_t offset)
     return FLO_OK;
 }
 
+int write_unsynced(const char *path, const void *data, size_t n)
+{
+    int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600), rc;
+
+    if (fd < 0) {
+        return flo_file_error(errno);
+    }
+    rc = write_at(fd, data, n, 0);
+    close(fd);
+    if (rc != FLO_OK) {
+        unlink(path);
+    }
+    return rc;
+}
+
 int sync_path(const char *path)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);

@@ -33,6 +33,9 @@ void input_skip(struct input *in, size_t n);
 int read_at(int fd, void *out, size_t n, uint64_t offset);
 int write_at(int fd, const void *data, size_t n, uint64_t offset);
 
+/* Make a file with these bytes, or none. FLO_FULL, FLO_IO, with errno. */
+int write_unsynced(const char *path, const void *data, size_t n);
+
 /* Of a file or a folder. FLO_FULL, FLO_IO. */
 int sync_path(const char *path);
 

@@ -3,6 +3,7 @@
 noinst_LIBRARIES += history/libtrack.a
 history_libtrack_a_SOURCES = \
     history/copy.c history/copy.h \
+    history/digest.c history/digest.h \
     history/draft.c history/draft.h \
     history/era.c history/era.h \
     history/images.c history/images.h \

@@ -110,13 +110,27 @@ static int stage_page(void *index, uint32_t pgno, uint32_t *earlier)
     return buf_append(&x->written, &pgno, sizeof pgno);
 }
 
+static bool use_page_size(struct page_index *x, uint32_t page_size)
+{
+    x->page_size = x->staged_pages == 0 ? page_size : x->page_size;
+    return x->page_size == page_size;
+}
+
+int page_index_stage_image(struct page_index *x, const struct track_file *segment, uint32_t page_size,
+                           uint32_t pgno, struct image_place p)
+{
+    if (!use_page_size(x, page_size)) {
+        return FLO_CORRUPT;
+    }
+    return images_add(&x->images, segment, pgno, p, (struct image_visitor){stage_page, x});
+}
+
 int page_index_stage(struct page_index *x, const struct track_file *segment, const struct record *rec,
                      uint64_t offset)
 {
-    if (x->staged_pages > 0 && rec->page_size != x->page_size) {
+    if (!use_page_size(x, rec->page_size)) {
         return FLO_CORRUPT;
     }
-    x->page_size = rec->page_size;
     return images_add_record(&x->images, segment, rec, offset, (struct image_visitor){stage_page, x});
 }
 

@@ -40,9 +40,11 @@ void page_index_close(struct page_index *x);
 /* Forget what is staged. */
 void page_index_begin(struct page_index *x);
 
-/* The record's images begin at that offset of the segment. Leaves why to the caller. */
+/* The record's images begin at that offset of the segment. Both leave why to the caller. */
 int page_index_stage(struct page_index *x, const struct track_file *segment, const struct record *rec,
                      uint64_t offset);
+int page_index_stage_image(struct page_index *x, const struct track_file *segment, uint32_t page_size,
+                           uint32_t pgno, struct image_place p);
 
 /* The change's parcel, if any, is whole. */
 int page_index_commit(struct page_index *x, const struct track_file *segment, const struct change *c);

@@ -17,7 +17,8 @@
 #define ESCAPED "/%~" /* an archive numbers its lines with a tilde */
 #define NAME_BYTES 64
 
-static const char *const endings[] = {"start", "log", "ltx", "hashes", "parcel", "life", "jump", "gap"};
+static const char *const endings[] = {"start", "log", "ltx", "hashes",
+                                      "digest", "parcel", "life", "jump", "gap"};
 
 /* ---- Names --------------------------------------------------------------------------------- */
 

@@ -8,6 +8,7 @@
  *   log      a segment that goes on from the one before
  *   ltx      a whole copy (ltx.h) at txid NUMBER, which is reached in segment SERIAL or after it
  *   hashes   of the pages of the copy with the same name (copy.h); ffbe68a ignores it
+ *   digest   of the segment with the same name (digest.h); ffbe68a ignores it
  *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
  *
  * and three kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
@@ -42,6 +43,7 @@ enum track_kind {
     TRACK_LOG,
     TRACK_COPY,
     TRACK_HASHES,
+    TRACK_DIGEST,
     TRACK_PARCEL,
     TRACK_LIFE,
     TRACK_JUMP,

@@ -11,8 +11,8 @@
 
 #include "core/clock.h"
 #include "core/error.h"
+#include "history/digest.h"
 #include "history/listing.h"
-#include "history/page_index.h"
 #include "history/rewind.h"
 
 #define PARCEL_WAIT_S 60 /* the recorder gives up sooner, and notes a gap */
@@ -166,6 +166,43 @@ static int walk_step(struct versions *v, struct walk *w, uint64_t last_txid)
     return unless_trimmed(v, &w->replay.file, rc);
 }
 
+/* Pass over segment f, at whose beginning the walk stands, by its digest. FLO_NOTFOUND: it has to be
+ * read. */
+static int walk_over(struct versions *v, struct walk *w, const struct track_file *f, uint64_t txid)
+{
+    struct replay next;
+    int rc = FLO_NOTFOUND;
+
+    if (replay_open(&next, &v->list.track, f->serial + 1, v->why) == FLO_OK &&
+        next.file.kind == TRACK_LOG && next.at.position.txid < txid) {
+        rc = digest_apply(&w->index, f, w->at.position.checksum, next.at.position.checksum);
+    }
+    replay_close(rc == FLO_OK ? &w->replay : &next);
+    if (rc == FLO_OK) {
+        w->replay = next;
+        w->at = next.at;
+    }
+    return rc;
+}
+
+static int walk_until(struct versions *v, struct walk *w, uint64_t txid)
+{
+    const struct track_file *f = track_segment_from(&v->list.own, w->replay.file.serial);
+    int rc = FLO_OK;
+
+    while (rc == FLO_OK && w->at.position.txid < txid && !w->is_staged) {
+        if (f == NULL || f->number > w->at.position.txid) {
+            rc = walk_step(v, w, txid); /* lists anew only if it fails, so f stays valid */
+            continue;
+        }
+        if (f->number == w->at.position.txid && (rc = walk_over(v, w, f, txid)) == FLO_NOTFOUND) {
+            rc = FLO_OK;
+        }
+        f = track_segment_from(&v->list.own, f->serial + 1);
+    }
+    return rc;
+}
+
 /* Open the base, and find its place in the log. */
 static int walk_begin(struct versions *v, struct walk *w, const struct track_file *base)
 {
@@ -222,8 +259,8 @@ static int walk_anew(struct versions *v, uint32_t after_serial, uint64_t base_tx
         v->tried = base.serial > v->tried ? base.serial : v->tried;
         rc = unless_trimmed(v, &base, walk_begin(v, w, &base));
         is_base_damaged = rc == FLO_CORRUPT;
-        while (rc == FLO_OK && w->at.position.txid < txid && !w->is_staged) {
-            rc = walk_step(v, w, txid);
+        if (rc == FLO_OK) {
+            rc = walk_until(v, w, txid);
         }
         if (rc == FLO_OK && (v->walk == NULL || position_equal(w->at.position, v->walk->at.position))) {
             walk_free(v->walk);

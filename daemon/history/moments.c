@@ -172,7 +172,7 @@ static bool is_quick_to_index(const struct track *t, const struct spot *s)
         return false;
     }
     for (const struct track_file *f = base; f < t->files + t->n && f->serial <= s->serial; f++) {
-        log_bytes += track_is_segment(f) ? f->bytes : 0;
+        log_bytes += track_is_segment(f) && track_note_of(t, f, TRACK_DIGEST) == NULL ? f->bytes : 0;
     }
     return log_bytes <= INDEXED_LOG_MAX;
 }

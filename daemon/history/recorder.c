@@ -12,6 +12,7 @@
 #include "core/error.h"
 #include "core/parcel.h"
 #include "daemon/history/recorder_impl.h"
+#include "history/digest.h"
 #include "history/segment.h"
 
 #define SEGMENT_BYTES (16u << 20) /* finding a moment reads one segment */
@@ -204,9 +205,13 @@ int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
 static void append(struct recorder *r, struct book *b, const struct segment_frame *f)
 {
     bool is_full = b->segment.bytes + b->pending.len >= SEGMENT_BYTES && f->first.fragment == 0;
+    struct track_file last = b->segment;
 
     if ((is_full || b->is_torn) && book_next_segment(r, b, TRACK_LOG) != FLO_OK) {
         return;
+    }
+    if (is_full) {
+        count(r, b, digest_write(r->dir, b->name, last));
     }
     if (segment_put_frame(&b->pending, f) != FLO_OK) {
         failed(r, b, b->name);

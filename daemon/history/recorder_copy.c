@@ -127,17 +127,9 @@ int recorder_copy_head(struct recorder *r, struct moment m, uint32_t page_size, 
 /* The file is not synced: readers check it, and without it they are only slower. */
 static int write_hashes(const struct recorder *r, struct track_file file, char path[TRACK_PATH_BYTES])
 {
-    int fd, rc;
-
     file.kind = TRACK_HASHES;
-    fd = open(track_path(r->dir, r->copying->name, &file, path),
-              O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        return FLO_IO;
-    }
-    rc = write_at(fd, r->copy_hashes.data, r->copy_hashes.len, 0);
-    close(fd);
-    return rc;
+    track_path(r->dir, r->copying->name, &file, path);
+    return write_unsynced(path, r->copy_hashes.data, r->copy_hashes.len);
 }
 
 static int finish(struct recorder *r)

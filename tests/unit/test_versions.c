@@ -15,7 +15,7 @@
 #include "core/parcel.h"
 #include "core/txn_builder.h"
 #include "core/wal.h"
-#include "history/page_index.h"
+#include "history/digest.h"
 #include "history/versions.h"
 #include "tests/unit/past_model.h"
 
@@ -386,6 +386,42 @@ static void a_copy_without_hashes_is_verified_whole(void **state)
     end();
 }
 
+static void a_digest_stands_for_its_segment_unless_it_is_damaged(void **state)
+{
+    unsigned n_unread = 0;
+    struct track t;
+
+    (void)state;
+    begin(5, 200, 10);
+    node_play(&node, 0, 200, false);
+    t = listed();
+    for (const struct track_file *f = t.files; f < t.files + t.n; f++) {
+        if (f->kind == TRACK_COPY) {
+            OK(unlink(track_path(node.dir, PAST_DB, f, path)));
+        } else if (track_is_segment(f)) {
+            digest_write(node.dir, PAST_DB, *f);
+        }
+    }
+    for (unsigned i = 0; i < 200; i++) {
+        OK(read_moment(txid_at(i)));
+    }
+    OK(track_list(&t));
+    for (const struct track_file *f = t.files; f < t.files + t.n; f++) {
+        if (f->kind == TRACK_DIGEST) {
+            track_path(node.dir, PAST_DB, track_segment_from(&t, f->serial), path);
+            flip((uint64_t)8 * SEGMENT_HEADER);
+            n_unread += read_moment(txid_at(199)) == FLO_OK;
+            flip((uint64_t)8 * SEGMENT_HEADER);
+            track_path(node.dir, PAST_DB, f, path);
+            flip(past_random() % (8 * f->bytes));
+            OK(read_moment(txid_at(199)));
+        }
+    }
+    assert_true(n_unread > 3);
+    track_close(&t);
+    end();
+}
+
 /* ---- A large parcel ------------------------------------------------------------------------ */
 
 #define LARGE_PAGES 16500 /* of 64 KiB, so the lock page is among them */
@@ -483,6 +519,7 @@ int main(void)
         cmocka_unit_test(a_life_ends_at_its_drop),
         cmocka_unit_test(damage_never_gives_a_wrong_page),
         cmocka_unit_test(a_copy_without_hashes_is_verified_whole),
+        cmocka_unit_test(a_digest_stands_for_its_segment_unless_it_is_damaged),
         cmocka_unit_test(a_large_parcel_is_read_only_where_needed_and_verified_there),
     };
 
