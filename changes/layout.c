@@ -8,48 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "changes/sql_token.h"
 #include "core/error.h"
 #include "history/io.h"
 
 enum { HIDDEN_VIRTUAL = 2, HIDDEN_STORED = 3 }; /* in PRAGMA table_xinfo */
 
 /* ---- Simplifying the statement ---- */
-
-static bool is_in_word(char c)
-{
-    return isalnum((unsigned char)c) || c == '_' || c == '$' || (c & 0x80) != 0;
-}
-
-static const char *skip_past(const char *p, const char *end)
-{
-    const char *found = strstr(p, end);
-
-    return found != NULL ? found + strlen(end) : p + strlen(p);
-}
-
-static bool is_comment(const char *p)
-{
-    return strncmp(p, "--", 2) == 0 || strncmp(p, "/*", 2) == 0;
-}
-
-static const char *token_end(const char *p)
-{
-    bool is_number = isdigit((unsigned char)*p);
-
-    if (is_comment(p)) {
-        return skip_past(p + 2, *p == '-' ? "\n" : "*/");
-    }
-    if (strchr("'\"`[", *p) != NULL) {
-        return skip_past(p + 1, *p == '[' ? "]" : (char[]){*p, '\0'});
-    }
-    if (!is_in_word(*p)) {
-        return p + 1;
-    }
-    while (is_in_word(*p) || (is_number && *p == '.')) {
-        p++;
-    }
-    return p;
-}
 
 static bool is_word(const char *p, const char *end, const char *word)
 {
@@ -65,17 +30,17 @@ static void simplify(const char *p, char *out)
     int depth = 0; /* within such an expression */
 
     while (*p != '\0' && *p != '(') {
-        p = token_end(p);
+        p = sql_token_end(p);
     }
     for (const char *end; *p != '\0'; p = end) {
-        end = token_end(p);
+        end = sql_token_end(p);
         if (depth > 0 || (expects_expression && *p == '(')) {
             depth += (*p == '(') - (*p == ')');
             if (depth == 0) {
                 out = stpcpy(out, "(NULL)");
             }
             expects_expression = false;
-        } else if (is_comment(p) || isspace((unsigned char)*p)) {
+        } else if (sql_token_is_blank(p)) {
             *out++ = ' ';
         } else {
             expects_expression = is_word(p, end, "CHECK") || is_word(p, end, "AS");

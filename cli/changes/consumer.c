@@ -62,7 +62,7 @@ static void end(struct request *r, enum ending ending, const char *why)
 
 static void take_error(struct request *r, json_t *answer)
 {
-    static const char *const transient[] = {"no_leader", "overloaded", "starting", "shutting_down",
+    static const char *const transient[] = {"no_leader", "overloaded", "disk_hangs", "shutting_down",
                                             "disk_full", "not_yet"};
     const char *code = json_text(answer, "error.code", ""), *advice = login_advice(code);
 

@@ -5,10 +5,10 @@
  *   FTS5 with content=TABLE             that table's rows leave the index before they are undone, and
  *                                       enter it afterwards; then the index must match the table
  *   anything else                       refused */
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "changes/sql_token.h"
 #include "cli/changes/undo.h"
 
 #define VIRTUAL_TABLES "SELECT name, sql FROM main.sqlite_schema WHERE sql LIKE 'CREATE VIRTUAL%%'"
@@ -28,43 +28,23 @@ static bool is(const char *a, const char *b)
 
 static const char *skip_blanks(const char *p)
 {
-    for (;;) {
-        p += strspn(p, " \t\n\f\r");
-        if (strncmp(p, "--", 2) == 0) {
-            p += strcspn(p, "\n");
-        } else if (strncmp(p, "/*", 2) == 0 && strstr(p + 2, "*/") != NULL) {
-            p = strstr(p + 2, "*/") + 2;
-        } else {
-            return p;
-        }
+    while (*p != '\0' && sql_token_is_blank(p)) {
+        p = sql_token_end(p);
     }
-}
-
-static bool is_in_word(char c)
-{
-    return isalnum((unsigned char)c) || c == '_' || c == '$' || (c & 0x80) != 0;
+    return p;
 }
 
 /* Without its quotes. *sql is at a token, and moves to the next one. */
 static const char *next_token(struct undo *u, const char **sql)
 {
-    const char *p = *sql, *token;
-    char *text = must(calloc(strlen(p) + 1, 1)), *end = text;
+    const char *end = sql_token_end(*sql), *token;
+    char quote = sql_token_quote(*sql), *text = must(calloc((size_t)(end - *sql) + 1, 1)), *out = text;
+    int n_quotes = quote != '\0';
 
-    if (strchr("'\"`[", *p) != NULL) {
-        int quote = *p == '[' ? ']' : *p;
-
-        for (p++; *p != '\0'; *end++ = *p++) {
-            if (*p == quote && *++p != quote) {
-                break;
-            }
-        }
-    } else {
-        do {
-            *end++ = *p++;
-        } while (is_in_word(text[0]) && is_in_word(*p));
+    for (const char *p = *sql + n_quotes; p < end - n_quotes; p += *p == quote ? 2 : 1) {
+        *out++ = *p;
     }
-    *sql = skip_blanks(p);
+    *sql = skip_blanks(end);
     token = undo_text(u, "%s", text);
     free(text);
     return token;
