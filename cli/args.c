@@ -60,6 +60,7 @@ static const struct
     {"revoke", required_argument, ARG_REVOKE},
     {"table", required_argument, ARG_TABLE},
     {"from", required_argument, ARG_AFTER},
+    {"allow-orphans", no_argument, ARG_ORPHANS},
     {"follow", no_argument, ARG_FOLLOW},
     {"snapshot", no_argument, ARG_SNAPSHOT},
     {"sql", no_argument, ARG_SQL},
@@ -187,6 +188,9 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
     case ARG_AFTER:
         a->after = value;
         return value[0] != '\0';
+    case ARG_ORPHANS:
+        a->allow_orphans = true;
+        break;
     case ARG_FOLLOW:
         a->follow = true;
         return true;

@@ -114,6 +114,7 @@ enum {
     ARG_FOLLOW = 1ull << 45,
     ARG_SNAPSHOT = 1ull << 46,
     ARG_SQL = 1ull << 47,
+    ARG_ORPHANS = 1ull << 48,
     ARG_ADDRESS = 1ull << 50,
     ARG_LISTEN = 1ull << 51,
     ARG_REPLACE = 1ull << 52,
@@ -158,6 +159,7 @@ struct args
     bool match;
     bool integrity;
     bool follow;
+    bool allow_orphans;
     bool snapshot;
     bool sql;
 };

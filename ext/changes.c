@@ -218,7 +218,7 @@ static int scan_filter(sqlite3_vtab_cursor *cursor, int plan, const char *plan_t
         return fail(s, "to_txid must not be less than from_txid");
     }
     if (r == NULL) {
-        return fail(s, "no replicated database is open on this connection");
+        return fail(s, "this connection's main database is not replicated, or is a past moment");
     }
     if (s->from_txid == 0 && create_is_empty(r)) {
         return SQLITE_OK; /* the daemon does not know a database before its first commit */

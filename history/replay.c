@@ -245,7 +245,7 @@ static int apply_parcel(struct replay *r, const struct record *name, struct draf
     if (rc == FLO_NOTFOUND) {
         parcel_reader_close(&p);
         track_blame(r->track, &f, rc, r->why);
-        return add_reason(r->why, FLO_BUSY, " or incomplete");
+        return add_reason(r->why, FLO_BUSY, " or incomplete: this node may have missed that transaction, so ask another one");
     }
     while (rc == FLO_OK && (rc = parcel_next(&p, &rec)) == FLO_OK) {
         rc = draft_apply_record(d, &rec);

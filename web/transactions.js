@@ -10,15 +10,25 @@ let asking = null; // the AbortController of the last question
 
 const shellWord = text => /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 
-/* Events of the stream of changes, the newest first. */
+/* The node gets what its own history lacks from the others. If that fails, as after an expiry or without a
+ * majority, its own history says what there is. */
 async function askEvents(request, name, signal) {
   const path = `_db/${encodeURIComponent(name)}`;
+  const between = async (from, to) => readEvents(await request(`${path}/changes?summary&from=${from}&to=${to}`, signal));
+  try {
+    const [{txid}] = await between("now", "now");
+    return await between(Math.max(txid - TRANSACTIONS, 0), txid);
+  } catch (error) {
+    if (!["gone", "not_yet", "no_leader"].includes(error.code)) throw error;
+  }
   const history = await (await request(`${path}/history?count=${TRANSACTIONS}`, signal)).json();
   const stretch = history.stretches.at(-1);
-  const known = history.transactions.filter(t => stretch && BigInt(t.first_txid) > BigInt(stretch.from.txid));
-  if (!known.length) return [];
-  const range = `from=${BigInt(known[0].first_txid) - 1n}&to=${known.at(-1).txid}`;
-  const answer = await request(`${path}/changes?summary&${range}`, signal);
+  const known = history.transactions.filter(t => stretch && Number(t.first_txid) > Number(stretch.from.txid));
+  return known.length ? between(known[0].first_txid - 1, known.at(-1).txid) : [];
+}
+
+/* Events of the stream of changes, the newest first. */
+async function readEvents(answer) {
   // In pieces: the node cuts the connection after an error's line, and text() would lose that line.
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
   const events = [];
@@ -26,7 +36,7 @@ async function askEvents(request, name, signal) {
     const lines = (rest + piece.value).split("\n");
     rest = lines.pop();
     for (const event of lines.map(line => JSON.parse(line))) {
-      if (event.error) throw new Error(event.error.message);
+      if (event.error) throw Object.assign(new Error(), event.error);
       events.unshift(event);
     }
   }
@@ -35,7 +45,7 @@ async function askEvents(request, name, signal) {
 
 function tableLine(t) {
   const rows = ["created", "updated", "deleted"].filter(how => t[how]).map(how => `${count(t[how])} ${how}`);
-  const name = t.table.text ? `x'${t.table.text}'` : t.table || "the database"; // text: it is not UTF-8
+  const name = t.table || "the database";
   return ["p", [["b", name], `: ${[...(t.schema ? ["schema changed"] : []), ...rows].join(", ")}`]];
 }
 

@@ -30,7 +30,7 @@ static const char usage[] =
 
 struct printer
 {
-    bool as_json;
+    bool as_json, has_changes;
     enum { AT_START, IN_TRANSACTION, AFTER_TRANSACTION } place;
 };
 
@@ -65,15 +65,9 @@ static int print_event(void *data, json_t *event, const char *line)
     } else {
         puts(line);
     }
+    p->has_changes |= json_array_size(json_at(event, "changes")) > 0;
     p->place = json_flag(event, "more") ? IN_TRANSACTION : AFTER_TRANSACTION;
     return fflush(stdout) == 0 ? CONSUMER_GO_ON : CLI_REFUSED; /* main complains */
-}
-
-static int note_txid(void *txid, json_t *event, const char *line)
-{
-    (void)line;
-    *(uint64_t *)txid = txid_at(event, "txid");
-    return CLI_OK;
 }
 
 /* Without --follow, the end is fixed first, so that every node that continues has the same one. `to` is
@@ -81,9 +75,7 @@ static int note_txid(void *txid, json_t *event, const char *line)
 static int fix_range(struct consumer *c, const struct args *a, uint64_t to)
 {
     uint64_t last = 0, from = a->after != NULL ? strtoull(a->after, NULL, 10) : 0;
-    struct consumer now = {.nodes = c->nodes, .db = c->db, .to = "now", .timeout_s = c->timeout_s,
-                           .on_event = note_txid, .data = &last};
-    int rc = consumer_read(&now);
+    int rc = consumer_ask_newest(c, &last);
 
     if (rc != CLI_OK) {
         return rc;
@@ -96,7 +88,6 @@ static int fix_range(struct consumer *c, const struct args *a, uint64_t to)
                  to > last ? to : from, last);
         return CLI_REFUSED;
     }
-    c->node = now.node;
     consumer_set_range(c, a->snapshot || to == 0 ? to : to - 1, to);
     return CLI_OK;
 }
@@ -122,6 +113,9 @@ static int print_changes(struct consumer *c, const struct args *a, uint64_t to)
     rc = consumer_read(c);
     if (rc == CLI_UNREACHABLE && p.place != AT_START) {
         complain("to continue, run this again with --from %s", c->from);
+    } else if (rc == CLI_OK && !p.has_changes && !a->json) {
+        complain("no changes in that range%s; --from names the transaction before the first one shown",
+                 a->n_tables > 0 ? ", or no such table" : "");
     }
     return rc;
 }

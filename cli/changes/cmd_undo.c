@@ -2,6 +2,7 @@
  *
  * The connection is opened first and kept to the end. If the database is dropped meanwhile, it cannot
  * write, so the rows never reach another database of the same name. */
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,16 +19,17 @@
 
 static const char usage[] =
     "usage: flotilla undo DB TXID [--sql] [--yes] [--dir D | --nodes HOST:PORT,…]\n"
-    "                     [--node N] [--timeout S] [-o table|json]\n"
+    "                     [--allow-orphans] [--node N] [--timeout S] [-o table|json]\n"
     "\n"
     "Put the rows that one transaction has changed back as they were. Later writes\n"
     "stay. It shows what it will do, asks, and writes one ordinary transaction, which\n"
     "can be undone too. It refuses if one of the rows has changed since, a constraint\n"
-    "would break, or the schema of their tables differs.\n"
+    "would break, or the schema of their tables differs. Run it on a node's machine.\n"
     "\n"
     "  TXID             the transaction; 'flotilla history DB --table NAME' finds it\n"
     "  --sql            change nothing, and print a script for the sqlite3 shell\n"
     "  --yes            do not ask; without a terminal it has to be given\n"
+    "  --allow-orphans  do not check foreign keys, if the application does not either\n"
     "  --node N         write through this node; else through any that runs here\n"
     "  --timeout S      seconds to wait for nodes and other writers (default 30)\n"
     "  -o, --output F   table (default) or json\n"
@@ -55,6 +57,8 @@ static void open_database(struct undo *u, const struct order *o)
     db_path(path, o->dir, o->name, "");
     if (access(path, F_OK) != 0) {
         undo_refuse(u, "there is no database %s; '%s history' lists dropped ones", u->label, cli_program);
+    } else if (access(path, o->args.sql ? R_OK : W_OK) != 0) {
+        undo_refuse(u, "%s: %s; run this with sudo, or as a user who may write that file", path, strerror(errno));
     } else if (!file_check_for_writing(path) || !file_check_beside(path)) {
         u->rc = CLI_REFUSED;
     } else if (!load_extension(error, sizeof error)) {
@@ -203,6 +207,7 @@ static int conclude(struct undo *u, const struct order *o, const char *sample)
         }
     }
     if (u->rc == CLI_REFUSED && u->time != NULL && u->earlier_txid > 0) {
+        complain("to see what happened since: %s changes %s --from %" PRIu64, cli_program, o->argument, u->txid);
         complain("nothing was changed. To get the old rows by hand, ATTACH flotilla_at(%" PRIu64 ") in SQL, "
                  "or run: %s restore %s --at %" PRIu64 " --as NEW", u->earlier_txid, cli_program,
                  o->argument, u->earlier_txid);
@@ -217,6 +222,7 @@ static int undo(const struct order *o)
     struct undo u = {.label = import_label(o->dir, o->name),
                      .txid = o->txid,
                      .earlier_txid = o->txid - 1,
+                     .allows_orphans = o->args.allow_orphans,
                      .pool = must(json_array()),
                      .old_schema = must(json_array()),
                      .sample = must(open_memstream(&sample, &size))};
@@ -246,7 +252,7 @@ int cmd_undo(int argc, char **argv)
     struct args *a = &o.args;
     int rc = args_parse(a, argc, argv,
                         ARG_TWO_WORDS | ARG_DATABASE | ARG_SQL | ARG_YES | ARG_WHERE | ARG_NODE |
-                            ARG_TIMEOUT | ARG_OUTPUT,
+                            ARG_ORPHANS | ARG_TIMEOUT | ARG_OUTPUT,
                         "undo", usage);
 
     if (rc != -1) {

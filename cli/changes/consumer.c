@@ -244,3 +244,20 @@ int consumer_read(struct consumer *c)
         }
     }
 }
+
+static int note_txid(void *txid, json_t *event, const char *line)
+{
+    (void)line;
+    *(uint64_t *)txid = txid_at(event, "txid");
+    return CLI_OK;
+}
+
+int consumer_ask_newest(struct consumer *c, uint64_t *txid)
+{
+    struct consumer now = {.nodes = c->nodes, .db = c->db, .to = "now", .timeout_s = c->timeout_s,
+                           .on_event = note_txid, .data = txid};
+    int rc = consumer_read(&now);
+
+    c->node = now.node;
+    return rc;
+}

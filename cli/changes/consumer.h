@@ -33,6 +33,9 @@ void consumer_set_range(struct consumer *c, uint64_t from, uint64_t to);
 /* CLI_OK at the stream's end; CLI_REFUSED or CLI_UNREACHABLE after a complaint. */
 int consumer_read(struct consumer *c);
 
+/* The same for the number of the last transaction, which a majority confirms. */
+int consumer_ask_newest(struct consumer *c, uint64_t *txid);
+
 bool txid_parse(const char *text, uint64_t *txid);
 
 /* 0 if there is none at that path. */

@@ -105,6 +105,35 @@ static struct span next_window(const struct search *s, bool forwards, uint64_t s
     return best;
 }
 
+/* The nodes that were named lack these transactions, but they can get them from other members. */
+static void search_gap(struct search *s, uint64_t from, uint64_t to)
+{
+    int rc;
+
+    consumer_set_range(&s->consumer, from, to);
+    cli_quiet = true;
+    rc = consumer_read(&s->consumer);
+    cli_quiet = false;
+    if (rc != CLI_OK) {
+        complain("some of transactions %" PRIu64 " to %" PRIu64 " are missing from the history", from + 1, to);
+    }
+}
+
+/* A node's own history may end before it. */
+static uint64_t newest_txid(const struct search *s)
+{
+    struct consumer once = {.nodes = s->consumer.nodes, .db = s->consumer.db};
+    uint64_t txid = 0;
+
+    if (consumer_ask_newest(&once, &txid) == CLI_UNREACHABLE) {
+        complain("the newest transactions may be missing");
+    }
+    for (size_t i = 0; i < s->n_stretches; i++) {
+        txid = MAX(txid, s->stretches[i].to);
+    }
+    return txid;
+}
+
 static int search(struct search *s, bool forwards, unsigned wanted)
 {
     s->wanted = wanted;
@@ -124,14 +153,15 @@ static int search(struct search *s, bool forwards, unsigned wanted)
             return CLI_TIMEOUT;
         }
         if (gap_from < gap_to) {
-            complain("transactions %" PRIu64 " to %" PRIu64 " are missing from the history",
-                     gap_from + 1, gap_to);
-        }
-        s->consumer.node = w.node;
-        consumer_set_range(&s->consumer, w.from, w.to);
-        rc = consumer_read(&s->consumer);
-        if (rc != CLI_OK) {
-            return rc;
+            w = (struct span){gap_from, gap_to, 0};
+            search_gap(s, w.from, w.to);
+        } else {
+            s->consumer.node = w.node;
+            consumer_set_range(&s->consumer, w.from, w.to);
+            rc = consumer_read(&s->consumer);
+            if (rc != CLI_OK) {
+                return rc;
+            }
         }
         s->covered.from = MIN(s->covered.from, w.from);
         s->covered.to = MAX(s->covered.to, w.to);
@@ -176,7 +206,7 @@ int history_of_tables(const struct targets *t, const struct fetch *answers, cons
                                     .timeout_s = timeout_s, .data = &s},
                        .found = must(json_array()),
                        .deadline = now_ms() + 1000 * (uint64_t)timeout_s};
-    uint64_t start = a->at != NULL ? UINT64_MAX : 0;
+    uint64_t start = UINT64_MAX;
     int rc = CLI_REFUSED;
 
     for (unsigned i = 0; i < t->n; i++) {
@@ -184,8 +214,8 @@ int history_of_tables(const struct targets *t, const struct fetch *answers, cons
             start = txid_at(answers[i].json, "at.txid");
         }
     }
-    for (size_t i = 0; i < s.n_stretches && a->at == NULL; i++) {
-        start = MAX(start, s.stretches[i].to);
+    if (a->at == NULL) {
+        start = newest_txid(&s);
     }
     s.covered.from = s.covered.to = start;
     if (start == UINT64_MAX) {

@@ -82,6 +82,7 @@ void show_change(FILE *f, json_t *change)
 {
     json_t *before = json_at(change, "before"), *after = json_at(change, "after");
     json_t *key = json_at(change, "key");
+    json_t *said = json_object_get(key, "rowid") == NULL ? key : NULL; /* a column may have that name, too */
 
     fputs("  ", f);
     if (strcmp(json_text(change, "op", ""), "schema") == 0) {
@@ -99,10 +100,10 @@ void show_change(FILE *f, json_t *change)
         show_name(f, json_text(change, "table", "?"));
         if (json_is_null(after)) {
             show_columns(f, ": deleted ", key, NULL);
-            show_columns(f, ": ", before, key);
+            show_columns(f, ": ", before, said);
         } else {
             show_columns(f, json_is_null(before) ? ": created " : ": updated ", key, NULL);
-            show_columns(f, ": ", after, json_is_null(before) ? key : before);
+            show_columns(f, ": ", after, json_is_null(before) ? said : before);
         }
     }
     fputc('\n', f);

@@ -87,7 +87,7 @@ struct undo
     uint64_t txid;
     uint64_t earlier_txid; /* where to find the old rows after a refusal; 0: that would not help */
     int rc;
-    bool is_utf16;
+    bool is_utf16, allows_orphans;
     json_t *pool;              /* owns strings and rows */
     json_t *old_schema;        /* the events that create its tables and triggers as of txid */
     long long n_changes;       /* that will be undone */

@@ -41,7 +41,8 @@ static const char *select_orphans(struct undo *u, const struct foreign_key *k, c
                           k->from.of[i].name);
     }
     return undo_text(u,
-        "SELECT %s || ': FOREIGN KEY constraint failed: %q would have no row for ' || %s AS orphan\n"
+        "SELECT %s || ': FOREIGN KEY constraint failed: %q would have no row for ' || %s\n"
+        "  || ' (see --allow-orphans)' AS orphan\n"
         "  FROM main.\"%w\" m LEFT JOIN main.\"%w\" p ON %s\n  WHERE p.\"%w\" IS NULL AND %s AND %s",
         undo_row_name(u, &k->child, "m.$n"), k->parent,
         undo_list(u, &k->from, "$q || '=' || quote(m.$n)", " || ', ' || "), k->child.name, k->parent,
@@ -82,6 +83,9 @@ void undo_plan_foreign_keys(struct undo *u, enum image held)
                                        "WHERE s.type = 'table' AND s.rootpage > 0 AND f.seq = 0");
     size_t i;
 
+    if (u->allows_orphans) {
+        return;
+    }
     json_array_foreach(keys, i, row) {
         struct foreign_key k = {.parent = undo_cell(row, 1)};
 

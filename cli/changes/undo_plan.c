@@ -56,7 +56,7 @@ static void require_after_images(struct undo *u, const struct undo_table *t)
 static void require_free_keys(struct undo *u, const struct undo_table *t)
 {
     undo_add_step(u, STEP_PRECONDITION, t->target, undo_text(u,
-        "SELECT %s || ' has been created again since'\n"
+        "SELECT %s || ' cannot come back: another row has that key now'\n"
         "  FROM temp.%s s CROSS JOIN main.\"%w\" m ON %s\n  WHERE NOT %s",
         undo_row_name(u, t, "s.$s"), t->spool[BEFORE], t->name,
         undo_list(u, &t->key, "m.$n = s.$s COLLATE $c", " AND "), undo_is_among(u, t, t->spool[AFTER])));

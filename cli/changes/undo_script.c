@@ -40,9 +40,10 @@ static char *literal(const struct undo *u, sqlite3_stmt *row, int column)
     if (type == SQLITE_FLOAT) {
         return sql_exact_real(sqlite3_column_double(row, column));
     }
-    /* The next column has the same value as a blob, which is in the database's encoding. */
-    bytes = sqlite3_column_blob(row, column + 1);
-    hex = sql_hex(bytes != NULL ? bytes : "", (size_t)sqlite3_column_bytes(row, column + 1));
+    /* Until it is read as text, a value is in the database's encoding. */
+    bytes = sqlite3_column_blob(row, column);
+    n = u->is_utf16 ? sqlite3_column_bytes16(row, column) : sqlite3_column_bytes(row, column);
+    hex = sql_hex(bytes != NULL ? bytes : "", (size_t)n);
     if (type == SQLITE_BLOB) {
         sql = format("X'%s'", hex);
     } else {
@@ -57,8 +58,7 @@ static char *literal(const struct undo *u, sqlite3_stmt *row, int column)
 
 const char *undo_literal_of(struct undo *u, const char *query)
 {
-    sqlite3_stmt *row = undo_prepare(u, u->label,
-                                     undo_text(u, "SELECT (%s), CAST((%s) AS BLOB)", query, query));
+    sqlite3_stmt *row = undo_prepare(u, u->label, query);
     const char *kept = "NULL";
 
     if (row != NULL && sqlite3_step(row) == SQLITE_ROW) {
@@ -75,7 +75,7 @@ const char *undo_literal_of(struct undo *u, const char *query)
 
 static void print_spool(struct undo *u, const struct undo_table *t, enum image image)
 {
-    const char *columns = undo_list(u, &t->stored, "$s, CAST($s AS BLOB)", ", ");
+    const char *columns = undo_list(u, &t->stored, "$s", ", ");
     sqlite3_stmt *rows = undo_prepare(u, t->name,
                                       undo_text(u, "SELECT %s FROM temp.%s", columns, t->spool[image]));
 
@@ -83,7 +83,7 @@ static void print_spool(struct undo *u, const struct undo_table *t, enum image i
     while (rows != NULL && !ferror(stdout) && sqlite3_step(rows) == SQLITE_ROW) {
         printf("INSERT INTO %s VALUES (", t->spool[image]);
         for (unsigned i = 0; i < t->stored.n; i++) {
-            char *sql = literal(u, rows, 2 * (int)i);
+            char *sql = literal(u, rows, (int)i);
 
             printf("%s%s", sql, i + 1 < t->stored.n ? ", " : ");\n");
             free(sql);

@@ -79,7 +79,7 @@ class TestCommands(RewindTest):
         self.assertEqual(self.changes().splitlines()[1:], lines[5:])
         self.assertIn("schema: table t? created", self.changes("--to", first))
         self.assertRegex(self.changes("--snapshot", "--to", last - 1), r"snapshot\n  schema.*\n  t\?: created")
-        self.assertEqual(self.changes("--from", first, "--table", "other"), "")
+        self.assertRegex(self.changes("--from", first, "--table", "other"), r"^.*no changes.*no such table.*\n$")
         self.assertIn("has no transaction", self.changes("--to", last + 1, code=1))
         for words in ["--from", "10 minutes ago"], ["--to", "x"], ["--from", 3, "--to", 2], ["--table=t"] * 17:
             self.changes(*words, code=2)
@@ -143,14 +143,16 @@ class TestCommands(RewindTest):
 
     def test_history_searches_all_nodes_stretches_of_this_database(self):
         def node(*stretches):
-            return stand_in(self, [(200, "")] * 9, history={"stretches": [
+            return stand_in(self, [], history={"stretches": [
                 {"from": {"txid": str(a)}, "to": {"txid": str(b)}, "dropped_at": dropped}
                 for a, b, dropped in stretches]})
         one, two = node((0, 5, "then"), (10, 20, None), (100, 200, None)), node((50, 120, None))
+        one.streams = [(200, line(203)), *[(200, "")] * 2, (410, error("gone")), (200, "")]
+        two.streams = [(200, ""), (410, error("gone"))]
         self.assertIn("21 to 50 are missing",
                       self.run_cli("history", "app", "--table", "t", "--nodes", f"{one.url},{two.url}"))
-        self.assertEqual([[(int(q["from"]), int(q["to"])) for q in n.asked] for n in (one, two)],
-                         [[(136, 200), (100, 136), (10, 20)], [(50, 100)]])
+        self.assertEqual([[(int(q["from"]), int(q["to"])) for q in n.asked if "from" in q] for n in (one, two)],
+                         [[(200, 203), (100, 200), (20, 50), (10, 20)], [(50, 100), (20, 50)]])
 
 
 if __name__ == "__main__":

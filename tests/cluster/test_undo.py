@@ -181,7 +181,7 @@ class TestUndo(harness.ClusterTest):
             self.assertIn(text, said)
         command = shlex.split(self.cli(txid, "--yes", "--node", 2).stdout.split("To undo that:")[1])
         self.assertEqual(len(self.content()["note"]), 4)
-        self.assert_refuses(txid, "note (id=1) has been created again")
+        self.assert_refuses(txid, "note (id=1) cannot come back")
         self.assertEqual(self.cluster.cli(*command[1:], "--yes").returncode, 0)
         self.assertEqual(len(self.content()["note"]), 2)
 
@@ -315,7 +315,7 @@ class TestUndo(harness.ClusterTest):
             self.commit(f"INSERT INTO {table} VALUES ('a'), ('b')")
             txid = self.commit(f"DELETE FROM {table}")
             self.commit(f"INSERT INTO {table} VALUES ('later')")
-        self.assert_refuses(txid, "bare (rowid=1) has been created again")
+        self.assert_refuses(txid, "bare (rowid=1) cannot come back")
         self.undo(txid - 3)
         self.assertEqual(self.c.sql("SELECT rowid, k FROM keyed ORDER BY 1"), [(1, "later"), (2, "b"), (3, "a")])
 
@@ -360,6 +360,8 @@ class TestUndo(harness.ClusterTest):
         child = self.commit("DELETE FROM c WHERE k = 'child'")
         self.undo(parent)
         self.assert_refuses(child, "c (k='child'): FOREIGN KEY")
+        self.run_cli("undo", self.database, child, "--yes", "--allow-orphans")
+        self.assert_refuses(child, "c (k='child') cannot come back")
         self.commit("DROP TABLE p")
         self.assert_refuses(child, "table p has been dropped")
 

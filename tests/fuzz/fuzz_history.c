@@ -21,7 +21,7 @@
 #include "archive/s3_answer.h"
 #include "archive/s3_verdict.h"
 #include "core/error.h"
-#include "history/page_index.h"
+#include "history/digest.h"
 #include "history/versions.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -242,6 +242,29 @@ static void check_parcel(uint8_t *p, size_t n)
     page_index_close(&x);
 }
 
+/* Overwrites p with the hash that makes it a valid digest. Its segment is missing. */
+static void check_digest(uint8_t *p, size_t n)
+{
+    static uint8_t page[PAGE_BYTES_MAX];
+    struct track_file files[] = {{.serial = 1}, {.serial = 1, .kind = TRACK_DIGEST, .bytes = n}};
+    const struct track t = {dir, track.db, files, 2};
+    char why[MOMENT_WHY_BYTES];
+    struct page_index x;
+
+    if (n < 24) {
+        return;
+    }
+    store_u64(p, XXH3_64bits(p + 8, n - 8));
+    put_file(&files[1], p, n);
+    REQUIRE(page_index_open(&x, &t, files, why) == FLO_OK);
+    if (digest_apply(&x, files, load_u64(p + 8), load_u64(p + 16)) == FLO_OK) {
+        for (uint32_t pgno = 1; pgno <= x.n_pages[SIDE_AFTER]; pgno++) {
+            REQUIRE(page_index_read(&x, SIDE_AFTER, pgno, page) == FLO_CORRUPT);
+        }
+    }
+    page_index_close(&x);
+}
+
 static void check_ltx(int fd, struct draft *d)
 {
     static uint8_t page[65536];
@@ -308,6 +331,8 @@ static void check_file(uint8_t *bytes, size_t n, bool is_segment)
     (is_segment ? check_segment : check_ltx)(fd, &d);
     if (is_segment) {
         check_parcel(bytes, n);
+    } else {
+        check_digest(bytes, n);
     }
     draft_close(&d);
     close(fd);
