@@ -3,6 +3,7 @@
  * --dir names a place: a cluster's directory or a node's own. Without it, the first that is there
  * is taken, as in targets.h. Addresses (of --nodes, FLOTILLA_NODES or a configuration file) name no
  * directory: then it is the node here whose identity the nodes at these addresses know. */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -33,7 +34,7 @@ bool import_node_answers(const char *dir)
     client_init(&c, dir);
     yes = client_connect(&c, client_now() + CONNECT_MS) == FLO_OK;
     if (!yes) {
-        complain("%s", c.error);
+        complain("%s%s", c.error, strstr(c.error, strerror(EACCES)) != NULL ? "; run this with sudo" : "");
     }
     client_close(&c);
     return yes;

@@ -231,7 +231,8 @@ int history_of_tables(const struct targets *t, const struct fetch *answers, cons
     } else if (json_array_size(s.found) > 0) {
         show_found(&s, a, a->at != NULL ? start : 0);
     } else if (rc == CLI_OK) {
-        printf("No transaction after %" PRIu64 " has changed a table of that name.\n", s.covered.from);
+        printf("No transaction after %" PRIu64 " has changed a table of that name.%s\n", s.covered.from,
+               s.covered.from > 1 ? " The history has no earlier ones." : "");
     }
     json_decref(s.found);
     free(s.stretches);

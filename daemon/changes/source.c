@@ -182,7 +182,8 @@ static void conclude(struct changes_source *s)
     if (s->rc == FLO_NOTFOUND && s->n_absent > s->n_answered) {
         s->rc = add_reason(s->why, FLO_LOST, "; the other nodes are down or of an older release: try again later");
     } else if (s->rc == FLO_NOTFOUND) {
-        add_reason(s->why, s->rc, "; no other node that is up has it: 'flotilla history' shows what there is");
+        add_reason(s->why, s->rc, ", nor has any other node that is up: it has expired or lies in a gap, and "
+                                  "'flotilla history DB' shows which transactions are kept");
     }
     enter(s, SOURCE_FAILED);
 }

@@ -117,7 +117,7 @@ class TestFunction(harness.ClusterTest):
         self.c.sql("CREATE VIEW v AS SELECT * FROM flotilla_changes(0)")
         self.assert_refused("SELECT * FROM v", "unsafe use")
         with harness.Client(":memory:") as c:
-            self.assert_refused("SELECT * FROM flotilla_changes(0)", "no replicated database", c)
+            self.assert_refused("SELECT * FROM flotilla_changes(0)", "is not replicated", c)
         self.assertEqual(self.client(1, "new").sql("SELECT * FROM flotilla_changes(0)"), [])
 
     def test_a_scan_fails_when_its_daemon_dies(self):
@@ -142,7 +142,7 @@ class TestFunction(harness.ClusterTest):
         """Not another one, nor an earlier one of that name."""
         sql = "SELECT DISTINCT table_name FROM flotilla_changes(0)"
         self.assertIn("note", self.cluster.cli("sql", self.database, sql).stdout)
-        self.assertIn("no replicated database", self.post(sql, "?at=2")["error"]["message"])
+        self.assertIn("a past moment", self.post(sql, "?at=2")["error"]["message"])
         self.c.close()
         self.assertEqual(self.node.http(f"/_db/{self.database}", "DELETE", limit=60)[0], 200)
         wait_for("the drop", lambda: not self.node.db(self.database).exists())

@@ -400,6 +400,18 @@ class TestTransactions(PageTest):
             self.enter("chosen", self.database)
             self.wait_text("#transaction-rows li", "1–3", "t: 1 created", "No undo: an older release")
 
+    def test_a_short_history_shows_what_it_has(self):
+        node = self.cluster[1]
+        self.write(1, rows=3)
+        node.http(f"/_db/{self.database}/history", limit=60)
+        (node.dir / "flotilla.history/databases").rename(self.cluster.base / "lost")
+        wait_for("a new copy", lambda: node.http(f"/_db/{self.database}/history", limit=60)[1].get("stretches"), 60)
+        self.client(1).sql("DELETE FROM t")
+        self.browser.open(url_of(node))
+        self.wait_text("#transactions", "Show")
+        self.enter("chosen", self.database)
+        self.wait_text("#transaction-rows li", "t: 3 deleted")
+
     def test_only_readers_of_the_database_see_them(self):
         self.write(1)
         for arguments, shown in ((["monitor"], "flotilla token read"), (["read", "--database=other"], "is limited"),

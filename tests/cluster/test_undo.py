@@ -348,6 +348,12 @@ class TestUndo(harness.ClusterTest):
             self.commit(f"INSERT INTO t{action} VALUES (4, 'b')")
             self.assertNotIn("(id=1)", self.assert_refuses(txid, "(id=2): UNIQUE constraint failed"))
 
+    def test_the_script_takes_a_table_of_many_columns(self):
+        self.commit(f"CREATE TABLE wide({', '.join(f'c{i}' for i in range(1500))})")
+        done = self.shell(self.cli(self.commit("INSERT INTO wide(c7) VALUES ('x')"), "--sql").stdout +
+                          "SELECT count(*) FROM wide;")
+        self.assertEqual((done.returncode, done.stdout.split()[-1]), (0, "0"), done.stderr)
+
     def test_foreign_keys_refuse_only_new_orphans(self):
         self.commit("CREATE TABLE p(a TEXT COLLATE NOCASE, b TEXT, PRIMARY KEY(a, b))",
                     "CREATE TABLE c(k PRIMARY KEY, x, y, n, FOREIGN KEY(x, y) REFERENCES P ON DELETE CASCADE) "
@@ -360,7 +366,7 @@ class TestUndo(harness.ClusterTest):
         child = self.commit("DELETE FROM c WHERE k = 'child'")
         self.undo(parent)
         self.assert_refuses(child, "c (k='child'): FOREIGN KEY")
-        self.run_cli("undo", self.database, child, "--yes", "--allow-orphans")
+        self.cli(child, "--yes", "--allow-orphans")
         self.assert_refuses(child, "c (k='child') cannot come back")
         self.commit("DROP TABLE p")
         self.assert_refuses(child, "table p has been dropped")
