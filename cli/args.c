@@ -190,7 +190,7 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
         return value[0] != '\0';
     case ARG_ORPHANS:
         a->allow_orphans = true;
-        break;
+        return true;
     case ARG_FOLLOW:
         a->follow = true;
         return true;

@@ -52,7 +52,6 @@ struct order
 static void open_database(struct undo *u, const struct order *o)
 {
     char path[DB_PATH_BYTES], error[256];
-    unsigned long long last;
 
     db_path(path, o->dir, o->name, "");
     if (access(path, F_OK) != 0) {
@@ -69,11 +68,7 @@ static void open_database(struct undo *u, const struct order *o)
         undo_refuse(u, "%s: %s", path, sqlite3_errmsg(u->db));
     }
     undo_exec(u, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_read = linearizable");
-    last = strtoull(undo_first(undo_query(u, "SELECT flotilla_position(), count(*) FROM sqlite_schema")),
-                    NULL, 10);
-    if (u->txid > last) {
-        undo_refuse(u, "%s has no transaction %s: its last one is %llu", u->label, o->args.words[1], last);
-    }
+    undo_exec(u, "SELECT count(*) FROM sqlite_schema"); /* brings the replica up to date */
     undo_exec(u, "PRAGMA flotilla_read = local; PRAGMA temp_store = FILE;" UNDO_SETUP);
     u->is_utf16 = strcmp(undo_first(undo_query(u, "PRAGMA encoding")), "UTF-8") != 0;
 }
@@ -118,8 +113,16 @@ static void prepare(struct undo *u, const struct order *o)
     char exact[DB_EXACT_MAX + 1];
     struct targets sources = {0};
     struct consumer c = {.nodes = &sources, .db = db_exact(o->name, exact), .timeout_s = o->timeout_s};
+    uint64_t last = UINT64_MAX;
 
     find_sources(u, o, &sources);
+    if (u->rc == CLI_OK) {
+        u->rc = consumer_ask_newest(&c, &last);
+    }
+    if (u->txid > last) {
+        undo_refuse(u, "%s has no transaction %s: its last one is %llu", u->label, o->args.words[1],
+                    (unsigned long long)last);
+    }
     if (u->rc == CLI_OK) {
         undo_download(u, &c);
     }

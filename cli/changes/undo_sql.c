@@ -54,7 +54,7 @@ void undo_fail(struct undo *u, const char *subject)
         more = "it is out of date, or does not index all rows as they are";
     } else if ((code & 0xff) == SQLITE_LOCKED) { /* how a linearizable read fails */
         why = "this node cannot reach a majority, or is behind";
-        more = "see 'flotilla status'";
+        more = "see 'flotilla status', or choose another with --node";
     } else if (strstr(why, "collation") != NULL || strstr(why, "function") != NULL) {
         more = "use --sql, with an sqlite3 shell that has loaded it";
     } else if (query(u->db, "SELECT max(last_error) FROM flotilla_client", detail, sizeof detail)) {

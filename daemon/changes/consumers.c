@@ -221,7 +221,7 @@ static int try_read(struct consumer *c, struct buf *out, size_t enough)
 
     if (!c->node->history->is_on) {
         return fail_with(c->why, c->query.is_for_member ? FLO_NOTFOUND : FLO_UNKNOWN,
-                         "this node keeps no history: its 'history' setting is 0");
+                         "this node keeps no history: its 'history' setting is 0; ask another node");
     }
     if (c->node->closing) {
         return fail_with(c->why, FLO_SHUTDOWN, "this node is stopping: ask another one");

@@ -75,7 +75,7 @@ class Reference:
 
 
 class TestUndo(harness.ClusterTest):
-    env = harness.PATIENT
+    env = {**harness.PATIENT, "FLOTILLA_DRAIN_GRACE": "0", "FLOTILLA_DRAIN_DURATION": "0"}
 
     def setUp(self):
         super().setUp()
@@ -348,6 +348,15 @@ class TestUndo(harness.ClusterTest):
             self.commit(f"INSERT INTO t{action} VALUES (4, 'b')")
             self.assertNotIn("(id=1)", self.assert_refuses(txid, "(id=2): UNIQUE constraint failed"))
 
+    def test_it_works_through_a_drained_node(self):
+        self.commit("CREATE TABLE t(x)")
+        self.wait_rows(2, 0)
+        drained = self.cluster.cli("drain", "--node", "2")
+        self.addCleanup(self.cluster.cli, "drain", "--node", "2", "--off")
+        self.assertEqual(drained.returncode, 0, drained.stderr)
+        self.cli(self.commit("INSERT INTO t VALUES (1)"), "--yes", "--node", 2)
+        self.assertEqual(self.content(), {"t": []})
+
     def test_the_script_takes_a_table_of_many_columns(self):
         self.commit(f"CREATE TABLE wide({', '.join(f'c{i}' for i in range(1500))})")
         done = self.shell(self.cli(self.commit("INSERT INTO wide(c7) VALUES ('x')"), "--sql").stdout +
@@ -448,7 +457,7 @@ class TestUndo(harness.ClusterTest):
         txid = self.commit("DELETE FROM note")
         group = line(txid, first_txid=str(txid - 1))
         status = {**self.cluster[1].http("/status")[1], "last_applied": 1 << 60}
-        node = stand_in(self, [(200, group)] * 2, status=status)
+        node = stand_in(self, [(200, group)] * 3, status=status)
         self.assertIn("together", self.cli(txid, "--yes", "--nodes", node.url, code=1).stderr)
 
 

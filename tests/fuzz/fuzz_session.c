@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "daemon/changes/consumers.h"
 #include "daemon/clients/session.c"
 #include "daemon/db/folders.h"
 #include "daemon/history/moments.h"
@@ -66,6 +67,24 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
 void moment_end(struct moment_request *r)
 {
     REQUIRE(r == NULL);
+}
+
+void consumer_open(struct consumer *c, struct node *n)
+{
+    REQUIRE(c->query.tables_bytes == 0 || c->query.tables[c->query.tables_bytes - 1] == '\0');
+    c->node = n;
+}
+
+int consumer_read(struct consumer *c, struct buf *out, size_t enough)
+{
+    (void)out;
+    (void)enough;
+    return fail_with(c->why, FLO_UNKNOWN, "this node keeps no history");
+}
+
+void consumer_close(struct consumer *c)
+{
+    c->node = NULL;
 }
 
 bool dbs_can_make_room(const struct node *n)
@@ -219,7 +238,8 @@ static bool is_request(enum wire_type t)
 {
     return is_counted(t) || t == MSG_HELLO || t == MSG_LOCK ||
            t == MSG_CANCEL || t == MSG_COMMIT || t == MSG_IMPORT ||
-           t == MSG_RELEASE || t == MSG_SHARE || t == MSG_PENDING || t == MSG_MOMENT;
+           t == MSG_RELEASE || t == MSG_SHARE || t == MSG_PENDING || t == MSG_MOMENT || t == MSG_CHANGES ||
+           t == MSG_RUNNER;
 }
 
 static void expect(const uint8_t *p, size_t n, struct expected *e)

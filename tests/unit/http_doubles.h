@@ -9,7 +9,7 @@
 #include "daemon/changes/consumers.h"
 #include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
-#include "daemon/history/moments.h"
+#include "daemon/history/history.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/http/relay.h"
 #include "daemon/sql/service.h"
@@ -120,6 +120,21 @@ bool relay_submit(struct http_request *req, uint32_t node)
 void moment_end(struct moment_request *r)
 {
     (void)r;
+    abort();
+}
+
+void moments_log_damage(const char *db, const char *why)
+{
+    (void)db;
+    (void)why;
+    abort();
+}
+
+void history_distrust(struct history *h, const char *db, uint32_t serial)
+{
+    (void)h;
+    (void)db;
+    (void)serial;
     abort();
 }
 
