@@ -19,6 +19,7 @@
 #define CROWDED_MS 10000
 #define START_MS 5 /* between two workers, because starting one holds up the loop */
 #define LEADERLESS_MS 5000
+#define BEHIND_MS 10000 /* to catch up with a leader; a pull begins anew only later */
 
 /* News is fetched at once after a pause, and else in batches: each batch wakes a thread, a process, and
  * every consumer. */
@@ -72,7 +73,9 @@ static int admit(struct consumer *c)
     int rc = check_place(c, row);
 
     if (!c->node->replayed || ((rc != FLO_OK || ends_now || *from == CHANGES_TO_NOW) && !has_caught_up(c))) {
-        return uv_now(c->node->loop) - c->since < CATCH_UP_CONFIRM_MS ? FLO_STALE : fail_without_leader(c);
+        uint64_t patience_ms = c->node->view.ready ? BEHIND_MS : CATCH_UP_CONFIRM_MS;
+
+        return uv_now(c->node->loop) - c->since < patience_ms ? FLO_STALE : fail_without_leader(c);
     }
     if (rc != FLO_OK) {
         return rc;

@@ -210,8 +210,8 @@ class TestConsumers(ChangesTest):
         self.wait_workers(1, 1)
         self.assertEqual(self.write(c, "DELETE FROM t"), int(event(stream)["txid"]))
         self.lose_history(3)
-        self.wait_workers(1, 0)  # its backlog still has the events
-        self.assertEqual(self.refusal(1, f"from={events[0]['cursor']}"), (410, "gone"))
+        # With other arguments, because a backlog may still have these events.
+        self.assertEqual(self.refusal(1, f"from={events[0]['cursor']}&summary"), (410, "gone"))
 
     def test_a_node_without_a_majority_says_so_instead_of_staying_silent(self):
         self.fill()
