@@ -47,7 +47,7 @@ static struct link_count count_links(const struct node *n, struct link_watch *wa
             continue;
         }
         if (p->latency_ms >= 0) {
-            link_watch_note(w, is_late(n, p, share), p->reported_at, n->counters.record_bytes);
+            link_watch_note(w, is_late(n, p, share), p->measured_at, n->counters.record_bytes);
         }
         c.all++;
         c.slow += uv_now(n->loop) < w->slow_until;

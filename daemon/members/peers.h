@@ -98,6 +98,7 @@ struct peer
     uint64_t retry_at; /* uv_now() */
     unsigned failures; /* since the last success */
     double latency_ms; /* < 0: not measured yet */
+    uint64_t measured_at; /* uv_now(); while the way to the peer is clogged, its reports have no echo */
     unsigned n_far;    /* round trips in a row that took PEER_FAR_MS or more */
     double least_far_ms; /* the shortest of those round trips; see PEER_FAR_GROWTH */
     struct peer_early early;
