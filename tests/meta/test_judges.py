@@ -80,8 +80,8 @@ class TestLayers(InAFolder):
         self.assertIn("core/a.c needs ext/a.h", self.complaints({"core/a.c": '#include "ext/a.h"\n'}))
 
     def test_an_unknown_folder_fails(self):
-        complaints = self.complaints({"changes/a.c": "", "daemon/new/a.h": ""})
-        self.assertRegex(complaints, "^changes: .*\ndaemon/new: ")
+        complaints = self.complaints({"alien/a.c": "", "daemon/new/a.h": ""})
+        self.assertRegex(complaints, "^alien: .*\ndaemon/new: ")
 
 
 if __name__ == "__main__":
