@@ -49,7 +49,7 @@ struct consumers
     uv_timer_t alarm;     /* only wakes the loop */
     uint64_t log_index;   /* that all sources know of */
     uint64_t look_at;     /* uv_now(): no news is fetched before */
-    uint64_t started_at;  /* uv_now(), of the newest source */
+    uint64_t started_at;  /* uv_now() when the newest source was started */
 };
 
 /* Before the loop waits. */

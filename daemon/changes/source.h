@@ -20,7 +20,7 @@ struct changes_source
     struct changes_query query;
     struct backlog backlog;
     enum { SOURCE_LOCAL, SOURCE_REMOTE, SOURCE_PAUSED, SOURCE_FAILED } state;
-    uint64_t state_at;    /* uv_now(), like the other times */
+    uint64_t state_at;    /* when the source entered its state; all times here are uv_now() */
     uint64_t progress_at; /* when it last got a frame, or owed none */
     int rc;               /* of the attempts since its last frame */
     char why[MOMENT_WHY_BYTES];

@@ -34,7 +34,7 @@ struct moment_query
     bool can_index;     /* the caller can read the track itself (history/versions.h) */
 };
 
-/* The caller reads the last six, once done was called. */
+/* The caller reads the fields from rc on, once done was called. */
 struct moment_request
 {
     struct moment_request *next;

@@ -1,6 +1,6 @@
 /* The recorder: the only writer of a node's history (history/track.h).
  *
- * It is given raft's entries a second late, and appends each to its database's track. A track needs
+ * It is given raft's entries up to a second late, and appends each to its database's track. A track needs
  * a base. A new database has one; for any other the recorder asks for a whole copy, and again when
  * the log has grown long, or once a day. When the history is too old or too large, it removes the
  * oldest base of a track, with the log up to the next one.
