@@ -8,6 +8,7 @@ include tests/unit/local.mk
 include tests/fuzz/local.mk
 include tests/crash/local.mk
 include tests/sim/local.mk
+include tests/model/local.mk
 include tests/cli/local.mk
 include tests/cluster/local.mk
 include tests/chaos/local.mk
@@ -26,11 +27,11 @@ EXTRA_DIST += tests/README.md tests/TRACK.md tests/expected-skips.txt tests/late
 QUICK_TESTS = $(UNIT_TESTS) $(FUZZ_TARGETS) $(META_TESTS) \
     tests/cli/test_manual.py tests/mutants/test_patches.py tests/package/test_completion.py
 # They start no daemon and wait for no clock. With their files in memory, they only compute.
-COMPUTING_TESTS = $(CRASH_TESTS) tests/unit/test_replica tests/unit/test_faults \
+COMPUTING_TESTS = $(MODEL_TESTS) $(CRASH_TESTS) tests/unit/test_replica tests/unit/test_faults \
     tests/unit/test_history_random tests/unit/test_rewind tests/unit/test_versions
 OTHER_QUICK_TESTS = $(filter-out $(COMPUTING_TESTS),$(QUICK_TESTS))
 TESTS = $(CRASH_TESTS) $(CLI_TESTS) $(QUICK_TESTS)
-ALL_TESTS = $(PACKAGE_TESTS) $(LAB_TESTS) $(CLUSTER_TESTS) $(TESTS)
+ALL_TESTS = $(MODEL_TESTS) $(PACKAGE_TESTS) $(LAB_TESTS) $(CLUSTER_TESTS) $(TESTS)
 
 # For ./check and tests/lint: prints the lists that LIST names.
 BUILT = $(PROGRAMS) $(check_PROGRAMS) $(EXTRA_PROGRAMS) $(LIBRARIES) $(BUILT_SOURCES)

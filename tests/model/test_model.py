@@ -1,0 +1,84 @@
+#!/usr/bin/python3
+"""Runs spin on durable.pml: the rules hold within each set of bounds, and none of them can be left out."""
+import pathlib
+import re
+import subprocess
+import tempfile
+import unittest
+
+MODEL = pathlib.Path(__file__).resolve().with_name("durable.pml")
+
+# A part of each assertion, as spin prints it.
+LOST, NOT_REBUILT, STUCK = "set&members", ".counted", ".last"
+
+
+class ModelTest(unittest.TestCase):
+    def search(self, **bounds):
+        """Returns the assertion that fails, or None after a complete search."""
+        bounds = {"WRITES": 1, "CHANGES": 0, "CRASHES": 0, **bounds}
+        with tempfile.TemporaryDirectory() as folder:
+            for command in (["spin", *(f"-D{name}={value}" for name, value in bounds.items()), "-a", str(MODEL)],
+                            ["gcc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", "-o", "pan", "pan.c"],
+                            ["./pan", "-n", "-w22"]):
+                done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
+                self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        if failed := re.search(r"assertion violated (.*)", done.stdout):
+            return failed[1]
+        self.assertIn("errors: 0", done.stdout)
+        self.assertNotRegex(done.stdout, "not completed|too small")
+        print(f"figure: {bounds}: {re.search(r'([0-9]+) states, stored', done.stdout)[1]} states", flush=True)
+        return None
+
+    def assert_finds(self, fault, **bounds):
+        self.assertIn(fault, self.search(**bounds) or "nothing")
+
+
+class TestTheRules(ModelTest):
+    def test_two_writes_and_two_manifests(self):
+        self.assertIsNone(self.search(WRITES=2, MANIFESTS=2))
+
+    def test_a_removal_and_a_crash(self):
+        self.assertIsNone(self.search(CHANGES=1, CRASHES=1))
+
+    def test_one_voter_grows_to_three(self):
+        self.assertIsNone(self.search(CHANGES=2, VOTERS=1))
+
+
+class TestRelease4b5889e5(ModelTest):
+    def assert_loses(self, **bounds):
+        self.assert_finds(LOST, WITHOUT=63, ONLY_LOSS=1, **bounds)
+
+    def test_manifests_lose_a_small_commit(self):
+        self.assert_loses(WRITES=2, PARCELS=0)
+
+    def test_parcels_lose_a_large_commit(self):
+        self.assert_loses(MANIFESTS=0)
+
+    def test_removals_take_the_last_copy(self):
+        """Without the removals, one small write is safe."""
+        self.assertIsNone(self.search(WITHOUT=1, ONLY_LOSS=1, PARCELS=0, CRASHES=1))
+        self.assert_finds(LOST, WITHOUT=1, ONLY_LOSS=1, PARCELS=0, CRASHES=1, CHANGES=2)
+
+
+class TestEachRuleIsNeeded(ModelTest):
+    def test_a_follower_waits(self):
+        self.assert_finds(LOST, WITHOUT=1, ONLY_LOSS=1, WRITES=2, MANIFESTS=0)
+
+    def test_the_leader_waits(self):
+        self.assert_finds(NOT_REBUILT, WITHOUT=2)
+
+    def test_the_log_is_synced_before_a_manifest_replaces_it(self):
+        self.assert_finds(NOT_REBUILT, WITHOUT=4, WRITES=2)
+
+    def test_a_parcel_is_kept(self):
+        self.assert_finds(LOST, WITHOUT=8, ONLY_LOSS=1)
+
+    def test_commits_are_remembered(self):
+        self.assert_finds(STUCK, WITHOUT=16, CRASHES=1)
+
+    def test_the_leader_learns(self):
+        self.assert_finds(STUCK, WITHOUT=32, WRITES=2)
+
+
+if __name__ == "__main__":
+    unittest.main(verbosity=2)
