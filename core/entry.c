@@ -417,7 +417,7 @@ static int count_records(struct cursor c, uint32_t expected)
     return rc == FLO_NOTFOUND && found == expected ? FLO_OK : FLO_CORRUPT;
 }
 
-int entry_open(const void *data, size_t n, struct cursor *c)
+static int open_entry(const void *data, size_t n, bool checks_hash, struct cursor *c)
 {
     struct cursor in = cursor_of(data, n);
     uint32_t magic = cursor_u32(&in);
@@ -434,7 +434,7 @@ int entry_open(const void *data, size_t n, struct cursor *c)
         return FLO_VERSION;
     }
     if (bytes != n || n % 8 != 0 || format == 0 || records == 0 ||
-        XXH3_64bits(in.p, in.n) != hash) {
+        (checks_hash && XXH3_64bits(in.p, in.n) != hash)) {
         return FLO_CORRUPT;
     }
     if (format > ENTRY_FORMAT) {
@@ -446,6 +446,16 @@ int entry_open(const void *data, size_t n, struct cursor *c)
         *c = in;
     }
     return rc;
+}
+
+int entry_open(const void *data, size_t n, struct cursor *c)
+{
+    return open_entry(data, n, true, c);
+}
+
+int entry_peek(const void *data, size_t n, struct cursor *c)
+{
+    return open_entry(data, n, false, c);
 }
 
 int entry_next(struct cursor *c, const void **record, size_t *n)

@@ -198,6 +198,9 @@ void entry_head(const void *records, size_t n, uint32_t n_records, uint32_t form
 int entry_open(const void *data, size_t n, struct cursor *c);
 int entry_next(struct cursor *c, const void **record, size_t *n);
 
+/* entry_open without the hash, for an entry that will be checked before it is applied. */
+int entry_peek(const void *data, size_t n, struct cursor *c);
+
 /* The format of an entry, without a look at the rest. 0: this is none. */
 uint32_t entry_format(const void *data, size_t n);
 

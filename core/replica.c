@@ -224,10 +224,10 @@ int replica_take_fence(struct replica *r)
 
 int replica_identify(struct replica *r, struct position p)
 {
-    if (r->state == REPLICA_GOOD) {
+    if (r->state == REPLICA_GOOD && p.txid <= r->position.txid) {
         return position_equal(r->position, p) ? FLO_OK : FLO_MISMATCH;
     }
-    if (r->state != REPLICA_SUSPECT || p.txid == 0 ||
+    if ((r->state != REPLICA_SUSPECT && r->state != REPLICA_GOOD) || p.txid == 0 ||
         r->position.checksum != p.checksum) {
         return FLO_MISMATCH;
     }

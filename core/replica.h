@@ -251,7 +251,7 @@ struct log_place replica_entry(const char *dir, const char *name, uint64_t ident
 void replica_note_entry(const struct replica *r, struct log_place entry);
 
 /* SUSPECT → GOOD if p.checksum is the checksum of the content. FLO_OK when it
- * became GOOD, FLO_MISMATCH otherwise. Of a GOOD replica: FLO_OK if equal. */
+ * became GOOD, FLO_MISMATCH otherwise. A GOOD replica keeps its position, or takes a later one. */
 int replica_identify(struct replica *r, struct position p);
 
 /* ---- Applying what raft committed ------------------------------------------ */

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 11
+#define WIRE_VERSION 12
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -374,6 +374,16 @@ enum wire_relay_step {
  * u64 runner, u32 node, u8 state and u8 failures. No answer. */
 #define WIRE_RUNNERS(F) F(u64, term) F(blob, list)
 
+/* The pages that the sender lacks (struct lack in daemon/base/status.h), on a new link and when that
+ * changes. No answer. */
+#define WIRE_LACK(F) F(u32, n_databases) F(u8, step) F(u8, percent) F(u64, bytes) F(str, db)
+
+/* To the leader of this term: the entry at index waits for this parcel or, if bytes is 0, for the
+ * database's pages (daemon/db/gate.h). Answer: RESULT. FLO_NOTFOUND: nobody has them, and the entries
+ * up to the index in txid may be stored without. */
+#define WIRE_NEED(F) F(u64, term) F(u64, index) F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes)
+#define WIRE_NEED_VERSION 12
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -443,7 +453,9 @@ enum wire_relay_step {
     M(VOUCH, vouch, 62)                       \
     M(RUNNER, runner, 63)                     \
     M(ORDER, order, 64)                       \
-    M(RUNNERS, runners, 65)
+    M(RUNNERS, runners, 65)                   \
+    M(LACK, lack, 66)                         \
+    M(NEED, need, 67)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

@@ -275,13 +275,11 @@ static int snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[],
 
     /* Guard G3; and nothing is compacted away that a replica still lacks. */
     if (raft_last_applied(&n->raft) != raft_commit_index(&n->raft) ||
-        compacts_unstored(n) || !n->replayed) {
+        compacts_unstored(n) || !n->replayed || n->upkeep->snapshot_waiting) {
         return RAFT_BUSY;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        /* A closed one is opened for it: compaction.c waits, drain.c sees. */
-        if (!db->dropped && db->state != DB_IS_GOOD && !db_is_waking(db) && !db_needs_no_log(db) &&
-            db->state != DB_IS_CLOSED && !db_is_durable_part(db)) {
+        if (!db->dropped && upkeep_keeps_log_for(n->upkeep, db)) {
             return RAFT_BUSY;
         }
         /* A manifest between two records of a transaction would have a node
@@ -381,15 +379,17 @@ static struct db_row *row_for(struct node *n, const char *name, uint64_t created
     return row;
 }
 
-/* At the start it is this node's own manifest, which its files have caught up with. */
+/* At the start, lack_file.h knows which files have not caught up with the manifest. */
 static void restore_row(struct node *n, struct db_row *row, const struct db_row *is)
 {
     struct catalog *c = n->catalog;
     bool has_moved = !position_equal(row->fsm, is->fsm);
-    bool is_closed = row->db == NULL || db_is_waking(row->db);
 
-    if (has_moved && is_closed && n->raft_started) {
-        catalog_set_files(c, row, ROW_BEHIND);
+    if (has_moved && n->raft_started) {
+        catalog_lack(c, row, is->fsm.txid);
+        if (row->db != NULL && db_is_waking(row->db)) {
+            catalog_set_files(c, row, ROW_BEHIND);
+        }
     }
     if (row->db != NULL) {
         row->db->fsm_since = has_moved ? is->fsm_since : row->db->fsm_since;
@@ -476,6 +476,28 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
     upkeep_snapshot_taken(n->upkeep);
     raft_free(buf->base);
     return 0;
+}
+
+/* The manifest's hash is checked when it is restored: this runs at each turn of the loop while it waits. */
+uint64_t fsm_shared_index(struct node *n, const struct raft_install_snapshot *s)
+{
+    struct cursor c = cursor_of(s->data.base, s->data.len);
+    struct lineage terms = {0};
+    uint64_t index = raft_last_index(&n->raft);
+    wire_str name;
+
+    cursor_bytes(&c, MANIFEST_HEADER + 8);
+    wire_get_str(&c, name);
+    cursor_bytes(&c, 24); /* position, pages, page size */
+    if (!c.bad && load_u32((const uint8_t *)s->data.base + 8) > 0) {
+        peek_lineage(c, &terms);
+    }
+    (void)lineage_add(&terms, s->last_index, s->last_term); /* unless it is there */
+    while (index > raft_last_applied(&n->raft) &&
+           !raft_guard_has(n->guard, (struct log_place){index, lineage_listed_term(&terms, index)})) {
+        index--;
+    }
+    return index;
 }
 
 /* 0: the manifest does not know the database. */

@@ -20,7 +20,8 @@
  * hash is that of all that follows it, and these parts fill it but
  * for zero padding. It holds positions and the newest outcomes, never data: the pages
  * are in the replica, which is made durable before a manifest is written
- * (upkeep_before_snapshot), or come from a peer (resync). */
+ * (upkeep_before_snapshot), or come from a peer (resync). Until they have, the node counts for no
+ * commit (daemon/db/gate.h). */
 #ifndef FLOTILLA_FSM_H
 #define FLOTILLA_FSM_H
 
@@ -36,6 +37,9 @@ void fsm_init(struct node *n);
 
 /* Does this manifest have the transaction that the entry begins with? */
 bool fsm_covers(const struct raft_buffer *manifest, const struct raft_buffer *entry);
+
+/* The last entry of this node's log that the leader's manifest is known to include. */
+uint64_t fsm_shared_index(struct node *n, const struct raft_install_snapshot *s);
 
 /* Encode the state of all databases; malloc'd through the buffer. */
 int manifest_encode(const struct node *n, uint64_t index, struct buf *out);

@@ -10,6 +10,7 @@
 #include "daemon/history/history.h"
 #include "daemon/http/relay.h"
 #include "daemon/members/early_commit.h"
+#include "daemon/members/lacks.h"
 #include "daemon/members/presence.h"
 #include "daemon/members/proposal.h"
 #include "daemon/members/revocation.h"
@@ -46,6 +47,7 @@ static void replayed(struct node *n)
     struct db *next;
 
     n->replayed = true;
+    log_tail_close(n->log_tail);
     log_info("replayed", "index=%llu",
              (unsigned long long)raft_last_applied(&n->raft));
     for (struct db *db = n->dbs; db != NULL; db = next) {
@@ -97,6 +99,7 @@ static void changed(struct node *n)
         proposals_kick(n);
         leases_kick(n);
         client_links_greet(n->client_links);
+        gate_report(n); /* first, or the members would count this node for a moment */
         peers_announce(n->peers); /* nothing more will be claimed from here */
     }
     sessions_kick(n);
@@ -197,6 +200,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_PROPOSE_ALL:
         case MSG_PEER_RELEASE:
         case MSG_READ_INDEX:
+        case MSG_NEED:
             leader_handle(n->leader, from, m);
             break;
         case MSG_CONFIRM_TERM:
@@ -235,6 +239,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             break;
         case MSG_HEALTH:
             health_hear(n->health, from, m);
+            break;
+        case MSG_LACK:
+            lacks_hear(n, from, m);
             break;
         case MSG_PROGRAM:
             presence_hear(n, from, m->program.version);
@@ -298,6 +305,7 @@ static void peer_down(struct node *n, uint32_t id)
 
 static void peer_up(struct node *n, uint32_t id)
 {
+    lacks_greet(n, id);
     presence_greet(n, id, FLOTILLA_VERSION);
     revocation_greet(n, id);
     vouch_to(n, id);

@@ -55,6 +55,7 @@ static void finished(struct worker *w)
     upkeep_close(n->upkeep);
     scrub_close(n->scrub);
     catalog_close(n->catalog);
+    log_tail_close(n->log_tail);
     credentials_close(n->credentials);
     uv_close((uv_handle_t *)&n->sigterm, NULL);
     uv_close((uv_handle_t *)&n->sigint, NULL);
@@ -183,6 +184,7 @@ static bool is_busy(struct node *n)
                 n->peers->n_requests > 0 || n->client_links->n > 0 || n->membership->active ||
                 n->new_files->take != NULL || n->drain->phase != DRAIN_OFF ||
                 n->upkeep->snapshot_waiting || n->upkeep->disk_low ||
+                n->lack.n_databases > 0 || raft_guard_entries_wait(n->guard) ||
                 n->catalog->n_files[ROW_GOOD] < n->catalog->rows.n;
 
     for (unsigned i = 0; i < n->peers->n && !busy; i++) {
@@ -270,6 +272,7 @@ static void tick(uv_timer_t *timer)
     leases_renew(n);
     parcels_tick(n->parcels);
     resync_tick(n);
+    gate_tick(n->gate);
     backup_tick(n);
     history_tick(n->history);
     upkeep_tick(n->upkeep);
@@ -302,7 +305,21 @@ static bool has_room(void *data)
 {
     const struct node *n = data;
 
-    return upkeep_takes_entries(n->upkeep);
+    return upkeep_takes_entries(n->upkeep) || upkeep_takes_last_entries(n->upkeep);
+}
+
+static bool may_store(void *data, const struct raft_arrival *arrival)
+{
+    const struct node *n = data;
+
+    return gate_admits_entry(n->gate, arrival);
+}
+
+static bool may_install(void *data, const struct raft_install_snapshot *s)
+{
+    struct node *n = data;
+
+    return gate_admits_manifest(n->gate, s->last_index, fsm_shared_index(n, s));
 }
 
 static bool is_voting(void *data)
@@ -332,6 +349,9 @@ static void before_waiting(void *data)
     struct node *n = data;
 
     early_commit_step(n);
+    if (n->lack.n_databases == 0 && !n->closing) {
+        gate_report(n); /* a new lack does not wait for the tick */
+    }
     relay_deliver_held(n);
     consumers_step(n);
     streams_flush(&n->backend->streams);
@@ -519,6 +539,9 @@ static int open_log(struct node *n)
         n->log_format = newest_format(&n->backend->content);
     }
     raft_configuration_close(&conf);
+    if (rc == FLO_OK) {
+        rc = log_tail_read(n, &n->backend->content);
+    }
     if (rc == FLO_CORRUPT) {
         snprintf(n->errmsg, sizeof n->errmsg,
                  "%.100s: %.240s; keep this directory, and read %.100s",
@@ -542,6 +565,8 @@ static int start_raft(struct node *n)
     struct raft_guard_hooks hooks = {.data = n,
                                      .admit = admit,
                                      .has_room = has_room,
+                                     .may_store = may_store,
+                                     .may_install = may_install,
                                      .is_voting = is_voting,
                                      .contradicted = contradicted,
                                      .changed = raft_moved,
@@ -566,12 +591,13 @@ static int start_raft(struct node *n)
     n->raft.data = n->backend->data = n;
     n->backend->ticked = raft_ticked;
     raft_guard_configure(n->guard, s->election_ms);
-    n->start_index = UINT64_MAX; /* starting may apply entries */
+    n->start_index = n->gate->counted_index = UINT64_MAX; /* starting may apply entries */
     rc = raft_start(&n->raft);
     if (rc != 0) {
         return raft_failed(n, rc);
     }
     raft_guard_started(n->guard);
+    gate_start(n->gate, n);
     n->raft_started = true;
     n->start_index = raft_last_index(&n->raft);
     bootstrap_start(n->bootstrap, n);

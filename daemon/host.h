@@ -18,6 +18,9 @@
 #include "daemon/changes/consumers.h"
 #include "daemon/clients/drain.h"
 #include "daemon/db/db.h"
+#include "daemon/db/gate.h"
+#include "daemon/db/lack_file.h"
+#include "daemon/db/log_tail.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/scrub.h"
@@ -62,6 +65,9 @@ struct host
     struct peers peers;
     struct catalog catalog;
     struct new_files new_files;
+    struct gate gate;
+    struct lack_file lack_file;
+    struct log_tail log_tail;
     struct parcels parcels;
     struct history history;
     struct consumers consumers;
@@ -95,6 +101,9 @@ static inline void host_connect(struct host *h)
     h->node.peers = &h->peers;
     h->node.catalog = &h->catalog;
     h->node.new_files = &h->new_files;
+    h->node.gate = &h->gate;
+    h->node.lack_file = &h->lack_file;
+    h->node.log_tail = &h->log_tail;
     h->node.parcels = &h->parcels;
     h->node.history = &h->history;
     h->node.consumers = &h->consumers;

@@ -54,7 +54,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/messages.c daemon/raft/messages.h \
     daemon/raft/raft_guard.c daemon/raft/raft_guard.h \
     daemon/raft/raft_guard_append.c daemon/raft/raft_guard_early.c daemon/raft/raft_guard_found.c \
-    daemon/raft/raft_guard_history.c daemon/raft/raft_guard_impl.h \
+    daemon/raft/raft_guard_gate.c daemon/raft/raft_guard_history.c daemon/raft/raft_guard_impl.h \
     daemon/raft/raft_guard_requests.c daemon/raft/raft_guard_send.c \
     daemon/raft/raft_guard_snapshot.c daemon/raft/raft_guard_terms.c \
     daemon/raft/store.c daemon/raft/store.h \
@@ -76,6 +76,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/discovery.c daemon/members/discovery.h \
     daemon/members/health.c daemon/members/health.h \
     daemon/members/health_rules.c daemon/members/health_rules.h \
+    daemon/members/lacks.c daemon/members/lacks.h \
     daemon/members/home.c daemon/members/home.h \
     daemon/members/identity.c daemon/members/identity.h \
     daemon/members/members.c daemon/members/members.h \
@@ -96,8 +97,11 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c daemon/db/db_missing.c \
     daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
     daemon/db/folders.c daemon/db/folders.h \
+    daemon/db/db_lack.c daemon/db/db_lack.h daemon/db/gate.c daemon/db/gate.h \
+    daemon/db/lack_file.c daemon/db/lack_file.h daemon/db/lack_note.c daemon/db/lack_note.h \
+    daemon/db/log_tail.c daemon/db/log_tail.h \
     daemon/db/lockq.c daemon/db/lockq.h \
-    daemon/db/parcels.c daemon/db/parcels.h \
+    daemon/db/parcels.c daemon/db/parcels.h daemon/db/parcels_impl.h daemon/db/parcels_named.c \
     daemon/db/parcel_replicate.c daemon/db/parcel_replicate.h \
     daemon/db/parcel_replicate_impl.h daemon/db/parcel_send.c \
     daemon/db/resync.c daemon/db/resync.h daemon/db/resync_internal.h \
@@ -117,7 +121,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/client_links.c daemon/leader/client_links.h \
     daemon/leader/inquiry.c daemon/leader/inquiry.h \
     daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \
-    daemon/leader/leader_lock.c daemon/leader/leader_parcel.c \
+    daemon/leader/leader_lock.c daemon/leader/leader_need.c daemon/leader/leader_parcel.c \
     daemon/leader/leader_propose.c \
     daemon/leader/leader_read.c \
     daemon/leader/membership.c daemon/leader/membership.h \

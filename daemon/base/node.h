@@ -147,6 +147,7 @@ struct node
     uint64_t start_index; /* the end of raft's log when this process started */
     bool replayed; /* has applied what a ready leader had, when first heard */
     uint64_t replay_to; /* that index; 0: none was heard yet */
+    bool is_stalled; /* the leader has not become ready in an election timeout: pages may be lacking */
     uint32_t log_format; /* the newest one in raft's log: all members read that */
     bool refused; /* by a member; and no leader has been ready for us since */
 
@@ -163,6 +164,11 @@ struct node
     struct scrub *scrub;
     struct upkeep *upkeep;
     struct resync_stats resync_stats;
+    struct gate *gate;
+    struct lack_file *lack_file;
+    struct log_tail *log_tail;
+    struct lack lack;     /* as the members were last told */
+    uint64_t lacks_since; /* uv_now() */
     struct parcels *parcels;
     bool holds_parcels; /* none is deleted: the history is about to link one */
     struct history *history;

@@ -4,6 +4,7 @@
 
 #include <assert.h>
 #include <math.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -59,4 +60,23 @@ const char *ailment_name(enum ailment a)
                                         [AILMENT_SILENT] = "daemon_silent"};
 
     return names[a];
+}
+
+const char *lack_text(const struct lack *l, char out[LACK_TEXT_BYTES])
+{
+    static const char *const steps[] = {[LACK_WAITS] = "it waits to fetch them",
+                                        [LACK_RESYNC] = "its resync",
+                                        [LACK_PARCEL] = "the transfer of a large transaction",
+                                        [LACK_WRITES] = "it has yet to write them to its replica"};
+    char more[32] = "", part[48] = "";
+
+    if (l->n_databases > 1) {
+        snprintf(more, sizeof more, " and %u more", l->n_databases - 1);
+    }
+    if (l->step == LACK_RESYNC || l->step == LACK_PARCEL) {
+        snprintf(part, sizeof part, " is at %u %% of %.1f MB", l->percent, (double)l->bytes / 1e6);
+    }
+    snprintf(out, LACK_TEXT_BYTES, "lacks pages of %s%s: %s%s", l->database[0] != '\0' ? l->database : "a database",
+             more, steps[l->step], part);
+    return out;
 }

@@ -50,7 +50,7 @@ struct db_status
 {
     char name[DB_NAME_MAX + 1]; /* as people call it: catalog_label */
     char file[DB_NAME_MAX + 1];
-    bool is_closed;
+    bool is_closed, is_unopenable;
     bool is_unchecked; /* its files were not looked at yet; that is no fault */
     struct position position; /* of the local (or that follower's) replica */
     uint32_t page_size;
@@ -119,6 +119,23 @@ struct blocker
     char database[DB_NAME_MAX + 1];
 };
 
+/* Pages that a node's log names and its disk does not have, so that it counts for no commit
+ * (daemon/db/gate.h). The numbers of the steps travel in LACK. */
+enum lack_step { LACK_WAITS, LACK_RESYNC, LACK_PARCEL, LACK_WRITES, LACK_STEPS };
+
+struct lack
+{
+    uint32_t n_databases;           /* 0: it lacks nothing */
+    char database[DB_NAME_MAX + 1]; /* the one that the rest is about; "" if all are closed */
+    enum lack_step step;
+    uint64_t bytes; /* of the database or the parcel; 0 in other steps */
+    uint8_t percent;
+};
+
+/* "lacks pages of app: its resync is at 40 % of 220 MB" */
+#define LACK_TEXT_BYTES (136 + DB_NAME_MAX)
+const char *lack_text(const struct lack *l, char out[LACK_TEXT_BYTES]);
+
 #define STATUS_VERSION_BYTES 48
 
 struct member_status
@@ -136,6 +153,8 @@ struct member_status
     bool disk_roomy;      /* enough to be handed leadership */
     uint64_t leader_term; /* of the ready leader that it follows, or is; 0: none */
     enum ailment ailment;
+    struct lack lack;
+    bool reports_lack; /* it is connected, and its release does */
     struct blocker blocker; /* one of them */
     unsigned cut_from;      /* bit i: it has no link to members[i], although both run */
     bool encrypted; /* the link to it */

@@ -42,6 +42,7 @@ static void fill_awake(const struct db *db, struct db_status *d)
     d->health = db_health(db);
     d->state = db_state_name(db);
     d->is_unchecked = db_is_unchecked(db);
+    d->is_unopenable = db->is_unopenable;
     d->lock_waiters = db->lockq.n_waiters + lease_waiters(db);
     if (db->lockq.holder != 0) {
         d->lock_holder = client_links_member(db->node->client_links, db->lockq.holder_node);

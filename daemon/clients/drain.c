@@ -12,6 +12,7 @@
 #include "daemon/db/db_sleep.h"
 #include "daemon/writers/lease.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_lack.h"
 #include "daemon/db/lockq.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/sql/service.h"
@@ -226,8 +227,8 @@ static void rest_all(struct node *n)
         return;
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        if (lease_awaits_init(db)) {
-            db_wake(db); /* a first transaction waits for its page 1 */
+        if (lease_awaits_init(db) || (db_must_be_open(db) && !d->exits)) {
+            db_wake(db); /* a first transaction waits for its page 1, or a node for pages */
         } else {
             db_rest(db);
         }

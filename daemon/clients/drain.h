@@ -29,16 +29,16 @@
  *
  *  - a committed record waits in memory (db.h, pending). When it is more than
  *    half of replica-queue, all replicas are opened for a moment, apply what
- *    waits, and are closed again: a breath. Beyond the whole of it records are
- *    dropped, and the replica is resynced when it opens, as always
+ *    waits, and are closed again: a breath. Beyond the whole of it records may be
+ *    dropped, and the replica is resynced, as always
  *  - raft's log is compacted as ever: the manifest is made, and before it may
  *    replace any part of the log every replica has to have all of it, fsync'd
  *    (compaction.c). That needs a breath, too. So a record is never only in a
  *    log that is gone and in a replica that does not have it
  *  - what a client brought to a replica itself is found when it opens: records
  *    at or below its position are skipped, their checksums compared
- *  - a snapshot of the leader's that is ahead of a closed replica: resynced
- *    when it opens
+ *  - a snapshot of the leader's that is ahead of a closed replica: it is opened and resynced
+ *  - another node needs pages that the leader does not offer: that replica is opened meanwhile
  *  - a replica that is desynced is repaired first, and closed when it is good
  *
  * Failure modes: a client that is stopped in its transaction keeps the fence:

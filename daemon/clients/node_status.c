@@ -17,6 +17,7 @@
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_copies.h"
+#include "daemon/db/gate.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/sql/service.h"
 #include "daemon/leader/client_links.h"
@@ -100,6 +101,8 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
     m->free_bytes = p->free_bytes;
     if (m->connected && p->reported_at != 0) {
         m->no_room = p->no_room;
+        m->lack = p->lack;
+        m->reports_lack = p->version >= WIRE_NEED_VERSION;
         m->disk_low = p->free_bytes < n->settings.min_free_bytes;
         m->disk_roomy = is_roomy(n, p->free_bytes);
         m->leader_term = p->leader_term;
@@ -141,6 +144,8 @@ static int fill_member(struct node *n, const struct member_record *from,
     snprintf(m->version, sizeof m->version, "%s", s->version);
     m->lame_duck = n->lame_duck;
     m->health = own_health(s);
+    m->lack = n->lack;
+    m->reports_lack = true;
     m->last_replicated_index = raft_last_index(&n->raft);
     m->applied_index = s->last_applied;
     m->lag = s->last_index - s->last_applied;
@@ -241,6 +246,9 @@ static void fill_ready(const struct node *n, struct node_status *s)
             }
         }
     }
+    if (why[0] == '\0' && n->lack.n_databases > 0) {
+        lack_text(&n->lack, why);
+    }
     s->ready = why[0] == '\0';
 }
 
@@ -292,6 +300,7 @@ int node_status_get(struct node *n, struct node_status *s)
 {
     int rc;
 
+    gate_report(n);
     memset(s, 0, sizeof *s);
     s->version = FLOTILLA_VERSION;
     s->cluster = n->settings.cluster;

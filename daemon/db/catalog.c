@@ -48,6 +48,7 @@ const char *catalog_label(const struct catalog *c, const char *name)
 static void add_up(struct catalog *c, const struct db_row *row, size_t one)
 {
     c->n_files[row->files] += one;
+    c->n_pages[row->pages] += one;
     if (row->db == NULL) {
         c->n_asleep += one;
         c->n_guarded += row->guard.maps[0] != NULL ? one : 0;
@@ -71,6 +72,24 @@ void catalog_set_files(struct catalog *c, struct db_row *row, enum row_files fil
     c->n_files[row->files]--;
     c->n_files[files]++;
     row->files = files;
+}
+
+void catalog_set_pages(struct catalog *c, struct db_row *row, enum row_pages pages)
+{
+    c->n_pages[row->pages]--;
+    c->n_pages[pages]++;
+    row->pages = pages;
+}
+
+void catalog_lack(struct catalog *c, struct db_row *row, uint64_t txid)
+{
+    row->needs_txid = txid > row->needs_txid ? txid : row->needs_txid;
+    if (row->pages == PAGES_HERE) {
+        catalog_set_pages(c, row, PAGES_LACKING);
+    }
+    if (row->db == NULL) {
+        catalog_set_files(c, row, ROW_BEHIND);
+    }
 }
 
 uint32_t catalog_outcomes(const struct catalog *c)

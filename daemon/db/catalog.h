@@ -34,6 +34,9 @@ enum row_files {
     ROW_FILES
 };
 
+/* Can this disk rebuild it? See db_lack.h. Only one that is awake can be PAGES_LOST. */
+enum row_pages { PAGES_HERE, PAGES_LACKING, PAGES_LOST, ROW_PAGES };
+
 struct db_row
 {
     const char *name; /* first */
@@ -52,6 +55,8 @@ struct db_row
     struct scrub_db scrub;
 
     enum row_files files;
+    enum row_pages pages;
+    uint64_t needs_txid; /* the replica must be synced this far; 0: it is */
     bool resync_ordered; /* as soon as it is open */
     bool in_manifest;    /* fsm.c's */
     char bytes[];
@@ -60,7 +65,8 @@ struct db_row
 struct catalog
 {
     struct name_list rows; /* owned */
-    size_t n_files[ROW_FILES];
+    size_t n_files[ROW_FILES], n_pages[ROW_PAGES];
+    unsigned n_syncing; /* db_lack.c's */
 
     /* Of those that are asleep. */
     size_t n_asleep, n_guarded, n_unguarded;
@@ -105,6 +111,10 @@ void catalog_close(struct catalog *c);
 void catalog_uncount(struct catalog *c, const struct db_row *row);
 void catalog_count(struct catalog *c, const struct db_row *row);
 void catalog_set_files(struct catalog *c, struct db_row *row, enum row_files files);
+void catalog_set_pages(struct catalog *c, struct db_row *row, enum row_pages pages);
+
+/* It lacks pages, at least until its replica is synced at txid. The sweep opens it for that. */
+void catalog_lack(struct catalog *c, struct db_row *row, uint64_t txid);
 
 /* How many outcomes each database keeps while it is asleep. */
 uint32_t catalog_outcomes(const struct catalog *c);

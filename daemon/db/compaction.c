@@ -5,13 +5,15 @@
  *  - raft's snapshot is a manifest (fsm.c): each replica applies up to what it
  *    says, is fsync'd in the background, and only then raft may write it and
  *    drop entries (raft_guard_snapshot_go)
+ *  - the leader's manifest replaces the whole log, so it waits for the same (upkeep_log_may_go)
  *
  * Failure modes: a sync fails: one line, and none succeeds until what it may have lost
  * is written again (checkpoint.c); or a replica is desynced, or behind:
  * the snapshot waits and the log grows until it is repaired, which each tick
  * looks for; from LOG_FULL_SNAPSHOTS times snapshot_bytes on nothing more is taken
  * from the leader, and leadership is given away; if nobody can have it, writers are
- * refused from twice that on. A database that is dropped meanwhile is not waited for. Out of
+ * refused from twice that on. A database that is dropped meanwhile is not waited for, and one that
+ * nobody can repair only until the log is half full. Out of
  * memory while the manifest's databases are listed stops the node: leaving one
  * out would lose what it committed. */
 #include "daemon/db/upkeep_impl.h"
@@ -25,7 +27,10 @@
 #include "core/replica.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
+#include "daemon/db/log_tail.h"
+#include "daemon/db/resync.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/voters.h"
 #include "daemon/raft/raft_guard.h"
 
 #define MANIFEST_ROW_BYTES 128 /* about */
@@ -76,6 +81,30 @@ static uint64_t full_bytes(const struct upkeep *u)
 bool upkeep_log_is_over(const struct upkeep *u)
 {
     return u->bytes_since_snapshot > 2 * full_bytes(u);
+}
+
+bool upkeep_takes_last_entries(const struct upkeep *u)
+{
+    return upkeep_has_room(u) && u->bytes_since_snapshot <= 3 * full_bytes(u) && voters_need_this_one(u->node);
+}
+
+static bool has_entries(const struct db *db)
+{
+    return db->fsm_index > db->node->raft.trail.snapshot.index;
+}
+
+/* The files of a lost database may return, so its entries stay as long as there is room. Files that
+ * merely cannot be opened may be intact, and keep theirs. */
+bool upkeep_keeps_log_for(const struct upkeep *u, const struct db *db)
+{
+    if (db->state == DB_IS_GOOD || db->state == DB_IS_CLOSED || db_is_waking(db) || db_needs_no_log(db) ||
+        db_is_durable_part(db)) {
+        return false; /* sync_look waits for it, and drain.c opens it */
+    }
+    if (db->row->pages == PAGES_LOST && db->state != DB_IS_OPENING) {
+        return has_entries(db) && !u->disk_low && u->bytes_since_snapshot < full_bytes(u) / 2;
+    }
+    return has_entries(db);
 }
 
 /* A log that cannot be compacted, since a replica here cannot be synced or repaired
@@ -206,6 +235,28 @@ static bool gone(const struct upkeep_sync *s, const struct db *db)
            (db_needs_no_log(db) && !db->unsynced);
 }
 
+/* True if waiting would bring no more of the log into this replica. If a resync cannot replace what it
+ * has dropped from memory, the cluster has dropped the database. */
+static bool has_no_use_for_log(const struct db *db)
+{
+    const struct node *n = db->node;
+
+    if (db->row->pages == PAGES_LOST && db->state != DB_IS_OPENING) {
+        return true;
+    }
+    switch (db->state) {
+        case DB_IS_DESYNCED:
+        case DB_IS_RESYNCING:
+            return !db->keeps_log || (!db->is_intact && voters_connected(n, n->view.id) && !resync_is_possible(db));
+        case DB_IS_SUSPECT:
+            return db->owner == DB_NOBODY && db->pending_head == NULL && db->seed == NULL;
+        case DB_IS_OPENING:
+            return db->has_later_files || log_tail_drops(db) || (db_cannot_open(db) && !has_entries(db));
+        default:
+            return false;
+    }
+}
+
 static void sync_look(struct upkeep_sync *s)
 {
     struct node *n = s->node;
@@ -217,7 +268,7 @@ static void sync_look(struct upkeep_sync *s)
     }
     row = catalog_find(n->catalog, s->name);
     db = row != NULL ? row->db : NULL;
-    if (gone(s, db) || s->txid == 0 || db_is_durable_part(db)) {
+    if (gone(s, db) || s->txid == 0 || db_is_durable_part(db) || has_no_use_for_log(db)) {
         s->state = SYNC_DONE;
         return;
     }
@@ -255,6 +306,7 @@ void upkeep_sync_step(struct upkeep *u)
     }
     if (done) {
         u->snapshot_waiting = false;
+        u->synced_index = u->syncing_index;
         upkeep_syncs_free(u);
         raft_guard_snapshot_go(u->node->guard);
     }
@@ -279,6 +331,7 @@ void upkeep_before_snapshot(struct upkeep *u)
 {
     assert(!u->snapshot_waiting); /* raft takes one at a time */
     u->snapshot_waiting = true;
+    u->syncing_index = u->node->raft.last_applied;
     for (struct db *db = u->node->dbs; db != NULL; db = db->next) {
         if (db->state != DB_IS_DROPPED && !db_needs_no_log(db)) {
             struct upkeep_sync *s = sync_new(db);
@@ -289,4 +342,22 @@ void upkeep_before_snapshot(struct upkeep *u)
     for (struct upkeep_sync *s = u->syncs; s != NULL; s = s->next) {
         sync_look(s);
     }
+}
+
+bool upkeep_log_may_go(struct upkeep *u)
+{
+    if (!u->snapshot_waiting && u->synced_index != u->node->raft.last_applied) {
+        upkeep_before_snapshot(u);
+    }
+    return !u->snapshot_waiting;
+}
+
+const char *upkeep_unsynced(const struct upkeep *u)
+{
+    const struct upkeep_sync *s = u->syncs;
+
+    while (s != NULL && s->state == SYNC_DONE) {
+        s = s->next;
+    }
+    return s != NULL ? s->name : NULL;
 }

@@ -18,6 +18,8 @@
 #include "daemon/db/db_copies.h"
 #include "daemon/db/db_damage.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_lack.h"
+#include "daemon/db/log_tail.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/db/resync.h"
@@ -97,6 +99,7 @@ void db_set_state(struct db *db, enum db_state state)
         db->proven |= db->node->replayed && db->applied.txid <= db->fsm.txid;
     }
     db->state = state;
+    db->is_intact &= state == DB_IS_DESYNCED;
     db->is_routine = false;
     catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */
     db_seed_end(db);
@@ -110,15 +113,20 @@ void db_set_state(struct db *db, enum db_state state)
     node_changed(db->node);
 }
 
-void db_desync(struct db *db, const char *why)
+static void desync(struct db *db, const char *why, bool is_intact)
 {
     if (db->state == DB_IS_DROPPED || db->state == DB_IS_RESYNCING ||
         db->state == DB_IS_OPENING || db->state == DB_IS_CLOSED) {
         return;
     }
     snprintf(db->why, sizeof db->why, "%s", why);
-    db_pending_drop(db);
+    db->is_intact = is_intact;
+    if (!is_intact) {
+        db_pending_drop(db);
+    }
+    db->keeps_log |= is_intact;
     db->applied_open = false;
+    db_lack(db);
     db_set_state(db, DB_IS_DESYNCED);
     if (db_is_only_copy(db) && db_loss(db) == DB_NOT_LOST) {
         log_error("replica_not_repaired", "db=%s hint=%s", log_db(db->name),
@@ -126,6 +134,16 @@ void db_desync(struct db *db, const char *why)
                             "if status calls it damaged, and otherwise restart this node"));
     }
     db_tell(db);
+}
+
+void db_desync(struct db *db, const char *why)
+{
+    desync(db, why, false);
+}
+
+void db_order_resync(struct db *db, const char *why)
+{
+    desync(db, why, db->state == DB_IS_GOOD || db->is_intact);
 }
 
 const char *db_state_name(const struct db *db)
@@ -167,11 +185,11 @@ enum db_health db_health(const struct db *db)
 {
     switch (db->state) {
         case DB_IS_GOOD:
-            if (db->applied.txid > db->fsm.txid && !db->proven) {
+            if (db->applied.txid > db->fsm.txid && !db->proven && !db->node->is_stalled) {
                 return DB_UNKNOWN;
             }
             if (db->applied.txid >= db->fsm.txid) {
-                return DB_HEALTHY;
+                return db->row->pages == PAGES_HERE ? DB_HEALTHY : DB_LAGGING;
             }
             return db->strayed ? DB_UNKNOWN : DB_LAGGING; /* what follows does not fit */
         case DB_IS_DESYNCED:
@@ -182,6 +200,9 @@ enum db_health db_health(const struct db *db)
                        ? DB_DESYNCED
                        : DB_UNKNOWN;
         case DB_IS_OPENING:
+            if (db->is_unopenable) {
+                return DB_DESYNCED;
+            }
             if (db_is_waking(db) && !db_is_unchecked(db)) {
                 return db->applied.txid >= db->fsm.txid ? DB_HEALTHY : DB_LAGGING;
             }
@@ -311,9 +332,10 @@ static void opened(struct db *db)
         db_identify(db, db->fsm.txid);
     }
     if (db->row->resync_ordered && resync_has_source(db)) {
-        db_desync(db, "forced");
+        db_order_resync(db, "forced");
     }
     db->row->resync_ordered = false;
+    db_pending_refill(db);
     db_check_gap(db);
     db_pump(db);
     if (db->node->replayed) {
@@ -330,6 +352,7 @@ static void open_done(struct job *job)
 
     db->unfinished = j->unfinished;
     db->was_removed |= j->is_gone;
+    db->has_later_files = rc == FLO_EXISTS && !j->repeats;
     snprintf(db->open_error, sizeof db->open_error, "%s",
              rc == FLO_OK || rc == FLO_BUSY || rc == FLO_EXISTS ? "" : db->replica.errmsg);
     db_done(db, db->owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
@@ -375,12 +398,20 @@ struct db_job *db_job_new(struct db *db, void (*run)(struct job *),
     return j;
 }
 
+/* The log's replay cannot go on until this database has its files. */
+static bool is_needed_now(const struct db *db)
+{
+    const struct node *n = db->node;
+
+    return ((n->is_stalled && db_must_be_open(db)) || n->upkeep->snapshot_waiting) && !log_tail_drops(db);
+}
+
 static struct db_job *open_job(struct db *db, void (*run)(struct job *))
 {
     struct db_job *j = db_job_new(db, run, open_done);
 
     j->replayed = db->node->replayed;
-    j->repeats = db_repeats_log(db);
+    j->repeats = db_repeats_log(db) && !is_needed_now(db);
     j->had_files = db_had_files(db);
     j->is_wanted = db->is_wanted;
     j->is_unwritten = j->replayed && db->fsm.txid == 0;
@@ -593,12 +624,13 @@ static void shut(struct db *db)
 void db_drop(struct db *db)
 {
     bool open = db->state == DB_IS_GOOD;
+    bool is_last_copy = db->state == DB_IS_DESYNCED && db->row->pages == PAGES_LOST && db->applied.txid != 0;
 
     db->dropped = true;
     leave_catalog(db);
     if (db->state != DB_IS_DROPPED) {
         db->keeps_files =
-            db_has_met_corruption(db) || (db->state == DB_IS_SUSPECT && db->copies[0] != '\0');
+            is_last_copy || db_has_met_corruption(db) || (db->state == DB_IS_SUSPECT && db->copies[0] != '\0');
         shut(db);
         db->retry_at = 0;
         db->leaving = true;
@@ -623,6 +655,10 @@ void db_retry(struct db *db)
 {
     if (db->state == DB_IS_SUSPECT && db->node->replayed) {
         db_replayed(db);
+    } else if (db->is_intact && db_may_claim(db, DB_FOR_RESYNC) && !resync_has_source(db)) {
+        db_set_state(db, DB_IS_GOOD);
+        db_pending_refill(db);
+        db_moved(db);
     } else if (db->state == DB_IS_DESYNCED) {
         db_reconsider(db);
     } else {
@@ -697,6 +733,8 @@ static void count_pending(struct db *db)
 
 void db_moved(struct db *db)
 {
+    bool was_resynced = db->state == DB_IS_RESYNCING;
+
     db->strayed = false;
     db->unsynced = true;
     db_refresh(db);
@@ -709,6 +747,9 @@ void db_moved(struct db *db)
         db->why[0] = '\0';
         db_set_state(db, DB_IS_GOOD);
         renew_if_misread(db);
+    }
+    if (was_resynced) {
+        db_pending_refill(db);
     }
     count_pending(db);
     backup_moved(db);

@@ -25,8 +25,8 @@
  *
  * In any state the replica has at most one owner (db_owner.h). While that is a
  * local write transaction, nothing is applied: pending grows. pending is bounded in
- * bytes; beyond that its content is dropped and the replica is DESYNCED, to be
- * brought forward by resync. Loop thread only; the replica itself is the
+ * bytes, except for what the node was counted for; beyond that its content is dropped and the replica
+ * is DESYNCED, to be brought forward by resync. Loop thread only; the replica itself is the
  * worker's while a job runs. */
 #ifndef FLOTILLA_DB_H
 #define FLOTILLA_DB_H
@@ -180,6 +180,15 @@ struct db
     uint64_t writing, written_at; /* the same: replica_writing(), and uv_now() since when */
     bool copied; /* the same: what is in the files now is to be set aside */
 
+    /* db_lack.h */
+    bool is_intact; /* it is resynced only by order, so it keeps what is pending */
+    bool keeps_log; /* it lacks pages only in memory: the log on the disk has them */
+    bool has_later_files; /* OPENING: they are of a later database of its name */
+    struct log_place waived; /* the leader of that term needs no pages of it up to that index */
+    struct log_place drop;   /* the DROP that this node has proposed as leader */
+    uint64_t sync_at, lost_since, needed_until, unopened_since; /* uv_now() */
+    bool is_unopenable; /* db_cannot_open has lasted */
+
     /* db_sleep.c */
     struct replica_guard guard; /* until the replica is open; the worker's while a job runs */
     uint64_t used_at; /* uv_now() */
@@ -236,6 +245,11 @@ static inline bool db_is_waking(const struct db *db)
 static inline bool db_is_unchecked(const struct db *db)
 {
     return db_is_waking(db) && db->row->files != ROW_GOOD;
+}
+
+static inline bool db_cannot_open(const struct db *db)
+{
+    return db->state == DB_IS_OPENING && (db->open_error[0] != '\0' || db->unfinished != NULL || db->overwritten);
 }
 
 /* Has the log since it woke nothing for it? Then a snapshot takes nothing from it. */
@@ -369,7 +383,7 @@ bool db_awaits_files(struct db *db);
 
 enum db_loss {
     DB_NOT_LOST,
-    DB_MISSING, /* most nodes lack its files, and the others do not answer */
+    DB_MISSING, /* most nodes lack its files or their newest pages, and the others do not answer */
     DB_LOST     /* all nodes lack them */
 };
 enum db_loss db_loss(const struct db *db);
@@ -395,6 +409,9 @@ void db_wake(struct db *db);
 
 /* Mark DESYNCED (why: short, for sync-status) and drop what waits. */
 void db_desync(struct db *db, const char *why);
+
+/* The same by order. A GOOD one may turn out to be the only copy: then db_retry puts it back. */
+void db_order_resync(struct db *db, const char *why);
 
 /* The replica has moved by other means than apply jobs: by a client's transaction
  * or a resync. What is DESYNCED stays so until it was repaired. */

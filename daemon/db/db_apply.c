@@ -20,6 +20,8 @@
 #include "daemon/base/node.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_lack.h"
+#include "daemon/db/gate.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/members/proposal.h"
@@ -229,6 +231,9 @@ static void apply_run(struct job *job)
         size_t n;
         int rc = apply_some(&j->db->replica, r, &n);
 
+        if (rc == FLO_NOTFOUND) { /* a manifest may now replace the log that brought it this far */
+            (void)replica_sync(&j->db->replica);
+        }
         if (rc != FLO_OK && rc != FLO_DUPLICATE) {
             j->rc = rc;
             j->stopped_at = r;
@@ -411,13 +416,17 @@ static bool is_contradicted(const struct db *db)
 void db_check_gap(struct db *db)
 {
     uint64_t have = db->applied.txid;
-    bool gap = db->pending_head != NULL ? db->pending_head->txid > have + 1
-                                        : db->fsm.txid > have;
+    const struct db_record *next = db->pending_head;
+    struct position base = next != NULL ? (struct position){next->txid - 1, next->before} : db->fsm;
 
     if (!db_is_idle(db)) {
         return;
     }
-    if (gap) {
+    if (base.txid > have && have > 0 && base.checksum == db->applied.checksum) {
+        /* A reboot may take a replica back over transactions that changed nothing, on every node. */
+        db_set_state(db, DB_IS_SUSPECT);
+        db_identify(db, base.txid);
+    } else if (base.txid > have) {
         db_desync(db, "log compacted");
     } else if (is_contradicted(db) ||
                (have == db->fsm.txid && db->applied.checksum != db->fsm.checksum)) {
@@ -504,25 +513,10 @@ void db_pump(struct db *db)
 
 /* ---- What raft says ------------------------------------------------------------------------ */
 
-static void enqueue(struct db *db, const struct record *rec, const void *bytes,
-                    size_t n)
+static void append_pending(struct db *db, const struct record *rec, const void *bytes, size_t n)
 {
-    struct db_record *r;
+    struct db_record *r = record_copy(rec, bytes, n);
 
-    if (db->state == DB_IS_DESYNCED || db->state == DB_IS_DROPPED) {
-        return; /* resync brings it */
-    }
-    if (db->pending_bytes + n > db->node->settings.replica_queue_bytes +
-                                    settings_logged_max(&db->node->settings)) {
-        if (db->state != DB_IS_RESYNCING && db->state != DB_IS_OPENING &&
-            db->state != DB_IS_CLOSED) {
-            db_desync(db, "fell behind");
-        } else {
-            db_pending_drop(db); /* leaves a gap: noticed when it is applied */
-        }
-        return;
-    }
-    r = record_copy(rec, bytes, n);
     if (r == NULL) {
         db_desync(db, "out of memory");
         return;
@@ -536,6 +530,51 @@ static void enqueue(struct db *db, const struct record *rec, const void *bytes,
     db->pending_bytes += n;
     if (r->last) {
         db->pending_txid = rec->txid;
+    }
+}
+
+/* The next majority may depend on what this node was counted for. That is no more than its log holds. */
+static bool has_room_for(const struct db *db, size_t bytes)
+{
+    struct node *n = db->node;
+
+    return db->pending_bytes + bytes <= n->settings.replica_queue_bytes + settings_logged_max(&n->settings) ||
+           raft_last_applied(&n->raft) < n->gate->counted_index;
+}
+
+static void enqueue(struct db *db, const struct record *rec, const void *bytes, size_t n)
+{
+    if (db->state == DB_IS_DROPPED || (db->state == DB_IS_DESYNCED && !db->is_intact)) {
+        db_lack(db); /* resync brings it */
+    } else if (has_room_for(db, n)) {
+        append_pending(db, rec, bytes, n);
+    } else {
+        db->keeps_log |= db->row->pages == PAGES_HERE;
+        db_lack(db);
+        db_pending_drop(db); /* if the files are not in use, the gap is noticed when they are */
+        db_desync(db, "fell behind");
+    }
+}
+
+void db_pending_refill(struct db *db)
+{
+    const struct db_record *next = db->pending_head;
+    bool reaches;
+    const struct db_record *r = db_ring_after(db, db->applied.txid, &reaches);
+
+    while (next != NULL && next->txid <= db->applied.txid) {
+        next = next->next;
+    }
+    if (db->state != DB_IS_GOOD || r == NULL || !reaches || (next != NULL && next->first && next->txid == r->txid)) {
+        return;
+    }
+    db_pending_drop(db);
+    for (; r != NULL && db->state == DB_IS_GOOD; r = r->next) {
+        struct record rec;
+
+        if (record_decode(r->bytes, r->n, &rec) == FLO_OK) {
+            append_pending(db, &rec, r->bytes, r->n);
+        }
     }
 }
 
@@ -604,6 +643,9 @@ void db_committed(struct db *db, const struct record *rec, const void *bytes,
     if (last) {
         advance(db, rec);
         db->node->counters.txn_seen++;
+    }
+    if (rec->parcel_bytes != 0 && parcels_are_awaited(db, 0)) {
+        catalog_lack(db->node->catalog, db->row, 0);
     }
     ring_add(db, rec, bytes, n);
     db->node->counters.record_bytes += n;

@@ -5,6 +5,7 @@
  *   db_sleep.c        when that happens
  *   db_owner.c        who may use the replica, and when
  *   db_apply.c        what raft committed, on its way to the replica
+ *   db_lack.c         pages that the log names, and the disk does not have
  *   db_ahead.c        a replica that has more than the log
  *   db_entry.c        a replica of another history than the log's
  *   log_reset.c       a replica that the log has to follow
@@ -65,6 +66,10 @@ void db_tell(struct db *db);
 
 void db_records_free(struct db_record *list);
 void db_pending_drop(struct db *db);
+
+/* After the files were opened or resynced: if pending does not follow the replica, and the recent
+ * records do, take those. A transaction's first fragments may be nowhere else. */
+void db_pending_refill(struct db *db);
 
 /* DESYNCED, if nothing that raft will say follows the replica, or it is where raft is
  * with another content. */

@@ -10,7 +10,9 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_copies.h"
+#include "daemon/db/db_damage.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_lack.h"
 
 #define TEXT_BYTES (2 * DB_ARGUMENT_BYTES + 200)
 
@@ -58,18 +60,27 @@ bool db_had_files(const struct db *db)
                                     db->created != 0 && db->created <= db->node->start_index);
 }
 
+/* The log has rebuilt it only in part, for example up to a parcel that is long deleted. */
+static bool is_incomplete_everywhere(const struct db *db)
+{
+    return db->row->pages == PAGES_LOST && uv_now(db->node->loop) - db->lost_since >= LOST_MS &&
+           !db_has_met_corruption(db);
+}
+
 enum db_loss db_loss(const struct db *db)
 {
     struct db_copies c;
     unsigned n_empty = 0;
 
-    if (db->state != DB_IS_DESYNCED || db->applied.checksum != 0 || db->fsm.txid == 0 ||
-        db->owner != DB_NOBODY || db->replica.state != REPLICA_PRISTINE || !db->node->replayed) {
+    if (db->state != DB_IS_DESYNCED || db->fsm.txid == 0 || db->owner != DB_NOBODY || !db->node->replayed ||
+        (db->replica.state != REPLICA_PRISTINE && db->replica.state != REPLICA_GOOD)) {
         return DB_NOT_LOST;
     }
     db_copies_look(db, &c);
     for (unsigned i = 0; i < c.n; i++) {
-        if (c.of[i].checksum != 0) {
+        bool is_part = c.of[i].kind == COPY_USELESS && c.of[i].txid < db->fsm.txid && is_incomplete_everywhere(db);
+
+        if (c.of[i].checksum != 0 && !is_part) {
             return DB_NOT_LOST;
         }
         n_empty += c.of[i].kind == COPY_USELESS;

@@ -14,6 +14,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_lack.h"
 
 #define OPEN_BYTES (256u << 10) /* of memory, for an open one that does little */
 #define OPEN_MAPS 7
@@ -66,7 +67,7 @@ struct sleep_job
 
 static bool needs_sync(const struct db *db)
 {
-    return db->unsynced || db->wal_frames > 0;
+    return db->unsynced || db->wal_frames > 0 || (db->row != NULL && db->row->pages != PAGES_HERE);
 }
 
 /* Readers may keep the WAL from being emptied. It is on the disk all the same. */
@@ -111,7 +112,7 @@ static void note_unguarded(struct node *n, bool has_tried)
 static bool is_wanted(const struct db *db, const struct sleep_job *j)
 {
     return db->used_at != j->used_at || db->is_awaited || db->pending_head != NULL ||
-           !position_equal(db->applied, db->fsm) || db->row->resync_ordered;
+           !position_equal(db->applied, db->fsm) || db->row->resync_ordered || db->row->pages != PAGES_HERE;
 }
 
 static void sleep_done(struct job *job)
@@ -133,6 +134,7 @@ static void sleep_done(struct job *job)
         return;
     }
     db->unsynced = false;
+    db_synced(db, db->applied.txid);
     if (is_unguarded) {
         note_unguarded(n, j.locks);
     }
@@ -277,14 +279,17 @@ static void sweep(struct node *n, struct census *k)
 {
     struct catalog *c = n->catalog;
     bool hurries = c->n_files[ROW_GOOD] < c->rows.n || k->swept > 0;
+    bool only_behind = !n->replayed || n->refuses; /* commits may be waiting for those */
 
-    if (!n->replayed || n->refuses || c->n_asleep == 0 || (!hurries && now(n) < c->sweep_after)) {
+    if ((only_behind && (c->n_files[ROW_BEHIND] == 0 || n->exits || !(n->replayed || n->is_stalled))) ||
+        c->n_asleep == 0 || (!hurries && now(n) < c->sweep_after)) {
         return;
     }
     c->sweep_after = now(n) + SWEEP_IDLE_MS;
     for (size_t i = 0; i < SWEEP_ROWS && i < c->rows.n; i++) {
         struct db_row *row = catalog_at(c, c->sweep_at % c->rows.n);
-        bool is_wanted = row->db == NULL && (row->files != ROW_GOOD || scrub_is_due(n, &row->scrub));
+        bool is_wanted = row->db == NULL && (only_behind ? row->files == ROW_BEHIND
+                                                         : row->files != ROW_GOOD || scrub_is_due(n, &row->scrub));
         unsigned most = row->files != ROW_GOOD ? SWEEP_MAX : SWEEP_SCRUB_MAX;
 
         if (is_wanted && (k->swept >= most || c->n_open + k->waiting >= c->room) &&

@@ -135,7 +135,7 @@ static const struct peer *roomiest(const struct node *n)
 
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
-        if (peer_takes_part(p) && !p->lame_duck && !p->no_room &&
+        if (peer_counts(p) && !p->lame_duck && !p->no_room &&
             voters_role(n, p->id) == RAFT_VOTER && p->free_bytes >= most) {
             best = p;
             most = p->free_bytes;

@@ -13,6 +13,7 @@
 #include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/voters.h"
 
 #define SPREAD_MS 2000
 
@@ -241,7 +242,7 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
         committed(d);
         return;
     }
-    if (rc == FLO_NOTLEADER && is_damaged(d)) {
+    if (rc == FLO_NOTLEADER && (is_damaged(d) || voters_await_pages(d->node))) {
         propose(d); /* the leader grants no lock while most replicas differ from the log */
         return;
     }

@@ -34,6 +34,7 @@
 #include "daemon/db/db_copies.h"
 #include "daemon/db/db_damage.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/db_lack.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
 
@@ -243,6 +244,7 @@ void db_undecided(struct db *db)
 {
     struct db_copies c;
 
+    db_lack(db);
     db_copies_look(db, &c);
     if (db_copies_any_good(&c)) {
         db->copies[0] = '\0';

@@ -102,10 +102,20 @@ static bool is_hopeless(const struct replication *s, uint32_t id, int *why)
     return rc != FLO_OK;
 }
 
+/* Another node that leads hands over if its disk refuses the parcel, so that gets some time. */
+static bool leader_is_hopeless(const struct replication *s, int *why)
+{
+    const struct node *n = s->node;
+
+    return is_hopeless(s, n->view.id, why) && (*why == FLO_BUSY || n->view.id == n->settings.id ||
+                                               now(s) - s->moved_at > n->settings.commit_timeout_ms);
+}
+
 void replication_judge(struct replication *s)
 {
     const struct raft_configuration *c = &s->node->raft.configuration;
     unsigned voters = 0, have = 0, hopeless = 0;
+    uint32_t leader = s->node->view.id;
     int why = FLO_OK;
 
     if (s->source != NULL) {
@@ -116,13 +126,13 @@ void replication_judge(struct replication *s)
             uint32_t id = (uint32_t)c->servers[i].id;
 
             voters++;
-            have += has_all(s, id);
+            have += has_all(s, id) && !voters_lacks_pages(s->node, id);
             hopeless += is_hopeless(s, id, &why);
         }
     }
-    if (have > voters / 2) {
+    if (have > voters / 2 && (leader == 0 || has_all(s, leader))) {
         tell(s, FLO_OK);
-    } else if (voters - hopeless <= voters / 2) {
+    } else if (voters - hopeless <= voters / 2 || leader_is_hopeless(s, &why)) {
         /* Busy: raft's log has decided. The leader knows how, and says so to whoever proposes. */
         tell(s, why == FLO_BUSY ? FLO_OK : why);
     }
@@ -146,7 +156,9 @@ static void sync_done(struct job *job)
 
     s->syncing = false;
     s->is_here = s->rc == FLO_OK;
-    if (!s->is_here) {
+    if (s->is_here) {
+        parcels_note_synced(s->node->parcels, s->db, s->commit_id, s->bytes);
+    } else {
         log_warn("parcel_refused", "db=%s txid=%llu reason=%s hint=%s", log_db(s->db),
                  (unsigned long long)s->txid, log_quote(flo_strerror(s->rc)),
                  log_quote("this node does not count towards the majority: check its disk"));
@@ -266,6 +278,23 @@ static struct replication *find(const struct node *n, const char *db, uint64_t c
     return s;
 }
 
+bool replication_repeat(struct node *n, const struct record *name, uint32_t to)
+{
+    struct replication *s = find(n, name->db, name->commit_id);
+
+    if (s == NULL) {
+        return replication_begin(n, name, NULL, NULL) != NULL || errno != ENOENT;
+    }
+    for (struct recipient *r = s->to; r < s->to + s->n; r++) {
+        if (r->id == to && (r->rc != FLO_OK || r->has == s->bytes)) {
+            r->rc = FLO_OK;
+            r->has = r->next = 0;
+            r->run++;
+        }
+    }
+    return true;
+}
+
 void replication_forget(struct node *n, const char *db, uint64_t commit_id)
 {
     struct replication *s = find(n, db, commit_id);
@@ -348,10 +377,13 @@ static void tick(struct replication *s)
     if (s->source != NULL) {
         return; /* whoever fills it ends it, too */
     }
+    if (!s->over) {
+        replication_judge(s); /* another may lead by now, or count again */
+    }
     if (!s->over && now(s) - s->moved_at > s->node->settings.commit_timeout_ms) {
         tell(s, FLO_NOLEADER);
     }
-    s->over |= is_done(s) || (s->done == NULL && db_find(s->node, s->db) == NULL);
+    s->over |= is_done(s) || (s->done == NULL && s->node->replayed && db_find(s->node, s->db) == NULL);
     destroy_if_idle(s);
 }
 

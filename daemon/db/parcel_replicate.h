@@ -1,7 +1,7 @@
 /* Bringing a parcel (core/parcel.h) to the other members, before raft's log names it.
  *
  *   FILLING --all is written--> SPREADING    what is there already is sent meanwhile
- *   SPREADING --a majority has it on disk, this node included--> done(FLO_OK)
+ *   SPREADING --a majority of voters that count has it on disk, the leader included--> done(FLO_OK)
  *   SPREADING --no majority can have it, or nothing moves--> done(error)
  *   done(FLO_OK) --the others have it, or do not move any more--> gone
  *
@@ -37,6 +37,9 @@ void replication_filled(struct replication *s, uint64_t bytes, void *data,
  * committed all the same, keep what they have until that is decided. */
 void replication_cancel(struct replication *s);
 void replication_leave(struct replication *s);
+
+/* That member needs it for a record in the log, whatever it has said before. False: the file is gone. */
+bool replication_repeat(struct node *n, const struct record *name, uint32_t to);
 
 /* Its transaction will never be committed, or the database is closed. */
 void replication_forget(struct node *n, const char *db, uint64_t commit_id);

@@ -50,13 +50,15 @@ static bool is_ahead(const struct recipient *r, const struct recipient *of)
 {
     const struct replication *s = r->spread;
     bool is_stalled = r->next > r->has && now(s) - r->moved_at > STALLED_MS;
+    bool is_first = r->id == s->node->view.id || voters_lacks_pages(s->node, of->id) || r->next > of->next ||
+                    (r->next == of->next && r < of);
 
-    return r->has >= RACE_BYTES && (r->next > of->next || (r->next == of->next && r < of)) &&
+    return r->has >= RACE_BYTES && is_first && !voters_lacks_pages(s->node, r->id) &&
            r->rc == FLO_OK && !is_stalled && voters_role(s->node, r->id) == RAFT_VOTER &&
            voters_connected(s->node, r->id);
 }
 
-/* COMMIT waits for a majority, this node included. Sending it to the others at the same time
+/* COMMIT waits for a majority, this node and the leader included. Sending it to the others at the same time
  * would take the network, the processors and maybe the disk from those: they get a piece with
  * each tick, so that they know that it is coming. */
 static bool is_in_a_hurry(const struct recipient *r)
@@ -65,8 +67,8 @@ static bool is_in_a_hurry(const struct recipient *r)
     unsigned is_voter = voters_role(s->node, s->node->settings.id) == RAFT_VOTER;
     unsigned voters = is_voter, ahead = 0;
 
-    if (s->source == NULL && s->done == NULL) {
-        return true; /* a majority has it */
+    if ((s->source == NULL && s->done == NULL) || r->id == s->node->view.id) {
+        return true;
     }
     for (unsigned i = 0; i < s->n; i++) {
         voters += voters_role(s->node, s->to[i].id) == RAFT_VOTER;

@@ -4,7 +4,7 @@
  *  - a piece is written by the worker, and answered; after the last one the file is synced
  *  - when the replica is beyond a parcel's transaction, it is synced, and the file deleted
  *  - nobody sends any more, and the log has not decided: an empty transaction decides it */
-#include "daemon/db/parcels.h"
+#include "daemon/db/parcels_impl.h"
 
 #include <dirent.h>
 #include <stddef.h>
@@ -19,43 +19,15 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
+#include "daemon/db/lack_file.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/read_index.h"
+#include "daemon/members/voters.h"
 
-#define SILENT_MS 10000 /* without a piece, its sender is taken for gone */
-#define AGAIN_MS 1000   /* after a refusal */
-
-struct kept_parcel
-{
-    struct kept_parcel *next;
-    struct parcels *of;
-    char db[DB_NAME_MAX + 1];
-    uint64_t txid, commit_id;
-    uint64_t bytes;      /* of all; 0: not known (yet), or it was there at the start */
-    bool coming;         /* somebody sends it */
-    struct parcel file;  /* while it is COMING; the worker's, as is: */
-    bool is_whole;
-    uint64_t has;        /* of it, on this node */
-    uint64_t heard_at;   /* uv_now() */
-    unsigned n_jobs;
-    bool unwanted;       /* deleted as soon as no job runs */
-    bool deleting;
-    struct db *synced_db; /* while its replica is being synced */
-    struct job job;
-    int rc;
-    struct peer_request ask;
-    bool asking;
-    uint64_t again_at; /* uv_now() */
-};
-
-static uint64_t now(const struct parcels *p)
-{
-    return uv_now(p->node->loop);
-}
-
-static struct kept_parcel *find(const struct parcels *p, const char *db, uint64_t commit_id)
+struct kept_parcel *parcels_find(const struct parcels *p, const char *db, uint64_t commit_id)
 {
     struct kept_parcel *k = p->list;
 
@@ -82,18 +54,52 @@ static struct kept_parcel *add(struct parcels *p, const char *db, uint64_t txid,
     return k;
 }
 
+struct kept_parcel *parcels_find_or_add(struct parcels *p, const char *db, uint64_t txid, uint64_t commit_id)
+{
+    struct kept_parcel *k = parcels_find(p, db, commit_id);
+
+    return k != NULL ? k : add(p, db, txid, commit_id);
+}
+
 void parcels_note(struct parcels *p, const char *db, uint64_t txid, uint64_t commit_id)
 {
-    if (find(p, db, commit_id) == NULL) {
-        (void)add(p, db, txid, commit_id); /* else the next start finds it */
+    struct kept_parcel *k = parcels_find_or_add(p, db, txid, commit_id);
+
+    if (k != NULL) { /* else the next start finds it */
+        k->is_own = true;
     }
+}
+
+void kept_set_synced(struct kept_parcel *k, uint64_t bytes)
+{
+    k->has = k->bytes = bytes;
+    k->is_synced = true;
+    k->coming = k->is_awaited = false;
+}
+
+void parcels_note_synced(struct parcels *p, const char *db, uint64_t commit_id, uint64_t bytes)
+{
+    struct kept_parcel *k = parcels_find(p, db, commit_id);
+
+    if (k != NULL && k->is_own && !k->unwanted) {
+        kept_set_synced(k, bytes);
+    }
+}
+
+/* While writes wait for this node, it does not wait for a sender to come back. */
+bool kept_is_coming(const struct kept_parcel *k)
+{
+    const struct node *n = k->of->node;
+
+    return !k->unwanted && k->coming && now(k->of) - k->heard_at < SILENT_MS &&
+           (k->n_jobs > 0 || voters_connected(n, k->sender) || !voters_await_pages(n));
 }
 
 bool parcels_is_coming(const struct parcels *p, const char *db, uint64_t commit_id)
 {
-    const struct kept_parcel *k = find(p, db, commit_id);
+    const struct kept_parcel *k = parcels_find(p, db, commit_id);
 
-    return k != NULL && !k->unwanted && k->coming && now(p) - k->heard_at < SILENT_MS;
+    return k != NULL && kept_is_coming(k);
 }
 
 bool parcels_progress(const struct parcels *p, const char *db, struct large_status *out)
@@ -133,6 +139,7 @@ struct arrival
     uint64_t request, at, bytes;
     int rc;
     uint64_t has; /* of the parcel, then; all of it: on the disk */
+    bool is_whole;
     uint32_t n;
     uint8_t piece[];
 };
@@ -178,8 +185,11 @@ static void answer(struct parcels *p, uint32_t to, uint64_t request, int rc, uin
     peers_send(p->node->peers, to, &m);
 }
 
-static void log_refused(const char *db, uint64_t txid, int rc)
+static void note_refused(struct parcels *p, uint32_t from, const char *db, uint64_t txid, int rc)
 {
+    if (!is_guest(from) && rc != FLO_BUSY) { /* busy: it was called off */
+        p->refused_from = from;
+    }
     log_warn("parcel_refused", "db=%s txid=%llu reason=%s hint=%s", log_db(db), (unsigned long long)txid,
              log_quote(flo_strerror(rc)),
              log_quote("this node will fetch the changed pages once the transaction is committed"));
@@ -211,6 +221,7 @@ static void write_run(struct job *job)
     struct arrival *a = (struct arrival *)job;
 
     a->rc = write_piece(a->parcel, a);
+    a->is_whole = a->parcel->is_whole;
     a->has = a->parcel->file.written; /* more may be written before this is answered */
 }
 
@@ -223,10 +234,14 @@ static void write_done(struct job *job)
 
     k->n_jobs--;
     k->heard_at = now(p);
-    k->has = a->has;
+    if (k->is_synced || a->is_whole) {
+        kept_set_synced(k, k->bytes);
+    } else {
+        k->has = a->has;
+    }
     if (a->rc != FLO_OK && a->rc != FLO_STALE) {
-        log_refused(k->db, k->txid, a->rc);
-        k->unwanted = true;
+        note_refused(p, a->from, k->db, k->txid, a->rc);
+        k->unwanted |= !k->is_synced;
     }
     answer(p, a->from, a->request, a->rc, k->has);
     keep_spare(p, a);
@@ -276,11 +291,11 @@ static bool is_of_no_use(const struct parcels *p, const struct wire_msg *m)
 
 static void take_piece(struct parcels *p, uint32_t from, const struct wire_msg *m)
 {
-    struct kept_parcel *k = find(p, m->parcel.db, m->parcel.commit_id);
+    struct kept_parcel *k = parcels_find(p, m->parcel.db, m->parcel.commit_id);
     uint32_t n = m->parcel.piece.len;
     struct arrival *a;
 
-    if (is_of_no_use(p, m)) {
+    if (m->parcel.commit_id != p->wanted && is_of_no_use(p, m)) {
         answer(p, from, m->request, FLO_BUSY, 0);
         return;
     }
@@ -288,8 +303,12 @@ static void take_piece(struct parcels *p, uint32_t from, const struct wire_msg *
         answer(p, from, m->request, FLO_INVALID, 0);
         return;
     }
+    if (k != NULL && k->is_synced && !k->unwanted && !k->deleting) {
+        answer(p, from, m->request, FLO_STALE, k->bytes);
+        return;
+    }
     if (!has_room(p, m)) {
-        log_refused(m->parcel.db, m->parcel.txid, FLO_FULL);
+        note_refused(p, from, m->parcel.db, m->parcel.txid, FLO_FULL);
         answer(p, from, m->request, FLO_FULL, 0);
         if (k != NULL && k->coming) {
             k->unwanted = true;
@@ -306,6 +325,7 @@ static void take_piece(struct parcels *p, uint32_t from, const struct wire_msg *
     }
     k->bytes = m->parcel.bytes != 0 ? m->parcel.bytes : k->bytes;
     k->coming = true;
+    k->sender = from;
     k->n_jobs++;
     *a = (struct arrival){.job = {.run = write_run, .done = write_done}, .room = a->room,
                           .parcel = k, .from = from, .request = m->request,
@@ -317,8 +337,11 @@ static void take_piece(struct parcels *p, uint32_t from, const struct wire_msg *
 
 void parcels_drop(struct parcels *p, const char *db, uint64_t commit_id)
 {
-    struct kept_parcel *k = find(p, db, commit_id);
+    struct kept_parcel *k = parcels_find(p, db, commit_id);
 
+    if (k != NULL && kept_is_named(k)) {
+        return; /* another process has proposed it too; the log decides */
+    }
     if (k != NULL) {
         atomic_store(&k->file.unwanted, true);
         k->unwanted = true;
@@ -417,13 +440,22 @@ static void delete(struct kept_parcel *k, struct db *db)
 
 /* ---- Time ------------------------------------------------------------------------ */
 
+/* A database that this node does not know may be one whose CREATE is still on its way. */
 static bool is_useless(const struct kept_parcel *k, const struct db *db)
 {
-    const struct node *n = k->of->node;
+    struct node *n = k->of->node;
+    uint64_t committed;
 
-    return k->unwanted ||
-           (n->replayed && (db == NULL || (is_overtaken(db, k->txid, k->commit_id) &&
-                                           !replication_is_reading(n, k->db, k->commit_id))));
+    if (db != NULL && !(kept_is_named(k) && db->created_exact && db->created > k->named.index)) {
+        return is_overtaken(db, k->txid, k->commit_id);
+    }
+    return kept_is_named(k) ||
+           (read_index_after(n->read_index, k->heard_at, &committed) && n->raft.last_applied >= committed);
+}
+
+static bool may_delete(const struct kept_parcel *k)
+{
+    return !kept_is_named(k) || lack_file_knows_committed(k->of->node->lack_file, k->named.index);
 }
 
 static void look(struct kept_parcel *k)
@@ -431,19 +463,28 @@ static void look(struct kept_parcel *k)
     struct node *n = k->of->node;
     struct db *db = db_find(n, k->db);
 
-    if (k->n_jobs > 0 || k->asking || now(k->of) < k->again_at) {
+    if (k->n_jobs > 0 || k->asking || now(k->of) < k->again_at ||
+        (k->named.index > n->raft.last_applied && kept_is_named(k))) {
         return;
     }
-    if (is_useless(k, db)) {
+    if (db != NULL && kept_is_awaited_by(k, db) && !kept_is_coming(k)) {
+        catalog_lack(n->catalog, db->row, k->txid); /* only the replica can make up for it */
+        k->is_awaited = false;
+    }
+    if (k->unwanted) {
         delete(k, NULL);
-    } else if (!n->replayed || replication_is_reading(n, k->db, k->commit_id)) {
-        k->heard_at = now(k->of);
-    } else if (db->fsm.txid >= k->txid) {
-        if (db->applied.txid >= k->txid && !n->holds_parcels && db_may_read(db, DB_READER_SYNC)) {
+    } else if (!n->replayed || k->commit_id == k->of->wanted || replication_is_reading(n, k->db, k->commit_id)) {
+        k->needed_at = now(k->of);
+    } else if (is_useless(k, db)) {
+        if (may_delete(k)) {
+            delete(k, NULL);
+        }
+    } else if (db != NULL && db->fsm.txid >= k->txid) {
+        if (db->applied.txid >= k->txid && may_delete(k) && !n->holds_parcels && db_may_read(db, DB_READER_SYNC)) {
             delete(k, db);
         }
-    } else if (now(k->of) - k->heard_at > SILENT_MS && n->view.ready &&
-               db->owner != DB_FOR_WRITER) {
+    } else if (db != NULL && now(k->of) - k->heard_at > SILENT_MS && now(k->of) - k->needed_at > SILENT_MS &&
+               n->view.ready && db->owner != DB_FOR_WRITER) {
         decide(k, db);
     }
 }

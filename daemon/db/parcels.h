@@ -3,7 +3,7 @@
  *
  *   COMING --all of it is on the disk--> WHOLE
  *   any --its transaction is in the replica, and that on the disk--> deleted
- *   any --another transaction has its txid, or its sender says so--> deleted
+ *   any --another transaction has its txid, or its sender says so, and the log does not name it--> deleted
  *
  * A parcel is kept for as long as raft's log may name it. If its sender is gone, nobody can
  * tell; then this node makes sure that it never will, by an empty transaction in its place.
@@ -33,6 +33,8 @@ struct parcels
     struct kept_parcel *list; /* owned */
     struct arrival *spares;   /* owned; for the next pieces */
     struct replication *spreads;   /* parcel_replicate.c's */
+    uint32_t refused_from; /* the last member whose parcel this disk did not take; leader_need.c clears it */
+    uint64_t wanted; /* the commit id of the one that an entry waits for; or 0 */
 };
 
 /* Find those that are there. FLO_NOMEM. */
@@ -43,8 +45,25 @@ void parcels_tick(struct parcels *p);
 /* PARCEL, PARCEL_OFF */
 void parcels_handle(struct parcels *p, uint32_t from, const struct wire_msg *m);
 
-/* This node has made one for a client. */
+/* This node has made one for a client; and has synced it. */
 void parcels_note(struct parcels *p, const char *db, uint64_t txid, uint64_t commit_id);
+void parcels_note_synced(struct parcels *p, const char *db, uint64_t commit_id, uint64_t bytes);
+
+/* Is the record's parcel on the disk? True also for a record that has none. */
+bool parcels_has(const struct parcels *p, const struct record *rec);
+
+/* The record comes into the log as this entry. Its parcel then stays, or is awaited. False: not now. */
+bool parcels_name(struct parcels *p, const struct record *rec, struct log_place entry);
+
+/* The same for a record that is in the log at the start. */
+void parcels_found_in_log(struct parcels *p, const struct record *rec, struct log_place entry);
+
+/* Is the parcel of a committed transaction after this txid still awaited? */
+bool parcels_are_awaited(const struct db *db, uint64_t after);
+
+/* This record waits for its parcel before it comes into the log. NULL: none does. */
+void parcels_want(struct parcels *p, const struct record *rec);
+bool parcels_wanted_is_arriving(const struct parcels *p, const char *db);
 
 /* Its transaction will never be committed. */
 void parcels_drop(struct parcels *p, const char *db, uint64_t commit_id);

@@ -58,6 +58,7 @@ struct resync
     struct job last; /* the abort */
     unsigned n_jobs; /* PAGES that the worker has not done yet */
     uint32_t n_sent; /* hashes */
+    uint32_t reached_pgno;
     uint64_t progress_at;
     int rc;
 
@@ -84,7 +85,7 @@ struct pages_job
 {
     struct job job;
     struct resync *rs;
-    uint32_t page_size, n_images;
+    uint32_t page_size, n_images, last_pgno;
     int rc;
     size_t n;
     uint8_t bytes[];
@@ -160,6 +161,7 @@ static void abort_done(struct job *job)
     struct node *n = rs->node;
 
     rs->db->resync_failures++;
+    rs->db->is_intact &= rs->db->replica.state == REPLICA_GOOD || rs->db->replica.state == REPLICA_PRISTINE;
     back_to_desynced(rs->db, resync_pause_after(rs->rc, rs->db->resync_failures));
     resync_record_finish(n, &rs->rec, rs->rc);
     log_failure(rs);
@@ -333,6 +335,7 @@ static void pages_run(struct job *job)
         free(image);
     }
     j->rc = rs->apply_rc;
+    j->last_pgno = rs->last_pgno;
 }
 
 static void acknowledge(struct resync *rs, uint64_t number, uint32_t n_images)
@@ -349,6 +352,7 @@ static void pages_done(struct job *job)
     struct resync *rs = j->rs;
 
     rs->n_jobs--;
+    rs->reached_pgno = j->last_pgno;
     if (j->rc == FLO_OK && !upkeep_has_room(rs->node->upkeep)) {
         j->rc = FLO_FULL; /* while a checkpoint still finds room */
     }
@@ -648,7 +652,7 @@ void resync_force(struct node *n, const char *reason)
         if (db->state != DB_IS_OPENING && db->state != DB_IS_DROPPED &&
             db->state != DB_IS_RESYNCING && (!repairs || db->state == DB_IS_DESYNCED) &&
             resync_has_source(db)) {
-            db_desync(db, reason);
+            db_order_resync(db, reason);
             db->resync_after = 0;
             db->resync_failures = 0;
         }
@@ -702,6 +706,16 @@ void resync_db_close(struct db *db)
     if (db->resync != NULL) {
         end(db->resync, FLO_SHUTDOWN);
     }
+}
+
+bool resync_progress(const struct db *db, struct large_status *out)
+{
+    if (db->resync != NULL) {
+        *out = (struct large_status){.bytes = (uint64_t)db->fsm_pages * db->page_size,
+                                     .sent = (uint64_t)db->resync->reached_pgno * db->page_size,
+                                     .ms_left = -1};
+    }
+    return db->resync != NULL;
 }
 
 bool resync_idle(const struct node *n)

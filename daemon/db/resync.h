@@ -23,6 +23,7 @@
 
 struct node;
 struct db;
+struct large_status;
 
 #define RESYNC_WINDOW 4
 #define RESYNC_CHUNK_BYTES (512u << 10)
@@ -40,6 +41,12 @@ void resync_hurry(struct db *db);
 
 /* Is there another node that db could be repaired from, as far as was heard? */
 bool resync_has_source(const struct db *db);
+
+/* The same, and it is not behind this replica. */
+bool resync_is_possible(const struct db *db);
+
+/* How far through the database is its resync? False: none runs. */
+bool resync_progress(const struct db *db, struct large_status *out);
 
 /* RESYNC_*, PAGES, PAGES_ACK from a member. */
 void resync_handle(struct node *n, uint32_t from, const struct wire_msg *m);

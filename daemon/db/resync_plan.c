@@ -44,7 +44,7 @@ uint32_t resync_pick_source(const struct db *db)
         if (!offers(peer, db, &d) || d.position.txid < least || peer->ailment == AILMENT_DISK_HANGS) {
             continue;
         }
-        if (peer->id == n->view.id && peer->id != failed) {
+        if (peer->id == n->view.id && peer->id != failed && !peer->health.blocker.is_stuck) {
             return peer->id;
         }
         if (d.position.txid < best_txid ||
@@ -56,6 +56,11 @@ uint32_t resync_pick_source(const struct db *db)
         best_txid = d.position.txid;
     }
     return best;
+}
+
+bool resync_is_possible(const struct db *db)
+{
+    return resync_pick_source(db) != 0;
 }
 
 void resync_pace_note(struct resync_pace *p, size_t bytes, uint64_t took_ms)

@@ -52,6 +52,7 @@ struct upkeep
     unsigned trailing;  /* the same */
     /* raft waits for durability */
     bool snapshot_waiting;
+    uint64_t syncing_index, synced_index; /* the replicas have the log up to there */
     struct upkeep_sync *syncs;     /* owned */
     struct upkeep_wal_note *notes; /* owned; checkpoints not to be tried yet */
 };
@@ -77,6 +78,13 @@ bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db);
 /* Are entries of raft's log taken from a leader? */
 bool upkeep_takes_entries(const struct upkeep *u);
 
+/* And beyond that? A leader grants no lock if it needs a full log for a majority. So what still comes is
+ * little, and may be the DROP that frees the log. */
+bool upkeep_takes_last_entries(const struct upkeep *u);
+
+/* Does this database keep the node from making a manifest? */
+bool upkeep_keeps_log_for(const struct upkeep *u, const struct db *db);
+
 /* Does this node lead with a log that is twice as long as that, because nobody else can? */
 bool upkeep_log_is_over(const struct upkeep *u);
 
@@ -96,6 +104,12 @@ void upkeep_snapshot_taken(struct upkeep *u);
 /* raft_guard's before_snapshot: sync every replica once it has applied what is
  * applied now, then raft_guard_snapshot_go: later, never from within this. */
 void upkeep_before_snapshot(struct upkeep *u);
+
+/* The same before the leader's manifest is installed. False: ask again later. */
+bool upkeep_log_may_go(struct upkeep *u);
+
+/* A database that either of them waits for, or NULL. */
+const char *upkeep_unsynced(const struct upkeep *u);
 
 /* The WAL of db grew, or its writer is done: checkpoint it in the background
  * if it is time. */

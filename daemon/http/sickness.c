@@ -15,7 +15,7 @@ struct listener
 __attribute__((format(printf, 4, 5)))
 static void tell(struct listener *l, const struct member_status *m, struct problem p, const char *fmt, ...)
 {
-    char name[24], why[128 + DB_NAME_MAX];
+    char name[24], why[LACK_TEXT_BYTES];
     va_list args;
 
     va_start(args, fmt);
@@ -69,6 +69,18 @@ static void tell_ailment(struct listener *l, const struct node_status *s, const 
     }
 }
 
+static void tell_lack(struct listener *l, const struct member_status *m)
+{
+    struct problem p = {.cause = "lacks_pages",
+                        .remedy = "it counts for commits again once it has them; keep the other nodes running",
+                        .fix.kind = FIX_LOG};
+    char text[LACK_TEXT_BYTES];
+
+    if (m->lack.n_databases > 0) {
+        tell(l, m, p, "%s", lack_text(&m->lack, text));
+    }
+}
+
 static void tell_blocker(struct listener *l, const struct member_status *m)
 {
     const struct blocker *b = &m->blocker;
@@ -107,6 +119,7 @@ unsigned sickness_each(const struct node_status *s, problem_cb *cb, void *data)
         if (m->ailment != AILMENT_DISK_HANGS || !m->blocker.is_stuck) { /* else the disk is to blame */
             tell_blocker(&l, m);
         }
+        tell_lack(&l, m);
     }
     return l.n;
 }

@@ -103,6 +103,10 @@ static void check_databases(struct checks *c, const struct node_status *s,
             check(c, name, false, '!', why, REMEDY(d->loss, FIX_LOG));
             continue;
         }
+        if (d->is_unopenable) {
+            check(c, name, false, mark, why, REMEDY("its files cannot be opened: the log says why", FIX_LOG));
+            continue;
+        }
         check(c, name, d->health != DB_DESYNCED, mark, why,
               d->copies.n == 0 ? REMEDY("it repairs itself from another node", FIX_LOG)
                                : REMEDY(NULL, FIX_DECIDE, .database = d));
@@ -218,7 +222,7 @@ static void check_member(struct checks *c, const struct member_status *m)
         snprintf(text, sizeof text, "to put it back in service: flotilla drain --node %" PRIu32 " --off", m->id);
         check(c, name, false, '!', "is out of service (lame duck)",
               REMEDY(text, FIX_UNDRAIN, .member = m));
-    } else if (database != NULL) {
+    } else if (database != NULL && m->lack.n_databases == 0) { /* else a sickness says more */
         snprintf(text, sizeof text, "cannot use its copy of %s now", database);
         check(c, name, false, '!', text,
               REMEDY("it repairs itself from another node; if not, its own status says why", FIX_LOG,
@@ -283,6 +287,7 @@ static bool reason_was_told(const struct node_status *s)
         undecided |= s->databases[i].copies.n != 0;
     }
     return begins_with(s->ready_reason, "leader unknown") || s->unready_by != AILMENT_NONE ||
+           begins_with(s->ready_reason, "lacks pages") ||
            (begins_with(s->ready_reason, "database ") && !undecided);
 }
 

@@ -297,6 +297,8 @@ static json_t *members_json(const struct node_status *s)
         set(&m, "last_seen_at", time_text(s->members[i].last_seen_ms));
         set(&m, "identity", checksum_text(s->members[i].identity));
         set(&m, "encrypted", json_boolean(s->members[i].encrypted));
+        set(&m, "lacks_pages",
+            s->members[i].reports_lack ? json_boolean(s->members[i].lack.n_databases > 0) : json_null());
         set(&m, "self", json_boolean(s->members[i].self));
         set(&m, "leader", json_boolean(s->members[i].leader));
         append(&list, m);

@@ -26,6 +26,7 @@ struct census
 {
     unsigned there;      /* that answer */
     unsigned hung;       /* of these, whose disk hangs */
+    unsigned lacking;    /* of these, that lack pages */
     unsigned with_room;  /* of these, that take more of the log */
     unsigned electors;   /* a bit for each able one that can make the connections for an election */
     unsigned could_lead; /* a bit for each able one whose disk is not low */
@@ -42,7 +43,7 @@ static struct census count(const struct node_status *s, struct verdict *v)
         const struct member_status *m = &s->members[i];
         bool has_room = m->connected && (m->leader || !m->no_room);
         bool is_able = has_room && s->leader_ready && m->leader_term == s->term &&
-                       !ailment_stops_storing(m->ailment);
+                       !ailment_stops_storing(m->ailment) && m->lack.n_databases == 0;
 
         c.self = m->self ? m : c.self;
         c.leader = m->leader ? m : c.leader;
@@ -52,11 +53,12 @@ static struct census count(const struct node_status *s, struct verdict *v)
             v->able += is_able;
             c.there += m->connected;
             c.with_room += has_room;
+            c.lacking += m->lack.n_databases > 0;
             c.hung += m->ailment == AILMENT_DISK_HANGS;
             c.electors |= (unsigned)(is_able && m->ailment == AILMENT_NONE) << i;
             c.could_lead |= (unsigned)(is_able && !m->disk_low) << i;
             c.has_successor |= has_room && !m->leader && !m->lame_duck && m->disk_roomy &&
-                               !ailment_stops_storing(m->ailment);
+                               !ailment_stops_storing(m->ailment) && m->lack.n_databases == 0;
         }
     }
     v->needed = v->voters / 2 + 1;
@@ -162,6 +164,11 @@ static void judge_with_leader(const struct node_status *s, const struct census *
         say(v, WRITES_FAIL_HERE, "This node's disk is full. %s",
             c->could_lead > 0 ? "Write through a node that has room."
                               : "The other voters seem to have no more room: see their pages.");
+    } else if (v->able < v->needed && v->able + c->lacking >= v->needed) {
+        say(v, WRITES_WAIT, "Only %u of %u voters can count for a commit, and writes need %u.", v->able,
+            v->voters, v->needed);
+    } else if (c->leader->lack.n_databases > 0) {
+        say(v, WRITES_WAIT, "Node %" PRIu32 " leads, and must fetch pages or hand over.", s->leader_id);
     } else if (v->able < v->needed) {
         say(v, WRITES_UNKNOWN, "Node %" PRIu32 " leads, but this node sees only %u of %u voters take "
             "part, and writes need %u.", s->leader_id, v->able, v->voters, v->needed);

@@ -13,7 +13,7 @@
 enum writes {
     WRITES_WORK,
     WRITES_WORK_PARTLY, /* not to all of this node's databases */
-    WRITES_WAIT,        /* a majority is there; a leader is not, or not for this node */
+    WRITES_WAIT,        /* a majority is there; a leader or pages are not, or not for this node */
     WRITES_FAIL_HERE,   /* they may work on other nodes */
     WRITES_FAIL,        /* on all nodes */
     WRITES_UNKNOWN      /* only the leader can tell */
@@ -24,7 +24,7 @@ struct verdict
     enum writes state;
     int may_fail; /* whichever they are, and some node still takes writes; -1: not known */
     unsigned voters, needed;
-    unsigned able; /* voters that answer, follow the leader and have lately stored what it sent */
+    unsigned able; /* voters that answer, follow the leader, lack no pages and have lately stored what it sent */
     const char *name, *headline; /* of the state: for programs, for people */
     char margin[48];             /* may_fail in words; "": not known */
     char why[sizeof((struct node_status *)0)->ready_reason + 32];

@@ -218,6 +218,9 @@ void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m)
         case MSG_GUEST_READ:
             leader_read_index(l, from, m);
             break;
+        case MSG_NEED:
+            leader_need(l, from, m);
+            break;
         default:
             assert(0 && "node_handle sends nothing else here");
     }
@@ -264,6 +267,7 @@ void leader_tick(struct leader *l)
 {
     const struct peers *p = l->node->peers;
 
+    leader_need_tick(l);
     if (!leader_is_ready(l)) {
         return;
     }

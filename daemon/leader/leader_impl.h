@@ -4,6 +4,7 @@
  *   leader_lock.c      the write lock
  *   leader_propose.c   proposals
  *   leader_parcel.c    the pages of guests' large transactions
+ *   leader_need.c      pages that a follower or the leader lacks
  *   leader_read.c      linearizable reads */
 #ifndef FLOTILLA_LEADER_IMPL_H
 #define FLOTILLA_LEADER_IMPL_H
@@ -92,6 +93,12 @@ void leader_void_parcels(struct leader *l, const char *db);
 /* That PROPOSE is refused as busy, if no majority has its parcel yet. */
 void leader_cancel_parcel(struct leader *l, uint32_t from, uint64_t request);
 void leader_parcels_tick(struct leader *l);
+
+/* ---- leader_need.c ------------------------------------------------------------- */
+
+/* Both also work before the leader is ready. */
+void leader_need(struct leader *l, uint32_t from, const struct wire_msg *m);
+void leader_need_tick(struct leader *l);
 
 /* ---- leader_read.c ------------------------------------------------------------- */
 

@@ -290,7 +290,7 @@ void leader_lock_tick(struct leader *l, struct db *db)
 
     if (leader_clock(l) < q->promised_until &&
         (q->head != NULL || q->kept_until != 0 || l->paused || !leader_serves(l) ||
-         why_full(l->node) != NULL)) {
+         why_full(l->node) != NULL || voters_await_pages(l->node))) {
         say_wanted(db, false);
     }
     lockq_tick(q, l->node->settings.max_transaction_ms, leader_clock(l));
@@ -319,7 +319,7 @@ void leader_ask_lock(struct leader *l, uint32_t from, const struct wire_msg *m)
                      "the database has changed since it was read");
     } else if (why_full(n) != NULL) {
         leader_reply(l, from, m->request, FLO_FULL, 0, why_full(n));
-    } else if (!db_is_spread(db)) {
+    } else if (!db_is_spread(db) || voters_await_pages(n)) {
         leader_reply(l, from, m->request, FLO_NOTLEADER, 0, ""); /* asked again soon */
     } else if (!reaches) {
         leader_reply_stale(db, from, m->request);

@@ -9,6 +9,7 @@
 #include "core/buf.h"
 #include "core/error.h"
 #include "daemon/db/db.h"
+#include "daemon/db/gate.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/early_commit.h"
@@ -224,6 +225,7 @@ static int submit(struct leader *l, struct proposed *p, const struct offer *o)
         free(req);
         return rc;
     }
+    gate_appended(l->node, &o->first);
     l->inflight++;
     if (p != NULL && o->is_last) {
         early_commit_await(l->node, o->from);
@@ -357,6 +359,9 @@ static int propose_records(struct leader *l, struct db *db, const struct offer *
         return FLO_BUSY; /* its client or its daemon is sending it */
     }
     rc = check_leases(l->node, o);
+    if (rc == FLO_OK && o->first.txid > db->fsm.txid && !gate_admits_own(l->node, o->from, &o->first)) {
+        rc = FLO_BUSY;
+    }
     if (rc != FLO_OK) {
         if (rc == FLO_LOST && o->is_last) {
             programs_count_late(l->node, db->name);
@@ -491,7 +496,7 @@ static int decode_batch(struct offer *o)
         rc = record_decode(bytes, len, &r);
         if (rc != FLO_OK || r.kind != RECORD_TRANSACTION || r.n_fragments != 1 ||
             (o->n > 0 && (strcmp(r.db, o->last.db) != 0 || r.txid != o->last.txid + 1 ||
-                          r.before != o->last.after))) {
+                          r.before != o->last.after || r.parcel_bytes != 0))) {
             return rc != FLO_OK ? rc : FLO_INVALID;
         }
         o->first = o->n == 0 ? r : o->first;
@@ -509,7 +514,8 @@ int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, con
     int rc;
 
     if (!leader_is_ready(l) || last == NULL || !last->keep || last->commit_id != commit_id ||
-        db->lockq.holder != grant || decode_batch(&o) != FLO_OK || check_leases(l->node, &o) != FLO_OK) {
+        db->lockq.holder != grant || decode_batch(&o) != FLO_OK || check_leases(l->node, &o) != FLO_OK ||
+        !gate_admits_own(l->node, o.from, &o.first)) {
         return FLO_BUSY;
     }
     assert(o.first.txid == last->txid + 1 && o.first.before == last->checksum);

@@ -29,6 +29,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
+#include "daemon/db/gate.h"
 #include "daemon/leader/inquiry.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -232,6 +233,9 @@ static bool has_database(const struct peer *p, struct db_row *row)
     uint64_t txid = row->db != NULL ? row->db->applied.txid : row->fsm.txid;
     struct peer_db d;
 
+    if (row->pages == PAGES_LOST) {
+        return true; /* nor has anybody else */
+    }
     db_update_row(row);
     return db_on_peer(p, row->name, row->fsm, row->fsm_since, false, &d) &&
            d.health < DB_DESYNCED && d.position.txid + MEMBERSHIP_LAG_MAX >= txid &&
@@ -245,7 +249,7 @@ static bool caught_up(const struct membership *m)
     const struct peer *p = peers_find(n->peers, m->order.id);
     uint64_t last = raft_last_applied(&n->raft);
 
-    if (p == NULL || p->link == NULL || p->index + MEMBERSHIP_LAG_MAX < last) {
+    if (p == NULL || p->link == NULL || p->lack.n_databases > 0 || p->index + MEMBERSHIP_LAG_MAX < last) {
         return false;
     }
     for (size_t i = 0; i < n->catalog->rows.n; i++) {
@@ -342,6 +346,10 @@ static void step_demote(struct membership *m)
 
 static void step(struct membership *m)
 {
+    if (!gate_admits_change(m->node)) {
+        later(m, "the leader lacks pages: waiting for its resync");
+        return;
+    }
     switch (m->order.verb) {
         case MEMBER_ADD:
         case MEMBER_REPLACE:
@@ -533,6 +541,9 @@ int membership_transfer(struct node *n, uint32_t to, char *text, size_t text_n)
     if (to != 0 && !voters_takes_part(n, to)) {
         return membership_refuse(text, text_n, FLO_NOLEADER,
                                  "that node does not store what it is sent: see 'flotilla status'");
+    }
+    if (to != 0 && voters_lacks_pages(n, to)) {
+        return membership_refuse_lacking(n, to, text, text_n);
     }
     if (to != 0 && peers_find(n->peers, to)->lame_duck) {
         return membership_refuse(text, text_n, FLO_NOLEADER,

@@ -7,6 +7,8 @@
 #include "core/address.h"
 #include "core/error.h"
 #include "daemon/base/node.h"
+#include "daemon/db/db.h"
+#include "daemon/members/lacks.h"
 #include "daemon/members/members.h"
 #include "daemon/members/voters.h"
 
@@ -16,16 +18,29 @@ int membership_refuse(char *text, size_t n, int rc, const char *why)
     return rc;
 }
 
-/* Would a majority of the voters that are left without id be there? */
-static bool quorum_without(const struct node *n, uint32_t id)
+int membership_refuse_lacking(const struct node *n, uint32_t id, char *text, size_t text_n)
+{
+    char lack[LACK_TEXT_BYTES];
+
+    snprintf(text, text_n, "node %u %s; repeat the command when it is ready", id, lacks_text(n, id, lack));
+    return FLO_BUSY;
+}
+
+/* Would a majority of the voters that are left without id count for commits? *lacking: one that does
+ * not, for lack of pages; or 0. */
+static bool quorum_without(const struct node *n, uint32_t id, uint32_t *lacking)
 {
     const struct raft_configuration *c = &n->raft.configuration;
     unsigned voters = 0, there = 0;
 
+    *lacking = 0;
     for (unsigned i = 0; i < c->n; i++) {
-        if (c->servers[i].role == RAFT_VOTER && c->servers[i].id != id) {
+        uint32_t other = (uint32_t)c->servers[i].id;
+
+        if (c->servers[i].role == RAFT_VOTER && other != id) {
             voters++;
-            there += voters_takes_part(n, (uint32_t)c->servers[i].id) ? 1 : 0;
+            there += voters_counts(n, other);
+            *lacking = voters_lacks_pages(n, other) ? other : *lacking;
         }
     }
     return voters > 0 && there > voters / 2;
@@ -113,15 +128,42 @@ static int check_address(const struct node *n, const struct member_order *o,
     return means_another_machine(n, o) ? refuse_loopback(o, text, text_n) : FLO_OK;
 }
 
+/* A database that most voters lack, unless that member is known to have no more of it. NULL: none. */
+static const struct db *last_copy_on(const struct node *n, uint32_t id)
+{
+    const struct peer *p = peers_find(n->peers, id);
+
+    for (const struct db *db = n->dbs; db != NULL && p != NULL; db = db->next) {
+        const struct peer_db *d = p->link != NULL ? peer_report(p, db->name) : NULL;
+
+        if (db->row != NULL && db->row->pages == PAGES_LOST && db->fsm.txid > 0 &&
+            (d == NULL || d->health != DB_DESYNCED || d->position.txid > db->applied.txid)) {
+            return db;
+        }
+    }
+    return NULL;
+}
+
 static int check_leaving(const struct node *n, const struct member_order *o,
                          char *text, size_t text_n)
 {
+    const struct db *last = o->verb == MEMBER_REMOVE && !o->force ? last_copy_on(n, o->id) : NULL;
+    uint32_t lacking;
+
     if (o->id == n->settings.id) {
         return membership_refuse(text, text_n, FLO_IDENTITY,
                                  "that node leads: transfer leadership first");
     }
+    if (last != NULL) {
+        snprintf(text, text_n, "node %u may have the last copy of %.100s: bring it back first, or give that "
+                 "copy up with --force", o->id, catalog_label(n->catalog, last->name));
+        return FLO_MISMATCH;
+    }
     if (voters_role(n, o->id) == RAFT_VOTER && !o->force &&
-        !quorum_without(n, o->id)) {
+        !quorum_without(n, o->id, &lacking)) {
+        if (lacking != 0) {
+            return membership_refuse_lacking(n, lacking, text, text_n);
+        }
         return membership_refuse(text, text_n, FLO_MISMATCH,
                                  "the remaining voters would have no majority that is "
                                  "connected and healthy, so all writes would stop; bring "
@@ -136,6 +178,7 @@ static int check_replace(const struct node *n, struct member_order *o,
                          char *text, size_t text_n)
 {
     const struct known_member *k = members_known(n->members, o->id);
+    uint32_t lacking;
 
     if (k == NULL) {
         return membership_refuse(text, text_n, FLO_NOTFOUND, "no member has that number");
@@ -143,6 +186,9 @@ static int check_replace(const struct node *n, struct member_order *o,
     if (o->id == n->settings.id) {
         return membership_refuse(text, text_n, FLO_IDENTITY,
                                  "that node leads, so it was not wiped");
+    }
+    if (voters_role(n, o->id) == RAFT_VOTER && !o->force && !quorum_without(n, o->id, &lacking) && lacking != 0) {
+        return membership_refuse_lacking(n, lacking, text, text_n);
     }
     if (o->address[0] != '\0') {
         return check_add(n, o, text, text_n);

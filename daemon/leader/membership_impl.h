@@ -19,4 +19,7 @@ int membership_refuse_another(const struct membership *m, char *text, size_t tex
 /* rc, with why in text. */
 int membership_refuse(char *text, size_t n, int rc, const char *why);
 
+/* FLO_BUSY, because that member lacks pages. */
+int membership_refuse_lacking(const struct node *n, uint32_t id, char *text, size_t text_n);
+
 #endif

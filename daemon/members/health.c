@@ -78,6 +78,9 @@ static bool is_behind(struct health *h, const struct peer *p, struct follower_wa
         *w = (struct follower_watch){0};
         return false;
     }
+    if (p->lack.n_databases > 0 && (p->lack.step == LACK_WRITES || stored >= raft_commit_index(&n->raft))) {
+        stored = raft_last_index(&n->raft); /* it holds the rest back on purpose */
+    }
     follower_watch_look(w,
                         (struct follower_progress){.sent = raft_last_index(&n->raft),
                                                    .stored = stored,

@@ -108,6 +108,7 @@ struct peer
     uint64_t term, index, ready_term, ready_index, leader_term, free_bytes;
     bool lame_duck, no_room;
     struct health_report health;
+    struct lack lack;
     bool is_mute;         /* its daemon fell silent while its machine still answered */
     enum ailment ailment; /* as health.c judges it */
     bool has_archive; /* the setting */
@@ -131,10 +132,16 @@ static inline bool peer_takes_part(const struct peer *p)
     return p->link != NULL && !ailment_stops_storing(p->ailment);
 }
 
+/* True if it also has all pages, so that it counts for a commit. */
+static inline bool peer_counts(const struct peer *p)
+{
+    return peer_takes_part(p) && p->lack.n_databases == 0;
+}
+
 /* True if the peer is also well enough to lead, or to vote without delay. */
 static inline bool peer_is_fit(const struct peer *p)
 {
-    return p->link != NULL && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
+    return peer_counts(p) && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
 }
 
 /* A request under way. Embed it; it lives until cb was called. cb is called

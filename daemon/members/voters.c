@@ -64,6 +64,61 @@ bool voters_takes_part(const struct node *n, uint32_t id)
     return id == n->settings.id ? !n->disk_hangs : p != NULL && peer_takes_part(p);
 }
 
+bool voters_lacks_pages(const struct node *n, uint32_t id)
+{
+    const struct peer *p = peers_find(n->peers, id);
+
+    return id == n->settings.id ? n->lack.n_databases > 0 : p != NULL && p->link != NULL && p->lack.n_databases > 0;
+}
+
+bool voters_counts(const struct node *n, uint32_t id)
+{
+    return voters_takes_part(n, id) && !voters_lacks_pages(n, id);
+}
+
+unsigned voters_majority(const struct node *n)
+{
+    const struct raft_configuration *c = &n->raft.configuration;
+    unsigned voters = 0;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        voters += c->servers[i].role == RAFT_VOTER;
+    }
+    return voters / 2 + 1;
+}
+
+uint32_t voters_awaited(const struct node *n)
+{
+    const struct raft_configuration *c = &n->raft.configuration;
+    unsigned counting = 0;
+    uint32_t lacking = 0;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        uint32_t id = (uint32_t)c->servers[i].id;
+
+        if (c->servers[i].role == RAFT_VOTER) {
+            counting += voters_counts(n, id);
+            lacking = voters_lacks_pages(n, id) ? id : lacking;
+        }
+    }
+    if (voters_lacks_pages(n, n->view.id)) {
+        return n->view.id;
+    }
+    return counting < voters_majority(n) ? lacking : 0;
+}
+
+bool voters_need_this_one(const struct node *n)
+{
+    unsigned others = 0;
+
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        const struct peer *p = &n->peers->list[i];
+
+        others += voters_role(n, p->id) == RAFT_VOTER && peer_counts(p) && (!p->no_room || p->id == n->view.id);
+    }
+    return others < voters_majority(n);
+}
+
 bool voters_without_room(const struct node *n)
 {
     const struct raft_configuration *c = &n->raft.configuration;
@@ -114,7 +169,7 @@ uint32_t voters_successor(struct node *n)
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
         raft_index match = 1;
-        if (!peer_takes_part(p) || p->gone || p->lame_duck ||
+        if (!peer_counts(p) || p->gone || p->lame_duck ||
             voters_role(n, p->id) != RAFT_VOTER ||
             (raft_state(&n->raft) == RAFT_LEADER &&
              raft_match_index(&n->raft, p->id, &match) != 0)) {

@@ -17,6 +17,25 @@ bool voters_connected(const struct node *n, uint32_t id);
 /* Like peer_takes_part, but the member may also be this node. */
 bool voters_takes_part(const struct node *n, uint32_t id);
 
+/* Does this node, or a connected member, lack pages (daemon/db/gate.h)? */
+bool voters_lacks_pages(const struct node *n, uint32_t id);
+
+/* Like peer_counts, but the member may also be this node. */
+bool voters_counts(const struct node *n, uint32_t id);
+
+unsigned voters_majority(const struct node *n);
+
+/* A voter whose pages all commits wait for: the leader, or one that the only majority includes. 0: none. */
+uint32_t voters_awaited(const struct node *n);
+
+static inline bool voters_await_pages(const struct node *n)
+{
+    return voters_awaited(n) != 0;
+}
+
+/* Are the other voters that count and have room less than a majority? */
+bool voters_need_this_one(const struct node *n);
+
 /* Is a majority of the voters there, but not one that takes more of raft's log? */
 bool voters_without_room(const struct node *n);
 
@@ -30,7 +49,7 @@ uint32_t voters_format(const struct node *n);
 /* Are the other voters that are well, and whose disks have lately been fast, a majority? */
 bool voters_can_elect(const struct node *n);
 
-/* The voter that this node, leading, hands leadership to: one that takes part and is no lame duck.
+/* The voter that this node, leading, hands leadership to: one that counts and is no lame duck.
  * A fit one comes first, then a preferred one, then the most advanced one. 0: none. */
 uint32_t voters_successor(struct node *n);
 

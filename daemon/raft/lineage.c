@@ -58,14 +58,19 @@ static uint64_t term_in_log(const struct raft_trail *t, uint64_t index)
     return index == t->snapshot.index ? t->snapshot.term : 0;
 }
 
-uint64_t lineage_term(const struct lineage *l, const struct raft *r, uint64_t index)
+uint64_t lineage_listed_term(const struct lineage *l, uint64_t index)
 {
-    uint64_t term = term_in_log(&r->trail, index);
-
-    for (unsigned i = 0; i < l->n && term == 0; i++) {
+    for (unsigned i = 0; i < l->n; i++) {
         if (index <= l->of[i].last) {
             return l->of[i].term;
         }
     }
-    return term;
+    return 0;
+}
+
+uint64_t lineage_term(const struct lineage *l, const struct raft *r, uint64_t index)
+{
+    uint64_t term = term_in_log(&r->trail, index);
+
+    return term != 0 ? term : lineage_listed_term(l, index);
 }

@@ -38,4 +38,7 @@ uint64_t lineage_end(const struct raft *r);
 /* The term of that entry of raft's log, be it compacted; 0: not known, or not there yet. */
 uint64_t lineage_term(const struct lineage *l, const struct raft *r, uint64_t index);
 
+/* The same by the lineage alone. */
+uint64_t lineage_listed_term(const struct lineage *l, uint64_t index);
+
 #endif

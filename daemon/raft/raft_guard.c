@@ -5,7 +5,7 @@
  * ours, which calls the original in g->inner. Requests that come back through
  * a callback travel in a wrapper of ours. A uv_prepare handle runs what must
  * not run inside raft's own callbacks, before the loop waits for events:
- * the callbacks of what was proposed, delivering a held InstallSnapshot (G1),
+ * the callbacks of what was proposed, delivering a held InstallSnapshot (G1) or entries (G24),
  * and announcing a commit (G8).
  *
  * The happy path of a commit on the leader:
@@ -127,8 +127,7 @@ static void note_contact(struct raft_guard *g,
     }
 }
 
-/* What a message owns, and nobody takes. */
-static void drop(struct raft_message *message)
+void guard_drop(struct raft_message *message)
 {
     if (message->type == RAFT_INSTALL_SNAPSHOT) {
         guard_free_install(message);
@@ -204,7 +203,7 @@ static void keep_out(const struct raft_guard *g, struct raft_message *message)
 {
     if (message->append_entries.n_entries > 0 && g->hooks.has_room != NULL &&
         !g->hooks.has_room(g->hooks.data)) {
-        drop(message);
+        guard_drop(message);
         message->append_entries.n_entries = 0;
         message->append_entries.entries = NULL;
     }
@@ -215,11 +214,11 @@ static void on_recv(struct raft_io *io, struct raft_message *message)
     struct raft_guard *g = guard_of(io);
 
     if (!admit(g, message) || acknowledges_too_much(g, message)) {
-        drop(message);
+        guard_drop(message);
         return;
     }
     if (g->hooks.contradicted != NULL && guard_contradicts(g, message)) {
-        drop(message);
+        guard_drop(message);
         g->hooks.contradicted(g->hooks.data);
         return;
     }
@@ -229,18 +228,15 @@ static void on_recv(struct raft_io *io, struct raft_message *message)
     if (message->type == RAFT_APPEND_ENTRIES) {
         cut_before_change(&message->append_entries);
         keep_out(g, message);
+        guard_take_entries(g, message);
+    } else if (message->type != RAFT_INSTALL_SNAPSHOT || guard_closing(g)) {
+        guard_deliver(g, message);
+    } else if (g->raft->snapshot.installing) {
+        guard_free_install(message); /* raft would ignore it, and leak it */
+    } else {
+        guard_hold(g->impl, message);
+        guard_release_held(g);
     }
-    if (message->type == RAFT_INSTALL_SNAPSHOT && !guard_closing(g)) {
-        if (raft_guard_taking_snapshot(g)) {
-            guard_hold(g->impl, message);
-            return;
-        }
-        if (g->raft->snapshot.installing) {
-            guard_free_install(message); /* raft would ignore it, and leak it */
-            return;
-        }
-    }
-    guard_deliver(g, message);
 }
 
 /* With a heartbeat timeout of 0 raft finds that every follower is due one. */
@@ -339,12 +335,8 @@ static void do_the_rest(struct raft_guard *g)
     raft_index commit;
 
     guard_call_back(g->raft);
-    if (impl->has_held && !raft_guard_taking_snapshot(g)) {
-        char *address = impl->held_address;
-        impl->has_held = false;
-        guard_deliver(g, &impl->held);
-        free(address);
-    }
+    guard_release_held(g);
+    guard_run_queue(g);
     commit = raft_commit_index(g->raft);
     if (raft_state(g->raft) == RAFT_LEADER && commit > impl->announced &&
         !uv_is_active((uv_handle_t *)&impl->entry_follows)) {
@@ -584,6 +576,7 @@ void raft_guard_close(struct raft_guard *g)
     }
     *at = g->impl->next;
     guard_free_held(g->impl);
+    guard_clear_queue(&g->impl->queue);
     uv_prepare_stop(&g->impl->prepare);
     g->impl->prepare.data = g->impl->entry_follows.data = g->impl;
     uv_close((uv_handle_t *)&g->impl->entry_follows, on_timer_closed);

@@ -11,6 +11,7 @@
 #include <stdint.h>
 #include <uv.h>
 
+#include "core/position.h"
 #include "daemon/raft/lineage.h"
 
 #define GUARD_PEERS_MAX 16
@@ -25,6 +26,16 @@
 
 struct raft_guard;
 
+/* An entry that a leader has sent, and that is next in the log. */
+struct raft_arrival
+{
+    uint32_t leader;
+    raft_term term; /* the leader's */
+    raft_index index;
+    bool is_committed;
+    const struct raft_entry *entry;
+};
+
 struct raft_guard_hooks
 {
     void *data;
@@ -38,6 +49,10 @@ struct raft_guard_hooks
     /* May entries come into the log? False: a message is taken without those
      * that it brings. The leader sends them again. NULL: always. */
     bool (*has_room)(void *data);
+    /* G24: may this entry be stored; may this snapshot replace the log? Otherwise it waits, and the
+     * question is repeated each time before the loop waits. NULL: always. */
+    bool (*may_store)(void *data, const struct raft_arrival *arrival);
+    bool (*may_install)(void *data, const struct raft_install_snapshot *snapshot);
     /* G19: may an election still be waiting for disks? May be NULL. */
     bool (*is_voting)(void *data);
     /* G18: a leader's log has other entries than those that are committed here. Called for each
@@ -73,7 +88,7 @@ struct raft_guard
 
 /* raft before raft_init (its address only). Wraps, in io:
  *  send          G5: a message over the peer's queue bound (bytes) is dropped
- *  recv          hooks.admit, hooks.has_room
+ *  recv          hooks.admit, hooks.has_room, hooks.may_store, hooks.may_install
  *  recv, tick    G1 InstallSnapshot waits while a snapshot is being taken;
  *                G8 every tick of a leader is a heartbeat; last contact per
  *                peer; hooks.changed
@@ -116,6 +131,20 @@ void raft_guard_committed(struct raft_guard *g, raft_index index);
 /* G22: that server has stored the log up to this entry. If this one leads that term, whatever is
  * committed by now is applied and called back before this returns. Not from within raft. */
 void raft_guard_acknowledged(struct raft_guard *g, raft_id id, raft_term term, raft_index index);
+
+/* G24: is an entry waiting to be stored; the leader's snapshot to be installed? */
+bool raft_guard_entries_wait(const struct raft_guard *g);
+bool raft_guard_snapshot_waits(const struct raft_guard *g);
+
+/* G25: this node's log is committed up to index, whatever raft has heard. It is applied before this
+ * returns. A leader has to step down for that, and stands again. Not from within raft. */
+void raft_guard_learn(struct raft_guard *g, raft_index index);
+
+/* Is this entry in the log, or known to be in its snapshot? */
+static inline bool raft_guard_has(const struct raft_guard *g, struct log_place entry)
+{
+    return entry.term != 0 && lineage_term(&g->lineage, g->raft, entry.index) == entry.term;
+}
 
 /* G15: the connection with that server was closed. If it leads, its process has most
  * likely ended: unless it is heard of again, this one stands for election two heartbeats

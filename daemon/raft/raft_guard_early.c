@@ -2,29 +2,65 @@
  *
  * Raft is given the message that the other node is bound to send, or has sent already. To raft
  * that is a duplicate which has overtaken the original, so it checks term and log as always, and
- * none of its state is touched from outside. */
+ * none of its state is touched from outside.
+ *
+ * G25: raft learns what is committed only from a leader. What this node knows from its disk, a manifest
+ * or a follower is given as a heartbeat too, from a made-up leader if there is none. */
 #include <assert.h>
 
 #include "daemon/raft/raft_guard_impl.h"
 
-void raft_guard_committed(struct raft_guard *g, raft_index index)
-{
-    raft_term term = raft_current_term(g->raft);
-    struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
-                             .append_entries = {.term = term,
-                                                .prev_log_index = index,
-                                                .prev_log_term = term,
-                                                .leader_commit = index}};
+#define NO_SERVER UINT32_MAX
 
-    assert(g->depth == 0 && raft_state(g->raft) == RAFT_FOLLOWER);
-    raft_leader(g->raft, &m.server_id, &m.server_address);
-    assert(m.server_id != 0);
-    g->impl->mutes_answer = true; /* the finished write has sent the same one */
+/* No answer goes out, because no leader waits for one. */
+static void give_heartbeat(struct raft_guard *g, raft_term term, struct log_place committed)
+{
+    struct raft *r = g->raft;
+    struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
+                             .server_id = NO_SERVER,
+                             .server_address = "",
+                             .append_entries = {.term = term,
+                                                .prev_log_index = committed.index,
+                                                .prev_log_term = committed.term,
+                                                .leader_commit = committed.index}};
+
+    assert(g->depth == 0);
+    if (r->state == RAFT_FOLLOWER && r->follower_state.current_leader.id != 0) {
+        raft_leader(r, &m.server_id, &m.server_address);
+    }
+    g->impl->mutes_answer = true;
     g->depth++;
     g->recv(g->io, &m);
     g->depth--;
     g->impl->mutes_answer = false;
+    if (m.server_id == NO_SERVER) {
+        r->follower_state.current_leader.id = 0;
+    }
+}
+
+void raft_guard_committed(struct raft_guard *g, raft_index index)
+{
+    raft_term term = raft_current_term(g->raft);
+
+    assert(raft_state(g->raft) == RAFT_FOLLOWER && g->raft->follower_state.current_leader.id != 0);
+    give_heartbeat(g, term, (struct log_place){index, term});
     guard_notify(g);
+}
+
+/* The heartbeat proves nothing about the log of whoever leads this term, so `match` stays. */
+void raft_guard_learn(struct raft_guard *g, raft_index index)
+{
+    struct raft *r = g->raft;
+    raft_index match = r->state == RAFT_FOLLOWER ? r->follower_state.match : 0;
+
+    if (index > r->last_applied) {
+        assert(index <= raft_last_index(r));
+        give_heartbeat(g, r->current_term + (r->state == RAFT_LEADER),
+                       (struct log_place){index, lineage_term(&g->lineage, r, index)});
+        assert(r->state == RAFT_FOLLOWER);
+        r->follower_state.match = match;
+        guard_notify(g);
+    }
 }
 
 void raft_guard_acknowledged(struct raft_guard *g, raft_id id, raft_term term, raft_index index)

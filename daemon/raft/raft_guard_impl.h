@@ -2,8 +2,9 @@
  *
  *   raft_guard.c           set-up, start, recv and tick, proposals (G1, G6, G8)
  *   raft_guard_append.c    the end of raft's writes
- *   raft_guard_early.c     commits that are known before raft's message comes (G22)
+ *   raft_guard_early.c     commits that are known before raft's message comes (G22, G25)
  *   raft_guard_found.c     the first entry of a new cluster
+ *   raft_guard_gate.c      entries that may not be stored yet (G24)
  *   raft_guard_history.c   a leader of another history (G18)
  *   raft_guard_terms.c     a leader's term is the time (G17); old pre-votes (G20)
  *   raft_guard_requests.c  the end of proposals
@@ -45,6 +46,16 @@ struct put
     const struct raft_snapshot *snapshot; /* raft's, until cb */
 };
 
+/* G24. The rest means nothing while head is NULL. */
+struct entry_queue
+{
+    struct queued_entry *head, **tail; /* owned */
+    raft_index last;
+    size_t bytes;
+    struct raft_message heartbeat; /* follows the entry before head; has the leader's commit index */
+    char *address;                 /* owned; heartbeat.server_address points to it */
+};
+
 struct raft_guard_impl
 {
     struct raft_guard *guard;
@@ -52,7 +63,8 @@ struct raft_guard_impl
     uv_prepare_t prepare;
     struct follower peers[GUARD_PEERS_MAX];
     struct put put;
-    bool has_held; /* G1 */
+    struct entry_queue queue;
+    bool has_held; /* G1, G24 */
     struct raft_message held;
     char *held_address; /* owned; held.server_address points to it */
     raft_id lost; /* G15: a leader whose connection was closed; 0: none */
@@ -74,8 +86,18 @@ bool guard_closing(const struct raft_guard *g);
 /* Give raft a message. */
 void guard_deliver(struct raft_guard *g, struct raft_message *message);
 
+/* Free what a message owns. */
+void guard_drop(struct raft_message *message);
+
 /* hooks.changed, unless raft has not returned yet. */
 void guard_notify(struct raft_guard *g);
+
+/* ---- raft_guard_gate.c ---- */
+
+/* guard_deliver for AppendEntries. */
+void guard_take_entries(struct raft_guard *g, struct raft_message *m);
+void guard_run_queue(struct raft_guard *g);
+void guard_clear_queue(struct entry_queue *q);
 
 /* ---- raft_guard_terms.c ---- */
 
@@ -119,6 +141,9 @@ int guard_snapshot_put(struct raft_io *io, unsigned trailing,
 /* Keep an InstallSnapshot (a copy of its address, the rest is taken over). */
 void guard_hold(struct raft_guard_impl *impl,
                 const struct raft_message *message);
+
+/* Deliver it, unless it still has to wait. */
+void guard_release_held(struct raft_guard *g);
 void guard_free_held(struct raft_guard_impl *impl);
 void guard_free_install(struct raft_message *message);
 

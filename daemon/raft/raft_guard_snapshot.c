@@ -4,8 +4,9 @@
  *
  * - raft calls snapshot_put; it is parked and hooks.before_snapshot called.
  * - raft_guard_snapshot_go: the put goes to the disk; its callback tells raft.
- * - an InstallSnapshot that came meanwhile is delivered, by raft_guard.c.
- *   libraft would park it, then read it through a pointer it has cleared (G1). */
+ * - an InstallSnapshot that came meanwhile is delivered before the loop waits.
+ *   libraft would park it, then read it through a pointer it has cleared (G1).
+ *   It also waits for hooks.may_install (G24). */
 #include "daemon/raft/raft_guard_impl.h"
 
 #include <assert.h>
@@ -105,4 +106,34 @@ void guard_hold(struct raft_guard_impl *impl,
     impl->held_address = raft_need(strdup(message->server_address));
     impl->held.server_address = impl->held_address;
     impl->has_held = true;
+}
+
+bool raft_guard_snapshot_waits(const struct raft_guard *g)
+{
+    return g->impl->has_held;
+}
+
+static bool replaces_log(const struct raft_guard *g, const struct raft_install_snapshot *s)
+{
+    return s->term >= raft_current_term(g->raft) && s->last_index > g->raft->last_applied &&
+           !raft_guard_has(g, (struct log_place){s->last_index, s->last_term});
+}
+
+void guard_release_held(struct raft_guard *g)
+{
+    struct raft_guard_impl *impl = g->impl;
+    const struct raft_install_snapshot *s = &impl->held.install_snapshot;
+
+    if (!impl->has_held || raft_guard_taking_snapshot(g)) {
+        return;
+    }
+    if (replaces_log(g, s)) {
+        guard_clear_queue(&impl->queue);
+        if (g->hooks.may_install != NULL && !g->hooks.may_install(g->hooks.data, s)) {
+            return;
+        }
+    }
+    impl->has_held = false;
+    guard_deliver(g, &impl->held);
+    free(impl->held_address);
 }

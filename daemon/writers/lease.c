@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "daemon/raft/raft_guard.h"
+#include "daemon/members/lacks.h"
 #include "daemon/writers/lease_impl.h"
 
 void lease_enter(struct lease *l, enum lease_state next)
@@ -157,9 +158,12 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
                                       .is_sole = is_sole,
                                       .round = l->tickets};
     } else if (rc == FLO_NOTLEADER || rc == FLO_NOLEADER) {
+        wire_str text;
+        const char *why = lacks_why_writes_wait(l->node, text);
+
         l->quiet = true;
         while (l->queue != NULL && l->queue->if_free) {
-            turn_refuse(l->queue, FLO_BUSY, 0, NO_LEADER);
+            turn_refuse(l->queue, FLO_BUSY, 0, why != NULL ? why : NO_LEADER);
         }
     } else if (l->queue != NULL) { /* the next one asks for itself */
         turn_refuse(l->queue, rc != FLO_OK ? rc : FLO_PROTOCOL,

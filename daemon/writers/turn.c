@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "daemon/db/upkeep.h"
+#include "daemon/members/lacks.h"
 #include "daemon/writers/lease_impl.h"
 
 #define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
@@ -186,6 +187,9 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
 
     if (lease_disk_hangs(l)) {
         return "this node's disk does not answer: write on another node, and check the disk";
+    }
+    if (l->db->state == DB_IS_GOOD && lacks_why_writes_wait(t->node, text) != NULL) {
+        return text;
     }
     if (!t->node->view.ready) {
         return NO_LEADER;

@@ -132,6 +132,7 @@ class TestDiskThatFailsOnce(SpiedTest):
     def test_a_large_transaction(self):
         """A node that has lost a part of it does not count for the majority, and gets it
         later. If it is the client's node, the client is told."""
+        self.cluster.make_lead(self.cluster[2])  # it has to hand over, too
         c = self.client(1)
         c.sql("CREATE TABLE t(b)")
         has_failed = self.lose(self.cluster[2], f"parcels/*-{self.database}")

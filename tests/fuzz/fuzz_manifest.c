@@ -96,8 +96,9 @@ void db_restored(struct db *db, struct position p, uint32_t n_pages,
     REQUIRE(false);
 }
 
-bool db_is_durable_part(const struct db *db)
+bool upkeep_keeps_log_for(const struct upkeep *u, const struct db *db)
 {
+    (void)u;
     (void)db;
     return false;
 }
@@ -198,6 +199,7 @@ static bool restored(struct node *n, const void *data, size_t len)
     REQUIRE(handed_over != NULL);
     memcpy(handed_over, data, len);
     b.base = handed_over;
+    REQUIRE(fsm_shared_index(n, &(struct raft_install_snapshot){.last_index = 9, .last_term = 1, .data = b}) == 0);
     if (setjmp(refused) != 0) {
         raft_free(handed_over);
         return false;

@@ -17,6 +17,7 @@
 #include "daemon/db/scrub.h"
 #include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
+#include "daemon/db/db_lack.h"
 #include "tests/unit/commits.h"
 #include "tests/unit/fake_worker.h"
 
@@ -71,6 +72,54 @@ static void test_snapshot_at_rest(void **state)
     db_restored(f->db, (struct position){5, 0x1234}, 1, 4096);
     assert_int_equal(f->db->state, DB_IS_DESYNCED);
     assert_string_equal(f->db->why, "log compacted");
+}
+
+/* One that is ahead only by transactions that changed nothing needs no source. */
+static void test_snapshot_of_the_same_content(void **state)
+{
+    struct fixture *f = *state;
+
+    commit_first(f->db);
+    run_all(f->db);
+    db_restored(f->db, (struct position){3, f->db->applied.checksum}, 1, 4096);
+    run_all(f->db);
+    assert_true(is_current(f->db));
+    assert_int_equal(f->db->applied.txid, 3);
+}
+
+/* A forced resync that finds no source gives up nothing. The node counts again after a sync. */
+static void test_forced_resync_without_a_source(void **state)
+{
+    struct fixture *f = *state;
+
+    commit_first(f->db);
+    commit_next(f->db);
+    db_order_resync(f->db, "forced");
+    db_ring_drop(f->db);
+    run_all(f->db);
+    db_retry(f->db);
+    run_all(f->db);
+    assert_true(is_current(f->db));
+    dbs_lack_tick(f->n);
+    assert_int_equal(f->db->row->pages, PAGES_LACKING);
+    assert_true(fake_worker_run(&f->n->background) && fake_worker_end(&f->n->background));
+    assert_int_equal(f->db->row->pages, PAGES_HERE);
+}
+
+/* A full queue drops no record that the node was counted for. */
+static void test_counted_records_stay(void **state)
+{
+    struct fixture *f = *state;
+
+    f->n->settings.replica_queue_bytes = f->n->settings.max_transaction_bytes = 1;
+    f->n->gate->counted_index = 1;
+    commit_first(f->db);
+    run_all(f->db);
+    assert_true(is_current(f->db));
+    f->n->gate->counted_index = 0;
+    commit_next(f->db);
+    assert_string_equal(f->db->why, "fell behind");
+    assert_int_equal(f->db->row->pages, PAGES_LACKING);
 }
 
 /* A snapshot of the position that the replica has, with another checksum: one of the
@@ -347,6 +396,9 @@ int main(void)
         T(test_snapshot_during_apply),
         T(test_snapshot_before_open),
         T(test_snapshot_at_rest),
+        T(test_snapshot_of_the_same_content),
+        T(test_forced_resync_without_a_source),
+        T(test_counted_records_stay),
         T(test_snapshot_of_another_content),
         T(test_contradicted_by_the_log),
         T(test_page_that_cannot_be_unpacked),

@@ -72,6 +72,7 @@ struct world
     unsigned replica_syncs;
     int replica_sync_rc;
     uint64_t committed; /* the commit id of TXID */
+    uint64_t commit_index, remembered; /* the leader's, and what raft/lacking has */
     struct replication *spread;
     unsigned done; /* calls */
     int rc;
@@ -193,6 +194,25 @@ int db_outcome(const struct db *db, uint64_t txid, uint64_t commit_id)
 void upkeep_wrote(struct upkeep *u, size_t bytes)
 {
     u->bytes_since_disk += bytes;
+}
+
+bool lack_file_knows_committed(struct lack_file *f, uint64_t index)
+{
+    (void)f;
+    return index <= w->remembered;
+}
+
+bool read_index_after(struct read_index *c, uint64_t after, uint64_t *index)
+{
+    (void)c;
+    (void)after;
+    *index = w->commit_index;
+    return true;
+}
+
+void replica_guard_release(struct replica_guard *g)
+{
+    (void)g;
 }
 
 void db_pump(struct db *db)
@@ -474,6 +494,7 @@ static void make_node(uint32_t id)
     n->raft.configuration.n = w->n;
     n->raft_started = n->replayed = true;
     n->peers->node = n;
+    n->guard->raft = &n->raft;
     for (uint32_t other = 1; other <= w->n; other++) {
         if (other != id) {
             n->peers->list[n->peers->n++] =
@@ -1189,6 +1210,56 @@ static void test_dropped(void **state)
     assert_int_equal(size_at(1), -1);
 }
 
+/* A node that is behind may not have seen the database's CREATE yet. */
+static void test_unknown_database(void **state)
+{
+    (void)state;
+    node(2)->dbs = NULL;
+    w->commit_index = 5;
+    give_all();
+    pass(20000);
+    assert_true(has_whole(2));
+    node(2)->raft.last_applied = 5;
+    pass(100);
+    assert_int_equal(size_at(2), -1);
+}
+
+/* Once the log names it, its sender cannot call it off. It stays until a restart would know that it is committed. */
+static void test_named(void **state)
+{
+    struct record name = {.db = "app", .txid = TXID, .commit_id = COMMIT_ID, .parcel_bytes = BYTES};
+    struct parcels *p = node(2)->parcels;
+
+    (void)state;
+    assert_false(parcels_has(p, &name));
+    give_all();
+    assert_true(lineage_add(&node(2)->guard->lineage, 5, 1));
+    assert_true(parcels_name(p, &name, (struct log_place){5, 1}));
+    parcels_drop(p, "app", COMMIT_ID);
+    node(2)->raft.last_applied = 5;
+    decide_all(COMMIT_ID);
+    w->db[2].applied = w->db[2].fsm;
+    pass(2000);
+    assert_true(parcels_has(p, &name) && has_whole(2));
+    w->remembered = 5;
+    pass(100);
+    assert_int_equal(size_at(2), -1);
+}
+
+/* The leader counts itself for the record, so a majority without it is not enough. */
+static void test_leader_is_needed(void **state)
+{
+    (void)state;
+    node(1)->view.id = 3;
+    connect_nodes(1, 3, false);
+    begin();
+    pass(2000);
+    assert_true(has_whole(2) && w->done == 0);
+    connect_nodes(1, 3, true);
+    run_until_done();
+    assert_true(w->rc == FLO_OK && has_whole(3));
+}
+
 /* Its sender is gone, and the log has not decided: an empty transaction takes its place; and
  * once that is committed, nobody needs the parcel. */
 static void test_undecided(void **state)
@@ -1268,6 +1339,9 @@ int main(void)
         T(test_piece_while_deleting),
         T(test_pieces_of_no_use),
         T(test_dropped),
+        T(test_unknown_database),
+        T(test_named),
+        T(test_leader_is_needed),
         T(test_undecided),
         T(test_found_at_the_start),
 #undef T

@@ -139,6 +139,17 @@ void db_desync(struct db *db, const char *why)
     }
 }
 
+void db_order_resync(struct db *db, const char *why)
+{
+    db_desync(db, why);
+}
+
+bool log_tail_drops(const struct db *db)
+{
+    (void)db;
+    return false;
+}
+
 bool db_is_overruled(const struct db *db)
 {
     (void)db;
@@ -161,6 +172,19 @@ int voters_role(const struct node *n, uint32_t id)
     (void)n;
     (void)id;
     return RAFT_VOTER;
+}
+
+bool voters_connected(const struct node *n, uint32_t id)
+{
+    (void)n;
+    (void)id;
+    return true;
+}
+
+bool voters_need_this_one(const struct node *n)
+{
+    (void)n;
+    return false;
 }
 
 bool voters_transfer(struct node *n, uint32_t to, const char *reason)

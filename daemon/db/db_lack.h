@@ -1,0 +1,31 @@
+/* Can this disk rebuild a database as far as the log has it? (enum row_pages in catalog.h)
+ *
+ *   HERE --a manifest, a record without its parcel, a desync--> LACKING <--> LOST
+ *     ^------- the parcel is here, or the replica is beyond it and synced --'
+ *
+ * LOST: most voters lack it too, and none offers it. Waiting would not help, so it holds back neither
+ * the other databases nor compaction. Nodes may disagree about that without harm: a commit to the
+ * database itself, and a change of members, still need its pages or the leader's word (gate.h). */
+#ifndef FLOTILLA_DB_LACK_H
+#define FLOTILLA_DB_LACK_H
+
+#include "daemon/db/db.h"
+
+#define LOST_MS 2000 /* reports must say so for this long before anything is given up */
+
+/* The replica must be synced at the log's present position before this node counts again. */
+void db_lack(struct db *db);
+
+/* The replica is on the disk up to txid. */
+void db_synced(struct db *db, uint64_t txid);
+
+/* At each tick: sync what has caught up, and open what other nodes need. */
+void dbs_lack_tick(struct node *n);
+
+/* True if a drained node has to open it, for its own repair or another node's. */
+bool db_must_be_open(const struct db *db);
+
+/* On the leader: true if a follower would wait in vain for its pages. */
+bool db_has_no_supplier(const struct db *db);
+
+#endif

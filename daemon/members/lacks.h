@@ -1,0 +1,20 @@
+/* Each node tells the others which pages it lacks (struct lack), so that all count the same voters. */
+#ifndef FLOTILLA_LACKS_H
+#define FLOTILLA_LACKS_H
+
+#include "daemon/base/node.h"
+
+/* This node's own. The members are told if it has changed. */
+void lacks_set(struct node *n, const struct lack *lack);
+
+/* There is a new link to that member; it has sent LACK. */
+void lacks_greet(struct node *n, uint32_t id);
+void lacks_hear(struct node *n, uint32_t from, const struct wire_msg *m);
+
+/* lack_text for this node or a member. */
+const char *lacks_text(const struct node *n, uint32_t id, char out[LACK_TEXT_BYTES]);
+
+/* For a client that is refused. NULL: they do not wait for pages. */
+const char *lacks_why_writes_wait(const struct node *n, wire_str out);
+
+#endif
