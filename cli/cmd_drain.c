@@ -13,6 +13,7 @@
 
 #define POLL_MS 100
 #define TIMEOUT_S 60
+#define SETTLE_MS 1000
 
 static const char usage[] =
     "usage: flotilla drain [--node N] [--dir D | --nodes HOST:PORT,…] [--off]\n"
@@ -132,10 +133,27 @@ static int await(const char *http, const char *wanted, unsigned timeout_s,
     return CLI_TIMEOUT;
 }
 
-/* A drained node still votes, and another may be down or sick. */
+/* A drained node still votes, and another may be down, be sick or lack pages. If the margin is not
+ * known, writes may be waiting for this very node. */
 static bool is_needed(json_t *status)
 {
-    return json_number(status, "writes.may_fail", -1) == 0 && json_number(status, "writes.voters", 0) > 2;
+    long long may_fail = json_number(status, "writes.may_fail", -1), voters = json_number(status, "writes.voters", 0);
+
+    return voters > 2 ? may_fail <= 0 : voters == 2 && may_fail < 0;
+}
+
+/* Just after a handover, the node has not heard yet that the others follow the new leader. */
+static void await_margin(const char *http, json_t **status)
+{
+    uint64_t deadline = now_ms() + SETTLE_MS;
+    json_t *newer = NULL;
+
+    while (is_needed(*status) && now_ms() < deadline && ask(http, &newer)) {
+        json_decref(*status);
+        *status = json_incref(newer);
+        sleep_ms(POLL_MS);
+    }
+    json_decref(newer);
 }
 
 static void show(json_t *status, const char *http, bool as_json)
@@ -181,6 +199,9 @@ static int run(const struct args *a, unsigned timeout_s)
     }
     if (rc == CLI_OK) {
         rc = await(http, a->off ? "off" : "drained", timeout_s, &status);
+    }
+    if (rc == CLI_OK && !a->off && !a->json) {
+        await_margin(http, &status);
     }
     if (rc == CLI_OK) {
         show(status, http, a->json);

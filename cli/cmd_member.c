@@ -358,6 +358,9 @@ static int give(const struct order *o, const struct args *a, char **http)
         rc = await_leader(a, http);
         rc = rc != CLI_OK ? rc : post(*http, o->path, &code);
     }
+    if (rc == CLI_REFUSED && code != NULL && (strcmp(code, "is_leader") == 0 || strcmp(code, "not_leader") == 0)) {
+        complain("leadership has not settled, so the command was not carried out: repeat it");
+    }
     free(code);
     return rc;
 }

@@ -327,12 +327,27 @@ static void show_databases(const struct fetch *f, unsigned n, bool all)
     }
 }
 
+/* The leader's verdict, if writes wait, or if three or more voters have no margin. */
+static void show_writes(const struct fetch *f, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++) {
+        json_t *w = json_flag(f[i].json, "is_leader") ? json_at(f[i].json, "writes") : NULL;
+
+        if (strcmp(json_text(w, "state", ""), "wait") == 0) {
+            say(stdout, "\n%s. %s\n", json_text(w, "headline", ""), json_text(w, "why", ""));
+        } else if (json_number(w, "may_fail", -1) == 0 && json_number(w, "voters", 0) > 2) {
+            say(stdout, "\n%s.\n", json_text(w, "margin", ""));
+        }
+    }
+}
+
 static void show(const struct fetch *f, const struct targets *t, long long committed,
                  json_t *missing, json_t *sick, const struct args *a)
 {
     show_table(f, t, committed);
     status_members_show(t, f, missing);
     sickness_show(sick);
+    show_writes(f, t->n);
     programs_write(stdout, programs_among(f, t->n));
     show_databases(f, t->n, a->databases);
     show_files(f, t->n);
