@@ -8,6 +8,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_backup_archive.py \
     tests/cluster/test_backup_history.py \
     tests/cluster/test_backup_model.py \
+    tests/cluster/test_durable.py \
     tests/cluster/test_swap.py \
     tests/cluster/test_restored.py \
     tests/cluster/test_import.py \
@@ -153,11 +154,11 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=12 -DENTRY_FORMAT=6
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=13 -DENTRY_FORMAT=6
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=12 -DWIRE_OLDEST=12 \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=13 -DWIRE_OLDEST=13 \
     -DENTRY_FORMAT=6
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
