@@ -185,7 +185,8 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/sickness.c daemon/http/sickness.h \
     daemon/http/verdict.c daemon/http/verdict.h \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
-    daemon/recover.c daemon/recover.h
+    daemon/recover.c daemon/recover.h daemon/recover_db.c daemon/recover_db.h \
+    daemon/recover_log.c daemon/recover_log.h
 
 DAEMON_LIBS = daemon/libdaemon.a changes/libdiffer.a $(HISTORY_LIBS) $(TRUST_LIBS) $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) \
     $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) -lpthread

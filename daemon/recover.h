@@ -3,7 +3,7 @@
  * had acknowledged without it is lost, so it is done on the survivor that is
  * furthest, by hand, and in two steps (doc/troubleshooting.md):
  *
- *   flotillad … --recover show          prints how far this node is, and a token
+ *   flotillad … --recover show          prints what this node can build, and a token
  *   flotillad … --recover TOKEN         does it, if the token is still right
  *
  * The token is NODE-TERM-INDEX, of the last entry in the log: it cannot be typed
@@ -14,7 +14,7 @@
 #include "daemon/base/settings.h"
 
 /* Does what --recover says, and nothing else; the daemon is not started. The
- * exit code, after some lines on stdout, or one on stderr. */
+ * exit code, after some lines on stdout, or on stderr. */
 int recover(const struct settings *s);
 
 #endif

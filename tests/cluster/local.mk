@@ -65,6 +65,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_file_ops_random.py \
     tests/cluster/test_golden.py \
     tests/cluster/test_changes_command.py \
+    tests/cluster/test_recover.py \
     tests/cluster/test_undo.py \
     tests/cluster/test_moments.py \
     tests/cluster/test_rewind.py \

@@ -1,0 +1,132 @@
+/* See recover_log.h. The manifest's format is in fsm.h. */
+#include "daemon/recover_log.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/fsm.h"
+
+static int add(struct name_list *chains, const char *name, uint64_t created, struct position end)
+{
+    size_t name_size = strlen(name) + 1;
+    struct chain *c = malloc(sizeof *c + name_size);
+
+    if (c == NULL) {
+        return FLO_NOMEM;
+    }
+    *c = (struct chain){.name = c->name_bytes, .created = created, .end = end};
+    memcpy(c->name_bytes, name, name_size);
+    buf_init(&c->records, SIZE_MAX / 2);
+    if (!name_list_add(chains, c)) {
+        free(c);
+        return FLO_NOMEM;
+    }
+    return FLO_OK;
+}
+
+static int read_manifest(struct name_list *chains, const struct raft_buffer *manifest)
+{
+    struct cursor c;
+    uint64_t index;
+    uint32_t count;
+    int rc = manifest_open(manifest->base, manifest->len, &count, &index, &c);
+
+    while (rc == FLO_OK && count-- > 0) {
+        struct position end;
+        const uint8_t *outcomes;
+        size_t n;
+        wire_str name;
+
+        wire_get_str(&c, name);
+        end.txid = cursor_u64(&c);
+        end.checksum = cursor_u64(&c);
+        (void)cursor_bytes(&c, 8); /* pages, page size */
+        n = cursor_u32(&c);
+        outcomes = cursor_bytes(&c, 16 * n);
+        if (c.bad || !db_name_valid(name) || name_list_find(chains, name) != NULL) {
+            return FLO_CORRUPT;
+        }
+        rc = add(chains, name, n > 0 && load_u64(outcomes) == 0 ? load_u64(outcomes + 8) : 0, end);
+    }
+    return rc;
+}
+
+/* An entry that the manifest covers changes no position, but a replica may need its pages. */
+static int read_record(struct name_list *chains, struct wire_blob bytes, uint64_t index,
+                       bool is_covered)
+{
+    struct record rec;
+    struct chain *c;
+    int rc = record_decode(bytes.data, bytes.len, &rec);
+
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    c = name_list_find(chains, rec.db);
+    if (c == NULL) {
+        if (rec.kind == RECORD_CREATE && !is_covered) {
+            return add(chains, rec.db, index, (struct position){0});
+        }
+    } else if (rec.kind == RECORD_DROP) {
+        buf_close(&c->records);
+        if (!is_covered) {
+            name_list_remove(chains, c);
+            free(c);
+        }
+    } else if (rec.kind == RECORD_TRANSACTION) {
+        if (!is_covered && record_is_last(&rec) && rec.txid > c->end.txid) {
+            c->end = (struct position){rec.txid, rec.after};
+        }
+        return buf_append(&c->records, &bytes, sizeof bytes);
+    }
+    return FLO_OK;
+}
+
+static int read_entry(struct name_list *chains, const struct raft_buffer *entry, uint64_t index,
+                      bool is_covered)
+{
+    struct cursor c;
+    int rc = entry_open(entry->base, entry->len, &c);
+
+    while (rc == FLO_OK) {
+        const void *bytes;
+        size_t n;
+
+        rc = entry_next(&c, &bytes, &n);
+        if (rc == FLO_OK) {
+            rc = read_record(chains, (struct wire_blob){bytes, (uint32_t)n}, index, is_covered);
+        }
+    }
+    return rc == FLO_NOTFOUND ? FLO_OK : rc;
+}
+
+int chains_read(struct name_list *chains, const struct journal_content *log)
+{
+    uint64_t covered = 0;
+    int rc = FLO_OK;
+
+    if (log->snapshot != NULL) {
+        covered = log->snapshot->index;
+        rc = read_manifest(chains, &log->snapshot->bufs[0]);
+    }
+    for (size_t i = 0; i < log->n && rc == FLO_OK; i++) {
+        uint64_t index = log->first + i;
+
+        if (log->entries[i].type == RAFT_COMMAND) {
+            rc = read_entry(chains, &log->entries[i].buf, index, index <= covered);
+        }
+    }
+    return rc;
+}
+
+bool chain_record(const struct chain *c, size_t i, struct record *out)
+{
+    struct wire_blob bytes;
+
+    if (i >= c->records.len / sizeof bytes) {
+        return false;
+    }
+    memcpy(&bytes, c->records.data + i * sizeof bytes, sizeof bytes);
+    return record_decode(bytes.data, bytes.len, out) == FLO_OK;
+}
