@@ -5,7 +5,7 @@ import unittest
 
 import harness
 
-FIRST, SECOND, THIRD = "b32abfb", "29291c4", "ffbe68a"
+FIRST, SECOND, THIRD, FOURTH = "b32abfb", "29291c4", "ffbe68a", "4b5889e5"
 
 BUILD = """set -e
 commit=$1 folder=$2
@@ -36,5 +36,5 @@ def released(commit):
 
 
 if __name__ == "__main__":
-    for commit in filter(has_history, (FIRST, SECOND, THIRD)):
+    for commit in filter(has_history, (FIRST, SECOND, THIRD, FOURTH)):
         print(released(commit))

@@ -9,14 +9,16 @@ import unittest
 from unittest import mock
 
 import harness
+from consumer import events
 from leases import INSERT, Runners
-from releases import FIRST, SECOND, THIRD, released
+from releases import FIRST, FOURTH, SECOND, THIRD, released
 from rollout import Rollout
 from test_any_name import CANTOPEN, NAMES, Files, make_plain
 from test_archive import ArchiveTest
 from test_limits import insert_megabytes
 from test_rewind import backup
 from test_security import install
+from test_tokens import TokenTest
 from test_upgrade import UpgradeTest
 from test_verdict import wait_verdict
 
@@ -121,6 +123,83 @@ class TestFromTheThird(TestFromTheSecond):
     commit = THIRD
 
 
+class JoinedCluster(harness.Cluster):
+    """Made by `init` and `join` of the fourth release, the first to have them."""
+
+    def start_all(self):
+        command = ["init"]
+        for node in self:
+            with programs_of(released(FOURTH)):
+                output(self, *command, "--dir", node.dir, "--address", f"{node.host}:{node.port}")
+                command = ["join", output(self, "invite", "--dir", node.dir).strip()]
+
+
+class TestFromTheFourth(Runners, ReleasedTest, TokenTest):
+    commit = FOURTH
+    env = harness.PATIENT
+    cluster_type, by_hand = JoinedCluster, True
+
+    def old_cli(self, *arguments):
+        with programs_of(released(FOURTH)):
+            return output(self.cluster, *arguments, "--dir", self.cluster[1].dir).strip()
+
+    def start_singleton(self):
+        """The release's runner on every node. Returns the instance that has the lease."""
+        self.runs = {}
+        for node in self.cluster:
+            self.start_runner(node, [], before=[released(FOURTH) / "cli" / "flotilla", "run",
+                                                "--singleton=job", "--dir", node.dir, "--"])
+        return self.running(ignores=False)[1]
+
+    def write_large_between(self, *nodes):
+        """Each one leads while the other writes."""
+        for leader, writer in itertools.permutations(nodes):
+            self.cluster.make_lead(leader)
+            with self.client(writer, timeout=30.0) as c:
+                c.sql("REPLACE INTO large(rowid, b) VALUES (1, randomblob(5 << 20))")
+            self.cluster.wait_healthy()
+
+    def assert_tokens_hold(self, tokens, node):
+        def ask(name, database):
+            return self.ask(tokens[name], f"/_db/{database}/sql", "POST", {"sql": "SELECT 1"}, node.id)
+        self.ok(ask("kept", self.database))
+        self.assertEqual(ask("kept", "another")[0], 403)
+        self.assert_error(ask("revoked", self.database), "token_revoked")
+
+    def test_a_rolling_restart_fails_no_operation_and_keeps_lease_cursor_and_tokens(self):
+        load = Rollout(self, self.cluster, self.database)
+        tokens = {name: self.old_cli("token", "read", name, "--database", self.database)
+                  for name in ("kept", "revoked")}
+        self.old_cli("token", "revoke", "revoked", "--timeout", "60")
+        job = self.start_singleton()
+        for sql in ".timeout 30000", "CREATE TABLE large(b)", "CREATE TABLE job AS SELECT 'read' step":
+            job.do(sql)
+        txid, _ = self.cluster.wait_converged(self.database)
+        *_, last_read = events(self.cluster[1], self.database, f"from={int(txid) - 1}&to={txid}")
+        job.do("INSERT INTO job VALUES (0)")
+
+        load.start()
+        for node in self.cluster:
+            self.change(node, harness.DAEMON)
+            self.cluster.wait_healthy()
+            if node.id < 3:
+                self.write_large_between(node, self.cluster[3])
+            job.do(f"INSERT INTO job VALUES ({node.id})")
+            self.assert_tokens_hold(tokens, node)
+        load.stop()
+        harness.figure(f"from {self.commit}: {load.figures()}")
+        load.assert_nobody_noticed()
+
+        self.assertEqual(job.pid(), job.program)
+        self.assertFalse([node.id for node, p in self.runs.items() if p.has_answer(0)], "a second instance")
+        harness.EXTENSION = self.current_extension
+        for node in self.cluster:
+            resumed = events(node, self.database, f"from={last_read['cursor']}&to=now&table=job")
+            self.assertEqual([c["after"]["step"] for e in resumed for c in e["changes"]], [0, 1, 2, 3])
+            self.client(node, timeout=30.0).sql("INSERT INTO t VALUES ('new', ?)", node.id)
+        self.cluster.assert_same_bytes(self, self.database)
+
+
 class TestRunnersOfTheThird(Runners, ReleasedTest):
     commit = THIRD
     env = harness.PATIENT
@@ -213,6 +292,10 @@ class TestPastOfTheThird(ArchiveTest, ReleasedTest):
             self.cluster.wait_converged(name)
             self.assertTrue(backup(self.cluster[1], name)[1] == moments[txid], f"{txid} {source}")
         self.assertFalse(self.place.files(f"{self.database}.db~2", 9), "the archive has started over")
+
+
+class TestPastOfTheFourth(TestPastOfTheThird):
+    commit = FOURTH
 
 
 class TestFoldersOfTheThird(Files, ArchiveTest, ReleasedTest):
@@ -321,6 +404,10 @@ class TestBesideTheSecond(TestBesideTheFirst):
 
 class TestBesideTheThird(TestBesideTheFirst):
     commit = THIRD
+
+
+class TestBesideTheFourth(TestBesideTheFirst):
+    commit = FOURTH
 
 
 class TestPathsBesideTheFirst(Files, ReleasedTest):
@@ -499,6 +586,10 @@ class TestNamesOfTheSecond(TestNamesOfTheFirst):
 
 class TestNamesOfTheThird(TestNamesOfTheFirst):
     commit = THIRD
+
+
+class TestNamesOfTheFourth(TestNamesOfTheFirst):
+    commit = FOURTH
 
 
 if __name__ == "__main__":

@@ -3,7 +3,7 @@
 from unittest import mock
 
 import harness
-from releases import FIRST, SECOND, THIRD, released
+from releases import FIRST, FOURTH, SECOND, THIRD, released
 from test_replaced import AnyClient, Swaps
 
 
@@ -22,6 +22,10 @@ class TestReplacedUnderTheSecond(TestReplacedUnderTheFirst):
 
 class TestReplacedUnderTheThird(TestReplacedUnderTheFirst):
     commit = THIRD
+
+
+class TestReplacedUnderTheFourth(TestReplacedUnderTheFirst):
+    commit = FOURTH
 
 
 if __name__ == "__main__":
