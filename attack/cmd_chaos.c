@@ -1,4 +1,4 @@
-/* flotilla chaos: four named schedules of faults under the load of a storm,
+/* flotilla chaos: named schedules of faults under the load of a storm,
  * each from load to verdict. */
 #include <stdlib.h>
 #include <string.h>
@@ -11,9 +11,10 @@
 #define INTERVAL_S 3
 #define SETTLE_S 60
 #define DOWN_MS 3000
+#define SCHEDULES "kill-one, kill-leader, rolling, resync or lose-leader"
 
 static const char usage[] =
-    "usage: flotilla chaos kill-one|kill-leader|rolling|resync [OPTION]…\n"
+    "usage: flotilla chaos kill-one|kill-leader|rolling|resync|lose-leader [OPTION]…\n"
     "\n"
     "Run the load of 'flotilla storm' during one of these faults:\n"
     "\n"
@@ -25,6 +26,11 @@ static const char usage[] =
     "  resync           a follower is killed and started again; then it is\n"
     "                   sent the pages in which it differs, by order of the\n"
     "                   leader, while there are writes\n"
+    "  lose-leader      a follower misses 50 MiB of large transactions. While\n"
+    "                   it resyncs and the other is down, the leader commits\n"
+    "                   one more, is killed and STAYS DOWN; its files are kept.\n"
+    "                   The others must have every commit, and go on writing.\n"
+    "                   Needs three nodes or more; not with --http\n"
     "\n"
     "  --kill-interval S  seconds of plain load before each step (default 3)\n"
     "  --read-pct P     reads among the operations (default 50)\n"
@@ -36,6 +42,7 @@ static const struct fault_step kill_leader[] = {
     {FAULT_KILL, FAULT_LEADER, DOWN_MS}};
 static const struct fault_step resync[] = {{FAULT_KILL, 1, DOWN_MS},
                                            {FAULT_RESYNC, FAULT_SAME, 0}};
+static const struct fault_step lose_leader[] = {{FAULT_LOSS, FAULT_LEADER, 0}};
 
 /* Followers first: with the leader, leadership goes to another node. */
 static unsigned plan_rolling(const struct targets *t, struct fault_step *steps)
@@ -67,6 +74,9 @@ static bool plan_schedule(const char *name, const struct targets *t,
     } else if (strcmp(name, "resync") == 0) {
         p->steps = resync;
         p->n_steps = 2;
+    } else if (strcmp(name, "lose-leader") == 0) {
+        p->steps = lose_leader;
+        p->n_steps = 1;
     } else if (strcmp(name, "rolling") == 0) {
         p->steps = room;
         p->n_steps = plan_rolling(t, room);
@@ -94,9 +104,17 @@ static int plan(const struct load_args *a, const char *schedule,
     p->faults.interval_ms = a->number[OPT_KILL_INTERVAL] * 1000;
     load_plan_storm(p, a->number[OPT_READ_PCT]);
     if (!plan_schedule(schedule, t, &p->faults, room)) {
-        complain("chaos: unknown scenario %s: choose kill-one, kill-leader, rolling or resync; see "
+        complain("chaos: unknown scenario %s: choose " SCHEDULES "; see "
                  "'%s chaos --help'",
                  schedule, cli_program);
+        return CLI_USAGE;
+    }
+    if (fault_loses_node(&p->faults) && p->http) {
+        complain("chaos: %s writes its large transactions with SQL: leave out --http", schedule);
+        return CLI_USAGE;
+    }
+    if (fault_loses_node(&p->faults) && l->nodes < 3) {
+        complain("chaos: a cluster needs three nodes to survive the loss of one");
         return CLI_USAGE;
     }
     if (l->nodes < 2) {
@@ -148,7 +166,7 @@ int cmd_chaos(int argc, char **argv)
         return CLI_OK;
     }
     if (argc < 2 || argv[1][0] == '-') {
-        complain("chaos: choose kill-one, kill-leader, rolling or resync; see '%s chaos --help'",
+        complain("chaos: choose " SCHEDULES "; see '%s chaos --help'",
                  cli_program);
         return CLI_USAGE;
     }

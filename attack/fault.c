@@ -17,17 +17,22 @@
 #define POLL_MS 50
 
 const char *const fault_names[FAULT_KINDS] = {
-    "kill", "stop", "partition", "disk", "restart", "resync"};
+    "kill", "stop", "partition", "disk", "restart", "resync", "loss"};
 
 /* How long each lasts when it is dealt: from, and how much more at most. All
  * are below the default busy timeout, with time to recover: what a caller could
  * have waited out must not fail. A stop is shorter than --watchdog. */
 static const unsigned lasts_ms[FAULT_KINDS][2] = {
-    {200, 2000}, {500, 2000}, {500, 2500}, {300, 1200}, {100, 1000}, {0, 1}};
+    {200, 2000}, {500, 2000}, {500, 2500}, {300, 1200}, {100, 1000}, {0, 1}, {0, 1}};
 
 bool fault_wanted(const struct fault_plan *p)
 {
     return p->kinds != 0 || p->n_steps > 0;
+}
+
+bool fault_loses_node(const struct fault_plan *p)
+{
+    return p->n_steps > 0 && p->steps[p->n_steps - 1].kind == FAULT_LOSS;
 }
 
 int fault_check(const struct fault_plan *p, const struct layout *l)
@@ -183,7 +188,7 @@ static bool wait_whole(struct faults *f)
 {
     uint64_t deadline = now_ms() + f->settle_ms;
 
-    while (!fault_whole(f->t) || fault_leader(f->t) == 0) {
+    while (!fault_whole(f->t, f->s->lost) || fault_leader(f->t) == 0) {
         if (now_ms() > deadline) {
             return false;
         }
@@ -208,6 +213,9 @@ static void inject(struct faults *f, const struct fault_step *step)
     }
     e->end_ns = load_now_ns();
     __atomic_add_fetch(&f->s->n, 1, __ATOMIC_SEQ_CST);
+    if (f->s->lost != 0 && f->s->error[0] != '\0') {
+        return; /* the survivors have had their time */
+    }
     if (!wait_whole(f)) {
         snprintf(f->s->error, sizeof f->s->error,
                  "%s of node %u: the cluster has not recovered after %u s",

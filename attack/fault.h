@@ -11,6 +11,8 @@
  *              leadership), while the disk is not really full
  *   restart    SIGTERM, and started again
  *   resync     the leader is told to send it the pages in which it differs
+ *   loss       SIGKILL for good, just after a large commit for which the
+ *              majority needed a node that had to resync. Its files stay
  *
  * Each is aimed at the leader, or at a follower; who that is, is found out when
  * it begins. Kind, target and length come from the seed. One fires when its
@@ -20,7 +22,9 @@
  * Only one node is ill at a time, so a majority always lives. Whatever happens
  * to the command, what was stopped goes on and what was killed is started: the
  * process notices that its parent is gone. Only its own SIGKILL leaves a node
- * down; 'flotilla cluster start' starts it, and `kill -CONT` wakes it. */
+ * down; 'flotilla cluster start' starts it, and `kill -CONT` wakes it.
+ * A loss is the exception: twice it has no majority while nodes start, and the
+ * lost node stays down. */
 #ifndef FLOTILLA_CLI_FAULT_H
 #define FLOTILLA_CLI_FAULT_H
 
@@ -40,6 +44,7 @@ enum fault_kind {
     FAULT_DISK,
     FAULT_RESTART,
     FAULT_RESYNC,
+    FAULT_LOSS,
     FAULT_KINDS
 };
 extern const char *const fault_names[FAULT_KINDS];
@@ -85,9 +90,13 @@ struct fault_shared
     bool finished;    /* the list of steps is done. Atomic */
     char error[200];  /* why it ended early: the cluster does not recover */
     const char *db;   /* whose resync is waited for. Set before the fork */
+    unsigned lost;    /* the node that stays down; 0: none */
+    unsigned avoided; /* bit I: clients do not use node I. Atomic */
+    unsigned large_wanted, large_done; /* commits of the first client. Atomic */
 };
 
 bool fault_wanted(const struct fault_plan *p);
+bool fault_loses_node(const struct fault_plan *p);
 
 /* Is every kind that is planned possible here? CLI_OK, or CLI_USAGE after a
  * complaint that says what to do. */
@@ -132,7 +141,7 @@ void fault_inject(struct faults *f, struct fault_event *e);
 /* The place in the list, from 1, of the one that leads; 0: nobody does. */
 unsigned fault_leader(const struct targets *t);
 
-/* Every node ready. */
-bool fault_whole(const struct targets *t);
+/* Every node ready, except the lost one (0: none). */
+bool fault_whole(const struct targets *t, unsigned lost);
 
 #endif

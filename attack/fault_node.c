@@ -16,6 +16,8 @@
 #define LOW_MS 15000    /* a node to say that its disk is low */
 #define RESYNC_MS 60000 /* to begin and to end */
 #define POLL_MS 20
+#define LEAVE_MS 500    /* clients to finish on the nodes that they now avoid */
+#define LARGE_MISSED 10 /* so that a resync takes longer than one more of them */
 #define NO_DISK_HAS "1024G" /* the greatest --min-free */
 
 /* ---- What nodes say ------------------------------------------------------ */
@@ -38,14 +40,14 @@ unsigned fault_leader(const struct targets *t)
     return leader;
 }
 
-bool fault_whole(const struct targets *t)
+bool fault_whole(const struct targets *t, unsigned lost)
 {
     struct fetch f[MEMBERS_MAX];
     bool whole = true;
 
     targets_ask(t, "/readyz", f);
     for (unsigned i = 0; i < t->n; i++) {
-        whole = whole && f[i].code == 200;
+        whole = whole && (f[i].code == 200 || i + 1 == lost);
     }
     targets_forget(t, f);
     return whole;
@@ -89,12 +91,12 @@ static bool wait_gone(const struct faults *f, unsigned node)
     return true;
 }
 
-static void start_again(struct faults *f, struct fault_event *e)
+static void start_again(struct faults *f, unsigned node)
 {
-    if (process_of(f, e->node) == 0 &&
-        node_spawn(f->l, e->node, f->flotillad) < 0) {
+    if (process_of(f, node) == 0 &&
+        node_spawn(f->l, node, f->flotillad) < 0) {
         snprintf(f->s->error, sizeof f->s->error,
-                 "node %u could not be started again", e->node);
+                 "node %u could not be started again", node);
     }
 }
 
@@ -109,7 +111,7 @@ static void bounce(struct faults *f, struct fault_event *e, int sig)
         e->fired = wait_gone(f, e->node);
     }
     (void)fault_sleep(f, e->step.for_ms);
-    start_again(f, e);
+    start_again(f, e->node);
 }
 
 static void pause_it(struct faults *f, struct fault_event *e)
@@ -127,7 +129,7 @@ static void pause_it(struct faults *f, struct fault_event *e)
     if (process_of(f, e->node) == 0) {
         e->fired = true;
         snprintf(e->note, sizeof e->note, "ended by its watchdog");
-        start_again(f, e);
+        start_again(f, e->node);
     }
 }
 
@@ -181,7 +183,7 @@ static void restart(struct faults *f, struct fault_event *e, const char *free)
     if (free != NULL) {
         setenv("FLOTILLA_MIN_FREE", free, 1);
     }
-    start_again(f, e);
+    start_again(f, e->node);
     if (before != NULL) {
         setenv("FLOTILLA_MIN_FREE", before, 1);
     } else {
@@ -193,7 +195,7 @@ static void fill_disk(struct faults *f, struct fault_event *e)
 {
     if (!stop_softly(f, e->node)) {
         snprintf(e->note, sizeof e->note, "was not running, or did not end");
-        start_again(f, e);
+        start_again(f, e->node);
         return;
     }
     restart(f, e, NO_DISK_HAS);
@@ -346,6 +348,102 @@ static void resync(struct faults *f, struct fault_event *e)
     free(path);
 }
 
+/* ---- Loss ---------------------------------------------------------------- */
+
+/* The largest minority without the nodes in `taken`. In such sets, node I is bit I. */
+static unsigned minority(const struct faults *f, unsigned taken)
+{
+    unsigned nodes = 0, left = (f->l->nodes - 1) / 2;
+
+    for (unsigned i = 1; i <= f->l->nodes && left > 0; i++) {
+        if ((taken & 1u << i) == 0) {
+            nodes |= 1u << i;
+            left--;
+        }
+    }
+    return nodes;
+}
+
+static bool kill_nodes(const struct faults *f, unsigned nodes)
+{
+    for (unsigned i = 1; i <= f->l->nodes; i++) {
+        if ((nodes & 1u << i) != 0) {
+            pid_t pid = process_of(f, i);
+
+            if (pid == 0 || kill(pid, SIGKILL) != 0 || !wait_gone(f, i)) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
+static void start_nodes(struct faults *f, unsigned nodes)
+{
+    for (unsigned i = 1; i <= f->l->nodes; i++) {
+        if ((nodes & 1u << i) != 0) {
+            start_again(f, i);
+        }
+    }
+}
+
+static bool move_clients(struct faults *f, unsigned nodes)
+{
+    __atomic_store_n(&f->s->avoided, ~nodes, __ATOMIC_SEQ_CST);
+    return fault_sleep(f, LEAVE_MS);
+}
+
+/* Asks the first client for n large commits. False if they take too long, or the run ends. */
+static bool commit_large(struct faults *f, unsigned n, const char *when)
+{
+    unsigned wanted = __atomic_add_fetch(&f->s->large_wanted, n, __ATOMIC_SEQ_CST);
+    uint64_t deadline = now_ms() + f->settle_ms;
+
+    while (__atomic_load_n(&f->s->large_done, __ATOMIC_SEQ_CST) < wanted) {
+        if (now_ms() > deadline) {
+            snprintf(f->s->error, sizeof f->s->error,
+                     "large transactions did not commit in %u s %s", f->settle_ms / 1000, when);
+            return false;
+        }
+        if (!fault_sleep(f, 1)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The nodes that are `behind` return with a log that catches up long before their pages do. With
+ * the others `away`, a commit needs them. If they acknowledge it too early, it dies with the leader. */
+static void lose(struct faults *f, struct fault_event *e)
+{
+    unsigned leader = 1u << e->node;
+    unsigned behind = minority(f, leader), away = minority(f, leader | behind);
+    struct fault_event resynced = {.node = (unsigned)__builtin_ctz(behind)};
+    bool good;
+
+    /* A writer's node that stayed up would deliver what was missed, and there would be no resync. */
+    good = move_clients(f, away) && kill_nodes(f, behind) &&
+           commit_large(f, LARGE_MISSED, "while a minority was down") &&
+           move_clients(f, leader) && kill_nodes(f, away);
+    start_nodes(f, behind);
+    if (good && commit_large(f, 1, "while a minority resynced")) {
+        __atomic_store_n(&f->s->avoided, leader | away, __ATOMIC_SEQ_CST);
+        e->fired = kill_nodes(f, leader);
+    }
+    start_nodes(f, away);
+    if (!e->fired) {
+        return;
+    }
+    f->s->lost = e->node;
+    if (commit_large(f, 1, "after the loss")) {
+        __atomic_store_n(&f->s->avoided, leader, __ATOMIC_SEQ_CST);
+        await_resync(f, &resynced, "");
+        e->fired = resynced.fired;
+        snprintf(e->note, sizeof e->note, "resync of node %u: %.68s", resynced.node,
+                 resynced.fired ? resynced.note : "none");
+    }
+}
+
 void fault_inject(struct faults *f, struct fault_event *e)
 {
     switch (e->step.kind) {
@@ -366,6 +464,9 @@ void fault_inject(struct faults *f, struct fault_event *e)
         break;
     case FAULT_RESYNC:
         resync(f, e);
+        break;
+    case FAULT_LOSS:
+        lose(f, e);
         break;
     case FAULT_KINDS:
         break;

@@ -58,7 +58,7 @@ static int find_leader(struct load *d)
     uint64_t deadline = now_ms() + 15000;
 
     for (;;) {
-        bool whole = fault_whole(&d->t);
+        bool whole = fault_whole(&d->t, 0);
 
         d->leader = fault_leader(&d->t);
         if (whole && d->leader != 0) {

@@ -17,6 +17,8 @@
  *   load_item(run, key, value, body)      key: see load_plan.c. body is made
  *                                         from the value, so that a row that
  *                                         is not whole is noticed
+ *   load_ballast(id, body)                makes a transaction large. Only for
+ *                                         the fault "loss", which reuses the rows
  *
  * Each run has a number, so its history begins with nothing; what earlier runs
  * wrote stays. Every value is written at most once in a run, so a value that is
@@ -134,6 +136,7 @@ struct load
     pid_t pids[LOAD_CLIENTS_MAX]; /* 0: ended */
     int64_t begin_ns, end_ns;     /* of the load */
     bool interrupted, died; /* by a signal; a client */
+    unsigned judged[MEMBERS_MAX], n_judged; /* all nodes but a lost one */
     uint64_t n_rows[MEMBERS_MAX]; /* of this run in the end, by node */
     struct verdicts verdicts;
 };
@@ -151,6 +154,7 @@ struct load_op
     enum load_verb verb;
     int64_t key, value; /* 0 where there is none */
     unsigned node;
+    unsigned ballast; /* the row of load_ballast that it also writes; 0: none */
 };
 
 /* One after the other from the seed, whatever becomes of them. */
@@ -167,7 +171,7 @@ uint64_t load_random(uint64_t *state);
 uint64_t load_seed(uint64_t seed, uint64_t of); /* of many from one */
 void load_ops_init(struct load_ops *ops, const struct load *d,
                    unsigned client);
-struct load_op load_next(struct load_ops *ops);
+struct load_op load_next(struct load_ops *ops, unsigned ballast);
 int64_t load_value(unsigned client, uint64_t n); /* of its n-th operation */
 void load_body(int64_t value, unsigned char *body); /* LOAD_BODY bytes */
 

@@ -53,7 +53,7 @@ static bool open_all(struct client *c)
         return false;
     }
     for (unsigned i = 1; i <= c->d->l.nodes; i++) {
-        if (c->ops.roams || i == c->ops.home) {
+        if (c->ops.roams || i == c->ops.home || fault_loses_node(&c->d->plan->faults)) {
             c->sql[i] = load_sql_open(c->d, i, c->result->error,
                                       sizeof c->result->error);
             if (c->sql[i] == NULL) {
@@ -64,13 +64,23 @@ static bool open_all(struct client *c)
     return true;
 }
 
+/* The number of the large transaction that a fault wants from this client; 0: none. */
+static unsigned large_due(const struct client *c)
+{
+    const struct fault_shared *s = &c->shared->faults;
+    unsigned done = __atomic_load_n(&s->large_done, __ATOMIC_SEQ_CST);
+    unsigned wanted = __atomic_load_n(&s->large_wanted, __ATOMIC_SEQ_CST);
+
+    return c->ops.client == 1 && done < wanted ? done + 1 : 0;
+}
+
 /* Sleep until then; false when told to stop before. */
 static bool sleep_until(const struct client *c, int64_t at_ns)
 {
     while (!told_to_stop(c)) {
         int64_t ms = (at_ns - load_now_ns()) / 1000000;
 
-        if (ms <= 0) {
+        if (ms <= 0 || large_due(c) != 0) {
             return true;
         }
         sleep_ms(ms < 50 ? (unsigned)ms : 50);
@@ -140,9 +150,13 @@ static bool wait_burst(struct client *c)
 
 static void one(struct client *c)
 {
-    struct load_op op = load_next(&c->ops);
+    struct load_op op = load_next(&c->ops, large_due(c));
     struct load_record *r = &c->result->records[c->result->n];
+    unsigned avoided = __atomic_load_n(&c->shared->faults.avoided, __ATOMIC_SEQ_CST);
 
+    while ((avoided & 1u << op.node) != 0) {
+        op.node = op.node % c->ops.nodes + 1;
+    }
     /* A read of an own row on the one node that wrote it is not behind. */
     *r = (struct load_record){.key = op.key,
                               .value = op.value,
@@ -160,6 +174,9 @@ static void one(struct client *c)
                     sizeof c->result->error);
     }
     __atomic_store_n(&r->end_ns, load_now_ns(), __ATOMIC_SEQ_CST);
+    if (op.ballast != 0 && r->outcome == OUTCOME_OK) {
+        __atomic_store_n(&c->shared->faults.large_done, op.ballast, __ATOMIC_SEQ_CST);
+    }
 }
 
 /* How many of `all` are this client's, when the first ones do one more. */

@@ -1,6 +1,7 @@
 /* Which operations a client does: a pure function of the seed, the client's
  * number and the plan, so that --seed asks for the same ones again. What the
- * cluster and the scheduler make of them differs.
+ * cluster and the scheduler make of them differs, and so does the moment at
+ * which a fault asks for a large transaction.
  *
  * Keys and values, C being the client's number from 1:
  *
@@ -83,11 +84,14 @@ static int64_t next_key(struct load_ops *ops, enum load_verb verb)
     return own + (int64_t)(random % ops->n_created) + 1;
 }
 
-struct load_op load_next(struct load_ops *ops)
+struct load_op load_next(struct load_ops *ops, unsigned ballast)
 {
     uint64_t random = load_random(&ops->random);
-    struct load_op op = {.verb = next_verb(ops), .node = ops->home};
+    struct load_op op = {.verb = next_verb(ops), .node = ops->home, .ballast = ballast};
 
+    if (ballast != 0) {
+        op.verb = LOAD_CREATE; /* nobody overwrites that row, so its loss shows */
+    }
     if (ops->n_created == 0 && !ops->plan->shared) {
         op.verb = LOAD_CREATE; /* the others need a row */
     }

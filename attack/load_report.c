@@ -258,8 +258,9 @@ static json_t *rows_json(const struct load *d)
     json_t *list = must(json_array());
 
     for (unsigned i = 0; i < d->l.nodes; i++) {
-        json_array_append_new(list,
-                              must(json_integer((json_int_t)d->n_rows[i])));
+        json_array_append_new(list, i + 1 == d->shared->faults.lost
+                                        ? json_null()
+                                        : must(json_integer((json_int_t)d->n_rows[i])));
     }
     return list;
 }
@@ -390,8 +391,8 @@ static void show_text(const struct load *d, const struct load_numbers *n)
         show_faults(d);
     }
     printf("rows of this run:");
-    for (unsigned i = 0; i < d->l.nodes; i++) {
-        printf("%s node %u %" PRIu64, i > 0 ? "," : "", i + 1, d->n_rows[i]);
+    for (unsigned i = 0; i < d->n_judged; i++) {
+        printf("%s node %u %" PRIu64, i > 0 ? "," : "", d->judged[i], d->n_rows[d->judged[i] - 1]);
     }
     puts("\n");
     verdicts_show(&d->verdicts);
@@ -427,6 +428,11 @@ int load_report(const struct load *d)
         say(stderr, "history: %s; '%s verify --history %s' judges it "
                     "again\n",
             d->plan->history, cli_program, d->plan->history);
+    }
+    if (d->shared->faults.lost != 0) {
+        fflush(stdout);
+        say(stderr, "node %u stays down, with all its files. To bring it back: %s cluster start --dir %s\n",
+            d->shared->faults.lost, cli_program, d->l.dir);
     }
     return verdicts_exit_code(&d->verdicts);
 }

@@ -28,6 +28,7 @@
 #define AGAIN_MS 30 /* between two tries, and two questions */
 #define SETUP_BUSY_MS 10000
 #define OPEN_MS 15000
+#define BALLAST_BYTES (5u << 20) /* more than 4 MiB bypass Raft's log */
 
 struct load_sql
 {
@@ -251,6 +252,22 @@ static int attempt(struct load_sql *s, const struct load_op *op,
     return SQLITE_OK;
 }
 
+/* The same in a large transaction, which the caller rolls back if it is left open. */
+static int attempt_large(struct load_sql *s, const struct load_op *op,
+                         sqlite3_stmt *stmt, struct load_record *r)
+{
+    char *begin = format("BEGIN IMMEDIATE;"
+                         "CREATE TABLE IF NOT EXISTS load_ballast(id INTEGER PRIMARY KEY, body BLOB);"
+                         "REPLACE INTO load_ballast(id, body) VALUES (%u, randomblob(%u))",
+                         op->ballast, BALLAST_BYTES);
+    bool good = sqlite3_exec(s->db, begin, NULL, NULL, NULL) == SQLITE_OK &&
+                attempt(s, op, stmt, r) == SQLITE_OK &&
+                sqlite3_exec(s->db, "COMMIT", NULL, NULL, NULL) == SQLITE_OK;
+
+    free(begin);
+    return good ? SQLITE_OK : sqlite3_extended_errcode(s->db);
+}
+
 /* What became of it, before it may be tried again. */
 static enum outcome outcome_of(struct load_sql *s, int rc,
                                struct load_record *r)
@@ -294,10 +311,13 @@ void load_sql_do(struct load_sql *s, const struct load_op *op,
     load_body(op->value, body);
     bind_op(s, op, stmt, body);
     for (;;) {
-        int rc = attempt(s, op, stmt, r);
+        int rc = op->ballast != 0 ? attempt_large(s, op, stmt, r) : attempt(s, op, stmt, r);
 
         if (rc != SQLITE_OK && error[0] == '\0') {
             snprintf(error, n, "%d: %s", rc, sqlite3_errmsg(s->db));
+        }
+        if (!sqlite3_get_autocommit(s->db)) {
+            (void)sqlite3_exec(s->db, "ROLLBACK", NULL, NULL, NULL);
         }
         r->outcome = (uint8_t)outcome_of(s, rc, r);
         left = ms_left(s, r);

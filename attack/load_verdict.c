@@ -15,7 +15,7 @@
  * transaction on each node, when the positions are equal. They are part of the
  * history: for each key that was written or found, the value (null: no row) on
  * node 1, and that on another node where it is another one. A value that two
- * nodes agree on is written down once. */
+ * nodes agree on is written down once. A lost node is left out of everything. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -115,8 +115,8 @@ static void ask_positions(const struct load *d, char **positions)
     struct fetch f[MEMBERS_MAX];
 
     targets_ask(&d->t, "/status", f);
-    for (unsigned i = 0; i < d->l.nodes; i++) {
-        positions[i] = position_in(&f[i], d->db);
+    for (unsigned i = 0; i < d->n_judged; i++) {
+        positions[i] = position_in(&f[d->judged[i] - 1], d->db);
     }
     targets_forget(&d->t, f);
 }
@@ -141,24 +141,24 @@ static bool judge_positions(struct load *d)
 
     for (;;) {
         ask_positions(d, positions);
-        equal = all_equal(positions, d->l.nodes);
+        equal = all_equal(positions, d->n_judged);
         if (equal || now_ms() > deadline) {
             break;
         }
-        for (unsigned i = 0; i < d->l.nodes; i++) {
+        for (unsigned i = 0; i < d->n_judged; i++) {
             free(positions[i]);
         }
         sleep_ms(POLL_MS);
     }
-    for (unsigned i = 0; i < d->l.nodes; i++) {
-        names[i] = format("node %u", i + 1);
+    for (unsigned i = 0; i < d->n_judged; i++) {
+        names[i] = format("node %u", d->judged[i]);
     }
-    if (d->l.nodes > 1) {
+    if (d->n_judged > 1) {
         check_positions((const char *const *)names,
-                        (const char *const *)positions, d->l.nodes, v);
+                        (const char *const *)positions, d->n_judged, v);
         v->checker = "positions";
     }
-    for (unsigned i = 0; i < d->l.nodes; i++) {
+    for (unsigned i = 0; i < d->n_judged; i++) {
         free(names[i]);
         free(positions[i]);
     }
@@ -175,12 +175,12 @@ static void judge_pages(struct load *d)
     char *paths[MEMBERS_MAX];
     struct verdict *v = load_verdict(d, "pages");
 
-    for (unsigned i = 0; i < d->l.nodes; i++) {
-        paths[i] = path_of(d, i + 1);
+    for (unsigned i = 0; i < d->n_judged; i++) {
+        paths[i] = path_of(d, d->judged[i]);
     }
-    check_databases((const char *const *)paths, d->l.nodes, v);
+    check_databases((const char *const *)paths, d->n_judged, v);
     v->checker = "pages";
-    for (unsigned i = 0; i < d->l.nodes; i++) {
+    for (unsigned i = 0; i < d->n_judged; i++) {
         free(paths[i]);
     }
 }
@@ -377,7 +377,7 @@ static int64_t *all_keys(const struct load *d, const struct load_rows *rows,
     for (unsigned i = 0; i < d->plan->clients; i++) {
         most += d->shared->result[i].n;
     }
-    for (unsigned i = 0; i < d->l.nodes; i++) {
+    for (unsigned i = 0; i < d->n_judged; i++) {
         most += rows[i].n;
     }
     keys = must(malloc((most + 1) * sizeof *keys));
@@ -391,7 +391,7 @@ static int64_t *all_keys(const struct load *d, const struct load_rows *rows,
             }
         }
     }
-    for (unsigned i = 0; i < d->l.nodes; i++) {
+    for (unsigned i = 0; i < d->n_judged; i++) {
         for (size_t k = 0; k < rows[i].n; k++) {
             keys[(*n)++] = rows[i].list[k].key;
         }
@@ -438,19 +438,19 @@ static void write_last_reads(FILE *f, const struct load *d,
     for (size_t k = 0; k < n; k++) {
         int64_t first = value_at(&rows[0], &at[0], keys[k]);
 
-        for (unsigned i = 0; i < d->l.nodes; i++) {
+        for (unsigned i = 0; i < d->n_judged; i++) {
             int64_t value = value_at(&rows[i], &at[i], keys[k]);
 
             if (i == 0 || value != first) {
-                write_last(f, &rows[i], i + 1, op[i]++);
+                write_last(f, &rows[i], d->judged[i], op[i]++);
                 write_value(f, keys[k], "read", value);
                 fputs("}\n", f);
             }
         }
     }
-    for (unsigned i = 0; d->plan->percent[LOAD_COUNT] > 0 && i < d->l.nodes;
+    for (unsigned i = 0; d->plan->percent[LOAD_COUNT] > 0 && i < d->n_judged;
          i++) {
-        write_last(f, &rows[i], i + 1, op[i]);
+        write_last(f, &rows[i], d->judged[i], op[i]);
         fprintf(f, "\"kind\": \"counter\", \"f\": \"read\", \"value\": %" PRId64
                 ", \"final\": true}\n", rows[i].adds);
     }
@@ -516,7 +516,7 @@ static void judge_history(struct load *d, const struct load_rows *rows)
 
 static bool is_small(const struct load *d)
 {
-    char *path = path_of(d, 1);
+    char *path = path_of(d, d->judged[0]);
     FILE *f = fopen(path, "re");
     bool small = f != NULL && fseeko(f, 0, SEEK_END) == 0 &&
                  ftello(f) <= PAGES_BYTES_MAX;
@@ -533,22 +533,27 @@ void load_judge(struct load *d)
     struct load_rows rows[MEMBERS_MAX] = {{0}};
     bool read = true;
 
+    for (unsigned i = 1; i <= d->l.nodes; i++) {
+        if (i != d->shared->faults.lost) {
+            d->judged[d->n_judged++] = i;
+        }
+    }
     judge_operations(d);
     if (fault_wanted(&d->plan->faults)) {
         judge_faults(d);
     }
-    if (judge_positions(d) && d->l.nodes > 1 && d->l.dir[0] != '\0' &&
+    if (judge_positions(d) && d->n_judged > 1 && d->l.dir[0] != '\0' &&
         is_small(d)) {
         judge_pages(d);
     }
-    for (unsigned i = 0; i < d->l.nodes; i++) {
-        read = read_node(d, i + 1, &rows[i], &d->verdicts.list[0]) && read;
-        d->n_rows[i] = rows[i].n;
+    for (unsigned i = 0; i < d->n_judged; i++) {
+        read = read_node(d, d->judged[i], &rows[i], &d->verdicts.list[0]) && read;
+        d->n_rows[d->judged[i] - 1] = rows[i].n;
     }
     if (read) {
         judge_history(d, rows);
     }
-    for (unsigned i = 0; i < d->l.nodes; i++) {
+    for (unsigned i = 0; i < d->n_judged; i++) {
         free(rows[i].list);
     }
 }

@@ -58,7 +58,7 @@ static const struct cli_command commands[] = {
     {"burst", "load: rows in bursts, with pauses", cmd_burst},
     {"mixed", "load: create, read, update, delete", cmd_mixed},
     {"storm", "load: all kinds, on all nodes; --chaos adds faults", cmd_storm},
-    {"chaos", "run four schedules of faults under load, and judge them", cmd_chaos},
+    {"chaos", "run a schedule of faults under load, and judge it", cmd_chaos},
     {NULL, NULL, NULL},
 };
 

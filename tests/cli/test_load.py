@@ -11,6 +11,7 @@ import json
 import os
 import pathlib
 import re
+import shlex
 import signal
 import statistics
 import subprocess
@@ -403,6 +404,26 @@ def change_bytes(path, body):
 # ---- Load under faults ----------------------------------------------------------------
 
 
+class TestLoss(LoadTest):
+
+    def test_the_survivors_have_every_commit_and_the_printed_command_brings_the_node_back(self):
+        done = self.cluster.cli("chaos", "lose-leader", "--db", self.database, "--kill-interval", "1",
+                                "--busy-timeout", "60000", "-o", "json", *SMALL, limit=300)
+        self.assertEqual(done.returncode, OK, done.stdout + done.stderr)
+        report = json.loads(done.stdout)
+        self.assert_valid(report, "operations", "faults", "positions", "pages", "register", "counter")
+        fault, = report["faults"]
+        lost = self.cluster[fault["node"]]
+        self.assertEqual([n for n in self.cluster if not n.pid()], [lost])
+        self.assertIsNone(report["rows"][lost.id - 1])
+        for node in self.cluster:
+            large = self.plain(node).one("SELECT count(*) FROM load_ballast WHERE length(body) > 4 << 20")
+            self.assertIn(large, (11, 12) if node is lost else (12,))  # a last guest may have caught up
+        _, *command = shlex.split(done.stderr.split("To bring it back: ")[1])
+        self.assertEqual(self.cluster.cli(*command).returncode, OK)
+        self.cluster.wait_converged(self.database, 60)
+
+
 @suite.extra
 class TestChaos(LoadTest):
 
@@ -641,6 +662,7 @@ class TestUsage(harness.unittest.TestCase):
                              ("storm --chaos --faults kill,,stop --dir {run}", "--faults"),
                              ("chaos", "kill-leader"), ("chaos --seed 4", "kill-leader"),
                              ("chaos havoc --dir {run}", "havoc"),
+                             ("chaos lose-leader --http --dir {run}", "--http"),
                              ("chaos rolling --faults kill", "--faults")]:
             with self.subTest(words):
                 done = self.cli(*words.format(run=self.run_dir()).split())
