@@ -18,7 +18,8 @@ static size_t body_offset(const struct txn_builder *b)
 int txn_builder_init(struct txn_builder *b, const struct record *head,
                      uint64_t max_bytes)
 {
-    *b = (struct txn_builder){.head = *head, .max_bytes = max_bytes};
+    *b = (struct txn_builder){.head = *head, .max_bytes = max_bytes,
+                              .record_bytes = RECORD_BYTES_TARGET, .in_log_bytes = TXN_IN_LOG};
     if (!db_name_valid(head->db) || !page_size_valid(head->page_size) ||
         head->n_pages == 0 || head->txid == 0) {
         return FLO_INVALID;
@@ -214,7 +215,7 @@ static int next_record(struct txn_builder *b)
     if (b->n_earlier > 0) {
         return FLO_TOOBIG;
     }
-    if (b->parcel != NULL && b->bytes >= TXN_IN_LOG) {
+    if (b->parcel != NULL && b->bytes >= b->in_log_bytes) {
         rc = fill_parcel(b);
     }
     return rc == FLO_OK ? start_record(b, &b->head) : rc;
@@ -227,7 +228,7 @@ int txn_builder_page(struct txn_builder *b, uint32_t pgno, const void *image,
 
     assert(pgno > 0 && pgno <= b->head.n_pages);
     if (b->n_records == 0 ||
-        b->records[b->n_records - 1].len >= RECORD_BYTES_TARGET) {
+        b->records[b->n_records - 1].len >= b->record_bytes) {
         int rc = next_record(b);
         if (rc != FLO_OK) {
             return rc;

@@ -18,6 +18,7 @@ struct txn_builder
     size_t n_earlier; /* transactions before the current one; see txn_builder_follow */
     uint64_t bytes;
     uint64_t max_bytes;
+    uint64_t record_bytes, in_log_bytes; /* RECORD_BYTES_TARGET and TXN_IN_LOG; tests lower them */
     struct parcel *parcel;  /* borrowed; NULL: none may be made */
     const char *parcel_dir; /* borrowed */
     bool has_parcel;        /* a file is there, after an error, too */
