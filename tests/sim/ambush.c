@@ -62,6 +62,14 @@ static void kill_now(void *arg, uint64_t node)
     }
 }
 
+static void lose_power_now(void *arg, uint64_t node)
+{
+    (void)arg;
+    if (!sim.healing && nodes[node].daemon != NULL) {
+        plan_down((int)node, true, rnd_between(10000, 700000));
+    }
+}
+
 static void stop_now(void *arg, uint64_t node)
 {
     uint64_t us = rnd_between(300000, 2000000);
@@ -213,6 +221,14 @@ void ambush_group(int node)
 {
     lay(node, AT_PENDING, (unsigned)rnd_below(8), hit_group);
     clients_rush(node);
+}
+
+/* A power loss tears the parcel. A kill leaves one that looks whole, but is not synced. */
+void ambush_parcel(void)
+{
+    if (chance(15)) {
+        soon(chance(600) ? lose_power_now : kill_now, sim.cur->node);
+    }
 }
 
 static void next_ambush(void *arg, uint64_t number)

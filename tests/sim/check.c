@@ -22,27 +22,25 @@
 #include "daemon/writers/lease_impl.h"
 #include "tests/sim/programs.h"
 
-#define INDEXES 400000
-#define TXIDS 100000
-
 void __real_fsm_init(struct node *n);
 void __wrap_fsm_init(struct node *n);
 void __real_lockq_release(struct lockq *q, uint64_t grant, uint64_t now);
 void __wrap_lockq_release(struct lockq *q, uint64_t grant, uint64_t now);
 
-static struct log_view committed[INDEXES]; /* by index; term 0: not yet */
-static uint64_t committed_in[INDEXES];     /* the term of the first node that knew it */
+static struct log_view committed[SIM_INDEXES]; /* by index; term 0: not yet */
+static uint64_t committed_in[SIM_INDEXES];     /* the term of the first node that knew it */
 static uint64_t committed_max;
-static uint64_t checksums[TXIDS];
-static bool known[TXIDS];
+static node_set committed_voters;
+static uint64_t checksums[SIM_TXIDS];
+static bool known[SIM_TXIDS];
 static uint64_t txid_max;
-static uint64_t seen_h[TXIDS]; /* by n; 0: nobody saw it */
+static uint64_t seen_h[SIM_TXIDS]; /* by n; 0: nobody saw it */
 static uint64_t offset;        /* txid of n = 0 */
 static struct
 {
     uint64_t term;
     int node;
-} leaders[INDEXES];
+} leaders[SIM_INDEXES];
 static unsigned n_leaders;
 static struct
 {
@@ -65,7 +63,7 @@ static void note_leader(int node, uint64_t term)
                    (unsigned long long)term);
         }
     }
-    if (n_leaders == INDEXES) {
+    if (n_leaders == SIM_INDEXES) {
         broken("%u leaders", n_leaders);
     }
     leaders[n_leaders].term = term;
@@ -124,7 +122,7 @@ static void check_commit(int i, struct raft *r)
 
     for (uint64_t k = nodes_seen[i].commit + 1; k <= upto; k++) {
         struct log_view v;
-        if (k >= INDEXES) {
+        if (k >= SIM_INDEXES) {
             broken("the model is full");
         }
         if (!raft_log_entry(i, k, &v)) {
@@ -138,6 +136,10 @@ static void check_commit(int i, struct raft *r)
             check_durable(i, k, v.term);
             committed[k] = v;
             committed_in[k] = raft_current_term(r);
+            if (v.voters != 0) {
+                committed_voters = v.voters;
+                rebuild_voters_committed(v.voters);
+            }
         } else if (committed[k].term != v.term ||
                    committed[k].type != v.type || committed[k].hash != v.hash) {
             broken("entry %llu was committed in term %llu, and node %d "
@@ -154,6 +156,20 @@ static void check_commit(int i, struct raft *r)
     }
 }
 
+bool check_is_quorum(node_set some)
+{
+    struct log_view v;
+
+    for (int i = 0; i < (int)sim.n; i++) {
+        for (uint64_t k = committed_max + 1; raft_log_entry(i, k, &v); k++) {
+            if (v.voters != 0 && !is_majority(some, v.voters)) {
+                return false;
+            }
+        }
+    }
+    return is_majority(some, committed_voters);
+}
+
 /* Guard G14: no entry leaves libraft's memory before it is counted as stored. */
 static void check_stored(int i, const struct raft *r)
 {
@@ -168,7 +184,7 @@ static void check_stored(int i, const struct raft *r)
 
 static void check_position(int i, struct position p, const char *whose)
 {
-    if (p.txid >= TXIDS) {
+    if (p.txid >= SIM_TXIDS) {
         broken("the model is full");
     }
     if (!known[p.txid]) {
@@ -184,7 +200,7 @@ static void check_position(int i, struct position p, const char *whose)
 /* One chain: equal on all nodes at equal txid, and without gaps. */
 static void committed_position(int i, struct position p)
 {
-    if (p.txid >= TXIDS) {
+    if (p.txid >= SIM_TXIDS) {
         broken("the model is full");
     }
     if (!known[p.txid]) {
@@ -254,6 +270,7 @@ static int checked_apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
                (unsigned long long)index);
     }
     leases_check_entry(n, index, buf);
+    rebuild_entry_applied(index, buf);
     rv = real_apply(fsm, buf, result);
     db = db_seen(n);
     if (db != NULL) {
@@ -396,12 +413,13 @@ void check_acknowledged(uint64_t n)
         broken("write %llu was acknowledged and is committed nowhere",
                (unsigned long long)n);
     }
+    rebuild_acknowledged(n + offset);
 }
 
 /* n and h are of one committed state; on one node n does not go back. */
 void check_seen(int i, uint64_t n, uint64_t h, bool plain)
 {
-    if (n + offset > txid_max || n >= TXIDS) {
+    if (n + offset > txid_max || n >= SIM_TXIDS) {
         broken("node %d: a reader sees %llu, which is not committed", i + 1,
                (unsigned long long)n);
     }
@@ -505,7 +523,7 @@ void plain_read(int i)
 
 bool check_converged(char *why, size_t size)
 {
-    struct position p = {0};
+    struct position p = {txid_max, checksums[txid_max]};
 
     if (leader_now() < 0) {
         snprintf(why, size, "no leader");
@@ -515,17 +533,17 @@ bool check_converged(char *why, size_t size)
         struct db *db = nodes[i].daemon == NULL
                             ? NULL
                             : db_seen(nodes[i].node);
+        if (nodes[i].destroyed) {
+            continue;
+        }
         if (db == NULL || db->state != DB_IS_GOOD) {
             snprintf(why, size, "node %u: replica %s (%s)", i + 1,
                      db == NULL ? "not there" : db_state_name(db),
                      db == NULL ? "" : db->why);
             return false;
         }
-        if (i == 0) {
-            p = db->fsm;
-        }
         if (!position_equal(db->fsm, p) || !position_equal(db->applied, p)) {
-            snprintf(why, size, "node %u: log at %llu, replica at %llu, node 1 "
+            snprintf(why, size, "node %u: log at %llu, replica at %llu, the cluster "
                      "at %llu", i + 1, (unsigned long long)db->fsm.txid,
                      (unsigned long long)db->applied.txid,
                      (unsigned long long)p.txid);
@@ -611,6 +629,9 @@ void check_final(void)
     for (unsigned i = 0; i < sim.n; i++) {
         bool done = false;
 
+        if (nodes[i].destroyed) {
+            continue;
+        }
         coro_start(proc_new((int)i, false), 0, check_file, &done);
         while (!done) {
             run_until(sim.now + 10000);

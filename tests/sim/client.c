@@ -303,7 +303,7 @@ void client_up(int i, int k)
 {
     struct app *a = &apps[i][k];
 
-    if (nodes[i].clients[k] != NULL) {
+    if (nodes[i].clients[k] != NULL || nodes[i].destroyed) {
         return;
     }
     *a = (struct app){.node = i, .k = k, .proc = proc_new(i, false)};
@@ -346,7 +346,7 @@ bool clients_done(void)
 {
     for (unsigned i = 0; i < sim.n; i++) {
         for (int k = 0; k < SIM_CLIENTS; k++) {
-            if (!apps[i][k].done) {
+            if (!apps[i][k].done && !nodes[i].destroyed) {
                 return false;
             }
         }

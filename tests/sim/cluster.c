@@ -93,7 +93,7 @@ void node_up(int i)
 {
     struct sim_node *n = &nodes[i];
 
-    if (n->daemon != NULL) {
+    if (n->daemon != NULL || n->destroyed) {
         return;
     }
     note("node %d up", i + 1);
@@ -183,6 +183,9 @@ static void order_members(void *arg, uint64_t number)
             o = (struct member_order){.verb = MEMBER_PROMOTE, .id = id};
         }
     }
+    if (o.verb == MEMBER_DEMOTE && doom_is_near()) {
+        return; /* the survivors must remain a majority */
+    }
     if (membership_order(n->membership, &o, text, sizeof text) == FLO_OK) {
         note("node %d: %s %u", (int)n->settings.id, member_verb_name(o.verb), o.id);
         count(members_changed);
@@ -227,6 +230,7 @@ void node_power_loss(int i)
     nodes[i].unpowered = true;
     disk_power_loss(nodes[i].dir);
     check_restarted(i, true);
+    rebuild_check("a node has lost power");
 }
 
 void cluster_start(void)

@@ -77,6 +77,7 @@ static void heal(void)
 static void run_seed(void)
 {
     sim.now = 1000000000;
+    setenv("SQLITE_TMPDIR", sim.dir, 1); /* for the parcels of guests */
     vfs_init();
     cluster_start();
     if (want.figure8) {
@@ -85,6 +86,10 @@ static void run_seed(void)
     }
     clients_setup();
     plan_start();
+    /* A third of the seeds of each size. The liveness phase needs its minority for itself. */
+    if (!want.liveness && sim.seed / 3 % 3 == 0) {
+        doom_start(want.chaos_s * 1000000);
+    }
     run_until(sim.now + want.chaos_s * 1000000);
     heal();
     if (want.liveness) {
@@ -277,6 +282,9 @@ static bool is_expected(int counter)
 {
     if (counter >= COUNT_LIVENESS_FIRST) {
         return want.liveness;
+    }
+    if (counter >= COUNT_DOOM_FIRST && counter < COUNT_PROGRAM_FIRST && want.liveness) {
+        return false;
     }
     return want.chaos_s >= CHAOS_S && want.programs == (counter >= COUNT_PROGRAM_FIRST);
 }

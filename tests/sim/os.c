@@ -5,7 +5,7 @@
  *  - clocks and sleeps: virtual; randomness: the seed's
  *  - descriptors are real ones, but noted, so that they end with their proc;
  *    a socket is a placeholder that stands for one end of a stream
- *  - fsync: remembers what the file holds. A power loss leaves of each file
+ *  - fsync, fdatasync: remember what the file holds. A power loss leaves of each file
  *    what was remembered, with a random part of the sectors written since;
  *    files that are never synced lose any of what they held. Names (create,
  *    rename, unlink) survive at once: the simplification of this model
@@ -28,6 +28,7 @@
 
 #include "core/fence.h"
 #include "core/error.h"
+#include "core/parcel.h"
 #include "core/replica.h"
 #include "daemon/writers/activity.h"
 #include "tests/sim/sim.h"
@@ -169,18 +170,26 @@ static int open_boot_id(void)
     return fd;
 }
 
+static bool is_parcel(const char *path)
+{
+    return strstr(path, "/" PARCEL_DIRECTORY "/") != NULL;
+}
+
 int __wrap_open(const char *path, int flags, ...)
 {
     mode_t mode = 0;
     va_list ap;
 
-    if ((flags & O_CREAT) != 0) {
+    if ((flags & O_CREAT) != 0 || (flags & O_TMPFILE) == O_TMPFILE) {
         va_start(ap, flags);
         mode = va_arg(ap, mode_t);
         va_end(ap);
     }
     if (strcmp(path, "/proc/sys/kernel/random/boot_id") == 0) {
         return noted(open_boot_id());
+    }
+    if ((flags & O_CREAT) != 0 && is_parcel(path)) {
+        disk_written(path);
     }
     return noted(__real_open(path, flags, mode));
 }
@@ -238,6 +247,11 @@ ssize_t __wrap_pwrite(int fd, const void *data, size_t n, off_t offset)
 int __wrap_unlink(const char *path)
 {
     disk_forget(path);
+    if (is_parcel(path)) {
+        note("node %d deletes parcel %s", sim.cur->node + 1, strrchr(path, '/') + 1);
+        count(parcel_deleted);
+        rebuild_check("a parcel is deleted");
+    }
     return __real_unlink(path);
 }
 
@@ -247,7 +261,7 @@ struct disk_file
     char path[160];
     uint8_t *bytes; /* as of the last sync; NULL: never synced */
     size_t n;
-    uint64_t written_at;
+    uint64_t written_at, version;
 };
 static struct disk_file *disk;
 
@@ -346,10 +360,30 @@ void disk_written(const char *path)
 
 void disk_synced(const char *path)
 {
+    static uint64_t version;
     struct disk_file *f = disk_find(path);
 
     free(f->bytes);
+    f->n = 0;
     f->bytes = slurp(path, &f->n);
+    f->version = ++version;
+}
+
+struct synced disk_content(const char *path)
+{
+    const struct disk_file *f = disk_look_up(path);
+
+    return f != NULL && f->bytes != NULL ? (struct synced){f->bytes, f->n, f->version} : (struct synced){0};
+}
+
+bool disk_has_unsynced_parcel(const char *dir)
+{
+    for (const struct disk_file *f = disk; f != NULL; f = f->next) {
+        if (f->bytes == NULL && is_parcel(f->path) && strncmp(f->path, dir, strlen(dir)) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void disk_forget(const char *path)
@@ -359,6 +393,15 @@ void disk_forget(const char *path)
     free(f->bytes);
     f->bytes = NULL;
     f->n = 0;
+    if (is_parcel(path)) { /* there are too many to keep in the list */
+        struct disk_file **link = &disk;
+
+        while (*link != f) {
+            link = &(*link)->next;
+        }
+        *link = f->next;
+        free(f);
+    }
 }
 
 int __wrap_fsync(int fd)
@@ -371,11 +414,19 @@ int __wrap_fsync(int fd)
     n = readlink(link, path, sizeof path - 1);
     if (n > 0) {
         path[n] = '\0';
-        if (strstr(path, ".db") != NULL) {
+        if (strstr(path, ".db") != NULL || is_parcel(path)) {
             disk_synced(path);
         }
     }
     return 0;
+}
+
+WRAP(int, fdatasync, int fd)
+{
+    if (coro_current() != NULL) {
+        coro_sleep(disk_time());
+    }
+    return __wrap_fsync(fd);
 }
 
 /* Sector by sector what was synced or what was written since, as the coin
@@ -413,7 +464,7 @@ static void lose(struct disk_file *f)
         broken("cannot rewrite %s", f->path);
     }
     __real_close(fd);
-    sim.counters[COUNT_page_write_lost] += lost || keep != n;
+    sim.counters[is_parcel(f->path) ? COUNT_parcel_torn : COUNT_page_write_lost] += lost || keep != n;
     free(now);
     disk_written(f->path);
     disk_synced(f->path);

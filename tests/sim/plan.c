@@ -334,6 +334,7 @@ void plan_start(void)
     sim.duplicate = chance(700) ? (unsigned)rnd_below(40) : 0;
     sim.delay = chance(700) ? (unsigned)rnd_below(40) : 0;
     sim.distance_us = chance(500) ? rnd_between(1000, 10000) : 0;
+    sim.cut_early = chance(900) ? (unsigned)rnd_between(100, 700) : 0;
     at(fate, rnd_between(100000, 1000000), strike, NULL, 0);
     at(fate, 1000, look, NULL, 0);
     ambush_start();

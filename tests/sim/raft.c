@@ -13,6 +13,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "daemon/journal/configuration.h"
 #include "daemon/raft/backend.h"
 #include "daemon/raft/messages.h"
 #include "tests/sim/sim.h"
@@ -54,6 +55,29 @@ void __wrap_store_put_snapshot(struct store *s, unsigned trailing,
                                const struct raft_snapshot *snapshot,
                                raft_io_snapshot_put_cb cb);
 
+node_set raft_voters(const struct raft_configuration *c)
+{
+    node_set voters = 0;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        voters |= (node_set)(c->servers[i].role == RAFT_VOTER) << (c->servers[i].id - 1);
+    }
+    return voters;
+}
+
+static node_set voters_in(const struct raft_buffer *change)
+{
+    struct raft_configuration c;
+    node_set voters;
+
+    if (configuration_decode(change->base, change->len, &c) != 0) {
+        broken("a configuration cannot be read");
+    }
+    voters = raft_voters(&c);
+    raft_configuration_close(&c);
+    return voters;
+}
+
 static void log_add(struct log *l, const struct raft_entry *entries, uint64_t n)
 {
     l->views = realloc(l->views, (l->n + n + 1) * sizeof *l->views);
@@ -61,6 +85,7 @@ static void log_add(struct log *l, const struct raft_entry *entries, uint64_t n)
         l->views[l->n++] = (struct log_view){
             .term = entries[i].term,
             .type = entries[i].type,
+            .voters = entries[i].type == RAFT_CHANGE ? voters_in(&entries[i].buf) : 0,
             .hash = XXH3_64bits(entries[i].buf.base, entries[i].buf.len)};
     }
 }
@@ -128,6 +153,7 @@ int __wrap_journal_begin(struct journal *j, const char *dir,
     l->first = out->first;
     l->n = 0;
     log_add(l, out->entries, out->n);
+    rebuild_journal_loaded(out);
     return rc;
 }
 
@@ -274,7 +300,7 @@ static void depart(void *arg, uint64_t number)
     struct flight *f = arg;
 
     (void)number;
-    if (nodes[f->to].daemon == NULL || net_cut(f->from, f->to)) {
+    if (nodes[f->to].daemon == NULL || nodes[f->from].destroyed || net_cut(f->from, f->to)) {
         count(message_cut);
         return;
     }

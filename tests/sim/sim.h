@@ -11,7 +11,8 @@
  *   raft.c     raft's messages, and its log as check.c sees it
  *   liveness.c a minority stays sick         truth.c    is the status true?
  *   sick.c     its disks and links           shortcuts.c  early commits and grants, renewals
- *   programs.h programs with a lease
+ *   programs.h programs with a lease         parcels.c  small writes as large ones
+ *   rebuild.c  what each disk can rebuild    doom.c     a minority never returns
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
  * its events, coroutines, descriptors and files end with it, at any event, as
@@ -34,10 +35,13 @@
 #define SIM_ZOMBIE 3   /* in the liveness phase, this one writes under a lease that has ended */
 #define SIM_GRACE_MS 2000 /* at most */
 #define SIM_FDS 1024
+#define SIM_INDEXES 400000
+#define SIM_TXIDS 100000
 #define SIM_TRANSACTION_MS 2000 /* max-transaction-ms */
 
 /* What is counted; each must happen in a run over many seeds. */
-#define SIM_COUNTERS(X) SIM_CHAOS_COUNTERS(X) SIM_PROGRAM_COUNTERS(X) SIM_LIVENESS_COUNTERS(X)
+#define SIM_COUNTERS(X) \
+    SIM_CHAOS_COUNTERS(X) SIM_DOOM_COUNTERS(X) SIM_PROGRAM_COUNTERS(X) SIM_LIVENESS_COUNTERS(X)
 #define SIM_CHAOS_COUNTERS(X)                                                \
     X(message_dropped) X(message_duplicated) X(message_delayed)              \
     X(message_cut) X(stream_cut) X(stream_fragmented)                        \
@@ -47,6 +51,9 @@
     X(log_write_torn) X(page_write_lost)                                     \
     X(resync_ordered) X(write_ok) X(write_not) X(write_unknown)              \
     X(write_fragmented)                                                      \
+    X(parcel_of_daemon) X(parcel_of_guest) X(parcel_committed)               \
+    X(parcel_torn) X(parcel_deleted) X(fragments_committed)                  \
+    X(resync_finished) X(rebuild_checked)                                    \
     X(outcome_asked) X(read_local) X(read_linearizable) X(read_plain)        \
     X(waited) X(rolled_back) X(snapshot_taken) X(snapshot_installed)         \
     X(leader_elected) X(work_seen)                                           \
@@ -61,6 +68,7 @@
     X(committed_early) X(acknowledgement_overtaken) X(granted_early)         \
     X(began_under_renewal) X(shortcut_hit) X(overlapped) X(overlap_hit)      \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
+#define SIM_DOOM_COUNTERS(X) X(minority_destroyed) X(survivor_lacked_pages) X(survivor_crashed)
 #define SIM_PROGRAM_COUNTERS(X)                                              \
     X(started_singleton) X(started_on_leader) X(reported_as_guest)           \
     X(program_crashed) X(program_killed) X(runner_left) X(runner_stopped)    \
@@ -76,6 +84,7 @@
     X(hung_beside_loop) X(slowed_write) X(slowed_message) X(sick_link_cut)   \
     X(sick_one_way) X(sick_link_spared) X(verdict_checked) X(named_disk)     \
     X(named_link)
+#define COUNT_DOOM_FIRST COUNT_minority_destroyed
 #define COUNT_PROGRAM_FIRST COUNT_started_singleton
 #define COUNT_LIVENESS_FIRST COUNT_sick_leader
 
@@ -88,6 +97,13 @@ enum sim_counter {
 
 struct coro;
 struct shim;
+
+typedef unsigned node_set; /* bit i stands for nodes[i] */
+
+static inline bool is_majority(node_set some, node_set voters)
+{
+    return 2 * __builtin_popcount(some & voters) > __builtin_popcount(voters);
+}
 
 /* What an application's current operation has done so far: trail.c. */
 struct trail
@@ -137,6 +153,7 @@ struct sim
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
     uint64_t distance_us; /* between any two nodes, one way */
+    unsigned cut_early;   /* transactions per thousand that get small records: parcels.c */
     /* the daemons' settings */
     uint32_t commit_timeout_ms, snapshot_bytes, close_after_ms;
 };
@@ -152,6 +169,7 @@ struct sim_node
     struct node *node; /* host->node */
     bool listens;      /* the daemon has bound its port */
     bool unpowered;    /* since a power loss, until something starts there */
+    bool destroyed;    /* nothing starts there again */
     bool slow_disk;
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
@@ -275,6 +293,15 @@ void raft_daemon_died(int node);
 extern void (*raft_filter)(int from, int to, struct raft_message *m,
                            bool *drop);
 
+/* What a file held at its last sync. Valid until the next one. */
+struct synced
+{
+    const uint8_t *bytes;
+    size_t n;
+    uint64_t version; /* changes with the bytes */
+};
+struct synced disk_content(const char *path);
+bool disk_has_unsynced_parcel(const char *dir);
 void disk_synced(const char *path);
 void disk_written(const char *path);
 void disk_forget(const char *path);
@@ -327,7 +354,20 @@ enum ambush_moment {
 };
 void ambush_start(void);
 void ambush_group(int node); /* a rush there, whose daemon is hit */
+void ambush_parcel(void);    /* the current daemon is about to sync one */
 void ambush_at(enum ambush_moment moment); /* the current application is there */
+
+void doom_start(uint64_t chaos_us);
+void doom_acknowledged(void);
+bool doom_is_near(void); /* or has come */
+
+void rebuild_entry_applied(uint64_t index, const struct raft_buffer *entry);
+void rebuild_voters_committed(node_set voters);
+void rebuild_journal_loaded(const struct journal_content *c);
+void rebuild_acknowledged(uint64_t txid);
+void rebuild_check(const char *occasion);
+bool rebuild_has_parcel_after(uint64_t txid); /* among the acknowledged writes */
+bool rebuild_is_possible(int i); /* of all acknowledged writes, from node i's disk */
 
 void shortcuts_start(void);
 void shortcuts_check(const struct db *at_leader); /* whose lock is held */
@@ -340,7 +380,9 @@ struct log_view
     uint64_t term;
     int type;
     uint64_t hash;
+    node_set voters; /* 0 unless it is a configuration */
 };
+node_set raft_voters(const struct raft_configuration *c);
 /* What node i gave its disk to write; false: not there (any more). */
 bool raft_log_entry(int i, uint64_t index, struct log_view *out);
 /* The first index of it; a snapshot, maybe under way, stands for the rest. */
@@ -350,6 +392,7 @@ bool raft_log_stored(int i, uint64_t index);
 
 void check_node(int i);
 void check_restarted(int i, bool power_loss);
+bool check_is_quorum(node_set some); /* in every configuration that holds, or may yet be committed */
 void check_final(void);
 bool check_converged(char *why, size_t n);
 void check_acknowledged(uint64_t txid);

@@ -69,6 +69,7 @@ static void acknowledge(const struct app *a, struct intent *it)
     it->fate = FATE_OK;
     it->n = (uint64_t)(a->read.n + 1);
     check_acknowledged(it->n);
+    doom_acknowledged();
     check_read(a);
     acknowledged = it->n > acknowledged ? it->n : acknowledged;
 }
