@@ -3,7 +3,7 @@
  *  1. At a time that the seed draws, a daemon is killed, so that it misses some parcels. Wait for an
  *     acknowledgement while some node resyncs or receives a parcel.
  *  2. Mostly, kill other followers, so that the only majority includes that node. Wait until
- *     another parcel is acknowledged.
+ *     another parcel is acknowledged, or only for a moment.
  *  3. Destroy nodes that can rebuild the write, with their raft messages in flight.
  *     Often some survivors crash, too.
  *
@@ -101,6 +101,9 @@ static void squeeze(void *arg, uint64_t needed)
             left--;
             plan_down(i, false, rnd_between(1000000, 3000000));
         }
+    }
+    if (chance(500)) { /* writers should wait now, so the next acknowledgement comes after the resync */
+        at(fate, rnd_below(500000), strike, NULL, rnd_below(sim.n));
     }
 }
 
