@@ -167,8 +167,7 @@ static int replace_disowned(struct journal *j, const char *dir)
         return FLO_OK;
     }
     rc = journal_open(j, dir, &old);
-    anew.term = old.term;
-    anew.vote = old.vote;
+    anew.term = old.term + 1; /* this term's leader would never resend what the old log acknowledged */
     journal_content_free(&old);
     if (rc == FLO_OK) {
         journal_close(j);

@@ -19,7 +19,7 @@ int journal_replace(struct journal *j, const char *dir, const struct journal_con
                     const char *kind, char *kept, size_t kept_size);
 
 /* The log is not this cluster's: the next journal_begin sets it aside (disowned-TIME), and
- * keeps only term and vote. FLO_IO. */
+ * starts an empty one in the next term. FLO_IO. */
 int journal_disown(const char *dir);
 
 /* It counts after all: the operator said so. journal_begin comes next. FLO_IO. */

@@ -228,6 +228,18 @@ class TestOrders(harness.ClusterTest):
         """The 10 s include a resync of 60 MB, which other tests would slow down."""
         self.check(1, 30_000_000, 2, 30_000_000, False)
 
+    def test_it_had_acknowledged_entries_to_this_leader(self):
+        """A heartbeat about the shared part of the log can arrive before the entries that differ."""
+        late = self.cluster[3]
+        self.cluster.make_lead(self.cluster[1])
+        self.write("app")
+        self.cluster.wait_converged("app")
+        late.kill()
+        self.write("app")
+        (late.dir / "raft" / "disowned").touch()
+        late.start()
+        self.assert_follows(late)
+
     def test_one_that_was_only_away(self):
         """Nothing is set aside, though all that it knew was compacted."""
         late = self.cluster[3]

@@ -582,7 +582,7 @@ static void test_a_log_is_replaced_for_good(void **state)
             journal_close(&j);
             assert_int_equal(journal_begin(&j, dir, NULL, NULL, &c), FLO_OK);
         }
-        assert_true(c.term == 7 && c.vote == 3 && c.n == 0);
+        assert_true(c.term == 8 && c.vote == 0 && c.n == 0);
         journal_content_free(&c);
         journal_close(&j);
         remove_dir();

@@ -401,13 +401,12 @@ static void test_a_disowned_log_is_set_aside(void **state)
     assert_int_equal(system(command), 0);
     for (unsigned start = 0; start < 2; start++) {
         assert_int_equal(journal_begin(&j, dir, NULL, NULL, &c), FLO_OK);
-        assert_int_equal(c.term, 7);
-        assert_int_equal(c.vote, 3);
+        assert_int_equal(c.term, 8 + start);
+        assert_int_equal(c.vote, 0);
         assert_int_equal(c.n, 0);
         journal_content_free(&c);
         model_begin(&m);
-        m.term = 7;
-        m.vote = 3;
+        m.term = 8 + start;
         change(&j, &m, model_append);
         open_again(&j, &m);
         journal_close(&j);
