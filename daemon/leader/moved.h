@@ -13,9 +13,9 @@ struct node;
 struct moved
 {
     struct node *node;
-    struct transport_connect self; /* does this node answer where the log says? */
-    bool asking;
-    uint64_t next; /* uv_now() */
+    struct transport_connect probe; /* does a member answer where the log says? */
+    uint32_t probed;                /* that member; 0: no probe is under way */
+    uint64_t next, self_at;         /* uv_now(): the next round; the next probe of this node */
 };
 
 void moved_init(struct moved *m, struct node *n);

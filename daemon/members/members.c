@@ -101,6 +101,7 @@ void members_reached(struct members *m, uint32_t id, const char *address)
 
     if (k != NULL) {
         snprintf(k->reached, sizeof k->reached, "%.*s", MEMBER_ADDRESS_MAX, address);
+        k->former[0] = '\0';
     }
 }
 
@@ -378,8 +379,10 @@ static void learn(struct members *m, const struct member_record *rec,
     if (k == NULL || k->index > index) {
         return; /* the file has something newer; the log comes to it */
     }
-    if (strcmp(k->rec.address, rec->address) != 0) {
-        k->reached[0] = '\0'; /* it is told to be elsewhere now */
+    if (strcmp(k->rec.address, rec->address) != 0 && k->reached[0] != '\0' &&
+        strcmp(k->reached, rec->address) != 0) {
+        memcpy(k->former, k->reached, sizeof k->former); /* moved.c checks which address is newer */
+        k->reached[0] = '\0';
     }
     k->rec = *rec;
     k->index = index;

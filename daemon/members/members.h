@@ -44,6 +44,7 @@ struct known_member
     char label[8]; /* its number in decimal: its address, for raft */
     struct member_record rec; /* identity 0: not seen yet */
     char reached[MEMBER_ADDRESS_MAX + 1]; /* where it answered last; "": nowhere yet */
+    char former[MEMBER_ADDRESS_MAX + 1];  /* `reached`, if the log has named another address since */
     char claimed[MEMBER_ADDRESS_MAX + 1]; /* where it last said that it is: discovery.h */
     uint64_t index;           /* of its record in raft's log; 0: none yet */
     uint64_t refused;  /* the last wrong identity that was logged, 0: none */

@@ -100,6 +100,17 @@ class TestOneNameForAll(NamesTest):
         self.cluster.kill_all()
         self.start_at(32, 33, 31)
 
+    def test_an_outdated_address_that_the_log_replays_is_corrected(self):
+        """The nodes crash before their peers files have the last move."""
+        self.start_at(11, 12, 13)
+        self.cluster.kill_all()
+        files = {n.dir / "peers": (n.dir / "peers").read_bytes() for n in self.cluster}
+        self.start_at(21, 22, 23)
+        self.cluster.kill_all()
+        for path, content in files.items():
+            path.write_bytes(content)
+        self.start_at(31, 32, 33)
+
     def test_the_first_waits_for_all_although_the_name_has_its_address_only(self):
         set_hosts(f"127.0.1.1 {NAME}")
         first = self.cluster[1]
