@@ -30,7 +30,7 @@ static struct leader_view look(struct node *n, uint64_t *applied)
     if (v.id == n->settings.id) {
         v.ready = n->leader->ready_term == v.term && n->leader->ready_term != 0 &&
                   !n->leader->doubting;
-        *applied = n->leader->ready_index;
+        *applied = raft_last_applied(&n->raft);
         return v;
     }
     peer = peers_find(n->peers, v.id);
@@ -71,7 +71,7 @@ static void changed(struct node *n)
         /* Until then it does not know what there is. */
         n->replay_to = n->replay_to != 0 ? n->replay_to : applied;
         if (raft_last_applied(&n->raft) >= n->replay_to &&
-            raft_last_applied(&n->raft) <= applied) { /* else see history.h */
+            raft_last_applied(&n->raft) <= applied) { /* else see log_divergence.h */
             replayed(n);
         } else {
             v.ready = false;

@@ -9,7 +9,7 @@ tests_sim_sim_SOURCES = \
     tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
     tests/sim/liveness.c tests/sim/shortcuts.c tests/sim/sick.c tests/sim/truth.c \
     tests/sim/keeper.c tests/sim/leases.c tests/sim/programs.h tests/sim/runners.c \
-    tests/sim/doom.c tests/sim/parcels.c tests/sim/rebuild.c \
+    tests/sim/doom.c tests/sim/handover.c tests/sim/parcels.c tests/sim/rebuild.c \
     runner/catch_up.c runner/older_leader.c runner/reporter.c runner/singleton.c \
     $(extension_sources)
 # These calls go to files in this folder.
@@ -31,6 +31,7 @@ SEEDS = 40
 FROM = 1
 check-sim: tests/sim/sim$(EXEEXT)
 	tests/sim/sim --figure8
+	tests/sim/sim --handover
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM)
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM) --liveness --chaos 0
 	tests/sim/sim --seeds $$(($(SEEDS) / 5 + 1)) --from $(FROM) --programs

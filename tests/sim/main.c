@@ -2,7 +2,7 @@
  *
  *   sim --seeds N [--from S] [--nodes 3|5]   N seeds; then what happened
  *   sim --seed S [--nodes 3|5] [--trace]     one seed, again
- *   sim --figure8 [--trace]                  the scripted schedule
+ *   sim --figure8 | --handover [--trace]     a scripted schedule
  *
  * --liveness adds the phase of liveness.c; --chaos SECONDS shortens the random faults before it.
  * --programs adds runners, and writes under their leases (programs.h).
@@ -47,7 +47,8 @@ struct result
 static struct
 {
     uint64_t seeds, from, seed, nodes, jobs, chaos_s;
-    bool one, trace, figure8, liveness, programs;
+    bool one, trace, liveness, programs;
+    void (*script)(void);
 } want = {.seeds = 40, .from = 1, .jobs = PARALLEL, .chaos_s = CHAOS_S};
 
 /* ---- One seed ------------------------------------------------------------------------ */
@@ -80,8 +81,8 @@ static void run_seed(void)
     setenv("SQLITE_TMPDIR", sim.dir, 1); /* for the parcels of guests */
     vfs_init();
     cluster_start();
-    if (want.figure8) {
-        figure8_run();
+    if (want.script != NULL) {
+        want.script();
         return;
     }
     clients_setup();
@@ -117,7 +118,7 @@ static void run_child(uint64_t seed, int out)
     sim.trace = want.trace;
     sim.programs = want.programs;
     sim.n = want.nodes != 0 ? (unsigned)want.nodes : seed % 3 == 0 ? 5 : 3;
-    if (want.figure8) {
+    if (want.script != NULL) {
         sim.n = 5;
     }
     signal(SIGINT, SIG_DFL);
@@ -197,8 +198,8 @@ static void print_replay(uint64_t seed)
     if (want.chaos_s != CHAOS_S) {
         snprintf(chaos_text, sizeof chaos_text, " --chaos %u", (unsigned)want.chaos_s);
     }
-    if (want.figure8) {
-        printf("sim: FAILED; again: %s --figure8 --trace\n", self);
+    if (want.script != NULL) {
+        printf("sim: FAILED; again: %s --%s --trace\n", self, want.script == figure8_run ? "figure8" : "handover");
     } else {
         printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s%s%s --trace\n",
                (unsigned long long)seed, self, (unsigned long long)seed,
@@ -218,7 +219,7 @@ static bool take_result(const struct result *r)
     }
     total.events += r->events;
     total.virtual_us += r->virtual_us;
-    if (i >= REPEATED || want.one || want.figure8) {
+    if (i >= REPEATED || want.one || want.script != NULL) {
         return true;
     }
     if (hashes[i] == 0) {
@@ -252,7 +253,7 @@ static unsigned run_all(uint64_t n)
     uint64_t again = n < REPEATED ? n : REPEATED, started = 0, ended = 0;
     unsigned failed = 0;
 
-    again = want.one || want.figure8 ? 0 : again;
+    again = want.one || want.script != NULL ? 0 : again;
     while (ended < n + again) {
         int status = 0;
         struct result r;
@@ -315,7 +316,7 @@ static void parse(int argc, char **argv)
         {"trace", 0, NULL, 't'}, {"figure8", 0, NULL, '8'},
         {"jobs", 1, NULL, 'j'},  {"chaos", 1, NULL, 'c'},
         {"liveness", 0, NULL, 'l'}, {"programs", 0, NULL, 'p'},
-        {0}};
+        {"handover", 0, NULL, 'h'}, {0}};
     int c;
 
     while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
@@ -332,7 +333,8 @@ static void parse(int argc, char **argv)
             case 'l': want.liveness = true; break;
             case 'p': want.programs = true; break;
             case 't': want.trace = true; break;
-            case '8': want.figure8 = true; break;
+            case '8': want.script = figure8_run; break;
+            case 'h': want.script = handover_run; break;
             default: exit(2);
         }
     }
@@ -352,7 +354,7 @@ int main(int argc, char **argv)
 
     snprintf(self, sizeof self, "%s", argv[0]);
     parse(argc, argv);
-    n = want.one || want.figure8 ? 1 : want.seeds;
+    n = want.one || want.script != NULL ? 1 : want.seeds;
     signal(SIGINT, tidy);
     signal(SIGTERM, tidy);
     setvbuf(stdout, NULL, _IOLBF, 0);

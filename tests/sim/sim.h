@@ -7,7 +7,7 @@
  *   worker.c   daemon/base/worker.h          write.c    their writes
  *   net.c      streams, partitions           trail.c    which way a write took
  *   guest.c    the port for guest links      check.c    invariants
- *   vfs.c      SQLite's files                figure8.c  a scripted schedule
+ *   vfs.c      SQLite's files                figure8.c, handover.c  scripted schedules
  *   raft.c     raft's messages, and its log as check.c sees it
  *   liveness.c a minority stays sick         truth.c    is the status true?
  *   sick.c     its disks and links           shortcuts.c  early commits and grants, renewals
@@ -329,6 +329,7 @@ void plan_heal(void);
 bool clients_done(void);
 void clients_setup(void);
 void figure8_run(void);
+void handover_run(void);
 
 void liveness_run(void);
 void clients_write_steadily(void);          /* starts them again, and sets sim.steady */
