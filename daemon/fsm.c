@@ -345,6 +345,19 @@ static void peek_lineage(struct cursor c, struct lineage *out)
     }
 }
 
+bool manifest_next(struct cursor *body, struct manifest_db *out)
+{
+    wire_get_str(body, out->name);
+    out->position.txid = cursor_u64(body);
+    out->position.checksum = cursor_u64(body);
+    out->n_pages = cursor_u32(body);
+    out->page_size = cursor_u32(body);
+    out->created = peek_created(*body);
+    out->outcomes = *body;
+    cursor_bytes(body, 16 * (size_t)cursor_u32(body));
+    return !body->bad && db_name_valid(out->name);
+}
+
 /* Was the database that this node has dropped, and is this the next one of its name? */
 static bool is_another(struct db_row *row, uint64_t created, struct position p)
 {
@@ -380,24 +393,24 @@ static struct db_row *row_for(struct node *n, const char *name, uint64_t created
 }
 
 /* At the start, lack_file.h knows which files have not caught up with the manifest. */
-static void restore_row(struct node *n, struct db_row *row, const struct db_row *is)
+static void restore_row(struct node *n, struct db_row *row, const struct manifest_db *is, uint64_t index)
 {
     struct catalog *c = n->catalog;
-    bool has_moved = !position_equal(row->fsm, is->fsm);
+    bool has_moved = !position_equal(row->fsm, is->position);
 
     if (has_moved && n->raft_started) {
-        catalog_lack(c, row, is->fsm.txid);
+        catalog_lack(c, row, is->position.txid);
         if (row->db != NULL && db_is_waking(row->db)) {
             catalog_set_files(c, row, ROW_BEHIND);
         }
     }
     if (row->db != NULL) {
-        row->db->fsm_since = has_moved ? is->fsm_since : row->db->fsm_since;
-        db_restored(row->db, is->fsm, is->n_pages, is->page_size);
+        row->db->fsm_since = has_moved ? index : row->db->fsm_since;
+        db_restored(row->db, is->position, is->n_pages, is->page_size);
     } else if (has_moved) {
         catalog_uncount(c, row);
-        row->fsm = is->fsm;
-        row->fsm_since = is->fsm_since;
+        row->fsm = is->position;
+        row->fsm_since = index;
         row->n_pages = is->n_pages;
         row->page_size = is->page_size;
         catalog_count(c, row);
@@ -406,23 +419,18 @@ static void restore_row(struct node *n, struct db_row *row, const struct db_row 
 
 static bool restore_database(struct node *n, struct cursor *c, uint64_t index, bool opens)
 {
-    struct db_row is = {.fsm_since = index}, *row;
-    wire_str name;
+    struct manifest_db is;
+    struct db_row *row;
 
-    wire_get_str(c, name);
-    is.fsm.txid = cursor_u64(c);
-    is.fsm.checksum = cursor_u64(c);
-    is.n_pages = cursor_u32(c);
-    is.page_size = cursor_u32(c);
-    if (c->bad || !db_name_valid(name)) {
+    if (!manifest_next(c, &is)) {
         return false;
     }
-    peek_lineage(*c, &n->guard->lineage);
-    row = row_for(n, name, peek_created(*c), index, is.fsm, opens);
-    if (row == NULL || !get_outcomes(c, row->db != NULL ? &row->db->outcomes : &row->outcomes)) {
+    peek_lineage(is.outcomes, &n->guard->lineage);
+    row = row_for(n, is.name, is.created, index, is.position, opens);
+    if (row == NULL || !get_outcomes(&is.outcomes, row->db != NULL ? &row->db->outcomes : &row->outcomes)) {
         return false;
     }
-    restore_row(n, row, &is);
+    restore_row(n, row, &is, index);
     row->in_manifest = true;
     return true;
 }
@@ -484,13 +492,11 @@ uint64_t fsm_shared_index(struct node *n, const struct raft_install_snapshot *s)
     struct cursor c = cursor_of(s->data.base, s->data.len);
     struct lineage terms = {0};
     uint64_t index = raft_last_index(&n->raft);
-    wire_str name;
+    struct manifest_db first;
 
     cursor_bytes(&c, MANIFEST_HEADER + 8);
-    wire_get_str(&c, name);
-    cursor_bytes(&c, 24); /* position, pages, page size */
-    if (!c.bad && load_u32((const uint8_t *)s->data.base + 8) > 0) {
-        peek_lineage(c, &terms);
+    if (!c.bad && load_u32((const uint8_t *)s->data.base + 8) > 0 && manifest_next(&c, &first)) {
+        peek_lineage(first.outcomes, &terms);
     }
     (void)lineage_add(&terms, s->last_index, s->last_term); /* unless it is there */
     while (index > raft_last_applied(&n->raft) &&
@@ -503,6 +509,7 @@ uint64_t fsm_shared_index(struct node *n, const struct raft_install_snapshot *s)
 /* 0: the manifest does not know the database. */
 static uint64_t txid_in(const struct raft_buffer *manifest, const char *name)
 {
+    struct manifest_db db;
     struct cursor c;
     uint64_t index;
     uint32_t count;
@@ -510,16 +517,10 @@ static uint64_t txid_in(const struct raft_buffer *manifest, const char *name)
     if (manifest_open(manifest->base, manifest->len, &count, &index, &c) != FLO_OK) {
         return 0;
     }
-    while (count-- > 0 && !c.bad) {
-        wire_str db;
-        uint64_t txid;
-        wire_get_str(&c, db);
-        txid = cursor_u64(&c);
-        if (strcmp(db, name) == 0) {
-            return txid;
+    while (count-- > 0 && manifest_next(&c, &db)) {
+        if (strcmp(db.name, name) == 0) {
+            return db.position.txid;
         }
-        cursor_bytes(&c, 16); /* checksum, pages, page size */
-        cursor_bytes(&c, 16 * (size_t)cursor_u32(&c));
     }
     return 0;
 }

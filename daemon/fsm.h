@@ -28,6 +28,8 @@
 #include <raft.h>
 
 #include "core/buf.h"
+#include "core/position.h"
+#include "core/wire.h"
 
 struct node;
 
@@ -47,5 +49,17 @@ int manifest_encode(const struct node *n, uint64_t index, struct buf *out);
 /* Check a manifest's header and hash; body is what lies behind `index`. */
 int manifest_open(const void *data, size_t len, uint32_t *n_databases,
                   uint64_t *index, struct cursor *body);
+
+struct manifest_db
+{
+    wire_str name;
+    struct position position;
+    uint32_t n_pages, page_size;
+    uint64_t created;       /* the index of its CREATE; 0: not known */
+    struct cursor outcomes; /* at their count */
+};
+
+/* Read the body's next database. False: it is damaged. */
+bool manifest_next(struct cursor *body, struct manifest_db *out);
 
 #endif

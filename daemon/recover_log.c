@@ -1,4 +1,4 @@
-/* See recover_log.h. The manifest's format is in fsm.h. */
+/* See recover_log.h. */
 #include "daemon/recover_log.h"
 
 #include <stdlib.h>
@@ -33,21 +33,12 @@ static int read_manifest(struct name_list *chains, const struct raft_buffer *man
     int rc = manifest_open(manifest->base, manifest->len, &count, &index, &c);
 
     while (rc == FLO_OK && count-- > 0) {
-        struct position end;
-        const uint8_t *outcomes;
-        size_t n;
-        wire_str name;
+        struct manifest_db db;
 
-        wire_get_str(&c, name);
-        end.txid = cursor_u64(&c);
-        end.checksum = cursor_u64(&c);
-        (void)cursor_bytes(&c, 8); /* pages, page size */
-        n = cursor_u32(&c);
-        outcomes = cursor_bytes(&c, 16 * n);
-        if (c.bad || !db_name_valid(name) || name_list_find(chains, name) != NULL) {
+        if (!manifest_next(&c, &db) || name_list_find(chains, db.name) != NULL) {
             return FLO_CORRUPT;
         }
-        rc = add(chains, name, n > 0 && load_u64(outcomes) == 0 ? load_u64(outcomes + 8) : 0, end);
+        rc = add(chains, db.name, db.created, db.position);
     }
     return rc;
 }
