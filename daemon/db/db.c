@@ -189,7 +189,7 @@ enum db_health db_health(const struct db *db)
                 return DB_UNKNOWN;
             }
             if (db->applied.txid >= db->fsm.txid) {
-                return db->row == NULL || db->row->pages == PAGES_HERE ? DB_HEALTHY : DB_LAGGING;
+                return db->row->pages == PAGES_HERE ? DB_HEALTHY : DB_LAGGING;
             }
             return db->strayed ? DB_UNKNOWN : DB_LAGGING; /* what follows does not fit */
         case DB_IS_DESYNCED:

@@ -31,6 +31,7 @@ struct fixture
 };
 
 static struct fixture *fixture;
+static struct db_row row;
 
 static void reports(uint32_t id, enum db_health health, uint64_t txid, uint64_t checksum)
 {
@@ -67,6 +68,7 @@ static int setup(void **state)
     f->host.node.raft.configuration.servers = f->servers;
     f->host.node.raft.configuration.n = 3;
     f->db.node = &f->host.node;
+    f->db.row = &row;
     strcpy(f->db.name, "app");
     f->db.fsm = (struct position){5, 0x50};
     outcomes_note(&f->db.outcomes, 5, 77);
