@@ -220,8 +220,8 @@ static bool is_unused_parcel(const struct survivor *s, const char *file)
     return p->kind != SALVAGE_FAILED && (txid == 0 || txid > p->to.txid);
 }
 
-/* Counts them, and moves them to the folder unless that is NULL: the daemon would delete them.
- * -1 if one cannot be moved. */
+/* Counts the unused parcels. Unless folder is NULL, moves them there, because the daemon would delete
+ * them. -1 if a parcel cannot be moved. */
 static int unused_parcels(const struct survivor *s, const char *folder)
 {
     char path[PARCEL_PATH_BYTES];

@@ -29,16 +29,16 @@ struct salvage
     enum salvage_kind kind;
     struct position from, to;
     bool is_ready;       /* the replica need not be touched */
-    bool replaces_files; /* they are unreadable, or of a dropped database */
+    bool replaces_files; /* the files are unreadable, or of a dropped database */
 };
 
 /* Finds out what can be built, and changes no data. SALVAGE_FAILED comes with a line on stderr. */
 void salvage_plan(struct salvage *s, const struct node *n, const struct chain *chain);
 
-/* One line. */
+/* Prints the plan as one line. */
 void salvage_print(const struct salvage *s, FILE *out);
 
-/* Builds it, durably. If that is interrupted, a new plan arrives at the same content. False
+/* Builds the replica, durably. If that is interrupted, a new plan arrives at the same content. False
  * comes with a line on stderr. */
 bool salvage_build(const struct salvage *s, const struct node *n);
 

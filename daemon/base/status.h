@@ -126,7 +126,7 @@ enum lack_step { LACK_WAITS, LACK_RESYNC, LACK_PARCEL, LACK_WRITES, LACK_STEPS }
 struct lack
 {
     uint32_t n_databases;           /* 0: it lacks nothing */
-    char database[DB_NAME_MAX + 1]; /* the one that the rest is about; "" if all are closed */
+    char database[DB_NAME_MAX + 1]; /* the database that the next fields describe; "" if all are closed */
     enum lack_step step;
     uint64_t bytes; /* of the database or the parcel; 0 in other steps */
     uint8_t percent;
@@ -154,7 +154,7 @@ struct member_status
     uint64_t leader_term; /* of the ready leader that it follows, or is; 0: none */
     enum ailment ailment;
     struct lack lack;
-    bool reports_lack; /* it is connected, and its release does */
+    bool reports_lack; /* the member is connected, and its release sends LACK */
     struct blocker blocker; /* one of them */
     unsigned cut_from;      /* bit i: it has no link to members[i], although both run */
     bool encrypted; /* the link to it */

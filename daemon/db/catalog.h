@@ -34,7 +34,7 @@ enum row_files {
     ROW_FILES
 };
 
-/* Can this disk rebuild it? See db_lack.h. Only one that is awake can be PAGES_LOST. */
+/* Can this disk rebuild the database? See db_lack.h. Only a database that is awake can be PAGES_LOST. */
 enum row_pages { PAGES_HERE, PAGES_LACKING, PAGES_LOST, ROW_PAGES };
 
 struct db_row
@@ -56,7 +56,7 @@ struct db_row
 
     enum row_files files;
     enum row_pages pages;
-    uint64_t needs_txid; /* the replica must be synced this far; 0: it is */
+    uint64_t needs_txid; /* the replica must be synced this far; 0: no sync is needed */
     bool resync_ordered; /* as soon as it is open */
     bool in_manifest;    /* fsm.c's */
     char bytes[];
@@ -113,7 +113,7 @@ void catalog_count(struct catalog *c, const struct db_row *row);
 void catalog_set_files(struct catalog *c, struct db_row *row, enum row_files files);
 void catalog_set_pages(struct catalog *c, struct db_row *row, enum row_pages pages);
 
-/* It lacks pages, at least until its replica is synced at txid. The sweep opens it for that. */
+/* The database lacks pages, at least until its replica is synced at txid. The sweep opens it for that. */
 void catalog_lack(struct catalog *c, struct db_row *row, uint64_t txid);
 
 /* How many outcomes each database keeps while it is asleep. */

@@ -94,12 +94,12 @@ static bool has_entries(const struct db *db)
 }
 
 /* The files of a lost database may return, so its entries stay as long as there is room. Files that
- * merely cannot be opened may be intact, and keep theirs. */
+ * merely cannot be opened may be intact, so their entries always stay. */
 bool upkeep_keeps_log_for(const struct upkeep *u, const struct db *db)
 {
     if (db->state == DB_IS_GOOD || db->state == DB_IS_CLOSED || db_is_waking(db) || db_needs_no_log(db) ||
         db_is_durable_part(db)) {
-        return false; /* sync_look waits for it, and drain.c opens it */
+        return false; /* sync_look waits for the replica, and drain.c opens a closed replica */
     }
     if (db->row->pages == PAGES_LOST && db->state != DB_IS_OPENING) {
         return has_entries(db) && !u->disk_low && u->bytes_since_snapshot < full_bytes(u) / 2;
@@ -235,8 +235,8 @@ static bool gone(const struct upkeep_sync *s, const struct db *db)
            (db_needs_no_log(db) && !db->unsynced);
 }
 
-/* True if waiting would bring no more of the log into this replica. If a resync cannot replace what it
- * has dropped from memory, the cluster has dropped the database. */
+/* True if waiting would bring no more of the log into this replica. If no resync can replace the records
+ * that were dropped from memory, the cluster has dropped the database. */
 static bool has_no_use_for_log(const struct db *db)
 {
     const struct node *n = db->node;

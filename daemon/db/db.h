@@ -183,7 +183,7 @@ struct db
     /* db_lack.h */
     bool is_intact; /* it is resynced only by order, so it keeps what is pending */
     bool keeps_log; /* it lacks pages only in memory: the log on the disk has them */
-    bool has_later_files; /* OPENING: they are of a later database of its name */
+    bool has_later_files; /* OPENING: the files belong to a later database of this name */
     struct log_place waived; /* the leader of that term needs no pages of it up to that index */
     struct log_place drop;   /* the DROP that this node has proposed as leader */
     uint64_t sync_at, lost_since, needed_until, unopened_since; /* uv_now() */
@@ -410,7 +410,7 @@ void db_wake(struct db *db);
 /* Mark DESYNCED (why: short, for sync-status) and drop what waits. */
 void db_desync(struct db *db, const char *why);
 
-/* The same by order. A GOOD one may turn out to be the only copy: then db_retry puts it back. */
+/* The same on an operator's order. If a GOOD replica turns out to be the only copy, db_retry puts it back. */
 void db_order_resync(struct db *db, const char *why);
 
 /* The replica has moved by other means than apply jobs: by a client's transaction

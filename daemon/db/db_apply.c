@@ -545,7 +545,7 @@ static bool has_room_for(const struct db *db, size_t bytes)
 static void enqueue(struct db *db, const struct record *rec, const void *bytes, size_t n)
 {
     if (db->state == DB_IS_DROPPED || (db->state == DB_IS_DESYNCED && !db->is_intact)) {
-        db_lack(db); /* resync brings it */
+        db_lack(db); /* a resync brings the record */
     } else if (has_room_for(db, n)) {
         append_pending(db, rec, bytes, n);
     } else {

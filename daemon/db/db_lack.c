@@ -88,8 +88,8 @@ static bool needs_repair(const struct db *db)
            db_cannot_open(db);
 }
 
-/* Only by the reports since then. A file that is being adopted has no source until its last part is
- * committed. */
+/* Reports older than `since` prove no lack. A file that is being adopted has no source until its last
+ * part is committed. */
 static bool is_lost(const struct db *db, uint64_t since)
 {
     const struct node *n = db->node;
@@ -187,7 +187,7 @@ bool db_must_be_open(const struct db *db)
     return now(db) < db->needed_until || (db->row != NULL && db->row->needs_txid != 0);
 }
 
-/* Ordinarily the log's replay decides what a suspect replica is. Now the replay waits for this one. */
+/* Ordinarily the log's replay decides what a suspect replica is. Here the replay waits for the replica. */
 static void decide_suspect(struct db *db)
 {
     uint64_t txid;

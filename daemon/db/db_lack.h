@@ -22,10 +22,10 @@ void db_synced(struct db *db, uint64_t txid);
 /* At each tick: sync what has caught up, and open what other nodes need. */
 void dbs_lack_tick(struct node *n);
 
-/* True if a drained node has to open it, for its own repair or another node's. */
+/* True if a drained node has to open the database, for its own repair or another node's. */
 bool db_must_be_open(const struct db *db);
 
-/* On the leader: true if a follower would wait in vain for its pages. */
+/* On the leader: true if a follower would wait in vain for the database's pages. */
 bool db_has_no_supplier(const struct db *db);
 
 #endif

@@ -60,7 +60,7 @@ bool db_had_files(const struct db *db)
                                     db->created != 0 && db->created <= db->node->start_index);
 }
 
-/* The log has rebuilt it only in part, for example up to a parcel that is long deleted. */
+/* The log has rebuilt the database only in part, for example up to a parcel that is long deleted. */
 static bool is_incomplete_everywhere(const struct db *db)
 {
     return db->row->pages == PAGES_LOST && uv_now(db->node->loop) - db->lost_since >= LOST_MS &&

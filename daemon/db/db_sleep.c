@@ -279,7 +279,7 @@ static void sweep(struct node *n, struct census *k)
 {
     struct catalog *c = n->catalog;
     bool hurries = c->n_files[ROW_GOOD] < c->rows.n || k->swept > 0;
-    bool only_behind = !n->replayed || n->refuses; /* commits may be waiting for those */
+    bool only_behind = !n->replayed || n->refuses; /* commits may wait for databases that are behind */
 
     if ((only_behind && (c->n_files[ROW_BEHIND] == 0 || n->exits || !(n->replayed || n->is_stalled))) ||
         c->n_asleep == 0 || (!hurries && now(n) < c->sweep_after)) {

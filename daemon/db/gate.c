@@ -14,7 +14,7 @@
 
 #define ASK_MS 100
 
-/* One by which the log follows a replica has no pages, and ends a lack (log_reset.c). */
+/* A record of log_reset.c has no pages. It must not wait, because it ends a lack. */
 static bool needs_pages(const struct record *rec)
 {
     return rec->kind == RECORD_TRANSACTION && (rec->commit_id != 0 || rec->n_images != 0 || rec->parcel_bytes != 0);
@@ -90,7 +90,7 @@ static bool may_count(struct gate *g, const struct raft_arrival *a, const struct
     return true;
 }
 
-/* Zeroed if there is none. An entry that cannot be read stops the node when it is applied. */
+/* Zeroed if the entry has no record. An entry that cannot be read stops the node when it is applied. */
 static struct record first_record(const struct raft_entry *e)
 {
     struct record rec = {0};
@@ -148,7 +148,7 @@ static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
     struct gate *g = r->data;
     const struct db_row *row = catalog_find(g->node->catalog, g->asked.need.db);
 
-    (void)rc; /* it is asked again */
+    (void)rc; /* the next tick asks again */
     if (m == NULL || m->type != MSG_RESULT || m->result.code != FLO_NOTFOUND) {
         return;
     }
@@ -205,7 +205,7 @@ void gate_appended(struct node *n, const struct record *rec)
         db_find(n, rec->db)->drop = place;
     }
     n->gate->counted_index = place.index;
-    (void)parcels_name(n->parcels, rec, place); /* it fails only for one that is not here */
+    (void)parcels_name(n->parcels, rec, place); /* fails only for a parcel that is not here */
 }
 
 /* ---- What the node says of itself ---------------------------------------------------------- */
@@ -228,7 +228,7 @@ static struct lack lack_of(const struct node *n, const char *name, const struct 
     return l;
 }
 
-/* It names the database with the largest transfer. */
+/* The report names the database with the largest transfer. */
 void gate_report(struct node *n)
 {
     const struct wire_msg *need = &n->gate->need;

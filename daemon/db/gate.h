@@ -7,8 +7,8 @@
  *   a manifest                      is committed too. But first the log that it replaces is applied and synced
  *   any other entry                 comes in, because it needs no pages
  *
- * So a node that lacks pages keeps its other databases current, and whatever may still need its
- * answer it can rebuild. It votes and may be elected like any other.
+ * So a node that lacks pages keeps its other databases current, and can rebuild whatever may
+ * still need its answer. It votes and may be elected like any other.
  *
  * While an entry waits, the follower tells the leader what it needs (daemon/leader/leader_need.c). The
  * leader sends the parcel, or waives pages that nobody has. A leader of an older release does neither,
@@ -25,10 +25,10 @@ struct gate
     struct node *node;
     uint64_t counted_index; /* the last entry that came in before it was committed */
     uint64_t bare_index;    /* the last committed record that came in without its parcel */
-    uint64_t waived_parcel; /* its commit id */
+    uint64_t waived_parcel; /* the commit id of a parcel that the leader has waived */
     uint64_t stalled_since; /* uv_now(); see node.is_stalled */
 
-    struct wire_msg need, asked; /* for the entry that waits; type 0: there is none */
+    struct wire_msg need, asked; /* for the entry that waits; type 0: no entry waits */
     struct peer_request ask;
     uint64_t ask_at; /* uv_now() */
 };
@@ -37,13 +37,13 @@ struct gate
 void gate_start(struct gate *g, struct node *n);
 void gate_tick(struct gate *g);
 
-/* On a follower. False: ask again later. True: it must come in. */
+/* On a follower. False: ask again later. True: the caller must store the entry. */
 bool gate_admits_entry(struct gate *g, const struct raft_arrival *a);
 
 /* The same for a manifest. shared: the last index of this node's log that the manifest includes. */
 bool gate_admits_manifest(struct gate *g, uint64_t index, uint64_t shared);
 
-/* On the leader: may it append this transaction's record; a change of members? */
+/* On the leader: may it append this transaction's record, or a change of members? */
 bool gate_admits_own(const struct node *n, uint32_t from, const struct record *rec);
 bool gate_admits_change(const struct node *n);
 

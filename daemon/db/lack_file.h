@@ -1,7 +1,7 @@
 /* Keeps raft/lacking (lack_note.h) current, so that a restart forgets neither of these:
  *
- *  - Which databases lack pages. The file names one before the log does, so all others count from
- *    the start, without being opened.
+ *  - Which databases lack pages. The file names a database before the log shows its lack, so the
+ *    other databases count from the start, without being opened.
  *  - That a record whose parcel is not here is committed. Raft forgets its commit index, and a follower
  *    would wait for the parcel of what looks uncommitted.
  *

@@ -102,7 +102,7 @@ static bool is_hopeless(const struct replication *s, uint32_t id, int *why)
     return rc != FLO_OK;
 }
 
-/* Another node that leads hands over if its disk refuses the parcel, so that gets some time. */
+/* A leader whose disk refuses another node's parcel hands over, so the sender waits for that. */
 static bool leader_is_hopeless(const struct replication *s, int *why)
 {
     const struct node *n = s->node;
@@ -378,7 +378,7 @@ static void tick(struct replication *s)
         return; /* whoever fills it ends it, too */
     }
     if (!s->over) {
-        replication_judge(s); /* another may lead by now, or count again */
+        replication_judge(s); /* another node may lead by now, or count again */
     }
     if (!s->over && now(s) - s->moved_at > s->node->settings.commit_timeout_ms) {
         tell(s, FLO_NOLEADER);

@@ -38,7 +38,7 @@ void replication_filled(struct replication *s, uint64_t bytes, void *data,
 void replication_cancel(struct replication *s);
 void replication_leave(struct replication *s);
 
-/* That member needs it for a record in the log, whatever it has said before. False: the file is gone. */
+/* Send the parcel to that member again, whatever it has answered before. False: the file is gone. */
 bool replication_repeat(struct node *n, const struct record *name, uint32_t to);
 
 /* Its transaction will never be committed, or the database is closed. */

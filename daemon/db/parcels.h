@@ -34,7 +34,7 @@ struct parcels
     struct arrival *spares;   /* owned; for the next pieces */
     struct replication *spreads;   /* parcel_replicate.c's */
     uint32_t refused_from; /* the last member whose parcel this disk did not take; leader_need.c clears it */
-    uint64_t wanted; /* the commit id of the one that an entry waits for; or 0 */
+    uint64_t wanted; /* the commit id of the parcel that an entry waits for; or 0 */
 };
 
 /* Find those that are there. FLO_NOMEM. */
@@ -45,7 +45,7 @@ void parcels_tick(struct parcels *p);
 /* PARCEL, PARCEL_OFF */
 void parcels_handle(struct parcels *p, uint32_t from, const struct wire_msg *m);
 
-/* This node has made one for a client; and has synced it. */
+/* This node has made a parcel for a client. The second call follows its sync. */
 void parcels_note(struct parcels *p, const char *db, uint64_t txid, uint64_t commit_id);
 void parcels_note_synced(struct parcels *p, const char *db, uint64_t commit_id, uint64_t bytes);
 
@@ -61,7 +61,7 @@ void parcels_found_in_log(struct parcels *p, const struct record *rec, struct lo
 /* Is the parcel of a committed transaction after this txid still awaited? */
 bool parcels_are_awaited(const struct db *db, uint64_t after);
 
-/* This record waits for its parcel before it comes into the log. NULL: none does. */
+/* This record waits for its parcel before it comes into the log. NULL: no record waits. */
 void parcels_want(struct parcels *p, const struct record *rec);
 bool parcels_wanted_is_arriving(const struct parcels *p, const char *db);
 

@@ -1,7 +1,7 @@
 /* What the parts of a node's parcels share:
  *
- *   parcels.c        they arrive, and are deleted
- *   parcels_named.c  the entries of raft's log that name them */
+ *   parcels.c        receives and deletes parcels
+ *   parcels_named.c  the entries of raft's log that name parcels */
 #ifndef FLOTILLA_PARCELS_IMPL_H
 #define FLOTILLA_PARCELS_IMPL_H
 
@@ -21,9 +21,9 @@ struct kept_parcel
     bool coming;         /* somebody sends it */
     uint32_t sender;
     bool is_own;         /* this node has made it */
-    bool is_synced;      /* all of it */
-    struct log_place named; /* by this entry, if that is still in the log */
-    bool is_awaited;     /* the entry came in without it */
+    bool is_synced;      /* the whole file is on the disk */
+    struct log_place named; /* the entry that names the parcel; it may have left the log */
+    bool is_awaited;     /* that entry was stored without the parcel */
     struct parcel file;  /* while it is COMING; the worker's, as is: */
     bool is_whole;
     uint64_t has;        /* of it, on this node */
@@ -44,15 +44,17 @@ static inline uint64_t now(const struct parcels *p)
     return uv_now(p->node->loop);
 }
 
-/* NULL: there is none; out of memory. */
+/* NULL if the parcel is not kept here. */
 struct kept_parcel *parcels_find(const struct parcels *p, const char *db, uint64_t commit_id);
+
+/* NULL if memory runs out. */
 struct kept_parcel *parcels_find_or_add(struct parcels *p, const char *db, uint64_t txid, uint64_t commit_id);
 
 void kept_set_synced(struct kept_parcel *k, uint64_t bytes);
 bool kept_is_coming(const struct kept_parcel *k);
 bool kept_is_named(const struct kept_parcel *k);
 
-/* Has the database a committed record of it, which came in without it? */
+/* Does the database have a committed record that was stored without this parcel? */
 bool kept_is_awaited_by(const struct kept_parcel *k, const struct db *db);
 
 #endif

@@ -42,7 +42,7 @@ void resync_hurry(struct db *db);
 /* Is there another node that db could be repaired from, as far as was heard? */
 bool resync_has_source(const struct db *db);
 
-/* The same, and it is not behind this replica. */
+/* Is there a source that is not behind this replica? */
 bool resync_is_possible(const struct db *db);
 
 /* How far through the database is its resync? False: none runs. */

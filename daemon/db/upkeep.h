@@ -78,8 +78,8 @@ bool upkeep_wal_crowds_disk(const struct upkeep *u, const struct db *db);
 /* Are entries of raft's log taken from a leader? */
 bool upkeep_takes_entries(const struct upkeep *u);
 
-/* And beyond that? A leader grants no lock if it needs a full log for a majority. So what still comes is
- * little, and may be the DROP that frees the log. */
+/* Does a full log still take entries? A leader that needs it for a majority grants no lock. So few
+ * entries still come, and one may be the DROP that frees the log. */
 bool upkeep_takes_last_entries(const struct upkeep *u);
 
 /* Does this database keep the node from making a manifest? */
@@ -108,7 +108,7 @@ void upkeep_before_snapshot(struct upkeep *u);
 /* The same before the leader's manifest is installed. False: ask again later. */
 bool upkeep_log_may_go(struct upkeep *u);
 
-/* A database that either of them waits for, or NULL. */
+/* A database whose sync a manifest waits for, or NULL. */
 const char *upkeep_unsynced(const struct upkeep *u);
 
 /* The WAL of db grew, or its writer is done: checkpoint it in the background

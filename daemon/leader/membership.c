@@ -234,7 +234,7 @@ static bool has_database(const struct peer *p, struct db_row *row)
     struct peer_db d;
 
     if (row->pages == PAGES_LOST) {
-        return true; /* nor has anybody else */
+        return true; /* no node can supply the database */
     }
     db_update_row(row);
     return db_on_peer(p, row->name, row->fsm, row->fsm_since, false, &d) &&

@@ -26,8 +26,8 @@ int membership_refuse_lacking(const struct node *n, uint32_t id, char *text, siz
     return FLO_BUSY;
 }
 
-/* Would a majority of the voters that are left without id count for commits? *lacking: one that does
- * not, for lack of pages; or 0. */
+/* Would a majority of the voters that are left without id count for commits? *lacking: one of these
+ * voters that lacks pages, or 0. */
 static bool quorum_without(const struct node *n, uint32_t id, uint32_t *lacking)
 {
     const struct raft_configuration *c = &n->raft.configuration;

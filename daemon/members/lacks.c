@@ -36,7 +36,7 @@ void lacks_set(struct node *n, const struct lack *lack)
     }
 }
 
-/* What the member said on its last link holds until it greets, too. */
+/* The member's last report stands until it sends a new one, unless its release sends none. */
 void lacks_greet(struct node *n, uint32_t id)
 {
     struct peer *p = peers_find(n->peers, id);

@@ -4,17 +4,19 @@
 
 #include "daemon/base/node.h"
 
-/* This node's own. The members are told if it has changed. */
+/* Set this node's lack. The members are told if it has changed. */
 void lacks_set(struct node *n, const struct lack *lack);
 
-/* There is a new link to that member; it has sent LACK. */
+/* There is a new link to that member. */
 void lacks_greet(struct node *n, uint32_t id);
+
+/* That member has sent LACK. */
 void lacks_hear(struct node *n, uint32_t from, const struct wire_msg *m);
 
 /* lack_text for this node or a member. */
 const char *lacks_text(const struct node *n, uint32_t id, char out[LACK_TEXT_BYTES]);
 
-/* For a client that is refused. NULL: they do not wait for pages. */
+/* The reason to give a refused client, or NULL if writes do not wait for pages. */
 const char *lacks_why_writes_wait(const struct node *n, wire_str out);
 
 #endif

@@ -132,7 +132,7 @@ void raft_guard_committed(struct raft_guard *g, raft_index index);
  * committed by now is applied and called back before this returns. Not from within raft. */
 void raft_guard_acknowledged(struct raft_guard *g, raft_id id, raft_term term, raft_index index);
 
-/* G24: is an entry waiting to be stored; the leader's snapshot to be installed? */
+/* G24: is an entry waiting to be stored? Is the leader's snapshot waiting to be installed? */
 bool raft_guard_entries_wait(const struct raft_guard *g);
 bool raft_guard_snapshot_waits(const struct raft_guard *g);
 

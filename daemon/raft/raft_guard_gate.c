@@ -90,7 +90,7 @@ static void extend_queue(struct entry_queue *q, const struct raft_append_entries
     }
 }
 
-/* One at a time, so that each is judged after the one before it was applied. */
+/* One entry at a time, so that each is judged after the one before it was applied. */
 void guard_run_queue(struct raft_guard *g)
 {
     struct entry_queue *q = &g->impl->queue;

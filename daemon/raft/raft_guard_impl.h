@@ -142,7 +142,7 @@ int guard_snapshot_put(struct raft_io *io, unsigned trailing,
 void guard_hold(struct raft_guard_impl *impl,
                 const struct raft_message *message);
 
-/* Deliver it, unless it still has to wait. */
+/* Deliver the held InstallSnapshot, unless it still has to wait. */
 void guard_release_held(struct raft_guard *g);
 void guard_free_held(struct raft_guard_impl *impl);
 void guard_free_install(struct raft_message *message);
