@@ -18,7 +18,7 @@ import time
 import harness
 import suite
 from harness import SLOWNESS, wait_for
-from test_sql import FOR_EVER, SqlTest, worker_pids
+from test_sql import FOR_EVER, SqlTest, kill_workers
 
 CLOSE = {"type": "close"}
 STREAM_SLOTS = 16
@@ -438,9 +438,7 @@ class TestFaults(HranaTest):
     def test_a_stream_whose_node_or_worker_dies_has_expired(self):
         node = self.cluster.followers()[0]
         s = self.writing(node.id)
-        for pid in worker_pids(node):
-            os.kill(pid, signal.SIGKILL)
-        wait_for("the node to notice", lambda: "kv_worker_ended" in node.log() and not worker_pids(node))
+        kill_workers(node)
         self.refused("STREAM_EXPIRED", lambda: s.sql("COMMIT"), 400)
         s, other = self.writing(node.id), self.cluster.leader()
         lost = other.log().count("event=peer_lost")

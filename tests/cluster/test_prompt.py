@@ -26,7 +26,7 @@ import urllib.request
 import harness
 import suite
 from harness import wait_for
-from test_sql import OK, REFUSED, USAGE, SqlTest, worker_pids
+from test_sql import OK, REFUSED, USAGE, SqlTest, kill_workers
 
 LIMIT = 20 * harness.SLOWNESS
 UP, CTRL_D, CTRL_U = "\x10", "\x04", "\x15"
@@ -165,8 +165,7 @@ class PromptTest(SqlTest):
         return [row[0] for row in self.rows("SELECT id FROM t ORDER BY id")]
 
     def end_streams(self):
-        for pid in worker_pids(self.cluster[1]):
-            os.kill(pid, signal.SIGKILL)
+        kill_workers(self.cluster[1])
 
     def assert_unlocked(self):
         """Sooner than a stream expires."""

@@ -42,6 +42,14 @@ def worker_pids(node):
     return found
 
 
+def kill_workers(node):
+    """Waits until the node has reaped them: a request that arrives sooner has an unknown outcome."""
+    pids = worker_pids(node)
+    for pid in pids:
+        os.kill(pid, signal.SIGKILL)
+    wait_for("the node to notice", lambda: not any(os.path.exists(f"/proc/{pid}") for pid in pids))
+
+
 class SqlTest(harness.ClusterTest):
     def command(self, *arguments):
         return [str(harness.CLI), "sql", self.database, "--dir", str(self.cluster.dir), *arguments]
@@ -251,8 +259,7 @@ class TestOutcomes(SqlTest):
         used = self.cpu(1)
         reader = self.start_sql("--node", "1", FOR_EVER)
         wait_for("the other one to run", lambda: self.cpu(1) > used + 0.2)
-        for pid in worker_pids(self.cluster[1]):
-            os.kill(pid, signal.SIGKILL)
+        kill_workers(self.cluster[1])
         self.assertIn("may or may not have been written",
                       writer.communicate(timeout=30 * harness.SLOWNESS)[1])
         self.assertEqual(writer.returncode, UNKNOWN)
