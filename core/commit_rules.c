@@ -61,7 +61,7 @@ void commit_begin(struct commit *c)
 {
     enter(c, COMMIT_WRITTEN);
     c->batch.n = c->n_seen = 0;
-    c->in_doubt = c->had_doubt = false;
+    c->in_doubt = false;
 }
 
 void commit_resume(struct commit *c, const struct commit_batch *batch)
@@ -74,12 +74,14 @@ void commit_resume(struct commit *c, const struct commit_batch *batch)
 
 void commit_collected(struct commit *c, const struct commit_batch *batch, int rc)
 {
-    assert(c->state == COMMIT_WRITTEN && !c->in_doubt && batch->n <= COMMIT_BATCH_MAX);
+    assert(c->state == COMMIT_WRITTEN && c->n_seen == 0 && batch->n <= COMMIT_BATCH_MAX);
     c->batch = *batch;
     if (rc == FLO_OK) {
         enter(c, COMMIT_READY);
+    } else if (rc == FLO_DUPLICATE) {
+        decide(c, FLO_OK);
     } else {
-        decide(c, rc == FLO_DUPLICATE ? FLO_OK : rc);
+        commit_give_up(c, rc);
     }
 }
 
@@ -91,7 +93,9 @@ void commit_sent(struct commit *c)
 void commit_answered(struct commit *c, int rc)
 {
     assert(c->state == COMMIT_PROPOSED);
-    if (meaning_of(rc) == VERDICT) {
+    if (rc == FLO_NOTFOUND && c->in_doubt) {
+        decide(c, FLO_UNKNOWN); /* it may have been committed before the database was dropped */
+    } else if (meaning_of(rc) == VERDICT) {
         decide(c, rc);
     } else {
         c->in_doubt = c->in_doubt || meaning_of(rc) == MAYBE_TAKEN;
@@ -117,20 +121,9 @@ void commit_locked(struct commit *c, uint64_t txid)
         return;
     }
     if (txid >= c->batch.txid + c->n_seen) {
-        commit_missed(c);
+        commit_give_up(c, FLO_LOST); /* an earlier attempt may be among those that it has not seen */
     } else if (c->n_seen > 0) {
         decide_by_log(c);
-    } else {
-        c->had_doubt = c->had_doubt || c->in_doubt;
-        c->in_doubt = false;
-    }
-}
-
-void commit_missed(struct commit *c)
-{
-    if (c->state != COMMIT_DECIDED) {
-        c->in_doubt = c->in_doubt || c->had_doubt;
-        commit_give_up(c, FLO_LOST);
     }
 }
 

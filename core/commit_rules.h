@@ -18,8 +18,9 @@
  * The table of moves and the table of answers are at the top of commit_rules.c.
  *
  * IN DOUBT. Once a proposal has gone unanswered, a leader may have it, and "not committed" would
- * be a guess. Three things end the doubt: a leader's verdict, the transaction's place in the log,
- * and a new grant of the write lock. Whatever else ends a commit in doubt makes it FLO_UNKNOWN.
+ * be a guess. Two things end the doubt: a leader's verdict, and the transaction's place in the log.
+ * A new grant of the write lock does not, because a dead daemon's proposal can arrive after it.
+ * Whatever else ends a commit in doubt makes it FLO_UNKNOWN.
  *
  * TWO PROCEDURES. SQLite lets a VFS refuse a commit at two moments, so a client asks in one of
  * two ways. The rules are the same for both.
@@ -59,7 +60,6 @@ struct commit
     struct commit_batch batch; /* empty until it is known, and for what is no transaction */
     unsigned n_seen;           /* of these, so many were seen in the log */
     bool in_doubt;
-    bool had_doubt; /* it was in doubt until a new grant came */
     int outcome; /* DECIDED: FLO_OK, FLO_UNKNOWN, or why it is certainly not committed */
 };
 
@@ -70,7 +70,7 @@ void commit_begin(struct commit *c);
 void commit_resume(struct commit *c, const struct commit_batch *batch);
 
 /* The records of this batch are built, or could not be (rc). FLO_DUPLICATE: the client has
- * published it already. Not while in doubt, when the size of the batch is not known. */
+ * published it already. Not after a part of the batch was seen in the log. */
 void commit_collected(struct commit *c, const struct commit_batch *batch, int rc);
 
 /* The last record is on its way to a leader. */
@@ -84,12 +84,8 @@ void commit_answered(struct commit *c, int rc);
 void commit_saw(struct commit *c, uint64_t txid, uint64_t commit_id);
 
 /* A client without its daemon has the write lock anew, with the database at txid. It has seen the
- * log up to there, and no leader takes a proposal under an earlier grant any more. */
+ * log up to there. */
 void commit_locked(struct commit *c, uint64_t txid);
-
-/* The log has transactions from the batch's place on that the driver cannot see. An earlier attempt
- * may be among them, even after a new grant: a dead daemon's proposal can arrive late. */
-void commit_missed(struct commit *c);
 
 /* The outcome that another driver of the same commit has found, which must hold for all attempts so
  * far. FLO_UNKNOWN decides nothing, and leaves the commit in doubt. */

@@ -56,6 +56,8 @@ struct baton
                                  their turn, or given up */
     struct granted_files files;
     _Atomic uint32_t is_distant; /* the other nodes are, so that even a first transaction should share */
+    uint32_t id_prefix;           /* for commit ids (core/commit_id.h); 0 from older releases */
+    _Atomic uint64_t fresh_until; /* monotonic ms: a later transaction must ask the daemon again */
 };
 
 /* Sleep until somebody calls baton_wake: true. False: after ms, or at once if this is not

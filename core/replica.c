@@ -10,6 +10,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/commit_id.h"
 #include "core/error.h"
 #include "core/replica_impl.h"
 
@@ -123,8 +124,10 @@ int replica_give_fence(struct replica *r, uint64_t grant)
     }
     if (r->impl->fence.baton != NULL) {
         struct baton *b = r->impl->fence.baton;
+        struct pos_origin o = posfile_origin(&r->impl->pos);
 
         *b = (struct baton){.txid = r->position.txid, .turn = 1, .is_distant = b->is_distant};
+        b->id_prefix = o.identity != 0 ? commit_id_prefix_for(r->name, o.created, o.identity) : 0;
         replica_name_files(r, grant);
     }
     r->impl->col.valid = false;

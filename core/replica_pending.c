@@ -211,6 +211,15 @@ static bool is_half_published(const struct commit_batch *batch, const struct wal
     return i > 0 && i < batch->n;
 }
 
+/* Behind the baton's last transaction may lie lost ones. Their checksums fit again if the one before
+ * them was rerun and wrote the same pages. */
+static bool has_all(const struct replica *r, const struct commit_batch *found)
+{
+    const struct baton *b = replica_baton(r);
+
+    return b != NULL && b->shared && found->txid + found->n > b->txid;
+}
+
 /* A frame belongs to them if it continues the chain, whatever its salt is. */
 int replica_find_pending(struct replica *r, struct replica_pending *found)
 {
@@ -223,7 +232,7 @@ int replica_find_pending(struct replica *r, struct replica_pending *found)
 
     found->batch.txid = r->position.txid + 1;
     found->batch.n = 0;
-    while (rc == SQLITE_OK &&
+    while (rc == SQLITE_OK && !has_all(r, &found->batch) &&
            (rc = wal_chain_next(wal, ++frame, &chain, buf, header)) == SQLITE_OK) {
         wal_decode_frame(buf, &f);
         if (f.pgno == 0 || memcmp(f.cksum, chain.cksum, sizeof f.cksum) != 0 ||

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 12
+#define WIRE_VERSION 13
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -128,7 +128,8 @@ struct wire_blob
 
 /* Under a shared grant, transaction txid is pending (core/commit_rules.h), and the
  * fence was unlocked. last_frame 0: nothing was written, but what others wrote was read, up to
- * txid. Answer: RESULT when that is decided, and published here. */
+ * txid. Answer: RESULT when that is decided, and published here. A daemon that cannot decide it ends the
+ * connection, so that the client does. */
 #define WIRE_PENDING(F) \
     F(str, db) F(u64, grant) F(u64, txid) F(u64, commit_id) F(u32, last_frame)
 
@@ -257,6 +258,10 @@ enum wire_keep {
 /* How long the lock waits for its holder after that one's leader or link has gone. A client notices
  * at once, but may wait for the processor: 100 ms were too few for one write in 30,000. */
 #define WIRE_CLAIM_MS 250
+
+/* How much of another machine's wait can be relied on, as clocks differ in rate. */
+#define WIRE_DESPITE_DRIFT(ms) ((ms) * 9 / 10)
+#define WIRE_FRESH_MS WIRE_DESPITE_DRIFT(WIRE_CLAIM_MS)
 #define WIRE_PROPOSE_ALL(F) F(u64, term) F(u64, grant) F(u8, keep) F(blob, records)
 #define WIRE_PEER_RELEASE(F) F(u64, term) F(u64, grant)
 
@@ -384,6 +389,16 @@ enum wire_relay_step {
 #define WIRE_NEED(F) F(u64, term) F(u64, index) F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes)
 #define WIRE_NEED_VERSION 12
 
+/* The leader asks a voter to hold back all later leaders for ms (daemon/leader/mandate.h). A voter in that
+ * term sends PLEDGE, with the same sent_at. bound_ms: what is left of its pledges to earlier leaders. */
+#define WIRE_CANVASS(F) F(u64, term) F(u64, sent_at) F(u32, ms)
+#define WIRE_PLEDGE(F) F(u64, term) F(u64, sent_at) F(u32, ms) F(u32, bound_ms)
+
+/* To a member, just before the PEER_GRANT for its request `asked`: nobody else commits within ms of when
+ * it sent that request, unless it gives the lock back or learns of a later term. No answer. */
+#define WIRE_FRESH(F) F(u64, asked) F(u64, ms)
+#define WIRE_MANDATE_VERSION 13
+
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
  * request 0. On a guest link the text of FLO_NOTLEADER is the leader's address
@@ -393,6 +408,11 @@ enum wire_relay_step {
  * txid. Answer: ENTRY …, RESULT with the txid that is reached by then; or
  * RESULT alone: FLO_STALE when it has not all of them any more. */
 #define WIRE_GUEST_READ(F) F(str, db) F(u64, txid) F(u32, timeout_ms)
+
+/* The guest's files are of the database that had this name at that index of the log. If it has been made
+ * anew since, the link's requests get FLO_NOTFOUND, or an unknown outcome. No answer. */
+#define WIRE_LIFE(F) F(str, db) F(u64, index)
+#define WIRE_LIFE_VERSION 13
 
 #define WIRE_MESSAGES(M)                      \
     M(RESULT, result, 1)                      \
@@ -455,7 +475,11 @@ enum wire_relay_step {
     M(ORDER, order, 64)                       \
     M(RUNNERS, runners, 65)                   \
     M(LACK, lack, 66)                         \
-    M(NEED, need, 67)
+    M(NEED, need, 67)                         \
+    M(CANVASS, canvass, 68)                   \
+    M(PLEDGE, pledge, 69)                     \
+    M(FRESH, fresh, 70)                       \
+    M(LIFE, life, 71)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

@@ -203,6 +203,13 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_NEED:
             leader_handle(n->leader, from, m);
             break;
+        case MSG_CANVASS:
+        case MSG_PLEDGE:
+            mandate_handle(n->leader, from, m);
+            break;
+        case MSG_FRESH:
+            leases_hear_fresh(n, m->fresh.asked, m->fresh.ms);
+            break;
         case MSG_CONFIRM_TERM:
             confirm(n, from, m);
             break;

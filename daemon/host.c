@@ -91,6 +91,7 @@ void node_close(struct node *n)
     peers_close(n->peers);
     parcels_close(n->parcels);
     client_links_close(n->client_links);
+    leader_close(n->leader);
     http_stop(n->http, NULL, NULL);
     relay_forget(n, 0);
     if (n->kv != NULL) {

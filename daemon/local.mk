@@ -94,7 +94,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/db.c daemon/db/db.h daemon/db/log_reset.c daemon/db/db_ahead.c daemon/db/db_apply.c \
     daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
-    daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c daemon/db/db_missing.c \
+    daemon/db/db_outcome.c daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c daemon/db/db_missing.c \
     daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
     daemon/db/folders.c daemon/db/folders.h \
     daemon/db/db_lack.c daemon/db/db_lack.h daemon/db/gate.c daemon/db/gate.h \
@@ -121,6 +121,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/client_links.c daemon/leader/client_links.h \
     daemon/leader/inquiry.c daemon/leader/inquiry.h \
     daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \
+    daemon/leader/leader_takeover.c daemon/leader/mandate.c daemon/leader/mandate.h \
     daemon/leader/leader_lock.c daemon/leader/leader_need.c daemon/leader/leader_parcel.c \
     daemon/leader/leader_propose.c \
     daemon/leader/leader_read.c \
@@ -151,7 +152,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/writers/lag.c daemon/writers/lag.h \
     daemon/writers/commit_overlap.c daemon/writers/gather.c daemon/writers/gather.h \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
-    daemon/writers/lease_progress.c daemon/writers/lease_renew.c daemon/writers/loan.c \
+    daemon/writers/lease_fresh.c daemon/writers/lease_progress.c daemon/writers/lease_renew.c daemon/writers/loan.c \
     daemon/writers/turn.c daemon/writers/turn.h \
     daemon/clients/db_status.c daemon/clients/db_status.h \
     daemon/clients/drain.c daemon/clients/drain.h \

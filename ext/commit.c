@@ -17,6 +17,7 @@
 #include <sys/random.h>
 
 #include "core/buf.h"
+#include "core/commit_id.h"
 #include "core/error.h"
 #include "core/this_process.h"
 #include "core/wal.h"
@@ -45,21 +46,22 @@ static uint64_t random_id(void)
         atomic_store(&owner, this_process());
     }
     do {
-        id = atomic_fetch_add(&next, 0x9e3779b97f4a7c15u);
-        id = (id ^ id >> 30) * 0xbf58476d1ce4e5b9u;
-        id = (id ^ id >> 27) * 0x94d049bb133111ebu;
-        id ^= id >> 31;
-    } while (id == 0 || commit_id_lease(id) != 0);
+        id = commit_id_mix(atomic_fetch_add(&next, 0x9e3779b97f4a7c15u));
+    } while (id == 0 || commit_id_lease(id) != 0 || commit_id_prefix(id) != 0);
     return id;
 }
 
 void commit_name(struct replicated *r)
 {
-    uint64_t under_lease = run_commit_id(r->dir);
+    uint32_t prefix = r->fence.baton != NULL ? r->fence.baton->id_prefix : 0;
 
-    r->commit_id = under_lease != 0 ? under_lease : random_id();
+    r->commit_id = run_commit_id(r->dir);
+    if (r->commit_id == 0) {
+        r->commit_id = prefix != 0 ? commit_id_with_prefix(prefix, random_id()) : random_id();
+    }
     r->commit_txid = r->txn.txid + 1;
     commit_begin(&r->txn.commit);
+    last_commit_begin(r);
 }
 
 /* A late transaction costs the others in its batch their commit, and all of them would try again together. */
@@ -421,7 +423,7 @@ int commit_held(struct replicated *r, uint32_t last_frame)
         code = commit_code_interrupted(r, code);
     }
     transaction_enter(t, code == SQLITE_OK ? TXN_COMMITTED : TXN_FAILED);
-    return count(r, code);
+    return count(r, last_commit_decide(r, code));
 }
 
 void commit_pending(struct replicated *r, uint32_t last_frame)

@@ -91,10 +91,25 @@ void failover_free(struct replicated *r)
 
 /* ---- The replica ------------------------------------------------------------------ */
 
+/* Files from the first release do not know their CREATE, but a later entry does as well. */
+static void note_life(const struct replicated *r, struct leader_link *g)
+{
+    uint64_t life = replica_created(r->dir, r->db, g->self.identity);
+
+    if (life == 0) {
+        life = replica_entry(r->dir, r->db, g->self.identity).index;
+    }
+    g->has_told_life = g->has_told_life && life == g->life;
+    g->life = life;
+}
+
 static int opened(struct replicated *r, struct failover *s, int rc)
 {
     inside = false;
     s->open = rc == FLO_OK;
+    if (s->open) {
+        note_life(r, &s->link);
+    }
     if (rc != FLO_OK && rc != FLO_BUSY) {
         replicated_error(r, 0, "writing without the daemon: %s", s->replica.errmsg);
     }

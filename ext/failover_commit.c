@@ -26,7 +26,7 @@ static int64_t within(int ms, int64_t deadline)
 static bool is_final(int rc)
 {
     return rc == FLO_FULL || rc == FLO_TOOBIG || rc == FLO_INVALID || rc == FLO_CORRUPT ||
-           rc == FLO_NOMEM;
+           rc == FLO_NOMEM || rc == FLO_NOTFOUND;
 }
 
 /* Has the application interrupted a commit that is its own, and cannot be committed any more? */
@@ -119,7 +119,7 @@ static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
     if (rc == FLO_OK) {
         commit_locked(&s->commit, s->grant.txid);
     } else if (rc == FLO_STALE) { /* the leader cannot send the transactions that we lack */
-        commit_missed(&s->commit);
+        commit_give_up(&s->commit, FLO_LOST);
     } else if (is_final(rc)) {
         commit_give_up(&s->commit, rc);
     }
@@ -127,7 +127,8 @@ static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
 }
 
 /* A grant or a link that is gone is no verdict on the transaction: the lock may be had again.
- * FLO_IDENTITY is a verdict: a transaction of the batch is from a program whose lease has ended. */
+ * FLO_IDENTITY is a verdict: a transaction of the batch is from a program whose lease has ended.
+ * No other refusal holds for a proposal that the daemon may have sent. */
 static void propose(struct failover *s, int64_t deadline)
 {
     struct record name;
@@ -143,10 +144,10 @@ static void propose(struct failover *s, int64_t deadline)
         commit_sent(&s->commit);
         rc = leader_link_propose(&s->link, &s->grant, s->txn.records, s->txn.n_records, deadline,
                                  &txid);
-        commit_answered(&s->commit, rc == FLO_OK || rc == FLO_UNKNOWN || rc == FLO_IDENTITY || is_final(rc)
-                                        ? rc : FLO_NOTLEADER);
+        commit_answered(&s->commit, rc == FLO_OK || rc == FLO_UNKNOWN || rc == FLO_IDENTITY ? rc : FLO_NOTLEADER);
         s->granted = rc != FLO_OK;
-    } else if (is_final(rc)) {
+    }
+    if (is_final(rc)) {
         commit_give_up(&s->commit, rc);
     }
 }
@@ -316,8 +317,7 @@ static bool finish_batch(struct replicated *r, struct failover *s, int64_t deadl
     if (rc == FLO_OK) {
         *outcome = commit_has(c, own->txid, own->ids[0]) ? FLO_OK : *outcome;
         goes_on = publish_batch(s) == FLO_OK;
-    } else if (rc != FLO_UNKNOWN &&
-               (s->pending.batch.n == 0 || replica_forget_pending(&s->replica) == FLO_OK)) {
+    } else if (rc != FLO_UNKNOWN) { /* the frames stay: their other clients get the same verdict by them */
         *outcome = commit_outcome_of(c, own->txid);
     }
     commit_end(c);

@@ -6,7 +6,7 @@
  *                               has not within ms (default 5000)
  *   flotilla_leader()           the leader's address, NULL when none is known
  *   flotilla_last_commit()      'txid:id' of this connection's last commit
- *                               attempt, NULL before the first
+ *                               attempt in any database, NULL before the first
  *   flotilla_committed(token)   of such a token: 1 committed, 0 certainly not,
  *                               NULL not known (yet, or any more)
  *   flotilla_resync(target)     repair a follower, named by address or number;
@@ -25,12 +25,14 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/commit_id.h"
 #include "core/error.h"
 #include "core/moment_ask.h"
 
 #define CALL_MS 5000
 #define AGAIN_MS 10
 #define HERE_MS 2000 /* until what is committed is readable here */
+#define LEASES_LIKELY (1u << 24) /* a higher number is part of a random id */
 #define WAIT_MS_MAX 3600000
 #define DROP_MS 30000 /* the daemon's own limits are 5 s for the lock, and a commit */
 
@@ -335,14 +337,13 @@ static void wait_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 
 static void last_commit_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
-    struct replicated *r = database_of(ctx);
+    const struct last_commit *last = sqlite3_user_data(ctx);
     char text[64];
 
     (void)n;
     (void)v;
-    if (r != NULL && r->commit_txid != 0) {
-        snprintf(text, sizeof text, "%" PRIu64 ":%016" PRIx64, r->commit_txid,
-                 r->commit_id);
+    if (database_of(ctx) != NULL && last->txid != 0) {
+        snprintf(text, sizeof text, "%" PRIu64 ":%016" PRIx64, last->txid, last->id);
         sqlite3_result_text(ctx, text, -1, SQLITE_TRANSIENT);
     }
 }
@@ -373,13 +374,27 @@ void wait_until_here(struct replicated *r, uint64_t txid, uint64_t bytes)
     sqlite3_mutex_leave(r->mutex);
 }
 
+/* "Not committed" counts only from the token's own database. The daemon has checked an id that has an
+ * origin. An older release's token is taken to be for the first database, as it was then. */
+static bool is_token_of(sqlite3 *db, const struct replicated *r, uint64_t id)
+{
+    const struct last_commit *last = last_commit_of(db);
+    bool is_leased = commit_id_lease(id) != 0 && commit_id_lease(id) < LEASES_LIKELY;
+
+    if (commit_id_prefix(id) != 0) {
+        return true;
+    }
+    return last != NULL && last->id == id ? last->file == r->id : !is_leased && r == replicated_of(db);
+}
+
 static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     struct wire_msg m = {.type = MSG_OUTCOME};
     const char *token = (const char *)sqlite3_value_text(v[0]);
+    sqlite3 *db = sqlite3_context_db_handle(ctx);
     struct replicated *r;
     wire_str text;
-    int code;
+    int code = FLO_UNKNOWN;
 
     (void)n;
     if (!parse_token(token, (size_t)sqlite3_value_bytes(v[0]), &m.outcome.txid,
@@ -388,14 +403,14 @@ static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
                                   "flotilla_last_commit()", -1);
         return;
     }
-    r = database_of(ctx);
-    if (r == NULL) {
-        return;
-    }
-    snprintf(m.outcome.db, sizeof m.outcome.db, "%s", r->db);
-    code = call_result(ctx, r, &m, CALL_MS, text);
-    if (code == FLO_OK) {
-        wait_until_here(r, m.outcome.txid, 0);
+    for (r = database_of(ctx); r != NULL && code == FLO_UNKNOWN; r = replicated_after(db, r)) {
+        snprintf(m.outcome.db, sizeof m.outcome.db, "%s", r->db);
+        code = call_result(ctx, r, &m, CALL_MS, text);
+        if (code == FLO_OK) {
+            wait_until_here(r, m.outcome.txid, 0);
+        } else if (code == FLO_NOTFOUND && !is_token_of(db, r, m.outcome.commit_id)) {
+            code = FLO_UNKNOWN;
+        }
     }
     if (code == FLO_OK || code == FLO_NOTFOUND) {
         sqlite3_result_int(ctx, code == FLO_OK);
@@ -523,7 +538,6 @@ int functions_register(sqlite3 *db)
         {"flotilla_leader", 0, 0, leader_function},
         {"flotilla_wait", 1, 0, wait_function},
         {"flotilla_wait", 2, 0, wait_function},
-        {"flotilla_last_commit", 0, 0, last_commit_function},
         {"flotilla_committed", 1, 0, committed_function},
         {"flotilla_resync", 1, SQLITE_DIRECTONLY, resync_function},
         {"flotilla_drop", 1, SQLITE_DIRECTONLY, drop_function},
@@ -531,9 +545,15 @@ int functions_register(sqlite3 *db)
         {"flotilla_at", 2, SQLITE_DIRECTONLY, at_function},
         {"flotilla_version", 0, SQLITE_INNOCUOUS, version_function},
     };
-    int rc = SQLITE_OK;
+    struct last_commit *last = last_commit_open(db);
     unsigned i;
+    int rc;
 
+    if (last == NULL) {
+        return SQLITE_NOMEM;
+    }
+    rc = sqlite3_create_function_v2(db, "flotilla_last_commit", 0, SQLITE_UTF8, last, last_commit_function, NULL,
+                                    NULL, last_commit_close);
     for (i = 0; i < sizeof functions / sizeof *functions && rc == SQLITE_OK;
          i++) {
         rc = sqlite3_create_function_v2(

@@ -29,6 +29,7 @@
 
 #define LOOK_AGAIN_MS 10 /* a client that is killed wakes nobody */
 #define SPINS 200 /* looks by one that was invited: a row takes fewer */
+#define FRESH_MAX_MS 1000 /* no mandate is longer */
 #define RUNS_MAX 40 /* of one statement: SQLite itself gives up after 50, and names another cause */
 
 /* ---- Who may share --------------------------------------------------------------- */
@@ -214,9 +215,18 @@ void group_came(struct replicated *r)
     r->is_awaited = false;
 }
 
+/* The daemon has judged a transaction that it has just granted the lock for. For another one it may be
+ * dead or stopped, with the baton left open. A time far ahead is that of another time namespace. */
+static bool is_fresh(const struct replicated *r)
+{
+    int64_t left_ms = (int64_t)r->fence.baton->fresh_until - client_now();
+
+    return r->is_awaited || (left_ms > 0 && left_ms < FRESH_MAX_MS);
+}
+
 int group_take(struct replicated *r, int64_t deadline, struct wire_msg *m)
 {
-    bool has_grant = r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && can_share(r);
+    bool has_grant = r->shared_grant != 0 && lock_fence_ready(r) == FLO_OK && can_share(r) && is_fresh(r);
     enum writer writer = has_grant ? writer_of(r) : WRITER_ALONE;
     int rc = writer != WRITER_ALONE ? FLO_BUSY : FLO_LOST;
     struct baton *b = r->fence.baton;
@@ -377,7 +387,7 @@ int group_outcome(struct replicated *r)
     bool is_lost = (rc & 0xff) == SQLITE_BUSY, is_pipelined = r->txn.writer == WRITER_PIPELINED;
 
     r->runs = is_lost && !is_pipelined && r->runs < RUNS_MAX ? r->runs + 1 : 0;
-    if (r->runs > 0 && client_now() < r->deadline) {
+    if (r->runs > 0 && client_now() < r->deadline && rerun_begin(r)) {
         r->retry_since = client_now();
         return SQLITE_SCHEMA;
     }

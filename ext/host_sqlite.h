@@ -26,7 +26,8 @@
     R(sql) R(step) R(stmt_busy) R(stmt_readonly) R(stricmp) R(strnicmp) R(txn_state)         \
     R(uri_boolean) R(uri_key) R(uri_parameter) R(value_bytes) R(value_int64) R(value_text)   \
     R(value_type) R(vfs_find) R(vfs_register) R(vtab_collation) R(vtab_config)               \
-    R(wal_autocheckpoint) R(wal_checkpoint_v2)
+    R(wal_autocheckpoint) R(wal_checkpoint_v2) R(changes64) R(total_changes64)               \
+    R(last_insert_rowid) R(set_last_insert_rowid) R(db_release_memory) R(user_data)
 
 /* An SQLite for one thread has none: then they are ours. */
 #define HOST_MUTEX_ROUTINES(R)                                                               \

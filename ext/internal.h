@@ -14,6 +14,8 @@
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
  *   commit.c      asking the daemon for a commit, and how it ended
  *   group_commit.c   transactions that are committed together with others'
+ *   rerun.c       what a statement that runs again must not notice
+ *   last_commit.c each connection's last attempt to commit
  *   lock.c        how it gets the cluster's write lock, with lock_attempt.c
  *                 (waiting), lock_read.c (reads) and lock_reserve.c (both)
  *   checkpoint.c  checkpoints that the application asks for; fold.c: that of a close
@@ -104,6 +106,13 @@ enum queuing {
 /* The option flotilla_pipeline. */
 enum pipeline { PIPELINE_AS_NODE, PIPELINE_OFF, PIPELINE_ON };
 
+/* The connection's counters when a statement began to write; rerun.c. */
+struct rerun
+{
+    sqlite3_int64 rowid, changes, total_changes;
+    const sqlite3_stmt *statement; /* is about to run again; only compared */
+};
+
 struct replicated
 {
     sqlite3_io_methods methods;      /* first: what file points to */
@@ -151,6 +160,7 @@ struct replicated
     bool mark_is_busy;       /* that of the newest read mark was not to be had: make another */
     uint8_t read_index[INDEX_HEADER]; /* header when the read lock was taken */
     bool snapshot_is_lost;   /* it has pending transactions that were not committed */
+    bool is_unconfirmed;     /* reads are linearizable, but this snapshot is not: see lock_read.c */
     bool skip_confirm;       /* SQLite is retrying: see lock_read.c */
     int64_t skip_until;
     int64_t files_until;     /* so long they are taken to be still there */
@@ -163,6 +173,7 @@ struct replicated
     bool is_awaited;       /* the daemon has told us of it, and waits for our turn */
     uint64_t shared_held;  /* the leader's number for it */
     int runs;           /* of the statement, in which others' loss was its own */
+    struct rerun rerun;
     int ahead_rc;       /* why the lock was not had before the statement began to read */
     enum habit habit;
     enum reservation reservation; /* for the transaction that reads now */
@@ -241,6 +252,9 @@ void registry_note_use(const struct replicated *r);
  * first attached one; NULL when there is none. */
 struct replicated *replicated_of(sqlite3 *db);
 bool replicated_is_main(sqlite3 *db);
+
+/* The one after r, in that order. */
+struct replicated *replicated_after(sqlite3 *db, const struct replicated *r);
 
 /* Remember an error for flotilla_client, and tell sqlite3_log if log is set. */
 void replicated_error(struct replicated *r, int log_code, const char *format,
@@ -424,6 +438,9 @@ int connection_busy_timeout(sqlite3 *db);
 /* Does SQLite checkpoint by itself after a commit that leaves so many frames in the WAL? */
 bool connection_checkpoints_at(sqlite3 *db, uint32_t frames);
 
+/* Set what changes() and total_changes() return. False: it cannot be done. */
+bool connection_set_changes(sqlite3 *db, sqlite3_int64 changes, sqlite3_int64 total);
+
 /* Has sqlite3_interrupt() been called during the running statement? */
 bool connection_interrupted(sqlite3 *db);
 
@@ -470,6 +487,43 @@ int commit_await(struct replicated *r);
 
 /* What the application is told: SQLITE_INTERRUPT in place of "busy", if it has interrupted. */
 int commit_code_interrupted(struct replicated *r, int code);
+
+/* ---- last_commit.c ------------------------------------------------------------- */
+
+struct last_commit
+{
+    struct last_commit *next;
+    const sqlite3 *db;
+    unsigned n_users;  /* the extension may be loaded again */
+    uint64_t file;     /* the id of its struct replicated, which may be closed by now */
+    uint64_t txid, id; /* txid 0: none yet */
+    bool is_partial;   /* the running COMMIT has committed one database, and others may follow */
+};
+
+/* The connection's record, made if need be. NULL: out of memory. */
+struct last_commit *last_commit_open(sqlite3 *db);
+void last_commit_close(void *record);
+
+/* NULL: the connection has not loaded the extension. */
+struct last_commit *last_commit_of(const sqlite3 *db);
+
+/* The transaction has its name. Of several databases in one COMMIT, the first counts, or the one that fails. */
+void last_commit_begin(const struct replicated *r);
+
+/* A held transaction ends with this code. Returns what SQLite is told: after another database of the same
+ * COMMIT, "not written" would be untrue. */
+int last_commit_decide(const struct replicated *r, int code);
+
+/* It lets go of the write lock. */
+void last_commit_end(const struct replicated *r);
+
+/* ---- rerun.c ------------------------------------------------------------------- */
+
+/* A statement asks for the write lock, for the first time or again. */
+void rerun_prepare(struct replicated *r);
+
+/* It is about to be told SQLITE_SCHEMA, so that SQLite runs it again. False: it would notice that. */
+bool rerun_begin(struct replicated *r);
 
 /* ---- group_commit.c ------------------------------------------------------------ */
 
@@ -520,6 +574,9 @@ int lock_write_release(struct replicated *r);
 
 /* A read lock (3..7); EXCLUSIVE to set its mark. SQLite codes. */
 int lock_read(struct replicated *r, int offset, int flags);
+
+/* Before a page is read. SQLITE_LOCKED: the snapshot is only good for our own tables. */
+int lock_check_snapshot(struct replicated *r);
 
 /* Was this thread refused such a lock only because it has an old header? True once: its next
  * pause is to be skipped. */

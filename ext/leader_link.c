@@ -26,12 +26,26 @@
 
 /* ---- Requests ------------------------------------------------------------ */
 
+static int tell_life(struct leader_link *g)
+{
+    struct wire_msg m = {.type = MSG_LIFE, .life.index = g->life};
+
+    if (g->life == 0 || g->has_told_life || g->frames.version < WIRE_LIFE_VERSION) {
+        return FLO_OK;
+    }
+    g->has_told_life = true;
+    snprintf(m.life.db, sizeof m.life.db, "%s", g->database);
+    return frames_send(&g->frames, &m);
+}
+
 static int send_request(struct leader_link *g, struct wire_msg *m)
 {
-    int rc;
+    int rc = tell_life(g);
 
     m->request = ++g->last_request;
-    rc = frames_send(&g->frames, m);
+    if (rc == FLO_OK) {
+        rc = frames_send(&g->frames, m);
+    }
     return rc == FLO_OK ? FLO_OK : leader_link_fail_frames(g, rc);
 }
 

@@ -65,6 +65,8 @@ struct leader_link
 {
     const char *dir; /* borrowed from the owner */
     const char *database; /* the same; NULL: it is for any */
+    uint64_t life; /* for LIFE, of that database; 0: not known */
+    bool has_told_life; /* on this connection */
     struct frames frames;
     int connect_ms; /* GUEST_CONNECT_MS; tests change it */
     int grace_ms;   /* GUEST_GRACE_MS, for the answer to a CANCEL; tests, too */
@@ -167,8 +169,7 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
  * FLO_OK with *txid: committed, and the grant has ended. FLO_UNKNOWN: the link
  * was lost, or no answer came, after it was sent. Anything else, FLO_LOST and
  * FLO_NOTLEADER among them: certainly not committed. After FLO_UNKNOWN ask
- * leader_link_outcome; or ask for the lock again, whose txid tells for certain: the
- * one before the transaction, and it never will be committed. */
+ * leader_link_outcome, or propose it again. */
 int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
                         const struct buf *records, size_t n, int64_t deadline,
                         uint64_t *txid);

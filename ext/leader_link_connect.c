@@ -286,6 +286,7 @@ static int open_link(struct leader_link *g, struct link_member *m, int64_t deadl
         int fd = dial(a, share_of(deadline, a));
         if (fd >= 0) {
             frames_attach(&g->frames, fd);
+            g->has_told_life = false;
             return FLO_OK;
         }
     }

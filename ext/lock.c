@@ -584,6 +584,7 @@ int lock_write(struct replicated *r)
         }
         return lock_local(r);
     }
+    rerun_prepare(r);
     if (r->write >= WRITE_PARKED) {
         r->write = WRITE_CLUSTER; /* SQLite came back, as it always does */
         return SQLITE_OK;
@@ -621,6 +622,7 @@ int lock_write(struct replicated *r)
 
 void lock_leave_fence(struct replicated *r)
 {
+    last_commit_end(r);
     r->write = WRITE_NONE;
     say_writing(r, false);
     lock_drop_fence(r);

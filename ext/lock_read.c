@@ -6,6 +6,10 @@
  * anywhere is applied here when it is answered. The wal-index header is kept as it was
  * when the lock was taken, so that lock.c can tell whether a grant finds the snapshot stale.
  *
+ * OUR OWN TABLES. SQLite takes a snapshot even for flotilla_status, which must answer when nothing can be
+ * confirmed. Outside a transaction such a statement goes on without, but any other that begins before
+ * it ends would share its snapshot. So the page cache is emptied, and no page is read meanwhile.
+ *
  * REPLACED FILES. When a replica is made anew while connections have it open, they
  * keep the old files (core/replica_make.c), in which nothing ever happens again. They
  * are told to open the database again: a linearizable read and a write always, another
@@ -23,6 +27,7 @@
 #include "core/wal.h"
 
 #define READ_TIMEOUT_MS 5000  /* for READ when the busy timeout is 0 */
+#define OURS_TIMEOUT_MS 250   /* for READ before one of our own tables */
 #define FILES_EVERY_MS 100    /* between two looks whether they are still there */
 
 bool lock_snapshot_is_stale(const struct replicated *r)
@@ -74,6 +79,17 @@ static int confirm(struct replicated *r, int64_t deadline)
     return rc;
 }
 
+/* The cluster need not know a database that nobody has written to, or that is not adopted yet. */
+static int confirm_within(struct replicated *r, int ms)
+{
+    int rc;
+
+    sqlite3_mutex_enter(r->mutex);
+    rc = confirm(r, client_now() + ms);
+    sqlite3_mutex_leave(r->mutex);
+    return rc == FLO_NOTFOUND && (create_is_empty(r) || !create_was_known(r)) ? FLO_OK : rc;
+}
+
 /* SQLite would repeat SQLITE_BUSY, a hundred times for a read lock, and wait anew each time; so
  * a failure is SQLITE_LOCKED. */
 static int confirm_in_time(struct replicated *r)
@@ -84,13 +100,11 @@ static int confirm_in_time(struct replicated *r)
     if (ms < 0) {
         return SQLITE_INTERRUPT;
     }
-    sqlite3_mutex_enter(r->mutex);
-    rc = confirm(r, client_now() + (ms > 0 ? ms : READ_TIMEOUT_MS));
-    sqlite3_mutex_leave(r->mutex);
+    rc = confirm_within(r, ms > 0 ? ms : READ_TIMEOUT_MS);
     if (rc == FLO_NOTFOUND) {
-        return SQLITE_OK; /* nobody has written to it yet */
-    }
-    if (rc != FLO_OK) {
+        replicated_error(r, SQLITE_CANTOPEN, "the database was dropped: open it again once this node's "
+                         "daemon has caught up");
+    } else if (rc != FLO_OK) {
         replicated_error(r, SQLITE_BUSY, "a linearizable read could not be "
                          "confirmed: %s", flo_strerror(rc));
     }
@@ -134,25 +148,40 @@ static bool asks_us_only(struct replicated *r)
     sqlite3_stmt *s = r->pdb != NULL && *r->pdb != NULL ? group_running(*r->pdb) : NULL;
     const char *sql = s != NULL ? sqlite3_sql(s) : NULL;
 
-    return sql != NULL && strcasestr(sql, "flotilla_") != NULL && reads_ours_only(*r->pdb, sql);
+    return sql != NULL && sqlite3_get_autocommit(*r->pdb) && strcasestr(sql, "flotilla_") != NULL &&
+           reads_ours_only(*r->pdb, sql);
 }
 
 /* Of the thread, not of the file: others that share its cache go on confirming their reads. */
 static _Thread_local bool reads_schema;
 
-static bool needs_no_confirming(struct replicated *r)
-{
-    return reads_schema || asks_us_only(r);
-}
-
 int lock_confirm_read(struct replicated *r)
 {
-    return needs_no_confirming(r) ? SQLITE_OK : confirm_in_time(r);
+    r->is_unconfirmed = false;
+    if (reads_schema) {
+        return SQLITE_OK;
+    }
+    if (!asks_us_only(r)) {
+        return confirm_in_time(r);
+    }
+    r->is_unconfirmed = confirm_within(r, OURS_TIMEOUT_MS) != FLO_OK;
+    return r->is_unconfirmed ? sqlite3_db_release_memory(*r->pdb) : SQLITE_OK;
+}
+
+/* SQLite reads page 1 before it counts the transaction as open. */
+int lock_check_snapshot(struct replicated *r)
+{
+    if (!r->is_unconfirmed || r->write != WRITE_NONE || lock_retried_by_sqlite(r)) {
+        return SQLITE_OK;
+    }
+    replicated_error(r, SQLITE_LOCKED, "a linearizable read could not be confirmed: finish the open "
+                     "statement on Flotilla's table, and try again");
+    return SQLITE_LOCKED;
 }
 
 void lock_read_schema(const struct replicated *r, sqlite3 *db)
 {
-    if (r->linearizable) {
+    if (r->linearizable && sqlite3_get_autocommit(db)) {
         reads_schema = true;
         (void)sqlite3_exec(db, "SELECT 1 FROM sqlite_schema LIMIT 1", NULL, NULL, NULL);
         reads_schema = false;
@@ -171,11 +200,8 @@ static int confirm_before_lock(struct replicated *r)
         r->skip_confirm = false;
         return SQLITE_OK;
     }
-    if (needs_no_confirming(r)) {
-        return SQLITE_OK;
-    }
     index_copy(&r->index, before);
-    rc = confirm_in_time(r);
+    rc = lock_confirm_read(r);
     if (rc != SQLITE_OK) {
         return rc;
     }
@@ -244,8 +270,9 @@ int lock_read(struct replicated *r, int offset, int flags)
     if (asks) {
         rc = confirm_before_lock(r);
         rc = rc == SQLITE_OK ? lock_check_files(r) : rc;
-    } else if (begins) {
-        rc = check_files_at_times(r);
+    } else if (r->read_locks == 0) {
+        r->skip_confirm = r->is_unconfirmed = false;
+        rc = begins ? check_files_at_times(r) : SQLITE_OK;
     }
     if (rc == SQLITE_OK) {
         rc = r->under->xShmLock(r->file, offset, 1, flags);

@@ -110,13 +110,13 @@ bool replicated_is_main(sqlite3 *db)
 
 /* SQLite before 3.39 does not tell the names of what is attached. This misses a shared cache
  * that another connection has used since. */
-static struct replicated *oldest_used_by(sqlite3 *db)
+static struct replicated *oldest_used_by(sqlite3 *db, uint64_t after_id)
 {
     struct replicated *oldest = NULL;
 
     registry_enter();
     for (struct replicated *r = registry; r != NULL; r = r->next) {
-        if (r->pdb != NULL && *r->pdb == db) {
+        if (r->pdb != NULL && *r->pdb == db && r->id > after_id) {
             oldest = r; /* the list is newest first */
         }
     }
@@ -124,21 +124,32 @@ static struct replicated *oldest_used_by(sqlite3 *db)
     return oldest;
 }
 
+struct replicated *replicated_after(sqlite3 *db, const struct replicated *r)
+{
+#if SQLITE_VERSION_NUMBER >= 3039000
+    if (sqlite3_libversion_number() >= 3039000) {
+        bool is_next = r == NULL;
+        const char *schema;
+
+        for (int i = 0; (schema = sqlite3_db_name(db, i)) != NULL; i++) {
+            struct replicated *found = named(db, schema);
+
+            if (found != NULL && is_next) {
+                return found;
+            }
+            is_next = is_next || found == r;
+        }
+        return NULL;
+    }
+#endif
+    return oldest_used_by(db, r != NULL ? r->id : 0);
+}
+
 struct replicated *replicated_of(sqlite3 *db)
 {
     struct replicated *r = named(db, "main");
 
-#if SQLITE_VERSION_NUMBER >= 3039000
-    if (sqlite3_libversion_number() >= 3039000) {
-        const char *schema;
-
-        for (int i = 2; r == NULL && (schema = sqlite3_db_name(db, i)) != NULL; i++) {
-            r = named(db, schema);
-        }
-        return r;
-    }
-#endif
-    return r != NULL ? r : oldest_used_by(db);
+    return r != NULL ? r : replicated_after(db, NULL);
 }
 
 void replicated_error(struct replicated *r, int log_code, const char *format,

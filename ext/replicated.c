@@ -109,6 +109,9 @@ static int file_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
 {
     struct replicated *r = self(f);
 
+    if (lock_check_snapshot(r) != SQLITE_OK) {
+        return SQLITE_LOCKED;
+    }
     if (r->write == WRITE_CLUSTER) {
         lock_keep(r);
     }
@@ -164,6 +167,10 @@ static int file_lock(sqlite3_file *f, int level)
         fold_at_close(r); /* SQLite asks whether this is the last connection */
     }
     if (lock_normally(r) && r->wal != NULL) {
+        if (r->read_locks != 0) {
+            rerun_prepare(r);
+            (void)rerun_begin(r);
+        }
         return SQLITE_SCHEMA; /* to write: SQLite runs the statement again, as is normal */
     }
     if (level != SQLITE_LOCK_SHARED) {
@@ -227,7 +234,7 @@ static int file_fetch(sqlite3_file *f, sqlite3_int64 at, int n, void **p)
     struct replicated *r = self(f);
 
     *p = NULL; /* SQLite reads instead */
-    return r->create != NULL ? SQLITE_OK : r->under->xFetch(r->file, at, n, p);
+    return r->create != NULL || r->is_unconfirmed ? SQLITE_OK : r->under->xFetch(r->file, at, n, p);
 }
 
 static int file_unfetch(sqlite3_file *f, sqlite3_int64 at, void *p)

@@ -1,15 +1,15 @@
 /* What a connection does not tell: its busy timeout, whether it was interrupted, and its
- * busy handler if it was opened before the extension was loaded.
+ * busy handler if it was opened before the extension was loaded. Nor can its counts of changes be set.
  *
  * SQLite tells the timeout by PRAGMA busy_timeout alone, and a statement of ours would
  * be seen by the application's trace and authorizer, which may refuse it, and have
- * SQLite count the calls of its busy handler from 0 again. So all three are read where
+ * SQLite count the calls of its busy handler from 0 again. So all are found where
  * SQLite keeps them in its sqlite3 object. Where that is differs from build to build, and
  * is found out at loading: values are set by SQLite's own functions on a connection made
  * for it, and looked for in its memory.
  *
- * Not found, which neither 3.40 nor 3.53 has shown: the PRAGMA is used, and
- * SQLite's own busy handler waits once more. */
+ * Not found, which neither 3.40 nor 3.53 has shown: the PRAGMA is used,
+ * SQLite's own busy handler waits once more, and a lost statement is not rerun. */
 #include "ext/internal.h"
 
 #include <stdlib.h>
@@ -175,6 +175,38 @@ bool connection_checkpoints_at(sqlite3 *db, uint32_t frames)
         memcpy(&least, (const char *)db + autocheckpoint_at, sizeof least);
     }
     return least > 0 && frames >= least;
+}
+
+/* The two counters lie side by side. Finding them takes statements, so it waits until they are needed. */
+static size_t find_changes(void)
+{
+    static const char sql[] = "CREATE TABLE t(v); INSERT INTO t VALUES (0), (0), (0), (0), (0), (0), (0);"
+                              "INSERT INTO t SELECT 0 FROM t, t, t";
+    sqlite3 *db = NULL;
+    size_t found = 0;
+
+    if (sqlite3_open_v2(":memory:", &db, SQLITE_OPEN_READWRITE, REPLICA_VFS) == SQLITE_OK &&
+        sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK) {
+        const sqlite3_int64 marked[] = {sqlite3_changes64(db), sqlite3_total_changes64(db)};
+        const char *at = memmem(db, (size_t)sqlite3_msize(db), marked, sizeof marked);
+
+        found = at != NULL ? (size_t)(at - (const char *)db) : 0;
+    }
+    sqlite3_close(db);
+    return found;
+}
+
+bool connection_set_changes(sqlite3 *db, sqlite3_int64 changes, sqlite3_int64 total)
+{
+    static atomic_size_t changes_at;
+    const sqlite3_int64 counters[] = {changes, total};
+    size_t at = changes_at != 0 ? changes_at : find_changes();
+
+    if (at != 0) {
+        changes_at = at;
+        memcpy((char *)db + at, counters, sizeof counters);
+    }
+    return at != 0;
 }
 
 /* Another thread sets it. */

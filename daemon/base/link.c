@@ -101,6 +101,7 @@ static int deliver(struct link *l)
             l->version = wire_get_version(l->in.data + at - used);
         }
         l->any_in = true;
+        uv_update_time(l->channel->loop); /* mandates and leases need a time no older than the message */
         l->last_in = uv_now(l->channel->loop);
         l->on_message(l, &m);
     }

@@ -191,10 +191,10 @@ static void handle_commit(struct session *s, const struct wire_msg *m)
     s->commit_lease = commit_id_lease(m->type == MSG_COMMIT ? m->commit.commit_id : m->pending.commit_id);
     if (m->type == MSG_COMMIT) {
         turn_commit(&s->turn, m);
-    } else if (db != NULL) {
-        turn_pending(&s->turn, db, m);
-    } else {
-        session_result(s, m->request, FLO_NOTFOUND, 0, "");
+    } else if (db == NULL && s->owner->node->replayed) {
+        session_result(s, m->request, FLO_UNKNOWN, 0, "the database was dropped, before or after this commit");
+    } else if (db == NULL || !turn_pending(&s->turn, db, m)) {
+        link_close(&s->link, FLO_OK); /* a client of any release then takes the commit over */
     }
 }
 

@@ -40,7 +40,8 @@ static bool may_write(struct session *s, const struct wire_msg *m, const char *d
     }
     snprintf(text, sizeof text, "permission denied: this user may not write %.150s%s; see its "
              "owner, group and mode", db_label(database), db_ending(database));
-    session_result(s, m->request, FLO_INVALID, 0, text);
+    /* Pending frames are in the WAL already, and may be committed with those of others. */
+    session_result(s, m->request, m->type == MSG_PENDING ? FLO_UNKNOWN : FLO_INVALID, 0, text);
     return false;
 }
 

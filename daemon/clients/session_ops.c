@@ -522,7 +522,7 @@ void session_outcome(struct session *s, const struct wire_msg *m)
                        "no such database");
         return;
     }
-    rc = db_outcome(db, m->outcome.txid, m->outcome.commit_id);
+    rc = db_token_outcome(db, m->outcome.txid, m->outcome.commit_id);
     session_result(s, m->request, rc,
                    rc == FLO_UNKNOWN && m->outcome.txid <= db->fsm.txid ? 0 : m->outcome.txid, "");
 }

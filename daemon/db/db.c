@@ -761,18 +761,3 @@ void db_moved(struct db *db)
     db_tell(db);
     node_changed(db->node);
 }
-
-void db_note_outcome(struct db *db, uint64_t txid, uint64_t commit_id)
-{
-    outcomes_note(&db->outcomes, txid, commit_id);
-}
-
-int db_outcome(const struct db *db, uint64_t txid, uint64_t commit_id)
-{
-    const struct outcome *o = outcomes_find(&db->outcomes, txid);
-
-    if (o == NULL || o->commit_id == 0) {
-        return FLO_UNKNOWN;
-    }
-    return o->commit_id == commit_id ? FLO_OK : FLO_NOTFOUND;
-}

@@ -438,6 +438,12 @@ static inline bool db_newest_commit(const struct db *db, uint64_t *commit_id)
  * too long ago, or adopted, and so anybody's. */
 int db_outcome(const struct db *db, uint64_t txid, uint64_t commit_id);
 
+/* The same for a transaction that may be of another database, or of an earlier one with this name. */
+int db_token_outcome(const struct db *db, uint64_t txid, uint64_t commit_id);
+
+/* Does the id say that it is of such a transaction? */
+bool db_disowns(const struct db *db, uint64_t commit_id);
+
 /* Shall this view be closed, since the WAL is over VIEW_WAL_MAX and whoever reads is
  * slower than VIEW_RATE_MIN? It is open for so long, and so many pages are done with. */
 static inline bool db_view_too_slow(const struct db *db, uint64_t open_ms,

@@ -110,7 +110,7 @@ static void pump(struct lockq *q, uint64_t now)
         return;
     }
     q->busy = true;
-    while (q->holder == 0 && q->head != NULL && !q->paused &&
+    while (q->holder == 0 && q->head != NULL && !q->paused && q->is_confirmed(q, q->head) &&
            now >= q->reserved_until && (!q->undecided || q->follows_early(q, q->head))) {
         struct lock_waiter *w = take_after(q, NULL);
         if (now >= w->deadline) {
@@ -139,7 +139,7 @@ bool lockq_try(struct lockq *q, uint32_t node, uint64_t request, uint64_t txid,
                uint64_t now)
 {
     struct lock_waiter asked = {
-        .node = node, .request = request, .deadline = now, .txid = txid};
+        .node = node, .request = request, .since = now, .deadline = now, .txid = txid};
 
     if (q->holder != 0 || q->head != NULL || q->busy || q->paused || q->undecided ||
         now < q->reserved_until) {
@@ -157,6 +157,7 @@ void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
 {
     struct lock_waiter asked = {.node = node,
                                 .request = request,
+                                .since = now,
                                 .deadline = now + (timeout_ms > LOCKQ_LEAST_MS
                                                        ? timeout_ms
                                                        : LOCKQ_LEAST_MS),
@@ -164,7 +165,7 @@ void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
                                 .timeout_ms = timeout_ms};
     struct lock_waiter *w;
 
-    if (lockq_try(q, node, request, txid, now)) {
+    if (q->is_confirmed(q, &asked) && lockq_try(q, node, request, txid, now)) {
         return;
     }
     if (q->n_waiters >= LOCKQ_MAX) {
@@ -339,7 +340,7 @@ bool lockq_claim(struct lockq *q, uint32_t node, uint64_t request,
                  uint64_t txid, uint64_t held, uint64_t now)
 {
     struct lock_waiter w = {
-        .node = node, .request = request, .deadline = now, .txid = txid};
+        .node = node, .request = request, .since = now, .deadline = now, .txid = txid};
 
     if (held == 0 || q->busy) {
         return false;
@@ -373,6 +374,11 @@ void lockq_pause(struct lockq *q, bool paused, uint64_t now)
         q->paused = paused;
         pump(q, now);
     }
+}
+
+void lockq_resume(struct lockq *q, uint64_t now)
+{
+    pump(q, now);
 }
 
 void lockq_clear(struct lockq *q, int rc)

@@ -19,7 +19,7 @@ struct lock_waiter
 {
     uint32_t node;
     uint64_t request;  /* the request number that the answer must carry */
-    uint64_t deadline; /* ms */
+    uint64_t since, deadline; /* ms */
     uint64_t txid;     /* position of the asking replica */
     unsigned timeout_ms; /* as it asked; 0: only if the lock is free */
     bool in_use;       /* it is being refused by lockq_in_use */
@@ -52,11 +52,12 @@ struct lockq
     void (*granted)(struct lockq *q, const struct lock_waiter *w);
     void (*refused)(struct lockq *q, const struct lock_waiter *w, int rc);
     void (*revoked)(struct lockq *q, uint32_t node, uint64_t grant);
+    bool (*is_confirmed)(struct lockq *q, const struct lock_waiter *w); /* false: all wait for it */
     bool (*follows_early)(struct lockq *q, const struct lock_waiter *w); /* while undecided */
     uint64_t (*next_grant)(struct lockq *q); /* never 0, never one used before */
 };
 
-/* The lock, if it is free now and nobody waits for it. */
+/* The lock, if it is free now and nobody waits for it. It needs no confirmation. */
 bool lockq_try(struct lockq *q, uint32_t node, uint64_t request, uint64_t txid,
                uint64_t now);
 
@@ -123,6 +124,9 @@ void lockq_adopt(struct lockq *q, uint32_t node, uint64_t grant, uint64_t now);
 /* Who holds goes on, and nobody else is granted the lock until it ends: for a
  * leader that is about to hand over. All others wait. */
 void lockq_pause(struct lockq *q, bool paused, uint64_t now);
+
+/* The first waiter may have been confirmed, or the reservation have ended. */
+void lockq_resume(struct lockq *q, uint64_t now);
 
 /* Leadership ended: everybody is refused with rc, nobody holds, and a pause
  * ends. */

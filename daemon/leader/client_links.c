@@ -50,6 +50,8 @@ struct guest_link
     uint32_t member;
     struct guest_scope scope;
     char permitted[DB_NAME_MAX + 1]; /* the last database that was found in its scope */
+    wire_str database; /* these two as in LIFE; "": it has sent none */
+    uint64_t life;
     uint64_t greet_by;  /* uv_now(); 0: it was greeted */
     uint64_t active_at; /* last message, or answer */
     uint64_t due[DUE_KINDS]; /* request numbers; 0: none */
@@ -159,11 +161,23 @@ static int deliver(struct guest_link *l, const struct wire_msg *m)
     return link_send(&l->link, m);
 }
 
+/* Has the guest's database been dropped, and another one been given its name? */
+static bool is_outlived(const struct guest_link *l)
+{
+    const struct db_row *row = catalog_find(l->owner->node->catalog, l->database);
+
+    return row != NULL && row->created_exact && row->created > l->life;
+}
+
 int client_links_send(struct client_links *g, uint32_t number, const struct wire_msg *m)
 {
     struct guest_link *l = find(g, number);
 
     if (l == NULL) {
+        return FLO_NOLEADER;
+    }
+    if (is_outlived(l)) { /* since it asked. It is refused when it asks again */
+        link_close(&l->link, FLO_NOTFOUND);
         return FLO_NOLEADER;
     }
     if (is_answer(m->type)) {
@@ -238,8 +252,8 @@ static void tell_outcome(struct guest_link *l, const struct wire_msg *m)
     const struct db *db = db_find(l->owner->node, m->outcome.db);
     int rc = FLO_UNKNOWN;
 
-    if (db != NULL) {
-        rc = db_outcome(db, m->outcome.txid, m->outcome.commit_id);
+    if (db != NULL && !is_outlived(l)) {
+        rc = db_token_outcome(db, m->outcome.txid, m->outcome.commit_id);
     }
     if (rc == FLO_UNKNOWN && !leader_serves(l->owner->node->leader)) {
         rc = FLO_NOTLEADER; /* who leads may know more */
@@ -312,22 +326,37 @@ static int check_scope(struct guest_link *l, const struct wire_msg *m)
     return FLO_OK;
 }
 
+/* False: it was refused. */
+static bool is_admitted(struct guest_link *l, const struct wire_msg *m)
+{
+    struct record first;
+    int rc = check_scope(l, m);
+
+    if (rc != FLO_OK) {
+        send_result(l, m->request, rc, 0, "permission denied: this user may not write that database");
+        return false;
+    }
+    if (is_outlived(l) && database_of(m, &first) != NULL) {
+        send_result(l, m->request, FLO_NOTFOUND, 0, "the database was dropped, and another one has its name");
+        return false;
+    }
+    return true;
+}
+
 static void on_message(struct link *link, const struct wire_msg *m)
 {
     struct guest_link *l = link->data;
     struct node *n = l->owner->node;
-    int rc;
 
-    if (n->closing) {
-        return;
-    }
     l->active_at = now(l->owner);
-    rc = check_scope(l, m);
-    if (rc != FLO_OK) {
-        send_result(l, m->request, rc, 0, "permission denied: this user may not write that database");
+    if (n->closing || !is_admitted(l, m)) {
         return;
     }
     switch (m->type) {
+        case MSG_LIFE:
+            memcpy(l->database, m->life.db, sizeof l->database);
+            l->life = m->life.index;
+            break;
         case MSG_PEER_LOCK:
             if (is_taken(l, DUE_LOCK, m->request)) {
                 leader_handle(n->leader, l->number, m);

@@ -23,13 +23,22 @@
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 
-/* As WIRE_CLAIM_MS, when the holder's node went or hangs and this leader stays: nobody waits
- * for a leader as well, so a client may need longer for the processor. */
-#define KEEP_MS 500
-
 uint64_t leader_clock(const struct leader *l)
 {
     return uv_now(l->node->loop);
+}
+
+uint64_t leader_trip_ms(const struct leader *l)
+{
+    const struct node *n = l->node;
+    double trip_ms = 0;
+
+    for (unsigned i = 0; i < n->peers->n; i++) {
+        double ms = n->peers->list[i].latency_ms;
+
+        trip_ms = ms > trip_ms && ms < n->settings.election_ms ? ms : trip_ms;
+    }
+    return (uint64_t)trip_ms;
 }
 
 bool leader_leads(const struct leader *l)
@@ -63,46 +72,6 @@ void leader_reply(struct leader *l, uint32_t to, uint64_t request, int rc,
 
 /* ---- Becoming ready -------------------------------------------------------------- */
 
-static void reserve(struct leader *l, uint64_t until)
-{
-    l->reserving = until != 0;
-    l->reserved_until = until;
-    for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
-        lockq_reserve(&db->lockq, until);
-    }
-}
-
-/* Is its process younger than the last leader? It has nothing to claim, but clients
- * of the process before it may, by themselves. */
-static bool may_be_new(const struct leader *l, const struct peer *peer)
-{
-    return peer->linked_at >= l->node->led_until;
-}
-
-/* Has every member followed this leader, and claimed before what it holds? */
-static bool all_have_claimed(const struct leader *l)
-{
-    const struct peers *p = l->node->peers;
-
-    for (unsigned i = 0; i < p->n; i++) {
-        const struct peer *peer = &p->list[i];
-        if (!peer->gone &&
-            (peer->link == NULL || peer->leader_term != l->ready_term ||
-             may_be_new(l, peer))) {
-            return false;
-        }
-    }
-    return true;
-}
-
-void leader_heard(struct leader *l)
-{
-    if (l->reserving && leader_is_ready(l) && all_have_claimed(l)) {
-        reserve(l, 0);
-        leader_tick(l);
-    }
-}
-
 static void begin_term(struct leader *l)
 {
     l->ready_term = l->barrier_term;
@@ -110,7 +79,7 @@ static void begin_term(struct leader *l)
     /* Unlike those of any other term: a proposal that was made for an earlier
      * leader brings that one's grant along. */
     l->next_grant = l->ready_term << 32;
-    reserve(l, leader_clock(l) + WIRE_CLAIM_MS);
+    takeover_begin(l);
     log_info("leader_ready", "term=%llu index=%llu",
              (unsigned long long)l->ready_term,
              (unsigned long long)l->ready_index);
@@ -130,10 +99,11 @@ static void barrier_done(struct raft_barrier *req, int status)
     }
     l->doubting = false;
     if (confirmed) {
-        reserve(l, 0);
+        leader_reserve_locks(l);
     } else {
         begin_term(l);
     }
+    mandate_tick(l);
     raft_guard_announce(n->guard);
     peers_announce(n->peers);
     node_changed(n);
@@ -144,12 +114,13 @@ static void lost(struct leader *l)
 {
     l->ready_term = 0;
     l->barrier_term = 0;
-    l->reserving = l->doubting = l->paused = false;
-    l->reserved_until = 0;
+    l->doubting = l->paused = false;
+    l->mandate.until = 0;
     leader_reads_lost(l);
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
         lockq_clear(&db->lockq, FLO_NOTLEADER);
     }
+    takeover_end(l);
 }
 
 void leader_changed(struct leader *l)
@@ -191,7 +162,7 @@ void leader_stood_still(struct leader *l, uint64_t still_ms, uint64_t ran_ms)
                            : "this process was paused; checking that it is still the leader"));
     l->doubting = true;
     l->barrier_term = 0; /* one that is under way says nothing of now */
-    reserve(l, UINT64_MAX);
+    leader_reserve_locks(l);
 }
 
 /* ---- Entry points -------------------------------------------------------------------------- */
@@ -231,7 +202,11 @@ void leader_drop_node(struct leader *l, uint32_t id)
     uint64_t keep_ms = is_guest(id) ? WIRE_CLAIM_MS : KEEP_MS;
 
     node_look_for_stall(l->node);
+    takeover_forget(l, id);
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
+        if (leader_proposer_keeps(db, id)) { /* it may learn of the commit through raft, and go on */
+            db->lockq.promised_until = leader_clock(l) + keep_ms;
+        }
         leader_proposer_gone(db, id);
         lockq_keep_for_claim(&db->lockq, id, leader_clock(l) + keep_ms,
                              leader_clock(l));
@@ -271,6 +246,8 @@ void leader_tick(struct leader *l)
     if (!leader_is_ready(l)) {
         return;
     }
+    mandate_tick(l);
+    leader_heard(l);
     leader_reads_tick(l);
     leader_parcels_tick(l);
     for (unsigned i = 0; i < p->n; i++) {
@@ -284,4 +261,11 @@ void leader_tick(struct leader *l)
 void leader_init(struct leader *l, struct node *n)
 {
     *l = (struct leader){.node = n};
+    mandate_init(l);
+}
+
+/* The offers of others have gone with their links. */
+void leader_close(struct leader *l)
+{
+    takeover_forget(l, l->node->settings.id);
 }

@@ -13,6 +13,7 @@
 
 #include "core/wire.h"
 #include "daemon/db/lockq.h"
+#include "daemon/leader/mandate.h"
 #include "daemon/leader/prefer.h"
 #include "daemon/leader/reach.h"
 #include "daemon/members/peers.h"
@@ -42,9 +43,10 @@ struct leader
     bool barrier_pending;
     uint64_t ready_term; /* 0: not ready */
     uint64_t ready_index;
-    bool reserving; /* the lock waits for who held it under another leader */
-    uint64_t reserved_until; /* for databases that wake up meanwhile, as is: */
-    bool paused;
+    uint64_t takeover_until;         /* at least, unless all members follow; 0: it is over */
+    struct deferred_offer *deferred; /* owned; until then */
+    struct mandate mandate;
+    bool paused; /* for databases that wake up meanwhile */
     bool doubting; /* this process stood still: another may lead by now */
     struct raft_barrier barrier;
     struct read_round reads;
@@ -58,6 +60,7 @@ struct leader
 };
 
 void leader_init(struct leader *l, struct node *n);
+void leader_close(struct leader *l);
 
 /* raft's state may have changed. */
 void leader_changed(struct leader *l);
@@ -78,7 +81,7 @@ int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, con
 /* PARCEL from a guest. */
 void leader_take_parcel(struct leader *l, uint32_t from, const struct wire_msg *m);
 
-/* A member has reported. */
+/* A member has reported, which may end the takeover. */
 void leader_heard(struct leader *l);
 
 /* A member's link, or a guest's, is gone. */

@@ -1,6 +1,8 @@
 /* What the parts of the leader's service share:
  *
  *   leader.c           being ready, and who is sent where
+ *   leader_takeover.c  waiting for the grants of earlier leaders to end
+ *   mandate.c          how long no later leader can commit
  *   leader_lock.c      the write lock
  *   leader_propose.c   proposals
  *   leader_parcel.c    the pages of guests' large transactions
@@ -13,9 +15,18 @@
 #include "daemon/leader/leader.h"
 #include "daemon/base/node.h"
 
+/* As WIRE_CLAIM_MS, when the holder's node went or hangs and this leader stays: nobody waits
+ * for a leader as well, so a client may need longer for the processor. */
+#define KEEP_MS 500
+
+#define UNASKED 1 /* no request has this number, so the answer is dropped */
+
 /* ---- leader.c ----------------------------------------------------------------- */
 
 uint64_t leader_clock(const struct leader *l); /* ms */
+
+/* The longest round trip to a member that is near enough to take part. */
+uint64_t leader_trip_ms(const struct leader *l);
 
 /* Does this node lead, as far as it knows, and has it applied all its log may hold? */
 bool leader_leads(const struct leader *l);
@@ -35,6 +46,12 @@ void leader_release_lock(struct leader *l, uint32_t from,
                          const struct wire_msg *m);
 
 void leader_lock_tick(struct leader *l, struct db *db);
+
+/* The takeover or the doubt has begun or ended. During either, only claims are granted. */
+void leader_reserve_locks(struct leader *l);
+
+/* Grant what has waited for that, or for the mandate. */
+void leader_resume_locks(struct leader *l);
 
 /* The proposal that the holder was granted the lock behind is committed. */
 void leader_help_successor(struct db *db);
@@ -80,14 +97,31 @@ void leader_finish_applied(struct db *db);
 /* Whoever it was from will not send the rest, nor write behind it. */
 void leader_proposer_gone(struct db *db, uint32_t id);
 
+/* Has this node's proposal under way asked to keep the lock? */
+bool leader_proposer_keeps(const struct db *db, uint32_t id);
+
+/* ---- leader_takeover.c --------------------------------------------------------- */
+
+void takeover_begin(struct leader *l);
+void takeover_end(struct leader *l);
+
+/* Is it under way, and may an earlier leader have granted this database's lock? */
+bool takeover_concerns(const struct leader *l, const struct db *db);
+
+/* The offer is copied, and leader_take_offer follows at the end. FLO_BUSY: out of memory. */
+int takeover_defer(struct leader *l, const struct offer *o);
+
+/* That member's or guest's link is gone, and its offers with it. */
+void takeover_forget(struct leader *l, uint32_t id);
+
 /* ---- leader_parcel.c ----------------------------------------------------------- */
 
 /* From a guest, whose PROPOSE names its parcel: leader_take_offer follows once a majority has
  * that. */
 void leader_bring_parcel(struct leader *l, const struct offer *o);
 
-/* The lock is being granted, which tells a guest that its earlier proposals will never commit. A claim
- * keeps the grant's number, so that number alone would not stop them. */
+/* The lock is being granted, which tells an older release's guest that its earlier proposals will never
+ * commit. A claim keeps the grant's number, so that number alone would not stop them. */
 void leader_void_parcels(struct leader *l, const char *db);
 
 /* That PROPOSE is refused as busy, if no majority has its parcel yet. */
@@ -104,6 +138,9 @@ void leader_need_tick(struct leader *l);
 
 void leader_read_index(struct leader *l, uint32_t from,
                        const struct wire_msg *m);
+
+/* Have a majority confirm this leader soon, which extends its mandate. */
+void leader_reads_confirm(struct leader *l);
 
 /* Raft may have applied what confirmed reads wait for. */
 void leader_reads_answer(struct leader *l);

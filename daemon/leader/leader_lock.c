@@ -17,6 +17,7 @@
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/early_commit.h"
+#include "daemon/members/early_rules.h"
 #include "daemon/members/voters.h"
 
 /* What a member is sent ahead of raft, at most. The grant travels behind it, so on a thin link
@@ -25,6 +26,7 @@
 #define AHEAD_BYTES (256u << 10)
 
 #define RECALL_MAX_MS 500 /* of a round trip to the holder, for a request with a timeout of 0 */
+#define CONFIRM_MS 500    /* such a request waits for a mandate */
 
 /* A member gets them through raft as well: is it little enough to be sent
  * twice? */
@@ -104,6 +106,45 @@ static void say_wanted(struct db *db, bool probes)
     }
 }
 
+/* Until when no later leader commits, as far as this node's clients are concerned. A member that is a
+ * majority with this leader needs no mandate: its own term tells it the rest. */
+static uint64_t leads_until(const struct db *db, uint32_t node)
+{
+    const struct leader *l = db->node->leader;
+    uint64_t until = mandate_until(l), as_pair = leader_clock(l) + WIRE_FRESH_MS;
+
+    return as_pair > until && leader_leads(l) && early_is_majority(&db->node->raft, node) ? as_pair : until;
+}
+
+static bool is_confirmed(struct lockq *q, const struct lock_waiter *w)
+{
+    return w->since <= leads_until(q->data, w->node);
+}
+
+/* A holder relies on its lock for some time after each grant and commit. */
+static uint64_t quiet_max_ms(const struct node *n)
+{
+    return n->settings.max_transaction_ms > WIRE_CLAIM_MS ? n->settings.max_transaction_ms : WIRE_CLAIM_MS;
+}
+
+/* The member counts from its request, as the grant may be delayed for any time. Over a long wait in the
+ * queue, the clocks may drift by a thousandth. */
+static void send_fresh(struct db *db, const struct lock_waiter *w)
+{
+    const struct node *n = db->node;
+    const struct peer *to = peers_find(n->peers, w->node);
+    uint64_t kept_ms = quiet_max_ms(n) < KEEP_MS ? quiet_max_ms(n) : KEEP_MS;
+    uint64_t kept_until = db->lockq.renewed_at + WIRE_DESPITE_DRIFT(kept_ms);
+    uint64_t until = leads_until(db, w->node);
+
+    until = kept_until < until ? kept_until : until;
+    if (to != NULL && to->version >= WIRE_MANDATE_VERSION && until > w->since) {
+        struct wire_msg m = {.type = MSG_FRESH, .fresh = {w->request, (until - w->since) * 999 / 1000}};
+
+        peers_send(n->peers, w->node, &m);
+    }
+}
+
 static void send_grant(struct db *db, const struct lock_waiter *w)
 {
     struct wire_msg m = {.type = MSG_PEER_GRANT, .request = w->request};
@@ -113,13 +154,14 @@ static void send_grant(struct db *db, const struct lock_waiter *w)
     m.peer_grant.grant = db->lockq.holder;
     m.peer_grant.txid = at.txid;
     m.peer_grant.checksum = at.checksum;
+    send_fresh(db, w);
     peers_send(db->node->peers, w->node, &m);
     if (db->lockq.head != NULL || db->lockq.undecided) { /* the last holder cannot have asked yet */
         say_wanted(db, false);
     }
 }
 
-/* Never a guest, which takes a grant for the end of all doubt (commit_locked). */
+/* Never a guest, which needs all transactions up to its grant at once. */
 static bool follows_early(struct lockq *q, const struct lock_waiter *w)
 {
     const struct db *db = q->data;
@@ -164,11 +206,13 @@ static void granted(struct lockq *q, const struct lock_waiter *w)
 static void refused(struct lockq *q, const struct lock_waiter *w, int rc)
 {
     struct db *db = q->data;
+    const char *why = rc == FLO_BUFFER_FULL ? flo_strerror(rc) : "";
     wire_str text;
 
-    leader_reply(db->node->leader, w->node, w->request, rc, w->in_use ? WIRE_IN_USE : db->fsm.txid,
-          rc == FLO_BUSY ? db_why_locked(db, text)
-          : rc == FLO_BUFFER_FULL ? flo_strerror(rc) : "");
+    if (rc == FLO_BUSY) {
+        why = is_confirmed(q, w) ? db_why_locked(db, text) : MANDATE_MISSING;
+    }
+    leader_reply(db->node->leader, w->node, w->request, rc, w->in_use ? WIRE_IN_USE : db->fsm.txid, why);
 }
 
 static void revoked(struct lockq *q, uint32_t node, uint64_t grant)
@@ -191,18 +235,35 @@ static uint64_t next_grant(struct lockq *q)
     return ++db->node->leader->next_grant;
 }
 
+static void reserve(const struct leader *l, struct db *db)
+{
+    lockq_reserve(&db->lockq, l->doubting || takeover_concerns(l, db) ? UINT64_MAX : 0);
+}
+
+void leader_reserve_locks(struct leader *l)
+{
+    for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
+        reserve(l, db);
+    }
+}
+
+void leader_resume_locks(struct leader *l)
+{
+    for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
+        lockq_resume(&db->lockq, leader_clock(l));
+    }
+}
+
 void leader_db_init(struct leader *l, struct db *db)
 {
-    const struct db_row *row = catalog_find(db->node->catalog, db->name);
-    bool is_new = row != NULL && row->created > l->ready_index; /* no other leader has granted it */
-
     db->lockq = (struct lockq){.data = db,
                                .granted = granted,
                                .refused = refused,
                                .revoked = revoked,
+                               .is_confirmed = is_confirmed,
                                .follows_early = follows_early,
                                .next_grant = next_grant};
-    lockq_reserve(&db->lockq, is_new && !l->doubting ? 0 : l->reserved_until);
+    reserve(l, db);
     lockq_pause(&db->lockq, l->paused, uv_now(db->node->loop));
 }
 
@@ -232,6 +293,11 @@ static void await_release(struct db *db, uint64_t now)
     }
 }
 
+static bool awaits_mandate(struct db *db)
+{
+    return db->lockq.tail != NULL && !is_confirmed(&db->lockq, db->lockq.tail);
+}
+
 /* A claim whose grant has gone gets a new one if the lock is free. It does not queue: by
  * the time of its turn somebody else has written, and the claimant may have stopped. */
 static void ask(struct leader *l, struct db *db, uint32_t from,
@@ -249,6 +315,10 @@ static void ask(struct leader *l, struct db *db, uint32_t from,
         lockq_ask(&db->lockq, from, m->request, m->peer_lock.timeout_ms,
                   m->peer_lock.txid, now);
         await_release(db, now);
+        if (awaits_mandate(db)) { /* to a client without a busy timeout, the lock may still be free */
+            lockq_await_release(&db->lockq, now + CONFIRM_MS + leader_trip_ms(l));
+            leader_reads_confirm(l);
+        }
         leader_pass_lock_on(db);
         if (db->lockq.holder != 0 && db->lockq.head != NULL &&
             (only_free || db->lockq.n_waiters == 1)) {
@@ -293,7 +363,10 @@ void leader_lock_tick(struct leader *l, struct db *db)
          why_full(l->node) != NULL || voters_await_pages(l->node))) {
         say_wanted(db, false);
     }
-    lockq_tick(q, l->node->settings.max_transaction_ms, leader_clock(l));
+    if (awaits_mandate(db)) {
+        leader_reads_confirm(l);
+    }
+    lockq_tick(q, quiet_max_ms(l->node), leader_clock(l));
 }
 
 void leader_ask_lock(struct leader *l, uint32_t from, const struct wire_msg *m)

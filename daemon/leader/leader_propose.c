@@ -16,8 +16,6 @@
 #include "daemon/members/voters.h"
 #include "daemon/programs/programs.h"
 
-#define UNASKED 1 /* no request has this number, so the answer is dropped */
-
 /* The transaction that a database has in raft's hands; or several, and then the last. */
 struct proposed
 {
@@ -28,6 +26,7 @@ struct proposed
     uint32_t also_from; /* a daemon and its client may both propose it: the other one */
     uint64_t also_request;
     uint64_t grant, txid, checksum, commit_id;
+    uint64_t sent_at; /* its last record */
     uint32_t next_fragment;
     unsigned inflight; /* raft_guard_apply's not called back yet */
     bool keep;         /* the grant does not end with it */
@@ -68,6 +67,13 @@ static struct proposed *last_proposed(const struct db *db)
         p = p->next;
     }
     return p;
+}
+
+bool leader_proposer_keeps(const struct db *db, uint32_t id)
+{
+    const struct proposed *p = last_proposed(db);
+
+    return p != NULL && p->from == id && p->keep;
 }
 
 void leader_proposer_gone(struct db *db, uint32_t id)
@@ -157,6 +163,9 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
     } else if (rc == FLO_OK) {
         raft_guard_announce(l->node->guard);
     }
+    if (rc == FLO_OK) {
+        mandate_confirm(l, was.sent_at);
+    }
 }
 
 /* The database stays, maybe under another leader. */
@@ -240,7 +249,7 @@ static int submit(struct leader *l, struct proposed *p, const struct offer *o)
 
 /* May this transaction start now? A member whose grant ended with an earlier
  * leader may, if nobody else holds the lock: it sends what is not decided
- * yet. A guest is granted anew instead, and then relies on nothing of before
+ * yet. A guest is granted anew instead. One of an older release then relies on nothing of before
  * being committed any more. */
 static bool may_begin(const struct db *db, const struct offer *o)
 {
@@ -313,14 +322,15 @@ static void complete(struct proposed *p, const struct offer *o, uint64_t now)
     struct lockq *q = &p->db->lockq;
 
     p->request = o->request;
+    p->sent_at = now;
     p->checksum = o->last.after;
     p->keep = o->keep != WIRE_KEEP_NOT;
     p->is_small = o->first.fragment == 0 && o->first.parcel_bytes == 0;
     q->pinned = true;
-    if (o->keep == WIRE_KEEP_RENEWED) {
-        q->promised_until = now + WIRE_CLAIM_MS;
-    } else if (o->keep == WIRE_KEEP_NOT) {
+    if (o->keep == WIRE_KEEP_NOT) {
         q->promised_until = 0;
+    } else if (o->keep == WIRE_KEEP_RENEWED || q->kept_until != 0) { /* else it is in no danger so soon */
+        q->promised_until = now + WIRE_CLAIM_MS;
     }
 }
 
@@ -423,8 +433,15 @@ static int propose_transaction(struct leader *l, const struct offer *o)
     if (rc == FLO_UNKNOWN && o->last.txid <= db->fsm.txid) {
         return FLO_UNKNOWN; /* too long ago: it may be this one's txid */
     }
+    if (takeover_concerns(l, db)) {
+        return takeover_defer(l, o);
+    }
     leader_finish_applied(db);
-    return propose_records(l, db, o);
+    rc = propose_records(l, db, o);
+    if (rc == FLO_LOST && !is_guest(o->from) && db_disowns(db, o->last.commit_id)) {
+        return FLO_NOTFOUND; /* an earlier database of this name may have committed it */
+    }
+    return rc;
 }
 
 /* Nobody writes from here on: the lock is the proposer's until the database ends. */
@@ -432,6 +449,9 @@ static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
 {
     struct lockq *q = &db->lockq;
 
+    if (takeover_concerns(l, db)) {
+        return takeover_defer(l, o);
+    }
     if (db->proposed != NULL || q->pinned || (q->holder != 0 && q->holder != o->grant)) {
         return FLO_LOST;
     }

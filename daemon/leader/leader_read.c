@@ -145,6 +145,7 @@ static void end_round(struct leader *l, int rc)
         l->node->confirmation->majority_term = l->ready_term;
         l->node->confirmation->majority_at = round->earlier_at;
         append(&round->confirmed, asked);
+        mandate_confirm(l, round->began_at);
         leader_reads_answer(l);
         raft_guard_announce(l->node->guard);
     } else {
@@ -230,25 +231,13 @@ static void begin_round(struct leader *l)
     look(l);
 }
 
-static uint64_t again_ms(const struct node *n)
-{
-    double trip_ms = 0;
-
-    for (unsigned i = 0; i < n->peers->n; i++) {
-        double ms = n->peers->list[i].latency_ms;
-
-        trip_ms = ms > trip_ms && ms < n->settings.election_ms ? ms : trip_ms;
-    }
-    return AGAIN_MS + 2 * (uint64_t)trip_ms;
-}
-
 void leader_reads_tick(struct leader *l)
 {
     struct read_round *round = &l->reads;
 
     round->room = TURN_BYTES;
     leader_reads_answer(l);
-    if (round->asked == NULL || leader_clock(l) - round->began_at < again_ms(l->node)) {
+    if (round->asked == NULL || leader_clock(l) - round->began_at < AGAIN_MS + 2 * leader_trip_ms(l)) {
         return;
     }
     forget_asks(l);
@@ -295,5 +284,14 @@ void leader_read_index(struct leader *l, uint32_t from,
     l->reads.waiting = r;
     if (l->reads.asked == NULL) {
         begin_round(l);
+    }
+}
+
+void leader_reads_confirm(struct leader *l)
+{
+    struct wire_msg m = {.type = MSG_READ_INDEX, .request = UNASKED, .read_index.timeout_ms = WIRE_TERM_ONLY};
+
+    if (l->reads.asked == NULL) {
+        leader_read_index(l, l->node->settings.id, &m);
     }
 }

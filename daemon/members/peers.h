@@ -77,6 +77,13 @@ struct peer_early
     struct log_place owed; /* to be sent before the next message */
 };
 
+/* A voter's last PLEDGE to this node (daemon/leader/mandate.h). Times are uv_now(). */
+struct peer_pledge
+{
+    uint64_t term, until;
+    uint64_t free_at; /* from its pledges to earlier leaders */
+};
+
 /* One other member. Everything below progress is as it last reported. */
 struct peer
 {
@@ -102,6 +109,7 @@ struct peer
     unsigned n_far;    /* round trips in a row that took PEER_FAR_MS or more */
     double least_far_ms; /* the shortest of those round trips; see PEER_FAR_GROWTH */
     struct peer_early early;
+    struct peer_pledge pledge;
     uint64_t echo_us;  /* the peer's sent_us, to be echoed */
     uint64_t echo_at;  /* when it came, µs */
     uint64_t reported_at; /* uv_now() */

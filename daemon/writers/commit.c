@@ -208,6 +208,9 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
         l->lock.number = p->keep != WIRE_KEEP_NOT ? l->lock.number : 0;
         gather_committed(&l->gather, lease_now(l) - l->commit.proposed_at);
     }
+    if (rc == FLO_OK && p->attempts == 1) {
+        lease_prove_fresh(l, l->commit.proposed_at, WIRE_FRESH_MS);
+    }
     if (rc == FLO_OK && p->keep == WIRE_KEEP_RENEWED) {
         l->lock.renewed_until = l->commit.proposed_at + RENEWED_MS;
         l->node->counters.lease_renewals++;
@@ -276,6 +279,12 @@ void lease_commit_finish(struct lease *l)
     lease_set_due(l);
 }
 
+/* The loan's pending frames stay in the WAL, where a guest may find and commit them. */
+static void abandon_pending(struct lease *l)
+{
+    l->judges_from = l->loan.grant + 1;
+}
+
 static void publish_run(struct lease *l)
 {
     assert(l->loan.shared && lease_rules(l)->state == COMMIT_DECIDED);
@@ -291,6 +300,7 @@ static void publish_done(struct lease *l)
                  log_quote(flo_strerror(l->job_rc)), log_quote(l->db->replica.errmsg));
         db_desync(l->db, "settle failed");
         l->loan.failed = true;
+        abandon_pending(l);
     }
     turns_answer(l, commit_last_txid(lease_rules(l)), FLO_OK);
     lease_commit_finish(l);
@@ -313,6 +323,7 @@ static void forget_done(struct lease *l)
         log_warn("settle_failed", "db=%s reason=%s text=%s", log_db(l->db->name),
                  log_quote(flo_strerror(l->job_rc)), log_quote("uncommitted frames could not be "
                                                                "removed from the WAL"));
+        abandon_pending(l);
     }
     report_failure(l);
 }

@@ -59,6 +59,9 @@ struct turn *lease_next(const struct lease *l)
     if (t == NULL || !lease_is_sound(l) || (l->reserved != NULL && l->reserved != t)) {
         return NULL;
     }
+    if (t->since > lease_fresh_until(l) && !t->resumes) {
+        return NULL;
+    }
     return !l->lock.served || l->reserved == t ||
                    (lease_is_young(l) && (!lease_is_wanted(l) || t->ticket <= l->lock.round))
                ? t : NULL;
@@ -68,12 +71,14 @@ struct turn *lease_next(const struct lease *l)
  * pause: a writer on another node would have to wait for it to be given back. */
 bool lease_goes_on(const struct lease *l)
 {
+    if (l->queue != NULL && (l->reserved == NULL || l->reserved == l->queue)) {
+        return lease_next(l) != NULL;
+    }
     if (l->reserved != NULL) {
         return l->reserved_until == FOR_INIT ? l->lock.number != 0 : lease_is_sound(l);
     }
-    return lease_next(l) != NULL ||
-           (lease_is_sound(l) && lease_is_young(l) && !lease_is_wanted(l) &&
-            (is_renewed(l) || (l->in_demand && lease_now(l) - l->active_at < IDLE_MS)));
+    return lease_is_sound(l) && lease_is_young(l) && !lease_is_wanted(l) &&
+           (is_renewed(l) || (l->in_demand && lease_now(l) - l->active_at < IDLE_MS));
 }
 
 /* A lease is not kept if it would be over before the answer came: other nodes would wait one more
@@ -132,6 +137,7 @@ void lease_give_back(struct lease *l)
     m.peer_release.term = l->lock.term;
     m.peer_release.grant = l->lock.number;
     l->lock.number = 0;
+    lease_show_fresh(l);
     stop_asking(l);
     if (m.peer_release.grant != 0) {
         peers_send(l->node->peers, l->lock.leader, &m);
@@ -157,6 +163,7 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
                                       .since = lease_now(l),
                                       .is_sole = is_sole,
                                       .round = l->tickets};
+        lease_prove_fresh(l, l->asked_at, l->fresh_ms);
     } else if (rc == FLO_NOTLEADER || rc == FLO_NOLEADER) {
         wire_str text;
         const char *why = lacks_why_writes_wait(l->node, text);
@@ -213,6 +220,7 @@ static void step_none(struct lease *l)
     if (l->queue != NULL && !l->quiet && l->node->view.ready && db->state == DB_IS_GOOD &&
         !db->displaced && lease_could_use_lock(l) && !db_is_coming(db)) {
         l->asked_at = lease_now(l);
+        l->fresh_ms = 0;
         l->asks_if_free = l->queue->if_free;
         lease_enter(l, LEASE_ASKING);
         ask_leader(l, l->asks_if_free ? 0 : WIRE_LEASE_MS, db->applied.txid, asked);
@@ -387,6 +395,7 @@ struct lease *lease_of(struct db *db)
         db->lease = l;
         l->db = db;
         l->node = db->node;
+        l->judges_from = l->node->next_grant + 1;
         buf_init(&l->commit.joined, WIRE_BODY_MAX);
         uv_timer_init(l->node->loop, &l->timer);
         l->timer.data = l;
@@ -407,6 +416,7 @@ struct lease *lease_of(struct db *db)
  * never get there. */
 static void follow_new_term(struct lease *l)
 {
+    lease_end_fresh(l);
     if (l->lock.served || position_equal(l->db->applied, l->lock.base)) {
         lease_claim(l);
         return;
@@ -475,12 +485,22 @@ bool leases_wanted(struct node *n, uint64_t term, uint64_t number)
     return in_use;
 }
 
+void leases_hear_fresh(struct node *n, uint64_t request, uint64_t ms)
+{
+    FOR_LEASES(l, n) {
+        if (l->state == LEASE_ASKING && l->ask.number == request) {
+            l->fresh_ms = ms;
+        }
+    }
+}
+
 void leases_revoked(struct node *n, uint64_t term, uint64_t number)
 {
     struct lease *l = find(n, term, number);
 
     if (l != NULL) {
         l->lock.number = 0;
+        lease_show_fresh(l);
         if (l->state == LEASE_LENT && !l->loan.shared && lease_rules(l)->state == COMMIT_IDLE) {
             loan_say_stuck(l);
         }

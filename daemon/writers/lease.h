@@ -15,9 +15,10 @@
  * served that were waiting when it was granted.
  *
  * A follower that is far from the leader, and the only node that writes, renews its lease with each
- * commit, and keeps it for RENEWED_MS even without clients. It must end before any leader could give
- * the lock to another node: a transaction that only reads, or fails, makes no proposal that would
- * reveal its stale data. Loop thread only. */
+ * commit, and keeps it for RENEWED_MS even without clients.
+ *
+ * A transaction that only reads, or fails, makes no proposal that would reveal stale data. So a turn is
+ * served only if it came before any leader could give the lock to another node. Loop thread only. */
 #ifndef FLOTILLA_LEASE_H
 #define FLOTILLA_LEASE_H
 
@@ -49,6 +50,9 @@ void leases_stood_still(struct node *n);
 
 /* WANTED from the leader. Returns whether a client is writing under that grant. */
 bool leases_wanted(struct node *n, uint64_t term, uint64_t number);
+
+/* FRESH from the leader. */
+void leases_hear_fresh(struct node *n, uint64_t request, uint64_t ms);
 
 /* REVOKED from the leader. */
 void leases_revoked(struct node *n, uint64_t term, uint64_t number);

@@ -2,6 +2,7 @@
  *
  *   lease.c           the lock at the leader; events of the node
  *   loan.c            the fence is lent, and comes back
+ *   lease_fresh.c     until when a transaction may begin under the lock
  *   lease_progress.c  who waits for a replica that is not ready, and for how long
  *   lease_renew.c     the lock is kept while the client works
  *   turn.c            the clients' requests and answers
@@ -28,7 +29,7 @@
 #include "daemon/writers/turn.h"
 
 #define LEASE_MS 100 /* then the leader is asked anew, and the WAL can be restarted */
-#define RENEWED_MS (WIRE_CLAIM_MS * 9 / 10) /* from sending a commit; clocks differ in rate */
+#define RENEWED_MS WIRE_FRESH_MS /* from sending a commit */
 #define IDLE_MS 3    /* it is kept for so long without a transaction */
 #define WANTED_MS 100  /* after another node wanted the lock */
 #define HANGS_MS 10000 /* a job that stands still for so long is no longer waited for */
@@ -46,6 +47,7 @@ struct lease_lock
     uint32_t leader;
     struct position base; /* where the database is */
     uint64_t since;       /* uv_now(), as all times here */
+    uint64_t fresh_until;   /* see lease_fresh.c */
     uint64_t renewed_until; /* 0: it was not renewed */
     bool is_sole;         /* no other node has written since this one's last lease */
     uint64_t round;       /* the last ticket that was waiting then */
@@ -153,6 +155,8 @@ struct lease
     struct lease_overlap overlap;
     struct gather gather;
 
+    uint64_t judges_from; /* under earlier grants, others may still find and commit pending transactions */
+
     struct turn *queue, *holders;
     uint64_t tickets;
     struct turn *reserved; /* nobody else is served before it, */
@@ -162,6 +166,7 @@ struct lease
     bool asks_if_free;
     bool quiet;            /* the leader was not ready: it is asked again at the next kick */
     uint64_t asked_at;     /* for the lock */
+    uint64_t fresh_ms;     /* from then, as the leader has said of its grant */
     uint64_t wanted_until; /* other nodes wait, or did so lately, and will again */
     uint64_t active_at;    /* the last request of a client, or answer to one */
     bool in_demand;        /* the last turn came right after the one before, on this node */
@@ -242,6 +247,19 @@ void lease_give_back(struct lease *l);
 
 /* Ask the leader that leads now to confirm the lock, and to count its time anew. */
 void lease_claim(struct lease *l);
+
+/* ---- lease_fresh.c ----------------------------------------------------------------------- */
+
+uint64_t lease_fresh_until(const struct lease *l);
+
+/* Tell that to the clients of a shared grant. */
+void lease_show_fresh(const struct lease *l);
+
+/* The lock's leader has answered what was sent then, and keeps the lock for this node for ms. */
+void lease_prove_fresh(struct lease *l, uint64_t sent_at, uint64_t ms);
+
+/* The lock's term is over. */
+void lease_end_fresh(struct lease *l);
 
 /* ---- lease_progress.c -------------------------------------------------------------------- */
 

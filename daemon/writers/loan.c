@@ -78,8 +78,13 @@ static void lend_run(struct lease *l)
  * before a database's first transaction. */
 static bool may_share(const struct lease *l, const struct turn *t)
 {
-    return t->shares && lease_baton(l) != NULL && l->lock.base.txid > 0 &&
+    return t->shares && !t->resumes && lease_baton(l) != NULL && l->lock.base.txid > 0 &&
            peers_speak(l->node->peers, 2);
+}
+
+static bool may_join(const struct lease *l, const struct turn *t)
+{
+    return t->shares && t->since <= lease_fresh_until(l);
 }
 
 static void serve(struct lease *l, struct turn *first)
@@ -99,11 +104,12 @@ static void serve(struct lease *l, struct turn *first)
         turn_grant(first);
         return;
     }
+    lease_show_fresh(l);
     lease_baton(l)->shared = 1;
     lease_baton(l)->open = 1;
     for (struct turn *t = l->queue; t != NULL; t = next) {
         next = t->next;
-        if (t->shares) {
+        if (may_join(l, t)) {
             turn_grant(t);
         }
     }
@@ -232,16 +238,19 @@ static bool is_all_decided(struct lease *l)
                               commit_last_txid(rules) >= lease_baton(l)->txid);
 }
 
+/* Clients of older releases do not look whether the grant is still fresh. */
 static void step_shared(struct lease *l)
 {
     bool is_over = !lease_is_sound(l) || l->loan.failed || l->node->refuses ||
+                   (lease_now(l) > lease_fresh_until(l) && all_have_come(l)) ||
                    (l->lock.renewed_until != 0 && !lease_is_young(l));
     bool commits;
 
     if (l->loan.open && l->queue != NULL && l->queue->shares) { /* it may just have opened them */
         is_over = is_over || !replica_in_place(&l->db->replica);
     }
-    while (l->loan.open && !is_over && l->queue != NULL && l->queue->shares) {
+    lease_show_fresh(l);
+    while (l->loan.open && !is_over && l->queue != NULL && may_join(l, l->queue)) {
         turn_grant(l->queue);
     }
     if (l->loan.open && (is_over || (all_have_come(l) && has_had_its_time(l)) ||

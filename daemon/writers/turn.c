@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "daemon/db/upkeep.h"
+#include "daemon/leader/mandate.h"
 #include "daemon/members/lacks.h"
 #include "daemon/writers/lease_impl.h"
 
@@ -194,6 +195,9 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
     if (!t->node->view.ready) {
         return NO_LEADER;
     }
+    if (t->node->view.id == t->node->settings.id && t->since > mandate_until(t->node->leader)) {
+        return MANDATE_MISSING;
+    }
     if (l->state == LEASE_ASKING && peer_is_far(leader) &&
         (double)(t->deadline - t->since) <= leader->latency_ms) {
         return "the busy timeout is shorter than a round trip to the leader: raise it";
@@ -290,7 +294,8 @@ void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
     bool is_reserved;
 
     node_look_for_stall(t->node);
-    if (l != NULL && l->reserved == t && lease_awaits_init(db)) {
+    t->resumes = l != NULL && l->reserved == t && lease_awaits_init(db);
+    if (t->resumes) {
         resume_after_init(l);
     }
     is_reserved = l != NULL && l->reserved == t && t->list == NULL && lease_is_sound(l);
@@ -409,6 +414,19 @@ static void answer(struct turn *t, int rc)
     t->on_commit(t, rc, txid);
 }
 
+/* A lease that closes with its node leaves the pending frames to their clients. */
+static bool judges(const struct lease *l, uint64_t grant)
+{
+    return l != NULL && grant >= l->judges_from && grant <= l->loan.grant &&
+           (l->db->state != DB_IS_DROPPED || l->db->dropped);
+}
+
+/* May this transaction of the loan be committed, although the lease has given it up? */
+static bool is_doubtful(const struct lease *l, uint64_t txid)
+{
+    return txid <= l->overlap.doubtful_txid || !judges(l, l->loan.grant);
+}
+
 void turns_answer(struct lease *l, uint64_t txid, int rc)
 {
     for (struct turn *t = l->holders; t != NULL; t = t->next) {
@@ -419,7 +437,7 @@ void turns_answer(struct lease *l, uint64_t txid, int rc)
             }
             contention_note(&l->node->contention, lease_now(l), holds_alone(t) && l->queue != NULL,
                             lease_now(l) - l->loan.since, (uv_hrtime() - t->asked_at) / 1000000);
-            answer(t, rc != FLO_OK && t->txid <= l->overlap.doubtful_txid ? FLO_UNKNOWN : rc);
+            answer(t, rc != FLO_OK && is_doubtful(l, t->txid) ? FLO_UNKNOWN : rc);
         }
     }
 }
@@ -429,8 +447,7 @@ void turns_answer_failed(struct lease *l)
 {
     for (struct turn *t = l->holders; t != NULL; t = t->next) {
         if (t->txid != 0) {
-            int rc = t->txid <= l->overlap.doubtful_txid ? FLO_UNKNOWN
-                                                         : commit_outcome_of(lease_rules(l), t->txid);
+            int rc = is_doubtful(l, t->txid) ? FLO_UNKNOWN : commit_outcome_of(lease_rules(l), t->txid);
             bool of_leader = l->commit.proposal.attempts > 0 &&
                              (rc == FLO_NOTFOUND || rc == FLO_CORRUPT || rc == FLO_INVALID);
 
@@ -458,30 +475,35 @@ void turn_commit(struct turn *t, const struct wire_msg *m)
     lease_step(l);
 }
 
-/* Of a transaction whose client says so late: it was committed with the others, or lost. */
-static int late_outcome(const struct db *db, uint64_t txid, uint64_t commit_id)
+/* Of a transaction whose client says so late. Only the lease that made the grant knows that it has
+ * neither proposed the frames nor left them in the WAL. */
+static int late_outcome(const struct db *db, const struct wire_msg *m)
 {
-    int rc = db_outcome(db, txid, commit_id);
+    const struct lease *l = db->lease;
+    uint64_t txid = m->pending.txid;
+    int rc = db_token_outcome(db, txid, m->pending.commit_id);
 
-    if (txid > db->applied.txid) { /* "committed" would promise that it can be read here */
-        const struct lease *l = db->lease;
-
-        return rc == FLO_OK || (l != NULL && (txid <= l->commit.unknown_txid || txid <= l->overlap.doubtful_txid))
-                   ? FLO_UNKNOWN : FLO_LOST;
+    if (rc == FLO_NOTFOUND) {
+        return FLO_LOST;
     }
-    return rc == FLO_NOTFOUND ? FLO_LOST : rc;
+    if (txid <= db->applied.txid) { /* "committed" promises that it can be read here */
+        return rc;
+    }
+    return rc != FLO_OK && judges(l, m->pending.grant) && txid > l->commit.unknown_txid &&
+                   txid > l->overlap.doubtful_txid
+               ? FLO_LOST : FLO_UNKNOWN;
 }
 
-void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
+bool turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
 {
     struct lease *l = db->lease;
     bool is_late = l == NULL || l->state != LEASE_LENT || !l->loan.shared ||
                    l->loan.grant != m->pending.grant || m->pending.txid <= db->applied.txid ||
                    (l->loan.failed && lease_rules(l)->state == COMMIT_IDLE);
+    int rc = is_late ? late_outcome(db, m) : FLO_OK;
 
-    if (turn_is_busy(t)) {
-        t->on_commit(t, FLO_LOST, 0);
-        return;
+    if (turn_is_busy(t) || (rc == FLO_UNKNOWN && !judges(l, m->pending.grant))) {
+        return false;
     }
     t->is_awaited = false;
     if (!is_late && t->lease != l) {
@@ -492,12 +514,13 @@ void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
     t->last_frame = m->pending.last_frame;
     t->asked_at = uv_hrtime();
     if (is_late) {
-        answer(t, late_outcome(db, m->pending.txid, m->pending.commit_id));
+        answer(t, rc);
     } else {
         l->active_at = lease_now(l);
         gather_returned(&l->gather, &t->pace, lease_now(l));
         lease_step(l);
     }
+    return true;
 }
 
 bool turn_is_collecting(const struct turn *t)

@@ -38,6 +38,7 @@ struct turn
     bool if_free;             /* its timeout is 0 */
     bool fresh;               /* it may be answered FLO_STALE */
     bool shares;
+    bool resumes;    /* a first transaction that has had the lock before its INIT */
     bool is_awaited; /* it was told of a shared grant, and has not written yet */
     uint64_t grant;  /* the last one that it was given */
 
@@ -55,9 +56,12 @@ struct turn
 /* LOCK or SHARE: on_lock follows, maybe at once. */
 void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m);
 
-/* COMMIT; and PENDING. on_commit follows, maybe at once. */
+/* COMMIT: on_commit follows, maybe at once. */
 void turn_commit(struct turn *t, const struct wire_msg *m);
-void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m);
+
+/* The same for PENDING. False: the transaction is under a grant that no lease of this process sees to,
+ * so its client must commit it as a guest. */
+bool turn_pending(struct turn *t, struct db *db, const struct wire_msg *m);
 
 /* The client no longer wants the lock; or a large transaction, which is answered with FLO_BUSY
  * unless it is proposed already. */

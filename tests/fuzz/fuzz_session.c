@@ -173,10 +173,11 @@ void turn_commit(struct turn *t, const struct wire_msg *m)
     t->on_commit(t, m->commit.commit_id == 0 ? FLO_TOOBIG : FLO_OK, 5);
 }
 
-void turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
+bool turn_pending(struct turn *t, struct db *db, const struct wire_msg *m)
 {
     REQUIRE(db == &the_db);
     t->on_commit(t, m->pending.commit_id % 2 == 0 ? FLO_LOST : FLO_OK, m->pending.txid);
+    return m->pending.grant != 0;
 }
 
 void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms)

@@ -68,6 +68,11 @@ static void make(void *handle, uv_loop_t *loop, uv_handle_type type, size_t n)
 
 /* ---- Time -------------------------------------------------------------------------- */
 
+void uv_update_time(uv_loop_t *loop)
+{
+    (void)loop;
+}
+
 uint64_t uv_now(const uv_loop_t *loop)
 {
     (void)loop;

@@ -128,36 +128,40 @@ static void no_room_says_nothing_of_what_was_proposed(void **state)
     assert_outcome(&c, FLO_UNKNOWN);
 }
 
-static void a_new_grant_ends_the_doubt(void **state)
+/* A dead daemon's proposal can reach the leader after the guest has given that grant back. */
+static void a_new_grant_does_not_end_the_doubt(void **state)
 {
-    struct commit c = answered(1, FLO_UNKNOWN);
+    struct commit interrupted = answered(1, FLO_UNKNOWN), unreadable = resumed(1);
 
     (void)state;
-    commit_locked(&c, TXID - 1);
-    commit_give_up(&c, FLO_FULL);
-    assert_outcome(&c, FLO_FULL);
+    commit_locked(&interrupted, TXID - 1);
+    commit_give_up(&interrupted, FLO_BUSY);
+    assert_outcome(&interrupted, FLO_UNKNOWN);
+    commit_locked(&unreadable, TXID - 1);
+    commit_collected(&unreadable, &(struct commit_batch){0}, FLO_IO);
+    assert_outcome(&unreadable, FLO_UNKNOWN);
 }
 
-static void a_grant_behind_transactions_that_were_not_seen_does_not(void **state)
-{
-    struct commit c = answered(1, FLO_UNKNOWN);
-
-    (void)state;
-    commit_locked(&c, TXID);
-    assert_outcome(&c, FLO_UNKNOWN);
-}
-
-static void what_was_not_seen_may_be_an_attempt_from_before_the_grant(void **state)
+static void what_was_not_seen_may_be_an_earlier_attempt(void **state)
 {
     struct commit c = answered(1, FLO_UNKNOWN), never_sent = ready(1);
 
     (void)state;
-    commit_locked(&c, TXID - 1);
-    commit_missed(&c);
+    commit_locked(&c, TXID);
     assert_outcome(&c, FLO_UNKNOWN);
-    commit_locked(&never_sent, TXID - 1);
-    commit_missed(&never_sent);
+    commit_locked(&never_sent, TXID);
     assert_outcome(&never_sent, FLO_LOST);
+}
+
+static void a_dropped_database_may_have_had_an_earlier_attempt(void **state)
+{
+    struct commit c = answered(1, FLO_UNKNOWN), first = answered(1, FLO_NOTFOUND);
+
+    (void)state;
+    commit_sent(&c);
+    commit_answered(&c, FLO_NOTFOUND);
+    assert_outcome(&c, FLO_UNKNOWN);
+    assert_outcome(&first, FLO_NOTFOUND);
 }
 
 static void another_transaction_in_its_place_is_a_loss(void **state)
@@ -255,7 +259,7 @@ static void an_illegal_move_stops_the_process(void **state)
 /* ======== a cluster at random ================================================= */
 
 /* Its log from TXID on. A proposal that was not answered may be committed at any later time, until
- * its place is taken, a leader has refused it, or the lock was granted anew. */
+ * its place is taken or a leader has refused it. */
 struct model
 {
     uint64_t random;
@@ -321,7 +325,6 @@ static bool lock(struct model *m, struct commit *c)
 {
     bool breaks = dice(m, 3) == 0, is_too_far_back = dice(m, 10) == 0;
 
-    m->in_flight = breaks ? m->in_flight : 0;
     for (unsigned i = 0; i < m->n_log && !is_too_far_back && !(breaks && dice(m, 3) == 0); i++) {
         commit_saw(c, TXID + i, m->log[i]);
     }
@@ -392,9 +395,9 @@ int main(void)
         cmocka_unit_test(too_long_ago_is_no_refusal),
         cmocka_unit_test(not_taken_is_sent_again),
         cmocka_unit_test(no_room_says_nothing_of_what_was_proposed),
-        cmocka_unit_test(a_new_grant_ends_the_doubt),
-        cmocka_unit_test(a_grant_behind_transactions_that_were_not_seen_does_not),
-        cmocka_unit_test(what_was_not_seen_may_be_an_attempt_from_before_the_grant),
+        cmocka_unit_test(a_new_grant_does_not_end_the_doubt),
+        cmocka_unit_test(what_was_not_seen_may_be_an_earlier_attempt),
+        cmocka_unit_test(a_dropped_database_may_have_had_an_earlier_attempt),
         cmocka_unit_test(another_transaction_in_its_place_is_a_loss),
         cmocka_unit_test(the_beginning_of_a_batch_may_be_committed),
         cmocka_unit_test(what_is_behind_an_unknown_batch_is_lost),

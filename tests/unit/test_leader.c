@@ -117,10 +117,10 @@ static void test_reserved_when_it_wakes(void **state)
     struct leader *l = f->n->leader;
 
     l->ready_index = 10;
-    l->reserved_until = 5000;
+    l->takeover_until = 5000;
     f->db->row->created = 10;
     leader_db_init(l, f->db);
-    assert_int_equal(f->db->lockq.reserved_until, 5000);
+    assert_int_equal(f->db->lockq.reserved_until, UINT64_MAX);
     f->db->row->created = 11;
     leader_db_init(l, f->db);
     assert_int_equal(f->db->lockq.reserved_until, 0);

@@ -32,6 +32,7 @@ static struct
     unsigned n_requests;
     uint64_t proposal; /* the request of the last one */
     uint64_t number;   /* of the last grant */
+    uint64_t fresh_ms; /* of each grant */
     uint64_t released; /* the same, that came back */
 } w;
 
@@ -68,6 +69,7 @@ static int set_up(void **state)
     memset(&w, 0, sizeof w);
     setup(state);
     w.f = *state;
+    w.fresh_ms = WIRE_LEASE_MS;
     n = w.f->n;
     commit_first(w.f->db);
     run_all(w.f->db);
@@ -115,6 +117,7 @@ static void grant_at(struct position at)
     m.peer_grant.grant = w.number = held != 0 ? held : w.number + 10;
     m.peer_grant.txid = at.txid;
     m.peer_grant.checksum = at.checksum;
+    leases_hear_fresh(w.f->n, m.request, w.fresh_ms);
     peers_send(w.f->n->peers, w.f->n->settings.id, &m);
 }
 

@@ -71,6 +71,13 @@ static void on_revoked(struct lockq *q, uint32_t node, uint64_t grant)
     say(q->data, (struct said){'r', node, 0, grant, FLO_OK});
 }
 
+static bool always(struct lockq *q, const struct lock_waiter *w)
+{
+    (void)q;
+    (void)w;
+    return true;
+}
+
 static uint64_t on_next_grant(struct lockq *q)
 {
     struct fixture *f = q->data;
@@ -86,6 +93,7 @@ static int setup(void **state)
     f->q.granted = on_granted;
     f->q.refused = on_refused;
     f->q.revoked = on_revoked;
+    f->q.is_confirmed = always;
     f->q.next_grant = on_next_grant;
     f->now = 1000;
     *state = f;

@@ -1,0 +1,105 @@
+/* Each connection's last attempt to commit.
+ *
+ * It is kept by connection, not by file: a connection may write to several files and detach them, and
+ * connections that share a cache share the file. A record lives as long as its connection's
+ * flotilla_last_commit(). The table is under registry_enter(), and a record under its connection's mutex. */
+#include "ext/internal.h"
+
+#include <stdlib.h>
+
+#include "core/error.h"
+
+#define BUCKETS 251
+
+static struct last_commit *buckets[BUCKETS];
+
+static struct last_commit **link_of(const sqlite3 *db)
+{
+    struct last_commit **link = &buckets[(uintptr_t)db % BUCKETS];
+
+    while (*link != NULL && (*link)->db != db) {
+        link = &(*link)->next;
+    }
+    return link;
+}
+
+struct last_commit *last_commit_open(sqlite3 *db)
+{
+    struct last_commit **link, *c;
+
+    registry_enter();
+    link = link_of(db);
+    c = *link != NULL ? *link : calloc(1, sizeof *c);
+    if (c != NULL) {
+        c->db = db;
+        c->n_users++;
+        *link = c;
+    }
+    registry_leave();
+    return c;
+}
+
+void last_commit_close(void *record)
+{
+    struct last_commit *c = record;
+
+    registry_enter();
+    if (--c->n_users == 0) {
+        *link_of(c->db) = c->next;
+        free(c);
+    }
+    registry_leave();
+}
+
+struct last_commit *last_commit_of(const sqlite3 *db)
+{
+    struct last_commit *c;
+
+    registry_enter();
+    c = *link_of(db);
+    registry_leave();
+    return c;
+}
+
+static struct last_commit *of_writer(const struct replicated *r)
+{
+    return last_commit_of(r->pdb != NULL ? *r->pdb : r->joined);
+}
+
+static void remember(struct last_commit *c, const struct replicated *r)
+{
+    c->file = r->id;
+    c->txid = r->commit_txid;
+    c->id = r->commit_id;
+}
+
+void last_commit_begin(const struct replicated *r)
+{
+    struct last_commit *c = of_writer(r);
+
+    if (c != NULL && !c->is_partial) {
+        remember(c, r);
+    }
+}
+
+int last_commit_decide(const struct replicated *r, int code)
+{
+    struct last_commit *c = of_writer(r);
+
+    if (c != NULL && code == SQLITE_OK) {
+        c->is_partial = true;
+    } else if (c != NULL && c->is_partial) {
+        remember(c, r);
+        return FLOTILLA_SQLITE_UNKNOWN;
+    }
+    return code;
+}
+
+void last_commit_end(const struct replicated *r)
+{
+    struct last_commit *c = r->txn.state == TXN_COMMITTED ? of_writer(r) : NULL;
+
+    if (c != NULL) {
+        c->is_partial = false;
+    }
+}
