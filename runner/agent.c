@@ -18,6 +18,7 @@
 #include "runner/run.h"
 
 struct file_op agent_op;
+bool agent_has_changed;
 
 int agent_refuse(int error, const char *path, const char *why)
 {
@@ -211,11 +212,20 @@ static int apply(const struct file_op *op)
     return EINVAL;
 }
 
+/* Runs at exit, because a lack of memory ends the agent from anywhere. */
+static void report_doubt(void)
+{
+    if (agent_has_changed) {
+        _exit(FILE_OP_IN_DOUBT);
+    }
+}
+
 int run_agent(char *numbers, const char *from, const char *to)
 {
     struct file_op *op = &agent_op;
     unsigned long verb = strtoul(numbers, &numbers, 10);
     char error[512];
+    int rc;
 
     op->pid = (pid_t)strtol(numbers, &numbers, 10);
     op->flags = (int)strtol(numbers, &numbers, 10);
@@ -234,5 +244,12 @@ int run_agent(char *numbers, const char *from, const char *to)
         return agent_refuse(EACCES, from, "the process has ended, or has changed its user: start "
                             "'flotilla run' as that user");
     }
-    return apply(op);
+    if (atexit(report_doubt) != 0) {
+        return ENOMEM;
+    }
+    rc = apply(op);
+    if (rc == 0) {
+        agent_has_changed = false;
+    }
+    return rc;
 }

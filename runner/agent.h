@@ -26,6 +26,9 @@
 
 extern struct file_op agent_op;
 
+/* A step may have taken effect, so a failure from here on ends the agent with FILE_OP_IN_DOUBT. */
+extern bool agent_has_changed;
+
 /* Says why the operation fails, and returns error. */
 int agent_refuse(int error, const char *path, const char *why);
 
@@ -46,6 +49,7 @@ struct place
     struct client client;
     bool is_locked; /* it is replicated, and we have its write lock, */
     uint64_t txid;  /* at this transaction */
+    int position_file; /* of the database that was locked; O_PATH, or -1 */
     wire_str text;  /* the daemon's last word */
 };
 

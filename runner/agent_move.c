@@ -164,7 +164,10 @@ static int copy_to_new_name(sqlite3 *source, struct place *to, const struct stat
     }
     rc = copy(source, to->path, true);
     if (rc != 0 && rc != EEXIST && place_lock(to) == 0 && to->txid <= 1 && !has_content(to->path)) {
+        bool had_changed = agent_has_changed;
+
         (void)(to->is_locked ? place_drop(to) : unlink(to->path));
+        agent_has_changed = had_changed; /* that was only the agent's own empty database */
     }
     return rc;
 }
@@ -218,6 +221,7 @@ static int move_database(struct place *from, struct place *to, const struct stat
     if (rc != 0) {
         return rc;
     }
+    agent_has_changed = true;
     if (from->is_locked) {
         rc = place_drop(from);
     } else if (unlink(from->path) != 0) {
@@ -423,6 +427,7 @@ static bool caller_is_inside(const char *folder)
 
 static int remake_folder(const char *from, const char *to, const struct stat *st)
 {
+    bool had_changed = agent_has_changed;
     int rc = check_folder_of(from);
 
     if (is_inside(to, from)) {
@@ -445,7 +450,12 @@ static int remake_folder(const char *from, const char *to, const struct stat *st
     if (rc == 0) {
         rc = empty_into(from, to);
     }
-    if (rc != 0 && (move_entries(to, from) != 0 || place_remove_folder(to) != 0)) {
+    if (rc == 0) {
+        return 0;
+    }
+    if (move_entries(to, from) == 0 && place_remove_folder(to) == 0) {
+        agent_has_changed = had_changed;
+    } else {
         complain("a part of %s is now in %s, and could not be moved back: move the rest, too", from, to);
     }
     return rc;

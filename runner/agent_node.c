@@ -24,7 +24,7 @@ void place_init(struct place *p, const char *path)
 {
     const char *file = db_below_node(path);
 
-    *p = (struct place){.path = path};
+    *p = (struct place){.path = path, .position_file = -1};
     if (file != NULL) {
         snprintf(p->dir, sizeof p->dir, "%.*s", file - path > 1 ? (int)(file - path - 1) : 1, path);
         p->obstacle = db_name_of_file(file, p->name);
@@ -36,6 +36,24 @@ void place_init(struct place *p, const char *path)
 void place_close(struct place *p)
 {
     client_close(&p->client);
+    close(p->position_file);
+}
+
+static void open_position_file(struct place *p)
+{
+    char *path = format("%s-pos", p->path);
+
+    close(p->position_file);
+    p->position_file = open(path, O_PATH | O_CLOEXEC);
+    free(path);
+}
+
+/* Are the files of the database that was locked gone? The daemon deletes the position file last. */
+static bool is_deleted(const struct place *p)
+{
+    struct stat st;
+
+    return fstat(p->position_file, &st) != 0 || st.st_nlink == 0;
 }
 
 /* ---- Requests; they return FLO_* ----------------------------------------------------------- */
@@ -139,7 +157,8 @@ static int insist(struct place *p, int (*request)(struct place *), int64_t deadl
 }
 
 /* An order that needs the lock. If that ends with a daemon or a leader, it is taken again, and is as
- * good as the old one unless somebody has written. *in_doubt: an earlier attempt may take effect. */
+ * good as the old one unless somebody has written, or has made the database anew. *in_doubt is set if an
+ * attempt may have taken effect. Even FLO_LOST leaves that open, as client_call() may have sent two. */
 static int order_locked(struct place *p, const char *verb, int ms, bool *in_doubt)
 {
     int64_t deadline = client_now() + PATIENCE_MS;
@@ -147,18 +166,18 @@ static int order_locked(struct place *p, const char *verb, int ms, bool *in_doub
     int rc;
 
     while (will_pass(rc = ask_order(p, verb, p->name, ms)) && client_now() < deadline) {
+        *in_doubt = true;
         client_sleep(AGAIN_MS);
         rc = insist(p, try_lock, deadline);
         if (rc != FLO_OK) {
-            *in_doubt = true;
             return rc;
         }
-        if (p->txid != txid) {
+        if (p->txid != txid || is_deleted(p)) {
             snprintf(p->text, sizeof p->text, "another client has written to it meanwhile: try again");
             return FLO_BUSY;
         }
     }
-    *in_doubt = will_pass(rc);
+    *in_doubt = *in_doubt || will_pass(rc);
     return rc;
 }
 
@@ -276,6 +295,7 @@ int place_lock(struct place *p)
         }
         client_sleep(AGAIN_MS); /* somebody else has dropped it, and its file is about to go */
     }
+    open_position_file(p);
     return rc == FLO_OK ? agent_check_caller() : failed(p, rc);
 }
 
@@ -313,13 +333,11 @@ static void mark_folders(const struct place *p)
     free(folder);
 }
 
-/* The daemon deletes the position file last. */
-static bool await_deletion(int position_file)
+static bool await_deletion(const struct place *p)
 {
     int64_t deadline = client_now() + PATIENCE_MS;
-    struct stat st;
 
-    while (fstat(position_file, &st) == 0 && st.st_nlink > 0) {
+    while (!is_deleted(p)) {
         if (client_now() >= deadline) {
             return false;
         }
@@ -330,29 +348,19 @@ static bool await_deletion(int position_file)
 
 int place_drop(struct place *p)
 {
-    char *path = format("%s-pos", p->path);
-    int position_file = open(path, O_PATH | O_CLOEXEC);
-    bool in_doubt = false;
-    int rc = order_locked(p, WIRE_VERB_REMOVE, PATIENCE_MS, &in_doubt);
+    int rc = order_locked(p, WIRE_VERB_REMOVE, PATIENCE_MS, &agent_has_changed);
 
     place_unlock(p);
     if (rc != FLO_OK && rc != FLO_NOTFOUND) {
-        rc = failed(p, rc);
-        if (in_doubt) {
-            complain("%s may have been removed anyway; 'flotilla status "
-                     "--databases' shows whether it was",
-                     p->path);
-        }
-    } else if (await_deletion(position_file)) {
-        mark_folders(p);
-        rc = 0;
-    } else {
-        rc = agent_refuse(EIO, p->path, "it is dropped, but this node has not removed its files yet; "
-                          "see the log of flotillad");
+        return failed(p, rc);
     }
-    close(position_file);
-    free(path);
-    return rc;
+    agent_has_changed = true;
+    if (!await_deletion(p)) {
+        return agent_refuse(EIO, p->path, "it is dropped, but this node has not removed its files yet; "
+                            "see the log of flotillad");
+    }
+    mark_folders(p);
+    return 0;
 }
 
 /* The daemon makes it where this user may not, and as the directory's owner; then only root and that

@@ -74,6 +74,11 @@ void calls_listen(int fd)
     sem_post(&may_listen);
 }
 
+int calls_listener(void)
+{
+    return listener;
+}
+
 /* Without another thread, other calls wait for this one. */
 void call_may_wait(struct call *c)
 {
@@ -96,6 +101,11 @@ void call_forbid_repeat(const struct call *c)
 }
 
 /* ---- The caller ---------------------------------------------------------------------------- */
+
+bool call_is_waiting(const struct call *c)
+{
+    return ioctl(listener, SECCOMP_IOCTL_NOTIF_ID_VALID, &c->n.id) == 0;
+}
 
 /* Older profiles of Docker forbid process_vm_readv(), but not this. */
 static ssize_t read_by_file(const struct call *c, uint64_t from, void *to, size_t n)
@@ -123,7 +133,7 @@ bool call_read(const struct call *c, uint64_t from, void *to, size_t n)
 
     return (process_vm_readv((pid_t)c->n.pid, &here, 1, &there, 1, 0) == (ssize_t)n ||
             read_by_file(c, from, to, n) == (ssize_t)n) &&
-           ioctl(listener, SECCOMP_IOCTL_NOTIF_ID_VALID, &c->n.id) == 0;
+           call_is_waiting(c);
 }
 
 /* Piece by piece, as the page behind the name may not be there. */

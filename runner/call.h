@@ -23,10 +23,14 @@ struct call
 
 bool calls_init(int64_t (*serve)(struct call *c));
 void calls_listen(int fd);
+int calls_listener(void);
 void call_may_wait(struct call *c);
 
+/* False, with errno: the caller has died, and its pid may be another's. */
+bool call_is_waiting(const struct call *c);
+
 /* Keep the kernel from repeating the call. A second delete or rename would fail, and cannot be told
- * from one that the program makes itself. */
+ * from one that the program makes itself. Without SA_RESTART, the call would fail with EINTR instead. */
 void call_forbid_repeat(const struct call *c);
 
 /* Copy the caller's memory. False: not all of it is there, or the caller is gone. */

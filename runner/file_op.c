@@ -2,6 +2,7 @@
 #include "runner/file_op.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -286,16 +287,27 @@ bool file_op_matters(struct file_op *op)
 
 /* ---- Doing it ------------------------------------------------------------------------------ */
 
-static int refuse_side_file(const char *path)
+static void tell(const char *path, const char *text)
 {
     char shown[DB_PATH_BYTES];
 
     snprintf(shown, sizeof shown, "%.*s", DB_PATH_BYTES - 1, path);
     plain_text(shown, '?');
-    dprintf(STDERR_FILENO, "flotilla: %s: the node manages this file together with its database: "
-            "delete, rename or replace only the database's own file. To copy a folder over another, "
-            "move the target away first\n", shown);
+    dprintf(STDERR_FILENO, "flotilla: %s: %s\n", shown, text);
+}
+
+static int refuse_side_file(const char *path)
+{
+    tell(path, "the node manages this file together with its database: delete, rename or replace only "
+         "the database's own file. To copy a folder over another, move the target away first");
     return EPERM;
+}
+
+void file_op_kill_caller(const struct file_op *op)
+{
+    tell(op->from, "the operation may have taken effect, or a part of it. The program cannot be told "
+         "that, so it is killed. See 'flotilla status --databases', and start it again");
+    kill(op->pid, SIGKILL);
 }
 
 int file_op_run(const struct file_op *op, const char *command)

@@ -18,6 +18,7 @@
 /* Results other than 0 and an errno. They fit into an exit code. */
 #define FILE_OP_GO_ON 200     /* make the call as the program has made it */
 #define FILE_OP_READ_ONLY 201 /* open the file with file_op_read_only() */
+#define FILE_OP_IN_DOUBT 202  /* it failed, but may have changed a database: file_op_kill_caller() */
 
 /* An extended attribute of folders from which the agent has removed a database. */
 #define FILE_OP_EMPTIED "user.flotilla.emptied"
@@ -58,6 +59,9 @@ bool file_op_matters(struct file_op *op);
 /* Apply an operation that matters. This may wait for the cluster; a refusal is explained on stderr. A
  * truncation that returns 0 has put a new file under the name. command: the path of `flotilla`. */
 int file_op_run(const struct file_op *op, const char *command);
+
+/* A program takes an error to mean that nothing has changed, whereas it must cope with a crash. */
+void file_op_kill_caller(const struct file_op *op);
 
 /* Start the agent, and wait for its result (file_op_spawn.c). */
 int file_op_spawn(const struct file_op *op, const char *command);

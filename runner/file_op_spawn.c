@@ -91,8 +91,8 @@ int file_op_spawn(const struct file_op *op, const char *command)
         dprintf(STDERR_FILENO, "flotilla: %s, which deletes and renames databases for the program, "
                 "%s\n", command,
                 rc == NOT_STARTED ? "cannot be started: let the program's user and sandbox run it"
-                                  : "was killed: 'flotilla status --databases' shows how far it got");
-        return EIO;
+                                  : "was killed");
+        return rc == NOT_STARTED || op->verb == FILE_READ || op->verb == FILE_LINK ? EIO : FILE_OP_IN_DOUBT;
     }
     return rc;
 }

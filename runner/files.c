@@ -46,8 +46,8 @@ static bool is_db_lock(const struct request *q)
 /* ---- -shm and -wal ------------------------------------------------------------------------- */
 
 /* The process gets the fence's descriptor, too. Should the supervisor die, the fence stays locked
- * for as long as the process could publish. The program never closes it, so it takes the place of
- * an earlier one. */
+ * until SIGKILL has stopped the process from publishing. The program never closes it, so it takes
+ * the place of an earlier one. */
 static int give_fence(struct session *s, const struct call *c)
 {
     uint64_t serial;

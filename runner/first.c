@@ -101,6 +101,7 @@ static int commit(struct session *s, struct call *c)
         return f->error;
     }
     call_may_wait(c);
+    call_forbid_repeat(c);
     rc = s->ext.methods->commit_first(s->ext.r, fileno(f->file), f->commit_size);
     f->commit_size = 0;
     if (rc != SQLITE_OK) {

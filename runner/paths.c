@@ -12,6 +12,7 @@
 #include "core/db_place.h"
 #include "runner/file_op.h"
 #include "runner/session.h"
+#include "runner/tether.h"
 #include "runner/written.h"
 
 /* Which argument is what, counted from 1; 0: the call has none. */
@@ -151,6 +152,24 @@ static int64_t serve_sqlite(struct call *c, const struct decoded *d)
     return opens ? names_open(c, file, &d->how) : names_delete(c, file);
 }
 
+/* Returns as file_op_run() does. */
+static int apply(struct call *c, const struct file_op *op, const char *command)
+{
+    int rc;
+
+    call_may_wait(c);
+    call_forbid_repeat(c);
+    rc = tether_caller(c);
+    if (rc != 0) {
+        return -rc;
+    }
+    rc = file_op_run(op, command);
+    if (rc == FILE_OP_IN_DOUBT && call_is_waiting(c)) {
+        file_op_kill_caller(op);
+    }
+    return rc;
+}
+
 /* The descriptor becomes one of the new file. Those in the filter's range were opened to write. Nothing
  * is opened for a process with other rights than the supervisor's, here or below. */
 static int64_t truncate_descriptor(struct call *c, const struct file_op *op, const char *command)
@@ -171,8 +190,7 @@ static int64_t truncate_descriptor(struct call *c, const struct file_op *op, con
                  "that user", op->from);
         return -EPERM;
     }
-    call_may_wait(c);
-    rc = file_op_run(op, command);
+    rc = apply(c, op, command);
     if (rc != 0) {
         return rc == FILE_OP_GO_ON ? GO_ON : -rc;
     }
@@ -216,9 +234,7 @@ int64_t paths_serve(struct call *c, const char *command)
     if (s->nr == SYS_ftruncate) {
         return truncate_descriptor(c, &d.op, command);
     }
-    call_may_wait(c);
-    call_forbid_repeat(c);
-    rc = file_op_run(&d.op, command);
+    rc = apply(c, &d.op, command);
     if (rc == FILE_OP_READ_ONLY) {
         return open_read_only(c, &d);
     }

@@ -45,6 +45,16 @@ struct request
     off_t length;
 };
 
+static int apply(const struct file_op *op)
+{
+    int rc = file_op_run(op, command);
+
+    if (rc == FILE_OP_IN_DOUBT) {
+        file_op_kill_caller(op);
+    }
+    return rc;
+}
+
 /* Not inlined: where there is a filter, the callers are to need little stack. */
 __attribute__((noinline)) static int serve_now(const struct request *r)
 {
@@ -55,7 +65,7 @@ __attribute__((noinline)) static int serve_now(const struct request *r)
         (r->to_name == NULL || path_of(r->to_dir, r->to_name, op.to))) {
         written_note(&op);
         if ((op.verb != FILE_OPEN || file_op_may_overwrite(op.flags)) && file_op_matters(&op)) {
-            rc = file_op_run(&op, command);
+            rc = apply(&op);
         }
     }
     errno = errno_before;
@@ -291,7 +301,7 @@ __attribute__((noinline)) static int empty_descriptor(int fd)
     if (!file_op_matters(&op) || !file_op_empties(&op, flags)) {
         return FILE_OP_GO_ON;
     }
-    rc = file_op_run(&op, command);
+    rc = apply(&op);
     if (rc != 0) {
         return rc;
     }

@@ -4,8 +4,8 @@
  *       '- supervisor         supervisor.c: serves the calls that filter.c stops, for as long as
  *            '- the program       any process of the program lives
  *
- * When one of the first two is killed, the other kills the program. Each of its processes takes
- * one of two ways:
+ * When one of the first two is killed, the other kills the program. Processes that use databases
+ * die with the supervisor in any case (tether.h). Each process takes one of two ways:
  *
  *   extension   it uses the shared libsqlite3, and preload.c loads flotilla.so into that
  *   seccomp     it has a SQLite of its own. The supervisor opens that SQLite's files (names.c),

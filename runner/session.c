@@ -12,7 +12,9 @@
 #include "cli/cli.h"
 #include "core/db_name.h"
 #include "core/db_place.h"
+#include "core/error.h"
 #include "runner/advice.h"
+#include "runner/tether.h"
 
 #define LOOK_MS 20 /* so long the lock of a process that has died may stay */
 #define UNUSED_MS 10000
@@ -112,7 +114,9 @@ int session_failure(const struct session *s, int rc)
 {
     const char *why = s->ext.methods->error(s->ext.r);
 
-    complain("%s: nothing was committed: %s", s->path, why[0] != '\0' ? why : sqlite3_errstr(rc));
+    if (rc != FLOTILLA_SQLITE_UNKNOWN) { /* else the extension has killed the process, and said why */
+        complain("%s: nothing was committed: %s", s->path, why[0] != '\0' ? why : sqlite3_errstr(rc));
+    }
     return rc == SQLITE_FULL || rc == SQLITE_TOOBIG ? -ENOSPC : -EIO;
 }
 
@@ -285,7 +289,10 @@ struct session *session_get(struct call *c, const char *path, bool opens, int64_
                           .fence_at = -1, .refused_at = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
     snprintf(s->path, sizeof s->path, "%s", path);
     s->pidfd = (int)syscall(SYS_pidfd_open, s->pid, 0);
-    *answer = s->pidfd < 0 ? -errno : has_own ? 0 : open_connection(s, c);
+    *answer = s->pidfd < 0 ? -errno : tether_caller(c);
+    if (*answer == 0 && !has_own) {
+        *answer = open_connection(s, c);
+    }
     if (*answer != 0) {
         destroy(s);
         return NULL;

@@ -22,6 +22,14 @@ def freeze(pid):
     return lambda: ptrace(detach, pid, None, None)
 
 
+def hold_at_exit(pid):
+    """Keeps a process from closing its files when it is killed. Returns a function that lets it end."""
+    ptrace = ctypes.CDLL(None).ptrace
+    seize, trace_exit, detach = 0x4206, 0x40, 17
+    assert ptrace(seize, pid, None, ctypes.c_long(trace_exit)) == 0
+    return lambda: ptrace(detach, pid, None, None)
+
+
 def stop_clock(p):
     """As on a machine whose clock has stopped: the runner is silent, and no deadline ever comes."""
     thaw = freeze(p.process.pid)

@@ -3,6 +3,7 @@
 with a reason (doc/files.md). test_file_ops_random.py has the sequences."""
 import contextlib
 import errno
+import fcntl
 import os
 import pathlib
 import signal
@@ -13,7 +14,7 @@ import unittest
 
 import harness
 from harness import SqlError, wait_for
-from running import SHARED, STATIC, Programs
+from running import SHARED, STATIC, Programs, children
 from test_any_name import make_plain
 from test_rewind import now
 
@@ -25,6 +26,15 @@ def query(path, sql="SELECT group_concat(x) FROM t"):
     done = subprocess.run(["sqlite3", "-readonly", "-cmd", ".timeout 5000", path, sql],
                           capture_output=True, text=True, timeout=30)
     return (done.stdout + done.stderr).strip()
+
+
+def find_agent(pid):
+    """The agent below that process, once it has connected to its daemon."""
+    with contextlib.suppress(OSError):
+        proc = pathlib.Path(f"/proc/{pid}")
+        if b"--as-agent" in (proc / "cmdline").read_bytes():
+            return any("socket:" in os.readlink(fd) for fd in (proc / "fd").iterdir()) and pid
+    return next(filter(None, map(find_agent, children(pid))), None)
 
 
 class FileTest(Programs, harness.ClusterTest):
@@ -60,6 +70,18 @@ class FileTest(Programs, harness.ClusterTest):
         for node in self.cluster:
             wait_for(f"{rows} in {name} on node {node.id}",
                      lambda: query(node.dir / self.database / name) == rows, 20)
+
+    @contextlib.contextmanager
+    def delayed(self, operation):
+        """Yields the pid of the agent while it waits for the lock of a.db."""
+        with harness.Client(self.folder / "a.db") as writer:
+            writer.sql("BEGIN IMMEDIATE")
+            self.p.send(f".file {operation}")
+            yield wait_for("the agent", lambda: find_agent(self.p.process.pid))
+
+    def assert_killed(self):
+        with self.assertRaisesRegex(harness.ClientDied, "may have taken effect"):
+            self.p.receive()
 
     def restored(self, name, at):
         done = self.cluster.cli("restore", f"{self.database}/{name}", "--at", str(at), "--as",
@@ -252,6 +274,20 @@ class EitherWay:
             self.file("rename", f"{outside}{ending}", f"a.db{ending}")
         self.cluster[1].kill(signal.SIGCONT)
         self.everywhere("a.db", "wal")
+
+    def test_the_program_hears_no_error_when_its_agent_is_killed(self):
+        self.add("a.db", "a")
+        with self.delayed("unlink|a.db") as agent:
+            os.kill(agent, signal.SIGKILL)
+        self.assert_killed()
+
+    def test_the_program_hears_no_error_of_a_rename_that_has_dropped_its_target(self):
+        self.add("a.db", "a")
+        (self.folder / "link").symlink_to("elsewhere")
+        with self.delayed("rename|link|a.db"):
+            (self.folder / "link").unlink()
+        self.assert_killed()
+        self.everywhere("a.db", None)
 
     def test_the_program_sees_no_child(self):
         self.add("a.db", "a")
@@ -545,6 +581,16 @@ class TestBySeccomp(EitherWay, FileTest):
         self.assertEqual(self.p.receive(), ["0"], self.p.stderr())
         self.everywhere("b.db", "a")
 
+    def test_a_process_that_only_deletes_dies_with_the_supervisor(self):
+        self.add("a.db", "a")
+        self.p = self.start(before=[harness.CLI, "run", "--", "sh", "-c", '"$0"; true'], cwd=self.folder)
+        pid = self.p.pid()
+        self.p.process.send_signal(signal.SIGSTOP)
+        with self.delayed("unlink|a.db"):
+            os.kill(self.p.supervisor(), signal.SIGKILL)
+            wait_for("its end or an answer", lambda: harness.has_ended(pid) or self.p.has_answer(0))
+        self.assertFalse(self.p.has_answer(0))
+
     def test_it_waits_for_a_daemon_that_restarts(self):
         self.add("a.db", "a")
         self.cluster[1].kill(signal.SIGTERM)
@@ -580,6 +626,27 @@ class TestBySeccomp(EitherWay, FileTest):
 class TestWithoutHistory(FileTest):
     nodes = 1
     env = {"FLOTILLA_HISTORY": "0"}
+
+    def test_a_drop_in_doubt_is_no_error_and_spares_a_new_database_of_that_name(self):
+        """A full stderr stops the agent before its drop, at the note about the kept copy."""
+        self.add("a.db", "old")
+        reader, writer = os.pipe()
+        for fd in reader, writer:
+            self.addCleanup(os.close, fd)
+        size = os.write(writer, bytes(fcntl.fcntl(writer, fcntl.F_GETPIPE_SZ)))
+        p = self.start(before=["sh", "-c", f'exec "$0" run --quiet -- "$1" 2>/dev/fd/{writer}', harness.CLI],
+                       cwd=self.folder, pass_fds=[writer])
+        p.send(".file unlink|a.db")
+        agent = wait_for("the agent", lambda: find_agent(p.process.pid))
+        wait_for("its note", lambda: pathlib.Path(f"/proc/{agent}/syscall").read_text().split()[1:2] == ["0x2"])
+        self.cluster[1].kill()
+        self.cluster[1].start()
+        self.file("unlink", "a.db")
+        self.add("a.db", "new")
+        os.read(reader, size)
+        with self.assertRaises(harness.ClientDied):
+            p.receive()
+        self.everywhere("a.db", "new")
 
     def test_a_copy_is_kept(self):
         self.add("a.db", "replaced")

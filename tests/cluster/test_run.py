@@ -14,11 +14,11 @@ from unittest import mock
 
 import harness
 from harness import BUSY, SqlError, has_ended, wait_for
+from leases import hold_at_exit
 from running import BUNDLED, SHARED, STATIC, Programs
 from test_any_name import read
 
 IOERR_WRITE = 10 | 3 << 8
-PROTOCOL = 15
 
 INSERT = "INSERT INTO t VALUES (randomblob(100))"
 MANY = ("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {}) "
@@ -332,14 +332,24 @@ class TestProcesses(RunTest):
         p.process.wait(10)
         p.do(f"PRAGMA user_version = 1; BEGIN; {INSERT}")
         pid = p.pid()
+        let_end = hold_at_exit(pid)
+        self.addCleanup(let_end)
         os.kill(supervisor, signal.SIGKILL)
-        # After a checkpoint SQLite changes its read lock before it writes, and fails at that.
-        self.assert_sql_fails([IOERR_WRITE, PROTOCOL], lambda: p.do("COMMIT"))
         self.client(2).sql(INSERT)
         wait_for("the replica to wait",
                  lambda: harness.own_database(self.cluster[1], self.database)["stuck_pid"] == pid)
-        p.process.stdin.close()
+        wait_for("the program to be killed", lambda: let_end() == 0)
         self.assert_rows(1)
+
+    def test_the_supervisor_keeps_no_descriptors_for_processes_that_have_ended(self):
+        self.make_table()
+        p = self.program(1)
+        p.do(INSERT)
+        descriptors = f"/proc/{p.supervisor()}/fd"
+        before, processes = len(os.listdir(descriptors)), 20
+        for _ in range(processes):
+            p.do(f".spawn rm {self.cluster[1].db(self.database)}-shm")
+        self.assertLess(len(os.listdir(descriptors)), before + processes)
 
     def test_nothing_is_written_past_the_supervisor(self):
         self.make_table()

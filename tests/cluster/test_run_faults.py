@@ -1,7 +1,9 @@
 #!/usr/bin/python3
 """`flotilla run` when nodes are cut off, hang or die: a COMMIT that may have succeeded is never
 reported as failed, and with --where-leads a program never runs twice (doc/programs.md)."""
+import ctypes
 import os
+import pathlib
 import signal
 import time
 import unittest
@@ -11,7 +13,7 @@ import harness
 import suite
 from harness import ClientDied, SqlError, Timed, has_ended, wait_for
 from leases import INSERT, Runners, freeze, stop_clock
-from running import SHARED, STATIC
+from running import SHARED, STATIC, children
 
 TIMEOUT_S = 1
 
@@ -136,6 +138,64 @@ class TestHeld(FaultTest):
             p.receive()
         self.assertEqual(p.process.wait(10), -signal.SIGKILL)
         self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestKilledInCommit(FaultTest):
+    """The program is not the supervisor's child, and its commit waits for a majority."""
+
+    def hold_commit(self, p, sql):
+        node = self.cluster.leader()
+        p.open(node.db(self.database)).do(f"BEGIN; {sql}")
+        self.cut_off(node)
+        p.send("COMMIT")
+
+    def test_a_program_behind_a_script_hears_no_error_though_no_runner_can_kill_it(self):
+        self.make_table()
+        p = self.start(before=[harness.CLI, "run", "--", "sh", "-c", '"$0"; true'])
+        self.hold_commit(p, INSERT)
+        wait_for("the commit to be held", lambda: "is held" in p.stderr())
+        p.process.send_signal(signal.SIGSTOP)
+        (program,) = children(*children(p.supervisor()))
+        os.kill(p.supervisor(), signal.SIGKILL)
+        wait_for("its end or an answer", lambda: has_ended(program) or p.has_answer(0))
+        self.assertFalse(p.has_answer(0))
+
+    def start_in_background(self):
+        p = self.start()
+        p.pid()
+        supervisor = p.supervisor()
+        p.do(".daemon 0")
+        p.process.wait(10)
+        return p, supervisor
+
+    def test_no_call_fails_before_the_kill_however_late_that_comes(self):
+        """A copy of the tether's anchor (runner/tether.h) delays the kill."""
+        self.make_table()
+        p, supervisor = self.start_in_background()
+        p.open(self.cluster[1].db(self.database)).do(f"BEGIN; {INSERT}")
+        (anchor,) = (int(f.name) for f in pathlib.Path(f"/proc/{supervisor}/fdinfo").iterdir()
+                     if "scm_fds: 2" in f.read_text())
+        pidfd, pidfd_getfd = os.pidfd_open(supervisor), 438
+        copy = ctypes.CDLL(None).syscall(pidfd_getfd, pidfd, anchor, 0)
+        os.close(pidfd)
+        if copy < 0:
+            self.skipTest("pidfd_getfd() is not permitted")
+        with open(copy, "rb"):
+            os.kill(supervisor, signal.SIGKILL)
+            wait_for("the supervisor to end", lambda: has_ended(supervisor))
+            p.send(f".file unlink|{self.cluster.base}/none")  # SQLite would retry a failed lock
+            self.assertFalse(p.has_answer(0.3))
+        with self.assertRaises(ClientDied):
+            p.receive()
+
+    def test_a_program_in_the_background_hears_no_error_of_its_first_transaction(self):
+        p, supervisor = self.start_in_background()
+        status = pathlib.Path(f"/proc/{p.pid()}/status")
+        self.hold_commit(p, "CREATE TABLE t(x)")
+        wait_for("a sleep that no signal handler interrupts", lambda: "State:\tD" in status.read_text())
+        os.kill(supervisor, signal.SIGKILL)
+        with self.assertRaises(ClientDied):
+            p.receive()
 
 
 class TestWhereLeads(FaultTest):
