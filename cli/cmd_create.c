@@ -28,8 +28,9 @@ static const char usage[] =
     "Exit code 0 if it was created or already exists, 1 if refused, 3 if no node\n"
     "answers, 4 if the outcome is unknown: it is safe to retry.\n";
 
-/* -1: that node is away, and or_else says that there is another to ask. */
-static int create(const char *http, const struct args *a, unsigned timeout_s, bool or_else)
+/* -1: that node is away, and or_else says that there is another to ask. Sets *in_doubt if that node
+ * may have made the database. */
+static int create(const char *http, const struct args *a, unsigned timeout_s, bool or_else, bool *in_doubt)
 {
     char *route = database_route(a->words[0], "");
     struct fetch f;
@@ -38,6 +39,7 @@ static int create(const char *http, const struct args *a, unsigned timeout_s, bo
     fetch_init(&f, http, route);
     f.method = "PUT";
     fetch_all_unless(&f, 1, 1000L * timeout_s, -1);
+    *in_doubt = *in_doubt || leader_is_in_doubt(&f);
     rc = or_else && (f.code == 0 || f.code == 503) ? -1 : leader_judge(&f);
     if (f.code == 405 && strchr(a->words[0], '/') != NULL) {
         complain("the end of that name looks like an HTTP route: write ./%s", a->words[0]);
@@ -54,7 +56,7 @@ static int create(const char *http, const struct args *a, unsigned timeout_s, bo
 }
 
 /* -1: the leader has to do it. */
-static int create_here(const struct args *a, unsigned timeout_s)
+static int create_here(const struct args *a, unsigned timeout_s, bool *in_doubt)
 {
     struct targets t = {0};
     int rc = a->leader == NULL ? targets_find(&t, a) : CLI_OK;
@@ -62,11 +64,11 @@ static int create_here(const struct args *a, unsigned timeout_s)
 
     rc = rc == CLI_OK ? -1 : rc;
     for (unsigned i = 0; id != 0 && i < t.n; i++) {
-        rc = t.id[i] == id ? create(t.http[i], a, timeout_s, true) : rc;
+        rc = t.id[i] == id ? create(t.http[i], a, timeout_s, true, in_doubt) : rc;
     }
     /* A limited token may not ask which node leads. */
     for (unsigned i = 0; rc == -1 && login_is_limited() && i < t.n; i++) {
-        rc = create(t.http[i], a, timeout_s, i + 1 < t.n);
+        rc = create(t.http[i], a, timeout_s, i + 1 < t.n, in_doubt);
     }
     targets_close(&t);
     return rc;
@@ -77,6 +79,7 @@ int cmd_create(int argc, char **argv)
     unsigned timeout_s = TIMEOUT_S;
     char *http = NULL;
     json_t *sync = NULL;
+    bool in_doubt = false;
     struct args a;
     int rc = args_parse(&a, argc, argv,
                         ARG_ONE_WORD | ARG_DATABASE | ARG_WHERE | ARG_LEADER | ARG_TIMEOUT | ARG_OUTPUT,
@@ -87,10 +90,14 @@ int cmd_create(int argc, char **argv)
     }
     args_place_database(&a, 0);
     rc = databases_check_text("create", a.words[0]) ? args_timeout(&a, "create", &timeout_s) : CLI_USAGE;
-    rc = rc != CLI_OK ? rc : create_here(&a, timeout_s);
+    rc = rc != CLI_OK ? rc : create_here(&a, timeout_s, &in_doubt);
     if (rc == -1) {
         rc = leader_find(&a, &http, &sync);
-        rc = rc != CLI_OK ? rc : create(http, &a, timeout_s, false);
+        rc = rc != CLI_OK ? rc : create(http, &a, timeout_s, false, &in_doubt);
+    }
+    if (rc != CLI_OK && in_doubt) {
+        complain("%s may have been created: it is safe to run this again", a.words[0]);
+        rc = CLI_TIMEOUT;
     }
     json_decref(sync);
     free(http);

@@ -170,6 +170,9 @@ static int drop_each(const char *http, json_t *list, unsigned timeout_s, json_t 
 
             if (f[i].code == 200) {
                 json_array_append(dropped, json_at(d, "name"));
+            } else if (leader_is_in_doubt(&f[i])) {
+                complain("%s may have been removed", json_text(d, "name", "?"));
+                rc = leader_judge(&f[i]);
             } else if (f[i].code != 404 && rc == CLI_OK) {
                 complain("%s was not removed", json_text(d, "name", "?"));
                 rc = leader_judge(&f[i]);

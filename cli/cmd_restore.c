@@ -210,7 +210,7 @@ bool restore_is_there(struct restore_to *to, const char *db, const struct ltx_he
     return true;
 }
 
-json_t *restore_new(const struct restore_to *to, const char *db, const struct draft *d)
+json_t *restore_new(const struct restore_to *to, const char *db, const struct draft *d, bool *in_doubt)
 {
     struct import_order order = {to->args, to->dir, db, "restore", to->timeout_s, NULL, ""};
     char path[DB_PATH_BYTES];
@@ -221,8 +221,12 @@ json_t *restore_new(const struct restore_to *to, const char *db, const struct dr
     db_path(path, to->dir, db, "");
     cli_quiet = true;
     if (d->n_pages > 0 && access(path, F_OK) != 0 && restore_open_temporary(&s, d->fd, "") == CLI_OK) {
+        int rc;
+
         s.moment = &d->at.position;
-        result = import_into(&s, &order, &im) == CLI_OK ? result_json(&s, &im, &d->at) : NULL;
+        rc = import_into(&s, &order, &im);
+        *in_doubt = rc == CLI_TIMEOUT;
+        result = rc == CLI_OK ? result_json(&s, &im, &d->at) : NULL;
     }
     cli_quiet = false;
     source_close(&s);

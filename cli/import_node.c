@@ -290,7 +290,7 @@ bool import_make(const char *dir, const char *name, unsigned timeout_s)
         complain("%s", c.error);
     } else if (answer.type == MSG_RESULT && answer.result.code != FLO_OK) {
         rc = answer.result.code;
-        complain("%s was not created: %s", db_label(name),
+        complain("creating %s: %s", db_label(name),
                  answer.result.text[0] != '\0' ? answer.result.text : flo_strerror(rc));
     }
     client_close(&c);

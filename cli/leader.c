@@ -128,10 +128,20 @@ int leader_find(const struct args *a, char **http, json_t **sync)
     return rc;
 }
 
+bool leader_is_in_doubt(const struct fetch *f)
+{
+    return f->code == 504 || (f->code == 0 && !f->unsent);
+}
+
 int leader_judge(const struct fetch *f)
 {
     if (f->code / 100 == 2) {
         return CLI_OK;
+    }
+    if (leader_is_in_doubt(f)) {
+        complain("%s: the outcome is unknown: %s", f->base,
+                 f->code == 0 ? f->error : json_text(f->json, "error.message", "HTTP 504"));
+        return CLI_TIMEOUT;
     }
     if (f->code == 0) {
         complain("%s: %s", f->base, f->error);
@@ -139,5 +149,5 @@ int leader_judge(const struct fetch *f)
     }
     complain("%s refused (HTTP %ld): %s", f->base, f->code,
              json_text(f->json, "error.message", "no reason given"));
-    return f->code == 504 ? CLI_TIMEOUT : CLI_REFUSED;
+    return CLI_REFUSED;
 }

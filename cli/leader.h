@@ -15,6 +15,9 @@ int leader_find(const struct args *a, char **http, json_t **sync);
  * or CLI_TIMEOUT. */
 int get_document(const char *http, const char *path, json_t **doc);
 
+/* True if the order may have taken effect, though no answer says so. */
+bool leader_is_in_doubt(const struct fetch *f);
+
 /* The exit code for the answer to an order; after a complaint, unless it is CLI_OK. */
 int leader_judge(const struct fetch *f);
 

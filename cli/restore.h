@@ -24,8 +24,9 @@ struct restore_to
 int restore_moment(struct restore_to *to, const char *db, struct source *s, const struct moment *m);
 
 /* Thread-safe once the extension is loaded, and silent: the same for a database of this name that is not
- * there yet. Returns an object for the results; or NULL, and then restore_moment is to say why. */
-json_t *restore_new(const struct restore_to *to, const char *db, const struct draft *d);
+ * there yet. Returns an object for the results; or NULL, and then restore_moment is to say why.
+ * *in_doubt: it may have been committed all the same. */
+json_t *restore_new(const struct restore_to *to, const char *db, const struct draft *d, bool *in_doubt);
 
 /* As source_open, for a file without a name in the temporary folder, which has its checksum. */
 int restore_open_temporary(struct source *s, int fd, const char *what);

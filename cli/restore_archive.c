@@ -15,6 +15,7 @@ struct item
 {
     struct choice choice;
     struct draft draft;
+    bool in_doubt;  /* restore_new() may have committed it */
     json_t *result; /* owned; NULL: it is not restored yet */
 };
 
@@ -33,7 +34,7 @@ struct run
 
 static void fail(struct run *run, const char *db, int exit_code)
 {
-    complain("%s was not restored", db_label(db));
+    complain("%s %s restored", db_label(db), exit_code == CLI_TIMEOUT ? "may or may not have been" : "was not");
     run->n_failed++;
     run->worst = exit_code > run->worst ? exit_code : run->worst;
 }
@@ -233,7 +234,7 @@ static int build(void *data, size_t i, struct store *s)
         return fail_at(s->why, s->temporary);
     }
     if (rc == FLO_OK && run->is_parallel && bytes_of(run, i) <= SMALL_BYTES) {
-        item->result = restore_new(run->to, inv.line.db, &item->draft);
+        item->result = restore_new(run->to, inv.line.db, &item->draft, &item->in_doubt);
     }
     return rc;
 }
@@ -275,7 +276,11 @@ static void built(void *data, size_t i, int rc, const char *why)
     int exit_code = CLI_OK;
 
     if (run->is_node_gone && run->items[i].result == NULL) {
-        run->n_failed++;
+        if (run->items[i].in_doubt) {
+            fail(run, l->db, CLI_TIMEOUT);
+        } else {
+            run->n_failed++;
+        }
         draft_close(d);
         return;
     }
@@ -290,7 +295,7 @@ static void built(void *data, size_t i, int rc, const char *why)
         exit_code = restore_to_cluster(run, l->db, d);
     }
     if (exit_code != CLI_OK) {
-        fail(run, l->db, exit_code);
+        fail(run, l->db, run->items[i].in_doubt ? CLI_TIMEOUT : exit_code);
     } else if (!run->to->args->json && txid > 0 && txid == l->inv.to.position.txid) {
         say(stdout, "Transaction %" PRIu64 " is the last one of %s in the archive.\n", txid,
             db_label(l->db));
@@ -319,8 +324,9 @@ static int restore_lines(struct run *run)
     free(run->items);
     n_restored = json_array_size(run->to->results);
     if (run->is_all && (!knows_all(run) || run->n_failed > 0 || n_restored == 0)) {
-        complain("%zu %s restored, and %zu failed%s", n_restored,
+        complain("%zu %s restored, and %zu failed%s%s", n_restored,
                  n_restored == 1 ? "database was" : "databases were", run->n_failed,
+                 run->worst == CLI_TIMEOUT ? " or had an unknown outcome" : "",
                  run->n_failed > 0 ? "; once the cause is fixed, run this again" : "");
         return run->worst != CLI_OK ? run->worst : CLI_REFUSED;
     }

@@ -227,6 +227,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             os._exit(0)  # as if somebody had stopped it just then
         self.answer(*force_resync(urllib.parse.parse_qs(url.query)))
 
+    def do_DELETE(self):
+        """Hangs up without an answer."""
+
     def log_message(self, *args):
         pass
 

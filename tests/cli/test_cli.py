@@ -589,6 +589,16 @@ class TestSyncStatus(CliTest):
         self.assert_one_line(err, "no leader")
 
 
+class TestDrop(CliTest):
+
+    def test_a_lost_answer_is_an_unknown_outcome(self):
+        self.start()
+        for name in "app", "a*":
+            _, err = self.cli("drop", name, "--yes", code=TIMEOUT)
+            self.assertIn("the outcome is unknown", err)
+            self.assertNotIn("not removed", err)
+
+
 class TestResync(CliTest):
 
     def test_refusals_give_the_reason(self):

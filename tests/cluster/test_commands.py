@@ -319,5 +319,19 @@ class TestMembersPort(CommandTest):
                 self.assertIn(told, self.run_cli(*command, "--nodes", address, code=REFUSED)[1])
 
 
+class TestCreate(harness.ClusterTest):
+    env = harness.PATIENT
+
+    def test_an_unanswered_request_stays_in_doubt_when_no_leader_is_found(self):
+        own, *others = *self.cluster.followers(), self.cluster.leader()
+        for node in others:
+            node.kill(signal.SIGSTOP)
+        done = self.cluster.cli("create", self.database, "--dir", str(own.dir), "--timeout", "2")
+        for node in others:
+            node.kill(signal.SIGCONT)
+        self.assertEqual(done.returncode, 4, done.stderr)
+        self.assertIn("may have been created", done.stderr)
+
+
 if __name__ == "__main__":
     harness.main()
