@@ -90,6 +90,19 @@ static void end(struct drop *d, int rc, const char *text)
     done(data, rc, text);
 }
 
+/* The order cannot go on. That says nothing of an earlier attempt. */
+static void give_up(struct drop *d, int rc, const char *text)
+{
+    if (d->state >= DROP_INDEX) {
+        end(d, FLO_OK, "it was removed; each node deletes its files as it catches up");
+    } else if (d->tried) {
+        end(d, FLO_UNKNOWN, "it may or may not have been removed: check that a majority of nodes is up. It "
+                            "is safe to retry");
+    } else {
+        end(d, rc, text);
+    }
+}
+
 /* ---- Are they all there? --------------------------------------------------------- */
 
 /* Is it gone there? Somebody may have made the next one of that name already. */
@@ -155,7 +168,7 @@ static void check_spread(struct drop *d)
 static void ask_index(struct drop *d)
 {
     if (ms_left(d) == 0) { /* nobody tells; but it is in the log */
-        end(d, FLO_OK, "it was removed; each node deletes its files as it catches up");
+        give_up(d, FLO_TIMEOUT, "");
     } else if (read_index_after(d->node->read_index, d->deadline - SPREAD_MS, &d->index)) {
         d->state = DROP_SPREAD;
         check_spread(d);
@@ -183,8 +196,7 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
         give_lock_back(d);
         d->state = DROP_ASK; /* somebody else has the lock by now */
     } else if (rc == FLO_UNKNOWN) {
-        end(d, rc, "it may or may not have been removed: check that a majority of nodes is up. It "
-                   "is safe to retry");
+        give_up(d, rc, "");
     } else {
         end(d, rc, "");
     }
@@ -256,15 +268,14 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
             break;
         case FLO_BUSY:
         case FLO_BUFFER_FULL:
-            end(d, FLO_BUSY, "a client is writing to it: end its transaction, or try "
-                             "again");
+            give_up(d, FLO_BUSY, "a client is writing to it: end its transaction, or try again");
             break;
         case FLO_NOTFOUND:
             end(d, rc, "the cluster has no such database; 'flotilla status --databases' "
                        "lists them");
             break;
         default:
-            end(d, rc, m != NULL ? m->result.text : "");
+            give_up(d, rc, m != NULL ? m->result.text : "");
     }
 }
 
@@ -274,7 +285,7 @@ static void ask_lock(struct drop *d)
     struct wire_msg m = {.type = MSG_PEER_LOCK};
 
     if (ms_left(d) == 0) {
-        end(d, FLO_NOLEADER, "no leader: is there a majority of nodes?");
+        give_up(d, FLO_NOLEADER, "no leader: is there a majority of nodes?");
     } else if (d->node->view.ready) {
         strcpy(m.peer_lock.db, d->name);
         m.peer_lock.timeout_ms = ms_left(d);
@@ -315,7 +326,7 @@ static void step(struct drop *d)
     int rc = d->state == DROP_ASK ? check(d, &text) : FLO_OK;
 
     if (rc != FLO_OK) {
-        end(d, rc, text);
+        give_up(d, rc, text);
     } else if (d->state == DROP_ASK) {
         ask_lock(d);
     } else if (d->state == DROP_INDEX) {
@@ -381,7 +392,7 @@ void drops_close(struct node *n)
 {
     for (struct drop *d = n->drops; d != NULL; d = d->next) {
         if (!d->over) {
-            end(d, FLO_SHUTDOWN, "this node is stopping: ask another one");
+            give_up(d, FLO_SHUTDOWN, "this node is stopping: ask another one");
         }
     }
     free_those_over(n);

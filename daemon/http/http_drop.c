@@ -107,7 +107,7 @@ static void end_all(void *task)
 static enum MHD_Result reply(struct http_request *req, const struct http_drop *d)
 {
     if (d->n_running > 0 || d->rc != FLO_OK) {
-        return http_reply_refusal(req->c, refusals, d->n_running > 0 ? FLO_SHUTDOWN : d->rc, d->text,
+        return http_reply_refusal(req->c, refusals, d->n_running > 0 ? FLO_UNKNOWN : d->rc, d->text,
                                   NULL);
     }
     return http_reply_json(req->c, MHD_HTTP_OK,

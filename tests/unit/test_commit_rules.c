@@ -304,7 +304,7 @@ static void propose(struct model *m, struct commit *c)
     unsigned luck = dice(m, 8);
 
     commit_sent(c);
-    if (luck < 2) {
+    if (luck < 2 || (is_in_log(m, 0) && !is_in_log(m, c->batch.n - 1))) { /* its grant is over then */
         commit_answered(c, luck == 0 ? FLO_NOTLEADER : FLO_BUSY);
         return;
     }

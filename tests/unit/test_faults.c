@@ -1307,11 +1307,19 @@ static uint64_t next_grant(struct lockq *q)
     return q->holder + 1;
 }
 
+static bool is_confirmed(struct lockq *q, const struct lock_waiter *w)
+{
+    (void)q;
+    (void)w;
+    return true;
+}
+
 /* A waiter for whom there is no memory is refused, and nobody else is hurt. */
 static void test_lockq(void **state)
 {
     struct lockq q = {.granted = on_lock,
                       .refused = on_refused,
+                      .is_confirmed = is_confirmed,
                       .next_grant = next_grant};
 
     (void)state;

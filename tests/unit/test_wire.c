@@ -39,7 +39,7 @@ static const char blob_bytes[] = "some\0bytes";
         WIRE_##NAME(F) m++;                       \
     }
 
-static struct wire_msg all[64];
+static struct wire_msg all[128];
 static size_t n_all;
 
 static int fill_all(void **state)
