@@ -50,6 +50,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_adopt.py \
     tests/cluster/test_tenants.py \
     tests/cluster/test_orders.py \
+    tests/cluster/test_outcomes.py \
     tests/cluster/test_quiet.py \
     tests/cluster/test_drain.py \
     tests/cluster/test_replaced.py \

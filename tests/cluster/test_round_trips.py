@@ -180,6 +180,16 @@ class TestVeryFar(RoundTripTest):
         self.assertEqual(client.one("SELECT count(*) FROM t", limit=40), 0)
 
 
+@suite.alone
+class TestBeyondAClaim(RoundTripTest):
+    """A commit's own answer comes too late to prove the next grant fresh."""
+    trip_ms = 300
+
+    def test_the_leaders_mandate_costs_no_round_trip(self):
+        self.assert_trips(self.median_write(self.client(1), 0.2), 1, "a write")
+        self.assert_trips(self.client(1).call("how_long", "main", ["BEGIN IMMEDIATE", "COMMIT"]), 0, "no change")
+
+
 class TestFiveVoters(RoundTripTest):
     nodes = 5
     trip_ms = 10

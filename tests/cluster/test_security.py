@@ -698,7 +698,9 @@ class TestUsers(SecureTest):
             s.settimeout(20 * harness.SLOWNESS)
             s.sendall(message(2, 1, struct.pack("<I", 0) + wire_text("test")) + message(kind, 2, body))
             while True:
-                n, _, _, request = struct.unpack("<IHHQ", answers.read(16))
+                if not (header := answers.read(16)):  # a PENDING under no grant of this daemon
+                    return b""
+                n, _, _, request = struct.unpack("<IHHQ", header)
                 answer = answers.read(n)
                 if request == 2:
                     return answer

@@ -369,7 +369,8 @@ static void no_outcome_is_ever_wrong(void **state)
         m.in_flight = kind == 2 ? dice(&m, n + 1) : 0;
         drive(&m, &c, kind == 0);
         land(&m);
-        for (unsigned i = 0; i < n; i++) {
+        /* Unless a guest's batch is lost, what lies behind it gets a commit of its own. */
+        for (unsigned i = 0; i < (c.outcome == FLO_OK || c.outcome == FLO_UNKNOWN ? c.batch.n : n); i++) {
             int rc = c.outcome == FLO_OK ? FLO_OK : commit_outcome_of(&c, TXID + i);
             bool is_told = rc == FLO_OK && commit_has(&c, TXID + i, id_of(TXID + i));
 

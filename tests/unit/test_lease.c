@@ -711,6 +711,50 @@ static void an_early_grant_ends_with_its_term(void **state)
     assert_int_equal(w.answers[0], FLO_OK);
 }
 
+/* The leader may have revoked it long ago. */
+static void a_delayed_grant_is_only_for_those_who_came_in_its_time(void **state)
+{
+    (void)state;
+    w.fresh_ms = WIRE_FRESH_MS;
+    ask(0, PATIENT_MS);
+    pass(WIRE_FRESH_MS);
+    ask(1, PATIENT_MS);
+    pass(1);
+    ask(2, PATIENT_MS);
+    grant();
+    release(0, 0);
+    release(1, 0);
+    assert_int_equal(w.answers[2], WAITS);
+    assert_false(has_lock());
+    grant();
+    assert_int_equal(w.answers[2], FLO_OK);
+}
+
+static void on_commit(struct turn *t, int rc, uint64_t txid)
+{
+    (void)txid;
+    w.answers[t - w.turns] = rc;
+}
+
+/* Under a dead daemon's grant, the frames are still in the WAL for any guest to commit. */
+static void a_late_transaction_is_lost_only_under_the_leases_own_grant(void **state)
+{
+    struct wire_msg m = {.type = MSG_PENDING, .pending = {.txid = w.f->db->applied.txid + 1, .commit_id = 9}};
+
+    (void)state;
+    w.turns[1].on_commit = on_commit;
+    assert_false(turn_pending(&w.turns[1], w.f->db, &m));
+    ask(0, PATIENT_MS);
+    grant();
+    release(0, 0);
+    for (int i = -1; i <= 1; i++) {
+        m.pending.grant = w.turns[0].grant + (uint64_t)i;
+        w.answers[1] = WAITS;
+        assert_int_equal(turn_pending(&w.turns[1], w.f->db, &m), i == 0);
+        assert_int_equal(w.answers[1], i == 0 ? FLO_LOST : WAITS);
+    }
+}
+
 /* Turn 0 has the fence under this node's second lease in a row. Its leader seems far away. */
 static struct lease *write_alone_from_afar(void)
 {
@@ -818,6 +862,8 @@ int main(void)
         T(an_early_grant_ends_with_its_term),
         T(a_renewal_counts_from_sending_and_ends_before_a_claim_would),
         T(a_renewal_ends_with_its_term),
+        T(a_delayed_grant_is_only_for_those_who_came_in_its_time),
+        T(a_late_transaction_is_lost_only_under_the_leases_own_grant),
         T(nothing_is_renewed_beside_an_older_release_or_a_waiting_node),
         T(no_more_is_in_flight_than_fits_into_one_batch),
         T(what_the_leader_refuses_is_not_applied),

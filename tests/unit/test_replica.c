@@ -894,6 +894,19 @@ static void assert_half_published_is_not_found(unsigned last)
     assert_int_equal(wal->pMethods->xWrite(wal, &client.left[last].commit_id, 8, at), SQLITE_OK);
 }
 
+/* As if the last one were lost, and those before it had been rerun with the same pages. */
+static void assert_baton_ends_the_search(unsigned n)
+{
+    struct baton *b = replica_baton(&pair.a);
+    struct replica_pending found;
+
+    b->shared = 1;
+    b->txid = pair.a.position.txid + n;
+    assert_int_equal(replica_find_pending(&pair.a, &found), FLO_OK);
+    assert_int_equal(found.batch.n, n);
+    b->shared = 0;
+}
+
 /* As a follower does it. */
 static void apply_merged(struct replica *r, const struct txn_builder *b)
 {
@@ -962,6 +975,7 @@ static void commit_left(struct fixture *f, bool away)
         }
         if (n > 1) {
             assert_half_published_is_not_found(n - 1);
+            assert_baton_ends_the_search(n - 1);
         }
     }
     for (unsigned i = 0; i < n;) {

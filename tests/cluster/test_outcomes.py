@@ -1,0 +1,210 @@
+#!/usr/bin/python3
+"""What the extension says of a write or a linearizable read is true, also in rare schedules."""
+import signal
+
+import faultproxy
+import harness
+import suite
+from harness import SqlError, wait_for
+
+BUSY, LOCKED, CANTOPEN, UNKNOWN = 5, 6, 14, 51210
+
+
+class OutcomeTest(faultproxy.PartitionTest):
+    """Node 1 leads, and all have the table t."""
+
+    def setUp(self):
+        super().setUp()
+        self.cluster.make_lead(self.cluster[1])
+        self.make(self.database)
+
+    def make(self, database, rows=0):
+        with self.client(1, database, timeout=30) as client:
+            client.sql("CREATE TABLE t(n)")
+            for _ in range(rows):
+                client.sql("INSERT INTO t VALUES (0)")
+        wait_for("equal replicas", lambda: harness.converged(self.cluster.running(), database), 20)
+
+    def drop(self):
+        done = self.cluster.cli("drop", self.database, "--yes", "--leader", f"127.0.0.1:{self.cluster[1].http_port}")
+        self.assertEqual(done.returncode, 0, done.stderr)
+
+    def sharing(self, node):
+        """A client whose next statement shares the lock."""
+        client = self.client(node, timeout=30)
+        for _ in range(2):
+            client.sql("INSERT INTO t VALUES (0)")
+        return client
+
+    def stop_within(self, client, sql):
+        client.send("stop_within", "main", sql)
+        wait_for("the client to stop", lambda: harness.process_state(client.process.pid) == "T", 30)
+
+    def lose(self, client, sql, database=None):
+        """Node 2 is cut off during this statement of its client, and node 1 writes in its place."""
+        self.stop_within(client, sql)
+        self.proxy.cut([2], [1, 3])
+        self.client(1, database, timeout=30).sql("INSERT INTO t VALUES ('in its place')")
+        client.kill(signal.SIGCONT)
+
+
+class TestFreshWrites(OutcomeTest):
+
+    def assert_sees_or_fails(self, client, sql):
+        try:
+            client.sql(sql)
+            self.assertEqual(client.one("SELECT changes()"), 1)
+        except SqlError as e:
+            self.assertEqual(e.primary, BUSY)
+
+    def delete_under_grant_left_open(self, sig):
+        client = self.sharing(2)
+        self.stop_within(client, "DELETE FROM t WHERE rowid = stop()")
+        self.cluster[2].kill(sig)
+        client.kill(signal.SIGCONT)
+        client.receive()
+        client.sql("PRAGMA busy_timeout=1000")
+        self.client(1, timeout=30).sql("INSERT INTO t VALUES (7)")
+        self.assert_sees_or_fails(client, "DELETE FROM t WHERE n = 7")
+        self.revive()
+
+    def test_a_dead_daemons_grant_ends(self):
+        self.delete_under_grant_left_open(signal.SIGKILL)
+
+    def test_a_paused_daemons_grant_ends(self):
+        self.delete_under_grant_left_open(signal.SIGSTOP)
+
+
+class TestDeposedLeader(OutcomeTest):
+    env = {"FLOTILLA_ELECTION": "3000"}  # so long it takes itself for the leader
+
+    @suite.no_waiting
+    def test_it_grants_nothing_after_its_successors_commit(self):
+        old, new = self.sharing(1), self.sharing(2)
+        old.sql("PRAGMA busy_timeout=100")
+        self.proxy.between("half-open", [2, 3], [1])
+        new.sql("INSERT INTO t VALUES (7)")
+        for sql in "BEGIN IMMEDIATE", "DELETE FROM t WHERE n = 7":
+            self.assert_sql_fails([BUSY], lambda: old.sql(sql))
+            self.assertIn("majority", old.one("SELECT last_error FROM flotilla_client"))
+
+
+class TestReruns(OutcomeTest):
+    COUNTERS = "last_insert_rowid() || ' ' || changes() || ' ' || total_changes()"
+
+    def test_a_lost_statement_finds_the_counters_as_they_were(self):
+        client = self.sharing(2)
+        client.sql("CREATE TABLE log(n)")
+        client.sql("CREATE TRIGGER logs AFTER INSERT ON t BEGIN INSERT INTO log VALUES (new.n); END")
+        client.sql("INSERT INTO t VALUES (1), (2), (3)")
+        before = client.one(f"SELECT {self.COUNTERS}")
+        self.lose(client, f"INSERT INTO t SELECT {self.COUNTERS} WHERE stop() IS NULL")
+        self.proxy.command("heal")
+        wait_for("the rerun", lambda: harness.process_state(client.process.pid) == "T", 30)
+        client.kill(signal.SIGCONT)
+        client.receive()
+        self.assertEqual(client.sql("SELECT n FROM t WHERE typeof(n) = 'text'"), [("in its place",), (before,)])
+
+
+class TestLinearizable(OutcomeTest):
+
+    def reader(self):
+        client = self.client(3, timeout=30)
+        client.sql("PRAGMA flotilla_read=linearizable")
+        self.assertEqual(client.one("SELECT count(*) FROM t"), 0)
+        return client
+
+    def write_unseen_by(self, reader):
+        reader.sql("PRAGMA busy_timeout=300")
+        self.proxy.cut([3], [1, 2])
+        self.client(1, timeout=30).sql("INSERT INTO t VALUES (1)")
+
+    def test_no_first_statement_excuses_a_transaction(self):
+        reader = self.reader()
+        self.write_unseen_by(reader)
+        for first in "SELECT node_id FROM flotilla_status", "PRAGMA flotilla_read=linearizable":
+            for second in "SELECT n FROM t", "PRAGMA user_version":
+                reader.sql("BEGIN")
+                self.assert_sql_fails([LOCKED], lambda: [reader.sql(first), reader.sql(second)])
+                reader.sql("ROLLBACK")
+
+    def test_an_open_statement_on_our_tables_excuses_no_other(self):
+        reader = self.reader()
+        self.write_unseen_by(reader)
+        reader.call("begin_reading", "main", "SELECT id FROM flotilla_nodes")
+        self.assert_sql_fails([LOCKED], lambda: reader.sql("SELECT count(*) FROM t"))
+        self.assertEqual(len(reader.call("read_on")), 3)
+        self.proxy.command("heal")
+        reader.sql("PRAGMA busy_timeout=30000")
+        self.assertEqual(reader.one("SELECT count(*) FROM t"), 1)
+
+    def test_a_guest_knows_that_its_database_is_gone(self):
+        """The new one has the same txid, then a higher one."""
+        guest = self.reader()
+        self.cluster[3].kill()
+        for change in self.drop, lambda: self.make(self.database), lambda: self.sharing(1):
+            change()
+            for sql in "SELECT count(*) FROM t", "DELETE FROM t WHERE n = 7":
+                self.assert_sql_fails([CANTOPEN], lambda: guest.sql(sql))
+        guest.close()
+        self.revive()
+
+
+class TestTokens(OutcomeTest):
+    env = {"FLOTILLA_MAX_TRANSACTION": "1M"}
+
+    def setUp(self):
+        super().setUp()
+        self.other = f"{self.database}-2"
+        self.make(self.other, rows=5)
+        self.writer = self.sharing(2)
+        self.kept = self.writer.one("SELECT flotilla_last_commit()")
+
+    def attach(self, client, node):
+        client.sql("ATTACH ? AS other", str(self.cluster[node].db(self.other)))
+
+    def test_a_lost_write_in_an_attached_database(self):
+        self.attach(self.writer, 2)
+        self.writer.sql("PRAGMA other.flotilla_commit_timeout=300")
+        self.lose(self.writer, "INSERT INTO other.t VALUES (stop())", self.other)
+        self.assert_sql_fails([UNKNOWN], self.writer.receive)
+        self.writer.sql("DETACH other")
+        token, asker = self.writer.one("SELECT flotilla_last_commit()"), self.client(1)
+        self.assertIsNone(asker.one("SELECT flotilla_committed(?)", token))
+        self.attach(asker, 1)
+        self.assertEqual(asker.sql("SELECT flotilla_committed(?), flotilla_committed(?)", token, self.kept), [(0, 1)])
+
+    def test_another_database_does_not_call_it_lost(self):
+        self.assertIsNone(self.client(1, self.other).one("SELECT flotilla_committed(?)", self.kept))
+
+    def test_nor_does_a_later_one_of_the_same_name(self):
+        self.writer.close()
+        self.drop()
+        self.make(self.database, rows=5)
+        self.assertIsNone(self.client(1).one("SELECT flotilla_committed(?)", self.kept))
+
+    def test_a_released_token_is_judged_on_the_main_database(self):
+        self.attach(self.writer, 2)
+        ask = "SELECT flotilla_committed(? || ':0f78116b9fbeec5f')"
+        txid = int(self.kept.split(":")[0])
+        self.assertEqual([self.writer.one(ask, n) for n in (txid, txid + 1)], [0, None])
+
+    def test_connections_that_share_a_cache_have_their_own(self):
+        client = self.client(2)
+        for name in "ab":
+            client.open(f"file:{self.cluster[2].db(self.database)}?cache=shared", 30, name, uri=True)
+        client.sql("INSERT INTO t VALUES (1)", connection="a")
+        self.assertEqual([client.one("SELECT flotilla_last_commit() IS NULL", connection=c) for c in "ab"], [0, 1])
+
+    def test_half_a_commit_is_not_called_unwritten(self):
+        self.attach(self.writer, 2)
+        for sql in "BEGIN", "INSERT INTO t VALUES (7)", "INSERT INTO other.t VALUES (randomblob(1500000))":
+            self.writer.sql(sql)
+        self.assert_sql_fails([UNKNOWN], lambda: self.writer.sql("COMMIT"))
+        self.assertEqual(self.writer.one("SELECT count(*) FROM t WHERE n = 7"), 1)
+        self.writer.sql("INSERT INTO t VALUES (8)")
+        self.assert_sql_fails([18], lambda: self.writer.sql("INSERT INTO other.t VALUES (randomblob(1500000))"))
+
+
+if __name__ == "__main__":
+    suite.main()
