@@ -6,10 +6,11 @@
  *   a client has the lock alone, or has sent COMMIT    its daemon is killed, or drains
  *   a client has sent COMMIT                           its daemon hangs, then wakes or is killed
  *   several clients wait for a shared commit           their daemon is killed, hangs or drains
+ *   a client is in a statement                         it goes on only after its daemon's restart
  *
  * Most are followed by a second one, for a client that carries on without the daemon. When that
  * takes over, asks for the lock, proposes or publishes, it is killed or stopped, or loses its
- * link, the network or the leader; or the daemon is back at once.
+ * link, the network or the leader; or the daemon is back at once. It may be interrupted, too.
  *
  * To add an ambush: report its moment with ambush_at() in trail.c, and add the fault here. */
 #include "tests/sim/sim.h"
@@ -43,13 +44,34 @@ void ambush_at(enum ambush_moment moment)
         return;
     }
     a->until = 0;
+    if (chance(300)) {
+        ambush_interrupt(sim.cur);
+    }
     a->blow(sim.cur);
 }
 
 /* Within a commit's time. Its first steps are short and its last are long, and all shall be hit. */
+static uint64_t soon_us(void)
+{
+    return rnd_below(16u << rnd_below(11));
+}
+
 static void soon(void (*fn)(void *, uint64_t), int node)
 {
-    at(fate, rnd_below(16u << rnd_below(11)), fn, NULL, (uint64_t)node);
+    at(fate, soon_us(), fn, NULL, (uint64_t)node);
+}
+
+static void interrupt_now(void *client, uint64_t number)
+{
+    (void)number;
+    client_interrupt(client);
+}
+
+void ambush_interrupt(struct proc *client)
+{
+    if (swarm_has(WITH_INTERRUPTS)) {
+        at(fate, soon_us(), interrupt_now, client, 0);
+    }
 }
 
 /* ---- What happens to a node --------------------------------------------------------------- */
@@ -172,7 +194,7 @@ static void kill_daemon(struct proc *client)
     follow_up(client->node, PICK(moments_alone));
 }
 
-/* Writing a transaction takes no time here, so the client waits for the blow. */
+/* Writing a transaction may take no time here, so the client waits for the blow. */
 static void kill_daemon_at_once(struct proc *client)
 {
     at(fate, 0, kill_now, NULL, (uint64_t)client->node);
@@ -215,6 +237,29 @@ static void hit_group(struct proc *client)
     }
 }
 
+static void preempt(struct proc *client)
+{
+    (void)client;
+    coro_sleep(rnd_between(1000, 15000));
+}
+
+/* The other clients still know the dead daemon's grant when the statement ends and the fence is free. */
+static void outlast_daemon(struct proc *client)
+{
+    uint64_t us = rnd_between(500000, 3500000);
+
+    note("client %d.%d is slow", client->node + 1, client->slot);
+    count(statement_outlasted);
+    if (chance(500)) {
+        clients_solo(client->node, us + 500000);
+    }
+    soon(chance(800) ? kill_now : stop_now, client->node);
+    coro_sleep(us);
+    clients_rush(client->node);
+    coro_sleep(rnd_between(1000, 100000));
+    lay(client->node, AT_FENCE_FREE, 0, preempt);
+}
+
 /* ---- The plan ------------------------------------------------------------------------------ */
 
 void ambush_group(int node)
@@ -226,19 +271,19 @@ void ambush_group(int node)
 /* A power loss tears the parcel. A kill leaves one that looks whole, but is not synced. */
 void ambush_parcel(void)
 {
-    if (chance(15)) {
+    if (swarm_has(WITH_PARCEL_FAULTS) && chance(20)) {
         soon(chance(600) ? lose_power_now : kill_now, sim.cur->node);
     }
 }
 
 static void next_ambush(void *arg, uint64_t number)
 {
-    int node = (int)rnd_below(sim.n);
-    unsigned what = (unsigned)rnd_below(100);
+    int node = clients_writing_node();
+    enum trait what = swarm_pick(AMBUSH_GROUP, AMBUSH_SLOW_STATEMENT);
 
     (void)arg;
     (void)number;
-    if (sim.healing) {
+    if (!swarm_has(what)) {
         return;
     }
     /* Without a leader nobody commits, and the ambush would be in vain. */
@@ -246,16 +291,19 @@ static void next_ambush(void *arg, uint64_t number)
         at(fate, 100000, next_ambush, NULL, 0);
         return;
     }
-    if (what < 50) {
+    if (what == AMBUSH_GROUP) {
         ambush_group(node);
-    } else if (what < 62) {
+    } else if (what == AMBUSH_KILL_AT_GRANT) {
         lay(node, AT_GRANT, 0, kill_daemon_at_once);
-    } else if (what < 76) {
+    } else if (what == AMBUSH_KILL_AT_COMMIT) {
         lay(node, AT_COMMIT, 0, kill_daemon);
-    } else if (what < 80) {
+    } else if (what == AMBUSH_DRAIN) {
         lay(node, AT_GRANT, 0, drain_daemon);
-    } else {
+    } else if (what == AMBUSH_STOP) {
         lay(node, AT_COMMIT, 0, stop_daemon);
+    } else {
+        lay(node, AT_STATEMENT, (unsigned)rnd_below(12), outlast_daemon);
+        clients_rush(node);
     }
     at(fate, rnd_between(200000, 3000000), next_ambush, NULL, 0);
 }

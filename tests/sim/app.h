@@ -1,15 +1,21 @@
-/* An application, as client.c (its life, and its reads) and write.c share it. */
+/* An application, as client.c (its life, and its reads) shares it with its workloads. */
 #ifndef FLOTILLA_SIM_APP_H
 #define FLOTILLA_SIM_APP_H
 
 #include "tests/sim/sim.h"
 
 #define ACCOUNTS 20
+#define OUTCOME_UNKNOWN (SQLITE_IOERR | (200 << 8))
 
 /* What a write has read of the table meta. */
 struct state
 {
     int64_t n, h;
+};
+
+struct commit_token
+{
+    char text[200];
 };
 
 struct app
@@ -18,11 +24,15 @@ struct app
     struct proc *proc;
     struct coro *coro;
     sqlite3 *db;
+    sqlite3 *side;  /* its connection to side.db, or NULL */
+    bool attaches;  /* there, app.db is the main database */
     bool pipelines; /* PRAGMA flotilla_pipeline: its transactions may read uncommitted rows */
     bool resting;   /* between two operations */
     bool done;
     unsigned writing;  /* its intent + 1; 0: none */
     uint64_t began;    /* when that write began */
+    uint64_t must_see; /* the highest n that was acknowledged by then */
+    struct commit_token token_before;
     uint64_t trying_since; /* while sim.steady; 0: its last write was committed */
     struct state read; /* by its current write; n is -1 before that */
 };
@@ -30,9 +40,9 @@ struct app
 /* ---- client.c ---- */
 
 /* These return SQLite's extended code. x and y: the first row's first columns, or -1. */
-int app_run(struct app *a, const char *sql);
-int app_ask(struct app *a, const char *sql, int64_t *x, int64_t *y);
-void app_rollback(struct app *a);
+int sql_run(sqlite3 *db, const char *sql);
+int sql_ask(sqlite3 *db, const char *sql, int64_t *x, int64_t *y);
+void sql_rollback(sqlite3 *db);
 void pause_ms(uint64_t low, uint64_t high);
 
 /* ---- write.c ---- */
@@ -43,14 +53,31 @@ extern uint64_t acknowledged; /* the highest n */
 /* Gives a new connection the SQL functions that the writes call. */
 void write_prepare(struct app *a);
 
+enum fate fate_of(int rc); /* of a commit that has returned rc */
+
 /* One write. True: it was committed. */
 bool write_transaction(struct app *a);
 bool write_statement(struct app *a);
 
-/* A statement that could write, and finds nothing to change. */
+/* A statement or transaction that takes the write lock, and changes nothing. */
 void write_nothing(struct app *a);
 
 /* The application was killed: what does that mean for its write? */
 void write_killed(struct app *a);
+
+/* ---- tokens.c ---- */
+
+struct commit_token tokens_last(sqlite3 *db);
+void tokens_keep(sqlite3 *db, const struct commit_token *before, struct intent *it); /* for tokens_ask_any() */
+void tokens_ask(sqlite3 *db, struct commit_token t, struct intent *it);
+void tokens_ask_any(sqlite3 *db);
+
+/* ---- side.c ---- */
+
+int side_read(struct app *a);
+int side_write(struct app *a);
+int side_drop(struct app *a);
+void side_act(struct app *a); /* one of these */
+void side_close(struct app *a);
 
 #endif

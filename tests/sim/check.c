@@ -326,7 +326,8 @@ static void check_grants(int i, struct node *leader)
             continue;
         }
         for (struct db *d = nodes[k].node->dbs; d != NULL; d = d->next) {
-            holders += d->lease != NULL && d->lease->lock.number == db->lockq.holder &&
+            holders += strcmp(d->name, dbname) == 0 && d->lease != NULL &&
+                       d->lease->lock.number == db->lockq.holder &&
                        d->lease->lock.term == leader->leader->ready_term;
         }
     }
@@ -352,7 +353,7 @@ void __wrap_lockq_release(struct lockq *q, uint64_t grant, uint64_t now)
         for (struct db *d = nodes[k].node->dbs; d != NULL; d = d->next) {
             struct lease *l = d->lease;
 
-            if (l != NULL && l->lock.number == grant && !l->lock.spent &&
+            if (l != NULL && strcmp(d->name, db->name) == 0 && l->lock.number == grant && !l->lock.spent &&
                 l->lock.term == db->node->leader->ready_term && l->state == LEASE_LENT &&
                 !l->loan.shared && l->holders != NULL && lease_rules(l)->state <= COMMIT_WRITTEN) {
                 broken("node %u takes the lock from a transaction of node %u "
@@ -626,6 +627,7 @@ static void check_file(void *arg)
 
 void check_final(void)
 {
+    side_check_final();
     for (unsigned i = 0; i < sim.n; i++) {
         bool done = false;
 

@@ -14,7 +14,7 @@
 
 static struct app apps[SIM_NODES_MAX][SIM_CLIENTS];
 static unsigned rush[SIM_NODES_MAX]; /* so many writes are still to begin */
-static int soloist;
+static int soloist, usual_soloist;
 static uint64_t solo_until;
 static bool setup_done;
 
@@ -23,16 +23,17 @@ int sqlite3_flotilla_init(sqlite3 *db, char **error,
 
 /* ---- SQL --------------------------------------------------------------------------- */
 
-int app_run(struct app *a, const char *sql)
+int sql_run(sqlite3 *db, const char *sql)
 {
-    sqlite3_exec(a->db, sql, NULL, NULL, NULL);
-    return sqlite3_extended_errcode(a->db);
+    swarm_compute();
+    sqlite3_exec(db, sql, NULL, NULL, NULL);
+    return sqlite3_extended_errcode(db);
 }
 
-int app_ask(struct app *a, const char *sql, int64_t *x, int64_t *y)
+int sql_ask(sqlite3 *db, const char *sql, int64_t *x, int64_t *y)
 {
     sqlite3_stmt *s = NULL;
-    int rc = sqlite3_prepare_v2(a->db, sql, -1, &s, NULL);
+    int rc = sqlite3_prepare_v2(db, sql, -1, &s, NULL);
 
     *x = *y = -1;
     if (rc == SQLITE_OK) {
@@ -51,10 +52,10 @@ void pause_ms(uint64_t low, uint64_t high)
     coro_sleep(rnd_between(low * 1000, high * 1000));
 }
 
-void app_rollback(struct app *a)
+void sql_rollback(sqlite3 *db)
 {
-    if (!sqlite3_get_autocommit(a->db)) {
-        app_run(a, "ROLLBACK");
+    if (!sqlite3_get_autocommit(db)) {
+        sql_run(db, "ROLLBACK");
     }
 }
 
@@ -76,11 +77,11 @@ static void app_open(struct app *a)
     }
     sqlite3_busy_timeout(a->db, chance(200) ? 0 : (int)rnd_between(200, 5000));
     if (chance(300)) {
-        app_run(a, "PRAGMA cache_size=8");
+        sql_run(a->db, "PRAGMA cache_size=8");
     }
     a->pipelines = chance(500);
     if (a->pipelines) {
-        app_run(a, "PRAGMA flotilla_pipeline=on");
+        sql_run(a->db, "PRAGMA flotilla_pipeline=on");
     }
     write_prepare(a);
 }
@@ -89,6 +90,7 @@ static void app_close(struct app *a)
 {
     sqlite3_close(a->db);
     a->db = NULL;
+    side_close(a);
 }
 
 /* ---- Reading ----------------------------------------------------------------------------- */
@@ -97,29 +99,32 @@ static void app_close(struct app *a)
 static int64_t read_snapshot(struct app *a)
 {
     int64_t n, h, n2, total, rows;
-    int rc = app_run(a, "BEGIN");
+    int rc = sql_run(a->db, "BEGIN");
 
+    if (rc == SQLITE_OK && chance(30)) { /* a statement that needs no confirmation opens the snapshot */
+        rc = sql_run(a->db, "SELECT role FROM flotilla_status");
+    }
     if (rc == SQLITE_OK) {
-        rc = app_ask(a, "SELECT n, h FROM meta", &n, &h);
+        rc = sql_ask(a->db, "SELECT n, h FROM meta", &n, &h);
     }
     if (rc != SQLITE_OK) {
-        app_rollback(a);
+        sql_rollback(a->db);
         return -1;
     }
     check_seen(a->node, (uint64_t)n, (uint64_t)h, false);
     if (chance(100)) {
         pause_ms(1, 2000);
     }
-    if (app_ask(a, "SELECT sum(amount), (SELECT count(*) FROM list) FROM bank",
+    if (sql_ask(a->db, "SELECT sum(amount), (SELECT count(*) FROM list) FROM bank",
                 &total, &rows) == SQLITE_OK &&
         (total != 100 * ACCOUNTS || rows != n)) {
         broken("node %d: at %lld a reader sees %lld rows and %lld in the bank",
                a->node + 1, (long long)n, (long long)rows, (long long)total);
     }
-    if (app_ask(a, "SELECT n, h FROM meta", &n2, &h) == SQLITE_OK && n2 != n) {
+    if (sql_ask(a->db, "SELECT n, h FROM meta", &n2, &h) == SQLITE_OK && n2 != n) {
         broken("node %d: a snapshot moves", a->node + 1);
     }
-    app_run(a, "COMMIT");
+    sql_run(a->db, "COMMIT");
     return n;
 }
 
@@ -136,10 +141,10 @@ static void read_linearizable(struct app *a)
     uint64_t before = acknowledged;
     int64_t n = -1;
 
-    if (app_run(a, "PRAGMA flotilla_read=linearizable") == SQLITE_OK) {
+    if (sql_run(a->db, "PRAGMA flotilla_read=linearizable") == SQLITE_OK) {
         n = read_snapshot(a);
     }
-    app_run(a, "PRAGMA flotilla_read=local");
+    sql_run(a->db, "PRAGMA flotilla_read=local");
     if (n < 0) {
         return;
     }
@@ -160,7 +165,7 @@ static void wait_and_read(struct app *a)
 
     snprintf(sql, sizeof sql, "SELECT flotilla_wait(%llu, 2000)",
              (unsigned long long)(before + check_offset_get()));
-    if (app_ask(a, sql, &there, &none) != SQLITE_OK || there != 1) {
+    if (sql_ask(a->db, sql, &there, &none) != SQLITE_OK || there != 1) {
         return;
     }
     count(waited);
@@ -178,33 +183,47 @@ static void order_resync(struct app *a)
 
     snprintf(sql, sizeof sql, "SELECT flotilla_resync('%u')",
              (unsigned)rnd_between(1, sim.n));
-    if (app_run(a, sql) == SQLITE_OK) {
+    if (sql_run(a->db, sql) == SQLITE_OK) {
         count(resync_ordered);
     }
 }
 
 /* ---- Life --------------------------------------------------------------------------------- */
 
+/* -1: all nodes write. */
+static int soloist_now(void)
+{
+    if (sim.now < solo_until) {
+        return soloist;
+    }
+    return swarm_has(WITH_ONE_WRITING_NODE) ? usual_soloist : -1;
+}
+
+int clients_writing_node(void)
+{
+    return soloist_now() >= 0 ? soloist_now() : (int)rnd_below(sim.n);
+}
+
 static void act(struct app *a)
 {
-    bool only_reads = sim.now < solo_until && a->node != soloist;
-    unsigned what = (unsigned)rnd_between(only_reads ? 50 : 0, 99);
+    bool is_quiet = soloist_now() >= 0 && soloist_now() != a->node;
+    enum trait first = WORK_TRANSACTION;
 
+    if (is_quiet) { /* a short solo is for shortcuts, which any request for the lock would end */
+        first = sim.now < solo_until ? WORK_READ : WORK_NOTHING;
+    }
     a->proc->trail = (struct trail){0};
-    if (what < 35) {
-        write_transaction(a);
-    } else if (what < 50) {
-        write_statement(a);
-    } else if (what < 65) {
-        read_local(a);
-    } else if (what < 87) {
-        read_linearizable(a);
-    } else if (what < 97) {
-        wait_and_read(a);
-    } else if (what < 98) {
-        order_resync(a);
-    } else {
-        app_close(a);
+    switch (swarm_pick(first, WORK_SIDE)) {
+        case WORK_TRANSACTION: write_transaction(a); break;
+        case WORK_STATEMENT: write_statement(a); break;
+        case WORK_NOTHING: write_nothing(a); break;
+        case WORK_LINEARIZABLE: read_linearizable(a); break;
+        case WORK_WAIT: wait_and_read(a); break;
+        case WORK_RESYNC: order_resync(a); break;
+        case WORK_CLOSE: app_close(a); break;
+        case WORK_TOKEN: tokens_ask_any(a->db); break;
+        case WORK_SIDE: side_act(a); break;
+        default: read_local(a); break;
     }
 }
 
@@ -299,6 +318,16 @@ void clients_solo(int i, uint64_t us)
     solo_until = sim.now + us;
 }
 
+void client_interrupt(const struct proc *p)
+{
+    const struct app *a = &apps[p->node][p->slot];
+
+    if (p->alive && (a->writing != 0 || p->side_write != 0)) {
+        note("client %d.%d is interrupted", p->node + 1, p->slot);
+        sqlite3_interrupt(a->writing != 0 ? a->db : a->side);
+    }
+}
+
 void client_up(int i, int k)
 {
     struct app *a = &apps[i][k];
@@ -387,10 +416,10 @@ static void setup_main(void *arg)
         rc = sqlite3_open_v2(path, &a.db,
                              SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE, NULL);
         if (rc == SQLITE_OK) {
-            rc = app_run(&a, "BEGIN IMMEDIATE");
+            rc = sql_run(a.db, "BEGIN IMMEDIATE");
         }
-        rc = rc == SQLITE_OK ? app_run(&a, write_schema) : rc;
-        rc = rc == SQLITE_OK ? app_run(&a, "COMMIT") : rc;
+        rc = rc == SQLITE_OK ? sql_run(a.db, write_schema) : rc;
+        rc = rc == SQLITE_OK ? sql_run(a.db, "COMMIT") : rc;
         if (rc != SQLITE_OK) {
             note("setup: %d %s", rc, sqlite3_errmsg(a.db));
             sqlite3_close(a.db);
@@ -417,6 +446,7 @@ void clients_setup(void)
         }
         run_until(sim.now + 10000);
     }
+    usual_soloist = (int)rnd_below(sim.n);
     check_offset(db_seen(nodes[0].node)->fsm.txid);
     for (unsigned i = 0; i < sim.n; i++) {
         for (int k = 0; k < SIM_CLIENTS; k++) {

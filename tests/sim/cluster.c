@@ -199,6 +199,20 @@ void node_change_members(int leader, int other)
     }
 }
 
+/* Unlike a drain, it leaves the old leader willing to grant the lock. */
+static void order_transfer(void *arg, uint64_t other)
+{
+    char text[256];
+
+    sim.counters[COUNT_leader_transferred] += membership_transfer(arg, (uint32_t)other + 1, text, sizeof text) == FLO_OK;
+}
+
+void node_transfer(int leader, int other)
+{
+    note("node %d shall hand over to %d", leader + 1, other + 1);
+    at(nodes[leader].daemon, 0, order_transfer, nodes[leader].node, (uint64_t)other);
+}
+
 bool node_left(int i)
 {
     struct node *n = nodes[i].node;

@@ -10,6 +10,7 @@ tests_sim_sim_SOURCES = \
     tests/sim/liveness.c tests/sim/shortcuts.c tests/sim/sick.c tests/sim/truth.c \
     tests/sim/keeper.c tests/sim/leases.c tests/sim/programs.h tests/sim/runners.c \
     tests/sim/doom.c tests/sim/handover.c tests/sim/parcels.c tests/sim/rebuild.c \
+    tests/sim/side.c tests/sim/swarm.c tests/sim/swarm.h tests/sim/tokens.c \
     runner/catch_up.c runner/older_leader.c runner/reporter.c runner/singleton.c \
     $(extension_sources)
 # These calls go to files in this folder.
@@ -22,6 +23,7 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     leader_propose programs_decode programs_hear run_commit_id run_is_on \
     fdatasync journal_append journal_snapshot replica_collect replica_replace_commit \
     parcel_sync replica_rehash txn_builder_finish txn_builder_page \
+    commit_collected fence_try_lock fence_unlock \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

@@ -37,6 +37,7 @@
 int __real_clock_gettime(clockid_t id, struct timespec *t);
 int __real_unlink(const char *path);
 void __real__exit(int code);
+void __gcov_dump(void) __attribute__((weak)); /* linked by coverage.py */
 
 struct result
 {
@@ -134,6 +135,9 @@ static void run_child(uint64_t seed, int out)
         abort();
     }
     fflush(NULL);
+    if (__gcov_dump != NULL) {
+        __gcov_dump();
+    }
     __real__exit(0); /* not exit(): nothing in here is to be tidied up */
 }
 
@@ -208,6 +212,7 @@ static void print_replay(uint64_t seed)
 }
 
 static struct result total;
+static unsigned seeds_with[COUNT_N];
 static uint64_t hashes[REPEATED]; /* of the first seeds, from the first time */
 
 static bool take_result(const struct result *r)
@@ -216,6 +221,7 @@ static bool take_result(const struct result *r)
 
     for (int k = 0; k < COUNT_N; k++) {
         total.counters[k] += r->counters[k];
+        seeds_with[k] += r->counters[k] > 0;
     }
     total.events += r->events;
     total.virtual_us += r->virtual_us;
@@ -295,8 +301,8 @@ static unsigned print_counters(bool demand)
     unsigned missing = 0;
 
     for (int k = 0; k < COUNT_N; k++) {
-        printf("%s%s=%llu", k % 5 == 0 ? "\nsim: " : " ", counter_names[k],
-               (unsigned long long)total.counters[k]);
+        printf("%s%s=%llu/%u", k % 5 == 0 ? "\nsim: " : " ", counter_names[k],
+               (unsigned long long)total.counters[k], seeds_with[k]);
     }
     printf("\n");
     for (int k = 0; k < COUNT_N && demand; k++) {

@@ -219,7 +219,7 @@ static uint64_t disk_time(void)
     if (disk_is_slow(sim.cur->node)) {
         return rnd_between(1000, 400000);
     }
-    return chance(100) ? rnd_between(2000, 30000) : rnd_between(100, 2000);
+    return chance(100) ? rnd_between(2000, 30000) : swarm_disk_factor(sim.cur->node) * rnd_between(100, 2000);
 }
 
 ssize_t __wrap_pwrite(int fd, const void *data, size_t n, off_t offset)

@@ -9,6 +9,7 @@
 #include "tests/sim/sim.h"
 
 static _Thread_local bool has_lock_alone;
+static uint64_t slow_until; /* no parcel is synced before that */
 
 WRAP(int, replica_collect, struct replica *r, uint32_t last_frame, uint32_t n_pages, const uint8_t *header,
      uint64_t commit_id, uint32_t origin, uint64_t max_bytes, struct txn_builder *b)
@@ -35,12 +36,29 @@ WRAP(int, txn_builder_page, struct txn_builder *b, uint32_t pgno, const void *im
     return __real_txn_builder_page(b, pgno, image, before);
 }
 
+/* The extension looks for an interrupt every 100 ms, and a real parcel takes longer than that. */
+static void interrupt_its_client(uint64_t commit_id)
+{
+    for (int k = 0; k < SIM_CLIENTS; k++) {
+        struct proc *client = nodes[sim.cur->node].clients[k];
+
+        if (client != NULL && client->trail.commit_id == commit_id) {
+            count(parcel_interrupted);
+            ambush_interrupt(client);
+            slow_until = sim.now + rnd_below(300000);
+        }
+    }
+}
+
 WRAP(int, txn_builder_finish, struct txn_builder *b, uint64_t after)
 {
     if (b->has_parcel) {
         note("node %d makes parcel %016llx for txid %llu", sim.cur->node + 1,
              (unsigned long long)b->head.commit_id, (unsigned long long)b->head.txid);
         sim.counters[sim.cur->daemon ? COUNT_parcel_of_daemon : COUNT_parcel_of_guest]++;
+        if (swarm_has(WITH_INTERRUPTS) && chance(sim.cur->daemon ? 60 : 300)) {
+            interrupt_its_client(b->head.commit_id);
+        }
     }
     return __real_txn_builder_finish(b, after);
 }
@@ -48,6 +66,9 @@ WRAP(int, txn_builder_finish, struct txn_builder *b, uint64_t after)
 WRAP(int, parcel_sync, struct parcel *p, const char *dir)
 {
     ambush_parcel();
+    if (sim.now < slow_until && coro_current() != NULL) {
+        coro_sleep(slow_until - sim.now);
+    }
     return __real_parcel_sync(p, dir);
 }
 

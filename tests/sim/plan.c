@@ -2,8 +2,8 @@
  * each undone after a time of its own, so several are there at once. Healing
  * undoes all of them, and then nothing goes wrong any more.
  *
- * To add a fault: write a function, list it in strike(), and give it a counter
- * in SIM_COUNTERS, so that a run fails if the fault never happens. */
+ * To add a fault: write a function, list it in strike() and in swarm.h, and give it a
+ * counter in SIM_COUNTERS, so that a run fails if the fault never happens. */
 #include <string.h>
 
 #include "daemon/leader/leader.h"
@@ -48,6 +48,11 @@ static int victim(void)
     int leader = leader_now();
 
     return leader >= 0 && chance(500) ? leader : (int)rnd_below(sim.n);
+}
+
+static int other_than(int i)
+{
+    return (i + (int)rnd_between(1, sim.n - 1)) % (int)sim.n;
 }
 
 /* ---- Faults ------------------------------------------------------------------------- */
@@ -128,7 +133,7 @@ static void reset_streams(void)
 
 static void burn_reset(int a)
 {
-    int b = (int)((unsigned)a + 1 + rnd_below(sim.n - 1)) % (int)sim.n;
+    int b = other_than(a);
 
     note("streams of %d and %d are reset", a + 1, b + 1);
     count(stream_reset);
@@ -234,7 +239,30 @@ static void change_members(void)
     int leader = leader_now();
 
     if (leader >= 0) {
-        node_change_members(leader, (int)((unsigned)leader + 1 + rnd_below(sim.n - 1)) % (int)sim.n);
+        node_change_members(leader, other_than(leader));
+    }
+}
+
+static void cut_old_leader(void *arg, uint64_t node)
+{
+    (void)arg;
+    if (!sim.healing) {
+        count(transfer_cut);
+        plan_partition((int)node, (int)node, rnd_between(300000, 2500000));
+    }
+}
+
+/* Often the old leader is cut off once its successor has the order, and so misses the election. */
+static void transfer(void)
+{
+    int leader = leader_now();
+
+    if (leader < 0) {
+        return;
+    }
+    node_transfer(leader, other_than(leader));
+    if (chance(700)) {
+        at(fate, sim.distance_us + rnd_between(300, 900), cut_old_leader, NULL, (uint64_t)leader);
     }
 }
 
@@ -302,18 +330,19 @@ static void slow_disk(void)
 static void strike(void *arg, uint64_t number)
 {
     static void (*const faults[])(void) = {
-        partition,   partition,   one_way,     kill_daemon, kill_daemon,
-        lose_power,  lose_power,  stop_daemon, stop_daemon, kill_client,
-        kill_client, stop_client, slow_disk,   leave,
-        drain,       drain,       reset_streams, reset_streams,
-        change_members, change_members};
+        [FAULT_PARTITION] = partition,     [FAULT_ONE_WAY] = one_way,     [FAULT_KILL] = kill_daemon,
+        [FAULT_POWER] = lose_power,        [FAULT_STOP] = stop_daemon,    [FAULT_KILL_CLIENT] = kill_client,
+        [FAULT_STOP_CLIENT] = stop_client, [FAULT_SLOW_DISK] = slow_disk, [FAULT_LEAVE] = leave,
+        [FAULT_DRAIN] = drain,             [FAULT_RESET] = reset_streams, [FAULT_MEMBERS] = change_members,
+        [FAULT_TRANSFER] = transfer};
+    enum trait fault = swarm_pick(FAULT_PARTITION, FAULT_TRANSFER);
 
     (void)arg;
     (void)number;
-    if (sim.healing) {
+    if (!swarm_has(fault)) {
         return;
     }
-    faults[rnd_below(sizeof faults / sizeof *faults)]();
+    faults[fault]();
     at(fate, rnd_between(20000, 2500000), strike, NULL, 0);
 }
 
@@ -330,6 +359,7 @@ static void look(void *arg, uint64_t number)
 void plan_start(void)
 {
     fate = proc_new(-1, false);
+    swarm_draw();
     sim.drop = chance(700) ? (unsigned)rnd_below(60) : 0;
     sim.duplicate = chance(700) ? (unsigned)rnd_below(40) : 0;
     sim.delay = chance(700) ? (unsigned)rnd_below(40) : 0;

@@ -79,8 +79,10 @@ void rebuild_entry_applied(uint64_t index, const struct raft_buffer *entry)
     }
     newest_index = index;
     while (entry_next(&c, &bytes, &n) == FLO_OK && record_decode(bytes, n, &r) == FLO_OK) {
-        if (r.kind == RECORD_TRANSACTION && r.txid == newest_txid + 1 && r.txid < SIM_TXIDS &&
-            r.before == chain[newest_txid].checksum) {
+        if (strcmp(r.db, "side") == 0) {
+            side_record_applied(&r);
+        } else if (r.kind == RECORD_TRANSACTION && r.txid == newest_txid + 1 && r.txid < SIM_TXIDS &&
+                   r.before == chain[newest_txid].checksum) {
             extend_chain(&r, index, entry);
         }
     }

@@ -7,6 +7,8 @@
  *
  * Each leaves two nodes with different knowledge for less than a round trip, so the fault comes at
  * that very moment. The linker sends the calls here (--wrap). */
+#include <string.h>
+
 #include "daemon/leader/leader_impl.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/writers/lease_impl.h"
@@ -105,7 +107,7 @@ static void lay_next(void *arg, uint64_t number)
 
     (void)arg;
     (void)number;
-    if (sim.healing) {
+    if (!swarm_has(WITH_SHORTCUT_FAULTS)) {
         return;
     }
     awaited = (enum shortcut)rnd_between(STORED, EARLY_GRANT);
@@ -213,7 +215,9 @@ WRAP(void, leader_reply, struct leader *l, uint32_t to, uint64_t request, int rc
 
 WRAP(void, leader_ask_lock, struct leader *l, uint32_t from, const struct wire_msg *m)
 {
-    asker_txid = leader_is_ready(l) && leader_now() + 1 == (int)l->node->settings.id ? m->peer_lock.txid : 0;
+    bool is_newest = leader_is_ready(l) && leader_now() + 1 == (int)l->node->settings.id;
+
+    asker_txid = is_newest && strcmp(m->peer_lock.db, "app") == 0 ? m->peer_lock.txid : 0;
     __real_leader_ask_lock(l, from, m);
     asker_txid = 0;
 }
@@ -221,7 +225,7 @@ WRAP(void, leader_ask_lock, struct leader *l, uint32_t from, const struct wire_m
 /* A transaction that begins under a renewed lease sees every commit. */
 WRAP(void, loan_begin, struct lease *l)
 {
-    if (l->lock.renewed_until != 0 && l->reserved == NULL) {
+    if (l->lock.renewed_until != 0 && l->reserved == NULL && l->db == db_seen(l->node)) {
         count(began_under_renewal);
         if (l->lock.base.txid < check_newest_txid()) {
             broken("node %u begins a transaction at %llu under a renewed lease, and %llu is committed",
@@ -238,7 +242,7 @@ void shortcuts_check(const struct db *at_leader)
     const struct lockq *q = &at_leader->lockq;
 
     for (unsigned k = 0; k < sim.n; k++) {
-        const struct db *db = nodes[k].daemon != NULL ? nodes[k].node->dbs : NULL;
+        const struct db *db = nodes[k].daemon != NULL && nodes[k].node->raft_started ? db_seen(nodes[k].node) : NULL;
         const struct lease *l = db != NULL ? db->lease : NULL;
 
         if (l != NULL && l->state == LEASE_HELD && sim.now / 1000 < l->lock.renewed_until &&

@@ -13,6 +13,8 @@
  *   sick.c     its disks and links           shortcuts.c  early commits and grants, renewals
  *   programs.h programs with a lease         parcels.c  small writes as large ones
  *   rebuild.c  what each disk can rebuild    doom.c     a minority never returns
+ *   swarm.h    what a seed has at all        side.c     a database that is dropped
+ *   tokens.c   flotilla_committed()
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
  * its events, coroutines, descriptors and files end with it, at any event, as
@@ -28,6 +30,7 @@
 #include <stdint.h>
 
 #include "daemon/host.h"
+#include "tests/sim/swarm.h"
 
 #define SIM_NODES_MAX 5
 #define SIM_CLIENTS 4  /* applications per node */
@@ -67,6 +70,11 @@
     X(guest_proposed_several) X(guest_proposed_again) X(guest_resync)        \
     X(committed_early) X(acknowledgement_overtaken) X(granted_early)         \
     X(began_under_renewal) X(shortcut_hit) X(overlapped) X(overlap_hit)      \
+    X(client_preempted) X(statement_outlasted) X(statement_rerun)            \
+    X(wrote_nothing) X(write_interrupted) X(parcel_interrupted)              \
+    X(leader_transferred) X(transfer_cut) X(token_committed) X(token_lost)   \
+    X(write_attached) X(side_dropped) X(side_made_anew)                      \
+    X(side_read_without_daemon)                                              \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
 #define SIM_DOOM_COUNTERS(X) X(minority_destroyed) X(survivor_lacked_pages) X(survivor_crashed)
 #define SIM_PROGRAM_COUNTERS(X)                                              \
@@ -108,6 +116,7 @@ static inline bool is_majority(node_set some, node_set voters)
 /* What an application's current operation has done so far: trail.c. */
 struct trail
 {
+    uint64_t commit_id; /* of the last commit that it has driven */
     /* with its daemon */
     bool shares;      /* it has asked with SHARE, not LOCK */
     bool shared;      /* it has left something to a shared commit, or read behind one */
@@ -135,6 +144,7 @@ struct proc
     bool fds[SIM_FDS];
     struct trail trail;
     uint32_t lease; /* of the program that its current write belongs to, or 0 */
+    unsigned side_write; /* the number of its current write to side.db, or 0 */
 };
 
 struct sim
@@ -317,11 +327,14 @@ void node_leave(int i);      /* SIGTERM */
 bool node_left(int i);       /* has it ended? */
 void node_drain(int i, bool on);
 void node_change_members(int leader, int other);
+void node_transfer(int leader, int other);
 void node_power_loss(int i); /* and of everything else there */
 void client_up(int i, int k);
 void client_kill(int i, int k, bool silently);
 void clients_rush(int i); /* all of the node write at once, for a moment */
-void clients_solo(int i, uint64_t us); /* the other nodes only read for so long */
+void clients_solo(int i, uint64_t us); /* the other nodes change nothing for so long */
+int clients_writing_node(void);        /* any node whose applications change the database */
+void client_interrupt(const struct proc *p); /* sqlite3_interrupt(), if it writes */
 int leader_now(void); /* -1: none */
 void plan_start(void);
 void plan_burnt(struct proc *p);
@@ -351,11 +364,14 @@ enum ambush_moment {
     AT_TAKE_OVER, /* it has opened the replica, to finish what its daemon has left */
     AT_GUEST_LOCK,
     AT_GUEST_PROPOSE,
+    AT_STATEMENT,  /* it is in the middle of a single statement */
+    AT_FENCE_FREE, /* it has unlocked the fence */
     AT_PUBLISH /* it is about to publish a shared commit */
 };
 void ambush_start(void);
 void ambush_group(int node); /* a rush there, whose daemon is hit */
 void ambush_parcel(void);    /* the current daemon is about to sync one */
+void ambush_interrupt(struct proc *client); /* soon, if the seed has interrupts */
 void ambush_at(enum ambush_moment moment); /* the current application is there */
 
 void doom_start(uint64_t chaos_us);
@@ -369,6 +385,10 @@ void rebuild_acknowledged(uint64_t txid);
 void rebuild_check(const char *occasion);
 bool rebuild_has_parcel_after(uint64_t txid); /* among the acknowledged writes */
 bool rebuild_is_possible(int i); /* of all acknowledged writes, from node i's disk */
+
+void side_commit_named(uint64_t commit_id); /* by the current application */
+void side_record_applied(const struct record *r);
+void side_check_final(void);
 
 void shortcuts_start(void);
 void shortcuts_check(const struct db *at_leader); /* whose lock is held */

@@ -82,8 +82,10 @@ static void sent_to_leader(struct trail *t, const struct wire_msg *m)
 int __wrap_frames_send(struct frames *f, const struct wire_msg *m)
 {
     bool guest = os_is_guest_link(f->fd);
-    int rc = __real_frames_send(f, m);
+    int rc;
 
+    swarm_preempt();
+    rc = __real_frames_send(f, m);
     note_step(rc != FLO_OK ? "cannot send" : guest ? "sends as a guest" : "sends",
               wire_name(m->type));
     if (!guest) {
@@ -111,7 +113,17 @@ int __wrap_frames_next(struct frames *f, struct wire_msg *m, int64_t deadline)
     } else if (m->type == MSG_RESULT && m->request == t->pending && !os_is_guest_link(f->fd)) {
         t->pending = 0;
     }
+    swarm_preempt();
     return rc;
+}
+
+WRAP(void, commit_collected, struct commit *c, const struct commit_batch *batch, int rc)
+{
+    sim.cur->trail.commit_id = batch->ids[0];
+    if (sim.cur->side_write != 0 && batch->txid > 1) { /* txid 1 is the empty page 1 */
+        side_commit_named(batch->ids[0]);
+    }
+    __real_commit_collected(c, batch, rc);
 }
 
 /* ---- The daemon's files --------------------------------------------------------------- */

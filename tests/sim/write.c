@@ -18,7 +18,6 @@
 #include "tests/sim/app.h"
 #include "tests/sim/programs.h"
 
-#define UNKNOWN (SQLITE_IOERR | (200 << 8))
 #define REPLICA_WAIT_US 2000000
 
 struct intent intents[INTENTS_MAX];
@@ -27,11 +26,9 @@ uint64_t acknowledged;
 
 const char write_schema[] =
     "CREATE TABLE meta(n, h);"
-    "CREATE TABLE list(id INTEGER PRIMARY KEY, n, v);"
+    "CREATE TABLE list(id INTEGER PRIMARY KEY, n, h, payer, payee, sum, v);"
     "CREATE TABLE bank(id INTEGER PRIMARY KEY, amount);"
-    "CREATE VIEW work(id, n, h, bytes, payer, payee, sum) AS SELECT 0, 0, 0, 0, 0, 0, 0;"
-    "CREATE TRIGGER do_work INSTEAD OF INSERT ON work BEGIN"
-    "  INSERT INTO list VALUES(new.id, new.n, randomblob(new.bytes));"
+    "CREATE TRIGGER work AFTER INSERT ON list WHEN new.h NOT NULL BEGIN"
     "  UPDATE meta SET n=new.n, h=new.h;"
     "  UPDATE bank SET amount=amount-new.sum WHERE id=new.payer;"
     "  UPDATE bank SET amount=amount+new.sum WHERE id=new.payee;"
@@ -42,6 +39,14 @@ const char write_schema[] =
 
 /* ---- Fates ------------------------------------------------------------------------------ */
 
+static void begin(struct app *a)
+{
+    a->began = sim.now;
+    a->must_see = acknowledged;
+    a->read.n = -1;
+    a->proc->trail = (struct trail){0};
+}
+
 static unsigned intend(struct app *a)
 {
     unsigned id = n_intents++;
@@ -51,10 +56,12 @@ static unsigned intend(struct app *a)
     }
     intents[id].fate = FATE_WRITING;
     a->writing = id + 1;
-    a->began = sim.now;
     a->proc->lease = runners_choose_lease();
-    a->read.n = -1;
-    a->proc->trail = (struct trail){0};
+    a->token_before = tokens_last(a->db);
+    begin(a);
+    if (chance(50)) {
+        ambush_interrupt(a->proc);
+    }
     return id;
 }
 
@@ -64,60 +71,51 @@ static void check_read(const struct app *a)
     check_seen(a->node, (uint64_t)a->read.n, (uint64_t)a->read.h, false);
 }
 
-static void acknowledge(const struct app *a, struct intent *it)
+/* Under the write lock, a client sees all that was acknowledged before it asked for the lock. */
+static void check_fresh(const struct app *a, const char *what)
 {
-    it->fate = FATE_OK;
-    it->n = (uint64_t)(a->read.n + 1);
+    if (a->read.n < (int64_t)a->must_see) {
+        broken("client %d.%d: %s of %.6f s sees %lld after %llu was acknowledged", a->node + 1, a->k, what,
+               (double)a->began / 1e6, (long long)a->read.n, (unsigned long long)a->must_see);
+    }
+}
+
+static void acknowledge(const struct app *a, const struct intent *it)
+{
     check_acknowledged(it->n);
     doom_acknowledged();
     check_read(a);
     acknowledged = it->n > acknowledged ? it->n : acknowledged;
 }
 
-/* What the daemon says later, or nothing. */
-static void ask_outcome(struct app *a, struct intent *it)
+enum fate fate_of(int rc)
 {
-    char sql[200];
-    int64_t result, none;
-    sqlite3_stmt *s = NULL;
-    char token[64] = "";
-
-    if (sqlite3_prepare_v2(a->db, "SELECT flotilla_last_commit()", -1, &s,
-                           NULL) == SQLITE_OK &&
-        sqlite3_step(s) == SQLITE_ROW && sqlite3_column_text(s, 0) != NULL) {
-        snprintf(token, sizeof token, "%s", sqlite3_column_text(s, 0));
-    }
-    sqlite3_finalize(s);
-    snprintf(sql, sizeof sql, "SELECT flotilla_committed('%s')", token);
-    for (int i = 0; i < 5 && token[0] != '\0'; i++) {
-        pause_ms(10, 500);
-        if (app_ask(a, sql, &result, &none) == SQLITE_OK && result >= 0) {
-            count(outcome_asked);
-            it->fate = FATE_NOT;
-            if (result == 1) {
-                acknowledge(a, it);
-            }
-            return;
-        }
-    }
+    return rc == SQLITE_OK ? FATE_OK : rc == OUTCOME_UNKNOWN ? FATE_UNKNOWN : FATE_NOT;
 }
 
 /* rc: what COMMIT, or the statement that commits by itself, has returned. */
 static void committed(struct app *a, struct intent *it, int rc)
 {
     leases_count_write(rc == SQLITE_OK);
-    if (rc == SQLITE_OK) {
+    it->fate = fate_of(rc);
+    it->n = (uint64_t)(a->read.n + 1);
+    tokens_keep(a->db, &a->token_before, it);
+    if (it->fate == FATE_OK) {
         count(write_ok);
         trail_committed();
-        acknowledge(a, it);
-    } else if (rc == UNKNOWN) {
+    } else if (it->fate == FATE_UNKNOWN) {
         count(write_unknown);
         a->proc->trail = (struct trail){0};
-        app_rollback(a);
-        ask_outcome(a, it);
+        sql_rollback(a->db);
     } else {
-        it->fate = FATE_NOT;
         count(write_not);
+    }
+    for (int i = 0; i < 5 && it->fate == FATE_UNKNOWN; i++) {
+        pause_ms(10, 500);
+        tokens_ask(a->db, tokens_last(a->db), it);
+    }
+    if (it->fate == FATE_OK) {
+        acknowledge(a, it);
     }
 }
 
@@ -127,7 +125,7 @@ static void read_own_write(struct app *a, const struct intent *it)
 {
     int64_t n, h;
 
-    if (app_ask(a, "SELECT n, h FROM meta", &n, &h) == SQLITE_OK && (uint64_t)n < it->n) {
+    if (sql_ask(a->db, "SELECT n, h FROM meta", &n, &h) == SQLITE_OK && (uint64_t)n < it->n) {
         broken("node %d: a client has committed %llu, and reads %lld", a->node + 1,
                (unsigned long long)it->n, (long long)n);
     }
@@ -141,7 +139,8 @@ static bool finish(struct app *a, unsigned id, int rc)
 
     note("client %d.%d write %u rc %d n %lld fate %d", a->node + 1, a->k, id, rc,
          (long long)a->read.n + 1, (int)it->fate);
-    app_rollback(a);
+    sim.counters[COUNT_write_interrupted] += rc == SQLITE_INTERRUPT;
+    sql_rollback(a->db);
     a->writing = 0;
     a->proc->trail = (struct trail){0};
     if (rc == SQLITE_OK && !waited_in_vain && (unanswered || chance(300))) {
@@ -165,6 +164,7 @@ void write_killed(struct app *a)
 
 static int change_list(struct app *a, unsigned id, int64_t n, int64_t h)
 {
+    const char *make_room = "";
     char sql[300];
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
 
@@ -172,14 +172,14 @@ static int change_list(struct app *a, unsigned id, int64_t n, int64_t h)
         count(write_fragmented); /* more than a record holds */
         bytes = 2500000;
         runners_aim(a->proc->lease);
-        app_run(a, "UPDATE list SET v=NULL WHERE length(v) > 1000000");
+        make_room = "UPDATE list SET v=NULL WHERE length(v) > 1000000;";
     }
     h = (int64_t)(mix((uint64_t)h, id) >> 1);
     snprintf(sql, sizeof sql,
-             "INSERT INTO list VALUES(%u, %lld, randomblob(%u));"
+             "%sINSERT INTO list(id, n, v) VALUES(%u, %lld, randomblob(%u));"
              "UPDATE meta SET n=%lld, h=%lld",
-             id, (long long)n, bytes, (long long)n, (long long)h);
-    return app_run(a, sql);
+             make_room, id, (long long)n, bytes, (long long)n, (long long)h);
+    return sql_run(a->db, sql);
 }
 
 static int change_bank(struct app *a)
@@ -192,23 +192,36 @@ static int change_bank(struct app *a)
              "UPDATE bank SET amount=amount-%d WHERE id=%d;"
              "UPDATE bank SET amount=amount+%d WHERE id=%d",
              amount, from, amount, to);
-    return app_run(a, sql);
+    return sql_run(a->db, sql);
 }
 
 static int change_and_undo(struct app *a)
 {
-    return app_run(a, "SAVEPOINT s; UPDATE bank SET amount=0;"
-                      "INSERT INTO list SELECT id+1000000, -n, randomblob(3000) "
-                      "FROM list LIMIT 30; ROLLBACK TO s; RELEASE s");
+    return sql_run(a->db, "SAVEPOINT s; UPDATE bank SET amount=0;"
+                          "INSERT INTO list(id, n, v) SELECT id+1000000, -n, randomblob(3000) "
+                          "FROM list LIMIT 30; ROLLBACK TO s; RELEASE s");
+}
+
+static int lock_and_read(struct app *a)
+{
+    int rc = sql_run(a->db, "BEGIN IMMEDIATE");
+
+    if (rc == SQLITE_OK) {
+        rc = sql_ask(a->db, "SELECT n, h FROM meta", &a->read.n, &a->read.h);
+    }
+    if (rc == SQLITE_OK) {
+        check_fresh(a, "BEGIN IMMEDIATE");
+    }
+    if (rc == SQLITE_OK && !a->pipelines) {
+        check_read(a);
+    }
+    return rc;
 }
 
 static int change(struct app *a, unsigned id)
 {
-    int rc = app_ask(a, "SELECT n, h FROM meta", &a->read.n, &a->read.h);
+    int rc = lock_and_read(a);
 
-    if (rc == SQLITE_OK && !a->pipelines) {
-        check_read(a);
-    }
     if (rc == SQLITE_OK && !sim.steady && chance(100)) {
         rc = change_and_undo(a);
     }
@@ -228,18 +241,15 @@ bool write_transaction(struct app *a)
 {
     unsigned id = intend(a);
     struct intent *it = &intents[id];
-    int rc = app_run(a, "BEGIN IMMEDIATE");
+    int rc = change(a, id);
 
-    if (rc == SQLITE_OK) {
-        rc = change(a, id);
-    }
     if (rc == SQLITE_OK && !sim.healing && chance(50)) {
         count(rolled_back);
         rc = SQLITE_ABORT;
     }
     if (rc == SQLITE_OK) {
         it->fate = FATE_UNKNOWN;
-        rc = app_run(a, "COMMIT");
+        rc = sql_run(a->db, "COMMIT");
         committed(a, it, rc);
     } else {
         it->fate = FATE_NOT;
@@ -256,16 +266,31 @@ static void saw(sqlite3_context *ctx, int argc, sqlite3_value **argv)
     struct app *a = sqlite3_user_data(ctx);
 
     (void)argc;
+    sim.counters[COUNT_statement_rerun] += a->read.n >= 0;
     a->read = (struct state){sqlite3_value_int64(argv[0]), sqlite3_value_int64(argv[1])};
     if (a->writing != 0) {
         intents[a->writing - 1].fate = FATE_UNKNOWN;
         sqlite3_result_int64(ctx, (int64_t)(mix((uint64_t)a->read.h, a->writing - 1) >> 1));
     }
+    swarm_compute();
+    ambush_at(AT_STATEMENT);
+}
+
+/* still(name, value, value before the statement) is true: a rerun sees nothing of the lost run. */
+static void still(sqlite3_context *ctx, int argc, sqlite3_value **argv)
+{
+    (void)argc;
+    if (sqlite3_value_int64(argv[1]) != sqlite3_value_int64(argv[2])) {
+        broken("client %d.%d: a statement sees %s %lld, which was %lld before its first run", sim.cur->node + 1,
+               sim.cur->slot, sqlite3_value_text(argv[0]), sqlite3_value_int64(argv[1]), sqlite3_value_int64(argv[2]));
+    }
+    sqlite3_result_int(ctx, 1);
 }
 
 void write_prepare(struct app *a)
 {
     sqlite3_create_function(a->db, "saw", 2, SQLITE_UTF8, a, saw, NULL, NULL);
+    sqlite3_create_function(a->db, "still", 3, SQLITE_UTF8, NULL, still, NULL, NULL);
 }
 
 bool write_statement(struct app *a)
@@ -274,27 +299,48 @@ bool write_statement(struct app *a)
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
     unsigned payer = (unsigned)rnd_below(ACCOUNTS), payee = (unsigned)rnd_below(ACCOUNTS);
     unsigned sum = (unsigned)rnd_below(30);
-    char sql[200];
+    char sql[400];
     int rc;
 
     if (!sim.steady && chance(2)) {
         bytes = 1100000; /* too long to be committed with others */
     }
     snprintf(sql, sizeof sql,
-             "INSERT INTO work SELECT %u, n+1, saw(n, h), %u, %u, %u, %u FROM meta", id, bytes,
-             payer, payee, sum);
-    rc = app_run(a, sql);
+             "INSERT INTO list SELECT %u, n+1, saw(n, h), %u, %u, %u, randomblob(%u) FROM meta "
+             "WHERE still('the rowid', last_insert_rowid(), %lld) AND still('the count', changes(), %d)",
+             id, payer, payee, sum, bytes, sqlite3_last_insert_rowid(a->db), sqlite3_changes(a->db));
+    rc = sql_run(a->db, sql);
     committed(a, &intents[id], rc);
     return finish(a, id, rc);
 }
 
-/* Its success tells the application about the rows that it has read, so they must be committed. */
+/* ---- Writes that change nothing ------------------------------------------------------------ */
+
+/* Its result tells the application about the rows that it has read. */
 void write_nothing(struct app *a)
 {
-    a->read.n = -1;
-    if (app_run(a, "DELETE FROM meta WHERE saw(n, h) IS NOT NULL") == SQLITE_OK) {
+    unsigned how = (unsigned)rnd_below(4);
+    int rc;
+
+    begin(a);
+    if (how == 0) {
+        rc = lock_and_read(a);
+        if (rc == SQLITE_OK) {
+            rc = sql_run(a->db, "COMMIT");
+        }
+        sql_rollback(a->db);
+    } else if (how == 1) {
+        rc = sql_run(a->db, "INSERT INTO bank SELECT 0, saw(n, h) FROM meta");
+    } else {
+        rc = sql_run(a->db, "DELETE FROM meta WHERE saw(n, h) IS NOT NULL");
+    }
+    if (rc == SQLITE_CONSTRAINT_PRIMARYKEY) {
+        check_fresh(a, "a constraint error");
+    } else if (rc == SQLITE_OK) {
+        count(wrote_nothing);
         sim.counters[COUNT_read_behind_pending] += a->proc->trail.shared;
         check_read(a);
+        check_fresh(a, "an empty write");
     }
     a->proc->trail = (struct trail){0};
 }
