@@ -43,6 +43,7 @@ struct app
 int sql_run(sqlite3 *db, const char *sql);
 int sql_ask(sqlite3 *db, const char *sql, int64_t *x, int64_t *y);
 void sql_rollback(sqlite3 *db);
+void app_open(struct app *a);
 void pause_ms(uint64_t low, uint64_t high);
 
 /* ---- write.c ---- */
@@ -55,12 +56,14 @@ void write_prepare(struct app *a);
 
 enum fate fate_of(int rc); /* of a commit that has returned rc */
 
-/* One write. True: it was committed. */
-bool write_transaction(struct app *a);
-bool write_statement(struct app *a);
+/* One write. These return SQLite's extended code. */
+int write_statement(struct app *a);
+int write_transaction(struct app *a);
+int write_begin(struct app *a);  /* its first part; a failure ends the transaction */
+int write_commit(struct app *a); /* the rest */
 
 /* A statement or transaction that takes the write lock, and changes nothing. */
-void write_nothing(struct app *a);
+int write_nothing(struct app *a);
 
 /* The application was killed: what does that mean for its write? */
 void write_killed(struct app *a);

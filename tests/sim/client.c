@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "daemon/db/db.h"
-#include "tests/sim/app.h"
+#include "tests/sim/script.h"
 
 static struct app apps[SIM_NODES_MAX][SIM_CLIENTS];
 static unsigned rush[SIM_NODES_MAX]; /* so many writes are still to begin */
@@ -59,7 +59,7 @@ void sql_rollback(sqlite3 *db)
     }
 }
 
-static void app_open(struct app *a)
+void app_open(struct app *a)
 {
     char path[160];
 
@@ -75,6 +75,10 @@ static void app_open(struct app *a)
             pause_ms(10, 200);
         }
     }
+    write_prepare(a);
+    if (sim.scripted) {
+        return;
+    }
     sqlite3_busy_timeout(a->db, chance(200) ? 0 : (int)rnd_between(200, 5000));
     if (chance(300)) {
         sql_run(a->db, "PRAGMA cache_size=8");
@@ -83,7 +87,6 @@ static void app_open(struct app *a)
     if (a->pipelines) {
         sql_run(a->db, "PRAGMA flotilla_pipeline=on");
     }
-    write_prepare(a);
 }
 
 static void app_close(struct app *a)
@@ -259,7 +262,7 @@ static void write_steadily(struct app *a)
     app_open(a);
     sqlite3_busy_timeout(a->db, sick.nodes[a->node] ? (int)rnd_below(5000) : 5000);
     sim.counters[COUNT_sick_node_tried] += sick_disk_hangs(a->node);
-    committed = chance(500) ? write_transaction(a) : write_statement(a);
+    committed = (chance(500) ? write_transaction(a) : write_statement(a)) == SQLITE_OK;
     if (committed) {
         a->trying_since = 0;
     }
@@ -276,7 +279,10 @@ static void client_main(void *arg)
     struct app *a = arg;
 
     while (!sim.healing) {
-        if (rush[a->node] > 0) {
+        if (sim.scripted) {
+            script_obey(a);
+            rest(a, 100000);
+        } else if (rush[a->node] > 0) {
             rush[a->node]--;
             app_open(a);
             act_in_rush(a);
@@ -294,7 +300,7 @@ static void client_main(void *arg)
         write_steadily(a);
     }
     app_open(a);
-    while (!(a->k < SIM_REGULARS ? write_transaction(a) : write_statement(a))) {
+    while ((a->k < SIM_REGULARS ? write_transaction(a) : write_statement(a)) != SQLITE_OK) {
         pause_ms(10, 200);
     }
     app_close(a);
@@ -305,6 +311,11 @@ void clients_rush(int i)
 {
     note("rush on node %d", i + 1);
     rush[i] = (unsigned)rnd_between(12, 30);
+    clients_wake(i);
+}
+
+void clients_wake(int i)
+{
     for (int k = 0; k < SIM_CLIENTS; k++) {
         if (nodes[i].clients[k] != NULL && apps[i][k].resting) {
             coro_wake(apps[i][k].coro);

@@ -11,6 +11,7 @@ tests_sim_sim_SOURCES = \
     tests/sim/keeper.c tests/sim/leases.c tests/sim/programs.h tests/sim/runners.c \
     tests/sim/doom.c tests/sim/handover.c tests/sim/parcels.c tests/sim/rebuild.c \
     tests/sim/side.c tests/sim/swarm.c tests/sim/swarm.h tests/sim/tokens.c \
+    tests/sim/schedules.c tests/sim/script.c tests/sim/script.h \
     runner/catch_up.c runner/older_leader.c runner/reporter.c runner/singleton.c \
     $(extension_sources)
 # These calls go to files in this folder.
@@ -24,16 +25,18 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     fdatasync journal_append journal_snapshot replica_collect replica_replace_commit \
     parcel_sync replica_rehash txn_builder_finish txn_builder_page \
     commit_collected fence_try_lock fence_unlock \
+    raft_guard_apply replica_collect_pending replica_forget_pending replica_settle replication_possible \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)
-EXTRA_DIST += tests/sim/README.md
+EXTRA_DIST += tests/sim/README.md tests/sim/coverage.py
 
 SEEDS = 40
 FROM = 1
 check-sim: tests/sim/sim$(EXEEXT)
 	tests/sim/sim --figure8
 	tests/sim/sim --handover
+	tests/sim/sim --scripts
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM)
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM) --liveness --chaos 0
 	tests/sim/sim --seeds $$(($(SEEDS) / 5 + 1)) --from $(FROM) --programs

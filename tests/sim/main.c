@@ -3,6 +3,7 @@
  *   sim --seeds N [--from S] [--nodes 3|5]   N seeds; then what happened
  *   sim --seed S [--nodes 3|5] [--trace]     one seed, again
  *   sim --figure8 | --handover [--trace]     a scripted schedule
+ *   sim --scripts | --script NAME [--trace]  all those of schedules.c, or one
  *
  * --liveness adds the phase of liveness.c; --chaos SECONDS shortens the random faults before it.
  * --programs adds runners, and writes under their leases (programs.h).
@@ -25,6 +26,7 @@
 #include <unistd.h>
 
 #include "tests/sim/programs.h"
+#include "tests/sim/script.h"
 
 #define CHAOS_S 25         /* so long things go wrong */
 #define HEAL_US 60000000   /* and so long they may take to be good again */
@@ -48,7 +50,8 @@ struct result
 static struct
 {
     uint64_t seeds, from, seed, nodes, jobs, chaos_s;
-    bool one, trace, liveness, programs;
+    bool one, trace, liveness, programs, all_scripts;
+    const struct script *table;
     void (*script)(void);
 } want = {.seeds = 40, .from = 1, .jobs = PARALLEL, .chaos_s = CHAOS_S};
 
@@ -76,6 +79,17 @@ static void heal(void)
     }
 }
 
+static void run_chaos(void)
+{
+    clients_setup();
+    plan_start();
+    /* A third of the seeds of each size. The liveness phase needs its minority for itself. */
+    if (!want.liveness && sim.seed / 3 % 3 == 0) {
+        doom_start(want.chaos_s * 1000000);
+    }
+    run_until(sim.now + want.chaos_s * 1000000);
+}
+
 static void run_seed(void)
 {
     sim.now = 1000000000;
@@ -86,13 +100,11 @@ static void run_seed(void)
         want.script();
         return;
     }
-    clients_setup();
-    plan_start();
-    /* A third of the seeds of each size. The liveness phase needs its minority for itself. */
-    if (!want.liveness && sim.seed / 3 % 3 == 0) {
-        doom_start(want.chaos_s * 1000000);
+    if (want.table != NULL) {
+        script_run(want.table);
+    } else {
+        run_chaos();
     }
-    run_until(sim.now + want.chaos_s * 1000000);
     heal();
     if (want.liveness) {
         liveness_run();
@@ -121,6 +133,8 @@ static void run_child(uint64_t seed, int out)
     sim.n = want.nodes != 0 ? (unsigned)want.nodes : seed % 3 == 0 ? 5 : 3;
     if (want.script != NULL) {
         sim.n = 5;
+    } else if (want.table != NULL) {
+        sim.n = 3;
     }
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);
@@ -204,6 +218,9 @@ static void print_replay(uint64_t seed)
     }
     if (want.script != NULL) {
         printf("sim: FAILED; again: %s --%s --trace\n", self, want.script == figure8_run ? "figure8" : "handover");
+    } else if (want.table != NULL) {
+        printf("sim: FAILED; again: %s --script %s --seed %llu --trace\n", self, want.table->name,
+               (unsigned long long)seed);
     } else {
         printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s%s%s --trace\n",
                (unsigned long long)seed, self, (unsigned long long)seed,
@@ -314,6 +331,28 @@ static unsigned print_counters(bool demand)
     return missing;
 }
 
+static unsigned run_scripts(void)
+{
+    unsigned failed = 0;
+
+    for (want.table = scripts; want.table < scripts + n_scripts; want.table++) {
+        failed += run_all(1);
+    }
+    printf("sim: %u of %u scripts have passed\n", n_scripts - failed, n_scripts);
+    return failed;
+}
+
+static const struct script *find_script(const char *name)
+{
+    for (unsigned i = 0; i < n_scripts; i++) {
+        if (strcmp(scripts[i].name, name) == 0) {
+            return &scripts[i];
+        }
+    }
+    fprintf(stderr, "sim: tests/sim/schedules.c has no script %s\n", name);
+    exit(2);
+}
+
 static void parse(int argc, char **argv)
 {
     static const struct option options[] = {
@@ -322,7 +361,8 @@ static void parse(int argc, char **argv)
         {"trace", 0, NULL, 't'}, {"figure8", 0, NULL, '8'},
         {"jobs", 1, NULL, 'j'},  {"chaos", 1, NULL, 'c'},
         {"liveness", 0, NULL, 'l'}, {"programs", 0, NULL, 'p'},
-        {"handover", 0, NULL, 'h'}, {0}};
+        {"handover", 0, NULL, 'h'}, {"scripts", 0, NULL, 'A'},
+        {"script", 1, NULL, 'S'}, {0}};
     int c;
 
     while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
@@ -341,6 +381,11 @@ static void parse(int argc, char **argv)
             case 't': want.trace = true; break;
             case '8': want.script = figure8_run; break;
             case 'h': want.script = handover_run; break;
+            case 'A': want.all_scripts = want.one = true; break;
+            case 'S':
+                want.table = find_script(optarg);
+                want.one = true;
+                break;
             default: exit(2);
         }
     }
@@ -367,7 +412,7 @@ int main(int argc, char **argv)
     printf("sim: seeds %llu to %llu\n", (unsigned long long)want.from,
            (unsigned long long)(want.from + n - 1));
     __real_clock_gettime(CLOCK_MONOTONIC, &a);
-    failed = run_all(n);
+    failed = want.all_scripts ? run_scripts() : run_all(n);
     __real_clock_gettime(CLOCK_MONOTONIC, &b);
     real = (double)(b.tv_sec - a.tv_sec) +
            (double)(b.tv_nsec - a.tv_nsec) / 1e9;

@@ -38,7 +38,7 @@ struct end
     bool finished;   /* the other side closed, or reset */
     bool closed;     /* by its owner */
     bool coming;     /* a delivery is under way */
-    uint64_t cut_since;
+    uint64_t cut_since, delayed_until;
     void (*on_data)(void *);
     void *arg;
 };
@@ -55,6 +55,20 @@ bool net_cut(int from, int to)
 void net_set_cut(int from, int to, bool cut)
 {
     cuts[from][to] = cut;
+}
+
+void net_mend(void)
+{
+    memset(cuts, 0, sizeof cuts);
+}
+
+void net_delay(const struct proc *from, uint64_t us)
+{
+    for (struct end *e = all; e != NULL; e = e->next) {
+        if (e->peer->proc == from && e->proc->node != from->node) {
+            e->delayed_until = sim.now + us;
+        }
+    }
 }
 
 /* ---- Streams ---------------------------------------------------------------------- */
@@ -123,6 +137,10 @@ static void arrive(void *arg, uint64_t number)
     (void)number;
     e->coming = false;
     if (e->closed || e->finished || is_cut(e)) {
+        return;
+    }
+    if (sim.now < e->delayed_until) {
+        later(e, e->delayed_until - sim.now);
         return;
     }
     n = e->way_n - e->slow_n;

@@ -316,7 +316,7 @@ int __wrap_stat(const char *path, struct stat *st)
  * application is stopped, keep the lock. In the liveness phase none has that much to do. */
 bool __wrap_activity_look(struct activity *a, const char *wal, uint64_t now)
 {
-    bool works = !sim.steady && chance(300);
+    bool works = !sim.steady && !sim.scripted && chance(300);
 
     (void)wal;
     a->looked_at = now;
@@ -329,7 +329,8 @@ int __wrap_statvfs(const char *path, struct statvfs *st)
     (void)path;
     memset(st, 0, sizeof *st);
     st->f_frsize = st->f_bsize = 4096;
-    st->f_bavail = st->f_bfree = st->f_blocks = 1u << 30;
+    st->f_blocks = 1u << 30;
+    st->f_bavail = st->f_bfree = nodes[sim.cur->node].full_disk ? 0 : st->f_blocks;
     return 0;
 }
 

@@ -17,7 +17,7 @@ WRAP(int, replica_collect, struct replica *r, uint32_t last_frame, uint32_t n_pa
     int rc;
 
     has_lock_alone = header != NULL; /* a shared transaction holds none back */
-    rc = __real_replica_collect(r, last_frame, n_pages, header, commit_id, origin, max_bytes, b);
+    rc = FALLIBLE(replica_collect, r, last_frame, n_pages, header, commit_id, origin, max_bytes, b);
     has_lock_alone = false;
     return rc;
 }
@@ -30,7 +30,7 @@ WRAP(int, txn_builder_page, struct txn_builder *b, uint32_t pgno, const void *im
     if (is_cut_early) { /* each record is as long as all before it, so that there are few */
         b->record_bytes = b->bytes / 2 < RECORD_BYTES_TARGET ? b->bytes / 2 : RECORD_BYTES_TARGET;
     }
-    if (lot / 1000 % 3 != 0) {
+    if (lot / 1000 % 3 != 0 || sim.scripted) {
         b->in_log_bytes = 1; /* a second record makes it a parcel */
     }
     return __real_txn_builder_page(b, pgno, image, before);

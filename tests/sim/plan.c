@@ -9,17 +9,13 @@
 #include "daemon/leader/leader.h"
 #include "tests/sim/programs.h"
 
-static struct proc *fate; /* the plan's own */
+static struct proc *const fate = &(struct proc){.node = -1, .alive = true}; /* the plan's own */
 
 static void heal_net(void *arg, uint64_t number)
 {
     (void)arg;
     (void)number;
-    for (unsigned a = 0; a < sim.n; a++) {
-        for (unsigned b = 0; b < sim.n; b++) {
-            net_set_cut((int)a, (int)b, false);
-        }
-    }
+    net_mend();
 }
 
 static void up(void *arg, uint64_t number)
@@ -198,16 +194,19 @@ static void leaving(void *arg, uint64_t number)
     }
 }
 
-static void leave(void)
+void plan_leave(int i)
 {
-    int i = victim();
-
     if (nodes[i].daemon != NULL) {
         note("node %d shall stop", i + 1);
         count(daemon_left);
         node_leave(i);
         at(fate, 20000, leaving, NULL, (uint64_t)i);
     }
+}
+
+static void leave(void)
+{
+    plan_leave(victim());
 }
 
 /* A lame duck for a while, with its replicas closed. */
@@ -358,7 +357,6 @@ static void look(void *arg, uint64_t number)
 /* Every seed has a network of its own, a calm one now and then. */
 void plan_start(void)
 {
-    fate = proc_new(-1, false);
     swarm_draw();
     sim.drop = chance(700) ? (unsigned)rnd_below(60) : 0;
     sim.duplicate = chance(700) ? (unsigned)rnd_below(40) : 0;
@@ -379,10 +377,10 @@ void plan_heal(void)
     sim.healing = true;
     sim.drop = sim.duplicate = sim.delay = 0;
     sim.distance_us = 0;
-    heal_net(NULL, 0);
+    net_mend();
     runners_heal();
     for (unsigned i = 0; i < sim.n; i++) {
-        nodes[i].slow_disk = false;
+        nodes[i].slow_disk = nodes[i].full_disk = false;
         if (nodes[i].daemon != NULL) {
             nodes[i].daemon->stopped_until = 0;
         }

@@ -90,6 +90,7 @@ void note(const char *fmt, ...)
     if (sim.trace) {
         fprintf(stderr, "%10.6f %s\n", (double)sim.now / 1e6, text);
     }
+    script_hear(text);
 }
 
 void broken(const char *fmt, ...)
@@ -208,17 +209,23 @@ static void dispatch(struct event *e)
     }
 }
 
-void run_until(uint64_t until)
+bool run_one(uint64_t until)
 {
-    while (heap_n > 0 && heap[0].at <= until) {
-        struct event e = pop();
-        if (e.at > sim.now) {
-            sim.now = e.at;
-        }
+    bool is_due = heap_n > 0 && heap[0].at <= until;
+    struct event e = is_due ? pop() : (struct event){.at = until};
+
+    if (e.at > sim.now) {
+        sim.now = e.at;
+    }
+    if (is_due) {
         dispatch(&e);
     }
-    if (sim.now < until) {
-        sim.now = until;
+    return is_due;
+}
+
+void run_until(uint64_t until)
+{
+    while (run_one(until)) {
     }
 }
 

@@ -188,6 +188,7 @@ WRAP(int, leader_propose_behind, struct db *db, uint64_t grant, uint64_t commit_
         count(late_overlap);
     }
     if (rc == FLO_OK) {
+        note("node %u overlaps", db->node->settings.id);
         count(overlapped);
         reached(OVERLAP, db->node->settings.id);
     }

@@ -14,7 +14,7 @@
  *   programs.h programs with a lease         parcels.c  small writes as large ones
  *   rebuild.c  what each disk can rebuild    doom.c     a minority never returns
  *   swarm.h    what a seed has at all        side.c     a database that is dropped
- *   tokens.c   flotilla_committed()
+ *   tokens.c   flotilla_committed()          script.h   schedules as tables
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
  * its events, coroutines, descriptors and files end with it, at any event, as
@@ -160,6 +160,7 @@ struct sim
     struct proc *cur; /* whose event it is */
     bool healing;     /* no more random faults */
     bool steady;      /* the liveness phase: applications make short writes only */
+    bool scripted;    /* applications do only what script.c orders */
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
     uint64_t distance_us; /* between any two nodes, one way */
@@ -180,7 +181,7 @@ struct sim_node
     bool listens;      /* the daemon has bound its port */
     bool unpowered;    /* since a power loss, until something starts there */
     bool destroyed;    /* nothing starts there again */
-    bool slow_disk;
+    bool slow_disk, full_disk;
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
 };
@@ -193,6 +194,9 @@ extern struct sim_node nodes[SIM_NODES_MAX];
     type __real_##name(__VA_ARGS__); \
     type __wrap_##name(__VA_ARGS__); \
     type __wrap_##name(__VA_ARGS__)
+
+/* In a WRAP: the real function's result, unless a script makes it fail. */
+#define FALLIBLE(name, ...) (__extension__(script_failure(#name) ?: __real_##name(__VA_ARGS__)))
 
 /* ---- sched.c ------------------------------------------------------------------- */
 
@@ -228,6 +232,7 @@ void coro_wake(struct coro *c);
 
 /* Run until there is nothing left to do, or `until`. */
 void run_until(uint64_t until);
+bool run_one(uint64_t until); /* false: no event was due by then */
 
 /* ---- sick.c -------------------------------------------------------------------- */
 
@@ -280,6 +285,8 @@ void net_pair(struct proc *a, struct proc *b, struct end **ea,
               struct end **eb);
 bool net_cut(int from, int to);
 void net_set_cut(int from, int to, bool cut);
+void net_mend(void);
+void net_delay(const struct proc *from, uint64_t us); /* its streams to other nodes */
 void net_reset(int a, int b); /* the streams between two nodes */
 void net_proc_died(struct proc *p, bool silently);
 size_t end_send(struct end *e, const void *data, size_t n); /* 0: full */
@@ -331,6 +338,7 @@ void node_transfer(int leader, int other);
 void node_power_loss(int i); /* and of everything else there */
 void client_up(int i, int k);
 void client_kill(int i, int k, bool silently);
+void clients_wake(int i);
 void clients_rush(int i); /* all of the node write at once, for a moment */
 void clients_solo(int i, uint64_t us); /* the other nodes change nothing for so long */
 int clients_writing_node(void);        /* any node whose applications change the database */
@@ -338,11 +346,14 @@ void client_interrupt(const struct proc *p); /* sqlite3_interrupt(), if it write
 int leader_now(void); /* -1: none */
 void plan_start(void);
 void plan_burnt(struct proc *p);
+void plan_leave(int i); /* SIGTERM, and a restart */
 void plan_heal(void);
 bool clients_done(void);
 void clients_setup(void);
 void figure8_run(void);
 void handover_run(void);
+void script_hear(const char *line);   /* of the trace */
+int script_failure(const char *call); /* the error that the current proc's call shall return, or 0 */
 
 void liveness_run(void);
 void clients_write_steadily(void);          /* starts them again, and sets sim.steady */

@@ -130,7 +130,7 @@ WRAP(void, commit_collected, struct commit *c, const struct commit_batch *batch,
 
 int __wrap_replica_open_away(struct replica *r, const char *dir, const char *name, unsigned ms)
 {
-    int rc = __real_replica_open_away(r, dir, name, ms);
+    int rc = FALLIBLE(replica_open_away, r, dir, name, ms);
 
     if (rc == FLO_OK) {
         note_step("takes over", "from its daemon");
@@ -158,7 +158,7 @@ int __wrap_replica_publish_pending(struct replica *r)
         sim.counters[COUNT_pending_found_committed] += !sim.cur->trail.proposed;
         ambush_at(AT_PUBLISH);
     }
-    return __real_replica_publish_pending(r);
+    return FALLIBLE(replica_publish_pending, r);
 }
 
 /* ---- The end of an operation ------------------------------------------------------------ */

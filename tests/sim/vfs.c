@@ -63,19 +63,23 @@ static int f_close(sqlite3_file *f)
 
 static int f_read(sqlite3_file *f, void *data, int n, sqlite3_int64 offset)
 {
+    int rc = script_failure("xRead");
+
     sick_disk_access(ACCESS_READ);
-    return of(f)->real->pMethods->xRead(of(f)->real, data, n, offset);
+    return rc != SQLITE_OK ? rc : of(f)->real->pMethods->xRead(of(f)->real, data, n, offset);
 }
 
 static int f_write(sqlite3_file *f, const void *data, int n,
                    sqlite3_int64 offset)
 {
+    int rc = script_failure("xWrite");
+
     disk_delay(60, 300);
     sick_disk_access(ACCESS_WRITE);
     if (of(f)->path != NULL) {
         disk_written(of(f)->path);
     }
-    return of(f)->real->pMethods->xWrite(of(f)->real, data, n, offset);
+    return rc != SQLITE_OK ? rc : of(f)->real->pMethods->xWrite(of(f)->real, data, n, offset);
 }
 
 static int f_truncate(sqlite3_file *f, sqlite3_int64 n)
@@ -141,8 +145,10 @@ static int f_character(sqlite3_file *f)
 static int f_shm_map(sqlite3_file *f, int region, int n, int extend,
                      void volatile **out)
 {
+    int rc = script_failure("xShmMap");
+
     of(f)->has_shm = true;
-    return of(f)->real->pMethods->xShmMap(of(f)->real, region, n, extend, out);
+    return rc != SQLITE_OK ? rc : of(f)->real->pMethods->xShmMap(of(f)->real, region, n, extend, out);
 }
 
 static int f_shm_lock(sqlite3_file *f, int first, int n, int flags)

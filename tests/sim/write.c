@@ -37,6 +37,12 @@ const char write_schema[] =
     "WITH RECURSIVE i(x) AS (SELECT 0 UNION ALL SELECT x+1 FROM i WHERE x<19)"
     "  INSERT INTO bank SELECT x, 100 FROM i";
 
+/* Scripts and the liveness phase have only short and plain writes. */
+static bool varies(unsigned per_thousand)
+{
+    return !sim.steady && !sim.scripted && chance(per_thousand);
+}
+
 /* ---- Fates ------------------------------------------------------------------------------ */
 
 static void begin(struct app *a)
@@ -131,7 +137,7 @@ static void read_own_write(struct app *a, const struct intent *it)
     }
 }
 
-static bool finish(struct app *a, unsigned id, int rc)
+static int finish(struct app *a, unsigned id, int rc)
 {
     const struct intent *it = &intents[id];
     bool unanswered = a->proc->trail.pending != 0;
@@ -143,10 +149,10 @@ static bool finish(struct app *a, unsigned id, int rc)
     sql_rollback(a->db);
     a->writing = 0;
     a->proc->trail = (struct trail){0};
-    if (rc == SQLITE_OK && !waited_in_vain && (unanswered || chance(300))) {
+    if (rc == SQLITE_OK && !waited_in_vain && (unanswered || (!sim.scripted && chance(300)))) {
         read_own_write(a, it);
     }
-    return it->fate == FATE_OK;
+    return rc;
 }
 
 void write_killed(struct app *a)
@@ -168,7 +174,7 @@ static int change_list(struct app *a, unsigned id, int64_t n, int64_t h)
     char sql[300];
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
 
-    if (!sim.steady && chance(a->proc->lease != 0 ? 30 : 10)) {
+    if (varies(a->proc->lease != 0 ? 30 : 10)) {
         count(write_fragmented); /* more than a record holds */
         bytes = 2500000;
         runners_aim(a->proc->lease);
@@ -218,14 +224,31 @@ static int lock_and_read(struct app *a)
     return rc;
 }
 
+/* Its snapshot may be old, and then its first change must be refused. */
+static int read_and_lock(struct app *a)
+{
+    int rc = sql_run(a->db, "BEGIN");
+
+    if (rc == SQLITE_OK) {
+        rc = sql_ask(a->db, "SELECT n, h FROM meta", &a->read.n, &a->read.h);
+    }
+    if (rc == SQLITE_OK) {
+        rc = sql_run(a->db, "DELETE FROM meta WHERE n < 0");
+    }
+    if (rc == SQLITE_OK) {
+        check_fresh(a, "a transaction that has read first");
+    }
+    return rc;
+}
+
 static int change(struct app *a, unsigned id)
 {
-    int rc = lock_and_read(a);
+    int rc = varies(100) ? read_and_lock(a) : lock_and_read(a);
 
-    if (rc == SQLITE_OK && !sim.steady && chance(100)) {
+    if (rc == SQLITE_OK && varies(100)) {
         rc = change_and_undo(a);
     }
-    if (rc == SQLITE_OK && !sim.steady && chance(12)) {
+    if (rc == SQLITE_OK && varies(12)) {
         pause_ms(1, 4000); /* over its share, maybe */
     }
     if (rc == SQLITE_OK) {
@@ -237,24 +260,38 @@ static int change(struct app *a, unsigned id)
     return rc;
 }
 
-bool write_transaction(struct app *a)
+int write_begin(struct app *a)
 {
     unsigned id = intend(a);
-    struct intent *it = &intents[id];
     int rc = change(a, id);
 
-    if (rc == SQLITE_OK && !sim.healing && chance(50)) {
+    if (rc == SQLITE_OK && !sim.healing && varies(50)) {
         count(rolled_back);
         rc = SQLITE_ABORT;
     }
     if (rc == SQLITE_OK) {
-        it->fate = FATE_UNKNOWN;
-        rc = sql_run(a->db, "COMMIT");
-        committed(a, it, rc);
-    } else {
-        it->fate = FATE_NOT;
+        return rc;
     }
+    intents[id].fate = FATE_NOT;
     return finish(a, id, rc);
+}
+
+int write_commit(struct app *a)
+{
+    unsigned id = a->writing - 1;
+    int rc;
+
+    intents[id].fate = FATE_UNKNOWN;
+    rc = sql_run(a->db, "COMMIT");
+    committed(a, &intents[id], rc);
+    return finish(a, id, rc);
+}
+
+int write_transaction(struct app *a)
+{
+    int rc = write_begin(a);
+
+    return rc == SQLITE_OK ? write_commit(a) : rc;
 }
 
 /* ---- Single statements -------------------------------------------------------------------- */
@@ -272,6 +309,7 @@ static void saw(sqlite3_context *ctx, int argc, sqlite3_value **argv)
         intents[a->writing - 1].fate = FATE_UNKNOWN;
         sqlite3_result_int64(ctx, (int64_t)(mix((uint64_t)a->read.h, a->writing - 1) >> 1));
     }
+    note("client %d.%d is in a statement", a->node + 1, a->k);
     swarm_compute();
     ambush_at(AT_STATEMENT);
 }
@@ -293,7 +331,7 @@ void write_prepare(struct app *a)
     sqlite3_create_function(a->db, "still", 3, SQLITE_UTF8, NULL, still, NULL, NULL);
 }
 
-bool write_statement(struct app *a)
+int write_statement(struct app *a)
 {
     unsigned id = intend(a);
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
@@ -302,7 +340,7 @@ bool write_statement(struct app *a)
     char sql[400];
     int rc;
 
-    if (!sim.steady && chance(2)) {
+    if (varies(2)) {
         bytes = 1100000; /* too long to be committed with others */
     }
     snprintf(sql, sizeof sql,
@@ -317,9 +355,9 @@ bool write_statement(struct app *a)
 /* ---- Writes that change nothing ------------------------------------------------------------ */
 
 /* Its result tells the application about the rows that it has read. */
-void write_nothing(struct app *a)
+int write_nothing(struct app *a)
 {
-    unsigned how = (unsigned)rnd_below(4);
+    unsigned how = sim.scripted ? 2 : (unsigned)rnd_below(4);
     int rc;
 
     begin(a);
@@ -343,4 +381,5 @@ void write_nothing(struct app *a)
         check_fresh(a, "an empty write");
     }
     a->proc->trail = (struct trail){0};
+    return rc;
 }

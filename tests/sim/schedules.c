@@ -1,0 +1,172 @@
+/* The scripts; script.h explains their steps. Each name says what happens, and EXPECT what the application hears. */
+#include "core/error.h"
+#include "tests/sim/script.h"
+
+#pragma GCC diagnostic ignored "-Wmissing-field-initializers" /* a step names only what its verb needs */
+
+enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C = CLIENT(3, 0) };
+
+#define GO(who, operation) {START, who, 0, NULL, operation}
+#define DO(who, operation, result) GO(who, operation), {EXPECT, who, result}
+#define SQL(who, text, result) {START, who, 0, text}, {EXPECT, who, result}
+#define UNTIL(line) {AWAIT, 0, 0, line}
+#define BEGIN(who) DO(who, write_begin, SQLITE_OK)
+#define COMMIT(who, result) DO(who, write_commit, result)
+#define WRITE(who) BEGIN(who), COMMIT(who, SQLITE_OK)
+/* From its second statement on, a connection shares the lock. */
+#define SHARE(who) DO(who, write_statement, SQLITE_OK), {PASS, 0, 200}
+#define PIPELINE(who) SHARE(who), SQL(who, "PRAGMA flotilla_pipeline=on", SQLITE_OK)
+#define IN_STATEMENT_A GO(A, write_statement), UNTIL("client 2.0 is in a statement")
+#define COMMIT_SENT_A GO(A, write_commit), UNTIL("client 2.0 sends COMMIT")
+#define ANSWERED_A COMMIT_SENT_A, UNTIL("client 2.0 hears ok")
+
+/* The final checks fail if one of these is committed. */
+#define ONE_PAGE "UPDATE bank SET amount=-1000 WHERE id=0"
+#define PAST_THE_INDEX "PRAGMA cache_size=9999; INSERT INTO list(v) VALUES(zeroblob(17000000))"
+/* SQLite rewrites the frame headers after the commit frame, because it has written a spilled page again. */
+#define SPILL_TWICE \
+    "PRAGMA cache_size=2; UPDATE list SET v=zeroblob(99000); UPDATE list SET v=randomblob(99000);"
+#define SPILL_AND_UNDO \
+    SPILL_TWICE "UPDATE list SET v=randomblob(200000); SAVEPOINT s; UPDATE list SET v=randomblob(300000); ROLLBACK TO s"
+
+/* A statement must not go on reading a transaction that was lost. Returns what its next step does. */
+static int commit_while_reading(struct app *a)
+{
+    sqlite3_stmt *s;
+
+    sqlite3_prepare_v2(a->db, "SELECT * FROM bank", -1, &s, NULL);
+    sqlite3_step(s);
+    sql_run(a->db, "COMMIT");
+    sqlite3_step(s);
+    return sqlite3_finalize(s);
+}
+
+const struct script scripts[] = {
+    /* ---- The application's own disk ---- */
+    {"commit-page-unwritten",
+     {{FAIL, A, SQLITE_IOERR_WRITE, "xWrite"}, SQL(A, ONE_PAGE, SQLITE_IOERR_WRITE)}},
+    {"commit-header-unwritten",
+     {BEGIN(A), ANSWERED_A, {FAIL, A, SQLITE_IOERR_WRITE, "xWrite"}, {EXPECT, A, OUTCOME_UNKNOWN}}},
+    {"headers-not-rewritten",
+     {BEGIN(A), SQL(A, SPILL_TWICE, SQLITE_OK), ANSWERED_A, {FAIL, A, SQLITE_IOERR_WRITE, "xWrite", .skip = 1},
+      {EXPECT, A, SQLITE_OK}}},
+    {"committed-frames-unreadable",
+     {BEGIN(A), SQL(A, SPILL_TWICE, SQLITE_OK), ANSWERED_A, {FAIL, A, SQLITE_IOERR_READ, "xRead"},
+      {EXPECT, A, OUTCOME_UNKNOWN}}},
+    {"blank-headers-filled-in",
+     {PIPELINE(A), BEGIN(A), SQL(A, SPILL_AND_UNDO, SQLITE_OK), COMMIT(A, SQLITE_OK)}},
+    {"index-full-alone",
+     {BEGIN(A), {FAIL, A, SQLITE_IOERR_SHMSIZE, "xShmMap"}, COMMIT(A, SQLITE_FULL)}},
+    {"index-full-shared",
+     {SHARE(A), {FAIL, A, SQLITE_IOERR_SHMSIZE, "xShmMap"}, SQL(A, PAST_THE_INDEX, SQLITE_IOERR_SHMSIZE)}},
+    {"index-full-and-seal-stays",
+     {SHARE(A), {FAIL, A, SQLITE_IOERR_SHMSIZE, "xShmMap"}, {START, A, 0, PAST_THE_INDEX}, UNTIL("xShmMap fails"),
+      {FAIL, A, SQLITE_IOERR_WRITE, "xWrite"}, {EXPECT, A, ANY_RESULT}, {KILL, 2}, WRITE(B)}},
+
+    /* ---- What the application does ---- */
+    {"too-many-pages",
+     {{LIMIT, 2, 8000}, SQL(A, "INSERT INTO list(v) VALUES(zeroblob(2000000))", SQLITE_TOOBIG),
+      SQL(A, "INSERT INTO list(v) VALUES(randomblob(20000))", SQLITE_TOOBIG), {LIMIT, 2, 1 << 26}}},
+    {"commit-repeated",
+     {SQL(A, "BEGIN;" ONE_PAGE, SQLITE_OK), {FAIL, 2, FLO_BUSY, "replica_collect"}, SQL(A, "COMMIT", SQLITE_BUSY),
+      SQL(A, "COMMIT", SQLITE_BUSY_SNAPSHOT)}},
+    {"attach-in-pipeline",
+     {PIPELINE(A), SQL(A, "BEGIN;" ONE_PAGE "; ATTACH '' AS x; COMMIT", SQLITE_BUSY_SNAPSHOT)}},
+    {"lost-pipeline-is-read",
+     {PIPELINE(A), SQL(A, "BEGIN;" ONE_PAGE, SQLITE_OK), WRITE(C), DO(A, commit_while_reading, SQLITE_INTERRUPT)}},
+    {"parcel-interrupted",
+     {{PARCELS}, BEGIN(A), {CUT, 2}, COMMIT_SENT_A, {INTERRUPT, A}, {EXPECT, A, SQLITE_INTERRUPT}}},
+    {"guest-parcel-interrupted",
+     {{PARCELS}, {KILL, 2}, BEGIN(A), GO(A, write_commit), UNTIL("client 2.0 sends as a guest PARCEL"),
+      {INTERRUPT, A}, {EXPECT, A, SQLITE_INTERRUPT}}},
+    {"guest-proposal-cancelled",
+     {{PARCELS}, {KILL, 2}, BEGIN(A), GO(A, write_commit), UNTIL("client 2.0 sends as a guest PROPOSE"), {PAUSE, 3},
+      {INTERRUPT, A}, {EXPECT, A, SQLITE_INTERRUPT}}},
+
+    /* ---- Its daemon ---- */
+    {"daemon-disk-full", {{FILL_DISK, 2}, {PASS, 0, 3000}, DO(A, write_statement, SQLITE_FULL)}},
+    {"daemon-cannot-collect", {BEGIN(A), {FAIL, 2, FLO_IO, "replica_collect"}, COMMIT(A, SQLITE_IOERR)}},
+    {"daemon-cannot-collect-shared",
+     {SHARE(A), {FAIL, 2, FLO_IO, "replica_collect_pending"}, DO(A, write_statement, SQLITE_IOERR)}},
+    {"daemon-cannot-collect-overlap",
+     {{DISTANCE, 0, 20}, {PASS, 0, 2000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement),
+      UNTIL("client 1.0 sends PENDING"), {PASS, 0, 15}, GO(M, write_statement), UNTIL("node 1 overlaps"),
+      {FAIL, 1, FLO_IO, "replica_collect_pending"}, {EXPECT, L, SQLITE_OK}, {EXPECT, M, OUTCOME_UNKNOWN}}},
+    {"daemon-cannot-publish",
+     {SHARE(A), {FAIL, 2, FLO_IO, "replica_publish_pending"}, DO(A, write_statement, SQLITE_OK)}},
+    {"daemon-cannot-settle", {{FAIL, 2, FLO_IO, "replica_settle"}, WRITE(A), WRITE(A)}},
+    {"daemon-settles-on-full-disk", {{FAIL, 2, FLO_FULL, "replica_settle"}, WRITE(A), WRITE(A)}},
+    /* B has written behind A's refused transaction, and finds both in the WAL when the daemon has died. */
+    {"daemon-cannot-forget",
+     {SHARE(A), SHARE(B), {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, {FAIL, 2, FLO_IO, "replica_forget_pending"},
+      {DISTANCE, 0, 20}, GO(A, write_statement), UNTIL("client 2.0 sends PENDING"), GO(B, write_statement),
+      UNTIL("client 2.1 is in a statement"), {PAUSE, B}, UNTIL("replica_forget_pending fails"), {PASS, 0, 10},
+      {KILL, 2}, {RESUME, B}, {EXPECT, A, ANY_RESULT}, {EXPECT, B, ANY_RESULT}}},
+    {"daemon-never-answers", {SHARE(A), IN_STATEMENT_A, {PAUSE, 2}, {EXPECT, A, OUTCOME_UNKNOWN}}},
+    {"daemon-leaves-during-parcel",
+     {{PARCELS}, BEGIN(A), {CUT, 2}, COMMIT_SENT_A, {PASS, 0, 50}, {LEAVE, 2}, {EXPECT, A, ANY_RESULT}}},
+
+    /* ---- Without its daemon ---- */
+    {"takeover-cannot-open",
+     {BEGIN(A), {KILL, 2}, {PASS, 0, 1}, {FAIL, A, FLO_IO, "replica_open_away"}, COMMIT(A, SQLITE_IOERR)}},
+    {"takeover-in-doubt-cannot-open",
+     {BEGIN(A), COMMIT_SENT_A, {KILL, 2}, {FAIL, A, FLO_IO, "replica_open_away"}, {EXPECT, A, SQLITE_OK}}},
+    {"takeover-at-full-leader",
+     {BEGIN(A), {KILL, 2}, {FILL_DISK, 3}, {PASS, 0, 3000}, COMMIT(A, SQLITE_FULL)}},
+    {"guest-parcel-too-big",
+     {{PARCELS}, {KILL, 2}, BEGIN(A), {FAIL, 1, FLO_VERSION, "replication_possible"}, COMMIT(A, SQLITE_TOOBIG)}},
+    {"guest-cannot-settle", {{KILL, 2}, {FAIL, A, FLO_IO, "replica_settle"}, WRITE(A), WRITE(B)}},
+    {"beside-cannot-collect",
+     {BEGIN(A), {PAUSE, 2}, {FAIL, A, FLO_IO, "replica_collect"}, GO(A, write_commit), UNTIL("replica_collect fails"),
+      {PASS, 0, 1000}, {RESUME, 2}, {EXPECT, A, ANY_RESULT}}},
+    {"guest-commits-page-1",
+     {GO(A, side_write), UNTIL("client 2.0 sends INIT"), {KILL, 2}, {EXPECT, A, SQLITE_OK}}},
+
+    /* ---- The leader ---- */
+    {"leader-cannot-append", {BEGIN(A), {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, COMMIT(A, SQLITE_IOERR)}},
+    {"drop-loses-its-leader",
+     {DO(A, side_write, SQLITE_OK), {PASS, 0, 200}, {CUT, 1}, DO(L, side_drop, SQLITE_ERROR), {MEND},
+      DO(L, side_write, SQLITE_OK)}},
+    {"drop-under-a-writer",
+     {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {PASS, 0, 200}, GO(A, side_write),
+      UNTIL("client 2.0 hears GRANT"), {CUT, 2}, DO(C, side_drop, SQLITE_OK), DO(C, side_write, SQLITE_OK), {MEND},
+      {EXPECT, A, ANY_RESULT}}},
+    {"drop-before-the-answer",
+     {DO(A, side_write, SQLITE_OK), {PASS, 0, 200}, GO(A, side_write), UNTIL("client 2.0 sends COMMIT"), {CUT, 1, 2},
+      UNTIL("side version 2"), {PAUSE, A}, {KILL, 2}, DO(C, side_drop, SQLITE_OK), DO(C, side_write, SQLITE_OK),
+      DO(C, side_write, SQLITE_OK), {MEND}, {RESUME, A}, {EXPECT, A, ANY_RESULT}}},
+
+    /* ---- Grants and proposals that outlive their time: the invariants judge the results ---- */
+    {"rerun-after-lost-lock",
+     {SHARE(A), IN_STATEMENT_A, {PAUSE, A}, {CUT, 2}, WRITE(C), {MEND}, {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
+    {"grant-of-dead-daemon",
+     {SHARE(A), DO(A, write_statement, SQLITE_OK), {KILL, 2}, WRITE(C), DO(A, write_nothing, ANY_RESULT)}},
+    {"grant-of-paused-daemon",
+     {SHARE(A), DO(A, write_statement, SQLITE_OK), {PAUSE, 2}, WRITE(C), DO(A, write_nothing, ANY_RESULT)}},
+    {"grant-arrives-late",
+     {{CUT, 1, 2}, GO(A, write_nothing), {PASS, 0, 10}, WRITE(C), GO(B, write_nothing), {PASS, 0, 10}, {KILL, A},
+      {PASS, 0, 1}, {DEAFEN, 2, 1000}, {MEND}, {EXPECT, B, ANY_RESULT}}},
+    {"grant-of-deposed-leader",
+     {{PAUSE, 3}, {TRANSFER, 1, 3}, {PASS, 0, 300}, {CUT, 1}, {RESUME, 3}, WRITE(C),
+      DO(L, write_nothing, ANY_RESULT)}},
+    {"statement-outlasts-daemon",
+     {SHARE(A), SHARE(B), DO(B, write_statement, SQLITE_OK), IN_STATEMENT_A, {PAUSE, A}, {KILL, 2}, {RESTART, 2},
+      {PASS, 0, 3000}, SQL(B, "SELECT flotilla_leader()", ANY_RESULT), GO(B, write_statement), {PASS, 0, 20},
+      {RESUME, A}, UNTIL("client 2.0 cannot send PENDING"), {PAUSE, A}, {PASS, 0, 15}, {RESUME, A},
+      {EXPECT, A, ANY_RESULT}, {EXPECT, B, ANY_RESULT}}},
+    {"proposal-outlasts-daemon",
+     {{PARCELS}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
+      UNTIL("client 2.0 sends as a guest PARCEL"), {INTERRUPT, A}, {EXPECT, A, ANY_RESULT}, {PASS, 0, 3000}}},
+
+    /* ---- Linearizable reads of a dropped database ---- */
+    {"creator-reads-dropped",
+     {DO(A, side_write, SQLITE_OK), DO(B, side_drop, SQLITE_OK), DO(A, side_read, SQLITE_CANTOPEN)}},
+    {"guest-reads-dropped",
+     {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
+      DO(A, side_read, ANY_RESULT)}},
+    {"guest-reads-remade",
+     {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
+      DO(C, side_write, SQLITE_OK), DO(A, side_read, ANY_RESULT), DO(C, side_write, SQLITE_OK),
+      DO(A, side_read, ANY_RESULT), DO(A, side_write, ANY_RESULT)}},
+};
+const unsigned n_scripts = sizeof scripts / sizeof *scripts;

@@ -1,0 +1,58 @@
+/* Scripted schedules, for the branches that random seeds reach seldom or never. schedules.c has them.
+ *
+ * A script begins with three healthy nodes, of which node 1 leads, and applications that wait for orders.
+ * After its last step all is healed, so the usual invariants tell whether each answer was true. */
+#ifndef FLOTILLA_SIM_SCRIPT_H
+#define FLOTILLA_SIM_SCRIPT_H
+
+#include "tests/sim/app.h"
+
+/* A step's `who` is a node's number for its daemon, or this for an application. */
+#define CLIENT(node, slot) (10 * (node) + (slot))
+#define ANY_RESULT (-1)
+
+enum verb {
+    END,
+    START,     /* `who` begins the operation, or else the SQL in `text` */
+    EXPECT,    /* run until that returns; it must return `value` */
+    AWAIT,     /* run until a line of the trace begins with `text`; an application stays just there */
+    PASS,      /* run for `value` ms */
+    INTERRUPT, /* sqlite3_interrupt() */
+    PAUSE,     /* SIGSTOP */
+    RESUME,
+    KILL,
+    LEAVE, /* SIGTERM */
+    RESTART,
+    TRANSFER,  /* of leadership, to node `value` */
+    CUT,       /* the direction to node `value`; 0: all its links */
+    DELAY,     /* what it has sent to other nodes on streams arrives after `value` ms, even if it dies */
+    DEAFEN,    /* raft's messages to it are lost for `value` ms */
+    MEND,      /* every cut */
+    FAIL,      /* its next call of `text` but `skip` returns `value`: see script_failure() */
+    FILL_DISK, /* it reports no free space */
+    LIMIT,     /* max-transaction is `value` bytes */
+    DISTANCE,  /* `value` ms between any two nodes */
+    PARCELS    /* each transaction that has the lock alone becomes a parcel */
+};
+
+struct step
+{
+    enum verb verb;
+    int who, value;
+    const char *text;
+    int (*operation)(struct app *a);
+    unsigned skip;
+};
+
+struct script
+{
+    const char *name;
+    struct step steps[40];
+};
+extern const struct script scripts[];
+extern const unsigned n_scripts;
+
+void script_run(const struct script *s);
+void script_obey(struct app *a); /* in an application: carry out its order, if it has one */
+
+#endif
