@@ -246,11 +246,11 @@ static void preempt(struct proc *client)
 /* The other clients still know the dead daemon's grant when the statement ends and the fence is free. */
 static void outlast_daemon(struct proc *client)
 {
-    uint64_t us = rnd_between(500000, 3500000);
+    uint64_t us = rnd_between(1500000, 3500000);
 
     note("client %d.%d is slow", client->node + 1, client->slot);
     count(statement_outlasted);
-    if (chance(500)) {
+    if (chance(400)) {
         clients_solo(client->node, us + 500000);
     }
     soon(chance(800) ? kill_now : stop_now, client->node);
@@ -302,7 +302,7 @@ static void next_ambush(void *arg, uint64_t number)
     } else if (what == AMBUSH_STOP) {
         lay(node, AT_COMMIT, 0, stop_daemon);
     } else {
-        lay(node, AT_STATEMENT, (unsigned)rnd_below(12), outlast_daemon);
+        lay(node, AT_STATEMENT, (unsigned)rnd_below(4), outlast_daemon);
         clients_rush(node);
     }
     at(fate, rnd_between(200000, 3000000), next_ambush, NULL, 0);

@@ -8,8 +8,9 @@
  * --liveness adds the phase of liveness.c; --chaos SECONDS shortens the random faults before it.
  * --programs adds runners, and writes under their leases (programs.h).
  *
- * A run of at least 40 seeds fails when a kind of fault or of operation never
- * happened. Without --nodes, every third seed has 5 nodes and the others 3.
+ * A run of at least 40 seeds goes on until every kind of fault and of operation has happened,
+ * and fails if 100 more seeds are not enough.
+ * Without --nodes, every third seed has 5 nodes and the others 3.
  * The first three seeds run twice, and must do the same. Exit: 0 good, 1 an
  * invariant does not hold, 2 usage. */
 #include <errno.h>
@@ -35,6 +36,7 @@
 #define CPU_SECONDS 100   /* of one seed */
 #define REAL_SECONDS 1000 /* the same on a busy machine */
 #define DEMANDING 40 /* so many seeds must have seen everything */
+#define SPARE_SEEDS 100
 
 int __real_clock_gettime(clockid_t id, struct timespec *t);
 int __real_unlink(const char *path);
@@ -270,13 +272,12 @@ static void tidy(int signum)
     __real__exit(128 + signum);
 }
 
-/* Seeds, then the first ones again. Returns how many failed. */
-static unsigned run_all(uint64_t n)
+/* n seeds, then the first ones again. Returns how many failed. */
+static unsigned run_all(uint64_t from, uint64_t n, uint64_t again)
 {
-    uint64_t again = n < REPEATED ? n : REPEATED, started = 0, ended = 0;
+    uint64_t started = 0, ended = 0;
     unsigned failed = 0;
 
-    again = want.one || want.script != NULL ? 0 : again;
     while (ended < n + again) {
         int status = 0;
         struct result r;
@@ -284,7 +285,7 @@ static unsigned run_all(uint64_t n)
 
         for (unsigned i = 0; i < want.jobs && started < n + again; i++) {
             if (children[i].pid == 0) {
-                child_start(&children[i], want.from + started++ % n);
+                child_start(&children[i], from + started++ % n);
             }
         }
         pid = wait(&status);
@@ -313,6 +314,21 @@ static bool is_expected(int counter)
     return want.chaos_s >= CHAOS_S && want.programs == (counter >= COUNT_PROGRAM_FIRST);
 }
 
+/* A seed has only some of the faults, so by chance a run may lack a rare event. */
+static unsigned run_spare_seeds(uint64_t *n)
+{
+    uint64_t most = *n + SPARE_SEEDS;
+    unsigned failed = 0;
+
+    for (int k = 0; k < COUNT_N; k++) {
+        for (; total.counters[k] == 0 && is_expected(k) && *n < most; *n += want.jobs) {
+            failed += run_all(want.from + *n, want.jobs, 0);
+        }
+    }
+    return failed;
+}
+
+/* Each as NAME=TIMES/SEEDS. */
 static unsigned print_counters(bool demand)
 {
     unsigned missing = 0;
@@ -336,7 +352,7 @@ static unsigned run_scripts(void)
     unsigned failed = 0;
 
     for (want.table = scripts; want.table < scripts + n_scripts; want.table++) {
-        failed += run_all(1);
+        failed += run_all(want.from, 1, 0);
     }
     printf("sim: %u of %u scripts have passed\n", n_scripts - failed, n_scripts);
     return failed;
@@ -402,17 +418,25 @@ int main(int argc, char **argv)
     double real;
     unsigned failed;
     uint64_t n;
+    bool is_single;
 
     snprintf(self, sizeof self, "%s", argv[0]);
     parse(argc, argv);
-    n = want.one || want.script != NULL ? 1 : want.seeds;
+    is_single = want.one || want.script != NULL;
+    n = is_single ? 1 : want.seeds;
     signal(SIGINT, tidy);
     signal(SIGTERM, tidy);
     setvbuf(stdout, NULL, _IOLBF, 0);
     printf("sim: seeds %llu to %llu\n", (unsigned long long)want.from,
            (unsigned long long)(want.from + n - 1));
     __real_clock_gettime(CLOCK_MONOTONIC, &a);
-    failed = want.all_scripts ? run_scripts() : run_all(n);
+    if (want.all_scripts) {
+        return run_scripts() == 0 ? 0 : 1;
+    }
+    failed = run_all(want.from, n, is_single ? 0 : n < REPEATED ? n : REPEATED);
+    if (n >= DEMANDING && failed == 0) {
+        failed = run_spare_seeds(&n);
+    }
     __real_clock_gettime(CLOCK_MONOTONIC, &b);
     real = (double)(b.tv_sec - a.tv_sec) +
            (double)(b.tv_nsec - a.tv_nsec) / 1e9;

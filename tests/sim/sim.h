@@ -375,7 +375,7 @@ enum ambush_moment {
     AT_TAKE_OVER, /* it has opened the replica, to finish what its daemon has left */
     AT_GUEST_LOCK,
     AT_GUEST_PROPOSE,
-    AT_STATEMENT,  /* it is in the middle of a single statement */
+    AT_STATEMENT,  /* it is in the middle of a statement, mostly behind a pending one */
     AT_FENCE_FREE, /* it has unlocked the fence */
     AT_PUBLISH /* it is about to publish a shared commit */
 };
@@ -404,6 +404,7 @@ void side_check_final(void);
 void shortcuts_start(void);
 void shortcuts_check(const struct db *at_leader); /* whose lock is held */
 
+void trail_in_statement(void);
 void trail_committed(void); /* the current application's write has succeeded */
 void trail_killed(const struct proc *p);
 

@@ -15,15 +15,15 @@
     X(FAULT_MEMBERS, 60, 2) X(FAULT_TRANSFER, 60, 3)                                                 \
     /* ambush.c */                                                                                   \
     X(AMBUSH_GROUP, 80, 50) X(AMBUSH_KILL_AT_GRANT, 70, 12) X(AMBUSH_KILL_AT_COMMIT, 70, 14)         \
-    X(AMBUSH_DRAIN, 70, 4) X(AMBUSH_STOP, 70, 24) X(AMBUSH_SLOW_STATEMENT, 40, 30)                   \
+    X(AMBUSH_DRAIN, 70, 4) X(AMBUSH_STOP, 70, 24) X(AMBUSH_SLOW_STATEMENT, 50, 40)                   \
     /* client.c: the first two change the database */                                                \
     X(WORK_TRANSACTION, 90, 35) X(WORK_STATEMENT, 80, 15) X(WORK_NOTHING, 60, 15)                    \
     X(WORK_READ, 100, 10) X(WORK_LINEARIZABLE, 80, 22) X(WORK_WAIT, 70, 10) X(WORK_RESYNC, 60, 1)    \
     X(WORK_CLOSE, 70, 2) X(WORK_TOKEN, 70, 5) X(WORK_SIDE, 50, 15)                                   \
     /* in no group */                                                                                \
     X(WITH_SHORTCUT_FAULTS, 80, 1) X(WITH_PARCEL_FAULTS, 70, 1) X(WITH_INTERRUPTS, 50, 1)            \
-    X(WITH_DROPS, 80, 1) X(WITH_ONE_WRITING_NODE, 20, 1) X(WITH_SLOW_STATEMENTS, 50, 1)              \
-    X(WITH_PREEMPTION, 50, 1) X(WITH_UNEVEN_DISKS, 30, 1)
+    X(WITH_DROPS, 80, 1) X(WITH_ONE_WRITING_NODE, 25, 1) X(WITH_SLOW_STATEMENTS, 50, 1)              \
+    X(WITH_PREEMPTION, 50, 1) X(WITH_UNEVEN_DISKS, 30, 1) X(WITH_LARGE_WRITES, 50, 1)
 
 enum trait {
     NO_TRAIT,

@@ -41,6 +41,14 @@ static unsigned waiting(int node)
     return n;
 }
 
+void trail_in_statement(void)
+{
+    note_step("is in", "a statement");
+    if (waiting(sim.cur->node) > 0 || chance(100)) {
+        ambush_at(AT_STATEMENT);
+    }
+}
+
 /* ---- Messages ------------------------------------------------------------------------- */
 
 static void sent_to_daemon(struct trail *t, const struct wire_msg *m, bool sent)

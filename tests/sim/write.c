@@ -174,7 +174,7 @@ static int change_list(struct app *a, unsigned id, int64_t n, int64_t h)
     char sql[300];
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
 
-    if (varies(a->proc->lease != 0 ? 30 : 10)) {
+    if (swarm_has(WITH_LARGE_WRITES) && chance(a->proc->lease != 0 ? 30 : 10)) {
         count(write_fragmented); /* more than a record holds */
         bytes = 2500000;
         runners_aim(a->proc->lease);
@@ -309,9 +309,9 @@ static void saw(sqlite3_context *ctx, int argc, sqlite3_value **argv)
         intents[a->writing - 1].fate = FATE_UNKNOWN;
         sqlite3_result_int64(ctx, (int64_t)(mix((uint64_t)a->read.h, a->writing - 1) >> 1));
     }
-    note("client %d.%d is in a statement", a->node + 1, a->k);
+    check_fresh(a, "a statement");
     swarm_compute();
-    ambush_at(AT_STATEMENT);
+    trail_in_statement();
 }
 
 /* still(name, value, value before the statement) is true: a rerun sees nothing of the lost run. */
@@ -340,7 +340,7 @@ int write_statement(struct app *a)
     char sql[400];
     int rc;
 
-    if (varies(2)) {
+    if (swarm_has(WITH_LARGE_WRITES) && chance(3)) {
         bytes = 1100000; /* too long to be committed with others */
     }
     snprintf(sql, sizeof sql,
@@ -354,7 +354,7 @@ int write_statement(struct app *a)
 
 /* ---- Writes that change nothing ------------------------------------------------------------ */
 
-/* Its result tells the application about the rows that it has read. */
+/* Its success tells the application about the rows that it has read, so they must be committed. */
 int write_nothing(struct app *a)
 {
     unsigned how = sim.scripted ? 2 : (unsigned)rnd_below(4);
@@ -367,18 +367,15 @@ int write_nothing(struct app *a)
             rc = sql_run(a->db, "COMMIT");
         }
         sql_rollback(a->db);
-    } else if (how == 1) {
+    } else if (how == 1) { /* a constraint error */
         rc = sql_run(a->db, "INSERT INTO bank SELECT 0, saw(n, h) FROM meta");
     } else {
         rc = sql_run(a->db, "DELETE FROM meta WHERE saw(n, h) IS NOT NULL");
     }
-    if (rc == SQLITE_CONSTRAINT_PRIMARYKEY) {
-        check_fresh(a, "a constraint error");
-    } else if (rc == SQLITE_OK) {
+    if (rc == SQLITE_OK) {
         count(wrote_nothing);
         sim.counters[COUNT_read_behind_pending] += a->proc->trail.shared;
         check_read(a);
-        check_fresh(a, "an empty write");
     }
     a->proc->trail = (struct trail){0};
     return rc;
