@@ -21,6 +21,7 @@
 #include "core/db_place.h"
 #include "core/error.h"
 #include "core/moment_ask.h"
+#include "ext/lock_impl.h"
 #include "ext/wait_limit.h"
 
 #define SHM_WRITE 0
@@ -182,6 +183,8 @@ static int file_lock(sqlite3_file *f, int level)
     }
     if (rc == SQLITE_OK && create_is_empty(r)) {
         rc = create_look(r);
+    } else if (rc == SQLITE_OK && r->wal == NULL) {
+        rc = lock_check_files(r); /* after a drop there is no WAL, and so no read lock that would notice */
     }
     if (rc == SQLITE_OK) {
         create_adopt_to_read(r);
