@@ -59,6 +59,12 @@ void sql_rollback(sqlite3 *db)
     }
 }
 
+int app_pipeline(struct app *a)
+{
+    a->pipelines = true;
+    return sql_run(a->db, "PRAGMA flotilla_pipeline=on");
+}
+
 void app_open(struct app *a)
 {
     char path[160];
@@ -83,9 +89,9 @@ void app_open(struct app *a)
     if (chance(300)) {
         sql_run(a->db, "PRAGMA cache_size=8");
     }
-    a->pipelines = chance(500);
-    if (a->pipelines) {
-        sql_run(a->db, "PRAGMA flotilla_pipeline=on");
+    a->pipelines = false;
+    if (chance(500)) {
+        app_pipeline(a);
     }
 }
 

@@ -20,6 +20,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -138,6 +139,7 @@ static void run_child(uint64_t seed, int out)
     } else if (want.table != NULL) {
         sim.n = 3;
     }
+    prctl(PR_SET_NAME, "sim"); /* HELLO names the program, and its length decides how it is fragmented */
     signal(SIGINT, SIG_DFL);
     signal(SIGTERM, SIG_DFL);
     setrlimit(RLIMIT_CPU, &(struct rlimit){CPU_SECONDS, CPU_SECONDS});

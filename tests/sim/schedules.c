@@ -1,4 +1,6 @@
 /* The scripts; script.h explains their steps. Each name says what happens, and EXPECT what the application hears. */
+#include <stdio.h>
+
 #include "core/error.h"
 #include "tests/sim/script.h"
 
@@ -15,7 +17,7 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define WRITE(who) BEGIN(who), COMMIT(who, SQLITE_OK)
 /* From its second statement on, a connection shares the lock. */
 #define SHARE(who) DO(who, write_statement, SQLITE_OK), {PASS, 0, 200}
-#define PIPELINE(who) SHARE(who), SQL(who, "PRAGMA flotilla_pipeline=on", SQLITE_OK)
+#define PIPELINE(who) SHARE(who), DO(who, app_pipeline, SQLITE_OK)
 #define IN_STATEMENT_A GO(A, write_statement), UNTIL("client 2.0 is in a statement")
 #define COMMIT_SENT_A GO(A, write_commit), UNTIL("client 2.0 sends COMMIT")
 #define ANSWERED_A COMMIT_SENT_A, UNTIL("client 2.0 hears ok")
@@ -39,6 +41,14 @@ static int commit_while_reading(struct app *a)
     sql_run(a->db, "COMMIT");
     sqlite3_step(s);
     return sqlite3_finalize(s);
+}
+
+static int attach_side(struct app *a)
+{
+    char sql[160];
+
+    snprintf(sql, sizeof sql, "ATTACH '%s/side.db' AS side", nodes[a->node].dir);
+    return sql_run(a->db, sql);
 }
 
 const struct script scripts[] = {
@@ -72,6 +82,9 @@ const struct script scripts[] = {
       SQL(A, "COMMIT", SQLITE_BUSY_SNAPSHOT)}},
     {"attach-in-pipeline",
      {PIPELINE(A), SQL(A, "BEGIN;" ONE_PAGE "; ATTACH '' AS x; COMMIT", SQLITE_BUSY_SNAPSHOT)}},
+    {"second-database-fails",
+     {DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), BEGIN(A),
+      {FAIL, 2, FLO_IO, "replica_collect", .skip = 1}, SQL(A, "CREATE TABLE side.t(v); COMMIT", OUTCOME_UNKNOWN)}},
     {"lost-pipeline-is-read",
      {PIPELINE(A), SQL(A, "BEGIN;" ONE_PAGE, SQLITE_OK), WRITE(C), DO(A, commit_while_reading, SQLITE_INTERRUPT)}},
     {"parcel-interrupted",
@@ -89,7 +102,7 @@ const struct script scripts[] = {
     {"daemon-cannot-collect-shared",
      {SHARE(A), {FAIL, 2, FLO_IO, "replica_collect_pending"}, DO(A, write_statement, SQLITE_IOERR)}},
     {"daemon-cannot-collect-overlap",
-     {{DISTANCE, 0, 20}, {PASS, 0, 2000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement),
+     {{DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement),
       UNTIL("client 1.0 sends PENDING"), {PASS, 0, 15}, GO(M, write_statement), UNTIL("node 1 overlaps"),
       {FAIL, 1, FLO_IO, "replica_collect_pending"}, {EXPECT, L, SQLITE_OK}, {EXPECT, M, OUTCOME_UNKNOWN}}},
     {"daemon-cannot-publish",
@@ -139,6 +152,15 @@ const struct script scripts[] = {
     /* ---- Grants and proposals that outlive their time: the invariants judge the results ---- */
     {"rerun-after-lost-lock",
      {SHARE(A), IN_STATEMENT_A, {PAUSE, A}, {CUT, 2}, WRITE(C), {MEND}, {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
+    /* B's lost frames follow those of A's rerun, and their checksums fit again. */
+    {"rerun-writes-same-pages",
+     {SHARE(A), PIPELINE(B), {DISTANCE, 0, 20}, {FAIL, 1, FLO_LOST, "raft_guard_apply"}, GO(A, write_statement),
+      UNTIL("client 2.0 sends PENDING"), BEGIN(B), COMMIT(B, SQLITE_BUSY_SNAPSHOT), UNTIL("client 2.0 sends PENDING"),
+      {KILL, 2}, {EXPECT, A, SQLITE_OK}}},
+    /* L has A's lock revoked. A commits at the next leader, while the old one still grants. */
+    {"revoked-holder-meets-new-leader",
+     {BEGIN(A), DO(L, write_nothing, SQLITE_OK), {PASS, 0, 200}, {CUT, 1}, {RESET, 1, 2}, {RESET, 1, 3},
+      COMMIT(A, ANY_RESULT), DO(L, write_nothing, ANY_RESULT)}},
     {"grant-of-dead-daemon",
      {SHARE(A), DO(A, write_statement, SQLITE_OK), {KILL, 2}, WRITE(C), DO(A, write_nothing, ANY_RESULT)}},
     {"grant-of-paused-daemon",
@@ -152,7 +174,7 @@ const struct script scripts[] = {
     {"statement-outlasts-daemon",
      {SHARE(A), SHARE(B), DO(B, write_statement, SQLITE_OK), IN_STATEMENT_A, {PAUSE, A}, {KILL, 2}, {RESTART, 2},
       {PASS, 0, 3000}, SQL(B, "SELECT flotilla_leader()", ANY_RESULT), GO(B, write_statement), {PASS, 0, 20},
-      {RESUME, A}, UNTIL("client 2.0 cannot send PENDING"), {PAUSE, A}, {PASS, 0, 15}, {RESUME, A},
+      {RESUME, A}, UNTIL("client 2.0 unlocks the fence"), {PAUSE, A}, {PASS, 0, 15}, {RESUME, A},
       {EXPECT, A, ANY_RESULT}, {EXPECT, B, ANY_RESULT}}},
     {"proposal-outlasts-daemon",
      {{PARCELS}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},

@@ -191,6 +191,7 @@ static void take(const struct step *s)
         case CUT: cut(node, s->value - 1); break;
         case DELAY: net_delay(proc_of(s->who), 1000 * (uint64_t)s->value); break;
         case DEAFEN: p->deaf_until = sim.now + 1000 * (uint64_t)s->value; break;
+        case RESET: net_reset(node, s->value - 1); break;
         case MEND: net_mend(); break;
         case FAIL: p->failures[p->failures[0].text != NULL] = *s; break;
         case FILL_DISK: nodes[node].full_disk = true; break;

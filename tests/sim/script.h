@@ -27,8 +27,9 @@ enum verb {
     CUT,       /* the direction to node `value`; 0: all its links */
     DELAY,     /* what it has sent to other nodes on streams arrives after `value` ms, even if it dies */
     DEAFEN,    /* raft's messages to it are lost for `value` ms */
+    RESET,     /* its streams to node `value` */
     MEND,      /* every cut */
-    FAIL,      /* its next call of `text` but `skip` returns `value`: see script_failure() */
+    FAIL,      /* after `skip` calls of `text`, its next one returns `value`: see FALLIBLE */
     FILL_DISK, /* it reports no free space */
     LIMIT,     /* max-transaction is `value` bytes */
     DISTANCE,  /* `value` ms between any two nodes */

@@ -97,6 +97,7 @@ WRAP(void, fence_unlock, struct fence *f)
 {
     __real_fence_unlock(f);
     if (!sim.cur->daemon) {
+        note("client %d.%d unlocks the fence", sim.cur->node + 1, sim.cur->slot);
         ambush_at(AT_FENCE_FREE);
     }
     swarm_preempt();

@@ -337,6 +337,7 @@ int write_statement(struct app *a)
     unsigned bytes = chance(50) ? 40000 : (unsigned)rnd_below(2000);
     unsigned payer = (unsigned)rnd_below(ACCOUNTS), payee = (unsigned)rnd_below(ACCOUNTS);
     unsigned sum = (unsigned)rnd_below(30);
+    const char *filler = varies(700) || sim.steady ? "randomblob" : "zeroblob"; /* a rerun may write the same pages */
     char sql[400];
     int rc;
 
@@ -344,9 +345,9 @@ int write_statement(struct app *a)
         bytes = 1100000; /* too long to be committed with others */
     }
     snprintf(sql, sizeof sql,
-             "INSERT INTO list SELECT %u, n+1, saw(n, h), %u, %u, %u, randomblob(%u) FROM meta "
+             "INSERT INTO list SELECT %u, n+1, saw(n, h), %u, %u, %u, %s(%u) FROM meta "
              "WHERE still('the rowid', last_insert_rowid(), %lld) AND still('the count', changes(), %d)",
-             id, payer, payee, sum, bytes, sqlite3_last_insert_rowid(a->db), sqlite3_changes(a->db));
+             id, payer, payee, sum, filler, bytes, sqlite3_last_insert_rowid(a->db), sqlite3_changes(a->db));
     rc = sql_run(a->db, sql);
     committed(a, &intents[id], rc);
     return finish(a, id, rc);
