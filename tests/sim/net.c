@@ -33,7 +33,7 @@ struct end
     size_t in_n;
     uint8_t *way; /* on the way to this end */
     size_t way_n;
-    size_t slow_n;   /* the last of these, which a slow link still holds */
+    size_t slow_n;   /* the last of these, which a slow or long link still holds */
     bool way_closed; /* … and then the end of it */
     bool finished;   /* the other side closed, or reset */
     bool closed;     /* by its owner */
@@ -171,13 +171,18 @@ static void later(struct end *e, uint64_t us)
     }
 }
 
+static uint64_t distance_us(const struct end *e)
+{
+    return e->proc->node == e->peer->proc->node ? 0 : sim.distance_us;
+}
+
+/* Beside the distance. Bytes that are sent meanwhile arrive together with the first. */
 static uint64_t latency(const struct end *e)
 {
     if (e->proc->node == e->peer->proc->node) {
         return rnd_between(5, 40);
     }
-    return chance(sim.delay) ? rnd_between(1000, 300000)
-                             : sim.distance_us + rnd_between(50, 400);
+    return chance(sim.delay) ? rnd_between(1000, 300000) : rnd_between(50, 400);
 }
 
 static void pass_slow_link(void *arg, uint64_t n)
@@ -185,7 +190,7 @@ static void pass_slow_link(void *arg, uint64_t n)
     struct end *e = arg;
 
     e->slow_n -= n;
-    later(e, 1);
+    later(e, latency(e));
 }
 
 size_t end_room(const struct end *e)
@@ -207,7 +212,7 @@ size_t end_send(struct end *e, const void *data, size_t n)
         return n; /* the reset is on its way */
     }
     if (n > 0) {
-        uint64_t slow_us = sick_link_us(e->proc->node, to->proc->node, n);
+        uint64_t slow_us = distance_us(e) + sick_link_us(e->proc->node, to->proc->node, n);
 
         to->way = realloc(to->way, to->way_n + n);
         memcpy(to->way + to->way_n, data, n);
@@ -279,7 +284,7 @@ void end_close(struct end *e)
     e->in = e->way = NULL;
     e->in_n = e->way_n = 0;
     e->peer->way_closed = true;
-    later(e->peer, latency(e->peer));
+    later(e->peer, distance_us(e) + latency(e->peer));
 }
 
 static void reset(void *arg, uint64_t number)
