@@ -607,7 +607,7 @@ int __wrap_poll(struct pollfd *p, nfds_t n, int ms)
         if (sim.now >= deadline) {
             return 0;
         }
-        end_on_data(e, wake, coro_current());
+        end_on_data(e, out ? NULL : wake, coro_current());
         coro_sleep(out ? 1000 : deadline - sim.now);
         end_on_data(e, NULL, NULL);
     }
