@@ -59,6 +59,7 @@ class TestFreshWrites(OutcomeTest):
 
     def delete_under_grant_left_open(self, sig):
         client = self.sharing(2)
+        self.sharing(1)  # so that the client gets a new grant, which stays open during its first statement
         self.stop_within(client, "DELETE FROM t WHERE rowid = stop()")
         self.cluster[2].kill(sig)
         client.kill(signal.SIGCONT)
