@@ -219,7 +219,7 @@ enum MHD_Result http_create(struct http_request *req, const char *path, const ch
 
     (void)method;
     if (c != NULL) {
-        rc = c->is_over ? c->rc : FLO_SHUTDOWN;
+        rc = c->is_over ? c->rc : FLO_UNKNOWN;
         return rc == FLO_OK ? reply_made(req, name, true)
                             : http_reply_refusal(req->c, refusals, rc, explain(rc), NULL);
     }

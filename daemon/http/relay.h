@@ -10,9 +10,8 @@
  * of a request is under way at a time, so relays cannot fill a link that raft's commits need.
  *
  *   no link yet, just after a start       the request waits 2 s for the link; then 503 "starting"
- *   no link, or it is lost before "run"   stream_expired: the request was not run, and the stream
- *                                         expires, if its node lives
- *   it is lost later                      unknown_outcome: the request may have had a COMMIT
+ *   no link, or it is lost                unknown_outcome: this request, or an earlier one with its
+ *                                         baton, may have had a COMMIT. For a reader, stream_expired
  *   the client goes                       the job is ended, and its stream with it
  *
  * A forwarded write (forward.h) goes the same way, without a baton. If it was certainly not run, or is

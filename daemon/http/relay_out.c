@@ -55,13 +55,13 @@ static void fail(struct relay_out *r)
         run_here(r);
     } else if (is_forwarded(r)) {
         sql_job_refuse(job, 504, "unknown_outcome",
-                       "the leader was lost after this request was forwarded to it. It may or may not "
-                       "have been written: check before you write it again");
+                       "the leader was lost after this request was forwarded to it. It " SQL_TEXT_UNKNOWN);
     } else if (r->may_run && job->may_write) {
         sql_job_refuse(job, 504, "unknown_outcome",
-                       "this stream's node was lost during the request. If the request was to "
-                       "commit, it may or may not have been written: check before you write it "
-                       "again. Otherwise the transaction is rolled back: begin again");
+                       "this stream's node was lost during the request. Unless it was to commit, the "
+                       "transaction is rolled back: begin again. A commit " SQL_TEXT_UNKNOWN);
+    } else if (job->may_write) { /* only that node knows whether the baton was used before */
+        sql_job_refuse(job, 504, "unknown_outcome", "this stream's node cannot be reached. " SQL_TEXT_NOT_RUN);
     } else {
         sql_job_refuse(job, 400, "stream_expired",
                        "the node that had this stream cannot be reached. Its transaction is rolled "

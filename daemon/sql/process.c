@@ -227,6 +227,7 @@ static void on_exit_cb(uv_process_t *process, int64_t code, int sig)
     }
     close_pipe(p);
     uv_close((uv_handle_t *)&p->process, on_closed);
+    sql_stream_ended(p);
     sql_worker_down(p);
 }
 

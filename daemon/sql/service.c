@@ -37,14 +37,7 @@ static const char text_unknown[] =
     "the worker process was lost during the request, or this node is stopping: this may or may not "
     "have been written; GET the id before you write it again";
 static const char text_sql_unknown[] =
-    "the worker process was lost during the request, or this node is stopping: this may or may not "
-    "have been written; check before you write it again";
-static const char text_expired[] =
-    "this stream has ended: it was idle or held the write lock for too long, or its node has "
-    "stopped. Its transaction was rolled back, and this request was not run: begin again";
-static const char text_reused[] =
-    "another request has used this baton, and may have been committed; this one was not run: check "
-    "before you write it again";
+    "the worker process was lost during the request, or this node is stopping: this " SQL_TEXT_UNKNOWN;
 static const char text_sql_lost[] =
     "the worker process was lost during the request, or this node is stopping; nothing was written";
 
@@ -527,10 +520,8 @@ static void continue_stream(struct sql_job *job)
     struct sql_service *service = job->service;
     int i = sql_stream_find(service, &job->request);
 
-    if (i < 0 && sql_baton_was_used(service, job->request.baton)) {
-        sql_job_refuse(job, 400, "baton_reused", text_reused);
-    } else if (i < 0) {
-        sql_job_refuse(job, 400, "stream_expired", text_expired);
+    if (i < 0) {
+        sql_stream_refuse(job);
     } else {
         sql_stream_take(service->workers[i]);
         job->class = SQL_STREAM;

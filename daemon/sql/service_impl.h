@@ -6,7 +6,14 @@
 #include "daemon/sql/service.h"
 
 #define SQL_BATON_BYTES 48
-#define SQL_USED_BATONS 256
+#define SQL_RECENT_BATONS 256
+
+/* A ring that forgets its oldest baton. */
+struct sql_batons
+{
+    char recent[SQL_RECENT_BATONS][SQL_BATON_BYTES];
+    unsigned n;
+};
 
 /* The stream that a process keeps. */
 struct sql_kept
@@ -70,8 +77,8 @@ struct sql_service
     uint64_t bytes[2]; /* of bodies and answers, by may_write */
     uint32_t open;     /* submitted, and their replies not sent yet */
 
-    char used[SQL_USED_BATONS][SQL_BATON_BYTES]; /* the last ones */
-    unsigned n_used;
+    struct sql_batons used;   /* a request has run with them */
+    struct sql_batons unused; /* their streams ended before a request came */
 
     uint64_t restarts, served, refused, unknown, failed;
 
@@ -108,7 +115,12 @@ void sql_stream_answered(struct sql_process *p, uint32_t keep_ms, bool has_clien
 /* The slot whose stream waits for r's baton, or -1; and a request has come with it. */
 int sql_stream_find(const struct sql_service *service, const struct sql_request *r);
 void sql_stream_take(struct sql_process *p);
-bool sql_baton_was_used(const struct sql_service *service, const char *baton);
+
+/* Answer a job whose baton no stream waits for. */
+void sql_stream_refuse(struct sql_job *job);
+
+/* p has ended, and with it the stream that it may have kept. */
+void sql_stream_ended(struct sql_process *p);
 
 void sql_streams_expire(struct sql_service *service, uint64_t now);
 bool sql_streams_any(const struct sql_service *service);

@@ -46,22 +46,64 @@ int sql_stream_find(const struct sql_service *service, const struct sql_request 
     return -1;
 }
 
-void sql_stream_take(struct sql_process *p)
+static void remember(struct sql_batons *batons, const char *baton)
 {
-    struct sql_service *service = p->service;
-
-    p->stream.expires_at = 0;
-    memcpy(service->used[service->n_used++ % SQL_USED_BATONS], p->stream.baton, SQL_BATON_BYTES);
+    memcpy(batons->recent[batons->n++ % SQL_RECENT_BATONS], baton, SQL_BATON_BYTES);
 }
 
-bool sql_baton_was_used(const struct sql_service *service, const char *baton)
+static bool remembers(const struct sql_batons *batons, const char *baton)
 {
-    for (unsigned i = 0; i < SQL_USED_BATONS; i++) {
-        if (strcmp(service->used[i], baton) == 0) {
+    for (unsigned i = 0; i < SQL_RECENT_BATONS; i++) {
+        if (strcmp(batons->recent[i], baton) == 0) {
             return true;
         }
     }
     return false;
+}
+
+void sql_stream_take(struct sql_process *p)
+{
+    p->stream.expires_at = 0;
+    remember(&p->service->used, p->stream.baton);
+}
+
+void sql_stream_ended(struct sql_process *p)
+{
+    if (p->stream.expires_at != 0) {
+        remember(&p->service->unused, p->stream.baton);
+    }
+}
+
+/* True only if no request can have run with this baton. */
+static bool is_unused(const struct sql_service *service, const char *baton)
+{
+    for (unsigned i = sql_first_slot(SQL_STREAM); i < SQL_SLOTS; i++) {
+        const struct sql_process *p = service->workers[i];
+
+        if (p != NULL && p->stream.expires_at != 0 && same_baton(p->stream.baton, baton)) {
+            return true;
+        }
+    }
+    return sql_baton_node(baton) == 0 || remembers(&service->unused, baton);
+}
+
+void sql_stream_refuse(struct sql_job *job)
+{
+    const char *baton = job->request.baton;
+
+    if (remembers(&job->service->used, baton)) {
+        sql_job_refuse(job, 400, "baton_reused",
+                       "this request was not run, because another has used its baton. That one "
+                       SQL_TEXT_UNKNOWN);
+    } else if (job->may_write && !is_unused(job->service, baton)) {
+        sql_job_refuse(job, 504, "unknown_outcome",
+                       "this stream's node has restarted or forgotten it. " SQL_TEXT_NOT_RUN);
+    } else {
+        sql_job_refuse(job, 400, "stream_expired",
+                       "this stream has ended: it was idle or held the write lock for too long, or its "
+                       "process has stopped. Its transaction was rolled back, and this request was not "
+                       "run: begin again");
+    }
 }
 
 /* ---- Their time ------------------------------------------------------------------------------ */

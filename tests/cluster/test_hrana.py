@@ -22,6 +22,7 @@ from test_sql import FOR_EVER, SqlTest, kill_workers
 
 CLOSE = {"type": "close"}
 STREAM_SLOTS = 16
+RECENT_BATONS = 256
 
 
 # ---- Fixture ------------------------------------------------------------------
@@ -328,13 +329,23 @@ class TestStreams(HranaTest):
         first = s.baton
         s.sql("COMMIT")
         for node in 1, 2:
-            for baton, code in ((first, "BATON_REUSED"), (first[:-1] + "x", "STREAM_EXPIRED"),
-                                ("9" + first[1:], "STREAM_EXPIRED"), ("nonsense", "STREAM_EXPIRED")):
+            for baton, code, status in ((first, "BATON_REUSED", 400), (first[:-1] + "x", "COMMIT_UNKNOWN", 504),
+                                        ("9" + first[1:], "COMMIT_UNKNOWN", 504), ("nonsense", "STREAM_EXPIRED", 400)):
                 s.baton = baton
-                self.refused(code, lambda: s.on(node).sql("DELETE FROM t"), 400)
+                self.refused(code, lambda: s.on(node).sql("DELETE FROM t"), status)
         self.assertEqual(self.rows(), ["open"])
 
-    def test_nor_for_another_database(self):
+    def test_a_commit_that_is_sent_again_much_later_is_not_denied(self):
+        s, other = self.writing(), self.stream()
+        baton = s.baton
+        s.sql("COMMIT")
+        other.sql("BEGIN")
+        for _ in range(RECENT_BATONS):
+            other.pipeline()
+        s.baton = baton
+        self.refused("COMMIT_UNKNOWN", lambda: s.sql("COMMIT"), 504)
+
+    def test_a_baton_is_not_good_for_another_database(self):
         self.client(1, "other").sql("CREATE TABLE t(x)")
         s, other = self.writing(), Stream(self, base="/_db/other")
         other.baton = s.baton
@@ -435,19 +446,30 @@ class TestFaults(HranaTest):
             for node in followers:
                 os.kill(node.pid(), signal.SIGCONT)
 
-    def test_a_stream_whose_node_or_worker_dies_has_expired(self):
+    def test_a_stream_whose_worker_dies_has_expired(self):
         node = self.cluster.followers()[0]
         s = self.writing(node.id)
         kill_workers(node)
         self.refused("STREAM_EXPIRED", lambda: s.sql("COMMIT"), 400)
-        s, other = self.writing(node.id), self.cluster.leader()
+        self.assertEqual(self.rows(), [])
+
+    def test_a_commit_that_is_sent_again_after_its_node_died_is_not_denied(self):
+        node, other = self.cluster.followers()[0], self.cluster.leader()
+        reader, s = self.stream(node.id, token=self.token("read")), self.writing(node.id)
+        reader.sql("BEGIN")
+        baton = s.baton
+        s.sql("COMMIT")
+        s.baton = baton
+        def send_again(to):
+            self.refused("COMMIT_UNKNOWN", lambda: s.on(to.id).sql("COMMIT"), 504)
+            self.refused("STREAM_EXPIRED", lambda: reader.on(to.id).sql("COMMIT"), 400)
         lost = other.log().count("event=peer_lost")
         node.kill()
         wait_for("the link to be lost", lambda: other.log().count("event=peer_lost") > lost)
-        self.refused("STREAM_EXPIRED", lambda: s.on(other.id).sql("COMMIT"), 400)
+        send_again(other)
         node.start()
-        self.refused("STREAM_EXPIRED", lambda: s.on(node.id).sql("COMMIT"), 400)
-        self.assertEqual(self.rows(), [])
+        send_again(node)
+        self.assertEqual(self.rows(), ["open"])
 
     def test_a_node_that_starts_does_not_deny_a_database(self):
         """The others may have made it while this one was away."""
