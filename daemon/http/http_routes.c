@@ -96,9 +96,9 @@ enum MHD_Result http_reply_problem(const struct http_request *req, unsigned http
 
     if (req->is_libsql && code != NULL) {
         /* Some of these clients read "message", others "error". */
-        json_t *flat = json_pack("{s:O, s:s, s:O}", "message", message, "code",
+        json_t *flat = json_pack("{s:O, s:s, s:O, s:O*}", "message", message, "code",
                                  http == MHD_HTTP_FORBIDDEN ? "SQLITE_AUTH" : hrana_code(code, theirs),
-                                 "error", message);
+                                 "error", message, "commit", json_object_get(error, "commit"));
 
         json_decref(v);
         v = flat;

@@ -67,7 +67,7 @@ static int encode_answer(struct relayed *r)
 
     rc = rc == FLO_OK ? wire_put_str(out, a->code) : rc;
     rc = rc == FLO_OK ? wire_put_str(out, a->field) : rc;
-    rc = rc == FLO_OK ? wire_put_str(out, a->status == 504 ? a->id : "") : rc;
+    rc = rc == FLO_OK ? wire_put_str(out, a->id) : rc;
     rc = rc == FLO_OK ? wire_put_str(out, a->message) : rc;
     return rc == FLO_OK ? buf_append(out, a->body.data, a->body.len) : rc;
 }

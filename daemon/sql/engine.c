@@ -117,62 +117,87 @@ int sql_begin(struct sql_slot *k)
     return sql_note_error(k, rc);
 }
 
-/* After an unknown outcome: SQLITE_OK committed, SQLITE_BUSY certainly not. */
-static int resolve(struct sql_slot *k)
+/* After an unknown outcome: SQLITE_OK if that transaction is committed, if_lost if it certainly is not. */
+static int resolve(struct sql_slot *k, const char *token, int if_lost)
 {
     int64_t until = sql_now() + RESOLVE_MS, committed = 0;
     bool known = false;
 
     while (sql_now() < until) {
-        if (sql_ask_int(k, "SELECT flotilla_committed(flotilla_last_commit())", "", &committed,
-                        &known) == SQLITE_OK && known) {
-            return committed ? SQLITE_OK : SQLITE_BUSY;
+        if (sql_ask_int(k, "SELECT flotilla_committed(?1)", token, &committed, &known) == SQLITE_OK && known) {
+            return committed ? SQLITE_OK : if_lost;
         }
         sql_pause_ms(SQL_RETRY_MS);
     }
     return FLOTILLA_SQLITE_UNKNOWN;
 }
 
-/* A transaction that changed nothing has no name: the connection still tells the one before. */
-static void name_commit(struct sql_slot *k, bool is_unknown)
+/* The token of the connection's last attempt to commit, or "". False if it cannot be read. */
+static bool read_token(struct sql_slot *k, wire_str token)
 {
-    char *last = k->connection.last_commit;
+    struct sql_guard *guard = &k->connection.guard;
+    bool was_visible = guard->has_committed, is_read;
     sqlite3_stmt *st = NULL;
-    const char *name = NULL;
+    const char *text;
 
-    if (sql_prepare(k, "SELECT flotilla_last_commit()", &st) == SQLITE_OK &&
-        sqlite3_step(st) == SQLITE_ROW) {
-        name = (const char *)sqlite3_column_text(st, 0);
-    }
-    if (name != NULL && (is_unknown || strcmp(name, last) != 0)) {
-        snprintf(last, sizeof(wire_str), "%s", name);
-        memcpy(k->run.commit, last, sizeof(wire_str));
-    } else if (is_unknown) {
-        k->run.commit[0] = '\0';
-    }
+    guard->has_committed = true;
+    is_read = sql_prepare(k, "SELECT coalesce(flotilla_last_commit(), '')", &st) == SQLITE_OK &&
+              sqlite3_step(st) == SQLITE_ROW;
+    guard->has_committed = was_visible;
+    text = is_read ? (const char *)sqlite3_column_text(st, 0) : NULL;
+    is_read = text != NULL;
+    snprintf(token, sizeof(wire_str), "%s", is_read ? text : "");
     sql_release(k, st);
+    return is_read;
+}
+
+/* The outcome of a write transaction that COMMIT has ended with rc. before is the connection's token
+ * from before that, or NULL: a transaction that proposes nothing leaves it as it was. */
+static int settle(struct sql_slot *k, int rc, const char *before)
+{
+    wire_str token = "";
+    bool has_token = before != NULL && read_token(k, token);
+
+    if (has_token && strcmp(token, before) == 0) {
+        if (rc != FLOTILLA_SQLITE_UNKNOWN) {
+            return rc;
+        }
+        token[0] = '\0';
+    }
+    if (rc == FLOTILLA_SQLITE_UNKNOWN || rc == SQLITE_NOMEM) { /* memory can run out after the commit */
+        int if_lost = rc == SQLITE_NOMEM ? rc : SQLITE_BUSY;
+
+        rc = token[0] != '\0' ? resolve(k, token, if_lost) : FLOTILLA_SQLITE_UNKNOWN;
+    }
+    if (rc == SQLITE_OK || rc == FLOTILLA_SQLITE_UNKNOWN) {
+        k->run.n_written++;
+        k->run.is_in_doubt = k->run.is_in_doubt || rc != SQLITE_OK;
+        memcpy(k->run.commit, token, sizeof token);
+    }
+    k->connection.guard.has_committed = true;
+    return rc;
 }
 
 /* st is COMMIT, or about a savepoint: releasing the outermost one commits, too. */
 static int commit(struct sql_slot *k, sqlite3_stmt *st)
 {
     int ms = sql_left_ms(k->run.deadline), rc;
-    bool wrote = holds_lock(k);
+    bool wrote = holds_lock(k), has_token = false;
     char timeout[16];
+    wire_str token;
 
     watch(k, false);
     if (wrote) {
         snprintf(timeout, sizeof timeout, "%d", ms > COMMIT_LEAST_MS ? ms : COMMIT_LEAST_MS);
         sql_option(k, "flotilla_commit_timeout", timeout);
+        has_token = read_token(k, token);
     }
     rc = sql_extended(k, sqlite3_step(st));
     rc = sql_note_error(k, rc == SQLITE_DONE ? SQLITE_OK : rc);
     sqlite3_reset(st);
     if (wrote && !is_open(k)) {
-        k->connection.guard.has_committed = true;
         k->stream.wrote_on = k->node;
-        rc = rc == FLOTILLA_SQLITE_UNKNOWN ? resolve(k) : rc;
-        name_commit(k, rc == FLOTILLA_SQLITE_UNKNOWN);
+        rc = settle(k, rc, has_token ? token : NULL);
     }
     if (!is_open(k) && (rc == SQLITE_OK || rc == FLOTILLA_SQLITE_UNKNOWN)) {
         k->run.shares = false;
@@ -288,11 +313,13 @@ static int print_rows(struct sql_slot *k, const struct sql_statement *s, sql_pri
  * is a step of its own, and it can share the lock even if it returns rows. */
 static int run_alone(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
 {
+    int64_t before = sqlite3_total_changes64(k->db);
     int rc = sql_begin(k);
 
     rc = rc == SQLITE_OK ? print_rows(k, s, print, data) : rc;
     /* INSERT OR FAIL keeps the rows before the one that fails. */
-    if (rc == SQLITE_OK || ((rc & 0xff) == SQLITE_CONSTRAINT && is_open(k) && !k->run.shares)) {
+    if (rc == SQLITE_OK || ((rc & 0xff) == SQLITE_CONSTRAINT && is_open(k) && !k->run.shares &&
+                            sqlite3_total_changes64(k->db) != before)) {
         int outcome = sql_commit(k);
 
         rc = outcome != SQLITE_OK ? outcome : rc;
@@ -402,7 +429,6 @@ static int attempt_once(struct sql_slot *k, int (*attempt)(struct sql_slot *k, v
     k->body.len = 0;
     k->run.printed = FLO_OK;
     k->run.shares = k->run.commits = false;
-    k->run.commit[0] = '\0';
     time_lock(k, holds_lock(k));
     if (rc == SQLITE_OK && k->db != NULL) {
         sqlite3_progress_handler(k->db, LOOK_EVERY, on_progress, k);

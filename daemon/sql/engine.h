@@ -14,7 +14,8 @@
  * A request that continues a stream has one attempt.
  *
  * Outcomes. A COMMIT is done, certainly not done, or unknown. In the last case
- * flotilla_committed() is asked for a while before the client is told so.
+ * flotilla_committed() is asked for a while before the client is told so. A request that fails
+ * after it has written gets "partly_written" in place of its error's own code.
  *
  * Streams. The slot keeps a stream that has a transaction open, stored texts, temporary tables or
  * changed options. If an error rolls its transaction back, all statements are refused until the
@@ -143,6 +144,9 @@ int sql_refuse_result(struct sql_slot *k);
 void sql_explain(struct sql_slot *k, int rc);
 void sql_answer_failure(struct sql_slot *k, int rc, struct sql_answer *a);
 void sql_forget_error(struct sql_slot *k);
+
+/* Change e, which is explained, for work that had committed something before it failed. */
+void sql_explain_partly(struct sql_error *e);
 
 /* The request's body as a JSON object whose baton, if any, is the request's. NULL: k->error says
  * why not. */

@@ -61,7 +61,7 @@ int sql_refuse(struct sql_slot *k, unsigned status, const char *code, const char
 /* Of a request that commits more than once, an error concerns the last transaction only. */
 static const char *written(const struct sql_slot *k)
 {
-    return k->run.has_committed ? "only what it had committed before was written"
+    return k->run.n_written > 0 ? "only what it had committed before was written"
                                 : "nothing was written";
 }
 
@@ -140,9 +140,9 @@ static bool explain_limit(struct sql_slot *k, int rc)
 void sql_explain(struct sql_slot *k, int rc)
 {
     if (rc == FLOTILLA_SQLITE_UNKNOWN) {
-        sql_refuse(k, 504, "unknown_outcome", "",
-                   "no confirmation arrived in time, so this may or may not have been written: "
-                   "check before you write it again");
+        sql_refuse(k, 504, "unknown_outcome", "", "no confirmation arrived in time, so %s " SQL_TEXT_UNKNOWN "%s",
+                   k->run.n_written > 1 ? "the last transaction" : "this",
+                   k->run.n_written > 1 ? ". The request's earlier transactions are not undone" : "");
     } else if (k->error.status != 0 || (k->run.r->op >= SQL_QUERY && explain_limit(k, rc))) {
         return;
     } else if ((rc & 0xff) == SQLITE_INTERRUPT) {
@@ -158,15 +158,32 @@ void sql_explain(struct sql_slot *k, int rc)
     }
 }
 
-/* A client may repeat a request that got 503, so one that has committed something never gets it. */
-static void answer(const struct sql_slot *k, const struct sql_error *e, struct sql_answer *a)
+void sql_explain_partly(struct sql_error *e)
 {
-    bool partly = k->run.has_committed && e->status == 503;
+    static const char preface[] = "a part was committed, so do not repeat the whole. The rest failed: ";
+    size_t n = strlen(preface);
 
-    sql_answer_error(a, partly ? 500 : e->status, partly ? "sql_error" : e->code, e->field, e->text);
-    if (e->status == 504) {
-        memcpy(a->id, k->run.commit, sizeof a->id);
+    e->status = 409;
+    e->code = "partly_written";
+    e->text[sizeof e->text - n - 1] = '\0';
+    memmove(e->text + n, e->text, strlen(e->text) + 1);
+    memcpy(e->text, preface, n);
+}
+
+/* Every status but 409 and 504 promises that the request has written nothing. */
+static void answer(const struct sql_slot *k, struct sql_error *e, struct sql_answer *a)
+{
+    bool has_written = k->run.n_written > 0;
+
+    /* To `flotilla sql`, every status but 504 means that its transaction is rolled back. */
+    if (has_written && (k->run.is_in_doubt || k->run.is_script)) {
+        e->status = 504;
+        e->code = "unknown_outcome";
+    } else if (has_written) {
+        sql_explain_partly(e);
     }
+    sql_answer_error(a, e->status, e->code, e->field, e->text);
+    memcpy(a->id, k->run.commit, sizeof a->id);
 }
 
 void sql_answer_failure(struct sql_slot *k, int rc, struct sql_answer *a)
@@ -188,10 +205,6 @@ bool sql_slot_abandon(struct sql_slot *k, int64_t given_up_at, struct sql_answer
     }
     *a = (struct sql_answer){.slot = k->slot, .stuck = true};
     explain_interrupt(k, &e);
-    if (k->run.has_committed) { /* "timeout" would say that it can be begun again */
-        e.status = 504;
-        e.code = "unknown_outcome";
-    }
     answer(k, &e, a);
     return true;
 }

@@ -279,6 +279,7 @@ static int do_batch(struct sql_slot *k, const json_t *request)
 static int do_sequence(struct sql_slot *k, const json_t *request)
 {
     const char *sql = "";
+    unsigned n_written = k->run.n_written;
     int rc = text_of(k, request, &sql);
 
     while (rc == SQLITE_OK && *sql != '\0') {
@@ -289,6 +290,13 @@ static int do_sequence(struct sql_slot *k, const json_t *request)
             rc = sql_execute(k, &s, print_nothing, NULL);
         }
         sql_release(k, s.st);
+    }
+    if (rc != SQLITE_OK && k->run.n_written > n_written) {
+        sql_explain(k, rc);
+        /* SQLite's own errors keep their codes, as on libSQL's server. They invite no retry. */
+        if (k->error.status != 500 && k->error.status != 504) {
+            sql_explain_partly(&k->error);
+        }
     }
     return rc;
 }

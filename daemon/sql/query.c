@@ -1,6 +1,7 @@
 /* POST /_db/NAME/sql; see query.h. */
 #include "daemon/sql/query.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
@@ -15,6 +16,7 @@ struct query
     const char *sql;
     const json_t *params; /* an array, or NULL */
     int n_used;           /* of these */
+    unsigned n_completed; /* statements */
 };
 
 static int bad(struct sql_slot *k, const char *field, const char *message)
@@ -83,6 +85,7 @@ static int attempt(struct sql_slot *k, void *data)
     int rc = k->run.closes ? sql_begin(k) : SQLITE_OK;
 
     q->n_used = 0;
+    q->n_completed = 0;
     sql_put(k, "{\"results\":[");
     while (rc == SQLITE_OK && *sql != '\0') {
         struct sql_statement s;
@@ -92,6 +95,7 @@ static int attempt(struct sql_slot *k, void *data)
             sql_put(k, comma);
             comma = ",";
             rc = run_statement(k, q, &s);
+            q->n_completed += rc == SQLITE_OK;
         }
         sql_release(k, s.st);
     }
@@ -137,9 +141,22 @@ static void print_end(struct sql_slot *k, const struct sql_answer *a)
     sql_put(k, "}\n");
 }
 
+/* More members for a stream's error: how far the request came, and how the stream goes on. */
+static void print_failure(struct sql_slot *k, const struct query *q, const struct sql_answer *a)
+{
+    char completed[32];
+
+    snprintf(completed, sizeof completed, "{\"completed\":%u%s", q->n_completed, a->keep_ms != 0 ? "," : "");
+    sql_put(k, k->run.n_written > 0 ? completed : "{");
+    if (a->keep_ms != 0) {
+        print_stream(k, a);
+    }
+    sql_put(k, "}");
+}
+
 static int run_text(struct sql_slot *k, const json_t *body, struct sql_answer *a)
 {
-    struct query q;
+    struct query q = {0};
     int rc = body != NULL ? get_members(k, body, &q) : SQLITE_ERROR;
 
     if (rc == SQLITE_OK) {
@@ -152,10 +169,8 @@ static int run_text(struct sql_slot *k, const json_t *body, struct sql_answer *a
     }
     if (rc == SQLITE_OK) {
         sql_put(k, "]");
-    } else if (a->keep_ms != 0) {
-        sql_put(k, "{");
-        print_stream(k, a);
-        sql_put(k, "}");
+    } else if (!k->run.closes) {
+        print_failure(k, &q, a);
     }
     return rc;
 }

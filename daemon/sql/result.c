@@ -83,6 +83,7 @@ static void print_page(struct sql_slot *k, sqlite3_stmt *st, enum sql_part part,
 
 int sql_result(struct sql_slot *k, const struct sql_statement *s, bool in_pages)
 {
+    unsigned n_written = k->run.n_written;
     int rc = sql_execute(k, s, in_pages && !s->writes ? print_page : print, NULL);
     char end[64] = "]}";
 
@@ -90,7 +91,9 @@ int sql_result(struct sql_slot *k, const struct sql_statement *s, bool in_pages)
         snprintf(end, sizeof end, "],\"changes\":%" PRId64 "}", k->run.changes);
     }
     sql_put(k, k->stream.cursor.st != NULL ? "],\"more\":true}" : end);
-    if (rc == SQLITE_OK && (k->run.printed != FLO_OK || k->body.len > SQL_RESULT_MAX)) {
+    /* A statement that has committed is not refused for the few bytes of its end. */
+    if (rc == SQLITE_OK &&
+        (k->run.printed != FLO_OK || (k->body.len > SQL_RESULT_MAX && k->run.n_written == n_written))) {
         return sql_refuse_result(k);
     }
     return rc;

@@ -41,7 +41,6 @@ struct sql_connection
     bool linearizable, pipelines; /* the extension's options */
     bool is_confined;             /* see confine.h */
     bool is_spoiled;              /* it is closed when the stream ends */
-    wire_str last_commit;
 };
 
 /* What a client has of the connection: for one request, or for several if the slot keeps it. */
@@ -83,7 +82,9 @@ struct sql_run
     enum sql_class move; /* see struct sql_answer */
     int printed;        /* FLO_OK, or why something is missing in body */
     int64_t changes;    /* rows that the last statement has changed */
-    wire_str commit;    /* the name of its last transaction; "": none */
+    unsigned n_written; /* transactions that have changed the database, or may have */
+    bool is_in_doubt;   /* the outcome of one of these is unknown */
+    wire_str commit;    /* the token of the last of these; "": none, or not known */
 };
 
 struct sql_error

@@ -62,7 +62,7 @@ class Refused(Exception):
     def __init__(self, status, error):
         super().__init__(f"{status} {error}")
         self.status, self.code, self.message = status, error["code"], error["message"]
-        self.extended = error.get("extended_code")
+        self.extended, self.commit = error.get("extended_code"), error.get("commit")
 
 
 class Stream:
@@ -396,6 +396,49 @@ class TestStreams(HranaTest):
         self.assertEqual(self.client(1).one("SELECT flotilla_committed(?)", answer["commit"]), 1)
         self.assertIsNone(self.ask(1, {"baton": None, "sql": "BEGIN; DELETE FROM t", "close": True})[1]["baton"])
         self.assertEqual(self.ask(1, {"sql": "DELETE FROM t"}, "?timeout=4")[1]["results"][0]["changes"], 1)
+
+
+class TestPartlyWritten(HranaTest):
+    def test_the_route_sql_says_how_far_it_came(self):
+        """Also through another node."""
+        for x, (node, failing) in enumerate(((1, "SELECT nonsense"), (2, "SELECT zeroblob(8e6)"),
+                                             (2, "ATTACH '' AS other"), (1, "SELECT ?"))):
+            baton = self.ask(1, {"baton": None, "sql": "BEGIN IMMEDIATE"})[1]["baton"]
+            status, answer = self.ask(node, {"baton": baton, "sql": f"INSERT INTO t(x) VALUES ({x}); END; {failing}"})
+            error = answer["error"]
+            self.assertEqual((status, error["code"], error.get("completed")), (409, "partly_written", 2), error)
+            self.assertEqual(Stream(self).one("SELECT flotilla_committed(?)", error["commit"]), 1)
+        self.assertEqual(self.rows(), [0, 1, 2, 3])
+
+    def test_only_a_change_of_the_database_counts(self):
+        for sql, status in (("INSERT OR FAIL INTO t(x) VALUES (1), (1)", 409),
+                            ("INSERT INTO t(x) VALUES (2), (2)", 500),
+                            ("DELETE FROM t WHERE 0; SELECT nonsense", 500),
+                            ("CREATE TEMP TABLE u(x); SELECT nonsense", 500)):
+            got, answer = self.ask(1, {"baton": None, "sql": sql, "close": True})
+            self.assertEqual((got, "commit" in answer["error"]), (status, status == 409), sql)
+        self.assertEqual(self.rows(), [1])
+
+    def test_a_sequence_gets_no_code_that_invites_a_retry(self):
+        s = self.writing()
+        s.query = "?timeout=2"
+        self.refused("PARTLY_WRITTEN", lambda: s.request({"type": "sequence", "sql": f"COMMIT; {FOR_EVER}"}))
+        self.assertEqual(self.rows(), ["open"])
+
+    def test_a_pipeline_whose_worker_is_killed_at_the_timeout(self):
+        stuck = "SELECT printf('%.*c', 9000000, 'a') LIKE '%' || printf('%.*c', 40000, 'a') || 'b'"
+        s = self.writing()
+        s.query = "?timeout=2"
+        error = self.refused("PARTLY_WRITTEN", lambda: s.pipeline(execute("COMMIT"), execute(stuck)), 409)
+        self.assertEqual(Stream(self).one("SELECT flotilla_committed(?)", error.commit), 1)
+        self.assertEqual(self.rows(), ["open"])
+
+    def test_a_step_whose_rows_just_fit_is_not_refused_after_its_commit(self):
+        fits = (7 << 20) - len('{"results":[{"columns":["a"],"rows":[[""]')
+        for n in fits, fits + 1:
+            step = f"INSERT INTO t(x) VALUES ({n}) RETURNING printf('%.*c', x, 'a') AS a"
+            self.assertEqual("error" in self.ask(1, {"baton": None, "script": [step]})[1], n > fits)
+        self.assertEqual(self.rows(), [fits])
 
 
 class TestLeaving(HranaTest):

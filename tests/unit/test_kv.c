@@ -159,14 +159,17 @@ static struct
     int failed;    /* how many did */
     int committed; /* what flotilla_committed() says: 1, 0, or -1 for NULL */
     int asked;
+    int code;      /* of a write that fails */
+    atomic_int writes; /* the txid in the last token */
 } bad;
 
 static int bad_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 {
+    bad.writes++;
     if (bad.fail > 0) {
         bad.fail--;
         bad.failed++;
-        return FLOTILLA_SQLITE_UNKNOWN;
+        return bad.code;
     }
     return bad.write(f, p, n, at);
 }
@@ -186,17 +189,25 @@ static int bad_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
     return rc;
 }
 
+static const char *last_token(void)
+{
+    static _Thread_local char token[32];
+
+    snprintf(token, sizeof token, "%d:ab", atomic_load(&bad.writes));
+    return token;
+}
+
 static void last_commit(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     (void)n;
     (void)v;
-    sqlite3_result_text(ctx, "12:ab", -1, SQLITE_STATIC);
+    sqlite3_result_text(ctx, last_token(), -1, SQLITE_TRANSIENT);
 }
 
 static void committed(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     (void)n;
-    bad.asked += strcmp((const char *)sqlite3_value_text(v[0]), "12:ab") == 0;
+    bad.asked += strcmp((const char *)sqlite3_value_text(v[0]), last_token()) == 0;
     if (bad.committed >= 0) {
         sqlite3_result_int(ctx, bad.committed);
     }
@@ -242,6 +253,7 @@ static int setup(void **state)
     (void)state;
     memset(&bad.fail, 0, sizeof bad.fail);
     bad.failed = bad.asked = 0;
+    bad.code = FLOTILLA_SQLITE_UNKNOWN;
     limits = (struct sql_limits){0};
     ask_ms = 60000; /* a test that waits for the deadline sets a short one */
     snprintf(path, sizeof path, "%s/%d.db", dir, number++);
@@ -698,14 +710,27 @@ static void test_unknown_outcome_of_sql(void **state)
     (void)state;
     bad.committed = 1;
     assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 200);
-    assert_non_null(strstr((const char *)got.body.data, "\"commit\":\"12:ab\""));
+    assert_non_null(strstr((const char *)got.body.data, last_token()));
     assert_int_equal(insert_with_unknown(1), 200);
     assert_int_equal(insert_with_unknown(-1), 504);
     assert_string_equal(got.code, "unknown_outcome");
-    assert_string_equal(got.id, "12:ab");
+    assert_string_equal(got.id, last_token());
     assert_int_equal(insert_with_unknown(0), 200); /* tried again */
     assert_answer(SQL_LOCAL, "{\"sql\":\"SELECT count(*) AS n FROM t\"}",
                   "{\"results\":[{\"columns\":[\"n\"],\"rows\":[[1]]}]}\n");
+}
+
+/* SQLITE_NOMEM from COMMIT does not prove that nothing was written. */
+static void test_commit_without_memory(void **state)
+{
+    (void)state;
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 200);
+    bad.code = SQLITE_NOMEM;
+    assert_int_equal(insert_with_unknown(1), 200);
+    assert_int_equal(bad.asked, 1);
+    bad.fail = 2; /* pipelined, and then with the lock alone */
+    bad.committed = 0;
+    assert_int_equal(query(SQL_WRITE, "{\"sql\":\"INSERT INTO t VALUES (1)\"}"), 500);
 }
 
 /* ---- The daemon's side --------------------------------------------------- */
@@ -1176,6 +1201,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_readers, setup, teardown),
         cmocka_unit_test_setup_teardown(test_limits_of_sql_in_time, setup, teardown),
         cmocka_unit_test_setup_teardown(test_unknown_outcome_of_sql, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_commit_without_memory, setup, teardown),
         cmocka_unit_test_setup_teardown(test_on_demand, setup, teardown),
         cmocka_unit_test_setup_teardown(test_cancel, setup, teardown),
         cmocka_unit_test_setup_teardown(test_temporary_files, setup, teardown),
