@@ -276,10 +276,13 @@ void sql_disconnect(struct sql_slot *k)
     memset(&k->connection, 0, sizeof k->connection);
 }
 
+/* SQLite's counter cannot be reset, so it may be that of a lost attempt or another stream. Only
+ * triggers need it, to count their own statements, and their connection is not used again. */
 static int64_t changes(const struct sql_slot *k)
 {
-    return sqlite3_total_changes64(k->db) != k->stream.total_before ? sqlite3_changes64(k->db)
-                                                                    : k->stream.changes;
+    bool has_moved = sqlite3_total_changes64(k->db) != k->stream.total_before;
+
+    return k->connection.guard.nests_changes && has_moved ? sqlite3_changes64(k->db) : k->stream.changes;
 }
 
 static int64_t total_changes(const struct sql_slot *k)
@@ -488,7 +491,7 @@ void sql_end_stream(struct sql_slot *k)
     if (k->db == NULL) {
         return;
     }
-    if (c->is_spoiled || c->guard.has_settings || c->guard.has_deferred ||
+    if (c->is_spoiled || c->guard.has_settings || c->guard.has_deferred || c->guard.nests_changes ||
         (!sqlite3_get_autocommit(k->db) && sql_exec(k, "ROLLBACK") != SQLITE_OK)) {
         sql_disconnect(k);
     }

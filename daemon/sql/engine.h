@@ -11,7 +11,8 @@
  *     is committed together with others, which is several times faster, but what it has read counts
  *     only if its COMMIT succeeds. The second attempt has the lock alone.
  *
- * A request that continues a stream has one attempt.
+ * Each attempt begins its stream anew, so it sees no counter, option or temporary table of the one
+ * before. A request that continues a stream has one attempt.
  *
  * Outcomes. A COMMIT is done, certainly not done, or unknown. In the last case
  * flotilla_committed() is asked for a while before the client is told so. A request that fails

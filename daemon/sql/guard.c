@@ -75,7 +75,6 @@ static int judge(void *data, int action, const char *a, const char *b,
 {
     struct sql_guard *g = data;
 
-    (void)within;
     if (g->observer != NULL) {
         g->observer(g->observer_data, action, a, b, db);
     }
@@ -96,6 +95,7 @@ static int judge(void *data, int action, const char *a, const char *b,
         case SQLITE_PRAGMA:
             return g->trusts_pragma ? SQLITE_OK : judge_pragma(g, a, b);
         case SQLITE_FUNCTION:
+            g->nests_changes = g->nests_changes || (within != NULL && strcasecmp(b, "changes") == 0);
             return judge_function(g, b);
         default:
             return SQLITE_OK;

@@ -34,6 +34,7 @@ struct sql_guard
     bool pragma_writes; /* that statement is a PRAGMA that writes to the database */
     bool has_settings; /* options or temporary tables, which last as long as the connection */
     bool has_deferred; /* defer_foreign_keys was set, and may still be on */
+    bool nests_changes; /* a trigger or view that calls changes() was compiled */
     char why[200];     /* what was refused last, and what to do instead; "": nothing */
     struct sql_refused
     {

@@ -52,7 +52,7 @@ struct sql_stream
     bool in_transaction;  /* for the client. SQLite may have rolled it back after an error */
     int64_t lock_end;     /* when its time with the write lock is over; 0: never */
     int64_t total_before; /* sqlite3_total_changes() when it began */
-    int64_t changes;      /* for changes(), until that number has moved */
+    int64_t changes;      /* for changes() */
     int64_t total;        /* total_changes() when it began */
     uint32_t wrote_on;    /* the node on which a script committed last; 0: none */
     uint64_t created;     /* tells its database from a later one of that name; 0: not known */

@@ -733,6 +733,36 @@ static void test_commit_without_memory(void **state)
     assert_int_equal(query(SQL_WRITE, "{\"sql\":\"INSERT INTO t VALUES (1)\"}"), 500);
 }
 
+/* A second attempt writes what the first would have, also where triggers move or read the counters. */
+static void test_rerun_is_invisible(void **state)
+{
+    static const char *const logged[] = {"0", "changes()"};
+    char body[512], first[512];
+
+    (void)state;
+    bad.code = SQLITE_BUSY_SNAPSHOT; /* which keeps the connection */
+    for (int i = 0; i < 4; i++) {
+        bool is_rerun = i % 2 == 1;
+
+        snprintf(body, sizeof body,
+                 "{\"sql\":\"DROP TABLE IF EXISTS t; DROP TABLE IF EXISTS log; CREATE TABLE log(n);"
+                 "CREATE TABLE t(a); INSERT INTO t VALUES (1), (2), (3); CREATE TRIGGER r AFTER UPDATE ON t "
+                 "BEGIN INSERT INTO log VALUES (0), (0); INSERT INTO log VALUES (%s); END\"}", logged[i / 2]);
+        assert_int_equal(query(SQL_WRITE, body), 200);
+        bad.fail = is_rerun;
+        assert_int_equal(query(SQL_WRITE, "{\"sql\":\"UPDATE t SET a = printf('%d %d %d %s', changes(), "
+                                          "total_changes(), last_insert_rowid(), flotilla_last_commit());"
+                                          "INSERT INTO t SELECT sum(n) FROM log\"}"), 200);
+        assert_int_equal(query(SQL_LOCAL, "{\"sql\":\"SELECT a FROM t\"}"), 200);
+        if (is_rerun) {
+            assert_string_equal((const char *)got.body.data, first);
+        }
+        snprintf(first, sizeof first, "%s", (const char *)got.body.data);
+    }
+    assert_non_null(strstr(first, "[6]"));
+    assert_int_equal(bad.failed, 2);
+}
+
 /* ---- The daemon's side --------------------------------------------------- */
 
 static uv_loop_t loop;
@@ -1202,6 +1232,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_limits_of_sql_in_time, setup, teardown),
         cmocka_unit_test_setup_teardown(test_unknown_outcome_of_sql, setup, teardown),
         cmocka_unit_test_setup_teardown(test_commit_without_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_rerun_is_invisible, setup, teardown),
         cmocka_unit_test_setup_teardown(test_on_demand, setup, teardown),
         cmocka_unit_test_setup_teardown(test_cancel, setup, teardown),
         cmocka_unit_test_setup_teardown(test_temporary_files, setup, teardown),
