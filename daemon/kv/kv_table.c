@@ -80,8 +80,15 @@ struct table_request
 {
     struct kv_body body;
     struct sql_answer *a;
-    bool unsure; /* a process that was killed may have done it */
 };
+
+static int read_entries(struct sql_slot *k, const struct sql_request *r, struct sql_answer *a)
+{
+    int rc = kv_read(k, r, a);
+    bool must_be_final = r->may_write && sql_class_of_slot(k->slot) == SQL_LINEARIZABLE;
+
+    return rc == SQLITE_OK && a->status == 404 && must_be_final ? sql_move_to(k, SQL_WRITE) : rc;
+}
 
 static int attempt(struct sql_slot *k, void *data)
 {
@@ -93,25 +100,29 @@ static int attempt(struct sql_slot *k, void *data)
     if (rc != FLO_OK) {
         return rc == FLO_BUSY ? SQLITE_BUSY : SQLITE_ERROR;
     }
-    return r->op <= KV_GET ? kv_read(k, r, t->a) : kv_write(k, r, &t->body, t->a, &t->unsure);
+    if (r->op > KV_GET) {
+        return kv_write(k, r, &t->body, t->a);
+    }
+    return sql_class_of_slot(k->slot) == SQL_WRITE ? kv_confirm_missing(k, r, t->a) : read_entries(k, r, t->a);
 }
 
 void kv_table_run(struct sql_slot *k, struct sql_answer *a)
 {
     const struct sql_request *r = k->run.r;
-    struct table_request t = {.a = a, .unsure = r->again && r->op > KV_GET};
+    struct table_request t = {.a = a};
     int rc = SQLITE_OK;
 
-    k->run.may_share = !t.unsure; /* only committed rows show whether an earlier try succeeded */
+    k->run.may_share = !r->again; /* only committed rows show whether an earlier try succeeded */
     if ((r->op != KV_POST && r->op != KV_PUT) ||
         kv_body_parse(r->body, r->op == KV_POST, &t.body, a)) {
         rc = sql_attempts(k, attempt, &t, a);
         json_decref(t.body.json);
     }
-    if (rc == FLOTILLA_SQLITE_UNKNOWN || (rc != SQLITE_OK && t.unsure)) {
+    if (rc == FLOTILLA_SQLITE_UNKNOWN && r->op <= KV_GET) {
+        sql_answer_error(a, 503, "busy", "", "no majority confirmed in time that there is no such entry: ask again");
+    } else if (rc == FLOTILLA_SQLITE_UNKNOWN || (rc != SQLITE_OK && r->again && r->op > KV_GET)) {
         sql_answer_error(a, 504, "unknown_outcome", "",
-                         "no confirmation arrived in time, so this may or may not have been "
-                         "written: GET the id before you write it again");
+                         "no confirmation arrived in time, so this " KV_TEXT_UNKNOWN);
     } else if (rc == SQLITE_TOOBIG) {
         sql_answer_error(a, 413, "too_large", "body",
                          "the transaction is too large; nothing was written");

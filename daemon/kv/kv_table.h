@@ -10,7 +10,12 @@
  *
  * The number makes the answer exact after a SIGKILL: the same request is given to the same slot of
  * the next process, marked `again`, before any other, and finds under the write lock whether its
- * number is the last one noted.
+ * number is the last one noted. Each attempt looks again, since the killed process's proposal may
+ * arrive until another transaction has taken its place.
+ *
+ * So may that of a POST which got 504, whose client then looks the id up. If a writer's linearizable
+ * GET finds nothing, it therefore moves to a writer's slot, looks again, and commits its number. A
+ * transaction commits only directly on the position that it read, so the 404 is final.
  *
  * Limits: KV_KEY_MAX; a page of LIST ends after KV_PAGE_BYTES; an entry that is no UTF-8, or whose
  * JSON has over KV_ENTRY_MAX bytes (both can only be written by SQL), is shown with the value
@@ -42,9 +47,12 @@ int kv_read(struct sql_slot *k, const struct sql_request *r, struct sql_answer *
 
 /* ---- kv_write.c ---- */
 
-/* One attempt. *unsure: whether a killed process did it is not known yet. */
+/* One attempt. */
 int kv_write(struct sql_slot *k, const struct sql_request *r, const struct kv_body *b,
-             struct sql_answer *a, bool *unsure);
+             struct sql_answer *a);
+
+/* One attempt of a GET in a writer's slot. It commits before it says 404. */
+int kv_confirm_missing(struct sql_slot *k, const struct sql_request *r, struct sql_answer *a);
 
 /* ---- kv_worker.c ---- */
 

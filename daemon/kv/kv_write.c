@@ -171,21 +171,34 @@ static int answer_done(struct sql_slot *k, const struct sql_request *r,
     return kv_answer_entry(k, a, r->op == KV_POST ? 201 : 200, entry);
 }
 
+static int note_and_commit(struct sql_slot *k, const struct sql_request *r)
+{
+    int rc = note(k, r->write);
+
+    return rc == SQLITE_OK ? sql_commit(k) : sql_note_error(k, rc);
+}
+
 int kv_write(struct sql_slot *k, const struct sql_request *r,
-             const struct kv_body *b, struct sql_answer *a, bool *unsure)
+             const struct kv_body *b, struct sql_answer *a)
 {
     bool changed = false, done = false;
     int rc = sql_begin(k);
 
-    if (rc == SQLITE_OK && *unsure) {
+    if (rc == SQLITE_OK && r->again) {
         rc = was_done(k, r, &done);
-        *unsure = rc != SQLITE_OK;
     }
     if (rc == SQLITE_OK) {
         rc = done ? answer_done(k, r, b, a) : change(k, r, b, a, &changed);
     }
-    if (rc == SQLITE_OK && changed) {
-        rc = note(k, r->write);
+    return rc == SQLITE_OK && changed ? note_and_commit(k, r) : sql_note_error(k, rc);
+}
+
+int kv_confirm_missing(struct sql_slot *k, const struct sql_request *r, struct sql_answer *a)
+{
+    int rc = sql_begin(k);
+
+    if (rc == SQLITE_OK) {
+        rc = kv_read(k, r, a);
     }
-    return rc == SQLITE_OK && changed ? sql_commit(k) : sql_note_error(k, rc);
+    return rc == SQLITE_OK && a->status == 404 ? note_and_commit(k, r) : rc;
 }

@@ -242,7 +242,7 @@ void sql_put(struct sql_slot *k, const char *text)
     sql_printed(k, buf_append(&k->body, text, strlen(text)));
 }
 
-static int move_to(struct sql_slot *k, enum sql_class class)
+int sql_move_to(struct sql_slot *k, enum sql_class class)
 {
     assert(!k->run.has_committed && !k->run.r->continues);
     k->run.move = class;
@@ -271,7 +271,7 @@ static int may_write(struct sql_slot *k)
     if (class == SQL_STREAM || (class == SQL_WRITE && k->run.closes)) {
         return SQLITE_OK;
     }
-    return move_to(k, k->run.closes ? SQL_WRITE : SQL_STREAM);
+    return sql_move_to(k, k->run.closes ? SQL_WRITE : SQL_STREAM);
 }
 
 static int first_step(struct sql_slot *k, const struct sql_statement *s)
@@ -440,7 +440,7 @@ static int attempt_once(struct sql_slot *k, int (*attempt)(struct sql_slot *k, v
     }
     if (!k->run.closes && k->run.move == SQL_LOCAL && sql_class_of_slot(k->slot) != SQL_STREAM &&
         sql_stream_has_state(k)) {
-        return move_to(k, SQL_STREAM);
+        return sql_move_to(k, SQL_STREAM);
     }
     return rc;
 }

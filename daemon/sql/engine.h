@@ -104,6 +104,9 @@ int sql_attempts(struct sql_slot *k, int (*attempt)(struct sql_slot *k, void *da
 /* For an attempt that would go on after the error rc: must it return rc instead? */
 bool sql_ends_attempt(const struct sql_slot *k, int rc);
 
+/* Have the daemon give the request a slot of that class. The attempt returns the result. */
+int sql_move_to(struct sql_slot *k, enum sql_class class);
+
 /* A transaction of our own, with the write lock if the slot is a writer's. */
 int sql_begin(struct sql_slot *k);
 int sql_commit(struct sql_slot *k);

@@ -103,6 +103,8 @@ struct sql_request
 /* The ends of messages about an unknown outcome. A read settles nothing: the write may still be on
  * its way. */
 #define SQL_TEXT_UNKNOWN "may or may not have been written, or be written later: repeat it only with a unique key"
+#define KV_TEXT_UNKNOWN \
+    "may or may not have been written, or be written later: repeat it, a POST with the id as its Idempotency-Key"
 #define SQL_TEXT_NOT_RUN \
     "This request was not run. If no earlier one was to commit, the transaction is rolled back: begin " \
     "again. Otherwise it may or may not have been written"

@@ -34,8 +34,7 @@ static const char text_down[] =
     "the worker process cannot be started: see this node's log; nothing was "
     "written";
 static const char text_unknown[] =
-    "the worker process was lost during the request, or this node is stopping: this may or may not "
-    "have been written; GET the id before you write it again";
+    "the worker process was lost during the request, or this node is stopping: this " KV_TEXT_UNKNOWN;
 static const char text_sql_unknown[] =
     "the worker process was lost during the request, or this node is stopping: this " SQL_TEXT_UNKNOWN;
 static const char text_sql_lost[] =
@@ -82,7 +81,7 @@ static uint64_t *budget(const struct sql_job *job)
 
 static bool may_commit(const struct sql_job *job)
 {
-    return job->class == SQL_WRITE || (job->class == SQL_STREAM && job->may_write);
+    return job->request.op > KV_GET && (job->class == SQL_WRITE || (job->class == SQL_STREAM && job->may_write));
 }
 
 /* What a slot had under way is not known to be done or not. */
@@ -265,6 +264,9 @@ static void give_up_slots(struct sql_service *service, bool all)
         if (job != NULL && (all || !s->sent)) {
             s->job = NULL;
             s->orphan = s->sent;
+            if (s->sent && !service->o.sql) { /* no write may begin after its 504; see kv_table.h */
+                sql_process_kill(*sql_worker_of(service, i));
+            }
             finish_lost(job);
         }
     }

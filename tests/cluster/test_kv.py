@@ -398,6 +398,34 @@ class TestAnswers(KvTest):
         for c in connections.values():
             c.close()
 
+    # What the manual advises after a 504 is final. A transaction that has read stands in for the
+    # delayed write: both can commit only on the position that they read.
+    def test_no_earlier_write_commits_after_a_look_up_or_a_repeat(self):
+        name, body = str(uuid.uuid4()), {"key": self.key(), "value": "v"}
+        for status, *request in ((404, "GET", f"/{name}?level=linearizable"),
+                                 (404, "GET", f"/{name}?level=linearizable"),
+                                 (201, "POST", "", body, {"Idempotency-Key": name}),
+                                 (200, "PUT", f"/{name}", body), (204, "DELETE", f"/{name}")):
+            late = self.client(2, "kv")
+            late.sql("PRAGMA flotilla_read = linearizable")
+            late.sql("BEGIN")
+            late.sql("SELECT count(*) FROM kv")
+            self.assertEqual(self.ask(1, *request).status, status)
+            with self.assertRaises(harness.SqlError, msg=request) as caught:
+                late.sql("INSERT INTO kv_state VALUES ('late', 0)")
+            self.assertEqual(caught.exception.primary, harness.BUSY)
+            late.sql("ROLLBACK")
+
+    def test_other_reads_write_nothing(self):
+        token = self.cluster.cli("token", "read", "test").stdout.strip()
+        reader = {"Authorization": f"Bearer {token}", "X-Forwarded-For": "192.0.2.1"}
+        name = self.post(1, self.key())["id"]
+        before = self.cluster.wait_converged("kv")
+        for path, headers, status in ((f"/{name}?level=linearizable", None, 200), ("/none", None, 404),
+                                      ("/none?level=linearizable", reader, 404)):
+            self.assertEqual(self.ask(1, "GET", path, None, headers).status, status)
+        self.assertEqual(self.cluster.wait_converged("kv"), before)
+
     # Fifty clients of one node at once: all are served, and no seq is given twice.
     def test_fifty_clients(self):
         key, made, wrong = self.key(), [], []
@@ -598,6 +626,8 @@ class TestUnknownOutcome(BadDays):
         self.post(leader, self.key())
         seen = {self.ask(n, "GET", f"/{name}?level=linearizable").status for n in self.cluster}
         self.assertIn(seen, ({200}, {404}))
+        self.post(leader, "load", "unknown", Idempotency_Key=name)
+        self.assertEqual([entry["id"] for entry in self.pages(leader, "key=load")[0]], [name])
 
 
 class TestFullQueue(KvTest):

@@ -242,6 +242,7 @@ static char dir[64];
 static char path[96];
 static atomic_bool stopping;
 static struct sql_slot a_sql, b_sql; /* two slots that write */
+static struct sql_slot reader;
 static struct sql_limits limits;    /* of ask() */
 static uint32_t ask_ms;
 
@@ -264,7 +265,8 @@ static int setup(void **state)
     atomic_store(&stopping, false);
     sql_slot_init(&a_sql, path, 3, (uint8_t)sql_first_slot(SQL_WRITE), &stopping);
     sql_slot_init(&b_sql, path, 3, (uint8_t)(sql_first_slot(SQL_WRITE) + 1), &stopping);
-    a_sql.run_table = b_sql.run_table = kv_table_run;
+    sql_slot_init(&reader, path, 3, (uint8_t)sql_first_slot(SQL_LOCAL), &stopping);
+    a_sql.run_table = b_sql.run_table = reader.run_table = kv_table_run;
     return 0;
 }
 
@@ -273,6 +275,7 @@ static int teardown(void **state)
     (void)state;
     sql_slot_close(&a_sql);
     sql_slot_close(&b_sql);
+    sql_slot_close(&reader);
     return 0;
 }
 
@@ -314,8 +317,7 @@ static const char *member(const char *name)
 
 static const char *stored(const char *id)
 {
-    return ask(&b_sql, KV_GET, id, "", 0, false) == 200 ? member("value")
-                                                        : "none";
+    return ask(&reader, KV_GET, id, "", 0, false) == 200 ? member("value") : "none";
 }
 
 /* ---- Frames -------------------------------------------------------------- */
@@ -423,6 +425,18 @@ static void test_not_done_before(void **state)
     assert_int_equal(ask(&a_sql, KV_PUT, "i", "{\"value\":\"2\"}", 8, true),
                      200);
     assert_string_equal(stored("i"), "2");
+}
+
+/* The killed process's proposal may still arrive, so the next one's failure proves nothing. */
+static void test_not_done_yet(void **state)
+{
+    (void)state;
+    assert_int_equal(ask(&a_sql, KV_POST, "i", one, 7, false), 201);
+    bad.code = SQLITE_FULL;
+    bad.fail = 2; /* pipelined, and then with the lock alone */
+    assert_int_equal(ask(&a_sql, KV_DELETE, "i", "", 8, false), 503);
+    bad.fail = 1;
+    assert_int_equal(ask(&a_sql, KV_DELETE, "i", "", 9, true), 504);
 }
 
 /* Its entry was deleted by another meanwhile: nobody can say what it was. */
@@ -1223,6 +1237,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_unknown_outcome, setup, teardown),
         cmocka_unit_test_setup_teardown(test_seq_is_not_given_twice, setup,
                                         teardown),
+        cmocka_unit_test_setup_teardown(test_not_done_yet, setup, teardown),
         cmocka_unit_test_setup_teardown(test_another_table, setup, teardown),
         cmocka_unit_test_setup_teardown(test_values, setup, teardown),
         cmocka_unit_test_setup_teardown(test_wrong_queries, setup, teardown),
