@@ -12,7 +12,7 @@
 #define SLOW_MS 2000
 #define RETRIES 10 /* with their pauses, they end before a stream expires */
 #define RETRY_PAUSE_MS 250
-#define UNKNOWN "the outcome is unknown: check before you write it again"
+#define UNKNOWN "the outcome is unknown, and it may still be written: repeat it only with a unique key"
 
 /* One request on its way from node to node. */
 struct asking
@@ -60,6 +60,12 @@ static void forget_outcome(struct sql_request *r)
     r->why = NULL;
 }
 
+/* A proxy may answer 502 in JSON, or send a request twice and pass on the second answer. */
+static bool leaves_doubt(const struct sql_request *r, const struct fetch *f)
+{
+    return f->code == 502 || f->code >= 504 || sql_failed_with(r, "baton_reused");
+}
+
 /* The exit code, and the reason. */
 static int judge(struct asking *a, const struct fetch *f)
 {
@@ -85,7 +91,7 @@ static int judge(struct asking *a, const struct fetch *f)
         return CLI_REFUSED;
     }
     a->r->why = format("%s", json_text(f->json, "error.message", "no reason given"));
-    return f->code == 504 ? CLI_TIMEOUT : CLI_REFUSED;
+    return leaves_doubt(a->r, f) && !a->reads ? CLI_TIMEOUT : CLI_REFUSED;
 }
 
 static int interrupted(struct asking *a)

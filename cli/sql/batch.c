@@ -209,7 +209,7 @@ static int send_next(struct sql *s, struct sending *g)
         size_t first = g->done < last ? g->done : last;
 
         complain_at(g, &r, first, results != NULL ? first : last);
-        sql_tell_loss(s, rc == CLI_TIMEOUT ? SQL_IDLE : before);
+        sql_tell_loss(s, before);
     } else if (json_array_size(results) == 0) {
         complain("%s has answered without a result; is it a node's HTTP port?", s->t.http[s->at]);
         rc = CLI_UNREACHABLE;
@@ -225,7 +225,8 @@ int sql_batch_send(struct sql *s, struct sql_batch *b)
 
     buf_init(&g.digits, SIZE_MAX);
     if (g.n > 0 && s->connection.state == SQL_ROLLED_BACK) {
-        complain("not run: the transaction was rolled back; type ROLLBACK; to go on");
+        complain("not run: the transaction %s; type ROLLBACK; to go on",
+                 s->connection.is_in_doubt ? "has ended with an unknown outcome" : "was rolled back");
         rc = CLI_REFUSED;
     }
     while (rc == CLI_OK && g.done < g.n) {

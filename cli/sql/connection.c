@@ -42,6 +42,7 @@ static void follow(struct sql *s, const struct sql_request *r, int rc)
     const char *baton = json_text(r->answer, "baton", NULL);
 
     c->answered_ms = now_ms();
+    c->is_in_doubt = rc == CLI_TIMEOUT || (c->is_in_doubt && c->state == SQL_ROLLED_BACK);
     if (baton == NULL && rc != CLI_OK) {
         if (c->baton != NULL && !sql_was_put_off(r->answer)) {
             lose(s);
@@ -124,7 +125,7 @@ void sql_tell_loss(const struct sql *s, enum sql_state before)
     if (c->state < SQL_ROLLED_BACK || c->state == before) {
         return;
     }
-    if (before == SQL_OPEN) {
+    if (before == SQL_OPEN && !c->is_in_doubt) {
         complain("the transaction was rolled back: nothing since its BEGIN was written");
     }
     if (c->state == SQL_GONE) {

@@ -91,10 +91,11 @@ static int take_statement(struct sql *s, struct sql_input *in, const char *text)
     int rc;
 
     if (s->connection.state == SQL_ROLLED_BACK && ends) {
+        const char *why = s->connection.is_in_doubt ? "not run: the transaction has ended with an unknown outcome"
+                                                    : "nothing was committed: the transaction had been rolled back";
+
         sql_rollback(s);
-        return verb == VERB_ROLLBACK
-                   ? CLI_OK
-                   : refuse(s, in, in->first_line, "nothing was committed: the transaction had been rolled back");
+        return verb == VERB_ROLLBACK ? CLI_OK : refuse(s, in, in->first_line, why);
     }
     if (s->connection.state == SQL_IDLE && (verb == VERB_BEGIN || verb == VERB_SAVEPOINT)) {
         in->begins = true;

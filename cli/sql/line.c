@@ -18,12 +18,13 @@ static char *prompt(void)
 {
     static char text[DB_NAME_MAX + sizeof "rolled back> "];
     enum sql_state state = session->connection.state;
+    const char *lost = session->connection.is_in_doubt ? "unknown" : "rolled back";
 
     snprintf(text, sizeof text, "%*s> ", (int)strlen(session->database),
              continues           ? "..."
              : state == SQL_IDLE ? session->database
              : state == SQL_OPEN ? "BEGIN"
-                                 : "rolled back");
+                                 : lost);
     return text;
 }
 

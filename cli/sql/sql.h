@@ -58,6 +58,7 @@ struct sql_connection
     bool is_printing;  /* more rows may be waiting on the node */
     bool is_older;     /* the stream's node is of an older release */
     bool lost_counters; /* such a node has forgotten last_insert_rowid() and changes() */
+    bool is_in_doubt;   /* the last request may have committed, even if the state is SQL_ROLLED_BACK */
     uint64_t answered_ms;
 };
 

@@ -26,7 +26,7 @@ import urllib.request
 import harness
 import suite
 from harness import wait_for
-from test_sql import OK, REFUSED, USAGE, SqlTest, kill_workers
+from test_sql import OK, REFUSED, UNKNOWN, USAGE, SqlTest, kill_workers
 
 LIMIT = 20 * harness.SLOWNESS
 UP, CTRL_D, CTRL_U = "\x10", "\x04", "\x15"
@@ -78,7 +78,8 @@ class Prompt:
 
 
 class Relay(http.server.BaseHTTPRequestHandler):
-    """Stands before a node and keeps the requests. It refuses the next server.overloaded ones itself."""
+    """Stands before a node and keeps the requests. It refuses the next server.overloaded ones itself,
+    and sends a script twice if it has the step server.doubled."""
 
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
@@ -86,6 +87,11 @@ class Relay(http.server.BaseHTTPRequestHandler):
             self.server.overloaded -= 1
             self.reply(503, b'{"error": {"code": "%s", "message": "not now"}}' % self.server.code)
             return
+        if self.server.doubled in body.get("script", []):
+            self.forward(body)
+        self.reply(*self.forward(body))
+
+    def forward(self, body):
         try:
             answer = urllib.request.urlopen(self.server.node + self.path, json.dumps(body).encode(),
                                             timeout=LIMIT)
@@ -94,7 +100,7 @@ class Relay(http.server.BaseHTTPRequestHandler):
         with answer:
             text = answer.read()
         self.server.bodies.append(body)
-        self.reply(answer.status, text)
+        return answer.status, text
 
     def reply(self, status, text):
         self.send_response(status)
@@ -123,6 +129,7 @@ class PromptTest(SqlTest):
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay)
         server.node = f"http://127.0.0.1:{self.cluster[1].http_port}"
         server.overloaded, server.code, server.bodies = 0, b"overloaded", []
+        server.doubled = None
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(server.server_close)
         self.addCleanup(server.shutdown)
@@ -262,6 +269,21 @@ class TestInput(PromptTest):
         told = pipe.communicate(inserts(2, 1, 1).encode() + b"COMMIT;\n", LIMIT)[1]
         self.assertIn(b"rolled back", told)
         self.assertEqual((pipe.returncode, self.ids()), (REFUSED, []))
+
+    def test_a_commit_that_a_proxy_sends_twice_is_not_denied(self):
+        relay, pipe = self.relay(), self.pipe()
+        relay.doubled = "COMMIT;"
+        self.answer(pipe, f"BEGIN; {inserts(1, 1, 1)} SELECT id FROM t;\n")
+        self.assertNotIn(b"rolled back", pipe.communicate(b"COMMIT;\n", LIMIT)[1])
+        self.assertEqual((pipe.returncode, self.ids()), (UNKNOWN, [1]))
+
+    def test_a_release_that_may_have_committed_is_not_denied(self):
+        relay, p = self.relay(), self.prompt()
+        relay.doubled = "RELEASE a;"
+        p.enter("SAVEPOINT a; INSERT INTO t VALUES (1, 1);", "BEGIN> ")
+        p.type("RELEASE a;\nDELETE FROM t;\nCOMMIT;\nSELECT 'the ' || 'end';\n")
+        self.assertNotIn("rolled back", p.wait("\nthe end\n"))
+        self.assertEqual(self.ids(), [1])
 
     def test_a_transaction_outlasts_a_node_that_is_overloaded(self):
         relay, pipe = self.relay(), self.pipe()
