@@ -550,6 +550,21 @@ class TestFaults(HranaTest):
         outcome, = wait_for("the outcome", lambda: {Stream(self).one(question)} - {None}, 30)
         self.assertEqual(self.rows(), ["open"] * outcome)
 
+    def test_a_repeat_with_a_unique_key_is_final_and_a_read_is_not(self):
+        """The first request waits in a paused node, so it has no answer and no token."""
+        node, other = self.cluster.followers()
+        payment = batch("BEGIN IMMEDIATE", "INSERT INTO t(x) VALUES ('key')", "INSERT INTO t(x) VALUES (NULL)")
+        first, pid = Stream(self, node.id), node.pid()
+        os.kill(pid, signal.SIGSTOP)
+        try:
+            c = first.send("v2/pipeline", {"requests": [payment, CLOSE]})
+            self.assertEqual(self.rows(other.id), [])
+            self.assertFalse(any(Stream(self, other.id).request(payment, CLOSE)["step_errors"]))
+        finally:
+            os.kill(pid, signal.SIGCONT)
+        errors = first.receive(c)[0]["results"][0]["response"]["result"]["step_errors"]
+        self.assertEqual((errors[1]["code"], self.rows()), ("SQLITE_CONSTRAINT", [None, "key"]))
+
     def test_no_error_comes_from_a_row_that_is_not_committed(self):
         """Writers see what the one before them is still committing."""
         leader = self.cluster.leader().id
