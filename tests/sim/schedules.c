@@ -190,5 +190,22 @@ const struct script scripts[] = {
      {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
       DO(C, side_write, SQLITE_OK), DO(A, side_read, ANY_RESULT), DO(C, side_write, SQLITE_OK),
       DO(A, side_read, ANY_RESULT), DO(A, side_write, ANY_RESULT)}},
+
+    /* ---- A COMMIT of two databases ---- */
+    {"second-database-too-big",
+     {DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), {LIMIT, 2, 100000}, BEGIN(A),
+      SQL(A, "PRAGMA side.cache_size=9999; CREATE TABLE side.t AS SELECT zeroblob(15000000)", SQLITE_OK), COMMIT(A, ANY_RESULT)}},
+    {"second-database-unwritten",
+     {DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), BEGIN(A), SQL(A, "CREATE TABLE side.t(v)", SQLITE_OK),
+      ANSWERED_A, {FAIL, A, SQLITE_FULL, "xWrite", .skip = 2}, {EXPECT, A, ANY_RESULT}}},
+
+    /* ---- A client beside a daemon that lives ---- */
+    {"beside-a-deferred-proposal",
+     {{DISTANCE, 0, 2}, {PASS, 0, 6000}, WRITE(C), WRITE(C), BEGIN(C), {PAUSE, 1}, GO(C, write_commit), {PASS, 0, 5},
+      {KILL, 1}, {EXPECT, C, SQLITE_OK}, SQL(A, "PRAGMA busy_timeout=1000; BEGIN IMMEDIATE; COMMIT", SQLITE_OK)}},
+    /* A's own proposal frees the lock. Its daemon sees the commit in the log, and takes the lock for kept. */
+    {"beside-frees-a-kept-lock",
+     {{DISTANCE, 0, 2}, {PASS, 0, 6000}, WRITE(A), WRITE(A), BEGIN(A), {DEAFEN, 2, 560}, {PASS, 0, 450}, {DELAY, 2, 400},
+      COMMIT(A, SQLITE_OK), {PASS, 0, 50}, {DEAFEN, 2, 200}, WRITE(L), DO(B, write_nothing, ANY_RESULT)}},
 };
 const unsigned n_scripts = sizeof scripts / sizeof *scripts;
