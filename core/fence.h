@@ -56,6 +56,7 @@ struct baton
                                  their turn, or given up */
     struct granted_files files;
     _Atomic uint32_t is_distant; /* the other nodes are, so that even a first transaction should share */
+    _Atomic uint32_t is_claimed; /* the client has taken the lock over at the leader, beside its daemon */
     uint32_t id_prefix;           /* for commit ids (core/commit_id.h); 0 from older releases */
     _Atomic uint64_t fresh_until; /* monotonic ms: a later transaction must ask the daemon again */
 };

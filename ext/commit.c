@@ -51,7 +51,7 @@ static uint64_t random_id(void)
     return id;
 }
 
-void commit_name(struct replicated *r)
+static void make_token(struct replicated *r)
 {
     uint32_t prefix = r->fence.baton != NULL ? r->fence.baton->id_prefix : 0;
 
@@ -60,6 +60,11 @@ void commit_name(struct replicated *r)
         r->commit_id = prefix != 0 ? commit_id_with_prefix(prefix, random_id()) : random_id();
     }
     r->commit_txid = r->txn.txid + 1;
+}
+
+void commit_name(struct replicated *r)
+{
+    make_token(r);
     commit_begin(&r->txn.commit);
     last_commit_begin(r);
 }
@@ -423,7 +428,26 @@ int commit_held(struct replicated *r, uint32_t last_frame)
         code = commit_code_interrupted(r, code);
     }
     transaction_enter(t, code == SQLITE_OK ? TXN_COMMITTED : TXN_FAILED);
-    return count(r, last_commit_decide(r, code));
+    if (code == SQLITE_OK) {
+        (void)last_commit_set_partial(r, true);
+    }
+    return count(r, code);
+}
+
+int commit_code_after_others(struct replicated *r, int code)
+{
+    if (code == SQLITE_OK || !last_commit_set_partial(r, false)) {
+        return code;
+    }
+    if (r->txn.commit.state == COMMIT_IDLE) { /* its token must not be an earlier commit's */
+        make_token(r);
+    }
+    last_commit_begin(r);
+    if (code != FLOTILLA_SQLITE_UNKNOWN) {
+        replicated_error(r, code, "commit: %s, after another database of this transaction was committed",
+                         sqlite3_errstr(code));
+    }
+    return run_unknown(r);
 }
 
 void commit_pending(struct replicated *r, uint32_t last_frame)

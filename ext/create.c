@@ -228,6 +228,7 @@ int create_begin_first(struct replicated *r)
 
 void create_unlock(struct replicated *r, int level)
 {
+    (void)last_commit_set_partial(r, false);
     create_lock_release(r);
     if (level == SQLITE_LOCK_NONE) {
         create_free(r);

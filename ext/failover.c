@@ -668,11 +668,13 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
 }
 
 int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,
-                     int64_t deadline)
+                     int64_t deadline, wire_str text)
 {
     struct failover *s = failover_of(r);
+    int rc = s != NULL ? leader_link_outcome(&s->link, r->db, txid, commit_id, deadline) : FLO_UNKNOWN;
 
-    return s != NULL ? leader_link_outcome(&s->link, r->db, txid, commit_id,
-                                           deadline)
-                     : FLO_UNKNOWN;
+    if (rc == FLO_NOTFOUND && s->link.frames.version >= WIRE_LIFE_VERSION) {
+        memcpy(text, WIRE_ORIGIN_CHECKED, sizeof WIRE_ORIGIN_CHECKED);
+    }
+    return rc;
 }

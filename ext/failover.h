@@ -34,6 +34,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/wire.h"
+
 /* How long a guest waits for the fence and the WRITE lock before it checks for its daemon again. */
 #define FAILOVER_FILES_MS 50
 
@@ -75,9 +77,9 @@ void failover_end(struct replicated *r);
  * majority. FLO_BUSY before the deadline: the daemon is back, and to be asked. */
 int failover_read(struct replicated *r, uint64_t txid, int64_t deadline);
 
-/* Was it committed? FLO_OK, FLO_NOTFOUND: certainly not, FLO_UNKNOWN. */
+/* Was it committed? FLO_OK, FLO_NOTFOUND: certainly not, FLO_UNKNOWN. text: as a daemon's would be. */
 int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,
-                     int64_t deadline);
+                     int64_t deadline, wire_str text);
 
 /* Does this thread open a database for itself? Its connections get nothing of
  * what the extension gives to applications. */

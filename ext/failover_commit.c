@@ -393,6 +393,9 @@ int failover_commit_beside(struct replicated *r, int64_t deadline)
     if (rc != FLO_OK) { /* lost: the database has moved, maybe by this very transaction */
         return rc == FLO_LOST ? ask_outcome(r, s, client_now() + GUEST_GLANCE_MS) : FLO_UNKNOWN;
     }
+    if (r->fence.baton != NULL) {
+        r->fence.baton->is_claimed = 1;
+    }
     rc = failover_open_beside(r, s);
     rc = rc == FLO_OK ? collect(r, s, 1, &batch) : rc;
     failover_close(s);

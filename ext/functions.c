@@ -85,7 +85,7 @@ static struct replicated *database_of(sqlite3_context *ctx)
 
 /* Without a daemon: the code, if the stand-in can tell it. */
 static bool ask_failover(struct replicated *r, const struct wire_msg *m,
-                        int64_t deadline, int *code)
+                        int64_t deadline, int *code, wire_str text)
 {
     if (!r->client.once || r->write == WRITE_CLUSTER) {
         return false;
@@ -96,7 +96,7 @@ static bool ask_failover(struct replicated *r, const struct wire_msg *m,
         return true;
     case MSG_OUTCOME:
         *code = failover_outcome(r, m->outcome.txid, m->outcome.commit_id,
-                                 deadline);
+                                 deadline, text);
         return true;
     default:
         return false;
@@ -122,7 +122,7 @@ static int call_once(struct replicated *r, struct wire_msg *m, int64_t deadline,
         memcpy(text, answer.result.text, sizeof answer.result.text);
     }
     *stood_in = (rc == FLO_IO || *code == FLO_SHUTDOWN) &&
-                ask_failover(r, m, deadline, code);
+                ask_failover(r, m, deadline, code, text);
     return *stood_in ? FLO_OK : rc;
 }
 
@@ -374,17 +374,20 @@ void wait_until_here(struct replicated *r, uint64_t txid, uint64_t bytes)
     sqlite3_mutex_leave(r->mutex);
 }
 
-/* "Not committed" counts only from the token's own database. The daemon has checked an id that has an
- * origin. An older release's token is taken to be for the first database, as it was then. */
-static bool is_token_of(sqlite3 *db, const struct replicated *r, uint64_t id)
+/* "Not committed" counts only from the token's own database. The answer's text says whether an id's origin
+ * was checked. An older release's token is taken to be for the first database, as it was then. */
+static bool is_token_of(sqlite3 *db, const struct replicated *r, uint64_t id, const char *text)
 {
     const struct last_commit *last = last_commit_of(db);
     bool is_leased = commit_id_lease(id) != 0 && commit_id_lease(id) < LEASES_LIKELY;
 
-    if (commit_id_prefix(id) != 0) {
+    if (commit_id_prefix(id) != 0 && strcmp(text, WIRE_ORIGIN_CHECKED) == 0) {
         return true;
     }
-    return last != NULL && last->id == id ? last->file == r->id : !is_leased && r == replicated_of(db);
+    if (last != NULL && last->id == id) {
+        return last->file == r->id;
+    }
+    return commit_id_prefix(id) == 0 && !is_leased && r == replicated_of(db);
 }
 
 static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
@@ -408,7 +411,7 @@ static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)
         code = call_result(ctx, r, &m, CALL_MS, text);
         if (code == FLO_OK) {
             wait_until_here(r, m.outcome.txid, 0);
-        } else if (code == FLO_NOTFOUND && !is_token_of(db, r, m.outcome.commit_id)) {
+        } else if (code == FLO_NOTFOUND && !is_token_of(db, r, m.outcome.commit_id, text)) {
             code = FLO_UNKNOWN;
         }
     }

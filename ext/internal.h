@@ -478,6 +478,10 @@ int commit_check_lease(struct replicated *r);
 /* Every frame but the held header is in the file: have it committed. An SQLite code. */
 int commit_held(struct replicated *r, uint32_t last_frame);
 
+/* What SQLite is told of a write that has ended with this code. If the same COMMIT has committed another
+ * database, "not written" would be untrue. */
+int commit_code_after_others(struct replicated *r, int code);
+
 /* Tell the daemon of a pending transaction; last_frame 0: it has only read others'. Then wait for
  * the outcome, an SQLite code, which stays until the next write transaction. SQLite does not ask for
  * it if the commit of a temporary table has failed: then it is awaited when the connection ends its
@@ -510,12 +514,8 @@ struct last_commit *last_commit_of(const sqlite3 *db);
 /* The transaction has its name. Of several databases in one COMMIT, the first counts, or the one that fails. */
 void last_commit_begin(const struct replicated *r);
 
-/* A held transaction ends with this code. Returns what SQLite is told: after another database of the same
- * COMMIT, "not written" would be untrue. */
-int last_commit_decide(const struct replicated *r, int code);
-
-/* It lets go of the write lock. */
-void last_commit_end(const struct replicated *r);
+/* Set from a held transaction's commit until SQLite unlocks. Returns what it was. */
+bool last_commit_set_partial(const struct replicated *r, bool is_partial);
 
 /* ---- rerun.c ------------------------------------------------------------------- */
 

@@ -7,8 +7,6 @@
 
 #include <stdlib.h>
 
-#include "core/error.h"
-
 #define BUCKETS 251
 
 static struct last_commit *buckets[BUCKETS];
@@ -66,40 +64,24 @@ static struct last_commit *of_writer(const struct replicated *r)
     return last_commit_of(r->pdb != NULL ? *r->pdb : r->joined);
 }
 
-static void remember(struct last_commit *c, const struct replicated *r)
-{
-    c->file = r->id;
-    c->txid = r->commit_txid;
-    c->id = r->commit_id;
-}
-
 void last_commit_begin(const struct replicated *r)
 {
     struct last_commit *c = of_writer(r);
 
     if (c != NULL && !c->is_partial) {
-        remember(c, r);
+        c->file = r->id;
+        c->txid = r->commit_txid;
+        c->id = r->commit_id;
     }
 }
 
-int last_commit_decide(const struct replicated *r, int code)
+bool last_commit_set_partial(const struct replicated *r, bool is_partial)
 {
     struct last_commit *c = of_writer(r);
-
-    if (c != NULL && code == SQLITE_OK) {
-        c->is_partial = true;
-    } else if (c != NULL && c->is_partial) {
-        remember(c, r);
-        return FLOTILLA_SQLITE_UNKNOWN;
-    }
-    return code;
-}
-
-void last_commit_end(const struct replicated *r)
-{
-    struct last_commit *c = r->txn.state == TXN_COMMITTED ? of_writer(r) : NULL;
+    bool was_partial = c != NULL && c->is_partial;
 
     if (c != NULL) {
-        c->is_partial = false;
+        c->is_partial = is_partial && r->client.program == 0; /* a supervisor's has one database */
     }
+    return was_partial;
 }

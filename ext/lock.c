@@ -622,7 +622,6 @@ int lock_write(struct replicated *r)
 
 void lock_leave_fence(struct replicated *r)
 {
-    last_commit_end(r);
     r->write = WRITE_NONE;
     say_writing(r, false);
     lock_drop_fence(r);
@@ -656,6 +655,7 @@ int lock_write_release(struct replicated *r)
             index_publish(&r->index);
             index_copy(&r->index, r->read_index); /* it may go on reading */
         }
+        (void)last_commit_set_partial(r, false);
         lock_give_back(r, linger ? LINGER_MS : 0);
     }
     r->retry_since = linger ? client_now() : 0;

@@ -381,7 +381,7 @@ static int file_control(sqlite3_file *f, int op, void *arg)
     case SQLITE_FCNTL_COMMIT_PHASETWO:
         return group_outcome(r);
     case SQLITE_FCNTL_SYNC:
-        return r->create != NULL ? create_commit(r) : SQLITE_OK;
+        return r->create != NULL ? commit_code_after_others(r, create_commit(r)) : SQLITE_OK;
     case MOMENT_FCNTL_BECOME:
         return create_become(r, arg);
     case RUN_FCNTL:

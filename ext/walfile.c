@@ -214,7 +214,7 @@ static void note_blank(struct transaction *t, uint32_t frame, const uint8_t *hea
     }
 }
 
-static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
+static int write_piece(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 {
     struct wal_file *w = self(f);
     struct transaction *t = &w->db->txn;
@@ -260,6 +260,11 @@ static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     t->held_at = (uint64_t)at;
     memcpy(t->header, p, FRAME_HEADER);
     return SQLITE_OK;
+}
+
+static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
+{
+    return commit_code_after_others(self(f)->db, write_piece(f, p, n, at));
 }
 
 /* ---- Checksums ---------------------------------------------------------------------------- */
@@ -372,7 +377,7 @@ static int wal_sync(sqlite3_file *f, int flags)
     }
     w->header_written = false;
     rc = w->under->xSync(w->file, flags);
-    return is_committed(w->db) ? SQLITE_OK : rc;
+    return is_committed(w->db) ? SQLITE_OK : commit_code_after_others(w->db, rc);
 }
 
 static int wal_control(sqlite3_file *f, int op, void *arg)

@@ -524,6 +524,6 @@ void session_outcome(struct session *s, const struct wire_msg *m)
     }
     rc = db_token_outcome(db, m->outcome.txid, m->outcome.commit_id);
     session_result(s, m->request, rc,
-                   rc == FLO_UNKNOWN && m->outcome.txid <= db->fsm.txid ? 0 : m->outcome.txid, "");
+                   rc == FLO_UNKNOWN && m->outcome.txid <= db->fsm.txid ? 0 : m->outcome.txid, WIRE_ORIGIN_CHECKED);
 }
 

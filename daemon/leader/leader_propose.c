@@ -327,6 +327,9 @@ static void complete(struct proposed *p, const struct offer *o, uint64_t now)
     p->keep = o->keep != WIRE_KEEP_NOT;
     p->is_small = o->first.fragment == 0 && o->first.parcel_bytes == 0;
     q->pinned = true;
+    if (p->keep && q->holder == p->grant) {
+        q->holder_node = p->from; /* its client may have claimed the grant as a guest, and would not release it */
+    }
     if (o->keep == WIRE_KEEP_NOT) {
         q->promised_until = 0;
     } else if (o->keep == WIRE_KEEP_RENEWED || q->kept_until != 0) { /* else it is in no danger so soon */

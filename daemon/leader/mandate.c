@@ -46,7 +46,7 @@ static uint32_t pledge(struct leader *l, uint64_t term, uint64_t asked_ms)
 /* In an earlier term this node could still pledge to that term's leader. */
 static void answer_canvass(struct leader *l, uint32_t from, const struct wire_msg *asked)
 {
-    struct wire_msg m = {.type = MSG_PLEDGE, .pledge = {asked->canvass.term, asked->canvass.sent_at}};
+    struct wire_msg m = {.type = MSG_PLEDGE, .pledge = {.term = asked->canvass.term, .sent_at = asked->canvass.sent_at}};
     uint64_t now = leader_clock(l);
 
     if (l->node->raft_started && raft_current_term(&l->node->raft) == asked->canvass.term) {
@@ -122,7 +122,7 @@ bool mandate_is_sole(const struct leader *l)
 void mandate_tick(struct leader *l)
 {
     struct node *n = l->node;
-    struct wire_msg m = {.type = MSG_CANVASS, .canvass = {l->ready_term, leader_clock(l)}};
+    struct wire_msg m = {.type = MSG_CANVASS, .canvass = {.term = l->ready_term, .sent_at = leader_clock(l)}};
     bool all_honour_pledges = peers_speak(n->peers, WIRE_MANDATE_VERSION);
 
     if (l->mandate.pledged_term == l->ready_term && leader_clock(l) - l->mandate.canvassed_at < CANVASS_MS) {

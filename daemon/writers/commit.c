@@ -188,14 +188,16 @@ void lease_commit_prepared(struct lease *l, int rc)
 /* ---- Proposing --------------------------------------------------------------------------- */
 
 /* A proposal takes the lock along to a new leader. But one that a leader found in its log did not,
- * so after a second attempt the lock is given back to that leader in any case. */
+ * so after a second attempt the lock is given back to that leader in any case. Nor is it kept if the
+ * commit may have been the client's own, as a guest. */
 static void proposed(struct proposal *p, int rc, uint64_t txid)
 {
     struct lease *l = p->data;
     const struct commit_batch *batch = &p->commit.batch;
+    bool is_claimed = lease_baton(l) != NULL && lease_baton(l)->is_claimed;
 
     lease_hold_end(l, rc);
-    l->lock.spent = l->lock.spent || p->attempts > 1;
+    l->lock.spent = l->lock.spent || p->attempts > 1 || is_claimed;
     if (p->attempts > 0) {
         l->lock.leader = l->node->view.id;
         l->lock.term = p->term;
@@ -208,7 +210,7 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
         l->lock.number = p->keep != WIRE_KEEP_NOT ? l->lock.number : 0;
         gather_committed(&l->gather, lease_now(l) - l->commit.proposed_at);
     }
-    if (rc == FLO_OK && p->attempts == 1) {
+    if (rc == FLO_OK && !l->lock.spent) {
         lease_prove_fresh(l, l->commit.proposed_at, WIRE_FRESH_MS);
     }
     if (rc == FLO_OK && p->keep == WIRE_KEEP_RENEWED) {

@@ -59,7 +59,7 @@ struct turn *lease_next(const struct lease *l)
     if (t == NULL || !lease_is_sound(l) || (l->reserved != NULL && l->reserved != t)) {
         return NULL;
     }
-    if (t->since > lease_fresh_until(l) && !t->resumes) {
+    if (!lease_covers(l, t)) {
         return NULL;
     }
     return !l->lock.served || l->reserved == t ||
@@ -71,11 +71,11 @@ struct turn *lease_next(const struct lease *l)
  * pause: a writer on another node would have to wait for it to be given back. */
 bool lease_goes_on(const struct lease *l)
 {
-    if (l->queue != NULL && (l->reserved == NULL || l->reserved == l->queue)) {
-        return lease_next(l) != NULL;
-    }
     if (l->reserved != NULL) {
         return l->reserved_until == FOR_INIT ? l->lock.number != 0 : lease_is_sound(l);
+    }
+    if (l->queue != NULL) {
+        return lease_next(l) != NULL;
     }
     return lease_is_sound(l) && lease_is_young(l) && !lease_is_wanted(l) &&
            (is_renewed(l) || (l->in_demand && lease_now(l) - l->active_at < IDLE_MS));
@@ -113,6 +113,8 @@ static void ask_leader(struct lease *l, uint32_t timeout_ms, uint64_t txid,
     m.peer_lock.timeout_ms = timeout_ms;
     m.peer_lock.txid = txid;
     m.peer_lock.held = l->lock.number;
+    l->ask_sent_at = lease_now(l);
+    l->fresh_ms = 0;
     l->ask.data = l;
     l->ask.cb = cb;
     peers_ask_leader(l->node->peers, &l->ask, &m);
@@ -163,7 +165,7 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
                                       .since = lease_now(l),
                                       .is_sole = is_sole,
                                       .round = l->tickets};
-        lease_prove_fresh(l, l->asked_at, l->fresh_ms);
+        lease_prove_fresh(l, l->ask_sent_at, l->fresh_ms);
     } else if (rc == FLO_NOTLEADER || rc == FLO_NOLEADER) {
         wire_str text;
         const char *why = lacks_why_writes_wait(l->node, text);
@@ -194,6 +196,8 @@ static void claimed(struct peer_request *r, const struct wire_msg *m, int rc)
         l->lock.number = m->peer_grant.grant;
         if (m->peer_grant.txid != l->lock.base.txid) {
             lease_give_back(l);
+        } else if (l->fresh_ms > 0) { /* a claim is granted even without a mandate */
+            lease_prove_fresh(l, l->ask_sent_at, l->fresh_ms);
         }
     } else if (m != NULL && m->type == MSG_RESULT && m->result.code == FLO_BUSY &&
                r->term != l->lock.term) {
@@ -220,7 +224,6 @@ static void step_none(struct lease *l)
     if (l->queue != NULL && !l->quiet && l->node->view.ready && db->state == DB_IS_GOOD &&
         !db->displaced && lease_could_use_lock(l) && !db_is_coming(db)) {
         l->asked_at = lease_now(l);
-        l->fresh_ms = 0;
         l->asks_if_free = l->queue->if_free;
         lease_enter(l, LEASE_ASKING);
         ask_leader(l, l->asks_if_free ? 0 : WIRE_LEASE_MS, db->applied.txid, asked);
@@ -246,6 +249,18 @@ static void end_reservation(struct lease *l)
     l->lock.spent = true;
 }
 
+/* The turn that the lock was reserved for has come too late for it. If the lock went back, others would
+ * make that client's snapshot stale again, so the leader is first asked to confirm it. */
+static void confirm_for_reserved(struct lease *l)
+{
+    if (l->ask_sent_at < l->reserved->since) {
+        lease_claim(l);
+    } else if (l->ask.number == 0) {
+        end_reservation(l);
+        lease_set_due(l);
+    }
+}
+
 static void step_held(struct lease *l)
 {
     struct db *db = l->db;
@@ -255,6 +270,8 @@ static void step_held(struct lease *l)
         end_reservation(l);
         lease_give_back(l);
         lease_enter(l, LEASE_NONE);
+    } else if (l->queue != NULL && l->queue == l->reserved && !lease_covers(l, l->queue)) {
+        confirm_for_reserved(l);
     } else if (lease_next(l) == NULL) {
         lease_wake_at(l, l->reserved != NULL ? l->reserved_until
                          : is_renewed(l)     ? l->lock.renewed_until
@@ -488,7 +505,7 @@ bool leases_wanted(struct node *n, uint64_t term, uint64_t number)
 void leases_hear_fresh(struct node *n, uint64_t request, uint64_t ms)
 {
     FOR_LEASES(l, n) {
-        if (l->state == LEASE_ASKING && l->ask.number == request) {
+        if (l->ask.number == request) {
             l->fresh_ms = ms;
         }
     }

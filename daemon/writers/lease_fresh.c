@@ -3,7 +3,7 @@
  * A transaction is given the fence only if its client asked by then, however much later that is done. Each
  * proof counts from when this node sent something, so no delay or pause can stretch it:
  *
- *   the grant                    from the request for it, for as long as the leader's FRESH says
+ *   a grant or a claim           from the request for it, for as long as the leader's FRESH says
  *   a commit that kept the lock  from its proposal, for WIRE_FRESH_MS
  *   on the leader                its mandate (daemon/leader/mandate.h)
  *
@@ -22,6 +22,15 @@ uint64_t lease_fresh_until(const struct lease *l)
         return 0;
     }
     return mandate > l->lock.fresh_until ? mandate : l->lock.fresh_until;
+}
+
+/* A leader of an older release sends no FRESH. A client that must ask twice would never get its lock. */
+bool lease_covers(const struct lease *l, const struct turn *t)
+{
+    const struct peer *leader = l->reserved == t ? peers_find(l->node->peers, l->lock.leader) : NULL;
+
+    return t->since <= lease_fresh_until(l) || t->resumes ||
+           (leader != NULL && leader->version < WIRE_MANDATE_VERSION);
 }
 
 void lease_show_fresh(const struct lease *l)

@@ -163,10 +163,10 @@ struct lease
     uint64_t reserved_until;
 
     struct peer_request ask; /* for the lock, or to keep it; under way while it has a number */
+    uint64_t ask_sent_at, fresh_ms; /* of the last of these; and its FRESH, or 0 */
     bool asks_if_free;
     bool quiet;            /* the leader was not ready: it is asked again at the next kick */
     uint64_t asked_at;     /* for the lock */
-    uint64_t fresh_ms;     /* from then, as the leader has said of its grant */
     uint64_t wanted_until; /* other nodes wait, or did so lately, and will again */
     uint64_t active_at;    /* the last request of a client, or answer to one */
     bool in_demand;        /* the last turn came right after the one before, on this node */
@@ -252,7 +252,10 @@ void lease_claim(struct lease *l);
 
 uint64_t lease_fresh_until(const struct lease *l);
 
-/* Tell that to the clients of a shared grant. */
+/* Did this turn come in time? */
+bool lease_covers(const struct lease *l, const struct turn *t);
+
+/* Tell that time to the clients of a shared grant. */
 void lease_show_fresh(const struct lease *l);
 
 /* The lock's leader has answered what was sent then, and keeps the lock for this node for ms. */

@@ -78,13 +78,13 @@ static void lend_run(struct lease *l)
  * before a database's first transaction. */
 static bool may_share(const struct lease *l, const struct turn *t)
 {
-    return t->shares && !t->resumes && lease_baton(l) != NULL && l->lock.base.txid > 0 &&
+    return t->shares && lease_baton(l) != NULL && l->lock.base.txid > 0 &&
            peers_speak(l->node->peers, 2);
 }
 
 static bool may_join(const struct lease *l, const struct turn *t)
 {
-    return t->shares && t->since <= lease_fresh_until(l);
+    return t->shares && lease_covers(l, t);
 }
 
 static void serve(struct lease *l, struct turn *first)
@@ -109,7 +109,7 @@ static void serve(struct lease *l, struct turn *first)
     lease_baton(l)->open = 1;
     for (struct turn *t = l->queue; t != NULL; t = next) {
         next = t->next;
-        if (may_join(l, t)) {
+        if (t == first || may_join(l, t)) {
             turn_grant(t);
         }
     }

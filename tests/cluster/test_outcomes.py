@@ -4,6 +4,7 @@ import signal
 
 import faultproxy
 import harness
+import releases
 import suite
 from harness import SqlError, wait_for
 
@@ -205,6 +206,35 @@ class TestTokens(OutcomeTest):
         self.assertEqual(self.writer.one("SELECT count(*) FROM t WHERE n = 7"), 1)
         self.writer.sql("INSERT INTO t VALUES (8)")
         self.assert_sql_fails([18], lambda: self.writer.sql("INSERT INTO other.t VALUES (randomblob(1500000))"))
+
+
+class TestReleasedLeader(OutcomeTest):
+
+    @classmethod
+    def setUpClass(cls):
+        daemon = releases.released(releases.FOURTH) / "daemon" / "flotillad"
+        super().setUpClass()
+        cls.cluster[1].kill()
+        cls.cluster[1].argv[0] = str(daemon)
+        cls.cluster[1].start()
+
+    def test_it_is_not_believed_about_another_databases_token(self):
+        self.make("other", rows=5)
+        token = self.sharing(2).one("SELECT flotilla_last_commit()")
+        self.assertIsNone(self.client(1, "other").one("SELECT flotilla_committed(?)", token))
+        self.assertEqual(self.client(1).one("SELECT flotilla_committed(?)", token), 1)
+
+    @suite.no_waiting
+    def test_a_client_that_must_ask_twice_gets_the_lock(self):
+        """With a shared cache, SQLite finds its snapshot stale only once it has the lock."""
+        self.proxy.set_round_trip(4)
+        client = self.client(2)
+        client.open(f"file:{self.cluster[2].db(self.database)}?cache=shared", 10, "shared", uri=True)
+        for node in 1, 3:
+            self.sharing(node).send("repeat", "main", "INSERT INTO t VALUES (0)", 10 ** 6)
+        for _ in range(5):
+            client.sql("INSERT INTO t VALUES (7)", connection="shared")
+        self.assertEqual(client.one("SELECT count(*) FROM t WHERE n = 7"), 5)
 
 
 if __name__ == "__main__":

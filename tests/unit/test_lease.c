@@ -730,6 +730,24 @@ static void a_delayed_grant_is_only_for_those_who_came_in_its_time(void **state)
     assert_int_equal(w.answers[2], FLO_OK);
 }
 
+static void a_lock_that_lingers_past_its_time_is_confirmed_first(void **state)
+{
+    (void)state;
+    for (uint64_t confirmed_ms = 0; confirmed_ms <= 1; confirmed_ms++) {
+        w.fresh_ms = 0;
+        ask(0, PATIENT_MS);
+        grant();
+        release(0, 50);
+        pass(10);
+        ask(0, PATIENT_MS);
+        assert_true(w.answers[0] == WAITS && has_lock());
+        w.fresh_ms = confirmed_ms;
+        grant();
+        assert_int_equal(w.answers[0], confirmed_ms > 0 ? FLO_OK : WAITS);
+        assert_int_equal(has_lock(), confirmed_ms > 0);
+    }
+}
+
 static void on_commit(struct turn *t, int rc, uint64_t txid)
 {
     (void)txid;
@@ -863,6 +881,7 @@ int main(void)
         T(a_renewal_counts_from_sending_and_ends_before_a_claim_would),
         T(a_renewal_ends_with_its_term),
         T(a_delayed_grant_is_only_for_those_who_came_in_its_time),
+        T(a_lock_that_lingers_past_its_time_is_confirmed_first),
         T(a_late_transaction_is_lost_only_under_the_leases_own_grant),
         T(nothing_is_renewed_beside_an_older_release_or_a_waiting_node),
         T(no_more_is_in_flight_than_fits_into_one_batch),
