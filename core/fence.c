@@ -120,6 +120,13 @@ int fence_open(struct fence *f, const char *path, int create)
     return FLO_OK;
 }
 
+void fence_find_baton(struct fence *f)
+{
+    if (f->baton == NULL) {
+        f->baton = map_baton(f->fd, 0);
+    }
+}
+
 void fence_close(struct fence *f)
 {
     if (f->baton != NULL) {

@@ -80,6 +80,9 @@ struct fence
 int fence_open(struct fence *f, const char *path, int create);
 void fence_close(struct fence *f);
 
+/* Map the baton if the file has got one since it was opened. A power loss may leave the file empty. */
+void fence_find_baton(struct fence *f);
+
 /* Has nobody written over it, or cut it off? */
 bool fence_is_whole(const struct fence *f);
 

@@ -261,6 +261,7 @@ static int fence_take(struct replicated *r, uint64_t grant)
         if (rc == FLO_OK) {
             rc = fence_get(&r->fence, &found);
             if (rc == FLO_OK && found == grant) {
+                fence_find_baton(&r->fence);
                 return FLO_OK;
             }
             fence_unlock(&r->fence);

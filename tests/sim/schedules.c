@@ -1,5 +1,6 @@
 /* The scripts; script.h explains their steps. Each name says what happens, and EXPECT what the application hears. */
 #include <stdio.h>
+#include <unistd.h>
 
 #include "core/error.h"
 #include "tests/sim/script.h"
@@ -49,6 +50,23 @@ static int attach_side(struct app *a)
 
     snprintf(sql, sizeof sql, "ATTACH '%s/side.db' AS side", nodes[a->node].dir);
     return sql_run(a->db, sql);
+}
+
+/* As a power loss may leave it. */
+static int empty_side_fence(struct app *a)
+{
+    char path[160];
+
+    snprintf(path, sizeof path, "%s/side.db-fence", nodes[a->node].dir);
+    return truncate(path, 0);
+}
+
+static int ask_tokens(struct app *a)
+{
+    for (int i = 0; i < 200; i++) {
+        tokens_ask_any(a->db);
+    }
+    return SQLITE_OK;
 }
 
 const struct script scripts[] = {
@@ -180,7 +198,10 @@ const struct script scripts[] = {
      {{PARCELS}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
       UNTIL("client 2.0 sends as a guest PARCEL"), {INTERRUPT, A}, {EXPECT, A, ANY_RESULT}, {PASS, 0, 3000}}},
 
-    /* ---- Linearizable reads of a dropped database ---- */
+    /* ---- Reads and tokens of a dropped database ---- */
+    {"token-after-lost-fence",
+     {DO(C, side_write, SQLITE_OK), {PASS, 0, 200}, {KILL, 2}, DO(A, empty_side_fence, 0), DO(A, side_write, SQLITE_OK),
+      DO(C, side_drop, SQLITE_OK), WRITE(C), DO(C, ask_tokens, SQLITE_OK)}},
     {"creator-reads-dropped",
      {DO(A, side_write, SQLITE_OK), DO(B, side_drop, SQLITE_OK), DO(A, side_read, SQLITE_CANTOPEN)}},
     {"guest-reads-dropped",
