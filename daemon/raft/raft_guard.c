@@ -100,9 +100,24 @@ static bool acknowledges_too_much(const struct raft_guard *g, const struct raft_
            r->rejected == 0 && r->last_log_index > raft_last_index(g->raft);
 }
 
+/* G26: a rejection that comes late makes raft probe below what the follower has acknowledged, and from
+ * there it sends no entries. So an acknowledgement repeats the highest one, which brings raft back. The
+ * rejection cannot be dropped: a follower that was restored from a copy gets its snapshot that way. */
+static void repeat_acknowledgement(const struct raft_guard *g, struct raft_message *message)
+{
+    struct raft_append_entries_result *r = &message->append_entries_result;
+    raft_index match;
+
+    if (message->type == RAFT_APPEND_ENTRIES_RESULT && r->rejected == 0 &&
+        raft_match_index(g->raft, message->server_id, &match) == 0 && r->last_log_index < match) {
+        r->last_log_index = match;
+    }
+}
+
 void guard_deliver(struct raft_guard *g, struct raft_message *message)
 {
     ensure_rejection(g, message);
+    repeat_acknowledgement(g, message);
     g->depth++;
     g->recv(g->io, message);
     g->depth--;

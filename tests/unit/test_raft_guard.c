@@ -57,7 +57,8 @@ static struct fake
     /* what reached raft's side */
     unsigned n_ticks, n_received, n_changed, n_before, n_contradicted;
     unsigned n_received_entries;
-    raft_index received_prev;
+    raft_index received_prev, received_last;
+    raft_index match; /* what raft says that any follower has acknowledged */
     unsigned heartbeat_in_tick;
     raft_time mark_in_tick;
     raft_time later; /* ms since the start */
@@ -154,6 +155,9 @@ static void raft_recv(struct raft_io *io, struct raft_message *message)
     if (message->type == RAFT_APPEND_ENTRIES) {
         fake.n_received_entries = message->append_entries.n_entries;
         fake.received_prev = message->append_entries.prev_log_index;
+    }
+    if (message->type == RAFT_APPEND_ENTRIES_RESULT) {
+        fake.received_last = message->append_entries_result.last_log_index;
     }
     if (message->type == RAFT_INSTALL_SNAPSHOT) {
         raft_configuration_close(&message->install_snapshot.conf);
@@ -554,6 +558,29 @@ static void stale_messages_acknowledge_nothing(void **state)
     answer.append_entries_result.term = 10;
     fake.recv(&fake.io, &answer);
     assert_int_equal(fake.n_received, 2);
+}
+
+/* In place of libraft's, whose record of the followers is private. */
+int raft_match_index(const struct raft *r, raft_id id, raft_index *index)
+{
+    (void)id;
+    *index = r == &fake.raft ? fake.match : 0;
+    return 0;
+}
+
+/* G26: raft hears no acknowledgement below an earlier one, and rejections as they are. */
+static void acknowledgements_never_go_back(void **state)
+{
+    struct raft_message answer = {.type = RAFT_APPEND_ENTRIES_RESULT, .server_id = 2, .server_address = "b:1"};
+
+    (void)state;
+    fake.match = 7;
+    answer.append_entries_result.rejected = 7;
+    fake.recv(&fake.io, &answer);
+    assert_int_equal(fake.received_last, 0);
+    answer.append_entries_result.rejected = 0;
+    fake.recv(&fake.io, &answer);
+    assert_int_equal(fake.received_last, 7);
 }
 
 /* A held message dies with the guard; ASAN sees a leak. */
@@ -1543,6 +1570,7 @@ int main(void)
         FAKE(install_passes_otherwise),
         FAKE(install_held_at_close),
         FAKE(stale_messages_acknowledge_nothing),
+        FAKE(acknowledgements_never_go_back),
         FAKE(installing_peer_is_spared_announcements),
         FAKE(cancelled_append_at_close),
         FAKE(local_snapshot_waits_for_go),
