@@ -45,6 +45,7 @@ int sql_ask(sqlite3 *db, const char *sql, int64_t *x, int64_t *y);
 void sql_rollback(sqlite3 *db);
 void app_open(struct app *a);
 int app_pipeline(struct app *a);
+int read_linearizable(struct app *a);
 void pause_ms(uint64_t low, uint64_t high);
 
 /* ---- write.c ---- */

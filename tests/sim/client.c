@@ -145,7 +145,7 @@ static void read_local(struct app *a)
 }
 
 /* It sees all that was acknowledged to anybody before it began. */
-static void read_linearizable(struct app *a)
+int read_linearizable(struct app *a)
 {
     uint64_t before = acknowledged;
     int64_t n = -1;
@@ -155,7 +155,7 @@ static void read_linearizable(struct app *a)
     }
     sql_run(a->db, "PRAGMA flotilla_read=local");
     if (n < 0) {
-        return;
+        return SQLITE_ERROR;
     }
     count(read_linearizable);
     sim.counters[COUNT_read_without_daemon] += a->proc->trail.read;
@@ -164,6 +164,7 @@ static void read_linearizable(struct app *a)
                "acknowledged", a->node + 1, (long long)n,
                (unsigned long long)before);
     }
+    return SQLITE_OK;
 }
 
 static void wait_and_read(struct app *a)

@@ -203,8 +203,9 @@ void node_change_members(int leader, int other)
 static void order_transfer(void *arg, uint64_t other)
 {
     char text[256];
+    int rc = membership_transfer(arg, (uint32_t)other + 1, text, sizeof text);
 
-    sim.counters[COUNT_leader_transferred] += membership_transfer(arg, (uint32_t)other + 1, text, sizeof text) == FLO_OK;
+    sim.counters[COUNT_leader_transferred] += rc == FLO_OK;
 }
 
 void node_transfer(int leader, int other)

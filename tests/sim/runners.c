@@ -82,11 +82,22 @@ uint32_t runners_choose_lease(void)
 
 /* ---- Faults ------------------------------------------------------------------------------ */
 
+static void rush(void *arg, uint64_t node)
+{
+    (void)arg;
+    clients_rush((int)node);
+}
+
 void runners_program_ended(struct runner *r)
 {
     if (!sim.healing && chance(700)) {
         r->zombie_until = sim.now + rnd_below(4000000);
-        if (chance(500)) {
+        if (r->proc->node == leader_now() && sim.distance_us > 0) { /* so that the zombie's batches overlap */
+            clients_solo(r->proc->node, 1000000);
+            for (uint64_t us = 0; us < 800000; us += 200000) {
+                at(fate, us, rush, NULL, (uint64_t)r->proc->node);
+            }
+        } else if (chance(500)) {
             ambush_group(r->proc->node);
         } else {
             clients_rush(r->proc->node);

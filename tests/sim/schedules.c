@@ -1,6 +1,5 @@
 /* The scripts; script.h explains their steps. Each name says what happens, and EXPECT what the application hears. */
 #include <stdio.h>
-#include <unistd.h>
 
 #include "core/error.h"
 #include "tests/sim/script.h"
@@ -22,6 +21,10 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define IN_STATEMENT_A GO(A, write_statement), UNTIL("client 2.0 is in a statement")
 #define COMMIT_SENT_A GO(A, write_commit), UNTIL("client 2.0 sends COMMIT")
 #define ANSWERED_A COMMIT_SENT_A, UNTIL("client 2.0 hears ok")
+/* M's batch is about to follow L's into the log. */
+#define OVERLAP                                                                                         \
+    {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement), \
+        UNTIL("client 1.0 sends PENDING"), {PASS, 0, 15}, GO(M, write_statement)
 
 /* The final checks fail if one of these is committed. */
 #define ONE_PAGE "UPDATE bank SET amount=-1000 WHERE id=0"
@@ -29,8 +32,10 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 /* SQLite rewrites the frame headers after the commit frame, because it has written a spilled page again. */
 #define SPILL_TWICE \
     "PRAGMA cache_size=2; UPDATE list SET v=zeroblob(99000); UPDATE list SET v=randomblob(99000);"
-#define SPILL_AND_UNDO \
-    SPILL_TWICE "UPDATE list SET v=randomblob(200000); SAVEPOINT s; UPDATE list SET v=randomblob(300000); ROLLBACK TO s"
+/* It then begins too late with that. */
+#define SPILL_AND_UNDO                                                                                   \
+    "PRAGMA cache_size=2; SAVEPOINT s; INSERT INTO bank VALUES(98, zeroblob(99000)), (99, zeroblob(99000));" \
+    "UPDATE bank SET amount=randomblob(99000) WHERE id=99; ROLLBACK TO s"
 
 /* A statement must not go on reading a transaction that was lost. Returns what its next step does. */
 static int commit_while_reading(struct app *a)
@@ -50,15 +55,6 @@ static int attach_side(struct app *a)
 
     snprintf(sql, sizeof sql, "ATTACH '%s/side.db' AS side", nodes[a->node].dir);
     return sql_run(a->db, sql);
-}
-
-/* As a power loss may leave it. */
-static int empty_side_fence(struct app *a)
-{
-    char path[160];
-
-    snprintf(path, sizeof path, "%s/side.db-fence", nodes[a->node].dir);
-    return truncate(path, 0);
 }
 
 static int ask_tokens(struct app *a)
@@ -120,8 +116,7 @@ const struct script scripts[] = {
     {"daemon-cannot-collect-shared",
      {SHARE(A), {FAIL, 2, FLO_IO, "replica_collect_pending"}, DO(A, write_statement, SQLITE_IOERR)}},
     {"daemon-cannot-collect-overlap",
-     {{DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement),
-      UNTIL("client 1.0 sends PENDING"), {PASS, 0, 15}, GO(M, write_statement), UNTIL("node 1 overlaps"),
+     {OVERLAP, UNTIL("node 1 overlaps"),
       {FAIL, 1, FLO_IO, "replica_collect_pending"}, {EXPECT, L, SQLITE_OK}, {EXPECT, M, OUTCOME_UNKNOWN}}},
     {"daemon-cannot-publish",
      {SHARE(A), {FAIL, 2, FLO_IO, "replica_publish_pending"}, DO(A, write_statement, SQLITE_OK)}},
@@ -142,6 +137,8 @@ const struct script scripts[] = {
      {BEGIN(A), {KILL, 2}, {PASS, 0, 1}, {FAIL, A, FLO_IO, "replica_open_away"}, COMMIT(A, SQLITE_IOERR)}},
     {"takeover-in-doubt-cannot-open",
      {BEGIN(A), COMMIT_SENT_A, {KILL, 2}, {FAIL, A, FLO_IO, "replica_open_away"}, {EXPECT, A, SQLITE_OK}}},
+    {"takeover-without-position",
+     {BEGIN(A), {KILL, 2}, {PASS, 0, 1}, {EMPTY, 2, 0, "app.db-pos"}, COMMIT(A, SQLITE_BUSY)}},
     {"takeover-at-full-leader",
      {BEGIN(A), {KILL, 2}, {FILL_DISK, 3}, {PASS, 0, 3000}, COMMIT(A, SQLITE_FULL)}},
     {"guest-parcel-too-big",
@@ -155,6 +152,16 @@ const struct script scripts[] = {
 
     /* ---- The leader ---- */
     {"leader-cannot-append", {BEGIN(A), {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, COMMIT(A, SQLITE_IOERR)}},
+    {"leader-cannot-append-overlap",
+     {OVERLAP, {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, {EXPECT, L, SQLITE_OK}, {EXPECT, M, SQLITE_OK}}},
+    {"leader-cannot-decode",
+     {BEGIN(A), {FAIL, 1, FLO_CORRUPT, "record_decode"}, COMMIT(A, SQLITE_BUSY_SNAPSHOT)}},
+    {"leader-misses-its-overlap",
+     {OVERLAP, UNTIL("node 1 overlaps"), {CUT, 2, 1}, {CUT, 3, 1}, {EXPECT, L, OUTCOME_UNKNOWN},
+      {EXPECT, M, OUTCOME_UNKNOWN}}},
+    {"leader-misses-early-commit",
+     {{DISTANCE, 0, 5}, {PASS, 0, 6000}, SHARE(L), BEGIN(A), {DEAFEN, 1, 200}, {DEAFEN, 3, 200}, GO(A, write_commit),
+      UNTIL("entry"), {DELAY, 2, 200}, {EXPECT, A, SQLITE_OK}, DO(L, read_linearizable, SQLITE_OK)}},
     {"drop-loses-its-leader",
      {DO(A, side_write, SQLITE_OK), {PASS, 0, 200}, {CUT, 1}, DO(L, side_drop, SQLITE_ERROR), {MEND},
       DO(L, side_write, SQLITE_OK)}},
@@ -200,8 +207,8 @@ const struct script scripts[] = {
 
     /* ---- Reads and tokens of a dropped database ---- */
     {"token-after-lost-fence",
-     {DO(C, side_write, SQLITE_OK), {PASS, 0, 200}, {KILL, 2}, DO(A, empty_side_fence, 0), DO(A, side_write, SQLITE_OK),
-      DO(C, side_drop, SQLITE_OK), WRITE(C), DO(C, ask_tokens, SQLITE_OK)}},
+     {DO(C, side_write, SQLITE_OK), {PASS, 0, 200}, {KILL, 2}, {EMPTY, 2, 0, "side.db-fence"},
+      DO(A, side_write, SQLITE_OK), DO(C, side_drop, SQLITE_OK), WRITE(C), DO(C, ask_tokens, SQLITE_OK)}},
     {"creator-reads-dropped",
      {DO(A, side_write, SQLITE_OK), DO(B, side_drop, SQLITE_OK), DO(A, side_read, SQLITE_CANTOPEN)}},
     {"guest-reads-dropped",

@@ -1,7 +1,9 @@
 /* Carries out the steps of a script; see script.h. */
 #include "tests/sim/script.h"
 
+#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/error.h"
 #include "core/replica.h"
@@ -92,6 +94,11 @@ WRAP(int, replica_settle, struct replica *r, const struct txn_builder *b)
     return FALLIBLE(replica_settle, r, b);
 }
 
+WRAP(int, record_decode, const void *bytes, size_t n, struct record *out)
+{
+    return FALLIBLE(record_decode, bytes, n, out);
+}
+
 WRAP(int, raft_guard_apply, struct raft_guard *g, struct raft_guard_apply *req, void *entry, size_t n,
      void (*cb)(struct raft_guard_apply *, int))
 {
@@ -165,6 +172,16 @@ static void kill_party(int who)
     }
 }
 
+static void empty_file(int node, const char *name)
+{
+    char path[160];
+
+    snprintf(path, sizeof path, "%.96s/%s", nodes[node].dir, name);
+    if (truncate(path, 0) != 0) {
+        broken("cannot empty %s", path);
+    }
+}
+
 static void take(const struct step *s)
 {
     struct party *p = &parties[s->who];
@@ -195,6 +212,7 @@ static void take(const struct step *s)
         case MEND: net_mend(); break;
         case FAIL: p->failures[p->failures[0].text != NULL] = *s; break;
         case FILL_DISK: nodes[node].full_disk = true; break;
+        case EMPTY: empty_file(node, s->text); break;
         case LIMIT: nodes[node].node->settings.max_transaction_bytes = (uint64_t)s->value; break;
         case DISTANCE: sim.distance_us = 1000 * (uint64_t)s->value; break;
         case PARCELS: sim.cut_early = 1000; break;

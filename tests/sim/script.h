@@ -31,6 +31,7 @@ enum verb {
     MEND,      /* every cut */
     FAIL,      /* after `skip` calls of `text`, its next one returns `value`: see FALLIBLE */
     FILL_DISK, /* it reports no free space */
+    EMPTY,     /* its file `text` loses all content */
     LIMIT,     /* max-transaction is `value` bytes */
     DISTANCE,  /* `value` ms between any two nodes */
     PARCELS    /* each transaction that has the lock alone becomes a parcel */
