@@ -443,6 +443,7 @@ int commit_code_after_others(struct replicated *r, int code)
         make_token(r);
     }
     last_commit_begin(r);
+    r->commit_is_unknown = true;
     if (code != FLOTILLA_SQLITE_UNKNOWN) {
         replicated_error(r, code, "commit: %s, after another database of this transaction was committed",
                          sqlite3_errstr(code));

@@ -194,7 +194,7 @@ int create_find_file(struct replicated *r)
 
 int create_look(struct replicated *r)
 {
-    int rc = r->linearizable ? lock_confirm_read(r) : SQLITE_OK;
+    int rc = lock_confirm_read(r);
 
     if (rc == SQLITE_OK && r->absent) {
         rc = create_find_file(r);

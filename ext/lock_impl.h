@@ -4,7 +4,8 @@
  *   lock_attempt.c   how long an attempt may wait, and who does the waiting
  *   lock_files.c     whether the files that are open are the replica's
  *   lock_read.c      read locks, linearizable reads, the wal-index header
- *   lock_reserve.c   the lock of a transaction that reads first */
+ *   lock_reserve.c   the lock of a transaction that reads first
+ *   statement.c      what the running statement is going to do */
 #ifndef FLOTILLA_EXT_LOCK_IMPL_H
 #define FLOTILLA_EXT_LOCK_IMPL_H
 
@@ -95,10 +96,24 @@ int lock_check_granted_files(struct replicated *r, uint64_t grant);
 
 /* ---- lock_read.c ---- */
 
-/* READ: what is committed anywhere is applied here when it returns. */
+/* A read transaction begins. If it has to, it waits until all that is committed anywhere is applied here. */
 int lock_confirm_read(struct replicated *r);
 
 /* Is what SQLite has read not the newest that it may write on? */
 bool lock_snapshot_is_stale(const struct replicated *r);
+
+/* ---- statement.c ---- */
+
+/* Does the one running statement read one of our tables, and nothing else? */
+bool statement_reads_ours_only(sqlite3 *db);
+
+/* Is it a CREATE … IF NOT EXISTS or a DROP … IF EXISTS that has found nothing to do? Without a listing,
+ * any such statement may have. */
+enum skipped_ddl { SKIPS_NOTHING, SKIPS_CREATE, SKIPS_DROP };
+enum skipped_ddl statement_skips_ddl(sqlite3 *db, bool may_list);
+
+/* True while one of these prepares its EXPLAIN. Should that want the schema, it must not begin a read
+ * inside the one that SQLite is beginning. */
+bool statement_is_being_listed(void);
 
 #endif

@@ -6,6 +6,9 @@
  * anywhere is applied here when it is answered. The wal-index header is kept as it was
  * when the lock was taken, so that lock.c can tell whether a grant finds the snapshot stale.
  *
+ * SKIPPED DDL. If the schema that it knows leaves nothing to create or drop, SQLite takes no write lock,
+ * and only checks that this schema is current. That read is confirmed, whatever the option says.
+ *
  * OUR OWN TABLES. SQLite takes a snapshot even for flotilla_status, which must answer when nothing can be
  * confirmed. Outside a transaction such a statement goes on without, but any other that begins before
  * it ends would share its snapshot. So the page cache is emptied, and no page is read meanwhile.
@@ -17,7 +20,6 @@
  *
  * Failure modes: the leader does not confirm in time, or the daemon is gone:
  * SQLITE_LOCKED, and nothing is read. The files were replaced: SQLITE_CANTOPEN. */
-#define _GNU_SOURCE /* strcasestr */
 #include "ext/lock_impl.h"
 
 #include <stdio.h>
@@ -27,7 +29,7 @@
 #include "core/wal.h"
 
 #define READ_TIMEOUT_MS 5000  /* for READ when the busy timeout is 0 */
-#define OURS_TIMEOUT_MS 250   /* for READ before one of our own tables */
+#define SHORT_TIMEOUT_MS 250  /* for READ, where the statement can do without */
 #define FILES_EVERY_MS 100    /* between two looks whether they are still there */
 
 bool lock_snapshot_is_stale(const struct replicated *r)
@@ -105,51 +107,38 @@ static int confirm_in_time(struct replicated *r)
         replicated_error(r, SQLITE_CANTOPEN, "the database was dropped: open it again once this node's "
                          "daemon has caught up");
     } else if (rc != FLO_OK) {
-        replicated_error(r, SQLITE_BUSY, "a linearizable read could not be "
-                         "confirmed: %s", flo_strerror(rc));
+        replicated_error(r, SQLITE_BUSY, "%s could not be confirmed: %s",
+                         r->linearizable ? "a linearizable read" : "that there is nothing to drop", flo_strerror(rc));
     }
     rc = lock_sqlite_code(rc);
     return (rc & 0xff) == SQLITE_BUSY ? SQLITE_LOCKED : rc;
 }
 
-/* Does this statement read one of our tables, and nothing else? SQLite's program names the virtual
- * tables that it opens by their address. */
-static bool reads_ours_only(sqlite3 *db, const char *sql)
+/* Even a refused inner read would change the header that SQLite has, unless the index is our copy. */
+static enum skipped_ddl skipped_ddl(const struct replicated *r)
 {
-    char *text = sqlite3_mprintf("EXPLAIN %s", sql), *ours = NULL;
-    sqlite3_stmt *program = NULL;
-    bool found = false, others = false;
-    int rc = SQLITE_NOMEM;
-
-    (void)vtab_planned();
-    if (text != NULL && sqlite3_prepare_v2(db, text, -1, &program, NULL) == SQLITE_OK) {
-        ours = sqlite3_mprintf("vtab:%p", vtab_planned());
+    if (r->readonly || r->pdb == NULL || *r->pdb == NULL) {
+        return SKIPS_NOTHING;
     }
-    while (ours != NULL && (rc = sqlite3_step(program)) == SQLITE_ROW) {
-        const char *opcode = (const char *)sqlite3_column_text(program, 1);
-        const char *table = (const char *)sqlite3_column_text(program, 5);
-
-        if (opcode != NULL && strcmp(opcode, "VOpen") == 0) {
-            found = table != NULL && strcmp(table, ours) == 0;
-            others = others || !found;
-        }
-        others = others || opcode == NULL || strncmp(opcode, "Open", 4) == 0;
-    }
-    sqlite3_finalize(program);
-    sqlite3_free(ours);
-    sqlite3_free(text);
-    return rc == SQLITE_DONE && found && !others;
+    return statement_skips_ddl(*r->pdb, r->wal == NULL || index_is_own(&r->index));
 }
 
 /* Our own tables are about this process and its node: whoever asks why nothing can be confirmed
  * is not to wait for that. */
 static bool asks_us_only(struct replicated *r)
 {
-    sqlite3_stmt *s = r->pdb != NULL && *r->pdb != NULL ? group_running(*r->pdb) : NULL;
-    const char *sql = s != NULL ? sqlite3_sql(s) : NULL;
+    return r->pdb != NULL && *r->pdb != NULL && sqlite3_get_autocommit(*r->pdb) && statement_reads_ours_only(*r->pdb);
+}
 
-    return sql != NULL && sqlite3_get_autocommit(*r->pdb) && strcasestr(sql, "flotilla_") != NULL &&
-           reads_ours_only(*r->pdb, sql);
+/* Programs make sure of their tables when they start, and must be able to start without a majority. */
+static int confirm_schema(struct replicated *r)
+{
+    enum skipped_ddl skipped = skipped_ddl(r);
+
+    if (skipped == SKIPS_CREATE) {
+        (void)confirm_within(r, SHORT_TIMEOUT_MS);
+    }
+    return skipped == SKIPS_DROP ? confirm_in_time(r) : SQLITE_OK;
 }
 
 /* Of the thread, not of the file: others that share its cache go on confirming their reads. */
@@ -161,10 +150,13 @@ int lock_confirm_read(struct replicated *r)
     if (reads_schema) {
         return SQLITE_OK;
     }
+    if (!r->linearizable) {
+        return confirm_schema(r);
+    }
     if (!asks_us_only(r)) {
         return confirm_in_time(r);
     }
-    r->is_unconfirmed = confirm_within(r, OURS_TIMEOUT_MS) != FLO_OK;
+    r->is_unconfirmed = confirm_within(r, SHORT_TIMEOUT_MS) != FLO_OK;
     return r->is_unconfirmed ? sqlite3_db_release_memory(*r->pdb) : SQLITE_OK;
 }
 
@@ -257,6 +249,9 @@ int lock_read(struct replicated *r, int offset, int flags)
     bool begins, asks;
     int rc = SQLITE_OK;
 
+    if (statement_is_being_listed()) {
+        return SQLITE_LOCKED;
+    }
     needs_no_pause = has_old_header(r, offset, exclusive);
     if (needs_no_pause) {
         (void)check_files_at_times(r); /* to explain it, if the index is one that SQLite refuses */
@@ -266,7 +261,7 @@ int lock_read(struct replicated *r, int offset, int flags)
         return has_good_mark(r) ? SQLITE_BUSY : r->under->xShmLock(r->file, offset, 1, flags);
     }
     begins = r->read_locks == 0 && r->write == WRITE_NONE;
-    asks = begins && r->linearizable;
+    asks = begins && (r->linearizable || skipped_ddl(r) != SKIPS_NOTHING);
     if (asks) {
         rc = confirm_before_lock(r);
         rc = rc == SQLITE_OK ? lock_check_files(r) : rc;

@@ -177,6 +177,9 @@ static int file_lock(sqlite3_file *f, int level)
     if (level != SQLITE_LOCK_SHARED) {
         return create_begin(r);
     }
+    if (statement_is_being_listed()) {
+        return SQLITE_LOCKED;
+    }
     if (!r->was_locked) {
         rc = lock_find_replica(r, f);
         r->was_locked = rc == SQLITE_OK;

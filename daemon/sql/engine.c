@@ -309,6 +309,18 @@ static int print_rows(struct sql_slot *k, const struct sql_statement *s, sql_pri
     return rc;
 }
 
+/* SQLite does not tell how a broken constraint was resolved. Only FAIL keeps rows, and it has to be named. */
+static bool may_keep_rows(struct sql_slot *k, const struct sql_statement *s)
+{
+    static const char sql[] =
+        "SELECT count(*) FROM (SELECT ?1 AS sql UNION ALL SELECT sql FROM sqlite_schema UNION ALL "
+        "SELECT sql FROM sqlite_temp_schema) WHERE upper(sql) GLOB '*[^A-Z_]FAIL[^A-Z_]*'";
+    int64_t n = 0;
+    bool is_known = false;
+
+    return sql_ask_int(k, sql, sqlite3_sql(s->st), &n, &is_known) != SQLITE_OK || n > 0;
+}
+
 /* A write outside a transaction gets one of ours. So its time with the lock is known, its COMMIT
  * is a step of its own, and it can share the lock even if it returns rows. */
 static int run_alone(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
@@ -319,7 +331,7 @@ static int run_alone(struct sql_slot *k, const struct sql_statement *s, sql_prin
     rc = rc == SQLITE_OK ? print_rows(k, s, print, data) : rc;
     /* INSERT OR FAIL keeps the rows before the one that fails. */
     if (rc == SQLITE_OK || ((rc & 0xff) == SQLITE_CONSTRAINT && is_open(k) && !k->run.shares &&
-                            sqlite3_total_changes64(k->db) != before)) {
+                            sqlite3_total_changes64(k->db) != before && may_keep_rows(k, s))) {
         int outcome = sql_commit(k);
 
         rc = outcome != SQLITE_OK ? outcome : rc;

@@ -413,6 +413,8 @@ class TestPartlyWritten(HranaTest):
     def test_only_a_change_of_the_database_counts(self):
         for sql, status in (("INSERT OR FAIL INTO t(x) VALUES (1), (1)", 409),
                             ("INSERT INTO t(x) VALUES (2), (2)", 500),
+                            ("CREATE TEMP TABLE failed(x); CREATE TEMP TRIGGER g AFTER INSERT ON t BEGIN "
+                             "INSERT INTO failed VALUES (1); END; INSERT INTO t(x) VALUES (2), (2)", 500),
                             ("DELETE FROM t WHERE 0; SELECT nonsense", 500),
                             ("CREATE TEMP TABLE u(x); SELECT nonsense", 500)):
             got, answer = self.ask(1, {"baton": None, "sql": sql, "close": True})

@@ -77,6 +77,50 @@ class TestFreshWrites(OutcomeTest):
         self.delete_under_grant_left_open(signal.SIGSTOP)
 
 
+class TestSkippedDdl(OutcomeTest):
+    """Without its daemon, node 2's replica moves only when a client asks the leader."""
+
+    def setUp(self):
+        super().setUp()
+        self.guest, self.other = self.sharing(2), self.sharing(1)
+        self.cluster[2].kill()
+
+    def tearDown(self):
+        self.proxy.command("heal")
+        self.revive()
+        super().tearDown()
+
+    def test_it_sees_the_latest_schema(self):
+        count = "SELECT count(*) FROM sqlite_schema WHERE name LIKE 'x%'"
+        for kind, rest in ("TABLE", "(n)"), ("INDEX", "ON t(n)"), ("TRIGGER", "DELETE ON t BEGIN SELECT 1; END"):
+            self.other.sql(f"CREATE {kind} x{kind} {rest}")
+            self.guest.sql(f"/* a */ -- b\n drop {kind} if exists x{kind}")
+            self.wait_rows(1, 0, count)
+
+    def test_a_cached_statement_whose_table_has_gone(self):
+        """Listing its program makes SQLite look at the schema."""
+        create = "CREATE INDEX IF NOT EXISTS x ON t(n)"
+        for _ in range(2):
+            self.guest.sql(create)
+        self.other.sql("ALTER TABLE t RENAME TO u")
+        self.guest.sql("CREATE TABLE v(n)")
+        self.assertRaisesRegex(SqlError, "no such table", self.guest.sql, create)
+        self.assertEqual(self.guest.one("PRAGMA integrity_check"), "ok")
+
+    @suite.alone
+    def test_a_dropped_table_is_made_again(self):
+        self.other.sql("DROP TABLE t")
+        self.guest.sql("CREATE TABLE IF NOT EXISTS t(n)")
+        self.wait_rows(1, 0)
+
+    def test_without_a_majority_only_a_drop_fails(self):
+        self.proxy.cut([2], [1, 3])
+        self.guest.sql("PRAGMA busy_timeout=300")
+        self.guest.sql("CREATE TABLE IF NOT EXISTS t(n)")
+        self.assert_sql_fails([LOCKED], lambda: self.guest.sql("DROP TABLE IF EXISTS x"))
+        self.assert_sql_fails([BUSY], lambda: self.guest.sql("DROP TABLE IF EXISTS t"))
+
+
 class TestDeposedLeader(OutcomeTest):
     env = {"FLOTILLA_ELECTION": "3000"}  # so long it takes itself for the leader
 
