@@ -26,6 +26,7 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/posfile.h"
 #include "core/wal.h"
 
 #define READ_TIMEOUT_MS 5000  /* for READ when the busy timeout is 0 */
@@ -81,6 +82,15 @@ static int confirm(struct replicated *r, int64_t deadline)
     return rc;
 }
 
+/* After a power loss a new replica may have no position, but it has synced which CREATE it is from. */
+static bool is_replica(const struct replicated *r)
+{
+    char pos[DB_PATH_BYTES];
+
+    db_path(pos, r->dir, r->db, "-pos");
+    return create_was_known(r) || posfile_origin_of(pos).created != 0;
+}
+
 /* The cluster need not know a database that nobody has written to, or that is not adopted yet. */
 static int confirm_within(struct replicated *r, int ms)
 {
@@ -89,7 +99,7 @@ static int confirm_within(struct replicated *r, int ms)
     sqlite3_mutex_enter(r->mutex);
     rc = confirm(r, client_now() + ms);
     sqlite3_mutex_leave(r->mutex);
-    return rc == FLO_NOTFOUND && (create_is_empty(r) || !create_was_known(r)) ? FLO_OK : rc;
+    return rc == FLO_NOTFOUND && (create_is_empty(r) || !is_replica(r)) ? FLO_OK : rc;
 }
 
 /* SQLite would repeat SQLITE_BUSY, a hundred times for a read lock, and wait anew each time; so
