@@ -28,6 +28,7 @@
 #include "core/commit_id.h"
 #include "core/error.h"
 #include "core/moment_ask.h"
+#include "ext/lock_impl.h"
 
 #define CALL_MS 5000
 #define AGAIN_MS 10
@@ -376,7 +377,7 @@ void wait_until_here(struct replicated *r, uint64_t txid, uint64_t bytes)
 
 /* "Not committed" counts only from the token's own database. The answer's text says whether an id's origin
  * was checked. An older release's token is taken to be for the first database, as it was then. */
-static bool is_token_of(sqlite3 *db, const struct replicated *r, uint64_t id, const char *text)
+static bool is_token_of(sqlite3 *db, struct replicated *r, uint64_t id, const char *text)
 {
     const struct last_commit *last = last_commit_of(db);
     bool is_leased = commit_id_lease(id) != 0 && commit_id_lease(id) < LEASES_LIKELY;
@@ -385,7 +386,7 @@ static bool is_token_of(sqlite3 *db, const struct replicated *r, uint64_t id, co
         return true;
     }
     if (last != NULL && last->id == id) {
-        return last->file == r->id;
+        return last->file == r->id && lock_check_files(r) == SQLITE_OK;
     }
     return commit_id_prefix(id) == 0 && !is_leased && r == replicated_of(db);
 }

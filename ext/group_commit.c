@@ -50,7 +50,7 @@ static bool changes_rows(sqlite3_stmt *s)
 }
 
 /* Another database of the connection could be committed before this one fails. */
-static bool has_one_database(sqlite3 *db)
+bool group_has_one_database(sqlite3 *db)
 {
 #if SQLITE_VERSION_NUMBER >= 3039000
     return sqlite3_libversion_number() >= 3039000 && sqlite3_db_name(db, 2) == NULL;
@@ -82,7 +82,7 @@ static enum writer writer_of(struct replicated *r)
 {
     sqlite3 *db = !r->shared && r->pdb != NULL ? *r->pdb : NULL;
     bool is_explicit = db != NULL && !sqlite3_get_autocommit(db), pipelines = options_pipelines(r);
-    sqlite3_stmt *s = db != NULL && (pipelines || !is_explicit) && has_one_database(db)
+    sqlite3_stmt *s = db != NULL && (pipelines || !is_explicit) && group_has_one_database(db)
                           ? group_running(db) : NULL;
 
     if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running) {
@@ -272,7 +272,7 @@ int group_seal(struct replicated *r, uint8_t header[FRAME_HEADER])
 {
     struct transaction *t = &r->txn;
 
-    if (t->writer == WRITER_PIPELINED && !has_one_database(*r->pdb)) {
+    if (t->writer == WRITER_PIPELINED && !group_has_one_database(*r->pdb)) {
         replicated_error(r, SQLITE_BUSY_SNAPSHOT, "with flotilla_pipeline, ATTACH has to come "
                          "before the transaction begins; nothing was committed");
         return SQLITE_BUSY_SNAPSHOT;

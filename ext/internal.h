@@ -530,6 +530,9 @@ bool rerun_begin(struct replicated *r);
 /* The statement that this connection runs; NULL: none, or several. */
 sqlite3_stmt *group_running(sqlite3 *db);
 
+/* Is nothing attached? False before SQLite 3.39, which does not tell. */
+bool group_has_one_database(sqlite3 *db);
+
 /* May the running statement be committed together with others'? */
 bool group_possible(struct replicated *r);
 

@@ -124,20 +124,24 @@ static int confirm_in_time(struct replicated *r)
     return (rc & 0xff) == SQLITE_BUSY ? SQLITE_LOCKED : rc;
 }
 
-/* Even a refused inner read would change the header that SQLite has, unless the index is our copy. */
+/* A listing locks the caches of all attached databases, and may let go of this one's for that: if it is
+ * shared, another thread would come in. And even a refused inner read would change the header that SQLite
+ * has, unless the index is our copy. */
 static enum skipped_ddl skipped_ddl(const struct replicated *r)
 {
     if (r->readonly || r->pdb == NULL || *r->pdb == NULL) {
         return SKIPS_NOTHING;
     }
-    return statement_skips_ddl(*r->pdb, r->wal == NULL || index_is_own(&r->index));
+    return statement_skips_ddl(*r->pdb,
+                               group_has_one_database(*r->pdb) && (r->wal == NULL || index_is_own(&r->index)));
 }
 
 /* Our own tables are about this process and its node: whoever asks why nothing can be confirmed
  * is not to wait for that. */
 static bool asks_us_only(struct replicated *r)
 {
-    return r->pdb != NULL && *r->pdb != NULL && sqlite3_get_autocommit(*r->pdb) && statement_reads_ours_only(*r->pdb);
+    return r->pdb != NULL && *r->pdb != NULL && (!r->shared || group_has_one_database(*r->pdb)) &&
+           sqlite3_get_autocommit(*r->pdb) && statement_reads_ours_only(*r->pdb);
 }
 
 /* Programs make sure of their tables when they start, and must be able to start without a majority. */
