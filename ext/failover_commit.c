@@ -356,9 +356,7 @@ int failover_commit(struct replicated *r, int64_t deadline)
 {
     struct failover *s = failover_of(r);
 
-    if (s == NULL) {
-        return r->txn.commit.in_doubt ? FLO_UNKNOWN : FLO_NOMEM;
-    }
+    assert(s != NULL); /* failover_possible or failover_lock has made it */
     return report(r, s, transaction_shares(&r->txn) ? finish_pending(r, s, deadline)
                                                     : finish_held(r, s, deadline));
 }

@@ -8,6 +8,7 @@
  * from when its last byte was taken by the kernel until its answer. */
 #include "ext/leader_link_impl.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -355,9 +356,7 @@ int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
                     first.n_fragments == 1;
     int rc;
 
-    if (n == 0) {
-        return leader_link_fail(g, FLO_INVALID, "no records", "");
-    }
+    assert(n > 0);
     if ((is_batch ? send_batch : send_fragments)(g, grant, records, n) != FLO_OK) {
         leader_link_disconnect(g); /* no half transaction stays on the link */
         return FLO_LOST;

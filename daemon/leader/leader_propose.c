@@ -451,6 +451,7 @@ static int propose_transaction(struct leader *l, const struct offer *o)
 static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
 {
     struct lockq *q = &db->lockq;
+    int rc;
 
     if (takeover_concerns(l, db)) {
         return takeover_defer(l, o);
@@ -462,7 +463,11 @@ static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
         lockq_adopt(q, o->from, o->grant, leader_clock(l));
         q->pinned = true;
     }
-    return submit(l, NULL, o);
+    rc = submit(l, NULL, o);
+    if (rc != FLO_OK) {
+        drop_failed(l, o->grant);
+    }
+    return rc;
 }
 
 static int propose_simple(struct leader *l, const struct offer *o)

@@ -19,6 +19,9 @@ WRAP(int, replica_collect, struct replica *r, uint32_t last_frame, uint32_t n_pa
     has_lock_alone = header != NULL; /* a shared transaction holds none back */
     rc = FALLIBLE(replica_collect, r, last_frame, n_pages, header, commit_id, origin, max_bytes, b);
     has_lock_alone = false;
+    if (rc == FLO_CORRUPT && sim.scripted) {
+        r->corrupt_page = 2;
+    }
     return rc;
 }
 

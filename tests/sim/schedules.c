@@ -18,6 +18,7 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 /* From its second statement on, a connection shares the lock. */
 #define SHARE(who) DO(who, write_statement, SQLITE_OK), {PASS, 0, 200}
 #define PIPELINE(who) SHARE(who), DO(who, app_pipeline, SQLITE_OK)
+#define RECONNECT(who) {FAIL, who, 1, "connection"}, SQL(who, "SELECT flotilla_leader()", SQLITE_OK)
 #define IN_STATEMENT_A GO(A, write_statement), UNTIL("client 2.0 is in a statement")
 #define COMMIT_SENT_A GO(A, write_commit), UNTIL("client 2.0 sends COMMIT")
 #define ANSWERED_A COMMIT_SENT_A, UNTIL("client 2.0 hears ok")
@@ -113,6 +114,9 @@ const struct script scripts[] = {
     /* ---- Its daemon ---- */
     {"daemon-disk-full", {{FILL_DISK, 2}, {PASS, 0, 3000}, DO(A, write_statement, SQLITE_FULL)}},
     {"daemon-cannot-collect", {BEGIN(A), {FAIL, 2, FLO_IO, "replica_collect"}, COMMIT(A, SQLITE_IOERR)}},
+    {"daemon-finds-corrupt-page", {BEGIN(A), {FAIL, 2, FLO_CORRUPT, "replica_collect"}, COMMIT(A, SQLITE_BUSY)}},
+    {"commit-on-new-connection", {BEGIN(A), RECONNECT(A), COMMIT(A, SQLITE_BUSY_SNAPSHOT)}},
+    {"pending-on-new-connection", {PIPELINE(A), BEGIN(A), RECONNECT(A), COMMIT(A, SQLITE_OK)}},
     {"daemon-cannot-collect-shared",
      {SHARE(A), {FAIL, 2, FLO_IO, "replica_collect_pending"}, DO(A, write_statement, SQLITE_IOERR)}},
     {"daemon-cannot-collect-overlap",
@@ -139,6 +143,14 @@ const struct script scripts[] = {
      {BEGIN(A), COMMIT_SENT_A, {KILL, 2}, {FAIL, A, FLO_IO, "replica_open_away"}, {EXPECT, A, SQLITE_OK}}},
     {"takeover-without-position",
      {BEGIN(A), {KILL, 2}, {PASS, 0, 1}, {EMPTY, 2, 0, "app.db-pos"}, COMMIT(A, SQLITE_BUSY)}},
+    {"takeover-of-pending-cannot-open",
+     {PIPELINE(A), BEGIN(A), {KILL, 2}, {FAIL, A, FLO_IO, "replica_open_away"}, COMMIT(A, SQLITE_OK)}},
+    {"guest-hears-wrong-number", {{KILL, 2}, BEGIN(A), {FAIL, A, 1, "number of a result"}, COMMIT(A, SQLITE_OK)}},
+    {"guest-hears-wrong-type", {{KILL, 2}, BEGIN(A), {FAIL, A, 1, "type of a result"}, COMMIT(A, SQLITE_OK)}},
+    {"guest-commits-to-remade",
+     {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, GO(A, side_write),
+      UNTIL("client 2.0 hears PEER_GRANT"), {PAUSE, A}, DO(C, side_drop, SQLITE_OK), DO(C, side_write, SQLITE_OK),
+      {RESUME, A}, {EXPECT, A, ANY_RESULT}}},
     {"takeover-at-full-leader",
      {BEGIN(A), {KILL, 2}, {FILL_DISK, 3}, {PASS, 0, 3000}, COMMIT(A, SQLITE_FULL)}},
     {"guest-parcel-too-big",
@@ -156,6 +168,15 @@ const struct script scripts[] = {
      {OVERLAP, {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, {EXPECT, L, SQLITE_OK}, {EXPECT, M, SQLITE_OK}}},
     {"leader-cannot-decode",
      {BEGIN(A), {FAIL, 1, FLO_CORRUPT, "record_decode"}, COMMIT(A, SQLITE_BUSY_SNAPSHOT)}},
+    {"leader-cannot-decode-batch",
+     {SHARE(A), SHARE(B), IN_STATEMENT_A, {PAUSE, A}, GO(B, write_statement), {PASS, 0, 5},
+      {FAIL, 1, FLO_CORRUPT, "record_decode"}, {RESUME, A}, {EXPECT, A, SQLITE_OK}, {EXPECT, B, SQLITE_OK}}},
+    {"leader-refuses-second-fragment",
+     {{PARCELS}, BEGIN(A), {FAIL, 2, FLO_VERSION, "replication_possible"},
+      {FAIL, 1, FLO_BUSY, "gate_admits_own", .skip = 1}, COMMIT(A, SQLITE_OK)}},
+    {"leader-cannot-append-drop",
+     {DO(A, side_write, SQLITE_OK), {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, DO(C, side_drop, SQLITE_ERROR),
+      DO(A, side_write, SQLITE_OK)}},
     {"leader-misses-its-overlap",
      {OVERLAP, UNTIL("node 1 overlaps"), {CUT, 2, 1}, {CUT, 3, 1}, {EXPECT, L, OUTCOME_UNKNOWN},
       {EXPECT, M, OUTCOME_UNKNOWN}}},
@@ -177,6 +198,9 @@ const struct script scripts[] = {
     /* ---- Grants and proposals that outlive their time: the invariants judge the results ---- */
     {"rerun-after-lost-lock",
      {SHARE(A), IN_STATEMENT_A, {PAUSE, A}, {CUT, 2}, WRITE(C), {MEND}, {RESUME, A}, {EXPECT, A, SQLITE_OK}}},
+    {"rerun-would-be-noticed",
+     {SHARE(A), {FAIL, 1, FLO_LOST, "raft_guard_apply"}, {FAIL, A, 1, "connection_set_changes"},
+      DO(A, write_statement, SQLITE_BUSY_SNAPSHOT)}},
     /* B's lost frames follow those of A's rerun, and their checksums fit again. */
     {"rerun-writes-same-pages",
      {SHARE(A), PIPELINE(B), {DISTANCE, 0, 20}, {FAIL, 1, FLO_LOST, "raft_guard_apply"}, GO(A, write_statement),

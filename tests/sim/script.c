@@ -7,6 +7,7 @@
 
 #include "core/error.h"
 #include "core/replica.h"
+#include "daemon/db/gate.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/raft/raft_guard.h"
 
@@ -103,6 +104,16 @@ WRAP(int, raft_guard_apply, struct raft_guard *g, struct raft_guard_apply *req, 
      void (*cb)(struct raft_guard_apply *, int))
 {
     return FALLIBLE(raft_guard_apply, g, req, entry, n, cb);
+}
+
+WRAP(bool, connection_set_changes, sqlite3 *db, sqlite3_int64 changes, sqlite3_int64 total)
+{
+    return script_failure("connection_set_changes") == 0 && __real_connection_set_changes(db, changes, total);
+}
+
+WRAP(bool, gate_admits_own, const struct node *n, uint32_t from, const struct record *rec)
+{
+    return script_failure("gate_admits_own") == 0 && __real_gate_admits_own(n, from, rec);
 }
 
 /* It is false while a member runs a release without parcels. */

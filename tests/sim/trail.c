@@ -112,6 +112,14 @@ int __wrap_frames_next(struct frames *f, struct wire_msg *m, int64_t deadline)
     if (rc != FLO_OK || m->type == MSG_ENTRY) {
         return rc;
     }
+    if (script_failure("connection") != 0) {
+        frames_drop(f);
+        return FLO_IO;
+    }
+    if (m->type == MSG_RESULT) {
+        m->request += (uint64_t)script_failure("number of a result");
+        m->type += (unsigned)script_failure("type of a result");
+    }
     note_step("hears", m->type == MSG_RESULT ? flo_strerror((int)m->result.code)
                                              : wire_name(m->type));
     if (m->type == MSG_GRANT && !t->shares) {

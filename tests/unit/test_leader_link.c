@@ -779,7 +779,6 @@ static void proposals(void **state)
     assert_int_equal(propose(1, 300), FLO_UNKNOWN); /* no answer */
     assert_int_equal(g.frames.fd, -1);
     assert_int_equal(propose(1, PATIENCE_MS), FLO_LOST); /* not sent at all */
-    assert_int_equal(propose(0, PATIENCE_MS), FLO_INVALID);
 
     fake->n_pieces = 2;
     fake->hang_up = true;
