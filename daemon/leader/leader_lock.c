@@ -210,7 +210,7 @@ static void refused(struct lockq *q, const struct lock_waiter *w, int rc)
     wire_str text;
 
     if (rc == FLO_BUSY) {
-        why = is_confirmed(q, w) ? db_why_locked(db, text) : MANDATE_MISSING;
+        why = q->holder != 0 || is_confirmed(q, w) ? db_why_locked(db, text) : MANDATE_MISSING;
     }
     leader_reply(db->node->leader, w->node, w->request, rc, w->in_use ? WIRE_IN_USE : db->fsm.txid, why);
 }

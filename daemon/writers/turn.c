@@ -195,7 +195,8 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
     if (!t->node->view.ready) {
         return NO_LEADER;
     }
-    if (t->node->view.id == t->node->settings.id && t->since > mandate_until(t->node->leader)) {
+    if (t->node->view.id == t->node->settings.id && l->db->lockq.holder == 0 &&
+        t->since > mandate_until(t->node->leader)) {
         return MANDATE_MISSING;
     }
     if (l->state == LEASE_ASKING && peer_is_far(leader) &&

@@ -121,12 +121,13 @@ class TestSkippedDdl(OutcomeTest):
         self.assert_sql_fails([BUSY], lambda: self.guest.sql("DROP TABLE IF EXISTS t"))
 
 
+@suite.alone
 class TestDeposedLeader(OutcomeTest):
     env = {"FLOTILLA_ELECTION": "3000"}  # so long it takes itself for the leader
 
     @suite.no_waiting
     def test_it_grants_nothing_after_its_successors_commit(self):
-        old, new = self.sharing(1), self.sharing(2)
+        new, old = self.sharing(2), self.sharing(1)
         old.sql("PRAGMA busy_timeout=100")
         self.proxy.between("half-open", [2, 3], [1])
         new.sql("INSERT INTO t VALUES (7)")
