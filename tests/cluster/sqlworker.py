@@ -81,8 +81,11 @@ class Worker:
         return self.connections[name].execute(sql, params).fetchall()
 
     def stop_within(self, name, sql):
-        """The process stops where the statement calls stop()."""
+        """The process stops where the statement calls stop(), and where it first calls stop_once()."""
+        first = [signal.SIGSTOP]
         self.connections[name].create_function("stop", 0, lambda: signal.raise_signal(signal.SIGSTOP))
+        self.connections[name].create_function("stop_once", 0,
+                                               lambda: signal.raise_signal(first.pop()) if first else None)
         self.sql(name, sql)
 
     def begin_reading(self, name, sql):

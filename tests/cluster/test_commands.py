@@ -8,6 +8,7 @@ import socket
 import sqlite3
 import subprocess
 
+import faultproxy
 import harness
 import suite
 from test_backup import BackupTest, integrity
@@ -123,23 +124,25 @@ class TestRestore(CommandTest):
 
 
 class TestRestoreUnknown(CommandTest):
+    cluster_type = faultproxy.ProxiedCluster
     env = {**CommandTest.env, "FLOTILLA_COMMIT_TIMEOUT": "500",
            "FLOTILLA_ELECTION": "4000"}  # the leader does not notice before
 
     def test_without_a_majority_the_outcome_is_unknown_and_decided_later(self):
-        """The leader still gives its lock, and nobody confirms the commit."""
+        """The links are good enough for the lock, but the pages would take 30 s."""
         self.fill_table()
         leader = self.cluster.leader()
         others = [n for n in self.cluster if n is not leader]
-        self.client(leader).sql("DELETE FROM t WHERE 0")  # no follower keeps the lock
-        for n in others:
-            n.kill(signal.SIGSTOP)
-        told = self.run_cli("restore", self.source(1), self.database, "--yes", "--timeout", 2,
+        source = self.source(1)
+        with harness.Client(source, extension=False) as c:
+            c.sql("CREATE TABLE ballast AS SELECT randomblob(900000)")
+        self.cluster.wait_converged(self.database)
+        self.cluster.proxy.between("slow", [leader.id], [n.id for n in others], 30000)
+        told = self.run_cli("restore", source, self.database, "--yes", "--timeout", 2,
                             "--dir", leader.dir, code=UNKNOWN)[1]
         self.assertIn("not known", told)
         self.assertEqual(self.plain(leader).one("SELECT count(*) FROM t"), 3)
-        for n in others:
-            n.kill(signal.SIGCONT)
+        self.cluster.proxy.command("heal")
         self.client(others[0], timeout=20.0).sql("CREATE TABLE afterwards(x)")  # it is decided
         self.cluster.assert_same_bytes(self, self.database)
 

@@ -18,6 +18,12 @@ LONG = ("INSERT INTO t SELECT -count(*) FROM (WITH RECURSIVE c(x) AS (SELECT 1 U
         "SELECT x + 1 FROM c WHERE x < {}) SELECT x FROM c)")
 
 
+def begin_insert(client, n):
+    """The client stops with the write lock, which a leader without a majority would not grant."""
+    client.send("stop_within", "main", f"INSERT INTO t VALUES (coalesce(stop_once(), {n}))")
+    wait_for("the client to stop", lambda: harness.process_state(client.process.pid) == "T", 30)
+
+
 class TestGroup(harness.ClusterTest):
     env = {"FLOTILLA_MAX_TRANSACTION": "4M"}
 
@@ -90,12 +96,12 @@ class TestGroup(harness.ClusterTest):
         were told nothing yet, so their statements run again, on what is there then."""
         a, b, c = self.writers(3)
         others = self.cluster.followers()
+        begin_insert(a, 7)
+        b.send("sql", "main", "INSERT OR IGNORE INTO t VALUES (7)", ())
+        c.send("sql", "main", "INSERT INTO t VALUES (8)", ())
         for n in others:
             n.kill()
-        for client, sql in ((a, "INSERT INTO t VALUES (7)"), (b, "INSERT OR IGNORE INTO t VALUES (7)"),
-                            (c, "INSERT INTO t VALUES (8)")):
-            client.send("sql", "main", sql, ())
-            time.sleep(0.02)  # the lock is shared for 100 ms
+        a.kill(signal.SIGCONT)
         time.sleep(0.1)  # until all wait for the others, who are away
         self.leader.kill(signal.SIGSTOP)
         self.addCleanup(self.leader.kill, signal.SIGCONT)
@@ -307,12 +313,13 @@ class TestUnknownOutcome(harness.ClusterTest):
         for c in clients * 2:  # the first write of a connection does not share the lock
             c.sql("INSERT INTO t VALUES (0)")
         time.sleep(0.2)  # that it was wanted is forgotten
+        begin_insert(first, 1)
         for n in others:
             n.kill(signal.SIGSTOP)
             self.addCleanup(n.kill, signal.SIGCONT)
-        for i, c in enumerate(clients):
-            c.send("sql", "main", "INSERT INTO t VALUES (?)", (i + 1,))
-            time.sleep(0.03)  # the first is being committed
+        first.kill(signal.SIGCONT)
+        time.sleep(0.03)  # the first is being committed
+        second.send("sql", "main", "INSERT INTO t VALUES (2)", ())
         self.assert_sql_fails([harness.UNKNOWN], lambda: first.receive(30))
         for n in others:
             n.kill(signal.SIGCONT)
