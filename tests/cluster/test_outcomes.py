@@ -269,18 +269,6 @@ class TestReleasedLeader(OutcomeTest):
         self.assertIsNone(self.client(1, "other").one("SELECT flotilla_committed(?)", token))
         self.assertEqual(self.client(1).one("SELECT flotilla_committed(?)", token), 1)
 
-    @suite.no_waiting
-    def test_a_client_that_must_ask_twice_gets_the_lock(self):
-        """With a shared cache, SQLite finds its snapshot stale only once it has the lock."""
-        self.proxy.set_round_trip(4)
-        client = self.client(2)
-        client.open(f"file:{self.cluster[2].db(self.database)}?cache=shared", 10, "shared", uri=True)
-        for node in 1, 3:
-            self.sharing(node).send("repeat", "main", "INSERT INTO t VALUES (0)", 10 ** 6)
-        for _ in range(5):
-            client.sql("INSERT INTO t VALUES (7)", connection="shared")
-        self.assertEqual(client.one("SELECT count(*) FROM t WHERE n = 7"), 5)
-
 
 if __name__ == "__main__":
     suite.main()

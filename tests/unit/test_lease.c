@@ -748,6 +748,22 @@ static void a_lock_that_lingers_past_its_time_is_confirmed_first(void **state)
     }
 }
 
+static void an_older_leader_cannot_confirm_it_and_is_not_asked(void **state)
+{
+    struct peers *p = w.f->n->peers;
+
+    (void)state;
+    p->n = 1;
+    p->list[0] = (struct peer){.id = w.f->n->settings.id, .version = WIRE_MANDATE_VERSION - 1};
+    w.fresh_ms = 0;
+    ask(0, PATIENT_MS);
+    grant();
+    release(0, 50);
+    pass(10);
+    ask(0, PATIENT_MS);
+    assert_int_equal(w.answers[0], FLO_OK);
+}
+
 static void on_commit(struct turn *t, int rc, uint64_t txid)
 {
     (void)txid;
@@ -882,6 +898,7 @@ int main(void)
         T(a_renewal_ends_with_its_term),
         T(a_delayed_grant_is_only_for_those_who_came_in_its_time),
         T(a_lock_that_lingers_past_its_time_is_confirmed_first),
+        T(an_older_leader_cannot_confirm_it_and_is_not_asked),
         T(a_late_transaction_is_lost_only_under_the_leases_own_grant),
         T(nothing_is_renewed_beside_an_older_release_or_a_waiting_node),
         T(no_more_is_in_flight_than_fits_into_one_batch),
