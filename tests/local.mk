@@ -21,15 +21,15 @@ include tests/programs/local.mk
 include tests/recipes/local.mk
 
 EXTRA_DIST += tests/README.md tests/TRACK.md tests/expected-skips.txt tests/late tests/layers \
-    tests/lint tests/lint-exempt.txt tests/npm-modules tests/source-package
+    tests/check tests/lint tests/lint-exempt.txt tests/npm-modules tests/source-package
 
 # They start no cluster and need no network.
 QUICK_TESTS = $(UNIT_TESTS) $(FUZZ_TARGETS) $(META_TESTS) \
     tests/cli/test_manual.py tests/mutants/test_patches.py tests/package/test_completion.py
 # They start no daemon and wait for no clock. With their files in memory, they only compute.
-COMPUTING_TESTS = $(MODEL_TESTS) $(CRASH_TESTS) tests/unit/test_replica tests/unit/test_faults \
-    tests/unit/test_history_random tests/unit/test_rewind tests/unit/test_versions
-OTHER_QUICK_TESTS = $(filter-out $(COMPUTING_TESTS),$(QUICK_TESTS))
+PROPERTY_TESTS = tests/unit/test_replica tests/unit/test_faults tests/unit/test_history_random \
+    tests/unit/test_rewind tests/unit/test_versions
+OTHER_QUICK_TESTS = $(filter-out $(PROPERTY_TESTS),$(QUICK_TESTS))
 TESTS = $(CRASH_TESTS) $(CLI_TESTS) $(QUICK_TESTS)
 ALL_TESTS = $(MODEL_TESTS) $(PACKAGE_TESTS) $(LAB_TESTS) $(CLUSTER_TESTS) $(TESTS)
 

@@ -142,7 +142,7 @@ static int stream(struct reader *r, const char *dir)
 /* setrlimit fails only if a limit is lower already. */
 static void limit_resources(const struct changes_order *order)
 {
-#ifndef __SANITIZE_ADDRESS__
+#if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
     (void)setrlimit(RLIMIT_DATA, &(struct rlimit){MEMORY_MAX, MEMORY_MAX});
 #endif
     signal(SIGXFSZ, SIG_IGN);

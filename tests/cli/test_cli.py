@@ -567,6 +567,7 @@ class TestStatus(CliTest):
             self.cli(*command.split(), code=UNREACHABLE)
 
     @suite.benchmark
+    @suite.alone
     def test_one_that_hangs_does_not_hang_the_command(self):
         self.start_unready(FAKE_HANG="3")
         begin = time.monotonic()

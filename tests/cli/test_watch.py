@@ -123,6 +123,7 @@ class TestScreen(CliTest):
         self.assertNotIn(b"\033", t.text)
 
     @suite.benchmark
+    @suite.alone
     def test_a_node_that_hangs_does_not_stall_it_or_the_keys(self):
         self.start("--timeout", "1", code=REFUSED, FAKE_HANG="3")
         t = Terminal(self, "--interval", "0.5")

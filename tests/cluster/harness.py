@@ -16,7 +16,6 @@ Environment: TEST_BUILDDIR (where the binaries are; default: the source tree),
 TEST_PRELOAD (for sanitized builds), TEST_KEEP=1 (keep the directories), and those of suite.py.
 """
 import atexit
-import fcntl
 import json
 import os
 import pathlib
@@ -46,7 +45,7 @@ from ports import free_base_port
 SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).parents[2]).resolve()
 BUILD = pathlib.Path(os.environ.get("TEST_BUILDDIR") or SOURCE).resolve()
 EXTENSION = BUILD / "ext" / "flotilla.so"
-DAEMON = BUILD / ("late" if suite.LATE else "daemon") / "flotillad"
+DAEMON = pathlib.Path(suite.TSAN_BUILD or BUILD) / ("late" if suite.LATE else "daemon") / "flotillad"
 CLI = BUILD / "cli" / "flotilla"
 # A Python built by hand often cannot load extensions; the system's own can.
 PYTHON = (sys.executable if hasattr(sqlite3.Connection, "enable_load_extension")
@@ -54,7 +53,7 @@ PYTHON = (sys.executable if hasattr(sqlite3.Connection, "enable_load_extension")
 PRELOAD = os.environ.get("TEST_PRELOAD", "")
 
 # A sanitized build is several times slower; limits follow, properties do not.
-SLOWNESS = 4 if PRELOAD else 1
+SLOWNESS = 4 if suite.SANITIZED else 1
 
 # For tests that need their leader to stay: it keeps its lead though a busy machine
 # lets it wait for a second. One that is killed is still replaced at once. Not where
@@ -106,31 +105,13 @@ def node_modules_with(name):
     return modules if (pathlib.Path(modules) / name).is_dir() and shutil.which("node") else ""
 
 
-def built_once(name, build):
-    """A folder that build(folder) fills once for all test programs. It is beside this build,
-    so that builds with and without sanitizers share it."""
-    folder = (BUILD / "build" if BUILD == SOURCE else BUILD.parent) / name
-    part = folder.with_name(f"{name}.part")
-    folder.parent.mkdir(exist_ok=True)
-    with open(folder.with_name(f"{name}.lock"), "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if not folder.exists():
-            shutil.rmtree(part, ignore_errors=True)
-            part.mkdir()
-            build(part)
-            part.rename(folder)
-    return folder
-
-
 def child_environment(extra=None, sanitized_extension=False):
     """The caller's settings for flotillad must not leak into a test's."""
     env = {k: v for k, v in os.environ.items() if not k.startswith("FLOTILLA")}
-    # A node that is stopped lets its clients go at once: test_drain.py has them
-    # wait.
-    env["FLOTILLA_DRAIN_GRACE"] = env["FLOTILLA_DRAIN_DURATION"] = "0"
-    # Tests stop daemons for as long as they like: test_watchdog.py does not.
-    env["FLOTILLA_WATCHDOG"] = "0"
-    if suite.LATE:
+    if not suite.SHIPPED:
+        # A node that is ended lets its clients go at once, and a test may suspend a daemon for any time.
+        env["FLOTILLA_DRAIN_GRACE"] = env["FLOTILLA_DRAIN_DURATION"] = env["FLOTILLA_WATCHDOG"] = "0"
+    if suite.LATE or suite.TSAN_BUILD:
         env["FLOTILLAD"] = str(DAEMON)
     if PRELOAD:
         leaks = 0 if sanitized_extension else 1

@@ -15,7 +15,8 @@ network namespace of its own. Needs root.
 
 Each test gets a new cluster, in which node 1 leads and app.db has the table t(v). Nodes, clusters and
 clients are those of harness.py, except that no client waits for the last write. List the program in
-LAB_TESTS: ./check --all runs those one at a time, so they may assert deadlines.
+LAB_TESTS: ./check runs those one at a time, so they may assert deadlines. CI runs the tests that are
+marked @suite.quickest, one for each fault.
 
 The faults:
     node.disk.hang(), .release()    the device answers no request; the kernel's cache still works

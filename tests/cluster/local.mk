@@ -125,6 +125,22 @@ LAB_TESTS = \
     tests/cluster/test_sick_writers.py \
     tests/cluster/test_status_users.py \
     tests/cluster/test_lab.py
+
+# Selections, for jobs of ./check.
+cluster_tests = $(patsubst %,tests/cluster/test_%.py,$(1))
+# Between them, they use every program and worker. In this order: the daemon and the extension, the
+# fault proxy, the workers for SQL and for changes, the watchdog, the archiver, `run`, the other commands.
+PROGRAM_TESTS = $(call cluster_tests,resync guest group \
+    outcomes hrana kv changes changes_sql watchdog archive s3 run_calls run_others singleton \
+    join undo prompt rewind) tests/cli/test_load.py
+OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
+# They restart daemons or keep them busy, and suspend none for long.
+SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)
+# They give work to the daemon's threads.
+THREAD_TESTS = $(call cluster_tests,parcels backup import resync scrub verify group swap drop adopt \
+    closed archive rewind changes hrana kv settings watchdog zero_downtime membership)
+SHELL_TESTS = $(call cluster_tests,scripts changes_sql)
+
 EXTRA_DIST += tests/cluster tests/clients
 
 check-cluster:

@@ -3,7 +3,9 @@
 import subprocess
 import unittest
 
+import cache
 import harness
+import suite
 
 FIRST, SECOND, THIRD, FOURTH = "b32abfb", "29291c4", "ffbe68a", "4b5889e5"
 
@@ -26,13 +28,15 @@ def has_history(commit):
 
 def released(commit):
     """The release's build tree."""
+    assert "release" in suite.WANTED, "a test that needs a release needs @suite.release"
+
     def build(folder):
         if not has_history(commit):
             raise unittest.SkipTest(f"git does not have {commit} here")
         done = subprocess.run(["sh", "-c", BUILD, "build", commit, folder], cwd=harness.SOURCE, text=True,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=900)
         assert done.returncode == 0, done.stdout[-3000:]
-    return harness.built_once(f"released-{commit}", build)
+    return cache.built_once(f"released-{commit}", BUILD, build)
 
 
 if __name__ == "__main__":

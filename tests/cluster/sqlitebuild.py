@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import unittest
 
-import harness
+import cache
 
 MODULE = "better-sqlite3@12"
 ONE_THREAD = "THREADSAFE=0", "DEFAULT_LOCKING_MODE=1", "OMIT_DEPRECATED"
@@ -27,13 +27,13 @@ def fetch(folder):
 
 def host(options):
     """The environment of a process whose libsqlite3.so.0 was built with these options."""
+    flags = ["-O0", "-fPIC", "-shared", "-Wl,-soname,libsqlite3.so.0",
+             *[f"-DSQLITE_{option}" for option in (*options, "ENABLE_COLUMN_METADATA")]]
+
     def build(folder):
-        source = harness.built_once("sqlite-source", fetch) / "package/deps/sqlite3/sqlite3.c"
-        subprocess.run(["cc", "-O0", "-fPIC", "-shared", "-Wl,-soname,libsqlite3.so.0",
-                        *[f"-DSQLITE_{option}" for option in options],
-                        "-DSQLITE_ENABLE_COLUMN_METADATA", str(source),
-                        "-o", str(folder / "libsqlite3.so.0"), "-lm"], check=True, timeout=400)
-    return {"LD_LIBRARY_PATH": str(harness.built_once("-".join(["sqlite", *options]), build))}
+        source = cache.built_once("sqlite-source", MODULE, fetch) / "package/deps/sqlite3/sqlite3.c"
+        subprocess.run(["cc", *flags, source, "-o", folder / "libsqlite3.so.0", "-lm"], check=True, timeout=400)
+    return {"LD_LIBRARY_PATH": str(cache.built_once("sqlite", (MODULE, flags), build))}
 
 
 if __name__ == "__main__":

@@ -6,8 +6,9 @@ test is run. A mark goes on a test or on its class.
         ...
         suite.assert_deadline(t.seconds, 1.5)
 
-Environment: TEST_KIND (run only the tests of one kind: shared, alone or extra; default: all),
-TEST_SEED (default: 1), TEST_LATE=1 (the daemons are those of late.c).
+Environment: TEST_KIND (run only the tests of these KINDS; default: all), TEST_SEED (default: 1),
+TEST_LATE=1 (the daemons are those of late.c), TEST_SHIPPED=1 (their watchdog and drain stay on),
+TEST_TSAN_BUILDDIR (they are those of this build with ThreadSanitizer).
 """
 import collections
 import os
@@ -15,8 +16,19 @@ import signal
 import sys
 import unittest
 
+import sanitizers
+
 SEED = int(os.environ.get("TEST_SEED") or 1)
 LATE = bool(os.environ.get("TEST_LATE"))
+SHIPPED = bool(os.environ.get("TEST_SHIPPED"))
+TSAN_BUILD = os.environ.get("TEST_TSAN_BUILDDIR")
+SANITIZED = bool(os.environ.get("TEST_PRELOAD") or TSAN_BUILD)
+# Late and sanitized daemons are slow on purpose.
+JUDGES_TIME = not (LATE or SANITIZED)
+
+# A test's kind is the first of these that it is marked with, or the last. Jobs of ./check choose by it.
+KINDS = "release", "quickest", "extra", "alone", "shared"
+WANTED = os.environ.get("TEST_KIND", "").split() or KINDS
 
 current = None  # the test that is running
 speeds = collections.defaultdict(list)  # (what, target): seconds
@@ -39,6 +51,10 @@ benchmark = mark("benchmark")
 # Only ./check --all runs it: it needs a browser or npm's clients, is chaos (random faults under
 # load), or tests a benchmark.
 extra = mark("extra")
+# It is the quickest test of one of lab.py's faults, so CI runs it.
+quickest = mark("quickest")
+# It needs the build of a release (releases.py).
+release = mark("release")
 # The harness does not wait for the last write (last_write.py): the test is about a node that is behind.
 no_waiting = mark("no_waiting")
 
@@ -49,33 +65,50 @@ def is_marked(test, name):
 
 
 def kind_of(test):
-    return next((name for name in ("extra", "alone") if is_marked(test, name)), "shared")
+    return next((name for name in KINDS if is_marked(test, name)), "shared")
 
 
 # ---- Time ---------------------------------------------------------------------
 
 
 def assert_deadline(seconds, limit, what="it"):
-    """For a time that the manual promises. Late daemons promise none."""
+    """For a time that the manual promises."""
     assert is_marked(current, "alone"), "a test that asserts a deadline needs @suite.alone"
-    assert LATE or seconds < limit, f"{what} took {seconds:.3f} s; the limit is {limit:.3f} s"
+    assert not JUDGES_TIME or seconds < limit, f"{what} took {seconds:.3f} s; the limit is {limit:.3f} s"
 
 
 def speed(what, seconds, target):
-    """For a time that the manual does not promise: a test prints it, and bench/waits judges it."""
+    """For a time that the manual does not promise. A test that runs alone judges it; bench/waits judges
+    those of the others."""
     assert is_marked(current, "benchmark"), "bench/waits runs only tests with @suite.benchmark"
     speeds[what, target].append(seconds)
     print(f"figure: {what}: {seconds:.3f} s", flush=True)
+    if is_marked(current, "alone"):
+        assert_deadline(seconds, target, what)
 
 
 # ---- Running ------------------------------------------------------------------
 
 
 class Result(unittest.TextTestResult):
+    def startTestRun(self):
+        self.reports = sanitizers.Reports() if SANITIZED else None
+
     def startTest(self, test):
         global current
         current = test
         super().startTest(test)
+
+    def stopTest(self, test):
+        self.fail_on_reports(test)
+        super().stopTest(test)
+
+    def stopTestRun(self):
+        self.fail_on_reports(current)
+
+    def fail_on_reports(self, test):
+        if self.reports and (text := self.reports.take()):
+            self.failures.append((test, f"AssertionError: a sanitizer reported, in this test or a fixture:\n{text}"))
 
     def addSkip(self, test, reason):
         """On a line of its own for build-aux/test-summary, whatever the test has printed."""
@@ -92,10 +125,10 @@ class Runner(unittest.TextTestRunner):
     resultclass = Result
 
     def run(self, test):
-        tests, wanted = list(each_of(test)), os.environ.get("TEST_KIND")
-        if wanted not in (None, "", "shared", "alone", "extra"):
-            sys.exit(f"TEST_KIND={wanted}: the kinds are shared, alone and extra")
-        chosen = [t for t in tests if not wanted or kind_of(t) == wanted]
+        if not set(WANTED) <= set(KINDS):
+            sys.exit(f"TEST_KIND={' '.join(WANTED)}: the kinds are {', '.join(KINDS)}")
+        tests = list(each_of(test))
+        chosen = [t for t in tests if kind_of(t) in WANTED]
         if tests and not chosen:
             self.stream.writeln("NONE OF THIS KIND")
         return super().run(unittest.TestSuite(chosen))

@@ -9,6 +9,7 @@ import subprocess
 import time
 
 import harness
+import suite
 from backups import PATIENCE_S, BackupTest, ask, metric, true_time, words_in
 from harness import wait_for
 from releases import THIRD, released
@@ -540,6 +541,7 @@ class TestInterval(FilledTest):
         self.assertTrue(txids - set(self.ends("app.db", 0)))
 
 
+@suite.release
 class TestReleased(FilledTest):
 
     def test_lives_that_the_third_release_wrote_are_continued_in_their_folders(self):

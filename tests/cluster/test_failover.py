@@ -295,6 +295,7 @@ class TestNoMajority(harness.ClusterTest):
         self.assertEqual(self.plain(others[0]).one("SELECT count(*) FROM t"), rows)
 
     @suite.benchmark
+    @suite.alone
     def test_a_hung_follower_does_not_hold_the_others_up(self):
         """And catches up when it wakes."""
         hung = self.cluster.followers()[0]

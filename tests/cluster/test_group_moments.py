@@ -5,6 +5,7 @@ import signal
 from unittest import mock
 
 import harness
+import suite
 from harness import wait_for
 from releases import THIRD, released
 from test_changes import ChangesTest
@@ -100,12 +101,14 @@ class TestGroups(GroupsTest):
         self.lose_daemon(node, self.writers(node, 8))
         self.assertEqual(self.ranges(other), [])
 
+    @suite.release
     def test_old_guests_finish_what_a_new_daemon_began(self):
         node, other = self.cluster.followers()
         self.lose_daemon(node, self.writers(node, 8, THIRD))
         self.ranges(other)
 
 
+@suite.release
 class TestBesideTheThird(GroupsTest):
     """Only node 1 is upgraded."""
 

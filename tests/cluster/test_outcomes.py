@@ -253,6 +253,7 @@ class TestTokens(OutcomeTest):
         self.assert_sql_fails([18], lambda: self.writer.sql("INSERT INTO other.t VALUES (randomblob(1500000))"))
 
 
+@suite.release
 class TestReleasedLeader(OutcomeTest):
 
     @classmethod

@@ -213,6 +213,7 @@ class TestStuckApplications(PromiseTest):
         self.cluster.assert_same_bytes(self, self.database)
 
     @suite.benchmark
+    @suite.alone
     def test_a_reader_that_never_ends_keeps_its_own_nodes_wal_and_nothing_else(self):
         """Other readers of its node are fresh, other nodes start their WAL over,
         and so does its node when it ends."""

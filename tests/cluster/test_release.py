@@ -9,6 +9,7 @@ import unittest
 from unittest import mock
 
 import harness
+import suite
 from consumer import events
 from leases import INSERT, Runners
 from releases import FIRST, FOURTH, SECOND, THIRD, released
@@ -23,6 +24,7 @@ from test_upgrade import UpgradeTest
 from test_verdict import wait_verdict
 
 
+@suite.release
 class ReleasedTest(UpgradeTest):
     """Nodes stay upgraded for the rest of a class: a test that needs old ones has its own."""
     commit = FIRST
@@ -487,6 +489,7 @@ def output(cluster, *arguments):
     return done.stdout
 
 
+@suite.release
 class TestNamesOfTheFirst(unittest.TestCase):
     """A cluster of the release and one of this build get the same questions. This build may answer
     with more, but not with less."""

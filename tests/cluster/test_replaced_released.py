@@ -3,10 +3,12 @@
 from unittest import mock
 
 import harness
+import suite
 from releases import FIRST, FOURTH, SECOND, THIRD, released
 from test_replaced import AnyClient, Swaps
 
 
+@suite.release
 class TestReplacedUnderTheFirst(AnyClient, Swaps, harness.ClusterTest):
     """Its extension does not check which files a grant is for, so this release's daemon has to."""
     commit = FIRST

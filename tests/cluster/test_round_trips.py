@@ -66,7 +66,7 @@ class TestThreeVoters(RoundTripTest):
     def test_clients_of_one_node_do_not_split_into_groups(self):
         before = counter(self.cluster[1], "proposals_committed")
         self.write_together([2] * 4, 30)
-        if not suite.LATE:
+        if suite.JUDGES_TIME:
             self.assertLess(counter(self.cluster[1], "proposals_committed") - before, 45)
 
     def await_overlap(self):
@@ -201,6 +201,7 @@ class TestFiveVoters(RoundTripTest):
             self.assertEqual(counter(node, "early_commits") + counter(node, "early_grants"), 0)
 
 
+@suite.release
 class TestOlderRelease(RoundTripTest):
     trip_ms = 10
 

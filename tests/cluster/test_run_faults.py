@@ -227,6 +227,7 @@ class TestWhereLeads(FaultTest):
         self.assertEqual(self.runs[old].process.wait(10), 0)
 
     @suite.benchmark
+    @suite.alone
     def test_a_dead_machines_program_runs_elsewhere_soon(self):
         """How long the election takes is test_failover.py's to judge."""
         self.make_table()

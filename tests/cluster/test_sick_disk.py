@@ -55,13 +55,13 @@ class TestOneDisk(SickTest):
         code, text = self.cluster[1].http("/readyz")
         seconds = time.monotonic() - start
         suite.speed(f"{what} leader's disk hangs, until it has handed over", seconds, 5)
-        suite.assert_deadline(seconds, 5)
         self.assertEqual(code, 503)
         self.assertIn("disk hangs", text)
         self.assertEqual(self.cluster[1].status()["writes"]["state"], "fail_here")
         self.assert_all_name((2, 3), ("disk_hangs", 1), "its disk hangs")
 
     @suite.benchmark
+    @suite.quickest
     def test_a_busy_leader_hands_over(self):
         writers = [self.writer(2), self.writer(3)]
         self.hang_the_leader("a busy")
@@ -130,6 +130,7 @@ class TestFrozenFileSystem(SickTest):
             self.assertRegex(self.cluster[1].log(), "event=(daemon_waits_for_disk|disk_hangs)")
         self.wait_well()
 
+    @suite.quickest
     def test_a_log_on_that_disk_does_not_stop_the_loop(self):
         node = self.cluster[1]
         node.kill()
@@ -174,6 +175,7 @@ class TestAllDisks(SickTest):
         self.wait_other_leader()
         writer.wait_commit(60)
 
+    @suite.quickest
     def test_a_fast_candidate_waits_for_a_slow_voter(self):
         writer = self.writer(2, timeout=30)
         self.cluster[3].disk.slow_down(1.1)
@@ -185,6 +187,7 @@ class TestAllDisks(SickTest):
 
 class TestOtherCauses(SickTest):
 
+    @suite.quickest
     def test_the_link_between_the_followers(self):
         self.cluster[2].ignore(self.cluster[3])
         self.assert_all_name((1, 2, 3), ("link_down", 2, 3), "no link with node 3")
@@ -207,6 +210,7 @@ class TestOtherCauses(SickTest):
         self.assert_all_name((1, 2, 3), ("certificate_expired", 3), "has expired")
         self.assertEqual([p["serious"] for p in node.status()["problems"] if "cause" in p], [True])
 
+    @suite.quickest
     def test_a_node_that_is_cut_off_is_not_taken_for_a_hung_one(self):
         self.cluster.cut(self.cluster[3])
         end = time.monotonic() + 8

@@ -93,6 +93,7 @@ class TestThinLinks(lab.LabTest):
             suite.speed("a commit of 800 kB over 5 Mbit/s", t.seconds, 2)
         self.assertEqual(self.cluster[1].status()["term"], term)
 
+    @suite.quickest
     def test_a_leader_whose_own_link_is_too_thin_is_replaced(self):
         self.cluster[1].throttle(1)
         self.writer(1, "INSERT INTO t VALUES (randomblob(900000))", wait=False)
@@ -132,7 +133,6 @@ class TestFirewalls(lab.LabTest):
         seen = lab.watch(writers, 12)
         gap = max(s.longest_gap for s in seen)
         suite.speed(f"a firewall forgets {what} connections", gap, 4)
-        suite.assert_deadline(gap, 4)
         self.assertFalse([s for s in seen if s.errors])
 
     def test_all_connections_are_forgotten(self):
@@ -142,6 +142,7 @@ class TestFirewalls(lab.LabTest):
         self.cluster.order("drain", "--node", "3")
         self.assert_writes_resume("a guest's", list(self.cluster))
 
+    @suite.quickest
     def test_that_of_a_guest_with_the_lock(self):
         self.cluster.order("drain", "--node", "3")
         other = self.writer(1)
@@ -150,7 +151,6 @@ class TestFirewalls(lab.LabTest):
         with harness.Timed() as t:
             other.wait_commit()
         suite.speed("a firewall forgets a guest that has the lock", t.seconds, 4)
-        suite.assert_deadline(t.seconds, 4)
 
     def test_those_of_the_leader(self):
         self.assert_writes_resume("the leader's", [self.cluster[1]])

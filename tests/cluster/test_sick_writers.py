@@ -50,10 +50,10 @@ class TestInTransaction(SickTest):
             client.send("transactions", "main", [sql], 1)
             writers[0].wait_commit()
         suite.speed(f"a follower's disk hangs {what}", t.seconds, MAX_TRANSACTION + 2)
-        suite.assert_deadline(t.seconds, MAX_TRANSACTION + 2)
         writers[1].wait_commit()
 
     @suite.benchmark
+    @suite.quickest
     def test_a_statement(self):
         client = self.fill_and_evict()
         client.sql("BEGIN IMMEDIATE")

@@ -282,6 +282,7 @@ class TestRevoked(TokenTest):
             self.assert_error(self.cluster[1].http(f"/_raft/revoke?name={name}", "POST"), "bad_name")
 
 
+@suite.release
 class TestOlderRelease(TokenTest):
     """Node 3 runs that release. The first release has no tokens."""
     release = releases.SECOND

@@ -8,6 +8,7 @@ import time
 
 import harness
 import rollout
+import suite
 from harness import wait_for
 
 ROLLOUTS = int(os.environ.get("FLOTILLA_ROLLOUTS", "1"))
@@ -18,8 +19,8 @@ NEXT = harness.BUILD / "tests" / "cluster" / "next" / "flotillad"
 
 class ZeroDowntime(harness.ClusterTest):
     # A drain that takes its time: the defaults are 2 and 10 s.
-    env = {"FLOTILLA_DRAIN_GRACE": "200", "FLOTILLA_DRAIN_DURATION": "1000",
-           "FLOTILLA_WATCHDOG": "5000"}
+    env = {} if suite.SHIPPED else {"FLOTILLA_DRAIN_GRACE": "200", "FLOTILLA_DRAIN_DURATION": "1000",
+                                    "FLOTILLA_WATCHDOG": "5000"}
 
     def roll(self, kind, one, without=()):
         """`one` is done to every node; `without` are nodes on which nobody writes."""

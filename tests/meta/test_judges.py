@@ -47,7 +47,7 @@ class TestSummary(InAFolder):
         self.write("test.log", done.stdout + done.stderr)
         self.write("test.trs", f":test-result: {'FAIL' if done.returncode else 'PASS'}\n")
         summary = self.run_here(SOURCE / "build-aux/test-summary", ".", "test.py", **env)
-        return [int(n) for n in summary.stdout.split()]
+        return [int(n) for n in summary.stdout.split()[:3]]
 
     def test_in_ci_only_an_expected_skip_is_no_failure(self):
         skip = "print('figure: 1', file=__import__('sys').stderr); self.skipTest('{}')".format
@@ -61,6 +61,25 @@ class TestSummary(InAFolder):
 
     def test_a_deadline_needs_a_test_that_runs_alone(self):
         self.assertEqual(self.counts("suite.assert_deadline(1, 2)"), [1, 1, 0])
+
+    def test_a_sanitizers_report_fails_the_test_though_nobody_looked_at_that_process(self):
+        for fault in "return 2147483647 + n;", "char *p = malloc(1); free(p); return *p;":
+            self.write("bad.c", f"#include <stdlib.h>\nint main(int n, char **v) {{ {fault} }}")
+            self.assertEqual(self.run_here("gcc", "-fsanitize=address,undefined", "bad.c").returncode, 0)
+            self.assertEqual(self.counts("__import__('os').system('./a.out 2>&-')", TEST_PRELOAD="yes"), [1, 1, 0])
+
+
+class TestWaits(InAFolder):
+    def exit_code(self, body):
+        self.write("bench/waits", (SOURCE / "bench/waits").read_text())
+        self.write("tests/cluster/lab.py", "def enter(): pass")
+        self.write("tests/cluster/test_a.py", PROGRAM.format(body).replace("class", "@suite.benchmark\nclass")
+                   .replace("suite.main()", ""))
+        return self.run_here(sys.executable, "bench/waits", PYTHONPATH=SOURCE / "tests/cluster").returncode
+
+    def test_only_a_target_that_was_measured_and_met_passes(self):
+        bodies = "suite.speed('it', 1, 2)", "suite.speed('it', 3, 2)", "pass"
+        self.assertEqual([self.exit_code(body) for body in bodies], [0, 1, 1])
 
 
 class TestLayers(InAFolder):

@@ -96,8 +96,6 @@ EXTRA_DIST += tests/unit/kind.h tests/unit/seed.h
 
 # Those that have tests with deadlines: see kind.h.
 TIMED_UNIT_TESTS = $(basename $(shell cd $(srcdir) && grep -l choose_by_kind $(UNIT_TESTS:=.c)))
-timed-unit-tests: $(TIMED_UNIT_TESTS)
-.PHONY: timed-unit-tests
 
 ext_fixture = tests/unit/ext_fixture.c tests/unit/ext_fixture.h \
     tests/unit/fake_daemon.c tests/unit/fake_daemon.h

@@ -1,0 +1,90 @@
+"""Runs jobs in two lanes, so that both cores have work. A job's manner says where:
+
+TIMED       judges wall-clock deadlines. These jobs come first in the main lane
+SHARED      waits for daemons and disks, but passes on a busy machine. These follow in the main lane
+COMPUTING   only computes, in the second lane, which first builds what later jobs need
+
+Until the timed jobs are done, the second lane gets only processor time that nothing else wants.
+"""
+import collections
+import re
+import shutil
+import threading
+import time
+
+from steps import WORK, Outcome, end_of, run_script, say
+
+TIMED, SHARED, COMPUTING = "timed", "shared", "computing"
+LOGS = WORK / "logs"
+
+
+def headline(name, verdict, seconds, remark=""):
+    return f"{name:34} {verdict:7}{seconds:5.0f} s" + (f"  ({remark})" if remark else "")
+
+
+class Schedule:
+    def __init__(self, jobs, record, outcomes):
+        """Each job that ends gets an entry in `outcomes`."""
+        self.jobs, self.record, self.outcomes = jobs, record, outcomes
+        self.met = {}  # by the name of a need
+        self.need_locks = collections.defaultdict(threading.Lock)
+        self.timing = False
+
+    def run(self):
+        timed, shared, computing = ([job for job in self.jobs if job.manner == manner]
+                                    for manner in (TIMED, SHARED, COMPUTING))
+        for need in timed[0].needs if timed else ():
+            self.meet(need)
+        self.timing = bool(timed)
+        second = threading.Thread(target=self.second_lane, args=(timed + shared, computing), daemon=True)
+        second.start()
+        for job in timed:
+            self.run_job(job)
+        self.timing = False
+        for job in shared:
+            self.run_job(job)
+        second.join()
+
+    def second_lane(self, others, computing):
+        for job in others:
+            for need in job.needs:
+                self.meet(need)
+        for job in computing:
+            self.run_job(job)
+
+    def must_idle(self):
+        return self.timing and threading.current_thread() is not threading.main_thread()
+
+    def meet(self, need):
+        """True if the need is met. Each is tried once in a run."""
+        if not all(self.meet(earlier) for earlier in need.after):
+            return False
+        with self.need_locks[need.name]:
+            if need.name not in self.met:
+                log, start = LOGS / (re.sub(r"\W+", "-", need.name) + ".log"), time.monotonic()
+                met = self.met[need.name] = run_script(need.script, log, {}, self.must_idle()) == 0
+                verdict = "ok" if met else "missing" if need.optional else "FAILED"
+                say(headline(f"+ {need.name}", verdict, time.monotonic() - start, "" if met else log),
+                    *(end_of(log) if verdict == "FAILED" else ()))
+            return self.met[need.name]
+
+    def run_job(self, job):
+        self.record.begin(job)
+        shutil.rmtree(LOGS / job.label, ignore_errors=True)
+        outcome, env = Outcome(), {"TEST_SEED": job.seed}
+        for need in job.needs:
+            if self.meet(need):
+                env.update(need.env)
+            elif not need.optional:
+                outcome = job.failure(f"did not run, because it needs the {need.name}")
+
+        start = time.monotonic()
+        for number, step in enumerate(() if outcome.failed else job.steps, 1):
+            outcome += step.run(job, LOGS / job.label / str(number), env, self.must_idle())
+        if outcome == Outcome():
+            outcome = job.failure(f"the job has no test in {job.program}")
+        seconds = time.monotonic() - start
+        self.record.end(job, outcome, seconds)
+        say(headline(job.label, "FAILED" if outcome.failed else "ok" if outcome.passed else "skipped", seconds, outcome),
+            *outcome.details, *(f"again: {command}" for command in dict.fromkeys(outcome.again)))
+        self.outcomes[job.label] = outcome
