@@ -9,6 +9,14 @@ struct listing
     struct line_files copies, merged, slices;
 };
 
+/* A stored label is not rewritten for each file, so its txids may be old. */
+static struct label with_known_txids(const struct feed *f, struct label stored)
+{
+    stored.txid = stored.txid > f->label.txid ? stored.txid : f->label.txid;
+    stored.first_txid = f->label.first_txid;
+    return stored;
+}
+
 static int check_label(struct feed *f, struct feed_turn *turn)
 {
     struct line l = feed_line(f, turn);
@@ -23,6 +31,11 @@ static int check_label(struct feed *f, struct feed_turn *turn)
         found = f->label;
         rc = feed_relabel(f, turn, found);
     }
+    /* The file `dropped` ends all work on the line, so the jumps must be in its label before. */
+    if (rc == FLO_OK && found.cluster == f->label.cluster && found.state == LINE_OPEN &&
+        feed_last_jump(f->work, UINT32_MAX) > f->jump_serial) {
+        rc = feed_relabel(f, turn, with_known_txids(f, found));
+    }
     if (rc == FLO_OK) {
         rc = label_read_drop(&l, &found);
     }
@@ -33,9 +46,7 @@ static int check_label(struct feed *f, struct feed_turn *turn)
         f->label = (struct label){.life = f->label.life};
         turn->has_lost = true;
     } else {
-        found.txid = found.txid > f->label.txid ? found.txid : f->label.txid;
-        found.first_txid = f->label.first_txid;
-        f->label = found;
+        f->label = found = with_known_txids(f, found);
     }
     turn->labelled(turn->data, &found);
     turn->needs_pruning |= found.state != LINE_OPEN;

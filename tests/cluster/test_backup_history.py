@@ -3,6 +3,7 @@
 of the clock. Where the archive has to do the same, it is asked too."""
 import re
 import shlex
+import shutil
 import signal
 import time
 
@@ -199,6 +200,25 @@ class TestClocks(BackupTest):
         label = self.place.root / "app.db" / "name"
         label.unlink()
         wait_for("the label", lambda: '"jumps":[[' in label.read_text(), PATIENCE_S)
+        for _, when, words in moments:
+            self.assertEqual(self.archived("app", "--at", when), words)
+
+    def test_so_has_one_that_was_lost_while_a_drop_was_sent(self):
+        """Some servers delete an object if its writer dies while replacing it."""
+        site, moments = self.write_across(HOUR)
+        root = self.place.root
+        site.stop()
+        before = shutil.copytree(root, root.with_name("before"))
+        site.start(*site)
+        site.drop("app")
+        wait_for("the drop", (root / "app.db" / "dropped").exists, PATIENCE_S)
+        site.stop()
+        shutil.copy(root / "app.db" / "dropped", before / "app.db")
+        (before / "app.db" / "name").unlink()
+        shutil.rmtree(root)
+        before.rename(root)
+        site.start(*site)
+        wait_for("the label", lambda: '"jumps":[[' in (root / "app.db" / "name").read_text(), PATIENCE_S)
         for _, when, words in moments:
             self.assertEqual(self.archived("app", "--at", when), words)
 
