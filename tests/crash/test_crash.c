@@ -54,7 +54,8 @@
  *   i  identify as the chain's newest              f  a foreign program writes,
  *   D  (prepare) a foreign write while closed         and is found
  *   P  (prepare) the position file is lost         k  copy the WAL, as for a close
- *   B  (prepare) the database is overwritten       t  a client truncates the WAL */
+ *   B  (prepare) the database is overwritten       t  a client truncates the WAL
+ *   2 to 9  apply that many transactions as one commit, as a follower does */
 struct scenario
 {
     const char *name;
@@ -80,6 +81,10 @@ static const struct scenario scenarios[] = {
     {"apply_shrink_512", 512, 0, "aaaaa", "aaa", "", false},
     {"apply_shrink_4096", 4096, 0, "aaaaaa", "aa", "", false},
     {"apply_shrink_65536", 65536, 0, "aaaaaa", "a", "", false},
+    {"merged_512", 512, 0, "a", "5", "", false},
+    {"merged_65536", 65536, 0, "aa", "2", "", false},
+    {"merged_twice", 4096, 0, "a", "2s2a", "", false},
+    {"merged_restarted", 1024, 0, "aa", "cr2k2", "", false},
     {"checkpoint", 4096, 0, "aaaa", "vca", "", false},
     {"checkpoint_65536", 65536, 0, "aaa", "ca", "", false},
     {"restart", 4096, 0, "aaa", "cra", "", false},
@@ -117,6 +122,7 @@ static const struct scenario scenarios[] = {
 static const struct scenario lossy[] = {
     {"first", 4096, 0, "", "asas", "P", false},
     {"sync", 1024, 0, "aa", "asaas", "", false},
+    {"merged", 1024, 0, "aa", "2s2s", "", false},
     {"checkpoint", 4096, 0, "aaa", "cascs", "", false},
     {"restart", 4096, 0, "aaa", "ascras", "", false},
     {"copy", 1024, 0, "aa", "kakakcrs", "", false},
@@ -166,6 +172,7 @@ struct shared
     struct position reached; /* by the last operation that has ended */
     enum replica_state state;
     struct position synced; /* by the last replica_sync that has ended */
+    unsigned n_merging;     /* transactions of the operation under way, if it merges */
     bool mended;
     unsigned n_log; /* what "raft" committed of a client's transactions */
     struct position log_pos[LOG_MAX];
@@ -824,6 +831,22 @@ static void resync(struct replica *r, const struct world *w)
             "replace_commit");
 }
 
+static void apply_merged(struct replica *r, const struct world *w, unsigned n)
+{
+    struct wire_blob records[CHAIN];
+    size_t n_applied;
+
+    MUST(r->position.txid + n <= CHAIN);
+    for (unsigned i = 0; i < n; i++) {
+        const struct buf *record = w->txn[r->position.txid + i].records;
+        records[i] = (struct wire_blob){record->data, (uint32_t)record->len};
+    }
+    shared->n_merging = n;
+    must_ok(replica_apply_merged(r, records, n, &n_applied), r, "apply_merged");
+    MUST(n_applied == n);
+    shared->n_merging = 0;
+}
+
 static void look(struct replica *r)
 {
     struct replica_view v;
@@ -938,7 +961,8 @@ static void operate(struct replica *r, const char *dir, char op,
             must_ok(replica_drop(r), r, "drop");
             break;
         default:
-            wrong("no operation '%c'", op);
+            MUST(op >= '2' && op <= '9');
+            apply_merged(r, w, (unsigned)(op - '0'));
     }
     shared->reached = r->position;
     shared->state = r->state;
@@ -1118,10 +1142,11 @@ static bool is_one_of(enum replica_state state, const char *may_be)
            (state == REPLICA_BROKEN && strchr(may_be, 'B') != NULL);
 }
 
-/* Killed: the last position reached, or the next one. */
+/* Killed: the last position reached, or the next one. Merged transactions come all or none. */
 static void check_killed(const struct scenario *s, const struct replica *r)
 {
     bool advances = strpbrk(s->run, "x0df") == NULL;
+    unsigned n_next = shared->n_merging > 0 ? shared->n_merging : 1;
 
     if (r->state != REPLICA_GOOD && !is_one_of(r->state, s->may_be)) {
         wrong("state %d: %s", (int)r->state, r->errmsg);
@@ -1131,7 +1156,7 @@ static void check_killed(const struct scenario *s, const struct replica *r)
     }
     if (r->state == REPLICA_GOOD && advances) {
         MUST(r->position.txid == shared->reached.txid ||
-             r->position.txid == shared->reached.txid + 1 ||
+             r->position.txid == shared->reached.txid + n_next ||
              truth.start_state == REPLICA_SUSPECT);
     } else if (r->state == REPLICA_GOOD) {
         MUST(position_equal(r->position, truth.start) ||
