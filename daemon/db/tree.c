@@ -59,18 +59,21 @@ static bool ends_in_db(const char *file)
 
 /* ---- One file ------------------------------------------------------------------------------ */
 
+/* Replaces an earlier sighting of the name: the file may have changed since, and its event is used up. */
 static struct sighting *note(struct walk *w, enum sighting_kind kind, const char *name)
 {
-    struct sighting *s = calloc(1, sizeof *s + strlen(name) + 2);
+    struct sighting *s = calloc(1, sizeof *s + strlen(name) + 2), *earlier = NULL;
 
     if (s != NULL) {
         sprintf(s->text, "%s%s", kind != SEEN_NAME ? "/" : "", name);
         s->name = s->text;
         s->kind = kind;
+        earlier = name_list_find(&w->out->seen, s->name);
     }
-    if (s != NULL && name_list_find(&w->out->seen, s->name) != NULL) {
+    if (earlier != NULL) {
         free(s);
-        return NULL;
+        earlier->change = 0; /* the callers set the other fields anew */
+        return earlier;
     }
     if (s == NULL || !name_list_add(&w->out->seen, s)) {
         free(s);

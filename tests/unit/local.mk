@@ -83,6 +83,7 @@ UNIT_TESTS = \
     tests/unit/test_store \
     tests/unit/test_touched \
     tests/unit/test_transport \
+    tests/unit/test_tree \
     tests/unit/test_trust \
     tests/unit/test_status_programs \
     tests/unit/test_user \
@@ -149,6 +150,7 @@ tests_unit_test_index_LDADD = ext/libextension.a $(LDADD)
 tests_unit_test_index_LDFLAGS = $(AM_LDFLAGS) $(wrap)sysconf
 tests_unit_test_owner_of_LDFLAGS = $(AM_LDFLAGS) $(wrap)fopen $(wrap)fopen64
 tests_unit_test_parcel_replicate_LDFLAGS = $(AM_LDFLAGS) $(wrap)fdatasync $(wrap)sync_file_range
+tests_unit_test_tree_LDFLAGS = $(AM_LDFLAGS) $(wrap)name_list_add
 tests_unit_test_trust_LDFLAGS = $(AM_LDFLAGS) $(wrap)fsync
 tests_unit_test_archive_store_LDFLAGS = $(AM_LDFLAGS) \
     $(wrap)renameat2 $(wrap)link $(wrap)fchmod $(wrap)setmntent
