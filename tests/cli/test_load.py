@@ -20,6 +20,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
 import harness  # noqa: E402
+import rot  # noqa: E402
 import suite  # noqa: E402
 from harness import wait_for  # noqa: E402
 
@@ -298,7 +299,11 @@ class TestVerdicts(LoadTest):
             "SELECT count(*) FROM load_item WHERE key < 2000000") > 130, 20)
         key, body = reader.sql("SELECT key, body FROM load_item ORDER BY key LIMIT 1")[0]
         files = [node.db(self.database), pathlib.Path(f"{node.db(self.database)}-wal")]
-        self.assertGreater(sum(change_bytes(f, body) for f in files), 0, "not in the files")
+        with rot.at_once(node.dir):
+            places = [(f, found.start()) for f in files for found in re.finditer(re.escape(body), f.read_bytes())]
+            self.assertTrue(places, "not in the files")
+            for file, at in places:
+                rot.flip(file, at + 10)
         report = self.end(process)
         self.assert_invalid(report, "pages", f"node{node.id}", "pages ")
         self.assert_invalid(report, "register", f"on node {node.id}", f'"key": {key}')
@@ -387,18 +392,6 @@ class TestVerdicts(LoadTest):
         done = self.cluster.cli("flood", "--dir", str(self.cluster.dir), "--db", self.database)
         self.assertEqual(done.returncode, REFUSED)
         self.assertIn("not every node is healthy", done.stderr)
-
-
-def change_bytes(path, body):
-    """Each place where the file has these bytes has others from now on; as a disk would do it,
-    without a change of the file's time."""
-    places = [found.start() for found in re.finditer(re.escape(body), path.read_bytes())]
-    with open(path, "r+b", buffering=0) as f:
-        before = os.fstat(f.fileno())
-        for at in places:
-            os.pwrite(f.fileno(), b"########", at + 10)
-        os.utime(f.fileno(), ns=(before.st_atime_ns, before.st_mtime_ns))
-    return len(places)
 
 
 # ---- Load under faults ----------------------------------------------------------------

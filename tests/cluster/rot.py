@@ -1,6 +1,7 @@
 """A disk that changes what is stored on it, for the tests of who notices."""
 import contextlib
 import os
+import signal
 import struct
 
 import harness
@@ -10,9 +11,30 @@ MARK = "the-page-that-rots-"
 PAGE = 4096
 
 
+def is_stopped(pid):
+    """SIGSTOP reaches the threads one by one, and each first ends its system call."""
+    return all(harness.process_state(thread) == "T" for thread in os.listdir(f"/proc/{pid}/task"))
+
+
+@contextlib.contextmanager
+def at_once(*directories):
+    """The daemons of these nodes' directories stand still, so they see all steps of a change or none."""
+    with contextlib.ExitStack() as stack:
+        for directory in directories:
+            pids = [pid for pid, _, paths in harness.running_daemons(directory.parent) if str(directory) in paths]
+            assert pids, f"no daemon runs in {directory}"
+            for pid in pids:
+                if harness.process_state(pid) != "T":  # else whoever has stopped it lets it go on
+                    os.kill(pid, signal.SIGSTOP)
+                    stack.callback(os.kill, pid, signal.SIGCONT)
+                wait_for(f"the daemon in {directory} to stop", lambda pid=pid: is_stopped(pid), 30)
+        yield
+
+
 def flip(path, offset, mask=0x40):
-    """As a disk would: behind everybody's back, in place, and without a change of its time."""
-    with open(path, "r+b", buffering=0) as f:
+    """As a disk would: in place, and without a change of the file's time. A daemon that saw the time
+    of the write would blame another program."""
+    with at_once(path.parent), open(path, "r+b", buffering=0) as f:
         before = os.fstat(f.fileno())
         byte = os.pread(f.fileno(), 1, offset)
         assert byte, f"{path} has no byte {offset}"

@@ -9,6 +9,7 @@ import subprocess
 
 import harness
 from harness import wait_for
+from rot import at_once
 from test_any_name import Files, listed, make_plain, read
 
 
@@ -122,8 +123,9 @@ class TestClosed(Files, harness.ClusterTest):
         self.cli("verify", "--pages", "--timeout", "10", "--database", self.database)
 
     def test_its_files_come_back_if_they_are_removed(self):
-        for file in self.node.dir.glob(f"{self.file}*"):
-            file.unlink()
+        with at_once(self.node.dir):
+            for file in self.node.dir.glob(f"{self.file}*"):
+                file.unlink()
         self.everywhere(self.file, [1])
         self.assert_works([1])
 

@@ -11,7 +11,7 @@ import urllib.request
 import harness
 from backups import PATIENCE_S, BackupTest, flotilla, words_in
 from harness import wait_for
-from rot import PAGE, flip, wait_copied
+from rot import PAGE, at_once, flip, wait_copied
 
 # Offsets in the file
 MAGIC, SCHEMA, PADDING = 3, 100, 5 * PAGE + 2000
@@ -50,14 +50,11 @@ class DamagedTest(BackupTest):
 
     def rot(self, offset):
         """offset: a number, or a function of the node's. The daemons stand still meanwhile, so that
-        none repairs another, or sees a file's time change."""
+        none repairs another."""
         nodes = list(self.cluster.running())
-        for node in nodes:
-            node.kill(signal.SIGSTOP)
-        for node in nodes:
-            flip(node.db(), offset(node.id) if callable(offset) else offset)
-        for node in nodes:
-            node.kill(signal.SIGCONT)
+        with at_once(*(node.dir for node in nodes)):
+            for node in nodes:
+                flip(node.db(), offset(node.id) if callable(offset) else offset)
 
     def find_at_once(self):
         with concurrent.futures.ThreadPoolExecutor() as pool:

@@ -9,6 +9,7 @@ import signal
 
 import harness
 from harness import wait_for
+from rot import at_once
 
 CANTOPEN = 14
 
@@ -39,12 +40,9 @@ class DeletedTest(harness.ClusterTest):
             for fd in pathlib.Path(f"/proc/{node.pid()}/fd").iterdir()), 20)
 
     def delete(self, *nodes):
-        for node in nodes:
-            node.kill(signal.SIGSTOP)
-        for node in nodes:
-            shutil.rmtree(node.dir / self.folder)
-        for node in nodes:
-            node.kill(signal.SIGCONT)
+        with at_once(*(node.dir for node in nodes)):
+            for node in nodes:
+                shutil.rmtree(node.dir / self.folder)
 
     def advice(self, node, kind):
         """The arguments of the command in this event, which the log has, too."""

@@ -7,6 +7,7 @@ import time
 
 import harness
 from harness import wait_for
+from rot import at_once
 
 CANTOPEN = 14
 
@@ -62,8 +63,9 @@ class TestRemovedFiles(harness.ClusterTest):
         writer.many("INSERT INTO t VALUES (?)", [(i,) for i in rows[2:]])
         writer.sql("COMMIT")
         for name in ("", "-wal", "*"):
-            for file in path.parent.glob(f"{path.name}{name}"):
-                file.unlink()
+            with at_once(node.dir):
+                for file in path.parent.glob(f"{path.name}{name}"):
+                    file.unlink()
             begun = time.monotonic()
             wait_for("the content to be back", lambda: read(path) == rows, 5)
             harness.figure(f"back after {time.monotonic() - begun:.2f} s")

@@ -14,6 +14,7 @@ import unittest
 
 import harness
 from harness import SqlError, wait_for
+from rot import at_once
 from running import SHARED, STATIC, Programs, children
 from test_any_name import make_plain
 from test_rewind import now
@@ -245,11 +246,10 @@ class EitherWay:
         """The daemon is stopped, so that the result does not depend on how quickly they follow."""
         self.add("a.db", "a")
         (self.folder / "copy").mkdir()
-        self.cluster[1].kill(signal.SIGSTOP)
-        for ending in "", "-fence", "-pos", "-shm", "-wal":
-            self.file("copy", f"a.db{ending}", f"copy/.a.db{ending}.a1B2c3")
-            self.file("rename", f"copy/.a.db{ending}.a1B2c3", f"copy/a.db{ending}")
-        self.cluster[1].kill(signal.SIGCONT)
+        with at_once(self.cluster[1].dir):
+            for ending in "", "-fence", "-pos", "-shm", "-wal":
+                self.file("copy", f"a.db{ending}", f"copy/.a.db{ending}.a1B2c3")
+                self.file("rename", f"copy/.a.db{ending}.a1B2c3", f"copy/a.db{ending}")
         self.add("copy/a.db", "b")
         self.everywhere("copy/a.db", "a,b")
 
@@ -269,10 +269,9 @@ class EitherWay:
             for sql in "CREATE TABLE t(x)", "PRAGMA journal_mode = WAL", "INSERT INTO t VALUES ('wal')":
                 c.sql(sql)
             c.kill()
-        self.cluster[1].kill(signal.SIGSTOP)
-        for ending in "", "-shm", "-wal":
-            self.file("rename", f"{outside}{ending}", f"a.db{ending}")
-        self.cluster[1].kill(signal.SIGCONT)
+        with at_once(self.cluster[1].dir):
+            for ending in "", "-shm", "-wal":
+                self.file("rename", f"{outside}{ending}", f"a.db{ending}")
         self.everywhere("a.db", "wal")
 
     def test_the_program_hears_no_error_when_its_agent_is_killed(self):

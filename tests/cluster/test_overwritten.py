@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Other programs write to a database's files in place while the node runs: cp, cat, rsync,
 dd. The cluster's content is back within seconds, and what was copied is kept."""
+import contextlib
 import os
 import signal
 import subprocess
@@ -60,10 +61,11 @@ class OverwrittenTest(rot.RotTest):
     def events(self, node, event):
         return node.log().count(f"event={event} db={self.database} ")
 
-    def overwrite(self, node, command, **names):
+    def overwrite(self, node, command, at_once=False, **names):
         """Do that to app.db, and wait until it was noticed and is over."""
         before = self.events(node, "files_overwritten")
-        bash(command, f=node.db(self.database), **names)
+        with rot.at_once(node.dir) if at_once else contextlib.nullcontext():
+            bash(command, f=node.db(self.database), **names)
         self.wait_noticed(node, before + 1)
         self.wait_back(node)
 
@@ -175,7 +177,7 @@ class TestCopied(OverwrittenTest):
         idle.sql("BEGIN")  # all pages stay in the WAL
         idle.sql("SELECT * FROM sqlite_schema")
         backup = self.fill()
-        self.overwrite(node, "cp $backup $f; rm $f-wal", backup=backup)
+        self.overwrite(node, "cp $backup $f; rm $f-wal", at_once=True, backup=backup)
         self.assert_right(node, self.plain(node))
         self.assert_whole(backup, self.kept(node)[0])
 
@@ -187,7 +189,7 @@ class TestCopied(OverwrittenTest):
         self.c.sql("DELETE FROM t WHERE id % 7 = 1")
         self.cluster.wait_converged(self.database)
         self.overwrite(node, "for i in '' -wal -pos -fence; do "
-                       "cat $from/$(basename $f)$i > $f$i; done",
+                       "cat $from/$(basename $f)$i > $f$i; done", at_once=True,
                        **{"from": self.cluster.dir / "earlier"})
         with node.plain(self.database) as reader:
             self.assert_right(node, reader)

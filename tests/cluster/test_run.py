@@ -14,6 +14,7 @@ from unittest import mock
 
 import harness
 from harness import BUSY, SqlError, has_ended, wait_for
+from rot import at_once
 from leases import hold_at_exit
 from running import BUNDLED, SHARED, STATIC, Programs
 from test_any_name import read
@@ -85,8 +86,9 @@ class TestSql(RunTest):
         self.make_table()
         p = self.program(1)
         p.do(f"BEGIN; {INSERT}")
-        for suffix in "", "-wal", "-shm":
-            os.unlink(f"{self.cluster[1].db(self.database)}{suffix}")
+        with at_once(self.cluster[1].dir):
+            for suffix in "", "-wal", "-shm":
+                os.unlink(f"{self.cluster[1].db(self.database)}{suffix}")
         self.assert_sql_fails([IOERR_WRITE], lambda: p.do("COMMIT"))
         wait_for("the files to come back", self.cluster[1].db(self.database).exists)
         wait_for("it to write to them",

@@ -11,6 +11,7 @@ import subprocess
 import harness
 import running
 from harness import wait_for
+from rot import at_once
 from test_adopt import AdoptTest, count, kept, make
 
 TIMEOUT_MS = 20000
@@ -140,8 +141,9 @@ class TestFirstStatement(TenantTest):
         for file in node.dir.glob("back.db*"):
             os.link(file, aside / file.name)
         self.client(node).sql("SELECT flotilla_drop(?)", name)
-        for file in list(aside.iterdir()):
-            file.rename(node.dir / file.name)
+        with at_once(node.dir):
+            for file in list(aside.iterdir()):
+                file.rename(node.dir / file.name)
         self.client(node, name).sql(INSERT)
         self.assert_everywhere(11, name)
 
