@@ -304,13 +304,12 @@ static void sweep(struct node *n, struct census *k)
     }
 }
 
-void dbs_files_seen(struct node *n, struct db_row *row, uint64_t stamp)
+void dbs_files_seen(struct node *n, struct db_row *row, uint64_t stamp, bool is_repeated)
 {
     if (row->db == NULL && row->files == ROW_GOOD && stamp != row->guard.stamp) {
         catalog_set_files(n->catalog, row, ROW_UNCHECKED);
         n->catalog->sweep_at = name_list_seek(&n->catalog->rows, row->name);
-    } else if (row->db != NULL && row->db->owner == DB_FOR_SLEEP &&
-               n->catalog->rows.n > CATALOG_FEW) {
+    } else if (row->db != NULL && row->db->owner == DB_FOR_SLEEP && !is_repeated) {
         row->db->is_awaited = true; /* the change may be after its stamp, and is not told again */
     }
 }

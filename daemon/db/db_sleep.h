@@ -27,8 +27,9 @@ void dbs_tick(struct node *n, unsigned clients);
 /* Is a database being closed, or will the next tick close one if descriptors are short? */
 bool dbs_can_make_room(const struct node *n);
 
-/* Its files have this replica_files_stamp now; if that is news, they are checked. */
-void dbs_files_seen(struct node *n, struct db_row *row, uint64_t stamp);
+/* Its files have this replica_files_stamp now; if that is news, they are checked.
+ * is_repeated: the next look at the directory will report them again. */
+void dbs_files_seen(struct node *n, struct db_row *row, uint64_t stamp, bool is_repeated);
 
 /* The node drains: clients are to take the locks of those that are asleep. Done in the background,
  * while catalog->n_releasing is not 0. */

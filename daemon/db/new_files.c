@@ -172,7 +172,7 @@ static void take_in(struct new_files *a, const struct sighting *s, bool replayed
         f->was_seen = true;
     }
     if (row != NULL) {
-        dbs_files_seen(n, row, s->stamp);
+        dbs_files_seen(n, row, s->stamp, tree_is_small(&a->tree));
     } else if (s->stamp != 0 && replayed && !is_being_taken(a, s->name, f)) {
         db_remove_left(n, s->name, a->is_swept);
     }
@@ -199,7 +199,7 @@ static void take_in_absences(struct new_files *a, const struct name_list *seen)
             at++;
         }
         if (order != 0) {
-            dbs_files_seen(a->node, catalog_at(c, i), 0);
+            dbs_files_seen(a->node, catalog_at(c, i), 0, tree_is_small(&a->tree));
         }
     }
 }

@@ -356,11 +356,16 @@ static void take_events(struct walk *w)
 
 /* ---- A look -------------------------------------------------------------------------------- */
 
+bool tree_is_small(const struct tree *t)
+{
+    return t->n_entries <= SMALL_ENTRIES;
+}
+
 static bool whole_is_due(const struct tree *t)
 {
     uint64_t ms = t->n_entries * (t->has_missed ? ENTRY_PAUSE_BLIND_US : ENTRY_PAUSE_US) / 1000;
 
-    return t->n_entries <= SMALL_ENTRIES || now_ms() - t->whole_at >= ms ||
+    return tree_is_small(t) || now_ms() - t->whole_at >= ms ||
            now_ms() - t->whole_at >= PAUSE_MAX_MS;
 }
 
@@ -376,7 +381,7 @@ void tree_look(struct tree *t, struct tree_look *out)
         t->has_missed = t->has_missed || w.failed;
         return;
     }
-    if (t->inotify < 0 && t->n_entries > SMALL_ENTRIES) {
+    if (t->inotify < 0 && !tree_is_small(t)) {
         t->inotify = inotify_init1(IN_NONBLOCK | IN_CLOEXEC);
         if (t->inotify < 0) {
             say_blind();

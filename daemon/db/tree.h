@@ -60,6 +60,9 @@ void tree_close(struct tree *t);
 /* What has changed since the last time, at least. To be called twice a second. */
 void tree_look(struct tree *t, struct tree_look *out);
 
+/* True if every look is whole, and so reports a change again. Not during a look. */
+bool tree_is_small(const struct tree *t);
+
 /* Look at the files of one database only. Any thread. */
 void tree_look_at(const char *dir, const char *name, struct tree_look *out);
 
