@@ -351,7 +351,10 @@ static void check_body(const char *type, const char *body, size_t n)
 {
     if (type != NULL && strncmp(type, "application/json", 16) == 0) {
         json_t *v = json_loadb(body, n, 0, NULL);
+        const char *code = json_string_value(json_object_get(json_object_get(v, "error"), "code"));
+
         REQUIRE(v != NULL);
+        REQUIRE(code == NULL || strcmp(code, "not_permitted") != 0); /* else no route is reached */
         json_decref(v);
     }
 }
@@ -458,6 +461,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     static struct MHD_Daemon *mhd;
     static struct node node; /* without a certificate, members or names */
+    static struct credentials no_credentials;
     static struct http h;
     struct sockaddr_in a = {.sin_family = AF_INET};
     struct wire w = {0};
@@ -470,6 +474,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         mhd = server(&h);
         h.kv = &service;
         h.node = &node;
+        h.on_network = true; /* so every caller is an admin */
+        node.credentials = &no_credentials;
+        node.loop = uv_default_loop();
         node.catalog = &no_databases;
         node.sql[ROLE_READ] = node.sql[ROLE_WRITE] = node.sql[ROLE_ADMIN] = &service;
         REQUIRE(mhd != NULL);
