@@ -3,12 +3,16 @@
  *   0  a moment       what is taken can be written down and read again, the same
  *   1  a URL          what is taken names a directory or a bucket, and has no password or control character
  *   2  a file of keys they are fit for a header
- *   3  S3's XML       every key fits, and a listing is accepted only if it is whole
+ *   3  S3's XML       every key fits, and a listing is accepted only if it is whole; as a
+ *                     Content-Range, only if it begins with the file
  *   4  a folder       a database has exactly one
  *   5  an LTX file    a draft comes to a moment only with that moment's checksum
  *   6  a segment      the same for its changes; the hashes of its frames are put right. The index
- *                     has the same pages as the draft, and takes the entries as a parcel, too
- *   7  a record       with its hash put right, a label or a roster is written and read again, the same */
+ *                     has the same pages as the draft, also by way of a digest, and takes the entries
+ *                     as a parcel, too
+ *   7  a record       with its hash put right, a label or a roster is written and read again, the same
+ *   8  a digest       after its length in two bytes, and before its segment. With its hash put right,
+ *                     each page is read or called damaged */
 #include <fcntl.h>
 #include <inttypes.h>
 #include <string.h>
@@ -27,6 +31,7 @@
 
 #define NOW_US (1800000000 * SECOND_US)
 #define DRAFT_MAX (4u << 20)
+#define DIGEST_HEADER 32
 
 static void check_moment(const char *text)
 {
@@ -84,6 +89,13 @@ static void check_answer(char *text, size_t n)
     r.body = (struct buf){.data = (uint8_t *)text, .len = n};
     if (s3_verdict(&store, &r, "there", &failure) == FLO_OK) {
         REQUIRE(rc == FLO_OK && (!answer.is_truncated || answer.next[0] != '\0'));
+    }
+    r = (struct s3_request){.method = "GET", .expects = S3_FILE, .status = 206, .peek_bytes = 100, .body = r.body};
+    snprintf(r.content_range, sizeof r.content_range, "%s", text);
+    if (s3_verdict(&store, &r, "there", &failure) == FLO_OK) {
+        const char *size = strchr(r.content_range, '/');
+
+        REQUIRE(size == NULL || strspn(size + 1, "0123456789") == 0 || strncasecmp(text, "bytes 0-", 8) == 0);
     }
 }
 
@@ -175,15 +187,22 @@ static void put_file(const struct track_file *f, const uint8_t *bytes, size_t n)
     REQUIRE(write_at(fd, bytes, n, 0) == FLO_OK && close(fd) == 0);
 }
 
+static bool is_in_draft(const struct draft *d, uint32_t pgno, const uint8_t *page)
+{
+    static uint8_t expected[PAGE_BYTES_MAX];
+
+    return read_at(d->fd, expected, d->page_size, (uint64_t)(pgno - 1) * d->page_size) == FLO_OK &&
+           memcmp(page, expected, d->page_size) == 0;
+}
+
 /* d, unless it is NULL, has the same pages. */
 static void check_source(struct page_source s, const struct draft *d)
 {
-    static uint8_t page[PAGE_BYTES_MAX], expected[PAGE_BYTES_MAX];
+    static uint8_t page[PAGE_BYTES_MAX];
 
     for (uint32_t i = 0; i < s.n_pages; i++) {
         if (s.read(s.data, i + 1, page) == FLO_OK && d != NULL) {
-            REQUIRE(read_at(d->fd, expected, s.page_size, (uint64_t)i * s.page_size) == FLO_OK);
-            REQUIRE(memcmp(page, expected, s.page_size) == 0);
+            REQUIRE(is_in_draft(d, i + 1, page));
         }
     }
 }
@@ -242,27 +261,50 @@ static void check_parcel(uint8_t *p, size_t n)
     page_index_close(&x);
 }
 
-/* Overwrites p with the hash that makes it a valid digest. Its segment is missing. */
-static void check_digest(uint8_t *p, size_t n)
+static const char *digest_path(char out[TRACK_PATH_BYTES])
+{
+    return track_path(dir, track.db, &(struct track_file){.serial = 1, .kind = TRACK_DIGEST}, out);
+}
+
+/* Uses and removes the digest of n bytes beside the segment. d, unless it is NULL, has the same pages. */
+static void use_digest(size_t n, const struct draft *d)
 {
     static uint8_t page[PAGE_BYTES_MAX];
     struct track_file files[] = {{.serial = 1}, {.serial = 1, .kind = TRACK_DIGEST, .bytes = n}};
     const struct track t = {dir, track.db, files, 2};
-    char why[MOMENT_WHY_BYTES];
+    char why[MOMENT_WHY_BYTES], file[TRACK_PATH_BYTES];
+    uint8_t head[DIGEST_HEADER];
     struct page_index x;
+    int fd = open(digest_path(file), O_RDONLY | O_CLOEXEC);
 
-    if (n < 24) {
-        return;
-    }
-    store_u64(p, XXH3_64bits(p + 8, n - 8));
-    put_file(&files[1], p, n);
+    REQUIRE(read_at(fd, head, sizeof head, 0) == FLO_OK && close(fd) == 0);
     REQUIRE(page_index_open(&x, &t, files, why) == FLO_OK);
-    if (digest_apply(&x, files, load_u64(p + 8), load_u64(p + 16)) == FLO_OK) {
+    if (digest_apply(&x, files, load_u64(head + 8), load_u64(head + 16)) == FLO_OK) {
+        REQUIRE(d == NULL || x.n_pages[SIDE_AFTER] == d->n_pages);
         for (uint32_t pgno = 1; pgno <= x.n_pages[SIDE_AFTER]; pgno++) {
-            REQUIRE(page_index_read(&x, SIDE_AFTER, pgno, page) == FLO_CORRUPT);
+            int rc = page_index_read(&x, SIDE_AFTER, pgno, page);
+
+            REQUIRE(rc == FLO_CORRUPT || (rc == FLO_OK && (d == NULL || is_in_draft(d, pgno, page))));
         }
     }
     page_index_close(&x);
+    REQUIRE(unlink(file) == 0);
+}
+
+/* Overwrites the digest's hash. */
+static void check_digest(uint8_t *p, size_t n)
+{
+    size_t len = n >= 2 ? load_u16_be(p) : 0;
+    char file[TRACK_PATH_BYTES];
+
+    if (len < DIGEST_HEADER || len > n - 2) {
+        return;
+    }
+    p += 2;
+    store_u64(p, XXH3_64bits(p + 8, len - 8));
+    put_file(&(struct track_file){.serial = 1}, p + len, n - 2 - len);
+    REQUIRE(write_unsynced(digest_path(file), p, len) == FLO_OK);
+    use_digest(len, NULL);
 }
 
 static void check_ltx(int fd, struct draft *d)
@@ -305,6 +347,7 @@ static void check_segment(int fd, struct draft *d)
     const struct track t = {.dir = "/nonexistent", .db = "app", .files = &file, .n = 1};
     char why[MOMENT_WHY_BYTES];
     struct replay r = {.track = &t, .file = file, .why = why};
+    size_t digest_bytes;
     int rc = FLO_OK;
 
     buf_init(&r.records, DRAFT_MAX);
@@ -315,6 +358,10 @@ static void check_segment(int fd, struct draft *d)
     }
     replay_close(&r);
     check_versions(d, rc == FLO_OK);
+    digest_bytes = digest_write(dir, track.db, file);
+    if (digest_bytes > 0) {
+        use_digest(digest_bytes, rc == FLO_OK && d->n_pages > 0 ? d : NULL);
+    }
 }
 
 static void check_file(uint8_t *bytes, size_t n, bool is_segment)
@@ -331,8 +378,6 @@ static void check_file(uint8_t *bytes, size_t n, bool is_segment)
     (is_segment ? check_segment : check_ltx)(fd, &d);
     if (is_segment) {
         check_parcel(bytes, n);
-    } else {
-        check_digest(bytes, n);
     }
     draft_close(&d);
     close(fd);
@@ -346,7 +391,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         return 0;
     }
     memcpy(text, data + 1, --n);
-    switch (data[0] % 8) {
+    switch (data[0] % 9) {
         case 0:
             check_moment(text);
             break;
@@ -365,8 +410,11 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         case 7:
             check_record(text);
             break;
+        case 8:
+            check_digest((uint8_t *)text, n);
+            break;
         default:
-            check_file((uint8_t *)text, n, data[0] % 8 == 6);
+            check_file((uint8_t *)text, n, data[0] % 9 == 6);
     }
     free(text);
     return 0;
