@@ -24,6 +24,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_session \
     tests/fuzz/fuzz_name \
     tests/fuzz/fuzz_settings \
+    tests/fuzz/fuzz_undo \
     tests/fuzz/fuzz_wal \
     tests/fuzz/fuzz_wire
 check_PROGRAMS += $(FUZZ_TARGETS)
@@ -32,6 +33,9 @@ REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 FUZZ_PROMPT = cli/text.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
     cli/sql/text.c
+FUZZ_UNDO = cli/fetch.c cli/changes/show.c cli/changes/undo_foreign.c cli/changes/undo_plan.c \
+    cli/changes/undo_script.c cli/changes/undo_spool.c cli/changes/undo_sql.c \
+    cli/changes/undo_table.c cli/changes/undo_virtual.c
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_cursor_SOURCES = tests/fuzz/fuzz_cursor.c $(REPLAY)
 tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)
@@ -56,6 +60,7 @@ tests_fuzz_fuzz_secure_SOURCES = tests/fuzz/fuzz_secure.c $(REPLAY)
 tests_fuzz_fuzz_session_SOURCES = tests/fuzz/fuzz_session.c $(REPLAY)
 tests_fuzz_fuzz_name_SOURCES = tests/fuzz/fuzz_name.c $(REPLAY)
 tests_fuzz_fuzz_settings_SOURCES = tests/fuzz/fuzz_settings.c $(REPLAY)
+tests_fuzz_fuzz_undo_SOURCES = tests/fuzz/fuzz_undo.c $(FUZZ_UNDO) cli/text.c cli/sql/text.c $(REPLAY)
 tests_fuzz_fuzz_wal_SOURCES = tests/fuzz/fuzz_wal.c $(REPLAY) $(FUZZ_FIXTURE)
 tests_fuzz_fuzz_wire_SOURCES = tests/fuzz/fuzz_wire.c $(REPLAY)
 
@@ -67,7 +72,7 @@ FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) $(changes_libdiffer_a_SOURCES) \
     $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
-    $(FUZZ_PROMPT) tests/fuzz/fixture.c)
+    $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
 	@mkdir -p $(@D)
@@ -86,7 +91,7 @@ $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/%): fuzz-build/%: \
     fuzz-build/tests/fuzz/%.o fuzz-build/libfuzz.a
 	$(AM_V_CCLD)$(FUZZ_CC) $(FUZZ_CFLAGS) -fsanitize=fuzzer -o $@ $^ \
 	    $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(EXPAT_LIBS) \
-	    $(GNUTLS_LIBS) $(SODIUM_LIBS) $(SQLITE_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) -lpthread
+	    $(GNUTLS_LIBS) $(SODIUM_LIBS) $(SQLITE_LIBS) $(XXHASH_LIBS) $(LZ4_LIBS) $(CURL_LIBS) -lpthread
 
 fuzz-targets: $(FUZZ_TARGETS:tests/fuzz/%=fuzz-build/%)
 
