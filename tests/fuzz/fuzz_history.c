@@ -5,7 +5,7 @@
  *   2  a file of keys they are fit for a header
  *   3  S3's XML       every key fits, and a listing is accepted only if it is whole; as a
  *                     Content-Range, only if it begins with the file
- *   4  a folder       a database has exactly one
+ *   4  a folder       a database has exactly one, and a roster one name
  *   5  an LTX file    a draft comes to a moment only with that moment's checksum
  *   6  a segment      the same for its changes; the hashes of its frames are put right. The index
  *                     has the same pages as the draft, also by way of a digest, and takes the entries
@@ -112,6 +112,25 @@ static void check_folder(const char *text)
         REQUIRE(track_database(folder, db) && strcmp(db, text) == 0);
         REQUIRE(track_unescape(line_escape(text, escaped), db) && strcmp(db, text) == 0);
     }
+}
+
+static const char *listed_name;
+
+static int list_one(struct store *s, const struct store_key *key, store_found *found, void *data)
+{
+    (void)s, (void)key;
+    return found(data, listed_name, 1);
+}
+
+static void check_roster_name(const char *text)
+{
+    static const struct store_methods methods = {.list = list_one};
+    static struct store store = {.methods = &methods};
+    struct roster_names names;
+
+    listed_name = text;
+    REQUIRE(rosters_list(&store, &names) == FLO_OK);
+    REQUIRE(names.n == 0 || strcmp(roster_key(names.of[0]).name, text) == 0);
 }
 
 /* False: it is neither a label nor a roster. */
@@ -406,6 +425,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             break;
         case 4:
             check_folder(text);
+            check_roster_name(text);
             break;
         case 7:
             check_record(text);

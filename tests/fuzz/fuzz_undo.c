@@ -12,7 +12,7 @@
 
 int read_from_nodes(struct consumer *c);
 #define consumer_read read_from_nodes
-#include "cli/changes/consumer.c" /* on_data() is its own */
+#include "cli/changes/consumer.c" /* NOLINT(bugprone-suspicious-include): on_data() is its own */
 #undef consumer_read
 
 enum part { PART_TXID, PART_VIRTUAL_TABLE, PART_SNAPSHOT, PART_TRANSACTION, N_PARTS };

@@ -8,6 +8,7 @@
 
 #include "core/error.h"
 #include "core/wire.h"
+#include "daemon/changes/pull.c" /* NOLINT(bugprone-suspicious-include): read_request() is its own */
 #include "tests/fuzz/fuzz.h"
 
 static void check_beginnings(const uint8_t *data, size_t n)
@@ -31,6 +32,18 @@ static void check_encodes_to(const struct wire_msg *m, const uint8_t *data,
     buf_close(&out);
 }
 
+/* A request for changes is refused, or its query has exactly the tables that it names. */
+static void check_changes(const struct wire_msg *m)
+{
+    struct wire_blob tables = m->changes.tables;
+    struct consumer c = {0};
+
+    if (read_request(&c, m) == NULL) {
+        REQUIRE(c.query.tables_bytes == tables.len);
+        REQUIRE(tables.len == 0 || memcmp(c.query.tables, tables.data, tables.len) == 0);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
     struct wire_msg m, again;
@@ -52,5 +65,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             again.request == m.request);
     check_encodes_to(&again, data, used);
     REQUIRE(strcmp(wire_name(m.type), "?") != 0);
+    if (m.type == MSG_CHANGES) {
+        check_changes(&m);
+    }
     return 0;
 }
