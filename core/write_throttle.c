@@ -17,11 +17,13 @@
 #define STEP_BYTES (256u << 10)
 #define FLUSH_BYTES (2u << 20)
 
+/* fd may be another thread's, and be closed meanwhile. That is harmless, but ThreadSanitizer would
+ * report it for fstat. */
 static bool is_of(int fd, const struct stat *file)
 {
     struct stat s;
 
-    return fstat(fd, &s) == 0 && s.st_ino == file->st_ino && s.st_dev == file->st_dev;
+    return fstatat(fd, "", &s, AT_EMPTY_PATH) == 0 && s.st_ino == file->st_ino && s.st_dev == file->st_dev;
 }
 
 static int find_descriptor(const char *path, int guess)

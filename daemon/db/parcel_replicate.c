@@ -93,7 +93,8 @@ static bool has_all(const struct replication *s, uint32_t id)
 /* Has a member said that it cannot? *why: the reason. */
 static bool is_hopeless(const struct replication *s, uint32_t id, int *why)
 {
-    int rc = id == s->node->settings.id ? s->rc : FLO_OK;
+    /* During the sync, s->rc belongs to the worker's thread. */
+    int rc = id == s->node->settings.id && !s->syncing ? s->rc : FLO_OK;
 
     for (unsigned i = 0; i < s->n; i++) {
         rc = s->to[i].id == id ? s->to[i].rc : rc;

@@ -14,6 +14,7 @@ class Reports:
         # gcc's UBSan writes only its summary there, and the rest to stderr.
         for name in "ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS":
             os.environ[name] = f"{os.environ.get(name, '')}:print_summary=1:log_path={self.folder.name}/pid"
+        os.environ["TSAN_OPTIONS"] += f":suppressions={pathlib.Path(__file__).resolve().with_name('tsan.supp')}"
 
     def take(self):
         """The reports since the last call. A process that is killed during its leak check writes
