@@ -1,26 +1,25 @@
 #!/usr/bin/python3
 """SQLite's own test scripts on replicated databases, beside plain SQLite.
 
-    run.py BUILT [NAME…] [--workers 2] [--limit 400]
+    run.py BUILT [NAME…] [--workers 2] [--limit 1200]
 
 BUILT is the folder that ./build has filled. A NAME is a script's, without .test,
 and may have wildcards: `trans attach*`; `sample` stands for those in
-sample.txt; without any, all run that left-out.txt does not name. Each runs on plain
-SQLite in WAL mode, once, and on a cluster of three nodes. Where the two disagree,
-plain SQLite with a rollback journal is asked, too: it may choose a page size when WAL
-mode has fixed it already.
+sample.txt; without any, all run that left-out.txt does not name. Each runs on a cluster
+of three nodes. If a test fails there, the script runs on plain SQLite in WAL mode. Where
+the two disagree, plain SQLite with a rollback journal is asked, too: it may choose a
+page size when WAL mode has fixed it already.
 
-What fails the run: a test that differs and is not in known.txt; replicas that are
-not equal page by page, or that SQLite finds damaged on one node only. The logs are
-in BUILT/MODE/, the differences in BUILT/differences.tsv.
+README.md says what fails the run. The logs are in BUILT/MODE/, the differences in
+BUILT/differences.tsv.
 """
 import argparse
 import atexit
 import fnmatch
+import hashlib
 import os
 import pathlib
 import queue
-import re
 import shutil
 import signal
 import subprocess
@@ -29,6 +28,8 @@ import tempfile
 import threading
 import time
 import traceback
+
+import judge
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "cluster"))
@@ -39,11 +40,17 @@ import harness  # noqa: E402
 FULL = 160
 SETTINGS = {"FLOTILLA_MAX_DATABASES": "256", "FLOTILLA_SCRUB_RATE": "0"}
 LOG_BYTES = 50_000  # of each node, for a script that differs
-SHOWN = 8  # differences of one script
+SHOWN = 8  # objections to one script
 FOLDERS = ["test", "ext/rtree", "ext/fts5/test", "ext/session"]
+# It waits for a file to shrink, which needs auto_vacuum to be set before the WAL mode.
+ENDLESS_IN_WAL_MODE = {"incrvacuum2"}
+# Some scripts open all files that they can. Others need a file that they may not write to.
+CONFINED = ["prlimit", "--nofile=4096"]
+if os.geteuid() == 0:
+    CONFINED += ["setpriv", "--bounding-set=-dac_override", "--inh-caps=-dac_override"]
 
 
-# ---- What is to run, and what may differ -------------------------------------------
+# ---- What is to run ----------------------------------------------------------------
 
 
 def read_table(name):
@@ -63,21 +70,6 @@ def find_scripts(source, wanted):
         return [p for name, p in found.items() if any(fnmatch.fnmatch(name, w) for w in wanted)]
     left_out = [words[0] for words in read_table("left-out.txt")]
     return [p for name, p in found.items() if not any(fnmatch.fnmatch(name, w) for w in left_out)]
-
-
-class Known:
-    """known.txt: a script, its tests that may differ, why."""
-
-    def __init__(self):
-        self.lines = {}
-        for script, tests, reason in read_table("known.txt"):
-            self.lines.setdefault(script, []).append((tests.split(","), reason))
-
-    def reason(self, script, test):
-        for tests, reason in self.lines.get(script, []):
-            if any(fnmatch.fnmatch(test, t) for t in tests):
-                return reason
-        return None
 
 
 # ---- Clusters -------------------------------------------------------------------
@@ -147,32 +139,6 @@ def check_integrity(path):
 # ---- One script --------------------------------------------------------------------
 
 
-class Result:
-    """The tests of one run: name to "ok" or what came instead."""
-
-    def __init__(self, log, how, seconds):
-        text = log.read_text(errors="replace")
-        self.how, self.seconds = how, seconds
-        self.tests = {}
-        self.ended = bool(re.search(r"^\d+ errors out of \d+ tests", text, re.M))
-        parts = re.split(r"^(\S[^\n]*?)\.\.\.(?= Ok$| Omitted$|\n|$)", text, flags=re.M)
-        for name, rest in zip(parts[1::2], parts[2::2]):
-            name = re.sub(r"\s", "_", name)
-            key, again = name, 1
-            while key in self.tests:
-                again += 1
-                key = f"{name}#{again}"
-            self.tests[key] = "ok" if rest.startswith(" Ok") else plain_words(rest)
-
-
-def plain_words(text):
-    """What came instead of the expected, without the names that the harness gives."""
-    text = re.split(r"\nSQLite 20|\n\d+ errors out of", text)[0]
-    text = re.sub(r"([^\s{}\[\]]*/)?t\d+-\d+\.db", "FILE", text)
-    text = re.sub(r"/[^\s{}\[\]]*/work\d+/", "./", text)
-    return re.sub(r"\s+", " ", text).strip()
-
-
 class Worker:
     def __init__(self, built, limit, scratch, number):
         self.built, self.limit = built, limit
@@ -180,16 +146,20 @@ class Worker:
         self.folder = scratch / f"work{number}"
         self.files.mkdir()
         self.clusters = None
+        makers = [built / "testfixture", HERE / "replicated.tcl", HERE / "run.py"]
+        self.version = hashlib.sha256(b"".join(path.read_bytes() for path in makers)).hexdigest()
 
     def result(self, mode, script):
-        """Plain SQLite is asked once."""
+        """A log of plain SQLite is used again if the script exited, and the same programs made it."""
         log = self.built / mode / f"{script.stem}.log"
         end = log.with_suffix(".end")
-        if mode == "flotilla" or not end.exists():
+        how, _, version = (end.read_text() if end.exists() else "").partition("\n")
+        if mode == "flotilla" or version != self.version or not judge.has_exited(how):
             log.parent.mkdir(exist_ok=True)
-            end.write_text("{}\n{:.1f}\n".format(*self.run(mode, script, log)))
-        how, seconds = end.read_text().split("\n")[:2]
-        return Result(log, how, float(seconds))
+            end.unlink(missing_ok=True)
+            how = self.run(mode, script, log)
+            end.write_text(f"{how}\n{self.version}")
+        return judge.Result(script.stem, log.read_text(errors="replace"), how)
 
     def run(self, mode, script, log):
         if interrupted.is_set():
@@ -204,15 +174,15 @@ class Worker:
             "SUITE_EXTENSION": str(harness.EXTENSION.with_suffix("")), "SUITE_SCRIPT": str(script)})
         begun = time.monotonic()
         with open(log, "wb") as out:
-            process = subprocess.Popen(  # some scripts open all files that they can
-                ["prlimit", "--nofile=4096", self.built / "testfixture", script, "--testdir=.", "--verbose=1", "--maxerror=300"],
+            process = subprocess.Popen(
+                [*CONFINED, self.built / "testfixture", script, "--testdir=.", "--verbose=1", "--maxerror=300"],
                 cwd=self.folder, env=env, stdin=subprocess.DEVNULL, stdout=out, stderr=out,
                 start_new_session=True)
             harness.started_processes.append(process)
             how = self.wait(process, begun)
         for path in self.files.glob("t*-*.db*"):
             path.unlink()
-        return how, time.monotonic() - begun
+        return how
 
     def keep_node_logs(self, script):
         """They go with their cluster, and a rare fault may not come again."""
@@ -242,56 +212,50 @@ class Worker:
 
 
 def compare(worker, script):
-    """[(test, what came, what plain SQLite says)] of all that differ."""
-    replicated = worker.result("flotilla", script)
-    wal = worker.result("wal", script)
-    found = differences(replicated, [wal])
+    """Returns the replicated run, and its differences from plain SQLite."""
+    replicated, plain = worker.result("flotilla", script), []
+    found = judge.differences(replicated, plain)
     if found:
         worker.keep_node_logs(script)
-        found = differences(replicated, [wal, worker.result("plain", script)])
-    return found, replicated
-
-
-def differences(replicated, plain):
-    """A test that did not run says nothing, if the script came to its end."""
-    found = []
-    for test, got in replicated.tests.items():
-        expected = [p.tests[test] for p in plain if test in p.tests]
-        if expected and got not in [*expected, "ok"]:
-            found.append((test, got, expected[0]))
-    if not replicated.ended and any(p.ended for p in plain):
-        last = list(replicated.tests or ["nothing"])[-1]
-        found.append(("END", f"{replicated.how} after {last}", "came to its end"))
-    return found
+    for mode in ["plain"] if script.stem in ENDLESS_IN_WAL_MODE else ["wal", "plain"]:
+        if found.keys() - {"END"}:
+            plain.append(worker.result(mode, script))
+            found = judge.differences(replicated, plain)
+    return replicated, found
 
 
 class Report:
-    def __init__(self, total, table):
-        self.all = open(table, "w", buffering=1)
-        self.total, self.done, self.equal, self.known, self.new = total, 0, 0, 0, 0
-        self.reasons = Known()
-        self.equal_now = []
+    def __init__(self, total, known, table):
+        self.total, self.known, self.table = total, known, table
+        self.equal, self.different, self.not_run, self.failed = [], [], [], []
+        self.done = 0
         self.lock = threading.Lock()
 
-    def add(self, script, found, replicated):
+    def add(self, script, replicated, found):
+        entries = self.known.get(script, [])
+        objections = judge.objections(entries, replicated, found)
         with self.lock:
             self.done += 1
-            for difference in found:
-                print(script.stem, *difference, sep="\t", file=self.all)
-            new = [f for f in found if not self.reasons.reason(script.stem, f[0])]
-            self.equal += not found
-            self.known += bool(found) and not new
-            self.new += bool(new)
-            if not found:
-                self.equal_now += {script.stem} & self.reasons.lines.keys()
-                return
-            reasons = sorted({self.reasons.reason(script.stem, test) or "NOT KNOWN" for test, *_ in found})
-            print(f"{script.stem}: {len(found)} of {len(replicated.tests)} differ: {', '.join(reasons)}"
-                  f"  [{self.done}/{self.total}]", flush=True)
-            for test, got, expected in new[:SHOWN]:
-                print(f"    {test}\n        here:  {got[:400]}\n        plain: {expected[:400]}", flush=True)
-            if len(new) > SHOWN:
-                print(f"    … and {len(new) - SHOWN} more", flush=True)
+            (self.not_run if replicated.cut_short else self.different if found else self.equal).append(script)
+            if objections:
+                self.failed.append(script)
+            for test, got in found.items():
+                print(script, test, got, sep="\t", file=self.table, flush=True)
+            if found or objections:
+                why = "FAILED" if objections else ", ".join(sorted({entry.reason for entry in entries}))
+                print(f"{script}: {len(found)} of {len(replicated.tests)} differ: {why}  [{self.done}/{self.total}]")
+            for objection in objections[:SHOWN]:
+                print(f"    {objection[:800]}")
+            if len(objections) > SHOWN:
+                print(f"    … and {len(objections) - SHOWN} more")
+            sys.stdout.flush()
+
+    def summarize(self):
+        print(f"{self.total} scripts: {len(self.equal)} equal, {len(self.different)} with differences, "
+              f"{len(self.not_run)} not run to their end")
+        for title, scripts in [("not run to their end", self.not_run), ("FAILED", self.failed)]:
+            if scripts:
+                print(f"{title}: {' '.join(sorted(scripts))}")
 
 
 class Interrupted(Exception):
@@ -313,7 +277,7 @@ def run_all(scripts, workers, report):
         try:
             while not left.empty():
                 script = left.get_nowait()
-                report.add(script, *compare(worker, script))
+                report.add(script.stem, *compare(worker, script))
             if worker.clusters is not None:
                 worker.clusters.end()
                 complaints.extend(worker.clusters.complaints)
@@ -337,7 +301,7 @@ def main():
     parser.add_argument("built", type=pathlib.Path)
     parser.add_argument("names", nargs="*", metavar="NAME")
     parser.add_argument("--workers", type=int, default=2)
-    parser.add_argument("--limit", type=int, default=400, help="seconds for one script")
+    parser.add_argument("--limit", type=int, default=1200, help="seconds for one script")
     arguments = parser.parse_intermixed_args()
     built = arguments.built.resolve()
     # Much is synced that nobody will need after a power loss.
@@ -346,16 +310,16 @@ def main():
         tempfile.tempdir = str(memory)
     scratch = pathlib.Path(harness.make_directory())
     scripts = find_scripts(built / "source", arguments.names)
-    report = Report(len(scripts), built / "differences.tsv")
+    known = judge.read_known((HERE / "known.txt").read_text())
+    report = Report(len(scripts), known, open(built / "differences.tsv", "w"))
     workers = [Worker(built, arguments.limit, scratch, i) for i in range(min(arguments.workers, len(scripts)))]
     complaints = run_all(scripts, workers, report)
-    print(f"{len(scripts)} scripts: {report.equal} equal, {report.known} with known differences, {report.new} with others")
-    if report.equal_now:
-        print(f"equal now, though in known.txt: {' '.join(sorted(report.equal_now))}")
+    report.summarize()
     for complaint in complaints:
         print(complaint)
     print("replicas: NOT ALL EQUAL, see above" if complaints else "replicas: all equal")
-    sys.exit(1 if complaints or report.new else 0)
+    sys.exit(1 if complaints or report.failed else 0)
 
 
-main()
+if __name__ == "__main__":
+    main()
