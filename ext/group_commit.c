@@ -76,6 +76,16 @@ sqlite3_stmt *group_running(sqlite3 *db)
     return running;
 }
 
+/* A VFS above ours may hide this property. SQLite then repeats the commit frame up to the end of the
+ * sector, and each copy would look like another pending transaction. */
+static bool may_repeat_commit_frame(sqlite3 *db)
+{
+    sqlite3_file *f = NULL;
+
+    return sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &f) != SQLITE_OK ||
+           (f->pMethods->xDeviceCharacteristics(f) & SQLITE_IOCAP_POWERSAFE_OVERWRITE) == 0;
+}
+
 /* What asks for the lock, or is about to? An explicit transaction that has read is alone: with
  * pending transactions before it, its snapshot would be too old. */
 static enum writer writer_of(struct replicated *r)
@@ -85,7 +95,7 @@ static enum writer writer_of(struct replicated *r)
     sqlite3_stmt *s = db != NULL && (pipelines || !is_explicit) && group_has_one_database(db)
                           ? group_running(db) : NULL;
 
-    if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running) {
+    if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running || may_repeat_commit_frame(db)) {
         return WRITER_ALONE;
     }
     if (is_explicit) {

@@ -78,7 +78,8 @@ for sql in "{CREATE}", f"INSERT INTO t VALUES ({{sys.argv[3]}})":
 """
 
 # SQLite repeats the last frame of a commit up to the end of the sector, and the daemon
-# mends that: a writer that waits for nothing must not find out.
+# mends that: a writer that waits for nothing must not find out. One that waits could
+# commit together with others, and must not have its statements run twice.
 APSW_SECTORS = APSW + f"""
 class File(apsw.VFSFile):
     def xDeviceCharacteristics(self):
@@ -97,6 +98,9 @@ db.cursor().execute("{CREATE}")
 for i in range(20):
     db.cursor().execute("UPDATE t SET n = n + 1")
 db.cursor().execute(f"INSERT INTO t VALUES ({{sys.argv[3]}})")
+db.setbusytimeout(10000)
+for i in range(100):
+    db.cursor().execute("UPDATE t SET n = n + 1")
 db.close()
 """
 
@@ -176,7 +180,7 @@ class TestHosts(harness.ClusterTest):
     @unittest.skipUnless(has_module("apsw"), "needs python3-apsw")
     def test_a_vfs_that_knows_only_whole_sectors(self):
         self.run_host([PYTHON, "-c", APSW_SECTORS, str(self.cluster[1].db("sectors")), EXTENSION_NAME, "7"])
-        self.assert_everywhere("sectors", [(7,)])
+        self.assert_everywhere("sectors", [(107,)])
 
     @unittest.skipUnless(shutil.which("sqlite-utils"), "needs sqlite-utils")
     def test_sqlite_utils_loads_by_its_option(self):
