@@ -62,7 +62,7 @@ struct feed_turn
 
 struct feed
 {
-    const char *db;     /* first; borrowed */
+    const char *db;     /* borrowed */
     struct label label; /* of this cluster's newest line; number 0: it has none */
     unsigned n_lines;   /* the highest number of any cluster's */
     struct line_id unowned; /* a later line of ffbe68a, which may be this cluster's; number 0: none */

@@ -82,7 +82,7 @@ struct task *task_of(const char *db)
 
     if (t == NULL) {
         t = must(calloc(1, sizeof *t + strlen(db) + 1));
-        t->feed.db = memcpy(t->name, db, strlen(db) + 1);
+        t->key = t->feed.db = memcpy(t->name, db, strlen(db) + 1);
         t->due_at[SENDING] = t->due_at[KEEPING] = NEVER;
         t->checked_at = t->listed_at = uptime_us();
         t->complete_at = all.is_called ? all.mark_at : 0;

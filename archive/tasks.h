@@ -21,7 +21,8 @@ enum work { SENDING, KEEPING, WORKS };
 
 struct task
 {
-    struct feed feed; /* first; its sender's while it is sending */
+    const char *key;  /* first, for the list of tasks: its name */
+    struct feed feed; /* its sender's while it is sending */
     bool is_at[WORKS];
     int64_t due_at[WORKS];
     int64_t failing_at[WORKS]; /* since when, if there is an error */

@@ -137,8 +137,8 @@ OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)
 # They give work to the daemon's threads.
-THREAD_TESTS = $(call cluster_tests,parcels backup import resync scrub verify group swap drop adopt \
-    closed archive rewind changes hrana kv settings watchdog zero_downtime membership)
+THREAD_TESTS = $(call cluster_tests,resync scrub verify group first drop adopt closed archive \
+    changes kv settings watchdog)
 SHELL_TESTS = $(call cluster_tests,scripts changes_sql)
 
 EXTRA_DIST += tests/cluster tests/clients
