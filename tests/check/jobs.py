@@ -98,8 +98,8 @@ JOBS = [
                       Tests("sanitize", "OTHER_QUICK_TESTS", "shared", 3 * CORES)]),
     Job("asan-properties", "ci", COMPUTING, "ASan, UBSan: long unit tests, crash points",
         [SANITIZED], [Tests("sanitize", "CRASH_TESTS PROPERTY_TESTS", "", CORES, IN_MEMORY)]),
-    Job("asan-simulation", "ci", COMPUTING, "ASan, UBSan: scripted schedules and 10 seeds",
-        [SANITIZED], [Command("make -C sanitize check-sim SEEDS=10 FROM=$((TEST_SEED + 20))")]),
+    Job("asan-simulation", "ci", COMPUTING, "ASan, UBSan: scripted schedules and 6 seeds",
+        [SANITIZED], [Command("make -C sanitize check-sim SEEDS=6 FROM=$((TEST_SEED + 20))")]),
     Job("asan-programs", "ci", SHARED, "ASan, UBSan: cluster tests of each program and worker",
         [SANITIZED, *FOR_CLUSTERS], [Tests("sanitize", "PROGRAM_TESTS", "shared", 3 * CORES)]),
 

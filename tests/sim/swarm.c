@@ -74,8 +74,12 @@ void swarm_compute(void)
 void swarm_preempt(void)
 {
     const struct proc *p = sim.cur;
-    const struct pace *pace = &paces[p->node][p->slot];
+    const struct pace *pace;
 
+    if (p->slot >= SIM_CLIENTS) { /* a runner */
+        return;
+    }
+    pace = &paces[p->node][p->slot];
     if (swarm_has(WITH_PREEMPTION) && nodes[p->node].clients[p->slot] == p && chance(pace->preemptions)) {
         count(client_preempted);
         coro_sleep(rnd_below(pace->preempted_us));
