@@ -6,6 +6,38 @@
 #include "core/error.h"
 #include "core/replica_impl.h"
 
+#define SECTOR_BYTES_MAX 65536
+
+/* FLO_NOTFOUND unless the frames behind the collected ones, up to `end`, are copies of the commit frame.
+ * SQLite fills the sector with those if an application's VFS hides POWERSAFE_OVERWRITE. */
+static int check_repeated(struct replica *r, uint32_t end)
+{
+    const struct collected *c = &r->impl->col;
+    size_t size = WAL_FRAME_HEADER + (size_t)r->page_size;
+    uint32_t n = end - c->last_frame;
+    uint8_t *frames;
+    int rc;
+
+    if (end < c->last_frame || n > SECTOR_BYTES_MAX / size + 1 || c->pending.batch.n > 0) {
+        return FLO_NOTFOUND;
+    }
+    frames = malloc((n + 1) * size);
+    if (frames == NULL) {
+        return FLO_NOMEM;
+    }
+    rc = replica_read_wal(r, frames, (n + 1) * size, wal_frame_offset(c->last_frame, r->page_size));
+    for (uint32_t i = 1; i <= n && rc == FLO_OK; i++) {
+        const uint8_t *copy = frames + i * size;
+
+        if (memcmp(copy, frames, 8) != 0 || /* the page's number, and the commit mark */
+            memcmp(copy + WAL_FRAME_HEADER, frames + WAL_FRAME_HEADER, r->page_size) != 0) {
+            rc = FLO_NOTFOUND;
+        }
+    }
+    free(frames);
+    return rc == FLO_OK ? FLO_OK : FLO_NOTFOUND; /* the client may have failed to write the copies */
+}
+
 int replica_find_published(struct replica *r, struct wal_index_hdr *h)
 {
     const struct collected *c = &r->impl->col;
@@ -22,10 +54,12 @@ int replica_find_published(struct replica *r, struct wal_index_hdr *h)
     if (rc != FLO_OK) {
         return rc;
     }
-    if (!wal_index_read(index, h) || h->mx_frame != c->last_frame ||
-        h->n_page != c->n_pages || memcmp(h->salt, c->salt, sizeof h->salt) != 0 ||
-        wal_index_page_size(h) != r->page_size) {
+    if (!wal_index_read(index, h) || h->n_page != c->n_pages ||
+        memcmp(h->salt, c->salt, sizeof h->salt) != 0 || wal_index_page_size(h) != r->page_size) {
         return FLO_NOTFOUND;
+    }
+    if (h->mx_frame != c->last_frame && (rc = check_repeated(r, h->mx_frame)) != FLO_OK) {
+        return rc;
     }
     rc = replica_read_wal(r, raw, sizeof raw, wal_frame_offset(h->mx_frame, r->page_size));
     if (rc != FLO_OK) {

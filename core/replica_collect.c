@@ -486,11 +486,11 @@ int replica_collect(struct replica *r, uint32_t last_frame, uint32_t n_pages,
 int replica_collect_published(struct replica *r, const struct wal_index_hdr *h)
 {
     uint8_t header[WAL_FRAME_HEADER];
-    int rc = begin_collect(r, h->mx_frame, h->n_page);
+    uint32_t last_frame = r->impl->col.last_frame; /* h may count copies of it, too */
+    int rc = begin_collect(r, last_frame, h->n_page);
 
     if (rc == FLO_OK) {
-        rc = replica_read_wal(r, header, sizeof header,
-                              wal_frame_offset(h->mx_frame, r->page_size));
+        rc = replica_read_wal(r, header, sizeof header, wal_frame_offset(last_frame, r->page_size));
     }
     return rc == FLO_OK ? read_frames(r, header, NULL, 0, NULL) : rc;
 }

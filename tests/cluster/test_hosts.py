@@ -77,9 +77,9 @@ for sql in "{CREATE}", f"INSERT INTO t VALUES ({{sys.argv[3]}})":
     db.close()
 """
 
-# SQLite repeats the last frame of a commit up to the end of the sector, and the daemon
-# mends that: a writer that waits for nothing must not find out. One that waits could
-# commit together with others, and must not have its statements run twice.
+# SQLite repeats the last frame of a commit up to the end of the sector. A writer that waits
+# for nothing must not find out. One that waits could commit together with others, and must
+# not have its statements run twice. Each commit can be read at once.
 APSW_SECTORS = APSW + f"""
 class File(apsw.VFSFile):
     def xDeviceCharacteristics(self):
@@ -101,6 +101,8 @@ db.cursor().execute(f"INSERT INTO t VALUES ({{sys.argv[3]}})")
 db.setbusytimeout(10000)
 for i in range(100):
     db.cursor().execute("UPDATE t SET n = n + 1")
+    for _ in range(100):
+        assert db.cursor().execute("SELECT n FROM t").fetchall() == [(int(sys.argv[3]) + i + 1,)]
 db.close()
 """
 
