@@ -47,7 +47,9 @@ struct failover *failover_of(struct replicated *r)
         s->pid = this_process();
         leader_link_init(&s->link, r->dir);
         s->link.database = r->db;
+        registry_enter(); /* fork.c reads it from other threads */
         r->failover = s;
+        registry_leave();
     }
     return s;
 }

@@ -71,16 +71,26 @@ static bool opens_wal(const struct replicated *r)
     return r->locked && (r->wal == NULL || r->id == last_used);
 }
 
+/* id 0: any. */
+static struct replicated *find_owner(const char *path, bool is_wal, uint64_t id)
+{
+    for (struct replicated *r = registry; r != NULL; r = r->next) {
+        if ((id == 0 || r->id == id) && belongs_to(path, r) && (!is_wal || opens_wal(r))) {
+            return r;
+        }
+    }
+    return NULL;
+}
+
+/* This thread's connection comes first, because other threads change theirs without a lock. */
 struct replicated *registry_owner_of(const char *path, bool is_wal)
 {
-    struct replicated *r, *found = NULL;
+    struct replicated *found;
 
     registry_enter();
-    for (r = registry; r != NULL; r = r->next) {
-        if (belongs_to(path, r) && (!is_wal || opens_wal(r)) &&
-            (found == NULL || r->id == last_used)) {
-            found = r;
-        }
+    found = find_owner(path, is_wal, last_used);
+    if (found == NULL) {
+        found = find_owner(path, is_wal, 0);
     }
     registry_leave();
     if (is_wal) {
