@@ -169,11 +169,13 @@ static void reload(uv_signal_t *handle, int signum)
  * again is checked each time before the loop waits. Work that is_busy does not know of is still
  * done, at the slower pace. */
 
+/* The source of a resync needs no ticks, and on a thin link a busy node's heartbeats would crowd
+ * out the pages. */
 static bool db_is_busy(const struct db *db)
 {
     return db->state != DB_IS_GOOD || !position_equal(db->applied, db->fsm) ||
-           db->lockq.holder != 0 || db->lockq.n_waiters > 0 || db->n_readers > 0 ||
-           db->seed != NULL || db->displaced;
+           db->lockq.holder != 0 || db->lockq.n_waiters > 0 ||
+           (db->n_readers > 0 && resync_idle(db->node)) || db->seed != NULL || db->displaced;
 }
 
 static bool is_busy(struct node *n)
