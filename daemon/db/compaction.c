@@ -44,10 +44,12 @@ static uint64_t snapshot_bytes(const struct upkeep *u)
 }
 
 /* How many of the newest entries stay in the log: half of snapshot_bytes, so
- * that a follower that is a little behind needs no resync. */
+ * that a follower that is a little behind needs no resync. One that was sent the last
+ * manifest gets twice that: its resync delays the entries behind it, and if
+ * they were gone by then, each resync would cause the next. */
 static unsigned trailing(const struct upkeep *u)
 {
-    uint64_t room = snapshot_bytes(u) / 2;
+    uint64_t room = snapshot_bytes(u) / (raft_guard_has_sent_snapshot(u->node->guard) ? 1 : 2);
     uint64_t known = u->n_entries < ENTRY_SIZES ? u->n_entries : ENTRY_SIZES;
     unsigned n = 0;
 

@@ -71,6 +71,7 @@ struct raft_guard_impl
     raft_time lost_at, stands_at;
     raft_index announced;
     bool announcing;
+    raft_index snapshot_sent; /* the last one, to any follower */
     bool mutes_answer; /* G22 */
     uv_timer_t entry_follows; /* runs while the commit index waits for an entry */
     bool closing;

@@ -151,7 +151,10 @@ static int forward(struct raft_guard *g, struct follower *peer,
     if (peer != NULL) {
         peer->bytes += send->bytes;
         peer->waiting += send->has_body;
-        peer->installing |= message->type == RAFT_INSTALL_SNAPSHOT;
+        if (message->type == RAFT_INSTALL_SNAPSHOT) {
+            peer->installing = true;
+            g->impl->snapshot_sent = message->install_snapshot.last_index;
+        }
         note_told(peer, message);
     }
     return g->inner.send(g->io, &send->req, message, on_sent);
