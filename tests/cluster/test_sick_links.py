@@ -105,8 +105,12 @@ class TestThinLinks(lab.LabTest):
         writers = [self.writer(n, "INSERT INTO t VALUES (randomblob(50000))") for n in (1, 2)]
         writers.append(self.writer(2, "INSERT INTO t VALUES (randomblob(5000000))", pause=3))
         term = self.cluster[1].status()["term"]
+        before = sum(s.commits for s in lab.watch(writers, 15))
         self.cluster[3].throttle(1)
         seen = lab.watch(writers, 15)
+        self.assertGreater(txid(self.cluster[1]) - txid(self.cluster[3]), 20, "node 3 has kept up")
+        suite.speed("time lost of each second beside a follower that cannot keep up",
+                    max(0, 1 - sum(s.commits for s in seen) / before), 0.2)
         suite.speed("a write beside a follower that cannot keep up", max(s.longest_gap for s in seen[:2]), 1)
         self.assertFalse([s for s in seen if s.errors or not s.commits])
         self.assertEqual(self.cluster[1].status()["term"], term)
