@@ -1,12 +1,14 @@
-"""Runs jobs in two lanes, so that both cores have work. A job's manner says where:
+"""Runs jobs in the order of their manners:
 
-TIMED       judges wall-clock deadlines. These jobs come first in the main lane
-SHARED      waits for daemons and disks, but passes on a busy machine. These follow in the main lane
-COMPUTING   only computes, in the second lane, which first builds what later jobs need
+TIMED       judges wall-clock deadlines. One at a time
+COMPUTING   only computes. Two at a time, after the builds and downloads that other jobs need
+SHARED      runs many tests at once, and passes on a busy machine. One at a time
 
-Until the timed jobs are done, the second lane gets only processor time that nothing else wants.
+Timed jobs leave the cores idle, so builds and computing jobs begin beside them, with only the
+processor time that nothing else wants.
 """
 import collections
+import functools
 import re
 import shutil
 import threading
@@ -36,20 +38,22 @@ class Schedule:
         for need in timed[0].needs if timed else ():
             self.meet(need)
         self.timing = bool(timed)
-        second = threading.Thread(target=self.second_lane, args=(timed + shared, computing), daemon=True)
+        needs = {need.name: need for job in timed + computing + shared for need in job.needs}
+        tasks = iter([functools.partial(self.meet, need) for need in needs.values()] +
+                     [functools.partial(self.run_job, job) for job in computing])
+
+        def work():
+            for task in tasks:
+                task()
+
+        second = threading.Thread(target=work, daemon=True)
         second.start()
         for job in timed:
             self.run_job(job)
         self.timing = False
-        for job in shared:
-            self.run_job(job)
+        work()
         second.join()
-
-    def second_lane(self, others, computing):
-        for job in others:
-            for need in job.needs:
-                self.meet(need)
-        for job in computing:
+        for job in shared:
             self.run_job(job)
 
     def must_idle(self):
