@@ -18,7 +18,7 @@
 #define NAME_BYTES 64
 
 static const char *const endings[] = {"start", "log", "ltx", "hashes",
-                                      "digest", "parcel", "life", "jump", "gap"};
+                                      "digest", "parcel", "life", "jump", "wait", "gap"};
 
 /* ---- Names --------------------------------------------------------------------------------- */
 

@@ -11,11 +11,12 @@
  *   digest   of the segment with the same name (digest.h); ffbe68a ignores it
  *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
  *
- * and three kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
+ * and four kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
  *
  *   life     the run is of the database that entry NUMBER of raft's log created. A name has a new
  *            *life* each time that it is created
  *   jump     an era (era.h) begins, at TIME; NUMBER is the clock's step
+ *   wait     a parcel was still awaited when it ended; 4b5889e5 ignores this note, too
  *   gap      it cannot be replayed to its end: a parcel never came, or a file is damaged
  *
  * A *run* is a start and the logs that follow it. A *base* is what a database can be built on: a
@@ -47,6 +48,7 @@ enum track_kind {
     TRACK_PARCEL,
     TRACK_LIFE,
     TRACK_JUMP,
+    TRACK_WAIT,
     TRACK_GAP
 };
 

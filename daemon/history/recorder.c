@@ -108,9 +108,9 @@ static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
     return false;
 }
 
-static void await_parcel(struct recorder *r, struct book *b, const struct record *name)
+static void await_parcel(struct recorder *r, struct book *b, uint32_t serial, const struct record *name)
 {
-    struct track_file file = {.serial = b->segment.serial,
+    struct track_file file = {.serial = serial,
                               .kind = TRACK_PARCEL,
                               .number = name->commit_id,
                               .bytes = name->parcel_bytes};
@@ -180,6 +180,9 @@ int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
     int rc = write_pending(r, b);
 
     track_path(r->dir, b->name, NULL, folder);
+    if (kind == TRACK_LOG && rc == FLO_OK && book_is_awaited(r, b)) {
+        rc = book_note(r, b, &(struct track_file){.serial = b->segment.serial, .kind = TRACK_WAIT});
+    }
     if (kind == TRACK_LOG && rc != FLO_OK) {
         return rc;
     }
@@ -219,7 +222,7 @@ static void append(struct recorder *r, struct book *b, const struct segment_fram
     }
     b->written_us = f->time_us;
     if (f->first.parcel_bytes != 0) {
-        await_parcel(r, b, &f->first);
+        await_parcel(r, b, b->segment.serial, &f->first);
     }
     if (b->pending.len >= PENDING_BYTES) {
         (void)write_pending(r, b); /* a failure has broken the track */
@@ -279,7 +282,7 @@ static void read_last_segment(struct recorder *r, struct book *b, const struct t
         advance(b, &f);
         b->written_us = b->latest_us = f.time_us;
         if (f.first.parcel_bytes != 0) {
-            await_parcel(r, b, &f.first);
+            await_parcel(r, b, b->segment.serial, &f.first);
         }
     }
     b->is_torn = s.in.offset != b->segment.bytes;
@@ -288,6 +291,31 @@ static void read_last_segment(struct recorder *r, struct book *b, const struct t
         b->next_fragment = 0;
     }
     segment_close(&s);
+}
+
+/* The last process may have ended while it waited for a parcel of an earlier segment. If nobody
+ * noted that gap, no copy would follow it. */
+static void resume_waits(struct recorder *r, struct book *b, const struct track *t)
+{
+    char path[TRACK_PATH_BYTES];
+    struct segment s;
+    struct segment_frame f;
+
+    for (size_t i = 0; i < t->n && t->files[i].serial < b->segment.serial; i++) {
+        const struct track_file *file = &t->files[i];
+
+        if (!track_is_segment(file) || track_note_of(t, file, TRACK_WAIT) == NULL ||
+            track_note_of(t, file, TRACK_GAP) != NULL ||
+            segment_open(&s, track_path(r->dir, b->name, file, path)) != FLO_OK) {
+            continue;
+        }
+        while (segment_next(&s, &f) == FLO_OK) {
+            if (f.first.parcel_bytes != 0) {
+                await_parcel(r, b, file->serial, &f.first);
+            }
+        }
+        segment_close(&s);
+    }
 }
 
 /* A power loss may have come before a new segment's header was on the disk. */
@@ -310,23 +338,24 @@ static void load(struct recorder *r, struct book *b)
 {
     struct track t = {.dir = r->dir, .db = b->name};
     const struct track_file *last;
+    bool is_surveyed;
 
     if (track_list(&t) == FLO_OK && remove_stillborn(&t)) {
         (void)track_list(&t); /* a track that cannot be listed has no base */
     }
+    is_surveyed = t.n > 0 && book_survey(r, b) == FLO_OK; /* first: note_gap needs the track's size */
     last = track_last_segment(&t);
     if (last != NULL) {
         b->segment = *last;
         b->life = last->life;
+        resume_waits(r, b, &t);
         read_last_segment(r, b, &t);
     }
     if (t.n > 0 && t.files[t.n - 1].serial > b->segment.serial) { /* its segment is lost */
         b->segment.serial = t.files[t.n - 1].serial;
         b->has_base = false;
     }
-    if (t.n > 0 && book_survey(r, b) != FLO_OK) {
-        b->has_base = false;
-    }
+    b->has_base = b->has_base && is_surveyed;
     track_close(&t);
 }
 

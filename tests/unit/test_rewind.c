@@ -245,6 +245,26 @@ static void a_parcel_that_never_came_makes_for_a_new_copy(void **state)
     end();
 }
 
+static void a_missing_parcel_is_not_forgotten_over_a_new_segment_and_a_restart(void **state)
+{
+    unsigned i = 10;
+    uint64_t txid;
+
+    (void)state;
+    begin(5, 150);
+    while (past->steps[i].parcel.len == 0) {
+        i++;
+    }
+    buf_close(&past->steps[i].parcel);
+    node_play(&node, 0, i + 1, false);
+    assert_int_equal(recorder_begin_copy(&node.recorder, PAST_DB, &txid), FLO_OK); /* begins a segment */
+    node_restart(&node);
+    node_play(&node, i + 1, past->n, false);
+    assert_int_equal(node.status.n_with_gap, 1);
+    assert_has(first_step_from(node.status.since_us), past->n);
+    end();
+}
+
 static void a_dropped_database_stays_for_the_window_and_no_longer(void **state)
 {
     struct moment m;
@@ -435,6 +455,7 @@ int main(void)
         cmocka_unit_test(a_gap_is_refused_and_the_history_goes_on_behind_it),
         cmocka_unit_test(the_last_moment_before_a_gap_is_not_given_for_a_later_time),
         cmocka_unit_test(a_parcel_that_never_came_makes_for_a_new_copy),
+        cmocka_unit_test(a_missing_parcel_is_not_forgotten_over_a_new_segment_and_a_restart),
         cmocka_unit_test(a_dropped_database_stays_for_the_window_and_no_longer),
         cmocka_unit_test(a_txid_never_means_an_earlier_database_of_the_name),
         cmocka_unit_test(the_window_is_kept_and_twice_as_much_at_most),
