@@ -95,7 +95,8 @@ static enum writer writer_of(struct replicated *r)
     sqlite3_stmt *s = db != NULL && (pipelines || !is_explicit) && group_has_one_database(db)
                           ? group_running(db) : NULL;
 
-    if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running || may_repeat_commit_frame(db)) {
+    if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running || r->has_padded ||
+        may_repeat_commit_frame(db)) {
         return WRITER_ALONE;
     }
     if (is_explicit) {

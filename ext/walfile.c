@@ -155,6 +155,16 @@ static int write_sealed(struct wal_file *w, const void *header)
     return rc == SQLITE_OK ? write_through(w, hidden, FRAME_HEADER, (sqlite3_int64)t->held_at) : rc;
 }
 
+/* A copy of a sealed frame would be committed as another transaction. group_commit.c avoids that,
+ * unless a VFS above ours has changed its answer since SQLite asked. */
+static int refuse_padding(struct replicated *r)
+{
+    r->has_padded = true;
+    replicated_error(r, SQLITE_BUSY_SNAPSHOT, "the application's VFS reports POWERSAFE_OVERWRITE only "
+                     "at times; nothing was committed: run the transaction again");
+    return SQLITE_BUSY_SNAPSHOT;
+}
+
 /* The page of the commit frame: the moment of truth. */
 static int write_commit_page(struct wal_file *w, const void *p, int n,
                              sqlite3_int64 at)
@@ -229,6 +239,9 @@ static int write_piece(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     }
     if (t->state == TXN_SEALED && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
         return write_sealed(w, p); /* with another checksum */
+    }
+    if (t->state == TXN_SEALED && (uint64_t)at >= t->held_at + FRAME_HEADER + t->page_size) {
+        return refuse_padding(w->db);
     }
     if (t->state == TXN_BEGUN) {
         transaction_enter(t, TXN_WRITING);

@@ -77,13 +77,12 @@ for sql in "{CREATE}", f"INSERT INTO t VALUES ({{sys.argv[3]}})":
     db.close()
 """
 
-# SQLite repeats the last frame of a commit up to the end of the sector. A writer that waits
-# for nothing must not find out. One that waits could commit together with others, and must
-# not have its statements run twice. Each commit can be read at once.
-APSW_SECTORS = APSW + f"""
+# With this VFS, SQLite repeats the last frame of a commit up to the end of the sector.
+APSW_PADDING = APSW + """
+characteristics = 0
 class File(apsw.VFSFile):
     def xDeviceCharacteristics(self):
-        return 0
+        return characteristics
     def xSectorSize(self):
         return 4096
 class Layer(apsw.VFS):
@@ -93,6 +92,28 @@ class Layer(apsw.VFS):
         return File("", name, flags)
 layer = Layer()
 db = apsw.Connection(sys.argv[1], vfs="layer")
+"""
+
+# SQLite asks the VFS once, and goes on padding whatever it says later. One statement may be refused.
+APSW_HIDDEN_PADDING = APSW_PADDING + f"""
+db.setbusytimeout(10000)
+db.cursor().execute("{CREATE}; INSERT INTO t VALUES (0)")
+characteristics = apsw.SQLITE_IOCAP_POWERSAFE_OVERWRITE
+sys.excepthook = lambda *_: None  # apsw prints each error code that passes through its VFS
+def count():
+    db.cursor().execute("UPDATE t SET n = n + 1")
+try:
+    count()
+except apsw.BusyError:
+    count()
+for _ in range(59):
+    count()
+db.close()
+"""
+
+# A writer that waits for nothing must not find out. One that waits could commit together with
+# others, and must not have its statements run twice. Each commit can be read at once.
+APSW_SECTORS = APSW_PADDING + f"""
 db.setbusytimeout(0)
 db.cursor().execute("{CREATE}")
 for i in range(20):
@@ -183,6 +204,11 @@ class TestHosts(harness.ClusterTest):
     def test_a_vfs_that_knows_only_whole_sectors(self):
         self.run_host([PYTHON, "-c", APSW_SECTORS, str(self.cluster[1].db("sectors")), EXTENSION_NAME, "7"])
         self.assert_everywhere("sectors", [(107,)])
+
+    @unittest.skipUnless(has_module("apsw"), "needs python3-apsw")
+    def test_a_vfs_that_denies_its_whole_sectors_later(self):
+        self.run_host([PYTHON, "-c", APSW_HIDDEN_PADDING, str(self.cluster[1].db("hidden")), EXTENSION_NAME])
+        self.assert_everywhere("hidden", [(60,)])
 
     @unittest.skipUnless(shutil.which("sqlite-utils"), "needs sqlite-utils")
     def test_sqlite_utils_loads_by_its_option(self):
