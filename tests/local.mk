@@ -41,11 +41,13 @@ list:
 
 # Every test has a limit; one that hangs is a failure with a log.
 TEST_EXTENSIONS = .py
-LOG_COMPILER = timeout
+# timeout leaves make's process group. This one stays there, and passes Ctrl-C and SIGTERM on.
+RELAY = setpriv --pdeathsig TERM timeout --foreground 0 setpriv --pdeathsig TERM
+LOG_COMPILER = $(RELAY) timeout
 AM_LOG_FLAGS = --kill-after=10 900
 # Linux shares the cores among sessions, and each daemon has its own. In make's session, all tests and
 # their clients together would get only as much as one daemon.
-PY_LOG_COMPILER = setpriv --pdeathsig TERM setsid timeout
+PY_LOG_COMPILER = $(RELAY) setsid timeout
 AM_PY_LOG_FLAGS = --kill-after=30 900 $(PYTHON3)
 
 # TEST_PRELOAD: what a program that is not ours must load before a sanitized

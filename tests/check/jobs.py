@@ -10,9 +10,15 @@ MAKE = f"make -j {CORES} -C"
 
 
 def configure(folder, sources, arguments):
-    return f"""mkdir -p {folder}
-        [ -f {folder}/Makefile ] ||
-            (cd {folder} && ../{sources}/configure --prefix="$OLDPWD/installed" CC=gcc {arguments})"""
+    """The folder begins anew if flags may have changed, because make would keep the old objects."""
+    return f"""
+        recipe=$(echo {arguments} | cat - src/configure.ac src/Makefile.am $(find src -name '*.mk' | sort) | cksum)
+        if ! grep -qsx "$recipe" {folder}/recipe; then
+            rm -rf {folder}
+            mkdir {folder}
+            (cd {folder} && ../{sources}/configure --prefix="$OLDPWD/installed" CC=gcc {arguments})
+            echo "$recipe" >{folder}/recipe
+        fi"""
 
 
 def build_all(folder):
@@ -92,7 +98,7 @@ JOBS = [
     Job("shipped", "ci", TIMED, "clusters with the default watchdog and drain",
         [PLAIN], [Tests("gcc", "SHIPPED_TESTS", "shared", CORES, {"TEST_SHIPPED": 1})]),
     Job("releases", "ci", SHARED, "upgrades from each release, mixed clusters",
-        [PLAIN, RELEASES], [Tests("gcc", "CLUSTER_TESTS", "release", 3 * CORES)]),
+        [PLAIN, RELEASES], [Tests("gcc", CLUSTERS, "release", 3 * CORES)]),
     Job("asan-unit", "ci", TIMED, "ASan, UBSan: unit tests, the fuzzers' corpus",
         [SANITIZED], [Tests("sanitize", "TIMED_UNIT_TESTS", "alone", 1),
                       Tests("sanitize", "OTHER_QUICK_TESTS", "shared", 3 * CORES)]),
@@ -106,7 +112,7 @@ JOBS = [
     Job("waits", "all", TIMED, "targets for times that the manual does not promise",
         [PLAIN], [Command("TEST_BUILDDIR=$PWD/gcc src/bench/waits --rounds 1")]),
     Job("sick-rest", "all", TIMED, "the other tests of sick disks and links",
-        [PLAIN], [Tests("gcc", "LAB_TESTS", "extra", 1)]),
+        [PLAIN], [Tests("gcc", "LAB_TESTS", "release extra alone shared", 1)]),
     Job("extras", "all", SHARED, "browser, npm's clients, other shells, random faults",
         [PLAIN, SHELLS, *FOR_EXTRAS], [Tests("gcc", CLUSTERS, "extra", CORES), Tests("gcc", "SHELL_TESTS", "shared", 1)]),
     Job("chaos", "all", SHARED, "a minute of all faults, also on a delayed network",
@@ -117,10 +123,10 @@ JOBS = [
         [PLAIN], [Command(f"{MAKE} gcc distcheck TESTS= distdir=flotilla-clang "
                           "DISTCHECK_CONFIGURE_FLAGS='--enable-werror CC=clang CFLAGS=-O1'")]),
     Job("late", "all", SHARED, "all cluster tests on late daemons",
-        [PLAIN, RELEASES, *FOR_EXTRAS], [Tests("gcc", CLUSTERS, "", 4 * CORES, {"TEST_LATE": 1})]),
+        [PLAIN, RELEASES, SHELLS, *FOR_EXTRAS], [Tests("gcc", CLUSTERS, "", 4 * CORES, {"TEST_LATE": 1})]),
     Job("asan-clusters", "all", SHARED, "ASan, UBSan: the other cluster tests, upgrades",
         [SANITIZED, RELEASES, *FOR_CLUSTERS], [Tests("sanitize", "OTHER_CLUSTER_TESTS", "shared", 3 * CORES),
-                                               Tests("sanitize", "CLUSTER_TESTS", "release", 3 * CORES)]),
+                                               Tests("sanitize", CLUSTERS, "release", 3 * CORES)]),
     Job("asan-extras", "all", SHARED, "ASan, UBSan: the tests of deadlines, sick and extras",
         [SANITIZED, *FOR_EXTRAS], [Tests("sanitize", CLUSTERS, "alone extra", CORES),
                                    Tests("sanitize", "LAB_TESTS", "quickest", CORES)]),

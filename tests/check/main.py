@@ -10,7 +10,7 @@ only what has changed. The seed is $TEST_SEED, or 1; --all draws a new one. With
 tests/expected-skips.txt does not name is a failure.
 
 The last line is "N passed, N failed", counting single tests. Exit code: 0 if no test failed, 1 if
-one did, 2 if the check could not start.
+one did or a job could not run, 2 for wrong arguments or if another ./check is running here.
 """
 import argparse
 import fcntl
@@ -36,7 +36,7 @@ def parse_arguments():
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("names", nargs="*", metavar="JOB", help="see --list")
     tiers = parser.add_mutually_exclusive_group()
-    for flag, tier, text in (("--quick", "quick", "only jobs that need neither root nor a network"),
+    for flag, tier, text in (("--quick", "quick", "only jobs that need no network"),
                              ("--fast", "usual", "the same as no flag"),
                              ("--ci", "ci", "also CI's further jobs, which need a quiet machine"),
                              ("--all", "all", "every job")):
@@ -54,7 +54,7 @@ def parse_arguments():
     for name, program in wanted:
         if name not in (job.name for job in JOBS):
             parser.error(f"there is no job {name!r}; see ./check --list")
-        if program and program not in (file.stem for file in TOP.glob("tests/*/*")):
+        if program and program not in (file.stem for file in TOP.glob("tests/*/*_*")):
             parser.error(f"there is no test program {program!r}; give its name without folder and ending")
     if wanted:
         options.jobs = [job._replace(program=program) for job in JOBS for name, program in wanted if name == job.name]
@@ -81,7 +81,7 @@ def plan(options, record, outcomes):
         job = job._replace(seed=given or (options.resume and record.seed(job)) or new)
         if options.resume and (earlier := record.earlier_pass(job)):
             outcomes[job.label] = earlier
-            say(f"{job.label:34} ok     earlier  ({earlier})")
+            say(f"{job.label:34} ok         earlier  ({earlier})")
         else:
             jobs.append(job)
     return jobs
@@ -94,10 +94,13 @@ def close(jobs, outcomes):
         total += Outcome(failed=1, failures=("FAILED  the check ended before all jobs had run",),
                          again=(f"./check --resume {left}",))
     if total.failed:
-        say("What failed:", *list(dict.fromkeys(total.failures))[:30],
-            "To repeat it:", *(f"    {command}" for command in dict.fromkeys(total.again)))
+        say("What failed:", *list(dict.fromkeys(total.failures))[:30])
+    if total.again:
+        say("To repeat it:", *(f"    {command}" for command in dict.fromkeys(total.again)))
     if total.skipped:
         say(f"{total.skipped} skipped (named above, or in build-check/logs/)")
+    if incomplete := " ".join(label for label, outcome in outcomes.items() if outcome.state == "incomplete"):
+        say(f"Incomplete, for lack of root, a program or a download; --resume runs these again: {incomplete}")
     say(f"{total.passed} passed, {total.failed} failed")
     return 1 if total.failed else 0
 
@@ -110,6 +113,8 @@ def main():
         return 0
 
     os.dup2(1, 2)  # one stream, so that the count is the last line
+    if os.environ.get("TEST_CACHE"):
+        os.environ["TEST_CACHE"] = os.path.abspath(os.environ["TEST_CACHE"])  # jobs run in other folders
     WORK.mkdir(exist_ok=True)
     try:
         fcntl.flock(os.open(WORK, os.O_RDONLY), fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -123,9 +128,9 @@ def main():
     outcomes = {}
     try:
         packages = TIERS[max((job.tier for job in options.jobs), key=rank)]
-        subprocess.run([TOP / "build-aux/install-packages", packages, *["--yes"] * options.yes], check=True)
-        record = Record(sources.copy())
-        Schedule(plan(options, record, outcomes), record, outcomes).run()
+        if subprocess.call([TOP / "build-aux/install-packages", packages, *["--yes"] * options.yes]) == 0:
+            record = Record(sources.copy())
+            Schedule(plan(options, record, outcomes), record, outcomes).run()
     except (subprocess.SubprocessError, OSError) as error:
         say(f"check: {error}")
     except KeyboardInterrupt:

@@ -17,39 +17,44 @@ class Record:
         except (FileNotFoundError, ValueError):
             self.runs = {}  # every job runs again
 
-    def on_these_sources(self, job):
-        run = self.runs.get(job.label, {})
+    def on_these_sources(self, label):
+        run = self.runs.get(label, {})
         return run if run.get("sources") == self.sources else {}
+
+    def failed_seeds(self, job):
+        """A failure stands until the whole job has passed with that seed."""
+        return self.on_these_sources(job.name).get("failed_seeds", [])
 
     def seconds(self, job):
         return self.runs.get(job.label, {}).get("seconds")
 
     def state(self, job):
-        return self.on_these_sources(job).get("state")
+        return "failed" if self.failed_seeds(job) else self.on_these_sources(job.label).get("state")
 
     def seed(self, job):
-        return self.on_these_sources(job).get("seed")
+        return next(iter(self.failed_seeds(job)), self.on_these_sources(job.label).get("seed"))
 
     def earlier_pass(self, job):
-        run = self.on_these_sources(job)
-        if run.get("state") == "passed" and run["seed"] == job.seed:
+        run = self.on_these_sources(job.label)
+        if self.state(job) == "passed" and run["seed"] == job.seed:
             return Outcome(passed=run["passed"], skipped=run["skipped"])
         return None
 
     def begin(self, job):
-        self.store(job.label, job.seed, state="unfinished")
+        self.store(job.label, seed=job.seed, state="unfinished")
 
     def end(self, job, outcome, seconds):
-        """A job that lacked root or a download has not passed: it may have them next time."""
-        state = "failed" if outcome.failed else "incomplete" if outcome.lacking else "passed"
-        self.store(job.label, job.seed, state=state, seconds=round(seconds),
-                   passed=outcome.passed, skipped=outcome.skipped)
-        if job.program and outcome.failed:
-            self.store(job.name, job.seed, state=state)
+        others = [seed for seed in self.failed_seeds(job) if seed != job.seed]
+        if outcome.failed:
+            self.store(job.name, failed_seeds=[job.seed, *others])
+        elif not job.program:
+            self.store(job.name, failed_seeds=others)
+        self.store(job.label, state=outcome.state, seconds=round(seconds), passed=outcome.passed, skipped=outcome.skipped)
 
-    def store(self, label, seed, **run):
+    def store(self, label, **run):
         with self.lock:
-            self.runs.setdefault(label, {}).update(run, seed=seed, sources=self.sources)
+            self.runs[label] = {"seconds": self.runs.get(label, {}).get("seconds"), **self.on_these_sources(label),
+                                **run, "sources": self.sources}
             new = FILE.with_suffix(".new")
             new.write_text(json.dumps(self.runs, indent=1))
             os.replace(new, FILE)

@@ -9,8 +9,10 @@ processor time that nothing else wants.
 """
 import collections
 import functools
+import os
 import re
 import shutil
+import sys
 import threading
 import time
 
@@ -18,10 +20,16 @@ from steps import WORK, Outcome, end_of, run_script, say
 
 TIMED, SHARED, COMPUTING = "timed", "shared", "computing"
 LOGS = WORK / "logs"
+VERDICTS = {"passed": "ok", "incomplete": "incomplete", "failed": "FAILED"}
+
+
+def announce(name):
+    if sys.stdout.isatty():
+        say(f"{name} ...")
 
 
 def headline(name, verdict, seconds, remark=""):
-    return f"{name:34} {verdict:7}{seconds:5.0f} s" + (f"  ({remark})" if remark else "")
+    return f"{name:34} {verdict:11}{seconds:5.0f} s" + (f"  ({remark})" if remark else "")
 
 
 class Schedule:
@@ -65,6 +73,7 @@ class Schedule:
             return False
         with self.need_locks[need.name]:
             if need.name not in self.met:
+                announce(f"+ {need.name}")
                 log, start = LOGS / (re.sub(r"\W+", "-", need.name) + ".log"), time.monotonic()
                 met = self.met[need.name] = run_script(need.script, log, {}, self.must_idle()) == 0
                 verdict = "ok" if met else "missing" if need.optional else "FAILED"
@@ -79,16 +88,21 @@ class Schedule:
         for need in job.needs:
             if self.meet(need):
                 env.update(need.env)
-            elif not need.optional:
-                outcome = job.failure(f"did not run, because it needs the {need.name}")
+            elif need.optional and not os.environ.get("CI"):
+                outcome.lacking += 1
+            else:
+                outcome = job.failure(f"did not run, because it needs the {need.name}; see {LOGS}")
 
+        announce(job.label)
         start = time.monotonic()
         for number, step in enumerate(() if outcome.failed else job.steps, 1):
             outcome += step.run(job, LOGS / job.label / str(number), env, self.must_idle())
-        if outcome == Outcome():
-            outcome = job.failure(f"the job has no test in {job.program}")
         seconds = time.monotonic() - start
-        self.record.end(job, outcome, seconds)
-        say(headline(job.label, "FAILED" if outcome.failed else "ok" if outcome.passed else "skipped", seconds, outcome),
+        if outcome.passed + outcome.failed + outcome.skipped > 0:
+            self.record.end(job, outcome, seconds)
+        else:
+            outcome = job.failure(f"this job runs no test of {job.program}; tests/check/jobs.py has each job's lists")
+            outcome.again = ()
+        say(headline(job.label, VERDICTS[outcome.state], seconds, outcome),
             *outcome.details, *(f"again: {command}" for command in dict.fromkeys(outcome.again)))
         self.outcomes[job.label] = outcome

@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import threading
+import time
 import typing
 
 TOP = pathlib.Path(__file__).resolve().parents[2]
@@ -33,7 +34,7 @@ class Outcome:
     passed: int = 0
     failed: int = 0
     skipped: int = 0
-    lacking: int = 0  # skips that tests/expected-skips.txt does not name
+    lacking: int = 0  # missing downloads, and skips that tests/expected-skips.txt does not name
     details: tuple = ()  # lines to show when the job ends
     failures: tuple = ()  # the most important of them
     again: tuple = ()  # commands that repeat the failures
@@ -41,12 +42,17 @@ class Outcome:
     def __add__(self, other):
         return Outcome(*(a + b for a, b in zip(dataclasses.astuple(self), dataclasses.astuple(other))))
 
+    @property
+    def state(self):
+        """A job that lacked root or a download has not passed: it may have them next time."""
+        return "failed" if self.failed else "incomplete" if self.lacking else "passed"
+
     def __str__(self):
         return f"{self.passed} passed, {self.failed} failed, {self.skipped} skipped"
 
 
 class Need(typing.NamedTuple):
-    """A build or a download. If an optional one fails, the tests that need it are skipped."""
+    """A build or a download. Outside CI, a job runs without an optional one, and is incomplete."""
     name: str
     script: str
     after: tuple = ()
@@ -109,10 +115,17 @@ def end_commands():
     running_lock.acquire()
     for process in running:
         process.send_signal(signal.SIGTERM)
+    deadline = time.monotonic() + 60
+    for process in running:  # a test that is still cleaning up would spoil the logs of the next run
+        with contextlib.suppress(ProcessLookupError):
+            while time.monotonic() < deadline:
+                process.poll()
+                os.killpg(process.pid, 0)
+                time.sleep(0.1)
 
 
 def end_of(log):
-    return [f"    {line}" for line in log.read_text(errors="replace").splitlines()[-30:]]
+    return [f"    {line[:500]}" for line in log.read_text(errors="replace").splitlines()[-30:]]
 
 
 # ---- Steps --------------------------------------------------------------------

@@ -18,10 +18,10 @@ SETLK, SETLK_FOREVER = ("ENABLE_SETLK_TIMEOUT=1",), ("ENABLE_SETLK_TIMEOUT=2",)
 def fetch(folder):
     if not shutil.which("npm"):
         raise unittest.SkipTest("no npm, which would bring a new SQLite")
-    done = subprocess.run(["npm", "pack", "--silent", MODULE], cwd=folder, timeout=120,
+    done = subprocess.run(["npm", "pack", "--loglevel=error", MODULE], cwd=folder, timeout=120,
                           capture_output=True, text=True)
     if done.returncode != 0:
-        raise unittest.SkipTest(f"npm has no {MODULE}: {done.stderr.strip()[-200:]}")
+        raise unittest.SkipTest(f"npm could not fetch {MODULE}: {' '.join(done.stderr.split())[:200]}")
     subprocess.run(["tar", "-xzf", done.stdout.split()[-1]], cwd=folder, check=True, timeout=60)
 
 

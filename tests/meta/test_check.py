@@ -17,7 +17,8 @@ from steps import Command, Job, Need, Tests
 
 def job(name, tier, manner):
     script = f'echo {name} $TEST_SEED >>ran; eval "${name}"'
-    return Job(name, tier, manner, "", [Need("build", 'eval "$build"')], [Command(script)])
+    needs = [Need("build", 'eval "$build"'), Need("download", 'eval "$download"', optional=True)]
+    return Job(name, tier, manner, "", needs, [Command(script)])
 
 JOBS = [job("one", "quick", COMPUTING), job("two", "usual", SHARED), job("three", "ci", SHARED),
         Job("programs", "all", SHARED, "", [], [Tests("src", "LIST", "shared", 1)])]
@@ -69,6 +70,23 @@ class TestCheck(InAFolder):
         self.check("./check")
         for change in "echo >>Makefile;", "chmod +x Makefile;", "rm Makefile;", "TEST_SEED=2":
             self.assertCountEqual(self.check(f"{change} ./check --resume"), ["one", "two"], change)
+
+    def test_a_pass_with_another_seed_hides_no_failure(self):
+        first = self.check("./check --all", two="false")
+        self.check("./check")
+        self.assertEqual(self.check("./check --all --resume"), {"two": first["two"]})
+        self.assertEqual(self.check("./check --all --resume"), {})
+
+    def test_an_earlier_pass_of_a_program_hides_no_failure(self):
+        self.check("./check programs:test_b")
+        self.check("./check programs; ./check --resume programs:test_b", broken="test_b")
+        self.assertEqual(self.last, "0 passed, 1 failed")
+
+    def test_a_job_that_lacked_a_download_has_not_passed(self):
+        self.check("./check one", download="false")
+        self.assertEqual(self.last, "1 passed, 0 failed")
+        self.check("CI=true ./check --resume one", download="false")
+        self.assertEqual(self.last, "0 passed, 1 failed")
 
     def test_a_skipped_job_has_not_passed(self):
         self.check("./check", two="exit 77")
