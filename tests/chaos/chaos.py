@@ -360,7 +360,7 @@ class Run:
             if hasattr(self, "supervisor"):
                 self.supervisor.ended.set()
                 self.supervisor.join()
-        for text in self.cluster.sanitizer_reports():
+        for text in self.cluster.crash_reports():
             self.wrong(text)
         return not self.errors
 

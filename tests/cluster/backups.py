@@ -208,7 +208,7 @@ class BackupTest(unittest.TestCase):
         env = {f"FLOTILLA_{name.upper()}": value for name, value in settings.items() if value is not None}
         site = Site(nodes, {**self.place.env, **env}, daemon)
         self.sites.append(site)
-        self.addCleanup(lambda: self.assertEqual(site.sanitizer_reports(), []))
+        self.addCleanup(lambda: self.assertEqual(site.crash_reports(), []))
         self.addCleanup(site.stop)
         return site
 

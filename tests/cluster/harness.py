@@ -657,8 +657,10 @@ class Cluster:
             text += [f"--- node {node.id}: last of {len(lines)} log lines"] + lines[-40:]
         return "\n".join(text)
 
-    def sanitizer_reports(self):
-        pattern = re.compile(r"ERROR: \w+Sanitizer|runtime error:")
+    def crash_reports(self):
+        """A sanitizer says "Can't open file" if it has a report, but no free descriptor."""
+        pattern = re.compile(r"ERROR: (\w+Sanitizer|Can't open file)|runtime error:|Assertion .* failed" +
+                             ("|event=daemon_hangs" if suite.SHIPPED else ""))
         reports = []
         for n in self:
             lines = n.log().splitlines()
@@ -768,7 +770,7 @@ class ClusterTest(unittest.TestCase):
     def tearDownClass(cls):
         if cls.cluster is not None:
             cls.cluster.stop()
-            reports = cls.cluster.sanitizer_reports()
+            reports = cls.cluster.crash_reports()
             if reports:
                 raise AssertionError("\n".join(reports) + "\n" + cls.cluster.logs())
 

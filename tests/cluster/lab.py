@@ -422,7 +422,7 @@ class LabTest(harness.ClusterTest):
     def remove_cluster(self):
         for node in self.cluster:
             node.remove()
-        self.assertEqual(self.cluster.sanitizer_reports(), [])
+        self.assertEqual(self.cluster.crash_reports(), [])
 
     def revive(self):
         """The next test has a cluster of its own."""

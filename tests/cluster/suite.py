@@ -14,6 +14,7 @@ import collections
 import os
 import signal
 import sys
+import threading
 import unittest
 
 import sanitizers
@@ -93,6 +94,8 @@ def speed(what, seconds, target):
 class Result(unittest.TextTestResult):
     def startTestRun(self):
         self.reports = sanitizers.Reports() if SANITIZED else None
+        # Python would only print the exception of a thread, such as a writer's whose client crashed.
+        threading.excepthook = lambda raised: self.addError(current, raised[:3])
 
     def startTest(self, test):
         global current

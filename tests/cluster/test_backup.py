@@ -145,7 +145,7 @@ class Writers:
     def __exit__(self, *_):
         self.stop.set()
         for t in self.threads:
-            t.join(60)
+            t.join(90)
         self.test.assertEqual(self.errors, [])
 
 

@@ -50,7 +50,7 @@ class DurableTest(harness.ClusterTest):
 
     def tearDown(self):
         super().tearDown()
-        self.assertEqual(self.cluster.sanitizer_reports(), [])
+        self.assertEqual(self.cluster.crash_reports(), [])
 
     def write(self, node, *sizes, database="app"):
         self.cluster.behind.clear()  # it must catch up by itself

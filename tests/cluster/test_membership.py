@@ -38,7 +38,7 @@ class MembershipTest(harness.ClusterTest):
         for node in self.extra:
             if node.pid():
                 node.kill(signal.SIGKILL)
-        reports = self.cluster.sanitizer_reports()
+        reports = self.cluster.crash_reports()
         harness.end_daemons(self.cluster.base)
         self.assertEqual(reports, [])
 

@@ -53,7 +53,7 @@ class NamesTest(unittest.TestCase):
     def end(self):
         print(self.cluster.logs())
         self.cluster.stop()
-        self.assertEqual(self.cluster.sanitizer_reports(), [])
+        self.assertEqual(self.cluster.crash_reports(), [])
 
     def command(self, node, members, *flags):
         return [str(harness.DAEMON), "--dir", str(node.dir), "--id", str(node.id),

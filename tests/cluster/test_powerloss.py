@@ -206,7 +206,7 @@ class TestPowerLoss(unittest.TestCase):
             self.assertTrue(c.signal(signal.SIGSTOP), f"a client has ended: {c.error!r}")
         for pid in daemons:
             os.kill(pid, signal.SIGSTOP)
-        self.assertEqual(self.cluster.sanitizer_reports(), [])  # the logs may be lost
+        self.assertEqual(self.cluster.crash_reports(), [])  # the logs may be lost
 
     def end(self, clients):
         for c in clients:

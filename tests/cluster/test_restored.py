@@ -140,7 +140,7 @@ class TestOrders(harness.ClusterTest):
     def tearDown(self):
         super().tearDown()
         self.cluster.stop()
-        self.assertEqual(self.cluster.sanitizer_reports(), [])
+        self.assertEqual(self.cluster.crash_reports(), [])
 
     def write(self, database, rows=2, size=100):
         with self.cluster[1].client(database) as c:

@@ -50,7 +50,7 @@ class LocalFilesTest(Programs, harness.ClusterTest):
 
     def stop_cluster(self):
         self.cluster.stop()
-        self.assertFalse(self.cluster.sanitizer_reports())
+        self.assertFalse(self.cluster.crash_reports())
 
     def shell(self, script, options=(), folder=None, command=(harness.CLI,)):
         """Returns what `flotilla run` has named."""

@@ -35,7 +35,7 @@ class StartTest(unittest.TestCase):
     def tearDown(self):
         for cluster in self.clusters:
             harness.end_daemons(cluster.base)
-            self.assertEqual(cluster.sanitizer_reports(), [])
+            self.assertEqual(cluster.crash_reports(), [])
 
     def plan(self, nodes=3):
         cluster = harness.Cluster(nodes, by_hand=True)

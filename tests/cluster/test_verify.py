@@ -91,7 +91,8 @@ class Writers:
     def __exit__(self, *_):
         self.stop.set()
         for t in self.threads:
-            t.join(60)
+            t.join(90)
+        assert not self.errors, self.errors
 
 
 class TestIdentical(VerifyTest):
@@ -127,7 +128,6 @@ class TestIdentical(VerifyTest):
                 self.assertEqual(found["pages_read"], bool(arguments))
                 for node, n in writers.done.items():
                     meanwhile[node] += n - before[node]
-        self.assertEqual(writers.errors, [])
         self.assertGreater(min(meanwhile[n.id] for n in self.cluster), 0, "a writer was stopped")
         harness.figure(f"verified 6 times beside {sum(writers.done.values())} transactions")
 

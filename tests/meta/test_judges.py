@@ -62,6 +62,10 @@ class TestSummary(InAFolder):
     def test_a_deadline_needs_a_test_that_runs_alone(self):
         self.assertEqual(self.counts("suite.assert_deadline(1, 2)"), [1, 1, 0])
 
+    def test_an_exception_in_a_thread_fails_the_test(self):
+        body = "t = __import__('threading').Thread(target=lambda: 1 / 0); t.start(); t.join()"
+        self.assertEqual(self.counts(body), [1, 1, 0])
+
     def test_a_sanitizers_report_fails_the_test_though_nobody_looked_at_that_process(self):
         for fault in "return 2147483647 + n;", "char *p = malloc(1); free(p); return *p;":
             self.write("bad.c", f"#include <stdlib.h>\nint main(int n, char **v) {{ {fault} }}")

@@ -19,7 +19,6 @@ import fnmatch
 import hashlib
 import os
 import pathlib
-import queue
 import shutil
 import signal
 import subprocess
@@ -268,20 +267,17 @@ interrupted = threading.Event()
 def run_all(scripts, workers, report):
     """Each worker takes the next script; returns what was wrong with replicas, and
     with this program."""
-    left = queue.SimpleQueue()
-    for script in scripts:
-        left.put(script)
+    left = iter(scripts)
     complaints = []
 
     def work(worker):
         try:
-            while not left.empty():
-                script = left.get_nowait()
+            for script in left:
                 report.add(script.stem, *compare(worker, script))
             if worker.clusters is not None:
                 worker.clusters.end()
                 complaints.extend(worker.clusters.complaints)
-        except (Interrupted, queue.Empty):
+        except Interrupted:
             pass
         except Exception:
             complaints.append(traceback.format_exc())
