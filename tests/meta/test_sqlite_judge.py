@@ -39,15 +39,18 @@ class TestVerdict(unittest.TestCase):
     def folder(self):
         return pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
 
-    def verdict(self, replicated, plain=ended(0, 0), known="", built=None, testfixture=""):
+    def verdict(self, replicated, plain=ended(0, 0), known="", built=None, testfixture="", script="s"):
         built = built or self.folder()
         (built / "testfixture").write_text(testfixture)
         worker = Replay(built, 1, self.folder(), 0)
         worker.replicated, worker.plain = replicated, plain
         report = run.Report(1, judge.read_known(f"s: why\n  {known}"), io.StringIO())
         with contextlib.redirect_stdout(io.StringIO()):
-            report.add("s", *run.compare(worker, pathlib.Path("s.test")))
+            report.add(script, *run.compare(worker, pathlib.Path("s.test")))
         return " ".join(kind for kind in ["equal", "different", "not_run", "failed"] if getattr(report, kind))
+
+    def test_a_script_of_the_sample_cannot_leave_tests_out(self):
+        self.assertIn("failed", self.verdict(ended(0, 0), script="insert"))
 
     def test_plain_sqlite_excuses_only_the_same_failure(self):
         self.assertEqual(self.verdict(ended(0, 7), ended(0, 7)), "equal")

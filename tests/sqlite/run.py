@@ -227,12 +227,15 @@ class Report:
     def __init__(self, total, known, table):
         self.total, self.known, self.table = total, known, table
         self.equal, self.different, self.not_run, self.failed = [], [], [], []
+        self.least = {script: int(tests) for script, tests in read_table("sample.txt")}
         self.done = 0
         self.lock = threading.Lock()
 
     def add(self, script, replicated, found):
         entries = self.known.get(script, [])
         objections = judge.objections(entries, replicated, found)
+        if len(replicated.tests) < self.least.get(script, 0):
+            objections.append(f"it ran {len(replicated.tests)} tests, but sample.txt has {self.least[script]}")
         with self.lock:
             self.done += 1
             (self.not_run if replicated.cut_short else self.different if found else self.equal).append(script)
