@@ -15,7 +15,7 @@ COPY . .
 ARG DEB_BUILD_OPTIONS=noautodbgsym
 # For --version, since .git stays outside: --build-arg COMMIT=$(build-aux/commit)
 ARG COMMIT=
-RUN [ -z "$COMMIT" ] || echo "$COMMIT" >.commit
+RUN test -z "$COMMIT" || echo "$COMMIT" >.commit
 RUN dpkg-buildpackage --build=binary --no-sign
 
 # The package stays in /packages, for applications that have a base image of their own.
