@@ -125,6 +125,18 @@ def child_environment(extra=None, sanitized_extension=False):
     return env
 
 
+suspended = set()  # the pids that tests have sent SIGSTOP: the watchdog is right to kill those
+
+
+def note_suspension(event, arguments):
+    if event == "os.kill" and arguments[1] == signal.SIGSTOP:
+        suspended.add(arguments[0])
+
+
+if suite.SHIPPED:
+    sys.addaudithook(note_suspension)
+
+
 # ---- Clients ------------------------------------------------------------------
 
 
@@ -659,8 +671,9 @@ class Cluster:
 
     def crash_reports(self):
         """A sanitizer says "Can't open file" if it has a report, but no free descriptor."""
+        false_alarm = "event=daemon_hangs " + "".join(f"(?!pid={pid} )" for pid in suspended)
         pattern = re.compile(r"ERROR: (\w+Sanitizer|Can't open file)|runtime error:|Assertion .* failed" +
-                             ("|event=daemon_hangs" if suite.SHIPPED else ""))
+                             (f"|{false_alarm}" if suite.SHIPPED else ""))
         reports = []
         for n in self:
             lines = n.log().splitlines()
