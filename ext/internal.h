@@ -168,7 +168,7 @@ struct replicated
     enum write_state write;
     int64_t kept_at;    /* lock_keep: the last time */
     bool shared_once;   /* a statement of this connection shared the lock */
-    bool has_padded;    /* SQLite has repeated the commit frame of such a statement */
+    bool has_padded;    /* SQLite pads this connection's commits, so it must commit alone */
     bool asked_to_share;   /* LOCK was SHARE */
     uint64_t shared_grant; /* the last that was shared; 0: none */
     bool is_awaited;       /* the daemon has told us of it, and waits for our turn */

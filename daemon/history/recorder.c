@@ -343,7 +343,8 @@ static void load(struct recorder *r, struct book *b)
     if (track_list(&t) == FLO_OK && remove_stillborn(&t)) {
         (void)track_list(&t); /* a track that cannot be listed has no base */
     }
-    is_surveyed = t.n > 0 && book_survey(r, b) == FLO_OK; /* first: note_gap needs the track's size */
+    /* Reading a segment may find a gap, and note_gap ignores a track that has no size yet. */
+    is_surveyed = t.n > 0 && book_survey(r, b) == FLO_OK;
     last = track_last_segment(&t);
     if (last != NULL) {
         b->segment = *last;
