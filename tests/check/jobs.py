@@ -88,7 +88,8 @@ JOBS = [
     Job("crashes", "usual", COMPUTING, "a fifth of the crash points, the model",
         [PLAIN], [Tests("gcc", "MODEL_TESTS CRASH_TESTS", "", CORES, IN_MEMORY)]),
     Job("sqlite", "usual", SHARED, "a sample of SQLite's own tests",
-        [PLAIN, Need("SQLite's tests, from apt", "src/tests/sqlite/build gcc/sqlite-build", optional=True)],
+        [PLAIN, Need("SQLite's tests, from apt", "src/tests/sqlite/build gcc/sqlite-build",
+                     after=(PLAIN,), optional=True)],
         [Command("src/tests/sqlite/build gcc/sqlite-build; make -C gcc check-sqlite SCRIPTS=sample")]),
 
     Job("deadlines", "ci", TIMED, "tests of promised times, one at a time",
