@@ -127,21 +127,30 @@ class TestSamePage(DamagedTest):
 
 
 class TestClosed(DamagedTest):
+    """The daemons notice a write to a closed file within a second or so. From then on none may be
+    ready, so the node to ask is chosen beforehand."""
 
     def setUp(self):
         super().setUp()
         site = self.begin(close_after="1s")
         wait_for("it to be closed", lambda: all(
             "\nflotilla_databases_open 0\n" in node.http("/metrics")[1] for node in site), PATIENCE_S)
+        self.node = site.leader()
 
     def test_page_1(self):
         self.rot(MAGIC)
-        self.restore_file()
+        self.restore_file(node=self.node)
         self.assert_well(["one"])
 
     def test_other_bytes_of_one_page_on_each_node(self):
         self.rot(lambda n: PADDING + n)
-        self.restore_file()
+        self.restore_file(node=self.node)
+        self.assert_well(["one"])
+
+    def test_other_bytes_on_each_node_once_all_have_noticed(self):
+        self.rot(lambda n: PADDING + n)
+        self.wait_state("undecided")
+        self.restore_file(node=self.node)
         self.assert_well(["one"])
 
 
