@@ -249,7 +249,8 @@ class TestPackages(unittest.TestCase):
         leader = self.leader_last()[-1]
         wait_for("its row", lambda: leader.says("sqlite3", "-readonly", f"{DATA}/server.db",
                                                 "SELECT * FROM started"), 60)
-        self.assertIn("by seccomp", leader.run("journalctl", "-q", "-u", "server"))
+        wait_for("one machine to say that it runs the program", lambda: 1 == sum(
+            "by seccomp" in machine.run("journalctl", "-q", "-u", "server") for machine in self.machines))
         for machine in self.machines:
             machine.run("systemctl", "stop", "server")
             self.assertEqual(machine.run("systemctl", "is-active", "server", check=False),
