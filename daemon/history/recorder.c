@@ -305,8 +305,11 @@ static void resume_waits(struct recorder *r, struct book *b, const struct track 
         const struct track_file *file = &t->files[i];
 
         if (!track_is_segment(file) || track_note_of(t, file, TRACK_WAIT) == NULL ||
-            track_note_of(t, file, TRACK_GAP) != NULL ||
-            segment_open(&s, track_path(r->dir, b->name, file, path)) != FLO_OK) {
+            track_note_of(t, file, TRACK_GAP) != NULL) {
+            continue;
+        }
+        if (segment_open(&s, track_path(r->dir, b->name, file, path)) != FLO_OK) {
+            book_break(r, b);
             continue;
         }
         while (segment_next(&s, &f) == FLO_OK) {
@@ -349,8 +352,8 @@ static void load(struct recorder *r, struct book *b)
     if (last != NULL) {
         b->segment = *last;
         b->life = last->life;
-        resume_waits(r, b, &t);
         read_last_segment(r, b, &t);
+        resume_waits(r, b, &t); /* last, because a failure here must clear has_base */
     }
     if (t.n > 0 && t.files[t.n - 1].serial > b->segment.serial) { /* its segment is lost */
         b->segment.serial = t.files[t.n - 1].serial;

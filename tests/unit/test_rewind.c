@@ -245,12 +245,12 @@ static void a_parcel_that_never_came_makes_for_a_new_copy(void **state)
     end();
 }
 
-static void a_missing_parcel_is_not_forgotten_over_a_new_segment_and_a_restart(void **state)
+/* Returns the step whose parcel never comes. */
+static unsigned end_segment_without_parcel(void)
 {
     unsigned i = 10;
     uint64_t txid;
 
-    (void)state;
     begin(5, 150);
     while (past->steps[i].parcel.len == 0) {
         i++;
@@ -258,10 +258,35 @@ static void a_missing_parcel_is_not_forgotten_over_a_new_segment_and_a_restart(v
     buf_close(&past->steps[i].parcel);
     node_play(&node, 0, i + 1, false);
     assert_int_equal(recorder_begin_copy(&node.recorder, PAST_DB, &txid), FLO_OK); /* begins a segment */
+    return i;
+}
+
+static void a_missing_parcel_is_not_forgotten_over_a_new_segment_and_a_restart(void **state)
+{
+    unsigned i = end_segment_without_parcel();
+
+    (void)state;
     node_restart(&node);
     node_play(&node, i + 1, past->n, false);
     assert_int_equal(node.status.n_with_gap, 1);
     assert_has(first_step_from(node.status.since_us), past->n);
+    end();
+}
+
+static void a_new_copy_follows_if_the_segment_of_a_missing_parcel_is_unreadable(void **state)
+{
+    unsigned i = end_segment_without_parcel();
+    char path[TRACK_PATH_BYTES];
+    struct track t = listed();
+
+    (void)state;
+    assert_int_equal(t.files[0].kind, TRACK_START);
+    assert_int_equal(truncate(track_path(node.dir, PAST_DB, &t.files[0], path), 1), 0);
+    track_close(&t);
+    node_restart(&node);
+    node_play(&node, i + 1, past->n, false);
+    assert_has(first_step_from(node.status.since_us), past->n);
+    assert_true(has_step(past->n - 1));
     end();
 }
 
@@ -456,6 +481,7 @@ int main(void)
         cmocka_unit_test(the_last_moment_before_a_gap_is_not_given_for_a_later_time),
         cmocka_unit_test(a_parcel_that_never_came_makes_for_a_new_copy),
         cmocka_unit_test(a_missing_parcel_is_not_forgotten_over_a_new_segment_and_a_restart),
+        cmocka_unit_test(a_new_copy_follows_if_the_segment_of_a_missing_parcel_is_unreadable),
         cmocka_unit_test(a_dropped_database_stays_for_the_window_and_no_longer),
         cmocka_unit_test(a_txid_never_means_an_earlier_database_of_the_name),
         cmocka_unit_test(the_window_is_kept_and_twice_as_much_at_most),
