@@ -62,7 +62,7 @@ enum replica_state {
 struct replica
 {
     char name[DB_NAME_MAX + 1];
-    enum replica_state state;
+    _Atomic enum replica_state state; /* replica_is_touched reads it on any thread */
     struct position position;
     uint64_t was_at; /* SUSPECT: the last txid that the files were known to have
                         before somebody changed them; 0: not known */

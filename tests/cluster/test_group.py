@@ -305,6 +305,7 @@ class TestPagesOf16KiB(TestPagesOf64KiB):
 class TestUnknownOutcome(harness.ClusterTest):
     env = {"FLOTILLA_COMMIT_TIMEOUT": "500"}  # the daemon gives up before its clients do
 
+    @suite.alone  # the second commit has only those 500 ms, too
     def test_it_costs_the_next_one_nothing(self):
         """What was written behind it is written again, at once."""
         leader, others = self.cluster.leader(), self.cluster.followers()
@@ -317,8 +318,9 @@ class TestUnknownOutcome(harness.ClusterTest):
         for n in others:
             n.kill(signal.SIGSTOP)
             self.addCleanup(n.kill, signal.SIGCONT)
+        before = leader.http("/status")[1]["last_index"]
         first.kill(signal.SIGCONT)
-        time.sleep(0.03)  # the first is being committed
+        harness.wait_for("the first to be in the log", lambda: leader.http("/status")[1]["last_index"] > before)
         second.send("sql", "main", "INSERT INTO t VALUES (2)", ())
         self.assert_sql_fails([harness.UNKNOWN], lambda: first.receive(30))
         for n in others:
