@@ -312,7 +312,7 @@ static void opened(struct db *db)
                  log_quote("it is checked against the log and repaired by "
                            "resync if need be"));
     }
-    switch (db->replica.state) {
+    switch ((enum replica_state)db->replica.state) {
         case REPLICA_PRISTINE:
         case REPLICA_GOOD:
             db_set_state(db, DB_IS_GOOD);
