@@ -203,6 +203,7 @@ class Load:
 
 
 class TestAnswers(KvTest):
+    env = {**KvTest.env, "FLOTILLA_KV_TIMEOUT": f"{TIMEOUT * harness.SLOWNESS}s"}  # no test here waits for it
 
     # An entry can be made, read, set and deleted on any node, and what one node has
     # answered a linearizable read of another one shows.
