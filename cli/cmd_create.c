@@ -28,6 +28,19 @@ static const char usage[] =
     "Exit code 0 if it was created or already exists, 1 if refused, 3 if no node\n"
     "answers, 4 if the outcome is unknown: it is safe to retry.\n";
 
+static void show(const struct fetch *f)
+{
+    json_t *unconfirmed = json_at(f->json, "unconfirmed_nodes"), *id;
+    size_t i;
+
+    printf("%s %s: the file %s in %s\n", json_text(f->json, "database", "?"),
+           f->code == 201 ? "was created" : "already exists", json_text(f->json, "file", "?"),
+           json_array_size(unconfirmed) == 0 ? "each node's directory" : "the directory of each node that is well");
+    json_array_foreach (unconfirmed, i, id) {
+        complain("warning: node %lld may not have the file yet; see 'flotilla status'", json_integer_value(id));
+    }
+}
+
 /* -1: that node is away, and or_else says that there is another to ask. Sets *in_doubt if that node
  * may have made the database. */
 static int create(const char *http, const struct args *a, unsigned timeout_s, bool or_else, bool *in_doubt)
@@ -47,8 +60,7 @@ static int create(const char *http, const struct args *a, unsigned timeout_s, bo
         json_dumpf(f.json, stdout, JSON_DUMP_FLAGS);
         putchar('\n');
     } else if (rc == CLI_OK) {
-        printf("%s %s: the file %s in each node's directory\n", json_text(f.json, "database", "?"),
-               f.code == 201 ? "was created" : "already exists", json_text(f.json, "file", "?"));
+        show(&f);
     }
     fetch_close(&f);
     free(route);

@@ -90,6 +90,8 @@ static void add_database_errors(char **text, json_t *doc)
             add(text, "; ",
                 format("%s desynced (%s)", json_text(d, "name", "?"),
                        json_text(d, "state", "?")));
+        } else if (json_flag(d, "sick") && json_is_string(json_at(d, "remedy")) && pid == 0) {
+            add(text, "; ", format("%s: %s", json_text(d, "name", "?"), json_text(d, "remedy", "")));
         }
         if (pid != 0) {
             add(text, "; ",
@@ -133,6 +135,9 @@ static char *errors_text(const struct fetch *f)
     if (json_flag(f->json, "disk_low")) {
         add(&text, "; ", format("disk low"));
     }
+    if (json_flag(f->json, "log_full")) {
+        add(&text, "; ", format("its log cannot be compacted"));
+    }
     if (json_is_string(json_at(f->json, "archive.problem"))) {
         add(&text, "; ", format("archive %s", json_text(f->json, "archive.problem", "?")));
     }
@@ -152,8 +157,8 @@ static long long lag_of(const struct fetch *f, long long committed)
     return applied < committed ? committed - applied : 0;
 }
 
-/* Its peers' address: what this node's own document says. */
-static const char *own_address(json_t *doc)
+/* The member that the document is from; NULL: it is none yet. */
+static json_t *own_member(json_t *doc)
 {
     json_t *list = json_at(doc, "members");
 
@@ -161,10 +166,15 @@ static const char *own_address(json_t *doc)
         json_t *m = json_array_get(list, i);
 
         if (json_flag(m, "self")) {
-            return json_text(m, "address", "?");
+            return m;
         }
     }
-    return "?";
+    return NULL;
+}
+
+static const char *role_of(json_t *doc)
+{
+    return strcmp(json_text(own_member(doc), "role", ""), "stand-by") == 0 ? "standby" : json_text(doc, "raft_state", "?");
 }
 
 /* All but the last cell of a node that gave no document. */
@@ -196,8 +206,8 @@ static void add_row(struct table *t, const struct fetch *f, unsigned id, long lo
         long long lag = lag_of(f, committed);
 
         table_cell(t, COLOUR_NONE, "%lld", json_number(f->json, "node_id", 0));
-        table_cell(t, COLOUR_NONE, "%s", own_address(f->json));
-        table_cell(t, COLOUR_NONE, "%s", json_text(f->json, "raft_state", "?"));
+        table_cell(t, COLOUR_NONE, "%s", json_text(own_member(f->json), "address", "?"));
+        table_cell(t, COLOUR_NONE, "%s", role_of(f->json));
         table_cell(t, COLOUR_NONE, "%lld", json_number(f->json, "term", 0));
         table_cell(t, COLOUR_NONE, "%lld",
                    json_number(f->json, "commit_index", 0));
@@ -248,12 +258,31 @@ static void show_files(const struct fetch *f, unsigned n)
     }
 }
 
+/* The node that knows best whether writes work: the newest leader, or else one that has a leader. NULL: none says. */
+static const struct fetch *best_informed(const struct fetch *f, unsigned n)
+{
+    const struct fetch *best = NULL;
+    long long best_rank = -1;
+
+    for (unsigned i = 0; i < n; i++) {
+        long long rank = json_flag(f[i].json, "is_leader") ? 2 + json_number(f[i].json, "term", 0)
+                                                           : json_at(f[i].json, "leader.id") != NULL;
+
+        if (json_is_object(json_at(f[i].json, "writes")) && rank > best_rank) {
+            best = &f[i];
+            best_rank = rank;
+        }
+    }
+    return best;
+}
+
 static void show_json(const struct fetch *f, const struct targets *t,
                       long long committed, json_t *missing, json_t *sick, bool healthy,
                       bool databases)
 {
     json_t *nodes = must(json_array());
     json_t *doc, *programs = programs_among(f, t->n);
+    const struct fetch *informed = best_informed(f, t->n);
 
     for (unsigned i = 0; i < t->n; i++) {
         char *errors = errors_text(&f[i]);
@@ -274,6 +303,7 @@ static void show_json(const struct fetch *f, const struct targets *t,
     doc = must(json_pack("{s:b, s:o, s:O, s:O}", "healthy", healthy, "nodes", nodes, "missing", missing,
                          "sick", sick));
     json_object_set_new(doc, "programs", programs != NULL ? json_incref(programs) : json_array());
+    json_object_set(doc, "writes", informed != NULL ? json_at(informed->json, "writes") : json_null());
     if (databases) {
         json_object_set_new(doc, "databases", status_databases_json(f, t->n));
     }
@@ -282,11 +312,12 @@ static void show_json(const struct fetch *f, const struct targets *t,
     json_decref(doc);
 }
 
-/* One that is ready may still refuse writes, or have a replica that is held. */
+/* The node's own verdict. An older release gives none, and is judged by its errors. */
 static bool well(const struct fetch *f)
 {
     char *errors = errors_text(f);
-    bool yes = errors[0] == '\0' && json_flag(f->json, "ready");
+    json_t *verdict = json_at(f->json, "well");
+    bool yes = verdict != NULL ? json_is_true(verdict) : errors[0] == '\0' && json_flag(f->json, "ready");
 
     free(errors);
     return yes;
@@ -327,16 +358,38 @@ static void show_databases(const struct fetch *f, unsigned n, bool all)
     }
 }
 
-/* The leader's verdict, if writes wait, or if three or more voters have no margin. */
+static bool writes_work(const struct fetch *f)
+{
+    return strcmp(json_text(f->json, "writes.state", "work"), "work") == 0;
+}
+
+static void show_refusal(const struct fetch *f)
+{
+    say(stdout, "Node %lld says: %s. %s\n", json_number(f->json, "node_id", 0), json_text(f->json, "writes.headline", ""),
+        json_text(f->json, "writes.why", ""));
+}
+
+/* The first lines of the page, and the nodes that see it differently. */
 static void show_writes(const struct fetch *f, unsigned n)
 {
-    for (unsigned i = 0; i < n; i++) {
-        json_t *w = json_flag(f[i].json, "is_leader") ? json_at(f[i].json, "writes") : NULL;
+    const struct fetch *best = best_informed(f, n);
+    const char *margin = best != NULL ? json_text(best->json, "writes.margin", NULL) : NULL;
 
-        if (strcmp(json_text(w, "state", ""), "wait") == 0) {
-            say(stdout, "\n%s. %s\n", json_text(w, "headline", ""), json_text(w, "why", ""));
-        } else if (json_number(w, "may_fail", -1) == 0 && json_number(w, "voters", 0) > 2) {
-            say(stdout, "\n%s.\n", json_text(w, "margin", ""));
+    if (best == NULL) {
+        return;
+    }
+    putchar('\n');
+    if (writes_work(best)) {
+        say(stdout, "%s.%s", json_text(best->json, "writes.headline", ""), margin != NULL ? " " : "\n");
+    } else {
+        show_refusal(best);
+    }
+    if (margin != NULL) {
+        say(stdout, "%s.\n", margin);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        if (!writes_work(&f[i]) && !json_equal(json_at(f[i].json, "writes.state"), json_at(best->json, "writes.state"))) {
+            show_refusal(&f[i]);
         }
     }
 }
@@ -345,9 +398,9 @@ static void show(const struct fetch *f, const struct targets *t, long long commi
                  json_t *missing, json_t *sick, const struct args *a)
 {
     show_table(f, t, committed);
+    show_writes(f, t->n);
     status_members_show(t, f, missing);
     sickness_show(sick);
-    show_writes(f, t->n);
     programs_write(stdout, programs_among(f, t->n));
     show_databases(f, t->n, a->databases);
     show_files(f, t->n);

@@ -126,7 +126,7 @@ static bool all_healthy(json_t *sync)
             return false;
         }
     }
-    return json_array_size(json_at(sync, "problems")) == 0;
+    return json_array_size(json_at(sync, "problems")) == 0 && json_number(sync, "database_summary.sick", 0) == 0;
 }
 
 int cmd_sync_status(int argc, char **argv)

@@ -92,6 +92,26 @@ static void show_unasked(const struct targets *t, const struct fetch *f)
     json_decref(unasked);
 }
 
+/* Only the others can know. Once it has caught up that is no problem, but somebody should find out why. */
+static void show_rolled_back(const struct fetch *f, unsigned n)
+{
+    json_t *named = must(json_object()), *m;
+    size_t k;
+
+    for (unsigned i = 0; i < n; i++) {
+        json_array_foreach (json_at(f[i].json, "members"), k, m) {
+            const char *identity = json_text(m, "identity", "");
+
+            if (json_flag(m, "rolled_back") && json_object_get(named, identity) == NULL) {
+                json_object_set_new(named, identity, json_true());
+                say(stdout, "\nNode %lld was started from a disk that was rolled back: it lacked writes that it had "
+                    "acknowledged.\n", json_number(m, "id", 0));
+            }
+        }
+    }
+    json_decref(named);
+}
+
 /* Not a column: scripts count the columns, and the last one has blanks. */
 static void show_versions(const struct fetch *f, unsigned n)
 {
@@ -124,5 +144,6 @@ void status_members_show(const struct targets *t, const struct fetch *f, json_t 
 {
     show_missing(f, t->n, missing);
     show_unasked(t, f);
+    show_rolled_back(f, t->n);
     show_versions(f, t->n);
 }

@@ -34,6 +34,14 @@ static void let_group_write(const char *path)
     }
 }
 
+/* Unlike 0644, which is merely the usual umask. */
+static bool is_read_only_for_group(const char *path)
+{
+    struct stat st;
+
+    return stat(path, &st) != 0 || (st.st_mode & (S_IWGRP | S_IROTH)) == 0;
+}
+
 void replica_claim(const struct replica_impl *im)
 {
     char path[PATH_BYTES + 8];
@@ -41,7 +49,7 @@ void replica_claim(const struct replica_impl *im)
     if (replica_xattr_has(im->path)) {
         return;
     }
-    for (int i = 0; i < REPLICA_FILES; i++) {
+    for (int i = 0; i < REPLICA_FILES && !is_read_only_for_group(im->path); i++) {
         replica_path(im, replica_suffixes[i], path);
         let_group_write(path);
     }
@@ -88,19 +96,34 @@ bool replica_follow_mode(struct replica *r)
     return replica_spread_mode(im);
 }
 
+/* path: the first such file. */
+static bool find_denied(const struct replica *r, char path[PATH_BYTES + 8])
+{
+    for (int i = 0; i < REPLICA_FILES; i++) {
+        replica_path(r->impl, replica_suffixes[i], path);
+        if (faccessat(AT_FDCWD, path, R_OK | W_OK, AT_EACCESS) != 0 && errno == EACCES) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool replica_is_denied(const struct replica *r)
+{
+    char path[PATH_BYTES + 8];
+
+    return find_denied(r, path);
+}
+
 int replica_denied(struct replica *r, int rc)
 {
     char path[PATH_BYTES + 8];
     struct stat st;
 
-    for (int i = 0; i < REPLICA_FILES; i++) {
-        replica_path(r->impl, replica_suffixes[i], path);
-        if (eaccess(path, R_OK | W_OK) != 0 && errno == EACCES &&
-            stat(path, &st) == 0) {
-            return replica_error(r, rc, "%s: permission denied: it belongs to uid %u, and this "
-                                 "process runs as uid %u: chown it", path,
-                                 (unsigned)st.st_uid, (unsigned)geteuid());
-        }
+    if (find_denied(r, path) && stat(path, &st) == 0) {
+        return replica_error(r, rc, "%s: permission denied: it belongs to uid %u, and this "
+                             "process runs as uid %u: chown it", path,
+                             (unsigned)st.st_uid, (unsigned)geteuid());
     }
     return rc;
 }

@@ -205,8 +205,8 @@ void replica_set_base(struct replica *r, uint64_t hash);
 
 /* ---- replica_access.c -------------------------------------------------------- */
 
-/* Once for each database file: mark it (core/replica_xattr.h), and let its group write what it can
- * read, since older releases left the files to their owner. Before the position is
+/* Once for each database file: mark it (core/replica_xattr.h), and let its group write it, unless
+ * the mode says on purpose that it may not. Before the position is
  * stored, as that names the file's times. */
 void replica_claim(const struct replica_impl *im);
 

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 13
+#define WIRE_VERSION 14
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -381,7 +381,7 @@ enum wire_relay_step {
  * u64 runner, u32 node, u8 state and u8 failures. No answer. */
 #define WIRE_RUNNERS(F) F(u64, term) F(blob, list)
 
-/* The pages that the sender lacks (struct lack in daemon/base/status.h), on a new link and when that
+/* The pages that the sender lacks (struct lack in daemon/status/status.h), on a new link and when that
  * changes. No answer. */
 #define WIRE_LACK(F) F(u32, n_databases) F(u8, step) F(u8, percent) F(u64, bytes) F(str, db)
 
@@ -400,6 +400,21 @@ enum wire_relay_step {
  * it sent that request, unless it gives the lock back or learns of a later term. No answer. */
 #define WIRE_FRESH(F) F(u64, asked) F(u64, ms)
 #define WIRE_MANDATE_VERSION 13
+
+/* The sender's struct troubles (daemon/status/status.h), on a new link and when that changes. No answer. */
+#define WIRE_TROUBLES(F) \
+    F(u64, min_free_bytes) F(u8, disk_is_low) F(u8, shortage) F(u64, authority) F(u64, other_authority) \
+    F(u32, n_stuck) F(str, stuck) F(u32, n_set_aside) F(str, set_aside)
+
+/* How far the sender's log reached when its process `run` started, and up to which committed index it is on
+ * the disk now (daemon/members/rollback.h). No answer. */
+#define WIRE_EXTENT(F) F(u64, run) F(u64, start_index) F(u64, durable_index)
+
+/* From the leader: a guest with the receiver's identity asks for this database's lock. Answer: RESULT;
+ * FLO_EXISTS: the receiver has the files, so that guest uses a copy of them. */
+#define WIRE_GUEST_CHECK(F) F(str, db)
+#define WIRE_OF_COPY (UINT64_MAX - 2) /* as the txid of the FLO_BUSY that the guest then gets */
+#define WIRE_COPIES_VERSION 14
 
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
@@ -481,7 +496,10 @@ enum wire_relay_step {
     M(CANVASS, canvass, 68)                   \
     M(PLEDGE, pledge, 69)                     \
     M(FRESH, fresh, 70)                       \
-    M(LIFE, life, 71)
+    M(LIFE, life, 71)                         \
+    M(TROUBLES, troubles, 72)                 \
+    M(EXTENT, extent, 73)                     \
+    M(GUEST_CHECK, guest_check, 74)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,
@@ -490,7 +508,7 @@ enum wire_type {
 };
 
 /* The virtual tables that a TABLE request can fill (columns in ext/vtab.c and
- * daemon/base/status.c, in the same order). */
+ * daemon/clients/session_tables.c, in the same order). */
 enum wire_table {
     TABLE_STATUS = 1, /* one row */
     TABLE_NODES = 2,

@@ -14,6 +14,8 @@
 #include "daemon/members/presence.h"
 #include "daemon/members/proposal.h"
 #include "daemon/members/revocation.h"
+#include "daemon/members/rollback.h"
+#include "daemon/members/troubles.h"
 #include "daemon/members/vouch.h"
 #include "daemon/writers/lease.h"
 
@@ -250,6 +252,15 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_LACK:
             lacks_hear(n, from, m);
             break;
+        case MSG_TROUBLES:
+            troubles_hear(n, from, m);
+            break;
+        case MSG_EXTENT:
+            rollback_hear(n, from, m);
+            break;
+        case MSG_GUEST_CHECK:
+            client_links_answer_check(n, from, m);
+            break;
         case MSG_PROGRAM:
             presence_hear(n, from, m->program.version);
             break;
@@ -313,6 +324,8 @@ static void peer_down(struct node *n, uint32_t id)
 static void peer_up(struct node *n, uint32_t id)
 {
     lacks_greet(n, id);
+    troubles_greet(n, id);
+    rollback_greet(n, id);
     presence_greet(n, id, FLOTILLA_VERSION);
     revocation_greet(n, id);
     vouch_to(n, id);

@@ -19,10 +19,13 @@
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/manual.h"
+#include "daemon/clients/node_status.h"
+#include "daemon/db/db_facts.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/http/relay.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/rollback.h"
 #include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/backup.h"
@@ -265,6 +268,7 @@ static void tick(uv_timer_t *timer)
     members_tick(n->members);
     bootstrap_tick(n->bootstrap);
     log_divergence_tick(n->log_divergence);
+    rollback_tick(n);
     membership_tick(n->membership);
     moved_tick(n->moved);
     proposals_tick(n);
@@ -282,6 +286,8 @@ static void tick(uv_timer_t *timer)
     scrub_tick(n->scrub);
     dbs_tick(n, sessions_count(n) + n->client_links->n);
     new_files_tick(n->new_files);
+    dbs_watch_progress(n);
+    node_report_troubles(n);
     node_changed(n);
     drain_tick(n);
     samples_tick(n);

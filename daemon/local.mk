@@ -33,7 +33,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/settings_file.c daemon/base/settings_names.c \
     daemon/base/settings_print.c daemon/base/settings_reload.c \
     daemon/base/settings_values.c \
-    daemon/base/status.c daemon/base/status.h \
+    daemon/status/status.c daemon/status/status.h \
     daemon/base/usable.c daemon/base/usable.h \
     daemon/base/user.c daemon/base/user.h \
     daemon/base/watchdog.c daemon/base/watchdog.h \
@@ -75,7 +75,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
     daemon/members/discovery.c daemon/members/discovery.h \
     daemon/members/health.c daemon/members/health.h \
-    daemon/members/health_rules.c daemon/members/health_rules.h \
+    daemon/status/health_rules.c daemon/status/health_rules.h \
     daemon/members/lacks.c daemon/members/lacks.h \
     daemon/members/home.c daemon/members/home.h \
     daemon/members/identity.c daemon/members/identity.h \
@@ -179,12 +179,12 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_path.c daemon/http/http_path.h \
     daemon/http/commands.c daemon/http/commands.h \
     daemon/http/server.c daemon/http/server.h \
-    daemon/http/status_checks.c \
+    daemon/status/checks.c \
     daemon/http/status_json.c daemon/http/status_json.h \
     daemon/http/status_metrics.c \
     daemon/http/http_programs.c daemon/http/status_programs.c daemon/http/status_programs.h \
-    daemon/http/sickness.c daemon/http/sickness.h \
-    daemon/http/verdict.c daemon/http/verdict.h \
+    daemon/status/sickness.c daemon/status/sickness.h \
+    daemon/status/writes.c daemon/status/writes.h \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
     daemon/recover.c daemon/recover.h daemon/recover_db.c daemon/recover_db.h \
     daemon/recover_log.c daemon/recover_log.h

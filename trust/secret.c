@@ -9,7 +9,7 @@
 _Static_assert(SECRET_BYTES == crypto_kdf_KEYBYTES && SECRET_BYTES == crypto_auth_KEYBYTES,
                "libsodium's keys are as long");
 
-enum purpose { FOR_TOKENS = 1, FOR_GUESTS = 2, FOR_INVITATIONS = 3 };
+enum purpose { FOR_TOKENS = 1, FOR_GUESTS = 2, FOR_INVITATIONS = 3, FOR_FINGERPRINT = 4 };
 
 static void derive(const uint8_t *secret, enum purpose purpose, uint8_t *key)
 {
@@ -24,6 +24,14 @@ void secret_for_tokens(const uint8_t secret[SECRET_BYTES], uint8_t key[SECRET_BY
 void secret_for_invitations(const uint8_t secret[SECRET_BYTES], uint8_t key[SECRET_BYTES])
 {
     derive(secret, FOR_INVITATIONS, key);
+}
+
+uint64_t secret_fingerprint(const uint8_t secret[SECRET_BYTES])
+{
+    uint8_t bytes[SECRET_BYTES];
+
+    derive(secret, FOR_FINGERPRINT, bytes);
+    return load_u64(bytes) | 1;
 }
 
 void secret_for_guests(const uint8_t secret[SECRET_BYTES], uint32_t node, uint64_t identity,

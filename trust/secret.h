@@ -22,6 +22,9 @@ struct secrets
 void secret_for_tokens(const uint8_t secret[SECRET_BYTES], uint8_t key[SECRET_BYTES]);
 void secret_for_invitations(const uint8_t secret[SECRET_BYTES], uint8_t key[SECRET_BYTES]);
 
+/* Tells secrets apart, and so the authorities that they come with. It need not be kept secret. Never 0. */
+uint64_t secret_fingerprint(const uint8_t secret[SECRET_BYTES]);
+
 /* The key of whoever may use the directory of that node with that identity. */
 void secret_for_guests(const uint8_t secret[SECRET_BYTES], uint32_t node, uint64_t identity,
                        uint8_t key[SECRET_BYTES]);

@@ -115,7 +115,7 @@ function headline(text, detail, tone = "", margin = "") {
 function showVerdict() {
   const w = status.writes;
   const isSafe = w.may_fail > 0 || w.voters === 1; // a cluster of one is as good as it can be
-  const isSick = status.problems.some(p => p.cause) || status.programs?.some(p => p.problem);
+  const isSick = !status.well || status.programs?.some(p => p.problem);
   const tone = w.state.startsWith("fail") ? "failing" : w.state === "work" && isSafe && !isSick ? "well" : "shaky";
   headline(w.headline, w.why, tone, w.margin ?? "");
 }
@@ -152,8 +152,8 @@ function showEvents(until) {
 const pageOf = m => `${location.protocol}//${m.http}/`;
 
 function nodeState(m, behind) {
-  const sick = status.problems.find(p => p.nodes?.[0] === m.id || (p.cause === "link_down" && p.nodes[1] === m.id));
-  if (sick) return ["span", `${sick.serious ? "✕" : "!"} ${sick.cause.replace("_", " ")}`, {class: sick.serious ? "bad" : "warn"}];
+  const sick = status.problems.find(p => p.nodes?.[0] === m.id || (["link_down", "rotation_missed"].includes(p.cause) && p.nodes[1] === m.id));
+  if (sick) return ["span", `${sick.serious ? "✕" : "!"} ${sick.cause.replaceAll("_", " ")}`, {class: sick.serious ? "bad" : "warn"}];
   if (!m.connected) return ["span", "✕ does not answer", {class: "bad"}];
   if (m.self && !status.ready) return ["span", "! not ready", {class: "warn"}];
   if (m.self && status.disk_low) return ["span", "! disk full", {class: "warn"}];

@@ -125,6 +125,9 @@ static int pass_read(const struct credentials *c, struct pass **out, char *why)
         pass_drop(p);
         return rc;
     }
+    for (unsigned i = 0; i < p->bundle.secrets.n; i++) {
+        p->fingerprints[i] = secret_fingerprint(p->bundle.secrets.bytes[i]);
+    }
     group_token_update(c->dir, &p->bundle);
     *out = p;
     return FLO_OK;

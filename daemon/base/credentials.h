@@ -19,17 +19,16 @@
 #include <gnutls/gnutls.h>
 
 #include "daemon/base/renewal.h"
+#include "daemon/status/status.h"
 #include "trust/bundle.h"
 #include "trust/denylist.h"
-
-/* From then on status and log warn. */
-#define CERTIFICATE_WARN_DAYS 42
 
 /* One reading of the file. Connections that began with it keep it. */
 struct pass
 {
     unsigned refs;
     struct bundle bundle;
+    uint64_t fingerprints[SECRETS_MAX]; /* of its authorities; 0: there is no second */
     gnutls_certificate_credentials_t tls; /* between nodes: both sides show a certificate */
 };
 

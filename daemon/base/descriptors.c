@@ -16,7 +16,7 @@
 #define TABLE_SIZE 4096
 #define QUIET_NS 10000000000u
 
-static rlim_t limit = RLIM_INFINITY;
+static _Atomic rlim_t limit = RLIM_INFINITY;
 
 /* Once there are threads, each doubling of the kernel's table stops the caller for some 10 ms. */
 static void grow_table(void)
@@ -63,6 +63,11 @@ static bool fewer_are_left(rlim_t than)
 bool descriptors_are_short(void)
 {
     return limit != RLIM_INFINITY && fewer_are_left(RESERVED + limit / 16);
+}
+
+bool descriptors_are_used_up(void)
+{
+    return limit != RLIM_INFINITY && fewer_are_left(RESERVED);
 }
 
 /* A quarter stays for clients that come before some can be closed. */

@@ -20,4 +20,7 @@ bool descriptors_are_short(void);
 /* Are there so few left that a new client is to be refused? One line in 10 s says so. */
 bool descriptors_are_low(const char *for_whom);
 
+/* The same as descriptors_are_low, without the log line. Any thread. */
+bool descriptors_are_used_up(void);
+
 #endif

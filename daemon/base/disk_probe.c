@@ -9,6 +9,8 @@
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
+#include "daemon/base/shortage.h"
+#include "daemon/status/sickness.h"
 
 #define PROBE_MS 1000
 
@@ -37,11 +39,21 @@ static void write_run(struct job *job)
     if (p->fd < 0 || pwrite(p->fd, &p->n_writes, sizeof p->n_writes, 0) < 0) {
         log_debug("disk_probe_failed", "reason=%s", log_quote(strerror(errno)));
     }
+    p->shortage = shortage_find(p->node->settings.dir);
 }
 
 static void write_done(struct job *job)
 {
-    ((struct disk_probe *)job)->is_writing = false;
+    struct disk_probe *p = (struct disk_probe *)job;
+
+    p->is_writing = false;
+    if (p->shortage != p->node->shortage && p->shortage != SHORTAGE_NONE) {
+        log_error("shortage", "reason=%s hint=%s", log_quote(shortage_text(p->shortage)),
+                  log_quote(shortage_remedy(p->shortage)));
+    } else if (p->shortage != p->node->shortage) {
+        log_info("shortage_over", "dir=%s", log_quote(p->node->settings.dir));
+    }
+    p->node->shortage = p->shortage;
 }
 
 uint64_t disk_probe_tick(struct disk_probe *p)

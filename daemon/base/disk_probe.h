@@ -2,7 +2,9 @@
  * idle node would not know that its disk hangs. The file has no name.
  *
  * Only the time counts. An error is an answer too: a disk that is full or broken is reported by
- * the parts that lose a write to it. */
+ * the parts that lose a write to it.
+ *
+ * The same job looks for shortages, and sets node.shortage. */
 #ifndef FLOTILLA_DISK_PROBE_H
 #define FLOTILLA_DISK_PROBE_H
 
@@ -17,6 +19,7 @@ struct disk_probe
     uint64_t next_at; /* uv_now() */
     uint64_t n_writes;
     bool is_writing;
+    enum shortage shortage; /* the job's */
 };
 
 /* FLO_NOMEM. */

@@ -2,6 +2,7 @@
  *
  * Each folder uses only those before it in this list; tests/layers checks that:
  *
+ *   status/   what is healthy: pure rules over plain data
  *   base/     what a daemon needs: settings, log, links, threads, this
  *   journal/  raft's log on the disk
  *   raft/     libraft, guarded, its disk, and the connections to other members
@@ -34,7 +35,7 @@
 #include "daemon/base/events.h"
 #include "daemon/base/samples.h"
 #include "daemon/base/settings.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/base/worker.h"
 #include "trust/token.h"
 
@@ -114,6 +115,8 @@ struct node
     bool disk_is_busy; /* so the loop leaves even short jobs to workers; members/health.h */
     bool disk_hangs;
     bool is_sick; /* its disk hangs while another's is well; if all are that slow, all go on working */
+    enum shortage shortage; /* disk_probe.h */
+    struct troubles troubles; /* as the members were last told */
     bool closing;
 
     struct credentials *credentials;
@@ -129,6 +132,7 @@ struct node
     bool wants_to_lead; /* leader/prefer.h */
     struct raft_transfer transfer;
     bool transferring;
+    uint64_t transfer_at; /* uv_now(): see members/handover.c */
 
     struct members *members;
     struct membership *membership;

@@ -9,7 +9,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_copies.h"
-#include "daemon/db/db_damage.h"
+#include "daemon/db/db_facts.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/writers/lease.h"
@@ -33,16 +33,29 @@ static void fill_scrub(const struct scrub_db *s, struct db_status *d)
     d->corrupt_pages = s->corrupt;
 }
 
+static uint32_t stuck_pid(const struct db *db)
+{
+    return db->node->disk_hangs ? 0 : lease_stuck_pid(db); /* it waits for the disk too */
+}
+
+static struct replica_verdict verdict_of(const struct db *db)
+{
+    struct replica_facts f = db_facts(db);
+    uint64_t ms;
+
+    f.is_held = stuck_pid(db) != 0 || lease_held_pid(db, &ms) != 0;
+    return judge_replica(f);
+}
+
 static void fill_awake(const struct db *db, struct db_status *d)
 {
     d->position = db->applied;
     d->page_size = db->page_size;
     d->n_pages = db->n_pages;
     d->wal_frames = db->wal_frames;
-    d->health = db_health(db);
-    d->state = db_state_name(db);
+    d->verdict = verdict_of(db);
     d->is_unchecked = db_is_unchecked(db);
-    d->is_unopenable = db->is_unopenable;
+    d->has_open_error = db->state == DB_IS_OPENING && db->open_error[0] != '\0';
     d->lock_waiters = db->lockq.n_waiters + lease_waiters(db);
     if (db->lockq.holder != 0) {
         d->lock_holder = client_links_member(db->node->client_links, db->lockq.holder_node);
@@ -51,24 +64,18 @@ static void fill_awake(const struct db *db, struct db_status *d)
     d->lock_pid = lease_writer_pid(db);
     (void)replication_progress(db->node, db->name, &d->large);
     d->queued_bytes = db->pending_bytes;
-    d->adopting = db->seed != NULL || db->unfinished != NULL;
     fill_scrub(&db->scrub, d);
-    if (db_loss(db) != DB_NOT_LOST) {
-        d->loss = db_loss(db) == DB_LOST ? DB_LOST_ADVICE : DB_MISSING_ADVICE;
-    }
-    if (db_damage(db) != DB_NOT_DAMAGED) {
-        d->state = "damaged";
-        d->health = DB_DESYNCED;
-        d->loss = db_damage_advice(db);
-    } else if (db->state == DB_IS_SUSPECT && db->copies[0] != '\0') {
+    if (db_facts(db).elsewhere == ELSEWHERE_UNDECIDED) {
         db_copies_look(db, &d->copies);
         d->modified_ms = db->modified_ms;
         d->lacks = db_lacks(db);
     }
     d->held_pid = lease_held_pid(db, &d->held_ms);
-    d->stuck_pid = db->node->disk_hangs ? 0 : lease_stuck_pid(db); /* it waits for the disk too */
+    d->stuck_pid = stuck_pid(db);
     if (d->stuck_pid != 0) {
-        d->state = "stuck";
+        d->verdict.state = "stuck";
+    } else if (db->state == DB_IS_OPENING && db->unfinished != NULL) {
+        d->verdict.state = db->unfinished;
     }
 }
 
@@ -85,25 +92,52 @@ void db_status_of(const struct node *n, const struct db_row *row, struct db_stat
     d->position = row->fsm;
     d->page_size = row->page_size;
     d->n_pages = row->n_pages;
-    d->health = d->is_unchecked ? DB_UNKNOWN : DB_HEALTHY;
-    d->state = d->is_unchecked ? "unchecked" : "good";
+    d->verdict = judge_replica(db_facts_asleep(n->catalog, row));
     fill_scrub(&row->scrub, d);
 }
 
 /* ---- All of them --------------------------------------------------------------------------- */
 
-static bool is_sick(const struct db *db)
+bool db_status_is_sick(const struct node *n, const struct db_row *row)
 {
-    uint64_t ms;
+    struct replica_verdict v = row->db != NULL ? verdict_of(row->db) : judge_replica(db_facts_asleep(n->catalog, row));
 
-    return (db_health(db) > DB_LAGGING && !db_is_unchecked(db) && db->state != DB_IS_CLOSED) ||
-           db->disk_full || db->scrub.unrepaired || lease_stuck_pid(db) != 0 ||
-           lease_held_pid(db, &ms) != 0;
+    return condition_is_sick(v.condition);
 }
 
-bool db_status_is_sick(const struct db_row *row)
+void db_status_find_stuck(const struct node *n, struct troubles *t)
 {
-    return row->db != NULL ? is_sick(row->db) : row->files == ROW_BEHIND;
+    const struct catalog *c = n->catalog;
+
+    for (const struct db *db = n->dbs; db != NULL; db = db->next) {
+        if (db->row != NULL && judge_replica(db_own_facts(db)).is_stuck && verdict_of(db).is_stuck) {
+            t->n_stuck++;
+            snprintf(t->stuck, sizeof t->stuck, "%s", catalog_label(c, db->name));
+        }
+    }
+    if (t->n_stuck == 0 && c->sweep_progress.is_overdue) {
+        t->n_stuck = (uint32_t)c->n_files[ROW_UNCHECKED];
+        snprintf(t->stuck, sizeof t->stuck, "a closed database");
+    }
+}
+
+static void explain_unready(const struct db *db, char why[READY_REASON_BYTES])
+{
+    char copies[160], word[DB_ARGUMENT_BYTES];
+    struct db_status d;
+
+    db_status_of(db->node, db->row, &d);
+    if (d.has_open_error) {
+        snprintf(why, READY_REASON_BYTES, "cannot open database %s: %s", d.name, db->open_error);
+    } else if (d.copies.n == 0) {
+        snprintf(why, READY_REASON_BYTES, "database %s: %s", d.name, d.verdict.state);
+    } else {
+        db_copies_text(&d.copies, copies, sizeof copies);
+        snprintf(why, READY_REASON_BYTES,
+                 "database %s was changed while the nodes were down (%s); choose the right copy: "
+                 "flotilla resync --from NODE %.230s",
+                 d.name, copies, db_name_is_plain(d.name) ? d.name : db_argument(d.name, word));
+    }
 }
 
 /* One that is waited for, or has a long transaction, is busy without a commit. */
@@ -142,12 +176,18 @@ int db_status_summarise(const struct node *n, struct node_status *s)
                                      .unguarded = c->n_unguarded,
                                      .bytes = c->asleep_bytes};
     for (const struct db *db = n->dbs; db != NULL; db = db->next) {
+        enum condition condition;
+
         if (db->row == NULL) {
             continue;
         }
+        condition = verdict_of(db).condition;
+        if (!condition_is_ready(condition) && s->summary.unready++ == 0) {
+            explain_unready(db, s->summary.why_unready);
+        }
         s->summary.opening += db->was_in_use && db_is_unchecked(db);
         s->summary.bytes += (uint64_t)db->n_pages * db->page_size;
-        if (is_sick(db) && s->summary.sick++ < SICK_MAX && !all) {
+        if (condition_is_sick(condition) && s->summary.sick++ < SICK_MAX && !all) {
             db_status_of(n, db->row, &s->databases[s->n_databases++]);
         } else if (!all && db->is_used) {
             rank(db, best, &n_best);
@@ -168,8 +208,7 @@ static void add(const struct node *n, const char *name, const struct peer_db *fr
 
     fill_name(n, name, d);
     d->position = from->position;
-    d->health = from->health;
-    d->state = db_health_name(d->health);
+    d->verdict = (struct replica_verdict){.health = from->health, .state = db_health_name(from->health)};
 }
 
 int db_status_of_peer(const struct node *n, const struct peer *p, const struct node_status *s,

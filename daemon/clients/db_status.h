@@ -2,7 +2,7 @@
 #ifndef FLOTILLA_DB_STATUS_H
 #define FLOTILLA_DB_STATUS_H
 
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 struct db_row;
 struct node;
@@ -11,7 +11,10 @@ struct peer;
 void db_status_of(const struct node *n, const struct db_row *row, struct db_status *d);
 
 /* On this node. */
-bool db_status_is_sick(const struct db_row *row);
+bool db_status_is_sick(const struct node *n, const struct db_row *row);
+
+/* Fills t->n_stuck and t->stuck. */
+void db_status_find_stuck(const struct node *n, struct troubles *t);
 
 /* Fills s->summary and s->databases: up to CATALOG_LISTED all, else the sick ones and the busiest.
  * That takes no longer with more that are closed. FLO_NOMEM. */

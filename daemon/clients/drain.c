@@ -10,6 +10,7 @@
 #include "daemon/base/node.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/db_sleep.h"
+#include "daemon/members/handover.h"
 #include "daemon/writers/lease.h"
 #include "daemon/db/db.h"
 #include "daemon/db/db_lack.h"
@@ -19,7 +20,6 @@
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/peers.h"
-#include "daemon/members/voters.h"
 
 #define HOLDERS_MS 500   /* for those who hold a lock to be done */
 #define HANDOVER_MS 3000 /* for raft to transfer leadership */
@@ -141,14 +141,13 @@ static bool hand_over(struct node *n)
 {
     struct drain *d = n->drain;
     uint64_t now = uv_now(n->loop);
-    uint32_t to;
+    enum handover_reason reason = n->exits ? HANDOVER_STOPPING : HANDOVER_DRAINING;
 
     if (raft_state(&n->raft) != RAFT_LEADER) {
         d->handing_at = 0;
         return false;
     }
-    to = voters_successor(n);
-    if (to == 0 || now < d->retry_at) {
+    if (handover_successor(n, reason, ANY_PEER) == NULL || now < d->retry_at) {
         keep_leading(n, d->retry_at);
         return false;
     }
@@ -163,9 +162,7 @@ static bool hand_over(struct node *n)
         keep_leading(n, now + HANDOVER_RETRY_MS);
         return false;
     }
-    if (!n->transferring) {
-        (void)voters_transfer(n, to, n->exits ? "stopping" : "draining"); /* else at the next step */
-    }
+    (void)handover_begin(n, reason, ANY_PEER); /* else at the next step */
     return true;
 }
 
@@ -252,7 +249,7 @@ static struct drain_facts facts_of(struct node *n)
     return (struct drain_facts){
         .now = uv_now(n->loop),
         .users = sessions_users(n) > 0,
-        .successor = voters_successor(n) != 0,
+        .successor = handover_successor(n, HANDOVER_STOPPING, ANY_PEER) != NULL,
         .writing = leases_in_use(n) || n->proposals != NULL ||
                    (n->exits && http_requests_open(n)) ||
                    (n->exits && raft_state(&n->raft) == RAFT_LEADER &&

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/error.h"
-#include "daemon/base/manual.h"
+#include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/drain.h"
@@ -16,18 +16,19 @@
 #include "daemon/db/local_scan.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
-#include "daemon/db/db_copies.h"
 #include "daemon/db/gate.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/sql/service.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/encryption.h"
-#include "daemon/members/bootstrap.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/health.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/rollback.h"
+#include "daemon/members/standing.h"
+#include "daemon/members/troubles.h"
 #include "daemon/members/voters.h"
 #include "daemon/programs/programs.h"
 #include "daemon/raft/raft_guard.h"
@@ -69,11 +70,6 @@ static enum db_health health_of(const struct peer *p, uint64_t lag)
     return worst;
 }
 
-static bool is_roomy(const struct node *n, uint64_t free_bytes)
-{
-    return free_bytes >= n->settings.min_free_bytes + DISK_HYSTERESIS;
-}
-
 static int fill_peer(struct node *n, const struct peer *p, const struct node_status *s,
                      struct member_status *m)
 {
@@ -103,8 +99,10 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
         m->no_room = p->no_room;
         m->lack = p->lack;
         m->reports_lack = p->version >= WIRE_NEED_VERSION;
-        m->disk_low = p->free_bytes < n->settings.min_free_bytes;
-        m->disk_roomy = is_roomy(n, p->free_bytes);
+        m->troubles = p->troubles;
+        m->rollback = rollback_of(p);
+        m->disk_low = p->troubles.is_known ? p->troubles.disk_is_low : p->free_bytes < n->settings.min_free_bytes;
+        m->disk_roomy = disk_is_roomy(p->free_bytes, peer_min_free_bytes(p, &n->settings));
         m->leader_term = p->leader_term;
     }
     for (struct peer_request *r = n->peers->requests; r != NULL; r = r->next) {
@@ -118,8 +116,8 @@ static enum db_health own_health(const struct node_status *s)
     enum db_health worst = s->summary.behind > 0 ? DB_DESYNCED : DB_HEALTHY;
 
     for (unsigned i = 0; i < s->n_databases; i++) {
-        if (s->databases[i].health > worst && !s->databases[i].is_unchecked) {
-            worst = s->databases[i].health;
+        if (s->databases[i].verdict.health > worst && !s->databases[i].is_unchecked) {
+            worst = s->databases[i].verdict.health;
         }
     }
     return worst;
@@ -152,104 +150,12 @@ static int fill_member(struct node *n, const struct member_record *from,
     m->last_contact_ms = 0;
     m->last_latency_ms = 0;
     m->free_bytes = s->free_bytes;
-    m->no_room = !upkeep_takes_entries(n->upkeep);
+    m->no_room = s->no_room;
     m->disk_low = s->disk_low;
-    m->disk_roomy = is_roomy(n, s->free_bytes);
+    m->disk_roomy = disk_is_roomy(s->free_bytes, n->settings.min_free_bytes);
+    m->troubles = n->troubles;
     m->leader_term = n->view.ready ? n->view.term : 0;
     return FLO_OK;
-}
-
-static void explain(const struct node *n, const struct db_status *d, char *why, size_t max)
-{
-    char name[DB_NAME_MAX + 1], copies[160], word[DB_ARGUMENT_BYTES];
-    const struct db_row *row = db_name_of_file(d->file, name) == NULL ? catalog_find(n->catalog, name)
-                                                                      : NULL;
-    const struct db *db = row != NULL ? row->db : NULL;
-
-    if (db != NULL && db->state == DB_IS_OPENING && db->open_error[0] != '\0') {
-        snprintf(why, max, "cannot open database %s: %s", d->name, db->open_error);
-        return;
-    }
-    if (d->copies.n == 0) {
-        snprintf(why, max, "database %s: %s", d->name, d->state);
-        return;
-    }
-    db_copies_text(&d->copies, copies, sizeof copies);
-    snprintf(why, max,
-             "database %s was changed while the nodes were down (%s); choose the right copy: "
-             "flotilla resync --from NODE %s",
-             d->name, copies, db_name_is_plain(d->name) ? d->name : db_argument(d->name, word));
-}
-
-/* True if the other nodes commit without this one, so that its readers see old data. */
-static bool is_left_behind(const struct node *n, const struct node_status *s)
-{
-    const struct peer *leader = peers_find(n->peers, n->view.id);
-
-    for (unsigned i = 0; i < s->n_members; i++) {
-        if (s->members[i].self && ailment_stops_storing(s->members[i].ailment)) {
-            return leader != NULL && leader->index > s->last_applied;
-        }
-    }
-    return false;
-}
-
-static void fill_ready(const struct node *n, struct node_status *s)
-{
-    char *why = s->ready_reason;
-    size_t max = sizeof s->ready_reason;
-    char missing[300];
-
-    if (n->disk_hangs) {
-        s->unready_by = AILMENT_DISK_HANGS;
-        snprintf(why, max, "disk hangs");
-    } else if (n->lame_duck) {
-        snprintf(why, max, "lame duck (%s%s)",
-                 drain_phase_name(n->drain->phase),
-                 n->exits ? ", then it stops" : "");
-    } else if (n->refused && !n->view.ready) {
-        s->waits_for = WAITS_FOR_REPLACE;
-        snprintf(why, max,
-                 "the members refuse this directory: the node was removed, or the directory is new "
-                 "under an old number (flotilla member replace %u); if most members lost their "
-                 "directories, see %s",
-                 n->settings.id, manual_page("troubleshooting.md"));
-    } else if (n->view.id == 0 && n->settings.join &&
-               !members_formed(n->members)) {
-        s->waits_for = WAITS_FOR_ADD;
-        snprintf(why, max, "waiting to be added: flotilla member add %u=%.100s",
-                 n->settings.id, node_address(n));
-    } else if (bootstrap_waits(n->bootstrap, missing, sizeof missing)) {
-        snprintf(why, max, "a new cluster needs all its members to start; missing: %s",
-                 missing);
-    } else if (n->view.id == 0) {
-        snprintf(why, max, "leader unknown: waiting for a majority of members");
-    } else if (!n->replayed) {
-        snprintf(why, max, "replaying the log: %llu applied",
-                 (unsigned long long)s->last_applied);
-    } else if (!n->view.ready) {
-        snprintf(why, max, "leader %u is not ready yet", n->view.id);
-    } else if (is_left_behind(n, s)) {
-        s->unready_by = AILMENT_BEHIND;
-        snprintf(why, max, "seconds behind the leader");
-    } else if (s->summary.opening > 0) {
-        snprintf(why, max, "starting: %llu databases that were in use are being opened",
-                 (unsigned long long)s->summary.opening);
-    } else if (s->summary.behind > 0) {
-        snprintf(why, max, "catching up: %llu databases wait for a resync",
-                 (unsigned long long)s->summary.behind);
-    } else {
-        for (unsigned i = 0; i < s->n_databases; i++) {
-            if (s->databases[i].health > DB_LAGGING && !s->databases[i].is_unchecked &&
-                !s->databases[i].adopting && s->databases[i].loss == NULL) {
-                explain(n, &s->databases[i], why, max);
-            }
-        }
-    }
-    if (why[0] == '\0' && n->lack.n_databases > 0) {
-        lack_text(&n->lack, why);
-    }
-    s->ready = why[0] == '\0';
 }
 
 static void fill_raft(struct node *n, struct node_status *s)
@@ -296,11 +202,27 @@ static void fill_lame_duck(const struct node *n, struct lame_duck_status *s)
     s->leaving = n->drain->phase == DRAIN_LETTING_GO ? sessions_leaving(n) : 0;
 }
 
+void node_report_troubles(struct node *n)
+{
+    const struct pass *pass = n->credentials->pass;
+    struct troubles t = {.is_known = true,
+                         .min_free_bytes = n->settings.min_free_bytes,
+                         .disk_is_low = n->upkeep->disk_low,
+                         .shortage = n->shortage,
+                         .authority = pass != NULL ? pass->fingerprints[0] : 0,
+                         .other_authority = pass != NULL ? pass->fingerprints[1] : 0};
+
+    db_status_find_stuck(n, &t);
+    t.n_set_aside = new_files_lost_commits(n->new_files, t.set_aside);
+    troubles_set(n, &t);
+}
+
 int node_status_get(struct node *n, struct node_status *s)
 {
     int rc;
 
     gate_report(n);
+    node_report_troubles(n);
     memset(s, 0, sizeof *s);
     s->version = FLOTILLA_VERSION;
     s->cluster = n->settings.cluster;
@@ -314,6 +236,11 @@ int node_status_get(struct node *n, struct node_status *s)
     s->n_clients = sessions_count(n);
     s->n_guests = n->client_links->n;
     s->live = !n->closing;
+    s->has_replayed = n->replayed;
+    s->disk_hangs = n->disk_hangs;
+    s->no_room = !upkeep_takes_entries(n->upkeep);
+    s->lack = n->lack;
+    s->standing = standing_of(n, s->standing_text, sizeof s->standing_text);
     s->resync = n->resync_stats;
     s->counters = n->counters;
     if (n->kv != NULL) {
@@ -350,7 +277,7 @@ int node_status_get(struct node *n, struct node_status *s)
         node_status_close(s);
         return rc;
     }
-    fill_ready(n, s);
+    judge_node(s, &s->verdict);
     return FLO_OK;
 }
 

@@ -13,6 +13,7 @@
 #include "core/replica.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session_impl.h"
+#include "daemon/db/db_facts.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
@@ -92,7 +93,7 @@ static void check_open(struct session *s, struct db *db)
                (db->state == DB_IS_DESYNCED || db->state == DB_IS_RESYNCING)) {
         op_end(s, FLO_INVALID, 0, "the file cannot be adopted, and is being set aside");
     } else if (db_loss(db) == DB_LOST) {
-        op_end(s, FLO_DESYNCED, WIRE_ALL_LOST, DB_LOST_ADVICE);
+        op_end(s, FLO_DESYNCED, WIRE_ALL_LOST, judge_replica(db_facts(db)).remedy);
     } else if (db->state != DB_IS_OPENING && !db_awaits_files(db)) {
         op_end(s, FLO_OK, db->fsm.txid, "");
     }

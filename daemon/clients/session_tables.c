@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/error.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/node_status.h"
 #include "daemon/clients/session_impl.h"
@@ -33,8 +33,8 @@ static void table_status(const struct node_status *st, struct buf *b)
     put_u64(b, st->term);
     put_u64(b, st->commit_index);
     put_u64(b, st->last_applied);
-    put_u64(b, st->ready);
-    wire_put_str(b, st->ready_reason);
+    put_u64(b, st->verdict.is_ready);
+    wire_put_str(b, st->verdict.reason);
     wire_put_str(b, st->version);
     wire_put_str(b, st->lame_duck.on ? st->lame_duck.phase : "");
 }
@@ -69,8 +69,8 @@ static void table_database(const struct db_status *ds, struct buf *b)
     put_u64(b, ds->page_size);
     put_u64(b, ds->n_pages);
     put_u64(b, ds->wal_frames);
-    wire_put_str(b, ds->state);
-    wire_put_str(b, db_health_name(ds->health));
+    wire_put_str(b, ds->verdict.state);
+    wire_put_str(b, db_health_name(ds->verdict.health));
 }
 
 static void fill_table(struct wire_msg *m, uint8_t table,

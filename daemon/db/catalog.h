@@ -15,6 +15,7 @@
 #include "core/replica.h"
 #include "daemon/db/outcomes.h"
 #include "daemon/db/scrub.h"
+#include "daemon/status/replica_state.h"
 
 /* Up to so many are all opened at the start, before the node is ready. */
 #define CATALOG_FEW 64
@@ -34,8 +35,13 @@ enum row_files {
     ROW_FILES
 };
 
-/* Can this disk rebuild the database? See db_lack.h. Only a database that is awake can be PAGES_LOST. */
-enum row_pages { PAGES_HERE, PAGES_LACKING, PAGES_LOST, ROW_PAGES };
+/* The time limit of a passing state (db_facts.c). Zeroed, it begins anew. */
+struct progress
+{
+    uint64_t mark;
+    uint64_t since; /* uv_now() */
+    bool is_overdue;
+};
 
 struct db_row
 {
@@ -80,6 +86,7 @@ struct catalog
     unsigned n_begun;  /* opens that nobody waits for, since the last tick */
     size_t guards_max;
     size_t sweep_at;   /* the next row that is looked at */
+    struct progress sweep_progress;
     uint64_t sweep_after, cool_at, trim_at; /* uv_now() */
     bool is_pressed; /* a client waits for a descriptor */
     bool cannot_guard, said_unguarded;

@@ -26,7 +26,7 @@
 #include "core/error.h"
 #include "core/replica.h"
 #include "daemon/base/log.h"
-#include "daemon/db/db.h"
+#include "daemon/db/db_facts.h"
 #include "daemon/db/log_tail.h"
 #include "daemon/db/resync.h"
 #include "daemon/members/peers.h"
@@ -95,15 +95,17 @@ static bool has_entries(const struct db *db)
     return db->fsm_index > db->node->raft.trail.snapshot.index;
 }
 
-/* The files of a lost database may return, so its entries stay as long as there is room. Files that
- * merely cannot be opened may be intact, so their entries always stay. */
+static enum log_need log_need(const struct db *db)
+{
+    return judge_replica(db_own_facts(db)).log;
+}
+
 bool upkeep_keeps_log_for(const struct upkeep *u, const struct db *db)
 {
-    if (db->state == DB_IS_GOOD || db->state == DB_IS_CLOSED || db_is_waking(db) || db_needs_no_log(db) ||
-        db_is_durable_part(db)) {
+    if (log_need(db) == LOG_UNTIL_SYNCED || db_needs_no_log(db)) {
         return false; /* sync_look waits for the replica, and drain.c opens a closed replica */
     }
-    if (db->row->pages == PAGES_LOST && db->state != DB_IS_OPENING) {
+    if (log_need(db) == LOG_WHILE_ROOM) {
         return has_entries(db) && !u->disk_low && u->bytes_since_snapshot < full_bytes(u) / 2;
     }
     return has_entries(db);
@@ -243,7 +245,7 @@ static bool has_no_use_for_log(const struct db *db)
 {
     const struct node *n = db->node;
 
-    if (db->row->pages == PAGES_LOST && db->state != DB_IS_OPENING) {
+    if (log_need(db) == LOG_WHILE_ROOM) {
         return true;
     }
     switch (db->state) {

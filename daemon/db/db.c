@@ -12,6 +12,7 @@
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/db/db_facts.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/backup.h"
@@ -98,13 +99,13 @@ void db_set_state(struct db *db, enum db_state state)
     if (state == DB_IS_GOOD && db->state == DB_IS_OPENING) { /* a grant may take it ahead of the log at once */
         db->proven |= db->node->replayed && db->applied.txid <= db->fsm.txid;
     }
-    db->state = state;
+    db_enter(db, state);
     db->is_intact &= state == DB_IS_DESYNCED;
     db->is_routine = false;
     catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */
     db_seed_end(db);
     log_event(is_news || !db->has_slept ? LOG_INFO : LOG_DEBUG, "replica_state",
-              "db=%s state=%s txid=%llu why=%s", log_db(db->name), log_quote(db_state_name(db)),
+              "db=%s state=%s txid=%llu why=%s", log_db(db->name), log_quote(judge_replica(db_own_facts(db)).state),
               (unsigned long long)db->applied.txid,
               log_quote(state == DB_IS_DESYNCED ? db->why : ""));
     if (is_news && db->node->catalog->rows.n <= CATALOG_LISTED) {
@@ -146,74 +147,6 @@ void db_order_resync(struct db *db, const char *why)
     desync(db, why, db->state == DB_IS_GOOD || db->is_intact);
 }
 
-const char *db_state_name(const struct db *db)
-{
-    switch (db->state) {
-        case DB_IS_OPENING:
-            return db->unfinished != NULL ? db->unfinished
-                   : db->overwritten      ? "overwritten"
-                   : db_is_unchecked(db)  ? "unchecked"
-                   : db_is_waking(db)     ? "good"
-                                          : "opening";
-        case DB_IS_SUSPECT:
-            return db->seed != NULL        ? "adopting"
-                   : db->copies[0] != '\0' ? "undecided"
-                                            : "suspect";
-        case DB_IS_GOOD:
-            if (db->displaced) {
-                return "restoring";
-            }
-            return db->disk_full                  ? "disk full"
-                   : db_health(db) == DB_UNKNOWN ? "ahead of the log"
-                                                 : "good";
-        case DB_IS_DESYNCED:
-            if (db_loss(db) != DB_NOT_LOST) {
-                return db_loss(db) == DB_LOST ? "lost" : "missing";
-            }
-            return "desynced";
-        case DB_IS_RESYNCING:
-            return "resync";
-        case DB_IS_CLOSED:
-            return "closed";
-        case DB_IS_DROPPED:
-            return "dropped";
-    }
-    return "?";
-}
-
-enum db_health db_health(const struct db *db)
-{
-    switch (db->state) {
-        case DB_IS_GOOD:
-            if (db->applied.txid > db->fsm.txid && !db->proven && !db->node->is_stalled) {
-                return DB_UNKNOWN;
-            }
-            if (db->applied.txid >= db->fsm.txid) {
-                return db->row->pages == PAGES_HERE ? DB_HEALTHY : DB_LAGGING;
-            }
-            return db->strayed ? DB_UNKNOWN : DB_LAGGING; /* what follows does not fit */
-        case DB_IS_DESYNCED:
-        case DB_IS_RESYNCING:
-            return DB_DESYNCED;
-        case DB_IS_SUSPECT: /* it may yet be found in the log */
-            return db->node->replayed && db->owner == DB_NOBODY && db->seed == NULL
-                       ? DB_DESYNCED
-                       : DB_UNKNOWN;
-        case DB_IS_OPENING:
-            if (db->is_unopenable) {
-                return DB_DESYNCED;
-            }
-            if (db_is_waking(db) && !db_is_unchecked(db)) {
-                return db->applied.txid >= db->fsm.txid ? DB_HEALTHY : DB_LAGGING;
-            }
-            break;
-        case DB_IS_CLOSED:
-        case DB_IS_DROPPED:
-            break;
-    }
-    return DB_UNKNOWN;
-}
-
 const char *db_why_locked(const struct db *db, wire_str text)
 {
     struct large_status large;
@@ -231,12 +164,10 @@ const char *db_why_locked(const struct db *db, wire_str text)
 const char *db_why_busy(const struct db *db, wire_str text)
 {
     const char *kept = new_files_kept(db->node->new_files, db->name);
+    struct replica_facts facts = db_facts(db);
 
-    if (db_loss(db) != DB_NOT_LOST) {
-        return db_loss(db) == DB_LOST ? DB_LOST_ADVICE : DB_MISSING_ADVICE;
-    }
-    if (db_damage(db) != DB_NOT_DAMAGED) {
-        return db_damage_advice(db);
+    if (facts.elsewhere >= ELSEWHERE_MISSING) {
+        return judge_replica(facts).remedy;
     }
     if (db->seed != NULL || db_is_coming(db)) {
         return "the database is being adopted: its pages are on their way to all nodes";
@@ -301,7 +232,7 @@ static void renew_if_misread(struct db *db)
 
 static void opened(struct db *db)
 {
-    db->proven = db->is_wanted = false;
+    db->proven = db->is_wanted = db->is_denied = false;
     db->reached = (struct db_reached){0};
     db->strayed = db->node->replayed && db_has_strayed(db);
     db_refresh(db);
@@ -610,7 +541,7 @@ static void close_when_unused(struct db *db)
 
 static void shut(struct db *db)
 {
-    db->state = DB_IS_DROPPED;
+    db_enter(db, DB_IS_DROPPED);
     db_seed_end(db);
     resync_db_close(db);
     backup_db_close(db);

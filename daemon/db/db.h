@@ -3,18 +3,7 @@
  *
  *   raft (fsm.c) --db_committed--> pending --apply job--> replica (worker)
  *
- * States of the replica, as the loop sees them:
- *
- *   OPENING ---> GOOD <-----------------+
- *      |          | mismatch, gap,      | resync done (resync.c)
- *      |          v overflow, foreign   |
- *      +-----> DESYNCED -----> RESYNCING
- *      |          ^  ^-----------+ failed
- *      +-----> SUSPECT  (its checksum is looked for in the log's replay; if no
- *                        node has what the log says, it waits until the log
- *                        follows one of the copies, log_reset.c)
- *
- *   GOOD --db_rest, nothing uses it--> CLOSED --db_wake--> OPENING
+ * daemon/status/replica_state.h has the replica's states, and the moves between them.
  *
  * One that nobody uses has no struct db at all: see db_sleep.h.
  *
@@ -31,6 +20,7 @@
 #ifndef FLOTILLA_DB_H
 #define FLOTILLA_DB_H
 
+#include <assert.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <uv.h>
@@ -62,16 +52,6 @@ struct resync;
 struct db_seed;
 
 #define DB_AHEAD "ahead of the log" /* why it is DESYNCED */
-
-enum db_state {
-    DB_IS_OPENING,
-    DB_IS_SUSPECT,
-    DB_IS_GOOD,
-    DB_IS_DESYNCED,
-    DB_IS_RESYNCING,
-    DB_IS_CLOSED,
-    DB_IS_DROPPED
-};
 
 /* A committed record waiting for the replica, or kept for others. */
 struct db_record
@@ -122,7 +102,8 @@ struct db
     struct outcomes outcomes;
 
     /* the replica */
-    enum db_state state;
+    enum db_state state; /* db_enter alone changes it */
+    struct progress progress;
     char why[96]; /* of DESYNCED: "diverged", "log compacted", … */
     struct replica replica;
     struct worker worker;
@@ -173,6 +154,7 @@ struct db
     uint64_t look_at; /* db_restore.c: for the files, or again after a failure */
     bool looking;
     bool displaced; /* somebody removed them; nothing is applied */
+    bool is_denied; /* the daemon's user may no longer write them */
     bool was_removed; /* db_missing.c: while they were closed; not reported yet */
     bool said_lost;
     bool restore_failing; /* logged */
@@ -227,6 +209,14 @@ struct db *db_find(struct node *n, const char *name);
 /* Wake it for the log or the sweep: its files are opened when there is room. */
 struct db *db_wake_row(struct node *n, struct db_row *row);
 
+/* Without the log line and the news of db_set_state. */
+static inline void db_enter(struct db *db, enum db_state state)
+{
+    assert(db_state_may_move(db->state, state));
+    db->state = state;
+    db->progress = (struct progress){0};
+}
+
 /* It is in use. */
 static inline void db_touch(struct db *db)
 {
@@ -279,7 +269,7 @@ void db_update_row(struct db_row *row);
 int db_cluster_takes(const struct node *n, const char *name, unsigned more, const char **why);
 
 /* Before a CREATE is proposed: does this node know of a reason against it? FLO_NOLEADER: it cannot
- * tell yet. */
+ * tell yet. FLO_FULL: it could not make the files. */
 int db_may_create(const struct node *n, const char *name, const char **why);
 
 /* What the leader means by refusing a CREATE with this; or "". */
@@ -387,9 +377,6 @@ enum db_loss {
     DB_LOST     /* all nodes lack them */
 };
 enum db_loss db_loss(const struct db *db);
-#define DB_MISSING_ADVICE "no reachable node has its files: start the nodes that are down"
-#define DB_LOST_ADVICE \
-    "no node has its files: 'flotilla restore' brings it back, 'flotilla drop' removes it"
 
 /* Does another node bring the content of this database, and is not done? Nobody is to
  * write to it then. */
@@ -417,9 +404,8 @@ void db_order_resync(struct db *db, const char *why);
  * or a resync. What is DESYNCED stays so until it was repaired. */
 void db_moved(struct db *db);
 
-/* DESYNCED/SUSPECT/OPENING ones are not healthy; lagging: behind raft. */
+/* What the other nodes are told of it. */
 enum db_health db_health(const struct db *db);
-const char *db_state_name(const struct db *db);
 
 /* This transaction is committed: by raft's log here, or by what the leader said,
  * which may be before it comes in the log. */

@@ -17,7 +17,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 struct db;
 

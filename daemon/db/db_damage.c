@@ -41,19 +41,6 @@ enum db_damage db_damage(const struct db *db)
     return damage;
 }
 
-const char *db_damage_advice(const struct db *db)
-{
-    static const char *const advice[] = {
-        [DB_NOT_DAMAGED] = NULL,
-        [DB_MAYBE_DAMAGED] = "no reachable node has an intact copy: start the nodes that are down, and "
-                             "bring back drained or sick ones (see 'flotilla status'). To give up "
-                             "their copies instead, run 'flotilla drop' and then restore it",
-        [DB_DAMAGED] = "no node has an intact copy: 'flotilla restore' replaces it from the history "
-                       "or a backup, and keeps the damaged files"};
-
-    return advice[db_damage(db)];
-}
-
 bool db_awaits_choice(const struct db *db)
 {
     return db->state == DB_IS_SUSPECT && db->fsm.txid > 0 && db->seed == NULL &&

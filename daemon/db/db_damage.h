@@ -18,9 +18,6 @@ enum db_damage {
 
 enum db_damage db_damage(const struct db *db);
 
-/* What the operator should do; NULL if it is not damaged. */
-const char *db_damage_advice(const struct db *db);
-
 /* True if this replica is corrupt or unreadable, or the source of its resync was. */
 bool db_has_met_corruption(const struct db *db);
 

@@ -108,6 +108,7 @@ static void look_run(struct job *job)
                  log_db(j->db->name));
     }
     j->files = r->impl != NULL ? replica_look(r) : FILES_OURS;
+    j->is_denied = r->impl != NULL && replica_is_denied(r);
 }
 
 static void look_done(struct job *job)
@@ -115,6 +116,7 @@ static void look_done(struct job *job)
     struct db_job *j = (struct db_job *)job;
 
     j->db->looking = false;
+    j->db->is_denied = j->is_denied;
     db_files_found(j->db, j->files);
     free(j);
 }

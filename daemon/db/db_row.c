@@ -179,6 +179,11 @@ int db_may_create(const struct node *n, const char *name, const char **why)
     if (rc == FLO_INVALID || (rc == FLO_VERSION && (n->replayed || !db_name_is_plain(name)))) {
         return rc == FLO_VERSION && !n->replayed ? FLO_NOLEADER : rc;
     }
+    if (n->shortage == SHORTAGE_INODES || n->shortage == SHORTAGE_ACCESS) {
+        *why = n->shortage == SHORTAGE_INODES ? "this node's disk is out of inodes: see 'flotilla status'"
+                                              : "this node's directory is not writable: see 'flotilla status'";
+        return FLO_FULL;
+    }
     *why = db_place_obstacle(n->settings.dir, name);
     return *why != NULL ? FLO_INVALID : FLO_OK;
 }

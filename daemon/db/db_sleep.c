@@ -168,7 +168,7 @@ static void put_to_sleep(struct db *db)
                             .used_at = db->used_at};
     db->is_routine = db->has_slept = true;
     db->is_awaited = false;
-    db->state = DB_IS_OPENING; /* to all others it is as good as it was */
+    db_enter(db, DB_IS_OPENING); /* to all others it is as good as it was */
     worker_post(&db->worker, &j->job);
 }
 

@@ -1,10 +1,9 @@
 /* Free disk space: each second one statvfs in the background, near the limit
  * ten; too little means that this node takes no writes any more and, if it
- * leads, hands leadership to the connected member that has the most.
+ * leads, hands leadership to a member that has room.
  *
  * "Low" begins below min_free and ends DISK_HYSTERESIS above it, so that it
- * does not flicker. A handing over is tried every DISK_TRANSFER_MS. raft's log is
- * compacted sooner then (compaction.c).
+ * does not flicker. raft's log is compacted sooner then (compaction.c).
  *
  * "Tight" begins below half of min_free, what was taken since the last look
  * counted, and ends at three quarters: a follower takes nothing more into its log,
@@ -23,8 +22,7 @@
 #include <sys/statvfs.h>
 
 #include "daemon/base/log.h"
-#include "daemon/members/peers.h"
-#include "daemon/members/voters.h"
+#include "daemon/members/handover.h"
 
 static struct upkeep *upkeep_of_disk(struct job *job)
 {
@@ -121,27 +119,10 @@ static void disk_judge(struct upkeep *u)
     u->bytes_at_look = 0;
     if (u->free_bytes < least) {
         set_disk_low(u, true);
-    } else if (u->free_bytes >= least + DISK_HYSTERESIS) {
+    } else if (disk_is_roomy(u->free_bytes, least)) {
         set_disk_low(u, false);
     }
     judge_tight(u);
-}
-
-/* The connected voter with the most space, if it has enough; else NULL. */
-static const struct peer *roomiest(const struct node *n)
-{
-    const struct peer *best = NULL;
-    uint64_t most = n->settings.min_free_bytes + DISK_HYSTERESIS;
-
-    for (unsigned i = 0; i < n->peers->n; i++) {
-        const struct peer *p = &n->peers->list[i];
-        if (peer_counts(p) && !p->lame_duck && !p->no_room &&
-            voters_role(n, p->id) == RAFT_VOTER && p->free_bytes >= most) {
-            best = p;
-            most = p->free_bytes;
-        }
-    }
-    return best;
 }
 
 bool upkeep_has_room(const struct upkeep *u)
@@ -164,26 +145,21 @@ static bool should_not_lead(const struct upkeep *u)
     return u->disk_low || u->log_full;
 }
 
+static enum handover_reason reason_to_hand_over(const struct upkeep *u)
+{
+    return u->disk_low ? HANDOVER_DISK_LOW : HANDOVER_LOG_FULL;
+}
+
 bool upkeep_handing_over(const struct upkeep *u)
 {
-    return should_not_lead(u) && roomiest(u->node) != NULL;
+    return should_not_lead(u) && handover_successor(u->node, reason_to_hand_over(u), ANY_PEER) != NULL;
 }
 
 void upkeep_hand_over(struct upkeep *u)
 {
-    struct node *n = u->node;
-    const struct peer *to;
-
-    if (!should_not_lead(u) || n->transferring || n->closing || !n->raft_started ||
-        raft_state(&n->raft) != RAFT_LEADER || now(n) < u->next_transfer) {
-        return;
+    if (should_not_lead(u) && u->node->raft_started) {
+        (void)handover_begin(u->node, reason_to_hand_over(u), ANY_PEER); /* else it is tried again */
     }
-    to = roomiest(n);
-    if (to == NULL) {
-        return;
-    }
-    u->next_transfer = now(n) + DISK_TRANSFER_MS;
-    (void)voters_transfer(n, to->id, u->disk_low ? "disk low here" : "log full here");
 }
 
 static unsigned interval(const struct upkeep *u)

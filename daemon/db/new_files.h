@@ -29,7 +29,7 @@
 
 #include "core/db_name.h"
 #include "core/name_list.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/tree.h"
 

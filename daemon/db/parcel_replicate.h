@@ -14,7 +14,7 @@
 #include <stdint.h>
 
 #include "core/parcel.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 struct node;
 struct replication;

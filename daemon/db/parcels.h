@@ -17,7 +17,7 @@
 #include <stdint.h>
 
 #include "core/parcel.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/base/worker.h"
 
 struct db;

@@ -150,7 +150,7 @@ static void abort_run(struct job *job)
 static void back_to_desynced(struct db *db, uint64_t pause_ms)
 {
     if (db->state == DB_IS_RESYNCING) {
-        db->state = DB_IS_DESYNCED;
+        db_enter(db, DB_IS_DESYNCED);
     }
     db->resync_after = now(db->node) + pause_ms;
 }
@@ -567,7 +567,7 @@ static void start(struct db *db, uint32_t source)
     db->replica.foreign |= db_is_overruled(db) || strcmp(db->why, DB_AHEAD) == 0 || db->copied ||
                            db->strayed || db_has_strayed(db);
     db->copied = false;
-    db->state = DB_IS_RESYNCING;
+    db_enter(db, DB_IS_RESYNCING);
     resync_record_start(db->node, &rs->rec);
     log_event(db->resync_failures == 0 ? LOG_INFO : LOG_DEBUG, "resync_started",
               "db=%s source=%u txid=%llu why=%s", log_db(db->name), source,

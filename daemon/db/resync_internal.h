@@ -8,7 +8,7 @@
 #include <stdint.h>
 
 #include "core/wire.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 struct node;
 struct db;

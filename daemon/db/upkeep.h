@@ -21,8 +21,6 @@ struct upkeep_wal_note;
 #define CHECKPOINT_RETRY_MS 1000
 #define DISK_CHECK_MS 1000
 #define DISK_CHECK_NEAR_MS 100 /* below four times min_free */
-#define DISK_HYSTERESIS (16u << 20) /* bytes */
-#define DISK_TRANSFER_MS 5000
 #define ENTRY_SIZES 8192 /* also: entries between snapshots at most */
 #define TRAILING_MIN 4   /* entries that stay in the log, however large */
 #define LOG_FULL_SNAPSHOTS 16 /* times snapshot_bytes; see compaction.c */
@@ -42,7 +40,6 @@ struct upkeep
     uint64_t bytes_at_look;    /* as it was when the job was posted */
     bool disk_low;
     bool disk_tight; /* less than half of min_free, or so it must be assumed */
-    uint64_t next_transfer; /* uv_now() */
     /* log compaction follows bytes: sizes of the newest entries */
     uint32_t sizes[ENTRY_SIZES];
     uint64_t n_entries; /* since start */

@@ -8,7 +8,7 @@
 #include <uv.h>
 
 #include "core/buf.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 struct history;
 struct round;

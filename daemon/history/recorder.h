@@ -16,7 +16,7 @@
 #include <sys/types.h>
 
 #include "core/name_list.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "history/ltx.h"
 #include "history/track.h"
 

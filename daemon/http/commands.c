@@ -285,6 +285,9 @@ int commands_each(const struct node_status *s, const struct site *site, const st
         case FIX_BLOCKER:
             say(&w, w.there, "ps -o pid,stat,etime,args -p %u", fix->pid);
             break;
+        case FIX_INODES:
+            say(&w, w.there, "df --inodes");
+            break;
         case FIX_MEMBERS:
             say(&w, "on the machine of a member", "flotilla member list");
             break;

@@ -7,7 +7,7 @@
 
 #include <limits.h>
 
-#include "daemon/base/status.h"
+#include "daemon/status/problem.h"
 
 /* How this node is run. */
 struct site
@@ -21,35 +21,6 @@ struct site
 
 /* Looks at the disk: for the start of the daemon. */
 void site_find(struct site *site, const char *dir, uint32_t id);
-
-enum fix_kind {
-    FIX_NONE,
-    FIX_MAJORITY,
-    FIX_START,       /* of a member */
-    FIX_LOG,         /* of a member */
-    FIX_ROOM,        /* of a member */
-    FIX_UNDRAIN,     /* of a member */
-    FIX_ADD,         /* of a member */
-    FIX_CERTIFICATE, /* of a member */
-    FIX_DISK,        /* of a member */
-    FIX_LINK,        /* of a member */
-    FIX_BLOCKER,     /* of a member */
-    FIX_MEMBERS,
-    FIX_PROGRAMS,
-    FIX_FORGET,   /* of a program */
-    FIX_TRANSFER, /* of a program: to a node that stands by */
-    FIX_HELD,  /* of a database */
-    FIX_DECIDE /* of a database */
-};
-
-struct fix
-{
-    enum fix_kind kind;
-    const struct member_status *member; /* NULL: this node */
-    const struct db_status *database;
-    const struct program_status *program;
-    uint32_t pid; /* of FIX_BLOCKER */
-};
 
 /* label: where or when to type it. */
 typedef void command_cb(void *data, const char *label, const char *command);

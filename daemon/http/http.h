@@ -34,7 +34,7 @@
 #include <stddef.h>
 #include <uv.h>
 
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/http/commands.h"
 
 #define HTTP_CONNECTIONS_MAX 256 /* shared among sources; see make_room() */

@@ -165,7 +165,7 @@ static json_t *row_json(const struct node *n, const struct db_row *row)
     struct db_status d;
 
     db_status_of(n, row, &d);
-    json_array_append_new(copies, copy_json(n->settings.id, d.position.txid, d.health));
+    json_array_append_new(copies, copy_json(n->settings.id, d.position.txid, d.verdict.health));
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
         struct peer_db copy;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "core/error.h"
 #include "daemon/base/node.h"
@@ -98,7 +99,7 @@ struct creation
     struct proposal proposal;
     uv_timer_t timer; /* while the file is waited for */
     uint64_t deadline;
-    bool is_over;
+    bool is_new, is_over;
     int rc;
 };
 
@@ -109,6 +110,8 @@ static const struct http_refusal refusals[] = {
     {FLO_VERSION, MHD_HTTP_CONFLICT, "older_member"},
     {FLO_NOLEADER, MHD_HTTP_SERVICE_UNAVAILABLE, "no_leader"},
     {FLO_SHUTDOWN, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down"},
+    {FLO_FULL, MHD_HTTP_INSUFFICIENT_STORAGE, "full"},
+    {FLO_FILES, MHD_HTTP_INSUFFICIENT_STORAGE, "no_file"},
     {FLO_UNKNOWN, MHD_HTTP_GATEWAY_TIMEOUT, "unknown"},
     {-1, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal"},
 };
@@ -123,15 +126,26 @@ static void finish(struct creation *c, int rc)
     }
 }
 
-/* It is the cluster's from here on, also if this node takes long with its file. */
+static bool has_file(const struct node *n, const char *name)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, n->settings.dir, name, "");
+    return access(path, F_OK) == 0;
+}
+
+/* It is the cluster's from here on, whatever becomes of this node's file. */
 static void look_for_file(uv_timer_t *timer)
 {
     struct creation *c = timer->data;
     struct node *n = c->req->node;
     const struct db *db = db_find(n, c->name);
+    bool has_failed = db != NULL && (db->is_unopenable || db->open_error[0] != '\0' || db->restore_failing);
 
-    if ((db != NULL && db->state != DB_IS_OPENING) || uv_now(n->loop) >= c->deadline) {
+    if (db != NULL && db->state != DB_IS_OPENING && has_file(n, c->name)) {
         finish(c, FLO_OK);
+    } else if (has_failed || uv_now(n->loop) >= c->deadline) {
+        finish(c, has_file(n, c->name) && !has_failed ? FLO_OK : FLO_FILES);
     }
 }
 
@@ -183,8 +197,28 @@ static enum MHD_Result begin(struct http_request *req, const char *name)
     c->proposal = (struct proposal){
         .node = n, .records = &c->record, .n_records = 1, .data = c, .done = proposed};
     http_suspend(req);
-    proposal_start(&c->proposal, n->settings.commit_timeout_ms);
+    c->is_new = catalog_find(n->catalog, name) == NULL;
+    if (c->is_new) {
+        proposal_start(&c->proposal, n->settings.commit_timeout_ms);
+    } else {
+        proposed(&c->proposal, FLO_OK, 0);
+    }
     return MHD_YES;
+}
+
+/* The members that are known not to make files now. */
+static json_t *absentees(const struct peers *peers)
+{
+    json_t *list = json_array();
+
+    for (const struct peer *p = peers->list; p < peers->list + peers->n; p++) {
+        enum shortage shortage = p->troubles.shortage;
+
+        if (!p->gone && (!peer_takes_part(p) || p->no_room || (shortage != SHORTAGE_NONE && shortage != SHORTAGE_PROCESSES))) {
+            json_array_append_new(list, json_integer(p->id));
+        }
+    }
+    return list;
 }
 
 static enum MHD_Result reply_made(struct http_request *req, const char *name, bool is_new)
@@ -193,9 +227,9 @@ static enum MHD_Result reply_made(struct http_request *req, const char *name, bo
 
     snprintf(file, sizeof file, "%s%s", db_label(name), db_ending(name));
     return http_reply_json(req->c, is_new ? MHD_HTTP_CREATED : MHD_HTTP_OK,
-                           json_pack("{s:s, s:s, s:s}", "status", is_new ? "created" : "exists",
+                           json_pack("{s:s, s:s, s:s, s:o}", "status", is_new ? "created" : "exists",
                                      "database", visible_label(req, name), "file",
-                                     file),
+                                     file, "unconfirmed_nodes", absentees(req->node->peers)),
                            NULL);
 }
 
@@ -204,6 +238,8 @@ static const char *explain(int rc)
     return rc == FLO_NOLEADER   ? "no leader: is there a majority of nodes?"
            : rc == FLO_UNKNOWN  ? "it may or may not have been created: check that a majority of "
                                   "nodes is up. It is safe to retry"
+           : rc == FLO_FILES    ? "the cluster has the database, but this node cannot make its file: "
+                                  "see 'flotilla status'"
            : rc == FLO_SHUTDOWN ? "this node is draining or stopping: ask another one"
                                 : db_why_not_created(rc);
 }
@@ -220,7 +256,7 @@ enum MHD_Result http_create(struct http_request *req, const char *path, const ch
     (void)method;
     if (c != NULL) {
         rc = c->is_over ? c->rc : FLO_UNKNOWN;
-        return rc == FLO_OK ? reply_made(req, name, true)
+        return rc == FLO_OK ? reply_made(req, name, c->is_new)
                             : http_reply_refusal(req->c, refusals, rc, explain(rc), NULL);
     }
     if (name[0] == '\0') {
@@ -229,7 +265,7 @@ enum MHD_Result http_create(struct http_request *req, const char *path, const ch
         return http_reply_error(req->c, MHD_HTTP_BAD_REQUEST, "bad_name", text, NULL);
     }
     if (n->replayed && catalog_find(n->catalog, name) != NULL) {
-        return reply_made(req, name, false);
+        return has_file(n, name) ? reply_made(req, name, false) : begin(req, name);
     }
     rc = new_files_explain(n->new_files, name, text, sizeof text);
     rc = rc == FLO_NOTFOUND ? db_may_create(n, name, &why) : rc;

@@ -220,7 +220,7 @@ static enum MHD_Result get_live(const struct exchange *x)
 
 static enum MHD_Result get_ready(const struct exchange *x)
 {
-    return reply(x->c, good_code(x->s->ready), type_text,
+    return reply(x->c, good_code(x->s->verdict.is_ready), type_text,
                  status_ready_text(x->s, detail_of(x)), NULL);
 }
 

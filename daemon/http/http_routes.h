@@ -4,7 +4,7 @@
 
 #include <microhttpd.h>
 
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/http/arrivals.h"
 #include "daemon/http/http_path.h"
 #include "trust/token.h"

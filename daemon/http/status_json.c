@@ -1,5 +1,5 @@
 /* The node's status as JSON; see status_json.h. What is wrong with it is found in
- * status_checks.c, metrics are in status_metrics.c.
+ * daemon/status/, metrics are in status_metrics.c.
  *
  * Each document is one json_pack: it takes the references it is given, and
  * yields NULL if any part of it is NULL, so memory that runs out anywhere
@@ -18,7 +18,7 @@
 #include "daemon/base/events.h"
 #include "daemon/base/samples.h"
 #include "daemon/http/status_programs.h"
-#include "daemon/http/verdict.h"
+#include "daemon/status/writes.h"
 
 /* ---- Values -------------------------------------------------------------- */
 
@@ -157,7 +157,7 @@ json_t *status_database_json(const struct db_status *d)
         "s:o, s:o, s:o, s:I, s:I}",
         "name", text(d->name), "txid", txid_text(d->position.txid), "checksum",
         checksum_text(d->position.checksum), "health",
-        db_health_name(d->health), "state", text(d->state), "page_size",
+        db_health_name(d->verdict.health), "state", text(d->verdict.state), "page_size",
         (json_int_t)d->page_size, "pages", (json_int_t)d->n_pages,
         "size_bytes", number((uint64_t)d->page_size * d->n_pages),
         "wal_frames", (json_int_t)d->wal_frames, "lock_waiters",
@@ -170,6 +170,8 @@ json_t *status_database_json(const struct db_status *d)
         "lock_pid", (json_int_t)d->lock_pid);
 
     set(&v, "file", text(d->file));
+    set(&v, "sick", json_boolean(condition_is_sick(d->verdict.condition)));
+    set(&v, "remedy", d->verdict.remedy != NULL ? text(d->verdict.remedy) : json_null());
     set(&v, "open", json_boolean(!d->is_closed));
     set(&v, "undecided", undecided_json(d));
     set(&v, "large_transaction", large_json(&d->large));
@@ -239,7 +241,7 @@ static json_t *positions_json(const struct member_status *m)
         set(&map, d->name,
             json_pack("{s:o, s:o, s:s}", "txid", txid_text(d->position.txid),
                       "checksum", checksum_text(d->position.checksum),
-                      "health", db_health_name(d->health)));
+                      "health", db_health_name(d->verdict.health)));
     }
     return map;
 }
@@ -299,6 +301,7 @@ static json_t *members_json(const struct node_status *s)
         set(&m, "encrypted", json_boolean(s->members[i].encrypted));
         set(&m, "lacks_pages",
             s->members[i].reports_lack ? json_boolean(s->members[i].lack.n_databases > 0) : json_null());
+        set(&m, "rolled_back", json_boolean(s->members[i].rollback != ROLLBACK_NONE));
         set(&m, "self", json_boolean(s->members[i].self));
         set(&m, "leader", json_boolean(s->members[i].leader));
         append(&list, m);
@@ -375,39 +378,6 @@ json_t *status_leader_json(const struct node_status *s)
                                                : json_null());
 }
 
-static bool self_well(const struct node_status *s)
-{
-    for (unsigned i = 0; i < s->n_databases; i++) {
-        if (s->databases[i].health == DB_DESYNCED) {
-            return false;
-        }
-    }
-    return s->live && s->ready && !s->disk_low;
-}
-
-static bool members_well(const struct node_status *s)
-{
-    for (unsigned i = 0; i < s->n_members; i++) {
-        const struct member_status *m = &s->members[i];
-
-        if (!m->self && (!m->connected || m->health != DB_HEALTHY)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-const char *status_health_word(const struct node_status *s)
-{
-    if (s->leader_id == 0) {
-        return "no_leader";
-    }
-    if (!self_well(s) || (s->is_leader && !members_well(s)) || sickness_each(s, NULL, NULL) > 0) {
-        return "degraded";
-    }
-    return "healthy";
-}
-
 json_t *status_health_json(const struct node_status *s)
 {
     json_t *followers = json_array();
@@ -423,7 +393,7 @@ json_t *status_health_json(const struct node_status *s)
         }
     }
     return json_pack("{s:s, s:I, s:b, s:o, s:o, s:o, s:o, s:o}", "status",
-                     status_health_word(s), "node_id", (json_int_t)s->id,
+                     s->verdict.word, "node_id", (json_int_t)s->id,
                      "is_leader", s->is_leader, "term", number(s->term),
                      "commit_index", number(s->commit_index), "last_applied",
                      number(s->last_applied), "leader",
@@ -602,14 +572,15 @@ static json_t *problems_json(const struct node_status *s, const struct site *sit
     struct problems all = {s, site, json_array()};
 
     status_each_problem(s, add_problem, &all);
+    status_each_program_problem(s, add_problem, &all);
     return all.list;
 }
 
 static json_t *writes_json(const struct node_status *s)
 {
-    struct verdict v;
+    struct writes_verdict v;
 
-    verdict_of(s, &v);
+    judge_writes(s, &v);
     return json_pack("{s:s, s:o, s:s, s:o, s:o, s:o, s:o, s:o}", "state", v.name, "may_fail",
                      v.may_fail >= 0 ? json_integer(v.may_fail) : json_null(), "headline", v.headline,
                      "margin", text_or_null(v.margin), "why", text(v.why), "voters", number(v.voters),
@@ -643,7 +614,7 @@ json_t *status_node_json(const struct node_status *s, const struct site *site)
     json_t *v = json_pack(
         "{s:o, s:o, s:I, s:s, s:o, s:b, s:o, s:o, s:o, s:o, s:o}", "version",
         text(s->version), "cluster", text(s->cluster), "node_id",
-        (json_int_t)s->id, "status", status_health_word(s), "raft_state",
+        (json_int_t)s->id, "status", s->verdict.word, "raft_state",
         text(s->raft_state), "is_leader", s->is_leader, "leader",
         status_leader_json(s), "term", number(s->term), "commit_index",
         number(s->commit_index), "last_applied", number(s->last_applied),
@@ -652,12 +623,14 @@ json_t *status_node_json(const struct node_status *s, const struct site *site)
     set(&v, "writes", writes_json(s));
     set(&v, "format", json_integer(s->format));
     set(&v, "live", json_boolean(s->live));
-    set(&v, "ready", json_boolean(s->ready));
-    set(&v, "ready_reason", text(s->ready_reason));
+    set(&v, "ready", json_boolean(s->verdict.is_ready));
+    set(&v, "ready_reason", text(s->verdict.reason));
+    set(&v, "well", json_boolean(s->verdict.is_well));
     set(&v, "started_at", time_text(s->started_ms));
     set(&v, "uptime_ms", number(s->uptime_ms));
     set(&v, "free_bytes", number(s->free_bytes));
     set(&v, "disk_low", json_boolean(s->disk_low));
+    set(&v, "log_full", json_boolean(s->no_room && !s->disk_low));
     set(&v, "clients", json_integer(s->n_clients));
     set(&v, "members", members_json(s));
     set(&v, "databases", databases_json(s));

@@ -1,5 +1,5 @@
 /* struct node_status in the forms that people and programs read: JSON
- * documents, the lines of /livez and /readyz, and Prometheus text.
+ * documents and Prometheus text.
  *
  * Pure functions of their arguments: no clock, no socket, no global. What they
  * return is the caller's (json_decref, free); NULL means out of memory.
@@ -14,8 +14,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "daemon/base/status.h"
-#include "daemon/http/sickness.h"
+#include "daemon/http/commands.h"
+#include "daemon/status/checks.h"
+#include "daemon/status/sickness.h"
 
 struct json_t; /* jansson's */
 struct events;
@@ -43,23 +44,6 @@ struct json_t *status_leader_json(const struct node_status *s);
 /* {"error": {"code", "message", "leader"}}; s may be NULL. */
 struct json_t *status_error_json(const char *code, const char *message,
                                  const struct node_status *s);
-
-/* "healthy", "degraded" or "no_leader". The leader judges all members, another
- * node only itself and the sicknesses that it knows of. */
-const char *status_health_word(const struct node_status *s);
-
-void status_each_problem(const struct node_status *s, problem_cb *cb, void *data);
-
-/* "is 5 min behind: …", if the archive needs looking at; else "". Returns out. */
-#define STATUS_PROBLEM_BYTES (STATUS_ERROR_BYTES + 64)
-const char *status_archive_problem(const struct archive_status *a, char out[STATUS_PROBLEM_BYTES]);
-
-/* /livez and /readyz. Lines "[+]raft ok", "[-]leader unknown: …", and
- * "[!]disk low: …" for what should be looked at but decides nothing, as far as
- * they are asked for. s->live and s->ready decide. */
-enum detail { YES_OR_NO, WHAT_FAILS, ALL_CHECKS };
-char *status_live_text(const struct node_status *s, enum detail detail);
-char *status_ready_text(const struct node_status *s, enum detail detail);
 
 /* What Prometheus wants to know of any process. */
 struct process_usage

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "daemon/http/status_json.h"
-#include "daemon/http/verdict.h"
+#include "daemon/status/writes.h"
 
 static void head(FILE *f, const char *name, const char *type, const char *help)
 {
@@ -149,7 +149,7 @@ static void database_metrics(FILE *f, const struct node_status *s)
          "Whether the replica is being repaired.");
     for (unsigned i = 0; i < s->n_databases; i++) {
         labelled(f, "flotilla_db_desynced", "db", s->databases[i].name,
-                 s->databases[i].health == DB_DESYNCED);
+                 s->databases[i].verdict.health == DB_DESYNCED);
     }
     head(f, "flotilla_replica_queue_bytes", "gauge",
          "Committed bytes that wait to be applied.");
@@ -225,9 +225,9 @@ static void sickness_metric(void *f, const struct problem *p)
 
 static void verdict_metrics(FILE *f, const struct node_status *s)
 {
-    struct verdict v;
+    struct writes_verdict v;
 
-    verdict_of(s, &v);
+    judge_writes(s, &v);
     gauge(f, "flotilla_writes_work", v.state == WRITES_WORK,
           "Whether this node's clients can write to all databases.");
     gauge(f, "flotilla_voters_able", v.able, "Voters that have lately stored what they were sent.");
@@ -363,7 +363,8 @@ static void process_metrics(FILE *f, const struct node_status *s,
           "Free space where this node keeps its data.");
     gauge(f, "flotilla_disk_low", s->disk_low,
           "Whether writes are refused for lack of space.");
-    gauge(f, "flotilla_ready", s->ready, "Whether /readyz answers 200.");
+    gauge(f, "flotilla_ready", s->verdict.is_ready, "Whether /readyz answers 200.");
+    gauge(f, "flotilla_well", s->verdict.is_well, "Whether this node is ready, and knows of no problem.");
     gauge(f, "flotilla_clients", s->n_clients,
           "Connected applications of this node.");
     counter(f, "flotilla_clients_accepted_total",

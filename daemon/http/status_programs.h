@@ -6,7 +6,7 @@
 #ifndef FLOTILLA_STATUS_PROGRAMS_H
 #define FLOTILLA_STATUS_PROGRAMS_H
 
-#include "daemon/http/sickness.h"
+#include "daemon/status/sickness.h"
 
 struct json_t; /* jansson's */
 

@@ -55,7 +55,6 @@ struct leader
     uint64_t next_grant;
     unsigned inflight; /* entries in raft's hands */
     unsigned creating; /* of these, CREATEs and DROPs */
-    uint64_t hand_over_at; /* leader_need.c's next handover, at the earliest; uv_now() */
     struct relay *relays; /* leader_parcel.c */
 };
 

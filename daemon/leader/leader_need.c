@@ -8,10 +8,10 @@
 #include "daemon/db/db_lack.h"
 #include "daemon/db/parcel_replicate.h"
 #include "daemon/db/parcels.h"
+#include "daemon/members/handover.h"
 #include "daemon/members/voters.h"
 
 #define PATIENCE_MS 500 /* most repairs are quicker than a handover */
-#define HAND_OVER_AGAIN_MS 2000
 
 /* An uncommitted record has its parcel here, unless an older release stored it or the file is gone. */
 static bool supplies(struct node *n, uint32_t to, const struct wire_msg *m)
@@ -60,21 +60,6 @@ static void learn_commits(struct node *n)
     raft_guard_learn(n->guard, committed);
 }
 
-/* wanted: 0 for any voter. */
-static void hand_over(struct leader *l, uint32_t wanted, const char *reason)
-{
-    struct node *n = l->node;
-    const struct peer *to = peers_find(n->peers, wanted);
-
-    if (to == NULL || to->lame_duck || voters_role(n, wanted) != RAFT_VOTER) {
-        to = peers_find(n->peers, voters_successor(n));
-    }
-    if (to != NULL && peer_counts(to) && !to->no_room && !n->transferring) {
-        l->hand_over_at = leader_clock(l) + HAND_OVER_AGAIN_MS;
-        (void)voters_transfer(n, to->id, reason); /* else the writers time out, or it is tried again */
-    }
-}
-
 void leader_need_tick(struct leader *l)
 {
     struct node *n = l->node;
@@ -87,9 +72,10 @@ void leader_need_tick(struct leader *l)
     if (n->is_stalled && voters_await_pages(n)) {
         learn_commits(n);
     } else if (sender != 0) {
-        hand_over(l, sender, "a large transaction cannot be stored here");
-    } else if (leader_leads(l) && n->lack.n_databases > 0 && leader_clock(l) - n->lacks_since >= PATIENCE_MS &&
-               leader_clock(l) >= l->hand_over_at) {
-        hand_over(l, 0, "pages are lacking here");
+        if (!handover_begin(n, HANDOVER_PARCEL_REFUSED, handover_candidate(n, sender))) { /* it has the parcel */
+            (void)handover_begin(n, HANDOVER_PARCEL_REFUSED, ANY_PEER); /* else the writer times out */
+        }
+    } else if (leader_leads(l) && n->lack.n_databases > 0 && leader_clock(l) - n->lacks_since >= PATIENCE_MS) {
+        (void)handover_begin(n, HANDOVER_LACKS_PAGES, ANY_PEER); /* else it is tried again */
     }
 }

@@ -31,6 +31,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/gate.h"
 #include "daemon/leader/inquiry.h"
+#include "daemon/members/handover.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
@@ -249,7 +250,8 @@ static bool caught_up(const struct membership *m)
     const struct peer *p = peers_find(n->peers, m->order.id);
     uint64_t last = raft_last_applied(&n->raft);
 
-    if (p == NULL || p->link == NULL || p->lack.n_databases > 0 || p->index + MEMBERSHIP_LAG_MAX < last) {
+    if (p == NULL || p->link == NULL || p->lack.n_databases > 0 || p->troubles.n_stuck > 0 ||
+        p->index + MEMBERSHIP_LAG_MAX < last) {
         return false;
     }
     for (size_t i = 0; i < n->catalog->rows.n; i++) {
@@ -553,9 +555,8 @@ int membership_transfer(struct node *n, uint32_t to, char *text, size_t text_n)
         return membership_refuse(text, text_n, FLO_BUSY,
                                  "a transfer of leadership is under way");
     }
-    to = to != 0 ? to : voters_successor(n); /* 0 still: raft chooses */
-    if (!voters_transfer(n, to, "ordered")) {
-        return membership_refuse(text, text_n, FLO_BUSY, raft_errmsg(&n->raft));
+    if (!handover_begin(n, HANDOVER_ORDERED, to != 0 ? handover_candidate(n, to) : ANY_PEER)) {
+        return membership_refuse(text, text_n, FLO_BUSY, "no other voter can take over now: see 'flotilla status'");
     }
     snprintf(text, text_n, "leadership is being handed over");
     return FLO_OK;

@@ -5,6 +5,7 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/leader.h"
 #include "daemon/leader/membership.h"
+#include "daemon/members/handover.h"
 #include "daemon/members/voters.h"
 
 #define BEHIND_ENTRIES 1024 /* more than can be in flight */
@@ -52,7 +53,7 @@ static const char *obstacle(struct node *n, uint32_t id)
     if (p->lame_duck) {
         return "it is draining";
     }
-    if (!reach_could_lead(n, p)) {
+    if (handover_fitness(n, p) < FITNESS_WELL) {
         return "it is sick, or its disk is slow or nearly full";
     }
     if (!p->health.wants_to_lead) {
@@ -66,23 +67,29 @@ static const char *obstacle(struct node *n, uint32_t id)
                : "it has lost a link to another node, or one was slow in the last 5 minutes";
 }
 
-static uint32_t candidate(struct node *n)
+/* The one that is being watched stays, or its wait would begin anew whenever another has a longer log. */
+static uint32_t candidate(struct node *n, uint32_t watched)
 {
-    for (unsigned i = 0; i < n->peers->n; i++) {
-        const struct peer *p = &n->peers->list[i];
+    const struct peer *best;
+    uint32_t able = 0;
 
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
         if (p->health.wants_to_lead && obstacle(n, p->id) == NULL) {
-            return p->id;
+            able |= handover_candidate(n, p->id);
         }
     }
-    return 0;
+    if ((able & handover_candidate(n, watched)) != 0) {
+        return watched;
+    }
+    best = handover_successor(n, HANDOVER_PREFERRED, able);
+    return best != NULL ? best->id : 0;
 }
 
 void prefer_tick(struct prefer *p, struct node *n)
 {
     bool is_preferred = is_named(n, n->settings.id);
     bool yields = !is_preferred && leader_serves(n->leader) && !n->lame_duck;
-    uint32_t to = yields ? candidate(n) : 0;
+    uint32_t to = yields ? candidate(n, p->watch.candidate) : 0;
 
     n->wants_to_lead = is_preferred && !n->upkeep->disk_low && !n->upkeep->log_full;
     p->unmet = to;
@@ -95,6 +102,6 @@ void prefer_tick(struct prefer *p, struct node *n)
     if (to != 0 && (n->transferring || n->membership->active)) {
         p->why = "a change of members or of the leader is under way";
     } else if (prefer_is_due(&p->watch, to, uv_now(n->loop))) {
-        (void)voters_transfer(n, to, "prefer-leader names that node"); /* else it is tried again */
+        (void)handover_begin(n, HANDOVER_PREFERRED, handover_candidate(n, to)); /* else it is tried again */
     }
 }

@@ -3,10 +3,9 @@
 
 #include "daemon/base/node.h"
 #include "daemon/db/parcels.h"
-#include "daemon/db/upkeep.h"
 #include "daemon/leader/membership.h"
+#include "daemon/members/handover.h"
 #include "daemon/members/health.h"
-#include "daemon/members/voters.h"
 
 /* A round trip is late beyond this part of an election timeout. A successor must meet the stricter
  * limit, so that links which are all alike cause no handover. */
@@ -71,45 +70,36 @@ static bool is_to_blame(const struct reach *r, const struct node *n)
     return false;
 }
 
-bool reach_could_lead(const struct node *n, const struct peer *p)
-{
-    return peer_is_fit(p) && p->health.is_known && !p->lame_duck &&
-           p->free_bytes >= n->settings.min_free_bytes + DISK_HYSTERESIS &&
-           voters_role(n, p->id) == RAFT_VOTER;
-}
-
-/* NULL: none is better than `best`. A report that comes over a slow link and knows of none is out
+/* The peers that are better connected than that. A report that comes over a slow link and knows of none is out
  * of date. */
-static const struct peer *best_connected(const struct reach *r, const struct node *n,
-                                         struct link_count best)
+static uint32_t better_connected(const struct reach *r, const struct node *n, struct link_count than)
 {
-    const struct peer *found = NULL;
+    uint32_t found = 0;
 
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
-        struct link_count c = {p->health.linked.n, p->health.slow_links};
-        bool is_stale = c.slow == 0 && uv_now(n->loop) < r->as_leader[i].slow_until;
+        bool is_stale = p->health.slow_links == 0 && uv_now(n->loop) < r->as_leader[i].slow_until;
 
-        if (reach_could_lead(n, p) && !is_stale && link_count_is_better(c, best)) {
-            found = p;
-            best = c;
+        if (p->health.is_known && !is_stale && link_count_is_better(peer_links(p), than)) {
+            found |= handover_candidate(n, p->id);
         }
     }
     return found;
 }
 
-bool reach_would_keep(const struct reach *r, const struct node *n, const struct peer *p)
+bool reach_would_keep(const struct reach *r, struct node *n, const struct peer *p)
 {
-    struct link_count theirs = {p->health.linked.n, p->health.slow_links};
     struct link_count own = {n->health->own.linked.n, n->slow_links};
 
-    return !link_count_is_better(own, theirs) && best_connected(r, n, theirs) == NULL;
+    return !link_count_is_better(own, peer_links(p)) &&
+           handover_successor(n, HANDOVER_MORE_LINKS, better_connected(r, n, peer_links(p))) == NULL;
 }
 
 void reach_tick(struct reach *r, struct node *n)
 {
     struct link_count own = count_links(n, r->as_leader, LEADER_SHARE);
-    const struct peer *to = raft_state(&n->raft) == RAFT_LEADER ? best_connected(r, n, own) : NULL;
+    uint32_t better = raft_state(&n->raft) == RAFT_LEADER ? better_connected(r, n, own) : 0;
+    const struct peer *to = handover_successor(n, HANDOVER_MORE_LINKS, better);
     uint64_t now = uv_now(n->loop);
 
     n->slow_links = (uint8_t)count_links(n, r->as_successor, SUCCESSOR_SHARE).slow;
@@ -120,8 +110,6 @@ void reach_tick(struct reach *r, struct node *n)
         r->worse_since = now;
     } else if (now - r->worse_since >= WORSE_MS) {
         r->worse_since = 0; /* if it fails, it is tried again */
-        (void)voters_transfer(n, to->id, to->health.linked.n > own.all
-                                             ? "that node has links to more members"
-                                             : "that node has fewer slow links");
+        (void)handover_begin(n, to->health.linked.n > own.all ? HANDOVER_MORE_LINKS : HANDOVER_FASTER_LINKS, better);
     }
 }

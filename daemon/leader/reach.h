@@ -20,9 +20,8 @@ struct reach
     uint64_t worse_since; /* uv_now(); 0: no voter is better, or this node does not lead */
 };
 
-/* False for a peer that would hand leadership back for a reason of its own; or for its links. */
-bool reach_could_lead(const struct node *n, const struct peer *p);
-bool reach_would_keep(const struct reach *r, const struct node *n, const struct peer *p);
+/* False for a peer that would hand leadership back because of its links. */
+bool reach_would_keep(const struct reach *r, struct node *n, const struct peer *p);
 
 /* On every node: it also sets n->slow_links. Not from within raft. */
 void reach_tick(struct reach *r, struct node *n);

@@ -1,5 +1,4 @@
-/* When a link counts as slow, and which of two nodes is better connected. No I/O and no clock;
- * times are in ms. */
+/* When a link counts as slow. No I/O and no clock; times are in ms. */
 #ifndef FLOTILLA_REACH_RULES_H
 #define FLOTILLA_REACH_RULES_H
 
@@ -42,16 +41,6 @@ static inline void link_watch_note(struct link_watch *w, bool is_late, uint64_t 
         w->late_ms = LINK_SLOW_AFTER_MS;
         w->slow_until = at + LINK_SLOW_FOR_MS;
     }
-}
-
-struct link_count
-{
-    unsigned all, slow;
-};
-
-static inline bool link_count_is_better(struct link_count a, struct link_count b)
-{
-    return a.all != b.all ? a.all > b.all : a.slow < b.slow;
 }
 
 #endif

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/raft/transport.h"
 
 struct node;

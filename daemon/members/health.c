@@ -7,6 +7,7 @@
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/members/encryption.h"
+#include "daemon/members/handover.h"
 #include "daemon/members/presence.h"
 #include "daemon/members/voters.h"
 #include "daemon/raft/backend.h"
@@ -17,7 +18,6 @@
 #define TICK_MS_MAX 250 /* in a longer gap this process did not run, which is nobody else's fault */
 #define CUT_MS 1500     /* when a node starts or ends, the others notice at different moments */
 #define MUTE_MS (4 * PEER_IDLE_MS)
-#define HAND_OVER_AGAIN_MS 2000
 
 static uint64_t limit_ms(const struct health *h)
 {
@@ -326,23 +326,6 @@ bool health_awaits_votes(const struct health *h)
     return uv_now(h->node->loop) < s->voted_at + 2 * write_ms;
 }
 
-/* This node cannot store a vote, so the others must be a majority without it. */
-static void hand_over(struct health *h)
-{
-    struct node *n = h->node;
-    uint32_t to;
-
-    if (!n->disk_hangs || raft_state(&n->raft) != RAFT_LEADER || n->transferring ||
-        h->clock < h->hand_over_at || !voters_can_elect(n)) {
-        return;
-    }
-    to = voters_successor(n);
-    if (to != 0) {
-        h->hand_over_at = h->clock + HAND_OVER_AGAIN_MS;
-        (void)voters_transfer(n, to, "disk hangs here"); /* else it is tried again */
-    }
-}
-
 /* ---- Entry points -------------------------------------------------------------------------- */
 
 void health_tick(struct health *h, struct blocker blocker)
@@ -368,7 +351,9 @@ void health_tick(struct health *h, struct blocker blocker)
     }
     judge_members(h);
     presence_update(n);
-    hand_over(h);
+    if (n->disk_hangs && voters_can_elect(n)) { /* this node cannot store a vote */
+        (void)handover_begin(n, HANDOVER_DISK_HANGS, ANY_PEER); /* else it is tried again */
+    }
 }
 
 static bool is_cut(const struct health *h, uint32_t one, uint32_t other)
@@ -388,7 +373,7 @@ void health_status(const struct health *h, struct node_status *s)
         const struct health_report *r = report_of(h, m->id);
 
         m->ailment = ailment_of(h, m->id);
-        if (ailment_stops_storing(m->ailment) && m->health == DB_HEALTHY) {
+        if ((ailment_stops_storing(m->ailment) || m->troubles.n_stuck > 0) && m->health == DB_HEALTHY) {
             m->health = DB_LAGGING;
         }
         if (r != NULL) {

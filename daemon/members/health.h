@@ -13,7 +13,7 @@
 #define FLOTILLA_HEALTH_H
 
 #include "daemon/base/disk_probe.h"
-#include "daemon/members/health_rules.h"
+#include "daemon/status/health_rules.h"
 #include "daemon/members/peers.h"
 
 struct health
@@ -24,7 +24,6 @@ struct health
     uint64_t ticked_at; /* uv_now() */
     struct disk_watch disk;
     struct health_report own;
-    uint64_t hand_over_at;
     /* By the places of peers.list; PEERS_MAX is this node. */
     struct follower_watch followers[PEERS_MAX];
     uint64_t cut_since[PEERS_MAX][PEERS_MAX + 1]; /* [a][b] with a < b; 0: the link is not cut */

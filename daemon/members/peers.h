@@ -19,7 +19,8 @@
 #include "core/position.h"
 #include "daemon/base/link.h"
 #include "daemon/base/settings.h"
-#include "daemon/base/status.h"
+#include "daemon/status/health_rules.h"
+#include "daemon/status/status.h"
 #include "daemon/raft/transport.h"
 
 #define PEER_TICK_MS 100
@@ -84,6 +85,15 @@ struct peer_pledge
     uint64_t free_at; /* from its pledges to earlier leaders */
 };
 
+/* How much of the log a member has had on its disk (rollback.h). */
+struct peer_extent
+{
+    uint64_t identity, run;
+    uint64_t durable_index;
+    uint64_t forgot_index; /* an earlier process had this much, and this one began with less; or 0 */
+    uint64_t told_index, told_at; /* this node's own, as the member last heard it */
+};
+
 /* One other member. Everything below progress is as it last reported. */
 struct peer
 {
@@ -117,6 +127,8 @@ struct peer
     bool lame_duck, no_room;
     struct health_report health;
     struct lack lack;
+    struct troubles troubles;
+    struct peer_extent extent;
     bool is_mute;         /* its daemon fell silent while its machine still answered */
     enum ailment ailment; /* as health.c judges it */
     bool has_archive; /* the setting */
@@ -150,6 +162,17 @@ static inline bool peer_counts(const struct peer *p)
 static inline bool peer_is_fit(const struct peer *p)
 {
     return peer_counts(p) && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
+}
+
+/* An older release does not say, and is taken to have this node's. */
+static inline uint64_t peer_min_free_bytes(const struct peer *p, const struct settings *own)
+{
+    return p->troubles.is_known ? p->troubles.min_free_bytes : own->min_free_bytes;
+}
+
+static inline struct link_count peer_links(const struct peer *p)
+{
+    return (struct link_count){p->health.linked.n, p->health.slow_links};
 }
 
 /* A request under way. Embed it; it lives until cb was called. cb is called

@@ -13,6 +13,7 @@ static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
     if (m != NULL && m->type == MSG_READ_INDEX_IS) {
         c->index = m->read_index_is.index;
         c->since = c->asked_at;
+        c->term = r->term;
     }
 }
 
@@ -21,6 +22,9 @@ bool read_index_after(struct read_index *c, uint64_t after, uint64_t *index)
     struct wire_msg m = {.type = MSG_READ_INDEX};
     uint64_t now = uv_now(c->node->loop);
 
+    if (c->term != c->node->view.term) { /* a leader of another history names an index that may never come */
+        c->since = 0;
+    }
     if (c->since <= after && c->question.number == 0 && now > after && c->node->view.id != 0) {
         c->asked_at = now;
         c->question = (struct peer_request){.data = c, .cb = answered};

@@ -2,7 +2,6 @@
 #include "daemon/members/voters.h"
 
 #include "core/entry.h"
-#include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
@@ -153,51 +152,4 @@ bool voters_can_elect(const struct node *n)
         }
     }
     return fit > voters / 2;
-}
-
-/* A preferred node that has just started may be far behind, and the handover would wait for it. */
-static int rank(const struct node *n, const struct peer *p)
-{
-    return !peer_is_fit(p) ? 0 : p->health.wants_to_lead && p->leader_term == n->view.term ? 2 : 1;
-}
-
-uint32_t voters_successor(struct node *n)
-{
-    raft_index most = 0;
-    const struct peer *best = NULL;
-
-    for (unsigned i = 0; i < n->peers->n; i++) {
-        const struct peer *p = &n->peers->list[i];
-        raft_index match = 1;
-        if (!peer_counts(p) || p->gone || p->lame_duck ||
-            voters_role(n, p->id) != RAFT_VOTER ||
-            (raft_state(&n->raft) == RAFT_LEADER &&
-             raft_match_index(&n->raft, p->id, &match) != 0)) {
-            continue;
-        }
-        if (best == NULL || (rank(n, p) != rank(n, best) ? rank(n, p) > rank(n, best) : match > most)) {
-            best = p;
-            most = match;
-        }
-    }
-    return best != NULL ? best->id : 0;
-}
-
-static void transferred(struct raft_transfer *req)
-{
-    struct node *n = req->data;
-
-    n->transferring = false;
-}
-
-bool voters_transfer(struct node *n, uint32_t to, const char *reason)
-{
-    n->transfer.data = n;
-    n->transferring = true;
-    if (raft_transfer(&n->raft, &n->transfer, to, transferred) != 0) {
-        n->transferring = false;
-        return false;
-    }
-    log_info("leadership_transfer", "to=%u reason=%s", to, log_quote(reason));
-    return true;
 }

@@ -49,12 +49,4 @@ uint32_t voters_format(const struct node *n);
 /* Are the other voters that are well, and whose disks have lately been fast, a majority? */
 bool voters_can_elect(const struct node *n);
 
-/* The voter that this node, leading, hands leadership to: one that counts and is no lame duck.
- * A fit one comes first, then a preferred one, then the most advanced one. 0: none. */
-uint32_t voters_successor(struct node *n);
-
-/* Hand leadership over; to 0: raft chooses. n->transferring is set until that has ended, either
- * way. False: raft refuses, and raft_errmsg says why. */
-bool voters_transfer(struct node *n, uint32_t to, const char *reason);
-
 #endif

@@ -8,7 +8,7 @@
 #ifndef FLOTILLA_PROGRAMS_H
 #define FLOTILLA_PROGRAMS_H
 
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 #include "daemon/programs/ledger.h"
 #include "daemon/raft/raft_guard.h"
 

@@ -50,7 +50,7 @@
 
 #include "daemon/sql/frames.h"
 #include "daemon/base/log.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 #define SQL_BACKOFF_MAX_MS 5000
 #define SQL_STABLE_MS 10000

@@ -26,7 +26,7 @@
 #include <stdint.h>
 
 #include "core/entry.h"
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 struct db;
 struct node;

@@ -2,7 +2,7 @@
  * what the simulation has done to the nodes, and with what their journals hold. */
 #include "core/error.h"
 #include "daemon/clients/node_status.h"
-#include "daemon/http/verdict.h"
+#include "daemon/status/writes.h"
 #include "tests/sim/sim.h"
 
 #define LATELY_US 5000000
@@ -45,9 +45,9 @@ static bool is_useless(int i, int leader)
 static void check_verdict(const struct node_status *s)
 {
     int spare = (int)sim.n / 2;
-    struct verdict v;
+    struct writes_verdict v;
 
-    verdict_of(s, &v);
+    judge_writes(s, &v);
     if (v.state != WRITES_WORK) {
         broken("healthy node %u says \"%s. %s\" Its replica is %s", s->id, v.headline, v.why,
                s->databases[0].state);

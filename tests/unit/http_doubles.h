@@ -26,8 +26,9 @@ void db_status_of(const struct node *n, const struct db_row *row, struct db_stat
     abort();
 }
 
-bool db_status_is_sick(const struct db_row *row)
+bool db_status_is_sick(const struct node *n, const struct db_row *row)
 {
+    (void)n;
     (void)row;
     abort();
 }

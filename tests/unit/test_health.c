@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "daemon/members/health_rules.h"
+#include "daemon/status/health_rules.h"
 
 #define TICK_MS 20
 #define MINUTE_MS 60000

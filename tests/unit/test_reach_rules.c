@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "daemon/leader/reach_rules.h"
+#include "daemon/status/health_rules.h"
 
 static void a_slow_link_is_remembered(void **state)
 {

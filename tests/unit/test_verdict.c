@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "daemon/http/verdict.h"
+#include "daemon/status/writes.h"
 
 #define TERM 7
 
@@ -45,9 +45,9 @@ static void make_low(struct member_status *m)
 
 static void expect(const char *name, int may_fail, const char *words)
 {
-    struct verdict v;
+    struct writes_verdict v;
 
-    verdict_of(&s, &v);
+    judge_writes(&s, &v);
     assert_string_equal(v.name, name);
     assert_int_equal(v.may_fail, may_fail);
     if (strstr(v.why, words) == NULL) {

@@ -1,13 +1,13 @@
-/* Do writes work? See verdict.h. The rules mirror those by which a write lock is refused: in
+/* Do writes work? See writes.h. The rules mirror those by which a write lock is refused: in
  * writers/turn.c on the client's node, and in leader/leader_lock.c on the leader. */
-#include "daemon/http/verdict.h"
+#include "daemon/status/writes.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "daemon/http/sickness.h"
+#include "daemon/status/sickness.h"
 
 static const struct
 {
@@ -35,7 +35,7 @@ struct census
     uint32_t led;       /* another member that says it has a leader; 0: none */
 };
 
-static struct census count(const struct node_status *s, struct verdict *v)
+static struct census count(const struct node_status *s, struct writes_verdict *v)
 {
     struct census c = {0};
 
@@ -58,7 +58,7 @@ static struct census count(const struct node_status *s, struct verdict *v)
             c.electors |= (unsigned)(is_able && m->ailment == AILMENT_NONE) << i;
             c.could_lead |= (unsigned)(is_able && !m->disk_low) << i;
             c.has_successor |= has_room && !m->leader && !m->lame_duck && m->disk_roomy &&
-                               !ailment_stops_storing(m->ailment) && m->lack.n_databases == 0;
+                               m->ailment == AILMENT_NONE && m->lack.n_databases == 0;
         }
     }
     v->needed = v->voters / 2 + 1;
@@ -66,7 +66,7 @@ static struct census count(const struct node_status *s, struct verdict *v)
 }
 
 __attribute__((format(printf, 3, 4)))
-static void say(struct verdict *v, enum writes state, const char *fmt, ...)
+static void say(struct writes_verdict *v, enum writes state, const char *fmt, ...)
 {
     va_list args;
 
@@ -77,10 +77,10 @@ static void say(struct verdict *v, enum writes state, const char *fmt, ...)
 }
 
 static void judge_without_leader(const struct node_status *s, const struct census *c,
-                                 struct verdict *v)
+                                 struct writes_verdict *v)
 {
-    if (v->voters == 0 || s->waits_for != WAITS_FOR_NO_ORDER) {
-        say(v, WRITES_FAIL_HERE, "This node is not part of a running cluster: %s.", s->ready_reason);
+    if (v->voters == 0 || s->standing != STANDING_MEMBER) {
+        say(v, WRITES_FAIL_HERE, "This node is not part of a running cluster: %s.", s->verdict.reason);
     } else if (c->there < v->needed && v->voters == 2) {
         say(v, WRITES_FAIL_HERE, "No majority: this node reaches %u of 2 voters, and writes need both.", c->there);
     } else if (c->there < v->needed) {
@@ -100,14 +100,10 @@ static void judge_without_leader(const struct node_status *s, const struct censu
     }
 }
 
-/* Databases that this node cannot write to. A lame duck has closed its own on purpose. */
 static bool has_blocked_database(const struct node_status *s)
 {
     for (unsigned i = 0; i < s->n_databases; i++) {
-        const struct db_status *d = &s->databases[i];
-
-        if (d->stuck_pid != 0 || d->health == DB_DESYNCED ||
-            (d->health == DB_UNKNOWN && !d->is_unchecked && !s->lame_duck.on)) {
+        if (s->databases[i].verdict.blocks_writes) {
             return true;
         }
     }
@@ -125,14 +121,14 @@ static bool has_long_lock(const struct node_status *s)
 }
 
 /* The cluster takes writes, as far as can be seen. Does this node? */
-static void judge_this_node(const struct node_status *s, struct verdict *v)
+static void judge_this_node(const struct node_status *s, struct writes_verdict *v)
 {
-    if (s->unready_by == AILMENT_BEHIND) {
+    if (s->verdict.obstacle == OBSTACLE_LEFT_BEHIND) {
         say(v, WRITES_WAIT, "This node's writers wait until it has caught up. Write through another node.");
     } else if (has_long_lock(s)) {
         say(v, WRITES_WORK_PARTLY, "A database is locked.");
     } else if (has_blocked_database(s)) {
-        say(v, WRITES_WORK_PARTLY, "A database on this node is being repaired, is held by a "
+        say(v, WRITES_WORK_PARTLY, "A database on this node is stuck, is being repaired, is held by a "
             "process, or waits for a decision.");
     } else if (s->lame_duck.on) {
         say(v, WRITES_WORK, "This node is out of service. Its applications write through the leader, "
@@ -148,11 +144,11 @@ static void judge_this_node(const struct node_status *s, struct verdict *v)
     }
 }
 
-static void judge_with_leader(const struct node_status *s, const struct census *c, struct verdict *v)
+static void judge_with_leader(const struct node_status *s, const struct census *c, struct writes_verdict *v)
 {
     bool is_leader = c->leader->self;
-    bool is_short = is_leader ? s->disk_low || s->log_is_over
-                              : !c->leader->disk_roomy || c->leader->no_room;
+    bool is_low = c->leader->troubles.is_known ? c->leader->disk_low : !c->leader->disk_roomy;
+    bool is_short = is_leader ? s->disk_low || s->log_is_over : is_low || c->leader->no_room;
 
     if (c->there >= v->needed && c->with_room < v->needed) {
         say(v, WRITES_FAIL, "Only %u of %u voters answer and have free space, and writes need %u.",
@@ -160,6 +156,8 @@ static void judge_with_leader(const struct node_status *s, const struct census *
     } else if (is_leader && is_short && !c->has_successor) {
         say(v, WRITES_FAIL, "This node leads, %s, and no other node can take over.",
             s->disk_low ? "its disk is full" : "its log cannot be compacted");
+    } else if (c->leader->troubles.disk_is_low && !c->has_successor && c->there == v->voters) {
+        say(v, WRITES_FAIL, "Node %" PRIu32 " leads, its disk is full, and no other node can take over.", s->leader_id);
     } else if (s->disk_low && !s->lame_duck.on) {
         say(v, WRITES_FAIL_HERE, "This node's disk is full. %s",
             c->could_lead > 0 ? "Write through a node that has room."
@@ -175,7 +173,7 @@ static void judge_with_leader(const struct node_status *s, const struct census *
     } else if (is_short && !c->has_successor) {
         say(v, WRITES_UNKNOWN, "The leader, node %" PRIu32 ", is low on disk space, and no other node can "
             "take over. Its page says whether it still takes writes.", s->leader_id);
-    } else if (!is_leader && c->leader->no_room) { /* by its own min-free, it may see no successor */
+    } else if (!is_leader && (c->leader->no_room || c->leader->troubles.disk_is_low)) {
         say(v, WRITES_UNKNOWN, "The leader, node %" PRIu32 ", has no room, and has not handed over "
             "yet. Its page says whether it still takes writes.", s->leader_id);
     } else {
@@ -183,12 +181,23 @@ static void judge_with_leader(const struct node_status *s, const struct census *
     }
 }
 
+/* A bit for each member with which this one has no link, or could make none again. */
+static unsigned out_of_reach(const struct node_status *s, const struct member_status *m)
+{
+    unsigned others = m->cut_from;
+
+    for (unsigned k = 0; k < s->n_members; k++) {
+        others |= (unsigned)members_distrust(m, &s->members[k]) << k;
+    }
+    return others;
+}
+
 /* Could these voters elect a leader? It needs room, and links to a majority. */
 static bool can_elect(const struct node_status *s, const struct census *c, unsigned left, unsigned needed)
 {
     for (unsigned i = 0; i < s->n_members; i++) {
         if (((left & c->could_lead) >> i & 1) != 0 &&
-            (unsigned)__builtin_popcount(left & ~s->members[i].cut_from) >= needed) {
+            (unsigned)__builtin_popcount(left & ~out_of_reach(s, &s->members[i])) >= needed) {
             return true;
         }
     }
@@ -196,7 +205,7 @@ static bool can_elect(const struct node_status *s, const struct census *c, unsig
 }
 
 /* Tries every set of voters that could fail: there are at most 2^MEMBERS_MAX. */
-static void judge_margin(const struct node_status *s, const struct census *c, struct verdict *v)
+static void judge_margin(const struct node_status *s, const struct census *c, struct writes_verdict *v)
 {
     if (v->state == WRITES_FAIL || v->state == WRITES_UNKNOWN || v->able < v->needed ||
         c->could_lead == 0) {
@@ -218,7 +227,7 @@ static void judge_margin(const struct node_status *s, const struct census *c, st
 }
 
 /* A disk that hangs overrules all else, also an election: that needs disks too. */
-static void judge_disks(const struct census *c, struct verdict *v)
+static void judge_disks(const struct census *c, struct writes_verdict *v)
 {
     bool is_leader = c->leader != NULL && c->leader->self;
 
@@ -236,7 +245,7 @@ static void judge_disks(const struct census *c, struct verdict *v)
 /* As many as fit. */
 static void name_sickness(void *data, const struct problem *p)
 {
-    struct verdict *v = data;
+    struct writes_verdict *v = data;
     size_t at = strlen(v->why), room = sizeof v->why - at;
 
     if ((size_t)snprintf(v->why + at, room, " Node %" PRIu32 " %s.", p->node, p->why) >= room) {
@@ -244,11 +253,11 @@ static void name_sickness(void *data, const struct problem *p)
     }
 }
 
-void verdict_of(const struct node_status *s, struct verdict *v)
+void judge_writes(const struct node_status *s, struct writes_verdict *v)
 {
     struct census c;
 
-    *v = (struct verdict){.may_fail = -1};
+    *v = (struct writes_verdict){.may_fail = -1};
     c = count(s, v);
     if (s->leader_ready && c.leader != NULL) {
         judge_with_leader(s, &c, v);

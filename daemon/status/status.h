@@ -1,16 +1,18 @@
 /* What a node knows about itself and its cluster, as plain data: filled by
- * node.c on the loop, printed by http.c as JSON and by session.c as rows. */
+ * daemon/clients/node_status.c, judged in this folder, and printed as JSON, metrics and rows. */
 #ifndef FLOTILLA_STATUS_H
 #define FLOTILLA_STATUS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/address.h"
 #include "core/local_files.h"
 #include "core/position.h"
 #include "core/program.h"
 #include "core/wire.h"
-#include "daemon/base/settings.h"
+#include "daemon/status/node_verdict.h"
+#include "daemon/status/replica_verdict.h"
 
 #define STATUS_FILES_MAX 64
 #define STATUS_RESYNCS_MAX 16
@@ -50,22 +52,19 @@ struct db_status
 {
     char name[DB_NAME_MAX + 1]; /* as people call it: catalog_label */
     char file[DB_NAME_MAX + 1];
-    bool is_closed, is_unopenable;
+    bool is_closed, has_open_error;
     bool is_unchecked; /* its files were not looked at yet; that is no fault */
     struct position position; /* of the local (or that follower's) replica */
     uint32_t page_size;
     uint32_t n_pages;
     uint32_t wal_frames;
-    enum db_health health;
-    const char *state; /* "good", "resync", "suspect", "pristine", "stuck" … */
+    struct replica_verdict verdict; /* of another node's: only health and state */
     uint32_t lock_waiters;   /* clients here; at the leader also other nodes */
     uint32_t lock_holder;    /* leader only: node id, 0 none */
     uint64_t lock_held_ms;   /* leader only */
     uint32_t lock_pid;       /* a client of this node that has the lock, 0 none */
     struct large_status large; /* of a client of this node */
     uint64_t queued_bytes;   /* waiting to be applied */
-    const char *loss;        /* no node can serve it: what to do; else NULL */
-    bool adopting; /* what somebody made here goes to the others */
     uint32_t stuck_pid;      /* a client that keeps the fence, 0 none */
     uint32_t held_pid;       /* a client whose commit is held until it is decided, 0 none */
     uint64_t held_ms;
@@ -84,6 +83,8 @@ struct db_summary
     uint64_t opening;   /* of the unchecked: were in use, so a power loss may have torn them */
     uint64_t unguarded; /* closed, and programs without the extension could write to them */
     uint64_t bytes;
+    uint64_t unready;                      /* resting or unusable */
+    char why_unready[READY_REASON_BYTES]; /* about one of them */
 };
 
 /* A file in the node's directory that the cluster does not have; new_files.h. */
@@ -136,6 +137,33 @@ struct lack
 #define LACK_TEXT_BYTES (136 + DB_NAME_MAX)
 const char *lack_text(const struct lack *l, char out[LACK_TEXT_BYTES]);
 
+/* Why a node cannot make files or processes. The numbers travel in TROUBLES. */
+enum shortage { SHORTAGE_NONE, SHORTAGE_INODES, SHORTAGE_ACCESS, SHORTAGE_DESCRIPTORS, SHORTAGE_PROCESSES, SHORTAGES };
+
+/* What a node knows of itself that the others need for their verdict (daemon/members/troubles.h). */
+struct troubles
+{
+    bool is_known; /* false for an older release; the rest is 0 then */
+    uint64_t min_free_bytes;
+    bool disk_is_low;
+    enum shortage shortage;
+    /* Fingerprints: of its certificate's authority, and of one more that it accepts. 0: none. */
+    uint64_t authority, other_authority;
+    uint32_t n_stuck, n_set_aside; /* replicas; files with commits that the cluster has lost */
+    wire_str stuck, set_aside;     /* one of each */
+};
+
+#define DISK_HYSTERESIS (16u << 20) /* bytes */
+
+/* Enough to take writes again, or to be handed leadership. */
+static inline bool disk_is_roomy(uint64_t free_bytes, uint64_t min_free_bytes)
+{
+    return free_bytes >= min_free_bytes + DISK_HYSTERESIS;
+}
+
+/* daemon/members/rollback.h */
+enum rollback { ROLLBACK_NONE, ROLLBACK_BEHIND, ROLLBACK_CAUGHT_UP };
+
 #define STATUS_VERSION_BYTES 48
 
 struct member_status
@@ -149,10 +177,12 @@ struct member_status
     bool lame_duck;
     bool votes;
     bool no_room;         /* it takes no more of raft's log */
-    bool disk_low;        /* of another node: judged by this node's min-free */
+    bool disk_low;        /* of an older release: judged by this node's min-free */
     bool disk_roomy;      /* enough to be handed leadership */
     uint64_t leader_term; /* of the ready leader that it follows, or is; 0: none */
     enum ailment ailment;
+    struct troubles troubles;
+    enum rollback rollback;
     struct lack lack;
     bool reports_lack; /* the member is connected, and its release sends LACK */
     struct blocker blocker; /* one of them */
@@ -285,6 +315,8 @@ struct lame_duck_status
     uint32_t leaving;  /* clients that are still to be let go */
 };
 
+#define CERTIFICATE_WARN_DAYS 42 /* before it expires, status and log begin to warn */
+
 /* members/encryption.h */
 struct encryption_status
 {
@@ -328,8 +360,15 @@ struct node_counters
     uint64_t txn_seen; /* of the whole cluster, as raft's log brings them */
 };
 
-/* What an administrator has to order before this node is a member. */
-enum waits_for { WAITS_FOR_NO_ORDER, WAITS_FOR_ADD, WAITS_FOR_REPLACE };
+/* daemon/members/standing.h */
+enum standing {
+    STANDING_MEMBER,
+    STANDING_SECOND_CLUSTER, /* it has founded a cluster, although another one has it as a member */
+    STANDING_MISPLACED,      /* the members do not find it at its address: it is a copy, or has moved */
+    STANDING_REFUSED,
+    STANDING_NOT_ADDED,
+    STANDING_FOUNDING
+};
 
 struct node_status
 {
@@ -352,10 +391,11 @@ struct node_status
     uint32_t n_clients;
     uint32_t n_guests; /* guest links */
     bool live;  /* restart me? */
-    bool ready; /* route to me? */
-    char ready_reason[700]; /* what it waits for; "" when ready */
-    enum ailment unready_by; /* DISK_HANGS or BEHIND, if that is the reason */
-    enum waits_for waits_for;
+    bool has_replayed, disk_hangs, no_room;
+    struct lack lack;
+    enum standing standing;
+    char standing_text[READY_REASON_BYTES];
+    struct node_verdict verdict; /* of all the rest */
     unsigned n_members;
     struct member_status members[STATUS_MEMBERS_MAX]; /* self included */
     struct member_change_status change;
@@ -385,6 +425,13 @@ struct node_status
 void commit_latency_add(struct node_counters *c, double ms);
 
 void node_status_close(struct node_status *s);
+
+/* "is 5 min behind: …", if the archive needs looking at; else "". Returns out. */
+#define STATUS_PROBLEM_BYTES (STATUS_ERROR_BYTES + 64)
+const char *status_archive_problem(const struct archive_status *a, char out[STATUS_PROBLEM_BYTES]);
+
+/* True if one of the two would refuse the other's certificate on a new connection. */
+bool members_distrust(const struct member_status *a, const struct member_status *b);
 
 /* "disk_hangs" and so on; NULL for AILMENT_NONE. */
 const char *ailment_name(enum ailment a);

@@ -1,5 +1,6 @@
-/* What is wrong with a node, and what to do: the lines of /livez and /readyz, and the problems
- * in /status. See status_json.h. */
+/* See checks.h. */
+#include "daemon/status/checks.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -7,16 +8,11 @@
 #include <time.h>
 
 #include "core/error.h"
-#include "core/moment.h"
-#include "daemon/base/credentials.h"
-#include "daemon/db/db_copies.h"
-#include "daemon/http/status_json.h"
-#include "daemon/http/status_programs.h"
+#include "daemon/status/sickness.h"
 
 #define RENEW "make and install a new certificate with 'flotilla cert'"
-#define ARCHIVE_LATE_US (60 * SECOND_US)
 
-/* The lines of one answer, and how many of them speak of a failure. */
+/* The lines of one answer. */
 struct checks
 {
     FILE *f; /* writes into text */
@@ -25,7 +21,6 @@ struct checks
     problem_cb *cb; /* instead of lines */
     void *data;
     enum detail detail;
-    unsigned n_failed;
 };
 
 /* What to do, in words and in commands. */
@@ -44,9 +39,6 @@ static void check(struct checks *c, const char *name, bool passed, char mark, co
     struct remedy r = remedy != NULL ? *remedy : (struct remedy){0};
     bool advise = r.text != NULL && c->detail == ALL_CHECKS;
 
-    if (!passed && mark == '-') {
-        c->n_failed++;
-    }
     if (!passed && c->cb != NULL) {
         c->cb(c->data, &(struct problem){.check = name, .why = why, .remedy = r.text,
                                          .serious = mark == '-', .fix = r.fix});
@@ -80,11 +72,17 @@ static void check_disk(struct checks *c, const struct node_status *s)
     snprintf(why, sizeof why,
              "low: %" PRIu64 " bytes free, writes are refused",
              s->free_bytes);
-    if (s->unready_by == AILMENT_DISK_HANGS) {
+    if (s->disk_hangs) {
         return; /* it is not "ok", and is named as a sickness */
     }
     check(c, "disk", !s->disk_low, '!', why,
           REMEDY("free some space outside the node's directory", FIX_ROOM));
+}
+
+/* check_held names a client that is to blame. */
+static bool has_own_problem(const struct db_status *d)
+{
+    return d->verdict.health == DB_DESYNCED || (d->verdict.is_stuck && d->stuck_pid == 0);
 }
 
 static void check_databases(struct checks *c, const struct node_status *s,
@@ -94,22 +92,13 @@ static void check_databases(struct checks *c, const struct node_status *s,
 
     for (unsigned i = 0; i < s->n_databases; i++) {
         const struct db_status *d = &s->databases[i];
-        char why[64];
+        const struct replica_verdict *v = &d->verdict;
+        char why[96];
 
         snprintf(name, sizeof name, "database %s", d->name);
-        snprintf(why, sizeof why, "%s: %s", db_health_name(d->health),
-                 d->state != NULL ? d->state : "");
-        if (d->loss != NULL) {
-            check(c, name, false, '!', why, REMEDY(d->loss, FIX_LOG));
-            continue;
-        }
-        if (d->is_unopenable) {
-            check(c, name, false, mark, why, REMEDY("its files cannot be opened: the log says why", FIX_LOG));
-            continue;
-        }
-        check(c, name, d->health != DB_DESYNCED, mark, why,
-              d->copies.n == 0 ? REMEDY("it repairs itself from another node", FIX_LOG)
-                               : REMEDY(NULL, FIX_DECIDE, .database = d));
+        snprintf(why, sizeof why, "%s: %s", v->health == DB_DESYNCED ? "desynced" : "stuck", v->state);
+        check(c, name, !has_own_problem(d), v->condition == CONDITION_IMPAIRED ? '!' : mark, why,
+              d->copies.n == 0 ? REMEDY(v->remedy, FIX_LOG) : REMEDY(NULL, FIX_DECIDE, .database = d));
     }
 }
 
@@ -157,21 +146,6 @@ static void check_encryption(struct checks *c, const struct node_status *s)
     }
 }
 
-const char *status_archive_problem(const struct archive_status *a, char out[STATUS_PROBLEM_BYTES])
-{
-    char span[MOMENT_TIME_BYTES];
-    int n = 0;
-
-    out[0] = '\0';
-    if (a->behind_us >= a->interval_us + ARCHIVE_LATE_US || (a->behind_us > 0 && a->error[0] != '\0')) {
-        n = snprintf(out, STATUS_PROBLEM_BYTES, "is %s behind", moment_span(a->behind_us, span));
-    }
-    if (a->error[0] != '\0') {
-        snprintf(out + n, STATUS_PROBLEM_BYTES - (size_t)n, "%s: %s", n > 0 ? "" : "fails", a->error);
-    }
-    return out;
-}
-
 static void check_history(struct checks *c, const struct node_status *s)
 {
     const struct history_status *h = &s->history;
@@ -199,7 +173,7 @@ static void check_history(struct checks *c, const struct node_status *s)
 static const char *unusable_database(const struct member_status *m)
 {
     for (unsigned i = 0; i < m->n_databases; i++) {
-        if (m->databases[i].health == DB_DESYNCED) {
+        if (m->databases[i].verdict.health == DB_DESYNCED) {
             return m->databases[i].name;
         }
     }
@@ -244,17 +218,14 @@ static void check_room(struct checks *c, const struct member_status *m)
               REMEDY("free some space outside its directory, or end a client that is stuck there",
                      FIX_ROOM, .member = m));
     } else if (m->disk_low && !m->self) {
-        check(c, name, false, '!', "has less free space than this node's min-free",
+        check(c, name, false, '!',
+              m->troubles.is_known ? "has less free space than its min-free"
+                                   : "has less free space than this node's min-free",
               REMEDY("free some space outside its directory", FIX_ROOM, .member = m));
     }
 }
 
 /* ---- All of it ------------------------------------------------------------------------------- */
-
-static bool begins_with(const char *s, const char *begin)
-{
-    return strncmp(s, begin, strlen(begin)) == 0;
-}
 
 static void check_sickness(void *data, const struct problem *p)
 {
@@ -275,20 +246,31 @@ static void check_sickness(void *data, const struct problem *p)
  * about the same. Then a list of problems has the one that tells more. */
 static bool reason_tells_of_leader(const struct node_status *s)
 {
-    return s->leader_id == 0 && s->ready_reason[0] != '\0' && !s->lame_duck.on &&
-           !begins_with(s->ready_reason, "leader unknown");
+    return s->leader_id == 0 && (s->verdict.obstacle == OBSTACLE_STANDING || s->verdict.obstacle == OBSTACLE_DISK_HANGS);
 }
 
+/* The reason has the command for an undecided database, and the error of one that cannot be opened. */
 static bool reason_was_told(const struct node_status *s)
 {
-    bool undecided = false;
+    bool is_named = false;
 
-    for (unsigned i = 0; i < s->n_databases; i++) {
-        undecided |= s->databases[i].copies.n != 0;
+    switch (s->verdict.obstacle) {
+        case OBSTACLE_NO_LEADER:
+        case OBSTACLE_DISK_HANGS:
+        case OBSTACLE_LEFT_BEHIND:
+        case OBSTACLE_LACKS_PAGES:
+            return true;
+        case OBSTACLE_REPLICA:
+            for (const struct db_status *d = s->databases; d < s->databases + s->n_databases; d++) {
+                if (d->copies.n != 0 || d->has_open_error) {
+                    return false;
+                }
+                is_named |= d->verdict.condition == CONDITION_UNUSABLE && has_own_problem(d);
+            }
+            return is_named;
+        default:
+            return false;
     }
-    return begins_with(s->ready_reason, "leader unknown") || s->unready_by != AILMENT_NONE ||
-           begins_with(s->ready_reason, "lacks pages") ||
-           (begins_with(s->ready_reason, "database ") && !undecided);
 }
 
 /* Of the node's reason for not being ready. */
@@ -297,10 +279,10 @@ static struct remedy remedy_of_reason(const struct node_status *s)
     if (s->lame_duck.on && !s->lame_duck.exits) {
         return (struct remedy){NULL, {.kind = FIX_UNDRAIN}};
     }
-    switch (s->waits_for) {
-        case WAITS_FOR_ADD:
+    switch (s->standing) {
+        case STANDING_NOT_ADDED:
             return (struct remedy){NULL, {.kind = FIX_ADD}};
-        case WAITS_FOR_REPLACE:
+        case STANDING_REFUSED:
             return (struct remedy){"if its old directory still exists, put that back instead",
                                    {.kind = FIX_MEMBERS}};
         default:
@@ -310,8 +292,8 @@ static struct remedy remedy_of_reason(const struct node_status *s)
 
 static void check_all(struct checks *c, const struct node_status *s)
 {
-    char mark = s->ready ? '!' : '-';
-    char why[sizeof s->ready_reason + 16];
+    char mark = s->verdict.is_ready ? '!' : '-';
+    char why[READY_REASON_BYTES + 16];
     struct remedy remedy = remedy_of_reason(s);
 
     check(c, "raft", s->live, mark, "failed: restart this node", NULL);
@@ -324,11 +306,9 @@ static void check_all(struct checks *c, const struct node_status *s)
     sickness_each(s, check_sickness, c);
     check_encryption(c, s);
     check_history(c, s);
-    if ((s->ready_reason[0] != '\0' || c->n_failed == 0) &&
-        (c->cb == NULL || !reason_was_told(s))) {
-        snprintf(why, sizeof why, "waits: %s",
-                 s->ready_reason[0] != '\0' ? s->ready_reason : "starting");
-        check(c, "node", s->ready, mark, why, &remedy);
+    if (c->cb == NULL || !reason_was_told(s)) {
+        snprintf(why, sizeof why, "waits: %s", s->verdict.reason);
+        check(c, "node", s->verdict.is_ready, mark, why, &remedy);
     }
 }
 
@@ -343,7 +323,6 @@ void status_each_problem(const struct node_status *s, problem_cb *cb, void *data
         }
         check_room(&c, &s->members[i]);
     }
-    status_each_program_problem(s, cb, data);
 }
 
 static int checks_begin(struct checks *c, enum detail detail)
@@ -387,5 +366,5 @@ char *status_ready_text(const struct node_status *s, enum detail detail)
         return NULL;
     }
     check_all(&c, s);
-    return checks_end(&c, "readyz", s->ready);
+    return checks_end(&c, "readyz", s->verdict.is_ready);
 }

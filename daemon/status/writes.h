@@ -2,13 +2,12 @@
  * page. A pure function of the node's status.
  *
  * A node says only what it can know. Without a majority in reach it cannot tell whether the others
- * are down or it is cut off, so it speaks for itself. Peers do not report their
- * min-free: it is taken to be this node's, and such an
- * estimate never makes the verdict WRITES_FAIL. */
-#ifndef FLOTILLA_VERDICT_H
-#define FLOTILLA_VERDICT_H
+ * are down or it is cut off, so it speaks for itself. Older releases do not report their
+ * min-free: it is taken to be this node's, and such an estimate never makes the verdict WRITES_FAIL. */
+#ifndef FLOTILLA_WRITES_H
+#define FLOTILLA_WRITES_H
 
-#include "daemon/base/status.h"
+#include "daemon/status/status.h"
 
 enum writes {
     WRITES_WORK,
@@ -19,7 +18,7 @@ enum writes {
     WRITES_UNKNOWN      /* only the leader can tell */
 };
 
-struct verdict
+struct writes_verdict
 {
     enum writes state;
     int may_fail; /* whichever they are, and some node still takes writes; -1: not known */
@@ -27,9 +26,9 @@ struct verdict
     unsigned able; /* voters that answer, follow the leader, lack no pages and have lately stored what it sent */
     const char *name, *headline; /* of the state: for programs, for people */
     char margin[48];             /* may_fail in words; "": not known */
-    char why[sizeof((struct node_status *)0)->ready_reason + 32];
+    char why[READY_REASON_BYTES + 64];
 };
 
-void verdict_of(const struct node_status *s, struct verdict *v);
+void judge_writes(const struct node_status *s, struct writes_verdict *v);
 
 #endif

@@ -1,5 +1,5 @@
 /* See sickness.h. */
-#include "daemon/http/sickness.h"
+#include "daemon/status/sickness.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -15,7 +15,7 @@ struct listener
 __attribute__((format(printf, 4, 5)))
 static void tell(struct listener *l, const struct member_status *m, struct problem p, const char *fmt, ...)
 {
-    char name[24], why[LACK_TEXT_BYTES];
+    char name[24], why[WIRE_STR_MAX + 160];
     va_list args;
 
     va_start(args, fmt);
@@ -36,6 +36,17 @@ static void tell_ailment(struct listener *l, const struct node_status *s, const 
 {
     struct problem p = {.cause = ailment_name(m->ailment), .serious = true};
 
+    if (m->rollback == ROLLBACK_BEHIND) {
+        tell(l, m,
+             (struct problem){.cause = "rolled_back",
+                              .remedy = "it catches up by itself; keep the other nodes running until then",
+                              .serious = true,
+                              .fix.kind = FIX_LOG},
+             "has lost writes that it had acknowledged: its disk was rolled back");
+        if (m->ailment == AILMENT_BEHIND) {
+            return;
+        }
+    }
     switch (m->ailment) {
         case AILMENT_NONE:
             break;
@@ -98,6 +109,77 @@ static void tell_blocker(struct listener *l, const struct member_status *m)
     }
 }
 
+static const struct
+{
+    const char *text, *remedy;
+} shortages[SHORTAGES] = {
+    [SHORTAGE_INODES] = {"cannot make files: its disk is out of inodes",
+                         "delete some files outside the node's directory, or grow the file system"},
+    [SHORTAGE_ACCESS] = {"cannot make files: its directory is not writable",
+                         "give the directory back to the daemon's user, or remount the disk read-write"},
+    [SHORTAGE_DESCRIPTORS] = {"cannot open files: it is out of descriptors",
+                              "raise the daemon's limit (ulimit -Hn, LimitNOFILE), or have fewer clients"},
+    [SHORTAGE_PROCESSES] = {"cannot start processes or threads, which SQL over HTTP and streams of changes need",
+                            "raise the daemon's limit (ulimit -u, TasksMax, pids.max), or free some memory"}};
+
+const char *shortage_text(enum shortage s)
+{
+    return shortages[s].text;
+}
+
+const char *shortage_remedy(enum shortage s)
+{
+    return shortages[s].remedy;
+}
+
+static const char *and_more(uint32_t n, char out[32])
+{
+    snprintf(out, 32, " and %u more", n - 1);
+    return n > 1 ? out : "";
+}
+
+static void tell_troubles(struct listener *l, const struct member_status *m)
+{
+    const struct troubles *t = &m->troubles;
+    struct problem p = {.serious = true, .fix.kind = FIX_LOG};
+    char more[32];
+
+    if (t->n_stuck > 0 && !ailment_stops_storing(m->ailment) && !m->blocker.is_stuck && m->lack.n_databases == 0) {
+        p.cause = "replica_stuck"; /* and no other sickness is the cause */
+        p.remedy = "that node's status and log say why";
+        tell(l, m, p, "cannot keep its copy of %s%s up to date", t->stuck, and_more(t->n_stuck, more));
+    }
+    if (t->n_set_aside > 0) {
+        p.cause = "commits_set_aside";
+        p.remedy = "this may be their only copy: take out what you need, then move it out of the node's directory";
+        tell(l, m, p, "has set aside commits that the cluster has lost: %s%s", t->set_aside,
+             and_more(t->n_set_aside, more));
+    }
+    if (t->shortage != SHORTAGE_NONE) {
+        p.cause = t->shortage == SHORTAGE_PROCESSES ? "no_processes" : "no_files";
+        p.remedy = shortage_remedy(t->shortage);
+        p.fix.kind = t->shortage == SHORTAGE_INODES ? FIX_INODES : FIX_LOG;
+        tell(l, m, p, "%s", shortage_text(t->shortage));
+    }
+}
+
+static void tell_pair(struct listener *l, const struct member_status *m, const struct member_status *other, bool is_cut)
+{
+    struct problem p = {.peer = other->id};
+
+    if (members_distrust(m, other)) {
+        p.cause = "rotation_missed";
+        p.remedy = "install the current authority or certificate on the node that was left out; see security.md";
+        p.fix.kind = FIX_LOG;
+        tell(l, m, p, "cannot connect to node %u anew: one of them has missed a rotation of the authority", p.peer);
+    } else if (is_cut) {
+        p.cause = "link_down";
+        p.remedy = "check the network and the firewalls between them";
+        p.fix.kind = FIX_LINK;
+        tell(l, m, p, "has no link with node %u, although both are running", p.peer);
+    }
+}
+
 unsigned sickness_each(const struct node_status *s, problem_cb *cb, void *data)
 {
     struct listener l = {cb, data, 0};
@@ -107,19 +189,15 @@ unsigned sickness_each(const struct node_status *s, problem_cb *cb, void *data)
 
         tell_ailment(&l, s, m);
         for (unsigned k = 0; k < s->n_members; k++) {
-            struct problem p = {.cause = "link_down",
-                                .peer = s->members[k].id,
-                                .remedy = "check the network and the firewalls between them",
-                                .fix.kind = FIX_LINK};
-
-            if ((m->cut_from >> k & 1) != 0 && m->id < p.peer) {
-                tell(&l, m, p, "has no link with node %u, although both are running", p.peer);
+            if (m->id < s->members[k].id) {
+                tell_pair(&l, m, &s->members[k], (m->cut_from >> k & 1) != 0);
             }
         }
         if (m->ailment != AILMENT_DISK_HANGS || !m->blocker.is_stuck) { /* else the disk is to blame */
             tell_blocker(&l, m);
         }
         tell_lack(&l, m);
+        tell_troubles(&l, m);
     }
     return l.n;
 }

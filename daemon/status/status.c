@@ -1,12 +1,16 @@
 /* What belongs to struct node_status itself: its end, its words and the
- * buckets of the commit latency. Filling it is node.c's business. */
-#include "daemon/base/status.h"
+ * buckets of the commit latency. */
+#include "daemon/status/status.h"
 
 #include <assert.h>
 #include <math.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "core/moment.h"
+
+#define ARCHIVE_LATE_US (60 * SECOND_US)
 
 /* From a commit on loopback to one that waits out an election. The last bound
  * is +Inf, so the last bucket is also the number of observations. */
@@ -79,4 +83,29 @@ const char *lack_text(const struct lack *l, char out[LACK_TEXT_BYTES])
     snprintf(out, LACK_TEXT_BYTES, "lacks pages of %s%s: %s%s", l->database[0] != '\0' ? l->database : "a database",
              more, steps[l->step], part);
     return out;
+}
+
+const char *status_archive_problem(const struct archive_status *a, char out[STATUS_PROBLEM_BYTES])
+{
+    char span[MOMENT_TIME_BYTES];
+    int n = 0;
+
+    out[0] = '\0';
+    if (a->behind_us >= a->interval_us + ARCHIVE_LATE_US || (a->behind_us > 0 && a->error[0] != '\0')) {
+        n = snprintf(out, STATUS_PROBLEM_BYTES, "is %s behind", moment_span(a->behind_us, span));
+    }
+    if (a->error[0] != '\0') {
+        snprintf(out + n, STATUS_PROBLEM_BYTES - (size_t)n, "%s: %s", n > 0 ? "" : "fails", a->error);
+    }
+    return out;
+}
+
+static bool trusts(const struct troubles *a, const struct troubles *b)
+{
+    return a->authority == 0 || b->authority == 0 || b->authority == a->authority || b->authority == a->other_authority;
+}
+
+bool members_distrust(const struct member_status *a, const struct member_status *b)
+{
+    return !trusts(&a->troubles, &b->troubles) || !trusts(&b->troubles, &a->troubles);
 }

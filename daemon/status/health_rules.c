@@ -1,5 +1,5 @@
 /* See health_rules.h. */
-#include "daemon/members/health_rules.h"
+#include "daemon/status/health_rules.h"
 
 #include <assert.h>
 

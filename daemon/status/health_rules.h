@@ -53,4 +53,14 @@ struct follower_progress
 void follower_watch_look(struct follower_watch *w, struct follower_progress p, uint64_t now,
                          uint64_t limit_ms);
 
+struct link_count
+{
+    unsigned all, slow;
+};
+
+static inline bool link_count_is_better(struct link_count a, struct link_count b)
+{
+    return a.all != b.all ? a.all > b.all : a.slow < b.slow;
+}
+
 #endif

@@ -1,0 +1,14 @@
+/* Each node tells the others its struct troubles, so that all of them name the same problems. */
+#ifndef FLOTILLA_TROUBLES_H
+#define FLOTILLA_TROUBLES_H
+
+#include "daemon/base/node.h"
+
+/* Sends them if they have changed. */
+void troubles_set(struct node *n, const struct troubles *t);
+
+/* There is a new link to that member; it has sent TROUBLES. */
+void troubles_greet(struct node *n, uint32_t id);
+void troubles_hear(struct node *n, uint32_t from, const struct wire_msg *m);
+
+#endif
