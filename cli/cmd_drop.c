@@ -7,7 +7,7 @@
  * Only those that were counted are removed, and none that is made while the user thinks.
  *
  * A drop must be safe to repeat. So a text that names a dropped database of the history is not taken
- * for another one, as a second name or as a pattern. */
+ * for another one, as a second name or as a pattern. The leader refuses that too, also without a history. */
 #include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
@@ -42,14 +42,16 @@ static const char usage[] =
     "Exit code 0 when removed, 1 if refused, 3 if no node answers, 4 if the\n"
     "outcome is unknown: it is safe to retry.\n";
 
-static void prepare(struct fetch *f, const char *http, json_t *d)
+static void prepare(struct fetch *f, const char *http, json_t *d, const struct args *a)
 {
-    char *exact = database_exact(d);
-    char *route = database_route(exact, "");
+    char *exact = database_exact(d), *typed = url_encode(a->words[0]), *query = format("?typed=%s", typed);
+    char *route = database_route(exact, a->match ? "" : query);
 
     fetch_init(f, http, route);
     f->method = "DELETE";
     free(route);
+    free(query);
+    free(typed);
     free(exact);
 }
 
@@ -93,7 +95,7 @@ static int drop_one(const char *http, json_t *d, const struct args *a, unsigned 
     struct fetch f;
     int rc = CLI_REFUSED;
 
-    prepare(&f, http, d);
+    prepare(&f, http, d, a);
     if (a->yes || confirmed(d, what)) {
         fetch_all_unless(&f, 1, 1000L * timeout_s, -1);
         rc = leader_judge(&f);
@@ -152,8 +154,14 @@ static bool confirmed_all(json_t *list)
     return is_terminal && confirm_loss("the number of databases", count, "nothing was removed");
 }
 
+static int refuse_pattern(const char *typed)
+{
+    complain("%s was dropped already; to use it as a pattern, add --match", typed);
+    return CLI_REFUSED;
+}
+
 /* The first that is refused ends it. The names of those that were removed go to `dropped`. */
-static int drop_each(const char *http, json_t *list, unsigned timeout_s, json_t *dropped)
+static int drop_each(const char *http, json_t *list, const struct args *a, unsigned timeout_s, json_t *dropped)
 {
     int rc = CLI_OK;
 
@@ -162,7 +170,7 @@ static int drop_each(const char *http, json_t *list, unsigned timeout_s, json_t 
         unsigned n = 0;
 
         for (; n < AT_ONCE && at + n < json_array_size(list); n++) {
-            prepare(&f[n], http, json_array_get(list, at + n));
+            prepare(&f[n], http, json_array_get(list, at + n), a);
         }
         fetch_all_unless(f, n, 1000L * timeout_s, -1);
         for (unsigned i = 0; i < n; i++) {
@@ -173,6 +181,8 @@ static int drop_each(const char *http, json_t *list, unsigned timeout_s, json_t 
             } else if (leader_is_in_doubt(&f[i])) {
                 complain("%s may have been removed", json_text(d, "name", "?"));
                 rc = leader_judge(&f[i]);
+            } else if (strcmp(json_text(f[i].json, "error.code", ""), "dropped_already") == 0 && rc == CLI_OK) {
+                rc = refuse_pattern(a->words[0]);
             } else if (f[i].code != 404 && rc == CLI_OK) {
                 complain("%s was not removed", json_text(d, "name", "?"));
                 rc = leader_judge(&f[i]);
@@ -196,7 +206,7 @@ static int drop_matching(const struct fetch *leader, const struct args *a, unsig
         complain("no database matches %s", a->words[0]);
     } else if (a->yes || confirmed_all(list)) {
         dropped = must(json_array());
-        rc = drop_each(leader->base, list, timeout_s, dropped);
+        rc = drop_each(leader->base, list, a, timeout_s, dropped);
         result = must(json_pack("{s:s, s:o}", "status", rc == CLI_OK ? "dropped" : "incomplete",
                                 "databases", dropped));
         if (a->json) {
@@ -254,8 +264,7 @@ static int drop(const struct fetch *leader, const struct args *a, unsigned timeo
         return meant_another(leader, typed, d) ? CLI_REFUSED : drop_one(leader->base, d, a, timeout_s);
     }
     if (may_match && !a->match && is_in_history(leader, typed)) {
-        complain("%s was dropped already; to use it as a pattern, add --match", typed);
-        return CLI_REFUSED;
+        return refuse_pattern(typed);
     }
     if (may_match) {
         return drop_matching(leader, a, timeout_s);

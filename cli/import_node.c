@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/copied.h"
 #include "cli/databases.h"
 #include "cli/import.h"
 #include "cli/layout.h"
@@ -33,7 +34,7 @@ bool import_node_answers(const char *dir)
 
     client_init(&c, dir);
     yes = client_connect(&c, client_now() + CONNECT_MS) == FLO_OK;
-    if (!yes) {
+    if (!yes && !copied_refuse(dir)) {
         complain("%s%s", c.error, strstr(c.error, strerror(EACCES)) != NULL ? "; run this with sudo" : "");
     }
     client_close(&c);

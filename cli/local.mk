@@ -49,10 +49,11 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/page_stream.c cli/page_stream.h \
     cli/process.c cli/process.h \
     cli/progress.c cli/progress.h \
+    cli/copied.c cli/copied.h \
     cli/proxy.c cli/proxy.h \
     cli/resync_from.c \
     cli/route.c cli/route.h \
-    cli/setup/address.c cli/setup/cmd_init.c cli/setup/cmd_invite.c cli/setup/cmd_join.c \
+    cli/setup/address.c cli/setup/cmd_fork.c cli/setup/cmd_init.c cli/setup/cmd_invite.c cli/setup/cmd_join.c \
     cli/setup/cmd_node.c cli/setup/directory.c cli/setup/introduce.c cli/setup/ready.c \
     cli/setup/service.c cli/setup/settings.c cli/setup/setup.h \
     cli/snapshot.c cli/snapshot.h \

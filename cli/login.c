@@ -222,6 +222,11 @@ void login_only_monitors(void)
     login.only_monitors = true;
 }
 
+bool login_is_for_monitor(void)
+{
+    return login.only_monitors;
+}
+
 void login_prefer(const char *path)
 {
     login.preferred = path;

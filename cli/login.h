@@ -26,6 +26,7 @@ void login_prefer(const char *path);
 /* Before login_find: the command needs only the role monitor. The group of a node's directory then
  * asks other machines with TLS and the token that the node keeps for it. */
 void login_only_monitors(void);
+bool login_is_for_monitor(void);
 
 /* Before the first request; later calls change nothing. home: the directory of the cluster or of
  * one of its nodes, NULL if none is known; option: see trusted.h. CLI_OK, or CLI_USAGE after a

@@ -28,6 +28,7 @@ static const struct cli_command commands[] = {
     {"init", "make this machine the first node of a new cluster", cmd_init},
     {"join", "make this machine a node of the cluster that invited it", cmd_join},
     {"invite", "print an invitation for 'flotilla join', or revoke one", cmd_invite},
+    {"fork", "make a copy of a node's directory a cluster of its own", cmd_fork},
     {"cluster", "start and stop a whole cluster on this machine",
      cmd_cluster},
     {"status", "every node on one line", cmd_status},

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "cli/copied.h"
 #include "cli/layout.h"
 #include "cli/login.h"
 #include "cli/own_node.h"
@@ -181,6 +182,7 @@ static int targets_default(struct targets *t)
 int targets_find(struct targets *t, const struct args *a)
 {
     const char *dir = a->dir != NULL ? a->dir : a->socket;
+    bool is_from_home;
     int rc;
 
     *t = (struct targets){0};
@@ -200,11 +202,15 @@ int targets_find(struct targets *t, const struct args *a)
                  dir != NULL ? dir : LAYOUT_DIR, cli_program);
         return CLI_USAGE;
     }
-    if (rc == CLI_OK && t->home == NULL) {
+    is_from_home = t->home != NULL;
+    if (rc == CLI_OK && !is_from_home) {
         find_home(t);
     }
     if (rc == CLI_OK) {
         rc = login_find(t->home, t->option);
+    }
+    if (rc == CLI_OK && is_from_home && copied_refuse_targets(t) && !login_is_for_monitor()) {
+        rc = CLI_REFUSED;
     }
     if (rc == CLI_OK && t->is_from_settings) {
         roster_replace(t);

@@ -266,9 +266,14 @@ void client_listen(struct client *c)
 int client_call(struct client *c, struct wire_msg *m, struct wire_msg *answer,
                 int64_t deadline)
 {
+    /* A second drop might meet the next database of that name. */
+    bool is_repeatable = m->type != MSG_ADMIN || strcmp(m->admin.verb, "drop") != 0;
     int64_t least;
     int attempt, rc = FLO_IO;
 
+    if (!is_repeatable) {
+        client_listen(c);
+    }
     /* A connection that died while idle is noticed only when it is used. */
     for (attempt = 0; attempt < 2 && rc == FLO_IO; attempt++) {
         rc = client_connect(c, deadline);
@@ -280,6 +285,9 @@ int client_call(struct client *c, struct wire_msg *m, struct wire_msg *answer,
         if (rc == FLO_OK) {
             rc = client_receive(c, m->request, answer,
                                 deadline > least ? deadline : least);
+            if (rc == FLO_IO && !is_repeatable) {
+                return fail(c, FLO_UNKNOWN, "flotillad ended before it answered: check whether the database is gone", 0);
+            }
         }
     }
     if (rc == FLO_TIMEOUT) {

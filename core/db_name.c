@@ -34,6 +34,13 @@ const char *db_label(const char *name)
     return name[0] == '.' && name[1] == '/' ? name + 2 : name;
 }
 
+const char *db_log_label(const char *name)
+{
+    const char *label = db_label(name);
+
+    return db_name_is_plain(label) && strchr(label, '.') == NULL ? name : label;
+}
+
 const char *db_ending(const char *name)
 {
     return db_name_is_plain(name) ? ".db" : "";

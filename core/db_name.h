@@ -41,6 +41,9 @@ unsigned db_name_meanings(const char *text, char names[DB_MEANINGS][DB_NAME_MAX 
 const char *db_label(const char *name);
 const char *db_ending(const char *name);
 
+/* For logs and events, which outlast a database: the label, but "./data" is not shortened to data.db's name. */
+const char *db_log_label(const char *name);
+
 /* "./" and the file: the text that means this database and never another, even after a drop.
  * No command takes it for a pattern or an option. Returns out. */
 #define DB_EXACT_MAX (DB_NAME_MAX + 2)

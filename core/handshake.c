@@ -12,6 +12,9 @@
 #include "core/buf.h"
 #include "core/error.h"
 
+#define FLAGS_AT 118
+#define RUN_AT 119
+
 uint64_t handshake_cluster(const char *name)
 {
     return XXH3_64bits(name, strlen(name));
@@ -28,7 +31,13 @@ void handshake_encode_hello(const struct hello *h, uint8_t p[HELLO_BYTES])
     store_u32(p + 12, h->to);
     store_u64(p + 16, h->cluster);
     store_u64(p + 24, h->identity);
-    memcpy(p + 32, h->address, sizeof h->address);
+    if (h->run == 0 || memchr(h->address, '\0', FLAGS_AT - 32) != NULL) {
+        memcpy(p + 32, h->address, sizeof h->address);
+    }
+    if (h->run != 0) {
+        p[FLAGS_AT] = h->flags;
+        store_u64(p + RUN_AT, h->run);
+    }
 }
 
 bool handshake_decode_hello(const uint8_t p[HELLO_BYTES],
@@ -45,6 +54,8 @@ bool handshake_decode_hello(const uint8_t p[HELLO_BYTES],
     h->cluster = load_u64(p + 16);
     h->identity = load_u64(p + 24);
     memcpy(h->address, p + 32, sizeof h->address);
+    h->run = memchr(h->address, '\0', FLAGS_AT - 32) != NULL ? load_u64(p + RUN_AT) : 0;
+    h->flags = h->run != 0 ? p[FLAGS_AT] : 0;
     return true;
 }
 
@@ -80,7 +91,7 @@ int handshake_judge_hello(const struct hello *h, uint32_t id, uint64_t cluster,
                         "upgrade this node first";
         return FLO_VERSION;
     }
-    if (h->kind < HANDSHAKE_RAFT || h->kind > HANDSHAKE_SECURE_GUEST ||
+    if (h->kind < HANDSHAKE_RAFT || h->kind > HANDSHAKE_CALLBACK ||
         h->address[ADDRESS_BYTES - 1] != '\0') {
         *reason = "its handshake is malformed";
         return FLO_PROTOCOL;
@@ -94,7 +105,7 @@ int handshake_judge_hello(const struct hello *h, uint32_t id, uint64_t cluster,
         return asks ? FLO_EXISTS : FLO_IDENTITY;
     }
     if (h->sender == 0 ||
-        (h->sender == id && !handshake_of_guest(h))) {
+        (h->sender == id && !handshake_of_guest(h) && h->kind != HANDSHAKE_CALLBACK)) {
         *reason = "it claims an invalid node number";
         return FLO_IDENTITY;
     }

@@ -12,12 +12,16 @@
  * it. Only these two fields and the magic stay where they are for ever. kind:
  * 1 raft stream, 2 peer link, 3 a question who is there: closed after the
  * answer, 4 guest link: a client stands in for the node whose directory it uses
- * (daemon/leader/client_links.h), 5 the same, encrypted (core/secure.h). cluster: XXH3-64 of the
+ * (daemon/leader/client_links.h), 5 the same, encrypted (core/secure.h), 6 a call back
+ * (daemon/raft/transport_callback.c): closed after the answer. cluster: XXH3-64 of the
  * cluster's name. identity: the sender's directory identity, a random number made once with the
  * directory. address: the sender's, NUL-padded; longer ones are refused by settings. A guest's
  * sender and identity are those of its directory, which may be that of the node it calls. Nobody
  * calls a guest: its address is empty, or tells the one database that its key opens
  * (trust/guest_keys.h, secure_database_tag).
+ *
+ * Since version 14, kinds 1, 2 and 6 use the address's padding, which older releases ignore: byte 118
+ * has flags, and bytes 119 to 126 a run. An address that leaves no room for them is omitted.
  *
  * ANSWER, 16 bytes:
  *
@@ -49,7 +53,13 @@ enum handshake_kind {
     HANDSHAKE_PEER = 2,
     HANDSHAKE_PROBE = 3,
     HANDSHAKE_GUEST = 4,
-    HANDSHAKE_SECURE_GUEST = 5
+    HANDSHAKE_SECURE_GUEST = 5,
+    HANDSHAKE_CALLBACK = 6
+};
+
+enum hello_flag {
+    HELLO_HAS_MET = 1,       /* the sender remembers an identity for the node that it calls */
+    HELLO_LOGGED_ADDRESS = 2 /* the address is the sender's according to its log */
 };
 
 struct hello
@@ -62,6 +72,8 @@ struct hello
     uint64_t cluster;
     uint64_t identity;
     char address[ADDRESS_BYTES]; /* as it came: NUL not certain */
+    uint8_t flags;
+    uint64_t run; /* a random number of the sender's process; in a call back, of the one asked for. 0: none */
 };
 
 struct answer

@@ -20,6 +20,7 @@ core_libcore_a_SOURCES = \
     core/moment_date.c core/moment_date.h \
     core/name_list.c core/name_list.h \
     core/newfile.c core/newfile.h \
+    core/home_record.c core/home_record.h \
     core/nodefile.c core/nodefile.h \
     core/pages.c core/pages.h \
     core/write_throttle.c core/write_throttle.h \

@@ -12,6 +12,7 @@
 
 #include "core/buf.h"
 #include "core/db_name.h"
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/position.h"
 #include "core/posfile.h"
@@ -63,6 +64,9 @@ static void read_times(struct look *l)
         other(l, suffix[i], path);
         if (stat(path, &st) != 0) {
             continue;
+        }
+        if (i == 2) {
+            st.st_ctim = st.st_mtim; /* SQLite, as root, changes the ctime by opening it */
         }
         ms = ms_since(st.st_ctim.tv_sec, st.st_ctim.tv_nsec);
         l->quiet_ms = ms < l->quiet_ms ? ms : l->quiet_ms;
@@ -174,7 +178,8 @@ int newfile_look(const char *dir, const char *name, bool is_wanted, const char *
     db_path(l.path, dir, name, "");
     other(&l, "-pos", pos);
     known = posfile_look(pos);
-    if (known == POSFILE_CLUSTER) {
+    /* After a power loss, a young replica may have holes and no position. */
+    if (known == POSFILE_CLUSTER || posfile_predates_boot(pos, db_inode(l.path, ""))) {
         return FLO_OK;
     }
     rc = read_file(&l);

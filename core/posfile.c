@@ -550,6 +550,16 @@ int posfile_slots_of(const char *path, uint64_t inode, struct pos_slot out[2])
 }
 
 /* Older releases noted no name. */
+bool posfile_predates_boot(const char *path, uint64_t inode)
+{
+    uint8_t head[HEAD_BYTES];
+    struct posfile p = {.fd = -1, .map = head, .bytes = sizeof head};
+
+    peek(path, head, sizeof head, 0);
+    check_head(&p);
+    return !p.same_boot && inode != 0 && posfile_origin(&p).inode == inode;
+}
+
 bool posfile_describes(const char *path, const char *name, uint64_t inode)
 {
     uint8_t head[HEAD_BYTES];

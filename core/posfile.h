@@ -177,6 +177,9 @@ int posfile_slots_of(const char *path, uint64_t inode, struct pos_slot out[2]);
 /* Has a daemon opened the file with this inode as this database, and found content in it? */
 bool posfile_describes(const char *path, const char *name, uint64_t inode);
 
+/* Did a daemon open the file with this inode before the machine last started? */
+bool posfile_predates_boot(const char *path, uint64_t inode);
+
 /* The database that the file was made for, which is another one if somebody has renamed it. */
 uint64_t posfile_name_hash(const char *name);
 uint64_t posfile_name_of(const char *path);

@@ -71,6 +71,7 @@ struct replica
     uint32_t wal_frames; /* committed frames in the WAL (mxFrame) */
     bool has_fence;
     bool foreign; /* somebody may have written the content, and nobody else has it */
+    bool has_lost_commits; /* that content was committed, so its copy gets KEPT_COMMITS */
     char kept[DB_NAME_MAX + 32]; /* the last copy of such content, "": none */
     uint32_t corrupt_page; /* why collect failed, 0: not this */
     bool corrupt_in_wal;   /* it was there, not in the database file */
@@ -148,6 +149,10 @@ int replica_drop(struct replica *r);
  * owner's thread, and without one. kept: the new file's name. FLO_FULL leaves nothing
  * behind; FLO_BUSY: a program is writing; FLO_NOTFOUND: there is no content. */
 int replica_keep(const char *dir, const char *name, char kept[], size_t n);
+
+/* The mode bit of a copy with commits that the cluster has lost. It appears and vanishes with the file, and
+ * leaves its released name as it is. */
+#define KEPT_COMMITS S_ISVTX
 
 /* The same, but to dir itself, with '+' for each '/': its folder may be about to be removed. */
 int replica_keep_at_top(const char *dir, const char *name, char kept[], size_t n);

@@ -324,7 +324,7 @@ static int copy(struct keep *k, bool alone)
     return rc;
 }
 
-enum how { BESIDE, BESIDE_WITHOUT_WAL, AT_TOP, ITSELF /* it is about to lose its name */ };
+enum how { BESIDE, BESIDE_WITH_COMMITS, BESIDE_WITHOUT_WAL, AT_TOP, ITSELF /* it is about to lose its name */ };
 
 static int keep(const char *dir, const char *name, enum how how, char kept[], size_t n)
 {
@@ -350,6 +350,9 @@ static int keep(const char *dir, const char *name, enum how how, char kept[], si
     snprintf(k.part_wal, sizeof k.part_wal, "%s-wal", k.part);
     (void)unlink(k.part);
     rc = how == ITSELF && link_files(&k, &st) ? FLO_OK : copy(&k, alone);
+    if (rc == FLO_OK && how == BESIDE_WITH_COMMITS && chmod(k.part, KEPT_MODE | KEPT_COMMITS) != 0) {
+        rc = flo_file_error(errno);
+    }
     if (rc == FLO_OK) {
         rc = choose_name(&k, name_it, kept, n);
     }
@@ -463,7 +466,7 @@ int replica_keep_foreign(struct replica *r)
     }
     content = content_of(r);
     replica_dir(im, dir);
-    rc = replica_keep(dir, r->name, r->kept, sizeof r->kept);
+    rc = keep(dir, r->name, r->has_lost_commits ? BESIDE_WITH_COMMITS : BESIDE, r->kept, sizeof r->kept);
     if (rc != FLO_OK && rc != FLO_NOTFOUND) {
         return replica_error(r, rc, "%s: cannot be set aside: %s", im->path,
                              flo_strerror(rc));

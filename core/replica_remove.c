@@ -181,18 +181,18 @@ int replica_clear(struct replica *r, const char *dir, const char *name,
     struct pos_origin o = origin_of(dir, name);
     char path[PATH_BYTES];
     struct stat st;
-    bool there;
+    bool there, is_copy = replica_is_copy(dir, name);
     int rc;
 
     kept[0] = '\0';
     db_path(path, dir, name, "");
     there = stat(path, &st) == 0 && st.st_size > 0;
-    if (there && (o.identity != identity || o.inode != (uint64_t)st.st_ino || was_moved(dir, name) ||
-                  replica_is_copy(dir, name))) {
+    if (there && (o.identity != identity || (o.inode != (uint64_t)st.st_ino && !is_copy) || was_moved(dir, name))) {
         return replica_disown(r, dir, name);
     }
     rc = replica_open(r, dir, name, REMOVE_WAIT_MS);
     if (rc == FLO_OK) {
+        r->foreign |= there && is_copy;
         rc = replica_discard(r, kept, n);
         replica_close(r);
     }

@@ -71,6 +71,7 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
             break;
         case RECORD_DROP:
             if (row != NULL) {
+                catalog_cast_shadow(n->catalog, row->name);
                 db_drop_row(n, row);
             }
             break;
@@ -137,26 +138,29 @@ static int put_aside(struct buf *out, uint64_t value)
     return rc != FLO_OK ? rc : buf_put_u64(out, value);
 }
 
-/* Before them: when the database was made; and the lineage, unless that is NULL. */
+/* Before them: when the database was made; the lineage, unless that is NULL; and its shadows, if any. */
 static int put_outcomes(const struct db_row *row, uint32_t most, const struct lineage *l,
                         struct buf *out)
 {
     const struct outcomes *all = row->db != NULL ? &row->db->outcomes : &row->outcomes;
     uint32_t n = 0, n_terms = l != NULL ? l->n : 0;
-    bool first = row->created_exact || n_terms > 0;
+    bool first = row->created_exact || n_terms > 0 || row->shadows != 0;
     int rc;
 
     most = row->db != NULL || most > MANIFEST_OUTCOMES ? MANIFEST_OUTCOMES : most;
     while (n < most && outcomes_find(all, row->fsm.txid - n) != NULL) {
         n++;
     }
-    rc = buf_put_u32(out, n + (first ? 1 : 0) + 2 * n_terms);
+    rc = buf_put_u32(out, n + (first ? 1 : 0) + 2 * n_terms + (row->shadows != 0));
     if (first) {
         rc = rc != FLO_OK ? rc : put_aside(out, row->created_exact ? row->created : 0);
     }
     for (uint32_t i = 0; i < n_terms; i++) {
         rc = rc != FLO_OK ? rc : put_aside(out, l->of[i].last);
         rc = rc != FLO_OK ? rc : put_aside(out, l->of[i].term);
+    }
+    if (row->shadows != 0) {
+        rc = rc != FLO_OK ? rc : put_aside(out, row->shadows);
     }
     for (uint32_t i = 0; i < n && rc == FLO_OK; i++) {
         const struct outcome *o = outcomes_find(all, row->fsm.txid - i);
@@ -345,6 +349,18 @@ static void peek_lineage(struct cursor c, struct lineage *out)
     }
 }
 
+/* They are the word that is left over after the lineage's pairs. */
+static uint64_t peek_shadows(struct cursor c)
+{
+    uint32_t n = cursor_u32(&c), i = 0;
+    uint64_t last = 0;
+
+    for (; i < n && cursor_u64(&c) == 0 && !c.bad; i++) {
+        last = cursor_u64(&c);
+    }
+    return i % 2 == 0 ? last : 0;
+}
+
 bool manifest_next(struct cursor *body, struct manifest_db *out)
 {
     wire_get_str(body, out->name);
@@ -353,6 +369,7 @@ bool manifest_next(struct cursor *body, struct manifest_db *out)
     out->n_pages = cursor_u32(body);
     out->page_size = cursor_u32(body);
     out->created = peek_created(*body);
+    out->shadows = peek_shadows(*body);
     out->outcomes = *body;
     cursor_bytes(body, 16 * (size_t)cursor_u32(body));
     return !body->bad && db_name_valid(out->name);
@@ -431,6 +448,7 @@ static bool restore_database(struct node *n, struct cursor *c, uint64_t index, b
         return false;
     }
     restore_row(n, row, &is, index);
+    row->shadows |= is.shadows;
     row->in_manifest = true;
     return true;
 }

@@ -10,7 +10,8 @@
  *             u32 page size; u32 n outcomes; n × (u64 txid, u64 commit_id);
  *             at most 64 outcomes, the newest; before them may stand some of
  *             txid 0: the index of the database's CREATE, or 0; and, in the first
- *             database, struct lineage: index, term, index, term, …
+ *             database, struct lineage: index, term, index, term, …; and last, the
+ *             row's shadows (daemon/db/catalog.h) unless they are 0
  *   behind the databases: u32 n members; u32 0;
  *             n × (u64 index of its record, the body of a MEMBER: core/entry.h)
  *   then, if a program has ever had a lease: u32 the last lease's number; u32 n;
@@ -56,6 +57,7 @@ struct manifest_db
     struct position position;
     uint32_t n_pages, page_size;
     uint64_t created;       /* the index of its CREATE; 0: not known */
+    uint64_t shadows;
     struct cursor outcomes; /* at their count */
 };
 

@@ -9,6 +9,7 @@
 #include "daemon/host.h"
 #include "daemon/history/history.h"
 #include "daemon/http/relay.h"
+#include "daemon/leader/guest_check.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/members/lacks.h"
 #include "daemon/members/presence.h"
@@ -31,7 +32,7 @@ static struct leader_view look(struct node *n, uint64_t *applied)
     v.term = raft_current_term(&n->raft);
     if (v.id == n->settings.id) {
         v.ready = n->leader->ready_term == v.term && n->leader->ready_term != 0 &&
-                  !n->leader->doubting;
+                  !n->leader->doubting && n->refusals.former_peer == 0;
         *applied = raft_last_applied(&n->raft);
         return v;
     }
@@ -86,7 +87,7 @@ static void changed(struct node *n)
     }
     events_see_leader(&n->events, node_wall_ms(), v.id, n->settings.id);
     if (v.ready) {
-        n->refused = false;
+        n->refusals.of_directory = false;
     }
     if (n->view.ready && !v.ready) {
         n->led_until = uv_now(n->loop);
@@ -259,7 +260,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             rollback_hear(n, from, m);
             break;
         case MSG_GUEST_CHECK:
-            client_links_answer_check(n, from, m);
+            guest_check_answer(n, from, m);
             break;
         case MSG_PROGRAM:
             presence_hear(n, from, m->program.version);

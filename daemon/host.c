@@ -26,6 +26,7 @@
 #include "daemon/members/early_commit.h"
 #include "daemon/members/proposal.h"
 #include "daemon/members/rollback.h"
+#include "daemon/members/standing.h"
 #include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/backup.h"
@@ -254,6 +255,7 @@ static void tick(uv_timer_t *timer)
             db_retry(db);
         }
     }
+    standing_tick(n);
     peers_tick(n->peers);
     health_tick(n->health, leases_blocker(n));
     discovery_tick(n->discovery);
@@ -371,11 +373,20 @@ static void before_waiting(void *data)
     }
 }
 
-static void heard_of(void *data, uint32_t id, const char *address)
+static void heard_of(void *data, const struct hello *hello)
+{
+    struct node *n = data;
+
+    members_heard_of(n->members, hello);
+    standing_called(n, hello);
+}
+
+static bool has_met(void *data, uint32_t id)
 {
     const struct node *n = data;
+    const struct known_member *k = members_live(n->members, id);
 
-    members_heard_of(n->members, id, address);
+    return k != NULL && k->index > 0;
 }
 
 static int check_identity(void *data, uint32_t id, uint64_t identity)
@@ -404,15 +415,12 @@ static void reached(void *data, uint32_t id, const char *address)
     struct node *n = data;
 
     members_reached(n->members, id, address);
+    standing_accepted(n, id);
 }
 
-/* One of the others does not know this directory (any more). */
-static void refused(void *data, uint32_t id)
+static void refused(void *data, uint32_t id, int rc)
 {
-    struct node *n = data;
-
-    (void)id;
-    n->refused = true;
+    standing_refused(data, id, rc);
 }
 
 static void peer_accepted(void *data, uint32_t id, struct channel *channel,
@@ -481,6 +489,7 @@ static int start_transport(struct node *n)
                                     .check_identity = check_identity,
                                     .knows_identity = knows_identity,
                                     .heard_of = heard_of,
+                                    .has_met = has_met,
                                     .peer_accepted = peer_accepted,
                                     .check_guest = check_guest,
                                     .guest_accepted = guest_accepted,
@@ -492,6 +501,7 @@ static int start_transport(struct node *n)
                             s->listen[0] != '\0' ? s->listen : node_address(n), &hooks);
 
     if (rc == FLO_OK) {
+        n->transport->run = n->run;
         n->transport->credentials = n->credentials;
         n->transport->other_users = encryption_other_users(n);
         n->transport->http = s->http;
@@ -714,11 +724,11 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     n->loop = loop;
     n->started_ms = node_wall_ms();
     n->started_at = uv_now(loop);
-    if (getrandom(&n->next_grant, sizeof n->next_grant, 0) !=
-        sizeof n->next_grant) {
+    if (getrandom(&n->run, sizeof n->run, 0) != sizeof n->run) {
         return fail(n, FLO_IO, "random numbers", "not available");
     }
-    n->next_grant = (n->next_grant & 0x7fffffffffff0000u) | 1;
+    n->run |= 1;
+    n->next_grant = (n->run & 0x7fffffffffff0000u) | 1;
     leader_init(n->leader, n);
     client_links_init(n->client_links, n);
     membership_init(n->membership, n);
@@ -730,6 +740,7 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     scrub_init(n->scrub, n);
     dbs_measure_room(n);
     rc = identity_open(n);
+    rc = rc != FLO_OK ? rc : home_open(n);
     rc = rc != FLO_OK ? rc : discovery_start(n->discovery, n);
     if (rc != FLO_OK) {
         return rc;

@@ -2,6 +2,15 @@
 
 noinst_LIBRARIES += daemon/libdaemon.a
 daemon_libdaemon_a_SOURCES = \
+    daemon/status/checks.c daemon/status/checks.h \
+    daemon/status/health_rules.c daemon/status/health_rules.h \
+    daemon/status/node_verdict.c daemon/status/node_verdict.h \
+    daemon/status/problem.h \
+    daemon/status/replica_state.h \
+    daemon/status/replica_verdict.c daemon/status/replica_verdict.h \
+    daemon/status/sickness.c daemon/status/sickness.h \
+    daemon/status/status.c daemon/status/status.h \
+    daemon/status/writes.c daemon/status/writes.h \
     daemon/base/child.c daemon/base/child.h \
     daemon/changes/backlog.c daemon/changes/backlog.h \
     daemon/changes/consumers.c daemon/changes/consumers.h \
@@ -33,7 +42,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/settings_file.c daemon/base/settings_names.c \
     daemon/base/settings_print.c daemon/base/settings_reload.c \
     daemon/base/settings_values.c \
-    daemon/status/status.c daemon/status/status.h \
+    daemon/base/shortage.c daemon/base/shortage.h \
     daemon/base/usable.c daemon/base/usable.h \
     daemon/base/user.c daemon/base/user.h \
     daemon/base/watchdog.c daemon/base/watchdog.h \
@@ -54,6 +63,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/messages.c daemon/raft/messages.h \
     daemon/raft/raft_guard.c daemon/raft/raft_guard.h \
     daemon/raft/raft_guard_append.c daemon/raft/raft_guard_early.c daemon/raft/raft_guard_found.c \
+    daemon/raft/raft_guard_forgotten.c \
     daemon/raft/raft_guard_gate.c daemon/raft/raft_guard_history.c daemon/raft/raft_guard_impl.h \
     daemon/raft/raft_guard_requests.c daemon/raft/raft_guard_send.c \
     daemon/raft/raft_guard_snapshot.c daemon/raft/raft_guard_terms.c \
@@ -64,6 +74,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/transport.c daemon/raft/transport.h \
     daemon/raft/transport_accept.c daemon/raft/transport_conn.c \
     daemon/raft/transport_connect.c daemon/raft/transport_impl.h \
+    daemon/raft/transport_callback.c \
     daemon/raft/transport_user.c \
     daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
     daemon/members/confirmation.h \
@@ -75,12 +86,15 @@ daemon_libdaemon_a_SOURCES = \
     daemon/members/log_divergence.c daemon/members/log_divergence.h \
     daemon/members/discovery.c daemon/members/discovery.h \
     daemon/members/health.c daemon/members/health.h \
-    daemon/status/health_rules.c daemon/status/health_rules.h \
     daemon/members/lacks.c daemon/members/lacks.h \
     daemon/members/home.c daemon/members/home.h \
     daemon/members/identity.c daemon/members/identity.h \
     daemon/members/members.c daemon/members/members.h \
     daemon/members/peers.c daemon/members/peers.h \
+    daemon/members/handover.c daemon/members/handover.h \
+    daemon/members/rollback.c daemon/members/rollback.h \
+    daemon/members/standing.c daemon/members/standing.h \
+    daemon/members/troubles.c daemon/members/troubles.h \
     daemon/members/vouch.c daemon/members/vouch.h \
     daemon/members/presence.c daemon/members/presence.h \
     daemon/members/proposal.c daemon/members/proposal.h \
@@ -95,6 +109,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/seed.c daemon/db/db_copies.c daemon/db/db_copies.h \
     daemon/db/db_empty.c daemon/db/db_entry.c daemon/db/db_impl.h daemon/db/db_overwritten.c \
     daemon/db/db_outcome.c daemon/db/db_owner.c daemon/db/db_owner.h daemon/db/db_remove.c daemon/db/db_restore.c daemon/db/db_missing.c \
+    daemon/db/db_facts.c daemon/db/db_facts.h \
     daemon/db/drop.c daemon/db/drop.h daemon/db/held_view.c daemon/db/held_view.h \
     daemon/db/folders.c daemon/db/folders.h \
     daemon/db/db_lack.c daemon/db/db_lack.h daemon/db/gate.c daemon/db/gate.h \
@@ -128,6 +143,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/membership.c daemon/leader/membership.h \
     daemon/leader/membership_join.c \
     daemon/leader/membership_check.c daemon/leader/membership_impl.h \
+    daemon/leader/guest_check.c daemon/leader/guest_check.h \
     daemon/leader/moved.c daemon/leader/moved.h \
     daemon/leader/prefer.c daemon/leader/prefer.h daemon/leader/prefer_rules.h \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
@@ -179,13 +195,12 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_path.c daemon/http/http_path.h \
     daemon/http/commands.c daemon/http/commands.h \
     daemon/http/server.c daemon/http/server.h \
-    daemon/status/checks.c \
     daemon/http/status_json.c daemon/http/status_json.h \
     daemon/http/status_metrics.c \
     daemon/http/http_programs.c daemon/http/status_programs.c daemon/http/status_programs.h \
-    daemon/status/sickness.c daemon/status/sickness.h \
-    daemon/status/writes.c daemon/status/writes.h \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
+    daemon/fork.c daemon/fork.h \
+    daemon/survivor.c daemon/survivor.h \
     daemon/recover.c daemon/recover.h daemon/recover_db.c daemon/recover_db.h \
     daemon/recover_log.c daemon/recover_log.h
 

@@ -1,7 +1,7 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
  * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
  * --kv-worker, --changes-worker or --watchdog-of, it is one of the daemon's other processes;
- * daemon/sql/worker.h, daemon/changes/worker.h, daemon/base/watchdog.h. */
+ * daemon/sql/worker.h, daemon/changes/worker.h, daemon/base/watchdog.h. For --fork-data, see daemon/fork.h. */
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -15,6 +15,7 @@
 #include <uv.h>
 
 #include "core/error.h"
+#include "core/home_record.h"
 #include "core/sigbus.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/log.h"
@@ -24,6 +25,7 @@
 #include "daemon/base/watchdog.h"
 #include "daemon/changes/worker.h"
 #include "daemon/db/local_scan.h"
+#include "daemon/fork.h"
 #include "daemon/host.h"
 #include "daemon/kv/kv_table.h"
 #include "daemon/sql/worker.h"
@@ -108,6 +110,12 @@ static void warn_of_variables(void)
     }
 }
 
+static _Noreturn void exit_after_output(int code)
+{
+    fflush(stdout);
+    _exit(code);
+}
+
 /* ext/flotilla.c, which is compiled in for the worker only. */
 int sqlite3_flotilla_init(sqlite3 *db, char **error,
                           const struct sqlite3_api_routines *api);
@@ -129,6 +137,10 @@ int main(int argc, char **argv)
     if (argc > 1 && strcmp(argv[1], WATCHDOG_FLAG) == 0) {
         return watchdog_main(argc, argv);
     }
+    if (argc == 3 && strcmp(argv[1], FORK_DATA_FLAG) == 0) {
+        owner_follow(argv[2]);
+        exit_after_output(fork_data(argv[2]));
+    }
     hold_reload(SIG_BLOCK);
     code = settings_parse(&settings, argc, argv);
     if (code >= 0) {
@@ -136,9 +148,7 @@ int main(int argc, char **argv)
     }
     owner_follow(settings.dir);
     if (settings.recover[0] != '\0') {
-        code = recover(&settings);
-        fflush(stdout);
-        _exit(code);
+        exit_after_output(recover(&settings));
     }
     signal(SIGTERM, stop_early);
     signal(SIGINT, stop_early);

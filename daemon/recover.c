@@ -29,102 +29,11 @@
 #include "core/error.h"
 #include "core/parcel.h"
 #include "core/plain_text.h"
+#include "daemon/base/node.h"
 #include "daemon/fsm.h"
-#include "daemon/host.h"
 #include "daemon/journal/begin.h"
 #include "daemon/journal/configuration.h"
-#include "daemon/members/identity.h"
-#include "daemon/recover_db.h"
-
-#define TOKEN_SIZE 64
-#define LISTED_MAX 20 /* with more databases, the complete ones are only counted */
-
-struct log_end
-{
-    uint64_t term, index; /* of the last entry */
-};
-
-/* What this node has, and is to have. */
-struct survivor
-{
-    struct node *node;
-    char dir[DIRFILE_PATH_BYTES]; /* raft/ */
-    struct journal journal;
-    struct journal_content log;
-    bool damaged;
-    struct log_end end;
-    char token[TOKEN_SIZE];
-    struct name_list chains;
-    struct salvage *plans; /* one for each chain */
-    size_t n_incomplete;
-    char *report; /* the plans, as they are printed */
-};
-
-static int complain(const char *what, const char *why)
-{
-    return settings_fail("%s: %s", what, why);
-}
-
-/* ---- Looking ----------------------------------------------------------------------------- */
-
-static void token_at(const struct survivor *s, uint64_t index, char out[TOKEN_SIZE])
-{
-    snprintf(out, TOKEN_SIZE, "%u-%" PRIu64 "-%" PRIu64, s->node->settings.id, s->end.term, index);
-}
-
-static int look(struct survivor *s)
-{
-    const struct journal_content *log = &s->log;
-    int rc = journal_open(&s->journal, s->dir, &s->log);
-
-    if (rc == FLO_NOTFOUND) {
-        rc = format1_read(s->dir, fsm_covers, &s->log, s->journal.errmsg,
-                          sizeof s->journal.errmsg);
-    }
-    s->damaged = rc == FLO_CORRUPT;
-    if (rc != FLO_OK && rc != FLO_CORRUPT && rc != FLO_NOTFOUND) {
-        return complain("raft's log cannot be read", s->journal.errmsg);
-    }
-    if (log->n > 0) {
-        s->end = (struct log_end){log->entries[log->n - 1].term, log->first + log->n - 1};
-    } else if (log->snapshot != NULL) {
-        s->end = (struct log_end){log->snapshot->term, log->snapshot->index};
-    }
-    if (s->end.index == 0) {
-        return complain(s->dir, s->damaged ? s->journal.errmsg
-                                           : "raft's log is empty: there is nothing to recover");
-    }
-    token_at(s, s->end.index, s->token);
-    return 0;
-}
-
-static int plan(struct survivor *s)
-{
-    size_t n, size;
-    FILE *out;
-    int rc = chains_read(&s->chains, &s->log);
-
-    if (rc != FLO_OK) {
-        return complain("raft's log cannot be read", flo_strerror(rc));
-    }
-    n = s->chains.n;
-    s->plans = calloc(n + 1, sizeof *s->plans);
-    out = s->plans != NULL ? open_memstream(&s->report, &size) : NULL;
-    if (out == NULL) {
-        return complain("cannot list the databases", strerror(errno));
-    }
-    fprintf(out, "From its files, log and parcels, this node can build:\n");
-    for (size_t i = 0; i < n; i++) {
-        salvage_plan(&s->plans[i], s->node, s->chains.items[i]);
-        s->n_incomplete += s->plans[i].kind != SALVAGE_ALL;
-        if (s->plans[i].kind != SALVAGE_ALL || n <= LISTED_MAX) {
-            salvage_print(&s->plans[i], out);
-        }
-    }
-    fprintf(out, "Databases with every transaction that its log names: %zu of %zu.\n",
-            n - s->n_incomplete, n);
-    return fclose(out) == 0 ? 0 : complain("cannot list the databases", strerror(errno));
-}
+#include "daemon/survivor.h"
 
 static void show(struct survivor *s)
 {
@@ -191,7 +100,7 @@ static bool resumes(const struct survivor *s, const char *token)
     char before[TOKEN_SIZE];
     bool is_alone;
 
-    token_at(s, s->end.index - 1, before);
+    survivor_token(s, s->end.index - 1, before);
     if (s->log.n == 0 || strcmp(token, before) != 0 || alone_entry(s, &e) != FLO_OK) {
         return false;
     }
@@ -287,8 +196,7 @@ static int make_alone(struct survivor *s, bool is_resumed)
         rc = append_alone(s, &j);
     }
     if (rc != FLO_OK) {
-        return complain("raft's log cannot be written",
-                        j.errmsg[0] != '\0' ? j.errmsg : flo_strerror(rc));
+        return settings_fail("raft's log cannot be written: %s", j.errmsg[0] != '\0' ? j.errmsg : flo_strerror(rc));
     }
     for (size_t i = 0; i < s->chains.n; i++) {
         all_built &= salvage_build(&s->plans[i], s->node);
@@ -306,25 +214,11 @@ static int make_alone(struct survivor *s, bool is_resumed)
 
 int recover(const struct settings *set)
 {
-    static struct host host; /* large */
     static struct survivor s;
-    struct node *n = &host.node;
     bool shows = strcmp(set->recover, "show") == 0, is_resumed;
     int rc;
 
-    host_connect(&host);
-    n->settings = *set;
-    n->lock_fd = -1;
-    s.node = n;
-    if (identity_open(n) != 0) {
-        return complain("cannot use the directory", n->errmsg);
-    }
-    if (n->fresh) {
-        identity_undo(n);
-        return complain(set->dir, "there is no node in it");
-    }
-    dirfile_path(set->dir, "raft", s.dir);
-    rc = look(&s);
+    rc = survivor_open(&s, set);
     if (rc != 0) {
         return rc;
     }
@@ -334,7 +228,7 @@ int recover(const struct settings *set)
                              "show on every survivor first",
                              set->recover, s.token);
     }
-    rc = plan(&s);
+    rc = survivor_plan(&s);
     if (rc != 0) {
         return rc;
     }

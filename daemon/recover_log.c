@@ -7,7 +7,7 @@
 #include "core/error.h"
 #include "daemon/fsm.h"
 
-static int add(struct name_list *chains, const char *name, uint64_t created, struct position end)
+static int add(struct name_list *chains, const char *name, const struct manifest_db *db)
 {
     size_t name_size = strlen(name) + 1;
     struct chain *c = malloc(sizeof *c + name_size);
@@ -15,7 +15,8 @@ static int add(struct name_list *chains, const char *name, uint64_t created, str
     if (c == NULL) {
         return FLO_NOMEM;
     }
-    *c = (struct chain){.name = c->name_bytes, .created = created, .end = end};
+    *c = (struct chain){.name = c->name_bytes, .created = db->created, .end = db->position,
+                        .n_pages = db->n_pages, .page_size = db->page_size};
     memcpy(c->name_bytes, name, name_size);
     buf_init(&c->records, SIZE_MAX / 2);
     if (!name_list_add(chains, c)) {
@@ -38,7 +39,7 @@ static int read_manifest(struct name_list *chains, const struct raft_buffer *man
         if (!manifest_next(&c, &db) || name_list_find(chains, db.name) != NULL) {
             return FLO_CORRUPT;
         }
-        rc = add(chains, db.name, db.created, db.position);
+        rc = add(chains, db.name, &db);
     }
     return rc;
 }
@@ -57,7 +58,7 @@ static int read_record(struct name_list *chains, struct wire_blob bytes, uint64_
     c = name_list_find(chains, rec.db);
     if (c == NULL) {
         if (rec.kind == RECORD_CREATE && !is_covered) {
-            return add(chains, rec.db, index, (struct position){0});
+            return add(chains, rec.db, &(struct manifest_db){.created = index});
         }
     } else if (rec.kind == RECORD_DROP) {
         buf_close(&c->records);
@@ -68,6 +69,8 @@ static int read_record(struct name_list *chains, struct wire_blob bytes, uint64_
     } else if (rec.kind == RECORD_TRANSACTION) {
         if (!is_covered && record_is_last(&rec) && rec.txid > c->end.txid) {
             c->end = (struct position){rec.txid, rec.after};
+            c->n_pages = rec.n_pages;
+            c->page_size = rec.page_size;
         }
         return buf_append(&c->records, &bytes, sizeof bytes);
     }

@@ -13,6 +13,7 @@ struct chain
     const char *name;
     uint64_t created;    /* the index of its CREATE; 0: not known */
     struct position end; /* after the last whole transaction */
+    uint32_t n_pages, page_size; /* there */
     struct buf records;  /* of struct wire_blob, which point into the log */
     char name_bytes[];
 };

@@ -86,7 +86,7 @@ int64_t create_deadline(const struct replicated *r)
 static int make_code(struct replicated *r, int flo)
 {
     bool is_refused = flo == FLO_TOOBIG || flo == FLO_VERSION; /* by max-databases, or an older node */
-    int rc = is_refused ? SQLITE_CANTOPEN : lock_sqlite_code(flo);
+    int rc = is_refused ? SQLITE_CANTOPEN : failover_refuse_copy(r, lock_sqlite_code(flo));
 
     lock_attempt_failed(r, rc);
     return rc;

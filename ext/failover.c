@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/home_record.h"
 #include "core/this_process.h"
 #include "ext/lock_impl.h"
 
@@ -67,6 +68,27 @@ bool failover_possible(struct replicated *r)
         s->possible = leader_link_members(&s->link) == FLO_OK;
     }
     return s->possible;
+}
+
+bool failover_was_denied(const struct replicated *r)
+{
+    return r->failover != NULL && r->failover->link.is_of_copy;
+}
+
+/* SQLite has only a code to tell, so a person at a terminal is told directly. */
+int failover_refuse_copy(struct replicated *r, int rc)
+{
+    static const char why[] = "this is a copy of a node's directory, so it can only be read: " HOME_COPY_ADVICE;
+    static atomic_bool has_told;
+
+    if (rc != SQLITE_BUSY || r->client.frames.fd >= 0 || !(failover_was_denied(r) || home_is_copy(r->dir))) {
+        return rc;
+    }
+    replicated_error(r, SQLITE_READONLY, "%s", why);
+    if ((run_is_on() || r->client.program != 0 || isatty(STDERR_FILENO)) && !atomic_exchange(&has_told, true)) {
+        run_tell(r->dir, why);
+    }
+    return SQLITE_READONLY;
 }
 
 void failover_close(struct failover *s)
@@ -242,6 +264,9 @@ static void count_swap(struct replicated *r, struct failover *s, int rc,
 
 void failover_not_needed(struct replicated *r)
 {
+    if (r->failover != NULL) {
+        r->failover->link.is_of_copy = false;
+    }
     if (atomic_exchange(&r->counters.swapped, false)) {
         sqlite3_log(SQLITE_NOTICE, "flotilla: %s%s: the daemon in %s is back",
                     db_label(r->db), db_ending(r->db), r->dir);

@@ -45,6 +45,14 @@ struct failover;
 /* Is there anybody else to go to? Reads the directory's member list. */
 bool failover_possible(struct replicated *r);
 
+/* Did the leader refuse the last lock because this node's daemon has the files? Either that daemon has just
+ * returned, or these are copies. */
+bool failover_was_denied(const struct replicated *r);
+
+/* A write has waited in vain, and ends with this SQLite code. Returns that, or in a copy of a node's directory
+ * SQLITE_READONLY, with an explanation. */
+int failover_refuse_copy(struct replicated *r, int rc);
+
 /* Have the write lock, with the replica at the position of the grant and the
  * fence given to number *grant. FLO_BUSY: the files are somebody else's now, or
  * the lock was not had by the deadline, or sqlite3_interrupt() was called

@@ -644,6 +644,9 @@ int run_control(struct replicated *r, struct run_control *c);
 void run_guard_other_vfs(void);
 void run_check_uri(const char *path, int flags);
 
+/* One line on stderr. */
+void run_tell(const char *path, const char *text);
+
 /* Returns SQLITE_CANTOPEN. The reason goes to SQLite's log, and under `flotilla run` to stderr. */
 int run_refuse_open(const char *path, const char *why);
 

@@ -136,6 +136,7 @@ static int refused(struct leader_link *g, const struct wire_msg *m)
         return leader_link_fail(g, FLO_PROTOCOL, "wrong type of answer",
                                 wire_name(m->type));
     }
+    g->is_of_copy = rc == FLO_BUSY && m->result.txid == WIRE_OF_COPY;
     if (rc == FLO_NOTLEADER) {
         leader_link_disconnect(g);
         leader_link_note_leader(g, m);
@@ -223,6 +224,7 @@ static int lock(struct leader_link *g, struct wire_msg *m, int64_t deadline,
                                       "a record could not be applied", m->peer_lock.db)
                    : leader_link_fail(g, FLO_BUSY, "interrupted", m->peer_lock.db);
     }
+    g->is_of_copy = false;
     *grant = got;
     return FLO_OK;
 }

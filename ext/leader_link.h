@@ -81,6 +81,7 @@ struct leader_link
     uint32_t leader; /* who leads, or led last; 0: not known */
     /* Where another node says it is reached; "": as the files say. */
     char leader_address[MEMBER_ADDRESS_MAX + 1];
+    bool is_of_copy; /* the leader has refused a lock because the node itself has the files */
     bool elsewhere; /* this directory's own node is not asked */
     uint64_t max_transaction_bytes; /* the leader's; 0: not connected yet */
     /* Asked every 100 ms while a leader, the lock, a parcel or the outcome is waited for; true:

@@ -24,6 +24,7 @@
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/handshake.h"
+#include "core/home_record.h"
 
 #define CONNECT_TRIPS 3 /* one round trip each for TCP, our handshake and the greeting */
 #define PAUSE_FIRST_MS 5
@@ -607,6 +608,9 @@ int leader_link_connect(struct leader_link *g, int64_t deadline)
         return FLO_OK;
     }
     leader_link_disconnect(g);
+    if (home_is_copy(g->dir)) {
+        return leader_link_fail(g, FLO_NOLEADER, "this directory is a copy", HOME_COPY_ADVICE);
+    }
     for (;;) {
         struct round r = {FLO_OK, 0, false};
         int rc = leader_link_members(g);

@@ -169,9 +169,9 @@ bool lock_daemon_is_away(const struct replicated *r, int rc)
     return (rc == FLO_IO && r->client.frames.fd < 0) || rc == FLO_SHUTDOWN;
 }
 
-/* From the daemon, or without one. A connection that ended while it was idle is no failure yet: the
- * daemon was there again since, or has made room for other clients. */
-static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *interrupted)
+/* A connection that ended while it was idle is no failure yet: the daemon was there again since, or has
+ * made room for other clients. */
+static int lock_from_daemon(struct replicated *r, struct wire_msg *answer, bool *interrupted)
 {
     bool connected = r->client.frames.fd >= 0;
     int rc = request_lock(r, answer, interrupted);
@@ -182,6 +182,13 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
     if (rc == FLO_OK) {
         failover_not_needed(r);
     }
+    return rc;
+}
+
+static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *interrupted)
+{
+    int rc = lock_from_daemon(r, answer, interrupted);
+
     if (*interrupted || !lock_daemon_is_away(r, rc) || !may_fail_over(r)) {
         return rc;
     }
@@ -191,7 +198,7 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
     *interrupted = rc != FLO_OK && (*interrupted || lock_busy_timeout(r) < 0);
     answer->grant.held = answer->grant.grant;
     r->in_failover = rc == FLO_OK;
-    return rc;
+    return rc == FLO_BUSY && !*interrupted && failover_was_denied(r) ? lock_from_daemon(r, answer, interrupted) : rc;
 }
 
 /* Is it a file that a program without the extension made, and not one of a database that
@@ -484,7 +491,8 @@ static int lock_or_refuse(struct replicated *r, bool has_read)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    return has_read ? lock_wait_if_free(r) : lock_wait(r);
+    rc = has_read ? lock_wait_if_free(r) : lock_wait(r);
+    return r->bounced ? rc : failover_refuse_copy(r, rc);
 }
 
 /* Its daemon sees whether this process works, but not into every container; and a

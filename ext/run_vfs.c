@@ -16,7 +16,7 @@ static bool is_to_be_replicated(const char *path, int flags)
            db_below_node(path) != NULL;
 }
 
-static void tell(const char *path, const char *text)
+void run_tell(const char *path, const char *text)
 {
     char name[DB_PATH_BYTES];
 
@@ -29,7 +29,7 @@ int run_refuse_open(const char *path, const char *why)
 {
     sqlite3_log(SQLITE_CANTOPEN, "flotilla: %s: %s", path, why);
     if (run_is_on()) {
-        tell(path, why);
+        run_tell(path, why);
     }
     return SQLITE_CANTOPEN;
 }
@@ -40,7 +40,7 @@ static void advise(const char *path, const char *option, const char *value)
 
     snprintf(text, sizeof text, "%s=%s cannot be replicated: have the program open the database "
              "without it", option, value);
-    tell(path, text);
+    run_tell(path, text);
 }
 
 static int guarded_open(sqlite3_vfs *v, const char *path, sqlite3_file *f, int flags, int *out_flags)

@@ -7,6 +7,7 @@
 
 #include "cli/cli.h"
 #include "core/error.h"
+#include "core/home_record.h"
 #include "ext/run.h"
 #include "trust/guest_keys.h"
 
@@ -123,6 +124,9 @@ const char *reporter_explain(struct reporter *r, int rc)
 {
     switch (rc) {
         case FLO_IO:
+            if (home_is_copy(r->run->node_dir)) {
+                return "this is a copy of a node's directory: " HOME_COPY_ADVICE;
+            }
             snprintf(r->error, sizeof r->error, "%s; check that it runs, and that this user may use %.150s",
                      r->client.error, r->run->node_dir);
             return r->error;

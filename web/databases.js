@@ -16,8 +16,8 @@ export const databasesPath = () =>
 function cells(d, members) {
   const newest = [d, ...d.copies].map(c => BigInt(c.txid ?? 0)).reduce((a, b) => a > b ? a : b);
   const behind = c => newest - BigInt(c.txid ?? 0);
-  const bad = d.copies.filter(c => !isWell(c.health, behind(c))).map(c =>
-    c.txid ? `node ${c.node} ${c.health}, ${count(behind(c))} behind` : `not confirmed on node ${c.node}`);
+  const bad = d.copies.filter(c => c.sick || !isWell(c.health, behind(c))).map(c =>
+    c.txid ? `node ${c.node} ${c.sick && c.health !== "desynced" ? "sick" : c.health}, ${count(behind(c))} behind` : `not confirmed on node ${c.node}`);
   const good = `${d.copies.length} of ${members}`;
   const state = bad.length ? ["span", `! ${bad.join("; ")}`, {class: "warn"}]
     : d.copies.length < members ? good : ["span", `✓ ${good}`, {class: "good"}];

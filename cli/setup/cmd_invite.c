@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "cli/authority.h"
+#include "cli/copied.h"
 #include "cli/login.h"
 #include "cli/own_node.h"
 #include "cli/revoke.h"
@@ -44,6 +45,8 @@ static int read_authority(const char *dir, char **text)
     } else if (error != 0) {
         complain("%s: %s. A cluster that was set up by hand takes invitations after 'flotilla cert install "
                  AUTHORITY_FILE "' on its nodes; see security.md", path, strerror(error));
+    } else if (copied_refuse(dir)) {
+        rc = CLI_REFUSED;
     } else {
         rc = read_private(path, NULL, text);
     }

@@ -16,6 +16,7 @@
 #include "core/db_name.h"
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/home_record.h"
 #include "trust/bundle.h"
 
 #define DIR_BYTES_MAX 500 /* the daemon's limit is a little higher */
@@ -106,7 +107,7 @@ static int read_authority(struct setup *s)
     return has_authority ? read_private(path, NULL, &s->authority) : CLI_OK;
 }
 
-int setup_open(struct setup *s, const struct args *a, const char *command, unsigned timeout_s)
+int setup_lock(struct setup *s, const struct args *a, const char *command, unsigned timeout_s)
 {
     int rc = args_timeout(a, command, &timeout_s);
 
@@ -122,9 +123,13 @@ int setup_open(struct setup *s, const struct args *a, const char *command, unsig
     if (rc == CLI_OK) {
         rc = lock_directory(s, s->is_service ? INSTALLED_DIR : a->dir);
     }
-    if (rc == CLI_OK) {
-        rc = setup_read_identity(s);
-    }
+    return rc == CLI_OK ? setup_read_identity(s) : rc;
+}
+
+int setup_open(struct setup *s, const struct args *a, const char *command, unsigned timeout_s)
+{
+    int rc = setup_lock(s, a, command, timeout_s);
+
     if (rc == CLI_OK) {
         rc = settings_read(s);
     }
@@ -221,7 +226,7 @@ bool setup_is_written(const struct setup *s)
            (s->identity.identity == 0 || s->identity.node == s->settings.id);
 }
 
-static int write_all(struct setup *s)
+int setup_write(struct setup *s)
 {
     int rc = setup_read_identity(s); /* the daemon may have changed it before it stopped */
 
@@ -237,7 +242,7 @@ static int write_all(struct setup *s)
         rc = write_file(s, AUTHORITY_FILE, s->authority, 0600);
     }
     /* The daemon writes it only in its very first start, which may be killed. */
-    if (rc == CLI_OK && !s->identity.joined) {
+    if (rc == CLI_OK && (!s->identity.joined || home_record_read(s->dir) == HOME_FORKING)) {
         rc = write_file(s, TLS_ONLY_FILE, "This node requires encryption and certificates.\n", 0640);
     }
     if (rc == CLI_OK) {
@@ -254,7 +259,7 @@ int setup_apply(struct setup *s)
     if (!setup_is_written(s)) {
         rc = service_stop(s);
         if (rc == CLI_OK) {
-            rc = write_all(s);
+            rc = setup_write(s);
         }
     }
     if (s->held_port >= 0) {

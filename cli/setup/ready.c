@@ -5,6 +5,7 @@
 #include "cli/own_node.h"
 #include "cli/process.h"
 #include "cli/setup/setup.h"
+#include "core/home_record.h"
 
 #define SETTLE_MS 3000 /* for the node to meet the other members */
 #define QUIET_MS 2000  /* shorter waits are not worth a line */
@@ -57,7 +58,7 @@ int setup_wait_ready(struct setup *s)
         fetch_close(f);
         fetch_init(f, http, "/status");
         fetch_all(f, 1);
-        if (!json_flag(f->json, "ready") || !own_node_is(s->dir)) {
+        if (!json_flag(f->json, "ready") || !own_node_is(s->dir) || home_is_copy(s->dir)) {
             const char *why = json_text(f->json, "ready_reason", f->error);
 
             setup_progress(why);

@@ -27,12 +27,11 @@
 
 /* ---- systemd ----------------------------------------------------------------------------- */
 
-#define RUN(...) run((const char *const[]){__VA_ARGS__, NULL})
+#define RUN(...) service_run((const char *const[]){__VA_ARGS__, NULL}, now_ms() + TOOL_MS)
 
-/* True if the program succeeds. All its output goes to stderr. */
-static bool run(const char *const *argv)
+bool service_run(const char *const *argv, uint64_t deadline)
 {
-    uint64_t deadline = now_ms() + TOOL_MS;
+    uint64_t begun = now_ms();
     posix_spawn_file_actions_t actions;
     int error, status = -1;
     pid_t pid;
@@ -47,7 +46,7 @@ static bool run(const char *const *argv)
     }
     while (waitpid(pid, &status, WNOHANG) == 0) {
         if (now_ms() > deadline) {
-            complain("%s has not ended within %d s", argv[0], TOOL_MS / 1000);
+            complain("%s has not ended within %d s", argv[0], (int)((now_ms() - begun) / 1000));
             kill(pid, SIGKILL);
             return false;
         }

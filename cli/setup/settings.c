@@ -1,5 +1,6 @@
 /* The node's settings file. A marked block belongs to init and join. The rest is the operator's, may be
  * there before the first run, and is kept as it is. */
+#include <ctype.h>
 #include <errno.h>
 #include <libconfig.h>
 #include <stdlib.h>
@@ -91,14 +92,14 @@ static int take_text(struct setup *s, const char *text)
     return rc;
 }
 
-int settings_read(struct setup *s)
+static int read_file(struct setup *s, int (*take)(struct setup *s, const char *text))
 {
     char error[TEXTFILE_ERROR_BYTES], *text;
     int rc;
 
     s->settings_file = format("%s/" SETTINGS_FILE, s->is_service ? SETTINGS_DIR : s->dir);
     if (access(s->settings_file, F_OK) != 0 && errno == ENOENT) {
-        return take_text(s, "");
+        return take(s, "");
     }
     if (!file_check_owner(s->settings_file)) {
         return CLI_USAGE;
@@ -108,9 +109,52 @@ int settings_read(struct setup *s)
         complain("%s", error);
         return CLI_USAGE;
     }
-    rc = take_text(s, text);
+    rc = take(s, text);
     free(text);
     return rc;
+}
+
+int settings_read(struct setup *s)
+{
+    return read_file(s, take_text);
+}
+
+static void forget(config_t *c, const char *key)
+{
+    char *variable = format("FLOTILLA_%s", key);
+
+    (void)config_setting_remove(config_root_setting(c), key); /* it may not be there */
+    for (char *at = variable; *at != '\0'; at++) {
+        *at = (char)(*at == '-' ? '_' : toupper((unsigned char)*at));
+    }
+    unsetenv(variable);
+    free(variable);
+}
+
+/* Writing the parsed settings also resolves @include, whose file may name the archive. */
+static int take_for_fork(struct setup *s, const char *text)
+{
+    static const char *const ties[] = {"id",   "members",    "join",     "new-cluster",   "cluster", "dir", "listen",
+                                       "http", "http-names", "insecure", "prefer-leader", "archive", "archive-keys"};
+    size_t size;
+    FILE *f = must(open_memstream(&s->other_settings, &size));
+    config_t c;
+    bool is_valid;
+
+    config_init(&c);
+    is_valid = parse(s, &c, text);
+    for (size_t i = 0; i < sizeof ties / sizeof ties[0]; i++) {
+        forget(&c, ties[i]);
+    }
+    config_write(&c, f);
+    config_destroy(&c);
+    (void)must(fclose(f) == 0 ? s->other_settings : NULL);
+    return is_valid ? CLI_OK : CLI_USAGE;
+}
+
+int settings_read_for_fork(struct setup *s)
+{
+    return read_file(s, take_for_fork);
 }
 
 /* ---- Writing ----------------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* `flotilla init` and `flotilla join`: making this machine a node.
+/* `flotilla init` and `flotilla join`: making this machine a node. `flotilla fork` uses the same steps.
  *
  * Both look at what is there and do what is missing, so they can be interrupted and repeated. They
  * write in this order, and each file whole or not at all:
@@ -80,6 +80,12 @@ int setup_open(struct setup *s, const struct args *a, const char *command, unsig
 void setup_close(struct setup *s);
 int setup_read_identity(struct setup *s);
 
+/* The first half of setup_open: it reads nothing but the identity. */
+int setup_lock(struct setup *s, const struct args *a, const char *command, unsigned timeout_s);
+
+/* Write the node's files for s->settings. The daemon does not run. */
+int setup_write(struct setup *s);
+
 /* Do all files match s->settings? */
 bool setup_is_written(const struct setup *s);
 
@@ -92,6 +98,11 @@ char *setup_dir_option(const struct setup *s);
 /* ---- settings.c ---- */
 
 int settings_read(struct setup *s);
+
+/* The same without those that tie a node to its cluster, its addresses or its archive. Such variables are
+ * removed from the environment, too. */
+int settings_read_for_fork(struct setup *s);
+
 int settings_write(struct setup *s);
 bool settings_are_stored(const struct setup *s);
 
@@ -117,6 +128,9 @@ char *address_http_list(const char *members);
 
 /* Without --dir: check for root and systemd, and create the user and the directories. */
 int service_prepare(const struct setup *s);
+
+/* True if the program succeeds by the deadline, a now_ms(). All its output goes to stderr. */
+bool service_run(const char *const *argv, uint64_t deadline);
 
 /* Start the daemon unless it runs, and wait until it answers. */
 int service_start(struct setup *s);

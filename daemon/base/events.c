@@ -18,6 +18,7 @@ static const struct
     [EVENT_NODE_REMOVED] = {"node_removed", TOPIC_NODES},
     [EVENT_NODE_LOST] = {"node_lost", TOPIC_NODES},
     [EVENT_NODE_CONNECTED] = {"node_connected", TOPIC_NODES},
+    [EVENT_NODE_ROLLED_BACK] = {"node_rolled_back", TOPIC_NODES},
     [EVENT_RESYNC] = {"resync", TOPIC_RESYNC},
     [EVENT_RESYNC_FAILED] = {"resync_failed", TOPIC_RESYNC},
     [EVENT_WRITE_REFUSED] = {"write_refused", TOPIC_WRITE},
@@ -54,7 +55,7 @@ static struct node_event *place_for(struct events *e, const struct node_event *n
 void events_add(struct events *e, int64_t now_ms, enum event_kind kind, const char *database,
                 const char *fmt, ...)
 {
-    const char *label = database != NULL ? db_label(database) : "";
+    const char *label = database != NULL ? db_log_label(database) : "";
     struct node_event new = {.kind = kind, .first_ms = now_ms};
     struct node_event *kept;
     va_list args;

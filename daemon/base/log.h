@@ -31,7 +31,7 @@ const char *log_quote(const char *s);
 /* The value of db=. */
 static inline const char *log_db(const char *name)
 {
-    return log_quote(db_label(name));
+    return log_quote(db_log_label(name));
 }
 
 #endif

@@ -52,6 +52,16 @@ struct leader_view
     bool ready;
 };
 
+/* members/standing.h */
+struct refusals
+{
+    bool of_directory;        /* by a member; and no leader has been ready for us since */
+    bool is_copy;             /* a member has reached another daemon with this identity */
+    uint32_t misplaced_by;    /* the member that last failed to call this daemon back */
+    uint64_t misplaced_until; /* uv_now() */
+    uint32_t former_peer;     /* it has called this cluster of one as a member of its own; 0: none has */
+};
+
 struct node_hooks
 {
     /* The raft state, a member's report or a replica changed. */
@@ -104,6 +114,7 @@ struct node
     char errmsg[512];
     int lock_fd; /* the directory's lock */
     uint64_t identity;
+    uint64_t run; /* a random number of this process; never 0 */
     char found_address[ADDRESS_MAX + 1]; /* see node_address */
     bool fresh; /* the identity was made by this start */
     bool joined;    /* it had a log once */
@@ -153,7 +164,7 @@ struct node
     uint64_t replay_to; /* that index; 0: none was heard yet */
     bool is_stalled; /* the leader has not become ready in an election timeout: pages may be lacking */
     uint32_t log_format; /* the newest one in raft's log: all members read that */
-    bool refused; /* by a member; and no leader has been ready for us since */
+    struct refusals refusals;
 
     struct catalog *catalog; /* all databases */
     struct db *dbs;          /* those that are awake, or on their way out */

@@ -26,7 +26,6 @@
 #include "daemon/members/health.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
-#include "daemon/members/rollback.h"
 #include "daemon/members/standing.h"
 #include "daemon/members/troubles.h"
 #include "daemon/members/voters.h"
@@ -100,7 +99,7 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
         m->lack = p->lack;
         m->reports_lack = p->version >= WIRE_NEED_VERSION;
         m->troubles = p->troubles;
-        m->rollback = rollback_of(p);
+        m->rollback = p->extent.rollback;
         m->disk_low = p->troubles.is_known ? p->troubles.disk_is_low : p->free_bytes < n->settings.min_free_bytes;
         m->disk_roomy = disk_is_roomy(p->free_bytes, peer_min_free_bytes(p, &n->settings));
         m->leader_term = p->leader_term;

@@ -62,9 +62,12 @@ void session_drop(struct session *s, const struct wire_msg *m)
 {
     const struct catalog *c = s->owner->node->catalog;
     char name[DB_NAME_MAX + 1];
+    wire_str why;
 
-    if (begin_order(s, m)) {
-        (void)begin_drop(s, catalog_meant(c, m->admin.arg, name));
+    if (catalog_is_shadowed(c, catalog_meant(c, m->admin.arg, name), m->admin.arg, why, sizeof why)) {
+        session_result(s, m->request, FLO_NOTFOUND, 0, why);
+    } else if (begin_order(s, m)) {
+        (void)begin_drop(s, name);
     }
 }
 

@@ -41,7 +41,7 @@ void session_runner(struct session *s, const struct wire_msg *m)
     }
     programs_note_local(n, &report, m->runner.left_ms);
     if (!n->view.ready) {
-        session_result(s, m->request, n->refused ? FLO_IDENTITY : FLO_NOLEADER, 0, "");
+        session_result(s, m->request, n->refusals.of_directory ? FLO_IDENTITY : FLO_NOLEADER, 0, "");
     } else if (leader != NULL && leader->version < WIRE_RUNNER_VERSION) {
         session_result(s, m->request, FLO_VERSION, 0, "");
     } else {

@@ -32,6 +32,7 @@
 #include "daemon/db/db.h"
 #include "daemon/db/held_view.h"
 #include "daemon/db/resync.h"
+#include "daemon/db/scrub.h"
 #include "daemon/db/upkeep.h"
 
 #define HURRY_MS 20
@@ -66,6 +67,8 @@ struct backup
     uint8_t *batch;  /* owned; bytes [at, len) are to be handed out */
     size_t at, len;
     uint8_t *image;  /* owned; a page to be hashed, while not in batch */
+    uint32_t rotten; /* the first hashed page that is corrupt; its repair would end the stream, so it waits */
+    bool rotten_in_wal;
 };
 
 static void step(struct backup *b);
@@ -197,13 +200,16 @@ static void hurry(const struct backup *b)
 
 static void open_view(struct backup *b)
 {
-    held_view_open(&b->held, b->db, b->want.hashes ? 0 : UINT32_MAX, opened);
+    held_view_open(&b->held, b->db, UINT32_MAX, opened);
 }
 
 static void closed(struct held_view *h)
 {
     struct backup *b = backup_of(h);
 
+    if (b->rotten != 0 && b->db->state == DB_IS_GOOD) {
+        scrub_page_corrupt(b->db, b->rotten, b->rotten_in_wal);
+    }
     b->db = NULL;
     step(b);
 }
@@ -230,6 +236,10 @@ static int hash_page(struct backup *b, uint32_t pgno, uint8_t *line)
 
     if (rc == FLO_NOMEM) {
         return rc;
+    }
+    if (b->rotten == 0 && (rc != FLO_OK || replica_view_check(&b->held.view, pgno, b->image) != FLO_OK)) {
+        b->rotten = pgno;
+        b->rotten_in_wal = replica_view_in_wal(&b->held.view, pgno);
     }
     if (pgno != wal_lock_page(page_size)) {
         hash = page_hash(pgno, b->image, page_size);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <xxhash.h>
 
 #define OUTCOMES_ALL (4 * DB_OUTCOMES)
 #define OUTCOMES_LEAST 4
@@ -41,6 +42,52 @@ const char *catalog_label(const struct catalog *c, const char *name)
     const char *label = db_label(name);
 
     return label == name || catalog_find(c, label) == NULL ? label : name;
+}
+
+/* ---- Shadows ------------------------------------------------------------------------------- */
+
+/* A row's shadows are a Bloom filter. A false match only makes the user name the file exactly. */
+static uint64_t shadow_of(const char *text)
+{
+    uint64_t hash = XXH3_64bits(text, strlen(text)), bits = 0;
+
+    for (unsigned i = 0; i < 6; i++, hash /= 64) {
+        bits |= UINT64_C(1) << hash % 64;
+    }
+    return bits;
+}
+
+void catalog_cast_shadow(struct catalog *c, const char *name)
+{
+    const char *label = db_label(name);
+    char names[DB_MEANINGS][DB_NAME_MAX + 1];
+    unsigned n = db_name_meanings(label, names);
+    bool is_pattern = strpbrk(label, "*?[") != NULL;
+
+    for (unsigned i = 1; i < n; i++) {
+        struct db_row *row = catalog_find(c, names[i]);
+
+        if (row != NULL) {
+            row->shadows |= shadow_of(label);
+        }
+    }
+    for (size_t i = 0; is_pattern && i < c->rows.n; i++) {
+        if (fnmatch(label, db_label(catalog_at(c, i)->name), 0) == 0) {
+            catalog_at(c, i)->shadows |= shadow_of(label);
+        }
+    }
+}
+
+bool catalog_is_shadowed(const struct catalog *c, const char *name, const char *text, char *why, size_t size)
+{
+    const struct db_row *row = catalog_find(c, name);
+    char exact[DB_EXACT_MAX + 1];
+
+    if (row == NULL || (~row->shadows & shadow_of(text)) != 0 || strcmp(text, db_exact(name, exact)) == 0) {
+        return false;
+    }
+    snprintf(why, size, "%s was dropped already; for the other database that it may mean, use %s", text, exact);
+    return true;
 }
 
 /* ---- Sums ---------------------------------------------------------------------------------- */

@@ -60,6 +60,7 @@ struct db_row
     struct replica_guard guard;
     struct scrub_db scrub;
 
+    uint64_t shadows; /* see catalog_cast_shadow */
     enum row_files files;
     enum row_pages pages;
     uint64_t needs_txid; /* the replica must be synced this far; 0: no sync is needed */
@@ -108,6 +109,13 @@ const char *catalog_meant(const struct catalog *c, const char *text, char name[D
 
 /* What people call it: its label, unless that is the name of another one. */
 const char *catalog_label(const struct catalog *c, const char *name);
+
+/* This database is being dropped. Others that its label may mean from now on, as a second meaning or as a
+ * pattern, remember that label, so that repeating the drop does not remove them. */
+void catalog_cast_shadow(struct catalog *c, const char *name);
+
+/* Did this text mean a dropped database rather than `name`? If so, `why` tells the user. */
+bool catalog_is_shadowed(const struct catalog *c, const char *name, const char *text, char *why, size_t size);
 
 /* A new row, asleep and empty. NULL: out of memory. */
 struct db_row *catalog_add(struct catalog *c, const char *name, enum row_files files);

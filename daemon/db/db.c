@@ -129,7 +129,7 @@ static void desync(struct db *db, const char *why, bool is_intact)
     db->applied_open = false;
     db_lack(db);
     db_set_state(db, DB_IS_DESYNCED);
-    if (db_is_only_copy(db) && db_loss(db) == DB_NOT_LOST) {
+    if (db_is_only_copy(db) && db_loss(db) == DB_NOT_LOST && !db_is_old_backup(db)) {
         log_error("replica_not_repaired", "db=%s hint=%s", log_db(db->name),
                   log_quote("there is no other node to repair it from: run 'flotilla restore' "
                             "if status calls it damaged, and otherwise restart this node"));
@@ -647,7 +647,7 @@ void db_replayed(struct db *db)
             db_undecided(db);
         }
     } else if (!db_reset_log(db) && is_left_behind(db)) {
-        db_desync(db, "log compacted");
+        db_desync(db, DB_COMPACTED);
     }
 }
 
@@ -666,6 +666,10 @@ void db_moved(struct db *db)
 {
     bool was_resynced = db->state == DB_IS_RESYNCING;
 
+    if (db->replica.has_lost_commits) {
+        db->replica.has_lost_commits = false;
+        new_files_see_kept(db->node->new_files, db->replica.kept);
+    }
     db->strayed = false;
     db->unsynced = true;
     db_refresh(db);

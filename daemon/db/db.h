@@ -51,7 +51,10 @@ struct lease;
 struct resync;
 struct db_seed;
 
-#define DB_AHEAD "ahead of the log" /* why it is DESYNCED */
+/* Why it is DESYNCED. */
+#define DB_COMPACTED "log compacted"
+#define DB_NO_PARCEL "missed a large transaction"
+#define DB_AHEAD "ahead of the log"
 
 /* A committed record waiting for the replica, or kept for others. */
 struct db_record

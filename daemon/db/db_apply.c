@@ -314,7 +314,7 @@ static void apply_failed(struct db *db, struct db_job *j)
                      log_quote(flo_strerror(j->rc)),
                      log_quote(db->replica.errmsg));
             db_desync(db, j->rc == FLO_MISMATCH || j->rc == FLO_CORRUPT ? "diverged"
-                          : j->rc == FLO_NOTFOUND ? "missed a large transaction"
+                          : j->rc == FLO_NOTFOUND ? DB_NO_PARCEL
                                                   : "I/O error");
     }
 }
@@ -427,7 +427,7 @@ void db_check_gap(struct db *db)
         db_set_state(db, DB_IS_SUSPECT);
         db_identify(db, base.txid);
     } else if (base.txid > have) {
-        db_desync(db, "log compacted");
+        db_desync(db, DB_COMPACTED);
     } else if (is_contradicted(db) ||
                (have == db->fsm.txid && db->applied.checksum != db->fsm.checksum)) {
         db->strayed = true;

@@ -157,6 +157,9 @@ void db_undecided(struct db *db);
 /* A DESYNCED one that somebody changed waits, too, if there is no good copy any more. */
 void db_reconsider(struct db *db);
 
+/* Of a desynced replica: is it the only copy, and from a time that the log no longer continues? */
+bool db_is_old_backup(const struct db *db);
+
 /* The suspect content is that of txid. Does nothing unless the replica can be claimed for that. */
 void db_identify(struct db *db, uint64_t txid);
 

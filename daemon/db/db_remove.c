@@ -28,6 +28,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/db/new_files.h"
 
 #define OPEN_WAIT_MS 500 /* for fence and WRITE lock; then again */
 #define RETRY_MS 1000
@@ -60,8 +61,8 @@ static void log_kept(const struct db *db, const char *kept, bool strayed)
                  log_quote(strayed ? "this node was restored from a later copy "
                                      "than the others, which lack this database or "
                                      "this version of it, so this copy is kept"
-                                   : "the database was dropped, but its file here had unreplicated "
-                                     "changes, so this copy is kept"));
+                                   : "the database was dropped, but its file here was a copy or had unreplicated "
+                                     "changes, so it is kept; 'flotilla import' brings it back"));
     }
 }
 
@@ -78,6 +79,7 @@ int db_open_files(struct db *db, const struct db_job *j)
     }
     rc = replica_open_guarded(&db->replica, dir, db->name, OPEN_WAIT_MS, &db->guard);
     if (rc == FLO_OK && there != 0 && there < db->created && db->created_exact) {
+        db->replica.has_lost_commits = j->strayed;
         db->replica.foreign |= j->strayed || replica_is_copy(dir, db->name);
         rc = replica_discard(&db->replica, kept, sizeof kept);
         log_kept(db, kept, j->strayed);
@@ -117,6 +119,7 @@ static int discard(struct db_job *j)
 
         return rc == FLO_OK || rc == FLO_NOTFOUND ? replica_unlink(r) : rc;
     }
+    r->has_lost_commits = j->strayed;
     r->foreign |= j->strayed || j->db->keeps_files; /* it is set aside, too */
     return replica_discard(r, j->kept, sizeof j->kept);
 }
@@ -174,6 +177,7 @@ static void remove_done(struct job *job)
     } else {
         log_kept(db, j->kept, j->strayed);
     }
+    new_files_see_kept(db->node->new_files, j->kept);
     free(j);
     if (rc == FLO_OK) {
         db->leaving = false;

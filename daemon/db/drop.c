@@ -19,7 +19,7 @@
 
 enum drop_state {
     DROP_ASK,
-    DROP_LOCK,
+    DROP_LOCK, DROP_AGAIN,
     DROP_PROPOSED,
     DROP_INDEX,
     DROP_SPREAD
@@ -41,6 +41,8 @@ struct drop
     struct proposal proposal;
     bool over; /* freed by the next tick: the end of one may bring that of another */
     bool tried; /* a leader may have it, whatever was heard */
+    uint64_t life; /* of the database, when it was first tried; 0: this node did not know it yet */
+    uint64_t locked_at; /* uv_now() */
     uint64_t index;
     void *data;
     void (*done)(void *data, int rc, const char *text);
@@ -194,12 +196,21 @@ static void proposed(struct proposal *p, int rc, uint64_t txid)
         committed(d);
     } else if (rc == FLO_LOST) {
         give_lock_back(d);
-        d->state = DROP_ASK; /* somebody else has the lock by now */
+        d->state = DROP_ASK; /* the lock has ended, perhaps with its leader */
+        d->deadline = d->locked_at == 0 ? now(d) + DROP_WAIT_MS : d->deadline;
+        d->locked_at = now(d);
     } else if (rc == FLO_UNKNOWN) {
         give_up(d, rc, "");
     } else {
         end(d, rc, "");
     }
+}
+
+static uint64_t life_of(const struct drop *d)
+{
+    const struct db *db = db_find(d->node, d->name);
+
+    return db != NULL ? db->created : 0;
 }
 
 static void propose(struct drop *d)
@@ -212,6 +223,7 @@ static void propose(struct drop *d)
         return;
     }
     d->state = DROP_PROPOSED;
+    d->life = d->tried ? d->life : life_of(d);
     d->tried = true;
     *p = (struct proposal){.node = d->node,
                            .records = &d->record,
@@ -220,6 +232,24 @@ static void propose(struct drop *d)
                            .data = d,
                            .done = proposed};
     proposal_start(p, d->node->settings.commit_timeout_ms);
+}
+
+/* The first attempt may have succeeded, and somebody may have used the name again. */
+static void propose_if_same(struct drop *d)
+{
+    uint64_t index;
+
+    if (ms_left(d) == 0 || d->life == 0) {
+        give_up(d, FLO_TIMEOUT, "");
+    } else if (!read_index_after(d->node->read_index, d->locked_at, &index) ||
+               raft_last_applied(&d->node->raft) < index) {
+        return;
+    } else if (life_of(d) == d->life) {
+        propose(d);
+    } else {
+        give_lock_back(d);
+        committed(d);
+    }
 }
 
 /* ---- The lock -------------------------------------------------------------------------- */
@@ -242,6 +272,9 @@ static void lock_told(struct peer_request *r, const struct wire_msg *m, int rc)
         if (d->lent != 0 && (m->peer_grant.txid != d->lent_at.txid ||
                              m->peer_grant.checksum != d->lent_at.checksum)) {
             end(d, FLO_LOST, "another client has written to it meanwhile");
+        } else if (d->tried) {
+            d->state = DROP_AGAIN;
+            d->locked_at = now(d);
         } else {
             propose(d);
         }
@@ -329,6 +362,8 @@ static void step(struct drop *d)
         give_up(d, rc, text);
     } else if (d->state == DROP_ASK) {
         ask_lock(d);
+    } else if (d->state == DROP_AGAIN) {
+        propose_if_same(d);
     } else if (d->state == DROP_INDEX) {
         ask_index(d);
     } else if (d->state == DROP_SPREAD) {

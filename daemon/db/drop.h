@@ -2,6 +2,7 @@
  *
  *   ASK     --leader ready--> LOCK      the write lock, first come, first served
  *   LOCK    --granted-------> PROPOSED  nobody writes: DROP goes into raft's log
+ *   LOCK    --granted again-> AGAIN     PROPOSED only if it is still the same database
  *   PROPOSED --committed----> INDEX     where in the log is that?
  *   INDEX   --answer--------> SPREAD    all nodes that are connected come there, and
  *                                       have removed the files: done

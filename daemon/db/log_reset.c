@@ -22,7 +22,7 @@
  *
  * Failure modes: the sync fails, the leader is lost, or somebody else's transaction was
  * first: tried again by a later tick, an order until its time is over. A replica that is
- * behind the log is not adopted without an order: what it lacks was committed. */
+ * behind the log is not adopted without an order, unless it is the only copy and the log cannot bring it forward. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -254,10 +254,23 @@ void db_undecided(struct db *db)
     }
 }
 
+/* With keeps_log, the missing transactions are in the log, and a restart applies them. */
+bool db_is_old_backup(const struct db *db)
+{
+    return db_is_only_copy(db) && db->applied.txid > 0 && !db->keeps_log &&
+           (strcmp(db->why, DB_COMPACTED) == 0 || strcmp(db->why, DB_NO_PARCEL) == 0 || db->strayed ||
+            db_is_overruled(db));
+}
+
 void db_reconsider(struct db *db)
 {
     struct db_copies c;
 
+    if (db->owner == DB_NOBODY && db->node->view.ready && db->replica.state == REPLICA_GOOD && db_is_old_backup(db)) {
+        db_refresh(db);
+        db_set_state(db, DB_IS_SUSPECT);
+        return;
+    }
     if (db->owner != DB_NOBODY || db->replica.state != REPLICA_SUSPECT ||
         db->replica.position.txid != 0 || /* not hashed since */
         !db->node->view.ready ||

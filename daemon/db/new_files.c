@@ -49,6 +49,8 @@ struct new_file
     bool is_refused;   /* by the last attempt, for a reason that does not pass by itself */
     bool is_local;     /* for good: state is the reason */
     bool was_seen;     /* by the scan that is being taken in */
+    bool is_recent;    /* the scan that is under way may have missed it */
+    bool has_lost_commits;
     char text[];
 };
 
@@ -133,6 +135,7 @@ static struct new_file *merge(struct new_files *a, struct new_file *f, const str
 
         f->stamp = s->change;
         f->bytes = s->bytes;
+        f->has_lost_commits = s->has_lost_commits;
         f->retry_at = f->wanted_at = 0;
         f->is_refused = false;
         f->is_local = s->kind != SEEN_KEPT && s->never != NULL;
@@ -218,7 +221,10 @@ static void scan_done(struct job *job)
     struct node *n = a->node;
 
     for (size_t i = 0; s->look.is_whole && i < a->files.n; i++) {
-        ((struct new_file *)a->files.items[i])->was_seen = false;
+        struct new_file *f = a->files.items[i];
+
+        f->was_seen = f->is_recent;
+        f->is_recent = false;
     }
     for (size_t i = 0; i < s->look.seen.n && !n->closing; i++) {
         take_in(a, s->look.seen.items[i], s->replayed);
@@ -664,4 +670,40 @@ const char *new_files_kept(const struct new_files *a, const char *name)
         newest = f->kind == SEEN_KEPT ? f->name + 1 : newest;
     }
     return newest;
+}
+
+void new_files_see_kept(struct new_files *a, const char *file)
+{
+    struct tree_look look = {0};
+
+    if (file[0] == '\0' || !a->running) {
+        return;
+    }
+    tree_look_at_kept(a->node->settings.dir, file, &look);
+    for (size_t i = 0; i < look.seen.n; i++) {
+        const struct sighting *s = look.seen.items[i];
+        struct new_file *f = s->has_lost_commits ? merge(a, find(a, s->name), s) : NULL;
+
+        if (f != NULL) {
+            f->is_recent = a->scan != NULL;
+        }
+    }
+    name_list_free(&look.seen);
+}
+
+uint32_t new_files_lost_commits(const struct new_files *a, wire_str one)
+{
+    uint32_t n = 0;
+
+    for (size_t i = name_list_seek(&a->files, "/"); i < a->files.n; i++) {
+        const struct new_file *f = a->files.items[i];
+
+        if (f->name[0] != '/') {
+            break;
+        }
+        if (f->has_lost_commits && n++ == 0) {
+            snprintf(one, sizeof(wire_str), "%s", f->name + 1);
+        }
+    }
+    return n;
 }

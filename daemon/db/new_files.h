@@ -74,4 +74,10 @@ int new_files_explain(struct new_files *a, const char *name, char *text, size_t 
 /* The newest copy of this database that was set aside, or NULL. */
 const char *new_files_kept(const struct new_files *a, const char *name);
 
+/* This file, unless it is "", was just set aside. If it has lost commits, status shows it before the next scan. */
+void new_files_see_kept(struct new_files *a, const char *file);
+
+/* How many files and logs were set aside with commits that the cluster has lost, and one of them. */
+uint32_t new_files_lost_commits(const struct new_files *a, wire_str one);
+
 #endif

@@ -564,8 +564,9 @@ static void start(struct db *db, uint32_t source)
     snprintf(rs->rec.reason, sizeof rs->rec.reason, "%.63s", db->why);
     db->resync = rs;
     /* It is set aside, too. */
-    db->replica.foreign |= db_is_overruled(db) || strcmp(db->why, DB_AHEAD) == 0 || db->copied ||
-                           db->strayed || db_has_strayed(db);
+    db->replica.has_lost_commits = db_is_overruled(db) || strcmp(db->why, DB_AHEAD) == 0 || db->strayed ||
+                                   db_has_strayed(db);
+    db->replica.foreign |= db->replica.has_lost_commits || db->copied;
     db->copied = false;
     db_enter(db, DB_IS_RESYNCING);
     resync_record_start(db->node, &rs->rec);

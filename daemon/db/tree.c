@@ -174,6 +174,7 @@ static void see_nameless(struct walk *w, const char *file, const char *why, cons
     s = is_shown || !w->out->is_whole ? note(w, is_kept ? SEEN_KEPT : SEEN_REFUSED, file) : NULL;
     if (s != NULL) {
         s->never = why;
+        s->has_lost_commits = is_kept && (st->st_mode & KEPT_COMMITS) != 0;
         s->bytes = is_shown ? (uint64_t)st->st_size : 0;
         add_change(st, s);
     }
@@ -260,6 +261,17 @@ static void watch(struct tree *t, const char *folder, const char *path)
     }
 }
 
+static void see_disowned_log(struct walk *w, const char *folder)
+{
+    struct sighting *s = fnmatch("raft.disowned-*", folder, FNM_PATHNAME) == 0 ? note(w, SEEN_LOG, folder) : NULL;
+    struct stat st;
+
+    if (s != NULL) {
+        s->has_lost_commits = true;
+        s->bytes = s->change = look_at(w, folder, "", &st);
+    }
+}
+
 static bool is_entered(const struct walk *w, const char *folder)
 {
     struct stat st;
@@ -300,6 +312,8 @@ static void walk_folder(struct walk *w, const char *folder, unsigned depth) /* N
                 see(w, path);
             } else if (is_entered(w, path)) {
                 walk_folder(w, path, depth + 1);
+            } else {
+                see_disowned_log(w, path);
             }
         }
         free(list[i]);
@@ -335,6 +349,8 @@ static void take_event(struct walk *w, const struct inotify_event *e)
         see(w, file);
     } else if ((e->mask & (IN_CREATE | IN_MOVED_TO | IN_ATTRIB)) != 0 && is_entered(w, file)) {
         walk_folder(w, file, 1);
+    } else {
+        see_disowned_log(w, file);
     }
 }
 
@@ -421,4 +437,11 @@ void tree_close(struct tree *t)
         close(t->inotify);
     }
     tree_init(t, t->dir);
+}
+
+void tree_look_at_kept(const char *dir, const char *file, struct tree_look *out)
+{
+    struct tree t = {.dir = dir, .inotify = -1};
+
+    see_file(&(struct walk){.tree = &t, .out = out}, file);
 }

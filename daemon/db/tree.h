@@ -20,6 +20,7 @@
 enum sighting_kind {
     SEEN_NAME,    /* a database may have this name; its files may be there or not */
     SEEN_KEPT,    /* a copy that was set aside */
+    SEEN_LOG,     /* a log that was set aside (daemon/members/log_divergence.h) */
     SEEN_REFUSED  /* a database that cannot have a name, or a link to where databases may be */
 };
 
@@ -32,6 +33,7 @@ struct sighting
     uint64_t change;   /* another number whenever somebody has written to it */
     uint64_t stamp;    /* replica_files_stamp; 0: it has no position file */
     bool was_cluster;  /* that names a position */
+    bool has_lost_commits;
     char text[];
 };
 
@@ -65,5 +67,8 @@ bool tree_is_small(const struct tree *t);
 
 /* Look at the files of one database only. Any thread. */
 void tree_look_at(const char *dir, const char *name, struct tree_look *out);
+
+/* The same for a copy that was set aside. */
+void tree_look_at_kept(const char *dir, const char *file, struct tree_look *out);
 
 #endif

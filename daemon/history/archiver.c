@@ -18,6 +18,7 @@
 #include "daemon/history/history.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/standing.h"
 
 #define NAME "flotilla-archiver"
 #define RESTART_MS 2000
@@ -385,8 +386,12 @@ void archiver_tick(struct archiver *a)
 {
     struct node *n = node_of(a);
 
-    if (is_in_charge(a) && n->view.ready && a->n_handles == 0 && uv_now(n->loop) >= a->start_at &&
-        a->history->n_done > 0) { /* the first round makes the folder for its temporary files */
+    if (is_in_charge(a) && n->refusals.is_copy) { /* the archive is the original's */
+        end(a);
+        set_error(a, STANDING_OF_COPY);
+    } else if (is_in_charge(a) && n->view.ready && !members_are_relocated(n->members) && a->n_handles == 0 &&
+               uv_now(n->loop) >= a->start_at &&
+               a->history->n_done > 0) { /* the first round makes the folder for its temporary files */
         if (a->history->memo.cluster == 0) {
             remember(a, &a->history->memo.cluster, new_cluster_id(n));
         }

@@ -26,6 +26,7 @@ struct place
 
 struct screen
 {
+    const struct node *node;
     const char *search;
     enum column column;
     bool descends;
@@ -49,7 +50,7 @@ static bool read_arguments(const struct http_request *req, struct screen *s)
     const char *sort = argument(req, "sort", "state"), *after = argument(req, "after", NULL);
     char *end;
 
-    *s = (struct screen){.search = argument(req, "search", ""), .descends = sort[0] == '-'};
+    *s = (struct screen){.node = req->node, .search = argument(req, "search", ""), .descends = sort[0] == '-'};
     while (s->column < N_COLUMNS && strcmp(sort + s->descends, columns[s->column]) != 0) {
         s->column++;
     }
@@ -63,12 +64,17 @@ static bool read_arguments(const struct http_request *req, struct screen *s)
     return s->column < N_COLUMNS;
 }
 
+static bool is_sick_on(const struct peer *p, const char *name, enum db_health health)
+{
+    return health == DB_DESYNCED || strcmp(p->troubles.stuck, catalog_label(p->node->catalog, name)) == 0;
+}
+
 /* Usually there is none, which saves a search in each member's report for every row. */
 static void find_sick_peers(const struct peers *peers, struct screen *s)
 {
     for (const struct peer *p = peers->list; p < peers->list + peers->n; p++) {
         for (unsigned i = 0; p->link != NULL && i < p->n_dbs; i++) {
-            if (p->dbs[i].health == DB_DESYNCED) {
+            if (is_sick_on(p, p->dbs[i].name, p->dbs[i].health)) {
                 s->sick_peers[s->n_sick_peers++] = p;
                 break;
             }
@@ -81,11 +87,11 @@ static bool is_sick_anywhere(const struct screen *s, const struct db_row *row)
     for (unsigned i = 0; i < s->n_sick_peers; i++) {
         const struct peer_db *copy = peer_report(s->sick_peers[i], row->name);
 
-        if (copy != NULL && copy->health == DB_DESYNCED) {
+        if (copy != NULL && is_sick_on(s->sick_peers[i], row->name, copy->health)) {
             return true;
         }
     }
-    return db_status_is_sick(row);
+    return db_status_is_sick(s->node, row);
 }
 
 static uint64_t key_of(const struct screen *s, struct db_row *row)
@@ -152,11 +158,11 @@ static void select_rows(const struct node *n, struct screen *s)
     }
 }
 
-static json_t *copy_json(uint32_t node, uint64_t txid, enum db_health health)
+static json_t *copy_json(uint32_t node, uint64_t txid, enum db_health health, bool is_sick)
 {
-    return json_pack("{s:I, s:o, s:s}", "node", (json_int_t)node, "txid",
+    return json_pack("{s:I, s:o, s:s, s:b}", "node", (json_int_t)node, "txid",
                      health != DB_UNKNOWN ? json_sprintf("%" PRIu64, txid) : json_null(), "health",
-                     db_health_name(health));
+                     db_health_name(health), "sick", is_sick);
 }
 
 static json_t *row_json(const struct node *n, const struct db_row *row)
@@ -165,15 +171,17 @@ static json_t *row_json(const struct node *n, const struct db_row *row)
     struct db_status d;
 
     db_status_of(n, row, &d);
-    json_array_append_new(copies, copy_json(n->settings.id, d.position.txid, d.verdict.health));
+    json_array_append_new(copies, copy_json(n->settings.id, d.position.txid, d.verdict.health,
+                                            condition_is_sick(d.verdict.condition)));
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
         struct peer_db copy;
 
         if (p->link != NULL) {
             bool is_known = db_on_peer(p, row->name, row->fsm, row->fsm_since, false, &copy);
+            enum db_health health = is_known ? copy.health : DB_UNKNOWN;
 
-            json_array_append_new(copies, copy_json(p->id, copy.position.txid, is_known ? copy.health : DB_UNKNOWN));
+            json_array_append_new(copies, copy_json(p->id, copy.position.txid, health, is_sick_on(p, row->name, health)));
         }
     }
     v = status_database_json(&d);

@@ -120,12 +120,19 @@ static enum MHD_Result reply(struct http_request *req, const struct http_drop *d
                            NULL);
 }
 
+/* The command names the file exactly, and passes on what its user typed. */
+static const char *typed_name(const struct http_request *req, const char *path)
+{
+    const char *typed = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "typed");
+
+    return typed != NULL ? typed : path + strlen("/_db/");
+}
+
 enum MHD_Result http_drop(struct http_request *req, const char *path, const char *name,
                           const char *method)
 {
     struct http_drop *d = req->task;
 
-    (void)path;
     (void)method;
     if (d != NULL) {
         return reply(req, d);
@@ -139,6 +146,9 @@ enum MHD_Result http_drop(struct http_request *req, const char *path, const char
     req->end_task = end_all;
     if (name[0] == '\0' && (!http_match(req, &d->walk) || d->walk.pattern == NULL)) {
         return http_reply_bad_match(req);
+    }
+    if (name[0] != '\0' && catalog_is_shadowed(req->node->catalog, name, typed_name(req, path), d->text, sizeof d->text)) {
+        return http_reply_error(req->c, MHD_HTTP_NOT_FOUND, "dropped_already", d->text, NULL);
     }
     d->rc = name[0] == '\0' && !req->node->replayed ? FLO_NOLEADER : FLO_OK;
     for (unsigned i = 0; i < AT_ONCE; i++) {

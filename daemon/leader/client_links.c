@@ -25,6 +25,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
 #include "daemon/db/resync.h"
+#include "daemon/leader/guest_check.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
@@ -49,6 +50,8 @@ struct guest_link
     uint32_t number;
     uint32_t member;
     struct guest_scope scope;
+    struct guest_check check;
+    wire_str locked; /* the database of its last PEER_LOCK */
     char permitted[DB_NAME_MAX + 1]; /* the last database that was found in its scope */
     wire_str database; /* these two as in LIFE; "": it has sent none */
     uint64_t life;
@@ -169,6 +172,19 @@ static bool is_outlived(const struct guest_link *l)
     return row != NULL && row->created_exact && row->created > l->life;
 }
 
+/* After FLO_STALE and FLO_NOTLEADER the guest goes on by itself. */
+static void note_refused_write(const struct guest_link *l, const struct wire_msg *m)
+{
+    struct node *n = l->owner->node;
+    int rc = m->type == MSG_RESULT ? (int)m->result.code : FLO_OK;
+
+    if (rc != FLO_OK && rc != FLO_STALE && rc != FLO_NOTLEADER && m->request != 0 &&
+        (m->request == l->due[DUE_LOCK] || m->request == l->due[DUE_PROPOSAL] || m->request == l->due[DUE_PARCEL])) {
+        events_add_write(&n->events, node_wall_ms(), catalog_find(n->catalog, l->locked) != NULL ? l->locked : NULL, rc,
+                         m->result.text);
+    }
+}
+
 int client_links_send(struct client_links *g, uint32_t number, const struct wire_msg *m)
 {
     struct guest_link *l = find(g, number);
@@ -181,6 +197,7 @@ int client_links_send(struct client_links *g, uint32_t number, const struct wire
         return FLO_NOLEADER;
     }
     if (is_answer(m->type)) {
+        note_refused_write(l, m);
         answered(l, m->request);
     }
     return deliver(l, m);
@@ -359,7 +376,8 @@ static void on_message(struct link *link, const struct wire_msg *m)
             break;
         case MSG_PEER_LOCK:
             if (is_taken(l, DUE_LOCK, m->request)) {
-                leader_handle(n->leader, l->number, m);
+                memcpy(l->locked, m->peer_lock.db, sizeof l->locked);
+                guest_check_begin(&l->check, n, l->number, l->member, m);
             }
             break;
         case MSG_GUEST_READ:
@@ -379,6 +397,9 @@ static void on_message(struct link *link, const struct wire_msg *m)
             }
             break;
         case MSG_CANCEL:
+            guest_check_cancel(&l->check, m->cancel.cancelled);
+            leader_handle(n->leader, l->number, m);
+            break;
         case MSG_PEER_RELEASE:
             leader_handle(n->leader, l->number, m);
             break;
@@ -446,6 +467,7 @@ static void on_close(struct link *link, int reason)
         l->next->prev = l->prev;
     }
     g->n--;
+    peers_forget(g->node->peers, &l->check.question);
     leader_drop_node(g->node->leader, l->number);
     resync_peer_down(g->node, l->number);
     free(l);

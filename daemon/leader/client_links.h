@@ -19,6 +19,7 @@
  *                                 <--  ALIVE, while the guest waits or holds a lock
  *
  * A request for a database outside of the link's scope (transport.h) is refused.
+ * So is a PEER_LOCK from a copy of the directory (guest_check.h).
  * Anything else ends it, with one line in the log. To leader.c and resync.c a
  * guest link is a number that no node has, and that is never used twice while
  * the process lives; peers_send() routes what is said to such a number here.

@@ -49,7 +49,7 @@ bool leader_leads(const struct leader *l)
 
 bool leader_is_ready(const struct leader *l)
 {
-    return leader_leads(l) && !l->doubting;
+    return leader_leads(l) && !l->doubting && l->node->refusals.former_peer == 0;
 }
 
 bool leader_serves(const struct leader *l)

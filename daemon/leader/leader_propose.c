@@ -447,7 +447,8 @@ static int propose_transaction(struct leader *l, const struct offer *o)
     return rc;
 }
 
-/* Nobody writes from here on: the lock is the proposer's until the database ends. */
+/* Nobody writes from here on: the lock is the proposer's until the database ends. A grant that is not
+ * held may be of an earlier database of this name. */
 static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
 {
     struct lockq *q = &db->lockq;
@@ -456,7 +457,7 @@ static int propose_drop(struct leader *l, struct db *db, const struct offer *o)
     if (takeover_concerns(l, db)) {
         return takeover_defer(l, o);
     }
-    if (db->proposed != NULL || q->pinned || (q->holder != 0 && q->holder != o->grant)) {
+    if (db->proposed != NULL || q->pinned || q->holder != o->grant) {
         return FLO_LOST;
     }
     if (o->grant != 0) { /* else nobody gets the lock: the disk is full */

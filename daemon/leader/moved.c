@@ -10,20 +10,34 @@
 #include "daemon/base/node.h"
 #include "daemon/leader/membership.h"
 #include "daemon/members/members.h"
+#include "daemon/members/standing.h"
 #include "daemon/members/voters.h"
 
 #define EVERY_MS 2000
 #define RIGHT_MS 60000
 
-static void write_down(struct node *n, uint32_t id, const char *address)
+static bool leads(const struct node *n)
 {
-    struct member_order o = {.verb = MEMBER_ADDRESS, .id = id,
-                             .force = id == n->settings.id}; /* it may not reach itself there */
+    return n->view.ready && n->view.id == n->settings.id;
+}
+
+static void write_down(struct node *n, uint32_t id, const char *address, bool is_reached)
+{
+    struct member_order o = {.verb = MEMBER_ADDRESS, .id = id, .force = !is_reached};
     char text[256];
 
     snprintf(o.address, sizeof o.address, "%.*s", MEMBER_ADDRESS_MAX, address);
     if (!n->membership->active) { /* it would take the place of what somebody ordered */
         (void)membership_order(n->membership, &o, text, sizeof text); /* else the next time */
+    }
+}
+
+static void write_down_absent(struct node *n)
+{
+    for (const struct known_member *k = n->members->list; k < n->members->list + n->members->n; k++) {
+        if (k->is_relocated && k->rec.id != n->settings.id && k->reached[0] == '\0') {
+            write_down(n, k->rec.id, members_address(n->members, k->rec.id, 0), false);
+        }
     }
 }
 
@@ -34,10 +48,15 @@ static void self_answered(struct transport_connect *req, struct channel *channel
 
     (void)channel; /* a probe has none */
     m->probed = 0;
-    if (req->identity == n->identity) {
+    m->has_moved = status != FLO_OK;
+    if (status == FLO_OK) {
         m->self_at = uv_now(n->loop) + RIGHT_MS;
-    } else if (status != FLO_SHUTDOWN) {
-        write_down(n, n->settings.id, node_address(n));
+        members_have_stayed(n->members);
+    } else if (req->identity == n->identity) {
+        standing_refused(n, n->settings.id, FLO_DUPLICATE);
+    } else if (status != FLO_SHUTDOWN && leads(n)) {
+        write_down_absent(n);
+        write_down(n, n->settings.id, node_address(n), false); /* it may not reach itself there */
     }
 }
 
@@ -61,12 +80,37 @@ static void member_answered(struct transport_connect *req, struct channel *chann
 
 static void probe(struct moved *m, const struct known_member *k)
 {
-    bool is_self = k->rec.id == m->node->settings.id;
+    int rc;
 
-    m->probe = (struct transport_connect){
-        .data = m, .cb = is_self ? self_answered : member_answered, .kind = HANDSHAKE_PROBE};
-    if (transport_connect(m->node->transport, &m->probe, k->rec.id, k->rec.address) == FLO_OK) {
-        m->probed = k->rec.id;
+    if (k->rec.id == m->node->settings.id) {
+        m->probe = (struct transport_connect){
+            .data = m, .cb = self_answered, .kind = HANDSHAKE_CALLBACK, .run = m->node->run};
+    } else {
+        m->probe = (struct transport_connect){.data = m, .cb = member_answered, .kind = HANDSHAKE_PROBE};
+    }
+    m->probed = k->rec.id;
+    rc = transport_connect(m->node->transport, &m->probe, k->rec.id, k->rec.address);
+    if (rc != FLO_OK) {
+        m->probe.cb(&m->probe, NULL, rc);
+    }
+}
+
+static void look_at_others(struct moved *m)
+{
+    struct node *n = m->node;
+
+    if (m->has_moved) {
+        write_down_absent(n);
+    }
+    for (const struct known_member *k = n->members->list; k < n->members->list + n->members->n; k++) {
+        if (k->rec.removed || k->index == 0 || k->rec.id == n->settings.id) {
+            continue;
+        }
+        if (is_in_doubt(n, k) && m->probed == 0) {
+            probe(m, k);
+        } else if (k->reached[0] != '\0' && strcmp(k->reached, k->rec.address) != 0) {
+            write_down(n, k->rec.id, k->reached, true);
+        }
     }
 }
 
@@ -74,28 +118,18 @@ static void probe(struct moved *m, const struct known_member *k)
 void moved_tick(struct moved *m)
 {
     struct node *n = m->node;
-    const struct known_member *self = NULL;
+    const struct known_member *self = members_live(n->members, n->settings.id);
     uint64_t now = uv_now(n->loop);
 
-    if (now < m->next || m->probed != 0 || !n->view.ready || n->view.id != n->settings.id) {
+    if (now < m->next || m->probed != 0 || self == NULL || n->refusals.is_copy ||
+        (!leads(n) && !self->is_relocated)) {
         return;
     }
     m->next = now + EVERY_MS;
-    for (unsigned i = 0; i < n->members->n; i++) {
-        const struct known_member *k = &n->members->list[i];
-
-        if (k->rec.removed || k->index == 0) {
-            continue;
-        }
-        if (k->rec.id == n->settings.id) {
-            self = k;
-        } else if (is_in_doubt(n, k) && m->probed == 0) {
-            probe(m, k);
-        } else if (k->reached[0] != '\0' && strcmp(k->reached, k->rec.address) != 0) {
-            write_down(n, k->rec.id, k->reached);
-        }
+    if (leads(n) && (m->has_moved || !self->is_relocated)) {
+        look_at_others(m);
     }
-    if (self != NULL && m->probed == 0 && now >= m->self_at && strcmp(node_address(n), self->rec.address) != 0) {
+    if (self->index > 0 && m->probed == 0 && now >= m->self_at && strcmp(node_address(n), self->rec.address) != 0) {
         probe(m, self);
     }
 }

@@ -100,7 +100,7 @@ static void say_who_is_missing(struct bootstrap *f, uint64_t now)
 {
     char missing[sizeof f->said];
 
-    if (!f->node->refused && bootstrap_waits(f, missing, sizeof missing) &&
+    if (!f->node->refusals.of_directory && bootstrap_waits(f, missing, sizeof missing) &&
         (strcmp(missing, f->said) != 0 || now >= f->say_at + SAID_AGAIN_MS)) {
         memcpy(f->said, missing, sizeof missing);
         f->say_at = now;

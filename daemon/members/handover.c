@@ -36,7 +36,8 @@ uint32_t handover_candidate(const struct node *n, uint32_t id)
 
 enum fitness handover_fitness(const struct node *n, const struct peer *p)
 {
-    if (!peer_counts(p) || p->gone || p->lame_duck || voters_role(n, p->id) != RAFT_VOTER) {
+    if (!peer_counts(p) || p->gone || p->lame_duck || p->extent.rollback == ROLLBACK_BEHIND ||
+        voters_role(n, p->id) != RAFT_VOTER) {
         return FITNESS_NONE;
     }
     if (p->no_room) {

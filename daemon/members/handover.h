@@ -13,7 +13,7 @@
 #include "daemon/members/peers.h"
 
 enum fitness {
-    FITNESS_NONE,    /* no voter, drained, away, or it counts for no commit */
+    FITNESS_NONE,    /* no voter, drained, away, rolled back, or it counts for no commit */
     FITNESS_NO_ROOM, /* it takes no more of the log */
     FITNESS_AILING,  /* its disk is slow or nearly full, or its certificate has expired */
     FITNESS_ABLE,    /* it would keep leadership, but has a stuck replica or a shortage */

@@ -1,12 +1,17 @@
 /* See home.h. */
 #include "daemon/members/home.h"
 
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/dirfile.h"
+#include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/members/members.h"
 
 #define LOOK_MS 500
 
@@ -26,6 +31,9 @@ static void look(uv_work_t *work)
     }
     dirfile_path(dir, "raft/metadata1", path);
     h->missing = stat(path, &here) != 0 ? "raft" : NULL;
+    if (h->missing == NULL && h->due != HOME_UNKNOWN && home_record_read(dir) != h->due) {
+        h->error = home_record_write(dir, h->due) == FLO_OK ? 0 : errno;
+    }
 }
 
 static void looked(uv_work_t *work, int status)
@@ -41,17 +49,49 @@ static void looked(uv_work_t *work, int status)
                   log_quote(h->node->settings.dir), h->missing);
         _exit(2);
     }
+    if (h->error != 0 && !h->is_failing) {
+        log_warn("home_not_saved", "reason=%s hint=%s", log_quote(strerror(h->error)),
+                 log_quote("retrying; until then, applications cannot tell this directory from a copy"));
+    }
+    h->is_failing = h->error != 0;
+}
+
+/* Guests and commands go by the peers file, so that must no longer lead to an original. */
+static enum home_state due_state(const struct node *n)
+{
+    const struct members *m = n->members;
+
+    if (n->refusals.is_copy) {
+        return HOME_COPY;
+    }
+    return n->view.ready && !members_are_relocated(m) && m->n_saving == 0 ? HOME_OWN : HOME_UNKNOWN;
 }
 
 void home_tick(struct home *h)
 {
     uint64_t now = uv_now(h->node->loop);
 
-    if (!h->looking && now >= h->look_at) {
+    if (!h->looking && (now >= h->look_at || h->due != due_state(h->node))) {
+        h->due = due_state(h->node);
         h->look_at = now + LOOK_MS;
         h->look.data = h;
         h->looking = uv_queue_work(h->node->loop, &h->look, look, looked) == 0;
     }
+}
+
+int home_open(struct node *n)
+{
+    enum home_state state = home_record_read(n->settings.dir);
+
+    if (state == HOME_FORKING) {
+        snprintf(n->errmsg, sizeof n->errmsg, "%.300s: 'flotilla fork' has not finished here: repeat it",
+                 n->settings.dir);
+        return FLO_INVALID;
+    }
+    if (state == HOME_UNKNOWN || n->fresh) {
+        (void)home_record_write(n->settings.dir, HOME_OWN); /* home_tick tries again, and reports it */
+    }
+    return FLO_OK;
 }
 
 void home_start(struct home *h, struct node *n)

@@ -1,11 +1,15 @@
 /* Is the node's directory still where it was? When it was deleted, moved, replaced or unmounted,
  * what this node acknowledges is on no disk that it will find again: then it ends, with one line
- * that says why. */
+ * that says why.
+ *
+ * It also keeps core/home_record.h up to date. */
 #ifndef FLOTILLA_HOME_H
 #define FLOTILLA_HOME_H
 
 #include <stdbool.h>
 #include <uv.h>
+
+#include "core/home_record.h"
 
 struct node;
 
@@ -16,7 +20,13 @@ struct home
     uv_work_t look; /* on a thread of libuv's: the file system may hang */
     bool looking;
     const char *missing; /* the look's: NULL, all is there */
+    enum home_state due; /* what the record should say; HOME_UNKNOWN: it stays as it is */
+    int error;           /* the look's errno of writing it */
+    bool is_failing;
 };
+
+/* Before the node opens its ports. Nonzero: n->errmsg has one line. */
+int home_open(struct node *n);
 
 void home_start(struct home *h, struct node *n);
 void home_tick(struct home *h);

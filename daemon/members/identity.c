@@ -14,6 +14,7 @@
 
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/home_record.h"
 #include "core/nodefile.h"
 #include "daemon/base/manual.h"
 #include "daemon/base/node.h"
@@ -87,7 +88,7 @@ static int write_identity(const struct node *n, bool joined)
     return dirfile_write(n->settings.dir, IDENTITY_FILE, text);
 }
 
-static int make_identity(struct node *n)
+int identity_make(struct node *n)
 {
     do {
         if (getrandom(&n->identity, sizeof n->identity, 0) !=
@@ -98,7 +99,7 @@ static int make_identity(struct node *n)
     if (dirfile_write(n->settings.dir, NO_STRANGERS_FILE,
                       "Without a certificate, this node lets strangers in only with the setting "
                       "insecure.\n") != FLO_OK ||
-        write_identity(n, false) != FLO_OK) {
+        write_identity(n, n->joined) != FLO_OK) {
         return fail(n, n->settings.dir, strerror(errno));
     }
     n->fresh = true;
@@ -155,7 +156,7 @@ int identity_open(struct node *n)
     private_files_close(n->settings.dir);
     rc = dirfile_read(n->settings.dir, IDENTITY_FILE, text, sizeof text);
     if (rc == FLO_NOTFOUND) {
-        rc = make_identity(n);
+        rc = identity_make(n);
     } else if (rc != FLO_OK) {
         rc = fail(n, n->settings.dir, "flotilla.id cannot be read");
     } else {
@@ -166,7 +167,7 @@ int identity_open(struct node *n)
 
 void identity_undo(struct node *n)
 {
-    static const char *const files[] = {IDENTITY_FILE, NO_STRANGERS_FILE, "flotilla.lock"};
+    static const char *const files[] = {IDENTITY_FILE, HOME_RECORD_FILE, NO_STRANGERS_FILE, "flotilla.lock"};
     char path[DIRFILE_PATH_BYTES];
 
     dirfile_path(n->settings.dir, "raft", path);

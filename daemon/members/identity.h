@@ -21,6 +21,9 @@ struct node;
  * has one line. */
 int identity_open(struct node *n);
 
+/* Give the open directory a new identity. Errors as above. */
+int identity_make(struct node *n);
+
 /* This directory's raft log has begun: an empty one later is an error, not a
  * fresh start. Synced: not on the loop once the node runs. */
 int identity_joined(struct node *n);

@@ -1,4 +1,4 @@
-/* See history.h. A leader's messages show that by their terms. Where this node's terms are not
+/* See log_divergence.h. A leader's messages show that by their terms. Where this node's terms are not
  * known so far back, as an earlier release compacted them, it is found more slowly: nobody has
  * applied more than the cluster has committed. That a leader reports less raises the question,
  * and read_index.h answers it. */

@@ -85,13 +85,27 @@ const char *members_address(const struct members *m, uint32_t id, unsigned attem
     for (unsigned i = 0; i < s->n_members && said[0] == '\0'; i++) {
         said = s->members[i].id == id && !s->members[i].shared ? s->members[i].address : said;
     }
-    switch (attempt % 3) {
+    switch (k->is_relocated ? 1 : attempt % 3) {
         case 0:
             return last[0] != '\0' ? last : k->rec.address;
         case 1:
             return said[0] != '\0' ? said : k->rec.address;
         default:
             return k->rec.address;
+    }
+}
+
+bool members_are_relocated(const struct members *m)
+{
+    const struct known_member *self = find(m, m->node->settings.id);
+
+    return self != NULL && self->is_relocated;
+}
+
+void members_have_stayed(struct members *m)
+{
+    for (unsigned i = 0; i < m->n; i++) {
+        m->list[i].is_relocated = false;
     }
 }
 
@@ -241,6 +255,24 @@ static void load(struct members *m)
     }
 }
 
+static void find_relocated(struct members *m)
+{
+    const struct settings *s = &m->node->settings;
+
+    for (unsigned i = 0; i < s->n_members; i++) {
+        struct known_member *k = find(m, s->members[i].id);
+
+        if (k == NULL || k->rec.removed || k->index == 0) {
+            continue;
+        }
+        if (s->members[i].shared || strcmp(s->members[i].address, k->rec.address) == 0) {
+            members_have_stayed(m);
+            return;
+        }
+        k->is_relocated = members_formed(m);
+    }
+}
+
 void members_init(struct members *m, struct node *n)
 {
     const struct settings *s = &n->settings;
@@ -252,6 +284,7 @@ void members_init(struct members *m, struct node *n)
                  MEMBER_ADDRESS_MAX, k->rec.id == s->id ? node_address(n) : s->members[i].address);
     }
     load(m);
+    find_relocated(m);
     if (find(m, s->id)->rec.identity == 0) {
         find(m, s->id)->rec.identity = n->identity;
     }
@@ -308,21 +341,25 @@ static void discovered(struct members *m, struct known_member *k, const char *ad
     peers_sync(m->node->peers);
 }
 
-void members_heard_of(struct members *m, uint32_t id, const char *address)
+/* A copy under another DNS name calls the addresses in its log too, but it greets only those of its own name.
+ * A hello without a run is a greeting, or comes from an older release. */
+void members_heard_of(struct members *m, const struct hello *h)
 {
     char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
-    struct known_member *k = find(m, id);
+    const char *address = h->address;
+    struct known_member *k = find(m, h->sender);
 
     if (address_split(address, host, port) != FLO_OK) {
         return;
     }
     if (k != NULL) {
-        if (settings_shared_name(&m->node->settings) != NULL && strcmp(k->claimed, address) != 0) {
+        if (settings_shared_name(&m->node->settings) != NULL && (h->run == 0 || k->index == 0) &&
+            strcmp(k->claimed, address) != 0) {
             discovered(m, k, address);
         }
         return;
     }
-    k = m->gaps && voters_role(m->node, id) >= 0 ? find_or_add(m, id) : NULL;
+    k = m->gaps && voters_role(m->node, h->sender) >= 0 ? find_or_add(m, h->sender) : NULL;
     if (k != NULL) {
         snprintf(k->rec.address, sizeof k->rec.address, "%.*s", MEMBER_ADDRESS_MAX, address);
         peers_sync(m->node->peers);
@@ -384,6 +421,7 @@ static void learn(struct members *m, const struct member_record *rec,
         memcpy(k->former, k->reached, sizeof k->former); /* moved.c checks which address is newer */
         k->reached[0] = '\0';
     }
+    k->is_relocated &= !rec->removed && strcmp(k->rec.address, rec->address) == 0;
     k->rec = *rec;
     k->index = index;
     k->refused = 0;

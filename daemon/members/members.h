@@ -37,6 +37,7 @@
 #include "core/entry.h"
 #include "core/nodefile.h"
 
+struct hello;
 struct node;
 
 struct known_member
@@ -50,6 +51,9 @@ struct known_member
     uint64_t refused;  /* the last wrong identity that was logged, 0: none */
     uint64_t quiet_until; /* uv_now(): no other one is logged before */
     uint64_t knocking; /* who wants to be introduced as it, 0: nobody */
+    /* The settings give every member another address than the log. The cluster may be a copy then, and the
+     * log's address that of the original, so it is not dialled: daemon/leader/moved.h. */
+    bool is_relocated;
 };
 
 struct members
@@ -75,6 +79,12 @@ const struct known_member *members_live(const struct members *m, uint32_t id);
  * settings say, where the log says. NULL: it is no member, or has not been discovered yet. */
 const char *members_address(const struct members *m, uint32_t id, unsigned attempt);
 
+/* True while this node's own is_relocated is set. */
+bool members_are_relocated(const struct members *m);
+
+/* This daemon answers at the log's address, so it is the settings that are outdated. */
+void members_have_stayed(struct members *m);
+
 /* It answered there, with its identity. */
 void members_reached(struct members *m, uint32_t id, const char *address);
 
@@ -98,7 +108,7 @@ int members_know(const struct members *m, uint32_t id, uint64_t identity);
 
 /* Somebody says that it is that node, and where it is reached. Only counts if members are
  * discovered, or if the file may have lost it and raft's configuration on this disk has it. */
-void members_heard_of(struct members *m, uint32_t id, const char *address);
+void members_heard_of(struct members *m, const struct hello *h);
 
 /* A raft message came over a connection labelled "NUMBER IDENTITY" when it was
  * accepted (transport.h). False unless that is still a member; else *label. */

@@ -179,7 +179,7 @@ static void dispatch(struct peers *p, uint32_t from, const struct wire_msg *m)
         }
         if (m->type == MSG_RESULT && m->request == 0 &&
             m->result.code == FLO_IDENTITY) {
-            p->node->refused = true; /* we were removed */
+            p->node->refusals.of_directory = true; /* we were removed */
         }
         if (m->type != MSG_PEER_GRANT) {
             return; /* nobody waits for it any more */
@@ -455,10 +455,11 @@ static void connected(struct transport_connect *req, struct channel *channel, in
     if (channel != NULL) {
         channel_close(channel, NULL);
     }
-    peer->retry_at =
-        now(p) + (rc == FLO_IDENTITY ? PEER_REFUSED_MS : PEER_RETRY_MS);
+    peer->retry_at = now(p) + (rc == FLO_IDENTITY    ? PEER_REFUSED_MS
+                               : rc == FLO_DUPLICATE ? TRANSPORT_COPY_RETRY_MS
+                                                     : PEER_RETRY_MS);
     /* A refusal is told by the transport, with its reason. */
-    if (peer->failures++ == 0 && !p->closing && rc != FLO_IDENTITY) {
+    if (peer->failures++ == 0 && !p->closing && rc != FLO_IDENTITY && rc != FLO_DUPLICATE) {
         log_warn("peer_unreachable", "peer=%u addr=%s reason=%s hint=%s",
                  peer->id, peer->address, log_quote(reason_of(req, rc)),
                  log_quote("is flotillad running there? retrying"));

@@ -90,7 +90,7 @@ struct peer_extent
 {
     uint64_t identity, run;
     uint64_t durable_index;
-    uint64_t forgot_index; /* an earlier process had this much, and this one began with less; or 0 */
+    enum rollback rollback;
     uint64_t told_index, told_at; /* this node's own, as the member last heard it */
 };
 

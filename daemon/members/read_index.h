@@ -16,6 +16,7 @@ struct read_index
     struct peer_request question; /* to the leader, under way while it has a number */
     uint64_t asked_at;            /* uv_now() */
     uint64_t index, since; /* the last answer, and when it was asked for; 0: there was none */
+    uint64_t term;         /* of the leader that gave it */
 };
 
 void read_index_init(struct read_index *c, struct node *n);

@@ -138,6 +138,7 @@ static void note_contact(struct raft_guard *g,
             peer->installing = false;
         }
         peer->answer = message->append_entries_result;
+        guard_watch_rejections(g, peer);
         inflight_answered(&peer->inflight, &message->append_entries_result, g->io->time(g->io));
     }
 }

@@ -63,6 +63,14 @@ void raft_guard_learn(struct raft_guard *g, raft_index index)
     }
 }
 
+void raft_guard_step_down(struct raft_guard *g)
+{
+    assert(raft_state(g->raft) == RAFT_LEADER);
+    give_heartbeat(g, g->raft->current_term + 1, (struct log_place){0});
+    g->raft->follower_state.match = 0;
+    guard_notify(g);
+}
+
 void raft_guard_acknowledged(struct raft_guard *g, raft_id id, raft_term term, raft_index index)
 {
     const struct follower *peer = guard_find_peer(g, id);

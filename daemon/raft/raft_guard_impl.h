@@ -3,6 +3,7 @@
  *   raft_guard.c           set-up, start, recv and tick, proposals (G1, G6, G8)
  *   raft_guard_append.c    the end of raft's writes
  *   raft_guard_early.c     commits that are known before raft's message comes (G22, G25)
+ *   raft_guard_forgotten.c a follower whose disk was rolled back (G27)
  *   raft_guard_found.c     the first entry of a new cluster
  *   raft_guard_gate.c      entries that may not be stored yet (G24)
  *   raft_guard_history.c   a leader of another history (G18)
@@ -19,6 +20,14 @@
 #include "daemon/raft/inflight.h"
 #include "daemon/raft/raft_guard.h"
 
+/* G27: those below one match index. */
+struct rejections
+{
+    raft_term term;
+    raft_index match;
+    raft_time first_at, last_at;
+};
+
 struct follower
 {
     raft_id id; /* 0: free */
@@ -30,6 +39,7 @@ struct follower
     unsigned waiting;       /* messages with a body, not in the stream yet */
     struct inflight inflight;
     struct raft_append_entries_result answer; /* its last one */
+    struct rejections rejections;
 };
 
 /* raft has at most one at a time: local ones and installed ones exclude each
@@ -92,6 +102,11 @@ void guard_drop(struct raft_message *message);
 
 /* hooks.changed, unless raft has not returned yet. */
 void guard_notify(struct raft_guard *g);
+
+/* ---- raft_guard_forgotten.c ---- */
+
+/* f->answer is new. */
+void guard_watch_rejections(const struct raft_guard *g, struct follower *f);
 
 /* ---- raft_guard_gate.c ---- */
 

@@ -197,11 +197,11 @@ static void try_again(uv_timer_t *timer)
     }
 }
 
-static void wait_and_try(struct outgoing *o)
+static void wait_and_try(struct outgoing *o, uint64_t ms)
 {
     o->retries = true;
     keep_newest(o, WAITING_MAX);
-    uv_timer_start(&o->retry, try_again, RETRY_MS, 0);
+    uv_timer_start(&o->retry, try_again, ms, 0);
 }
 
 static void channel_closed(struct channel *ch)
@@ -259,7 +259,7 @@ static void connected(struct transport_connect *req, struct channel *channel, in
             channel_read(channel, on_alloc, on_read);
         }
     } else if (!s->closing) {
-        wait_and_try(o);
+        wait_and_try(o, status == FLO_DUPLICATE ? TRANSPORT_COPY_RETRY_MS : RETRY_MS);
     }
     streams_unref(s);
 }
@@ -284,7 +284,7 @@ static void connect_to(struct outgoing *o)
         o->connecting = true;
         o->streams->refs++;
     } else {
-        wait_and_try(o);
+        wait_and_try(o, RETRY_MS);
     }
 }
 

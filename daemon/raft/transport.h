@@ -27,6 +27,7 @@
 #include "core/wire.h"
 #include "daemon/base/channel.h"
 
+#define TRANSPORT_COPY_RETRY_MS 1000 /* after FLO_DUPLICATE: each attempt costs the original a handshake */
 #define TRANSPORT_ANYBODY 0 /* as the id of a probe: any member may answer it */
 
 struct credentials;
@@ -57,7 +58,9 @@ struct transport_hooks
      * identity is not known. NULL: it never is. */
     int (*knows_identity)(void *data, uint32_t id, uint64_t identity);
     /* Who comes in says this of itself; nothing is proven yet. May be NULL. */
-    void (*heard_of)(void *data, uint32_t id, const char *address);
+    void (*heard_of)(void *data, const struct hello *hello);
+    /* Is an identity remembered for that node? May be NULL. */
+    bool (*has_met)(void *data, uint32_t id);
     /* A peer link came in, which speaks that version of core/wire.h. The channel
      * is now the callee's. */
     void (*peer_accepted)(void *data, uint32_t id, struct channel *channel,
@@ -74,8 +77,9 @@ struct transport_hooks
     const char *(*address_of)(void *data, uint32_t id, unsigned attempt);
     /* It was there, and is who it should be. May be NULL. */
     void (*reached)(void *data, uint32_t id, const char *address);
-    /* That node does not accept this directory. May be NULL. */
-    void (*refused)(void *data, uint32_t id);
+    /* That node does not accept this directory (FLO_IDENTITY). Or it has called back, and reached another
+     * daemon with this identity (FLO_DUPLICATE), or none (FLO_NOTFOUND). May be NULL. */
+    void (*refused)(void *data, uint32_t id, int rc);
 };
 
 struct transport
@@ -86,6 +90,10 @@ struct transport
     uint64_t cluster; /* hash of its name */
     uint64_t identity;
     char address[96];  /* what we tell others */
+    /* These three are for transport_callback.c. */
+    uint64_t run;            /* a random number of this process; 0: it is not called back */
+    char logged_address[96]; /* told to members instead of `address`, unless it is "" */
+    bool is_out_of_touch;    /* members may have moved without this node hearing of it */
     const struct credentials *credentials; /* NULL: never encrypted */
     enum other_users other_users;
     const char *http; /* where HTTP is, for who mistakes this port for it; NULL: not told */
@@ -121,8 +129,10 @@ struct transport_connect
 {
     void *data;
     /* enum handshake_kind. 0: a peer link; HANDSHAKE_RAFT: one that only we write to;
-     * HANDSHAKE_PROBE: only ask who is there, whoever it is: no channel */
+     * HANDSHAKE_PROBE: only ask who is there, whoever it is: no channel;
+     * HANDSHAKE_CALLBACK: the same, and FLO_OK only if it is the process `run` */
     int kind;
+    uint64_t run;
     uint64_t identity; /* out: of who answered */
     uint16_t version;  /* out: the version to speak */
     char why[256];     /* out: what the system says about an error; or "" */

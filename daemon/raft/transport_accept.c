@@ -4,8 +4,9 @@
  *   TLS may be around. Without encryption, ask the kernel whose connection it is.
  * - judge() them: version, kind, cluster, addressee, identity. This is the one
  *   place where a connection becomes trusted.
+ * - Call a member's new process back (transport_callback.c).
  * - Answer with 16 bytes and hand the channel to raft (kind 1), to the peers
- *   (kind 2) or to the guests (kinds 4 and 5), or close it (kind 3).
+ *   (kind 2) or to the guests (kinds 4 and 5), or close it (kinds 3 and 6).
  *
  * Failure modes: it is refused by TLS or by judge(): the answer names the error.
  * It is no node, or has to make room as more than HANDSHAKES_MAX are under way:
@@ -126,12 +127,15 @@ static int judge(struct conn *conn, struct verdict *v)
     if (rc != FLO_OK) {
         return rc;
     }
+    if (h->kind == HANDSHAKE_CALLBACK) {
+        return h->run == t->run ? FLO_OK : FLO_DUPLICATE;
+    }
     if (handshake_of_guest(h) && t->hooks.check_guest == NULL) {
         v->reason = "this node accepts no guest links";
         return FLO_PROTOCOL;
     }
     if (t->hooks.heard_of != NULL && !handshake_of_guest(h)) {
-        t->hooks.heard_of(t->hooks.data, h->sender, h->address);
+        t->hooks.heard_of(t->hooks.data, h);
     }
     rc = t->hooks.check_identity(t->hooks.data, h->sender, h->identity);
     if (rc == FLO_OK && handshake_of_guest(h)) {
@@ -310,15 +314,40 @@ static void judge_and_answer(struct conn *conn)
         refuse(conn, rc, v.reason);
     } else if (conn->hello.kind == HANDSHAKE_SECURE_GUEST) {
         encrypt_guest(conn, &v);
+    } else if (conn_needs_callback(conn)) {
+        conn_call_back(conn);
     } else if (channel_send(conn->channel, v.answer, ANSWER_BYTES) != FLO_OK) {
         conn_finish(conn, FLO_IO);
-    } else if (conn->hello.kind == HANDSHAKE_PROBE) {
+    } else if (conn->hello.kind == HANDSHAKE_PROBE || conn->hello.kind == HANDSHAKE_CALLBACK) {
         conn_finish(conn, FLO_OK);
     } else {
         hand_over(conn);
     }
     if (v.secure != NULL) {
         guest_seal.free(v.secure);
+    }
+}
+
+/* The caller is judged again, since it may have been removed meanwhile. */
+void conn_called_back(struct conn *conn, int rc)
+{
+    const char *reason = rc == FLO_DUPLICATE ? "another daemon of that node answers at the node's address"
+                                             : "it does not answer at the node's address";
+
+    if (rc != FLO_OK && conn_may_log(conn, reason)) {
+        log_warn("peer_misplaced", "peer=%u from=%s reason=%s hint=%s", conn->hello.sender, conn->address,
+                 log_quote(reason),
+                 log_quote(rc == FLO_DUPLICATE ? "the caller runs on a copy: stop it, and see 'flotilla fork'"
+                                               : "check DNS and firewalls. If the node has moved, see 'flotilla member "
+                                                 "address'; if the caller runs on a copy, 'flotilla fork'"));
+    }
+    if (conn->finished) {
+        return;
+    }
+    if (rc == FLO_OK) {
+        judge_and_answer(conn);
+    } else {
+        refuse(conn, rc, NULL);
     }
 }
 

@@ -129,7 +129,7 @@ static void on_deadline(uv_timer_t *timer)
 {
     struct conn *conn = timer->data;
 
-    if (conn->incoming && conn_may_log(conn, "timeout")) {
+    if (conn->incoming && conn->callback.n_pending == 0 && conn_may_log(conn, "timeout")) {
         log_warn("handshake_timeout", "addr=%s received=%zu wanted=%zu", conn->address,
                  conn->n_read, conn->n_wanted);
     }

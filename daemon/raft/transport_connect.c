@@ -37,6 +37,11 @@ static void log_refused_outgoing(struct conn *conn, int rc, const char *reason, 
     }
 }
 
+static bool is_question(const struct conn *conn)
+{
+    return conn->kind == HANDSHAKE_PROBE || conn->kind == HANDSHAKE_CALLBACK;
+}
+
 /* FLO_OK when the other side took us and is who it should be. */
 static int judge_answer(struct conn *conn)
 {
@@ -51,11 +56,15 @@ static int judge_answer(struct conn *conn)
     rc = handshake_judge_answer(&a);
     conn->req->identity = a.identity;
     conn->req->version = a.version;
-    if (conn->kind == HANDSHAKE_PROBE) {
+    if (is_question(conn)) {
         return rc;
     }
-    if (rc == FLO_IDENTITY && t->hooks.refused != NULL) {
-        t->hooks.refused(t->hooks.data, conn->peer);
+    if ((rc == FLO_IDENTITY || rc == FLO_DUPLICATE || rc == FLO_NOTFOUND) && t->hooks.refused != NULL) {
+        t->hooks.refused(t->hooks.data, conn->peer, rc);
+    }
+    if (rc == FLO_DUPLICATE || rc == FLO_NOTFOUND) { /* the hook logs it */
+        snprintf(conn->req->why, sizeof conn->req->why, "it does not find this daemon at this node's address");
+        return rc;
     }
     if (rc == FLO_OK) {
         rc = t->hooks.check_identity(t->hooks.data, conn->peer, a.identity);
@@ -79,7 +88,7 @@ static void answer_is_there(struct conn *conn)
     int rc = judge_answer(conn);
     struct channel *channel;
 
-    if (rc != FLO_OK || conn->kind == HANDSHAKE_PROBE) {
+    if (rc != FLO_OK || is_question(conn)) {
         conn_finish(conn, rc);
         return;
     }
@@ -105,9 +114,13 @@ static int send_hello(struct conn *conn)
                       .to = conn->peer,
                       .cluster = t->cluster,
                       .identity = t->identity};
+    bool is_logged = !is_question(conn) && t->logged_address[0] != '\0';
+    bool has_met = t->hooks.has_met != NULL && t->hooks.has_met(t->hooks.data, conn->peer);
     uint8_t hello[HELLO_BYTES];
 
-    snprintf(h.address, sizeof h.address, "%s", t->address);
+    h.run = is_question(conn) ? conn->req->run : t->run;
+    h.flags = (uint8_t)((has_met ? HELLO_HAS_MET : 0) | (is_logged ? HELLO_LOGGED_ADDRESS : 0));
+    snprintf(h.address, sizeof h.address, "%s", is_logged ? t->logged_address : t->address);
     handshake_encode_hello(&h, hello);
     return channel_send(conn->channel, hello, sizeof hello);
 }

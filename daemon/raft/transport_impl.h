@@ -3,6 +3,7 @@
  *   transport.c          the port: listen, close
  *   transport_conn.c     the life of a connection in its handshake
  *   transport_accept.c   connections that come in: judged and answered
+ *   transport_callback.c is the caller the member, or a copy of it?
  *   transport_connect.c  connections that go out: name, address, hello, answer
  *   transport_notes.c    what is remembered about others
  *   tls.c, guest_seal.c  what encrypts them
@@ -55,11 +56,20 @@ struct user_question
     bool is_ours; /* the answer */
 };
 
+#define KNOWN_ADDRESSES 3 /* hooks.address_of repeats itself after that many attempts */
+
+struct callback
+{
+    struct transport_connect calls[KNOWN_ADDRESSES + 1]; /* the last one to the address in the hello */
+    unsigned n_pending;
+    bool has_met_another, is_where_it_says;
+};
+
 struct conn
 {
     struct transport_impl *impl;
     struct conn *prev, *next;
-    unsigned refs; /* open handles, the lookup and the question */
+    unsigned refs; /* open handles, the lookup, the question and the calls back */
     bool incoming;
     bool finished; /* handed over or failed; only cleaning up is left */
     enum handshake_kind kind;
@@ -77,6 +87,7 @@ struct conn
     struct hello hello;
     bool has_key;       /* a guest that has shown the key of the directory that it names */
     struct user_question question;
+    struct callback callback;
     bool asking;
     bool is_ours;       /* the kernel says that it is root's, or the daemon's user's */
     unsigned n_ignored; /* HTTP: reads since the answer */
@@ -129,7 +140,17 @@ void conn_report(struct conn *conn, struct channel *channel);
 /* Set is_ours, then call complete, unless the conn has finished meanwhile. */
 void conn_find_user(struct conn *conn, void (*complete)(struct conn *conn));
 
+/* ---- transport_callback.c ---- */
+
+bool conn_needs_callback(const struct conn *conn);
+
+/* Ends with conn_called_back, also if the conn has finished meanwhile. */
+void conn_call_back(struct conn *conn);
+
 /* ---- transport_accept.c ---- */
+
+/* FLO_OK, FLO_DUPLICATE or FLO_NOTFOUND, as for hooks.refused. */
+void conn_called_back(struct conn *conn, int rc);
 
 void transport_on_connection(uv_stream_t *listener, int status);
 

@@ -17,3 +17,14 @@ void notes_speaks_tls(struct notes *notes, uint32_t id)
         notes->tls.id[notes->tls.n++] = id;
     }
 }
+
+void notes_add_run(struct notes *notes, uint32_t id, uint64_t run)
+{
+    notes->runs[id % NOTES_MAX].id = id;
+    notes->runs[id % NOTES_MAX].run = run;
+}
+
+bool notes_knows_run(const struct notes *notes, uint32_t id, uint64_t run)
+{
+    return notes->runs[id % NOTES_MAX].id == id && notes->runs[id % NOTES_MAX].run == run;
+}

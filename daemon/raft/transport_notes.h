@@ -1,5 +1,5 @@
-/* What the transport remembers about others: what it has logged about them, and which nodes
- * encrypt. */
+/* What the transport remembers about others: what it has logged about them, which nodes
+ * encrypt, and which of their processes it has called back. */
 #ifndef FLOTILLA_TRANSPORT_NOTES_H
 #define FLOTILLA_TRANSPORT_NOTES_H
 
@@ -25,9 +25,17 @@ struct notes
     struct fair_log proven;    /* incoming, by the node whose certificate or key was shown */
     struct fair_log outgoing;  /* by node */
     struct tls_nodes tls;
+    struct
+    {
+        uint32_t id;
+        uint64_t run;
+    } runs[NOTES_MAX]; /* by id % NOTES_MAX: forgetting one only costs another call */
 };
 
 void notes_speaks_tls(struct notes *notes, uint32_t id);
 bool notes_spoke_tls(const struct notes *notes, uint32_t id);
+
+void notes_add_run(struct notes *notes, uint32_t id, uint64_t run);
+bool notes_knows_run(const struct notes *notes, uint32_t id, uint64_t run);
 
 #endif

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "daemon/members/standing.h"
 #include "daemon/raft/raft_guard.h"
 #include "daemon/members/lacks.h"
 #include "daemon/writers/lease_impl.h"
@@ -172,7 +173,7 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
 
         l->quiet = true;
         while (l->queue != NULL && l->queue->if_free) {
-            turn_refuse(l->queue, FLO_BUSY, 0, why != NULL ? why : NO_LEADER);
+            turn_refuse(l->queue, FLO_BUSY, 0, why != NULL ? why : standing_why_no_leader(l->node, text, NO_LEADER));
         }
     } else if (l->queue != NULL) { /* the next one asks for itself */
         turn_refuse(l->queue, rc != FLO_OK ? rc : FLO_PROTOCOL,

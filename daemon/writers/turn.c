@@ -7,6 +7,7 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/mandate.h"
 #include "daemon/members/lacks.h"
+#include "daemon/members/standing.h"
 #include "daemon/writers/lease_impl.h"
 
 #define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
@@ -193,7 +194,7 @@ static const char *why_busy(const struct turn *t, const struct lease *l, wire_st
         return text;
     }
     if (!t->node->view.ready) {
-        return NO_LEADER;
+        return standing_why_no_leader(t->node, text, NO_LEADER);
     }
     if (t->node->view.id == t->node->settings.id && l->db->lockq.holder == 0 &&
         t->since > mandate_until(t->node->leader)) {

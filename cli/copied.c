@@ -1,0 +1,117 @@
+/* See copied.h. */
+#include "cli/copied.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+#include "cli/import.h"
+#include "cli/layout.h"
+#include "cli/own_node.h"
+#include "core/dirfile.h"
+#include "core/home_record.h"
+
+#define ACCEPTED_MS 3000 /* for a daemon that has just started on a restored directory */
+#define POLL_MS 50
+#define ORIGINAL_MS 1000
+
+static bool expects_move;
+
+bool copied_may_have_daemon(const char *dir)
+{
+    char path[DIRFILE_PATH_BYTES];
+    bool is_locked;
+    int fd;
+
+    dirfile_path(dir, "flotilla.lock", path);
+    fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return access(path, F_OK) == 0;
+    }
+    is_locked = flock(fd, LOCK_SH | LOCK_NB) != 0;
+    close(fd);
+    return is_locked;
+}
+
+static bool stays_copy(const char *dir, uint64_t deadline)
+{
+    while (home_is_copy(dir)) {
+        if (now_ms() >= deadline || !copied_may_have_daemon(dir)) {
+            return true;
+        }
+        sleep_ms(POLL_MS);
+    }
+    return false;
+}
+
+/* Does the node of t->home answer at its known address, with this flag of its status set? */
+static bool answers(const struct targets *t, const char *flag)
+{
+    unsigned id = own_node_id(t->home);
+    bool yes = false;
+
+    for (unsigned i = 0; id != 0 && i < t->n; i++) {
+        struct fetch f;
+
+        if (t->id[i] == id) {
+            fetch_init(&f, t->http[i], "/status");
+            fetch_all_unless(&f, 1, ORIGINAL_MS, -1);
+            yes = json_flag(f.json, flag) && json_number(f.json, "node_id", 0) == id && import_is_member(f.json, t->home);
+            fetch_close(&f);
+        }
+    }
+    return yes;
+}
+
+/* The home record of a cloned disk fits. The second look is for a daemon that has just started. */
+static bool is_clone(const struct targets *t)
+{
+    if (copied_may_have_daemon(t->home) || !answers(t, "live")) {
+        return false;
+    }
+    return !copied_may_have_daemon(t->home);
+}
+
+static bool refuse(const char *dir)
+{
+    complain("%s is a copy, and its addresses lead to the original cluster: %s. To reach the original on purpose, "
+             "use --nodes", dir,
+             copied_may_have_daemon(dir) ? "its daemon has not been accepted as the node, and its log says why"
+                                         : HOME_COPY_ADVICE);
+    return true;
+}
+
+void copied_expect_move(void)
+{
+    expects_move = true;
+}
+
+bool copied_refuse(const char *dir)
+{
+    return stays_copy(dir, now_ms() + ACCEPTED_MS) && refuse(dir);
+}
+
+bool copied_refuse_targets(const struct targets *t)
+{
+    uint64_t deadline = now_ms() + ACCEPTED_MS;
+    bool are_copies = true;
+    struct layout l;
+
+    if (expects_move && home_is_copy(t->home) && !answers(t, "ready")) {
+        return false;
+    }
+    if (own_node_is(t->home)) {
+        return copied_refuse(t->home) || (is_clone(t) && refuse(t->home));
+    }
+    if (t->is_from_settings || layout_read(&l, t->home, t->option) != CLI_OK) {
+        return false;
+    }
+    for (unsigned i = 1; i <= l.nodes && are_copies; i++) {
+        char *dir = layout_node_dir(&l, i);
+
+        are_copies = stays_copy(dir, deadline);
+        free(dir);
+    }
+    return are_copies && refuse(t->home);
+}

@@ -1,0 +1,178 @@
+/* flotilla fork: make a copy of a node's directory a cluster of its own.
+ *
+ * The daemon's part (daemon/fork.h) marks the directory first, and the mark goes last. In between, neither a
+ * daemon nor a guest uses it, so an interrupted fork cannot reach the original. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "cli/copied.h"
+#include "cli/own_node.h"
+#include "cli/setup/setup.h"
+#include "core/db_name.h"
+#include "core/error.h"
+#include "core/home_record.h"
+#include "trust/bundle.h"
+#include "trust/issue.h"
+
+#define TIMEOUT_S 3600 /* every database is read */
+
+static const char usage[] =
+    "usage: flotilla fork [--dir COPY] [--address HOST[:PORT]] [--listen HOST]\n"
+    "                     [--force] [--timeout S] [-o table|json]\n"
+    "\n"
+    "Make a copy of a node's directory a cluster of its own, and start it. It keeps\n"
+    "the databases. It gets a new identity and new keys, and has no peers, history\n"
+    "or archive. The original is not contacted. After an interruption, repeat it.\n"
+    "\n"
+    "  --dir COPY      the copy. Without it: the stopped service of a cloned machine\n"
+    "  --address A     where the new node is reached, as for 'flotilla init'. The\n"
+    "                  default with --dir is a free port of 127.0.0.1\n"
+    "  --listen HOST   behind NAT: the local address to bind to, such as 0.0.0.0\n"
+    "  --force         also if it cannot be told from the original, like a clone of\n"
+    "                  a whole disk. A true member would be lost to its cluster\n"
+    "  --timeout S     seconds to wait until the node is ready (default 3600)\n"
+    "  -o, --output F  table (default) or json\n";
+
+/* As after `cp -al`, or with the log on another disk. */
+static bool shares_files(const struct setup *s)
+{
+    struct stat st;
+
+    return (fstatat(s->lock, "flotilla.lock", &st, AT_SYMLINK_NOFOLLOW) == 0 && (st.st_nlink > 1 || S_ISLNK(st.st_mode))) ||
+           (fstatat(s->lock, "raft", &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode));
+}
+
+static int check_copy(const struct setup *s)
+{
+    if (!s->identity.joined) {
+        complain("%s has no node's data: give a copy of one node's whole directory with --dir", s->dir);
+        return CLI_USAGE;
+    }
+    if (shares_files(s)) {
+        complain("%s shares files with its original through links: make a full copy with 'cp -aL'", s->dir);
+    } else if (copied_may_have_daemon(s->dir)) {
+        complain("a daemon runs in %s: if that is the copy, stop its daemon first", s->dir);
+    } else if (!home_is_copy(s->dir) && !s->args->force) {
+        complain("%s may be node %u itself; nothing was changed. Clones of a whole disk and copies from older "
+                 "releases look the same: if it is one, add --force", s->dir, s->identity.node);
+    } else {
+        return CLI_OK;
+    }
+    return CLI_REFUSED;
+}
+
+/* The original's nodes may be stopped for now, and need their ports again. */
+static int choose_address(struct setup *s)
+{
+    struct targets t = {0};
+    char *taken = format("%s", "");
+    int rc;
+
+    if (own_node_is(s->dir)) {
+        (void)own_node_targets(&t, s->dir);
+    }
+    for (unsigned i = 0; i < t.n; i++) {
+        char *longer = format("%s,%s", taken, t.http[i]);
+
+        free(taken);
+        taken = longer;
+    }
+    rc = address_choose(s, NULL, taken);
+    targets_close(&t);
+    free(taken);
+    return rc;
+}
+
+/* Changes no file. */
+static int plan(struct setup *s)
+{
+    char why[BUNDLE_WHY_BYTES];
+    int rc = settings_read_for_fork(s);
+
+    s->settings = (struct node_settings){.id = 1, .join = true};
+    memcpy(s->settings.cluster, s->identity.cluster, sizeof s->settings.cluster);
+    s->identity = (struct identity_file){0};
+    rc = rc != CLI_OK ? rc : choose_address(s);
+    snprintf(s->settings.members, sizeof s->settings.members, "1=%s", s->settings.address);
+    if (rc == CLI_OK && issue_authority(s->settings.cluster, &s->authority, why) != FLO_OK) {
+        complain("cannot make the cluster's authority: %s", why);
+        rc = CLI_REFUSED;
+    }
+    return rc;
+}
+
+static int remove_file(const struct setup *s, const char *name)
+{
+    if (unlinkat(s->lock, name, 0) != 0) {
+        complain("%s/%s cannot be removed: %s", s->dir, name, strerror(errno));
+        return CLI_REFUSED;
+    }
+    return CLI_OK;
+}
+
+static int forget_original(const struct setup *s)
+{
+    static const char *const patterns[] = {BUNDLE_FILE "*", AUTHORITY_FILE "*", GUEST_KEY_FILE "*", PEERS_FILE "*"};
+    DIR *d = opendir(s->dir);
+    const struct dirent *e;
+    int rc = CLI_OK;
+
+    if (d == NULL) {
+        complain("%s: %s", s->dir, strerror(errno));
+        return CLI_REFUSED;
+    }
+    while (rc == CLI_OK && (e = readdir(d)) != NULL) {
+        for (size_t i = 0; i < sizeof patterns / sizeof patterns[0]; i++) {
+            if (db_node_file(e->d_name) && fnmatch(patterns[i], e->d_name, 0) == 0) {
+                rc = remove_file(s, e->d_name);
+            }
+        }
+    }
+    closedir(d);
+    return rc;
+}
+
+static int run(struct setup *s)
+{
+    const char *const fork_data[] = {s->flotillad, FORK_DATA_FLAG, s->dir, NULL};
+    int rc = check_copy(s);
+
+    rc = rc != CLI_OK ? rc : plan(s);
+    if (rc == CLI_OK && !service_run(fork_data, s->deadline)) {
+        rc = CLI_REFUSED;
+    }
+    rc = rc != CLI_OK ? rc : forget_original(s);
+    rc = rc != CLI_OK ? rc : setup_write(s);
+    rc = rc != CLI_OK ? rc : remove_file(s, HOME_RECORD_FILE);
+    rc = rc != CLI_OK ? rc : setup_apply(s);
+    rc = rc != CLI_OK ? rc : setup_wait_ready(s);
+    if (rc == CLI_OK) {
+        setup_report(s, NULL);
+    }
+    return rc;
+}
+
+int cmd_fork(int argc, char **argv)
+{
+    struct setup s;
+    struct args a;
+    int rc = args_parse(&a, argc, argv, SETUP_ARGS | ARG_FORCE, "fork", usage);
+
+    if (rc != -1) {
+        return rc;
+    }
+    if (a.address == NULL && a.dir != NULL) {
+        a.address = "127.0.0.1";
+    }
+    rc = setup_lock(&s, &a, "fork", TIMEOUT_S);
+    if (rc == CLI_OK) {
+        rc = run(&s);
+    }
+    setup_close(&s);
+    return rc;
+}

@@ -1,0 +1,36 @@
+/* Is this the directory in which a node has served, or a copy of it?
+ *
+ * "flotilla.id.home" has the directory's inode and time of creation, as two hexadecimal numbers. Mounts, pods,
+ * renames and moved disks keep both; copies of files do not. The daemon writes it again once its cluster has
+ * accepted it, which is how a restored backup becomes the node. The file may also say "copy" or "forking".
+ *
+ * Thread-safe. Both functions block on the disk. */
+#ifndef FLOTILLA_HOME_RECORD_H
+#define FLOTILLA_HOME_RECORD_H
+
+#include <stdbool.h>
+
+#define HOME_RECORD_FILE "flotilla.id.home"
+#define FORK_DATA_FLAG "--fork-data" /* of flotillad: daemon/fork.h */
+
+enum home_state {
+    HOME_UNKNOWN, /* as in an older release's directory; it is not taken for a copy */
+    HOME_OWN,
+    HOME_COPY,
+    HOME_FORKING /* `flotilla fork` has not finished, so no daemon may start */
+};
+
+enum home_state home_record_read(const char *dir);
+
+/* Any state but HOME_UNKNOWN. FLO_IO, with errno. */
+int home_record_write(const char *dir, enum home_state state);
+
+static inline bool home_is_copy(const char *dir)
+{
+    return home_record_read(dir) >= HOME_COPY;
+}
+
+#define HOME_COPY_ADVICE \
+    "'flotilla fork' makes it a cluster of its own; if it replaces the original, start its daemon"
+
+#endif

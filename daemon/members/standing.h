@@ -1,0 +1,25 @@
+/* Do the others take this daemon for their member, and if not, why? Loop thread only. */
+#ifndef FLOTILLA_STANDING_H
+#define FLOTILLA_STANDING_H
+
+#include "core/handshake.h"
+#include "daemon/base/node.h"
+
+#define STANDING_OF_COPY                                                                                      \
+    "this directory is a copy of a node that runs elsewhere: stop this daemon. 'flotilla fork' makes the copy " \
+    "a cluster of its own. To move the node, stop the original, and start this daemon again"
+
+/* Writes the cause and the remedy into text, or "" for STANDING_MEMBER. */
+enum standing standing_of(const struct node *n, char *text, size_t size);
+
+/* That text if it explains better than `otherwise` why there is no leader. */
+const char *standing_why_no_leader(const struct node *n, wire_str text, const char *otherwise);
+
+/* The transport's hooks `reached`, `refused` and `heard_of`. */
+void standing_accepted(struct node *n, uint32_t by);
+void standing_refused(struct node *n, uint32_t by, int rc);
+void standing_called(struct node *n, const struct hello *h);
+
+void standing_tick(struct node *n);
+
+#endif

@@ -1,0 +1,99 @@
+/* See survivor.h. */
+#include "daemon/survivor.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/error.h"
+#include "daemon/fsm.h"
+#include "daemon/host.h"
+#include "daemon/journal/begin.h"
+#include "daemon/members/identity.h"
+
+#define LISTED_MAX 20 /* with more databases, the complete ones are only counted */
+
+static int complain(const char *what, const char *why)
+{
+    return settings_fail("%s: %s", what, why);
+}
+
+void survivor_token(const struct survivor *s, uint64_t index, char out[TOKEN_SIZE])
+{
+    snprintf(out, TOKEN_SIZE, "%u-%" PRIu64 "-%" PRIu64, s->node->settings.id, s->end.term, index);
+}
+
+static int look(struct survivor *s)
+{
+    const struct journal_content *log = &s->log;
+    int rc = journal_open(&s->journal, s->dir, &s->log);
+
+    if (rc == FLO_NOTFOUND) {
+        rc = format1_read(s->dir, fsm_covers, &s->log, s->journal.errmsg,
+                          sizeof s->journal.errmsg);
+    }
+    s->damaged = rc == FLO_CORRUPT;
+    if (rc != FLO_OK && rc != FLO_CORRUPT && rc != FLO_NOTFOUND) {
+        return complain("raft's log cannot be read", s->journal.errmsg);
+    }
+    if (log->n > 0) {
+        s->end = (struct log_end){log->entries[log->n - 1].term, log->first + log->n - 1};
+    } else if (log->snapshot != NULL) {
+        s->end = (struct log_end){log->snapshot->term, log->snapshot->index};
+    }
+    if (s->end.index == 0) {
+        return complain(s->dir, s->damaged ? s->journal.errmsg
+                                           : "raft's log is empty: there is nothing to recover");
+    }
+    survivor_token(s, s->end.index, s->token);
+    return 0;
+}
+
+int survivor_open(struct survivor *s, const struct settings *set)
+{
+    static struct host host; /* large */
+    struct node *n = &host.node;
+
+    host_connect(&host);
+    n->settings = *set;
+    n->lock_fd = -1;
+    s->node = n;
+    if (identity_open(n) != 0) {
+        return complain("cannot use the directory", n->errmsg);
+    }
+    if (n->fresh) {
+        identity_undo(n);
+        return complain(set->dir, "there is no node in it");
+    }
+    dirfile_path(set->dir, "raft", s->dir);
+    return look(s);
+}
+
+int survivor_plan(struct survivor *s)
+{
+    size_t n, size;
+    FILE *out;
+    int rc = chains_read(&s->chains, &s->log);
+
+    if (rc != FLO_OK) {
+        return complain("raft's log cannot be read", flo_strerror(rc));
+    }
+    n = s->chains.n;
+    s->plans = calloc(n + 1, sizeof *s->plans);
+    out = s->plans != NULL ? open_memstream(&s->report, &size) : NULL;
+    if (out == NULL) {
+        return complain("cannot list the databases", strerror(errno));
+    }
+    fprintf(out, "From its files, log and parcels, this node can build:\n");
+    for (size_t i = 0; i < n; i++) {
+        salvage_plan(&s->plans[i], s->node, s->chains.items[i]);
+        s->n_incomplete += s->plans[i].kind != SALVAGE_ALL;
+        if (s->plans[i].kind != SALVAGE_ALL || n <= LISTED_MAX) {
+            salvage_print(&s->plans[i], out);
+        }
+    }
+    fprintf(out, "Databases with every transaction that its log names: %zu of %zu.\n",
+            n - s->n_incomplete, n);
+    return fclose(out) == 0 ? 0 : complain("cannot list the databases", strerror(errno));
+}
