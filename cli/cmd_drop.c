@@ -44,14 +44,15 @@ static const char usage[] =
 
 static void prepare(struct fetch *f, const char *http, json_t *d, const struct args *a)
 {
-    char *exact = database_exact(d), *typed = url_encode(a->words[0]), *query = format("?typed=%s", typed);
-    char *route = database_route(exact, a->match ? "" : query);
+    char *exact = database_exact(d);
+    char *route = database_route(exact, "");
 
     fetch_init(f, http, route);
     f->method = "DELETE";
+    if (!a->match) {
+        fetch_add_header(f, "X-Flotilla-Typed", a->words[0]);
+    }
     free(route);
-    free(query);
-    free(typed);
     free(exact);
 }
 

@@ -11,6 +11,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "cli/copied.h"
 #include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/targets.h"
@@ -538,6 +539,9 @@ static int run(int argc, char **argv)
     int rc = args_parse(&a, argc - 1, argv + 1, options_of(o.verb), "member",
                         usage);
 
+    if (strcmp(o.verb, "address") == 0) {
+        copied_expect_move();
+    }
     if (rc != -1) {
         return rc;
     }

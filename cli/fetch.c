@@ -53,8 +53,18 @@ void fetch_init(struct fetch *f, const char *base, const char *path)
     f->body = must(strdup(""));
 }
 
+void fetch_add_header(struct fetch *f, const char *name, const char *value)
+{
+    char *encoded = url_encode(value), *line = format("%s: %s", name, encoded);
+
+    f->headers = must(curl_slist_append(f->headers, line));
+    free(line);
+    free(encoded);
+}
+
 void fetch_close(struct fetch *f)
 {
+    curl_slist_free_all(f->headers);
     free(f->base);
     free(f->path);
     free(f->body);
@@ -94,6 +104,7 @@ static CURL *prepare(struct fetch *f, long limit_ms)
     if (f->post) {
         curl_easy_setopt(c, CURLOPT_POSTFIELDS, f->data != NULL ? f->data : "");
     }
+    curl_easy_setopt(c, CURLOPT_HTTPHEADER, f->headers);
     if (f->method != NULL) {
         curl_easy_setopt(c, CURLOPT_CUSTOMREQUEST, f->method);
     }

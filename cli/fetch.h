@@ -32,6 +32,7 @@ struct fetch
     bool post;
     const char *data; /* a POST's body, borrowed; NULL: none */
     const char *method; /* NULL: GET, or POST */
+    struct curl_slist *headers; /* owned; see fetch_add_header */
     bool verbatim;   /* the answer is data, to be had as it is: see json */
     bool unverified; /* TLS with any server, and no token: the caller checks the answer itself */
     uint64_t slow_ms; /* at this now_ms(), say that there is no answer yet; 0: never, or done */
@@ -48,6 +49,9 @@ struct fetch
 
 /* base: "host:port" or a URL; path starts with '/'. */
 void fetch_init(struct fetch *f, const char *base, const char *path);
+
+/* The value is percent-encoded. */
+void fetch_add_header(struct fetch *f, const char *name, const char *value);
 
 /* Run them at the same time; returns when the last one is done. */
 void fetch_all(struct fetch *f, unsigned n);

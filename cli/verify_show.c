@@ -130,11 +130,10 @@ static void show_culprits(const char *name, json_t *d)
                name, id, sum, json_text(n, "checksum", "?"));
         if (all) {
             printf("no node compared is intact: see '%s restore --help'\n", cli_program);
-        } else if (json_flag(n, "leads")) {
-            printf("it is the leader: run '%s transfer', then '%s resync --target %lld'\n",
-                   cli_program, cli_program, id);
         } else {
-            printf("repair it: '%s resync --target %lld'\n", cli_program, id);
+            printf("the node now repairs it: verify again, and check its disk. An older release needs "
+                   "'%s resync --target %lld'%s\n", cli_program, id,
+                   json_flag(n, "leads") ? ", after a transfer because it is the leader" : "");
         }
     }
 }

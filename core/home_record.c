@@ -42,14 +42,11 @@ static bool differ(uint64_t a, uint64_t b)
     return a != 0 && b != 0 && a != b;
 }
 
-enum home_state home_record_read(const char *dir)
+enum home_state home_record_judge(const char *dir, const char *text)
 {
-    char text[TEXT_BYTES], *end;
     struct origin noted, found;
+    char *end;
 
-    if (dirfile_read(dir, HOME_RECORD_FILE, text, sizeof text) != FLO_OK) {
-        return HOME_UNKNOWN;
-    }
     if (strcmp(text, copy_text) == 0) {
         return HOME_COPY;
     }
@@ -63,6 +60,13 @@ enum home_state home_record_read(const char *dir)
     }
     found = origin_of(dir);
     return differ(noted.inode, found.inode) || differ(noted.birth, found.birth) ? HOME_COPY : HOME_OWN;
+}
+
+enum home_state home_record_read(const char *dir)
+{
+    char text[TEXT_BYTES];
+
+    return dirfile_read(dir, HOME_RECORD_FILE, text, sizeof text) == FLO_OK ? home_record_judge(dir, text) : HOME_UNKNOWN;
 }
 
 int home_record_write(const char *dir, enum home_state state)

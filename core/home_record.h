@@ -4,7 +4,7 @@
  * renames and moved disks keep both; copies of files do not. The daemon writes it again once its cluster has
  * accepted it, which is how a restored backup becomes the node. The file may also say "copy" or "forking".
  *
- * Thread-safe. Both functions block on the disk. */
+ * Thread-safe. All functions block on the disk. */
 #ifndef FLOTILLA_HOME_RECORD_H
 #define FLOTILLA_HOME_RECORD_H
 
@@ -21,6 +21,9 @@ enum home_state {
 };
 
 enum home_state home_record_read(const char *dir);
+
+/* The same, if the file had this text. */
+enum home_state home_record_judge(const char *dir, const char *text);
 
 /* Any state but HOME_UNKNOWN. FLO_IO, with errno. */
 int home_record_write(const char *dir, enum home_state state);

@@ -125,7 +125,7 @@ static void forget(config_t *c, const char *key)
 
     (void)config_setting_remove(config_root_setting(c), key); /* it may not be there */
     for (char *at = variable; *at != '\0'; at++) {
-        *at = (char)(*at == '-' ? '_' : toupper((unsigned char)*at));
+        *at = (char)toupper((unsigned char)*at);
     }
     unsetenv(variable);
     free(variable);
@@ -134,8 +134,8 @@ static void forget(config_t *c, const char *key)
 /* Writing the parsed settings also resolves @include, whose file may name the archive. */
 static int take_for_fork(struct setup *s, const char *text)
 {
-    static const char *const ties[] = {"id",   "members",    "join",     "new-cluster",   "cluster", "dir", "listen",
-                                       "http", "http-names", "insecure", "prefer-leader", "archive", "archive-keys"};
+    static const char *const ties[] = {"id",   "members",    "join",     "new_cluster",   "cluster", "dir", "listen",
+                                       "http", "http_names", "insecure", "prefer_leader", "archive", "archive_keys"};
     size_t size;
     FILE *f = must(open_memstream(&s->other_settings, &size));
     config_t c;

@@ -2,6 +2,7 @@
 #include "daemon/base/shortage.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <pthread.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -17,7 +18,7 @@ static bool is_writable(const char *dir, const char *folder)
     char path[DIRFILE_PATH_BYTES];
 
     dirfile_path(dir, folder, path);
-    return eaccess(path, W_OK | X_OK) == 0 || (errno != EACCES && errno != EROFS && errno != EPERM);
+    return faccessat(AT_FDCWD, path, W_OK | X_OK, AT_EACCESS) == 0 || (errno != EACCES && errno != EROFS && errno != EPERM);
 }
 
 static void *do_nothing(void *arg)

@@ -32,6 +32,7 @@
 #include "daemon/db/drop.h"
 #include "daemon/history/moments.h"
 #include "daemon/members/proposal.h"
+#include "daemon/members/standing.h"
 #include "daemon/programs/programs.h"
 #include "daemon/writers/lease.h"
 
@@ -178,7 +179,7 @@ static void handle_lock(struct session *s, const struct wire_msg *m)
     session_result(s, m->request, rc, 0,
                    text[0] != '\0'      ? text
                    : rc == FLO_NOTFOUND ? "the cluster does not know this database"
-                   : rc == FLO_NOLEADER ? "no leader since this node started"
+                   : rc == FLO_NOLEADER ? standing_why_no_leader(s->owner->node, text, "no leader since this node started")
                                         : "");
 }
 

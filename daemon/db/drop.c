@@ -19,7 +19,8 @@
 
 enum drop_state {
     DROP_ASK,
-    DROP_LOCK, DROP_AGAIN,
+    DROP_LOCK,
+    DROP_AGAIN,
     DROP_PROPOSED,
     DROP_INDEX,
     DROP_SPREAD

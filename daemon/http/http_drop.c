@@ -120,12 +120,17 @@ static enum MHD_Result reply(struct http_request *req, const struct http_drop *d
                            NULL);
 }
 
-/* The command names the file exactly, and passes on what its user typed. */
-static const char *typed_name(const struct http_request *req, const char *path)
+/* The command names the file exactly, and passes on what its user typed in a header, which older nodes ignore. */
+static bool is_repeated(struct http_drop *d, const char *name)
 {
-    const char *typed = MHD_lookup_connection_value(req->c, MHD_GET_ARGUMENT_KIND, "typed");
+    const char *header = MHD_lookup_connection_value(d->req->c, MHD_HEADER_KIND, "X-Flotilla-Typed");
+    char typed[3 * DB_EXACT_MAX + 1];
 
-    return typed != NULL ? typed : path + strlen("/_db/");
+    snprintf(typed, sizeof typed, "%s", header != NULL ? header : d->req->path.typed);
+    if (header != NULL) {
+        MHD_http_unescape(typed);
+    }
+    return catalog_is_shadowed(d->req->node->catalog, name, typed, d->text, sizeof d->text);
 }
 
 enum MHD_Result http_drop(struct http_request *req, const char *path, const char *name,
@@ -133,6 +138,7 @@ enum MHD_Result http_drop(struct http_request *req, const char *path, const char
 {
     struct http_drop *d = req->task;
 
+    (void)path;
     (void)method;
     if (d != NULL) {
         return reply(req, d);
@@ -147,7 +153,7 @@ enum MHD_Result http_drop(struct http_request *req, const char *path, const char
     if (name[0] == '\0' && (!http_match(req, &d->walk) || d->walk.pattern == NULL)) {
         return http_reply_bad_match(req);
     }
-    if (name[0] != '\0' && catalog_is_shadowed(req->node->catalog, name, typed_name(req, path), d->text, sizeof d->text)) {
+    if (is_repeated(d, name)) {
         return http_reply_error(req->c, MHD_HTTP_NOT_FOUND, "dropped_already", d->text, NULL);
     }
     d->rc = name[0] == '\0' && !req->node->replayed ? FLO_NOLEADER : FLO_OK;

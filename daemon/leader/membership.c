@@ -304,7 +304,7 @@ static void step_add(struct membership *m)
 static void step_address(struct membership *m)
 {
     const struct known_member *k = members_live(m->node->members, m->order.id);
-    bool unasked = m->order.id == m->node->settings.id && m->order.force;
+    bool unasked = m->order.is_untested || (m->order.id == m->node->settings.id && m->order.force);
 
     if (k == NULL) {
         finish(m, FLO_NOTFOUND, "it was removed meanwhile");

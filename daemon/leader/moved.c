@@ -23,7 +23,7 @@ static bool leads(const struct node *n)
 
 static void write_down(struct node *n, uint32_t id, const char *address, bool is_reached)
 {
-    struct member_order o = {.verb = MEMBER_ADDRESS, .id = id, .force = !is_reached};
+    struct member_order o = {.verb = MEMBER_ADDRESS, .id = id, .force = !is_reached, .is_untested = !is_reached};
     char text[256];
 
     snprintf(o.address, sizeof o.address, "%.*s", MEMBER_ADDRESS_MAX, address);

@@ -19,6 +19,10 @@ CLUSTER_TESTS = \
     tests/cluster/test_membership.py \
     tests/cluster/test_promises.py \
     tests/cluster/test_changes_random.py \
+    tests/cluster/test_operators.py \
+    tests/cluster/test_copies.py \
+    tests/cluster/test_old_disks.py \
+    tests/cluster/test_fork.py \
     tests/cluster/test_guest.py \
     tests/cluster/test_scrub.py \
     tests/cluster/test_damaged.py \
@@ -132,7 +136,7 @@ cluster_tests = $(patsubst %,tests/cluster/test_%.py,$(1))
 # fault proxy, the workers for SQL and for changes, the watchdog, the archiver, `run`, the other commands.
 PROGRAM_TESTS = $(call cluster_tests,resync guest group \
     outcomes hrana kv changes changes_sql watchdog archive s3 run_calls run_others singleton \
-    join undo prompt rewind) tests/cli/test_load.py
+    join fork undo prompt rewind) tests/cli/test_load.py
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)

@@ -1,11 +1,14 @@
 #!/usr/bin/python3
 """A database's files: folded when nobody writes, back when somebody removes them, gone
 everywhere after a drop."""
+import concurrent.futures
 import contextlib
 import sqlite3
 import time
 
+import faultproxy
 import harness
+import suite
 from harness import wait_for
 from rot import at_once
 
@@ -162,6 +165,28 @@ class TestDropped(harness.ClusterTest):
         away.start()
         self.wait_reads(away, ["new"])
         self.assertEqual(away.db(self.database).stat().st_ino, inode)
+
+
+@suite.no_waiting
+class TestLostAnswer(faultproxy.PartitionTest):
+    env = harness.PATIENT
+
+    def test_a_drop_that_is_sent_again_spares_the_next_database_of_that_name(self):
+        one, _, three = self.cluster
+        self.cluster.make_lead(one)
+        self.client(one).sql("CREATE TABLE t(x)")
+        self.cluster.wait_converged(self.database)
+        self.proxy.command("latency", 1, 3, 500)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            answer = pool.submit(three.http, f"/_db/{self.database}", "DELETE", 40)
+            wait_for("the drop", lambda: not one.db(self.database).exists())
+            self.proxy.cut([1], [3])
+            self.client(one).sql("CREATE TABLE t AS SELECT 'new' AS x")
+            wait_for("the lock to be free", lambda: not harness.own_database(one, self.database)["lock_holder"])
+            self.proxy.command("reset", 1, 3)
+            self.proxy.command("heal")
+            self.assertIn(answer.result()[0], (200, 504))
+        self.assertEqual(read(one.db(self.database)), ["new"])
 
 
 if __name__ == "__main__":

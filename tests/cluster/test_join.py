@@ -366,6 +366,15 @@ class TestInvitations(JoinTest):
             self.assertEqual("PRIVATE KEY" in answer, has_key, answer)
         self.assertNotIn(blocks(a.dir / "flotilla.pem", "PRIVATE KEY")[0], json.loads(answer)["authority"])
 
+    def test_status_names_a_member_that_has_missed_a_rotation(self):
+        a, forgotten = self.cluster(2)
+        file = shutil.copy(a.dir / "authority.pem", self.base)
+        for _ in range(2):
+            forgotten.cli("status")
+            lab.run(harness.CLI, "cert", "rotate", "--authority", file)
+            a.cli("cert", "install", file)
+        wait_for("status to say so", lambda: "missed a rotation" in forgotten.begin("status").communicate()[0])
+
     def test_a_rotation_shuts_out_old_invitations(self):
         a, b, absent = self.cluster(3)
         absent.kill()

@@ -30,6 +30,7 @@ import uuid
 
 import harness
 import load
+import rot
 import suite
 from harness import wait_for
 
@@ -141,6 +142,22 @@ class TestPowerLoss(unittest.TestCase):
             raise
         finally:
             print(f"seed {suite.SEED}; again: {replay}", flush=True)
+
+    def test_a_young_replica_with_holes_is_not_taken_for_a_copy_in_progress(self):
+        self.cluster = harness.Cluster(3, LIMITS, directory=self.machine.mounted, by_hand=True)
+        self.cluster.start_all()
+        node = self.cluster[3]
+        with node.client() as c:
+            c.sql("CREATE TABLE t AS SELECT randomblob(300000) AS x")
+        rot.wait_copied(node.db())
+        node.kill()
+        run("fallocate", "--punch-hole", "--offset=8192", "--length=65536", str(node.db()))
+        with open(f"{node.db()}-pos", "r+b") as pos:
+            os.pwrite(pos.fileno(), bytes(200), 64)  # both slots: core/posfile.h
+        self.machine.new_boot_id()
+        node.start()
+        self.cluster.assert_same_bytes(self)
+        self.assertNotIn("is it being copied", node.log())
 
     def power_losses(self, rng):
         self.cluster = harness.Cluster(3, LIMITS, directory=self.machine.mounted, by_hand=True)

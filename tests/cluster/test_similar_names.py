@@ -4,6 +4,7 @@ import re
 import subprocess
 import urllib.parse
 
+import directories
 import harness
 from harness import wait_for
 from test_any_name import Files, listed, make_plain, read
@@ -15,6 +16,7 @@ def route(name, rest=""):
 
 class TestSimilarNames(Files, harness.ClusterTest):
     nodes = 1
+    env = {"FLOTILLA_SNAPSHOT_BYTES": "1M"}
 
     def setUp(self):
         super().setUp()
@@ -52,6 +54,22 @@ class TestSimilarNames(Files, harness.ClusterTest):
             self.make(self.node, second, 2)
             self.assert_position(first)
             self.assert_position(second)
+
+    def test_a_drop_is_remembered_without_history_or_log(self):
+        self.fill("twin", "twin.db", "log[1].x", "log1.x")
+        self.assertEqual(self.node.http(route("twin"), "DELETE")[0], 200)
+        self.cli("drop", "log[1].x", "--yes")
+        directories.compact(self.node)
+        self.node.kill()
+        self.node.start(env={"FLOTILLA_HISTORY": "0"})
+        self.assertEqual(self.node.http(route("twin"), "DELETE")[0], 404)
+        self.assertRaisesRegex(harness.SqlError, "dropped already", self.client(1, "pad").sql, "SELECT flotilla_drop('twin')")
+        for typed in "twin", "log[1].x":
+            self.assertIn("dropped already", self.cli("drop", typed, "--yes", code=1))
+        self.assertEqual(self.rows("twin", "twin.db", "log1.x"), [[0], None, [3]])
+        self.cli("drop", "./twin", "--yes")
+        self.assertIn("event=database_removed db=./twin\n", self.node.log())
+        self.node.kill()
 
     def test_a_repeated_drop_leaves_the_other_database_of_that_name(self):
         self.fill("orders.db")

@@ -155,32 +155,31 @@ class TestDifferent(VerifyTest):
         self.assertEqual(wrong, [node.id])
 
     def test_a_flipped_byte_is_found_and_its_page_and_node_are_named(self):
-        """The positions alone do not show it. Verify changes nothing: it is found
-        again; a resync repairs it, and then nothing is found."""
+        """The positions alone do not show it. The node learns of it, too, and repairs it."""
         self.fill()
         node = self.cluster.followers()[0]
         page = self.flip_mark(self.into_the_file(node))
         self.assertEqual(self.verify()[0]["result"], "identical")
         self.check_found(node, page)
-        self.check_found(node, page)
+        harness.wait_for("status to show it", lambda: harness.own_database(node, self.database)["corrupt_pages"])
+        harness.wait_for("the repair", lambda: f"event=resync_finished db={self.database} " in node.log())
+        self.assertEqual(self.verify("--pages")[0]["result"], "identical")
+
+    def test_the_text_names_page_and_node(self):
+        self.fill()
+        node = self.cluster.followers()[0]
+        page = self.flip_mark(self.into_the_file(node))
         out = self.text("--pages", code=DIFFER)
         self.assertIn(f"{self.database} page {page}: node {node.id}: " if node.id == 1 else
                       f"{self.database} page {page}: node", out)
         self.assertIn(f"node {node.id} does not hold what was written", out)
         self.assertIn(f"resync --target {node.id}'", out)
-        self.cluster.make_follow(node)
-        done = self.cluster.cli("resync", "--target", str(node.id), "--dir",
-                                str(self.cluster.dir))
-        self.assertEqual(done.returncode, 0, done.stderr)
-        self.assertEqual(self.verify("--pages")[0]["result"], "identical")
 
     def test_a_flipped_byte_in_the_wal_of_the_leader(self):
         c = self.fill()
         with self.kept_in_the_wal(c, self.cluster.leader()) as wal:
             self.flip_mark(wal)
-            found, _ = self.verify("--pages", code=DIFFER)
-            self.assertEqual(found["differing_pages"], 1)
-            self.assertIn("it is the leader", self.text("--pages", code=DIFFER))
+            self.assertRegex(self.text("--pages", code=DIFFER), "(?s)differing pages: 1\n.*it is the leader")
 
     def test_it_is_found_while_writers_go_on(self):
         self.fill()

@@ -4,7 +4,7 @@
  *
  *  - a hello is welcome only if each field is right: magic, a version in
  *    common, kind, an address that ends within its field, cluster, addressee, and
- *    a sender that is another node, or a guest; and one that is right in all is welcome
+ *    a sender that is another node, a guest or a call back; and one that is right in all is welcome
  *  - what is refused has a reason for the log, and a known error
  *  - an answer is FLO_OK only if magic, version and error are right
  *  - what decodes encodes to the same bytes */
@@ -32,7 +32,7 @@ static bool hello_is_right(const uint8_t *p)
     store_u64(right + 16, CLUSTER);
     memcpy(right + 24, p + 24, 8);
     return memcmp(p, right, sizeof right) == 0 && speaks_ours && p[6] >= 1 &&
-           p[6] <= 5 && (other || p[6] >= 4) && somebody && p[HELLO_BYTES - 1] == 0;
+           p[6] <= 6 && (other || p[6] >= 4) && somebody && p[HELLO_BYTES - 1] == 0;
 }
 
 static void check_hello(const uint8_t *p)

@@ -54,13 +54,15 @@ int node_status_get(struct node *n, struct node_status *s)
                               .leader_address = "127.0.0.1:7400",
                               .leader_http = "127.0.0.1:7401",
                               .live = true,
-                              .ready = true,
+                              .has_replayed = true,
+                              .leader_ready = true,
                               .n_members = 1};
     s->members[0] = (struct member_status){.id = 1,
                                            .self = true,
                                            .leader = true,
                                            .role = "voter",
                                            .address = "127.0.0.1:7400"};
+    judge_node(s, &s->verdict);
     return FLO_OK;
 }
 

@@ -12,6 +12,7 @@ FUZZ_TARGETS = \
     tests/fuzz/fuzz_http \
     tests/fuzz/fuzz_journal \
     tests/fuzz/fuzz_kv \
+    tests/fuzz/fuzz_home \
     tests/fuzz/fuzz_lack_note \
     tests/fuzz/fuzz_manifest \
     tests/fuzz/fuzz_message \
@@ -45,6 +46,7 @@ tests_fuzz_fuzz_handshake_SOURCES = tests/fuzz/fuzz_handshake.c $(REPLAY)
 tests_fuzz_fuzz_history_SOURCES = tests/fuzz/fuzz_history.c $(REPLAY)
 tests_fuzz_fuzz_http_SOURCES = tests/fuzz/fuzz_http.c tests/unit/http_doubles.h $(REPLAY)
 tests_fuzz_fuzz_kv_SOURCES = tests/fuzz/fuzz_kv.c $(REPLAY)
+tests_fuzz_fuzz_home_SOURCES = tests/fuzz/fuzz_home.c $(REPLAY)
 tests_fuzz_fuzz_lack_note_SOURCES = tests/fuzz/fuzz_lack_note.c $(REPLAY)
 tests_fuzz_fuzz_journal_SOURCES = tests/fuzz/fuzz_journal.c $(REPLAY)
 tests_fuzz_fuzz_message_SOURCES = tests/fuzz/fuzz_message.c $(REPLAY)

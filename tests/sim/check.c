@@ -17,6 +17,7 @@
 #include "core/entry.h"
 #include "core/error.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_facts.h"
 #include "daemon/leader/leader.h"
 #include "daemon/members/voters.h"
 #include "daemon/writers/lease_impl.h"
@@ -539,7 +540,7 @@ bool check_converged(char *why, size_t size)
         }
         if (db == NULL || db->state != DB_IS_GOOD) {
             snprintf(why, size, "node %u: replica %s (%s)", i + 1,
-                     db == NULL ? "not there" : db_state_name(db),
+                     db == NULL ? "not there" : judge_replica(db_facts(db)).state,
                      db == NULL ? "" : db->why);
             return false;
         }

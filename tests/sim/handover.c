@@ -3,7 +3,7 @@
  * During a handover, libraft names no leader. The node is paused and the handover fails, so it
  * commits a second barrier. It must then serve its own clients like any leader. */
 #include "daemon/leader/leader.h"
-#include "daemon/members/voters.h"
+#include "daemon/members/handover.h"
 #include "tests/sim/sim.h"
 
 #define PATIENCE_US 10000000
@@ -53,7 +53,7 @@ void handover_run(void)
     wait_for(leads, "lead again");
     n = nodes[0].node;
     sim.cur = nodes[0].daemon;
-    if (n->replayed || !voters_transfer(n, 2, "scripted")) {
+    if (n->replayed || !handover_begin(n, HANDOVER_ORDERED, ANY_PEER)) {
         broken("handover: it did not begin before the log was replayed");
     }
     wait_for(has_committed, "commit its barrier");

@@ -50,10 +50,10 @@ static void check_verdict(const struct node_status *s)
     judge_writes(s, &v);
     if (v.state != WRITES_WORK) {
         broken("healthy node %u says \"%s. %s\" Its replica is %s", s->id, v.headline, v.why,
-               s->databases[0].state);
+               s->databases[0].verdict.state);
     }
-    if (!s->ready) {
-        broken("healthy node %u is not ready: %s", s->id, s->ready_reason);
+    if (!s->verdict.is_ready) {
+        broken("healthy node %u is not ready: %s", s->id, s->verdict.reason);
     }
     for (int i = 0; i < (int)sim.n; i++) {
         spare -= is_useless(i, (int)s->leader_id - 1);

@@ -87,6 +87,9 @@ UNIT_TESTS = \
     tests/unit/test_trust \
     tests/unit/test_status_programs \
     tests/unit/test_user \
+    tests/unit/test_handover \
+    tests/unit/test_node_verdict \
+    tests/unit/test_replica_verdict \
     tests/unit/test_verdict \
     tests/unit/test_wal \
     tests/unit/test_watch \

@@ -19,13 +19,14 @@ static char found[2000];
 static int setup(void **state)
 {
     (void)state;
-    own = (struct db_status){.name = "app", .health = DB_HEALTHY, .state = "good"};
+    own = (struct db_status){.name = "app", .verdict = judge_replica((struct replica_facts){.state = DB_IS_GOOD})};
     theirs = own;
     s = (struct node_status){.id = 1,
                              .raft_state = "follower",
                              .leader_id = 2,
                              .live = true,
-                             .ready = true,
+                             .has_replayed = true,
+                             .leader_ready = true,
                              .n_databases = 1,
                              .databases = &own,
                              .n_members = 2};
@@ -48,6 +49,7 @@ static void add(void *data, const struct problem *p)
 static void expect(const char *problems)
 {
     found[0] = '\0';
+    judge_node(&s, &s.verdict);
     status_each_problem(&s, add, NULL);
     assert_string_equal(found, problems);
 }
@@ -64,36 +66,35 @@ static void test_no_leader(void **state)
     (void)state;
     s.leader_id = 0;
     s.term = 7;
-    s.ready = s.members[1].connected = false;
-    snprintf(s.ready_reason, sizeof s.ready_reason, "leader unknown: waiting for a majority");
+    s.members[1].connected = false;
     expect("serious: leader unknown: this node is follower in term 7, and no leader was heard from; "
            "if this lasts more than a few seconds, start the nodes that are down: more than half must "
            "run. If they are lost for good, see 'No majority' in troubleshooting.md\n"
            "node 2 does not answer; start it, or check its log\n");
     s.members[1].connected = true;
-    snprintf(s.ready_reason, sizeof s.ready_reason, "waiting to be added: flotilla member add");
+    s.standing = STANDING_NOT_ADDED;
+    snprintf(s.standing_text, sizeof s.standing_text, "waiting to be added: flotilla member add");
     expect("serious: node waits: waiting to be added: flotilla member add; -\n");
 }
 
 static void test_own_reason(void **state)
 {
     (void)state;
-    s.ready = false;
-    snprintf(s.ready_reason, sizeof s.ready_reason, "replaying the log: 5 applied");
+    s.has_replayed = false;
+    s.last_applied = 5;
     expect("serious: node waits: replaying the log: 5 applied; -\n");
 }
 
 static void test_databases(void **state)
 {
     (void)state;
-    own.health = DB_DESYNCED;
-    own.state = "resync";
-    s.ready = false;
-    snprintf(s.ready_reason, sizeof s.ready_reason, "database app: resync");
+    own.verdict = judge_replica((struct replica_facts){.state = DB_IS_RESYNCING});
+    s.summary.unready = 1;
+    snprintf(s.summary.why_unready, sizeof s.summary.why_unready, "database app: resync");
     expect("serious: database app desynced: resync; it repairs itself from another node\n");
     own.copies.n = 2; /* somebody has to decide: the reason has the command */
-    own.state = "undecided";
-    snprintf(s.ready_reason, sizeof s.ready_reason, "database app was changed: flotilla resync");
+    own.verdict = judge_replica((struct replica_facts){.state = DB_IS_SUSPECT, .elsewhere = ELSEWHERE_UNDECIDED});
+    snprintf(s.summary.why_unready, sizeof s.summary.why_unready, "database app was changed: flotilla resync");
     expect("serious: database app desynced: undecided; -\n"
            "serious: node waits: database app was changed: flotilla resync; -\n");
 }
@@ -112,7 +113,7 @@ static void test_what_should_be_looked_at(void **state)
 static void test_other_members(void **state)
 {
     (void)state;
-    theirs.health = DB_DESYNCED;
+    theirs.verdict.health = DB_DESYNCED;
     expect("node 2 cannot use its copy of app now; it repairs itself from another node; if not, its "
            "own status says why\n");
     s.members[1].lame_duck = true;
@@ -145,6 +146,7 @@ static json_int_t behind_ms(int64_t behind_us)
     json_t *status;
 
     s.archive = (struct archive_status){.url = "file:///a", .is_sender = true, .behind_us = behind_us};
+    judge_node(&s, &s.verdict);
     status = status_node_json(&s, &(struct site){0});
     assert_int_equal(json_unpack(status, "{s:{s:I}}", "archive", "behind_ms", &ms), 0);
     json_decref(status);

@@ -80,6 +80,7 @@ int node_status_get(struct node *n, struct node_status *s)
     rc = fake_status_rc;
     if (rc == FLO_OK) {
         *s = fake;
+        judge_node(s, &s->verdict);
         s->databases = copy_databases(fake.databases, fake.n_databases);
         for (unsigned i = 0; i < s->n_members; i++) {
             s->members[i].databases =
@@ -352,7 +353,7 @@ static void fake_healthy(void)
                                       .page_size = 4096,
                                       .n_pages = 1000,
                                       .wal_frames = 12,
-                                      .state = "good",
+                                      .verdict = judge_replica((struct replica_facts){.state = DB_IS_GOOD}),
                                       .queued_bytes = 77,
                                       .scrub_last_ms = INT64_C(1769860800123),
                                       .scrub_round_pages = 5,
@@ -372,7 +373,8 @@ static void fake_healthy(void)
                                 .last_index = 1235,
                                 .started_ms = INT64_C(1769860800123),
                                 .live = true,
-                                .ready = true,
+                                .has_replayed = true,
+                                .leader_ready = true,
                                 .n_members = 3,
                                 .n_databases = 1,
                                 .databases = databases};
@@ -402,8 +404,6 @@ static void fake_no_leader(void)
     fake.is_leader = false;
     fake.leader_id = 0;
     fake.raft_state = "candidate";
-    fake.ready = false;
-    snprintf(fake.ready_reason, sizeof fake.ready_reason, "no leader");
 }
 
 static void fake_follower(void)
@@ -726,7 +726,7 @@ static void test_health_degraded(void **state)
     v = ask_json(*state, "GET", "/_raft/health", 200);
     assert_string_equal(str_at(v, "status"), "healthy");
     json_decref(v);
-    databases[0].health = DB_DESYNCED;
+    fake.summary.sick = 1;
     v = ask_json(*state, "GET", "/_raft/health", 200);
     assert_string_equal(str_at(v, "status"), "degraded");
     json_decref(v);
@@ -845,7 +845,8 @@ static void test_status(void **state)
 {
     json_t *v;
 
-    snprintf(fake.ready_reason, sizeof fake.ready_reason, "disk \xff\xfe bad");
+    fake.standing = STANDING_REFUSED;
+    snprintf(fake.standing_text, sizeof fake.standing_text, "disk \xff\xfe bad");
     v = ask_json(*state, "GET", "/status", 200);
     assert_string_equal(str_at(v, "version"), "1.2\"3");
     assert_string_equal(str_at(v, "ready_reason"), "disk ?? bad");
@@ -889,7 +890,7 @@ static void test_live_and_ready(void **state)
     assert_string_equal(a->type, "text/plain; charset=utf-8");
     assert_non_null(strstr(a->body, "[-]leader unknown: this node is candidate"
                                     " in term 7"));
-    assert_non_null(strstr(a->body, "[-]node waits: no leader\n"));
+    assert_non_null(strstr(a->body, "[-]node waits: leader unknown"));
     assert_null(strstr(a->body, "[+]"));
     fake.live = false;
     a = ask(*state, "GET", "/livez?verbose", NULL, 0);
@@ -899,15 +900,15 @@ static void test_live_and_ready(void **state)
         "[+]loop ok\n[-]raft failed: restart this node\nlivez failed\n");
 }
 
-/* Not ready always has a line that says why, whatever the node left out. */
+/* Not ready always has a line that says why. */
 static void test_ready_always_says_why(void **state)
 {
     struct reply *a;
 
-    fake.ready = false;
+    fake.leader_ready = false;
     a = ask(*state, "GET", "/readyz", NULL, 0);
     assert_int_equal(a->code, 503);
-    assert_string_equal(a->body, "[-]node waits: starting\nreadyz failed\n");
+    assert_string_equal(a->body, "[-]node waits: leader 1 is not ready yet\nreadyz failed\n");
 }
 
 static void assert_line(const char *text, const char *line)

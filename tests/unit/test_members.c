@@ -114,7 +114,7 @@ static void lost_from_the_file(void **state)
     m->gaps = true;
     assert_int_equal(members_check(m, 2, 200), FLO_OK);
     assert_int_equal(members_check(m, 2, 201), FLO_IDENTITY);
-    members_heard_of(m, 9, "host:9");
+    members_heard_of(m, &(struct hello){.sender = 9, .address = "host:9"});
     assert_null(members_known(m, 9));
 }
 

@@ -187,14 +187,6 @@ bool voters_need_this_one(const struct node *n)
     return false;
 }
 
-bool voters_transfer(struct node *n, uint32_t to, const char *reason)
-{
-    (void)n;
-    (void)to;
-    (void)reason;
-    return false;
-}
-
 void peers_announce(struct peers *p)
 {
     (void)p; /* what has room does not change here */

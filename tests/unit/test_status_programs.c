@@ -19,7 +19,7 @@ static int setup(void **state)
 {
     (void)state;
     p = (struct program_status){.name = "wiki", .state = PROGRAM_NOWHERE};
-    s = (struct node_status){.id = 1, .leader_id = 1, .is_leader = true, .live = true, .ready = true,
+    s = (struct node_status){.id = 1, .leader_id = 1, .is_leader = true, .live = true, .has_replayed = true, .leader_ready = true,
                              .n_members = 3, .n_programs = 1, .programs = &p};
     for (unsigned i = 0; i < s.n_members; i++) {
         s.members[i] = (struct member_status){.id = i + 1, .self = i == 0, .connected = true, .health = DB_HEALTHY};
@@ -35,6 +35,8 @@ static json_t *first(json_t *v, const char *list, const char *key)
 /* command: of the problem; NULL if there must be no problem. */
 static void expect(const char *summary, const char *command)
 {
+    judge_node(&s, &s.verdict);
+
     json_t *v = status_node_json(&s, &(struct site){.has_systemd = true});
     json_t *problem = json_array_get(json_object_get(v, "problems"), 0);
     char *ready = status_ready_text(&s, WHAT_FAILS);
@@ -46,7 +48,7 @@ static void expect(const char *summary, const char *command)
         assert_string_equal(json_string_value(first(problem, "commands", "command")), command);
     }
     assert_string_equal(ready, "ok\n");
-    assert_string_equal(status_health_word(&s), "healthy");
+    assert_string_equal(s.verdict.word, "healthy");
     free(ready);
     json_decref(v);
 }

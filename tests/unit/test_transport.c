@@ -502,7 +502,7 @@ static void wrong_versions(void **state)
     make_hello(hello, 2);
     store_u16(hello + 4, HANDSHAKE_OLDEST - 1);
     assert_int_equal(raw_handshake(hello, NULL), FLO_VERSION);
-    make_hello(hello, 6); /* no such kind */
+    make_hello(hello, 7); /* no such kind */
     assert_int_equal(raw_handshake(hello, NULL), FLO_PROTOCOL);
     make_hello(hello, 2);
     hello[HELLO - 1] = 'x';

@@ -19,7 +19,7 @@ static struct member_status *const self = &s.members[0];
 /* As node 1 sees it. All are well. */
 static void cluster(unsigned voters, unsigned standbys, uint32_t leader)
 {
-    db = (struct db_status){.name = "app", .health = DB_HEALTHY};
+    db = (struct db_status){.name = "app", .verdict = judge_replica((struct replica_facts){.state = DB_IS_GOOD})};
     s = (struct node_status){.id = 1, .leader_id = leader, .leader_ready = leader != 0, .term = TERM,
                              .n_members = voters + standbys, .n_databases = 1, .databases = &db};
     for (unsigned i = 0; i < s.n_members; i++) {
@@ -82,7 +82,7 @@ static void test_lame_ducks_count(void **state)
 {
     (void)state;
     s.lame_duck.on = self->lame_duck = s.members[2].lame_duck = true;
-    db.health = DB_UNKNOWN;
+    db.verdict = judge_replica((struct replica_facts){.state = DB_IS_CLOSED});
     expect("work", 1, "out of service");
 }
 
@@ -111,7 +111,7 @@ static void test_without_a_leader(void **state)
     expect("wait", -1, "Node 3 says that it has one");
     s.leader_id = 2;
     expect("wait", -1, "not caught up");
-    s.waits_for = WAITS_FOR_REPLACE;
+    s.standing = STANDING_REFUSED;
     expect("fail_here", -1, "not part of");
     cluster(0, 3, 0);
     expect("fail_here", -1, "not part of");
@@ -163,11 +163,11 @@ static void test_a_leader_without_room(void **state)
 static void test_a_database_that_takes_no_writes(void **state)
 {
     (void)state;
-    db.stuck_pid = 77;
+    db.verdict = judge_replica((struct replica_facts){.state = DB_IS_GOOD, .is_held = true});
     expect("work_partly", 1, "");
-    db = (struct db_status){.health = DB_DESYNCED};
+    db.verdict = judge_replica((struct replica_facts){.state = DB_IS_DESYNCED});
     expect("work_partly", 1, "");
-    db = (struct db_status){.health = DB_UNKNOWN, .is_unchecked = true};
+    db.verdict = judge_replica((struct replica_facts){.state = DB_IS_OPENING, .access = ACCESS_UNCHECKED});
     expect("work", 1, "");
 }
 
