@@ -21,6 +21,7 @@
 #include "cli/process.h"
 #include "cli/proxy.h"
 #include "cli/start.h"
+#include "core/home_record.h"
 
 #define READY_S 30
 #define POLL_MS 100
@@ -166,9 +167,14 @@ static int check_ports_of(const struct start *s, unsigned i)
         int error = port_free_soon(port);
 
         if (error != 0) {
+            char *dir = layout_node_dir(&s->l, i);
+
             complain("127.0.0.1:%u, which node %u needs for %s: %s; %s", port, i,
                      k == 1 ? "HTTP" : "its peers", strerror(error),
-                     s->fresh ? "choose other ports with --base-port" : "stop what uses it");
+                     s->fresh            ? "choose other ports with --base-port"
+                     : home_is_copy(dir) ? "this is a copy: if its original runs there, see 'flotilla fork'"
+                                         : "stop what uses it");
+            free(dir);
             return CLI_USAGE;
         }
     }

@@ -45,10 +45,10 @@ static bool stays_copy(const char *dir, uint64_t deadline)
     return false;
 }
 
-/* Does the node of t->home answer at its known address, with this flag of its status set? */
-static bool answers(const struct targets *t, const char *flag)
+/* Does the node of that directory answer at its known address, with this flag of its status set? */
+static bool answers(const struct targets *t, const char *dir, const char *flag)
 {
-    unsigned id = own_node_id(t->home);
+    unsigned id = own_node_id(dir);
     bool yes = false;
 
     for (unsigned i = 0; id != 0 && i < t->n; i++) {
@@ -57,7 +57,7 @@ static bool answers(const struct targets *t, const char *flag)
         if (t->id[i] == id) {
             fetch_init(&f, t->http[i], "/status");
             fetch_all_unless(&f, 1, ORIGINAL_MS, -1);
-            yes = json_flag(f.json, flag) && json_number(f.json, "node_id", 0) == id && import_is_member(f.json, t->home);
+            yes = json_flag(f.json, flag) && json_number(f.json, "node_id", 0) == id && import_is_member(f.json, dir);
             fetch_close(&f);
         }
     }
@@ -65,12 +65,31 @@ static bool answers(const struct targets *t, const char *flag)
 }
 
 /* The home record of a cloned disk fits. The second look is for a daemon that has just started. */
-static bool is_clone(const struct targets *t)
+static bool is_clone(const struct targets *t, const char *dir)
 {
-    if (copied_may_have_daemon(t->home) || !answers(t, "live")) {
+    if (copied_may_have_daemon(dir) || !answers(t, dir, "live")) {
         return false;
     }
-    return !copied_may_have_daemon(t->home);
+    return !copied_may_have_daemon(dir);
+}
+
+/* In the true one, a single node may be a restored copy, but then another runs. */
+static bool is_copied_cluster(const struct targets *t, const struct layout *l)
+{
+    uint64_t deadline = now_ms() + ACCEPTED_MS;
+    bool has_copy = false, has_true_node = false;
+
+    for (unsigned i = 1; i <= l->nodes && !has_true_node; i++) {
+        char *dir = layout_node_dir(l, i);
+
+        if (stays_copy(dir, deadline) || is_clone(t, dir)) {
+            has_copy = true;
+        } else {
+            has_true_node = copied_may_have_daemon(dir);
+        }
+        free(dir);
+    }
+    return has_copy && !has_true_node;
 }
 
 static bool refuse(const char *dir)
@@ -94,24 +113,14 @@ bool copied_refuse(const char *dir)
 
 bool copied_refuse_targets(const struct targets *t)
 {
-    uint64_t deadline = now_ms() + ACCEPTED_MS;
-    bool are_copies = true;
     struct layout l;
 
-    if (expects_move && home_is_copy(t->home) && !answers(t, "ready")) {
+    if (expects_move && home_is_copy(t->home) && !answers(t, t->home, "ready")) {
         return false;
     }
     if (own_node_is(t->home)) {
-        return copied_refuse(t->home) || (is_clone(t) && refuse(t->home));
+        return copied_refuse(t->home) || (is_clone(t, t->home) && refuse(t->home));
     }
-    if (t->is_from_settings || layout_read(&l, t->home, t->option) != CLI_OK) {
-        return false;
-    }
-    for (unsigned i = 1; i <= l.nodes && are_copies; i++) {
-        char *dir = layout_node_dir(&l, i);
-
-        are_copies = stays_copy(dir, deadline);
-        free(dir);
-    }
-    return are_copies && refuse(t->home);
+    return !t->is_from_settings && layout_read(&l, t->home, t->option) == CLI_OK && is_copied_cluster(t, &l) &&
+           refuse(t->home);
 }

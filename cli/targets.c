@@ -210,7 +210,7 @@ int targets_find(struct targets *t, const struct args *a)
         rc = login_find(t->home, t->option);
     }
     if (rc == CLI_OK && is_from_home && copied_refuse_targets(t) && !login_is_for_monitor()) {
-        rc = CLI_REFUSED;
+        rc = CLI_USAGE;
     }
     if (rc == CLI_OK && t->is_from_settings) {
         roster_replace(t);

@@ -21,8 +21,8 @@ struct targets
 
 /* Those that the user names: --nodes, or --dir (--socket is the same): a cluster's directory or a
  * node's own. Else the first that is there: those of FLOTILLA_NODES, of the configuration file of
- * this machine's node, of the working directory, of ./run. CLI_OK, or after a complaint CLI_USAGE, or
- * CLI_REFUSED in a copy (copied.h). */
+ * this machine's node, of the working directory, of ./run. CLI_OK or CLI_USAGE after a
+ * complaint, also in a copy (copied.h). */
 int targets_find(struct targets *t, const struct args *a);
 void targets_close(struct targets *t);
 

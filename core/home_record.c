@@ -48,7 +48,7 @@ enum home_state home_record_judge(const char *dir, const char *text)
     char *end;
 
     if (strcmp(text, copy_text) == 0) {
-        return HOME_COPY;
+        return HOME_TWIN;
     }
     if (strcmp(text, forking_text) == 0) {
         return HOME_FORKING;
@@ -73,9 +73,9 @@ int home_record_write(const char *dir, enum home_state state)
 {
     struct origin o = origin_of(dir);
     char own_text[TEXT_BYTES];
-    const char *const texts[] = {[HOME_OWN] = own_text, [HOME_COPY] = copy_text, [HOME_FORKING] = forking_text};
+    const char *const texts[] = {[HOME_OWN] = own_text, [HOME_TWIN] = copy_text, [HOME_FORKING] = forking_text};
 
-    assert(state != HOME_UNKNOWN);
+    assert(texts[state] != NULL);
     snprintf(own_text, sizeof own_text, "%" PRIx64 " %" PRIx64 "\n", o.inode, o.birth);
     return dirfile_write(dir, HOME_RECORD_FILE, texts[state]);
 }

@@ -17,6 +17,7 @@ enum home_state {
     HOME_UNKNOWN, /* as in an older release's directory; it is not taken for a copy */
     HOME_OWN,
     HOME_COPY,
+    HOME_TWIN,   /* a copy whose daemon has found its original running */
     HOME_FORKING /* `flotilla fork` has not finished, so no daemon may start */
 };
 
@@ -25,7 +26,7 @@ enum home_state home_record_read(const char *dir);
 /* The same, if the file had this text. */
 enum home_state home_record_judge(const char *dir, const char *text);
 
-/* Any state but HOME_UNKNOWN. FLO_IO, with errno. */
+/* HOME_OWN, HOME_TWIN or HOME_FORKING. FLO_IO, with errno. */
 int home_record_write(const char *dir, enum home_state state);
 
 static inline bool home_is_copy(const char *dir)

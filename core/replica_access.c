@@ -5,6 +5,7 @@
  * files beside it follow when somebody changes its mode or its group. */
 #include <errno.h>
 #include <fcntl.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -15,11 +16,24 @@
 
 #define MODE (S_IRUSR | S_IWUSR | S_IRGRP | S_IWGRP)
 
-/* Without a descriptor, because closing one would drop the process's locks. */
+/* Unlike 0644, which is merely the usual umask. */
+static bool is_closed_on_purpose(const char *path, struct stat *st)
+{
+    return stat(path, st) == 0 && (st->st_mode & (S_IWGRP | S_IROTH)) == 0;
+}
+
+/* Without a descriptor, because closing one would drop the process's locks. A WAL that is left has the mode of
+ * the file that was removed. */
 void replica_make_file(const char *path)
 {
-    if (mknod(path, S_IFREG | MODE, 0) == 0) {
-        (void)chmod(path, MODE);
+    char wal[PATH_BYTES + 8];
+    struct stat st;
+    mode_t mode;
+
+    snprintf(wal, sizeof wal, "%s-wal", path);
+    mode = is_closed_on_purpose(wal, &st) ? (st.st_mode | S_IRWXU) & MODE : MODE;
+    if (mknod(path, S_IFREG | mode, 0) == 0) {
+        (void)chmod(path, mode);
     }
 }
 
@@ -34,22 +48,15 @@ static void let_group_write(const char *path)
     }
 }
 
-/* Unlike 0644, which is merely the usual umask. */
-static bool is_read_only_for_group(const char *path)
-{
-    struct stat st;
-
-    return stat(path, &st) != 0 || (st.st_mode & (S_IWGRP | S_IROTH)) == 0;
-}
-
 void replica_claim(const struct replica_impl *im)
 {
     char path[PATH_BYTES + 8];
+    struct stat st;
 
     if (replica_xattr_has(im->path)) {
         return;
     }
-    for (int i = 0; i < REPLICA_FILES && !is_read_only_for_group(im->path); i++) {
+    for (int i = 0; i < REPLICA_FILES && !is_closed_on_purpose(im->path, &st); i++) {
         replica_path(im, replica_suffixes[i], path);
         let_group_write(path);
     }
@@ -108,11 +115,31 @@ static bool find_denied(const struct replica *r, char path[PATH_BYTES + 8])
     return false;
 }
 
-bool replica_is_denied(const struct replica *r)
+/* SQLite ignores a journal that begins with a zero, and holds no lock on one. */
+static bool has_hot_journal(const struct replica *r)
+{
+    char path[PATH_BYTES + 8], first = 0;
+    bool is_hot;
+    int fd;
+
+    replica_path(r->impl, "-journal", path);
+    fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return errno == EACCES;
+    }
+    is_hot = read(fd, &first, 1) == 1 && first != 0;
+    close(fd);
+    return is_hot;
+}
+
+enum barrier replica_barrier(const struct replica *r)
 {
     char path[PATH_BYTES + 8];
 
-    return find_denied(r, path);
+    if (find_denied(r, path)) {
+        return BARRIER_PERMISSION;
+    }
+    return has_hot_journal(r) ? BARRIER_JOURNAL : BARRIER_NONE;
 }
 
 int replica_denied(struct replica *r, int rc)
@@ -121,9 +148,9 @@ int replica_denied(struct replica *r, int rc)
     struct stat st;
 
     if (find_denied(r, path) && stat(path, &st) == 0) {
-        return replica_error(r, rc, "%s: permission denied: it belongs to uid %u, and this "
-                             "process runs as uid %u: chown it", path,
-                             (unsigned)st.st_uid, (unsigned)geteuid());
+        return replica_error(r, rc, "%s: permission denied: it belongs to uid %u, with mode %03o: chown it to the "
+                             "owner of the node's directory, and make it writable", path, (unsigned)st.st_uid,
+                             (unsigned)st.st_mode & 0777);
     }
     return rc;
 }

@@ -155,8 +155,8 @@ int fork_data(const char *dir)
         return settings_fail("%s/" HOME_RECORD_FILE ": %s", dir, strerror(errno));
     }
     if (s.damaged || s.n_incomplete > 0) {
-        printf("This copy is not consistent, as happens if the node was writing meanwhile. For a sound one,\n"
-               "stop the node or take a snapshot.%s\n%s\n", s.damaged ? " Only a part of its log counts." : "", s.report);
+        printf("This copy's files do not match its log. Unless you have changed them, the node was writing\n"
+               "meanwhile: for a sound copy, stop it or take a snapshot.%s\n%s\n", s.damaged ? " Only a part of its log counts." : "", s.report);
     }
     rc = build_databases(&s);
     rc = rc != 0 ? rc : replace_log(&s, kept);

@@ -16,6 +16,7 @@
 #include "daemon/members/proposal.h"
 #include "daemon/members/revocation.h"
 #include "daemon/members/rollback.h"
+#include "daemon/members/standing.h"
 #include "daemon/members/troubles.h"
 #include "daemon/members/vouch.h"
 #include "daemon/writers/lease.h"
@@ -32,7 +33,7 @@ static struct leader_view look(struct node *n, uint64_t *applied)
     v.term = raft_current_term(&n->raft);
     if (v.id == n->settings.id) {
         v.ready = n->leader->ready_term == v.term && n->leader->ready_term != 0 &&
-                  !n->leader->doubting && n->refusals.former_peer == 0;
+                  !n->leader->doubting && standing_may_write(n);
         *applied = raft_last_applied(&n->raft);
         return v;
     }
@@ -71,8 +72,8 @@ static void changed(struct node *n)
     leader_changed(n->leader);
     v = look(n, &applied);
     if (v.ready && !n->replayed) {
-        /* Until then it does not know what there is. */
-        n->replay_to = n->replay_to != 0 ? n->replay_to : applied;
+        /* Until then it does not know what there is. The goal sinks if the cluster has lost commits. */
+        n->replay_to = n->replay_to != 0 && n->replay_to < applied ? n->replay_to : applied;
         if (raft_last_applied(&n->raft) >= n->replay_to &&
             raft_last_applied(&n->raft) <= applied) { /* else see log_divergence.h */
             replayed(n);

@@ -259,6 +259,9 @@ static void tick(uv_timer_t *timer)
     peers_tick(n->peers);
     health_tick(n->health, leases_blocker(n));
     discovery_tick(n->discovery);
+    if (home_has_lost_socket(n->home) && !n->closing) {
+        sessions_listen_again(n);
+    }
     home_tick(n->home);
     drops_tick(n);
     folders_tick(n);
@@ -418,6 +421,13 @@ static void reached(void *data, uint32_t id, const char *address)
     standing_accepted(n, id);
 }
 
+static void found(void *data, uint32_t id, const char *address)
+{
+    const struct node *n = data;
+
+    members_found(n->members, id, address);
+}
+
 static void refused(void *data, uint32_t id, int rc)
 {
     standing_refused(data, id, rc);
@@ -496,6 +506,7 @@ static int start_transport(struct node *n)
                                     .guest_refused = guest_refused,
                                     .address_of = address_of,
                                     .reached = reached,
+                                    .found = found,
                                     .refused = refused};
     int rc = transport_init(n->transport, n->loop, s->id, s->cluster, n->identity, node_address(n),
                             s->listen[0] != '\0' ? s->listen : node_address(n), &hooks);
@@ -509,9 +520,9 @@ static int start_transport(struct node *n)
     }
     if (rc != FLO_OK) {
         snprintf(n->errmsg, sizeof n->errmsg,
-                 "cannot listen for peers: %.300s; change --listen, or this "
-                 "node's address in --members",
-                 n->transport->errmsg);
+                 "cannot listen for peers: %.300s; %s", n->transport->errmsg,
+                 home_is_copy(s->dir) ? "this directory is a copy: if its original runs there, see 'flotilla fork'"
+                                      : "change --listen, or this node's address in --members");
     }
     return rc;
 }

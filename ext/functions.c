@@ -27,6 +27,7 @@
 
 #include "core/commit_id.h"
 #include "core/error.h"
+#include "core/home_record.h"
 #include "core/moment_ask.h"
 #include "ext/lock_impl.h"
 
@@ -46,6 +47,9 @@ char *daemon_missing(const struct replicated *r, int rc)
         return sqlite3_mprintf("flotillad in %s does not answer: it hangs, or the "
                                "machine is very busy; try again", r->dir);
     case FLO_IO:
+        if (home_is_copy(r->dir)) {
+            return sqlite3_mprintf("flotillad is not running in %s, which is a copy: " HOME_COPY_ADVICE, r->dir);
+        }
         return sqlite3_mprintf("flotillad is not running in %s: start it with its "
                                "flags or \"flotilla cluster start\" (%s)", r->dir,
                                r->client.error);

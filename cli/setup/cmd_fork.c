@@ -6,6 +6,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
+#include <fts.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -14,6 +15,7 @@
 #include "cli/own_node.h"
 #include "cli/setup/setup.h"
 #include "core/db_name.h"
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/home_record.h"
 #include "trust/bundle.h"
@@ -38,13 +40,45 @@ static const char usage[] =
     "  --timeout S     seconds to wait until the node is ready (default 3600)\n"
     "  -o, --output F  table (default) or json\n";
 
-/* As after `cp -al`, or with the log on another disk. */
+/* True for a link to the log or a replica, and for one that leads into another node's directory. */
+static bool leads_to_original(const char *dir, const FTSENT *link)
+{
+    char *target = realpath(link->fts_path, NULL), *position = format("%s-pos", link->fts_path);
+    char *inside = format("%s/.", target != NULL ? target : dir);
+    bool is_own = strncmp(inside, dir, strlen(dir)) == 0 && inside[strlen(dir)] == '/';
+    bool yes = !is_own && (db_below_node(inside) != NULL || access(position, F_OK) == 0 ||
+                           (link->fts_level == 1 && strcmp(link->fts_name, "raft") == 0));
+
+    free(inside);
+    free(position);
+    free(target);
+    return yes;
+}
+
+/* True, after a complaint, if a write to the copy could reach the original's files. */
 static bool shares_files(const struct setup *s)
 {
-    struct stat st;
+    char *roots[] = {format("%s", s->dir), NULL};
+    FTS *walk = must(fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL));
+    const FTSENT *e;
+    bool shares = false;
 
-    return (fstatat(s->lock, "flotilla.lock", &st, AT_SYMLINK_NOFOLLOW) == 0 && (st.st_nlink > 1 || S_ISLNK(st.st_mode))) ||
-           (fstatat(s->lock, "raft", &st, AT_SYMLINK_NOFOLLOW) == 0 && S_ISLNK(st.st_mode));
+    while (!shares && (e = fts_read(walk)) != NULL) {
+        shares = (e->fts_info == FTS_SL && leads_to_original(s->dir, e)) ||
+                 (e->fts_info == FTS_F && strcmp(e->fts_name, "flotilla.lock") == 0 && e->fts_statp->st_nlink > 1);
+        if (shares) {
+            complain("%s links to the original's files: make a full copy with 'cp -aL'", e->fts_path);
+        }
+    }
+    fts_close(walk);
+    free(roots[0]);
+    return shares;
+}
+
+/* Commands that are given the directory above would take the fork for a sign that it is the original. */
+static bool is_in_local_cluster(const struct setup *s)
+{
+    return faccessat(s->lock, "../cluster.json", F_OK, 0) == 0 && fnmatch("*/node[0-9]", s->dir, 0) == 0;
 }
 
 static int check_copy(const struct setup *s)
@@ -54,11 +88,17 @@ static int check_copy(const struct setup *s)
         return CLI_USAGE;
     }
     if (shares_files(s)) {
-        complain("%s shares files with its original through links: make a full copy with 'cp -aL'", s->dir);
+        return CLI_REFUSED;
+    }
+    if (is_in_local_cluster(s)) {
+        complain("%s is part of a local cluster's directory: copy it out of there, and fork that copy", s->dir);
     } else if (copied_may_have_daemon(s->dir)) {
-        complain("a daemon runs in %s: if that is the copy, stop its daemon first", s->dir);
+        complain("a daemon runs in %s: %s", s->dir,
+                 home_record_read(s->dir) == HOME_FORKING ? "an earlier fork is still at work; repeat this when it has ended"
+                 : home_is_copy(s->dir)                   ? "stop it first"
+                                                          : "this is the original, a finished fork, or a clone that must be stopped first");
     } else if (!home_is_copy(s->dir) && !s->args->force) {
-        complain("%s may be node %u itself; nothing was changed. Clones of a whole disk and copies from older "
+        complain("%s may be node %u itself, or a finished fork; nothing was changed. Clones of a whole disk and copies from older "
                  "releases look the same: if it is one, add --force", s->dir, s->identity.node);
     } else {
         return CLI_OK;

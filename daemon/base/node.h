@@ -56,7 +56,7 @@ struct leader_view
 struct refusals
 {
     bool of_directory;        /* by a member; and no leader has been ready for us since */
-    bool is_copy;             /* a member has reached another daemon with this identity */
+    bool is_copy;             /* another daemon with this identity has answered, perhaps before a restart */
     uint32_t misplaced_by;    /* the member that last failed to call this daemon back */
     uint64_t misplaced_until; /* uv_now() */
     uint32_t former_peer;     /* it has called this cluster of one as a member of its own; 0: none has */

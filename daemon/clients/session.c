@@ -461,6 +461,28 @@ static int bind_short(struct sessions *o, const char *dir)
     return rv;
 }
 
+/* libuv's error. The handle needs closing either way. */
+static int start_listening(struct sessions *o)
+{
+    int rv;
+
+    uv_pipe_init(o->node->loop, &o->listener, 0);
+    o->listener.data = o;
+    o->listening = true;
+    rv = bind_short(o, o->node->settings.dir);
+    return rv != 0 ? rv : uv_listen((uv_stream_t *)&o->listener, 128, connection);
+}
+
+/* A failure means that the node cannot make files, which status shows. */
+void sessions_listen_again(struct node *n)
+{
+    if (n->sessions->listening) {
+        sessions_stop_listening(n);
+    } else if (start_listening(n->sessions) == 0) {
+        log_warn("socket_restored", "hint=%s", log_quote("somebody removed flotilla.sock, which applications need"));
+    }
+}
+
 int sessions_start(struct node *n)
 {
     struct sessions *o = calloc(1, sizeof *o);
@@ -471,13 +493,7 @@ int sessions_start(struct node *n)
     }
     o->node = n;
     n->sessions = o;
-    uv_pipe_init(n->loop, &o->listener, 0);
-    o->listener.data = o;
-    o->listening = true;
-    rv = bind_short(o, n->settings.dir);
-    if (rv == 0) {
-        rv = uv_listen((uv_stream_t *)&o->listener, 128, connection);
-    }
+    rv = start_listening(o);
     if (rv != 0) {
         snprintf(n->errmsg, sizeof n->errmsg, "%.400s/flotilla.sock: %s",
                  n->settings.dir, uv_strerror(rv));

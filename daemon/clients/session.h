@@ -25,6 +25,9 @@ void sessions_kick(struct node *n);
 /* No new clients; the socket's name is gone. */
 void sessions_stop_listening(struct node *n);
 
+/* The socket's file is gone. One call closes the old socket; the next, in a later turn of the loop, makes a new one. */
+void sessions_listen_again(struct node *n);
+
 /* session_drain.c. A session that is this node's own, the key-value worker's,
  * is none of these. */
 

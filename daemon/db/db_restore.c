@@ -108,7 +108,7 @@ static void look_run(struct job *job)
                  log_db(j->db->name));
     }
     j->files = r->impl != NULL ? replica_look(r) : FILES_OURS;
-    j->is_denied = r->impl != NULL && replica_is_denied(r);
+    j->barrier = r->impl != NULL ? replica_barrier(r) : BARRIER_NONE;
 }
 
 static void look_done(struct job *job)
@@ -116,7 +116,7 @@ static void look_done(struct job *job)
     struct db_job *j = (struct db_job *)job;
 
     j->db->looking = false;
-    j->db->is_denied = j->is_denied;
+    j->db->barrier = j->barrier;
     db_files_found(j->db, j->files);
     free(j);
 }

@@ -179,7 +179,7 @@ static const char *reason(const struct db *db)
     struct db_copies c;
 
     if (db_is_only_copy(db)) {
-        return "the file has changes that raft's log lacks, and is kept because it is the only "
+        return "the file differs from what raft's log says, and is kept because it is the only "
                "copy. Check the disk, unless this node was recovered or someone changed the file "
                "while the node was down";
     }

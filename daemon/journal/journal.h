@@ -82,6 +82,9 @@ void journal_content_free(struct journal_content *c);
  * where, and out is what was whole before that; FLO_IO, FLO_NOMEM, FLO_FULL. */
 int journal_open(struct journal *j, const char *dir, struct journal_content *out);
 
+/* The number of the newest file in dir, or 0. False: dir cannot be read, and *out is unchanged. Any thread. */
+bool journal_newest_file(const char *dir, uint64_t *out);
+
 /* The first one of a directory, which holds this. It is there whole, or not at all. */
 int journal_create(struct journal *j, const char *dir, const struct journal_content *c);
 

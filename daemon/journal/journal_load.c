@@ -89,6 +89,37 @@ static void skip_gaps(struct load *l)
     memmove(l->blocks, l->blocks + begin, l->n_blocks * sizeof *l->blocks);
 }
 
+static bool is_journal_file(const char *name, uint64_t *file)
+{
+    char exact[JOURNAL_NAME];
+
+    if (sscanf(name, "journal-%16" SCNx64, file) != 1) {
+        return false;
+    }
+    journal_file_name(*file, exact);
+    return strcmp(exact, name) == 0;
+}
+
+bool journal_newest_file(const char *dir, uint64_t *out)
+{
+    struct dirent **list;
+    int n = scandir(dir, &list, NULL, NULL);
+    uint64_t file;
+
+    if (n < 0) {
+        return false;
+    }
+    *out = 0;
+    for (int i = 0; i < n; i++) {
+        if (is_journal_file(list[i]->d_name, &file) && file > *out) {
+            *out = file;
+        }
+        free(list[i]);
+    }
+    free(list);
+    return true;
+}
+
 static int list_files(struct load *l)
 {
     int fd = openat(l->j->dir, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -100,11 +131,9 @@ static int list_files(struct load *l)
         return journal_fail(l->j, 0, "list the directory");
     }
     while (rc == FLO_OK && (e = readdir(d)) != NULL) {
-        char name[JOURNAL_NAME];
         uint64_t file;
-        if (sscanf(e->d_name, "journal-%16" SCNx64, &file) == 1) {
-            journal_file_name(file, name);
-            rc = strcmp(name, e->d_name) == 0 ? add_block(l, file) : FLO_OK;
+        if (is_journal_file(e->d_name, &file)) {
+            rc = add_block(l, file);
         }
     }
     closedir(d);

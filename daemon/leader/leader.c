@@ -22,6 +22,7 @@
 #include "daemon/db/upkeep.h"
 #include "daemon/leader/client_links.h"
 #include "daemon/leader/membership.h"
+#include "daemon/members/standing.h"
 
 uint64_t leader_clock(const struct leader *l)
 {
@@ -49,7 +50,7 @@ bool leader_leads(const struct leader *l)
 
 bool leader_is_ready(const struct leader *l)
 {
-    return leader_leads(l) && !l->doubting && l->node->refusals.former_peer == 0;
+    return leader_leads(l) && !l->doubting && standing_may_write(l->node);
 }
 
 bool leader_serves(const struct leader *l)

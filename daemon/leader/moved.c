@@ -35,10 +35,17 @@ static void write_down(struct node *n, uint32_t id, const char *address, bool is
 static void write_down_absent(struct node *n)
 {
     for (const struct known_member *k = n->members->list; k < n->members->list + n->members->n; k++) {
-        if (k->is_relocated && k->rec.id != n->settings.id && k->reached[0] == '\0') {
+        if (k->is_relocated && k->rec.id != n->settings.id && k->reached[0] == '\0' && !voters_connected(n, k->rec.id)) {
             write_down(n, k->rec.id, members_address(n->members, k->rec.id, 0), false);
         }
     }
+}
+
+static bool has_new_address(const struct node *n)
+{
+    const struct known_member *self = members_live(n->members, n->settings.id);
+
+    return self != NULL && strcmp(node_address(n), self->rec.address) != 0;
 }
 
 static void self_answered(struct transport_connect *req, struct channel *channel, int status)
@@ -49,11 +56,11 @@ static void self_answered(struct transport_connect *req, struct channel *channel
     (void)channel; /* a probe has none */
     m->probed = 0;
     m->has_moved = status != FLO_OK;
-    if (status == FLO_OK) {
+    if (status != FLO_OK && req->identity == n->identity) {
+        standing_refused(n, n->settings.id, FLO_DUPLICATE);
+    } else if (status == FLO_OK || !has_new_address(n)) {
         m->self_at = uv_now(n->loop) + RIGHT_MS;
         members_have_stayed(n->members);
-    } else if (req->identity == n->identity) {
-        standing_refused(n, n->settings.id, FLO_DUPLICATE);
     } else if (status != FLO_SHUTDOWN && leads(n)) {
         write_down_absent(n);
         write_down(n, n->settings.id, node_address(n), false); /* it may not reach itself there */
@@ -129,7 +136,7 @@ void moved_tick(struct moved *m)
     if (leads(n) && (m->has_moved || !self->is_relocated)) {
         look_at_others(m);
     }
-    if (self->index > 0 && m->probed == 0 && now >= m->self_at && strcmp(node_address(n), self->rec.address) != 0) {
+    if (self->index > 0 && m->probed == 0 && now >= m->self_at && (self->is_relocated || has_new_address(n))) {
         probe(m, self);
     }
 }

@@ -3,7 +3,8 @@
  *
  * If the settings give all members new addresses, and this daemon does not answer at its old one, the
  * leader also writes down those of absent members. So a copied cluster forgets where its original is.
- * If the original answers there, this is certainly a copy, and writes nothing down. */
+ * If the original answers there, this is certainly a copy, and takes no writes. A cluster of one
+ * makes that test at each start. */
 #ifndef FLOTILLA_MOVED_H
 #define FLOTILLA_MOVED_H
 

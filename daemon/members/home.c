@@ -11,9 +11,20 @@
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/journal/journal.h"
 #include "daemon/members/members.h"
 
 #define LOOK_MS 500
+
+/* The journal only ever deletes its oldest files. */
+static bool has_lost_journal(struct home *h)
+{
+    char path[DIRFILE_PATH_BYTES];
+    uint64_t before = h->journal_file;
+
+    dirfile_path(h->node->settings.dir, "raft", path);
+    return journal_newest_file(path, &h->journal_file) && h->journal_file < before;
+}
 
 /* The lock file is the one that this process has locked, and raft's files are there. */
 static void look(uv_work_t *work)
@@ -30,7 +41,9 @@ static void look(uv_work_t *work)
         return;
     }
     dirfile_path(dir, "raft/metadata1", path);
-    h->missing = stat(path, &here) != 0 ? "raft" : NULL;
+    h->missing = stat(path, &here) != 0 || has_lost_journal(h) ? "raft" : NULL;
+    dirfile_path(dir, "flotilla.sock", path);
+    h->lacks_socket = stat(path, &here) != 0 && errno == ENOENT;
     if (h->missing == NULL && h->due != HOME_UNKNOWN && home_record_read(dir) != h->due) {
         h->error = home_record_write(dir, h->due) == FLO_OK ? 0 : errno;
     }
@@ -62,9 +75,18 @@ static enum home_state due_state(const struct node *n)
     const struct members *m = n->members;
 
     if (n->refusals.is_copy) {
-        return HOME_COPY;
+        return HOME_TWIN;
     }
     return n->view.ready && !members_are_relocated(m) && m->n_saving == 0 ? HOME_OWN : HOME_UNKNOWN;
+}
+
+bool home_has_lost_socket(struct home *h)
+{
+    if (h->looking || !h->lacks_socket) {
+        return false;
+    }
+    h->lacks_socket = false;
+    return true;
 }
 
 void home_tick(struct home *h)
@@ -88,6 +110,7 @@ int home_open(struct node *n)
                  n->settings.dir);
         return FLO_INVALID;
     }
+    n->refusals.is_copy = state == HOME_TWIN && !n->fresh;
     if (state == HOME_UNKNOWN || n->fresh) {
         (void)home_record_write(n->settings.dir, HOME_OWN); /* home_tick tries again, and reports it */
     }

@@ -20,6 +20,8 @@ struct home
     uv_work_t look; /* on a thread of libuv's: the file system may hang */
     bool looking;
     const char *missing; /* the look's: NULL, all is there */
+    uint64_t journal_file; /* the look's: the newest one */
+    bool lacks_socket;   /* the look's */
     enum home_state due; /* what the record should say; HOME_UNKNOWN: it stays as it is */
     int error;           /* the look's errno of writing it */
     bool is_failing;
@@ -30,5 +32,8 @@ int home_open(struct node *n);
 
 void home_start(struct home *h, struct node *n);
 void home_tick(struct home *h);
+
+/* True once for each look that has missed the clients' socket. */
+bool home_has_lost_socket(struct home *h);
 
 #endif

@@ -71,6 +71,17 @@ const struct known_member *members_live(const struct members *m, uint32_t id)
     return k != NULL && !k->rec.removed ? k : NULL;
 }
 
+/* "": they have none of its own. */
+static const char *address_in_settings(const struct settings *s, uint32_t id)
+{
+    for (unsigned i = 0; i < s->n_members; i++) {
+        if (s->members[i].id == id && !s->members[i].shared) {
+            return s->members[i].address;
+        }
+    }
+    return "";
+}
+
 const char *members_address(const struct members *m, uint32_t id, unsigned attempt)
 {
     const struct known_member *k = members_live(m, id);
@@ -81,10 +92,7 @@ const char *members_address(const struct members *m, uint32_t id, unsigned attem
         return NULL;
     }
     last = k->reached[0] != '\0' ? k->reached : k->claimed;
-    said = k->claimed;
-    for (unsigned i = 0; i < s->n_members && said[0] == '\0'; i++) {
-        said = s->members[i].id == id && !s->members[i].shared ? s->members[i].address : said;
-    }
+    said = k->claimed[0] != '\0' || k->is_setting_outdated ? k->claimed : address_in_settings(s, id);
     switch (k->is_relocated ? 1 : attempt % 3) {
         case 0:
             return last[0] != '\0' ? last : k->rec.address;
@@ -106,6 +114,15 @@ void members_have_stayed(struct members *m)
 {
     for (unsigned i = 0; i < m->n; i++) {
         m->list[i].is_relocated = false;
+    }
+}
+
+void members_found(struct members *m, uint32_t id, const char *address)
+{
+    const struct known_member *k = find(m, id);
+
+    for (unsigned i = 0; k != NULL && strcmp(k->rec.address, address) == 0 && i < m->n; i++) {
+        m->list[i].is_relocated &= m->list[i].rec.id == m->node->settings.id;
     }
 }
 
@@ -255,10 +272,24 @@ static void load(struct members *m)
     }
 }
 
+static bool is_alone(const struct members *m)
+{
+    for (const struct known_member *k = m->list; k < m->list + m->n; k++) {
+        if (k->rec.id == m->node->settings.id ? k->index == 0 : !k->rec.removed) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void find_relocated(struct members *m)
 {
     const struct settings *s = &m->node->settings;
 
+    if (is_alone(m)) { /* no member calls it back, so it must look for its original itself */
+        find(m, s->id)->is_relocated = true;
+        return;
+    }
     for (unsigned i = 0; i < s->n_members; i++) {
         struct known_member *k = find(m, s->members[i].id);
 
@@ -421,7 +452,12 @@ static void learn(struct members *m, const struct member_record *rec,
         memcpy(k->former, k->reached, sizeof k->former); /* moved.c checks which address is newer */
         k->reached[0] = '\0';
     }
-    k->is_relocated &= !rec->removed && strcmp(k->rec.address, rec->address) == 0;
+    if (strcmp(k->rec.address, rec->address) != 0) {
+        k->is_setting_outdated |= k->index != 0 && m->node->replayed &&
+                                  strcmp(k->rec.address, address_in_settings(&m->node->settings, rec->id)) == 0;
+        k->is_relocated = false;
+    }
+    k->is_relocated &= !rec->removed;
     k->rec = *rec;
     k->index = index;
     k->refused = 0;

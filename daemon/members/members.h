@@ -54,6 +54,7 @@ struct known_member
     /* The settings give every member another address than the log. The cluster may be a copy then, and the
      * log's address that of the original, so it is not dialled: daemon/leader/moved.h. */
     bool is_relocated;
+    bool is_setting_outdated; /* it has moved away from the address in the settings, where its old directory may be */
 };
 
 struct members
@@ -84,6 +85,9 @@ bool members_are_relocated(const struct members *m);
 
 /* This daemon answers at the log's address, so it is the settings that are outdated. */
 void members_have_stayed(struct members *m);
+
+/* A call back has found it there. If the log says the same, the others have not moved with this node. */
+void members_found(struct members *m, uint32_t id, const char *address);
 
 /* It answered there, with its identity. */
 void members_reached(struct members *m, uint32_t id, const char *address);

@@ -66,7 +66,7 @@ static void begin_new_term(struct node *n)
     if (handover_successor(n, HANDOVER_NEW_TERM, ANY_PEER) != NULL) {
         (void)handover_begin(n, HANDOVER_NEW_TERM, ANY_PEER); /* else at a later tick */
     } else if (!n->transferring) {
-        raft_guard_step_down(n->guard);
+        raft_guard_stand_again(n->guard);
     }
 }
 

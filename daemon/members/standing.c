@@ -24,6 +24,11 @@ static void explain_misplaced(const struct node *n, char *text, size_t size)
     }
 }
 
+bool standing_may_write(const struct node *n)
+{
+    return n->refusals.former_peer == 0 && !(n->refusals.is_copy && members_are_relocated(n->members));
+}
+
 enum standing standing_of(const struct node *n, char *text, size_t size)
 {
     char missing[300];
@@ -34,7 +39,7 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
                  n->refusals.former_peer);
         return STANDING_SECOND_CLUSTER;
     }
-    if (uv_now(n->loop) < n->refusals.misplaced_until && !n->view.ready) {
+    if (!standing_may_write(n) || (uv_now(n->loop) < n->refusals.misplaced_until && !n->view.ready)) {
         explain_misplaced(n, text, size);
         return STANDING_MISPLACED;
     }
@@ -67,7 +72,7 @@ const char *standing_why_no_leader(const struct node *n, wire_str text, const ch
 
 void standing_accepted(struct node *n, uint32_t by)
 {
-    if (by == n->refusals.misplaced_by) {
+    if (by == n->refusals.misplaced_by || (n->refusals.misplaced_by == 0 && !members_are_relocated(n->members))) {
         n->refusals.is_copy = false;
         n->refusals.misplaced_until = 0;
     }

@@ -7,7 +7,10 @@
 
 #define STANDING_OF_COPY                                                                                      \
     "this directory is a copy of a node that runs elsewhere: stop this daemon. 'flotilla fork' makes the copy " \
-    "a cluster of its own. To move the node, stop the original, and start this daemon again"
+    "a cluster of its own. To make it the node instead, stop both, delete flotilla.id.home here, and start it"
+
+/* False if this daemon must take no writes even as a leader, because the true cluster is another one. */
+bool standing_may_write(const struct node *n);
 
 /* Writes the cause and the remedy into text, or "" for STANDING_MEMBER. */
 enum standing standing_of(const struct node *n, char *text, size_t size);

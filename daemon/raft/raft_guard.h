@@ -146,8 +146,8 @@ void raft_guard_learn(struct raft_guard *g, raft_index index);
 /* G27: does this leader need a new term to bring that follower up to date? */
 bool raft_guard_has_forgotten(const struct raft_guard *g, raft_id id);
 
-/* A leader ends its term, and stands again after an election timeout. Not from within raft. */
-void raft_guard_step_down(struct raft_guard *g);
+/* A leader ends its term, and stands for the next one. Not from within raft. */
+void raft_guard_stand_again(struct raft_guard *g);
 
 /* Is this entry in the log, or known to be in its snapshot? */
 static inline bool raft_guard_has(const struct raft_guard *g, struct log_place entry)

@@ -63,11 +63,25 @@ void raft_guard_learn(struct raft_guard *g, raft_index index)
     }
 }
 
-void raft_guard_step_down(struct raft_guard *g)
+/* The made-up leader hands over at once. Otherwise, followers that have forgotten commits might elect each other. */
+void raft_guard_stand_again(struct raft_guard *g)
 {
-    assert(raft_state(g->raft) == RAFT_LEADER);
-    give_heartbeat(g, g->raft->current_term + 1, (struct log_place){0});
-    g->raft->follower_state.match = 0;
+    struct raft *r = g->raft;
+    struct raft_message m = {.type = RAFT_TIMEOUT_NOW, .server_id = NO_SERVER, .server_address = ""};
+
+    assert(r->state == RAFT_LEADER);
+    give_heartbeat(g, r->current_term + 1, (struct log_place){0});
+    r->follower_state.match = 0;
+    r->follower_state.current_leader.id = NO_SERVER;
+    m.timeout_now = (struct raft_timeout_now){.term = r->current_term,
+                                              .last_log_index = raft_last_index(r),
+                                              .last_log_term = lineage_term(&g->lineage, r, raft_last_index(r))};
+    g->depth++;
+    g->recv(g->io, &m);
+    g->depth--;
+    if (r->state == RAFT_FOLLOWER) { /* it is still writing, and stands after its timeout */
+        r->follower_state.current_leader.id = 0;
+    }
     guard_notify(g);
 }
 

@@ -77,6 +77,8 @@ struct transport_hooks
     const char *(*address_of)(void *data, uint32_t id, unsigned attempt);
     /* It was there, and is who it should be. May be NULL. */
     void (*reached)(void *data, uint32_t id, const char *address);
+    /* A call back has found the caller there. May be NULL. */
+    void (*found)(void *data, uint32_t id, const char *address);
     /* That node does not accept this directory (FLO_IDENTITY). Or it has called back, and reached another
      * daemon with this identity (FLO_DUPLICATE), or none (FLO_NOTFOUND). May be NULL. */
     void (*refused)(void *data, uint32_t id, int rc);

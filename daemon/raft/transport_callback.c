@@ -2,12 +2,13 @@
  * address. So before a process is first let in, this node dials the addresses that it has for the member, and
  * asks for that process. Raft needs that direction anyway, so it works wherever a cluster does.
  *
- * The address in the hello is the caller's own claim. It counts only if the caller's log has it, this node may
- * have missed that entry, and no other daemon of the member answers.
+ * The log's address decides. Any other counts only if no second daemon of the member answers. The one in the hello
+ * is the caller's own claim: it is tried only if the caller's log has it, and this node may have missed that entry.
  *
  * Older releases name no process, and are let in as they are. */
 #include "daemon/raft/transport_impl.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
@@ -30,10 +31,23 @@ static void conclude(struct conn *conn)
 {
     const struct callback *c = &conn->callback;
 
-    if (!conn_needs_callback(conn) || (c->is_where_it_says && !c->has_met_another)) {
+    if (!conn_needs_callback(conn) || (c->is_found && !c->has_met_another)) {
         let_in(conn);
     } else {
         conn_called_back(conn, c->has_met_another ? FLO_DUPLICATE : FLO_NOTFOUND);
+    }
+}
+
+static void found(struct conn *conn, unsigned call)
+{
+    const struct transport_hooks *hooks = &conn->impl->t->hooks;
+
+    conn->callback.is_found = true;
+    if (hooks->found != NULL) {
+        hooks->found(hooks->data, conn->hello.sender, conn->callback.addresses[call]);
+    }
+    if (call == 0) {
+        let_in(conn);
     }
 }
 
@@ -43,10 +57,8 @@ static void answered(struct transport_connect *req, struct channel *channel, int
     struct callback *c = &conn->callback;
 
     (void)channel; /* a call back has none */
-    if (status == FLO_OK && req == &c->calls[KNOWN_ADDRESSES]) {
-        c->is_where_it_says = true;
-    } else if (status == FLO_OK) {
-        let_in(conn);
+    if (status == FLO_OK) {
+        found(conn, (unsigned)(req - c->calls));
     } else if (status == FLO_DUPLICATE || status == FLO_PROTOCOL) { /* the latter from an older release */
         c->has_met_another |= req->identity == conn->hello.identity;
     }
@@ -56,37 +68,38 @@ static void answered(struct transport_connect *req, struct channel *channel, int
     conn_unref(conn);
 }
 
-static bool is_listed(const char *address, const char *const *list, unsigned n)
+static void call(struct conn *conn, unsigned i, const char *address)
 {
-    for (unsigned i = 0; i < n; i++) {
-        if (list[i] != NULL && strcmp(list[i], address) == 0) {
-            return true;
+    struct callback *c = &conn->callback;
+
+    if (address == NULL) {
+        return;
+    }
+    for (unsigned k = 0; k < i; k++) {
+        if (strcmp(c->addresses[k], address) == 0) {
+            return;
         }
     }
-    return false;
+    snprintf(c->addresses[i], sizeof c->addresses[i], "%s", address);
+    c->calls[i] = (struct transport_connect){.data = conn, .kind = HANDSHAKE_CALLBACK, .run = conn->hello.run, .cb = answered};
+    if (transport_connect(conn->impl->t, &c->calls[i], conn->hello.sender, address) == FLO_OK) {
+        c->n_pending++;
+        conn->refs++;
+    }
 }
 
 void conn_call_back(struct conn *conn)
 {
-    struct transport *t = conn->impl->t;
+    const struct transport *t = conn->impl->t;
     const struct hello *h = &conn->hello;
-    struct callback *c = &conn->callback;
-    const char *addresses[KNOWN_ADDRESSES + 1];
 
     for (unsigned i = 0; i < KNOWN_ADDRESSES; i++) {
-        addresses[i] = t->hooks.address_of(t->hooks.data, h->sender, i);
+        call(conn, i, t->hooks.address_of(t->hooks.data, h->sender, KNOWN_ADDRESSES - 1 - i));
     }
-    addresses[KNOWN_ADDRESSES] = t->is_out_of_touch && (h->flags & HELLO_LOGGED_ADDRESS) != 0 ? h->address : NULL;
-    for (unsigned i = 0; i <= KNOWN_ADDRESSES; i++) {
-        c->calls[i] =
-            (struct transport_connect){.data = conn, .kind = HANDSHAKE_CALLBACK, .run = h->run, .cb = answered};
-        if (addresses[i] != NULL && !is_listed(addresses[i], addresses, i) &&
-            transport_connect(t, &c->calls[i], h->sender, addresses[i]) == FLO_OK) {
-            c->n_pending++;
-            conn->refs++;
-        }
+    if (t->is_out_of_touch && (h->flags & HELLO_LOGGED_ADDRESS) != 0) {
+        call(conn, KNOWN_ADDRESSES, h->address);
     }
-    if (c->n_pending == 0) {
+    if (conn->callback.n_pending == 0) {
         conclude(conn);
     }
 }

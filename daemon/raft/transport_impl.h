@@ -56,13 +56,14 @@ struct user_question
     bool is_ours; /* the answer */
 };
 
-#define KNOWN_ADDRESSES 3 /* hooks.address_of repeats itself after that many attempts */
+#define KNOWN_ADDRESSES 3 /* hooks.address_of repeats itself after that many attempts; the last gives the log's */
 
 struct callback
 {
-    struct transport_connect calls[KNOWN_ADDRESSES + 1]; /* the last one to the address in the hello */
+    struct transport_connect calls[KNOWN_ADDRESSES + 1]; /* first to the log's address, last to the hello's */
+    char addresses[KNOWN_ADDRESSES + 1][ADDRESS_BYTES];  /* "": no such call */
     unsigned n_pending;
-    bool has_met_another, is_where_it_says;
+    bool has_met_another, is_found;
 };
 
 struct conn

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
 """A copy of a node's directory never writes to the cluster or disturbs it. A node that has moved goes on."""
+import signal
 import subprocess
 
 import harness
-from directories import OwnCluster, clone, copy, insert, replace, rows, start, status, stop
+from directories import OwnCluster, causes, clone, copy, insert, replace, rows, start, status, stop
 from harness import wait_for
 
 
@@ -27,12 +28,12 @@ class TestWithoutDaemon(OwnCluster):
     def assert_commands_refused(self, directory):
         for words in (["sql", "app", "DELETE FROM t"], ["drop", "app", "--yes"], ["create", "new"], ["transfer"],
                       ["drain", "--node", 1], ["member", "remove", 3]):
-            self.assertIn("flotilla fork", self.cli(*words, "--dir", directory, code=1), words)
+            self.assertIn("flotilla fork", self.cli(*words, "--dir", directory, code=2), words)
 
     def test_a_copy_is_only_read_even_while_its_original_is_down(self):
         one, two, _ = self.begin()
         copied = self.node_in(copy(two), two)
-        self.cli("member", "address", "2=127.0.0.1:9", "--force", "--dir", copied.dir, code=1)
+        self.cli("member", "address", "2=127.0.0.1:9", "--force", "--dir", copied.dir, code=2)
         stop(two)
         self.assert_read_only(copied.db())
         self.assert_read_only(copied.db("new"), "CREATE TABLE t(x)")
@@ -77,6 +78,11 @@ class TestWithoutDaemon(OwnCluster):
         self.assert_commands_refused("copy")
         self.cli("cluster", "stop", "--dir", "copy")
         self.assertTrue(self.cluster[1].ready())
+        self.assertIn("copy it out", self.cli("fork", "--dir", "copy/node1", code=1))
+        self.assertIn("flotilla fork", self.cli("cluster", "start", "--dir", "copy", code=2))
+        self.cli("cluster", "stop")
+        self.cli("cluster", "start", "--dir", "copy")
+        self.assert_commands_refused("run")
 
 
 class TestWithDaemon(OwnCluster):
@@ -111,13 +117,66 @@ class TestWithDaemon(OwnCluster):
         self.wait_well()
         self.wait_rows([1])
 
-    def test_a_copy_leaves_the_archive_to_its_original(self):
-        archive = harness.make_directory()
-        one, = self.begin(1, FLOTILLA_ARCHIVE=f"file://{archive}")
-        twin = self.node_in(copy(one), one, new_ports(1)[1])
-        start(twin)
-        wait_for("its refusal", lambda: "flotilla fork" in (status(twin)["archive"]["error"] or ""))
-        self.assertIn("is a copy", self.cli("drop", "app", "--yes", "--dir", twin.dir, code=1))
+    def test_a_copy_of_a_single_node_finds_its_original_and_remembers(self):
+        one, = self.begin(1, FLOTILLA_ARCHIVE=f"file://{harness.make_directory()}")
+        moved, hidden = new_ports(2).values()
+        twins = [self.node_in(copy(one), one, moved), self.node_in(clone(one), one, hidden, {1: one.port})]
+        twins[1].argv += "--listen", f"127.0.0.1:{hidden}", "--http", f"127.0.0.1:{twins[1].http_port}"
+        for original in [one], []:
+            for twin in twins:
+                twin.start(wait=False)
+                wait_for("its refusal", lambda: "flotilla fork" in (status(twin)["archive"]["error"] or ""))
+                wait_for("its mark", lambda: (twin.dir / "flotilla.id.home").read_text() == "copy\n")
+                self.assertIn("flotilla fork", status(twin)["ready_reason"])
+                self.assertRaises(harness.SqlError, insert, twin, 2, timeout=0.2)
+                self.assertGreaterEqual(twin.http("/_raft/members/add?id=2&address=127.0.0.1:9", "POST")[0], 409)
+                stop(twin)
+                self.assertIn("is a copy", self.cli("drop", "app", "--yes", "--dir", twin.dir, code=2))
+            stop(*original)
+        (twins[0].dir / "flotilla.id.home").unlink()
+        start(twins[0])
+        insert(twins[0], 2)
+
+    def move(self, node, directory, members, others):
+        moved = self.node_in(directory, node, members[node.id], members)
+        moved.start(wait=False)
+        wait_for("its daemon", lambda: status(moved))
+        self.cli("member", "address", f"{node.id}=127.0.0.1:{moved.port}",
+                 "--nodes", ",".join(f"127.0.0.1:{n.http_port}" for n in others))
+        moved.wait_ready(30)
+        return moved
+
+    def test_nodes_move_one_by_one_and_keep_the_old_addresses_of_the_others(self):
+        nodes = self.begin()
+        old, new = addresses_known_to(nodes[0]), new_ports(3)
+        for i, node in enumerate(nodes):
+            stop(node)
+            nodes[i] = self.move(node, node.dir, {**old, node.id: new[node.id]}, nodes[:i] + nodes[i + 1:])
+        nodes[0].kill()
+        insert(nodes[2], 2, timeout=20)
+        self.assertEqual(addresses_known_to(nodes[2]), new)
+
+    def test_the_directory_that_a_node_has_left_is_not_let_in(self):
+        one, two, three = self.begin()
+        stop(one)
+        moved = self.move(one, copy(one), {**addresses_known_to(two), **new_ports(1)}, [two, three])
+        wait_for("all to know", lambda: addresses_known_to(two) == addresses_known_to(three))
+
+        def assert_refused():
+            before = [n.log().count("peer_misplaced peer=1") for n in (two, three)]
+            one.start(wait=False)
+            wait_for("both to refuse it", lambda: all(n.log().count("peer_misplaced peer=1") > count
+                                                      for n, count in zip((two, three), before)), 20)
+            self.assertFalse(one.ready())
+            stop(one)
+        stop(moved)
+        assert_refused()
+        start(moved)
+        for node in two, three:  # they forget that their settings are outdated
+            stop(node)
+            start(node)
+        assert_refused()
+        insert(moved, 2)
 
     def test_a_node_that_was_away_finds_members_that_have_moved(self):
         one, two, three = self.begin()
@@ -136,18 +195,16 @@ class TestWithDaemon(OwnCluster):
         stop(one, two)
         originals = [copy(one), copy(two)]
         start(one, two)
+        self.cluster.make_lead(one)
         insert(three, *range(2, 30))
-        self.cli("backup", "app", "backup.db", "--nodes", f"127.0.0.1:{three.http_port}")  # asks for a read index
-        stop(one, two)
+        three.kill(signal.SIGSTOP)
         for node, original in zip((one, two), originals):
+            node.kill()
             replace(node, original)
         start(one, two)
-
-        def is_settled():
-            found = [rows(n) for n in self.cluster]
-            return found[0] == found[1] == found[2] and found[0]
-        if wait_for("all to have the same rows", is_settled, 30) == [1]:
-            self.assertFalse(self.status_passes())
+        three.kill(signal.SIGCONT)
+        self.wait_rows([1])
+        wait_for("it to be named", lambda: ("commits_set_aside", 3) in causes(one))
 
 
 if __name__ == "__main__":

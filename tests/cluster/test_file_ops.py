@@ -418,7 +418,7 @@ class TestRestart(FileTest):
         self.assertEqual(listing(), before)
         self.assertNotRegex(node.log(), "database_not_removed|files_removed")
 
-    def test_old_drops_spare_a_backup_that_was_put_back(self):
+    def test_old_drops_set_aside_a_backup_that_was_put_back(self):
         backup, node = self.cluster.base / "backup", self.cluster[1]
         for name in "copied", "moved":
             (self.folder / name).mkdir()
@@ -429,6 +429,10 @@ class TestRestart(FileTest):
         (backup / "moved").rename(self.folder / "moved")
         node.start()
         for name in "copied", "moved":
+            file = self.folder / name / "a.db"
+            harness.wait_for("it to be set aside", lambda: not file.with_name("a.db-pos").exists())
+            kept, = file.parent.glob("a.db.kept-*Z")
+            kept.rename(file)
             self.cluster.wait_converged(f"{self.database}/{name}/a.db")
             self.everywhere(f"{name}/a.db", name)
 

@@ -71,6 +71,12 @@ class TestFork(OwnCluster):
         self.assertEqual(rows(self.fork(clone(one), "--force")), [1])
         run("cp", "-al", one.dir, self.cluster.dir / "linked")
         self.assertIn("links", self.cli("fork", "--dir", self.cluster.dir / "linked", code=1))
+        directory = copy(one)
+        (directory / "own.db").symlink_to("app.db")
+        (directory / "alias.db").symlink_to(one.db())
+        self.assertIn("alias.db links", self.cli("fork", "--dir", directory, code=1))
+        (directory / "alias.db").unlink()
+        self.fork(directory)
         one.start()
 
     def test_an_interrupted_fork_starts_no_daemon_and_can_be_repeated(self):

@@ -61,6 +61,24 @@ class Guest:
             assert code == 0, f"the guest's exit code is {code}"
 
 
+class NodeGuest(Guest):
+    """It drains its node before it asks for a lock, since a daemon that has the files takes it for a copy."""
+
+    def __init__(self, node):
+        super().__init__(node.dir)
+        self.node = node
+
+    def send(self, *words):
+        if words[0] in ("lock", "increment") and self.node.pid() and not lame_duck(self.node):
+            self.node.http("/_raft/lame-duck?grace_ms=0&duration_ms=0", "POST")
+            wait_for("the drain", lambda: lame_duck(self.node)["phase"] == "drained")
+        super().send(*words)
+
+
+def lame_duck(node):
+    return node.http("/status")[1]["lame_duck"]
+
+
 class GuestTest(harness.ClusterTest):
     env = harness.PATIENT
 
@@ -76,10 +94,25 @@ class GuestTest(harness.ClusterTest):
     def tearDown(self):
         for guest in self.guests:
             guest.close()
+        self.revive()
+        self.undrain()
         super().tearDown()
 
+    def undrain(self):
+        if self.home.pid() and lame_duck(self.home):
+            self.home.http("/_raft/lame-duck?off", "POST")
+            self.home.wait_ready()
+
+    def wait_converged(self):
+        self.undrain()
+        self.cluster.wait_converged(self.database)
+
+    def assert_same_bytes(self):
+        self.undrain()
+        self.cluster.assert_same_bytes(self, self.database)
+
     def guest(self, node=None, connected=True):
-        g = Guest((node or self.home).dir)
+        g = NodeGuest(node or self.home)
         self.guests.append(g)
         if connected:
             self.ok(g("connect", 10000))
@@ -93,7 +126,7 @@ class GuestTest(harness.ClusterTest):
         c = self.client(self.others[0], timeout=10.0)
         c.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
         c.many("INSERT INTO t(v) VALUES (?)", [("x" * 300,)] * rows)
-        self.cluster.wait_converged(self.database)
+        self.wait_converged()
         return c
 
     def metric(self, node, name):
@@ -108,6 +141,7 @@ class GuestTest(harness.ClusterTest):
             return c.one("PRAGMA user_version")
 
     def wait_version(self, nodes, value):
+        self.undrain()
         for node in nodes:
             wait_for(f"user_version {value} on node {node.id}",
                      lambda n=node: self.version(n) == value)
@@ -145,7 +179,7 @@ class TestStandingIn(GuestTest):
         # The grant ended with the commit: the next one is had without a release.
         c.sql("INSERT INTO t(v) VALUES ('after it')")
         self.home.start()
-        self.cluster.assert_same_bytes(self, self.database)
+        self.assert_same_bytes()
         self.assertEqual(self.version(self.home), 77)
 
     def test_a_transaction_of_many_records(self):
@@ -158,7 +192,7 @@ class TestStandingIn(GuestTest):
         self.assertGreater(lock["entries"], 2)
         done = self.ok(g("commit", self.database, 5, "all"))
         self.assertGreater(done["records"], 2)
-        self.cluster.assert_same_bytes(self, self.database)
+        self.assert_same_bytes()
         self.wait_version(self.cluster, 5)
 
     def test_a_node_that_does_not_lead_says_who_does(self):
@@ -360,7 +394,7 @@ class TestStandingIn(GuestTest):
         for g in guests:
             self.ok(g.receive(120))
         self.wait_version(self.cluster, 4 * rounds)
-        self.cluster.assert_same_bytes(self, self.database)
+        self.assert_same_bytes()
 
     @suite.alone
     def test_waiting_ends_when_it_should(self):
@@ -450,14 +484,14 @@ class TestStandingIn(GuestTest):
         with Timed() as t:
             c.sql("UPDATE t SET v='y' WHERE id=1")
         suite.assert_deadline(t.seconds, 3 * harness.SLOWNESS)  # nobody held the lock
-        self.cluster.wait_converged(self.database)  # the source is a replica
+        self.wait_converged()  # the source is a replica
         part = self.ok(g("resync", self.database))
         self.assertGreater(part["pages"], 1000)
         self.assertLess(part["pages"], part["n_pages"])
         lock = self.ok(g("lock", self.database, 5000, 5000))
         self.assertEqual(lock["entries"], 0)
         self.ok(g("commit", self.database, 4))
-        self.cluster.wait_converged(self.database)
+        self.wait_converged()
         none = self.ok(g("resync", self.database))
         self.assertEqual(none["pages"], 0)
         whole = self.ok(g("resync", self.database, "all"))
@@ -637,7 +671,7 @@ class TestHalfAProposal(GuestTest):
     def propose_part(self):
         c = self.table()
         c.sql("INSERT INTO t(v) SELECT randomblob(4000) FROM t a, t b, t c LIMIT 900")
-        self.cluster.wait_converged(self.database)
+        self.wait_converged()
         g = self.guest()
         self.ok(g("resync", self.database))
         self.ok(g("lock", self.database, 5000, 5000))
@@ -649,7 +683,7 @@ class TestHalfAProposal(GuestTest):
         c.sql("INSERT INTO t(v) VALUES ('it waited')")
         answer = g("commit", self.database, 7, "all")
         self.assertIn(answer["rc"], CERTAINLY_NOT, answer)
-        self.cluster.assert_same_bytes(self, self.database)
+        self.assert_same_bytes()
 
     def test_it_can_be_given_up(self):
         c, g = self.propose_part()
@@ -657,7 +691,7 @@ class TestHalfAProposal(GuestTest):
         c.sql("INSERT INTO t(v) VALUES ('released')")
         for node in self.cluster:
             self.assertNotIn(f"grant_revoked db={self.database}", node.log())
-        self.cluster.assert_same_bytes(self, self.database)
+        self.assert_same_bytes()
 
 
 class TestUnansweredParcel(GuestTest):
@@ -666,7 +700,7 @@ class TestUnansweredParcel(GuestTest):
     def test_a_new_grant_means_that_it_is_never_committed(self):
         """The guest relies on that when it tells its application that COMMIT has failed."""
         self.table().sql("INSERT INTO t(v) VALUES (randomblob(5000000))", limit=60)
-        self.cluster.wait_converged(self.database)
+        self.wait_converged()
         leader, followers, g = self.cluster.leader(), self.cluster.followers(), self.guest()
         self.ok(g("resync", self.database, "all"))
         txid = self.ok(g("lock", self.database, 5000, 5000))["txid"]

@@ -49,6 +49,19 @@ class TestOldDisks(OwnCluster):
         self.assertRegex(shown, r"\n2 .* standby ")
         self.assertIn("Writes work. No more nodes may fail.", shown)
 
+    def test_a_leader_that_is_still_there_saves_what_both_followers_forgot(self):
+        one, two, three = self.begin(**harness.PATIENT)
+        snapshots = {n: copy(n) for n in (two, three)}
+        insert(one, *range(2, 20))
+        self.cluster.wait_converged()
+        for node, snapshot in snapshots.items():
+            node.kill()
+            replace(node, snapshot)
+            node.start(wait=False)
+            wait_for("it to follow", lambda: status(node)["leader"])
+        self.wait_rows([*range(1, 20)])
+        self.wait_well()
+
     def test_lost_commits_are_a_problem_until_their_copy_is_moved_away(self):
         one, two, three = self.begin()
         snapshot = copy(two)

@@ -85,6 +85,17 @@ class TestAtRandom(OwnCluster):
             run("rm", "-f", *node.dir.glob(self.random.choice(["app.db", "app.db-wal", "app.db-pos", "app.db*"])))
         yield
 
+    def deed_remove_the_socket(self, node):
+        (node.dir / "flotilla.sock").unlink()
+        yield
+
+    def deed_leave_a_journal(self, node):
+        with node.client() as c:
+            c.sql("SELECT count(*) FROM t")
+            (node.dir / "app.db-journal").write_text("of an older backup")
+            yield
+        (node.dir / "app.db-journal").unlink(missing_ok=True)
+
     def deed_chown(self, node):
         with self.maybe_stopped(node):
             run("chown", "0:0", *node.dir.glob(self.random.choice(["app.db", "app.db-pos", "app.db*"])))
@@ -192,16 +203,25 @@ class TestNamed(OwnCluster):
         two.start(wait=False, more_flags=["--min-free", "320M"])
         wait_for("node 1 to know", lambda: any("its min-free" in p["why"] for p in status(one)["problems"]))
 
-    def test_a_file_that_the_group_may_only_read_stays_so(self):
+    def test_a_node_whose_log_was_removed_ends(self):
         one, = self.begin(1)
+        run("rm", *one.dir.glob("raft/journal-0*"))
+        self.assertEqual(one.process.wait(NOTICE_S), 2)
+        self.assertIn("directory_gone", one.log())
+
+    def test_a_file_that_the_group_may_only_read_stays_so(self):
+        one, _ = self.begin(2)
         file = self.cluster.base / "private.db"
         run("sqlite3", file, "CREATE TABLE t(x)")
         file.chmod(0o640)
         file.rename(one.db("private"))
         insert(one, 1, database="private")
-        stop(one)
-        start(one)
-        self.assertEqual({f.name for f in one.dir.glob("private.db*") if f.stat().st_mode & 0o020}, set())
+        for removed in [], [one.db("private")]:
+            stop(one)
+            run("rm", "-f", *removed)
+            start(one)
+            insert(one, 2, database="private")
+            self.assertEqual({f.name for f in one.dir.glob("private.db*") if f.stat().st_mode & 0o020}, set())
 
 
 if __name__ == "__main__":

@@ -226,7 +226,7 @@ const struct script scripts[] = {
       {RESUME, A}, UNTIL("client 2.0 unlocks the fence"), {PAUSE, A}, {PASS, 0, 15}, {RESUME, A},
       {EXPECT, A, ANY_RESULT}, {EXPECT, B, ANY_RESULT}}},
     {"proposal-outlasts-daemon",
-     {{PARCELS}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
+     {{PARCELS}, {UNASKED, 2, 1}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
       UNTIL("client 2.0 sends as a guest PARCEL"), {INTERRUPT, A}, {EXPECT, A, ANY_RESULT}, {PASS, 0, 3000}}},
 
     /* ---- Reads and tokens of a dropped database ---- */

@@ -9,6 +9,7 @@
 #include "core/replica.h"
 #include "daemon/db/gate.h"
 #include "daemon/db/parcel_replicate.h"
+#include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"
 
 #define PATIENCE_US 60000000 /* for one step */
@@ -225,6 +226,7 @@ static void take(const struct step *s)
         case FILL_DISK: nodes[node].full_disk = true; break;
         case EMPTY: empty_file(node, s->text); break;
         case LIMIT: nodes[node].node->settings.max_transaction_bytes = (uint64_t)s->value; break;
+        case UNASKED: peers_find(nodes[s->value - 1].node->peers, (uint32_t)s->who)->version = WIRE_COPIES_VERSION - 1; break;
         case DISTANCE: sim.distance_us = 1000 * (uint64_t)s->value; break;
         case PARCELS: sim.cut_early = 1000; break;
         case END: break;

@@ -7,6 +7,7 @@
 #include <assert.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 
 #include "daemon/http/http.h"
 #include "daemon/http/relay.h"
@@ -317,7 +318,7 @@ int uv_pipe_init(uv_loop_t *loop, uv_pipe_t *p, int ipc)
 
 int uv_pipe_bind(uv_pipe_t *p, const char *name)
 {
-    (void)name;
+    (void)mknod(name, S_IFREG | 0600, 0); /* the daemon checks that the name stays */
     net_listen(proc_of(p->loop), p);
     return 0;
 }
