@@ -363,10 +363,10 @@ static bool writes_work(const struct fetch *f)
     return strcmp(json_text(f->json, "writes.state", "work"), "work") == 0;
 }
 
-static void show_refusal(const struct fetch *f)
+static void show_refusal(const struct fetch *f, const char *why)
 {
-    say(stdout, "Node %lld says: %s. %s\n", json_number(f->json, "node_id", 0), json_text(f->json, "writes.headline", ""),
-        json_text(f->json, "writes.why", ""));
+    say(stdout, "Node %lld says: %s.%s%s\n", json_number(f->json, "node_id", 0), json_text(f->json, "writes.headline", ""),
+        why[0] != '\0' ? " " : "", why);
 }
 
 /* The first lines of the page, and the nodes that see it differently. */
@@ -382,14 +382,14 @@ static void show_writes(const struct fetch *f, unsigned n)
     if (writes_work(best)) {
         say(stdout, "%s.%s", json_text(best->json, "writes.headline", ""), margin != NULL ? " " : "\n");
     } else {
-        show_refusal(best);
+        show_refusal(best, json_text(best->json, "writes.why", ""));
     }
     if (margin != NULL) {
         say(stdout, "%s.\n", margin);
     }
     for (unsigned i = 0; i < n; i++) {
         if (!writes_work(&f[i]) && !json_equal(json_at(f[i].json, "writes.state"), json_at(best->json, "writes.state"))) {
-            show_refusal(&f[i]);
+            show_refusal(&f[i], ""); /* its row has the cause */
         }
     }
 }

@@ -23,6 +23,7 @@
 
 #include "daemon/base/log.h"
 #include "daemon/members/handover.h"
+#include "daemon/members/voters.h"
 
 static struct upkeep *upkeep_of_disk(struct job *job)
 {
@@ -140,9 +141,10 @@ uint64_t upkeep_spare_bytes(const struct upkeep *u)
     return u->free_bytes > least ? u->free_bytes - least : 0;
 }
 
+/* A successor that could not commit its first entry would only make writers wait for their error. */
 static bool should_not_lead(const struct upkeep *u)
 {
-    return u->disk_low || u->log_full;
+    return (u->disk_low || u->log_full) && (upkeep_has_room(u) || !voters_need_this_one(u->node));
 }
 
 static enum handover_reason reason_to_hand_over(const struct upkeep *u)
@@ -157,7 +159,7 @@ bool upkeep_handing_over(const struct upkeep *u)
 
 void upkeep_hand_over(struct upkeep *u)
 {
-    if (should_not_lead(u) && u->node->raft_started) {
+    if (u->node->raft_started && should_not_lead(u)) {
         (void)handover_begin(u->node, reason_to_hand_over(u), ANY_PEER); /* else it is tried again */
     }
 }

@@ -347,8 +347,7 @@ static const char *why_full(const struct node *n)
                "end the client that is stuck on the leader's node, or start the others";
     }
     if (voters_without_room(n)) {
-        return "no majority, because too many nodes accept no more log entries: free some space "
-               "there, or end the clients that are stuck";
+        return VOTERS_WITHOUT_ROOM;
     }
     return NULL;
 }

@@ -6,6 +6,7 @@
 
 #include "core/error.h"
 #include "daemon/base/node.h"
+#include "daemon/members/voters.h"
 
 #define BUSY_MS 100
 #define STILL_ELECTIONS 4 /* a record must get through within one */
@@ -227,7 +228,7 @@ void proposals_tick(struct node *n)
     for (struct proposal *p = n->proposals; p != NULL; p = next) {
         next = p->next;
         if (n->closing || (now >= p->deadline && !is_held(p))) {
-            commit_give_up(&p->commit, FLO_NOLEADER);
+            commit_give_up(&p->commit, !n->closing && voters_without_room(n) ? FLO_FULL : FLO_NOLEADER);
             finish_if_decided(p);
         } else if (now >= p->quiet_until) {
             try_send(p);

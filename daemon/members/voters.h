@@ -38,6 +38,9 @@ bool voters_need_this_one(const struct node *n);
 
 /* Is a majority of the voters there, but not one that takes more of raft's log? */
 bool voters_without_room(const struct node *n);
+#define VOTERS_WITHOUT_ROOM                                                                       \
+    "no majority, because too many nodes accept no more log entries: free some space there, or " \
+    "end the clients that are stuck"
 
 /* The newest format of log entries that all of raft's configuration reads, as
  * far as this node has heard, now or before: what is in the log was read by all. */

@@ -8,6 +8,7 @@
 #include "daemon/leader/mandate.h"
 #include "daemon/members/lacks.h"
 #include "daemon/members/standing.h"
+#include "daemon/members/voters.h"
 #include "daemon/writers/lease_impl.h"
 
 #define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
@@ -226,7 +227,11 @@ static void refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
                       (lease_now(l) < t->excused_until || is_behind_upkeep(t) || is_behind_network(t, l));
     wire_str text;
 
-    refuse(t, db, FLO_BUSY, is_excused ? WIRE_UPKEEP : txid, why_busy(t, l, text));
+    if (!t->node->view.ready && voters_without_room(t->node)) { /* a new leader cannot store its first entry */
+        refuse(t, db, FLO_FULL, 0, VOTERS_WITHOUT_ROOM);
+    } else {
+        refuse(t, db, FLO_BUSY, is_excused ? WIRE_UPKEEP : txid, why_busy(t, l, text));
+    }
 }
 
 /* A turn that wants the lock only if it is free waits a moment, as at the leader: a RELEASE and the

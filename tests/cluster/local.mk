@@ -176,11 +176,11 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=14 -DENTRY_FORMAT=6
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=15 -DENTRY_FORMAT=6
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=14 -DWIRE_OLDEST=14 \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=15 -DWIRE_OLDEST=15 \
     -DENTRY_FORMAT=6
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 

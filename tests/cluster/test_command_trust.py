@@ -169,7 +169,7 @@ class TestPlainText(TrustTest):
                       ["--nodes", f"localhost:{node.http_port}"]):
             with self.subTest(where):
                 self.cli("sql", "app", "SELECT 1", *where, code=UNREACHABLE, cwd=self.cluster.base)
-        self.assertEqual((middle.plain, middle.handshakes), ([], 4))
+        self.assertEqual((middle.plain, middle.handshakes), ([], 4 + 3))  # three check that the directory is no clone
 
     def test_a_token_without_an_authority_or_a_bad_authority_asks_nobody(self):
         middle = self.listen()

@@ -103,6 +103,11 @@ class GuestTest(harness.ClusterTest):
             self.home.http("/_raft/lame-duck?off", "POST")
             self.home.wait_ready()
 
+    def wait_for_successor(self, leader):
+        """The drained node may be elected first, but it hands over."""
+        other, = [n for n in self.others if n is not leader]
+        wait_for("another leader", lambda: other.http("/_raft/health", limit=1)[1]["is_leader"], 30)
+
     def wait_converged(self):
         self.undrain()
         self.cluster.wait_converged(self.database)
@@ -216,6 +221,7 @@ class TestStandingIn(GuestTest):
         leader.kill()
         answer = g("commit", self.database, 1)
         self.assertIn(answer["rc"], {LOST, UNKNOWN}, answer)
+        self.wait_for_successor(leader)
         answer = self.ok(g("connect", 10000 * harness.SLOWNESS))
         self.assertNotEqual(answer["leader"], leader.id)
         second = self.ok(g("lock", self.database, 5000, 5000))
@@ -279,6 +285,7 @@ class TestStandingIn(GuestTest):
         self.ok(g("resync", self.database))
         first = self.ok(g("lock", self.database, 5000, 5000))
         leader = self.cluster.leader()
+        self.undrain()
         leader.kill()
         second = self.ok(g("reclaim", self.database, 1000))
         self.assertGreater(second["term"], first["term"])
@@ -297,9 +304,7 @@ class TestStandingIn(GuestTest):
         leader = self.cluster.leader()
         leader.kill(signal.SIGSTOP)
         try:
-            wait_for("another leader", lambda: any(
-                n.http("/_raft/health", limit=1)[1]["is_leader"]
-                for n in self.cluster if n is not leader))
+            self.wait_for_successor(leader)
             self.ok(self.guest()("lock", self.database, 5000, 5000))
         finally:
             leader.kill(signal.SIGCONT)

@@ -130,6 +130,7 @@ class TestLongTransactions(harness.ClusterTest):
         """Nobody sees what a client does that stands in for its daemon: it says so."""
         node = self.cluster.followers()[0]
         _, others = self.clients_for(node)
+        node.kill()
         guest = Guest(node.dir)
         self.addCleanup(guest.close)
         self.assertEqual(guest("connect", 10000)["rc"], 0)

@@ -49,8 +49,8 @@ class TestOldDisks(OwnCluster):
         self.assertRegex(shown, r"\n2 .* standby ")
         self.assertIn("Writes work. No more nodes may fail.", shown)
 
-    def test_a_leader_that_is_still_there_saves_what_both_followers_forgot(self):
-        one, two, three = self.begin(**harness.PATIENT)
+    def roll_back_both_followers(self):
+        one, two, three = self.begin(FLOTILLA_ELECTION="4000")
         snapshots = {n: copy(n) for n in (two, three)}
         insert(one, *range(2, 20))
         self.cluster.wait_converged()
@@ -59,8 +59,17 @@ class TestOldDisks(OwnCluster):
             replace(node, snapshot)
             node.start(wait=False)
             wait_for("it to follow", lambda: status(node)["leader"])
+
+    def test_a_leader_saves_what_both_followers_forgot(self):
+        self.roll_back_both_followers()
         self.wait_rows([*range(1, 20)])
         self.wait_well()
+
+    def test_if_that_leader_dies_they_do_not_wait_for_its_commits(self):
+        self.roll_back_both_followers()
+        self.cluster[1].kill()
+        for number in 2, 3:
+            self.cluster[number].wait_ready(60)
 
     def test_lost_commits_are_a_problem_until_their_copy_is_moved_away(self):
         one, two, three = self.begin()

@@ -139,13 +139,15 @@ class TestFullLeader(RoundTripTest):
             node.kill()
             node.start(more_flags=[f"--config={config}"])
         self.cluster.make_lead(self.cluster[1])
+        config.write_text('min_free = "1024G";\n')
+        self.cluster[3].kill(signal.SIGHUP)
+        wait_for("the leader to know", lambda: self.cluster[1].http("/status")[1]["writes"]["may_fail"] == 0)
         client = self.renewing()
         client.send("repeat", "main", INSERT, 200)
-        config.write_text('min_free = "1024G";\n')
-        for node in others:
-            node.kill(signal.SIGHUP)
+        self.cluster[1].kill(signal.SIGHUP)
         try:
             self.assert_sql_fails([FULL], lambda: client.receive(60))
+            self.assertIs(self.cluster.leader(), self.cluster[1])
         finally:
             config.write_text("")
             for node in others:

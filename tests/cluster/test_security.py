@@ -740,8 +740,10 @@ class TestUsers(SecureTest):
 
     def test_a_member_of_the_group_gets_no_more_through_another_node(self):
         """As its applications do while their daemon is down."""
+        self.cluster.make_follow(self.cluster[3])
+        self.cluster[3].kill()
         for who in ("member", "owner"):
-            guest = self.guest(who, self.cluster[1].dir, "open")
+            guest = self.guest(who, self.cluster[3].dir, "open")
             self.assertEqual(guest("connect", 10000)["rc"], OK)
             for name in ("open", "closed", "shown"):
                 expected = OK if who == "owner" or name == "open" else INVALID

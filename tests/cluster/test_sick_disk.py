@@ -134,6 +134,7 @@ class TestFrozenFileSystem(SickTest):
     def test_a_log_on_that_disk_does_not_stop_the_loop(self):
         node = self.cluster[1]
         node.kill()
+        self.addCleanup(setattr, node, "log_path", node.log_path)
         node.log_path = node.disk.mount_point / "log"
         node.start()
         self.cluster.make_lead(self.cluster[2])
@@ -143,7 +144,6 @@ class TestFrozenFileSystem(SickTest):
             self.assert_all_name((2, 3), ("disk_hangs", 1), "its disk hangs")
             self.assertEqual(node.http("/readyz")[0], 503)
         wait_for("the line that had to wait", lambda: "event=disk_hangs" in node.log())
-        node.log_path = self.cluster.dir / "node1.log"
 
 
 class TestAllDisks(SickTest):

@@ -123,7 +123,7 @@ class TestDisks(Verdicts, harness.ClusterTest):
         self.clients.clear()
         self.cluster.make_lead(three)
         self.restart(one, 0.7)
-        wait_verdict(one, "fail_here", None, "disk is full")
+        wait_verdict(one, "fail_here", 1, "disk is full")
         self.assert_refused(self.client(one), FULL)
         wait_verdict(three, "work", 1)
         self.restart(one, 0.25)

@@ -89,6 +89,7 @@ UNIT_TESTS = \
     tests/unit/test_user \
     tests/unit/test_handover \
     tests/unit/test_node_verdict \
+    tests/unit/test_read_index \
     tests/unit/test_replica_verdict \
     tests/unit/test_verdict \
     tests/unit/test_wal \
