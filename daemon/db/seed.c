@@ -39,7 +39,7 @@ struct db_seed
     struct job job;
     bool making; /* the job runs */
     bool over;   /* it frees this */
-    bool synced; /* the replica */
+    _Atomic bool synced; /* the replica; the job sets it, and status reads it meanwhile */
     bool has_sent;    /* a part was proposed */
     bool has_changed; /* the file, since it was opened */
     int rc;

@@ -336,6 +336,11 @@ class TestPackages(unittest.TestCase):
         self.assertIn("note", first.run("sqlite3", "-readonly", DATABASE, ".tables"))
         second.run("flotilla", "token", "read", "alice")
 
+        third.run("systemctl", "stop", "flotillad")  # it stands in for its clone
+        self.assertIn("Node 1 is ready", third.run("flotilla", "fork", "--force", "--address", addresses[0]))
+        third.run("runuser", "-u", "app", "--", "flotilla", "sql", "app", "DROP TABLE note")
+        self.assertIn("note", first.run("sqlite3", "-readonly", DATABASE, ".tables"))
+
     def test_lintian_finds_no_errors(self):
         changes, = self.packages.glob("*.changes")
         done = subprocess.run(["lintian", "--allow-root", "--fail-on", "error", changes],
