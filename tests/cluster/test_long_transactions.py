@@ -119,9 +119,11 @@ class TestLongTransactions(harness.ClusterTest):
         self.assertEqual(holder.sql("SELECT * FROM t"), [("holder", times), ("other", 0), ("other", 0)])
         wait_verdict(self.cluster.leader(), "work", 1)
 
+    @suite.alone
     def test_work_on_the_leader(self):
         self.works_for_long(self.cluster.leader())
 
+    @suite.alone
     def test_work_on_a_follower(self):
         self.works_for_long(self.cluster.followers()[0])
 
