@@ -8,18 +8,13 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "changes/sql_token.h"
 #include "core/error.h"
+#include "core/sql_token.h"
 #include "history/io.h"
 
 enum { HIDDEN_VIRTUAL = 2, HIDDEN_STORED = 3 }; /* in PRAGMA table_xinfo */
 
 /* ---- Simplifying the statement ---- */
-
-static bool is_word(const char *p, const char *end, const char *word)
-{
-    return (size_t)(end - p) == strlen(word) && sqlite3_strnicmp(p, word, (int)(end - p)) == 0;
-}
 
 /* Copy the statement from its first parenthesis on; the copy is at most twice as long. New versions of SQLite
  * mostly add syntax to expressions, so those of CHECK and of generated columns become NULL, and 1_000
@@ -43,7 +38,7 @@ static void simplify(const char *p, char *out)
         } else if (sql_token_is_blank(p)) {
             *out++ = ' ';
         } else {
-            expects_expression = is_word(p, end, "CHECK") || is_word(p, end, "AS");
+            expects_expression = sql_is(p, "CHECK") || sql_is(p, "AS");
             for (const char *c = p; c < end; c++) {
                 if (*c != '_' || !isdigit((unsigned char)*p)) {
                     *out++ = *c;

@@ -9,5 +9,4 @@ changes_libdiffer_a_SOURCES = \
     changes/page_map.c changes/page_map.h \
     changes/record.c changes/record.h \
     changes/rows.c changes/rows.h \
-    changes/schema.c changes/schema.h \
-    changes/sql_token.c changes/sql_token.h
+    changes/schema.c changes/schema.h

@@ -30,6 +30,7 @@ core_libcore_a_SOURCES = \
     core/posfile.c core/posfile.h \
     core/process_state.c core/process_state.h \
     core/program.c core/program.h \
+    core/sql_token.c core/sql_token.h \
     core/replica.c core/replica.h core/replica_impl.h \
     core/replica_access.c \
     core/replica_append.c core/replica_apply.c core/replica_attach.c \

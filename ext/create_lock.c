@@ -19,6 +19,7 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/sql_token.h"
 #include "core/wal.h"
 
 #define MAKE_MS 2000 /* to make it, for a connection that waits for no lock */
@@ -207,8 +208,8 @@ bool create_only_sets_wal(const struct replicated *r)
     sqlite3_stmt *s = db != NULL && sqlite3_get_autocommit(db) ? group_running(db) : NULL;
     const char *sql = s != NULL ? sqlite3_sql(s) : NULL; /* NULL: SQLite cannot run it again */
 
-    return sql != NULL && strcasestr(sql, "pragma") != NULL &&
-           strcasestr(sql, "journal_mode") != NULL;
+    return sql != NULL && sql_is(sql_first_word(sql), "PRAGMA") &&
+           strcasestr(sql_first_word(sql), "journal_mode") != NULL;
 }
 
 int create_lock(struct replicated *r, uint32_t page_size)

@@ -29,6 +29,7 @@
 #include "core/error.h"
 #include "core/home_record.h"
 #include "core/moment_ask.h"
+#include "core/sql_token.h"
 #include "ext/lock_impl.h"
 
 #define CALL_MS 5000
@@ -438,7 +439,7 @@ static bool is_called_by_name(sqlite3_context *ctx, const char *verb)
     for (sqlite3_stmt *s = sqlite3_next_stmt(db, NULL); s != NULL; s = sqlite3_next_stmt(db, s)) {
         const char *sql = sqlite3_stmt_busy(s) ? sqlite3_sql(s) : NULL;
 
-        if (sql != NULL && strcasestr(sql, name) != NULL) {
+        if (sql != NULL && strcasestr(sql_first_word(sql), name) != NULL) {
             return true;
         }
     }

@@ -19,10 +19,10 @@
 #include <assert.h>
 #include <sched.h>
 #include <string.h>
-#include <strings.h>
 
 #include "core/error.h"
 #include "core/replica.h"
+#include "core/sql_token.h"
 #include "core/this_process.h"
 #include "core/wal.h"
 #include "ext/lock_impl.h"
@@ -33,21 +33,6 @@
 #define RUNS_MAX 40 /* of one statement: SQLite itself gives up after 50, and names another cause */
 
 /* ---- Who may share --------------------------------------------------------------- */
-
-static bool begins_with(sqlite3_stmt *stmt, const char *word)
-{
-    const char *sql = sqlite3_sql(stmt);
-    size_t n = strlen(word);
-
-    sql = sql != NULL ? sql + strspn(sql, " \t\r\n;") : "";
-    return strncasecmp(sql, word, n) == 0 && strchr(" \t\r\n(-/\"'`[", sql[n]) != NULL;
-}
-
-static bool changes_rows(sqlite3_stmt *s)
-{
-    return begins_with(s, "INSERT") || begins_with(s, "UPDATE") || begins_with(s, "DELETE") ||
-           begins_with(s, "REPLACE") || begins_with(s, "WITH");
-}
 
 /* Another database of the connection could be committed before this one fails. */
 bool group_has_one_database(sqlite3 *db)
@@ -94,19 +79,20 @@ static enum writer writer_of(struct replicated *r)
     bool is_explicit = db != NULL && !sqlite3_get_autocommit(db), pipelines = options_pipelines(r);
     sqlite3_stmt *s = db != NULL && (pipelines || !is_explicit) && group_has_one_database(db)
                           ? group_running(db) : NULL;
+    const char *sql = sqlite3_sql(s);
 
-    if (s == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running || r->has_padded ||
+    if (sql == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running || r->has_padded ||
         may_repeat_commit_frame(db)) {
         return WRITER_ALONE;
     }
     if (is_explicit) {
-        return changes_rows(s) && lock_retried_by_sqlite(r) ? WRITER_PIPELINED : WRITER_ALONE;
+        return sql_changes_rows(sql) && lock_retried_by_sqlite(r) ? WRITER_PIPELINED : WRITER_ALONE;
     }
-    if (changes_rows(s) && sqlite3_column_count(s) == 0) {
+    if (sql_changes_rows(sql) && sqlite3_column_count(s) == 0) {
         return WRITER_STATEMENT;
     }
-    return pipelines && (changes_rows(s) || begins_with(s, "BEGIN")) ? WRITER_PIPELINED
-                                                                     : WRITER_ALONE;
+    return pipelines && (sql_changes_rows(sql) || sql_is(sql_first_word(sql), "BEGIN")) ? WRITER_PIPELINED
+                                                                                        : WRITER_ALONE;
 }
 
 static bool can_share(const struct replicated *r)

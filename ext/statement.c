@@ -4,6 +4,8 @@
 
 #include <string.h>
 
+#include "core/sql_token.h"
+
 struct listing
 {
     bool opens_ours, opens_others; /* tables */
@@ -21,7 +23,7 @@ bool statement_is_being_listed(void)
 static bool list_program(sqlite3 *db, const char *sql, struct listing *out)
 {
     enum { OPCODE = 1, P2 = 3, P4 = 5 };
-    char *text = sqlite3_mprintf("EXPLAIN %s", sql), *ours = NULL;
+    char *text = sqlite3_mprintf("EXPLAIN %s", sql_first_word(sql)), *ours = NULL;
     sqlite3_stmt *program = NULL;
     const char *opcode;
     int rc = SQLITE_NOMEM;
@@ -61,23 +63,6 @@ bool statement_reads_ours_only(sqlite3 *db)
            listing.opens_ours && !listing.opens_others;
 }
 
-/* Skips white space, comments and empty statements. */
-static const char *first_word(const char *sql)
-{
-    for (;;) {
-        const char *end;
-
-        sql += strspn(sql, " \t\r\n\f;");
-        if (strncmp(sql, "--", 2) == 0) {
-            sql += strcspn(sql, "\n");
-        } else if (strncmp(sql, "/*", 2) == 0 && (end = strstr(sql + 2, "*/")) != NULL) {
-            sql = end + 2;
-        } else {
-            return sql;
-        }
-    }
-}
-
 /* Every read comes here, so the search ends at the first statement that runs. */
 enum skipped_ddl statement_skips_ddl(sqlite3 *db, bool may_list)
 {
@@ -92,9 +77,9 @@ enum skipped_ddl statement_skips_ddl(sqlite3 *db, bool may_list)
     if (sqlite3_sql(s) == NULL) {
         return SKIPS_NOTHING;
     }
-    sql = first_word(sqlite3_sql(s));
-    drops = sqlite3_strnicmp(sql, "DROP", 4) == 0;
-    if ((!drops && sqlite3_strnicmp(sql, "CREATE", 6) != 0) || strcasestr(sql, "EXISTS") == NULL ||
+    sql = sql_first_word(sqlite3_sql(s));
+    drops = sql_is(sql, "DROP");
+    if ((!drops && !sql_is(sql, "CREATE")) || strcasestr(sql, "EXISTS") == NULL ||
         (may_list && list_program(db, sql, &listing) && listing.writes)) {
         return SKIPS_NOTHING;
     }

@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "changes/sql_token.h"
 #include "cli/changes/undo.h"
+#include "core/sql_token.h"
 
 #define VIRTUAL_TABLES "SELECT name, sql FROM main.sqlite_schema WHERE sql LIKE 'CREATE VIRTUAL%%'"
 
@@ -26,14 +26,6 @@ static bool is(const char *a, const char *b)
 
 /* ---- CREATE VIRTUAL TABLE ------------------------------------------------------------------ */
 
-static const char *skip_blanks(const char *p)
-{
-    while (*p != '\0' && sql_token_is_blank(p)) {
-        p = sql_token_end(p);
-    }
-    return p;
-}
-
 /* Without its quotes. *sql is at a token, and moves to the next one. */
 static const char *next_token(struct undo *u, const char **sql)
 {
@@ -44,7 +36,7 @@ static const char *next_token(struct undo *u, const char **sql)
     for (const char *p = *sql + n_quotes; p < end - n_quotes; p += *p == quote ? 2 : 1) {
         *out++ = *p;
     }
-    *sql = skip_blanks(end);
+    *sql = sql_skip(end);
     token = undo_text(u, "%s", text);
     free(text);
     return token;
@@ -67,7 +59,7 @@ static struct virtual_table parse(struct undo *u, json_t *row)
         if (*sql != '=') {
             continue;
         }
-        sql = skip_blanks(sql + 1);
+        sql = sql_skip(sql + 1);
         value = strchr(",)", *sql) != NULL ? "" : next_token(u, &sql);
         if (sqlite3_strnicmp(token, "content", n) == 0) { /* FTS5 accepts abbreviations */
             v.content = value;

@@ -106,7 +106,7 @@ static void add_row(struct sql_batch *b, const char *statement, unsigned long lo
 
     buf_init(&text, SIZE_MAX);
     for (const char *p = statement; *p != '\0';) {
-        const char *behind = sql_skip_quoted(p);
+        const char *behind = sql_token_end(p);
         double v;
         size_t n = in_values && (*p == '(' || *p == ',') ? real_at(p + 1, &v) : 0;
 
@@ -120,7 +120,7 @@ static void add_row(struct sql_batch *b, const char *statement, unsigned long lo
         } else if (*p == ' ') { /* a dump has none between its values */
             in_values = strncmp(p, " VALUES(", 8) == 0;
         }
-        p = behind != p ? behind : p + 1;
+        p = behind;
     }
     sql_append(&text, copied, strlen(copied));
     sql_batch_add(b, (char *)text.data, line);

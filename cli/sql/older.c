@@ -66,7 +66,9 @@ static int ask_without_stream(struct sql *s, struct sql_request *r, json_t *step
         return refuse(s, r, "keep a connection: it takes whole transactions of up to 4 MiB from a file");
     }
     for (size_t i = 0; i < n; i++) {
-        if (sqlite3_strlike("CREATE TEMP%", step_at(steps, i), 0) == 0) {
+        const char *word = sql_skip(step_at(steps, i));
+
+        if (sql_is(word, "CREATE TEMP") || sql_is(word, "CREATE TEMPORARY")) {
             return refuse(s, r, "keep a temporary table");
         }
     }

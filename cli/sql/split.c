@@ -1,60 +1,7 @@
 /* See split.h. */
 #include "cli/sql/split.h"
 
-#include <ctype.h>
 #include <string.h>
-#include <strings.h>
-
-#define BLANKS " \t\r\n\f"
-
-static bool in_word(char c)
-{
-    return (unsigned char)c >= 0x80 || isalnum((unsigned char)c) || c == '_' || c == '$';
-}
-
-const char *sql_skip_quoted(const char *text)
-{
-    char end = text[0] == '[' ? ']' : text[0];
-    const char *p;
-
-    if (strncmp(text, "--", 2) == 0) {
-        return text + strcspn(text, "\n");
-    }
-    if (strncmp(text, "/*", 2) == 0) {
-        p = strstr(text + 2, "*/");
-        return p != NULL ? p + 2 : text + strlen(text);
-    }
-    if (text[0] == '\0' || strchr("'\"`[", text[0]) == NULL) {
-        return text;
-    }
-    p = strchr(text + 1, end); /* a doubled one begins another string, which is as good */
-    return p != NULL ? p + 1 : text + strlen(text);
-}
-
-const char *sql_skip(const char *text)
-{
-    for (;;) {
-        const char *p = text;
-
-        while (isspace((unsigned char)*p)) {
-            p++;
-        }
-        if (strncmp(p, "--", 2) == 0 || strncmp(p, "/*", 2) == 0) {
-            p = sql_skip_quoted(p);
-        }
-        if (p == text) {
-            return p;
-        }
-        text = p;
-    }
-}
-
-bool sql_is(const char *text, const char *word)
-{
-    size_t n = strlen(word);
-
-    return strncasecmp(text, word, n) == 0 && !in_word(text[n]);
-}
 
 static enum sql_place after_token(enum sql_place place, const char *token)
 {
@@ -82,40 +29,13 @@ static enum sql_place after_token(enum sql_place place, const char *token)
     }
 }
 
-static const char *take_token(struct sql_scan *scan, const char *p)
-{
-    scan->place = after_token(scan->place, p);
-    if (!in_word(*p)) {
-        if (strchr("'\"`[", *p) != NULL) {
-            scan->closer = (char)(*p == '[' ? ']' : *p);
-        }
-        return p + 1;
-    }
-    while (in_word(*p)) {
-        p++;
-    }
-    return p;
-}
-
 size_t sql_scan(struct sql_scan *scan, const char *text)
 {
-    for (const char *p = text; *(p += strspn(p, BLANKS)) != '\0';) {
-        if (scan->closer != 0) {
-            p = scan->closer == '*' ? strstr(p, "*/") : strchr(p, scan->closer);
-            if (p == NULL) {
-                break;
-            }
-            p += scan->closer == '*' ? 2 : 1;
-            scan->closer = 0;
-        } else if (p[0] == '-' && p[1] == '-') {
-            p += strcspn(p, "\n");
-        } else if (p[0] == '/' && p[1] == '*') {
-            scan->closer = '*';
-            p += 2;
-        } else {
-            p = take_token(scan, p);
+    for (const char *p = text; *p != '\0'; p = sql_token_continue(p, &scan->closer)) {
+        if (scan->closer == 0 && !sql_token_is_blank(p)) {
+            scan->place = after_token(scan->place, p);
             if (scan->place == SCAN_NOTHING) {
-                return (size_t)(p - text);
+                return (size_t)(p + 1 - text);
             }
         }
     }
@@ -131,12 +51,7 @@ size_t sql_first(const char *text)
 static bool has_to(const char *word)
 {
     for (int i = 0; i < 3; i++) {
-        const char *behind = sql_skip_quoted(word);
-
-        while (in_word(*behind)) {
-            behind++;
-        }
-        word = sql_skip(behind);
+        word = sql_next(word);
         if (sql_is(word, "TO")) {
             return true;
         }
@@ -167,15 +82,7 @@ bool sql_only_reads(const char *text)
                  sql_is(word, "WITH");
 
     for (size_t i = 0; i < 4 && sql_is(word, "WITH"); i++) {
-        reads = reads && strcasestr(text, writing[i]) == NULL;
+        reads = reads && strcasestr(word, writing[i]) == NULL;
     }
     return reads && (n == 0 || *sql_skip(text + n) == '\0');
-}
-
-bool sql_changes_rows(const char *statement)
-{
-    const char *word = sql_skip(statement);
-
-    return sql_is(word, "INSERT") || sql_is(word, "UPDATE") || sql_is(word, "DELETE") ||
-           sql_is(word, "REPLACE") || sql_is(word, "WITH");
 }

@@ -9,6 +9,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 
+#include "core/sql_token.h"
+
 /* All zero before a statement. */
 struct sql_scan
 {
@@ -31,23 +33,11 @@ size_t sql_scan(struct sql_scan *scan, const char *text);
 /* The same from a statement's start. */
 size_t sql_first(const char *text);
 
-/* Behind the string, name or comment that begins here; text, if none does. */
-const char *sql_skip_quoted(const char *text);
-
-/* Without white space and comments before it. */
-const char *sql_skip(const char *text);
-
-/* Does text begin with that word, in any case? */
-bool sql_is(const char *text, const char *word);
-
 /* What a statement does to a transaction. ROLLBACK TO is VERB_OTHER. */
 enum sql_verb { VERB_OTHER, VERB_BEGIN, VERB_COMMIT, VERB_ROLLBACK, VERB_SAVEPOINT, VERB_RELEASE };
 enum sql_verb sql_verb(const char *statement);
 
 /* Is text one statement that certainly only reads? */
 bool sql_only_reads(const char *text);
-
-/* May it be an INSERT, UPDATE or DELETE? */
-bool sql_changes_rows(const char *statement);
 
 #endif

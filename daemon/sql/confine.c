@@ -1,11 +1,11 @@
 /* See confine.h. */
 #include "daemon/sql/confine.h"
 
-#include <ctype.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
+
+#include "core/sql_token.h"
 
 /* All tables of ext/vtab.c; test_tokens.py fails if one is missing. sqlite_stmt has the statements
  * of the connection's earlier callers. flotilla_changes reads only the caller's own database. */
@@ -38,29 +38,11 @@ int sql_confine(struct sql_guard *g, sqlite3 *db)
     return rc;
 }
 
-/* SQLite has compiled the statement, so its first letter outside a comment begins a keyword.
- * Unlike sql_first_word, this also skips a byte order mark, which must not hide a CREATE. */
-static const char *first_keyword(const char *sql)
-{
-    while (*sql != '\0' && !isalpha((unsigned char)*sql)) {
-        if (strncmp(sql, "--", 2) == 0) {
-            sql += strcspn(sql, "\n");
-        } else if (strncmp(sql, "/*", 2) == 0) {
-            const char *end = strstr(sql + 2, "*/");
-
-            sql = end != NULL ? end + 2 : "";
-        } else {
-            sql++;
-        }
-    }
-    return sql;
-}
-
 /* SQL has no escapes for the letters of a name, so searching the text finds every spelling. */
 int sql_confine_check(struct sql_guard *g, sqlite3_stmt **st)
 {
-    const char *sql = *st != NULL ? first_keyword(sqlite3_sql(*st)) : "";
-    bool changes_schema = strncasecmp(sql, "CREATE", 6) == 0 || strncasecmp(sql, "ALTER", 5) == 0;
+    const char *sql = *st != NULL ? sql_first_word(sqlite3_sql(*st)) : "";
+    bool changes_schema = sql_is(sql, "CREATE") || sql_is(sql, "ALTER");
 
     for (size_t i = 0; i < N_TABLES && changes_schema; i++) {
         if (strcasestr(sql, tables[i]) != NULL) {

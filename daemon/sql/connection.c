@@ -14,6 +14,7 @@
 
 #include "core/dirfile.h"
 #include "core/moment.h"
+#include "core/sql_token.h"
 #include "daemon/sql/confine.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/past.h"
@@ -133,22 +134,6 @@ void sql_set_pipeline(struct sql_slot *k, bool on)
 
 /* ---- Clients' statements --------------------------------------------------------------------- */
 
-const char *sql_first_word(const char *sql)
-{
-    for (;;) {
-        sql += strspn(sql, " \t\r\n\f;");
-        if (strncmp(sql, "--", 2) == 0) {
-            sql += strcspn(sql, "\n");
-        } else if (strncmp(sql, "/*", 2) == 0) {
-            const char *end = strstr(sql + 2, "*/");
-
-            sql = end != NULL ? end + 2 : "";
-        } else {
-            return sql;
-        }
-    }
-}
-
 static sqlite3_stmt *find_compiled(const struct sql_slot *k, const char *sql)
 {
     for (unsigned i = 0; i < SQL_COMPILED; i++) {
@@ -191,7 +176,7 @@ static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s,
     s->kind = k->connection.guard.kind;
     s->writes = !sqlite3_stmt_readonly(s->st);
     /* SQLite takes PRAGMA journal_mode for a write, and PRAGMA optimize for a read. */
-    if (strncasecmp(sql_first_word(sql), "PRAGMA", 6) == 0) {
+    if (sql_is(sql_first_word(sql), "PRAGMA")) {
         s->writes = k->connection.guard.pragma_writes;
     }
     return sql_note_error(k, rc);

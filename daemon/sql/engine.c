@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/sql_token.h"
 
 #define LOOK_EVERY 1000      /* instructions of SQLite's machine */
 #define COMMIT_LEAST_MS 1000 /* that a COMMIT gets, however late it begins */
@@ -364,7 +365,7 @@ static int run(struct sql_slot *k, const struct sql_statement *s, sql_printer *p
     if (!was_open && s->kind >= SQL_BEGIN) {
         choose_sharing(k, s->kind == SQL_BEGIN && k->run.closes);
         /* To SQLite, libSQL's READONLY is the name of the transaction. */
-        k->stream.read_only = s->kind == SQL_BEGIN && strcasestr(sqlite3_sql(s->st), "N READONLY");
+        k->stream.read_only = s->kind == SQL_BEGIN && strcasestr(sql_first_word(sqlite3_sql(s->st)), "N READONLY");
     }
     if (s->kind == SQL_COMMIT || s->kind == SQL_SAVEPOINT) {
         print(k, s->st, SQL_NAMES, data);
@@ -383,15 +384,7 @@ static int run(struct sql_slot *k, const struct sql_statement *s, sql_printer *p
 /* Any other write, such as CREATE TABLE, leaves changes() as it was. */
 static bool sets_changes(const struct sql_statement *s)
 {
-    static const char *const words[] = {"INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"};
-    const char *word = sql_first_word(sqlite3_sql(s->st));
-
-    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
-        if (sqlite3_strnicmp(word, words[i], (int)strlen(words[i])) == 0) {
-            return true;
-        }
-    }
-    return false;
+    return sql_changes_rows(sqlite3_sql(s->st));
 }
 
 int sql_execute(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)

@@ -86,9 +86,6 @@ int sql_exec(struct sql_slot *k, const char *sql);
 /* The first column of the first row; *found is false if there is none, or it is NULL. */
 int sql_ask_int(struct sql_slot *k, const char *sql, const char *arg, int64_t *value, bool *found);
 
-/* sql without the white space, semicolons and comments at its start. */
-const char *sql_first_word(const char *sql);
-
 /* The first statement of *sql, which is moved behind it. Give s->st back with sql_release. */
 int sql_compile(struct sql_slot *k, const char **sql, struct sql_statement *s);
 

@@ -5,10 +5,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
+
+#include "core/sql_token.h"
 
 #define LOOK_BYTES 512 /* at the beginning of a body, for its first statement */
-#define CLOSE_BYTES 32 /* at its end */
+#define SQL_BYTES 4096 /* of that statement, with the comments before it */
+#define CLOSE_BYTES 32 /* at the body's end */
 
 static const char *skip_blanks(const char *p, const char *end)
 {
@@ -33,24 +35,38 @@ static const char *value_of(const char *p, const char *end, const char *name)
     return NULL;
 }
 
+/* The beginning of a JSON string, exact only in what SQL takes for blank. Escapes by number become spaces,
+ * because only a byte order mark or a comment has them before the first word. */
+static void unescape(const char *p, const char *end, char out[SQL_BYTES])
+{
+    size_t n = 0;
+
+    while (end - p >= 2 && *p != '"' && n < SQL_BYTES - 1) {
+        if (*p != '\\') {
+            out[n++] = *p++;
+        } else {
+            out[n++] = (char)(p[1] == 'n' ? '\n' : p[1] == '/' ? '/' : ' ');
+            p += p[1] == 'u' && end - p >= 6 ? 6 : 2;
+        }
+    }
+    out[n] = '\0';
+}
+
 static bool begins_to_write(const char *body, size_t n)
 {
-    static const char *const words[] = {"INSERT", "UPDATE", "DELETE", "REPLACE", "BEGIN IMMEDIATE"};
     const char *end = body + (n < LOOK_BYTES ? n : LOOK_BYTES);
     const char *p = value_of(body, end, "\"sql\"");
+    char sql[SQL_BYTES];
 
     if (p == NULL && (p = value_of(body, end, "\"script\"")) != NULL && p < end) {
         p++; /* the bracket */
     }
-    p = p != NULL && p < end ? skip_blanks(p + 1, end) : end;
-    for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
-        size_t length = strlen(words[i]);
-
-        if ((size_t)(end - p) >= length && strncasecmp(p, words[i], length) == 0) {
-            return true;
-        }
+    if (p == NULL || p == end) {
+        return false;
     }
-    return false;
+    unescape(p + 1, body + n, sql);
+    p = sql_first_word(sql);
+    return sql_is(p, "BEGIN IMMEDIATE") || (sql_changes_rows(p) && !sql_is(p, "WITH"));
 }
 
 void sql_job_glance(struct sql_job *job)

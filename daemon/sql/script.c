@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/sql_token.h"
 #include "daemon/sql/adopt.h"
 #include "daemon/sql/engine.h"
 #include "daemon/sql/hrana.h"
@@ -39,7 +40,7 @@ static int run_text(struct sql_slot *k, const char *text, bool adopts)
     } else if (rc == SQLITE_OK && sqlite3_bind_parameter_count(s.st) > 0) {
         rc = sql_refuse(k, 400, "bad_request", "script",
                         "this statement has parameters, such as ? or :name; write their values");
-    } else if (rc == SQLITE_OK && sqlite3_strnicmp(sqlite3_sql(s.st), "VACUUM", 6) == 0) {
+    } else if (rc == SQLITE_OK && sql_is(sql_first_word(sqlite3_sql(s.st)), "VACUUM")) {
         rc = sql_refuse(k, 400, "not_allowed", "",
                         "VACUUM is not allowed here: run it on a node, in the sqlite3 shell with the extension");
     }

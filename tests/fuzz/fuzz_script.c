@@ -45,8 +45,8 @@ static void check_ends(const char *text)
             any = true;
         }
     }
-    /* The two differ only on nonsense between EXPLAIN and CREATE. */
-    REQUIRE(strcasestr(text, "EXPLAIN") != NULL ||
+    /* The two differ only on nonsense between EXPLAIN and CREATE, and on blanks that only SQLite's parser knows. */
+    REQUIRE(strcasestr(text, "EXPLAIN") != NULL || strpbrk(text, "\v\xef") != NULL ||
             sqlite3_complete(text) == (any && scan.place == SCAN_NOTHING && scan.closer == 0));
     free(copy);
 }
