@@ -157,7 +157,7 @@ static long long lag_of(const struct fetch *f, long long committed)
     return applied < committed ? committed - applied : 0;
 }
 
-/* The member that the document is from; NULL: it is none yet. */
+/* The member that sent this status; NULL if that node is not a member yet. */
 static json_t *own_member(json_t *doc)
 {
     json_t *list = json_at(doc, "members");

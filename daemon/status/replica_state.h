@@ -6,7 +6,7 @@
 
 enum db_state {
     DB_IS_OPENING,
-    DB_IS_SUSPECT,  /* its content has no known position: it is looked for in the log, or the log follows it */
+    DB_IS_SUSPECT,  /* its position is unknown, until its checksum is found in the log or recorded there */
     DB_IS_GOOD,
     DB_IS_DESYNCED, /* the log cannot bring it forward */
     DB_IS_RESYNCING,

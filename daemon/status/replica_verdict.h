@@ -78,7 +78,7 @@ struct replica_verdict
     enum log_need log;
     bool is_stuck;      /* it stands still or is corrupt, and no resync is due */
     bool blocks_writes; /* of this node's clients */
-    const char *state;  /* for people and programs; a literal */
+    const char *state;  /* the word that status shows; a literal */
     const char *remedy; /* a literal; NULL if it is well or resting, or if a choice or a client is awaited */
 };
 

@@ -155,7 +155,7 @@ struct troubles
 
 #define DISK_HYSTERESIS (16u << 20) /* bytes */
 
-/* Enough to take writes again, or to be handed leadership. */
+/* Is there enough free space to take writes again, or to be handed leadership? */
 static inline bool disk_is_roomy(uint64_t free_bytes, uint64_t min_free_bytes)
 {
     return free_bytes >= min_free_bytes + DISK_HYSTERESIS;
