@@ -109,8 +109,7 @@ static int connect_once(struct client *c)
     return FLO_OK;
 }
 
-/* The name of this program, for the daemon's log; best effort. */
-static void program_name(char *name, size_t n)
+void client_program_name(char *name, size_t n)
 {
     int fd = open("/proc/self/comm", O_RDONLY | O_CLOEXEC);
     ssize_t got = fd >= 0 ? read(fd, name, n - 1) : -1;
@@ -132,11 +131,11 @@ static int say_hello(struct client *c)
         snprintf(m.hello.program, sizeof m.hello.program, WIRE_RUN "%u",
                  c->program != 0 ? c->program : m.hello.pid);
     } else {
-        program_name(m.hello.program, 64);
+        client_program_name(m.hello.program, 64);
     }
     rc = client_send(c, &m);
     c->hello_request = m.request;
-    c->shares = c->locks_new = c->checkpoints = c->leases = c->pipelines = false; /* until it says otherwise */
+    c->shares = c->locks_new = c->checkpoints = c->leases = c->holders = c->pipelines = false; /* until it says otherwise */
     return rc;
 }
 
@@ -226,6 +225,7 @@ static int drop_answer(struct client *c, const struct wire_msg *m)
         c->locks_new = m->result.txid >= WIRE_LOCKS_NEW;
         c->checkpoints = strstr(m->result.text, WIRE_CHECKPOINTS) != NULL;
         c->leases = strstr(m->result.text, WIRE_LEASES) != NULL;
+        c->holders = strstr(m->result.text, WIRE_HOLDERS) != NULL;
         c->pipelines = strstr(m->result.text, WIRE_PIPELINES) != NULL;
     }
     if (m->type != MSG_GRANT) {

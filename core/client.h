@@ -19,6 +19,8 @@
 /* A healthy daemon answers what needs no waiting within this time. */
 #define CLIENT_GRACE_MS 250
 
+#define BUFFER_TIMEOUT_MS 30000 /* the default of flotilla_buffer_timeout */
+
 struct client
 {
     const char *dir; /* the node's directory; borrowed from the owner */
@@ -33,6 +35,7 @@ struct client
     bool locks_new; /* it grants the lock of a database without pages */
     bool checkpoints; /* it understands CHECKPOINT */
     bool leases;      /* it understands RUNNER */
+    bool holders;     /* it understands REFUSED */
     bool pipelines; /* its setting `pipeline`, as last heard */
     bool lame_duck; /* the node said so: it is about to end this connection, or
                        has done so; as last heard */
@@ -50,6 +53,9 @@ static inline void client_sleep(int ms)
 {
     frames_sleep(ms);
 }
+
+/* The name of this program; "" if it is not known. */
+void client_program_name(char *name, size_t n);
 
 void client_init(struct client *c, const char *dir);
 

@@ -14,11 +14,16 @@
 
 #include "core/buf.h"
 #include "core/error.h"
+#include "core/forecast.h"
 
 #define FENCE_BYTES 16
 #define BATON_AT 64
+#define FORECASTS_AT 512
 #define FILE_BYTES 4096
 #define LINE_AT FILE_BYTES
+
+_Static_assert(BATON_AT + sizeof(struct baton) <= FORECASTS_AT, "the baton fits");
+_Static_assert(FORECASTS_AT + sizeof(struct forecasts) <= FILE_BYTES, "the forecasts fit");
 
 static const char magic[8] = {'F', 'L', 'O', 'F', 'E', 'N', 'C', '1'};
 
@@ -125,6 +130,11 @@ void fence_find_baton(struct fence *f)
     if (f->baton == NULL) {
         f->baton = map_baton(f->fd, 0);
     }
+}
+
+struct forecasts *fence_forecasts(const struct fence *f)
+{
+    return f->baton != NULL ? (void *)((uint8_t *)f->baton - BATON_AT + FORECASTS_AT) : NULL;
 }
 
 void fence_close(struct fence *f)

@@ -2,10 +2,10 @@
  *
  * One file per replica, "<database>-fence", little-endian:
  *
- *   0                8                16       64                        4096
- *   +----------------+----------------+--------+-------------------------+
- *   | "FLOFENC1"     | grant, 0: none | 0      | struct baton, then 0    |
- *   +----------------+----------------+--------+-------------------------+
+ *   0            8                16   64                     512                4096
+ *   +------------+----------------+----+----------------------+------------------+
+ *   | "FLOFENC1" | grant, 0: none | 0  | struct baton, then 0 | core/forecast.h  |
+ *   +------------+----------------+----+----------------------+------------------+
  *
  * The first releases made it 16 bytes long, and read no more. The baton never leaves its
  * machine, and is worth nothing without the grant, so it is in the machine's byte order.
@@ -82,6 +82,9 @@ void fence_close(struct fence *f);
 
 /* Map the baton if the file has got one since it was opened. A power loss may leave the file empty. */
 void fence_find_baton(struct fence *f);
+
+/* Anybody may use them at any time. NULL if there is no baton. */
+struct forecasts *fence_forecasts(const struct fence *f);
 
 /* Has nobody written over it, or cut it off? */
 bool fence_is_whole(const struct fence *f);

@@ -12,6 +12,7 @@ core_libcore_a_SOURCES = \
     core/entry.c core/entry.h core/entry_impl.h \
     core/error.c core/error.h \
     core/fence.c core/fence.h \
+    core/forecast.c core/forecast.h \
     core/frames.c core/frames.h \
     core/handshake.c core/handshake.h \
     core/local_files.c core/local_files.h \
@@ -30,6 +31,7 @@ core_libcore_a_SOURCES = \
     core/posfile.c core/posfile.h \
     core/process_state.c core/process_state.h \
     core/program.c core/program.h \
+    core/reserve_mode.c core/reserve_mode.h \
     core/sql_token.c core/sql_token.h \
     core/replica.c core/replica.h core/replica_impl.h \
     core/replica_access.c \

@@ -94,7 +94,7 @@ bool replica_changes_schema(sqlite3_file *db, sqlite3_file *wal, uint32_t page_s
                             uint32_t before, uint32_t last)
 {
     uint32_t frames[2] = {0, 0};
-    uint8_t cookies[2][4];
+    uint8_t cookies[2][32]; /* up to user_version and application_id, which are read with the schema */
 
     if (wal_find(db, 1, before + 1, last, &frames[0]) != FLO_OK ||
         (frames[0] != 0 && wal_find(db, 1, 1, before, &frames[1]) != FLO_OK)) {

@@ -32,7 +32,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 14
+#define WIRE_VERSION 15
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -86,10 +86,23 @@ struct wire_blob
  * RESULT (FLO_BUSY, FLO_FULL, FLO_NOLEADER, FLO_DESYNCED, FLO_STALE, …). FLO_BUSY with txid
  * WIRE_IN_USE: another client is in a write transaction, so the lock is not about to be free.
  * WIRE_UPKEEP: no writer is known to be in the way, only the node's own work or the network.
- * A request with timeout_ms 0 waits for those. */
+ * A request with timeout_ms 0 waits for those.
+ *
+ * fresh is WIRE_GUESS if the transaction may never write (ext/lock_reserve.c). A refusal then fails nothing, and
+ * comes early unless other writers are the cause. Requests with timeout_ms 0 wait for a guess. */
+#define WIRE_GUESS 2
+#define WIRE_AFTER_GUESS_MS 1000 /* a writer behind a guess has its timeout anew after it, but at most this */
+#define WIRE_GUESSES_MS 10000    /* for how long after its own timeout */
 #define WIRE_LOCK(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
 #define WIRE_IN_USE UINT64_MAX
 #define WIRE_UPKEEP (UINT64_MAX - 1)
+
+/* The client has given up because others held the lock; or, if it polls, it is going to ask again. Answer:
+ * RESULT, whose text names the holder. A daemon that understands this has WIRE_HOLDERS in the text of the RESULT
+ * behind its WELCOME (see SHARE). */
+#define WIRE_REFUSED(F) F(str, db) F(u8, polls)
+#define WIRE_HOLDERS "holders"
+#define WIRE_LOCK_IS_HELD "another transaction holds the write lock" /* begins such a text */
 
 /* grant names this grant on this node; the holder takes the write fence and
  * finds the same number there (core/fence.h) before it touches the WAL. held is
@@ -113,6 +126,7 @@ struct wire_blob
 /* The holder is done. linger_ms > 0: keep the lock for it that long, because
  * it will ask again with a fresh snapshot. No answer. */
 #define WIRE_RELEASE(F) F(u64, grant) F(u32, linger_ms)
+#define WIRE_LINGER_MAX_MS 750
 
 /* As LOCK, from a client that may write behind transactions which are not committed yet. If
  * the baton is open then (core/fence.h), the grant is good for all who know it, as often as
@@ -275,6 +289,12 @@ enum wire_keep {
  * releases do not answer. */
 #define WIRE_WANTED(F) F(u64, term) F(u64, grant)
 
+/* Who has the lock (daemon/base/holder.h). To the leader before that answer, or before a guest's PEER_LOCK; from
+ * the leader to members that wait. No answer. */
+#define WIRE_HOLDER(F) \
+    F(str, db) F(u32, node) F(u32, pid) F(u32, uid) F(u64, ms) F(u8, is_guess) F(str, program) F(str, user)
+#define WIRE_HOLDER_VERSION 15
+
 /* Read index. Answer: READ_INDEX_IS or RESULT. Before it answers the leader has a
  * majority CONFIRM_TERM: RESULT, FLO_OK when the voter knows of no later one. Its txid is
  * what confirmation_give() returns (daemon/members/confirmation.h). */
@@ -282,6 +302,10 @@ enum wire_keep {
 #define WIRE_TERM_ONLY UINT32_MAX /* as timeout_ms: wait for no commit, and so for no disk */
 #define WIRE_READ_INDEX_IS(F) F(u64, index)
 #define WIRE_CONFIRM_TERM(F) F(u64, term)
+
+/* As READ_INDEX, with the sender's term after its read began. The answer's index may not be committed yet. */
+#define WIRE_READ_IN_TERM(F) F(u64, term)
+#define WIRE_READ_IN_TERM_VERSION 15
 
 /* Page-difference resync, asked by the one that needs it. hashes: u64 each, of
  * pages first .. ; n_pages 0 when it has none. Answer: PAGES …, then
@@ -457,6 +481,7 @@ enum wire_relay_step {
     M(CHECKPOINT, checkpoint, 23)             \
     M(CHANGES, changes, 24)                   \
     M(CHANGES_ARE, changes_are, 25)           \
+    M(REFUSED, refused, 26)                   \
     M(PROGRESS, progress, 32)                 \
     M(PEER_LOCK, peer_lock, 33)               \
     M(PEER_GRANT, peer_grant, 34)             \
@@ -499,7 +524,9 @@ enum wire_relay_step {
     M(LIFE, life, 71)                         \
     M(TROUBLES, troubles, 72)                 \
     M(EXTENT, extent, 73)                     \
-    M(GUEST_CHECK, guest_check, 74)
+    M(GUEST_CHECK, guest_check, 74)           \
+    M(HOLDER, holder, 75)                     \
+    M(READ_IN_TERM, read_in_term, 76)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

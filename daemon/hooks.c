@@ -175,11 +175,21 @@ static void confirm(struct node *n, uint32_t from, const struct wire_msg *m)
 static void wanted(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
-    bool in_use = leases_wanted(n, m->wanted.term, m->wanted.grant);
+    bool in_use = leases_wanted(n, m->wanted.term, m->wanted.grant, m->request != 0);
 
     if (m->request != 0) {
         answer.result.code = (uint32_t)(in_use ? FLO_BUSY : FLO_OK);
         peers_send(n->peers, from, &answer);
+    }
+}
+
+static void hear_holder(struct node *n, uint32_t from, const struct wire_msg *m)
+{
+    struct db *db = db_find(n, m->holder.db);
+    struct holder h = holder_of_message(m);
+
+    if (db != NULL && !leader_hear_holder(n->leader, db, from, &h)) {
+        lease_hear_holder(db, &h);
     }
 }
 
@@ -204,6 +214,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_PROPOSE_ALL:
         case MSG_PEER_RELEASE:
         case MSG_READ_INDEX:
+        case MSG_READ_IN_TERM:
         case MSG_NEED:
             leader_handle(n->leader, from, m);
             break;
@@ -228,6 +239,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             break;
         case MSG_WANTED:
             wanted(n, from, m);
+            break;
+        case MSG_HOLDER:
+            hear_holder(n, from, m);
             break;
         case MSG_REVOKED:
             leases_revoked(n, m->revoked.term, m->revoked.grant);

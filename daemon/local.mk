@@ -28,6 +28,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/disk_probe.c daemon/base/disk_probe.h \
     daemon/base/fair.c daemon/base/fair.h \
     daemon/base/group_token.c daemon/base/group_token.h \
+    daemon/base/holder.c daemon/base/holder.h \
     daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
     daemon/base/log_file.c daemon/base/log_file.h \
     daemon/base/manual.c daemon/base/manual.h \
@@ -138,7 +139,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \
     daemon/leader/leader_takeover.c daemon/leader/mandate.c daemon/leader/mandate.h \
     daemon/leader/leader_lock.c daemon/leader/leader_need.c daemon/leader/leader_parcel.c \
-    daemon/leader/leader_propose.c \
+    daemon/leader/leader_holder.c daemon/leader/leader_propose.c \
     daemon/leader/leader_read.c \
     daemon/leader/membership.c daemon/leader/membership.h \
     daemon/leader/membership_join.c \
@@ -169,10 +170,11 @@ daemon_libdaemon_a_SOURCES = \
     daemon/writers/commit_overlap.c daemon/writers/gather.c daemon/writers/gather.h \
     daemon/writers/lease.c daemon/writers/lease.h daemon/writers/lease_impl.h \
     daemon/writers/lease_fresh.c daemon/writers/lease_progress.c daemon/writers/lease_renew.c daemon/writers/loan.c \
-    daemon/writers/turn.c daemon/writers/turn.h \
+    daemon/writers/lease_holder.c daemon/writers/turn.c daemon/writers/turn.h daemon/writers/turn_refuse.c \
     daemon/clients/db_status.c daemon/clients/db_status.h \
     daemon/clients/drain.c daemon/clients/drain.h \
     daemon/clients/node_status.c daemon/clients/node_status.h \
+    daemon/clients/reserve_file.c daemon/clients/reserve_file.h \
     daemon/clients/session.c daemon/clients/session.h \
     daemon/clients/session_access.c \
     daemon/clients/session_drain.c daemon/clients/session_impl.h \

@@ -75,6 +75,11 @@ bool failover_was_denied(const struct replicated *r)
     return r->failover != NULL && r->failover->link.is_of_copy;
 }
 
+const char *failover_holder(const struct replicated *r)
+{
+    return r->failover != NULL ? strstr(r->failover->link.error, WIRE_LOCK_IS_HELD) : NULL;
+}
+
 /* SQLite has only a code to tell, so a person at a terminal is told directly. */
 int failover_refuse_copy(struct replicated *r, int rc)
 {
@@ -498,6 +503,21 @@ static int lock_here(struct replicated *r, struct failover *s, int64_t deadline)
     return rc;
 }
 
+/* A transaction that only reads must not make a write fail. */
+static int lock_after_guesses(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    int64_t end = r->is_guessing ? 0 : deadline + WIRE_GUESSES_MS;
+    int rc;
+
+    do {
+        s->link.error[0] = '\0';
+        s->link.is_excused = false;
+        rc = lock_here(r, s, deadline);
+        deadline = client_now();
+    } while (rc == FLO_BUSY && s->link.is_excused && !s->interrupted && deadline < end);
+    return rc;
+}
+
 /* Back, and in service: a lame duck says so right after the connection is made,
  * so that is looked at the next time. */
 static bool daemon_is_back(struct replicated *r)
@@ -533,7 +553,7 @@ int failover_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
     s->interrupted = false;
     s->link.interrupted = is_interrupted;
     s->link.interrupted_arg = r;
-    rc = lock_here(r, s, deadline);
+    rc = lock_after_guesses(r, s, deadline);
     s->link.interrupted = NULL;
     *interrupted = s->interrupted;
     count_swap(r, s, rc, begun);

@@ -49,6 +49,9 @@ bool failover_possible(struct replicated *r);
  * returned, or these are copies. */
 bool failover_was_denied(const struct replicated *r);
 
+/* If the leader refused the last lock because someone held it, its words about who. Otherwise NULL. */
+const char *failover_holder(const struct replicated *r);
+
 /* A write has waited in vain, and ends with this SQLite code. Returns that, or in a copy of a node's directory
  * SQLITE_READONLY, with an explanation. */
 int failover_refuse_copy(struct replicated *r, int rc);

@@ -4,6 +4,8 @@
  *   flotilla_position()         'txid:checksum' of this node's replica
  *   flotilla_wait(txid [,ms])   1 when the replica has applied txid, 0 when it
  *                               has not within ms (default 5000)
+ *   flotilla_sync([ms])         waits until this node has all that was acknowledged,
+ *                               in every database of the connection
  *   flotilla_leader()           the leader's address, NULL when none is known
  *   flotilla_last_commit()      'txid:id' of this connection's last commit
  *                               attempt in any database, NULL before the first
@@ -93,7 +95,7 @@ static struct replicated *database_of(sqlite3_context *ctx)
 static bool ask_failover(struct replicated *r, const struct wire_msg *m,
                         int64_t deadline, int *code, wire_str text)
 {
-    if (!r->client.once || r->write == WRITE_CLUSTER) {
+    if (!r->client.once || r->write >= WRITE_CLUSTER) {
         return false;
     }
     switch (m->type) {
@@ -341,6 +343,39 @@ static void wait_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     }
 }
 
+/* A failure is an error, because callers rarely look at the result. */
+static void sync_function(sqlite3_context *ctx, int n, sqlite3_value **v)
+{
+    sqlite3 *db = sqlite3_context_db_handle(ctx);
+    sqlite3_int64 ms = n > 0 ? sqlite3_value_int64(v[0]) : connection_busy_timeout(db);
+    struct replicated *first = database_of(ctx);
+    bool is_visible = true;
+
+    if (first == NULL) {
+        return;
+    }
+    if (n > 0 && (ms < 1 || ms > WAIT_MS_MAX)) {
+        sqlite3_result_error(ctx, "flotilla_sync([milliseconds]): milliseconds must be 1 to 3600000", -1);
+        return;
+    }
+    for (struct replicated *r = first; r != NULL; r = replicated_after(db, r)) {
+        int rc = lock_sync(r, (int)ms);
+
+        if (rc == FLO_NOTFOUND || (rc == FLO_OK && r->wal != NULL && lock_check_files(r) != SQLITE_OK)) {
+            sqlite3_result_error(ctx, "flotilla_sync(): the database was dropped or replaced: open it again", -1);
+            return;
+        }
+        if (rc != FLO_OK) {
+            result_message(ctx, rc == FLO_IO ? daemon_missing(r, rc)
+                                             : sqlite3_mprintf("flotilla_sync(): this node may be behind (%s): "
+                                                               "'flotilla status' shows why", flo_strerror(rc)));
+            return;
+        }
+        is_visible = is_visible && lock_sees_all(r);
+    }
+    sqlite3_result_int(ctx, is_visible);
+}
+
 static void last_commit_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     const struct last_commit *last = sqlite3_user_data(ctx);
@@ -547,6 +582,8 @@ int functions_register(sqlite3 *db)
         {"flotilla_leader", 0, 0, leader_function},
         {"flotilla_wait", 1, 0, wait_function},
         {"flotilla_wait", 2, 0, wait_function},
+        {"flotilla_sync", 0, 0, sync_function},
+        {"flotilla_sync", 1, 0, sync_function},
         {"flotilla_committed", 1, 0, committed_function},
         {"flotilla_resync", 1, SQLITE_DIRECTONLY, resync_function},
         {"flotilla_drop", 1, SQLITE_DIRECTONLY, drop_function},

@@ -80,13 +80,17 @@ static enum writer writer_of(struct replicated *r)
     sqlite3_stmt *s = db != NULL && (pipelines || !is_explicit) && group_has_one_database(db)
                           ? group_running(db) : NULL;
     const char *sql = sqlite3_sql(s);
+    bool is_immediate = is_explicit && r->reservation.state == RESERVATION_IMMEDIATE;
 
-    if (sql == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running || r->has_padded ||
+    if (sql == NULL || r->checkpoint.is_running || r->has_padded || (sqlite3_stmt_readonly(s) && !is_immediate) ||
         may_repeat_commit_frame(db)) {
         return WRITER_ALONE;
     }
+    if (is_explicit && sql_is(sql_first_word(sql), "PRAGMA")) { /* it may need only page 1: see lock_ahead.c */
+        return WRITER_ALONE;
+    }
     if (is_explicit) {
-        return sql_changes_rows(sql) && lock_retried_by_sqlite(r) ? WRITER_PIPELINED : WRITER_ALONE;
+        return (is_immediate || sql_changes_rows(sql)) && lock_retried_by_sqlite(r) ? WRITER_PIPELINED : WRITER_ALONE;
     }
     if (sql_changes_rows(sql) && sqlite3_column_count(s) == 0) {
         return WRITER_STATEMENT;

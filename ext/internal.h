@@ -17,7 +17,7 @@
  *   rerun.c       what a statement that runs again must not notice
  *   last_commit.c each connection's last attempt to commit
  *   lock.c        how it gets the cluster's write lock, with lock_attempt.c
- *                 (waiting), lock_read.c (reads) and lock_reserve.c (both)
+ *                 (waiting), lock_read.c (reads), lock_ahead.c and lock_reserve.c (both)
  *   checkpoint.c  checkpoints that the application asks for; fold.c: that of a close
  *   index.c       the wal-index as SQLite sees it
  *   sqlite_private.c   what a connection does not tell: its timeout, its busy handler
@@ -48,6 +48,8 @@
 #ifndef FLOTILLA_EXT_INTERNAL_H
 #define FLOTILLA_EXT_INTERNAL_H
 
+#include "core/forecast.h"
+#include "core/reserve_mode.h"
 #include "ext/host_sqlite.h"
 
 #include <stdatomic.h>
@@ -72,7 +74,7 @@ enum write_state {
     WRITE_LOCAL,   /* the real one: SQLite recovers or re-reads the wal-index */
     WRITE_CLUSTER, /* granted by the leader, and SQLite writes */
     WRITE_PARKED,  /* granted, but SQLite is to take a fresh snapshot first; see lock.c */
-    WRITE_RESUMING /* it has that, and is about to ask again */
+    WRITE_RESUMING /* it has that, and gets the lock when it asks */
 };
 
 struct counters
@@ -86,14 +88,27 @@ struct counters
         swapped_writes;
 };
 
-/* The lock is kept for a transaction while it reads; lock_reserve.c. */
-enum reservation { RESERVE_NONE, RESERVE_TRIED, RESERVE_HAD };
+/* What was done for a transaction that has begun with a plain BEGIN, until it writes; lock_reserve.c. */
+struct reservation
+{
+    enum {
+        RESERVATION_NONE,
+        RESERVATION_WATCHED,  /* nothing, but its outcome will be learnt */
+        RESERVATION_KEPT,     /* the daemon keeps the lock for it */
+        RESERVATION_MISSED,   /* it has waited for that in vain */
+        RESERVATION_IMMEDIATE /* it acts as BEGIN IMMEDIATE: lock_ahead.c */
+    } state;
+    uint32_t kind; /* core/forecast.h; or 0 */
+    int64_t since;
+    bool has_run_begin;
+};
 
-/* What a connection's transactions have done so far; lock_reserve.c. */
-enum habit {
-    HABIT_WRITES_FIRST,
-    HABIT_READS_FIRST, /* some have read before they wrote */
-    HABIT_REFUSED      /* and lately one was refused for what others wrote */
+/* What the process's other connections see of one that has the lock. */
+struct held
+{
+    _Atomic int64_t until; /* client_now() */
+    _Atomic pid_t process;
+    _Atomic(const void *) thread;
 };
 
 /* Does the attempt under way wait for other writers? */
@@ -150,6 +165,8 @@ struct replicated
 
     bool linearizable;
     enum pipeline pipeline;
+    enum reserve_mode reserve;
+    int64_t reserve_until; /* then the node's setting is read again; INT64_MAX: the connection has its own */
     int commit_timeout_ms;
     int buffer_timeout_ms;
 
@@ -176,8 +193,13 @@ struct replicated
     int runs;           /* of the statement, in which others' loss was its own */
     struct rerun rerun;
     int ahead_rc;       /* why the lock was not had before the statement began to read */
-    enum habit habit;
-    enum reservation reservation; /* for the transaction that reads now */
+    bool is_query_only;    /* as far as its PRAGMAs have come here */
+    bool has_failed_ahead; /* the last transaction that was to act as BEGIN IMMEDIATE */
+    struct reservation reservation;
+    struct forecast_memos memos;
+    uint32_t refused_kind; /* of its last transaction, if that was refused its write */
+    atomic_bool is_guessing; /* the attempt under way is for a transaction that may never write */
+    struct held held;
     bool bounced;       /* the daemon answered FLO_STALE */
     int64_t retry_since; /* SQLite is to repeat the attempt, as after a stale snapshot; or 0 */
     bool explained;     /* why the last attempt failed is in error */
@@ -303,6 +325,9 @@ int options_pragma(struct replicated *r, char **args);
 
 /* Is flotilla_pipeline on, by the connection's choice or else the node's? */
 bool options_pipelines(const struct replicated *r);
+
+/* The same for flotilla_reserve. */
+enum reserve_mode options_reserve(struct replicated *r);
 
 /* Those in the URI; an error is in SQLite's log. */
 int options_of_uri(struct replicated *r, const char *path);
@@ -579,7 +604,7 @@ int lock_write_release(struct replicated *r);
 /* A read lock (3..7); EXCLUSIVE to set its mark. SQLite codes. */
 int lock_read(struct replicated *r, int offset, int flags);
 
-/* Before a page is read. SQLITE_LOCKED: the snapshot is only good for our own tables. */
+/* Before a page is read. An error if the snapshot is only good for our own tables, or needed the write lock. */
 int lock_check_snapshot(struct replicated *r);
 
 /* Was this thread refused such a lock only because it has an old header? True once: its next

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/client.h"
 #include "core/error.h"
 #include "core/pages.h"
 #include "core/position.h"
@@ -39,10 +40,23 @@ static int tell_life(struct leader_link *g)
     return frames_send(&g->frames, &m);
 }
 
+/* For those who will wait behind this process. */
+static int introduce(struct leader_link *g)
+{
+    struct wire_msg m = {.type = MSG_HOLDER, .holder = {.pid = (uint32_t)getpid(), .uid = geteuid()}};
+
+    client_program_name(m.holder.program, sizeof m.holder.program);
+    g->is_introduced = true;
+    return frames_send(&g->frames, &m);
+}
+
 static int send_request(struct leader_link *g, struct wire_msg *m)
 {
     int rc = tell_life(g);
 
+    if (rc == FLO_OK && m->type == MSG_PEER_LOCK && !g->is_introduced && g->frames.version >= WIRE_HOLDER_VERSION) {
+        rc = introduce(g);
+    }
     m->request = ++g->last_request;
     if (rc == FLO_OK) {
         rc = frames_send(&g->frames, m);
@@ -136,6 +150,7 @@ static int refused(struct leader_link *g, const struct wire_msg *m)
         return leader_link_fail(g, FLO_PROTOCOL, "wrong type of answer",
                                 wire_name(m->type));
     }
+    g->is_excused = rc == FLO_BUSY && m->result.txid == WIRE_UPKEEP;
     g->is_of_copy = rc == FLO_BUSY && m->result.txid == WIRE_OF_COPY;
     if (rc == FLO_NOTLEADER) {
         leader_link_disconnect(g);

@@ -66,7 +66,7 @@ struct leader_link
     const char *dir; /* borrowed from the owner */
     const char *database; /* the same; NULL: it is for any */
     uint64_t life; /* for LIFE, of that database; 0: not known */
-    bool has_told_life; /* on this connection */
+    bool has_told_life, is_introduced; /* on this connection */
     struct frames frames;
     int connect_ms; /* GUEST_CONNECT_MS; tests change it */
     int grace_ms;   /* GUEST_GRACE_MS, for the answer to a CANCEL; tests, too */
@@ -81,6 +81,7 @@ struct leader_link
     uint32_t leader; /* who leads, or led last; 0: not known */
     /* Where another node says it is reached; "": as the files say. */
     char leader_address[MEMBER_ADDRESS_MAX + 1];
+    bool is_excused; /* the leader has refused a lock, but knows of no writer in the way */
     bool is_of_copy; /* the leader has refused a lock because the node itself has the files */
     bool elsewhere; /* this directory's own node is not asked */
     uint64_t max_transaction_bytes; /* the leader's; 0: not connected yet */

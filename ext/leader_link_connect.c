@@ -32,7 +32,7 @@
 
 int leader_link_fail(struct leader_link *g, int rc, const char *what, const char *more)
 {
-    snprintf(g->error, sizeof g->error, "%.100s%s%.120s", what,
+    snprintf(g->error, sizeof g->error, "%.80s%s%.170s", what,
              more[0] != '\0' ? ": " : "", more);
     return rc;
 }
@@ -287,7 +287,7 @@ static int open_link(struct leader_link *g, struct link_member *m, int64_t deadl
         int fd = dial(a, share_of(deadline, a));
         if (fd >= 0) {
             frames_attach(&g->frames, fd);
-            g->has_told_life = false;
+            g->has_told_life = g->is_introduced = false;
             return FLO_OK;
         }
     }

@@ -15,11 +15,6 @@
  * else it waits as others do: an election, a restart, or what the daemon does with the WAL makes
  * no snapshot old.
  *
- * No request outlives a call: giving up sends CANCEL and waits for its effect,
- * so a grant never lies about unused. (A grant that crosses the CANCEL is
- * taken; a daemon that does not answer loses the connection, and with it
- * everything it may have granted.)
- *
  * STALE SNAPSHOT. Since SQLite took the snapshot that it reads, the replica may have
  * moved on, or its WAL have been started over, which only the daemon does. Where SQLite
  * can be made to ask again (no transaction open yet, no shared cache), the lock is
@@ -33,8 +28,7 @@
  * others of this node without asking again (group_commit.c). From the second one on the
  * connection has the lock before such a statement begins to read: its snapshot is not stale.
  *
- * RESERVED. A transaction that has read may find that somebody wrote since. If that happens to a
- * connection, its next transaction has the lock kept for it while it reads (lock_reserve.c).
+ * RESERVED. A transaction that is expected to write has the lock kept for it while it reads (lock_reserve.c).
  *
  * When the WAL is long and readers' snapshots keep the daemon from restarting
  * it, those of waiting writers among them, it answers FLO_STALE to writers
@@ -42,7 +36,6 @@
 #include "ext/lock_impl.h"
 
 #include <assert.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -51,188 +44,8 @@
 #include "ext/wait_limit.h"
 
 #define LINGER_MS BUSY_SLEEP_MS
-#define SLICE_MS 100          /* how often sqlite3_interrupt() is looked for */
 #define FENCE_WAIT_MS 250
-#define RETRY_FIRST_MS 10
-#define FREE_MS 1250 /* to be given a lock that is free; a busy one is told soon */
 #define KEEP_MS 1000
-
-/* ---- Waiting for an answer ----------------------------------------------- */
-
-/* The answer to a LOCK, in slices, so that sqlite3_interrupt() ends the wait. A request that is
- * given up is cancelled: the answer may then be a grant that was under way. A lock that is free is
- * waited for as long as the daemon says that it is working on the replica. */
-static int await_grant(struct replicated *r, const struct wire_msg *m, struct wire_msg *answer,
-                       int64_t deadline, bool *interrupted)
-{
-    struct wire_msg cancel = {.type = MSG_CANCEL};
-    uint64_t request = m->request;
-    int64_t until;
-    int rc;
-
-    do {
-        until = deadline - client_now() > SLICE_MS ? client_now() + SLICE_MS : deadline;
-        rc = client_receive(&r->client, request, answer, until);
-        if (m->lock.timeout_ms == 0 && r->client.heard_at + FREE_MS > deadline) {
-            deadline = r->client.heard_at + FREE_MS;
-        }
-    } while (rc == FLO_TIMEOUT && until < deadline && !(*interrupted = lock_busy_timeout(r) < 0));
-    if (rc != FLO_TIMEOUT) {
-        return rc;
-    }
-    cancel.cancel.cancelled = request;
-    rc = client_send(&r->client, &cancel);
-    rc = rc == FLO_OK ? client_receive(&r->client, request, answer, client_now() + CLIENT_GRACE_MS)
-                      : rc;
-    if (rc == FLO_TIMEOUT) {
-        client_disconnect(&r->client);
-    }
-    return rc;
-}
-
-/* It needs a WAL. */
-static bool may_fail_over(struct replicated *r)
-{
-    return r->index.shared != NULL && failover_possible(r);
-}
-
-static bool is_refused_for_upkeep(const struct wire_msg *answer)
-{
-    return answer->type == MSG_RESULT && answer->result.code == FLO_BUSY &&
-           answer->result.txid == WIRE_UPKEEP;
-}
-
-/* If not, a connection's first request goes out before the daemon has said that it shares the lock.
- * That saves microseconds, but the lock alone costs the other clients a round trip between the nodes. */
-static bool nodes_are_distant(struct replicated *r)
-{
-    return r->create == NULL && lock_fence_ready(r) == FLO_OK && r->fence.baton != NULL &&
-           r->fence.baton->is_distant;
-}
-
-/* One LOCK request, to its answer: FLO_OK with *grant, or why not. */
-static int request_lock(struct replicated *r, struct wire_msg *answer, bool *interrupted)
-{
-    struct wire_msg m = {.type = MSG_LOCK};
-    int64_t now, until;
-    bool is_first = r->fence.fd < 0, is_distant = nodes_are_distant(r);
-    bool is_ahead = !is_distant && client_connect_ahead(&r->client);
-    int rc = FLO_OK;
-
-    if (!is_ahead) {
-        r->client.once = may_fail_over(r);
-        rc = client_connect(&r->client, r->deadline);
-    }
-    if (rc != FLO_OK) {
-        return rc;
-    }
-    if (is_distant && !r->client.shares) {
-        client_listen(&r->client); /* it comes right behind WELCOME */
-    }
-    now = client_now();
-    r->asked_to_share = (is_distant || !is_first) && r->deadline > now && group_possible(r);
-    m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
-    snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
-    m.lock.timeout_ms = r->deadline > now && r->queuing == QUEUE_ALWAYS
-                            ? (uint32_t)(r->deadline - now) : 0;
-    m.lock.fresh = lock_can_retry(r);
-    until = m.lock.timeout_ms > 0 ? r->deadline + ANSWER_SLACK_MS : now + FREE_MS;
-    rc = client_send(&r->client, &m);
-    if (rc == FLO_OK && is_ahead) {
-        rc = client_await_welcome(&r->client, r->deadline);
-    }
-    rc = rc == FLO_OK ? await_grant(r, &m, answer, until, interrupted) : rc;
-    if (rc == FLO_OK && !*interrupted && is_refused_for_upkeep(answer)) {
-        r->asked_to_share = false;
-        m.type = MSG_LOCK;
-        m.lock.timeout_ms = 0;
-        rc = client_send(&r->client, &m);
-        rc = rc == FLO_OK ? await_grant(r, &m, answer, client_now() + FREE_MS, interrupted) : rc;
-    }
-    if (rc == FLO_OK && answer->type == MSG_GRANT) {
-        return FLO_OK;
-    }
-    if (rc == FLO_OK && answer->type == MSG_RESULT &&
-        answer->result.code != FLO_OK) {
-        replicated_error(r, 0, "%s: %s", flo_strerror((int)answer->result.code),
-                         answer->result.text);
-        if (r->queuing != QUEUE_ALWAYS) {
-            r->queuing = answer->result.txid == WIRE_IN_USE ? QUEUE_IN_USE : QUEUE_IF_FREE;
-        }
-        return (int)answer->result.code;
-    }
-    return rc == FLO_OK ? FLO_PROTOCOL : rc;
-}
-
-bool lock_daemon_is_away(const struct replicated *r, int rc)
-{
-    return (rc == FLO_IO && r->client.frames.fd < 0) || rc == FLO_SHUTDOWN;
-}
-
-/* A connection that ended while it was idle is no failure yet: the daemon was there again since, or has
- * made room for other clients. */
-static int lock_from_daemon(struct replicated *r, struct wire_msg *answer, bool *interrupted)
-{
-    bool connected = r->client.frames.fd >= 0;
-    int rc = request_lock(r, answer, interrupted);
-
-    if (rc == FLO_IO && connected && !*interrupted) {
-        rc = request_lock(r, answer, interrupted);
-    }
-    if (rc == FLO_OK) {
-        failover_not_needed(r);
-    }
-    return rc;
-}
-
-static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *interrupted)
-{
-    int rc = lock_from_daemon(r, answer, interrupted);
-
-    if (*interrupted || !lock_daemon_is_away(r, rc) || !may_fail_over(r)) {
-        return rc;
-    }
-    r->asked_to_share = false;
-    rc = failover_lock(r, r->deadline, &answer->grant.grant, &answer->grant.txid,
-                       interrupted);
-    *interrupted = rc != FLO_OK && (*interrupted || lock_busy_timeout(r) < 0);
-    answer->grant.held = answer->grant.grant;
-    r->in_failover = rc == FLO_OK;
-    return rc == FLO_BUSY && !*interrupted && failover_was_denied(r) ? lock_from_daemon(r, answer, interrupted) : rc;
-}
-
-/* Is it a file that a program without the extension made, and not one of a database that
- * was dropped? */
-static bool is_unknown_file(struct replicated *r)
-{
-    return !create_was_known(r) && lock_check_files(r) == SQLITE_OK;
-}
-
-/* Ask until granted, the deadline, or an error that will not pass. */
-static int wait_for_grant(struct replicated *r, struct wire_msg *answer, bool *interrupted)
-{
-    int pause = RETRY_FIRST_MS;
-
-    for (;;) {
-        int64_t begun = client_now();
-        int rc = lock_anywhere(r, answer, interrupted);
-        int64_t left = r->deadline - client_now();
-
-        if (rc == FLO_NOTFOUND && is_unknown_file(r)) {
-            rc = create_make_known(r, r->deadline);
-            rc = rc == FLO_OK ? FLO_BUSY : rc;
-        }
-        if (rc == FLO_OK || !lock_transient(rc) || left <= 0 || *interrupted ||
-            r->queuing == QUEUE_IN_USE) {
-            return rc;
-        }
-        /* A guest that has just waited in line would miss its turn if it slept now. */
-        if (client_now() - begun < FAILOVER_FILES_MS) {
-            client_sleep(pause < left ? pause : (int)left);
-        }
-        pause = pause * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : pause * 2;
-    }
-}
 
 /* ---- The fence ----------------------------------------------------------- */
 
@@ -284,12 +97,14 @@ static int fence_take(struct replicated *r, uint64_t grant)
 static void say_writing(struct replicated *r, bool writes)
 {
     if (r->fence.baton != NULL && r->fence_pid == this_process()) {
+        r->fence.baton->pid = (uint32_t)r->fence_pid;
         r->fence.baton->writing = writes;
     }
 }
 
 void lock_drop_fence(struct replicated *r)
 {
+    r->held.until = 0;
     if (r->fence.fd >= 0 && r->fence_pid == this_process()) {
         fence_unlock(&r->fence);
     } else {
@@ -349,7 +164,7 @@ static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool 
             *interrupted = rc == FLO_BUSY && lock_busy_timeout(r) < 0;
             return rc;
         }
-        rc = wait_for_grant(r, answer, interrupted);
+        rc = lock_request(r, answer, interrupted);
         if (rc != FLO_OK) {
             return rc;
         }
@@ -364,6 +179,21 @@ static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool 
     } while (rc != FLO_OK && rc != FLO_FILES && !*interrupted &&
              (r->asked_to_share || client_now() < r->deadline));
     return rc;
+}
+
+/* Unless the daemon has said why. */
+static void explain_no_grant(struct replicated *r, int rc)
+{
+    bool is_away = r->client.frames.fd < 0;
+
+    if (rc == FLO_BUSY && (is_away || r->client.lame_duck) && failover_holder(r) != NULL) {
+        replicated_error(r, 0, "busy: %s", failover_holder(r));
+    } else if (rc == FLO_BUSY && is_away && lock_fence_ready(r) == FLO_OK && fence_client_writes(&r->fence)) {
+        replicated_error(r, 0, "busy: " WIRE_LOCK_IS_HELD);
+    } else if (is_away || !lock_transient(rc)) {
+        replicated_error(r, lock_transient(rc) ? 0 : SQLITE_BUSY, "no write lock: %s%s%s", flo_strerror(rc),
+                         r->client.error[0] != '\0' ? ": " : "", r->client.error);
+    }
 }
 
 static int lock_cluster(struct replicated *r)
@@ -390,12 +220,8 @@ static int lock_cluster(struct replicated *r)
         }
         return SQLITE_CANTOPEN;
     }
-    if (rc != FLO_OK && rc != FLO_STALE &&
-        (r->client.frames.fd < 0 || !lock_transient(rc))) {
-        replicated_error(r, lock_transient(rc) ? 0 : SQLITE_BUSY,
-                         "no write lock: %s%s%s", flo_strerror(rc),
-                         r->client.error[0] != '\0' ? ": " : "",
-                         r->client.error);
+    if (rc != FLO_OK && rc != FLO_STALE) {
+        explain_no_grant(r, rc);
     }
     r->bounced = rc == FLO_STALE;
     if (rc == FLO_OK) {
@@ -408,8 +234,9 @@ static int lock_cluster(struct replicated *r)
         if (transaction_shares(&r->txn)) {
             group_begin(r);
         } else {
-            say_writing(r, true);
+            say_writing(r, !r->is_guessing);
         }
+        lock_note_held(r, INT64_MAX);
         r->txn.first = index_frames(&r->index);
         r->txn.page_size = index_page_size(&r->index);
         atomic_fetch_add(&r->counters.grants, 1);
@@ -430,16 +257,15 @@ static bool is_overtaken(const struct replicated *r)
     return r->create == NULL && !index_is_published(&r->index, r->read_index);
 }
 
-/* Is it known here already that the lock cannot be had in time? */
-static int refuse_at_once(struct replicated *r, bool has_read)
+int lock_refuse_at_once(struct replicated *r, bool has_read)
 {
     if (has_read && is_overtaken(r)) {
         explain_stale(r);
         return SQLITE_BUSY_SNAPSHOT;
     }
     if ((has_read || r->timeout_ms == 0) && lock_fence_ready(r) == FLO_OK &&
-        fence_client_writes(&r->fence)) {
-        replicated_error(r, 0, "busy: another transaction holds the write lock");
+        (fence_client_writes(&r->fence) || (!has_read && lock_must_yield(r)))) {
+        replicated_error(r, 0, "busy: " WIRE_LOCK_IS_HELD);
         return SQLITE_BUSY;
     }
     return SQLITE_OK;
@@ -452,12 +278,14 @@ static int lock_wait(struct replicated *r)
     int rc;
 
     (void)commit_await(r);
-    rc = wait_limit_enter(r);
+    rc = r->is_guessing ? SQLITE_OK : wait_limit_enter(r); /* a reader must not take a writer's place */
     if (rc == SQLITE_OK) {
         sqlite3_mutex_enter(r->mutex);
         rc = lock_cluster(r);
         sqlite3_mutex_leave(r->mutex);
-        wait_limit_leave(entered);
+        if (!r->is_guessing) {
+            wait_limit_leave(entered);
+        }
     }
     return rc;
 }
@@ -476,7 +304,7 @@ static int lock_wait_if_free(struct replicated *r)
         if (rc != SQLITE_BUSY || r->queuing == QUEUE_IN_USE || now < r->deadline || now >= end) {
             break;
         }
-        rc = lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : refuse_at_once(r, true);
+        rc = lock_busy_timeout(r) < 0 ? SQLITE_INTERRUPT : lock_refuse_at_once(r, true);
     } while (rc == SQLITE_OK);
     r->queuing = QUEUE_ALWAYS;
     r->deadline = end; /* a first transaction has more to wait for */
@@ -486,7 +314,7 @@ static int lock_wait_if_free(struct replicated *r)
 /* Wait where SQLite would. */
 static int lock_or_refuse(struct replicated *r, bool has_read)
 {
-    int rc = refuse_at_once(r, has_read);
+    int rc = lock_refuse_at_once(r, has_read);
 
     if (rc != SQLITE_OK) {
         return rc;
@@ -527,7 +355,7 @@ int lock_create(struct replicated *r, bool has_read)
     return rc;
 }
 
-static void count_wait(struct replicated *r, int64_t since)
+void lock_count_wait(struct replicated *r, int64_t since)
 {
     atomic_fetch_add(&r->counters.wait_ms, (unsigned long long)(client_now() - since));
 }
@@ -542,6 +370,7 @@ int lock_for_program(struct replicated *r, int ms)
     r->deadline = client_now() + ms;
     r->program_reads = true;
     rc = lock_or_refuse(r, true);
+    lock_name_holder(r, rc, true);
     r->program_reads = false;
     r->others_wrote = r->others_wrote || lock_snapshot_is_stale(r);
     return rc;
@@ -555,7 +384,7 @@ int lock_wait_unread(struct replicated *r)
 
         r->bounced = false;
         rc = lock_wait(r);
-        if (!r->bounced || client_now() >= r->deadline + r->buffer_timeout_ms) {
+        if (!r->bounced || client_now() >= r->deadline + (r->is_guessing ? GUESS_DETOUR_MS : r->buffer_timeout_ms)) {
             return rc;
         }
         if (lock_busy_timeout(r) < 0) {
@@ -565,26 +394,11 @@ int lock_wait_unread(struct replicated *r)
     }
 }
 
-bool lock_ahead(struct replicated *r)
-{
-    int64_t started;
-
-    if (r->ahead_rc != SQLITE_OK || !group_expected(r)) {
-        return false;
-    }
-    started = client_now();
-    r->ahead_rc = lock_attempt_begin(r);
-    wait_limit_apply(r);
-    r->ahead_rc = r->ahead_rc == SQLITE_OK ? lock_wait_unread(r) : r->ahead_rc;
-    count_wait(r, started);
-    r->write = r->ahead_rc == SQLITE_OK ? WRITE_PARKED : r->write;
-    return r->ahead_rc == SQLITE_OK;
-}
-
 int lock_write(struct replicated *r)
 {
     int64_t started = client_now();
     bool has_read, is_stale;
+    uint32_t kind;
     int rc;
 
     if (r->read_locks == 0) {
@@ -594,8 +408,9 @@ int lock_write(struct replicated *r)
         return lock_local(r);
     }
     rerun_prepare(r);
+    kind = lock_learn(r);
     if (r->write >= WRITE_PARKED) {
-        r->write = WRITE_CLUSTER; /* SQLite came back, as it always does */
+        r->write = WRITE_CLUSTER;
         return SQLITE_OK;
     }
     if (r->ahead_rc != SQLITE_OK) {
@@ -616,7 +431,7 @@ int lock_write(struct replicated *r)
             lock_attempt_failed(r, rc);
         }
     }
-    count_wait(r, started);
+    lock_count_wait(r, started);
     is_stale = rc == SQLITE_OK && lock_snapshot_is_stale(r);
     if (is_stale && lock_retry(r, 0)) {
         r->write = WRITE_PARKED;
@@ -625,7 +440,9 @@ int lock_write(struct replicated *r)
     if (is_stale && has_read) {
         explain_stale(r); /* SQLite is about to find it out */
     }
-    lock_learn(r, has_read, rc != SQLITE_OK || is_stale);
+    if (kind != 0 && (rc != SQLITE_OK || is_stale)) {
+        r->refused_kind = kind;
+    }
     return rc;
 }
 

@@ -16,11 +16,13 @@
  * asked. */
 #include "ext/lock_impl.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "core/error.h"
 
 #define RETRY_WITHIN_MS (BUSY_SLEEP_MS + 50)
+#define HOLDER_MS 100 /* for the daemon to name it */
 
 /* ---- Asking the connection ----------------------------------------------- */
 
@@ -95,8 +97,12 @@ bool lock_skip_sleep(void)
     return draining;
 }
 
-/* Call it once, as SQLite would: true means try again. */
-static bool busy_handler(struct replicated *r)
+bool lock_has_own_handler(struct replicated *r)
+{
+    return r->pdb != NULL && *r->pdb != NULL && lock_busy_timeout(r) == 0 && connection_waits(*r->pdb);
+}
+
+bool lock_call_busy_handler(struct replicated *r)
 {
     int (*call)(void *) = NULL;
 
@@ -120,7 +126,7 @@ static void use_up_busy_handler(struct replicated *r)
     long calls = 0;
 
     draining = true;
-    while (calls < 1000 + r->timeout_ms && busy_handler(r)) {
+    while (calls < 1000 + r->timeout_ms && lock_call_busy_handler(r)) {
         calls++;
     }
     draining = false;
@@ -155,8 +161,32 @@ void lock_explain(struct replicated *r, int rc)
     }
 }
 
+/* The daemon does not know of refusals by the fence, nor whether a request for a free lock was the last. Waiting
+ * under a shared grant leaves no explanation. */
+void lock_name_holder(struct replicated *r, int rc, bool polls)
+{
+    struct wire_msg m = {.type = MSG_REFUSED, .refused.polls = polls}, answer;
+
+    if (rc != SQLITE_BUSY || (r->explained && strstr(r->error, WIRE_LOCK_IS_HELD) == NULL)) {
+        return;
+    }
+    snprintf(m.refused.db, sizeof m.refused.db, "%s", r->db);
+    sqlite3_mutex_enter(r->mutex);
+    rc = client_connect(&r->client, client_now());
+    client_listen(&r->client);
+    if (rc == FLO_OK && r->client.holders && client_send(&r->client, &m) == FLO_OK &&
+        client_receive(&r->client, m.request, &answer, client_now() + HOLDER_MS) == FLO_OK &&
+        answer.type == MSG_RESULT && answer.result.code == FLO_BUSY) {
+        replicated_error(r, 0, "busy: %s", answer.result.text);
+    } else if (r->client.frames.fd < 0 && fence_client_writes(&r->fence)) {
+        replicated_error(r, 0, "busy: " WIRE_LOCK_IS_HELD " (this node, process %u)", r->fence.baton->pid);
+    }
+    sqlite3_mutex_leave(r->mutex);
+}
+
 void lock_attempt_failed(struct replicated *r, int rc)
 {
+    lock_name_holder(r, rc, rc == SQLITE_BUSY && lock_has_own_handler(r) && lock_retried_by_sqlite(r));
     lock_explain(r, rc);
     if ((rc & 0xff) == SQLITE_BUSY) {
         if (r->timeout_ms > 0) {

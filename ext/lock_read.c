@@ -76,6 +76,9 @@ static int confirm(struct replicated *r, int64_t deadline)
         if ((rc != FLO_IO && rc != FLO_SHUTDOWN) || !r->client.once) {
             return rc;
         }
+        if (r->write >= WRITE_CLUSTER) { /* the replica cannot move: see lock_sees_all */
+            return FLO_OK;
+        }
         rc = failover_read(r, 0, deadline);
         left = deadline - client_now();
     } while (rc == FLO_BUSY && left > 0);
@@ -102,6 +105,23 @@ static int confirm_within(struct replicated *r, int ms)
     return rc == FLO_NOTFOUND && (create_is_empty(r) || !is_replica(r)) ? FLO_OK : rc;
 }
 
+int lock_sync(struct replicated *r, int ms)
+{
+    return r->in_failover ? FLO_OK : confirm_within(r, ms > 0 ? ms : READ_TIMEOUT_MS);
+}
+
+/* Without its daemon, a transaction does not know whether it still has the write lock. */
+bool lock_sees_all(struct replicated *r)
+{
+    if (r->write != WRITE_NONE) {
+        return !r->in_failover && r->client.frames.fd >= 0 && !r->client.lame_duck;
+    }
+    if (r->read_locks != 0) { /* the header of a shared cache may be another thread's now */
+        return !r->shared && index_is_published(&r->index, r->read_index);
+    }
+    return r->wal != NULL || !r->locked; /* an empty database has no WAL */
+}
+
 /* SQLite would repeat SQLITE_BUSY, a hundred times for a read lock, and wait anew each time; so
  * a failure is SQLITE_LOCKED. */
 static int confirm_in_time(struct replicated *r)
@@ -112,7 +132,7 @@ static int confirm_in_time(struct replicated *r)
     if (ms < 0) {
         return SQLITE_INTERRUPT;
     }
-    rc = confirm_within(r, ms > 0 ? ms : READ_TIMEOUT_MS);
+    rc = lock_sync(r, ms);
     if (rc == FLO_NOTFOUND) {
         replicated_error(r, SQLITE_CANTOPEN, "the database was dropped: open it again once this node's "
                          "daemon has caught up");
@@ -178,7 +198,7 @@ int lock_confirm_read(struct replicated *r)
 int lock_check_snapshot(struct replicated *r)
 {
     if (!r->is_unconfirmed || r->write != WRITE_NONE || lock_retried_by_sqlite(r)) {
-        return SQLITE_OK;
+        return lock_ahead_read(r);
     }
     replicated_error(r, SQLITE_LOCKED, "a linearizable read could not be confirmed: finish the open "
                      "statement on Flotilla's table, and try again");
@@ -275,7 +295,8 @@ int lock_read(struct replicated *r, int offset, int flags)
         return has_good_mark(r) ? SQLITE_BUSY : r->under->xShmLock(r->file, offset, 1, flags);
     }
     begins = r->read_locks == 0 && r->write == WRITE_NONE;
-    asks = begins && (r->linearizable || skipped_ddl(r) != SKIPS_NOTHING);
+    asks = begins && r->reservation.state != RESERVATION_IMMEDIATE &&
+           (r->linearizable || skipped_ddl(r) != SKIPS_NOTHING);
     if (asks) {
         rc = confirm_before_lock(r);
         rc = rc == SQLITE_OK ? lock_check_files(r) : rc;
@@ -301,6 +322,9 @@ int lock_read(struct replicated *r, int offset, int flags)
         if (r->write != WRITE_CLUSTER) {
             index_copy(&r->index, r->read_index);
         }
+    } else if (rc != SQLITE_BUSY && begins) {
+        r->ahead_rc = SQLITE_OK;
+        lock_reserve_end(r);
     }
     return rc;
 }

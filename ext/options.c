@@ -5,11 +5,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/home_record.h"
 #include "ext/wait_limit.h"
 
 /* ---- Options ------------------------------------------------------------------------ */
 
 #define TIMEOUT_MAX_MS 3600000
+#define SETTING_MS 100 /* between two looks at the node's file */
 
 /* The value of a number, or *error. Not atoi(): "5s" is no 5 ms. */
 static int take_number(const char *name, const char *value, int most, int *n,
@@ -87,24 +89,58 @@ static void learn_node_pipeline(struct replicated *r)
     }
 }
 
-static int option_pipeline(struct replicated *r, const char *value, char **text)
+/* 1 for on, 0 for off, -1 for anything else. */
+static int switch_of(const char *value)
 {
     static const char *const words[] = {"off", "on", "0", "1", "no", "yes", "false", "true"};
-    size_t n = sizeof words / sizeof *words, i = 0;
 
-    while (value != NULL && i < n && sqlite3_stricmp(value, words[i]) != 0) {
-        i++;
+    for (size_t i = 0; i < sizeof words / sizeof *words; i++) {
+        if (sqlite3_stricmp(value, words[i]) == 0) {
+            return (int)(i % 2);
+        }
     }
-    if (i == n) {
+    return -1;
+}
+
+static int option_pipeline(struct replicated *r, const char *value, char **text)
+{
+    if (value != NULL && switch_of(value) < 0) {
         *text = sqlite3_mprintf("flotilla_pipeline must be \"on\" or \"off\", not \"%s\"", value);
         return SQLITE_ERROR;
     }
     if (value != NULL) {
-        r->pipeline = i % 2 == 1 ? PIPELINE_ON : PIPELINE_OFF;
+        r->pipeline = switch_of(value) == 1 ? PIPELINE_ON : PIPELINE_OFF;
     } else if (r->pipeline == PIPELINE_AS_NODE) {
         learn_node_pipeline(r);
     }
-    *text = sqlite3_mprintf("%s", words[options_pipelines(r)]);
+    *text = sqlite3_mprintf("%s", options_pipelines(r) ? "on" : "off");
+    return SQLITE_OK;
+}
+
+/* A copy of a node's directory gets no lock, and must stay readable. */
+enum reserve_mode options_reserve(struct replicated *r)
+{
+    int64_t now = client_now();
+
+    if (now >= r->reserve_until) {
+        enum reserve_mode mode = reserve_mode_load(r->dir);
+
+        r->reserve = mode == RESERVE_ALWAYS && home_is_copy(r->dir) ? RESERVE_AUTO : mode;
+        r->reserve_until = now + SETTING_MS;
+    }
+    return r->reserve;
+}
+
+static int option_reserve(struct replicated *r, const char *value, char **text)
+{
+    if (value != NULL && !reserve_mode_parse(value, &r->reserve)) {
+        *text = sqlite3_mprintf("flotilla_reserve must be \"auto\", \"always\" or \"off\", not \"%s\"", value);
+        return SQLITE_ERROR;
+    }
+    if (value != NULL) {
+        r->reserve_until = INT64_MAX;
+    }
+    *text = sqlite3_mprintf("%s", reserve_mode_name(options_reserve(r)));
     return SQLITE_OK;
 }
 
@@ -122,6 +158,8 @@ static int option(struct replicated *r, const char *name, const char *value,
         }
     } else if (sqlite3_stricmp(name, "flotilla_pipeline") == 0) {
         rc = option_pipeline(r, value, text);
+    } else if (sqlite3_stricmp(name, "flotilla_reserve") == 0) {
+        rc = option_reserve(r, value, text);
     } else if (sqlite3_stricmp(name, "flotilla_commit_timeout") == 0) {
         rc = option_number(name, value, TIMEOUT_MAX_MS, &r->commit_timeout_ms,
                            text);
@@ -192,6 +230,9 @@ int options_pragma(struct replicated *r, char **args)
         r->checkpoint.next_is_automatic = false; /* a backup commits without one */
         show_wal(r);
         return SQLITE_NOTFOUND;
+    }
+    if (sqlite3_stricmp(name, "query_only") == 0 && value != NULL) {
+        r->is_query_only = switch_of(value) == 1;
     }
     return pragma_option(r, args);
 }

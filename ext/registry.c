@@ -168,6 +168,9 @@ void replicated_error(struct replicated *r, int log_code, const char *format,
     char text[sizeof r->error];
     va_list ap;
 
+    if (r->is_guessing) { /* nothing has failed */
+        return;
+    }
     va_start(ap, format);
     vsnprintf(text, sizeof text, format, ap);
     va_end(ap);

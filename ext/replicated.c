@@ -109,11 +109,12 @@ static int file_close(sqlite3_file *f)
 static int file_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
 {
     struct replicated *r = self(f);
+    int rc = lock_check_snapshot(r);
 
-    if (lock_check_snapshot(r) != SQLITE_OK) {
-        return SQLITE_LOCKED;
+    if (rc != SQLITE_OK) {
+        return rc;
     }
-    if (r->write == WRITE_CLUSTER) {
+    if (r->write >= WRITE_CLUSTER) {
         lock_keep(r);
     }
     return r->create != NULL ? create_pages_read(&r->create->pages, p, n, at)
@@ -240,7 +241,10 @@ static int file_fetch(sqlite3_file *f, sqlite3_int64 at, int n, void **p)
     struct replicated *r = self(f);
 
     *p = NULL; /* SQLite reads instead */
-    return r->create != NULL || r->is_unconfirmed ? SQLITE_OK : r->under->xFetch(r->file, at, n, p);
+    if (r->create != NULL || r->is_unconfirmed || r->write == WRITE_RESUMING) {
+        return SQLITE_OK;
+    }
+    return r->under->xFetch(r->file, at, n, p);
 }
 
 static int file_unfetch(sqlite3_file *f, sqlite3_int64 at, void *p)
@@ -282,7 +286,7 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
         if (r->write == WRITE_RESUMING) {
             lock_write_release(r); /* it did not come back for the lock */
         }
-        if (r->reservation != RESERVE_NONE && r->read_locks == 0) {
+        if (r->reservation.state != RESERVATION_NONE && r->read_locks == 0) {
             lock_reserve_end(r);
         }
         (void)commit_await(r);

@@ -9,6 +9,7 @@
 
 #define PAGE_SIZE_UNKNOWN 4096 /* only a daemon of the first release needs it before COMMIT */
 #define COPY_BYTES 65536
+#define LINGER_MS 20 /* short, because the end of a read is not seen */
 #define DOUBLINGS_MAX 5
 #define COUNTER_AT 24 /* in SQLite's database header: the file change counter, */
 #define VALID_AT 92   /* and its value when the header's size was written */
@@ -91,7 +92,7 @@ static void reserve(struct replicated *r)
         return;
     }
     index_copy(&r->index, before);
-    if (lock_have_kept(r, r->long_queues)) {
+    if (lock_guess(r, GUESS_LEAST_MS << r->long_queues, LINGER_MS)) {
         r->long_queues = 0;
     } else if (!index_is_published(&r->index, before)) {
         r->long_queues += r->long_queues < DOUBLINGS_MAX;

@@ -64,16 +64,31 @@ bool statement_reads_ours_only(sqlite3 *db)
 }
 
 /* Every read comes here, so the search ends at the first statement that runs. */
-enum skipped_ddl statement_skips_ddl(sqlite3 *db, bool may_list)
+static sqlite3_stmt *first_running(sqlite3 *db)
 {
     sqlite3_stmt *s = sqlite3_next_stmt(db, NULL);
-    struct listing listing;
-    const char *sql;
-    bool drops;
 
     while (s != NULL && !sqlite3_stmt_busy(s)) {
         s = sqlite3_next_stmt(db, s);
     }
+    return s;
+}
+
+/* None runs while SQLite reads the schema to prepare one, and that read does not stay open. */
+sqlite3_stmt *statement_after_begin(struct replicated *r, enum reserve_mode mode)
+{
+    sqlite3 *db = !r->shared && !r->readonly && !r->is_query_only && r->pdb != NULL ? *r->pdb : NULL;
+
+    return db != NULL && !sqlite3_get_autocommit(db) && options_reserve(r) == mode ? first_running(db) : NULL;
+}
+
+enum skipped_ddl statement_skips_ddl(sqlite3 *db, bool may_list)
+{
+    sqlite3_stmt *s = first_running(db);
+    struct listing listing;
+    const char *sql;
+    bool drops;
+
     if (sqlite3_sql(s) == NULL) {
         return SKIPS_NOTHING;
     }

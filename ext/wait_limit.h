@@ -15,7 +15,6 @@
 
 #define BUFFER_SIZE 1000
 #define BUFFER_SIZE_MAX 1000000
-#define BUFFER_TIMEOUT_MS 30000
 
 struct replicated;
 

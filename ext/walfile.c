@@ -347,8 +347,9 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
     if (self(f)->db->snapshot_is_lost) {
         return SQLITE_ABORT;
     }
-    if (lock_check_snapshot(self(f)->db) != SQLITE_OK) {
-        return SQLITE_LOCKED;
+    rc = lock_check_snapshot(self(f)->db);
+    if (rc != SQLITE_OK) {
+        return rc;
     }
     if (n == 8 && at > WAL_HEADER && self(f)->db->write == WRITE_CLUSTER &&
         (t->state == TXN_COMMITTED || t->state == TXN_SEALED)) {

@@ -67,7 +67,7 @@ static void open_database(struct undo *u, const struct order *o)
                sqlite3_db_config(u->db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, NULL) != SQLITE_OK) {
         undo_refuse(u, "%s: %s", path, sqlite3_errmsg(u->db));
     }
-    undo_exec(u, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_read = linearizable");
+    undo_exec(u, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_reserve = off; PRAGMA flotilla_read = linearizable");
     undo_exec(u, "SELECT count(*) FROM sqlite_schema"); /* brings the replica up to date */
     undo_exec(u, "PRAGMA flotilla_read = local; PRAGMA temp_store = FILE;" UNDO_SETUP);
     u->is_utf16 = strcmp(undo_first(undo_query(u, "PRAGMA encoding")), "UTF-8") != 0;

@@ -38,12 +38,15 @@ static struct node_event *place_for(struct events *e, const struct node_event *n
 {
     enum event_topic topic = kinds[new->kind].topic;
     struct node_event *oldest = e->of[topic];
+    const char *duration = strstr(new->text, EVENT_DURATION);
+    size_t n = duration != NULL ? (size_t)(duration + 1 - new->text) : sizeof new->text;
 
     for (unsigned i = 0; i < EVENTS_PER_TOPIC; i++) {
         struct node_event *old = &e->of[topic][i];
 
         if (topic != TOPIC_LEADER && old->kind == new->kind && old->last_ms <= new->first_ms &&
-            new->first_ms - old->last_ms <= EVENTS_REPEAT_MS && strcmp(old->text, new->text) == 0) {
+            new->first_ms - old->last_ms <= EVENTS_REPEAT_MS && strncmp(old->text, new->text, n) == 0) {
+            memcpy(old->text, new->text, sizeof old->text);
             return old;
         }
         oldest = old->number < oldest->number ? old : oldest;

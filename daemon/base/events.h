@@ -15,6 +15,7 @@
 #define EVENTS_PER_TOPIC 16
 #define EVENTS_REPEAT_MS 60000
 #define EVENTS_BLIP_MS 2000
+#define EVENT_DURATION ", for " /* a repetition may differ from here on, and its text replaces the old one */
 
 enum event_topic { TOPIC_LEADER, TOPIC_NODES, TOPIC_RESYNC, TOPIC_WRITE, TOPIC_FILES, N_TOPICS };
 #define EVENTS_MAX (N_TOPICS * EVENTS_PER_TOPIC)

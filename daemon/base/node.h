@@ -201,6 +201,7 @@ struct node
 
     struct sessions *sessions;
     unsigned n_waiting; /* turns, for the write lock of any database */
+    unsigned n_guessing; /* of those */
     uint64_t next_grant;
     struct drain *drain;
     bool lame_duck; /* it drains, and all were told */

@@ -87,6 +87,9 @@ const struct setting settings_table[] = {
      "maximum number of applications' connections to this node", LIVE},
     {"buffer-size", U32, AT(buffer_size), 0, "1000", 1, 100000,
      "clients of this node that may wait for a write lock", LIVE},
+    {"reserve", RESERVE, AT(reserve), 0, "auto", 0, 0,
+     "auto, always or off: when a plain BEGIN gets the write lock before it reads, unless the "
+     "application sets flotilla_reserve", LIVE},
     {"pipeline", SWITCH, AT(pipeline), 0, "no", 0, 0,
      "applications' write transactions may read what earlier ones are still committing, unless "
      "they set flotilla_pipeline", LIVE},

@@ -13,6 +13,7 @@
 
 #include "core/address.h"
 #include "core/nodefile.h"
+#include "core/reserve_mode.h"
 #include "daemon/base/log.h"
 
 
@@ -65,6 +66,7 @@ struct settings
     uint32_t close_after_ms;         /* 30000; 0: never */
     uint32_t max_clients;            /* 512 */
     uint32_t buffer_size;            /* 1000: clients that wait for a lock */
+    enum reserve_mode reserve;       /* auto: the default of flotilla_reserve */
     bool pipeline;                   /* no: the default of flotilla_pipeline */
     bool forward_writes;             /* yes */
     struct node_list prefer_leader;

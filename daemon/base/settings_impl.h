@@ -11,13 +11,13 @@
 
 #define EXIT_USAGE 2
 #define SETTINGS_GO_ON (-1) /* no exit code: the daemon starts */
-#define N_SETTINGS 42 /* settings.c asserts it */
+#define N_SETTINGS 43 /* settings.c asserts it */
 #define VALUE_BYTES 4096 /* of any value as text, with its end */
 #define KIB ((uint64_t)1024)
 #define MIB (KIB * 1024)
 #define GIB (MIB * 1024)
 
-enum setting_kind { STRING, ADDRESS, U32, MS, SPAN, SIZE, LEVEL, MEMBERS, NODES, SWITCH };
+enum setting_kind { STRING, ADDRESS, U32, MS, SPAN, SIZE, LEVEL, MEMBERS, NODES, SWITCH, RESERVE };
 
 /* Whether a running daemon takes another value. */
 enum setting_change { FIXED, LIVE };

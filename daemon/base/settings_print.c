@@ -83,6 +83,9 @@ void settings_value(const struct settings *s, const struct setting *def, char *o
         case LEVEL:
             snprintf(out, size, "%s", settings_level_names[*(const enum log_level *)field]);
             break;
+        case RESERVE:
+            snprintf(out, size, "%s", reserve_mode_name(*(const enum reserve_mode *)field));
+            break;
         case SWITCH:
             snprintf(out, size, "%s", *(const bool *)field ? "yes" : "no");
             break;

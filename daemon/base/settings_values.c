@@ -319,6 +319,9 @@ int settings_set(struct settings *s, const struct setting *def,
             return set_members(s, text, where);
         case NODES:
             return set_nodes(def, field, text, where);
+        case RESERVE:
+            return reserve_mode_parse(text, field)
+                       ? 0 : settings_fail("%s: %s must be auto, always or off, not \"%s\"", where, def->name, text);
         case SWITCH:
             return set_switch(def, field, text, where);
     }

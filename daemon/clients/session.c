@@ -40,7 +40,7 @@
 #define HELLO_MS 10000 /* within which a client says who it is */
 #define ALIVE_MS 50
 #define ROOM_MS 500
-#define FEATURES WIRE_CHECKPOINTS " " WIRE_LEASES
+#define FEATURES WIRE_CHECKPOINTS " " WIRE_LEASES " " WIRE_HOLDERS
 
 uint64_t session_now(const struct session *s)
 {
@@ -183,6 +183,15 @@ static void handle_lock(struct session *s, const struct wire_msg *m)
                                         : "");
 }
 
+static void handle_refused(struct session *s, const struct wire_msg *m)
+{
+    struct db *db = db_find(s->owner->node, m->refused.db);
+    wire_str text = "";
+    bool is_known = db != NULL && turn_gave_up(&s->turn, db, m->refused.polls, text);
+
+    session_result(s, m->request, is_known ? FLO_BUSY : FLO_NOTFOUND, 0, text);
+}
+
 /* COMMIT, and PENDING. */
 static void handle_commit(struct session *s, const struct wire_msg *m)
 {
@@ -215,6 +224,7 @@ static void handle_cancel(struct session *s, uint64_t request)
 static void note_program(struct turn *t, const char *program)
 {
     t->is_patient = strncmp(program, WIRE_RUN, strlen(WIRE_RUN)) == 0;
+    holder_set_name(t->program, t->is_patient ? "" : program);
     if (t->is_patient && t->seen_pid == t->said_pid) {
         t->pid = t->seen_pid = (uint32_t)strtoul(program + strlen(WIRE_RUN), NULL, 10) & INT32_MAX;
     }
@@ -279,6 +289,9 @@ static void on_message(struct link *l, const struct wire_msg *m)
         case MSG_SHARE:
             handle_lock(s, m);
             break;
+        case MSG_REFUSED:
+            handle_refused(s, m);
+            break;
         case MSG_CANCEL:
             handle_cancel(s, m->cancel.cancelled);
             break;
@@ -328,7 +341,7 @@ static void on_message(struct link *l, const struct wire_msg *m)
 
 /* ---- Listening ------------------------------------------------------------------------------------------------ */
 
-static uint32_t peer_pid(const uv_stream_t *stream)
+static struct ucred peer_of(const uv_stream_t *stream)
 {
     struct ucred cred;
     socklen_t n = sizeof cred;
@@ -336,9 +349,9 @@ static uint32_t peer_pid(const uv_stream_t *stream)
 
     if (uv_fileno((const uv_handle_t *)stream, &fd) != 0 ||
         getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &cred, &n) != 0) {
-        return 0;
+        return (struct ucred){.uid = (uid_t)-1};
     }
-    return (uint32_t)cred.pid;
+    return cred;
 }
 
 /* Who connected first of those that have not said who they are makes room. Else who has been idle
@@ -367,6 +380,7 @@ static bool make_room(struct sessions *o)
 static void session_new(struct sessions *o, struct channel *channel)
 {
     struct session *s = descriptors_are_low("client") ? NULL : calloc(1, sizeof *s);
+    struct ucred peer = peer_of(channel->stream);
 
     if (s == NULL || (o->count >= o->node->settings.max_clients && !make_room(o))) {
         if (s != NULL) {
@@ -379,9 +393,9 @@ static void session_new(struct sessions *o, struct channel *channel)
         return;
     }
     s->owner = o;
-    s->pid = peer_pid(channel->stream);
+    s->pid = (uint32_t)peer.pid;
     s->turn = (struct turn){
-        .node = o->node, .seen_pid = s->pid, .data = s, .on_lock = on_lock, .on_commit = on_commit};
+        .node = o->node, .seen_pid = s->pid, .uid = peer.uid, .data = s, .on_lock = on_lock, .on_commit = on_commit};
     buf_init(&s->record, 4096);
     uv_timer_init(o->node->loop, &s->timer);
     s->timer.data = s;
@@ -493,6 +507,7 @@ int sessions_start(struct node *n)
     }
     o->node = n;
     n->sessions = o;
+    reserve_file_start(&o->reserve, n);
     rv = start_listening(o);
     if (rv != 0) {
         snprintf(n->errmsg, sizeof n->errmsg, "%.400s/flotilla.sock: %s",
@@ -532,6 +547,7 @@ void sessions_tick(struct node *n)
     if (n->sessions == NULL) {
         return;
     }
+    reserve_file_tick(&n->sessions->reserve);
     if (n->sessions->knocks_since != 0 && n->sessions->listening) {
         connection((uv_stream_t *)&n->sessions->listener, 0);
     }
@@ -539,7 +555,7 @@ void sessions_tick(struct node *n)
         if (!s->hello && uv_now(n->loop) - s->link.last_in > HELLO_MS) {
             link_close(&s->link, FLO_TIMEOUT);
         }
-        if (turn_is_collecting(&s->turn) || turn_awaits_upkeep(&s->turn) ||
+        if (turn_is_collecting(&s->turn) || turn_is_prolonged(&s->turn) ||
             s->op == OP_CHECKPOINT) {
             say_alive(s);
         }

@@ -98,6 +98,8 @@ bool session_permits(struct session *s, const struct wire_msg *m)
         case MSG_LOCK:
         case MSG_SHARE:
             return may_go_on_writing(s, m, m->lock.db);
+        case MSG_REFUSED:
+            return may_go_on_writing(s, m, m->refused.db);
         case MSG_PENDING:
             return may_go_on_writing(s, m, m->pending.db);
         case MSG_OPEN: /* it may make a file, in a folder that is closed to this user */

@@ -12,6 +12,7 @@
 #include "core/buf.h"
 #include "daemon/base/link.h"
 #include "daemon/base/node.h"
+#include "daemon/clients/reserve_file.h"
 #include "daemon/db/catalog.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/proposal.h"
@@ -49,7 +50,7 @@ struct session
     uint64_t alive_at; /* uv_now(): the client was told so */
 
     enum op_state op;
-    uint64_t op_request, op_deadline, op_txid, op_index;
+    uint64_t op_request, op_deadline, op_txid, op_index, op_term;
     bool op_creates; /* OPEN: if there is neither such a database nor a file */
     char op_db[DB_NAME_MAX + 1];
     enum wire_checkpoint checkpoint;
@@ -79,6 +80,7 @@ struct sessions
     uint64_t knocks_since; /* uv_now(): a connection waits for descriptors; 0: none does */
     struct session *list;
     uint32_t count;
+    struct reserve_file reserve;
 };
 
 uint64_t session_now(const struct session *s);

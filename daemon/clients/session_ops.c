@@ -134,8 +134,13 @@ static void check_ask(struct session *s)
 
     if (n->view.ready) {
         bool reads = strcmp(s->op_db, WIRE_READ_NOTHING) != 0 || catalog_find(n->catalog, s->op_db) != NULL;
+        const struct peer *leader = peers_find(n->peers, n->view.id);
 
+        s->op_term = raft_current_term(&n->raft);
         m.read_index.timeout_ms = reads ? 0 : WIRE_TERM_ONLY;
+        if (reads && leader != NULL && leader->version >= WIRE_READ_IN_TERM_VERSION) {
+            m = (struct wire_msg){.type = MSG_READ_IN_TERM, .read_in_term.term = s->op_term};
+        }
         s->op = OP_INDEX;
         s->ask.data = s;
         s->ask.cb = index_answered;
@@ -193,6 +198,9 @@ void session_op_check(struct session *s)
     if (s->op == OP_CHECKPOINT) {
         session_checkpoint_check(s);
         return;
+    }
+    if (s->op == OP_APPLY && s->op_term != raft_current_term(&s->owner->node->raft)) {
+        s->op = OP_ASK; /* the next leader's log may never reach that index */
     }
     if (reads_asleep(s)) {
         return;
@@ -398,7 +406,7 @@ static void initialised(struct proposal *p, int rc, uint64_t txid)
         s->op = OP_WAIT;
         session_op_check(s);
     } else {
-        op_end(s, rc, 0, rc == FLO_LOST ? "another transaction holds the write lock" : "");
+        op_end(s, rc, 0, rc == FLO_LOST ? WIRE_LOCK_IS_HELD : "");
     }
 }
 

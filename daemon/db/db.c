@@ -153,7 +153,7 @@ const char *db_why_locked(const struct db *db, wire_str text)
 
     if (!replication_progress(db->node, db->name, &large) &&
         !parcels_progress(db->node->parcels, db->name, &large)) {
-        return "another transaction holds the write lock";
+        return WIRE_LOCK_IS_HELD;
     }
     snprintf(text, sizeof(wire_str), "a large transaction is being committed: %llu of %llu "
              "MB were sent", (unsigned long long)large.sent / 1000000,

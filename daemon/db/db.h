@@ -27,6 +27,7 @@
 
 #include "core/entry.h"
 #include "core/replica.h"
+#include "daemon/base/holder.h"
 #include "daemon/base/node.h"
 #include "daemon/base/worker.h"
 #include "daemon/db/catalog.h"
@@ -191,6 +192,10 @@ struct db
     uint64_t successor_txid; /* of the replica that was last granted the lock early */
     struct lockq lockq;
     struct peer_request probe; /* is the lock's holder writing? */
+    uint64_t probed_at;
+    struct holder holder; /* at the leader: the last answer, */
+    uint64_t holder_grant; /* and the grant that it was about */
+    struct holder_line holder_line;
     struct proposed *proposed; /* leader.c: the proposal under way */
     struct db_record *ring_head, *ring_tail; /* recent records, for grants */
     size_t ring_bytes;

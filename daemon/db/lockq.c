@@ -188,6 +188,15 @@ void lockq_await_release(struct lockq *q, uint64_t until)
     }
 }
 
+void lockq_await_guess(struct lockq *q, uint64_t until)
+{
+    for (struct lock_waiter *w = q->head; w != NULL; w = w->next) {
+        if (w->timeout_ms == 0 && w->deadline < until) {
+            w->deadline = until;
+        }
+    }
+}
+
 void lockq_in_use(struct lockq *q)
 {
     struct lock_waiter *prev = NULL, *w;

@@ -72,6 +72,9 @@ void lockq_ask(struct lockq *q, uint32_t node, uint64_t request,
 /* The holder may be idle, and its release far away: the last waiter waits until then at least. */
 void lockq_await_release(struct lockq *q, uint64_t until);
 
+/* The holder has only guessed that it will write: requests with a timeout of 0 wait until then at least. */
+void lockq_await_guess(struct lockq *q, uint64_t until);
+
 /* The holder was seen writing after the last request with a timeout of 0 came. So none of these
  * has overtaken a release: they are refused with FLO_BUSY. */
 void lockq_in_use(struct lockq *q);

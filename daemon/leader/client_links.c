@@ -55,6 +55,7 @@ struct guest_link
     char permitted[DB_NAME_MAX + 1]; /* the last database that was found in its scope */
     wire_str database; /* these two as in LIFE; "": it has sent none */
     uint64_t life;
+    struct holder process; /* as it has introduced itself */
     uint64_t greet_by;  /* uv_now(); 0: it was greeted */
     uint64_t active_at; /* last message, or answer */
     uint64_t due[DUE_KINDS]; /* request numbers; 0: none */
@@ -81,6 +82,16 @@ uint32_t client_links_member(const struct client_links *g, uint32_t number)
     const struct guest_link *l = is_guest(number) ? find(g, number) : NULL;
 
     return !is_guest(number) ? number : l != NULL ? l->member : 0;
+}
+
+struct holder client_links_holder(const struct client_links *g, uint32_t number)
+{
+    const struct guest_link *l = is_guest(number) ? find(g, number) : NULL;
+    struct holder h = l != NULL ? l->process : (struct holder){0};
+
+    h.node = client_links_member(g, number);
+    h.is_guess = false;
+    return h;
 }
 
 /* ---- Saying things once -------------------------------------------------- */
@@ -370,6 +381,9 @@ static void on_message(struct link *link, const struct wire_msg *m)
         return;
     }
     switch (m->type) {
+        case MSG_HOLDER:
+            l->process = holder_of_message(m);
+            break;
         case MSG_LIFE:
             memcpy(l->database, m->life.db, sizeof l->database);
             l->life = m->life.index;

@@ -39,6 +39,7 @@
 #include <uv.h>
 
 #include "core/wire.h"
+#include "daemon/base/holder.h"
 
 #define GUESTS_MAX 256
 #define GUEST_IDLE_MS 30000
@@ -85,6 +86,9 @@ int client_links_send(struct client_links *g, uint32_t number, const struct wire
 /* The node whose directory the guest of that number uses, 0 if it is gone; a
  * node's own number is its own. */
 uint32_t client_links_member(const struct client_links *g, uint32_t number);
+
+/* The same node, and a guest's process. */
+struct holder client_links_holder(const struct client_links *g, uint32_t number);
 
 /* That node, as it was, is no member any more: nor are its clients. */
 void client_links_cut(struct client_links *g, uint32_t member);

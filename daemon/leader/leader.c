@@ -187,6 +187,7 @@ void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m)
             leader_release_lock(l, from, m);
             break;
         case MSG_READ_INDEX:
+        case MSG_READ_IN_TERM:
         case MSG_GUEST_READ:
             leader_read_index(l, from, m);
             break;

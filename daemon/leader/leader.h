@@ -12,6 +12,7 @@
 #include <stdint.h>
 
 #include "core/wire.h"
+#include "daemon/base/holder.h"
 #include "daemon/db/lockq.h"
 #include "daemon/leader/mandate.h"
 #include "daemon/leader/prefer.h"
@@ -23,17 +24,13 @@ struct node;
 struct db;
 
 /* Linearizable reads, and the question whether this node leads; leader_read.c. */
-struct read_round
+struct reads
 {
-    struct read_req *asked, *waiting; /* owned; of this round, of the next */
+    struct read_round *rounds; /* owned; under way, the newest first */
+    unsigned n_rounds;
+    struct read_req *waiting;   /* owned; for the next round */
     struct read_req *confirmed; /* owned; these wait for their index, and guests for room */
     size_t room; /* bytes that guests may be sent until the next tick */
-    uint64_t began_at; /* uv_now() */
-    uint64_t earlier_at; /* the last time that one of the n_yes confirmed an earlier term */
-    unsigned n_voters, n_yes, n_open;
-    bool beginning;
-    struct peer_request asks[PEERS_MAX];
-    unsigned n_asks;
 };
 
 struct leader
@@ -49,7 +46,7 @@ struct leader
     bool paused; /* for databases that wake up meanwhile */
     bool doubting; /* this process stood still: another may lead by now */
     struct raft_barrier barrier;
-    struct read_round reads;
+    struct reads reads;
     struct reach reach;
     struct prefer prefer;
     uint64_t next_grant;
@@ -95,5 +92,8 @@ void leader_stood_still(struct leader *l, uint64_t still_ms, uint64_t ran_ms);
 /* Prepare a database's queue; and end it. */
 void leader_db_init(struct leader *l, struct db *db);
 void leader_db_close(struct db *db);
+
+/* HOLDER. False: it is not from the node that this leader has granted the lock to. */
+bool leader_hear_holder(struct leader *l, struct db *db, uint32_t from, const struct holder *h);
 
 #endif

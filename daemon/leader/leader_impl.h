@@ -149,4 +149,14 @@ void leader_reads_answer(struct leader *l);
 void leader_reads_tick(struct leader *l);
 void leader_reads_lost(struct leader *l);
 
+/* ---- leader_holder.c ---- */
+
+/* Somebody waits: the holder may share the lock, and keep it while nobody else wants it. */
+void leader_say_wanted(struct db *db, bool probes);
+
+/* At each tick. */
+void leader_probe_at_times(struct leader *l, struct db *db);
+
+struct holder leader_holder(const struct db *db);
+
 #endif

@@ -9,6 +9,8 @@
  * FLO_STALE where a member is granted the lock and waits for raft to bring it. */
 #include "daemon/leader/leader_impl.h"
 
+#include <string.h>
+
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
@@ -72,40 +74,6 @@ void leader_reply_stale(struct db *db, uint32_t to, uint64_t request)
           "too far behind: resync first");
 }
 
-static void probed(struct peer_request *r, const struct wire_msg *m, int rc)
-{
-    struct db *db = r->data;
-
-    (void)rc;
-    if (m != NULL && m->type == MSG_RESULT && m->result.code == FLO_BUSY) {
-        lockq_in_use(&db->lockq);
-    }
-}
-
-/* Somebody waits: the holder may share the lock, and keep it while nobody else wants it.
- * probes: the holder is also asked whether its client is writing. */
-static void say_wanted(struct db *db, bool probes)
-{
-    const struct lockq *q = &db->lockq;
-    const struct node *n = db->node;
-    const struct peer *holder = peers_find(n->peers, q->holder_node);
-    struct wire_msg m = {.type = MSG_WANTED};
-
-    if (q->holder_node != n->settings.id && (holder == NULL || holder->version < 2)) {
-        return;
-    }
-    m.wanted.term = n->leader->ready_term;
-    m.wanted.grant = q->holder;
-    if (probes) {
-        peers_forget(n->peers, &db->probe);
-        db->probe.data = db;
-        db->probe.cb = probed;
-        peers_request(n->peers, &db->probe, q->holder_node, &m);
-    } else {
-        peers_send(n->peers, q->holder_node, &m);
-    }
-}
-
 /* Until when no later leader commits, as far as this node's clients are concerned. A member that is a
  * majority with this leader needs no mandate: its own term tells it the rest. */
 static uint64_t leads_until(const struct db *db, uint32_t node)
@@ -157,7 +125,7 @@ static void send_grant(struct db *db, const struct lock_waiter *w)
     send_fresh(db, w);
     peers_send(db->node->peers, w->node, &m);
     if (db->lockq.head != NULL || db->lockq.undecided) { /* the last holder cannot have asked yet */
-        say_wanted(db, false);
+        leader_say_wanted(db, false);
     }
 }
 
@@ -208,11 +176,22 @@ static void refused(struct lockq *q, const struct lock_waiter *w, int rc)
     struct db *db = q->data;
     const char *why = rc == FLO_BUFFER_FULL ? flo_strerror(rc) : "";
     wire_str text;
+    uint64_t txid = w->in_use ? WIRE_IN_USE : db->fsm.txid;
 
     if (rc == FLO_BUSY) {
         why = q->holder != 0 || is_confirmed(q, w) ? db_why_locked(db, text) : MANDATE_MISSING;
     }
-    leader_reply(db->node->leader, w->node, w->request, rc, w->in_use ? WIRE_IN_USE : db->fsm.txid, why);
+    if (is_guest(w->node) && strcmp(why, WIRE_LOCK_IS_HELD) == 0) { /* a member has been told already */
+        struct holder h = leader_holder(db);
+
+        why = holder_describe(&h, text);
+        if (!w->in_use && (h.is_guess || (h.pid == 0 && w->timeout_ms > 0))) { /* it asks for a free lock next */
+            txid = WIRE_UPKEEP;
+        } else {
+            (void)holder_log(&h, db->name, &db->holder_line, leader_clock(db->node->leader));
+        }
+    }
+    leader_reply(db->node->leader, w->node, w->request, rc, txid, why);
 }
 
 static void revoked(struct lockq *q, uint32_t node, uint64_t grant)
@@ -322,7 +301,7 @@ static void ask(struct leader *l, struct db *db, uint32_t from,
         leader_pass_lock_on(db);
         if (db->lockq.holder != 0 && db->lockq.head != NULL &&
             (only_free || db->lockq.n_waiters == 1)) {
-            say_wanted(db, only_free);
+            leader_say_wanted(db, only_free);
         }
     } else if (!lockq_try(&db->lockq, from, m->request, m->peer_lock.txid, now)) {
         leader_reply(l, from, m->request, FLO_BUSY, db->fsm.txid, db_why_locked(db, text));
@@ -360,11 +339,12 @@ void leader_lock_tick(struct leader *l, struct db *db)
     if (leader_clock(l) < q->promised_until &&
         (q->head != NULL || q->kept_until != 0 || l->paused || !leader_serves(l) ||
          why_full(l->node) != NULL || voters_await_pages(l->node))) {
-        say_wanted(db, false);
+        leader_say_wanted(db, false);
     }
     if (awaits_mandate(db)) {
         leader_reads_confirm(l);
     }
+    leader_probe_at_times(l, db);
     lockq_tick(q, quiet_max_ms(l->node), leader_clock(l));
 }
 

@@ -6,8 +6,9 @@
  *  - a voter that knows of no later term says so; to elect another leader a majority
  *    must have voted in a later term, and one of those would be among the majority
  *    that answers
- *  - who asks meanwhile waits for the next round: what was committed after a round
- *    began is none of its business
+ *  - a later question needs a later round. Between distant nodes, that begins at once
+ *  - a follower that is a majority with this node needs no round, if it was in this term after its read began.
+ *    That confirms nothing for anybody else, so it renews neither the mandate nor a program's lease
  *  - a follower may know of a commit before this node (members/early_commit.h). So a confirmed read
  *    waits until all that was announced when it came is applied here
  *
@@ -23,8 +24,10 @@
 #include "daemon/db/db.h"
 #include "daemon/members/confirmation.h"
 #include "daemon/members/early_commit.h"
+#include "daemon/members/early_rules.h"
 
 #define AGAIN_MS 100
+#define ROUNDS_MAX 64
 #define UNAPPLIED_MS 3000
 #define TURN_BYTES (4u << 20) /* sent to guests between two ticks; one transaction more */
 
@@ -36,6 +39,18 @@ struct read_req
     uint64_t index, since; /* what any node may have taken for committed, when it came */
     char db[DB_NAME_MAX + 1]; /* GUEST_READ; else "" */
     uint64_t txid, deadline;  /* GUEST_READ; what it has, what was sent included */
+};
+
+struct read_round
+{
+    struct read_round *next;
+    struct leader *leader;
+    struct read_req *asked; /* owned */
+    uint64_t began_at;      /* uv_now() */
+    uint64_t earlier_at;    /* the last time that one of the n_yes confirmed an earlier term */
+    unsigned n_voters, n_yes, n_open, n_asks;
+    bool beginning;
+    struct peer_request asks[];
 };
 
 /* ---- Answers ------------------------------------------------------------------ */
@@ -124,50 +139,43 @@ static void refuse_all(struct leader *l, struct read_req *list)
 
 static void begin_round(struct leader *l);
 
-static void forget_asks(struct leader *l)
+/* Returns its requests. */
+static struct read_req *free_round(struct leader *l, struct read_round *round)
 {
-    struct read_round *round = &l->reads;
+    struct read_round **link = &l->reads.rounds;
+    struct read_req *asked = round->asked;
 
+    while (*link != round) {
+        link = &(*link)->next;
+    }
+    *link = round->next;
+    l->reads.n_rounds--;
     for (unsigned i = 0; i < round->n_asks; i++) {
         peers_forget(l->node->peers, &round->asks[i]);
     }
-    round->n_asks = 0;
+    free(round);
+    return asked;
 }
 
-static void end_round(struct leader *l, int rc)
+static void look(struct read_round *round)
 {
-    struct read_round *round = &l->reads;
-    struct read_req *asked = round->asked;
+    struct leader *l = round->leader;
+    uint64_t began_at = round->began_at;
 
-    forget_asks(l);
-    round->asked = NULL;
-    if (rc == FLO_OK) {
-        l->node->confirmation->majority_term = l->ready_term;
-        l->node->confirmation->majority_at = round->earlier_at;
-        append(&round->confirmed, asked);
-        mandate_confirm(l, round->began_at);
-        leader_reads_answer(l);
-        raft_guard_announce(l->node->guard);
-    } else {
-        refuse_all(l, asked);
-    }
-    if (round->asked == NULL && round->waiting != NULL) {
-        begin_round(l);
-    }
-}
-
-static void look(struct leader *l)
-{
-    struct read_round *round = &l->reads;
-
-    if (round->beginning || round->asked == NULL) {
+    if (round->beginning) {
         return;
     }
     if (round->n_yes + round->n_open <= round->n_voters / 2) {
-        end_round(l, FLO_NOTLEADER);
+        refuse_all(l, free_round(l, round));
     } else if (round->n_yes > round->n_voters / 2) {
-        end_round(l, FLO_OK);
+        l->node->confirmation->majority_term = l->ready_term;
+        l->node->confirmation->majority_at = round->earlier_at;
+        append(&l->reads.confirmed, free_round(l, round));
+        mandate_confirm(l, began_at);
+        leader_reads_answer(l);
+        raft_guard_announce(l->node->guard);
     }
+    begin_round(l);
 }
 
 static void count_yes(struct read_round *round, uint64_t quiet_ms)
@@ -182,38 +190,45 @@ static void count_yes(struct read_round *round, uint64_t quiet_ms)
 
 static void confirmed(struct peer_request *r, const struct wire_msg *m, int rc)
 {
-    struct leader *l = r->data;
+    struct read_round *round = r->data;
 
     (void)rc;
-    l->reads.n_open--;
+    round->n_open--;
     if (m != NULL && m->type == MSG_RESULT && m->result.code == FLO_OK) {
-        count_yes(&l->reads, m->result.txid);
+        count_yes(round, m->result.txid);
     }
-    look(l);
+    look(round);
 }
 
-static void ask_voter(struct leader *l, uint32_t id)
+static void ask_voter(struct leader *l, struct read_round *round, uint32_t id)
 {
-    struct read_round *round = &l->reads;
     struct peer_request *ask = &round->asks[round->n_asks++];
     struct wire_msg m = {.type = MSG_CONFIRM_TERM};
 
     m.confirm_term.term = l->ready_term;
-    *ask = (struct peer_request){.data = l, .cb = confirmed};
+    *ask = (struct peer_request){.data = round, .cb = confirmed};
     round->n_open++;
     peers_request(l->node->peers, ask, id, &m);
 }
 
+/* If one is due. Between close nodes, sharing the next round saves more time than waiting for it costs. */
 static void begin_round(struct leader *l)
 {
     const struct raft_configuration *c = &l->node->raft.configuration;
-    struct read_round *round = &l->reads;
+    struct read_round *round;
 
-    round->asked = round->waiting;
-    round->waiting = NULL;
-    round->began_at = leader_clock(l);
-    round->n_voters = round->n_yes = round->n_open = 0;
-    round->earlier_at = 0;
+    if (l->reads.waiting == NULL || l->reads.n_rounds >= (peers_are_far(l->node->peers) ? ROUNDS_MAX : 1)) {
+        return;
+    }
+    round = malloc(sizeof *round + c->n * sizeof round->asks[0]);
+    if (round == NULL) {
+        return; /* until the next tick */
+    }
+    *round = (struct read_round){.next = l->reads.rounds, .leader = l, .asked = l->reads.waiting,
+                                 .began_at = leader_clock(l)};
+    l->reads.rounds = round;
+    l->reads.n_rounds++;
+    l->reads.waiting = NULL;
     round->beginning = true; /* who is not connected answers at once */
     for (unsigned i = 0; i < c->n; i++) {
         if (c->servers[i].role != RAFT_VOTER) {
@@ -223,39 +238,52 @@ static void begin_round(struct leader *l)
         if (c->servers[i].id == l->node->settings.id) {
             count_yes(round, confirmation_give(l->node->confirmation, l->ready_term,
                                                raft_current_term(&l->node->raft), node_now_ms()));
-        } else if (round->n_asks < PEERS_MAX) {
-            ask_voter(l, (uint32_t)c->servers[i].id);
+        } else {
+            ask_voter(l, round, (uint32_t)c->servers[i].id);
         }
     }
     round->beginning = false;
-    look(l);
+    look(round);
 }
 
 void leader_reads_tick(struct leader *l)
 {
-    struct read_round *round = &l->reads;
-
-    round->room = TURN_BYTES;
+    l->reads.room = TURN_BYTES;
     leader_reads_answer(l);
-    if (round->asked == NULL || leader_clock(l) - round->began_at < AGAIN_MS + 2 * leader_trip_ms(l)) {
-        return;
+    for (struct read_round *round = l->reads.rounds, *next; round != NULL; round = next) {
+        next = round->next;
+        if (leader_clock(l) - round->began_at >= AGAIN_MS + 2 * leader_trip_ms(l)) {
+            append(&l->reads.waiting, free_round(l, round));
+        }
     }
-    forget_asks(l);
-    append(&round->asked, round->waiting);
-    round->waiting = round->asked;
     begin_round(l);
 }
 
 void leader_reads_lost(struct leader *l)
 {
-    struct read_req *asked = l->reads.asked, *waiting = l->reads.waiting,
-                    *confirmed = l->reads.confirmed;
+    struct read_req *all = l->reads.confirmed;
 
-    forget_asks(l);
-    l->reads.asked = l->reads.waiting = l->reads.confirmed = NULL;
-    refuse_all(l, confirmed);
-    refuse_all(l, asked);
-    refuse_all(l, waiting);
+    while (l->reads.rounds != NULL) {
+        append(&all, free_round(l, l->reads.rounds));
+    }
+    append(&all, l->reads.waiting);
+    l->reads.waiting = l->reads.confirmed = NULL;
+    refuse_all(l, all);
+}
+
+/* A later leader needs the vote of one of the two. The follower itself waits for the index to be committed. */
+static bool answer_pair(struct leader *l, uint32_t from, const struct wire_msg *m)
+{
+    struct wire_msg reply = {.type = MSG_READ_INDEX_IS, .request = m->request};
+
+    if (m->type != MSG_READ_IN_TERM || m->read_in_term.term != l->ready_term ||
+        !early_is_majority(&l->node->raft, from)) {
+        return false;
+    }
+    reply.read_index_is.index = early_commit_horizon(l->node);
+    peers_send(l->node->peers, from, &reply);
+    raft_guard_announce(l->node->guard);
+    return true;
 }
 
 void leader_read_index(struct leader *l, uint32_t from,
@@ -263,8 +291,12 @@ void leader_read_index(struct leader *l, uint32_t from,
 {
     bool serves = m->type == MSG_GUEST_READ ? leader_serves(l)
                                             : leader_is_ready(l);
-    struct read_req *r = serves ? calloc(1, sizeof *r) : NULL;
+    struct read_req *r;
 
+    if (serves && answer_pair(l, from, m)) {
+        return;
+    }
+    r = serves ? calloc(1, sizeof *r) : NULL;
     if (r == NULL) {
         leader_reply(l, from, m->request, FLO_NOTLEADER, 0, "");
         return;
@@ -272,7 +304,7 @@ void leader_read_index(struct leader *l, uint32_t from,
     r->from = from;
     r->request = m->request;
     r->since = leader_clock(l);
-    if (m->type == MSG_GUEST_READ || m->read_index.timeout_ms != WIRE_TERM_ONLY) {
+    if (m->type != MSG_READ_INDEX || m->read_index.timeout_ms != WIRE_TERM_ONLY) {
         r->index = early_commit_horizon(l->node);
     }
     if (m->type == MSG_GUEST_READ) {
@@ -282,16 +314,14 @@ void leader_read_index(struct leader *l, uint32_t from,
     }
     r->next = l->reads.waiting;
     l->reads.waiting = r;
-    if (l->reads.asked == NULL) {
-        begin_round(l);
-    }
+    begin_round(l);
 }
 
 void leader_reads_confirm(struct leader *l)
 {
     struct wire_msg m = {.type = MSG_READ_INDEX, .request = UNASKED, .read_index.timeout_ms = WIRE_TERM_ONLY};
 
-    if (l->reads.asked == NULL) {
+    if (l->reads.rounds == NULL) {
         leader_read_index(l, l->node->settings.id, &m);
     }
 }

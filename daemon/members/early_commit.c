@@ -19,7 +19,7 @@ bool early_commit_possible(const struct node *n, uint32_t id)
 
 void early_commit_await(struct node *n, uint32_t id)
 {
-    if (!early_commit_possible(n, id)) {
+    if (id != n->raft.id && !early_commit_possible(n, id)) {
         return;
     }
     for (unsigned i = 0; i < n->peers->n; i++) {

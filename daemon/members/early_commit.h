@@ -28,8 +28,8 @@ struct wire_msg;
 /* At the leader: could this member commit early? */
 bool early_commit_possible(const struct node *n, uint32_t id);
 
-/* At the leader: this member waits for the newest entry. Distant members are told too, so that their
- * readers do not trail its writers by a round trip. */
+/* At the leader: this member, or the leader itself, waits for the newest entry. Distant members are told too, so
+ * that their readers do not trail its writers by a round trip. */
 void early_commit_await(struct node *n, uint32_t id);
 
 /* At the leader: the highest index that any node may take for committed. */

@@ -301,6 +301,7 @@ static int open_database(struct sql_slot *k, const char *path)
     sql_set_db(k, db);
     if (rc == SQLITE_OK) {
         sql_set_pipeline(k, false);
+        sql_option(k, "flotilla_reserve", "auto"); /* the engine must know which transactions hold the lock */
     }
     k->connection.is_confined = k->run.r->is_confined;
     if (rc == SQLITE_OK && k->connection.is_confined) {

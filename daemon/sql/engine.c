@@ -7,6 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "core/client.h"
 #include "core/error.h"
 #include "core/sql_token.h"
 
@@ -275,11 +276,30 @@ static int may_write(struct sql_slot *k)
     return sql_move_to(k, k->run.closes ? SQL_WRITE : SQL_STREAM);
 }
 
+/* A transaction's first read may wait for the write lock, in case it goes on to write. It must have time left to
+ * read without. */
+static int step_first_read(struct sql_slot *k, sqlite3_stmt *st)
+{
+    char ms[16];
+    int rc;
+
+    snprintf(ms, sizeof ms, "%d", sql_left_ms(k->run.end) / 2 + 1);
+    sql_option(k, "flotilla_buffer_timeout", ms);
+    rc = sql_extended(k, sqlite3_step(st));
+    snprintf(ms, sizeof ms, "%d", BUFFER_TIMEOUT_MS);
+    sql_option(k, "flotilla_buffer_timeout", ms);
+    return rc;
+}
+
 static int first_step(struct sql_slot *k, const struct sql_statement *s)
 {
     if (s->st == k->stream.cursor.st) {
         k->stream.cursor.st = NULL;
         return SQLITE_ROW;
+    }
+    if (s->instead == NULL && is_open(k) && sqlite3_stmt_readonly(s->st) &&
+        sqlite3_txn_state(k->db, "main") == SQLITE_TXN_NONE) {
+        return step_first_read(k, s->st);
     }
     return s->instead != NULL ? s->instead(k, s->st) : sql_extended(k, sqlite3_step(s->st));
 }

@@ -9,12 +9,12 @@
 
 #include "daemon/sql/pragmas.h"
 
-/* flotilla_drop() and flotilla_resync() are an administrator's; flotilla_wait()
- * is not ended at the deadline; flotilla_at() reads other databases. */
+/* flotilla_drop() and flotilla_resync() are an administrator's; flotilla_wait() and flotilla_sync()
+ * are not ended at the deadline; flotilla_at() reads other databases. */
 static const char *const functions[] = {
     "load_extension", "fts3_tokenizer",  "readfile", "writefile",
     "edit",           "flotilla_drop",   "flotilla_resync",
-    "flotilla_wait",  "flotilla_at",
+    "flotilla_wait",  "flotilla_sync",   "flotilla_at",
 };
 
 static int refuse(struct sql_guard *g, const char *what, const char *name,

@@ -491,11 +491,14 @@ static struct lease *find(const struct node *n, uint64_t term, uint64_t number)
     return NULL;
 }
 
-bool leases_wanted(struct node *n, uint64_t term, uint64_t number)
+bool leases_wanted(struct node *n, uint64_t term, uint64_t number, bool is_probe)
 {
     struct lease *l = find(n, term, number);
     bool in_use = l != NULL && loan_in_use(l);
 
+    if (l != NULL && is_probe) {
+        lease_tell_holder(l);
+    }
     if (l != NULL) {
         l->wanted_until = lease_now(l) + WANTED_MS;
         lease_step(l);

@@ -29,6 +29,7 @@
 #include "daemon/status/status.h"
 
 struct db;
+struct holder;
 struct node;
 
 /* Can a lease outlast the commit of page 1? Not under a leader of the first release. */
@@ -49,7 +50,10 @@ void leases_go_on(struct node *n);
 void leases_stood_still(struct node *n);
 
 /* WANTED from the leader. Returns whether a client is writing under that grant. */
-bool leases_wanted(struct node *n, uint64_t term, uint64_t number);
+bool leases_wanted(struct node *n, uint64_t term, uint64_t number, bool is_probe);
+
+/* HOLDER from the leader. Takes no step. */
+void lease_hear_holder(struct db *db, const struct holder *h);
 
 /* FRESH from the leader. */
 void leases_hear_fresh(struct node *n, uint64_t request, uint64_t ms);

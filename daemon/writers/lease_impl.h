@@ -3,9 +3,11 @@
  *   lease.c           the lock at the leader; events of the node
  *   loan.c            the fence is lent, and comes back
  *   lease_fresh.c     until when a transaction may begin under the lock
+ *   lease_holder.c    who has the lock while turns wait
  *   lease_progress.c  who waits for a replica that is not ready, and for how long
  *   lease_renew.c     the lock is kept while the client works
  *   turn.c            the clients' requests and answers
+ *   turn_refuse.c     when they do not get the lock, and why
  *   commit.c          what they wrote is committed
  *   commit_parcel.c   a transaction that is too large for raft's log
  *   commit_overlap.c  batches that are sent before their turn
@@ -32,6 +34,7 @@
 #define RENEWED_MS WIRE_FRESH_MS /* from sending a commit */
 #define IDLE_MS 3    /* it is kept for so long without a transaction */
 #define WANTED_MS 100  /* after another node wanted the lock */
+#define IF_FREE_MS 1000 /* a turn without a timeout: the lock may be free, and this node's replica not there yet */
 #define HANGS_MS 10000 /* a job that stands still for so long is no longer waited for */
 #define FOR_INIT UINT64_MAX       /* reserved_until */
 #define INLINE_BYTES (256u << 10) /* more is published by the worker, not on the loop */
@@ -168,6 +171,9 @@ struct lease
     bool quiet;            /* the leader was not ready: it is asked again at the next kick */
     uint64_t asked_at;     /* for the lock */
     uint64_t wanted_until; /* other nodes wait, or did so lately, and will again */
+    uint64_t writer_heard_at; /* another node's client had the lock, and not for a guess */
+    uint64_t guess_heard_until; /* it is taken to have it for a guess */
+    uint64_t wasted_ms;    /* in all, by guesses that had the lock and did not write */
     uint64_t active_at;    /* the last request of a client, or answer to one */
     bool in_demand;        /* the last turn came right after the one before, on this node */
     struct db_waiter waiter;
@@ -264,6 +270,21 @@ void lease_prove_fresh(struct lease *l, uint64_t sent_at, uint64_t ms);
 /* The lock's term is over. */
 void lease_end_fresh(struct lease *l);
 
+/* ---- lease_holder.c ---------------------------------------------------------------------- */
+
+/* The holder that has the fence, or had it last; NULL: it is gone. */
+struct turn *lease_writer(const struct lease *l);
+
+/* That client, or the one that the lock is reserved for. */
+struct holder lease_own_holder(const struct lease *l);
+
+/* One turn, or all that are queued, have waited for h. */
+void turn_note_holder(struct turn *t, struct holder h);
+void lease_note_holder(struct lease *l, struct holder h);
+
+/* Send HOLDER to the leader. */
+void lease_tell_holder(struct lease *l);
+
 /* ---- lease_progress.c -------------------------------------------------------------------- */
 
 /* Begins each step. Gives the lock back if others have waited long enough for this replica. */
@@ -299,11 +320,26 @@ bool loan_in_use(struct lease *l);
 
 void loan_say_stuck(struct lease *l);
 
-/* ---- turn.c ----------------------------------------------------------------------------- */
+/* ---- turn.c, turn_refuse.c -------------------------------------------------------------- */
+
+static inline bool turn_is_queued(const struct turn *t)
+{
+    return t->lease != NULL && t->list == &t->lease->queue;
+}
+
+/* False: it was refused. */
+bool turn_may_queue(struct turn *t, struct lease *l);
+
+/* Among the node's events. */
+void turn_note_failure(struct turn *t, const struct db *db, int rc, const char *text);
+
+/* The last transaction that the log or a grant has named. */
+uint64_t lease_known_txid(const struct lease *l);
 
 /* It leaves the queue, with the grant of the loan or with an error. */
 void turn_grant(struct turn *t);
 void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text);
+void turn_refuse_as_busy(struct turn *t, struct db *db, uint64_t txid);
 
 /* It is nowhere any more, and is not told. */
 void turn_leave(struct turn *t);

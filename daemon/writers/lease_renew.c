@@ -43,17 +43,6 @@ static void judge(struct lease *l, bool works)
     }
 }
 
-/* The holder that has the fence, or had it last; NULL: it is gone. */
-static struct turn *writer_of(const struct lease *l)
-{
-    struct turn *t = l->holders;
-
-    while (t != NULL && l->loan.shared && t->said_pid != lease_baton(l)->pid) {
-        t = t->next;
-    }
-    return t;
-}
-
 /* While the daemon reads or sends a transaction, its client only waits, or is gone. Sending has a
  * deadline of its own. Under a disk that hangs, only pages read or written prove progress. */
 static bool has_worked(struct lease *l, const struct turn *t, bool is_active)
@@ -73,7 +62,7 @@ static void watch(struct lease *l)
 {
     const struct settings *s = &l->node->settings;
     struct lease_watch *w = &l->watch;
-    struct turn *t = writer_of(l);
+    struct turn *t = lease_writer(l);
     uint64_t now = lease_now(l);
     uint64_t part_ms = s->max_transaction_ms / PARTS < PART_MS ? s->max_transaction_ms / PARTS
                                                                : PART_MS;
@@ -115,6 +104,9 @@ void leases_renew(struct node *n)
             lease_hold_look(l);
             if (needs_watching(l)) {
                 watch(l);
+            }
+            if (l->queue != NULL) {
+                lease_note_holder(l, lease_own_holder(l));
             }
         }
     }

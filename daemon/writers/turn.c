@@ -1,21 +1,7 @@
-/* The clients' requests, and the answers to them; see turn.h.
- *
- * At most settings.buffer_size turns of a node wait for a lock: one more is refused at once. */
+/* The clients' requests, and the answers to them; see turn.h. */
 #include <assert.h>
-#include <stdio.h>
 
-#include "daemon/db/upkeep.h"
-#include "daemon/leader/mandate.h"
-#include "daemon/members/lacks.h"
-#include "daemon/members/standing.h"
-#include "daemon/members/voters.h"
 #include "daemon/writers/lease_impl.h"
-
-#define IF_FREE_MS 1000   /* the lock may be free, and this node's replica not there yet */
-#define UPKEEP_MAX_MS 3600000 /* that wait is prolonged while the node's upkeep makes progress */
-#define EXCUSED_MS 250    /* after the upkeep, to get the lock from the leader */
-#define SHORT_TIMEOUT_MS 400 /* two long round trips */
-#define LINGER_MAX_MS 100
 
 /* ---- Places ------------------------------------------------------------------------------ */
 
@@ -34,6 +20,7 @@ static void unlink_turn(struct turn *t)
     if (link != NULL && t->list == &t->lease->queue) {
         assert(n->n_waiting > 0);
         n->n_waiting--;
+        n->n_guessing -= t->guesses;
         if (waited_ms > n->counters.waited_longest_ms) {
             n->counters.waited_longest_ms = waited_ms;
         }
@@ -54,11 +41,7 @@ static void join(struct turn *t, struct lease *l, struct turn **list, bool at_en
     t->list = list;
     t->lease = l;
     t->node->n_waiting += list == &l->queue;
-}
-
-static bool is_queued(const struct turn *t)
-{
-    return t->lease != NULL && t->list == &t->lease->queue;
+    t->node->n_guessing += list == &l->queue && t->guesses;
 }
 
 static bool holds_alone(const struct turn *t)
@@ -74,6 +57,9 @@ void turn_leave(struct turn *t)
         return;
     }
     unlink_turn(t);
+    if (l->reserved == t && t->guesses) {
+        l->wasted_ms += lease_now(l) - l->loan.since;
+    }
     l->reserved = l->reserved == t ? NULL : l->reserved;
     lease_set_due(l);
     t->lease = NULL;
@@ -99,7 +85,7 @@ void turn_end(struct turn *t)
 
 bool turn_is_busy(const struct turn *t)
 {
-    return is_queued(t) || holds_alone(t) || t->txid != 0 ||
+    return turn_is_queued(t) || holds_alone(t) || t->txid != 0 ||
            (t->lease != NULL && t->lease->reserved == t);
 }
 
@@ -110,159 +96,17 @@ void turn_grant(struct turn *t)
     struct lease *l = t->lease;
     struct wire_msg m = {.type = MSG_GRANT};
 
-    assert(is_queued(t) && l->state == LEASE_LENT && l->lock.number != 0);
+    assert(turn_is_queued(t) && l->state == LEASE_LENT && l->lock.number != 0);
     assert(l->loan.open || l->holders == NULL);
     unlink_turn(t);
     join(t, l, &l->holders, false);
+    t->waited_for = (struct holder){0};
     t->is_awaited = l->loan.shared;
     l->loan.n_told++;
     m.grant.grant = t->grant = l->loan.grant;
     m.grant.txid = l->lock.base.txid;
     m.grant.held = l->lock.number;
     t->on_lock(t, &m);
-}
-
-/* Not if the client goes on by itself: with a new snapshot, through another node, after the upkeep,
- * or after it has asked whether the lock happens to be free. */
-static bool fails_the_write(const struct turn *t, int rc, uint64_t txid)
-{
-    return rc != FLO_STALE && rc != FLO_SHUTDOWN && txid != WIRE_UPKEEP &&
-           !(rc == FLO_BUSY && t->if_free && t->node->view.ready && !t->node->disk_hangs);
-}
-
-static void note_failure(struct turn *t, const struct db *db, int rc, const char *text)
-{
-    events_add_write(&t->node->events, node_wall_ms(), db != NULL ? db->name : NULL, rc, text);
-}
-
-static void refuse(struct turn *t, const struct db *db, int rc, uint64_t txid, const char *text)
-{
-    struct wire_msg m = {.type = MSG_RESULT};
-
-    assert(rc != FLO_OK);
-    if (fails_the_write(t, rc, txid)) {
-        note_failure(t, db, rc, text);
-    }
-    turn_leave(t);
-    m.result.code = (uint32_t)rc;
-    m.result.txid = txid;
-    snprintf(m.result.text, sizeof m.result.text, "%s", text);
-    t->on_lock(t, &m);
-}
-
-void turn_refuse(struct turn *t, int rc, uint64_t txid, const char *text)
-{
-    refuse(t, t->lease != NULL ? t->lease->db : NULL, rc, txid, text);
-}
-
-/* Has another client of this node the lock, and needs it still? */
-static bool is_taken(struct lease *l, const struct turn *t)
-{
-    return (l->reserved != NULL && l->reserved != t) ||
-           (l->state == LEASE_LENT && l->holders != NULL &&
-            (l->loan.shared || lease_rules(l)->state != COMMIT_DECIDED));
-}
-
-static uint64_t newest_txid(const struct lease *l)
-{
-    return l->lock.base.txid > l->db->fsm.txid ? l->lock.base.txid : l->db->fsm.txid;
-}
-
-/* Applying is not upkeep while others go on committing. The client's own last transaction, through
- * another node, may become known here after its next request. */
-static bool is_behind_upkeep(const struct turn *t)
-{
-    const struct lease *l = t->lease;
-
-    return lease_awaits_upkeep(l) && lease_now(l) - t->since < UPKEEP_MAX_MS &&
-           (l->db->owner != DB_FOR_APPLY || newest_txid(l) <= t->newest_txid + 1);
-}
-
-bool turn_awaits_upkeep(const struct turn *t)
-{
-    return is_queued(t) && t->if_free && is_behind_upkeep(t);
-}
-
-static const char *why_busy(const struct turn *t, const struct lease *l, wire_str text)
-{
-    const struct peer *leader = peers_find(t->node->peers, t->node->view.id);
-    bool is_next = l->state == LEASE_HELD && lease_next(l) == t;
-
-    if (lease_disk_hangs(l)) {
-        return "this node's disk does not answer: write on another node, and check the disk";
-    }
-    if (l->db->state == DB_IS_GOOD && lacks_why_writes_wait(t->node, text) != NULL) {
-        return text;
-    }
-    if (!t->node->view.ready) {
-        return standing_why_no_leader(t->node, text, NO_LEADER);
-    }
-    if (t->node->view.id == t->node->settings.id && l->db->lockq.holder == 0 &&
-        t->since > mandate_until(t->node->leader)) {
-        return MANDATE_MISSING;
-    }
-    if (l->state == LEASE_ASKING && peer_is_far(leader) &&
-        (double)(t->deadline - t->since) <= leader->latency_ms) {
-        return "the busy timeout is shorter than a round trip to the leader: raise it";
-    }
-    if (l->db->state != DB_IS_GOOD || l->db->displaced || (!is_next && lease_could_use_lock(l))) {
-        return db_why_busy(l->db, text);
-    }
-    return l->db->owner == DB_FOR_WAL_RESTART ? "this node is restarting the WAL"
-                                              : "this node's replica lags behind";
-}
-
-/* Getting even a free lock takes a round trip or two. A client without a busy timeout waits for
- * that, so a client with a short timeout must not fail sooner. */
-static bool is_behind_network(const struct turn *t, const struct lease *l)
-{
-    return (l->state == LEASE_ASKING || l->state == LEASE_HELD) &&
-           t->deadline - t->since <= SHORT_TIMEOUT_MS && t->node->view.ready && peers_are_far(t->node->peers);
-}
-
-static void refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
-{
-    struct lease *l = db->lease;
-    bool is_excused = !t->if_free && l->queue == t && !is_taken(l, t) &&
-                      (lease_now(l) < t->excused_until || is_behind_upkeep(t) || is_behind_network(t, l));
-    wire_str text;
-
-    if (!t->node->view.ready && voters_without_room(t->node)) { /* a new leader cannot store its first entry */
-        refuse(t, db, FLO_FULL, 0, VOTERS_WITHOUT_ROOM);
-    } else {
-        refuse(t, db, FLO_BUSY, is_excused ? WIRE_UPKEEP : txid, why_busy(t, l, text));
-    }
-}
-
-/* A turn that wants the lock only if it is free waits a moment, as at the leader: a RELEASE and the
- * next request come over different sockets, and may be read in the wrong order. */
-void turns_expire(struct lease *l)
-{
-    uint64_t now = lease_now(l);
-    bool is_behind_writer = false;
-    struct turn *next;
-
-    if (l->reserved != NULL && l->reserved->list == NULL && now >= l->reserved_until) {
-        turn_leave(l->reserved);
-    }
-    for (struct turn *t = l->queue; t != NULL; t = next) {
-        bool has_waited = t->if_free && now - t->since >= LOCKQ_LEAST_MS;
-
-        next = t->next;
-        if (is_behind_upkeep(t)) {
-            t->excused_until = now + EXCUSED_MS;
-            t->deadline = t->if_free ? now + IF_FREE_MS : t->deadline;
-        }
-        if ((t->if_free && loan_in_use(l)) ||
-            (has_waited && is_behind_writer && l->node->view.ready)) {
-            refuse_as_busy(t, l->db, WIRE_IN_USE);
-        } else if (now >= t->deadline || (has_waited && (is_behind_writer || is_taken(l, t)))) {
-            refuse_as_busy(t, l->db, 0);
-        } else {
-            lease_wake_at(l, t->if_free ? now + LOCKQ_LEAST_MS : t->deadline);
-            is_behind_writer = is_behind_writer || !t->if_free;
-        }
-    }
 }
 
 /* Page 1 is here. To the client it is the same transaction, so it goes on also if this process
@@ -272,27 +116,6 @@ static void resume_after_init(struct lease *l)
     l->reserved_until = lease_now(l);
     l->lock.spent = l->db->applied.txid != 1;
     l->lock.base = l->db->applied;
-}
-
-static void queue_or_refuse(struct turn *t, struct lease *l)
-{
-    struct node *n = t->node;
-
-    if (n->refuses) {
-        turn_refuse(t, FLO_SHUTDOWN, 0, "this node is draining");
-    } else if (n->upkeep->disk_low) {
-        refuse(t, l->db, FLO_FULL, 0, "this node's disk is full: free some space");
-    } else if (t->fresh && l->db->wal_bouncing && lease_still_ms(l) < HANGS_MS) {
-        turn_refuse(t, FLO_STALE, 0, "the WAL is being restarted");
-    } else if (t->if_free &&
-               (!n->view.ready || (l->db->state != DB_IS_GOOD && !db_is_waking(l->db)))) {
-        refuse_as_busy(t, l->db, 0);
-    } else if (n->n_waiting >= n->settings.buffer_size) {
-        n->counters.waiting_refused++;
-        refuse(t, l->db, FLO_BUFFER_FULL, 0, "");
-    } else {
-        join(t, l, &l->queue, true);
-    }
 }
 
 void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
@@ -317,18 +140,23 @@ void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
     gather_returned(&l->gather, &t->pace, lease_now(l));
     t->ticket = ++l->tickets;
     t->since = lease_now(l);
-    t->newest_txid = newest_txid(l);
+    t->newest_txid = lease_known_txid(l);
     t->excused_until = 0;
+    t->wasted_ms = l->wasted_ms;
+    t->timeout_ms = m->lock.timeout_ms;
     t->if_free = m->lock.timeout_ms == 0;
     t->deadline = t->since + (t->if_free ? IF_FREE_MS : m->lock.timeout_ms);
     t->fresh = m->lock.fresh != 0;
+    t->guesses = m->lock.fresh == WIRE_GUESS;
+    t->waited_for = (struct holder){0};
+    t->is_noted = false;
     t->shares = m->type == MSG_SHARE;
     l->in_demand = t->since - l->active_at < IDLE_MS;
     l->quiet = false;
     if (is_reserved) {
         join(t, l, &l->queue, false);
-    } else {
-        queue_or_refuse(t, l);
+    } else if (turn_may_queue(t, l)) {
+        join(t, l, &l->queue, true);
     }
     lease_step(l);
 }
@@ -337,8 +165,8 @@ void turn_cancel_lock(struct turn *t)
 {
     struct lease *l = t->lease;
 
-    if (is_queued(t)) {
-        refuse_as_busy(t, l->db, 0);
+    if (turn_is_queued(t)) {
+        turn_refuse_as_busy(t, l->db, 0);
         lease_step(l);
     }
 }
@@ -359,12 +187,12 @@ void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms)
     struct lease *l = t->lease;
 
     if (l == NULL || t->grant != grant ||
-        !(holds_alone(t) || (l->reserved == t && !is_queued(t)))) {
+        !(holds_alone(t) || (l->reserved == t && !turn_is_queued(t)))) {
         return;
     }
     l->active_at = lease_now(l);
     if (linger_ms > 0 && holds_alone(t) && lease_rules(l)->state == COMMIT_IDLE) {
-        reserve(t, lease_now(l) + (linger_ms < LINGER_MAX_MS ? linger_ms : LINGER_MAX_MS));
+        reserve(t, lease_now(l) + (linger_ms < WIRE_LINGER_MAX_MS ? linger_ms : WIRE_LINGER_MAX_MS));
     } else {
         turn_end(t);
     }
@@ -414,7 +242,7 @@ static void answer(struct turn *t, int rc)
         c->txn_rejected += rc != FLO_OK && rc != FLO_UNKNOWN;
         commit_latency_add(c, (double)(uv_hrtime() - t->asked_at) / 1e6);
         if (rc != FLO_OK) {
-            note_failure(t, t->lease != NULL ? t->lease->db : NULL, rc, "");
+            turn_note_failure(t, t->lease != NULL ? t->lease->db : NULL, rc, "");
         }
     }
     t->txid = 0;
@@ -471,7 +299,7 @@ void turn_commit(struct turn *t, const struct wire_msg *m)
     if (!holds_alone(t) || m->commit.grant != l->loan.grant || l->loan.failed ||
         lease_rules(l)->state != COMMIT_IDLE || m->commit.commit_id == 0 ||
         m->commit.header.len != sizeof l->commit.header) {
-        note_failure(t, l != NULL ? l->db : NULL, FLO_LOST, "");
+        turn_note_failure(t, l != NULL ? l->db : NULL, FLO_LOST, "");
         t->on_commit(t, FLO_LOST, 0);
         return;
     }

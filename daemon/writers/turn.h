@@ -10,6 +10,7 @@
 #include <stdint.h>
 
 #include "core/wire.h"
+#include "daemon/base/holder.h"
 #include "daemon/writers/gather.h"
 
 struct db;
@@ -23,6 +24,8 @@ struct turn
     uint32_t pid;      /* the client's, for status */
     uint32_t said_pid; /* as it knows itself */
     uint32_t seen_pid; /* 0: it is in another pid namespace, and pid is what it says */
+    uint32_t uid;
+    char program[HOLDER_NAME_BYTES];
     bool spoke;        /* it has sent something, whatever it is */
     bool is_patient;   /* it cannot be told that an outcome is unknown (WIRE_RUN) */
 
@@ -35,12 +38,17 @@ struct turn
     uint64_t since, deadline; /* uv_now() */
     uint64_t newest_txid;     /* that was known to be committed when it came */
     uint64_t excused_until;   /* uv_now(): a refusal before then is due to the node's upkeep */
+    uint64_t wasted_ms;       /* the lease's, when it asked */
+    uint32_t timeout_ms;
     bool if_free;             /* its timeout is 0 */
     bool fresh;               /* it may be answered FLO_STALE */
+    bool guesses;             /* WIRE_GUESS */
     bool shares;
     bool resumes;    /* a first transaction that has had the lock before its INIT */
     bool is_awaited; /* it was told of a shared grant, and has not written yet */
     uint64_t grant;  /* the last one that it was given */
+    struct holder waited_for; /* longest */
+    bool is_noted;            /* its refusal is among the events */
 
     /* COMMIT or PENDING */
     uint64_t txid;       /* whose outcome it waits for; 0: none */
@@ -68,6 +76,9 @@ bool turn_pending(struct turn *t, struct db *db, const struct wire_msg *m);
 void turn_cancel_lock(struct turn *t);
 void turn_cancel_commit(struct turn *t);
 
+/* REFUSED. True: the holder is known, and text names it. */
+bool turn_gave_up(struct turn *t, struct db *db, bool polls, wire_str text);
+
 /* RELEASE. For linger_ms the lease is reserved for this client. */
 void turn_release(struct turn *t, uint64_t grant, unsigned linger_ms);
 
@@ -87,8 +98,9 @@ void turn_end(struct turn *t);
 /* Would its client notice if the session ended now? */
 bool turn_is_busy(const struct turn *t);
 
-/* Does it want the lock only if it is free, and wait for the daemon's own work on the replica? */
-bool turn_awaits_upkeep(const struct turn *t);
+/* Does its client go on waiting only while it gets signs of life? So does a guess, a writer behind one, and a
+ * writer that wants a free lock behind the daemon's own work. */
+bool turn_is_prolonged(const struct turn *t);
 
 /* Is its transaction still being read, or brought to the others as a parcel? */
 bool turn_is_collecting(const struct turn *t);

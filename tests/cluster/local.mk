@@ -92,6 +92,9 @@ CLUSTER_TESTS = \
     tests/cluster/test_similar_names.py \
     tests/cluster/test_changed_offline.py \
     tests/cluster/test_pipeline.py \
+    tests/cluster/test_reserve.py \
+    tests/cluster/test_holders.py \
+    tests/cluster/test_fresh_reads.py \
     tests/cluster/test_command_trust.py \
     tests/cluster/test_terminal.py \
     tests/cluster/test_watchdog.py \
@@ -176,11 +179,11 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=15 -DENTRY_FORMAT=6
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=16 -DENTRY_FORMAT=6
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=15 -DWIRE_OLDEST=15 \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=16 -DWIRE_OLDEST=16 \
     -DENTRY_FORMAT=6
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 

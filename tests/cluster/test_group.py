@@ -241,7 +241,7 @@ class TestGroup(harness.ClusterTest):
         with self.assertRaises(SqlError) as e:
             b.sql("INSERT INTO t VALUES (1)")
         self.assertEqual(e.exception.primary, harness.BUSY)
-        self.assertRegex(b.one("SELECT last_error FROM flotilla_client"), r"others were writing")
+        self.assertRegex(b.one("SELECT last_error FROM flotilla_client"), r"holds the write lock|others were writing")
         a.kill()
 
     def test_one_that_is_too_large_takes_nobody_along(self):

@@ -116,6 +116,23 @@ class TestPipeline(PipelineTest):
             self.assertEqual(self.rows(self.leader), rows)
             self.cluster.wait_converged(self.database)
 
+    def test_a_comment_before_begin_changes_nothing(self):
+        b, = self.writers(1)
+        self.go_on(self.begin_behind(b, "INSERT INTO t VALUES (1)", ("sql", "main", "\ufeff-- a\n/* b */ BEGIN IMMEDIATE", ())))
+        b.sql("COMMIT")
+
+    def test_a_plain_begin_that_always_reserves_fails_if_what_it_read_is_lost(self):
+        a, b = self.writers(2)
+        others = self.cluster.followers()
+        b.call("how_long", "main", ["PRAGMA flotilla_reserve = always", "BEGIN"])
+        commit = self.behind(a, b, "INSERT INTO t VALUES (1)", asks=("sql", "main", "SELECT n FROM t", ()))
+        for n in others:
+            n.kill()
+        commit()
+        self.assertEqual(b.receive(), [(1,)])
+        self.overtake_leader(others)
+        self.assert_sql_fails([BUSY_SNAPSHOT], lambda: b.sql("COMMIT"))
+
     def test_without_the_pragma_it_waits_before_it_begins(self):
         b, = self.writers(1, pipeline="off")
         self.assert_waits(b, "INSERT INTO t VALUES (1)")

@@ -21,7 +21,7 @@ class TestRefusals(harness.ClusterTest):
 
     def assert_refused(self, client, code, reason, sql="INSERT INTO t VALUES (1)"):
         self.assert_sql_fails([code], lambda: client.sql(sql))
-        self.assertEqual(client.sql("SELECT last_error FROM flotilla_client"), [(reason,)])
+        self.assertEqual(client.one("SELECT last_error FROM flotilla_client").partition(" (node ")[0], reason)
 
     def test_another_writer(self):
         other = self.cluster.followers()[0]

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "cli/sql/sheet.h"
+#include "core/forecast.h"
 #include "tests/fuzz/fuzz.h"
 
 int sql_wait(struct sql *s, int fd, short events)
@@ -45,6 +46,7 @@ static void check_ends(const char *text)
             any = true;
         }
     }
+    REQUIRE(forecast_kind(text) == forecast_kind(sql_first_word(text)));
     /* The two differ only on nonsense between EXPLAIN and CREATE, and on blanks that only SQLite's parser knows. */
     REQUIRE(strcasestr(text, "EXPLAIN") != NULL || strpbrk(text, "\v\xef") != NULL ||
             sqlite3_complete(text) == (any && scan.place == SCAN_NOTHING && scan.closer == 0));

@@ -148,7 +148,14 @@ void turn_cancel_commit(struct turn *t)
     REQUIRE(t->node != NULL);
 }
 
-bool turn_awaits_upkeep(const struct turn *t)
+bool turn_gave_up(struct turn *t, struct db *db, bool polls, wire_str text)
+{
+    REQUIRE(db == &the_db && t->node != NULL);
+    text[0] = '\0';
+    return polls;
+}
+
+bool turn_is_prolonged(const struct turn *t)
 {
     (void)t;
     return false;

@@ -108,7 +108,7 @@ static void app_close(struct app *a)
 static int64_t read_snapshot(struct app *a)
 {
     int64_t n, h, n2, total, rows;
-    int rc = sql_run(a->db, "BEGIN");
+    int rc = sql_run(a->db, "PRAGMA flotilla_reserve=auto; BEGIN");
 
     if (rc == SQLITE_OK && chance(30)) { /* a statement that needs no confirmation opens the snapshot */
         rc = sql_run(a->db, "SELECT role FROM flotilla_status");
@@ -170,15 +170,16 @@ int read_linearizable(struct app *a)
 static void wait_and_read(struct app *a)
 {
     uint64_t before = acknowledged;
+    bool syncs = chance(500);
     char sql[100];
     int64_t there, none, n;
 
     snprintf(sql, sizeof sql, "SELECT flotilla_wait(%llu, 2000)",
              (unsigned long long)(before + check_offset_get()));
-    if (sql_ask(a->db, sql, &there, &none) != SQLITE_OK || there != 1) {
+    if (sql_ask(a->db, syncs ? "SELECT flotilla_sync()" : sql, &there, &none) != SQLITE_OK || there != 1) {
         return;
     }
-    count(waited);
+    sim.counters[syncs ? COUNT_synced : COUNT_waited]++;
     sim.counters[COUNT_waited_without_daemon] += a->proc->trail.read;
     n = read_snapshot(a);
     if (n >= 0 && (uint64_t)n < before) {

@@ -4,6 +4,8 @@
  *   the lock is granted early                    daemon/leader/leader_lock.c
  *   a lease is renewed                           daemon/writers/lease.h
  *   batches overlap                              daemon/writers/commit_overlap.c
+ *   a read needs no round of its own             daemon/leader/leader_read.c
+ *   the lock is kept for a guess                 ext/lock_reserve.c
  *
  * Each leaves two nodes with different knowledge for less than a round trip, so the fault comes at
  * that very moment. The linker sends the calls here (--wrap). */
@@ -14,7 +16,7 @@
 #include "daemon/writers/lease_impl.h"
 #include "tests/sim/programs.h"
 
-enum shortcut { NO_SHORTCUT, STORED, EARLY_COMMIT, EARLY_GRANT, RENEWAL, OVERLAP };
+enum shortcut { NO_SHORTCUT, STORED, EARLY_COMMIT, PAIR_READ, GUESS, EARLY_GRANT, RENEWAL, OVERLAP };
 
 static struct proc *fate;
 static enum shortcut awaited;
@@ -202,6 +204,29 @@ WRAP(void, overlap_collected, struct lease *l, int rc)
     if (!lease_rules(l)->in_doubt || (rc == FLO_OK && lease_rules(l)->state != COMMIT_READY)) {
         broken("node %u: a batch that overlapped is not the same in its turn", l->node->settings.id);
     }
+}
+
+WRAP(void, leader_read_index, struct leader *l, uint32_t from, const struct wire_msg *m)
+{
+    __real_leader_read_index(l, from, m);
+    sim.counters[COUNT_read_rounds_overlapped] += l->reads.n_rounds > 1;
+    if (m->type == MSG_READ_IN_TERM && leader_is_ready(l) && l->reads.n_rounds == 0) {
+        count(read_by_pair);
+        reached(PAIR_READ, from);
+    }
+}
+
+WRAP(bool, lock_reserve, void *replicated)
+{
+    uint64_t began = sim.now;
+    bool is_kept = __real_lock_reserve(replicated);
+
+    sim.counters[COUNT_guess_missed] += !is_kept && sim.now - began >= 50000;
+    if (is_kept) {
+        count(lock_guessed);
+        reached(GUESS, (uint32_t)sim.cur->node + 1);
+    }
+    return is_kept;
 }
 
 /* A guest that is ahead of the leader is not sent back by a resync. */

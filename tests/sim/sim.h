@@ -70,6 +70,8 @@
     X(guest_proposed_several) X(guest_proposed_again) X(guest_resync)        \
     X(committed_early) X(acknowledgement_overtaken) X(granted_early)         \
     X(began_under_renewal) X(shortcut_hit) X(overlapped) X(overlap_hit)      \
+    X(lock_guessed) X(guess_missed) X(always_made_writer) X(synced)         \
+    X(read_by_pair) X(read_rounds_overlapped)                                \
     X(client_preempted) X(statement_outlasted) X(statement_rerun)            \
     X(wrote_nothing) X(write_interrupted) X(parcel_interrupted)              \
     X(leader_transferred) X(transfer_cut) X(token_committed) X(token_lost)   \

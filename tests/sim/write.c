@@ -210,10 +210,15 @@ static int change_and_undo(struct app *a)
 
 static int lock_and_read(struct app *a)
 {
-    int rc = sql_run(a->db, "BEGIN IMMEDIATE");
+    bool is_plain = varies(300);
+    int rc = sql_run(a->db, is_plain ? "PRAGMA flotilla_reserve=always; BEGIN" : "BEGIN IMMEDIATE");
 
     if (rc == SQLITE_OK) {
         rc = sql_ask(a->db, "SELECT n, h FROM meta", &a->read.n, &a->read.h);
+    }
+    if (is_plain) {
+        sim.counters[COUNT_always_made_writer] += sqlite3_txn_state(a->db, "main") == SQLITE_TXN_WRITE;
+        sql_run(a->db, "PRAGMA flotilla_reserve=auto");
     }
     if (rc == SQLITE_OK) {
         check_fresh(a, "BEGIN IMMEDIATE");
@@ -224,13 +229,14 @@ static int lock_and_read(struct app *a)
     return rc;
 }
 
-/* Its snapshot may be old, and then its first change must be refused. */
+/* Its snapshot may be old, and then its first change must be refused. Sometimes it begins as the readers do. */
 static int read_and_lock(struct app *a)
 {
     int rc = sql_run(a->db, "BEGIN");
 
     if (rc == SQLITE_OK) {
-        rc = sql_ask(a->db, "SELECT n, h FROM meta", &a->read.n, &a->read.h);
+        rc = sql_ask(a->db, chance(300) ? "SELECT n, h FROM meta" : "SELECT n, h FROM meta AS writer",
+                     &a->read.n, &a->read.h);
     }
     if (rc == SQLITE_OK) {
         rc = sql_run(a->db, "DELETE FROM meta WHERE n < 0");
@@ -243,7 +249,7 @@ static int read_and_lock(struct app *a)
 
 static int change(struct app *a, unsigned id)
 {
-    int rc = varies(100) ? read_and_lock(a) : lock_and_read(a);
+    int rc = varies(200) ? read_and_lock(a) : lock_and_read(a);
 
     if (rc == SQLITE_OK && varies(100)) {
         rc = change_and_undo(a);

@@ -71,7 +71,9 @@ UNIT_TESTS = \
     tests/unit/test_page_compare \
     tests/unit/test_parcel \
     tests/unit/test_parcel_replicate \
+    tests/unit/test_forecast \
     tests/unit/test_plain_text \
+    tests/unit/test_sql_token \
     tests/unit/test_proposal \
     tests/unit/test_raft_guard \
     tests/unit/test_replica_xattr \

@@ -264,59 +264,6 @@ static void test_no_timeout_beside_a_writer(void **state)
     sqlite3_close(db);
 }
 
-/* One that was refused for what others wrote has the lock kept for it the next time, from its first
- * read on. If it only reads then, the one after that is left alone. */
-static void test_lock_is_reserved_after_a_refusal(void **state)
-{
-    sqlite3 *db = app_with_rows(1), *other = open_app();
-    int locks;
-
-    (void)state;
-    ok(db, "BEGIN; SELECT * FROM t");
-    ok(other, "INSERT INTO t(b) VALUES(1)");
-    locks = fake->count[MSG_LOCK];
-    assert_int_equal(run(db, "INSERT INTO t(b) VALUES(1)"), SQLITE_BUSY_SNAPSHOT);
-    ok(db, "ROLLBACK");
-    fake->move_on_grant = 1; /* somebody writes before it has its turn */
-    ok(db, "BEGIN; SELECT * FROM t");
-    assert_int_equal(fake->count[MSG_LOCK], locks + 1);
-    assert_int_equal(number(db, "SELECT count(*) FROM foreign_writes"), 1);
-    ok(db, "INSERT INTO t(b) VALUES(1); COMMIT");
-    locks = fake->count[MSG_LOCK];
-    for (int i = 0; i < 5; i++) {
-        ok(db, "BEGIN; SELECT * FROM t; COMMIT");
-    }
-    text_of(db, "SELECT flotilla_leader()"); /* is answered after any LOCK */
-    assert_int_equal(fake->count[MSG_LOCK], locks + 1);
-    assert_usable(db, 3);
-    sqlite3_close(other);
-    sqlite3_close(db);
-}
-
-/* The snapshot may be stale even so, as when the daemon has restarted the WAL. SQLite then reads
- * anew while the lock is parked. That must not end the new lock together with the reservation. */
-static void test_reservation_ends_without_the_parked_lock(void **state)
-{
-    sqlite3 *db = app_with_rows(1), *other = open_app();
-    int releases;
-
-    (void)state;
-    ok(db, "CREATE TABLE foreign_writes(x); BEGIN; SELECT * FROM t");
-    ok(other, "INSERT INTO t(b) VALUES(1); SELECT flotilla_leader()");
-    assert_int_equal(run(db, "INSERT INTO t(b) VALUES(1)"), SQLITE_BUSY_SNAPSHOT);
-    ok(db, "ROLLBACK; SELECT flotilla_leader()"); /* is answered after any RELEASE */
-    releases = fake->count[MSG_RELEASE];
-    fake->always_stale = 1;
-    fake->move_on_grant = 2;
-    ok(db, "BEGIN; INSERT INTO t(b) VALUES(1); SELECT flotilla_leader()");
-    assert_int_equal(fake->move_on_grant, 0);
-    assert_int_equal(fake->count[MSG_RELEASE], releases + 1); /* the one that lingers */
-    ok(db, "COMMIT");
-    assert_usable(db, 3);
-    sqlite3_close(other);
-    sqlite3_close(db);
-}
-
 static void *let_go_at_once(void *arg)
 {
     await_waiter();
@@ -679,8 +626,6 @@ int main(int argc, char **argv)
         EXT_TEST(test_upgrade_does_not_wait_for_a_writer),
         EXT_TEST(test_upgrade_after_its_own_commit),
         EXT_TEST(test_no_timeout_beside_a_writer),
-        EXT_TEST(test_lock_is_reserved_after_a_refusal),
-        EXT_TEST(test_reservation_ends_without_the_parked_lock),
         EXT_TEST(test_upgrade_waits_for_a_lock_that_is_lent_in_time),
         EXT_TEST(test_upgrade_waits_for_a_busy_daemon), EXT_TEST(test_sleep_after_a_refusal),
         EXT_TEST(test_custom_busy_handler), EXT_TEST(test_always_stale),

@@ -104,7 +104,7 @@ static void serve_one(int fd)
             fake->count[m.type]++;
             len -= used;
             memmove(in, in + used, len);
-            if (next < fake->n_pieces) {
+            if (next < fake->n_pieces && m.type != MSG_HOLDER) {
                 put(fd, fake->piece[next], fake->piece_n[next]);
                 next++;
             }

@@ -194,7 +194,7 @@ static unsigned ms_held_against_others(unsigned timeout_ms, enum pace pace)
         }
         if (w.f->db->lease->state == LEASE_ASKING) {
             grant_at(w.f->db->fsm);
-            leases_wanted(w.f->n, TERM, w.number);
+            leases_wanted(w.f->n, TERM, w.number, false);
         }
         held_ms += has_lock() ? TICK_MS : 0;
         job_takes(TICK_MS, pace);
@@ -269,7 +269,7 @@ static void another_node_comes_before_those_that_came_after_the_grant(void **sta
     ask(0, PATIENT_MS);
     ask(1, PATIENT_MS);
     grant();
-    leases_wanted(w.f->n, TERM, w.number);
+    leases_wanted(w.f->n, TERM, w.number, false);
     ask(2, PATIENT_MS);
     release(0, 0);
     release(1, 0);
@@ -317,7 +317,7 @@ static void a_timeout_of_0_waits_for_upkeep_that_makes_progress(void **state)
         ask(0, 0);
         grant();
         job_takes(60000, WORKS);
-        assert_true(turn_awaits_upkeep(&w.turns[0]));
+        assert_true(turn_is_prolonged(&w.turns[0]));
         db_done(w.f->db, jobs[i]);
         pass(100);
         release(0, 0);
@@ -418,7 +418,7 @@ static void a_fence_that_cannot_be_lent_holds_up_no_other_node(void **state)
     (void)state;
     ask(0, PATIENT_MS);
     grant_at(w.f->db->applied);
-    leases_wanted(w.f->n, TERM, w.number);
+    leases_wanted(w.f->n, TERM, w.number, false);
     job_takes(LAG_GRACE_MS, HANGS);
     assert_false(has_lock());
     run_all(w.f->db);
@@ -842,7 +842,7 @@ static void nothing_is_renewed_beside_an_older_release_or_a_waiting_node(void **
     w.f->n->peers->list[0].version = WIRE_EARLY_VERSION - 1;
     assert_int_equal(lease_keep(l, false), WIRE_KEEP_NOT);
     w.f->n->peers->list[0].version = WIRE_VERSION;
-    leases_wanted(w.f->n, TERM, w.number);
+    leases_wanted(w.f->n, TERM, w.number, false);
     pass(1000);
     assert_int_equal(lease_keep(l, false), WIRE_KEEP_NOT);
 }

@@ -1,0 +1,101 @@
+/* Holding the write lock from a statement's first read, before SQLite asks for it.
+ *
+ * A statement that is going to share the lock does so in order to read only once. With flotilla_reserve =
+ * always, so does the first statement after BEGIN, because a VFS is not told of BEGIN itself. To act as
+ * BEGIN IMMEDIATE, that needs two more things:
+ *
+ *  - Without the lock, the statement must fail. SQLite would retry a refused read lock by itself, so it gets
+ *    that lock, but not page 1.
+ *  - Its COMMIT must give the lock back although a cursor stays open, and must fail if it has read pending
+ *    transactions that are then lost. SQLite tells us only of a write transaction's end, so it is made one.
+ *
+ * The page cache is emptied for both, so that SQLite comes to us for its pages. */
+#include "ext/lock_impl.h"
+
+#include <assert.h>
+
+#include "ext/wait_limit.h"
+
+static int wait_for_lock(struct replicated *r)
+{
+    int64_t started = client_now();
+    int rc = lock_attempt_begin(r);
+
+    wait_limit_apply(r);
+    if (rc == SQLITE_OK) {
+        rc = lock_refuse_at_once(r, false);
+    }
+    if (rc == SQLITE_OK) {
+        rc = failover_refuse_copy(r, lock_wait_unread(r));
+    }
+    lock_count_wait(r, started);
+    return rc;
+}
+
+/* Our own tables must be able to say why the last statement has failed. */
+static bool acts_as_immediate(struct replicated *r)
+{
+    return r->reservation.kind == 0 && statement_after_begin(r, RESERVE_ALWAYS) != NULL &&
+           !(r->has_failed_ahead && statement_reads_ours_only(*r->pdb));
+}
+
+bool lock_ahead(struct replicated *r)
+{
+    if (r->ahead_rc != SQLITE_OK) {
+        return false;
+    }
+    if (acts_as_immediate(r)) {
+        r->reservation.state = RESERVATION_IMMEDIATE;
+    } else if (!group_expected(r)) {
+        return false;
+    }
+    r->ahead_rc = wait_for_lock(r);
+    if (r->ahead_rc == SQLITE_OK) {
+        r->write = WRITE_PARKED;
+    }
+    if (r->reservation.state == RESERVATION_IMMEDIATE) {
+        r->has_failed_ahead = r->ahead_rc != SQLITE_OK;
+        (void)sqlite3_db_release_memory(*r->pdb);
+    }
+    return r->ahead_rc == SQLITE_OK;
+}
+
+/* Inside a transaction BEGIN IMMEDIATE fails, but only after it has made that a write transaction. It needs
+ * no page but the first. It would lock attached databases too, in the wrong order. */
+static int become_writer(struct replicated *r)
+{
+    assert(!sqlite3_get_autocommit(*r->pdb));
+    if (!r->reservation.has_run_begin && group_has_one_database(*r->pdb)) {
+        r->reservation.has_run_begin = true;
+        (void)sqlite3_exec(*r->pdb, "BEGIN IMMEDIATE", NULL, NULL, NULL);
+        (void)sqlite3_exec(*r->pdb, "", NULL, NULL, NULL); /* clears the connection's error */
+    }
+    if (r->write == WRITE_CLUSTER || r->txn.behind == 0) {
+        return SQLITE_OK;
+    }
+    if (lock_busy_timeout(r) < 0) {
+        return SQLITE_INTERRUPT;
+    }
+    replicated_error(r, SQLITE_BUSY_SNAPSHOT, "a pipelined transaction could not run BEGIN IMMEDIATE: on a "
+                     "connection that may not write, set flotilla_reserve=off");
+    return SQLITE_BUSY_SNAPSHOT;
+}
+
+int lock_ahead_read(struct replicated *r)
+{
+    if (r->reservation.state != RESERVATION_IMMEDIATE || r->read_locks == 0) {
+        return SQLITE_OK;
+    }
+    if (r->ahead_rc != SQLITE_OK) {
+        lock_attempt_failed(r, r->ahead_rc);
+        return r->ahead_rc;
+    }
+    if (r->write != WRITE_RESUMING || lock_retried_by_sqlite(r)) { /* page 1 comes before the transaction is open */
+        return SQLITE_OK;
+    }
+    if (!sqlite3_get_autocommit(*r->pdb)) {
+        return become_writer(r);
+    }
+    lock_write_release(r); /* a cursor has outlived a transaction that never became a writer */
+    return r->snapshot_is_lost ? SQLITE_ABORT : SQLITE_OK;
+}
