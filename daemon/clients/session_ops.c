@@ -14,6 +14,7 @@
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_facts.h"
+#include "daemon/db/db_lack.h"
 #include "daemon/db/new_files.h"
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
@@ -521,6 +522,13 @@ void session_read(struct session *s, const struct wire_msg *m)
     }
 }
 
+/* A program under `flotilla run` keeps the replica's files until it knows. If the outcome waits for those, it must
+ * give up, or no database could be written again. */
+static bool is_never_known(const struct session *s, const struct db *db, uint64_t txid)
+{
+    return txid <= db->fsm.txid || (s->turn.is_patient && db_blocks_commits(db));
+}
+
 void session_outcome(struct session *s, const struct wire_msg *m)
 {
     struct db *db = db_find(s->owner->node, m->outcome.db);
@@ -532,7 +540,7 @@ void session_outcome(struct session *s, const struct wire_msg *m)
         return;
     }
     rc = db_token_outcome(db, m->outcome.txid, m->outcome.commit_id);
-    session_result(s, m->request, rc,
-                   rc == FLO_UNKNOWN && m->outcome.txid <= db->fsm.txid ? 0 : m->outcome.txid, WIRE_ORIGIN_CHECKED);
+    session_result(s, m->request, rc, rc == FLO_UNKNOWN && is_never_known(s, db, m->outcome.txid) ? 0 : m->outcome.txid,
+                   WIRE_ORIGIN_CHECKED);
 }
 

@@ -13,6 +13,7 @@
 #define RETRY_MS 1000
 #define UNOPENED_MS 3000
 #define NEEDED_MS 500
+#define BLOCKS_MS 10000 /* for a node that is only restarting to come back */
 
 static uint64_t now(const struct db *db)
 {
@@ -187,6 +188,33 @@ bool db_must_be_open(const struct db *db)
     return now(db) < db->needed_until || (db->row != NULL && db->row->needs_txid != 0);
 }
 
+static bool is_only_source(const struct db *db)
+{
+    const struct peers *peers = db->node->peers;
+    struct peer_db d;
+
+    for (const struct peer *p = peers->list; p < peers->list + peers->n; p++) {
+        if (p->link != NULL && db_on_peer(p, db->name, db->fsm, db->fsm_since, true, &d) && d.health == DB_DESYNCED) {
+            return !resync_has_source(db);
+        }
+    }
+    return false;
+}
+
+static void look_whether_it_blocks(struct db *db)
+{
+    if (db->state != DB_IS_OPENING || !voters_await_pages(db->node) || !is_only_source(db)) {
+        db->blocks_since = 0;
+    } else if (db->blocks_since == 0) {
+        db->blocks_since = now(db);
+    }
+}
+
+bool db_blocks_commits(const struct db *db)
+{
+    return db->blocks_since != 0 && now(db) - db->blocks_since >= BLOCKS_MS;
+}
+
 /* Ordinarily the log's replay decides what a suspect replica is. Here the replay waits for the replica. */
 static void decide_suspect(struct db *db)
 {
@@ -210,6 +238,7 @@ void dbs_lack_tick(struct node *n)
     }
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
         look_at_files(db);
+        look_whether_it_blocks(db);
         if (n->is_stalled && !n->replayed && db_must_be_open(db)) {
             decide_suspect(db);
         }

@@ -25,6 +25,10 @@ void dbs_lack_tick(struct node *n);
 /* True if a drained node has to open the database, for its own repair or another node's. */
 bool db_must_be_open(const struct db *db);
 
+/* True if for some time nothing can be committed until this node has opened the database: the only majority
+ * includes a node that needs its pages. */
+bool db_blocks_commits(const struct db *db);
+
 /* On the leader: true if a follower would wait in vain for the database's pages. */
 bool db_has_no_supplier(const struct db *db);
 

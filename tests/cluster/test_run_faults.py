@@ -88,6 +88,28 @@ class TestHeld(FaultTest):
             self.wait_rows(node, rows)
             self.assertIsNone(harness.own_database(node, self.database)["held_commit"])
 
+    def test_it_gives_way_if_the_only_majority_needs_its_files(self):
+        self.make_table()
+        node = self.cluster.leader()
+        behind, lost = self.others(node)
+        behind.kill()
+        writer = self.client(node, timeout=30)
+        writer.sql("CREATE TABLE large AS SELECT 0 AS v")
+        writer.call("transactions", "main", ["UPDATE large SET v = randomblob(300000)"], 100)  # compacts the log
+        p = self.program(node, STATIC)
+        p.do(f"BEGIN; {INSERT}")
+        self.stop([lost])
+        p.send("COMMIT")
+        self.assertFalse(p.has_answer(0.5))
+        for n in lost, node:
+            n.kill()
+        for n in node, behind:
+            n.start(wait=False)
+        wait_for("the program's end", lambda: "so it is killed" in p.stderr(), 60)
+        writer.sql(INSERT)
+        self.revive()
+        self.cluster.assert_same_bytes(self, self.database)
+
     def test_it_is_held_when_the_daemon_dies_or_restarts_meanwhile(self):
         self.make_table()
         rows = 0
