@@ -9,6 +9,7 @@ import os
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -31,10 +32,6 @@ def printed(heading):
     """The examples below a heading of the page."""
     section = PAGE.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
     return re.findall(r"^```\w*\n(.*?)^```", section, re.S | re.M)
-
-
-def deferred(example):
-    return example.replace("IMMEDIATE", "DEFERRED").replace("immediate", "deferred")
 
 
 # ---- Fixture ------------------------------------------------------------------
@@ -77,6 +74,7 @@ class Recipe:
     command = None
     refusal = "database is locked"
     env = harness.PATIENT
+    mode = "auto"
 
     @classmethod
     def name(cls):
@@ -95,16 +93,18 @@ class Recipe:
 
     @classmethod
     def make_application(cls, change=str):
-        """A comment "PRINTED [heading] 2" in its files stands for that example of the page."""
+        """A comment "PRINTED 2" in its files stands for that example of the page, and "SYNC" for its call."""
         def example(found):
-            return change(printed(found[1] or cls.heading)[int(found[2]) - 1])
+            return change(printed(cls.heading)[int(found[1]) - 1])
+        sync = re.search(rf"^\| {cls.heading} \|.*`(.*flotilla_sync.*)` \|$", PAGE, re.M)[1]
         folder = pathlib.Path(harness.make_directory())
         shutil.copytree(HERE / "apps" / cls.name(), folder, dirs_exist_ok=True)
         for workers in HERE.glob("apps/workers.*"):
             shutil.copy(workers, folder)
         for path in folder, *folder.rglob("*"):
             if path.is_file():
-                path.write_text(re.sub(r"(?:#|//) PRINTED (?:(\w+) )?(\d)", example, path.read_text()))
+                text = re.sub(r"(?:#|//) SYNC", sync, path.read_text())
+                path.write_text(re.sub(r"(?:#|//) PRINTED (\d)", example, text))
             os.chown(path, NOBODY, NOBODY)
         if cls.build:
             cls.succeed(folder, "sh", "-c", cls.build)
@@ -121,8 +121,17 @@ class Recipe:
     def setUp(self):
         super().setUp()
         self.database = "app"
+        self.reserve("always")
         self.client(1).sql("REPLACE INTO counter(id, n) VALUES (1, 0)")
         self.cluster.wait_converged()
+
+    def reserve(self, mode):
+        if mode != self.mode:
+            type(self).mode = mode
+            for node in self.cluster:
+                node.kill(signal.SIGTERM)
+                node.start(env={"FLOTILLA_RESERVE": mode})
+            self.cluster.wait_healthy()
 
     def start(self, folder, nodes):
         running = [Counting(self.on(node, folder, *self.command, "count"), folder) for node in nodes]
@@ -147,7 +156,7 @@ class Recipe:
             for application in running:
                 application.go(times)
             failures, counter = self.outcome(running, times)
-        harness.figure(f"{self.name()}: {len(failures)} of {3 * WORKERS * times} failed, "
+        harness.figure(f"{self.name()}, {self.mode}: {len(failures)} of {3 * WORKERS * times} failed, "
                        f"the counter is {counter}, {timed.seconds:.1f} s")
         return failures, counter
 
@@ -170,11 +179,18 @@ class Recipe:
 
     # ---- Tests of every recipe ----
 
-    def test_as_printed_no_transaction_fails(self):
+    def test_with_always_no_transaction_fails(self):
         self.assertEqual(self.count_on_all_nodes(self.application), ([], 3 * WORKERS * TIMES))
 
-    def test_deferred_transactions_fail_and_leave_nothing(self):
-        failures, counter = self.count_on_all_nodes(self.make_application(deferred))
+    def test_with_auto_each_worker_fails_at_most_once(self):
+        self.reserve("auto")
+        failures, counter = self.count_on_all_nodes(self.application)
+        self.assertLessEqual(len(failures), 3 * WORKERS)
+        self.assertEqual(counter, 3 * WORKERS * TIMES - len(failures))
+
+    def test_with_off_transactions_fail_and_leave_nothing(self):
+        self.reserve("off")
+        failures, counter = self.count_on_all_nodes(self.application)
         self.assert_refusals(failures)
         self.assertEqual(counter, 3 * WORKERS * TIMES - len(failures))
 
@@ -240,6 +256,9 @@ class OldPhp(Recipe, harness.ClusterTest):
     def test_under_flotilla_run_without_the_first_line(self):
         self.command = harness.CLI, "run", "--", "php", "main.php"
         folder = self.make_application(lambda example: example.partition("\n")[2])
+        main = folder / "main.php"
+        main.write_text(main.read_text().replace("beginTransaction()", "exec('BEGIN IMMEDIATE')")
+                        .replace("commit()", "exec('COMMIT')"))
         self.assertEqual(self.count_on_all_nodes(folder), ([], 3 * WORKERS * TIMES))
 
 
@@ -269,7 +288,7 @@ class Spring(Recipe, harness.ClusterTest):
 
     def test_the_drivers_own_mode_loses_its_transactions_after_a_timeout(self):
         def with_mode(example):
-            return example.replace("?", "?transaction_mode=IMMEDIATE&").replace("tx.isReadOnly()", "true")
+            return example.replace("?", "?transaction_mode=IMMEDIATE&")
         _, failures, counter = self.count_behind_a_long_transaction(self.make_application(with_mode))
         self.assertIn("no transaction is active", "".join(failures))
         self.assertGreater(counter, WORKERS * 5 - len(failures))
@@ -283,7 +302,7 @@ class Go(Recipe, harness.ClusterTest):
 
 class Why(harness.ClusterTest):
     def test_the_last_statement_is_refused_at_once(self):
-        *steps, (node, sql) = re.findall(r"node(\d)> (.*?;)", printed("Why BEGIN IMMEDIATE")[0])
+        *steps, (node, sql) = re.findall(r"node(\d)> (.*?;)", printed("Transactions that read first")[0])
         clients = {n: self.client(int(n)) for n in "12"}
         clients["1"].sql("CREATE TABLE counter AS SELECT 0 AS n")
         self.cluster.wait_converged(self.database)

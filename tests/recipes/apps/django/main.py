@@ -5,7 +5,7 @@ import time
 import django
 from django.apps import apps
 from django.core.management import call_command
-from django.db import connections, transaction
+from django.db import connection, transaction
 
 import workers
 
@@ -27,6 +27,7 @@ if sys.argv[1] == "migrate":  # those of auth rebuild tables
     call_command("migrate", verbosity=0)
     print("Django", django.__version__)
 else:
+    # SYNC
     Counter.objects.get()
-    connections.close_all()
+    connection.close()
     workers.count(increment)

@@ -51,6 +51,10 @@ func main() {
 		fmt.Println(runtime.Version())
 		return
 	}
+	// SYNC
+	if err != nil {
+		panic(err)
+	}
 	var times int
 	var workers sync.WaitGroup
 	fmt.Println("ready")

@@ -4,7 +4,6 @@ use Illuminate\Support\Facades\DB;
 
 require 'Illuminate/autoload.php';
 require 'app/AppServiceProvider.php';
-require 'app/FlotillaPdo.php';
 require 'workers.php';
 
 is_dir('bootstrap/cache') or mkdir('bootstrap/cache', recursive: true);
@@ -15,6 +14,7 @@ $app->bootstrapWith([Bootstrap\LoadConfiguration::class, Bootstrap\RegisterFacad
 if ($argv[1] === 'migrate') {
     $app['migration.repository']->createRepository();
     $app['migrator']->run(['migrations']);
+    // SYNC
     exit("Laravel {$app->version()}, PHP " . PHP_VERSION . "\n");
 }
 count_with(function () {

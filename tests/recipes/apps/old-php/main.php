@@ -7,5 +7,9 @@ if ($argv[1] === 'migrate') {
     exit('PHP ' . PHP_VERSION . "\n");
 }
 count_with(function () {
-    // PRINTED 3
+    // PRINTED 2
+    $db->beginTransaction();
+    $n = $db->query('SELECT n FROM counter')->fetchColumn();
+    $db->prepare('UPDATE counter SET n = ?')->execute([$n + 1]);
+    $db->commit();
 });

@@ -1,16 +1,16 @@
 <?php
 require 'workers.php';
 
-// PRINTED 1
-
 function connect(): PDO
 {
-    // PRINTED 2
+    // PRINTED 1
     return $db;
 }
 
 if ($argv[1] === 'migrate') {
-    connect()->exec('CREATE TABLE counter(id INTEGER PRIMARY KEY, n INTEGER)');
+    $db = connect();
+    // SYNC
+    $db->exec('CREATE TABLE counter(id INTEGER PRIMARY KEY, n INTEGER)');
     exit('PHP ' . PHP_VERSION . "\n");
 }
 count_with(function () {

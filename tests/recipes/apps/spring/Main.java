@@ -1,12 +1,9 @@
 import com.zaxxer.hikari.HikariDataSource;
-import java.sql.Connection;
-import java.sql.SQLException;
 import java.util.Scanner;
 import java.util.concurrent.locks.LockSupport;
 import org.springframework.core.NestedRuntimeException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
-import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.TransactionTemplate;
 
 public class Main {
@@ -34,7 +31,8 @@ public class Main {
                 + ", sqlite-jdbc " + org.sqlite.SQLiteJDBCLoader.getVersion());
             return;
         }
-        var transaction = new TransactionTemplate(manager);
+        var transaction = new TransactionTemplate(new DataSourceTransactionManager(source));
+        // SYNC
         jdbc.queryForObject("SELECT n FROM counter", Integer.class);
         System.out.println("ready");
         int times = new Scanner(System.in).nextInt();

@@ -2,7 +2,7 @@ import sys
 import time
 
 import sqlalchemy
-from sqlalchemy import orm
+from sqlalchemy import orm, text
 
 import workers
 from database import engine
@@ -25,6 +25,8 @@ if sys.argv[1] == "migrate":
     Counter.metadata.create_all(engine)
     print("SQLAlchemy", sqlalchemy.__version__)
 else:
-    engine.connect().close()
+    with orm.Session(engine) as session:
+        # SYNC
+        session.scalar(text("SELECT n FROM counter"))
     engine.dispose()
     workers.count(increment)

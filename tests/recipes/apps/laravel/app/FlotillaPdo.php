@@ -1,4 +1,0 @@
-<?php
-namespace App; use PDO;
-
-// PRINTED PHP 1
