@@ -23,7 +23,17 @@ bench_peers_client_SOURCES += \
 bench_peers_client_CPPFLAGS += -DHAVE_NGHTTP2 $(NGHTTP2_CFLAGS)
 bench_peers_client_LDADD += $(NGHTTP2_LIBS)
 endif
+
+noinst_PROGRAMS += bench/workloads/client
+bench_workloads_client_SOURCES = \
+    bench/harness.c bench/workloads/client.c bench/workloads/sql.c bench/workloads/sql.h \
+    bench/workloads/tpc.c bench/workloads/web.c bench/workloads/works.h
+bench_workloads_client_CPPFLAGS = $(AM_CPPFLAGS)
+bench_workloads_client_LDADD = $(CORE_LIBS) -lm
+
 if HAVE_LIBPQ
+bench_workloads_client_CPPFLAGS += -DHAVE_LIBPQ $(LIBPQ_CFLAGS)
+bench_workloads_client_LDADD += $(LIBPQ_LIBS)
 bench_peers_client_SOURCES += bench/peers/client_postgresql.c
 bench_peers_client_CPPFLAGS += -DHAVE_LIBPQ $(LIBPQ_CFLAGS)
 bench_peers_client_LDADD += $(LIBPQ_LIBS)
@@ -70,4 +80,5 @@ endif
 
 EXTRA_DIST += bench/README.md bench/encryption bench/history bench/http bench/many bench/programs \
     bench/requests bench/restore bench/run bench/waits bench/zero-downtime bench/peers/run \
-    bench/changes bench/network $(BENCH_PEERS) $(BENCH_LARGE)
+    bench/changes bench/network bench/workloads/schema.py bench/workloads/workloads.py \
+    $(BENCH_PEERS) $(BENCH_LARGE)

@@ -70,8 +70,11 @@ class Postgresql(Peer):
     def leader(self) -> int:
         return 1
 
+    def server(self, node: int) -> str:
+        return f"postgresql://postgres@{self.network.address(node)}:{self.ports[node]}?sslmode=disable"
+
     def target(self, node: int) -> str:
-        return f"postgresql://postgres@{self.network.address(1)}:{self.ports[1]}?sslmode=disable"
+        return self.server(1)
 
     def count(self) -> int:
         return int(self.sql("SELECT count(*) FROM load"))
