@@ -45,7 +45,7 @@
 #define IDENTITY UINT64_C(0x1122)
 #define PIECES 4
 #define PIECE_MAX (64u << 10)
-#define TYPES 64
+#define TYPES 256
 /* For what is answered: the fake node may be slow to get its turn. Only a test
  * of silence has a short time, and that must pass. */
 #define PATIENCE_MS 10000
