@@ -225,6 +225,29 @@ static void keep_out(const struct raft_guard *g, struct raft_message *message)
     }
 }
 
+/* G28: raft sends TimeoutNow once, at the successor's first acknowledgement, and ignores one that is ahead of
+ * its log. Nobody would lead until the old leader gives up. To raft, the message that waits here is merely late. */
+static void hold_handover(struct raft_guard *g, const struct raft_message *message)
+{
+    g->impl->handover = *message;
+    g->impl->handover.server_address = "";
+    g->impl->handover_until = g->io->time(g->io) + g->raft->election_timeout;
+}
+
+static void release_handover(struct raft_guard *g)
+{
+    struct raft_guard_impl *impl = g->impl;
+
+    if (impl->handover_until != 0 && g->raft->last_stored >= impl->handover.timeout_now.last_log_index) {
+        bool is_in_time = g->io->time(g->io) < impl->handover_until;
+
+        impl->handover_until = 0;
+        if (is_in_time) {
+            guard_deliver(g, &impl->handover);
+        }
+    }
+}
+
 static void on_recv(struct raft_io *io, struct raft_message *message)
 {
     struct raft_guard *g = guard_of(io);
@@ -245,6 +268,8 @@ static void on_recv(struct raft_io *io, struct raft_message *message)
         cut_before_change(&message->append_entries);
         keep_out(g, message);
         guard_take_entries(g, message);
+    } else if (message->type == RAFT_TIMEOUT_NOW && message->timeout_now.last_log_index > g->raft->last_stored) {
+        hold_handover(g, message);
     } else if (message->type != RAFT_INSTALL_SNAPSHOT || guard_closing(g)) {
         guard_deliver(g, message);
     } else if (g->raft->snapshot.installing) {
@@ -353,6 +378,7 @@ static void do_the_rest(struct raft_guard *g)
     guard_call_back(g->raft);
     guard_release_held(g);
     guard_run_queue(g);
+    release_handover(g);
     commit = raft_commit_index(g->raft);
     if (raft_state(g->raft) == RAFT_LEADER && commit > impl->announced &&
         !uv_is_active((uv_handle_t *)&impl->entry_follows)) {

@@ -6,6 +6,7 @@ import collections
 import os
 import signal
 import statistics
+import threading
 import time
 
 import harness
@@ -167,6 +168,21 @@ class TestLeaderStops(FailoverTest):
         self.wait_rows(other, 2)
         leader.start()
         self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestHandover(harness.ClusterTest):
+    env = harness.PATIENT
+
+    @suite.alone
+    def test_a_successor_that_is_behind_leads_once_it_has_caught_up(self):
+        leader, successor = self.cluster.leader(), self.cluster.followers()[0]
+        writer = self.client(leader)
+        writer.sql("CREATE TABLE t(v)")
+        successor.kill(signal.SIGSTOP)
+        writer.call("transactions", "main", ["INSERT INTO t VALUES (1)"], 150)
+        threading.Timer(0.1, successor.kill, [signal.SIGCONT]).start()
+        leader.http(f"/_raft/transfer?to={successor.id}", "POST")
+        self.assertIs(self.cluster.leader(), successor)
 
 
 class TestUnknown(harness.ClusterTest):
