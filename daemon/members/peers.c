@@ -441,6 +441,14 @@ static const char *reason_of(const struct transport_connect *req, int rc)
     return rc == FLO_IO && text[0] != '\0' ? text : flo_strerror(rc);
 }
 
+static unsigned pause_ms(const struct peer *peer, int rc)
+{
+    if (rc == FLO_IDENTITY && !peer->is_attempt_outdated) {
+        return PEER_REFUSED_MS;
+    }
+    return rc == FLO_DUPLICATE ? TRANSPORT_COPY_RETRY_MS : PEER_RETRY_MS;
+}
+
 static void connected(struct transport_connect *req, struct channel *channel, int rc)
 {
     struct peer *peer = req->data;
@@ -455,9 +463,7 @@ static void connected(struct transport_connect *req, struct channel *channel, in
     if (channel != NULL) {
         channel_close(channel, NULL);
     }
-    peer->retry_at = now(p) + (rc == FLO_IDENTITY    ? PEER_REFUSED_MS
-                               : rc == FLO_DUPLICATE ? TRANSPORT_COPY_RETRY_MS
-                                                     : PEER_RETRY_MS);
+    peer->retry_at = now(p) + pause_ms(peer, rc);
     /* A refusal is told by the transport, with its reason. */
     if (peer->failures++ == 0 && !p->closing && rc != FLO_IDENTITY && rc != FLO_DUPLICATE) {
         log_warn("peer_unreachable", "peer=%u addr=%s reason=%s hint=%s",
@@ -475,6 +481,7 @@ static void connect_to(struct peers *p, struct peer *peer)
         return;
     }
     peer->connecting = true;
+    peer->is_attempt_outdated = false;
     peer->connect = (struct transport_connect){.data = peer, .cb = connected};
     rc = transport_connect(p->node->transport, &peer->connect, peer->id, address);
     if (rc != FLO_OK) {
@@ -602,6 +609,7 @@ static void add(struct peers *p, const struct member_record *rec)
     }
     peer->gone = false;
     peer->retry_at = 0; /* it, or we, may have been let in just now */
+    peer->is_attempt_outdated = true;
     if (strcmp(peer->address, rec->address) != 0) {
         snprintf(peer->address, sizeof peer->address, "%s", rec->address);
         peer->failures = 0; /* a new address is worth a new line */

@@ -164,3 +164,4 @@ tests_unit_test_store_LDFLAGS = $(AM_LDFLAGS) $(wrap)syscall $(wrap)pwrite
 tests_unit_test_failover_LDADD = ext/libextension.a $(LDADD)
 tests_unit_test_failover_LDFLAGS = $(AM_LDFLAGS) $(wrap)leader_link_members $(wrap)leader_link_connect \
     $(wrap)leader_link_lock $(wrap)leader_link_read $(wrap)leader_link_resync
+tests_unit_test_members_LDFLAGS = $(AM_LDFLAGS) $(wrap)transport_connect

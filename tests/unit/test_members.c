@@ -54,6 +54,16 @@ static int teardown(void **state)
     return rmdir(host.node.settings.dir);
 }
 
+static struct transport_connect *attempt; /* the last one to reach node 3 */
+
+int __wrap_transport_connect(struct transport *t, struct transport_connect *req, uint32_t id, const char *address);
+int __wrap_transport_connect(struct transport *t, struct transport_connect *req, uint32_t id, const char *address)
+{
+    (void)t, (void)address;
+    attempt = id == 3 ? req : attempt;
+    return FLO_OK;
+}
+
 /* ---------------------------- helpers ---------------------------- */
 
 static struct member_record member(uint32_t id, uint64_t identity)
@@ -71,6 +81,16 @@ static void applied(uint32_t id, uint64_t identity, bool removed,
 
     rec.removed = removed;
     members_applied(m, &rec, index);
+}
+
+static bool connects_after(uint64_t ms)
+{
+    attempt = NULL;
+    host.node.loop->time += ms;
+    host.node.idle = true; /* so that it sends no report */
+    host.node.peers->announced_at = uv_now(host.node.loop);
+    peers_tick(host.node.peers);
+    return attempt != NULL;
 }
 
 /* ----------------------------- tests ----------------------------- */
@@ -227,13 +247,27 @@ static void many(void **state)
     assert_non_null(members_live(m, 3));
 }
 
+/* A refused node is left alone for a while, unless it was let in before the refusal was reported. */
+static void outdated_refusal(void **state)
+{
+    (void)state;
+    peers_start(host.node.peers, &host.node);
+    assert_true(connects_after(0));
+    applied(3, 300, false, 1);
+    attempt->cb(attempt, NULL, FLO_IDENTITY);
+    assert_true(connects_after(PEER_RETRY_MS + PEER_TICK_MS));
+    attempt->cb(attempt, NULL, FLO_IDENTITY);
+    assert_false(connects_after(PEER_RETRY_MS + PEER_TICK_MS));
+    assert_true(connects_after(PEER_REFUSED_MS));
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {
         TEST(first_sight), TEST(formed), TEST(lost_from_the_file), TEST(leading), TEST(replaced),
         TEST(removed),     TEST(admitted), TEST(replayed),
-        TEST(through_a_manifest), TEST(many),
+        TEST(through_a_manifest), TEST(many), TEST(outdated_refusal),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
