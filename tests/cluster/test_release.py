@@ -314,9 +314,10 @@ class TestFoldersOfTheThird(Files, ArchiveTest, ReleasedTest):
             self.make(self.cluster[1], name, 0)
             self.everywhere(name, rows)
         first = {name: self.cluster.wait_converged(name)[0] for name in names}
-        for name in names:
-            harness.wait_for(f"{name} to be archived",
-                             lambda: self.place.files(name.replace("/", "%2F"), 9), 30)
+        for name in names:  # the first copy may be older, and only the end of a file can be restored
+            folder = self.place.root / name.replace("/", "%2F")
+            harness.wait_for(f"{name} to be archived", lambda: self.place.files(folder.name, 9) and
+                             list(folder.rglob(f"*-{int(first[name]):016x}.ltx")), 30)
 
         def write_on_each_node():
             for node in self.cluster:
