@@ -109,7 +109,7 @@ struct peer
     bool is_present, was_member; /* as the events last said: presence.h */
     int64_t last_seen_ms;        /* UTC, if it was present and is not; else 0 */
     bool connecting;
-    bool is_attempt_outdated; /* the members have changed since it began, so a refusal may no longer hold */
+    bool is_attempt_outdated; /* the members have changed since `connect` began, so its refusal may be obsolete */
     bool brief; /* its last link ended before anything came over it */
     struct transport_connect connect;
     bool renew; /* its link, as soon as it is its turn */

@@ -79,8 +79,8 @@ struct raft_guard_impl
     char *held_address; /* owned; held.server_address points to it */
     raft_id lost; /* G15: a leader whose connection was closed; 0: none */
     raft_time lost_at, stands_at;
-    struct raft_message handover; /* G28: a TimeoutNow that waits for the log */
-    raft_time handover_until;     /* 0: none does */
+    struct raft_message handover; /* G28: a TimeoutNow, held until this node has stored the entries before it */
+    raft_time handover_until;     /* when that message expires; 0: none is held */
     raft_index announced;
     bool announcing;
     raft_index snapshot_sent; /* the last one, to any follower */
