@@ -26,6 +26,7 @@ include core/local.mk
 include trust/local.mk
 include history/local.mk
 include changes/local.mk
+include dialect/local.mk
 include archive/local.mk
 include ext/local.mk
 include sql/local.mk

@@ -294,7 +294,7 @@ static int finish(struct copy *c, const struct args *a)
     if (c->partial == NULL) {
         return CLI_OK;
     }
-    rc = a->no_check ? CLI_OK : check_file(c->partial);
+    rc = a->no_check ? CLI_OK : check_file(c->partial, c->path);
     /* Where a file system has no modes, it fails, and nothing is lost. */
     (void)fchmod(c->fd, backup_mode(c->fd, c->mode, c->replica));
     if (rc == CLI_OK && fsync(c->fd) != 0) {

@@ -1,36 +1,30 @@
-/* PRAGMA quick_check; see check.h. It cannot look at an index whose collation or
- * function only the application knows: the message says how to do without. */
+/* See check.h. */
 #include "cli/check.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "cli/cli.h"
 #include "cli/fetch.h"
+#include "cli/integrity.h"
 
 int check_database(sqlite3 *db, const char *name)
 {
-    sqlite3_stmt *s = NULL;
-    int rc = sqlite3_prepare_v2(db, "PRAGMA quick_check(1)", -1, &s, NULL);
-    const char *text = NULL;
-    int code = CLI_REFUSED;
+    json_t *messages = must(json_array());
+    enum integrity result = integrity_check(db, true, messages);
+    const char *first = json_string_value(json_array_get(messages, 0));
 
-    if (rc == SQLITE_OK && sqlite3_step(s) == SQLITE_ROW) {
-        text = (const char *)sqlite3_column_text(s, 0);
+    if (result == INTEGRITY_INCOMPLETE) {
+        complain("note: the check of %s is incomplete: %s; it found no damage in the rest", name, first);
+    } else if (result == INTEGRITY_UNCHECKED) {
+        complain("%s: cannot be checked: %s; --no-check skips the check", name, first);
+    } else if (result == INTEGRITY_DAMAGED) {
+        complain("%s: damaged: %s", name, first);
     }
-    if (text != NULL && strcmp(text, "ok") == 0) {
-        code = CLI_OK;
-    } else if (text != NULL) {
-        complain("%s: damaged: %s", name, text);
-    } else {
-        complain("%s: cannot be checked: %s; --no-check skips the check", name,
-                 sqlite3_errmsg(db));
-    }
-    sqlite3_finalize(s);
-    return code;
+    json_decref(messages);
+    return result <= INTEGRITY_INCOMPLETE ? CLI_OK : CLI_REFUSED;
 }
 
-int check_file(const char *path)
+int check_file(const char *path, const char *name)
 {
     char *encoded = url_encode(path);
     /* So SQLite neither makes nor uses a -wal, -shm or -journal beside it. */
@@ -42,7 +36,7 @@ int check_file(const char *path)
         complain("%s: %s", path,
                  db != NULL ? sqlite3_errmsg(db) : "out of memory");
     } else {
-        code = check_database(db, path);
+        code = check_database(db, name);
     }
     (void)sqlite3_close(db);
     free(uri);

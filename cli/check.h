@@ -4,11 +4,11 @@
 
 #include <sqlite3.h>
 
-/* PRAGMA quick_check on an open connection; name is that of its file. CLI_OK,
- * or CLI_REFUSED after a complaint. Reads every page. */
+/* PRAGMA quick_check on an open connection; name is that of its file. CLI_OK, with a note if this
+ * SQLite cannot check all of it; or CLI_REFUSED after a complaint. Reads every page. */
 int check_database(sqlite3 *db, const char *name);
 
 /* The same on a file, opened read-only. */
-int check_file(const char *path);
+int check_file(const char *path, const char *name);
 
 #endif

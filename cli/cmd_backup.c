@@ -10,6 +10,7 @@
 
 #include "cli/backup_copy.h"
 #include "cli/databases.h"
+#include "cli/own_sqlite.h"
 #include "cli/status_databases.h"
 #include "cli/targets.h"
 #include "core/db_place.h"
@@ -343,6 +344,9 @@ int cmd_backup(int argc, char **argv)
 
     if (rc != -1) {
         return rc;
+    }
+    if (!a.no_check && !own_sqlite_choose(&a)) {
+        return CLI_USAGE;
     }
     args_place_database(&a, 0);
     rc = check_words(&a);

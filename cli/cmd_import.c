@@ -2,6 +2,7 @@
  * committed, every reader on every node sees an empty database, then all of it at once. */
 #include "cli/cli.h"
 #include "cli/import.h"
+#include "cli/own_sqlite.h"
 
 static const char usage[] =
     "usage: flotilla import FILE DB [--dir D | --nodes HOST:PORT,…] [--node N]\n"
@@ -28,6 +29,9 @@ int cmd_import(int argc, char **argv)
 
     if (rc != -1) {
         return rc;
+    }
+    if (!a.no_check && !own_sqlite_choose(&a)) {
+        return CLI_USAGE;
     }
     args_place_database(&a, 1);
     return import_file(&a, "import", NULL);

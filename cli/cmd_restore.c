@@ -12,9 +12,11 @@
 #include "cli/databases.h"
 #include "cli/fetch.h"
 #include "cli/files.h"
+#include "cli/own_sqlite.h"
 #include "cli/restore.h"
 #include "core/clock.h"
 #include "core/error.h"
+#include "dialect/dialect.h"
 
 static const char usage[] =
     "usage: flotilla restore DB --at MOMENT [--as NEW]          from the history\n"
@@ -65,6 +67,7 @@ static char *describe(const struct import_into *into)
 
     if (access(into->path, F_OK) == 0 &&
         sqlite3_open_v2(into->path, &db, SQLITE_OPEN_READONLY, NULL) == SQLITE_OK &&
+        dialect_read_schema(db, NULL) == SQLITE_OK &&
         query_number(db, "SELECT count(*) FROM sqlite_schema", &n) && n > 0 &&
         query_number(db, "SELECT count(*) FROM sqlite_schema WHERE type = 'table'", &tables) &&
         query_number(db, "PRAGMA page_count", &pages) &&
@@ -331,6 +334,9 @@ int cmd_restore(int argc, char **argv)
 
     if (rc != -1) {
         return rc;
+    }
+    if (!a.no_check && a.at == NULL && a.archive == NULL && !own_sqlite_choose(&a)) {
+        return CLI_USAGE;
     }
     if (a.database != NULL && a.words[1] != NULL) {
         return wrong("too many arguments");

@@ -18,6 +18,7 @@
 #include "cli/status_local_files.h"
 #include "cli/status_members.h"
 #include "cli/status_programs.h"
+#include "cli/status_schemas.h"
 #include "cli/targets.h"
 #include "cli/undecided.h"
 #include "cli/warnings.h"
@@ -405,6 +406,7 @@ static void show(const struct fetch *f, const struct targets *t, long long commi
     show_databases(f, t->n, a->databases);
     show_files(f, t->n);
     status_local_files_show(f, t->n);
+    status_schemas_show(f, t->n);
     undecided_show(f, t->n, a);
     for (unsigned i = 0; i < t->n; i++) {
         large_write(stdout, f[i].json);

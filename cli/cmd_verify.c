@@ -12,6 +12,7 @@
 #include "cli/fetch.h"
 #include "cli/files.h"
 #include "cli/login.h"
+#include "cli/own_sqlite.h"
 #include "cli/verdicts.h"
 #include "cli/verify_integrity.h"
 #include "cli/verify_nodes.h"
@@ -287,6 +288,9 @@ int cmd_verify(int argc, char **argv)
 
     if (rc != -1) {
         return rc;
+    }
+    if ((a.integrity || a.db != NULL) && !own_sqlite_choose(&a)) {
+        return CLI_USAGE;
     }
     if (a.history == NULL && a.checker != NULL) {
         complain("verify: --checker needs --history; see '%s verify --help'",

@@ -26,6 +26,7 @@
 #include "cli/process.h"
 #include "core/error.h"
 #include "core/moment_ask.h"
+#include "dialect/dialect.h"
 
 #define AGAIN_MS 100
 #define STEP_BYTES (1u << 20)
@@ -51,6 +52,7 @@ static void last_error(const struct target *t, sqlite3 *db, char *text, size_t n
                                      "WHERE db = %Q AND last_error <> ''",
                                      db_label(t->name)));
 
+    sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL); /* whatever the schema has */
     (void)query(db, sql, text, n);
     sqlite3_free(sql);
 }
@@ -141,7 +143,7 @@ static int check_content(struct target *t, sqlite3 *db)
 {
     uint32_t n, page_size;
 
-    if (!query_number(db, "SELECT count(*) FROM sqlite_schema", &n) ||
+    if (dialect_read_schema(db, NULL) != SQLITE_OK || !query_number(db, "SELECT count(*) FROM sqlite_schema", &n) ||
         !query_number(db, "PRAGMA page_size", &page_size)) {
         complain("%s: %s", t->path, sqlite3_errmsg(db));
         advise_drop(t, sqlite3_errcode(db));
@@ -262,7 +264,8 @@ static int compare(const struct target *t, struct imported *out)
     uint32_t n_pages;
 
     sqlite3_free(sql);
-    if (!is_here || !query_number(t->db, "PRAGMA page_count", &n_pages) ||
+    if (!is_here || dialect_read_schema(t->db, NULL) != SQLITE_OK ||
+        !query_number(t->db, "PRAGMA page_count", &n_pages) ||
         !query_position(t->db, "SELECT flotilla_position()", &p) ||
         p.txid != strtoull(out->txid, NULL, 10)) {
         return CLI_OK;
@@ -289,6 +292,7 @@ bool import_position(const char *path, unsigned timeout_s, struct position *out)
               sqlite3_open_v2(path, &db, SQLITE_OPEN_READWRITE, NULL) == SQLITE_OK &&
               sqlite3_busy_timeout(db, (int)timeout_s * 1000) == SQLITE_OK &&
               query(db, "PRAGMA flotilla_read = linearizable", text, sizeof text) &&
+              dialect_read_schema(db, NULL) == SQLITE_OK &&
               query_position(db, "SELECT flotilla_position(), count(*) FROM sqlite_schema", out);
 
     (void)sqlite3_close(db);

@@ -14,6 +14,7 @@
 #include "cli/cli.h"
 #include "cli/files.h"
 #include "core/replica.h"
+#include "dialect/dialect.h"
 
 #define BUSY_MS 5000
 
@@ -93,9 +94,7 @@ static int begin(struct source *s)
         return sqlite_refuses(s);
     }
     sqlite3_busy_timeout(s->db, BUSY_MS);
-    return query(s->db, "BEGIN", text, sizeof text) &&
-                   query(s->db, "SELECT count(*) FROM sqlite_schema", text,
-                         sizeof text)
+    return query(s->db, "BEGIN", text, sizeof text) && dialect_read_schema(s->db, NULL) == SQLITE_OK
                ? CLI_OK
                : sqlite_refuses(s);
 }

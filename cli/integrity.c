@@ -2,7 +2,9 @@
  *
  * A schema may use collations, functions and modules that only its application has. One unknown
  * collation or function fails the whole PRAGMA, so the tables are then checked one by one. A virtual
- * table of an unknown module is skipped in silence, so each is opened to find out. */
+ * table of an unknown module is skipped in silence, so each is opened to find out.
+ *
+ * The whole PRAGMA would also report the pages of a table or index that cannot be parsed as never used. */
 #include "cli/integrity.h"
 
 #include <stdlib.h>
@@ -10,6 +12,8 @@
 
 #include "cli/cli.h"
 #include "core/plain_text.h"
+#include "dialect/dialect.h"
+#include "dialect/library.h"
 
 #define MESSAGES_MAX 100 /* as in SQLite */
 
@@ -17,6 +21,7 @@ struct check
 {
     sqlite3 *db;
     json_t *messages;
+    bool is_quick;
     enum integrity result;
 };
 
@@ -55,7 +60,7 @@ static void report_error(struct check *c, const char *table)
     report(c, result, table != NULL ? format("table %s: %s", table, why) : format("%s", why));
 }
 
-/* Every row of the statement other than "ok" is damage. pattern may have one place for the table. */
+/* Every row of the statement other than "ok" is a finding. pattern may have one place for the table. */
 static void run(struct check *c, const char *pattern, const char *table)
 {
     char *sql = must(sqlite3_mprintf(pattern, table));
@@ -65,7 +70,9 @@ static void run(struct check *c, const char *pattern, const char *table)
     while (s != NULL && (rc = sqlite3_step(s)) == SQLITE_ROW) {
         const char *text = (const char *)sqlite3_column_text(s, 0);
 
-        if (text == NULL || strcmp(text, "ok") != 0) {
+        if (text != NULL && dialect_explains(c->db, text)) {
+            report(c, INTEGRITY_INCOMPLETE, format("%s, unless the application's SQLite computes it differently", text));
+        } else if (text == NULL || strcmp(text, "ok") != 0) {
             report(c, INTEGRITY_DAMAGED, format("%s", text != NULL ? text : "no reason given"));
         }
     }
@@ -88,7 +95,7 @@ static void check_tables(struct check *c, bool only_virtual)
         if (sqlite3_column_int64(s, 1) == 0) {
             run(c, "SELECT 1 FROM \"%w\" LIMIT 0", table);
         } else if (!only_virtual) {
-            run(c, "PRAGMA integrity_check(%Q)", table);
+            run(c, c->is_quick ? "PRAGMA quick_check(%Q)" : "PRAGMA integrity_check(%Q)", table);
         }
     }
     if (rc != SQLITE_DONE) {
@@ -97,11 +104,21 @@ static void check_tables(struct check *c, bool only_virtual)
     sqlite3_finalize(s);
 }
 
-enum integrity integrity_check(sqlite3 *db, json_t *messages)
+enum integrity integrity_check(sqlite3 *db, bool is_quick, json_t *messages)
 {
-    struct check c = {db, messages, INTEGRITY_OK};
+    struct check c = {db, messages, is_quick, INTEGRITY_OK};
+    char why[LIBRARY_WHY_BYTES];
 
-    run(&c, "PRAGMA integrity_check", NULL);
+    if (!library_extend(db, why)) {
+        report(&c, INTEGRITY_UNCHECKED, format("%s", why));
+    } else if (sqlite3_exec(db, "PRAGMA writable_schema = RESET", NULL, NULL, NULL) != SQLITE_OK ||
+               dialect_read_schema(db, why) != SQLITE_OK) {
+        report_error(&c, NULL);
+    } else if (why[0] != '\0') {
+        report(&c, INTEGRITY_INCOMPLETE, format("%s", why));
+    } else {
+        run(&c, is_quick ? "PRAGMA quick_check" : "PRAGMA integrity_check", NULL);
+    }
     if (c.result <= INTEGRITY_INCOMPLETE) {
         check_tables(&c, c.result == INTEGRITY_OK);
     }

@@ -1,9 +1,10 @@
-/* SQLite's PRAGMA integrity_check, with an account of what it could not look at. */
+/* SQLite's PRAGMA integrity_check or quick_check, with an account of what it could not look at. */
 #ifndef FLOTILLA_CLI_INTEGRITY_H
 #define FLOTILLA_CLI_INTEGRITY_H
 
 #include <jansson.h>
 #include <sqlite3.h>
+#include <stdbool.h>
 
 /* From best to worst. */
 enum integrity {
@@ -13,8 +14,8 @@ enum integrity {
     INTEGRITY_DAMAGED
 };
 
-/* Appends lines of plain text to the array `messages`. Nothing is written to db, but it must be open
- * for writing: SQLite ignores the CHECK constraints of a read-only database. */
-enum integrity integrity_check(sqlite3 *db, json_t *messages);
+/* Appends lines of plain text to the array `messages`. Nothing is written to db, but SQLite ignores
+ * its CHECK constraints unless it is open for writing. */
+enum integrity integrity_check(sqlite3 *db, bool is_quick, json_t *messages);
 
 #endif

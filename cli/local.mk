@@ -45,6 +45,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/login.c cli/login.h \
     cli/main.c \
     cli/own_node.c cli/own_node.h \
+    cli/own_sqlite.c cli/own_sqlite.h \
     cli/page_compare.c cli/page_compare.h \
     cli/page_stream.c cli/page_stream.h \
     cli/process.c cli/process.h \
@@ -65,6 +66,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/status_databases.c cli/status_databases.h \
     cli/start_directories.c cli/start_report.c cli/start.h \
     cli/status_members.c cli/status_members.h \
+    cli/status_schemas.c cli/status_schemas.h \
     cli/targets.c cli/targets.h \
     cli/text.c \
     cli/trusted.c cli/trusted.h \
@@ -75,8 +77,8 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/roster.c cli/roster.h \
     cli/sickness.c cli/sickness.h cli/warnings.c cli/warnings.h \
     cli/watch_text.c cli/watch_text.h
-cli_flotilla_LDADD = changes/libdiffer.a attack/history/libhistory.a $(TRUST_LIBS) $(ARCHIVE_LIBS) $(JANSSON_LIBS) \
-    $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
+cli_flotilla_LDADD = changes/libdiffer.a attack/history/libhistory.a dialect/libdialect.a $(TRUST_LIBS) \
+    $(ARCHIVE_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) $(EDIT_LIBS) -lpthread
 
 # The unit as a string, for machines on which no package has installed it.
 cli/setup/unit.h: doc/flotillad.service

@@ -10,6 +10,7 @@
 #include <sodium.h>
 
 #include "cli/cli.h"
+#include "cli/own_sqlite.h"
 #include "trust/invitation.h"
 #include "version.h"
 
@@ -49,7 +50,7 @@ static const struct cli_command commands[] = {
     {"program", "list or move the programs that run on one node at a time", cmd_program},
     {"history", "list the moments that can be restored; check an archive", cmd_history},
     {"changes", "show or follow the rows that transactions change", cmd_changes},
-    {"undo", "take back one transaction, and keep later writes", cmd_undo},
+    {"undo", "take back transactions, and keep later writes", cmd_undo},
     {"restore", "take a database back to a moment, an archive or a file", cmd_restore},
     {"cert", "certificates and keys for the nodes: encryption", cmd_cert},
     {"token", "make or revoke a token for the nodes' HTTP port", cmd_token},
@@ -131,6 +132,7 @@ int main(int argc, char **argv)
     for (int i = 1; i < argc; i++) {
         hide_passwords(&argv[i]);
     }
+    own_sqlite_argv = argv;
     if (argc > 0 && argv[0][0] != '\0') {
         cli_program = argv[0];
     }

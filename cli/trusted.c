@@ -36,6 +36,13 @@ static bool others_can_change(const struct stat *st)
     return (st->st_mode & S_IWOTH) != 0 || ((st->st_mode & S_IWGRP) != 0 && !group_is_private(st));
 }
 
+bool trusted_with_code(int fd)
+{
+    struct stat st;
+
+    return fstat(fd, &st) == 0 && trusted_user(st.st_uid) && !others_can_change(&st);
+}
+
 static bool is_ours_alone(const char *path, const struct stat *st, const char *option)
 {
     if (!trusted_user(st->st_uid)) {

@@ -26,6 +26,9 @@ int trusted_open(const char *path, const char *option);
 /* False after a complaint. */
 bool trusted_directory(const char *dir, const char *option);
 
+/* True if only the user and root can change this file, so that it may name code to load. */
+bool trusted_with_code(int fd);
+
 /* Is that the user who runs the command, or root? */
 bool trusted_user(uid_t user);
 

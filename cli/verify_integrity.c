@@ -18,6 +18,7 @@
 #include "cli/roster.h"
 #include "cli/targets.h"
 #include "core/plain_text.h"
+#include "dialect/dialect.h"
 
 #define TIMEOUT_S 30
 #define PAUSE_MS 200
@@ -118,7 +119,7 @@ static enum integrity check_copy(struct survey *s, unsigned node, json_t *databa
     if (rc != SQLITE_OK) {
         add_message(replica, why_no_file(path, sqlite3_errstr(rc)));
     } else if (download(s, node, database, fd, replica)) {
-        result = integrity_check(db, json_at(replica, "messages"));
+        result = integrity_check(db, false, json_at(replica, "messages"));
     }
     (void)sqlite3_close(db);
     close(fd);
@@ -283,8 +284,8 @@ void verify_integrity_show(json_t *replicas)
     printf("%zu of %zu replicas passed the integrity check of SQLite %s\n", n_ok, n,
            sqlite3_libversion());
     if (count(replicas, INTEGRITY_INCOMPLETE) > 0) {
-        printf("incomplete: this SQLite lacks something that the schema uses; run PRAGMA "
-               "integrity_check in the application\n");
+        printf("incomplete: this SQLite cannot judge all that the schema uses; run PRAGMA integrity_check in the "
+               "application, or " DIALECT_ADVICE "\n");
     }
     if (count(replicas, INTEGRITY_DAMAGED) > 0) {
         say(stdout, "damaged: keep a copy ('%s backup --no-check'), then restore a moment before "

@@ -479,6 +479,11 @@ bool replica_view_in_wal(const struct replica_view *v, uint32_t pgno);
  * because that page is wrong. FLO_CORRUPT; FLO_BUSY: as replica_view_open. */
 int replica_check_page(struct replica *r, uint32_t pgno, bool *in_wal);
 
+/* Owner: the committed page as it is stored now. FLO_INVALID: there is none;
+ * FLO_CORRUPT: it does not have its hash. *in_wal: where it comes from. */
+int replica_read_page(struct replica *r, uint32_t pgno, uint8_t *image,
+                      bool *in_wal);
+
 /* Background, or owner. Must be closed before the replica is. */
 void replica_view_close(struct replica_view *v);
 

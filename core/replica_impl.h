@@ -254,11 +254,6 @@ int wal_find(sqlite3_file *dbf, uint32_t pgno, uint32_t first, uint32_t last,
 int wal_read_page(sqlite3_file *dbf, sqlite3_file *walf, uint32_t page_size,
                   uint32_t pgno, uint32_t first, uint32_t last, uint8_t *image);
 
-/* Owner: the committed page as it is stored now. FLO_INVALID: there is none;
- * FLO_CORRUPT: it does not have its hash. *in_wal: where it comes from. */
-int replica_read_page(struct replica *r, uint32_t pgno, uint8_t *image,
-                      bool *in_wal);
-
 /* Hash all pages into the position file; *checksum is their XOR. */
 int replica_hash_all(struct replica *r, uint64_t *checksum);
 

@@ -409,7 +409,8 @@ static void remove_useless(struct replica *r)
     }
 }
 
-/* A connection to the database file without our WAL; or NULL. */
+/* A connection to the database file without our WAL; or NULL. It ignores the objects that only a newer SQLite
+ * can parse. That mode also accepts a truncated file, so SQLite has to accept the header first. */
 static sqlite3 *open_alone(const struct replica_impl *im)
 {
     char uri[3 * PATH_BYTES + 32] = "file:";
@@ -424,6 +425,10 @@ static sqlite3 *open_alone(const struct replica_impl *im)
         SQLITE_OK) {
         (void)sqlite3_close(db);
         return NULL;
+    }
+    if (connection_query(db, "SELECT 1 FROM sqlite_master", NULL, 0) != SQLITE_OK &&
+        strstr(sqlite3_errmsg(db), "malformed database schema") != NULL) {
+        (void)sqlite3_db_config(db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
     }
     return db;
 }

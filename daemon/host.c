@@ -22,6 +22,7 @@
 #include "daemon/clients/node_status.h"
 #include "daemon/db/db_facts.h"
 #include "daemon/db/db_sleep.h"
+#include "daemon/db/schema_check.h"
 #include "daemon/http/relay.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/members/proposal.h"
@@ -290,6 +291,7 @@ static void tick(uv_timer_t *timer)
     upkeep_tick(n->upkeep);
     scrub_tick(n->scrub);
     dbs_tick(n, sessions_count(n) + n->client_links->n);
+    schema_checks_tick(n);
     new_files_tick(n->new_files);
     dbs_watch_progress(n);
     node_report_troubles(n);

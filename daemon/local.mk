@@ -126,6 +126,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/scrub.c daemon/db/scrub.h daemon/db/upkeep.c daemon/db/upkeep.h \
     daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
     daemon/db/checkpoint.c \
+    daemon/db/schema_check.c daemon/db/schema_check.h \
     daemon/history/aging.c daemon/history/aging.h \
     daemon/history/archiver.c daemon/history/archiver.h \
     daemon/history/copier.c daemon/history/copier.h \
@@ -206,8 +207,8 @@ daemon_libdaemon_a_SOURCES = \
     daemon/recover.c daemon/recover.h daemon/recover_db.c daemon/recover_db.h \
     daemon/recover_log.c daemon/recover_log.h
 
-DAEMON_LIBS = daemon/libdaemon.a changes/libdiffer.a $(HISTORY_LIBS) $(TRUST_LIBS) $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) \
-    $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) -lpthread
+DAEMON_LIBS = daemon/libdaemon.a changes/libdiffer.a dialect/libdialect.a $(HISTORY_LIBS) $(TRUST_LIBS) \
+    $(RAFT_LIBS) $(UV_LIBS) $(MHD_LIBS) $(JANSSON_LIBS) $(CONFIG_LIBS) $(CORE_LIBS) -lpthread
 
 bin_PROGRAMS += daemon/flotillad
 daemon_flotillad_SOURCES = daemon/main.c

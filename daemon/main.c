@@ -30,6 +30,7 @@
 #include "daemon/kv/kv_table.h"
 #include "daemon/sql/worker.h"
 #include "daemon/recover.h"
+#include "dialect/library.h"
 
 /* Tell systemd, if it asked (sd_notify(3)'s protocol). */
 static void notify_ready(void)
@@ -110,6 +111,15 @@ static void warn_of_variables(void)
     }
 }
 
+static int choose_sqlite(const struct settings *s)
+{
+    char why[LIBRARY_WHY_BYTES];
+
+    /* Or each connection begins with 20 pages of cache, which those of a replica never use. */
+    (void)sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0);
+    return library_choose(s->sqlite_library, s->sqlite_extensions, s->argv, why) ? 0 : settings_fail("%s", why);
+}
+
 static _Noreturn void exit_after_output(int code)
 {
     fflush(stdout);
@@ -142,7 +152,7 @@ int main(int argc, char **argv)
         exit_after_output(fork_data(argv[2]));
     }
     hold_reload(SIG_BLOCK);
-    code = settings_parse(&settings, argc, argv);
+    code = settings_parse_with(&settings, argc, argv, choose_sqlite);
     if (code >= 0) {
         return code;
     }
@@ -154,8 +164,6 @@ int main(int argc, char **argv)
     signal(SIGINT, stop_early);
     sigbus_survive();
     bound_heap();
-    /* Or each connection begins with 20 pages of cache, which those of a replica never use. */
-    (void)sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0);
     log_init(settings.id, settings.log_level);
     log_file_start();
     warn_of_variables();

@@ -24,6 +24,7 @@
 #include "core/db_place.h"
 #include "core/newfile.h"
 #include "core/replica.h"
+#include "dialect/dialect.h"
 #include "runner/agent.h"
 
 #define WALK_DESCRIPTORS 16
@@ -75,7 +76,7 @@ static bool has_content(const char *path)
 {
     uint32_t page_size, n_pages = 0;
     sqlite3 *db = NULL;
-    bool is_known = open_database(path, &db, &page_size) == 0 &&
+    bool is_known = open_database(path, &db, &page_size) == 0 && dialect_read_schema(db, NULL) == SQLITE_OK &&
                     query_number(db, "PRAGMA page_count", &n_pages);
 
     sqlite3_close(db);

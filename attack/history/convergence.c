@@ -22,6 +22,8 @@
 #include "core/error.h"
 #include "attack/history/check.h"
 #include "attack/history/mem.h"
+#include "dialect/dialect.h"
+#include "dialect/library.h"
 
 #define DATABASE_MAX (INT64_C(1) << 30)
 #define PAGES_SHOWN 10u
@@ -64,12 +66,21 @@ static bool query_number(sqlite3 *db, const char *sql, int64_t *n)
 
 static bool check_integrity(sqlite3 *db, const char *path, struct verdict *v)
 {
-    char *text;
+    char *text, why[LIBRARY_WHY_BYTES];
 
+    if (library_extend(db, why) && dialect_read_schema(db, why) != SQLITE_OK) {
+        return false;
+    }
+    if (why[0] != '\0') {
+        verdict_undecided(v, "the check of %s is incomplete: %s", path, why);
+        return true;
+    }
     if (!query(db, "PRAGMA integrity_check(10)", &text)) {
         return false;
     }
-    if (strcmp(text, "ok") != 0) {
+    if (dialect_explains(db, text)) {
+        verdict_undecided(v, "%s: %s, unless the application's SQLite computes it differently", path, text);
+    } else if (strcmp(text, "ok") != 0) {
         verdict_add(v, "corrupt", mem_text("%s: %s", path, text));
     }
     free(text);
@@ -82,8 +93,7 @@ static bool take_image(sqlite3 *db, const char *path, struct image *image,
 {
     int64_t pages, page_size;
 
-    if (sqlite3_exec(db, "BEGIN; SELECT 1 FROM sqlite_schema", NULL, NULL,
-                     NULL) != SQLITE_OK ||
+    if (sqlite3_exec(db, "BEGIN", NULL, NULL, NULL) != SQLITE_OK ||
         !check_integrity(db, path, v) ||
         !query_number(db, "PRAGMA page_count", &pages) ||
         !query_number(db, "PRAGMA page_size", &page_size)) {

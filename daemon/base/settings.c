@@ -125,6 +125,10 @@ const struct setting settings_table[] = {
      "how far back the archive can restore", FIXED},
     {"archive-interval", MS, AT(archive_interval_ms), 0, "2000", 100, 3600000,
      "how often a database's changes are sent to the archive", FIXED},
+    {"sqlite-library", STRING, TEXT(sqlite_library), "", 0, 0,
+     "path of the libsqlite3 to run with, such as the application's; empty: the installed one", FIXED},
+    {"sqlite-extensions", STRING, TEXT(sqlite_extensions), "", 0, 0,
+     "paths of SQLite extensions for SQL over HTTP and the commands, separated by commas", FIXED},
     {"log-level", LEVEL, AT(log_level), 0, "info", 0, 0,
      "error, warn, info or debug", LIVE},
 };
@@ -593,10 +597,18 @@ int settings_read(struct parse *p, struct settings *s, int argc, char **argv)
 
 int settings_parse(struct settings *s, int argc, char **argv)
 {
+    return settings_parse_with(s, argc, argv, NULL);
+}
+
+int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(const struct settings *s))
+{
     struct parse p;
     char unknown[512];
     int rc = settings_read(&p, s, argc, argv);
 
+    if (rc == GO_ON && !p.print && check != NULL && check(s) != 0) {
+        return EXIT_USAGE;
+    }
     if (rc != GO_ON || !(p.print || p.check)) {
         return rc;
     }

@@ -84,6 +84,8 @@ struct settings
     char archive_keys[512];          /* a file; "": they are in the environment */
     uint32_t archive_keep_s;         /* 7 days */
     uint32_t archive_interval_ms;    /* 2000 */
+    char sqlite_library[512];        /* "": the one that the daemon was linked with */
+    char sqlite_extensions[2048];    /* dialect/library.h */
     enum log_level log_level;        /* info */
 };
 
@@ -92,6 +94,9 @@ struct settings
  * clear line on stderr (unknown flag or key, with file and line; bad value;
  * wrong member list: empty, duplicate id or address, own id missing). */
 int settings_parse(struct settings *s, int argc, char **argv);
+
+/* The same with one more check, before anything is printed. It returns 0 or the exit code. */
+int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(const struct settings *s));
 
 /* One line on stderr, plain text; while settings are read again, an event in the log. Returns 2,
  * the exit code. */

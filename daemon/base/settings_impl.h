@@ -11,7 +11,7 @@
 
 #define EXIT_USAGE 2
 #define SETTINGS_GO_ON (-1) /* no exit code: the daemon starts */
-#define N_SETTINGS 43 /* settings.c asserts it */
+#define N_SETTINGS 45 /* settings.c asserts it */
 #define VALUE_BYTES 4096 /* of any value as text, with its end */
 #define KIB ((uint64_t)1024)
 #define MIB (KIB * 1024)

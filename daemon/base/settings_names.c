@@ -16,7 +16,7 @@ static const char *const others[] = {
     "CONFIG",           "CACERT",         "TOKEN",         "SEED",          "VERBOSE",
     "KILL_SECONDS",     "LEADER_KILLS",   "NODE_MODULES",  "PARTITION_SECONDS",
     "POWER_NAMESPACE",  "POWER_ROUNDS",   "ROLLOUTS",      "NODES",         "FORGET",
-    "RUN",              "RUN_EXTENSION",  "RUN_FILTER",    "ARCHIVE_MODULES",
+    "RUN",              "RUN_EXTENSION",  "RUN_FILTER",    "ARCHIVE_MODULES", "CHOSEN_EXTENSIONS",
 };
 #define N_OTHERS (sizeof others / sizeof others[0])
 

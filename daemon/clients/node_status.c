@@ -11,6 +11,7 @@
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session.h"
+#include "daemon/db/schema_check.h"
 #include "daemon/history/history.h"
 #include "daemon/writers/lease.h"
 #include "daemon/db/local_scan.h"
@@ -260,6 +261,7 @@ int node_status_get(struct node *n, struct node_status *s)
     rc = db_status_summarise(n, s);
     s->n_files = new_files_status(n->new_files, s->files);
     local_scan_status(&s->local_files);
+    schema_check_status(n->catalog, &s->sqlite);
     for (unsigned i = 0; rc == FLO_OK && i < n->members->n; i++) {
         const struct member_record *rec = &n->members->list[i].rec;
         if (!rec->removed && s->n_members < STATUS_MEMBERS_MAX) {

@@ -169,8 +169,17 @@ struct db_row *catalog_add(struct catalog *c, const char *name, enum row_files f
     return row;
 }
 
+void catalog_set_unreadable(struct catalog *c, struct db_row *row, const char *why)
+{
+    c->n_unreadable -= row->schema.why_unreadable != NULL;
+    free(row->schema.why_unreadable);
+    row->schema.why_unreadable = why[0] != '\0' ? strdup(why) : NULL;
+    c->n_unreadable += row->schema.why_unreadable != NULL;
+}
+
 void catalog_remove(struct catalog *c, struct db_row *row)
 {
+    catalog_set_unreadable(c, row, "");
     catalog_uncount(c, row);
     name_list_remove(&c->rows, row);
     replica_guard_release(&row->guard);

@@ -43,6 +43,14 @@ struct progress
     bool is_overdue;
 };
 
+/* As of the last check (schema_check.h). */
+struct schema_state
+{
+    uint64_t checksum;    /* of the database */
+    uint64_t hash;        /* changes with the schema */
+    char *why_unreadable; /* owned; NULL: this node's SQLite parses it */
+};
+
 struct db_row
 {
     const char *name; /* first */
@@ -60,6 +68,7 @@ struct db_row
     struct replica_guard guard;
     struct scrub_db scrub;
 
+    struct schema_state schema;
     uint64_t shadows; /* see catalog_cast_shadow */
     enum row_files files;
     enum row_pages pages;
@@ -74,6 +83,7 @@ struct catalog
     struct name_list rows; /* owned */
     size_t n_files[ROW_FILES], n_pages[ROW_PAGES];
     unsigned n_syncing; /* db_lack.c's */
+    size_t n_unreadable;
 
     /* Of those that are asleep. */
     size_t n_asleep, n_guarded, n_unguarded;
@@ -127,6 +137,9 @@ void catalog_uncount(struct catalog *c, const struct db_row *row);
 void catalog_count(struct catalog *c, const struct db_row *row);
 void catalog_set_files(struct catalog *c, struct db_row *row, enum row_files files);
 void catalog_set_pages(struct catalog *c, struct db_row *row, enum row_pages pages);
+
+/* why is copied; "": the schema is readable. */
+void catalog_set_unreadable(struct catalog *c, struct db_row *row, const char *why);
 
 /* The database lacks pages, at least until its replica is synced at txid. The sweep opens it for that. */
 void catalog_lack(struct catalog *c, struct db_row *row, uint64_t txid);

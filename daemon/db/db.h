@@ -155,6 +155,7 @@ struct db
     bool copies_told;      /* it is in this node's log */
     int64_t modified_ms; /* UTC: when the files were written, before this node did */
     struct scrub_db scrub;
+    uint64_t schema_check_at; /* uv_now(); UINT64_MAX while one is queued */
     uint64_t look_at; /* db_restore.c: for the files, or again after a failure */
     bool looking;
     bool displaced; /* somebody removed them; nothing is applied */

@@ -15,6 +15,7 @@
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/db_lack.h"
+#include "daemon/db/schema_check.h"
 
 #define OPEN_BYTES (256u << 10) /* of memory, for an open one that does little */
 #define OPEN_MAPS 7
@@ -166,6 +167,7 @@ static void put_to_sleep(struct db *db)
                             .syncs = needs_sync(db),
                             .locks = !n->refuses && n->catalog->n_guarded < n->catalog->guards_max,
                             .used_at = db->used_at};
+    schema_check(db);
     db->is_routine = db->has_slept = true;
     db->is_awaited = false;
     db_enter(db, DB_IS_OPENING); /* to all others it is as good as it was */

@@ -230,6 +230,17 @@ static json_t *local_files_json(const struct local_files *files)
     return json_pack("{s:o, s:o}", "entries", list, "omitted_files", number(files->omitted.n_files));
 }
 
+static json_t *sqlite_json(const struct sqlite_status *s)
+{
+    json_t *list = json_array();
+
+    for (size_t i = 0; i < s->n_listed; i++) {
+        append(&list, json_pack("{s:o, s:o}", "database", text(s->listed[i].name), "reason", text(s->listed[i].why)));
+    }
+    return json_pack("{s:s, s:o, s:o}", "version", s->version, "unreadable_count", number(s->n_unreadable),
+                     "unreadable", list);
+}
+
 /* Another node's databases, of which only position and health are known. */
 static json_t *positions_json(const struct member_status *m)
 {
@@ -637,6 +648,7 @@ json_t *status_node_json(const struct node_status *s, const struct site *site)
     set(&v, "database_summary", summary_json(s));
     set(&v, "files", files_json(s));
     set(&v, "local_files", local_files_json(&s->local_files));
+    set(&v, "sqlite", sqlite_json(&s->sqlite));
     set(&v, "resync", status_resync_json(s));
     set(&v, "counters", counters_json(&s->counters));
     set(&v, "programs", status_programs_json(s));

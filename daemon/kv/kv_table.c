@@ -39,6 +39,9 @@ static int try_open(struct sql_slot *k, int64_t deadline)
         sqlite3_busy_timeout(db, sql_left_ms(deadline));
         sqlite3_db_config(db, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, NULL); /* as in daemon/sql/guard.c */
         sql_set_pipeline(k, false);
+        rc = sql_extend(k);
+    }
+    if (rc == SQLITE_OK) {
         rc = make_table(k);
     }
     if (sql_note_error(k, rc) != SQLITE_OK) {

@@ -20,6 +20,7 @@
 #include "daemon/sql/past.h"
 #include "daemon/sql/unistr.h"
 #include "daemon/sql/worker.h"
+#include "dialect/library.h"
 
 #define COMPILED_TEXT_MAX 8192 /* longer statements are not kept */
 
@@ -248,6 +249,13 @@ void sql_set_db(struct sql_slot *k, sqlite3 *db)
     pthread_mutex_unlock(&k->lock);
 }
 
+int sql_extend(struct sql_slot *k)
+{
+    char why[LIBRARY_WHY_BYTES];
+
+    return library_extend(k->db, why) ? SQLITE_OK : sql_refuse(k, 500, "sql_error", "", "%s", why);
+}
+
 void sql_disconnect(struct sql_slot *k)
 {
     sqlite3 *db = k->db;
@@ -302,6 +310,7 @@ static int open_database(struct sql_slot *k, const char *path)
     if (rc == SQLITE_OK) {
         sql_set_pipeline(k, false);
         sql_option(k, "flotilla_reserve", "auto"); /* the engine must know which transactions hold the lock */
+        rc = sql_extend(k);
     }
     k->connection.is_confined = k->run.r->is_confined;
     if (rc == SQLITE_OK && k->connection.is_confined) {

@@ -48,6 +48,9 @@ struct sql_statement
 void sql_set_db(struct sql_slot *k, sqlite3 *db);
 void sql_disconnect(struct sql_slot *k);
 
+/* Give a new connection the node's sqlite_extensions. */
+int sql_extend(struct sql_slot *k);
+
 /* For SQL from outside: have a connection to the request's database, and a stream on it. */
 int sql_connect(struct sql_slot *k);
 

@@ -7,6 +7,7 @@
 
 #include "core/error.h"
 #include "daemon/sql/limits.h"
+#include "dialect/dialect.h"
 
 static const char text_stops[] = "this node is stopping; nothing was written: ask another node";
 
@@ -24,9 +25,15 @@ int sql_extended(struct sql_slot *k, int rc)
 
 int sql_note_error(struct sql_slot *k, int rc)
 {
+    char why[DIALECT_WHY_BYTES];
+
     if (rc != SQLITE_OK && k->error.status == 0) {
-        snprintf(k->error.text, sizeof k->error.text, "%s",
-                 k->db != NULL ? sqlite3_errmsg(k->db) : sqlite3_errstr(rc));
+        if (k->db != NULL && dialect_cannot_parse(k->db, why)) {
+            snprintf(k->error.text, sizeof k->error.text, "this node's %s: " DIALECT_ADVICE, why);
+        } else {
+            snprintf(k->error.text, sizeof k->error.text, "%s",
+                     k->db != NULL ? sqlite3_errmsg(k->db) : sqlite3_errstr(rc));
+        }
         if (!sql_passes(rc) && (rc & 0xff) != SQLITE_CONSTRAINT) {
             k->connection.is_spoiled = true;
         }

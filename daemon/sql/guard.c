@@ -10,11 +10,13 @@
 #include "daemon/sql/pragmas.h"
 
 /* flotilla_drop() and flotilla_resync() are an administrator's; flotilla_wait() and flotilla_sync()
- * are not ended at the deadline; flotilla_at() reads other databases. */
+ * are not ended at the deadline; flotilla_at() reads other databases. icu_load_collation() would
+ * change how the connection's later callers write indexes. */
 static const char *const functions[] = {
     "load_extension", "fts3_tokenizer",  "readfile", "writefile",
     "edit",           "flotilla_drop",   "flotilla_resync",
     "flotilla_wait",  "flotilla_sync",   "flotilla_at",
+    "icu_load_collation",
 };
 
 static int refuse(struct sql_guard *g, const char *what, const char *name,
@@ -112,7 +114,7 @@ static void refuse_call(sqlite3_context *ctx, int n, sqlite3_value **v)
     sqlite3_result_error(ctx, f->guard->why, -1);
 }
 
-/* A function is known by its name and its number of arguments. All of these take one or two. */
+/* A function is known by its name and its number of arguments. All of these take one to three. */
 static int replace_functions(struct sql_guard *g, sqlite3 *db)
 {
     int rc = SQLITE_OK;
@@ -120,7 +122,7 @@ static int replace_functions(struct sql_guard *g, sqlite3 *db)
     _Static_assert(sizeof functions / sizeof functions[0] == SQL_GUARD_FUNCTIONS, "one for each");
     for (size_t i = 0; i < SQL_GUARD_FUNCTIONS; i++) {
         g->refused[i] = (struct sql_refused){.guard = g, .name = functions[i]};
-        for (int n = 1; rc == SQLITE_OK && n <= 2; n++) {
+        for (int n = 1; rc == SQLITE_OK && n <= 3; n++) {
             rc = sqlite3_create_function(db, functions[i], n, SQLITE_UTF8, &g->refused[i],
                                          refuse_call, NULL, NULL);
         }

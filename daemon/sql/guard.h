@@ -15,7 +15,7 @@
 #include <sqlite3.h>
 #include <stdbool.h>
 
-#define SQL_GUARD_FUNCTIONS 10
+#define SQL_GUARD_FUNCTIONS 11
 
 /* What the engine has to know of a statement. Only plain ones can be run again without being
  * compiled again: a PRAGMA, for one, takes effect when it is compiled. */

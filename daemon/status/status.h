@@ -370,6 +370,19 @@ enum standing {
     STANDING_FOUNDING
 };
 
+#define STATUS_UNREADABLE_MAX 8
+
+/* The node's SQLite, and the databases whose schema it cannot parse. */
+struct sqlite_status
+{
+    char version[16];
+    size_t n_unreadable, n_listed;
+    struct unreadable_status
+    {
+        char name[DB_NAME_MAX + 1], why[256];
+    } listed[STATUS_UNREADABLE_MAX];
+};
+
 struct node_status
 {
     const char *version;
@@ -406,6 +419,7 @@ struct node_status
     unsigned n_files;
     struct file_status files[STATUS_FILES_MAX];
     struct local_files local_files;
+    struct sqlite_status sqlite;
     unsigned n_programs;
     struct program_status *programs; /* owned */
     struct resync_stats resync;

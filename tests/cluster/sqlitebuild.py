@@ -12,6 +12,7 @@ import cache
 
 MODULE = "better-sqlite3@12"
 ONE_THREAD = "THREADSAFE=0", "DEFAULT_LOCKING_MODE=1", "OMIT_DEPRECATED"
+FULL = "ENABLE_FTS4", "ENABLE_FTS5", "ENABLE_RTREE", "ENABLE_MATH_FUNCTIONS", "ENABLE_PERCENTILE", "ENABLE_STAT4"
 SETLK, SETLK_FOREVER = ("ENABLE_SETLK_TIMEOUT=1",), ("ENABLE_SETLK_TIMEOUT=2",)
 
 
@@ -37,5 +38,5 @@ def host(options):
 
 
 if __name__ == "__main__":
-    for each in SETLK, SETLK_FOREVER, ONE_THREAD:
+    for each in SETLK, SETLK_FOREVER, ONE_THREAD, FULL:
         print(host(each))

@@ -74,7 +74,7 @@ FUZZ_CFLAGS = -g -O1 -fno-omit-frame-pointer \
 FUZZ_LIBRARY = $(patsubst %.c,fuzz-build/%.o,$(filter %.c, \
     $(core_libcore_a_SOURCES) $(trust_libtrust_a_SOURCES) $(changes_libdiffer_a_SOURCES) \
     $(history_libtrack_a_SOURCES) $(archive_libstore_a_SOURCES) $(daemon_libdaemon_a_SOURCES)) \
-    $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
+    $(filter %.c,$(dialect_libdialect_a_SOURCES)) $(FUZZ_PROMPT) $(FUZZ_UNDO) tests/fuzz/fixture.c)
 
 fuzz-build/%.o: $(srcdir)/%.c
 	@mkdir -p $(@D)

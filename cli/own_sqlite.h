@@ -1,0 +1,14 @@
+/* Commands that evaluate a schema use the SQLite that this machine's node is set up with. */
+#ifndef FLOTILLA_CLI_OWN_SQLITE_H
+#define FLOTILLA_CLI_OWN_SQLITE_H
+
+#include "cli/cli.h"
+
+/* Set by main. */
+extern char **own_sqlite_argv;
+
+/* Call it right after args_parse, because the command may start again (dialect/library.h). False after a
+ * complaint. */
+bool own_sqlite_choose(const struct args *a);
+
+#endif

@@ -1,0 +1,17 @@
+/* Finds the databases whose schema this node's SQLite cannot parse. They replicate as usual, but SQL over
+ * HTTP fails on them, so status lists them. Loop thread only. */
+#ifndef FLOTILLA_SCHEMA_CHECK_H
+#define FLOTILLA_SCHEMA_CHECK_H
+
+#include "daemon/db/db.h"
+#include "daemon/status/status.h"
+
+/* If the database has changed since the last check, queue one on its worker. */
+void schema_check(struct db *db);
+
+/* The same for each open database, at most once a second. */
+void schema_checks_tick(struct node *n);
+
+void schema_check_status(const struct catalog *c, struct sqlite_status *out);
+
+#endif
