@@ -13,6 +13,7 @@
 enum {
     AT_RESERVED = 20,
     AT_FIRST_TRUNK = 32,
+    AT_SCHEMA_VERSION = 40,
     AT_SCHEMA_FORMAT = 44,
     AT_ENCODING = 56,
     AT_USER_VERSION = 60,
@@ -82,6 +83,7 @@ int side_begin(struct side *side)
     }
     side->usable = size - page[AT_RESERVED];
     side->first_trunk = load_u32_be(page + AT_FIRST_TRUNK);
+    side->schema_version = load_u32_be(page + AT_SCHEMA_VERSION);
     side->schema_format = load_u32_be(page + AT_SCHEMA_FORMAT);
     side->encoding = load_u32_be(page + AT_ENCODING) & 3;
     side->user_version = (int32_t)load_u32_be(page + AT_USER_VERSION);

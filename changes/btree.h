@@ -30,7 +30,7 @@ struct side
     const char *folder;
     char *why;
     uint32_t usable; /* bytes of a page */
-    uint32_t encoding, schema_format, first_trunk;
+    uint32_t encoding, schema_format, schema_version, first_trunk;
     int32_t user_version, application_id;
 };
 

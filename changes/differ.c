@@ -5,6 +5,7 @@
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "changes/rows.h"
 #include "changes/schema.h"
@@ -67,6 +68,12 @@ static int start(struct differ *d)
     return rc;
 }
 
+static bool is_wanted(const struct object *table, const struct differ_sink *sink)
+{
+    return sink->wants_rows(sink->data, table->name) ||
+           (sink->keeps_copy && table->owner != NULL && sink->wants_rows(sink->data, table->owner));
+}
+
 /* The cheap search comes first. With a new schema, the sink knows tables by their twins' names. */
 static int find_suspects(struct differ *d, bool has_new_schema, const struct differ_sink *sink)
 {
@@ -78,8 +85,7 @@ static int find_suspects(struct differ *d, bool has_new_schema, const struct dif
     for (size_t i = 0; rc == FLO_OK && d->map.n_suspects > 0 && i < d->schema.n; i++) {
         struct object *a = &d->schema.objects[i], *b = has_new_schema ? a->twin : a;
 
-        if (a->tree.root != 0 && a->tree.mapped != CHAINS_ALL && b != NULL &&
-            sink->wants_rows(sink->data, b->name)) {
+        if (a->tree.root != 0 && a->tree.mapped != CHAINS_ALL && b != NULL && is_wanted(b, sink)) {
             rc = page_map_search(&d->map, &a->tree, CHAINS_ALL);
         }
     }
@@ -104,6 +110,64 @@ static int check_schema(struct differ *d, bool *has_changed)
     int rc = page_map_compare(&d->map, before, &d->catalog);
 
     return rc == FLO_OK ? rows_report(&d->map, &schema_layout, &sink) : rc;
+}
+
+/* ---- Tables whose names have changed ---- */
+
+/* Tables with different SQL have been parsed. */
+static bool has_other_column_names(const struct object *a, const struct object *b)
+{
+    if (strcmp(a->sql, b->sql) == 0) {
+        return false;
+    }
+    for (unsigned i = 0; i < a->layout->shape.n_columns; i++) {
+        if (strcmp(a->layout->names[i], b->layout->names[i]) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int stop_at_old_row(void *is_found, const struct row_change *change)
+{
+    *(bool *)is_found = change->before != NULL;
+    return change->before != NULL ? FLO_EXISTS : FLO_OK;
+}
+
+/* Pages cannot tell a renamed column from one that was moved or replaced. That matters only if an old row has
+ * changed, since its values would get the new names. The map can compare a table only once, so all is read. */
+static int relist_if_rows_differ(struct differ *d, struct object *table)
+{
+    const struct differ_sink sink = {.data = &table->is_relisted, .row = stop_at_old_row};
+    int rc = btree_walk(&d->sides[BEFORE], table->twin->tree.root, NULL, NULL, &d->map.spans[BEFORE]);
+
+    if (rc == FLO_OK) {
+        rc = btree_walk(&d->sides[AFTER], table->tree.root, NULL, NULL, &d->map.spans[AFTER]);
+    }
+    if (rc == FLO_OK) {
+        rc = rows_report(&d->map, table->layout, &sink);
+    }
+    return table->is_relisted ? FLO_OK : rc;
+}
+
+static int find_relisted(struct differ *d, struct schema *next, const struct differ_sink *sink)
+{
+    int rc = FLO_OK;
+
+    for (size_t i = 0; rc == FLO_OK && i < next->n; i++) {
+        struct object *b = &next->objects[i];
+
+        if (b->twin == NULL || b->tree.root == 0 || b->is_reset || !is_wanted(b, sink)) {
+            continue;
+        }
+        if (sink->keeps_copy && !is_wanted(b->twin, sink)) {
+            b->is_relisted = true;
+        } else if (has_other_column_names(b->twin, b)) {
+            rc = relist_if_rows_differ(d, b);
+        }
+        b->is_reset = b->is_relisted;
+    }
+    return rc;
 }
 
 /* ---- Reporting ---- */
@@ -138,8 +202,7 @@ static int report_table(struct differ *d, struct tree before, struct object *tab
 {
     int rc = page_map_compare(&d->map, before, &table->tree);
 
-    if (rc != FLO_OK || d->map.spans[BEFORE].len + d->map.spans[AFTER].len == 0 ||
-        !sink->wants_rows(sink->data, table->name)) {
+    if (rc != FLO_OK || d->map.spans[BEFORE].len + d->map.spans[AFTER].len == 0 || !is_wanted(table, sink)) {
         return rc;
     }
     rc = schema_need_layout(table, &d->sides[AFTER]);
@@ -173,6 +236,9 @@ static int report_with_new_schema(struct differ *d, const struct differ_sink *si
     }
     if (rc == FLO_OK) {
         rc = find_suspects(d, true, sink);
+    }
+    if (rc == FLO_OK) {
+        rc = find_relisted(d, &next, sink);
     }
     if (rc == FLO_OK) {
         rc = schema_report(&d->schema, &next, sink);
@@ -226,4 +292,28 @@ int differ_step(struct differ *d, const struct page_source *before, const struct
         return fail_with(d->sides[AFTER].why, rc, "out of memory while reading a transaction's rows");
     }
     return rc;
+}
+
+uint32_t differ_new_schema_version(const struct differ *d)
+{
+    return d->sides[AFTER].schema_version != d->sides[BEFORE].schema_version ? d->sides[AFTER].schema_version : 0;
+}
+
+int differ_list_schema(struct differ *d, const struct page_source *source, const struct differ_sink *sink)
+{
+    struct side side = d->sides[AFTER];
+    struct schema schema = {0};
+
+    assert(d->catalog.root == 0);
+    side.source = *source;
+    int rc = side_begin(&side);
+
+    if (rc == FLO_OK) {
+        rc = schema_read(&schema, &side);
+    }
+    if (rc == FLO_OK) {
+        rc = schema_report(&(struct schema){0}, &schema, sink);
+    }
+    schema_close(&schema);
+    return rc == FLO_NOMEM ? fail_with(side.why, rc, "out of memory while reading the schema") : rc;
 }

@@ -7,7 +7,7 @@
  *   - then table by table: the deleted rows, then the created and updated ones
  *
  * A row whose key or rowid has changed is deleted and created. A dropped table has no rows.
- * The result depends only on the two databases, so it is the same on every node, wherever its differ
+ * The result depends only on the two databases and the sink, so it is the same on every node, wherever its differ
  * began. Cursors count changes, so a new order needs a new DIFFER_ORDER.
  *
  * Errors: a source's or a sink's own, with why untouched unless it is FLO_NOMEM. Else with a sentence in
@@ -57,7 +57,10 @@ struct schema_change
     const char *name, *table;   /* table is "" for a pragma */
     const char *before, *after; /* SQL; NULL: the object was created, or dropped */
     const char *old_name;       /* NULL unless a table was renamed and has kept its rows */
+    const char *owner;          /* the virtual table that keeps its data in this table, or NULL */
+    const char *old_owner;      /* the same, before a table was altered */
     bool is_reset;              /* the table's old rows are void, and all its rows follow as created */
+    bool is_relisted;           /* it is reset only because names have changed */
 };
 
 /* Arguments are valid during the call. */
@@ -67,6 +70,10 @@ struct differ_sink
     bool (*wants_rows)(void *data, const char *table);
     int (*schema)(void *data, const struct schema_change *change);
     int (*row)(void *data, const struct row_change *change);
+
+    /* The sink keeps a copy of the tables that it wants. So it also gets their shadow tables, and all rows of
+     * a table that is renamed to one of them. */
+    bool keeps_copy;
 };
 
 struct differ;
@@ -80,5 +87,11 @@ void differ_free(struct differ *d);
  * the first call. If it is empty, `written` is not needed, and the result is a snapshot. */
 int differ_step(struct differ *d, const struct page_source *before, const struct page_source *after,
                 const uint32_t *written, size_t n_written, const struct differ_sink *sink);
+
+/* The new value of PRAGMA schema_version if the last step has changed it, or else 0. */
+uint32_t differ_new_schema_version(const struct differ *d);
+
+/* Before the first step: report only the schema of this database, as created. */
+int differ_list_schema(struct differ *d, const struct page_source *source, const struct differ_sink *sink);
 
 #endif

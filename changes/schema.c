@@ -7,6 +7,7 @@
 
 #include "changes/record.h"
 #include "core/error.h"
+#include "core/sql_token.h"
 #include "history/io.h"
 
 #define SCHEMA_MIB_MAX 128
@@ -72,6 +73,48 @@ static int compare_places(const void *x, const void *y)
     return (a->rowid > b->rowid) - (a->rowid < b->rowid);
 }
 
+/* Only a module knows its shadow tables. For one that SQLite does not ship, any NAME_… may be one. */
+static bool owns(const struct object *v, const char *table)
+{
+    static const char *const modules[] = {"fts3", "fts4", "fts5", "fts5vocab", "rtree", "rtree_i32", "geopoly"};
+    static const char *const suffixes[] = {"config", "content", "data", "docsize", "idx", "segdir", "segments",
+                                           "stat",   "node",    "parent", "rowid"};
+    const char *p = v->sql;
+    size_t n = strlen(v->name);
+
+    if (sqlite3_strnicmp(table, v->name, (int)n) != 0 || table[n] != '_') {
+        return false;
+    }
+    for (size_t i = 0; i < sizeof suffixes / sizeof *suffixes; i++) {
+        if (sqlite3_stricmp(table + n + 1, suffixes[i]) == 0) {
+            return true;
+        }
+    }
+    while (*p != '\0' && !sql_is(p, "USING")) {
+        p = sql_next(p);
+    }
+    p = sql_next(p);
+    for (size_t i = 0; i < sizeof modules / sizeof *modules; i++) {
+        if (sql_is(p + (sql_token_quote(p) != '\0'), modules[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void find_owners(struct schema *s)
+{
+    struct object *end = s->objects + s->n;
+
+    for (const struct object *v = s->objects; v < end && v->kind == OBJECT_TABLE; v++) {
+        for (struct object *t = s->objects; v->tree.root == 0 && t < end && t->kind == OBJECT_TABLE; t++) {
+            if (t->tree.root != 0 && owns(v, t->name) && (t->owner == NULL || strlen(t->owner) < strlen(v->name))) {
+                t->owner = v->name;
+            }
+        }
+    }
+}
+
 int schema_read(struct schema *s, const struct side *side)
 {
     struct buf spans = {.max = SIZE_MAX}, objects = {.max = SIZE_MAX};
@@ -99,8 +142,9 @@ int schema_read(struct schema *s, const struct side *side)
         }
     }
     *s = (struct schema){(struct object *)objects.data, objects.len / sizeof *s->objects};
-    if (s->n > 0) {
+    if (rc == FLO_OK && s->n > 0) {
         qsort(s->objects, s->n, sizeof *s->objects, compare_places);
+        find_owners(s);
     }
     record_close(&record);
     buf_close(&spans);
@@ -234,6 +278,7 @@ static int report(const struct object *o, struct schema_change change, const str
     change.type = types[o->kind];
     change.name = o->name;
     change.table = o->table;
+    change.owner = o->owner;
     return sink->schema(sink->data, &change);
 }
 
@@ -255,6 +300,8 @@ int schema_report(const struct schema *before, const struct schema *after,
         if (a != NULL && (b->is_reset || strcmp(a->sql, b->sql) != 0)) {
             struct schema_change change = {.before = a->sql, .after = b->sql, .is_reset = b->is_reset};
 
+            change.old_owner = a->owner;
+            change.is_relisted = b->is_relisted;
             change.old_name = strcmp(a->name, b->name) != 0 ? a->name : NULL;
             rc = report(b, change, sink);
         }

@@ -13,9 +13,10 @@ struct object
 {
     struct tree tree; /* its root is 0 unless this is a table with pages */
     enum object_kind kind;
-    bool is_reset;
+    bool is_reset, is_relisted; /* as in struct schema_change */
     int64_t rowid;
     char *name, *table, *sql;
+    const char *owner;     /* the same; it is another object's name */
     struct layout *layout; /* NULL until it is needed */
     struct object *twin;   /* the same object in the other version, while both exist */
 };

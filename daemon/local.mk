@@ -19,6 +19,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/changes/pull.c daemon/changes/pull.h \
     daemon/changes/query.c daemon/changes/query.h \
     daemon/changes/source.c daemon/changes/source.h \
+    daemon/changes/unknown_tables.c daemon/changes/unknown_tables.h \
     daemon/changes/worker.c daemon/changes/worker.h \
     daemon/changes/process.c daemon/http/http_changes.c \
     daemon/base/channel.c daemon/base/channel.h \
@@ -197,6 +198,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_arguments.c daemon/http/http_no_route.c \
     daemon/http/http_path.c daemon/http/http_path.h \
     daemon/http/commands.c daemon/http/commands.h \
+    daemon/http/reset.c daemon/http/reset.h \
     daemon/http/server.c daemon/http/server.h \
     daemon/http/status_json.c daemon/http/status_json.h \
     daemon/http/status_metrics.c \

@@ -53,8 +53,12 @@ static void print_rows(const struct printer *p, json_t *event)
 
 static int print_event(void *data, json_t *event, const char *line)
 {
+    json_t *unknown = json_at(event, "unknown_tables");
     struct printer *p = data;
 
+    for (size_t i = 0; i < json_array_size(unknown); i++) {
+        show_unknown_table(json_string_value(json_array_get(unknown, i)));
+    }
     if (!p->as_json) {
         print_rows(p, event);
     } else if (json_ascii() != 0) {
@@ -106,7 +110,8 @@ static int print_changes(struct consumer *c, const struct args *a, uint64_t to)
     if (a->after != NULL) {
         snprintf(c->from, sizeof c->from, "%s", a->after);
     }
-    c->filter = a;
+    c->tables = a->tables;
+    c->n_tables = a->n_tables;
     c->mode = a->snapshot ? "snapshot" : NULL;
     c->on_event = print_event;
     c->data = &p;
@@ -114,8 +119,7 @@ static int print_changes(struct consumer *c, const struct args *a, uint64_t to)
     if (rc == CLI_UNREACHABLE && p.place != AT_START) {
         complain("to continue, run this again with --from %s", c->from);
     } else if (rc == CLI_OK && !p.has_changes && !a->json) {
-        complain("no changes in that range%s; --from names the transaction before the first one shown",
-                 a->n_tables > 0 ? ", or no such table" : "");
+        complain("no changes in that range; --from names the transaction before the first one shown");
     }
     return rc;
 }

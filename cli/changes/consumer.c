@@ -77,6 +77,14 @@ static void take_error(struct request *r, json_t *answer)
              advice != NULL ? "; " : "", advice != NULL ? advice : "");
 }
 
+/* True for the event that is there only because we asked for it. */
+static bool only_confirms_end(const struct consumer *c, json_t *event)
+{
+    return c->n_tables > 0 && strcmp(json_text(event, "txid", "?"), c->to) == 0 && !json_flag(event, "snapshot") &&
+           json_array_size(json_at(event, "changes")) + json_array_size(json_at(event, "tables")) == 0 &&
+           json_at(event, "unknown_tables") == NULL;
+}
+
 /* r->line has an event, or all of an error. */
 static void take_line(struct request *r)
 {
@@ -89,7 +97,7 @@ static void take_line(struct request *r)
     } else {
         r->line.data[r->line.len - 1] = '\0';
         r->has_worked = true;
-        r->rc = c->on_event(c->data, event, (char *)r->line.data);
+        r->rc = only_confirms_end(c, event) ? CONSUMER_GO_ON : c->on_event(c->data, event, (char *)r->line.data);
         if (r->rc != CONSUMER_GO_ON) {
             r->ending = END_DONE;
         }
@@ -158,20 +166,41 @@ static char *route_of(const struct consumer *c)
     if (c->mode != NULL) {
         add_argument(&route, c->mode, NULL);
     }
-    for (unsigned i = 0; c->filter != NULL && i < c->filter->n_tables; i++) {
-        add_argument(&route, "table", c->filter->tables[i]);
+    for (unsigned i = 0; i < c->n_tables; i++) {
+        add_argument(&route, "table", c->tables[i]);
     }
     return route;
+}
+
+/* A proxy can end the body of a stream that was cut, so only the cursor tells. With a filter, release 4b5889e5
+ * need not send the last cursor; it lacks the header X-Flotilla-To. */
+static bool has_reached_end(const struct request *r)
+{
+    const struct consumer *c = r->consumer;
+    bool awaits_snapshot = c->mode != NULL && strcmp(c->mode, "snapshot") == 0 && strchr(c->from, '-') == NULL;
+    bool is_inside = strstr(c->from, "-t") != NULL || strstr(c->from, "-s") != NULL;
+    struct curl_header *header;
+    uint64_t to;
+
+    if (r->line.len > 0 || c->to[0] == '\0' || c->from[0] == '\0' || awaits_snapshot || is_inside) {
+        return false;
+    }
+    if (curl_easy_header(r->curl, "X-Flotilla-To", 0, CURLH_HEADER, -1, &header) == CURLHE_OK) {
+        return txid_parse(header->value, &to) && strtoull(c->from, NULL, 10) >= to;
+    }
+    return c->n_tables > 0 || !txid_parse(c->to, &to) || strtoull(c->from, NULL, 10) >= to;
 }
 
 static void ask_node(struct consumer *c, struct request *r)
 {
     char error[FETCH_ERROR_BYTES] = "", *route = route_of(c);
+    struct curl_slist *headers = must(curl_slist_append(NULL, "X-Flotilla-Confirm-End: yes"));
     CURLcode code;
 
     *r = (struct request){.consumer = c, .curl = must(curl_easy_init()), .heard_at = now_ms()};
     buf_init(&r->line, LINE_BYTES_MAX);
     fetch_prepare(r->curl, c->nodes->http[c->node], route, error);
+    curl_easy_setopt(r->curl, CURLOPT_HTTPHEADER, headers);
     curl_easy_setopt(r->curl, CURLOPT_WRITEFUNCTION, on_data);
     curl_easy_setopt(r->curl, CURLOPT_WRITEDATA, r);
     curl_easy_setopt(r->curl, CURLOPT_XFERINFOFUNCTION, on_tick);
@@ -186,13 +215,14 @@ static void ask_node(struct consumer *c, struct request *r)
         end(r, r->status == 0 ? END_UNREACHABLE : END_INTERRUPTED, error);
     } else if (r->status != 200) {
         take_line(r);
-    } else if (r->line.len > 0 || c->to[0] == '\0') {
+    } else if (!has_reached_end(r)) {
         end(r, END_INTERRUPTED, "the stream has ended early");
     } else {
         r->ending = END_DONE;
         r->rc = CLI_OK;
     }
     curl_easy_cleanup(r->curl);
+    curl_slist_free_all(headers);
     buf_close(&r->line);
     free(route);
 }

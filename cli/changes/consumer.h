@@ -16,7 +16,8 @@ struct consumer
     const struct targets *nodes;
     unsigned node; /* which of them is asked next */
     const char *db;
-    const struct args *filter; /* has the values of --table; NULL: all tables */
+    const char *const *tables;
+    unsigned n_tables;         /* 0: all tables */
     const char *mode;          /* "snapshot", "summary" or NULL */
     char from[CONSUMER_CURSOR_BYTES]; /* "": now. Each event replaces it with its cursor */
     char to[24];                  /* "": no end */

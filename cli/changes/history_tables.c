@@ -31,6 +31,7 @@ struct search
     unsigned wanted;     /* how many */
     struct span covered; /* what has been searched */
     uint64_t deadline;
+    unsigned n_windows, n_unknown[ARG_TABLES_MAX]; /* searched, and those in which each table did not exist */
 };
 
 /* Takes the stretches of the last database that had the name. True if the answer's moment is in one. */
@@ -53,6 +54,17 @@ static bool add_stretches(struct search *s, json_t *answer, unsigned node)
     return json_is_object(json_at(answer, "at"));
 }
 
+static void count_unknown(struct search *s, json_t *names)
+{
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        const char *name = json_string_value(json_array_get(names, i));
+
+        for (unsigned k = 0; name != NULL && k < s->consumer.n_tables; k++) {
+            s->n_unknown[k] += strcmp(name, s->consumer.tables[k]) == 0;
+        }
+    }
+}
+
 /* Inserts the event in its place, and drops the oldest one if there are too many. */
 static int keep_newest(void *data, json_t *event, const char *line)
 {
@@ -61,6 +73,7 @@ static int keep_newest(void *data, json_t *event, const char *line)
     size_t at = json_array_size(s->found);
 
     (void)line;
+    count_unknown(s, json_at(event, "unknown_tables"));
     while (at > 0 && txid_at(json_array_get(s->found, at - 1), "txid") >= txid) {
         at--;
     }
@@ -162,6 +175,7 @@ static int search(struct search *s, bool forwards, unsigned wanted)
             if (rc != CLI_OK) {
                 return rc;
             }
+            s->n_windows += !forwards || json_array_size(s->found) < wanted; /* if it was read to its end */
         }
         s->covered.from = MIN(s->covered.from, w.from);
         s->covered.to = MAX(s->covered.to, w.to);
@@ -202,8 +216,8 @@ static void show_found(const struct search *s, const struct args *a, uint64_t ma
 int history_of_tables(const struct targets *t, const struct fetch *answers, const struct args *a,
                       unsigned count, unsigned timeout_s)
 {
-    struct search s = {.consumer = {.nodes = t, .db = a->words[0], .filter = a, .mode = "summary",
-                                    .timeout_s = timeout_s, .data = &s},
+    struct search s = {.consumer = {.nodes = t, .db = a->words[0], .tables = a->tables, .n_tables = a->n_tables,
+                                    .mode = "summary", .timeout_s = timeout_s, .data = &s},
                        .found = must(json_array()),
                        .deadline = now_ms() + 1000 * (uint64_t)timeout_s};
     uint64_t start = UINT64_MAX;
@@ -225,6 +239,11 @@ int history_of_tables(const struct targets *t, const struct fetch *answers, cons
     }
     if (rc == CLI_OK) {
         rc = search(&s, false, count);
+    }
+    for (unsigned i = 0; i < a->n_tables && s.n_windows > 0; i++) {
+        if (s.n_unknown[i] >= s.n_windows) {
+            show_unknown_table(a->tables[i]);
+        }
     }
     if (a->json && (rc == CLI_OK || json_array_size(s.found) > 0)) {
         print_json(must(json_pack("{s:O}", "transactions", s.found)));

@@ -109,6 +109,11 @@ void show_change(FILE *f, json_t *change)
     fputc('\n', f);
 }
 
+void show_unknown_table(const char *name)
+{
+    complain("no such table: %s; check its spelling with '%s sql DB .tables'", name != NULL ? name : "?", cli_program);
+}
+
 char *format_txids(json_t *event)
 {
     const char *first = json_text(event, "first_txid", "");

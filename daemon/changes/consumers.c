@@ -256,6 +256,16 @@ int consumer_read(struct consumer *c, struct buf *out, size_t enough)
     return rc;
 }
 
+const struct unknown_tables *consumer_unknown_tables(const struct consumer *c)
+{
+    const struct changes_source *s = c->source;
+
+    if (s == NULL || s->unknown.n_bytes == 0 || c->state != CONSUMER_READING || c->place.kind != PLACE_AFTER) {
+        return NULL;
+    }
+    return consumer_is_done(c) || changes_place_is_past(&c->place, s->newest_txid) ? &s->unknown : NULL;
+}
+
 void consumer_open(struct consumer *c, struct node *n)
 {
     struct consumers *all = n->consumers;

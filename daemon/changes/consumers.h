@@ -17,6 +17,7 @@
 #define SOURCES_FOR_ADMINS 32 /* of those */
 
 struct node;
+struct unknown_tables;
 
 struct consumer
 {
@@ -71,6 +72,9 @@ void consumer_close(struct consumer *c);
  *   FLO_NOTFOUND   no member's history has what follows; FLO_LOST: too few have answered to be sure
  *   FLO_BUSY, FLO_BUFFER_FULL, FLO_NOLEADER, FLO_DESYNCED (the disk hangs), and the worker's errors */
 int consumer_read(struct consumer *c, struct buf *out, size_t enough);
+
+/* NULL if there are none, or until the consumer has read all that it can get now. */
+const struct unknown_tables *consumer_unknown_tables(const struct consumer *c);
 
 static inline bool consumer_is_done(const struct consumer *c)
 {

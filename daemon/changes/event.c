@@ -9,7 +9,11 @@
 #include "core/error.h"
 
 #define PART_BYTES (64u << 10)
-#define END_BYTES (EVENT_TEXT_BYTES / 2) /* of an event's head, and of its tail */
+#define END_BYTES 256 /* of an event's head, and of its tail */
+
+/* Set in the count of a transaction's changes from the first one that release 4b5889e5 lists differently. That
+ * release and this one then refuse each other's cursors, instead of resuming at a wrong row. */
+#define REVISED (1ull << 48)
 
 enum op { OP_CREATE, OP_UPDATE, OP_DELETE, OP_SCHEMA, N_OPS };
 
@@ -26,6 +30,8 @@ struct writer
     char head[END_BYTES]; /* of each event; with FORM_FIELDS, of each line */
     uint64_t n_changes;   /* so far, including those that the consumer has already */
     struct buf tallies;   /* for a summary */
+    struct unknown_tables *unknown;
+    bool has_new_schema;
 };
 
 /* ---- Around the changes -------------------------------------------------------------------- */
@@ -52,7 +58,7 @@ static void make_head(unsigned form, const struct changes_place *p, uint64_t fir
 static void make_tail(const struct changes_query *q, const struct changes_place *p, char out[END_BYTES])
 {
     char cursor[QUERY_CURSOR_BYTES];
-    int n = snprintf(out, END_BYTES, "],\"cursor\":\"%s\"%s}\n", query_cursor(q, p, cursor),
+    int n = snprintf(out, END_BYTES, ",\"cursor\":\"%s\"%s}\n", query_cursor(q, p, cursor),
                      p->kind == PLACE_AFTER ? "" : ",\"more\":true");
 
     if (q->form & FORM_SSE) {
@@ -60,12 +66,19 @@ static void make_tail(const struct changes_query *q, const struct changes_place 
     }
 }
 
-const char *event_without_changes(const struct changes_query *q, const struct changes_place *p,
-                                  char out[EVENT_TEXT_BYTES])
+int event_without_changes(struct buf *out, const struct changes_query *q, const struct changes_place *p,
+                          const char *members)
 {
-    make_head(q->form, p, p->at.position.txid, out);
-    make_tail(q, p, out + strlen(out));
-    return out;
+    char head[END_BYTES], tail[END_BYTES];
+    const char *const parts[] = {head, "]", members, tail};
+    int rc = FLO_OK;
+
+    make_head(q->form, p, p->at.position.txid, head);
+    make_tail(q, p, tail);
+    for (size_t i = 0; i < sizeof parts / sizeof *parts && rc == FLO_OK; i++) {
+        rc = buf_append(out, parts[i], strlen(parts[i]));
+    }
+    return rc;
 }
 
 static uint64_t event_bytes(const struct writer *w)
@@ -73,13 +86,15 @@ static uint64_t event_bytes(const struct writer *w)
     return w->out->place.n_bytes + w->out->n_pending;
 }
 
-static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n_changes)
+static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n_changes, const char *members)
 {
     const struct changes_place next = {kind, w->out->place.life, w->out->place.at, n_changes, 0};
     char tail[END_BYTES];
 
     if (w->query->form != FORM_FIELDS && event_bytes(w) > 0) {
         make_tail(w->query, &next, tail);
+        output_text(w->out, "]");
+        output_text(w->out, members);
         output_text(w->out, tail);
     }
     output_arrive(w->out, &next);
@@ -130,13 +145,17 @@ static void put(struct writer *w, const char *in_json, const char *in_fields)
 
 /* False: the consumer has this change already. A part ends only when another change follows, so the
  * last part is never empty. */
-static bool begin_change(struct writer *w, enum op op, const char *table)
+static bool begin_change(struct writer *w, enum op op, const char *table, bool is_revised)
 {
     static const char *const ops[N_OPS] = {"c", "u", "d", "schema"};
 
     if (event_bytes(w) >= PART_BYTES) {
-        end_event(w, w->out->place.kind, w->n_changes);
+        end_event(w, w->out->place.kind, w->n_changes, "");
     }
+    if (is_revised && w->n_changes < w->out->place.n_changes && w->out->place.n_changes < REVISED) {
+        w->out->rc = FLO_MISMATCH;
+    }
+    w->n_changes |= is_revised ? REVISED : 0;
     if (w->n_changes++ < w->out->place.n_changes) {
         return false;
     }
@@ -202,7 +221,7 @@ static int on_row(void *data, const struct row_change *c)
     if (w->query->form & FORM_SUMMARY) {
         return count(w, op, c->shape->table);
     }
-    if (begin_change(w, op, c->shape->table)) {
+    if (begin_change(w, op, c->shape->table, !query_has_table(w->query, c->shape->table))) {
         put_key(w, c);
         put(w, ",\"before\":", "\t");
         put_columns(w, c->shape, c->before, NULL, c->shape->n_columns);
@@ -222,17 +241,33 @@ static void put_sql(struct writer *w, const char *sql)
     }
 }
 
+static bool is_in_filter(void *data, const char *table)
+{
+    const struct writer *w = data;
+
+    return table != NULL && query_has_table(w->query, table);
+}
+
+/* In SQL, a filter must not change the result of the WHERE clause that it comes from. */
+static bool keeps_copy(const struct changes_query *q)
+{
+    return q->form != FORM_FIELDS;
+}
+
 static int on_schema(void *data, const struct schema_change *c)
 {
     struct writer *w = data;
+    bool is_named = is_in_filter(w, c->table) || is_in_filter(w, c->old_name);
 
-    if (!query_has_table(w->query, c->table) && (c->old_name == NULL || !query_has_table(w->query, c->old_name))) {
+    w->has_new_schema = true;
+    unknown_tables_update(w->unknown, c, w->out);
+    if (!is_named && !(keeps_copy(w->query) && (is_in_filter(w, c->owner) || is_in_filter(w, c->old_owner)))) {
         return FLO_OK;
     }
     if (w->query->form & FORM_SUMMARY) {
         return count(w, OP_SCHEMA, c->table);
     }
-    if (begin_change(w, OP_SCHEMA, c->table)) {
+    if (begin_change(w, OP_SCHEMA, c->table, c->is_relisted || !is_named)) {
         put(w, ",\"type\":", "\t{\"type\":");
         output_name(w->out, c->type);
         output_text(w->out, ",\"name\":");
@@ -251,18 +286,13 @@ static int on_schema(void *data, const struct schema_change *c)
     return w->out->rc;
 }
 
-static bool wants_rows(void *data, const char *table)
-{
-    const struct writer *w = data;
-
-    return query_has_table(w->query, table);
-}
-
 int event_write_all(struct output *o, const struct changes_query *q, struct differ *differ,
-                    const struct versions_step *step, const struct changes_place *from)
+                    const struct versions_step *step, const struct changes_place *from,
+                    struct unknown_tables *unknown)
 {
-    struct writer w = {.out = o, .query = q};
-    const struct differ_sink sink = {&w, wants_rows, on_schema, on_row};
+    struct writer w = {.out = o, .query = q, .unknown = unknown};
+    const struct differ_sink sink = {&w, is_in_filter, on_schema, on_row, keeps_copy(q)};
+    char members[32] = "";
     int rc;
 
     o->place = *from;
@@ -289,6 +319,9 @@ int event_write_all(struct output *o, const struct changes_query *q, struct diff
     if (event_bytes(&w) == 0 && (q->tables_bytes == 0 || from->kind == PLACE_IN_SNAPSHOT)) {
         put(&w, w.head, "");
     }
-    end_event(&w, PLACE_AFTER, 0);
+    if (!w.has_new_schema && step->before.n_pages > 0 && differ_new_schema_version(differ) != 0) {
+        snprintf(members, sizeof members, ",\"schema_version\":%" PRIu32, differ_new_schema_version(differ));
+    }
+    end_event(&w, PLACE_AFTER, 0, members);
     return o->rc;
 }

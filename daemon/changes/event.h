@@ -1,23 +1,23 @@
 /* The events of doc/changes.md, and the lines of core/changes_ask.h, from what the differ reports.
  *
  * Members continue each other's streams in the middle of an event. So a release that writes other bytes
- * has to use new numbers for its forms. */
+ * has to use new numbers for its forms, or mark the places that differ, as REVISED does. */
 #ifndef FLOTILLA_CHANGES_EVENT_H
 #define FLOTILLA_CHANGES_EVENT_H
 
 #include "daemon/changes/output.h"
 #include "daemon/changes/query.h"
+#include "daemon/changes/unknown_tables.h"
 #include "history/versions.h"
-
-#define EVENT_TEXT_BYTES 512
 
 /* Write the events of a transaction or a snapshot, from this place inside it. Returns the differ's or the
  * output's error. FLO_MISMATCH: it has no such place. */
 int event_write_all(struct output *o, const struct changes_query *q, struct differ *differ,
-                    const struct versions_step *step, const struct changes_place *from);
+                    const struct versions_step *step, const struct changes_place *from,
+                    struct unknown_tables *unknown);
 
-/* An event that has only the cursor of this place. Returns out. */
-const char *event_without_changes(const struct changes_query *q, const struct changes_place *p,
-                                  char out[EVENT_TEXT_BYTES]);
+/* Append an event that has only the cursor of this place, and these members, each after a comma. */
+int event_without_changes(struct buf *out, const struct changes_query *q, const struct changes_place *p,
+                          const char *members);
 
 #endif

@@ -84,12 +84,18 @@ void output_arrive(struct output *o, const struct changes_place *place)
     o->skip_bytes = o->n_pending = 0;
 }
 
+void output_note(struct output *o, int code, const char *bytes, uint32_t n)
+{
+    const struct changes_frame f = {.code = code, .bytes = {(const uint8_t *)bytes, n}};
+
+    keep_error(o, changes_frame_put(&o->frames, &f));
+    output_flush(o);
+}
+
 void output_fail(struct output *o, int code, const char *why)
 {
-    const struct changes_frame f = {.code = code, .bytes = {(const uint8_t *)why, (uint32_t)strlen(why)}};
-
-    o->rc = changes_frame_put(&o->frames, &f);
-    output_flush(o);
+    o->rc = FLO_OK;
+    output_note(o, code, why, (uint32_t)strlen(why));
 }
 
 /* ---- Values -------------------------------------------------------------------------------- */

@@ -34,6 +34,9 @@ void output_name(struct output *o, const char *name);
 /* End the event, which may be empty, at this place. */
 void output_arrive(struct output *o, const struct changes_place *place);
 
+/* A frame for the daemon, outside the stream. */
+void output_note(struct output *o, int code, const char *bytes, uint32_t n);
+
 /* Write the frames so far. Returns rc. */
 int output_flush(struct output *o);
 

@@ -23,6 +23,7 @@ static void enter(struct changes_source *s, unsigned state)
     changes_process_stop(s);
     peers_forget(s->node->peers, &s->request);
     s->state = state;
+    s->unknown.n_bytes = 0;
     s->state_at = now_of(s);
     s->peer = s->n_answered = s->n_absent = 0;
     s->n_news += state == SOURCE_FAILED;
@@ -117,6 +118,10 @@ bool source_take(struct changes_source *s, struct cursor *frames)
     while ((rc = changes_frame_next(frames, &f)) == FLO_OK) {
         bool moves = f.bytes.len > 0 || f.place.at.position.txid != s->backlog.end.at.position.txid;
 
+        if (f.code == UNKNOWN_TABLES_CODE) {
+            unknown_tables_take(&s->unknown, f.bytes);
+            continue;
+        }
         if (f.code != FLO_OK) {
             give_up_as_told(s, f.code, f.bytes);
             return false;

@@ -11,6 +11,7 @@
 
 #include "daemon/changes/backlog.h"
 #include "daemon/changes/query.h"
+#include "daemon/changes/unknown_tables.h"
 #include "daemon/members/peers.h"
 
 struct changes_source
@@ -34,6 +35,7 @@ struct changes_source
     unsigned n_answered, n_absent; /* of those before it */
 
     /* For its consumers. */
+    struct unknown_tables unknown; /* empty unless the state is LOCAL */
     unsigned n_consumers;
     uint64_t n_news; /* counts frames and failures */
     uint64_t read_at, keep_until;

@@ -26,6 +26,7 @@ struct reader
     struct versions *versions;
     struct differ *differ;
     struct output out;
+    struct unknown_tables unknown;
     uint64_t expected_txid;
     char why[MOMENT_WHY_BYTES];
 };
@@ -77,7 +78,7 @@ static int write_step(struct reader *r, const struct versions_step *step)
 {
     const struct changes_place start = {PLACE_IN_TRANSACTION, r->order.query.life, step->change.after, 0, 0};
 
-    return event_write_all(&r->out, &r->order.query, r->differ, step, &start);
+    return event_write_all(&r->out, &r->order.query, r->differ, step, &start, &r->unknown);
 }
 
 /* The step after the place is read before the place is confirmed. A consumer at the edge of a gap then gets
@@ -98,7 +99,8 @@ static int begin(struct reader *r, const char *dir)
     from.at = versions_moment(r->versions);
     has_step = is_inside || (from.kind == PLACE_AFTER && is_behind(r));
     step.after = versions_source(r->versions);
-    if (has_step && (rc = next_step(r, &step)) != FLO_OK) {
+    rc = unknown_tables_begin(&r->unknown, q, r->differ, &step.after, &r->out);
+    if (rc != FLO_OK || (has_step && (rc = next_step(r, &step)) != FLO_OK)) {
         return rc;
     }
     if (is_inside) {
@@ -110,7 +112,7 @@ static int begin(struct reader *r, const char *dir)
     output_arrive(&r->out, &from);
     output_flush(&r->out);
     if (from.kind != PLACE_AFTER) {
-        return event_write_all(&r->out, q, r->differ, &step, &from);
+        return event_write_all(&r->out, q, r->differ, &step, &from, &r->unknown);
     }
     return has_step ? write_step(r, &step) : r->out.rc;
 }

@@ -40,6 +40,7 @@
 #include "daemon/http/access.h"
 #include "daemon/http/arrivals.h"
 #include "daemon/http/http_routes.h"
+#include "daemon/http/reset.h"
 #include "daemon/http/server.h"
 #include "daemon/http/status_json.h"
 #include "daemon/sql/service.h"
@@ -241,7 +242,6 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
     struct http_request *req = request_of(*data);
     size_t n = *upload_n;
 
-    (void)version;
     if (req == NULL) {
         return begin(cls, c, path, method, data);
     }
@@ -258,6 +258,7 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
     if (req->body_bytes > body_max(req)) {
         return refuse_body(req);
     }
+    req->close_ends_body = strcmp(version, MHD_HTTP_VERSION_1_0) == 0 && strcmp(method, MHD_HTTP_METHOD_HEAD) != 0;
     return http_route(req, path, method);
 }
 
@@ -437,6 +438,7 @@ static void hang_up(struct http *h, struct conn *conn)
         req->left = true;
         http_resume(req);
     }
+    reset_if_armed(conn->caller.fd);
     shutdown(conn->caller.fd, SHUT_RDWR);
     fair_seat_leave(&h->seats, &conn->seat);
 }
@@ -777,6 +779,9 @@ void http_stop(struct http *h, void (*cb)(void *data), void *data)
     assert(!h->stopping);
     while (h->suspended != NULL) {
         http_resume(h->suspended); /* MHD must not be stopped before */
+    }
+    for (const struct conn *conn = h->conns; conn != NULL; conn = conn->next) {
+        reset_if_armed(conn->caller.fd);
     }
     h->stopping = true;
     uv_cancel((uv_req_t *)&h->lookup);

@@ -19,6 +19,7 @@
 #include "daemon/db/catalog.h"
 #include "daemon/http/http.h"
 #include "daemon/http/http_routes.h"
+#include "daemon/http/reset.h"
 
 #define BLOCK 512
 
@@ -138,7 +139,7 @@ static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
         memcpy(buf, a->between + a->at, (size_t)got);
         a->at += (size_t)got;
     } else if (rc == FLO_OK && a->is_over) {
-        return MHD_CONTENT_READER_END_OF_STREAM;
+        return reset_finish_body(a->req);
     } else if (rc == FLO_OK) {
         got = backup_read(a->req->backup, buf, n);
         a->left -= got > 0 ? (uint64_t)got : 0;
@@ -150,7 +151,7 @@ static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
         log_warn("archive_ended_early", "db=%s reason=%s hint=\"check this database's status, then "
                  "try again or ask another node\"", log_db(a->walk.after),
                  log_quote(got < 0 ? "it could not be read to its end" : flo_strerror(rc)));
-        return MHD_CONTENT_READER_END_WITH_ERROR;
+        return reset_cut_body(a->req);
     }
     http_progress(a->req);
     if (got == 0) {
@@ -188,5 +189,6 @@ enum MHD_Result http_archive(struct http_request *req, const char *path, const c
     MHD_add_response_header(r, MHD_HTTP_HEADER_CONTENT_TYPE, "application/x-tar");
     MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
     MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
+    reset_arm(req);
     return http_send(req->c, MHD_HTTP_OK, r);
 }

@@ -5,6 +5,7 @@
  *   - a later error is a last event. The connection is then cut, so that no client takes it for the end
  *
  * An EventSource gives up for good at any status but 200. So it gets passing errors as events, too. */
+#include <inttypes.h>
 #include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +16,7 @@
 #include "daemon/changes/consumers.h"
 #include "daemon/changes/event.h"
 #include "daemon/http/access.h"
+#include "daemon/http/reset.h"
 #include "daemon/http/status_json.h"
 
 #define BLOCK_BYTES (32u << 10)
@@ -45,6 +47,8 @@ struct stream
     size_t n_sent;       /* of the text */
     int rc;              /* the error that the text ends with */
     bool begins_now;     /* so its first event is only a cursor */
+    bool confirms_end;   /* its last event has the txid `to`, even if the filter passes nothing of that */
+    bool owes_unknown_tables;
     uint64_t shown_txid; /* of the client's cursor */
     uint64_t sent_at, judged_at; /* uv_now() */
 };
@@ -71,12 +75,10 @@ static int put_text(struct stream *s, const char *text)
     return buf_append(&s->text, text, strlen(text));
 }
 
-static int put_cursor(struct stream *s, const struct changes_place *place)
+static int put_cursor(struct stream *s, const struct changes_place *place, const char *members)
 {
-    char event[EVENT_TEXT_BYTES];
-
     s->shown_txid = place->at.position.txid;
-    return put_text(s, event_without_changes(&s->consumer.query, place, event));
+    return event_without_changes(&s->text, &s->consumer.query, place, members);
 }
 
 /* A filter may pass nothing for days, and the client's cursor must not expire meanwhile. */
@@ -85,7 +87,7 @@ static int put_heartbeat(struct stream *s)
     const struct changes_place *place = &s->consumer.place;
 
     if (place->kind == PLACE_AFTER && place->at.position.txid > s->shown_txid) {
-        return put_cursor(s, place);
+        return put_cursor(s, place, "");
     }
     return put_text(s, is_sse(s) ? ":\n" : " ");
 }
@@ -104,6 +106,25 @@ static void put_error(struct stream *s)
     json_decref(v);
 }
 
+/* What a filter would otherwise hide: that a name matches nothing, and that the end was reached. */
+static int put_filter_events(struct stream *s)
+{
+    const struct consumer *c = &s->consumer;
+    const struct unknown_tables *unknown = s->owes_unknown_tables ? consumer_unknown_tables(c) : NULL;
+    int rc = FLO_OK;
+
+    if (unknown != NULL) {
+        char *member = unknown_tables_member(unknown);
+
+        s->owes_unknown_tables = false;
+        rc = member != NULL ? put_cursor(s, &c->place, member) : FLO_NOMEM;
+        free(member);
+    } else if (s->confirms_end && consumer_is_done(c) && s->shown_txid < c->to) {
+        rc = put_cursor(s, &c->place, "");
+    }
+    return rc;
+}
+
 static int put_frames(struct stream *s)
 {
     struct cursor c = cursor_of(s->frames.data, s->frames.len);
@@ -113,13 +134,16 @@ static int put_frames(struct stream *s)
     while (rc == FLO_OK && changes_frame_next(&c, &f) == FLO_OK) {
         if (s->begins_now) {
             s->begins_now = false;
-            rc = put_cursor(s, &f.place);
+            rc = put_cursor(s, &f.place, "");
         } else if (f.bytes.len > 0) {
             s->shown_txid = f.place.at.position.txid;
             rc = buf_append(&s->text, f.bytes.data, f.bytes.len);
         }
     }
     s->frames.len = 0;
+    if (rc == FLO_OK) {
+        rc = put_filter_events(s);
+    }
     return rc == FLO_OK ? rc : fail_with(s->consumer.why, rc, "%s", flo_strerror(rc));
 }
 
@@ -164,10 +188,10 @@ static ssize_t on_read(void *data, uint64_t offset, char *out, size_t n)
     }
     n = s->text.len - s->n_sent < n ? s->text.len - s->n_sent : n;
     if (req->left || (n == 0 && s->rc != FLO_OK)) {
-        return MHD_CONTENT_READER_END_WITH_ERROR;
+        return reset_cut_body(req);
     }
     if (n == 0 && consumer_is_done(&s->consumer)) {
-        return MHD_CONTENT_READER_END_OF_STREAM;
+        return reset_finish_body(req);
     }
     if (n == 0) {
         http_suspend(req);
@@ -187,6 +211,7 @@ static enum MHD_Result reply(struct http_request *req)
     bool is_over = is_sse(s) && consumer_is_done(&s->consumer) && s->text.len == 0;
     struct MHD_Response *r = is_over ? MHD_create_response_from_buffer(0, NULL, MHD_RESPMEM_PERSISTENT)
                                      : MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, BLOCK_BYTES, on_read, req, NULL);
+    char to[24];
 
     if (r == NULL) {
         return MHD_NO;
@@ -195,6 +220,13 @@ static enum MHD_Result reply(struct http_request *req)
     MHD_add_response_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
     MHD_add_response_header(r, "X-Content-Type-Options", "nosniff");
     MHD_add_response_header(r, "X-Accel-Buffering", "no"); /* nginx would hold events back */
+    if (s->consumer.to < CHANGES_TO_NOW) {
+        snprintf(to, sizeof to, "%" PRIu64, s->consumer.to);
+        MHD_add_response_header(r, "X-Flotilla-To", to);
+    }
+    if (!is_over) {
+        reset_arm(req);
+    }
     return http_send(req->c, is_over ? MHD_HTTP_NO_CONTENT : MHD_HTTP_OK, r);
 }
 
@@ -293,9 +325,12 @@ static bool begin_stream(struct http_request *req, const struct consumer *c)
     s->consumer = *c;
     s->shown_txid = c->place.at.position.txid;
     s->begins_now = c->place.kind == PLACE_AFTER && s->shown_txid == CHANGES_TO_NOW;
+    s->confirms_end = MHD_lookup_connection_value(req->c, MHD_HEADER_KIND, "X-Flotilla-Confirm-End") != NULL;
+    /* An EventSource would otherwise never get its 204. */
+    s->owes_unknown_tables = MHD_lookup_connection_value(req->c, MHD_HEADER_KIND, "Last-Event-ID") == NULL;
     s->sent_at = s->judged_at = uv_now(req->node->loop);
     buf_init(&s->frames, BLOCK_BYTES + CHANGES_FRAME_HEADER + CHANGES_FRAME_MAX);
-    buf_init(&s->text, s->frames.max + EVENT_TEXT_BYTES);
+    buf_init(&s->text, 2 * s->frames.max);
     consumer_open(&s->consumer, req->node);
     req->task = s;
     req->end_task = end_stream;

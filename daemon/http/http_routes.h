@@ -72,6 +72,7 @@ struct http_request
     char allow[HTTP_ALLOW_BYTES]; /* without a route: the methods that the path takes */
     enum sql_op op;               /* 0: it is no request for SQL */
     bool path_has_nul;
+    bool close_ends_body; /* see reset.h */
     uint64_t body_bytes;
     struct backup *backup; /* http_backup.c's; ended with the request */
     struct moment_request *moment; /* http_history.c's; the same */

@@ -86,6 +86,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_killloop.py \
     tests/cluster/test_refusals.py \
     tests/cluster/test_changes_sql.py \
+    tests/cluster/test_changes_filter.py \
     tests/cluster/test_kv.py \
     tests/cluster/test_sql.py \
     tests/cluster/test_replication.py \
@@ -138,7 +139,7 @@ cluster_tests = $(patsubst %,tests/cluster/test_%.py,$(1))
 # Between them, they use every program and worker. In this order: the daemon and the extension, the
 # fault proxy, the workers for SQL and for changes, the watchdog, the archiver, `run`, the other commands.
 PROGRAM_TESTS = $(call cluster_tests,resync guest group \
-    outcomes hrana kv changes changes_sql watchdog archive s3 run_calls run_others singleton \
+    outcomes hrana kv changes changes_sql changes_filter watchdog archive s3 run_calls run_others singleton \
     join fork undo prompt rewind) tests/cli/test_load.py
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.

@@ -29,6 +29,8 @@ class StandIn(http.server.BaseHTTPRequestHandler):
         else:
             status, body = 200, json.dumps(self.server.documents[route])
         self.send_response(status)
+        for header in self.server.headers.items():
+            self.send_header(*header)
         self.end_headers()
         self.wfile.write(self.rfile.read() if body is None else body.encode())
 
@@ -38,7 +40,7 @@ class StandIn(http.server.BaseHTTPRequestHandler):
 
 def stand_in(test, streams, **documents):
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), StandIn)
-    server.streams, server.documents, server.asked = streams, documents, []
+    server.streams, server.documents, server.asked, server.headers = streams, documents, [], {}
     server.url = f"http://127.0.0.1:{server.server_port}"
     threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
     test.addCleanup(server.server_close)
@@ -79,7 +81,7 @@ class TestCommands(RewindTest):
         self.assertEqual(self.changes().splitlines()[1:], lines[5:])
         self.assertIn("schema: table t? created", self.changes("--to", first))
         self.assertRegex(self.changes("--snapshot", "--to", last - 1), r"snapshot\n  schema.*\n  t\?: created")
-        self.assertRegex(self.changes("--from", first, "--table", "other"), r"^.*no changes.*no such table.*\n$")
+        self.assertRegex(self.changes("--from", first, "--table", "other"), r"^.*no such table: other.*\n.*no changes")
         self.assertIn("has no transaction", self.changes("--to", last + 1, code=1))
         for words in ["--from", "10 minutes ago"], ["--to", "x"], ["--from", 3, "--to", 2], ["--table=t"] * 17:
             self.changes(*words, code=2)
@@ -110,6 +112,18 @@ class TestCommands(RewindTest):
         self.assertEqual(self.changes("--nodes", node.url, "--follow", "--from", 1, "--to", 3, "-o", "json"),
                          part + line(2) + line(3))
         self.assertEqual([query["from"] for query in node.asked], ["1", "2-part", "2-part", "2-c"])
+
+    def test_a_body_that_ends_before_the_last_transaction_is_not_the_end(self):
+        part = line(3, more=True, cursor="3-c-1-t1-0")
+        node = stand_in(self, [(200, text) for text in ("", line(3), "", line(2), part, line(3))])
+        self.assertEqual(self.changes("--nodes", node.url, "--from", 1, "-o", "json"), line(2) + part + line(3))
+
+    def test_with_a_filter_the_node_has_to_confirm_the_end(self):
+        node = stand_in(self, [(200, line(2)), (200, line(3))])
+        node.headers["X-Flotilla-To"] = "3"
+        self.assertEqual(self.changes("--nodes", node.url, "--follow", "--from", 1, "--to", 3, "--table", "t",
+                                      "-o", "json"), line(2))
+        self.assertEqual([query["from"] for query in node.asked], ["1", "2-c"])
 
     @suite.extra  # it takes 25 s
     def test_it_leaves_a_silent_node(self):

@@ -200,6 +200,24 @@ class TestProxies(harness.ClusterTest):
             with self.assertRaisesRegex(Failed, "TOO_LARGE"):
                 self.run_stream(port, "SELECT 1", size=BODY_MAX + 1)
 
+    def test_a_stream_comes_at_once_and_its_cut_is_visible(self):
+        node = self.cluster[1]
+        old_protocol = re.sub(r"proxy_(http_version|buffering)[^;]*;", "", nginx_defaults())
+        for program, settings in ("nginx", None), ("nginx", old_protocol), ("haproxy", None):
+            port = self.start(program, settings, [node.http_port] * 3)
+            with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", port, timeout=90 * SLOWNESS,
+                                                                context=self.tls)) as c:
+                def stream(query):
+                    c.request("GET", f"/_db/{self.database}/changes?{query}",
+                              headers={"Authorization": f"Bearer {self.token}"})
+                    return c.getresponse()
+                self.assertIn(b"CREATE TABLE", stream("snapshot&to=now").read())
+                endless = stream("snapshot")
+                self.assertIn(b"CREATE TABLE", endless.readline())
+                node.kill()
+                self.assertRaises((http.client.IncompleteRead, ConnectionError), endless.read)
+            node.start()
+
     def test_a_proxy_on_a_node_lends_no_rights(self):
         self.token = None
         for port in map(self.start, PROGRAMS):

@@ -88,7 +88,7 @@ static int step(struct differ *d, struct image *before, struct image *after)
     }
     return differ_step(d, &(struct page_source){read_page, before, PAGE_BYTES, before->n_pages},
                        &(struct page_source){read_page, after, PAGE_BYTES, after->n_pages}, written, n,
-                       &(struct differ_sink){NULL, wants_rows, take_schema, take_row});
+                       &(struct differ_sink){NULL, wants_rows, take_schema, take_row, false});
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)

@@ -332,7 +332,7 @@ static void take_image(void)
 static int step(struct differ *d, sqlite3 *apply_to, int percent_extra)
 {
     const struct page_source *a = &images[0].source, *b = &images[1].source;
-    struct differ_sink sink = {apply_to, wants_rows, take_schema, take_row};
+    struct differ_sink sink = {apply_to, wants_rows, take_schema, take_row, false};
     uint32_t *written = calloc(b->n_pages + 1, sizeof *written);
     size_t n = 0, size = b->page_size;
 
@@ -498,7 +498,8 @@ static void changes_are_few_and_in_order(void **state)
         {"VACUUM", ""},
         {"ALTER TABLE t RENAME TO u", "alter t to u;"},
         {"ALTER TABLE u ADD c REAL DEFAULT 7", "alter u;"},
-        {"ALTER TABLE u RENAME c TO d; DELETE FROM u WHERE a = 1", "alter u;u(..d) 1 -0f 7f ->;"},
+        {"ALTER TABLE u RENAME c TO x", "alter u;"},
+        {"ALTER TABLE u RENAME x TO d; DELETE FROM u WHERE a = 1", "reset u;u(..d) -> 2 2 7f;"},
         {"UPDATE u SET d = d", ""},
         {"ALTER TABLE u DROP b", "reset u;u(..d) -> 2 7f;"},
         {"ALTER TABLE u ADD e DEFAULT 1", "alter u;"},
