@@ -88,7 +88,7 @@ void differ_free(struct differ *d);
 int differ_step(struct differ *d, const struct page_source *before, const struct page_source *after,
                 const uint32_t *written, size_t n_written, const struct differ_sink *sink);
 
-/* The new value of PRAGMA schema_version if the last step has changed it, or else 0. */
+/* The new value of PRAGMA schema_version if the current or last step has changed it, or else 0. */
 uint32_t differ_new_schema_version(const struct differ *d);
 
 /* Before the first step: report only the schema of this database, as created. */

@@ -61,6 +61,8 @@ static const struct
     {"table", required_argument, ARG_TABLE},
     {"from", required_argument, ARG_AFTER},
     {"allow-orphans", no_argument, ARG_ORPHANS},
+    {"merge", no_argument, ARG_MERGE},
+    {"skip-conflicts", no_argument, ARG_SKIP},
     {"follow", no_argument, ARG_FOLLOW},
     {"snapshot", no_argument, ARG_SNAPSHOT},
     {"sql", no_argument, ARG_SQL},
@@ -190,6 +192,12 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
         return value[0] != '\0';
     case ARG_ORPHANS:
         a->allow_orphans = true;
+        return true;
+    case ARG_MERGE:
+        a->merge = true;
+        return true;
+    case ARG_SKIP:
+        a->skip_conflicts = true;
         return true;
     case ARG_FOLLOW:
         a->follow = true;

@@ -121,6 +121,8 @@ enum {
     ARG_REPLACE = 1ull << 52,
     ARG_MINUTES = 1ull << 53,
     ARG_REVOKE = 1ull << 54,
+    ARG_MERGE = 1ull << 55,
+    ARG_SKIP = 1ull << 56,
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
@@ -161,6 +163,8 @@ struct args
     bool integrity;
     bool follow;
     bool allow_orphans;
+    bool merge;
+    bool skip_conflicts;
     bool snapshot;
     bool sql;
 };

@@ -1,5 +1,10 @@
 # The flotilla command.
 
+undo_sources = cli/undo/computed.c cli/undo/conflicts.c cli/undo/download.c cli/undo/foreign.c \
+    cli/undo/merge.c cli/undo/parents.c cli/undo/plan.c cli/undo/preview.c cli/undo/run.c \
+    cli/undo/script.c cli/undo/since.c cli/undo/spool.c cli/undo/sql.c cli/undo/table.c \
+    cli/undo/values.c cli/undo/verify.c cli/undo/virtual.c
+
 bin_PROGRAMS += cli/flotilla
 cli_flotilla_CPPFLAGS = $(AM_CPPFLAGS) -DFLOTILLA_EXTDIR=\"$(sqliteextdir)\" $(EDIT_CPPFLAGS)
 cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
@@ -7,11 +12,8 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/args.c cli/at.c cli/at.h cli/cli.h \
     cli/authority.c cli/authority.h \
     cli/backup_mode.c cli/backup_mode.h \
-    cli/changes/cmd_changes.c cli/changes/cmd_undo.c cli/changes/consumer.c cli/changes/consumer.h \
-    cli/changes/history_tables.c cli/changes/show.c cli/changes/show.h cli/changes/undo.h \
-    cli/changes/undo_foreign.c cli/changes/undo_plan.c cli/changes/undo_run.c \
-    cli/changes/undo_script.c cli/changes/undo_spool.c cli/changes/undo_sql.c \
-    cli/changes/undo_table.c cli/changes/undo_virtual.c \
+    cli/changes/cmd_changes.c cli/changes/consumer.c cli/changes/consumer.h \
+    cli/changes/history_tables.c cli/changes/show.c cli/changes/show.h \
     cli/check.c cli/check.h \
     cli/cmd_backup.c \
     cli/cmd_cert.c cli/cert_install.c cli/cert_install.h \
@@ -71,6 +73,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/text.c \
     cli/trusted.c cli/trusted.h \
     cli/undecided.c cli/undecided.h \
+    cli/undo/cmd_undo.c cli/undo/undo.h $(undo_sources) \
     cli/verdicts.c cli/verdicts.h \
     cli/integrity.c cli/integrity.h cli/verify_integrity.c cli/verify_integrity.h \
     cli/verify_nodes.c cli/verify_nodes.h cli/verify_show.c \

@@ -31,6 +31,7 @@ struct writer
     uint64_t n_changes;   /* so far, including those that the consumer has already */
     struct buf tallies;   /* for a summary */
     struct unknown_tables *unknown;
+    const struct differ *differ;
     bool has_new_schema;
 };
 
@@ -86,7 +87,7 @@ static uint64_t event_bytes(const struct writer *w)
     return w->out->place.n_bytes + w->out->n_pending;
 }
 
-static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n_changes, const char *members)
+static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n_changes)
 {
     const struct changes_place next = {kind, w->out->place.life, w->out->place.at, n_changes, 0};
     char tail[END_BYTES];
@@ -94,7 +95,10 @@ static void end_event(struct writer *w, enum changes_place_kind kind, uint64_t n
     if (w->query->form != FORM_FIELDS && event_bytes(w) > 0) {
         make_tail(w->query, &next, tail);
         output_text(w->out, "]");
-        output_text(w->out, members);
+        if (!w->has_new_schema && differ_new_schema_version(w->differ) != 0) {
+            output_text(w->out, ",\"schema_version\":");
+            output_integer(w->out, differ_new_schema_version(w->differ));
+        }
         output_text(w->out, tail);
     }
     output_arrive(w->out, &next);
@@ -150,7 +154,7 @@ static bool begin_change(struct writer *w, enum op op, const char *table, bool i
     static const char *const ops[N_OPS] = {"c", "u", "d", "schema"};
 
     if (event_bytes(w) >= PART_BYTES) {
-        end_event(w, w->out->place.kind, w->n_changes, "");
+        end_event(w, w->out->place.kind, w->n_changes);
     }
     if (is_revised && w->n_changes < w->out->place.n_changes && w->out->place.n_changes < REVISED) {
         w->out->rc = FLO_MISMATCH;
@@ -290,9 +294,9 @@ int event_write_all(struct output *o, const struct changes_query *q, struct diff
                     const struct versions_step *step, const struct changes_place *from,
                     struct unknown_tables *unknown)
 {
-    struct writer w = {.out = o, .query = q, .unknown = unknown};
+    struct writer w = {.out = o, .query = q, .unknown = unknown, .differ = differ,
+                       .has_new_schema = step->before.n_pages == 0};
     const struct differ_sink sink = {&w, is_in_filter, on_schema, on_row, keeps_copy(q)};
-    char members[32] = "";
     int rc;
 
     o->place = *from;
@@ -319,9 +323,6 @@ int event_write_all(struct output *o, const struct changes_query *q, struct diff
     if (event_bytes(&w) == 0 && (q->tables_bytes == 0 || from->kind == PLACE_IN_SNAPSHOT)) {
         put(&w, w.head, "");
     }
-    if (!w.has_new_schema && step->before.n_pages > 0 && differ_new_schema_version(differ) != 0) {
-        snprintf(members, sizeof members, ",\"schema_version\":%" PRIu32, differ_new_schema_version(differ));
-    }
-    end_event(&w, PLACE_AFTER, 0, members);
+    end_event(&w, PLACE_AFTER, 0);
     return o->rc;
 }

@@ -74,7 +74,7 @@ class Reference:
             assert self.lib.sqlite3_db_config(self.db, option, on, None) == 0
 
 
-class TestUndo(harness.ClusterTest):
+class UndoTest(harness.ClusterTest):
     env = {**harness.PATIENT, "FLOTILLA_DRAIN_GRACE": "0", "FLOTILLA_DRAIN_DURATION": "0"}
 
     def setUp(self):
@@ -108,8 +108,8 @@ class TestUndo(harness.ClusterTest):
         self.assertEqual(done.returncode, code, done.stdout[-2000:] + done.stderr)
         return done
 
-    def undo(self, txid):
-        new = int(json.loads(self.cli(txid, "--yes", "-o", "json").stdout)["txid"])
+    def undo(self, txid, *flags):
+        new = int(json.loads(self.cli(txid, *flags, "--yes", "-o", "json").stdout)["txid"])
         self.assertEqual(new, self.position())
         return new
 
@@ -146,12 +146,12 @@ class TestUndo(harness.ClusterTest):
         return said
 
     @contextlib.contextmanager
-    def asking(self, txid, answer, code, reason):
+    def asking(self, txid, answer, code, reason, *flags):
         """The body runs while the command waits for the answer."""
         keyboard, terminal = os.openpty()
         self.addCleanup(os.close, keyboard)
         self.addCleanup(os.close, terminal)
-        with subprocess.Popen([harness.CLI, "undo", self.database, str(txid)], cwd=self.cluster.base,
+        with subprocess.Popen([harness.CLI, "undo", self.database, str(txid), *flags], cwd=self.cluster.base,
                               stdin=terminal, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                               env=harness.child_environment(self.env)) as process:
             try:
@@ -170,6 +170,9 @@ class TestUndo(harness.ClusterTest):
         self.c.sql("INSERT INTO search(search, rank) VALUES ('integrity-check', 1)")
         self.assertEqual([id for id, in self.c.sql("SELECT rowid FROM search(?) ORDER BY 1", word)], ids)
 
+
+class TestUndo(UndoTest):
+
     # ---- The command ----------------------------------------------------------
 
     def test_later_writes_stay_and_the_printed_command_undoes_the_undo(self):
@@ -187,7 +190,7 @@ class TestUndo(harness.ClusterTest):
 
     def test_wrong_arguments(self):
         self.commit(*NOTES)
-        for words in [], ["0"], ["1x"], ["9" * 30], [1, "--sql", "-o", "json"]:
+        for words in [], ["0"], ["1x"], ["9" * 30], ["3..2"], ["0..2"], ["2.."], ["1...2"], [1, "--sql", "-o", "json"]:
             self.cli(*words, code=2)
         self.assert_refuses(99, "has no transaction 99")
         self.database = "nosuch"
@@ -201,12 +204,12 @@ class TestUndo(harness.ClusterTest):
         with self.asking(txid, b"\n", 1, "nothing was changed"):
             pass
         for change, back, reason in [
-                ("UPDATE note SET text = 'x'", "UPDATE note SET text = 'oops'", "(id=1) has changed"),
+                ("UPDATE note SET text = 'x'", None, "(id=1) has changed"),
                 ("ALTER TABLE note ADD more", "ALTER TABLE note DROP more", "schema has changed")]:
             with self.asking(txid, b"y\n", 1, reason):
                 last = self.commit(change)
             self.assertIn(reason, self.shell(script).stdout)
-            self.assertEqual(self.commit(back), last + 1)
+            self.assertEqual(self.commit(back) if back else self.undo(last), last + 1)
         with self.asking(txid, b"y\n", 0, "Undid"):
             self.commit("DELETE FROM note WHERE id = 2")
 
@@ -315,9 +318,11 @@ class TestUndo(harness.ClusterTest):
             self.commit(f"INSERT INTO {table} VALUES ('a'), ('b')")
             txid = self.commit(f"DELETE FROM {table}")
             self.commit(f"INSERT INTO {table} VALUES ('later')")
-        self.assert_refuses(txid, "bare (rowid=1) cannot come back")
-        self.undo(txid - 3)
-        self.assertEqual(self.c.sql("SELECT rowid, k FROM keyed ORDER BY 1"), [(1, "later"), (2, "b"), (3, "a")])
+            script = self.cli(txid, "--sql").stdout
+            self.undo(txid)
+            self.assert_refuses(txid, "cannot come back")
+            self.assertIn("cannot come back", self.shell(script).stdout)
+            self.assertEqual(self.c.sql(f"SELECT rowid, k FROM {table} ORDER BY 1"), [(1, "later"), (2, "b"), (3, "a")])
 
     def test_counters_never_fall_and_statistics_are_ignored(self):
         self.commit("CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT)", "INSERT INTO t VALUES (1)")
@@ -388,7 +393,7 @@ class TestUndo(harness.ClusterTest):
                 ("CREATE TRIGGER t INSERT ON NOTE BEGIN SELECT 1; END", "DROP TRIGGER t", "t has been created"),
                 ("DROP TABLE note", NOTES[0], "table note has been dropped")]:
             other = self.commit(change)
-            self.assert_refuses(other, "changed the schema", f"flotilla_at({other - 1})", "restore")
+            self.assert_refuses(other, "changed the schema", f"--at {other - 1} --as NEW")
             self.assert_refuses(txid, reason)
             self.commit(back)
         self.commit("CREATE TABLE other(x)", "CREATE INDEX i ON note(text)")

@@ -5,7 +5,7 @@
  *  - the result is the same however the stream is cut
  *  - the undo is refused, or the spool has every row that was counted
  *  - a terminal obeys nothing in the rows that are shown */
-#include "cli/changes/undo.h"
+#include "cli/undo/undo.h"
 #include "cli/import.h"
 #include "core/plain_text.h"
 #include "tests/fuzz/fuzz.h"

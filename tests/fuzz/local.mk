@@ -34,9 +34,7 @@ REPLAY = tests/fuzz/replay.c tests/fuzz/fuzz.h
 FUZZ_FIXTURE = tests/fuzz/fixture.c tests/fuzz/fixture.h
 FUZZ_PROMPT = cli/text.c cli/sql/csv.c cli/sql/file.c cli/sql/load.c cli/sql/sheet.c cli/sql/split.c \
     cli/sql/text.c
-FUZZ_UNDO = cli/fetch.c cli/changes/show.c cli/changes/undo_foreign.c cli/changes/undo_plan.c \
-    cli/changes/undo_script.c cli/changes/undo_spool.c cli/changes/undo_sql.c \
-    cli/changes/undo_table.c cli/changes/undo_virtual.c
+FUZZ_UNDO = cli/fetch.c cli/changes/show.c $(undo_sources)
 tests_fuzz_fuzz_access_SOURCES = tests/fuzz/fuzz_access.c $(REPLAY)
 tests_fuzz_fuzz_cursor_SOURCES = tests/fuzz/fuzz_cursor.c $(REPLAY)
 tests_fuzz_fuzz_csv_SOURCES = tests/fuzz/fuzz_csv.c cli/sql/csv.c $(REPLAY)

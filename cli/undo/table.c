@@ -2,7 +2,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/changes/undo.h"
+#include "cli/undo/undo.h"
+#include "dialect/term.h"
 
 void undo_add_column(struct undo_columns *list, struct undo_column column)
 {
@@ -37,8 +38,9 @@ static void add_hidden_rowid(struct undo *u, struct undo_table *t)
     undo_add_column(&t->address, rowid);
 }
 
-void undo_table_init(struct undo *u, struct undo_table *t, const char *name)
+void undo_read_columns(struct undo *u, struct undo_table *t)
 {
+    const char *name = t->name;
     /* `hidden` is 2 for a VIRTUAL generated column, and 3 for a STORED one. */
     json_t *columns = undo_query(u, "SELECT name, nullif(hidden, 0) FROM pragma_table_xinfo(%Q, 'main') "
                                     "WHERE hidden <> 2", name);
@@ -49,7 +51,9 @@ void undo_table_init(struct undo *u, struct undo_table *t, const char *name)
     json_t *row;
     size_t i;
 
-    *t = (struct undo_table){.name = name, .target = name};
+    if (json_array_size(columns) == 0 && t->kind == KIND_ORDINARY) {
+        undo_refuse(u, "SQLite %s cannot parse table %s: " DIALECT_ADVICE, sqlite3_libversion(), name);
+    }
     if (json_array_size(key) == 0) { /* an INTEGER PRIMARY KEY has no index */
         key = undo_query(u, "SELECT name, 'BINARY' FROM pragma_table_xinfo(%Q, 'main') WHERE pk", name);
     }
@@ -81,8 +85,14 @@ void undo_table_init(struct undo *u, struct undo_table *t, const char *name)
 
 void undo_table_close(struct undo_table *t)
 {
-    sqlite3_finalize(t->insert[BEFORE]);
-    sqlite3_finalize(t->insert[AFTER]);
+    for (unsigned i = 0; i < t->n_groups; i++) {
+        free(t->groups[i].of);
+    }
+    for (unsigned i = 0; i < t->n_indexes; i++) {
+        free(t->indexes[i].inputs.of);
+    }
+    free(t->groups);
+    free(t->indexes);
     free(t->stored.of);
     free(t->written.of);
     free(t->key.of);
@@ -102,6 +112,16 @@ struct undo_table *undo_find_table(const struct undo *u, const char *name)
 bool undo_writes(const struct undo_table *t)
 {
     return t != NULL && (t->kind == KIND_ORDINARY || t->kind == KIND_DOCUMENTS);
+}
+
+bool undo_includes(const struct undo *u, const char *table)
+{
+    for (unsigned i = 0; i < u->args->n_tables; i++) {
+        if (sqlite3_stricmp(u->args->tables[i], table) == 0) {
+            return true;
+        }
+    }
+    return u->args->n_tables == 0;
 }
 
 /* Indexes may differ, because SQLite maintains and enforces them. A new trigger would miss the undo, and
@@ -135,11 +155,34 @@ void undo_compare_schema(struct undo *u, const char *table)
     json_decref(then);
 }
 
+bool undo_schema_mentions(struct undo *u, const char *name, const char *condition)
+{
+    json_t *row, *objects = undo_query(u, "SELECT sql FROM main.sqlite_schema o WHERE sql NOT NULL AND (%s)", condition);
+    size_t i;
+
+    json_array_foreach(objects, i, row) {
+        const char *sql = undo_cell(row, 0);
+
+        if (term_mentions((struct term){sql, sql + strlen(sql)}, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- Pieces of SQL ------------------------------------------------------------------------- */
+
 const char *undo_row_name(struct undo *u, const struct undo_table *t, const char *column)
 {
     const char *pair = undo_text(u, "$q || '=' || quote(%s)", column);
 
     return undo_text(u, "'%q (' || %s || ')'", t->target, undo_list(u, &t->key, pair, " || ', ' || "));
+}
+
+const char *undo_look_up(struct undo *u, const struct undo_table *t, const char *expressions)
+{
+    return undo_text(u, "(SELECT %s FROM main.\"%w\" m WHERE %s)", expressions, t->name,
+                     undo_list(u, &t->address, "m.$n = s.$s COLLATE $c", " AND "));
 }
 
 const char *undo_is_among(struct undo *u, const struct undo_table *t, const char *images)
@@ -149,22 +192,43 @@ const char *undo_is_among(struct undo *u, const struct undo_table *t, const char
                      undo_list(u, &t->address, "$s COLLATE $c", ", "), images);
 }
 
+const char *undo_differs(struct undo *u, const struct undo_table *t, const char *other)
+{
+    const char *pattern = undo_text(u, "typeof(%s) <> typeof(s.$s) OR +%s <> s.$s COLLATE BINARY", other, other);
+
+    if (!t->has_real_zero || !sqlite3_compileoption_used("ENABLE_MATH_FUNCTIONS")) {
+        return pattern;
+    }
+    /* No operator tells 0.0 from -0.0. */
+    return undo_text(u, "%s OR s.$s = 0 AND atan2(%s, -1) <> atan2(s.$s, -1)", pattern, other);
+}
+
+const char *undo_list_spooled(struct undo *u, const struct undo_table *t, const struct undo_columns *columns,
+                              const char *pattern)
+{
+    struct undo_columns found = {0};
+    const char *list;
+
+    for (unsigned i = 0; i < columns->n; i++) {
+        const struct undo_column *c = undo_find_column(&t->stored, columns->of[i].name);
+
+        if (c != NULL) {
+            undo_add_column(&found, (struct undo_column){c->name, columns->of[i].collation, c->place});
+        }
+    }
+    list = found.n == columns->n && found.n > 0 ? undo_list(u, &found, pattern, ", ") : NULL;
+    free(found.of);
+    return list;
+}
+
 bool undo_has_own_values(struct undo *u, const struct undo_table *t, const struct undo_columns *columns,
                          enum image image)
 {
     enum image other = image == BEFORE ? AFTER : BEFORE;
-    const char *list = "0";
+    const char *list = undo_list_spooled(u, t, columns, "$s, typeof($s)");
 
-    if (t->n_rows[image] == 0 || t->n_rows[other] == 0) {
+    if (t->n_rows[image] == 0 || t->n_rows[other] == 0 || list == NULL) {
         return t->n_rows[image] > 0;
-    }
-    for (unsigned i = 0; i < columns->n; i++) {
-        const struct undo_column *c = undo_find_column(&t->stored, columns->of[i].name);
-
-        if (c == NULL) { /* a VIRTUAL generated column, whose values are not known */
-            return true;
-        }
-        list = undo_text(u, "%s, c%u, typeof(c%u)", list, c->place, c->place);
     }
     return json_array_size(undo_query(u, "SELECT %s FROM temp.%s EXCEPT SELECT %s FROM temp.%s LIMIT 1",
                                       list, t->spool[image], list, t->spool[other])) > 0;

@@ -1,14 +1,13 @@
 /* flotilla undo --sql: the spool and the plan as a script for the sqlite3 shell.
  *
- * The script repeats all checks. One that fails prints its rows and breaks a constraint, so that the
- * shell stops before COMMIT. Names and values are always quoted, and never in a comment. */
-#include <inttypes.h>
+ * The script repeats all checks that need no history. One that fails prints its rows and breaks a constraint,
+ * so that the shell stops before COMMIT. Names and values are always quoted, and never in a comment. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/changes/undo.h"
 #include "cli/sql/sql.h"
+#include "cli/undo/undo.h"
 #include "core/plain_text.h"
 
 /* True if the text passes a terminal, the shell and SQLite's conversion to UTF-16 unchanged. */
@@ -75,17 +74,15 @@ const char *undo_literal_of(struct undo *u, const char *query)
 
 static void print_spool(struct undo *u, const struct undo_table *t, enum image image)
 {
-    const char *columns = undo_list(u, &t->stored, "$s", ", ");
-    sqlite3_stmt *rows = undo_prepare(u, t->name,
-                                      undo_text(u, "SELECT %s FROM temp.%s", columns, t->spool[image]));
+    sqlite3_stmt *rows = undo_prepare(u, t->name, undo_text(u, "SELECT * FROM temp.%s", t->spool[image]));
 
     printf("%s;\n", undo_spool_definition(u, t, image));
     while (rows != NULL && !ferror(stdout) && sqlite3_step(rows) == SQLITE_ROW) {
         printf("INSERT INTO %s VALUES (", t->spool[image]);
-        for (unsigned i = 0; i < t->stored.n; i++) {
+        for (unsigned i = 0; i <= t->stored.n; i++) {
             char *sql = literal(u, rows, (int)i);
 
-            printf("%s%s", sql, i + 1 < t->stored.n ? ", " : ");\n");
+            printf("%s%s", sql, i < t->stored.n ? ", " : ");\n");
             free(sql);
         }
     }
@@ -94,17 +91,10 @@ static void print_spool(struct undo *u, const struct undo_table *t, enum image i
     }
 }
 
-static void print_step(struct undo *u, const struct undo_step *step)
+static void print_statement(struct undo *u, const char *subject, const char *sql)
 {
-    const char *sql = step->sql;
-
-    if (step->kind != STEP_WRITE) {
-        sql = undo_text(u, "INSERT INTO undo_conflicts %s LIMIT %d;\n"
-                           "SELECT * FROM undo_conflicts; UPDATE undo_conflicts SET reason = NULL",
-                        sql, UNDO_ROWS_SHOWN);
-    }
     if (strstr(sql, "\r\n") != NULL) {
-        undo_refuse(u, "%s: the sqlite3 shell cannot read a name that contains CR LF", step->subject);
+        undo_refuse(u, "%s: the sqlite3 shell cannot read a name that contains CR LF", subject);
     } else if (isatty(STDOUT_FILENO)) {
         say(stdout, "%s;\n", sql);
     } else {
@@ -112,23 +102,56 @@ static void print_step(struct undo *u, const struct undo_step *step)
     }
 }
 
+static void print_check(struct undo *u, const char *subject, const char *sql)
+{
+    print_statement(u, subject, undo_text(u, "INSERT INTO undo_conflicts SELECT reason FROM (%s) LIMIT %d;\n"
+                                             "SELECT * FROM undo_conflicts; UPDATE undo_conflicts SET reason = NULL",
+                                          sql, UNDO_ROWS_SHOWN));
+}
+
+/* As in verify.c, but for the shell's SQLite. */
+static void print_index_checks(struct undo *u, const struct undo_table *t)
+{
+    if (t->n_indexes > 0 || t->is_in_doubt) {
+        print_check(u, t->name, undo_select_findings(u, t, NULL));
+    }
+    if (t->is_in_doubt) {
+        printf("ATTACH flotilla_at(%llu) AS undo_past;\n", (unsigned long long)u->first - 1);
+        print_check(u, t->name, undo_select_findings(u, t, "undo_past"));
+        printf("DETACH undo_past;\n");
+    }
+}
+
 void undo_print_script(struct undo *u)
 {
-    printf("-- Undoes transaction %" PRIu64 ". Pipe this into the sqlite3 shell; pasted, it would not stop "
+    const struct undo_table *t;
+
+    printf("-- Undoes %s. Pipe this into the sqlite3 shell; pasted, it would not stop "
            "at a conflict.\n.bail on\n.dbconfig enable_trigger off\n" UNDO_SETUP
            "CREATE TEMP TABLE undo_conflicts(reason CONSTRAINT \"nothing was undone\" "
-           "CHECK (reason NOT NULL));\n\n-- The rows before and after that transaction\nBEGIN;\n", u->txid);
-    for (const struct undo_table *t = u->tables; t != NULL; t = t->next) {
-        if (t->kind != KIND_DERIVED) {
+           "CHECK (reason NOT NULL));\n", undo_subject(u));
+    for (t = u->tables; t != NULL; t = t->next) {
+        print_index_checks(u, t);
+    }
+    printf("\n-- The rows before and after the mistake\nBEGIN;\n");
+    for (t = u->tables; t != NULL; t = t->next) {
+        if (t->spool[BEFORE] != NULL) {
             print_spool(u, t, BEFORE);
             print_spool(u, t, AFTER);
         }
     }
     printf("COMMIT;\n\n-- The undo\nBEGIN IMMEDIATE;\n");
+    print_check(u, u->label, u->schema_check);
+    for (t = u->tables; t != NULL; t = t->next) {
+        if (undo_writes(t)) {
+            print_check(u, t->target, undo_select_changed(u, t));
+            print_check(u, t->target, undo_select_taken(u, t));
+        }
+    }
     for (size_t i = 0; i < u->n_steps && u->rc == CLI_OK; i++) {
-        print_step(u, &u->steps[i]);
+        (u->steps[i].kind == STEP_CHECK ? print_check : print_statement)(u, u->steps[i].subject, u->steps[i].sql);
     }
     if (u->rc == CLI_OK && fflush(stdout) == 0 && !ferror(stdout)) {
-        printf("COMMIT;\n.dbconfig enable_trigger on\n");
+        printf(UNDO_MARK "COMMIT;\n.dbconfig enable_trigger on\n");
     }
 }

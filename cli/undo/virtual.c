@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "cli/changes/undo.h"
+#include "cli/undo/undo.h"
 #include "core/sql_token.h"
 
 #define VIRTUAL_TABLES "SELECT name, sql FROM main.sqlite_schema WHERE sql LIKE 'CREATE VIRTUAL%%'"
@@ -111,6 +111,10 @@ static void set_owner(struct undo *u, struct undo_table *t, const struct virtual
                       const char *suffix)
 {
     t->owner = v->name;
+    if (!undo_includes(u, v->name) && !undo_includes(u, v->content) && !undo_includes(u, t->name)) {
+        t->kind = KIND_EXCLUDED;
+        return;
+    }
     t->kind = KIND_DERIVED;
     undo_compare_schema(u, v->name);
     if (!is(v->module, "fts5") && !is(v->module, "fts4") && !is(v->module, "fts3")) {
@@ -122,6 +126,7 @@ static void set_owner(struct undo *u, struct undo_table *t, const struct virtual
     } else if (is(suffix, "content")) {
         t->kind = KIND_DOCUMENTS;
         t->target = v->name;
+        undo_read_columns(u, t);
         t->written.n = 0;
         add_columns(u, v, "rowid", &t->written);
         if (t->written.n != t->stored.n || v->content != NULL) {
@@ -130,7 +135,7 @@ static void set_owner(struct undo *u, struct undo_table *t, const struct virtual
     }
 }
 
-void undo_find_owner(struct undo *u, struct undo_table *t)
+bool undo_describe_shadow(struct undo *u, struct undo_table *t)
 {
     json_t *row, *all = undo_query(u, VIRTUAL_TABLES " AND substr(%Q, 1, length(name) + 1) = name || '_' "
                                       "COLLATE NOCASE ORDER BY length(name) DESC", t->name);
@@ -142,9 +147,10 @@ void undo_find_owner(struct undo *u, struct undo_table *t)
 
         if (may_own(u, &v, t->name, suffix)) {
             set_owner(u, t, &v, suffix);
-            return;
+            return true;
         }
     }
+    return false;
 }
 
 /* ---- Indexes of other tables --------------------------------------------------------------- */
@@ -153,15 +159,10 @@ static bool was_changed(const struct undo *u, const struct virtual_table *v)
 {
     const struct undo_table *t = u->tables;
 
-    while (t != NULL && !is(t->owner, v->name)) {
+    while (t != NULL && (t->kind == KIND_EXCLUDED || !is(t->owner, v->name))) {
         t = t->next;
     }
     return t != NULL;
-}
-
-static long long growth(const struct undo_table *t)
-{
-    return t != NULL ? t->n_rows[AFTER] - t->n_rows[BEFORE] : 0;
 }
 
 /* columns: the content's rowid, then what is indexed. */
@@ -171,7 +172,7 @@ static void update_index(struct undo *u, const struct virtual_table *v, const st
     const struct undo_table *sizes = undo_find_table(u, undo_text(u, "%s_docsize", v->name));
     struct undo_columns indexed = {columns->of + 1, columns->n - 1};
 
-    if (sizes != NULL && growth(sizes) != growth(content)) {
+    if (sizes != NULL && sizes->growth != content->growth) {
         refuse(u, v, undo_text(u, "it indexes only some rows of %s", content->name));
     }
     undo_add_step(u, STEP_WRITE, v->name, undo_text(u,
@@ -222,7 +223,7 @@ void undo_plan_indexes(struct undo *u, enum image held)
         if (undo_writes(content)) {
             plan_index(u, &v, content, held);
         } else if (v.content != NULL && was_changed(u, &v)) {
-            refuse(u, &v, undo_text(u, "its content, %s, is not a table that the transaction changed",
+            refuse(u, &v, undo_text(u, "its content, %s, is not among the tables that are undone",
                                     v.content));
         }
     }

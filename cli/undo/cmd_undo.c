@@ -1,4 +1,4 @@
-/* flotilla undo: take back one transaction's rows, and keep all later writes. undo.h says how.
+/* flotilla undo: take back the rows of some transactions, and keep all later writes. undo.h says how.
  *
  * The connection is opened first and kept to the end. If the database is dropped meanwhile, it cannot
  * write, so the rows never reach another database of the same name. */
@@ -8,25 +8,31 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cli/changes/show.h"
-#include "cli/changes/undo.h"
 #include "cli/databases.h"
 #include "cli/files.h"
 #include "cli/import.h"
+#include "cli/own_sqlite.h"
 #include "cli/process.h"
+#include "cli/undo/undo.h"
+#include "dialect/library.h"
 
 #define AGAIN_MS 100
 
 static const char usage[] =
-    "usage: flotilla undo DB TXID [--sql] [--yes] [--dir D | --nodes HOST:PORT,…]\n"
+    "usage: flotilla undo DB TXID[..TXID] [--table NAME] [--merge] [--skip-conflicts]\n"
+    "                     [--sql] [--yes] [--dir D | --nodes HOST:PORT,…]\n"
     "                     [--allow-orphans] [--node N] [--timeout S] [-o table|json]\n"
     "\n"
-    "Put the rows that one transaction has changed back as they were. Later writes\n"
+    "Put the rows that transactions have changed back as they were. Later writes\n"
     "stay. It shows what it will do, asks, and writes one ordinary transaction, which\n"
     "can be undone too. It refuses if one of the rows has changed since, a constraint\n"
     "would break, or the schema of their tables differs. Run it on a node's machine.\n"
     "\n"
-    "  TXID             the transaction; 'flotilla history DB --table NAME' finds it\n"
+    "  TXID             the transaction, or the first and last of a range;\n"
+    "                   'flotilla history DB --table NAME' finds them\n"
+    "  --table NAME     undo only this table; up to 16 times\n"
+    "  --merge          restore only the columns that these transactions changed\n"
+    "  --skip-conflicts undo the rows that can be undone, and list the others\n"
     "  --sql            change nothing, and print a script for the sqlite3 shell\n"
     "  --yes            do not ask; without a terminal it has to be given\n"
     "  --allow-orphans  do not check foreign keys, if the application does not either\n"
@@ -43,7 +49,7 @@ struct order
     char *dir; /* of the node that the write goes through */
     char name[DB_NAME_MAX + 1];
     char *argument; /* the database and its cluster, for hints */
-    uint64_t txid;
+    uint64_t first, last;
     unsigned timeout_s;
 };
 
@@ -51,7 +57,7 @@ struct order
 
 static void open_database(struct undo *u, const struct order *o)
 {
-    char path[DB_PATH_BYTES], error[256];
+    char path[DB_PATH_BYTES], error[LIBRARY_WHY_BYTES];
 
     db_path(path, o->dir, o->name, "");
     if (access(path, F_OK) != 0) {
@@ -66,10 +72,14 @@ static void open_database(struct undo *u, const struct order *o)
                sqlite3_busy_timeout(u->db, (int)o->timeout_s * 1000) != SQLITE_OK ||
                sqlite3_db_config(u->db, SQLITE_DBCONFIG_ENABLE_TRIGGER, 0, NULL) != SQLITE_OK) {
         undo_refuse(u, "%s: %s", path, sqlite3_errmsg(u->db));
+    } else if (!library_extend(u->db, error)) {
+        undo_refuse(u, "%s", error);
     }
     undo_exec(u, "PRAGMA flotilla_pipeline = off; PRAGMA flotilla_reserve = off; PRAGMA flotilla_read = linearizable");
-    undo_exec(u, "SELECT count(*) FROM sqlite_schema"); /* brings the replica up to date */
-    undo_exec(u, "PRAGMA flotilla_read = local; PRAGMA temp_store = FILE;" UNDO_SETUP);
+    if (u->rc == CLI_OK && dialect_read_schema(u->db, NULL) != SQLITE_OK) { /* brings the replica up to date */
+        undo_fail(u, u->label);
+    }
+    undo_exec(u, "PRAGMA flotilla_read = local; PRAGMA temp_store = FILE; PRAGMA temp.cache_size = -32768;" UNDO_SETUP);
     u->is_utf16 = strcmp(undo_first(undo_query(u, "PRAGMA encoding")), "UTF-8") != 0;
 }
 
@@ -77,8 +87,7 @@ static void open_database(struct undo *u, const struct order *o)
  * cluster, and a node that is behind may still have an earlier database of this name. */
 static void find_sources(struct undo *u, const struct order *o, struct targets *sources)
 {
-    long long applied = strtoll(undo_first(undo_query(u, "SELECT last_applied FROM flotilla_status")),
-                                NULL, 10);
+    long long applied = undo_number(undo_query(u, "SELECT last_applied FROM flotilla_status"));
     uint64_t deadline = now_ms() + 1000 * (uint64_t)o->timeout_s;
     struct targets named = {0};
 
@@ -107,61 +116,27 @@ static void find_sources(struct undo *u, const struct order *o, struct targets *
     targets_close(&named);
 }
 
-static void prepare(struct undo *u, const struct order *o)
+static void download(struct undo *u)
 {
-    const char *version = undo_first(undo_query(u, "PRAGMA main.schema_version"));
-    char exact[DB_EXACT_MAX + 1];
-    struct targets sources = {0};
-    struct consumer c = {.nodes = &sources, .db = db_exact(o->name, exact), .timeout_s = o->timeout_s};
-    uint64_t last = UINT64_MAX;
+    uint64_t newest = UINT64_MAX;
 
-    find_sources(u, o, &sources);
     if (u->rc == CLI_OK) {
-        u->rc = consumer_ask_newest(&c, &last);
+        u->rc = consumer_ask_newest(&u->history, &newest);
     }
-    if (u->txid > last) {
-        undo_refuse(u, "%s has no transaction %s: its last one is %llu", u->label, o->args.words[1],
-                    (unsigned long long)last);
+    if (u->last > newest) {
+        undo_refuse(u, "%s has no transaction %llu: its last one is %llu", u->label, (unsigned long long)u->last,
+                    (unsigned long long)newest);
     }
-    if (u->rc == CLI_OK) {
-        undo_download(u, &c);
-    }
-    targets_close(&sources);
-    undo_plan(u);
-    if (strcmp(version, undo_first(undo_query(u, "PRAGMA main.schema_version"))) != 0) {
-        undo_refuse(u, "the schema has changed meanwhile: run this again");
-    }
-    undo_check(u, o->args.sql);
+    undo_download(u);
 }
 
 /* ---- Asking and telling -------------------------------------------------------------------- */
 
-/* What the undo does, in the form of the stream's summary. */
-static json_t *summarise(const struct undo *u)
-{
-    json_t *tables = must(json_array());
-
-    for (const struct undo_table *t = u->tables; t != NULL; t = t->next) {
-        if (undo_writes(t)) {
-            json_array_append_new(tables, must(json_pack("{s:s, s:I, s:I, s:I}", "table", t->target,
-                                                         "created", t->n_rows[BEFORE] - t->n_updated,
-                                                         "updated", t->n_updated,
-                                                         "deleted", t->n_rows[AFTER] - t->n_updated)));
-        }
-    }
-    return tables;
-}
-
 /* False after a complaint. */
-static bool confirm(struct undo *u, const struct args *a, const char *sample)
+static bool confirm(const struct args *a)
 {
-    json_t *tables = summarise(u);
-    char line[16], *summary = format_summary(tables);
+    char line[16];
 
-    say(stderr, "Undoing transaction %" PRIu64 " of %s (%s UTC) makes these changes:\n%s%sIn all: %s\n",
-        u->txid, u->label, u->time, sample, u->n_changes > UNDO_ROWS_SHOWN ? "  …\n" : "", summary);
-    free(summary);
-    json_decref(tables);
     if (a->yes) {
         return true;
     }
@@ -178,75 +153,89 @@ static bool confirm(struct undo *u, const struct args *a, const char *sample)
     return true;
 }
 
-static void show_result(const struct undo *u, const struct order *o)
+static json_t *list_skipped(const struct undo *u)
+{
+    json_t *list = must(json_array()), *reason;
+    const char *id;
+
+    json_object_foreach(u->conflicts, id, reason) {
+        json_array_append(list, reason);
+    }
+    return list;
+}
+
+static void show_result(struct undo *u, const struct order *o)
 {
     char txid[24];
 
     if (!query(u->db, "SELECT CAST(flotilla_last_commit() AS INTEGER)", txid, sizeof txid)) {
         complain("the undo is committed, but its number is not known: %s", sqlite3_errmsg(u->db));
+        undo_show_skipped(u, stderr, SIZE_MAX);
     } else if (o->args.json) {
-        print_json(must(json_pack("{s:s, s:o, s:s, s:o}", "database", u->label, "undone_txid",
-                                  json_sprintf("%" PRIu64, u->txid), "txid", txid, "tables",
-                                  summarise(u))));
+        print_json(must(json_pack("{s:s, s:o, s:o, s:s, s:o, s:o}", "database", u->label, "first_undone_txid",
+                                  json_sprintf("%" PRIu64, u->first), "undone_txid", json_sprintf("%" PRIu64, u->last),
+                                  "txid", txid, "tables", undo_summary(u), "skipped", list_skipped(u))));
     } else {
-        say(stdout, "Undid transaction %" PRIu64 " of %s.\nTo undo that: %s undo %s %s\n", u->txid,
-            u->label, cli_program, o->argument, txid);
+        undo_show_skipped(u, stdout, SIZE_MAX);
+        say(stdout, "Undid %s of %s.\nTo undo that: %s undo %s %s\n", undo_subject(u), u->label, cli_program,
+            o->argument, txid);
     }
 }
 
 /* ---- The command --------------------------------------------------------------------------- */
 
-static int conclude(struct undo *u, const struct order *o, const char *sample)
+static void ask_and_run(struct undo *u, const struct order *o)
 {
-    if (u->rc == CLI_OK && o->args.sql) {
-        undo_print_script(u);
-    } else if (u->rc == CLI_OK) {
-        if (!confirm(u, &o->args, sample)) {
-            return CLI_REFUSED;
-        }
-        undo_run(u, o->timeout_s);
-        if (u->rc == CLI_OK) {
-            show_result(u, o);
-        }
+    undo_preview(u, stderr);
+    if (!o->args.yes) {
+        undo_show_skipped(u, stderr, UNDO_ROWS_SHOWN);
+        undo_show_notes(u);
     }
-    if (u->rc == CLI_REFUSED && u->time != NULL && u->earlier_txid > 0) {
-        complain("to see what happened since: %s changes %s --from %" PRIu64, cli_program, o->argument, u->txid);
-        complain("nothing was changed. To get the old rows by hand, ATTACH flotilla_at(%" PRIu64 ") in SQL, "
-                 "or run: %s restore %s --at %" PRIu64 " --as NEW", u->earlier_txid, cli_program,
-                 o->argument, u->earlier_txid);
+    undo_exec(u, "ROLLBACK");
+    if (u->rc == CLI_OK && !confirm(&o->args)) {
+        u->rc = CLI_REFUSED;
+        u->earlier_txid = 0;
     }
-    return u->rc;
+    undo_run(u);
+    if (u->rc == CLI_OK) {
+        undo_show_notes(u);
+        show_result(u, o);
+    }
 }
 
 static int undo(const struct order *o)
 {
-    char *sample = NULL;
-    size_t size;
-    struct undo u = {.label = import_label(o->dir, o->name),
-                     .txid = o->txid,
-                     .earlier_txid = o->txid - 1,
-                     .allows_orphans = o->args.allow_orphans,
+    char exact[DB_EXACT_MAX + 1];
+    struct targets sources = {0};
+    struct undo u = {.args = &o->args,
+                     .label = import_label(o->dir, o->name),
+                     .history = {.nodes = &sources, .db = db_exact(o->name, exact), .timeout_s = o->timeout_s},
+                     .first = o->first,
+                     .last = o->last,
+                     .earlier_txid = o->first - 1,
                      .pool = must(json_array()),
                      .old_schema = must(json_array()),
-                     .sample = must(open_memstream(&sample, &size))};
-    int rc;
+                     .conflicts = must(json_object())};
 
     open_database(&u, o);
-    prepare(&u, o);
-    must(fclose(u.sample) == 0 ? sample : NULL);
-    rc = conclude(&u, o, sample);
-    for (struct undo_table *t = u.tables, *next; t != NULL; t = next) {
-        next = t->next;
-        undo_table_close(t);
-        free(t);
+    find_sources(&u, o, &sources);
+    download(&u);
+    undo_rehearse(&u);
+    if (u.rc == CLI_OK && o->args.sql) {
+        undo_show_skipped(&u, stderr, SIZE_MAX);
+        undo_show_notes(&u);
+        undo_print_script(&u);
+    } else if (u.rc == CLI_OK) {
+        ask_and_run(&u, o);
     }
-    (void)sqlite3_close(u.db);
-    json_decref(u.pool);
-    json_decref(u.old_schema);
-    free(u.steps);
-    free(u.time);
-    free(sample);
-    return rc;
+    if (u.rc == CLI_REFUSED && u.time != NULL && u.earlier_txid > 0) {
+        complain("to see what happened since: %s changes %s --from %" PRIu64, cli_program, o->argument, u.last);
+        complain("nothing was changed. To get the old rows in a new database: %s restore %s --at %" PRIu64 " --as NEW",
+                 cli_program, o->argument, u.earlier_txid);
+    }
+    undo_close(&u);
+    targets_close(&sources);
+    return u.rc;
 }
 
 int cmd_undo(int argc, char **argv)
@@ -255,23 +244,24 @@ int cmd_undo(int argc, char **argv)
     struct args *a = &o.args;
     int rc = args_parse(a, argc, argv,
                         ARG_TWO_WORDS | ARG_DATABASE | ARG_SQL | ARG_YES | ARG_WHERE | ARG_NODE |
-                            ARG_ORPHANS | ARG_TIMEOUT | ARG_OUTPUT,
+                            ARG_TABLE | ARG_MERGE | ARG_SKIP | ARG_ORPHANS | ARG_TIMEOUT | ARG_OUTPUT,
                         "undo", usage);
 
     if (rc != -1) {
         return rc;
     }
     args_place_database(a, 0);
-    if (!txid_parse(a->words[1], &o.txid) || o.txid == 0) {
-        complain("undo: %s is not the number of a transaction; '%s history DB --table NAME' lists them",
-                 a->words[1], cli_program);
+    if (!undo_parse_range(a->words[1], &o.first, &o.last)) {
+        complain("undo: %s is not the number of a transaction, or a range such as 5120..5419; "
+                 "'%s history DB --table NAME' lists them", a->words[1], cli_program);
         return CLI_USAGE;
     }
     if (a->sql && a->json) {
         complain("undo: give --sql or -o json, not both");
         return CLI_USAGE;
     }
-    if (!databases_check_text("undo", a->words[0]) || args_timeout(a, "undo", &o.timeout_s) != CLI_OK) {
+    if (!databases_check_text("undo", a->words[0]) || args_timeout(a, "undo", &o.timeout_s) != CLI_OK ||
+        !own_sqlite_choose(a)) {
         return CLI_USAGE;
     }
     rc = import_find_node(a, &o.dir);

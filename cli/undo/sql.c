@@ -1,10 +1,17 @@
 /* Building and running the SQL of an undo; see undo.h. */
 #include <assert.h>
 #include <stdarg.h>
+#include <stdlib.h>
 #include <string.h>
 
-#include "cli/changes/undo.h"
 #include "cli/import.h"
+#include "cli/undo/undo.h"
+
+struct undo_statement
+{
+    const char *sql;
+    sqlite3_stmt *stmt;
+};
 
 static json_t *append(json_t *array, json_t *v)
 {
@@ -55,8 +62,8 @@ void undo_fail(struct undo *u, const char *subject)
     } else if ((code & 0xff) == SQLITE_LOCKED) { /* how a linearizable read fails */
         why = "this node cannot reach a majority, or is behind";
         more = "see 'flotilla status', or choose another with --node";
-    } else if (strstr(why, "collation") != NULL || strstr(why, "function") != NULL) {
-        more = "use --sql, with an sqlite3 shell that has loaded it";
+    } else if ((code & 0xff) == SQLITE_ERROR || code == SQLITE_CORRUPT_INDEX) {
+        more = u->tables != NULL && !u->args->sql ? UNDO_ADVICE : DIALECT_ADVICE;
     } else if (query(u->db, "SELECT max(last_error) FROM flotilla_client", detail, sizeof detail)) {
         more = detail;
     }
@@ -81,6 +88,60 @@ sqlite3_stmt *undo_prepare(struct undo *u, const char *subject, const char *sql)
         undo_fail(u, subject);
     }
     return stmt;
+}
+
+sqlite3_stmt *undo_compiled(struct undo *u, const char *sql)
+{
+    if (u->rc != CLI_OK) {
+        return NULL;
+    }
+    for (size_t i = 0; i < u->n_statements; i++) {
+        if (u->statements[i].sql == sql) {
+            return u->statements[i].stmt;
+        }
+    }
+    u->statements = must(realloc(u->statements, (u->n_statements + 1) * sizeof *u->statements));
+    u->statements[u->n_statements] = (struct undo_statement){sql, undo_prepare(u, u->label, sql)};
+    return u->statements[u->n_statements++].stmt;
+}
+
+long long undo_call(struct undo *u, const char *sql, const char *types, ...)
+{
+    sqlite3_stmt *stmt = undo_compiled(u, sql);
+    long long result = 0;
+    int rc = SQLITE_OK;
+    va_list ap;
+
+    if (stmt == NULL) {
+        return 0;
+    }
+    va_start(ap, types);
+    for (int i = 0; types[i] != '\0' && rc == SQLITE_OK; i++) {
+        rc = types[i] == 'i' ? sqlite3_bind_int64(stmt, i + 1, va_arg(ap, long long))
+                             : sqlite3_bind_text(stmt, i + 1, va_arg(ap, const char *), -1, SQLITE_TRANSIENT);
+    }
+    va_end(ap);
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(stmt);
+    }
+    if (rc == SQLITE_ROW) {
+        result = sqlite3_column_int64(stmt, 0);
+    } else if (rc != SQLITE_DONE) {
+        undo_fail(u, "the temporary file");
+    } else if (!sqlite3_stmt_readonly(stmt)) {
+        result = sqlite3_changes64(u->db);
+    }
+    sqlite3_reset(stmt);
+    return result;
+}
+
+void undo_disconnect(struct undo *u)
+{
+    for (size_t i = 0; i < u->n_statements; i++) {
+        sqlite3_finalize(u->statements[i].stmt);
+    }
+    free(u->statements);
+    (void)sqlite3_close(u->db);
 }
 
 static int add_row(void *rows, int n, char **cells, char **names)
@@ -122,6 +183,11 @@ const char *undo_first(json_t *rows)
     return text != NULL ? text : "";
 }
 
+long long undo_number(json_t *rows)
+{
+    return strtoll(undo_first(rows), NULL, 10);
+}
+
 const char *undo_list(struct undo *u, const struct undo_columns *columns, const char *pattern,
                       const char *separator)
 {
@@ -140,6 +206,8 @@ const char *undo_list(struct undo *u, const struct undo_columns *columns, const 
                 sqlite3_str_appendchar(s, 1, *p);
             } else if (*++p == 's') {
                 sqlite3_str_appendf(s, "c%u", c->place);
+            } else if (*p == 'p') {
+                sqlite3_str_appendf(s, "%u", c->place);
             } else if (*p == 'q') {
                 sqlite3_str_appendf(s, "%Q", c->name);
             } else {

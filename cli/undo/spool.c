@@ -1,0 +1,121 @@
+/* The spool; see undo.h. Of each row it keeps the first before-image and the last after-image.
+ *
+ * undo_rows gives each row its id:
+ *
+ *   tab, key      the table's number, and the stream's key as JSON
+ *   digest        of the before-image, in a keyless table
+ *   deleted_at    the last transaction of the mistake that deleted it, or 0
+ *   is_replaced   a later one gave its key to a new row
+ *   mask          see merge.c */
+#include <stdlib.h>
+
+#include "cli/undo/undo.h"
+
+void undo_spool_begin(struct undo *u)
+{
+    undo_exec(u, "CREATE TEMP TABLE undo_rows(id INTEGER PRIMARY KEY, tab, key, digest, deleted_at, "
+                 "is_replaced DEFAULT 0, mask, UNIQUE (tab, key));"
+                 "CREATE INDEX temp.undo_digests ON undo_rows(digest, tab) WHERE digest NOT NULL");
+}
+
+const char *undo_spool_definition(struct undo *u, const struct undo_table *t, enum image image)
+{
+    return undo_text(u, "CREATE TEMP TABLE %s(id INTEGER PRIMARY KEY, %s)", t->spool[image],
+                     undo_list(u, &t->stored, "$s", ", "));
+}
+
+void undo_spool_table(struct undo *u, struct undo_table *t)
+{
+    for (enum image image = BEFORE; image <= AFTER; image++) {
+        t->spool[image] = undo_text(u, "undo_%lld_%s", t->number, image == BEFORE ? "before" : "after");
+        t->insert_sql[image] = undo_text(u, "INSERT INTO temp.%s VALUES (?, %s)", t->spool[image],
+                                         undo_list(u, &t->stored, "?", ", "));
+        t->delete_sql[image] = undo_text(u, "DELETE FROM temp.%s WHERE id = ?", t->spool[image]);
+        undo_exec(u, undo_spool_definition(u, t, image));
+    }
+    t->set_rowid_sql = undo_text(u, "UPDATE temp.%s SET c0 = ?2 WHERE id = ?1", t->spool[AFTER]);
+}
+
+/* Malloc'd. Only the rowid tells apart rows with NULL in their key. */
+static char *key_of(const struct undo_change *c)
+{
+    json_t *key = json_object_get(c->json, "key"), *values = must(json_array()), *v;
+    const char *name;
+    char *text;
+
+    json_object_foreach(key, name, v) {
+        json_array_append(values, v);
+        if (json_is_null(v)) {
+            json_array_append(values, json_object_get(c->json, "rowid"));
+        }
+    }
+    text = must(json_dumps(values, JSON_COMPACT));
+    json_decref(values);
+    return text;
+}
+
+long long undo_find_row(struct undo *u, const struct undo_table *t, const struct undo_change *c)
+{
+    char *key = key_of(c);
+    long long id = undo_call(u, "SELECT id FROM undo_rows WHERE tab = ? AND key = ?", "it", t->number, key);
+
+    free(key);
+    return id;
+}
+
+static void add_image(struct undo *u, struct undo_table *t, long long id, const struct undo_change *c,
+                      enum image image)
+{
+    if (c->images[image] == NULL) {
+        return;
+    }
+    for (unsigned i = 0; i < t->stored.n; i++) {
+        json_t *v = i == 0 && t->has_hidden_rowid ? json_object_get(c->json, "rowid")
+                                                  : json_object_get(c->images[image], t->stored.of[i].name);
+
+        undo_bind(u, t->insert_sql[image], i + 2, v);
+        t->has_real_zero |= json_is_real(v) && json_real_value(v) == 0;
+    }
+    undo_call(u, t->insert_sql[image], "i", id);
+}
+
+void undo_spool_change(struct undo *u, struct undo_table *t, const struct undo_change *c)
+{
+    long long id, deleted_at = c->images[AFTER] == NULL ? c->txid : 0;
+    char *key = key_of(c);
+
+    if (undo_call(u, "INSERT OR IGNORE INTO undo_rows(tab, key, digest, deleted_at) VALUES (?, ?, nullif(?, 0), ?)",
+                  "itii", t->number, key, t->is_keyless ? undo_row_digest(t, c->images[BEFORE]) : 0,
+                  deleted_at) > 0) {
+        id = sqlite3_last_insert_rowid(u->db);
+        add_image(u, t, id, c, BEFORE);
+    } else {
+        id = undo_find_row(u, t, c);
+        undo_call(u, t->delete_sql[AFTER], "i", id);
+        undo_call(u, "UPDATE undo_rows SET is_replaced = is_replaced OR deleted_at NOT IN (0, ?), deleted_at = ? "
+                     "WHERE id = ?", "iii", c->txid, deleted_at, id);
+    }
+    add_image(u, t, id, c, AFTER);
+    free(key);
+}
+
+bool undo_remove_row(struct undo *u, const struct undo_table *t, long long id)
+{
+    return undo_call(u, t->delete_sql[BEFORE], "i", id) + undo_call(u, t->delete_sql[AFTER], "i", id) > 0;
+}
+
+long long undo_count(struct undo *u)
+{
+    long long n = 0;
+
+    for (struct undo_table *t = u->tables; t != NULL; t = t->next) {
+        if (undo_writes(t)) {
+            t->n_rows[BEFORE] = undo_number(undo_query(u, "SELECT count(*) FROM temp.%s", t->spool[BEFORE]));
+            t->n_rows[AFTER] = undo_number(undo_query(u, "SELECT count(*) FROM temp.%s", t->spool[AFTER]));
+            t->n_updated = undo_number(undo_query(u, "SELECT count(*) FROM temp.%s JOIN temp.%s USING (id)",
+                                                  t->spool[BEFORE], t->spool[AFTER]));
+            n += t->n_rows[BEFORE] + t->n_rows[AFTER] - t->n_updated;
+        }
+    }
+    return n;
+}
