@@ -8,6 +8,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_backup_archive.py \
     tests/cluster/test_backup_history.py \
     tests/cluster/test_backup_model.py \
+    tests/cluster/test_newer_sqlite.py \
     tests/cluster/test_durable.py \
     tests/cluster/test_swap.py \
     tests/cluster/test_restored.py \
@@ -72,6 +73,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_changes_command.py \
     tests/cluster/test_recover.py \
     tests/cluster/test_undo.py \
+    tests/cluster/test_undo_late.py \
     tests/cluster/test_moments.py \
     tests/cluster/test_rewind.py \
     tests/cluster/test_program_status.py \
@@ -140,7 +142,7 @@ cluster_tests = $(patsubst %,tests/cluster/test_%.py,$(1))
 # fault proxy, the workers for SQL and for changes, the watchdog, the archiver, `run`, the other commands.
 PROGRAM_TESTS = $(call cluster_tests,resync guest group \
     outcomes hrana kv changes changes_sql changes_filter watchdog archive s3 run_calls run_others singleton \
-    join fork undo prompt rewind) tests/cli/test_load.py
+    join fork undo undo_late prompt rewind) tests/cli/test_load.py
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)
@@ -158,7 +160,7 @@ check-cluster:
 # What the tests start, besides the product.
 cluster_programs = late/flotillad tests/cluster/next/flotillad tests/cluster/later/flotillad \
     tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so tests/cluster/clockshift.so \
-    tests/cluster/pagesize.so \
+    tests/cluster/pagesize.so tests/cluster/own_functions.so \
     tests/cluster/program-shared tests/cluster/program-bundled tests/cluster/program-static
 check_PROGRAMS += $(cluster_programs)
 cluster-programs: $(cluster_programs)
@@ -216,6 +218,11 @@ tests_cluster_clockshift_so_SOURCES = tests/cluster/clockshift.c
 tests_cluster_clockshift_so_CFLAGS = $(WARN_CFLAGS) -fPIC
 tests_cluster_clockshift_so_LDFLAGS = -shared
 tests_cluster_clockshift_so_LDADD =
+
+tests_cluster_own_functions_so_SOURCES = tests/cluster/own_functions.c
+tests_cluster_own_functions_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
+tests_cluster_own_functions_so_LDFLAGS = -shared
+tests_cluster_own_functions_so_LDADD =
 
 tests_cluster_pagesize_so_SOURCES = tests/cluster/pagesize.c
 tests_cluster_pagesize_so_CFLAGS = $(WARN_CFLAGS) -fPIC

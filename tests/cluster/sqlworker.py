@@ -71,6 +71,10 @@ class Worker:
     def close(self, name):
         self.connections.pop(name).close()
 
+    def load(self, name, extension):
+        self.connections[name].enable_load_extension(True)
+        self.connections[name].load_extension(extension)
+
     def setlk_timeout(self, name, ms):
         """Python has no word for sqlite3_setlk_timeout(). The connection's handle
         stands behind the two words that each object begins with."""

@@ -215,7 +215,8 @@ class TestProxies(harness.ClusterTest):
                 endless = stream("snapshot")
                 self.assertIn(b"CREATE TABLE", endless.readline())
                 node.kill()
-                self.assertRaises((http.client.IncompleteRead, ConnectionError), endless.read)
+                with self.subTest(program, old=bool(settings)):
+                    self.assertRaises((http.client.IncompleteRead, ConnectionError), endless.read)
             node.start()
 
     def test_a_proxy_on_a_node_lends_no_rights(self):
