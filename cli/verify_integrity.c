@@ -285,7 +285,7 @@ void verify_integrity_show(json_t *replicas)
            sqlite3_libversion());
     if (count(replicas, INTEGRITY_INCOMPLETE) > 0) {
         printf("incomplete: this SQLite cannot judge all that the schema uses; run PRAGMA integrity_check in the "
-               "application, or " DIALECT_ADVICE "\n");
+               "application, or " DIALECT_ADVICE_FOR_COMMANDS "\n");
     }
     if (count(replicas, INTEGRITY_DAMAGED) > 0) {
         say(stdout, "damaged: keep a copy ('%s backup --no-check'), then restore a moment before "

@@ -9,6 +9,8 @@
 #include <stdbool.h>
 
 #define DIALECT_WHY_BYTES 256
+#define DIALECT_ADVICE_FOR_COMMANDS \
+    "name the application's SQLite in FLOTILLA_SQLITE_LIBRARY and FLOTILLA_SQLITE_EXTENSIONS (sqlite.md)"
 #define DIALECT_ADVICE "name the application's SQLite in the node's sqlite_library and sqlite_extensions (sqlite.md)"
 
 /* True if db's last error is that it cannot parse an object of the schema. why then names the object, as

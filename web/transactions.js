@@ -14,7 +14,12 @@ const shellWord = text => /^[\w./-]+$/.test(text) ? text : `'${text.replaceAll("
  * majority, its own history says what there is. */
 async function askEvents(request, name, signal) {
   const path = `_db/${encodeURIComponent(name)}`;
-  const between = async (from, to) => readEvents(await request(`${path}/changes?summary&from=${from}&to=${to}`, signal));
+  const between = async (from, to) => {
+    const events = await readEvents(await request(`${path}/changes?summary&from=${from}&to=${to}`, signal));
+    // A proxy can end the body of a stream that was cut.
+    if (to === "now" ? !events.length : Number(events[0]?.txid ?? from) < Number(to)) throw new Error("the answer ended early");
+    return events;
+  };
   try {
     const [{txid}] = await between("now", "now");
     return await between(Math.max(txid - TRANSACTIONS, 0), txid);

@@ -95,6 +95,7 @@ void show_change(FILE *f, json_t *change)
         } else {
             fputs(json_is_null(before) ? " created: " : " altered: ", f);
             show_value(f, after);
+            fputs(json_flag(change, "reset") ? "; all its rows are listed again" : "", f);
         }
     } else {
         show_name(f, json_text(change, "table", "?"));
@@ -111,7 +112,7 @@ void show_change(FILE *f, json_t *change)
 
 void show_unknown_table(const char *name)
 {
-    complain("no such table: %s; check its spelling with '%s sql DB .tables'", name != NULL ? name : "?", cli_program);
+    complain("no such table: %s; check the spelling after --table", name != NULL ? name : "?");
 }
 
 char *format_txids(json_t *event)

@@ -5,13 +5,17 @@
 
 #include "cli/sql/sql.h"
 
-/* For sql_format, with the pattern twice. A virtual table brings its shadow tables. Tables come
+/* For sql_format, with the pattern three times. A virtual table brings its shadow tables; of a module that
+ * may not declare them all, such as sqlite-vec, that is every NAME_…. Tables come
  * before SQLite's own, which describe them, and triggers last, so that loading fires none. */
 #define OBJECTS                                                                                    \
     "SELECT name, sql, type FROM main.sqlite_schema AS o WHERE sql IS NOT NULL "                   \
     "AND name NOT GLOB 'sqlite_stat[234]' AND (tbl_name LIKE %Q OR name IN "                       \
     "(SELECT name FROM pragma_table_list WHERE type = 'shadow' "                                   \
-    "AND rtrim(name, 'abcdefghijklmnopqrstuvwxyz') LIKE %Q || '_')) "                              \
+    "AND rtrim(name, 'abcdefghijklmnopqrstuvwxyz') LIKE %Q || '_') "                               \
+    "OR EXISTS (SELECT 1 FROM main.sqlite_schema v WHERE v.name LIKE %Q "                          \
+    "AND v.sql LIKE 'CREATE VIRTUAL%%' AND v.sql NOT LIKE '%%USING fts%%' "                        \
+    "AND v.sql NOT LIKE '%%USING rtree%%' AND instr(o.tbl_name, v.name || '_') = 1)) "             \
     "AND (name <> 'sqlite_sequence' OR EXISTS "                                                    \
     "(SELECT 1 FROM main.sqlite_schema WHERE sql LIKE '%%AUTOINCREMENT%%')) "                      \
     "ORDER BY type <> 'table', type = 'trigger', name GLOB 'sqlite_*', rowid"
@@ -166,7 +170,7 @@ int sql_dump(struct sql *s, char **words)
 
     s->depth += is_alone;
     if (rc == CLI_OK) {
-        rc = sql_query(s, sql_format(OBJECTS, pattern, pattern), &result);
+        rc = sql_query(s, sql_format(OBJECTS, pattern, pattern, pattern), &result);
     }
     if (rc == CLI_OK && words[0] != NULL && json_array_size(json_object_get(result, "rows")) == 0) {
         complain("there is no table or view %s; .tables lists them", pattern);

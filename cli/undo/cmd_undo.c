@@ -177,6 +177,9 @@ static void show_result(struct undo *u, const struct order *o)
                                   "txid", txid, "tables", undo_summary(u), "skipped", list_skipped(u))));
     } else {
         undo_show_skipped(u, stdout, SIZE_MAX);
+        if (o->args.skip_conflicts) { /* the preview may have counted more */
+            undo_show_total(u, stdout, "Done");
+        }
         say(stdout, "Undid %s of %s.\nTo undo that: %s undo %s %s\n", undo_subject(u), u->label, cli_program,
             o->argument, txid);
     }

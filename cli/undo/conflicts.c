@@ -100,8 +100,10 @@ static bool merge_would_help(struct undo *u)
                                                         "GROUP BY w.id HAVING NOT max(" OVERLAPS ") LIMIT 1")) > 0;
 }
 
-static void refuse(struct undo *u, const char *advice)
+static void refuse(struct undo *u, bool has_other_rows)
 {
+    const char *advice = has_other_rows ? "--skip-conflicts leaves these rows as they are, and undoes any others"
+                                        : "every row is in conflict";
     const char *id;
     json_t *reason;
     unsigned n = 0;
@@ -113,7 +115,10 @@ static void refuse(struct undo *u, const char *advice)
         }
         complain("%s", json_string_value(reason));
     }
-    undo_refuse(u, "%s%s", advice, merge_would_help(u) ? ". --merge also undoes the rows that have changed only in "
+    if (u->repaired_at != 0) {
+        complain("transaction %lld looks like an undo or a restore, and may have undone this already", u->repaired_at);
+    }
+    undo_refuse(u, "%s%s", advice, merge_would_help(u) ? ". --merge undoes the rows that have changed only in "
                                                          "other columns" : "");
 }
 
@@ -131,7 +136,7 @@ void undo_settle_conflicts(struct undo *u)
 {
     for (size_t n_settled = 0; u->rc == CLI_OK && n_settled < json_object_size(u->conflicts);) {
         if (!u->args->skip_conflicts) {
-            refuse(u, "--skip-conflicts leaves these rows as they are, and undoes the rest");
+            refuse(u, undo_count(u) > (long long)json_object_size(u->conflicts));
             return;
         }
         n_settled = json_object_size(u->conflicts);
@@ -141,7 +146,7 @@ void undo_settle_conflicts(struct undo *u)
             }
         }
         if (undo_count(u) == 0) {
-            refuse(u, "every row is in conflict");
+            refuse(u, false);
         }
         undo_collect_new_parents(u);
     }

@@ -100,6 +100,9 @@ static void take_change(struct undo *u, const struct undo_change *c)
     if (t == NULL) {
         t = add_table(u, name);
     }
+    if (t->kind == KIND_SETTINGS && strcmp(json_text(c->json, "key.k", ""), "version") != 0) {
+        undo_refuse(u, "the virtual table %s cannot be undone: transaction %lld changed its settings", t->owner, c->txid);
+    }
     t->growth += (c->images[AFTER] != NULL) - (c->images[BEFORE] != NULL);
     if (t->spool[BEFORE] != NULL) {
         undo_spool_change(u, t, c);

@@ -53,10 +53,18 @@ static void show_row(struct undo *u, FILE *f, const struct undo_table *t, const 
     json_decref(change);
 }
 
-void undo_preview(struct undo *u, FILE *f)
+void undo_show_total(const struct undo *u, FILE *f, const char *heading)
 {
     json_t *tables = undo_summary(u);
     char *summary = format_summary(tables);
+
+    say(f, "%s: %s\n", heading, summary);
+    free(summary);
+    json_decref(tables);
+}
+
+void undo_preview(struct undo *u, FILE *f)
+{
     unsigned n = 0;
 
     say(f, "Undoing %s of %s (%s UTC) makes these changes:\n", undo_subject(u), u->label, u->time);
@@ -69,9 +77,7 @@ void undo_preview(struct undo *u, FILE *f)
             show_row(u, f, t, undo_cell(json_array_get(ids, i), 0));
         }
     }
-    say(f, "%sIn all: %s\n", n > UNDO_ROWS_SHOWN ? "  …\n" : "", summary);
-    free(summary);
-    json_decref(tables);
+    undo_show_total(u, f, n > UNDO_ROWS_SHOWN ? "  …\nIn all" : "In all");
 }
 
 void undo_show_skipped(struct undo *u, FILE *f, size_t most)

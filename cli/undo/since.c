@@ -81,6 +81,9 @@ static void see_row(struct undo *u, struct undo_table *t, const struct undo_chan
     if (c->is_relisted) {
         return;
     }
+    if (id != 0 && c->is_repair) {
+        u->repaired_at = c->txid;
+    }
     for (unsigned i = t->has_hidden_rowid; id != 0 && i < t->stored.n; i++) {
         record_write(u, id, &t->stored.of[i], c);
     }

@@ -63,7 +63,8 @@ void undo_fail(struct undo *u, const char *subject)
         why = "this node cannot reach a majority, or is behind";
         more = "see 'flotilla status', or choose another with --node";
     } else if ((code & 0xff) == SQLITE_ERROR || code == SQLITE_CORRUPT_INDEX) {
-        more = u->tables != NULL && !u->args->sql ? UNDO_ADVICE : DIALECT_ADVICE;
+        /* A script cannot help before the download is complete. */
+        more = u->schema_check != NULL && !u->args->sql ? UNDO_ADVICE : DIALECT_ADVICE_FOR_COMMANDS;
     } else if (query(u->db, "SELECT max(last_error) FROM flotilla_client", detail, sizeof detail)) {
         more = detail;
     }

@@ -52,7 +52,7 @@ void undo_read_columns(struct undo *u, struct undo_table *t)
     size_t i;
 
     if (json_array_size(columns) == 0 && t->kind == KIND_ORDINARY) {
-        undo_refuse(u, "SQLite %s cannot parse table %s: " DIALECT_ADVICE, sqlite3_libversion(), name);
+        undo_refuse(u, "SQLite %s cannot parse table %s: " DIALECT_ADVICE_FOR_COMMANDS, sqlite3_libversion(), name);
     }
     if (json_array_size(key) == 0) { /* an INTEGER PRIMARY KEY has no index */
         key = undo_query(u, "SELECT name, 'BINARY' FROM pragma_table_xinfo(%Q, 'main') WHERE pk", name);

@@ -25,7 +25,7 @@
 #include "dialect/dialect.h"
 
 #define UNDO_ROWS_SHOWN 10
-#define UNDO_ADVICE "use --sql, and run the script with the application's SQLite and extensions; or " DIALECT_ADVICE
+#define UNDO_ADVICE "use --sql, and run the script with the application's SQLite and extensions; or " DIALECT_ADVICE_FOR_COMMANDS
 
 /* What a connection needs for the plan, apart from the spool and disabled triggers. */
 #define UNDO_SETUP "PRAGMA foreign_keys = OFF;\nCREATE TEMP TABLE undo_orphans(orphan);\n"
@@ -61,6 +61,7 @@ enum undo_kind {
     KIND_DOCUMENTS, /* a full-text table's own content: read here, written through that table */
     KIND_SEQUENCE,  /* sqlite_sequence, which is only ever raised */
     KIND_DERIVED,   /* statistics, or a full-text index: its rows are only counted */
+    KIND_SETTINGS,  /* of a full-text table, which only FTS5 itself may have changed */
     KIND_EXCLUDED   /* by --table; only its name and owner are known */
 };
 
@@ -134,6 +135,7 @@ struct undo
     struct consumer history;
     uint64_t first, last;  /* the mistake */
     uint64_t read_to;      /* how far the history since has been read */
+    long long repaired_at; /* the last repair that wrote one of its rows, or 0 */
     uint64_t earlier_txid; /* where to find the old rows after a refusal; 0: that would not help */
     int rc;
     bool is_utf16;
@@ -315,6 +317,7 @@ void undo_close(struct undo *u);
 /* preview.c */
 const char *undo_subject(struct undo *u); /* "transaction 7", or "transactions 7 to 9" */
 void undo_preview(struct undo *u, FILE *f);
+void undo_show_total(const struct undo *u, FILE *f, const char *heading);
 void undo_show_skipped(struct undo *u, FILE *f, size_t most);
 void undo_show_notes(struct undo *u);
 json_t *undo_summary(const struct undo *u); /* in the form of the stream's; owned by the caller */

@@ -122,7 +122,7 @@ static void set_owner(struct undo *u, struct undo_table *t, const struct virtual
     } else if (is(v->content, "") || v->compress != NULL) {
         refuse(u, v, "it does not store its text");
     } else if (is(suffix, "config")) {
-        refuse(u, v, "the transaction changed its settings");
+        t->kind = KIND_SETTINGS;
     } else if (is(suffix, "content")) {
         t->kind = KIND_DOCUMENTS;
         t->target = v->name;

@@ -62,7 +62,9 @@ static int judge_function(struct sql_guard *g, const char *name)
 {
     for (size_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {
         if (strcasecmp(functions[i], name) == 0) {
-            return refuse(g, "the function ", name, "is not allowed here");
+            return refuse(g, "the function ", name,
+                          strcasecmp(name, "flotilla_at") == 0 ? "is not allowed here: use --at, or ?at= in the URL"
+                                                               : "is not allowed here");
         }
     }
     if (strcasecmp(name, "flotilla_last_commit") == 0) {

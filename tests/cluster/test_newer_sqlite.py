@@ -119,7 +119,7 @@ class NewerTest(harness.ClusterTest):
         done = self.cli("undo", name, txid, "--yes", codes=[0] if self.has_settings and is_supported else [0, 1])
         self.assertEqual(self.content(c), after if done.returncode else before)
         if done.returncode and is_supported:
-            self.assertRegex(done.stderr, "--sql|sqlite_library")
+            self.assertRegex(done.stderr, "--sql|FLOTILLA_SQLITE_LIBRARY")
 
     def check_commands(self, name, features):
         c = self.application(name)

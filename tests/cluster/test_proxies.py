@@ -202,9 +202,8 @@ class TestProxies(harness.ClusterTest):
 
     def test_a_stream_comes_at_once_and_its_cut_is_visible(self):
         node = self.cluster[1]
-        old_protocol = re.sub(r"proxy_(http_version|buffering)[^;]*;", "", nginx_defaults())
-        for program, settings in ("nginx", None), ("nginx", old_protocol), ("haproxy", None):
-            port = self.start(program, settings, [node.http_port] * 3)
+        for program in PROGRAMS:
+            port = self.start(program, node_ports=[node.http_port] * 3)
             with contextlib.closing(http.client.HTTPSConnection("127.0.0.1", port, timeout=90 * SLOWNESS,
                                                                 context=self.tls)) as c:
                 def stream(query):
@@ -215,9 +214,18 @@ class TestProxies(harness.ClusterTest):
                 endless = stream("snapshot")
                 self.assertIn(b"CREATE TABLE", endless.readline())
                 node.kill()
-                with self.subTest(program, old=bool(settings)):
-                    self.assertRaises((http.client.IncompleteRead, ConnectionError), endless.read)
+                self.assertRaises((http.client.IncompleteRead, ConnectionError), endless.read)
             node.start()
+
+    def test_the_command_notices_a_cut_that_nginx_hides(self):
+        node = self.cluster[1]
+        port = self.start("nginx", nginx_defaults().replace("http_version 1.1", "http_version 1.0"), [node.http_port] * 3)
+        env = harness.child_environment({"FLOTILLA_TOKEN": self.token, "FLOTILLA_CACERT": str(self.authority)})
+        with subprocess.Popen([harness.CLI, "changes", self.database, "--from=1", "--to=100", "--follow", "--table=t",
+                               "--timeout=3", f"--nodes=127.0.0.1:{port}"], stdout=subprocess.PIPE, env=env) as process:
+            self.assertIn(b"UTC", process.stdout.readline())
+            node.kill()
+            self.assertEqual(process.wait(60 * SLOWNESS), 3)
 
     def test_a_proxy_on_a_node_lends_no_rights(self):
         self.token = None

@@ -341,7 +341,7 @@ class TestUndo(UndoTest):
         txid = self.commit("UPDATE t SET x = -x", "UPDATE t SET x = 50003 + x")
         self.undo(txid)
         self.assertEqual(self.c.one("SELECT sum(id = x) FROM t"), 50001)
-        self.assertLess(self.cli(txid, "--yes", code=1).stderr.count("\n"), 15)
+        self.assertLess(self.cli(txid, "--yes", code=1).stderr.count("\n"), 16)
 
     # ---- Constraints and the schema -------------------------------------------
 

@@ -88,7 +88,8 @@ class TestLate(UndoTest):
         self.assertIn("user (id=1) has changed", script.stderr)
         self.assertEqual(self.shell(script.stdout).returncode, 0)
         self.assertEqual(self.rows("user"), [(1, "new", 0), (2, "b", 1), (3, "c", 0)])
-        self.assertIn("every row is in conflict", self.cli(txid, "--skip-conflicts", "--yes", code=1).stderr)
+        self.assertNotIn("--skip-conflicts", self.assert_refuses(txid, "every row", "an undo or a restore"))
+        self.cli(txid, "--skip-conflicts", "--yes", code=1)
 
     def test_what_is_written_while_it_asks_is_merged_or_skipped(self):
         self.commit(*USERS)
@@ -222,20 +223,22 @@ class TestLate(UndoTest):
 
     def test_the_manual_gets_a_dropped_table_back(self):
         self.c.sql("PRAGMA foreign_keys = ON")
-        self.commit(*ACCOUNTS, "CREATE INDEX i ON note(text)", "CREATE TABLE tag(note REFERENCES note ON DELETE CASCADE)",
+        self.commit("CREATE TABLE note(id TEXT PRIMARY KEY, [the text], size AS (length([the text])) STORED)",
+                    "CREATE INDEX i ON note(size)", "CREATE TABLE tag(note REFERENCES note ON DELETE CASCADE)",
                     "CREATE TRIGGER t AFTER INSERT ON note BEGIN INSERT INTO tag VALUES (new.id); END",
-                    "INSERT INTO note VALUES (3, 1, X'00ff')")
+                    "INSERT INTO note(rowid, id, [the text]) VALUES (3, 'a', X'00ff'), (7, 'b', 0.1 + 0.2)")
         schema = "(SELECT sql FROM sqlite_schema)"
         before, txid = (self.rows(schema), self.content()), self.commit("DROP TABLE note")
         for command in re.findall(r"(?m)^\$ (.*)", MANUAL.split("To get a dropped table back")[1].split("```")[1]):
-            self.run_as_printed(command.replace(" app ", f" {self.database} ").replace("5119", str(txid - 1))
-                                .replace("5120", str(txid)).replace("flotilla undo", "flotilla undo --yes"))
+            self.run_as_printed(command.replace(" app ", f" {self.database} ").replace("5120", f"{txid} --yes"))
+        recipe = MANUAL.split("```sql")[1].split("```")[0].replace("5119", str(txid - 1))
+        self.assertEqual(self.shell(f".cd {self.cluster.base}{recipe}").stderr, "")
         self.assertEqual((self.rows(schema), self.content()), before)
 
     def test_the_manual_copies_all_old_rows_or_fails(self):
         txid = self.commit(ACCOUNTS[1], "INSERT INTO note VALUES (1, 7, 'kept'), (2, 7, 'lost')")
         before = self.rows("note")
-        recipe = "\n".join(re.findall(r"(?m)^sqlite> (.*)", MANUAL)).replace("'10 minutes ago'", str(txid))
+        recipe = "\n".join(re.findall(r"(?m)^(?:sqlite|   \.\.\.)> (.*)", MANUAL)).replace("'10 minutes ago'", str(txid))
         self.commit("REPLACE INTO note VALUES (2, 8, 'new')")
         self.assertIn("UNIQUE constraint failed", self.shell(recipe).stderr)
         self.commit("DELETE FROM note WHERE id = 2")
