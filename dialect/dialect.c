@@ -10,6 +10,8 @@
 
 #define MALFORMED "malformed database schema ("
 #define READ_SCHEMA "SELECT 1 FROM main.sqlite_schema LIMIT 1"
+#define FROM_COLUMNS \
+    "FROM main.sqlite_schema s, pragma_table_xinfo(s.tbl_name, 'main') c WHERE s.type = 'index' AND s.name = ?1"
 
 /* ---- Syntax -------------------------------------------------------------------------------- */
 
@@ -52,33 +54,47 @@ int dialect_read_schema(sqlite3 *db, char *why)
 
 /* ---- Computed values ----------------------------------------------------------------------- */
 
-/* True if the query has a row whose text passes the test, which may be NULL. An error also leaves that
- * possible. */
-static bool finds(sqlite3 *db, const char *sql, const char *name, bool (*test)(const char *text))
+static const char *text_at(sqlite3_stmt *row, int column)
+{
+    const char *text = (const char *)sqlite3_column_text(row, column);
+
+    return text != NULL ? text : "";
+}
+
+/* True if the query has a row that passes the test, which may be NULL. An error also leaves that possible. */
+static bool finds(sqlite3 *db, const char *sql, const char *name, bool (*test)(sqlite3_stmt *row))
 {
     sqlite3_stmt *q = NULL;
-    bool is_found = true;
+    int rc = sqlite3_prepare_v2(db, sql, -1, &q, NULL);
 
-    if (sqlite3_prepare_v2(db, sql, -1, &q, NULL) == SQLITE_OK &&
-        sqlite3_bind_text(q, 1, name, -1, SQLITE_STATIC) == SQLITE_OK) {
-        int rc = sqlite3_step(q);
-        const char *text = rc == SQLITE_ROW ? (const char *)sqlite3_column_text(q, 0) : NULL;
-
-        is_found = rc != SQLITE_DONE && (test == NULL || text == NULL || test(text));
+    if (rc == SQLITE_OK && sqlite3_bind_text(q, 1, name, -1, SQLITE_STATIC) == SQLITE_OK) {
+        do {
+            rc = sqlite3_step(q);
+        } while (rc == SQLITE_ROW && test != NULL && !test(q));
     }
     sqlite3_finalize(q);
-    return is_found;
+    return rc != SQLITE_DONE;
 }
 
-static bool where_may_differ(const char *sql)
+/* Of a row for each column of an index's table. */
+static bool where_may_differ(sqlite3_stmt *row)
 {
-    return term_may_differ(term_tail(sql));
+    enum { INDEX_SQL, TABLE, COLUMN, IS_VIRTUAL };
+    struct term where = term_tail(text_at(row, INDEX_SQL));
+    const char *collation = NULL;
+
+    if (!term_mentions(where, text_at(row, COLUMN))) {
+        return false;
+    }
+    (void)sqlite3_table_column_metadata(sqlite3_db_handle(row), "main", text_at(row, TABLE), text_at(row, COLUMN), NULL,
+                                        &collation, NULL, NULL, NULL);
+    return sqlite3_stricmp(collation, "BINARY") != 0 || sqlite3_column_int(row, IS_VIRTUAL) || term_may_differ(where);
 }
 
-static bool constraints_may_differ(const char *sql)
+static bool constraints_may_differ(sqlite3_stmt *row)
 {
-    for (const char *p = sql; *p != '\0'; p = sql_next(p)) {
-        if ((sql_is(p, "CHECK") || sql_is(p, "AS")) && term_may_differ(term_at(p, 0))) {
+    for (const char *p = text_at(row, 0); *p != '\0'; p = sql_next(p)) {
+        if (sql_is(p, "COLLATE") || ((sql_is(p, "CHECK") || sql_is(p, "AS")) && term_may_differ(term_at(p, 0)))) {
             return true;
         }
     }
@@ -90,13 +106,9 @@ unsigned dialect_of_index(sqlite3 *db, const char *index)
 {
     bool is_collated = finds(db, "SELECT 1 FROM pragma_index_xinfo(?, 'main') WHERE coll <> 'BINARY' COLLATE NOCASE",
                              index, NULL);
-    bool is_computed =
-        finds(db, "SELECT 1 FROM pragma_index_xinfo(?, 'main') WHERE cid = -2", index, NULL) ||
-        finds(db, "SELECT 1 FROM main.sqlite_schema s, pragma_table_xinfo(s.tbl_name, 'main') c WHERE s.name = ?1 "
-                  "AND s.type = 'index' AND c.hidden = 2 AND (s.sql LIKE '%WHERE%' "
-                  "OR c.cid IN (SELECT cid FROM pragma_index_xinfo(?1, 'main')))", index, NULL) ||
-        finds(db, "SELECT sql FROM main.sqlite_schema WHERE type = 'index' AND name = ? AND sql NOT NULL", index,
-              where_may_differ);
+    bool is_computed = finds(db, "SELECT 1 FROM pragma_index_xinfo(?1, 'main') WHERE cid = -2 OR cid IN "
+                                 "(SELECT c.cid " FROM_COLUMNS " AND c.hidden = 2)", index, NULL) ||
+                       finds(db, "SELECT s.sql, s.tbl_name, c.name, c.hidden = 2 " FROM_COLUMNS, index, where_may_differ);
 
     return (is_computed ? INDEX_COMPUTED : 0) | (is_collated ? INDEX_COLLATED : 0);
 }

@@ -13,6 +13,8 @@
 /* Not the setting's own variable, which would override the file when the settings are read again. */
 #define CHOSEN_EXTENSIONS "FLOTILLA_CHOSEN_EXTENSIONS"
 
+static bool is_chosen;
+
 static bool fail(char *why, const char *setting, const char *path, const char *reason)
 {
     snprintf(why, LIBRARY_WHY_BYTES, "%s: cannot use %s: %s", setting, path, reason);
@@ -142,5 +144,11 @@ bool library_choose(const char *path, const char *extensions, char **argv, char 
 {
     const char *problem = path[0] != '\0' ? choose_library(path, argv) : NULL;
 
+    is_chosen = path[0] != '\0' || extensions[0] != '\0';
     return problem != NULL ? fail(why, "sqlite_library", path, problem) : choose_extensions(extensions, why);
+}
+
+bool library_is_chosen(void)
+{
+    return is_chosen;
 }

@@ -14,6 +14,9 @@
  * any thread or lasting effect. False: why says which file cannot be used. */
 bool library_choose(const char *path, const char *extensions, char **argv, char why[LIBRARY_WHY_BYTES]);
 
+/* True if either setting has named something. */
+bool library_is_chosen(void);
+
 /* Load those extensions into a new connection. Its SQL still cannot load any. */
 bool library_extend(sqlite3 *db, char why[LIBRARY_WHY_BYTES]);
 

@@ -1,5 +1,6 @@
 /* Which stored columns go into the values that SQLite computes when it writes a row: STORED columns, and the
- * entries of some indexes. A name that occurs in an expression counts as an input. */
+ * entries of some indexes. A name that occurs in an expression counts as an input. The columns of a foreign key
+ * belong together, too. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -90,6 +91,19 @@ static void read_index(struct undo *u, const struct definition *d, struct undo_i
     }
 }
 
+static void read_foreign_keys(struct undo *u, const struct definition *d)
+{
+    json_t *columns = undo_query(u, "SELECT seq, \"from\" FROM pragma_foreign_key_list(%Q, 'main')", d->table->name);
+    struct undo_columns *group = NULL;
+
+    for (size_t i = 0; i < json_array_size(columns); i++) {
+        if (group == NULL || strcmp(cell_of(columns, i, 0), "0") == 0) {
+            group = add_group(d->table);
+        }
+        add_input(d, cell_of(columns, i, 1), "BINARY", group);
+    }
+}
+
 void undo_find_computed(struct undo *u, struct undo_table *t)
 {
     const struct definition d = {
@@ -104,6 +118,7 @@ void undo_find_computed(struct undo *u, struct undo_table *t)
             add_inputs(&d, term_at(d.sql, i), "BINARY", add_group(t));
         }
     }
+    read_foreign_keys(u, &d);
     t->indexes = must(calloc(json_array_size(indexes) + 1, sizeof *t->indexes));
     for (size_t i = 0; i < json_array_size(indexes); i++) {
         unsigned dialect = dialect_of_index(u->db, cell_of(indexes, i, 0));

@@ -4,6 +4,8 @@
 #include "cli/undo/undo.h"
 #include "core/plain_text.h"
 
+#define ROUNDS_MAX 64 /* each one takes as long as a whole undo */
+
 /* The later write `w` is in a column that --merge would restore in the row `r`. */
 #define OVERLAPS "substr(r.mask, w.place + 1, 1) IS NOT '0'"
 
@@ -38,12 +40,12 @@ static const char *select_written(struct undo *u, const struct undo_table *t, en
         undo_row_name(u, t, "s.$s"), t->spool[image], u->args->merge ? OVERLAPS : "1");
 }
 
-/* A deleted row without a key is known only by its values. */
+/* A row without a key is known only by its values. */
 static const char *select_twins(struct undo *u, const struct undo_table *t)
 {
     return undo_text(u,
         "SELECT s.id, %s || ' cannot come back: an equal row has been created since' FROM temp.%s s "
-        "CROSS JOIN undo_rows r USING (id) CROSS JOIN undo_twins USING (tab, digest) WHERE n > 0 AND r.mask IS NULL",
+        "CROSS JOIN undo_rows r USING (id) CROSS JOIN undo_twins USING (tab, digest) WHERE n > 0",
         undo_row_name(u, t, "s.$s"), t->spool[BEFORE]);
 }
 
@@ -122,13 +124,22 @@ static void refuse(struct undo *u, bool has_other_rows)
                                                          "other columns" : "");
 }
 
-static void leave_out(struct undo *u, struct undo_table *t)
+static void leave_out(struct undo *u)
 {
     const char *id;
     json_t *reason;
 
     json_object_foreach(u->conflicts, id, reason) {
-        t->has_skipped_rows |= undo_remove_row(u, t, strtoll(id, NULL, 10));
+        undo_call(u, "INSERT OR IGNORE INTO undo_skipped VALUES (?)", "t", id);
+    }
+    for (struct undo_table *t = u->tables; t != NULL; t = t->next) {
+        for (enum image image = BEFORE; image <= AFTER && undo_writes(t); image++) {
+            undo_exec(u, undo_text(u, "DELETE FROM temp.%s WHERE id IN undo_skipped", t->spool[image]));
+            t->has_skipped_rows |= sqlite3_changes64(u->db) > 0;
+        }
+        if (t->has_skipped_rows) {
+            undo_collect_moved(u, t);
+        }
     }
 }
 
@@ -140,11 +151,11 @@ void undo_settle_conflicts(struct undo *u)
             return;
         }
         n_settled = json_object_size(u->conflicts);
-        for (struct undo_table *t = u->tables; t != NULL; t = t->next) {
-            if (undo_writes(t)) {
-                leave_out(u, t);
-            }
+        if (++u->n_rounds > ROUNDS_MAX) {
+            undo_refuse(u, "after %d rounds, each row that is skipped still puts others in conflict: undo fewer "
+                           "transactions or tables", ROUNDS_MAX);
         }
+        leave_out(u);
         if (undo_count(u) == 0) {
             refuse(u, false);
         }
@@ -159,10 +170,10 @@ static void judge_table(struct undo *u, struct undo_table *t)
     if (u->args->merge) {
         undo_merge(u, t);
     }
+    undo_collect(u, t->target, select_twins(u, t));
     if (t->is_keyless) {
         const char *is_deleted = undo_text(u, "s.id NOT IN (SELECT id FROM temp.%s)", t->spool[AFTER]);
 
-        undo_collect(u, t->target, select_twins(u, t));
         t->n_renumbered = undo_call(u, undo_renumbering(u, t, is_deleted), "");
     }
     collect_by_values(u, t, undo_select_changed(u, t));
@@ -176,6 +187,7 @@ static void judge_table(struct undo *u, struct undo_table *t)
 void undo_judge(struct undo *u)
 {
     json_object_clear(u->conflicts);
+    u->n_rounds = 0;
     undo_collect(u, u->label, u->schema_check);
     undo_count(u);
     for (struct undo_table *t = u->tables; t != NULL && u->rc == CLI_OK; t = t->next) {

@@ -24,14 +24,11 @@ static bool is_sqlites(const char *table)
 }
 
 /* An application that fills a full-text table itself usually joins on the rowid, unless it stores an id. */
-static bool is_keyless(struct undo *u, const struct undo_table *t)
+static bool is_rowid_used(struct undo *u, const struct undo_table *t)
 {
-    if (t->kind == KIND_DOCUMENTS ? !undo_schema_mentions(u, t->target, "type = 'trigger' OR sql LIKE '%UNINDEXED%'")
-                                  : !t->has_hidden_rowid || t->key.of[0].place != 0) {
-        return false;
-    }
-    return !undo_schema_mentions(u, t->target, "rootpage = 0 AND (sql LIKE '%rowid%' OR sql LIKE '%docid%' "
-                                               "OR lower(sql) GLOB '*[^a-z_]oid[^a-z_]*')");
+    return (t->kind == KIND_DOCUMENTS && !undo_schema_mentions(u, t->target, "type = 'trigger' OR sql LIKE '%UNINDEXED%'")) ||
+           undo_schema_mentions(u, t->target, "rootpage = 0 AND (sql LIKE '%rowid%' OR sql LIKE '%docid%' "
+                                              "OR lower(sql) GLOB '*[^a-z_]oid[^a-z_]*')");
 }
 
 static struct undo_table *add_table(struct undo *u, const char *name)
@@ -55,7 +52,8 @@ static struct undo_table *add_table(struct undo *u, const char *name)
         undo_find_computed(u, t);
     }
     if (undo_writes(t) || t->kind == KIND_SEQUENCE) {
-        t->is_keyless = is_keyless(u, t);
+        t->is_rowid_used = is_rowid_used(u, t);
+        t->is_keyless = !t->is_rowid_used && (t->kind == KIND_DOCUMENTS || undo_has_only_rowid(t));
         undo_spool_table(u, t);
     }
     return t;

@@ -1,13 +1,15 @@
 /* --merge: restoring only the columns that the mistake has changed.
  *
  * An updated row has a mask in undo_rows, with a digit for each stored column. A 0 marks the columns in which
- * later writes can stay. Created, deleted and replaced rows have no mask, and are undone whole. */
+ * later writes can stay. Created, deleted and replaced rows have no mask, and are undone whole. Neither have rows
+ * without a key: after VACUUM, their rowid may be that of another row. */
 #include <stdlib.h>
 #include <string.h>
 
 #include "cli/undo/undo.h"
 
-/* Old and new inputs together would give a value that the history cannot confirm, so a group stays whole. */
+/* Old and new inputs together would give a value that the history cannot confirm, or a parent that the row
+ * never had. So a group stays whole. */
 static void include_groups(const struct undo_table *t, sqlite3_stmt *differences, char *mask)
 {
     for (unsigned g = 0; g < t->n_groups; g++) {
@@ -40,8 +42,9 @@ void undo_find_mistaken_columns(struct undo *u, const struct undo_table *t)
         }
         include_groups(t, differences, mask);
         if (strchr(mask, '1') == NULL) {
-            undo_remove_row(u, t, id);
-        } else {
+            undo_call(u, t->delete_sql[BEFORE], "i", id);
+            undo_call(u, t->delete_sql[AFTER], "i", id);
+        } else if (!undo_has_only_rowid(t)) {
             undo_call(u, "UPDATE undo_rows SET mask = ? WHERE id = ? AND NOT is_replaced", "ti", mask, id);
         }
     }

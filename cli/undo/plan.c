@@ -83,7 +83,7 @@ static void insert_before_images(struct undo *u, const struct undo_table *t)
 
     /* SQLite reuses the rowids of deleted rows. A row that has a primary key is still the same row with
      * another rowid, so it yields to the later one. */
-    if (t->has_hidden_rowid && t->key.of[0].place != 0) {
+    if (t->has_hidden_rowid && !undo_has_only_rowid(t)) {
         undo_add_step(u, STEP_WRITE, t->name, undo_renumbering(u, t, undo_list(u, &t->key, "s.$s NOT NULL", " AND ")));
     }
     json_array_foreach(batches, i, row) {

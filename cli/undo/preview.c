@@ -109,6 +109,10 @@ void undo_show_notes(struct undo *u)
         if (t->n_renumbered > 0) {
             complain("note: rows of %s get new rowids, because later rows have taken theirs", t->target);
         }
+        if (t->has_skipped_rows && t->may_have_moved_rows) {
+            complain("note: if the mistake changed both keys and other values in %s, a skipped row can be missing or "
+                     "present twice: check the list", t->target);
+        }
         if (t->has_skipped_rows && undo_schema_mentions(u, t->target, "type = 'trigger'")) {
             complain("note: rows of %s are skipped, but rows that triggers changed with them may be undone: check "
                      "counters and full-text tables afterwards", t->target);

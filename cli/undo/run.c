@@ -8,8 +8,6 @@
 #include "cli/undo/undo.h"
 #include "core/error.h"
 
-#define ATTEMPTS_MAX 64
-
 /* With the write lock, the newest transaction is exactly what this connection sees. */
 static void read_to_newest(struct undo *u)
 {
@@ -124,7 +122,7 @@ static void write_rows(struct undo *u)
 {
     bool may_repeat = u->args->skip_conflicts; /* else a savepoint would only cost a journal */
 
-    for (unsigned i = 0; i < ATTEMPTS_MAX && u->rc == CLI_OK; i++) {
+    while (u->rc == CLI_OK) {
         undo_exec(u, may_repeat ? "SAVEPOINT attempt" : "");
         if (attempt(u)) {
             return;
@@ -132,8 +130,6 @@ static void write_rows(struct undo *u)
         undo_exec(u, may_repeat ? "ROLLBACK TO attempt; RELEASE attempt" : "");
         undo_settle_conflicts(u);
     }
-    undo_refuse(u, "after %d attempts, each row that is left out still makes others conflict: undo fewer tables with "
-                   "--table, or see --allow-orphans", ATTEMPTS_MAX);
 }
 
 static void lock(struct undo *u)

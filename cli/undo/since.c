@@ -3,7 +3,7 @@
  *
  *   undo_writes   each later write to a column of such a row, with a digest of the value that it replaced.
  *                 Creating and deleting a row write all its columns
- *   undo_twins    how many rows have been created since that equal a before-image of a keyless table
+ *   undo_twins    how many more rows there are now that equal a before-image without a key
  *
  * A repair that brings a replaced value back cancels that write and those after it, so mistakes can be undone
  * one by one, the newest first. */
@@ -43,53 +43,53 @@ static void count_twin(struct undo *u, const struct undo_table *t, json_t *row, 
                  "AND digest = ?2) ON CONFLICT DO UPDATE SET n = n + ?3", "iii", t->number, undo_row_digest(t, row), n);
 }
 
-static bool is_beyond_ascii(const char *text)
-{
-    while (text != NULL && *text != '\0' && (*text & 0x80) == 0) {
-        text++;
-    }
-    return text != NULL && *text != '\0';
-}
-
-/* True if verify.c has to look at the indexes again. In other rows, only the order of text matters. */
-static bool outdates_verdict(const struct undo_table *t, const struct undo_change *c, bool is_ours)
+/* For verify.c. */
+static void see_index_entries(struct undo_table *t, const struct undo_change *c, bool is_ours)
 {
     for (unsigned k = 0; k < t->n_indexes; k++) {
-        for (unsigned i = 0; i < t->indexes[k].inputs.n; i++) {
-            const struct undo_column *input = &t->indexes[k].inputs.of[i];
-            json_t *value = json_object_get(c->images[AFTER], input->name);
-            bool is_ordered = sqlite3_stricmp(input->collation, "NOCASE") == 0;
+        struct undo_index *index = &t->indexes[k];
 
-            if (!json_equal(value, json_object_get(c->images[BEFORE], input->name)) &&
-                (is_ours || (is_ordered && is_beyond_ascii(json_string_value(value))))) {
-                return true;
+        for (unsigned i = 0; i < index->inputs.n && c->images[AFTER] != NULL; i++) {
+            const char *name = index->inputs.of[i].name;
+
+            if (!json_equal(json_object_get(c->images[BEFORE], name), json_object_get(c->images[AFTER], name))) {
+                index->has_new_entries = true;
+                t->is_verified &= !is_ours;
             }
         }
     }
-    return is_ours && c->is_repair; /* a skipped row may be back in */
+}
+
+/* REPLACE and undo can give a row another rowid. If that is in use, the row is in conflict instead. */
+static void follow_rowid(struct undo *u, const struct undo_table *t, long long id, const struct undo_change *c)
+{
+    for (enum image image = BEFORE; image <= AFTER && t->has_hidden_rowid && !t->is_rowid_used; image++) {
+        undo_bind(u, t->set_rowid_sql[image], 2, json_object_get(c->json, "rowid"));
+        undo_call(u, t->set_rowid_sql[image], "i", id);
+    }
 }
 
 static void see_row(struct undo *u, struct undo_table *t, const struct undo_change *c)
 {
     long long id = undo_find_row(u, t, c);
 
-    t->is_verified &= !outdates_verdict(t, c, id != 0);
-    if (id != 0 && t->has_hidden_rowid && c->images[BEFORE] == NULL) { /* REPLACE and undo can change a rowid */
-        undo_bind(u, t->set_rowid_sql, 2, json_object_get(c->json, "rowid"));
-        undo_call(u, t->set_rowid_sql, "i", id);
-    }
-    if (c->is_relisted) {
-        return;
-    }
-    if (id != 0 && c->is_repair) {
-        u->repaired_at = c->txid;
-    }
-    for (unsigned i = t->has_hidden_rowid; id != 0 && i < t->stored.n; i++) {
-        record_write(u, id, &t->stored.of[i], c);
-    }
-    if (t->is_keyless && (c->is_repair || c->images[BEFORE] == NULL)) {
+    see_index_entries(t, c, id != 0);
+    if (undo_lacks_key(t, c)) {
         count_twin(u, t, c->images[AFTER], 1);
         count_twin(u, t, c->images[BEFORE], -1);
+    }
+    if (id == 0) {
+        return;
+    }
+    if (c->images[BEFORE] == NULL) {
+        follow_rowid(u, t, id, c);
+    }
+    if (c->is_repair) {
+        u->repaired_at = c->txid;
+        t->is_verified = false; /* a skipped row may be back in */
+    }
+    for (unsigned i = t->has_hidden_rowid; i < t->stored.n && !c->is_relisted; i++) {
+        record_write(u, id, &t->stored.of[i], c);
     }
 }
 
@@ -114,6 +114,9 @@ static void see_change(struct reading *r, struct undo_change *c)
     for (size_t i = 0; i < u->n_references; i++) {
         if (u->references[i].moves != NULL && sqlite3_stricmp(u->references[i].parent, name) == 0) {
             undo_see_parent(u, &u->references[i], c);
+        }
+        if (sqlite3_stricmp(u->references[i].child.name, name) == 0) {
+            undo_see_child(&u->references[i], c);
         }
     }
 }
@@ -157,14 +160,21 @@ static void read_range(struct undo *u, const struct undo_columns *tables, uint64
     free(names);
 }
 
-static void add_parents(struct undo *u, struct undo_columns *tables, bool only_changed)
+static void add_table(struct undo *u, struct undo_columns *tables, const char *name, bool only_changed)
+{
+    if (undo_find_column(tables, name) == NULL && (!only_changed || undo_find_table(u, name) != NULL)) {
+        undo_add_column(tables, (struct undo_column){.name = name});
+    }
+}
+
+static void add_relatives(struct undo *u, struct undo_columns *tables, bool only_changed)
 {
     for (size_t i = 0; i < u->n_references; i++) {
-        const struct undo_reference *r = &u->references[i];
-
-        if (r->moves != NULL && undo_find_column(tables, r->parent) == NULL &&
-            (!only_changed || undo_find_table(u, r->parent) != NULL)) {
-            undo_add_column(tables, (struct undo_column){.name = r->parent});
+        if (u->references[i].moves != NULL) {
+            add_table(u, tables, u->references[i].parent, only_changed);
+        }
+        if (u->references[i].watches_children) {
+            add_table(u, tables, u->references[i].child.name, only_changed);
         }
     }
 }
@@ -178,14 +188,14 @@ void undo_read_since(struct undo *u, uint64_t txid)
                      "CREATE INDEX temp.undo_writes_by_row ON undo_writes(id, place, txid);"
                      "CREATE TEMP TABLE undo_twins(tab, digest, n, PRIMARY KEY (tab, digest)) WITHOUT ROWID");
         undo_watch_parents(u);
-        add_parents(u, &tables, true);
+        add_relatives(u, &tables, true);
         read_range(u, &tables, u->first - 1, u->last); /* a key can also be reused within the mistake */
         u->read_to = u->last;
     }
-    add_parents(u, &tables, false);
+    add_relatives(u, &tables, false);
     for (const struct undo_table *t = u->tables; t != NULL; t = t->next) {
-        if (undo_writes(t) && undo_find_column(&tables, t->name) == NULL) {
-            undo_add_column(&tables, (struct undo_column){.name = t->name});
+        if (undo_writes(t)) {
+            add_table(u, &tables, t->name, false);
         }
     }
     if (txid > u->read_to) {

@@ -3,7 +3,7 @@
  * undo_rows gives each row its id:
  *
  *   tab, key      the table's number, and the stream's key as JSON
- *   digest        of the before-image, in a keyless table
+ *   digest        of the before-image, if only a rowid identifies it
  *   deleted_at    the last transaction of the mistake that deleted it, or 0
  *   is_replaced   a later one gave its key to a new row
  *   mask          see merge.c */
@@ -15,7 +15,10 @@ void undo_spool_begin(struct undo *u)
 {
     undo_exec(u, "CREATE TEMP TABLE undo_rows(id INTEGER PRIMARY KEY, tab, key, digest, deleted_at, "
                  "is_replaced DEFAULT 0, mask, UNIQUE (tab, key));"
-                 "CREATE INDEX temp.undo_digests ON undo_rows(digest, tab) WHERE digest NOT NULL");
+                 "CREATE INDEX temp.undo_digests ON undo_rows(digest, tab) WHERE digest NOT NULL;"
+                 "CREATE TEMP TABLE undo_links(link INT, image INT, id INT, PRIMARY KEY (link, image, id)) WITHOUT ROWID;"
+                 "CREATE INDEX temp.undo_links_by_row ON undo_links(id);"
+                 "CREATE TEMP TABLE undo_skipped(id INTEGER PRIMARY KEY)");
 }
 
 const char *undo_spool_definition(struct undo *u, const struct undo_table *t, enum image image)
@@ -33,7 +36,9 @@ void undo_spool_table(struct undo *u, struct undo_table *t)
         t->delete_sql[image] = undo_text(u, "DELETE FROM temp.%s WHERE id = ?", t->spool[image]);
         undo_exec(u, undo_spool_definition(u, t, image));
     }
-    t->set_rowid_sql = undo_text(u, "UPDATE temp.%s SET c0 = ?2 WHERE id = ?1", t->spool[AFTER]);
+    t->set_rowid_sql[BEFORE] = undo_text(u, "UPDATE temp.%s SET c0 = ?2 WHERE id = ?1 AND c0 = "
+                                            "(SELECT c0 FROM temp.%s WHERE id = ?1)", t->spool[BEFORE], t->spool[AFTER]);
+    t->set_rowid_sql[AFTER] = undo_text(u, "UPDATE temp.%s SET c0 = ?2 WHERE id = ?1", t->spool[AFTER]);
 }
 
 /* Malloc'd. Only the rowid tells apart rows with NULL in their key. */
@@ -52,6 +57,19 @@ static char *key_of(const struct undo_change *c)
     text = must(json_dumps(values, JSON_COMPACT));
     json_decref(values);
     return text;
+}
+
+bool undo_lacks_key(const struct undo_table *t, const struct undo_change *c)
+{
+    json_t *key = json_object_get(c->json, "key"), *v;
+    const char *name;
+
+    json_object_foreach(key, name, v) {
+        if (json_is_null(v)) {
+            return true;
+        }
+    }
+    return t->is_keyless || undo_has_only_rowid(t);
 }
 
 long long undo_find_row(struct undo *u, const struct undo_table *t, const struct undo_change *c)
@@ -85,7 +103,7 @@ void undo_spool_change(struct undo *u, struct undo_table *t, const struct undo_c
     char *key = key_of(c);
 
     if (undo_call(u, "INSERT OR IGNORE INTO undo_rows(tab, key, digest, deleted_at) VALUES (?, ?, nullif(?, 0), ?)",
-                  "itii", t->number, key, t->is_keyless ? undo_row_digest(t, c->images[BEFORE]) : 0,
+                  "itii", t->number, key, undo_lacks_key(t, c) ? undo_row_digest(t, c->images[BEFORE]) : 0,
                   deleted_at) > 0) {
         id = sqlite3_last_insert_rowid(u->db);
         add_image(u, t, id, c, BEFORE);
@@ -96,12 +114,10 @@ void undo_spool_change(struct undo *u, struct undo_table *t, const struct undo_c
                      "WHERE id = ?", "iii", c->txid, deleted_at, id);
     }
     add_image(u, t, id, c, AFTER);
+    if (u->args->skip_conflicts) {
+        undo_link_moved(u, t, id, c);
+    }
     free(key);
-}
-
-bool undo_remove_row(struct undo *u, const struct undo_table *t, long long id)
-{
-    return undo_call(u, t->delete_sql[BEFORE], "i", id) + undo_call(u, t->delete_sql[AFTER], "i", id) > 0;
 }
 
 long long undo_count(struct undo *u)

@@ -114,6 +114,11 @@ bool undo_writes(const struct undo_table *t)
     return t != NULL && (t->kind == KIND_ORDINARY || t->kind == KIND_DOCUMENTS);
 }
 
+bool undo_has_only_rowid(const struct undo_table *t)
+{
+    return t->has_hidden_rowid && t->key.of[0].place == 0;
+}
+
 bool undo_includes(const struct undo *u, const char *table)
 {
     for (unsigned i = 0; i < u->args->n_tables; i++) {

@@ -25,6 +25,7 @@
 #include "dialect/dialect.h"
 
 #define UNDO_ROWS_SHOWN 10
+#define UNDO_RIVALS 3
 #define UNDO_ADVICE "use --sql, and run the script with the application's SQLite and extensions; or " DIALECT_ADVICE_FOR_COMMANDS
 
 /* What a connection needs for the plan, apart from the spool and disabled triggers. */
@@ -53,6 +54,7 @@ struct undo_index
 {
     const char *name, *sql; /* sql is "" for the index of a constraint */
     bool is_computed, is_partial;
+    bool gets_old_entries, has_new_entries; /* from the undo; since the mistake */
     struct undo_columns inputs; /* the stored columns that it depends on, in its order */
 };
 
@@ -75,23 +77,25 @@ struct undo_table
     const char *target; /* the table that is written: this one or its owner */
 
     bool has_hidden_rowid;       /* then that is the first stored column */
-    bool is_keyless;             /* its only key is a rowid that nothing in the schema uses */
+    bool is_rowid_used;          /* by a trigger, a view or a virtual table */
+    bool is_keyless;             /* its only key is a rowid that is not used */
     struct undo_columns stored;  /* all but VIRTUAL generated ones */
     struct undo_columns written; /* the target's, without generated ones */
     struct undo_columns key;     /* names a row: the primary key, or else the rowid */
     struct undo_columns address; /* finds exactly one row: the rowid, or else the primary key */
 
-    struct undo_columns *groups; /* for each computed value, the stored columns that go into it */
+    struct undo_columns *groups; /* for each computed value or foreign key, the stored columns that go into it */
     struct undo_index *indexes;
     unsigned n_groups, n_indexes;
     bool is_verified, is_in_doubt; /* see verify.c */
 
     const char *spool[2]; /* by enum image; NULL if its rows are not kept */
-    const char *insert_sql[2], *delete_sql[2], *set_rowid_sql;
+    const char *insert_sql[2], *delete_sql[2], *set_rowid_sql[2];
     long long n_rows[2], n_updated; /* as of undo_count */
     long long n_renumbered;
     long long growth;     /* rows that the mistake has added, less those that it has deleted */
-    bool has_skipped_rows, has_real_zero;
+    long long deleted_at; /* the last transaction so far that deleted a row */
+    bool may_have_moved_rows, has_skipped_rows, has_real_zero;
 };
 
 /* A foreign key from or to a table that is written. */
@@ -101,7 +105,8 @@ struct undo_reference
     const char *parent;
     struct undo_columns from, to; /* both with the parent's collations */
     const char *moves;            /* the temporary table of parents.c, or NULL */
-    const char *move_sql[3];
+    const char *move_sql[4];
+    bool watches_children, has_new_children;
 };
 
 enum step_kind {
@@ -139,7 +144,7 @@ struct undo
     uint64_t earlier_txid; /* where to find the old rows after a refusal; 0: that would not help */
     int rc;
     bool is_utf16;
-    bool has_plain_nocase;            /* proven of the application's SQLite */
+    bool is_ruled_out[UNDO_RIVALS];   /* see order.c */
     json_t *pool;                     /* owns strings and rows */
     json_t *old_schema;               /* the events that create its tables and triggers as of the mistake */
     const char *schema_check;         /* a check that the schema is still that of the download */
@@ -150,6 +155,7 @@ struct undo
     struct undo_statement *statements;
     size_t n_references, n_steps, n_statements;
     json_t *conflicts; /* a reason for each id */
+    unsigned n_rounds; /* of leaving out rows */
 };
 
 /* ---- SQL (sql.c). Formats are those of sqlite3_mprintf. ------------------------------------ */
@@ -188,7 +194,7 @@ json_t *undo_value_of(sqlite3_stmt *row, int column);
 
 /* Of a value or a row. It is 0 only for NULL, which stands for "absent". */
 long long undo_digest(json_t *value);
-long long undo_row_digest(const struct undo_table *keyless, json_t *row); /* without its rowid */
+long long undo_row_digest(const struct undo_table *t, json_t *row); /* without its key */
 struct undo_change undo_change_of(json_t *event, json_t *change);
 
 /* ---- Tables (table.c) ---------------------------------------------------------------------- */
@@ -203,6 +209,7 @@ void undo_table_close(struct undo_table *t);
 /* NULL: the mistake has not changed it. */
 struct undo_table *undo_find_table(const struct undo *u, const char *name);
 bool undo_writes(const struct undo_table *t);
+bool undo_has_only_rowid(const struct undo_table *t); /* and no declared key */
 
 /* False if --table excludes it. */
 bool undo_includes(const struct undo *u, const char *table);
@@ -244,8 +251,8 @@ void undo_spool_begin(struct undo *u);
 void undo_spool_table(struct undo *u, struct undo_table *t);
 const char *undo_spool_definition(struct undo *u, const struct undo_table *t, enum image image);
 void undo_spool_change(struct undo *u, struct undo_table *t, const struct undo_change *c);
+bool undo_lacks_key(const struct undo_table *t, const struct undo_change *c); /* only a rowid identifies its row */
 long long undo_find_row(struct undo *u, const struct undo_table *t, const struct undo_change *c); /* its id, or 0 */
-bool undo_remove_row(struct undo *u, const struct undo_table *t, long long id); /* false: t has no such row */
 long long undo_count(struct undo *u); /* returns the number of rows to undo */
 
 /* virtual.c: false unless t is a shadow table. Then it describes t, or refuses. */
@@ -263,6 +270,7 @@ void undo_read_since(struct undo *u, uint64_t txid);
 /* parents.c */
 void undo_watch_parents(struct undo *u);
 void undo_see_parent(struct undo *u, const struct undo_reference *r, const struct undo_change *c);
+void undo_see_child(struct undo_reference *r, const struct undo_change *c);
 
 /* ---- 3. Conflicts -------------------------------------------------------------------------- */
 
@@ -282,12 +290,19 @@ void undo_settle_conflicts(struct undo *u);
 const char *undo_select_changed(struct undo *u, const struct undo_table *t);
 const char *undo_select_taken(struct undo *u, const struct undo_table *t);
 
+/* moved.c: rows that are skipped together. */
+void undo_link_moved(struct undo *u, struct undo_table *t, long long id, const struct undo_change *c);
+void undo_collect_moved(struct undo *u, const struct undo_table *t);
+
 void undo_merge(struct undo *u, const struct undo_table *t); /* merge.c */
 void undo_collect_new_parents(struct undo *u);               /* parents.c */
 
 /* verify.c: refuses unless this SQLite writes the indexes as the application's does. A script gets a note. */
 void undo_verify_indexes(struct undo *u);
 const char *undo_select_findings(struct undo *u, const struct undo_table *t, const char *schema);
+
+/* order.c. `rows` selects the index's inputs under their names in the spool. */
+bool undo_orders_differ(struct undo *u, const struct undo_index *index, unsigned rival, const char *rows);
 
 /* ---- 4. The plan --------------------------------------------------------------------------- */
 

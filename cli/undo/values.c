@@ -144,12 +144,13 @@ long long undo_digest(json_t *value)
     return (long long)(hash | 1);
 }
 
-long long undo_row_digest(const struct undo_table *keyless, json_t *row)
+long long undo_row_digest(const struct undo_table *t, json_t *row)
 {
     uint64_t hash = 0;
 
-    for (unsigned i = 1; i < keyless->stored.n; i++) {
-        long long digest = undo_digest(json_object_get(row, keyless->stored.of[i].name));
+    for (unsigned i = t->has_hidden_rowid; i < t->stored.n && row != NULL; i++) {
+        const char *name = t->stored.of[i].name;
+        long long digest = undo_find_column(&t->key, name) == NULL ? undo_digest(json_object_get(row, name)) : 0;
 
         hash = XXH64(&digest, sizeof digest, hash);
     }

@@ -69,6 +69,7 @@ FEATURES = {
              beside("ALTER TABLE {t} ALTER x SET NOT NULL", "ALTER TABLE {t} ADD CONSTRAINT c CHECK (x <> '')")],
     "own": [index("lower(x)", WORDS), index("fold(x)", WORDS), columns(", y AS (lower(x)) STORED)", WORDS),
             columns(" COLLATE NOCASE UNIQUE)", WORDS),
+            ([TABLE + " COLLATE NOCASE, y DEFAULT 'öl')", "CREATE INDEX {t}i ON {t}(id) WHERE x = y"], WORDS),
             beside("CREATE INDEX {t}i ON {t}(x) WHERE lower(x) <> x", rows=WORDS)],
 }
 
@@ -195,11 +196,20 @@ class TestWithoutSettings(NewerTest):
     def test_entries_that_no_index_has_held_are_not_guessed(self):
         c = self.application()
         for table, feature, later in [("t0", columns(" COLLATE NOCASE UNIQUE)", "('Öl')"), "INSERT INTO t0 VALUES (2, 'ähre')"),
+                                      ("t2", columns(" COLLATE NOCASE UNIQUE)", "('é')"), "INSERT INTO t2 VALUES (2, 'h')"),
+                                      ("t3", columns(" COLLATE NOCASE UNIQUE)", "('_')"), "INSERT INTO t3 VALUES (2, 'h')"),
                                       ("t1", beside(rows=WORDS), "CREATE INDEX i ON t1(lower(x))")]:
             self.create(c, feature, table)
             txid = self.write(c, f"DELETE FROM {table}")
             self.write(c, later)
             self.assertIn("--sql", self.cli("undo", self.database, txid, "--yes", codes=[1]).stderr)
+
+    def test_the_dump_of_a_virtual_table_has_the_tables_that_its_module_does_not_declare(self):
+        self.write(self.application(), "CREATE TABLE v_chunks00 AS SELECT 'vector'", "CREATE TABLE value(x)",
+                   "PRAGMA writable_schema = ON",
+                   "INSERT INTO sqlite_schema VALUES ('table', 'v', 'v', 0, 'CREATE VIRTUAL TABLE v USING vec0(x)')")
+        dump = self.cli("sql", self.database, ".dump v").stdout
+        self.assertEqual(("v_chunks00" in dump, "TABLE value" in dump), (True, False))
 
     def test_commands_load_what_a_trusted_file_names(self):
         self.create(self.application(), index("fold(x), concat(x, 1_000)", WORDS))

@@ -188,6 +188,62 @@ class TestLate(UndoTest):
         self.commit("INSERT INTO t VALUES ('new')")
         self.assert_refuses(txid, "t (rowid=1) cannot come back")
 
+    def test_nor_does_a_row_go_back_to_a_rowid_that_it_has_left(self):
+        self.commit("CREATE TABLE t(k TEXT PRIMARY KEY, x)", "INSERT INTO t VALUES ('a', 1)")
+        txid = self.commit("UPDATE t SET x = 0")
+        self.commit("REPLACE INTO t VALUES ('a', 0)", "CREATE VIEW v AS SELECT rowid FROM t")
+        self.assert_refuses(txid, "replaced since")
+        self.commit("DROP VIEW v")
+        self.undo(txid)
+        self.assertEqual(self.c.sql("SELECT rowid, x FROM t"), [(2, 1)])
+
+    def test_a_repair_that_brings_another_owner_of_the_id_is_a_reuse(self):
+        self.commit(*ACCOUNTS)
+        left, joined, txid = map(self.commit, (LEAVE, JOIN, "DELETE FROM note"))
+        self.undo(joined)
+        self.undo(left)
+        self.assert_refuses(txid, "note (id=2) cannot come back")
+
+    def test_a_child_that_has_chosen_the_new_parent_keeps_it(self):
+        self.commit(*ACCOUNTS)
+        first = self.commit(LEAVE, "DELETE FROM note WHERE id = 2", "UPDATE note SET text = ''")
+        self.commit(JOIN)
+        self.commit("UPDATE note SET owner = '2'")
+        self.assertEqual(self.skip(f"{first}..{first + 1}", "--merge"), ["account (id=2)", "note (id=2)"])
+
+    def test_a_swapped_unique_key_goes_back_unless_it_has_new_children(self):
+        self.commit(*USERS, "CREATE TABLE mail(recipient REFERENCES user(email))", "INSERT INTO mail VALUES ('a')")
+        swap = "UPDATE user SET email = 'x' WHERE id = 1", "UPDATE user SET email = 'a' WHERE id = 2"
+        self.undo(self.commit(*swap))
+        txid = self.commit(*swap)
+        self.commit("INSERT INTO mail VALUES ('a')")
+        self.assert_refuses(txid, "user (id=1) cannot come back")
+
+    def test_a_row_whose_key_has_changed_is_skipped_whole(self):
+        for table, key, more in ("a", "INTEGER", ""), ("b", "INT", ", x = 0"):
+            self.commit(f"CREATE TABLE {table}(k {key} PRIMARY KEY, x)", f"INSERT INTO {table} VALUES (1, 1), (2, 2), (3, 3)")
+            txid = self.commit(f"UPDATE {table} SET k = k + 10{more}")
+            self.commit(f"INSERT INTO {table} VALUES (1, 'new')", f"UPDATE {table} SET x = 'new' WHERE k = 12")
+            self.assertEqual(len(self.skip(txid)), 4)
+            self.assertEqual([k for k, _ in self.rows(table)], [1, 3, 11, 12])
+
+    def test_rows_without_a_key_are_neither_mixed_nor_doubled(self):
+        self.commit('CREATE TABLE "t"(name, email)', "INSERT INTO t(rowid, name, email) VALUES (2, 'a', 1), (3, 'b', 2)")
+        txid = self.commit("UPDATE t SET email = 0")
+        self.c.sql("VACUUM")
+        self.cli(txid, "--merge", "--skip-conflicts", "--yes", code=1)
+        txid = self.commit("DELETE FROM t")
+        self.commit("CREATE TABLE n(name, email)", "INSERT INTO n VALUES ('b', 0)")
+        self.commit("DROP TABLE t")
+        self.commit("ALTER TABLE n RENAME TO t")
+        self.assertEqual(self.skip(txid), ["t (rowid=2)"])
+
+    def test_an_index_can_prove_that_nocase_is_sqlite_s_own(self):
+        self.commit("CREATE TABLE t(x COLLATE NOCASE PRIMARY KEY)", "INSERT INTO t VALUES ('Özil'), ('émile'), ('_'), ('z')")
+        txid = self.commit("DELETE FROM t")
+        self.commit("INSERT INTO t VALUES ('ähre')")
+        self.undo(txid)
+
     # ---- Cost and advice ------------------------------------------------------
 
     def test_old_statistics_cost_nothing(self):

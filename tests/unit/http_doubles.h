@@ -104,6 +104,12 @@ int consumer_read(struct consumer *c, struct buf *out, size_t enough)
     return fail_with(c->why, FLO_UNKNOWN, "this node keeps no history");
 }
 
+const struct unknown_tables *consumer_unknown_tables(const struct consumer *c)
+{
+    (void)c;
+    return NULL;
+}
+
 void consumer_close(struct consumer *c)
 {
     c->node = NULL;
