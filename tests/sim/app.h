@@ -79,7 +79,7 @@ void tokens_ask_any(sqlite3 *db);
 
 /* ---- side.c ---- */
 
-int side_read(struct app *a);
+int side_look(struct app *a);
 int side_write(struct app *a);
 int side_drop(struct app *a);
 void side_act(struct app *a); /* one of these */

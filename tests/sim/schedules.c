@@ -243,14 +243,14 @@ const struct script scripts[] = {
      {DO(C, side_write, SQLITE_OK), {PASS, 0, 200}, {KILL, 2}, {EMPTY, 2, 0, "side.db-fence"},
       DO(A, side_write, SQLITE_OK), DO(C, side_drop, SQLITE_OK), WRITE(C), DO(C, ask_tokens, SQLITE_OK)}},
     {"creator-reads-dropped",
-     {DO(A, side_write, SQLITE_OK), DO(B, side_drop, SQLITE_OK), DO(A, side_read, SQLITE_CANTOPEN)}},
+     {DO(A, side_write, SQLITE_OK), DO(B, side_drop, SQLITE_OK), DO(A, side_look, SQLITE_CANTOPEN)}},
     {"guest-reads-dropped",
      {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
-      DO(A, side_read, ANY_RESULT)}},
+      DO(A, side_look, ANY_RESULT)}},
     {"guest-reads-remade",
      {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
-      DO(C, side_write, SQLITE_OK), DO(A, side_read, ANY_RESULT), DO(C, side_write, SQLITE_OK),
-      DO(A, side_read, ANY_RESULT), DO(A, side_write, ANY_RESULT)}},
+      DO(C, side_write, SQLITE_OK), DO(A, side_look, ANY_RESULT), DO(C, side_write, SQLITE_OK),
+      DO(A, side_look, ANY_RESULT), DO(A, side_write, ANY_RESULT)}},
 
     /* ---- A COMMIT of two databases ---- */
     {"second-database-too-big",

@@ -118,7 +118,7 @@ static int read_version(struct app *a, int64_t *id)
     return sql_ask(a->side, sql, id, &none);
 }
 
-int side_read(struct app *a)
+int side_look(struct app *a)
 {
     uint64_t before = acknowledged_version;
     int rc = a->side != NULL ? SQLITE_OK : open_side(a);
@@ -203,7 +203,7 @@ void side_act(struct app *a)
     if (what < 8 && swarm_has(WITH_DROPS)) {
         (void)side_drop(a);
     } else {
-        rc = what < 50 ? side_write(a) : side_read(a);
+        rc = what < 50 ? side_write(a) : side_look(a);
     }
     if (rc != SQLITE_OK) {
         side_close(a);
