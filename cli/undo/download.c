@@ -26,7 +26,8 @@ static bool is_sqlites(const char *table)
 /* An application that fills a full-text table itself usually joins on the rowid, unless it stores an id. */
 static bool is_rowid_used(struct undo *u, const struct undo_table *t)
 {
-    return (t->kind == KIND_DOCUMENTS && !undo_schema_mentions(u, t->target, "type = 'trigger' OR sql LIKE '%UNINDEXED%'")) ||
+    return (t->kind == KIND_DOCUMENTS &&
+            !undo_schema_mentions(u, t->target, "type = 'trigger' OR sql LIKE '%UNINDEXED%'")) ||
            undo_schema_mentions(u, t->target, "rootpage = 0 AND (sql LIKE '%rowid%' OR sql LIKE '%docid%' "
                                               "OR lower(sql) GLOB '*[^a-z_]oid[^a-z_]*')");
 }

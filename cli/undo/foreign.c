@@ -46,8 +46,8 @@ static void refuse_unparsed_neighbours(struct undo *u)
         for (const struct undo_table *t = u->tables; t != NULL; t = t->next) {
             if (undo_writes(t) && (undo_schema_mentions(u, t->name, undo_text(u, refers, other)) ||
                                    undo_schema_mentions(u, other, undo_text(u, refers, t->name)))) {
-                undo_refuse(u, "SQLite %s cannot parse table %s, which shares a foreign key with %s: " DIALECT_ADVICE_FOR_COMMANDS,
-                            sqlite3_libversion(), other, t->name);
+                undo_refuse(u, "SQLite %s cannot parse table %s, which shares a foreign key with %s: %s",
+                            sqlite3_libversion(), other, t->name, DIALECT_ADVICE_FOR_COMMANDS);
             }
         }
     }

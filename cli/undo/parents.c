@@ -134,10 +134,8 @@ void undo_see_parent(struct undo *u, const struct undo_reference *r, const struc
 
 void undo_see_child(struct undo_reference *r, const struct undo_change *c)
 {
-    for (unsigned i = 0; i < r->from.n && c->images[AFTER] != NULL; i++) {
-        const char *name = r->from.of[i].name;
-
-        r->has_new_children |= !json_equal(json_object_get(c->images[BEFORE], name), json_object_get(c->images[AFTER], name));
+    for (unsigned i = 0; i < r->from.n; i++) {
+        r->has_new_children |= undo_sets_column(c, r->from.of[i].name);
     }
 }
 
@@ -152,7 +150,8 @@ static const char *stays(struct undo *u, const struct undo_table *t)
 /* A condition: the spooled child `s` has chosen its parent since the mistake. */
 static const char *has_chosen(struct undo *u, const struct undo_reference *r, const struct undo_table *child)
 {
-    return undo_text(u, "EXISTS (SELECT 1 FROM undo_writes w JOIN temp.%s USING (id) WHERE w.id = s.id AND w.place IN (%s))",
+    return undo_text(u, "EXISTS (SELECT 1 FROM undo_writes w JOIN temp.%s USING (id) "
+                        "WHERE w.id = s.id AND w.place IN (%s))",
                      child->spool[AFTER], undo_list_spooled(u, child, &r->from, "$p"));
 }
 

@@ -64,8 +64,9 @@ static void find_rejected_rows(struct undo *u, const struct undo_step *step)
 {
     const struct undo_table *t = step->restores;
     sqlite3_stmt *one = undo_prepare(u, step->subject, undo_text(u, "%s AND id = ?", step->sql));
-    sqlite3_stmt *rows = undo_prepare(u, step->subject, undo_text(u, "SELECT id, %s FROM temp.%s WHERE %s",
-                                                                  undo_row_name(u, t, "$s"), t->spool[BEFORE], step->batch));
+    sqlite3_stmt *rows = undo_prepare(u, step->subject,
+                                      undo_text(u, "SELECT id, %s FROM temp.%s WHERE %s",
+                                                undo_row_name(u, t, "$s"), t->spool[BEFORE], step->batch));
     bool wants_more = true;
 
     while (wants_more && u->rc == CLI_OK && sqlite3_step(rows) == SQLITE_ROW) {

@@ -49,10 +49,8 @@ static void see_index_entries(struct undo_table *t, const struct undo_change *c,
     for (unsigned k = 0; k < t->n_indexes; k++) {
         struct undo_index *index = &t->indexes[k];
 
-        for (unsigned i = 0; i < index->inputs.n && c->images[AFTER] != NULL; i++) {
-            const char *name = index->inputs.of[i].name;
-
-            if (!json_equal(json_object_get(c->images[BEFORE], name), json_object_get(c->images[AFTER], name))) {
+        for (unsigned i = 0; i < index->inputs.n; i++) {
+            if (undo_sets_column(c, index->inputs.of[i].name)) {
                 index->has_new_entries = true;
                 t->is_verified &= !is_ours;
             }

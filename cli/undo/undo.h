@@ -26,7 +26,8 @@
 
 #define UNDO_ROWS_SHOWN 10
 #define UNDO_RIVALS 3
-#define UNDO_ADVICE "use --sql, and run the script with the application's SQLite and extensions; or " DIALECT_ADVICE_FOR_COMMANDS
+#define UNDO_ADVICE \
+    "use --sql, and run the script with the application's SQLite and extensions; or " DIALECT_ADVICE_FOR_COMMANDS
 
 /* What a connection needs for the plan, apart from the spool and disabled triggers. */
 #define UNDO_SETUP "PRAGMA foreign_keys = OFF;\nCREATE TEMP TABLE undo_orphans(orphan);\n"
@@ -196,6 +197,7 @@ json_t *undo_value_of(sqlite3_stmt *row, int column);
 long long undo_digest(json_t *value);
 long long undo_row_digest(const struct undo_table *t, json_t *row); /* without its key */
 struct undo_change undo_change_of(json_t *event, json_t *change);
+bool undo_sets_column(const struct undo_change *c, const char *name);
 
 /* ---- Tables (table.c) ---------------------------------------------------------------------- */
 

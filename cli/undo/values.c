@@ -166,3 +166,9 @@ struct undo_change undo_change_of(json_t *event, json_t *change)
                                 .txid = (long long)txid_at(event, "txid"),
                                 .is_repair = json_object_get(event, "schema_version") != NULL};
 }
+
+bool undo_sets_column(const struct undo_change *c, const char *name)
+{
+    return c->images[AFTER] != NULL &&
+           !json_equal(json_object_get(c->images[BEFORE], name), json_object_get(c->images[AFTER], name));
+}

@@ -52,7 +52,8 @@ static const char *open_past(struct undo *u, struct undo *past)
 
 static bool has_index(struct undo *u, const struct undo_index *index)
 {
-    return index->sql[0] == '\0' || undo_number(undo_query(u, "SELECT 1 FROM sqlite_schema WHERE sql = %Q", index->sql)) > 0;
+    return index->sql[0] == '\0' ||
+           undo_number(undo_query(u, "SELECT 1 FROM sqlite_schema WHERE sql = %Q", index->sql)) > 0;
 }
 
 static const char *check_entries(struct undo *u, struct undo *past, struct undo_table *t)
@@ -91,7 +92,8 @@ static bool rules_out(struct undo *u, const struct undo_table *t, const struct u
                                                          term_tail(index->sql).start, limit));
 }
 
-static const char *check_order(struct undo *u, struct undo *past, const struct undo_table *t, const struct undo_index *index)
+static const char *check_order(struct undo *u, struct undo *past, const struct undo_table *t,
+                               const struct undo_index *index)
 {
     const char *result = undo_text(u, "SELECT %s FROM main.\"%w\" m WHERE iif(%s, 0, 1) UNION ALL SELECT %s FROM temp.%s",
                                    undo_list(u, &index->inputs, "m.$n AS $s", ", "), t->name,

@@ -195,12 +195,12 @@ class TestWithoutSettings(NewerTest):
 
     def test_entries_that_no_index_has_held_are_not_guessed(self):
         c = self.application()
-        for table, feature, later in [("t0", columns(" COLLATE NOCASE UNIQUE)", "('Öl')"), "INSERT INTO t0 VALUES (2, 'ähre')"),
-                                      ("t2", columns(" COLLATE NOCASE UNIQUE)", "('é')"), "INSERT INTO t2 VALUES (2, 'h')"),
-                                      ("t3", columns(" COLLATE NOCASE UNIQUE)", "('_')"), "INSERT INTO t3 VALUES (2, 'h')"),
-                                      ("t1", beside(rows=WORDS), "CREATE INDEX i ON t1(lower(x))")]:
-            self.create(c, feature, table)
-            txid = self.write(c, f"DELETE FROM {table}")
+        cases = [(columns(" COLLATE NOCASE UNIQUE)", f"('{old}')"), f"INSERT INTO t VALUES (2, '{new}')")
+                 for old, new in ("Жд", "éh", "_h")]
+        for feature, later in *cases, (beside(rows=WORDS), "CREATE INDEX i ON t(lower(x))"):
+            c.sql("DROP TABLE IF EXISTS t")
+            self.create(c, feature)
+            txid = self.write(c, "DELETE FROM t")
             self.write(c, later)
             self.assertIn("--sql", self.cli("undo", self.database, txid, "--yes", codes=[1]).stderr)
 

@@ -114,6 +114,8 @@ class TestCopied(OverwrittenTest):
         """What was copied is there, without anything of what it was copied over."""
         with harness.Client(backup, extension=False) as a, \
                 harness.Client(kept, extension=False) as b:
+            for c in a, b:
+                c.sql("PRAGMA writable_schema = ON")  # ignores what it cannot parse
             self.assertEqual(b.one("PRAGMA integrity_check"), "ok")
             self.assertEqual(a.sql("SELECT * FROM t"), b.sql("SELECT * FROM t"))
 
@@ -196,8 +198,12 @@ class TestCopied(OverwrittenTest):
 
 
     def test_while_the_node_is_down(self):
-        """With the WAL that it left beside the file, which has not all of the content."""
+        """With the WAL that it left beside the file, which has not all of the content. The backup has a view
+        that only a newer SQLite can parse."""
         backup = self.fill()
+        with harness.Client(backup, extension=False) as c:
+            c.sql("PRAGMA writable_schema = ON")
+            c.sql("INSERT INTO sqlite_schema VALUES ('view', 'v', 'v', 0, 'CREATE VIEW v AS FROM THE FUTURE')")
         node = self.cluster.followers()[0]
         self.c.sql("INSERT INTO t(v) SELECT hex(randomblob(3000)) FROM t LIMIT 1000")
         wait_for("the WAL to be started over", lambda: rot.wal_frames(node.db(self.database)) < 500)

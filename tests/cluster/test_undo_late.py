@@ -221,7 +221,8 @@ class TestLate(UndoTest):
 
     def test_a_row_whose_key_has_changed_is_skipped_whole(self):
         for table, key, more in ("a", "INTEGER", ""), ("b", "INT", ", x = 0"):
-            self.commit(f"CREATE TABLE {table}(k {key} PRIMARY KEY, x)", f"INSERT INTO {table} VALUES (1, 1), (2, 2), (3, 3)")
+            self.commit(f"CREATE TABLE {table}(k {key} PRIMARY KEY, x)",
+                        f"INSERT INTO {table} VALUES (1, 1), (2, 2), (3, 3)")
             txid = self.commit(f"UPDATE {table} SET k = k + 10{more}")
             self.commit(f"INSERT INTO {table} VALUES (1, 'new')", f"UPDATE {table} SET x = 'new' WHERE k = 12")
             self.assertEqual(len(self.skip(txid)), 4)
@@ -239,7 +240,8 @@ class TestLate(UndoTest):
         self.assertEqual(self.skip(txid), ["t (rowid=2)"])
 
     def test_an_index_can_prove_that_nocase_is_sqlite_s_own(self):
-        self.commit("CREATE TABLE t(x COLLATE NOCASE PRIMARY KEY)", "INSERT INTO t VALUES ('Özil'), ('émile'), ('_'), ('z')")
+        self.commit("CREATE TABLE t(x COLLATE NOCASE PRIMARY KEY)",
+                    "INSERT INTO t VALUES ('Özil'), ('émile'), ('_'), ('z')")
         txid = self.commit("DELETE FROM t")
         self.commit("INSERT INTO t VALUES ('ähre')")
         self.undo(txid)
