@@ -98,6 +98,7 @@ class TestStream(harness.ClusterTest):
             self.assertEqual((said.count("no such table"), said.count("nosuch")), (1, 1), said)
 
     def test_an_endless_stream_points_it_out_and_still_gets_the_table(self):
+        self.write("INSERT INTO other VALUES (1)")  # so that a heartbeat ends the wait at the latest
         stream = consumer.events(self.cluster[1], self.database, f"from={self.start}&table=soon")
         self.addCleanup(stream.close)
         self.assertEqual(next(stream)["unknown_tables"], ["soon"])
