@@ -41,6 +41,18 @@ def wait_copied(node):
     raise AssertionError(f"node {node.id} keeps losing its copies")
 
 
+def wait_repaired(node):
+    """A node becomes ready after all its resyncs, which go at the pace of the disk. Each one has a deadline."""
+    def finished():
+        return node.log().count("event=resync_finished")
+    for _ in range(MANY):
+        before = finished()
+        wait_for(f"node {node.id} to be ready or finish a resync", lambda: node.ready() or finished() > before, 15)
+        if node.ready():
+            return
+    raise AssertionError(f"node {node.id} keeps resyncing")
+
+
 class TestMany(Files, harness.ClusterTest):
     env = {"FLOTILLA_CLOSE_AFTER": "1s", "FLOTILLA_SNAPSHOT_BYTES": "1M"}
 
@@ -108,7 +120,8 @@ class TestMany(Files, harness.ClusterTest):
         self.add_to_all(leader, range(0, MANY, 10))
         for _ in range(12):
             self.open(leader, "made/1.db").sql("UPDATE t SET x = randomblob(500000)")
-        node.start()
+        node.start(wait=False)
+        wait_repaired(node)
         self.assertEqual(read(node.dir / name(290)), read(leader.dir / name(290)), "ready too soon")
         self.assert_all_the_same()
         self.assertIn("event=resync_started", node.log()[before:])
