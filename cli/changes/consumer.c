@@ -77,7 +77,7 @@ static void take_error(struct request *r, json_t *answer)
              advice != NULL ? "; " : "", advice != NULL ? advice : "");
 }
 
-/* True for the event that is there only because we asked for it. */
+/* True for the empty last event that the header X-Flotilla-Confirm-End asks for. */
 static bool only_confirms_end(const struct consumer *c, json_t *event)
 {
     return c->n_tables > 0 && strcmp(json_text(event, "txid", "?"), c->to) == 0 && !json_flag(event, "snapshot") &&

@@ -8,7 +8,7 @@
 /* One line: "  note: updated id=7: text='tea' -> 'milk'". Long values are cut short. */
 void show_change(FILE *f, json_t *change);
 
-/* Complains of a name in --table. It may be NULL. */
+/* Reports a value of --table that matches no table. name may be NULL. */
 void show_unknown_table(const char *name);
 
 /* "5120", or "5118-5120" for a group; malloc'd. */

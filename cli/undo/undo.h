@@ -55,7 +55,8 @@ struct undo_index
 {
     const char *name, *sql; /* sql is "" for the index of a constraint */
     bool is_computed, is_partial;
-    bool gets_old_entries, has_new_entries; /* from the undo; since the mistake */
+    bool gets_old_entries; /* the undo brings entries back */
+    bool has_new_entries;  /* entries were added since the mistake */
     struct undo_columns inputs; /* the stored columns that it depends on, in its order */
 };
 
@@ -314,7 +315,7 @@ void undo_plan(struct undo *u);
 struct undo_step *undo_add_step(struct undo *u, enum step_kind kind, const char *subject,
                                 const char *sql);
 
-/* A statement that gives new rowids to the before-images that meet the condition and have lost theirs. */
+/* A statement that gives new rowids to the before-images that meet the condition and whose rowid is taken. */
 const char *undo_renumbering(struct undo *u, const struct undo_table *t, const char *condition);
 
 /* Each is called twice: for the steps that run while the tables hold the after-images, and for those

@@ -48,7 +48,7 @@ struct schema_state
 {
     uint64_t checksum;    /* of the database */
     uint64_t hash;        /* changes with the schema */
-    char *why_unreadable; /* owned; NULL: this node's SQLite parses it */
+    char *why_unreadable; /* owned; NULL: this node's SQLite parses the schema */
 };
 
 struct db_row
