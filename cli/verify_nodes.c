@@ -21,7 +21,7 @@
  *   txid, page_size, pages
  *   pages_read         whether pages were compared, or positions only
  *   nodes              [{id, http, leads, txid, checksum, pages_checksum,
- *                        unreadable_pages}]; what is not known is null
+ *                        unrepaired_page, unreadable_pages}]; what is not known is null
  *   differing_pages    how many
  *   differences        [{page, hashes: {"ID": 16 digits, "unreadable" or
  *                        "absent"}}], the first COMPARE_NAMED_MAX
@@ -47,6 +47,7 @@ struct place
 {
     bool there, good;
     uint64_t txid, checksum;
+    long long unrepaired_page; /* 0: none */
     char state[24];
 };
 
@@ -73,7 +74,7 @@ struct database
     struct page_compare cmp;
     bool aligned, compared; /* answer, cmp count */
     bool contradicted; /* there were two checksums at one txid */
-    bool differ;       /* answer or cmp */
+    bool differ;       /* by answer or cmp, or by what a node knows of itself */
 };
 
 /* ---- The nodes ----------------------------------------------------------- */
@@ -171,6 +172,7 @@ static void read_places(const struct verify *v, struct database *d)
         d->at[i] = (struct place){
             .there = x != NULL,
             .good = stuck || strcmp(state, "good") == 0,
+            .unrepaired_page = json_number(x, "unrepaired_page", 0),
             .txid = strtoull(json_text(x, "txid", "0"), NULL, 10),
             .checksum = strtoull(json_text(x, "checksum", "0"), NULL, 16)};
         snprintf(d->at[i].state, sizeof d->at[i].state, "%s", state);
@@ -206,6 +208,18 @@ static bool all_good(const struct verify *v, const struct database *d)
         }
     }
     return true;
+}
+
+/* A replica that waits for its repair cannot be read. The comparison itself can cause that: the fastest
+ * node finds its corrupt page and asks a slower one, which then finds its own. */
+static bool has_unrepaired_page(const struct verify *v, const struct database *d)
+{
+    for (unsigned i = 0; i < v->t.n; i++) {
+        if (d->at[i].unrepaired_page != 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* It was dropped meanwhile. */
@@ -296,7 +310,8 @@ static int judge_database(struct verify *v, struct database *d)
             return CLI_OK;
         }
         if (!first && now_ms() >= deadline) {
-            return d->contradicted ? CLI_OK : CLI_TIMEOUT;
+            d->differ = has_unrepaired_page(v, d);
+            return is_different(d) ? CLI_OK : CLI_TIMEOUT;
         }
         if (!first || now_ms() - v->sampled_ms < PAUSE_MS) {
             sleep_ms(PAUSE_MS);
@@ -326,6 +341,8 @@ static char *who_lags(const struct verify *v, const struct database *d)
 
         if (!p->there) {
             add(&text, format("node %lld does not have it", v->id[i]));
+        } else if (p->unrepaired_page != 0) {
+            add(&text, format("node %lld: page %lld is corrupt", v->id[i], p->unrepaired_page));
         } else if (!p->good) {
             add(&text, format("node %lld: %s", v->id[i], p->state));
         } else if (p->txid < d->newest) {
@@ -345,7 +362,7 @@ static char *who_lags(const struct verify *v, const struct database *d)
 /* What else there is to say; malloc'd, or NULL. */
 static char *note_of(const struct verify *v, const struct database *d, int rc)
 {
-    if (rc == CLI_TIMEOUT || (v->pages && !d->compared)) {
+    if (rc == CLI_TIMEOUT || (!d->aligned && (v->pages || d->differ))) {
         return who_lags(v, d);
     }
     return d->compared && !d->differ && d->contradicted
@@ -367,15 +384,17 @@ static json_t *node_json(const struct verify *v, const struct database *d,
 {
     const struct compare_node *c = &d->cmp.node[i];
     uint64_t txid = d->aligned ? d->answer[i].txid : d->at[i].txid;
+    long long unrepaired = d->at[i].unrepaired_page;
     char text[24];
 
     snprintf(text, sizeof text, "%llu", (unsigned long long)txid);
     return must(json_pack(
-        "{s:I, s:s, s:b, s:s, s:o, s:o, s:o}", "id", (json_int_t)v->id[i],
+        "{s:I, s:s, s:b, s:s, s:o, s:o, s:o, s:o}", "id", (json_int_t)v->id[i],
         "http", v->t.http[i], "leads", json_flag(v->f[i].json, "is_leader"),
         "txid", text, "checksum",
         hex_json(d->aligned ? d->answer[i].checksum : d->at[i].checksum),
         "pages_checksum", d->compared ? hex_json(c->sum) : json_null(),
+        "unrepaired_page", unrepaired != 0 ? json_integer(unrepaired) : json_null(),
         "unreadable_pages",
         d->compared ? json_integer((json_int_t)c->n_unreadable)
                     : json_null()));

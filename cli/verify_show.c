@@ -138,6 +138,20 @@ static void show_culprits(const char *name, json_t *d)
     }
 }
 
+static void show_uncompared(const char *name, json_t *d)
+{
+    json_t *nodes = json_at(d, "nodes");
+
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        if (json_number(json_array_get(nodes, i), "unrepaired_page", 0) != 0) {
+            printf("%s: a corrupt page has not been repaired: '%s status' says what to do\n", name, cli_program);
+            return;
+        }
+    }
+    printf("%s: different checksums for the same transaction; %s\n", name,
+           json_text(d, "note", NULL) == NULL ? "--pages says which pages" : "the pages could not be compared");
+}
+
 static void show_details(json_t *d)
 {
     const char *name = json_text(d, "name", "?");
@@ -154,10 +168,7 @@ static void show_details(json_t *d)
     show_culprits(name, d);
     if (!json_flag(d, "pages_read") &&
         strcmp(json_text(d, "result", ""), "differ") == 0) {
-        printf("%s: different checksums for the same transaction; %s\n", name,
-               json_text(d, "note", NULL) == NULL
-                   ? "--pages says which pages"
-                   : "the pages could not be compared");
+        show_uncompared(name, d);
     }
 }
 

@@ -31,6 +31,7 @@ static void fill_scrub(const struct scrub_db *s, struct db_status *d)
     d->scrub_round_pages = s->round_pages;
     d->scrub_pages = s->pages;
     d->corrupt_pages = s->corrupt;
+    d->unrepaired_page = s->found.page;
 }
 
 static uint32_t stuck_pid(const struct db *db)

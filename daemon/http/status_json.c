@@ -173,6 +173,7 @@ json_t *status_database_json(const struct db_status *d)
     set(&v, "sick", json_boolean(condition_is_sick(d->verdict.condition)));
     set(&v, "remedy", d->verdict.remedy != NULL ? text(d->verdict.remedy) : json_null());
     set(&v, "open", json_boolean(!d->is_closed));
+    set(&v, "unrepaired_page", d->unrepaired_page != 0 ? number(d->unrepaired_page) : json_null());
     set(&v, "undecided", undecided_json(d));
     set(&v, "large_transaction", large_json(&d->large));
     set(&v, "held_commit", d->held_pid == 0 ? json_null()

@@ -200,14 +200,23 @@ class TestDifferent(VerifyTest):
         self.assertEqual(found["differing_pages"], len(pages))
 
     def test_the_same_damage_on_all_nodes_is_found(self):
-        """Then all pages are equal, and their sum is not the checksum."""
+        """Then no page differs, but their sum is not the checksum. The first node to be read asks the others for
+        its repair, which can keep them from being read. Asking that node alone makes it the first."""
         self.fill()
         for node in self.cluster:
             flip(self.into_the_file(node), 20 * PAGE + 100)
-        found, _ = self.verify("--pages", code=DIFFER)
+        first = self.cluster[3]
+        done = self.cluster.cli("verify", "--nodes", f"127.0.0.1:{first.http_port}", "--database", self.database,
+                                "--pages", "-o", "json")
+        self.assertEqual(done.returncode, DIFFER, done.stdout + done.stderr)
+        found, = json.loads(done.stdout)["databases"]
         self.assertEqual(found["differences"], [])
-        for n in found["nodes"]:
-            self.assertNotEqual(n["pages_checksum"], n["checksum"])
+        self.assertNotEqual(found["nodes"][0]["pages_checksum"], found["nodes"][0]["checksum"])
+
+        wait_for("its repair to fail", lambda: f"event=resync_failed db={self.database} " in first.log())
+        for arguments in ((), ("--pages",)):
+            self.assertRegex(self.text("--timeout", "1", *arguments, code=DIFFER),
+                             "(?s)differ .*node 3: page 21 is corrupt.*has not been repaired")
 
 
 class TestNotCompared(VerifyTest):
