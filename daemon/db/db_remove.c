@@ -184,6 +184,9 @@ static void remove_done(struct job *job)
         if (!db->unknown) {
             log_info("database_removed", "db=%s", log_db(db->name));
         }
+        if (db->has_leftovers && !db->node->closing) {
+            db_remove_left(db->node, db->name, false);
+        }
         db_close(db);
         return;
     }
@@ -209,7 +212,7 @@ void db_remove_files(struct db *db, bool open)
     }
     db->removing = true;
     j = db_job_new(db, remove_run, remove_done);
-    j->repeats = db_repeats_log(db);
+    j->repeats = db->spares_copies = db_repeats_log(db);
     j->strayed = db_has_strayed(db);
     if (open && worker_idle(&db->worker) && db->replica.impl != NULL &&
         replica_look(&db->replica) == FILES_OURS) {
@@ -221,14 +224,20 @@ void db_remove_files(struct db *db, bool open)
 
 /* ---- What was left ------------------------------------------------------------------ */
 
+/* Leftovers are reported only once, and would be adopted afterwards. So a repeated DROP, which spares
+ * them, must not be taken for their removal. */
 void db_remove_left(struct node *n, const char *name, bool keeps_content)
 {
-    struct db *db = n->dbs;
+    bool is_in_use = catalog_find(n->catalog, name) != NULL;
+    struct db *db;
 
-    while (db != NULL && strcmp(db->name, name) != 0) { /* it may be being removed */
-        db = db->next;
+    for (db = n->dbs; db != NULL; db = db->next) {
+        if (strcmp(db->name, name) == 0) {
+            db->has_leftovers |= db->spares_copies && !keeps_content;
+            is_in_use |= db->leaving || !db->has_leftovers;
+        }
     }
-    if (db == NULL && db_new(n, name, &db) == FLO_OK) {
+    if (!is_in_use && db_new(n, name, &db) == FLO_OK) {
         log_info("database_unknown", "db=%s hint=%s", log_db(name),
                  log_quote("the cluster has no such database: leftovers of a dropped one are "
                            "removed, but a file that someone put here is kept"));
