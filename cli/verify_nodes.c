@@ -74,7 +74,7 @@ struct database
     struct page_compare cmp;
     bool aligned, compared; /* answer, cmp count */
     bool contradicted; /* there were two checksums at one txid */
-    bool differ;       /* by answer or cmp, or by what a node knows of itself */
+    bool differ;       /* the answers or pages differ, or a node reports a corrupt page */
 };
 
 /* ---- The nodes ----------------------------------------------------------- */

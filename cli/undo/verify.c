@@ -13,7 +13,7 @@
 #include "dialect/library.h"
 #include "dialect/term.h"
 
-#define SAMPLE_ROWS 10000 /* a sample usually rules out a rival, so a large table need not be sorted */
+#define SAMPLE_ROWS 10000 /* a sample usually rules out a rival collation without sorting the whole table */
 
 /* ---- The entries --------------------------------------------------------------------------- */
 
@@ -99,7 +99,7 @@ static const char *check_order(struct undo *u, struct undo *past, const struct u
                                    undo_list(u, &index->inputs, "m.$n AS $s", ", "), t->name,
                                    undo_is_among(u, t, t->spool[AFTER]), undo_list(u, &index->inputs, "$s", ", "),
                                    t->spool[BEFORE]);
-    bool was_just_checked = !t->is_verified; /* rows that integrity_check has not seen prove nothing */
+    bool was_just_checked = !t->is_verified; /* only rows that integrity_check has seen prove the index's order */
 
     for (unsigned rival = 0; rival < UNDO_RIVALS; rival++) {
         bool *is_out = &u->is_ruled_out[rival];

@@ -210,8 +210,8 @@ struct db
     bool removing;   /* a job is at it */
     bool unknown;    /* to the cluster: there are only its files */
     bool keeps_content; /* the same: SQLite's own files stay */
-    bool spares_copies; /* its DROP is being repeated after a restart */
-    bool has_leftovers; /* which it spares; they are removed after it */
+    bool spares_copies; /* the DROP is replayed after a restart, so it leaves copied files alone */
+    bool has_leftovers; /* such files were found, and are cleared away once the DROP is done */
 };
 
 /* Find it for somebody who is about to use it, or NULL. One that is asleep is woken: it is OPENING

@@ -224,8 +224,8 @@ void db_remove_files(struct db *db, bool open)
 
 /* ---- What was left ------------------------------------------------------------------ */
 
-/* Leftovers are reported only once, and would be adopted afterwards. So a repeated DROP, which spares
- * them, must not be taken for their removal. */
+/* Only the first scan after a start reports leftover files; later scans would adopt them. A replayed DROP
+ * leaves them alone, so if one is running, remove_done calls this again. */
 void db_remove_left(struct node *n, const char *name, bool keeps_content)
 {
     bool is_in_use = catalog_find(n->catalog, name) != NULL;

@@ -71,7 +71,7 @@ struct db_status
     int64_t scrub_last_ms;   /* end of the last whole check, UTC; 0: none yet */
     uint64_t scrub_round_pages; /* checked in the one that is running */
     uint64_t scrub_pages, corrupt_pages; /* checked, found corrupt; in all */
-    uint32_t unrepaired_page; /* found corrupt, and not yet replaced; 0: none */
+    uint32_t unrepaired_page; /* the number of a corrupt page that awaits its repair; 0: none */
     struct db_copies copies; /* of an undecided one; else none */
     int64_t modified_ms;     /* undecided: when its files were written, UTC */
     uint64_t lacks; /* undecided: transactions that were committed and are not in it */
