@@ -15,13 +15,17 @@
  * node's sum over all pages has to be the checksum of the position, too: that
  * tells which node is wrong, even if all were.
  *
+ * A node can find its corrupt page during an attempt that then fails. It repairs the page, and the
+ * next attempt finds all pages equal. So the nodes' counts of corrupt pages are watched, too.
+ *
  * An element of the result:
  *
  *   name, result       "identical", "differ", "timed_out"
  *   txid, page_size, pages
  *   pages_read         whether pages were compared, or positions only
  *   nodes              [{id, http, leads, txid, checksum, pages_checksum,
- *                        unrepaired_page, unreadable_pages}]; what is not known is null
+ *                        found_corrupt_page, unrepaired_page, unreadable_pages}];
+ *                        what is not known is null
  *   differing_pages    how many
  *   differences        [{page, hashes: {"ID": 16 digits, "unreadable" or
  *                        "absent"}}], the first COMPARE_NAMED_MAX
@@ -48,6 +52,7 @@ struct place
     bool there, good;
     uint64_t txid, checksum;
     long long unrepaired_page; /* 0: none */
+    long long corrupt_pages;   /* how many the node has found so far */
     char state[24];
 };
 
@@ -73,6 +78,8 @@ struct database
     struct stream_answer answer[MEMBERS_MAX];
     struct page_compare cmp;
     bool aligned, compared; /* answer, cmp count */
+    bool gave_up;           /* an attempt to compare has failed */
+    bool found_corrupt[MEMBERS_MAX]; /* the node's corrupt_pages rose during the comparison */
     bool contradicted; /* there were two checksums at one txid */
     bool differ;       /* the answers or pages differ, or a node reports a corrupt page */
 };
@@ -168,11 +175,16 @@ static void read_places(const struct verify *v, struct database *d)
         json_t *x = json_database(v->f[i].json, d->name);
         const char *state = json_text(x, "state", "?");
         bool stuck = strcmp(state, "stuck") == 0;
+        long long corrupt_pages = json_number(x, "corrupt_pages", 0);
 
+        if (v->pages && d->gave_up && corrupt_pages > d->at[i].corrupt_pages) {
+            d->found_corrupt[i] = true;
+        }
         d->at[i] = (struct place){
             .there = x != NULL,
             .good = stuck || strcmp(state, "good") == 0,
             .unrepaired_page = json_number(x, "unrepaired_page", 0),
+            .corrupt_pages = corrupt_pages,
             .txid = strtoull(json_text(x, "txid", "0"), NULL, 10),
             .checksum = strtoull(json_text(x, "checksum", "0"), NULL, 16)};
         snprintf(d->at[i].state, sizeof d->at[i].state, "%s", state);
@@ -268,9 +280,12 @@ static bool compare(const struct verify *v, struct database *d)
 {
     uint64_t lead = d->per_ms > 0 ? (uint64_t)(d->per_ms * LEAD_MS) + 1 : 0;
 
-    if (!all_good(v, d) ||
-        !stream_compare(v->streams, v->t.http, v->t.n, d->name, d->newest + lead,
+    if (!all_good(v, d)) {
+        return false;
+    }
+    if (!stream_compare(v->streams, v->t.http, v->t.n, d->name, d->newest + lead,
                         v->pages, &d->cmp, d->answer)) {
+        d->gave_up = true;
         return false;
     }
     d->aligned = true;
@@ -281,7 +296,27 @@ static bool compare(const struct verify *v, struct database *d)
 
 static bool is_different(const struct database *d)
 {
+    for (unsigned i = 0; i < MEMBERS_MAX; i++) {
+        if (d->found_corrupt[i]) {
+            return true;
+        }
+    }
     return d->contradicted || d->differ;
+}
+
+/* A node may have finished reading for an earlier attempt only after the last sample. */
+static int look_for_repairs(struct verify *v, struct database *d)
+{
+    int rc;
+
+    if (!v->pages || !d->gave_up || is_different(d)) {
+        return CLI_OK;
+    }
+    rc = sample_one(v, d->name);
+    if (rc == CLI_OK) {
+        read_places(v, d);
+    }
+    return rc;
 }
 
 /* CLI_OK: judged; is_different() says how. CLI_TIMEOUT, CLI_UNREACHABLE: not,
@@ -295,7 +330,7 @@ static int judge_database(struct verify *v, struct database *d)
         int rc = first && v->sampled_ms != 0 ? CLI_OK : sample_one(v, d->name);
 
         if (rc != CLI_OK) {
-            return d->contradicted ? CLI_OK : rc;
+            return is_different(d) ? CLI_OK : rc;
         }
         read_places(v, d);
         d->contradicted = d->contradicted || contradict(v, d);
@@ -307,7 +342,7 @@ static int judge_database(struct verify *v, struct database *d)
         }
         /* The rate is known, or nobody seems to write. */
         if ((!first || agree(v, d)) && compare(v, d)) {
-            return CLI_OK;
+            return look_for_repairs(v, d);
         }
         if (!first && now_ms() >= deadline) {
             d->differ = has_unrepaired_page(v, d);
@@ -389,11 +424,12 @@ static json_t *node_json(const struct verify *v, const struct database *d,
 
     snprintf(text, sizeof text, "%llu", (unsigned long long)txid);
     return must(json_pack(
-        "{s:I, s:s, s:b, s:s, s:o, s:o, s:o, s:o}", "id", (json_int_t)v->id[i],
+        "{s:I, s:s, s:b, s:s, s:o, s:o, s:b, s:o, s:o}", "id", (json_int_t)v->id[i],
         "http", v->t.http[i], "leads", json_flag(v->f[i].json, "is_leader"),
         "txid", text, "checksum",
         hex_json(d->aligned ? d->answer[i].checksum : d->at[i].checksum),
         "pages_checksum", d->compared ? hex_json(c->sum) : json_null(),
+        "found_corrupt_page", d->found_corrupt[i],
         "unrepaired_page", unrepaired != 0 ? json_integer(unrepaired) : json_null(),
         "unreadable_pages",
         d->compared ? json_integer((json_int_t)c->n_unreadable)

@@ -138,18 +138,28 @@ static void show_culprits(const char *name, json_t *d)
     }
 }
 
-static void show_uncompared(const char *name, json_t *d)
+/* Prints what the nodes themselves have found. False: no node has reported a corrupt page. */
+static bool show_reported(const char *name, json_t *d)
 {
     json_t *nodes = json_at(d, "nodes");
+    bool any = false;
 
     for (size_t i = 0; i < json_array_size(nodes); i++) {
         if (json_number(json_array_get(nodes, i), "unrepaired_page", 0) != 0) {
             printf("%s: a corrupt page has not been repaired: '%s status' says what to do\n", name, cli_program);
-            return;
+            return true;
         }
     }
-    printf("%s: different checksums for the same transaction; %s\n", name,
-           json_text(d, "note", NULL) == NULL ? "--pages says which pages" : "the pages could not be compared");
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        json_t *n = json_array_get(nodes, i);
+
+        if (json_flag(n, "found_corrupt_page")) {
+            printf("%s: node %lld found a corrupt page during the comparison; its log names the page. Verify "
+                   "again, and check its disk\n", name, json_number(n, "id", 0));
+            any = true;
+        }
+    }
+    return any;
 }
 
 static void show_details(json_t *d)
@@ -166,9 +176,9 @@ static void show_details(json_t *d)
         printf("%s: and %lld more pages\n", name, n - shown);
     }
     show_culprits(name, d);
-    if (!json_flag(d, "pages_read") &&
-        strcmp(json_text(d, "result", ""), "differ") == 0) {
-        show_uncompared(name, d);
+    if (strcmp(json_text(d, "result", ""), "differ") == 0 && !show_reported(name, d) && !json_flag(d, "pages_read")) {
+        printf("%s: different checksums for the same transaction; %s\n", name,
+               json_text(d, "note", NULL) == NULL ? "--pages says which pages" : "the pages could not be compared");
     }
 }
 

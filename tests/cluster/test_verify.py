@@ -4,6 +4,7 @@ changed behind everybody's back and names it, finds nothing where nothing is
 wrong, also while writers go on, and never takes nodes that it could not compare
 for equal."""
 import collections
+import concurrent.futures
 import http.client
 import json
 import os
@@ -142,8 +143,7 @@ class TestIdentical(VerifyTest):
 
 class TestDifferent(VerifyTest):
 
-    def check_found(self, node, page, **more):
-        found, _ = self.verify("--pages", code=DIFFER, **more)
+    def check_found(self, found, node, page):
         self.assertEqual(found["result"], "differ")
         self.assertEqual([d["page"] for d in found["differences"]], [page])
         hashes = found["differences"][0]["hashes"]
@@ -160,7 +160,7 @@ class TestDifferent(VerifyTest):
         node = self.cluster.followers()[0]
         page = self.flip_mark(self.into_the_file(node))
         self.assertEqual(self.verify()[0]["result"], "identical")
-        self.check_found(node, page)
+        self.check_found(self.verify("--pages", code=DIFFER)[0], node, page)
         harness.wait_for("status to show it", lambda: harness.own_database(node, self.database)["corrupt_pages"])
         harness.wait_for("the repair", lambda: f"event=resync_finished db={self.database} " in node.log())
         self.assertEqual(self.verify("--pages")[0]["result"], "identical")
@@ -186,7 +186,27 @@ class TestDifferent(VerifyTest):
         node = self.cluster.followers()[1]
         page = self.flip_mark(self.into_the_file(node))
         with Writers(self, list(self.cluster)):
-            self.check_found(node, page)
+            found, _ = self.verify("--pages", code=DIFFER)
+        if found["differences"]:
+            self.check_found(found, node, page)
+        else:  # verify needed a second attempt, and the page had been repaired by then
+            self.assertEqual([n["id"] for n in found["nodes"] if n["found_corrupt_page"]], [node.id])
+            self.assertIn(f"event=page_corrupt db={self.database} page={page} ", node.log())
+
+    def test_a_page_that_is_repaired_between_two_attempts_is_reported(self):
+        self.fill()
+        late = next(n for n in self.cluster.followers() if n.id != 2)
+        damaged = next(n for n in self.cluster.followers() if n is not late)
+        self.flip_mark(self.into_the_file(damaged))
+        _, let_go = self.hold_back(late)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            printed = pool.submit(self.text, "--pages", code=DIFFER)
+            wait_for("the repair", lambda: f"event=resync_finished db={self.database} " in damaged.log())
+            # This request began after verify's first attempt, so it times out after that attempt.
+            txid = harness.own_database(damaged, self.database)["txid"]
+            self.assertEqual(self.get(late, f"/_db/{self.database}/pages?at={txid}")[0], 503)
+            let_go()
+            self.assertIn(f"node {damaged.id} found a corrupt page during the comparison", printed.result())
 
     def test_every_page_that_differs_is_named(self):
         self.fill()
