@@ -16,39 +16,56 @@
 #define RETRY_MS 500
 #define CLOCK_SKEW_S 1800 /* a new certificate is valid from an hour ago */
 
-/* The first line that has an invitation, so that a user who pastes one need not end the input. */
-static char *read_input(void)
+/* Mail may have wrapped and quoted the invitation. Only the whole of it parses, so pieces are joined until it does. */
+static bool find_invitation(const char *all, struct invitation *i, char text[INVITATION_BYTES])
 {
-    enum { LINE_BYTES = 4096, LINES_MAX = 1000 };
-    char *line = must(calloc(1, LINE_BYTES));
+    static const char letters[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_";
 
-    for (unsigned n = 0; n < LINES_MAX && strstr(line, INVITATION_PREFIX) == NULL; n++) {
-        if (fgets(line, LINE_BYTES, stdin) == NULL) {
+    for (all = strstr(all, INVITATION_PREFIX); all != NULL; all = strstr(all + 1, INVITATION_PREFIX)) {
+        size_t used = 0, n;
+
+        for (const char *at = all; (n = strspn(at, letters)) > 0 && used + n < INVITATION_BYTES; used += n) {
+            snprintf(text + used, INVITATION_BYTES - used, "%.*s", (int)n, at);
+            if (invitation_parse(i, text)) {
+                return true;
+            }
+            at += n + strspn(at + n, " \t\r\n>=");
+        }
+    }
+    return false;
+}
+
+/* Up to the invitation's end or an empty line within it, so that a user who pastes one need not end the input. */
+static char *read_input(struct invitation *i, char text[INVITATION_BYTES])
+{
+    enum { KEPT_BYTES = 8192, LINES_MAX = 1000 };
+    char *kept = must(calloc(1, KEPT_BYTES));
+
+    for (unsigned n = 0; n < LINES_MAX && !find_invitation(kept, i, text); n++) {
+        size_t at = strstr(kept, INVITATION_PREFIX) != NULL ? strlen(kept) : 0;
+
+        if (fgets(kept + at, (int)(KEPT_BYTES - at), stdin) == NULL || (at > 0 && kept[at] == '\n')) {
             break;
         }
     }
-    return line;
+    return kept;
 }
 
 int introduce_read(const char *word, struct invitation *i, char text[INVITATION_BYTES])
 {
     char error[TEXTFILE_ERROR_BYTES], *all;
-    const char *at;
-    bool ok = false;
+    bool ok;
 
     if (strncmp(word, INVITATION_PREFIX, strlen(INVITATION_PREFIX)) == 0) {
         all = format("%s", word);
     } else {
-        all = strcmp(word, "-") == 0 ? read_input() : textfile_read(word, false, error);
+        all = strcmp(word, "-") == 0 ? read_input(i, text) : textfile_read(word, false, error);
     }
     if (all == NULL) {
         complain("%s; give an invitation (" INVITATION_PREFIX "…), a file that contains one, or - for stdin", error);
         return CLI_USAGE;
     }
-    for (at = strstr(all, INVITATION_PREFIX); at != NULL && !ok; at = strstr(at + 1, INVITATION_PREFIX)) {
-        snprintf(text, INVITATION_BYTES, "%.*s", (int)strcspn(at, " \t\r\n\"'"), at);
-        ok = invitation_parse(i, text);
-    }
+    ok = find_invitation(all, i, text);
     if (!ok) {
         complain("the invitation is missing or incomplete: copy the whole word that begins with " INVITATION_PREFIX
                  ", or make another with 'flotilla invite' on a member");
