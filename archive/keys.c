@@ -12,6 +12,7 @@
 #include "core/textfile.h"
 #include "history/io.h"
 
+#define MALFORMED " is too long, or has a space or an unusual character: correct it"
 #define AROUND " \t\"'"
 
 static const char *const names[] = {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
@@ -25,6 +26,7 @@ static int set_key(struct archive_keys *k, unsigned i, const char *value, size_t
 
     for (size_t at = 0; at < n; at++) {
         if (value[at] <= ' ' || value[at] > '~' || n >= sizes[i]) {
+            k->malformed = names[i];
             return FLO_INVALID;
         }
     }
@@ -128,6 +130,9 @@ static int read_file(struct archive_keys *k, const char *file, const char *profi
     if (rc == FLO_OK) {
         return FLO_OK;
     }
+    if (k->malformed != NULL) {
+        return fail_with(why, FLO_INVALID, "%s in %s" MALFORMED, k->malformed, file);
+    }
     if (profile != NULL) {
         return fail_with(why, FLO_INVALID,
                          "%s has no keys in the profile [%s]: choose another with AWS_PROFILE, or "
@@ -157,9 +162,7 @@ int archive_keys_read(struct archive_keys *k, const char *file, char *why)
         const char *value = archive_variable(names[i], "", text);
 
         if (set_key(k, i, value, strlen(value)) != FLO_OK) {
-            return fail_with(why, FLO_INVALID,
-                             "%s is too long, or has a space or an unusual character: correct it",
-                             names[i]);
+            return fail_with(why, FLO_INVALID, "%s" MALFORMED, names[i]);
         }
     }
     if (is_complete(k)) {

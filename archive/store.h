@@ -34,7 +34,8 @@ struct store_key
 
 struct archive_keys
 {
-    char id[256], secret[256], token[4096];
+    char id[256], secret[256], token[12 * 1024 + 1];
+    const char *malformed; /* after an error: the name of the key that caused it, or NULL */
 };
 
 /* From the lines NAME=VALUE of a file. If file is "": from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY
