@@ -12,6 +12,8 @@
 #include "core/dirfile.h"
 #include "daemon/base/log.h"
 
+static uid_t followed; /* 0: nobody */
+
 static void give_all(const char *path, const struct stat *to)
 {
     DIR *d = opendir(path);
@@ -41,4 +43,10 @@ void owner_follow(const char *dir)
     give_all(raft, &st);
     setfsgid(st.st_gid);
     setfsuid(st.st_uid);
+    followed = st.st_uid;
+}
+
+uid_t owner_uid(void)
+{
+    return followed != 0 ? followed : geteuid();
 }

@@ -5,18 +5,18 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "daemon/base/owner.h"
 
 static int check(const char *dir, const char *file, char *why, size_t size)
 {
     char path[DIRFILE_PATH_BYTES];
     struct stat st;
-    uid_t self = (uid_t)setfsuid((uid_t)-1); /* changes nothing; see owner.h */
+    uid_t self = owner_uid();
 
     dirfile_path(dir, file, path);
     if (eaccess(path, R_OK | W_OK) == 0 || errno != EACCES ||

@@ -12,7 +12,6 @@
 #include <pwd.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/fsuid.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
@@ -21,6 +20,7 @@
 #include "core/db_name.h"
 #include "core/dirfile.h"
 #include "core/nodefile.h"
+#include "daemon/base/owner.h"
 
 #define ACL_ENTRIES_MAX 128 /* a longer list lets only the file's owner in */
 
@@ -28,7 +28,7 @@
 
 bool user_is_ours(uid_t id)
 {
-    return id == 0 || id == geteuid() || id == (uid_t)setfsuid((uid_t)-1);
+    return id == 0 || id == geteuid() || id == owner_uid();
 }
 
 void user_find_groups(struct user *u)
