@@ -8,6 +8,7 @@ archive_libstore_a_SOURCES = \
     archive/environment.h archive/keys.c \
     archive/label.c archive/label.h \
     archive/line.c archive/line.h \
+    archive/probe.c archive/probe.h \
     archive/retrieve.c archive/retrieve.h \
     archive/roster.c archive/roster.h \
     archive/s3_answer.c archive/s3_answer.h \

@@ -15,7 +15,11 @@
  *               lost NAME           it has lost files of this database
  *               gap NAME            it has a gap in this database; without a name: in none
  *               damaged NAME        this track needs a new base
- *               note TEXT           for the log */
+ *               note TEXT           for the log
+ *
+ * The other voters start it under another name, and get one line, "error" (probe.h):
+ *
+ *   flotilla-probe DIRECTORY URL KEYS-FILE NODE CLUSTER-ID PARENT-PID */
 #include <curl/curl.h>
 #include <jansson.h>
 #include <poll.h>
@@ -30,6 +34,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "archive/probe.h"
 #include "archive/tasks.h"
 #include "core/clock.h"
 
@@ -47,7 +52,9 @@ enum argument {
     MIN_FREE_BYTES,
     FIRST_INDEX,
     PARENT_PID,
-    ARGUMENTS
+    ARGUMENTS,
+    PROBE_NODE = CLUSTER_NAME,
+    PROBE_ARGUMENTS = CLUSTER_ID + 2
 };
 
 /* ---- What the daemon says ------------------------------------------------------------------ */
@@ -151,23 +158,30 @@ static void act_as_owner(void)
     }
 }
 
+static _Noreturn void probe(const char *node)
+{
+    struct store store;
+
+    open_store(&store);
+    say("error", probe_store(&store, all.writer.cluster, node) == FLO_OK ? "" : store.why);
+    _exit(0);
+}
+
 int main(int argc, char **argv)
 {
+    bool probes = strcmp(argv[0], "flotilla-probe") == 0;
     char why[MOMENT_WHY_BYTES];
 
-    if (argc != ARGUMENTS || archive_url_parse(argv[URL], &all.url) != NULL) {
+    if (argc != (probes ? PROBE_ARGUMENTS : ARGUMENTS) || archive_url_parse(argv[URL], &all.url) != NULL) {
         fputs("flotilla-archiver must be started by a flotillad of the same release; after an "
               "upgrade, restart the daemon\n",
               stderr);
         return 2;
     }
-    leave_parent((pid_t)strtol(argv[PARENT_PID], NULL, 10));
+    leave_parent((pid_t)strtol(argv[argc - 1], NULL, 10));
+    prctl(PR_SET_NAME, argv[0]);
     all.dir = argv[DIRECTORY];
     all.writer.cluster = strtoull(argv[CLUSTER_ID], NULL, 10);
-    all.keep_us = strtoll(argv[KEEP_S], NULL, 10) * SECOND_US;
-    all.interval_us = strtoll(argv[INTERVAL_MS], NULL, 10) * 1000;
-    all.min_free_bytes = strtoull(argv[MIN_FREE_BYTES], NULL, 10);
-    all.first_index = strtoull(argv[FIRST_INDEX], NULL, 10);
     all.started_at = uptime_us();
     snprintf(all.temporary, sizeof all.temporary, "%s/" HISTORY_DIRECTORY, all.dir);
     all.wake_fd = eventfd(0, EFD_NONBLOCK);
@@ -179,6 +193,13 @@ int main(int argc, char **argv)
         die(why);
     }
     act_as_owner();
+    if (probes) {
+        probe(argv[PROBE_NODE]);
+    }
+    all.keep_us = strtoll(argv[KEEP_S], NULL, 10) * SECOND_US;
+    all.interval_us = strtoll(argv[INTERVAL_MS], NULL, 10) * 1000;
+    all.min_free_bytes = strtoull(argv[MIN_FREE_BYTES], NULL, 10);
+    all.first_index = strtoull(argv[FIRST_INDEX], NULL, 10);
     tasks_open_archive(argv[CLUSTER_NAME], argv[WAS_REACHED][0] == '0');
     tasks_start();
     listen_to_daemon();

@@ -65,6 +65,7 @@ static const struct
     {"skip-conflicts", no_argument, ARG_SKIP},
     {"follow", no_argument, ARG_FOLLOW},
     {"snapshot", no_argument, ARG_SNAPSHOT},
+    {"step", no_argument, ARG_STEP},
     {"sql", no_argument, ARG_SQL},
 };
 #define N_OPTIONS (sizeof all_options / sizeof all_options[0])
@@ -204,6 +205,9 @@ static bool set_value(struct args *a, uint64_t option, const char *value)
         return true;
     case ARG_SNAPSHOT:
         a->snapshot = true;
+        return true;
+    case ARG_STEP:
+        a->step = true;
         return true;
     case ARG_SQL:
         a->sql = true;

@@ -101,7 +101,7 @@ int authority_rotate(const char *path, const char *option)
 {
     static const char *const steps[] = {
         ("step 1 of 3: the new authority is trusted, and the old one signs\n"
-         "Now make and install new certificates for all nodes. Give Prometheus, browsers and\n"
+         "Now make and install new certificates for all nodes. Give Prometheus and\n"
          "other clients the public part of this file, which now has two certificates:\n"
          "  sed -n '/BEGIN CERTIFICATE/,/END CERTIFICATE/p' authority.pem\n"
          "Then run this again"),
@@ -127,8 +127,8 @@ int authority_rotate(const char *path, const char *option)
     issue_forget(before);
     if (rc == CLI_OK) {
         puts(steps[step]);
-        puts("On nodes that 'flotilla init' or 'join' has set up, install a copy of this file instead of a\n"
-             "certificate: flotilla cert install " AUTHORITY_FILE " --dir DIRECTORY");
+        puts("This has changed only the file. After 'flotilla init' and 'join', one command does it all:\n"
+             "  flotilla cert rotate --dir NODE-DIRECTORY");
     }
     return rc;
 }

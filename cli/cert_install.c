@@ -2,6 +2,7 @@
 #include "cli/cert_install.h"
 
 #include <errno.h>
+#include <sodium.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -33,7 +34,8 @@ static void describe(const struct bundle *b)
 
     gmtime_r(&expires, &at);
     strftime(day, sizeof day, "%Y-%m-%d", &at);
-    say(stdout, "node %u of cluster %s, valid until %s\n", b->node, b->cluster, day);
+    say(stdout, "node %u of cluster %s, valid until %s%s\n", b->node, b->cluster, day,
+        b->expires == b->authority_expires ? ", the end of its authority" : "");
 }
 
 static void describe_authority(const char *text)
@@ -43,7 +45,8 @@ static void describe_authority(const char *text)
     char cluster[64] = "?";
 
     (void)issue_cluster(text, cluster);
-    say(stdout, "authority of cluster %s: %s\n", cluster, steps[issue_rotation_step(text)]);
+    say(stdout, "authority of cluster %s: %s%s\n", cluster, steps[issue_rotation_step(text)],
+        certificates_have_expired(text) ? "; it has expired" : "");
 }
 
 /* False, silently, if the file is something else. */
@@ -74,7 +77,13 @@ int cert_show(const struct args *a)
     }
     rc = read_bundle(&b, a->words[0]);
     if (rc == CLI_OK) {
+        uint8_t hash[32];
+        char hex[2 * sizeof hash + 1];
+
         describe(&b);
+        if (certificate_fingerprint(b.certificate, hash)) {
+            printf("SHA-256 fingerprint: %s\n", sodium_bin2hex(hex, sizeof hex, hash, sizeof hash));
+        }
         bundle_close(&b);
     }
     return rc;

@@ -1,4 +1,4 @@
-/* Two verbs of `flotilla cert`. They return its exit code. */
+/* Verbs of `flotilla cert`. They return its exit code. */
 #ifndef FLOTILLA_CLI_CERT_INSTALL_H
 #define FLOTILLA_CLI_CERT_INSTALL_H
 
@@ -6,5 +6,6 @@
 
 int cert_install(const struct args *a);
 int cert_show(const struct args *a);
+int cert_rotate(const struct args *a); /* on all nodes: cert_rotate.c */
 
 #endif

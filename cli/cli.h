@@ -35,6 +35,8 @@ int cmd_cluster_stop(int argc, char **argv);
 int cmd_init(int argc, char **argv);
 int cmd_fork(int argc, char **argv);
 int cmd_join(int argc, char **argv);
+int cmd_leave(int argc, char **argv);
+int cmd_config(int argc, char **argv);
 int cmd_invite(int argc, char **argv);
 int cmd_status(int argc, char **argv);
 int cmd_sync_status(int argc, char **argv);
@@ -123,6 +125,7 @@ enum {
     ARG_REVOKE = 1ull << 54,
     ARG_MERGE = 1ull << 55,
     ARG_SKIP = 1ull << 56,
+    ARG_STEP = 1ull << 57,
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
@@ -167,6 +170,7 @@ struct args
     bool skip_conflicts;
     bool snapshot;
     bool sql;
+    bool step;
 };
 
 /* Returns -1 to go on, else the exit code: 0 after --help, CLI_USAGE after one
@@ -185,6 +189,10 @@ void args_place_database(struct args *a, unsigned at);
 /* `cluster start` and `cluster stop` turn into these if --dir is a single node's (layout_is_node). */
 int cmd_node_start(const struct args *a);
 int cmd_node_stop(const struct args *a, unsigned timeout_s);
+
+/* `member remove` without its output, and `program move`, for `leave`. */
+int cmd_member_remove(const struct args *a, unsigned id);
+int cmd_program_move(const struct args *a);
 
 /* A decimal number from min to max; false otherwise. */
 bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v);
@@ -219,6 +227,9 @@ void say(FILE *f, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 /* After the sentence that says what will be lost: has the user typed that name? what: "its name".
  * False after a complaint, which is `nothing`. */
 bool confirm_loss(const char *what, const char *name, const char *nothing);
+
+/* True after --yes, or if the user agrees on a terminal. False after a complaint. */
+bool confirm(const struct args *a, const char *question);
 
 /* Is f a terminal that can do it, and NO_COLOR not set? */
 bool use_colour(FILE *f);

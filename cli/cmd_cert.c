@@ -9,6 +9,7 @@
 #include "cli/authority.h"
 #include "cli/cert_install.h"
 #include "cli/fetch.h"
+#include "cli/own_node.h"
 #include "cli/targets.h"
 #include "core/error.h"
 #include "core/nodefile.h"
@@ -25,7 +26,8 @@ static const char usage[] =
     "       flotilla cert install FILE --dir DIR [--force]\n"
     "       flotilla cert show FILE\n"
     "       flotilla cert require [--dir DIR | --nodes HOST:PORT,…]\n"
-    "       flotilla cert rotate [--authority FILE]\n"
+    "       flotilla cert rotate [--dir DIR] [--step] [--yes]\n"
+    "       flotilla cert rotate --authority FILE\n"
     "\n"
     "A node with a certificate encrypts its connections, and admits only members of\n"
     "its cluster and callers with a token. 'flotilla init' and 'join' set this up.\n"
@@ -40,17 +42,22 @@ static const char usage[] =
     "\n"
     "  require   make a cluster that ran without certificates require encryption\n"
     "            and tokens. Until then it stays open. New clusters need not do this\n"
-    "  show      print a certificate's node and expiry\n"
-    "  rotate    replace the authority and the cluster's secret, in three steps; says\n"
-    "            what to do after each\n"
+    "  show      print a certificate's node, expiry and fingerprint\n"
+    "  rotate    replace the authority and the cluster's secret on all nodes, which\n"
+    "            ends all tokens. Run it on a node; if it is interrupted, repeat it.\n"
+    "            With --authority, or beside ./authority.pem: only change that file,\n"
+    "            in three steps; says what to do after each\n"
     "\n"
     "  --authority FILE  default: ./authority.pem. Anyone who has this file can admit\n"
     "                    nodes and make tokens: protect it, and keep a copy\n"
     "  --cluster NAME    the nodes' --cluster (default flotilla), for a new authority\n"
     "  --force           install an authority on a node that has missed a rotation\n"
     "  --days N          how long the certificate is valid (default 800)\n"
-    "  --dir DIR         install: the node's directory; require: a cluster that\n"
-    "                    'flotilla cluster start' made (default ./run)\n"
+    "  --step            rotate: stop after one of the three steps, so that clients\n"
+    "                    over HTTP can change over without a failure\n"
+    "  --yes             rotate: do not ask on a terminal\n"
+    "  --dir DIR         install, rotate: the node's directory; require: a cluster\n"
+    "                    that 'flotilla cluster start' made (default ./run)\n"
     "  --nodes LIST      HTTP addresses of all its nodes\n";
 
 /* See trusted.h. */
@@ -270,6 +277,19 @@ static int run_require(const struct args *a)
 
 static int run_rotate(const struct args *a)
 {
+    bool of_cluster = a->dir != NULL || a->step || a->yes;
+
+    if (a->authority != NULL && of_cluster) {
+        complain("cert rotate: --authority changes only that file, and takes no other option");
+        return CLI_USAGE;
+    }
+    /* In a node's directory, a person means the whole cluster. Scripts keep the released, file-only behaviour. */
+    if (a->authority == NULL && a->dir == NULL && own_node_is(".") && (of_cluster || isatty(STDIN_FILENO))) {
+        return cert_rotate(&(struct args){.dir = ".", .step = a->step, .yes = a->yes});
+    }
+    if (of_cluster || (a->authority == NULL && access(AUTHORITY_FILE, F_OK) != 0)) {
+        return cert_rotate(a);
+    }
     return authority_rotate(a->authority != NULL ? a->authority : AUTHORITY_FILE,
                             authority_option(a));
 }
@@ -279,14 +299,14 @@ static int run_rotate(const struct args *a)
 static const struct
 {
     const char *name;
-    unsigned takes;
+    uint64_t takes;
     int (*run)(const struct args *a);
 } verbs[] = {
     {"node", ARG_ONE_WORD | ARG_CLUSTER | ARG_AUTHORITY | ARG_DAYS, run_node},
     {"install", ARG_ONE_WORD | ARG_DIR | ARG_FORCE, cert_install},
     {"show", ARG_ONE_WORD, cert_show},
     {"require", ARG_WHERE, run_require},
-    {"rotate", ARG_AUTHORITY, run_rotate},
+    {"rotate", ARG_AUTHORITY | ARG_DIR | ARG_STEP | ARG_YES, run_rotate},
 };
 
 int cmd_cert(int argc, char **argv)

@@ -15,6 +15,7 @@
 #include "cli/leader.h"
 #include "cli/login.h"
 #include "cli/targets.h"
+#include "cli/warnings.h"
 
 #define POLL_MS 200
 #define TIMEOUT_S 660 /* the daemon's own limit is 600 */
@@ -291,6 +292,7 @@ struct order
     unsigned id;
     const char *address; /* in the argument; NULL: none */
     char *path;
+    bool is_quiet;
 };
 
 /* "host:port"; the leader looks closer. */
@@ -471,12 +473,26 @@ static int carry_out(const struct order *o, const struct args *a,
         }
         rc = watch(o, http, deadline, &told, &again, &doc);
     }
-    if (rc == CLI_OK) {
+    if (rc == CLI_OK && !o->is_quiet) {
         show(doc, a->json);
     }
     json_decref(doc);
     free(http);
     free(told);
+    return rc;
+}
+
+int cmd_member_remove(const struct args *a, unsigned id)
+{
+    struct order o = {.verb = "remove", .id = id, .is_quiet = true};
+    unsigned timeout_s = TIMEOUT_S;
+    int rc = args_timeout(a, "member", &timeout_s);
+
+    o.path = path_of(&o, a);
+    if (rc == CLI_OK) {
+        rc = carry_out(&o, a, timeout_s);
+    }
+    free(o.path);
     return rc;
 }
 
@@ -556,6 +572,9 @@ static int run(int argc, char **argv)
         o.path = path_of(&o, &a);
         rc = carry_out(&o, &a, timeout_s);
         free(o.path);
+    }
+    if (rc == CLI_OK && is_one_of(o.verb, "remove", "replace") && login_authorities() != NULL) {
+        warn_of_kept_keys(o.id);
     }
     return rc;
 }

@@ -325,6 +325,11 @@ static int order(const struct args *a, const char *verb, int (*judge)(struct ord
     return rc;
 }
 
+int cmd_program_move(const struct args *a)
+{
+    return order(a, "move", judge_move);
+}
+
 int cmd_program(int argc, char **argv)
 {
     const uint64_t common = ARG_WHERE | ARG_TIMEOUT | ARG_OUTPUT;
@@ -338,7 +343,7 @@ int cmd_program(int argc, char **argv)
     }
     if (strcmp(verb, "move") == 0) {
         rc = args_parse(&a, argc - 1, argv + 1, common | ARG_ONE_WORD | ARG_TO, "program", usage);
-        return rc != GO_ON ? rc : order(&a, verb, judge_move);
+        return rc != GO_ON ? rc : cmd_program_move(&a);
     }
     if (strcmp(verb, "forget") == 0) {
         rc = args_parse(&a, argc - 1, argv + 1, common | ARG_ONE_WORD, "program", usage);

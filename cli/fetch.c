@@ -37,6 +37,8 @@ void fetch_explain(CURL *c, CURLcode rc, char *error)
     if (rc == CURLE_COULDNT_CONNECT && os_error != 0) {
         /* "Connection refused" says more than curl's "Couldn't connect to server". */
         snprintf(error, FETCH_ERROR_BYTES, "%s", strerror((int)os_error));
+    } else if (rc == CURLE_COULDNT_RESOLVE_HOST || strncmp(error, "Resolving timed out", 19) == 0) {
+        snprintf(error + strlen(error), FETCH_ERROR_BYTES - strlen(error), "; check this machine's DNS");
     } else if (error[0] == '\0') {
         snprintf(error, FETCH_ERROR_BYTES, "%s", curl_easy_strerror(rc));
     }

@@ -10,6 +10,8 @@
 
 #include "cli/files.h"
 #include "cli/trusted.h"
+#include "core/dirfile.h"
+#include "core/home_record.h"
 
 static int bad_file(const char *path, const char *why)
 {
@@ -49,6 +51,10 @@ int layout_read(struct layout *l, const char *dir, const char *option)
             return -1;
         }
         complain("%s: %s", dir, strerror(errno));
+        return CLI_USAGE;
+    }
+    if (strlen(dir) < DIRFILE_PATH_BYTES - 32 && home_record_read(dir) == HOME_LEFT) {
+        complain("the node in %s has left its cluster: a new one needs an empty directory", dir);
         return CLI_USAGE;
     }
     path = format("%s/cluster.json", dir);

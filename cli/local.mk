@@ -25,6 +25,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/backup_copy.c cli/backup_copy.h \
     cli/cmd_cluster_start.c \
     cli/cmd_cluster_stop.c \
+    cli/cert_rotate.c cli/cmd_config.c cli/setup/cmd_leave.c \
     cli/cmd_member.c \
     cli/cmd_program.c cli/status_programs.c cli/status_programs.h \
     cli/cmd_import.c \

@@ -369,6 +369,10 @@ char *login_explain(CURLcode rc, const char *error)
         return format("not asked: the cluster has certificates, but you cannot use %s: run this with sudo, "
                       "or set FLOTILLA_CACERT and FLOTILLA_TOKEN; " OR_CHOOSE_PLAIN, login.source);
     }
+    if (rc == CURLE_PEER_FAILED_VERIFICATION && login.authorities != NULL && certificates_have_expired(login.authorities)) {
+        return format("the cluster's authority in %s has expired, or this machine's clock is wrong: see "
+                      "\"An expired authority\" in security.md", login.source);
+    }
     if (rc == CURLE_PEER_FAILED_VERIFICATION) {
         return format("its certificate is not accepted (%s) when checked against %s: renew it, or "
                       "name another authority with FLOTILLA_CACERT", error,

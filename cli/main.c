@@ -28,6 +28,8 @@ static int cmd_cluster(int argc, char **argv);
 static const struct cli_command commands[] = {
     {"init", "make this machine the first node of a new cluster", cmd_init},
     {"join", "make this machine a node of the cluster that invited it", cmd_join},
+    {"leave", "take this machine out of its cluster, and keep plain SQLite files", cmd_leave},
+    {"config", "show or change the settings of the whole cluster", cmd_config},
     {"invite", "print an invitation for 'flotilla join', or revoke one", cmd_invite},
     {"fork", "make a copy of a node's directory a cluster of its own", cmd_fork},
     {"cluster", "start and stop a whole cluster on this machine",

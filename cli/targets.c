@@ -218,6 +218,18 @@ int targets_find(struct targets *t, const struct args *a)
     return rc;
 }
 
+int targets_of_own_node(struct targets *t, const char *dir)
+{
+    if (dir != NULL || own_node_installed() == NULL) {
+        return targets_find(t, &(struct args){.dir = dir != NULL ? dir : INSTALLED_DIR});
+    }
+    *t = (struct targets){0};
+    return targets_of_config(t, own_node_installed()) != CLI_OK || login_find(t->home, NULL) != CLI_OK ||
+                   copied_refuse_targets(t)
+               ? CLI_USAGE
+               : CLI_OK;
+}
+
 bool targets_have_default(void)
 {
     struct targets t = {0};

@@ -26,6 +26,10 @@ struct targets
 int targets_find(struct targets *t, const struct args *a);
 void targets_close(struct targets *t);
 
+/* The same for the node in that directory, or with NULL for the installed service, whatever the environment and
+ * the working directory say. */
+int targets_of_own_node(struct targets *t, const char *dir);
+
 /* Ask for as long as --timeout says, if it was given. CLI_OK, or CLI_USAGE after a complaint. */
 int targets_obey_timeout(const struct args *a, const char *command);
 

@@ -70,6 +70,26 @@ void say(FILE *f, const char *fmt, ...)
     free(text);
 }
 
+bool confirm(const struct args *a, const char *question)
+{
+    char line[16];
+
+    if (a->yes) {
+        return true;
+    }
+    if (!isatty(STDIN_FILENO)) {
+        complain("nothing was changed: add --yes to confirm");
+        return false;
+    }
+    fprintf(stderr, "%s [y/N] ", question);
+    if (fgets(line, sizeof line, stdin) == NULL ||
+        (strcasecmp(line, "y\n") != 0 && strcasecmp(line, "yes\n") != 0)) {
+        complain("nothing was changed");
+        return false;
+    }
+    return true;
+}
+
 bool confirm_loss(const char *what, const char *name, const char *nothing)
 {
     char line[256];

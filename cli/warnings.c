@@ -65,11 +65,29 @@ static void show_expiring(const struct fetch *f, unsigned n)
         int64_t days = seconds / DAY_S;
         long long node = json_number(f[i].json, "node_id", 0);
 
+        if (days < WARN_DAYS && json_equal(json_at(f[i].json, "encryption.expires_at"),
+                                           json_at(f[i].json, "encryption.authority_expires_at"))) {
+            if (seconds >= 0) { /* else it is named as a sickness */
+                printf("\nThe cluster's authority expires in %lld days: replace it with '%s cert rotate'\n",
+                       (long long)days, cli_program);
+            }
+            return;
+        }
         if (seconds < 0) {
             printf("\nThe certificate of node %lld has expired: " RENEW, node, cli_program);
         } else if (days < WARN_DAYS) {
             printf("\nThe certificate of node %lld expires in %lld days: " RENEW, node,
                    (long long)days, cli_program);
+        }
+    }
+}
+
+static void show_rotating(const struct fetch *f, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++) {
+        if (json_flag(f[i].json, "encryption.rotating")) {
+            printf("\nA rotation is unfinished, so the old authority is still valid: repeat '%s cert rotate'.\n", cli_program);
+            return;
         }
     }
 }
@@ -135,8 +153,16 @@ void warnings_show(const struct fetch *f, unsigned n)
     show_lost(f, n);
     show_open(f, n);
     show_expiring(f, n);
+    show_rotating(f, n);
     show_contended(f, n);
     for (unsigned i = 0; i < n; i++) {
         show_preferred(f[i].json);
     }
+}
+
+void warn_of_kept_keys(unsigned node)
+{
+    complain("warning: the old directory of node %u keeps the cluster's secret and, after init or join, its authority. "
+             "Whoever has it can still read, write and invite: run 'flotilla leave' there, or shut it out with "
+             "'flotilla cert rotate' on a member", node);
 }

@@ -8,4 +8,7 @@
  * f: n answers to /status. */
 void warnings_show(const struct fetch *f, unsigned n);
 
+/* On stderr, after that node was removed or replaced. */
+void warn_of_kept_keys(unsigned node);
+
 #endif

@@ -10,6 +10,7 @@
 #include "core/clock.h"
 #include "core/entry_impl.h"
 #include "core/error.h"
+#include "core/setting_lines.h"
 #include "core/wal.h"
 
 #define ENTRY_MAGIC 0x31454c46u /* "FLE1" */
@@ -211,6 +212,27 @@ int program_lease_decode(struct cursor *c, struct program_lease *lease)
     return FLO_OK;
 }
 
+int setting_text_decode(struct cursor *c, char *text, size_t size)
+{
+    uint64_t n = cursor_u64(c);
+    const uint8_t *bytes = n < size ? cursor_bytes(c, n) : NULL;
+
+    if (bytes == NULL || memchr(bytes, 0, n) != NULL) {
+        return FLO_CORRUPT;
+    }
+    memcpy(text, bytes, n);
+    text[n] = '\0';
+    return check_padding(c, n);
+}
+
+static int decode_setting(struct cursor *c, struct record *r)
+{
+    char change[SETTING_CHANGE_BYTES];
+
+    r->setting = *c;
+    return setting_text_decode(c, change, sizeof change) == FLO_OK && setting_change_valid(change) ? FLO_OK : FLO_CORRUPT;
+}
+
 static int decode_body(struct cursor *c, struct record *r, bool in_parcel)
 {
     int rc = FLO_OK;
@@ -219,6 +241,8 @@ static int decode_body(struct cursor *c, struct record *r, bool in_parcel)
         rc = r->db[0] == '\0' ? member_decode(c, &r->member) : FLO_CORRUPT;
     } else if (r->kind == RECORD_PROGRAM) {
         rc = r->db[0] == '\0' ? program_lease_decode(c, &r->lease) : FLO_CORRUPT;
+    } else if (r->kind == RECORD_SETTING) {
+        rc = r->db[0] == '\0' ? decode_setting(c, r) : FLO_CORRUPT;
     } else if (!db_name_valid(r->db)) {
         rc = FLO_CORRUPT;
     } else if (r->kind == RECORD_TRANSACTION) {
@@ -240,7 +264,7 @@ int record_decode(const void *data, size_t n, struct record *r)
     if (c.bad || bytes != n || n % 8 != 0 || zero != 0) {
         return FLO_CORRUPT;
     }
-    if (kind < RECORD_TRANSACTION || kind > RECORD_PROGRAM) {
+    if (kind < RECORD_TRANSACTION || kind > RECORD_SETTING) {
         return FLO_VERSION;
     }
     out.kind = kind == RECORD_PARCEL ? RECORD_TRANSACTION : (enum record_kind)kind;
@@ -351,6 +375,29 @@ int record_encode_program(struct buf *out, const struct program_lease *lease)
     int rc = record_put_header(out, RECORD_PROGRAM, "");
 
     return end_record(out, start, rc == FLO_OK ? program_lease_encode(out, lease) : rc);
+}
+
+int setting_text_encode(struct buf *out, const char *text)
+{
+    static const uint8_t zeros[8];
+    size_t n = strlen(text);
+    int rc = buf_reserve(out, 8 + pad8(n));
+
+    if (rc == FLO_OK) {
+        (void)buf_put_u64(out, n);
+        (void)buf_append(out, text, n);
+        (void)buf_append(out, zeros, pad8(n) - n);
+    }
+    return rc;
+}
+
+int record_encode_setting(struct buf *out, const char *change)
+{
+    size_t start = out->len;
+    int rc = record_put_header(out, RECORD_SETTING, "");
+
+    assert(setting_change_valid(change));
+    return end_record(out, start, rc == FLO_OK ? setting_text_encode(out, change) : rc);
 }
 
 /* ---- Entries --------------------------------------------------------------- */

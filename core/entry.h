@@ -61,6 +61,10 @@
  *   u32 number, u32 node, u64 runner, u32 grace_ms
  *   u32 n, bytes       the program's name; padded to 8
  *
+ * SETTING changes one of the cluster's settings; its name is empty, too. Body:
+ *
+ *   u64 n, bytes       the change (core/setting_lines.h); padded to 8
+ *
  * Each page occurs once in a transaction, in ascending page order. An unknown
  * kind, encoding or magic is FLO_VERSION: the node stops, never skips. */
 #ifndef FLOTILLA_ENTRY_H
@@ -78,9 +82,9 @@
 #define ENTRY_HEADER 24
 
 /* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
- * any number of databases; 4 has times; 5 has PROGRAMs. */
+ * any number of databases; 4 has times; 5 has PROGRAMs; 6 has SETTINGs. */
 #ifndef ENTRY_FORMAT
-#define ENTRY_FORMAT 5
+#define ENTRY_FORMAT 6
 #endif
 
 /* A transaction is cut into records of about this many bytes. Stays below
@@ -91,13 +95,15 @@
 #define ENTRY_FORMAT_PATHS 3
 #define ENTRY_FORMAT_TIME 4
 #define ENTRY_FORMAT_PROGRAMS 5
+#define ENTRY_FORMAT_SETTINGS 6
 
 enum record_kind {
     RECORD_TRANSACTION = 1,
     RECORD_CREATE = 2,
     RECORD_DROP = 3,
     RECORD_MEMBER = 4,
-    RECORD_PROGRAM = 6
+    RECORD_PROGRAM = 6,
+    RECORD_SETTING = 7
 };
 
 /* What the handshake between nodes has room for, less its NUL. */
@@ -114,9 +120,10 @@ struct member_record
 struct record
 {
     enum record_kind kind;
-    char db[DB_NAME_MAX + 1];    /* "" for RECORD_MEMBER and RECORD_PROGRAM */
+    char db[DB_NAME_MAX + 1];    /* "" unless it is about a database */
     struct member_record member; /* for RECORD_MEMBER only */
     struct program_lease lease;  /* for RECORD_PROGRAM only */
+    struct cursor setting;       /* for RECORD_SETTING only: its body, borrowed */
     /* The rest for RECORD_TRANSACTION only. */
     uint64_t txid;
     uint64_t before;
@@ -172,6 +179,11 @@ int member_decode(struct cursor *c, struct member_record *m);
 int record_encode_program(struct buf *out, const struct program_lease *lease);
 int program_lease_encode(struct buf *out, const struct program_lease *lease);
 int program_lease_decode(struct cursor *c, struct program_lease *lease);
+
+/* And for SETTING. A manifest has all settings in one such body. size: of text. */
+int record_encode_setting(struct buf *out, const char *change);
+int setting_text_encode(struct buf *out, const char *text);
+int setting_text_decode(struct cursor *c, char *text, size_t size);
 
 /* Walk the images of a decoded record: c starts as cursor_of(r->images.data,
  * r->images.len). Writes the page into image (page_size bytes) and its number

@@ -59,7 +59,8 @@ enum handshake_kind {
 
 enum hello_flag {
     HELLO_HAS_MET = 1,       /* the sender remembers an identity for the node that it calls */
-    HELLO_LOGGED_ADDRESS = 2 /* the address is the sender's according to its log */
+    HELLO_LOGGED_ADDRESS = 2, /* the address is the sender's according to its log */
+    HELLO_RELOCATED = 4      /* the sender's settings give both ends other addresses than its log */
 };
 
 struct hello

@@ -14,7 +14,7 @@
 
 #define TEXT_BYTES 64
 
-static const char copy_text[] = "copy\n", forking_text[] = "forking\n";
+static const char copy_text[] = "copy\n", forking_text[] = "forking\n", left_text[] = "left\n";
 
 /* 0: the file system or a sandbox does not tell. */
 struct origin
@@ -53,6 +53,9 @@ enum home_state home_record_judge(const char *dir, const char *text)
     if (strcmp(text, forking_text) == 0) {
         return HOME_FORKING;
     }
+    if (strcmp(text, left_text) == 0) {
+        return HOME_LEFT;
+    }
     noted.inode = strtoull(text, &end, 16);
     noted.birth = strtoull(end, &end, 16);
     if (*end != '\n') {
@@ -73,7 +76,8 @@ int home_record_write(const char *dir, enum home_state state)
 {
     struct origin o = origin_of(dir);
     char own_text[TEXT_BYTES];
-    const char *const texts[] = {[HOME_OWN] = own_text, [HOME_TWIN] = copy_text, [HOME_FORKING] = forking_text};
+    const char *const texts[] = {
+        [HOME_OWN] = own_text, [HOME_TWIN] = copy_text, [HOME_LEFT] = left_text, [HOME_FORKING] = forking_text};
 
     assert(texts[state] != NULL);
     snprintf(own_text, sizeof own_text, "%" PRIx64 " %" PRIx64 "\n", o.inode, o.birth);

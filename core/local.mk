@@ -46,6 +46,7 @@ core_libcore_a_SOURCES = \
     core/replica_own.c core/replica_restore.c core/replica_touched.c \
     core/replica_view.c \
     core/secure.c core/secure.h \
+    core/setting_lines.c core/setting_lines.h \
     core/sigbus.c core/sigbus.h core/statx.h \
     core/textfile.c core/textfile.h \
     core/tripwire.c core/tripwire.h \

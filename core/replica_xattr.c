@@ -31,6 +31,11 @@ bool replica_xattr_set(const char *path)
     return text_of(path, text) && setxattr(path, NAME, text, strlen(text), 0) == 0;
 }
 
+void replica_xattr_remove(const char *path)
+{
+    (void)removexattr(path, NAME); /* there may be none */
+}
+
 bool replica_xattr_has(const char *path)
 {
     char found[TEXT_BYTES], text[TEXT_BYTES];

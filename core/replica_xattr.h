@@ -16,6 +16,8 @@
  * file system has no attributes, or the file is not ours to write. */
 bool replica_xattr_set(const char *path);
 
+void replica_xattr_remove(const char *path);
+
 /* Is it marked? False for a copy, and for what is not there. */
 bool replica_xattr_has(const char *path);
 

@@ -11,73 +11,29 @@
 #include "core/parcel.h"
 #include "core/plain_text.h"
 #include "daemon/base/node.h"
+#include "daemon/config/config.h"
 #include "daemon/db/catalog.h"
-#include "daemon/db/tree.h"
 #include "daemon/fsm.h"
 #include "daemon/journal/begin.h"
 #include "daemon/members/identity.h"
 #include "daemon/survivor.h"
 
-static int open_copy(struct survivor *s, const char *dir)
+/* The fork keeps the cluster's settings, except those that tie it to the original. */
+static int keep_settings(struct node *n)
 {
-    static struct settings set;
-    char text[IDENTITY_FILE_BYTES];
-    struct identity_file f;
+    char *lines = n->config->lines;
+    int rc = dirfile_read(n->settings.dir, SETTING_LINES_FILE, lines, SETTING_LINES_BYTES);
 
-    if (strlen(dir) >= sizeof set.dir || dirfile_read(dir, IDENTITY_FILE, text, sizeof text) != FLO_OK ||
-        identity_parse(text, &f) != FLO_OK) {
-        return settings_fail("%s: " IDENTITY_FILE " is missing, unreadable or damaged: copy the node again", dir);
+    if (rc == FLO_NOTFOUND) {
+        return 0;
     }
-    snprintf(set.dir, sizeof set.dir, "%s", dir);
-    snprintf(set.cluster, sizeof set.cluster, "%s", f.cluster);
-    set.id = f.node;
-    return survivor_open(s, &set);
-}
-
-static bool is_of_earlier_life(const struct survivor *s, const char *name)
-{
-    const struct chain *c = name_list_find(&s->chains, name);
-    uint64_t created = replica_created(s->node->settings.dir, name, s->node->identity);
-
-    return created != 0 && (c != NULL ? created < c->created : created <= s->end.index);
-}
-
-/* Under a new identity, the files of dropped databases would pass for the user's, and be adopted. */
-static int set_leftovers_aside(const struct survivor *s)
-{
-    const char *dir = s->node->settings.dir;
-    struct tree_look look = {.is_whole = true};
-    struct tree tree;
-    int rc = 0;
-
-    tree_init(&tree, dir);
-    tree_look(&tree, &look);
-    if (!look.is_whole) {
-        rc = settings_fail("%s: its folders cannot be read: check the disk", dir);
+    if (rc == FLO_OK) {
+        (void)setting_lines_change(lines, "archive");
+        (void)setting_lines_change(lines, "prefer_leader");
+        n->log_format = ENTRY_FORMAT_SETTINGS;
+        rc = dirfile_write(n->settings.dir, SETTING_LINES_FILE, lines);
     }
-    for (size_t i = 0; i < look.seen.n && rc == 0; i++) {
-        const struct sighting *seen = look.seen.items[i];
-        struct replica r = {0};
-        char kept[sizeof r.kept];
-
-        if (seen->kind == SEEN_NAME && is_of_earlier_life(s, seen->name) &&
-            replica_clear(&r, dir, seen->name, s->node->identity, kept, sizeof kept) != FLO_OK) {
-            rc = settings_fail("the files of the dropped database %s: %s", db_label(seen->name), r.errmsg);
-        }
-    }
-    name_list_free(&look.seen);
-    tree_close(&tree);
-    return rc;
-}
-
-static int build_databases(const struct survivor *s)
-{
-    for (size_t i = 0; i < s->chains.n; i++) {
-        if (!salvage_build(&s->plans[i], s->node)) {
-            return settings_fail("remove the cause, and repeat this command");
-        }
-    }
-    return set_leftovers_aside(s);
+    return rc == FLO_OK ? 0 : settings_fail("%s/" SETTING_LINES_FILE ": %s", n->settings.dir, flo_strerror(rc));
 }
 
 static int make_manifest(const struct survivor *s, struct buf *out)
@@ -145,7 +101,7 @@ int fork_data(const char *dir)
 {
     static struct survivor s;
     char kept[DIRFILE_PATH_BYTES];
-    int rc = open_copy(&s, dir);
+    int rc = survivor_open_directory(&s, dir);
 
     rc = rc != 0 ? rc : survivor_plan(&s);
     if (rc != 0) {
@@ -158,7 +114,8 @@ int fork_data(const char *dir)
         printf("This copy's files do not match its log. Unless you have changed them, the node was writing\n"
                "meanwhile: for a sound copy, stop it or take a snapshot.%s\n%s\n", s.damaged ? " Only a part of its log counts." : "", s.report);
     }
-    rc = build_databases(&s);
+    rc = survivor_build(&s);
+    rc = rc != 0 ? rc : keep_settings(s.node);
     rc = rc != 0 ? rc : replace_log(&s, kept);
     rc = rc != 0 ? rc : move_past(dir, kept);
     if (rc != 0) {

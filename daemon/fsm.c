@@ -14,6 +14,7 @@
 #include "core/error.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
+#include "daemon/config/config.h"
 #include "daemon/db/db.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/history/history.h"
@@ -89,6 +90,11 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
         case RECORD_PROGRAM:
             if (!programs_apply(n, &rec.lease)) {
                 die("program", FLO_CORRUPT);
+            }
+            break;
+        case RECORD_SETTING:
+            if (!config_apply(n, rec.setting)) {
+                die("setting", FLO_CORRUPT);
             }
             break;
     }
@@ -198,6 +204,7 @@ int manifest_encode(const struct node *n, uint64_t index, struct buf *out)
     }
     rc = rc != FLO_OK ? rc : members_encode(n->members, out);
     rc = rc != FLO_OK ? rc : programs_encode(n, out);
+    rc = rc != FLO_OK ? rc : config_encode(n, out);
     rc = rc != FLO_OK ? rc : buf_pad(out, 8);
     if (rc != FLO_OK) {
         return rc;
@@ -492,7 +499,7 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
             die("manifest", FLO_CORRUPT);
         }
     }
-    if (!members_decode(n->members, &c) || !programs_decode(n, &c) || !is_padding(&c)) {
+    if (!members_decode(n->members, &c) || !programs_decode(n, &c) || !config_decode(n, &c) || !is_padding(&c)) {
         die("manifest", FLO_CORRUPT);
     }
     drop_others(n);

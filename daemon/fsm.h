@@ -14,8 +14,9 @@
  *             row's shadows (daemon/db/catalog.h) unless they are 0
  *   behind the databases: u32 n members; u32 0;
  *             n × (u64 index of its record, the body of a MEMBER: core/entry.h)
- *   then, if a program has ever had a lease: u32 the last lease's number; u32 n;
+ *   then, from format 5 on: u32 the last lease's number; u32 n;
  *             n × the body of a PROGRAM
+ *   then, from format 6 on: the cluster's settings, as the body of a SETTING
  *
  * valid if and only if the magic matches, bytes is the buffer's length, the
  * hash is that of all that follows it, and these parts fill it but

@@ -148,23 +148,8 @@ static void signalled(uv_signal_t *handle, int signum)
 
 static void reload(uv_signal_t *handle, int signum)
 {
-    struct node *n = handle->data;
-    struct settings before = n->settings;
-
     (void)signum;
-    if (!settings_reload(&n->settings)) {
-        return;
-    }
-    if (n->settings.max_clients != before.max_clients) {
-        descriptors_raise(&n->settings);
-    }
-    if (n->settings.scrub_interval_ms != before.scrub_interval_ms) {
-        for (size_t i = 0; i < n->catalog->rows.n; i++) { /* the next check may have been far away */
-            struct db_row *row = catalog_at(n->catalog, i);
-
-            scrub_db_init(row->db != NULL ? &row->db->scrub : &row->scrub, n, row->name);
-        }
-    }
+    config_reload(handle->data);
 }
 
 /* ---- The tick ----------------------------------------------------------------------------- */
@@ -287,6 +272,7 @@ static void tick(uv_timer_t *timer)
     resync_tick(n);
     gate_tick(n->gate);
     backup_tick(n);
+    config_tick(n); /* first, so that a new leader archives by the current settings */
     history_tick(n->history);
     upkeep_tick(n->upkeep);
     scrub_tick(n->scrub);
@@ -392,6 +378,14 @@ static bool has_met(void *data, uint32_t id)
     const struct known_member *k = members_live(n->members, id);
 
     return k != NULL && k->index > 0;
+}
+
+static bool are_relocated(void *data, uint32_t id)
+{
+    const struct node *n = data;
+    const struct known_member *k = members_live(n->members, id);
+
+    return k != NULL && k->is_relocated && members_are_relocated(n->members) && !n->refusals.is_copy;
 }
 
 static int check_identity(void *data, uint32_t id, uint64_t identity)
@@ -502,6 +496,7 @@ static int start_transport(struct node *n)
                                     .knows_identity = knows_identity,
                                     .heard_of = heard_of,
                                     .has_met = has_met,
+                                    .are_relocated = are_relocated,
                                     .peer_accepted = peer_accepted,
                                     .check_guest = check_guest,
                                     .guest_accepted = guest_accepted,
@@ -742,6 +737,7 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
     }
     n->run |= 1;
     n->next_grant = (n->run & 0x7fffffffffff0000u) | 1;
+    config_start(n);
     leader_init(n->leader, n);
     client_links_init(n->client_links, n);
     membership_init(n->membership, n);

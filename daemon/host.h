@@ -17,6 +17,7 @@
 #include "daemon/base/node.h"
 #include "daemon/changes/consumers.h"
 #include "daemon/clients/drain.h"
+#include "daemon/config/config.h"
 #include "daemon/db/db.h"
 #include "daemon/db/gate.h"
 #include "daemon/db/lack_file.h"
@@ -61,6 +62,7 @@ struct host
     struct log_divergence log_divergence;
     struct read_index read_index;
     struct confirmation confirmation;
+    struct config config;
     struct programs programs;
     struct peers peers;
     struct catalog catalog;
@@ -97,6 +99,7 @@ static inline void host_connect(struct host *h)
     h->node.log_divergence = &h->log_divergence;
     h->node.read_index = &h->read_index;
     h->node.confirmation = &h->confirmation;
+    h->node.config = &h->config;
     h->node.programs = &h->programs;
     h->node.peers = &h->peers;
     h->node.catalog = &h->catalog;

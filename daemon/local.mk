@@ -3,6 +3,7 @@
 noinst_LIBRARIES += daemon/libdaemon.a
 daemon_libdaemon_a_SOURCES = \
     daemon/status/checks.c daemon/status/checks.h \
+    daemon/status/notices.c daemon/status/notices.h \
     daemon/status/health_rules.c daemon/status/health_rules.h \
     daemon/status/node_verdict.c daemon/status/node_verdict.h \
     daemon/status/problem.h \
@@ -42,7 +43,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/samples.c daemon/base/samples.h \
     daemon/base/settings.c daemon/base/settings.h daemon/base/settings_impl.h \
     daemon/base/settings_file.c daemon/base/settings_names.c \
-    daemon/base/settings_print.c daemon/base/settings_reload.c \
+    daemon/base/settings_cluster.c daemon/base/settings_print.c daemon/base/settings_reload.c \
     daemon/base/settings_values.c \
     daemon/base/shortage.c daemon/base/shortage.h \
     daemon/base/usable.c daemon/base/usable.h \
@@ -78,6 +79,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/transport_connect.c daemon/raft/transport_impl.h \
     daemon/raft/transport_callback.c \
     daemon/raft/transport_user.c \
+    daemon/raft/transport_names.c \
     daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
     daemon/members/confirmation.h \
     daemon/members/read_index.c daemon/members/read_index.h \
@@ -129,6 +131,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/checkpoint.c \
     daemon/db/schema_check.c daemon/db/schema_check.h \
     daemon/history/aging.c daemon/history/aging.h \
+    daemon/history/archive_probe.c daemon/history/archive_probe.h \
     daemon/history/archiver.c daemon/history/archiver.h \
     daemon/history/copier.c daemon/history/copier.h \
     daemon/history/history.c daemon/history/history.h daemon/history/memo.c daemon/history/memo.h \
@@ -150,6 +153,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/moved.c daemon/leader/moved.h \
     daemon/leader/prefer.c daemon/leader/prefer.h daemon/leader/prefer_rules.h \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
+    daemon/config/config.c daemon/config/config.h daemon/config/config_state.c \
     daemon/programs/ledger.c daemon/programs/ledger.h \
     daemon/programs/programs.c daemon/programs/programs.h daemon/programs/whereabouts.c \
     daemon/kv/kv_entry.c daemon/kv/kv_entry.h daemon/kv/kv_read.c daemon/kv/kv_table.c \
@@ -185,6 +189,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/clients/session_check.c daemon/clients/session_remove.c daemon/clients/session_runner.c daemon/clients/session_tables.c \
     daemon/http/access.c daemon/http/access.h \
     daemon/http/http_invitation.c \
+    daemon/http/http_config.c daemon/http/http_rotation.c \
     daemon/http/http_revoke.c daemon/http/visible.c daemon/http/visible.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \
@@ -205,6 +210,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_programs.c daemon/http/status_programs.c daemon/http/status_programs.h \
     daemon/fsm.c daemon/fsm.h daemon/hooks.c daemon/host.c daemon/host.h \
     daemon/fork.c daemon/fork.h \
+    daemon/leave.c daemon/leave.h \
     daemon/survivor.c daemon/survivor.h \
     daemon/recover.c daemon/recover.h daemon/recover_db.c daemon/recover_db.h \
     daemon/recover_log.c daemon/recover_log.h

@@ -1,7 +1,8 @@
 /* flotillad: hosts one node. Exit codes: 0 stopped, 2 usage or configuration
  * or something is in use, 75 see start_failed(); doc/flotillad.8. Started by itself with
  * --kv-worker, --changes-worker or --watchdog-of, it is one of the daemon's other processes;
- * daemon/sql/worker.h, daemon/changes/worker.h, daemon/base/watchdog.h. For --fork-data, see daemon/fork.h. */
+ * daemon/sql/worker.h, daemon/changes/worker.h, daemon/base/watchdog.h. For --fork-data and --leave-data, see
+ * daemon/fork.h and daemon/leave.h. */
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -28,6 +29,7 @@
 #include "daemon/fork.h"
 #include "daemon/host.h"
 #include "daemon/kv/kv_table.h"
+#include "daemon/leave.h"
 #include "daemon/sql/worker.h"
 #include "daemon/recover.h"
 #include "dialect/library.h"
@@ -151,10 +153,17 @@ int main(int argc, char **argv)
         owner_follow(argv[2]);
         exit_after_output(fork_data(argv[2]));
     }
+    if (argc == 3 && strcmp(argv[1], LEAVE_DATA_FLAG) == 0) {
+        owner_follow(argv[2]);
+        exit_after_output(leave_data(argv[2]));
+    }
     hold_reload(SIG_BLOCK);
     code = settings_parse_with(&settings, argc, argv, choose_sqlite);
     if (code >= 0) {
         return code;
+    }
+    if (home_record_read(settings.dir) == HOME_LEFT) {
+        return settings_fail("%s has left its cluster: a new node needs an empty directory", settings.dir);
     }
     owner_follow(settings.dir);
     if (settings.recover[0] != '\0') {

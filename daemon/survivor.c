@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/replica.h"
+#include "daemon/db/tree.h"
 #include "daemon/fsm.h"
 #include "daemon/host.h"
 #include "daemon/journal/begin.h"
@@ -96,4 +98,66 @@ int survivor_plan(struct survivor *s)
     fprintf(out, "Databases with every transaction that its log names: %zu of %zu.\n",
             n - s->n_incomplete, n);
     return fclose(out) == 0 ? 0 : complain("cannot list the databases", strerror(errno));
+}
+
+int survivor_open_directory(struct survivor *s, const char *dir)
+{
+    static struct settings set;
+    char text[IDENTITY_FILE_BYTES];
+    struct identity_file f;
+
+    if (strlen(dir) >= sizeof set.dir || dirfile_read(dir, IDENTITY_FILE, text, sizeof text) != FLO_OK ||
+        identity_parse(text, &f) != FLO_OK) {
+        return settings_fail("%s: " IDENTITY_FILE " is missing, unreadable or damaged: see troubleshooting.md", dir);
+    }
+    snprintf(set.dir, sizeof set.dir, "%s", dir);
+    snprintf(set.cluster, sizeof set.cluster, "%s", f.cluster);
+    set.id = f.node;
+    return survivor_open(s, &set);
+}
+
+static bool is_of_earlier_life(const struct survivor *s, const char *name)
+{
+    const struct chain *c = name_list_find(&s->chains, name);
+    uint64_t created = replica_created(s->node->settings.dir, name, s->node->identity);
+
+    return created != 0 && (c != NULL ? created < c->created : created <= s->end.index);
+}
+
+/* Without this node's identity, the files of dropped databases would pass for the user's. */
+static int set_leftovers_aside(const struct survivor *s)
+{
+    const char *dir = s->node->settings.dir;
+    struct tree_look look = {.is_whole = true};
+    struct tree tree;
+    int rc = 0;
+
+    tree_init(&tree, dir);
+    tree_look(&tree, &look);
+    if (!look.is_whole) {
+        rc = settings_fail("%s: its folders cannot be read: check the disk", dir);
+    }
+    for (size_t i = 0; i < look.seen.n && rc == 0; i++) {
+        const struct sighting *seen = look.seen.items[i];
+        struct replica r = {0};
+        char kept[sizeof r.kept];
+
+        if (seen->kind == SEEN_NAME && is_of_earlier_life(s, seen->name) &&
+            replica_clear(&r, dir, seen->name, s->node->identity, kept, sizeof kept) != FLO_OK) {
+            rc = settings_fail("the files of the dropped database %s: %s", db_label(seen->name), r.errmsg);
+        }
+    }
+    name_list_free(&look.seen);
+    tree_close(&tree);
+    return rc;
+}
+
+int survivor_build(const struct survivor *s)
+{
+    for (size_t i = 0; i < s->chains.n; i++) {
+        if (!salvage_build(&s->plans[i], s->node)) {
+            return settings_fail("remove the cause, and repeat this command");
+        }
+    }
+    return set_leftovers_aside(s);
 }

@@ -1,5 +1,5 @@
 /* A stopped node that is to go on without its peers: its log, and what can be built of each database.
- * For recover.h and fork.h. Functions return an exit code, after a line on stderr unless it is 0. */
+ * For recover.h, fork.h and leave.h. Functions return an exit code, after a line on stderr unless it is 0. */
 #ifndef FLOTILLA_SURVIVOR_H
 #define FLOTILLA_SURVIVOR_H
 
@@ -33,8 +33,14 @@ struct survivor
 /* Locks the directory and reads its log. Once in a process; s is zeroed. */
 int survivor_open(struct survivor *s, const struct settings *set);
 
+/* The same without settings. */
+int survivor_open_directory(struct survivor *s, const char *dir);
+
 /* Fills chains, plans and report. */
 int survivor_plan(struct survivor *s);
+
+/* Carries out the plans, and sets the files of dropped databases aside. */
+int survivor_build(const struct survivor *s);
 
 /* The token of recover.h, had the log ended at this index. */
 void survivor_token(const struct survivor *s, uint64_t index, char out[TOKEN_SIZE]);

@@ -5,7 +5,8 @@ dist_doc_DATA = LICENSE doc/attack.md doc/backup.md doc/changes.md doc/databases
     doc/operations.md doc/performance.md doc/protocol.md doc/roadmap.md doc/security.md doc/sql.md \
     doc/clients.md doc/copies.md doc/glossary.md doc/http-sql.md doc/programs.md doc/prompt.md doc/troubleshooting.md \
     doc/flotillad.conf doc/flotilla-run.service doc/containers.md doc/files.md doc/frameworks.md doc/kubernetes.yaml \
-    doc/kubernetes-rollout.sh doc/README.md doc/choosing.md doc/install.md doc/haproxy.cfg doc/sqlite.md
+    doc/kubernetes-rollout.sh doc/README.md doc/choosing.md doc/install.md doc/haproxy.cfg doc/sqlite.md \
+    doc/flotilla-alerts.yml
 imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/peers.svg doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system

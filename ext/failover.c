@@ -83,12 +83,14 @@ const char *failover_holder(const struct replicated *r)
 /* SQLite has only a code to tell, so a person at a terminal is told directly. */
 int failover_refuse_copy(struct replicated *r, int rc)
 {
-    static const char why[] = "this is a copy of a node's directory, so it can only be read: " HOME_COPY_ADVICE;
+    static const char of_copy[] = "this is a copy of a node's directory, so it can only be read: " HOME_COPY_ADVICE;
     static atomic_bool has_told;
+    const char *why;
 
     if (rc != SQLITE_BUSY || r->client.frames.fd >= 0 || !(failover_was_denied(r) || home_is_copy(r->dir))) {
         return rc;
     }
+    why = home_explain(r->dir, of_copy);
     replicated_error(r, SQLITE_READONLY, "%s", why);
     if ((run_is_on() || r->client.program != 0 || isatty(STDERR_FILENO)) && !atomic_exchange(&has_told, true)) {
         run_tell(r->dir, why);

@@ -51,7 +51,8 @@ char *daemon_missing(const struct replicated *r, int rc)
                                "machine is very busy; try again", r->dir);
     case FLO_IO:
         if (home_is_copy(r->dir)) {
-            return sqlite3_mprintf("flotillad is not running in %s, which is a copy: " HOME_COPY_ADVICE, r->dir);
+            return sqlite3_mprintf("flotillad is not running in %s: %s", r->dir,
+                                   home_explain(r->dir, "this is a copy: " HOME_COPY_ADVICE));
         }
         return sqlite3_mprintf("flotillad is not running in %s: start it with its "
                                "flags or \"flotilla cluster start\" (%s)", r->dir,

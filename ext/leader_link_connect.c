@@ -282,7 +282,6 @@ static int64_t share_of(int64_t deadline, const struct addrinfo *a)
 /* Open the connection to a member. */
 static int open_link(struct leader_link *g, struct link_member *m, int64_t deadline)
 {
-    look_up(m);
     for (const struct addrinfo *a = m->at; a != NULL; a = a->ai_next) {
         int fd = dial(a, share_of(deadline, a));
         if (fd >= 0) {
@@ -426,14 +425,15 @@ static int hear_greeting(struct leader_link *g, const struct link_member *m,
 
 static int try_member(struct leader_link *g, struct link_member *m)
 {
-    int64_t deadline =
-        frames_now() + (g->elsewhere ? GUEST_GLANCE_MS : g->connect_ms);
+    int64_t deadline;
     int rc = FLO_PROTOCOL;
 
     if (!g->has_key && g->tls_only) {
         return leader_link_fail(g, FLO_OPENLY,
                                 "cannot read guest.key, which encryption needs", g->dir);
     }
+    look_up(m); /* first, or a slow name server would leave no time to connect */
+    deadline = frames_now() + (g->elsewhere ? GUEST_GLANCE_MS : g->connect_ms);
     if (g->has_key) {
         rc = reach(g, m, true, &deadline);
     }
@@ -609,7 +609,8 @@ int leader_link_connect(struct leader_link *g, int64_t deadline)
     }
     leader_link_disconnect(g);
     if (home_is_copy(g->dir)) {
-        return leader_link_fail(g, FLO_NOLEADER, "this directory is a copy", HOME_COPY_ADVICE);
+        return leader_link_fail(g, FLO_NOLEADER, "no leader is asked",
+                                home_explain(g->dir, "this directory is a copy: " HOME_COPY_ADVICE));
     }
     for (;;) {
         struct round r = {FLO_OK, 0, false};

@@ -125,7 +125,7 @@ const char *reporter_explain(struct reporter *r, int rc)
     switch (rc) {
         case FLO_IO:
             if (home_is_copy(r->run->node_dir)) {
-                return "this is a copy of a node's directory: " HOME_COPY_ADVICE;
+                return home_explain(r->run->node_dir, "this is a copy of a node's directory: " HOME_COPY_ADVICE);
             }
             snprintf(r->error, sizeof r->error, "%s; check that it runs, and that this user may use %.150s",
                      r->client.error, r->run->node_dir);

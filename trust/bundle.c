@@ -3,12 +3,14 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <gnutls/crypto.h>
 #include <inttypes.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #include <gnutls/x509.h>
@@ -58,6 +60,31 @@ int certificate_names(gnutls_x509_crt_t cert, char cluster[64], uint32_t *node)
     }
     *node = number;
     return FLO_OK;
+}
+
+bool certificates_have_expired(const char *pem)
+{
+    gnutls_datum_t block;
+    bool all = true;
+
+    while (all && (block = pem_next(&pem, PEM_CERTIFICATE)).size > 0) {
+        gnutls_x509_crt_t c = NULL;
+
+        all = gnutls_x509_crt_init(&c) == 0 && gnutls_x509_crt_import(c, &block, GNUTLS_X509_FMT_PEM) == 0 &&
+              gnutls_x509_crt_get_expiration_time(c) < time(NULL);
+        gnutls_x509_crt_deinit(c);
+    }
+    return all;
+}
+
+bool certificate_fingerprint(const char *pem, uint8_t out[32])
+{
+    gnutls_datum_t block = pem_next(&pem, PEM_CERTIFICATE), der = {NULL, 0};
+    bool ok = block.size > 0 && gnutls_pem_base64_decode2(PEM_CERTIFICATE, &block, &der) == 0 &&
+              gnutls_hash_fast(GNUTLS_DIG_SHA256, der.data, der.size, out) == 0;
+
+    gnutls_free(der.data);
+    return ok;
 }
 
 /* ---- Its parts ------------------------------------------------------------------------- */
@@ -185,6 +212,7 @@ static const char *judge(struct bundle *b, const struct parsed *p)
     }
     own = gnutls_x509_crt_get_expiration_time(p->own);
     theirs = gnutls_x509_crt_get_expiration_time(signer);
+    b->authority_expires = theirs;
     b->expires = own < theirs ? own : theirs;
     return NULL;
 }

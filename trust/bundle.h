@@ -28,6 +28,7 @@ struct bundle
     char cluster[64];
     uint32_t node;
     int64_t expires; /* seconds since 1970: the node's certificate, or its signer's */
+    int64_t authority_expires;
 };
 
 /* why: at least BUNDLE_WHY_BYTES; what is wrong, and what to do. */
@@ -45,6 +46,12 @@ void bundle_close(struct bundle *b);
 
 /* Is one of the authorities in both? If not, the two would refuse each other. */
 bool bundle_shares_authority(const struct bundle *a, const struct bundle *b);
+
+/* True if all certificates in this PEM text have expired. */
+bool certificates_have_expired(const char *pem);
+
+/* The SHA-256 of the text's first certificate, as browsers show it. False: there is none. */
+bool certificate_fingerprint(const char *pem, uint8_t out[32]);
 
 struct gnutls_x509_crt_int; /* a gnutls_x509_crt_t points to it */
 

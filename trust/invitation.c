@@ -11,6 +11,7 @@
 
 #include "core/buf.h"
 #include "core/error.h"
+#include "trust/bundle.h"
 #include "trust/pem.h"
 
 #define VARIANT sodium_base64_VARIANT_URLSAFE_NO_PADDING
@@ -22,16 +23,6 @@ enum { AT_ID = 1, AT_END = 5, AT_PIN = 13, AT_PROOF = 45, TAIL_BYTES = 77 };
 #define RAW_BYTES (INVITATION_ADDRESSES_MAX + TAIL_BYTES)
 
 _Static_assert(PREFIX_BYTES + RAW_BYTES * 4 / 3 + 2 < INVITATION_BYTES, "the longest invitation fits");
-
-static bool fingerprint(gnutls_datum_t certificate, uint8_t pin[INVITATION_HASH_BYTES])
-{
-    gnutls_datum_t der = {NULL, 0};
-    bool ok = certificate.size > 0 && gnutls_pem_base64_decode2(PEM_CERTIFICATE, &certificate, &der) == 0 &&
-              gnutls_hash_fast(GNUTLS_DIG_SHA256, der.data, der.size, pin) == 0;
-
-    gnutls_free(der.data);
-    return ok;
-}
 
 static bool prove(const uint8_t secret[SECRET_BYTES], const uint8_t *raw, size_t n,
                   uint8_t proof[INVITATION_HASH_BYTES])
@@ -84,7 +75,7 @@ int invitation_make(struct invitation *i, const char *authority, char text[INVIT
     store_u32(raw + n + AT_ID, randombytes_random());
     store_u64(raw + n + AT_END, (uint64_t)i->end);
     ok = pem_secrets(authority, &s) == FLO_OK &&
-         fingerprint(pem_next(&authority, PEM_CERTIFICATE), raw + n + AT_PIN) &&
+         certificate_fingerprint(authority, raw + n + AT_PIN) &&
          prove(s.bytes[0], raw, n + AT_PROOF, raw + n + AT_PROOF);
     sodium_memzero(&s, sizeof s);
     if (!ok) {
@@ -122,7 +113,8 @@ char *invitation_pinned(const struct invitation *i, const char *pem)
 
     do {
         block = pem_next(&pem, PEM_CERTIFICATE);
-    } while (block.size > 0 && !(fingerprint(block, pin) && memcmp(pin, i->pin, sizeof pin) == 0));
+    } while (block.size > 0 &&
+             !(certificate_fingerprint((const char *)block.data, pin) && memcmp(pin, i->pin, sizeof pin) == 0));
     if (block.size > 0 && gnutls_pem_base64_decode2(PEM_CERTIFICATE, &block, &der) == 0 &&
         gnutls_pem_base64_encode2(PEM_CERTIFICATE, &der, &printed) == 0) {
         text = strndup((const char *)printed.data, printed.size);

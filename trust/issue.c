@@ -340,6 +340,20 @@ static const char *second_of(const char *authorities)
     return pem_next(&at, PEM_SECRET).size > 0 ? strstr(at, "-----BEGIN " PEM_CERTIFICATE) : NULL;
 }
 
+int issue_add(const char *authorities, const char *added, char **text, char *why)
+{
+    char ours[64], theirs[64];
+
+    if (second_of(authorities) != NULL) {
+        return fail(why, FLO_INVALID, "another rotation is under way");
+    }
+    if (!issue_is_authority(added) || second_of(added) != NULL || issue_cluster(authorities, ours) != FLO_OK ||
+        issue_cluster(added, theirs) != FLO_OK || strcmp(ours, theirs) != 0) {
+        return fail(why, FLO_INVALID, "the new authority is damaged, or is for another cluster");
+    }
+    return asprintf(text, "%s" NEXT "%s", authorities, added) >= 0 ? FLO_OK : fail(why, FLO_NOMEM, "out of memory");
+}
+
 static int add_authority(const char *authorities, char **text, char *why)
 {
     struct pair signer = {0};
@@ -352,8 +366,8 @@ static int add_authority(const char *authorities, char **text, char *why)
     } else {
         fail(why, rc, "this is not a cluster's authority file");
     }
-    if (rc == FLO_OK && asprintf(text, "%s" NEXT "%s", authorities, added) < 0) {
-        rc = fail(why, FLO_NOMEM, "out of memory");
+    if (rc == FLO_OK) {
+        rc = issue_add(authorities, added, text, why);
     }
     issue_forget(added);
     pair_close(&signer);
@@ -366,6 +380,34 @@ unsigned issue_rotation_step(const char *authorities)
         return 0;
     }
     return strstr(authorities, NEXT) != NULL ? 1 : 2;
+}
+
+uint64_t issue_newest(const char *authorities)
+{
+    unsigned i = issue_rotation_step(authorities) == 1;
+    struct secrets s;
+    uint64_t fingerprint = pem_secrets(authorities, &s) == FLO_OK && i < s.n ? secret_fingerprint(s.bytes[i]) : 0;
+
+    sodium_memzero(&s, sizeof s);
+    return fingerprint;
+}
+
+char *issue_copy_newest(const char *authorities)
+{
+    const char *begin = issue_rotation_step(authorities) == 1 ? second_of(authorities) : authorities, *end = begin;
+
+    (void)pem_next(&end, PEM_SECRET);
+    return strndup(begin, (size_t)(end - begin));
+}
+
+unsigned issue_steps_to(const char *authorities, uint64_t fingerprint)
+{
+    unsigned steps = issue_rotation_step(authorities);
+
+    if (issue_newest(authorities) != fingerprint) {
+        return 0;
+    }
+    return steps != 0 ? steps : 3;
 }
 
 int issue_rotate(const char *authorities, char **text, unsigned *step, char *why)

@@ -44,6 +44,18 @@ int issue_rotate(const char *authorities, char **text, unsigned *step, char *why
 /* How many of those steps the file has behind it: 1 or 2, or 0 outside a rotation. */
 unsigned issue_rotation_step(const char *authorities);
 
+/* The fingerprint (secret.h) of the file's newer authority, or of its only one; 0: the file is damaged. */
+uint64_t issue_newest(const char *authorities);
+
+/* That authority alone; NULL: out of memory. */
+char *issue_copy_newest(const char *authorities);
+
+/* How many of the three steps towards the authority with that fingerprint have been applied to the file. */
+unsigned issue_steps_to(const char *authorities, uint64_t fingerprint);
+
+/* The first step, with an authority that was made elsewhere. FLO_INVALID: it is not one of this cluster. */
+int issue_add(const char *authorities, const char *added, char **text, char *why);
+
 void issue_forget(char *text);
 
 #endif

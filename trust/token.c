@@ -148,7 +148,10 @@ int token_check(const struct secrets *s, const char *text, int64_t now, struct t
     }
     for (unsigned i = 0; i < s->n; i++) {
         prove(s->bytes[i], wanted, n, proof);
-        rc = sodium_memcmp(proof, text + n + 1, PROOF_CHARS) == 0 ? FLO_OK : rc;
+        if (sodium_memcmp(proof, text + n + 1, PROOF_CHARS) == 0) {
+            claimed.secret = i;
+            rc = FLO_OK;
+        }
     }
     if (rc == FLO_OK) {
         *t = claimed;

@@ -21,6 +21,7 @@
 #define TOKEN_NAME_MAX (REVOKED_BYTES - 1)
 #define TOKEN_BYTES 1024 /* more than the longest, with its NUL */
 #define TOKEN_OWN_NAME "flotilla" /* of the tokens that the command makes for itself */
+#define TOKEN_GROUP_NAME "flotilla-group" /* of the one that a node keeps for its group */
 
 /* Each may do what those before it may. */
 enum role { ROLE_NONE, ROLE_MONITOR, ROLE_READ, ROLE_WRITE, ROLE_ADMIN };
@@ -35,6 +36,7 @@ struct token
     enum role role;
     char name[TOKEN_NAME_MAX + 1];
     uint32_t last_day;
+    unsigned secret; /* from token_check: which of the secrets it was made with */
     struct scope scope; /* limited only for the roles read and write */
 };
 

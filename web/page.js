@@ -306,7 +306,7 @@ function showLocalFiles({entries = [], omitted_files: omitted} = {}) {
 /* ---- The states of the page ----------------------------------------------------------------- */
 
 function showCluster() {
-  $("login").hidden = true;
+  $("login").hidden = $("ways").hidden = true;
   $("cluster").hidden = $("transactions").hidden = $("pause").hidden = false;
   $("forget").hidden = !token;
   put($("place"), ["b", status.cluster], ["small", `from node ${status.node_id}`]);
@@ -324,7 +324,7 @@ function showCluster() {
 
 /* Nothing of the cluster stays: it may no longer be true. */
 function showOnly(...words) {
-  $("cluster").hidden = $("wrong").hidden = $("events").hidden = $("pause").hidden = true;
+  $("cluster").hidden = $("wrong").hidden = $("events").hidden = $("pause").hidden = $("ways").hidden = true;
   put($("clock"), "");
   headline(...words);
 }
@@ -349,11 +349,18 @@ function showSilence() {
   showEvents(", until it stopped answering");
 }
 
+function showWays() {
+  const secure = `https://${location.host}/`, port = location.port || 80;
+  headline("This cluster requires encryption", "");
+  put($("detail"), "Its page is at ", ["a", secure, {href: secure, class: "whole"}]);
+  put($("tunnel"), `ssh -N -L '7401:${location.hostname}:${port}' ${location.hostname.replace(/[[\]]/g, "")}`);
+  $("ways").hidden = false;
+}
+
 function showRefusal({code, message}) {
   const wants = code.startsWith("token_") || code === "role_too_low";
-  const secure = `https://${location.host}/`;
   showOnly(wants ? "This cluster asks for a token" : "This node refuses to answer", wants ? "" : message);
-  if (code === "not_encrypted") put($("detail"), `${message}: `, ["a", secure, {href: secure, class: "whole"}]);
+  if (code === "not_encrypted") showWays();
   if (wants && $("login").hidden) {
     $("login").hidden = false;
     $("token").focus();

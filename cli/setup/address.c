@@ -154,6 +154,23 @@ static int find_only_host(char host[HOST_BYTES])
     return n == 1 ? CLI_OK : CLI_USAGE;
 }
 
+/* The value of --listen for all of this machine's addresses. */
+static const char *wildcard_for(const char *host)
+{
+    struct ifaddrs *all = NULL;
+    char one[HOST_BYTES];
+    bool has_v4 = false, has_v6 = false;
+
+    if (getifaddrs(&all) == 0) {
+        for (const struct ifaddrs *i = all; i != NULL; i = i->ifa_next) {
+            has_v4 |= is_candidate(i, AF_INET, one);
+            has_v6 |= is_candidate(i, AF_INET6, one);
+        }
+        freeifaddrs(all);
+    }
+    return strchr(host, ':') != NULL || (has_v6 && !has_v4) ? "::" : "0.0.0.0";
+}
+
 /* ---- Finding the port -------------------------------------------------------------------- */
 
 /* A listening socket, or -1 with errno. */
@@ -214,7 +231,8 @@ static int find_port(struct setup *s, const char *host, const struct addrinfo *a
     if (error == EADDRNOTAVAIL && s->settings.listen[0] != '\0') {
         complain("%s is not an address of this machine: correct --listen", s->settings.listen);
     } else if (error == EADDRNOTAVAIL) {
-        complain("%s is not an address of this machine: correct --address, or behind NAT add --listen 0.0.0.0", host);
+        complain("%s is not an address of this machine: correct --address, or behind NAT add --listen %s", host,
+                 wildcard_for(host));
     } else if (error != 0) {
         complain("port %u or %u: %s; choose two others with --address HOST:PORT", first, first + 1, strerror(error));
     }
@@ -236,7 +254,9 @@ static int check_and_take(struct setup *s, const char *host, unsigned port, cons
     /* Debian gives a machine's own name the address 127.0.1.1. */
     if (!has_listen && !is_loopback(host) && print_host(at->ai_addr, number) && is_loopback(number)) {
         complain("on this machine %s means %s, which others cannot reach: give an IP address with --address, "
-                 "or add --listen 0.0.0.0", host, number);
+                 "or add --listen %s", host, number, wildcard_for(host));
+    } else if (strcmp(local, "0.0.0.0") == 0 && !address_is_loopback(host) && strcmp(wildcard_for(host), local) != 0) {
+        complain("--listen 0.0.0.0 takes only IPv4 connections, and this node is reached by IPv6: use --listen ::");
     } else {
         rc = find_port(s, host, at, taken != NULL ? taken : "", &port);
     }
@@ -269,7 +289,7 @@ int address_choose(struct setup *s, const char *member, const char *taken)
     int rc;
 
     if (a->listen != NULL && (!parse_option(a->listen, s->settings.listen, &port) || port != 0)) {
-        complain("--listen takes a host without a port, such as 0.0.0.0");
+        complain("--listen takes a host without a port, such as 0.0.0.0 or ::");
         return CLI_USAGE;
     }
     if (a->address != NULL && (!parse_option(a->address, host, &port) || is_wildcard(host))) {

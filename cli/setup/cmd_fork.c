@@ -2,7 +2,6 @@
  *
  * The daemon's part (daemon/fork.h) marks the directory first, and the mark goes last. In between, neither a
  * daemon nor a guest uses it, so an interrupted fork cannot reach the original. */
-#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
@@ -146,39 +145,9 @@ static int plan(struct setup *s)
     return rc;
 }
 
-static int remove_file(const struct setup *s, const char *name)
-{
-    if (unlinkat(s->lock, name, 0) != 0) {
-        complain("%s/%s cannot be removed: %s", s->dir, name, strerror(errno));
-        return CLI_REFUSED;
-    }
-    return CLI_OK;
-}
-
-static int forget_original(const struct setup *s)
-{
-    static const char *const patterns[] = {BUNDLE_FILE "*", AUTHORITY_FILE "*", GUEST_KEY_FILE "*", PEERS_FILE "*"};
-    DIR *d = opendir(s->dir);
-    const struct dirent *e;
-    int rc = CLI_OK;
-
-    if (d == NULL) {
-        complain("%s: %s", s->dir, strerror(errno));
-        return CLI_REFUSED;
-    }
-    while (rc == CLI_OK && (e = readdir(d)) != NULL) {
-        for (size_t i = 0; i < sizeof patterns / sizeof patterns[0]; i++) {
-            if (db_node_file(e->d_name) && fnmatch(patterns[i], e->d_name, 0) == 0) {
-                rc = remove_file(s, e->d_name);
-            }
-        }
-    }
-    closedir(d);
-    return rc;
-}
-
 static int run(struct setup *s)
 {
+    static const char *const ties[] = {BUNDLE_FILE "*", AUTHORITY_FILE "*", GUEST_KEY_FILE "*", PEERS_FILE "*", NULL};
     const char *const fork_data[] = {s->flotillad, FORK_DATA_FLAG, s->dir, NULL};
     int rc = check_copy(s);
 
@@ -186,9 +155,9 @@ static int run(struct setup *s)
     if (rc == CLI_OK && !service_run(fork_data, s->deadline)) {
         rc = CLI_REFUSED;
     }
-    rc = rc != CLI_OK ? rc : forget_original(s);
+    rc = rc != CLI_OK ? rc : setup_remove(s, ties);
     rc = rc != CLI_OK ? rc : setup_write(s);
-    rc = rc != CLI_OK ? rc : remove_file(s, HOME_RECORD_FILE);
+    rc = rc != CLI_OK ? rc : setup_remove(s, (const char *const[]){HOME_RECORD_FILE, NULL});
     rc = rc != CLI_OK ? rc : setup_apply(s);
     rc = rc != CLI_OK ? rc : setup_wait_ready(s);
     if (rc == CLI_OK) {

@@ -13,6 +13,7 @@
 
 #include "cli/leader.h"
 #include "cli/setup/setup.h"
+#include "cli/warnings.h"
 #include "core/error.h"
 #include "trust/issue.h"
 
@@ -91,7 +92,7 @@ static void ask_to_join(const struct join *j, struct fetch *f)
                         s->args->replace != 0 ? replace : "");
 
     fetch_init(f, j->leader, path);
-    f->post = true;
+    f->post = f->verbatim = true;
     fetch_all(f, 1);
     free(address);
     free(replace);
@@ -152,6 +153,8 @@ static int take_place(struct join *j, json_t *answer)
         s->settings.id = (unsigned)json_number(answer, "node_id", 0);
         s->settings.join = true;
         snprintf(s->settings.members, sizeof s->settings.members, "%s", json_text(answer, "members", ""));
+        free(s->cluster_settings);
+        s->cluster_settings = format("%s", json_text(answer, "settings", ""));
     }
     was_written = s->identity.identity != 0 && setup_is_written(s);
     rc = setup_apply(s);
@@ -202,8 +205,8 @@ static int check_directory(const struct join *j)
 
     if (s->authority != NULL && pinned == NULL) {
         complain("%s belongs to another cluster than the invitation, or the invitation predates 'cert rotate'; "
-                 "nothing was changed. To leave that cluster, run '%s%s' and move the directory aside", s->dir,
-                 s->is_service ? "systemctl stop flotillad" : "flotilla cluster stop", option);
+                 "nothing was changed. To leave that cluster, run 'flotilla leave%s' and move the directory aside",
+                 s->dir, option);
     } else if (s->identity.joined && s->args->replace != 0 && s->args->replace != s->identity.node) {
         complain("this is node %u already: run 'flotilla join --replace %u' on the new machine", s->identity.node,
                  s->args->replace);
@@ -259,6 +262,9 @@ static int run(struct join *j)
     }
     if (rc == CLI_OK) {
         setup_report(&j->setup, NULL);
+    }
+    if (rc == CLI_OK && j->setup.args->replace != 0) {
+        warn_of_kept_keys(j->setup.args->replace);
     }
     return rc;
 }

@@ -2,6 +2,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
@@ -17,6 +18,7 @@
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/home_record.h"
+#include "core/setting_lines.h"
 #include "trust/bundle.h"
 
 #define DIR_BYTES_MAX 500 /* the daemon's limit is a little higher */
@@ -154,6 +156,7 @@ void setup_close(struct setup *s)
     issue_forget(s->authority);
     free(s->flotillad);
     free(s->dir);
+    free(s->cluster_settings);
     free(s->settings_file);
     free(s->other_settings);
     free(s->http);
@@ -165,6 +168,28 @@ char *setup_dir_option(const struct setup *s)
 
     free(word);
     return option;
+}
+
+int setup_remove(const struct setup *s, const char *const *patterns)
+{
+    DIR *d = opendir(s->dir);
+    const struct dirent *e;
+    int rc = CLI_OK;
+
+    if (d == NULL) {
+        complain("%s: %s", s->dir, strerror(errno));
+        return CLI_REFUSED;
+    }
+    while (rc == CLI_OK && (e = readdir(d)) != NULL) {
+        for (const char *const *p = patterns; *p != NULL; p++) {
+            if (db_node_file(e->d_name) && fnmatch(*p, e->d_name, 0) == 0 && unlinkat(s->lock, e->d_name, 0) != 0) {
+                complain("%s/%s cannot be removed: %s", s->dir, e->d_name, strerror(errno));
+                rc = CLI_REFUSED;
+            }
+        }
+    }
+    closedir(d);
+    return rc;
 }
 
 /* ---- What goes into it ------------------------------------------------------------------- */
@@ -240,6 +265,9 @@ int setup_write(struct setup *s)
     }
     if (rc == CLI_OK) {
         rc = write_file(s, AUTHORITY_FILE, s->authority, 0600);
+    }
+    if (rc == CLI_OK && s->cluster_settings != NULL && s->cluster_settings[0] != '\0') {
+        rc = write_file(s, SETTING_LINES_FILE, s->cluster_settings, 0640);
     }
     /* The daemon writes it only in its very first start, which may be killed. */
     if (rc == CLI_OK && (!s->identity.joined || home_record_read(s->dir) == HOME_FORKING)) {

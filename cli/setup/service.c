@@ -246,3 +246,11 @@ int service_stop(struct setup *s)
     /* Without settings of ours, a service that runs is not this command's to stop. */
     return s->stored.id == 0 || !has_unit() || RUN("systemctl", "stop", UNIT) ? CLI_OK : CLI_REFUSED;
 }
+
+int service_end(struct setup *s)
+{
+    if (s->is_service && has_unit() && !RUN("systemctl", "disable", "--now", "--quiet", UNIT)) {
+        return CLI_REFUSED;
+    }
+    return stop_process(s); /* somebody may have started it by hand */
+}

@@ -1,4 +1,4 @@
-/* `flotilla init` and `flotilla join`: making this machine a node. `flotilla fork` uses the same steps.
+/* `flotilla init` and `flotilla join`: making this machine a node. `fork` and `leave` use the same steps.
  *
  * Both look at what is there and do what is missing, so they can be interrupted and repeated. They
  * write in this order, and each file whole or not at all:
@@ -31,7 +31,7 @@
     "  --address A     HOST or HOST:PORT by which the other machines reach this one;\n"  \
     "                  needed only if it cannot be found out. The node uses that port\n" \
     "                  and the next. Default: 7400; with --dir, a free one from there\n" \
-    "  --listen HOST   behind NAT: the local address to bind to, such as 0.0.0.0\n"      \
+    "  --listen HOST   behind NAT: the local address to bind to: 0.0.0.0, or ::\n"       \
     "  --dir D         keep everything in D and start the daemon in the background;\n"   \
     "                  this needs neither root nor systemd\n"                            \
     "  -o, --output F  table (default) or json\n"
@@ -62,6 +62,7 @@ struct setup
     struct identity_file identity; /* all zeros: the daemon has not started here yet */
     char *authority;               /* NULL: not known yet */
 
+    char *cluster_settings;        /* for a joining node's first start: core/setting_lines.h; or NULL */
     char *settings_file;
     struct node_settings stored, settings; /* as in the file, and as they should be */
     char *other_settings;                  /* the rest of the file */
@@ -91,6 +92,9 @@ bool setup_is_written(const struct setup *s);
 
 /* Write the node's files for s->settings if they differ, and make sure that the daemon runs. */
 int setup_apply(struct setup *s);
+
+/* Delete the files of the node that match one of these patterns; the last is NULL. */
+int setup_remove(const struct setup *s, const char *const *patterns);
 
 /* " --dir D" or "", for commands that are shown to the user; malloc'd. */
 char *setup_dir_option(const struct setup *s);
@@ -135,6 +139,9 @@ bool service_run(const char *const *argv, uint64_t deadline);
 /* Start the daemon unless it runs, and wait until it answers. */
 int service_start(struct setup *s);
 int service_stop(struct setup *s);
+
+/* Stop the daemon, and keep it from starting at the next boot. */
+int service_end(struct setup *s);
 
 /* An error if the daemon has exited. A plain process of an earlier run is replaced instead. */
 int service_check(struct setup *s);

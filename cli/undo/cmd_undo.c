@@ -132,27 +132,6 @@ static void download(struct undo *u)
 
 /* ---- Asking and telling -------------------------------------------------------------------- */
 
-/* False after a complaint. */
-static bool confirm(const struct args *a)
-{
-    char line[16];
-
-    if (a->yes) {
-        return true;
-    }
-    if (!isatty(STDIN_FILENO)) {
-        complain("nothing was changed: add --yes to confirm");
-        return false;
-    }
-    fputs("Undo it? [y/N] ", stderr);
-    if (fgets(line, sizeof line, stdin) == NULL ||
-        (strcasecmp(line, "y\n") != 0 && strcasecmp(line, "yes\n") != 0)) {
-        complain("nothing was changed");
-        return false;
-    }
-    return true;
-}
-
 static json_t *list_skipped(const struct undo *u)
 {
     json_t *list = must(json_array()), *reason;
@@ -195,7 +174,7 @@ static void ask_and_run(struct undo *u, const struct order *o)
         undo_show_notes(u);
     }
     undo_exec(u, "ROLLBACK");
-    if (u->rc == CLI_OK && !confirm(&o->args)) {
+    if (u->rc == CLI_OK && !confirm(&o->args, "Undo it?")) {
         u->rc = CLI_REFUSED;
         u->earlier_txid = 0;
     }

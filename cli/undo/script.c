@@ -10,6 +10,12 @@
 #include "cli/undo/undo.h"
 #include "core/plain_text.h"
 
+/* The conflicts, with '?' for the control characters of C0 and C1, which the shell would print as they are. */
+#define REASONS_VIEW                                                                                         \
+    "CREATE TEMP VIEW undo_reasons AS WITH RECURSIVE r(c, reason) AS (SELECT 1, reason FROM undo_conflicts\n" \
+    "  UNION ALL SELECT CASE c WHEN 31 THEN 127 ELSE c + 1 END, replace(reason, char(c), '?') FROM r WHERE c < 160)\n" \
+    "  SELECT reason FROM r WHERE c = 160;\n"
+
 /* True if the text passes a terminal, the shell and SQLite's conversion to UTF-16 unchanged. */
 static bool is_quotable(const struct undo *u, const char *text, size_t n)
 {
@@ -105,7 +111,7 @@ static void print_statement(struct undo *u, const char *subject, const char *sql
 static void print_check(struct undo *u, const char *subject, const char *sql)
 {
     print_statement(u, subject, undo_text(u, "INSERT INTO undo_conflicts SELECT reason FROM (%s) LIMIT %d;\n"
-                                             "SELECT * FROM undo_conflicts; UPDATE undo_conflicts SET reason = NULL",
+                                             "SELECT * FROM undo_reasons; UPDATE undo_conflicts SET reason = NULL",
                                           sql, UNDO_ROWS_SHOWN));
 }
 
@@ -129,7 +135,7 @@ void undo_print_script(struct undo *u)
     printf("-- Undoes %s. Pipe this into the sqlite3 shell; pasted, it would not stop "
            "at a conflict.\n.bail on\n.dbconfig enable_trigger off\n" UNDO_SETUP
            "CREATE TEMP TABLE undo_conflicts(reason CONSTRAINT \"nothing was undone\" "
-           "CHECK (reason NOT NULL));\n", undo_subject(u));
+           "CHECK (reason NOT NULL));\n" REASONS_VIEW, undo_subject(u));
     for (t = u->tables; t != NULL; t = t->next) {
         print_index_checks(u, t);
     }

@@ -20,6 +20,7 @@
 #include "daemon/base/group_token.h"
 #include "daemon/base/log.h"
 #include "trust/guest_keys.h"
+#include "trust/issue.h"
 
 #define LOOK_MS 1000
 #define RENEWAL_MS 60000
@@ -154,6 +155,8 @@ struct look
     struct pass *in_use; /* a reference; may be NULL */
     bool writes_keys, checks_renewal;
     struct renewal renewal;
+    struct rotation_order rotation;
+    char rotation_error[BUNDLE_WHY_BYTES];
     struct pass *pass;
     char why[BUNDLE_WHY_BYTES];
 };
@@ -178,6 +181,9 @@ static void look(uv_work_t *work)
 {
     struct look *l = work->data;
 
+    if (l->rotation.step != 0) {
+        renewal_rotate(&l->rotation, l->owner->dir, &l->in_use->bundle, l->rotation_error);
+    }
     stat_file(l->owner->dir, &l->now);
     l->changed = !same_file(&l->before, &l->now);
     if (l->changed) {
@@ -230,6 +236,10 @@ static void looked(uv_work_t *work, int status)
     struct credentials *c = l->owner;
 
     c->look = NULL;
+    if (l->rotation.step != 0) {
+        memcpy(c->rotation_error, l->rotation_error, sizeof c->rotation_error);
+        issue_forget(l->rotation.added);
+    }
     pass_drop(l->in_use);
     if (l->keys_error != 0 && l->keys_error != c->keys_error) {
         log_warn("guest_keys_not_written", "reason=%s hint=\"applications may be unable to write "
@@ -264,7 +274,7 @@ static void warn_of_end(struct credentials *c)
         c->warned_at = now;
         log_warn("certificate_expires", "in_days=%lld hint=\"after that, this node cannot connect; "
                  "%s\"", (long long)(left / DAY_S),
-                 c->renewal.authority != NULL && c->renewal.why[0] == '\0' && !c->renewal.has_renewed
+                 c->pass->bundle.authority_expires == c->pass->bundle.expires
                      ? "the authority itself expires: replace it with 'flotilla cert rotate'"
                      : "renew it with 'flotilla cert node' and 'flotilla cert install'");
     }
@@ -284,13 +294,15 @@ static void on_timer(uv_timer_t *timer)
     l->before = c->seen;
     if (c->pass != NULL) {
         l->in_use = pass_take(c->pass);
-        l->checks_renewal = uv_now(timer->loop) >= c->renewal_at;
+        l->rotation = c->rotation;
+        l->checks_renewal = uv_now(timer->loop) >= c->renewal_at || l->rotation.step != 0;
         l->writes_keys = c->keys_are_due && uv_hrtime() >= c->keys_after;
         c->keys_are_due = c->keys_are_due && !l->writes_keys;
     }
     l->work.data = l;
     if (uv_queue_work(timer->loop, &l->work, look, looked) == 0) {
         c->look = l;
+        c->rotation = (struct rotation_order){0};
     } else {
         pass_drop(l->in_use);
         free(l);
@@ -305,6 +317,29 @@ void credentials_watch(struct credentials *c, uv_loop_t *loop)
 }
 
 /* ---- From the outside ------------------------------------------------------------------------- */
+
+void credentials_rotate(struct credentials *c, struct rotation_order o)
+{
+    issue_forget(c->rotation.added);
+    c->rotation = o;
+    c->rotation_error[0] = '\0';
+    log_info("rotation_ordered", "step=%u", o.step);
+    on_timer(&c->timer);
+}
+
+void credentials_note_token(struct credentials *c, const struct token *t)
+{
+    struct noted_token seen = {.authority = c->pass->fingerprints[t->secret]};
+
+    for (unsigned i = 0; i < c->n_tokens && i < TOKENS_NOTED; i++) {
+        if (strcmp(c->tokens[i].name, t->name) == 0) {
+            c->tokens[i].authority = seen.authority;
+            return;
+        }
+    }
+    memcpy(seen.name, t->name, sizeof seen.name);
+    c->tokens[c->n_tokens++ % TOKENS_NOTED] = seen;
+}
 
 static int write_tls_only(const struct credentials *c)
 {
@@ -413,5 +448,6 @@ void credentials_close(struct credentials *c)
     pass_drop(c->pass);
     c->pass = NULL;
     renewal_close(&c->renewal);
+    issue_forget(c->rotation.added);
     denylist_close(&c->revoked.list);
 }

@@ -22,6 +22,7 @@
 #include "daemon/status/status.h"
 #include "trust/bundle.h"
 #include "trust/denylist.h"
+#include "trust/token.h"
 
 /* One reading of the file. Connections that began with it keep it. */
 struct pass
@@ -41,6 +42,14 @@ struct revoked
     bool is_saving;
 };
 
+#define TOKENS_NOTED 64
+
+struct noted_token
+{
+    char name[TOKEN_NAME_MAX + 1];
+    uint64_t authority; /* its fingerprint; 0: the place is free */
+};
+
 struct credentials
 {
     char dir[512];
@@ -52,6 +61,10 @@ struct credentials
     bool tls_only;
     struct revoked revoked;
     struct renewal renewal;
+    struct rotation_order rotation; /* for the next look */
+    char rotation_error[BUNDLE_WHY_BYTES]; /* of the last order */
+    struct noted_token tokens[TOKENS_NOTED];
+    unsigned n_tokens; /* ever noted */
     uint64_t renewal_at; /* uv_now() of the next check */
     /* Called when a node that runs gets its first certificate, and when it is to speak to nobody
      * without any more: connections that are open have to end. May be NULL. */
@@ -78,6 +91,12 @@ void credentials_watch(struct credentials *c, uv_loop_t *loop);
 
 /* Nothing without encryption, as soon as that is written to the directory. FLO_NOMEM. */
 int credentials_require_soon(struct credentials *c, uv_loop_t *loop);
+
+/* Carry out the order on a thread, and take up the new certificate. Takes ownership of o.added. */
+void credentials_rotate(struct credentials *c, struct rotation_order o);
+
+/* Remember a valid token's name, so that a rotation can say whose access ends. */
+void credentials_note_token(struct credentials *c, const struct token *t);
 
 void credentials_close(struct credentials *c);
 

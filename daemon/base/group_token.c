@@ -12,7 +12,7 @@
 
 void group_token_update(const char *dir, const struct bundle *b)
 {
-    const struct token t = {.role = ROLE_MONITOR, .name = "flotilla-group"};
+    const struct token t = {.role = ROLE_MONITOR, .name = TOKEN_GROUP_NAME};
     char token[TOKEN_BYTES], old[BUNDLE_BYTES_MAX], *text;
 
     if (token_make(&b->secrets, &t, token) != FLO_OK || asprintf(&text, "%s\n%s", token, b->authorities) < 0) {

@@ -9,6 +9,7 @@
  *   members/  who they are, and requests to them and to the leader
  *   db/       databases: their replicas, the disk, resync, files that come and go
  *   history/  what the databases were: tracks, moments, the archiver
+ *   config/   the cluster's settings, and changes of settings while the node runs
  *   programs/ the leases of programs that run on one node at a time
  *   leader/   what the leader does: the write locks, transactions into the log
  *   changes/  streams of changed rows
@@ -189,6 +190,7 @@ struct node
     struct history *history;
     struct consumers *consumers;
 
+    struct config *config;
     struct programs *programs;
 
     struct leader *leader;

@@ -18,8 +18,11 @@ void renewal_check(struct renewal *r, const char *dir, const struct bundle *b, c
     char *text = NULL;
 
     r->authority = calloc(1, BUNDLE_BYTES_MAX + 1);
-    if (r->authority == NULL || dirfile_read(dir, AUTHORITY_FILE, r->authority, BUNDLE_BYTES_MAX) != FLO_OK ||
-        !renew_authority_fits(b, r->authority)) {
+    r->has_file = r->authority != NULL && dirfile_read(dir, AUTHORITY_FILE, r->authority, BUNDLE_BYTES_MAX) == FLO_OK;
+    if (r->has_file && (issue_rotation_step(r->authority) != 0 || b->secrets.n > 1)) {
+        r->rotating_to = issue_newest(r->authority);
+    }
+    if (!r->has_file || !renew_authority_fits(b, r->authority)) {
         renewal_close(r);
         return;
     }
@@ -49,4 +52,48 @@ void renewal_close(struct renewal *r)
 {
     issue_forget(r->authority);
     r->authority = NULL;
+}
+
+/* The next state of the file; NULL after an error. */
+static char *rotated(const struct rotation_order *o, const char *authority, char *why)
+{
+    unsigned done = issue_steps_to(authority, o->to), unused;
+    char *text = NULL;
+    int rc;
+
+    if (done >= o->step) {
+        return strdup(authority);
+    }
+    if (done + 1 != o->step) {
+        snprintf(why, BUNDLE_WHY_BYTES, "its " AUTHORITY_FILE " has missed a step");
+        return NULL;
+    }
+    rc = o->step == 1 ? issue_add(authority, o->added, &text, why) : issue_rotate(authority, &text, &unused, why);
+    return rc == FLO_OK ? text : NULL;
+}
+
+void renewal_rotate(const struct rotation_order *o, const char *dir, const struct bundle *b, char *why)
+{
+    char *before = calloc(1, BUNDLE_BYTES_MAX + 1), *after = NULL, *certificate = NULL;
+    struct bundle next = {0};
+
+    snprintf(why, BUNDLE_WHY_BYTES, AUTHORITY_FILE " cannot be read");
+    if (before != NULL && dirfile_read(dir, AUTHORITY_FILE, before, BUNDLE_BYTES_MAX) == FLO_OK) {
+        after = rotated(o, before, why);
+    }
+    if (after != NULL && renew_bundle(b, after, "", &certificate, why) == FLO_OK &&
+        bundle_parse(&next, certificate, why) == FLO_OK) {
+        if (!bundle_shares_authority(b, &next)) {
+            snprintf(why, BUNDLE_WHY_BYTES, "its " AUTHORITY_FILE " does not match its certificate");
+        } else if (dirfile_write_mode(dir, AUTHORITY_FILE, after, 0600) != FLO_OK ||
+                   dirfile_write_mode(dir, BUNDLE_FILE, certificate, 0600) != FLO_OK) {
+            snprintf(why, BUNDLE_WHY_BYTES, "its keys cannot be written: %s", strerror(errno));
+        } else {
+            why[0] = '\0';
+        }
+    }
+    bundle_close(&next);
+    issue_forget(before);
+    issue_forget(after);
+    issue_forget(certificate);
 }

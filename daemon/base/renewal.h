@@ -9,6 +9,8 @@
 struct renewal
 {
     char *authority; /* owned; NULL: there is none that fits the certificate */
+    bool has_file;   /* even one that does not fit, as after a crash within a step of a rotation */
+    uint64_t rotating_to; /* a fingerprint; 0: neither the file nor the certificate is within a rotation */
     bool has_renewed;
     char why[BUNDLE_WHY_BYTES]; /* why a renewal that was due has failed; else "" */
 };
@@ -21,5 +23,17 @@ void renewal_check(struct renewal *r, const char *dir, const struct bundle *b, c
 void renewal_take(struct renewal *last, struct renewal *result);
 
 void renewal_close(struct renewal *r);
+
+/* One of the three steps to another authority (trust/issue.h). */
+struct rotation_order
+{
+    unsigned step; /* 0: there is no order */
+    uint64_t to;   /* its fingerprint */
+    char *added;   /* owned; the authority, for step 1 */
+};
+
+/* Not on the loop: rewrite the authority and then the certificate. Repeating the order completes it. why is ""
+ * unless it has failed. */
+void renewal_rotate(const struct rotation_order *o, const char *dir, const struct bundle *b, char *why);
 
 #endif

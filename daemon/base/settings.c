@@ -1,4 +1,4 @@
-/* Settings: flag > environment > file > default, all from one table.
+/* Settings: flag > environment > file > cluster > default, all from one table.
  *
  * Each line of the table is a setting: its name ("max-transaction"), where it
  * goes in struct settings, its kind, default, limits and help. The flag is
@@ -10,7 +10,8 @@
  * before and notes where the value came from), then what follows from other
  * settings (--listen, --http), then the checks across settings. An error is one
  * line on stderr and exit code 2. What a value may be: settings_values.c. The
- * file: settings_file.c. */
+ * file: settings_file.c. The cluster's values come last, in place of defaults:
+ * settings_cluster.c. */
 #include "daemon/base/settings_impl.h"
 
 #include <ctype.h>
@@ -34,27 +35,27 @@
 
 const struct setting settings_table[] = {
     {"dir", STRING, TEXT(dir), NULL, 0, 0,
-     "directory of this node's databases; required", FIXED},
-    {"id", U32, AT(id), 0, NULL, 1, 65535, "number of this node; required", FIXED},
+     "directory of this node's databases; required", FIXED | LOCAL},
+    {"id", U32, AT(id), 0, NULL, 1, 65535, "number of this node; required", FIXED | LOCAL},
     {"cluster", STRING, TEXT(cluster), "flotilla", 0, 0,
-     "name of the cluster; nodes with another name are refused", FIXED},
+     "name of the cluster; nodes with another name are refused", FIXED | LOCAL},
     {"members", MEMBERS, AT(members), 0, NULL, 0, 0,
      "1=host:port,2=host:port,…, or 1-3=name:port if one name has all their addresses: all "
-     "nodes, this one included; the same on every node; required", FIXED},
+     "nodes, this one included; the same on every node; required", FIXED | LOCAL},
     {"join", SWITCH, AT(join), 0, "no", 0, 0,
-     "start empty, and wait to be added to an existing cluster", FIXED},
+     "start empty, and wait to be added to an existing cluster", FIXED | LOCAL},
     {"new-cluster", SWITCH, AT(new_cluster), 0, "no", 0, 0,
-     "start a new cluster without waiting for all members; only if none ever had data", FIXED},
+     "start a new cluster without waiting for all members; only if none ever had data", FIXED | LOCAL},
     {"listen", ADDRESS, TEXT(listen), NULL, 0, 0,
      "host:port to listen on for the other nodes; default: this member's "
-     "address", FIXED},
+     "address", FIXED | LOCAL},
     {"http", ADDRESS, TEXT(http), NULL, 0, 0,
-     "host:port for HTTP; default: this member's host, one port above", FIXED},
+     "host:port for HTTP; default: this member's host, one port above", FIXED | LOCAL},
     {"http-names", STRING, TEXT(http_names), "", 0, 0,
-     "more host names by which browsers may reach this node, separated by commas", LIVE},
+     "more host names by which browsers may reach this node, separated by commas", LIVE | LOCAL},
     {"insecure", SWITCH, AT(insecure), 0, "no", 0, 0,
      "listen on the network without a certificate: anyone who reaches the ports can "
-     "read and change everything", FIXED},
+     "read and change everything", FIXED | LOCAL},
     {"heartbeat", MS, AT(heartbeat_ms), 0, "50", 10, 60000,
      "interval of the leader's heartbeats", FIXED},
     {"election", MS, AT(election_ms), 0, "500", 40, 600000,
@@ -117,18 +118,18 @@ const struct setting settings_table[] = {
      "how far back each database can be restored; 0: keep no history", LIVE},
     {"history-bytes", SIZE, AT(history_bytes), 0, "0", MIB, 1024 * 1024 * GIB,
      "disk space for the history; 0: half of what is free", LIVE},
-    {"archive", STRING, TEXT(archive), "", 0, 0,
-     "file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL: the leader sends all changes there", FIXED},
+    {"archive", ARCHIVE, TEXT(archive), "", 0, 0,
+     "file:///DIRECTORY or s3://BUCKET/PATH?endpoint=URL: the leader sends all changes there; or off", LIVE},
     {"archive-keys", STRING, TEXT(archive_keys), "", 0, 0,
-     "file with AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; empty: take them from the environment", FIXED},
+     "file with AWS_ACCESS_KEY_ID=… and AWS_SECRET_ACCESS_KEY=…; empty: take them from the environment", LIVE | LOCAL},
     {"archive-keep", SPAN, AT(archive_keep_s), 0, "7d", 1, 36600 * DAY,
-     "how far back the archive can restore", FIXED},
+     "how far back the archive can restore", LIVE},
     {"archive-interval", MS, AT(archive_interval_ms), 0, "2000", 100, 3600000,
-     "how often a database's changes are sent to the archive", FIXED},
+     "how often a database's changes are sent to the archive", LIVE},
     {"sqlite-library", STRING, TEXT(sqlite_library), "", 0, 0,
-     "path of the libsqlite3 to run with, such as the application's; empty: the installed one", FIXED},
+     "path of the libsqlite3 to run with, such as the application's; empty: the installed one", FIXED | LOCAL},
     {"sqlite-extensions", STRING, TEXT(sqlite_extensions), "", 0, 0,
-     "paths of SQLite extensions for SQL over HTTP and the commands, separated by commas", FIXED},
+     "paths of SQLite extensions for SQL over HTTP and the commands, separated by commas", FIXED | LOCAL},
     {"log-level", LEVEL, AT(log_level), 0, "info", 0, 0,
      "error, warn, info or debug", LIVE},
 };
@@ -183,9 +184,9 @@ int settings_take(struct parse *p, size_t i, const char *text, const char *where
 {
     int rc = settings_set(p->s, &settings_table[i], text, where);
 
-    p->given[i] = true;
+    p->s->given[i] = true;
     if (rc == 0) {
-        snprintf(p->source[i], sizeof p->source[i], "%s", where);
+        snprintf(p->s->source[i], sizeof p->s->source[i], "%s", where);
     }
     return rc;
 }
@@ -198,7 +199,7 @@ static int read_defaults(struct parse *p)
     for (i = 0; i < N_SETTINGS; i++) {
         if (settings_table[i].initial != NULL) {
             rc = settings_take(p, i, settings_table[i].initial, "default");
-            p->given[i] = false;
+            p->s->given[i] = false;
             if (rc != 0) {
                 return rc;
             }
@@ -408,12 +409,6 @@ static int check_required(const struct settings *s)
         return settings_fail("members does not contain this node, number %u: correct id or members",
                              s->id);
     }
-    if (s->election_ms < 4 * s->heartbeat_ms) {
-        return settings_fail(
-            "election (%u ms) must be at least 4 times heartbeat "
-            "(%u ms)",
-            s->election_ms, s->heartbeat_ms);
-    }
     return 0;
 }
 
@@ -437,23 +432,24 @@ static int one_port_above(const char *address, char *out, size_t size)
     return n > 0 && (size_t)n < size ? FLO_OK : FLO_INVALID;
 }
 
-/* A node that is silent for less than an election timeout may still lead. */
-static int derive_watchdog(struct parse *p)
+/* A node that is silent for less than an election timeout may still lead, so the watchdog waits longer. */
+static int check_timing(struct settings *s)
 {
-    struct settings *s = p->s;
     size_t watchdog = find_setting("watchdog");
 
+    if (s->election_ms < 4 * s->heartbeat_ms) {
+        return settings_fail("election (%u ms) must be at least 4 times heartbeat (%u ms)", s->election_ms,
+                             s->heartbeat_ms);
+    }
     if (s->watchdog_ms == 0 || s->watchdog_ms >= s->election_ms) {
         return 0;
     }
-    if (p->given[watchdog]) {
-        return settings_fail("watchdog (%u ms) must be 0 or at least election "
-                             "(%u ms)",
-                             s->watchdog_ms, s->election_ms);
+    if (s->given[watchdog] || strcmp(s->source[watchdog], SOURCE_CLUSTER) == 0) {
+        return settings_fail("watchdog (%u ms) must be 0 or at least election (%u ms)", s->watchdog_ms,
+                             s->election_ms);
     }
     s->watchdog_ms = s->election_ms;
-    snprintf(p->source[watchdog], sizeof p->source[watchdog],
-             "default: as long as election");
+    snprintf(s->source[watchdog], sizeof s->source[watchdog], "default: as long as election");
     return 0;
 }
 
@@ -463,22 +459,22 @@ static int derive(struct parse *p)
     size_t listen = find_setting("listen");
     size_t http = find_setting("http");
 
-    if (!p->given[listen]) {
+    if (!p->s->given[listen]) {
         snprintf(s->listen, sizeof s->listen, "%s", find_self(s)->address);
-        snprintf(p->source[listen], sizeof p->source[listen],
+        snprintf(p->s->source[listen], sizeof p->s->source[listen],
                  "default: this member's address");
     }
-    if (!p->given[http]) {
+    if (!p->s->given[http]) {
         if (one_port_above(find_self(s)->address, s->http, sizeof s->http) !=
             FLO_OK) {
             return settings_fail(
                 "there is no port above %s for HTTP: set --http",
                 find_self(s)->address);
         }
-        snprintf(p->source[http], sizeof p->source[http],
+        snprintf(p->s->source[http], sizeof p->s->source[http],
                  "default: this member's host, one port above");
     }
-    return derive_watchdog(p);
+    return 0;
 }
 
 /* Several nodes on one host with ports side by side is the likely mistake. */
@@ -518,6 +514,11 @@ static int check_archive(const struct settings *s)
     return wrong != NULL ? settings_fail("archive: %s", wrong) : 0;
 }
 
+int settings_check_shared(struct settings *s)
+{
+    return check_timing(s) != 0 || check_kv(s) != 0 || check_archive(s) != 0 ? EXIT_USAGE : 0;
+}
+
 /* --- all of it ------------------------------------------------------------ */
 
 static int read_sources(struct parse *p, const char *const values[])
@@ -547,7 +548,7 @@ static int assume_service_dir(struct parse *p)
 {
     size_t dir = find_setting("dir");
 
-    if (p->given[dir] || p->config[0] == '\0' || !(p->check || p->print)) {
+    if (p->s->given[dir] || p->config[0] == '\0' || !(p->check || p->print)) {
         return 0;
     }
     return settings_take(p, dir, INSTALLED_DIR, "assumed: the service's --dir");
@@ -567,10 +568,7 @@ static int check_all(struct parse *p)
         rc = check_addresses(p->s);
     }
     if (rc == 0) {
-        rc = check_kv(p->s);
-    }
-    if (rc == 0) {
-        rc = check_archive(p->s);
+        rc = settings_check_shared(p->s);
     }
     return rc;
 }
@@ -609,6 +607,9 @@ int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(
     if (rc == GO_ON && !p.print && check != NULL && check(s) != 0) {
         return EXIT_USAGE;
     }
+    if (rc == GO_ON) {
+        settings_read_stored(s);
+    }
     if (rc != GO_ON || !(p.print || p.check)) {
         return rc;
     }
@@ -616,7 +617,7 @@ int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(
         settings_fail("warning: no such settings: %s", unknown);
     }
     if (p.print) {
-        settings_print_config(&p);
+        settings_print_config(s);
     } else {
         puts("the settings are valid");
     }

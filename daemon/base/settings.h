@@ -1,4 +1,4 @@
-/* The daemon's settings: flag > environment > file > default.
+/* The daemon's settings: flag > environment > file > cluster > default.
  *
  * One table in settings.c lists each setting with its flag (--max-transaction),
  * environment variable (FLOTILLA_MAX_TRANSACTION), key in the file
@@ -14,8 +14,14 @@
 #include "core/address.h"
 #include "core/nodefile.h"
 #include "core/reserve_mode.h"
+#include "core/setting_lines.h"
 #include "daemon/base/log.h"
 
+
+#define N_SETTINGS 45    /* settings.c asserts it */
+#define VALUE_BYTES 4096 /* of any value as text, with its end */
+#define SETTINGS_WHY_BYTES 480
+#define ARCHIVE_OFF "off"
 
 struct node_list
 {
@@ -81,12 +87,17 @@ struct settings
     uint32_t history_s;              /* 86400; 0: none, unless there is an archive */
     uint64_t history_bytes;          /* 0: a share of the free disk space */
     char archive[512];               /* --archive URL; "": none */
+    bool archive_is_off;             /* an operator has said that there is to be none */
     char archive_keys[512];          /* a file; "": they are in the environment */
     uint32_t archive_keep_s;         /* 7 days */
     uint32_t archive_interval_ms;    /* 2000 */
     char sqlite_library[512];        /* "": the one that the daemon was linked with */
     char sqlite_extensions[2048];    /* dialect/library.h */
     enum log_level log_level;        /* info */
+
+    char source[N_SETTINGS][256];     /* where each value came from */
+    bool given[N_SETTINGS];           /* by a flag, the environment or the file */
+    char shared[SETTING_LINES_BYTES]; /* the cluster's, as they were last merged */
 };
 
 /* Parse flags, environment and file. Returns -1 to go on, else the exit code:
@@ -98,13 +109,30 @@ int settings_parse(struct settings *s, int argc, char **argv);
 /* The same with one more check, before anything is printed. It returns 0 or the exit code. */
 int settings_parse_with(struct settings *s, int argc, char **argv, int (*check)(const struct settings *s));
 
-/* One line on stderr, plain text; while settings are read again, an event in the log. Returns 2,
- * the exit code. */
+/* One line on stderr, plain text. Returns 2, the exit code. */
 int settings_fail(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
-/* SIGHUP: read all sources again, change what can change in a running daemon, and log each change,
- * and what needs a restart. Nothing changes if anything is wrong. True: s is another now. */
-bool settings_reload(struct settings *s);
+/* Read the flags, the environment and the file again, without the cluster's settings. False: s is unchanged. */
+bool settings_reload(struct settings *s, char why[SETTINGS_WHY_BYTES]);
+
+/* Take the cluster's lines for all settings that the node was not given. Unknown names are of a later release,
+ * and are ignored. False: some values were left out, because they are invalid or conflict with the node's own. */
+bool settings_merge(struct settings *s, const char *lines, char why[SETTINGS_WHY_BYTES]);
+
+/* Change what can change in a running daemon, and log that, and what needs a restart. */
+void settings_adopt(struct settings *running, const struct settings *wanted);
+
+/* May the cluster have a setting of this name, which is spelled as in a file? */
+bool settings_is_shared(const char *key, char why[SETTINGS_WHY_BYTES]);
+
+struct setting_view
+{
+    char key[64], value[VALUE_BYTES];
+    bool is_local;
+};
+
+/* Setting number i, for people. */
+void settings_view(const struct settings *s, size_t i, struct setting_view *out);
 
 /* The variables that begin with FLOTILLA_ and that nobody knows, with the name that was meant if
  * there is one like it. False: there are none. */

@@ -152,7 +152,7 @@ static int read_setting(const struct source *s, const config_setting_t *value)
 {
     const char *key = config_setting_name(value);
     char text[4096];
-    char where[sizeof s->p->source[0]];
+    char where[sizeof s->p->s->source[0]];
     size_t i = settings_find_key(key);
     bool is_switch = i < N_SETTINGS && settings_table[i].kind == SWITCH;
 
@@ -165,8 +165,8 @@ static int read_setting(const struct source *s, const config_setting_t *value)
         return settings_fail("%s: %s must be %s", where, key,
                              is_switch ? "true or false" : "a number or a \"text\"");
     }
-    if (s->p->given[i]) {
-        return settings_fail("%s: %s was set before, in %s", where, key, s->p->source[i]);
+    if (s->p->s->given[i]) {
+        return settings_fail("%s: %s was set before, in %s", where, key, s->p->s->source[i]);
     }
     return settings_take(s->p, i, text, where);
 }
@@ -196,7 +196,7 @@ static int read_source(const struct source *s)
 {
     char error[TEXTFILE_ERROR_BYTES];
     /* A pipe that was read at the start has nothing more, and a running daemon must not wait. */
-    char *text = textfile_read(s->path, settings_running, error);
+    char *text = textfile_read(s->path, settings_why != NULL, error);
     char *prepared;
     int rc;
 

@@ -1,7 +1,8 @@
 /* What the parts of the settings share: settings.c (the table, the sources and
  * their order, the checks across), settings_file.c (the file),
  * settings_values.c (a value from its text), settings_print.c (--help, --print-config),
- * settings_names.c (variables that are none), settings_reload.c (while the daemon runs). */
+ * settings_names.c (variables that are none), settings_reload.c (while the daemon runs),
+ * settings_cluster.c (the cluster's values). */
 #ifndef FLOTILLA_SETTINGS_IMPL_H
 #define FLOTILLA_SETTINGS_IMPL_H
 
@@ -11,16 +12,15 @@
 
 #define EXIT_USAGE 2
 #define SETTINGS_GO_ON (-1) /* no exit code: the daemon starts */
-#define N_SETTINGS 45 /* settings.c asserts it */
-#define VALUE_BYTES 4096 /* of any value as text, with its end */
+#define SOURCE_CLUSTER "cluster"
 #define KIB ((uint64_t)1024)
 #define MIB (KIB * 1024)
 #define GIB (MIB * 1024)
 
-enum setting_kind { STRING, ADDRESS, U32, MS, SPAN, SIZE, LEVEL, MEMBERS, NODES, SWITCH, RESERVE };
+enum setting_kind { STRING, ADDRESS, U32, MS, SPAN, SIZE, LEVEL, MEMBERS, NODES, SWITCH, RESERVE, ARCHIVE };
 
-/* Whether a running daemon takes another value. */
-enum setting_change { FIXED, LIVE };
+/* LIVE: a running daemon takes another value. LOCAL: the cluster cannot set it. */
+enum setting_flag { FIXED = 0, LIVE = 1, LOCAL = 2 };
 
 struct setting
 {
@@ -31,7 +31,7 @@ struct setting
     const char *initial; /* as text; NULL: none, or it follows from others */
     uint64_t min, max;   /* numbers only */
     const char *help;
-    enum setting_change when;
+    unsigned flags;
 };
 
 extern const struct setting settings_table[]; /* N_SETTINGS lines */
@@ -39,9 +39,7 @@ extern const struct setting settings_table[]; /* N_SETTINGS lines */
 struct parse
 {
     struct settings *s;
-    char source[N_SETTINGS][256]; /* where each value came from */
-    bool given[N_SETTINGS];       /* by anything but its default */
-    char config[512];             /* path of the file; "": none */
+    char config[512]; /* path of the file; "": none */
     bool check, print;
 };
 
@@ -58,14 +56,25 @@ int settings_take(struct parse *p, size_t i, const char *text, const char *where
 /* All sources. SETTINGS_GO_ON or the exit code. */
 int settings_read(struct parse *p, struct settings *s, int argc, char **argv);
 
+/* The checks across the settings that are not LOCAL. 0 or the exit code. */
+int settings_check_shared(struct settings *s);
+
+/* ---- settings_cluster.c ---- */
+
+/* settings_merge with the lines in the node's directory, if it has them. */
+void settings_read_stored(struct settings *s);
+
 /* ---- settings_file.c ---- */
 
 int settings_read_file(struct parse *p); /* 0 or the exit code */
 
 /* ---- settings_values.c ---- */
 
-/* The daemon runs: an error is an event in its log. */
-extern bool settings_running;
+/* Unless it is NULL, settings_fail writes the first error here instead of to stderr. It holds SETTINGS_WHY_BYTES. */
+extern char *settings_why;
+
+/* Turns the result of settings_value into "64M" or "7d". */
+void settings_add_unit(const struct setting *def, char text[VALUE_BYTES]);
 
 /* Set one value from its text; where it came from, for the errors. 0 or the
  * exit code. */
@@ -85,6 +94,6 @@ void settings_print_help(void);
 void settings_value(const struct settings *s, const struct setting *def, char *out, size_t size);
 
 /* The file that would give these settings. */
-void settings_print_config(const struct parse *p);
+void settings_print_config(const struct settings *s);
 
 #endif

@@ -72,6 +72,9 @@ void settings_value(const struct settings *s, const struct setting *def, char *o
         case ADDRESS:
             snprintf(out, size, "%s", (const char *)field);
             break;
+        case ARCHIVE:
+            snprintf(out, size, "%s", s->archive_is_off ? ARCHIVE_OFF : s->archive);
+            break;
         case U32:
         case MS:
         case SPAN:
@@ -131,17 +134,17 @@ static void print_value(const struct settings *s, const struct setting *def)
     printf("%s%s", text, strtoull(text, NULL, 10) > INT32_MAX ? "L" : "");
 }
 
-void settings_print_config(const struct parse *p)
+void settings_print_config(const struct settings *s)
 {
-    char key[64], source[sizeof p->source[0]];
+    char key[64], source[sizeof s->source[0]];
     size_t i;
 
     for (i = 0; i < N_SETTINGS; i++) {
-        memcpy(source, p->source[i], sizeof source);
+        memcpy(source, s->source[i], sizeof source);
         plain_text(source, '?');
         settings_spell(settings_table[i].name, false, key, sizeof key);
         printf("%s = ", key);
-        print_value(p->s, &settings_table[i]);
+        print_value(s, &settings_table[i]);
         printf("; # %s\n", source);
     }
 }

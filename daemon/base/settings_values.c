@@ -23,7 +23,7 @@
 
 /* --- errors --------------------------------------------------------------- */
 
-bool settings_running;
+char *settings_why;
 
 int settings_fail(const char *fmt, ...)
 {
@@ -34,11 +34,11 @@ int settings_fail(const char *fmt, ...)
     vsnprintf(text, sizeof text, fmt, args);
     va_end(args);
     plain_text(text, '?');
-    if (settings_running) {
-        log_error("settings_refused", "reason=%s hint=%s", log_quote(text),
-                  log_quote("nothing was changed: correct the settings, and send SIGHUP again"));
-    } else {
+    if (settings_why == NULL) {
         fprintf(stderr, "flotillad: %s\n", text);
+    } else if (settings_why[0] == '\0') {
+        snprintf(settings_why, SETTINGS_WHY_BYTES, "%.*s", SETTINGS_WHY_BYTES - 1, text);
+        plain_text(settings_why, '?'); /* a character may have been cut */
     }
     return EXIT_USAGE;
 }
@@ -83,6 +83,21 @@ static uint64_t factor_of(enum setting_kind kind, const char *suffix)
         }
     }
     return 0;
+}
+
+void settings_add_unit(const struct setting *def, char text[VALUE_BYTES])
+{
+    static const char *const units[] = {"G", "M", "K", "d", "h", "m", "s", "ms"};
+    unsigned long long n = strtoull(text, NULL, 10);
+
+    for (size_t i = 0; n > 0 && i < sizeof units / sizeof *units; i++) {
+        uint64_t factor = factor_of(def->kind, units[i]);
+
+        if (factor != 0 && n % factor == 0) {
+            snprintf(text, VALUE_BYTES, "%llu%s", n / factor, units[i]);
+            return;
+        }
+    }
 }
 
 static const char *number_hint(enum setting_kind kind)
@@ -308,6 +323,9 @@ int settings_set(struct settings *s, const struct setting *def,
         case STRING:
         case ADDRESS:
             return set_text(def, field, text, where);
+        case ARCHIVE:
+            s->archive_is_off = strcmp(text, ARCHIVE_OFF) == 0;
+            return set_text(def, field, s->archive_is_off ? "" : text, where);
         case U32:
         case MS:
         case SPAN:

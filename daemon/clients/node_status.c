@@ -11,6 +11,7 @@
 #include "daemon/clients/db_status.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/session.h"
+#include "daemon/config/config.h"
 #include "daemon/db/schema_check.h"
 #include "daemon/history/history.h"
 #include "daemon/writers/lease.h"
@@ -202,6 +203,15 @@ static void fill_lame_duck(const struct node *n, struct lame_duck_status *s)
     s->leaving = n->drain->phase == DRAIN_LETTING_GO ? sessions_leaving(n) : 0;
 }
 
+static void blame_dns(const struct node *n, struct node_status *s)
+{
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
+        if (!p->gone && p->link == NULL) {
+            transport_name_trouble(n->transport, p->address, s->notices[NOTICE_DNS], STATUS_ERROR_BYTES);
+        }
+    }
+}
+
 void node_report_troubles(struct node *n)
 {
     const struct pass *pass = n->credentials->pass;
@@ -247,6 +257,8 @@ int node_status_get(struct node *n, struct node_status *s)
         kv_status_get(n->kv, &s->kv);
     }
     history_status(n->history, s);
+    config_status(n, s);
+    blame_dns(n, s);
     fill_lame_duck(n, &s->lame_duck);
     leases_status(n, &s->buffer);
     s->preferred = n->leader->prefer.unmet;

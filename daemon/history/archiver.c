@@ -19,6 +19,8 @@
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/members/standing.h"
+#include "daemon/members/voters.h"
+#include "daemon/status/notices.h"
 
 #define NAME "flotilla-archiver"
 #define RESTART_MS 2000
@@ -70,22 +72,32 @@ static void tell_member(const struct archiver *a, const struct peer *p)
     m.archive.cluster = a->history->memo.cluster;
     m.archive.used_url = a->history->memo.used_url;
     m.archive.has_setting = node_of(a)->settings.archive[0] != '\0';
-    if (p->version >= VERSION_ARCHIVE && (m.archive.has_setting || m.archive.cluster != 0)) {
+    if (p->version >= VERSION_ARCHIVE) {
         (void)peers_send(node_of(a)->peers, p->id, &m); /* else on its next link */
+    }
+}
+
+static void tell_all(const struct archiver *a)
+{
+    const struct peers *peers = node_of(a)->peers;
+
+    for (unsigned i = 0; i < peers->n; i++) {
+        tell_member(a, &peers->list[i]);
     }
 }
 
 static void remember(struct archiver *a, uint64_t *field, uint64_t value)
 {
-    const struct peers *peers = node_of(a)->peers;
-
     if (*field != value) {
         *field = value;
         history_save_memo(a->history);
-        for (unsigned i = 0; i < peers->n; i++) {
-            tell_member(a, &peers->list[i]);
-        }
+        tell_all(a);
     }
+}
+
+bool archiver_was_used(const struct archiver *a)
+{
+    return a->history->memo.cluster != 0;
 }
 
 void archiver_greet(struct archiver *a, uint32_t id)
@@ -95,6 +107,13 @@ void archiver_greet(struct archiver *a, uint32_t id)
     if (p != NULL) {
         p->has_archive = false;
         tell_member(a, p);
+    }
+}
+
+static void learn_use(struct archiver *a, const struct peer *p)
+{
+    if (p->used_url == url_hash(a)) {
+        remember(a, &a->history->memo.used_url, url_hash(a));
     }
 }
 
@@ -109,9 +128,8 @@ void archiver_hear(struct archiver *a, uint32_t from, const struct wire_msg *m)
     if (m->archive.cluster != 0 && (a->history->memo.cluster == 0 || from == node_of(a)->view.id)) {
         remember(a, &a->history->memo.cluster, m->archive.cluster);
     }
-    if (m->archive.used_url == url_hash(a)) {
-        remember(a, &a->history->memo.used_url, url_hash(a));
-    }
+    p->used_url = m->archive.used_url;
+    learn_use(a, p);
 }
 
 /* From the log's random identity of the first member, so that any leader would choose the same. The
@@ -382,6 +400,14 @@ static bool is_in_charge(const struct archiver *a)
     return n->settings.archive[0] != '\0' && n->view.id == n->settings.id;
 }
 
+static void dismiss(struct archiver *a)
+{
+    end(a);
+    a->is_killed = true;
+    a->behind_us = a->sent_us = 0;
+    a->error[0] = '\0';
+}
+
 void archiver_tick(struct archiver *a)
 {
     struct node *n = node_of(a);
@@ -402,11 +428,45 @@ void archiver_tick(struct archiver *a)
      * later term, another node may have sent something meanwhile. */
     if (n->view.id != 0 && !a->is_killed &&
         (!is_in_charge(a) || (a->n_handles > 0 && a->term != n->raft.current_term))) {
-        end(a);
-        a->is_killed = true;
-        a->behind_us = a->sent_us = 0;
-        a->error[0] = '\0';
+        dismiss(a);
     }
+    if (n->settings.archive[0] != '\0' && !is_in_charge(a) && n->view.ready && a->history->n_done > 0 &&
+        !n->refusals.is_copy && !members_are_relocated(n->members) && voters_role(n, n->settings.id) == RAFT_VOTER) {
+        const struct memo *memo = &a->history->memo;
+
+        archive_probe_tick(&a->probe, n, a->program, memo->used_url == url_hash(a) ? memo->cluster : 0);
+    } else if (n->view.ready) {
+        archive_probe_reset(&a->probe);
+    }
+}
+
+/* Covers the settings that the archiver gets only when it starts. */
+static uint64_t settings_hash(const struct archiver *a)
+{
+    const struct settings *s = &node_of(a)->settings;
+    const uint64_t parts[] = {url_hash(a), XXH3_64bits(s->archive_keys, strlen(s->archive_keys)), s->archive_keep_s,
+                              s->archive_interval_ms, s->min_free_bytes};
+
+    return XXH3_64bits(parts, sizeof parts);
+}
+
+void archiver_follow_settings(struct archiver *a)
+{
+    const struct peers *peers = node_of(a)->peers;
+
+    archive_probe_reset(&a->probe); /* a reload may follow new keys in the same file */
+    if (a->settings_hash == settings_hash(a)) {
+        return;
+    }
+    a->settings_hash = settings_hash(a);
+    dismiss(a);
+    a->start_at = 0;
+    a->unserved_us = 0;
+    a->others[0] = a->gap[0] = '\0';
+    for (unsigned i = 0; i < peers->n; i++) {
+        learn_use(a, &peers->list[i]);
+    }
+    tell_all(a);
 }
 
 static void on_time_up(uv_timer_t *timer)
@@ -418,6 +478,7 @@ void archiver_close(struct archiver *a)
 {
     struct buf lines;
 
+    archive_probe_reset(&a->probe);
     if (listens(a)) {
         buf_init(&lines, 16);
         uv_timer_start(&a->timer, on_time_up, a->error[0] == '\0' ? LAST_WORDS_MS : 0, 0);
@@ -433,9 +494,7 @@ void archiver_init(struct archiver *a, struct history *h)
     const char *folder;
 
     *a = (struct archiver){.history = h};
-    if (node_of(a)->settings.archive[0] == '\0') {
-        return;
-    }
+    a->settings_hash = settings_hash(a);
     folder = readlink("/proc/self/exe", self, sizeof self - 1) > 0 ? dirname(self) : NULL;
     for (size_t i = 0; folder != NULL && i < sizeof places / sizeof *places; i++) {
         snprintf(a->program, sizeof a->program, "%s/%s/" NAME, folder, places[i]);
@@ -504,8 +563,26 @@ static void sender_status(const struct archiver *a, struct archive_status *s)
     add_notes(a, s);
 }
 
-void archiver_status(const struct archiver *a, struct archive_status *s)
+static void report_absence(const struct archiver *a, struct node_status *s)
 {
+    const struct node *n = node_of(a);
+
+    if (n->settings.archive[0] != '\0' || !n->replayed || voters_role(n, n->settings.id) != RAFT_VOTER) {
+        return;
+    }
+    if (archiver_was_used(a) && !n->settings.archive_is_off) {
+        notice_set(s, NOTICE_ARCHIVE_ABSENT, "the cluster had one, and nobody has turned it off");
+    }
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
+        if (p->link != NULL && p->has_archive) {
+            notice_set(s, NOTICE_ARCHIVE_ABSENT, "other nodes have the setting");
+        }
+    }
+}
+
+void archiver_status(const struct archiver *a, struct node_status *all)
+{
+    struct archive_status *s = &all->archive;
     const struct settings *settings = &node_of(a)->settings;
 
     *s = (struct archive_status){.url = settings->archive[0] != '\0' ? settings->archive : NULL,
@@ -513,13 +590,16 @@ void archiver_status(const struct archiver *a, struct archive_status *s)
                                  .interval_us = (int64_t)settings->archive_interval_ms * 1000,
                                  .is_sender = is_in_charge(a) || listens(a),
                                  .n_losses = a->n_losses};
+    s->is_checked = s->is_sender ? a->sent_us != 0 || a->error[0] != '\0'
+                                 : a->probe.has_result || voters_role(node_of(a), settings->id) != RAFT_VOTER;
+    notice_set(all, NOTICE_ARCHIVE_UNWRITABLE, a->probe.error);
+    report_absence(a, all);
     if (s->is_sender) {
         sender_status(a, s);
     } else if (s->url != NULL && a->unserved_us != 0 && uptime_us() - a->unserved_us > GREETING_US) {
         behind_since(s, a->unserved_us);
         snprintf(s->error, sizeof s->error,
-                 "the leader, node %u, lacks the 'archive' setting: add it there and "
-                 "restart that node",
+                 "the leader, node %u, lacks the 'archive' setting: run 'flotilla config set archive URL'",
                  node_of(a)->view.id);
     }
 }

@@ -8,6 +8,7 @@
 #include <uv.h>
 
 #include "core/buf.h"
+#include "daemon/history/archive_probe.h"
 #include "daemon/status/status.h"
 
 struct history;
@@ -18,6 +19,8 @@ struct archiver
 {
     struct history *history;
     char program[PATH_MAX];
+    uint64_t settings_hash;
+    struct archive_probe probe;
     uv_process_t process;
     uv_pipe_t pipe;
     uv_timer_t timer;   /* for its last words, when the node stops */
@@ -47,6 +50,12 @@ struct archiver
 void archiver_init(struct archiver *a, struct history *h);
 void archiver_tick(struct archiver *a);
 
+/* After the node's settings have changed. */
+void archiver_follow_settings(struct archiver *a);
+
+/* Has the cluster ever had an archive? Members tell each other, so this outlasts all machines. */
+bool archiver_was_used(const struct archiver *a);
+
 /* A round is done. Its lines about what has changed may be taken. */
 void archiver_tell(struct archiver *a, struct round *round);
 
@@ -60,6 +69,6 @@ bool archiver_is_behind(const struct archiver *a);
 /* It gets a moment to send what is left. */
 void archiver_close(struct archiver *a);
 
-void archiver_status(const struct archiver *a, struct archive_status *s);
+void archiver_status(const struct archiver *a, struct node_status *all);
 
 #endif

@@ -455,7 +455,7 @@ bool history_is_busy(const struct history *h)
 
 /* ---- Its life ------------------------------------------------------------------------------ */
 
-/* A node that keeps no history has the thread only to remove what it kept before. */
+/* A node that keeps no history has the thread only to remove what it kept before, and for the memo. */
 static int start_worker(struct history *h)
 {
     struct node *n = h->node;
@@ -495,7 +495,7 @@ void history_tick(struct history *h)
         h->is_on = !h->is_on;
         history_roll_call(h);
     }
-    if (!h->is_running) {
+    if (!h->is_running && (h->memo.cluster == 0 || start_worker(h) != FLO_OK)) {
         return;
     }
     read_clock(h);
@@ -524,6 +524,8 @@ void history_status(const struct history *h, struct node_status *s)
         s->history = h->status;
         s->history.is_on = true;
         s->history.window_us = wish_of(h).window_us;
-        archiver_status(&h->archiver, &s->archive);
+    }
+    if (h->node != NULL) {
+        archiver_status(&h->archiver, s);
     }
 }

@@ -221,6 +221,9 @@ void access_identify(struct http_request *req)
         req->shown = judge_token(c, text, &req->token);
         sodium_memzero(text, sizeof text);
     }
+    if (req->shown == ACCESS_OK) {
+        credentials_note_token(req->node->credentials, &req->token);
+    }
 }
 
 static struct rights rights_by_token(const struct http_request *req, const char *database)
@@ -291,6 +294,15 @@ enum access http_access(struct http_request *req, const struct caller *caller, e
     return r.role >= needed ? ACCESS_OK : r.limit;
 }
 
+/* Only a holder of the cluster's secret has a token of the command's own name. */
+enum access http_owner_access(struct http_request *req, const struct caller *caller)
+{
+    enum access verdict = http_access(req, caller, ROLE_ADMIN, "");
+    bool is_lent = req->shown == ACCESS_OK && strcmp(req->token.name, TOKEN_OWN_NAME) != 0;
+
+    return (verdict == ACCESS_OK && is_lent) || verdict == ACCESS_GROUP || verdict == ACCESS_ROLE ? ACCESS_OWNER : verdict;
+}
+
 bool access_was_revoked(const struct http_request *req)
 {
     return req->shown == ACCESS_OK && is_denied(req->node->credentials, &req->token);
@@ -327,6 +339,9 @@ static const struct refusal
     [ACCESS_LIMITED] = {MHD_HTTP_FORBIDDEN, "token_limited",
                         "that token is limited to some databases, which GET /_db lists, and this request is "
                         "about another one or about the whole node"},
+    [ACCESS_OWNER] = {MHD_HTTP_FORBIDDEN, "not_permitted",
+                      "no token allows this: run 'flotilla' on a node, as root or the owner of its directory, "
+                      "and without FLOTILLA_TOKEN"},
     [ACCESS_GROUP] = {MHD_HTTP_FORBIDDEN, "not_permitted",
                       "this needs root, the owner of the node's directory, or an "
                       "admin token; the directory's group may only read and write "

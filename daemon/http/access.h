@@ -37,4 +37,7 @@ bool access_was_revoked(const struct http_request *req);
 /* The reply that says why not. */
 enum MHD_Result http_refuse(struct http_request *req);
 
+/* As http_access, but the caller must be able to invite: an admin token is not enough. */
+enum access http_owner_access(struct http_request *req, const struct caller *caller);
+
 #endif

@@ -209,8 +209,7 @@ static void say_certificate(struct writer *w)
         return;
     }
     if (w->site->has_authority) {
-        say(w, "if the log shows no failed renewal, the authority expires: see security.md", "flotilla cert --help");
-        say_log(w);
+        say_log(w); /* it says why the renewal failed */
         return;
     }
     say(w, "where authority.pem is; append the machine's other names, comma-separated",

@@ -242,6 +242,7 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
     struct http_request *req = request_of(*data);
     size_t n = *upload_n;
 
+    path = http_path_of_target(path);
     if (req == NULL) {
         return begin(cls, c, path, method, data);
     }

@@ -39,6 +39,8 @@ static const struct rule
     {"/_raft/lame-duck", NULL, {"off", "grace_ms=", "duration_ms="}},
     {"/_raft/programs/move", NULL, {"name=", "to="}},
     {"/_raft/programs/forget", NULL, {"name="}},
+    {"/_raft/config", "POST", {"name=", "value=", "unset", "check"}},
+    {"/_raft/rotation", "POST", {"step=", "to="}},
     {"/_raft/revoke", NULL, {"name"}},
     {"/_raft/require-encryption", NULL, {NULL}},
     {"/readyz?program", NULL, {"program="}}, /* without it, /readyz takes any argument */
@@ -132,4 +134,16 @@ uint32_t http_node_number(const char *v)
     }
     n = strtoul(v, &end, 10);
     return *end == '\0' && n <= 65535 ? (uint32_t)n : 0;
+}
+
+bool http_is_on(struct MHD_Connection *c, const char *name)
+{
+    static const char *const noes[] = {"0", "false", "no", "off"};
+    const char *value = NULL;
+    bool is_on = MHD_lookup_connection_value_n(c, MHD_GET_ARGUMENT_KIND, name, strlen(name), &value, NULL) == MHD_YES;
+
+    for (size_t i = 0; value != NULL && i < sizeof noes / sizeof *noes; i++) {
+        is_on = is_on && strcasecmp(value, noes[i]) != 0;
+    }
+    return is_on;
 }

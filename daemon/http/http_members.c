@@ -11,22 +11,13 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/drain.h"
+#include "daemon/config/config.h"
 #include "daemon/http/http_routes.h"
 #include "daemon/leader/membership.h"
 
 static const char *argument(struct MHD_Connection *c, const char *name)
 {
     return MHD_lookup_connection_value(c, MHD_GET_ARGUMENT_KIND, name);
-}
-
-static bool is_set(struct MHD_Connection *c, const char *name)
-{
-    const char *v = NULL;
-
-    return MHD_lookup_connection_value_n(c, MHD_GET_ARGUMENT_KIND, name,
-                                         strlen(name), &v,
-                                         NULL) == MHD_YES &&
-           (v == NULL || strcmp(v, "0") != 0);
 }
 
 /* Milliseconds, up to an hour; false: something else. Missing: *ms stays. */
@@ -85,8 +76,8 @@ enum MHD_Result http_members_order(struct node *n, struct MHD_Connection *c,
                                    const char *word)
 {
     struct member_order order = {.id = http_node_number(argument(c, "id")),
-                                 .standby = is_set(c, "standby"),
-                                 .force = is_set(c, "force")};
+                                 .standby = http_is_on(c, "standby"),
+                                 .force = http_is_on(c, "force")};
     const char *address = argument(c, "address");
     char text[256] = "";
     int rc = FLO_INVALID;
@@ -136,14 +127,18 @@ enum MHD_Result http_join(struct node *n, struct MHD_Connection *c, const struct
     char text[256] = "", members[(STATUS_MEMBERS_MAX + 1) * (MEMBER_ADDRESS_MAX + 12)], *end = NULL;
     struct applicant a = {.address = argument(c, "address"),
                           .identity = strtoull(identity != NULL ? identity : "0", &end, 16),
-                          .has_joined = is_set(c, "joined"),
+                          .has_joined = http_is_on(c, "joined"),
                           .replaces = http_node_number(replace),
-                          .standby = is_set(c, "standby")};
+                          .standby = http_is_on(c, "standby")};
     int rc;
 
     if (a.address == NULL || strlen(a.address) > MEMBER_ADDRESS_MAX || *end != '\0' ||
         (replace != NULL && a.replaces == 0)) {
         return outcome(c, s, FLO_INVALID, "give ?address=HOST:PORT, and optionally identity=HEX and replace=NUMBER");
+    }
+    if (s->encryption.is_rotating && !a.has_joined) {
+        return http_reply_error(c, MHD_HTTP_CONFLICT, "rotating", "the cluster's authority is being replaced: when "
+                                "that is done, join with an empty directory and a new invitation", s);
     }
     rc = membership_join(n->membership, &a, text, sizeof text);
     if (rc != FLO_OK) {
@@ -151,7 +146,9 @@ enum MHD_Result http_join(struct node *n, struct MHD_Connection *c, const struct
     }
     print_members(s, &a, members, sizeof members);
     return http_reply_json(c, a.is_done ? MHD_HTTP_OK : MHD_HTTP_ACCEPTED,
-                           json_pack("{s:I, s:s}", "node_id", (json_int_t)a.id, "members", members), NULL);
+                           json_pack("{s:I, s:s, s:s}", "node_id", (json_int_t)a.id, "members", members, "settings",
+                                     n->config->lines),
+                           NULL);
 }
 
 enum MHD_Result http_transfer(struct node *n, struct MHD_Connection *c,
@@ -184,7 +181,7 @@ enum MHD_Result http_lame_duck(struct node *n, struct MHD_Connection *c,
 
     if (milliseconds(argument(c, "grace_ms"), &grace_ms) &&
         milliseconds(argument(c, "duration_ms"), &duration_ms)) {
-        rc = drain_order(n, !is_set(c, "off"), grace_ms, duration_ms, text,
+        rc = drain_order(n, !http_is_on(c, "off"), grace_ms, duration_ms, text,
                          sizeof text);
     }
     if (rc != FLO_OK) {

@@ -121,3 +121,14 @@ bool http_path_has_nul(const char *url)
 {
     return memmem(url, strcspn(url, "?"), "%00", 3) != NULL;
 }
+
+const char *http_path_of_target(const char *target)
+{
+    const char *path;
+
+    if (strncasecmp(target, "http://", 7) != 0 && strncasecmp(target, "https://", 8) != 0) {
+        return target;
+    }
+    path = strchr(strchr(target, '/') + 2, '/');
+    return path != NULL ? path : "/";
+}

@@ -39,4 +39,7 @@ enum sql_op http_path_op(const char *path);
 /* True if the path of this undecoded URL would be cut short by decoding it. */
 bool http_path_has_nul(const char *url);
 
+/* A request's target may be a whole URL (RFC 9112, 3.2.2). */
+const char *http_path_of_target(const char *target);
+
 #endif

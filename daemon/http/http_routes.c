@@ -209,7 +209,7 @@ static enum MHD_Result get_history(const struct exchange *x)
 
 static enum detail detail_of(const struct exchange *x)
 {
-    return asked(x, "verbose") ? ALL_CHECKS : x->role < ROLE_MONITOR ? YES_OR_NO : WHAT_FAILS;
+    return http_is_on(x->c, "verbose") ? ALL_CHECKS : x->role < ROLE_MONITOR ? YES_OR_NO : WHAT_FAILS;
 }
 
 static enum MHD_Result get_live(const struct exchange *x)
@@ -466,6 +466,9 @@ static const struct route routes[] = {
     {"/_raft/programs/move", "POST", ROLE_ADMIN, post_move, NULL},
     {"/_raft/programs/forget", "POST", ROLE_ADMIN, post_forget, NULL},
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
+    {"/_raft/config", SHOW, ROLE_MONITOR, NULL, http_config},
+    {"/_raft/config", "POST", ROLE_ADMIN, NULL, http_config}, /* these two need more: http_judge */
+    {"/_raft/rotation", "GET, POST", ROLE_ADMIN, NULL, http_rotation},
     {"/_raft/revoke", "POST", ROLE_ADMIN, NULL, http_revoke},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},
     {"/_db/*/pages", SHOW, ROLE_READ, NULL, get_pages},
@@ -569,7 +572,6 @@ static const char *subject_of(const struct http_request *req)
 enum access http_judge(struct http_request *req, const struct caller *caller, const char *path)
 {
     const struct route *r = req->route;
-    const struct exchange x = {.c = req->c};
 
     if (r == NULL) {
         /* The choice between 404 and 405 shows whether a database exists. */
@@ -577,8 +579,11 @@ enum access http_judge(struct http_request *req, const struct caller *caller, co
 
         return names_one && !http_wants_websocket(req->c) ? http_access(req, caller, ROLE_MONITOR, NULL) : ACCESS_OK;
     }
-    if (r->role == ROLE_NONE && asked(&x, "verbose")) {
+    if (r->role == ROLE_NONE && http_is_on(req->c, "verbose")) {
         return http_access(req, caller, ROLE_MONITOR, "");
+    }
+    if (r->role == ROLE_ADMIN && (r->serve == http_config || r->serve == http_rotation)) {
+        return http_owner_access(req, caller);
     }
     return http_access(req, caller, r->role, subject_of(req));
 }

@@ -29,6 +29,7 @@ enum access {
     ACCESS_TOKEN_REVOKED,
     ACCESS_ROLE,
     ACCESS_LIMITED,
+    ACCESS_OWNER,
     ACCESS_GROUP,
     ACCESS_USER
 };
@@ -138,6 +139,13 @@ const char *http_arguments_problem(struct MHD_Connection *c, const char *pattern
 
 /* The same: a node's number, 1 to 65535; 0 if v is NULL or something else. */
 uint32_t http_node_number(const char *v);
+
+/* The same: is the argument there, and not 0, false, no or off? */
+bool http_is_on(struct MHD_Connection *c, const char *name);
+
+/* http_config.c, http_rotation.c */
+enum MHD_Result http_config(struct http_request *req, const char *path, const char *name, const char *method);
+enum MHD_Result http_rotation(struct http_request *req, const char *path, const char *name, const char *method);
 
 /* http_members.c. word: what follows /_raft/members/ */
 enum MHD_Result http_members_order(struct node *n, struct MHD_Connection *c,

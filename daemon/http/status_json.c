@@ -432,9 +432,10 @@ static json_t *buffer_json(const struct buffer_status *b)
 
 static json_t *encryption_json(const struct encryption_status *e)
 {
-    return json_pack("{s:b, s:b, s:b, s:o}", "certificate", e->certificate, "required",
+    return json_pack("{s:b, s:b, s:b, s:o, s:o, s:b}", "certificate", e->certificate, "required",
                      e->required, "open_to_network", e->open, "expires_at",
-                     time_text(e->expires_ms));
+                     time_text(e->expires_ms), "authority_expires_at", time_text(e->authority_expires_ms),
+                     "rotating", e->is_rotating);
 }
 
 /* null before the first one, and on nodes that do not lead. */
@@ -519,14 +520,14 @@ static json_t *archive_json(const struct archive_status *a)
     for (unsigned i = 0; i < a->n_notes; i++) {
         append(&notes, text(a->notes[i]));
     }
-    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o}", "url", text(a->url), "keep_ms",
+    return json_pack("{s:o, s:o, s:b, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:o, s:b}", "url", text(a->url), "keep_ms",
                      number((uint64_t)a->keep_us / 1000), "sender", a->is_sender, "behind_ms",
                      a->is_sender || behind_ms > 0 ? number(behind_ms) : json_null(), "complete_until",
                      time_text(a->sent_us / 1000), "error", text_or_null(a->error), "problem",
                      text_or_null(status_archive_problem(a, problem)), "interval_ms",
                      number((uint64_t)a->interval_us / 1000), "cluster",
                      a->cluster != 0 ? json_sprintf("%016" PRIx64, a->cluster) : json_null(),
-                     "losses", number(a->n_losses), "notes", notes);
+                     "losses", number(a->n_losses), "notes", notes, "checked", a->is_checked);
 }
 
 static void add_command(void *list, const char *label, const char *command)

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "daemon/http/status_json.h"
+#include "daemon/status/notices.h"
 #include "daemon/status/writes.h"
 
 static void head(FILE *f, const char *name, const char *type, const char *help)
@@ -236,6 +237,7 @@ static void verdict_metrics(FILE *f, const struct node_status *s)
     }
     head(f, "flotilla_sick", "gauge", "1 for each node or link that runs but is sick, by cause.");
     sickness_each(s, sickness_metric, f);
+    notices_each(s, sickness_metric, f);
 }
 
 static void resync_metrics(FILE *f, const struct resync_stats *r)
@@ -352,7 +354,9 @@ static void encryption_metrics(FILE *f, const struct encryption_status *e)
           "Whether this node refuses unencrypted connections.");
     if (e->certificate) {
         gauge(f, "flotilla_certificate_expires_seconds", (uint64_t)(e->expires_ms / 1000),
-              "When this node's certificate expires, since unix epoch in seconds.");
+              "When this node's certificate or its authority expires: a Unix timestamp, not the time left.");
+        gauge(f, "flotilla_authority_expires_seconds", (uint64_t)(e->authority_expires_ms / 1000),
+              "When the cluster's authority expires: a Unix timestamp, not the time left.");
     }
 }
 

@@ -52,7 +52,7 @@ static bool means_another_machine(const struct node *n, const struct member_orde
     for (unsigned i = 0; address_is_loopback(o->address) && i < n->members->n; i++) {
         const struct member_record *r = &n->members->list[i].rec;
 
-        if (!r->removed && r->id != o->id && !address_is_loopback(r->address)) {
+        if (!r->removed && r->id != o->id && !address_is_loopback(r->address) && !address_is_unknown(r->address)) {
             return !o->force;
         }
     }

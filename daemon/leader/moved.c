@@ -35,8 +35,18 @@ static void write_down(struct node *n, uint32_t id, const char *address, bool is
 static void write_down_absent(struct node *n)
 {
     for (const struct known_member *k = n->members->list; k < n->members->list + n->members->n; k++) {
-        if (k->is_relocated && k->rec.id != n->settings.id && k->reached[0] == '\0' && !voters_connected(n, k->rec.id)) {
-            write_down(n, k->rec.id, members_address(n->members, k->rec.id, 0), false);
+        char unknown[MEMBER_ADDRESS_MAX + 1];
+        const char *address = members_address(n->members, k->rec.id, 0);
+
+        if (address == NULL || k->rec.id == n->settings.id || k->reached[0] != '\0' || voters_connected(n, k->rec.id)) {
+            continue;
+        }
+        if (k->is_relocated) {
+            write_down(n, k->rec.id, address, false);
+        } else if (k->may_have_moved && members_are_relocated(n->members) && k->index <= n->start_index &&
+                   !address_is_unknown(k->rec.address)) {
+            snprintf(unknown, sizeof unknown, "node%u" ADDRESS_UNKNOWN, k->rec.id);
+            write_down(n, k->rec.id, unknown, false);
         }
     }
 }

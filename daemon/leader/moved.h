@@ -3,6 +3,7 @@
  *
  * If the settings give all members new addresses, and this daemon does not answer at its old one, the
  * leader also writes down those of absent members. So a copied cluster forgets where its original is.
+ * A member that the settings lack gets ADDRESS_UNKNOWN, until it calls and says where it is.
  * If the original answers there, this is certainly a copy, and takes no writes. A cluster of one
  * makes that test at each start. */
 #ifndef FLOTILLA_MOVED_H

@@ -136,6 +136,8 @@ void encryption_status(const struct node *n, struct encryption_status *s)
                                     .open = is_open(n)};
     if (c->pass != NULL) {
         s->expires_ms = c->pass->bundle.expires * 1000;
+        s->authority_expires_ms = c->pass->bundle.authority_expires * 1000;
+        s->is_rotating = c->pass->bundle.secrets.n > 1;
         s->has_expired = node_wall_ms() > s->expires_ms;
     }
 }

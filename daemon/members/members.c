@@ -93,6 +93,9 @@ const char *members_address(const struct members *m, uint32_t id, unsigned attem
     }
     last = k->reached[0] != '\0' ? k->reached : k->claimed;
     said = k->claimed[0] != '\0' || k->is_setting_outdated ? k->claimed : address_in_settings(s, id);
+    if (address_is_unknown(k->rec.address)) {
+        return said[0] != '\0' ? said : NULL;
+    }
     switch (k->is_relocated ? 1 : attempt % 3) {
         case 0:
             return last[0] != '\0' ? last : k->rec.address;
@@ -113,16 +116,18 @@ bool members_are_relocated(const struct members *m)
 void members_have_stayed(struct members *m)
 {
     for (unsigned i = 0; i < m->n; i++) {
-        m->list[i].is_relocated = false;
+        m->list[i].is_relocated = m->list[i].may_have_moved = false;
     }
 }
 
 void members_found(struct members *m, uint32_t id, const char *address)
 {
     const struct known_member *k = find(m, id);
+    bool has_stayed = k != NULL && k->may_have_moved;
 
     for (unsigned i = 0; k != NULL && strcmp(k->rec.address, address) == 0 && i < m->n; i++) {
         m->list[i].is_relocated &= m->list[i].rec.id == m->node->settings.id;
+        m->list[i].may_have_moved &= !has_stayed;
     }
 }
 
@@ -133,6 +138,7 @@ void members_reached(struct members *m, uint32_t id, const char *address)
     if (k != NULL) {
         snprintf(k->reached, sizeof k->reached, "%.*s", MEMBER_ADDRESS_MAX, address);
         k->former[0] = '\0';
+        k->may_have_moved &= strcmp(k->rec.address, address) == 0; /* else members_found decides */
     }
 }
 
@@ -302,6 +308,9 @@ static void find_relocated(struct members *m)
         }
         k->is_relocated = members_formed(m);
     }
+    for (unsigned i = 0; i < m->n; i++) {
+        m->list[i].may_have_moved = members_are_relocated(m) && !m->list[i].rec.removed;
+    }
 }
 
 void members_init(struct members *m, struct node *n)
@@ -372,6 +381,13 @@ static void discovered(struct members *m, struct known_member *k, const char *ad
     peers_sync(m->node->peers);
 }
 
+static bool has_moved_along(const struct known_member *k, const struct hello *h)
+{
+    bool may_say = address_is_unknown(k->rec.address) || (k->may_have_moved && (h->flags & HELLO_RELOCATED) != 0);
+
+    return may_say && h->identity == k->rec.identity && strcmp(k->claimed, h->address) != 0;
+}
+
 /* A copy under another DNS name calls the addresses in its log too, but it greets only those of its own name.
  * A hello without a run is a greeting, or comes from an older release. */
 void members_heard_of(struct members *m, const struct hello *h)
@@ -382,6 +398,10 @@ void members_heard_of(struct members *m, const struct hello *h)
 
     if (address_split(address, host, port) != FLO_OK) {
         return;
+    }
+    if (k != NULL && has_moved_along(k, h)) {
+        k->is_relocated = true;
+        discovered(m, k, address);
     }
     if (k != NULL) {
         if (settings_shared_name(&m->node->settings) != NULL && (h->run == 0 || k->index == 0) &&
@@ -439,6 +459,22 @@ bool members_admit(const struct members *m, uint32_t id, const char *accepted,
 
 /* ---- The log ---------------------------------------------------------------------- */
 
+/* No leader removes or replaces itself. So if its log says that, the record is about an earlier machine with its
+ * number, and a later record follows. A new node that believed the first would refuse the rest of the log. */
+static bool predates_leader(const struct members *m, const struct member_record *rec)
+{
+    const struct known_member *k = find(m, rec->id);
+    const char *label;
+    raft_id leader = 0;
+
+    if (k == NULL || k->index != 0 || k->rec.identity == 0 || !m->node->raft_started ||
+        rec->id == m->node->settings.id) {
+        return false;
+    }
+    raft_leader(&m->node->raft, &leader, &label);
+    return leader == rec->id && rec->identity != k->rec.identity;
+}
+
 static void learn(struct members *m, const struct member_record *rec,
                   uint64_t index)
 {
@@ -456,6 +492,9 @@ static void learn(struct members *m, const struct member_record *rec,
         k->is_setting_outdated |= k->index != 0 && m->node->replayed &&
                                   strcmp(k->rec.address, address_in_settings(&m->node->settings, rec->id)) == 0;
         k->is_relocated = false;
+        if (settings_shared_name(&m->node->settings) == NULL) {
+            k->claimed[0] = '\0';
+        }
     }
     k->is_relocated &= !rec->removed;
     k->rec = *rec;
@@ -472,6 +511,9 @@ void members_applied(struct members *m, const struct member_record *rec,
     bool replaced = before != NULL && before->index <= index && before->rec.identity != 0 &&
                     before->rec.identity != rec->identity;
 
+    if (predates_leader(m, rec)) {
+        return;
+    }
     learn(m, rec, index);
     if (replaced) {
         peers_cut(m->node->peers, rec->id); /* that was the old one's link */
@@ -519,7 +561,9 @@ bool members_decode(struct members *m, struct cursor *c)
         if (index == 0 || member_decode(c, &rec) != FLO_OK) {
             return false;
         }
-        learn(m, &rec, index);
+        if (!predates_leader(m, &rec)) {
+            learn(m, &rec, index);
+        }
     }
     save(m);
     peers_sync(m->node->peers);

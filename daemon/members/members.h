@@ -33,6 +33,7 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "core/entry.h"
 #include "core/nodefile.h"
@@ -54,6 +55,9 @@ struct known_member
     /* The settings give every member another address than the log. The cluster may be a copy then, and the
      * log's address that of the original, so it is not dialled: daemon/leader/moved.h. */
     bool is_relocated;
+    /* This node started relocated, and has not reached the member since. The settings that init and join write
+     * lack all later members, so such a member may say itself where it is now. */
+    bool may_have_moved;
     bool is_setting_outdated; /* it has moved away from the address in the settings, where its old directory may be */
 };
 
@@ -79,6 +83,14 @@ const struct known_member *members_live(const struct members *m, uint32_t id);
 /* Where to look for it, attempt after attempt: where it was found last, where it or the
  * settings say, where the log says. NULL: it is no member, or has not been discovered yet. */
 const char *members_address(const struct members *m, uint32_t id, unsigned attempt);
+
+/* In the log, for a member that was absent when the others moved: daemon/leader/moved.h. It is never dialled. */
+#define ADDRESS_UNKNOWN ".moved.invalid:7400" /* after the member's number */
+
+static inline bool address_is_unknown(const char *address)
+{
+    return strstr(address, ADDRESS_UNKNOWN) != NULL;
+}
 
 /* True while this node's own is_relocated is set. */
 bool members_are_relocated(const struct members *m);

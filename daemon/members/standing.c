@@ -118,8 +118,8 @@ void standing_tick(struct node *n)
 {
     const struct known_member *self = members_live(n->members, n->settings.id);
     struct transport *t = n->transport;
-    bool is_logged = self != NULL && self->index > 0 && !n->refusals.is_copy &&
-                     settings_shared_name(&n->settings) == NULL;
+    bool is_logged = self != NULL && self->index > 0 && !n->refusals.is_copy && !address_is_unknown(self->rec.address) &&
+                     !members_are_relocated(n->members) && settings_shared_name(&n->settings) == NULL;
 
     snprintf(t->logged_address, sizeof t->logged_address, "%s", is_logged ? self->rec.address : "");
     t->is_out_of_touch = !n->view.ready && (!n->replayed || uv_now(n->loop) - n->led_until > OUT_OF_TOUCH_MS);

@@ -37,12 +37,15 @@ uint32_t voters_readable_format(const struct node *n)
     return least > known ? least : known;
 }
 
-/* Format 5 adds only PROGRAMs. Until there is one, the nodes can go back to an older release. */
+/* Formats 5 and 6 add only PROGRAMs and SETTINGs. Until there is one, the nodes can go back to an older release. */
 uint32_t voters_format(const struct node *n)
 {
     uint32_t format = voters_readable_format(n);
 
-    return format == ENTRY_FORMAT_PROGRAMS && n->log_format < format ? ENTRY_FORMAT_TIME : format;
+    if (format == ENTRY_FORMAT_PROGRAMS || format == ENTRY_FORMAT_SETTINGS) {
+        return n->log_format > ENTRY_FORMAT_TIME ? n->log_format : ENTRY_FORMAT_TIME;
+    }
+    return format;
 }
 
 bool voters_connected(const struct node *n, uint32_t id)

@@ -40,7 +40,7 @@ int programs_encode(const struct node *n, struct buf *out)
     const struct ledger *l = &n->programs->ledger;
     int rc;
 
-    if (l->last_number == 0) {
+    if (l->last_number == 0 && n->log_format < ENTRY_FORMAT_SETTINGS) {
         return FLO_OK; /* older releases can read this manifest */
     }
     rc = buf_put_u32(out, l->last_number);
@@ -71,7 +71,7 @@ bool programs_decode(struct node *n, struct cursor *c)
     if (n->log_format < ENTRY_FORMAT_PROGRAMS) {
         n->log_format = ENTRY_FORMAT_PROGRAMS;
     }
-    return l->last_number != 0;
+    return l->last_number != 0 || c->n >= 8; /* an empty list stands only before the settings */
 }
 
 static void change_done(struct raft_guard_apply *apply, int rc)
@@ -97,7 +97,7 @@ static void submit_change(struct node *n)
     buf_init(&record, WIRE_BODY_MAX);
     p->apply.data = n;
     p->is_applying = record_encode_program(&record, &p->ledger.change) == FLO_OK &&
-                     entry_wrap(record.data, record.len, 1, voters_readable_format(n), &entry, &entry_n) == FLO_OK &&
+                     entry_wrap(record.data, record.len, 1, ENTRY_FORMAT_PROGRAMS, &entry, &entry_n) == FLO_OK &&
                      raft_guard_apply(n->guard, &p->apply, entry, entry_n, change_done) == FLO_OK;
     p->ledger.is_changing = p->is_applying;
     buf_close(&record);

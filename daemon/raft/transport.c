@@ -186,6 +186,7 @@ static void start_close(struct transport_impl *impl)
     }
     impl->closing = true;
     impl->raft_cb = NULL;
+    transport_cancel_lookups(impl);
     close_listeners(impl);
     for (conn = impl->conns; conn != NULL; conn = conn->next) {
         if (!conn->finished) {

@@ -61,6 +61,8 @@ struct transport_hooks
     void (*heard_of)(void *data, const struct hello *hello);
     /* Is an identity remembered for that node? May be NULL. */
     bool (*has_met)(void *data, uint32_t id);
+    /* Are both this node and that one at different addresses than the log says? May be NULL. */
+    bool (*are_relocated)(void *data, uint32_t id);
     /* A peer link came in, which speaks that version of core/wire.h. The channel
      * is now the callee's. */
     void (*peer_accepted)(void *data, uint32_t id, struct channel *channel,
@@ -142,6 +144,9 @@ struct transport_connect
 };
 int transport_connect(struct transport *t, struct transport_connect *req,
                       uint32_t id, const char *address);
+
+/* If DNS fails or is slow for that address, says so in text; else leaves text alone. */
+void transport_name_trouble(const struct transport *t, const char *address, char *text, size_t size);
 
 /* cb on the loop, later, or at once when it is closed already. Idempotent. */
 void transport_close(struct transport *t, void (*cb)(void *data), void *data);

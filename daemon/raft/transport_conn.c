@@ -60,7 +60,6 @@ void conn_unref(struct conn *conn)
     if (conn->next != NULL) {
         conn->next->prev = conn->prev;
     }
-    uv_freeaddrinfo(conn->addresses);
     free(conn);
     transport_unref(impl);
 }
@@ -104,9 +103,6 @@ void conn_finish(struct conn *conn, int status)
     conn->status = status;
     fair_seat_leave(&conn->impl->incoming, &conn->seat);
     conn_close_channel(conn);
-    if (conn->looking_up) {
-        uv_cancel((uv_req_t *)&conn->lookup);
-    }
     if (conn->asking) {
         uv_cancel((uv_req_t *)&conn->question.work);
     }

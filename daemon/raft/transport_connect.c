@@ -1,7 +1,7 @@
 /* Connections that go out, of all kinds.
  *
  * - Resolve the name (numeric addresses without a thread), try its addresses
- *   in turn until one connects. Each but the last gets a second.
+ *   in turn until one connects. Each gets a second, except the last of a fresh answer.
  * - Send 128 bytes, in TLS if both have certificates, read exactly 16, check the
  *   other side's identity, and hand the channel over.
  *
@@ -114,12 +114,15 @@ static int send_hello(struct conn *conn)
                       .to = conn->peer,
                       .cluster = t->cluster,
                       .identity = t->identity};
+    bool is_relocated = !is_question(conn) && t->hooks.are_relocated != NULL &&
+                        t->hooks.are_relocated(t->hooks.data, conn->peer);
     bool is_logged = !is_question(conn) && t->logged_address[0] != '\0';
     bool has_met = t->hooks.has_met != NULL && t->hooks.has_met(t->hooks.data, conn->peer);
     uint8_t hello[HELLO_BYTES];
 
     h.run = is_question(conn) ? conn->req->run : t->run;
-    h.flags = (uint8_t)((has_met ? HELLO_HAS_MET : 0) | (is_logged ? HELLO_LOGGED_ADDRESS : 0));
+    h.flags = (uint8_t)((has_met ? HELLO_HAS_MET : 0) | (is_logged ? HELLO_LOGGED_ADDRESS : 0) |
+                        (is_relocated ? HELLO_RELOCATED : 0));
     snprintf(h.address, sizeof h.address, "%s", is_logged ? t->logged_address : t->address);
     handshake_encode_hello(&h, hello);
     return channel_send(conn->channel, hello, sizeof hello);
@@ -152,7 +155,7 @@ static void on_connect(uv_connect_t *req, int status)
     if (conn->finished) {
         return;
     }
-    if (conn->next_address != NULL) {
+    if (conn->addresses.n > 0) {
         conn_start_deadline(conn); /* in place of give_up_address */
     }
     if (status != 0) {
@@ -178,19 +181,17 @@ static void give_up_address(uv_timer_t *timer)
 
 static void try_next_address(struct conn *conn)
 {
-    while (conn->next_address != NULL) {
-        struct addrinfo *ai = conn->next_address;
+    while (conn->n_tried < conn->addresses.n) {
+        const struct sockaddr *to = (const struct sockaddr *)&conn->addresses.of[conn->n_tried++];
         int rc = conn_open_channel(conn);
 
-        conn->next_address = ai->ai_next;
         if (rc != FLO_OK) {
             conn_finish(conn, rc);
             return;
         }
         conn->connect.data = conn;
-        if (uv_tcp_connect(&conn->connect, (uv_tcp_t *)conn->channel->stream,
-                           ai->ai_addr, on_connect) == 0) {
-            if (conn->next_address != NULL) {
+        if (uv_tcp_connect(&conn->connect, (uv_tcp_t *)conn->channel->stream, to, on_connect) == 0) {
+            if (conn->n_tried < conn->addresses.n || conn->has_old_addresses) {
                 uv_timer_start(&conn->deadline, give_up_address, NEXT_ADDRESS_MS, 0);
             }
             return;
@@ -200,24 +201,11 @@ static void try_next_address(struct conn *conn)
     conn_finish(conn, FLO_IO);
 }
 
-static void on_lookup(uv_getaddrinfo_t *req, int status, struct addrinfo *res)
+void conn_try_addresses(struct conn *conn)
 {
-    struct conn *conn = req->data;
-
-    conn->looking_up = false;
-    uv_freeaddrinfo(conn->addresses); /* of the attempt with TLS */
-    conn->addresses = res;
-    conn->next_address = res;
-    if (!conn->finished) {
-        if (status != 0) {
-            snprintf(conn->req->why, sizeof conn->req->why, "look up %.150s: %s",
-                     conn->address, uv_strerror(status));
-            conn_finish(conn, FLO_NOTFOUND);
-        } else {
-            try_next_address(conn);
-        }
-    }
-    conn_unref(conn);
+    conn->n_tried = 0;
+    conn_start_deadline(conn);
+    try_next_address(conn);
 }
 
 static bool numeric_address(const char *host, const char *port,
@@ -235,8 +223,6 @@ static int conn_dial(struct conn *conn)
     char host[ADDRESS_MAX + 1];
     char port[ADDRESS_MAX + 1];
     struct sockaddr_storage numeric;
-    struct addrinfo hints = {.ai_family = AF_UNSPEC,
-                             .ai_socktype = SOCK_STREAM};
     int rc = address_split(conn->address, host, port);
 
     if (rc != FLO_OK) {
@@ -253,14 +239,7 @@ static int conn_dial(struct conn *conn)
                    ? FLO_OK
                    : FLO_IO;
     }
-    conn->lookup.data = conn;
-    if (uv_getaddrinfo(conn->impl->t->loop, &conn->lookup, on_lookup, host,
-                       port, &hints) != 0) {
-        return FLO_IO;
-    }
-    conn->looking_up = true;
-    conn->refs++;
-    return FLO_OK;
+    return conn_look_up(conn, host, port);
 }
 
 /* One that ends the connection without a word of TLS has no certificate: it is a node that is
@@ -335,6 +314,7 @@ int transport_connect(struct transport *t, struct transport_connect *req,
     conn->kind = req->kind != 0 ? (enum handshake_kind)req->kind : HANDSHAKE_PEER;
     conn->peer = id;
     snprintf(conn->address, sizeof conn->address, "%s", address);
+    conn_start_deadline(conn);
     rc = conn_dial(conn);
     if (rc != FLO_OK) {
         conn_finish(conn, rc);
@@ -342,6 +322,5 @@ int transport_connect(struct transport *t, struct transport_connect *req,
     }
     conn->req = req;
     req->why[0] = '\0';
-    conn_start_deadline(conn);
     return FLO_OK;
 }

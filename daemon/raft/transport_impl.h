@@ -5,12 +5,13 @@
  *   transport_accept.c   connections that come in: judged and answered
  *   transport_callback.c is the caller the member, or a copy of it?
  *   transport_connect.c  connections that go out: name, address, hello, answer
+ *   transport_names.c    the addresses of names
  *   transport_notes.c    what is remembered about others
  *   tls.c, guest_seal.c  what encrypts them
  *   core/handshake.c     the bytes
  *
  * Ownership: a conn owns its channel until it is handed over. It is freed
- * when its handles are closed and its name lookup has returned (refs == 0);
+ * when its handles are closed (refs == 0);
  * the impl when the last of them is gone. Requests' callbacks are called
  * exactly once and never from within the call that made them. */
 #ifndef FLOTILLA_TRANSPORT_IMPL_H
@@ -28,6 +29,25 @@
 #include "daemon/raft/transport_notes.h"
 
 #define LISTENERS_MAX 4
+#define NAMES_MAX 32
+#define NAME_ADDRESSES_MAX 16
+
+struct address_list
+{
+    unsigned n;
+    struct sockaddr_in6 of[NAME_ADDRESSES_MAX]; /* or IPv4 */
+};
+
+struct name
+{
+    struct transport_impl *impl;
+    char address[ADDRESS_MAX + 1]; /* host:port */
+    uv_getaddrinfo_t lookup;
+    bool is_pending;
+    uint64_t asked_at;         /* uv_now() */
+    int error;                 /* libuv's, of the last lookup */
+    struct address_list known; /* from the last lookup that succeeded */
+};
 
 struct transport_impl
 {
@@ -42,7 +62,8 @@ struct transport_impl
     struct fair_rate tls_rate;   /* of those that begin with TLS */
     struct fair_rate guest_rate; /* of guests that encrypt */
     struct notes notes;
-    unsigned refs; /* conns, listeners, and the closing timer */
+    struct name names[NAMES_MAX];
+    unsigned refs; /* conns, listeners, lookups, and the closing timer */
     uv_timer_t closing_timer;
     bool closing;
     void (*close_cb)(void *data);
@@ -70,7 +91,7 @@ struct conn
 {
     struct transport_impl *impl;
     struct conn *prev, *next;
-    unsigned refs; /* open handles, the lookup, the question and the calls back */
+    unsigned refs; /* open handles, the question and the calls back */
     bool incoming;
     bool finished; /* handed over or failed; only cleaning up is left */
     enum handshake_kind kind;
@@ -95,10 +116,10 @@ struct conn
     /* outgoing only */
     bool openly; /* the other side does not speak TLS */
     int status; /* enum flo_error, for the request */
-    uv_getaddrinfo_t lookup;
-    bool looking_up;
-    struct addrinfo *addresses; /* owned */
-    struct addrinfo *next_address;
+    const struct name *name; /* whose lookup it waits for; or NULL */
+    struct address_list addresses;
+    unsigned n_tried;
+    bool has_old_addresses;
     uv_connect_t connect;
     struct transport_connect *req; /* NULL once called */
 };
@@ -171,5 +192,12 @@ bool conn_may_log(const struct conn *conn, const char *what);
 /* ---- transport_connect.c ---- */
 
 void conn_outgoing_ended(struct conn *conn);
+void conn_try_addresses(struct conn *conn);
+
+/* ---- transport_names.c ---- */
+
+/* Ends later, with conn_try_addresses or conn_finish; or at once with FLO_IO. */
+int conn_look_up(struct conn *conn, const char *host, const char *port);
+void transport_cancel_lookups(struct transport_impl *impl);
 
 #endif

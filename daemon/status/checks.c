@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "core/error.h"
+#include "daemon/status/notices.h"
 #include "daemon/status/sickness.h"
 
 #define RENEW "make and install a new certificate with 'flotilla cert'"
@@ -140,9 +141,12 @@ static void check_encryption(struct checks *c, const struct node_status *s)
                 "and the group of its directory\n", e->certificate ? "not required" : "none");
     }
     if (e->certificate && !e->has_expired) { /* else it is a sickness */
-        snprintf(why, sizeof why, "expires in %" PRId64 " days: " RENEW, days);
-        check(c, "certificate", days >= CERTIFICATE_WARN_DAYS, '!', why,
-              REMEDY(NULL, FIX_CERTIFICATE));
+        bool of_authority = e->authority_expires_ms == e->expires_ms;
+
+        snprintf(why, sizeof why, "expires in %" PRId64 " days: %s", days,
+                 of_authority ? "replace it with 'flotilla cert rotate'" : RENEW);
+        check(c, of_authority ? "authority" : "certificate", days >= CERTIFICATE_WARN_DAYS, '!', why,
+              of_authority ? NULL : REMEDY(NULL, FIX_CERTIFICATE));
     }
 }
 
@@ -304,6 +308,7 @@ static void check_all(struct checks *c, const struct node_status *s)
     check_held(c, s);
     check_disk(c, s);
     sickness_each(s, check_sickness, c);
+    notices_each(s, check_sickness, c);
     check_encryption(c, s);
     check_history(c, s);
     if (c->cb == NULL || !reason_was_told(s)) {

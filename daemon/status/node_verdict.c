@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "daemon/status/notices.h"
 #include "daemon/status/sickness.h"
 
 /* True if the other nodes commit without this one, so that its readers see old data. */
@@ -105,7 +106,8 @@ void judge_node(const struct node_status *s, struct node_verdict *v)
     v->is_ready = v->obstacle == OBSTACLE_NONE;
     serves_all = v->is_ready && s->live && !s->disk_low && !s->no_room && s->summary.sick == 0 &&
                  sickness_each(s, NULL, NULL) == 0;
-    v->is_well = serves_all && status_archive_problem(&s->archive, archive)[0] == '\0';
+    v->is_well = serves_all && status_archive_problem(&s->archive, archive)[0] == '\0' &&
+                 notices_each(s, NULL, NULL) == 0;
     if (s->leader_id == 0) {
         v->word = "no_leader";
     } else {

@@ -51,6 +51,12 @@ static void tell_ailment(struct listener *l, const struct node_status *s, const 
         case AILMENT_NONE:
             break;
         case AILMENT_CERTIFICATE:
+            if (s->encryption.has_expired && s->encryption.authority_expires_ms == s->encryption.expires_ms) {
+                p.remedy = "a new certificate does not help: see \"An expired authority\" in security.md";
+                p.fix.kind = FIX_LOG;
+                tell(l, m, p, "cannot open new connections: the cluster's authority has expired");
+                break;
+            }
             p.remedy = "make and install a new one with 'flotilla cert'";
             p.fix.kind = FIX_CERTIFICATE;
             tell(l, m, p, "has a certificate that has expired, and cannot open new connections");

@@ -271,6 +271,7 @@ struct archive_status
     const char *url; /* NULL: there is none */
     int64_t keep_us, interval_us;
     uint64_t n_losses;
+    bool is_checked;   /* this node has tried the archive since its settings changed, or has no vote */
     bool is_sender;    /* else the rest is empty, unless nobody sends */
     uint64_t cluster;  /* its id there */
     int64_t behind_us; /* the age of the oldest transaction that it may lack */
@@ -324,8 +325,9 @@ struct encryption_status
     bool certificate; /* it has one, and encrypts with whoever can */
     bool required;    /* and speaks to nobody without */
     bool open; /* it speaks to strangers without */
-    bool has_expired;
+    bool has_expired, is_rotating;
     int64_t expires_ms; /* UTC; 0: no certificate */
+    int64_t authority_expires_ms; /* never earlier; if it is the same, a new certificate does not help */
 };
 
 /* LOCK requests of this node; waiting.h. */
@@ -384,6 +386,17 @@ struct sqlite_status
     } listed[STATUS_UNREADABLE_MAX];
 };
 
+/* daemon/status/notices.h */
+enum notice {
+    NOTICE_RELOAD,
+    NOTICE_SETTINGS_IGNORED,
+    NOTICE_SETTINGS_UNSAVED,
+    NOTICE_ARCHIVE_ABSENT,
+    NOTICE_ARCHIVE_UNWRITABLE,
+    NOTICE_DNS,
+    NOTICES
+};
+
 struct node_status
 {
     const char *version;
@@ -434,6 +447,7 @@ struct node_status
     const char *why_not_preferred; /* a literal */
     bool pipeline, is_contended; /* the setting; and contention.h */
     struct encryption_status encryption;
+    char notices[NOTICES][STATUS_ERROR_BYTES]; /* the detail of each that applies */
 };
 
 /* Count one commit that took ms, from COMMIT to its answer. */

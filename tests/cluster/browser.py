@@ -7,7 +7,7 @@
 
 It is driven through a pipe: JSON, each message ended by a zero byte (the DevTools
 protocol, https://chromedevtools.github.io/devtools-protocol/). It can reach nothing but
-this machine, and b.requests has what its page asked for.
+the given host, and b.requests has what its page asked for.
 """
 import base64
 import contextlib
@@ -26,8 +26,7 @@ import harness
 PROGRAM = shutil.which("chromium")
 FLAGS = ["--headless", "--disable-gpu", "--disable-quic", "--no-first-run",
          "--disable-background-networking", "--disable-component-update", "--disable-sync",
-         "--disable-dev-shm-usage", "--remote-debugging-pipe",
-         "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"]
+         "--disable-dev-shm-usage", "--remote-debugging-pipe"]
 # It wants its two ends of the pipes as 3 and 4.
 LAUNCH = """import os, sys
 os.dup2(int(sys.argv[1]), 3)
@@ -43,7 +42,7 @@ def away_from_low_numbers(fd):
 
 
 class Browser:
-    def __init__(self):
+    def __init__(self, host="127.0.0.1"):
         self.profile = harness.make_directory()
         ours_in, theirs_out = map(away_from_low_numbers, os.pipe())
         theirs_in, ours_out = map(away_from_low_numbers, os.pipe())
@@ -51,6 +50,7 @@ class Browser:
         with open(f"{self.profile}/stderr", "wb") as log:
             self.process = subprocess.Popen(
                 [sys.executable, "-c", LAUNCH, str(theirs_in), str(theirs_out), PROGRAM, *FLAGS, *root,
+                 f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {host}",
                  f"--user-data-dir={self.profile}/data", "about:blank"],
                 pass_fds=(theirs_in, theirs_out), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 env={**os.environ, "HOME": self.profile}, start_new_session=True)

@@ -44,6 +44,11 @@ CLUSTER_TESTS = \
     tests/cluster/test_roles.py \
     tests/cluster/test_tokens.py \
     tests/cluster/test_join.py \
+    tests/cluster/test_config.py \
+    tests/cluster/test_addresses.py \
+    tests/cluster/test_rotate.py \
+    tests/cluster/test_leave.py \
+    tests/cluster/test_alerts.py \
     tests/cluster/test_archive.py \
     tests/cluster/test_disk_full.py \
     tests/cluster/test_start.py \
@@ -182,12 +187,12 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=16 -DENTRY_FORMAT=6
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=16 -DENTRY_FORMAT=7
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
     -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=16 -DWIRE_OLDEST=16 \
-    -DENTRY_FORMAT=6
+    -DENTRY_FORMAT=7
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.

@@ -296,7 +296,7 @@ class TestUpToDate(FilledTest):
         wait_for("the errors, the alerts and status", is_reported, PATIENCE_S)
         site.make_lead(others[0])
         site.wait_sent()
-        wait_for("status to be content", lambda: site.run("status", code=None).returncode == 0, PATIENCE_S)
+        self.assertIn(f"node {without.id} has no archive", site.run("status", code=1).stdout)
         self.assertEqual(self.archived("app"), ["one", "two"])
 
     def check_sent_again(self, remove):

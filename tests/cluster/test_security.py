@@ -90,8 +90,9 @@ class TestHttp(SecureTest):
             path += "?off" if path.endswith("lame-duck") else ""
             for role in ROLES:
                 status, _ = ask(self.cluster[1], path, method, token=tokens[role])
-                # No role can stand in for an invitation.
-                allowed = ROLES.index(role) >= ROLES.index(needed) and path != "/_raft/invitation"
+                # No role can stand in for an invitation, or for the owner of a node.
+                needs_more = path in ("/_raft/invitation", "/_raft/rotation") or (method, path) == ("POST", "/_raft/config")
+                allowed = ROLES.index(role) >= ROLES.index(needed) and not needs_more
                 with self.subTest(method=method, path=path, needed=needed, role=role):
                     self.assertEqual(status not in (401, 403), allowed, status)
             seen.add(needed)
@@ -623,7 +624,7 @@ class TestUsers(SecureTest):
                                  writers)
         self.assertEqual(self.allowed("GET", "/api/kv"), admins)
         for method, path, role in routes():
-            if role == "admin" and "encryption" not in path and "transfer" not in path:
+            if role == "admin" and not any(word in path for word in ("encryption", "transfer", "rotation")):
                 path = path.replace("*", "nosuch") + ("nosuch" if path.endswith("/") else "")
                 path += "?off" if path.endswith("lame-duck") else ""
                 self.assertEqual(self.allowed(method, path), admins, path)

@@ -368,6 +368,13 @@ class TestUndo(UndoTest):
                           "SELECT count(*) FROM wide;")
         self.assertEqual((done.returncode, done.stdout.split()[-1]), (0, "0"), done.stderr)
 
+    def test_the_script_prints_no_control_characters(self):
+        self.commit("CREATE TABLE odd(k TEXT PRIMARY KEY)", "INSERT INTO odd VALUES (char(27, 127, 155, 228))")
+        mistake = self.commit("DELETE FROM odd")
+        script = self.cli(mistake, "--sql").stdout
+        self.undo(mistake)
+        self.assertIn("k='???ä'", self.shell(script).stdout)
+
     def test_foreign_keys_refuse_only_new_orphans(self):
         self.commit("CREATE TABLE p(a TEXT COLLATE NOCASE, b TEXT, PRIMARY KEY(a, b))",
                     "CREATE TABLE c(k PRIMARY KEY, x, y, n, FOREIGN KEY(x, y) REFERENCES P ON DELETE CASCADE) "

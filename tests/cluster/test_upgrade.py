@@ -74,7 +74,7 @@ class TestRolling(UpgradeTest):
             self.assert_knows_versions(node)
             self.write_everywhere(f"node {node.id} is new")
         wait_for("the format that all read",
-                 lambda: {self.status(n)["format"] for n in self.cluster} == {6})
+                 lambda: {self.status(n)["format"] for n in self.cluster} == {7})
         self.write_everywhere("in the new format")
         follower = self.cluster.followers()[0]
         before = len(follower.log())

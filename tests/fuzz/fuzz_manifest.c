@@ -5,7 +5,7 @@
  * remember; where it would end the process, the input counts as refused.
  *
  *  - what is accepted is what the format says: as many databases as the header
- *    counts, of valid names, the members, the leases, and nothing behind them but
+ *    counts, of valid names, the members, the leases, the settings, and nothing behind them but
  *    less than 8 zeros
  *  - what was restored, encoded again and restored again, is the same
  *  - databases that a manifest does not name are dropped */
@@ -236,6 +236,11 @@ static size_t reference_end(const uint8_t *p, size_t n, uint32_t count)
             REQUIRE(at <= n);
         }
     }
+    if (n - at >= 8) {
+        REQUIRE(load_u64(p + at) <= n - at - 8);
+        at += 8 + ((load_u64(p + at) + 7) & ~(size_t)7);
+        REQUIRE(at <= n);
+    }
     return at;
 }
 
@@ -328,6 +333,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
         check_same(second, first);
         check_same_members(first, second);
         check_same_leases(&one.programs.ledger, &two.programs.ledger);
+        REQUIRE(strcmp(one.config.lines, two.config.lines) == 0);
         check_same_lineage(&first->guard->lineage, &second->guard->lineage);
         buf_close(&out);
     }

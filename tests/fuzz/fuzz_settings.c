@@ -31,6 +31,7 @@ struct input
 {
     char *argv[FLAGS_MAX + 6];
     int argc;
+    const char *lines; /* the cluster's: a piece that begins with C */
     char *names[NAMES_MAX]; /* of the environment; owned */
     unsigned n_names;
 };
@@ -186,6 +187,8 @@ static int read_input(struct input *in, char *p, char *end)
             fd = file_of(p + 1, strlen(p + 1));
         } else if (p[0] == 'W' && fd < 0) {
             fd = wide_file_of(p + 1, strlen(p + 1));
+        } else if (p[0] == 'C') {
+            in->lines = p + 1;
         } else if (p[0] == 'E') {
             add_name(in, p + 1);
         } else if (p[0] != 'F' && p[0] != 'W' && in->argc < FLAGS_MAX &&
@@ -228,9 +231,22 @@ static void check_prints(struct input *in, const struct settings *s,
     free(err2);
 }
 
+/* Whatever the cluster's lines say, the settings stay valid, and taking the lines away restores them. */
+static void check_merge(const struct settings *s, const char *lines)
+{
+    struct settings merged = *s;
+    char why[SETTINGS_WHY_BYTES];
+
+    (void)settings_merge(&merged, lines, why);
+    check_limits(&merged);
+    REQUIRE(strcmp(merged.sqlite_library, s->sqlite_library) == 0 && merged.insecure == s->insecure);
+    REQUIRE(settings_merge(&merged, "", why));
+    check_same(s, &merged);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
-    struct input in = {.argc = 0};
+    struct input in = {.lines = ""};
     struct settings s;
     char config[64];
     char *copy = malloc(n + 1);
@@ -260,6 +276,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     } else if (rc == -1) {
         REQUIRE(err[0] == '\0' && out[0] == '\0');
         check_limits(&s);
+        check_merge(&s, in.lines);
         check_prints(&in, &s, in.argc);
     }
     for (unsigned i = 0; i < in.n_names; i++) {

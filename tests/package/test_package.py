@@ -341,6 +341,19 @@ class TestPackages(unittest.TestCase):
         third.run("runuser", "-u", "app", "--", "flotilla", "sql", "app", "DROP TABLE note")
         self.assertIn("note", first.run("sqlite3", "-readonly", DATABASE, ".tables"))
 
+        self.assertEqual(first.run("systemctl", "show", "-P", "OOMPolicy", "flotillad"), "continue\n")
+        first.run("sh", "-c", f"chown root {DATA}/raft/metadata1; ! systemctl restart flotillad && journalctl --sync")
+        self.assertIn(f"chown -R {first.run('id', '-u', 'flotilla').strip()} ", first.run("journalctl", "-u", "flotillad"))
+        first.run("sh", "-c", f"chown -R flotilla {DATA} && systemctl restart flotillad")
+        first.run("flotilla", "member", "remove", "3")
+        first.run("flotilla", "config", "set", "history", "2d")
+        self.assertIn("step 3 of 3", second.run("flotilla", "cert", "rotate"))
+        for machine in second, first:
+            machine.run("flotilla", "leave", "--yes")
+            self.assertEqual(machine.run("systemctl", "is-enabled", "flotillad", check=False), "disabled\n")
+            machine.run("systemd-tmpfiles", "--create", "--prefix", DATA)
+            machine.run("runuser", "-u", "app", "--", "sqlite3", DATABASE, "DROP TABLE note")
+
     def test_lintian_finds_no_errors(self):
         changes, = self.packages.glob("*.changes")
         done = subprocess.run(["lintian", "--allow-root", "--fail-on", "error", changes],

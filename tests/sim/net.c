@@ -375,6 +375,12 @@ int transport_init(struct transport *t, uv_loop_t *loop, uint32_t id,
     return FLO_OK;
 }
 
+void transport_name_trouble(const struct transport *t, const char *address, char *text, size_t size)
+{
+    (void)t, (void)address;
+    memset(text, 0, size);
+}
+
 int transport_bind(struct transport *t)
 {
     nodes[t->id - 1].listens = true;

@@ -7,6 +7,7 @@
 
 #include "daemon/clients/db_status.h"
 #include "daemon/changes/consumers.h"
+#include "daemon/config/config.h"
 #include "daemon/db/db.h"
 #include "daemon/db/new_files.h"
 #include "daemon/history/history.h"
@@ -17,6 +18,19 @@
 #include "daemon/programs/programs.h"
 
 static struct catalog no_databases;
+static struct config no_settings;
+
+int config_check(const struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES])
+{
+    (void)n, (void)key, (void)value;
+    why[0] = '\0';
+    return FLO_INVALID;
+}
+
+int config_order(struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES])
+{
+    return config_check(n, key, value, why);
+}
 
 void db_status_of(const struct node *n, const struct db_row *row, struct db_status *d)
 {

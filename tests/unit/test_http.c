@@ -474,6 +474,7 @@ static int setup(void **state)
     assert_non_null(f);
     fake_healthy();
     node.catalog = &no_databases;
+    node.config = &no_settings;
     memset(&store, 0, sizeof store);
     store.loop = &f->loop;
     store.n_pages = 100;

@@ -249,7 +249,7 @@ static void print_config_round_trip(void **state)
     assert_non_null(strstr(out, "z\\x0d\\x1b\\xc2\\x9b\\xc3\\xa9\"; #"));
     snprintf(line, sizeof line, "--config %s", write_file(out));
     assert_int_equal(parse(line), -1);
-    assert_memory_equal(&before, &got, sizeof got);
+    assert_memory_equal(&before, &got, offsetof(struct settings, source));
 }
 
 static void everything_from_environment(void **state)
@@ -533,6 +533,17 @@ static void errors_are_text(void **state)
     refused(OK_FLAGS "--http \x1b]0;\xc2\x9b\xe2\x80\xae\xc3\xa9", "not \"?]0;??\xc3\xa9\"");
 }
 
+static bool reload(struct settings *s)
+{
+    struct settings wanted = *s;
+    char why[SETTINGS_WHY_BYTES];
+    bool is_valid = settings_reload(&wanted, why);
+
+    assert_int_equal(is_valid, why[0] == '\0');
+    settings_adopt(s, &wanted);
+    return is_valid;
+}
+
 static void reloading(void **state)
 {
     char flag[80];
@@ -543,20 +554,20 @@ static void reloading(void **state)
     (void)state;
     snprintf(flag, sizeof flag, "--config=%s", write_file("min_free = 1; max_clients = 3;"));
     assert_int_equal(settings_parse(&s, 6, argv), -1);
-    assert_false(settings_reload(&s));
+    assert_true(reload(&s));
     write_file("min_free = 5000000000; max_clients = 4; cluster = \"other\"; scrub_rate = 1;");
-    assert_true(settings_reload(&s));
+    assert_true(reload(&s));
     assert_int_equal(s.min_free_bytes, 5000000000);
     assert_int_equal(s.scrub_rate_bytes, 1);
     assert_int_equal(s.max_clients, 5);             /* the flag is stronger */
     assert_string_equal(s.cluster, "flotilla");     /* needs a restart */
     write_file("min_free = 7; scrub_rate = \"x\";"); /* half of it is right */
-    assert_false(settings_reload(&s));
+    assert_false(reload(&s));
     assert_int_equal(s.min_free_bytes, 5000000000);
     unlink(path_of("conf"));
-    assert_false(settings_reload(&s));
+    assert_false(reload(&s));
     assert_int_equal(mkfifo(path_of("conf"), 0600), 0); /* nobody writes to it */
-    assert_false(settings_reload(&s));
+    assert_false(reload(&s));
     assert_int_equal(s.min_free_bytes, 5000000000);
     unlink(path_of("conf"));
 }

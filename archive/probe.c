@@ -1,0 +1,60 @@
+/* See probe.h. */
+#include "archive/probe.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "archive/roster.h"
+#include "core/clock.h"
+#include "core/error.h"
+
+/* Only a leader makes folders, because the other nodes might be unable to write to one that this node made. */
+static int probe_unused_folder(struct store *s)
+{
+    char copy[sizeof s->url.path], *path = memcpy(copy, s->url.path, sizeof copy);
+
+    if (access(path, F_OK) != 0 && errno == ENOENT) {
+        path = dirname(path);
+    }
+    return eaccess(path, W_OK | X_OK) == 0 ? FLO_OK : fail_at(s->why, path);
+}
+
+static int write_and_remove(struct store *s, const struct store_key *key)
+{
+    int fd = open_temporary(s->temporary), rc;
+    char byte = '\n';
+
+    if (fd < 0) {
+        return fail_at(s->why, s->temporary);
+    }
+    rc = write(fd, &byte, 1) == 1 ? s->methods->put(s, key, fd, wall_us()) : fail_at(s->why, s->temporary);
+    close(fd);
+    if (rc == FLO_OK) {
+        rc = s->methods->peek(s, key, &byte, &(size_t){1});
+    }
+    return rc == FLO_OK ? s->methods->remove(s, key) : rc;
+}
+
+int probe_store(struct store *s, uint64_t cluster, const char *node)
+{
+    struct store_key key = {.line = ROSTER_FOLDER, .level = LEVEL_NONE};
+    struct roster_names names;
+    int rc;
+
+    if (cluster == 0 && !s->url.is_s3) {
+        return probe_unused_folder(s);
+    }
+    rc = rosters_list(s, &names);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    if (cluster != 0 && rosters_find(&names, cluster).generation == 0) {
+        return fail_with(s->why, FLO_NOTFOUND, "it does not see the leader's files there: all nodes need the same %s",
+                         s->url.is_s3 ? "endpoint" : "shared file system");
+    }
+    snprintf(key.name, sizeof key.name, "probe-%016" PRIx64 "-%s", cluster, node);
+    return write_and_remove(s, &key);
+}

@@ -1,0 +1,11 @@
+/* Could this node write the archive, if it led? */
+#ifndef FLOTILLA_ARCHIVE_PROBE_STORE_H
+#define FLOTILLA_ARCHIVE_PROBE_STORE_H
+
+#include "archive/store.h"
+
+/* Lists the rosters, and writes, reads and removes a small file beside them. cluster: its id; 0 if no leader has
+ * written there yet. After an error, s->why says more. */
+int probe_store(struct store *s, uint64_t cluster, const char *node);
+
+#endif

@@ -1,0 +1,80 @@
+/* The cluster's settings, beneath a node's own; see settings.h. They never keep a node from starting, because
+ * correcting them takes a running majority. */
+#include <stdio.h>
+#include <string.h>
+
+#include "core/dirfile.h"
+#include "core/error.h"
+#include "daemon/base/settings_impl.h"
+
+/* The default takes the place of an invalid value. */
+static void take_lines(struct settings *s, const char *lines)
+{
+    for (size_t i = 0; i < N_SETTINGS; i++) {
+        const struct setting *def = &settings_table[i];
+        char key[64], value[SETTING_CHANGE_BYTES];
+        bool is_set;
+
+        if ((def->flags & LOCAL) != 0 || s->given[i]) {
+            continue;
+        }
+        settings_spell(def->name, false, key, sizeof key);
+        is_set = setting_lines_find(lines, key, value) != NULL && settings_set(s, def, value, SOURCE_CLUSTER) == 0;
+        if (!is_set) {
+            (void)settings_set(s, def, def->initial, "default");
+        }
+        snprintf(s->source[i], sizeof s->source[i], "%s", is_set ? SOURCE_CLUSTER : "default");
+    }
+}
+
+bool settings_merge(struct settings *s, const char *lines, char why[SETTINGS_WHY_BYTES])
+{
+    static const char *const checked[] = {"watchdog", "heartbeat", "election", "kv", "archive"};
+    char usable[SETTING_LINES_BYTES];
+
+    snprintf(usable, sizeof usable, "%s", lines);
+    memcpy(s->shared, usable, sizeof usable);
+    why[0] = '\0';
+    settings_why = why;
+    take_lines(s, usable);
+    for (size_t i = 0; settings_check_shared(s) != 0 && i < sizeof checked / sizeof *checked; i++) {
+        (void)setting_lines_change(usable, checked[i]);
+        take_lines(s, usable);
+    }
+    settings_why = NULL;
+    return why[0] == '\0';
+}
+
+void settings_read_stored(struct settings *s)
+{
+    char lines[SETTING_LINES_BYTES], why[SETTINGS_WHY_BYTES];
+
+    if (dirfile_read(s->dir, SETTING_LINES_FILE, lines, sizeof lines) == FLO_OK && !settings_merge(s, lines, why)) {
+        settings_fail("warning: some of the cluster's settings are ignored: %s", why);
+    }
+}
+
+bool settings_is_shared(const char *key, char why[SETTINGS_WHY_BYTES])
+{
+    size_t i = settings_find_key(key);
+
+    if (i == N_SETTINGS) {
+        snprintf(why, SETTINGS_WHY_BYTES, "there is no setting %.64s: 'flotilla config' lists them", key);
+        return false;
+    }
+    if ((settings_table[i].flags & LOCAL) != 0) {
+        snprintf(why, SETTINGS_WHY_BYTES, "%.64s is local to each node: set it in that node's flotillad.conf", key);
+        return false;
+    }
+    return true;
+}
+
+void settings_view(const struct settings *s, size_t i, struct setting_view *out)
+{
+    const struct setting *def = &settings_table[i];
+
+    settings_spell(def->name, false, out->key, sizeof out->key);
+    settings_value(s, def, out->value, sizeof out->value);
+    settings_add_unit(def, out->value);
+    out->is_local = (def->flags & LOCAL) != 0;
+}

@@ -1,0 +1,263 @@
+/* See config.h. */
+#include "daemon/config/config.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "core/dirfile.h"
+#include "core/error.h"
+#include "daemon/base/descriptors.h"
+#include "daemon/db/db.h"
+#include "daemon/db/scrub.h"
+#include "daemon/db/upkeep.h"
+#include "daemon/history/history.h"
+#include "daemon/members/voters.h"
+#include "daemon/status/notices.h"
+
+#define SAVE_AGAIN_MS 1000
+
+/* ---- Orders -------------------------------------------------------------------------------- */
+
+static void proposed(struct raft_guard_apply *apply, int rc)
+{
+    struct node *n = apply->data;
+
+    n->config->is_applying = false;
+    if (rc == FLO_OK) {
+        raft_guard_announce(n->guard);
+    }
+}
+
+/* One change at a time, so that each is checked against all earlier ones. After a failure the caller asks again. */
+static void propose(struct node *n, const char *change)
+{
+    struct config *c = n->config;
+    struct buf record;
+    void *entry;
+    size_t entry_n;
+
+    if (c->is_applying) {
+        return;
+    }
+    buf_init(&record, WIRE_BODY_MAX);
+    c->apply.data = n;
+    c->is_applying = record_encode_setting(&record, change) == FLO_OK &&
+                     entry_wrap(record.data, record.len, 1, ENTRY_FORMAT_SETTINGS, &entry, &entry_n) == FLO_OK &&
+                     raft_guard_apply(n->guard, &c->apply, entry, entry_n, proposed) == FLO_OK;
+    buf_close(&record);
+}
+
+static bool leads(const struct node *n)
+{
+    return !n->closing && n->view.ready && n->view.id == n->settings.id;
+}
+
+static bool has_own_archive(const struct config *c)
+{
+    struct settings own = c->wanted;
+    char why[SETTINGS_WHY_BYTES];
+
+    return settings_merge(&own, "", why) && own.archive[0] != '\0';
+}
+
+/* Removing the archive is stored as "off", so that it differs from a setting that got lost. */
+static const char *value_to_store(const struct node *n, const char *key, const char *value)
+{
+    if (strcmp(key, "archive") != 0 || (value != NULL && value[0] != '\0' && strcmp(value, ARCHIVE_OFF) != 0)) {
+        return value;
+    }
+    return archiver_was_used(&n->history->archiver) && !has_own_archive(n->config) ? ARCHIVE_OFF : NULL;
+}
+
+struct draft_change
+{
+    char change[SETTING_CHANGE_BYTES + 1]; /* one more byte, so that a truncated change is invalid */
+    char lines[SETTING_LINES_BYTES];       /* with the change applied */
+};
+
+/* Catches typos that would delete all nodes' history at once. Nodes below min_free would even refuse the correction. */
+static bool is_plausible(const struct node *n, const struct settings *after, const char *key, const char *value, char *why)
+{
+    bool is_span = strcmp(key, "history") == 0 || strcmp(key, "archive_keep") == 0;
+
+    if (is_span && value != NULL && value[strspn(value, "0123456789")] == '\0' && strcmp(value, "0") != 0) {
+        snprintf(why, SETTINGS_WHY_BYTES, "give %s a unit: s, m, h or d", key);
+        return false;
+    }
+    if (after->min_free_bytes > n->config->wanted.min_free_bytes && after->min_free_bytes > n->upkeep->free_bytes / 4) {
+        snprintf(why, SETTINGS_WHY_BYTES, "min_free may rise to at most %lluM, a quarter of this node's free space",
+                 (unsigned long long)(n->upkeep->free_bytes / 4 >> 20));
+        return false;
+    }
+    return true;
+}
+
+static bool prepare(struct draft_change *d, const struct node *n, const char *key, const char *value, char *why)
+{
+    struct settings own = n->config->wanted, bare = {0};
+
+    if (!settings_is_shared(key, why)) {
+        return false;
+    }
+    value = value_to_store(n, key, value);
+    snprintf(d->change, sizeof d->change, "%s%s%s", key, value != NULL ? "=" : "", value != NULL ? value : "");
+    memcpy(d->lines, n->config->lines, sizeof d->lines);
+    if (!setting_change_valid(d->change) || !setting_lines_change(d->lines, d->change)) {
+        snprintf(why, SETTINGS_WHY_BYTES, "the value is too long, has control characters, or is not UTF-8");
+        return false;
+    }
+    /* A conflict that this node has already must not block other changes. */
+    return settings_merge(&bare, d->lines, why) &&
+           (settings_merge(&own, d->lines, why) || n->config->merge_error[0] != '\0') &&
+           is_plausible(n, &own, key, value, why);
+}
+
+int config_check(const struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES])
+{
+    struct draft_change d;
+
+    return prepare(&d, n, key, value, why) ? FLO_OK : FLO_INVALID;
+}
+
+int config_order(struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES])
+{
+    struct draft_change d;
+
+    if (!leads(n)) {
+        return FLO_NOTLEADER;
+    }
+    if (!prepare(&d, n, key, value, why)) {
+        return FLO_INVALID;
+    }
+    if (strcmp(d.lines, n->config->lines) == 0) {
+        return n->config->is_applying ? FLO_BUSY : FLO_OK;
+    }
+    if (voters_readable_format(n) < ENTRY_FORMAT_SETTINGS) {
+        snprintf(why, SETTINGS_WHY_BYTES, "a member runs an older release, or has not told the leader which: upgrade "
+                                          "and start all members, or use each node's flotillad.conf");
+        return FLO_VERSION;
+    }
+    propose(n, d.change);
+    return FLO_BUSY;
+}
+
+/* ---- The file ------------------------------------------------------------------------------ */
+
+struct saving
+{
+    struct job job;
+    struct node *node;
+    int error;
+    char lines[SETTING_LINES_BYTES];
+};
+
+static void save_run(struct job *job)
+{
+    struct saving *s = (struct saving *)job;
+
+    errno = ENOSPC; /* a short write sets none */
+    s->error = dirfile_write(s->node->settings.dir, SETTING_LINES_FILE, s->lines) == FLO_OK ? 0 : errno;
+}
+
+static void save_done(struct job *job)
+{
+    struct saving *s = (struct saving *)job;
+    struct config *c = s->node->config;
+
+    c->is_saving = false;
+    c->save_error = s->error;
+    if (s->error == 0) {
+        memcpy(c->saved, s->lines, sizeof c->saved);
+    } else {
+        c->save_at = uv_now(s->node->loop) + SAVE_AGAIN_MS;
+    }
+    free(s);
+}
+
+static void save(struct node *n)
+{
+    struct saving *s = malloc(sizeof *s);
+
+    if (s != NULL) {
+        *s = (struct saving){.job = {.run = save_run, .done = save_done}, .node = n};
+        memcpy(s->lines, n->config->lines, sizeof s->lines);
+        n->config->is_saving = true;
+        worker_post(&n->background, &s->job);
+    }
+}
+
+/* ---- Taking effect ------------------------------------------------------------------------- */
+
+static void put_into_effect(struct node *n, const char *lines)
+{
+    uint32_t max_clients = n->settings.max_clients, scrub_interval_ms = n->settings.scrub_interval_ms;
+
+    (void)settings_merge(&n->config->wanted, lines, n->config->merge_error);
+    settings_adopt(&n->settings, &n->config->wanted);
+    if (n->settings.max_clients != max_clients) {
+        descriptors_raise(&n->settings);
+    }
+    if (n->settings.scrub_interval_ms != scrub_interval_ms) {
+        for (size_t i = 0; i < n->catalog->rows.n; i++) { /* the next check may have been far away */
+            struct db_row *row = catalog_at(n->catalog, i);
+
+            scrub_db_init(row->db != NULL ? &row->db->scrub : &row->scrub, n, row->name);
+        }
+    }
+    archiver_follow_settings(&n->history->archiver);
+}
+
+void config_start(struct node *n)
+{
+    struct config *c = n->config;
+
+    c->wanted = n->settings;
+    memcpy(c->saved, n->settings.shared, sizeof c->saved);
+    (void)settings_merge(&c->wanted, c->saved, c->merge_error);
+}
+
+void config_reload(struct node *n)
+{
+    struct config *c = n->config;
+    char lines[SETTING_LINES_BYTES];
+
+    memcpy(lines, c->wanted.shared, sizeof lines);
+    if (settings_reload(&c->wanted, c->reload_error)) {
+        put_into_effect(n, lines);
+    } else {
+        log_error("settings_refused", "reason=%s hint=%s", log_quote(c->reload_error),
+                  log_quote("nothing was changed: correct the settings, and send SIGHUP again"));
+    }
+}
+
+void config_tick(struct node *n)
+{
+    struct config *c = n->config;
+    char archive[SETTING_CHANGE_BYTES];
+
+    if (!n->replayed) {
+        return;
+    }
+    if (strcmp(c->lines, c->wanted.shared) != 0) {
+        put_into_effect(n, c->lines);
+    }
+    if ((strcmp(c->lines, c->saved) != 0 || c->save_error != 0) && !c->is_saving && uv_now(n->loop) >= c->save_at) {
+        save(n);
+    }
+    /* The leader's own settings have turned an archive on again, so its absence is to be reported again. */
+    if (leads(n) && n->settings.archive[0] != '\0' && setting_lines_find(c->lines, "archive", archive) != NULL &&
+        strcmp(archive, ARCHIVE_OFF) == 0) {
+        propose(n, "archive");
+    }
+}
+
+void config_status(const struct node *n, struct node_status *s)
+{
+    const struct config *c = n->config;
+
+    notice_set(s, NOTICE_RELOAD, c->reload_error);
+    notice_set(s, NOTICE_SETTINGS_IGNORED, c->merge_error);
+    notice_set(s, NOTICE_SETTINGS_UNSAVED, c->save_error != 0 ? strerror(c->save_error) : "");
+}

@@ -1,0 +1,242 @@
+#!/usr/bin/python3
+"""`flotilla config`, and what status says of settings and of the archive. Needs root."""
+import json
+import shutil
+import signal
+import time
+
+import harness
+import lab
+import releases
+import s3mock
+import suite
+from directories import OwnCluster
+from harness import wait_for
+from machines import JoinTest
+
+
+def setting(node, name):
+    return next(s for s in node.http("/_raft/config")[1]["settings"] if s["name"] == name)
+
+
+def causes(node):
+    return {p["cause"]: p["why"] for p in node.http("/status")[1]["problems"] if "cause" in p}
+
+
+class ConfigTest(OwnCluster):
+
+    def cli(self, *arguments, code=0):
+        nodes = ",".join(f"127.0.0.1:{n.http_port}" for n in self.cluster)
+        done = self.cluster.cli(*map(str, arguments), "--nodes", nodes)
+        self.assertEqual(done.returncode, code, done.stdout + done.stderr)
+        return done.stdout + done.stderr
+
+    def restart(self, node, **more):
+        node.kill()
+        node.start(**more)
+
+    def wait_well(self):
+        wait_for("all nodes to be well", lambda: all(n.http("/status")[1]["well"] for n in self.cluster), 30)
+
+
+class TestSettings(ConfigTest):
+
+    def test_a_nodes_own_settings_win_and_unset_brings_back_the_default(self):
+        a, b, c = self.begin()
+        self.restart(c, env={"FLOTILLA_HISTORY": "1h"})
+        self.assertEqual(a.http("/status")[1]["format"], 4)
+        self.assertIn("downgrade", self.cli("config", "set", "history", "7d"))
+        self.assertEqual(a.http("/status")[1]["format"], 6)
+        self.assertRegex(self.cli("config"), r"history +1,2 +cluster +7d .*differ.*\nhistory +3 +environment +1h .*overrides")
+        self.assertNotIn("downgrade", self.cli("config", "set", "pipeline", "yes"))
+        self.assertTrue(all(n.http("/status")[1]["pipeline"]["on"] for n in (a, b, c)))
+        self.assertRegex(self.cli("config", "unset", "history"), r"1,2 +default +1d")
+
+        self.assertIn("awaits a restart", self.cli("config", "set", "kv", "store"))
+        self.restart(b)
+        self.assertEqual([(s["value"], s["after_restart"]) for s in (setting(a, "kv"), setting(b, "kv"))],
+                         [("", "store"), ("store", None)])
+
+    def test_wrong_values_and_local_settings_are_not_stored(self):
+        a, = self.begin(1)
+        third = shutil.disk_usage(a.dir).free // 3
+        for name, value, words in (("histroy", "1h", "no setting"), ("history", "soon", "must be a number"),
+                                   ("archive", "ftp://x", "archive:"), ("kv", "a\nb=1", "control characters"),
+                                   ("archive", "file:///" + "x" * 600, "too long"), ("election", "100", "4 times"),
+                                   ("archive_keep", "30", "a unit"), ("min_free", third, "min"),
+                                   *((local, "/x", "is local") for local in (
+                                       "archive-keys", "sqlite_library", "sqlite_extensions", "listen", "insecure"))):
+            self.assertIn(words, self.cli("config", "set", name, value, code=2))
+        self.cli("config", "unset", "archive")
+        self.assertEqual(a.http("/status")[1]["format"], 4)
+
+    def test_a_conflict_is_refused_and_keeps_no_node_from_starting(self):
+        _, _, c = self.begin()
+        self.restart(c, more_flags=["--election=400"])
+        self.assertIn("4 times", self.cli("config", "set", "heartbeat", "110", code=2))
+        c.kill()
+        self.cli("config", "set", "heartbeat", "110")
+        for _ in range(2):
+            c.start(more_flags=["--election=400"])
+            wait_for("the notice", lambda: "settings_ignored" in causes(c) and (c.dir / "flotilla.id.settings").exists())
+            c.kill()
+
+    def test_they_pass_through_snapshots_and_a_replay_applies_no_old_value(self):
+        a, b, c = self.begin()
+        c.kill()
+        for value in "0", "9d":
+            self.cli("config", "set", "history", value)
+        before = len(b.log())
+        self.restart(b)
+        self.assertNotIn("setting_changed", b.log()[before:])
+        with a.client("large") as client:
+            client.sql("CREATE TABLE t(x)")
+            while a.http("/status")[1]["counters"]["snapshots"] < 4:
+                client.sql("INSERT INTO t VALUES (randomblob(200000))")
+        c.start()
+        self.assertIn("manifest_restored", c.log())
+        self.cluster.kill_all()
+        for node in self.cluster:
+            (node.dir / "flotilla.id.settings").unlink(missing_ok=True)
+        self.cluster.start_all()
+        wait_for("the setting", lambda: [setting(n, "history")["value"] for n in self.cluster] == ["9d"] * 3)
+
+    def test_a_failed_reload_shows_until_one_succeeds(self):
+        node, = self.begin(1)
+        file = self.cluster.base / "conf"
+        file.write_text("")
+        self.restart(node, more_flags=[f"--config={file}"])
+        file.write_text("histroy = 1;")
+        node.kill(signal.SIGHUP)
+        wait_for("the notice", lambda: "reload_failed" in causes(node))
+        self.cli("config", "set", "history", "2d")
+        self.assertIn("histroy", self.cli("status", code=1))
+        file.write_text("pipeline = true;")
+        node.kill(signal.SIGHUP)
+        self.wait_well()
+        self.assertEqual([setting(node, name)["value"] for name in ("history", "pipeline")], ["2d", "yes"])
+
+    @suite.release
+    def test_an_older_member_prevents_it(self):
+        def prepare(node):
+            if node.id == 3:
+                node.argv[0] = str(releases.released(releases.FOURTH) / "daemon/flotillad")
+        a, _, _ = self.begin(prepare=prepare)
+        self.assertIn("older release", self.cli("config", "set", "history", "2d", code=1))
+        self.assertEqual(a.http("/_raft/config?name=history&value=2d", "POST")[1]["error"]["code"], "older_release")
+
+
+class TestArchive(ConfigTest):
+
+    def test_it_begins_moves_and_ends_without_a_restart(self):
+        a, _, _ = self.begin(FLOTILLA_HISTORY="0", FLOTILLA_ARCHIVE_INTERVAL="100")
+        for name in "first", "second":
+            url = f"file://{self.cluster.base}/{name}"
+            self.assertNotIn("warning", self.cli("config", "set", "archive", url))
+            wait_for("a restore", lambda: self.cluster.cli("restore", "app", "--from", url, "--to", f"{name}.db").returncode == 0)
+        self.cli("config", "unset", "archive")
+        self.wait_well()
+        self.assertIsNone(a.http("/status")[1]["archive"])
+
+    def test_a_voter_that_could_not_write_it_says_so_before_it_leads(self):
+        s3 = self.enterContext(s3mock.Server())
+        a, b, c = self.begin(**s3.env)
+        s3.secrets["READER"] = s3mock.SECRET
+        s3.hook = lambda r: s3mock.error(403, "AccessDenied") if (r.key_id, r.kind) == ("READER", "put") else None
+        self.restart(c, env={"AWS_ACCESS_KEY_ID": "READER"})
+        self.cli("config", "set", "archive", s3.url())
+        wait_for("the notice", lambda: "archive_unwritable" in causes(c))
+        self.assertIn("node 3 could not write the archive", self.cli("status", code=1))
+        self.assertEqual((causes(a), causes(b)), ({}, {}))
+        s3.hook = None
+        self.wait_well()
+        wait_for("the probes' files to go", lambda: not s3.keys("probe"))
+
+    def test_a_check_that_overlaps_the_first_upload_leaves_no_file(self):
+        s3 = self.enterContext(s3mock.Server())
+        self.begin(**s3.env)
+        s3.hook = lambda r: time.sleep(3) if r.kind == "peek" and "probe-0000000000000000" in r.key else None
+        self.cli("config", "set", "archive", s3.url())
+        self.wait_well()
+        wait_for("the probes' files to go", lambda: not s3.keys("probe"))
+
+    def test_a_folder_that_is_not_shared_is_found_out(self):
+        """/proc/self/cwd is one name for a different folder in each daemon."""
+        _, _, c = self.begin()
+        (self.cluster.base / "other/archive").mkdir(parents=True)
+        c.kill()
+        c.argv[:0] = ["env", "-C", "other"]
+        c.start()
+        self.cli("config", "set", "archive", "file:///proc/self/cwd/archive")
+        wait_for("the notice", lambda: "shared file system" in causes(c)["archive_unwritable"])
+
+
+class TestMachines(JoinTest):
+
+    def test_joined_nodes_have_them_from_their_first_start_and_a_fork_has_no_archive(self):
+        a, = self.cluster(1)
+        a.cli("config", "set", "archive", f"file://{self.base}/archive")
+        a.cli("config", "set", "kv", "store")
+        b, fork = self.machine(), self.machine()
+        b.cli("join", self.invitation)
+        a.cli("leave", "--yes")
+        self.assertEqual([v["value"] for v in b.json("config")["kv"]], ["store"])
+        wait_for("the archive", lambda: "up to date" in b.cli("status"), 30)
+        b.kill()
+        shutil.copytree(b.dir, fork.dir, ignore=shutil.ignore_patterns("*.sock"))
+        fork.cli("fork")
+        self.assertEqual([fork.json("config")[name][0]["value"] for name in ("kv", "archive")], ["store", ""])
+        fork.cli("status")
+
+    def test_an_archive_is_missed_after_all_machines_were_replaced(self):
+        a, b = self.machine(), self.machine()
+        a.cli("init", env={"FLOTILLA_ARCHIVE": f"file://{self.base}/archive"})
+        b.cli("join", a.invite(), env={"FLOTILLA_HISTORY": "0"})
+        wait_for("the notice", lambda: "node 2 has no archive" in a.status())
+        a.cli("leave", "--yes")
+        b.cli("cluster", "stop")
+        b.cli("cluster", "start")
+        b.cli("status", code=1)
+        self.assertIn("the cluster had one", b.status())
+        b.cli("config", "unset", "archive")
+        b.cli("status")
+
+    def test_an_admin_token_can_neither_change_them_nor_rotate(self):
+        a, = self.cluster(1)
+        token = a.cli("token", "admin", "alice").strip()
+        self.assertIn("no token allows", a.cli("config", "set", "history", "0", code=1, env={"FLOTILLA_TOKEN": token}))
+        self.assertIn("1d", a.cli("config", "history", env={"FLOTILLA_TOKEN": token}))
+        answer = lab.run("curl", "-sk", "-XPOST", "--oauth2-bearer", token, f"https://{a.host}:7401/_raft/rotation?step=2&to=1")
+        self.assertEqual(json.loads(answer)["error"]["code"], "not_permitted")
+
+
+class TestRequests(harness.ClusterTest):
+    nodes = 1
+
+    def test_a_switch_can_be_false(self):
+        node = self.cluster[1]
+        for value in "false", "False", "no", "off", "0":
+            node.http(f"/_raft/lame-duck?off={value}", "POST")
+            self.assertFalse(node.ready(), value)
+            node.http("/_raft/lame-duck?off=true", "POST")
+            node.wait_ready()
+            self.assertEqual(node.http(f"/livez?verbose={value}"), (200, "ok\n"))
+
+    def test_the_target_may_be_a_whole_url(self):
+        url = f"http://127.0.0.1:{self.cluster[1].http_port}"
+        self.assertEqual(lab.run("curl", "-sf", "--request-target", f"{url}/livez", url), "ok\n")
+        self.assertIn("<html", lab.run("curl", "-sf", "--request-target", url, url))
+
+    def test_a_long_session_token_is_sent(self):
+        s3, sent = self.enterContext(s3mock.Server()), set()
+        s3.hook = lambda request: sent.add(len(request.headers["x-amz-security-token"]))
+        for n in 4096, 12288, 12289:
+            (self.cluster.base / "keys").write_text(
+                f"AWS_ACCESS_KEY_ID={s3mock.KEY}\nAWS_SECRET_ACCESS_KEY={s3mock.SECRET}\nAWS_SESSION_TOKEN={'t' * n}\n")
+            said = self.cluster.cli("history", "--from", s3.url(), "--archive-keys", "keys").stderr
+        self.assertEqual(sent, {4096, 12288})
+        self.assertIn("AWS_SESSION_TOKEN in keys is too long", said)
+
+
+if __name__ == "__main__":
+    lab.main()
