@@ -90,6 +90,19 @@ class KvTest(harness.ClusterTest):
             self.assertIn(field, error["message"])
         return error
 
+    def stopped(self, *nodes):
+        """These do nothing until the test ends: a majority is missing."""
+        for n in nodes:
+            pid = n.pid()
+            os.kill(pid, signal.SIGSTOP)
+            self.addCleanup(os.kill, pid, signal.SIGCONT)
+
+    def leave_alone(self, follower):
+        """Stops the others once the lock is free. Under a lease, the follower would propose a write and answer 504."""
+        leader = self.cluster.leader()
+        wait_for("the lock to be free", lambda: lock_is_free(leader))
+        self.stopped(*(n for n in self.cluster if n is not follower))
+
     def pages(self, node, query):
         """All entries, page by page, and how many pages."""
         after, found, n = "", [], 0
@@ -108,6 +121,11 @@ class KvTest(harness.ClusterTest):
 
 def kv(node):
     return node.http("/status")[1]["kv"]
+
+
+def lock_is_free(leader):
+    db = leader.http("/status")[1]["databases"][0]
+    return db["lock_holder"] == 0 and db["lock_waiters"] == 0
 
 
 def worker_is_gone(pid):
@@ -463,13 +481,6 @@ class TestAnswers(KvTest):
 
 class BadDays(KvTest):
 
-    def stopped(self, *nodes):
-        """These do nothing until the test ends: a majority is missing."""
-        for n in nodes:
-            pid = n.pid()
-            os.kill(pid, signal.SIGSTOP)
-            self.addCleanup(os.kill, pid, signal.SIGCONT)
-
     def tearDown(self):
         super().tearDown()
         self.doCleanups()
@@ -547,7 +558,7 @@ class TestBadDays(BadDays):
     def test_no_majority(self):
         node = self.cluster.followers()[0]
         made = self.post(node, self.key())["id"]
-        self.stopped(*(n for n in self.cluster if n is not node))
+        self.leave_alone(node)
         answers = []
         requests = [("POST", "", {"key": "lost", "value": "v"}), ("PUT", f"/{made}", {"value": "w"}),
                     ("DELETE", f"/{made}", None), ("GET", f"/{made}?level=linearizable", None)]
@@ -572,7 +583,7 @@ class TestBadDays(BadDays):
     @suite.alone
     def test_a_node_is_stopped_while_writers_wait(self):
         node = self.cluster.followers()[0]
-        self.stopped(*(n for n in self.cluster if n is not node))
+        self.leave_alone(node)
         answers = []
         threads = [threading.Thread(target=lambda: answers.append(
             self.ask(node, "POST", "", {"key": "lost", "value": "v"}))) for _ in range(8)]
@@ -601,8 +612,7 @@ class TestUnknownOutcome(BadDays):
         def stopped_without_lock():
             self.stopped(*others)
             leader.http("/status")  # by the next one, it has read what they sent before
-            db = leader.http("/status")[1]["databases"][0]
-            if db["lock_holder"] == 0 and db["lock_waiters"] == 0:
+            if lock_is_free(leader):
                 return True
             self.doCleanups()
             return False
@@ -637,11 +647,7 @@ class TestFullQueue(KvTest):
     # What does not fit the queue is refused at once; the settings are the limits.
     def test_a_full_queue(self):
         node = self.cluster.followers()[0]
-        for n in self.cluster:
-            if n is not node:
-                pid = n.pid()
-                os.kill(pid, signal.SIGSTOP)
-                self.addCleanup(os.kill, pid, signal.SIGCONT)
+        self.leave_alone(node)
         answers = []
         threads = [threading.Thread(target=lambda: answers.append(
             self.ask(node, "POST", "", {"key": "k", "value": "v"}))) for _ in range(7)]
