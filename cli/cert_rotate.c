@@ -126,7 +126,7 @@ static int survey(struct rotation *r)
         sleep_ms(4 * POLL_MS);
     }
     cli_quiet = false;
-    return rc == CLI_OK ? rc : ask_nodes(r); /* says why */
+    return rc == CLI_OK ? rc : ask_nodes(r); /* prints the reason */
 }
 
 /* ---- The new authority --------------------------------------------------------------------- */

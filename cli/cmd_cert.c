@@ -283,7 +283,7 @@ static int run_rotate(const struct args *a)
         complain("cert rotate: --authority changes only that file, and takes no other option");
         return CLI_USAGE;
     }
-    /* In a node's directory, a person means the whole cluster. Scripts keep the released, file-only behaviour. */
+    /* In a node's directory, rotate the whole cluster only on a terminal: scripts expect just the file to change. */
     if (a->authority == NULL && a->dir == NULL && own_node_is(".") && (of_cluster || isatty(STDIN_FILENO))) {
         return cert_rotate(&(struct args){.dir = ".", .step = a->step, .yes = a->yes});
     }

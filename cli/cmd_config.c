@@ -217,7 +217,7 @@ static int check_everywhere(struct nodes *all, const char *order)
 struct storing
 {
     bool is_sent, raises_format;
-    long long index; /* of the log, once it has the change */
+    long long index; /* the log index that includes the change */
 };
 
 /* -1: ask again. */

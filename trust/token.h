@@ -21,7 +21,7 @@
 #define TOKEN_NAME_MAX (REVOKED_BYTES - 1)
 #define TOKEN_BYTES 1024 /* more than the longest, with its NUL */
 #define TOKEN_OWN_NAME "flotilla" /* of the tokens that the command makes for itself */
-#define TOKEN_GROUP_NAME "flotilla-group" /* of the one that a node keeps for its group */
+#define TOKEN_GROUP_NAME "flotilla-group" /* names the token that a node keeps for its directory's group */
 
 /* Each may do what those before it may. */
 enum role { ROLE_NONE, ROLE_MONITOR, ROLE_READ, ROLE_WRITE, ROLE_ADMIN };

@@ -75,7 +75,7 @@ static int await_leader(const struct args *nodes, json_t **status)
         sleep_ms(SETUP_POLL_MS);
     }
     cli_quiet = false;
-    return *status != NULL ? CLI_OK : ask_leader(nodes, status); /* says why */
+    return *status != NULL ? CLI_OK : ask_leader(nodes, status); /* prints the reason */
 }
 
 static int move_programs(struct args nodes, json_t *status, unsigned id)

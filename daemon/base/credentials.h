@@ -47,7 +47,7 @@ struct revoked
 struct noted_token
 {
     char name[TOKEN_NAME_MAX + 1];
-    uint64_t authority; /* its fingerprint; 0: the place is free */
+    uint64_t authority; /* the authority's fingerprint; 0 if this slot is free */
 };
 
 struct credentials
@@ -61,10 +61,10 @@ struct credentials
     bool tls_only;
     struct revoked revoked;
     struct renewal renewal;
-    struct rotation_order rotation; /* for the next look */
-    char rotation_error[BUNDLE_WHY_BYTES]; /* of the last order */
+    struct rotation_order rotation; /* carried out by the next check of the files */
+    char rotation_error[BUNDLE_WHY_BYTES]; /* why the last step failed */
     struct noted_token tokens[TOKENS_NOTED];
-    unsigned n_tokens; /* ever noted */
+    unsigned n_tokens; /* how many tokens were ever noted */
     uint64_t renewal_at; /* uv_now() of the next check */
     /* Called when a node that runs gets its first certificate, and when it is to speak to nobody
      * without any more: connections that are open have to end. May be NULL. */

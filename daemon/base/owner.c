@@ -12,7 +12,7 @@
 #include "core/dirfile.h"
 #include "daemon/base/log.h"
 
-static uid_t followed; /* 0: nobody */
+static uid_t followed; /* the owner whose uid is used for files; 0: none */
 
 static void give_all(const char *path, const struct stat *to)
 {

@@ -28,7 +28,7 @@ void renewal_close(struct renewal *r);
 struct rotation_order
 {
     unsigned step; /* 0: there is no order */
-    uint64_t to;   /* its fingerprint */
+    uint64_t to;   /* the new authority's fingerprint */
     char *added;   /* owned; the authority, for step 1 */
 };
 

@@ -19,7 +19,7 @@
 
 
 #define N_SETTINGS 45    /* settings.c asserts it */
-#define VALUE_BYTES 4096 /* of any value as text, with its end */
+#define VALUE_BYTES 4096 /* the longest value as text, with its NUL */
 #define SETTINGS_WHY_BYTES 480
 #define ARCHIVE_OFF "off"
 

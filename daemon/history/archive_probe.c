@@ -39,7 +39,7 @@ static void stop(struct archive_probe *p)
     uv_close((uv_handle_t *)&p->pipe, on_closed);
     if (!p->has_exited) {
         uv_process_kill(&p->process, SIGKILL);
-        uv_unref((uv_handle_t *)&p->process); /* it may hang on a dead mount, and the node must be able to stop */
+        uv_unref((uv_handle_t *)&p->process); /* a probe that hangs on a dead mount must not block shutdown */
     }
 }
 

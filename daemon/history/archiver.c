@@ -454,7 +454,7 @@ void archiver_follow_settings(struct archiver *a)
 {
     const struct peers *peers = node_of(a)->peers;
 
-    archive_probe_reset(&a->probe); /* a reload may follow new keys in the same file */
+    archive_probe_reset(&a->probe); /* the keys file may have changed even if no setting has */
     if (a->settings_hash == settings_hash(a)) {
         return;
     }

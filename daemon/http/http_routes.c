@@ -467,7 +467,7 @@ static const struct route routes[] = {
     {"/_raft/programs/forget", "POST", ROLE_ADMIN, post_forget, NULL},
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
     {"/_raft/config", SHOW, ROLE_MONITOR, NULL, http_config},
-    {"/_raft/config", "POST", ROLE_ADMIN, NULL, http_config}, /* these two need more: http_judge */
+    {"/_raft/config", "POST", ROLE_ADMIN, NULL, http_config}, /* http_judge limits these two to the owner */
     {"/_raft/rotation", "GET, POST", ROLE_ADMIN, NULL, http_rotation},
     {"/_raft/revoke", "POST", ROLE_ADMIN, NULL, http_revoke},
     {"/_db/*/backup", SHOW, ROLE_READ, NULL, get_backup},

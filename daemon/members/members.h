@@ -84,7 +84,7 @@ const struct known_member *members_live(const struct members *m, uint32_t id);
  * settings say, where the log says. NULL: it is no member, or has not been discovered yet. */
 const char *members_address(const struct members *m, uint32_t id, unsigned attempt);
 
-/* In the log, for a member that was absent when the others moved: daemon/leader/moved.h. It is never dialled. */
+/* The placeholder address of a member that was down when the others moved (daemon/leader/moved.h). Never dialled. */
 #define ADDRESS_UNKNOWN ".moved.invalid:7400" /* after the member's number */
 
 static inline bool address_is_unknown(const char *address)

@@ -133,7 +133,7 @@ struct peer
     bool is_mute;         /* its daemon fell silent while its machine still answered */
     enum ailment ailment; /* as health.c judges it */
     bool has_archive; /* the setting */
-    uint64_t used_url; /* as in its memo: daemon/history/memo.h */
+    uint64_t used_url; /* the hash of the archive URL in the peer's memo (daemon/history/memo.h) */
     uint64_t stored_denylist; /* its digest; see revocation.h */
     uint32_t format; /* of log entries that it reads; 0: not heard yet */
     struct peer_db *dbs; /* owned; in the order of their names */

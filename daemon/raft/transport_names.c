@@ -12,7 +12,7 @@
 
 #define LATE_MS 200
 #define SLOW_MS 1000     /* status names it */
-#define GIVE_UP_MS 60000 /* without an earlier answer */
+#define GIVE_UP_MS 60000 /* the wait for a name with no known address */
 
 static struct name *find(struct transport_impl *impl, const char *address)
 {
