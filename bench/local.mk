@@ -79,6 +79,6 @@ bench_peers_dqlite_node_LDADD = $(DQLITE_LIBS)
 endif
 
 EXTRA_DIST += bench/README.md bench/encryption bench/history bench/http bench/many bench/programs \
-    bench/requests bench/restore bench/run bench/waits bench/zero-downtime bench/peers/run \
+    bench/neighbours bench/requests bench/restore bench/run bench/waits bench/zero-downtime bench/peers/run \
     bench/changes bench/network bench/workloads/schema.py bench/workloads/workloads.py \
     $(BENCH_PEERS) $(BENCH_LARGE)

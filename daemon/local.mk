@@ -28,7 +28,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/renewal.c daemon/base/renewal.h \
     daemon/base/descriptors.c daemon/base/descriptors.h \
     daemon/base/disk_probe.c daemon/base/disk_probe.h \
-    daemon/base/fair.c daemon/base/fair.h \
+    daemon/base/fair.c daemon/base/fair.h daemon/base/share.c daemon/base/share.h \
     daemon/base/group_token.c daemon/base/group_token.h \
     daemon/base/holder.c daemon/base/holder.h \
     daemon/base/link.c daemon/base/link.h daemon/base/log.c daemon/base/log.h \
@@ -166,6 +166,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/sql/past.c daemon/sql/past.h daemon/sql/pragmas.c \
     daemon/sql/pragmas.h daemon/sql/process.c daemon/sql/query.c daemon/sql/query.h \
     daemon/sql/result.c daemon/sql/result.h daemon/sql/script.c daemon/sql/script.h \
+    daemon/sql/schedule.c \
     daemon/sql/service.c daemon/sql/service.h daemon/sql/service_impl.h daemon/sql/slot.c \
     daemon/sql/slot.h daemon/sql/streams.c daemon/sql/unistr.c daemon/sql/unistr.h \
     daemon/sql/value.c daemon/sql/value.h daemon/sql/worker.c daemon/sql/worker.h \
@@ -192,6 +193,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/http/http_config.c daemon/http/http_rotation.c \
     daemon/http/http_revoke.c daemon/http/visible.c daemon/http/visible.h \
     daemon/http/arrivals.c daemon/http/arrivals.h \
+    daemon/http/listen.c daemon/http/listen.h daemon/http/places.c daemon/http/places.h \
     daemon/http/http.c daemon/http/http.h daemon/http/http_backup.c daemon/http/http_backup_at.c \
     daemon/http/http_browse.c \
     daemon/http/http_archive.c daemon/http/http_databases.c daemon/http/http_history.c \

@@ -79,6 +79,11 @@ unsigned descriptors_for_databases(unsigned clients)
     return n < 2 ? 2 : n < UINT_MAX ? (unsigned)n : UINT_MAX;
 }
 
+unsigned descriptors_part(unsigned wanted, unsigned parts)
+{
+    return limit / parts < wanted ? (unsigned)(limit / parts) : wanted;
+}
+
 bool descriptors_are_low(const char *for_whom)
 {
     static uint64_t said;

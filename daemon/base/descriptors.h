@@ -14,6 +14,9 @@ void descriptors_raise(const struct settings *s);
 /* How many databases may be open beside so many clients. */
 unsigned descriptors_for_databases(unsigned clients);
 
+/* `wanted`, or one in `parts` of all descriptors if that is fewer. */
+unsigned descriptors_part(unsigned wanted, unsigned parts);
+
 /* Is it time to close databases, before clients have to be refused? */
 bool descriptors_are_short(void);
 

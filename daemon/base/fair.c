@@ -25,11 +25,6 @@ struct source source_of_address(const struct sockaddr_storage *address)
     return s;
 }
 
-static bool same(struct source a, struct source b)
-{
-    return a.kind == b.kind && a.id == b.id;
-}
-
 /* ---- Connections ---------------------------------------------------------------------------- */
 
 void fair_seat_take(struct fair_seats *seats, struct fair_seat *seat, struct source source)
@@ -38,7 +33,7 @@ void fair_seat_take(struct fair_seats *seats, struct fair_seat *seat, struct sou
     seat->source = source;
     seat->held = 1;
     for (struct fair_seat *s = seats->newest; s != NULL; s = s->older) {
-        if (same(s->source, source)) {
+        if (source_equal(s->source, source)) {
             seat->held = ++s->held;
         }
     }
@@ -56,7 +51,7 @@ void fair_seat_leave(struct fair_seats *seats, struct fair_seat *seat)
         if (*at == seat) {
             *at = seat->older;
         } else {
-            (*at)->held -= same((*at)->source, seat->source);
+            (*at)->held -= source_equal((*at)->source, seat->source);
             at = &(*at)->older;
         }
     }
@@ -100,7 +95,7 @@ static struct fair_use *use_of(struct fair_rate *rate, struct source source)
     struct fair_use *least = rate->uses;
 
     for (struct fair_use *u = rate->uses; u < rate->uses + FAIR_SOURCES; u++) {
-        if (same(u->source, source)) {
+        if (source_equal(u->source, source)) {
             return u;
         }
         least = u->recent < least->recent ? u : least;
@@ -127,6 +122,14 @@ bool fair_rate_allows(struct fair_rate *rate, unsigned per_second, struct source
     return true;
 }
 
+void fair_rate_refund(struct fair_rate *rate, struct source source)
+{
+    struct fair_use *use = use_of(rate, source);
+
+    rate->spent = rate->spent > 1 ? rate->spent - 1 : 0;
+    use->recent = use->recent > 1 ? use->recent - 1 : 0;
+}
+
 /* ---- Lines in the log ----------------------------------------------------------------------- */
 
 /* The source's last line, or else the oldest of all. */
@@ -135,7 +138,7 @@ static struct fair_line *line_of(struct fair_log *log, struct source source)
     struct fair_line *oldest = log->lines;
 
     for (struct fair_line *l = log->lines; l < log->lines + FAIR_SOURCES; l++) {
-        if (same(l->source, source)) {
+        if (source_equal(l->source, source)) {
             return l;
         }
         oldest = l->quiet_until < oldest->quiet_until ? l : oldest;
@@ -147,7 +150,7 @@ bool fair_log_allows(struct fair_log *log, struct source source, const char *wha
                      uint64_t now)
 {
     struct fair_line *last = line_of(log, source);
-    bool repeats = same(last->source, source) && last->what == what && last->node == node;
+    bool repeats = source_equal(last->source, source) && last->what == what && last->node == node;
 
     assert(what != NULL);
     if (now < last->quiet_until + (repeats ? FAIR_REPEAT_MS - FAIR_LOG_MS : 0)) {

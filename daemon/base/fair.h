@@ -1,10 +1,10 @@
-/* Budgets that are spent before a caller has shown who it is, shared fairly among sources.
+/* Budgets that are shared fairly among sources.
  *
  * A source is what a caller cannot change at will: an IPv4 address, an IPv6 network (/64), a user
- * of this machine, or a node that has proven its number. One source may use a whole budget while
- * no other wants it, and gives way when another does.
+ * of this machine, a node that has proven its number, or a token. Work that cannot be taken away
+ * once it has begun is shared by share.h.
  *
- *   fair_seats   connections that are open at once
+ *   fair_seats   idle connections. One source may have all, and gives way when another comes
  *   fair_rate    work per second
  *   fair_log     lines in the log
  *
@@ -24,7 +24,7 @@
 #define FAIR_LOG_MS 10000
 #define FAIR_REPEAT_MS 600000
 
-enum source_kind { SOURCE_UNKNOWN, SOURCE_IPV4, SOURCE_IPV6, SOURCE_USER, SOURCE_NODE };
+enum source_kind { SOURCE_UNKNOWN, SOURCE_IPV4, SOURCE_IPV6, SOURCE_USER, SOURCE_NODE, SOURCE_NAME };
 
 struct source
 {
@@ -33,6 +33,11 @@ struct source
 };
 
 struct source source_of_address(const struct sockaddr_storage *address);
+
+static inline bool source_equal(struct source a, struct source b)
+{
+    return a.kind == b.kind && a.id == b.id;
+}
 
 /* ---- Connections ---- */
 
@@ -79,6 +84,9 @@ struct fair_rate
  * many at once; one source gets per_second at once. */
 bool fair_rate_allows(struct fair_rate *rate, unsigned per_second, struct source source,
                       uint64_t now);
+
+/* One that was allowed does not count after all. */
+void fair_rate_refund(struct fair_rate *rate, struct source source);
 
 /* ---- Lines in the log ---- */
 

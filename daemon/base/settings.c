@@ -113,7 +113,7 @@ const struct setting settings_table[] = {
      "time limit of a key-value request", FIXED},
     {"kv-queue", U32, AT(kv_queue), 0, "128", 1, 4096,
      "key-value requests of one kind (reads, linearizable reads, writes) that "
-     "may wait", FIXED},
+     "a caller may have waiting", FIXED},
     {"history", SPAN, AT(history_s), 0, "24h", 0, 3660 * DAY,
      "how far back each database can be restored; 0: keep no history", LIVE},
     {"history-bytes", SIZE, AT(history_bytes), 0, "0", MIB, 1024 * 1024 * GIB,

@@ -22,7 +22,7 @@
 #define BEHIND_MS 10000 /* to catch up with a leader; a pull begins anew only later */
 
 /* News is fetched at once after a pause, and else in batches: each batch wakes a thread, a process, and
- * every consumer. */
+ * every consumer of the database. */
 #define BATCH_MS 3
 #define CONSUMERS_PER_MS 4
 
@@ -115,8 +115,47 @@ static void remove_source(struct consumers *all, struct changes_source **link)
         }
     }
     *link = s->next;
-    all->n_sources--;
     source_free(s);
+}
+
+static struct share share_of(const struct consumers *all, struct claim claim)
+{
+    struct share share = {.claim = claim};
+
+    for (const struct changes_source *s = all->sources; s != NULL; s = s->next) {
+        share_count(&share, &s->claim, 1);
+    }
+    return share;
+}
+
+/* A source that is not read gives way, but not to a claim that holds more than its own does. */
+static bool gives_way(const struct changes_source *s, const struct share *to)
+{
+    struct share own;
+
+    if (uv_now(s->node->loop) - s->read_at < (s->n_consumers > 0 ? STALLED_MS : RETRY_MS)) {
+        return false;
+    }
+    own = share_of(s->node->consumers, s->claim);
+    return share_held(&own) >= share_held(to);
+}
+
+static bool make_room(const struct consumer *c)
+{
+    struct consumers *all = c->node->consumers;
+    struct changes_source **link = &all->sources;
+    struct share share = share_of(all, c->claim);
+    unsigned total = c->is_admin ? SOURCES_MAX : SOURCES_MAX - SOURCES_FOR_ADMINS;
+
+    while (*link != NULL && !share_allows(&share, 1, total)) {
+        if (gives_way(*link, &share)) {
+            remove_source(all, link);
+            share = share_of(all, c->claim);
+        } else {
+            link = &(*link)->next;
+        }
+    }
+    return share_allows(&share, 1, total);
 }
 
 /* Returns FLO_STALE unless it fails. */
@@ -124,7 +163,6 @@ static int add_source(struct consumer *c)
 {
     struct consumers *all = c->node->consumers;
     struct changes_source **link = &all->sources;
-    unsigned most = c->is_admin ? SOURCES_MAX : SOURCES_MAX - SOURCES_FOR_ADMINS;
     uint64_t now = uv_now(c->node->loop);
 
     use_source(c, NULL);
@@ -132,24 +170,20 @@ static int add_source(struct consumer *c)
     if (now - all->started_at < START_MS) {
         return FLO_STALE;
     }
-    while (*link != NULL) {
-        if (all->n_sources >= most && now - (*link)->read_at >= ((*link)->n_consumers > 0 ? STALLED_MS : RETRY_MS)) {
-            remove_source(all, link);
-        } else {
-            link = &(*link)->next;
-        }
-    }
-    if (all->n_sources >= most) {
+    if (!make_room(c)) {
         return now - c->since < CROWDED_MS
                    ? FLO_STALE
-                   : fail_with(c->why, FLO_BUFFER_FULL, "this node already serves %u different streams of changes: "
-                                                        "ask another node", all->n_sources);
+                   : fail_with(c->why, FLO_BUFFER_FULL, "this caller or database has its share of this node's different "
+                                                        "streams of changes: end some, or ask another node");
+    }
+    while (*link != NULL) {
+        link = &(*link)->next;
     }
     *link = source_new(c->node, &c->query, &c->place);
     if (*link == NULL) {
         return fail_with(c->why, FLO_NOMEM, "%s", flo_strerror(FLO_NOMEM));
     }
-    all->n_sources++;
+    (*link)->claim = c->claim;
     all->started_at = now;
     use_source(c, *link);
     return FLO_STALE;
@@ -277,7 +311,6 @@ void consumer_open(struct consumer *c, struct node *n)
     c->since = uv_now(n->loop);
     c->next = all->list;
     all->list = c;
-    all->n++;
 }
 
 void consumer_close(struct consumer *c)
@@ -293,7 +326,6 @@ void consumer_close(struct consumer *c)
         link = &(*link)->next;
     }
     *link = c->next;
-    all->n--;
 }
 
 /* ---- All of them --------------------------------------------------------------------------- */
@@ -302,17 +334,21 @@ static void look_at_log(struct node *n)
 {
     struct consumers *all = n->consumers;
     bool is_known = true;
+    unsigned n_woken = 0;
 
     if (all->log_index == raft_last_applied(&n->raft) || uv_now(n->loop) < all->look_at) {
         return;
     }
     for (struct changes_source *s = all->sources; s != NULL; s = s->next) {
+        uint64_t before = s->newest_txid;
+
         is_known &= source_look_at_log(s);
+        n_woken += s->newest_txid != before ? s->n_consumers : 0;
     }
     if (is_known) {
         all->log_index = raft_last_applied(&n->raft);
     }
-    all->look_at = uv_now(n->loop) + BATCH_MS + all->n / CONSUMERS_PER_MS;
+    all->look_at = uv_now(n->loop) + BATCH_MS + n_woken / CONSUMERS_PER_MS;
 }
 
 /* The uv_now() at which it is to be woken. */

@@ -11,10 +11,11 @@
 
 #include <uv.h>
 
+#include "daemon/base/share.h"
 #include "daemon/changes/query.h"
 
-#define SOURCES_MAX 128
-#define SOURCES_FOR_ADMINS 32 /* of those */
+#define SOURCES_MAX 256
+#define SOURCES_FOR_ADMINS 64 /* of those */
 
 struct node;
 struct unknown_tables;
@@ -25,6 +26,7 @@ struct consumer
     struct changes_query query; /* life may be 0, for the database that has the name */
     struct changes_place place; /* its txid may be CHANGES_TO_NOW */
     uint64_t to;
+    struct claim claim;
     bool is_admin;
     bool is_pull; /* it ends at the newest transaction at the latest, and may be closed to come back */
     void (*wake)(void *data); /* after FLO_STALE: at news, and once a second. It may close the consumer */
@@ -46,7 +48,6 @@ struct consumers
 {
     struct consumer *list;
     struct changes_source *sources; /* the oldest first */
-    unsigned n, n_sources;
     uv_timer_t alarm;     /* only wakes the loop */
     uint64_t log_index;   /* that all sources know of */
     uint64_t look_at;     /* uv_now(): no news is fetched before */

@@ -104,6 +104,7 @@ static void begin(const struct asker *a, const char *db, bool is_admin, const st
         refuse(a, FLO_INVALID, problem != NULL ? problem : DB_NAME_RULE);
         return;
     }
+    c.claim = claim_of_database(db);
     c.data = p = malloc(sizeof *p);
     if (p == NULL) {
         refuse(a, FLO_NOMEM, flo_strerror(FLO_NOMEM));

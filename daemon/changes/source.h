@@ -9,6 +9,7 @@
 #ifndef FLOTILLA_CHANGES_SOURCE_H
 #define FLOTILLA_CHANGES_SOURCE_H
 
+#include "daemon/base/share.h"
 #include "daemon/changes/backlog.h"
 #include "daemon/changes/query.h"
 #include "daemon/changes/unknown_tables.h"
@@ -36,6 +37,7 @@ struct changes_source
 
     /* For its consumers. */
     struct unknown_tables unknown; /* empty unless the state is LOCAL */
+    struct claim claim;            /* of the consumer that started it */
     unsigned n_consumers;
     uint64_t n_news; /* counts frames and failures */
     uint64_t read_at, keep_until;

@@ -378,15 +378,17 @@ int backup_info(const struct backup *b, struct backup_info *out)
 
 /* ---- Beginning ----------------------------------------------------------- */
 
-static unsigned count(const struct node *n, struct backup_want kind, bool released)
+static struct share count(const struct node *n, struct backup_want kind, bool released)
 {
-    unsigned k = 0;
+    struct share s = {.claim = kind.claim};
 
     for (const struct backup *b = n->backups; b != NULL; b = b->next) {
-        k += b->want.hashes == kind.hashes && b->want.admin == kind.admin &&
-             b->want.for_history == kind.for_history && b->released == released;
+        if (b->want.hashes == kind.hashes && b->want.admin == kind.admin &&
+            b->want.for_history == kind.for_history && b->released == released) {
+            share_count(&s, &b->want.claim, 1);
+        }
     }
-    return k;
+    return s;
 }
 
 static bool must_yield(const struct db *db, struct backup_want want)
@@ -397,6 +399,8 @@ static bool must_yield(const struct db *db, struct backup_want want)
 static int check_begin(const struct node *n, const struct db *db,
                        struct backup_want want)
 {
+    struct share running = count(n, want, false);
+
     if (n->closing || !n->background_running) {
         return FLO_SHUTDOWN;
     }
@@ -413,7 +417,7 @@ static int check_begin(const struct node *n, const struct db *db,
     if (must_yield(db, want)) {
         return FLO_FULL;
     }
-    return count(n, want, false) < BACKUPS_MAX ? FLO_OK : FLO_BUSY;
+    return share_allows(&running, 1, BACKUPS_MAX) ? FLO_OK : FLO_BUSY;
 }
 
 static struct backup *backup_new(struct backup_want want)
@@ -446,7 +450,7 @@ static bool is_there(const struct backup *b)
 static bool may_open(const struct backup *b)
 {
     return is_there(b) && !db_is_waking(b->db) &&
-           count(b->node, b->want, true) < BACKUPS_CLOSING_MAX;
+           count(b->node, b->want, true).by_all < BACKUPS_CLOSING_MAX;
 }
 
 int backup_begin(struct node *n, const char *name, struct backup_want want,

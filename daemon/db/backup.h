@@ -34,13 +34,14 @@
 #include <sys/types.h>
 
 #include "core/position.h"
+#include "daemon/base/share.h"
 
 struct node;
 struct db;
 struct backup;
 
 /* Of a node, for each kind: files and hashes, of administrators and of others; and for the history. */
-#define BACKUPS_MAX 2          /* at once */
+#define BACKUPS_MAX 4          /* at once, shared among claims */
 #define BACKUPS_CLOSING_MAX 16 /* views nobody reads any more */
 #define BACKUP_BATCH (256u << 10)
 #define BACKUP_OPEN_MS 10000
@@ -57,6 +58,7 @@ struct backup_want
     bool current; /* wait for what was committed before the request (catch_up.h) */
     bool exact;   /* as of txid, not of now */
     uint64_t txid;
+    struct claim claim;
 };
 
 /* A database that nobody has written to has 0 pages: an empty file, which
@@ -73,8 +75,8 @@ struct backup_info
 /* Begin. wake(data) is called on the loop, never from inside this call or
  * backup_read, when backup_info or backup_read may have news, and not after
  * backup_end. FLO_NOTFOUND; FLO_NOLEADER: the node does not know yet whether there
- * is such a database; FLO_BUSY: BACKUPS_MAX run; FLO_DESYNCED: the replica
- * is not good; FLO_MISMATCH: it is beyond the txid that was asked for;
+ * is such a database; FLO_BUSY: the claim has its share;
+ * FLO_DESYNCED: the replica is not good; FLO_MISMATCH: it is beyond the txid that was asked for;
  * FLO_FULL: upkeep_wal_crowds_disk; FLO_SHUTDOWN; FLO_NOMEM. */
 int backup_begin(struct node *n, const char *name, struct backup_want want,
                  void (*wake)(void *data), void *data, struct backup **out);

@@ -300,8 +300,9 @@ void moments_log_damage(const char *db, const char *why)
 static void request_done(struct job *job)
 {
     struct moment_request *r = request_of(job);
+    struct moments *m = r->of;
 
-    r->of->has_files = true;
+    m->has_files = true;
     if (r->rc == FLO_CORRUPT) {
         moments_log_damage(r->db, r->why);
     }
@@ -309,6 +310,7 @@ static void request_done(struct job *job)
         history_distrust(r->of->history, r->db, r->damaged);
     }
     finish(r);
+    moments_tick(m);
 }
 
 static bool has_caught_up(struct moment_request *r)
@@ -330,6 +332,17 @@ static bool has_caught_up(struct moment_request *r)
            raft_last_applied(&n->raft) >= r->index;
 }
 
+/* Callers take turns at the thread: each has only its oldest request there. */
+static bool is_callers_oldest(const struct moment_request *r)
+{
+    for (const struct moment_request *older = r->next; older != NULL; older = older->next) {
+        if (source_equal(older->claim.caller, r->claim.caller)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void go_on(struct moment_request *r)
 {
     struct moments *m = r->of;
@@ -340,7 +353,7 @@ static void go_on(struct moment_request *r)
         r->round = h->n_begun + 1;
         history_hurry(h);
     }
-    if (r->state == MOMENT_FLUSHING && h->n_done >= r->round) {
+    if (r->state == MOMENT_FLUSHING && h->n_done >= r->round && is_callers_oldest(r)) {
         r->state = MOMENT_WORKING;
         r->room_bytes = upkeep_spare_bytes(node_of(m)->upkeep);
         r->job = (struct job){.run = request_run, .done = request_done};
@@ -361,10 +374,10 @@ static int start_worker(struct moments *m)
 static int check_query(struct history *h, const struct moment_query *q, struct moment_wanted *w,
                        const char **why)
 {
-    unsigned n_alike = 0;
+    struct share alike = {.claim = q->claim};
 
     for (const struct moment_request *r = h->moments.requests; r != NULL; r = r->next) {
-        n_alike += r->is_admin == q->is_admin;
+        share_count(&alike, &r->claim, r->is_admin == q->is_admin);
     }
     *why = q->at != NULL ? moment_parse(q->at, wall_us(), w) : NULL;
     if (*why != NULL) {
@@ -377,7 +390,7 @@ static int check_query(struct history *h, const struct moment_query *q, struct m
     *why = h->is_closing
                ? "this node is stopping: ask another one"
                : "too many history requests are waiting: try again, or ask another node";
-    return h->is_closing ? FLO_SHUTDOWN : n_alike >= MOMENT_REQUESTS_MAX ? FLO_BUSY : FLO_OK;
+    return h->is_closing ? FLO_SHUTDOWN : share_allows(&alike, 1, MOMENT_REQUESTS_MAX) ? FLO_OK : FLO_BUSY;
 }
 
 int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void *data), void *data,
@@ -406,6 +419,7 @@ int moment_begin(struct node *n, const struct moment_query *q, void (*done)(void
                                  .has_moment = q->at != NULL,
                                  .is_admin = q->is_admin,
                                  .can_index = q->can_index,
+                                 .claim = q->claim,
                                  .n_changes = q->n_changes,
                                  .done = done,
                                  .data = data,

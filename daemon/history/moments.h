@@ -13,14 +13,16 @@
 #ifndef FLOTILLA_MOMENTS_H
 #define FLOTILLA_MOMENTS_H
 
+#include "daemon/base/share.h"
 #include "daemon/base/worker.h"
 #include "history/rewind.h"
 
-#define MOMENT_REQUESTS_MAX 8 /* of administrators, and as many of others */
+#define MOMENT_REQUESTS_MAX 16 /* of administrators, and as many of others; shared among claims */
 #define MOMENT_FILES_MAX 16
 #define MOMENT_KEEP_MS 300000
 #define MOMENT_NAME_BYTES 64
 
+struct download;
 struct history;
 struct node;
 
@@ -32,6 +34,7 @@ struct moment_query
     unsigned n_changes; /* not 0: an overview with so many, and no file */
     const char *typed;  /* what the user wrote for db, which may also mean a dropped database */
     bool can_index;     /* the caller can read the track itself (history/versions.h) */
+    struct claim claim;
 };
 
 /* The caller reads the fields from rc on, once done was called. */
@@ -42,6 +45,7 @@ struct moment_request
     char db[DB_NAME_MAX + 1], typed[DB_EXACT_MAX + 1];
     struct moment_wanted wanted;
     bool has_moment, is_admin, can_index;
+    struct claim claim;
     unsigned n_changes;
     void (*done)(void *data); /* NULL: nobody waits any more */
     void *data;
@@ -80,7 +84,7 @@ struct moments
     struct job sweep;
     bool is_sweeping, is_short, has_files;
     uint64_t swept_at; /* uv_now() */
-    unsigned n_downloads[2]; /* files that HTTP is sending: to others, to administrators */
+    struct download *downloads[2]; /* files that HTTP is sending: to others, to administrators */
 
     /* The worker's. */
     struct kept_moment kept[MOMENT_FILES_MAX]; /* the least recently used first */

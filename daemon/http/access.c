@@ -226,6 +226,17 @@ void access_identify(struct http_request *req)
     }
 }
 
+struct source access_caller(const struct http_request *req, const struct caller *caller)
+{
+    char text[sizeof req->token.name + sizeof req->token.scope.text];
+
+    if (req->shown != ACCESS_OK) {
+        return caller->source;
+    }
+    snprintf(text, sizeof text, "%s\n%s", req->token.name, req->token.scope.text);
+    return source_of_name(text);
+}
+
 static struct rights rights_by_token(const struct http_request *req, const char *database)
 {
     if (req->shown != ACCESS_OK) {

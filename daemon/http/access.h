@@ -31,6 +31,9 @@ void access_identify(struct http_request *req);
 enum access http_access(struct http_request *req, const struct caller *caller, enum role needed,
                         const char *database);
 
+/* Whose share an allowed request counts against. Tokens of one name for the same databases are one caller. */
+struct source access_caller(const struct http_request *req, const struct caller *caller);
+
 /* A token may be revoked while the body of its request arrives. */
 bool access_was_revoked(const struct http_request *req);
 

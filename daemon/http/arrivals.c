@@ -3,10 +3,10 @@
  *   WHOSE     if it is local, a thread asks the kernel for its user. Until then it cannot be
  *             counted against anybody, so none is turned away: the next ones wait in the kernel
  *   SILENT    with a certificate, the first byte is awaited, and looked at without taking it away
+ *   PACED     with TLS, it waits for its turn to shake hands
  *   IN_GROUP  if it is another user's than the daemon's, a second thread looks up the groups. The
  *             list of users may be on another machine that does not answer; root and the daemon's
  *             user never wait for it
- *   READY     it waits until the server has room
  *
  * After WHOSE it has a seat, which it may lose to a source that holds fewer. */
 #include "daemon/http/arrivals.h"
@@ -25,9 +25,11 @@
 #define SILENT_MS 10000
 #define SWEEP_MS (SILENT_MS / 4)
 #define ACCEPT_AT_ONCE 16 /* then others have their turn */
+#define PACE_MS 1         /* after a handshake, for the connections that are open */
+#define SPENT_MS 5        /* when no source that waits may have a handshake */
 #define ASKED_MAX 64      /* in WHOSE */
 
-enum stage { WHOSE, SILENT, IN_GROUP, READY, N_STAGES };
+enum stage { WHOSE, SILENT, PACED, IN_GROUP, N_STAGES };
 
 struct arrival
 {
@@ -51,8 +53,8 @@ struct arrivals
     struct arrivals_calls calls;
     int listening;
     uv_poll_t poll;
-    uv_timer_t sweep;
-    struct arrival *list; /* the newest first */
+    uv_timer_t sweep, pace;
+    struct arrival *list; /* the oldest first */
     unsigned n[N_STAGES];   /* of them */
     bool working[N_STAGES]; /* its thread */
     unsigned refs;
@@ -119,31 +121,25 @@ static void move_on(struct arrival *x, enum stage stage)
 
 static struct arrival *oldest_in(const struct arrivals *a, enum stage stage)
 {
-    struct arrival *oldest = NULL;
+    struct arrival *x = a->list;
 
-    for (struct arrival *x = a->list; x != NULL; x = x->next) {
-        oldest = x->stage == stage ? x : oldest;
+    while (x != NULL && x->stage != stage) {
+        x = x->next;
     }
-    return oldest;
+    return x;
 }
 
 /* ---- The stages, from the last to the first -------------------------------------------------- */
 
 static void ask_next(struct arrivals *a, enum stage stage);
 
-/* False: it has to wait. */
-static bool offer(struct arrival *x)
+static void hand_over(struct arrival *x)
 {
     struct arrivals *a = x->owner;
     const struct caller c = x->caller;
 
-    assert(x->stage == READY);
-    if (!a->calls.make_room(a->calls.data, c.source)) {
-        return false;
-    }
     end(x);
     a->calls.take(a->calls.data, &c);
-    return true;
 }
 
 static void find_groups(struct arrival *x)
@@ -152,9 +148,34 @@ static void find_groups(struct arrival *x)
         move_on(x, IN_GROUP);
         ask_next(x->owner, IN_GROUP);
     } else {
-        move_on(x, READY);
-        offer(x);
+        hand_over(x);
     }
+}
+
+static void begin_handshake(uv_timer_t *pace)
+{
+    struct arrivals *a = pace->data;
+
+    for (struct arrival *x = a->list; x != NULL; x = x->next) {
+        if (x->stage == PACED &&
+            fair_rate_allows(&a->handshakes, ARRIVALS_TLS_PER_S, x->caller.source, uv_now(a->loop))) {
+            uv_poll_stop(&x->poll);
+            find_groups(x);
+            uv_update_time(a->loop);
+            uv_timer_start(pace, begin_handshake, PACE_MS, 0);
+            return;
+        }
+    }
+    if (a->n[PACED] > 0) {
+        uv_timer_start(pace, begin_handshake, SPENT_MS, 0);
+    }
+}
+
+static void on_given_up(uv_poll_t *poll, int status, int events)
+{
+    (void)status;
+    (void)events;
+    refuse(poll->data);
 }
 
 static void first_byte(uv_poll_t *poll, int status, int events)
@@ -171,11 +192,14 @@ static void first_byte(uv_poll_t *poll, int status, int events)
     }
     uv_poll_stop(poll);
     c->tls = byte == TLS_FIRST_BYTE;
-    if (c->tls &&
-        !fair_rate_allows(&a->handshakes, ARRIVALS_TLS_PER_S, c->source, uv_now(a->loop))) {
-        refuse(x);
-    } else {
+    if (!c->tls) {
         find_groups(x);
+        return;
+    }
+    move_on(x, PACED);
+    uv_poll_start(poll, UV_DISCONNECT, on_given_up);
+    if (!uv_is_active((uv_handle_t *)&a->pace)) {
+        begin_handshake(&a->pace);
     }
 }
 
@@ -196,7 +220,7 @@ static void take_seat(struct arrival *x)
     x->caller.source = source_of(&x->caller);
     x->seat.data = x;
     fair_seat_take(&a->seats, &x->seat, x->caller.source);
-    over = fair_seat_over(&a->seats, ARRIVALS_MAX);
+    over = fair_seat_over(&a->seats, descriptors_part(ARRIVALS_MAX, 4));
     if (over != NULL) {
         assert(over != &x->seat);
         refuse(over->data);
@@ -237,8 +261,7 @@ static void answered(uv_work_t *work, int status)
     } else if (stage == WHOSE) {
         take_seat(x);
     } else {
-        move_on(x, READY);
-        offer(x);
+        hand_over(x);
     }
     if (a->closing) {
         return;
@@ -263,7 +286,7 @@ static void ask_next(struct arrivals *a, enum stage stage)
 
 static void wait_for_it(struct arrivals *a, const struct caller *c)
 {
-    struct arrival *x = calloc(1, sizeof *x);
+    struct arrival *x = calloc(1, sizeof *x), **last = &a->list;
     socklen_t n = sizeof x->to;
 
     if (x == NULL || uv_poll_init(a->loop, &x->poll, c->fd) != 0) {
@@ -276,8 +299,10 @@ static void wait_for_it(struct arrivals *a, const struct caller *c)
     x->since = uv_now(a->loop);
     x->caller.local = getsockname(c->fd, (struct sockaddr *)&x->to, &n) == 0 &&
                       connection_is_local(&c->from, &x->to);
-    x->next = a->list;
-    a->list = x;
+    while (*last != NULL) {
+        last = &(*last)->next;
+    }
+    *last = x;
     a->refs++;
     x->poll.data = x;
     a->n[WHOSE]++;
@@ -321,19 +346,15 @@ static void on_sweep(uv_timer_t *timer)
 
     for (struct arrival *x = a->list; x != NULL; x = next) {
         next = x->next;
-        if (x->stage != READY && !x->working && uv_now(a->loop) - x->since > SILENT_MS) {
+        if (!x->working && uv_now(a->loop) - x->since > SILENT_MS) {
             refuse(x);
         }
     }
-    while (a->n[READY] > 0 && offer(oldest_in(a, READY))) {
-    }
 }
 
-void arrivals_offer_again(struct arrivals *a)
+void arrivals_refund_handshake(struct arrivals *a, struct source source)
 {
-    if (a->n[READY] > 0) {
-        uv_timer_start(&a->sweep, on_sweep, 0, SWEEP_MS);
-    }
+    fair_rate_refund(&a->handshakes, source);
 }
 
 struct arrivals *arrivals_start(uv_loop_t *loop, int listening, const struct credentials *c,
@@ -349,8 +370,9 @@ struct arrivals *arrivals_start(uv_loop_t *loop, int listening, const struct cre
     a->listening = listening;
     a->credentials = c;
     a->calls = *calls;
-    a->refs = 2;
-    a->poll.data = a->sweep.data = a;
+    a->refs = 3;
+    a->poll.data = a->sweep.data = a->pace.data = a;
+    uv_timer_init(loop, &a->pace);
     uv_timer_init(loop, &a->sweep);
     uv_timer_start(&a->sweep, on_sweep, SWEEP_MS, SWEEP_MS);
     uv_unref((uv_handle_t *)&a->sweep);
@@ -376,4 +398,5 @@ void arrivals_close(struct arrivals *a, void (*closed)(void *data), void *data)
     }
     uv_close((uv_handle_t *)&a->poll, own_closed);
     uv_close((uv_handle_t *)&a->sweep, own_closed);
+    uv_close((uv_handle_t *)&a->pace, own_closed);
 }

@@ -2,8 +2,8 @@
  * this machine, whose is it? Then libmicrohttpd gets them.
  *
  * Limits, which hold before a caller has shown a token: ARRIVALS_MAX may wait here, and
- * ARRIVALS_TLS_PER_S a second may begin TLS, which costs processor time. Both are shared among
- * sources (daemon/base/fair.h). Loop thread only. */
+ * ARRIVALS_TLS_PER_S a second may begin TLS, which costs processor time; the others wait their turn.
+ * Both limits are shared among sources (daemon/base/fair.h). Loop thread only. */
 #ifndef FLOTILLA_ARRIVALS_H
 #define FLOTILLA_ARRIVALS_H
 
@@ -14,7 +14,7 @@
 #include "daemon/base/fair.h"
 #include "daemon/base/user.h"
 
-#define ARRIVALS_MAX 256
+#define ARRIVALS_MAX 512 /* fewer if the process has few descriptors */
 #define ARRIVALS_TLS_PER_S 100
 
 struct credentials;
@@ -35,16 +35,15 @@ struct caller
 struct arrivals_calls
 {
     void *data;
-    bool (*make_room)(void *data, struct source source); /* false: the connection has to wait */
-    void (*take)(void *data, const struct caller *c);    /* owns c->fd from then on */
+    void (*take)(void *data, const struct caller *c); /* owns c->fd from then on */
 };
 
 /* listening: a socket, which is closed with the arrivals. calls are copied. NULL: out of memory. */
 struct arrivals *arrivals_start(uv_loop_t *loop, int listening, const struct credentials *c,
                                 const struct arrivals_calls *calls);
 
-/* There may be room now: the connections that wait are offered again, never from within. */
-void arrivals_offer_again(struct arrivals *a);
+/* A connection's caller has proved to be no stranger, so its handshake does not count. */
+void arrivals_refund_handshake(struct arrivals *a, struct source source);
 
 /* closed: later, once. */
 void arrivals_close(struct arrivals *a, void (*closed)(void *data), void *data);

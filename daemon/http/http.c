@@ -6,8 +6,8 @@
  *
  *   - connected: the connection gets a deadline (struct conn)
  *   - answer, first: the headers are complete; whether the client may ask that is
- *     judged (access.h); a body that is announced as too long is refused right
- *     here, before it is sent
+ *     judged (access.h), and whether it has room (places.h); a body that is announced
+ *     as too long is refused right here, before it is sent
  *   - answer, again: pieces of the body; kept for /api/kv and SQL, else counted and
  *     thrown away, since no other request has one
  *   - answer, last: the request is complete; the route makes the reply from a
@@ -34,12 +34,13 @@
 #include "core/error.h"
 #include "daemon/base/credentials.h"
 #include "daemon/base/node.h"
-#include "daemon/base/owner_of.h"
 #include "daemon/db/backup.h"
 #include "daemon/history/moments.h"
 #include "daemon/http/access.h"
 #include "daemon/http/arrivals.h"
 #include "daemon/http/http_routes.h"
+#include "daemon/http/listen.h"
+#include "daemon/http/places.h"
 #include "daemon/http/reset.h"
 #include "daemon/http/server.h"
 #include "daemon/http/status_json.h"
@@ -50,7 +51,7 @@
 #define EXCESS_MAX (1u << 20)
 #define EXCESS_WITH_JOB_MAX (256u << 20)
 #define SWEEP_MS 1000
-#define BACKLOG (2 * HTTP_CONNECTIONS_MAX)
+#define RETRY_AFTER_S "1"
 #define NO_DEADLINE UINT64_MAX
 
 unsigned http_deadline_ms = 30000;
@@ -59,7 +60,7 @@ struct conn
 {
     struct conn *prev, *next;
     struct caller caller;
-    struct fair_seat seat; /* its rank is the deadline, so the longest idle gives way first */
+    struct place place; /* its rank is the deadline, so the longest idle gives way first */
     bool outdated; /* it began with an older certificate */
 };
 
@@ -88,7 +89,7 @@ struct http
     bool on_network;
     uv_timer_t sweep; /* runs while there are connections or older servers */
     struct conn *conns;
-    struct fair_seats seats; /* of those that we have not hung up on */
+    struct places places; /* of those that we have not hung up on */
     unsigned n_closing;
     bool stopping;
     void (*stop_cb)(void *data);
@@ -186,10 +187,23 @@ static struct http_request *request_of(void *data)
     return data != &nul_in_path ? data : NULL;
 }
 
+/* The limit on handshakes is for strangers. A proxy's address would otherwise pay for all its callers. */
+static void take_place(struct http_request *req, struct conn *conn)
+{
+    struct http *h = req->http;
+    const char *database = http_database_of(req);
+
+    req->claim = (struct claim){access_caller(req, &conn->caller), source_of_name(database != NULL ? database : "")};
+    if (place_identify(&h->places, &conn->place, req->claim) && conn->caller.tls) {
+        arrivals_refund_handshake(h->arrivals, conn->caller.source);
+    }
+    req->is_over_share = database != NULL && !place_begin(&h->places, &conn->place, req->role == ROLE_ADMIN);
+}
+
 static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
                              const char *path, const char *method, void **data)
 {
-    const struct conn *conn = conn_of(c);
+    struct conn *conn = conn_of(c);
     const struct caller *caller = conn != NULL ? &conn->caller : NULL;
     struct http_request *req = calloc(1, sizeof *req);
     struct sql_service *kv;
@@ -203,12 +217,16 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     access_identify(req);
     http_resolve(req, path, method);
     req->refused = http_judge(req, caller, path);
+    if (conn != NULL && req->refused == ACCESS_OK && req->role != ROLE_NONE) {
+        take_place(req, conn);
+    }
     kv = service_of(req, path);
     if (kv != NULL && req->refused == ACCESS_OK && req->role >= ROLE_READ) {
         req->kv = sql_job_new(kv);
         if (req->kv == NULL) {
             return MHD_NO;
         }
+        req->kv->claim = req->claim;
         req->kv->may_write = req->role >= ROLE_WRITE;
         req->kv->request.is_confined = scope_is_limited(&req->token.scope);
     }
@@ -228,7 +246,7 @@ static enum MHD_Result take_body(struct http_request *req, const char *data,
                                  size_t n)
 {
     req->body_bytes += n;
-    if (req->kv != NULL && req->kv_rc == FLO_OK) {
+    if (req->kv != NULL && req->kv_rc == FLO_OK && !req->is_over_share) {
         req->kv_rc = sql_job_body(req->kv, data, n);
     }
     return req->body_bytes <= read_max(req) ? MHD_YES : MHD_NO;
@@ -266,7 +284,7 @@ static enum MHD_Result answer(void *cls, struct MHD_Connection *c,
 static void push_deadline(struct http *h, struct conn *conn)
 {
     if (conn != NULL) {
-        conn->seat.rank = uv_now(h->loop) + http_deadline_ms;
+        conn->place.seat.rank = uv_now(h->loop) + http_deadline_ms;
     }
 }
 
@@ -274,6 +292,8 @@ static void completed(void *cls, struct MHD_Connection *c, void **data,
                       enum MHD_RequestTerminationCode how)
 {
     struct http_request *req = request_of(*data);
+    struct conn *conn = conn_of(c);
+    struct http *h = cls;
 
     (void)how;
     if (req != NULL) {
@@ -293,7 +313,10 @@ static void completed(void *cls, struct MHD_Connection *c, void **data,
         free(req);
     }
     *data = NULL;
-    push_deadline(cls, conn_of(c));
+    if (conn != NULL) {
+        place_end(&h->places, &conn->place);
+    }
+    push_deadline(h, conn);
 }
 
 enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Response *r)
@@ -303,6 +326,9 @@ enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Re
 
     if (conn != NULL && conn->outdated) {
         MHD_add_response_header(r, MHD_HTTP_HEADER_CONNECTION, "close");
+    }
+    if (code == MHD_HTTP_SERVICE_UNAVAILABLE) {
+        MHD_add_response_header(r, MHD_HTTP_HEADER_RETRY_AFTER, RETRY_AFTER_S);
     }
     rc = MHD_queue_response(c, code, r);
     MHD_destroy_response(r);
@@ -327,7 +353,7 @@ void http_suspend(struct http_request *req)
 
     assert(!req->suspended);
     if (conn != NULL) {
-        conn->seat.rank = NO_DEADLINE;
+        conn->place.seat.rank = NO_DEADLINE;
     }
     req->suspended = true;
     req->prev = NULL;
@@ -441,7 +467,7 @@ static void hang_up(struct http *h, struct conn *conn)
     }
     reset_if_armed(conn->caller.fd);
     shutdown(conn->caller.fd, SHUT_RDWR);
-    fair_seat_leave(&h->seats, &conn->seat);
+    place_leave(&conn->place);
 }
 
 static void on_sweep(uv_timer_t *timer)
@@ -450,7 +476,7 @@ static void on_sweep(uv_timer_t *timer)
     uint64_t now = uv_now(h->loop);
 
     for (struct conn *conn = h->conns; conn != NULL; conn = conn->next) {
-        if (now >= conn->seat.rank) {
+        if (now >= conn->place.seat.rank) {
             hang_up(h, conn);
         }
     }
@@ -460,25 +486,14 @@ static void on_sweep(uv_timer_t *timer)
     stop_sweep_if_idle(h);
 }
 
-/* The source that holds most gives up its longest idle connection. It loses a request under way
- * only to a source that holds fewer; its own newcomer waits instead (false). */
-static bool make_room(void *data, struct source source)
+static void make_room(struct http *h)
 {
-    struct http *h = data;
-    struct fair_seat newcomer = {.rank = NO_DEADLINE - 1};
-    const struct fair_seat *over;
+    struct conn *conn;
 
-    fair_seat_take(&h->seats, &newcomer, source);
-    over = fair_seat_over(&h->seats, HTTP_CONNECTIONS_MAX);
-    fair_seat_leave(&h->seats, &newcomer);
-    if (over == &newcomer) {
-        return false;
-    }
-    if (over != NULL) {
-        hang_up(h, over->data);
+    while ((conn = places_surplus(&h->places)) != NULL) {
+        hang_up(h, conn);
         for_each_server(h, server_run);
     }
-    return true;
 }
 
 static void conn_open(struct http *h, struct MHD_Connection *c, void **context)
@@ -498,8 +513,8 @@ static void conn_open(struct http *h, struct MHD_Connection *c, void **context)
     if (h->arriving != NULL && h->arriving->fd == info->connect_fd) {
         conn->caller = *h->arriving;
     }
-    conn->seat.data = conn;
-    fair_seat_take(&h->seats, &conn->seat, conn->caller.source);
+    conn->place.seat.data = conn;
+    place_take(&h->places, &conn->place, conn->caller.source);
     push_deadline(h, conn);
     conn->next = h->conns;
     if (h->conns != NULL) {
@@ -522,9 +537,8 @@ static void conn_close(struct http *h, struct conn *conn)
     if (conn->next != NULL) {
         conn->next->prev = conn->prev;
     }
-    fair_seat_leave(&h->seats, &conn->seat);
+    place_leave(&conn->place);
     if (!h->stopping) {
-        arrivals_offer_again(h->arrivals);
         stop_sweep_if_idle(h);
     }
     free(conn);
@@ -595,75 +609,10 @@ static void arrived(void *data, const struct caller *c)
         server_run(s);
     }
     h->arriving = NULL;
+    make_room(h);
 }
 
 /* ---- Start and stop ------------------------------------------------------ */
-
-static int try_listen(const struct addrinfo *ai)
-{
-    int on = 1;
-    int fd = socket(ai->ai_family,
-                    ai->ai_socktype | SOCK_CLOEXEC | SOCK_NONBLOCK,
-                    ai->ai_protocol);
-    int saved;
-
-    if (fd < 0) {
-        return -1;
-    }
-    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
-    if (bind(fd, ai->ai_addr, ai->ai_addrlen) == 0 &&
-        listen(fd, BACKLOG) == 0) {
-        return fd;
-    }
-    saved = errno;
-    close(fd);
-    errno = saved;
-    return -1;
-}
-
-/* The first of the name's addresses that can be bound. */
-static int listen_on(const char *address, int *fd, char *errmsg,
-                     size_t errmsg_n)
-{
-    struct addrinfo hints = {.ai_socktype = SOCK_STREAM,
-                             .ai_flags = AI_PASSIVE};
-    char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
-    struct addrinfo *list = NULL;
-    const char *why = NULL;
-    int rc = address_split(address, host, port);
-
-    if (rc != FLO_OK) {
-        snprintf(errmsg, errmsg_n, "%s: not an address; use HOST:PORT",
-                 address);
-        return rc;
-    }
-    rc = getaddrinfo(host[0] != '\0' ? host : NULL, port, &hints, &list);
-    if (rc != 0) {
-        why = rc == EAI_SYSTEM ? strerror(errno) : gai_strerror(rc);
-    }
-    *fd = -1;
-    for (struct addrinfo *ai = list; ai != NULL && *fd < 0; ai = ai->ai_next) {
-        *fd = try_listen(ai);
-        why = *fd < 0 ? strerror(errno) : NULL;
-    }
-    if (list != NULL) {
-        freeaddrinfo(list);
-    }
-    if (*fd < 0) {
-        snprintf(errmsg, errmsg_n, "%s: %s; choose another with --http",
-                 address, why != NULL ? why : "no such address");
-        return FLO_IO;
-    }
-    return FLO_OK;
-}
-
-static bool is_on_network(int fd)
-{
-    struct sockaddr_storage own = {0};
-    socklen_t n = sizeof own;
-
-    return getsockname(fd, (struct sockaddr *)&own, &n) == 0 && !connection_end_is_loopback(&own);
-}
 
 const struct site *http_site(const struct http *h)
 {
@@ -708,7 +657,7 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
                const char *address, char *errmsg, size_t errmsg_n)
 {
     struct http *new = calloc(1, sizeof *new);
-    const struct arrivals_calls door = {.data = new, .make_room = make_room, .take = arrived};
+    const struct arrivals_calls door = {.data = new, .take = arrived};
     struct server_calls calls;
     int fd, rc;
 
@@ -723,7 +672,7 @@ int http_start(struct http **h, uv_loop_t *loop, struct node *n,
         goto failed;
     }
     site_find(&new->site, n->settings.dir, n->settings.id);
-    new->on_network = is_on_network(fd);
+    new->on_network = listen_is_on_network(fd);
     new->plain = server_start(loop, calls_of(new, &calls), NULL);
     new->arrivals = new->plain != NULL
                         ? arrivals_start(loop, fd, n->credentials, &door)

@@ -27,7 +27,7 @@
  * With a certificate the same port speaks TLS, too, and asks for tokens; who may
  * ask what is in http_routes.c's table and in access.h.
  *
- * Limits: see HTTP_*. */
+ * Limits: see HTTP_*, and places.h. */
 #ifndef FLOTILLA_HTTP_H
 #define FLOTILLA_HTTP_H
 
@@ -37,7 +37,6 @@
 #include "daemon/status/status.h"
 #include "daemon/http/commands.h"
 
-#define HTTP_CONNECTIONS_MAX 256 /* shared among sources; see make_room() */
 #define HTTP_BODY_MAX (64u << 10) /* but for /api/kv and SQL; 413 over it */
 #define HTTP_CONNECTION_MEMORY (32u << 10) /* headers, buffers; 431 over it */
 #define HTTP_TARGET_MAX ADDRESS_MAX

@@ -97,7 +97,7 @@ static int go_on(struct archive *a)
 {
     struct http_request *req = a->req;
     struct catalog *c = req->node->catalog;
-    struct backup_want want = {.admin = true, .current = true};
+    struct backup_want want = {.admin = true, .current = true, .claim = req->claim};
     struct backup_info info;
     int rc = FLO_OK;
 

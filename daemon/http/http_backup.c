@@ -52,8 +52,8 @@ static const char *explain(int rc)
         case FLO_MISMATCH:
             return "this node is already past that transaction: ask for a later one";
         case FLO_BUSY:
-            return "two such requests are already running, or a transaction is in the way: try "
-                   "again, or ask another node";
+            return "this caller or database has its share of such requests running, or a transaction is in the "
+                   "way: try again, or ask another node";
         case FLO_FULL:
             return "this database's WAL threatens to fill this node's disk, and cannot be reset "
                    "while it is being read: try again, or ask another node";
@@ -167,7 +167,7 @@ enum MHD_Result http_backup(struct http_request *req, const char *name,
                             bool hashes)
 {
     struct backup_want want = {
-        .hashes = hashes, .admin = req->role == ROLE_ADMIN, .current = !hashes};
+        .hashes = hashes, .admin = req->role == ROLE_ADMIN, .current = !hashes, .claim = req->claim};
     struct backup_info info;
     int rc = hashes ? read_at(req->c, &want) : FLO_OK;
 

@@ -23,11 +23,12 @@
 #define PIECE_BYTES (1u << 20)
 
 /* Of administrators, and as many of others. An open file keeps its disk space after it is swept. */
-#define DOWNLOADS_MAX 4
+#define DOWNLOADS_MAX 8
 
 struct download
 {
     struct job job; /* first */
+    struct download *next;
     struct node *node;
     struct http_request *req; /* NULL: it has ended */
     bool is_reading;          /* the fields below are then the thread's */
@@ -39,9 +40,19 @@ struct download
     char piece[PIECE_BYTES];
 };
 
-static unsigned *count_of(const struct http_request *req)
+static struct download **list_of(const struct http_request *req)
 {
-    return &req->node->history->moments.n_downloads[req->role == ROLE_ADMIN];
+    return &req->node->history->moments.downloads[req->role == ROLE_ADMIN];
+}
+
+static bool has_room(const struct http_request *req)
+{
+    struct share s = {.claim = req->claim};
+
+    for (const struct download *d = *list_of(req); d != NULL; d = d->next) {
+        share_count(&s, &d->req->claim, 1);
+    }
+    return share_allows(&s, 1, DOWNLOADS_MAX);
 }
 
 /* ---- The file ------------------------------------------------------------------------------ */
@@ -118,9 +129,12 @@ static bool read_piece(struct download *d)
 
 static void end_download(void *task)
 {
-    struct download *d = task;
+    struct download *d = task, **link = list_of(d->req);
 
-    --*count_of(d->req);
+    while (*link != d) {
+        link = &(*link)->next;
+    }
+    *link = d->next;
     d->req = NULL;
     if (!d->is_reading) {
         discard(d);
@@ -178,7 +192,7 @@ enum MHD_Result http_backup_at(struct http_request *req, const char *name, const
     if (!http_may_read_past(req, name, &result) || !http_moment(req, name, at, 0, &result)) {
         return result;
     }
-    if (*count_of(req) == DOWNLOADS_MAX) {
+    if (!has_room(req)) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded",
                                 "this node is sending too many backups from its history: try "
                                 "again, or ask another node",
@@ -193,7 +207,8 @@ enum MHD_Result http_backup_at(struct http_request *req, const char *name, const
     d->fd = -1;
     snprintf(d->path, sizeof d->path, "%s/" MOMENTS_DIRECTORY "/%s", req->node->settings.dir,
              req->moment->file);
-    ++*count_of(req);
+    d->next = *list_of(req);
+    *list_of(req) = d;
     req->task = d;
     req->end_task = end_download;
     return read_piece(d) ? MHD_YES : MHD_NO;

@@ -156,7 +156,9 @@ static void refill(struct http_request *req)
     int rc = FLO_OK;
 
     s->text.len = s->n_sent = 0;
-    if (now - s->judged_at >= JUDGE_MS || access_was_revoked(req)) {
+    if (req->is_over_share) {
+        rc = fail_with(c->why, FLO_BUFFER_FULL, HTTP_TEXT_OVER_SHARE);
+    } else if (now - s->judged_at >= JUDGE_MS || access_was_revoked(req)) {
         s->judged_at = now;
         if (!http_is_still_allowed(req)) {
             rc = fail_with(c->why, FLO_IDENTITY, "the caller may no longer read this database: ask again to see why");
@@ -347,6 +349,7 @@ enum MHD_Result http_changes(struct http_request *req, const char *path, const c
     if (req->task == NULL) {
         struct arguments a = {{.is_admin = req->role == ROLE_ADMIN, .wake = on_wake, .data = req}, .from = "now"};
 
+        a.consumer.claim = req->claim;
         snprintf(a.consumer.query.db, sizeof a.consumer.query.db, "%s", name);
         read_arguments(req->c, &a);
         if (a.problem != NULL) {

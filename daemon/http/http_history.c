@@ -59,7 +59,7 @@ bool http_moment(struct http_request *req, const char *name, const char *at, uns
                  enum MHD_Result *result)
 {
     bool can_index = req->kv != NULL && !req->kv->submitted; /* see http_sql_begin_again */
-    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->path.typed, can_index};
+    struct moment_query q = {name, at, req->role == ROLE_ADMIN, n_changes, req->path.typed, can_index, req->claim};
     const char *why = "";
     int rc = FLO_OK;
 

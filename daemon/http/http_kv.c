@@ -31,7 +31,6 @@
 #include "daemon/sql/slot.h"
 
 #define UUID_LEN 36
-#define RETRY_AFTER "1"
 
 static const char prefix[] = "/api/kv";
 #define PREFIX_LEN (sizeof prefix - 1)
@@ -79,14 +78,11 @@ static json_t *error_json(const struct sql_answer *a,
 static enum MHD_Result reply_error(struct http_request *req,
                                    const struct sql_answer *a)
 {
-    static const struct http_header retry[] = {
-        {MHD_HTTP_HEADER_RETRY_AFTER, RETRY_AFTER}, {NULL, NULL}};
     struct node_status s;
     bool known = node_status_get(req->node, &s) == FLO_OK;
     bool sql = req->kv != NULL && req->kv->request.op >= SQL_QUERY;
     enum MHD_Result rc =
-        http_reply_problem(req, a->status, error_json(a, known ? &s : NULL, sql ? "commit" : "id"),
-                           a->status == MHD_HTTP_SERVICE_UNAVAILABLE ? retry : NULL);
+        http_reply_problem(req, a->status, error_json(a, known ? &s : NULL, sql ? "commit" : "id"), NULL);
 
     if (known) {
         node_status_close(&s);

@@ -569,6 +569,13 @@ static const char *subject_of(const struct http_request *req)
     return req->route->serve == http_list ? NULL : req->path.name;
 }
 
+const char *http_database_of(const struct http_request *req)
+{
+    const struct route *r = req->route;
+
+    return r != NULL && r->role >= ROLE_READ && strncmp(r->path, "/_raft/", 7) != 0 ? subject_of(req) : NULL;
+}
+
 enum access http_judge(struct http_request *req, const struct caller *caller, const char *path)
 {
     const struct route *r = req->route;
@@ -638,6 +645,10 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
     problem = http_arguments_problem(req->c, r->path, method, &argument);
     if (problem != NULL) {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", argument, problem);
+    }
+    if (req->is_over_share && r->serve != http_changes) { /* which tells an EventSource in its own way */
+        return http_reply_problem(req, MHD_HTTP_SERVICE_UNAVAILABLE,
+                                  status_error_json("overloaded", HTTP_TEXT_OVER_SHARE, NULL), NULL);
     }
     if (req->node->is_sick && needs_disk(r, req)) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS,

@@ -4,6 +4,7 @@
 
 #include <microhttpd.h>
 
+#include "daemon/base/share.h"
 #include "daemon/status/status.h"
 #include "daemon/http/arrivals.h"
 #include "daemon/http/http_path.h"
@@ -11,7 +12,10 @@
 
 #define HTTP_ALLOW_BYTES 64
 
-/* The texts of 503 "disk_hangs" and "starting". */
+/* The texts of 503 "overloaded", "disk_hangs" and "starting". */
+#define HTTP_TEXT_OVER_SHARE                                                                                 \
+    "this caller or database has its share of this node's connections; nothing was done: end some requests " \
+    "or streams of changes, or ask another node"
 #define HTTP_TEXT_DISK_HANGS "this node's disk does not answer; nothing was done: ask another node"
 #define HTTP_TEXT_STARTING                                                                         \
     "this node has not heard from a leader since it started, and does not know yet whether there " \
@@ -72,6 +76,8 @@ struct http_request
     struct http_path path;        /* with a route: the database that the path names */
     char allow[HTTP_ALLOW_BYTES]; /* without a route: the methods that the path takes */
     enum sql_op op;               /* 0: it is no request for SQL */
+    struct claim claim;           /* if it is allowed */
+    bool is_over_share;           /* so it gets 503; see places.h */
     bool path_has_nul;
     bool close_ends_body; /* see reset.h */
     uint64_t body_bytes;
@@ -99,6 +105,9 @@ void http_resolve(struct http_request *req, const char *path, const char *method
 
 /* May that caller (NULL: a stranger) ask this? Before any of its body is read. */
 enum access http_judge(struct http_request *req, const struct caller *caller, const char *path);
+
+/* The database that the request works on; "": several. NULL: none, and it is answered at once. */
+const char *http_database_of(const struct http_request *req);
 
 /* The text is copied. */
 enum MHD_Result http_reply_text(struct MHD_Connection *c, unsigned code, const char *text);
@@ -244,11 +253,12 @@ bool http_sql_begin_again(struct http_request *req);
 /* Give a job its role's limits. False: it is refused, and has its answer. */
 bool http_sql_admit(struct node *n, enum role role, struct sql_job *job);
 
-/* Now and then while it runs: a reader whose snapshot has become too costly is ended. */
+/* Now and then while it runs: a reader whose snapshot has become too costly is ended, and a queued
+ * write learns whether the lock is what it waits for. */
 void http_sql_look(struct node *n, enum role role, struct sql_job *job);
 
 /* http.c: send r, which is the caller's no more. To a connection that began with an older
- * certificate it is the last. */
+ * certificate it is the last. Every 503 gets Retry-After. */
 enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Response *r);
 
 /* http.c: have MHD not look at the request until it is resumed; its deadline

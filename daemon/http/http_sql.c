@@ -18,10 +18,12 @@
 #include "daemon/sql/past.h"
 #include "daemon/sql/service.h"
 #include "daemon/sql/slot.h"
+#include "daemon/writers/lease.h"
 
 #define TIMEOUT_DEFAULT_S 30
 #define TIMEOUT_MAX_S 3600
-#define TEMP_SHARES 10 /* for a reader's 6 slots, and a quarter for each of its 16 streams */
+#define TEMP_SHARES (SQL_LOCAL_SLOTS + SQL_LINEARIZABLE_SLOTS + SQL_STREAM_SLOTS / 4) /* of the role `read` */
+#define ASKS_FOR_LOCK_MS 1000 /* by then the jobs before a queued one have asked for the lock, if they need it */
 
 /* ---- Arguments ------------------------------------------------------------------------------- */
 
@@ -130,6 +132,7 @@ void http_sql_look(struct node *n, enum role role, struct sql_job *job)
 {
     const struct db *db = job->pending ? db_find(n, job->request.id) : NULL;
 
+    job->lock_is_idle = db != NULL && job->queued && sql_job_age(job) >= ASKS_FOR_LOCK_MS && !lease_has_clients(db);
     if (db != NULL && must_yield(n, role, db, job)) {
         sql_job_end(job, "wal_too_long", text_wal);
     }

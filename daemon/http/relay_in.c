@@ -115,6 +115,7 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     buf_init(&r->answer, SQL_FRAME_MAX);
     n->relayed = r;
     job->may_write = role >= ROLE_WRITE;
+    job->claim = claim_of_database(m->relay.db);
     job->is_forwarded = is_forwarded;
     job->class = is_forwarded ? SQL_WRITE : SQL_LOCAL;
     job->timeout_ms = m->relay.timeout_ms;

@@ -12,10 +12,11 @@
 
 #include "daemon/base/log.h"
 #include "daemon/http/http.h"
+#include "daemon/http/places.h"
 
 #define AT_ONCE_MAX 16 /* without news from a socket or a request; then a pause of 1 ms */
 #define IDLE_S 30u /* MHD's own timeout, from the last byte */
-#define CONNECTIONS_MAX (HTTP_CONNECTIONS_MAX + 16) /* some are on their way out */
+#define CONNECTIONS_MAX (PLACES_MAX + 16) /* some are on their way out */
 #define PRIORITIES "NORMAL:-VERS-ALL:+VERS-TLS1.3:+VERS-TLS1.2"
 
 struct server

@@ -29,37 +29,30 @@ void sql_answer_error(struct sql_answer *a, unsigned status, const char *code,
 
 /* ---- Slots --------------------------------------------------------------- */
 
-static const unsigned n_slots[SQL_CLASSES] = {
-    [SQL_LOCAL] = SQL_LOCAL_SLOTS,
-    [SQL_LINEARIZABLE] = SQL_LINEARIZABLE_SLOTS,
-    [SQL_WRITE] = SQL_WRITE_SLOTS,
-    [SQL_STREAM] = SQL_STREAM_SLOTS,
+static const unsigned n_slots[2 * SQL_CLASSES] = {
+    KV_LOCAL_SLOTS,  KV_LINEARIZABLE_SLOTS,  KV_WRITE_SLOTS,  0,
+    SQL_LOCAL_SLOTS, SQL_LINEARIZABLE_SLOTS, SQL_WRITE_SLOTS, SQL_STREAM_SLOTS,
 };
 
-unsigned sql_n_slots(enum sql_class c)
+struct sql_range sql_slots_of(bool is_sql, enum sql_class c)
 {
-    return n_slots[c];
-}
+    struct sql_range r = {0, 0};
 
-unsigned sql_first_slot(enum sql_class c)
-{
-    unsigned first = 0;
-
-    for (enum sql_class i = SQL_LOCAL; i < c; i++) {
-        first += n_slots[i];
+    for (unsigned i = 0; i <= (is_sql ? SQL_CLASSES + c : c); i++) {
+        r = (struct sql_range){r.end, r.end + n_slots[i]};
     }
-    return first;
+    return r;
 }
 
 enum sql_class sql_class_of_slot(unsigned slot)
 {
-    enum sql_class c = SQL_LOCAL;
+    unsigned i = 0;
 
     assert(slot < SQL_SLOTS);
-    while (slot >= sql_first_slot(c) + n_slots[c]) {
-        c++;
+    while (slot >= n_slots[i]) {
+        slot -= n_slots[i++];
     }
-    return c;
+    return (enum sql_class)(i % SQL_CLASSES);
 }
 
 /* ---- Encoding ------------------------------------------------------------ */

@@ -57,15 +57,19 @@
  * readers that wait for the leader those who do not: each kind has its own.
  * So have streams, which keep theirs from one request to the next. */
 enum sql_class { SQL_LOCAL, SQL_LINEARIZABLE, SQL_WRITE, SQL_STREAM, SQL_CLASSES };
-#define SQL_LOCAL_SLOTS 4
-#define SQL_LINEARIZABLE_SLOTS 2
-#define SQL_WRITE_SLOTS 48 /* whose transactions are committed together */
-#define SQL_STREAM_SLOTS 16
-#define SQL_SLOTS (SQL_LOCAL_SLOTS + SQL_LINEARIZABLE_SLOTS + SQL_WRITE_SLOTS + SQL_STREAM_SLOTS)
 
-/* The key-value API has only the first ones, since its writers have the lock alone. */
-#define KV_TABLE_WRITERS 4
-#define KV_TABLE_SLOTS (SQL_LOCAL_SLOTS + SQL_LINEARIZABLE_SLOTS + KV_TABLE_WRITERS)
+/* The key-value API has the first slots. It needs few, since its writers have the lock alone. */
+#define KV_LOCAL_SLOTS 4
+#define KV_LINEARIZABLE_SLOTS 2
+#define KV_WRITE_SLOTS 4
+#define KV_TABLE_SLOTS (KV_LOCAL_SLOTS + KV_LINEARIZABLE_SLOTS + KV_WRITE_SLOTS)
+
+/* SQL has the others. One caller gets half of them for one database (daemon/base/share.h). */
+#define SQL_LOCAL_SLOTS 8
+#define SQL_LINEARIZABLE_SLOTS 4
+#define SQL_WRITE_SLOTS 96 /* whose transactions are committed together */
+#define SQL_STREAM_SLOTS 32
+#define SQL_SLOTS (KV_TABLE_SLOTS + SQL_LOCAL_SLOTS + SQL_LINEARIZABLE_SLOTS + SQL_WRITE_SLOTS + SQL_STREAM_SLOTS)
 
 /* The key-value API; /sql (query.h); libSQL's two routes (hrana.h). */
 enum sql_op { KV_LIST = 1, KV_GET, KV_POST, KV_PUT, KV_DELETE, SQL_QUERY, SQL_PIPELINE, SQL_CURSOR };
@@ -134,9 +138,13 @@ struct sql_frame
 void sql_answer_error(struct sql_answer *a, unsigned status, const char *code,
                       const char *field, const char *message);
 
-/* Which slots a class has: first … first + n - 1. */
-unsigned sql_first_slot(enum sql_class c);
-unsigned sql_n_slots(enum sql_class c);
+/* The slots of a class, for SQL or for the key-value API: first … end - 1. */
+struct sql_range
+{
+    unsigned first, end;
+};
+
+struct sql_range sql_slots_of(bool is_sql, enum sql_class c);
 enum sql_class sql_class_of_slot(unsigned slot);
 
 /* Append a frame. On an error nothing is appended. */

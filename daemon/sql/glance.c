@@ -86,6 +86,7 @@ void sql_job_glance(struct sql_job *job)
     }
     if (job->may_write && !job->request.has_key && begins_to_write(body, n)) {
         job->class = closes ? SQL_WRITE : SQL_STREAM;
+        job->begins_to_write = true;
     }
 }
 

@@ -22,10 +22,13 @@ unsigned sql_idle_ms = 60000;
 static const char text_shutdown[] =
     "this node is stopping; nothing was written: ask another node";
 static const char text_full[] =
-    "too many requests are queued; nothing was written";
+    "too many requests of this caller are queued for this database; nothing was written: try again";
 static const char text_no_stream[] =
-    "timed out waiting for one of this role's 16 streams on this node; nothing was written: end "
-    "open transactions and prompts, or ask another node";
+    "timed out waiting for a stream: this caller or database has its share of them on this node; nothing was "
+    "written: end open transactions and prompts, or ask another node";
+static const char text_locked[] =
+    "timed out behind earlier requests that wait for this database's write lock, or for a leader; nothing was "
+    "written: try again, and see 'flotilla status'";
 static const char text_no_room[] =
     "too many answers are queued for slow clients: try again";
 static const char text_late[] =
@@ -73,12 +76,6 @@ void sql_job_refuse(struct sql_job *job, unsigned status, const char *code, cons
     finish(job);
 }
 
-/* Callers that may only read have their own, so that they cannot use up that of writers. */
-static uint64_t *budget(const struct sql_job *job)
-{
-    return &job->service->bytes[job->may_write];
-}
-
 static bool may_commit(const struct sql_job *job)
 {
     return job->request.op > KV_GET && (job->class == SQL_WRITE || (job->class == SQL_STREAM && job->may_write));
@@ -111,7 +108,6 @@ static void push(struct sql_queue *q, struct sql_job *job)
     }
     q->last = job;
     q->n++;
-    q->n_forwarded += job->is_forwarded;
 }
 
 static void unlink_job(struct sql_queue *q, struct sql_job *job)
@@ -128,7 +124,6 @@ static void unlink_job(struct sql_queue *q, struct sql_job *job)
     }
     job->queued = false;
     q->n--;
-    q->n_forwarded -= job->is_forwarded;
 }
 
 /* ---- Slots --------------------------------------------------------------- */
@@ -171,24 +166,16 @@ static void send_slot(struct sql_service *service, unsigned i)
 
 static void fill_slots(struct sql_service *service, enum sql_class c)
 {
-    unsigned first = sql_first_slot(c), end = service->o.sql ? SQL_SLOTS : KV_TABLE_SLOTS;
+    struct sql_job *job;
+    unsigned i;
 
-    for (unsigned i = first; i < first + sql_n_slots(c) && i < end; i++) {
-        struct sql_seat *s = &service->slots[i];
-        struct sql_job *job = service->queues[c].first;
-        const struct sql_process *p = *sql_worker_of(service, i);
-
-        if (!sql_process_ready(p) || p->stream.began_at != 0) {
-            continue;
+    while ((job = sql_schedule_next(service, c, &i)) != NULL) {
+        unlink_job(&service->queues[c], job);
+        if (!claim_equal(&service->users[i].claim, &job->claim)) {
+            service->users[i] = (struct sql_user){.claim = job->claim};
         }
-        if (s->job == NULL && !s->orphan && job != NULL) {
-            unlink_job(&service->queues[c], job);
-            s->job = job;
-            s->sent = false;
-        }
-        if (s->job != NULL && !s->sent) {
-            send_slot(service, i);
-        }
+        service->slots[i] = (struct sql_seat){.job = job};
+        send_slot(service, i);
     }
 }
 
@@ -213,7 +200,6 @@ int sql_job_answer(struct sql_job *job, const struct sql_answer *a)
     }
     job->answer = *a;
     job->answer.body.data = copy;
-    *budget(job) += a->body.len;
     finish(job);
     return FLO_OK;
 }
@@ -223,7 +209,8 @@ static void take_answer(struct sql_job *job, const struct sql_answer *a)
     if (a->move > job->class && !job->service->draining) {
         job->class = (enum sql_class)a->move;
         push(&job->service->queues[job->class], job);
-    } else if (job->class < SQL_WRITE && a->body.len > 0 && *budget(job) > SQL_MEMORY_MAX) {
+        fill_slots(job->service, job->class);
+    } else if (job->class < SQL_WRITE && a->body.len > 0 && !sql_schedule_may_keep(job, a->body.len)) {
         sql_job_refuse(job, 503, "overloaded", text_no_room);
     } else if (sql_job_answer(job, a) != FLO_OK) {
         finish_lost(job); /* a write was done, and its entry can be asked for */
@@ -241,16 +228,24 @@ int sql_answered(struct sql_process *p, const struct sql_answer *a)
     }
     *s = (struct sql_seat){0};
     p->worked_at = uv_now(service->loop);
+    if (a->status == 200 && a->keep_ms == 0) {
+        service->users[a->slot].wrote_at = p->worked_at;
+    }
     sql_stream_answered(p, a->keep_ms, job != NULL);
     if (job != NULL) {
         take_answer(job, a);
     }
-    dispatch(service);
+    fill_slots(service, sql_class_of_slot(a->slot));
     return FLO_OK;
 }
 
 void sql_worker_up(struct sql_service *service)
 {
+    for (unsigned i = 0; i < KV_TABLE_SLOTS; i++) {
+        if (service->slots[i].job != NULL && !service->slots[i].sent && sql_process_ready(*sql_worker_of(service, i))) {
+            send_slot(service, i);
+        }
+    }
     dispatch(service);
 }
 
@@ -300,6 +295,14 @@ void sql_worker_down(struct sql_process *p)
 
 /* ---- Time ---------------------------------------------------------------- */
 
+static const char *why_late(const struct sql_job *job)
+{
+    if (sql_schedule_awaits_lock(job)) {
+        return text_locked;
+    }
+    return job->class == SQL_STREAM ? text_no_stream : text_late;
+}
+
 static void expire_queues(struct sql_service *service, uint64_t now)
 {
     for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
@@ -310,7 +313,7 @@ static void expire_queues(struct sql_service *service, uint64_t now)
             next = job->next;
             if (now >= job->deadline) {
                 unlink_job(q, job);
-                sql_job_refuse(job, 503, "busy", c == SQL_STREAM ? text_no_stream : text_late);
+                sql_job_refuse(job, 503, "busy", why_late(job));
             }
         }
     }
@@ -360,16 +363,16 @@ static void close_rest(struct sql_service *service, uint64_t now)
     }
 }
 
-/* SQL: start a worker for each request of the class that waits, and end those that are idle. */
+/* SQL: start a worker for each request of the class that lacks one, and end those that are idle. */
 static void adjust_workers(struct sql_service *service, enum sql_class c, uint64_t now)
 {
-    unsigned first = sql_first_slot(c);
-    uint32_t waiting = service->queues[c].n;
+    struct sql_range r = sql_slots_of(true, c);
+    unsigned waiting = sql_schedule_n_due(service, c);
 
-    for (unsigned i = first; i < first + sql_n_slots(c); i++) {
+    for (unsigned i = r.first; i < r.end; i++) {
         struct sql_process *p = service->workers[i];
 
-        if (service->slots[i].sent || (p != NULL && (p->dying || p->stream.began_at != 0))) {
+        if (sql_slot_is_taken(service, i) || (p != NULL && p->dying)) {
             continue;
         }
         if (waiting > 0) {
@@ -431,6 +434,8 @@ struct sql_job *sql_job_new(struct sql_service *service)
 
     if (job != NULL) {
         job->service = service;
+        job->older = service->newest;
+        service->newest = job;
         buf_init(&job->key, KV_KEY_MAX);
         buf_init(&job->body, service->o.body_max);
     }
@@ -481,9 +486,14 @@ void sql_job_end(struct sql_job *job, const char *code, const char *message)
 
 void sql_job_free(struct sql_job *job)
 {
+    struct sql_job **link = &job->service->newest;
+
+    while (*link != job) {
+        link = &(*link)->older;
+    }
+    *link = job->older;
     withdraw(job);
     job->service->open -= job->submitted ? 1 : 0;
-    *budget(job) -= job->body.len + job->answer.body.len;
     free((void *)(uintptr_t)job->answer.body.data);
     buf_close(&job->key);
     buf_close(&job->body);
@@ -492,26 +502,17 @@ void sql_job_free(struct sql_job *job)
 
 int sql_job_body(struct sql_job *job, const void *data, size_t n)
 {
-    int rc;
-
     if (n > job->body.max - job->body.len) {
         return FLO_TOOBIG;
     }
-    if (*budget(job) + n > SQL_MEMORY_MAX) {
-        return FLO_BUSY;
-    }
-    rc = buf_append(&job->body, data, n);
-    if (rc == FLO_OK) {
-        *budget(job) += n;
-    }
-    return rc;
+    return sql_schedule_may_keep(job, n) ? buf_append(&job->body, data, n) : FLO_BUSY;
 }
 
 bool sql_job_accept(struct sql_job *job)
 {
     job->service->open += !job->submitted;
     job->submitted = true;
-    if (*budget(job) > SQL_MEMORY_MAX) {
+    if (!sql_schedule_may_keep(job, 0)) {
         sql_job_refuse(job, 503, "overloaded", text_full);
     }
     return !job->answered;
@@ -533,18 +534,16 @@ static void continue_stream(struct sql_job *job)
     }
 }
 
-/* Forwarded jobs take no places from this node's own clients: their nodes can do them, too. */
 static void enqueue(struct sql_job *job)
 {
     struct sql_service *service = job->service;
-    const struct sql_queue *q = &service->queues[job->class];
 
     if (service->draining) {
         sql_job_refuse(job, 503, "shutting_down", text_shutdown);
     } else if (!sql_process_any(service) && service->failures > SQL_FAILURES_MAX &&
                uv_now(service->loop) < service->restart_at) {
         sql_job_refuse(job, 503, "worker_down", text_down);
-    } else if (q->n - (job->is_forwarded ? 0 : q->n_forwarded) >= service->o.queue_max) {
+    } else if (!sql_schedule_may_queue(job)) {
         sql_job_refuse(job, 503, "overloaded", text_full);
     } else {
         job->request.write = service->next_write++ & INT64_MAX;
@@ -658,7 +657,7 @@ void sql_close(struct sql_service *service, void (*cb)(void *data), void *data)
 
 void kv_status_get(const struct sql_service *service, struct kv_status *s)
 {
-    const struct sql_process *p = service->workers[0];
+    const struct sql_process *p = service->workers[sql_slots_of(service->o.sql, SQL_LOCAL).first];
 
     *s = (struct kv_status){.enabled = true};
     snprintf(s->database, sizeof s->database, "%s", service->name);

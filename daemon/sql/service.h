@@ -7,7 +7,8 @@
  * (--kv) has one worker for all its slots. SQL (query.h, hrana.h) has a service for
  * each role, so that no role fills the slots, queues or memory of another; and
  * a worker for each slot, started on demand, so that a statement can be limited
- * and killed without touching any other.
+ * and killed without touching any other. Within a service, callers and databases share the slots
+ * and the memory by the rule of daemon/base/share.h.
  *
  * The daemon must not run an application's SQL (it could release the replica's
  * locks), nor may its loop wait, so the SQL runs in a process of its own
@@ -23,9 +24,10 @@
  *   it cannot be started  after SQL_FAILURES_MAX times requests are refused at
  *                         once, until the next attempt is due
  *   it hangs              sql_hang_ms after a request's deadline it is killed
- *   too many requests     more than kv-queue of a class wait, or SQL_MEMORY_MAX
- *                         bytes of bodies and answers: 503 at once. Callers that
- *                         may write have as many bytes again for themselves
+ *   too many requests     a claim has queue_max of a class waiting, or its share of
+ *                         SQL_MEMORY_MAX bytes of bodies and answers: 503 at once.
+ *                         Callers that may write have as many bytes again
+ *   a database is locked  a few of its writes wait in workers, the rest in the queue
  *   the deadline passes   503 if it was never sent, or only reads; else 504
  *   SQL                   is never given to a second worker: what was under way
  *                         when the first one died gets 504, or 503 if it only
@@ -48,6 +50,7 @@
 #include <stddef.h>
 #include <uv.h>
 
+#include "daemon/base/share.h"
 #include "daemon/sql/frames.h"
 #include "daemon/base/log.h"
 #include "daemon/status/status.h"
@@ -57,7 +60,7 @@
 #define SQL_FAILURES_MAX 5
 #define SQL_DRAIN_MS 4000 /* for what is under way when the daemon stops */
 #define SQL_EXIT_MS 1000 /* for the worker to end by itself */
-#define SQL_MEMORY_MAX (64u << 20)
+#define SQL_MEMORY_MAX (128u << 20)
 
 /* 100, 8000 and 60000. Tests make them shorter. */
 extern unsigned sql_backoff_ms, sql_hang_ms, sql_idle_ms;
@@ -73,7 +76,7 @@ struct sql_options
     uint32_t node;
     enum log_level log_level;
     uint32_t timeout_ms; /* from submission to answer, unless the job has its own */
-    uint32_t queue_max;  /* waiting requests of a class */
+    uint32_t queue_max;  /* waiting requests of a class, for each claim */
     uint64_t body_max;
 };
 
@@ -86,7 +89,10 @@ struct sql_job
     struct buf key, body;      /* what its blobs are */
     uint32_t timeout_ms;       /* 0: as all */
     bool may_write;            /* the caller's role; set before sql_job_body */
+    struct claim claim;        /* the same */
     bool is_forwarded;         /* by another node */
+    bool begins_to_write;      /* so it needs the write lock at once */
+    bool lock_is_idle;         /* no client of this node holds that lock or waits for it */
     void (*done)(void *data);  /* NULL: nobody waits any more */
     void *data;
     bool answered;
@@ -96,6 +102,7 @@ struct sql_job
     bool pending; /* queued or in a slot */
     bool queued;
     struct sql_job *prev, *next; /* in the queue */
+    struct sql_job *older;       /* among all of the service */
 };
 
 /* FLO_OK; FLO_NOMEM. The worker is started with the next turns of the loop. */
@@ -117,8 +124,8 @@ void sql_close(struct sql_service *service, void (*cb)(void *data), void *data);
 struct sql_job *sql_job_new(struct sql_service *service);
 void sql_job_free(struct sql_job *job);
 
-/* Add to the body. FLO_TOOBIG over the limit of bodies; FLO_BUSY over that of
- * all bodies together; FLO_NOMEM. */
+/* Add to the body. FLO_TOOBIG over the limit of bodies; FLO_BUSY over the claim's
+ * share of the memory; FLO_NOMEM. */
 int sql_job_body(struct sql_job *job, const void *data, size_t n);
 
 /* For SQL, once the body is there. Parsing it is not for the loop, so this only searches it: for the

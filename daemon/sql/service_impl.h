@@ -1,5 +1,5 @@
 /* What the parts of a service share: service.c (jobs, queues, slots),
- * process.c (the worker processes), streams.c. */
+ * process.c (the worker processes), schedule.c (whose turn it is), streams.c. */
 #ifndef FLOTILLA_SQL_SERVICE_IMPL_H
 #define FLOTILLA_SQL_SERVICE_IMPL_H
 
@@ -54,7 +54,14 @@ struct sql_seat
 struct sql_queue
 {
     struct sql_job *first, *last;
-    uint32_t n, n_forwarded;
+    uint32_t n;
+};
+
+/* Whom a slot serves, or served last. */
+struct sql_user
+{
+    struct claim claim;
+    uint64_t wrote_at; /* when the slot last finished a write to that database; 0: never */
 };
 
 struct sql_service
@@ -72,10 +79,11 @@ struct sql_service
     uint64_t restart_at;
 
     struct sql_seat slots[SQL_SLOTS];
+    struct sql_user users[SQL_SLOTS];
     struct sql_queue queues[SQL_CLASSES];
+    struct sql_job *newest; /* of all jobs */
     uint64_t next_write;
-    uint64_t bytes[2]; /* of bodies and answers, by may_write */
-    uint32_t open;     /* submitted, and their replies not sent yet */
+    uint32_t open; /* submitted, and their replies not sent yet */
 
     struct sql_batons used;   /* a request has run with them */
     struct sql_batons unused; /* their streams ended before a request came */
@@ -105,6 +113,24 @@ int sql_answered(struct sql_process *p, const struct sql_answer *a);
  * waited for it is certainly not done. */
 void sql_worker_up(struct sql_service *service);
 void sql_worker_down(struct sql_process *p);
+
+/* ---- schedule.c ---- */
+
+/* Has the slot a request under way, or a stream? */
+bool sql_slot_is_taken(struct sql_service *service, unsigned slot);
+
+/* The queued job of the class whose turn it is, and a slot for it whose worker is ready. NULL: there is none. */
+struct sql_job *sql_schedule_next(struct sql_service *service, enum sql_class c, unsigned *slot);
+
+/* How many queued jobs of the class lack only a worker. */
+unsigned sql_schedule_n_due(struct sql_service *service, enum sql_class c);
+
+/* Is the queued job held back because earlier ones wait for its database's write lock? */
+bool sql_schedule_awaits_lock(const struct sql_job *job);
+
+/* May the job join its queue? May it keep so many more bytes? */
+bool sql_schedule_may_queue(const struct sql_job *job);
+bool sql_schedule_may_keep(const struct sql_job *job, uint64_t bytes);
 
 /* ---- streams.c ---- */
 

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #define SECRET_BYTES 16
+#define FIRST_SLOT (SQL_SLOTS - SQL_STREAM_SLOTS)
 
 /* ---- Batons ---------------------------------------------------------------------------------- */
 
@@ -35,7 +36,7 @@ static bool same_baton(const char *ours, const char *shown)
 
 int sql_stream_find(const struct sql_service *service, const struct sql_request *r)
 {
-    for (unsigned i = sql_first_slot(SQL_STREAM); i < SQL_SLOTS; i++) {
+    for (unsigned i = FIRST_SLOT; i < SQL_SLOTS; i++) {
         const struct sql_process *p = service->workers[i];
 
         if (sql_process_ready(p) && p->stream.expires_at != 0 && p->stream.is_confined == r->is_confined &&
@@ -77,7 +78,7 @@ void sql_stream_ended(struct sql_process *p)
 /* True only if no request can have run with this baton. */
 static bool is_unused(const struct sql_service *service, const char *baton)
 {
-    for (unsigned i = sql_first_slot(SQL_STREAM); i < SQL_SLOTS; i++) {
+    for (unsigned i = FIRST_SLOT; i < SQL_SLOTS; i++) {
         const struct sql_process *p = service->workers[i];
 
         if (p != NULL && p->stream.expires_at != 0 && same_baton(p->stream.baton, baton)) {
@@ -124,7 +125,7 @@ void sql_stream_answered(struct sql_process *p, uint32_t keep_ms, bool has_clien
 
 void sql_streams_expire(struct sql_service *service, uint64_t now)
 {
-    for (unsigned i = sql_first_slot(SQL_STREAM); i < SQL_SLOTS; i++) {
+    for (unsigned i = FIRST_SLOT; i < SQL_SLOTS; i++) {
         struct sql_process *p = service->workers[i];
 
         if (sql_process_ready(p) && p->stream.expires_at != 0 &&
@@ -137,7 +138,7 @@ void sql_streams_expire(struct sql_service *service, uint64_t now)
 
 bool sql_streams_any(const struct sql_service *service)
 {
-    for (unsigned i = sql_first_slot(SQL_STREAM); i < SQL_SLOTS; i++) {
+    for (unsigned i = FIRST_SLOT; i < SQL_SLOTS; i++) {
         if (sql_process_ready(service->workers[i]) && service->workers[i]->stream.began_at != 0) {
             return true;
         }

@@ -105,6 +105,7 @@ void sql_slot_serve(struct slot *s)
 
 static struct slot *slot_of(struct worker_process *w, uint8_t number)
 {
+    assert(w->any || number < w->n_slots);
     return &w->slots[w->any ? 0 : number];
 }
 

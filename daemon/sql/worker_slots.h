@@ -32,7 +32,7 @@ struct worker_process
     int told; /* STATE: -1 nothing yet, 0, 1 */
     int nice; /* as it was started */
     unsigned n_slots;
-    struct slot slots[SQL_SLOTS];
+    struct slot slots[KV_TABLE_SLOTS];
 };
 
 /* Serve SQL until the daemon closes its end, and then end the process. */

@@ -26,6 +26,7 @@
 #include "daemon/db/drop.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/http/forward.h"
+#include "daemon/http/places.h"
 #include "daemon/kv/kv_entry.h"
 #include "daemon/sql/service.h"
 #include "daemon/sql/slot.h"
@@ -453,7 +454,7 @@ static struct MHD_Daemon *server(struct http *h)
     return MHD_start_daemon(
         MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET, 0, NULL, NULL, answer, h,
         MHD_OPTION_URI_LOG_CALLBACK, on_url, h,
-        MHD_OPTION_CONNECTION_LIMIT, HTTP_CONNECTIONS_MAX,
+        MHD_OPTION_CONNECTION_LIMIT, PLACES_FOR_STRANGERS,
         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)HTTP_CONNECTION_MEMORY,
         MHD_OPTION_CONNECTION_TIMEOUT, 30u, MHD_OPTION_NOTIFY_COMPLETED,
         completed, h, MHD_OPTION_STRICT_FOR_CLIENT, 1, MHD_OPTION_END);

@@ -16,6 +16,7 @@
 #include "daemon/sql/service.h"
 #include "daemon/members/proposal.h"
 #include "daemon/programs/programs.h"
+#include "daemon/writers/lease.h"
 
 static struct catalog no_databases;
 static struct config no_settings;
@@ -44,6 +45,12 @@ bool db_status_is_sick(const struct node *n, const struct db_row *row)
 {
     (void)n;
     (void)row;
+    abort();
+}
+
+bool lease_has_clients(const struct db *db)
+{
+    (void)db;
     abort();
 }
 

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "daemon/base/credentials.h"
+#include "daemon/base/descriptors.h"
 #include "daemon/base/owner_of.h"
 #include "daemon/http/arrivals.h"
 
@@ -32,7 +33,7 @@ static struct sockaddr_in address;
 static struct pass certificate;
 static struct credentials credentials = {.dir = "/tmp", .pass = &certificate};
 static unsigned n_taken, n_trusted;
-static bool closed, full;
+static bool closed;
 
 /* ---- The system --------------------------------------------------------------------------- */
 
@@ -66,12 +67,6 @@ void user_find_groups(struct user *u)
 
 /* ---- Both ends ------------------------------------------------------------------------------ */
 
-static bool make_room(void *data, struct source source)
-{
-    (void)data;
-    return !full || source.kind != SOURCE_USER;
-}
-
 static void take(void *data, const struct caller *c)
 {
     (void)data;
@@ -87,13 +82,13 @@ static void on_tick(uv_timer_t *timer)
 
 static int set_up(void **state)
 {
-    static const struct arrivals_calls calls = {.make_room = make_room, .take = take};
+    static const struct arrivals_calls calls = {.take = take};
     socklen_t n = sizeof address;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
 
     (void)state;
     n_taken = n_trusted = 0;
-    closed = full = false;
+    closed = false;
     memset(is_strangers, 0, sizeof is_strangers);
     sem_init(&list_answers, 0, 0);
     address = (struct sockaddr_in){.sin_family = AF_INET,
@@ -101,7 +96,7 @@ static int set_up(void **state)
     uv_loop_init(&loop);
     uv_timer_init(&loop, &ticker);
     uv_timer_start(&ticker, on_tick, 2, 2);
-    if (bind(fd, (struct sockaddr *)&address, n) != 0 || listen(fd, 500) != 0 ||
+    if (bind(fd, (struct sockaddr *)&address, n) != 0 || listen(fd, 2 * ARRIVALS_MAX) != 0 ||
         getsockname(fd, (struct sockaddr *)&address, &n) != 0) {
         return -1;
     }
@@ -215,20 +210,24 @@ static void test_an_address_pushes_out_only_its_own(void **state)
     close(slow);
 }
 
-static void test_one_that_waits_for_room_holds_up_no_other(void **state)
+static void test_handshakes_over_the_rate_wait_and_hold_up_no_other(void **state)
 {
-    int waits, other;
+    enum { N = 3 * ARRIVALS_TLS_PER_S };
+    uint64_t start = uv_hrtime();
+    int fd[N], other;
 
     (void)state;
-    full = true;
-    waits = client('G', false);
-    other = client_at(REMOTE, 'G', false);
-    wait_for(&n_taken, 1);
-    assert_int_equal(n_trusted, 0);
-    full = false;
-    arrivals_offer_again(arrivals);
+    for (unsigned i = 0; i < N; i++) {
+        fd[i] = client_at(REMOTE, 0x16, false);
+    }
+    other = client(0x16, false);
     wait_for(&n_trusted, 1);
-    close(waits);
+    assert_true(n_taken < N);
+    wait_for(&n_taken, N + 1);
+    assert_true(uv_hrtime() - start > 1000000000U);
+    for (unsigned i = 0; i < N; i++) {
+        close(fd[i]);
+    }
     close(other);
 }
 
@@ -260,10 +259,11 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_many_at_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_the_oldest_silent_one_makes_room, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_an_address_pushes_out_only_its_own, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_one_that_waits_for_room_holds_up_no_other, set_up,
+        cmocka_unit_test_setup_teardown(test_handshakes_over_the_rate_wait_and_hold_up_no_other, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_no_answer_from_the_list_of_users, set_up, tear_down),
     };
 
+    descriptors_raise(&(struct settings){0});
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

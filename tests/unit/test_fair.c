@@ -1,4 +1,4 @@
-/* Budgets that are shared among sources (daemon/base/fair.c), under random input and a clock that
+/* Budgets that are shared among sources (fair.c, share.c), under random input and a clock that
  * the test sets. Prints its seed; TEST_SEED=n replays. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,6 +13,7 @@
 #include <uv.h>
 
 #include "daemon/base/fair.h"
+#include "daemon/base/share.h"
 #include "tests/unit/seed.h"
 
 #define PER_S 100
@@ -213,6 +214,50 @@ static void test_a_repetition_waits_longer(void **state)
     assert_true(fair_log_allows(&log, address(1), refused, 2, ++now));
 }
 
+/* Claims are drawn from so many callers and databases, and take all that they are allowed. */
+static unsigned taken_by_crowd(unsigned callers, unsigned databases, unsigned total)
+{
+    struct claim held[100];
+    unsigned n = 0;
+
+    for (unsigned attempt = 0; attempt < 1000; attempt++) {
+        struct share s = {.claim = {address(below(callers)), address(below(databases))}};
+
+        for (unsigned i = 0; i < n; i++) {
+            share_count(&s, &held[i], 1);
+        }
+        if (share_allows(&s, 1, total)) {
+            assert_true(n < total);
+            held[n++] = s.claim;
+        }
+    }
+    return n;
+}
+
+static void test_only_a_crowd_takes_all(void **state)
+{
+    (void)state;
+    for (unsigned total = 4; total <= 100; total += 2) {
+        assert_int_equal(taken_by_crowd(1, 1, total), total / 2);
+        assert_in_range(taken_by_crowd(1, 1 + below(100), total), total / 2, (2 * total + 2) / 3);
+        assert_in_range(taken_by_crowd(1 + below(100), 1, total), total / 2, (2 * total + 2) / 3);
+        assert_int_equal(taken_by_crowd(1000, 1000, total), total);
+        assert_true(share_allows(&(struct share){0}, total / 2, total));
+        assert_false(share_allows(&(struct share){0}, total / 2 + 1, total));
+    }
+}
+
+static void test_refunded_work_does_not_count(void **state)
+{
+    struct fair_rate rate = {0};
+
+    (void)state;
+    for (unsigned i = 0; i < 10 * PER_S; i++) {
+        assert_true(fair_rate_allows(&rate, PER_S, address(1), 0));
+        fair_rate_refund(&rate, address(1));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -223,6 +268,8 @@ int main(void)
         cmocka_unit_test(test_the_total_holds_with_any_number_of_sources),
         cmocka_unit_test(test_one_line_for_each_source_and_a_bound_for_all),
         cmocka_unit_test(test_a_repetition_waits_longer),
+        cmocka_unit_test(test_only_a_crowd_takes_all),
+        cmocka_unit_test(test_refunded_work_does_not_count),
     };
     unsigned seed = test_seed();
     int failed;

@@ -37,6 +37,7 @@
 #include "daemon/db/drop.h"
 #include "daemon/db/upkeep.h"
 #include "daemon/http/http.h"
+#include "daemon/http/places.h"
 #include "daemon/http/status_json.h"
 #include "daemon/leader/membership.h"
 #include "tests/unit/http_doubles.h"
@@ -1325,19 +1326,19 @@ static void test_slow_client_is_closed(void **state)
  * new one is served at once, and no more than the limit are open. */
 static void test_connection_limit(void **state)
 {
-    int fds[2 * HTTP_CONNECTIONS_MAX];
+    int fds[2 * PLACES_FOR_STRANGERS];
     unsigned open = 0;
     char byte;
 
-    for (unsigned i = 0; i < 2 * HTTP_CONNECTIONS_MAX; i++) {
+    for (unsigned i = 0; i < 2 * PLACES_FOR_STRANGERS; i++) {
         fds[i] = raw_connect(*state);
     }
     assert_int_equal(ask(*state, "GET", "/livez", NULL, 0)->code, 200);
-    for (unsigned i = 0; i < 2 * HTTP_CONNECTIONS_MAX; i++) {
+    for (unsigned i = 0; i < 2 * PLACES_FOR_STRANGERS; i++) {
         open += recv(fds[i], &byte, 1, MSG_DONTWAIT) < 0 && errno == EAGAIN;
         close(fds[i]);
     }
-    assert_in_range(open, 1, HTTP_CONNECTIONS_MAX);
+    assert_in_range(open, 1, PLACES_FOR_STRANGERS);
 }
 
 /* Several requests on one connection. */

@@ -263,9 +263,9 @@ static int setup(void **state)
                                   NULL), SQLITE_OK);
     sqlite3_close(db);
     atomic_store(&stopping, false);
-    sql_slot_init(&a_sql, path, 3, (uint8_t)sql_first_slot(SQL_WRITE), &stopping);
-    sql_slot_init(&b_sql, path, 3, (uint8_t)(sql_first_slot(SQL_WRITE) + 1), &stopping);
-    sql_slot_init(&reader, path, 3, (uint8_t)sql_first_slot(SQL_LOCAL), &stopping);
+    sql_slot_init(&a_sql, path, 3, (uint8_t)sql_slots_of(false, SQL_WRITE).first, &stopping);
+    sql_slot_init(&b_sql, path, 3, (uint8_t)(sql_slots_of(false, SQL_WRITE).first + 1), &stopping);
+    sql_slot_init(&reader, path, 3, (uint8_t)sql_slots_of(false, SQL_LOCAL).first, &stopping);
     a_sql.run_table = b_sql.run_table = reader.run_table = kv_table_run;
     return 0;
 }
@@ -351,7 +351,7 @@ static void test_frames(void **state)
     assert_memory_equal(f.request.body.data, "body", 4);
     for (unsigned at = 4; at < 8; at++) { /* type, op, slot, flags */
         uint8_t right = b.data[at];
-        b.data[at] = 99;
+        b.data[at] = 199;
         assert_int_equal(sql_decode(b.data, b.len, &f, &n), FLO_PROTOCOL);
         b.data[at] = right;
     }
@@ -386,9 +386,12 @@ static void test_slots(void **state)
     unsigned n = 0;
 
     (void)state;
-    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
-        for (unsigned i = 0; i < sql_n_slots(c); i++, n++) {
-            assert_int_equal(sql_class_of_slot(sql_first_slot(c) + i), c);
+    for (int is_sql = 0; is_sql <= 1; is_sql++) {
+        for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+            assert_int_equal(sql_slots_of(is_sql, c).first, n);
+            while (n < sql_slots_of(is_sql, c).end) {
+                assert_int_equal(sql_class_of_slot(n++), c);
+            }
         }
     }
     assert_int_equal(n, SQL_SLOTS);
@@ -549,7 +552,7 @@ static unsigned query(enum sql_class class, const char *body)
     snprintf(any, sizeof any, "%s/" SQL_ANY_DATABASE, dir);
     snprintf(name, sizeof name, "%.*s", (int)strcspn(strrchr(path, '/') + 1, "."),
              strrchr(path, '/') + 1);
-    sql_slot_init(&k, any, 3, (uint8_t)sql_first_slot(class), &stopping);
+    sql_slot_init(&k, any, 3, (uint8_t)sql_slots_of(true, class).first, &stopping);
     rc = ask(&k, SQL_QUERY, name, body, 0, false);
     snprintf(answer, sizeof answer, "%.*s", (int)got.body.len, (const char *)got.body.data);
     got.body = (struct wire_blob){(uint8_t *)answer, (uint32_t)strlen(answer)};
@@ -911,16 +914,16 @@ static void test_worker_dies(void **state)
 /* As many requests as there are slots, whose clients then go. */
 static void abandon_all(void)
 {
-    struct sql_job *jobs[KV_TABLE_WRITERS];
+    struct sql_job *jobs[KV_WRITE_SLOTS];
 
     await_worker();
-    for (unsigned i = 0; i < KV_TABLE_WRITERS; i++) {
+    for (unsigned i = 0; i < KV_WRITE_SLOTS; i++) {
         jobs[i] = job(SQL_WRITE, KV_DELETE, "");
         assert_true(sql_submit(jobs[i]));
     }
     kv_status_get(kv, &status);
-    assert_int_equal(status.running, KV_TABLE_WRITERS);
-    for (unsigned i = 0; i < KV_TABLE_WRITERS; i++) {
+    assert_int_equal(status.running, KV_WRITE_SLOTS);
+    for (unsigned i = 0; i < KV_WRITE_SLOTS; i++) {
         assert_false(jobs[i]->answered);
         sql_job_free(jobs[i]);
     }
@@ -1030,12 +1033,12 @@ static void test_worker_does_not_start(void **state)
  * Other kinds are not concerned. A stop refuses what waits. */
 static void test_queue(void **state)
 {
-    struct sql_job *jobs[KV_TABLE_WRITERS + 2], *more, *other;
+    struct sql_job *jobs[KV_WRITE_SLOTS + 2], *more, *other;
 
     (void)state;
     start(":hangs", 60000);
     await_worker();
-    for (unsigned i = 0; i < KV_TABLE_WRITERS + 2; i++) {
+    for (unsigned i = 0; i < KV_WRITE_SLOTS + 2; i++) {
         jobs[i] = job(SQL_WRITE, KV_DELETE, "");
         assert_true(sql_submit(jobs[i]));
     }
@@ -1045,12 +1048,12 @@ static void test_queue(void **state)
     other = job(SQL_LOCAL, KV_GET, "");
     assert_true(sql_submit(other));
     sql_drain(kv);
-    assert_int_equal(await(jobs[KV_TABLE_WRITERS]), 503);
-    assert_string_equal(jobs[KV_TABLE_WRITERS]->answer.code, "shutting_down");
+    assert_int_equal(await(jobs[KV_WRITE_SLOTS]), 503);
+    assert_string_equal(jobs[KV_WRITE_SLOTS]->answer.code, "shutting_down");
     assert_false(jobs[0]->answered);
     assert_int_equal(await(jobs[0]), 504); /* after SQL_DRAIN_MS */
     assert_true(sql_busy(kv));
-    for (unsigned i = 0; i < KV_TABLE_WRITERS + 2; i++) {
+    for (unsigned i = 0; i < KV_WRITE_SLOTS + 2; i++) {
         sql_job_free(jobs[i]);
     }
     sql_job_free(more);
@@ -1064,8 +1067,8 @@ static void test_queue(void **state)
 static void test_memory(void **state)
 {
     static char block[1 << 20];
-    struct sql_job *jobs[SQL_MEMORY_MAX >> 20], *more;
-    unsigned n = SQL_MEMORY_MAX >> 20;
+    struct sql_job *jobs[SQL_MEMORY_MAX / 2 >> 20], *more;
+    unsigned n = SQL_MEMORY_MAX / 2 >> 20;
 
     (void)state;
     start(":hangs", 1000);
@@ -1138,13 +1141,13 @@ static void test_on_demand(void **state)
 /* A statement whose client goes makes room for another's. */
 static void test_cancel(void **state)
 {
-    struct sql_job *jobs[SQL_LOCAL_SLOTS];
+    struct sql_job *jobs[SQL_LOCAL_SLOTS / 2];
 
     (void)state;
     snprintf(any, sizeof any, "%s/" SQL_ANY_DATABASE, dir);
     start_as(any, 60000, true);
     assert_int_equal(submit_sql("SELECT 1", false), 200);
-    for (unsigned i = 0; i < SQL_LOCAL_SLOTS; i++) {
+    for (unsigned i = 0; i < SQL_LOCAL_SLOTS / 2; i++) {
         jobs[i] = sql_job(false, FOR_EVER);
         assert_true(sql_submit(jobs[i]));
         do {
@@ -1152,7 +1155,7 @@ static void test_cancel(void **state)
             kv_status_get(kv, &status);
         } while (status.running <= i);
     }
-    for (unsigned i = 0; i < SQL_LOCAL_SLOTS; i++) {
+    for (unsigned i = 0; i < SQL_LOCAL_SLOTS / 2; i++) {
         sql_job_free(jobs[i]);
     }
     assert_int_equal(submit_sql("SELECT 1", false), 200);
@@ -1162,7 +1165,7 @@ static void test_cancel(void **state)
 /* Answers that nobody fetches have a limit, also for requests that wait already. */
 static void test_answers_have_a_limit(void **state)
 {
-    enum { N = SQL_MEMORY_MAX / 6000000 + 2 };
+    enum { N = SQL_MEMORY_MAX / 2 / 6000000 + 1 };
     struct sql_job *jobs[N];
 
     (void)state;

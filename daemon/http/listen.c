@@ -1,0 +1,79 @@
+/* See listen.h. */
+#include "daemon/http/listen.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include "core/address.h"
+#include "core/error.h"
+#include "daemon/base/owner_of.h"
+
+#define BACKLOG 1024
+
+static int try_listen(const struct addrinfo *ai)
+{
+    int on = 1;
+    int fd = socket(ai->ai_family,
+                    ai->ai_socktype | SOCK_CLOEXEC | SOCK_NONBLOCK,
+                    ai->ai_protocol);
+    int saved;
+
+    if (fd < 0) {
+        return -1;
+    }
+    setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
+    if (bind(fd, ai->ai_addr, ai->ai_addrlen) == 0 &&
+        listen(fd, BACKLOG) == 0) {
+        return fd;
+    }
+    saved = errno;
+    close(fd);
+    errno = saved;
+    return -1;
+}
+
+int listen_on(const char *address, int *fd, char *errmsg, size_t errmsg_n)
+{
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM,
+                             .ai_flags = AI_PASSIVE};
+    char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
+    struct addrinfo *list = NULL;
+    const char *why = NULL;
+    int rc = address_split(address, host, port);
+
+    if (rc != FLO_OK) {
+        snprintf(errmsg, errmsg_n, "%s: not an address; use HOST:PORT",
+                 address);
+        return rc;
+    }
+    rc = getaddrinfo(host[0] != '\0' ? host : NULL, port, &hints, &list);
+    if (rc != 0) {
+        why = rc == EAI_SYSTEM ? strerror(errno) : gai_strerror(rc);
+    }
+    *fd = -1;
+    for (struct addrinfo *ai = list; ai != NULL && *fd < 0; ai = ai->ai_next) {
+        *fd = try_listen(ai);
+        why = *fd < 0 ? strerror(errno) : NULL;
+    }
+    if (list != NULL) {
+        freeaddrinfo(list);
+    }
+    if (*fd < 0) {
+        snprintf(errmsg, errmsg_n, "%s: %s; choose another with --http",
+                 address, why != NULL ? why : "no such address");
+        return FLO_IO;
+    }
+    return FLO_OK;
+}
+
+bool listen_is_on_network(int fd)
+{
+    struct sockaddr_storage own = {0};
+    socklen_t n = sizeof own;
+
+    return getsockname(fd, (struct sockaddr *)&own, &n) == 0 && !connection_end_is_loopback(&own);
+}
