@@ -105,10 +105,14 @@ class TestProxies(harness.ClusterTest):
         return port
 
     def start_mute(self, taken):
-        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Mute)
+        def serve(s, *more):  # with TLS and without, as a node does
+            with tls.wrap_socket(s, server_side=True) if s.recv(1, socket.MSG_PEEK) == b"\x16" else s as connection:
+                Mute(connection, *more)
+
+        server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), serve)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(self.certificate)
-        server.socket, server.taken = tls.wrap_socket(server.socket, server_side=True), taken
+        server.taken = taken
         server.handle_error = lambda *_: None  # health checks end with a reset
         threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
         self.addCleanup(server.server_close)

@@ -230,7 +230,7 @@ class TestBackups(RoleTest):
         self.fill(16)
         for _ in range(2):
             self.assertEqual(self.head(self.backup("read")).status, 200)
-        self.assert_refused(self.answer(self.backup("write")), 503, "two such requests")
+        self.assert_refused(self.answer(self.backup("write")), 503, "its share of such requests")
         self.assertEqual(self.head(self.backup("admin")).status, 200)
 
     def test_the_same_for_pages(self):

@@ -218,7 +218,7 @@ class TestHttpPort(StrangersTest):
 
     def test_silent_connections_push_out_only_their_own(self):
         slow = self.keep(self.as_root())
-        silent = [self.keep(self.as_user()) for _ in range(300)]
+        silent = [self.keep(self.as_user()) for _ in range(550)]
         wait_for("some to be closed", lambda: have_news(silent))
         self.assertTrue(is_served(slow))
 
@@ -234,8 +234,8 @@ class TestHttpPort(StrangersTest):
         for _ in range(2):
             self.assertEqual(sum(map(is_served, theirs)), 256)
 
-    def test_requests_under_way_give_way_only_to_others(self):
-        """256 wait for a worker that is stopped, and four more of the same user for room."""
+    def test_requests_under_way_never_give_way(self):
+        """256 wait for a worker that is stopped, and four more of the same caller are refused."""
         wait_for("the worker", lambda: self.node.http("/api/kv")[0] == 200)
         worker = int(re.findall(r"event=kv_worker_started .*pid=(\d+)", self.node.log())[-1])
         request = ("GET /api/kv HTTP/1.1\r\nHost: localhost\r\n"
@@ -251,14 +251,10 @@ class TestHttpPort(StrangersTest):
                 theirs[-1].sendall(request)
             other = self.keep(self.as_user(60002))  # waits for its groups behind all of them
             self.assertTrue(is_served(other))
-            wait_for("one to give way", lambda: have_news(theirs))
-            self.assertEqual(have_news(theirs), 1)
+            wait_for("the refusals", lambda: have_news(theirs) >= 4)
         finally:
             os.kill(worker, signal.SIGCONT)
-        for s in theirs[:256]:
-            s.close()
-        for s in theirs[256:]:
-            self.assertEqual(s.recv(12), b"HTTP/1.1 200")
+        self.assertEqual(sorted(s.recv(12) for s in theirs), [b"HTTP/1.1 200"] * 256 + [b"HTTP/1.1 503"] * 4)
 
     def test_garbage_does_not_fill_the_debug_log(self):
         def garbage():
