@@ -190,9 +190,11 @@ void args_place_database(struct args *a, unsigned at);
 int cmd_node_start(const struct args *a);
 int cmd_node_stop(const struct args *a, unsigned timeout_s);
 
-/* `member remove` without its output, and `program move`, for `leave`. */
+struct json_t;
+
+/* `member remove` without its output, and `program move` for each singleton on a node. */
 int cmd_member_remove(const struct args *a, unsigned id);
-int cmd_program_move(const struct args *a);
+int cmd_program_vacate(const struct args *a, struct json_t *status, unsigned id, FILE *out);
 
 /* A decimal number from min to max; false otherwise. */
 bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v);

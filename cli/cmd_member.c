@@ -38,8 +38,8 @@ static const char usage[] =
     "            vote (with --standby: no vote)\n"
     "  promote   give a node that stands by its vote\n"
     "  demote    take a node's vote; it goes on replicating\n"
-    "  remove    take a node out of the cluster; stop it afterwards. This also\n"
-    "            cancels an 'add' that is under way\n"
+    "  remove    move a node's programs, and take it out of the cluster; stop it\n"
+    "            afterwards. This also cancels an 'add' that is under way\n"
     "  replace   accept a node with an empty directory under a lost node's number,\n"
     "            at the old address or a new one; start it first\n"
     "  address   its address for peers has changed; start it there first\n"
@@ -496,6 +496,23 @@ int cmd_member_remove(const struct args *a, unsigned id)
     return rc;
 }
 
+/* A program that cannot move does not hold up the removal: --force, the only way past, would also
+ * switch off the checks of the majority. */
+static int move_programs(const struct args *a, unsigned id)
+{
+    char *http = NULL;
+    json_t *status = NULL;
+    int rc = await_leader(a, &http);
+
+    if (rc == CLI_OK && get_document(http, "/status", &status) == CLI_OK &&
+        cmd_program_vacate(a, status, id, stderr) != CLI_OK) {
+        complain("the removal goes on, and stops the programs on node %u; see '%s program list'", id, cli_program);
+    }
+    json_decref(status);
+    free(http);
+    return rc;
+}
+
 static int list(const struct args *a)
 {
     char *http = NULL;
@@ -567,6 +584,9 @@ static int run(int argc, char **argv)
     rc = parse_member(&o, a.words[0]);
     if (rc == CLI_OK) {
         rc = args_timeout(&a, "member", &timeout_s);
+    }
+    if (rc == CLI_OK && strcmp(o.verb, "remove") == 0) {
+        rc = move_programs(&a, o.id);
     }
     if (rc == CLI_OK) {
         o.path = path_of(&o, &a);

@@ -1,4 +1,4 @@
-/* flotilla program: list, move and forget the programs that run on one node at a time.
+/* flotilla program: list, move, stop, start and forget the programs that run on one node at a time.
  *
  *   1. find the leader, and read its /status
  *   2. POST /_raft/programs/VERB
@@ -24,6 +24,8 @@
 static const char usage[] =
     "usage: flotilla program list\n"
     "       flotilla program move NAME [--to NUMBER]\n"
+    "       flotilla program stop NAME\n"
+    "       flotilla program start NAME\n"
     "       flotilla program forget NAME\n"
     "                [--dir D | --nodes HOST:PORT,…] [--timeout S]\n"
     "                [-o table|json]\n"
@@ -32,12 +34,15 @@ static const char usage[] =
     "\n"
     "  list      where each program runs, and which nodes stand by\n"
     "  move      stop a program and start it on a node that stands by. Waits until\n"
-    "            it has run there for a second\n"
+    "            it has run there for a second, after passing its --check\n"
+    "  stop      stop a program, and keep it stopped on all nodes. Waits until it\n"
+    "            has ended\n"
+    "  start     let a stopped program start again. Waits as move does\n"
     "  forget    remove a program from the list, once its runners have been stopped\n"
     "\n"
     "  --to NUMBER      move: to that node (default: the leader chooses)\n"
-    "  --timeout S      seconds to wait (default 60 plus the program's grace;\n"
-    "                   list: 5)\n"
+    "  --timeout S      seconds to wait (default 60 plus the program's grace, and\n"
+    "                   up to an hour more while its check is awaited; list: 5)\n"
     "  -o, --output F   table (default) or json\n"
     "\n"
     "Exit code 0 when done, 1 if refused or failed, 3 if no node answers, 4 if\n"
@@ -49,6 +54,7 @@ struct order
     const char *verb, *name;
     unsigned to; /* 0: not chosen yet, or the order is no move */
     int (*judge)(struct order *o);
+    FILE *out; /* for the outcome in words */
 
     /* The last look at the leader. */
     char *http;
@@ -64,6 +70,10 @@ struct order
     bool failure_is_old; /* the target's mark "failed" dates from before the order */
     long long running_lease;
     uint64_t running_since_ms;
+
+    /* What a stop or start has seen. */
+    bool is_in_log;
+    uint64_t had_runner_ms; /* when the program last had one */
 };
 
 static int complain_of_release(const char *http)
@@ -204,10 +214,15 @@ static const char *summary(const struct order *o)
     return json_text(o->program, "summary", "is not listed");
 }
 
+static bool is_in_state(json_t *program, const char *state)
+{
+    return strcmp(json_text(program, "state", ""), state) == 0;
+}
+
 /* True once the program has run for SETTLE_MS under one lease, on whichever node. */
 static bool has_settled(struct order *o)
 {
-    bool runs = strcmp(json_text(o->program, "state", ""), "running") == 0;
+    bool runs = is_in_state(o->program, "running");
     long long lease = runs ? json_number(o->program, "lease", 0) : 0;
 
     if (lease != o->running_lease) {
@@ -215,6 +230,20 @@ static bool has_settled(struct order *o)
         o->running_since_ms = now_ms();
     }
     return runs && now_ms() - o->running_since_ms >= SETTLE_MS;
+}
+
+static int report_success(const struct order *o)
+{
+    long long node = json_number(o->program, "node", 0);
+
+    if (o->args->json) {
+        print_json(json_incref(o->program));
+    } else if (node != 0) {
+        say(o->out, "%s runs on node %lld\n", o->name, node);
+    } else {
+        say(o->out, "%s %s\n", o->name, summary(o));
+    }
+    return CLI_OK;
 }
 
 static int complain_of_move(const struct order *o)
@@ -233,18 +262,13 @@ static int judge_move(struct order *o)
 
     if (node == o->to) {
         o->failure_is_old = false;
-        if (is_settled && o->args->json) {
-            print_json(json_incref(o->program));
-        } else if (is_settled) {
-            say(stdout, "%s runs on node %u\n", o->name, o->to);
-        }
-        return is_settled ? CLI_OK : GO_ON;
+        return is_settled ? report_success(o) : GO_ON;
     }
     /* Repeating the order would now stop the program again, for nothing. Wait to see where it goes. */
     if (target_has_failed(o) && !o->failure_is_old) {
         return node != 0 || !has_successor ? complain_of_move(o) : GO_ON;
     }
-    if (json_number(o->status, "term", 0) != o->term || o->program == NULL) {
+    if (json_number(o->status, "term", 0) != o->term || o->program == NULL || json_flag(o->program, "stop_ordered")) {
         return give(o);
     }
     if (!is_settled) {
@@ -252,6 +276,49 @@ static int judge_move(struct order *o)
     }
     /* If the program was never stopped, the leader has dropped the order, and its answer says why. */
     return o->running_lease == o->lease ? give(o) : complain_of_move(o);
+}
+
+/* A stop or start that has reached the log is not repeated, because that would undo a later order. */
+static int give_unless_undone(struct order *o)
+{
+    if (!o->is_in_log) {
+        return give(o);
+    }
+    complain("another command has undone the %s: %s %s", o->verb, o->name, summary(o));
+    return CLI_REFUSED;
+}
+
+static int judge_stop(struct order *o)
+{
+    if (is_in_state(o->program, "unknown")) {
+        return GO_ON;
+    }
+    if (!json_flag(o->program, "stop_ordered")) {
+        return give_unless_undone(o);
+    }
+    o->is_in_log = true;
+    return is_in_state(o->program, "stopped") ? report_success(o) : GO_ON;
+}
+
+static int judge_start(struct order *o)
+{
+    bool is_settled = has_settled(o);
+
+    if (is_in_state(o->program, "unknown")) {
+        return GO_ON;
+    }
+    if (o->program == NULL || json_flag(o->program, "stop_ordered")) {
+        return give_unless_undone(o);
+    }
+    if (!o->is_in_log || !is_in_state(o->program, "nowhere") || json_array_size(json_at(o->program, "standby")) > 0) {
+        o->had_runner_ms = now_ms();
+    }
+    o->is_in_log = true;
+    if (json_flag(o->program, "keeps_ending") || now_ms() - o->had_runner_ms >= REFUSAL_MS) {
+        complain("%s is no longer stopped, but it %s; %s", o->name, summary(o), json_text(o->program, "remedy", ""));
+        return CLI_REFUSED;
+    }
+    return is_settled ? report_success(o) : GO_ON;
 }
 
 static int judge_forget(struct order *o)
@@ -267,21 +334,35 @@ static int judge_forget(struct order *o)
     return CLI_OK;
 }
 
+static bool leader_knows_verb(const struct order *o)
+{
+    json_t *first = json_array_get(json_at(o->status, "programs"), 0);
+
+    return (o->judge != judge_stop && o->judge != judge_start) || first == NULL || json_at(first, "stop_ordered") != NULL;
+}
+
 static int carry_out(struct order *o, unsigned timeout_s)
 {
     int rc = look(o);
-    uint64_t deadline = now_ms() + 1000ULL * timeout_s;
+    uint64_t deadline = now_ms() + 1000ULL * timeout_s, spare_ms = 0;
 
     if (rc != CLI_OK) {
         return rc;
     }
     if (o->args->timeout == NULL) {
         deadline += (uint64_t)json_number(o->program, "grace_ms", 0);
+        spare_ms = PROGRAM_START_MAX_MS;
     }
     for (;;) {
+        uint64_t began = now_ms(), took_ms;
+
         if (json_flag(o->status, "is_leader")) {
             if (json_at(o->status, "programs") == NULL) {
                 return complain_of_release(o->http);
+            }
+            if (!leader_knows_verb(o)) {
+                complain("%s runs an older release, which cannot %s programs: upgrade all nodes", o->http, o->verb);
+                return CLI_REFUSED;
             }
             rc = o->term == 0 ? give(o) : o->judge(o);
             if (rc != GO_ON) {
@@ -297,14 +378,19 @@ static int carry_out(struct order *o, unsigned timeout_s)
         cli_quiet = true; /* an election is no failure */
         look(o);
         cli_quiet = false;
+        took_ms = now_ms() - began;
+        if (json_flag(o->program, "awaits_check") && took_ms <= spare_ms) { /* the runner limits a slow start */
+            spare_ms -= took_ms;
+            deadline += took_ms;
+        }
     }
 }
 
 /* ---- The command line ------------------------------------------------------------------------ */
 
-static int order(const struct args *a, const char *verb, int (*judge)(struct order *o))
+static int order(const struct args *a, const char *verb, int (*judge)(struct order *o), FILE *out)
 {
-    struct order o = {.args = a, .verb = verb, .name = a->words[0], .judge = judge};
+    struct order o = {.args = a, .verb = verb, .name = a->words[0], .judge = judge, .out = out};
     unsigned timeout_s = TIMEOUT_S;
     int rc;
 
@@ -325,9 +411,26 @@ static int order(const struct args *a, const char *verb, int (*judge)(struct ord
     return rc;
 }
 
-int cmd_program_move(const struct args *a)
+int cmd_program_vacate(const struct args *a, json_t *status, unsigned id, FILE *out)
 {
-    return order(a, "move", judge_move);
+    struct args one = *a;
+    json_t *program;
+    int rc = CLI_OK;
+    size_t i;
+
+    one.json = false;
+    json_array_foreach(json_at(status, "programs"), i, program)
+    {
+        bool ends_anyway = is_in_state(program, "silent") || json_flag(program, "stop_ordered");
+
+        one.words[0] = json_text(program, "name", "");
+        if (json_number(program, "node", 0) == id && !ends_anyway && !program_follows_leader(one.words[0]) &&
+            order(&one, "move", judge_move, out) != CLI_OK) {
+            complain("%s has not moved away from node %u", one.words[0], id);
+            rc = CLI_REFUSED;
+        }
+    }
+    return rc;
 }
 
 int cmd_program(int argc, char **argv)
@@ -343,15 +446,19 @@ int cmd_program(int argc, char **argv)
     }
     if (strcmp(verb, "move") == 0) {
         rc = args_parse(&a, argc - 1, argv + 1, common | ARG_ONE_WORD | ARG_TO, "program", usage);
-        return rc != GO_ON ? rc : cmd_program_move(&a);
+        return rc != GO_ON ? rc : order(&a, verb, judge_move, stdout);
+    }
+    if (strcmp(verb, "stop") == 0 || strcmp(verb, "start") == 0) {
+        rc = args_parse(&a, argc - 1, argv + 1, common | ARG_ONE_WORD, "program", usage);
+        return rc != GO_ON ? rc : order(&a, verb, strcmp(verb, "stop") == 0 ? judge_stop : judge_start, stdout);
     }
     if (strcmp(verb, "forget") == 0) {
         rc = args_parse(&a, argc - 1, argv + 1, common | ARG_ONE_WORD, "program", usage);
-        return rc != GO_ON ? rc : order(&a, verb, judge_forget);
+        return rc != GO_ON ? rc : order(&a, verb, judge_forget, stdout);
     }
     if (strcmp(verb, "--help") == 0 || strcmp(verb, "-h") == 0) {
         return args_parse(&a, argc, argv, common, "program", usage);
     }
-    complain("program: say list, move or forget; see '%s program --help'", cli_program);
+    complain("program: say list, move, stop, start or forget; see '%s program --help'", cli_program);
     return CLI_USAGE;
 }

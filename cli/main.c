@@ -49,7 +49,7 @@ static const struct cli_command commands[] = {
     {"import", "make an SQLite file a replicated database", cmd_import},
     {"sql", "read and write a database: a prompt, or one statement", cmd_sql},
     {"run", "run a program that uses SQLite on the cluster, unchanged", cmd_run},
-    {"program", "list or move the programs that run on one node at a time", cmd_program},
+    {"program", "manage the programs that run on one node at a time", cmd_program},
     {"history", "list the moments that can be restored; check an archive", cmd_history},
     {"changes", "show or follow the rows that transactions change", cmd_changes},
     {"undo", "take back transactions, and keep later writes", cmd_undo},

@@ -194,14 +194,16 @@ int program_lease_decode(struct cursor *c, struct program_lease *lease)
 {
     struct program_lease out = {.number = cursor_u32(c)};
     const uint8_t *name;
-    uint32_t n;
+    uint16_t n, flags;
 
     out.node = cursor_u32(c);
     out.runner = cursor_u64(c);
     out.grace_ms = cursor_u32(c);
-    n = cursor_u32(c);
+    n = cursor_u16(c);
+    flags = cursor_u16(c);
+    out.is_stopped = flags == 1;
     name = cursor_bytes(c, n);
-    if (name == NULL || n > PROGRAM_NAME_MAX) {
+    if (name == NULL || n > PROGRAM_NAME_MAX || flags > 1) {
         return FLO_CORRUPT;
     }
     memcpy(out.name, name, n);
@@ -342,7 +344,8 @@ int program_lease_encode(struct buf *out, const struct program_lease *lease)
     (void)buf_put_u32(out, lease->node);
     (void)buf_put_u64(out, lease->runner);
     (void)buf_put_u32(out, lease->grace_ms);
-    (void)buf_put_u32(out, (uint32_t)n);
+    (void)buf_put_u16(out, (uint16_t)n);
+    (void)buf_put_u16(out, lease->is_stopped);
     (void)buf_append(out, lease->name, n);
     while (n++ % 8 != 0) {
         (void)buf_put_u8(out, 0);

@@ -59,7 +59,9 @@
  * PROGRAM begins or ends a program's lease (core/program.h); its name is empty, too. Body:
  *
  *   u32 number, u32 node, u64 runner, u32 grace_ms
- *   u32 n, bytes       the program's name; padded to 8
+ *   u16 n
+ *   u16 flags          bit 0: the program is stopped
+ *   n bytes            the program's name; padded to 8
  *
  * SETTING changes one of the cluster's settings; its name is empty, too. Body:
  *
@@ -82,7 +84,7 @@
 #define ENTRY_HEADER 24
 
 /* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
- * any number of databases; 4 has times; 5 has PROGRAMs; 6 has SETTINGs. */
+ * any number of databases; 4 has times; 5 has PROGRAMs; 6 has SETTINGs and stopped programs. */
 #ifndef ENTRY_FORMAT
 #define ENTRY_FORMAT 6
 #endif

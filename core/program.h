@@ -36,6 +36,8 @@
 #define PROGRAM_REPORT_MS 100
 #define PROGRAM_MARGIN_MS 300
 #define PROGRAM_GRACE_MAX_MS 3600000
+#define PROGRAM_START_MAX_MS 3600000 /* until a program's check first passes */
+#define PROGRAM_STEADY_MS 60000      /* serving for this long makes up for earlier failures */
 
 /* The numbers of these three enums are part of the protocol. */
 enum runner_state {
@@ -43,8 +45,10 @@ enum runner_state {
     RUNNER_RESTS,  /* the program has failed here, and is not tried again yet */
     RUNNER_LEAVES, /* its last report */
     RUNNER_STARTS, /* it has the lease from here on. It waits for its node's replicas */
-    RUNNER_RUNS,
-    RUNNER_STOPS
+    RUNNER_RUNS,   /* and the program's check, if it has one, passes */
+    RUNNER_STOPS,
+    RUNNER_AWAITS_CHECK, /* the program has started, and its check has not passed yet */
+    RUNNER_FAILS_CHECK   /* the check no longer passes */
 };
 
 /* Of a runner's node, from best to worst. */
@@ -65,11 +69,19 @@ struct program_lease
     uint32_t node;   /* 0: the lease has ended, and is removed from the list */
     uint64_t runner; /* the holder's random id; 0: the lease has ended */
     uint32_t grace_ms;
+    bool is_stopped; /* by an administrator: the holder must end the program, and has no successor */
 };
 
 static inline bool runner_has_lease(enum runner_state state)
 {
     return state >= RUNNER_STARTS;
+}
+
+/* Release 0.4.0 knows no checks. RUNNER_STOPS is its only state in which a holder neither gets traffic
+ * nor is replaced. */
+static inline enum runner_state runner_state_for_older(enum runner_state state)
+{
+    return state > RUNNER_STOPS ? RUNNER_STOPS : state;
 }
 
 /* With or without PROGRAM_OF_LEADER. */

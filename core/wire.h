@@ -393,7 +393,8 @@ enum wire_relay_step {
 /* A runner's report (core/program.h): to its daemon, which fills in host and passes it on to the leader; or
  * as a guest. left_ms: until it would stop the program. Answer: ORDER, or RESULT; FLO_VERSION: not all
  * members are known to have leases. A daemon that understands this has WIRE_LEASES in the text of the
- * RESULT behind its WELCOME (see SHARE). */
+ * RESULT behind its WELCOME (see SHARE). An ORDER_WAIT that names a lease, or an ORDER_STOP that names no
+ * node, says that an administrator has stopped the program. */
 #define WIRE_RUNNER(F) \
     F(str, name) F(u64, runner) F(u64, serial) F(u32, grace_ms) F(u32, lease) F(u32, left_ms) \
     F(u8, state) F(u8, host) F(u8, failures)
@@ -404,6 +405,11 @@ enum wire_relay_step {
 /* The runners that the leader of this term knows, on a new link and when that changes. Each is a str name,
  * u64 runner, u32 node, u8 state and u8 failures. No answer. */
 #define WIRE_RUNNERS(F) F(u64, term) F(blob, list)
+
+/* Sent before each RUNNERS: how often programs have ended (daemon/programs/endings.h). Each is a str name,
+ * u32 node and u32 times. No answer. */
+#define WIRE_ENDINGS(F) F(u64, term) F(blob, list)
+#define WIRE_CHECKS_VERSION 15 /* has ENDINGS, and the runners' states behind RUNNER_STOPS */
 
 /* The pages that the sender lacks (struct lack in daemon/status/status.h), on a new link and when that
  * changes. No answer. */
@@ -526,7 +532,8 @@ enum wire_relay_step {
     M(EXTENT, extent, 73)                     \
     M(GUEST_CHECK, guest_check, 74)           \
     M(HOLDER, holder, 75)                     \
-    M(READ_IN_TERM, read_in_term, 76)
+    M(READ_IN_TERM, read_in_term, 76)         \
+    M(ENDINGS, endings, 77)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

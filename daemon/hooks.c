@@ -286,6 +286,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_RUNNER:
             programs_hear(n, from, from, m);
             break;
+        case MSG_ENDINGS:
+            programs_hear_endings(n, m);
+            break;
         case MSG_RUNNERS:
             programs_hear_runners(n, m);
             break;

@@ -154,6 +154,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/prefer.c daemon/leader/prefer.h daemon/leader/prefer_rules.h \
     daemon/leader/reach.c daemon/leader/reach.h daemon/leader/reach_rules.h \
     daemon/config/config.c daemon/config/config.h daemon/config/config_state.c \
+    daemon/programs/endings.c daemon/programs/endings.h \
     daemon/programs/ledger.c daemon/programs/ledger.h \
     daemon/programs/programs.c daemon/programs/programs.h daemon/programs/whereabouts.c \
     daemon/kv/kv_entry.c daemon/kv/kv_entry.h daemon/kv/kv_read.c daemon/kv/kv_table.c \

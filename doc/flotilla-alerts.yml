@@ -58,12 +58,12 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }}: a page was corrupt on the disk"}
       - alert: FlotillaProgramDown
-        expr: flotilla_program_running == 0
+        expr: flotilla_program_running == 0 unless flotilla_program_stopped == 1
         for: 2m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }}: {{ $labels.program }} runs nowhere"}
       - alert: FlotillaProgramWithoutStandby
-        expr: flotilla_program_standbys == 0
+        expr: flotilla_program_standbys == 0 unless flotilla_program_stopped == 1
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }}: no node stands by for {{ $labels.program }}"}

@@ -13,6 +13,10 @@
 #include "ext/run.h"
 #include "runner/run.h"
 
+#define CHECK_BYTES_MAX 4096
+#define CHECK_TIMEOUT_MS 10000
+#define START_TIMEOUT_MS 300000
+
 static const char usage[] =
     "usage: flotilla run [OPTION]… -- PROGRAM [ARGUMENT]…\n"
     "\n"
@@ -28,6 +32,11 @@ static const char usage[] =
     "  --grace S        with either: seconds from SIGTERM to SIGKILL (default 2)\n"
     "  --dir D          with either: the node's directory, or a cluster's\n"
     "  --node N         with either: which node of a cluster on this machine\n"
+    "  --check COMMAND  with --singleton: a shell command that exits with 0 while\n"
+    "                   the program serves. It runs every second\n"
+    "  --check-timeout S  seconds that one check may take (default 10). The program\n"
+    "                   is restarted if none passes for three times as long\n"
+    "  --start-timeout S  seconds until the check must first pass (default 300)\n"
     "  --quiet          do not warn of what might go wrong later\n"
     "\n"
     "The exit code is the program's; 126 if it cannot be run, 127 if not found.\n"
@@ -44,6 +53,53 @@ static const char *name_after_command(const char *path)
     return program_name_valid(name) ? name : "program" PROGRAM_OF_LEADER;
 }
 
+/* False after a complaint. */
+static bool parse_seconds(const char *option, unsigned most_ms, unsigned *ms)
+{
+    unsigned seconds;
+
+    if (!parse_number(optarg, 1, most_ms / 1000, &seconds)) {
+        complain("run: %s takes whole seconds, from 1 to %u", option, most_ms / 1000);
+        return false;
+    }
+    *ms = 1000 * seconds;
+    return true;
+}
+
+static char **first_environment(void)
+{
+    static char **copy;
+    size_t n = 0;
+
+    while (environ[n] != NULL) {
+        n++;
+    }
+    copy = must(calloc(n + 1, sizeof *copy));
+    return memcpy(copy, environ, n * sizeof *copy);
+}
+
+/* Fills in what the options have left open. False after a complaint. */
+static bool complete_check(struct run_check *c, bool is_singleton)
+{
+    if (c->command == NULL && c->timeout_ms == 0 && c->start_timeout_ms == 0) {
+        return true;
+    }
+    if (c->command == NULL) {
+        complain("run: --check-timeout and --start-timeout go with --check");
+    } else if (!is_singleton) {
+        complain("run: --check goes with --singleton");
+    } else if (c->command[strspn(c->command, " \t\n")] == '\0' || c->command[0] == '-' ||
+               strlen(c->command) > CHECK_BYTES_MAX) {
+        complain("run: --check takes a shell command of at most %d bytes, in quotes", CHECK_BYTES_MAX);
+    } else {
+        c->timeout_ms = c->timeout_ms != 0 ? c->timeout_ms : CHECK_TIMEOUT_MS;
+        c->start_timeout_ms = c->start_timeout_ms != 0 ? c->start_timeout_ms : START_TIMEOUT_MS;
+        c->environment = first_environment();
+        return true;
+    }
+    return false;
+}
+
 /* -1: go on; else the exit code. */
 static int parse(int argc, char **argv, struct run *run, struct args *a, const char **way)
 {
@@ -51,8 +107,9 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
         {"how", optional_argument, NULL, 'w'},  {"where-leads", no_argument, NULL, 'l'},
         {"grace", required_argument, NULL, 'g'}, {"dir", required_argument, NULL, 'd'},
         {"node", required_argument, NULL, 'n'},  {"quiet", no_argument, NULL, 'q'},
-        {"help", no_argument, NULL, 'h'},        {"singleton", required_argument, NULL, 's'}, {0}};
-    unsigned grace_s = 2;
+        {"help", no_argument, NULL, 'h'},        {"singleton", required_argument, NULL, 's'},
+        {"check", required_argument, NULL, 'c'}, {"check-timeout", required_argument, NULL, 't'},
+        {"start-timeout", required_argument, NULL, 'b'}, {0}};
     bool needs_node = false, follows_leader = false;
 
     opterr = 0;
@@ -61,8 +118,9 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
             fputs(usage, stdout);
             return CLI_OK;
         }
-        if (o == 'g' && !parse_number(optarg, 1, PROGRAM_GRACE_MAX_MS / 1000, &grace_s)) {
-            complain("run: --grace takes whole seconds, from 1 to %d", PROGRAM_GRACE_MAX_MS / 1000);
+        if ((o == 'g' && !parse_seconds("--grace", PROGRAM_GRACE_MAX_MS, &run->grace_ms)) ||
+            (o == 't' && !parse_seconds("--check-timeout", PROGRAM_START_MAX_MS, &run->check.timeout_ms)) ||
+            (o == 'b' && !parse_seconds("--start-timeout", PROGRAM_START_MAX_MS, &run->check.start_timeout_ms))) {
             return CLI_USAGE;
         }
         if (o == '?' || (o == 'n' && !parse_number(optarg, 1, UINT32_MAX, &a->node))) {
@@ -78,11 +136,11 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
         run->shows = run->shows || o == 'w';
         run->is_quiet = run->is_quiet || o == 'q';
         run->name = o == 's' ? optarg : run->name;
+        run->check.command = o == 'c' ? optarg : run->check.command;
         follows_leader = follows_leader || o == 'l';
         needs_node = needs_node || o == 'g' || o == 'd' || o == 'n';
     }
     run->argv = argv + optind;
-    run->grace_ms = 1000 * grace_s;
     if (*way != NULL && strcmp(*way, "extension") != 0 && strcmp(*way, "seccomp") != 0) {
         complain("run: --how must be extension or seccomp, not %s", *way);
     } else if (run->name != NULL && follows_leader) {
@@ -94,7 +152,7 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
                  "databases by itself");
     } else if (optind == argc) {
         complain("run: no program given; see '%s run --help'", cli_program);
-    } else {
+    } else if (complete_check(&run->check, run->name != NULL)) {
         run->name = follows_leader ? name_after_command(run->argv[0]) : run->name;
         return -1;
     }
@@ -128,7 +186,7 @@ static int run_as_asked(int argc, char **argv)
 {
     bool is_supervised = getenv(RUN_FILTER_VARIABLE) != NULL && prctl(PR_GET_SECCOMP) > 0;
     static char command[PATH_MAX];
-    struct run run = {.command = command};
+    struct run run = {.command = command, .grace_ms = 2000};
     struct args a = {0};
     const char *way = NULL;
     static char *dir;

@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "runner/checker.h"
 #include "runner/descendants.h"
 
 /* All but those of job control, which stop this process together with the program. */
@@ -69,6 +70,8 @@ void keeper_start(struct keeper *k)
         k->supervisor = 0;
         k->page->status = W_EXITCODE(CANNOT_RUN, 0);
         k->page->has_ended = true;
+    } else if (k->run->check.command != NULL) {
+        checker_start(k);
     }
 }
 

@@ -19,6 +19,8 @@ struct keeper_page
     _Atomic int status;
     _Atomic int64_t stop_at; /* see keeper_set_deadlines */
     _Atomic bool is_stopped; /* the supervisor has told all processes to end */
+    _Atomic int64_t passed_at; /* when the check last passed; 0: not since the program's start */
+    _Atomic bool check_fails;
 };
 
 struct keeper

@@ -7,7 +7,7 @@ runner_sources = $(file_op_sources) runner/paths.c \
     runner/local_note.c runner/local_note.h \
     runner/handlers.c runner/handlers.h runner/request.c runner/request.h \
     runner/call.c runner/call.h runner/checkpoint.c runner/checkpoint.h \
-    runner/cmd_run.c runner/files.c \
+    runner/checker.c runner/checker.h runner/cmd_run.c runner/files.c \
     runner/filter.c runner/filter.h \
     runner/keeper.c runner/keeper.h runner/names.c runner/origin.c runner/origin.h runner/run.h \
     runner/session.c runner/session.h runner/supervisor.c runner/tether.c runner/tether.h \

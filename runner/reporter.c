@@ -71,7 +71,7 @@ static int ask_older(struct reporter *r, struct wire_msg *m, struct wire_msg *an
 }
 
 /* The lease counts from before the question, however long the answer takes. */
-static int ask(struct reporter *r, enum runner_state state, way_to_ask *way)
+static int ask_once(struct reporter *r, enum runner_state state, way_to_ask *way)
 {
     int64_t asked_at = run_now();
     struct wire_msg answer, m = {
@@ -89,6 +89,8 @@ static int ask(struct reporter *r, enum runner_state state, way_to_ask *way)
     if (answer.type != MSG_ORDER || answer.order.order > ORDER_STOP) {
         return answer.type == MSG_RESULT && answer.result.code != FLO_OK ? (int)answer.result.code : FLO_PROTOCOL;
     }
+    r->is_stopped = (answer.order.order == ORDER_WAIT && answer.order.lease != 0) ||
+                    (answer.order.order == ORDER_STOP && answer.order.node == 0);
     if (runner_has_lease(state) && answer.order.lease != r->lease) {
         answer.order.order = ORDER_WAIT; /* even if a delayed report has won it another one */
     }
@@ -98,6 +100,15 @@ static int ask(struct reporter *r, enum runner_state state, way_to_ask *way)
     r->lease = r->is_holder ? answer.order.lease : r->lease;
     r->good_until = r->is_holder ? asked_at + program_patience_ms(r->run->name) : 0;
     return FLO_OK;
+}
+
+/* This node's daemon or the leader may be of a release that refuses the state. */
+static int ask(struct reporter *r, enum runner_state state, way_to_ask *way)
+{
+    enum runner_state older = runner_state_for_older(state);
+    int rc = ask_once(r, state, way);
+
+    return rc == FLO_INVALID && older != state ? ask_once(r, older, way) : rc;
 }
 
 int reporter_report(struct reporter *r, enum runner_state state)

@@ -23,6 +23,7 @@ struct reporter
     enum runner_order order;
     uint32_t node;
     uint32_t lease;     /* the last one that it had */
+    bool is_stopped;    /* by `flotilla program stop` */
     bool is_holder;     /* the leader may think that it still has */
     int64_t good_until; /* run_now(): when the program must be stopped; 0: it must be killed */
     char error[512];

@@ -22,6 +22,14 @@
 #define RUN_COMMAND_VARIABLE "FLOTILLA_RUN_COMMAND"     /* run.command */
 #define RUN_AGENT_OPTION "--as-agent"
 
+/* --check (checker.h). */
+struct run_check
+{
+    const char *command; /* for the shell; NULL: there is no check */
+    char **environment;  /* as `flotilla run` got it, because no supervisor serves the check */
+    unsigned timeout_ms, start_timeout_ms;
+};
+
 struct run
 {
     char **argv;
@@ -31,6 +39,7 @@ struct run
     const char *name;     /* of its lease (core/program.h). NULL: it has none, nor the next two */
     const char *node_dir;
     unsigned grace_ms;
+    struct run_check check;
 };
 
 /* Both end this process as the program has ended, or return an exit code. */

@@ -6,6 +6,8 @@
  *         +--------------- moved, or lost ------+
  *         '---- RESTS <-- it keeps failing -----'
  *
+ * With --check, RUNS is reported only while the check passes, and a hung program is stopped as a failure.
+ *
  * This process may wait for the network. So it only sets the deadlines, and the supervisor keeps them.
  * The lease is given back once all of the program's processes are gone. */
 #include <stdlib.h>
@@ -15,13 +17,14 @@
 #include "cli/cli.h"
 #include "core/error.h"
 #include "runner/catch_up.h"
+#include "runner/checker.h"
 #include "runner/keeper.h"
 #include "runner/reporter.h"
 
 #define SOON_MS 10
 #define QUIET_MS 3000   /* a trouble that passes sooner is not mentioned */
-#define STEADY_MS 60000 /* a run of this length makes up for earlier failures */
-#define FORGIVE_MS 600000 /* and so does standing by for this long */
+#define FORGIVE_MS 600000 /* standing by for this long makes up for earlier failures */
+#define HUNG_TIMEOUTS 3   /* a program is hung if no check passes for so many times --check-timeout */
 #define REST_FIRST_MS 1000
 #define REST_MAX_MS 30000
 
@@ -31,11 +34,10 @@ struct singleton
     struct reporter reporter;
     const char *label; /* for messages */
     bool follows_leader;
-    unsigned failures; /* in a row */
     int64_t rest_until;
 };
 
-enum ending { STILL_RUNS, PROGRAM_ENDED, TOLD_TO_MOVE, LEASE_LOST };
+enum ending { STILL_RUNS, PROGRAM_ENDED, PROGRAM_HUNG, TOLD_TO_MOVE, TOLD_TO_STOP, LEASE_LOST };
 
 static int64_t earlier(int64_t a, int64_t b)
 {
@@ -51,7 +53,11 @@ static void stand_by(struct singleton *s)
     int64_t answered_at = run_now();
     int said_error = FLO_OK;
     uint32_t said_holder = 0;
+    bool said_stopped = false;
 
+    if (r->failures == 1) {
+        r->failures = 0; /* a single failure does not count against this node */
+    }
     if (s->follows_leader) {
         complain("%s starts when the node in %s leads", s->label, r->run->node_dir);
     }
@@ -61,9 +67,15 @@ static void stand_by(struct singleton *s)
         if (rc == FLO_OK && (r->order == ORDER_RUN || r->order == ORDER_STOP)) {
             return;
         }
-        if (s->rest_until != 0 && run_now() - s->rest_until >= FORGIVE_MS) {
-            s->failures = r->failures = 0;
+        if (r->is_stopped || (s->rest_until != 0 && run_now() - s->rest_until >= FORGIVE_MS)) {
+            r->failures = 0;
+            s->rest_until = 0;
         }
+        if (r->is_stopped && !said_stopped) {
+            said_holder = 0;
+            complain("%s stays stopped until 'flotilla program start %s'", s->label, s->label);
+        }
+        said_stopped = r->is_stopped;
         if (rc == FLO_OK) {
             answered_at = run_now();
             said_error = FLO_OK;
@@ -78,6 +90,34 @@ static void stand_by(struct singleton *s)
         }
         keeper_wait(&s->keeper, rc == FLO_OK && r->order == ORDER_SOON ? SOON_MS : PROGRAM_REPORT_MS);
     }
+}
+
+/* ---- What the check says ------------------------------------------------------------------- */
+
+/* A pass expires, in case the checker itself is stuck or was killed. */
+static enum runner_state checked_state(const struct keeper *k)
+{
+    int64_t passed_at = k->page->passed_at, good_ms = (int64_t)k->run->check.timeout_ms + 2L * CHECK_PAUSE_MS;
+
+    if (k->run->check.command == NULL) {
+        return RUNNER_RUNS;
+    }
+    if (passed_at == 0) {
+        return RUNNER_AWAITS_CHECK;
+    }
+    return k->page->check_fails || run_now() - passed_at >= good_ms ? RUNNER_FAILS_CHECK : RUNNER_RUNS;
+}
+
+static bool is_hung(const struct keeper *k)
+{
+    const struct run_check *c = &k->run->check;
+    int64_t passed_at = k->page->passed_at;
+
+    if (c->command == NULL) {
+        return false;
+    }
+    return run_now() >= (passed_at == 0 ? k->started_at + c->start_timeout_ms
+                                        : passed_at + CHECK_PAUSE_MS + (int64_t)HUNG_TIMEOUTS * c->timeout_ms);
 }
 
 /* ---- Holding the lease --------------------------------------------------------------------- */
@@ -121,7 +161,10 @@ static enum ending look(const struct singleton *s)
     if (run_now() >= s->reporter.good_until) {
         return LEASE_LOST;
     }
-    return s->reporter.order == ORDER_STOP ? TOLD_TO_MOVE : STILL_RUNS;
+    if (s->reporter.order == ORDER_STOP) {
+        return s->reporter.is_stopped ? TOLD_TO_STOP : TOLD_TO_MOVE;
+    }
+    return is_hung(&s->keeper) ? PROGRAM_HUNG : STILL_RUNS;
 }
 
 /* Returns when all processes of the program are gone. A signal to this process has gone to the program
@@ -131,13 +174,14 @@ static enum ending keep(struct singleton *s)
     struct keeper *k = &s->keeper;
     struct reporter *r = &s->reporter;
     enum ending ending = STILL_RUNS;
-    int64_t kill_at = INT64_MAX, grace_ms = k->run->grace_ms;
+    int64_t kill_at = INT64_MAX, steady_at = INT64_MAX, grace_ms = k->run->grace_ms;
     bool is_late;
 
     while (k->supervisor > 0 && run_now() < k->page->permit.until) {
         bool stops = ending != STILL_RUNS || k->page->has_ended || k->stop_signal != 0;
+        enum runner_state state = stops ? RUNNER_STOPS : checked_state(k);
 
-        (void)reporter_report(r, stops ? RUNNER_STOPS : RUNNER_RUNS); /* else good_until comes nearer */
+        (void)reporter_report(r, state); /* else good_until comes nearer */
         if (ending == STILL_RUNS) {
             ending = look(s);
         }
@@ -146,8 +190,9 @@ static enum ending keep(struct singleton *s)
         }
         keeper_set_deadlines(k, ending == STILL_RUNS ? r->good_until : earlier(run_now(), k->page->stop_at),
                              earlier(kill_at, r->good_until + grace_ms));
-        if (run_now() - k->started_at >= STEADY_MS) {
-            s->failures = r->failures = 0;
+        if (state == RUNNER_RUNS) {
+            steady_at = earlier(steady_at, run_now() + PROGRAM_STEADY_MS);
+            r->failures = run_now() >= steady_at ? 0 : r->failures;
         }
         keeper_wait(k, stops || ending == STILL_RUNS ? PROGRAM_REPORT_MS : 0);
     }
@@ -171,31 +216,52 @@ static bool has_failed(const struct singleton *s)
     return !s->follows_leader && (!s->keeper.page->has_ended || (code != 0 && code != CANNOT_RUN && code != NOT_FOUND));
 }
 
-/* True: it is started again on this node, which has its other files. */
-static bool note_failure(struct singleton *s)
+/* The leader notices a failure by a change of this number, so it must also change at its limit. */
+static void count_failure(struct reporter *r)
 {
-    int status = s->keeper.page->has_ended ? s->keeper.page->status : SIGKILL;
-    char *how = WIFEXITED(status) ? format("exited with code %d", WEXITSTATUS(status))
-                                  : format("ended by signal %d (%s)", WTERMSIG(status), strsignal(WTERMSIG(status)));
+    r->failures = r->failures < UINT8_MAX ? r->failures + 1 : UINT8_MAX - 1;
+}
 
-    if (s->failures++ == 0) {
+/* The caller frees the text. */
+static char *describe_failure(const struct keeper *k, enum ending ending)
+{
+    int status = k->page->has_ended ? k->page->status : SIGKILL;
+
+    if (ending == PROGRAM_HUNG && k->page->passed_at == 0) {
+        return format("did not pass its check within %u s (--start-timeout)", k->run->check.start_timeout_ms / 1000);
+    }
+    if (ending == PROGRAM_HUNG) {
+        return format("did not pass its check for %u s", HUNG_TIMEOUTS * k->run->check.timeout_ms / 1000);
+    }
+    return WIFEXITED(status) ? format("exited with code %d", WEXITSTATUS(status))
+                             : format("ended by signal %d (%s)", WTERMSIG(status), strsignal(WTERMSIG(status)));
+}
+
+/* True: it is started again on this node, which has its other files. */
+static bool note_failure(struct singleton *s, enum ending ending)
+{
+    unsigned failures = s->reporter.failures;
+    char *how = describe_failure(&s->keeper, ending);
+
+    if (failures <= 1) {
         complain("%s %s: trying once more", s->label, how);
     } else {
-        int64_t rest_ms = earlier((int64_t)REST_FIRST_MS << earlier(s->failures - 2, 16), REST_MAX_MS);
+        int64_t rest_ms = earlier((int64_t)REST_FIRST_MS << earlier(failures - 2, 16), REST_MAX_MS);
 
         s->rest_until = run_now() + rest_ms;
-        s->reporter.failures = (uint8_t)earlier(s->failures, UINT8_MAX);
-        complain("%s %s, and has failed %u times in a row: leaving it to the other nodes for at least %d s",
-                 s->label, how, s->failures, (int)(rest_ms / 1000));
+        complain("%s %s, and has failed %s%u times in a row: leaving it to the other nodes for at least %d s",
+                 s->label, how, failures >= UINT8_MAX - 1 ? "at least " : "", failures, (int)(rest_ms / 1000));
     }
     free(how);
-    return s->failures == 1;
+    return failures <= 1;
 }
 
 static void explain_stop(const struct singleton *s, enum ending ending)
 {
     if (s->follows_leader) {
         complain("this node may no longer be the leader: %s was stopped", s->label);
+    } else if (ending == TOLD_TO_STOP) {
+        complain("%s was stopped by 'flotilla program stop'", s->label);
     } else if (ending == TOLD_TO_MOVE) {
         complain("%s was stopped, because it moves to another node", s->label);
     } else {
@@ -224,27 +290,35 @@ static bool take_turn(struct singleton *s)
         if (k->stop_signal != 0 && !s->follows_leader) {
             return true;
         }
-        if (ending != PROGRAM_ENDED) {
+        if (ending != PROGRAM_ENDED && ending != PROGRAM_HUNG) {
             explain_stop(s, ending);
             break;
         }
-        if (!s->follows_leader && k->page->has_ended && k->page->status == 0) {
+        if (s->follows_leader) {
+            return true;
+        }
+        count_failure(&s->reporter);
+        if (ending == PROGRAM_ENDED && k->page->has_ended && k->page->status == 0) {
             complain("%s exited with code 0, which ends this runner and all its processes; a server must stay in "
                      "the foreground", s->label);
         }
-        if (!has_failed(s)) {
+        if (ending == PROGRAM_ENDED && !has_failed(s)) {
             return true;
         }
-        if (!note_failure(s)) {
+        if (!note_failure(s, ending)) {
             break;
         }
     }
     return false;
 }
 
-static void leave(struct keeper *k)
+/* The supervisor's copy of the failures dates from the program's start, and would pass for a new one. */
+static void leave_as_orphan(struct keeper *k)
 {
-    reporter_leave(&((struct singleton *)k)->reporter);
+    struct reporter *r = &((struct singleton *)k)->reporter;
+
+    r->failures = 0;
+    reporter_leave(r);
 }
 
 int run_singleton(const struct run *run)
@@ -256,11 +330,11 @@ int run_singleton(const struct run *run)
     if (!keeper_init(&s.keeper, run) || !reporter_init(&s.reporter, run)) {
         return CANNOT_RUN;
     }
-    s.keeper.on_orphaned = leave;
+    s.keeper.on_orphaned = leave_as_orphan;
     while (!is_done && s.keeper.stop_signal == 0) {
         stand_by(&s);
         is_done = take_turn(&s);
     }
-    leave(&s.keeper);
+    reporter_leave(&s.reporter);
     return is_done ? keeper_end(&s.keeper) : CLI_OK;
 }

@@ -186,7 +186,7 @@ const nodeList = ids => `node${ids.length > 1 ? "s" : ""} ${ids.join(", ")}`;
 
 function programState(p) {
   const text = p.state === "nowhere" ? "runs nowhere" : p.node ? `${p.state} on node ${p.node}` : p.state;
-  if (p.problem) return ["span", `✕ ${text}`, {class: "bad"}];
+  if (p.problem) return ["span", `✕ ${text}${p.keeps_ending ? ", keeps ending" : ""}`, {class: "bad"}];
   return p.state === "running" ? ["span", `✓ ${text}`, {class: "good"}] : ["span", `! ${text}`, {class: "warn"}];
 }
 

@@ -21,7 +21,6 @@
 #include "core/home_record.h"
 #include "core/moment.h"
 #include "core/parcel.h"
-#include "core/program.h"
 #include "core/setting_lines.h"
 #include "trust/bundle.h"
 #include "trust/issue.h"
@@ -78,24 +77,6 @@ static int await_leader(const struct args *nodes, json_t **status)
     return *status != NULL ? CLI_OK : ask_leader(nodes, status); /* prints the reason */
 }
 
-static int move_programs(struct args nodes, json_t *status, unsigned id)
-{
-    json_t *program;
-    int rc = CLI_OK;
-    size_t i;
-
-    json_array_foreach(json_at(status, "programs"), i, program)
-    {
-        nodes.words[0] = json_text(program, "name", "");
-        if (json_number(program, "node", 0) == id && !program_follows_leader(nodes.words[0]) &&
-            cmd_program_move(&nodes) != CLI_OK) {
-            complain("%s has not moved away from this node", nodes.words[0]);
-            rc = CLI_REFUSED;
-        }
-    }
-    return rc;
-}
-
 /* The identity is compared, because another machine may have replaced this one under the same number. */
 static int leave_members(const struct setup *s, const struct targets *t, bool force, bool *is_last)
 {
@@ -118,7 +99,7 @@ static int leave_members(const struct setup *s, const struct targets *t, bool fo
         complain("this is the last voter: let the other nodes leave first, or give one a vote with 'flotilla member promote'");
         rc = CLI_REFUSED;
     } else {
-        rc = move_programs(nodes, status, s->identity.node);
+        rc = cmd_program_vacate(&nodes, status, s->identity.node, stdout);
         if (rc == CLI_OK || force) {
             rc = cmd_member_remove(&nodes, s->identity.node);
         }

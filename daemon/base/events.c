@@ -25,6 +25,9 @@ static const struct
     [EVENT_WRITE_UNKNOWN] = {"write_unknown", TOPIC_WRITE},
     [EVENT_FILES_REMOVED] = {"files_removed", TOPIC_FILES},
     [EVENT_DATABASE_LOST] = {"database_lost", TOPIC_FILES},
+    [EVENT_PROGRAM_STARTED] = {"program_started", TOPIC_PROGRAMS},
+    [EVENT_PROGRAM_FAILED] = {"program_failed", TOPIC_PROGRAMS},
+    [EVENT_PROGRAM_STOPPED] = {"program_stopped", TOPIC_PROGRAMS},
 };
 
 const char *event_kind_name(enum event_kind kind)

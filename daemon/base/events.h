@@ -17,7 +17,7 @@
 #define EVENTS_BLIP_MS 2000
 #define EVENT_DURATION ", for " /* a repetition may differ from here on, and its text replaces the old one */
 
-enum event_topic { TOPIC_LEADER, TOPIC_NODES, TOPIC_RESYNC, TOPIC_WRITE, TOPIC_FILES, N_TOPICS };
+enum event_topic { TOPIC_LEADER, TOPIC_NODES, TOPIC_RESYNC, TOPIC_WRITE, TOPIC_FILES, TOPIC_PROGRAMS, N_TOPICS };
 #define EVENTS_MAX (N_TOPICS * EVENTS_PER_TOPIC)
 
 enum event_kind {
@@ -33,7 +33,10 @@ enum event_kind {
     EVENT_WRITE_REFUSED,
     EVENT_WRITE_UNKNOWN,
     EVENT_FILES_REMOVED,
-    EVENT_DATABASE_LOST
+    EVENT_DATABASE_LOST,
+    EVENT_PROGRAM_STARTED,
+    EVENT_PROGRAM_FAILED,
+    EVENT_PROGRAM_STOPPED
 };
 
 struct node_event

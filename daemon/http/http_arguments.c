@@ -38,6 +38,8 @@ static const struct rule
     {"/_raft/transfer", NULL, {"to="}},
     {"/_raft/lame-duck", NULL, {"off", "grace_ms=", "duration_ms="}},
     {"/_raft/programs/move", NULL, {"name=", "to="}},
+    {"/_raft/programs/stop", NULL, {"name="}},
+    {"/_raft/programs/start", NULL, {"name="}},
     {"/_raft/programs/forget", NULL, {"name="}},
     {"/_raft/config", "POST", {"name=", "value=", "unset", "check"}},
     {"/_raft/rotation", "POST", {"step=", "to="}},

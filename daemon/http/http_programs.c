@@ -1,5 +1,5 @@
-/* GET /readyz?program=NAME for load balancers, and the orders POST /_raft/programs/move and
- * /_raft/programs/forget. An order only begins the change; /status shows how it goes on. */
+/* GET /readyz?program=NAME for load balancers, and the orders POST /_raft/programs/move, stop, start
+ * and forget. An order only begins the change; /status shows how it goes on. */
 #include <jansson.h>
 #include <stdio.h>
 
@@ -112,6 +112,24 @@ enum MHD_Result http_program_move(struct node *n, struct MHD_Connection *c, cons
                            json_pack("{s:s, s:s, s:s, s:I}", "status", "started", "message", text, "see",
                                      "/status", "to", (json_int_t)to),
                            NULL);
+}
+
+enum MHD_Result http_program_set_stopped(struct node *n, struct MHD_Connection *c, const struct node_status *s,
+                                         bool is_stopped)
+{
+    const char *name = name_in(c, "name");
+    wire_str text = "";
+    int rc;
+
+    if (name == NULL) {
+        return reply_bad_name(c, "name");
+    }
+    rc = programs_set_stopped(n, name, is_stopped, text);
+    if (rc != FLO_OK) {
+        return reply_refusal(c, s, rc, text);
+    }
+    snprintf(text, sizeof text, "%s %s", is_stopped ? "stopping" : "starting", name);
+    return http_reply_started(c, text, "/status");
 }
 
 enum MHD_Result http_program_forget(struct node *n, struct MHD_Connection *c, const struct node_status *s)

@@ -374,6 +374,16 @@ static enum MHD_Result post_move(const struct exchange *x)
     return http_program_move(x->node, x->c, x->s);
 }
 
+static enum MHD_Result post_stop(const struct exchange *x)
+{
+    return http_program_set_stopped(x->node, x->c, x->s, true);
+}
+
+static enum MHD_Result post_start(const struct exchange *x)
+{
+    return http_program_set_stopped(x->node, x->c, x->s, false);
+}
+
 static enum MHD_Result post_forget(const struct exchange *x)
 {
     return http_program_forget(x->node, x->c, x->s);
@@ -464,6 +474,8 @@ static const struct route routes[] = {
     {"/_raft/transfer", "POST", ROLE_ADMIN, post_transfer, NULL},
     {"/_raft/lame-duck", "POST", ROLE_ADMIN, post_lame_duck, NULL},
     {"/_raft/programs/move", "POST", ROLE_ADMIN, post_move, NULL},
+    {"/_raft/programs/stop", "POST", ROLE_ADMIN, post_stop, NULL},
+    {"/_raft/programs/start", "POST", ROLE_ADMIN, post_start, NULL},
     {"/_raft/programs/forget", "POST", ROLE_ADMIN, post_forget, NULL},
     {"/_raft/require-encryption", "POST", ROLE_ADMIN, post_encrypt, NULL},
     {"/_raft/config", SHOW, ROLE_MONITOR, NULL, http_config},

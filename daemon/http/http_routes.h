@@ -168,6 +168,8 @@ enum MHD_Result http_join(struct node *n, struct MHD_Connection *c, const struct
 /* http_programs.c */
 enum MHD_Result http_program_ready(struct http_request *req);
 enum MHD_Result http_program_move(struct node *n, struct MHD_Connection *c, const struct node_status *s);
+enum MHD_Result http_program_set_stopped(struct node *n, struct MHD_Connection *c, const struct node_status *s,
+                                         bool is_stopped);
 enum MHD_Result http_program_forget(struct node *n, struct MHD_Connection *c, const struct node_status *s);
 /* http_invitation.c */
 enum MHD_Result http_authority(struct http_request *req, const char *path, const char *name, const char *method);

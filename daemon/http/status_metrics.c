@@ -311,6 +311,7 @@ static void program_metrics(FILE *f, const struct node_status *s)
         {"flotilla_program_node", "The node that has the program's lease; 0: none."},
         {"flotilla_program_standbys", "Nodes that stand by for the program."},
         {"flotilla_program_failed_standbys", "Nodes that stand by, and on which the program has failed."},
+        {"flotilla_program_stopped", "Whether an administrator has stopped the program."},
     };
 
     counter(f, "flotilla_late_commits_total", s->counters.late_commits,
@@ -319,7 +320,7 @@ static void program_metrics(FILE *f, const struct node_status *s)
         head(f, gauges[k].name, "gauge", gauges[k].help);
         for (unsigned i = 0; i < s->n_programs; i++) {
             const struct program_status *p = &s->programs[i];
-            const uint64_t values[] = {p->state == PROGRAM_RUNNING, p->node, p->standby.n, p->failed.n};
+            const uint64_t values[] = {p->state == PROGRAM_RUNNING, p->node, p->standby.n, p->failed.n, p->stop_ordered};
 
             if (p->state != PROGRAM_UNKNOWN) {
                 labelled(f, gauges[k].name, "program", p->name, values[k]);

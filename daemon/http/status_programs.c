@@ -13,9 +13,11 @@ static const struct
 } states[] = {
     [PROGRAM_UNKNOWN] = {"unknown", "may or may not run: no leader has said where it is"},
     [PROGRAM_NOWHERE] = {"nowhere", "runs nowhere"},
+    [PROGRAM_STOPPED] = {"stopped", "is stopped"},
     [PROGRAM_SILENT] = {"silent", "has stopped reporting from node"},
     [PROGRAM_STOPPING] = {"stopping", "is stopping on node"},
     [PROGRAM_STARTING] = {"starting", "is starting on node"},
+    [PROGRAM_FAILING] = {"failing", "fails its check on node"},
     [PROGRAM_RUNNING] = {"running", "runs on node"},
 };
 
@@ -40,7 +42,7 @@ const struct program_status *status_find_program(const struct node_status *s, co
 
 const char *status_program_place(const struct program_status *p, char out[PROGRAM_PLACE_BYTES])
 {
-    if (p->state == PROGRAM_UNKNOWN || p->state == PROGRAM_NOWHERE) {
+    if (p->state == PROGRAM_UNKNOWN || p->state == PROGRAM_NOWHERE || p->state == PROGRAM_STOPPED) {
         snprintf(out, PROGRAM_PLACE_BYTES, "%s", states[p->state].words);
     } else {
         snprintf(out, PROGRAM_PLACE_BYTES, "%s %" PRIu32, states[p->state].words, p->node);
@@ -127,14 +129,25 @@ static void describe(struct description *d, const struct node_status *s, const s
     status_program_place(p, d->summary);
     if (p->state == PROGRAM_NOWHERE) {
         explain_nowhere(d, s, p);
+    } else if (p->state == PROGRAM_STOPPED) {
+        add(d, " until 'flotilla program start %s'", p->name);
     } else if (p->state != PROGRAM_UNKNOWN) {
+        add(d, "%s", p->awaits_check ? ", and has not passed its check yet" : "");
+        add(d, "%s", p->keeps_ending ? ", but keeps ending wherever it starts" : "");
         add_standbys(d, s, p);
     }
-    if (p->state == PROGRAM_SILENT && p->standby.n > 0) {
+    if (p->state == PROGRAM_SILENT && p->stop_ordered) {
+        d->remedy = "check that machine and its 'flotilla run'; the program counts as stopped once the lease has run out";
+    } else if (p->state == PROGRAM_SILENT && p->standby.n > 0) {
         d->remedy = "check that machine and its 'flotilla run'; another runner can take over once the "
                     "lease has run out";
     } else if (p->state == PROGRAM_SILENT) {
         d->remedy = "check that machine and its 'flotilla run', or start the program on another node";
+    } else if (p->state == PROGRAM_FAILING) {
+        d->remedy = "read the output of 'flotilla run' there; it restarts the program if the check keeps failing";
+    } else if (p->keeps_ending && d->remedy == NULL) {
+        d->remedy = "read the output of 'flotilla run' there, and fix the cause; this is reported until the "
+                    "program has served for a minute";
     }
 }
 
@@ -179,10 +192,11 @@ static json_t *program_json(const struct node_status *s, const struct program_st
     struct description d;
 
     describe(&d, s, p);
-    return json_pack("{s:s, s:s, s:o, s:o, s:o, s:o, s:o, s:s, s:b, s:s?}", "name", p->name,
+    return json_pack("{s:s, s:s, s:o, s:o, s:o, s:o, s:o, s:b, s:b, s:b, s:s, s:b, s:s?}", "name", p->name,
                      "state", states[p->state].name, "node", of_holder(p, p->node),
                      "lease", of_holder(p, p->lease), "grace_ms", of_holder(p, p->grace_ms),
                      "standby", nodes_json(&p->standby), "failed", nodes_json(&p->failed),
+                     "stop_ordered", p->stop_ordered, "awaits_check", p->awaits_check, "keeps_ending", p->keeps_ending,
                      "summary", d.summary, "problem", d.remedy != NULL, "remedy", d.remedy);
 }
 

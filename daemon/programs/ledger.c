@@ -40,7 +40,10 @@ bool ledger_apply(struct ledger *l, const struct program_lease *record, uint64_t
     }
     if (record->node == 0) {
         l->leases[i] = l->leases[--l->n_leases];
-    } else if (record->runner == 0) {
+    } else if (record->number == l->leases[i].is.number && record->is_stopped) {
+        l->leases[i].is = *record;
+        l->leases[i].move_to = 0;
+    } else if (record->number == l->leases[i].is.number || record->runner == 0) {
         l->leases[i].is = *record; /* a move goes on */
     } else {
         l->leases[i] = (struct ledger_lease){.is = *record, .renewed_at = now};
@@ -49,6 +52,16 @@ bool ledger_apply(struct ledger *l, const struct program_lease *record, uint64_t
         l->last_number = record->number;
     }
     return true;
+}
+
+bool ledger_is_stopped(const struct ledger *l, const char *name)
+{
+    for (const struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
+        if (e->is.is_stopped && strcmp(e->is.name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool is_ending(const struct ledger *l, const struct ledger_lease *e)
@@ -111,6 +124,11 @@ const struct ledger_runner *ledger_runner(const struct ledger *l, uint64_t runne
     return i < l->n_runners ? &l->runners[i] : NULL;
 }
 
+static bool has_served(enum runner_state state)
+{
+    return state == RUNNER_RUNS || state == RUNNER_FAILS_CHECK;
+}
+
 static int note_report(struct ledger *l, const struct runner_report *said, uint64_t now)
 {
     unsigned i = place_of(l, said->runner);
@@ -127,7 +145,7 @@ static int note_report(struct ledger *l, const struct runner_report *said, uint6
     } else if (said->serial < r->said.serial) {
         return FLO_STALE;
     }
-    if (said->state != r->said.state) {
+    if (said->state != r->said.state && !(has_served(said->state) && has_served(r->said.state))) {
         r->state_since = now;
     }
     if (said->host != r->said.host) {
@@ -136,6 +154,35 @@ static int note_report(struct ledger *l, const struct runner_report *said, uint6
     r->said = *said;
     r->heard_at = now;
     return FLO_OK;
+}
+
+/* Call this before the report is noted. A runner that was silent for a while repeats its old failures. */
+static bool has_new_failure(const struct ledger *l, const struct runner_report *r)
+{
+    const struct ledger_runner *known = ledger_runner(l, r->runner);
+
+    return r->failures != 0 &&
+           (known != NULL ? r->failures != known->said.failures : r->failures > endings_get(&l->endings, r->name, r->node));
+}
+
+static void count_endings(struct ledger *l, const struct ledger_runner *holder, bool has_failed, uint64_t now)
+{
+    const struct runner_report *r = &holder->said;
+
+    if (has_failed) {
+        uint32_t times = endings_get(&l->endings, r->name, r->node) + 1;
+
+        endings_set(&l->endings, r->name, r->node, times > r->failures ? times : r->failures);
+    } else if (r->state == RUNNER_RUNS && now - holder->state_since >= PROGRAM_STEADY_MS) {
+        endings_clear(&l->endings, r->name);
+    }
+}
+
+static uint32_t failures_of(const struct ledger *l, const struct ledger_runner *r)
+{
+    uint32_t times = endings_repeated(&l->endings, r->said.name, r->said.node);
+
+    return times > r->said.failures ? times : r->said.failures;
 }
 
 /* ---- Choosing the next holder of a singleton ----------------------------------------------- */
@@ -149,7 +196,8 @@ static bool is_candidate(const struct ledger_runner *r, const char *name, uint32
 }
 
 /* Among equals, the last holder's node has the program's other files. */
-static bool is_better(const struct ledger_runner *a, const struct ledger_runner *b, const struct ledger_lease *e)
+static bool is_better(const struct ledger *l, const struct ledger_runner *a, const struct ledger_runner *b,
+                      const struct ledger_lease *e)
 {
     if ((a->said.node == e->move_to) != (b->said.node == e->move_to)) {
         return a->said.node == e->move_to;
@@ -160,8 +208,8 @@ static bool is_better(const struct ledger_runner *a, const struct ledger_runner 
     if (a->said.host != b->said.host) {
         return a->said.host < b->said.host;
     }
-    if (a->said.failures != b->said.failures) {
-        return a->said.failures < b->said.failures;
+    if (failures_of(l, a) != failures_of(l, b)) {
+        return failures_of(l, a) < failures_of(l, b);
     }
     return a->said.node == e->is.node && b->said.node != e->is.node;
 }
@@ -173,11 +221,27 @@ static const struct ledger_runner *best_candidate(const struct ledger *l, const 
 
     for (const struct ledger_runner *r = l->runners; r < l->runners + l->n_runners; r++) {
         if (is_candidate(r, e->is.name, e->move_to, now) && (e->is.runner == 0 || r->said.node != e->is.node) &&
-            (best == NULL || is_better(r, best, e))) {
+            (best == NULL || is_better(l, r, best, e))) {
             best = r;
         }
     }
     return best;
+}
+
+/* After a time without a leader, the runners return in any order. The first one must not take the program
+ * away from its files, unless their node has given it up. */
+static bool waits_for_home(const struct ledger *l, const struct ledger_lease *e, uint64_t now)
+{
+    if (e->move_to != 0 || now >= l->listens_since + HOME_WAIT_MS) {
+        return false;
+    }
+    for (const struct ledger_runner *r = l->runners; r < l->runners + l->n_runners; r++) {
+        if (r->said.node == e->is.node && strcmp(r->said.name, e->is.name) == 0 &&
+            (r->said.state == RUNNER_LEAVES || r->said.state == RUNNER_RESTS)) {
+            return false;
+        }
+    }
+    return true;
 }
 
 static bool is_hindered(const struct ledger_runner *holder, uint64_t now)
@@ -214,6 +278,9 @@ static struct runner_answer renew(struct ledger *l, struct ledger_lease *e, cons
 {
     e->renewed_at = now;
     e->is_inherited = false;
+    if (e->is.is_stopped) {
+        return (struct runner_answer){.order = ORDER_STOP, .lease = e->is.number};
+    }
     if (program_follows_leader(e->is.name)) {
         e->move_to = e->is.node != l->leader ? l->leader : 0;
     } else if (e->move_to == 0 && is_hindered(r, now)) {
@@ -245,13 +312,17 @@ static bool is_next(const struct ledger *l, const struct ledger_lease *e, const 
     if (program_follows_leader(r->said.name)) {
         return is_leaders_turn(l, r, now);
     }
+    if (e != NULL && r->said.node != e->is.node && waits_for_home(l, e, now)) {
+        return false;
+    }
     best = e != NULL ? best_candidate(l, e, now) : NULL;
-    return best == NULL || !is_better(best, r, e);
+    return best == NULL || !is_better(l, best, r, e);
 }
 
 int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, struct runner_answer *answer)
 {
     struct ledger_lease *e = find_lease(l, r->name, r->runner);
+    bool has_failed = has_new_failure(l, r);
     int rc = note_report(l, r, now);
     struct ledger_runner *runner = l->runners + place_of(l, r->runner);
 
@@ -261,6 +332,7 @@ int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, s
     }
     *answer = (struct runner_answer){.order = ORDER_WAIT};
     if (e != NULL && e->is.runner == r->runner) {
+        count_endings(l, runner, has_failed, now);
         if (r->state == RUNNER_LEAVES || (!runner_has_lease(r->state) && r->lease == e->is.number)) {
             e->is_given_back = true;
         }
@@ -272,6 +344,8 @@ int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, s
     } else if (e != NULL && e->is.runner != 0) {
         end_if_over(l, e, now);
         *answer = (struct runner_answer){.order = is_over(e, now) ? ORDER_SOON : ORDER_WAIT, .node = e->is.node};
+    } else if (e != NULL && e->is.is_stopped) {
+        answer->lease = e->is.number;
     } else if (is_next(l, e, runner, now)) {
         struct program_lease lease = {.number = l->last_number + 1, .node = r->node, .runner = r->runner,
                                       .grace_ms = r->grace_ms};
@@ -293,6 +367,7 @@ int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, s
 void ledger_lead(struct ledger *l, uint32_t node, uint64_t now)
 {
     l->leader = node;
+    l->listens_since = now;
     for (struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
         *e = (struct ledger_lease){.is = e->is, .renewed_at = now, .is_inherited = true};
     }
@@ -336,6 +411,9 @@ int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now)
     if (l->is_changing && l->change.runner != 0 && strcmp(l->change.name, name) == 0) {
         return FLO_BUSY; /* a new lease ends any move */
     }
+    if (e->is.is_stopped) {
+        return FLO_INVALID;
+    }
     if (e->is.runner != 0 && e->is.node == *to) {
         e->move_to = 0;
         return FLO_OK;
@@ -347,6 +425,26 @@ int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now)
         return FLO_INVALID;
     }
     *to = e->move_to = next->said.node;
+    return FLO_OK;
+}
+
+int ledger_set_stopped(struct ledger *l, const char *name, bool is_stopped)
+{
+    const struct ledger_lease *e = find_lease(l, name, 0);
+
+    if (e == NULL) {
+        return FLO_NOTFOUND;
+    }
+    if (l->is_changing) {
+        return FLO_BUSY;
+    }
+    if (e->is.is_stopped != is_stopped) {
+        struct program_lease changed = e->is;
+
+        changed.is_stopped = is_stopped;
+        propose(l, &changed);
+        endings_clear(&l->endings, name);
+    }
     return FLO_OK;
 }
 
@@ -370,5 +468,6 @@ int ledger_forget(struct ledger *l, const char *name, uint32_t *node)
     removed = e->is;
     removed.node = 0;
     propose(l, &removed);
+    endings_clear(&l->endings, name);
     return FLO_OK;
 }

@@ -9,6 +9,7 @@
  * to the leader, which copies that list to the other nodes. The leader changes one lease at a time.
  *
  * A singleton has one lease, which stays listed when it has ended, so that the program is missed.
+ * `program stop` and `start` repeat that lease's record with another is_stopped.
  * --where-leads has no name that all nodes must share. So each of its runners on the leader gets a lease,
  * once it has waited as long as a predecessor with the same grace could run.
  *
@@ -17,6 +18,7 @@
 #define FLOTILLA_LEDGER_H
 
 #include "core/program.h"
+#include "daemon/programs/endings.h"
 
 #define LEDGER_LEASES 256
 #define LEDGER_RUNNERS 1024
@@ -30,6 +32,7 @@
 #define HOLDER_UNSERVED_MS 60000 /* drained or without a daemon: more than any restart should take */
 
 #define HOLDER_UNAWARE_MS 1500 /* for a new holder to report that it has the lease */
+#define HOME_WAIT_MS 2000      /* for the last holder's node to find a new leader */
 
 struct runner_report
 {
@@ -40,13 +43,13 @@ struct runner_report
     uint32_t lease; /* that it has; in a state without one, that it has given back */
     enum runner_state state;
     enum runner_host host;
-    uint8_t failures; /* in a row */
+    uint8_t failures; /* in a row; each one changes this number */
 };
 
 struct runner_answer
 {
     enum runner_order order;
-    uint32_t lease; /* with ORDER_RUN and ORDER_STOP */
+    uint32_t lease; /* with ORDER_RUN and ORDER_STOP; with ORDER_WAIT if the program is stopped */
     uint32_t node;  /* ORDER_WAIT: the holder; ORDER_STOP: the successor. 0: none */
 };
 
@@ -76,7 +79,9 @@ struct ledger
     unsigned n_leases, n_runners;
     struct ledger_lease leases[LEDGER_LEASES];
     struct ledger_runner runners[LEDGER_RUNNERS];
+    struct endings endings;
     uint32_t leader;
+    uint64_t listens_since; /* the term began, or the caller has found that this process stood still */
     bool is_changing; /* the caller puts `change` into the log, and clears this when that is over */
     struct program_lease change;
 };
@@ -89,6 +94,8 @@ bool ledger_apply(struct ledger *l, const struct program_lease *record, uint64_t
 /* May a transaction under this lease enter the log? FLO_OK, also if it is no lease's number; FLO_LOST:
  * never; FLO_BUSY: the lease is ending. */
 int ledger_admits(const struct ledger *l, uint32_t lease);
+
+bool ledger_is_stopped(const struct ledger *l, const char *name);
 
 /* NULL: it is not listed. */
 const struct ledger_runner *ledger_runner(const struct ledger *l, uint64_t runner);
@@ -107,8 +114,12 @@ int ledger_hear(struct ledger *l, const struct runner_report *r, uint64_t now, s
 
 void ledger_tick(struct ledger *l, uint64_t now);
 
-/* Of a singleton. If *to is 0, the node is chosen. FLO_NOTFOUND, FLO_BUSY; FLO_INVALID: no runner stands by there. */
+/* Of a singleton. If *to is 0, the node is chosen. FLO_NOTFOUND, FLO_BUSY; FLO_INVALID: no runner stands by there,
+ * or the program is stopped. */
 int ledger_move(struct ledger *l, const char *name, uint32_t *to, uint64_t now);
+
+/* Of a singleton. FLO_NOTFOUND, FLO_BUSY. */
+int ledger_set_stopped(struct ledger *l, const char *name, bool is_stopped);
 
 /* Of a singleton. FLO_NOTFOUND, FLO_BUSY; FLO_EXISTS: it has a runner on *node. */
 int ledger_forget(struct ledger *l, const char *name, uint32_t *node);

@@ -23,14 +23,31 @@
 
 /* ---- The log ------------------------------------------------------------------------------- */
 
+/* Call this before the record is applied. */
+static void tell_of_record(struct node *n, const struct program_lease *r)
+{
+    bool was_stopped = ledger_is_stopped(&n->programs->ledger, r->name);
+    const char *event = "program_lease_ended";
+
+    if (r->node == 0 && !program_follows_leader(r->name)) {
+        event = "program_forgotten";
+    } else if (r->is_stopped != was_stopped) {
+        event = r->is_stopped ? "program_stop_ordered" : "program_start_ordered";
+    } else if (r->runner != 0) {
+        event = "program_lease_granted";
+        events_add(&n->events, node_wall_ms(), EVENT_PROGRAM_STARTED, NULL, "program %s starts on node %u", r->name, r->node);
+    }
+    if (r->is_stopped && r->runner == 0 && r->node != 0) {
+        events_add(&n->events, node_wall_ms(), EVENT_PROGRAM_STOPPED, NULL, "program %s was stopped by an administrator",
+                   r->name);
+    }
+    log_info(event, "program=%s lease=%u holder=%u", r->name, r->number, r->node);
+}
+
 bool programs_apply(struct node *n, const struct program_lease *record)
 {
-    const char *event = record->runner != 0                                           ? "program_lease_granted"
-                        : record->node != 0 || program_follows_leader(record->name) ? "program_lease_ended"
-                                                                                      : "program_forgotten";
-
     if (n->replayed) {
-        log_info(event, "program=%s lease=%u holder=%u", record->name, record->number, record->node);
+        tell_of_record(n, record);
     }
     return ledger_apply(&n->programs->ledger, record, node_now_ms());
 }
@@ -87,6 +104,7 @@ static void change_done(struct raft_guard_apply *apply, int rc)
 static void submit_change(struct node *n)
 {
     struct programs *p = n->programs;
+    uint32_t format = p->ledger.change.is_stopped ? ENTRY_FORMAT_SETTINGS : ENTRY_FORMAT_PROGRAMS;
     struct buf record;
     void *entry;
     size_t entry_n;
@@ -97,7 +115,7 @@ static void submit_change(struct node *n)
     buf_init(&record, WIRE_BODY_MAX);
     p->apply.data = n;
     p->is_applying = record_encode_program(&record, &p->ledger.change) == FLO_OK &&
-                     entry_wrap(record.data, record.len, 1, ENTRY_FORMAT_PROGRAMS, &entry, &entry_n) == FLO_OK &&
+                     entry_wrap(record.data, record.len, 1, format, &entry, &entry_n) == FLO_OK &&
                      raft_guard_apply(n->guard, &p->apply, entry, entry_n, change_done) == FLO_OK;
     p->ledger.is_changing = p->is_applying;
     buf_close(&record);
@@ -130,7 +148,10 @@ static bool take_lead(struct node *n)
         p->term = n->view.term;
         p->led_since = node_now_ms();
         ledger_lead(&p->ledger, n->settings.id, p->led_since);
+    } else if (node_now_ms() - p->led_at >= RUNNER_FRESH_MS) {
+        p->ledger.listens_since = node_now_ms();
     }
+    p->led_at = node_now_ms();
     if (n->confirmation->majority_term == p->term) {
         uint64_t at = n->confirmation->majority_at;
 
@@ -219,7 +240,7 @@ static void confirm_answer(struct node *n, uint32_t to, uint64_t request, const 
 
 bool programs_read_report(const struct wire_msg *m, uint32_t node, struct runner_report *r)
 {
-    if (!program_name_valid(m->runner.name) || m->runner.runner == 0 || m->runner.state > RUNNER_STOPS ||
+    if (!program_name_valid(m->runner.name) || m->runner.runner == 0 || m->runner.state > RUNNER_FAILS_CHECK ||
         m->runner.host > HOST_WITHOUT_DAEMON || m->runner.grace_ms > PROGRAM_GRACE_MAX_MS || node == 0) {
         return false;
     }
@@ -243,14 +264,20 @@ void programs_hear(struct node *n, uint32_t from, uint32_t member, const struct 
     } else if (voters_readable_format(n) < ENTRY_FORMAT_PROGRAMS) {
         rc = FLO_VERSION;
     } else {
-        rc = ledger_hear(&n->programs->ledger, &report, node_now_ms(), &answer);
+        struct ledger *l = &n->programs->ledger;
+        uint32_t times = endings_get(&l->endings, report.name, member);
+
+        rc = ledger_hear(l, &report, node_now_ms(), &answer);
+        if (endings_get(&l->endings, report.name, member) > times) {
+            programs_note_failure(n, report.name, member);
+        }
     }
     if (rc != FLO_OK) {
         refuse(n, from, m->request, rc);
         return;
     }
     /* A term's first round also tells how old the inherited leases are. */
-    if (answer.lease != 0 || runner_has_lease(report.state) || n->confirmation->majority_term != n->view.term) {
+    if (answer.order >= ORDER_RUN || runner_has_lease(report.state) || n->confirmation->majority_term != n->view.term) {
         confirm_answer(n, from, m->request, &answer);
     } else {
         send_answer(n, from, m->request, &answer);
@@ -267,8 +294,8 @@ static int takes_order(struct node *n, const char *name, wire_str why)
         return FLO_NOTLEADER;
     }
     if (program_follows_leader(name)) {
-        snprintf(why, sizeof(wire_str), "a program under --where-leads moves with 'flotilla transfer', and is "
-                                        "listed only while it has runners");
+        snprintf(why, sizeof(wire_str), "a program under --where-leads moves with 'flotilla transfer', and "
+                                        "runs and is listed only while it has runners");
         return FLO_INVALID;
     }
     return node_now_ms() - n->programs->led_since < RUNNER_FRESH_MS ? FLO_BUSY : FLO_OK; /* not all have reported */
@@ -282,13 +309,32 @@ int programs_move(struct node *n, const char *name, uint32_t *to, wire_str why)
         return rc;
     }
     rc = ledger_move(&n->programs->ledger, name, to, node_now_ms());
-    if (rc == FLO_INVALID && *to != 0) {
+    if (rc == FLO_INVALID && ledger_is_stopped(&n->programs->ledger, name)) {
+        snprintf(why, sizeof(wire_str), "it is stopped: first run 'flotilla program start %s'", name);
+    } else if (rc == FLO_INVALID && *to != 0) {
         snprintf(why, sizeof(wire_str), "node %u cannot take it: that node must be healthy, not drained, and have "
                                         "'flotilla run --singleton %s' standing by", *to, name);
     } else if (rc == FLO_INVALID) {
         snprintf(why, sizeof(wire_str), "no healthy node stands by: start 'flotilla run --singleton %s' on another "
                                         "node. A node where it has just failed must be named as the target", name);
     }
+    return rc;
+}
+
+int programs_set_stopped(struct node *n, const char *name, bool is_stopped, wire_str why)
+{
+    int rc = takes_order(n, name, why);
+
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    if (is_stopped && voters_readable_format(n) < ENTRY_FORMAT_SETTINGS) {
+        snprintf(why, sizeof(wire_str), "a member runs an older release, or has not told the leader which: upgrade "
+                                        "and start all members, or stop the program's runners instead");
+        return FLO_INVALID;
+    }
+    rc = ledger_set_stopped(&n->programs->ledger, name, is_stopped);
+    submit_change(n);
     return rc;
 }
 

@@ -1,7 +1,8 @@
 /* The programs that run on one node at a time (core/program.h), as the rest of the daemon sees them.
  *
  *   ledger.c        the rules
- *   programs.c      connects them to Raft's log and to the runners
+ *   endings.c       how often programs have ended
+ *   programs.c      connects the rules to Raft's log and to the runners
  *   whereabouts.c   where each program runs, as any node can tell
  *
  * Loop thread only. */
@@ -26,12 +27,14 @@ struct programs
 {
     struct ledger ledger;
     uint64_t term, led_since; /* in which this node last led */
+    uint64_t led_at;          /* when it last acted as the leader */
     uint64_t configuration, configured_at; /* the index of Raft's latest, and when this node first saw it */
     struct raft_guard_apply apply;
     bool is_applying;
     unsigned n_unconfirmed; /* answers */
     uint64_t late_logged_at;
     uint64_t listed_term; /* of the leader that the list of runners is from */
+    uint64_t endings_term; /* the same for the endings */
     uint64_t announced;   /* a digest of the list that all members have; 0: send it again */
     uint64_t unleased_until;
     struct local_holder local[LEDGER_LEASES];
@@ -66,26 +69,33 @@ void programs_note_local(struct node *n, const struct runner_report *r, uint32_t
 /* A --where-leads on this node has asked whether it leads, as it does without a lease. */
 void programs_note_unleased(struct node *n);
 
-/* RUNNERS: the leader sends it if the list has changed, or after programs_greet for a new link. */
+/* RUNNERS and ENDINGS: the leader sends them if a list has changed, or after programs_greet for a new link. */
 void programs_announce(struct node *n);
 void programs_greet(struct node *n);
 void programs_hear_runners(struct node *n, const struct wire_msg *m);
+void programs_hear_endings(struct node *n, const struct wire_msg *m);
+
+/* Adds the event that a program has ended by itself on that node, or was found hung. */
+void programs_note_failure(struct node *n, const char *name, uint32_t node);
 
 /* ---- For administrators -------------------------------------------------------------------- */
 
 /* Fills s->programs, in the order of their names. FLO_NOMEM. */
 int programs_status(const struct node *n, struct node_status *s);
 
-/* True if the program runs on this node under a valid lease, even if the node drains or has no leader
- * for a moment. */
+/* True if the program runs on this node under a valid lease and passes its check, even if the node drains
+ * or has no leader for a moment. */
 bool programs_runs_here(const struct node *n, const char *name);
 
-/* Both only begin the change, which status then shows. A change of leader may lose it, and it can be
+/* These only begin the change, which status then shows. A change of leader may lose it, and it can be
  * repeated. Errors: FLO_NOTLEADER; FLO_NOTFOUND: no such program; FLO_INVALID: refused, and `why` says
  * what to do; FLO_BUSY: try again in a moment.
  *
  * If *to is 0, it is set to the best node that stands by. FLO_OK also if the program is there already. */
 int programs_move(struct node *n, const char *name, uint32_t *to, wire_str why);
+
+/* Stops a singleton on all nodes, or lets it start again. FLO_OK also if nothing changes. */
+int programs_set_stopped(struct node *n, const char *name, bool is_stopped, wire_str why);
 
 /* Removes a program that has no runner any more from the list. */
 int programs_forget(struct node *n, const char *name, wire_str why);

@@ -9,6 +9,8 @@
 #include "daemon/base/node.h"
 #include "daemon/members/peers.h"
 
+#define ENDINGS_ANYWAY 4 /* on one node; a standby that was not tried by then is drained or sick */
+
 /* ---- On this node -------------------------------------------------------------------------- */
 
 void programs_note_local(struct node *n, const struct runner_report *r, uint32_t left_ms)
@@ -58,10 +60,12 @@ static bool is_listed(const struct programs *p, const struct runner_report *r)
            (runner_has_lease(r->state) || !program_follows_leader(r->name) || node_now_ms() >= p->unleased_until);
 }
 
-static bool put_runner(struct buf *b, const struct runner_report *r)
+static bool put_runner(struct buf *b, const struct runner_report *r, bool knows_checks)
 {
+    enum runner_state state = knows_checks ? r->state : runner_state_for_older(r->state);
+
     return wire_put_str(b, r->name) == FLO_OK && buf_put_u64(b, r->runner) == FLO_OK &&
-           buf_put_u32(b, r->node) == FLO_OK && buf_put_u8(b, (uint8_t)r->state) == FLO_OK &&
+           buf_put_u32(b, r->node) == FLO_OK && buf_put_u8(b, (uint8_t)state) == FLO_OK &&
            buf_put_u8(b, r->failures) == FLO_OK;
 }
 
@@ -78,38 +82,65 @@ static bool get_runner(struct cursor *c, struct runner_report *r)
     return !c->bad && programs_read_report(&m, node, r);
 }
 
+static bool put_runners(struct buf *b, const struct programs *p, bool knows_checks)
+{
+    for (const struct ledger_runner *r = p->ledger.runners; r < p->ledger.runners + p->ledger.n_runners; r++) {
+        if (is_listed(p, &r->said) && !put_runner(b, &r->said, knows_checks)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void send_lists(struct node *n, const struct peer *to, const struct buf *endings, const struct buf *runners)
+{
+    uint64_t term = n->programs->term;
+    struct wire_msg first = {.type = MSG_ENDINGS, .endings = {term, {endings->data, (uint32_t)endings->len}}};
+    struct wire_msg second = {.type = MSG_RUNNERS, .runners = {term, {runners->data, (uint32_t)runners->len}}};
+
+    if (to->version >= WIRE_CHECKS_VERSION) {
+        peers_send(n->peers, to->id, &first);
+    }
+    if (to->version >= WIRE_RUNNER_VERSION) {
+        peers_send(n->peers, to->id, &second);
+    }
+}
+
 void programs_announce(struct node *n)
 {
     struct programs *p = n->programs;
-    struct wire_msg m = {.type = MSG_RUNNERS, .runners.term = p->term};
-    bool is_whole = true;
+    struct buf endings, runners, for_older;
+    bool is_whole;
     uint64_t digest;
-    struct buf b;
 
     if (p->ledger.last_number == 0 && p->ledger.n_runners == 0 && p->listed_term == 0) {
         return; /* this cluster has no programs */
     }
     p->listed_term = p->term;
-    buf_init(&b, WIRE_BODY_MAX);
-    for (unsigned i = 0; i < p->ledger.n_runners && is_whole; i++) {
-        is_whole = !is_listed(p, &p->ledger.runners[i].said) || put_runner(&b, &p->ledger.runners[i].said);
-    }
-    digest = XXH3_64bits(b.data, b.len) ^ p->term;
-    if (is_whole && digest != p->announced) {
+    buf_init(&endings, WIRE_BODY_MAX);
+    buf_init(&runners, WIRE_BODY_MAX);
+    buf_init(&for_older, WIRE_BODY_MAX);
+    is_whole = endings_encode(&p->ledger.endings, &endings) && put_runners(&runners, p, true);
+    digest = XXH3_64bits_withSeed(runners.data, runners.len, XXH3_64bits(endings.data, endings.len)) ^ p->term;
+    if (is_whole && digest != p->announced && put_runners(&for_older, p, false)) {
         p->announced = digest;
-        m.runners.list = (struct wire_blob){b.data, (uint32_t)b.len};
-        for (unsigned i = 0; i < n->peers->n; i++) {
-            if (n->peers->list[i].version >= WIRE_RUNNER_VERSION) {
-                peers_send(n->peers, n->peers->list[i].id, &m);
-            }
+        for (const struct peer *to = n->peers->list; to < n->peers->list + n->peers->n; to++) {
+            send_lists(n, to, &endings, to->version >= WIRE_CHECKS_VERSION ? &runners : &for_older);
         }
     }
-    buf_close(&b);
+    buf_close(&endings);
+    buf_close(&runners);
+    buf_close(&for_older);
 }
 
 void programs_greet(struct node *n)
 {
     n->programs->announced = 0;
+}
+
+static bool is_outdated(const struct programs *p, uint64_t term)
+{
+    return term < p->listed_term || term <= p->term;
 }
 
 void programs_hear_runners(struct node *n, const struct wire_msg *m)
@@ -119,12 +150,42 @@ void programs_hear_runners(struct node *n, const struct wire_msg *m)
     struct ledger *l = &p->ledger;
     struct runner_report r;
 
-    if (m->runners.term < p->listed_term || m->runners.term <= p->term) {
+    if (is_outdated(p, m->runners.term)) {
         return;
+    }
+    if (p->endings_term != m->runners.term) {
+        l->endings.n = 0; /* a leader of an older release would never clear them */
     }
     p->listed_term = m->runners.term;
     for (l->n_runners = 0; l->n_runners < LEDGER_RUNNERS && get_runner(&c, &r);) {
         l->runners[l->n_runners++] = (struct ledger_runner){.said = r};
+    }
+}
+
+void programs_note_failure(struct node *n, const char *name, uint32_t node)
+{
+    events_add(&n->events, node_wall_ms(), EVENT_PROGRAM_FAILED, NULL, "program %s ended or hung on node %u", name, node);
+}
+
+/* The first list that a daemon gets is about the past, and makes no events. */
+void programs_hear_endings(struct node *n, const struct wire_msg *m)
+{
+    struct cursor news = cursor_of(m->endings.list.data, m->endings.list.len), all = news;
+    struct programs *p = n->programs;
+    struct endings *e = &p->ledger.endings;
+    struct ending_count c;
+
+    if (is_outdated(p, m->endings.term)) {
+        return;
+    }
+    for (unsigned i = 0; i < ENDINGS_MAX && p->listed_term != 0 && endings_decode_next(&news, &c); i++) {
+        if (c.times > endings_get(e, c.name, c.node)) {
+            programs_note_failure(n, c.name, c.node);
+        }
+    }
+    p->endings_term = m->endings.term;
+    for (e->n = 0; e->n < ENDINGS_MAX && endings_decode_next(&all, &c);) {
+        e->of[e->n++] = c;
     }
 }
 
@@ -163,13 +224,46 @@ static enum program_state state_of(const struct ledger *l, const struct program_
 {
     static const enum program_state by_holder[] = {
         [RUNNER_STANDS_BY] = PROGRAM_STARTING, [RUNNER_RESTS] = PROGRAM_STOPPING, [RUNNER_LEAVES] = PROGRAM_STOPPING,
-        [RUNNER_STARTS] = PROGRAM_STARTING,    [RUNNER_RUNS] = PROGRAM_RUNNING,   [RUNNER_STOPS] = PROGRAM_STOPPING};
+        [RUNNER_STARTS] = PROGRAM_STARTING,    [RUNNER_RUNS] = PROGRAM_RUNNING,   [RUNNER_STOPS] = PROGRAM_STOPPING,
+        [RUNNER_AWAITS_CHECK] = PROGRAM_STARTING, [RUNNER_FAILS_CHECK] = PROGRAM_FAILING};
     const struct ledger_runner *holder = ledger_runner(l, lease->runner);
 
     if (lease->runner == 0) {
-        return PROGRAM_NOWHERE;
+        return lease->is_stopped ? PROGRAM_STOPPED : PROGRAM_NOWHERE;
     }
-    return holder != NULL ? by_holder[holder->said.state] : PROGRAM_SILENT;
+    if (holder == NULL) {
+        return PROGRAM_SILENT;
+    }
+    return lease->is_stopped ? PROGRAM_STOPPING : by_holder[holder->said.state];
+}
+
+static void add_lease(struct program_status *row, const struct ledger *l, const struct program_lease *lease)
+{
+    const struct ledger_runner *holder = ledger_runner(l, lease->runner);
+    enum program_state state = state_of(l, lease);
+
+    if (state <= row->state) {
+        return;
+    }
+    row->state = state;
+    row->awaits_check = state == PROGRAM_STARTING && holder != NULL && holder->said.state == RUNNER_AWAITS_CHECK;
+    if (lease->runner != 0) {
+        row->node = lease->node;
+        row->lease = lease->number;
+        row->grace_ms = lease->grace_ms;
+    }
+}
+
+static bool keeps_ending(const struct endings *e, const struct program_status *row)
+{
+    uint32_t on_holder = endings_repeated(e, row->name, row->node);
+
+    for (unsigned i = 0; i < row->standby.n && on_holder < ENDINGS_ANYWAY; i++) {
+        if (endings_repeated(e, row->name, row->standby.ids[i]) == 0) {
+            return false;
+        }
+    }
+    return !row->stop_ordered && (row->node != 0 ? on_holder > 0 : row->standby.n > 0);
 }
 
 int programs_status(const struct node *n, struct node_status *s)
@@ -186,13 +280,11 @@ int programs_status(const struct node *n, struct node_status *s)
     for (const struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
         struct program_status *row = row_of(s, e->is.name);
 
-        if (!is_known) {
+        row->stop_ordered = e->is.is_stopped;
+        if (is_known) {
+            add_lease(row, l, &e->is);
+        } else {
             row->state = PROGRAM_UNKNOWN;
-        } else if (state_of(l, &e->is) > row->state) {
-            row->state = state_of(l, &e->is);
-            row->node = e->is.node;
-            row->lease = e->is.number;
-            row->grace_ms = e->is.grace_ms;
         }
     }
     for (unsigned i = 0; i < l->n_runners && is_known; i++) {
@@ -201,10 +293,13 @@ int programs_status(const struct node *n, struct node_status *s)
 
         if (row != NULL && r->node != row->node) {
             add_node(&row->standby, r->node);
-            if (r->failures > 0) {
+            if (r->failures > 0 || endings_repeated(&l->endings, r->name, r->node) > 0) {
                 add_node(&row->failed, r->node);
             }
         }
+    }
+    for (unsigned i = 0; i < s->n_programs; i++) {
+        s->programs[i].keeps_ending = keeps_ending(&l->endings, &s->programs[i]);
     }
     return FLO_OK;
 }

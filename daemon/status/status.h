@@ -285,9 +285,11 @@ struct archive_status
 enum program_state {
     PROGRAM_UNKNOWN, /* this node has no leader to tell it */
     PROGRAM_NOWHERE, /* no runner has the lease */
+    PROGRAM_STOPPED, /* the same, by an administrator's order */
     PROGRAM_SILENT,  /* the holder has stopped reporting, and its lease is running out */
     PROGRAM_STOPPING,
     PROGRAM_STARTING,
+    PROGRAM_FAILING, /* its check no longer passes */
     PROGRAM_RUNNING
 };
 
@@ -304,6 +306,9 @@ struct program_status
     uint32_t node, lease, grace_ms; /* of the holder; 0 if there is none */
     struct node_ids standby;        /* have a runner without the lease */
     struct node_ids failed;         /* of these: the program kept failing when it was last there */
+    bool stop_ordered;
+    bool awaits_check; /* it is starting, and only its check is still to pass */
+    bool keeps_ending; /* on every node that has a runner */
 };
 
 /* Lame duck mode; drain.h. */

@@ -82,6 +82,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_undo_late.py \
     tests/cluster/test_moments.py \
     tests/cluster/test_rewind.py \
+    tests/cluster/test_program_serving.py \
     tests/cluster/test_program_status.py \
     tests/cluster/test_verdict.py \
     tests/cluster/test_hrana.py \

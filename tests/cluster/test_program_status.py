@@ -22,7 +22,7 @@ FAILS = "exit 1"
 # ---- Real nodes and runners ---------------------------------------------------
 
 
-class TestPrograms(harness.ClusterTest):
+class ProgramTest(harness.ClusterTest):
     env = {**harness.PATIENT, "FLOTILLA_DRAIN_GRACE": "0", "FLOTILLA_DRAIN_DURATION": "0"}
 
     def setUp(self):
@@ -40,12 +40,12 @@ class TestPrograms(harness.ClusterTest):
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
-    def start(self, node, script=RUNS, grace=2):
+    def start(self, node, script=RUNS, grace=2, options=(), stderr=None):
         how = ["--where-leads"] if self.name.endswith("@leader") else ["--singleton", self.name]
         runner = subprocess.Popen(
-            [harness.CLI, "run", "--quiet", *how, f"--grace={grace}", "--dir", self.cluster[node].dir,
+            [harness.CLI, "run", "--quiet", *how, *options, f"--grace={grace}", "--dir", self.cluster[node].dir,
              "--", "sh", "-c", script],
-            stdin=subprocess.DEVNULL, env=harness.child_environment())
+            stdin=subprocess.DEVNULL, stderr=stderr, env=harness.child_environment())
         harness.started_processes.append(runner)
         self.runners.append(runner)
 
@@ -83,6 +83,8 @@ class TestPrograms(harness.ClusterTest):
         wait_for(f"200 from node {node} only",
                  lambda: all(self.readyz(n)[0] == (200 if n == node else 503) for n in (1, 2, 3)), 30)
 
+
+class TestPrograms(ProgramTest):
     def test_every_view_says_where_it_runs(self):
         self.start_on_1({2: RUNS, 3: RUNS})
         self.wait_traffic(1)
@@ -123,11 +125,11 @@ class TestPrograms(harness.ClusterTest):
         leader = self.cluster.leader()
         for rest in "", "=", "=a/b", "=a%00b", "=a&program=b", "=" + "a" * 64:
             self.assertEqual(leader.http(f"/readyz?program{rest}")[0], 400, rest)
-        for order in "move", "forget?name=-", "move?name=a&to=0", "move?name=a&to", "move?name=a&node=2":
+        for order in "move", "stop", "start?name=a&node=1", "forget?name=-", "move?name=a&to=0", "move?name=a&to", "move?name=a&node=2":
             self.assertEqual(leader.http(f"/_raft/programs/{order}", "POST")[0], 400, order)
         for words in [], ["move"], ["move", "a&to=2"], ["move", "a", "--to", "x"], ["forget", "a", "--to", "1"]:
             self.cli("program", *words, code=2)
-        for verb in "move", "forget":
+        for verb in "move", "stop", "start", "forget":
             self.assertIn("no such program", self.cli("program", verb, "other", code=1))
 
     def test_traffic_follows_a_move(self):
@@ -209,9 +211,9 @@ class TestPrograms(harness.ClusterTest):
 # ---- A leader that follows a script -------------------------------------------
 
 
-def view(node, lease, term=1, failed=(), state="running"):
+def view(node, lease, term=1, failed=(), state="running", **more):
     return {"is_leader": True, "term": term, "programs": [
-        {"name": "wiki", "state": state, "node": node, "lease": lease, "failed": failed,
+        {"name": "wiki", "state": state, "node": node, "lease": lease, "failed": failed, **more,
          "standby": [n for n in (1, 2, 3) if n != node], "summary": f"is {state} on node {node}"}]}
 
 
@@ -225,7 +227,7 @@ class ScriptedLeader(http.server.BaseHTTPRequestHandler):
 
     def do_POST(self):
         self.server.orders.append(self.path.partition("?")[2])
-        self.answer(202, {"to": 2})
+        self.answer(202, {"to": 2} if "move" in self.path else {})
 
     def answer(self, code, document):
         self.send_response(code)
@@ -264,6 +266,10 @@ class TestRareSequences(unittest.TestCase):
         before = view(1, 1, failed=[2])
         self.play([[before], [before, view(2, 2)]], 0, "runs on node 2")
         self.play([[before], [before, view(1, 3, failed=[2])]], 1, "failed on node 2")
+
+    def test_a_stop_that_was_undone_is_not_repeated(self):
+        runs, stops = view(1, 1, stop_ordered=False), view(1, 1, state="stopping", stop_ordered=True)
+        self.assertEqual(self.play([[runs], [stops, runs]], 1, "undone", "stop wiki"), ["name=wiki"])
 
     def test_the_deadline(self):
         self.play([[view(2, 2, state="starting")]], 4, "is starting on node 2", "move wiki --timeout 1")

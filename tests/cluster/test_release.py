@@ -202,6 +202,42 @@ class TestFromTheFourth(Runners, ReleasedTest, TokenTest):
         self.cluster.assert_same_bytes(self, self.database)
 
 
+class TestChecksBesideTheFourth(Runners, ReleasedTest):
+    commit = FOURTH
+    env = harness.PATIENT
+
+    def test_old_daemons_follow_a_check_and_an_old_runner_can_be_stopped(self):
+        home, other, ok = self.cluster[1], self.cluster[2], self.cluster.base / "ok"
+
+        def wait_state(state, code):
+            harness.wait_for(state, lambda: self.cluster[3].http("/status")[1]["programs"][0]["state"] == state and
+                             home.http("/readyz?program=job")[0] == code, 30)
+
+        self.runs = {}
+        self.start_runner(home, ["--singleton=job", "--check", f"cat {ok}", "--check-timeout=100"])
+        _, job = self.running(ignores=False)
+        for upgraded in home, other, self.cluster[3]:
+            self.cluster.make_lead(other)
+            wait_state("stopping", 503)
+            ok.touch()
+            wait_state("running", 200)
+            ok.unlink()
+            self.assertIn("older release", self.cluster.cli("program", "stop", "job").stderr)
+            self.change(upgraded, harness.DAEMON)
+            self.cluster.wait_healthy()
+        wait_state("failing", 503)
+        self.assertEqual(job.pid(), job.program)
+
+        self.runs.pop(home).close()
+        self.start_runner(home, [], before=[released(FOURTH) / "cli" / "flotilla", "run", "--singleton=job",
+                                            "--dir", home.dir, "--"])
+        _, job = self.running(ignores=False)
+        for verb in "stop", "start":
+            done = self.cluster.cli("program", verb, "job")
+            self.assertEqual(done.returncode, 0, done.stderr)
+            self.assertTrue(harness.has_ended(job.program))
+
+
 class TestRunnersOfTheThird(Runners, ReleasedTest):
     commit = THIRD
     env = harness.PATIENT

@@ -67,6 +67,23 @@ class TestStays(SingletonTest):
                 time.sleep(1)
         self.assert_stayed(p)
 
+    @suite.alone
+    def test_on_its_node_when_a_lost_majority_returns_before_it(self):
+        node = self.cluster.followers()[0]
+        p = self.start_on(node, grace=["--grace=1"], ignores=False)
+        first, second = self.others(node)
+        self.cut_off(node)
+        self.proxy.command("cut", first.id, second.id)
+        wait_for("it to end", lambda: has_ended(p.program))
+        p.send(".pid")
+        time.sleep(1.5)  # the rest of its lease
+        ended = f"program_lease_ended program={self.name} "
+        self.proxy.command("heal", first.id, second.id)
+        wait_for("the lease to end", lambda: ended in first.log())
+        time.sleep(0.2)
+        self.proxy.command("heal")
+        self.assertIs(self.running()[0], node)
+
     def test_while_its_daemon_is_down_for_longer_than_its_lease(self):
         node = self.cluster.followers()[0]
         p = self.start_on(node, grace=["--grace=1"], ignores=False)

@@ -297,6 +297,7 @@ static void check_same_leases(const struct ledger *a, const struct ledger *b)
 
         REQUIRE(x->number <= a->last_number && x->number == y->number && strcmp(x->name, y->name) == 0);
         REQUIRE(x->node == y->node && x->runner == y->runner && x->grace_ms == y->grace_ms);
+        REQUIRE(x->is_stopped == y->is_stopped);
     }
 }
 

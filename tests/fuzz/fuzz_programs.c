@@ -1,8 +1,10 @@
-/* RUNNER and RUNNERS (core/wire.h): the input is a series of messages. The low bytes of each request number
- * say which node sends it, how much time has passed, and whether the pending record is committed first.
+/* RUNNER, RUNNERS and ENDINGS (core/wire.h): the input is a series of messages. The low bytes of each request
+ * number say which node sends it, how much time has passed, whether the pending record is committed first, and
+ * whether an administrator stops or starts the program.
  *
  *  - whatever the runners say, the ledger proposes only records that every node can decode and apply
  *  - only the holder of a lease is told to run, and its commits are admitted
+ *  - a stopped program is not told to run
  *  - a lease that has ended is never admitted again
  *  - status lists each program once, under a valid name */
 #include <string.h>
@@ -37,6 +39,9 @@ static void hear(struct ledger *l, const struct wire_msg *m, uint64_t now)
     if (!programs_read_report(m, m->request & 0xff, &r)) {
         return;
     }
+    if ((m->request >> 17 & 1) && !program_follows_leader(r.name)) {
+        (void)ledger_set_stopped(l, r.name, m->request >> 18 & 1);
+    }
     programs_note_local(&node, &r, m->runner.left_ms);
     if (ledger_hear(l, &r, now, &a) != FLO_OK || a.order < ORDER_RUN) {
         return;
@@ -44,6 +49,7 @@ static void hear(struct ledger *l, const struct wire_msg *m, uint64_t now)
     for (const struct ledger_lease *e = l->leases; e < l->leases + l->n_leases; e++) {
         n_held += e->is.number == a.lease && e->is.runner == r.runner && strcmp(e->is.name, r.name) == 0;
     }
+    REQUIRE(a.order == ORDER_STOP || !ledger_is_stopped(l, r.name));
     REQUIRE(n_held == 1 && ledger_admits(l, a.lease) == FLO_OK);
 }
 
@@ -79,6 +85,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
             hear(l, &m, now);
         } else if (m.type == MSG_RUNNERS) {
             programs_hear_runners(&node, &m);
+        } else if (m.type == MSG_ENDINGS) {
+            programs_hear_endings(&node, &m);
         }
         REQUIRE(ended == 0 || ledger_admits(l, ended) == FLO_LOST);
         check_status();

@@ -17,6 +17,22 @@ static struct lease_history
 } leases[LEASES_MAX]; /* by number */
 static uint32_t last_granted, last_ended;
 static uint64_t last_index;
+static struct
+{
+    uint32_t lease;
+    uint64_t index;
+} switches[LEASES_MAX]; /* each stop and start */
+static unsigned n_switches;
+
+static bool is_stopped_before(uint32_t lease, uint64_t index)
+{
+    unsigned n = 0;
+
+    for (unsigned i = 0; i < n_switches; i++) {
+        n += switches[i].lease == lease && switches[i].index < index;
+    }
+    return n % 2 == 1;
+}
 
 static bool has_ended(uint32_t lease)
 {
@@ -81,7 +97,9 @@ static void grant(const struct program_lease *lease, uint64_t term)
         if (strcmp(leases[k].granted.name, lease->name) != 0 || leases[k].unlisted_at != UINT64_MAX) {
             continue;
         }
-        if (has_ended(k)) {
+        if (is_stopped_before(k, last_index)) {
+            broken("%s is stopped, and gets lease %u", lease->name, lease->number);
+        } else if (has_ended(k)) {
             leases[k].unlisted_at = last_index;
         } else if (!program_follows_leader(lease->name) || leases[k].granted.node != lease->node) {
             broken("%s has the leases %u and %u", lease->name, k, lease->number);
@@ -114,6 +132,16 @@ static void end(const struct node *n, const struct program_lease *lease)
     leases[last_ended].unlisted_at = lease->node == 0 ? last_index : UINT64_MAX;
 }
 
+/* A stop or start changes nothing else about the lease. */
+static void stop_or_start(const struct program_lease *lease)
+{
+    if (lease->number > last_granted || has_ended(lease->number) != (lease->runner == 0) || n_switches == LEASES_MAX) {
+        broken("a stop or start of %s begins or ends lease %u", lease->name, lease->number);
+    }
+    switches[n_switches].lease = lease->number;
+    switches[n_switches++].index = last_index;
+}
+
 static uint64_t hash_lease(const struct program_lease *l, uint64_t runner)
 {
     return mix(mix(mix(mix(XXH3_64bits(l->name, strlen(l->name)), l->number), l->node), l->grace_ms), runner);
@@ -129,10 +157,11 @@ static void check_ledger(const struct node *n, uint64_t index)
     for (k = 1; k <= last_granted && leases[k].granted_at < index; k++) {
         if (leases[k].unlisted_at >= index) {
             difference += hash_lease(&leases[k].granted, leases[k].ended_at < index ? 0 : leases[k].granted.runner);
+            difference += is_stopped_before(k, index);
         }
     }
     for (unsigned i = 0; i < l->n_leases; i++) {
-        difference -= hash_lease(&l->leases[i].is, l->leases[i].is.runner);
+        difference -= hash_lease(&l->leases[i].is, l->leases[i].is.runner) + l->leases[i].is.is_stopped;
     }
     if (difference != 0 || l->last_number != k - 1) {
         broken("node %u has other leases than the log before entry %llu", n->settings.id, (unsigned long long)index);
@@ -168,6 +197,8 @@ void leases_check_entry(const struct node *n, uint64_t index, const struct raft_
     while (entry_next(&c, &bytes, &len) == FLO_OK && record_decode(bytes, len, &r) == FLO_OK) {
         if (r.kind == RECORD_TRANSACTION) {
             check_transaction(n, &r);
+        } else if (r.kind == RECORD_PROGRAM && r.lease.is_stopped != is_stopped_before(r.lease.number, index)) {
+            stop_or_start(&r.lease);
         } else if (r.kind == RECORD_PROGRAM && r.lease.runner != 0) {
             grant(&r.lease, raft_current_term(&n->raft));
         } else if (r.kind == RECORD_PROGRAM) {

@@ -2,7 +2,7 @@
  *
  *  - a holder gets SIGTERM, SIGSTOP or SIGKILL, or is cut off, often together with the leader's death
  *  - its program crashes, once or at every start
- *  - an administrator moves a program
+ *  - an administrator moves a program, or stops it and soon starts it again
  *  - a program that should be gone writes on, as a zombie
  *
  * The applications in odd slots are the programs' processes: they write under their node's leases, and
@@ -19,6 +19,31 @@ static struct runner *runners[SIM_NODES_MAX][PROGRAMS];
 static uint64_t ran_at[PROGRAMS];
 static struct proc *fate;
 
+static void order_stop(void *arg, uint64_t program)
+{
+    wire_str why;
+
+    sim.counters[COUNT_stop_ordered] += programs_set_stopped(arg, names[program], true, why) == FLO_OK;
+}
+
+static void order_start(void *arg, uint64_t program)
+{
+    wire_str why;
+
+    (void)programs_set_stopped(arg, names[program], false, why);
+}
+
+static void start_stopped(void)
+{
+    int leader = leader_now();
+
+    for (unsigned p = 0; p < SINGLETONS && leader >= 0; p++) {
+        if (ledger_is_stopped(&nodes[leader].node->programs->ledger, names[p]) && (sim.healing || chance(100))) {
+            at(nodes[leader].daemon, 0, order_start, nodes[leader].node, p);
+        }
+    }
+}
+
 /* Also restarts runners, as a service manager would. */
 static void tick(void *arg, uint64_t number)
 {
@@ -33,6 +58,7 @@ static void tick(void *arg, uint64_t number)
             }
         }
     }
+    start_stopped();
     at(fate, TICK_US, tick, arg, number);
 }
 
@@ -175,7 +201,7 @@ static void strike(void *arg, uint64_t number)
     }
     at(fate, rnd_between(100000, 2000000), strike, arg, number);
     if (p < SINGLETONS && leader >= 0 && chance(400)) {
-        at(nodes[leader].daemon, 0, order_move, nodes[leader].node, p);
+        at(nodes[leader].daemon, 0, chance(300) ? order_stop : order_move, nodes[leader].node, p);
         return;
     }
     for (unsigned i = 0; i < sim.n; i++) {

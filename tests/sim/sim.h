@@ -82,7 +82,7 @@
 #define SIM_PROGRAM_COUNTERS(X)                                              \
     X(started_singleton) X(started_on_leader) X(reported_as_guest)           \
     X(program_crashed) X(program_killed) X(runner_left) X(runner_stopped)    \
-    X(move_ordered) X(lease_given_back) X(lease_expired)                     \
+    X(move_ordered) X(stop_ordered) X(lease_given_back) X(lease_expired)     \
     X(inherited_expired) X(lease_outlived_term) X(leases_restored)           \
     X(leased_held) X(leased_shared) X(leased_as_guest) X(leased_taken_over)  \
     X(leased_fragment) X(late_from_daemon) X(late_from_guest)                \

@@ -195,6 +195,12 @@ int programs_forget(struct node *n, const char *name, wire_str why)
     return programs_runs_here(n, name) ? FLO_INVALID : FLO_NOTFOUND;
 }
 
+int programs_set_stopped(struct node *n, const char *name, bool is_stopped, wire_str why)
+{
+    (void)is_stopped;
+    return programs_forget(n, name, why);
+}
+
 int programs_move(struct node *n, const char *name, uint32_t *to, wire_str why)
 {
     *to = 0;

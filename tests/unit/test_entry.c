@@ -489,8 +489,8 @@ static void test_program(void **state)
     enum { NUMBER = 8, NODE = 12, GRACE = 24, LENGTH = 28, NAME = 32 };
     static const uint32_t damages[][2] = {
         {NUMBER, 0}, {NODE, 0},   {GRACE, PROGRAM_GRACE_MAX_MS + 1}, {LENGTH, 0}, {LENGTH, PROGRAM_NAME_MAX + 1},
-        {NAME, 0},   {NAME, '-'}, {LENGTH, UINT32_MAX}};
-    struct program_lease lease = {"", UINT32_MAX, 3, UINT64_MAX - 1, PROGRAM_GRACE_MAX_MS};
+        {NAME, 0},   {NAME, '-'}, {LENGTH, UINT32_MAX}, {LENGTH, 2 << 16 | 1}};
+    struct program_lease lease = {"", UINT32_MAX, 3, UINT64_MAX - 1, PROGRAM_GRACE_MAX_MS, false};
     struct record r;
     struct buf b;
 
@@ -498,10 +498,11 @@ static void test_program(void **state)
     buf_init(&b, 1024);
     for (size_t n = 0; n < PROGRAM_NAME_MAX; n++, b.len = 0) {
         lease.name[n] = 'w';
+        lease.is_stopped = n % 2 == 1;
         assert_int_equal(record_encode_program(&b, &lease), FLO_OK);
         assert_int_equal(record_decode(b.data, b.len, &r), FLO_OK);
         assert_int_equal(r.kind, RECORD_PROGRAM);
-        assert_memory_equal(&r.lease, &lease, offsetof(struct program_lease, grace_ms) + 4);
+        assert_memory_equal(&r.lease, &lease, offsetof(struct program_lease, is_stopped) + 1);
         for (size_t i = 0; i < sizeof damages / sizeof *damages; i++) {
             uint32_t was = load_u32(b.data + damages[i][0]);
 

@@ -132,7 +132,7 @@ static void test_reserved_when_it_wakes(void **state)
 static void test_new_voters_do_not_date_a_lease(void **state)
 {
     struct node *n = ((struct fixture *)*state)->n;
-    struct program_lease lease = {"wiki", 1, 2, 99, PROGRAM_GRACE_MAX_MS};
+    struct program_lease lease = {"wiki", 1, 2, 99, PROGRAM_GRACE_MAX_MS, false};
     uint64_t changed_at = node_now_ms();
 
     assert_true(programs_apply(n, &lease));

@@ -75,7 +75,7 @@ static int setup(void **state)
     (void)state;
     memset(&ledger, 0, sizeof ledger);
     now = 1000000;
-    ledger_lead(&ledger, 1, now);
+    ledger_lead(&ledger, 1, now - HOME_WAIT_MS);
     for (uint32_t node = 1; node <= 3; node++) {
         on[node] = runner("wiki", node);
     }
@@ -251,6 +251,60 @@ static void where_leads_waits_for_a_predecessor_with_a_longer_grace(void **state
     assert_int_equal(ledger.n_leases, 2);
 }
 
+static void a_new_leader_waits_a_while_for_the_last_holders_node(void **state)
+{
+    for (int returns = 0; returns <= 1; returns++) {
+        setup(state);
+        ledger_lead(&ledger, 2, now);
+        ledger_inherit(&ledger, now - LEASE_MS);
+        ledger_tick(&ledger, now);
+        commit();
+        now += HOME_WAIT_MS - 1;
+        ledger_tick(&ledger, now);
+        others_wait();
+        now += !returns;
+        on[1].state = RUNNER_STANDS_BY;
+        acquire(&on[returns ? 1 : 2]);
+    }
+}
+
+static void nobody_waits_for_a_runner_that_has_left(void **state)
+{
+    (void)state;
+    ledger_lead(&ledger, 2, now);
+    assert_int_equal(report(&on[1], RUNNER_LEAVES), ORDER_WAIT);
+    commit();
+    acquire(&on[2]);
+}
+
+static void endings_outlast_their_runners_until_the_program_serves_steadily(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 2; i++) {
+        if (i > 0) {
+            acquire(&on[1]);
+        }
+        on[1].failures = 1;
+        report(&on[1], RUNNER_STARTS);
+        ledger_tick(&ledger, now += RUNNER_GONE_MS);
+        others_wait();
+        report(&on[1], RUNNER_LEAVES);
+        report(&on[1], RUNNER_LEAVES);
+        commit();
+        on[1] = runner("wiki", 1);
+    }
+    assert_int_equal(report(&on[1], RUNNER_STANDS_BY), ORDER_WAIT);
+    acquire(&on[2]);
+    assert_int_equal(endings_get(&ledger.endings, "wiki", 1), 2);
+    for (int ms = 0; ms <= 2 * PROGRAM_STEADY_MS; ms += 1000, now += 1000) {
+        enum runner_state flapping = ms % 2000 == 0 ? RUNNER_RUNS : RUNNER_FAILS_CHECK;
+
+        assert_int_equal(ledger.endings.n, 1);
+        assert_int_equal(report(&on[2], ms < PROGRAM_STEADY_MS ? RUNNER_AWAITS_CHECK : flapping), ORDER_RUN);
+    }
+    assert_int_equal(ledger.endings.n, 0);
+}
+
 /* ---- Orders, and limits -------------------------------------------------------------------- */
 
 static void a_move_goes_to_its_target_even_if_that_rests(void **state)
@@ -291,6 +345,36 @@ static void the_lease_of_a_forgotten_program_stays_ended(void **state)
     assert_int_equal(ledger_admits(&ledger, 1), FLO_LOST);
 }
 
+static void a_stop_cancels_a_move_and_leaves_the_holder_its_grace(void **state)
+{
+    uint32_t to = 2;
+
+    (void)state;
+    assert_int_equal(ledger_move(&ledger, "wiki", &to, now), FLO_OK);
+    assert_int_equal(ledger_set_stopped(&ledger, "wiki", true), FLO_OK);
+    assert_int_equal(ledger_set_stopped(&ledger, "wiki", false), FLO_BUSY);
+    commit();
+    assert_int_equal(report(&on[1], RUNNER_RUNS), ORDER_STOP);
+    assert_int_equal(ledger_admits(&ledger, 1), FLO_OK);
+    give_back(&on[1]);
+    assert_int_equal(report(&on[1], RUNNER_STANDS_BY), ORDER_WAIT);
+    assert_int_equal(ledger_set_stopped(&ledger, "wiki", false), FLO_OK);
+    commit();
+    others_wait();
+    acquire(&on[1]);
+}
+
+static void a_full_table_of_endings_drops_the_oldest(void **state)
+{
+    (void)state;
+    for (uint32_t node = 1; node <= ENDINGS_MAX + 1; node++) {
+        endings_set(&ledger.endings, "wiki", node, node);
+    }
+    for (uint32_t node = 1; node <= ENDINGS_MAX + 1; node++) {
+        assert_int_equal(endings_get(&ledger.endings, "wiki", node), node > 1 ? node : 0);
+    }
+}
+
 static void full_tables_refuse_only_newcomers(void **state)
 {
     struct runner_answer answer;
@@ -304,7 +388,7 @@ static void full_tables_refuse_only_newcomers(void **state)
     }
     r = runner("more", 1);
     assert_int_equal(ledger_hear(&ledger, &r, now, &answer), FLO_TOOBIG);
-    assert_false(ledger_apply(&ledger, &(struct program_lease){"more", 999, 1, 1, 0}, now));
+    assert_false(ledger_apply(&ledger, &(struct program_lease){"more", 999, 1, 1, 0, false}, now));
     for (unsigned n = ledger.n_runners; n <= LEDGER_RUNNERS; n++) {
         r = runner("wiki", 2);
         assert_int_equal(ledger_hear(&ledger, &r, now, &answer), n < LEDGER_RUNNERS ? FLO_OK : FLO_TOOBIG);
@@ -371,6 +455,11 @@ int main(void)
         cmocka_unit_test_setup(where_leads_waits_for_a_predecessor_with_a_longer_grace, setup),
         cmocka_unit_test_setup(a_move_goes_to_its_target_even_if_that_rests, setup),
         cmocka_unit_test_setup(the_lease_of_a_forgotten_program_stays_ended, setup),
+        cmocka_unit_test_setup(a_new_leader_waits_a_while_for_the_last_holders_node, setup),
+        cmocka_unit_test_setup(nobody_waits_for_a_runner_that_has_left, setup),
+        cmocka_unit_test_setup(endings_outlast_their_runners_until_the_program_serves_steadily, setup),
+        cmocka_unit_test_setup(a_full_table_of_endings_drops_the_oldest, setup),
+        cmocka_unit_test_setup(a_stop_cancels_a_move_and_leaves_the_holder_its_grace, setup),
         cmocka_unit_test_setup(full_tables_refuse_only_newcomers, setup),
         cmocka_unit_test_setup(numbers_fit_a_commit_id_and_never_wrap, setup),
         cmocka_unit_test_setup(a_voter_never_overstates_its_silence, setup),
