@@ -210,7 +210,8 @@ struct wire_blob
 #define WIRE_CHECKPOINTS "checkpoint"
 enum wire_checkpoint {
     WIRE_CHECKPOINT_COPY,
-    WIRE_CHECKPOINT_FULL /* also sync the file, and send back writers that wait for this client */
+    WIRE_CHECKPOINT_FULL, /* also sync the file, and send back writers that wait for this client */
+    WIRE_CHECKPOINT_TO_READ /* COPY, and send back all waiting writers. Older releases answer FLO_INVALID */
 };
 
 /* What `flotilla import` of earlier releases sends. Answer: RESULT FLO_VERSION. */

@@ -267,13 +267,16 @@ static bool has_old_header(struct replicated *r, int offset, bool exclusive)
 
 /* Is there a read mark that will do? Not while the daemon is away: what is behind a writer's own
  * mark it cannot bring to the database file, and nobody else does. Nor after BEGIN: that reader may
- * stay, and an older mark would stop a checkpoint that SQLite completes. */
+ * stay, and an older mark would stop a checkpoint that SQLite completes. Nor under `flotilla run`,
+ * where a program may copy the file during any transaction, and counts on that checkpoint. The exception is a
+ * statement in a group commit, which is about to end, and holds up others meanwhile. */
 static bool has_good_mark(const struct replicated *r)
 {
     bool may_stay = r->write == WRITE_NONE && r->pdb != NULL && *r->pdb != NULL &&
                     !sqlite3_get_autocommit(*r->pdb);
+    bool may_copy = run_is_on() && (r->write != WRITE_PARKED || r->txn.writer != WRITER_STATEMENT);
 
-    return !may_stay && !r->mark_is_busy && !atomic_load(&r->counters.swapped) &&
+    return !may_stay && !may_copy && !r->mark_is_busy && !atomic_load(&r->counters.swapped) &&
            index_has_recent_mark(&r->index);
 }
 

@@ -17,6 +17,8 @@
 #include "ext/run.h"
 #include "runner/run.h"
 
+#define READERS_MS 500 /* for old snapshots to end, before a file is read */
+
 struct file_op agent_op;
 bool agent_has_changed;
 
@@ -150,12 +152,28 @@ static int link_file(const struct file_op *op)
                         "copy it, rename it, or make a symbolic link");
 }
 
+/* True if the file has all commits. Short reads end by themselves. But a writer keeps its snapshot while
+ * it waits for the lock, which the caller may hold in order to copy the file. */
+static bool copy_wal(sqlite3 *db, const char *path)
+{
+    int n_frames = 0, n_copied = 0;
+    int rc = sqlite3_wal_checkpoint_v2(db, "main", SQLITE_CHECKPOINT_PASSIVE, &n_frames, &n_copied);
+    int n_wanted = n_frames; /* later commits may never cease */
+    int64_t deadline = run_now() + READERS_MS;
+
+    for (int ms = 2; rc == SQLITE_OK && n_copied < n_frames && n_copied < n_wanted && run_now() < deadline; ms *= 2) {
+        place_send_writers_back(path);
+        sleep_ms(ms);
+        rc = sqlite3_wal_checkpoint_v2(db, "main", SQLITE_CHECKPOINT_PASSIVE, &n_frames, &n_copied);
+    }
+    return rc == SQLITE_OK && n_copied >= n_frames;
+}
+
 /* Programs that never chose WAL mode copy the file without closing their connections. And a node
  * whose daemon is down or drained falls behind, so gzip would pack an old state and then delete the
  * current one. The read goes on in any case: it may only be a look at the header. */
 static int complete_file(const char *path)
 {
-    int n_frames = 0, n_copied = 0;
     struct stat before, after;
     sqlite3 *db = NULL;
     uint32_t version;
@@ -173,9 +191,7 @@ static int complete_file(const char *path)
                  "get up to date: see 'flotilla status'", path);
     }
     if (sqlite3_exec(db, "PRAGMA flotilla_read = local", NULL, NULL, NULL) != SQLITE_OK ||
-        !query_number(db, "PRAGMA schema_version", &version) ||
-        sqlite3_wal_checkpoint_v2(db, "main", SQLITE_CHECKPOINT_PASSIVE, &n_frames, &n_copied) != SQLITE_OK ||
-        n_copied < n_frames) {
+        !query_number(db, "PRAGMA schema_version", &version) || !copy_wal(db, path)) {
         complain("%s is read as a file, but its latest commits may be only in its WAL: to copy a "
                  "database that is in use, run 'flotilla backup'", path);
     } else if (stat(path, &after) == 0 && after.st_size != before.st_size) {

@@ -81,6 +81,9 @@ void place_await_adoption(struct place *p);
 /* Remove an empty folder, and have the other nodes remove theirs. */
 int place_remove_folder(const char *path);
 
+/* Writers that wait for the database's lock take new snapshots, if the daemon can make them. */
+void place_send_writers_back(const char *path);
+
 /* ---- agent_move.c ---- */
 
 int agent_move(const char *from, const char *to, int flags);

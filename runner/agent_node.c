@@ -243,6 +243,17 @@ int place_catch_up_folder(const char *path, bool *is_known)
     return rc;
 }
 
+void place_send_writers_back(const char *path)
+{
+    struct wire_msg m = {.type = MSG_CHECKPOINT, .checkpoint.kind = WIRE_CHECKPOINT_TO_READ};
+    struct place p;
+
+    place_init(&p, path);
+    snprintf(m.checkpoint.db, sizeof m.checkpoint.db, "%s", p.name);
+    (void)ask(&p, &m, AGENT_CATCH_UP_MS);
+    place_close(&p);
+}
+
 /* Has the cluster committed to this very file? It may have dropped it since. */
 static bool was_replicated(const struct place *p)
 {

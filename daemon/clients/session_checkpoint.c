@@ -108,7 +108,7 @@ static void post(struct session *s, struct db *db)
                                  .s = s,
                                  .db = db,
                                  .settled = db->wal_frames,
-                                 .syncs = s->checkpoint != WIRE_CHECKPOINT_COPY,
+                                 .syncs = s->checkpoint == WIRE_CHECKPOINT_FULL,
                                  .is_hindered = db->n_readers > 0};
     s->job_running = true;
     db_read_begin(db, DB_READER_CHECKPOINT);
@@ -166,7 +166,7 @@ void session_checkpoint(struct session *s, const struct wire_msg *m)
         session_result(s, m->request, FLO_BUSY, 0, "one request at a time");
         return;
     }
-    if (!db_name_valid(m->checkpoint.db) || m->checkpoint.kind > WIRE_CHECKPOINT_FULL) {
+    if (!db_name_valid(m->checkpoint.db) || m->checkpoint.kind > WIRE_CHECKPOINT_TO_READ) {
         session_result(s, m->request, FLO_INVALID, 0, "");
         return;
     }
@@ -177,10 +177,10 @@ void session_checkpoint(struct session *s, const struct wire_msg *m)
     s->checkpoint = m->checkpoint.kind;
     snprintf(s->op_db, sizeof s->op_db, "%.*s", DB_NAME_MAX, m->checkpoint.db);
     uv_timer_start(&s->timer, poll_cb, POLL_MS, POLL_MS);
-    if (s->checkpoint == WIRE_CHECKPOINT_FULL) {
+    if (s->checkpoint == WIRE_CHECKPOINT_TO_READ || (s->checkpoint == WIRE_CHECKPOINT_FULL && turn_is_busy(&s->turn))) {
         struct db *db = db_find(s->owner->node, s->op_db);
 
-        if (db != NULL && turn_is_busy(&s->turn)) {
+        if (db != NULL) {
             db->node->hooks->db_send_back(db);
         }
     }

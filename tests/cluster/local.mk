@@ -117,6 +117,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_drop.py \
     tests/cluster/test_home.py \
     tests/cluster/test_long_transactions.py \
+    tests/cluster/test_run_copy.py \
     tests/cluster/test_run_local_files.py \
     tests/cluster/test_run_others.py \
     tests/cluster/test_s3.py \

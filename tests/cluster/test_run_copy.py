@@ -1,0 +1,91 @@
+#!/usr/bin/python3
+"""BEGIN IMMEDIATE, copy the file, COMMIT: under `flotilla run` the copy has every commit (doc/files.md)."""
+import contextlib
+import itertools
+import sqlite3
+import subprocess
+
+import harness
+from running import SHARED, STATIC, Programs
+
+INSERT = "INSERT INTO t VALUES (1)"
+WARNING = "may be only in its WAL"
+BACKUP = f"""
+import shutil, sqlite3, subprocess, sys
+path, copy, begin, copier = sys.argv[1:]
+db, reader = (sqlite3.connect(path, timeout=20, isolation_level=None) for _ in range(2))
+for _ in range(10):
+    db.execute("{INSERT}")
+cursor = reader.execute("SELECT * FROM t")
+db.execute(begin)
+shutil.copy(path, copy) if copier == "self" else subprocess.run([copier, path, copy], check=True)
+db.execute("COMMIT")
+"""
+
+
+class TestCopyUnderLock(Programs, harness.ClusterTest):
+    env = harness.PATIENT
+
+    def setUp(self):
+        super().setUp()
+        self.make_table()
+        self.path, self.copy = self.cluster[1].db(self.database), self.cluster.base / "copy"
+
+    def under_run(self, *command, way=()):
+        done = subprocess.run([harness.CLI, "run", *way, "--", *command], text=True, capture_output=True,
+                              env=harness.child_environment(sanitized_extension=BACKUP in command),
+                              timeout=60 * harness.SLOWNESS)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return done.stderr
+
+    def cp(self):
+        return self.under_run("cp", self.path, self.copy)
+
+    def assert_copied(self, stderr, rows):
+        with contextlib.closing(sqlite3.connect(self.copy)) as db:
+            self.assertEqual(db.execute("SELECT count(*) FROM t").fetchall(), [(rows,)], stderr)
+        self.assertNotIn(WARNING, stderr)
+
+    def test_beside_an_open_cursor_by_each_way(self):
+        cases = itertools.product(([], ["--how=extension"], ["--how=seccomp"]),
+                                  (("BEGIN IMMEDIATE", "self"), ("BEGIN EXCLUSIVE", "cp")))
+        for i, (way, how) in enumerate(cases, 1):
+            with self.subTest(way=way, how=how):
+                said = self.under_run("/usr/bin/python3", "-c", BACKUP, self.path, self.copy, *how, way=way)
+                self.assert_copied(said, 10 * i)
+
+    def test_with_commits_of_another_node(self):
+        other = self.client(2)
+        for i, kind in enumerate((SHARED, STATIC), 1):
+            p = self.program(1, kind, 20000)
+            for _ in range(5):
+                p.do(INSERT)
+                other.sql(INSERT)
+            p.do("BEGIN IMMEDIATE")
+            self.assert_copied(self.cp(), 10 * i)
+            p.do("COMMIT")
+
+    def test_a_waiting_writer_gives_up_its_snapshot(self):
+        first, *others = (self.program(1, SHARED, 60000) for _ in range(3))
+        first.do(f"{INSERT}; BEGIN IMMEDIATE; {INSERT}")
+        for p in others:
+            p.send("BEGIN IMMEDIATE")
+            self.assertFalse(p.has_answer(0.2))
+        first.do("COMMIT")
+        for rows in 2, 3:
+            p = harness.wait_for("the next writer", lambda: next((o for o in others if o.has_answer(0)), None))
+            p.receive()
+            self.assert_copied(self.cp(), rows)
+            p.do(f"{INSERT}; COMMIT")
+
+    def test_an_older_reader_causes_a_warning(self):
+        reader, p = self.program(1, SHARED), self.program(1, SHARED)
+        reader.do("BEGIN; SELECT * FROM t")
+        p.do(f"{INSERT}; BEGIN IMMEDIATE")
+        self.assertIn(WARNING, self.cp())
+        self.assertEqual(reader.do("SELECT * FROM t; COMMIT"), [])
+        self.assert_copied(self.cp(), 1)
+
+
+if __name__ == "__main__":
+    harness.main()
