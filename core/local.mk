@@ -28,6 +28,7 @@ core_libcore_a_SOURCES = \
     core/parcel.c core/parcel.h \
     core/plain_text.c core/plain_text.h \
     core/position.c core/position.h \
+    core/permit.c core/permit.h \
     core/posfile.c core/posfile.h \
     core/process_state.c core/process_state.h \
     core/program.c core/program.h \

@@ -42,7 +42,8 @@ static inline bool run_lease_covers(const struct run_permit *permit, const char 
 }
 
 #define RUN_PERMIT_UNREADABLE \
-    "this process cannot read the permit of 'flotilla run', which has exited or runs as another user"
+    "this process cannot read the permit of 'flotilla run', which has exited or runs as another user: " \
+    "start that as this process's user"
 
 /* Milliseconds that go on while the machine is suspended. */
 static inline int64_t run_now(void)

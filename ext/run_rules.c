@@ -1,7 +1,6 @@
 /* The two rules for programs under `flotilla run`; see run.h. */
 #include "ext/internal.h"
 
-#include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -9,6 +8,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/permit.h"
 #include "core/this_process.h"
 
 static struct run_permit none_given;
@@ -25,7 +25,7 @@ void run_learn(void)
     if (path == NULL || path[0] == '\0' || permit != NULL) {
         return;
     }
-    fd = open(path, O_RDWR | O_CLOEXEC);
+    fd = permit_open(path);
     page = mmap(NULL, sizeof *permit, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     permit = page != MAP_FAILED ? page : &none_given;
     if (fd >= 0) {
@@ -40,8 +40,13 @@ bool run_is_on(void)
 
 int run_check_permit(struct replicated *r)
 {
+    static _Atomic bool has_told;
+
     if (permit == NULL || run_now() < permit->until) {
         return SQLITE_OK;
+    }
+    if (permit == &none_given && !atomic_exchange(&has_told, true)) {
+        run_tell(r->path, RUN_PERMIT_UNREADABLE);
     }
     replicated_error(r, SQLITE_READONLY, "%s",
                      permit == &none_given ? RUN_PERMIT_UNREADABLE : PROGRAM_LEASE_ENDED);

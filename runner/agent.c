@@ -13,6 +13,7 @@
 #include "cli/import.h"
 #include "cli/process.h"
 #include "core/newfile.h"
+#include "core/permit.h"
 #include "core/process_state.h"
 #include "ext/run.h"
 #include "runner/run.h"
@@ -39,21 +40,23 @@ int agent_refuse(int error, const char *path, const char *why)
 
 /* ---- The caller ---------------------------------------------------------------------------- */
 
-/* False: the caller needs one, and it cannot be read. */
+/* False: the caller needs one, and it cannot be read. There is only one attempt to open it: after a
+ * failure has hidden the lease from agent_lease(), agent_check_caller() must fail too. */
 static bool read_permit(struct run_permit *permit)
 {
     const char *path = getenv(RUN_VARIABLE);
-    bool is_read;
-    int fd;
+    static bool has_tried;
+    static int fd;
 
     if (path == NULL || path[0] == '\0') {
         permit->until = INT64_MAX;
         return true;
     }
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    is_read = read(fd, permit, sizeof *permit) >= (ssize_t)sizeof permit->until;
-    close(fd);
-    return is_read;
+    if (!has_tried) {
+        has_tried = true;
+        fd = permit_open(path);
+    }
+    return pread(fd, permit, sizeof *permit, 0) >= (ssize_t)sizeof permit->until;
 }
 
 uint32_t agent_lease(const char *dir)

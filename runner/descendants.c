@@ -11,6 +11,8 @@
 #include "cli/cli.h"
 #include "core/process_state.h"
 
+#define STEPS_MAX 1024
+
 struct pids
 {
     pid_t *of; /* owned */
@@ -63,6 +65,20 @@ static void add_children(struct pids *list, pid_t parent)
         closedir(dir);
     }
     free(path);
+}
+
+/* If an ancestor ends during the walk, the process has other ancestors, so the walk begins again. */
+bool descendants_include(int pid)
+{
+    for (int i = 0, at = pid; i < STEPS_MAX && at > 0; i++) {
+        int parent = process_parent(at);
+
+        if (parent == getpid()) {
+            return true;
+        }
+        at = parent == 0 && at != pid && process_state(at) == 'X' ? pid : parent;
+    }
+    return false;
 }
 
 /* A process's children are noted first, because they get another parent when it ends. */

@@ -1,6 +1,10 @@
-/* Signals to all processes below this one, which must be a subreaper. */
+/* The processes below this one, which must be a subreaper. */
 #ifndef FLOTILLA_RUNNER_DESCENDANTS_H
 #define FLOTILLA_RUNNER_DESCENDANTS_H
+
+#include <stdbool.h>
+
+bool descendants_include(int pid);
 
 /* A process that starts or loses its parent meanwhile may be missed. */
 void descendants_signal(int signal);

@@ -2,6 +2,7 @@
 #include "runner/keeper.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -13,6 +14,7 @@
 #include "cli/cli.h"
 #include "runner/checker.h"
 #include "runner/descendants.h"
+#include "runner/input.h"
 
 /* All but those of job control, which stop this process together with the program. */
 static sigset_t awaited(void)
@@ -28,11 +30,12 @@ static sigset_t awaited(void)
 
 bool keeper_init(struct keeper *k, const struct run *run)
 {
-    int fd = memfd_create("flotilla-run", MFD_CLOEXEC);
+    int fd = memfd_create("flotilla-run", MFD_CLOEXEC | MFD_ALLOW_SEALING);
     sigset_t set = awaited();
 
-    *k = (struct keeper){.run = run, .pid = getpid(), .page = MAP_FAILED};
-    if (fd >= 0 && ftruncate(fd, sizeof *k->page) == 0) {
+    *k = (struct keeper){.run = run, .pid = getpid(), .page = MAP_FAILED, .page_fd = fd};
+    if (fd >= 0 && ftruncate(fd, sizeof *k->page) == 0 &&
+        fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) == 0) {
         k->page = mmap(NULL, sizeof *k->page, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     }
     if (k->page == MAP_FAILED || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) {
@@ -57,6 +60,9 @@ void keeper_start(struct keeper *k)
     if (k->run->name != NULL && stat(k->run->node_dir, &dir) == 0) {
         k->page->permit.device = dir.st_dev;
         k->page->permit.inode = dir.st_ino;
+    }
+    if (k->run->name != NULL) {
+        input_watch();
     }
     k->page->has_ended = false;
     k->page->is_stopped = false;

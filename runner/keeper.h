@@ -29,6 +29,7 @@ struct keeper
     pid_t pid, supervisor; /* 0: there is none */
     sigset_t program_mask;
     struct keeper_page *page;
+    int page_fd;
     int stop_signal; /* SIGTERM or SIGINT has come */
     int64_t started_at; /* run_now() */
     void (*on_orphaned)(struct keeper *k); /* in the supervisor: the keeper and the program are gone */

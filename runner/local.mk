@@ -4,6 +4,7 @@ file_op_sources = runner/file_op.c runner/file_op.h runner/file_op_spawn.c runne
 runner_sources = $(file_op_sources) runner/paths.c \
     runner/agent.c runner/agent.h runner/agent_move.c runner/agent_node.c \
     runner/advice.c runner/advice.h runner/first.c runner/first.h \
+    runner/input.c runner/input.h runner/permit_server.c runner/permit_server.h \
     runner/local_note.c runner/local_note.h \
     runner/handlers.c runner/handlers.h runner/request.c runner/request.h \
     runner/call.c runner/call.h runner/checkpoint.c runner/checkpoint.h \

@@ -6,10 +6,12 @@
 #include <time.h>
 
 #include "cli/cli.h"
+#include "core/plain_text.h"
 #include "runner/written.h"
 
 #define PAUSE_MS 1000
 #define NAMES_PER_PAUSE_MS 2 /* a larger directory is read less often */
+#define OUTSIDE_LOOKS 3 /* a program may open a cache before its main database */
 #define FINISH_MS 2000
 #define FINISH_LEASED_MS 250
 
@@ -19,6 +21,7 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed;
 static _Atomic enum phase phase;
 static unsigned finish_ms;
+static const char *node_dir; /* of a program with a lease; or NULL */
 
 /* What has been said about one node's directory. */
 struct told
@@ -81,6 +84,22 @@ static void tell(struct told *told, const char *dir, const struct local_files *f
     }
 }
 
+static void tell_if_outside(bool is_last)
+{
+    static unsigned n_looks;
+    char database[DB_PATH_BYTES];
+
+    if (node_dir == NULL || n_looks == OUTSIDE_LOOKS || !written_only_outside(database)) {
+        return;
+    }
+    if (++n_looks == OUTSIDE_LOOKS || is_last) {
+        plain_text(database, '?');
+        complain("not replicated: %s. So far all of the program's databases are outside the node's directory, "
+                 "so another node would start without them: keep them below %s (--quiet hides this)",
+                 database, node_dir);
+    }
+}
+
 /* Looks again even if the program has opened nothing new, since it may fill an empty file later. */
 static void *watch_files(void *unused)
 {
@@ -93,6 +112,7 @@ static void *watch_files(void *unused)
     for (bool is_last = false; !is_last;) {
         is_last = await(PHASE_FINISHING, PAUSE_MS + search.n_visited / NAMES_PER_PAUSE_MS);
         search.n_visited = 0;
+        tell_if_outside(is_last);
         for (unsigned i = 0; i < WRITTEN_NODES_MAX; i++) {
             search.known = is_last ? NULL : &told[i].list;
             if (!told[i].is_full && written_node(i, dir) && local_files_find(&search, &found)) {
@@ -112,6 +132,7 @@ void local_note_start(const struct run *run)
     if (run->is_quiet || !written_create(!run->by_seccomp)) {
         return;
     }
+    node_dir = run->node_dir;
     finish_ms = run->name != NULL ? FINISH_LEASED_MS : FINISH_MS;
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);

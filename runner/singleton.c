@@ -18,6 +18,7 @@
 #include "core/error.h"
 #include "runner/catch_up.h"
 #include "runner/checker.h"
+#include "runner/input.h"
 #include "runner/keeper.h"
 #include "runner/reporter.h"
 
@@ -287,7 +288,7 @@ static bool take_turn(struct singleton *s)
         keeper_set_deadlines(k, s->reporter.good_until, s->reporter.good_until + k->run->grace_ms);
         keeper_start(k);
         ending = keep(s);
-        if (k->stop_signal != 0 && !s->follows_leader) {
+        if ((k->stop_signal != 0 && !s->follows_leader) || input_ends_runner(k, ending != PROGRAM_ENDED)) {
             return true;
         }
         if (ending != PROGRAM_ENDED && ending != PROGRAM_HUNG) {

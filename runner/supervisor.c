@@ -15,6 +15,7 @@
 #include "runner/handlers.h"
 #include "runner/keeper.h"
 #include "runner/local_note.h"
+#include "runner/permit_server.h"
 #include "runner/session.h"
 
 #define WAKE_AGAIN_MS 50
@@ -201,6 +202,9 @@ void supervise(struct keeper *k)
     sigprocmask(SIG_SETMASK, &all, NULL);
     prctl(PR_SET_CHILD_SUBREAPER, 1);
     prctl(PR_SET_PDEATHSIG, SIGCONT);
+    if (k->run->name != NULL) {
+        permit_server_start(k->page_fd);
+    }
     local_note_start(k->run);
     is_ready = (k->run->name == NULL || set_alarm(k)) && (!k->run->by_seccomp || begin_to_serve(k->run));
     program = is_ready ? fork() : -2;

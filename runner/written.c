@@ -2,6 +2,7 @@
 #include "runner/written.h"
 
 #include <stdatomic.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,16 +18,22 @@
 #define SET_WORDS (1u << 17) /* 1 MiB, of which only the touched pages take memory */
 #define LINKS_MAX 8
 
-static struct
+/* Holds the first path that is put into it. */
+struct slot
 {
-    struct
-    {
-        _Atomic uint64_t hash; /* of dir; claims the slot */
-        _Atomic bool is_filled;
-        char dir[DB_PATH_BYTES];
-    } nodes[WRITTEN_NODES_MAX];
+    _Atomic uint64_t hash; /* of path; claims the slot */
+    _Atomic bool is_filled;
+    char path[DB_PATH_BYTES];
+};
+
+static struct set
+{
+    struct slot nodes[WRITTEN_NODES_MAX];
     _Atomic uint64_t words[SET_WORDS];
+    struct slot outside; /* a database that is below no node's directory */
+    _Atomic bool has_replica;
 } *set;
+static bool is_short; /* the supervisor is of an older release, whose set ends before `outside` */
 
 static bool map(int fd)
 {
@@ -60,7 +67,11 @@ void written_attach(void)
     struct stat st;
     int fd;
 
-    if (path == NULL || db_stat(path, &st) != 0 || st.st_size != sizeof *set) {
+    if (path == NULL || db_stat(path, &st) != 0) {
+        return;
+    }
+    is_short = st.st_size == offsetof(struct set, outside);
+    if (!is_short && st.st_size != sizeof *set) {
         return;
     }
     fd = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDWR | O_CLOEXEC);
@@ -104,31 +115,42 @@ enum local_choice written_choose(const char *path)
     return has(path, LOCAL_ASK_BELOW) ? LOCAL_ASK_BELOW : LOCAL_SKIP;
 }
 
+/* False: the slot has another path, or this one is too long. */
+static bool put(struct slot *slot, const char *path, size_t n)
+{
+    uint64_t hash = XXH64(path, n, 0) | 1, unclaimed = 0;
+
+    if (n < DB_PATH_BYTES && atomic_compare_exchange_strong(&slot->hash, &unclaimed, hash)) {
+        memcpy(slot->path, path, n);
+        slot->is_filled = true;
+    }
+    return slot->hash == hash;
+}
+
+static bool get(const struct slot *slot, char path[DB_PATH_BYTES])
+{
+    if (!slot->is_filled) {
+        return false;
+    }
+    memcpy(path, slot->path, DB_PATH_BYTES);
+    path[DB_PATH_BYTES - 1] = '\0'; /* the program can write to this memory */
+    return true;
+}
+
 static void add_node(const char *dir, size_t n)
 {
-    uint64_t hash = XXH64(dir, n, 0) | 1;
-
-    for (unsigned i = 0; i < WRITTEN_NODES_MAX && n < DB_PATH_BYTES; i++) {
-        uint64_t unclaimed = 0;
-
-        if (atomic_compare_exchange_strong(&set->nodes[i].hash, &unclaimed, hash)) {
-            memcpy(set->nodes[i].dir, dir, n);
-            set->nodes[i].is_filled = true;
-        }
-        if (set->nodes[i].hash == hash) {
-            return;
-        }
+    for (unsigned i = 0; i < WRITTEN_NODES_MAX && !put(&set->nodes[i], dir, n); i++) {
     }
 }
 
 bool written_node(unsigned i, char dir[DB_PATH_BYTES])
 {
-    if (set == NULL || !set->nodes[i].is_filled) {
-        return false;
-    }
-    memcpy(dir, set->nodes[i].dir, DB_PATH_BYTES);
-    dir[DB_PATH_BYTES - 1] = '\0'; /* the program can write to this memory */
-    return true;
+    return set != NULL && get(&set->nodes[i], dir);
+}
+
+bool written_only_outside(char database[DB_PATH_BYTES])
+{
+    return set != NULL && !set->has_replica && get(&set->outside, database);
 }
 
 /* ---- Operations ---------------------------------------------------------------------------- */
@@ -168,12 +190,32 @@ static bool find_target(const struct file_op *op, char path[PATH_MAX])
     return resolve(path, opens);
 }
 
+/* A database shows by its journal or WAL. A look at its header would drop the program's locks. */
+static void note_database(const char *path, bool is_below_node)
+{
+    size_t n = db_side_file(path);
+
+    if (is_short || n == 0 || (strcmp(path + n, "-wal") != 0 && strcmp(path + n, "-journal") != 0)) {
+        return;
+    }
+    if (is_below_node) {
+        set->has_replica = true;
+    } else {
+        (void)put(&set->outside, path, n);
+    }
+}
+
 void written_note(const struct file_op *op)
 {
     char path[PATH_MAX];
-    const char *name = set != NULL && find_target(op, path) ? db_below_node(path) : NULL;
+    const char *name;
     enum file_role role;
 
+    if (set == NULL || !find_target(op, path)) {
+        return;
+    }
+    name = db_below_node(path);
+    note_database(path, name != NULL);
     if (name == NULL) {
         return;
     }

@@ -25,6 +25,9 @@ void written_note(const struct file_op *op);
 /* The i-th node's directory in which the program has written more than replicas, if there is one. */
 bool written_node(unsigned i, char dir[DB_PATH_BYTES]);
 
+/* True if the program has used databases, but none below a node's directory. Gives the first. */
+bool written_only_outside(char database[DB_PATH_BYTES]);
+
 /* For struct local_search. */
 enum local_choice written_choose(const char *path);
 

@@ -120,6 +120,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_run_copy.py \
     tests/cluster/test_run_local_files.py \
     tests/cluster/test_run_others.py \
+    tests/cluster/test_singleton_setup.py \
     tests/cluster/test_s3.py \
     tests/cluster/test_strangers.py \
     tests/cluster/test_hosts.py \

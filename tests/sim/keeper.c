@@ -8,6 +8,7 @@
 #include <sys/wait.h>
 
 #include "cli/cli.h"
+#include "runner/input.h"
 #include "tests/sim/programs.h"
 
 struct runner *newest_runner;
@@ -114,6 +115,15 @@ void keeper_kill(struct keeper *k)
 int keeper_end(const struct keeper *k)
 {
     return k->page->status;
+}
+
+/* ---- runner/input.h ---------------------------------------------------------------------- */
+
+bool input_ends_runner(struct keeper *k, bool was_stopped)
+{
+    (void)k;
+    (void)was_stopped;
+    return false;
 }
 
 /* ---- cli/cli.h --------------------------------------------------------------------------- */
