@@ -13,6 +13,7 @@
 #include "cli/login.h"
 #include "cli/status_programs.h"
 #include "cli/targets.h"
+#include "core/entry.h"
 #include "core/program.h"
 
 #define POLL_MS 100
@@ -36,7 +37,7 @@ static const char usage[] =
     "  move      stop a program and start it on a node that stands by. Waits until\n"
     "            it has run there for a second, after passing its --check\n"
     "  stop      stop a program, and keep it stopped on all nodes. Waits until it\n"
-    "            has ended\n"
+    "            has ended. Afterwards no node can go back to release 0.4.0\n"
     "  start     let a stopped program start again. Waits as move does\n"
     "  forget    remove a program from the list, once its runners have been stopped\n"
     "\n"
@@ -195,6 +196,9 @@ static int give(struct order *o)
         if (o->term == 0 && o->to != 0 && o->to != json_number(o->program, "node", 0)) {
             say(stderr, "moving %s to node %u\n", o->name, o->to);
             o->failure_is_old = target_has_failed(o);
+        }
+        if (o->term == 0 && strcmp(o->verb, "stop") == 0 && json_number(o->status, "format", 0) < ENTRY_FORMAT_SETTINGS) {
+            complain("this is the cluster's first stopped program: no node can downgrade to release 0.4.0 or older any more");
         }
         o->term = json_number(o->status, "term", 0);
         o->lease = json_number(o->program, "lease", 0);

@@ -279,6 +279,7 @@ static bool take_turn(struct singleton *s)
     s->rest_until = 0;
     while (prepare(s)) {
         enum ending ending;
+        bool was_stopped;
 
         if (s->reporter.lease == 1 && k->page->permit.lease != 1) {
             complain("this is the cluster's first lease: its nodes can no longer go back to a release before 0.4.0");
@@ -288,17 +289,23 @@ static bool take_turn(struct singleton *s)
         keeper_set_deadlines(k, s->reporter.good_until, s->reporter.good_until + k->run->grace_ms);
         keeper_start(k);
         ending = keep(s);
-        if ((k->stop_signal != 0 && !s->follows_leader) || input_ends_runner(k, ending != PROGRAM_ENDED)) {
+        if (k->stop_signal != 0 && !s->follows_leader) {
             return true;
         }
-        if (ending != PROGRAM_ENDED && ending != PROGRAM_HUNG) {
+        was_stopped = ending != PROGRAM_ENDED && ending != PROGRAM_HUNG;
+        if (!was_stopped && !s->follows_leader) {
+            count_failure(&s->reporter);
+        }
+        if (input_ends_runner(k, ending != PROGRAM_ENDED)) {
+            return true;
+        }
+        if (was_stopped) {
             explain_stop(s, ending);
             break;
         }
         if (s->follows_leader) {
             return true;
         }
-        count_failure(&s->reporter);
         if (ending == PROGRAM_ENDED && k->page->has_ended && k->page->status == 0) {
             complain("%s exited with code 0, which ends this runner and all its processes; a server must stay in "
                      "the foreground", s->label);
