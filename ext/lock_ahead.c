@@ -14,6 +14,7 @@
 
 #include <assert.h>
 
+#include "core/sql_token.h"
 #include "ext/wait_limit.h"
 
 static int wait_for_lock(struct replicated *r)
@@ -39,6 +40,22 @@ static bool acts_as_immediate(struct replicated *r)
            !(r->has_failed_ahead && statement_reads_ours_only(*r->pdb));
 }
 
+/* Under `flotilla run` the lock's holder may copy the file, for which it needs an exact read mark. There are only
+ * four marks, so the writers that wait must not take them. A write may be meant for a temporary table. */
+static bool must_wait_unread(struct replicated *r)
+{
+    bool may_write = run_is_on() && !r->shared && !r->readonly && !r->is_query_only && r->create == NULL;
+    sqlite3 *db = may_write && r->pdb != NULL ? *r->pdb : NULL;
+    sqlite3_stmt *s = db != NULL && group_has_one_database(db) ? group_running(db) : NULL;
+    const char *sql = sqlite3_sql(s);
+
+    if (sql == NULL || sqlite3_stmt_readonly(s) || r->checkpoint.is_running || r->reservation.kind != 0) {
+        return false;
+    }
+    return (sql_is(sql_first_word(sql), "BEGIN") || (sql_changes_rows(sql) && sqlite3_db_readonly(db, "temp") < 0)) &&
+           connection_busy_timeout(db) > 0;
+}
+
 bool lock_ahead(struct replicated *r)
 {
     if (r->ahead_rc != SQLITE_OK) {
@@ -46,7 +63,7 @@ bool lock_ahead(struct replicated *r)
     }
     if (acts_as_immediate(r)) {
         r->reservation.state = RESERVATION_IMMEDIATE;
-    } else if (!group_expected(r)) {
+    } else if (!group_expected(r) && !must_wait_unread(r)) {
         return false;
     }
     r->ahead_rc = wait_for_lock(r);

@@ -46,6 +46,12 @@ class TestCopyUnderLock(Programs, harness.ClusterTest):
             self.assertEqual(db.execute("SELECT count(*) FROM t").fetchall(), [(rows,)], stderr)
         self.assertNotIn(WARNING, stderr)
 
+    def next_writer(self, waiting):
+        p = harness.wait_for("the next writer", lambda: next((w for w in waiting if w.has_answer(0)), None))
+        p.receive()
+        waiting.remove(p)
+        return p
+
     def test_beside_an_open_cursor_by_each_way(self):
         cases = itertools.product(([], ["--how=extension"], ["--how=seccomp"]),
                                   (("BEGIN IMMEDIATE", "self"), ("BEGIN EXCLUSIVE", "cp")))
@@ -69,14 +75,30 @@ class TestCopyUnderLock(Programs, harness.ClusterTest):
         first, *others = (self.program(1, SHARED, 60000) for _ in range(3))
         first.do(f"{INSERT}; BEGIN IMMEDIATE; {INSERT}")
         for p in others:
+            p.do("ATTACH ':memory:' AS other")  # with one database, it would wait without a snapshot
             p.send("BEGIN IMMEDIATE")
             self.assertFalse(p.has_answer(0.2))
         first.do("COMMIT")
         for rows in 2, 3:
-            p = harness.wait_for("the next writer", lambda: next((o for o in others if o.has_answer(0)), None))
-            p.receive()
+            p = self.next_writer(others)
             self.assert_copied(self.cp(), rows)
             p.do(f"{INSERT}; COMMIT")
+
+    def test_more_writers_wait_than_there_are_read_marks(self):
+        holder, *waiting = (self.program(1, SHARED, 60000) for _ in range(8))
+        holder.do("BEGIN IMMEDIATE")
+        for p in waiting:
+            p.send("BEGIN IMMEDIATE")
+        for rows in range(1, 19):  # each joins the queue again, at another snapshot
+            holder.do(f"{INSERT}; COMMIT")
+            holder.send("BEGIN IMMEDIATE")
+            waiting.append(holder)
+            holder = self.next_writer(waiting)
+            if rows % 6 == 0:
+                self.assert_copied(self.cp(), rows)
+        while waiting:
+            holder.do("COMMIT")
+            holder = self.next_writer(waiting)
 
     def test_an_older_reader_causes_a_warning(self):
         reader, p = self.program(1, SHARED), self.program(1, SHARED)
