@@ -16,6 +16,7 @@
 #include "core/entry.h"
 #include "core/program.h"
 
+#define ELECTION_MS 5000
 #define POLL_MS 100
 #define TIMEOUT_S 60
 #define SETTLE_MS 1000  /* a program that cannot start is also "running" for a moment */
@@ -147,6 +148,20 @@ static int look(struct order *o)
     }
     o->program = programs_find(json_at(o->status, "programs"), o->name);
     return rc;
+}
+
+/* Nodes name a dead leader until they have elected another. */
+static int await_leader(struct order *o, uint64_t deadline)
+{
+    uint64_t until = now_ms() + ELECTION_MS;
+    int rc;
+
+    cli_quiet = true;
+    while ((rc = look(o)) != CLI_OK && rc != CLI_USAGE && now_ms() < until && now_ms() < deadline) {
+        sleep_ms(POLL_MS);
+    }
+    cli_quiet = false;
+    return rc == CLI_OK ? rc : look(o); /* prints the reason */
 }
 
 static bool target_has_failed(const struct order *o)
@@ -319,7 +334,7 @@ static int judge_start(struct order *o)
     }
     o->is_in_log = true;
     if (json_flag(o->program, "keeps_ending") || now_ms() - o->had_runner_ms >= REFUSAL_MS) {
-        complain("%s is no longer stopped, but it %s; %s", o->name, summary(o), json_text(o->program, "remedy", ""));
+        complain("%s is allowed to run, and %s; %s", o->name, summary(o), json_text(o->program, "remedy", ""));
         return CLI_REFUSED;
     }
     return is_settled ? report_success(o) : GO_ON;
@@ -347,7 +362,7 @@ static bool leader_knows_verb(const struct order *o)
 
 static int carry_out(struct order *o, unsigned timeout_s)
 {
-    int rc = look(o);
+    int rc = await_leader(o, now_ms() + 1000ULL * timeout_s);
     uint64_t deadline = now_ms() + 1000ULL * timeout_s, spare_ms = 0;
 
     if (rc != CLI_OK) {

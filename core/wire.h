@@ -340,6 +340,7 @@ enum wire_keep {
  *
  * Since WIRE_EARLY_VERSION, one without a baton is a forwarded write. Its answer begins with a u64:
  * a txid that includes all that it has read and written. */
+#define WIRE_RELAY_CALLER_SHIFT 32 /* the bits of `relay` from here on tell callers apart, unless they are 0 */
 #define WIRE_RELAY(F) \
     F(u64, relay) F(u8, step) F(u8, route) F(u8, role) F(u8, linearizable) F(u32, timeout_ms) \
     F(str, db) F(str, baton) F(blob, piece)

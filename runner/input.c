@@ -51,6 +51,8 @@ static bool is_script(void)
 
 bool input_ends_runner(struct keeper *k, bool was_stopped)
 {
+    bool has_given_up = !was_stopped && k->page->has_ended && WIFEXITED(k->page->status) && k->page->status != 0;
+
     if (k->stop_signal != 0 || !was_read()) {
         return false;
     }
@@ -59,7 +61,7 @@ bool input_ends_runner(struct keeper *k, bool was_stopped)
     } else if (k->page->status != 0) {
         failure = k->page->status;
     }
-    if (failure == 0 || !is_script()) {
+    if (failure == 0 || !(has_given_up || is_script())) {
         return false;
     }
     complain("%s %s after it had read from stdin, which cannot be read again, so this runner ends. To have "

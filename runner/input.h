@@ -2,8 +2,8 @@
  * or find nothing and exit with 0. So its runner ends with the failure instead.
  *
  * A program that does not read its stdin is not affected, nor is one on a terminal. A pipe that stays open
- * with little in it may be a server's console, so that program is started again. But if it then exits with
- * 0 at the end of the pipe, the earlier failure counts. */
+ * with little in it may be a server's console, so that program is started again if it was stopped or killed.
+ * But if it then exits with 0 at the end of the pipe, the earlier failure counts. */
 #ifndef FLOTILLA_RUNNER_INPUT_H
 #define FLOTILLA_RUNNER_INPUT_H
 

@@ -39,10 +39,12 @@ uint64_t share_held(const struct share *s)
     return (s->by_caller + s->by_database) / 2;
 }
 
-/* For an amount of 1 this is the rule as share.h states it: afterwards, at most one more is held than is free. */
+/* For an amount of 1 this is the rule as share.h states it: afterwards, at most one more is held than is free.
+ * Where there are few, rounding would let one caller shut others out of a database that they share. */
 bool share_allows(const struct share *s, uint64_t amount, uint64_t total)
 {
     uint64_t taken = s->by_all + amount, held = share_held(s) + amount;
+    bool is_first = s->by_caller == 0 && amount == 1 && s->by_database <= total / 2;
 
-    return taken <= total && held <= total - taken + 1;
+    return taken <= total && (is_first || held <= total - taken + 1);
 }

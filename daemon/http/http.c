@@ -191,7 +191,7 @@ static struct http_request *request_of(void *data)
 static void take_place(struct http_request *req, struct conn *conn)
 {
     struct http *h = req->http;
-    const char *database = http_database_of(req);
+    const char *database = req->refused == ACCESS_OK ? http_database_of(req) : NULL;
 
     req->claim = (struct claim){access_caller(req, &conn->caller), source_of_name(database != NULL ? database : "")};
     if (place_identify(&h->places, &conn->place, req->claim) && conn->caller.tls) {
@@ -217,7 +217,7 @@ static enum MHD_Result begin(struct http *h, struct MHD_Connection *c,
     access_identify(req);
     http_resolve(req, path, method);
     req->refused = http_judge(req, caller, path);
-    if (conn != NULL && req->refused == ACCESS_OK && req->role != ROLE_NONE) {
+    if (conn != NULL && (req->shown == ACCESS_OK || req->role != ROLE_NONE)) {
         take_place(req, conn);
     }
     kv = service_of(req, path);
@@ -246,7 +246,7 @@ static enum MHD_Result take_body(struct http_request *req, const char *data,
                                  size_t n)
 {
     req->body_bytes += n;
-    if (req->kv != NULL && req->kv_rc == FLO_OK && !req->is_over_share) {
+    if (req->kv != NULL && req->kv_rc == FLO_OK) {
         req->kv_rc = sql_job_body(req->kv, data, n);
     }
     return req->body_bytes <= read_max(req) ? MHD_YES : MHD_NO;

@@ -1,7 +1,7 @@
 /* GET /_db/NAME/backup?at=MOMENT: a database as it was, from this node's history.
  *
  *   - the request is suspended until the moment's file is built (http_moment)
- *   - the moments thread opens the file and reads it, a piece whenever the last one is sent
+ *   - the background thread opens the file and reads it, a piece whenever the last one is sent
  *   - the reply names the moment in X-Flotilla-Txid, X-Flotilla-Checksum and X-Flotilla-Time. Older
  *     releases ignore ?at= and send the present, so clients must look for X-Flotilla-Time
  *
@@ -57,6 +57,15 @@ static bool has_room(const struct http_request *req)
 
 /* ---- The file ------------------------------------------------------------------------------ */
 
+/* On the moments' thread, each piece would wait for another caller's moment to be built. False: the node stops. */
+static bool post(struct download *d)
+{
+    if (!d->node->closing) {
+        worker_post(&d->node->background, &d->job);
+    }
+    return !d->node->closing;
+}
+
 static void close_run(struct job *job)
 {
     const struct download *d = (struct download *)job;
@@ -75,7 +84,7 @@ static void close_done(struct job *job)
 static void discard(struct download *d)
 {
     d->job = (struct job){.run = close_run, .done = close_done};
-    if (!moments_post(d->node, &d->job)) {
+    if (!post(d)) {
         close_run(&d->job);
         free(d);
     }
@@ -120,7 +129,7 @@ static void read_done(struct job *job)
 static bool read_piece(struct download *d)
 {
     d->job = (struct job){.run = read_run, .done = read_done};
-    d->is_reading = moments_post(d->node, &d->job);
+    d->is_reading = post(d);
     if (d->is_reading) {
         http_suspend(d->req);
     }

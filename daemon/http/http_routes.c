@@ -106,6 +106,12 @@ enum MHD_Result http_reply_problem(const struct http_request *req, unsigned http
     return http_reply_json(req->c, http, v, more);
 }
 
+enum MHD_Result http_reply_over_share(const struct http_request *req)
+{
+    return http_reply_problem(req, MHD_HTTP_SERVICE_UNAVAILABLE,
+                              status_error_json("overloaded", HTTP_TEXT_OVER_SHARE, NULL), NULL);
+}
+
 enum MHD_Result http_reply_refusal(struct MHD_Connection *c,
                                    const struct http_refusal *table, int rc,
                                    const char *text,
@@ -658,9 +664,8 @@ enum MHD_Result http_route(struct http_request *req, const char *path,
     if (problem != NULL) {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", argument, problem);
     }
-    if (req->is_over_share && r->serve != http_changes) { /* which tells an EventSource in its own way */
-        return http_reply_problem(req, MHD_HTTP_SERVICE_UNAVAILABLE,
-                                  status_error_json("overloaded", HTTP_TEXT_OVER_SHARE, NULL), NULL);
+    if (req->is_over_share && r->serve != http_changes && r->serve != http_sql) { /* those two look for themselves */
+        return http_reply_over_share(req);
     }
     if (req->node->is_sick && needs_disk(r, req)) {
         return http_reply_error(req->c, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS,

@@ -126,6 +126,8 @@ enum MHD_Result http_reply_error(struct MHD_Connection *c, unsigned http,
 enum MHD_Result http_reply_problem(const struct http_request *req, unsigned http, struct json_t *v,
                                    const struct http_header *more);
 
+enum MHD_Result http_reply_over_share(const struct http_request *req);
+
 /* As the table says; text, or what rc means if it is "". */
 enum MHD_Result http_reply_refusal(struct MHD_Connection *c,
                                    const struct http_refusal *table, int rc,

@@ -113,6 +113,7 @@ bool http_sql_admit(struct node *n, enum role role, struct sql_job *job)
     const struct db *db = db_find(n, job->request.id);
 
     job->request.limits = limits_of(n, role);
+    job->txid = db != NULL ? db->fsm.txid : 0;
     job->request.after = db != NULL && db->created_exact ? db->created : 0;
     if (n->is_sick && job->request.baton[0] == '\0') { /* a stream cannot move to another node */
         sql_job_refuse(job, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_hangs", HTTP_TEXT_DISK_HANGS);
@@ -132,7 +133,10 @@ void http_sql_look(struct node *n, enum role role, struct sql_job *job)
 {
     const struct db *db = job->pending ? db_find(n, job->request.id) : NULL;
 
-    job->lock_is_idle = db != NULL && job->queued && sql_job_age(job) >= ASKS_FOR_LOCK_MS && !lease_has_clients(db);
+    if (db != NULL && job->queued) {
+        job->txid = db->fsm.txid;
+        job->lock_is_idle = sql_job_age(job) >= ASKS_FOR_LOCK_MS && !lease_has_clients(db);
+    }
     if (db != NULL && must_yield(n, role, db, job)) {
         sql_job_end(job, "wal_too_long", text_wal);
     }
@@ -196,6 +200,9 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     r->linearizable = r->linearizable && !r->has_key;
     job->class = r->linearizable ? SQL_LINEARIZABLE : SQL_LOCAL;
     sql_job_glance(job);
+    if (req->is_over_share && !sql_baton_is_kept(r->baton)) { /* the others may be waiting for this stream's COMMIT */
+        return http_reply_over_share(req);
+    }
     if (r->has_key && r->baton[0] != '\0') {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", "baton",
                               "a request for a past moment cannot use a baton");

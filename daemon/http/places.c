@@ -66,7 +66,7 @@ void place_end(struct places *all, struct place *p)
 
 void *places_surplus(const struct places *all)
 {
-    const struct fair_seat *over = fair_seat_over(&all->strangers, PLACES_FOR_STRANGERS);
+    const struct fair_seat *over = fair_seat_over(&all->strangers, descriptors_part(PLACES_FOR_STRANGERS, 4));
 
     if (over == NULL) {
         over = fair_seat_over(&all->idle, busy_max() + PLACES_IDLE - all->busy.n);

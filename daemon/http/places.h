@@ -11,8 +11,8 @@
 
 #include "daemon/base/share.h"
 
-#define PLACES_FOR_STRANGERS 256
-#define PLACES_BUSY 512      /* fewer if the process has few descriptors */
+#define PLACES_FOR_STRANGERS 512
+#define PLACES_BUSY 512      /* both fewer if the process has few descriptors */
 #define PLACES_FOR_ADMINS 32 /* more that may be busy */
 #define PLACES_IDLE 128      /* more for those that are idle, which also get what the busy ones leave */
 #define PLACES_MAX (PLACES_FOR_STRANGERS + PLACES_BUSY + PLACES_IDLE)

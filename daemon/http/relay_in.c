@@ -116,6 +116,9 @@ static struct relayed *begin(struct node *n, uint32_t from, const struct wire_ms
     n->relayed = r;
     job->may_write = role >= ROLE_WRITE;
     job->claim = claim_of_database(m->relay.db);
+    if (r->number >> WIRE_RELAY_CALLER_SHIFT != 0) {
+        job->claim.caller.id = r->number >> WIRE_RELAY_CALLER_SHIFT;
+    }
     job->is_forwarded = is_forwarded;
     job->class = is_forwarded ? SQL_WRITE : SQL_LOCAL;
     job->timeout_ms = m->relay.timeout_ms;

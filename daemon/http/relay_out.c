@@ -255,7 +255,7 @@ static void await_link(struct relay_out *r)
 
 bool relay_submit(struct http_request *req, uint32_t node)
 {
-    static uint64_t numbers;
+    static uint32_t serial;
     struct relay_out *r;
 
     if (!sql_job_accept(req->kv)) {
@@ -266,7 +266,7 @@ bool relay_submit(struct http_request *req, uint32_t node)
         sql_job_refuse(req->kv, 503, "overloaded", "out of memory; nothing was written");
         return false;
     }
-    *r = (struct relay_out){.req = req, .number = ++numbers, .to = node,
+    *r = (struct relay_out){.req = req, .number = req->claim.caller.id << WIRE_RELAY_CALLER_SHIFT | ++serial, .to = node,
                         .deadline = uv_now(req->node->loop) + req->kv->timeout_ms};
     buf_init(&r->answer, SQL_FRAME_MAX);
     req->task = r;

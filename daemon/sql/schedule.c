@@ -8,9 +8,6 @@
 #define STALLED_MS 250
 #define LOCK_WAITERS 4
 
-/* The answer to a write is kept even if there is no room for it. This much stays possible for every claim. */
-#define LEAST_BYTES (256u << 10)
-
 /* The taken slots of one class. */
 struct holders
 {
@@ -18,7 +15,7 @@ struct holders
     struct
     {
         const struct claim *claim;
-        bool needs_lock;
+        const struct sql_job *job; /* NULL: none is under way */
     } list[SQL_SLOTS];
 };
 
@@ -43,7 +40,7 @@ static void add_holder(struct holders *h, const struct claim *claim, const struc
 {
     assert(h->n < SQL_SLOTS);
     h->list[h->n].claim = claim;
-    h->list[h->n++].needs_lock = needs_lock(job);
+    h->list[h->n++].job = job;
 }
 
 static void find_holders(struct sql_service *service, enum sql_class c, struct holders *h)
@@ -74,6 +71,13 @@ static bool is_stalled(const struct sql_job *job)
     return true;
 }
 
+/* A job that began at an earlier txid may have had the lock since, and be reading now. */
+static bool is_alike(const struct sql_job *other, const struct sql_job *job)
+{
+    return other != NULL && claim_equal(&other->claim, &job->claim) && needs_lock(other) == needs_lock(job) &&
+           (other->txid == job->txid || !needs_lock(job));
+}
+
 static bool awaits_lock(const struct holders *h, const struct sql_job *job)
 {
     unsigned n = 0;
@@ -82,7 +86,7 @@ static bool awaits_lock(const struct holders *h, const struct sql_job *job)
         return false;
     }
     for (unsigned i = 0; i < h->n; i++) {
-        n += h->list[i].needs_lock && claim_equal(h->list[i].claim, &job->claim);
+        n += is_alike(h->list[i].job, job);
     }
     return n >= LOCK_WAITERS;
 }
@@ -101,12 +105,6 @@ static uint64_t rank_of(const struct holders *h, const struct sql_job *job)
         return UINT64_MAX;
     }
     return share_held(&s);
-}
-
-/* Such a job has the rank of the one before it, so a long queue of one caller is ranked only once. */
-static bool is_like_previous(const struct sql_job *job)
-{
-    return job->prev != NULL && claim_equal(&job->prev->claim, &job->claim) && needs_lock(job->prev) == needs_lock(job);
 }
 
 /* A worker that served the database last still has it open, and its statements compiled. */
@@ -141,7 +139,7 @@ struct sql_job *sql_schedule_next(struct sql_service *service, enum sql_class c,
     }
     find_holders(service, c, &h);
     for (struct sql_job *job = service->queues[c].first; job != NULL && lowest > 0; job = job->next) {
-        uint64_t rank = is_like_previous(job) ? UINT64_MAX : rank_of(&h, job);
+        uint64_t rank = is_alike(job->prev, job) ? UINT64_MAX : rank_of(&h, job); /* it would not come first */
 
         if (rank < lowest) {
             lowest = rank;
@@ -191,17 +189,16 @@ bool sql_schedule_may_queue(const struct sql_job *job)
     return n < service->o.queue_max + (service->o.sql ? (r.end - r.first) / 2 : 0);
 }
 
-/* Callers that may only read are counted apart, so that they cannot use up the memory of writers. */
+/* Callers that may only read are counted apart, so that they cannot use up the memory of writers. What a caller
+ * has overdrawn holds up no other. */
 bool sql_schedule_may_keep(const struct sql_job *job, uint64_t bytes)
 {
     struct share s = {.claim = job->claim};
-    uint64_t own = 0;
 
     for (const struct sql_job *j = job->service->newest; j != NULL; j = j->older) {
-        uint64_t kept = j->may_write == job->may_write ? j->body.len + j->answer.body.len : 0;
-
-        share_count(&s, &j->claim, kept);
-        own += claim_equal(&j->claim, &job->claim) ? kept : 0;
+        if (j->may_write == job->may_write && (!j->is_overdrawn || source_equal(j->claim.caller, job->claim.caller))) {
+            share_count(&s, &j->claim, j->body.len + j->answer.body.len);
+        }
     }
-    return own + bytes <= LEAST_BYTES || share_allows(&s, bytes, SQL_MEMORY_MAX);
+    return share_allows(&s, bytes, SQL_MEMORY_MAX);
 }

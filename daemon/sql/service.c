@@ -15,6 +15,7 @@
 #include "daemon/sql/slot.h"
 
 #define TICK_MS 20
+#define BODY_STEP (16u << 10) /* memory is counted once for so much of a body, whose pieces may be single bytes */
 
 unsigned sql_hang_ms = 8000;
 unsigned sql_idle_ms = 60000;
@@ -198,6 +199,7 @@ int sql_job_answer(struct sql_job *job, const struct sql_answer *a)
     if (a->body.len > 0) {
         memcpy(copy, a->body.data, a->body.len);
     }
+    job->is_overdrawn = a->body.len >= BODY_STEP && !sql_schedule_may_keep(job, a->body.len);
     job->answer = *a;
     job->answer.body.data = copy;
     finish(job);
@@ -505,7 +507,10 @@ int sql_job_body(struct sql_job *job, const void *data, size_t n)
     if (n > job->body.max - job->body.len) {
         return FLO_TOOBIG;
     }
-    return sql_schedule_may_keep(job, n) ? buf_append(&job->body, data, n) : FLO_BUSY;
+    if ((job->body.len == 0 || job->body.len % BODY_STEP + n >= BODY_STEP) && !sql_schedule_may_keep(job, n)) {
+        return FLO_BUSY;
+    }
+    return buf_append(&job->body, data, n);
 }
 
 bool sql_job_accept(struct sql_job *job)

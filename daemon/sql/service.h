@@ -93,6 +93,8 @@ struct sql_job
     bool is_forwarded;         /* by another node */
     bool begins_to_write;      /* so it needs the write lock at once */
     bool lock_is_idle;         /* no client of this node holds that lock or waits for it */
+    uint64_t txid;             /* of its database, when the job was last seen outside a slot */
+    bool is_overdrawn;         /* it may have written, so its answer was kept although there was no room */
     void (*done)(void *data);  /* NULL: nobody waits any more */
     void *data;
     bool answered;

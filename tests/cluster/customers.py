@@ -114,7 +114,8 @@ class Customer(contextlib.ExitStack):
         self.send_many(20, ENDLESS, "&level=linearizable")
 
     def idle_streams(self):
-        return [self.listen() for _ in range(290)]
+        for _ in range(290):
+            self.listen()
 
     def different_streams(self):
         for i in range(96):

@@ -8,6 +8,7 @@ import itertools
 import json
 import socket
 import ssl
+import time
 
 import harness
 import suite
@@ -63,10 +64,25 @@ class TestOthersAreServed(NeighbourTest):
             customer.send_many(4, ENDLESS)
         self.assert_served(self.customer())
 
+    def test_in_a_database_that_two_tokens_share(self):
+        token = token_for(self.cluster, "write", "first")
+        for customer in [self.customer(token, database) for database in ("common", None, None)]:
+            customer.send_many(4, ENDLESS)
+        self.assert_served(self.customer(database="common"))
+
+    def test_beside_answers_to_writes_that_are_not_read(self):
+        greedy, other = self.customer(), self.customer()
+        migration = greedy.lock()
+        writes = greedy.send_many(24, f"{INSERT} RETURNING hex(zeroblob(3500000))")
+        migration.sql("COMMIT")
+        wait_for("the answers", lambda: answered(writes) == writes, 30)
+        other.sql("SELECT zeroblob(1000000)")
+
     def test_beside_bodies_that_wait(self):
         greedy, long = self.customer(), INSERT + " " * (3 << 20)
         greedy.lock()
-        self.assert_overloaded(greedy.send_many(24, long)[-1].getresponse())
+        writes = greedy.send_many(24, long)
+        self.assert_overloaded(wait_for("a refusal", lambda: answered(writes))[0].getresponse())
         self.customer().sql(long)
 
     def test_beside_backups_that_are_not_read(self):
@@ -90,8 +106,11 @@ class TestOwnShare(NeighbourTest):
 
     def test_streams_of_changes(self):
         greedy = self.customer()
-        replies = greedy.idle_streams()
-        self.assertEqual(collections.Counter(r.status for r in replies), {200: 256, 503: 34})
+        replies = [greedy.listen() for _ in range(255)]
+        baton = json.load(greedy.send_many(1, "BEGIN", baton=None)[0].getresponse())["baton"]
+        replies += [greedy.listen() for _ in range(2)]
+        self.assertEqual(greedy.send_many(1, "COMMIT", baton=baton)[0].getresponse().status, 200)
+        self.assertEqual(collections.Counter(r.status for r in replies), {200: 256, 503: 1})
         self.assert_overloaded(replies[-1])
         self.assert_overloaded(greedy.send_many(1, INSERT)[0].getresponse())
         event_source = greedy.listen(Accept="text/event-stream")
@@ -100,8 +119,10 @@ class TestOwnShare(NeighbourTest):
     def test_writes_wait_for_a_lock_in_the_queue_and_are_all_done(self):
         customer = self.customer()
         migration = customer.lock()
-        writes = customer.send_many(112, INSERT)
-        self.assert_overloaded(customer.send_many(1, INSERT)[0].getresponse())
+        writes = customer.send_many(113, INSERT)
+        (refused,) = wait_for("a refusal", lambda: answered(writes))
+        self.assert_overloaded(refused.getresponse())
+        writes.remove(refused)
         migration.sql("COMMIT")
         self.assertEqual({w.getresponse().status for w in writes}, {200})
         self.assertEqual(customer.sql("SELECT count(*) FROM t")["results"][0]["rows"], [[112]])
@@ -110,15 +131,28 @@ class TestOwnShare(NeighbourTest):
         customer = self.customer()
         customer.lock()
         customer.send_many(48, INSERT)
-        wait_for("a timeout behind the lock", lambda: b"write lock" in
+        wait_for("a timeout behind the lock", lambda: b"behind earlier requests that wait for" in
                  customer.send("POST", "/sql?timeout=1", {"sql": INSERT}).getresponse().read(), PATIENCE_S)
+
+    def write_and_read_on(self, customer, write):
+        requests = [{"type": "execute", "stmt": {"sql": sql}} for sql in (write, ENDLESS)] + [{"type": "close"}]
+        for _ in range(4):
+            customer.send("POST", "/v2/pipeline", {"requests": requests})
 
     def test_requests_that_have_given_the_lock_back_hold_up_no_write(self):
         customer = self.customer()
-        requests = [{"type": "execute", "stmt": {"sql": sql}} for sql in (INSERT, ENDLESS)] + [{"type": "close"}]
-        for _ in range(6):
-            customer.send("POST", "/v2/pipeline", {"requests": requests})
+        self.write_and_read_on(customer, "DELETE FROM t WHERE 0")
+        time.sleep(0.5)  # until the database counts as stalled
         customer.write()
+
+    def test_requests_that_have_committed_keep_no_write_from_the_lock(self):
+        customer = self.customer()
+        self.write_and_read_on(customer, INSERT)
+        wait_for("their rows", lambda: customer.sql("SELECT count(*) FROM t")["results"][0]["rows"] == [[4]], 20)
+        customer.lock()
+        for _ in range(2):
+            reply = customer.send("POST", "/sql?timeout=1", {"sql": INSERT}).getresponse()
+            self.assertNotIn(b"behind earlier requests", reply.read())
 
     def test_a_pool_of_connections_is_delayed_and_not_reset(self):
         def hello():

@@ -95,7 +95,8 @@ class TestServing(ServingTest):
             self.assertEqual(self.runners[-1].wait(60), 0)
         self.start_on_1({2: RUNS})
         self.cluster.make_lead(self.cluster.followers()[0])
-        self.assertIn("has failed on node 2", self.wait_status("runs on node 1, but keeps ending", 1))
+        wait_for("the new leader to hear of the standby",
+                 lambda: "has failed on node 2" in self.wait_status("runs on node 1, but keeps ending", 1), 30)
         self.start(3)
         self.wait_program(standby=[2, 3], problem=False)
 
@@ -126,6 +127,21 @@ class TestServing(ServingTest):
         self.assertRegex(self.cli("program", "start", self.name, code=1), "failed on node 1|keeps ending")
         self.stop_runners()
         self.assertIn("no node has a runner", self.cli("program", "start", self.name, code=1))
+
+
+class TestFirstStop(ServingTest):
+    env = {}
+
+    def test_it_waits_for_an_election_and_says_that_it_bars_a_downgrade(self):
+        leader, holder = self.cluster.leader(), self.cluster.followers()[0]
+        self.start(holder.id)
+        self.wait_program(state="running")
+        self.assertIn("no node can downgrade", self.cluster.cli("program", "stop", self.name).stderr)
+        leader.kill()
+        self.assertIn(f"runs on node {holder.id}", self.cli("program", "start", self.name))
+
+    def tearDown(self):
+        self.stop_runners()
 
 
 class TestRemoval(ServingTest):

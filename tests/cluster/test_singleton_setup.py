@@ -99,8 +99,13 @@ class TestStdin(SetupTest):
     def test_a_pipe_that_ends_after_the_restart(self):
         p = self.start("echo .ok; exec sh", before=[*self.runner(), "sh", "-c"])
         p.receive()
-        p.do("exit 3")
+        p.do("kill -9 $$")
         p.process.stdin.close()
+        self.assertNotEqual(p.process.wait(30), 0)
+
+    def test_the_rest_of_a_slow_script_does_not_run_after_a_failure(self):
+        p = self.start("sh", before=self.runner())
+        p.send("exit 3")
         self.assertEqual(p.process.wait(30), 3)
 
     def test_a_stopped_script_is_no_success(self):

@@ -225,7 +225,7 @@ class TestHttpPort(StrangersTest):
     def test_idle_connections_push_out_only_their_own(self):
         mine = [self.keep(self.as_root()) for _ in range(20)]
         self.assertTrue(all(map(is_served, mine)))
-        for _ in range(300):
+        for _ in range(550):
             self.assertTrue(is_served(self.keep(self.as_user())))
         self.assertEqual(sum(map(is_served, mine)), 20)
 

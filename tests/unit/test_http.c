@@ -29,6 +29,7 @@
 #include <cmocka.h>
 
 #include "core/error.h"
+#include "daemon/base/descriptors.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/drain.h"
 #include "daemon/clients/node_status.h"
@@ -1633,6 +1634,7 @@ int main(void)
         T(test_bind_fails),        T(test_stop_closes),
     };
 
+    descriptors_raise(&(struct settings){0});
     curl_global_init(CURL_GLOBAL_DEFAULT);
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
