@@ -46,7 +46,7 @@
 #define IDLE_AFTER_MS 1000
 #define IDLE_TICK_MS 125 /* at most; ordinarily raft's tick comes sooner */
 #define IDLE_HEARTBEATS 5 /* in an election timeout, at least */
-#define SQL_QUEUE_MAX 64
+#define SQL_QUEUE_MAX 160 /* a large pool of connections may ask all at once */
 #define SQL_BODY_MAX (4u << 20)
 
 /* ---- Stopping --------------------------------------------------------------------------- */

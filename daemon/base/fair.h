@@ -85,7 +85,7 @@ struct fair_rate
 bool fair_rate_allows(struct fair_rate *rate, unsigned per_second, struct source source,
                       uint64_t now);
 
-/* One that was allowed does not count after all. */
+/* Work that was allowed does not count after all. */
 void fair_rate_refund(struct fair_rate *rate, struct source source);
 
 /* ---- Lines in the log ---- */

@@ -76,8 +76,8 @@ struct http_request
     struct http_path path;        /* with a route: the database that the path names */
     char allow[HTTP_ALLOW_BYTES]; /* without a route: the methods that the path takes */
     enum sql_op op;               /* 0: it is no request for SQL */
-    struct claim claim;           /* if it is allowed */
-    bool is_over_share;           /* so it gets 503; see places.h */
+    struct claim claim;           /* whose share the request uses */
+    bool is_over_share;           /* the claim has no place left; see places.h */
     bool path_has_nul;
     bool close_ends_body; /* see reset.h */
     uint64_t body_bytes;

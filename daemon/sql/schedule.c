@@ -175,18 +175,15 @@ bool sql_schedule_awaits_lock(const struct sql_job *job)
 
 /* ---- Queues and memory ----------------------------------------------------------------------- */
 
-/* The queues have no total: each job has a connection, and those are shared (daemon/http/places.h). For SQL,
- * the jobs that a claim could have in slots may be in the queue instead. */
+/* The queues have no total: each job has a connection, and those are shared (daemon/http/places.h). */
 bool sql_schedule_may_queue(const struct sql_job *job)
 {
-    const struct sql_service *service = job->service;
-    struct sql_range r = slots_of(service, job->class);
     unsigned n = 0;
 
-    for (const struct sql_job *j = service->newest; j != NULL; j = j->older) {
-        n += (service->o.sql ? j->pending : j->queued) && j->class == job->class && claim_equal(&j->claim, &job->claim);
+    for (const struct sql_job *j = job->service->queues[job->class].first; j != NULL; j = j->next) {
+        n += claim_equal(&j->claim, &job->claim);
     }
-    return n < service->o.queue_max + (service->o.sql ? (r.end - r.first) / 2 : 0);
+    return n < job->service->o.queue_max;
 }
 
 /* Callers that may only read are counted apart, so that they cannot use up the memory of writers. What a caller

@@ -89,7 +89,7 @@ struct sql_job
     struct buf key, body;      /* what its blobs are */
     uint32_t timeout_ms;       /* 0: as all */
     bool may_write;            /* the caller's role; set before sql_job_body */
-    struct claim claim;        /* the same */
+    struct claim claim;        /* whose share it uses; set then, too */
     bool is_forwarded;         /* by another node */
     bool begins_to_write;      /* so it needs the write lock at once */
     bool lock_is_idle;         /* no client of this node holds that lock or waits for it */

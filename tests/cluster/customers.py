@@ -102,7 +102,7 @@ class Customer(contextlib.ExitStack):
 
     def waiting_writes(self):
         self.lock()
-        self.send_many(120, INSERT)
+        self.send_many(220, INSERT)
 
     def open_transactions(self):
         self.send_many(80, "BEGIN", baton=None)

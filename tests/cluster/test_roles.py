@@ -138,7 +138,7 @@ class TestSql(RoleTest):
 
     def test_a_role_that_fills_slots_and_queue_keeps_no_higher_one_out(self):
         for role, higher in ("read", "write"), ("write", "admin"):
-            flood = [self.start(role, FOR_EVER) for _ in range(70)]
+            flood = [self.start(role, FOR_EVER) for _ in range(166)]
             refused = select.select(flood, [], [], 20 * SLOWNESS)[0][0]
             self.assert_refused(self.answer(refused), 503, "too many requests")
             self.assert_done(self.ask(higher, INSERT))
