@@ -144,6 +144,8 @@ class TestSql(RoleTest):
             self.assert_done(self.ask(higher, INSERT))
             for s in flood:
                 s.close()
+            # All tokens here are one caller, whose share of the connections has no room for two floods.
+            wait_for("the flood to end", lambda r=role: self.ask(r, "SELECT 1")[0] == 200)
 
     def test_readers_that_fill_the_memory_for_bodies_keep_no_writer_out(self):
         def refused(method, path, size, body):
