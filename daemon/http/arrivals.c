@@ -22,7 +22,7 @@
 #include "daemon/base/owner_of.h"
 
 #define TLS_FIRST_BYTE 0x16
-#define SILENT_MS 10000
+#define SILENT_MS 10000 /* for the client or the list of users to speak */
 #define SWEEP_MS (SILENT_MS / 4)
 #define ACCEPT_AT_ONCE 16 /* then others have their turn */
 #define PACE_MS 1         /* after a handshake, for the connections that are open */
@@ -38,7 +38,7 @@ struct arrival
     struct caller caller;
     struct sockaddr_storage to;
     struct fair_seat seat;
-    uint64_t since;
+    uint64_t since; /* its stage began */
     uv_poll_t poll; /* for the first byte */
     enum stage stage;
     uv_work_t work; /* asks */
@@ -117,6 +117,7 @@ static void move_on(struct arrival *x, enum stage stage)
     x->owner->n[x->stage]--;
     x->owner->n[stage]++;
     x->stage = stage;
+    x->since = uv_now(x->owner->loop);
 }
 
 static struct arrival *oldest_in(const struct arrivals *a, enum stage stage)
@@ -345,8 +346,10 @@ static void on_sweep(uv_timer_t *timer)
     struct arrival *next;
 
     for (struct arrival *x = a->list; x != NULL; x = next) {
+        uint64_t limit_ms = x->stage == WHOSE || x->stage == PACED ? ARRIVALS_TURN_MS : SILENT_MS;
+
         next = x->next;
-        if (!x->working && uv_now(a->loop) - x->since > SILENT_MS) {
+        if (!x->working && uv_now(a->loop) - x->since > limit_ms) {
             refuse(x);
         }
     }

@@ -16,6 +16,7 @@
 
 #define ARRIVALS_MAX 512 /* fewer if the process has few descriptors */
 #define ARRIVALS_TLS_PER_S 100
+#define ARRIVALS_TURN_MS 120000 /* the longest wait for a turn; a busy machine manages far fewer handshakes */
 
 struct credentials;
 struct arrivals;

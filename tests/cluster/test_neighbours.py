@@ -70,6 +70,7 @@ class TestOthersAreServed(NeighbourTest):
             customer.send_many(4, ENDLESS)
         self.assert_served(self.customer(database="common"))
 
+    @suite.alone  # more than 128 MiB of JSON keep both cores busy for seconds
     def test_beside_answers_to_writes_that_are_not_read(self):
         greedy, other = self.customer(), self.customer()
         migration = greedy.lock()
@@ -156,17 +157,14 @@ class TestOwnShare(NeighbourTest):
             self.assertNotIn(b"behind earlier requests", reply.read())
 
     def test_a_pool_of_connections_is_delayed_and_not_reset(self):
-        def hello():
-            out = ssl.MemoryBIO()
-            with contextlib.suppress(ssl.SSLWantReadError):
-                tls.wrap_bio(ssl.MemoryBIO(), out, server_hostname="127.0.0.1").do_handshake()
-            return out.read()
-
-        tls, address = self.customer().tls, ("127.0.0.1", self.cluster[1].http_port)
-        pool = [(self.enterContext(socket.create_connection(address, PATIENCE_S)), hello()) for _ in range(250)]
-        for s, first in pool:
+        hello, address = ssl.MemoryBIO(), ("127.0.0.1", self.cluster[1].http_port)
+        with contextlib.suppress(ssl.SSLWantReadError):
+            self.customer().tls.wrap_bio(ssl.MemoryBIO(), hello, server_hostname="127.0.0.1").do_handshake()
+        first = hello.read()
+        pool = [self.enterContext(socket.create_connection(address, PATIENCE_S)) for _ in range(250)]
+        for s in pool:
             s.sendall(first)
-        self.assertEqual({s.recv(1) for s, _ in pool}, {b"\x16"})
+        self.assertEqual({s.recv(1) for s in pool}, {b"\x16"})
 
 
 if __name__ == "__main__":

@@ -13,6 +13,7 @@
 
 #include <arpa/inet.h>
 #include <netinet/in.h>
+#include <poll.h>
 #include <semaphore.h>
 #include <string.h>
 #include <unistd.h>
@@ -39,6 +40,14 @@ static bool closed;
 
 static bool is_strangers[65536]; /* by port */
 static sem_t list_answers;
+static _Atomic bool kernel_is_slow;
+static uint64_t stopped_at_ms; /* 0: the clock runs. Timers keep the real time */
+
+uint64_t uv_now(const uv_loop_t *l)
+{
+    (void)l;
+    return stopped_at_ms != 0 ? stopped_at_ms : uv_hrtime() / 1000000;
+}
 
 bool connection_is_local(const struct sockaddr_storage *from, const struct sockaddr_storage *to)
 {
@@ -50,6 +59,9 @@ bool connection_owner(const struct sockaddr_storage *from, const struct sockaddr
                       uid_t *owner)
 {
     (void)to;
+    while (kernel_is_slow) {
+        usleep(1000);
+    }
     *owner = is_strangers[ntohs(((const struct sockaddr_in *)from)->sin_port)] ? STRANGER : 0;
     return true;
 }
@@ -88,6 +100,7 @@ static int set_up(void **state)
 
     (void)state;
     n_taken = n_trusted = 0;
+    stopped_at_ms = 0;
     closed = false;
     memset(is_strangers, 0, sizeof is_strangers);
     sem_init(&list_answers, 0, 0);
@@ -113,6 +126,7 @@ static void on_closed(void *data)
 static int tear_down(void **state)
 {
     (void)state;
+    kernel_is_slow = false;
     arrivals_close(arrivals, on_closed, NULL);
     uv_close((uv_handle_t *)&ticker, NULL);
     uv_run(&loop, UV_RUN_DEFAULT);
@@ -154,9 +168,17 @@ static void wait_for(const unsigned *n, unsigned want)
 
 static bool is_closed(int fd)
 {
-    char byte;
+    return poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 0) == 1; /* the node's end sends nothing */
+}
 
-    return recv(fd, &byte, 1, MSG_DONTWAIT) == 0;
+static void wait_until_closed(int fd)
+{
+    uint64_t start = uv_hrtime();
+
+    while (!is_closed(fd)) {
+        uv_run(&loop, UV_RUN_ONCE);
+        assert_true(uv_hrtime() - start < LIMIT_MS * 1000000ULL);
+    }
 }
 
 /* ---- What holds ------------------------------------------------------------------------------- */
@@ -231,6 +253,53 @@ static void test_handshakes_over_the_rate_wait_and_hold_up_no_other(void **state
     close(other);
 }
 
+/* Each leap of the clock lets only one second's handshakes begin, as on a machine that is far too busy. */
+static void test_a_handshake_may_wait_longer_than_a_silent_connection(void **state)
+{
+    enum { N = 4 * ARRIVALS_TLS_PER_S };
+    int fd[N], silent = client_at(REMOTE, 0, false), plain;
+
+    (void)state;
+    stopped_at_ms = uv_now(&loop);
+    for (unsigned i = 0; i < N; i++) {
+        fd[i] = client_at(REMOTE, 0x16, false);
+    }
+    plain = client('G', false);
+    wait_for(&n_trusted, 1); /* so all before it have arrived */
+    stopped_at_ms += ARRIVALS_TURN_MS;
+    wait_until_closed(silent);
+    assert_false(is_closed(fd[N - 1]));
+    stopped_at_ms++;
+    wait_until_closed(fd[N - 1]);
+    assert_true(n_taken < N);
+    for (unsigned i = 0; i < N; i++) {
+        close(fd[i]);
+    }
+    close(silent);
+    close(plain);
+}
+
+static void test_a_local_connection_may_wait_as_long_for_its_user_to_be_found(void **state)
+{
+    int fd[4];
+
+    (void)state;
+    stopped_at_ms = uv_now(&loop);
+    kernel_is_slow = true;
+    fd[0] = client_at(REMOTE, 0, false);
+    fd[1] = client('G', false);
+    fd[2] = client('G', false);
+    fd[3] = client_at(REMOTE, 'G', false);
+    wait_for(&n_taken, 1);
+    stopped_at_ms += ARRIVALS_TURN_MS;
+    wait_until_closed(fd[0]);
+    kernel_is_slow = false;
+    wait_for(&n_trusted, 2);
+    for (unsigned i = 0; i < 4; i++) {
+        close(fd[i]);
+    }
+}
+
 static void test_no_answer_from_the_list_of_users(void **state)
 {
     int fd[100], mine;
@@ -260,6 +329,10 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_the_oldest_silent_one_makes_room, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_an_address_pushes_out_only_its_own, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_handshakes_over_the_rate_wait_and_hold_up_no_other, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_a_handshake_may_wait_longer_than_a_silent_connection, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(test_a_local_connection_may_wait_as_long_for_its_user_to_be_found, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_no_answer_from_the_list_of_users, set_up, tear_down),
     };
