@@ -71,7 +71,7 @@ struct order
     /* What a move has seen. */
     bool failure_is_old; /* the target's mark "failed" dates from before the order */
     long long running_lease;
-    uint64_t running_since_ms;
+    long long served_ms_at_first; /* under that lease */
 
     /* What a stop or start has seen. */
     bool is_in_log;
@@ -196,6 +196,16 @@ static int judge_refusal(struct order *o, const struct fetch *f)
     return o->term != 0 && now_ms() - o->refused_since_ms < REFUSAL_MS ? GO_ON : leader_judge(f);
 }
 
+static void warn_of_side_effects(const struct order *o)
+{
+    if (strcmp(o->verb, "stop") == 0 && json_number(o->status, "format", 0) < ENTRY_FORMAT_SETTINGS) {
+        complain("this is the cluster's first stopped program: no node can downgrade to release 0.4.0 or older any more");
+    }
+    if (strcmp(o->verb, "forget") == 0 && json_flag(o->program, "stop_ordered")) {
+        complain("the stop of %s is forgotten too: a runner that starts or returns will run it", o->name);
+    }
+}
+
 static int give(struct order *o)
 {
     char *path = o->to != 0 ? format("/_raft/programs/%s?name=%s&to=%u", o->verb, o->name, o->to)
@@ -212,8 +222,8 @@ static int give(struct order *o)
             say(stderr, "moving %s to node %u\n", o->name, o->to);
             o->failure_is_old = target_has_failed(o);
         }
-        if (o->term == 0 && strcmp(o->verb, "stop") == 0 && json_number(o->status, "format", 0) < ENTRY_FORMAT_SETTINGS) {
-            complain("this is the cluster's first stopped program: no node can downgrade to release 0.4.0 or older any more");
+        if (o->term == 0) {
+            warn_of_side_effects(o);
         }
         o->term = json_number(o->status, "term", 0);
         o->lease = json_number(o->program, "lease", 0);
@@ -238,17 +248,20 @@ static bool is_in_state(json_t *program, const char *state)
     return strcmp(json_text(program, "state", ""), state) == 0;
 }
 
-/* True once the program has run for SETTLE_MS under one lease, on whichever node. */
+/* True once the program has run for another SETTLE_MS under one lease, on whichever node. The time is that of
+ * its runner's reports: the state outlasts a dead runner, and a restart can fall between two looks. Leaders of
+ * release 0.4.0 do not tell that time. */
 static bool has_settled(struct order *o)
 {
     bool runs = is_in_state(o->program, "running");
     long long lease = runs ? json_number(o->program, "lease", 0) : 0;
+    long long served_ms = json_number(o->program, "served_ms", (long long)now_ms());
 
-    if (lease != o->running_lease) {
+    if (lease != o->running_lease || served_ms < o->served_ms_at_first) {
         o->running_lease = lease;
-        o->running_since_ms = now_ms();
+        o->served_ms_at_first = served_ms;
     }
-    return runs && now_ms() - o->running_since_ms >= SETTLE_MS;
+    return runs && served_ms - o->served_ms_at_first >= SETTLE_MS;
 }
 
 static int report_success(const struct order *o)

@@ -3,6 +3,7 @@
 #include "runner/descendants.h"
 
 #include <dirent.h>
+#include <errno.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/wait.h>
@@ -82,16 +83,20 @@ bool descendants_include(int pid)
 }
 
 /* A process's children are noted first, because they get another parent when it ends. */
-void descendants_signal(int signal)
+int descendants_signal(int signal)
 {
     struct pids list = {0};
+    pid_t forbidden = 0;
 
     add_children(&list, getpid());
     for (size_t i = 0; i < list.n; i++) {
         add_children(&list, list.of[i]);
-        kill(list.of[i], signal);
+        if (kill(list.of[i], signal) != 0 && errno == EPERM && process_state(list.of[i]) != 'Z') {
+            forbidden = list.of[i];
+        }
     }
     free(list.of);
+    return forbidden;
 }
 
 /* Orphans become children of this process, so it has descendants for as long as it has children. */

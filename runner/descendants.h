@@ -6,8 +6,9 @@
 
 bool descendants_include(int pid);
 
-/* A process that starts or loses its parent meanwhile may be missed. */
-void descendants_signal(int signal);
+/* A process that starts or loses its parent meanwhile may be missed. Returns a process that this one is not
+ * allowed to signal, or 0. */
+int descendants_signal(int signal);
 
 /* Returns when all are gone. */
 void descendants_kill(void);

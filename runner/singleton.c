@@ -18,6 +18,7 @@
 #include "core/error.h"
 #include "runner/catch_up.h"
 #include "runner/checker.h"
+#include "runner/descendants.h"
 #include "runner/input.h"
 #include "runner/keeper.h"
 #include "runner/reporter.h"
@@ -168,6 +169,24 @@ static enum ending look(const struct singleton *s)
     return is_hung(&s->keeper) ? PROGRAM_HUNG : STILL_RUNS;
 }
 
+/* A process of another user may be beyond this one's signals. The lease is kept meanwhile, so that the program
+ * neither counts as stopped nor starts elsewhere. True if there was one. */
+static bool await_unkillable(struct singleton *s)
+{
+    int pid = descendants_signal(0);
+
+    if (pid == 0) {
+        return false;
+    }
+    complain("%s cannot be stopped, because this runner may not signal its process %d: kill that, and start "
+             "'flotilla run' as the program's user or with CAP_KILL", s->label, pid);
+    while (descendants_signal(SIGKILL) != 0) {
+        (void)reporter_report(&s->reporter, RUNNER_STOPS);
+        sleep_ms(PROGRAM_REPORT_MS);
+    }
+    return true;
+}
+
 /* Returns when all processes of the program are gone. A signal to this process has gone to the program
  * already; --where-leads then lets it take as long as it likes. */
 static enum ending keep(struct singleton *s)
@@ -200,7 +219,7 @@ static enum ending keep(struct singleton *s)
     if (ending == STILL_RUNS) {
         ending = look(s);
     }
-    is_late = run_now() >= kill_at && r->is_holder;
+    is_late = !await_unkillable(s) && run_now() >= kill_at && r->is_holder;
     keeper_kill(k);
     if (is_late) {
         complain("%s was killed, because it had not ended after %u s; raise --grace if it needs longer", s->label,

@@ -192,9 +192,10 @@ static json_t *program_json(const struct node_status *s, const struct program_st
     struct description d;
 
     describe(&d, s, p);
-    return json_pack("{s:s, s:s, s:o, s:o, s:o, s:o, s:o, s:b, s:b, s:b, s:s, s:b, s:s?}", "name", p->name,
+    return json_pack("{s:s, s:s, s:o, s:o, s:o, s:o, s:o, s:o, s:b, s:b, s:b, s:s, s:b, s:s?}", "name", p->name,
                      "state", states[p->state].name, "node", of_holder(p, p->node),
                      "lease", of_holder(p, p->lease), "grace_ms", of_holder(p, p->grace_ms),
+                     "served_ms", s->is_leader ? json_integer((json_int_t)p->served_ms) : json_null(),
                      "standby", nodes_json(&p->standby), "failed", nodes_json(&p->failed),
                      "stop_ordered", p->stop_ordered, "awaits_check", p->awaits_check, "keeps_ending", p->keeps_ending,
                      "summary", d.summary, "problem", d.remedy != NULL, "remedy", d.remedy);

@@ -151,6 +151,7 @@ static int note_report(struct ledger *l, const struct runner_report *said, uint6
     if (said->host != r->said.host) {
         r->host_since = now;
     }
+    r->served_ms = said->state == RUNNER_RUNS && r->said.state == RUNNER_RUNS ? r->served_ms + now - r->heard_at : 0;
     r->said = *said;
     r->heard_at = now;
     return FLO_OK;
@@ -374,6 +375,7 @@ void ledger_lead(struct ledger *l, uint32_t node, uint64_t now)
     for (struct ledger_runner *r = l->runners; r < l->runners + l->n_runners; r++) {
         r->is_heard = false;
         r->heard_at = now;
+        r->served_ms = 0;
     }
 }
 

@@ -306,6 +306,7 @@ struct program_status
     uint32_t node, lease, grace_ms; /* of the holder; 0 if there is none */
     struct node_ids standby;        /* have a runner without the lease */
     struct node_ids failed;         /* of these: the program kept failing when it was last there */
+    uint64_t served_ms;             /* without a break, up to the holder's last report. Only the leader knows */
     bool stop_ordered;
     bool awaits_check; /* it is starting, and only its check is still to pass */
     bool keeps_ending; /* on every node that has a runner */

@@ -2,6 +2,9 @@
 """Whether a singleton serves: `run --check`, programs that keep ending, `program stop` and `start`, and
 `member remove` (doc/programs.md)."""
 import json
+import os
+import signal
+import unittest
 
 import harness
 from harness import has_ended, wait_for
@@ -127,6 +130,33 @@ class TestServing(ServingTest):
         self.assertRegex(self.cli("program", "start", self.name, code=1), "failed on node 1|keeps ending")
         self.stop_runners()
         self.assertIn("no node has a runner", self.cli("program", "start", self.name, code=1))
+
+
+class TestNoFalseSuccess(ServingTest):
+    def test_a_runner_that_has_just_fallen_silent(self):
+        self.start(1, grace=600)
+        self.wait_program(state="running")
+        self.runners[0].send_signal(signal.SIGSTOP)
+        try:
+            self.cli("program", "start", self.name, "--timeout=5", code=4)
+        finally:
+            self.runners[0].send_signal(signal.SIGCONT)
+
+    @unittest.skipUnless(os.geteuid() == 0, "other users take root")
+    def test_a_process_that_the_runner_may_not_kill(self):
+        self.file("pids").touch()
+        self.start(1, f"echo $$ >>{self.file('pids')}; exec setpriv --reuid=54321 sleep 1000", grace=1,
+                   before=["setpriv", "--bounding-set=-kill"])
+        (pid,) = wait_for("the program", self.pids, 30)
+        try:
+            wait_for("its change of user", lambda: os.stat(f"/proc/{pid}").st_uid == 54321, 30)
+            self.cli("program", "stop", self.name, "--timeout=6", code=4)
+            self.wait_output(f"may not signal its process {pid}")
+        finally:
+            os.kill(pid, signal.SIGKILL)
+        self.wait_program(state="stopped")
+        self.stop_runners()
+        self.assertIn("is forgotten too", self.cli("program", "forget", self.name))
 
 
 class TestFirstStop(ServingTest):

@@ -22,6 +22,10 @@ FAILS = "exit 1"
 # ---- Real nodes and runners ---------------------------------------------------
 
 
+def timeless(programs):
+    return [{**p, "served_ms": None} for p in programs]
+
+
 class ProgramTest(harness.ClusterTest):
     env = {**harness.PATIENT, "FLOTILLA_DRAIN_GRACE": "0", "FLOTILLA_DRAIN_DURATION": "0"}
 
@@ -40,11 +44,11 @@ class ProgramTest(harness.ClusterTest):
         self.assertEqual(done.returncode, code, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
-    def start(self, node, script=RUNS, grace=2, options=(), stderr=None):
+    def start(self, node, script=RUNS, grace=2, options=(), stderr=None, before=()):
         how = ["--where-leads"] if self.name.endswith("@leader") else ["--singleton", self.name]
         runner = subprocess.Popen(
-            [harness.CLI, "run", "--quiet", *how, *options, f"--grace={grace}", "--dir", self.cluster[node].dir,
-             "--", "sh", "-c", script],
+            [*before, harness.CLI, "run", "--quiet", *how, *options, f"--grace={grace}",
+             "--dir", self.cluster[node].dir, "--", "sh", "-c", script],
             stdin=subprocess.DEVNULL, stderr=stderr, env=harness.child_environment())
         harness.started_processes.append(runner)
         self.runners.append(runner)
@@ -97,8 +101,8 @@ class TestPrograms(ProgramTest):
         wait_for("the list", lambda: self.cli("program", "list").split()[5:] ==
                  [self.name, "running", "1", "2,3", "-"], 30)
         for command in ["status"], ["program", "list"], ["watch", "--count", "1"]:
-            wait_for(str(command), lambda: self.listed() ==
-                     json.loads(self.cluster.cli(*command, "-o", "json").stdout)["programs"], 30)
+            wait_for(str(command), lambda: timeless(self.listed()) ==
+                     timeless(json.loads(self.cluster.cli(*command, "-o", "json").stdout)["programs"]), 30)
 
     def test_a_drained_node_keeps_the_traffic(self):
         self.start_on_1()
@@ -270,6 +274,10 @@ class TestRareSequences(unittest.TestCase):
     def test_a_stop_that_was_undone_is_not_repeated(self):
         runs, stops = view(1, 1, stop_ordered=False), view(1, 1, state="stopping", stop_ordered=True)
         self.assertEqual(self.play([[runs], [stops, runs]], 1, "undone", "stop wiki"), ["name=wiki"])
+
+    def test_runs_of_less_than_a_second_do_not_add_up(self):
+        runs = [view(2, 2, served_ms=ms) for ms in (100, 400, 700) * 10]
+        self.play([[view(1, 1)], [*runs, view(1, 3, failed=[2])]], 1, "failed on node 2")
 
     def test_the_deadline(self):
         self.play([[view(2, 2, state="starting")]], 4, "is starting on node 2", "move wiki --timeout 1")

@@ -364,6 +364,26 @@ static void a_stop_cancels_a_move_and_leaves_the_holder_its_grace(void **state)
     acquire(&on[1]);
 }
 
+static uint64_t served_ms_after(enum runner_state state)
+{
+    now += PROGRAM_REPORT_MS;
+    report(&on[1], state);
+    return ledger_runner(&ledger, on[1].runner)->served_ms;
+}
+
+static void only_unbroken_reports_to_this_leader_count_as_served(void **state)
+{
+    (void)state;
+    assert_int_equal(served_ms_after(RUNNER_RUNS), PROGRAM_REPORT_MS);
+    assert_int_equal(served_ms_after(RUNNER_RUNS), 2 * PROGRAM_REPORT_MS);
+    assert_int_equal(served_ms_after(RUNNER_FAILS_CHECK), 0);
+    assert_int_equal(served_ms_after(RUNNER_RUNS), 0);
+    assert_int_equal(served_ms_after(RUNNER_RUNS), PROGRAM_REPORT_MS);
+    ledger_lead(&ledger, 1, now);
+    assert_int_equal(ledger_runner(&ledger, on[1].runner)->served_ms, 0);
+    assert_int_equal(served_ms_after(RUNNER_RUNS), 0);
+}
+
 static void a_full_table_of_endings_drops_the_oldest(void **state)
 {
     (void)state;
@@ -458,6 +478,7 @@ int main(void)
         cmocka_unit_test_setup(a_new_leader_waits_a_while_for_the_last_holders_node, setup),
         cmocka_unit_test_setup(nobody_waits_for_a_runner_that_has_left, setup),
         cmocka_unit_test_setup(endings_outlast_their_runners_until_the_program_serves_steadily, setup),
+        cmocka_unit_test_setup(only_unbroken_reports_to_this_leader_count_as_served, setup),
         cmocka_unit_test_setup(a_full_table_of_endings_drops_the_oldest, setup),
         cmocka_unit_test_setup(a_stop_cancels_a_move_and_leaves_the_holder_its_grace, setup),
         cmocka_unit_test_setup(full_tables_refuse_only_newcomers, setup),
