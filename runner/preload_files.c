@@ -131,6 +131,7 @@ int remove(const char *name)
 REAL(openat)
 REAL(fopen)
 REAL(freopen)
+REAL(fseek)
 
 static int serve_open(int dir, const char *name, int flags)
 {
@@ -258,6 +259,18 @@ FILE *fopen(const char *name, const char *mode)
     return f;
 }
 ALSO_64(fopen);
+
+/* The shell's fopen() is not served. To read a whole file, as readfile() and -A do, it first takes the size. */
+int fseek(FILE *f, long offset, int whence)
+{
+    if (offset == 0 && whence == SEEK_END && is_sqlite_shell()) {
+        char name[32];
+
+        snprintf(name, sizeof name, "/proc/self/fd/%d", fileno(f));
+        serve_read(fileno(f), AT_FDCWD, name, O_RDONLY);
+    }
+    return real_fseek()(f, offset, whence);
+}
 
 FILE *freopen(const char *name, const char *mode, FILE *f)
 {

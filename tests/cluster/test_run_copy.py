@@ -33,7 +33,7 @@ class TestCopyUnderLock(Programs, harness.ClusterTest):
 
     def under_run(self, *command, way=()):
         done = subprocess.run([harness.CLI, "run", *way, "--", *command], text=True, capture_output=True,
-                              env=harness.child_environment(sanitized_extension=BACKUP in command),
+                              env=harness.child_environment(sanitized_extension=BACKUP in command or "sqlite3" in command),
                               timeout=60 * harness.SLOWNESS)
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stderr
@@ -59,6 +59,12 @@ class TestCopyUnderLock(Programs, harness.ClusterTest):
             with self.subTest(way=way, how=how):
                 said = self.under_run("/usr/bin/python3", "-c", BACKUP, self.path, self.copy, *how, way=way)
                 self.assert_copied(said, 10 * i)
+
+    def test_by_the_sqlite3_shell(self):
+        copy = f"SELECT writefile('{self.copy}', readfile('{self.path}'))"
+        for rows, way in enumerate(([], ["--how=extension"], ["--how=seccomp"]), 1):
+            said = self.under_run("sqlite3", self.path, ".timeout 20000", INSERT, "BEGIN IMMEDIATE", copy, "COMMIT", way=way)
+            self.assert_copied(said, rows)
 
     def test_with_commits_of_another_node(self):
         other = self.client(2)
