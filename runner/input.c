@@ -1,8 +1,11 @@
 /* See input.h. */
 #include "runner/input.h"
 
+#include <fcntl.h>
 #include <limits.h>
 #include <poll.h>
+#include <stdlib.h>
+#include <string.h>
 #include <sys/inotify.h>
 #include <sys/ioctl.h>
 #include <sys/wait.h>
@@ -10,10 +13,18 @@
 
 #include "cli/cli.h"
 
-static mode_t type;
-static int unread_at_first;
-static int reads = -1; /* inotify, because a pipe may be filled later, or again */
-static int failure;    /* the wait status of the last run that read stdin and did not finish; or 0 */
+#define INPUTS_MAX 16 /* further ones are not watched */
+#define BY_NUMBER "/dev/fd/"
+
+static struct input
+{
+    int fd;
+    mode_t type;
+    int unread_at_first;
+    int reads; /* inotify, because a pipe may be filled later, or again; or -1 */
+} inputs[INPUTS_MAX];
+static unsigned n_inputs;
+static int failure; /* the wait status of the last run that read an input and did not finish; or 0 */
 
 static int unread(int fd)
 {
@@ -22,38 +33,70 @@ static int unread(int fd)
     return ioctl(fd, FIONREAD, &n) == 0 ? n : 0;
 }
 
-void input_watch(void)
+/* A file that is opened by its name is read from its beginning each time. */
+static void watch(int fd)
 {
+    struct input *in = &inputs[n_inputs];
     struct stat st;
 
-    if (type != 0 || fstat(STDIN_FILENO, &st) != 0) {
+    if (n_inputs == INPUTS_MAX || fstat(fd, &st) != 0 || (fcntl(fd, F_GETFL) & O_ACCMODE) == O_WRONLY ||
+        (fd != STDIN_FILENO && !S_ISFIFO(st.st_mode))) {
         return;
     }
-    type = st.st_mode;
-    unread_at_first = unread(STDIN_FILENO);
-    if (S_ISFIFO(type)) {
-        reads = inotify_init1(IN_CLOEXEC);
-        (void)inotify_add_watch(reads, "/proc/self/fd/0", IN_ACCESS | IN_ONESHOT);
+    *in = (struct input){.fd = fd, .type = st.st_mode, .unread_at_first = unread(fd), .reads = -1};
+    n_inputs++;
+    if (S_ISFIFO(in->type)) {
+        char *path = format("/proc/self/fd/%d", fd);
+
+        in->reads = inotify_init1(IN_CLOEXEC);
+        (void)inotify_add_watch(in->reads, path, IN_ACCESS | IN_ONESHOT);
+        free(path);
     }
 }
 
-static bool was_read(void)
+void input_watch(char *const *argv)
 {
-    return !S_ISCHR(type) && (unread(STDIN_FILENO) < unread_at_first || unread(reads) > 0);
+    static bool has_begun;
+
+    if (has_begun) {
+        return;
+    }
+    has_begun = true;
+    for (; *argv != NULL; argv++) {
+        const char *name = strstr(*argv, BY_NUMBER);
+        unsigned fd;
+
+        if (name != NULL && parse_number(name + strlen(BY_NUMBER), STDERR_FILENO + 1, INT_MAX, &fd)) {
+            watch((int)fd);
+        }
+    }
+    watch(STDIN_FILENO);
 }
 
-static bool is_script(void)
+/* NULL: none has been read. Stdin comes last, because only that may be a console. */
+static const struct input *first_read(void)
 {
-    struct pollfd end = {.fd = STDIN_FILENO, .events = POLLRDHUP};
+    for (const struct input *in = inputs; in < inputs + n_inputs; in++) {
+        if (!S_ISCHR(in->type) && (unread(in->fd) < in->unread_at_first || unread(in->reads) > 0)) {
+            return in;
+        }
+    }
+    return NULL;
+}
 
-    return S_ISREG(type) || poll(&end, 1, 0) > 0 || unread(STDIN_FILENO) >= PIPE_BUF;
+static bool is_script(const struct input *in)
+{
+    struct pollfd end = {.fd = in->fd, .events = POLLRDHUP};
+
+    return in->fd != STDIN_FILENO || S_ISREG(in->type) || poll(&end, 1, 0) > 0 || unread(in->fd) >= PIPE_BUF;
 }
 
 bool input_ends_runner(struct keeper *k, bool was_stopped)
 {
     bool has_given_up = !was_stopped && k->page->has_ended && WIFEXITED(k->page->status) && k->page->status != 0;
+    const struct input *in = first_read();
 
-    if (k->stop_signal != 0 || !was_read()) {
+    if (k->stop_signal != 0 || in == NULL) {
         return false;
     }
     if (was_stopped || !k->page->has_ended) {
@@ -61,12 +104,12 @@ bool input_ends_runner(struct keeper *k, bool was_stopped)
     } else if (k->page->status != 0) {
         failure = k->page->status;
     }
-    if (failure == 0 || !(has_given_up || is_script())) {
+    if (failure == 0 || !(has_given_up || is_script(in))) {
         return false;
     }
-    complain("%s %s after it had read from stdin, which cannot be read again, so this runner ends. To have "
+    complain("%s %s after it had read from %s, which cannot be read again, so this runner ends. To have "
              "a script started again, name its file in the command", k->run->argv[0],
-             was_stopped ? "was stopped" : "failed");
+             was_stopped ? "was stopped" : "failed", in->fd == STDIN_FILENO ? "stdin" : "a pipe in its arguments");
     k->page->status = failure;
     k->page->has_ended = true;
     return true;

@@ -62,7 +62,7 @@ void keeper_start(struct keeper *k)
         k->page->permit.inode = dir.st_ino;
     }
     if (k->run->name != NULL) {
-        input_watch();
+        input_watch(k->run->argv);
     }
     k->page->has_ended = false;
     k->page->is_stopped = false;

@@ -132,6 +132,7 @@ static void describe(struct description *d, const struct node_status *s, const s
     } else if (p->state == PROGRAM_STOPPED) {
         add(d, " until 'flotilla program start %s'", p->name);
     } else if (p->state != PROGRAM_UNKNOWN) {
+        add(d, "%s", p->awaits_check && p->has_failed ? " after a failure" : "");
         add(d, "%s", p->awaits_check ? ", and has not passed its check yet" : "");
         add(d, "%s", p->keeps_ending ? ", but keeps ending wherever it starts" : "");
         add_standbys(d, s, p);
@@ -148,6 +149,9 @@ static void describe(struct description *d, const struct node_status *s, const s
     } else if (p->keeps_ending && d->remedy == NULL) {
         d->remedy = "read the output of 'flotilla run' there, and fix the cause; this is reported until the "
                     "program has served for a minute";
+    } else if (p->awaits_check && p->has_failed) {
+        d->remedy = "read the output of 'flotilla run' there; the program is given up after its --start-timeout, "
+                    "and 'flotilla program move' takes it elsewhere now";
     }
 }
 

@@ -247,6 +247,7 @@ static void add_lease(struct program_status *row, const struct ledger *l, const 
     }
     row->state = state;
     row->awaits_check = state == PROGRAM_STARTING && holder != NULL && holder->said.state == RUNNER_AWAITS_CHECK;
+    row->has_failed = holder != NULL && holder->said.failures > 0;
     row->served_ms = state == PROGRAM_RUNNING && holder != NULL ? holder->served_ms : 0;
     if (lease->runner != 0) {
         row->node = lease->node;

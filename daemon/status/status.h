@@ -309,6 +309,7 @@ struct program_status
     uint64_t served_ms;             /* without a break, up to the holder's last report. Only the leader knows */
     bool stop_ordered;
     bool awaits_check; /* it is starting, and only its check is still to pass */
+    bool has_failed;   /* its holder has not made up for a failure yet */
     bool keeps_ending; /* on every node that has a runner */
 };
 

@@ -133,6 +133,12 @@ class TestServing(ServingTest):
 
 
 class TestNoFalseSuccess(ServingTest):
+    def test_a_restart_does_not_end_the_problem_before_the_check_passes(self):
+        self.start(1, f"mkdir {self.file('tried')} || {RUNS}; exit 1", options=["--check", f"cat {self.file('ok')}"])
+        self.wait_status("is starting on node 1 after a failure, and has not passed its check yet", 1)
+        self.file("ok").touch()
+        self.wait_status("runs on node 1", 0)
+
     def test_a_runner_that_has_just_fallen_silent(self):
         self.start(1, grace=600)
         self.wait_program(state="running")

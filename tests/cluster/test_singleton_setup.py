@@ -96,6 +96,10 @@ class TestStdin(SetupTest):
                     self.assertEqual(done.stdout, "")
                     self.assertIn("bash failed after it had read from stdin", done.stderr)
 
+    def test_a_failed_script_in_another_pipe(self):
+        done = self.finish("bash", "-c", 'exec "$@" sh <(echo exit 4)', "bash", *self.runner(), code=4)
+        self.assertIn("sh failed after it had read from a pipe in its arguments", done.stderr)
+
     def test_a_pipe_that_ends_after_the_restart(self):
         p = self.start("echo .ok; exec sh", before=[*self.runner(), "sh", "-c"])
         p.receive()

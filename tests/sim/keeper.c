@@ -8,6 +8,7 @@
 #include <sys/wait.h>
 
 #include "cli/cli.h"
+#include "runner/descendants.h"
 #include "runner/input.h"
 #include "tests/sim/programs.h"
 
@@ -118,6 +119,12 @@ int keeper_end(const struct keeper *k)
 }
 
 /* ---- runner/input.h ---------------------------------------------------------------------- */
+
+int descendants_signal(int signal)
+{
+    (void)signal;
+    return 0;
+}
 
 bool input_ends_runner(struct keeper *k, bool was_stopped)
 {
