@@ -68,7 +68,7 @@ static bool parse_seconds(const char *option, unsigned most_ms, unsigned *ms)
 
 static char **first_environment(void)
 {
-    static char **copy;
+    char **copy;
     size_t n = 0;
 
     while (environ[n] != NULL) {
@@ -182,15 +182,14 @@ static bool set_environment(bool by_extension)
     return is_good;
 }
 
-static int run_as_asked(int argc, char **argv)
+static int run_as_asked(int argc, char **argv, struct run *run)
 {
     bool is_supervised = getenv(RUN_FILTER_VARIABLE) != NULL && prctl(PR_GET_SECCOMP) > 0;
     static char command[PATH_MAX];
-    struct run run = {.command = command, .grace_ms = 2000};
     struct args a = {0};
     const char *way = NULL;
     static char *dir;
-    int rc = parse(argc, argv, &run, &a, &way);
+    int rc = parse(argc, argv, run, &a, &way);
 
     if (rc != -1) {
         return rc;
@@ -199,11 +198,11 @@ static int run_as_asked(int argc, char **argv)
         complain("run: %s: %s; add this user to that directory's group", a.dir, strerror(errno));
         return CLI_USAGE;
     }
-    if (run.name != NULL) { /* a node's own directory will do while its daemon is away */
+    if (run->name != NULL) { /* a node's own directory will do while its daemon is away */
         bool is_named = a.dir != NULL && a.node == 0 && own_node_is(a.dir);
 
         rc = is_named ? CLI_OK : import_find_node(&a, &dir);
-        run.node_dir = is_named ? a.dir : dir;
+        run->node_dir = is_named ? a.dir : dir;
     }
     if (rc > CLI_OK || !set_environment(way == NULL || strcmp(way, "extension") == 0)) {
         return rc > CLI_OK ? rc : CLI_REFUSED;
@@ -212,21 +211,27 @@ static int run_as_asked(int argc, char **argv)
         complain("run: /proc/self/exe: %s; mount /proc", strerror(errno));
         return CLI_REFUSED;
     }
-    run.by_seccomp = !is_supervised && (way == NULL || strcmp(way, "seccomp") == 0);
+    run->by_seccomp = !is_supervised && (way == NULL || strcmp(way, "seccomp") == 0);
+    run->command = command;
     setenv(RUN_COMMAND_VARIABLE, command, 1);
-    if (run.by_seccomp) {
+    if (run->by_seccomp) {
         setenv(RUN_FILTER_VARIABLE, "", 1);
     } else if (way != NULL && !is_supervised) {
         unsetenv(RUN_FILTER_VARIABLE);
         complain("only processes with the shared libsqlite3 can write, and they do so by the extension");
     }
-    return run.name != NULL ? run_singleton(&run) : run_program(&run);
+    return run->name != NULL ? run_singleton(run) : run_program(run);
 }
 
 int cmd_run(int argc, char **argv)
 {
+    struct run run = {.grace_ms = 2000};
+    int rc;
+
     if (argc == 5 && strcmp(argv[1], RUN_AGENT_OPTION) == 0) {
         return run_agent(argv[2], argv[3], argv[4]);
     }
-    return run_as_asked(argc, argv);
+    rc = run_as_asked(argc, argv, &run);
+    free(run.check.environment);
+    return rc;
 }
