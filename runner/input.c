@@ -73,7 +73,7 @@ void input_watch(char *const *argv)
     watch(STDIN_FILENO);
 }
 
-/* NULL: none has been read. Stdin comes last, because only that may be a console. */
+/* Returns an input that the program has read, or NULL. Stdin comes last, because only it may be a console. */
 static const struct input *first_read(void)
 {
     for (const struct input *in = inputs; in < inputs + n_inputs; in++) {

@@ -260,7 +260,7 @@ FILE *fopen(const char *name, const char *mode)
 }
 ALSO_64(fopen);
 
-/* The shell's fopen() is not served. To read a whole file, as readfile() and -A do, it first takes the size. */
+/* The sqlite3 shell's fopen() causes no checkpoint. But readfile() and -A seek to the end before they read. */
 int fseek(FILE *f, long offset, int whence)
 {
     if (offset == 0 && whence == SEEK_END && is_sqlite_shell()) {

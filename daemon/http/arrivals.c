@@ -22,7 +22,7 @@
 #include "daemon/base/owner_of.h"
 
 #define TLS_FIRST_BYTE 0x16
-#define SILENT_MS 10000 /* for the client or the list of users to speak */
+#define SILENT_MS 10000 /* the longest wait for a first byte, or for the list of users */
 #define SWEEP_MS (SILENT_MS / 4)
 #define ACCEPT_AT_ONCE 16 /* then others have their turn */
 #define PACE_MS 1         /* after a handshake, for the connections that are open */

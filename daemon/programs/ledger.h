@@ -59,7 +59,7 @@ struct ledger_runner
     bool is_heard; /* in this term, rather than copied from an earlier leader */
     bool is_deaf;  /* it never learned of its last lease */
     uint64_t first_heard_at, heard_at, state_since, host_since;
-    uint64_t served_ms; /* from the first to the last of its latest unbroken series of RUNNER_RUNS */
+    uint64_t served_ms; /* how long this runner has reported RUNNER_RUNS without a break */
 };
 
 struct ledger_lease

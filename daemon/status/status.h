@@ -306,10 +306,10 @@ struct program_status
     uint32_t node, lease, grace_ms; /* of the holder; 0 if there is none */
     struct node_ids standby;        /* have a runner without the lease */
     struct node_ids failed;         /* of these: the program kept failing when it was last there */
-    uint64_t served_ms;             /* without a break, up to the holder's last report. Only the leader knows */
+    uint64_t served_ms;             /* the holder's time in service without a break; 0 on followers */
     bool stop_ordered;
     bool awaits_check; /* it is starting, and only its check is still to pass */
-    bool has_failed;   /* its holder has not made up for a failure yet */
+    bool has_failed;   /* the program has failed on this holder, and not run steadily since */
     bool keeps_ending; /* on every node that has a runner */
 };
 
