@@ -17,6 +17,9 @@
  * WIRE_STR_MAX, no NUL inside) and blob (u32 length, bytes). Decoded blobs are
  * borrowed from the buffer that was decoded; strings are copied.
  *
+ * "Since" names the protocol version that introduced a message between nodes; without it, that is version 1.
+ * doc/protocol.md has the connections, their timeouts and their errors.
+ *
  * The list of messages is the X-macro table below; the structs, the encoder
  * and the decoder are made from it, so they cannot disagree. */
 #ifndef FLOTILLA_WIRE_H
@@ -66,7 +69,7 @@ struct wire_blob
 /* Make the database known to the whole cluster if create is set and it is not
  * there yet; else FLO_NOTFOUND, and there is an empty file, as SQLite makes one when a database
  * is opened. Answer: RESULT; txid 0 says that nothing was ever written. FLO_DESYNCED: this node
- * lacks its content; with txid WIRE_ALL_LOST, all nodes do. */
+ * lacks its content; with txid WIRE_ALL_LOST, all nodes do. FLO_INVALID: its file cannot be adopted. */
 #define WIRE_ALL_LOST UINT64_MAX
 #define WIRE_OPEN(F) F(str, db) F(u8, create) F(u32, timeout_ms)
 
@@ -75,7 +78,8 @@ struct wire_blob
  * Answer: RESULT; FLO_EXISTS when it has pages already, FLO_LOST when another has the write lock.
  *
  * A daemon that says WIRE_LOCKS_NEW (see SHARE) grants the lock before that, at txid 0. The holder
- * unlocks the fence and sends INIT in place of RELEASE: the lock is kept for its next LOCK. */
+ * unlocks the fence and sends INIT in place of RELEASE: the lock is kept for its next LOCK, even while
+ * the daemon drains. */
 #define WIRE_INIT(F) \
     F(str, db) F(u32, page_size) F(u8, auto_vacuum) F(u8, encoding) \
     F(u32, timeout_ms)
@@ -86,7 +90,7 @@ struct wire_blob
  * RESULT (FLO_BUSY, FLO_FULL, FLO_NOLEADER, FLO_DESYNCED, FLO_STALE, …). FLO_BUSY with txid
  * WIRE_IN_USE: another client is in a write transaction, so the lock is not about to be free.
  * WIRE_UPKEEP: no writer is known to be in the way, only the node's own work or the network.
- * A request with timeout_ms 0 waits for those.
+ * A request with timeout_ms 0 waits for those, so the client asks again with 0.
  *
  * fresh is WIRE_GUESS if the transaction may never write (ext/lock_reserve.c). A refusal then fails nothing, and
  * comes early unless other writers are the cause. Requests with timeout_ms 0 wait for a guess. */
@@ -112,12 +116,16 @@ struct wire_blob
 /* Stop waiting for the LOCK with this request number; or end a large COMMIT or PENDING, which is
  * answered with FLO_BUSY if it is not proposed yet. No answer of its own:
  * the LOCK is answered with FLO_BUSY, or with the GRANT that was under way,
- * which the client then releases. */
+ * which the client then releases. Number 0 cancels nothing, and shows that the client is alive.
+ * Also to the leader, for a PEER_LOCK, or for a guest's PROPOSE whose parcel has no majority yet. */
 #define WIRE_CANCEL(F) F(u64, cancelled)
 
 /* Commit WAL frames (mxFrame, last_frame]; the last one's header is not in the
  * file yet, it is here. commit_id: random, tells outcomes apart. Answer:
- * RESULT with the txid; FLO_LOST, FLO_BUSY (certainly not), FLO_UNKNOWN, … */
+ * RESULT with the txid; FLO_LOST, FLO_BUSY (certainly not), FLO_UNKNOWN, …
+ *
+ * While a large COMMIT, a CHECKPOINT or a prolonged LOCK is under way, the daemon sends an empty RESULT with
+ * request 0 every 50 ms, because a committing client takes 100 ms of silence for a hang. */
 #define WIRE_COMMIT(F) \
     F(u64, grant) F(u64, commit_id) F(u32, last_frame) F(u32, n_pages) \
     F(blob, header)
@@ -130,7 +138,8 @@ struct wire_blob
 
 /* As LOCK, from a client that may write behind transactions which are not committed yet. If
  * the baton is open then (core/fence.h), the grant is good for all who know it, as often as
- * they like, until it is closed. A daemon that understands this says so behind its WELCOME:
+ * they like, until it is closed, gets another number or its time is up; there is no RELEASE. Otherwise the
+ * GRANT works as for LOCK. A daemon that understands this says so behind its WELCOME:
  * RESULT, request 0, txid WIRE_SHARES or more. */
 #define WIRE_SHARE(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
 #define WIRE_SHARES 1
@@ -198,7 +207,8 @@ struct wire_blob
 /* The next frames of a stream of changes (core/changes_frame.h), up to transaction `to`. Members ask
  * each other, too, and name the database's life; clients send 0. tables: names, each with a NUL.
  * Answer: CHANGES_ARE, with the frames if code is FLO_OK, else with the reason; its
- * `to` is at most the newest transaction. A daemon of an older release ends the connection. */
+ * `to` is at most the newest transaction. The answer comes when there are more frames, up to about 256 KiB,
+ * or after 15 s. A daemon of an older release ends the connection. Since version 11. */
 #define WIRE_CHANGES(F) F(str, db) F(u64, life) F(u8, form) F(blob, tables) F(blob, place) F(u64, to)
 #define WIRE_CHANGES_ARE(F) F(u32, code) F(u64, to) F(blob, bytes)
 #define WIRE_CHANGES_VERSION 11
@@ -220,7 +230,8 @@ enum wire_checkpoint {
     F(u32, n_pages) F(u32, first) F(blob, images)
 
 /* Unasked for, request 0: this node is a lame duck (on) or not any more; also
- * behind the WELCOME of a lame duck. It is going to close the session. */
+ * behind the WELCOME of a lame duck. It is going to close the session. After its grace, it answers
+ * LOCK, SHARE and INIT with FLO_SHUTDOWN. */
 #define WIRE_LAME_DUCK(F) F(u8, on)
 
 /* ---- Daemon -> daemon ---------------------------------------------------- */
@@ -261,7 +272,8 @@ enum wire_checkpoint {
 #define WIRE_ENTRY(F) F(blob, record)
 
 /* One record of a transaction, in order; last set on the final one, which is
- * answered: RESULT. Refused unless the receiver leads this very term. */
+ * answered: RESULT. Refused unless the receiver leads this very term. If its program's lease has ended, a
+ * member gets FLO_LOST, and a guest FLO_IDENTITY. */
 #define WIRE_PROPOSE(F) F(u64, term) F(u64, grant) F(u8, last) F(blob, record)
 /* As the last PROPOSE; or, if these are the records of several transactions, one after the
  * other, all of them are committed together, or none. keep: enum wire_keep.
@@ -279,32 +291,36 @@ enum wire_keep {
 /* How much of another machine's wait can be relied on, as clocks differ in rate. */
 #define WIRE_DESPITE_DRIFT(ms) ((ms) * 9 / 10)
 #define WIRE_FRESH_MS WIRE_DESPITE_DRIFT(WIRE_CLAIM_MS)
+
+/* PROPOSE_ALL is described at enum wire_keep. PEER_RELEASE gives the lock back; no answer. */
 #define WIRE_PROPOSE_ALL(F) F(u64, term) F(u64, grant) F(u8, keep) F(blob, records)
 #define WIRE_PEER_RELEASE(F) F(u64, term) F(u64, grant)
 
-/* The leader took this grant back (it lasted too long, or leadership ended). */
+/* The leader took this grant back (it lasted too long, or leadership ended). The client's COMMIT still goes
+ * to the leader, which answers FLO_LOST if someone else has the lock or has written. */
 #define WIRE_REVOKED(F) F(u64, term) F(u64, grant)
 
 /* Somebody else waits for the lock that this grant has. Since version 2. With a request number,
  * the answer is RESULT: FLO_BUSY if a client is writing under the grant, else FLO_OK. Older
- * releases do not answer. */
+ * releases do not answer. A renewed lease also gets it when the leader drains, or a disk is full. */
 #define WIRE_WANTED(F) F(u64, term) F(u64, grant)
 
 /* Who has the lock (daemon/base/holder.h). To the leader before that answer, or before a guest's PEER_LOCK; from
- * the leader to members that wait. No answer. */
+ * the leader to members that wait. No answer. Since version 15. */
 #define WIRE_HOLDER(F) \
     F(str, db) F(u32, node) F(u32, pid) F(u32, uid) F(u64, ms) F(u8, is_guess) F(str, program) F(str, user)
 #define WIRE_HOLDER_VERSION 15
 
 /* Read index. Answer: READ_INDEX_IS or RESULT. Before it answers the leader has a
  * majority CONFIRM_TERM: RESULT, FLO_OK when the voter knows of no later one. Its txid is
- * what confirmation_give() returns (daemon/members/confirmation.h). */
+ * what confirmation_give() returns (daemon/members/confirmation.h), since version 10. */
 #define WIRE_READ_INDEX(F) F(u32, timeout_ms)
 #define WIRE_TERM_ONLY UINT32_MAX /* as timeout_ms: wait for no commit, and so for no disk */
 #define WIRE_READ_INDEX_IS(F) F(u64, index)
 #define WIRE_CONFIRM_TERM(F) F(u64, term)
 
-/* As READ_INDEX, with the sender's term after its read began. The answer's index may not be committed yet. */
+/* As READ_INDEX, with the sender's term after its read began. The answer's index may not be committed yet.
+ * Since version 15. */
 #define WIRE_READ_IN_TERM(F) F(u64, term)
 #define WIRE_READ_IN_TERM_VERSION 15
 
@@ -326,8 +342,8 @@ enum wire_keep {
 /* A piece of a parcel (core/parcel.h) of `bytes`, from `at` on; 0: it is still being written, and
  * the last piece will say. Answer: RESULT, txid: how much
  * of it is there, also if another piece is next; all of it: on the disk. Also from a guest to
- * the leader, who brings it to the others. PARCEL_OFF: its transaction will never be
- * committed. Since version 3. */
+ * the leader, who brings it to the others. FLO_STALE: resume from txid. PARCEL_OFF: its transaction will
+ * never be committed. Since version 3. */
 #define WIRE_PARCEL(F) \
     F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes) F(u64, at) F(blob, piece)
 #define WIRE_PARCEL_OFF(F) F(str, db) F(u64, commit_id)
@@ -370,25 +386,26 @@ enum wire_relay_step {
     F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) F(u8, slow_links) F(u8, wants_to_lead) \
     F(u32, pid) F(u8, is_stuck) F(str, db) F(blob, linked) F(blob, behind)
 
-/* To a guest that waits or holds a lock, so that both ends notice a dead link. No answer. */
+/* To a guest that waits or holds a lock, so that both ends notice a dead link. No answer. Since version 7. */
 #define WIRE_ALIVE(F) F(u8, unused)
 #define WIRE_ALIVE_VERSION 7
 
 /* The sender has raft's log on disk up to this entry (daemon/members/early_commit.h). From a leader
- * it also says that the two are a majority. No answer. */
+ * it also says that the two are a majority. No answer. Since version 7. */
 #define WIRE_STORED(F) F(u64, term) F(u64, index)
 #define WIRE_EARLY_VERSION 7
 
 /* The names of revoked tokens (daemon/members/revocation.h). text: the sender's list, or nothing if
- * that has not changed. stored: the digest of the list on its disk. No answer. */
+ * that has not changed. stored: the digest of the list on its disk. No answer. Since version 8. */
 #define WIRE_DENYLIST(F) F(u64, stored) F(blob, text)
 #define WIRE_TOKENS_VERSION 8
 
-/* The version of the sender's program, on a new link. No answer. */
+/* The version of the sender's program, on a new link. No answer. Since version 9. */
 #define WIRE_PROGRAM(F) F(str, version)
 #define WIRE_PROGRAM_VERSION 9
 
-/* The committed MEMBER record of the sender's leader, and its index (daemon/members/vouch.h). No answer. */
+/* The committed MEMBER record of the sender's leader, and its index (daemon/members/vouch.h). No answer.
+ * Since version 9. */
 #define WIRE_VOUCH(F) F(u64, index) F(blob, record)
 #define WIRE_VOUCH_VERSION 9
 
@@ -396,7 +413,8 @@ enum wire_relay_step {
  * as a guest. left_ms: until it would stop the program. Answer: ORDER, or RESULT; FLO_VERSION: not all
  * members are known to have leases. A daemon that understands this has WIRE_LEASES in the text of the
  * RESULT behind its WELCOME (see SHARE). An ORDER_WAIT that names a lease, or an ORDER_STOP that names no
- * node, says that an administrator has stopped the program. */
+ * node, says that an administrator has stopped the program. A holder gets its ORDER only once a majority has
+ * confirmed the term. Since version 10. */
 #define WIRE_RUNNER(F) \
     F(str, name) F(u64, runner) F(u64, serial) F(u32, grace_ms) F(u32, lease) F(u32, left_ms) \
     F(u8, state) F(u8, host) F(u8, failures)
@@ -405,45 +423,47 @@ enum wire_relay_step {
 #define WIRE_RUNNER_VERSION 10
 
 /* The runners that the leader of this term knows, on a new link and when that changes. Each is a str name,
- * u64 runner, u32 node, u8 state and u8 failures. No answer. */
+ * u64 runner, u32 node, u8 state and u8 failures. No answer. Since version 10. */
 #define WIRE_RUNNERS(F) F(u64, term) F(blob, list)
 
 /* Sent before each RUNNERS: how often programs have ended (daemon/programs/endings.h). Each is a str name,
- * u32 node and u32 times. No answer. */
+ * u32 node and u32 times. No answer. Since version 15. */
 #define WIRE_ENDINGS(F) F(u64, term) F(blob, list)
 #define WIRE_CHECKS_VERSION 15 /* has ENDINGS, and the runners' states behind RUNNER_STOPS */
 
 /* The pages that the sender lacks (struct lack in daemon/status/status.h), on a new link and when that
- * changes. No answer. */
+ * changes. No answer. Since version 12. */
 #define WIRE_LACK(F) F(u32, n_databases) F(u8, step) F(u8, percent) F(u64, bytes) F(str, db)
 
 /* To the leader of this term: the entry at index waits for this parcel or, if bytes is 0, for the
  * database's pages (daemon/db/gate.h). Answer: RESULT. FLO_NOTFOUND: nobody has them, and the entries
- * up to the index in txid may be stored without. */
+ * up to the index in txid may be stored without. Since version 12. */
 #define WIRE_NEED(F) F(u64, term) F(u64, index) F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes)
 #define WIRE_NEED_VERSION 12
 
 /* The leader asks a voter to hold back all later leaders for ms (daemon/leader/mandate.h). A voter in that
- * term sends PLEDGE, with the same sent_at. bound_ms: what is left of its pledges to earlier leaders. */
+ * term sends PLEDGE, with the same sent_at. bound_ms: what is left of its pledges to earlier leaders.
+ * Since version 13. */
 #define WIRE_CANVASS(F) F(u64, term) F(u64, sent_at) F(u32, ms)
 #define WIRE_PLEDGE(F) F(u64, term) F(u64, sent_at) F(u32, ms) F(u32, bound_ms)
 
 /* To a member, just before the PEER_GRANT for its request `asked`: nobody else commits within ms of when
- * it sent that request, unless it gives the lock back or learns of a later term. No answer. */
+ * it sent that request, unless it gives the lock back or learns of a later term. No answer. Since version 13. */
 #define WIRE_FRESH(F) F(u64, asked) F(u64, ms)
 #define WIRE_MANDATE_VERSION 13
 
-/* The sender's struct troubles (daemon/status/status.h), on a new link and when that changes. No answer. */
+/* The sender's struct troubles (daemon/status/status.h), on a new link and when that changes. No answer.
+ * Since version 14. */
 #define WIRE_TROUBLES(F) \
     F(u64, min_free_bytes) F(u8, disk_is_low) F(u8, shortage) F(u64, authority) F(u64, other_authority) \
     F(u32, n_stuck) F(str, stuck) F(u32, n_set_aside) F(str, set_aside)
 
 /* How far the sender's log reached when its process `run` started, and up to which committed index it is on
- * the disk now (daemon/members/rollback.h). No answer. */
+ * the disk now (daemon/members/rollback.h). No answer. Since version 14. */
 #define WIRE_EXTENT(F) F(u64, run) F(u64, start_index) F(u64, durable_index)
 
 /* From the leader: a guest with the receiver's identity asks for this database's lock. Answer: RESULT;
- * FLO_EXISTS: the receiver has the files, so that guest uses a copy of them. */
+ * FLO_EXISTS: the receiver has the files, so that guest uses a copy of them. Since version 14. */
 #define WIRE_GUEST_CHECK(F) F(str, db)
 #define WIRE_OF_COPY (UINT64_MAX - 2) /* as the txid of the FLO_BUSY that the guest then gets */
 #define WIRE_COPIES_VERSION 14
@@ -459,7 +479,7 @@ enum wire_relay_step {
 #define WIRE_GUEST_READ(F) F(str, db) F(u64, txid) F(u32, timeout_ms)
 
 /* The guest's files are of the database that had this name at that index of the log. If it has been made
- * anew since, the link's requests get FLO_NOTFOUND, or an unknown outcome. No answer. */
+ * anew since, the link's requests get FLO_NOTFOUND, or an unknown outcome. No answer. Since version 13. */
 #define WIRE_LIFE(F) F(str, db) F(u64, index)
 #define WIRE_LIFE_VERSION 13
 

@@ -272,7 +272,9 @@ static bool rest_may_come(struct node *n, const struct db *db)
 }
 
 /* Guard G14: would raft's log lose entries that are not on this node's disk yet? A
- * leader commits by the others' disks, too. */
+ * leader commits by the others' disks, too. libraft ignores a finished write whose first entry was
+ * compacted meanwhile (legacyPersistEntriesCb), and last_stored then stalls, possibly for good. So no
+ * snapshot is taken then. Tests: test_no_snapshot_of_what_is_not_stored in test_db_parts.c; the simulation. */
 static bool compacts_unstored(const struct node *n)
 {
     return n->raft.last_applied > n->raft.last_stored + n->upkeep->trailing;
@@ -284,7 +286,11 @@ static int snapshot(struct raft_fsm *fsm, struct raft_buffer *bufs[],
     struct node *n = fsm->data;
     struct buf out;
 
-    /* Guard G3; and nothing is compacted away that a replica still lacks. */
+    /* Guard G3: a follower's commit index can move back. A snapshot taken then would be mislabelled, and
+     * entries would repeat after a restart. So it waits until last_applied is the commit index, and
+     * db_apply.c skips duplicates. Tests: the cluster tests of compaction, in test_resync.py.
+     *
+     * Nor is anything compacted away that a replica still lacks. */
     if (raft_last_applied(&n->raft) != raft_commit_index(&n->raft) ||
         compacts_unstored(n) || !n->replayed || n->upkeep->snapshot_waiting) {
         return RAFT_BUSY;

@@ -35,8 +35,20 @@
 
 struct node;
 
-/* Fill the callbacks of n->fsm. They never fail (guard G10): what cannot be
- * understood stops the node with a line that names the reason. */
+/* Fill the callbacks of n->fsm. libraft has these rules for them:
+ *
+ *  - G10: an error from apply() or restore() disables the server for good. So they never fail: they queue,
+ *    mark the replica desynced, or stop the node with a line that names the reason. Tests: the cluster
+ *    tests of compaction, in test_resync.py.
+ *  - They run on the event loop, where nothing may block for as long as an election timeout.
+ *  - apply() must call neither raft nor raft_guard_apply. The guard's `changed` hook may: it runs after raft
+ *    has returned.
+ *  - In apply(), the entry's index is raft_last_applied() + 1; barriers and changes of the configuration use
+ *    up indexes too. In restore(), last_applied is still the old one, so the manifest carries the index.
+ *  - The buffer of apply() belongs to the log: copy what is kept. restore() owns its buffer, and frees it
+ *    with raft_free.
+ *  - snapshot() is called on every node when the threshold is reached, and again later after an error.
+ *    libraft owns the returned buffers. Until raft_guard_snapshot_go, entries are still applied. */
 void fsm_init(struct node *n);
 
 /* Does this manifest have the transaction that the entry begins with? */

@@ -7,7 +7,11 @@
  *   FLO_NOTFOUND   this node's history does not have that moment: it has expired, or lies in a gap
  *   FLO_CORRUPT    a file is damaged
  *   FLO_BUSY       not yet: the track ends here, or a parcel or the first copy is on its way
- *   FLO_IO, FLO_FULL, FLO_NOMEM */
+ *   FLO_IO, FLO_FULL, FLO_NOMEM
+ *
+ * A page is verified against the hashes beside the copy, or against a hash that was taken when its entry was
+ * verified. If the index fails a request for SQL, the daemon builds the file instead (rewind.h), which names
+ * the damage and the nearest moments. */
 #ifndef FLOTILLA_VERSIONS_H
 #define FLOTILLA_VERSIONS_H
 

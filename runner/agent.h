@@ -12,7 +12,10 @@
  * can leave both names, never neither.
  *
  * Functions return 0, FILE_OP_GO_ON, or an errno. One that a plain directory would not give is
- * explained on stderr. */
+ * explained on stderr.
+ *
+ * A record of its own in Raft's log would save a rename its copy. But manifests, history and archive all know
+ * a database by its name. */
 #ifndef FLOTILLA_RUNNER_AGENT_H
 #define FLOTILLA_RUNNER_AGENT_H
 

@@ -3,19 +3,23 @@
  * Each folder uses only those before it in this list; tests/layers checks that:
  *
  *   status/   what is healthy: pure rules over plain data
- *   base/     what a daemon needs: settings, log, links, threads, this
- *   journal/  raft's log on the disk
- *   raft/     libraft, guarded, its disk, and the connections to other members
- *   members/  who they are, and requests to them and to the leader
- *   db/       databases: their replicas, the disk, resync, files that come and go
+ *   base/     links, settings, certificates, local users, budgets, log, workers, watchdog; this file
+ *   journal/  raft's log, term, vote and snapshots on the disk
+ *   raft/     libraft, its guards, and the connections between nodes
+ *   members/  who they are, their health, and requests to them and to the leader
+ *   db/       the catalog, replicas, large transactions, resync, who counts for a commit, checkpoints, adoption
  *   history/  what the databases were: tracks, moments, the archiver
  *   config/   the cluster's settings, and changes of settings while the node runs
  *   programs/ the leases of programs that run on one node at a time
- *   leader/   what the leader does: the write locks, transactions into the log
- *   changes/  streams of changed rows
- *   kv/       the key-value API's process
- *   clients/  the applications of this node, and their transactions
+ *   leader/   what the leader does: the write locks, proposals, changes of members, guests
+ *   sql/      the engine of SQL over HTTP, and its worker processes
+ *   changes/  streams of changed rows: their worker processes, cursors and consumers
+ *   kv/       the key-value API, on the engine in sql/
+ *   writers/  this node's leases of write locks, its clients' turns, and their commits
+ *   clients/  sessions of the extension; draining
  *   http/     HTTP
+ *
+ * The files in daemon/ itself start and connect these (hooks.c).
  *
  * A part includes the headers of earlier folders. The later ones are opaque
  * pointers here, and are called through node_hooks.

@@ -1,6 +1,7 @@
 /* Linearizable reads, at the leader: a majority confirms that no later leader was
  * elected when they were asked for, and it says what was committed then (the read
  * index of the raft dissertation, section 6.4, without the log entry).
+ * This is guard G11: a leader that is cut off would serve stale reads. Test: TestWithoutMajority in test_clients.py.
  *
  *  - the first question begins a round: CONFIRM_TERM to every other voter
  *  - a voter that knows of no later term says so; to elect another leader a majority

@@ -74,7 +74,8 @@ void guard_notify(struct raft_guard *g)
 
 /* G21: raft answers a message of an earlier term with the current term and an uninitialised last
  * index, and rejects only its previous index. A snapshot has none, so the answer reads as a success.
- * If the sender leads again by then, it takes its whole log for acknowledged. */
+ * If the sender leads again by then, it takes its whole log for acknowledged.
+ * So such a message is made one that raft rejects. Test: stale_messages_acknowledge_nothing. */
 static void ensure_rejection(const struct raft_guard *g, struct raft_message *message)
 {
     raft_term term = raft_current_term(g->raft);
@@ -102,7 +103,8 @@ static bool acknowledges_too_much(const struct raft_guard *g, const struct raft_
 
 /* G26: a rejection that comes late makes raft probe below what the follower has acknowledged, and from
  * there it sends no entries. So an acknowledgement repeats the highest one, which brings raft back. The
- * rejection cannot be dropped: a follower that was restored from a copy gets its snapshot that way. */
+ * rejection cannot be dropped: a follower that was restored from a copy gets its snapshot that way.
+ * Test: acknowledgements_never_go_back. */
 static void repeat_acknowledgement(const struct raft_guard *g, struct raft_message *message)
 {
     struct raft_append_entries_result *r = &message->append_entries_result;
@@ -162,8 +164,10 @@ static bool admit(const struct raft_guard *g, struct raft_message *message)
 }
 
 /* G13: libraft takes the first new entry of a message for the one that changes
- * the configuration, so such an entry must come first. What is cut off is sent
- * again after the next heartbeat; it lies in the same batch of memory. */
+ * the configuration (membershipUncommittedChange). The follower then never sees the change commit, and
+ * its snapshots revert it. So such an entry must come first. What is cut off is sent
+ * again after the next heartbeat; it lies in the same batch of memory.
+ * Tests: append_is_cut_before_a_change; test_roles_survive_compaction in test_membership.py. */
 static void cut_before_change(struct raft_append_entries *args)
 {
     for (unsigned i = 1; i < args->n_entries; i++) {
@@ -182,7 +186,11 @@ raft_id raft_guard_leader(const struct raft_guard *g)
     return raft_current_term(g->raft) > 1 || raft_last_index(g->raft) > 1 || id == g->raft->id ? id : 0;
 }
 
-/* G15: is the server that was lost still taken for the leader? */
+/* G15: a follower would wait out its election timeout, and reject candidates, although the leader's
+ * connection has closed. So after two silent heartbeats, members start a pre-vote in turn. Any that still
+ * hears the leader refuses. Tests: who_lost_its_leader_stands_at_once; test_failover.py.
+ *
+ * Is the server that was lost still taken for the leader? */
 static bool leader_is_lost(const struct raft_guard *g)
 {
     return g->impl->lost != 0 && raft_state(g->raft) == RAFT_FOLLOWER &&
@@ -226,7 +234,8 @@ static void keep_out(const struct raft_guard *g, struct raft_message *message)
 }
 
 /* G28: raft sends TimeoutNow once, at the successor's first acknowledgement, and ignores one that is ahead of
- * its log. Nobody would lead until the old leader gives up. To raft, the message that waits here is merely late. */
+ * its log. Nobody would lead until the old leader gives up. To raft, the message that waits here is merely late.
+ * Test: test_failover.py. */
 static void hold_handover(struct raft_guard *g, const struct raft_message *message)
 {
     g->impl->handover = *message;
@@ -280,7 +289,14 @@ static void on_recv(struct raft_io *io, struct raft_message *message)
     }
 }
 
-/* With a heartbeat timeout of 0 raft finds that every follower is due one. */
+/* G8: followers would learn of a commit only with the next heartbeat, so announce() tells them at once, or
+ * within 2 ms if another entry is about to carry it. And a tick that comes 1 ms early would send no heartbeat,
+ * so that the follower falls back to probing and isolated writes wait. So every tick is a heartbeat, and
+ * propose() sends isolated entries to probed followers too. Tests: commit_is_announced_once,
+ * commit_waits_for_an_entry, announce_beats_the_heartbeat, leader_tick_is_a_heartbeat,
+ * installing_peer_is_spared_announcements.
+ *
+ * With a heartbeat timeout of 0 raft finds that every follower is due one. */
 static void heartbeat(struct raft_guard *g)
 {
     bool leader = raft_state(g->raft) == RAFT_LEADER;
@@ -296,6 +312,9 @@ static void heartbeat(struct raft_guard *g)
     }
 }
 
+/* G19: if storing votes takes longer than the election timeout, no election would ever end. So the timer
+ * stands still while this node stores a vote, and then for twice that time; for 6 s if a majority needs a
+ * slow disk (health_awaits_votes). Test: test_sick_disk.py. */
 static void on_tick(struct raft_io *io)
 {
     struct raft_guard *g = guard_of(io);
@@ -472,6 +491,10 @@ static int propose(struct raft_guard *g, struct raft_guard_apply *req,
     return rv;
 }
 
+/* G6: raft_apply keeps only its first buffer, corrupts the log if a length is not a multiple of 8, queues
+ * without limit, and returns an uninitialised value while raft is closing. So raft_guard_apply takes one
+ * buffer and asserts its length, and this refuses the other two cases. Tests: window_and_refusals,
+ * leader_closes. */
 static int may_propose(const struct raft_guard *g, size_t n)
 {
     if (g->tick == NULL || guard_closing(g)) {

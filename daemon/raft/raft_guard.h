@@ -1,7 +1,26 @@
 /* What an application of libraft 0.22 must do so that it is safe and fast:
- * the guards of doc/libraft.md, which has the reasons.
+ * the guards. doc/libraft.md says which file describes each of them (G1, G3, …). A test that is named there
+ * without a file is in tests/unit/test_raft_guard.c.
  *
- * The guard wraps functions of struct raft_io before raft_init. All of it runs on the loop's thread. */
+ * The guard wraps functions of struct raft_io before raft_init. All of it runs on the loop's thread.
+ * A node calls, in this order:
+ *
+ *   transport_init, transport_bind
+ *   backend_open                      reads the journal, or begins one
+ *   raft_guard_init
+ *   raft_init
+ *   raft_guard_configure, raft_set_snapshot_threshold, raft_set_snapshot_trailing (not 0)
+ *   raft_start, raft_guard_started, and in a new cluster raft_guard_found
+ *   …
+ *   raft_close; in its callback raft_guard_close. The loop then runs until nothing is open
+ *
+ *  - Call raft_close from a fresh callback, never from inside raft. It fails all requests in flight with
+ *    FLO_UNKNOWN, cancels a waiting snapshot, and closes the transport.
+ *  - The request of raft_transfer must outlive its callback, because libraft touches it afterwards.
+ *  - The handshake must carry the address that the configuration has for this node, or libraft keeps
+ *    reconnecting.
+ *  - libraft may silently triple short timeouts. raft_guard_configure sets them in an order that avoids this,
+ *    and warns if it happens anyway. */
 #ifndef FLOTILLA_RAFT_GUARD_H
 #define FLOTILLA_RAFT_GUARD_H
 
@@ -176,7 +195,9 @@ uint64_t raft_guard_last_contact(const struct raft_guard *g, raft_id id);
  * bytes are under way at once: FLO_BUSY beyond. FLO_NOTLEADER, FLO_FULL,
  * FLO_SHUTDOWN after raft_close. Not from within fsm->apply and the like.
  * cb, only after FLO_OK was returned, and later: FLO_OK; FLO_UNKNOWN
- * (leadership lost, or raft_close); FLO_SHUTDOWN. */
+ * (leadership lost, or raft_close); FLO_SHUTDOWN.
+ * cb runs after fsm->apply, in the same loop iteration and in index order. Proposing the next entry
+ * from it saves an announcement. */
 struct raft_guard_apply
 {
     struct raft_apply raft;

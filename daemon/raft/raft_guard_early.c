@@ -1,11 +1,13 @@
 /* G22: news that reaches a node before raft's own message does (daemon/members/early_commit.h).
  *
- * Raft is given the message that the other node is bound to send, or has sent already. To raft
+ * A follower would learn of a commit only from the leader, a round trip after a majority has it. So
+ * raft is given the message that the other node is bound to send, or has sent already. To raft
  * that is a duplicate which has overtaken the original, so it checks term and log as always, and
- * none of its state is touched from outside.
+ * none of its state is touched from outside. Test: the simulation.
  *
- * G25: raft learns what is committed only from a leader. What this node knows from its disk, a manifest
- * or a follower is given as a heartbeat too, from a made-up leader if there is none. */
+ * G25: raft loses its commit index in a restart, and only a leader's own commit brings it back. What this node
+ * knows from its disk, a manifest or a follower is given as a heartbeat too, from a made-up leader if there is
+ * none. A leader steps down for it. Tests: test_durable.py; the simulation. */
 #include <assert.h>
 
 #include "daemon/raft/raft_guard_impl.h"

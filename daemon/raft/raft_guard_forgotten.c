@@ -1,7 +1,8 @@
 /* G27: a follower that has forgotten what it acknowledged, because its disk was rolled back.
  *
  * Within a term, a leader never sends entries below a follower's match index again. One rejection below that
- * index may merely be late (G26). If they go on for an election timeout, only a new term helps. */
+ * index may merely be late (G26). If they go on for an election timeout, only a new term helps.
+ * So the leader then hands over, or stands for election again. Test: test_old_disks.py. */
 #include "daemon/raft/raft_guard_impl.h"
 
 void guard_watch_rejections(const struct raft_guard *g, struct follower *f)

@@ -1,10 +1,13 @@
-/* G24: entries that may not be stored yet (hooks.may_store).
+/* G24: entries that may not be stored yet (hooks.may_store). Raft would acknowledge entries and snapshots
+ * whose pages this node lacks (daemon/db/gate.h).
  *
  * They wait here, in order, and raft gets a heartbeat in place of each message. So the leader sees a
  * follower that answers and has not finished its write: it sends nothing twice, and no more than its
  * window. To raft, an entry that is let in later is one that the network has delayed.
  *
- * Failure modes: another term begins, or too much waits: the entries are dropped, like lost messages. */
+ * Failure modes: another term begins, or too much waits: the entries are dropped, like lost messages.
+ *
+ * Tests: test_durable.py; the simulation. */
 #include <stdlib.h>
 #include <string.h>
 

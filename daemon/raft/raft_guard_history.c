@@ -5,7 +5,11 @@
  * copies of different moments, and this one has the later copy, compacted beyond where the two
  * histories part. libraft 0.22.1 then stops for good (read: checkLogMatchingProperty returns -1),
  * or rejects the leader's entries until that one's log is compacted as far as its own. So such a
- * message is dropped, and the node begins anew (daemon/members/log_divergence.h). */
+ * message is dropped, and the node begins anew (daemon/members/log_divergence.h).
+ * It restarts in the next term, so that no leader still counts what its old log acknowledged. This can
+ * cause one election.
+ *
+ * Tests: leaders_of_another_history_are_not_heard; test_restored.py. */
 #include "daemon/raft/raft_guard_impl.h"
 
 static bool differs(const struct raft_guard *g, raft_index index, raft_term term)

@@ -1,4 +1,13 @@
-/* What raft sends (guard G5).
+/* What raft sends. Guard G5 works around four faults:
+ *
+ *  - An error from the send hook abandons the rest of raft's event, including commits. So the hook returns 0
+ *    for a message that it drops.
+ *  - The queue to a hung peer is unbounded. A peer is allowed GUARD_PEER_BYTES and one message, 32 entries
+ *    more than are uncommitted, and INFLIGHT_MESSAGE_BYTES in a message. Test of both: slow_peer_is_bounded.
+ *  - On a slow link, repeated entries and snapshots pile up until nothing commits. inflight.h sends each of
+ *    them once. Tests: test_inflight.c, test_sick_links.py.
+ *  - Heartbeats wait behind a large message, so a slow link causes elections. streams_in.c counts its bytes
+ *    as heartbeats. Tests: test_streams_in.c, test_sick_links.py.
  *
  * A message on its way is wrapped, and counted with the peer it goes to; when
  * it was sent, or could not be, its callback comes through on_sent.

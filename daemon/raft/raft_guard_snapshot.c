@@ -6,7 +6,10 @@
  * - raft_guard_snapshot_go: the put goes to the disk; its callback tells raft.
  * - an InstallSnapshot that came meanwhile is delivered before the loop waits.
  *   libraft would park it, then read it through a pointer it has cleared (G1).
- *   It also waits for hooks.may_install (G24). */
+ *   It also waits for hooks.may_install (G24).
+ * - one that comes during another install is freed (raft_guard.c), as libraft would leak it.
+ *
+ * Tests: install_waits_for_local_snapshot, install_held_at_close, install_passes_otherwise. */
 #include "daemon/raft/raft_guard_impl.h"
 
 #include <assert.h>

@@ -6,7 +6,7 @@
  * after the copy: then one node has entries that no other has, and nobody notices; or what was
  * written since they came back gives way to what was there before. Later leaders have higher
  * terms, whatever the nodes remember, as long as clocks are about right; if one is not, the next
- * number is as good as it always was.
+ * number is as good as it always was. Test: test_restored.py.
  *
  * A pre-vote asks whether the log is good enough and the leader is gone. raft also refuses one
  * for a term that is lower than the voter's, without saying which that is: a node that missed
@@ -15,10 +15,12 @@
  *
  * G20: that term also carries the time of asking, and the answer repeats it. raft would count a
  * pre-vote of any age. A node behind a slow link would then win with those that it was given during
- * the last election, and unseat the new leader.
+ * the last election, and unseat the new leader. So a pre-vote that is older than an election timeout
+ * counts as a refusal. Test: old_pre_votes_do_not_count.
  *
  * G23: the only voter starts as the leader of its old term. It may have sent a standby entries that it
- * then lost in a crash, and would now write others with the same index and term. */
+ * then lost in a crash, and would now write others with the same index and term.
+ * So it begins a new term at the start. Test: test_join.py. */
 #include "daemon/raft/raft_guard_impl.h"
 
 #include <assert.h>

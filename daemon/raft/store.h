@@ -4,8 +4,10 @@
  * write is given to the kernel (aio.h), all others are for a thread. Raft goes on before its
  * term and its vote are on the disk: nobody may hear of them until hooks.voted.
  *
- * A full disk: the write is repeated until there is room, and raft is told of nothing
- * meanwhile. Any other error, and no memory, ends the process. */
+ * G4: a failed write would leave libraft's memory and the disk inconsistent. So it ends the process, as a
+ * lack of memory does, which leaves a clean prefix on the disk. A full disk is the exception: the write is
+ * repeated until there is room, and raft is told of nothing meanwhile. The node then hands over leadership,
+ * and the window of G6 bounds the memory. Test: test_store.c. */
 #ifndef FLOTILLA_STORE_H
 #define FLOTILLA_STORE_H
 

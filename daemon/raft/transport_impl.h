@@ -136,7 +136,7 @@ void conn_unref(struct conn *conn);
 int conn_open_channel(struct conn *conn);
 void conn_close_channel(struct conn *conn);
 
-/* G7. Failures only cost latency or a slower detection, so they are ignored. */
+/* Failures only cost latency or a slower detection, so they are ignored. */
 void conn_set_options(const struct channel *ch);
 
 void conn_start_deadline(struct conn *conn);

@@ -5,6 +5,15 @@
  * tells them apart. Waiting time adds up over grants until a client gets its turn, because clients
  * with short timeouts end each hold early.
  *
+ *   the replica                                gives the lock back                  and asks again
+ *   stands still                               after LAG_GRACE_MS; LAG_STILL_MS if  when it moves
+ *                                              it has moved, or a parcel is coming
+ *   lacks over LAG_FEW transactions, which     after LAG_GRACE_MS                   when it has them
+ *   will take over LAG_ARRIVAL_MS to arrive
+ *   works through large transactions           every LAG_SLICE_MS, plus the time    at once
+ *                                              that it had queued
+ *   needs more than LAG_BUDGET_MS for those    as soon as that is clear             when it has them
+ *
  * No I/O and no clock: times are passed in, in milliseconds. */
 #ifndef FLOTILLA_LAG_H
 #define FLOTILLA_LAG_H
