@@ -133,6 +133,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_events.py \
     tests/cluster/test_settings.py \
     tests/cluster/test_first_steps.py \
+    tests/cluster/test_tutorial.py \
     tests/cluster/test_urls.py \
     tests/cluster/test_proxies.py \
     tests/cluster/test_libsql.py \
