@@ -1,4 +1,4 @@
-# One archive that runs wherever it is unpacked: see tarball/build.
+# One tarball that runs wherever it is unpacked: see tarball/build.
 
 # By name: the folder as a whole would be the target below.
 EXTRA_DIST += tarball/build tarball/old-glibc tarball/unpack-debian tarball/notice.txt \

@@ -18,7 +18,7 @@ MANIFEST = re.sub(r"minReadySeconds: \d+", f"minReadySeconds: {MIN_READY_S}",
                   (SOURCE / "doc/kubernetes.yaml").read_text())
 # Release ffbe68a left the strategy to Kubernetes.
 RELEASED = re.sub(r"(?m)^  updateStrategy:.*\n", "", MANIFEST)
-PAGE = (SOURCE / "doc/containers.md").read_text()
+PAGES = (SOURCE / "doc/containers.md").read_text() + (SOURCE / "doc/upgrading.md").read_text()
 
 
 class TestRollout(unittest.TestCase):
@@ -41,7 +41,7 @@ class TestRollout(unittest.TestCase):
         return self.plane.kubectl("-n", self.namespace, *words, text=text)
 
     def documented(self, verb):
-        self.kubectl(*shlex.split(re.search(rf"\$ kubectl ({verb} .*)", PAGE)[1]))
+        self.kubectl(*shlex.split(re.search(rf"\$ kubectl ({verb} .*)", PAGES)[1]))
 
     def uids(self):
         def of_all():
