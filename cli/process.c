@@ -258,6 +258,23 @@ static void scan_arguments(const char *args, size_t n, const char *script,
     }
 }
 
+/* In a container, the same path may be another directory. Another user's process cannot be asked, but
+ * cannot be signalled either. */
+static bool sees_same_directory(pid_t pid, const char *dir)
+{
+    char *path = format("/proc/%d/%s/%s", (int)pid, dir[0] == '/' ? "root" : "cwd", dir);
+    struct stat ours, theirs;
+    bool exists = stat(dir, &ours) == 0, is_same;
+
+    if (stat(path, &theirs) == 0) {
+        is_same = exists && ours.st_dev == theirs.st_dev && ours.st_ino == theirs.st_ino;
+    } else {
+        is_same = errno != ENOENT || !exists;
+    }
+    free(path);
+    return is_same;
+}
+
 static bool is_node(pid_t pid, const char *dir, const char *flotillad)
 {
     char args[8192];
@@ -265,7 +282,7 @@ static bool is_node(pid_t pid, const char *dir, const char *flotillad)
     bool is_script, has_dir;
 
     scan_arguments(args, n, flotillad, dir, &is_script, &has_dir);
-    return has_dir && (is_script || runs(pid, "flotillad"));
+    return has_dir && (is_script || runs(pid, "flotillad")) && sees_same_directory(pid, dir);
 }
 
 pid_t pid_file_read(const char *path)

@@ -33,6 +33,17 @@ class TestFirstSteps(unittest.TestCase):
         self.assertIn("add --authority /var/lib/flotilla/authority.pem", done.stderr)
         self.assertEqual(list(self.base.iterdir()), [])
 
+    @unittest.skipUnless(os.geteuid() == 0, "mounting takes root")
+    def test_a_containers_daemon_with_the_same_path_is_left_alone(self):
+        node, port = self.base / "node", free_base_port(2)
+        self.run_here("unshare", "--mount", "sh", "-c", 'mount -t tmpfs none "$0" && exec "$@"', self.base,
+                      harness.CLI, "init", "--dir", node, "--address", f"127.0.0.1:{port}")
+        contained = list(harness.running_daemons(self.base))
+        self.assertEqual(len(contained), 1)
+        self.run_here(harness.CLI, "init", "--dir", node, "--address", f"127.0.0.1:{port + 10}")
+        self.run_here(harness.CLI, "cluster", "stop", "--dir", node)
+        self.assertEqual(list(harness.running_daemons(self.base)), contained)
+
     def test_a_wrong_id_is_named(self):
         (self.base / "node").mkdir()
         self.run_here(harness.CLI, "cert", "node", "2=127.0.0.1", "--authority", "authority.pem")
