@@ -36,7 +36,7 @@ void line_init(struct line *l, struct store *s, const char *db, struct line_id i
 {
     *l = (struct line){.store = s, .db = db, .id = id};
     if (!id.is_escaped) {
-        track_folder(db, l->name);
+        track_escape(db, l->name);
     } else if (strlen(line_escape(db, l->name)) > FOLDER_MAX) {
         snprintf(l->name + FOLDER_MAX - 18, 19, "%%-%016" PRIx64, XXH3_64bits(db, strlen(db)));
     }
@@ -49,7 +49,7 @@ struct line_id line_new_id(const struct store *s, const char *db, unsigned numbe
 {
     char plain[TRACK_FOLDER_BYTES], escaped[LINE_NAME_BYTES];
 
-    track_folder(db, plain);
+    track_escape(db, plain);
     return (struct line_id){number, strlen(plain) > FOLDER_MAX ||
                                         (s->url.is_s3 && strcmp(plain, line_escape(db, escaped)) != 0)};
 }

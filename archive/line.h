@@ -6,7 +6,8 @@
  *                and none ever writes into another's line
  *
  * Servers change or hide some characters. So a new line in a bucket is *escaped*: it has %XX for all
- * but letters, digits and "._-". If that is too long, it ends with "%-" and a hash.
+ * but letters, digits and "._-". So is any line with a long name. If that is too long, it ends with
+ * "%-" and a hash.
  *
  * Its files are LTX files (history/ltx.h), named by their first and last txid:
  *

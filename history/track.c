@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -15,14 +16,18 @@
 #include "history/segment.h"
 
 #define ESCAPED "/%~" /* an archive numbers its lines with a tilde */
+#define LONG_MARK '~'  /* no escaped name has it */
+#define SLASH '\x1f'   /* no database's name has it */
 #define NAME_BYTES 64
+
+_Static_assert(1 + DB_NAME_MAX <= NAME_MAX, "every database has a folder");
 
 static const char *const endings[] = {"start", "log", "ltx", "hashes",
                                       "digest", "parcel", "life", "jump", "wait", "gap"};
 
 /* ---- Names --------------------------------------------------------------------------------- */
 
-void track_folder(const char *db, char out[TRACK_FOLDER_BYTES])
+void track_escape(const char *db, char out[TRACK_FOLDER_BYTES])
 {
     size_t n = 0;
 
@@ -49,11 +54,39 @@ bool track_unescape(const char *text, char db[DB_NAME_MAX + 1])
     return db_name_of_file(file, db) == NULL;
 }
 
+static void replace(char *text, char from, char to)
+{
+    while ((text = strchr(text, from)) != NULL) {
+        *text = to;
+    }
+}
+
+void track_folder(const char *db, char out[TRACK_FOLDER_BYTES])
+{
+    track_escape(db, out);
+    if (strlen(out) > NAME_MAX) {
+        snprintf(out, TRACK_FOLDER_BYTES, "%c%s%s", LONG_MARK, db_label(db), db_ending(db));
+        replace(out, '/', SLASH);
+    }
+}
+
+static bool parse_folder(const char *folder, char db[DB_NAME_MAX + 1])
+{
+    char file[DB_NAME_MAX + 1];
+
+    if (folder[0] != LONG_MARK) {
+        return track_unescape(folder, db);
+    }
+    snprintf(file, sizeof file, "%s", folder + 1);
+    replace(file, SLASH, '/');
+    return db_name_of_file(file, db) == NULL;
+}
+
 bool track_database(const char *folder, char db[DB_NAME_MAX + 1])
 {
     char name[DB_NAME_MAX + 1], same[TRACK_FOLDER_BYTES];
 
-    if (!track_unescape(folder, name)) {
+    if (!parse_folder(folder, name)) {
         return false;
     }
     track_folder(name, same);

@@ -19,6 +19,9 @@
  *   wait     a parcel was still awaited when it ended; 4b5889e5 ignores this note, too
  *   gap      it cannot be replayed to its end: a parcel never came, or a file is damaged
  *
+ * If that name is longer than NAME_MAX, the folder is a tilde and the file, with the byte 0x1f for a
+ * slash. Releases up to 4b5889e5 ignore such a folder.
+ *
  * A *run* is a start and the logs that follow it. A *base* is what a database can be built on: a
  * whole copy, or a start at txid 0. A run gives every moment from its first base on. Files with a
  * lower serial than a base are not needed for the moments after it.
@@ -94,7 +97,8 @@ static inline bool track_is_same_file(const struct track_file *a, const struct t
 void track_folder(const char *db, char out[TRACK_FOLDER_BYTES]);
 bool track_database(const char *folder, char db[DB_NAME_MAX + 1]);
 
-/* The database whose file this is, with %XX for any byte. */
+/* A database's file with %XX for "/%~", however long; and back, with %XX for any byte. */
+void track_escape(const char *db, char out[TRACK_FOLDER_BYTES]);
 bool track_unescape(const char *text, char db[DB_NAME_MAX + 1]);
 
 /* f NULL: of the folder. Returns out. */

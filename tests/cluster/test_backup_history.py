@@ -152,6 +152,36 @@ class TestLives(BackupTest):
             self.assertIn(f"in {name}", site.run("sql", name, "SELECT x FROM t").stdout)
 
 
+class TestLongNames(BackupTest):
+
+    def test_names_that_are_too_long_to_escape_have_a_history_and_an_archive(self):
+        """The first one's escaped folder just fits, and keeps that name."""
+        fits = "d/" * 28 + "x" * 143
+        names = fits, fits + "x", "d/" * 99 + "ab", "d/" * 99 + "ac", "%~" * 100
+        site = self.site()
+        first = {name: site.make(name, f"word {i}") for i, name in enumerate(names)}
+        site.add(names[2], "large", LARGE)
+        for i, name in enumerate(names):
+            site.add(name, "last")
+            self.assertEqual(site.words_at(name, first[name]), [f"word {i}"])
+        self.assertTrue((site[1].dir / "flotilla.history" / "databases" / fits.replace("/", "%2F")).is_dir())
+        words = {name: site.words(name) for name in names}
+        site.wait_sent()
+        self.read_archive("history", "--verify")
+        recovered = self.recovered()
+        self.assertEqual({name: recovered.words(name) for name in names}, words)
+
+    def test_such_a_database_is_found_after_a_drop_and_a_restart(self):
+        name = "d/" * 99 + "ab"
+        site = self.site(archives=False)
+        txid = site.make(name, "one")
+        site.drop(name)
+        site.restart(site[1])
+        self.assertEqual([d["file"] for d in site[1].http("/_dropped")[1]["dropped"]], [name])
+        site.run("restore", name, "--at", txid)
+        self.assertEqual(site.words(name), ["one"])
+
+
 class TestRoles(RewindTest):
     nodes = 1
 

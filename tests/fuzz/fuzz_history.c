@@ -15,6 +15,7 @@
  *                     each page is read or called damaged */
 #include <fcntl.h>
 #include <inttypes.h>
+#include <limits.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -105,11 +106,13 @@ static void check_folder(const char *text)
 
     if (track_database(text, db)) {
         track_folder(db, folder);
-        REQUIRE(db_name_valid(db) && strcmp(folder, text) == 0 && strpbrk(text, "/~") == NULL);
+        REQUIRE(db_name_valid(db) && strcmp(folder, text) == 0 && strchr(text, '/') == NULL);
     }
     if (db_name_valid(text)) {
         track_folder(text, folder);
-        REQUIRE(track_database(folder, db) && strcmp(db, text) == 0);
+        REQUIRE(strlen(folder) <= NAME_MAX && track_database(folder, db) && strcmp(db, text) == 0);
+        track_escape(text, folder);
+        REQUIRE(strpbrk(folder, "/~") == NULL);
         REQUIRE(track_unescape(line_escape(text, escaped), db) && strcmp(db, text) == 0);
     }
 }
