@@ -21,15 +21,19 @@ void session_tell_lame_duck(struct session *s)
     }
 }
 
+bool session_serves_sql(const struct session *s)
+{
+    for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
+        if (sql_has_worker(s->owner->node->sql[r], s->pid)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_own(const struct session *s)
 {
-    const struct node *n = s->owner->node;
-    bool own = sql_has_worker(n->kv, s->pid);
-
-    for (enum role r = ROLE_READ; r <= ROLE_ADMIN; r++) {
-        own = own || sql_has_worker(n->sql[r], s->pid);
-    }
-    return own;
+    return sql_has_worker(s->owner->node->kv, s->pid) || session_serves_sql(s);
 }
 
 /* The first of the list that is not gone and not our own, from s on. */

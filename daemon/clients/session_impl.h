@@ -113,6 +113,9 @@ void session_tell_lame_duck(struct session *s);
 /* The same: does its client notice when it ends? */
 bool session_is_busy(const struct session *s);
 
+/* The same: is its client one of this node's workers for SQL over HTTP? */
+bool session_serves_sql(const struct session *s);
+
 /* session_access.c: may its user ask this? False: the request was refused, and answered. */
 bool session_permits(struct session *s, const struct wire_msg *m);
 

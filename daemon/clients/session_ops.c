@@ -73,6 +73,13 @@ static int op_start(struct session *s, const struct wire_msg *m, const char *db,
 
 static void create(struct session *s);
 
+/* SQL over HTTP makes no database, so a worker that asks for an unknown one has met its drop. If it only
+ * looks for the file, FLO_NOTFOUND would have its extension make an empty one. */
+static void refuse_worker(struct session *s)
+{
+    op_end(s, s->op_creates ? FLO_NOTFOUND : FLO_INVALID, 0, "the database was dropped");
+}
+
 /* A file that somebody made here is adopted, never made anew, and is waited for until all nodes
  * have its content. It may disappear meanwhile. */
 static void check_open(struct session *s, struct db *db)
@@ -85,6 +92,8 @@ static void check_open(struct session *s, struct db *db)
 
         if (rc == FLO_INVALID && (db == NULL || db->fsm.txid == 0)) {
             op_end(s, rc, 0, text);
+        } else if (rc == FLO_NOTFOUND && db == NULL && session_serves_sql(s)) {
+            refuse_worker(s);
         } else if (rc == FLO_NOTFOUND && db == NULL && s->op_creates) {
             create(s);
         } else if (rc == FLO_NOTFOUND && db == NULL) {
@@ -363,7 +372,7 @@ void session_open(struct session *s, const struct wire_msg *m)
         return;
     }
     s->op_creates = m->open.create != 0;
-    if (db_find(s->owner->node, s->op_db) != NULL) {
+    if (db_find(s->owner->node, s->op_db) != NULL || session_serves_sql(s)) {
         s->op = OP_OPEN;
         session_op_check(s);
     } else {

@@ -125,6 +125,7 @@ enum MHD_Result http_kv_reply(struct http_request *req)
     struct MHD_Response *r;
 
     if (a->code[0] != '\0') {
+        http_sql_explain_drop(req->node, req->kv);
         return reply_error(req, a);
     }
     r = MHD_create_response_from_buffer(a->body.len,

@@ -261,6 +261,9 @@ bool http_sql_admit(struct node *n, enum role role, struct sql_job *job);
  * write learns whether the lock is what it waits for. */
 void http_sql_look(struct node *n, enum role role, struct sql_job *job);
 
+/* The job is answered. If it has failed and its database was dropped meanwhile, the answer becomes 404. */
+void http_sql_explain_drop(struct node *n, struct sql_job *job);
+
 /* http.c: send r, which is the caller's no more. To a connection that began with an older
  * certificate it is the last. Every 503 gets Retry-After. */
 enum MHD_Result http_send(struct MHD_Connection *c, unsigned code, struct MHD_Response *r);

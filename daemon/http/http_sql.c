@@ -113,6 +113,7 @@ bool http_sql_admit(struct node *n, enum role role, struct sql_job *job)
     const struct db *db = db_find(n, job->request.id);
 
     job->request.limits = limits_of(n, role);
+    job->had_database = db != NULL;
     job->txid = db != NULL ? db->fsm.txid : 0;
     job->request.after = db != NULL && db->created_exact ? db->created : 0;
     if (n->is_sick && job->request.baton[0] == '\0') { /* a stream cannot move to another node */
@@ -139,6 +140,24 @@ void http_sql_look(struct node *n, enum role role, struct sql_job *job)
     }
     if (db != NULL && must_yield(n, role, db, job)) {
         sql_job_end(job, "wal_too_long", text_wal);
+    }
+}
+
+/* The worker only sees that its files are gone, which has other causes too. */
+void http_sql_explain_drop(struct node *n, struct sql_job *job)
+{
+    const struct sql_request *r = &job->request;
+    struct sql_answer *a = &job->answer;
+    const struct db *db;
+
+    if (a->status != MHD_HTTP_INTERNAL_SERVER_ERROR || !job->had_database || r->has_key || n->closing) {
+        return;
+    }
+    db = db_find(n, r->id);
+    if (db == NULL || (r->after != 0 && db->created_exact && db->created != r->after)) {
+        a->status = MHD_HTTP_NOT_FOUND;
+        snprintf(a->code, sizeof a->code, "not_found");
+        snprintf(a->message, sizeof a->message, "the database was dropped during this request; nothing was written");
     }
 }
 

@@ -65,6 +65,7 @@ static int encode_answer(struct relayed *r)
     struct buf *out = &r->answer;
     int rc = r->job->is_forwarded ? buf_put_u64(out, newest_txid(r->node, r->job->request.id)) : FLO_OK;
 
+    http_sql_explain_drop(r->node, r->job);
     rc = rc == FLO_OK ? wire_put_str(out, a->code) : rc;
     rc = rc == FLO_OK ? wire_put_str(out, a->field) : rc;
     rc = rc == FLO_OK ? wire_put_str(out, a->id) : rc;

@@ -91,6 +91,7 @@ struct sql_job
     bool may_write;            /* the caller's role; set before sql_job_body */
     struct claim claim;        /* whose share it uses; set then, too */
     bool is_forwarded;         /* by another node */
+    bool had_database;         /* this node knew its database when it came */
     bool begins_to_write;      /* so it needs the write lock at once */
     bool lock_is_idle;         /* no client of this node holds that lock or waits for it */
     uint64_t txid;             /* of its database, when the job was last seen outside a slot */

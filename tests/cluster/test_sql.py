@@ -6,6 +6,7 @@ The sqlite3 shell is the oracle for what is read. What a client was told about a
 there: done, certainly not, or unknown."""
 import contextlib
 import csv
+import http.client
 import io
 import json
 import os
@@ -21,6 +22,7 @@ import urllib.request
 import harness
 import suite
 from harness import wait_for
+from rot import is_stopped
 
 OK, REFUSED, USAGE, UNREACHABLE, UNKNOWN = range(5)
 QUERIES = 40
@@ -40,6 +42,12 @@ def worker_pids(node):
             if argv[0] == b"flotilla-kv" and argv[2].decode() == f"{node.dir}/*.db":
                 found.append(int(path.parent.name))
     return found
+
+
+def has_input(pid):
+    """Has that process a socket with bytes that it has not read?"""
+    sockets = subprocess.run(["ss", "-Hxp"], capture_output=True, text=True, check=True).stdout
+    return any(f"pid={pid}," in line and line.split()[2] != "0" for line in sockets.splitlines())
 
 
 def kill_workers(node):
@@ -227,6 +235,57 @@ class TestAnswers(SqlTest):
         self.run_sql("INSERT INTO t VALUES (1, 1); INSERT INTO t VALUES (1, 2)", code=REFUSED)
         self.assertEqual(self.run_sql("SELECT count(*) AS n FROM t"), "n\n0\n")
         self.assertIn("into one request", self.run_sql("BEGIN", code=REFUSED))
+
+
+class TestDropped(SqlTest):
+    """The database is dropped after the node has accepted a request, and before a worker runs it."""
+
+    def ask_across_drop(self, node, body):
+        """Returns (status, code). The workers are node 1's."""
+        home, pids = self.cluster[1], worker_pids(self.cluster[1])
+        connection = http.client.HTTPConnection("127.0.0.1", self.cluster[node].http_port,
+                                                timeout=30 * harness.SLOWNESS)
+        self.addCleanup(connection.close)
+        for pid in pids:
+            os.kill(pid, signal.SIGSTOP)
+        try:
+            wait_for("the workers to stop", lambda: all(map(is_stopped, pids)))
+            connection.request("POST", f"/_db/{self.database}/sql", json.dumps(body))
+            wait_for("a worker to be sent the request", lambda: any(map(has_input, pids)))
+            self.assertEqual(home.http(f"/_db/{self.database}", "DELETE", 15)[0], 200)
+        finally:
+            for pid in pids:
+                os.kill(pid, signal.SIGCONT)
+        answer = connection.getresponse()
+        return answer.status, json.loads(answer.read()).get("error", {}).get("code")
+
+    def begin_stream(self):
+        status, answer = self.ask(1, {"sql": "PRAGMA foreign_keys = on", "baton": None})
+        self.assertEqual((status, bool(answer.get("baton"))), (200, True), answer)
+        return answer["baton"]
+
+    def assert_gone(self):
+        self.assertEqual([list(n.dir.glob(f"{self.database}.db*")) for n in self.cluster], [[], [], []])
+
+    def test_a_read_is_told_so(self):
+        self.make()
+        self.assertEqual(self.ask(1, {"sql": "SELECT * FROM t"})[0], 200)
+        self.assertEqual(self.ask_across_drop(1, {"sql": "SELECT * FROM t"}), (404, "not_found"))
+        self.assert_gone()
+
+    def test_so_is_a_write_that_another_node_has_relayed(self):
+        self.make()
+        body = {"sql": "INSERT INTO t VALUES (1, 1)", "baton": self.begin_stream()}
+        self.assertEqual(self.ask_across_drop(2, body), (404, "not_found"))
+        self.assert_gone()
+
+    def test_an_empty_database_does_not_come_back(self):
+        for sql in "SELECT * FROM sqlite_schema", "CREATE TABLE t(x)":
+            with self.subTest(sql):
+                self.assertEqual(self.cluster[1].http(f"/_db/{self.database}", "PUT")[0], 201)
+                body = {"sql": sql, "baton": self.begin_stream()}
+                self.assertEqual(self.ask_across_drop(1, body), (404, "not_found"))
+                self.assert_gone()
 
 
 class TestOutcomes(SqlTest):
