@@ -21,25 +21,71 @@ static int open_unnamed(const char *dir)
     int flags = O_WRONLY | O_DSYNC | O_CLOEXEC | O_EXCL;
     int fd = open(dir, flags | O_TMPFILE, 0600);
 
-    if (fd < 0 && errno == EOPNOTSUPP) {
+    if (fd < 0 && (errno == EOPNOTSUPP || errno == EISDIR || errno == EINVAL)) {
         dirfile_path(dir, "raft.probe", path);
+        unlink(path); /* a crash may have left it */
         fd = open(path, flags | O_CREAT, 0600);
-        unlink(path); /* also one that a crash has left */
+        if (fd >= 0) {
+            unlink(path);
+        }
     }
     return fd;
+}
+
+/* Returns 0 or an errno. A file that has failed may stay unusable after the disk is repaired, so the
+ * next write gets a new one. */
+static int write_once(struct disk_probe *p)
+{
+    int error;
+
+    if (p->fd < 0) {
+        p->fd = open_unnamed(p->node->settings.dir);
+    }
+    if (p->fd < 0) {
+        return errno;
+    }
+    if (pwrite(p->fd, &p->n_writes, sizeof p->n_writes, 0) >= 0) {
+        return 0;
+    }
+    error = errno;
+    close(p->fd);
+    p->fd = -1;
+    return error;
+}
+
+/* A file system that an error has made read-only may still call its folders writable. */
+static bool blames_disk(int error, enum shortage found)
+{
+    switch (error) {
+        case 0:
+        case EACCES:
+        case EPERM:
+        case EMFILE:
+        case ENFILE:
+        case ENOMEM:
+        case EINTR:
+        case ENOENT: /* daemon/members/home.h */
+        case EEXIST:
+            return false;
+        case EROFS:
+            return found != SHORTAGE_ACCESS;
+        default:
+            return flo_file_error(error) != FLO_FULL;
+    }
 }
 
 static void write_run(struct job *job)
 {
     struct disk_probe *p = (struct disk_probe *)job;
 
-    if (p->fd < 0) {
-        p->fd = open_unnamed(p->node->settings.dir);
-    }
-    if (p->fd < 0 || pwrite(p->fd, &p->n_writes, sizeof p->n_writes, 0) < 0) {
-        log_debug("disk_probe_failed", "reason=%s", log_quote(strerror(errno)));
+    p->error = write_once(p);
+    if (p->error != 0) {
+        log_debug("disk_probe_failed", "reason=%s", log_quote(strerror(p->error)));
     }
     p->shortage = shortage_find(p->node->settings.dir);
+    if (blames_disk(p->error, p->shortage)) {
+        p->shortage = SHORTAGE_DISK_FAILS;
+    }
 }
 
 static void write_done(struct job *job)
@@ -47,7 +93,10 @@ static void write_done(struct job *job)
     struct disk_probe *p = (struct disk_probe *)job;
 
     p->is_writing = false;
-    if (p->shortage != p->node->shortage && p->shortage != SHORTAGE_NONE) {
+    if (p->shortage != p->node->shortage && p->shortage == SHORTAGE_DISK_FAILS) {
+        log_error("shortage", "reason=%s text=%s hint=%s", log_quote(shortage_text(p->shortage)),
+                  log_quote(strerror(p->error)), log_quote(shortage_remedy(p->shortage)));
+    } else if (p->shortage != p->node->shortage && p->shortage != SHORTAGE_NONE) {
         log_error("shortage", "reason=%s hint=%s", log_quote(shortage_text(p->shortage)),
                   log_quote(shortage_remedy(p->shortage)));
     } else if (p->shortage != p->node->shortage) {

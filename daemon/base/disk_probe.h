@@ -1,10 +1,8 @@
 /* One small synced write a second to the node's directory, on a thread of its own. Without it an
- * idle node would not know that its disk hangs. The file has no name.
+ * idle node would not know that its disk hangs or fails. The file has no name.
  *
- * Only the time counts. An error is an answer too: a disk that is full or broken is reported by
- * the parts that lose a write to it.
- *
- * The same job looks for shortages, and sets node.shortage. */
+ * The same job looks for shortages, and sets node.shortage. A failed write is one of them until a
+ * write succeeds, unless its cause is reported elsewhere, as a full disk is. */
 #ifndef FLOTILLA_DISK_PROBE_H
 #define FLOTILLA_DISK_PROBE_H
 
@@ -20,6 +18,7 @@ struct disk_probe
     uint64_t n_writes;
     bool is_writing;
     enum shortage shortage; /* the job's */
+    int error;              /* the job's: errno of the write, or 0 */
 };
 
 /* FLO_NOMEM. */

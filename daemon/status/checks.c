@@ -73,7 +73,7 @@ static void check_disk(struct checks *c, const struct node_status *s)
     snprintf(why, sizeof why,
              "low: %" PRIu64 " bytes free, writes are refused",
              s->free_bytes);
-    if (s->disk_hangs) {
+    if (s->disk_hangs || (s->disk_fails && !s->disk_low)) {
         return; /* it is not "ok", and is named as a sickness */
     }
     check(c, "disk", !s->disk_low, '!', why,

@@ -117,16 +117,21 @@ static void tell_blocker(struct listener *l, const struct member_status *m)
 
 static const struct
 {
+    const char *cause;
+    enum fix_kind fix;
     const char *text, *remedy;
 } shortages[SHORTAGES] = {
-    [SHORTAGE_INODES] = {"cannot make files: its disk is out of inodes",
+    [SHORTAGE_INODES] = {"no_files", FIX_INODES, "cannot make files: its disk is out of inodes",
                          "delete some files outside the node's directory, or grow the file system"},
-    [SHORTAGE_ACCESS] = {"cannot make files: its directory is not writable",
+    [SHORTAGE_ACCESS] = {"no_files", FIX_LOG, "cannot make files: its directory is not writable",
                          "give the directory back to the daemon's user, or remount the disk read-write"},
-    [SHORTAGE_DESCRIPTORS] = {"cannot open files: it is out of descriptors",
+    [SHORTAGE_DESCRIPTORS] = {"no_files", FIX_LOG, "cannot open files: it is out of descriptors",
                               "raise the daemon's limit (ulimit -Hn, LimitNOFILE), or have fewer clients"},
-    [SHORTAGE_PROCESSES] = {"cannot start processes or threads, which SQL over HTTP and streams of changes need",
-                            "raise the daemon's limit (ulimit -u, TasksMax, pids.max), or free some memory"}};
+    [SHORTAGE_PROCESSES] = {"no_processes", FIX_LOG,
+                            "cannot start processes or threads, which SQL over HTTP and streams of changes need",
+                            "raise the daemon's limit (ulimit -u, TasksMax, pids.max), or free some memory"},
+    [SHORTAGE_DISK_FAILS] = {"disk_fails", FIX_DISK, "cannot write files: its disk answers with errors",
+                             "check that disk and its file system; if it is broken, replace the node"}};
 
 const char *shortage_text(enum shortage s)
 {
@@ -162,9 +167,9 @@ static void tell_troubles(struct listener *l, const struct member_status *m)
              and_more(t->n_set_aside, more));
     }
     if (t->shortage != SHORTAGE_NONE) {
-        p.cause = t->shortage == SHORTAGE_PROCESSES ? "no_processes" : "no_files";
+        p.cause = shortages[t->shortage].cause;
         p.remedy = shortage_remedy(t->shortage);
-        p.fix.kind = t->shortage == SHORTAGE_INODES ? FIX_INODES : FIX_LOG;
+        p.fix.kind = shortages[t->shortage].fix;
         tell(l, m, p, "%s", shortage_text(t->shortage));
     }
 }

@@ -139,7 +139,15 @@ struct lack
 const char *lack_text(const struct lack *l, char out[LACK_TEXT_BYTES]);
 
 /* Why a node cannot make files or processes. The numbers travel in TROUBLES. */
-enum shortage { SHORTAGE_NONE, SHORTAGE_INODES, SHORTAGE_ACCESS, SHORTAGE_DESCRIPTORS, SHORTAGE_PROCESSES, SHORTAGES };
+enum shortage {
+    SHORTAGE_NONE,
+    SHORTAGE_INODES,
+    SHORTAGE_ACCESS,
+    SHORTAGE_DESCRIPTORS,
+    SHORTAGE_PROCESSES,
+    SHORTAGE_DISK_FAILS, /* if the next write to raft's log fails too, the daemon ends */
+    SHORTAGES
+};
 
 /* What a node knows of itself that the others need for their verdict (daemon/members/troubles.h). */
 struct troubles
@@ -425,7 +433,7 @@ struct node_status
     uint32_t n_clients;
     uint32_t n_guests; /* guest links */
     bool live;  /* restart me? */
-    bool has_replayed, disk_hangs, no_room;
+    bool has_replayed, disk_hangs, disk_fails, no_room;
     struct lack lack;
     enum standing standing;
     char standing_text[READY_REASON_BYTES];

@@ -43,7 +43,8 @@ static struct census count(const struct node_status *s, struct writes_verdict *v
         const struct member_status *m = &s->members[i];
         bool has_room = m->connected && (m->leader || !m->no_room);
         bool is_able = has_room && s->leader_ready && m->leader_term == s->term &&
-                       !ailment_stops_storing(m->ailment) && m->lack.n_databases == 0;
+                       !ailment_stops_storing(m->ailment) && m->lack.n_databases == 0 &&
+                       m->troubles.shortage != SHORTAGE_DISK_FAILS;
 
         c.self = m->self ? m : c.self;
         c.leader = m->leader ? m : c.leader;

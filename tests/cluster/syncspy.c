@@ -5,7 +5,10 @@
  *
  * A disk that fails once: the file SYNCSPY.lose has a pattern of paths. The next
  * sync of such a file fails, sync_file_range included, and SYNCSPY.lose is deleted:
- * the sync after that succeeds. */
+ * the sync after that succeeds.
+ *
+ * A disk that keeps failing: while the file SYNCSPY.errno exists, synced writes to files
+ * without a name fail with the number in it. An idle daemon writes no others. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -14,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static size_t path_of(int fd, char path[512])
@@ -114,10 +118,38 @@ static int is_snapshot(int fd, const void *data, size_t n)
     return kind == 4 && (fcntl(fd, F_GETFL) & O_DSYNC) == O_DSYNC;
 }
 
+/* 0: the write goes through. */
+static int error_of_write(int fd)
+{
+    char order[600], number[16] = "";
+    struct stat st;
+    int in, error;
+
+    if ((fcntl(fd, F_GETFL) & O_DSYNC) != O_DSYNC || fstat(fd, &st) != 0 || st.st_nlink != 0) {
+        return 0;
+    }
+    snprintf(order, sizeof order, "%s.errno", getenv("SYNCSPY"));
+    in = open(order, O_RDONLY);
+    if (in < 0) {
+        return 0;
+    }
+    error = read(in, number, sizeof number - 1) > 0 ? (int)strtol(number, NULL, 10) : 0;
+    close(in);
+    if (error != 0) {
+        note(fd);
+    }
+    return error;
+}
+
 ssize_t pwrite(int fd, const void *data, size_t n, off_t at)
 {
     ssize_t (*real)(int, const void *, size_t, off_t);
+    int error = error_of_write(fd);
 
+    if (error != 0) {
+        errno = error;
+        return -1;
+    }
     find("pwrite", &real);
     if (is_snapshot(fd, data, n)) {
         note(fd);

@@ -1,6 +1,8 @@
 #!/usr/bin/python3
 """What must be on the disk before something else is: seen from the calls that
-the daemons make (syncspy.c). And disks that lose something, say so once, and then work."""
+the daemons make (syncspy.c). And disks that lose something, say so once, and then work; or keep failing."""
+import contextlib
+import errno
 import pathlib
 import re
 import sqlite3
@@ -149,6 +151,47 @@ class TestDiskThatFailsOnce(SpiedTest):
         self.assertEqual(c.one("SELECT count(*) FROM t"), 400)
         self.cluster.wait_healthy()
         self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestIdleDiskThatFails(SpiedTest):
+    @contextlib.contextmanager
+    def failing(self, node, error):
+        """Yields the log of the writes that have failed on that node."""
+        log = self.log.with_name(f"failed_with_{error}")
+        order = log.with_suffix(".errno")
+        node.kill()
+        node.start(env={"SYNCSPY": str(log)})
+        self.wait_well()
+        order.write_text(str(error))
+        try:
+            yield lambda: log.read_text().count(" (deleted)\n")
+        finally:
+            order.unlink()
+        self.wait_well()
+
+    def wait_well(self):
+        wait_for("all to be well", lambda: self.cluster.cli("status").returncode == 0, 30)
+
+    def causes(self, node):
+        return [(p["cause"], *p["nodes"]) for p in node.http("/status")[1]["problems"] if "cause" in p]
+
+    def test_every_node_names_it_and_does_not_count_on_it(self):
+        """Some file systems turn read-only after an error, and still call their folders writable."""
+        sick = self.cluster[2]
+        for error in errno.EIO, errno.EROFS:
+            with self.failing(sick, error):
+                for node in self.cluster:
+                    wait_for("the cause", lambda n=node: self.causes(n) == [("disk_fails", 2)], 15)
+                    self.assertEqual(node.http("/status")[1]["writes"]["may_fail"], 0)
+                self.assertNotIn("[+]disk ok", sick.http("/readyz?verbose")[1])
+                done = self.cluster.cli("status")
+                self.assertEqual((done.returncode, "answers with errors" in done.stdout), (1, True), done.stdout)
+
+    def test_a_full_disk_is_not_taken_for_a_broken_one(self):
+        node = self.cluster[2]
+        with self.failing(node, errno.ENOSPC) as n_failed:
+            wait_for("a write after one that has been judged", lambda: n_failed() >= 2, 15)
+            self.assertEqual(self.causes(node), [])
 
 
 if __name__ == "__main__":

@@ -89,7 +89,7 @@ static void test_each_sickness_of_a_member_counts_and_has_a_remedy(void **state)
         {.troubles.n_stuck = 1},                   {.troubles.n_set_aside = 1},
         {.troubles.shortage = SHORTAGE_INODES},    {.troubles.shortage = SHORTAGE_ACCESS},
         {.troubles.shortage = SHORTAGE_PROCESSES}, {.troubles.shortage = SHORTAGE_DESCRIPTORS},
-        {.troubles.authority = 2}};
+        {.troubles.shortage = SHORTAGE_DISK_FAILS}, {.troubles.authority = 2}};
 
     (void)state;
     s.members[0].troubles.authority = 1;
