@@ -130,6 +130,7 @@ struct node
     uint64_t alive_cpu_ns; /* node_cpu_ns() then */
     bool disk_is_busy; /* so the loop leaves even short jobs to workers; members/health.h */
     bool disk_hangs;
+    bool disk_is_full; /* a write to raft's log waits for room */
     bool is_sick; /* its disk hangs while another's is well; if all are that slow, all go on working */
     enum shortage shortage; /* disk_probe.h */
     struct troubles troubles; /* as the members were last told */

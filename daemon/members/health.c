@@ -58,6 +58,7 @@ static void look_at_disk(struct health *h)
     } else if (pace != DISK_HANGS && n->disk_hangs) {
         log_info("disk_answers", "dir=%s", log_quote(n->settings.dir));
     }
+    n->disk_is_full = store->was_full;
     n->disk_is_busy = store->avoids_aio = pace >= DISK_BUSY;
     n->disk_hangs = h->own.disk_hangs = pace == DISK_HANGS;
     h->own.disk_is_slow = pace >= DISK_SLOW;

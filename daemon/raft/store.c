@@ -304,6 +304,7 @@ static void write_done(struct store *s)
         call_back(s, take_first(s), 0);
     }
     s->busy = false;
+    s->was_full = s->rc == FLO_FULL;
     if (s->closing) {
         close_rest(s);
         return;

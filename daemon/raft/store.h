@@ -37,6 +37,7 @@ struct store
     bool avoids_aio;                 /* the user's: io_submit may wait for a busy disk */
     uint64_t n_writes;
     bool full;                       /* the disk is: nothing is tried until the timer */
+    bool was_full;                   /* at the last write that has ended */
     int rc;                          /* the job's */
     struct store_op *ops, **last_op; /* owned, in order */
     unsigned n_taken;                /* of ops, by the job */

@@ -17,6 +17,7 @@
 #define SHORT_TIMEOUT_MS 400 /* two long round trips */
 #define UNPROBED_MS 100 /* the leader says who has the lock only after a while */
 #define GUESS_MS 500    /* a guess waits longer only for other writers */
+#define DISK_IS_FULL "this node's disk is full: free some space"
 
 /* Not if the client goes on by itself: with a new snapshot, through another node, after the upkeep,
  * after a guess, or after it has asked whether the lock happens to be free. */
@@ -201,6 +202,12 @@ static bool is_hopeless_guess(const struct turn *t, const struct lease *l)
             (l->state < LEASE_HELD && strcmp(why_busy(t, l, text), WIRE_LOCK_IS_HELD) != 0));
 }
 
+/* min-free gives no warning if it is 0, or if the limit is a quota. */
+static bool awaits_room(const struct db *db)
+{
+    return db->node->disk_is_full || (db->disk_full && db->applied.txid < db->fsm.txid);
+}
+
 void turn_refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
 {
     struct lease *l = db->lease;
@@ -208,6 +215,8 @@ void turn_refuse_as_busy(struct turn *t, struct db *db, uint64_t txid)
 
     if (!t->node->view.ready && voters_without_room(t->node)) { /* a new leader cannot store its first entry */
         refuse(t, db, FLO_FULL, 0, VOTERS_WITHOUT_ROOM);
+    } else if (awaits_room(db) && !t->guesses) {
+        refuse(t, db, FLO_FULL, 0, DISK_IS_FULL);
     } else {
         refuse(t, db, FLO_BUSY, is_excused(t, l) ? WIRE_UPKEEP : txid, why_busy(t, l, text));
     }
@@ -272,7 +281,7 @@ bool turn_may_queue(struct turn *t, struct lease *l)
     if (n->refuses) {
         turn_refuse(t, FLO_SHUTDOWN, 0, "this node is draining");
     } else if (n->upkeep->disk_low) {
-        refuse(t, l->db, FLO_FULL, 0, "this node's disk is full: free some space");
+        refuse(t, l->db, FLO_FULL, 0, DISK_IS_FULL);
     } else if (t->fresh && l->db->wal_bouncing && lease_still_ms(l) < HANGS_MS) {
         turn_refuse(t, FLO_STALE, 0, "the WAL is being restarted");
     } else if (t->if_free &&

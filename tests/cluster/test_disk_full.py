@@ -167,17 +167,73 @@ class TestDiskFull(FullDisk):
         self.cluster.assert_same_bytes(self, self.database)
 
 
-class TestOneDisk(FullDisk):
+class OneDisk(FullDisk):
     """Only node 3's, and the others go on."""
-    env = {"FLOTILLA_MIN_FREE": "64M", "FLOTILLA_SNAPSHOT_BYTES": "8M"}
-    size_mb = 220
+    folder = "node3"
 
     @classmethod
     def make_base(cls):
         base = pathlib.Path(harness.make_directory())
-        cls.mount = base / "run" / "node3"
+        cls.mount = base / "run" / cls.folder
         cls.mount.mkdir(parents=True)
         return base
+
+
+class TestWithoutMinFree(OneDisk):
+    env = {"FLOTILLA_MIN_FREE": "0"}
+    size_mb = 100
+
+    def test_a_replica_that_waits_for_room_is_full_and_not_busy(self):
+        node = self.cluster[3]
+        self.cluster.make_lead(self.cluster[1])
+        other = self.client(1)
+        other.sql("CREATE TABLE t(b)")
+        self.cluster.wait_converged(self.database)
+        clients = [self.client(node, timeout=seconds) for seconds in (0.5, 0)]
+        for c in clients:
+            c.sql("SELECT * FROM t")
+        def has_noticed():
+            fill(self.mount, 0)
+            other.sql("INSERT INTO t VALUES (randomblob(100000))")
+            return "disk full" in str(node.http("/status")[1]["problems"])
+        wait_for("its replica to find no room", has_noticed, 30)
+        for c in clients:
+            self.assert_sql_fails([FULL], lambda c=c: c.sql("BEGIN IMMEDIATE"))
+        self.filler().unlink()
+        wait_for("writes to be taken again", lambda: clients[0].sql("INSERT INTO t VALUES (1) RETURNING 1"), 15)
+        self.cluster.assert_same_bytes(self, self.database)
+
+
+class TestLogWithoutMinFree(OneDisk):
+    """The WAL must not be the first to find no room, so only raft's log is on the small disk."""
+    nodes = 1
+    folder = "node1/raft"
+    env = {"FLOTILLA_MIN_FREE": "0"}
+    size_mb = 100
+
+    def test_a_log_that_waits_for_room_is_full_and_not_busy(self):
+        c, other = self.client(1, timeout=0.5), self.client(1, timeout=0.5)
+        c.sql("CREATE TABLE t AS SELECT 0 AS b")
+        c.sql("PRAGMA flotilla_commit_timeout = 1000")
+        other.sql("SELECT count(*) FROM t")
+        def is_stuck():
+            fill(self.mount, 0)
+            try:
+                c.sql("UPDATE t SET b = randomblob(500000)")
+            except harness.SqlError as e:
+                if e.code != UNKNOWN:
+                    raise
+                return True
+            return False
+        wait_for("a COMMIT that cannot be stored", is_stuck, 30)
+        self.assert_sql_fails([FULL], lambda: other.sql("BEGIN IMMEDIATE"))
+        self.filler().unlink()
+        wait_for("writes to be taken again", lambda: other.sql("UPDATE t SET b = 1 RETURNING 1"), 15)
+
+
+class TestOneDisk(OneDisk):
+    env = {"FLOTILLA_MIN_FREE": "64M", "FLOTILLA_SNAPSHOT_BYTES": "8M"}
+    size_mb = 220
 
     def free(self):
         s = os.statvfs(self.mount)
