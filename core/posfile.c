@@ -29,6 +29,7 @@
 #define NAME_AT 320
 #define RELABELLED_AT 328
 #define BIRTH_AT 336
+#define DAMAGED_AT 344
 #define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
 
@@ -431,14 +432,30 @@ bool posfile_written_again(struct posfile *p)
                                        __ATOMIC_ACQUIRE);
 }
 
-void posfile_note_lost(const char *path, int why)
+static void poke(const char *path, uint32_t value, off_t at)
 {
-    uint32_t lost = (uint32_t)why;
     int fd = open(path, O_WRONLY | O_CLOEXEC);
 
     if (fd >= 0) {
-        (void)!pwrite(fd, &lost, sizeof lost, LOST_AT);
+        (void)!pwrite(fd, &value, sizeof value, at);
         close(fd);
+    }
+}
+
+void posfile_note_lost(const char *path, int why)
+{
+    poke(path, (uint32_t)why, LOST_AT);
+}
+
+bool posfile_marks_damage(const struct posfile *p)
+{
+    return !p->damaged && !all_zero(p->head + DAMAGED_AT, sizeof(uint32_t));
+}
+
+void posfile_mark_damage(const char *path, bool is_damaged)
+{
+    if (posfile_is_one(path)) {
+        poke(path, is_damaged, DAMAGED_AT);
     }
 }
 

@@ -48,6 +48,8 @@
  *
  *   birth:  at 336, a u64: from this file's own inode and time of creation; 0: not noted
  *
+ *   damaged: at 344, a u32: not 0 while a drop is to keep the files (daemon/db/db_damage.h)
+ *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of
  * 16. An all-zero slot is empty. The numbers are in the machine's byte order: the file never
@@ -145,6 +147,10 @@ bool posfile_written_again(struct posfile *p);
 
 /* The same as posfile_set_lost for a file that others have open. */
 void posfile_note_lost(const char *path, int why);
+
+/* The mark for a damaged database. It is set by path, so that any thread may do it at any time. */
+bool posfile_marks_damage(const struct posfile *p);
+void posfile_mark_damage(const char *path, bool is_damaged);
 
 /* From now on the file is of this boot, and in use until it is closed. */
 void posfile_set_boot(struct posfile *p);

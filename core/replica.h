@@ -72,6 +72,7 @@ struct replica
     bool has_fence;
     bool foreign; /* somebody may have written the content, and nobody else has it */
     bool has_lost_commits; /* that content was committed, so its copy gets KEPT_COMMITS */
+    bool was_damaged;      /* by replica_mark_damage, when it was opened */
     char kept[DB_NAME_MAX + 32]; /* the last copy of such content, "": none */
     uint32_t corrupt_page; /* why collect failed, 0: not this */
     bool corrupt_in_wal;   /* it was there, not in the database file */
@@ -166,8 +167,13 @@ int replica_keep_files(const char *dir, const char *name, char kept[], size_t n)
  * kept then, or "". */
 int replica_discard(struct replica *r, char kept[], size_t n);
 
-/* The same for files that no database of the cluster belongs to; r is closed before
- * and after. What somebody put there from elsewhere is left to him: only our own files
+/* Any thread: from now on replica_discard keeps the files, or no longer does. The mark survives a kill at
+ * once, and a power loss after replica_sync_mark, which is for the owner. */
+void replica_mark_damage(const char *dir, const char *name, bool is_damaged);
+int replica_sync_mark(const struct replica *r);
+
+/* The same as replica_discard for files that no database of the cluster belongs to; r is closed
+ * before and after. What somebody put there from elsewhere is left to him: only our own files
  * beside it go. */
 int replica_clear(struct replica *r, const char *dir, const char *name,
                   uint64_t identity, char kept[], size_t n);

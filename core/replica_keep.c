@@ -287,11 +287,12 @@ static int choose_name(const struct keep *k, int (*give)(const struct keep *, co
 
 /* A second name needs no room, and keeps what a program that has the file open writes later. Not
  * if it has other names, or needs its journal. */
-static bool link_files(struct keep *k, const struct stat *st)
+static bool link_files(struct keep *k)
 {
     char wal[PATH_BYTES + 8];
+    struct stat st; /* taken now: the name that a killed attempt has left is gone */
 
-    if (st->st_nlink != 1 || db_inode(k->source, "-journal") != 0 ||
+    if (stat(k->source, &st) != 0 || st.st_nlink != 1 || db_inode(k->source, "-journal") != 0 ||
         link(k->source, k->part) != 0) {
         return false;
     }
@@ -349,7 +350,7 @@ static int keep(const char *dir, const char *name, enum how how, char kept[], si
     snprintf(k.part, sizeof k.part, "%s.kept-part", k.source);
     snprintf(k.part_wal, sizeof k.part_wal, "%s-wal", k.part);
     (void)unlink(k.part);
-    rc = how == ITSELF && link_files(&k, &st) ? FLO_OK : copy(&k, alone);
+    rc = how == ITSELF && link_files(&k) ? FLO_OK : copy(&k, alone);
     if (rc == FLO_OK && how == BESIDE_WITH_COMMITS && chmod(k.part, KEPT_MODE | KEPT_COMMITS) != 0) {
         rc = flo_file_error(errno);
     }

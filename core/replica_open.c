@@ -367,6 +367,7 @@ static int open_position_file(struct replica *r)
         replica_error(r, 0, "%s: wrong checksum; hashing all pages", path);
         im->pos.same_boot = false;
     }
+    r->was_damaged = posfile_marks_damage(&im->pos);
     return FLO_OK;
 }
 

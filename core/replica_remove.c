@@ -117,6 +117,29 @@ int replica_set_created(struct replica *r, uint64_t created, uint64_t identity)
 
 /* ---- What nobody knows any more ------------------------------------------------------- */
 
+void replica_mark_damage(const char *dir, const char *name, bool is_damaged)
+{
+    char path[PATH_BYTES];
+
+    db_path(path, dir, name, "-pos");
+    posfile_mark_damage(path, is_damaged);
+}
+
+int replica_sync_mark(const struct replica *r)
+{
+    return r->impl != NULL ? replica_sync_position(r->impl) : FLO_OK;
+}
+
+static int keep_damaged(struct replica *r)
+{
+    char dir[PATH_BYTES];
+    int rc;
+
+    replica_dir(r->impl, dir);
+    rc = replica_keep_files(dir, r->name, r->kept, sizeof r->kept);
+    return rc == FLO_NOTFOUND ? FLO_OK : rc;
+}
+
 int replica_discard(struct replica *r, char kept[], size_t n)
 {
     int rc;
@@ -124,6 +147,8 @@ int replica_discard(struct replica *r, char kept[], size_t n)
     r->kept[0] = '\0';
     if (!replica_has_file(r->impl, REPLICA_DB)) {
         rc = replica_keep_impostor(r, r->kept, sizeof r->kept);
+    } else if (posfile_marks_damage(&r->impl->pos) && !r->has_lost_commits && replica_in_place(r)) {
+        rc = keep_damaged(r);
     } else if (replica_is_touched(r) && replica_check_touched(r, UINT_MAX) == FLO_CORRUPT) {
         rc = replica_keep_alone(r);
     } else {

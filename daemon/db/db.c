@@ -88,18 +88,21 @@ void db_tell(struct db *db)
 /* Waking up is no news to anybody. */
 void db_set_state(struct db *db, enum db_state state)
 {
-    bool is_news = !db->is_routine || state != DB_IS_GOOD;
+    bool is_news = !db->is_routine || state != DB_IS_GOOD, was_open = db->state != DB_IS_OPENING;
 
     if (db->state == state || db->state == DB_IS_DROPPED) {
         return;
     }
-    if (state == DB_IS_GOOD && (db->state != DB_IS_OPENING || !db->scrub.unrepaired)) {
+    if (state == DB_IS_GOOD && (was_open || !(db->scrub.unrepaired || db->scrub.found.is_inherited))) {
         scrub_forget(&db->scrub); /* merely reopening the files repairs no page */
     }
     if (state == DB_IS_GOOD && db->state == DB_IS_OPENING) { /* a grant may take it ahead of the log at once */
         db->proven |= db->node->replayed && db->applied.txid <= db->fsm.txid;
     }
     db_enter(db, state);
+    if (was_open) {
+        db_mark_damage(db);
+    }
     db->is_intact &= state == DB_IS_DESYNCED;
     db->is_routine = false;
     catalog_set_files(db->node->catalog, db->row, ROW_GOOD); /* the state tells the rest */
@@ -259,6 +262,8 @@ static void opened(struct db *db)
             db_desync(db, "unreadable");
             break;
     }
+    db->keeps_files = db->scrub.found.is_inherited = db->replica.was_damaged;
+    db_mark_damage(db);
     if (db->state == DB_IS_SUSPECT && db->fsm.txid > 0 &&
         db->applied.checksum == db->fsm.checksum) {
         db_identify(db, db->fsm.txid);
@@ -556,13 +561,12 @@ static void shut(struct db *db)
 void db_drop(struct db *db)
 {
     bool open = db->state == DB_IS_GOOD;
-    bool is_last_copy = db->state == DB_IS_DESYNCED && db->row->pages == PAGES_LOST && db->applied.txid != 0;
 
+    db_mark_damage(db);
     db->dropped = true;
     leave_catalog(db);
     if (db->state != DB_IS_DROPPED) {
-        db->keeps_files =
-            is_last_copy || db_has_met_corruption(db) || (db->state == DB_IS_SUSPECT && db->copies[0] != '\0');
+        db->keeps_files |= db_has_met_corruption(db); /* also of files that are closed */
         shut(db);
         db->retry_at = 0;
         db->leaving = true;
@@ -597,6 +601,7 @@ void db_retry(struct db *db)
         db_check_ahead(db);
     }
     db_note_entry(db);
+    db_mark_damage(db);
     db_report_missing(db);
     db_look_for_files(db);
     if (db->retry_at == 0 || now(db) < db->retry_at || db->overwritten) {

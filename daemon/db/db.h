@@ -206,8 +206,8 @@ struct db
     struct db_waiter *waiters;
     bool dropped;
     bool leaving;    /* db_remove.c: dropped, and its files are still there */
-    bool keeps_files; /* the same: they may be the last copy (db_damage.h) */
-    bool removing;   /* a job is at it */
+    bool keeps_files; /* they may be the last copy, and are marked so (db_damage.h) */
+    bool removing;   /* a job is removing them */
     bool unknown;    /* to the cluster: there are only its files */
     bool keeps_content; /* the same: SQLite's own files stay */
     bool spares_copies; /* the DROP is replayed after a restart, so it leaves copied files alone */

@@ -4,6 +4,8 @@
  * the others' different pages (scrub.h). A resync that fails there shows both ends that it cannot. */
 #include "daemon/db/db_damage.h"
 
+#include <stdlib.h>
+
 #include "daemon/db/db_copies.h"
 #include "daemon/db/db_impl.h"
 #include "daemon/db/resync.h"
@@ -61,4 +63,34 @@ bool db_is_beyond_repair(const struct db *db)
         }
     }
     return true;
+}
+
+/* ---- Keeping the files ------------------------------------------------------------- */
+
+static bool may_be_last_copy(const struct db *db)
+{
+    return db_has_met_corruption(db) || db->scrub.found.is_inherited ||
+           (db->state == DB_IS_DESYNCED && db->row->pages == PAGES_LOST && db->applied.txid != 0) ||
+           (db->state == DB_IS_SUSPECT && db->copies[0] != '\0');
+}
+
+static void sync_run(struct job *job)
+{
+    (void)replica_sync_mark(&((struct db_job *)job)->db->replica); /* a failure is noted, and repeated */
+}
+
+static void sync_done(struct job *job)
+{
+    free(job);
+}
+
+/* Files that are not open may be another database's, and nothing new is known of them. */
+void db_mark_damage(struct db *db)
+{
+    if (db->state == DB_IS_OPENING || db->state == DB_IS_DROPPED || db->keeps_files == may_be_last_copy(db)) {
+        return;
+    }
+    db->keeps_files = !db->keeps_files;
+    replica_mark_damage(db->node->settings.dir, db->name, db->keeps_files);
+    worker_post(&db->worker, &db_job_new(db, sync_run, sync_done)->job);
 }

@@ -2,7 +2,8 @@
  *
  * A transaction cannot replace it, because it is logged as differences from the old pages, and SQLite
  * may not even open the file. So `flotilla restore` drops it and makes it anew. Each node keeps its
- * files at that drop, since any of them may have the last copy of a row. */
+ * files at that drop, since any of them may have the last copy of a row. The position file is marked for
+ * that as soon as the damage is found, because the drop may be applied only after a restart. */
 #ifndef FLOTILLA_DB_DAMAGE_H
 #define FLOTILLA_DB_DAMAGE_H
 
@@ -27,5 +28,8 @@ bool db_awaits_choice(const struct db *db);
 
 /* True if it is damaged or awaits that choice, and all nodes have answered. */
 bool db_is_beyond_repair(const struct db *db);
+
+/* Brings db->keeps_files and the files' mark up to date. At each tick, and before a finding is reported. */
+void db_mark_damage(struct db *db);
 
 #endif

@@ -54,9 +54,13 @@ bool db_has_own_files(const struct db *db)
 
 /* ---- Opening --------------------------------------------------------------------- */
 
-static void log_kept(const struct db *db, const char *kept, bool strayed)
+static void log_kept(const struct db *db, const char *kept, bool is_damaged, bool strayed)
 {
-    if (kept[0] != '\0') {
+    if (kept[0] != '\0' && is_damaged) {
+        log_warn("database_kept", "db=%s file=%s hint=%s", log_db(db->name), log_quote(kept),
+                 log_quote("the database was damaged when it was dropped or restored; sqlite3's "
+                           ".recover may salvage rows from this file"));
+    } else if (kept[0] != '\0') {
         log_warn("database_kept", "db=%s file=%s hint=%s", log_db(db->name), log_quote(kept),
                  log_quote(strayed ? "this node was restored from a later copy "
                                      "than the others, which lack this database or "
@@ -82,7 +86,7 @@ int db_open_files(struct db *db, const struct db_job *j)
         db->replica.has_lost_commits = j->strayed;
         db->replica.foreign |= j->strayed || replica_is_copy(dir, db->name);
         rc = replica_discard(&db->replica, kept, sizeof kept);
-        log_kept(db, kept, j->strayed);
+        log_kept(db, kept, db->replica.was_damaged, j->strayed);
         replica_close(&db->replica);
         rc = rc != FLO_OK ? rc : replica_open(&db->replica, dir, db->name,
                                               OPEN_WAIT_MS);
@@ -170,13 +174,7 @@ static void remove_done(struct job *job)
     int rc = j->rc;
 
     db->removing = false;
-    if (db->keeps_files && j->kept[0] != '\0') {
-        log_warn("database_kept", "db=%s file=%s hint=%s", log_db(db->name), log_quote(j->kept),
-                 log_quote("the database was damaged when it was dropped or restored; sqlite3's "
-                           ".recover may salvage rows from this file"));
-    } else {
-        log_kept(db, j->kept, j->strayed);
-    }
+    log_kept(db, j->kept, db->keeps_files || db->replica.was_damaged, j->strayed);
     new_files_see_kept(db->node->new_files, j->kept);
     free(j);
     if (rc == FLO_OK) {

@@ -43,6 +43,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_damage.h"
 #include "daemon/db/resync.h"
 #include "daemon/members/peers.h"
 
@@ -95,6 +96,7 @@ void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
     }
     db->scrub.found.page = pgno;
     db->scrub.corrupt++;
+    db_mark_damage(db);
     snprintf(file, sizeof file, "%s%s%s", db_label(db->name), db_ending(db->name),
              in_wal ? "-wal" : "");
     log_error("page_corrupt", "db=%s page=%u file=%s hint=%s", log_db(db->name), pgno, log_quote(file),
@@ -125,6 +127,7 @@ static void round_over(struct scrub *s, struct scrub_db *d)
 {
     log_debug("scrub_finished", "db=%s pages=%llu", log_db(s->db->name),
               (unsigned long long)d->round_pages);
+    d->found.is_inherited = false; /* this round has found any damage that is left */
     d->last_ms = node_wall_ms();
     d->due_at = now(s) + s->node->settings.scrub_interval_ms;
     d->done = 0;

@@ -27,6 +27,7 @@ struct corruption
     uint32_t bad_source;       /* the last node that could not read a page for this one's resync */
     bool has_failed_as_source; /* this node could not read one for another's */
     bool is_unreadable;        /* SQLite could not open the files */
+    bool is_inherited;         /* the files were marked as damaged when they were opened */
     uint64_t repair_at;        /* uv_now(): the replica stays in use at least until then */
 };
 

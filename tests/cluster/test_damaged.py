@@ -198,6 +198,50 @@ class TestNodeDown(DamagedTest):
         self.assert_well(["one", "two"], n_kept=None)
 
 
+class TestKilled(DamagedTest):
+    """The node that kept its replica in use is killed before it applies the drop. Nothing in its files
+    but a mark tells the next process of the damage."""
+
+    def drop_without_it(self, **settings):
+        site = self.begin(scrub_interval="1s", **settings)
+        self.rot(PADDING)
+        self.wait_state("damaged")
+        node = min(site, key=lambda n: n.log().count("event=resync_started"))
+        node.kill()
+        site.leader()
+        site.run("drop", "app", "--yes")
+        return node
+
+    def test_it_finds_the_drop_in_the_log(self):
+        node = self.drop_without_it()
+        self.cluster.start(node)
+        wait_for("the drop", lambda: not node.db().exists(), PATIENCE_S)
+        self.assertEqual([words_in(file) for file in kept(node)], [["one", "two"]])
+
+    def test_it_gets_a_manifest_with_the_restored_database(self):
+        node = self.drop_without_it(snapshot_bytes="1M")
+        self.restore_file()
+        with self.cluster.leader().client("filler") as c:
+            c.sql("CREATE TABLE t(x)")
+            for _ in range(80):
+                c.sql("INSERT INTO t VALUES (randomblob(60000))")
+        self.cluster.start(node)
+        self.assert_well(["one"])
+        self.assertEqual(words_in(*kept(node)), ["one", "two"])
+
+    def test_a_database_that_was_repaired_is_not_kept(self):
+        site = self.begin()
+        node = site.followers()[0]
+        flip(node.db(), PADDING)
+        read_all_pages(node)
+        wait_for("the repair", lambda: "event=resync_finished" in node.log(), PATIENCE_S)
+        node.kill(signal.SIGTERM)
+        site.run("drop", "app", "--yes")
+        site.start(node)
+        wait_for("the drop", lambda: not node.db().exists(), PATIENCE_S)
+        self.assertEqual(kept(node), [])
+
+
 class TestOneNode(DamagedTest):
 
     def test_the_schema(self):

@@ -38,6 +38,7 @@
 #include "daemon/base/link.h"
 #include "daemon/base/log.h"
 #include "daemon/db/db.h"
+#include "daemon/db/db_damage.h"
 #include "daemon/db/resync.h"
 #include "daemon/db/resync_internal.h"
 #include "daemon/db/scrub.h"
@@ -148,6 +149,11 @@ bool log_tail_drops(const struct db *db)
 {
     (void)db;
     return false;
+}
+
+void db_mark_damage(struct db *db)
+{
+    (void)db;
 }
 
 bool db_is_overruled(const struct db *db)
