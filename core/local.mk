@@ -44,7 +44,7 @@ core_libcore_a_SOURCES = \
     core/replica_group.c core/replica_guard.c core/replica_keep.c core/replica_merge.c \
     core/replica_pending.c core/this_process.c core/this_process.h \
     core/replica_mend.c core/replica_open.c core/replica_remove.c \
-    core/replica_own.c core/replica_restore.c core/replica_touched.c \
+    core/replica_file_sum.c core/replica_own.c core/replica_restore.c core/replica_touched.c \
     core/replica_view.c \
     core/secure.c core/secure.h \
     core/setting_lines.c core/setting_lines.h \

@@ -30,6 +30,8 @@
 #define RELABELLED_AT 328
 #define BIRTH_AT 336
 #define DAMAGED_AT 344
+#define FILE_SUM_AT 352
+#define FILE_SEQUENCE_AT 360
 #define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
 
@@ -232,6 +234,7 @@ void posfile_store(struct posfile *p, int slot, const struct pos_slot *in)
     uint8_t *at = p->map + slot_at(slot);
     uint64_t check = XXH3_64bits_withSeed(in, sizeof *in, SEED);
 
+    memcpy(p->map + FILE_SEQUENCE_AT, &in->sequence, sizeof in->sequence);
     memcpy(at, in, sizeof *in);
     __sync_synchronize();
     memcpy(at + SLOT_CHECK_AT, &check, 8);
@@ -496,6 +499,32 @@ uint64_t posfile_stamp(const struct posfile *p)
 void posfile_set_stamp(const struct posfile *p, uint64_t stamp)
 {
     __atomic_store_n((uint64_t *)(void *)(p->head + STAMP_AT), stamp, __ATOMIC_RELEASE);
+}
+
+uint64_t posfile_file_sum(const struct posfile *p)
+{
+    return __atomic_load_n((uint64_t *)(void *)(p->head + FILE_SUM_AT), __ATOMIC_ACQUIRE);
+}
+
+void posfile_set_file_sum(const struct posfile *p, uint64_t sum)
+{
+    __atomic_store_n((uint64_t *)(void *)(p->head + FILE_SUM_AT), sum, __ATOMIC_RELEASE);
+}
+
+/* After a power loss, the two files may be of different moments. */
+void posfile_check_file_sum(const struct posfile *p)
+{
+    bool is_valid = !p->damaged && posfile_stamp(p) != 0 && (p->same_boot || !p->was_open);
+    struct pos_slot s;
+    uint64_t sequence;
+
+    memcpy(&sequence, p->head + FILE_SEQUENCE_AT, sizeof sequence);
+    for (int i = 0; i < 2; i++) {
+        is_valid &= posfile_load(p, i, &s) != FLO_OK || s.sequence <= sequence;
+    }
+    if (!is_valid) {
+        posfile_set_file_sum(p, 0);
+    }
 }
 
 uint64_t posfile_relabelled(const struct posfile *p)

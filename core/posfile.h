@@ -50,6 +50,9 @@
  *
  *   damaged: at 344, a u32: not 0 while a drop is to keep the files (daemon/db/db_damage.h)
  *
+ *   file:   0   u64 sum         at 352: of the database file alone (core/replica_file_sum.c); 0: not known
+ *           8   u64 sequence    of the last slot that was stored by a release that keeps the sum current
+ *
  * A slot is valid if and only if check is the XXH3-64 of the 64 bytes before
  * it, seeded with 1; likewise the head and the origin, of 24 bytes each, and the entry, of
  * 16. An all-zero slot is empty. The numbers are in the machine's byte order: the file never
@@ -162,6 +165,12 @@ void posfile_set_kept(struct posfile *p, uint64_t content);
 /* The database file's stamp. Any thread. */
 uint64_t posfile_stamp(const struct posfile *p);
 void posfile_set_stamp(const struct posfile *p, uint64_t stamp);
+
+/* The database file's checksum. Any thread. Once the file is opened, check it before a slot is stored:
+ * that forgets it if an older release, or a checkpoint that did not end, may have changed the database. */
+uint64_t posfile_file_sum(const struct posfile *p);
+void posfile_set_file_sum(const struct posfile *p, uint64_t sum);
+void posfile_check_file_sum(const struct posfile *p);
 
 uint64_t posfile_relabelled(const struct posfile *p);
 void posfile_set_relabelled(const struct posfile *p, uint64_t time);

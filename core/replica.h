@@ -230,8 +230,8 @@ int replica_restore(struct replica *r, char kept[], size_t n);
 bool replica_is_touched(const struct replica *r);
 
 /* Owner: compare the pages with their hashes, for about ms. FLO_OK: they are right, and it
- * counts as touched no more; FLO_TIMEOUT, FLO_BUSY: call it again, it goes on; FLO_CORRUPT:
- * somebody has written over them; FLO_IO. */
+ * counts as touched no more, unless a checkpoint is in the way; FLO_TIMEOUT, FLO_BUSY: call it
+ * again, it goes on; FLO_CORRUPT: somebody has written over them; FLO_IO. */
 int replica_check_touched(struct replica *r, unsigned ms);
 
 /* Owner, cheap: has somebody written over the other files? */

@@ -218,7 +218,7 @@ static int read_sizes(struct replica *r)
         return replica_error(r, FLO_CORRUPT, "%s: no valid page size",
                              im->path);
     }
-    r->page_size = page_size;
+    r->page_size = im->file_page_size = page_size;
     r->n_pages = im->hdr.n_page != 0
                      ? im->hdr.n_page
                      : (uint32_t)((bytes + page_size - 1) / page_size);

@@ -164,6 +164,7 @@ static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 a
 {
     struct paced_file *p = (struct paced_file *)f->pMethods;
     int64_t bytes;
+    uint64_t sum;
     bool is_safe = p->wal.is_synced || has_durable_frame(p->im, (uint32_t)(at / n) + 1);
     int rc = is_safe ? SQLITE_OK : sync_wal(p);
 
@@ -174,7 +175,9 @@ static int paced_write(sqlite3_file *f, const void *data, int n, sqlite3_int64 a
         return SQLITE_BUSY;
     }
     bytes = at + n > p->im->left_bytes ? at + n : p->im->left_bytes;
+    sum = file_sum_after_write(p->im, (uint32_t)(at / n) + 1, data);
     rc = p->under->xWrite(f, data, n, at);
+    posfile_set_file_sum(&p->im->pos, rc == SQLITE_OK ? sum : 0);
     replica_write_end(p->im, rc == SQLITE_OK ? bytes : -1, tripwire_is_cut(&p->wire));
     if (rc == SQLITE_OK && throttle_wrote(&p->throttle, (uint64_t)at, (uint64_t)n) != FLO_OK) {
         rc = SQLITE_IOERR_FSYNC;
@@ -186,6 +189,7 @@ static int paced_truncate(sqlite3_file *f, sqlite3_int64 size)
 {
     struct paced_file *p = (struct paced_file *)f->pMethods;
     sqlite3_int64 bytes = 0;
+    uint64_t sum;
     int rc = p->under->xFileSize(f, &bytes);
 
     if (rc == SQLITE_OK && bytes != size) {
@@ -200,7 +204,9 @@ static int paced_truncate(sqlite3_file *f, sqlite3_int64 size)
     if (!write_begin(p)) {
         return SQLITE_BUSY;
     }
+    sum = file_sum_after_truncate(p->im, size);
     rc = p->under->xTruncate(f, size);
+    posfile_set_file_sum(&p->im->pos, rc == SQLITE_OK ? sum : 0);
     replica_write_end(p->im, rc == SQLITE_OK ? size : -1, tripwire_is_cut(&p->wire));
     return rc;
 }
@@ -465,6 +471,7 @@ static int restart_locked(struct replica *r, wal_region *index)
         return rc;
     }
     replica_use_pending(r);
+    file_sum_wal_is_empty(r);
     im->wal_sequence++;
     wal_index_set_mark(index, 1, 0);
     for (i = 2; i < WAL_READERS; i++) {
@@ -500,6 +507,7 @@ int replica_finish_restart(struct replica *r, const struct wal_index_hdr *h)
     im->wal_sequence++;
     r->wal_frames = 0;
     replica_store_position(r);
+    file_sum_wal_is_empty(r);
     rc = replica_empty_wal(r);
     return rc == FLO_OK ? FLO_OK : replica_note_lost(im, rc);
 }

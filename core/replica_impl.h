@@ -22,6 +22,7 @@
  *   replica_own.c         whether clients use these very files
  *   replica_restore.c     files that somebody else has deleted
  *   replica_touched.c     files that somebody else has written to
+ *   replica_file_sum.c    the same below a WAL that hides it
  *   replica_view.c        consistent reads in the background
  *
  * Two connections stay open. `db` is the owner thread's: it runs SQL only while
@@ -126,7 +127,13 @@ struct replica_impl
     uint32_t left_copied_to; /* and the last frame that was copied into it */
     uint64_t checked_stamp;  /* when its pages began to be compared, */
     uint32_t checked;        /* and so many are */
+    uint32_t checked_pages;  /* the file had so many then */
+    uint64_t checked_sum;    /* of those that are compared, as the file has them */
     bool hidden;             /* from readers, with the RECOVER lock */
+
+    /* replica_file_sum.c */
+    uint32_t file_page_size; /* also while it is PRISTINE */
+    uint64_t copy_state;     /* of the WAL, as we have left it */
 
     struct fence fence;
     struct posfile pos;
@@ -414,6 +421,36 @@ void replica_checkpoint_locks(struct replica_impl *im, bool locks);
 
 /* Before the index forgets how far the WAL was copied, which may be what explains a new size. */
 void replica_wal_starts_over(struct replica_impl *im);
+
+/* Has nobody written to the file since the comparison of its pages began? */
+bool replica_is_as_checked(const struct replica_impl *im);
+
+/* ---- replica_file_sum.c ------------------------------------------------------- */
+
+/* How many pages a file of this size has. */
+uint32_t file_sum_pages(const struct replica_impl *im, int64_t bytes);
+
+/* Add these pages of the database file to *sum, or take them out. Beyond its end they are zeros. */
+int file_sum_add(const struct replica_impl *im, sqlite3_file *f, uint32_t first, uint32_t last, uint64_t *sum);
+
+void file_sum_forget(const struct replica_impl *im);
+
+/* The file alone is the content now. */
+void file_sum_wal_is_empty(struct replica *r);
+
+/* After and before we use the checkpoint lock: so another program's checkpoint is found. */
+void file_sum_note_copied(struct replica_impl *im);
+void file_sum_check_copied(const struct replica_impl *im);
+
+/* Before our checkpoint changes the file: what the sum will be. */
+uint64_t file_sum_after_write(const struct replica_impl *im, uint32_t pgno, const void *image);
+uint64_t file_sum_after_truncate(const struct replica_impl *im, int64_t bytes);
+
+/* The file was found to have this sum. FLO_CORRUPT: no checkpoint explains that; FLO_BUSY: ask again. */
+int file_sum_compare(struct replica_impl *im, uint64_t found);
+
+/* When it is opened, and its position is known: if the WAL hides a copy, set that aside. */
+int file_sum_open(struct replica *r);
 
 /* ---- replica_client.c --------------------------------------------------------- */
 

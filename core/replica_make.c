@@ -127,6 +127,7 @@ int replica_make_base(struct replica *r, uint32_t page_size)
     }
     if (rc == FLO_OK) {
         replica_set_base(r, checksum);
+        file_sum_wal_is_empty(r);
         replica_claim(im);
         replica_store_position(r);
         replica_note_files(r);

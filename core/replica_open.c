@@ -443,6 +443,7 @@ static int open_database(struct replica *r, uint64_t deadline_ms)
     bool under_wal = false;
     int rc = replica_attach(r, deadline_ms);
 
+    posfile_check_file_sum(&r->impl->pos);
     if (rc == FLO_OK) {
         r->impl->caches_in_doubt = replica_may_have_differed(r->impl);
         under_wal = is_under_wal(r);
@@ -454,6 +455,9 @@ static int open_database(struct replica *r, uint64_t deadline_ms)
     if (rc == FLO_OK && under_wal && r->state == REPLICA_SUSPECT) {
         rc = replica_uncover(r, deadline_ms);
         rc = rc == FLO_OK ? find_position(r) : rc;
+    }
+    if (rc == FLO_OK) {
+        rc = file_sum_open(r);
     }
     if (rc == FLO_CORRUPT) {
         struct known k;

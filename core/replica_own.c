@@ -101,6 +101,7 @@ void replica_note_files(struct replica *r)
     (void)replica_spread_mode(im);
     if (im->db == NULL) {
         note_sqlite_files(im);
+        file_sum_forget(im);
     }
     im->inodes[REPLICA_FENCE] = inode_of(im->fence.fd);
     im->inodes[REPLICA_POS] = inode_of(im->pos.fd);

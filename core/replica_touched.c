@@ -9,7 +9,8 @@
  *
  * Another stamp than the noted one is a suspicion only: a `touch` changes it, too, and so
  * does another program's checkpoint. Then the pages are compared with their hashes; those
- * that are read from the WAL say nothing of the file, but its size does.
+ * that are read from the WAL say nothing of the file, but its size and its own checksum do
+ * (replica_file_sum.c).
  *
  * The stamp is in the position file as well, so that whoever opens the replica next does not
  * take the file for what it was because the WAL beside it is.
@@ -21,7 +22,7 @@
  * puts back the time of the last change, or writes only during a write of ours: before Linux 6.13,
  * in the same clock tick. That is found like a corrupt page. Nor is one that puts the right pages
  * back before a commit that has read its own. What is copied below a WAL that has all of the
- * content, while nobody has the files open, is lost. */
+ * content is lost if the file's own checksum is unknown just then. */
 #define _GNU_SOURCE
 #include <sched.h>
 #include <stddef.h>
@@ -117,6 +118,11 @@ void replica_checkpoint_locks(struct replica_impl *im, bool locks)
 {
     bool copying = locks && (copied_to(im) == im->left_copied_to || noted(im) == stamp_now(im));
 
+    if (locks) {
+        file_sum_check_copied(im);
+    } else {
+        file_sum_note_copied(im);
+    }
     if (!locks && im->copying) {
         im->left_copied_to = copied_to(im);
     }
@@ -229,22 +235,52 @@ static void note_after_check(struct replica_impl *im)
                      shm_region(im->dbf, 0, false, &index) == FLO_OK &&
                      wal_index_backfill(index) < copied;
 
-    /* If it was no checkpoint, somebody may have changed pages and changed them back. */
-    im->caches_in_doubt |= copied == im->left_copied_to;
     im->left_bytes = size_now(im);
     im->left_copied_to = under_way ? COPIED_BY_ANOTHER : copied;
     __atomic_store_n(&im->stamp, im->checked_stamp, __ATOMIC_SEQ_CST);
 }
 
+/* All that is read is right. If the file itself cannot be judged now, it stays touched for the next look. */
+static int end_check(struct replica_impl *im)
+{
+    int rc = file_sum_compare(im, im->checked_sum);
+
+    /* If it was no checkpoint, somebody may have changed pages and changed them back. */
+    im->caches_in_doubt |= copied_to(im) == im->left_copied_to;
+    if (rc == FLO_OK) {
+        note_after_check(im);
+        posfile_set_stamp(&im->pos, im->checked_stamp);
+    }
+    return rc == FLO_BUSY ? FLO_OK : rc;
+}
+
 static int check_page(struct replica *r, uint32_t pgno, uint8_t *image)
 {
-    bool in_wal;
+    struct replica_impl *im = r->impl;
+    bool in_wal = false;
     int rc = replica_read_page(r, pgno, image, &in_wal);
 
-    if (rc == FLO_INVALID) { /* SQLite's lock bytes */
+    if (rc != FLO_OK && rc != FLO_INVALID) { /* that is for SQLite's lock bytes, or behind the last page */
+        return copied_beyond(im) ? FLO_BUSY : rc;
+    }
+    if (pgno > im->checked_pages) {
         return FLO_OK;
     }
-    return rc != FLO_OK && copied_beyond(r->impl) ? FLO_BUSY : rc;
+    if (rc == FLO_INVALID || in_wal) {
+        return file_sum_add(im, im->dbf, pgno, pgno, &im->checked_sum);
+    }
+    im->checked_sum ^= posfile_hashes(&im->pos)[pgno - 1];
+    return FLO_OK;
+}
+
+bool replica_is_as_checked(const struct replica_impl *im)
+{
+    return im->checked_stamp == stamp_now(im);
+}
+
+static uint32_t pages_to_check(const struct replica *r)
+{
+    return r->n_pages > r->impl->checked_pages ? r->n_pages : r->impl->checked_pages;
 }
 
 /* From the beginning, if somebody has written since. */
@@ -255,6 +291,8 @@ static void begin_check(struct replica_impl *im)
     if (im->checked == 0 || im->checked_stamp != stamp) {
         im->checked = 0;
         im->checked_stamp = stamp;
+        im->checked_sum = 0;
+        im->checked_pages = file_sum_pages(im, size_now(im));
     }
 }
 
@@ -266,10 +304,10 @@ int replica_check_touched(struct replica *r, unsigned ms)
     int rc = image != NULL ? FLO_OK : FLO_NOMEM;
 
     begin_check(im);
-    while (rc == FLO_OK && im->checked < r->n_pages) {
+    while (rc == FLO_OK && im->checked < pages_to_check(r)) {
         rc = now_ms() > deadline ? FLO_TIMEOUT : check_page(r, im->checked + 1, image);
         im->checked += rc == FLO_OK ? 1 : 0;
-        if (im->checked == r->n_pages) {
+        if (im->checked == pages_to_check(r)) {
             begin_check(im);
         }
     }
@@ -277,8 +315,7 @@ int replica_check_touched(struct replica *r, unsigned ms)
     if (rc == FLO_OK && (has_other_size(im) || tripwire_is_cut(&im->wire))) {
         rc = FLO_CORRUPT;
     } else if (rc == FLO_OK) {
-        note_after_check(im);
-        posfile_set_stamp(&im->pos, im->checked_stamp);
+        rc = end_check(im);
     }
     if (rc != FLO_TIMEOUT && rc != FLO_BUSY) {
         im->checked = 0;
@@ -557,6 +594,7 @@ int replica_let_go(struct replica *r, bool *copied)
         rc = sort_out(r, &restored);
     }
     if (rc == FLO_OK && !restored) {
+        file_sum_forget(r->impl); /* or the next to open it would keep the copy again */
         remove_useless(r);
         replica_close(r);
     }

@@ -223,6 +223,51 @@ class TestCopied(OverwrittenTest):
             self.assert_whole(backup, self.kept(node)[0])
 
 
+class TestBelowTheWal(OverwrittenTest):
+    """The WAL has every page, so what is written to the file changes nothing that anybody reads."""
+
+    def fill_the_wal(self):
+        """Returns a node, the reader that holds up its checkpoints, and another database of the file's size."""
+        node, other = self.cluster.followers()[0], self.cluster.dir / f"{self.database}-other.db"
+        c = self.client(node)
+        c.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+        self.into_the_file(node)
+        reader = self.plain(node)
+        reader.sql("BEGIN")
+        reader.sql("SELECT * FROM t")
+        c.sql("INSERT INTO t(v) VALUES ('ours')")
+        c.sql("PRAGMA user_version = 1")
+        c.close()
+        bash("sqlite3 $f 'CREATE TABLE t(v); INSERT INTO t VALUES (42)'", f=other)
+        self.assertEqual(other.stat().st_size, node.db(self.database).stat().st_size)
+        return node, reader, other
+
+    def assert_kept(self, node, other):
+        self.assertEqual([file.read_bytes() for file in self.kept(node)], [other.read_bytes()])
+        self.assert_right(node, self.plain(node))
+
+    def test_written_in_place(self):
+        node, _, other = self.fill_the_wal()
+        self.overwrite(node, "dd if=$other of=$f conv=notrunc status=none", at_once=True, other=other)
+        self.assert_kept(node, other)
+
+    def restart_after(self, command):
+        node, reader, other = self.fill_the_wal()
+        node.kill(signal.SIGTERM)
+        reader.kill()  # closing would make a checkpoint
+        bash(f"test -s $f-wal; {command}", f=node.db(self.database), other=other)
+        node.start()
+        self.wait_back(node)
+        return node, other
+
+    def test_copied_while_the_node_is_down(self):
+        self.assert_kept(*self.restart_after("cp $other $f"))
+
+    def test_touched_while_the_node_is_down(self):
+        node, _ = self.restart_after("touch $f")
+        self.assertEqual(self.kept(node), [])
+
+
 class TestUnderWay(OverwrittenTest):
 
     def test_a_client_in_a_transaction_commits_nothing_of_it(self):

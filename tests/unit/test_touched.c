@@ -1,5 +1,7 @@
 /* Another program writes to a replica's file just when we do something with it. Where all pages
- * are in the WAL, only the file's size can tell. */
+ * are in the WAL, only the file's size and its own checksum can tell. */
+#include <fcntl.h>
+#include <glob.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -7,6 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cmocka.h>
@@ -210,6 +213,96 @@ static void a_view_of_an_emptied_file_leaves_the_wal(void **state)
     assert_true(replica_in_place(&rep));
 }
 
+/* ---- Below a WAL that has every page ------------------------------------------------ */
+
+/* Each time to another second, so that no test depends on the clock's resolution. */
+static void touch(void)
+{
+    static time_t when = 1000000000;
+    const struct timespec times[2] = {{.tv_sec = when}, {.tv_sec = when}};
+
+    when++;
+    assert_int_equal(utimensat(AT_FDCWD, path, times, 0), 0);
+}
+
+/* By another process, because closing the file here would drop the replica's locks. */
+static void write_in_place(void)
+{
+    char command[160];
+
+    snprintf(command, sizeof command, "echo theirs | dd of=%s bs=1 seek=2000 conv=notrunc status=none", path);
+    assert_int_equal(system(command), 0);
+    touch();
+}
+
+static size_t count_kept(void)
+{
+    char pattern[80];
+    glob_t found = {0};
+    size_t n;
+
+    snprintf(pattern, sizeof pattern, "%s.kept-*", path);
+    (void)glob(pattern, 0, NULL, &found);
+    n = found.gl_pathc;
+    globfree(&found);
+    return n;
+}
+
+static void open_again(void)
+{
+    replica_close(&rep);
+    assert_int_equal(replica_open(&rep, dir, "app", 1000), FLO_OK);
+    assert_int_equal(rep.state, REPLICA_GOOD);
+}
+
+static void a_write_that_keeps_the_size_is_noticed_and_kept_once(void **state)
+{
+    bool copied;
+
+    (void)state;
+    write_in_place();
+    assert_int_equal(replica_check_touched(&rep, 60000), FLO_CORRUPT);
+    assert_int_equal(replica_let_go(&rep, &copied), FLO_OK);
+    open_again();
+    assert_int_equal(count_kept(), 1);
+}
+
+/* Without its index, SQLite reads all pages from the WAL again. */
+static void a_write_to_closed_files_is_kept_once(void **state)
+{
+    (void)state;
+    assert_true(grow(pwrite));
+    add_page();
+    replica_close(&rep);
+    write_in_place();
+    open_again();
+    assert_int_equal(count_kept(), 1);
+    touch();
+    open_again();
+    assert_int_equal(count_kept(), 1);
+}
+
+static void a_touch_is_no_write_after_any_checkpoint(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 6; i++) {
+        if (i % 3 == 2) {
+            checkpoint_as_another_program(pwrite);
+        } else {
+            assert_true(grow(pwrite));
+        }
+        if (i == 3) {
+            assert_int_equal(replica_restart_wal(&rep), FLO_OK);
+        }
+        add_page();
+        touch();
+        assert_int_equal(replica_check_touched(&rep, 60000), FLO_OK);
+        touch();
+        open_again();
+    }
+    assert_int_equal(count_kept(), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -223,6 +316,10 @@ int main(void)
                                         set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_view_of_an_emptied_file_leaves_the_wal, set_up,
                                         tear_down),
+        cmocka_unit_test_setup_teardown(a_write_that_keeps_the_size_is_noticed_and_kept_once, set_up,
+                                        tear_down),
+        cmocka_unit_test_setup_teardown(a_write_to_closed_files_is_kept_once, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_touch_is_no_write_after_any_checkpoint, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
