@@ -327,9 +327,12 @@ int replica_keep_foreign(struct replica *r);
 /* Copies the database file as it is, without its WAL. */
 int replica_keep_alone(struct replica *r);
 
-/* If another file has taken the database file's name, keep that one, without our WAL. kept: its
- * new name, or unchanged. */
+/* If another file has taken the database file's name, keep that one, without our WAL, and free
+ * the name. kept: its new name, or unchanged. */
 int replica_keep_impostor(struct replica *r, char kept[], size_t n);
+
+/* The same for our own file, if somebody has emptied it and may be making a database of it. */
+int replica_remove_emptied(struct replica *r, char kept[], size_t n);
 
 /* Is there room for a file of so many bytes, and some for others? To find out by writing
  * would fill the disk each time that it is tried. */

@@ -389,10 +389,92 @@ int replica_keep_alone(struct replica *r)
     return rc == FLO_NOTFOUND ? FLO_OK : rc;
 }
 
+/* ---- Another file in the database's place -------------------------------------------- */
+
+/* A program may have the empty file open. SQLite does not check that an empty database still has its
+ * name, and would commit to the deleted file. So that is left with a text, which SQLite refuses. False:
+ * the program's transaction is in the way of this lock, or it has just committed. */
+static bool spoil_if_empty(sqlite3_file *f, int lock, const char *path, const char *journal)
+{
+    static const char text[] = "This file was deleted. Open the database again.\n";
+    sqlite3_int64 bytes = -1;
+    bool is_removed = f->pMethods->xLock(f, SQLITE_LOCK_SHARED) == SQLITE_OK &&
+                      f->pMethods->xLock(f, lock) == SQLITE_OK &&
+                      f->pMethods->xFileSize(f, &bytes) == SQLITE_OK && bytes == 0 &&
+                      f->pMethods->xWrite(f, text, sizeof text - 1, 0) == SQLITE_OK && unlink(path) == 0;
+
+    if (is_removed) {
+        (void)unlink(journal);
+    }
+    (void)f->pMethods->xUnlock(f, SQLITE_LOCK_SHARED);
+    return is_removed;
+}
+
+static bool remove_if_empty(const char *path, const char *journal)
+{
+    sqlite3_file *f = NULL;
+    sqlite3 *db = NULL;
+    bool is_removed;
+
+    if (connection_open(path, 0, &db) != SQLITE_OK) {
+        return false;
+    }
+    (void)sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &f);
+    is_removed = spoil_if_empty(f, SQLITE_LOCK_EXCLUSIVE, path, journal);
+    (void)f->pMethods->xUnlock(f, SQLITE_LOCK_NONE);
+    (void)sqlite3_close(db);
+    return is_removed;
+}
+
+/* Unlike a copy, the file itself gets what its program still commits. The journal goes with it, or
+ * SQLite would roll it back into the replica; a commit that then misses its journal fails. */
+static int move_impostor(const struct replica_impl *im, const char *journal, char kept[], size_t n)
+{
+    char dir[PATH_BYTES], folder[PATH_BYTES], name[DB_NAME_MAX + 40], to[2 * PATH_BYTES];
+    struct keep k = {.dir = folder, .node = dir};
+    int rc;
+
+    replica_dir(im, dir);
+    snprintf(folder, sizeof folder, "%.*s", (int)(strrchr(im->path, '/') - im->path), im->path);
+    snprintf(k.stem, sizeof k.stem, "%.*s", (int)sizeof k.stem - 1, im->path + im->dir_bytes + 1);
+    snprintf(k.part, sizeof k.part, "%s", im->path);
+    rc = choose_name(&k, move_it, name, sizeof name);
+    if (rc != FLO_OK) {
+        return rc;
+    }
+    snprintf(kept, n, "%s", name);
+    snprintf(to, sizeof to, "%s/%s-journal", dir, name);
+    (void)rename(journal, to);
+    snprintf(to, sizeof to, "%s/%s", dir, name);
+    (void)fchmodat(AT_FDCWD, to, KEPT_MODE, AT_SYMLINK_NOFOLLOW); /* another user's keeps its mode */
+    return sync_folder(folder);
+}
+
+/* With a WAL, one rename cannot move it. With other names, it is not ours to change. */
+static int set_impostor_aside(struct replica *r, char kept[], size_t n)
+{
+    const struct replica_impl *im = r->impl;
+    char dir[PATH_BYTES], journal[PATH_BYTES + 8];
+    struct stat st;
+    int rc;
+
+    replica_path(im, "-journal", journal);
+    if (lstat(im->path, &st) == 0 && S_ISREG(st.st_mode) && st.st_nlink == 1 &&
+        (st.st_size == 0 || replica_inode_at(im, REPLICA_WAL) == 0)) {
+        return st.st_size == 0 && remove_if_empty(im->path, journal) ? FLO_OK : move_impostor(im, journal, kept, n);
+    }
+    replica_dir(im, dir);
+    rc = keep(dir, r->name, ITSELF, kept, n);
+    if (rc != FLO_OK && rc != FLO_NOTFOUND) {
+        return rc;
+    }
+    return unlink(im->path) == 0 || errno == ENOENT ? FLO_OK : FLO_IO;
+}
+
 int replica_keep_impostor(struct replica *r, char kept[], size_t n)
 {
     struct replica_impl *im = r->impl;
-    char path[PATH_BYTES + 8], dir[PATH_BYTES];
+    char path[PATH_BYTES + 8];
     uint64_t there = replica_inode_at(im, REPLICA_DB);
     int rc;
 
@@ -405,12 +487,27 @@ int replica_keep_impostor(struct replica *r, char kept[], size_t n)
             (void)unlink(path);
         }
     }
-    replica_dir(im, dir);
-    rc = keep(dir, r->name, ITSELF, kept, n);
-    if (rc != FLO_OK && rc != FLO_NOTFOUND) {
+    rc = set_impostor_aside(r, kept, n);
+    if (rc != FLO_OK) {
         return replica_error(r, rc, "%s: cannot be set aside: %s", im->path, flo_strerror(rc));
     }
     return FLO_OK;
+}
+
+/* Readers in WAL mode never release their lock, so only a writer counts as a user of the file. */
+int replica_remove_emptied(struct replica *r, char kept[], size_t n)
+{
+    const struct replica_impl *im = r->impl;
+    char journal[PATH_BYTES + 8];
+    struct stat st;
+
+    replica_path(im, "-journal", journal);
+    if (im->dbf == NULL || lstat(im->path, &st) != 0 || st.st_size != 0 ||
+        (uint64_t)st.st_ino != im->inodes[REPLICA_DB] ||
+        spoil_if_empty(im->dbf, SQLITE_LOCK_RESERVED, im->path, journal)) {
+        return FLO_OK;
+    }
+    return move_impostor(im, journal, kept, n);
 }
 
 int replica_keep_namesakes(struct replica *r)

@@ -29,6 +29,7 @@
 #include "core/replica_impl.h"
 
 #define OPEN_WAIT_MS 500
+#define PLACE_TRIES 5
 #define SQLITE_LOCKS_AT 0x40000000 /* pending, reserved, and 510 shared bytes */
 #define SQLITE_LOCKS 512
 
@@ -100,16 +101,40 @@ static void end_old_files(const struct replica_impl *im, bool ends_index)
     }
 }
 
-static int take_place(struct replica *r, int fd, const char *path)
+/* A program may make the database anew at any moment, so no file but our own is replaced unseen. */
+static int take_name(struct replica *r, const char *path, char kept[], size_t n)
+{
+    const struct replica_impl *im = r->impl;
+
+    (void)replica_remove_emptied(r, kept, n);
+    for (int i = 0; i < PLACE_TRIES; i++) {
+        int rc = replica_keep_impostor(r, kept, n);
+        bool is_ours = im->inodes[REPLICA_DB] != 0 && replica_has_file(im, REPLICA_DB);
+
+        if (rc != FLO_OK) {
+            return rc;
+        }
+        if (!is_ours && renameat2(AT_FDCWD, path, AT_FDCWD, im->path, RENAME_NOREPLACE) == 0) {
+            return FLO_OK;
+        }
+        if (is_ours || errno != EEXIST) { /* not every file system has that flag */
+            return rename(path, im->path) == 0 ? FLO_OK : write_error(r, errno);
+        }
+    }
+    return replica_error(r, FLO_BUSY, "%s: a program keeps making it anew", im->path);
+}
+
+static int take_place(struct replica *r, int fd, const char *path, char kept[], size_t n)
 {
     struct flock lock = {.l_type = F_WRLCK,
                          .l_whence = SEEK_SET,
                          .l_start = SQLITE_LOCKS_AT,
                          .l_len = SQLITE_LOCKS};
     char other[PATH_BYTES + 8];
+    int rc = fcntl(fd, F_OFD_SETLK, &lock) == 0 ? take_name(r, path, kept, n) : write_error(r, errno);
 
-    if (fcntl(fd, F_OFD_SETLK, &lock) != 0 || rename(path, r->impl->path) != 0) {
-        return write_error(r, errno);
+    if (rc != FLO_OK) {
+        return rc;
     }
     for (int i = 1; i < REPLICA_FILES; i++) {
         replica_path(r->impl, replica_suffixes[i], other);
@@ -185,8 +210,7 @@ int replica_restore(struct replica *r, char kept[], size_t n)
     (void)fchmod(fd, r->impl->mode & (dirfile_give_group(fd, r->impl->group) ? 0777 : 0707));
     (void)replica_xattr_set(path); /* or replica_claim() would give it the mode of a new one */
     rc = r->state == REPLICA_GOOD ? write_pages(r, fd) : FLO_OK;
-    rc = rc != FLO_OK ? rc : replica_keep_impostor(r, kept, n);
-    rc = rc != FLO_OK ? rc : take_place(r, fd, path);
+    rc = rc != FLO_OK ? rc : take_place(r, fd, path, kept, n);
     if (rc != FLO_OK) {
         (void)unlink(path);
         close(fd);

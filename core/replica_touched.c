@@ -437,7 +437,9 @@ static void remove_useless(struct replica *r)
     }
     if (emptied) {
         remove_file(im, "-wal");
-        remove_file(im, "");
+        if (replica_remove_emptied(r, r->kept, sizeof r->kept) != FLO_OK) {
+            remove_file(im, "");
+        }
         posfile_set_misread(&im->pos, 0);
     }
     if (!position_is_ours(im)) {

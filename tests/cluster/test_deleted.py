@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """A database's files are deleted outside `flotilla run`. That is always reported. They come back,
 and if no node has them, the database can be restored and holds up no other."""
+import contextlib
 import os
 import pathlib
 import shlex
@@ -137,6 +138,72 @@ class TestOne(DeletedTest):
         self.wait_back(node)
         (kept,) = (node.dir / self.folder).glob("*.kept-*Z")
         self.assertEqual(kept.read_text(), "somebody's")
+
+
+class TestMadeAnew(DeletedTest):
+    """A program without the extension deletes the database and makes it anew, and the daemon puts its own
+    back. Each commit of that program fails, or is in the kept file."""
+    env: dict = {}
+
+    def make_anew(self, *statements, empties=False):
+        node = self.cluster[1]
+        path = node.dir / self.file
+        with at_once(node.dir):
+            if empties:
+                os.truncate(path, 0)
+            else:
+                for ending in "", "-wal", "-shm":
+                    os.unlink(f"{path}{ending}")
+            program = harness.Client(path, extension=False)
+            self.clients.append(program)
+            for sql in statements:
+                program.sql(sql)
+            inode = path.stat().st_ino
+        wait_for("the repair", lambda: path.stat().st_ino != inode)
+        self.wait_back(node)
+        return program
+
+    def kept_tables(self):
+        names = []
+        for file in (self.cluster[1].dir / self.folder).glob("*.db.kept-*Z"):
+            with harness.Client(file, extension=False) as c:
+                names += [name for name, in c.sql("SELECT name FROM sqlite_schema")]
+        return names
+
+    def assert_fails_or_is_kept(self, program, *statements, before=()):
+        tables = [*before]
+        with contextlib.suppress(harness.SqlError):
+            for sql in statements:
+                program.sql(sql)
+            tables.append("late")
+        program.close()
+        self.assertEqual(self.kept_tables(), tables)
+        self.wait_back(self.cluster[1])
+
+    def test_it_has_only_opened_the_file(self):
+        self.assert_fails_or_is_kept(self.make_anew(), "CREATE TABLE late(x)")
+        self.assertEqual(list((self.cluster[1].dir / self.folder).glob("*.db.kept-*")), [])
+
+    def test_it_has_read(self):
+        program = self.make_anew("BEGIN", "SELECT * FROM sqlite_schema")
+        self.assert_fails_or_is_kept(program, "CREATE TABLE late(x)", "COMMIT")
+
+    def test_it_is_in_its_first_transaction(self):
+        self.assert_fails_or_is_kept(self.make_anew("BEGIN", "CREATE TABLE late(x)"), "COMMIT")
+
+    def test_it_is_in_a_later_transaction(self):
+        program = self.make_anew("CREATE TABLE early(x)", "BEGIN", "CREATE TABLE late(x)")
+        self.assert_fails_or_is_kept(program, "COMMIT", before=["early"])
+
+    def test_its_journal_has_no_file(self):
+        program = self.make_anew("PRAGMA journal_mode = MEMORY", "BEGIN", "CREATE TABLE late(x)")
+        self.assert_fails_or_is_kept(program, "COMMIT")
+
+    def test_it_has_emptied_the_file(self):
+        self.assert_fails_or_is_kept(self.make_anew(empties=True), "CREATE TABLE late(x)")
+
+    def test_it_has_emptied_the_file_and_begun(self):
+        self.assert_fails_or_is_kept(self.make_anew("BEGIN", "CREATE TABLE late(x)", empties=True), "COMMIT")
 
 
 class TestStopping(DeletedTest):
