@@ -518,17 +518,24 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 }
 
 /* The manifest's hash is checked when it is restored: this runs at each turn of the loop while it waits. */
-uint64_t fsm_shared_index(struct node *n, const struct raft_install_snapshot *s)
+void fsm_lineage(const struct raft_install_snapshot *s, struct lineage *out)
 {
     struct cursor c = cursor_of(s->data.base, s->data.len);
-    struct lineage terms = {0};
-    uint64_t index = raft_last_index(&n->raft);
     struct manifest_db first;
 
+    out->n = 0;
     cursor_bytes(&c, MANIFEST_HEADER + 8);
     if (!c.bad && load_u32((const uint8_t *)s->data.base + 8) > 0 && manifest_next(&c, &first)) {
-        peek_lineage(first.outcomes, &terms);
+        peek_lineage(first.outcomes, out);
     }
+}
+
+uint64_t fsm_shared_index(struct node *n, const struct raft_install_snapshot *s)
+{
+    struct lineage terms;
+    uint64_t index = raft_last_index(&n->raft);
+
+    fsm_lineage(s, &terms);
     (void)lineage_add(&terms, s->last_index, s->last_term); /* unless it is there */
     while (index > raft_last_applied(&n->raft) &&
            !raft_guard_has(n->guard, (struct log_place){index, lineage_listed_term(&terms, index)})) {

@@ -33,6 +33,7 @@
 #include "core/position.h"
 #include "core/wire.h"
 
+struct lineage;
 struct node;
 
 /* Fill the callbacks of n->fsm. libraft has these rules for them:
@@ -53,6 +54,9 @@ void fsm_init(struct node *n);
 
 /* Does this manifest have the transaction that the entry begins with? */
 bool fsm_covers(const struct raft_buffer *manifest, const struct raft_buffer *entry);
+
+/* The terms that the leader's manifest lists; none if an older release made it. */
+void fsm_lineage(const struct raft_install_snapshot *s, struct lineage *out);
 
 /* The last entry of this node's log that the leader's manifest is known to include. */
 uint64_t fsm_shared_index(struct node *n, const struct raft_install_snapshot *s);

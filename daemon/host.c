@@ -41,6 +41,8 @@
 #include "daemon/members/encryption.h"
 #include "daemon/members/identity.h"
 #include "daemon/members/revocation.h"
+#include "daemon/journal/begin.h"
+#include "daemon/recover_db.h"
 
 #define TICK_MS 20
 #define IDLE_AFTER_MS 1000
@@ -320,8 +322,11 @@ static bool may_store(void *data, const struct raft_arrival *arrival)
 static bool may_install(void *data, const struct raft_install_snapshot *s)
 {
     struct node *n = data;
+    struct lineage terms;
 
-    return gate_admits_manifest(n->gate, s->last_index, fsm_shared_index(n, s));
+    fsm_lineage(s, &terms);
+    return log_divergence_admits(n->log_divergence, &terms) &&
+           gate_admits_manifest(n->gate, s->last_index, fsm_shared_index(n, s));
 }
 
 static bool is_voting(void *data)
@@ -558,6 +563,9 @@ static int open_log(struct node *n)
     int rc;
 
     snprintf(dir, sizeof dir, "%s/raft", s->dir);
+    if (journal_is_disowned(dir)) {
+        salvage_disowned(n, dir);
+    }
     rc = bootstrap_members(s, &conf);
     if (rc == FLO_OK) {
         rc = backend_open(n->backend, n->loop, dir, n->transport,
@@ -624,6 +632,7 @@ static int start_raft(struct node *n)
         return raft_failed(n, rc);
     }
     raft_guard_started(n->guard);
+    log_divergence_start(n->log_divergence);
     gate_start(n->gate, n);
     n->raft_started = true;
     n->start_index = raft_last_index(&n->raft);

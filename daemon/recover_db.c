@@ -8,6 +8,7 @@
 #include "core/parcel.h"
 #include "core/plain_text.h"
 #include "core/replica.h"
+#include "daemon/base/log.h"
 #include "daemon/base/node.h"
 
 #define OPEN_WAIT_MS 2000
@@ -185,7 +186,7 @@ static int open_base(const struct salvage *s, const char *dir, struct replica *r
         return rc;
     }
     r->errmsg[0] = '\0'; /* a remark, which must not pass for the reason of a later error */
-    if (s->kind == SALVAGE_ALL && !s->replaces_files) {
+    if ((s->kind == SALVAGE_ALL || s->is_disowned) && !s->replaces_files) {
         return FLO_OK;
     }
     rc = s->replaces_files ? replica_keep_files(dir, name, kept, sizeof kept)
@@ -219,6 +220,10 @@ static int build(const struct salvage *s, const struct node *n, struct replica *
     if (rc == FLO_OK) {
         rc = replica_set_created(r, s->chain->created, n->identity);
     }
+    if (rc == FLO_OK && s->is_disowned) { /* first, or a kill would leave commits that look like the cluster's */
+        replica_note_entry(r, s->chain->last_entry);
+        rc = replica_sync(r);
+    }
     if (rc == FLO_OK && r->position.txid != s->from.txid) {
         rc = renumber(r, s->from.txid);
     }
@@ -227,7 +232,7 @@ static int build(const struct salvage *s, const struct node *n, struct replica *
             rc = replica_apply(r, &rec);
         }
     }
-    if (rc == FLO_OK && s->kind != SALVAGE_ALL) {
+    if (rc == FLO_OK && s->kind != SALVAGE_ALL && !s->is_disowned) {
         rc = renumber(r, s->chain->end.txid + 1);
     }
     return rc != FLO_OK ? rc : replica_sync(r);
@@ -247,4 +252,39 @@ bool salvage_build(const struct salvage *s, const struct node *n)
     }
     replica_close(&r);
     return rc == FLO_OK;
+}
+
+/* ---- A log that is set aside --------------------------------------------------------------- */
+
+static bool catch_up(const struct node *n, const struct chain *chain)
+{
+    struct salvage s;
+
+    if (chain->last_entry.index == 0) {
+        return true;
+    }
+    salvage_plan(&s, n, chain);
+    s.is_disowned = true;
+    s.is_ready |= s.kind == SALVAGE_UNRELATED;
+    return salvage_build(&s, n);
+}
+
+void salvage_disowned(const struct node *n, const char *dir)
+{
+    struct journal journal = {0};
+    struct journal_content log = {0};
+    struct name_list chains = {0};
+    bool is_read = journal_open(&journal, dir, &log) == FLO_OK && chains_read(&chains, &log) == FLO_OK;
+    bool is_applied = is_read;
+
+    for (size_t i = 0; is_read && i < chains.n; i++) {
+        is_applied &= catch_up(n, chains.items[i]);
+    }
+    if (!is_applied) {
+        log_warn("disowned_not_applied", "hint=%s",
+                 log_quote("the copies that this node keeps may lack commits that are in raft.disowned-TIME"));
+    }
+    chains_free(&chains);
+    journal_content_free(&log);
+    journal_close(&journal);
 }

@@ -30,6 +30,7 @@ struct salvage
     struct position from, to;
     bool is_ready;       /* the replica need not be touched */
     bool replaces_files; /* the files are unreadable, or of a dropped database */
+    bool is_disowned;    /* the log is about to be set aside, so the replica only catches up */
 };
 
 /* Finds out what can be built, and changes no data. SALVAGE_FAILED comes with a line on stderr. */
@@ -41,5 +42,9 @@ void salvage_print(const struct salvage *s, FILE *out);
 /* Builds the replica, durably. If that is interrupted, a new plan arrives at the same content. False
  * comes with a line on stderr. */
 bool salvage_build(const struct salvage *s, const struct node *n);
+
+/* Before the log in this folder is set aside: applies what it has to the replicas, which are not synced with
+ * each commit. So their kept copies have all of it. A failure is only logged, since the log is kept too. */
+void salvage_disowned(const struct node *n, const char *dir);
 
 #endif

@@ -45,7 +45,7 @@ static int read_manifest(struct name_list *chains, const struct raft_buffer *man
 }
 
 /* An entry that the manifest covers changes no position, but a replica may need its pages. */
-static int read_record(struct name_list *chains, struct wire_blob bytes, uint64_t index,
+static int read_record(struct name_list *chains, struct wire_blob bytes, struct log_place place,
                        bool is_covered)
 {
     struct record rec;
@@ -58,7 +58,7 @@ static int read_record(struct name_list *chains, struct wire_blob bytes, uint64_
     c = name_list_find(chains, rec.db);
     if (c == NULL) {
         if (rec.kind == RECORD_CREATE && !is_covered) {
-            return add(chains, rec.db, &(struct manifest_db){.created = index});
+            return add(chains, rec.db, &(struct manifest_db){.created = place.index});
         }
     } else if (rec.kind == RECORD_DROP) {
         buf_close(&c->records);
@@ -72,12 +72,15 @@ static int read_record(struct name_list *chains, struct wire_blob bytes, uint64_
             c->n_pages = rec.n_pages;
             c->page_size = rec.page_size;
         }
+        if (record_is_last(&rec)) {
+            c->last_entry = place;
+        }
         return buf_append(&c->records, &bytes, sizeof bytes);
     }
     return FLO_OK;
 }
 
-static int read_entry(struct name_list *chains, const struct raft_buffer *entry, uint64_t index,
+static int read_entry(struct name_list *chains, const struct raft_buffer *entry, struct log_place place,
                       bool is_covered)
 {
     struct cursor c;
@@ -89,7 +92,7 @@ static int read_entry(struct name_list *chains, const struct raft_buffer *entry,
 
         rc = entry_next(&c, &bytes, &n);
         if (rc == FLO_OK) {
-            rc = read_record(chains, (struct wire_blob){bytes, (uint32_t)n}, index, is_covered);
+            rc = read_record(chains, (struct wire_blob){bytes, (uint32_t)n}, place, is_covered);
         }
     }
     return rc == FLO_NOTFOUND ? FLO_OK : rc;
@@ -105,13 +108,21 @@ int chains_read(struct name_list *chains, const struct journal_content *log)
         rc = read_manifest(chains, &log->snapshot->bufs[0]);
     }
     for (size_t i = 0; i < log->n && rc == FLO_OK; i++) {
-        uint64_t index = log->first + i;
+        struct log_place place = {log->first + i, log->entries[i].term};
 
         if (log->entries[i].type == RAFT_COMMAND) {
-            rc = read_entry(chains, &log->entries[i].buf, index, index <= covered);
+            rc = read_entry(chains, &log->entries[i].buf, place, place.index <= covered);
         }
     }
     return rc;
+}
+
+void chains_free(struct name_list *chains)
+{
+    for (size_t i = 0; i < chains->n; i++) {
+        buf_close(&((struct chain *)chains->items[i])->records);
+    }
+    name_list_free(chains);
 }
 
 bool chain_record(const struct chain *c, size_t i, struct record *out)

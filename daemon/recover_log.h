@@ -14,6 +14,7 @@ struct chain
     uint64_t created;    /* the index of its CREATE; 0: not known */
     struct position end; /* after the last whole transaction */
     uint32_t n_pages, page_size; /* there */
+    struct log_place last_entry; /* of that transaction; all 0 if the log no longer has it */
     struct buf records;  /* of struct wire_blob, which point into the log */
     char name_bytes[];
 };
@@ -21,6 +22,7 @@ struct chain
 /* Fills an empty list with a chain for each database that exists at the log's end. The log must
  * outlive them. FLO_CORRUPT, FLO_VERSION, FLO_NOMEM. */
 int chains_read(struct name_list *chains, const struct journal_content *log);
+void chains_free(struct name_list *chains);
 
 /* Decodes the chain's record number i. False if there are fewer. */
 bool chain_record(const struct chain *c, size_t i, struct record *out);

@@ -5,7 +5,9 @@
 #include <fcntl.h>
 #include <string.h>
 #include <unistd.h>
+#include <xxhash.h>
 
+#include "core/buf.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "daemon/base/log.h"
@@ -13,6 +15,9 @@
 #include "daemon/status/sickness.h"
 
 #define PROBE_MS 1000
+#define NOTE_FILE "raft/committed"
+#define NOTE_CHECK_AT 16
+#define NOTE_BYTES 24
 
 /* Not every file system has O_TMPFILE. No database can have the name that is used there. */
 static int open_unnamed(const char *dir)
@@ -74,11 +79,54 @@ static bool blames_disk(int error, enum shortage found)
     }
 }
 
+static bool write_note(const char *dir, struct log_place committed)
+{
+    char path[DIRFILE_PATH_BYTES];
+    uint8_t note[NOTE_BYTES];
+    bool is_written;
+    int fd;
+
+    store_u64(note, committed.index);
+    store_u64(note + 8, committed.term);
+    store_u64(note + NOTE_CHECK_AT, XXH3_64bits(note, NOTE_CHECK_AT));
+    dirfile_path(dir, NOTE_FILE, path);
+    fd = open(path, O_WRONLY | O_CREAT | O_DSYNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0) {
+        return false;
+    }
+    is_written = pwrite(fd, note, sizeof note, 0) == (ssize_t)sizeof note;
+    close(fd);
+    return is_written;
+}
+
+struct log_place disk_probe_noted(const char *dir)
+{
+    char path[DIRFILE_PATH_BYTES];
+    uint8_t note[NOTE_BYTES];
+    bool is_valid;
+    int fd;
+
+    dirfile_path(dir, NOTE_FILE, path);
+    fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return (struct log_place){0};
+    }
+    is_valid = pread(fd, note, sizeof note, 0) == (ssize_t)sizeof note &&
+               load_u64(note + NOTE_CHECK_AT) == XXH3_64bits(note, NOTE_CHECK_AT);
+    close(fd);
+    return is_valid ? (struct log_place){load_u64(note), load_u64(note + 8)} : (struct log_place){0};
+}
+
 static void write_run(struct job *job)
 {
     struct disk_probe *p = (struct disk_probe *)job;
 
-    p->error = write_once(p);
+    if (p->committed.index > p->noted.index && write_note(p->node->settings.dir, p->committed)) {
+        p->noted = p->committed;
+        p->error = 0;
+    } else {
+        p->error = write_once(p);
+    }
     if (p->error != 0) {
         log_debug("disk_probe_failed", "reason=%s", log_quote(strerror(p->error)));
     }
@@ -105,7 +153,7 @@ static void write_done(struct job *job)
     p->node->shortage = p->shortage;
 }
 
-uint64_t disk_probe_tick(struct disk_probe *p)
+uint64_t disk_probe_tick(struct disk_probe *p, struct log_place committed)
 {
     uint64_t now = uv_now(p->node->loop);
 
@@ -113,6 +161,7 @@ uint64_t disk_probe_tick(struct disk_probe *p)
         p->is_writing = true;
         p->next_at = now + PROBE_MS;
         p->n_writes++;
+        p->committed = committed;
         worker_post(&p->worker, &p->job);
     }
     return p->is_writing ? p->n_writes : 0;

@@ -10,13 +10,18 @@
  *  - before anything replaces or removes the replica: is the entry that was noted in the log? */
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
+#include "daemon/members/log_divergence.h"
 #include "daemon/raft/raft_guard.h"
 
+/* An entry whose term is forgotten is merely old, unless this node's log was never compared with that part. */
 static bool is_in_log(const struct node *n, struct log_place e)
 {
     uint64_t term = lineage_term(&n->guard->lineage, &n->raft, e.index);
 
-    return e.index <= lineage_end(&n->raft) && (term == e.term || term == 0);
+    if (e.index > lineage_end(&n->raft)) {
+        return false;
+    }
+    return term != 0 ? term == e.term : e.index > log_divergence_unproven(n);
 }
 
 bool db_has_strayed(const struct db *db)
@@ -42,6 +47,7 @@ static void note(struct db *db)
     e.term = lineage_term(&n->guard->lineage, &n->raft, e.index);
     if (e.term != 0 && (old.index == 0 || !is_in_log(n, old))) {
         replica_note_entry(&db->replica, e);
+        db->strayed &= !position_equal(db->applied, db->fsm); /* it has nothing that the cluster lacks */
     }
 }
 

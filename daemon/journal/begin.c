@@ -156,14 +156,21 @@ int journal_own(const char *dir)
     return unlink(path) == 0 || errno == ENOENT ? FLO_OK : FLO_IO;
 }
 
+bool journal_is_disowned(const char *dir)
+{
+    char path[DIRFILE_PATH_BYTES];
+
+    dirfile_path(dir, DISOWNED, path);
+    return access(path, F_OK) == 0;
+}
+
 static int replace_disowned(struct journal *j, const char *dir)
 {
-    char path[DIRFILE_PATH_BYTES], kept[DIRFILE_PATH_BYTES + 40];
+    char kept[DIRFILE_PATH_BYTES + 40];
     struct journal_content old = {0}, anew = {.first = 1};
     int rc;
 
-    dirfile_path(dir, DISOWNED, path);
-    if (access(path, F_OK) != 0) {
+    if (!journal_is_disowned(dir)) {
         return FLO_OK;
     }
     rc = journal_open(j, dir, &old);

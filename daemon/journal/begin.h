@@ -21,6 +21,7 @@ int journal_replace(struct journal *j, const char *dir, const struct journal_con
 /* The log is not this cluster's: the next journal_begin sets it aside (disowned-TIME), and
  * starts an empty one in the next term. FLO_IO. */
 int journal_disown(const char *dir);
+bool journal_is_disowned(const char *dir);
 
 /* It counts after all: the operator said so. journal_begin comes next. FLO_IO. */
 int journal_own(const char *dir);

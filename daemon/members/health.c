@@ -47,8 +47,8 @@ static void look_at_disk(struct health *h)
 {
     struct node *n = h->node;
     struct store *store = &n->backend->store;
-    enum disk_pace pace = disk_watch_look(&h->disk, store_writing(store), disk_probe_tick(&h->probe),
-                                          h->clock, limit_ms(h));
+    uint64_t probing = disk_probe_tick(&h->probe, n->guard->committed);
+    enum disk_pace pace = disk_watch_look(&h->disk, store_writing(store), probing, h->clock, limit_ms(h));
 
     if (pace == DISK_HANGS && !n->disk_hangs) {
         log_error("disk_hangs", "dir=%s ms=%llu hint=%s", log_quote(n->settings.dir),

@@ -4,17 +4,23 @@
  * and read_index.h answers it. */
 #include "daemon/members/log_divergence.h"
 
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "daemon/base/disk_probe.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/journal/begin.h"
 #include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
+#include "daemon/raft/raft_guard.h"
 
 #define SURE_MS 500 /* ordinarily its reports are some milliseconds old */
+#define UNPROVEN "unproven"
 
 static void begin_anew(struct log_divergence *h)
 {
@@ -27,12 +33,82 @@ static void begin_anew(struct log_divergence *h)
         return; /* a full disk? it is tried again */
     }
     log_error("log_disowned",
-              "applied=%llu hint=\"this node was restored from a later copy than the others; it "
-              "restarts with their data, and keeps copies of its own log and databases\"",
+              "applied=%llu hint=\"this node was restored from a later copy than the others, or was away "
+              "for too many elections to tell; it restarts with their data, and keeps copies "
+              "of its own log and databases\"",
               (unsigned long long)raft_last_applied(&n->raft));
     execv("/proc/self/exe", n->settings.argv);
     _exit(2);
 }
+
+/* ---- What is known to be committed ------------------------------------------------- */
+
+void log_divergence_start(struct log_divergence *h)
+{
+    struct node *n = h->node;
+    struct log_place noted = disk_probe_noted(n->settings.dir);
+
+    if (raft_guard_has(n->guard, noted)) {
+        n->guard->committed = noted;
+    }
+}
+
+static void note_committed(struct node *n)
+{
+    uint64_t index = n->raft.last_applied < n->raft.last_stored ? n->raft.last_applied : n->raft.last_stored;
+    uint64_t term = lineage_term(&n->guard->lineage, &n->raft, index);
+
+    if (index > n->guard->committed.index && term != 0) {
+        n->guard->committed = (struct log_place){index, term};
+    }
+}
+
+/* ---- A leader's manifest ----------------------------------------------------------- */
+
+uint64_t log_divergence_unproven(const struct node *n)
+{
+    char text[32];
+
+    return dirfile_read(n->settings.dir, "raft/" UNPROVEN, text, sizeof text) == FLO_OK ? strtoull(text, NULL, 10) : 0;
+}
+
+/* On the loop, but only once for a new log. */
+static bool note_unproven(const struct node *n, uint64_t index)
+{
+    char dir[DIRFILE_PATH_BYTES], text[32];
+
+    dirfile_path(n->settings.dir, "raft", dir);
+    snprintf(text, sizeof text, "%" PRIu64 "\n", index);
+    return log_divergence_unproven(n) >= index || dirfile_write(dir, UNPROVEN, text) == FLO_OK;
+}
+
+/* An entry that both have proves all before it. */
+static bool is_of_other_history(const struct node *n, const struct lineage *leaders)
+{
+    const struct raft_guard *g = n->guard;
+    uint64_t forgotten = lineage_forgotten(leaders);
+    uint64_t listed = lineage_listed_term(leaders, g->committed.index);
+
+    if (g->committed.index > forgotten) {
+        return listed != 0 && listed != g->committed.term;
+    }
+    return forgotten != 0 &&
+           !raft_guard_has(g, (struct log_place){forgotten + 1, lineage_listed_term(leaders, forgotten + 1)});
+}
+
+bool log_divergence_admits(struct log_divergence *h, const struct lineage *leaders)
+{
+    struct node *n = h->node;
+
+    if (raft_last_index(&n->raft) == 0) { /* it is new, or was set aside */
+        return note_unproven(n, lineage_forgotten(leaders));
+    }
+    note_committed(n);
+    h->contradicted |= is_of_other_history(n, leaders);
+    return !h->contradicted;
+}
+
+/* ---- A leader's reports ------------------------------------------------------------ */
 
 void log_divergence_tick(struct log_divergence *h)
 {
@@ -40,6 +116,7 @@ void log_divergence_tick(struct log_divergence *h)
     const struct peer *p = peers_find(n->peers, n->view.id);
     uint64_t now = uv_now(n->loop), applied = raft_last_applied(&n->raft), index;
 
+    note_committed(n);
     if (h->contradicted) {
         begin_anew(h);
         return;

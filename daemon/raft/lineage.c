@@ -74,3 +74,8 @@ uint64_t lineage_term(const struct lineage *l, const struct raft *r, uint64_t in
 
     return term != 0 ? term : lineage_listed_term(l, index);
 }
+
+uint64_t lineage_forgotten(const struct lineage *l)
+{
+    return l->n == LINEAGE_MAX && l->of[0].term == 0 ? l->of[0].last : 0;
+}

@@ -41,4 +41,7 @@ uint64_t lineage_term(const struct lineage *l, const struct raft *r, uint64_t in
 /* The same by the lineage alone. */
 uint64_t lineage_listed_term(const struct lineage *l, uint64_t index);
 
+/* The last index whose term was forgotten for lack of room; 0: none was. */
+uint64_t lineage_forgotten(const struct lineage *l);
+
 #endif

@@ -95,6 +95,7 @@ struct raft_guard
     struct raft_io *io;      /* wrapped in place */
     struct raft_io inner;    /* the functions as they were */
     struct lineage lineage;  /* of the log, as in the newest manifest: the caller's */
+    struct log_place committed; /* in the log, and known from before a restart too: the caller's */
     struct raft_guard_hooks hooks;
     raft_io_tick_cb tick;
     raft_io_recv_cb recv;

@@ -4,8 +4,9 @@
  * leader completeness). If a leader shows another entry at such an index, the nodes came back from
  * copies of different moments, and this one has the later copy, compacted beyond where the two
  * histories part. libraft 0.22.1 then stops for good (read: checkLogMatchingProperty returns -1),
- * or rejects the leader's entries until that one's log is compacted as far as its own. So such a
- * message is dropped, and the node begins anew (daemon/members/log_divergence.h).
+ * or rejects the leader's entries until that one's log is compacted as far as its own. If they are not
+ * compacted, it overwrites entries that no replica may have yet. So such a message is dropped, and
+ * the node begins anew (daemon/members/log_divergence.h).
  * It restarts in the next term, so that no leader still counts what its old log acknowledged. This can
  * cause one election.
  *
@@ -14,9 +15,8 @@
 
 static bool differs(const struct raft_guard *g, raft_index index, raft_term term)
 {
-    raft_term ours = index > 0 && index <= raft_commit_index(g->raft)
-                         ? lineage_term(&g->lineage, g->raft, index)
-                         : 0;
+    bool is_committed = index <= raft_commit_index(g->raft) || index <= g->committed.index;
+    raft_term ours = index > 0 && is_committed ? lineage_term(&g->lineage, g->raft, index) : 0;
 
     return ours != 0 && ours != term;
 }

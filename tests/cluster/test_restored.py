@@ -4,6 +4,7 @@ import copy
 import os
 import shutil
 import signal
+import struct
 import time
 
 import harness
@@ -239,6 +240,79 @@ class TestOrders(harness.ClusterTest):
         (late.dir / "raft" / "disowned").touch()
         late.start()
         self.assert_follows(late)
+
+    def wait_noted(self, node):
+        """Until its disk says that all of its log is committed."""
+        index = self.cluster.leader().http("/_raft/health")[1]["commit_index"]
+        note = node.dir / "raft" / "committed"
+        wait_for("the note", lambda: struct.unpack_from("<Q", note.read_bytes().ljust(8, b"\0"))[0] >= index)
+
+    def check_unsynced(self, since, since_size):
+        """A snapshot of a disk has the log, which is synced, and replicas of some time before."""
+        one, two, late = self.cluster
+        for database in "app", "quiet":
+            self.write(database)
+        older = self.copy_now(*self.cluster)
+        self.write("app", 5)
+        self.write("made-late")
+        for database in self.has:
+            self.cluster.wait_converged(database)
+        self.wait_noted(late)
+        late.kill()
+        shutil.rmtree(copy_of(late) / "raft")
+        shutil.copytree(late.dir / "raft", copy_of(late) / "raft")
+        latest, self.has = self.has, older
+        self.come_back(lambda: self.write("app", since, since_size))
+        self.assert_follows(late)
+        del latest["quiet"]
+        wait_for("what only its log had to be kept", lambda: self.kept_by(late) == latest)
+
+    def test_its_last_commits_are_only_in_its_log(self):
+        self.check_unsynced(2, 100)
+
+    def test_its_last_commits_are_only_in_its_log_and_the_others_have_compacted(self):
+        self.check_unsynced(80, 60000)
+
+    def elect_often(self, *nodes):
+        """More often than a manifest lists terms."""
+        for i in range(132):
+            self.cluster.make_lead(nodes[i % 2])
+
+    def test_the_others_have_forgotten_the_terms_of_its_time(self):
+        one, two, late = self.cluster
+        for database in "app", "quiet":
+            self.write(database)
+        older = self.copy_now(one, two)
+        self.write("app", 5)
+        latest = self.copy_now(late)
+        self.has = older
+
+        def write_on():
+            self.write("app", 20)
+            self.elect_often(one, two)
+            self.write("app", 80, 60000)
+        self.come_back(write_on)
+        self.assert_follows(late)
+        self.assertEqual(self.kept_by(late), {"app": latest["app"]})
+
+    def test_an_idle_database_is_older_than_all_terms(self):
+        """The node was there for the elections, and misses only the first write since."""
+        one, two, late = self.cluster
+        for database in "app", "quiet", "dropped":
+            self.write(database)
+        self.elect_often(one, two)
+        self.write("app")
+        self.copy_now(*self.cluster)
+
+        def write_on():
+            self.write("quiet")
+            self.drop("dropped")
+            self.write("app", 80, 60000)
+        self.come_back(write_on)
+        self.assert_follows(late)
+        wait_for("the dropped one to go", lambda: not late.db("dropped").exists())
+        self.assertEqual([self.kept_by(node) for node in self.cluster], [{}] * 3)
+        self.assertNotIn("log_disowned", late.log())
 
     def test_one_that_was_only_away(self):
         """Nothing is set aside, though all that it knew was compacted."""

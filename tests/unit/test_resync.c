@@ -162,6 +162,12 @@ bool db_is_overruled(const struct db *db)
     return false;
 }
 
+uint64_t log_divergence_unproven(const struct node *n)
+{
+    (void)n;
+    return 0;
+}
+
 void db_moved(struct db *db)
 {
     db->applied = db->replica.position;
