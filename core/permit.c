@@ -46,13 +46,26 @@ static int receive(int connection)
 {
     struct answer a;
     int permit = -1;
+    ssize_t n;
 
     answer_init(&a);
-    if (TEMP_FAILURE_RETRY(recvmsg(connection, &a.header, MSG_CMSG_CLOEXEC)) == 1 &&
-        a.header.msg_controllen >= CMSG_LEN(sizeof permit)) {
+    do {
+        n = recvmsg(connection, &a.header, MSG_CMSG_CLOEXEC);
+    } while (n < 0 && errno == EINTR);
+    if (n == 1 && a.header.msg_controllen >= CMSG_LEN(sizeof permit)) {
         memcpy(&permit, a.control + CMSG_LEN(0), sizeof permit);
     }
     return permit;
+}
+
+static bool connect_through_signals(int connection, const struct sockaddr_un *address, socklen_t n)
+{
+    int rc;
+
+    do {
+        rc = connect(connection, (const struct sockaddr *)address, n);
+    } while (rc != 0 && errno == EINTR);
+    return rc == 0;
 }
 
 /* Any user can take the name once the supervisor is gone. */
@@ -67,7 +80,7 @@ static bool connect_to_root(int connection, const char *name)
     memcpy(address.sun_path + 1, name, n);
     return setsockopt(connection, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0 &&
            setsockopt(connection, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience) == 0 &&
-           TEMP_FAILURE_RETRY(connect(connection, (struct sockaddr *)&address, n_address)) == 0 &&
+           connect_through_signals(connection, &address, n_address) &&
            getsockopt(connection, SOL_SOCKET, SO_PEERCRED, &peer, &n_peer) == 0 && peer.uid == 0;
 }
 
