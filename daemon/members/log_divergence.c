@@ -33,9 +33,8 @@ static void begin_anew(struct log_divergence *h)
         return; /* a full disk? it is tried again */
     }
     log_error("log_disowned",
-              "applied=%llu hint=\"this node was restored from a later copy than the others, or was away "
-              "for too many elections to tell; it restarts with their data, and keeps copies "
-              "of its own log and databases\"",
+              "applied=%llu hint=\"this node was restored from a later copy than the others; it "
+              "restarts with their data, and keeps copies of its own log and databases\"",
               (unsigned long long)raft_last_applied(&n->raft));
     execv("/proc/self/exe", n->settings.argv);
     _exit(2);
@@ -72,7 +71,7 @@ uint64_t log_divergence_unproven(const struct node *n)
     return dirfile_read(n->settings.dir, "raft/" UNPROVEN, text, sizeof text) == FLO_OK ? strtoull(text, NULL, 10) : 0;
 }
 
-/* On the loop, but only once for a new log. */
+/* On the loop, but only once for a manifest. */
 static bool note_unproven(const struct node *n, uint64_t index)
 {
     char dir[DIRFILE_PATH_BYTES], text[32];
@@ -82,30 +81,29 @@ static bool note_unproven(const struct node *n, uint64_t index)
     return log_divergence_unproven(n) >= index || dirfile_write(dir, UNPROVEN, text) == FLO_OK;
 }
 
-/* An entry that both have proves all before it. */
-static bool is_of_other_history(const struct node *n, const struct lineage *leaders)
+static bool is_of_other_history(const struct raft_guard *g, const struct lineage *leaders)
 {
-    const struct raft_guard *g = n->guard;
-    uint64_t forgotten = lineage_forgotten(leaders);
     uint64_t listed = lineage_listed_term(leaders, g->committed.index);
 
-    if (g->committed.index > forgotten) {
-        return listed != 0 && listed != g->committed.term;
-    }
-    return forgotten != 0 &&
-           !raft_guard_has(g, (struct log_place){forgotten + 1, lineage_listed_term(leaders, forgotten + 1)});
+    return g->committed.index != 0 && listed != 0 && listed != g->committed.term;
+}
+
+/* An entry that both have proves all before it. */
+static bool is_proven(const struct raft_guard *g, const struct lineage *leaders)
+{
+    uint64_t first = lineage_forgotten(leaders) + 1;
+
+    return g->committed.index >= first ||
+           raft_guard_has(g, (struct log_place){first, lineage_listed_term(leaders, first)});
 }
 
 bool log_divergence_admits(struct log_divergence *h, const struct lineage *leaders)
 {
     struct node *n = h->node;
 
-    if (raft_last_index(&n->raft) == 0) { /* it is new, or was set aside */
-        return note_unproven(n, lineage_forgotten(leaders));
-    }
     note_committed(n);
-    h->contradicted |= is_of_other_history(n, leaders);
-    return !h->contradicted;
+    h->contradicted |= is_of_other_history(n->guard, leaders);
+    return !h->contradicted && (is_proven(n->guard, leaders) || note_unproven(n, lineage_forgotten(leaders)));
 }
 
 /* ---- A leader's reports ------------------------------------------------------------ */

@@ -7,8 +7,8 @@
  * the index is noted each second (daemon/base/disk_probe.h).
  *
  * A leader that has forgotten the terms of this node's time cannot tell it from one that was merely away.
- * Then the log is set aside too, and raft/unproven has the index up to which no entry counts as the
- * cluster's: a decimal number and a newline. Older releases ignore that file. */
+ * Then the log is not set aside, because a node without one cannot vote. But raft/unproven has the index up to
+ * which no entry counts as the cluster's: a decimal number and a newline. Older releases ignore that file. */
 #ifndef FLOTILLA_LOG_DIVERGENCE_H
 #define FLOTILLA_LOG_DIVERGENCE_H
 

@@ -284,6 +284,7 @@ class TestOrders(harness.ClusterTest):
             self.write(database)
         older = self.copy_now(one, two)
         self.write("app", 5)
+        self.write("made-late")
         latest = self.copy_now(late)
         self.has = older
 
@@ -293,7 +294,52 @@ class TestOrders(harness.ClusterTest):
             self.write("app", 80, 60000)
         self.come_back(write_on)
         self.assert_follows(late)
-        self.assertEqual(self.kept_by(late), {"app": latest["app"]})
+        del latest["quiet"]
+        wait_for("what only it had to be kept", lambda: self.kept_by(late) == latest)
+
+    def test_one_that_was_long_away_is_needed_for_a_majority(self):
+        """If it set its log aside, it would end the term, and have no vote in the next."""
+        one, two, late = self.cluster
+        self.write("app")
+        self.cluster.wait_converged("app")
+        late.kill()
+        self.elect_often(one, two)
+        self.write("app", 80, 60000)
+        wait_for("them to agree", lambda: harness.converged([one, two], "app"))
+        two.kill()
+        late.start(wait=False)
+        wait_for("both to be ready", lambda: harness.converged([one, late], "app") and late.ready(), 20)
+        self.write("app")
+
+    def test_one_that_was_long_away_had_a_proposal(self):
+        """It was never committed, so no reader may see it."""
+        one, two, late = self.cluster
+        self.write("app")
+        self.cluster.make_lead(late)
+        self.cluster.wait_converged("app")
+        with late.client("app") as c:
+            c.sql("BEGIN IMMEDIATE")
+            c.sql("INSERT INTO t VALUES (-1, 'never committed')")
+            one.kill()
+            two.kill()
+            with self.assertRaises(harness.SqlError):
+                c.sql("COMMIT")
+        late.kill()
+        one.start(wait=False)
+        two.start()
+        self.elect_often(one, two)
+        self.write("other", 80, 60000)
+        seen = set()
+        with late.plain("app") as reader:
+            late.start(wait=False)
+
+            def is_back():
+                seen.update(row for row, in reader.sql("SELECT row FROM t"))
+                return late.ready()
+            wait_for("it to be ready", is_back)
+        self.assert_follows(late)
+        self.assertEqual(seen, self.has["app"])
+        self.assertEqual(self.kept_by(late), {})
 
     def test_an_idle_database_is_older_than_all_terms(self):
         """The node was there for the elections, and misses only the first write since."""
