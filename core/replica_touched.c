@@ -125,6 +125,8 @@ void replica_checkpoint_locks(struct replica_impl *im, bool locks)
     }
     if (!locks && im->copying) {
         im->left_copied_to = copied_to(im);
+    } else if (locks && !copying) { /* a client may restart the WAL next */
+        im->left_copied_to = COPIED_BY_ANOTHER;
     }
     __atomic_store_n(&im->copying, copying, __ATOMIC_SEQ_CST);
 }

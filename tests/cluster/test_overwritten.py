@@ -5,6 +5,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import threading
 import time
 
 import harness
@@ -221,6 +222,29 @@ class TestCopied(OverwrittenTest):
             with node.plain(self.database) as reader:
                 self.assert_right(node, reader)
             self.assert_whole(backup, self.kept(node)[0])
+
+
+class TestOthersCheckpoints(OverwrittenTest):
+
+    def test_one_is_followed_by_a_truncation(self):
+        """The wal-index then no longer says why the file has grown."""
+        node = self.cluster.followers()[0]
+        c = self.client(node)
+        c.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, v)")
+        reader = self.plain(node)
+        with harness.Client(str(node.db(self.database)), extension=False) as other:
+            for _ in range(5):
+                reader.sql("BEGIN")
+                reader.sql("SELECT * FROM t")
+                c.sql("INSERT INTO t(v) VALUES (randomblob(20000))")
+                truncation = threading.Thread(target=c.sql, args=["PRAGMA wal_checkpoint(TRUNCATE)"])
+                truncation.start()
+                time.sleep(0.2)  # it waits for the reader
+                reader.sql("COMMIT")
+                other.sql("PRAGMA wal_checkpoint")
+                truncation.join()
+        c.sql("INSERT INTO t(v) VALUES ('ours')")
+        self.assertEqual(self.events(node, "files_overwritten"), 0)
 
 
 class TestBelowTheWal(OverwrittenTest):
