@@ -57,7 +57,7 @@ static unsigned count_left(struct stop *s)
     unsigned n = 0;
 
     for (unsigned i = 1; i <= s->l.nodes; i++) {
-        if (s->pid[i] > 0 && node_process(&s->l, i, s->flotillad) != s->pid[i]) {
+        if (s->pid[i] > 0 && node_process(&s->l, i, s->flotillad) != s->pid[i] && !process_is_exiting(s->pid[i])) {
             s->pid[i] = 0;
         }
         n += s->pid[i] > 0;

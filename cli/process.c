@@ -285,6 +285,14 @@ static bool is_node(pid_t pid, const char *dir, const char *flotillad)
     return has_dir && (is_script || runs(pid, "flotillad")) && sees_same_directory(pid, dir);
 }
 
+bool process_is_exiting(pid_t pid)
+{
+    char text[4096];
+
+    return read_proc(pid, "cmdline", text, 2) == 0 && read_proc(pid, "status", text, sizeof text) > 0 &&
+           (strstr(text, "\nState:\tZ") == NULL || strstr(text, "\nThreads:\t1\n") == NULL);
+}
+
 pid_t pid_file_read(const char *path)
 {
     FILE *f = fopen(path, "re");

@@ -29,6 +29,9 @@ bool load_extension(char *error, size_t n);
 /* The running process of node i, whoever started it, or 0. flotillad may be NULL. */
 pid_t node_process(const struct layout *l, unsigned i, const char *flotillad);
 
+/* An exiting process loses its command line, and so is no longer recognised, before it gives up its ports. */
+bool process_is_exiting(pid_t pid);
+
 /* Start node i in the background: its own session, stdin from /dev/null, output
  * appended to its log. Writes the pid file. Its pid; -1 after a complaint. */
 pid_t node_spawn(const struct layout *l, unsigned i, const char *flotillad);

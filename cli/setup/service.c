@@ -172,7 +172,7 @@ static int stop_process(struct setup *s)
         complain("cannot stop the daemon, process %d: %s; use sudo", (int)pid, strerror(errno));
         return CLI_REFUSED;
     }
-    while (pid != 0 && daemon_process(s->dir, s->flotillad) != 0) {
+    while (pid != 0 && (daemon_process(s->dir, s->flotillad) != 0 || process_is_exiting(pid))) {
         if (now_ms() > s->deadline) {
             complain("the daemon, process %d, has not stopped in time; it is safe to kill it", (int)pid);
             return CLI_TIMEOUT;

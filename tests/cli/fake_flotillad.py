@@ -6,6 +6,7 @@ answers HTTP as a leader or a follower would. It replicates nothing. What goes w
 
     FAKE_EXIT=2:5:text    node 2 prints text and exits with code 5
     FAKE_NOT_READY=3      /readyz of node 3 is 503
+    FAKE_LINGER=2         node 2 keeps its ports for a second after its first thread has ended
     FAKE_KEEP=2           node 2 ignores SIGTERM
     FAKE_LEADER=2         node 2 leads (default 1; 0: nobody)
     FAKE_HANG=3           node 3 takes connections and never answers
@@ -22,6 +23,7 @@ answers HTTP as a leader or a follower would. It replicates nothing. What goes w
 """
 import argparse
 import datetime
+import ctypes
 import http.server
 import json
 import os
@@ -30,6 +32,7 @@ import signal
 import socket
 import socketserver
 import sys
+import threading
 import time
 import urllib.parse
 
@@ -244,6 +247,11 @@ def bound(address):
     return host, int(port)
 
 
+def linger(*_):
+    threading.Timer(1, os._exit, [0]).start()
+    ctypes.CDLL(None).pthread_exit(None)
+
+
 def main():
     number, _, rest = os.environ.get("FAKE_EXIT", "").partition(":")
     if number == flags.id:
@@ -253,7 +261,7 @@ def main():
         return int(code)
     (pathlib.Path(flags.dir) / "raft").mkdir(exist_ok=True)
     signal.signal(signal.SIGTERM, signal.SIG_IGN if is_me("FAKE_KEEP") else
-                  lambda *_: os._exit(0))
+                  linger if is_me("FAKE_LINGER") else lambda *_: os._exit(0))
     peers = socket.socket()
     peers.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     peers.bind(bound(flags.listen))

@@ -323,6 +323,11 @@ class TestStop(CliTest):
         out, _ = self.cli("cluster", "stop")
         self.assertIn("no node was running", out)
 
+    def test_stop_returns_only_when_the_ports_are_free(self):
+        self.start(FAKE_LINGER="2")
+        self.cli("cluster", "stop")
+        socket.create_server(("127.0.0.1", self.port + 11)).close()
+
     def test_a_stale_pid_file_does_no_harm_to_a_stranger(self):
         self.start()
         self.cli("cluster", "stop")
