@@ -13,6 +13,7 @@ import unittest
 from unittest import mock
 
 import harness
+import suite
 from harness import BUSY, SqlError, has_ended, wait_for
 from rot import at_once
 from leases import hold_at_exit
@@ -403,6 +404,7 @@ class TestProcesses(RunTest):
 class TestIdle(RunTest):
     env = {**harness.PATIENT, "FLOTILLA_MAX_TRANSACTION_MS": "1000"}
 
+    @suite.alone  # to count as active, the program needs a twentieth of a core
     def test_the_daemon_judges_the_program_and_not_its_supervisor(self):
         self.make_table()
         p, other = self.program(1), self.client(2, timeout=30.0)
