@@ -72,7 +72,7 @@ struct replica
     bool has_fence;
     bool foreign; /* somebody may have written the content, and nobody else has it */
     bool has_lost_commits; /* that content was committed, so its copy gets KEPT_COMMITS */
-    bool was_damaged;      /* by replica_mark_damage, when it was opened */
+    bool was_damaged;      /* its files had replica_mark_damage's mark when it was opened */
     char kept[DB_NAME_MAX + 32]; /* the last copy of such content, "": none */
     uint32_t corrupt_page; /* why collect failed, 0: not this */
     bool corrupt_in_wal;   /* it was there, not in the database file */

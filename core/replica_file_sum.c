@@ -169,7 +169,7 @@ int file_sum_open(struct replica *r)
             rc = replica_keep_alone(r);
         }
     } else if (sum == UNKNOWN && im->hdr.mx_frame >= r->n_pages && measure(im, &sum) != FLO_OK) {
-        sum = UNKNOWN; /* it was worth a try, because the WAL may have every page */
+        sum = UNKNOWN; /* the sum is optional: it only helps if the WAL has every page */
     }
     if (rc != FLO_OK) {
         return replica_error(r, rc, "%s: what was copied over it cannot be set aside: %s", im->path,

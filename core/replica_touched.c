@@ -242,7 +242,7 @@ static void note_after_check(struct replica_impl *im)
     __atomic_store_n(&im->stamp, im->checked_stamp, __ATOMIC_SEQ_CST);
 }
 
-/* All that is read is right. If the file itself cannot be judged now, it stays touched for the next look. */
+/* All pages match their hashes. If the file's own checksum cannot be compared now, the file stays touched. */
 static int end_check(struct replica_impl *im)
 {
     int rc = file_sum_compare(im, im->checked_sum);

@@ -97,7 +97,7 @@ static inline bool track_is_same_file(const struct track_file *a, const struct t
 void track_folder(const char *db, char out[TRACK_FOLDER_BYTES]);
 bool track_database(const char *folder, char db[DB_NAME_MAX + 1]);
 
-/* A database's file with %XX for "/%~", however long; and back, with %XX for any byte. */
+/* Escapes "/%~" in a database's path as %XX, at any length. track_unescape accepts %XX for any byte. */
 void track_escape(const char *db, char out[TRACK_FOLDER_BYTES]);
 bool track_unescape(const char *text, char db[DB_NAME_MAX + 1]);
 

@@ -24,8 +24,8 @@ struct disk_probe
     uint64_t n_writes;
     bool is_writing;
     enum shortage shortage; /* the job's */
-    int error;              /* the job's: errno of the write, or 0 */
-    struct log_place committed, noted; /* the same */
+    int error;              /* errno of the job's write, or 0 */
+    struct log_place committed, noted; /* what the job is to write to raft/committed, and has written */
 };
 
 /* FLO_NOMEM. */

@@ -76,7 +76,7 @@ static bool may_be_last_copy(const struct db *db)
 
 static void sync_run(struct job *job)
 {
-    (void)replica_sync_mark(&((struct db_job *)job)->db->replica); /* a failure is noted, and repeated */
+    (void)replica_sync_mark(&((struct db_job *)job)->db->replica); /* the replica records a failed sync */
 }
 
 static void sync_done(struct job *job)
