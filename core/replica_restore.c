@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "core/db_place.h"
@@ -27,6 +28,11 @@
 #include "core/error.h"
 #include "core/replica_xattr.h"
 #include "core/replica_impl.h"
+
+#ifndef RENAME_NOREPLACE /* musl lacks it */
+#define RENAME_NOREPLACE 1
+#define renameat2(...) syscall(SYS_renameat2, __VA_ARGS__)
+#endif
 
 #define OPEN_WAIT_MS 500
 #define PLACE_TRIES 5

@@ -75,3 +75,11 @@ tidy/%.c:
 	clang-tidy --quiet --warnings-as-errors='*' --checks='$(TIDY_CHECKS)' \
 	    $(srcdir)/$*.c -- $(DEFS) -I. $(AM_CPPFLAGS) $(AM_CFLAGS) $(LIBPQ_CFLAGS) \
 	    -Wno-unknown-warning-option 2>/dev/null # how many warnings it did not show
+
+# For tests/lint. Only the tarball builds the extension for musl, which lacks some of glibc's functions.
+# Only musl has alltypes.h, so this cannot pass on glibc's headers.
+lint-musl:
+	$(CC) -fsyntax-only -Werror=implicit-function-declaration \
+	    -isystem "/usr/include/$$(uname -m)-linux-musl" -include bits/alltypes.h \
+	    $(DEFS) -I. $(ext_flotilla_so_CPPFLAGS) $(srcdir)/core/*.c $(srcdir)/ext/*.c
+.PHONY: lint-musl
