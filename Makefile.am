@@ -1,6 +1,8 @@
 # One Makefile for everything, made of a local.mk in each folder. See CONTRIBUTING.md.
 
-BASE_CPPFLAGS = -I$(top_srcdir) -D_GNU_SOURCE= -DXXH_INLINE_ALL
+# xxHash must read its input with memcpy. Its default for gcc can break strict aliasing: on arm64, the
+# compiler then drops stores that fill the input.
+BASE_CPPFLAGS = -I$(top_srcdir) -D_GNU_SOURCE= -DXXH_INLINE_ALL -DXXH_FORCE_MEMORY_ACCESS=0
 AM_CPPFLAGS = $(BASE_CPPFLAGS) -DFLOTILLA_VERSION=\"$(PACKAGE_VERSION)\" \
     -DFLOTILLA_DOCDIR=\"$(docdir)\" -DFLOTILLA_LIBEXECDIR=\"$(libexecdir)/flotilla\"
 AM_CFLAGS = $(WARN_CFLAGS) $(SANITIZE_CFLAGS) $(RAFT_CFLAGS) $(UV_CFLAGS) \

@@ -15,7 +15,8 @@ const CFLAGS = (process.env.CFLAGS || "-O2").split(" ");
 
 // As for ext/flotilla.so in ext/local.mk.
 const FLAGS = [
-  "-I.", "-D_GNU_SOURCE=", "-DXXH_INLINE_ALL", `-DFLOTILLA_VERSION="${version}"`,
+  "-I.", "-D_GNU_SOURCE=", "-DXXH_INLINE_ALL", "-DXXH_FORCE_MEMORY_ACCESS=0",
+  `-DFLOTILLA_VERSION="${version}"`,
   "-include", "ext/host_sqlite.h", "-fPIC", "-fvisibility=hidden",
   "-shared", "-Wl,-z,defs", "-Wl,-z,nodelete", "-Wl,--exclude-libs,ALL",
 ];

@@ -57,6 +57,13 @@ flotilla import copy.db copy --dir run/node1
 [ "$(value 'SELECT count(*) FROM t' copy)" = 409 ]
 timeout 120 sh -c 'until find archive -name "*.ltx" | grep -q .; do sleep 1; done'
 
+: An undo tells rows with changed keys apart, by hashes that the compiler must not break
+flotilla sql app "CREATE TABLE k(name TEXT PRIMARY KEY, n); INSERT INTO k VALUES ('a', 1), ('b', 2)"
+mistake=$(on_node 1 'UPDATE k SET name = upper(name), n = -n; SELECT flotilla_position()')
+on_node 1 "UPDATE k SET n = 3 WHERE name = 'A'"
+flotilla undo app "${mistake%:*}" --skip-conflicts --yes
+[ "$(value "SELECT group_concat(name || n, '') FROM (SELECT * FROM k ORDER BY name)")" = A3b2 ]
+
 : Kills under load lose nothing
 flotilla storm --count 200 --concurrency 2 --rate 20 --chaos --faults kill --kill-interval 4
 flotilla verify --pages
