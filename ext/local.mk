@@ -28,7 +28,8 @@ extension_sources = \
     ext/vfs.c \
     ext/vtab.c \
     ext/walfile.c
-# npm/install.js compiles all of core/ and ext/ in the same way.
+# npm/install.js compiles core/ and ext/ in the same way. package.json leaves out some files of core/ that
+# only the programs use.
 ext_flotilla_so_SOURCES = $(extension_sources) \
     $(core_libcore_a_SOURCES)
 ext_flotilla_so_CPPFLAGS = $(AM_CPPFLAGS) \
