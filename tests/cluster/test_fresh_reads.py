@@ -72,6 +72,9 @@ class TestTimes(DistantTest):
 
     @suite.no_waiting
     def test_followers_show_what_the_leader_has_just_acknowledged(self):
+        """A follower has half a round trip to apply it, which is less than a late daemon takes."""
+        if suite.LATE:
+            self.proxy.set_round_trip(4 * self.trip_ms)
         writer, reader = self.client(1), self.client(2)
         harness.wait_for("ten fresh reads in a row", lambda: all(
             writer.sql(INSERT) or reader.one(COUNT) == writer.one(COUNT) for _ in range(10)))
