@@ -430,8 +430,10 @@ class Node:
     def catch_up(self, file):
         """Wait until its replica has all that is committed now, unless it cannot."""
         index = last_write.commit_index(self.cluster)
-        wait_for(f"node {self.id} to have the last write to {file} (see last_write.py)",
-                 lambda: not last_write.is_coming(self, file, index), 30)
+        if last_write.is_coming(self, file, index):
+            txid = last_write.txid_bound(self.cluster, file)
+            wait_for(f"node {self.id} to have the last write to {file} (see last_write.py)",
+                     lambda: not last_write.is_coming(self, file, index, txid), 30)
 
     def log(self):
         return "".join(p.read_text(errors="replace") for p in self.log_files())

@@ -13,6 +13,7 @@ It does not wait
   - for a node that the test has started since the write, because a ready node must have it;
   - for writes by the `flotilla` command, by HTTP or by other programs.
 """
+import math
 import os
 import re
 import threading
@@ -72,12 +73,23 @@ def commit_index(cluster):
     return max(ask(node, "/_raft/health").get("commit_index", 0) for node in cluster)
 
 
-def is_coming(node, file, index):
-    """True while the replica is on its way to that index of raft's log."""
+def replica_in(status, file):
+    return next((d for d in status.get("databases", []) if d.get("file", f"{d['name']}.db") == file), {})
+
+
+def txid_bound(cluster, file):
+    """No acknowledged write has a higher txid. A writer's daemon may not have noted its last one yet."""
+    return max(float(replica_in(ask(node, "/status"), file).get("txid", math.inf)) for node in cluster) + 1
+
+
+def is_coming(node, file, index, txid=math.inf):
+    """True while the replica is on its way to that index of raft's log. Under constant writes it never
+    stops lagging, so reaching that txid is enough."""
     status = ask(node, "/status")
     if not status or status["disk_low"] or status["leader"] is None:
         return False
-    db = next((d for d in status["databases"] if d.get("file", f"{d['name']}.db") == file), {})
+    db = replica_in(status, file)
     if db.get("state", "good") not in ("good", "opening"):
         return False
-    return status["last_applied"] < index or db.get("state") == "opening" or db.get("health") == "lagging"
+    lags = db.get("health") == "lagging" and int(db["txid"]) < txid
+    return status["last_applied"] < index or db.get("state") == "opening" or lags

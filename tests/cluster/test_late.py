@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """Late daemons (late.c) show a race, and the harness prevents it (last_write.py)."""
 import itertools
+import signal
 
 import harness
 import suite
@@ -48,6 +49,14 @@ class TestLate(harness.ClusterTest):
             first.sql(commit)
             second.sql(f"INSERT INTO t{i} VALUES (1)")
             self.assertEqual(first.sql(f"SELECT x FROM t{i}"), [(1,)])
+
+    def test_the_wait_ends_although_the_writes_go_on(self):
+        writer = self.client(1, timeout=30)
+        writer.sql("CREATE TABLE t AS SELECT 1 AS x")
+        writer.send("transactions", "main", ["UPDATE t SET x = x + 1"], 1 << 30)
+        self.assertEqual(self.plain(2).one("SELECT count(*) FROM t"), 1)
+        writer.kill(signal.SIGUSR1)
+        writer.receive()
 
     def test_a_new_leader_is_late(self):
         with harness.Timed() as t:
