@@ -25,6 +25,14 @@ static bool replaces(const struct program_lease *record, const struct program_le
                                                 : strcmp(record->name, old->name) == 0;
 }
 
+/* A runner can leave while the record that grants it a lease is still being committed. */
+static bool has_left(const struct ledger *l, uint64_t runner)
+{
+    const struct ledger_runner *r = ledger_runner(l, runner);
+
+    return r != NULL && r->said.state == RUNNER_LEAVES;
+}
+
 bool ledger_apply(struct ledger *l, const struct program_lease *record, uint64_t now)
 {
     unsigned i = 0;
@@ -46,7 +54,8 @@ bool ledger_apply(struct ledger *l, const struct program_lease *record, uint64_t
     } else if (record->number == l->leases[i].is.number || record->runner == 0) {
         l->leases[i].is = *record; /* a move goes on */
     } else {
-        l->leases[i] = (struct ledger_lease){.is = *record, .renewed_at = now};
+        l->leases[i] = (struct ledger_lease){.is = *record, .renewed_at = now,
+                                             .is_given_back = has_left(l, record->runner)};
     }
     if (record->number > l->last_number) {
         l->last_number = record->number;
@@ -391,7 +400,9 @@ void ledger_inherit(struct ledger *l, uint64_t at)
 void ledger_tick(struct ledger *l, uint64_t now)
 {
     for (unsigned i = l->n_runners; i-- > 0;) {
-        if (now - l->runners[i].heard_at >= RUNNER_GONE_MS) {
+        bool awaits_record = l->is_changing && l->change.runner == l->runners[i].said.runner; /* for has_left() */
+
+        if (now - l->runners[i].heard_at >= RUNNER_GONE_MS && !awaits_record) {
             l->runners[i] = l->runners[--l->n_runners];
         }
     }

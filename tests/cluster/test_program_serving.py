@@ -165,6 +165,28 @@ class TestNoFalseSuccess(ServingTest):
         self.assertIn("is forgotten too", self.cli("program", "forget", self.name))
 
 
+class TestLeaving(ServingTest):
+    env = {**ServingTest.env, "FLOTILLA_ELECTION": "5000"}  # the leader must outlast its followers' pause
+
+    def test_a_runner_that_ends_before_its_lease_is_committed_does_not_keep_it(self):
+        leader, followers = self.cluster.leader(), self.cluster.followers()
+        self.start(leader.id)
+        self.wait_program(state="running")
+        self.stop_runners()
+        self.wait_program(node=None)
+        for node in followers:
+            node.kill(signal.SIGSTOP)
+        try:
+            self.start(leader.id, grace=600)
+            self.wait_program(standby=[leader.id])
+            self.stop_runners()
+        finally:
+            for node in followers:
+                node.kill(signal.SIGCONT)
+        self.start(followers[0].id)
+        self.wait_program(state="running", node=followers[0].id)
+
+
 class TestFirstStop(ServingTest):
     env = {}
 

@@ -150,6 +150,23 @@ static void a_delayed_report_gives_no_later_lease_back(void **state)
     assert_int_equal(ms_until_ending(), LEASE_MS);
 }
 
+static void a_runner_that_leaves_before_its_lease_is_committed_gives_it_back(void **state)
+{
+    (void)state;
+    give_back(&on[1]);
+    for (uint64_t commit_ms = 0; commit_ms <= 2UL * RUNNER_GONE_MS; commit_ms += RUNNER_GONE_MS) {
+        struct runner_report leaving = runner("wiki", 1);
+
+        assert_int_equal(report(&leaving, RUNNER_STANDS_BY), ORDER_SOON);
+        assert_int_equal(report(&leaving, RUNNER_LEAVES), ORDER_WAIT);
+        now += commit_ms;
+        ledger_tick(&ledger, now);
+        commit();
+        assert_int_equal(ms_until_ending(), 0);
+        commit();
+    }
+}
+
 static void only_an_inherited_lease_counts_from_the_old_leader(void **state)
 {
     (void)state;
@@ -466,6 +483,7 @@ int main(void)
         cmocka_unit_test_setup(a_lease_outlasts_the_grace_of_its_own_holder, setup),
         cmocka_unit_test_setup(an_ending_lease_admits_nothing_and_is_not_renewed, setup),
         cmocka_unit_test_setup(a_delayed_report_gives_no_later_lease_back, setup),
+        cmocka_unit_test_setup(a_runner_that_leaves_before_its_lease_is_committed_gives_it_back, setup),
         cmocka_unit_test_setup(only_an_inherited_lease_counts_from_the_old_leader, setup),
         cmocka_unit_test_setup(health_counts_before_failures_and_these_before_the_last_node, setup),
         cmocka_unit_test_setup(nobody_waits_long_for_a_silent_favourite, setup),
