@@ -32,7 +32,8 @@ def make_copy(node):
 def never_ready_with_anything_else(test, node, database, position, limit):
     """Until it is ready for good; how long that took."""
     start, since = time.monotonic(), None
-    deadline = start + limit * harness.SLOWNESS
+    is_crowded = suite.LATE and suite.is_marked(suite.current, "alone")  # the job "late" runs nothing alone
+    deadline = start + limit * (4 if is_crowded else harness.SLOWNESS)
     while since is None or time.monotonic() - since < 1:
         try:
             ready = node.ready()
