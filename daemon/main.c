@@ -3,6 +3,7 @@
  * --kv-worker, --changes-worker or --watchdog-of, it is one of the daemon's other processes;
  * daemon/sql/worker.h, daemon/changes/worker.h, daemon/base/watchdog.h. For --fork-data and --leave-data, see
  * daemon/fork.h and daemon/leave.h. */
+#include <assert.h>
 #include <malloc.h>
 #include <pthread.h>
 #include <signal.h>
@@ -198,6 +199,7 @@ int main(int argc, char **argv)
     uv_run(&loop, UV_RUN_DEFAULT);
     watchdog_close(&watchdog);
     uv_run(&loop, UV_RUN_DEFAULT); /* closes its timer */
-    uv_loop_close(&loop);
+    code = uv_loop_close(&loop);
+    assert(code == 0); /* or libuv's signal handler would use the loop after main() has returned */
     return 0;
 }

@@ -39,7 +39,6 @@ static void stop(struct archive_probe *p)
     uv_close((uv_handle_t *)&p->pipe, on_closed);
     if (!p->has_exited) {
         uv_process_kill(&p->process, SIGKILL);
-        uv_unref((uv_handle_t *)&p->process); /* a probe that hangs on a dead mount must not block shutdown */
     }
 }
 
@@ -140,4 +139,12 @@ void archive_probe_reset(struct archive_probe *p)
     p->has_result = false;
     p->error[0] = '\0';
     p->due_at = 0;
+}
+
+void archive_probe_close(struct archive_probe *p)
+{
+    stop(p);
+    if (p->n_handles > 0 && !p->has_exited) {
+        on_end(&p->process, 0, 0);
+    }
 }

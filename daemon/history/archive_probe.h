@@ -25,4 +25,7 @@ void archive_probe_tick(struct archive_probe *p, struct node *n, char *program, 
 /* Ends a running probe, and forgets the last result. */
 void archive_probe_reset(struct archive_probe *p);
 
+/* Kills a running probe and does not wait for it, because it may hang on a dead mount. */
+void archive_probe_close(struct archive_probe *p);
+
 #endif

@@ -478,7 +478,7 @@ void archiver_close(struct archiver *a)
 {
     struct buf lines;
 
-    archive_probe_reset(&a->probe);
+    archive_probe_close(&a->probe);
     if (listens(a)) {
         buf_init(&lines, 16);
         uv_timer_start(&a->timer, on_time_up, a->error[0] == '\0' ? LAST_WORDS_MS : 0, 0);

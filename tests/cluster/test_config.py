@@ -1,8 +1,11 @@
 #!/usr/bin/python3
 """`flotilla config`, and what status says of settings and of the archive. Needs root."""
 import json
+import os
+import pathlib
 import shutil
 import signal
+import threading
 import time
 
 import harness
@@ -12,7 +15,9 @@ import s3mock
 import suite
 from directories import OwnCluster
 from harness import wait_for
+from leases import hold_at_exit
 from machines import JoinTest
+from running import children
 
 
 def setting(node, name):
@@ -21,6 +26,11 @@ def setting(node, name):
 
 def causes(node):
     return {p["cause"]: p["why"] for p in node.http("/status")[1]["problems"] if "cause" in p}
+
+
+def probe_of(node):
+    return next((pid for pid in children(node.pid())
+                 if pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"flotilla-probe")), None)
 
 
 class ConfigTest(OwnCluster):
@@ -159,6 +169,22 @@ class TestArchive(ConfigTest):
         self.cli("config", "set", "archive", s3.url())
         self.wait_well()
         wait_for("the probes' files to go", lambda: not s3.keys("probe"))
+
+    def test_a_node_stops_cleanly_though_its_check_cannot_be_killed(self):
+        s3, released = self.enterContext(s3mock.Server()), threading.Event()
+        self.addCleanup(released.set)
+
+        def hang(request):
+            if "probe" in request.key:
+                released.wait()
+        s3.hook = hang
+        _, _, c = self.begin(FLOTILLA_ARCHIVE=s3.url(), **s3.env)
+        probe = wait_for("the check", lambda: probe_of(c))
+        let_end = hold_at_exit(probe)
+        c.kill(signal.SIGTERM)
+        os.waitpid(probe, 0)  # until it is held
+        let_end()
+        self.assertEqual(c.process.wait(), 0)
 
     def test_a_folder_that_is_not_shared_is_found_out(self):
         """/proc/self/cwd is one name for a different folder in each daemon."""
