@@ -642,6 +642,22 @@ class Cluster:
     def wait_healthy(self, seconds=20):
         wait_for("all followers to be healthy", self.all_healthy, seconds)
 
+    def wait_caught_up(self, database, seconds=20):
+        """wait_healthy() for a database with a writer that never pauses. A follower may then lag at every
+        moment, so it is enough that it has all pages and reaches where the leader was."""
+        txid, _ = wait_for("the leader's position", lambda: own_position(self.leader(), database), seconds)
+
+        def has_arrived(member):
+            replica = member["databases"][database]
+            return (member["health"] in ("healthy", "lagging") and not member.get("lacks_pages") and
+                    int(replica["txid"]) >= int(txid) and
+                    all(d is replica or d["health"] == "healthy" for d in member["databases"].values()))
+
+        def all_arrived():
+            members = self.leader().http("/status")[1]["members"]
+            return sum(has_arrived(m) for m in members if not m["self"]) == self.size - 1
+        wait_for(f"all followers to reach txid {txid} of {database}", all_arrived, seconds)
+
     def positions(self, database="app"):
         """(txid, checksum) per node, as each daemon tells its own."""
         return {n.id: own_position(n, database) for n in self.running()}

@@ -85,7 +85,7 @@ class TestLeaderDies(FailoverTest):
             self.wait_rows_from(survivors, 5)
             elections.append(self.elections(survivors) - before)
             leader.start()
-            self.cluster.wait_healthy()
+            self.cluster.wait_caught_up(self.database)
         done = self.stop_writers(writers)
         seconds = [self.until_a_write(done, *kill) for kill in kills]
         outcomes = collections.Counter(o for writes in done.values() for _, o, _, _ in writes)

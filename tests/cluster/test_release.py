@@ -159,7 +159,7 @@ class TestFromTheFourth(Runners, ReleasedTest, TokenTest):
             self.cluster.make_lead(leader)
             with self.client(writer, timeout=30.0) as c:
                 c.sql("REPLACE INTO large(rowid, b) VALUES (1, randomblob(5 << 20))")
-            self.cluster.wait_healthy()
+            self.cluster.wait_caught_up(self.database)
 
     def assert_tokens_hold(self, tokens, node):
         def ask(name, database):
@@ -183,7 +183,7 @@ class TestFromTheFourth(Runners, ReleasedTest, TokenTest):
         load.start()
         for node in self.cluster:
             self.change(node, harness.DAEMON)
-            self.cluster.wait_healthy()
+            self.cluster.wait_caught_up(self.database)
             if node.id < 3:
                 self.write_large_between(node, self.cluster[3])
             job.do(f"INSERT INTO job VALUES ({node.id})")

@@ -30,7 +30,7 @@ class ZeroDowntime(harness.ClusterTest):
         for _ in range(ROLLOUTS):
             for node in self.cluster:
                 one(node)
-                self.cluster.wait_healthy()
+                self.cluster.wait_caught_up(self.database)
                 time.sleep(BETWEEN_S)
         load.stop()
         harness.figure(f"{ROLLOUTS} rollouts by {kind}: {load.figures()}")
