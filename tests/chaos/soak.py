@@ -48,7 +48,7 @@ RAFT_MAX = 64 * MB
 
 # Faults that end a daemon.
 ENDING = {"kill a follower", "kill the leader", "kill a majority", "kill all", "restart",
-          "wipe and replace"}
+          "wipe and replace", "hang"}
 
 
 class Sample:
