@@ -74,6 +74,26 @@ static void test_snapshot_at_rest(void **state)
     assert_string_equal(f->db->why, "log compacted");
 }
 
+/* The same when records wait that were sent ahead of a grant, and the grant never came. */
+static void test_snapshot_after_a_lost_grant(void **state)
+{
+    struct fixture *f = *state;
+    struct txn_builder b;
+    struct record rec;
+
+    commit_first(f->db);
+    run_all(f->db);
+    make_next(f->db, f->db->fsm, &b);
+    assert_int_equal(record_decode(b.records[0].data, b.records[0].len, &rec), FLO_OK);
+    db_learn(f->db, &rec, b.records[0].data, b.records[0].len);
+    txn_builder_close(&b);
+    db_restored(f->db, (struct position){5, 0x1234}, 1, 4096);
+    db_retry(f->db);
+    run_all(f->db);
+    assert_int_equal(f->db->state, DB_IS_DESYNCED);
+    assert_string_equal(f->db->why, "log compacted");
+}
+
 /* One that is ahead only by transactions that changed nothing needs no source. */
 static void test_snapshot_of_the_same_content(void **state)
 {
@@ -396,6 +416,7 @@ int main(void)
         T(test_snapshot_during_apply),
         T(test_snapshot_before_open),
         T(test_snapshot_at_rest),
+        T(test_snapshot_after_a_lost_grant),
         T(test_snapshot_of_the_same_content),
         T(test_forced_resync_without_a_source),
         T(test_counted_records_stay),
