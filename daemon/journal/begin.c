@@ -191,6 +191,7 @@ int journal_begin(struct journal *j, const char *dir, const struct raft_configur
 {
     int rc = replace_disowned(j, dir);
 
+    *out = (struct journal_content){.first = 1};
     rc = rc != FLO_OK ? rc : journal_open(j, dir, out);
     if (rc == FLO_NOTFOUND) {
         journal_close(j);

@@ -8,7 +8,7 @@
 
 /* dir: raft/ in the node's directory. first: of a new cluster; NULL: the log comes from a
  * leader. covers: see format1.h. FLO_CORRUPT with j->errmsg, and in out what was whole before
- * the damage; FLO_IO, FLO_FULL, FLO_NOMEM. */
+ * the damage; FLO_IO, FLO_FULL, FLO_NOMEM. The caller frees out, also after a failure. */
 int journal_begin(struct journal *j, const char *dir, const struct raft_configuration *first,
                   format1_covers covers, struct journal_content *out);
 
