@@ -605,7 +605,7 @@ void db_retry(struct db *db)
     db_report_missing(db);
     db_look_for_files(db);
     if (db->retry_at == 0 && db_is_idle(db) && !db->overwritten) {
-        db_pump(db); /* records that were sent ahead of a grant, if the grant never came */
+        db_pump(db); /* the leader sends records ahead of a lock grant, which may never come */
     }
     if (db->retry_at == 0 || now(db) < db->retry_at || db->overwritten) {
         return;

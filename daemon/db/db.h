@@ -370,7 +370,7 @@ int db_propose_empty(struct db *db, uint64_t commit_id, uint32_t n_pages, uint64
 /* Apply what waits, if that is possible now. */
 void db_pump(struct db *db);
 
-/* Called at each tick: open or apply again after a failure. */
+/* Called at each tick: open or apply again after a failure, and apply records that nothing else would. */
 void db_retry(struct db *db);
 
 /* Close the files, and open them again: they are not what they were. Does nothing unless
