@@ -30,6 +30,7 @@ static const char *const phrases[] = {
     [FLO_BUFFER_FULL] = "write buffer full",
     [FLO_FILES] = "too many open files",
     [FLO_OPENLY] = "it takes encrypted connections only",
+    [FLO_CANCELLED] = "cancelled by the other side",
 };
 
 const char *flo_strerror(int rc)

@@ -35,7 +35,8 @@ enum flo_error {
                            granted, nothing is queued */
     FLO_BUFFER_FULL = 23, /* too many wait for the write lock already */
     FLO_FILES = 24,       /* this process can open no more files */
-    FLO_OPENLY = 25       /* that node takes encrypted connections only */
+    FLO_OPENLY = 25,      /* that node takes encrypted connections only */
+    FLO_CANCELLED = 26    /* the side that asked has given up; never sent */
 };
 
 /* A short English phrase for an error code, never NULL. Thread-safe. */

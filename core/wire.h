@@ -117,7 +117,8 @@ struct wire_blob
  * answered with FLO_BUSY if it is not proposed yet. No answer of its own:
  * the LOCK is answered with FLO_BUSY, or with the GRANT that was under way,
  * which the client then releases. Number 0 cancels nothing, and shows that the client is alive.
- * Also to the leader, for a PEER_LOCK, or for a guest's PROPOSE whose parcel has no majority yet. */
+ * Also to the leader, for a PEER_LOCK, or for a guest's PROPOSE whose parcel has no majority yet; and
+ * to the source of a resync, for RESYNC_BEGIN. Sources of 0.4.0 and earlier ignore it. */
 #define WIRE_CANCEL(F) F(u64, cancelled)
 
 /* Commit WAL frames (mxFrame, last_frame]; the last one's header is not in the

@@ -208,8 +208,11 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         return;
     }
     switch (m->type) {
+        case MSG_CANCEL: /* the request's number tells which of the two it is for */
+            resync_handle(n, from, m);
+            leader_handle(n->leader, from, m);
+            break;
         case MSG_PEER_LOCK:
-        case MSG_CANCEL:
         case MSG_PROPOSE:
         case MSG_PROPOSE_ALL:
         case MSG_PEER_RELEASE:

@@ -10,8 +10,8 @@
  * Failure modes: the source refuses (RESULT) or is lost (the request's callback
  * says so), does not move for RESYNC_STALL_MS, or sends what cannot be right;
  * the disk is full; the pages do not give the checksum that the source said.
- * All of them go through end(): what was written is taken back, the database is
- * DESYNCED and tried again after RESYNC_RETRY_MS. A failure that will most likely be the
+ * All of them go through end(): the source is told, what was written is taken back, the database
+ * is DESYNCED and tried again after RESYNC_RETRY_MS. A failure that will most likely be the
  * same then, of a disk for example, doubles that pause each time: each attempt costs the
  * source a read of the database and a line in its log.
  *
@@ -169,6 +169,17 @@ static void abort_done(struct job *job)
     node_changed(n);
 }
 
+/* Until the source hears of it, it keeps its view open, and its WAL cannot start over. */
+static void cancel_request(struct resync *rs)
+{
+    struct wire_msg m = {.type = MSG_CANCEL, .cancel.cancelled = rs->request.number};
+
+    peers_forget(rs->node->peers, &rs->request);
+    if (m.cancel.cancelled != 0) {
+        peers_send(rs->node->peers, rs->source, &m); /* if this fails, the source sees the link end */
+    }
+}
+
 /* Give up. Safe at any moment, more than once; rs lives on until abort_done. */
 static void end(struct resync *rs, int rc)
 {
@@ -178,7 +189,7 @@ static void end(struct resync *rs, int rc)
     }
     rs->state = TARGET_ENDING;
     rs->rc = rc;
-    peers_forget(rs->node->peers, &rs->request);
+    cancel_request(rs);
     rs->last.run = abort_run;
     rs->last.done = abort_done;
     worker_post(&rs->db->worker, &rs->last);
@@ -688,6 +699,7 @@ void resync_handle(struct node *n, uint32_t from, const struct wire_msg *m)
         case MSG_RESYNC_BEGIN:
         case MSG_RESYNC_HASHES:
         case MSG_PAGES_ACK:
+        case MSG_CANCEL:
             source_handle(n, from, m);
             break;
         default:

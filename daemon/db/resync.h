@@ -48,7 +48,7 @@ bool resync_is_possible(const struct db *db);
 /* How far through the database is its resync? False: none runs. */
 bool resync_progress(const struct db *db, struct large_status *out);
 
-/* RESYNC_*, PAGES, PAGES_ACK from a member. */
+/* RESYNC_*, PAGES, PAGES_ACK, CANCEL from a member. */
 void resync_handle(struct node *n, uint32_t from, const struct wire_msg *m);
 
 /* The member's link is gone. */

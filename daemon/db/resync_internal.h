@@ -31,7 +31,7 @@ void resync_record_finish(struct node *n, struct resync_record *rec, int rc);
 const struct resync_record *resync_record_last(const struct node *n,
                                                const struct db *db);
 
-/* RESYNC_BEGIN, RESYNC_HASHES, PAGES_ACK. */
+/* RESYNC_BEGIN, RESYNC_HASHES, PAGES_ACK, CANCEL. */
 void source_handle(struct node *n, uint32_t from, const struct wire_msg *m);
 void source_tick(struct node *n);
 void source_peer_down(struct node *n, uint32_t id);

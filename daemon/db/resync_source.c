@@ -12,8 +12,8 @@
  * Failure modes: the replica is not good (any more), a page cannot be read, the
  * target breaks the protocol, does not move for RESYNC_STALL_MS, or is slow while the
  * WAL, which the view keeps, gets long (VIEW_RATE_MIN; its link could not carry what is
- * written either): it is told by RESULT. The target's link is lost: nobody is told. A
- * page that does not have its own hash has rotted on this disk: this replica is
+ * written either): it is told by RESULT. The target cancels, or its link is lost: nobody is told.
+ * A page that does not have its own hash has rotted on this disk: this replica is
  * desynced, too, rather than to hand it on.
  *
  * All state changes happen in step(), and only while no job is under way. */
@@ -173,7 +173,7 @@ static void end(struct source *s, int rc, const char *text)
     if (s->state != SOURCE_ENDING) {
         s->state = SOURCE_ENDING;
         s->db->scrub.found.has_failed_as_source |= rc == FLO_CORRUPT;
-        if (rc != FLO_OK && rc != FLO_NOLEADER) {
+        if (rc != FLO_OK && rc != FLO_NOLEADER && rc != FLO_CANCELLED) {
             refuse(s->node, s->target, s->request, rc, text);
         }
         resync_record_finish(s->node, &s->rec, rc);
@@ -424,7 +424,7 @@ static struct source *find(const struct node *n, uint32_t from,
     return s;
 }
 
-/* A target that begins anew has given its last attempt up. */
+/* A target that begins anew has given its last attempt up. Older releases send no CANCEL. */
 static void end_older(const struct node *n, const struct db *db, uint32_t from)
 {
     struct source *next;
@@ -432,7 +432,7 @@ static void end_older(const struct node *n, const struct db *db, uint32_t from)
     for (struct source *s = sources; s != NULL; s = next) {
         next = s->next;
         if (s->node == n && s->db == db && s->target == from) {
-            end(s, FLO_LOST, "the target began again");
+            end(s, FLO_CANCELLED, "");
         }
     }
 }
@@ -503,12 +503,14 @@ void source_handle(struct node *n, uint32_t from, const struct wire_msg *m)
         handle_begin(n, from, m);
         return;
     }
-    s = find(n, from, m->request);
+    s = find(n, from, m->type == MSG_CANCEL ? m->cancel.cancelled : m->request);
     if (s == NULL) {
         return; /* ended meanwhile; the target was told */
     }
     if (m->type == MSG_RESYNC_HASHES) {
         handle_hashes(s, m);
+    } else if (m->type == MSG_CANCEL) {
+        end(s, FLO_CANCELLED, "");
     } else {
         assert(m->type == MSG_PAGES_ACK);
         handle_ack(s);

@@ -1,6 +1,7 @@
 #!/usr/bin/python3
 """A replica that is not what it should be is found and repaired, at the cost of
 the difference; what is wrong never spreads."""
+import resource
 import shutil
 import signal
 import sqlite3
@@ -200,6 +201,28 @@ class TestNewDatabases(ResyncTest):
             self.force(target)
             self.resync_of(target)
             self.cluster.wait_healthy()
+
+
+class TestGivingUp(ResyncTest):
+
+    def test_a_source_stops_as_soon_as_its_target_gives_up(self):
+        """Until then, its snapshot keeps its WAL from starting over."""
+        self.fill(10 * ROWS)
+        target, *sources = *self.cluster.followers(), self.cluster.leader()
+        target.kill(signal.SIGTERM)
+        with harness.Client(target.db(self.database), extension=False) as c:
+            c.sql("UPDATE t SET v = randomblob(400)")
+        # With the signal ignored, the limit acts like a full disk.
+        target.argv = ["env", "--ignore-signal=XFSZ", "prlimit", f"--fsize={12 << 20}:", *target.argv]
+        target.start(wait=False)
+
+        def results():
+            return [r["result"] for n in sources for r in self.stats(n)["last"] if r["database"] == self.database]
+        wait_for("the target to give up", lambda: "event=resync_failed" in target.log())
+        wait_for("its source to stop", lambda: set(results()) == {"failed"}, 5)
+        resource.prlimit(target.pid(), resource.RLIMIT_FSIZE, resource.getrlimit(resource.RLIMIT_FSIZE))
+        self.resync_of(target)
+        self.cluster.assert_same_bytes(self, self.database)
 
 
 class TestCommand(ResyncTest):

@@ -1281,7 +1281,7 @@ static void link_lost_at_each_step(void **state)
 }
 
 /* The target's database, then the source's, is closed after k steps, for each
- * k: nothing stays behind. */
+ * k: nothing stays behind, and the other side does not wait for its timeout. */
 static void closed_at_each_step(void **state)
 {
     for (unsigned k = 0; k < 120; k += 3) {
@@ -1297,6 +1297,7 @@ static void closed_at_each_step(void **state)
         w->db[who].state = DB_IS_DROPPED;
         w->db[who].dropped = true;
         run_until(all_idle);
+        assert_int_not_equal(newest(3 - who)->rc, FLO_TIMEOUT);
         if (who == 1) {
             run_until(all_idle);
             assert_sound(2);
