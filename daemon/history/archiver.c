@@ -26,6 +26,7 @@
 #define RESTART_MS 2000
 #define RESTART_MORE_MS 60000
 #define LAST_WORDS_MS 2000
+#define KILLED_MS 1000
 #define UNREAD_MAX (256u << 20) /* then it hangs; a line for each of CATALOG_MAX databases fits */
 #define VERSION_ARCHIVE 6         /* of the protocol, since which it has that message */
 #define GREETING_US (2 * SECOND_US) /* for the leader to send it */
@@ -469,9 +470,16 @@ void archiver_follow_settings(struct archiver *a)
     tell_all(a);
 }
 
+/* Even SIGKILL does not end a process that waits for a dead mount. */
+static void abandon(uv_timer_t *timer)
+{
+    close_handles(timer->data);
+}
+
 static void on_time_up(uv_timer_t *timer)
 {
     end(timer->data);
+    uv_timer_start(timer, abandon, KILLED_MS, 0);
 }
 
 void archiver_close(struct archiver *a)
@@ -483,6 +491,8 @@ void archiver_close(struct archiver *a)
         buf_init(&lines, 16);
         uv_timer_start(&a->timer, on_time_up, a->error[0] == '\0' ? LAST_WORDS_MS : 0, 0);
         send_lines(a, &lines, "/end\n");
+    } else if (a->n_handles > 0 && !a->has_ended) {
+        on_time_up(&a->timer);
     }
 }
 

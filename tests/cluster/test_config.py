@@ -28,9 +28,9 @@ def causes(node):
     return {p["cause"]: p["why"] for p in node.http("/status")[1]["problems"] if "cause" in p}
 
 
-def probe_of(node):
+def child_of(node, name):
     return next((pid for pid in children(node.pid())
-                 if pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().startswith(b"flotilla-probe")), None)
+                 if pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().startswith(name)), None)
 
 
 class ConfigTest(OwnCluster):
@@ -179,12 +179,24 @@ class TestArchive(ConfigTest):
                 released.wait()
         s3.hook = hang
         _, _, c = self.begin(FLOTILLA_ARCHIVE=s3.url(), **s3.env)
-        probe = wait_for("the check", lambda: probe_of(c))
+        probe = wait_for("the check", lambda: child_of(c, b"flotilla-probe"))
         let_end = hold_at_exit(probe)
         c.kill(signal.SIGTERM)
         os.waitpid(probe, 0)  # until it is held
         let_end()
         self.assertEqual(c.process.wait(), 0)
+
+    def test_a_leader_stops_cleanly_though_its_archiver_cannot_be_killed(self):
+        s3 = self.enterContext(s3mock.Server())
+        self.begin(FLOTILLA_ARCHIVE=s3.url(), **s3.env)
+        leader = self.cluster.leader()
+        archiver = wait_for("the archiver", lambda: child_of(leader, b"flotilla-archiver"))
+        os.kill(archiver, signal.SIGSTOP)  # so that it does not end by itself
+        let_end = hold_at_exit(archiver)
+        leader.kill(signal.SIGTERM)
+        self.assertEqual(leader.process.wait(), 0)
+        os.waitpid(archiver, 0)  # until it is held
+        let_end()
 
     def test_a_folder_that_is_not_shared_is_found_out(self):
         """/proc/self/cwd is one name for a different folder in each daemon."""
