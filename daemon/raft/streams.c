@@ -49,6 +49,7 @@ struct outgoing
      * before they call the first, and that one may be raft's tick, which sends. */
     bool retries;
     struct sending *waiting; /* owned: for streams_flush and a connection, in order */
+    struct sending **last_waiting; /* after a stall, tens of thousands of answers may wait */
     char ignored[8];
 };
 
@@ -120,6 +121,9 @@ static struct sending *take_waiting(struct outgoing *o)
     struct sending *m = o->waiting;
 
     o->waiting = m->next;
+    if (o->waiting == NULL) {
+        o->last_waiting = &o->waiting;
+    }
     m->next = NULL;
     return m;
 }
@@ -299,6 +303,7 @@ static struct outgoing *get(struct streams *s, uint32_t id)
         o = raft_need(calloc(1, sizeof *o));
         o->streams = s;
         o->id = id;
+        o->last_waiting = &o->waiting;
         o->next = s->out;
         s->out = o;
         uv_timer_init(s->loop, &o->retry);
@@ -320,14 +325,11 @@ void streams_send(struct streams *s, struct raft_io_send *req, const struct raft
 {
     struct outgoing *o = get(s, (uint32_t)m->server_id);
     struct sending *out = encode(m);
-    struct sending **last = &o->waiting;
 
     out->req = req;
     out->cb = cb;
-    while (*last != NULL) {
-        last = &(*last)->next;
-    }
-    *last = out;
+    *o->last_waiting = out;
+    o->last_waiting = &out->next;
     if (o->channel == NULL) {
         connect_to(o);
     }

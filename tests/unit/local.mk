@@ -81,6 +81,7 @@ UNIT_TESTS = \
     tests/unit/test_secure \
     tests/unit/test_seed \
     tests/unit/test_settings \
+    tests/unit/test_streams \
     tests/unit/test_streams_in \
     tests/unit/test_store \
     tests/unit/test_touched \
