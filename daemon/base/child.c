@@ -7,6 +7,16 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
+#include "daemon/base/owner.h"
+
+static void die_with(pid_t parent)
+{
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (getppid() != parent) {
+        _exit(0); /* it died before the line above */
+    }
+}
+
 void child_leave_parent(const char *name, pid_t parent, int last_fd)
 {
     static const int ignored[] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
@@ -15,11 +25,16 @@ void child_leave_parent(const char *name, pid_t parent, int last_fd)
         signal(ignored[i], SIG_IGN);
     }
     prctl(PR_SET_NAME, name);
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent) {
-        _exit(0); /* it died before the line above */
-    }
+    die_with(parent);
     closefrom(last_fd + 1);
+}
+
+void child_follow_owner(const char *dir)
+{
+    pid_t parent = getppid();
+
+    owner_follow(dir);
+    die_with(parent); /* the kernel forgets that request when the user changes */
 }
 
 void child_die_first(void)

@@ -12,7 +12,6 @@
 #include "core/clock.h"
 #include "core/error.h"
 #include "daemon/base/child.h"
-#include "daemon/base/owner.h"
 #include "daemon/changes/event.h"
 
 #define MEMORY_MAX (2ul << 30) /* the page maps of the largest database fit */
@@ -164,7 +163,7 @@ int changes_worker_main(int argc, char **argv)
     }
     child_leave_parent(CHANGES_WORKER_NAME, (pid_t)strtol(argv[3], NULL, 10), CHANGES_WORKER_FD);
     limit_resources(&r.order);
-    owner_follow(argv[2]);
+    child_follow_owner(argv[2]);
     snprintf(folder, sizeof folder, "%s/" MOMENTS_DIRECTORY, argv[2]);
     output_init(&r.out, CHANGES_WORKER_FD);
     r.differ = differ_new(folder, r.why);

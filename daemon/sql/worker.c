@@ -18,7 +18,6 @@
 #include "core/dirfile.h"
 #include "daemon/base/child.h"
 #include "daemon/base/log.h"
-#include "daemon/base/owner.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker_slots.h"
 
@@ -84,7 +83,7 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
         /* The main thread only interrupts, which takes no mutex. */
         sqlite3_config(SQLITE_CONFIG_SINGLETHREAD);
     }
-    owner_follow(dirname(dir));
+    child_follow_owner(dirname(dir));
     if (!load_extension(extension)) {
         log_error("kv_extension_failed", "by=%s", SQL_WORKER_NAME);
         return 1;

@@ -9,10 +9,13 @@ import signal
 import stat
 import subprocess
 import unittest
+import urllib.request
 
 import harness
+from consumer import reading_processes
 from harness import READONLY
 from ports import free_base_port
+from test_sql import worker_pids
 
 # Numbers that nobody has: accounts are not needed.
 DAEMON_ID, APPLICATION_ID, STRANGER_ID = 61001, 61002, 61003
@@ -358,6 +361,24 @@ class TestStartedByHand(unittest.TestCase):
         files = [f for f in node.rglob("*") if f.name not in ("flotillad.pid", "flotillad.log")]
         self.assertGreater(len(files), 10)
         self.assertEqual([f for f in files if f.stat().st_uid != DAEMON_ID], [])
+
+    def test_the_workers_of_a_daemon_that_root_started_die_with_it(self):
+        cluster = harness.Cluster(1, directory=self.base, by_hand=True)
+        node = cluster[1]
+        os.chown(node.dir, DAEMON_ID, DAEMON_ID)
+        node.start()
+        url = f"http://127.0.0.1:{node.http_port}/_db/app"
+        with harness.Client() as c:
+            c.open(node.db("app"))
+            c.sql("CREATE TABLE t(x)")
+        urllib.request.urlopen(f"{url}/sql", b'{"sql": "SELECT 1"}', timeout=60).close()
+        self.enterContext(urllib.request.urlopen(f"{url}/changes?from=0", timeout=60)).readline()
+        workers = [*worker_pids(node), *reading_processes(node)]
+        self.assertEqual(len(workers), 2)
+        for pid in workers:
+            os.kill(pid, signal.SIGSTOP)  # like a busy worker, it does not see its socket close
+        node.kill()
+        harness.wait_for("the workers to end", lambda: all(map(harness.has_ended, workers)))
 
 
 if __name__ == "__main__":
