@@ -415,7 +415,8 @@ void consumers_close(struct node *n)
     while (all->sources != NULL) {
         remove_source(all, &all->sources);
     }
-    if (all->alarm.loop != NULL) {
+    if (all->alarm.loop != NULL) { /* there has been a consumer */
         uv_close((uv_handle_t *)&all->alarm, NULL);
+        changes_process_abandon_all(n->loop);
     }
 }

@@ -1,4 +1,5 @@
-/* A source's worker (worker.h) as the daemon sees it. Its handles outlive the source until it is reaped. */
+/* A source's worker (worker.h) as the daemon sees it. Its handles outlive the source until it is reaped
+ * or abandoned. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -54,6 +55,19 @@ void changes_process_stop(struct changes_source *s)
         uv_process_kill(&p->process, SIGKILL);
     }
     uv_close((uv_handle_t *)&p->pipe, on_closed);
+}
+
+static void abandon(uv_handle_t *handle, void *data)
+{
+    (void)data;
+    if (handle->type == UV_PROCESS && ((uv_process_t *)handle)->exit_cb == on_reaped && uv_is_active(handle)) {
+        uv_close(handle, on_closed);
+    }
+}
+
+void changes_process_abandon_all(uv_loop_t *loop)
+{
+    uv_walk(loop, abandon, NULL);
 }
 
 static void on_alloc(uv_handle_t *handle, size_t hint, uv_buf_t *out)

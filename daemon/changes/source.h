@@ -65,4 +65,8 @@ void source_give_up(struct changes_source *s, int rc, const char *why);
 void changes_process_step(struct changes_source *s);
 void changes_process_stop(struct changes_source *s);
 
+/* Do not wait for the workers that were killed, because even SIGKILL does not end a process that waits for a
+ * dead mount. Nothing reaps them, so this is only for a daemon that is about to exit and has no source left. */
+void changes_process_abandon_all(uv_loop_t *loop);
+
 #endif

@@ -470,7 +470,7 @@ void archiver_follow_settings(struct archiver *a)
     tell_all(a);
 }
 
-/* Even SIGKILL does not end a process that waits for a dead mount. */
+/* Stop waiting for it, because even SIGKILL does not end a process that waits for a dead mount. */
 static void abandon(uv_timer_t *timer)
 {
     close_handles(timer->data);

@@ -3,8 +3,8 @@
  * It is this same program (/proc/self/exe, so also after an upgrade has
  * replaced the file), with one end of a socketpair as descriptor 3. Its two
  * handles live in a struct sql_process that is freed when both are closed; the
- * process's is closed only after it was reaped. A stream that ends or carries
- * nonsense gets it killed: what follows is the same as if it had died. */
+ * process's is closed only after it was reaped or abandoned. A stream that ends or
+ * carries nonsense gets it killed: what follows is the same as if it had died. */
 #include "daemon/sql/service_impl.h"
 
 #include <assert.h>
@@ -229,6 +229,14 @@ static void on_exit_cb(uv_process_t *process, int64_t code, int sig)
     uv_close((uv_handle_t *)&p->process, on_closed);
     sql_stream_ended(p);
     sql_worker_down(p);
+}
+
+void sql_process_abandon(struct sql_process *p)
+{
+    if (!p->ended) {
+        sql_process_kill(p);
+        on_exit_cb(&p->process, 0, SIGKILL);
+    }
 }
 
 /* ---- The start ----------------------------------------------------------- */

@@ -359,8 +359,9 @@ static void close_rest(struct sql_service *service, uint64_t now)
             service->timer_closed = true;
             uv_close((uv_handle_t *)&service->timer, on_timer_closed);
         }
+    } else if (now >= service->kill_at + SQL_KILLED_MS) {
+        sql_process_each(service, sql_process_abandon);
     } else if (now >= service->kill_at) {
-        service->kill_at = UINT64_MAX;
         sql_process_each(service, sql_process_kill);
     }
 }

@@ -60,6 +60,7 @@
 #define SQL_FAILURES_MAX 5
 #define SQL_DRAIN_MS 4000 /* for what is under way when the daemon stops */
 #define SQL_EXIT_MS 1000 /* for the worker to end by itself */
+#define SQL_KILLED_MS 1000 /* for the worker to end after SIGKILL */
 #define SQL_MEMORY_MAX (128u << 20)
 
 /* 100, 8000 and 60000. Tests make them shorter. */
@@ -118,8 +119,8 @@ void sql_drain(struct sql_service *service);
 bool sql_has_worker(const struct sql_service *service, uint32_t pid);
 bool sql_busy(const struct sql_service *service);
 
-/* End the workers; cb (may be NULL) when they are gone and kv freed. No job may be
- * left: stop the HTTP server first. */
+/* End the workers and free the service. cb (may be NULL) is called when they have ended or been
+ * abandoned. No job may be left: stop the HTTP server first. */
 void sql_close(struct sql_service *service, void (*cb)(void *data), void *data);
 
 /* An empty job, or NULL: out of memory. sql_job_free forgets it, wherever it is;

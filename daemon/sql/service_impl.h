@@ -166,6 +166,10 @@ void sql_process_send(struct sql_process *p, struct buf *frames);
 void sql_process_leave(struct sql_process *p);
 void sql_process_kill(struct sql_process *p);
 
+/* Kill it and do not wait, because even SIGKILL does not end a process that waits for a dead mount.
+ * Nothing reaps it, so this is only for a daemon that is about to exit. */
+void sql_process_abandon(struct sql_process *p);
+
 /* Has the service any, ready or not? Do something to each. */
 bool sql_process_any(const struct sql_service *service);
 void sql_process_each(struct sql_service *service, void (*what)(struct sql_process *p));

@@ -10,6 +10,7 @@ from running import STATIC, Programs
 
 INSERT = "INSERT INTO t VALUES (1)"
 KILL_AT, STOP_AT = 0, 48  # in struct keeper_page
+EVENT_EXIT = 6  # of ptrace
 
 
 def freeze(pid):
@@ -28,6 +29,21 @@ def hold_at_exit(pid):
     seize, trace_exit, detach = 0x4206, 0x40, 17
     assert ptrace(seize, pid, None, ctypes.c_long(trace_exit)) == 0
     return lambda: ptrace(detach, pid, None, None)
+
+
+def wait_until_held(pid):
+    """For a process that was given to hold_at_exit."""
+    wait_for("the process to be killed", lambda: os.waitpid(pid, os.WNOHANG)[1] >> 16 == EVENT_EXIT)
+
+
+def stop_with_unkillable_child(node, pid):
+    """The child behaves like one that waits for a dead mount. Returns the node's exit code."""
+    os.kill(pid, signal.SIGSTOP)  # so that it does not end by itself
+    let_end = hold_at_exit(pid)
+    node.kill(signal.SIGTERM)
+    wait_until_held(pid)
+    let_end()
+    return node.process.wait()
 
 
 def stop_clock(p):

@@ -13,6 +13,7 @@ import harness
 import test_rewind
 import test_tokens
 from harness import SLOWNESS, wait_for
+from leases import stop_with_unkillable_child
 
 SSE = {"Accept": "text/event-stream"}
 MANY = "WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?) INSERT INTO t SELECT randomblob(?) FROM n"
@@ -199,6 +200,15 @@ class TestConsumers(ChangesTest):
         os.kill(*workers(self.cluster[1]), signal.SIGKILL)
         row = json.loads(beginning + stream.read())["changes"][0]["after"]
         self.assertTrue(row == {"x": {"blob": c.one("SELECT lower(hex(x)) FROM t ORDER BY rowid DESC LIMIT 1")}})
+
+    def test_a_node_stops_cleanly_though_its_worker_cannot_be_killed(self):
+        node = self.cluster[2]
+        node.kill(signal.SIGTERM)
+        node.start()  # as a child of this test, which needs its exit code
+        self.fill()
+        event(self.open(2, ""))
+        self.wait_workers(2, 1)
+        self.assertEqual(stop_with_unkillable_child(node, *workers(node)), 0)
 
     def test_other_nodes_fill_a_gap_until_none_has_it(self):
         c, _ = self.fill()

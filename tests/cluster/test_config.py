@@ -1,7 +1,6 @@
 #!/usr/bin/python3
 """`flotilla config`, and what status says of settings and of the archive. Needs root."""
 import json
-import os
 import pathlib
 import shutil
 import signal
@@ -15,7 +14,7 @@ import s3mock
 import suite
 from directories import OwnCluster
 from harness import wait_for
-from leases import hold_at_exit
+from leases import hold_at_exit, stop_with_unkillable_child, wait_until_held
 from machines import JoinTest
 from running import children
 
@@ -182,7 +181,7 @@ class TestArchive(ConfigTest):
         probe = wait_for("the check", lambda: child_of(c, b"flotilla-probe"))
         let_end = hold_at_exit(probe)
         c.kill(signal.SIGTERM)
-        os.waitpid(probe, 0)  # until it is held
+        wait_until_held(probe)
         let_end()
         self.assertEqual(c.process.wait(), 0)
 
@@ -191,12 +190,20 @@ class TestArchive(ConfigTest):
         self.begin(FLOTILLA_ARCHIVE=s3.url(), **s3.env)
         leader = self.cluster.leader()
         archiver = wait_for("the archiver", lambda: child_of(leader, b"flotilla-archiver"))
-        os.kill(archiver, signal.SIGSTOP)  # so that it does not end by itself
+        self.assertEqual(stop_with_unkillable_child(leader, archiver), 0)
+
+    def test_a_node_stops_cleanly_though_an_archiver_that_it_killed_has_not_ended(self):
+        s3 = self.enterContext(s3mock.Server())
+        self.begin(**s3.env)
+        self.cli("config", "set", "archive", s3.url())
+        leader = self.cluster.leader()
+        archiver = wait_for("the archiver", lambda: child_of(leader, b"flotilla-archiver"))
         let_end = hold_at_exit(archiver)
+        self.cli("drain", "--node", str(leader.id))  # it hands over, and so kills its archiver
+        wait_until_held(archiver)
         leader.kill(signal.SIGTERM)
-        self.assertEqual(leader.process.wait(), 0)
-        os.waitpid(archiver, 0)  # until it is held
         let_end()
+        self.assertEqual(leader.process.wait(), 0)
 
     def test_a_folder_that_is_not_shared_is_found_out(self):
         """/proc/self/cwd is one name for a different folder in each daemon."""

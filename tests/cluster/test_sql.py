@@ -22,6 +22,7 @@ import urllib.request
 import harness
 import suite
 from harness import wait_for
+from leases import stop_with_unkillable_child
 from rot import is_stopped
 
 OK, REFUSED, USAGE, UNREACHABLE, UNKNOWN = range(5)
@@ -349,6 +350,14 @@ class TestOutcomes(SqlTest):
         self.assertIn("this node is stopping", client.communicate(timeout=30 * harness.SLOWNESS)[1])
         self.assertEqual(client.returncode, REFUSED)
         self.assertEqual(worker_pids(self.cluster[2]), [])
+
+    def test_a_node_stops_cleanly_though_its_worker_cannot_be_killed(self):
+        node = self.cluster[2]
+        node.kill(signal.SIGTERM)
+        node.start()  # as a child of this test, which needs its exit code
+        self.make()
+        self.run_sql("--node", "2", "SELECT 1")
+        self.assertEqual(stop_with_unkillable_child(node, worker_pids(node)[0]), 0)
 
 
 if __name__ == "__main__":
