@@ -208,7 +208,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         return;
     }
     switch (m->type) {
-        case MSG_CANCEL: /* the request's number tells which of the two it is for */
+        case MSG_CANCEL: /* the request's number tells whether it is for a resync or a lock */
             resync_handle(n, from, m);
             leader_handle(n->leader, from, m);
             break;

@@ -10,8 +10,8 @@
  * Failure modes: the source refuses (RESULT) or is lost (the request's callback
  * says so), does not move for RESYNC_STALL_MS, or sends what cannot be right;
  * the disk is full; the pages do not give the checksum that the source said.
- * All of them go through end(): the source is told, what was written is taken back, the database
- * is DESYNCED and tried again after RESYNC_RETRY_MS. A failure that will most likely be the
+ * All of them go through end(): an open request is cancelled, what was written is taken back, the
+ * database is DESYNCED and tried again after RESYNC_RETRY_MS. A failure that will most likely be the
  * same then, of a disk for example, doubles that pause each time: each attempt costs the
  * source a read of the database and a line in its log.
  *
@@ -169,14 +169,14 @@ static void abort_done(struct job *job)
     node_changed(n);
 }
 
-/* Until the source hears of it, it keeps its view open, and its WAL cannot start over. */
+/* Until the request is cancelled, the source keeps its view open and its WAL cannot start over. */
 static void cancel_request(struct resync *rs)
 {
     struct wire_msg m = {.type = MSG_CANCEL, .cancel.cancelled = rs->request.number};
 
     peers_forget(rs->node->peers, &rs->request);
     if (m.cancel.cancelled != 0) {
-        peers_send(rs->node->peers, rs->source, &m); /* if this fails, the source sees the link end */
+        peers_send(rs->node->peers, rs->source, &m); /* a lost link cancels the request too */
     }
 }
 

@@ -572,7 +572,7 @@ static void test_a_log_is_replaced_for_good(void **state)
         crash.eio = nth;
         crash.failed = parent_synced = false;
         crash.armed = true;
-        memset(&c, 0xa5, sizeof c); /* a start that fails must still leave it safe to free */
+        memset(&c, 0xa5, sizeof c); /* a start that fails must still leave the content safe to free */
         rc = journal_begin(&j, dir, NULL, NULL, &c);
         crash.armed = false;
         assert_int_equal(rc, crash.failed ? FLO_IO : FLO_OK);

@@ -74,7 +74,7 @@ static void test_snapshot_at_rest(void **state)
     assert_string_equal(f->db->why, "log compacted");
 }
 
-/* The same when the leader has sent records ahead of a lock grant that never came. */
+/* A snapshot also means resync after the leader has sent records ahead of a lock grant that never came. */
 static void test_snapshot_after_a_lost_grant(void **state)
 {
     struct fixture *f = *state;
