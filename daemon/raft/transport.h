@@ -14,8 +14,8 @@
  *
  * Limits: a handshake must be complete within 5 s; at most 64 connections may
  * be in their handshake at once, and 100 a second may begin TLS. These budgets
- * and the log are shared among addresses (daemon/base/fair.h). TCP_NODELAY,
- * keepalive and TCP_USER_TIMEOUT are set on every connection. */
+ * and the log are shared among addresses (daemon/base/fair.h). TCP_NODELAY and
+ * keepalive are set on every connection, and TCP_USER_TIMEOUT on all but peer links. */
 #ifndef FLOTILLA_TRANSPORT_H
 #define FLOTILLA_TRANSPORT_H
 

@@ -109,10 +109,25 @@ void conn_finish(struct conn *conn, int status)
     uv_close((uv_handle_t *)&conn->deadline, on_deadline_closed);
 }
 
+static void set_user_timeout(const struct channel *ch, unsigned ms)
+{
+    uv_os_fd_t fd;
+
+    if (uv_fileno((const uv_handle_t *)ch->stream, &fd) == 0) {
+        setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, sizeof ms);
+    }
+}
+
 struct channel *conn_release(struct conn *conn)
 {
     struct channel *ch = conn->channel;
 
+    /* Linux may count the timeout from a retransmission that succeeded long ago, and then ends a
+     * working connection at its next short delay. Losing a peer link would restart a resync, and
+     * peers.c closes a silent one anyway. */
+    if ((conn->incoming ? conn->hello.kind : conn->kind) == HANDSHAKE_PEER) {
+        set_user_timeout(ch, 0);
+    }
     channel_pause(ch);
     ch->data = NULL;
     conn->channel = NULL;
@@ -161,7 +176,6 @@ int conn_open_channel(struct conn *conn)
 void conn_set_options(const struct channel *ch)
 {
     uv_tcp_t *tcp = (uv_tcp_t *)ch->stream;
-    unsigned user_timeout = USER_TIMEOUT_MS;
     int seconds = KEEPALIVE_SECONDS;
     int probes = 3;
     uv_os_fd_t fd;
@@ -173,8 +187,7 @@ void conn_set_options(const struct channel *ch)
     }
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &seconds, sizeof seconds);
     setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
-    setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &user_timeout,
-               sizeof user_timeout);
+    set_user_timeout(ch, USER_TIMEOUT_MS);
 }
 
 int conn_begin_tls(struct conn *conn, uint32_t peer)

@@ -341,7 +341,7 @@ static void assert_arrives(struct channel *from, struct channel *to, const char 
     channel_pause(to);
 }
 
-static void assert_nodelay(const struct channel *channel)
+static void assert_options(const struct channel *channel, int user_timeout_ms)
 {
     socklen_t n = sizeof(int);
     int on = 0;
@@ -352,8 +352,8 @@ static void assert_nodelay(const struct channel *channel)
     assert_int_equal(on, 1);
     getsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, &n);
     assert_int_equal(on, 1);
-    getsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &on, &n);
-    assert_true(on > 0);
+    assert_int_equal(getsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &on, &n), 0);
+    assert_int_equal(on, user_timeout_ms);
 }
 
 /* --- tests: what works --------------------------------------------------------- */
@@ -370,8 +370,8 @@ static void peer_link(void **state)
     assert_int_equal(b.asked_identity, 1000);
     assert_arrives(outcome.channel, a.accepted, "to a");
     assert_arrives(a.accepted, outcome.channel, "to b");
-    assert_nodelay(a.accepted);
-    assert_nodelay(outcome.channel);
+    assert_options(a.accepted, 0);
+    assert_options(outcome.channel, 0);
 }
 
 static void raft_stream(void **state)
@@ -382,6 +382,8 @@ static void raft_stream(void **state)
     assert_int_equal(a.accepted_id, 2);
     assert_string_equal(a.accepted_sender, "2 00000000000007d0");
     assert_arrives(outcome.channel, a.accepted, "raft");
+    assert_options(a.accepted, 10000);
+    assert_options(outcome.channel, 10000);
 }
 
 /* Bytes right behind the handshake belong to whoever gets the stream. */
@@ -569,6 +571,7 @@ static void guest(void **state)
     assert_int_equal(a.asked_id, 1);
     assert_int_equal(a.asked_identity, 1000);
     assert_int_equal(a.refused_rc, FLO_OK);
+    assert_options(a.accepted, 10000);
     close(fd);
 }
 
