@@ -226,6 +226,7 @@ static int drop_answer(struct client *c, const struct wire_msg *m)
         c->checkpoints = strstr(m->result.text, WIRE_CHECKPOINTS) != NULL;
         c->leases = strstr(m->result.text, WIRE_LEASES) != NULL;
         c->holders = strstr(m->result.text, WIRE_HOLDERS) != NULL;
+        c->joins = c->joins || strstr(m->result.text, WIRE_JOINS) != NULL;
         c->pipelines = strstr(m->result.text, WIRE_PIPELINES) != NULL;
     }
     if (m->type != MSG_GRANT) {

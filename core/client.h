@@ -36,6 +36,7 @@ struct client
     bool checkpoints; /* it understands CHECKPOINT */
     bool leases;      /* it understands RUNNER */
     bool holders;     /* it understands REFUSED */
+    bool joins;       /* it has said that all members read joint entries, which stays so */
     bool pipelines; /* its setting `pipeline`, as last heard */
     bool lame_duck; /* the node said so: it is about to end this connection, or
                        has done so; as last heard */

@@ -137,6 +137,14 @@ void commit_learned(struct commit *c, int outcome)
     }
 }
 
+void commit_follow(struct commit *c, int outcome)
+{
+    assert(c->state != COMMIT_IDLE);
+    c->state = COMMIT_DECIDED;
+    c->outcome = outcome;
+    c->in_doubt = outcome == FLO_UNKNOWN;
+}
+
 void commit_give_up(struct commit *c, int why)
 {
     assert(why != FLO_OK && why != FLO_UNKNOWN);

@@ -53,6 +53,13 @@ struct commit_batch
     uint64_t ids[COMMIT_BATCH_MAX];
 };
 
+/* What makes a commit one part of a joint commit: the fields of WIRE_PART. Zeroed, it stands alone. */
+struct commit_part
+{
+    uint64_t joint;
+    uint32_t n_parts, wait_ms;
+};
+
 /* Zeroed: IDLE. Drivers read it, and change it only through the functions below. */
 struct commit
 {
@@ -90,6 +97,9 @@ void commit_locked(struct commit *c, uint64_t txid);
 /* The outcome that another driver of the same commit has found, which must hold for all attempts so
  * far. FLO_UNKNOWN decides nothing, and leaves the commit in doubt. */
 void commit_learned(struct commit *c, int outcome);
+
+/* For a part of a joint commit: the outcome of the whole, which replaces a doubt of its own. */
+void commit_follow(struct commit *c, int outcome);
 
 /* The driver stops trying, for this reason. No effect once it is DECIDED. */
 void commit_give_up(struct commit *c, int why);

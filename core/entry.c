@@ -421,8 +421,8 @@ static size_t time_bytes(uint32_t format)
     return format >= ENTRY_FORMAT_TIME ? 8 : 0;
 }
 
-int entry_wrap(const void *records, size_t n, uint32_t n_records, uint32_t format,
-               void **entry, size_t *entry_n)
+static int wrap_at(int64_t time_us, const void *records, size_t n, uint32_t n_records, uint32_t format,
+                   void **entry, size_t *entry_n)
 {
     size_t before = time_bytes(format);
     uint8_t *p = malloc(ENTRY_HEADER + before + n);
@@ -431,13 +431,35 @@ int entry_wrap(const void *records, size_t n, uint32_t n_records, uint32_t forma
         return FLO_NOMEM;
     }
     if (before > 0) {
-        store_u64(p + ENTRY_HEADER, (uint64_t)wall_us());
+        store_u64(p + ENTRY_HEADER, (uint64_t)time_us);
     }
     memcpy(p + ENTRY_HEADER + before, records, n);
     entry_head(p + ENTRY_HEADER, before + n, n_records, format, p);
     *entry = p;
     *entry_n = ENTRY_HEADER + before + n;
     return FLO_OK;
+}
+
+int entry_wrap(const void *records, size_t n, uint32_t n_records, uint32_t format,
+               void **entry, size_t *entry_n)
+{
+    return wrap_at(wall_us(), records, n, n_records, format, entry, entry_n);
+}
+
+int entry_of_part(const void *joint, const void *record, size_t n, void **entry, size_t *entry_n)
+{
+    return wrap_at(entry_time_us(joint, ENTRY_HEADER + 8), record, n, 1, ENTRY_FORMAT_JOINT, entry, entry_n);
+}
+
+bool entry_is_joint(struct cursor c)
+{
+    struct record first, second;
+    const void *a, *b;
+    size_t a_n, b_n;
+
+    return entry_next(&c, &a, &a_n) == FLO_OK && entry_next(&c, &b, &b_n) == FLO_OK &&
+           record_decode(a, a_n, &first) == FLO_OK && record_decode(b, b_n, &second) == FLO_OK &&
+           strcmp(first.db, second.db) != 0;
 }
 
 uint32_t entry_format(const void *data, size_t n)

@@ -14,6 +14,8 @@
  * format: which release's records may be in it. A leader writes the newest one
  * that all members read, so a cluster can be upgraded node by node; a node that
  * meets a newer one stops.
+ * The records of an entry are of one database, except in a JOINT entry (format 7): that has one
+ * whole transaction of each of several databases, which are thus committed together or not at all.
  *
  * RECORD, a multiple of 8 bytes:
  *
@@ -84,9 +86,10 @@
 #define ENTRY_HEADER 24
 
 /* The newest format that is read here. 2 has PARCELs; 3 has names that are paths (db_name.h), and
- * any number of databases; 4 has times; 5 has PROGRAMs; 6 has SETTINGs and stopped programs. */
+ * any number of databases; 4 has times; 5 has PROGRAMs; 6 has SETTINGs and stopped programs;
+ * 7 has joint entries. */
 #ifndef ENTRY_FORMAT
-#define ENTRY_FORMAT 6
+#define ENTRY_FORMAT 7
 #endif
 
 /* A transaction is cut into records of about this many bytes. Stays below
@@ -98,6 +101,7 @@
 #define ENTRY_FORMAT_TIME 4
 #define ENTRY_FORMAT_PROGRAMS 5
 #define ENTRY_FORMAT_SETTINGS 6
+#define ENTRY_FORMAT_JOINT 7
 
 enum record_kind {
     RECORD_TRANSACTION = 1,
@@ -214,6 +218,12 @@ int entry_next(struct cursor *c, const void **record, size_t *n);
 
 /* entry_open without the hash, for an entry that will be checked before it is applied. */
 int entry_peek(const void *data, size_t n, struct cursor *c);
+
+/* Are the records that c walks those of a joint entry? */
+bool entry_is_joint(struct cursor c);
+
+/* An entry with only this record of a joint one, and with the same time. Memory and errors as for entry_wrap. */
+int entry_of_part(const void *joint, const void *record, size_t n, void **entry, size_t *entry_n);
 
 /* The format of an entry, without a look at the rest. 0: this is none. */
 uint32_t entry_format(const void *data, size_t n);

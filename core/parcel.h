@@ -24,6 +24,7 @@
 struct parcel
 {
     uint64_t txid, commit_id; /* set by the builder before there are bytes */
+    bool is_eager; /* set by its owner: also for a transaction that the log could take in several records */
     int fd; /* owned; 0: none */
     uint64_t written;
     struct throttle throttle;

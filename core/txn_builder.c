@@ -215,7 +215,7 @@ static int next_record(struct txn_builder *b)
     if (b->n_earlier > 0) {
         return FLO_TOOBIG;
     }
-    if (b->parcel != NULL && b->bytes >= b->in_log_bytes) {
+    if (b->parcel != NULL && (b->bytes >= b->in_log_bytes || (b->parcel->is_eager && b->n_records > 0))) {
         rc = fill_parcel(b);
     }
     return rc == FLO_OK ? start_record(b, &b->head) : rc;

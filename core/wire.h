@@ -35,7 +35,7 @@
  * that both ends speak. A message that changes gets a new number in the version
  * that changes it; the old one stays until no supported release sends it. */
 #ifndef WIRE_VERSION
-#define WIRE_VERSION 15
+#define WIRE_VERSION 16
 #endif
 #ifndef WIRE_OLDEST
 #define WIRE_OLDEST 1
@@ -131,6 +131,14 @@ struct wire_blob
     F(u64, grant) F(u64, commit_id) F(u32, last_frame) F(u32, n_pages) \
     F(blob, header)
 #define WIRE_LEASE_ENDED UINT64_MAX /* as the txid of FLO_LOST: the program's lease (core/program.h) */
+
+/* As COMMIT, for one part of a joint commit (ext/joint.h). joint: random, and the same in all n_parts.
+ * wait_ms: how much longer than usual the other parts may take. Once all members read joint entries, a daemon has
+ * WIRE_JOINS in the text of the RESULT behind its WELCOME (see SHARE). RELEASE ends the wait for the other parts. */
+#define WIRE_PART(F) F(u64, joint) F(u32, n_parts) F(u32, wait_ms)
+#define WIRE_COMMIT_PART(F) WIRE_COMMIT(F) WIRE_PART(F)
+#define WIRE_JOINS "joins"
+#define WIRE_PARTS_MAX 64 /* of about a MiB each: they must fit into raft's window */
 
 /* The holder is done. linger_ms > 0: keep the lock for it that long, because
  * it will ask again with a fresh snapshot. No answer. */
@@ -296,6 +304,15 @@ enum wire_keep {
 /* PROPOSE_ALL is described at enum wire_keep. PEER_RELEASE gives the lock back; no answer. */
 #define WIRE_PROPOSE_ALL(F) F(u64, term) F(u64, grant) F(u8, keep) F(blob, records)
 #define WIRE_PEER_RELEASE(F) F(u64, term) F(u64, grant)
+
+/* As PROPOSE_ALL, with the one record of a joint commit's part (daemon/leader/leader_joint.c). A member is answered
+ * when all parts are decided. A guest cannot wait with one part while it sends the next: until the leader has
+ * all, it gets FLO_UNKNOWN at once, and its part is kept. Since version 16. */
+#define WIRE_PROPOSE_PART(F) WIRE_PROPOSE_ALL(F) WIRE_PART(F)
+
+/* To a guest, before a PEER_GRANT: all members read joint entries. No answer. Since version 16. */
+#define WIRE_ALL_JOIN(F) F(u8, unused)
+#define WIRE_JOINT_VERSION 16
 
 /* The leader took this grant back (it lasted too long, or leadership ended). The client's COMMIT still goes
  * to the leader, which answers FLO_LOST if someone else has the lock or has written. */
@@ -511,6 +528,7 @@ enum wire_relay_step {
     M(CHANGES, changes, 24)                   \
     M(CHANGES_ARE, changes_are, 25)           \
     M(REFUSED, refused, 26)                   \
+    M(COMMIT_PART, commit_part, 27)           \
     M(PROGRESS, progress, 32)                 \
     M(PEER_LOCK, peer_lock, 33)               \
     M(PEER_GRANT, peer_grant, 34)             \
@@ -556,7 +574,9 @@ enum wire_relay_step {
     M(GUEST_CHECK, guest_check, 74)           \
     M(HOLDER, holder, 75)                     \
     M(READ_IN_TERM, read_in_term, 76)         \
-    M(ENDINGS, endings, 77)
+    M(ENDINGS, endings, 77)                   \
+    M(PROPOSE_PART, propose_part, 78)         \
+    M(ALL_JOIN, all_join, 79)
 
 enum wire_type {
 #define M(NAME, member, number) MSG_##NAME = number,

@@ -101,6 +101,24 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
     return NULL;
 }
 
+/* Each database's history gets its part as an entry of its own. */
+static void apply_part(struct node *n, const struct raft_buffer *joint, const void *bytes, size_t len)
+{
+    struct entry_facts facts = {.index = this_index(n)};
+    struct db *db = apply_record(n, bytes, len, &facts);
+    void *entry;
+    size_t entry_n;
+
+    if (entry_of_part(joint->base, bytes, len, &entry, &entry_n) != FLO_OK) {
+        die("entry", FLO_NOMEM);
+    }
+    if (db != NULL) {
+        db_pump(db);
+    }
+    history_entry(n->history, &facts, entry, entry_n);
+    free(entry);
+}
+
 static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
                  void **result)
 {
@@ -110,25 +128,33 @@ static int apply(struct raft_fsm *fsm, const struct raft_buffer *buf,
     struct cursor c;
     const void *bytes;
     size_t len;
+    bool is_joint;
     int rc = entry_open(buf->base, buf->len, &c);
 
     *result = NULL;
     if (rc != FLO_OK) {
         die("entry", rc);
     }
+    is_joint = entry_is_joint(c);
     while ((rc = entry_next(&c, &bytes, &len)) == FLO_OK) {
-        db = apply_record(n, bytes, len, &facts);
+        if (is_joint) {
+            apply_part(n, buf, bytes, len);
+        } else {
+            db = apply_record(n, bytes, len, &facts);
+        }
     }
     if (rc != FLO_NOTFOUND) {
         die("entry", rc);
     }
     if (db != NULL) {
-        db_pump(db); /* once: all records of an entry are of one database */
+        db_pump(db); /* once: all these records are of one database */
     }
     if (entry_format(buf->base, buf->len) > n->log_format) {
         n->log_format = entry_format(buf->base, buf->len);
     }
-    history_entry(n->history, &facts, buf->base, buf->len);
+    if (!is_joint) {
+        history_entry(n->history, &facts, buf->base, buf->len);
+    }
     upkeep_entry(n->upkeep, buf->len);
     return 0;
 }
@@ -212,6 +238,7 @@ int manifest_encode(const struct node *n, uint64_t index, struct buf *out)
     store_u32(out->data, MANIFEST_MAGIC);
     store_u32(out->data + 4, (uint32_t)out->len);
     store_u32(out->data + 8, count);
+    store_u32(out->data + 12, n->log_format >= ENTRY_FORMAT_JOINT ? ENTRY_FORMAT_JOINT : 0);
     store_u64(out->data + 16, XXH3_64bits(out->data + MANIFEST_HEADER,
                                           out->len - MANIFEST_HEADER));
     return FLO_OK;
@@ -228,7 +255,7 @@ int manifest_open(const void *data, size_t len, uint32_t *n_databases,
     if (load_u32(p) != MANIFEST_MAGIC) {
         return FLO_VERSION;
     }
-    if (load_u32(p + 12) != 0 ||
+    if ((load_u32(p + 12) != 0 && load_u32(p + 12) != ENTRY_FORMAT_JOINT) ||
         load_u64(p + 16) !=
         XXH3_64bits(p + MANIFEST_HEADER, len - MANIFEST_HEADER)) {
         return FLO_CORRUPT;
@@ -498,6 +525,9 @@ static int restore(struct raft_fsm *fsm, struct raft_buffer *buf)
 
     if (rc != FLO_OK) {
         die("manifest", rc);
+    }
+    if (load_u32((const uint8_t *)buf->base + 12) > n->log_format) {
+        n->log_format = ENTRY_FORMAT_JOINT;
     }
     n->guard->lineage.n = 0;
     for (uint32_t i = 0; i < count; i++) {

@@ -4,8 +4,9 @@
  *
  *   0      4       8        12     16         24       32
  *   +------+-------+--------+------+----------+--------+---------------+
- *   | FLM1 | bytes | n      | 0    | XXH3-64  | index  | n databases   |
+ *   | FLM1 | bytes | n      |format| XXH3-64  | index  | n databases   |
  *   +------+-------+--------+------+----------+--------+---------------+
+ *   format: 7 once the log has reached that format (core/entry.h), else 0
  *   database: u16 length, name; u64 txid; u64 checksum; u32 pages;
  *             u32 page size; u32 n outcomes; n × (u64 txid, u64 commit_id);
  *             at most 64 outcomes, the newest; before them may stand some of

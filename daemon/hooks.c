@@ -215,6 +215,7 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
         case MSG_PEER_LOCK:
         case MSG_PROPOSE:
         case MSG_PROPOSE_ALL:
+        case MSG_PROPOSE_PART:
         case MSG_PEER_RELEASE:
         case MSG_READ_INDEX:
         case MSG_READ_IN_TERM:

@@ -143,6 +143,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/leader/inquiry.c daemon/leader/inquiry.h \
     daemon/leader/leader.c daemon/leader/leader.h daemon/leader/leader_impl.h \
     daemon/leader/leader_takeover.c daemon/leader/mandate.c daemon/leader/mandate.h \
+    daemon/leader/leader_joint.c \
     daemon/leader/leader_lock.c daemon/leader/leader_need.c daemon/leader/leader_parcel.c \
     daemon/leader/leader_holder.c daemon/leader/leader_propose.c \
     daemon/leader/leader_read.c \

@@ -2,6 +2,7 @@
  * answer.
  *
  *  - a held transaction: COMMIT, from the write of its commit frame (walfile.c)
+ *  - the parts of a joint commit: a COMMIT_PART each (joint.h). The outcome of any part is that of all
  *  - a pending one: PENDING, when SQLite lets go of the write lock (group_commit.c)
  *
  * Failure modes: the daemon is gone: the client goes on without it (failover.h), or learns the
@@ -28,6 +29,7 @@
  * which does not keep the lock for long. */
 #define SILENT_MS 100
 #define SILENT_AGAIN_MS 20
+#define PART_SLICE_MS 10 /* of the wait for one part, while another may need this thread */
 #define HELD_MS 1000 /* from then on, a program under `flotilla run` says what it waits for */
 
 /* Never 0, and never the same in two processes: a forked child begins anew. A multiple of an
@@ -159,13 +161,18 @@ struct search
     bool said_held;    /* run.h: stderr was told that the program waits */
 };
 
+static bool is_part(const struct replicated *r)
+{
+    return r->txn.part.n_parts != 0;
+}
+
 /* There is no answer that counts. The next way gets time of its own. */
 static void turn_to(const struct replicated *r, struct search *s, enum way way)
 {
     int least = r->timeout_ms > OUTCOME_MS ? r->timeout_ms : OUTCOME_MS;
 
     s->way = way;
-    s->until = client_now() + (transaction_shares(&r->txn) ? r->commit_timeout_ms : least);
+    s->until = client_now() + (transaction_shares(&r->txn) ? r->commit_timeout_ms : least) + r->txn.part.wait_ms;
 }
 
 static void say_held(const struct replicated *r, struct search *s)
@@ -195,7 +202,7 @@ static int ask_daemon(struct replicated *r, struct search *s)
 }
 
 /* A slice of the wait has passed. The daemon says now and then that it works; while it is silent,
- * a held transaction is tried beside it. */
+ * a held transaction that stands alone is tried beside it. */
 static int bear_delay(struct replicated *r, struct search *s)
 {
     struct wire_msg cancel = {.type = MSG_CANCEL, .cancel.cancelled = r->txn.request};
@@ -216,7 +223,7 @@ static int bear_delay(struct replicated *r, struct search *s)
     if (lock_busy_timeout(r) < 0) {
         (void)client_send(&r->client, &cancel); /* lost: so is the answer */
     }
-    if (transaction_shares(&r->txn) || client_now() - heard_at < SILENT_MS) {
+    if (transaction_shares(&r->txn) || is_part(r) || client_now() - heard_at < SILENT_MS) {
         return FLO_UNKNOWN;
     }
     s->slice_ms = SILENT_AGAIN_MS;
@@ -260,15 +267,15 @@ static int inquire(struct replicated *r, struct search *s)
 {
     int rc = r->txn.commit.in_doubt ? FLO_UNKNOWN : FLO_BUSY;
 
-    if (s->way == TAKE_OVER && failover_possible(r)) {
+    if (s->way == TAKE_OVER && (failover_is_committing(r) || failover_possible(r))) {
         rc = failover_commit(r, s->until);
     }
     if (rc == FLO_UNKNOWN) {
         rc = ask_daemon(r, s);
     }
-    if (client_now() >= s->until) {
+    if (client_now() >= s->until && !failover_is_committing(r)) {
         s->way = OUT_OF_TIME;
-    } else if (rc == FLO_UNKNOWN) { /* under a shared lock, others wait for the fence in turn */
+    } else if (rc == FLO_UNKNOWN && !is_part(r)) { /* under a shared lock, others wait for the fence in turn */
         client_sleep(transaction_shares(&r->txn) ? 1 : SILENT_AGAIN_MS);
     }
     return rc;
@@ -306,48 +313,105 @@ static void explain(struct replicated *r, const struct search *s, int outcome)
     }
 }
 
-/* Drive the commit until it is DECIDED. Each step returns the outcome or FLO_UNKNOWN, and may
- * choose another way. Under r->mutex. */
-static int find_outcome(struct replicated *r, enum way first)
+static void begin_search(struct replicated *r, struct search *s, enum way first)
+{
+    *s = (struct search){
+        .way = first, .begun = client_now(), .until = r->txn.until, .slice_ms = is_part(r) ? PART_SLICE_MS : SILENT_MS};
+    if (first == AWAIT_ANSWER && r->txn.commit.state != COMMIT_PROPOSED) {
+        turn_to(r, s, TAKE_OVER);
+    }
+}
+
+/* One step towards DECIDED, which may choose another way. Under r->mutex. */
+static void search(struct replicated *r, struct search *s)
 {
     struct commit *c = &r->txn.commit;
-    struct search s = {
-        .way = first, .begun = client_now(), .until = r->txn.until, .slice_ms = SILENT_MS};
     int rc;
 
-    if (first == AWAIT_ANSWER && c->state != COMMIT_PROPOSED) {
-        turn_to(r, &s, TAKE_OVER);
+    assert((s->way == AWAIT_ANSWER) == (c->state == COMMIT_PROPOSED));
+    switch (s->way) {
+    case AWAIT_ANSWER:
+        rc = await_answer(r, s);
+        if (rc != FLO_UNKNOWN) { /* a late answer is no reason for doubt */
+            commit_learned(c, rc);
+        }
+        break;
+    case AS_GUEST:
+        commit_learned(c, failover_commit(r, s->until));
+        s->way = failover_is_committing(r) ? AS_GUEST : OUT_OF_TIME;
+        break;
+    case TAKE_OVER:
+    case ASK_DAEMON:
+        commit_learned(c, inquire(r, s));
+        break;
+    case OUT_OF_TIME:
+        assert(c->in_doubt);
+        if (run_is_on()) {
+            commit_learned(c, prolong(r, s));
+        }
+        if (s->way == OUT_OF_TIME) {
+            commit_give_up(c, FLO_TIMEOUT);
+        }
+        break;
     }
-    while (c->state != COMMIT_DECIDED) {
-        assert((s.way == AWAIT_ANSWER) == (c->state == COMMIT_PROPOSED));
-        switch (s.way) {
-        case AWAIT_ANSWER:
-            rc = await_answer(r, &s);
-            if (rc != FLO_UNKNOWN) { /* a late answer is no reason for doubt */
-                commit_learned(c, rc);
+}
+
+/* Under r->mutex. */
+static int find_outcome(struct replicated *r, enum way first)
+{
+    struct search s;
+
+    begin_search(r, &s, first);
+    while (r->txn.commit.state != COMMIT_DECIDED) {
+        search(r, &s);
+    }
+    explain(r, &s, r->txn.commit.outcome);
+    return r->txn.commit.outcome;
+}
+
+/* Each part's daemon is to hear of a commit first, or it would take the part's RELEASE for giving up. */
+static void share_outcome(struct replicated *r, struct search *s, int outcome)
+{
+    struct commit *c = &r->txn.commit;
+
+    sqlite3_mutex_enter(r->mutex);
+    while (outcome == FLO_OK && c->state == COMMIT_PROPOSED) {
+        search(r, s);
+    }
+    failover_learn(r, outcome);
+    commit_follow(c, outcome);
+    explain(r, s, outcome);
+    sqlite3_mutex_leave(r->mutex);
+}
+
+/* The log has all parts or none, so the first verdict holds for all. The parts take their steps in turn, because a
+ * leader decides none until it has every one. */
+static int find_joint_outcome(struct replicated *const *parts, struct search *s, unsigned n)
+{
+    int outcome = FLO_UNKNOWN;
+    bool is_open = true;
+
+    for (unsigned round = 0; is_open && outcome == FLO_UNKNOWN; round++) {
+        if (round > 1) {
+            client_sleep(PART_SLICE_MS);
+        }
+        is_open = false;
+        for (unsigned i = 0; i < n && outcome == FLO_UNKNOWN; i++) {
+            const struct commit *c = &parts[i]->txn.commit;
+
+            if (c->state != COMMIT_DECIDED) {
+                sqlite3_mutex_enter(parts[i]->mutex);
+                search(parts[i], &s[i]);
+                sqlite3_mutex_leave(parts[i]->mutex);
+                is_open = true;
+                outcome = c->state == COMMIT_DECIDED ? c->outcome : FLO_UNKNOWN;
             }
-            break;
-        case AS_GUEST:
-            commit_learned(c, failover_commit(r, s.until));
-            s.way = OUT_OF_TIME;
-            break;
-        case TAKE_OVER:
-        case ASK_DAEMON:
-            commit_learned(c, inquire(r, &s));
-            break;
-        case OUT_OF_TIME:
-            assert(c->in_doubt);
-            if (run_is_on()) {
-                commit_learned(c, prolong(r, &s));
-            }
-            if (s.way == OUT_OF_TIME) {
-                commit_give_up(c, FLO_TIMEOUT);
-            }
-            break;
         }
     }
-    explain(r, &s, c->outcome);
-    return c->outcome;
+    for (unsigned i = 0; i < n; i++) {
+        share_outcome(parts[i], &s[i], outcome);
+    }
+    return outcome;
 }
 
 /* ---- Asking ------------------------------------------------------------------------------ */
@@ -401,41 +465,112 @@ static int make_room_in_index(struct replicated *r)
     return rc == SQLITE_IOERR_SHMSIZE ? SQLITE_FULL : rc;
 }
 
-int commit_held(struct replicated *r, uint32_t last_frame)
+/* The part gets its name. An SQLite code. */
+static int begin_held(struct replicated *r, struct commit_part part)
 {
-    struct wire_msg m = {.type = MSG_COMMIT};
     struct transaction *t = &r->txn;
-    int code;
 
-    assert(t->state == TXN_HELD);
     transaction_enter(t, TXN_DECIDING);
     commit_name(r);
-    prepare(r, last_frame);
-    m.commit.grant = t->grant;
-    m.commit.commit_id = r->commit_id;
-    m.commit.last_frame = last_frame;
-    m.commit.n_pages = load_u32_be(t->header + 4);
-    m.commit.header = (struct wire_blob){t->header, FRAME_HEADER};
-    code = commit_check_lease(r);
-    code = code == SQLITE_OK ? make_room_in_index(r) : code;
-    if (code == SQLITE_OK) {
-        sqlite3_mutex_enter(r->mutex);
-        if (!r->in_failover) {
-            ask(r, &m);
+    prepare(r, t->last_frame);
+    t->part = part;
+    t->until += part.wait_ms;
+    return commit_check_lease(r);
+}
+
+/* Under r->mutex. Returns the way to the outcome. */
+static enum way ask_held(struct replicated *r)
+{
+    const struct transaction *t = &r->txn;
+    struct wire_msg m = {.type = is_part(r) ? MSG_COMMIT_PART : MSG_COMMIT};
+
+    if (r->in_failover) {
+        return AS_GUEST;
+    }
+    m.commit_part.grant = t->grant;
+    m.commit_part.commit_id = r->commit_id;
+    m.commit_part.last_frame = t->last_frame;
+    m.commit_part.n_pages = load_u32_be(t->header + 4);
+    m.commit_part.header = (struct wire_blob){t->header, FRAME_HEADER};
+    m.commit_part.joint = t->part.joint;
+    m.commit_part.n_parts = t->part.n_parts;
+    m.commit_part.wait_ms = t->part.wait_ms;
+    ask(r, &m);
+    return AWAIT_ANSWER;
+}
+
+static int decide_alone(struct replicated *r)
+{
+    int rc;
+
+    sqlite3_mutex_enter(r->mutex);
+    rc = find_outcome(r, ask_held(r));
+    sqlite3_mutex_leave(r->mutex);
+    return rc;
+}
+
+static int decide_jointly(struct replicated *const *parts, unsigned n)
+{
+    struct search *s = sqlite3_malloc64(n * sizeof *s);
+    int rc;
+
+    if (s == NULL) {
+        return FLO_NOMEM;
+    }
+    for (unsigned i = 0; i < n; i++) {
+        sqlite3_mutex_enter(parts[i]->mutex);
+        begin_search(parts[i], &s[i], ask_held(parts[i]));
+        sqlite3_mutex_leave(parts[i]->mutex);
+    }
+    rc = find_joint_outcome(parts, s, n);
+    sqlite3_free(s);
+    return rc;
+}
+
+/* A small part waits for as long as the large ones may take. */
+static struct commit_part describe_joint(struct replicated *const *parts, unsigned n)
+{
+    uint64_t ms = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        const struct transaction *t = &parts[i]->txn;
+
+        ms += (uint64_t)(t->last_frame - t->first) * t->page_size / BYTES_PER_MS;
+    }
+    return (struct commit_part){random_id(), n, ms < INT32_MAX ? (uint32_t)ms : INT32_MAX};
+}
+
+int commit_held(struct replicated *const *parts, unsigned n)
+{
+    struct commit_part part = n > 1 ? describe_joint(parts, n) : (struct commit_part){0};
+    int code = SQLITE_OK, told = SQLITE_OK;
+
+    for (unsigned i = 0; i < n; i++) {
+        int rc = begin_held(parts[i], part);
+
+        if (code == SQLITE_OK) {
+            code = rc == SQLITE_OK ? make_room_in_index(parts[i]) : rc;
         }
-        code = sqlite_code(find_outcome(r, r->in_failover ? AS_GUEST : AWAIT_ANSWER));
-        sqlite3_mutex_leave(r->mutex);
-        code = commit_code_interrupted(r, code);
     }
-    transaction_enter(t, code == SQLITE_OK ? TXN_COMMITTED : TXN_FAILED);
     if (code == SQLITE_OK) {
-        (void)last_commit_set_partial(r, true);
+        code = sqlite_code(n > 1 ? decide_jointly(parts, n) : decide_alone(parts[0]));
+        code = commit_code_interrupted(parts[0], code);
     }
-    return count(r, code);
+    if (code == SQLITE_OK) {
+        (void)last_commit_set_partial(parts[0], true);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        transaction_enter(&parts[i]->txn, code == SQLITE_OK ? TXN_COMMITTED : TXN_FAILED);
+        told = count(parts[i], code);
+    }
+    return told;
 }
 
 int commit_code_after_others(struct replicated *r, int code)
 {
+    if (code != SQLITE_OK && joint_drop(r) && code == SQLITE_BUSY) {
+        code = SQLITE_BUSY_SNAPSHOT; /* or SQLite would keep the transaction open */
+    }
     if (code == SQLITE_OK || !last_commit_set_partial(r, false)) {
         return code;
     }

@@ -214,6 +214,7 @@ int create_begin(struct replicated *r)
 
 int create_begin_first(struct replicated *r)
 {
+    joint_note_writer(r);
     if (r->create != NULL) {
         return SQLITE_OK;
     }
@@ -228,6 +229,9 @@ int create_begin_first(struct replicated *r)
 
 void create_unlock(struct replicated *r, int level)
 {
+    if (r->txn.state == TXN_STAGED) {
+        (void)joint_drop(r);
+    }
     (void)last_commit_set_partial(r, false);
     create_lock_release(r);
     if (level == SQLITE_LOCK_NONE) {
@@ -327,6 +331,22 @@ int create_become(struct replicated *r, sqlite3_file *file)
     return SQLITE_OK;
 }
 
+void create_finish(struct replicated *r, bool published)
+{
+    struct create *s = r->create;
+
+    create_lock_release(r);
+    if (r->txn.state != TXN_COMMITTED) {
+        return;
+    }
+    s->pages.changed = false;
+    s->txid = r->commit_txid;
+    if (!published) {
+        wait_until_here(r, s->txid, s->bytes); /* the next transaction reads it there */
+    }
+    fold_first(r, s->bytes);
+}
+
 int create_commit(struct replicated *r)
 {
     struct create *s = r->create;
@@ -337,6 +357,9 @@ int create_commit(struct replicated *r)
     int rc;
 
     s->given.file = NULL; /* not again for a rollback */
+    if (r->txn.state == TXN_STAGED) { /* this is that rollback */
+        (void)joint_drop(r);
+    }
     if (!s->pages.changed) {
         return SQLITE_OK;
     }
@@ -347,16 +370,11 @@ int create_commit(struct replicated *r)
     rc = rc == SQLITE_OK ? page_size_of(pages, &page_size) : rc;
     rc = rc == SQLITE_OK ? create_lock_to_commit(r, page_size) : rc;
     rc = rc == SQLITE_OK ? create_write_wal(r, pages, &published) : rc;
-    create_lock_release(r);
-    if (rc == SQLITE_OK) {
-        s->pages.changed = false;
-        s->txid = r->commit_txid;
-    }
-    if (rc == SQLITE_OK && !published) {
-        wait_until_here(r, s->txid, (uint64_t)bytes); /* the next transaction reads it there */
-    }
-    if (rc == SQLITE_OK) {
-        fold_first(r, (uint64_t)bytes);
+    s->bytes = (uint64_t)bytes;
+    if (rc != SQLITE_OK) {
+        create_lock_release(r);
+    } else if (r->txn.state != TXN_STAGED) {
+        create_finish(r, published);
     }
     return rc;
 }

@@ -235,7 +235,7 @@ int create_write_wal(struct replicated *r, struct create_pages *pages, bool *pub
     rc = rc == SQLITE_OK ? wal_take(c.wal, r) : rc;
     rc = rc == SQLITE_OK ? write_frames(r, &c, n_pages) : rc;
     create_close_file(c.wal);
-    if (rc == SQLITE_OK) {
+    if (rc == SQLITE_OK && r->txn.state == TXN_COMMITTED) {
         *published = publish(r, &c, n_pages);
     }
     sqlite3_free_filename(path);

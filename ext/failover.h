@@ -75,6 +75,15 @@ void failover_not_needed(struct replicated *r);
  * again. */
 int failover_commit(struct replicated *r, int64_t deadline);
 
+/* For a part of a joint commit, failover_commit makes one attempt. True: it is to be called again. */
+bool failover_is_committing(const struct replicated *r);
+
+/* The outcome of that joint commit. */
+void failover_learn(struct replicated *r, int outcome);
+
+/* Has a leader said that all members read joint entries? */
+bool failover_joins(const struct replicated *r);
+
 /* The daemon has been told to commit a held transaction, and does not answer: has the cluster a
  * leader elsewhere that knows the outcome, or gives us the lock which the daemon has lost? Then
  * commit through that one. FLO_OK: committed; FLO_LOST: certainly not. FLO_UNKNOWN: the daemon's

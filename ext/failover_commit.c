@@ -56,6 +56,7 @@ static int collect(struct replicated *r, struct failover *s, unsigned n, struct 
 
     most = most != 0 ? most : takes_parcels ? UINT64_MAX : MAX_TRANSACTION;
     failover_drop_records(s);
+    s->parcel.is_eager = t->part.n_parts != 0; /* a part is one record */
     replica_use_parcel(&s->replica, takes_parcels ? &s->parcel : NULL, NULL);
     *batch = t->commit.batch;
     if (!transaction_shares(t)) {
@@ -128,8 +129,8 @@ static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
 
 /* A grant or a link that is gone is no verdict on the transaction: the lock may be had again.
  * FLO_IDENTITY is a verdict: a transaction of the batch is from a program whose lease has ended.
- * No other refusal holds for a proposal that the daemon may have sent. */
-static void propose(struct failover *s, int64_t deadline)
+ * No other refusal holds for a proposal that the daemon may have sent. Returns the leader's answer. */
+static int propose(struct failover *s, struct commit_part part, int64_t deadline)
 {
     struct record name;
     uint64_t txid;
@@ -142,14 +143,16 @@ static void propose(struct failover *s, int64_t deadline)
     }
     if (rc == FLO_OK) {
         commit_sent(&s->commit);
-        rc = leader_link_propose(&s->link, &s->grant, s->txn.records, s->txn.n_records, deadline,
-                                 &txid);
+        rc = part.n_parts != 0
+                 ? leader_link_propose_part(&s->link, &s->grant, s->txn.records, part, deadline)
+                 : leader_link_propose(&s->link, &s->grant, s->txn.records, s->txn.n_records, deadline, &txid);
         commit_answered(&s->commit, rc == FLO_OK || rc == FLO_UNKNOWN || rc == FLO_IDENTITY ? rc : FLO_NOTLEADER);
         s->granted = rc != FLO_OK;
     }
     if (is_final(rc)) {
         commit_give_up(&s->commit, rc);
     }
+    return rc;
 }
 
 int failover_propose_once(struct failover *s, int64_t deadline)
@@ -158,34 +161,41 @@ int failover_propose_once(struct failover *s, int64_t deadline)
 
     commit_begin(&s->commit);
     commit_collected(&s->commit, &batch, FLO_OK);
-    propose(s, deadline);
+    (void)propose(s, (struct commit_part){0}, deadline);
     commit_give_up(&s->commit, FLO_BUSY);
     commit_end(&s->commit);
     return s->commit.outcome;
 }
 
+/* One attempt. A part keeps its link, and so its lock, while the leader waits for the other parts. */
+static void attempt(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    struct commit *c = &s->commit;
+    int rc = FLO_NOLEADER;
+
+    if (c->state == COMMIT_WRITTEN && (!c->in_doubt || lock(r, s, deadline))) {
+        prepare(r, s);
+    }
+    if (c->state == COMMIT_READY && lock(r, s, deadline)) {
+        rc = propose(s, r->txn.part, deadline);
+    }
+    if (is_given_up(r) || client_now() >= deadline) {
+        commit_give_up(c, FLO_BUSY);
+    }
+    if (c->state != COMMIT_DECIDED &&
+        (r->txn.part.n_parts == 0 || (rc != FLO_UNKNOWN && rc != FLO_BUSY) || s->link.frames.fd < 0)) {
+        leader_link_disconnect(&s->link);
+        s->granted = false;
+    }
+}
+
 /* Drive the commit that has begun until it is DECIDED, with one leader after the other. */
 static int decide(struct replicated *r, struct failover *s, int64_t deadline)
 {
-    struct commit *c = &s->commit;
-
-    for (;;) {
-        if (c->state == COMMIT_WRITTEN && (!c->in_doubt || lock(r, s, deadline))) {
-            prepare(r, s);
-        }
-        if (c->state == COMMIT_READY && lock(r, s, deadline)) {
-            propose(s, deadline);
-        }
-        if (is_given_up(r) || client_now() >= deadline) {
-            commit_give_up(c, FLO_BUSY);
-        }
-        if (c->state == COMMIT_DECIDED) {
-            return c->outcome;
-        }
-        leader_link_disconnect(&s->link);
-        s->granted = false;
+    for (attempt(r, s, deadline); s->commit.state != COMMIT_DECIDED; attempt(r, s, deadline)) {
         client_sleep(FAILOVER_AGAIN_MS);
     }
+    return s->commit.outcome;
 }
 
 /* What the leader remembers, without the lock. */
@@ -233,14 +243,12 @@ static int take_over(struct replicated *r, struct failover *s, int64_t deadline)
     return rc;
 }
 
-/* SQLite publishes it; failover_end records that, by the records. */
-static int finish_held(struct replicated *r, struct failover *s, int64_t deadline)
+static void begin_held(struct replicated *r, struct failover *s, int64_t deadline)
 {
-    struct commit_batch batch = r->txn.commit.batch;
     int rc;
 
     if (r->txn.commit.in_doubt) {
-        commit_resume(&s->commit, &batch);
+        commit_resume(&s->commit, &r->txn.commit.batch);
     } else {
         commit_begin(&s->commit);
     }
@@ -250,13 +258,67 @@ static int finish_held(struct replicated *r, struct failover *s, int64_t deadlin
     if (rc != FLO_OK) {
         commit_give_up(&s->commit, rc);
     }
-    rc = decide(r, s, deadline);
+}
+
+static void end_held(struct failover *s)
+{
     s->link.interrupted = NULL;
     commit_end(&s->commit);
     failover_give_lock_back(s);
+}
+
+/* SQLite publishes it; failover_end records that, by the records. */
+static void note_outcome(struct replicated *r, struct failover *s, int outcome)
+{
+    struct commit_batch batch;
+
+    s->committed = outcome == FLO_OK && (s->txn.n_records > 0 || collect(r, s, 1, &batch) == FLO_OK);
+}
+
+static int finish_held(struct replicated *r, struct failover *s, int64_t deadline)
+{
+    int rc;
+
+    if (s->commit.state == COMMIT_IDLE) {
+        begin_held(r, s, deadline);
+    }
+    if (r->txn.part.n_parts == 0) {
+        (void)decide(r, s, deadline);
+    } else {
+        attempt(r, s, deadline);
+    }
+    if (s->commit.state != COMMIT_DECIDED) {
+        return FLO_UNKNOWN;
+    }
+    rc = s->commit.outcome;
+    end_held(s);
     rc = rc == FLO_UNKNOWN && s->open ? ask_outcome(r, s, deadline) : rc;
-    s->committed = rc == FLO_OK && (s->txn.n_records > 0 || collect(r, s, 1, &batch) == FLO_OK);
+    note_outcome(r, s, rc);
     return rc;
+}
+
+bool failover_is_committing(const struct replicated *r)
+{
+    return r->in_failover && r->failover->commit.state != COMMIT_IDLE;
+}
+
+void failover_learn(struct replicated *r, int outcome)
+{
+    struct failover *s = r->failover;
+
+    if (failover_is_committing(r)) {
+        commit_follow(&s->commit, outcome);
+        end_held(s);
+        atomic_fetch_add(&r->counters.swapped_writes, outcome == FLO_OK);
+    }
+    if (r->in_failover && s->open) {
+        note_outcome(r, s, outcome);
+    }
+}
+
+bool failover_joins(const struct replicated *r)
+{
+    return r->failover != NULL && r->failover->link.joins;
 }
 
 /* ---- Pending transactions ---------------------------------------------------------------- */

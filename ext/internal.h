@@ -13,6 +13,7 @@
  *   transaction.c the states of a write transaction
  *   walfile.c     methods of its WAL: holding back a commit until it is safe
  *   commit.c      asking the daemon for a commit, and how it ended
+ *   joint.c       a transaction over several databases
  *   group_commit.c   transactions that are committed together with others'
  *   rerun.c       what a statement that runs again must not notice
  *   last_commit.c each connection's last attempt to commit
@@ -62,6 +63,7 @@
 #include "ext/checkpoint.h"
 #include "ext/index.h"
 #include "ext/failover.h"
+#include "ext/joint.h"
 #include "ext/run.h"
 #include "ext/transaction.h"
 
@@ -151,6 +153,7 @@ struct replicated
 
     sqlite3 **pdb; /* the connection, as SQLite tells; or NULL */
     sqlite3 *joined;    /* the same, of one that was open before the loading */
+    sqlite3 *_Atomic writer; /* the one that last asked for the write lock */
     atomic_bool shared; /* it was several once: their cache is shared */
     void **busy;        /* its busy handler: function and argument; or NULL */
     void *joined_busy[2];
@@ -318,6 +321,9 @@ bool replicated_is_ours(const sqlite3_file *f);
 /* The same of a WAL, which is that of db. */
 int wal_take(sqlite3_file *f, struct replicated *db);
 
+/* The transaction is committed: write the header that was held back. An SQLite code. */
+int wal_write_held_header(struct wal_file *w);
+
 /* ---- options.c ------------------------------------------------------------------ */
 
 /* The PRAGMA of SQLITE_FCNTL_PRAGMA, with its arguments. */
@@ -375,6 +381,9 @@ void create_free(struct replicated *r);
 /* SQLITE_FCNTL_SYNC: all of it was written. Commit it. */
 int create_commit(struct replicated *r);
 
+/* That commit is decided. published: readers find it already. */
+void create_finish(struct replicated *r, bool published);
+
 /* MOMENT_FCNTL_BECOME */
 int create_become(struct replicated *r, sqlite3_file *file);
 
@@ -423,6 +432,7 @@ struct create
     struct create_pages pages; /* what SQLite has written */
     struct create_pages given; /* to be committed instead, if it has a file, which is borrowed */
     uint64_t txid;       /* the position that it is the content of */
+    uint64_t bytes;      /* of the commit under way */
 };
 
 /* When the attempt ends. A connection without a busy timeout still waits for the daemon's work. */
@@ -501,11 +511,11 @@ void commit_name(struct replicated *r);
 /* As run_check_permit, but also refuses a lease that the cluster has called ended. */
 int commit_check_lease(struct replicated *r);
 
-/* Every frame but the held header is in the file: have it committed. An SQLite code. */
-int commit_held(struct replicated *r, uint32_t last_frame);
+/* Every frame but the held header is in each part's file: have all n committed together. An SQLite code. */
+int commit_held(struct replicated *const *parts, unsigned n);
 
-/* What SQLite is told of a write that has ended with this code. If the same COMMIT has committed another
- * database, "not written" would be untrue. */
+/* What SQLite is told of a write that has ended with this code. An error drops the staged parts. If the same
+ * COMMIT has committed another database by itself (joint.h), "not written" would be untrue. */
 int commit_code_after_others(struct replicated *r, int code);
 
 /* Tell the daemon of a pending transaction; last_frame 0: it has only read others'. Then wait for

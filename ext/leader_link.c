@@ -128,6 +128,8 @@ static int receive(struct leader_link *g, struct call *c, int64_t deadline)
             return leader_link_fail_frames(g, rc);
         } else if (m->type == MSG_ENTRY && c->on_entry != NULL && c->entry_rc == FLO_OK) {
             c->entry_rc = c->on_entry(c->arg, m->entry.record);
+        } else if (m->type == MSG_ALL_JOIN) {
+            g->joins = true;
         } else if (m->type != MSG_REVOKED && m->type != MSG_ENTRY && m->type != MSG_ALIVE) {
             break;
         }
@@ -364,17 +366,12 @@ static int send_batch(struct leader_link *g, const struct leader_grant *grant,
 }
 
 /* A large one may be cancelled until the leader has brought its pages to a majority. */
-int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
-                        const struct buf *records, size_t n, int64_t deadline, uint64_t *txid)
+static int await_verdict(struct leader_link *g, int send_rc, int64_t deadline, uint64_t *txid)
 {
     struct call c = {.heeds = true};
-    struct record first;
-    bool is_batch = n > 1 && record_decode(records[0].data, records[0].len, &first) == FLO_OK &&
-                    first.n_fragments == 1;
     int rc;
 
-    assert(n > 0);
-    if ((is_batch ? send_batch : send_fragments)(g, grant, records, n) != FLO_OK) {
+    if (send_rc != FLO_OK) {
         leader_link_disconnect(g); /* no half transaction stays on the link */
         return FLO_LOST;
     }
@@ -390,6 +387,32 @@ int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
     }
     rc = refused(g, &c.answer);
     return rc == FLO_PROTOCOL ? FLO_UNKNOWN : rc;
+}
+
+int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
+                        const struct buf *records, size_t n, int64_t deadline, uint64_t *txid)
+{
+    struct record first;
+    bool is_batch = n > 1 && record_decode(records[0].data, records[0].len, &first) == FLO_OK &&
+                    first.n_fragments == 1;
+
+    assert(n > 0);
+    return await_verdict(g, (is_batch ? send_batch : send_fragments)(g, grant, records, n), deadline, txid);
+}
+
+int leader_link_propose_part(struct leader_link *g, const struct leader_grant *grant, const struct buf *record,
+                             struct commit_part part, int64_t deadline)
+{
+    struct wire_msg m = {.type = MSG_PROPOSE_PART,
+                         .propose_part = {.term = grant->term,
+                                          .grant = grant->grant,
+                                          .records = {record->data, (uint32_t)record->len},
+                                          .joint = part.joint,
+                                          .n_parts = part.n_parts,
+                                          .wait_ms = part.wait_ms}};
+    uint64_t txid;
+
+    return await_verdict(g, send_request(g, &m), deadline, &txid);
 }
 
 int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid, uint64_t commit_id,

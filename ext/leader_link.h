@@ -43,6 +43,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/commit_rules.h"
 #include "core/frames.h"
 #include "core/nodefile.h"
 #include "core/secure.h"
@@ -83,6 +84,7 @@ struct leader_link
     char leader_address[MEMBER_ADDRESS_MAX + 1];
     bool is_excused; /* the leader has refused a lock, but knows of no writer in the way */
     bool is_of_copy; /* the leader has refused a lock because the node itself has the files */
+    bool joins;     /* a leader has said ALL_JOIN */
     bool elsewhere; /* this directory's own node is not asked */
     uint64_t max_transaction_bytes; /* the leader's; 0: not connected yet */
     /* Asked every 100 ms while a leader, the lock, a parcel or the outcome is waited for; true:
@@ -175,6 +177,11 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
 int leader_link_propose(struct leader_link *g, const struct leader_grant *grant,
                         const struct buf *records, size_t n, int64_t deadline,
                         uint64_t *txid);
+
+/* The same for one part of a joint commit. FLO_UNKNOWN with the link still open: the leader keeps the part, and
+ * waits for the others. */
+int leader_link_propose_part(struct leader_link *g, const struct leader_grant *grant, const struct buf *record,
+                             struct commit_part part, int64_t deadline);
 
 /* Give the lock back. No answer; nothing happens on a lost link. */
 void leader_link_release(struct leader_link *g, const struct leader_grant *grant);

@@ -16,6 +16,7 @@ extension_sources = \
     ext/leader_link.c ext/leader_link.h ext/leader_link_connect.c ext/leader_link_impl.h \
     ext/index.c ext/index.h ext/group_commit.c ext/last_commit.c ext/rerun.c ext/statement.c \
     ext/file_mutex.c ext/join.c \
+    ext/joint.c ext/joint.h \
     ext/lock.c ext/lock_ahead.c ext/lock_impl.h \
     ext/lock_attempt.c ext/lock_files.c ext/lock_read.c ext/lock_request.c ext/lock_reserve.c \
     ext/checkpoint.c ext/checkpoint.h ext/fold.c \

@@ -90,6 +90,9 @@ static int file_close(sqlite3_file *f)
     sqlite3_file *real = r->file;
     int rc;
 
+    if (r->txn.state == TXN_STAGED) {
+        (void)joint_drop(r);
+    }
     registry_remove(r);
     if (r->write != WRITE_NONE) {
         lock_write_release(r);
@@ -125,6 +128,7 @@ static int file_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 {
     struct replicated *r = self(f);
 
+    joint_hide_header();
     if (r->create != NULL) {
         return create_pages_write(&r->create->pages, p, n, at);
     }
@@ -274,6 +278,9 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
 
     if (offset == SHM_WRITE && n == 1 && (flags & SQLITE_SHM_EXCLUSIVE) &&
         r->write != WRITE_NONE) {
+        if (joint_keeps_lock(r)) {
+            return SQLITE_OK;
+        }
         checkpoint_note_write(r);
         return lock_write_release(r);
     }
@@ -281,6 +288,9 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
         index_publish_mark(&r->index, offset - SHM_READ_0);
     }
     if (flags & SQLITE_SHM_SHARED) {
+        if (r->txn.state == TXN_STAGED) {
+            (void)joint_drop(r);
+        }
         r->read_locks &= ~(((1u << n) - 1) << offset);
         r->ahead_rc = SQLITE_OK;
         if (r->write == WRITE_RESUMING) {
@@ -312,6 +322,7 @@ static int shm_lock(sqlite3_file *f, int offset, int n, int flags)
         return shm_unlock(r, offset, n, flags);
     }
     if (exclusive && offset == SHM_WRITE && n == 1) {
+        joint_note_writer(r);
         if (r->read_locks != 0 && r->client.program == 0) {
             fold_promise(r);
         }
@@ -330,6 +341,7 @@ static void shm_barrier(sqlite3_file *f)
 {
     struct replicated *r = self(f);
 
+    joint_barrier(r);
     r->under->xShmBarrier(r->file);
 }
 
@@ -386,7 +398,7 @@ static int file_control(sqlite3_file *f, int op, void *arg)
          * and wait in the kernel for a lock that is the daemon's. */
         return SQLITE_NOTFOUND;
     case SQLITE_FCNTL_COMMIT_PHASETWO:
-        return group_outcome(r);
+        return r->txn.state == TXN_STAGED ? joint_phase_two(r) : group_outcome(r);
     case SQLITE_FCNTL_SYNC:
         return r->create != NULL ? commit_code_after_others(r, create_commit(r)) : SQLITE_OK;
     case MOMENT_FCNTL_BECOME:

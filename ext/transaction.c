@@ -15,7 +15,8 @@ static const struct
 } moves[] = {
     [TXN_BEGUN] = {TO(WRITING), TO(WRITING) | TO(PENDING)},
     [TXN_WRITING] = {TO(HELD), TO(HELD) | TO(PENDING)},
-    [TXN_HELD] = {TO(WRITING) | TO(HELD) | TO(DECIDING), TO(WRITING) | TO(HELD) | TO(SEALED)},
+    [TXN_HELD] = {TO(WRITING) | TO(HELD) | TO(STAGED) | TO(DECIDING), TO(WRITING) | TO(HELD) | TO(SEALED)},
+    [TXN_STAGED] = {TO(DECIDING) | TO(FAILED), 0},
     [TXN_SEALED] = {0, TO(WRITING) | TO(HELD) | TO(PENDING)},
     [TXN_PENDING] = {0, TO(DECIDING)},
     [TXN_DECIDING] = {TO(COMMITTED) | TO(FAILED), TO(COMMITTED) | TO(FAILED)},
@@ -25,7 +26,7 @@ static const struct
 
 void transaction_begin(struct transaction *t)
 {
-    assert(t->state != TXN_SEALED && t->state != TXN_PENDING && t->state != TXN_DECIDING);
+    assert(t->state != TXN_STAGED && t->state != TXN_SEALED && t->state != TXN_PENDING && t->state != TXN_DECIDING);
     *t = (struct transaction){.state = TXN_BEGUN};
 }
 

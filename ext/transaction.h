@@ -15,6 +15,7 @@
  *   WRITING    frames are, but no commit frame
  *   HELD       the commit frame's header is held back in memory (walfile.c)
  *   SEALED     it is in the WAL, with the commit id in place of the salt (group_commit.c)
+ *   STAGED     HELD, but SQLite has gone on to another database (joint.h). Then DECIDING, or FAILED
  *   PENDING    SQLite has unlocked; the outcome has to be awaited before the next transaction
  *   DECIDING   the client waits for the outcome (commit.c)
  *   COMMITTED  no error may say otherwise
@@ -29,6 +30,7 @@
 #include <stdint.h>
 
 #include "core/commit_rules.h"
+#include "core/wal.h"
 
 #define WAL_HEADER 32
 #define FRAME_HEADER 24
@@ -37,6 +39,7 @@ enum transaction_state {
     TXN_BEGUN,
     TXN_WRITING,
     TXN_HELD,
+    TXN_STAGED,
     TXN_SEALED,
     TXN_PENDING,
     TXN_DECIDING,
@@ -71,7 +74,13 @@ struct transaction
     bool after_death; /* the last client with the fence was killed while it wrote */
     uint64_t behind;  /* the commit id of the pending transaction before it; or 0 */
 
+    /* joint.c */
+    struct wal_index_hdr index_before, index_after;
+    bool has_index;   /* SQLite has written index_after, and takes the part as committed */
+    bool is_unlocked; /* SQLite has let the write lock go, but it is kept */
+
     /* commit.c */
+    struct commit_part part;
     uint32_t last_frame;  /* 0: it has written nothing */
     struct commit commit; /* of this transaction; with last_frame 0, of the one before it */
     uint64_t request;     /* 0: the daemon was not asked, or is gone */

@@ -20,6 +20,8 @@
  * When COMMIT fails (commit.c), the header is dropped and xWrite returns the error; SQLite
  * rolls back, and the next writer overwrites the frames.
  *
+ * If another database follows in the same COMMIT, the header stays held back until that one commits (joint.h).
+ *
  * Under a shared lock nothing waits here: the header goes to the file at once, with the
  * commit id in it (group_commit.c).
  *
@@ -165,6 +167,33 @@ static int refuse_padding(struct replicated *r)
     return SQLITE_BUSY_SNAPSHOT;
 }
 
+/* A frame's header, anew, before the commit is decided. */
+static int rewrite_header(struct wal_file *w, const void *header, sqlite3_int64 at)
+{
+    struct transaction *t = &w->db->txn;
+
+    if (t->state == TXN_SEALED && (uint64_t)at == t->held_at) {
+        return write_sealed(w, header);
+    }
+    if (t->state == TXN_STAGED && (uint64_t)at == t->held_at) {
+        memcpy(t->header, header, FRAME_HEADER);
+        return SQLITE_OK;
+    }
+    return write_through(w, header, FRAME_HEADER, at);
+}
+
+int wal_write_held_header(struct wal_file *w)
+{
+    const struct transaction *t = &w->db->txn;
+    int rc = write_through(w, t->header, FRAME_HEADER, (sqlite3_int64)t->held_at);
+
+    if (rc == SQLITE_OK) {
+        return rc;
+    }
+    replicated_error(w->db, rc, "committed, but this node's WAL could not be written; the daemon will apply it");
+    return run_unknown(w->db);
+}
+
 /* The page of the commit frame: the moment of truth. */
 static int write_commit_page(struct wal_file *w, const void *p, int n,
                              sqlite3_int64 at)
@@ -179,17 +208,9 @@ static int write_commit_page(struct wal_file *w, const void *p, int n,
     if (transaction_shares(t)) {
         return write_sealed(w, t->header);
     }
-    rc = commit_held(w->db, frame_at(t, at));
-    if (rc == SQLITE_OK) {
-        rc = write_through(w, t->header, FRAME_HEADER,
-                           (sqlite3_int64)t->held_at);
-        if (rc != SQLITE_OK) {
-            replicated_error(w->db, rc, "committed, but this node's WAL could "
-                             "not be written; the daemon will apply it");
-            rc = run_unknown(w->db);
-        }
-    }
-    return rc;
+    t->last_frame = frame_at(t, at);
+    rc = joint_commit_frame(w->db);
+    return rc == SQLITE_OK && t->state == TXN_COMMITTED ? wal_write_held_header(w) : rc;
 }
 
 static bool is_committed(const struct replicated *r)
@@ -237,8 +258,14 @@ static int write_piece(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     if (t->state == TXN_COMMITTED) {
         return write_after_commit(w, p, n, at);
     }
-    if (t->state == TXN_SEALED && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
-        return write_sealed(w, p); /* with another checksum */
+    if (t->state == TXN_STAGED && t->has_index) {
+        return SQLITE_BUSY_SNAPSHOT; /* SQLite goes on after a COMMIT that has failed in another file */
+    }
+    if ((t->state == TXN_SEALED || t->state == TXN_STAGED) && (uint64_t)at == t->held_at && n == FRAME_HEADER) {
+        return rewrite_header(w, p, at); /* with another checksum */
+    }
+    if (t->state == TXN_STAGED) { /* earlier headers, or padding that nobody reaches without the held one */
+        return write_through(w, p, n, at);
     }
     if (t->state == TXN_SEALED && (uint64_t)at >= t->held_at + FRAME_HEADER + t->page_size) {
         return refuse_padding(w->db);
@@ -277,6 +304,7 @@ static int write_piece(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 
 static int wal_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
 {
+    joint_hide_header();
     return commit_code_after_others(self(f)->db, write_piece(f, p, n, at));
 }
 
@@ -296,9 +324,7 @@ static int fill_in(struct wal_file *w, uint32_t last)
 
         rc = wal_chain_next(w->file, frame, &chain, buf, header);
         if (rc == SQLITE_OK) {
-            rc = t->state == TXN_SEALED && (uint64_t)at == t->held_at
-                     ? write_sealed(w, header)
-                     : write_through(w, header, FRAME_HEADER, at);
+            rc = rewrite_header(w, header, at);
         }
     }
     sqlite3_free(buf);
@@ -352,9 +378,9 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
         return rc;
     }
     if (n == 8 && at > WAL_HEADER && self(f)->db->write == WRITE_CLUSTER &&
-        (t->state == TXN_COMMITTED || t->state == TXN_SEALED)) {
+        (t->state == TXN_COMMITTED || t->state == TXN_SEALED || t->state == TXN_STAGED)) {
         at = fill_in_before(self(f), at);
-        if (t->state == TXN_SEALED && t->unfinished) {
+        if (t->state != TXN_COMMITTED && t->unfinished) {
             return SQLITE_IOERR_WRITE; /* the next writer would continue a wrong checksum */
         }
     }
@@ -364,7 +390,7 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
                          "not be read; the daemon will apply it");
         return run_unknown(self(f)->db);
     }
-    for (int i = 0; t->state == TXN_HELD && i < FRAME_HEADER; i++) { /* over the file's bytes */
+    for (int i = 0; (t->state == TXN_HELD || t->state == TXN_STAGED) && i < FRAME_HEADER; i++) { /* over the file's bytes */
         int64_t to = (int64_t)t->held_at + i - at;
 
         if (to >= 0 && to < n) {

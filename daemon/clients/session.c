@@ -33,6 +33,7 @@
 #include "daemon/history/moments.h"
 #include "daemon/members/proposal.h"
 #include "daemon/members/standing.h"
+#include "daemon/members/voters.h"
 #include "daemon/programs/programs.h"
 #include "daemon/writers/lease.h"
 
@@ -192,14 +193,14 @@ static void handle_refused(struct session *s, const struct wire_msg *m)
     session_result(s, m->request, is_known ? FLO_BUSY : FLO_NOTFOUND, 0, text);
 }
 
-/* COMMIT, and PENDING. */
+/* COMMIT, COMMIT_PART and PENDING. */
 static void handle_commit(struct session *s, const struct wire_msg *m)
 {
     struct db *db = m->type == MSG_PENDING ? db_find(s->owner->node, m->pending.db) : NULL;
 
     s->commit_request = m->request;
-    s->commit_lease = commit_id_lease(m->type == MSG_COMMIT ? m->commit.commit_id : m->pending.commit_id);
-    if (m->type == MSG_COMMIT) {
+    s->commit_lease = commit_id_lease(m->type != MSG_PENDING ? m->commit.commit_id : m->pending.commit_id);
+    if (m->type != MSG_PENDING) {
         turn_commit(&s->turn, m);
     } else if (db == NULL && s->owner->node->replayed) {
         session_result(s, m->request, FLO_UNKNOWN, 0, "the database was dropped, before or after this commit");
@@ -234,10 +235,13 @@ static void note_program(struct turn *t, const char *program)
 static void tell_features(struct session *s)
 {
     struct node *n = s->owner->node;
+    wire_str text;
 
     s->told_pipeline = n->settings.pipeline;
-    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES,
-                   s->told_pipeline ? FEATURES " " WIRE_PIPELINES : FEATURES);
+    s->told_joins = voters_read_joint(n);
+    snprintf(text, sizeof text, FEATURES "%s%s", s->told_pipeline ? " " WIRE_PIPELINES : "",
+             s->told_joins ? " " WIRE_JOINS : "");
+    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES, text);
 }
 
 static void handle_hello(struct session *s, const struct wire_msg *q)
@@ -271,7 +275,8 @@ static void on_message(struct link *l, const struct wire_msg *m)
     if (!session_permits(s, m)) {
         return;
     }
-    if (s->hello && s->told_pipeline != s->owner->node->settings.pipeline) {
+    if (s->hello && (s->told_pipeline != s->owner->node->settings.pipeline ||
+                     (!s->told_joins && voters_read_joint(s->owner->node)))) {
         tell_features(s);
     }
     s->turn.spoke = true;
@@ -296,6 +301,7 @@ static void on_message(struct link *l, const struct wire_msg *m)
             handle_cancel(s, m->cancel.cancelled);
             break;
         case MSG_COMMIT:
+        case MSG_COMMIT_PART:
         case MSG_PENDING:
             handle_commit(s, m);
             break;

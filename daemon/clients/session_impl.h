@@ -40,6 +40,7 @@ struct session
     struct link link;
     bool hello;
     bool told_pipeline; /* settings.pipeline, as the client knows it */
+    bool told_joins;    /* WIRE_JOINS */
     bool wrote;   /* it had the write lock once, or made page 1 */
     bool leaving; /* let go by a lame duck before its drain-duration is over */
     uint32_t pid;

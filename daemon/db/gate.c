@@ -71,6 +71,16 @@ static void stop_waiting(struct gate *g)
     parcels_want(g->node->parcels, NULL);
 }
 
+static bool is_waived(const struct gate *g, const struct record *rec)
+{
+    for (unsigned i = 0; i < WIRE_PARTS_MAX; i++) {
+        if (g->waived_parcels[i] == rec->commit_id) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool may_count(struct gate *g, const struct raft_arrival *a, const struct record *rec)
 {
     const char *db;
@@ -83,55 +93,87 @@ static bool may_count(struct gate *g, const struct raft_arrival *a, const struct
         wait_for(g, a, db, NULL);
         return false;
     }
-    if (!parcels_has(g->node->parcels, rec) && rec->commit_id != g->waived_parcel) {
+    if (!parcels_has(g->node->parcels, rec) && !is_waived(g, rec)) {
         wait_for(g, a, rec->db, rec);
         return false;
     }
     return true;
 }
 
-/* Zeroed if the entry has no record. An entry that cannot be read stops the node when it is applied. */
-static struct record first_record(const struct raft_entry *e)
+/* The record that stands for the entry, zeroed if it has none; or that of each part of a joint entry. Returns
+ * how many. An entry that cannot be read stops the node when it is applied. */
+static unsigned read_parts(const struct raft_entry *e, struct record parts[WIRE_PARTS_MAX])
 {
-    struct record rec = {0};
     struct cursor c;
     const void *bytes;
     size_t len;
+    unsigned n = 0;
 
-    if (e->type == RAFT_COMMAND && entry_peek(e->buf.base, e->buf.len, &c) == FLO_OK &&
-        entry_next(&c, &bytes, &len) == FLO_OK) {
-        (void)record_decode(bytes, len, &rec);
+    parts[0] = (struct record){0};
+    if (e->type != RAFT_COMMAND || entry_peek(e->buf.base, e->buf.len, &c) != FLO_OK) {
+        return 1;
     }
-    return rec;
+    while (n < WIRE_PARTS_MAX && entry_next(&c, &bytes, &len) == FLO_OK &&
+           record_decode(bytes, len, &parts[n]) == FLO_OK && (n == 0 || strcmp(parts[n].db, parts[0].db) != 0)) {
+        n++;
+    }
+    return n > 0 ? n : 1;
+}
+
+/* A committed entry comes in without its parcels, once a restart would remember that. */
+static bool may_come_bare(struct gate *g, const struct raft_arrival *a, const struct record *parts, unsigned n)
+{
+    const struct record *bare = NULL;
+    unsigned n_bare = 0;
+
+    for (unsigned i = 0; i < n; i++) {
+        if (!parcels_has(g->node->parcels, &parts[i])) {
+            bare = &parts[i];
+            n_bare++;
+        }
+    }
+    if (bare == NULL) {
+        return true;
+    }
+    if (!lack_file_expects_record(g->node->lack_file, n_bare == 1 ? bare->db : NULL,
+                                  (struct log_place){a->index, a->entry->term})) {
+        wait_for(g, a, bare->db, bare);
+        return false;
+    }
+    g->bare_index = a->index;
+    return true;
 }
 
 bool gate_admits_entry(struct gate *g, const struct raft_arrival *a)
 {
     struct node *n = g->node;
-    struct record rec = first_record(a->entry);
-    struct log_place place = {a->index, a->entry->term};
+    struct record parts[WIRE_PARTS_MAX];
+    unsigned n_parts = read_parts(a->entry, parts);
 
-    if (!needs_pages(&rec) && a->entry->type != RAFT_CHANGE) {
+    if (!needs_pages(&parts[0]) && a->entry->type != RAFT_CHANGE) {
         return true;
     }
     if (a->index > g->bare_index && raft_last_applied(&n->raft) < g->bare_index) {
         return false; /* the catalog does not show that lack yet */
     }
-    if (!a->is_committed && !may_count(g, a, &rec)) {
-        return false;
-    }
-    if (a->is_committed && !parcels_has(n->parcels, &rec)) {
-        if (!lack_file_expects_record(n->lack_file, rec.db, place)) {
-            wait_for(g, a, rec.db, &rec);
+    for (unsigned i = 0; i < n_parts && !a->is_committed; i++) {
+        if (!may_count(g, a, &parts[i])) {
             return false;
         }
-        g->bare_index = a->index;
+    }
+    if (a->is_committed && !may_come_bare(g, a, parts, n_parts)) {
+        return false;
     }
     if (!a->is_committed && a->index > g->counted_index) {
         g->counted_index = a->index;
     }
     stop_waiting(g);
-    return parcels_name(n->parcels, &rec, place);
+    for (unsigned i = 0; i < n_parts; i++) {
+        if (!parcels_name(n->parcels, &parts[i], (struct log_place){a->index, a->entry->term})) {
+            return false;
+        }
+    }
+    return true;
 }
 
 bool gate_admits_manifest(struct gate *g, uint64_t index, uint64_t shared)
@@ -153,7 +195,7 @@ static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
         return;
     }
     if (g->asked.need.bytes != 0) {
-        g->waived_parcel = g->asked.need.commit_id;
+        g->waived_parcels[g->n_waived++ % WIRE_PARTS_MAX] = g->asked.need.commit_id;
     } else if (row != NULL && row->db != NULL) {
         row->db->waived = (struct log_place){m->result.txid, g->asked.need.term};
     }

@@ -25,7 +25,8 @@ struct gate
     struct node *node;
     uint64_t counted_index; /* the last entry that came in before it was committed */
     uint64_t bare_index;    /* the last committed record that came in without its parcel */
-    uint64_t waived_parcel; /* the commit id of a parcel that the leader has waived */
+    uint64_t waived_parcels[WIRE_PARTS_MAX]; /* the commit ids of the last parcels that the leader has waived */
+    unsigned n_waived;
     uint64_t stalled_since; /* uv_now(); see node.is_stalled */
 
     struct wire_msg need, asked; /* for the entry that waits; type 0: no entry waits */

@@ -58,7 +58,7 @@ static void add_databases(const struct lack_file *f, struct lack_note *note)
         lack_note_add(note, NULL);
     }
     if (n->raft.last_applied < f->record.index) {
-        lack_note_add(note, f->record_db);
+        lack_note_add(note, f->record_db[0] != '\0' ? f->record_db : NULL);
     }
 }
 
@@ -109,7 +109,7 @@ bool lack_file_expects_manifest(struct lack_file *f, uint64_t index)
 bool lack_file_expects_record(struct lack_file *f, const char *db, struct log_place committed)
 {
     f->record = committed;
-    snprintf(f->record_db, sizeof f->record_db, "%s", db);
+    snprintf(f->record_db, sizeof f->record_db, "%s", db != NULL ? db : "");
     lack_file_tick(f);
     return names(f, db) && f->saved.coming.index >= committed.index;
 }

@@ -34,7 +34,8 @@ struct lack_file
 void lack_file_start(struct lack_file *f, struct node *n);
 void lack_file_tick(struct lack_file *f);
 
-/* Each is true once the disk is prepared. Until then a write is under way, and the caller asks again. */
+/* Each is true once the disk is prepared. Until then a write is under way, and the caller asks again.
+ * db NULL: the entry lacks the parcels of several databases. */
 bool lack_file_expects_manifest(struct lack_file *f, uint64_t index);
 bool lack_file_expects_record(struct lack_file *f, const char *db, struct log_place committed);
 

@@ -29,6 +29,7 @@
 #include "daemon/leader/leader.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/voters.h"
 #include "daemon/programs/programs.h"
 #include "daemon/raft/transport.h"
 #include "trust/guest_keys.h"
@@ -211,6 +212,9 @@ int client_links_send(struct client_links *g, uint32_t number, const struct wire
         note_refused_write(l, m);
         answered(l, m->request);
     }
+    if (m->type == MSG_PEER_GRANT && l->link.version >= WIRE_JOINT_VERSION && voters_read_joint(g->node)) {
+        (void)link_send(&l->link, &(struct wire_msg){.type = MSG_ALL_JOIN}); /* if it fails, so does the grant */
+    }
     return deliver(l, m);
 }
 
@@ -313,6 +317,7 @@ static const char *database_of(const struct wire_msg *m, struct record *first)
         case MSG_PROPOSE:
             return database_of_records(m->propose.record, first);
         case MSG_PROPOSE_ALL:
+        case MSG_PROPOSE_PART:
             return database_of_records(m->propose_all.records, first);
         case MSG_PARCEL:
             return m->parcel.db;
@@ -400,6 +405,7 @@ static void on_message(struct link *link, const struct wire_msg *m)
             }
             break;
         case MSG_PROPOSE_ALL:
+        case MSG_PROPOSE_PART:
             if (is_taken(l, DUE_PROPOSAL, m->request)) {
                 leader_handle(n->leader, l->number, m);
             }

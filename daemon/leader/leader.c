@@ -119,6 +119,7 @@ static void lost(struct leader *l)
     l->mandate.until = 0;
     leader_reads_lost(l);
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
+        joint_forget(db, 0);
         lockq_clear(&db->lockq, FLO_NOTLEADER);
     }
     takeover_end(l);
@@ -181,6 +182,7 @@ void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m)
             break;
         case MSG_PROPOSE:
         case MSG_PROPOSE_ALL:
+        case MSG_PROPOSE_PART:
             leader_propose(l, from, m);
             break;
         case MSG_PEER_RELEASE:
@@ -256,6 +258,7 @@ void leader_tick(struct leader *l)
         look_for_silence(l, &p->list[i]);
     }
     for (struct db *db = l->node->dbs; db != NULL; db = db->next) {
+        joint_tick(l, db);
         leader_lock_tick(l, db);
     }
 }

@@ -53,6 +53,7 @@ struct leader
     unsigned inflight; /* entries in raft's hands */
     unsigned creating; /* of these, CREATEs and DROPs */
     struct relay *relays; /* leader_parcel.c */
+    struct kept_part *parts; /* owned; leader_joint.c */
 };
 
 void leader_init(struct leader *l, struct node *n);
@@ -64,7 +65,7 @@ void leader_changed(struct leader *l);
 /* Does this node lead, is it ready, and does it mean to stay? */
 bool leader_serves(const struct leader *l);
 
-/* PEER_LOCK, CANCEL, PROPOSE, PROPOSE_ALL, PEER_RELEASE, READ_INDEX, NEED from member `from`; or,
+/* PEER_LOCK, CANCEL, a proposal, PEER_RELEASE, READ_INDEX, NEED from member `from`; or,
  * with GUEST_READ instead of READ_INDEX, from a guest link (client_links.h), to which
  * all that it lacks is sent before the answer, or FLO_STALE. */
 void leader_handle(struct leader *l, uint32_t from, const struct wire_msg *m);

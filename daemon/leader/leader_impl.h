@@ -5,12 +5,14 @@
  *   mandate.c          how long no later leader can commit
  *   leader_lock.c      the write lock
  *   leader_propose.c   proposals
+ *   leader_joint.c     the parts of joint commits, until all have come
  *   leader_parcel.c    the pages of guests' large transactions
  *   leader_need.c      pages that a follower or the leader lacks
  *   leader_read.c      linearizable reads */
 #ifndef FLOTILLA_LEADER_IMPL_H
 #define FLOTILLA_LEADER_IMPL_H
 
+#include "core/commit_rules.h"
 #include "core/entry.h"
 #include "daemon/leader/leader.h"
 #include "daemon/base/node.h"
@@ -19,7 +21,7 @@
  * for a leader as well, so a client may need longer for the processor. */
 #define KEEP_MS 500
 
-#define UNASKED 1 /* no request has this number, so the answer is dropped */
+#define UNASKED 1 /* as a request's number: nobody awaits the answer */
 
 /* ---- leader.c ----------------------------------------------------------------- */
 
@@ -65,13 +67,14 @@ void leader_reply_stale(struct db *db, uint32_t to, uint64_t request);
 
 /* ---- leader_propose.c ---------------------------------------------------------- */
 
-/* What a PROPOSE or a PROPOSE_ALL says: one record, or those of a batch. */
+/* What a PROPOSE, PROPOSE_ALL or PROPOSE_PART says: one record, or those of a batch. */
 struct offer
 {
     uint32_t from;
     uint64_t request, term, grant;
     bool is_last; /* of its transaction, and to be answered */
     enum wire_keep keep;
+    struct commit_part part;
     struct wire_blob records;
     uint32_t n;
     struct record first, last; /* of these */
@@ -99,6 +102,28 @@ void leader_proposer_gone(struct db *db, uint32_t id);
 
 /* Has this node's proposal under way asked to keep the lock? */
 bool leader_proposer_keeps(const struct db *db, uint32_t id);
+
+/* Could this part of a joint commit go into the log now? */
+bool leader_takes_part(const struct db *db, const struct offer *o);
+
+/* Append n such parts as one entry. After FLO_OK each is answered when that is decided. */
+int leader_submit_joint(struct leader *l, struct db *const *dbs, const struct offer *const *o, unsigned n);
+
+/* ---- leader_joint.c ------------------------------------------------------------ */
+
+/* Is it one whole transaction in one record, with numbers that make sense? */
+bool joint_is_part(const struct offer *o);
+
+/* Keep a copy of a part that may begin, and submit all once they are here. FLO_OK: it is answered, now or later. */
+int joint_take(struct leader *l, struct db *db, const struct offer *o);
+
+/* Before an offer is judged: drop an earlier attempt at the same transaction, so that a refusal holds for both. */
+void joint_replace(struct db *db, const struct offer *o);
+
+/* Drop the database's part if it is from that member or guest; 0: from anybody. */
+void joint_forget(struct db *db, uint32_t id);
+
+void joint_tick(struct leader *l, struct db *db);
 
 /* ---- leader_takeover.c --------------------------------------------------------- */
 

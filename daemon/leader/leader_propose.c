@@ -38,6 +38,7 @@ struct propose_req
 {
     struct raft_guard_apply apply;
     struct leader *leader;
+    unsigned n; /* of these in a row: one for each part of a joint entry */
     struct proposed *proposed; /* NULL: CREATE or DROP */
     uint64_t grant; /* DROP: the lock that ends with the database */
     bool last;
@@ -80,6 +81,7 @@ void leader_proposer_gone(struct db *db, uint32_t id)
 {
     struct proposed *p = last_proposed(db);
 
+    joint_forget(db, id);
     if (p != NULL && p->from == id) {
         p->keep = false;
         if (p->request == 0) {
@@ -114,6 +116,7 @@ void leader_pass_lock_on(struct db *db)
 
 void leader_db_close(struct db *db)
 {
+    joint_forget(db, 0);
     lockq_clear(&db->lockq, FLO_NOTFOUND);
     peers_forget(db->node->peers, &db->probe);
     while (db->proposed != NULL) {
@@ -147,7 +150,7 @@ static void proposed_done(struct leader *l, struct proposed *p, int rc)
     } else {
         l->node->counters.proposals_failed++;
     }
-    if (was.request != 0) {
+    if (was.request != 0 && was.request != UNASKED) {
         leader_reply(l, was.from, was.request, rc, was.txid, "");
     }
     if (was.also_request != 0) {
@@ -180,14 +183,10 @@ static void drop_failed(struct leader *l, uint64_t grant)
     }
 }
 
-static void apply_done(struct raft_guard_apply *apply, int rc)
+static void finish_request(struct leader *l, const struct propose_req *req, int rc)
 {
-    struct propose_req *req = apply->data;
-    struct leader *l = req->leader;
     struct proposed *p = req->proposed;
 
-    node_look_for_stall(l->node); /* what is committed is; but who is next? */
-    l->inflight--;
     if (p == NULL) {
         l->creating--;
         if (rc != FLO_OK) {
@@ -205,46 +204,69 @@ static void apply_done(struct raft_guard_apply *apply, int rc)
             proposed_done(l, p, rc == FLO_OK ? FLO_OK : FLO_UNKNOWN);
         }
     }
-    free(req);
 }
 
-/* Give its records to raft, as one entry. p NULL: it is no transaction. */
-static int submit(struct leader *l, struct proposed *p, const struct offer *o)
+static void apply_done(struct raft_guard_apply *apply, int rc)
 {
-    struct propose_req *req = malloc(sizeof *req);
+    struct propose_req *reqs = apply->data;
+    struct leader *l = reqs->leader;
+
+    node_look_for_stall(l->node); /* what is committed is; but who is next? */
+    l->inflight--;
+    for (unsigned i = 0; i < reqs->n; i++) {
+        finish_request(l, &reqs[i], rc);
+    }
+    free(reqs);
+}
+
+/* Give the records of n offers to raft, as one entry. p[i] NULL: it is no transaction. */
+static int submit_all(struct leader *l, struct proposed *const *p, const struct offer *const *o, unsigned n,
+                      struct wire_blob records)
+{
+    struct propose_req *reqs = calloc(n, sizeof *reqs);
     void *entry;
     size_t entry_n;
     int rc;
 
-    if (req == NULL) {
+    if (reqs == NULL) {
         return FLO_NOMEM;
     }
-    *req = (struct propose_req){.apply.data = req,
-                                .leader = l,
-                                .proposed = p,
-                                .grant = p == NULL ? o->grant : 0,
-                                .last = o->is_last,
-                                .from = o->from,
-                                .request = o->request};
-    rc = entry_wrap(o->records.data, o->records.len, o->n, voters_format(l->node), &entry,
-                    &entry_n);
-    rc = rc == FLO_OK ? raft_guard_apply(l->node->guard, &req->apply, entry, entry_n, apply_done)
+    for (unsigned i = 0; i < n; i++) {
+        reqs[i] = (struct propose_req){.apply.data = reqs,
+                                       .leader = l,
+                                       .n = n,
+                                       .proposed = p[i],
+                                       .grant = p[i] == NULL ? o[i]->grant : 0,
+                                       .last = o[i]->is_last,
+                                       .from = o[i]->from,
+                                       .request = o[i]->request};
+    }
+    rc = entry_wrap(records.data, records.len, n > 1 ? n : o[0]->n,
+                    n > 1 ? ENTRY_FORMAT_JOINT : voters_format(l->node), &entry, &entry_n);
+    rc = rc == FLO_OK ? raft_guard_apply(l->node->guard, &reqs->apply, entry, entry_n, apply_done)
                       : rc;
     if (rc != FLO_OK) {
-        free(req);
+        free(reqs);
         return rc;
     }
-    gate_appended(l->node, &o->first);
     l->inflight++;
-    if (p != NULL && o->is_last) {
-        early_commit_await(l->node, o->from);
-    }
-    if (p != NULL) {
-        p->inflight++;
-    } else {
-        l->creating++;
+    for (unsigned i = 0; i < n; i++) {
+        gate_appended(l->node, &o[i]->first);
+        if (p[i] != NULL && o[i]->is_last) {
+            early_commit_await(l->node, o[i]->from);
+        }
+        if (p[i] != NULL) {
+            p[i]->inflight++;
+        } else {
+            l->creating++;
+        }
     }
     return FLO_OK;
+}
+
+static int submit(struct leader *l, struct proposed *p, const struct offer *o)
+{
+    return submit_all(l, &p, &o, 1, o->records);
 }
 
 /* May this transaction start now? A member whose grant ended with an earlier
@@ -268,12 +290,17 @@ void leader_finish_applied(struct db *db)
     }
 }
 
+static int refusal(const struct db *db, const struct offer *o)
+{
+    return leader_is_overtaken(db, o->first.txid - 1) ? FLO_BUSY : FLO_LOST;
+}
+
 static int begin(struct db *db, const struct offer *o)
 {
     struct proposed *p;
 
     if (!may_begin(db, o)) {
-        return leader_is_overtaken(db, o->first.txid - 1) ? FLO_BUSY : FLO_LOST;
+        return refusal(db, o);
     }
     p = malloc(sizeof *p);
     if (p == NULL) {
@@ -355,6 +382,42 @@ static int check_leases(const struct node *n, const struct offer *o)
     return rc;
 }
 
+bool leader_takes_part(const struct db *db, const struct offer *o)
+{
+    return may_begin(db, o) && check_leases(db->node, o) == FLO_OK && gate_admits_own(db->node, o->from, &o->first);
+}
+
+int leader_submit_joint(struct leader *l, struct db *const *dbs, const struct offer *const *o, unsigned n)
+{
+    struct proposed *p[WIRE_PARTS_MAX];
+    struct buf records;
+    unsigned n_begun = 0;
+    int rc = FLO_OK;
+
+    assert(n > 1 && n <= WIRE_PARTS_MAX);
+    buf_init(&records, GUARD_WINDOW_BYTES);
+    for (unsigned i = 0; i < n && rc == FLO_OK; i++) {
+        rc = buf_append(&records, o[i]->records.data, o[i]->records.len);
+    }
+    while (rc == FLO_OK && n_begun < n && (rc = begin(dbs[n_begun], o[n_begun])) == FLO_OK) {
+        p[n_begun] = dbs[n_begun]->proposed;
+        complete(p[n_begun], o[n_begun], leader_clock(l));
+        n_begun++;
+    }
+    if (rc == FLO_OK) {
+        rc = submit_all(l, p, o, n, (struct wire_blob){records.data, (uint32_t)records.len});
+    }
+    buf_close(&records);
+    for (unsigned i = 0; i < n_begun; i++) {
+        if (rc != FLO_OK) {
+            give_up(l, dbs[i]);
+        } else {
+            leader_pass_lock_on(dbs[i]);
+        }
+    }
+    return rc;
+}
+
 /* The next record of a transaction, or a batch. FLO_DUPLICATE: it is under way already. */
 static int propose_records(struct leader *l, struct db *db, const struct offer *o)
 {
@@ -383,6 +446,9 @@ static int propose_records(struct leader *l, struct db *db, const struct offer *
             give_up(l, db);
         }
         return rc == FLO_LOST && is_guest(o->from) ? FLO_IDENTITY : rc; /* after FLO_LOST, a guest tries again */
+    }
+    if (o->part.n_parts != 0) {
+        return may_begin(db, o) ? joint_take(l, db, o) : refusal(db, o);
     }
     rc = o->first.fragment == 0 ? begin(db, o) : FLO_OK;
     if (rc != FLO_OK) {
@@ -436,9 +502,10 @@ static int propose_transaction(struct leader *l, const struct offer *o)
     if (rc == FLO_UNKNOWN && o->last.txid <= db->fsm.txid) {
         return FLO_UNKNOWN; /* too long ago: it may be this one's txid */
     }
-    if (takeover_concerns(l, db)) {
-        return takeover_defer(l, o);
+    if (takeover_concerns(l, db)) { /* a guest has yet to claim the locks of its other parts */
+        return is_guest(o->from) && o->part.n_parts != 0 ? FLO_BUSY : takeover_defer(l, o);
     }
+    joint_replace(db, o);
     leader_finish_applied(db);
     rc = propose_records(l, db, o);
     if (rc == FLO_LOST && !is_guest(o->from) && db_disowns(db, o->last.commit_id)) {
@@ -566,7 +633,7 @@ int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, con
 
 void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m)
 {
-    bool all = m->type == MSG_PROPOSE_ALL;
+    bool all = m->type != MSG_PROPOSE;
     struct offer o = {.from = from,
                       .request = m->request,
                       .term = all ? m->propose_all.term : m->propose.term,
@@ -582,6 +649,10 @@ void leader_propose(struct leader *l, uint32_t from, const struct wire_msg *m)
     } else {
         rc = record_decode(o.records.data, o.records.len, &o.first);
         o.last = o.first;
+    }
+    if (rc == FLO_OK && m->type == MSG_PROPOSE_PART) {
+        o.part = (struct commit_part){m->propose_part.joint, m->propose_part.n_parts, m->propose_part.wait_ms};
+        rc = joint_is_part(&o) ? FLO_OK : FLO_INVALID;
     }
     if (rc != FLO_OK && o.is_last) {
         leader_reply(l, from, o.request, rc, 0, "");

@@ -68,7 +68,13 @@ static void ask(struct proposal *p, struct wire_blob record)
 {
     struct wire_msg m = {.type = p->all ? MSG_PROPOSE_ALL : MSG_PROPOSE};
 
-    if (p->all) {
+    if (p->part.n_parts != 0) {
+        m.type = MSG_PROPOSE_PART;
+        m.propose_part.joint = p->part.joint;
+        m.propose_part.n_parts = p->part.n_parts;
+        m.propose_part.wait_ms = p->part.wait_ms;
+    }
+    if (m.type != MSG_PROPOSE) {
         m.propose_all.term = p->term;
         m.propose_all.grant = p->grant;
         m.propose_all.keep = (uint8_t)p->keep;

@@ -35,6 +35,7 @@ struct proposal
     uint64_t txid, commit_id; /* what leaders know a transaction by; or 0 */
     bool all;  /* the last buffer is sent as PROPOSE_ALL: it has several transactions, or a keep */
     enum wire_keep keep;
+    struct commit_part part;
     bool is_patient; /* while it is in doubt, it has no deadline */
     struct commit commit;
     unsigned attempts;

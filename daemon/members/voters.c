@@ -48,6 +48,11 @@ uint32_t voters_format(const struct node *n)
     return format;
 }
 
+bool voters_read_joint(const struct node *n)
+{
+    return voters_readable_format(n) >= ENTRY_FORMAT_JOINT;
+}
+
 bool voters_connected(const struct node *n, uint32_t id)
 {
     const struct peer *p;

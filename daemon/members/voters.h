@@ -49,6 +49,9 @@ uint32_t voters_readable_format(const struct node *n);
 /* The format in which entries are written: that one, unless nothing needs it. */
 uint32_t voters_format(const struct node *n);
 
+/* Do all members read joint entries? */
+bool voters_read_joint(const struct node *n);
+
 /* Are the other voters that are well, and whose disks have lately been fast, a majority? */
 bool voters_can_elect(const struct node *n);
 

@@ -80,6 +80,9 @@ void lease_commit_held(struct lease *l, const struct wire_msg *m)
 
     c->batch = (struct commit_batch){l->lock.base.txid + 1, 1, {m->commit.commit_id}};
     memcpy(c->header, m->commit.header.data, sizeof c->header);
+    if (m->type == MSG_COMMIT_PART) {
+        c->proposal.part = (struct commit_part){m->commit_part.joint, m->commit_part.n_parts, m->commit_part.wait_ms};
+    }
     collect(l, m->commit.last_frame, m->commit.n_pages);
 }
 
@@ -240,7 +243,7 @@ static void propose(struct lease *l)
     p->done = proposed;
     c->proposed_at = overlap_is_current(l) ? l->overlap.current.sent_at : lease_now(l);
     lease_hold_begin(l);
-    proposal_send(p, l->node->settings.commit_timeout_ms);
+    proposal_send(p, l->node->settings.commit_timeout_ms + p->part.wait_ms);
 }
 
 bool lease_applied(struct db *db, const struct record *rec)
@@ -278,6 +281,7 @@ void lease_commit_finish(struct lease *l)
     commit_end(lease_rules(l));
     txn_builder_close(&l->commit.builder);
     l->commit.n_in_log = l->commit.joined.len = 0;
+    l->commit.proposal.part = (struct commit_part){0};
     lease_set_due(l);
 }
 
@@ -353,10 +357,25 @@ static void fail(struct lease *l)
     }
 }
 
+/* The client of a joint commit is gone, or has given up, so the other parts may never come. */
+static void abandon_part(struct lease *l)
+{
+    struct proposal *p = &l->commit.proposal;
+
+    if (p->active && p->attempts > 0) { /* the lock goes back to the leader that has the part */
+        l->lock.leader = l->node->view.id;
+        l->lock.term = p->term;
+    }
+    lease_commit_abort(l);
+}
+
 bool lease_commit_step(struct lease *l)
 {
     const struct commit *rules = lease_rules(l);
 
+    if (l->commit.proposal.part.n_parts != 0 && l->holders == NULL) {
+        abandon_part(l);
+    }
     if (l->working) {
         return true;
     }

@@ -11,6 +11,7 @@ void lease_parcel_begin(struct lease *l)
 {
     atomic_store(&l->commit.parcel.unwanted, false);
     atomic_store(&l->commit.parcel.bytes, 0);
+    l->commit.parcel.is_eager = l->commit.proposal.part.n_parts != 0; /* a part is one record */
     l->commit.may_be_large = replication_possible(l->node);
 }
 

@@ -192,12 +192,12 @@ upgrade_sources = daemon/main.c daemon/hooks.c \
     ext/functions.c ext/leader_link_connect.c
 tests_cluster_next_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=16 -DENTRY_FORMAT=7
+    -DFLOTILLA_VERSION=\"next\" -DWIRE_VERSION=17 -DENTRY_FORMAT=8
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=16 -DWIRE_OLDEST=16 \
-    -DENTRY_FORMAT=7
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=17 -DWIRE_OLDEST=17 \
+    -DENTRY_FORMAT=8
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 
 # A client that stands in for its node, for test_guest.py.
