@@ -25,6 +25,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_old_disks.py \
     tests/cluster/test_fork.py \
     tests/cluster/test_guest.py \
+    tests/cluster/test_joint.py \
     tests/cluster/test_scrub.py \
     tests/cluster/test_damaged.py \
     tests/cluster/test_many.py \
@@ -150,7 +151,7 @@ LAB_TESTS = \
 cluster_tests = $(patsubst %,tests/cluster/test_%.py,$(1))
 # Between them, they use every program and worker. In this order: the daemon and the extension, the
 # fault proxy, the workers for SQL and for changes, the watchdog, the archiver, `run`, the other commands.
-PROGRAM_TESTS = $(call cluster_tests,resync guest group \
+PROGRAM_TESTS = $(call cluster_tests,resync guest group joint \
     outcomes hrana kv changes changes_sql changes_filter watchdog archive s3 run_calls run_others singleton \
     join fork undo undo_late prompt rewind) tests/cli/test_load.py
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))

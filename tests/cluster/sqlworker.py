@@ -61,6 +61,10 @@ class Worker:
         os.setgid(user)
         os.setuid(user)
 
+    def limit_files(self, most_bytes):
+        """A write beyond that fails, as on a full disk."""
+        resource.setrlimit(resource.RLIMIT_FSIZE, (most_bytes, most_bytes))
+
     def rename(self, old, new):
         os.rename(old, new)
 

@@ -53,9 +53,7 @@ class TestSettings(ConfigTest):
     def test_a_nodes_own_settings_win_and_unset_brings_back_the_default(self):
         a, b, c = self.begin()
         self.restart(c, env={"FLOTILLA_HISTORY": "1h"})
-        self.assertEqual(a.http("/status")[1]["format"], 4)
-        self.assertIn("downgrade", self.cli("config", "set", "history", "7d"))
-        self.assertEqual(a.http("/status")[1]["format"], 6)
+        self.assertNotIn("downgrade", self.cli("config", "set", "history", "7d"))
         self.assertRegex(self.cli("config"), r"history +1,2 +cluster +7d .*differ.*\nhistory +3 +environment +1h .*overrides")
         self.assertNotIn("downgrade", self.cli("config", "set", "pipeline", "yes"))
         self.assertTrue(all(n.http("/status")[1]["pipeline"]["on"] for n in (a, b, c)))
@@ -77,7 +75,7 @@ class TestSettings(ConfigTest):
                                        "archive-keys", "sqlite_library", "sqlite_extensions", "listen", "insecure"))):
             self.assertIn(words, self.cli("config", "set", name, value, code=2))
         self.cli("config", "unset", "archive")
-        self.assertEqual(a.http("/status")[1]["format"], 4)
+        self.assertNotRegex(self.cli("config"), r"(?m)^\w+ +1 +cluster ")
 
     def test_a_conflict_is_refused_and_keeps_no_node_from_starting(self):
         _, _, c = self.begin()

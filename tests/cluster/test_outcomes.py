@@ -244,7 +244,8 @@ class TestTokens(OutcomeTest):
         self.assertEqual([client.one("SELECT flotilla_last_commit() IS NULL", connection=c) for c in "ab"], [0, 1])
 
     def test_half_a_commit_is_not_called_unwritten(self):
-        self.attach(self.writer, 2)
+        """Databases below different node directories are committed one by one."""
+        self.attach(self.writer, 3)
         for sql in "BEGIN", "INSERT INTO t VALUES (7)", "INSERT INTO other.t VALUES (randomblob(1500000))":
             self.writer.sql(sql)
         self.assert_sql_fails([UNKNOWN], lambda: self.writer.sql("COMMIT"))

@@ -190,11 +190,11 @@ class TestLeaving(ServingTest):
 class TestFirstStop(ServingTest):
     env = {}
 
-    def test_it_waits_for_an_election_and_says_that_it_bars_a_downgrade(self):
+    def test_it_waits_for_an_election(self):
         leader, holder = self.cluster.leader(), self.cluster.followers()[0]
         self.start(holder.id)
         self.wait_program(state="running")
-        self.assertIn("no node can downgrade", self.cluster.cli("program", "stop", self.name).stderr)
+        self.cli("program", "stop", self.name)
         leader.kill()
         self.assertIn(f"runs on node {holder.id}", self.cli("program", "start", self.name))
 

@@ -68,13 +68,13 @@ class TestRolling(UpgradeTest):
         self.write_everywhere("old")
         for node in self.cluster:
             formats = {self.status(n)["format"] for n in self.cluster}
-            self.assertEqual(formats, {4})
+            self.assertEqual(formats, {7})
             self.change(node, NEXT)
             self.assertEqual(self.status(node)["version"], "next")
             self.assert_knows_versions(node)
             self.write_everywhere(f"node {node.id} is new")
         wait_for("the format that all read",
-                 lambda: {self.status(n)["format"] for n in self.cluster} == {7})
+                 lambda: {self.status(n)["format"] for n in self.cluster} == {8})
         self.write_everywhere("in the new format")
         follower = self.cluster.followers()[0]
         before = len(follower.log())
