@@ -31,7 +31,7 @@ static bool may_ask_about_node(const struct buf *body)
 static bool is_portable(const struct sql_job *job)
 {
     return job->class == SQL_WRITE && job->request.baton[0] == '\0' && job->body.len <= RELAY_PIECE &&
-           !may_ask_about_node(&job->body);
+           !job->request.migrates && !may_ask_about_node(&job->body);
 }
 
 static bool takes_requests(const struct peer *leader)

@@ -50,7 +50,8 @@ static bool resolve(const struct http_request *req, struct http_path *p, size_t 
 static void read_base(struct http_path *p, size_t n)
 {
     (void)cut_end(p->rest, &n, "/db");
-    p->linearizable = cut_end(p->rest, &n, "/linearizable");
+    p->migrates = cut_end(p->rest, &n, "/migration");
+    p->linearizable = p->migrates || cut_end(p->rest, &n, "/linearizable");
     if (p->linearizable || cut_end(p->rest, &n, "/local")) {
         take_name(p, n);
     }

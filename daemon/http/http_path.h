@@ -3,7 +3,7 @@
  * libSQL's clients add "v2/pipeline" or the like to a base URL. If the base has no final slash, some
  * of them first drop its last part, and the server cannot tell. There are two forms of a base:
  *
- *   /_libsql/NAME/LEVEL/db       LEVEL is "local" or "linearizable"; "db" is there to be dropped.
+ *   /_libsql/NAME/LEVEL/db       LEVEL is "local", "linearizable" or "migration"; "db" is there to be dropped.
  *                                It is read from its end, and LEVEL is required, so NAME may be any name
  *   /_db/NAME/[linearizable/]    released. It needs its final slash, and a name may end in
  *                                "/linearizable", too
@@ -24,7 +24,7 @@ struct http_path
     const char *rest; /* in the path: what follows the fixed beginning of the pattern */
     char typed[DB_EXACT_MAX + 1]; /* the database, as the path spells it */
     char name[DB_NAME_MAX + 1];   /* that database, or the name a new one would get; "": invalid or none */
-    bool linearizable;
+    bool linearizable, migrates;
     bool is_ambiguous; /* the databases NAME and NAME/linearizable both exist */
 };
 

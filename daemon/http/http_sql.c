@@ -211,6 +211,7 @@ static enum MHD_Result submit(struct http_request *req, const char *name)
     r->op = req->op;
     strcpy(r->id, name); /* valid: it fits */
     r->linearizable = req->path.linearizable; /* libSQL's clients take no arguments in their URL */
+    r->migrates = req->path.migrates;
     MHD_get_connection_values(req->c, MHD_GET_ARGUMENT_KIND, on_argument, &a);
     if (a.field != NULL) {
         return http_kv_refuse(req, MHD_HTTP_BAD_REQUEST, "bad_request", a.field, a.message);

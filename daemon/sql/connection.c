@@ -168,6 +168,7 @@ static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s,
 
     k->connection.guard.kind = SQL_PLAIN;
     k->connection.guard.pragma_writes = false;
+    k->connection.guard.sets = k->connection.guard.resets = 0;
     if (rc == SQLITE_OK) {
         rc = sql_extended(k, sqlite3_prepare_v2(k->db, sql, -1, &s->st, rest));
     }
@@ -175,6 +176,8 @@ static int compile(struct sql_slot *k, const char *sql, struct sql_statement *s,
         rc = sql_confine_check(&k->connection.guard, &s->st);
     }
     s->kind = k->connection.guard.kind;
+    s->sets = k->connection.guard.sets;
+    s->resets = k->connection.guard.resets;
     s->writes = !sqlite3_stmt_readonly(s->st);
     /* SQLite takes PRAGMA journal_mode for a write, and PRAGMA optimize for a read. */
     if (sql_is(sql_first_word(sql), "PRAGMA")) {
@@ -222,7 +225,7 @@ int sql_compile(struct sql_slot *k, const char **sql, struct sql_statement *s)
         rc = compile_with_lock(k, text, s, sql);
     }
     if (s->st != NULL && s->kind == SQL_PLAIN && **sql == '\0' && *sql - text <= COMPILED_TEXT_MAX &&
-        !sqlite3_stmt_isexplain(s->st)) {
+        !sqlite3_stmt_isexplain(s->st) && s->sets == 0) {
         keep(k, s->st, NULL);
     }
     return rc;
@@ -412,7 +415,7 @@ static void begin_stream(struct sql_slot *k)
     k->stream.wrote_on = (uint32_t)next_number(&baton);
     k->stream.created = (uint64_t)next_number(&baton);
     k->stream.is_past = r->has_key;
-    k->stream.foreign_keys = r->op != SQL_QUERY;
+    k->stream.foreign_keys = r->op != SQL_QUERY && !r->migrates;
     k->stream.total_before = sqlite3_total_changes64(k->db);
     k->connection.guard.is_stream = r->op != SQL_QUERY || !k->run.closes;
     k->connection.guard.has_committed = false;

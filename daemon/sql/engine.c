@@ -10,6 +10,7 @@
 #include "core/client.h"
 #include "core/error.h"
 #include "core/sql_token.h"
+#include "daemon/sql/pragmas.h"
 
 #define LOOK_EVERY 1000      /* instructions of SQLite's machine */
 #define COMMIT_LEAST_MS 1000 /* that a COMMIT gets, however late it begins */
@@ -407,6 +408,23 @@ static bool sets_changes(const struct sql_statement *s)
     return sql_changes_rows(sqlite3_sql(s->st));
 }
 
+/* SQLite ignores PRAGMA foreign_keys in a transaction. A script for a plain file, where they are off anyway, does
+ * not notice that; here its DROP TABLE would cascade. */
+static int note_preparations(struct sql_slot *k, const struct sql_statement *s)
+{
+    unsigned sets = k->stream.foreign_keys ? s->sets : s->sets & ~(unsigned)PREPARES_KEYS_OFF;
+    bool uses = s->kind < SQL_BEGIN && !sql_is(sql_first_word(sqlite3_sql(s->st)), "PRAGMA");
+    int are_on = 0;
+
+    if ((sets & PREPARES_KEYS_OFF) != 0 && is_open(k) &&
+        sqlite3_db_config(k->db, SQLITE_DBCONFIG_ENABLE_FKEY, -1, &are_on) == SQLITE_OK && are_on) {
+        return sql_refuse(k, 400, "not_allowed", "",
+                          "PRAGMA foreign_keys=OFF has no effect inside a transaction: " SQL_TEXT_KEYS_OFF);
+    }
+    k->run.unused = sets | (uses ? 0 : k->run.unused & ~s->resets);
+    return SQLITE_OK;
+}
+
 int sql_execute(struct sql_slot *k, const struct sql_statement *s, sql_printer *print, void *data)
 {
     bool was_open = is_open(k), writes = s->writes;
@@ -417,7 +435,8 @@ int sql_execute(struct sql_slot *k, const struct sql_statement *s, sql_printer *
         print(k, s->st, SQL_NAMES, data);
         return refuse_aborted(k, s);
     }
-    rc = run(k, s, print, data);
+    rc = note_preparations(k, s);
+    rc = rc == SQLITE_OK ? run(k, s, print, data) : rc;
     /* A write whose rows were too many has been done, and must not be committed with the rest. */
     if (rc == SQLITE_INTERRUPT || (writes && k->error.status == 413)) {
         sql_roll_back(k);
@@ -453,6 +472,7 @@ static int attempt_once(struct sql_slot *k, int (*attempt)(struct sql_slot *k, v
 
     k->body.len = 0;
     k->run.printed = FLO_OK;
+    k->run.unused = 0;
     k->run.shares = k->run.commits = false;
     time_lock(k, holds_lock(k));
     if (rc == SQLITE_OK && k->db != NULL) {

@@ -32,6 +32,7 @@
 #define SQL_STREAM_IDLE_MS 10000 /* between two requests of a stream */
 #define SQL_LOCK_IDLE_MS 5000    /* if it has the write lock */
 #define SQL_ABANDONED (-1)       /* in statements_until */
+#define SQL_TEXT_KEYS_OFF "use the client's migrate(), or the URL /_libsql/NAME/migration/db, where foreign keys are off"
 
 /* A client's statement. */
 struct sql_statement
@@ -39,6 +40,7 @@ struct sql_statement
     sqlite3_stmt *st; /* NULL: there was none, only comments */
     enum sql_kind kind;
     bool writes;
+    unsigned sets, resets; /* as in struct sql_guard */
     int (*instead)(struct sql_slot *k, sqlite3_stmt *st); /* runs st in its own way; or NULL */
 };
 
@@ -148,6 +150,9 @@ int sql_refuse_result(struct sql_slot *k);
 void sql_explain(struct sql_slot *k, int rc);
 void sql_answer_failure(struct sql_slot *k, int rc, struct sql_answer *a);
 void sql_forget_error(struct sql_slot *k);
+
+/* For a request that ends its stream while run.unused is not 0: the client's next one would run unprepared. */
+int sql_refuse_unused(struct sql_slot *k);
 
 /* Change e, which is explained, for work that had committed something before it failed. */
 void sql_explain_partly(struct sql_error *e);

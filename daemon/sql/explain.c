@@ -7,6 +7,7 @@
 
 #include "core/error.h"
 #include "daemon/sql/limits.h"
+#include "daemon/sql/pragmas.h"
 #include "dialect/dialect.h"
 
 static const char text_stops[] = "this node is stopping; nothing was written: ask another node";
@@ -78,6 +79,14 @@ int sql_refuse_result(struct sql_slot *k)
                       "the result is over 7 MiB, so it is not sent, and %s: ask for less, with "
                       "LIMIT for example",
                       written(k));
+}
+
+int sql_refuse_unused(struct sql_slot *k)
+{
+    return sql_refuse(k, 400, "not_allowed", "", "%s would be lost, because this connection ends with the request: %s",
+                      sql_preparations[ffs((int)k->run.unused) - 1],
+                      (k->run.unused & PREPARES_KEYS_OFF) != 0 ? SQL_TEXT_KEYS_OFF
+                                                               : "send what needs it in the same request or stream");
 }
 
 static void over_limit(struct sql_slot *k, uint32_t mib, const char *what, const char *hint)

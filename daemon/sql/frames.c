@@ -16,7 +16,8 @@
 #define FLAG_LINEARIZABLE 8u
 #define FLAG_CONTINUES 16u
 #define FLAG_CONFINED 32u
-#define FLAGS_ALL 63u
+#define FLAG_MIGRATES 64u
+#define FLAGS_ALL 127u
 
 void sql_answer_error(struct sql_answer *a, unsigned status, const char *code,
                       const char *field, const char *message)
@@ -99,6 +100,7 @@ int sql_encode_request(struct buf *out, const struct sql_request *r)
                               (r->may_write ? FLAG_MAY_WRITE : 0) |
                               (r->linearizable ? FLAG_LINEARIZABLE : 0) |
                               (r->is_confined ? FLAG_CONFINED : 0) |
+                              (r->migrates ? FLAG_MIGRATES : 0) |
                               (r->continues ? FLAG_CONTINUES : 0));
     int rc = begin(out, SQL_REQUEST);
 
@@ -188,6 +190,7 @@ static bool get_request(struct cursor *c, struct sql_request *r)
     r->may_write = (flags & FLAG_MAY_WRITE) != 0;
     r->linearizable = (flags & FLAG_LINEARIZABLE) != 0;
     r->is_confined = (flags & FLAG_CONFINED) != 0;
+    r->migrates = (flags & FLAG_MIGRATES) != 0;
     r->continues = (flags & FLAG_CONTINUES) != 0;
     r->limit = cursor_u32(c);
     r->after = cursor_u64(c);

@@ -7,7 +7,7 @@
  *   1 REQUEST   5  u8   op, enum sql_op; from SQL_QUERY on, id is a database
  *               6  u8   slot: the connection that is to do it
  *               7  u8   bits from 0 on: again, has_key, may_write,
- *                       linearizable, continues, is_confined
+ *                       linearizable, continues, is_confined, migrates
  *               8  u32  limit     (LIST: entries of a page)
  *              12  u64  after     (LIST: seq. SQL: raft's index of the database's CREATE, or 0)
  *              20  u32  timeout_ms
@@ -29,7 +29,7 @@
  *                  str  message
  *                  blob body      (JSON: the reply, or more members of the error)
  *
- *   3 STATE     5  u8   1: the table can be used; 0: not yet, and
+ *   3 STATE     5  u8   1: the table can be used; 0: not yet (for SQL: never), and
  *               6  str  why
  *
  *   4 STOP              give up what waits, and take nothing more
@@ -93,6 +93,7 @@ struct sql_request
     bool may_write, linearizable;
     bool continues; /* the stream that this slot has kept */
     bool is_confined; /* see confine.h */
+    bool migrates;    /* a new stream of libSQL's protocol has foreign keys off */
     uint32_t limit;
     uint64_t after;
     uint32_t timeout_ms;

@@ -26,8 +26,17 @@ static int refuse(struct sql_guard *g, const char *what, const char *name,
     return SQLITE_DENY;
 }
 
+static void prepare(struct sql_guard *g, unsigned bit, bool sets)
+{
+    *(sets ? &g->sets : &g->resets) |= bit;
+}
+
 static int judge_pragma(struct sql_guard *g, const char *name, const char *value)
 {
+    bool sets = false;
+    unsigned bit = sql_pragma_prepares(name, value, &sets);
+
+    prepare(g, bit, sets);
     g->kind = SQL_ONCE;
     switch (sql_pragma_effect(name, value)) {
         case PRAGMA_READS:
@@ -89,12 +98,17 @@ static int judge(void *data, int action, const char *a, const char *b,
                           "are not allowed here: only this database can be reached");
         case SQLITE_TRANSACTION:
             g->kind = a[0] == 'B' ? SQL_BEGIN : a[0] == 'C' ? SQL_COMMIT : SQL_ROLLBACK;
+            prepare(g, PREPARES_TRANSACTION, a[0] == 'B');
             return SQLITE_OK;
         case SQLITE_SAVEPOINT:
             g->kind = SQL_SAVEPOINT;
+            prepare(g, PREPARES_TRANSACTION, a[0] == 'B');
             return SQLITE_OK;
         case SQLITE_INSERT:
-            g->has_settings = g->has_settings || (db != NULL && strcmp(db, "temp") == 0);
+            if (db != NULL && strcmp(db, "temp") == 0) {
+                g->has_settings = true;
+                prepare(g, PREPARES_TEMP, within == NULL);
+            }
             return SQLITE_OK;
         case SQLITE_PRAGMA:
             return g->trusts_pragma ? SQLITE_OK : judge_pragma(g, a, b);

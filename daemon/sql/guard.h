@@ -32,6 +32,7 @@ struct sql_guard
 
     enum sql_kind kind; /* of the statement that is being compiled */
     bool pragma_writes; /* that statement is a PRAGMA that writes to the database */
+    unsigned sets, resets; /* what that statement prepares for later ones, and takes back; see pragmas.h */
     bool has_settings; /* options or temporary tables, which last as long as the connection */
     bool has_deferred; /* defer_foreign_keys was set, and may still be on */
     bool nests_changes; /* a trigger or view that calls changes() was compiled */

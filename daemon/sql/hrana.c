@@ -36,6 +36,7 @@ static void put_error(struct sql_slot *k, size_t mark, const char *before, struc
     sql_printed(k, buf_append(out, before, strlen(before)));
     sql_printed(k, hrana_put_error(out, &k->error, rc, k->run.commit));
     sql_forget_error(k);
+    k->run.unused = 0; /* this error is the one to report */
 }
 
 /* Even the errors may not fit into the answer. */
@@ -440,7 +441,7 @@ static int attempt_pipeline(struct sql_slot *k, void *requests)
         sql_put(k, "}");
     }
     sql_put(k, "],");
-    return finish(k);
+    return k->run.closes && k->run.unused != 0 ? sql_refuse_unused(k) : finish(k);
 }
 
 static int attempt_cursor(struct sql_slot *k, void *batch)

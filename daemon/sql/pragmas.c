@@ -1,7 +1,8 @@
 /* See pragmas.h. */
 #include "daemon/sql/pragmas.h"
 
-#include <stddef.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <strings.h>
 
 struct pragma
@@ -49,4 +50,26 @@ enum pragma_effect sql_pragma_effect(const char *name, const char *value)
         p++;
     }
     return p->effect;
+}
+
+const char *const sql_preparations[] = {
+    "PRAGMA foreign_keys",       "BEGIN or SAVEPOINT",        "a temporary table, view or trigger",
+    "PRAGMA legacy_alter_table", "PRAGMA recursive_triggers", "PRAGMA case_sensitive_like",
+    "PRAGMA ignore_check_constraints", NULL};
+
+unsigned sql_pragma_prepares(const char *name, const char *value, bool *sets)
+{
+    char words[64];
+
+    snprintf(words, sizeof words, "PRAGMA %s", name);
+    for (unsigned i = 0; value != NULL && sql_preparations[i] != NULL; i++) {
+        if (strcasecmp(words, sql_preparations[i]) == 0) {
+            bool is_on = strtol(value, NULL, 0) > 0 || strcasecmp(value, "on") == 0 ||
+                         strcasecmp(value, "yes") == 0 || strcasecmp(value, "true") == 0; /* as SQLite reads it */
+
+            *sets = 1u << i == PREPARES_KEYS_OFF ? !is_on : is_on;
+            return 1u << i;
+        }
+    }
+    return 0;
 }

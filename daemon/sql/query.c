@@ -105,6 +105,9 @@ static int attempt(struct sql_slot *k, void *data)
     if (q->n_used != (int)json_array_size(q->params)) {
         return bad(k, "params", "more values were given than the statements use");
     }
+    if (k->run.unused != 0) {
+        return sql_refuse_unused(k);
+    }
     return buf_reserve(&k->body, KV_KEY_MAX) == FLO_OK ? sql_commit(k) : SQLITE_NOMEM;
 }
 
@@ -166,6 +169,9 @@ static int run_text(struct sql_slot *k, const json_t *body, struct sql_answer *a
     }
     if (json_is_true(json_object_get(body, "close"))) {
         a->keep_ms = 0;
+    } else if (rc == SQLITE_OK && !k->run.closes && a->keep_ms == 0 && sql_stream_has_state(k)) {
+        rc = SQLITE_INTERRUPT; /* the node began to stop; a null baton would say that there was nothing to keep */
+        sql_answer_failure(k, rc, a);
     }
     if (rc == SQLITE_OK) {
         sql_put(k, "]");

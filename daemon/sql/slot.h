@@ -83,6 +83,7 @@ struct sql_run
     int printed;        /* FLO_OK, or why something is missing in body */
     int64_t changes;    /* rows that the last statement has changed */
     unsigned n_written; /* transactions that have changed the database, or may have */
+    unsigned unused;    /* what its statements have prepared, and none has used yet; see pragmas.h */
     bool is_in_doubt;   /* the outcome of one of these is unknown */
     wire_str commit;    /* the token of the last of these; "": none, or not known */
 };

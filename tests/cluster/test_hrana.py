@@ -274,7 +274,7 @@ class TestProtocol(HranaTest):
         for sql in ("INSERT INTO t(x) VALUES (1); SELECT flotilla_last_commit()", "PRAGMA foreign_keys = off",
                     "PRAGMA defer_foreign_keys = on", "PRAGMA recursive_triggers = on",
                     "PRAGMA legacy_alter_table = on", "CREATE TEMP TABLE u(a)", "BEGIN; DELETE FROM t"):
-            Stream(self).request({"type": "sequence", "sql": "DELETE FROM t WHERE 0; " + sql}, CLOSE)
+            Stream(self).request({"type": "sequence", "sql": f"DELETE FROM t WHERE 0; {sql}; SELECT 1"}, CLOSE)
             results = Stream(self).pipeline(execute("BEGIN IMMEDIATE"), execute(question), CLOSE)
             self.assertEqual([decode(v) for v in results[1]["response"]["result"]["rows"][0]],
                              [0, 0, 0, None, 0, 1, 0, 0, 0], sql)
@@ -321,6 +321,74 @@ class TestProtocol(HranaTest):
         self.assertEqual(s.one("SELECT 1"), 1)
         s.headers["Origin"] = "http://db.example"
         self.refused("SQLITE_AUTH", s.pipeline, 403)
+
+
+class TestPreparations(HranaTest):
+    """@libsql/client closes the stream after each execute(), so nothing lasts until its next one."""
+
+    PREPARATIONS = ("PRAGMA legacy_alter_table = ON", "pragma Recursive_Triggers(1)", "PRAGMA case_sensitive_like = 'yes'",
+                    "PRAGMA main.ignore_check_constraints = true", "SAVEPOINT a", "CREATE TEMP TABLE copy AS SELECT * FROM t",
+                    "CREATE TABLE temp.t(x)", "CREATE TEMP TRIGGER keep DELETE ON t BEGIN SELECT RAISE(ABORT, 'no'); END")
+
+    def setUp(self):
+        super().setUp()
+        self.make("INSERT INTO t VALUES (1, 1)")
+        self.make("CREATE TABLE c(p REFERENCES t ON DELETE CASCADE)")
+        self.make("INSERT INTO c VALUES (1)")
+
+    def script(self, sql, **options):
+        return self.stream(**options).request({"type": "sequence", "sql": sql}, CLOSE)
+
+    def children(self):
+        return self.stream(base=f"/_db/{self.database}/linearizable").one("SELECT count(*) FROM c", close=True)
+
+    def test_what_would_be_lost_is_refused(self):
+        keys_off = [f"PRAGMA foreign_keys = {off}" for off in ("OFF", "0", "no", "'false'", "nonsense")]
+        for sql in *self.PREPARATIONS, *keys_off, "BEGIN", "BEGIN IMMEDIATE":
+            for send in (lambda: self.stream().sql(sql, close=True),
+                         lambda: self.script(f"SELECT 1; {sql}; PRAGMA busy_timeout = 1; PRAGMA foreign_keys")):
+                with self.subTest(sql):
+                    message = self.refused("SQLITE_AUTH", send, 400).message
+                    self.assertIn("/migration/db" if sql in keys_off else "ends with the request", message)
+
+    def test_one_transaction_is_refused_whole(self):
+        for sql in self.PREPARATIONS:
+            status, answer = self.ask(1, {"sql": f"DELETE FROM t; {sql}"})
+            self.assertEqual((status, answer["error"]["code"]), (400, "not_allowed"), sql)
+            self.assertIn("ends with the request", self.run_sql(sql, code=1))
+        self.assertEqual(self.rows(), [1])
+
+    def test_commits_before_the_refusal_are_reported(self):
+        self.refused("PARTLY_WRITTEN", lambda: self.script("INSERT INTO t VALUES (2, 2); PRAGMA foreign_keys = OFF"), 409)
+
+    def test_what_is_used_kept_or_harmless_is_accepted(self):
+        for sql in *self.PREPARATIONS, "PRAGMA foreign_keys = OFF", "BEGIN":
+            self.script(f"{sql}; SELECT 1")
+            s = self.stream()
+            s.sql(sql)
+            s.pipeline(CLOSE)
+        for sql in ("foreign_keys = ON", "foreign_keys", "journal_mode = WAL", "busy_timeout = 5000", "synchronous = OFF",
+                    "defer_foreign_keys = ON", "legacy_alter_table = OFF", "trusted_schema = OFF",
+                    "foreign_keys = OFF; BEGIN; COMMIT; PRAGMA foreign_keys = ON"):
+            self.script(f"PRAGMA {sql}")
+        self.assertEqual(self.ask(1, {"sql": "PRAGMA foreign_keys = OFF"})[0], 200)
+        self.assertIn("nosuch", self.refused("SQLITE_ERROR", lambda: self.script("BEGIN; DROP TABLE nosuch")).message)
+
+    def test_foreign_keys_cannot_be_turned_off_inside_a_transaction(self):
+        steps = batch("BEGIN", "PRAGMA foreign_keys = OFF", "DROP TABLE t")
+        self.assertEqual(self.stream().request(steps, CLOSE)["step_errors"][1]["code"], "SQLITE_AUTH")
+        self.assertEqual((self.rows(), self.children()), ([1], 1))
+        self.script("PRAGMA foreign_keys = OFF; BEGIN; PRAGMA foreign_keys = OFF; DROP TABLE t; COMMIT")
+        self.assertEqual(self.children(), 1)
+
+    def test_the_url_for_migrations_has_foreign_keys_off_for_its_own_requests(self):
+        base = f"/_libsql/{self.database}/migration/db"
+        for node in 1, 2, 3:
+            self.script("PRAGMA foreign_keys = OFF", node=node, base=base)
+            self.script("REPLACE INTO t VALUES (1, 1); PRAGMA foreign_keys = ON", node=node, base=base)
+            self.assertEqual(self.stream(node, base=base).one("PRAGMA foreign_keys", close=True), 0)
+            self.refused("SQLITE_CONSTRAINT", lambda: self.script("INSERT INTO c VALUES (9)", node=node))
+        self.assertEqual(self.children(), 1)
 
 
 class TestStreams(HranaTest):

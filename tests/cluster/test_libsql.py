@@ -263,7 +263,7 @@ class TestLibsql(harness.ClusterTest):
     def configure_kit(self, url, dialect="sqlite"):
         config, = printed("ts")
         (project() / "drizzle.config.ts").write_text(
-            config.replace(MANUAL_URL, url).replace('"sqlite"', f'"{dialect}"'))
+            config.replace(MANUAL_URL.replace("/local/", "/migration/"), url).replace('"sqlite"', f'"{dialect}"'))
         shutil.rmtree(project() / "migrations", ignore_errors=True)
 
     def run_kit(self, default, *commands):
@@ -282,9 +282,19 @@ class TestLibsql(harness.ClusterTest):
     def test_kit_migrate_keeps_child_rows(self):
         self.assertEqual(self.children_after_a_changed_default(self.balanced_url(), "generate", "migrate"), 1)
 
-    def test_kit_push_deletes_child_rows_on_both_servers(self):
-        for url in (self.sqld_url(), self.balanced_url()):
-            self.assertEqual(self.children_after_a_changed_default(url, "push"), 0, url)
+    def test_kit_keeps_child_rows_with_the_manuals_url(self):
+        url = self.balanced_url().replace("/linearizable/", "/migration/")
+        self.assertEqual(self.children_after_a_changed_default(url, "push"), 1)
+        self.create("migrated")
+        self.assertEqual(self.children_after_a_changed_default(url.replace(self.database, "migrated"),
+                                                               "generate", "migrate"), 1)
+
+    def test_kit_push_fails_where_its_rebuild_would_cascade(self):
+        url = self.balanced_url()
+        with self.assertRaisesRegex(AssertionError, "PRAGMA foreign_keys would be lost.*/migration/db"):
+            self.children_after_a_changed_default(url, "push")
+        self.assertEqual(self.value(url, "SELECT group_concat(name) FROM sqlite_schema"), "child,parent")
+        self.assertEqual(self.value(url, "SELECT count(*) FROM child"), "1")
 
     def test_kit_writes_alter_column_in_the_dialect_turso(self):
         self.configure_kit(self.balanced_url(), "turso")

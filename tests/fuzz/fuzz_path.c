@@ -25,17 +25,17 @@ static void check_path(const char *pattern, const char *path)
     }
 }
 
-static void check_url(const char *text, bool linearizable, const char *end)
+static void check_url(const char *text, const char *level, const char *end)
 {
     char path[TEXT_MAX + 64], name[DB_NAME_MAX + 1];
     bool is_valid = db_name_of_text(text, name) == NULL;
     struct http_path p;
 
-    snprintf(path, sizeof path, "/_libsql/%s/%s%s/v2/pipeline", text,
-             linearizable ? "linearizable" : "local", end);
+    snprintf(path, sizeof path, "/_libsql/%s/%s%s/v2/pipeline", text, level, end);
     REQUIRE(http_path_op(path) == SQL_PIPELINE);
     REQUIRE(http_path_match(&request, "/_db/*/v2/pipeline", path, &p));
-    REQUIRE(strcmp(p.name, is_valid ? name : "") == 0 && p.linearizable == linearizable);
+    REQUIRE(strcmp(p.name, is_valid ? name : "") == 0);
+    REQUIRE(p.linearizable == (strcmp(level, "local") != 0) && p.migrates == (strcmp(level, "migration") == 0));
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
@@ -48,8 +48,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     check_path("/_db/*/sql", text);
     check_path("/_db/*/v2", text);
     for (size_t i = 0; i < sizeof ends / sizeof ends[0]; i++) {
-        check_url(text, false, ends[i]);
-        check_url(text, true, ends[i]);
+        check_url(text, "local", ends[i]);
+        check_url(text, "linearizable", ends[i]);
+        check_url(text, "migration", ends[i]);
     }
     return 0;
 }

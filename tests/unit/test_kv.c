@@ -290,6 +290,7 @@ static unsigned ask(struct sql_slot *k, enum sql_op op, const char *id,
     struct sql_request r = {.op = op,
                            .slot = k->slot,
                            .again = again,
+                           .continues = k->stream.is_kept,
                            .may_write = sql_class_of_slot(k->slot) >= SQL_WRITE,
                            .limit = 100,
                            .timeout_ms = ask_ms,
@@ -644,6 +645,20 @@ static void test_refused_sql(void **state)
     }
     assert_int_equal(query(SQL_WRITE, "{\"sql\":\"VACUUM INTO 'x.db'\"}"), 500);
     assert_int_equal(query(SQL_WRITE, "{\"sql\":\"VACUUM\"}"), 500);
+}
+
+/* A stream that a stopping node cannot keep is not answered as if it had nothing to keep. */
+static void test_stream_of_a_stopping_node(void **state)
+{
+    struct sql_slot k;
+
+    (void)state;
+    assert_int_equal(query(SQL_LOCAL, "{\"sql\":\"SELECT 1\"}"), 200); /* sets any and name */
+    sql_slot_init(&k, any, 3, (uint8_t)sql_slots_of(true, SQL_STREAM).first, &stopping);
+    assert_int_equal(ask(&k, SQL_QUERY, name, "{\"baton\":null,\"sql\":\"BEGIN\"}", 0, false), 200);
+    atomic_store(&stopping, true);
+    assert_int_equal(ask(&k, SQL_QUERY, name, "{\"baton\":null,\"sql\":\"\"}", 0, false), 503);
+    sql_slot_close(&k);
 }
 
 /* A reader writes nothing, in whatever way. */
@@ -1246,6 +1261,7 @@ int main(int argc, char **argv)
         cmocka_unit_test_setup_teardown(test_wrong_queries, setup, teardown),
         cmocka_unit_test_setup_teardown(test_all_or_nothing, setup, teardown),
         cmocka_unit_test_setup_teardown(test_refused_sql, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_stream_of_a_stopping_node, setup, teardown),
         cmocka_unit_test_setup_teardown(test_readers, setup, teardown),
         cmocka_unit_test_setup_teardown(test_limits_of_sql_in_time, setup, teardown),
         cmocka_unit_test_setup_teardown(test_unknown_outcome_of_sql, setup, teardown),
