@@ -120,7 +120,9 @@ static int choose_sqlite(const struct settings *s)
 
     /* Or each connection begins with 20 pages of cache, which those of a replica never use. */
     (void)sqlite3_config(SQLITE_CONFIG_PAGECACHE, NULL, 0, 0);
-    return library_choose(s->sqlite_library, s->sqlite_extensions, s->argv, why) ? 0 : settings_fail("%s", why);
+    return library_choose(s->sqlite_library, s->sqlite_extensions, s->argv, why) && library_check(why)
+               ? 0
+               : settings_fail("%s", why);
 }
 
 static _Noreturn void exit_after_output(int code)

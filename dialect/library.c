@@ -3,14 +3,18 @@
 
 #include <dlfcn.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <link.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #define VERSION_MIN 3037000
 
-/* Not the setting's own variable, which would override the file when the settings are read again. */
+/* Not the settings' own variables, which would override the file when the settings are read again. */
+#define CHOSEN_LIBRARY "FLOTILLA_CHOSEN_LIBRARY"
 #define CHOSEN_EXTENSIONS "FLOTILLA_CHOSEN_EXTENSIONS"
 
 static bool is_chosen;
@@ -97,6 +101,38 @@ static int call(void *library, const char *name)
     return function != NULL ? function() : 0;
 }
 
+/* Names one of SQLite's functions that this program calls and the library lacks, or is NULL. The loader would notice
+ * only at the first call, or take the system's function instead. */
+static const char *find_missing(void *library)
+{
+    static char reason[128];
+    int fd = open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
+    size_t size = (size_t)lseek(fd, 0, SEEK_END);
+    char *file = mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0);
+    const ElfW(Ehdr) *head = (void *)file;
+    const ElfW(Shdr) *sections;
+
+    close(fd);
+    if (file == MAP_FAILED) {
+        return "this program cannot read /proc/self/exe, which lists the functions that it needs";
+    }
+    reason[0] = '\0';
+    sections = (void *)(file + head->e_shoff);
+    for (const ElfW(Shdr) *s = sections; s < sections + head->e_shnum; s++) {
+        const ElfW(Sym) *symbols = (void *)(file + s->sh_offset);
+
+        for (size_t i = 0; s->sh_type == SHT_DYNSYM && i < s->sh_size / sizeof *symbols; i++) {
+            const char *name = file + sections[s->sh_link].sh_offset + symbols[i].st_name;
+
+            if (symbols[i].st_shndx == SHN_UNDEF && strncmp(name, "sqlite3_", 8) == 0 && dlsym(library, name) == NULL) {
+                snprintf(reason, sizeof reason, "it was built without %s(), which Flotilla needs", name);
+            }
+        }
+    }
+    munmap(file, size);
+    return reason[0] != '\0' ? reason : NULL;
+}
+
 /* Returns only after a failure, with its reason. */
 static const char *restart_with(const char *path, char **argv)
 {
@@ -119,9 +155,10 @@ static const char *restart_with(const char *path, char **argv)
     return reason;
 }
 
-/* NULL if this process uses that library, or else the reason why it cannot. */
+/* NULL if this process uses that library, or else the reason why it cannot. Without argv it does not restart. */
 static const char *choose_library(const char *path, char **argv)
 {
+    const char *missing;
     void *library;
 
     if (path[0] != '/' || strpbrk(path, " :") != NULL) {
@@ -137,7 +174,34 @@ static const char *choose_library(const char *path, char **argv)
     if (call(library, "sqlite3_threadsafe") == 0 || dlsym(library, "sqlite3_load_extension") == NULL) {
         return "it was built without threads or loadable extensions";
     }
-    return dlsym(library, "sqlite3_open") == dlsym(RTLD_DEFAULT, "sqlite3_open") ? NULL : restart_with(path, argv);
+    missing = find_missing(library);
+    if (missing != NULL || dlsym(library, "sqlite3_open") == dlsym(RTLD_DEFAULT, "sqlite3_open")) {
+        return missing;
+    }
+    return argv != NULL ? restart_with(path, argv) : "it could not be loaded when this process started";
+}
+
+/* SQLite recommends builds that neither start by themselves nor count their memory. Its heap limit needs the count. */
+static void start(void)
+{
+    (void)sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 1); /* too late if the library has started itself */
+    (void)sqlite3_initialize();                       /* a failure shows at the first connection */
+}
+
+bool library_check(char why[LIBRARY_WHY_BYTES])
+{
+    const char *path = getenv(CHOSEN_LIBRARY), *problem;
+    bool is_named = path != NULL && path[0] != '\0';
+    void *probe;
+
+    problem = is_named ? choose_library(path, NULL) : NULL;
+    if (problem == NULL) {
+        start();
+        probe = sqlite3_malloc(1);
+        problem = sqlite3_memory_used() > 0 ? NULL : "it does not count its memory, so requests would have no limit";
+        sqlite3_free(probe);
+    }
+    return problem == NULL || fail(why, "sqlite_library", is_named ? path : "the system's SQLite", problem);
 }
 
 bool library_choose(const char *path, const char *extensions, char **argv, char why[LIBRARY_WHY_BYTES])
@@ -145,7 +209,11 @@ bool library_choose(const char *path, const char *extensions, char **argv, char 
     const char *problem = path[0] != '\0' ? choose_library(path, argv) : NULL;
 
     is_chosen = path[0] != '\0' || extensions[0] != '\0';
-    return problem != NULL ? fail(why, "sqlite_library", path, problem) : choose_extensions(extensions, why);
+    if (problem != NULL || setenv(CHOSEN_LIBRARY, path, 1) != 0) {
+        return fail(why, "sqlite_library", path, problem != NULL ? problem : strerror(ENOMEM));
+    }
+    start();
+    return choose_extensions(extensions, why);
 }
 
 bool library_is_chosen(void)

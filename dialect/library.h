@@ -14,6 +14,10 @@
  * any thread or lasting effect. False: why says which file cannot be used. */
 bool library_choose(const char *path, const char *extensions, char **argv, char why[LIBRARY_WHY_BYTES]);
 
+/* Start SQLite in the daemon or a worker. False unless it is the chosen library, is still fit, and can limit its
+ * memory. The loader only warns of a preloaded file that is gone, and the file may have been replaced. */
+bool library_check(char why[LIBRARY_WHY_BYTES]);
+
 /* True if either setting has named something. */
 bool library_is_chosen(void);
 

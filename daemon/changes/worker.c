@@ -13,6 +13,7 @@
 #include "core/error.h"
 #include "daemon/base/child.h"
 #include "daemon/changes/event.h"
+#include "dialect/library.h"
 
 #define MEMORY_MAX (2ul << 30) /* the page maps of the largest database fit */
 #define NICE 10
@@ -155,7 +156,7 @@ static void limit_resources(const struct changes_order *order)
 int changes_worker_main(int argc, char **argv)
 {
     static struct reader r;
-    static char folder[TRACK_PATH_BYTES];
+    static char folder[TRACK_PATH_BYTES], why[LIBRARY_WHY_BYTES];
 
     if (argc != 4 || recv(CHANGES_WORKER_FD, &r.order, sizeof r.order, MSG_WAITALL) != sizeof r.order) {
         fputs("flotillad: " CHANGES_WORKER_FLAG " is for internal use only\n", stderr);
@@ -166,8 +167,9 @@ int changes_worker_main(int argc, char **argv)
     child_follow_owner(argv[2]);
     snprintf(folder, sizeof folder, "%s/" MOMENTS_DIRECTORY, argv[2]);
     output_init(&r.out, CHANGES_WORKER_FD);
-    r.differ = differ_new(folder, r.why);
-    if (r.differ == NULL) {
+    if (!library_check(why)) {
+        output_fail(&r.out, fail_with(r.why, FLO_IO, "%s", why), r.why);
+    } else if ((r.differ = differ_new(folder, r.why)) == NULL) {
         output_fail(&r.out, FLO_NOMEM, flo_strerror(FLO_NOMEM));
     } else {
         output_fail(&r.out, stream(&r, argv[2]), r.why);

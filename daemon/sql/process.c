@@ -92,6 +92,9 @@ static void take_state(struct sql_process *p, const struct sql_frame *f)
     if (f->ready) {
         log_info("kv_ready", "db=%s", log_db(service->name));
         sql_worker_up(service);
+    } else if (service->o.sql) {
+        sql_process_kill(p);
+        sql_refuse_queued(service, f->why);
     } else {
         log_warn("kv_waits", "db=%s reason=%s", log_db(service->name), log_quote(f->why));
     }

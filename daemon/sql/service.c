@@ -295,6 +295,15 @@ void sql_worker_down(struct sql_process *p)
     }
 }
 
+void sql_refuse_queued(struct sql_service *service, const char *why)
+{
+    for (enum sql_class c = SQL_LOCAL; c < SQL_CLASSES; c++) {
+        while (service->queues[c].first != NULL) {
+            sql_job_end(service->queues[c].first, "worker_down", why);
+        }
+    }
+}
+
 /* ---- Time ---------------------------------------------------------------- */
 
 static const char *why_late(const struct sql_job *job)
@@ -482,7 +491,7 @@ static void withdraw(struct sql_job *job)
 
 void sql_job_end(struct sql_job *job, const char *code, const char *message)
 {
-    assert(job->pending && !may_commit(job));
+    assert(job->pending && (job->queued || !may_commit(job)));
     withdraw(job);
     sql_job_refuse(job, 503, code, message);
 }

@@ -114,6 +114,9 @@ int sql_answered(struct sql_process *p, const struct sql_answer *a);
 void sql_worker_up(struct sql_service *service);
 void sql_worker_down(struct sql_process *p);
 
+/* A worker for SQL has said why it cannot start. */
+void sql_refuse_queued(struct sql_service *service, const char *why);
+
 /* ---- schedule.c ---- */
 
 /* Has the slot a request under way, or a stream? */

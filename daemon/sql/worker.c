@@ -14,12 +14,14 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "core/dirfile.h"
 #include "daemon/base/child.h"
 #include "daemon/base/log.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker_slots.h"
+#include "dialect/library.h"
 
 /* ---- The extension ------------------------------------------------------- */
 
@@ -63,7 +65,7 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
                                       .out = PTHREAD_MUTEX_INITIALIZER,
                                       .in = PTHREAD_MUTEX_INITIALIZER,
                                       .told = -1};
-    char dir[DIRFILE_PATH_BYTES], name[DIRFILE_PATH_BYTES];
+    char dir[DIRFILE_PATH_BYTES], name[DIRFILE_PATH_BYTES], why[LIBRARY_WHY_BYTES];
 
     if (argc != 6) {
         fputs("flotillad: " SQL_WORKER_FLAG " is for internal use only\n",
@@ -82,6 +84,15 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
         sql_limits_count_json();
         /* The main thread only interrupts, which takes no mutex. */
         sqlite3_config(SQLITE_CONFIG_SINGLETHREAD);
+    }
+    if (!library_check(why)) {
+        log_error("sqlite_library_unusable", "reason=%s", log_quote(why));
+        why[WIRE_STR_MAX] = '\0';
+        sql_slots_tell_state(&w, false, why);
+        if (w.any) {
+            pause(); /* the daemon kills it once it has read the reason */
+        }
+        return 1;
     }
     child_follow_owner(dirname(dir));
     if (!load_extension(extension)) {

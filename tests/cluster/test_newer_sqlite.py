@@ -2,9 +2,10 @@
 """The application has the newest SQLite and functions of its own. Every command works or says why it cannot,
 and none harms the database. With the application's SQLite in the node's settings, all of them work.
 
-Skipped without npm: sqlitebuild.py."""
+Skipped without npm (sqlitebuild.py), but for the tests of libraries that are unfit."""
 import json
 import os
+import pathlib
 import sqlite3
 import subprocess
 from unittest import mock
@@ -12,6 +13,7 @@ from unittest import mock
 import harness
 import sqlitebuild
 from harness import SLOWNESS, wait_for
+from test_sql import SqlTest, kill_workers
 
 OWN_FUNCTIONS = str(harness.BUILD / "tests/cluster/own_functions.so")
 TIME, WORDS, DOCUMENT = "('2026-03-04 05:06:07.25')", "('Öl'), ('ähre'), ('Übung'), ('été')", """('{"a":1}')"""
@@ -247,6 +249,68 @@ class TestWithSettings(NewerTest):
         self.assertEqual(json.loads(answer.stdout), [{"v": c.one("SELECT sqlite_version()"), "f": "ä"}])
         for call in f"load_extension('{OWN_FUNCTIONS}')", "icu_load_collation('de', 'NOCASE', 'PRIMARY')":
             self.assertIn("not allowed", self.cli("sql", self.database, f"SELECT {call}", codes=[1]).stderr)
+
+
+class TestUnfitLibrary(SqlTest):
+    """The libraries are the system's libsqlite3.a, with a function hidden or some code that runs first."""
+
+    nodes = 1
+    NO_COUNT = "sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0);"
+
+    @classmethod
+    def setUpClass(cls):
+        cls.library = cls.build(cls.NO_COUNT)
+        cls.env = {**harness.PATIENT, "FLOTILLA_SQLITE_LIBRARY": str(cls.library)}
+        super().setUpClass()
+
+    @staticmethod
+    def build(first="", hides="none", soname="libsqlite3.so.0"):
+        folder = pathlib.Path(harness.make_directory())
+        (folder / "first.c").write_text(
+            f"#include <sqlite3.h>\n__attribute__((constructor)) static void first(void) {{ {first} }}\n")
+        (folder / "exports").write_text(f"{{ global: sqlite3*; local: {hides}; *; }};")
+        subprocess.run(["cc", "-shared", "-fPIC", "-o", "own.so", "first.c",
+                        f"-Wl,-Bsymbolic,--version-script=exports,-soname,{soname}", "-Wl,--whole-archive",
+                        "-l:libsqlite3.a", "-Wl,--no-whole-archive", "-lm"], cwd=folder, check=True, timeout=60 * SLOWNESS)
+        return folder / "own.so"
+
+    def test_the_daemon_and_commands_refuse_it_at_their_start(self):
+        self.make()
+        lacking = [(self.build(hides="sqlite3_progress_handler", soname=soname), "without sqlite3_progress_handler")
+                   for soname in ("libsqlite3.so.0", "libother.so")]
+        for library, reason in *lacking, (self.build(self.NO_COUNT + "sqlite3_initialize();"), "count its memory"):
+            done = subprocess.run([*self.cluster[1].argv, "--check", f"--sqlite-library={library}"], capture_output=True,
+                                  text=True, timeout=60 * SLOWNESS, env=harness.child_environment())
+            self.assertRegex(f"{done.returncode} {done.stderr}", f"^2 .*sqlite_library: .*{reason}")
+        with mock.patch.dict(self.cluster.env, FLOTILLA_SQLITE_LIBRARY=str(self.build(hides="sqlite3_step"))):
+            self.assertIn("without sqlite3_step", self.cluster.cli("backup", self.database, "copy").stderr)
+
+    def test_memory_is_limited_although_the_library_would_not_count_it(self):
+        self.make()
+        large = " + ".join(f"length(hex(zeroblob({20_000_000 + i})))" for i in range(10))
+        status, answer = self.ask(1, {"sql": f"SELECT {large}"})
+        self.assertEqual(status, 500)
+        self.assertIn("MiB of memory", answer["error"]["message"])
+
+    def test_no_worker_runs_while_the_file_is_gone_or_unfit(self):
+        node, aside = self.cluster[1], self.library.with_name("aside")
+        insert = {"sql": "INSERT INTO t(x) VALUES (1)"}
+        self.make()
+        self.make("INSERT INTO t(x) VALUES (0)")
+        for other, reason in (None, "No such file"), (self.build(hides="sqlite3_step"), "without sqlite3_step"):
+            self.library.rename(aside)
+            try:
+                if other is not None:
+                    other.rename(self.library)
+                kill_workers(node)
+                status, answer = self.ask(1, insert)
+                self.assertEqual((status, answer.get("error", {}).get("code")), (503, "worker_down"))
+                self.assertRegex(answer["error"]["message"], f"sqlite_library: .*{reason}")
+                self.assertIn(reason, self.cluster.cli("changes", self.database, "--from", "1").stderr)
+            finally:
+                aside.rename(self.library)
+            wait_for("a worker with the library", lambda: self.ask(1, insert)[0] == 200, 30)
+        self.assertEqual(self.ask(1, {"sql": "SELECT sum(x) FROM t"})[1]["results"][0]["rows"], [[2]])
 
 
 if __name__ == "__main__":
