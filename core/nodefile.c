@@ -60,6 +60,10 @@ static bool parse_line(const char *line, struct peer_line *out)
         p.rec.identity == 0) {
         return false;
     }
+    line += end;
+    if (sscanf(line, " %45[0-9a-f.:]%n", p.ip, &end) != 1 || (line[end] != '\0' && line[end] != ' ')) {
+        p.ip[0] = '\0';
+    }
     p.rec.removed = removed != 0;
     *out = p;
     return true;
@@ -101,7 +105,7 @@ unsigned peers_parse(const char *text, struct peer_line out[MEMBERS_KNOWN_MAX],
 
 int peers_print_line(const struct peer_line *in, char *out, size_t max)
 {
-    return snprintf(out, max, "%" PRIu32 " %016" PRIx64 " %" PRIu64 " %d %s\n",
+    return snprintf(out, max, "%" PRIu32 " %016" PRIx64 " %" PRIu64 " %d %s%s%s\n",
                     in->rec.id, in->rec.identity, in->index, in->rec.removed,
-                    in->rec.address);
+                    in->rec.address, in->ip[0] != '\0' ? " " : "", in->ip);
 }

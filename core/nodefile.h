@@ -12,11 +12,12 @@
  *
  * "peers", a line for each node that was ever seen, this one too:
  *
- *   NUMBER IDENTITY INDEX REMOVED ADDRESS
+ *   NUMBER IDENTITY INDEX REMOVED ADDRESS [IP]
  *
  * identity: 16 hex digits, never 0; index: of its record in raft's log, 0: none
  * yet; removed 0|1; address host:port, without blanks, at most
- * MEMBER_ADDRESS_MAX bytes; after a blank, a later release may add more. Both files
+ * MEMBER_ADDRESS_MAX bytes; ip: where it last answered, if it was dialled by name, so that
+ * guests need no name server. After a blank, a later release may add more. Both files
  * are written whole or not at all (core/dirfile.h), so what does not parse was damaged,
  * or written by somebody else. Of "peers" the other lines count then.
  *
@@ -48,6 +49,7 @@
 #define MEMBERS_KNOWN_MAX 64 /* numbers that are remembered, removed ones too */
 
 #define CLUSTER_NAME_MAX 63
+#define PEER_IP_MAX 45
 
 struct identity_file
 {
@@ -61,6 +63,7 @@ struct peer_line
 {
     struct member_record rec;
     uint64_t index;
+    char ip[PEER_IP_MAX + 1]; /* or "" */
 };
 
 /* 1 to CLUSTER_NAME_MAX bytes, and none of them a control character. */

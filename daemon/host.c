@@ -422,6 +422,13 @@ static void reached(void *data, uint32_t id, const char *address)
     standing_accepted(n, id);
 }
 
+static void resolved(void *data, uint32_t id, const char *ip)
+{
+    const struct node *n = data;
+
+    members_resolved(n->members, id, ip);
+}
+
 static void found(void *data, uint32_t id, const char *address)
 {
     const struct node *n = data;
@@ -508,6 +515,7 @@ static int start_transport(struct node *n)
                                     .guest_refused = guest_refused,
                                     .address_of = address_of,
                                     .reached = reached,
+                                    .resolved = resolved,
                                     .found = found,
                                     .refused = refused};
     int rc = transport_init(n->transport, n->loop, s->id, s->cluster, n->identity, node_address(n),

@@ -31,9 +31,10 @@
  * the process id, what needs a link answers FLO_IO in the child, and
  * leader_link_connect drops the copy and connects anew.
  *
- * Limit: a member's address that is a name is looked up by libc, which knows no
- * deadline of ours; numbers are not looked up, and a name's addresses are kept
- * until a connection to them fails.
+ * NAMES. libc's lookups block, and know no deadline of ours. So a member is first tried at the
+ * IP address that the daemon has noted. Its name is looked up only if there is none, or no leader
+ * is found for GUEST_LOOKUP_AFTER_MS. A name server then has a second to answer, and after a
+ * timeout no name is looked up for GUEST_LOOKUP_PAUSE_MS.
  *
  * Whoever uses it holds its owner's mutex. */
 #ifndef FLOTILLA_EXT_LEADER_LINK_H
@@ -52,6 +53,8 @@
 #define GUEST_GLANCE_MS 100  /* the same, while another answer is awaited */
 #define GUEST_GRACE_MS 250   /* for an answer that needs no waiting */
 #define GUEST_SILENCE_MS 2500 /* without a byte while an answer is due: the link is lost */
+#define GUEST_LOOKUP_AFTER_MS 1000 /* outlasts most elections */
+#define GUEST_LOOKUP_PAUSE_MS 10000
 
 struct link_member
 {
@@ -59,7 +62,9 @@ struct link_member
     uint64_t identity; /* 0: only another node's word says who it is */
     char address[MEMBER_ADDRESS_MAX + 1];
     bool near;           /* the same host as this directory's node */
-    struct addrinfo *at; /* owned; NULL: not looked up */
+    char ip[PEER_IP_MAX + 1]; /* as in the peers file */
+    struct addrinfo *at; /* owned; NULL: not known */
+    bool is_current;     /* `at` comes from the address itself, not from `ip`, and has not failed since */
 };
 
 struct leader_link
@@ -79,6 +84,8 @@ struct leader_link
     bool tls_only; /* nothing is said without it */
     struct link_member *members; /* owned; live ones, this node among them */
     unsigned n_members;
+    int64_t searching_since; /* for a leader; 0: one was found */
+    int64_t lookups_paused_until;
     uint32_t leader; /* who leads, or led last; 0: not known */
     /* Where another node says it is reached; "": as the files say. */
     char leader_address[MEMBER_ADDRESS_MAX + 1];

@@ -14,6 +14,7 @@
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
+#include <resolv.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -27,6 +28,7 @@
 #include "core/home_record.h"
 
 #define CONNECT_TRIPS 3 /* one round trip each for TCP, our handshake and the greeting */
+#define LOOKUP_TIMEOUT_MS 900 /* the resolver's second, less its rounding */
 #define PAUSE_FIRST_MS 5
 #define PAUSE_MAX_MS 20 /* a new leader waits 250 ms for claims */
 
@@ -161,8 +163,9 @@ static void keep_lookup(struct leader_link *g, struct link_member *m)
 {
     for (unsigned i = 0; i < g->n_members; i++) {
         struct link_member *old = &g->members[i];
-        if (old->id == m->id && strcmp(old->address, m->address) == 0) {
+        if (old->id == m->id && strcmp(old->address, m->address) == 0 && strcmp(old->ip, m->ip) == 0) {
             m->at = old->at;
+            m->is_current = old->is_current;
             old->at = NULL;
         }
     }
@@ -187,6 +190,7 @@ static int take_members(struct leader_link *g, const struct identity_file *self,
         m->id = rec->id;
         m->identity = rec->identity;
         memcpy(m->address, rec->address, sizeof m->address);
+        memcpy(m->ip, lines[i].ip, sizeof m->ip);
         m->near = own != NULL && same_host(rec->address, own->rec.address);
         keep_lookup(g, m);
         count++;
@@ -224,21 +228,50 @@ int leader_link_members(struct leader_link *g)
 
 /* ---- One connection ------------------------------------------------------ */
 
-static void look_up(struct link_member *m)
+static struct addrinfo *resolve(const char *host, const char *port, int flags)
 {
-    struct addrinfo hints = {.ai_family = AF_UNSPEC,
-                             .ai_socktype = SOCK_STREAM,
-                             .ai_flags = AI_NUMERICHOST | AI_NUMERICSERV};
-    char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
+    const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV | flags};
+    struct addrinfo *at;
 
-    if (m->at != NULL || address_split(m->address, host, port) != FLO_OK) {
+    return getaddrinfo(host, port, &hints, &at) == 0 ? at : NULL;
+}
+
+/* By default, a silent name server costs 10 s. The resolver's settings are this thread's own. */
+static struct addrinfo *look_up(struct leader_link *g, const char *host, const char *port)
+{
+    int64_t began = frames_now();
+    struct addrinfo *at;
+
+    (void)res_init();
+    _res.retrans = _res.retry = 1;
+    at = resolve(host, port, 0);
+    (void)res_init();
+    if (at == NULL && frames_now() - began >= LOOKUP_TIMEOUT_MS) {
+        g->lookups_paused_until = frames_now() + GUEST_LOOKUP_PAUSE_MS;
+    }
+    return at;
+}
+
+static void locate(struct leader_link *g, struct link_member *m)
+{
+    char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
+    int64_t now = frames_now();
+    /* The daemon notes no IP address for itself, and is seldom there when a guest searches. */
+    bool is_needed = (m->ip[0] == '\0' && (m->id != g->self.node || g->n_members == 1)) ||
+                     now - g->searching_since >= GUEST_LOOKUP_AFTER_MS;
+    struct addrinfo *at;
+
+    if (m->is_current || address_split(m->address, host, port) != FLO_OK) {
         return;
     }
-    if (getaddrinfo(host, port, &hints, &m->at) != 0) {
-        hints.ai_flags = AI_NUMERICSERV;
-        if (getaddrinfo(host, port, &hints, &m->at) != 0) {
-            m->at = NULL;
-        }
+    at = resolve(host, port, AI_NUMERICHOST);
+    if (at == NULL && is_needed && now >= g->lookups_paused_until) {
+        at = look_up(g, host, port);
+    }
+    m->is_current = at != NULL;
+    if (at != NULL || m->at == NULL) {
+        forget_lookup(m);
+        m->at = at != NULL ? at : resolve(m->ip, port, AI_NUMERICHOST);
     }
 }
 
@@ -290,7 +323,6 @@ static int open_link(struct leader_link *g, struct link_member *m, int64_t deadl
             return FLO_OK;
         }
     }
-    forget_lookup(m); /* a name may have another address by now */
     return leader_link_fail(g, FLO_IO, "cannot be reached", m->address);
 }
 
@@ -432,7 +464,7 @@ static int try_member(struct leader_link *g, struct link_member *m)
         return leader_link_fail(g, FLO_OPENLY,
                                 "cannot read guest.key, which encryption needs", g->dir);
     }
-    look_up(m); /* first, or a slow name server would leave no time to connect */
+    locate(g, m); /* first, or a slow name server would leave no time to connect */
     deadline = frames_now() + (g->elsewhere ? GUEST_GLANCE_MS : g->connect_ms);
     if (g->has_key) {
         rc = reach(g, m, true, &deadline);
@@ -447,6 +479,10 @@ static int try_member(struct leader_link *g, struct link_member *m)
     if (rc != FLO_OK) {
         leader_link_disconnect(g);
     }
+    if (!m->is_current && (rc == FLO_IDENTITY || rc == FLO_VERSION)) {
+        return FLO_IO; /* another node may have that address now */
+    }
+    m->is_current = m->is_current && (rc == FLO_OK || rc == FLO_NOTLEADER);
     return rc;
 }
 
@@ -494,6 +530,8 @@ static struct link_member *place_leader(struct leader_link *g)
     if (m != NULL) {
         forget_lookup(m);
         strcpy(m->address, g->leader_address);
+        m->ip[0] = '\0';
+        m->is_current = false;
     }
     return m;
 }
@@ -569,6 +607,7 @@ static int one_round(struct leader_link *g, struct round *r)
                 forget_leader(g); /* somebody was wrong about it */
             }
             g->leader = id;
+            g->searching_since = 0;
             return FLO_OK;
         }
         note_answer(g, r, id, rc);
@@ -611,6 +650,9 @@ int leader_link_connect(struct leader_link *g, int64_t deadline)
     if (home_is_copy(g->dir)) {
         return leader_link_fail(g, FLO_NOLEADER, "no leader is asked",
                                 home_explain(g->dir, "this directory is a copy: " HOME_COPY_ADVICE));
+    }
+    if (g->searching_since == 0 || frames_now() - g->searching_since > GUEST_LOOKUP_PAUSE_MS) {
+        g->searching_since = frames_now(); /* an old search may have ended with the daemon's return */
     }
     for (;;) {
         struct round r = {FLO_OK, 0, false};

@@ -230,7 +230,9 @@ static void save(struct members *m)
     for (unsigned i = 0; i < m->n; i++) {
         const struct known_member *k = &m->list[i];
         if (k->rec.identity != 0) {
-            const struct peer_line line = {.rec = k->rec, .index = k->index};
+            struct peer_line line = {.rec = k->rec, .index = k->index};
+
+            memcpy(line.ip, k->ip, sizeof line.ip);
             at += (size_t)peers_print_line(&line, j->text + at,
                                            sizeof j->text - at);
         }
@@ -238,6 +240,16 @@ static void save(struct members *m)
     m->save_at = 0;
     m->n_saving++;
     worker_post(&m->node->background, &j->job);
+}
+
+void members_resolved(struct members *m, uint32_t id, const char *ip)
+{
+    struct known_member *k = find(m, id);
+
+    if (k != NULL && strcmp(k->ip, ip) != 0) {
+        snprintf(k->ip, sizeof k->ip, "%s", ip);
+        save(m);
+    }
 }
 
 void members_tick(struct members *m)
@@ -266,6 +278,7 @@ static void load(struct members *m)
         if (k != NULL) {
             k->rec = lines[i].rec;
             k->index = lines[i].index;
+            memcpy(k->ip, lines[i].ip, sizeof k->ip);
         }
     }
     m->gaps = rc != FLO_OK || skipped > 0;

@@ -48,6 +48,7 @@ struct known_member
     char reached[MEMBER_ADDRESS_MAX + 1]; /* where it answered last; "": nowhere yet */
     char former[MEMBER_ADDRESS_MAX + 1];  /* `reached`, if the log has named another address since */
     char claimed[MEMBER_ADDRESS_MAX + 1]; /* where it last said that it is: discovery.h */
+    char ip[PEER_IP_MAX + 1];             /* for guests: core/nodefile.h */
     uint64_t index;           /* of its record in raft's log; 0: none yet */
     uint64_t refused;  /* the last wrong identity that was logged, 0: none */
     uint64_t quiet_until; /* uv_now(): no other one is logged before */
@@ -104,7 +105,10 @@ void members_found(struct members *m, uint32_t id, const char *address);
 /* It answered there, with its identity. */
 void members_reached(struct members *m, uint32_t id, const char *address);
 
-/* The same, also if it was removed. */
+/* It answered at this IP address, which its name has led to; "" if it was dialled by a number. */
+void members_resolved(struct members *m, uint32_t id, const char *ip);
+
+/* As members_live, also if it was removed. */
 const struct known_member *members_known(const struct members *m, uint32_t id);
 
 /* The member with that address or number, as people write it; else NULL. */

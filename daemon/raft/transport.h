@@ -79,6 +79,8 @@ struct transport_hooks
     const char *(*address_of)(void *data, uint32_t id, unsigned attempt);
     /* It was there, and is who it should be. May be NULL. */
     void (*reached)(void *data, uint32_t id, const char *address);
+    /* It has answered, also to a call back, at this IP address of a name; "": it was no name. May be NULL. */
+    void (*resolved)(void *data, uint32_t id, const char *ip);
     /* A call back has found the caller there. May be NULL. */
     void (*found)(void *data, uint32_t id, const char *address);
     /* That node does not accept this directory (FLO_IDENTITY). Or it has called back, and reached another

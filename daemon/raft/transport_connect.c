@@ -83,11 +83,26 @@ static int judge_answer(struct conn *conn)
     return rc;
 }
 
+static void tell_resolved(const struct conn *conn)
+{
+    const struct transport *t = conn->impl->t;
+    char ip[INET6_ADDRSTRLEN] = "";
+
+    if (t->hooks.resolved != NULL &&
+        (conn->n_tried == 0 ||
+         uv_ip_name((const struct sockaddr *)&conn->addresses.of[conn->n_tried - 1], ip, sizeof ip) == 0)) {
+        t->hooks.resolved(t->hooks.data, conn->peer, ip);
+    }
+}
+
 static void answer_is_there(struct conn *conn)
 {
     int rc = judge_answer(conn);
     struct channel *channel;
 
+    if (rc == FLO_OK && conn->kind != HANDSHAKE_PROBE) {
+        tell_resolved(conn);
+    }
     if (rc != FLO_OK || is_question(conn)) {
         conn_finish(conn, rc);
         return;

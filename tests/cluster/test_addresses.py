@@ -7,6 +7,7 @@ import threading
 
 import harness
 import lab
+import suite
 from harness import wait_for
 from machines import JoinTest, voters
 
@@ -60,6 +61,34 @@ class TestNames(JoinTest):
         self.b.kill()
         self.b.cli("cluster", "start", "--timeout", 1, code=4)
         wait_for("status to name it", lambda: "node 2 has trouble with DNS: it cannot look up" in self.b.status(), 30)
+
+    def guest_of_three(self):
+        """A client on the third machine, whose daemon is dead."""
+        self.c = self.machine()
+        self.c.cli("join", self.a.invite(), *self.by_name(self.c))
+        self.c.sql("INSERT INTO t VALUES (0)")
+        wait_for("the others' IP addresses", lambda: all(f" {m.host}\n" in (self.c.dir / "peers").read_text()
+                                                         for m in (self.a, self.b)))
+        self.c.kill()
+        with self.c.inside():
+            return self.enterContext(harness.Client(self.c.dir / "app.db"))
+
+    @suite.alone
+    def test_a_silent_name_server_holds_no_failover(self):
+        guest = self.guest_of_three()
+        self.dns.delay_s = 600
+        guest.sql("INSERT INTO t VALUES (1)", limit=15)
+        self.a.kill()
+        with harness.Timed() as t, self.assertRaisesRegex(harness.SqlError, "locked"):
+            guest.sql("INSERT INTO t VALUES (2)", limit=15)
+        suite.assert_deadline(t.seconds, 6.5 * harness.SLOWNESS)
+
+    def test_a_guest_looks_up_names_whose_noted_addresses_are_outdated(self):
+        guest = self.guest_of_three()
+        peers, a, b = self.c.dir / "peers", self.a.host, self.b.host
+        peers.write_text(re.sub(f" ({a}|{b})$", lambda m: f" {b if m[1] == a else a}", peers.read_text(), flags=re.M))
+        guest.sql("PRAGMA busy_timeout=30000")
+        guest.sql("INSERT INTO t VALUES (1)")
 
 
 class TestNewAddresses(JoinTest):

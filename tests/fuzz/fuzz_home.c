@@ -1,11 +1,26 @@
-/* The file flotilla.id.home (core/home_record.h).
+/* The file flotilla.id.home (core/home_record.h), and the file peers (core/nodefile.h).
  *
  *  - a record that was cut short says nothing
- *  - only the exact mark keeps a daemon from starting */
+ *  - only the exact mark keeps a daemon from starting
+ *  - a member that was read is read the same after it is written */
 #include <string.h>
 
 #include "core/home_record.h"
+#include "core/nodefile.h"
 #include "tests/fuzz/fuzz.h"
+
+static void check_peers(const uint8_t *data, size_t n)
+{
+    static struct peer_line lines[MEMBERS_KNOWN_MAX], again[MEMBERS_KNOWN_MAX];
+    char text[512] = "";
+
+    memcpy(text, data, n < sizeof text ? n : sizeof text - 1);
+    if (peers_parse(text, lines, NULL) > 0) {
+        peers_print_line(lines, text, sizeof text);
+        REQUIRE(peers_parse(text, again, NULL) == 1);
+        REQUIRE(strcmp(lines->rec.address, again->rec.address) == 0 && strcmp(lines->ip, again->ip) == 0);
+    }
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 {
@@ -16,5 +31,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
     state = home_record_judge("/", text);
     REQUIRE(state == HOME_UNKNOWN || strchr(text, '\n') != NULL);
     REQUIRE((state == HOME_FORKING) == (strcmp(text, "forking\n") == 0));
+    check_peers(data, n);
     return 0;
 }

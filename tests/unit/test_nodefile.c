@@ -136,6 +136,7 @@ static void peers_round_trip(void **state)
 
     (void)state;
     memset(in.rec.address, 'a', MEMBER_ADDRESS_MAX);
+    memset(in.ip, 'f', PEER_IP_MAX);
     len = peers_print_line(&in, text, sizeof text);
     in = (struct peer_line){.rec = {.id = 1, .identity = 2, .address = "h:1"}};
     peers_print_line(&in, text + len, sizeof text - (size_t)len);
@@ -146,6 +147,8 @@ static void peers_round_trip(void **state)
     assert_true(lines[0].index == UINT64_MAX);
     assert_true(lines[0].rec.removed);
     assert_int_equal(strlen(lines[0].rec.address), MEMBER_ADDRESS_MAX);
+    assert_int_equal(strlen(lines[0].ip), PEER_IP_MAX);
+    assert_string_equal(lines[1].ip, "");
     assert_int_equal(lines[1].rec.id, 1);
     assert_false(lines[1].rec.removed);
     assert_string_equal(lines[1].rec.address, "h:1");
@@ -190,6 +193,9 @@ static void peers_of_a_later_release(void **state)
     assert_int_equal(parse("1 2 3 0 h:1 rack=7 x\n2 2 3 0 h:2\n"), 0);
     assert_int_equal(n, 2);
     assert_string_equal(lines[0].rec.address, "h:1");
+    assert_int_equal(parse("1 2 3 0 h:1 dc=7\n2 2 3 0 h:2 ::1 dc=7\n"), 0);
+    assert_string_equal(lines[0].ip, "");
+    assert_string_equal(lines[1].ip, "::1");
 }
 
 /* No more than there is room for. */
