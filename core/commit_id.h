@@ -10,8 +10,9 @@
  *     +--------+------------+--------------------+
  *
  * The origin is a hash of the database's name, its life, and the identity of the writer's node, which
- * stands for the cluster. Ids under a program's lease (core/program.h) have none, nor have those of older
- * releases. One in 1024 of the latter seems to have one, and is then never called lost. */
+ * stands for the cluster. Three pairs of databases in a million share an origin, so a token is called lost only
+ * if all databases with its origin deny it. Ids under a program's lease (core/program.h) have no origin, nor have
+ * those of older releases. Only the connection that made such an id can learn that it is lost. */
 #ifndef FLOTILLA_COMMIT_ID_H
 #define FLOTILLA_COMMIT_ID_H
 
@@ -22,6 +23,7 @@
 
 #define COMMIT_ID_MARK 0x3c5U
 #define COMMIT_ID_ORIGIN_BITS 20
+#define COMMIT_ID_ORIGINS (1U << COMMIT_ID_ORIGIN_BITS)
 #define COMMIT_ID_RANDOM_BITS 34
 
 /* A bijection in which each bit depends on all others: the finalizer of SplitMix64. */

@@ -175,8 +175,8 @@ struct wire_blob
 #define WIRE_READ_NOTHING "flotilla-run" /* unless this database exists: only confirm leadership */
 
 /* Was this commit committed? Answer: RESULT: FLO_OK yes, FLO_NOTFOUND
- * certainly not, FLO_UNKNOWN cannot tell yet; or, with txid 0, any more. On the client socket the text is
- * WIRE_ORIGIN_CHECKED, unless the daemon is of a release that knows no origins (core/commit_id.h). */
+ * certainly not, FLO_UNKNOWN cannot tell yet; or, with txid 0, any more. The text is
+ * WIRE_ORIGIN_CHECKED if "not" also holds for every other database that the id may be of (core/commit_id.h). */
 #define WIRE_OUTCOME(F) F(str, db) F(u64, txid) F(u64, commit_id)
 #define WIRE_ORIGIN_CHECKED "origin"
 

@@ -722,7 +722,7 @@ int failover_outcome(struct replicated *r, uint64_t txid, uint64_t commit_id,
     struct failover *s = failover_of(r);
     int rc = s != NULL ? leader_link_outcome(&s->link, r->db, txid, commit_id, deadline) : FLO_UNKNOWN;
 
-    if (rc == FLO_NOTFOUND && s->link.frames.version >= WIRE_LIFE_VERSION) {
+    if (rc == FLO_NOTFOUND && strstr(s->link.error, WIRE_ORIGIN_CHECKED) != NULL) {
         memcpy(text, WIRE_ORIGIN_CHECKED, sizeof WIRE_ORIGIN_CHECKED);
     }
     return rc;

@@ -24,20 +24,24 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "core/commit_id.h"
+#include "core/db_place.h"
 #include "core/error.h"
 #include "core/home_record.h"
 #include "core/moment_ask.h"
 #include "core/sql_token.h"
+#include "core/wal.h"
+#include "ext/leader_link.h"
 #include "ext/lock_impl.h"
 
 #define CALL_MS 5000
 #define AGAIN_MS 10
 #define HERE_MS 2000 /* until what is committed is readable here */
-#define LEASES_LIKELY (1u << 24) /* a higher number is part of a random id */
+#define POSITION_ATTEMPTS 3
 #define WAIT_MS_MAX 3600000
 #define DROP_MS 30000 /* the daemon's own limits are 5 s for the lock, and a commit */
 
@@ -242,14 +246,112 @@ static int find_status_row(struct replicated *r, wire_str cells[STATUS_COLUMNS])
     return rows.rows.n_rows > 0 && read_row(&c, cells, STATUS_COLUMNS) ? FLO_OK : FLO_NOTFOUND;
 }
 
+/* ---- Without the daemon --------------------------------------------------------------- */
+
+/* The position file may also have the next position, or lack the last, so a slot counts only if it describes
+ * the published WAL. An empty WAL that SQLite has recovered has no salts to compare. */
+static bool read_position(struct replicated *r, struct position *out)
+{
+    char path[DB_PATH_BYTES];
+
+    db_path(path, r->dir, r->db, "-pos");
+    for (int attempt = 0; attempt < POSITION_ATTEMPTS && r->index.shared != NULL; attempt++) {
+        uint64_t inode = db_inode(r->path, "");
+        struct pos_slot slots[2];
+        struct wal_index_hdr h;
+        int n = wal_index_read(r->index.shared, &h) ? posfile_slots_of(path, inode, slots) : 0;
+
+        for (const struct pos_slot *s = slots; s < slots + n; s++) {
+            bool has_salts = memcmp(s->salt, h.salt, sizeof h.salt) == 0;
+
+            if (s->txid != 0 && s->mx_frame == h.mx_frame &&
+                (h.mx_frame > 0 ? has_salts && memcmp(s->frame_cksum, h.frame_cksum, sizeof h.frame_cksum) == 0
+                                : (has_salts || s == slots) && !posfile_predates_boot(path, inode))) {
+                *out = (struct position){s->txid, s->checksum};
+                return lock_check_files(r) == SQLITE_OK;
+            }
+        }
+    }
+    return false;
+}
+
+/* SQLite maps the wal-index when it reads the schema. A statement that is only prepared keeps no snapshot.
+ * If this fails, the index stays unmapped and the daemon is asked. */
+static void map_index(sqlite3_context *ctx, const struct replicated *r)
+{
+    sqlite3_stmt *s = NULL;
+
+    if (r->index.shared == NULL && !r->linearizable) {
+        (void)sqlite3_prepare_v2(sqlite3_context_db_handle(ctx), "SELECT 1 FROM sqlite_schema", -1, &s, NULL);
+        (void)sqlite3_finalize(s);
+    }
+}
+
+/* This needs neither a leader nor the right to write, as a guest would. */
+static bool is_here_without_daemon(sqlite3_context *ctx, struct replicated *r, uint64_t txid)
+{
+    struct position p;
+    bool is_down;
+
+    sqlite3_mutex_enter(r->mutex);
+    client_listen(&r->client);
+    is_down = client_connect(&r->client, client_now()) == FLO_IO;
+    sqlite3_mutex_leave(r->mutex);
+    if (is_down) {
+        map_index(ctx, r);
+    }
+    return is_down && read_position(r, &p) && p.txid >= txid;
+}
+
+/* Asks each member once, on a link of its own: the connection's may hold the write lock. False: none can be asked. */
+static bool result_leader_of_members(sqlite3_context *ctx, const struct replicated *r)
+{
+    struct leader_link g;
+    int rc;
+
+    leader_link_init(&g, r->dir);
+    g.database = r->db;
+    rc = leader_link_connect(&g, client_now());
+    for (unsigned i = 0; rc == FLO_OK && i < g.n_members; i++) {
+        if (g.members[i].id == g.leader) {
+            sqlite3_result_text(ctx, g.members[i].address, -1, SQLITE_TRANSIENT);
+        }
+    }
+    leader_link_close(&g);
+    return rc == FLO_OK || (rc == FLO_NOLEADER && !home_is_copy(r->dir));
+}
+
 /* ---- The functions -------------------------------------------------------------------- */
+
+/* The files come first: a daemon that is down or drained does not see what guests write. If they have no
+ * position, as after a commit beside a daemon that hung, a guest finds it in the leader's log. */
+static int find_position(struct replicated *r, struct position *out)
+{
+    enum { TXID = 1, CHECKSUM = 2 };
+    wire_str cells[DATABASES_COLUMNS];
+    int rc;
+
+    if (read_position(r, out)) {
+        return FLO_OK;
+    }
+    r->client.once = failover_possible(r);
+    rc = find_own_row(r, cells);
+    if (rc == FLO_OK) {
+        *out = (struct position){strtoull(cells[TXID], NULL, 10), strtoull(cells[CHECKSUM], NULL, 16)};
+    } else if (rc == FLO_IO && r->client.once && r->write < WRITE_CLUSTER &&
+               failover_read(r, 0, client_now() + CALL_MS) == FLO_OK) {
+        if (read_position(r, out) || create_is_empty(r)) {
+            return FLO_OK;
+        }
+    }
+    return rc;
+}
 
 static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
 {
-    enum { TXID = 1, CHECKSUM = 2 };
     struct replicated *r = replicated_of(sqlite3_context_db_handle(ctx));
-    wire_str cells[DATABASES_COLUMNS];
-    char text[2 * WIRE_STR_MAX + 2];
+    struct position p = {0};
+    char text[64];
     int rc;
 
     (void)n;
@@ -257,15 +359,14 @@ static void position_function(sqlite3_context *ctx, int n, sqlite3_value **v)
     if (r == NULL) {
         return; /* NULL */
     }
+    map_index(ctx, r);
     sqlite3_mutex_enter(r->mutex);
-    rc = find_own_row(r, cells);
-    if (rc == FLO_OK) {
-        snprintf(text, sizeof text, "%s:%s", cells[TXID], cells[CHECKSUM]);
+    rc = find_position(r, &p);
+    if (rc == FLO_OK || (rc == FLO_NOTFOUND && create_is_empty(r))) { /* new, and not one that was dropped */
+        snprintf(text, sizeof text, "%" PRIu64 ":%016" PRIx64, p.txid, p.checksum);
         sqlite3_result_text(ctx, text, -1, SQLITE_TRANSIENT);
     } else if (rc != FLO_NOTFOUND) {
         result_message(ctx, daemon_missing(r, rc));
-    } else if (create_is_empty(r)) { /* new, and not one that was dropped */
-        sqlite3_result_text(ctx, "0:0000000000000000", -1, SQLITE_STATIC);
     }
     sqlite3_mutex_leave(r->mutex);
 }
@@ -283,10 +384,11 @@ static void leader_function(sqlite3_context *ctx, int n, sqlite3_value **v)
         return;
     }
     sqlite3_mutex_enter(r->mutex);
+    r->client.once = r->readonly || failover_possible(r);
     rc = find_status_row(r, cells);
     if (rc == FLO_OK && cells[LEADER][0] != '\0') {
         sqlite3_result_text(ctx, cells[LEADER], -1, SQLITE_TRANSIENT);
-    } else if (rc != FLO_OK && rc != FLO_NOTFOUND) {
+    } else if (rc != FLO_OK && rc != FLO_NOTFOUND && !(rc == FLO_IO && result_leader_of_members(ctx, r))) {
         result_message(ctx, daemon_missing(r, rc));
     }
     sqlite3_mutex_leave(r->mutex);
@@ -299,6 +401,9 @@ static int wait_for_txid(sqlite3_context *ctx, struct replicated *r, uint64_t tx
     struct wire_msg m = {.type = MSG_WAIT, .wait.txid = txid};
     int64_t deadline = client_now() + ms;
 
+    if (is_here_without_daemon(ctx, r, txid)) {
+        return FLO_OK;
+    }
     snprintf(m.wait.db, sizeof m.wait.db, "%s", r->db);
     for (;;) {
         int code;
@@ -416,20 +521,16 @@ void wait_until_here(struct replicated *r, uint64_t txid, uint64_t bytes)
     sqlite3_mutex_leave(r->mutex);
 }
 
-/* "Not committed" counts only from the token's own database. The answer's text says whether an id's origin
- * was checked. An older release's token is taken to be for the first database, as it was then. */
+/* "Not committed" counts only from the token's own database. Either the answer's text vouches for that,
+ * or this connection has written the transaction there. */
 static bool is_token_of(sqlite3 *db, struct replicated *r, uint64_t id, const char *text)
 {
     const struct last_commit *last = last_commit_of(db);
-    bool is_leased = commit_id_lease(id) != 0 && commit_id_lease(id) < LEASES_LIKELY;
 
     if (commit_id_prefix(id) != 0 && strcmp(text, WIRE_ORIGIN_CHECKED) == 0) {
         return true;
     }
-    if (last != NULL && last->id == id) {
-        return last->file == r->id && lock_check_files(r) == SQLITE_OK;
-    }
-    return commit_id_prefix(id) == 0 && !is_leased && r == replicated_of(db);
+    return last != NULL && last->id == id && last->file == r->id && lock_check_files(r) == SQLITE_OK;
 }
 
 static void committed_function(sqlite3_context *ctx, int n, sqlite3_value **v)

@@ -550,6 +550,7 @@ void session_outcome(struct session *s, const struct wire_msg *m)
     }
     rc = db_token_outcome(db, m->outcome.txid, m->outcome.commit_id);
     session_result(s, m->request, rc, rc == FLO_UNKNOWN && is_never_known(s, db, m->outcome.txid) ? 0 : m->outcome.txid,
-                   WIRE_ORIGIN_CHECKED);
+                   rc == FLO_NOTFOUND && dbs_all_deny(db->node, m->outcome.txid, m->outcome.commit_id)
+                       ? WIRE_ORIGIN_CHECKED : "");
 }
 

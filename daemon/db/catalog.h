@@ -11,6 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/commit_id.h"
 #include "core/name_list.h"
 #include "core/replica.h"
 #include "daemon/db/outcomes.h"
@@ -84,6 +85,7 @@ struct catalog
     size_t n_files[ROW_FILES], n_pages[ROW_PAGES];
     unsigned n_syncing; /* db_lack.c's */
     size_t n_unreadable;
+    uint8_t dropped_origins[COMMIT_ID_ORIGINS / 8]; /* a bit for each; db_outcome.c's */
 
     /* Of those that are asleep. */
     size_t n_asleep, n_guarded, n_unguarded;

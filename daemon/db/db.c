@@ -564,6 +564,7 @@ void db_drop(struct db *db)
 
     db_mark_damage(db);
     db->dropped = true;
+    db_note_dropped_origins(db);
     leave_catalog(db);
     if (db->state != DB_IS_DROPPED) {
         db->keeps_files |= db_has_met_corruption(db); /* also of files that are closed */

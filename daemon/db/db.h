@@ -442,6 +442,11 @@ int db_token_outcome(const struct db *db, uint64_t txid, uint64_t commit_id);
 /* Does the id say that it is of such a transaction? */
 bool db_disowns(const struct db *db, uint64_t commit_id);
 
+/* Databases can share an origin (core/commit_id.h). True if each one with this id's origin has another transaction
+ * at txid. A dropped database denies nothing. */
+bool dbs_all_deny(const struct node *n, uint64_t txid, uint64_t commit_id);
+void db_note_dropped_origins(const struct db *db);
+
 /* Shall this view be closed, since the WAL is over VIEW_WAL_MAX and whoever reads is
  * slower than VIEW_RATE_MIN? It is open for so long, and so many pages are done with. */
 static inline bool db_view_too_slow(const struct db *db, uint64_t open_ms,

@@ -282,6 +282,7 @@ static bool is_taken(struct guest_link *l, enum due kind, uint64_t request)
 static void tell_outcome(struct guest_link *l, const struct wire_msg *m)
 {
     const struct db *db = db_find(l->owner->node, m->outcome.db);
+    const char *text = db != NULL ? "" : "no such database";
     int rc = FLO_UNKNOWN;
 
     if (db != NULL && !is_outlived(l)) {
@@ -290,8 +291,10 @@ static void tell_outcome(struct guest_link *l, const struct wire_msg *m)
     if (rc == FLO_UNKNOWN && !leader_serves(l->owner->node->leader)) {
         rc = FLO_NOTLEADER; /* who leads may know more */
     }
-    send_result(l, m->request, rc, m->outcome.txid,
-                db != NULL ? "" : "no such database");
+    if (rc == FLO_NOTFOUND && dbs_all_deny(l->owner->node, m->outcome.txid, m->outcome.commit_id)) {
+        text = WIRE_ORIGIN_CHECKED;
+    }
+    send_result(l, m->request, rc, m->outcome.txid, text);
 }
 
 /* Several records must all be of one database, or the leader refuses them. */

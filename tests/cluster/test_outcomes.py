@@ -1,6 +1,11 @@
 #!/usr/bin/python3
 """What the extension says of a write or a linearizable read is true, also in rare schedules."""
+import ctypes
+import itertools
+import json
 import signal
+import sys
+import urllib.request
 
 import faultproxy
 import harness
@@ -26,8 +31,9 @@ class OutcomeTest(faultproxy.PartitionTest):
                 client.sql("INSERT INTO t VALUES (0)")
         wait_for("equal replicas", lambda: harness.converged(self.cluster.running(), database), 20)
 
-    def drop(self):
-        done = self.cluster.cli("drop", self.database, "--yes", "--leader", f"127.0.0.1:{self.cluster[1].http_port}")
+    def drop(self, database=None):
+        done = self.cluster.cli("drop", database or self.database, "--yes",
+                                "--leader", f"127.0.0.1:{self.cluster[1].http_port}")
         self.assertEqual(done.returncode, 0, done.stderr)
 
     def sharing(self, node):
@@ -230,11 +236,11 @@ class TestTokens(OutcomeTest):
         self.make(self.database, rows=5)
         self.assertIsNone(self.client(1).one("SELECT flotilla_committed(?)", self.kept))
 
-    def test_a_released_token_is_judged_on_the_main_database(self):
+    def test_a_token_without_an_origin_may_be_any_databases(self):
         self.attach(self.writer, 2)
         ask = "SELECT flotilla_committed(? || ':0f78116b9fbeec5f')"
         txid = int(self.kept.split(":")[0])
-        self.assertEqual([self.writer.one(ask, n) for n in (txid, txid + 1)], [0, None])
+        self.assertEqual([self.writer.one(ask, n) for n in (txid, txid + 1)], [None, None])
 
     def test_connections_that_share_a_cache_have_their_own(self):
         client = self.client(2)
@@ -252,6 +258,131 @@ class TestTokens(OutcomeTest):
         self.assertEqual(self.writer.one("SELECT count(*) FROM t WHERE n = 7"), 1)
         self.writer.sql("INSERT INTO t VALUES (8)")
         self.assert_sql_fails([18], lambda: self.writer.sql("INSERT INTO other.t VALUES (randomblob(1500000))"))
+
+
+class TestSharedOrigin(OutcomeTest):
+    """Tokens that node 1 makes for the database `twin` look as if they were for the test's own."""
+
+    def setUp(self):
+        super().setUp()
+        self.twin = wait_for("a database with the same origin", self.try_twin, 60)
+        self.writer = self.client(1, self.twin, timeout=30)
+        self.writer.sql("INSERT INTO t VALUES (1)")
+        self.token = self.writer.one("SELECT flotilla_last_commit()")
+        for _ in range(3):
+            self.sharing(1)
+        self.cluster.wait_converged(self.database)
+
+    def try_twin(self):
+        """None if another entry has taken the index that the name was computed for."""
+        xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+        xxh3.restype = ctypes.c_uint64
+
+        def mix(x):
+            x = (x ^ x >> 30) * 0xbf58476d1ce4e5b9 % 2 ** 64
+            x = (x ^ x >> 27) * 0x94d049bb133111eb % 2 ** 64
+            return x ^ x >> 31
+
+        def origin(name, life, identity):
+            return mix((mix((xxh3(name.encode(), ctypes.c_size_t(len(name))) | 1) ^ identity) + life) % 2 ** 64) >> 44
+
+        def life_of(name):
+            return int.from_bytes((self.cluster[1].dir / f"{name}.db-pos").read_bytes()[264:272], sys.byteorder)
+
+        identities = [int((n.dir / "flotilla.id").read_text().split("identity ")[1][:16], 16) for n in self.cluster]
+        own = {origin(self.database, life_of(self.database), identity) for identity in identities}
+        life = self.client(1).one("SELECT commit_index + 1 FROM flotilla_status")
+        name = next(n for i in itertools.count() if origin(n := f"twin{life}-{i}", life, identities[0]) in own)
+        self.make(name)
+        return name if life_of(name) == life else None
+
+    def answer(self, client, token=None):
+        return client.one("SELECT flotilla_committed(?)", token or self.token)
+
+    def answer_over_http(self, database):
+        body = json.dumps({"sql": f"SELECT flotilla_committed('{self.token}')"}).encode()
+        with urllib.request.urlopen(f"http://127.0.0.1:{self.cluster[2].http_port}/_db/{database}/sql", body, 30) as answer:
+            return json.load(answer)["results"][0]["rows"][0][0]
+
+    def test_a_commit_is_never_called_lost(self):
+        asker = self.client(2, timeout=30)
+        self.assertIsNone(self.answer(asker))
+        self.assertEqual([self.answer_over_http(name) for name in (self.database, self.twin)], [None, 1])
+        asker.sql("ATTACH ? AS twin", str(self.cluster[2].db(self.twin)))
+        self.assertEqual(self.answer(asker), 1)
+
+        guest = self.client(3, timeout=30)
+        self.cluster[3].kill()
+        self.assertIsNone(self.answer(guest))
+        self.revive()
+
+        for client in asker, self.writer:
+            client.close()
+        self.drop(self.twin)
+        self.assertIsNone(self.answer(self.client(1)))
+
+    def test_it_is_lost_once_both_have_another_at_its_txid(self):
+        txid, commit_id = self.token.split(":")
+        lost = f"{int(txid) + 1}:{commit_id}"
+        guest = self.client(3, self.twin, timeout=30)
+        self.assertIsNone(self.answer(self.client(1), lost))
+        self.writer.sql("INSERT INTO t VALUES (2)")
+        self.cluster[3].kill()
+        self.assertEqual([self.answer(c, lost) for c in (self.client(1), self.client(1, self.twin), guest)], [0, 0, 0])
+        self.revive()
+
+
+class TestFunctionsOfGuests(OutcomeTest):
+    POSITION = "SELECT flotilla_position()"
+
+    def tearDown(self):
+        self.proxy.command("heal")
+        self.revive()
+        self.cluster[2].http("/_raft/lame-duck?off", "POST")
+        super().tearDown()
+
+    def position_at(self, node):
+        self.client(node, timeout=30).sql("SELECT flotilla_sync()")
+        return "{}:{}".format(*self.client(node).sql("SELECT txid, checksum FROM flotilla_databases WHERE name = ?",
+                                                     self.database)[0])
+
+    def fresh_reader(self):
+        client = self.client(2)
+        client.open(f"file:{self.cluster[2].db(self.database)}?mode=ro", 30, "ro", uri=True)
+        return lambda sql, *params: client.one(sql, *params, connection="ro")
+
+    def test_they_answer_without_the_daemon(self):
+        writer = self.sharing(2)
+        self.cluster[2].kill()
+        writer.sql("INSERT INTO t VALUES (1)")
+        position = self.position_at(1)
+        txid, leader = int(position.split(":")[0]), self.client(1).one("SELECT flotilla_leader()")
+        for sql, right in (self.POSITION, position), (f"SELECT flotilla_wait({txid})", 1), ("SELECT flotilla_leader()", leader):
+            self.assertEqual([writer.one(sql), self.client(2).one(sql), self.fresh_reader()(sql)], [right] * 3, sql)
+            writer.sql("BEGIN")
+            writer.sql("INSERT INTO t VALUES (2)")
+            self.assertEqual(writer.one(sql), right, sql)
+            writer.sql("ROLLBACK")
+
+        self.proxy.cut([2], [1, 3])
+        self.assertEqual(writer.sql(f"SELECT flotilla_position(), flotilla_wait({txid}, 100), "
+                                    f"flotilla_wait({txid + 1}, 100), flotilla_leader()"), [(position, 1, 0, None)])
+
+    def test_a_drained_daemons_position_is_not_used(self):
+        writer, node = self.sharing(2), self.cluster[2]
+        node.http("/_raft/lame-duck?grace_ms=0&duration_ms=100", "POST")
+        wait_for("the drain", lambda: node.http("/status")[1]["lame_duck"]["phase"] == "drained", 20)
+        writer.sql("INSERT INTO t VALUES (1)")
+        self.assertEqual([c.one(self.POSITION) for c in (writer, self.client(2))], [self.position_at(1)] * 2)
+
+    def test_the_position_has_a_commit_that_nobody_has_noted(self):
+        writer = self.client(1, timeout=30)
+        writer.sql("BEGIN IMMEDIATE")
+        writer.sql("INSERT INTO t VALUES (1)")
+        self.cluster[1].kill(signal.SIGSTOP)
+        writer.sql("COMMIT")
+        self.cluster[1].kill()
+        self.assertEqual(writer.one(self.POSITION), self.position_at(2))
 
 
 @suite.release

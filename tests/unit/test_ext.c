@@ -159,9 +159,9 @@ static void test_functions(void **state)
     assert_int_equal(number(db, "PRAGMA busy_timeout"), 5000);
     assert_string_equal(text_of(db, "SELECT flotilla_last_commit()"), "NULL");
     ok(db, "CREATE TABLE t(a INTEGER PRIMARY KEY, b)");
-    assert_string_equal(text_of(db, "SELECT flotilla_position()"), "5:00ff");
+    assert_string_equal(text_of(db, "SELECT flotilla_position()"), "5:00000000000000ff");
     fake->many_databases = 1;
-    assert_string_equal(text_of(db, "SELECT flotilla_position()"), "5:00ff");
+    assert_string_equal(text_of(db, "SELECT flotilla_position()"), "5:00000000000000ff");
     assert_string_equal(text_of(db, "SELECT flotilla_leader()"),
                         "127.0.0.1:9001");
     assert_string_equal(text_of(db, "SELECT flotilla_wait(3)"), "1");
@@ -175,7 +175,7 @@ static void test_functions(void **state)
                            "error"));
     assert_non_null(strstr(text_of(db, "SELECT flotilla_committed(NULL)"),
                            "error"));
-    assert_string_equal(text_of(db, "SELECT flotilla_committed('1:2')"), "0");
+    assert_string_equal(text_of(db, "SELECT flotilla_committed('1:2')"), "NULL");
     assert_string_equal(text_of(db, "SELECT flotilla_committed("
                                     "flotilla_last_commit())"), "1");
     assert_string_equal(text_of(db, "SELECT flotilla_resync('2')"), "scripted");
