@@ -63,7 +63,6 @@ static int load_first(sqlite3 *db, char **error)
     }
     if (rc == SQLITE_OK) {
         connection_learn();
-        pager_learn();
         run_learn();
         run_guard_other_vfs();
         rc = sqlite3_auto_extension((void (*)(void))connection_opened);

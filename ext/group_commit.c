@@ -10,10 +10,10 @@
  *     until a majority has all of it, and it is published
  *
  * A statement that commits by itself and returns no rows tells the application nothing before
- * that, and runs again if it is lost. An explicit transaction may tell at any time what it has
- * read, and RETURNING delivers its rows before it commits. So these take part only with
- * flotilla_pipeline, and never run again. A transaction that fails, or is rolled back, waits for
- * those before it, too. */
+ * that, and runs again if it is lost. That does not hold if it calls the application's code, so then
+ * it has the lock alone. An explicit transaction may tell at any time what it has read, and RETURNING
+ * delivers its rows before it commits. So these take part only with flotilla_pipeline, and never run
+ * again. A transaction that fails, or is rolled back, waits for those before it, and shares their fate. */
 #include "ext/internal.h"
 
 #include <assert.h>
@@ -26,6 +26,7 @@
 #include "core/this_process.h"
 #include "core/wal.h"
 #include "ext/lock_impl.h"
+#include "ext/vdbe.h"
 
 #define LOOK_AGAIN_MS 10 /* a client that is killed wakes nobody */
 #define SPINS 200 /* looks by one that was invited: a row takes fewer */
@@ -83,7 +84,7 @@ static enum writer writer_of(struct replicated *r)
     bool is_immediate = is_explicit && r->reservation.state == RESERVATION_IMMEDIATE;
 
     if (sql == NULL || r->checkpoint.is_running || r->has_padded || (sqlite3_stmt_readonly(s) && !is_immediate) ||
-        may_repeat_commit_frame(db)) {
+        may_repeat_commit_frame(db) || connection_has_hooks(db) || vdbe_calls_application(s)) {
         return WRITER_ALONE;
     }
     if (is_explicit && sql_is(sql_first_word(sql), "PRAGMA")) { /* it may need only page 1: see lock_ahead.c */
@@ -339,6 +340,37 @@ static int await_outcome(struct replicated *r)
     return rc;
 }
 
+/* A single statement that is lost has told the application nothing, and can run again within the
+ * time that it has: SQLite does so by itself when it hears that the schema has changed. After a
+ * plain SQLITE_BUSY it would leave an explicit transaction open, which its pager has ended. */
+static int code_for_sqlite(struct replicated *r, int rc)
+{
+    bool is_lost = (rc & 0xff) == SQLITE_BUSY, is_pipelined = r->txn.writer == WRITER_PIPELINED;
+
+    r->runs = is_lost && !is_pipelined && r->runs < RUNS_MAX ? r->runs + 1 : 0;
+    if (r->runs > 0 && client_now() < r->deadline && rerun_begin(r)) {
+        r->retry_since = client_now();
+        return SQLITE_SCHEMA;
+    }
+    lock_explain(r, rc);
+    return is_lost && is_pipelined ? SQLITE_BUSY_SNAPSHOT : rc;
+}
+
+/* The statement that ends the transaction with ROLLBACK, or with an error that rows can cause; or NULL. */
+static sqlite3_stmt *ending_on_rows(struct replicated *r)
+{
+    for (sqlite3_stmt *s = sqlite3_next_stmt(*r->pdb, NULL); s != NULL; s = sqlite3_next_stmt(*r->pdb, s)) {
+        int code = sqlite3_stmt_busy(s) && sqlite3_sql(s) != NULL ? vdbe_result(s) & 0xff : SQLITE_BUSY;
+
+        if (code == SQLITE_OK ? sql_is(sql_first_word(sqlite3_sql(s)), "ROLLBACK")
+                              : code != SQLITE_BUSY && code != SQLITE_SCHEMA && code != SQLITE_INTERRUPT &&
+                                    code != SQLITE_IOERR && code != SQLITE_NOMEM) {
+            return s;
+        }
+    }
+    return NULL;
+}
+
 /* The fence is unlocked before the daemon is told, as others may write from then on; or when the
  * transaction is decided. */
 void group_end(struct replicated *r)
@@ -375,23 +407,22 @@ void group_end(struct replicated *r)
         (void)commit_await(r);
         group_pass_on(r);
     } else if (last_frame == 0) { /* SQLite does not ask after an error or a rollback */
-        (void)await_outcome(r);
+        int rc = await_outcome(r);
+        sqlite3_stmt *s = rc != SQLITE_OK ? ending_on_rows(r) : NULL;
+
+        if (s != NULL) {
+            vdbe_set_result(s, code_for_sqlite(r, rc));
+        }
     }
 }
 
-/* A single statement that is lost has told the application nothing, and can run again within the
- * time that it has: SQLite does so by itself when it hears that the schema has changed. After a
- * plain SQLITE_BUSY it would leave an explicit transaction open, which its pager has ended. */
 int group_outcome(struct replicated *r)
 {
-    int rc = await_outcome(r);
-    bool is_lost = (rc & 0xff) == SQLITE_BUSY, is_pipelined = r->txn.writer == WRITER_PIPELINED;
+    int code = code_for_sqlite(r, await_outcome(r));
+    sqlite3_stmt *s = code != SQLITE_OK ? ending_on_rows(r) : NULL;
 
-    r->runs = is_lost && !is_pipelined && r->runs < RUNS_MAX ? r->runs + 1 : 0;
-    if (r->runs > 0 && client_now() < r->deadline && rerun_begin(r)) {
-        r->retry_since = client_now();
-        return SQLITE_SCHEMA;
+    if (s != NULL) { /* INSERT OR FAIL commits with an error, whose message would stay */
+        vdbe_set_result(s, code);
     }
-    lock_explain(r, rc);
-    return is_lost && is_pipelined ? SQLITE_BUSY_SNAPSHOT : rc;
+    return code;
 }

@@ -27,7 +27,8 @@
     R(uri_boolean) R(uri_key) R(uri_parameter) R(value_bytes) R(value_int64) R(value_text)   \
     R(value_type) R(vfs_find) R(vfs_register) R(vtab_collation) R(vtab_config)               \
     R(wal_autocheckpoint) R(wal_checkpoint_v2) R(changes64) R(total_changes64)               \
-    R(last_insert_rowid) R(set_last_insert_rowid) R(db_release_memory) R(user_data)
+    R(last_insert_rowid) R(set_last_insert_rowid) R(db_release_memory) R(user_data)          \
+    R(commit_hook) R(rollback_hook) R(update_hook) R(create_collation) R(reset)
 
 /* An SQLite for one thread has none: then they are ours. */
 #define HOST_MUTEX_ROUTINES(R)                                                               \

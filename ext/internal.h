@@ -22,6 +22,7 @@
  *   checkpoint.c  checkpoints that the application asks for; fold.c: that of a close
  *   index.c       the wal-index as SQLite sees it
  *   sqlite_private.c   what a connection does not tell: its timeout, its busy handler
+ *   vdbe.c        the same of a statement: its program, its result
  *   pager.c       the locking mode that SQLite's pager has for a file
  *   wait_limit.c  how many may wait for the lock at once
  *   client.c      the unix socket
@@ -468,7 +469,10 @@ int create_write_wal(struct replicated *r, struct create_pages *pages, bool *pub
 /* Once, when the extension is loaded. */
 void connection_learn(void);
 
-/* The busy timeout in ms; 0 also if it has a busy handler of its own. */
+/* Has it a commit, rollback, update or preupdate hook? True if that is not known. */
+bool connection_has_hooks(sqlite3 *db);
+
+/* The busy timeout in ms; 0 also if it has a busy handler of its own, or if that is not known. */
 int connection_busy_timeout(sqlite3 *db);
 
 /* Does SQLite checkpoint by itself after a commit that leaves so many frames in the WAL? */
@@ -494,8 +498,8 @@ bool connection_can_retry(void);
 
 /* ---- pager.c ----------------------------------------------------------------------- */
 
-/* Once, when the extension is loaded. */
-void pager_learn(void);
+/* Part of connection_learn. False: the mode was not found. */
+bool pager_learn(void);
 
 /* The locking mode of SQLite's file f, which it has opened with this path: 1 is exclusive. NULL:
  * not known. */

@@ -8,7 +8,7 @@ sqliteextdir = $(libdir)/sqlite3
 sqliteext_PROGRAMS = ext/flotilla.so
 extension_sources = \
     ext/wait_limit.c ext/wait_limit.h \
-    ext/commit.c ext/sqlite_private.c \
+    ext/commit.c ext/sqlite_private.c ext/vdbe.c ext/vdbe.h \
     ext/create.c ext/create_adopt.c ext/create_lock.c ext/create_pages.c ext/create_wal.c \
     ext/flotilla.c ext/internal.h \
     ext/fork.c ext/host_sqlite.c ext/host_sqlite.h \

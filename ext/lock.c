@@ -474,6 +474,7 @@ int lock_write_release(struct replicated *r)
         return r->under->xShmLock(r->file, 0, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
     }
     transaction_drop_header(&r->txn);
+    r->retry_since = linger ? client_now() : 0;
     if (transaction_shares(&r->txn)) {
         group_end(r);
     } else {
@@ -484,6 +485,5 @@ int lock_write_release(struct replicated *r)
         (void)last_commit_set_partial(r, false);
         lock_give_back(r, linger ? LINGER_MS : 0);
     }
-    r->retry_since = linger ? client_now() : 0;
     return SQLITE_OK;
 }

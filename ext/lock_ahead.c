@@ -15,6 +15,7 @@
 #include <assert.h>
 
 #include "core/sql_token.h"
+#include "ext/vdbe.h"
 #include "ext/wait_limit.h"
 
 static int wait_for_lock(struct replicated *r)
@@ -78,14 +79,33 @@ bool lock_ahead(struct replicated *r)
 }
 
 /* Inside a transaction BEGIN IMMEDIATE fails, but only after it has made that a write transaction. It needs
- * no page but the first. It would lock attached databases too, in the wrong order. */
+ * no page but the first. If SQLite knew that it writes, an interrupt would roll the transaction back. */
+static int run_begin(sqlite3 *db)
+{
+    sqlite3_stmt *s = NULL;
+    int rc = sqlite3_prepare_v2(db, "BEGIN IMMEDIATE", -1, &s, NULL);
+
+    if (rc == SQLITE_OK && vdbe_mark_readonly(s)) {
+        rc = sqlite3_step(s);
+    }
+    sqlite3_finalize(s);
+    (void)sqlite3_exec(db, "", NULL, NULL, NULL); /* clears the connection's error */
+    return rc;
+}
+
+/* BEGIN IMMEDIATE would lock attached databases too, in the wrong order. */
 static int become_writer(struct replicated *r)
 {
     assert(!sqlite3_get_autocommit(*r->pdb));
     if (!r->reservation.has_run_begin && group_has_one_database(*r->pdb)) {
+        int rc;
+
         r->reservation.has_run_begin = true;
-        (void)sqlite3_exec(*r->pdb, "BEGIN IMMEDIATE", NULL, NULL, NULL);
-        (void)sqlite3_exec(*r->pdb, "", NULL, NULL, NULL); /* clears the connection's error */
+        rc = run_begin(*r->pdb);
+        if (rc == SQLITE_INTERRUPT || sqlite3_get_autocommit(*r->pdb)) { /* an I/O error ends the transaction */
+            r->reservation.has_run_begin = false;
+            return rc;
+        }
     }
     if (r->write == WRITE_CLUSTER || r->txn.behind == 0) {
         return SQLITE_OK;

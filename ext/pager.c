@@ -12,7 +12,7 @@
  *
  * A file that another VFS opens, in front of the default one, is not the Pager's. The path,
  * which SQLite has behind its file, is at another distance then, and the mode is left alone.
- * So it is if the byte was not found, which neither 3.40 nor 3.53 has shown. */
+ * So it is if the byte was not found. SQLite is then refused its exclusive lock, and the statement fails. */
 #include "ext/internal.h"
 
 #include <stddef.h>
@@ -34,35 +34,31 @@ static void set_mode(sqlite3 *db, bool exclusive)
 /* The nearest byte that follows the PRAGMA: nothing before the Pager is looked at. */
 static size_t find_mode(sqlite3 *db, const uint8_t *file)
 {
+    set_mode(db, true);
     for (size_t n = 1; n < PAGER_BYTES_MAX; n++) {
-        set_mode(db, true);
         if (file[-(ptrdiff_t)n] == 1) {
             set_mode(db, false);
             if (file[-(ptrdiff_t)n] == 0) {
                 return n;
             }
+            set_mode(db, true);
         }
     }
     return 0;
 }
 
-void pager_learn(void)
+bool pager_learn(void)
 {
-    static _Thread_local bool learning; /* an application may load us for each connection */
     sqlite3 *db = NULL;
     sqlite3_file *f = NULL;
 
-    if (mode_before != 0 || learning) {
-        return;
-    }
-    learning = true;
     if (sqlite3_open_v2(NO_FILE, &db, SQLITE_OPEN_READONLY, REPLICA_VFS) == SQLITE_OK &&
         sqlite3_file_control(db, "main", SQLITE_FCNTL_FILE_POINTER, &f) == SQLITE_OK) {
         path_behind = (uintptr_t)sqlite3_db_filename(db, "main") - (uintptr_t)f;
         mode_before = find_mode(db, (const uint8_t *)f);
     }
     sqlite3_close(db);
-    learning = false;
+    return mode_before != 0;
 }
 
 uint8_t *pager_locking_mode(sqlite3_file *f, const char *path)

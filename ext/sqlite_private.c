@@ -1,21 +1,20 @@
-/* What a connection does not tell: its busy timeout, whether it was interrupted, and its
- * busy handler if it was opened before the extension was loaded. Nor can its counts of changes be set.
+/* What SQLite keeps private in a connection: its busy timeout and handler, its hooks, whether it was interrupted,
+ * and its counts of changes. doc/sqlite.md says why each is needed, and what happens without it.
  *
- * SQLite tells the timeout by PRAGMA busy_timeout alone, and a statement of ours would
- * be seen by the application's trace and authorizer, which may refuse it, and have
- * SQLite count the calls of its busy handler from 0 again. So all are found where
- * SQLite keeps them in its sqlite3 object. Where that is differs from build to build, and
- * is found out at loading: values are set by SQLite's own functions on a connection made
- * for it, and looked for in its memory.
- *
- * Not found, which neither 3.40 nor 3.53 has shown: the PRAGMA is used,
- * SQLite's own busy handler waits once more, and a lost statement is not rerun. */
+ * Where these are differs from build to build, and is found out at loading: SQLite's own functions set values on a
+ * scratch connection, which are looked for in its memory. An offset counts only if it follows a second change.
+ * vdbe.c and pager.c do the same for a statement and a file. */
 #include "ext/internal.h"
 
+#include <pthread.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "core/replica.h"
+#include "ext/vdbe.h"
+
+#define PREUPDATE_WORDS 7 /* between the update hook and the WAL hook, if the preupdate hook is among them */
 
 /* SQLite's struct BusyHandler. */
 struct busy_handler
@@ -26,7 +25,27 @@ struct busy_handler
 };
 
 /* In a sqlite3 object; 0: not known. */
-static size_t timeout_at, handler_at, interrupted_at, autocheckpoint_at;
+static size_t timeout_at, handler_at, interrupted_at, autocheckpoint_at, changes_at, hooks_at, hooks_end;
+
+static int ask(sqlite3 *db, const char *sql, int if_refused)
+{
+    sqlite3_stmt *stmt = NULL;
+    int value = if_refused;
+
+    if (sqlite3_prepare_v2(db, sql, -1, &stmt, NULL) == SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW) {
+        value = sqlite3_column_int(stmt, 0);
+    }
+    sqlite3_finalize(stmt);
+    return value;
+}
+
+static bool are_null(sqlite3 *db, size_t at, size_t end)
+{
+    while (at < end && *(void **)(void *)((char *)db + at) == NULL) {
+        at += sizeof(void *);
+    }
+    return at == end;
+}
 
 /* ---- Finding out --------------------------------------------------------------------- */
 
@@ -37,133 +56,158 @@ static int marked_handler(void *arg, int count)
     return 0;
 }
 
-static bool is_handler(const void *p)
+/* Where the object has these bytes; or 0. */
+static size_t find(sqlite3 *db, const void *bytes, size_t n)
 {
-    struct busy_handler h;
+    const char *at = memmem(db, (size_t)sqlite3_msize(db), bytes, n);
 
-    memcpy(&h, p, sizeof h);
-    return h.call == marked_handler && h.arg == &handler_at && h.count == 0;
+    return at != NULL ? (size_t)(at - (const char *)db) : 0;
 }
 
-static bool holds_int(const void *p, int value)
+static size_t find_timeout(sqlite3 *db, int ms)
 {
-    return memcmp(p, &value, sizeof value) == 0;
-}
-
-/* Where the object has the one value after the first call, and the other after the
- * second. */
-static size_t find_timeout(sqlite3 *db, size_t size)
-{
-    enum { ONE = 1234567, OTHER = 7654321 };
-    const char *object = (const char *)db;
-    size_t at;
-
-    for (at = sizeof(int); at + sizeof(int) <= size; at += sizeof(int)) {
-        sqlite3_busy_timeout(db, ONE);
-        if (holds_int(object + at, ONE)) {
-            sqlite3_busy_timeout(db, OTHER);
-            if (holds_int(object + at, OTHER)) {
-                return at;
-            }
-        }
-    }
-    return 0;
-}
-
-static size_t find_handler(sqlite3 *db, size_t size)
-{
-    const char *object = (const char *)db;
-    size_t at;
-
-    sqlite3_busy_handler(db, marked_handler, &handler_at);
-    for (at = sizeof(void *); at + sizeof(struct busy_handler) <= size;
-         at += sizeof(void *)) {
-        if (is_handler(object + at)) {
-            return at;
-        }
-    }
-    return 0;
+    sqlite3_busy_timeout(db, ms);
+    return find(db, &ms, sizeof ms);
 }
 
 /* SQLite keeps the number in place of a pointer: the argument of its WAL hook. */
-static size_t find_autocheckpoint(sqlite3 *db, size_t size)
+static size_t find_autocheckpoint(sqlite3 *db, int frames)
 {
-    const uintptr_t marked = 2345671;
+    const uintptr_t marked = (uintptr_t)frames;
 
-    sqlite3_wal_autocheckpoint(db, (int)marked);
-    for (size_t at = sizeof marked; at + sizeof marked <= size; at += sizeof marked) {
-        if (memcmp((const char *)db + at, &marked, sizeof marked) == 0) {
-            return at;
-        }
-    }
-    return 0;
+    sqlite3_wal_autocheckpoint(db, frames);
+    return find(db, &marked, sizeof marked);
 }
 
-/* The one int that the call changes. */
-static size_t find_interrupted(sqlite3 *db, size_t size)
+/* The two counters lie side by side. */
+static size_t find_changes(sqlite3 *db, int n)
 {
-    const char *object = (const char *)db;
-    char *was = sqlite3_malloc64(size);
-    size_t at = sizeof(int);
+    const char *sql = n % 2 == 0 ? "INSERT INTO t(v) VALUES (1), (2), (3); DELETE FROM t WHERE v < 3"
+                                 : "INSERT INTO t(v) VALUES (4), (5), (6)";
+    int rc = sqlite3_exec(db, sql, NULL, NULL, NULL);
+    const sqlite3_int64 marked[] = {sqlite3_changes64(db), sqlite3_total_changes64(db)};
+
+    return rc == SQLITE_OK ? find(db, marked, sizeof marked) : 0;
+}
+
+static size_t find_twice(sqlite3 *db, size_t (*find_one)(sqlite3 *db, int value))
+{
+    size_t at = find_one(db, 1234568);
+
+    return find_one(db, 7654321) == at ? at : 0;
+}
+
+/* Setting a handler resets its count. */
+static size_t find_handler(sqlite3 *db)
+{
+    const struct busy_handler marked = {marked_handler, &handler_at, 0};
+    struct busy_handler *h;
+    size_t at;
+    bool holds;
+
+    sqlite3_busy_handler(db, marked.call, marked.arg);
+    at = find(db, &marked, offsetof(struct busy_handler, count) + sizeof marked.count);
+    if (at == 0) {
+        return 0;
+    }
+    h = (void *)((char *)db + at);
+    h->count = 1;
+    sqlite3_busy_handler(db, NULL, NULL);
+    holds = h->call == NULL && h->count == 0;
+    h->count = 0;
+    return holds ? at : 0;
+}
+
+/* The int that the call sets, and the next statement clears. */
+static size_t find_interrupted(sqlite3 *db)
+{
+    const int *now = (const void *)db;
+    size_t n = (size_t)sqlite3_msize(db) / sizeof *now, i = 1;
+    int *was = sqlite3_malloc64(n * sizeof *now);
 
     if (was == NULL) {
         return 0;
     }
-    memcpy(was, object, size);
+    memcpy(was, now, n * sizeof *now);
     sqlite3_interrupt(db);
-    while (at + sizeof(int) <= size &&
-           !(holds_int(was + at, 0) && holds_int(object + at, 1))) {
-        at += sizeof(int);
+    while (i < n && !(was[i] == 0 && now[i] == 1)) {
+        i++;
     }
     sqlite3_free(was);
-    return at + sizeof(int) <= size ? at : 0;
+    return ask(db, "SELECT 1", 0) == 1 && i < n && now[i] == 0 ? i * sizeof *now : 0;
+}
+
+/* All hooks lie between the commit hook's argument and the WAL hook, where nothing else is set while a statement
+ * runs. An extension cannot set the preupdate hook, so only its room there can be shown. */
+static void find_hooks(sqlite3 *db)
+{
+    void (*const marked)(void) = (void (*)(void))marked_handler; /* never called */
+    size_t commit, rollback, update, end = autocheckpoint_at - sizeof(void *);
+    bool has_preupdate = ask(db, "SELECT sqlite_compileoption_used('ENABLE_PREUPDATE_HOOK')", 1);
+
+    sqlite3_commit_hook(db, (int (*)(void *))marked, NULL);
+    commit = find(db, &marked, sizeof marked);
+    sqlite3_commit_hook(db, NULL, NULL);
+    sqlite3_rollback_hook(db, (void (*)(void *))marked, NULL);
+    rollback = find(db, &marked, sizeof marked);
+    sqlite3_rollback_hook(db, NULL, NULL);
+    sqlite3_update_hook(db, (void (*)(void *, int, const char *, const char *, sqlite3_int64))marked, NULL);
+    update = find(db, &marked, sizeof marked);
+    sqlite3_update_hook(db, NULL, NULL);
+    if (autocheckpoint_at != 0 && commit != 0 && commit < rollback && rollback < update &&
+        update + (has_preupdate ? PREUPDATE_WORDS : 0) * sizeof(void *) < end && are_null(db, commit, end)) {
+        hooks_end = end;
+        hooks_at = commit;
+    }
+}
+
+/* Without lookaside memory, sqlite3_msize() knows the size of a statement too. */
+static void learn(void)
+{
+    sqlite3 *db = NULL;
+    bool is_all = pager_learn();
+
+    if (sqlite3_open_v2(":memory:", &db, SQLITE_OPEN_READWRITE, REPLICA_VFS) == SQLITE_OK &&
+        sqlite3_db_config(db, SQLITE_DBCONFIG_LOOKASIDE, NULL, 0, 0) == SQLITE_OK &&
+        sqlite3_exec(db, VDBE_SCRATCH_TABLE, NULL, NULL, NULL) == SQLITE_OK) {
+        handler_at = find_handler(db);
+        timeout_at = handler_at != 0 ? find_twice(db, find_timeout) : 0; /* lock_attempt.c needs both */
+        autocheckpoint_at = find_twice(db, find_autocheckpoint);
+        changes_at = find_twice(db, find_changes);
+        interrupted_at = find_interrupted(db);
+        find_hooks(db);
+        is_all = vdbe_learn(db, ask(db, "SELECT sqlite_compileoption_used('DEBUG')", 0)) && is_all;
+    }
+    sqlite3_close(db);
+    if (!is_all || !timeout_at || !changes_at || !interrupted_at || !hooks_at) {
+        sqlite3_log(SQLITE_WARNING, "flotilla: this SQLite's private memory is not as expected, so writes may "
+                                    "be slower: use another build of SQLite, or a newer Flotilla");
+    }
 }
 
 void connection_learn(void)
 {
-    static _Thread_local bool learning; /* an application may load us for each connection */
-    sqlite3 *db = NULL;
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    static _Thread_local bool is_learning; /* an application may load us for each connection */
 
-    if (timeout_at != 0 || learning) {
-        return;
+    if (!is_learning) {
+        is_learning = true;
+        pthread_once(&once, learn);
+        is_learning = false;
     }
-    learning = true;
-    if (sqlite3_open_v2(":memory:", &db, SQLITE_OPEN_READWRITE, REPLICA_VFS) ==
-        SQLITE_OK) {
-        size_t size = (size_t)sqlite3_msize(db);
-        handler_at = find_handler(db, size);
-        autocheckpoint_at = find_autocheckpoint(db, size);
-        interrupted_at = find_interrupted(db, size);
-        timeout_at = find_timeout(db, size);
-    }
-    sqlite3_close(db);
-    learning = false;
 }
 
 /* ---- Asking --------------------------------------------------------------------------- */
 
-static int ask_by_pragma(sqlite3 *db)
+bool connection_has_hooks(sqlite3 *db)
 {
-    sqlite3_stmt *stmt = NULL;
-    int ms = 0;
-
-    if (sqlite3_prepare_v2(db, "PRAGMA busy_timeout", -1, &stmt, NULL) ==
-            SQLITE_OK && sqlite3_step(stmt) == SQLITE_ROW) {
-        ms = sqlite3_column_int(stmt, 0);
-    }
-    sqlite3_finalize(stmt);
-    return ms;
+    return hooks_at == 0 || !are_null(db, hooks_at, hooks_end);
 }
 
+/* PRAGMA busy_timeout is no substitute: any statement resets the busy handler's count, which then never ends. */
 int connection_busy_timeout(sqlite3 *db)
 {
-    int ms;
-
-    if (timeout_at == 0) {
-        return ask_by_pragma(db);
-    }
-    memcpy(&ms, (const char *)db + timeout_at, sizeof ms);
-    return ms;
+    return timeout_at != 0 ? *(const int *)(const void *)((const char *)db + timeout_at) : 0;
 }
 
 /* The argument of an application's own hook is null, or an address far above any count. */
@@ -177,36 +221,14 @@ bool connection_checkpoints_at(sqlite3 *db, uint32_t frames)
     return least > 0 && frames >= least;
 }
 
-/* The two counters lie side by side. Finding them takes statements, so it waits until they are needed. */
-static size_t find_changes(void)
-{
-    static const char sql[] = "CREATE TABLE t(v); INSERT INTO t VALUES (0), (0), (0), (0), (0), (0), (0);"
-                              "INSERT INTO t SELECT 0 FROM t, t, t";
-    sqlite3 *db = NULL;
-    size_t found = 0;
-
-    if (sqlite3_open_v2(":memory:", &db, SQLITE_OPEN_READWRITE, REPLICA_VFS) == SQLITE_OK &&
-        sqlite3_exec(db, sql, NULL, NULL, NULL) == SQLITE_OK) {
-        const sqlite3_int64 marked[] = {sqlite3_changes64(db), sqlite3_total_changes64(db)};
-        const char *at = memmem(db, (size_t)sqlite3_msize(db), marked, sizeof marked);
-
-        found = at != NULL ? (size_t)(at - (const char *)db) : 0;
-    }
-    sqlite3_close(db);
-    return found;
-}
-
 bool connection_set_changes(sqlite3 *db, sqlite3_int64 changes, sqlite3_int64 total)
 {
-    static atomic_size_t changes_at;
     const sqlite3_int64 counters[] = {changes, total};
-    size_t at = changes_at != 0 ? changes_at : find_changes();
 
-    if (at != 0) {
-        changes_at = at;
-        memcpy((char *)db + at, counters, sizeof counters);
+    if (changes_at != 0) {
+        memcpy((char *)db + changes_at, counters, sizeof counters);
     }
-    return at != 0;
+    return changes_at != 0;
 }
 
 /* Another thread sets it. */
