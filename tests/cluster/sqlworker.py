@@ -41,6 +41,7 @@ def write_message(stream, message):
 class Worker:
     def __init__(self):
         self.connections = {}
+        self.n_calls = 0
         self.stopping = False  # SIGUSR1 ends a loop
         signal.signal(signal.SIGUSR1, lambda *_: setattr(self, "stopping", True))
 
@@ -79,22 +80,78 @@ class Worker:
         self.connections[name].enable_load_extension(True)
         self.connections[name].load_extension(extension)
 
-    def setlk_timeout(self, name, ms):
-        """Python has no word for sqlite3_setlk_timeout(). The connection's handle
-        stands behind the two words that each object begins with."""
+    def c_call(self, name, function, *arguments):
+        """For what Python has no word for. The connection's handle stands behind the two words that each
+        object begins with."""
         handle = ctypes.c_void_p.from_address(id(self.connections[name]) + 16)
-        return ctypes.CDLL("libsqlite3.so.0").sqlite3_setlk_timeout(handle, ms, 0)
+        return getattr(ctypes.CDLL("libsqlite3.so.0"), function)(handle, *arguments)
+
+    def setlk_timeout(self, name, ms):
+        return self.c_call(name, "sqlite3_setlk_timeout", ms, 0)
 
     def sql(self, name, sql, params=()):
         return self.connections[name].execute(sql, params).fetchall()
 
     def stop_within(self, name, sql):
-        """The process stops where the statement calls stop(), and where it first calls stop_once()."""
-        first = [signal.SIGSTOP]
+        """The process stops where the statement calls stop(). Such a statement has the lock alone."""
         self.connections[name].create_function("stop", 0, lambda: signal.raise_signal(signal.SIGSTOP))
-        self.connections[name].create_function("stop_once", 0,
-                                               lambda: signal.raise_signal(first.pop()) if first else None)
         self.sql(name, sql)
+
+    def stop_with_lock(self, name, sql):
+        """The process stops once, when the statement has the write lock, which it may share."""
+        first = [signal.SIGSTOP]
+
+        def progress():
+            if first and self.c_call(name, "sqlite3_txn_state", None) == 2:
+                signal.raise_signal(first.pop())
+
+        self.connections[name].set_progress_handler(progress, 1)
+        try:
+            return self.sql(name, sql)
+        finally:
+            self.connections[name].set_progress_handler(None, 1)
+
+    def register(self, name):
+        """The application's functions and collations, which count their calls. Two replace SQLite's."""
+        class Sum:
+            step = inverse = finalize = value = lambda *_: self.called()
+
+        c = self.connections[name]
+        c.create_function("mine", 1, self.called, deterministic=True)
+        c.create_function("upper", 1, self.called)
+        c.create_function("regexp", 2, self.called)
+        c.create_window_function("my_sum", 1, Sum)
+        for collation in "mine", "RTRIM":
+            c.create_collation(collation, self.called)
+
+    def called(self, *_):
+        self.n_calls += 1
+        return 1
+
+    def calls(self):
+        return self.n_calls
+
+    def hook(self, name, kind, on):
+        """False: this SQLite has no such hook."""
+        self.callback = ctypes.CFUNCTYPE(ctypes.c_int)(lambda: self.called() - 1) if on else None
+        try:
+            self.c_call(name, f"sqlite3_{kind}_hook", self.callback, None)
+        except AttributeError:
+            return False
+        return True
+
+    def interrupt_at(self, name, sql, step):
+        """Interrupts at this call of the progress handler. Returns how the statement ended, and whether a
+        transaction is open."""
+        c, steps = self.connections[name], iter(range(10 ** 9))
+        c.set_progress_handler(lambda: next(steps) == step and (c.interrupt() or True), 1)
+        try:
+            self.sql(name, sql)
+            return "ok", c.in_transaction
+        except sqlite3.Error as e:
+            return e.sqlite_errorname, c.in_transaction
+        finally:
+            c.set_progress_handler(None, 1)
 
     def begin_reading(self, name, sql):
         """The statement stays open until read_on()."""

@@ -20,7 +20,7 @@ LONG = ("INSERT INTO t SELECT -count(*) FROM (WITH RECURSIVE c(x) AS (SELECT 1 U
 
 def begin_insert(client, n):
     """The client stops with the write lock, which a leader without a majority would not grant."""
-    client.send("stop_within", "main", f"INSERT INTO t VALUES (coalesce(stop_once(), {n}))")
+    client.send("stop_with_lock", "main", f"INSERT INTO t VALUES ({n})")
     wait_for("the client to stop", lambda: harness.process_state(client.process.pid) == "T", 30)
 
 
@@ -189,7 +189,7 @@ class TestGroup(harness.ClusterTest):
         def write(c, i):
             if c is stuck:
                 wait_for("the others to write", lambda: min(done[1:]) > 0, 20)
-                c.send("stop_within", "main", "INSERT INTO t VALUES (stop())")
+                c.send("stop_with_lock", "main", "INSERT INTO t VALUES (NULL)")
                 wait_for("it to stop", lambda: harness.process_state(c.process.pid) == "T", 20)
                 wait_for("the status to name it", lambda: self.lock_pid() == c.process.pid)
                 return

@@ -44,7 +44,7 @@ class OutcomeTest(faultproxy.PartitionTest):
         return client
 
     def stop_within(self, client, sql):
-        client.send("stop_within", "main", sql)
+        client.send("stop_within" if "stop()" in sql else "stop_with_lock", "main", sql)
         wait_for("the client to stop", lambda: harness.process_state(client.process.pid) == "T", 30)
 
     def lose(self, client, sql, database=None):
@@ -67,7 +67,7 @@ class TestFreshWrites(OutcomeTest):
     def delete_under_grant_left_open(self, sig):
         client = self.sharing(2)
         self.sharing(1)  # so that the client gets a new grant, which stays open during its first statement
-        self.stop_within(client, "DELETE FROM t WHERE rowid = stop()")
+        self.stop_within(client, "DELETE FROM t WHERE rowid = 0")
         self.cluster[2].kill(sig)
         client.kill(signal.SIGCONT)
         client.receive()
@@ -151,10 +151,8 @@ class TestReruns(OutcomeTest):
         client.sql("CREATE TRIGGER logs AFTER INSERT ON t BEGIN INSERT INTO log VALUES (new.n); END")
         client.sql("INSERT INTO t VALUES (1), (2), (3)")
         before = client.one(f"SELECT {self.COUNTERS}")
-        self.lose(client, f"INSERT INTO t SELECT {self.COUNTERS} WHERE stop() IS NULL")
+        self.lose(client, f"INSERT INTO t SELECT {self.COUNTERS}")
         self.proxy.command("heal")
-        wait_for("the rerun", lambda: harness.process_state(client.process.pid) == "T", 30)
-        client.kill(signal.SIGCONT)
         client.receive()
         self.assertEqual(client.sql("SELECT n FROM t WHERE typeof(n) = 'text'"), [("in its place",), (before,)])
 

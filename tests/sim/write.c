@@ -14,6 +14,7 @@
  *    saw() tells the application what the statement has read, and so its place in the list.
  *    SQLite runs a refused statement again, so a lost link taken for a refusal commits it twice */
 #include <stdio.h>
+#include <string.h>
 
 #include "tests/sim/app.h"
 #include "tests/sim/programs.h"
@@ -331,6 +332,12 @@ static void still(sqlite3_context *ctx, int argc, sqlite3_value **argv)
     sqlite3_result_int(ctx, 1);
 }
 
+/* These two only watch, so their statements may share the lock. */
+WRAP(bool, vdbe_calls_application, sqlite3_stmt *s)
+{
+    return strstr(sqlite3_sql(s), "saw(") == NULL && __real_vdbe_calls_application(s);
+}
+
 void write_prepare(struct app *a)
 {
     sqlite3_create_function(a->db, "saw", 2, SQLITE_UTF8, a, saw, NULL, NULL);
@@ -361,7 +368,7 @@ int write_statement(struct app *a)
 
 /* ---- Writes that change nothing ------------------------------------------------------------ */
 
-/* Its success tells the application about the rows that it has read, so they must be committed. */
+/* Its success or its error tells the application about the rows that it has read, so they must be committed. */
 int write_nothing(struct app *a)
 {
     unsigned how = sim.scripted ? 2 : (unsigned)rnd_below(4);
@@ -379,7 +386,7 @@ int write_nothing(struct app *a)
     } else {
         rc = sql_run(a->db, "DELETE FROM meta WHERE saw(n, h) IS NOT NULL");
     }
-    if (rc == SQLITE_OK) {
+    if (rc == SQLITE_OK || (rc & 0xff) == SQLITE_CONSTRAINT) {
         count(wrote_nothing);
         sim.counters[COUNT_read_behind_pending] += a->proc->trail.shared;
         check_read(a);
