@@ -71,6 +71,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_sync.py \
     tests/cluster/test_group.py \
     tests/cluster/test_group_moments.py \
+    tests/cluster/test_private.py \
     tests/cluster/test_prompt.py \
     tests/cluster/test_scripts.py \
     tests/cluster/test_sheets.py \
@@ -171,7 +172,7 @@ check-cluster:
 # What the tests start, besides the product.
 cluster_programs = late/flotillad tests/cluster/next/flotillad tests/cluster/later/flotillad \
     tests/cluster/guest tests/cluster/one_cache tests/cluster/syncspy.so tests/cluster/clockshift.so \
-    tests/cluster/pagesize.so tests/cluster/own_functions.so \
+    tests/cluster/pagesize.so tests/cluster/own_functions.so tests/cluster/unproved.so \
     tests/cluster/program-shared tests/cluster/program-bundled tests/cluster/program-static
 check_PROGRAMS += $(cluster_programs)
 cluster-programs: $(cluster_programs)
@@ -234,6 +235,11 @@ tests_cluster_own_functions_so_SOURCES = tests/cluster/own_functions.c
 tests_cluster_own_functions_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
 tests_cluster_own_functions_so_LDFLAGS = -shared
 tests_cluster_own_functions_so_LDADD =
+
+tests_cluster_unproved_so_SOURCES = tests/cluster/unproved.c
+tests_cluster_unproved_so_CFLAGS = $(WARN_CFLAGS) $(SQLITE_CFLAGS) -fPIC
+tests_cluster_unproved_so_LDFLAGS = -shared
+tests_cluster_unproved_so_LDADD =
 
 tests_cluster_pagesize_so_SOURCES = tests/cluster/pagesize.c
 tests_cluster_pagesize_so_CFLAGS = $(WARN_CFLAGS) -fPIC

@@ -21,7 +21,7 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     replica_open_away replica_open_beside replica_publish_pending replica_close_guarded \
     early_commit_hear raft_guard_committed lockq_pass_on lease_keep loan_begin journal_close \
     leader_propose_behind overlap_collected leader_reply leader_ask_lock \
-    lock_reserve leader_read_index \
+    lock_reserve leader_read_index vdbe_calls_application \
     leader_propose programs_decode programs_hear run_commit_id run_is_on \
     fdatasync journal_append journal_snapshot replica_collect replica_replace_commit \
     parcel_sync replica_rehash txn_builder_finish txn_builder_page \
