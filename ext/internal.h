@@ -23,7 +23,7 @@
  *   index.c       the wal-index as SQLite sees it
  *   sqlite_private.c   what a connection does not tell: its timeout, its busy handler
  *   vdbe.c        the same of a statement: its program, its result
- *   pager.c       the locking mode that SQLite's pager has for a file
+ *   pager.c       the locking mode and the state that SQLite's pager has for a file
  *   wait_limit.c  how many may wait for the lock at once
  *   client.c      the unix socket
  *   fork.c        what a forked child must let go of
@@ -500,6 +500,12 @@ bool connection_can_retry(void);
 
 /* Part of connection_learn. False: the mode was not found. */
 bool pager_learn(void);
+
+/* The same for its state, afterwards, on a connection with a table. */
+bool pager_learn_state(sqlite3 *scratch);
+
+/* Has the transaction changed the file with this locking mode? True if that is not known. */
+bool pager_may_have_changes(const uint8_t *mode);
 
 /* The locking mode of SQLite's file f, which it has opened with this path: 1 is exclusive. NULL:
  * not known. */

@@ -33,7 +33,8 @@ void joint_note_writer(struct replicated *r)
 
 static bool may_write(const struct replicated *r)
 {
-    return r->create != NULL || (r->write == WRITE_CLUSTER && r->txn.state <= TXN_WRITING);
+    return (r->create != NULL || (r->write == WRITE_CLUSTER && r->txn.state <= TXN_WRITING)) &&
+           pager_may_have_changes(r->exclusive);
 }
 
 /* The staged parts of r's transaction, and r itself if its commit frame is held. SQLite before 3.39 does not tell

@@ -9,9 +9,10 @@
  * The last part's commit frame commits all (commit.c), and they are published. If that fails, SQLite gets the error
  * while it can still roll back every database.
  *
- * A database may be locked and yet unchanged, and then has no commit frame. If the staged parts have waited for such
- * a one, they keep their locks when SQLite unlocks, and are committed at SQLITE_FCNTL_COMMIT_PHASETWO. If that does
- * not follow, SQLite has rolled back, and they are dropped with the connection's next lock or unlock.
+ * A database that is locked but unchanged has no commit frame. Only SQLite's pager knows that (pager.c). If it cannot
+ * be asked, the staged parts may wait in vain. They then keep their locks when SQLite unlocks, and are committed at
+ * SQLITE_FCNTL_COMMIT_PHASETWO. If that does not follow, SQLite has rolled back, and they are dropped with the
+ * connection's next lock or unlock.
  *
  * Databases below different node directories are committed one by one. So are all while a member runs a release
  * without joint entries, and under seccomp, whose supervisor has a connection for each database.

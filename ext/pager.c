@@ -1,4 +1,4 @@
-/* The locking mode of a file, which SQLite's pager keeps to itself.
+/* What SQLite's pager keeps to itself: a file's locking mode, and whether its transaction has changed a page.
  *
  * With locking_mode=EXCLUSIVE SQLite would lock everybody else out, the daemon first of
  * all. A PRAGMA is told to the file that it names, and refused there (options.c). But one
@@ -16,14 +16,18 @@
 #include "ext/internal.h"
 
 #include <stddef.h>
+#include <string.h>
 
 #include "core/replica.h"
 
 #define NO_FILE "/dev/null"
 #define PAGER_BYTES_MAX 2048
+#define STATE_BEHIND_MAX 32
 
-/* From a Pager's file back to the mode, and on to the path; 0: not known. */
-static size_t mode_before, path_behind;
+enum { PAGER_WRITER_LOCKED = 2, PAGER_WRITER_CACHEMOD = 3 }; /* of Pager.eState */
+
+/* From a Pager's file back to the mode, and on to the path; from the mode on to the state. 0: not known. */
+static size_t mode_before, path_behind, state_behind;
 
 static void set_mode(sqlite3 *db, bool exclusive)
 {
@@ -59,6 +63,35 @@ bool pager_learn(void)
     }
     sqlite3_close(db);
     return mode_before != 0;
+}
+
+/* The byte that follows a transaction from its lock to its first change, and to its end. */
+bool pager_learn_state(sqlite3 *scratch)
+{
+    static const char *const steps[] = {"BEGIN IMMEDIATE", "PRAGMA user_version = 1", "ROLLBACK"};
+    uint8_t seen[3][STATE_BEHIND_MAX];
+    sqlite3_file *f = NULL;
+
+    if (mode_before < STATE_BEHIND_MAX ||
+        sqlite3_file_control(scratch, "main", SQLITE_FCNTL_FILE_POINTER, &f) != SQLITE_OK) {
+        return false;
+    }
+    for (size_t i = 0; i < 3; i++) {
+        (void)sqlite3_exec(scratch, steps[i], NULL, NULL, NULL); /* after a failure, no byte fits */
+        memcpy(seen[i], (uint8_t *)f - mode_before, STATE_BEHIND_MAX);
+    }
+    for (size_t at = 1; at < STATE_BEHIND_MAX && state_behind == 0; at++) {
+        if (seen[0][at] == PAGER_WRITER_LOCKED && seen[1][at] == PAGER_WRITER_CACHEMOD &&
+            seen[2][at] < PAGER_WRITER_LOCKED) {
+            state_behind = at;
+        }
+    }
+    return state_behind != 0;
+}
+
+bool pager_may_have_changes(const uint8_t *mode)
+{
+    return mode == NULL || state_behind == 0 || mode[state_behind] >= PAGER_WRITER_CACHEMOD;
 }
 
 uint8_t *pager_locking_mode(sqlite3_file *f, const char *path)

@@ -176,6 +176,7 @@ static void learn(void)
         changes_at = find_twice(db, find_changes);
         interrupted_at = find_interrupted(db);
         find_hooks(db);
+        is_all = pager_learn_state(db) && is_all;
         is_all = vdbe_learn(db, ask(db, "SELECT sqlite_compileoption_used('DEBUG')", 0)) && is_all;
     }
     sqlite3_close(db);

@@ -18,7 +18,7 @@ TOOBIG = 18
 FULL = 13
 SCHEMAS = ("main", "b", "c")
 TABLE = "CREATE TABLE {}.t(id INTEGER PRIMARY KEY, v)"
-CONNECTIONS = ("fresh", "has read", "shared cache")
+CONNECTIONS = ("fresh", "has read", "unproved", "shared cache")
 
 
 class JointTest(harness.ClusterTest):
@@ -34,11 +34,15 @@ class JointTest(harness.ClusterTest):
         self.converge()
 
     def connect(self, node, kind="fresh", timeout=30):
-        """One that "has read" before it loads the extension shares its wal-index with the readers."""
+        """One that "has read" before it loads the extension shares its wal-index with the readers. One that is
+        "unproved" cannot ask SQLite's pager which databases have changed."""
         node = self.cluster[node] if isinstance(node, int) else node
         option = "?cache=shared" if kind == "shared cache" else ""
-        client = harness.Client(f"file:{node.db(self.names['main'])}{option}", timeout, kind != "has read", uri=True)
+        client = harness.Client(extension=kind not in ("has read", "unproved"), env={"TEST_EXTENSION": str(harness.EXTENSION)})
         self.clients.append(client)
+        client.open(f"file:{node.db(self.names['main'])}{option}", timeout, uri=True)
+        if kind == "unproved":
+            client.call("load", "main", str(harness.BUILD / "tests/cluster/unproved.so"))
         for schema in SCHEMAS[1:]:
             client.sql(f"ATTACH ? AS {schema}", f"file:{node.db(self.names[schema])}{option}")
         if kind == "has read":
@@ -148,6 +152,19 @@ class Shapes:
 
 class TestThroughTheDaemon(Shapes, JointTest):
 
+    def test_a_refused_commit_takes_local_files_back(self):
+        """With two of them, SQLite ignores errors in its second phase."""
+        self.make()
+        writer = harness.Client(self.cluster.base / "first.sqlite")
+        self.clients.append(writer)
+        writer.sql("ATTACH ? AS second", str(self.cluster.base / "second.sqlite"))
+        for schema in "bc":
+            writer.sql(f"ATTACH ? AS {schema}", str(self.cluster[2].db(self.names[schema])))
+        for sql in (*self.statements(1, (None, 13_000_000)), TABLE.format("main"), TABLE.format("second")):
+            writer.sql(sql)
+        self.assert_sql_fails([TOOBIG], lambda: writer.sql("COMMIT"))
+        self.assertEqual(writer.sql("SELECT * FROM main.sqlite_schema UNION SELECT * FROM second.sqlite_schema"), [])
+
     def test_first_transactions_take_part(self):
         for number, existing in enumerate(((), ("main",), ("b",), ("main", "c"))):
             self.names = {schema: f"first{number}-{schema}" for schema in SCHEMAS}
@@ -182,7 +199,7 @@ class TestThroughTheDaemon(Shapes, JointTest):
 
     def test_nobody_reads_an_undecided_part(self):
         self.make()
-        for number, (kind, sizes) in enumerate(itertools.product(CONNECTIONS[:2], ((9, 9, 9), (9, 9, None)))):
+        for number, (kind, sizes) in enumerate(itertools.product(CONNECTIONS[:3], ((9, 9, 9), (9, 9, None)))):
             leader, followers = self.cluster.leader(), self.cluster.followers()
             writer, reader = self.connect(leader, kind), self.connect(leader)
             before = self.ids(reader)
@@ -219,7 +236,7 @@ class TestFaults(JointTest):
         whole = statistics.median(self.connect(i).call("how_long", "main", transaction(-i)) for i in (1, 2, 3))
         probe, n_died = self.connect(1), 0
         for number in range(30):
-            victim = self.connect(number % 3 + 1, CONNECTIONS[number % 2])
+            victim = self.connect(number % 3 + 1, CONNECTIONS[number // 3 % 3])
             delay = rng.uniform(0, whole)
             try:
                 victim.call("die_during", "main", transaction(number), delay)
