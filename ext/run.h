@@ -14,10 +14,13 @@
 #ifndef FLOTILLA_EXT_RUN_H
 #define FLOTILLA_EXT_RUN_H
 
+#include <errno.h>
+#include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
 #include <time.h>
+#include <unistd.h>
 
 #include "core/program.h"
 
@@ -52,6 +55,17 @@ static inline int64_t run_now(void)
 
     clock_gettime(CLOCK_BOOTTIME, &t);
     return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+}
+
+/* Returns only when the process can get no answer any more. Process 1 ignores its own SIGKILL. */
+static inline void run_kill(pid_t pid)
+{
+    while (kill(pid, SIGKILL) != 0 && errno == EPERM) {
+        sleep(1);
+    }
+    if (pid == getpid()) {
+        _exit(128 + SIGKILL);
+    }
 }
 
 struct replicated;
@@ -101,6 +115,9 @@ struct run_methods
 
     /* The length of the WAL. */
     uint32_t (*frames)(struct replicated *r);
+
+    /* Is the transaction that has the write lock committed? */
+    bool (*has_committed)(struct replicated *r);
 };
 
 /* sqlite3_file_control() with this fills in the rest. Before the connection has read. */

@@ -61,6 +61,17 @@ static int lock(struct replicated *r, int ms, bool is_first)
     return is_first ? lock_first(r, ms) : lock_for_program(r, ms);
 }
 
+static bool has_committed(struct replicated *r)
+{
+    return r->txn.state == TXN_COMMITTED;
+}
+
+/* Does the program's SQLite take its transaction for committed? */
+static bool has_published(const struct replicated *r)
+{
+    return r->txn.state != TXN_BEGUN && index_frames(&r->index) > r->txn.first;
+}
+
 /* A program that has written nothing may have found its snapshot stale. */
 static bool unlock(struct replicated *r)
 {
@@ -71,8 +82,8 @@ static bool unlock(struct replicated *r)
         return false;
     }
     if (r->write != WRITE_NONE) {
-        if (r->txn.state == TXN_COMMITTED && index_frames(&r->index) <= r->txn.first) {
-            (void)run_unknown(r); /* its SQLite has failed behind the commit, and would say so */
+        if (has_committed(r) != has_published(r)) {
+            (void)run_unknown(r); /* its SQLite would report the opposite of the outcome */
         }
         r->program_pads = r->txn.state == TXN_COMMITTED &&
                           index_frames(&r->index) > r->txn.last_frame;
@@ -121,6 +132,10 @@ static int write_wal(struct replicated *r, const void *data, int n, int64_t at)
 {
     sqlite3_file *f = r->wal->file;
 
+    if (has_published(r)) {
+        replicated_error(r, 0, "it has begun a transaction without asking for the write lock");
+        return SQLITE_IOERR_WRITE;
+    }
     for (int done = 0, piece; done < n; done += piece) {
         int rc;
 
@@ -196,7 +211,7 @@ int run_control(struct replicated *r, struct run_control *c)
 {
     static const struct run_methods methods = {
         open_file, lock, unlock, reserve, write_wal, commit_first, fence, error,
-        checkpoint_step, frames};
+        checkpoint_step, frames, has_committed};
 
     client_disconnect(&r->client); /* HELLO names the program */
     r->client.program = c->pid;

@@ -1,7 +1,6 @@
 /* The two rules for programs under `flotilla run`; see run.h. */
 #include "ext/internal.h"
 
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -73,7 +72,7 @@ int run_unknown(const struct replicated *r)
     if (is_on) {
         run_say(r, "may have succeeded. The program cannot be told that, so it is "
                    "killed. Start it again");
-        kill(r->client.program != 0 ? (pid_t)r->client.program : this_process(), SIGKILL);
+        run_kill(r->client.program != 0 ? (pid_t)r->client.program : this_process());
     }
     return FLOTILLA_SQLITE_UNKNOWN;
 }

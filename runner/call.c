@@ -104,7 +104,7 @@ void call_forbid_repeat(const struct call *c)
 
 bool call_is_waiting(const struct call *c)
 {
-    return ioctl(listener, SECCOMP_IOCTL_NOTIF_ID_VALID, &c->n.id) == 0;
+    return c->is_stopped || ioctl(listener, SECCOMP_IOCTL_NOTIF_ID_VALID, &c->n.id) == 0;
 }
 
 /* Older profiles of Docker forbid process_vm_readv(), but not this. */

@@ -19,6 +19,7 @@ struct call
 {
     struct seccomp_notif n; /* its pid is the thread's */
     bool listens;
+    bool is_stopped; /* it waits for the tracer instead (handlers.c) */
 };
 
 bool calls_init(int64_t (*serve)(struct call *c));

@@ -2,7 +2,6 @@
 #include "runner/file_op.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -16,6 +15,7 @@
 #include "core/db_name.h"
 #include "core/db_place.h"
 #include "core/plain_text.h"
+#include "ext/run.h"
 
 #define VANISHED_MAX (1u << 19) /* side files: those of 100,000 databases in one folder */
 
@@ -307,7 +307,7 @@ void file_op_kill_caller(const struct file_op *op)
 {
     tell(op->from, "the operation may have taken effect, or a part of it. The program cannot be told "
          "that, so it is killed. See 'flotilla status --databases', and start it again");
-    kill(op->pid, SIGKILL);
+    run_kill(op->pid);
 }
 
 int file_op_run(const struct file_op *op, const char *command)

@@ -11,7 +11,7 @@
  *
  * The descriptors of a database and its WAL are read-only, so the kernel refuses every write that
  * is not served here. A signal can make the kernel repeat a call that was already answered, so
- * serving a call twice must give the same answer. */
+ * serving a call twice must do no harm. It can also keep a call from arriving (handlers.h). */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,6 +20,7 @@
 #include "core/buf.h"
 #include "core/wal.h"
 #include "runner/advice.h"
+#include "runner/handlers.h"
 #include "runner/origin.h"
 #include "runner/session.h"
 
@@ -67,12 +68,22 @@ static int give_fence(struct session *s, const struct call *c)
     return s->fence_at < 0 ? s->fence_at : 0;
 }
 
+static void unlock_wal(struct session *s)
+{
+    s->lock_at = -1;
+    s->committer = 0;
+    session_want_lock(s, s->ext.methods->unlock(s->ext.r));
+}
+
 static int lock_wal(struct session *s, struct call *c, int fd)
 {
     int rc;
 
+    if (s->lock_at == fd) { /* the call is repeated, or the last transaction's unlock was interrupted */
+        unlock_wal(s);
+    }
     if (s->lock_at >= 0 || s->first.is_reserved) {
-        return s->lock_at == fd ? 0 : -EAGAIN;
+        return -EAGAIN;
     }
     if (origin_is_replaced(c, fd, s->path)) {
         return -ESTALE;
@@ -106,8 +117,7 @@ static int64_t lock_shm(struct session *s, struct call *c, const struct request 
         return l->l_start == SHM_WRITE ? lock_wal(s, c, q->fd) : -EAGAIN;
     }
     if (s->lock_at == q->fd && (l->l_start == SHM_WRITE || request_unlocks_all(q))) {
-        s->lock_at = -1;
-        session_want_lock(s, s->ext.methods->unlock(s->ext.r));
+        unlock_wal(s);
     }
     return GO_ON;
 }
@@ -134,6 +144,7 @@ static int64_t write_wal(struct session *s, struct call *c, const struct request
         s->write_error = session_failure(s, rc);
         return s->write_error;
     }
+    s->committer = s->ext.methods->has_committed(s->ext.r) ? c->n.pid : 0;
     return (int64_t)q->n;
 }
 
@@ -265,6 +276,9 @@ static int64_t serve(struct session *s, struct call *c, struct request *q, enum 
     if (rc != 0) {
         return rc;
     }
+    if (!s->is_guarded && (q->op == OP_LOCK ? !request_unlocks(q) : s->commit_is_next || s->first_at >= 0)) {
+        s->is_guarded = handlers_guard(c); /* it may have got a handler since the last call */
+    }
     if (q->fd == s->first_at) {
         return first_serve(s, c, q);
     }
@@ -343,7 +357,7 @@ int64_t files_serve(struct call *c)
     }
     s = session_for(c, &q, &kind, &answer);
     if (s == NULL) {
-        return answer;
+        return q.op == OP_LOCK ? answer : session_answer(NULL, c, answer);
     }
     if (s->db == NULL) {
         answer = kind == FILE_WAL ? make_writable(c, q.fd, s->path) : GO_ON;
@@ -352,6 +366,7 @@ int64_t files_serve(struct call *c)
         answer = serve(s, c, &q, kind);
         pthread_mutex_unlock(&s->mutex);
     }
+    answer = q.op == OP_LOCK ? answer : session_answer(s, c, answer);
     session_put(s);
     free(q.data);
     return answer;

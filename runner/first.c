@@ -54,6 +54,7 @@ int first_end(struct session *s, const struct call *c)
     if (s->first.file != NULL) {
         (void)s->ext.methods->unlock(s->ext.r);
         fclose(s->first.file);
+        s->committer = 0;
     }
     s->first = (struct first){0};
     s->first_at = s->journal_at = -1;
@@ -111,6 +112,7 @@ static int commit(struct session *s, struct call *c)
         }
         return f->error;
     }
+    s->committer = c->n.pid;
     f->has_committed = true;
     f->is_announced = false;
     return 0;
@@ -235,7 +237,11 @@ static int lock(struct session *s, struct call *c, const struct request *q)
         }
         return 0;
     }
+    if (f->has_journal && f->error == 0 && (f->commit_size != 0 || s->committer != 0)) {
+        return session_kill(c); /* it has failed to end the journal */
+    }
     rc = commit(s, c);
+    s->committer = 0;
     f->is_reserved = false;
     if (request_unlocks_all(q) || (request_unlocks(q) && !f->has_committed)) {
         return first_end(s, c); /* SQLite has heard of a failure when it went back to SHARED */
@@ -259,6 +265,9 @@ int64_t first_serve(struct session *s, struct call *c, const struct request *q)
     case OP_SYNC:
         return commit(s, c);
     case OP_TRUNCATE:
+        if (args[1] == 0 && f->has_committed) { /* it rolls back what is committed */
+            return session_kill(c);
+        }
         return resize(s, (int64_t)args[1]);
     case OP_ALLOCATE:
         if ((int)args[1] != 0) {
@@ -298,6 +307,7 @@ static int end_journal(struct session *s, struct call *c, enum advice mode)
         advise(s->path, mode);
     }
     s->first.has_journal = false;
+    s->committer = 0; /* in exclusive mode no unlock follows */
     return rc;
 }
 

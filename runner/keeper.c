@@ -8,6 +8,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -38,7 +39,8 @@ bool keeper_init(struct keeper *k, const struct run *run)
         fcntl(fd, F_ADD_SEALS, F_SEAL_SHRINK | F_SEAL_GROW | F_SEAL_SEAL) == 0) {
         k->page = mmap(NULL, sizeof *k->page, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     }
-    if (k->page == MAP_FAILED || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) {
+    if (k->page == MAP_FAILED || prctl(PR_SET_CHILD_SUBREAPER, 1) != 0 ||
+        socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, k->sockets) != 0) {
         complain("cannot supervise a program: %s", strerror(errno));
         return false;
     }
@@ -95,6 +97,7 @@ void keeper_set_deadlines(struct keeper *k, int64_t stop_at, int64_t kill_at)
 void keeper_kill(struct keeper *k)
 {
     descendants_kill();
+    (void)recv(k->sockets[0], &(char){0}, 1, MSG_DONTWAIT); /* closes the listener */
     if (k->supervisor > 0 && !k->page->has_ended) {
         k->page->status = SIGKILL;
         k->page->has_ended = true;

@@ -30,6 +30,7 @@ struct keeper
     sigset_t program_mask;
     struct keeper_page *page;
     int page_fd;
+    int sockets[2]; /* the first has an unread copy of the filter's listener (tether.h) */
     int stop_signal; /* SIGTERM or SIGINT has come */
     int64_t started_at; /* run_now() */
     void (*on_orphaned)(struct keeper *k); /* in the supervisor: the keeper and the program are gone */

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/syscall.h>
+#include <sys/sysmacros.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
@@ -14,6 +15,8 @@
 #include "runner/session.h"
 #include "runner/tether.h"
 #include "runner/written.h"
+
+#define DEV_NULL makedev(1, 3)
 
 /* Which argument is what, counted from 1; 0: the call has none. */
 static const struct signature
@@ -215,16 +218,39 @@ static bool is_file_op(struct decoded *d)
            !is_misleading(&d->from, d->how.resolve) && !is_misleading(&d->to, 0);
 }
 
-int64_t paths_serve(struct call *c, const char *command)
+static const struct signature *signature_of(const struct call *c)
 {
     const struct signature *s = signatures, *end = s + sizeof signatures / sizeof *s;
-    struct decoded d;
-    int rc;
 
     while (s < end && s->nr != c->n.data.nr) {
         s++;
     }
-    if (s == end || !decode(c, s, &d)) {
+    return s < end ? s : NULL;
+}
+
+bool paths_is_uninterruptible(const struct call *c)
+{
+    const struct signature *s = signature_of(c);
+    int nr = c->n.data.nr, fd = (int)c->n.data.args[0], command = (int)c->n.data.args[1];
+    struct decoded d;
+    struct stat st;
+
+    if (s != NULL) {
+        return s->verb != FILE_OPEN || (decode(c, s, &d) && (stat(d.op.from, &st) != 0 || S_ISREG(st.st_mode) ||
+                                                             S_ISDIR(st.st_mode) || st.st_rdev == DEV_NULL));
+    }
+    snprintf(d.op.from, sizeof d.op.from, "/proc/%u/fd/%d", c->n.pid, fd);
+    return !filter_is_about_name(nr) && filter_has(fd) && stat(d.op.from, &st) == 0 && S_ISREG(st.st_mode) &&
+           (nr != SYS_fcntl || command == F_SETLK || command == F_OFD_SETLK);
+}
+
+int64_t paths_serve(struct call *c, const char *command)
+{
+    const struct signature *s = signature_of(c);
+    struct decoded d;
+    int rc;
+
+    if (s == NULL || !decode(c, s, &d)) {
         return GO_ON;
     }
     written_note(&d.op);

@@ -120,6 +120,31 @@ int session_failure(const struct session *s, int rc)
     return rc == SQLITE_FULL || rc == SQLITE_TOOBIG ? -ENOSPC : -EIO;
 }
 
+int session_kill(const struct call *c)
+{
+    if (call_is_waiting(c)) {
+        complain("a COMMIT of process %lld has failed, but all or part of it may have succeeded. The program cannot "
+                 "be told that, so it is killed. Start it again", call_number(c, "status", "\nTgid:"));
+        run_kill((pid_t)c->n.pid);
+    }
+    return -EIO;
+}
+
+/* SQLite commits attached databases one after the other, and unlocks them only then. */
+int64_t session_answer(const struct session *s, const struct call *c, int64_t answer)
+{
+    bool is_partial = false;
+
+    if (answer < 0 && answer != GO_ON) {
+        pthread_mutex_lock(&mutex);
+        for (const struct session *other = sessions; other != NULL && !is_partial; other = other->next) {
+            is_partial = other != s && other->committer == c->n.pid;
+        }
+        pthread_mutex_unlock(&mutex);
+    }
+    return is_partial ? session_kill(c) : answer;
+}
+
 void sessions_forget(const struct call *c, int fd)
 {
     pthread_mutex_lock(&mutex);
@@ -177,7 +202,7 @@ static void destroy(struct session *s)
     free(s);
 }
 
-static bool has_extension(const struct call *c)
+static bool has_extension(const struct call *c, bool *has_preload)
 {
     char line[PATH_MAX + 128];
     bool found = false;
@@ -187,6 +212,7 @@ static bool has_extension(const struct call *c)
     maps = fopen(line, "re");
     while (maps != NULL && !found && fgets(line, sizeof line, maps) != NULL) {
         found = strstr(line, "/flotilla.so") != NULL || strstr(line, "/flotillad\n") != NULL;
+        *has_preload = *has_preload || strstr(line, "/flotilla-run.so") != NULL;
     }
     if (maps != NULL) {
         fclose(maps);
@@ -266,7 +292,7 @@ static bool retire(struct session *s, const struct call *c)
 struct session *session_get(struct call *c, const char *path, bool opens, int64_t *answer)
 {
     struct session *s = session_find(c, path, -1);
-    bool has_own;
+    bool has_own, has_preload = false;
 
     if (s != NULL && !opens) {
         return s;
@@ -276,8 +302,9 @@ struct session *session_get(struct call *c, const char *path, bool opens, int64_
         return NULL;
     }
     call_may_wait(c);
-    has_own = has_extension(c);
+    has_own = has_extension(c, &has_preload);
     if (s != NULL) {
+        s->is_guarded = has_preload;
         if ((s->db == NULL ? has_own : !has_own && !is_replaced(s)) || !retire(s, c)) {
             return s;
         }
@@ -285,6 +312,7 @@ struct session *session_get(struct call *c, const char *path, bool opens, int64_
     }
     s = must(calloc(1, sizeof *s));
     *s = (struct session){.pid = (pid_t)call_number(c, "status", "\nTgid:"), .n_users = 1,
+                          .is_guarded = has_preload,
                           .file = -1, .first_at = -1, .journal_at = -1, .lock_at = -1,
                           .fence_at = -1, .refused_at = -1, .mutex = PTHREAD_MUTEX_INITIALIZER};
     snprintf(s->path, sizeof s->path, "%s", path);

@@ -29,6 +29,8 @@ struct session
     int file;    /* O_PATH: keeps its inode number from being given to a new database */
     sqlite3 *db; /* NULL: the process has the extension itself */
     struct run_control ext;
+    _Atomic bool is_guarded; /* by preload.c, or handlers_guard() has done what it can */
+    _Atomic uint32_t committer; /* the thread whose COMMIT has succeeded here, and not yet ended; or 0 */
     _Atomic bool wants_lock; /* before its next read */
 
     /* Descriptors of the process; or -1. */
@@ -73,6 +75,13 @@ bool session_lock(struct session *s, struct call *c);
 /* Report why a write failed with this code of SQLite's. Returns the answer to the call. */
 int session_failure(const struct session *s, int rc);
 
+/* The caller's SQLite would report an error for a write that may be committed. Returns the answer. */
+int session_kill(const struct call *c);
+
+/* Returns the answer to a write or sync, but kills the caller if that is an error and its COMMIT has
+ * succeeded in a database other than that of s, which may be NULL. */
+int64_t session_answer(const struct session *s, const struct call *c, int64_t answer);
+
 /* The caller has just been given fd, so it has closed the file that had this number before. */
 void sessions_forget(const struct call *c, int fd);
 
@@ -83,6 +92,10 @@ void sessions_advise(void);
  * (files.c). command: as for file_op_run(). */
 int64_t paths_serve(struct call *c, const char *command);
 int64_t files_serve(struct call *c);
+
+/* Is it a call that the filter may stop, and that no signal interrupts otherwise? Programs do interrupt
+ * the wait for a pipe, a terminal or a lock. */
+bool paths_is_uninterruptible(const struct call *c);
 
 /* The answer to one that opens this full path read-write, or deletes it, as SQLite may (names.c). */
 struct open_how;

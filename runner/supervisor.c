@@ -17,28 +17,28 @@
 #include "runner/local_note.h"
 #include "runner/permit_server.h"
 #include "runner/session.h"
+#include "runner/tether.h"
 
 #define WAKE_AGAIN_MS 50
 
 static timer_t alarm_clock;
 static const char *command;
-static bool warns_of_handlers;
 
 static int64_t serve(struct call *c)
 {
-    int64_t answer = paths_serve(c, command);
+    int64_t answer;
 
-    if (warns_of_handlers) {
-        handlers_check(c);
-    }
+    handlers_check(c);
+    answer = paths_serve(c, command);
     if (answer != GO_ON || filter_is_about_name(c->n.data.nr)) {
         return answer;
     }
     return filter_has((int)c->n.data.args[0]) ? files_serve(c) : GO_ON;
 }
 
-static bool begin_to_serve(const struct run *run)
+static bool begin_to_serve(const struct keeper *k)
 {
+    const struct run *run = k->run;
     char error[512];
     bool restarts;
     int listener;
@@ -56,11 +56,15 @@ static bool begin_to_serve(const struct run *run)
         return false;
     }
     listener = filter_install(&restarts);
-    warns_of_handlers = !restarts && !run->is_quiet;
-    if (listener >= 0) {
-        calls_listen(listener);
+    if (listener < 0) {
+        return false;
     }
-    return listener >= 0;
+    if (!restarts) {
+        handlers_init(!run->is_quiet);
+    }
+    calls_listen(listener);
+    close(k->sockets[0]);
+    return tether_keeper(k->sockets[1]);
 }
 
 static _Noreturn void become_program(const struct keeper *k, pid_t parent)
@@ -180,7 +184,13 @@ static void watch(struct keeper *k, pid_t program)
         if (sigwaitinfo(&set, &s) == PASS_ON && s.si_pid == k->pid && program != 0) {
             pass_on(k, program, s.si_value.sival_int);
         }
+        handlers_attach();
         while ((ended = waitpid(-1, &status, WNOHANG)) > 0) {
+            if (WIFSTOPPED(status)) {
+                handlers_resume(ended, status);
+                kill(getpid(), SIGCHLD); /* the next one after a look at the deadlines */
+                break;
+            }
             if (ended == program) {
                 program = 0;
                 report(k, status);
@@ -206,7 +216,7 @@ void supervise(struct keeper *k)
         permit_server_start(k->page_fd);
     }
     local_note_start(k->run);
-    is_ready = (k->run->name == NULL || set_alarm(k)) && (!k->run->by_seccomp || begin_to_serve(k->run));
+    is_ready = (k->run->name == NULL || set_alarm(k)) && (!k->run->by_seccomp || begin_to_serve(k));
     program = is_ready ? fork() : -2;
     if (program == 0) {
         become_program(k, self);

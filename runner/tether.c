@@ -59,6 +59,15 @@ static bool send_copies(int trigger)
     return sendmsg(trigger, &m, 0) == 1;
 }
 
+bool tether_keeper(int socket)
+{
+    if (!send_copies(socket)) {
+        complain("cannot supervise a program: %s; check the limit on open files", strerror(errno));
+        return false;
+    }
+    return true;
+}
+
 /* O_ASYNC comes last, once the call that still waits has proved that the pid was the caller's. */
 static int add_tether(const struct call *c, pid_t pid)
 {

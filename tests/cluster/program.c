@@ -157,7 +157,7 @@ static void *repeat(void *arg)
         at = now();
         if ((l->rc & 0xff) == SQLITE_BUSY && pause_ms >= 0) {
             l->refused++;
-            l->rc = poll(NULL, 0, pause_ms) >= 0 ? SQLITE_OK : l->rc;
+            l->rc = poll(NULL, 0, pause_ms) >= 0 || errno == EINTR ? SQLITE_OK : l->rc;
         } else if (l->rc == SQLITE_OK) {
             l->done++;
             l->longest = at - begun > l->longest ? at - begun : l->longest;
@@ -253,13 +253,17 @@ static void ignore(int signal)
     (void)signal;
 }
 
-/* A signal every 100 microseconds, with SA_RESTART if the text is not empty. */
+/* Without SA_RESTART. */
+static int do_handler(char *text)
+{
+    (void)text;
+    return sigaction(SIGALRM, &(struct sigaction){.sa_handler = ignore}, NULL);
+}
+
+/* That handler runs every 100 microseconds. */
 static int do_signals(char *text)
 {
-    struct sigaction action = {.sa_handler = ignore, .sa_flags = text[0] != '\0' ? SA_RESTART : 0};
-
-    sigaction(SIGALRM, &action, NULL);
-    return setitimer(ITIMER_REAL, &(struct itimerval){{0, 100}, {0, 100}}, NULL);
+    return do_handler(text) || setitimer(ITIMER_REAL, &(struct itimerval){{0, 100}, {0, 100}}, NULL);
 }
 
 static int do_ignore(char *text)
@@ -336,7 +340,7 @@ static int execute(char *line)
         {".file ", do_file},       {".close", do_close},      {".checkpoint ", do_checkpoint},
         {".open ", do_open},       {".timeout ", do_timeout}, {".pause ", do_pause},
         {".read ", do_read},       {".load ", do_load},       {".repeat ", do_repeat},
-        {".calls ", calls_change}, {".switch", do_switch},
+        {".calls ", calls_change}, {".switch", do_switch},    {".handler", do_handler},
         {".pid", do_pid},          {".fork ", do_fork},       {".daemon ", do_daemon},
         {".spawn ", do_spawn},     {".exec ", do_exec},       {".signals", do_signals},
         {".ignore ", do_ignore},   {".filter", do_filter},    {".scribble ", do_scribble}};

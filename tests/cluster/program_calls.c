@@ -1,5 +1,6 @@
 #include "tests/cluster/program_calls.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
@@ -13,6 +14,7 @@
 #include <unistd.h>
 
 #define FRAME_HEADER 24
+#define WRITE_LOCK 120
 #define PERHAPS_TWICE(call) (has(" twice ") && ((call), false) ? -1 : (call))
 
 static char how[128];
@@ -20,6 +22,12 @@ static char how[128];
 static bool has(const char *word)
 {
     return strstr(how, word) != NULL;
+}
+
+static int interrupted(void)
+{
+    errno = EINTR;
+    return -1;
 }
 
 static ssize_t write_unseen(int fd, const void *p, size_t n, off_t at)
@@ -64,6 +72,9 @@ static ssize_t write_once(int fd, const void *p, size_t n, off_t at)
     if (has(" dup ") || has(" sendfile ")) {
         return write_unseen(fd, p, n, at);
     }
+    if (has(" publishes ") && n != FRAME_HEADER) {
+        return (ssize_t)n;
+    }
     if (has(" mmap ")) {
         return write_mapped(fd, p, n, at);
     }
@@ -96,6 +107,9 @@ static int my_fcntl(int fd, int command, struct flock *l)
 {
     bool sets = command == F_SETLK;
 
+    if (has(" eintr-unlock ") && sets && l->l_type == F_UNLCK && l->l_start == WRITE_LOCK) {
+        return interrupted();
+    }
     if (has(" ofd ") && (sets || command == F_GETLK)) {
         l->l_pid = 0;
         command = sets ? F_OFD_SETLK : F_OFD_GETLK;
@@ -115,7 +129,7 @@ static int my_ftruncate(int fd, off_t size)
 
 static int my_unlink(const char *path)
 {
-    return PERHAPS_TWICE(unlink(path));
+    return has(" eintr-unlink ") ? interrupted() : PERHAPS_TWICE(unlink(path));
 }
 
 /* SQLite's connections share their locks if device and inode are the same. */

@@ -114,6 +114,12 @@ class Programs:
         self.addCleanup(program.close)
         return program
 
+    def start_as_process_1(self, kind, options=(), **more):
+        unshare = ["unshare", "--pid", "--fork"] + (["--map-current-user"] if os.getuid() != 0 else [])
+        if subprocess.run([*unshare, "true"], stderr=subprocess.DEVNULL, check=False).returncode != 0:
+            self.skipTest("no PID namespaces")
+        return self.start(kind, before=[harness.CLI, "run", "--quiet", *options, "--", *unshare], **more)
+
     def program(self, node, kind=STATIC, timeout_ms=5000, database=None):
         node = self.cluster[node] if isinstance(node, int) else node
         return self.start(kind).open(node.db(database or self.database), timeout_ms)

@@ -280,6 +280,13 @@ class EitherWay:
             os.kill(agent, signal.SIGKILL)
         self.assert_killed()
 
+    def test_nor_does_process_1_of_a_namespace(self):
+        self.add("a.db", "a")
+        self.p = self.start_as_process_1(self.kind, self.options, cwd=self.folder)
+        with self.delayed("unlink|a.db") as agent:
+            os.kill(agent, signal.SIGKILL)
+        self.assert_killed()
+
     def test_the_program_hears_no_error_of_a_rename_that_has_dropped_its_target(self):
         self.add("a.db", "a")
         (self.folder / "link").symlink_to("elsewhere")

@@ -4,6 +4,7 @@
 import errno
 import os
 import pathlib
+import platform
 import shutil
 import signal
 import subprocess
@@ -16,7 +17,7 @@ import harness
 import suite
 from harness import BUSY, SqlError, has_ended, wait_for
 from rot import at_once
-from leases import hold_at_exit
+from leases import hold_at_exit, wait_until_held
 from running import BUNDLED, SHARED, STATIC, Programs
 from test_any_name import read
 
@@ -241,28 +242,84 @@ class TestWriters(RunTest):
         os.kill(p.supervisor(), signal.SIGSTOP)
         self.assertEqual(p.one("SELECT count(*) FROM t"), "1")
 
-    def warnings(self, kind, first):
-        p = self.start(kind, before=[harness.CLI, "run", "--"])
-        p.do(first)
-        p.open(self.cluster[1].db(self.database)).do("SELECT count(*) FROM t")
-        return p.stderr()
 
-    def test_no_warning_where_signals_do_no_harm(self):
-        self.make_table()
-        for kind, first in (SHARED, ".signals"), (BUNDLED, ".signals"), (STATIC, ".pid"):
-            self.assertEqual(self.warnings(kind, first), "", kind)
+@unittest.skipUnless(platform.machine() == "x86_64", "elsewhere handlers need SA_RESTART before Linux 7.4")
+class TestSignals(RunTest):
+    """Handlers without SA_RESTART."""
 
-    def test_signals_break_nothing(self):
-        """Without SA_RESTART a static program needs the kernel's help, or is warned."""
+    def start_loud(self, kind=STATIC, *before):
+        return self.start(kind, before=[harness.CLI, "run", "--", *before])
+
+    def test_they_interrupt_no_transaction(self):
         self.make_table()
-        warned = "SA_RESTART" in self.warnings(STATIC, ".signals SA_RESTART")
         rows = 0
-        for kind, restart in (BUNDLED, ""), (STATIC, " SA_RESTART" if warned else ""):
-            p = self.program(1, kind)
-            p.do(f".signals{restart}")
-            p.send(f".repeat 1 1.5 {INSERT}")
-            rows += p.repeated()[0][0]
+        for kind, *before in [STATIC], [BUNDLED], [BUNDLED, "env", "-i"], [SHARED]:
+            with self.subTest(kind=kind.name, before=before):
+                p = self.start_loud(kind, *before).open(self.cluster[1].db(self.database), 30000)
+                p.do(INSERT)
+                p.do(".signals")
+                p.send(f".repeat 1 0.7 {INSERT}")
+                rows += 1 + p.repeated()[0][0]
+                p.do(".pause 1")  # signals cut the busy handler's sleeps short
+                p.send(f".repeat 2 0.5 {INSERT}")
+                rows += sum(done for done, *_ in p.repeated())
+                self.assertEqual(p.stderr(), "")
+                p.close()
         self.assert_rows(rows)
+
+    def test_they_interrupt_no_first_transaction_checkpoint_or_operation_on_files(self):
+        p, note = self.start(), self.cluster.base / "note"
+        p.do(".signals")
+        for i in range(10):
+            path = self.cluster[1].db(f"signals{i}")
+            p.open(path).do(f"CREATE TABLE t(x); {INSERT}")
+            self.assertEqual(p.one(".checkpoint 3"), "0|0|0")
+            p.do(".close")
+            for step in f"rename|{path}|{note}", *[f"fopen|{note}|w", f"unlink|{note}"] * 20:
+                self.assertEqual(p.one(f".file {step}"), "0", step)
+
+    def test_they_still_interrupt_the_wait_for_a_pipe(self):
+        self.make_table()
+        os.mkfifo(self.cluster.base / "pipe")
+        p = self.program(1)
+        p.do(".signals")
+        p.do(INSERT)
+        self.assertEqual(p.one(f".file fopen|{self.cluster.base}/pipe|w"), str(errno.EINTR))
+
+    def test_such_a_program_can_be_stopped_and_ended(self):
+        self.make_table()
+        p = self.program(1)
+        p.do(".signals")
+        p.do(INSERT)
+        pid = p.pid()
+        os.kill(pid, signal.SIGSTOP)
+        p.send(INSERT)
+        self.assertFalse(p.has_answer(0.3))
+        os.kill(pid, signal.SIGCONT)
+        p.receive()
+        p.process.terminate()
+        self.assertEqual(p.process.wait(10), -signal.SIGTERM)
+
+    def test_a_program_without_handlers_is_left_to_debuggers(self):
+        self.make_table()
+        p = self.program(1)
+        p.do(INSERT)
+        self.assertIn("TracerPid:\t0\n", pathlib.Path(f"/proc/{p.pid()}/status").read_text())
+
+    def test_one_that_cannot_be_traced_works_and_is_warned(self):
+        if tuple(map(int, platform.release().split(".")[:2])) >= (7, 4):
+            self.skipTest("the kernel repeats the calls")
+        self.make_table()
+        p = self.start_loud().open(self.cluster[1].db(self.database))
+        pid = p.pid()
+        let_end = hold_at_exit(pid)
+        p.do(".handler")
+        p.do(INSERT)
+        self.assertIn("SA_RESTART", p.stderr())
+        os.kill(pid, signal.SIGKILL)
+        wait_until_held(pid)
+        let_end()
+        self.assert_rows(1)
 
 
 class TestProcesses(RunTest):

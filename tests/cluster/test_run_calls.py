@@ -99,6 +99,63 @@ class TestCalls(CallsTest):
         wait_for("it on another node", lambda: read(self.cluster[2].dir / "state") == [7])
 
 
+class TestInterrupted(CallsTest):
+    """Calls that fail before the supervisor sees them, as in a program that cannot be traced."""
+
+    def assert_killed(self, p, sql):
+        self.assertRaisesRegex(ClientDied, "so it is killed", p.do, sql)
+
+    def test_transactions_after_a_lost_unlock_reach_the_cluster(self):
+        self.make_table()
+        p = self.calling("eintr-unlock", timeout_ms=1000)
+        p.do(INSERT)
+        rows = 1
+        for sql in INSERT, f"PRAGMA cache_size = 2; BEGIN; {FILL.format(50)}; ROLLBACK; {INSERT}", INSERT:
+            try:
+                p.do(sql)
+                rows += 1
+            except SqlError as e:  # newer versions of SQLite wait for their own lock
+                self.assertEqual(e.code, BUSY)
+        p.close()
+        self.client(2, timeout=30).sql(INSERT)
+        self.assert_rows(rows + 1)
+
+    def test_a_first_transaction_whose_journal_stays_gives_no_error(self):
+        for synchronous in 0, 2:
+            with self.subTest(synchronous=synchronous):
+                self.new_database()
+                self.assert_killed(self.calling("eintr-unlink"), f"PRAGMA synchronous = {synchronous}; {ADD}")
+
+    def test_a_commit_that_the_supervisor_has_not_seen_is_not_acknowledged(self):
+        self.make_table()
+        self.calling("").do(INSERT)
+        self.assert_killed(self.calling("publishes"), INSERT)
+
+
+class TestAttached(CallsTest):
+    def attached(self, setup):
+        self.new_database()
+        p = self.calling("")
+        p.do(f"ATTACH '{self.cluster[1].db(self.database + '-other')}' AS other; {setup}")
+        return p
+
+    def test_a_refusal_behind_another_databases_commit_kills_the_program(self):
+        for setup in "", "CREATE TABLE u(x); CREATE TABLE other.u(x)":
+            with self.subTest(setup):
+                p = self.attached(setup)
+                p.do(f"BEGIN; CREATE TABLE t(x); {INSERT}; {FILL.format(1500).replace('big', 'other.big')}")
+                self.assertRaisesRegex(ClientDied, "so it is killed", p.do, "COMMIT")
+                self.assert_rows(1)
+
+    def test_any_other_refusal_is_an_error(self):
+        p = self.attached(f"{ADD}; CREATE TABLE other.u(x)")
+        self.assertRaises(SqlError, p.do, f"BEGIN; {FILL.format(1500)}; INSERT INTO u VALUES (1); COMMIT")
+        p.do(INSERT)
+        self.assertRaises(SqlError, p.do, FILL.format(1500).replace("big", "other.big"))
+        self.assertEqual(p.one("SELECT count(*) FROM u"), "0")
+        self.assert_rows(2)
+
+
 class TestFirstTransaction(CallsTest):
     def test_what_is_acknowledged_survives_the_program(self):
         for locking, journal in itertools.product(

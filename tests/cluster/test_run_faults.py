@@ -182,6 +182,18 @@ class TestKilledInCommit(FaultTest):
         wait_for("its end or an answer", lambda: has_ended(program) or p.has_answer(0))
         self.assertFalse(p.has_answer(0))
 
+    def test_process_1_of_a_namespace_hears_no_error_when_the_supervisor_dies(self):
+        self.make_table()
+        p = self.start_as_process_1(STATIC)
+        self.hold_commit(p, INSERT)
+        wait_for("the commit to be held", lambda: "is held" in p.stderr())
+        p.process.send_signal(signal.SIGSTOP)
+        os.kill(p.supervisor(), signal.SIGKILL)
+        self.assertFalse(p.has_answer(0.5))
+        p.process.send_signal(signal.SIGCONT)
+        with self.assertRaises(ClientDied):
+            p.receive()
+
     def start_in_background(self):
         p = self.start()
         p.pid()
