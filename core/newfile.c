@@ -123,17 +123,19 @@ static bool is_short(const struct look *l)
     return l->bytes < page_size_of(l) || l->bytes + l->wal_bytes < bytes_named(l);
 }
 
+static bool wal_ends_in_a_frame(const struct look *l)
+{
+    return l->wal_bytes != 0 && l->wal_bytes % (WAL_FRAME_HEADER + page_size_of(l)) != WAL_HEADER_BYTES;
+}
+
 /* True unless something suggests that more is to come. SQLite may write page 1 of a new database
  * last, and has a journal meanwhile. */
 static bool looks_final(const struct look *l)
 {
-    int64_t frame_bytes = WAL_FRAME_HEADER + page_size_of(l);
-
     if (!is_database(l)) {
         return !l->hole && l->journal_bytes == 0;
     }
-    return bytes_named(l) != 0 && l->bytes >= bytes_named(l) &&
-           (l->wal_bytes == 0 || l->wal_bytes % frame_bytes == WAL_HEADER_BYTES);
+    return bytes_named(l) != 0 && l->bytes >= bytes_named(l) && !wal_ends_in_a_frame(l);
 }
 
 /* A WAL that is being copied is nobody's who has it open as a database. */
@@ -173,6 +175,7 @@ int newfile_look(const char *dir, const char *name, bool is_wanted, const char *
     char pos[PATH_BYTES + 8];
     struct look l = {0};
     int64_t quiet_ms;
+    bool is_hollow;
     int rc;
 
     db_path(l.path, dir, name, "");
@@ -192,7 +195,8 @@ int newfile_look(const char *dir, const char *name, bool is_wanted, const char *
         *why = newfile_cut_short;
         return FLO_BUSY;
     }
-    if (is_database(&l) && (is_short(&l) || (l.hole && l.quiet_ms < NEWFILE_HOLLOW_MS))) {
+    is_hollow = l.hole || (wal_ends_in_a_frame(&l) && !sqlite_is_at_work(&l));
+    if (is_database(&l) && (is_short(&l) || (is_hollow && l.quiet_ms < NEWFILE_HOLLOW_MS))) {
         *why = "incomplete: is it being copied?";
         return FLO_BUSY;
     }

@@ -4,7 +4,7 @@
  * Nobody tells when a copy is complete, so this is found out by what is there:
  *
  *   short      its first page names more pages than it and its WAL have
- *   hollow     it has its size, but not all of its content: a hole
+ *   hollow     it has its size, but not all of its content: a hole, or a WAL that ends within a frame
  *   changing   it, its journal or its WAL was changed less than a second ago (and it
  *              was not opened as a replica before: that changes it, too)
  *
@@ -20,7 +20,7 @@
 
 #define NEWFILE_QUIET_MS 1000
 #define NEWFILE_WANTED_MS 20 /* cp gets from one file of a folder to the next */
-#define NEWFILE_HOLLOW_MS 15000 /* unchanged for so long, it is meant to have holes */
+#define NEWFILE_HOLLOW_MS 15000 /* unchanged for so long, it is meant to be hollow */
 #define NEWFILE_PATIENCE_MS 60000
 
 /* FLO_OK: finished; or the cluster's, by its position file; or empty, or not there.

@@ -137,7 +137,8 @@ int replica_give_fence(struct replica *r, uint64_t grant)
     return FLO_OK;
 }
 
-/* Whoever restarted the WAL without asking has written over the last committed frame. */
+/* Whoever restarted the WAL without asking, or copied another one onto it, has written over the last
+ * committed frame. If there is none, their commits tell, unless somebody is writing ours. */
 static int check_last_frame(const struct replica *r)
 {
     struct replica_impl *im = r->impl;
@@ -146,10 +147,10 @@ static int check_last_frame(const struct replica *r)
     int rc;
 
     if (im->hdr.mx_frame == 0) {
-        return FLO_OK;
+        return r->has_fence && !im->app.active && replica_wal_is_foreign(im) ? FLO_CORRUPT : FLO_OK;
     }
     rc = im->walf->pMethods->xRead(im->walf, raw, sizeof raw,
-                                   wal_frame_offset(im->hdr.mx_frame, r->page_size));
+                                   wal_frame_offset(im->hdr.mx_frame, wal_index_page_size(&im->hdr)));
     if (rc != SQLITE_OK) {
         return replica_wal_error(r, rc);
     }

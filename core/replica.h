@@ -215,9 +215,8 @@ enum files_state replica_look_to_write(struct replica *r, bool is_touched);
  * beside it. False, once for each change: this process may not. */
 bool replica_follow_mode(struct replica *r);
 
-/* What keeps others from opening files that work well for this process, which has them open. */
-enum barrier { BARRIER_NONE, BARRIER_PERMISSION, BARRIER_JOURNAL };
-enum barrier replica_barrier(const struct replica *r);
+/* Would permissions keep this process from opening the files again? */
+bool replica_is_denied(const struct replica *r);
 
 /* Owner, fence in hand, nothing else under way: then make them anew, with the same content
  * at the same position. What somebody put in their place is set aside: kept, or "". After

@@ -116,13 +116,13 @@ static bool find_denied(const struct replica *r, char path[PATH_BYTES + 8])
 }
 
 /* SQLite ignores a journal that begins with a zero, and holds no lock on one. */
-static bool has_hot_journal(const struct replica *r)
+static bool has_hot_journal(const struct replica_impl *im)
 {
     char path[PATH_BYTES + 8], first = 0;
     bool is_hot;
     int fd;
 
-    replica_path(r->impl, "-journal", path);
+    replica_path(im, "-journal", path);
     fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0) {
         return errno == EACCES;
@@ -132,14 +132,18 @@ static bool has_hot_journal(const struct replica *r)
     return is_hot;
 }
 
-enum barrier replica_barrier(const struct replica *r)
+bool replica_has_stray_journal(const struct replica_impl *im)
+{
+    struct stat st;
+
+    return has_hot_journal(im) && replica_is_as_left(im) && stat(im->path, &st) == 0 && st.st_size > 0;
+}
+
+bool replica_is_denied(const struct replica *r)
 {
     char path[PATH_BYTES + 8];
 
-    if (find_denied(r, path)) {
-        return BARRIER_PERMISSION;
-    }
-    return has_hot_journal(r) ? BARRIER_JOURNAL : BARRIER_NONE;
+    return find_denied(r, path);
 }
 
 int replica_denied(struct replica *r, int rc)

@@ -196,6 +196,18 @@ static int drop_stale_wal(struct replica *r)
                : FLO_OK;
 }
 
+/* While a connection keeps the index alive, SQLite does not notice a WAL that was put beside it. */
+static int check_wal(struct replica *r)
+{
+    int rc;
+
+    if (!r->has_fence || !r->impl->pos.same_boot || replica_wal_is_ours(r) || !replica_wal_is_foreign(r->impl)) {
+        return drop_stale_wal(r);
+    }
+    rc = replica_keep_strays(r, true);
+    return rc == FLO_OK ? replica_error(r, FLO_BUSY, "%s: another program has replaced its WAL", r->impl->path) : rc;
+}
+
 static int read_sizes(struct replica *r)
 {
     struct replica_impl *im = r->impl;
@@ -281,7 +293,7 @@ int replica_attach(struct replica *r, uint64_t deadline_ms)
         rc = lock_and_read_header(r, deadline_ms);
     }
     if (rc == FLO_OK) {
-        rc = drop_stale_wal(r);
+        rc = check_wal(r);
     }
     if (rc == FLO_OK) {
         rc = attach_checkpointer(r, deadline_ms);

@@ -280,6 +280,16 @@ static bool read_header(wal_region *index, struct wal_index_hdr *h)
     return false;
 }
 
+/* SQLite trusts the index, and would copy the pages of a WAL that somebody has put over ours. */
+static bool is_other_wal(sqlite3_file *wal, const struct wal_index_hdr *h)
+{
+    uint8_t raw[WAL_HEADER_BYTES];
+    struct wal_header w;
+
+    return h->mx_frame > 0 && wal->pMethods->xRead(wal, raw, sizeof raw, 0) == SQLITE_OK &&
+           wal_decode_header(raw, &w) == FLO_OK && memcmp(w.salt, h->salt, sizeof w.salt) != 0;
+}
+
 static int checkpoint(struct replica_impl *im, bool syncs, uint32_t settled, bool *done)
 {
     struct wal_index_hdr hdr;
@@ -293,7 +303,7 @@ static int checkpoint(struct replica_impl *im, bool syncs, uint32_t settled, boo
         return FLO_OK;
     }
     rc = shm_region(im->ckpt_dbf, 0, false, &index);
-    if (rc != FLO_OK || !read_header(index, &hdr)) {
+    if (rc != FLO_OK || !read_header(index, &hdr) || is_other_wal(im->ckpt_walf, &hdr)) {
         return rc;
     }
     was_copied = hdr.mx_frame > 0 && wal_index_backfill(index) == hdr.mx_frame;
@@ -533,7 +543,7 @@ static int restart(struct replica *r, int first)
     if (wal_index_backfill(index) != im->hdr.mx_frame || !has_synced(im)) {
         return FLO_BUSY;
     }
-    if (!replica_in_place(r) || tripwire_is_cut(&im->wire)) {
+    if (!replica_in_place(r) || tripwire_is_cut(&im->wire) || replica_wal_is_overwritten(r)) {
         return FLO_BUSY; /* the WAL may have the last copy of its pages */
     }
     rc = shm_lock(im->dbf, WAL_LOCK_CHECKPOINT, 1, true);

@@ -382,6 +382,9 @@ static int break_tail(struct replica *r)
         (rc == SQLITE_OK && memcmp(raw, none, sizeof none) == 0)) {
         return FLO_OK;
     }
+    if ((im->hdr.mx_frame == 0 || replica_wal_is_overwritten(r)) && replica_wal_is_foreign(im)) {
+        return FLO_OK; /* the frames are somebody's data, which the next look sets aside */
+    }
     if (rc == SQLITE_OK) {
         rc = replica_has_long_tail(r)
                  ? im->walf->pMethods->xTruncate(im->walf, at)

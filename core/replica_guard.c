@@ -31,13 +31,13 @@
 
 uint64_t replica_files_stamp(const char *dir, const char *name)
 {
-    uint64_t parts[REPLICA_FILES][4] = {0};
+    uint64_t parts[REPLICA_FILES + 1][4] = {0};
 
-    for (int i = 0; i < REPLICA_FILES; i++) {
+    for (int i = 0; i <= REPLICA_FILES; i++) {
         char path[DB_PATH_BYTES];
         struct stat st;
 
-        db_path(path, dir, name, replica_suffixes[i]);
+        db_path(path, dir, name, i < REPLICA_FILES ? replica_suffixes[i] : "-journal");
         if (lstat(path, &st) != 0) {
             continue;
         }

@@ -221,6 +221,9 @@ void replica_claim(const struct replica_impl *im);
  * this process may not. */
 bool replica_spread_mode(struct replica_impl *im);
 
+/* Is a hot journal beside a database file that no transaction has changed? */
+bool replica_has_stray_journal(const struct replica_impl *im);
+
 /* The replica could not be opened: if a file is somebody else's, say whose. Returns rc. */
 int replica_denied(struct replica *r, int rc);
 
@@ -334,6 +337,13 @@ int replica_keep_impostor(struct replica *r, char kept[], size_t n);
 /* The same for our own file, if somebody has emptied it and may be making a database of it. */
 int replica_remove_emptied(struct replica *r, char kept[], size_t n);
 
+/* Move the file with this suffix to a copy of the database file, where SQLite applies it. */
+int replica_keep_side_file(struct replica *r, const char *suffix);
+
+/* Do that to a stray journal, and to a suspected WAL if it is foreign. The index goes with a WAL, so
+ * an attached replica must then be closed. */
+int replica_keep_strays(struct replica *r, bool suspects_wal);
+
 /* Is there room for a file of so many bytes, and some for others? To find out by writing
  * would fill the disk each time that it is tried. */
 bool replica_has_room(const char *dir, uint64_t bytes);
@@ -401,6 +411,12 @@ void replica_end_index(const struct replica_impl *im);
 
 /* When it is opened: has somebody written to it since? */
 bool replica_was_touched(const struct replica_impl *im);
+
+/* Is it certain that nobody has? */
+bool replica_is_as_left(const struct replica_impl *im);
+
+/* Does the file with the WAL's name have a commit that the position file does not know? */
+bool replica_wal_is_foreign(const struct replica_impl *im);
 
 /* When it is opened, with the fence: if somebody has copied a whole database to the file, our
  * own WAL is no part of it. Then attach it anew without. */

@@ -510,21 +510,79 @@ int replica_remove_emptied(struct replica *r, char kept[], size_t n)
     return move_impostor(im, journal, kept, n);
 }
 
-int replica_keep_namesakes(struct replica *r)
+static int keep_namesake(struct replica *r, const char *suffix)
 {
-    const char *path = r->impl->path, *file = strrchr(path, '/') + 1, *suffix;
+    const char *path = r->impl->path, *file = strrchr(path, '/') + 1;
     char folder[PATH_BYTES], kept[1];
     struct keep k = {.dir = folder, .node = folder};
 
     snprintf(folder, sizeof folder, "%.*s", (int)(file - 1 - path), path);
-    while ((suffix = db_namesake(path)) != NULL) {
-        snprintf(k.stem, sizeof k.stem, "%s%s", file, suffix);
-        snprintf(k.part, sizeof k.part, "%s%s", path, suffix);
-        if (choose_name(&k, move_it, kept, sizeof kept) != FLO_OK) {
-            return replica_error(r, FLO_IO, "%s: the database needs this name: move the file", k.part);
-        }
+    snprintf(k.stem, sizeof k.stem, "%s%s", file, suffix);
+    snprintf(k.part, sizeof k.part, "%s%s", path, suffix);
+    if (choose_name(&k, move_it, kept, sizeof kept) != FLO_OK) {
+        return replica_error(r, FLO_IO, "%s: the database needs this name: move the file", k.part);
     }
     return FLO_OK;
+}
+
+int replica_keep_namesakes(struct replica *r)
+{
+    const char *suffix;
+    int rc = FLO_OK;
+
+    while (rc == FLO_OK && (suffix = db_namesake(r->impl->path)) != NULL) {
+        rc = keep_namesake(r, suffix);
+    }
+    return rc;
+}
+
+/* ---- A WAL or a journal that came without its database ------------------------------- */
+
+/* It is renamed, so it also gets what a slow copy has yet to write. */
+int replica_keep_side_file(struct replica *r, const char *suffix)
+{
+    char dir[PATH_BYTES], from[PATH_BYTES + 8], to[2 * PATH_BYTES];
+    int rc;
+
+    replica_dir(r->impl, dir);
+    replica_path(r->impl, suffix, from);
+    rc = keep(dir, r->name, BESIDE_WITHOUT_WAL, r->kept, sizeof r->kept);
+    if (rc == FLO_NOTFOUND) {
+        return keep_namesake(r, suffix);
+    }
+    snprintf(to, sizeof to, "%s/%s%s", dir, r->kept, suffix);
+    if (rc == FLO_OK && rename(from, to) != 0) {
+        rc = flo_file_error(errno);
+        to[strlen(to) - strlen(suffix)] = '\0';
+        (void)unlink(to); /* the next attempt makes another copy */
+    }
+    if (rc != FLO_OK) {
+        return replica_error(r, rc, "%s: cannot be set aside: %s", from, flo_strerror(rc));
+    }
+    (void)fchmodat(AT_FDCWD, to, KEPT_MODE, AT_SYMLINK_NOFOLLOW);
+    *strrchr(to, '/') = '\0';
+    return sync_folder(to);
+}
+
+int replica_keep_strays(struct replica *r, bool suspects_wal)
+{
+    struct replica_impl *im = r->impl;
+    char shm[PATH_BYTES + 8];
+    int rc = replica_has_stray_journal(im) ? replica_keep_side_file(r, "-journal") : FLO_OK;
+
+    if (rc != FLO_OK || !suspects_wal || !replica_wal_is_foreign(im)) {
+        return rc;
+    }
+    rc = replica_keep_side_file(r, "-wal");
+    if (rc == FLO_OK) { /* connections still have that file open as their WAL */
+        if (im->db != NULL) {
+            replica_end_index(im);
+        }
+        replica_path(im, "-shm", shm);
+        (void)unlink(shm);
+        replica_note_misread(r, SCHEMA_UNKNOWN);
+    }
+    return rc;
 }
 
 /* ---- What is foreign --------------------------------------------------------------- */

@@ -110,8 +110,12 @@ int replica_make_base(struct replica *r, uint32_t page_size)
     struct replica_impl *im = r->impl;
     uint64_t checksum;
     bool empty = false;
-    int rc = create_base(r, page_size);
+    /* SQLite deletes a WAL beside an empty file. */
+    int rc = replica_wal_is_foreign(im) ? replica_keep_side_file(r, "-wal") : FLO_OK;
 
+    if (rc == FLO_OK) {
+        rc = create_base(r, page_size);
+    }
     if (rc == FLO_OK) {
         rc = replica_attach(r, now_ms() + BASE_WAIT_MS);
     }

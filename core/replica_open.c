@@ -474,10 +474,14 @@ static int open_database(struct replica *r, uint64_t deadline_ms)
                : rc;
 }
 
-static int open_files(struct replica *r, uint64_t deadline_ms)
+/* is_wal_suspect: it may have changed while a guard kept SQLite from writing. */
+static int open_files(struct replica *r, uint64_t deadline_ms, bool is_wal_suspect)
 {
     int rc = open_position_file(r);
 
+    if (rc == FLO_OK && r->has_fence && file_has_content(r->impl)) {
+        rc = replica_keep_strays(r, is_wal_suspect && replica_is_as_left(r->impl));
+    }
     if (rc == FLO_OK && file_has_content(r->impl)) {
         rc = open_database(r, deadline_ms);
     } else if (rc == FLO_OK) {
@@ -532,8 +536,13 @@ static int open_replica(struct replica *r, const char *dir, const char *name,
                         unsigned wait_ms, bool away, struct replica_guard *guard)
 {
     uint64_t deadline = now_ms() + wait_ms;
+    bool is_wal_suspect = false;
     int rc = prepare(r, dir, name);
 
+    if (guard != NULL && guard->stamp != 0 && guard->stamp != replica_files_stamp(dir, name)) {
+        is_wal_suspect = guard->maps[0] != NULL;
+        replica_guard_release(guard); /* SQLite would trust an index that is of other files */
+    }
     if (rc == FLO_OK) {
         r->impl->away = away;
         r->impl->guard = guard;
@@ -546,7 +555,7 @@ static int open_replica(struct replica *r, const char *dir, const char *name,
         rc = wait_fence(r, deadline);
     }
     if (rc == FLO_OK) {
-        rc = open_files(r, deadline);
+        rc = open_files(r, deadline, is_wal_suspect);
     }
     if (rc != FLO_OK) {
         rc = r->impl != NULL ? replica_denied(r, rc) : rc;
@@ -565,12 +574,8 @@ int replica_open_guarded(struct replica *r, const char *dir, const char *name, u
                          struct replica_guard *g)
 {
     bool has_lost_files = replica_guard_is_displaced(g, dir, name);
-    int rc;
+    int rc = open_replica(r, dir, name, wait_ms, false, g);
 
-    if (g->stamp != 0 && g->stamp != replica_files_stamp(dir, name)) {
-        replica_guard_release(g); /* SQLite would trust an index that is of other files */
-    }
-    rc = open_replica(r, dir, name, wait_ms, false, g);
     if (rc == FLO_OK) {
         r->impl->guard = NULL;
     }

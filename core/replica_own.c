@@ -136,7 +136,15 @@ static bool has_last_frame(const struct replica_impl *im)
     return pgno != 0 && wal_find(im->dbf, pgno, last, last, &found) == FLO_OK && found == last;
 }
 
-/* A header that is ahead may be a client's commit, which replica_settle judges. */
+static bool ends_after_wal(const struct replica_impl *im, const struct wal_index_hdr *h)
+{
+    sqlite3_int64 bytes;
+
+    return h->mx_frame > im->hdr.mx_frame && im->walf->pMethods->xFileSize(im->walf, &bytes) == SQLITE_OK &&
+           bytes < wal_frame_offset(h->mx_frame + 1, wal_index_page_size(h));
+}
+
+/* A header that is ahead may be a client's commit, which replica_settle judges, if the WAL has it. */
 bool replica_index_is_overwritten(const struct replica *r)
 {
     const struct replica_impl *im = r->impl;
@@ -146,13 +154,15 @@ bool replica_index_is_overwritten(const struct replica *r)
     if (!r->has_fence || shm_region(im->dbf, 0, false, &index) != FLO_OK) {
         return false;
     }
-    return !wal_index_read(index, &h) || h.mx_frame < im->hdr.mx_frame || !has_last_frame(im);
+    return !wal_index_read(index, &h) || h.mx_frame < im->hdr.mx_frame || ends_after_wal(im, &h) ||
+           !has_last_frame(im);
 }
 
 bool replica_wal_in_place(const struct replica *r)
 {
     return r->state != REPLICA_GOOD ||
-           (replica_has_file(r->impl, REPLICA_WAL) && !replica_index_is_overwritten(r));
+           (replica_has_file(r->impl, REPLICA_WAL) && !replica_wal_is_overwritten(r) &&
+            !replica_index_is_overwritten(r));
 }
 
 void replica_name_files(struct replica *r, uint64_t grant)
@@ -257,7 +267,7 @@ static enum files_state look_at_names(const struct replica *r)
 
 enum files_state replica_look(const struct replica *r)
 {
-    if (replica_is_overwritten(r)) {
+    if (replica_is_overwritten(r) || (r->state == REPLICA_GOOD && replica_has_stray_journal(r->impl))) {
         return FILES_OVERWRITTEN;
     }
     return replica_is_touched(r) ? FILES_TOUCHED : look_at_names(r);

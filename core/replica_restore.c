@@ -130,6 +130,23 @@ static int take_name(struct replica *r, const char *path, char kept[], size_t n)
     return replica_error(r, FLO_BUSY, "%s: a program keeps making it anew", im->path);
 }
 
+/* A WAL that was moved here may still be growing, so its content is not judged. One that came with
+ * another database file goes with that. */
+static int keep_strays(struct replica *r)
+{
+    const struct replica_impl *im = r->impl;
+    char wal[PATH_BYTES + 8];
+    struct stat st;
+    int rc = replica_keep_strays(r, false);
+
+    replica_path(im, "-wal", wal);
+    if (rc != FLO_OK || (replica_inode_at(im, REPLICA_DB) != 0 && !replica_has_file(im, REPLICA_DB)) ||
+        lstat(wal, &st) != 0 || st.st_size == 0 || (uint64_t)st.st_ino == im->inodes[REPLICA_WAL]) {
+        return rc;
+    }
+    return replica_keep_side_file(r, "-wal");
+}
+
 static int take_place(struct replica *r, int fd, const char *path, char kept[], size_t n)
 {
     struct flock lock = {.l_type = F_WRLCK,
@@ -216,6 +233,9 @@ int replica_restore(struct replica *r, char kept[], size_t n)
     (void)fchmod(fd, r->impl->mode & (dirfile_give_group(fd, r->impl->group) ? 0777 : 0707));
     (void)replica_xattr_set(path); /* or replica_claim() would give it the mode of a new one */
     rc = r->state == REPLICA_GOOD ? write_pages(r, fd) : FLO_OK;
+    if (rc == FLO_OK) {
+        rc = keep_strays(r);
+    }
     rc = rc != FLO_OK ? rc : take_place(r, fd, path, kept, n);
     if (rc != FLO_OK) {
         (void)unlink(path);

@@ -24,6 +24,7 @@
  * back before a commit that has read its own. What is copied below a WAL that has all of the
  * content is lost if the file's own checksum is unknown just then. */
 #define _GNU_SOURCE
+#include <fcntl.h>
 #include <sched.h>
 #include <stddef.h>
 #include <stdio.h>
@@ -192,6 +193,44 @@ bool replica_is_touched(const struct replica *r)
 {
     return r->impl != NULL && r->state == REPLICA_GOOD &&
            (is_changed(r->impl) || tripwire_is_cut(&r->impl->wire)) && is_there(r->impl);
+}
+
+bool replica_is_as_left(const struct replica_impl *im)
+{
+    return posfile_stamp(&im->pos) != 0 && !replica_was_touched(im);
+}
+
+/* Each commit of ours is in a slot before its frame has the salts. */
+bool replica_wal_is_foreign(const struct replica_impl *im)
+{
+    char path[PATH_BYTES + 8];
+    uint8_t raw[WAL_HEADER_BYTES];
+    struct wal_header h;
+    struct wal_frame f;
+    struct pos_slot s;
+    uint32_t frame = 0;
+    bool goes_on;
+    int fd;
+
+    replica_path(im, "-wal", path);
+    fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC); /* SQLite has no lock on a WAL */
+    if (fd < 0) {
+        return false;
+    }
+    goes_on = pread(fd, raw, sizeof raw, 0) == sizeof raw && wal_decode_header(raw, &h) == FLO_OK;
+    for (int i = 0; goes_on && i < 2; i++) {
+        if (posfile_load(&im->pos, i, &s) == FLO_OK && memcmp(s.salt, h.salt, sizeof h.salt) == 0 &&
+            s.mx_frame > frame) {
+            frame = s.mx_frame;
+        }
+    }
+    for (f.commit = 0; goes_on && f.commit == 0;) {
+        goes_on = pread(fd, raw, WAL_FRAME_HEADER, wal_frame_offset(++frame, h.page_size)) == WAL_FRAME_HEADER;
+        wal_decode_frame(raw, &f);
+        goes_on = goes_on && memcmp(f.salt, h.salt, sizeof h.salt) == 0;
+    }
+    close(fd);
+    return goes_on;
 }
 
 static bool position_is_ours(const struct replica_impl *im)
@@ -596,6 +635,8 @@ int replica_let_go(struct replica *r, bool *copied)
     *copied = noted(r->impl) != stamp_now(r->impl) || tripwire_is_cut(&r->impl->wire);
     if (*copied && replica_wal_is_ours(r)) {
         rc = sort_out(r, &restored);
+    } else if (!*copied) {
+        rc = replica_keep_strays(r, !replica_wal_is_ours(r) || !replica_has_file(r->impl, REPLICA_WAL));
     }
     if (rc == FLO_OK && !restored) {
         file_sum_forget(r->impl); /* or the next to open it would keep the copy again */

@@ -236,7 +236,7 @@ static void renew_if_misread(struct db *db)
 static void opened(struct db *db)
 {
     db->proven = db->is_wanted = false;
-    db->barrier = BARRIER_NONE;
+    db->is_denied = false;
     db->reached = (struct db_reached){0};
     db->strayed = db->node->replayed && db_has_strayed(db);
     db_refresh(db);

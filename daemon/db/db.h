@@ -159,7 +159,7 @@ struct db
     uint64_t look_at; /* db_restore.c: for the files, or again after a failure */
     bool looking;
     bool displaced; /* somebody removed them; nothing is applied */
-    enum barrier barrier;
+    bool is_denied; /* replica_is_denied() */
     bool was_removed; /* db_missing.c: while they were closed; not reported yet */
     bool said_lost;
     bool restore_failing; /* logged */

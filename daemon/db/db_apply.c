@@ -160,6 +160,17 @@ static struct db_record *first_after(const struct db *db, uint64_t txid)
     return r;
 }
 
+/* A file that has lost its WAL is an earlier state of the database. Returns its txid, or 0. */
+static uint64_t earlier_txid(const struct db *db)
+{
+    for (const struct db_record *r = db->ring_tail; r != NULL && !db->copied; r = r->prev) {
+        if (r->first && r->before == db->applied.checksum) {
+            return db->applied.checksum != db->fsm.checksum ? r->txid - 1 : 0;
+        }
+    }
+    return 0;
+}
+
 struct db_record *db_ring_after(struct db *db, uint64_t txid, bool *ok)
 {
     struct db_record *r = first_after(db, txid);
@@ -559,17 +570,19 @@ static void enqueue(struct db *db, const struct record *rec, const void *bytes, 
 void db_pending_refill(struct db *db)
 {
     const struct db_record *next = db->pending_head;
-    bool reaches;
-    const struct db_record *r = db_ring_after(db, db->applied.txid, &reaches);
+    enum db_state state = db->state;
+    uint64_t txid = state == DB_IS_SUSPECT ? earlier_txid(db) : db->applied.txid;
+    bool reaches, is_placed = state == DB_IS_GOOD || (state == DB_IS_SUSPECT && txid != 0);
+    const struct db_record *r = db_ring_after(db, txid, &reaches);
 
-    while (next != NULL && next->txid <= db->applied.txid) {
+    while (next != NULL && next->txid <= txid) {
         next = next->next;
     }
-    if (db->state != DB_IS_GOOD || r == NULL || !reaches || (next != NULL && next->first && next->txid == r->txid)) {
+    if (!is_placed || r == NULL || !reaches || (next != NULL && next->first && next->txid == r->txid)) {
         return;
     }
     db_pending_drop(db);
-    for (; r != NULL && db->state == DB_IS_GOOD; r = r->next) {
+    for (; r != NULL && db->state == state; r = r->next) {
         struct record rec;
 
         if (record_decode(r->bytes, r->n, &rec) == FLO_OK) {

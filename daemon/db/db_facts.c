@@ -29,10 +29,7 @@ static enum replica_access access_of(const struct db *db)
     if (db->disk_full) {
         return ACCESS_FULL;
     }
-    if (db->barrier != BARRIER_NONE) {
-        return db->barrier == BARRIER_JOURNAL ? ACCESS_BLOCKED : ACCESS_DENIED;
-    }
-    return ACCESS_NORMAL;
+    return db->is_denied ? ACCESS_DENIED : ACCESS_NORMAL;
 }
 
 static enum replica_place place_of(const struct db *db)

@@ -41,7 +41,7 @@ struct db_job
     char kept[DB_NAME_MAX + 32]; /* remove: the name of what was set aside */
     uint64_t writing; /* overwritten: replica_writing() */
     bool copied;      /* the same: replica_let_go() */
-    enum barrier barrier;   /* look */
+    bool is_denied;   /* look */
     enum files_state files; /* look, apply */
     int rc;
 };

@@ -108,7 +108,7 @@ static void look_run(struct job *job)
                  log_db(j->db->name));
     }
     j->files = r->impl != NULL ? replica_look(r) : FILES_OURS;
-    j->barrier = r->impl != NULL ? replica_barrier(r) : BARRIER_NONE;
+    j->is_denied = r->impl != NULL && replica_is_denied(r);
 }
 
 static void look_done(struct job *job)
@@ -116,7 +116,7 @@ static void look_done(struct job *job)
     struct db_job *j = (struct db_job *)job;
 
     j->db->looking = false;
-    j->db->barrier = j->barrier;
+    j->db->is_denied = j->is_denied;
     db_files_found(j->db, j->files);
     free(j);
 }

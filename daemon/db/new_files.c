@@ -115,8 +115,9 @@ static struct new_file *add(struct new_files *a, const struct sighting *s)
     if (s->kind == SEEN_KEPT) {
         log_warn("file_kept", "file=%s hint=%s", log_quote(s->name + 1),
                  log_quote("this file may have data that the cluster lacks: copy out what you need. "
-                           "A program wrote it without the extension, this node was restored from a "
-                           "later copy than the others, or its daemon hung during a commit"));
+                           "A program wrote it without the extension, its -wal or -journal came after the "
+                           "database, this node was restored from a later copy than the others, or its "
+                           "daemon hung during a commit"));
     }
     return f;
 }

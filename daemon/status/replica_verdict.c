@@ -115,8 +115,7 @@ static const char *state_of_files(const struct replica_facts *f)
         [ACCESS_UNCHECKED] = "unchecked",      [ACCESS_OUTDATED] = "unchecked",
         [ACCESS_UNFINISHED] = "being written", [ACCESS_OVERWRITTEN] = "overwritten",
         [ACCESS_DISPLACED] = "restoring",      [ACCESS_FAILED] = "restoring",
-        [ACCESS_DENIED] = "not writable",      [ACCESS_FULL] = "disk full",
-        [ACCESS_BLOCKED] = "blocked"};
+        [ACCESS_DENIED] = "not writable",      [ACCESS_FULL] = "disk full"};
 
     if (f->state == DB_IS_OPENING && (f->access == ACCESS_NORMAL || f->access == ACCESS_FAILED)) {
         return "opening";
@@ -165,7 +164,6 @@ static const char *remedy_of(const struct replica_facts *f)
         [ACCESS_UNFINISHED] = "its file is incomplete: finish copying it, or move it away",
         [ACCESS_FAILED] = "its files cannot be put back: the log says why. Do not stop this node meanwhile",
         [ACCESS_DENIED] = "the daemon's user may not write its files: check their mode, or chown them to the directory's owner",
-        [ACCESS_BLOCKED] = "a -journal file beside it locks readers out: move that file away",
         [ACCESS_FULL] = "free some space outside the node's directory"};
 
     if (f->elsewhere >= ELSEWHERE_UNDECIDED) {

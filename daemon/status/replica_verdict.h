@@ -18,7 +18,6 @@ enum replica_access {
     ACCESS_DISPLACED,  /* somebody has removed them, and they are being put back */
     ACCESS_FAILED,     /* opening them, or putting them back */
     ACCESS_DENIED,     /* they are open, but could not be opened again */
-    ACCESS_BLOCKED,    /* by a journal that somebody has put beside them */
     ACCESS_FULL,
     ACCESSES
 };

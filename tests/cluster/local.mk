@@ -59,6 +59,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_commands.py \
     tests/cluster/test_verify.py \
     tests/cluster/test_adopt.py \
+    tests/cluster/test_side_files.py \
     tests/cluster/test_neighbours.py \
     tests/cluster/test_tenants.py \
     tests/cluster/test_orders.py \
