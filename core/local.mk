@@ -27,7 +27,7 @@ core_libcore_a_SOURCES = \
     core/write_throttle.c core/write_throttle.h \
     core/parcel.c core/parcel.h \
     core/plain_text.c core/plain_text.h \
-    core/position.c core/position.h \
+    core/position.c core/position.h core/position_avx2.c core/position_impl.h \
     core/permit.c core/permit.h \
     core/posfile.c core/posfile.h \
     core/process_state.c core/process_state.h \

@@ -1,18 +1,14 @@
 /* Page hashes; see position.h. */
 #include "core/position.h"
 
-#include <xxhash.h>
-
-#include "core/buf.h"
+#include "core/position_impl.h"
 
 uint64_t page_hash(uint32_t pgno, const void *image, size_t page_size)
 {
-    XXH3_state_t state;
-    uint8_t prefix[4];
-
-    store_u32(prefix, pgno);
-    XXH3_64bits_reset(&state);
-    XXH3_64bits_update(&state, prefix, sizeof prefix);
-    XXH3_64bits_update(&state, image, page_size);
-    return XXH3_64bits_digest(&state);
+#ifdef __x86_64__
+    if (__builtin_cpu_supports("avx2")) {
+        return page_hash_avx2(pgno, image, page_size);
+    }
+#endif
+    return page_hash_inline(pgno, image, page_size);
 }
