@@ -54,7 +54,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.instance }}: the disk is almost full"}
       - alert: FlotillaCorruptPage
-        expr: increase(flotilla_scrub_corrupt_total[1h]) > 0
+        expr: increase(flotilla_corrupt_pages_total[1h]) > 0
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.instance }}: a page was corrupt on the disk"}
       - alert: FlotillaProgramDown

@@ -96,6 +96,7 @@ void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
     }
     db->scrub.found.page = pgno;
     db->scrub.corrupt++;
+    db->node->counters.corrupt_pages++;
     db_mark_damage(db);
     snprintf(file, sizeof file, "%s%s%s", db_label(db->name), db_ending(db->name),
              in_wal ? "-wal" : "");

@@ -163,6 +163,8 @@ static void database_metrics(FILE *f, const struct node_status *s)
 /* Without a whole check yet, its time is left out. */
 static void scrub_metrics(FILE *f, const struct node_status *s)
 {
+    counter(f, "flotilla_corrupt_pages_total", s->counters.corrupt_pages,
+            "Corrupt pages found in all replicas, also those that are closed or not listed.");
     head(f, "flotilla_scrub_pages_total", "counter",
          "Pages compared with their hashes in the background.");
     for (unsigned i = 0; i < s->n_databases; i++) {

@@ -368,6 +368,7 @@ struct node_counters
     uint64_t record_bytes; /* of transactions that raft committed, seen here */
     uint64_t clients_accepted, protocol_errors;
     uint64_t guest_commits, guest_refused;
+    uint64_t corrupt_pages; /* found in any replica */
     uint64_t late_commits; /* refused by this leader, because their program's lease had ended */
     uint64_t waiting_refused, waited_longest_ms; /* of turns that no longer wait */
     /* commit latency as seen by this daemon, COMMIT to answer: cumulative

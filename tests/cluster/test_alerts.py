@@ -22,7 +22,7 @@ FAULTS = {
     "LacksPages": {'sick{cause="lacks_pages"}': 1},
     "DatabaseSick": {"databases_sick": 1},
     "DiskLow": {"disk_low": 1},
-    "CorruptPage": {"scrub_corrupt_total": GROWS},
+    "CorruptPage": {"corrupt_pages_total": GROWS},
     "ProgramDown": {"program_running": 0},
     "ProgramWithoutStandby": {"program_standbys": 0},
     "ProgramFails": {"program_failed_standbys": 1},
@@ -55,6 +55,8 @@ class TestAlerts(harness.ClusterTest):
         metrics = wait_for("health", lambda: re.search(r"(?s).*may_fail 1\n.*_well 1\n.*", self.cluster[1].http("/metrics")[1]))[0]
         used = set(re.findall(r"flotilla_\w+", RULES.read_text()))
         self.assertLessEqual(used, set(re.findall(r"# TYPE (\w+)", metrics)))
+        # Of many databases only a few have series, and a closed one forgets its counters.
+        self.assertEqual(used & set(re.findall(r"(\w+)\{db=", metrics)), set())
         self.assertEqual(set(re.findall(r"alert: Flotilla(\w+)", RULES.read_text())), set(FAULTS))
 
         healthy = {name + labels: int(value) - int(time.time()) * ("expires" in name)  # promtool's clock begins at 0
