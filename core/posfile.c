@@ -5,6 +5,8 @@
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -34,6 +36,7 @@
 #define FILE_SEQUENCE_AT 360
 #define GROWTH 65536 /* bytes of hashes that are allocated at a time, but for the first */
 #define SEED 1
+#define SUMS_MAX 5 /* of all hashes, a millisecond apart, while a commit is changing them */
 
 _Static_assert(sizeof(struct pos_slot) == SLOT_CHECK_AT, "as drawn");
 
@@ -380,16 +383,51 @@ uint32_t posfile_capacity(const struct posfile *p)
     return (uint32_t)((p->bytes - HEAD_BYTES) / 8);
 }
 
+/* Half as much again at least, so that the bases move to where no hash was. */
 int posfile_reserve(struct posfile *p, uint32_t n_pages)
 {
-    size_t bytes = (size_t)n_pages * 8;
+    size_t had = p->bytes - HEAD_BYTES, bytes = (size_t)n_pages * 16;
+    int rc;
 
-    if (n_pages <= posfile_capacity(p)) {
+    if (bytes <= had) {
         return FLO_OK;
     }
-    /* An eighth more, so that a growing database remaps seldom. */
-    bytes = bytes <= HEAD_BYTES ? HEAD_BYTES : (bytes + bytes / 8 + GROWTH - 1) / GROWTH * GROWTH;
-    return map_bytes(p, HEAD_BYTES + bytes);
+    bytes = bytes > had + had / 2 ? bytes : had + had / 2;
+    rc = map_bytes(p, HEAD_BYTES + (bytes <= HEAD_BYTES ? HEAD_BYTES : (bytes + GROWTH - 1) / GROWTH * GROWTH));
+    if (rc == FLO_OK) {
+        memcpy(p->map + p->bytes - had / 2, p->map + HEAD_BYTES + had / 2, had / 2);
+    }
+    return rc;
+}
+
+uint64_t posfile_hash(const struct posfile *p, uint32_t pgno)
+{
+    return p->map != NULL && pgno <= posfile_capacity(p)
+               ? __atomic_load_n(&posfile_hashes(p)[pgno - 1], __ATOMIC_ACQUIRE) : 0;
+}
+
+static uint64_t base_entry(uint32_t pgno, const uint8_t salt[8], uint32_t base)
+{
+    return XXH3_64bits_withSeed(salt, 8, (uint64_t)pgno << 32 | base) >> 32 << 32 | base;
+}
+
+bool posfile_base(const struct posfile *p, uint32_t pgno, const uint8_t salt[8], uint32_t *base)
+{
+    uint64_t entry;
+
+    if (p->map == NULL || pgno > posfile_capacity(p) / 2) {
+        return false;
+    }
+    entry = posfile_hash(p, posfile_capacity(p) - pgno + 1);
+    *base = (uint32_t)entry;
+    return entry == base_entry(pgno, salt, *base);
+}
+
+void posfile_set_base(struct posfile *p, uint32_t pgno, const uint8_t salt[8])
+{
+    assert(pgno <= posfile_capacity(p) / 2);
+    __atomic_store_n(&posfile_hashes(p)[posfile_capacity(p) - pgno],
+                     base_entry(pgno, salt, (uint32_t)posfile_hash(p, pgno)), __ATOMIC_RELEASE);
 }
 
 /* Writes what was stored through the mapping too, on Linux; and needs no
@@ -397,6 +435,100 @@ int posfile_reserve(struct posfile *p, uint32_t n_pages)
 int posfile_sync(const struct posfile *p)
 {
     return fsync(p->fd) == 0 ? FLO_OK : flo_file_error(errno);
+}
+
+/* ---- A reader's view --------------------------------------------------------------- */
+
+void posfile_view_close(struct posfile_view *v)
+{
+    if (v->file.map != NULL) {
+        munmap(v->file.map, v->file.bytes);
+    }
+    *v = (struct posfile_view){0};
+}
+
+/* The valid slots, the newest first. Returns how many. */
+static int load_slots(const struct posfile *p, struct pos_slot out[2])
+{
+    int n = 0;
+
+    for (int i = 0; i < 2; i++) {
+        n += posfile_load(p, i, &out[n]) == FLO_OK;
+    }
+    if (n == 2 && out[0].sequence < out[1].sequence) {
+        struct pos_slot older = out[0];
+
+        out[0] = out[1];
+        out[1] = older;
+    }
+    return n;
+}
+
+/* If it cannot be opened, what is mapped stays. */
+void posfile_view_update(struct posfile_view *v, const char *database)
+{
+    char path[PATH_MAX];
+    struct pos_slot slots[2];
+    struct stat st;
+    void *map = MAP_FAILED;
+    int fd = -1;
+
+    snprintf(path, sizeof path, "%s-pos", database);
+    if (stat(path, &st) == 0 && (st.st_ino != v->inode || (size_t)st.st_size != v->file.bytes)) {
+        fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    }
+    if (fd >= 0) {
+        if (fstat(fd, &st) == 0 && st.st_size >= HEAD_BYTES) {
+            map = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_SHARED, fd, 0);
+        }
+        close(fd);
+    }
+    if (map != MAP_FAILED) {
+        posfile_view_close(v);
+        v->file = (struct posfile){.fd = -1, .map = map, .head = map, .bytes = (size_t)st.st_size};
+        v->inode = st.st_ino;
+    }
+    if (v->file.map != NULL && load_slots(&v->file, slots) > 0 && page_size_valid(slots[0].page_size)) {
+        v->page_size = slots[0].page_size;
+    }
+}
+
+static bool is_reached(const struct posfile *p, const struct pos_slot *s)
+{
+    uint64_t sum = 0;
+
+    for (uint32_t i = 0; i < s->n_pages && i < posfile_capacity(p); i++) {
+        sum ^= posfile_hash(p, i + 1);
+    }
+    return sum == s->checksum;
+}
+
+/* While commits go on, the hashes of a large database never stand still for a whole sum. But their
+ * owner has just stored a position behind one that it had reached. */
+bool posfile_view_position(struct posfile_view *v, struct pos_slot *out)
+{
+    struct posfile *p = &v->file;
+    struct pos_slot slots[2], later[2];
+
+    if (p->map != NULL) {
+        check_head(p);
+    }
+    for (int look = 0; look < SUMS_MAX && p->same_boot; look++) {
+        int n = load_slots(p, slots);
+
+        for (int i = 0; i < n; i++) {
+            if (is_reached(p, &slots[i])) {
+                *out = slots[i];
+                return true;
+            }
+        }
+        if (n > 0 && load_slots(p, later) == 2 && later[0].sequence > slots[0].sequence && later[1].txid != 0) {
+            *out = later[1];
+            return true;
+        }
+        usleep(1000);
+    }
+    return false;
 }
 
 /* ---- What the disk may have lost --------------------------------------------------- */
@@ -580,19 +712,9 @@ int posfile_slots_of(const char *path, uint64_t inode, struct pos_slot out[2])
 {
     uint8_t head[HEAD_BYTES];
     struct posfile p = {.fd = -1, .map = head, .bytes = sizeof head};
-    int n = 0;
 
     peek(path, head, sizeof head, 0);
-    for (int i = 0; i < 2 && posfile_origin(&p).inode == inode; i++) {
-        n += posfile_load(&p, i, &out[n]) == FLO_OK;
-    }
-    if (n == 2 && out[0].sequence < out[1].sequence) {
-        struct pos_slot older = out[0];
-
-        out[0] = out[1];
-        out[1] = older;
-    }
-    return n;
+    return posfile_origin(&p).inode == inode ? load_slots(&p, out) : 0;
 }
 
 /* Older releases noted no name. */

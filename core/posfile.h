@@ -8,6 +8,11 @@
  *   | "FLOPOS01" | boot id   | check | use    |slot 0| 0      |slot 1|origin|…
  *   +------------+-----------+-------+--------+------+--------+------+------+--
  *   from 4096: u64 per page, page_hash() of page 1, 2, …
+ *   from the end, backwards: u64 per page, the base of page 1, 2, …
+ *
+ *   base: what the page was before its first frame in the WAL, for readers of older snapshots. The lower
+ *         half is that of its hash. It is valid if and only if the upper half is that of the XXH3-64 of the
+ *         WAL's salts, seeded with the page's number and the lower half. Older releases store none
  *
  *   use:  32  u32 state            1: open now, 2: it was closed, 0: not said
  *         36  u32 lost             not 0: a sync of the database, its WAL or this file has
@@ -127,13 +132,37 @@ void posfile_set_origin(struct posfile *p, const struct pos_origin *in);
 struct log_place posfile_entry_of(const char *path);
 void posfile_set_entry(const struct posfile *p, struct log_place in);
 
-/* Room for n page hashes, allocated on disk so that storing them cannot fail.
+/* Room for n page hashes and bases, allocated on disk so that storing them cannot fail.
  * May move the hashes. FLO_FULL, FLO_IO. */
 int posfile_reserve(struct posfile *p, uint32_t n_pages);
 
 /* The page hashes, and how many there is room for. */
 uint64_t *posfile_hashes(const struct posfile *p);
 uint32_t posfile_capacity(const struct posfile *p);
+
+/* One of them, while another process may store it; 0: none. */
+uint64_t posfile_hash(const struct posfile *p, uint32_t pgno);
+
+/* The page's base in the WAL with these salts. False: there is none. */
+bool posfile_base(const struct posfile *p, uint32_t pgno, const uint8_t salt[8], uint32_t *base);
+
+/* Its present hash becomes its base. No page may have its hash in the second half of the capacity. */
+void posfile_set_base(struct posfile *p, uint32_t pgno, const uint8_t salt[8]);
+
+/* The file as a reader maps it, without a descriptor. Zeroed, it has no hashes. */
+struct posfile_view
+{
+    struct posfile file;
+    uint64_t inode;
+    uint32_t page_size; /* 0: not known */
+};
+
+/* Map that of this database, unless all of it is mapped already. */
+void posfile_view_update(struct posfile_view *v, const char *database);
+void posfile_view_close(struct posfile_view *v);
+
+/* A position that the hashes have reached, in this boot. False: they cannot be believed. Reads them all. */
+bool posfile_view_position(struct posfile_view *v, struct pos_slot *out);
 
 /* Write everything to disk. Any thread. FLO_IO, FLO_FULL: some of it may be lost, and the next
  * sync will not know. */

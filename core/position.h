@@ -26,6 +26,12 @@ struct log_place
  * machine. Thread-safe. */
 uint64_t page_hash(uint32_t pgno, const void *image, size_t page_size);
 
+/* Stored in place of a hash until a resync has replaced the page: the image with that hash is corrupt. */
+static inline uint64_t page_hash_condemned(uint64_t hash)
+{
+    return ~hash;
+}
+
 static inline bool position_equal(struct position a, struct position b)
 {
     return a.txid == b.txid && a.checksum == b.checksum;

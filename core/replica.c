@@ -292,6 +292,21 @@ int replica_rehash(struct replica *r)
     return rc;
 }
 
+int replica_rehash_to_repair(struct replica *r)
+{
+    const uint64_t *hashes = replica_hashes(r);
+    uint64_t sum = 0;
+    int rc;
+
+    for (uint32_t i = 0; hashes != NULL && i < r->n_pages && i < posfile_capacity(&r->impl->pos); i++) {
+        sum ^= hashes[i];
+    }
+    r->impl->condemns = sum == r->position.checksum && !replica_was_touched(r->impl);
+    rc = replica_rehash(r);
+    r->impl->condemns = false;
+    return rc;
+}
+
 int replica_check_foreign(struct replica *r)
 {
     struct replica_impl *im = r->impl;

@@ -137,6 +137,9 @@ bool replica_guard_is_displaced(const struct replica_guard *g, const char *dir, 
  * has changed their mode. Never 0. Opens none of them. */
 uint64_t replica_files_stamp(const char *dir, const char *name);
 
+/* The same of the database file at this path alone, as in its position file. 0: it is not there. */
+uint64_t replica_stamp_of(const char *path);
+
 /* Delete all the files of the replica. Whoever else has them open keeps them. */
 int replica_unlink(struct replica *r);
 
@@ -444,6 +447,10 @@ const uint64_t *replica_hashes(const struct replica *r);
 /* Hash all pages again from the files. GOOD stays GOOD when the checksum is
  * the position's, else → SUSPECT (or BROKEN). Long: seconds per GB. */
 int replica_rehash(struct replica *r);
+
+/* The same, but a page that the disk has changed gets page_hash_condemned(). So readers go on refusing
+ * it, and a resync replaces it. */
+int replica_rehash_to_repair(struct replica *r);
 
 /* ---- Reading: a consistent view of all pages ------------------------------------ */
 

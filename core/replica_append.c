@@ -11,7 +11,7 @@
  *      committed now
  *   6. wal-index entries
  *   7. wal-index header, copy 1, then copy 0: for readers it is committed now
- *   8. page hashes; the other slot is the position
+ *   8. bases, then page hashes; the other slot is the position
  *
  * Nothing can fail after 5. */
 #include <assert.h>
@@ -418,13 +418,26 @@ int append_commit(struct replica *r, uint32_t n_pages, struct position p)
         rc = replica_publish(r, &hdr);
     }
     if (rc == FLO_OK) {
-        replica_advance(r, &a->pages, n_pages, p);
+        replica_advance(r, &a->pages, a->frame - (uint32_t)a->pages.n, n_pages, p);
     }
     append_abort(r);
     return rc;
 }
 
-void replica_advance(struct replica *r, const struct page_list *pages,
+/* The page is about to lose its hash, which readers of the database file may still need. */
+static void keep_base(struct replica *r, uint32_t pgno, uint32_t frames_before)
+{
+    struct replica_impl *im = r->impl;
+    uint32_t base, frame;
+
+    if (pgno <= r->n_pages && r->n_pages <= posfile_capacity(&im->pos) / 2 &&
+        !posfile_base(&im->pos, pgno, im->hdr.salt, &base) &&
+        wal_find(im->dbf, pgno, 1, frames_before, &frame) == FLO_OK && frame == 0) {
+        posfile_set_base(&im->pos, pgno, im->hdr.salt);
+    }
+}
+
+void replica_advance(struct replica *r, const struct page_list *pages, uint32_t frames_before,
                      uint32_t n_pages, struct position p)
 {
     struct replica_impl *im = r->impl;
@@ -433,12 +446,18 @@ void replica_advance(struct replica *r, const struct page_list *pages,
     size_t i;
 
     assert(n_pages <= posfile_capacity(&im->pos));
+    for (i = 0; i < pages->n; i++) {
+        keep_base(r, pages->pgno[i], frames_before);
+    }
+    for (uint32_t cut = r->n_pages; cut > n_pages; cut--) {
+        keep_base(r, cut, frames_before);
+    }
     if (lock_page <= n_pages) {
         hashes[lock_page - 1] = 0;
     }
     for (i = 0; i < pages->n; i++) {
         if (pages->pgno[i] <= n_pages) {
-            hashes[pages->pgno[i] - 1] = pages->hash[i];
+            __atomic_store_n(&hashes[pages->pgno[i] - 1], pages->hash[i], __ATOMIC_RELEASE);
         }
     }
     r->n_pages = n_pages;

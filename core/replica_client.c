@@ -126,7 +126,7 @@ int replica_adopt(struct replica *r, struct wal_index_hdr *h)
     }
     im->hdr = *h;
     r->wal_frames = h->mx_frame;
-    replica_advance(r, &c->pages, c->n_pages, p);
+    replica_advance(r, &c->pages, c->first_frame - 1, c->n_pages, p);
     c->valid = false;
     return fill_holes(r) == FLO_OK ? FLO_OK : miss_holes(r);
 }

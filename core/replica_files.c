@@ -295,8 +295,10 @@ static int hash_pages(struct replica *r, uint8_t *image, uint64_t *checksum)
     }
     first = wal_index_backfill(index) + 1;
     for (pgno = 1; pgno <= r->n_pages; pgno++) {
-        hashes[pgno - 1] = 0;
+        uint64_t hash;
+
         if (pgno == lock_page) {
+            hashes[pgno - 1] = 0;
             continue;
         }
         rc = wal_read_page(im->dbf, im->walf, r->page_size, pgno, first,
@@ -304,7 +306,8 @@ static int hash_pages(struct replica *r, uint8_t *image, uint64_t *checksum)
         if (rc != FLO_OK) {
             return rc;
         }
-        hashes[pgno - 1] = page_hash(pgno, image, r->page_size);
+        hash = page_hash(pgno, image, r->page_size);
+        hashes[pgno - 1] = im->condemns && hash != hashes[pgno - 1] ? page_hash_condemned(hash) : hash;
         sum ^= hashes[pgno - 1];
     }
     *checksum = sum;

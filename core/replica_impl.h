@@ -114,6 +114,7 @@ struct replica_impl
     int dir_bytes;         /* its beginning that is the node's directory */
     struct replica_guard *guard; /* borrowed while it is being opened; or NULL */
     uint64_t inodes[REPLICA_FILES]; /* as opened; replica_own.c */
+    bool condemns;                  /* replica_hash_all takes a page that differs for corrupt */
     bool caches_in_doubt;           /* connections may have read pages that were not ours */
     mode_t mode;                    /* of the database file */
     gid_t group;
@@ -525,8 +526,8 @@ int append_hold(struct replica *r, uint32_t pgno);
 int append_commit(struct replica *r, uint32_t n_pages, struct position p);
 void append_abort(struct replica *r);
 
-/* Enter into the position file's hashes what was published. */
-void replica_advance(struct replica *r, const struct page_list *pages,
+/* Enter into the position file's hashes what was published, behind so many frames. */
+void replica_advance(struct replica *r, const struct page_list *pages, uint32_t frames_before,
                      uint32_t n_pages, struct position p);
 
 #endif

@@ -224,13 +224,26 @@ static bool crashed(const struct replica *r, const struct known *k)
            k->slot[k->newer].txid != 0;
 }
 
+/* An empty WAL does not fit once the file's mode or times were set, though nobody has written to it. */
+static bool has_right_hashes(struct replica *r, const struct known *k)
+{
+    const struct replica_impl *im = r->impl;
+    const struct pos_slot *s = &k->slot[k->newer < 0 ? 0 : k->newer];
+
+    return im->pos.same_boot && k->newer >= 0 && posfile_stamp(&im->pos) == replica_stamp_of(im->path) &&
+           s->mx_frame == 0 && im->hdr.mx_frame == 0 && s->n_pages == r->n_pages &&
+           s->n_pages <= posfile_capacity(&im->pos) && hashes_match(r, s);
+}
+
 static int find_by_checksum(struct replica *r, const struct known *k)
 {
     uint64_t checksum;
     bool base;
-    int slot;
-    int rc = replica_hash_all(r, &checksum);
+    int slot, rc;
 
+    r->impl->condemns = has_right_hashes(r, k);
+    rc = replica_hash_all(r, &checksum);
+    r->impl->condemns = false;
     if (rc != FLO_OK) {
         return rc;
     }

@@ -45,13 +45,12 @@
 
 /* ---- The stamp ----------------------------------------------------------------- */
 
-/* 0: the file is not there. */
-static uint64_t stamp_now(const struct replica_impl *im)
+uint64_t replica_stamp_of(const char *path)
 {
     struct stat st;
     uint64_t parts[4];
 
-    if (db_stat(im->path, &st) != 0) {
+    if (db_stat(path, &st) != 0) {
         return 0;
     }
     parts[0] = (uint64_t)st.st_ino;
@@ -59,6 +58,11 @@ static uint64_t stamp_now(const struct replica_impl *im)
     parts[2] = (uint64_t)st.st_mtim.tv_sec;
     parts[3] = (uint64_t)st.st_mtim.tv_nsec;
     return XXH3_64bits(parts, sizeof parts) | 1;
+}
+
+static uint64_t stamp_now(const struct replica_impl *im)
+{
+    return replica_stamp_of(im->path);
 }
 
 static uint64_t noted(const struct replica_impl *im)

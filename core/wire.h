@@ -206,6 +206,10 @@ struct wire_blob
  * FLO_CORRUPT: no node has an intact copy. Any other answer: it cannot be checked. */
 #define WIRE_VERB_CHECK "check"
 
+/* Of a reader that has found a corrupt page: check it, and repair it if it is. arg: its number, a space,
+ * and the database. FLO_BUSY: ask again. */
+#define WIRE_VERB_PAGE "page"
+
 /* Make a file that has the database as it was at a moment (core/moment.h). Answer: MOMENT_IS, or
  * RESULT. text: the file's name in MOMENTS_DIRECTORY if code is FLO_OK, else why there is none.
  * A daemon of a release without history ends the connection. */

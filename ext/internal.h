@@ -7,6 +7,7 @@
  *                 file_mutex.c
  *   registry.c    the replicated files that are open
  *   replicated.c  methods of a replicated database file
+ *   page_check.c  is a page that SQLite reads what was written?
  *   options.c     its PRAGMAs and URI options
  *   create.c      the first transaction of a database that is not there yet, with
  *                 create_adopt.c, create_lock.c, create_pages.c and create_wal.c
@@ -65,6 +66,7 @@
 #include "ext/index.h"
 #include "ext/failover.h"
 #include "ext/joint.h"
+#include "ext/page_check.h"
 #include "ext/run.h"
 #include "ext/transaction.h"
 
@@ -175,6 +177,7 @@ struct replicated
     int buffer_timeout_ms;
 
     struct index index;
+    struct page_check page_check;
     uint32_t read_locks;     /* bit n: SHARED on lock n */
     int outdated;            /* SQLite looks for a read lock with an old header: the lock
                                 that it asked for last; 0: not so */

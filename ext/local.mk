@@ -20,7 +20,7 @@ extension_sources = \
     ext/lock.c ext/lock_ahead.c ext/lock_impl.h \
     ext/lock_attempt.c ext/lock_files.c ext/lock_read.c ext/lock_request.c ext/lock_reserve.c \
     ext/checkpoint.c ext/checkpoint.h ext/fold.c \
-    ext/options.c ext/pager.c \
+    ext/options.c ext/page_check.c ext/page_check.h ext/pager.c \
     ext/registry.c \
     ext/replicated.c \
     ext/run.h ext/run_methods.c ext/run_rules.c ext/run_vfs.c \

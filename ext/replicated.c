@@ -1,6 +1,6 @@
 /* The methods of a replicated database file.
  *
- * Reading passes straight to the real file. Nothing is ever written through
+ * What is read from the real file is checked (page_check.h). Nothing is ever written through
  * this file: pages reach it by the daemon's checkpoints. What a replica must
  * not suffer is refused here:
  *
@@ -75,6 +75,7 @@ static void free_all(struct replicated *r)
 {
     failover_free(r);
     create_free(r);
+    posfile_view_close(&r->page_check.view);
     fence_close(&r->fence);
     client_close(&r->client);
     sqlite3_mutex_free(r->mutex);
@@ -121,7 +122,7 @@ static int file_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
         lock_keep(r);
     }
     return r->create != NULL ? create_pages_read(&r->create->pages, p, n, at)
-                            : r->under->xRead(r->file, p, n, at);
+                            : page_check_read(r, p, n, at);
 }
 
 static int file_write(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
@@ -243,12 +244,18 @@ static int file_characteristics(sqlite3_file *f)
 static int file_fetch(sqlite3_file *f, sqlite3_int64 at, int n, void **p)
 {
     struct replicated *r = self(f);
+    int rc;
 
     *p = NULL; /* SQLite reads instead */
     if (r->create != NULL || r->is_unconfirmed || r->write == WRITE_RESUMING) {
         return SQLITE_OK;
     }
-    return r->under->xFetch(r->file, at, n, p);
+    rc = r->under->xFetch(r->file, at, n, p);
+    if (rc == SQLITE_OK && *p != NULL && !page_check_mapped(r, *p, n, at)) {
+        rc = r->under->xUnfetch(r->file, at, *p);
+        *p = NULL;
+    }
+    return rc;
 }
 
 static int file_unfetch(sqlite3_file *f, sqlite3_int64 at, void *p)
@@ -266,8 +273,8 @@ static int shm_map(sqlite3_file *f, int region, int size, int extend,
     struct replicated *r = self(f);
     int rc = r->under->xShmMap(r->file, region, size, extend, p);
 
-    if (rc == SQLITE_OK && region == 0) {
-        index_open(&r->index, p, !r->readonly && r->client.program == 0);
+    if ((rc == SQLITE_OK || rc == SQLITE_READONLY) && region == 0) {
+        index_open(&r->index, p, rc == SQLITE_OK && !r->readonly && r->client.program == 0);
     }
     return rc;
 }
@@ -293,6 +300,7 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
         }
         r->read_locks &= ~(((1u << n) - 1) << offset);
         r->ahead_rc = SQLITE_OK;
+        page_check_end_read(&r->page_check);
         if (r->write == WRITE_RESUMING) {
             lock_write_release(r); /* it did not come back for the lock */
         }
@@ -355,6 +363,7 @@ static int shm_unmap(sqlite3_file *f, int delete_it)
         lock_write_release(r);
     }
     index_close(&r->index);
+    page_check_end_read(&r->page_check);
     r->read_locks = 0;
     return r->under->xShmUnmap(r->file, 0);
 }

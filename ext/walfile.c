@@ -397,7 +397,7 @@ static int wal_read(sqlite3_file *f, void *p, int n, sqlite3_int64 at)
             ((uint8_t *)p)[to] = t->header[i];
         }
     }
-    return rc;
+    return rc == SQLITE_OK ? page_check_wal(self(f)->db, p, n, at) : rc;
 }
 
 static int wal_truncate(sqlite3_file *f, sqlite3_int64 size)

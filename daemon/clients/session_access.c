@@ -71,6 +71,9 @@ static bool may_order(struct session *s, const struct wire_msg *m)
     if (strcmp(m->admin.verb, WIRE_VERB_LEASE) == 0) {
         return true;
     }
+    if (strcmp(m->admin.verb, WIRE_VERB_PAGE) == 0) {
+        return true; /* session_check_page asks whether the user may read */
+    }
     if ((strcmp(m->admin.verb, WIRE_VERB_RMDIR) == 0 || strcmp(m->admin.verb, WIRE_VERB_FIRST) == 0) &&
         folder_name_inside(m->admin.arg, inside)) {
         return may_write(s, m, inside);

@@ -1,6 +1,6 @@
 /* The order by which `flotilla restore` learns whether a transaction can replace a database
  * (WIRE_VERB_CHECK in core/wire.h). Each request compares the replica's next pages with their hashes.
- * What it finds is repaired like any corrupt page. */
+ * What it finds is repaired like any corrupt page. A reader has one page checked so (WIRE_VERB_PAGE). */
 #include <stdlib.h>
 
 #include "core/error.h"
@@ -17,7 +17,7 @@ struct check_job
     struct session *s;
     struct db *db; /* stays: this is a reader */
     uint64_t request;
-    uint32_t n_checked;
+    uint32_t n_checked, last;
     bool in_wal;
     int rc; /* the answer, or FLO_CORRUPT for the page after n_checked */
 };
@@ -30,7 +30,7 @@ static int check_slice(struct check_job *j)
     if (r->impl == NULL) {
         return FLO_BUSY; /* the job before this one has closed the files */
     }
-    while (j->n_checked < r->n_pages) {
+    while (j->n_checked < r->n_pages && j->n_checked < j->last) {
         int rc = replica_check_page(r, j->n_checked + 1, &j->in_wal);
 
         /* A client that has the fence may be truncating the WAL. */
@@ -64,7 +64,9 @@ static void check_done(struct job *job)
         scrub_page_corrupt(j->db, j->n_checked + 1, j->in_wal);
     }
     db_read_end(j->db, DB_READER_VIEW);
-    s->n_checked = j->rc == FLO_OK ? 0 : j->n_checked;
+    if (j->last == UINT32_MAX) {
+        s->n_checked = j->rc == FLO_OK ? 0 : j->n_checked;
+    }
     s->job_running = false;
     if (s->gone) {
         session_maybe_free(s);
@@ -76,7 +78,7 @@ static void check_done(struct job *job)
     free(j);
 }
 
-static void check_pages(struct session *s, struct db *db, uint64_t request)
+static void check_pages(struct session *s, struct db *db, uint64_t request, uint32_t first, uint32_t last)
 {
     struct check_job *j = malloc(sizeof *j);
 
@@ -88,7 +90,8 @@ static void check_pages(struct session *s, struct db *db, uint64_t request)
                             .s = s,
                             .db = db,
                             .request = request,
-                            .n_checked = s->n_checked};
+                            .n_checked = first - 1,
+                            .last = last};
     s->job_running = true;
     db_read_begin(db, DB_READER_VIEW);
     worker_post(&db->worker, &j->job);
@@ -130,6 +133,28 @@ void session_check(struct session *s, const struct wire_msg *m)
     } else if (db->state != DB_IS_GOOD) {
         session_result(s, m->request, FLO_DESYNCED, 0, db_why_busy(db, text));
     } else {
-        check_pages(s, db, m->request);
+        check_pages(s, db, m->request, s->n_checked + 1, UINT32_MAX);
+    }
+}
+
+/* A repair covers all pages, so one finding is enough. */
+void session_check_page(struct session *s, const struct wire_msg *m)
+{
+    char *name;
+    unsigned long pgno = strtoul(m->admin.arg, &name, 10);
+    struct db *db = NULL;
+
+    if (pgno > 0 && pgno <= REPLICA_PAGES_MAX && *name++ == ' ' && db_name_valid(name) &&
+        session_role(s, name) >= ROLE_READ) {
+        db = db_find(s->owner->node, name);
+    }
+    if (db == NULL) {
+        session_result(s, m->request, FLO_NOTFOUND, 0, "no such page in a database that this user may read");
+    } else if (s->job_running || db->state == DB_IS_OPENING) {
+        session_result(s, m->request, FLO_BUSY, 0, "");
+    } else if (db->state != DB_IS_GOOD || db->scrub.found.page != 0) {
+        session_result(s, m->request, FLO_OK, 0, "");
+    } else {
+        check_pages(s, db, m->request, (uint32_t)pgno, (uint32_t)pgno);
     }
 }

@@ -125,6 +125,7 @@ enum role session_role(const struct session *s, const char *database);
 
 /* session_check.c */
 void session_check(struct session *s, const struct wire_msg *m);
+void session_check_page(struct session *s, const struct wire_msg *m);
 
 /* session_checkpoint.c */
 void session_checkpoint(struct session *s, const struct wire_msg *m);

@@ -147,6 +147,10 @@ void session_admin(struct session *s, const struct wire_msg *m)
         session_check(s, m);
         return;
     }
+    if (strcmp(m->admin.verb, WIRE_VERB_PAGE) == 0) {
+        session_check_page(s, m);
+        return;
+    }
     if (strcmp(m->admin.verb, WIRE_VERB_KEEP) == 0) {
         session_keep(s, m);
         return;

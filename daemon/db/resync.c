@@ -530,7 +530,7 @@ static void hash_run(struct job *job)
     rs->pristine = r->state == REPLICA_PRISTINE;
     rs->page_size = r->page_size;
     if (rs->pristine || r->state == REPLICA_BROKEN ||
-        replica_rehash(r) != FLO_OK || r->state == REPLICA_BROKEN) {
+        replica_rehash_to_repair(r) != FLO_OK || r->state == REPLICA_BROKEN) {
         return; /* without hashes all pages are sent */
     }
     hashes = replica_hashes(r);

@@ -27,6 +27,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_guest.py \
     tests/cluster/test_joint.py \
     tests/cluster/test_scrub.py \
+    tests/cluster/test_page_checks.py \
     tests/cluster/test_damaged.py \
     tests/cluster/test_many.py \
     tests/cluster/test_security.py \

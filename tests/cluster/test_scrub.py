@@ -250,12 +250,12 @@ class TestNotFound(ScrubTest):
 
 
 class TestWriter(ScrubTest):
-    """A transaction of the node with the wrong page, before the check comes by:
+    """A transaction whose page goes wrong after it was read, before the check comes by:
     refused once, and the next one waits until the replica is repaired."""
     env = {"FLOTILLA_SCRUB_RATE": "0"}
 
     def test_a_page_that_a_writer_changes(self):
-        """What is left of it would have gone to all nodes."""
+        """The other nodes get its difference from the old page."""
         for node in (self.cluster.leader(), self.cluster.followers()[0]):
             with self.subTest(node=node.id):
                 self.write_over("page", node, lambda path: self.flip_mark(path))
@@ -270,11 +270,14 @@ class TestWriter(ScrubTest):
     def write_over(self, what, node, rot):
         database = f"{what}{node.id}"
         self.fill(database=database)
-        rot(self.into_the_file(node, database))
+        path = self.into_the_file(node, database)
         update = "UPDATE t SET v = v || 'more' WHERE id = 1000"
         client = self.client(node, database)
-        with self.assertRaises(harness.SqlError) as e:  # a single statement might be rerun
-            client.call("how_long", "main", ["BEGIN IMMEDIATE", update, "COMMIT"])
+        client.sql("BEGIN IMMEDIATE")  # a single statement might be rerun
+        client.sql(update)
+        rot(path)
+        with self.assertRaises(harness.SqlError) as e:
+            client.sql("COMMIT")
         client.sql("ROLLBACK")
         self.assertEqual(e.exception.primary, harness.BUSY)
         with harness.Timed() as t:

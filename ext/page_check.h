@@ -1,0 +1,48 @@
+/* Every page that SQLite reads is compared with what was written, so that damage is neither shown to
+ * the application nor committed to other nodes.
+ *
+ * Most pages have the hash that the position file has for them. The others may be of an older snapshot,
+ * or newer than that hash, and are compared with
+ *
+ *   the checksum of the page's last frame in the snapshot   if it has one, even a checkpointed one
+ *   the page's base (core/posfile.h)                        if it has only later frames
+ *
+ * A page that differs is corrupt only if the position file is provably about these files. So nothing is
+ * corrupt from a reboot, or another program's write, until the daemon has hashed the files again.
+ * Frames that are not committed yet are not checked: their checksums may be unfinished. */
+#ifndef FLOTILLA_EXT_PAGE_CHECK_H
+#define FLOTILLA_EXT_PAGE_CHECK_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "core/posfile.h"
+
+#define PAGE_CHECK_RECENT 256
+
+struct replicated;
+
+/* Zeroed, it has mapped nothing. */
+struct page_check
+{
+    struct posfile_view view;
+    uint32_t fetched[PAGE_CHECK_RECENT]; /* page numbers, each at its remainder */
+
+    uint8_t *ahead; /* owned; read under the present read lock, at ahead_at; or NULL */
+    int64_t ahead_at, next_at;
+    unsigned n_in_order; /* so many reads have each begun at next_at, where the one before ended */
+};
+
+/* xRead of the database file. SQLITE_CORRUPT: the page is damaged, and the daemon was told if it runs. */
+int page_check_read(struct replicated *r, void *data, int n, int64_t at);
+
+/* The snapshot ends: a checkpoint may change what was read ahead. */
+void page_check_end_read(struct page_check *c);
+
+/* The same verdict on bytes that were read from the WAL. */
+int page_check_wal(struct replicated *r, const void *data, int n, int64_t at);
+
+/* May SQLite use this mapped page? If not, it reads the page into its cache. */
+bool page_check_mapped(struct replicated *r, const void *image, int n, int64_t at);
+
+#endif
