@@ -46,6 +46,26 @@ static void check_slots(struct posfile *p)
     }
 }
 
+/* A reader maps whatever is there. */
+static void check_view(const char *dir)
+{
+    static const uint8_t salt[8];
+    struct posfile_view v = {0};
+    struct pos_slot slot;
+    char database[300];
+    uint32_t base;
+
+    snprintf(database, sizeof database, "%s/alone", dir);
+    posfile_view_update(&v, database);
+    REQUIRE(v.page_size == 0 || page_size_valid(v.page_size));
+    REQUIRE(!posfile_view_position(&v, &slot) || v.file.same_boot);
+    for (uint32_t pgno = 1; pgno != 0; pgno *= 2) {
+        REQUIRE(posfile_hash(&v.file, pgno) == 0 || HEAD_BYTES + 8 * (size_t)pgno <= v.file.bytes);
+        (void)posfile_base(&v.file, pgno, salt, &base);
+    }
+    posfile_view_close(&v);
+}
+
 static void check_file(const struct fixture *f, const uint8_t *data, size_t n)
 {
     struct pos_slot slot;
@@ -54,6 +74,7 @@ static void check_file(const struct fixture *f, const uint8_t *data, size_t n)
     bool bad;
 
     fixture_write(f->dir, "alone-pos", data, n);
+    check_view(f->dir);
     snprintf(path, sizeof path, "%s/alone-pos", f->dir);
     REQUIRE(posfile_open(&p, path) == FLO_OK);
     REQUIRE(p.bytes >= HEAD_BYTES && (!p.damaged || n > 0));
