@@ -22,6 +22,10 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define IN_STATEMENT_A GO(A, write_statement), UNTIL("client 2.0 is in a statement")
 #define COMMIT_SENT_A GO(A, write_commit), UNTIL("client 2.0 sends COMMIT")
 #define ANSWERED_A COMMIT_SENT_A, UNTIL("client 2.0 hears ok")
+#define BEGIN_JOINT_A                                                          \
+    DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), BEGIN(A), \
+        SQL(A, "CREATE TABLE side.t(v)", SQLITE_OK)
+#define JOINT_IS_WHOLE {PASS, 0, 1000}, DO(C, attach_side, SQLITE_OK), SQL(C, "INSERT INTO side.t VALUES (1)", SQLITE_OK)
 /* M's batch is about to follow L's into the log. */
 #define OVERLAP                                                                                         \
     {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement), \
@@ -99,7 +103,7 @@ const struct script scripts[] = {
      {PIPELINE(A), SQL(A, "BEGIN;" ONE_PAGE "; ATTACH '' AS x; COMMIT", SQLITE_BUSY_SNAPSHOT)}},
     {"second-database-fails",
      {DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), BEGIN(A),
-      {FAIL, 2, FLO_IO, "replica_collect", .skip = 1}, SQL(A, "CREATE TABLE side.t(v); COMMIT", OUTCOME_UNKNOWN)}},
+      {FAIL, 2, FLO_IO, "replica_collect", .skip = 1}, SQL(A, "CREATE TABLE side.t(v)", SQLITE_OK), COMMIT(A, SQLITE_IOERR)}},
     {"lost-pipeline-is-read",
      {PIPELINE(A), SQL(A, "BEGIN;" ONE_PAGE, SQLITE_OK), WRITE(C), DO(A, commit_while_reading, SQLITE_INTERRUPT)}},
     {"plain-begin-reads-what-is-lost",
@@ -256,9 +260,18 @@ const struct script scripts[] = {
     {"second-database-too-big",
      {DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), {LIMIT, 2, 100000}, BEGIN(A),
       SQL(A, "PRAGMA side.cache_size=9999; CREATE TABLE side.t AS SELECT zeroblob(15000000)", SQLITE_OK), COMMIT(A, ANY_RESULT)}},
-    {"second-database-unwritten",
-     {DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), BEGIN(A), SQL(A, "CREATE TABLE side.t(v)", SQLITE_OK),
-      ANSWERED_A, {FAIL, A, SQLITE_FULL, "xWrite", .skip = 2}, {EXPECT, A, ANY_RESULT}}},
+    {"first-part-unpublished",
+     {BEGIN_JOINT_A, ANSWERED_A, {FAIL, A, SQLITE_FULL, "xWrite"}, {EXPECT, A, OUTCOME_UNKNOWN}, JOINT_IS_WHOLE}},
+    {"last-part-unpublished",
+     {BEGIN_JOINT_A, ANSWERED_A, {FAIL, A, SQLITE_FULL, "xWrite", .skip = 1}, {EXPECT, A, OUTCOME_UNKNOWN},
+      JOINT_IS_WHOLE}},
+    {"joint-entry-refused",
+     {BEGIN_JOINT_A, {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, COMMIT(A, SQLITE_IOERR), WRITE(C)}},
+    {"joint-loses-its-leader", {BEGIN_JOINT_A, COMMIT_SENT_A, {KILL, 1}, {EXPECT, A, SQLITE_OK}, JOINT_IS_WHOLE}},
+    {"joint-loses-its-daemon", {BEGIN_JOINT_A, COMMIT_SENT_A, {KILL, 2}, {EXPECT, A, SQLITE_OK}, JOINT_IS_WHOLE}},
+    {"joint-guest-is-cut-off",
+     {BEGIN_JOINT_A, {KILL, 2}, GO(A, write_commit), UNTIL("client 2.0 sends as a guest PROPOSE_PART"), {CUT, 1},
+      {PASS, 0, 100}, {MEND}, {EXPECT, A, SQLITE_OK}, JOINT_IS_WHOLE}},
 
     /* ---- A client beside a daemon that lives ---- */
     {"beside-a-deferred-proposal",
