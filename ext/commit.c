@@ -23,6 +23,7 @@
 #include "core/this_process.h"
 #include "core/wal.h"
 #include "ext/lock_impl.h"
+#include "ext/vdbe.h"
 
 #define OUTCOME_MS 2000 /* least time spent on finding out */
 /* A daemon that has not answered for so long may hang. Less than it takes to elect another leader,
@@ -384,6 +385,21 @@ static void share_outcome(struct replicated *r, struct search *s, int outcome)
     sqlite3_mutex_leave(r->mutex);
 }
 
+/* The writer that has taken one part's lock may be waiting for another's. */
+static void avoid_deadlock(struct replicated *const *parts, unsigned n)
+{
+    bool is_locked_out = false;
+
+    for (unsigned i = 0; i < n; i++) {
+        is_locked_out = is_locked_out || failover_is_locked_out(parts[i]);
+    }
+    for (unsigned i = 0; i < n && is_locked_out; i++) {
+        sqlite3_mutex_enter(parts[i]->mutex);
+        failover_give_way(parts[i]);
+        sqlite3_mutex_leave(parts[i]->mutex);
+    }
+}
+
 /* The log has all parts or none, so the first verdict holds for all. The parts take their steps in turn, because a
  * leader decides none until it has every one. */
 static int find_joint_outcome(struct replicated *const *parts, struct search *s, unsigned n)
@@ -392,6 +408,7 @@ static int find_joint_outcome(struct replicated *const *parts, struct search *s,
     bool is_open = true;
 
     for (unsigned round = 0; is_open && outcome == FLO_UNKNOWN; round++) {
+        avoid_deadlock(parts, n);
         if (round > 1) {
             client_sleep(PART_SLICE_MS);
         }
@@ -584,6 +601,18 @@ int commit_code_after_others(struct replicated *r, int code)
                          sqlite3_errstr(code));
     }
     return run_unknown(r);
+}
+
+void commit_correct_error(struct replicated *r)
+{
+    for (sqlite3_stmt *s = sqlite3_next_stmt(r->writer, NULL); s != NULL; s = sqlite3_next_stmt(r->writer, s)) {
+        int code = sqlite3_stmt_busy(s) ? vdbe_result(s) : SQLITE_OK;
+
+        if (code != FLOTILLA_SQLITE_UNKNOWN && ((code & 0xff) == SQLITE_IOERR || code == SQLITE_FULL)) {
+            replicated_error(r, code, "committed, but not in a local file of this transaction: %s", sqlite3_errstr(code));
+            vdbe_set_result(s, run_unknown(r));
+        }
+    }
 }
 
 void commit_pending(struct replicated *r, uint32_t last_frame)

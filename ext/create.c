@@ -232,7 +232,9 @@ void create_unlock(struct replicated *r, int level)
     if (r->txn.state == TXN_STAGED) {
         (void)joint_drop(r);
     }
-    (void)last_commit_set_partial(r, false);
+    if (last_commit_set_partial(r, false)) {
+        commit_correct_error(r);
+    }
     create_lock_release(r);
     if (level == SQLITE_LOCK_NONE) {
         create_free(r);

@@ -78,6 +78,10 @@ int failover_commit(struct replicated *r, int64_t deadline);
 /* For a part of a joint commit, failover_commit makes one attempt. True: it is to be called again. */
 bool failover_is_committing(const struct replicated *r);
 
+/* Has somebody else such a part's lock? The other parts then give theirs back, until their next attempt. */
+bool failover_is_locked_out(const struct replicated *r);
+void failover_give_way(struct replicated *r);
+
 /* The outcome of that joint commit. */
 void failover_learn(struct replicated *r, int outcome);
 

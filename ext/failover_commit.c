@@ -15,6 +15,7 @@
 
 #define CLAIM_MS 200  /* for the leader to see that the daemon is gone */
 #define BESIDE_MS 500 /* for a commit beside a daemon that may answer, too */
+#define PART_OUTCOME_MS 20 /* between two attempts of a part that is locked out */
 #define MAX_TRANSACTION (64u << 20) /* if no daemon has told its limit */
 
 static int64_t within(int ms, int64_t deadline)
@@ -108,15 +109,17 @@ static int see_entry(void *arg, struct wire_blob bytes)
     return rc;
 }
 
-/* Have the lock. True: it is ours, and the commit is still to be decided. */
+/* Have the lock. True: it is ours, and the commit is still to be decided. A part never queues, because the holder
+ * may be waiting for another part's lock. */
 static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
 {
     uint64_t at = s->replica.position.txid;
     int rc = s->granted ? FLO_OK : failover_claim(r, s, at, deadline);
 
     if (rc != FLO_OK) {
-        rc = failover_ask_lock(s, r->db, at, deadline, see_entry);
+        rc = failover_ask_lock(s, r->db, at, r->txn.part.n_parts != 0 ? client_now() : deadline, see_entry);
     }
+    s->is_locked_out = rc == FLO_BUSY;
     if (rc == FLO_OK) {
         commit_locked(&s->commit, s->grant.txid);
     } else if (rc == FLO_STALE) { /* the leader cannot send the transactions that we lack */
@@ -288,7 +291,11 @@ static int finish_held(struct replicated *r, struct failover *s, int64_t deadlin
         attempt(r, s, deadline);
     }
     if (s->commit.state != COMMIT_DECIDED) {
-        return FLO_UNKNOWN;
+        rc = s->is_locked_out ? ask_outcome(r, s, client_now() + PART_OUTCOME_MS) : FLO_UNKNOWN;
+        if (rc == FLO_UNKNOWN) {
+            return rc;
+        }
+        commit_follow(&s->commit, rc);
     }
     rc = s->commit.outcome;
     end_held(s);
@@ -300,6 +307,19 @@ static int finish_held(struct replicated *r, struct failover *s, int64_t deadlin
 bool failover_is_committing(const struct replicated *r)
 {
     return r->in_failover && r->failover->commit.state != COMMIT_IDLE;
+}
+
+bool failover_is_locked_out(const struct replicated *r)
+{
+    return failover_is_committing(r) && r->failover->is_locked_out;
+}
+
+void failover_give_way(struct replicated *r)
+{
+    if (failover_is_committing(r)) {
+        failover_give_lock_back(r->failover);
+        r->txn.claim = 0;
+    }
 }
 
 void failover_learn(struct replicated *r, int outcome)

@@ -28,6 +28,7 @@ struct failover
     struct txn_builder txn;         /* from collect on */
     struct parcel parcel;           /* its pages, if they are many */
     bool committed;                 /* a held transaction is, and SQLite publishes it */
+    bool is_locked_out;             /* the last attempt at a joint commit's part has found its lock taken */
     bool interrupted; /* while it waited for the lock, by sqlite3_interrupt() */
     int64_t came_us;  /* when this guest began to wait for the files; 0: not waiting */
     int64_t wal_at;   /* the last attempt to begin the WAL anew */

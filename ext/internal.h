@@ -507,8 +507,9 @@ bool pager_learn(void);
 /* The same for its state, afterwards, on a connection with a table. */
 bool pager_learn_state(sqlite3 *scratch);
 
-/* Has the transaction changed the file with this locking mode? True if that is not known. */
-bool pager_may_have_changes(const uint8_t *mode);
+/* Has the transaction changed the file with this locking mode? */
+enum pager_changes { PAGER_UNCHANGED, PAGER_NOT_KNOWN, PAGER_CHANGED };
+enum pager_changes pager_changes(const uint8_t *mode);
 
 /* The locking mode of SQLite's file f, which it has opened with this path: 1 is exclusive. NULL:
  * not known. */
@@ -530,6 +531,9 @@ int commit_held(struct replicated *const *parts, unsigned n);
 /* What SQLite is told of a write that has ended with this code. An error drops the staged parts. If the same
  * COMMIT has committed another database by itself (joint.h), "not written" would be untrue. */
 int commit_code_after_others(struct replicated *r, int code);
+
+/* SQLite unlocks a committed database. If it does so because a local file has failed, that error would say "not written". */
+void commit_correct_error(struct replicated *r);
 
 /* Tell the daemon of a pending transaction; last_frame 0: it has only read others'. Then wait for
  * the outcome, an SQLite code, which stays until the next write transaction. SQLite does not ask for

@@ -12,11 +12,14 @@ struct parts
 {
     struct replicated *of[WIRE_PARTS_MAX];
     unsigned n;
-    bool more_may_follow;
+    enum pager_changes others; /* of the databases that have no commit frame yet */
 };
 
 /* Its wal-index has one new copy of the header. SQLite is still in the same COMMIT, on this thread. */
 static _Thread_local struct replicated *half_hidden;
+
+/* SQLite has made one for the COMMIT under way, and will ignore errors in its second phase. */
+static _Thread_local bool has_super_journal;
 
 static bool is_staged(const struct replicated *r)
 {
@@ -29,12 +32,19 @@ void joint_note_writer(struct replicated *r)
         (void)joint_drop(r); /* left over from a rollback */
     }
     r->writer = r->pdb != NULL ? *r->pdb : r->joined;
+    has_super_journal = false;
 }
 
-static bool may_write(const struct replicated *r)
+void joint_note_super_journal(void)
 {
-    return (r->create != NULL || (r->write == WRITE_CLUSTER && r->txn.state <= TXN_WRITING)) &&
-           pager_may_have_changes(r->exclusive);
+    has_super_journal = true;
+}
+
+static enum pager_changes changes_to_commit(const struct replicated *r)
+{
+    bool is_open = r->create != NULL || (r->write == WRITE_CLUSTER && r->txn.state <= TXN_WRITING);
+
+    return is_open ? pager_changes(r->exclusive) : PAGER_UNCHANGED;
 }
 
 /* The staged parts of r's transaction, and r itself if its commit frame is held. SQLite before 3.39 does not tell
@@ -52,8 +62,8 @@ static struct parts find_parts(struct replicated *r)
         if (is_staged(i) || (i == r && r->txn.state == TXN_HELD)) {
             assert(p.n < WIRE_PARTS_MAX);
             p.of[p.n++] = i;
-        } else if (i != r && may_write(i)) {
-            p.more_may_follow = true;
+        } else if (i != r && changes_to_commit(i) > p.others) {
+            p.others = changes_to_commit(i);
         }
     }
     registry_leave();
@@ -168,12 +178,21 @@ static bool has_leftovers(const struct parts *p)
     return false;
 }
 
+static int refuse(struct replicated *r, int rc, const char *why)
+{
+    transaction_drop_header(&r->txn);
+    replicated_error(r, rc, "nothing was committed: %s", why);
+    return rc;
+}
+
+/* Inside a transaction, the commit frame is that of a backup into this one database. */
 int joint_commit_frame(struct replicated *r)
 {
     struct parts p;
 
     assert(r->txn.state == TXN_HELD);
-    if (r->writer == NULL || r->client.program != 0 || group_has_one_database(r->writer)) {
+    if (r->writer == NULL || r->client.program != 0 || group_has_one_database(r->writer) ||
+        !sqlite3_get_autocommit(r->writer)) {
         return commit_held(&r, 1);
     }
     p = find_parts(r);
@@ -181,30 +200,49 @@ int joint_commit_frame(struct replicated *r)
         (void)joint_drop(r);
         p = find_parts(r);
     }
-    if (!p.more_may_follow || (p.n == 1 && !all_members_join(r))) {
+    if (p.others == PAGER_UNCHANGED || (p.n == 1 && !all_members_join(r))) {
         return commit_all(&p, r);
     }
     if (p.n == WIRE_PARTS_MAX) {
-        transaction_drop_header(&r->txn);
-        replicated_error(r, SQLITE_TOOBIG, "one transaction can write to at most %d replicated databases; nothing "
-                         "was committed", WIRE_PARTS_MAX);
-        return SQLITE_TOOBIG;
+        return refuse(r, SQLITE_TOOBIG, "one transaction can write to at most 64 replicated databases");
+    }
+    if (p.others == PAGER_NOT_KNOWN && has_super_journal) {
+        return refuse(r, SQLITE_IOERR, "this build of SQLite would hide a failure of this COMMIT: write to the "
+                                       "local files in a transaction of their own");
+    }
+    for (unsigned i = 0; i < p.n; i++) {
+        p.of[i]->txn.may_be_last = p.others == PAGER_NOT_KNOWN;
     }
     transaction_enter(&r->txn, TXN_STAGED);
     return SQLITE_OK;
 }
 
-bool joint_keeps_lock(struct replicated *r)
+/* SQLite has not undone this part in its cache, so statements that still read it are made to fail. */
+static void lose_snapshot(struct replicated *r)
 {
-    joint_hide_header();
-    if (is_staged(r) && !r->txn.has_index) { /* SQLite has failed before it published */
-        (void)joint_drop(r);
+    r->snapshot_is_lost = true;
+    if (group_running(r->writer) == NULL) {
+        sqlite3_interrupt(r->writer);
     }
-    r->txn.is_unlocked = is_staged(r);
-    return r->txn.is_unlocked;
 }
 
-/* SQLite can no longer undo this part in its cache, so statements that still read it are made to fail. */
+/* Unless the parts may be complete, this unlock is a rollback. SQLite undoes a part by the header that it finds. */
+bool joint_keeps_lock(struct replicated *r)
+{
+    struct transaction *t = &r->txn;
+
+    if (is_staged(r) && !(t->has_index && t->may_be_last)) {
+        if (half_hidden == r) {
+            lose_snapshot(r);
+        }
+        (void)joint_drop(r);
+        t->outcome = SQLITE_BUSY_SNAPSHOT; /* in case SQLite does go on to its second phase */
+    }
+    joint_hide_header();
+    t->is_unlocked = is_staged(r);
+    return t->is_unlocked;
+}
+
 int joint_phase_two(struct replicated *r)
 {
     struct parts p = find_parts(r);
@@ -214,10 +252,7 @@ int joint_phase_two(struct replicated *r)
     joint_hide_header();
     rc = commit_all(&p, NULL);
     if (r->txn.state != TXN_COMMITTED && r->create == NULL) {
-        r->snapshot_is_lost = true;
-        if (group_running(r->writer) == NULL) {
-            sqlite3_interrupt(r->writer);
-        }
+        lose_snapshot(r);
     }
     return commit_code_after_others(r, rc);
 }

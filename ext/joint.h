@@ -28,13 +28,17 @@ struct replicated;
 /* SQLite asks for the write lock. */
 void joint_note_writer(struct replicated *r);
 
+/* SQLite opens a super-journal, as it does to commit several local files. */
+void joint_note_super_journal(void);
+
 /* The commit frame's page is written. SQLITE_OK: the transaction is STAGED, or COMMITTED with all staged parts. */
 int joint_commit_frame(struct replicated *r);
 
 /* SQLite's barrier between the two copies of the wal-index's header. */
 void joint_barrier(struct replicated *r);
 
-/* SQLite has written the other copy by now: take that out, too. Readers wait until then. */
+/* SQLite has written the other copy by now: take that out, too. A connection without an index page of its own
+ * (index.h) makes readers wait until then, which includes the commit of a local file that comes next. */
 void joint_hide_header(void);
 
 /* SQLite lets the write lock go. True: it stays, because the part is undecided. */

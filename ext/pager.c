@@ -89,9 +89,12 @@ bool pager_learn_state(sqlite3 *scratch)
     return state_behind != 0;
 }
 
-bool pager_may_have_changes(const uint8_t *mode)
+enum pager_changes pager_changes(const uint8_t *mode)
 {
-    return mode == NULL || state_behind == 0 || mode[state_behind] >= PAGER_WRITER_CACHEMOD;
+    if (mode == NULL || state_behind == 0) {
+        return PAGER_NOT_KNOWN;
+    }
+    return mode[state_behind] >= PAGER_WRITER_CACHEMOD ? PAGER_CHANGED : PAGER_UNCHANGED;
 }
 
 uint8_t *pager_locking_mode(sqlite3_file *f, const char *path)

@@ -288,6 +288,9 @@ static int shm_unlock(struct replicated *r, int offset, int n, int flags)
         if (joint_keeps_lock(r)) {
             return SQLITE_OK;
         }
+        if (r->write == WRITE_CLUSTER && r->txn.state == TXN_COMMITTED && r->writer != NULL) {
+            commit_correct_error(r);
+        }
         checkpoint_note_write(r);
         return lock_write_release(r);
     }

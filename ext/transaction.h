@@ -77,6 +77,7 @@ struct transaction
     /* joint.c */
     struct wal_index_hdr index_before, index_after;
     bool has_index;   /* SQLite has written index_after, and takes the part as committed */
+    bool may_be_last; /* it is not known whether another part follows */
     bool is_unlocked; /* SQLite has let the write lock go, but it is kept */
 
     /* commit.c */

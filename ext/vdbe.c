@@ -153,7 +153,7 @@ bool vdbe_calls_application(sqlite3_stmt *s)
 
 int vdbe_result(sqlite3_stmt *s)
 {
-    return *(const int *)(const void *)((const char *)s + result_at);
+    return is_proved ? *(const int *)(const void *)((const char *)s + result_at) : SQLITE_OK;
 }
 
 /* Only SQLite can free its message, so the new one has to fit in its place. */

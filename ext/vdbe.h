@@ -12,10 +12,10 @@
 bool vdbe_learn(sqlite3 *scratch, bool is_debug_build);
 
 /* Can it call a function, collation or virtual table that is not SQLite's own, even through a trigger?
- * True if that is not known. The next two functions work if this one has ever said no. */
+ * True if that is not known. */
 bool vdbe_calls_application(sqlite3_stmt *s);
 
-/* The result of a statement that is ending, and its replacement. */
+/* The result of a statement that is ending, or SQLITE_OK if that is not known; and the replacement of a known one. */
 int vdbe_result(sqlite3_stmt *s);
 void vdbe_set_result(sqlite3_stmt *s, int code);
 

@@ -120,6 +120,9 @@ static int hook_open(sqlite3_vfs *v, const char *path, sqlite3_file *f,
         f->pMethods = NULL;
         return run_refuse_open(path, VFS_ASTRAY);
     }
+    if (flags & SQLITE_OPEN_SUPER_JOURNAL && flags & SQLITE_OPEN_CREATE) {
+        joint_note_super_journal();
+    }
     if (path != NULL && (flags & (SQLITE_OPEN_WAL | SQLITE_OPEN_MAIN_JOURNAL))) {
         db = registry_owner_of(path, (flags & SQLITE_OPEN_WAL) != 0);
     }

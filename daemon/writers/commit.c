@@ -334,6 +334,19 @@ static void forget_done(struct lease *l)
     report_failure(l);
 }
 
+/* A leader that keeps a joint commit's part also keeps the lock for it, even one that it had revoked. */
+static void withdraw_part(struct lease *l)
+{
+    const struct proposal *p = &l->commit.proposal;
+
+    if (p->part.n_parts != 0 && p->attempts > 0) {
+        l->lock.leader = l->node->view.id;
+        l->lock.term = p->term;
+        l->lock.number = p->grant;
+        lease_give_back(l);
+    }
+}
+
 /* Before anybody is told, pending frames are made unreadable: should this process end now, a
  * client would find and commit them. That is just what is wanted when the node stops. */
 static void fail(struct lease *l)
@@ -343,6 +356,7 @@ static void fail(struct lease *l)
     assert(rules->state == COMMIT_DECIDED && rules->outcome != FLO_OK);
     l->loan.failed = l->lock.spent = true;
     loan_close(l);
+    withdraw_part(l);
     db_given_up(l->db, &l->commit.builder, l->commit.n_in_log);
     if (rules->outcome == FLO_UNKNOWN) {
         l->commit.unknown_txid = commit_last_txid(rules);
@@ -357,24 +371,12 @@ static void fail(struct lease *l)
     }
 }
 
-/* The client of a joint commit is gone, or has given up, so the other parts may never come. */
-static void abandon_part(struct lease *l)
-{
-    struct proposal *p = &l->commit.proposal;
-
-    if (p->active && p->attempts > 0) { /* the lock goes back to the leader that has the part */
-        l->lock.leader = l->node->view.id;
-        l->lock.term = p->term;
-    }
-    lease_commit_abort(l);
-}
-
 bool lease_commit_step(struct lease *l)
 {
     const struct commit *rules = lease_rules(l);
 
     if (l->commit.proposal.part.n_parts != 0 && l->holders == NULL) {
-        abandon_part(l);
+        lease_commit_abort(l); /* its client is gone or has given up, so the other parts may never come */
     }
     if (l->working) {
         return true;

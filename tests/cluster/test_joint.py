@@ -16,6 +16,9 @@ from harness import BUSY, BUSY_SNAPSHOT, SqlError, wait_for
 UNKNOWN = 10 | 200 << 8
 TOOBIG = 18
 FULL = 13
+INTERRUPT = 9
+IOERR = 10
+IOERR_WRITE = 10 | 3 << 8
 SCHEMAS = ("main", "b", "c")
 TABLE = "CREATE TABLE {}.t(id INTEGER PRIMARY KEY, v)"
 CONNECTIONS = ("fresh", "has read", "unproved", "shared cache")
@@ -134,20 +137,37 @@ class Shapes:
             expected.append(number)
         self.assert_everywhere([expected] * 3)
 
-    def test_a_local_file_that_fails_later_takes_all_back(self):
-        writer, = self.begin()
-        writer.sql("DETACH c")
+    def prepare_failing_file(self, writer, later):
+        """The COMMIT will fail in a local file that is attached before the `later` schemas."""
+        for schema in later:
+            writer.sql(f"DETACH {schema}")
         writer.sql("ATTACH ? AS local", str(self.cluster.base / f"{self.database}.sqlite"))
-        writer.sql("ATTACH ? AS c", str(self.cluster[2].db(self.names["c"])))
+        for schema in later:
+            writer.sql(f"ATTACH ? AS {schema}", str(self.cluster[2].db(self.names[schema])))
         writer.sql(TABLE.format("local"))
         self.prepare(writer, 1, (9, 9, 9))
         writer.sql("INSERT INTO local.t VALUES (1, zeroblob(1500000))")
         writer.call("limit_files", 1_000_000)
-        self.assert_sql_fails([FULL, 10 | 3 << 8], lambda: writer.sql("COMMIT"))
-        self.assertEqual(self.ids(writer), [[], [], []])
-        self.prepare(writer, 2, (9, None, 9))
+
+    def test_a_local_file_that_fails_between_parts_takes_all_back(self):
+        writer, = self.begin()
+        self.prepare_failing_file(writer, "bc")
+        writer.call("begin_reading", "main", "SELECT (SELECT count(*) FROM main.t WHERE id > x) FROM "
+                                             "(SELECT -1 x UNION ALL SELECT -2 UNION ALL SELECT -3)")
+        self.assert_sql_fails([FULL, IOERR_WRITE], lambda: writer.sql("COMMIT"))
+        self.connect(3, timeout=5).sql("INSERT INTO main.t VALUES (2, 2)")
+        self.assert_sql_fails([INTERRUPT], lambda: writer.call("read_on"))
+        self.prepare(writer, 3, (9, None, 9))
         writer.sql("COMMIT")
-        self.assert_everywhere([[2], [], [2]])
+        self.assertEqual(self.ids(writer), [[2, 3], [], [3]])
+        self.assert_everywhere([[2, 3], [], [3]])
+
+    def test_a_local_file_that_fails_last_does_not_say_unwritten(self):
+        writer, = self.begin()
+        self.prepare_failing_file(writer, "")
+        self.assert_sql_fails([UNKNOWN], lambda: writer.sql("COMMIT"))
+        self.assertEqual(writer.one("SELECT flotilla_committed(flotilla_last_commit())"), 1)
+        self.assert_everywhere([[1]] * 3)
 
 
 class TestThroughTheDaemon(Shapes, JointTest):
@@ -164,6 +184,15 @@ class TestThroughTheDaemon(Shapes, JointTest):
             writer.sql(sql)
         self.assert_sql_fails([TOOBIG], lambda: writer.sql("COMMIT"))
         self.assertEqual(writer.sql("SELECT * FROM main.sqlite_schema UNION SELECT * FROM second.sqlite_schema"), [])
+
+    def test_without_the_pager_it_is_refused_rather_than_hidden(self):
+        writer, = self.begin(["unproved"])
+        for schema in "xy":
+            writer.sql(f"ATTACH ? AS {schema}", str(self.cluster.base / f"{schema}.sqlite"))
+        for sql in (*self.statements(1, (9, 13_000_000)), TABLE.format("x"), TABLE.format("y")):
+            writer.sql(sql)
+        self.assert_sql_fails([IOERR], lambda: writer.sql("COMMIT"))
+        self.assert_everywhere([[], [], []])
 
     def test_first_transactions_take_part(self):
         for number, existing in enumerate(((), ("main",), ("b",), ("main", "c"))):
@@ -260,6 +289,20 @@ class TestFaults(JointTest):
             writer.sql("COMMIT")
             self.assert_everywhere([list(range(number + 1))] * 3)
 
+    def test_a_guest_gives_way_to_the_writer_that_has_one_of_its_locks(self):
+        self.make()
+        self.cluster.make_follow(self.cluster[2])
+        guest, rival = self.connect(2), self.connect(3, timeout=5)
+        self.prepare(guest, 1, (9, 9))
+        self.cluster[2].kill()
+        self.prepare(rival, 2, (9,), begin="BEGIN")
+        guest.send("sql", "main", "COMMIT", ())
+        self.assertFalse(guest.has_answer(0.5))
+        rival.sql("INSERT INTO b.t VALUES (2, 2)")
+        rival.sql("COMMIT")
+        self.assert_sql_fails([BUSY_SNAPSHOT], guest.receive)
+        self.assert_everywhere([[2], [2], []])
+
     def test_a_node_that_was_away_gets_several_large_parts(self):
         self.make()
         away, other = self.cluster.followers()
@@ -315,6 +358,22 @@ class TestFaults(JointTest):
 
     def test_a_rolling_restart_fails_none(self):
         self.assertEqual(self.transfer_through([*self.cluster] * 2, signal.SIGTERM), {0})
+
+
+class TestRevoked(JointTest):
+    env = {"FLOTILLA_MAX_TRANSACTION_MS": "1000"}
+
+    def test_a_part_that_waits_in_vain_gives_its_lock_back(self):
+        self.make()
+        idle, rival = self.connect(2), self.connect(3)
+        self.prepare(idle, 1, (9, 9))
+        self.prepare(rival, 2, (None, 9))
+        rival.sql("COMMIT")
+        logged = [len(node.log()) for node in self.cluster]
+        self.assert_sql_fails([BUSY_SNAPSHOT], lambda: idle.sql("COMMIT"))
+        rival.sql("INSERT INTO main.t VALUES (3, 3)")
+        self.assertFalse([node.id for node, n in zip(self.cluster, logged) if "grant_revoked" in node.log()[n:]])
+        self.assert_everywhere([[3], [2], []])
 
 
 if __name__ == "__main__":
