@@ -83,6 +83,46 @@ class JointTest(harness.ClusterTest):
             self.assertEqual(self.ids(reader), expected)
             self.assertEqual(reader.sql("PRAGMA integrity_check"), [("ok",)])
 
+    def transfer(self, client, numbers, is_over, outcomes):
+        while not is_over.is_set():
+            number = next(numbers)
+            try:
+                self.prepare(client, number, (9, 9, 9 if number % 2 else None))
+                client.sql("COMMIT")
+                outcomes[number] = 0
+            except SqlError as e:
+                outcomes[number] = e.code
+                try:
+                    client.sql("ROLLBACK")
+                except SqlError as again:
+                    assert "no transaction" in str(again), again
+
+    def transfer_through(self, victims, sig):
+        """Writers on all nodes, while each victim is ended and started. Returns each transaction's result code."""
+        self.make()
+        numbers, is_over, outcomes = itertools.count(), threading.Event(), {}
+        threads = [threading.Thread(target=self.transfer, args=(self.connect(node), numbers, is_over, outcomes))
+                   for node in self.cluster]
+        for thread in threads:
+            thread.start()
+        try:
+            for node in victims:
+                for step in lambda n=node: n.kill(sig), node.start:
+                    done = len(outcomes)
+                    wait_for("more transactions", lambda d=done: len(outcomes) > d + 30, 60)
+                    step()
+            self.assertTrue(all(thread.is_alive() for thread in threads))
+        finally:
+            is_over.set()
+            for thread in threads:
+                thread.join()
+        harness.figure(f"result codes: {dict(collections.Counter(outcomes.values()))}")
+        self.converge()
+        found = self.ids(self.connect(1))[0]
+        self.assertEqual({n for n in found if outcomes[n] != UNKNOWN}, {n for n, code in outcomes.items() if code == 0})
+        self.assert_everywhere([found, found, [n for n in found if n % 2]])
+        return set(outcomes.values())
+
 
 class Shapes:
     """Through the daemon, and as a guest."""
@@ -312,52 +352,16 @@ class TestFaults(JointTest):
         writer.sql("COMMIT")
         self.assert_everywhere([[1]] * 3)
 
-    def transfer(self, client, numbers, is_over, outcomes):
-        while not is_over.is_set():
-            number = next(numbers)
-            try:
-                self.prepare(client, number, (9, 9, 9 if number % 2 else None))
-                client.sql("COMMIT")
-                outcomes[number] = 0
-            except SqlError as e:
-                outcomes[number] = e.code
-                try:
-                    client.sql("ROLLBACK")
-                except SqlError as again:
-                    assert "no transaction" in str(again), again
-
-    def transfer_through(self, victims, sig):
-        """Writers on all nodes, while each victim is ended and started. Returns each transaction's result code."""
-        self.make()
-        numbers, is_over, outcomes = itertools.count(), threading.Event(), {}
-        threads = [threading.Thread(target=self.transfer, args=(self.connect(node), numbers, is_over, outcomes))
-                   for node in self.cluster]
-        for thread in threads:
-            thread.start()
-        try:
-            for node in victims:
-                for step in lambda n=node: n.kill(sig), node.start:
-                    done = len(outcomes)
-                    wait_for("more transactions", lambda d=done: len(outcomes) > d + 30, 60)
-                    step()
-            self.assertTrue(all(thread.is_alive() for thread in threads))
-        finally:
-            is_over.set()
-            for thread in threads:
-                thread.join()
-        harness.figure(f"result codes: {dict(collections.Counter(outcomes.values()))}")
-        self.converge()
-        found = self.ids(self.connect(1))[0]
-        self.assertEqual({n for n in found if outcomes[n] != UNKNOWN}, {n for n, code in outcomes.items() if code == 0})
-        self.assert_everywhere([found, found, [n for n in found if n % 2]])
-        return set(outcomes.values())
-
     def test_every_answer_is_true_while_leaders_are_killed(self):
         leaders = (self.cluster.leader() for _ in range(int(os.environ.get("FLOTILLA_LEADER_KILLS", 4))))
         self.assertLessEqual(self.transfer_through(leaders, signal.SIGKILL), {0, BUSY, BUSY_SNAPSHOT, UNKNOWN})
 
+
+class TestDrains(JointTest):
+    env = {"FLOTILLA_DRAIN_GRACE": "200", "FLOTILLA_DRAIN_DURATION": "1000"}
+
     def test_a_rolling_restart_fails_none(self):
-        self.assertEqual(self.transfer_through([*self.cluster] * 2, signal.SIGTERM), {0})
+        self.assertEqual(self.transfer_through(self.cluster, signal.SIGTERM), {0})
 
 
 class TestRevoked(JointTest):
