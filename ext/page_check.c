@@ -12,6 +12,7 @@
 #include "core/wal.h"
 
 #define LOOKS_MAX 100 /* at a header that is just being written */
+#define BURST_FRAMES 16 /* so few were written just before the commit, and have not been on the disk */
 #define AHEAD_BYTES 65536
 #define AHEAD_AFTER 8 /* reads in order */
 
@@ -197,6 +198,69 @@ static int check(struct replicated *r, struct page p)
     return SQLITE_CORRUPT;
 }
 
+/* ---- The transaction's own frames --------------------------------------------------- */
+
+/* A page that is written in another way ends the hashes there. */
+int page_check_wrote(struct replicated *r, const void *data, int n, int64_t at)
+{
+    struct transaction *t = &r->txn;
+    struct buf *own = &r->page_check.own;
+    uint32_t frame = (uint32_t)((at - WAL_HEADER) / (FRAME_HEADER + t->page_size)) + 1, i = frame - t->first - 1;
+
+    if (n != (int)t->page_size || at != wal_frame_offset(frame, t->page_size) + FRAME_HEADER) {
+        t->n_hashed = i < t->n_hashed ? i : t->n_hashed;
+    } else if (i < t->n_hashed) {
+        store_u64(own->data + (size_t)i * 8, page_hash(frame, data, t->page_size));
+    } else if (i == t->n_hashed) {
+        own->len = (size_t)i * 8;
+        if (buf_put_u64(own, page_hash(frame, data, t->page_size)) != FLO_OK) {
+            return SQLITE_IOERR_NOMEM;
+        }
+        t->n_hashed++;
+    }
+    return SQLITE_OK;
+}
+
+static bool is_own_frame(const struct replicated *r, uint32_t frame)
+{
+    return r->write == WRITE_CLUSTER && r->txn.state <= TXN_HELD && frame - r->txn.first - 1 < r->txn.n_hashed;
+}
+
+static int check_own_frame(struct replicated *r, uint32_t frame, const void *image)
+{
+    const uint8_t *hash = r->page_check.own.data + (size_t)(frame - r->txn.first - 1) * 8;
+
+    if (page_hash(frame, image, r->txn.page_size) == load_u64(hash)) {
+        return SQLITE_OK;
+    }
+    replicated_error(r, SQLITE_CORRUPT, "this node's disk has changed a page of the open transaction; nothing was "
+                     "committed: check the disk, and run the transaction again");
+    return SQLITE_CORRUPT;
+}
+
+int page_check_own_frames(struct replicated *r, uint32_t end)
+{
+    uint32_t size = r->txn.page_size;
+    uint8_t *image;
+    int rc = SQLITE_OK;
+
+    if (r->txn.n_hashed <= BURST_FRAMES) {
+        return SQLITE_OK;
+    }
+    image = sqlite3_malloc((int)size);
+    if (image == NULL) {
+        return SQLITE_IOERR_NOMEM;
+    }
+    for (uint32_t frame = r->txn.first + 1; rc == SQLITE_OK && frame < end && is_own_frame(r, frame); frame++) {
+        rc = r->wal->under->xRead(r->wal->file, image, (int)size, wal_frame_offset(frame, size) + FRAME_HEADER);
+        if (rc == SQLITE_OK) {
+            rc = check_own_frame(r, frame, image);
+        }
+    }
+    sqlite3_free(image);
+    return rc;
+}
+
 /* ---- Reads ------------------------------------------------------------------------- */
 
 void page_check_end_read(struct page_check *c)
@@ -263,12 +327,15 @@ int page_check_read(struct replicated *r, void *data, int n, int64_t at)
 
 int page_check_wal(struct replicated *r, const void *data, int n, int64_t at)
 {
-    struct page p = {.size = index_page_size(&r->index), .image = data};
+    struct page p = {.size = r->write == WRITE_CLUSTER ? r->txn.page_size : index_page_size(&r->index), .image = data};
     wal_region *region;
 
     p.frame = (uint32_t)((at - WAL_HEADER) / (FRAME_HEADER + p.size)) + 1;
     if (r->read_locks == 0 || n != (int)p.size || at != wal_frame_offset(p.frame, p.size) + FRAME_HEADER) {
         return SQLITE_OK;
+    }
+    if (is_own_frame(r, p.frame)) {
+        return check_own_frame(r, p.frame, data);
     }
     region = region_at(r, wal_region_of(p.frame));
     p.pgno = region != NULL ? wal_region_pgno(region, p.frame) : 0;

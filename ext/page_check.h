@@ -9,13 +9,16 @@
  *
  * A page that differs is corrupt only if the position file is provably about these files. So nothing is
  * corrupt from a reboot, or another program's write, until the daemon has hashed the files again.
- * Frames that are not committed yet are not checked: their checksums may be unfinished. */
+ *
+ * A transaction's own frames may have no checksums yet. So the connection keeps their hashes, and checks them when
+ * SQLite reads one back, and before the commit. */
 #ifndef FLOTILLA_EXT_PAGE_CHECK_H
 #define FLOTILLA_EXT_PAGE_CHECK_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "core/buf.h"
 #include "core/posfile.h"
 
 #define PAGE_CHECK_RECENT 256
@@ -27,6 +30,8 @@ struct page_check
 {
     struct posfile_view view;
     uint32_t fetched[PAGE_CHECK_RECENT]; /* page numbers, each at its remainder */
+
+    struct buf own; /* the hashes of the transaction's frames, txn.n_hashed of them */
 
     uint8_t *ahead; /* owned; read under the present read lock, at ahead_at; or NULL */
     int64_t ahead_at, next_at;
@@ -41,6 +46,12 @@ void page_check_end_read(struct page_check *c);
 
 /* The same verdict on bytes that were read from the WAL. */
 int page_check_wal(struct replicated *r, const void *data, int n, int64_t at);
+
+/* A page or more was written to the WAL. An SQLite code. */
+int page_check_wrote(struct replicated *r, const void *data, int n, int64_t at);
+
+/* Are the transaction's frames before this one still what was written? An SQLite code. */
+int page_check_own_frames(struct replicated *r, uint32_t end);
 
 /* May SQLite use this mapped page? If not, it reads the page into its cache. */
 bool page_check_mapped(struct replicated *r, const void *image, int n, int64_t at);

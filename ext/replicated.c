@@ -76,6 +76,7 @@ static void free_all(struct replicated *r)
     failover_free(r);
     create_free(r);
     posfile_view_close(&r->page_check.view);
+    buf_close(&r->page_check.own);
     fence_close(&r->fence);
     client_close(&r->client);
     sqlite3_mutex_free(r->mutex);
@@ -513,6 +514,7 @@ int replicated_take(sqlite3_file *f, sqlite3_file *real, const char *path,
     r->commit_timeout_ms = COMMIT_TIMEOUT_MS;
     r->buffer_timeout_ms = BUFFER_TIMEOUT_MS;
     r->fence.fd = r->client.frames.fd = -1;
+    buf_init(&r->page_check.own, SIZE_MAX / 2); /* 8 bytes for each frame of the largest transaction */
     rc = set_paths(r, path);
     if (rc != SQLITE_OK) {
         free_all(r);

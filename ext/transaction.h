@@ -70,6 +70,9 @@ struct transaction
     uint32_t blank;               /* the first frame whose header has no checksum yet; or 0 */
     bool unfinished;              /* such headers could not be written: the daemon has to */
 
+    /* page_check.c */
+    uint32_t n_hashed; /* frames after `first` */
+
     /* group_commit.c */
     bool after_death; /* the last client with the fence was killed while it wrote */
     uint64_t behind;  /* the commit id of the pending transaction before it; or 0 */

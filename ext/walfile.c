@@ -140,6 +140,7 @@ static int write_pages(struct wal_file *w, const void *p, int n, sqlite3_int64 a
 
     if (rc == SQLITE_OK) {
         pace(w, (uint64_t)(at - before), (uint64_t)(n + before));
+        rc = page_check_wrote(w->db, p, n, at);
     }
     return rc;
 }
@@ -199,8 +200,11 @@ static int write_commit_page(struct wal_file *w, const void *p, int n,
                              sqlite3_int64 at)
 {
     struct transaction *t = &w->db->txn;
-    int rc = write_through(w, p, n, at);
+    int rc = page_check_own_frames(w->db, frame_at(t, at));
 
+    if (rc == SQLITE_OK) {
+        rc = write_through(w, p, n, at);
+    }
     if (rc != SQLITE_OK) {
         transaction_drop_header(t);
         return rc;
@@ -288,6 +292,7 @@ static int write_piece(sqlite3_file *f, const void *p, int n, sqlite3_int64 at)
     }
     if (n != FRAME_HEADER || size == 0 || at < WAL_HEADER ||
         (at - WAL_HEADER) % (FRAME_HEADER + size) != 0) {
+        t->n_hashed = 0; /* it may be a piece of a page */
         return write_through(w, p, n, at);
     }
     frame = frame_at(t, at);

@@ -98,6 +98,18 @@ class TestCorrupt(PageTest):
             self.assert_refused(self.client(self.node))
             self.assert_repaired()
 
+    def test_a_page_that_an_open_transaction_has_spilled(self):
+        client, wal = self.client(self.node), self.path.with_name(self.path.name + "-wal")
+        client.sql("PRAGMA cache_size = 5")
+        for number, sql in enumerate(("SELECT length(hex(v)) FROM t WHERE id = 0", "COMMIT")):
+            client.sql("BEGIN")
+            client.sql("INSERT INTO t VALUES (0, zeroblob(50000) || ? || zeroblob(200000))", f"spilled{number}")
+            flip(wal, wal.read_bytes().index(f"spilled{number}".encode()))
+            self.assert_refused(client, sql)
+            with contextlib.suppress(harness.SqlError):  # a failed COMMIT has rolled back
+                client.sql("ROLLBACK")
+        self.assertEqual(client.one("SELECT count(*) FROM t WHERE id = 0"), 0)
+
     def test_an_old_snapshot_after_the_repair(self):
         """The hash is the new page's by then, and the position file has grown."""
         reader = self.snapshot()
