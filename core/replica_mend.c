@@ -25,28 +25,6 @@
 #include "core/error.h"
 #include "core/replica_impl.h"
 
-/* Is a frame of [first, last] without its salt, or is the last one not that
- * which was published? */
-static int find_unfinished(struct replica *r, uint32_t first,
-                           const struct wal_index_hdr *h, bool *found)
-{
-    *found = false;
-    for (uint32_t frame = first; frame <= h->mx_frame && !*found; frame++) {
-        uint8_t raw[WAL_FRAME_HEADER];
-        struct wal_frame f;
-        int rc = replica_read_wal(r, raw, sizeof raw, wal_frame_offset(frame, r->page_size));
-
-        if (rc != FLO_OK) {
-            return rc;
-        }
-        wal_decode_frame(raw, &f);
-        *found = memcmp(f.salt, h->salt, sizeof f.salt) != 0 ||
-                 (frame == h->mx_frame &&
-                  memcmp(f.cksum, h->frame_cksum, sizeof f.cksum) != 0);
-    }
-    return FLO_OK;
-}
-
 int replica_mend(struct replica *r, uint32_t first, struct wal_index_hdr *h)
 {
     sqlite3_file *wal = r->impl->walf;
@@ -54,7 +32,7 @@ int replica_mend(struct replica *r, uint32_t first, struct wal_index_hdr *h)
     uint8_t(*headers)[WAL_FRAME_HEADER], *buf;
     struct wal_header chain;
     bool unfinished;
-    int rc = find_unfinished(r, first, h, &unfinished);
+    int rc = replica_wal_error(r, wal_chain_is_unfinished(wal, r->page_size, first, h, &unfinished));
 
     if (rc != FLO_OK || !unfinished) {
         return rc;

@@ -38,3 +38,22 @@ int wal_chain_next(sqlite3_file *wal, uint32_t frame, struct wal_header *chain, 
     }
     return rc;
 }
+
+int wal_chain_is_unfinished(sqlite3_file *wal, uint32_t page_size, uint32_t first, const struct wal_index_hdr *h,
+                            bool *found)
+{
+    *found = false;
+    for (uint32_t frame = first; frame <= h->mx_frame && !*found; frame++) {
+        uint8_t raw[WAL_FRAME_HEADER];
+        struct wal_frame f;
+        int rc = wal->pMethods->xRead(wal, raw, sizeof raw, wal_frame_offset(frame, page_size));
+
+        if (rc != SQLITE_OK) {
+            return rc;
+        }
+        wal_decode_frame(raw, &f);
+        *found = memcmp(f.salt, h->salt, sizeof f.salt) != 0 ||
+                 (frame == h->mx_frame && memcmp(f.cksum, h->frame_cksum, sizeof f.cksum) != 0);
+    }
+    return SQLITE_OK;
+}

@@ -17,4 +17,8 @@ int wal_chain_read(struct sqlite3_file *wal, uint32_t page_size, uint32_t frame,
 int wal_chain_next(struct sqlite3_file *wal, uint32_t frame, struct wal_header *chain, uint8_t *buf,
                    uint8_t header[WAL_FRAME_HEADER]);
 
+/* Is a frame from `first` on without its salt, or is the last one not that which h has published? */
+int wal_chain_is_unfinished(struct sqlite3_file *wal, uint32_t page_size, uint32_t first,
+                            const struct wal_index_hdr *h, bool *found);
+
 #endif

@@ -9,7 +9,7 @@
 
 #include "core/error.h"
 #include "core/replica.h"
-#include "core/wal.h"
+#include "core/wal_chain.h"
 
 #define LOOKS_MAX 100 /* at a header that is just being written */
 #define BURST_FRAMES 16 /* so few were written just before the commit, and have not been on the disk */
@@ -129,7 +129,7 @@ static bool differs(struct replicated *r, const struct page *p, struct compariso
 }
 
 /* Is the position in s one of these very files, which nobody but the daemon has written to? The stamp
- * is 0 during its checkpoint. */
+ * is 0 during its checkpoint. The WAL may end before s: a recovery stops at a corrupt frame. */
 static bool is_about_files(struct replicated *r, const struct pos_slot *s, const struct wal_index_hdr *h)
 {
     const struct posfile *pos = &r->page_check.view.file;
@@ -143,8 +143,16 @@ static bool is_about_files(struct replicated *r, const struct pos_slot *s, const
     if (s->mx_frame == 0) {
         return is_untouched;
     }
-    return memcmp(s->salt, h->salt, sizeof s->salt) == 0 && s->mx_frame <= h->mx_frame &&
-           (is_untouched || stamp == 0 || stamp != posfile_stamp(pos));
+    return memcmp(s->salt, h->salt, sizeof s->salt) == 0 && (is_untouched || stamp == 0 || stamp != posfile_stamp(pos));
+}
+
+/* The last frame whose checksum is final. The daemon may have yet to mend those behind its position. */
+static uint32_t last_finished(struct replicated *r, const struct pos_slot *s, const struct wal_index_hdr *h)
+{
+    bool is_unfinished;
+    int rc = wal_chain_is_unfinished(r->wal->file, s->page_size, s->mx_frame + 1, h, &is_unfinished);
+
+    return rc == SQLITE_OK && !is_unfinished ? h->mx_frame : s->mx_frame;
 }
 
 /* The second comparison counts: the daemon may have finished a frame's header since the first. */
@@ -153,6 +161,7 @@ static bool is_corrupt(struct replicated *r, const struct page *p)
     struct posfile_view *view = &r->page_check.view;
     struct comparison c;
     struct pos_slot s;
+    uint32_t last;
 
     if (p->frame == 0) {
         posfile_view_update(view, r->path);
@@ -164,8 +173,11 @@ static bool is_corrupt(struct replicated *r, const struct page *p)
         return false;
     }
     posfile_view_update(view, r->path);
-    return posfile_view_position(view, &s) && s.page_size == p->size && differs(r, p, &c) &&
-           c.frame <= s.mx_frame && (c.frame != 0 || c.has_base || p->pgno <= s.n_pages) &&
+    if (!posfile_view_position(view, &s) || s.page_size != p->size) {
+        return false;
+    }
+    last = c.frame > s.mx_frame ? last_finished(r, &s, &c.published) : s.mx_frame;
+    return differs(r, p, &c) && c.frame <= last && (c.frame != 0 || c.has_base || p->pgno <= s.n_pages) &&
            is_about_files(r, &s, &c.published);
 }
 
@@ -270,7 +282,8 @@ void page_check_end_read(struct page_check *c)
     c->n_in_order = 0;
 }
 
-/* A scan reads several pages at once. The system calls that it saves pay for the hashes. */
+/* A scan reads several pages at once. The system calls that it saves pay for the hashes. Not once the file is
+ * mapped: the real VFS would read from the mapping, which may reach beyond the end of a file that has shrunk. */
 static int read_page(struct replicated *r, void *image, uint32_t size, int64_t at)
 {
     struct page_check *c = &r->page_check;
@@ -278,7 +291,7 @@ static int read_page(struct replicated *r, void *image, uint32_t size, int64_t a
 
     c->n_in_order = at == c->next_at ? c->n_in_order + 1 : 0;
     c->next_at = at + size;
-    if (!is_ahead && c->n_in_order >= AHEAD_AFTER) {
+    if (!is_ahead && c->n_in_order >= AHEAD_AFTER && !c->is_mapped) {
         c->ahead = c->ahead != NULL ? c->ahead : malloc(AHEAD_BYTES);
         c->ahead_at = at;
         is_ahead = c->ahead != NULL && r->under->xRead(r->file, c->ahead, AHEAD_BYTES, at) == SQLITE_OK;

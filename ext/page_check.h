@@ -29,6 +29,7 @@ struct replicated;
 struct page_check
 {
     struct posfile_view view;
+    bool is_mapped;                      /* the real VFS has given SQLite a mapped page, or tried to */
     uint32_t fetched[PAGE_CHECK_RECENT]; /* page numbers, each at its remainder */
 
     struct buf own; /* the hashes of the transaction's frames, txn.n_hashed of them */

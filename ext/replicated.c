@@ -251,6 +251,7 @@ static int file_fetch(sqlite3_file *f, sqlite3_int64 at, int n, void **p)
     if (r->create != NULL || r->is_unconfirmed || r->write == WRITE_RESUMING) {
         return SQLITE_OK;
     }
+    r->page_check.is_mapped = true;
     rc = r->under->xFetch(r->file, at, n, p);
     if (rc == SQLITE_OK && *p != NULL && !page_check_mapped(r, *p, n, at)) {
         rc = r->under->xUnfetch(r->file, at, *p);

@@ -347,17 +347,22 @@ int64_t files_serve(struct call *c)
     enum file_kind kind;
     struct session *s;
     struct request q;
+    bool sets_mark;
     int rc = request_init(&q, c);
 
     if (rc != 0) {
         return rc;
     }
-    if (is_read_mark(&q) && (sessions_wanting_lock == 0 || request_unlocks(&q))) {
+    sets_mark = is_read_mark(&q) && q.lock.l_type == F_WRLCK;
+    if (is_read_mark(&q) && !sets_mark && (sessions_wanting_lock == 0 || request_unlocks(&q))) {
         return GO_ON;
     }
     s = session_for(c, &q, &kind, &answer);
     if (s == NULL) {
         return q.op == OP_LOCK ? answer : session_answer(NULL, c, answer);
+    }
+    if (sets_mark && !s->is_guarded) { /* without its unlock, this lock would keep all readers out */
+        s->is_guarded = handlers_guard(c);
     }
     if (s->db == NULL) {
         answer = kind == FILE_WAL ? make_writable(c, q.fd, s->path) : GO_ON;

@@ -92,6 +92,10 @@ class Worker:
     def sql(self, name, sql, params=()):
         return self.connections[name].execute(sql, params).fetchall()
 
+    def sql_then_signal(self, name, sql, pid, sig):
+        self.sql(name, sql)
+        os.kill(pid, sig)
+
     def stop_within(self, name, sql):
         """The process stops where the statement calls stop(). Such a statement has the lock alone."""
         self.connections[name].create_function("stop", 0, lambda: signal.raise_signal(signal.SIGSTOP))

@@ -98,6 +98,31 @@ class TestCorrupt(PageTest):
             self.assert_refused(self.client(self.node))
             self.assert_repaired()
 
+    def test_a_frame_that_the_daemon_has_not_recorded_yet(self):
+        """It records a commit when the client has unlocked, so it is stopped in the commit's last moment."""
+        client, wal = self.client(self.node), self.path.with_name(self.path.name + "-wal")
+        for number in range(10):
+            for sql in "BEGIN", f"INSERT INTO t VALUES (-{number}, 'unrecorded{number}')":
+                client.sql(sql)
+            try:
+                client.call("sql_then_signal", "main", "COMMIT", self.node.pid(), signal.SIGSTOP)
+                at = wal.read_bytes().rindex(f"unrecorded{number}".encode())
+                flip(wal, at)
+                self.assert_refused(self.client(self.node), f"SELECT v FROM t WHERE id = -{number}")
+                flip(wal, at)
+            finally:
+                self.node.kill(signal.SIGCONT)
+            self.cluster.wait_converged(self.database)
+
+    def test_a_frame_that_a_close_copies_without_the_daemon(self):
+        self.node.kill()
+        with self.node.client(self.database) as guest:
+            guest.sql("UPDATE t SET v = 'of a guest' WHERE id = 1000")
+            with open(f"{self.path}-wal", "r+b") as wal:
+                os.pwrite(wal.fileno(), b"X", wal.read().rindex(b"of a guest"))
+            guest.call("close", "main")
+        self.assert_refused(self.client(self.node))
+
     def test_a_page_that_an_open_transaction_has_spilled(self):
         client, wal = self.client(self.node), self.path.with_name(self.path.name + "-wal")
         client.sql("PRAGMA cache_size = 5")
@@ -139,6 +164,9 @@ class TestCorrupt(PageTest):
 
     def test_while_the_repair_waits_for_its_source(self):
         """A resync begins by hashing the pages as they are."""
+        txid, _ = self.cluster.wait_converged(self.database)
+        wait_for("the others to offer the database", lambda: all(
+            int(m["databases"][self.database]["txid"]) == int(txid) for m in self.node.http("/status")[1]["members"]))
         reader = self.client(self.node)
         hashes = self.path.with_suffix(".db-pos")
         at = POS_HASHES + 8 * (self.flip_mark(self.path) - 1)
@@ -193,6 +221,15 @@ class TestCorrupt(PageTest):
 
 
 class TestIntact(PageTest):
+
+    def test_a_mapped_file_that_shrinks(self):
+        client = self.client(self.node)
+        scan = "SELECT count(hex(v)) FROM t"
+        for sql in "PRAGMA mmap_size = 100000000", scan, "DELETE FROM t WHERE id > 500", "VACUUM":
+            client.sql(sql)
+        wait_for("a shorter file", lambda: self.path.stat().st_size < 100 * PAGE)
+        client.sql("PRAGMA shrink_memory")
+        self.assertEqual(client.one(scan), 500)
 
     def test_a_page_whose_hash_is_corrupt(self):
         page = self.path.read_bytes().rfind(MARK.encode()) // PAGE
