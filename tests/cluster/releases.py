@@ -39,6 +39,14 @@ def released(commit):
     return cache.built_once(f"released-{commit}", BUILD, build)
 
 
+def upgrade(*nodes):
+    """A mixed cluster has to begin old: one that was ever all new has a format that no release reads."""
+    for node in nodes:
+        node.kill()
+        node.argv[0] = str(harness.DAEMON)
+        node.start()
+
+
 if __name__ == "__main__":
     for commit in filter(has_history, (FIRST, SECOND, THIRD, FOURTH)):
         print(released(commit))

@@ -388,11 +388,9 @@ class TestReleasedLeader(OutcomeTest):
 
     @classmethod
     def setUpClass(cls):
-        daemon = releases.released(releases.FOURTH) / "daemon" / "flotillad"
+        cls.env = {**cls.env, "FLOTILLAD": str(releases.released(releases.FOURTH) / "daemon" / "flotillad")}
         super().setUpClass()
-        cls.cluster[1].kill()
-        cls.cluster[1].argv[0] = str(daemon)
-        cls.cluster[1].start()
+        releases.upgrade(cls.cluster[2], cls.cluster[3])
 
     def test_it_is_not_believed_about_another_databases_token(self):
         self.make("other", rows=5)

@@ -166,7 +166,8 @@ class TestCorrupt(PageTest):
         """A resync begins by hashing the pages as they are."""
         txid, _ = self.cluster.wait_converged(self.database)
         wait_for("the others to offer the database", lambda: all(
-            int(m["databases"][self.database]["txid"]) == int(txid) for m in self.node.http("/status")[1]["members"]))
+            int(m["databases"][self.database]["txid"]) == int(txid) for m in self.node.http("/status")[1]["members"]
+            if not m["self"]))
         reader = self.client(self.node)
         hashes = self.path.with_suffix(".db-pos")
         at = POS_HASHES + 8 * (self.flip_mark(self.path) - 1)

@@ -207,11 +207,14 @@ class TestFiveVoters(RoundTripTest):
 class TestOlderRelease(RoundTripTest):
     trip_ms = 10
 
+    @classmethod
+    def setUpClass(cls):
+        cls.env = {**cls.env, "FLOTILLAD": str(releases.released("ffbe68a") / "daemon" / "flotillad")}
+        super().setUpClass()
+        releases.upgrade(cls.cluster[1], cls.cluster[2])
+
     def test_it_follows_and_leads(self):
         old = self.cluster[3]
-        old.kill()
-        old.argv[0] = str(releases.released("ffbe68a") / "daemon" / "flotillad")
-        old.start()
         renewals = counter(self.cluster[2], "lease_renewals")
         for leader in 1, 3:
             self.cluster.make_lead(self.cluster[leader])
