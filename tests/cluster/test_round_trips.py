@@ -6,6 +6,7 @@ import signal
 import statistics
 import time
 import uuid
+from unittest import mock
 
 import releases
 import suite
@@ -209,8 +210,8 @@ class TestOlderRelease(RoundTripTest):
 
     @classmethod
     def setUpClass(cls):
-        cls.env = {**cls.env, "FLOTILLAD": str(releases.released("ffbe68a") / "daemon" / "flotillad")}
-        super().setUpClass()
+        with mock.patch("harness.DAEMON", releases.released("ffbe68a") / "daemon" / "flotillad"):
+            super().setUpClass()
         releases.upgrade(cls.cluster[1], cls.cluster[2])
 
     def test_it_follows_and_leads(self):
