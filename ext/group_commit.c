@@ -94,7 +94,7 @@ static enum writer writer_of(struct replicated *r)
         return (is_immediate || sql_changes_rows(sql)) && lock_retried_by_sqlite(r) ? WRITER_PIPELINED : WRITER_ALONE;
     }
     if (sql_changes_rows(sql) && sqlite3_column_count(s) == 0) {
-        return WRITER_STATEMENT;
+        return r->may_defer_keys ? WRITER_ALONE : WRITER_STATEMENT;
     }
     return pipelines && (sql_changes_rows(sql) || sql_is(sql_first_word(sql), "BEGIN")) ? WRITER_PIPELINED
                                                                                         : WRITER_ALONE;

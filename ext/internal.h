@@ -201,6 +201,7 @@ struct replicated
     struct rerun rerun;
     int ahead_rc;       /* why the lock was not had before the statement began to read */
     bool is_query_only;    /* as far as its PRAGMAs have come here */
+    bool may_defer_keys;   /* PRAGMA defer_foreign_keys has come since its last write. A rerun would lack it */
     bool has_failed_ahead; /* the last transaction that was to act as BEGIN IMMEDIATE */
     struct reservation reservation;
     struct forecast_memos memos;

@@ -474,6 +474,7 @@ int lock_write_release(struct replicated *r)
         return r->under->xShmLock(r->file, 0, 1, SQLITE_SHM_UNLOCK | SQLITE_SHM_EXCLUSIVE);
     }
     transaction_drop_header(&r->txn);
+    r->may_defer_keys = r->may_defer_keys && r->txn.state == TXN_BEGUN;
     r->retry_since = linger ? client_now() : 0;
     if (transaction_shares(&r->txn)) {
         group_end(r);

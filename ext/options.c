@@ -234,6 +234,9 @@ int options_pragma(struct replicated *r, char **args)
     if (sqlite3_stricmp(name, "query_only") == 0 && value != NULL) {
         r->is_query_only = switch_of(value) == 1;
     }
+    if (sqlite3_stricmp(name, "defer_foreign_keys") == 0 && value != NULL) {
+        r->may_defer_keys = true;
+    }
     return pragma_option(r, args);
 }
 

@@ -93,9 +93,9 @@ static bool is_own_operand(const struct op *op)
         return is_own_collation(op->operand);
     case KEY:
         return is_own_key(op->operand);
-    case TABLE:
-        return is_readable(table, sizeof *table) && is_readable(table->vtab, sizeof *table->vtab) &&
-               is_own_code(table->vtab->pModule);
+    case TABLE: /* a dropped one has no vtab */
+        return is_readable(table, sizeof *table) && table->vtab != NULL &&
+               is_readable(table->vtab, sizeof *table->vtab) && is_own_code(table->vtab->pModule);
     default:
         return true;
     }
@@ -156,14 +156,16 @@ int vdbe_result(sqlite3_stmt *s)
     return is_proved ? *(const int *)(const void *)((const char *)s + result_at) : SQLITE_OK;
 }
 
-/* Only SQLite can free its message, so the new one has to fit in its place. */
+/* Only SQLite can free its message, so the new one has to fit in its place, or be empty. */
 void vdbe_set_result(sqlite3_stmt *s, int code)
 {
     char *message = *(char **)(void *)((char *)s + message_at);
 
     memcpy((char *)s + result_at, &code, sizeof code);
     if (message != NULL) {
-        snprintf(message, strlen(message) + 1, "%s", sqlite3_errstr(code));
+        size_t room = strlen(message);
+
+        snprintf(message, room + 1, "%s", strlen(sqlite3_errstr(code)) <= room ? sqlite3_errstr(code) : "");
     }
 }
 

@@ -140,6 +140,18 @@ class TestProved(PrivateTest):
         self.client(self.leader).sql("CREATE TRIGGER later INSERT ON t BEGIN SELECT mine(1); END")
         self.assertFalse(self.is_shared(c, "INSERT INTO t VALUES (NULL)"))
 
+    def test_a_prepared_statement_outlives_its_virtual_table(self):
+        c, = self.writers(1, pipeline="off")
+        for sql in "CREATE VIRTUAL TABLE words USING fts5(v)", "INSERT INTO words VALUES ('a')", "DROP TABLE words":
+            c.sql(sql)
+        self.assertIn("no such table", str(self.assert_sql_fails([1], lambda: c.sql("INSERT INTO words VALUES ('a')"))))
+
+    def test_a_statement_that_defers_foreign_keys_has_the_lock_alone(self):
+        """The rollback before a rerun would end that PRAGMA."""
+        c, = self.writers(1, pipeline="off")
+        c.sql("PRAGMA defer_foreign_keys = on")
+        self.assertEqual([self.is_shared(c, "INSERT INTO t VALUES (NULL)") for _ in "ab"], [False, self.shares])
+
     def test_a_connection_with_a_hook_has_the_lock_alone(self):
         for pipeline in "off", "on":
             c, = self.writers(1, pipeline=pipeline)
