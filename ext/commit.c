@@ -608,7 +608,9 @@ void commit_correct_error(struct replicated *r)
     for (sqlite3_stmt *s = sqlite3_next_stmt(r->writer, NULL); s != NULL; s = sqlite3_next_stmt(r->writer, s)) {
         int code = sqlite3_stmt_busy(s) ? vdbe_result(s) : SQLITE_OK;
 
-        if (code != FLOTILLA_SQLITE_UNKNOWN && ((code & 0xff) == SQLITE_IOERR || code == SQLITE_FULL)) {
+        /* SQLITE_NOMEM leaves the outcome open anyway. */
+        if (code != FLOTILLA_SQLITE_UNKNOWN && code != SQLITE_IOERR_NOMEM &&
+            ((code & 0xff) == SQLITE_IOERR || code == SQLITE_FULL)) {
             replicated_error(r, code, "committed, but not in a local file of this transaction: %s", sqlite3_errstr(code));
             vdbe_set_result(s, run_unknown(r));
         }
