@@ -178,8 +178,8 @@ class TestInstall(unittest.TestCase):
         others = {f for f in files if not re.fullmatch(r"(core|ext)/\w+\.[ch]", f)}
         self.assertEqual(others, {"package.json", "README.md", "LICENSE", "npm/README.md",
                                   "npm/index.js", "npm/index.d.ts", "npm/install.js"})
-        self.assertLess(tarball().stat().st_size, 300_000)
         self.install(tarball())
+        self.assertLess(tarball().stat().st_size, 300_000)
 
     @unittest.skipUnless(shutil.which("git") and shutil.which("dpkg-query"), "needs git and dpkg")
     def test_from_a_git_url_with_the_extension_of_the_debian_package(self):
