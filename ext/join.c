@@ -99,8 +99,7 @@ struct joining
 {
     sqlite3 *db;
     const char *schema, *path;
-    const char *why;          /* it cannot be taken over; or NULL */
-    struct replicated *taken; /* or NULL */
+    const char *why; /* it cannot be taken over; or NULL */
 };
 
 static int take(sqlite3_file *f, void *data)
@@ -117,7 +116,6 @@ static int take(sqlite3_file *f, void *data)
     if (rc != SQLITE_OK) {
         return rc;
     }
-    j->taken = r;
     r->busy = connection_busy_handler(j->db, r->joined_busy) ? r->joined_busy : NULL;
     return take_wal(j->db, j->schema, r);
 }
@@ -134,15 +132,17 @@ static int join_schema(sqlite3 *db, const char *schema, char **error)
 {
     struct joining j = {.db = db, .schema = schema, .path = sqlite3_db_filename(db, schema)};
     sqlite3_file *f = NULL;
-    int rc;
+    struct replicated *r;
+    int rc = SQLITE_OK;
 
     (void)sqlite3_file_control(db, schema, SQLITE_FCNTL_FILE_POINTER, &f);
-    if (j.path == NULL || !has_to_join(f, j.path)) {
-        return SQLITE_OK;
+    if (j.path != NULL && has_to_join(f, j.path)) {
+        rc = file_mutex_run(db, schema, f, take, &j);
     }
-    rc = file_mutex_run(db, schema, f, take, &j);
-    if (j.taken != NULL) {
-        learn_who_uses_it(db, schema, j.taken);
+    /* Also if another thread has just taken it over: this one may be the first to write. */
+    r = f != NULL && replicated_is_ours(f) ? (struct replicated *)f->pMethods : NULL;
+    if (r != NULL && __atomic_load_n(&r->pdb, __ATOMIC_SEQ_CST) == NULL && r->joined != NULL) {
+        learn_who_uses_it(db, schema, r);
     }
     if (rc != SQLITE_OK) {
         *error = sqlite3_mprintf("flotilla: %s cannot be replicated on this "

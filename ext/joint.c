@@ -31,7 +31,7 @@ void joint_note_writer(struct replicated *r)
     if (is_staged(r)) {
         (void)joint_drop(r); /* left over from a rollback */
     }
-    r->writer = r->pdb != NULL ? *r->pdb : r->joined;
+    r->writer = r->pdb != NULL ? *r->pdb : NULL; /* not r->joined, which may be in use by another thread */
     has_super_journal = false;
 }
 
