@@ -63,6 +63,13 @@ AM_TESTS_ENVIRONMENT = \
     ASAN_OPTIONS='quarantine_size_mb=16:verify_asan_link_order=0'; export ASAN_OPTIONS; \
     UBSAN_OPTIONS='print_stacktrace=1:halt_on_error=1'; export UBSAN_OPTIONS;
 
+# For ./check, which shares the machine among the programs of several jobs: what goes before the name
+# of a test program in C, and of one in Python.
+test-commands:
+	$(info $(AM_TESTS_ENVIRONMENT) $(LOG_COMPILER) $(AM_LOG_FLAGS) ./)
+	$(info $(AM_TESTS_ENVIRONMENT) $(PY_LOG_COMPILER) $(AM_PY_LOG_FLAGS) $(srcdir)/)
+.PHONY: test-commands
+
 # For the targets that run a script of their own.
 run_python = TEST_BUILDDIR='$(abs_top_builddir)' TEST_SRCDIR='$(abs_top_srcdir)' \
     TEST_PRELOAD='$(SANITIZE_PRELOAD)' PYTHONDONTWRITEBYTECODE=1 $(PYTHON3)

@@ -1,22 +1,28 @@
 """The jobs of ./check, and what they need. Scripts run in build-check/, where src/ has the sources."""
 import os
 
+from processes import WORK
 from schedule import COMPUTING, SHARED, TIMED
-from steps import CORES, WORK, Command, Job, Need, Tests
+from steps import Command, Job, Need, Tests
 
+CORES = len(os.sched_getaffinity(0))
 MAKE = f"make -j {CORES} -C"
 
 # ---- Builds -------------------------------------------------------------------
 
+# All checkouts share the compiler's results, so no flag may have the checkout's path.
+CCACHE = """CCACHE_DIR=$(src/tests/cluster/cache.py ccache ccache true)
+        export CCACHE_DIR CCACHE_DEPEND=1 CCACHE_NOHASHDIR=1 CCACHE_MAXSIZE=1G"""
+
 
 def configure(folder, sources, arguments):
     """The folder begins anew if flags may have changed, because make would keep the old objects."""
-    return f"""
+    return f"""{CCACHE}
         recipe=$(echo {arguments} | cat - src/configure.ac src/Makefile.am $(find src -name '*.mk' | sort) | cksum)
         if ! grep -qsx "$recipe" {folder}/recipe; then
             rm -rf {folder}
             mkdir {folder}
-            (cd {folder} && ../{sources}/configure --prefix="$OLDPWD/installed" CC=gcc {arguments})
+            (cd {folder} && ../{sources}/configure --prefix=/nonexistent CC='ccache gcc' {arguments})
             echo "$recipe" >{folder}/recipe
         fi"""
 
@@ -27,12 +33,14 @@ def build_all(folder):
 
 PLAIN = Need("build", f"""[ -f src/Makefile.in ] || (cd src && ./autogen.sh)
     {configure("gcc", "src", "--enable-werror CFLAGS='-O2 -g1'")}
-    {build_all("gcc")}""")
+    {build_all("gcc")}
+    /usr/bin/python3 -m compileall -q src/tests/cluster""")
 # From what `make dist` would pack, so that a missing file is noticed. Without -Werror, because
 # gcc gives false warnings about instrumented code.
 SANITIZED = Need("build with ASan and UBSan", f"""make -C gcc distdir distdir=../packed
     {configure("sanitize", "packed", "--enable-sanitize CFLAGS='-O1 -g1'")}
-    {build_all("sanitize")}""", after=(PLAIN,))
+    {build_all("sanitize")}
+    /usr/bin/python3 -m compileall -q packed/tests/cluster""", after=(PLAIN,))
 TSAN = Need("build with ThreadSanitizer", f"""{configure("tsan", "src", "CFLAGS='-O1 -g1 -fsanitize=thread'")}
     {MAKE} tsan daemon/flotillad archive/flotilla-archiver""", after=(PLAIN,), env={"TEST_TSAN_BUILDDIR": WORK / "tsan"})
 RELEASES = Need("releases, from git", "src/tests/cluster/releases.py")
@@ -69,46 +77,51 @@ TARBALLS = Need("tarballs", """rm -f gcc/flotilla-*-linux-*.tar.gz
 
 # ---- Jobs ---------------------------------------------------------------------
 
-# These tests wait most of the time, so more of them run at once than there are cores.
-CLUSTERS = "CLI_TESTS CLUSTER_TESTS"
+CLUSTERS = "CLUSTER_TESTS CLI_TESTS"
+AT_ONCE = 7 * CORES  # these tests wait most of the time
 IN_MEMORY = {"TMPDIR": "/dev/shm"}
 
 JOBS = [
     Job("lint", "quick", COMPUTING, "linters, layers, lists of files",
         [PLAIN], [Command("src/tests/lint gcc")]),
-    Job("unit", "quick", SHARED, "unit tests, the fuzzers' corpus",
-        [PLAIN], [Tests("gcc", "OTHER_QUICK_TESTS", "shared", 3 * CORES)]),
     Job("properties", "quick", COMPUTING, "long unit tests with random inputs and faults",
-        [PLAIN], [Tests("gcc", "PROPERTY_TESTS", "", CORES, IN_MEMORY)]),
+        [PLAIN], [Tests("gcc", "PROPERTY_TESTS", "", CORES, IN_MEMORY)], replaced_by=("asan-properties",)),
     Job("simulation", "quick", COMPUTING, "scripted schedules and 20 seeds",
         [PLAIN], [Command("make -C gcc check-sim SEEDS=20 FROM=$TEST_SEED")]),
-
-    Job("clusters", "usual", SHARED, "real daemons and clients, the flotilla command",
-        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", CLUSTERS, "shared", 5 * CORES)]),
     Job("crashes", "usual", COMPUTING, "a fifth of the crash points, the model",
         [PLAIN], [Tests("gcc", "MODEL_TESTS CRASH_TESTS", "", CORES, IN_MEMORY)]),
-    Job("sqlite", "usual", SHARED, "a sample of SQLite's own tests",
-        [PLAIN, Need("SQLite's tests, from apt", "src/tests/sqlite/build gcc/sqlite-build",
-                     after=(PLAIN,), optional=True)],
-        [Command("src/tests/sqlite/build gcc/sqlite-build; make -C gcc check-sqlite SCRIPTS=sample")]),
+    Job("asan-properties", "ci", COMPUTING, "ASan, UBSan: long unit tests, other crash points",
+        [SANITIZED], [Tests("sanitize", "CRASH_TESTS PROPERTY_TESTS", "", CORES, IN_MEMORY)]),
+    Job("asan-simulation", "ci", COMPUTING, "ASan, UBSan: scripted schedules and 6 other seeds",
+        [SANITIZED], [Command("make -C sanitize check-sim SEEDS=6 FROM=$((TEST_SEED + 20))")]),
 
-    Job("deadlines", "ci", TIMED, "tests of promised times, one at a time",
-        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", f"TIMED_UNIT_TESTS {CLUSTERS}", "alone", 1)]),
+    Job("deadlines", "ci", TIMED, "tests of promised times",
+        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", "TIGHT_TESTS", "alone", 1), Tests("gcc", "SLACK_TESTS", "alone", 4)]),
     Job("sick", "ci", TIMED, "the quickest test of each kind of sick disk and link",
         [PLAIN], [Tests("gcc", "LAB_TESTS", "quickest", 1)]),
     Job("shipped", "ci", TIMED, "clusters with the default watchdog and drain",
         [PLAIN], [Tests("gcc", "SHIPPED_TESTS", "shared", CORES, {"TEST_SHIPPED": 1})]),
-    Job("releases", "ci", SHARED, "upgrades from each release, mixed clusters",
-        [PLAIN, RELEASES], [Tests("gcc", CLUSTERS, "release", 3 * CORES)]),
-    Job("asan-unit", "ci", TIMED, "ASan, UBSan: unit tests, the fuzzers' corpus",
-        [SANITIZED], [Tests("sanitize", "TIMED_UNIT_TESTS", "alone", 1),
-                      Tests("sanitize", "OTHER_QUICK_TESTS", "shared", 3 * CORES)]),
-    Job("asan-properties", "ci", COMPUTING, "ASan, UBSan: long unit tests, crash points",
-        [SANITIZED], [Tests("sanitize", "CRASH_TESTS PROPERTY_TESTS", "", CORES, IN_MEMORY)]),
-    Job("asan-simulation", "ci", COMPUTING, "ASan, UBSan: scripted schedules and 6 seeds",
-        [SANITIZED], [Command("make -C sanitize check-sim SEEDS=6 FROM=$((TEST_SEED + 20))")]),
+    Job("asan-deadlines", "ci", TIMED, "ASan, UBSan: unit tests of promised times",
+        [SANITIZED], [Tests("sanitize", "TIMED_UNIT_TESTS", "alone", 1)]),
+
+    # Those with the shortest programs last, so that no core is idle at the end.
+    Job("releases", "ci", SHARED, "rolling restarts from the last release",
+        [PLAIN, RELEASES], [Tests("gcc", "RELEASE_TESTS", "release", 3 * CORES)]),
     Job("asan-programs", "ci", SHARED, "ASan, UBSan: cluster tests of each program and worker",
         [SANITIZED, *FOR_CLUSTERS], [Tests("sanitize", "PROGRAM_TESTS", "shared", 3 * CORES)]),
+    Job("clusters", "usual", SHARED, "real daemons and clients, the flotilla command",
+        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", CLUSTERS, "shared", AT_ONCE)],
+        replaced_by=("asan-programs", "shipped", "clusters-rest")),
+    Job("clusters-rest", "ci", SHARED, "the cluster tests that are not in asan-programs or shipped",
+        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", "REMAINING_TESTS", "shared", AT_ONCE)]),
+    Job("sqlite", "usual", SHARED, "a sample of SQLite's own tests",
+        [PLAIN, Need("SQLite's tests, from apt", "src/tests/sqlite/build gcc/sqlite-build",
+                     after=(PLAIN,), optional=True)],
+        [Command("src/tests/sqlite/build gcc/sqlite-build; make -C gcc check-sqlite SCRIPTS=sample", CORES)]),
+    Job("unit", "quick", SHARED, "unit tests, the fuzzers' corpus",
+        [PLAIN], [Tests("gcc", "OTHER_QUICK_TESTS", "shared", 3 * CORES)], replaced_by=("asan-unit",)),
+    Job("asan-unit", "ci", SHARED, "ASan, UBSan: unit tests, the fuzzers' corpus",
+        [SANITIZED], [Tests("sanitize", "OTHER_QUICK_TESTS", "shared", 3 * CORES)]),
 
     Job("waits", "all", TIMED, "targets for times that the manual does not promise",
         [PLAIN], [Command("TEST_BUILDDIR=$PWD/gcc src/bench/waits --rounds 1")]),

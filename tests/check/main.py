@@ -22,9 +22,10 @@ import sys
 
 import sources
 from jobs import JOBS
+from processes import TOP, WORK, end_commands
 from record import Record
 from schedule import Schedule
-from steps import TOP, WORK, Outcome, end_commands, say
+from steps import Outcome, say
 
 # Each tier includes those before it. The values are flags of install-packages.
 TIERS = {"quick": "--quick-tests", "usual": "--tests", "ci": "--tests", "all": "--all-tests"}
@@ -38,8 +39,8 @@ def parse_arguments():
     tiers = parser.add_mutually_exclusive_group()
     for flag, tier, text in (("--quick", "quick", "only jobs that need no network"),
                              ("--fast", "usual", "the same as no flag"),
-                             ("--ci", "ci", "also CI's further jobs, which need a quiet machine"),
-                             ("--all", "all", "every job")):
+                             ("--ci", "ci", "CI's jobs, which need a quiet machine"),
+                             ("--all", "all", "every test")):
         tiers.add_argument(flag, dest="tier", action="store_const", const=tier, help=text)
     parser.add_argument("--list", action="store_true", help="show the jobs with their last times")
     parser.add_argument("--resume", action="store_true", help="leave out jobs that have passed on these sources")
@@ -60,7 +61,9 @@ def parse_arguments():
         options.jobs = [job._replace(program=program) for job in JOBS for name, program in wanted if name == job.name]
     else:
         tier = options.tier or ("all" if options.list else "usual")
-        options.jobs = [job for job in JOBS if rank(job.tier) <= rank(tier)]
+        jobs = {job.name: job for job in JOBS if rank(job.tier) <= rank(tier)}
+        options.jobs = [job for job in jobs.values()
+                        if options.list or not job.replaced_by or not jobs.keys() >= set(job.replaced_by)]
     return options
 
 

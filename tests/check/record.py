@@ -3,7 +3,8 @@ import json
 import os
 import threading
 
-from steps import WORK, Outcome
+from processes import WORK
+from steps import Outcome
 
 FILE = WORK / "jobs.json"
 

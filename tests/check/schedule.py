@@ -1,11 +1,11 @@
-"""Runs jobs in the order of their manners:
+"""Runs jobs by their manners:
 
-TIMED       judges wall-clock deadlines. One at a time
+TIMED       judges wall-clock deadlines. These come first, one at a time
+SHARED      passes on a busy machine. The next begins when the last program of this one has begun
 COMPUTING   only computes. Two at a time, after the builds and downloads that other jobs need
-SHARED      runs many tests at once, and passes on a busy machine. One at a time
 
-Timed jobs leave the cores idle, so builds and computing jobs begin beside them, with only the
-processor time that nothing else wants.
+Tests wait much of the time, so builds and computing jobs run beside them. Beside a timed job, they
+get only the processor time that nothing else wants.
 """
 import collections
 import functools
@@ -16,7 +16,8 @@ import sys
 import threading
 import time
 
-from steps import WORK, Outcome, end_of, run_script, say
+from processes import WORK, Machine, Turn, in_thread, run_script
+from steps import Outcome, end_of, say
 
 TIMED, SHARED, COMPUTING = "timed", "shared", "computing"
 LOGS = WORK / "logs"
@@ -39,30 +40,33 @@ class Schedule:
         self.met = {}  # by the name of a need
         self.need_locks = collections.defaultdict(threading.Lock)
         self.timing = False
+        self.urgent = []  # the needs without which no timed job can begin
 
     def run(self):
         timed, shared, computing = ([job for job in self.jobs if job.manner == manner]
                                     for manner in (TIMED, SHARED, COMPUTING))
-        for need in timed[0].needs if timed else ():
-            self.meet(need)
-        self.timing = bool(timed)
-        needs = {need.name: need for job in timed + computing + shared for need in job.needs}
+        self.timing, self.urgent = bool(timed), timed[0].needs if timed else []
+        needs = {need.name: need for job in timed + shared + computing for need in job.needs}
         tasks = iter([functools.partial(self.meet, need) for need in needs.values()] +
-                     [functools.partial(self.run_job, job) for job in computing])
+                     [functools.partial(self.run_job, job, Turn(Machine(), self.must_idle)) for job in computing])
 
         def work():
             for task in tasks:
                 task()
 
-        second = threading.Thread(target=work, daemon=True)
-        second.start()
+        threads = [in_thread(work), in_thread(work)]
         for job in timed:
-            self.run_job(job)
+            self.run_job(job, Turn(Machine()))
         self.timing = False
-        work()
-        second.join()
+        for thread in threads if timed else ():  # beside shared jobs, what began idly would starve
+            thread.join()
+        machine = Machine()
         for job in shared:
-            self.run_job(job)
+            turn = Turn(machine)
+            threads.append(in_thread(self.run_job, job, turn))
+            turn.passed_on.wait()
+        for thread in threads:
+            thread.join()
 
     def must_idle(self):
         return self.timing and threading.current_thread() is not threading.main_thread()
@@ -75,13 +79,20 @@ class Schedule:
             if need.name not in self.met:
                 announce(f"+ {need.name}")
                 log, start = LOGS / (re.sub(r"\W+", "-", need.name) + ".log"), time.monotonic()
-                met = self.met[need.name] = run_script(need.script, log, {}, self.must_idle()) == 0
+                idle = self.must_idle() and need not in self.urgent
+                met = self.met[need.name] = run_script(need.script, log, {}, idle) == 0
                 verdict = "ok" if met else "missing" if need.optional else "FAILED"
                 say(headline(f"+ {need.name}", verdict, time.monotonic() - start, "" if met else log),
                     *(end_of(log) if verdict == "FAILED" else ()))
             return self.met[need.name]
 
-    def run_job(self, job):
+    def run_job(self, job, turn):
+        try:
+            self.outcomes[job.label] = self.run_steps(job, turn)
+        finally:
+            turn.passed_on.set()
+
+    def run_steps(self, job, turn):
         self.record.begin(job)
         shutil.rmtree(LOGS / job.label, ignore_errors=True)
         outcome, env = Outcome(), {"TEST_SEED": job.seed}
@@ -96,7 +107,8 @@ class Schedule:
         announce(job.label)
         start = time.monotonic()
         for number, step in enumerate(() if outcome.failed else job.steps, 1):
-            outcome += step.run(job, LOGS / job.label / str(number), env, self.must_idle())
+            turn.is_last = number == len(job.steps)
+            outcome += step.run(job, LOGS / job.label / str(number), env, turn)
         seconds = time.monotonic() - start
         if outcome.passed + outcome.failed + outcome.skipped > 0:
             self.record.end(job, outcome, seconds)
@@ -105,4 +117,4 @@ class Schedule:
             outcome.again = ()
         say(headline(job.label, VERDICTS[outcome.state], seconds, outcome),
             *outcome.details, *(f"again: {command}" for command in dict.fromkeys(outcome.again)))
-        self.outcomes[job.label] = outcome
+        return outcome

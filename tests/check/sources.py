@@ -4,7 +4,7 @@ import hashlib
 import shutil
 import subprocess
 
-from steps import TOP, WORK
+from processes import TOP, WORK
 
 COPY = WORK / "src"
 

@@ -1,28 +1,14 @@
 """What a job consists of: things that it needs first, and steps, which are commands or test programs."""
-import contextlib
 import dataclasses
 import os
 import pathlib
 import re
-import shutil
-import signal
 import subprocess
-import threading
-import time
 import typing
 
-TOP = pathlib.Path(__file__).resolve().parents[2]
-WORK = TOP / "build-check"
-CORES = len(os.sched_getaffinity(0))
-COMMAND_LIMIT_S = 4 * 3600
+from processes import WORK, environment
 
-# Variables of the caller that would change which tests run, or on which programs.
-NOT_INHERITED = ("TEST_KIND", "TEST_LATE", "TEST_SHIPPED", "TEST_TSAN_BUILDDIR", "TEST_BUILDDIR", "TEST_SRCDIR",
-                 "TEST_PRELOAD", "MAKEFLAGS", "MAKELEVEL")
-# Linux shares the cores among sessions first, so an idle command's session gets the least share.
-# Users other than root may set a share only ten times a second, and not all kernels have shares.
-IDLY = ["sh", "-c", """for _ in 1 2 3; do echo 19 >/proc/self/autogroup && break; sleep 0.2; done 2>/dev/null
-                       exec chrt --idle 0 "$@" """, "idly"]
+RESULTS = {0: "PASS", 77: "SKIP"}
 
 
 def say(*lines):
@@ -67,6 +53,7 @@ class Job(typing.NamedTuple):
     about: str
     needs: list
     steps: list
+    replaced_by: tuple = ()  # jobs that together run the same tests: a tier with all of them leaves this one out
     program: str = ""  # run only this test program
     seed: str = "1"
 
@@ -83,47 +70,6 @@ class Job(typing.NamedTuple):
         return Outcome(failed=1, details=(line, *details), failures=(line,), again=(self.again,))
 
 
-# ---- Processes ----------------------------------------------------------------
-
-running = set()
-running_lock = threading.Lock()
-
-
-def environment(more):
-    inherited = {name: value for name, value in os.environ.items() if name not in NOT_INHERITED}
-    return {**inherited, "PYTHONDONTWRITEBYTECODE": "1", **{name: str(value) for name, value in more.items()}}
-
-
-def run_script(script, log, env, idle):
-    """Runs it in build-check/, and returns its exit code."""
-    log.parent.mkdir(parents=True, exist_ok=True)
-    with running_lock, open(log, "w") as out:
-        # timeout passes a SIGTERM on to the whole process group.
-        process = subprocess.Popen(
-            ["setpriv", "--pdeathsig", "TERM", *IDLY * idle, "timeout", "--verbose", "--kill-after=60",
-             str(COMMAND_LIMIT_S), "sh", "-ec", script],
-            cwd=WORK, env=environment(env), stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True)
-        running.add(process)
-    process.wait()
-    with running_lock:
-        running.remove(process)
-    return process.returncode
-
-
-def end_commands():
-    """Keeps the lock, so that no thread starts another command or reports an ended one as failed."""
-    running_lock.acquire()
-    for process in running:
-        process.send_signal(signal.SIGTERM)
-    deadline = time.monotonic() + 60
-    for process in running:  # a test that is still cleaning up would spoil the logs of the next run
-        with contextlib.suppress(ProcessLookupError):
-            while time.monotonic() < deadline:
-                process.poll()
-                os.killpg(process.pid, 0)
-                time.sleep(0.1)
-
-
 def end_of(log):
     return [f"    {line[:500]}" for line in log.read_text(errors="replace").splitlines()[-30:]]
 
@@ -134,12 +80,13 @@ def end_of(log):
 class Command(typing.NamedTuple):
     """Counts as one test. Exit code 77 is a skip, with its reason in the last line."""
     script: str
+    at_once: int = 1  # how many like it the machine has room for
 
-    def run(self, job, logs, env, idle):
+    def run(self, job, logs, env, turn):
         if job.program:
             return Outcome()
         log = logs / "output.log"
-        code = run_script(self.script, log, env, idle)
+        code = turn.run({log: self.script}, env, self.at_once).get(log)
         if code == 0:
             return Outcome(passed=1)
         if code == 77 and not os.environ.get("CI"):
@@ -155,29 +102,25 @@ class Tests(typing.NamedTuple):
     at_once: int
     env: dict = {}
 
-    def run(self, job, logs, env, idle):
-        build = WORK / self.build
-        listed = subprocess.check_output(["make", "-s", "list", f"LIST={self.lists}"], cwd=build,
-                                         env=environment({}), text=True, timeout=600).split()
-        programs = [p for p in listed if job.program in ("", pathlib.Path(p).stem)]
+    def run(self, job, logs, env, turn):
+        programs = [p for p in self.ask_make("list", f"LIST={self.lists}") if job.program in ("", pathlib.Path(p).stem)]
         outcome = Outcome()
         if programs:
-            self.run_programs(programs, logs, env, idle)
+            self.run_programs(programs, logs, env, turn)
             outcome = summarize(job, programs, logs)
         return job.failure(f"no test of {self.lists} ran") if outcome == Outcome() and not job.program else outcome
 
-    def run_programs(self, programs, logs, env, idle):
-        """Whatever goes wrong here leaves a program without a result, and that is a failure."""
-        stems = [program.removesuffix(".py") for program in programs]
-        results = [stem + ending for stem in stems for ending in (".log", ".trs")]
-        for name in results:
-            (WORK / self.build / name).unlink(missing_ok=True)
-        run_script(f"make -k -C {self.build} -j {self.at_once} {' '.join(stem + '.log' for stem in stems)}",
-                   logs / "make.log", {**env, **self.env, "TEST_KIND": self.kinds}, idle)
-        for name in results:
-            (logs / name).parent.mkdir(parents=True, exist_ok=True)
-            with contextlib.suppress(FileNotFoundError):
-                shutil.move(WORK / self.build / name, logs / name)
+    def ask_make(self, *arguments):
+        return subprocess.check_output(["make", "-s", *arguments], cwd=WORK / self.build,
+                                       env=environment({}), text=True, timeout=600).splitlines()
+
+    def run_programs(self, programs, logs, env, turn):
+        """Leaves logs and results as `make check` does. A program without a result is a failure."""
+        for_c, for_python = self.ask_make("test-commands")
+        scripts = {logs / pathlib.Path(p).with_suffix(".log"):
+                   f"cd {self.build}; {for_python if p.endswith('.py') else for_c}{p}" for p in programs}
+        for log, code in turn.run(scripts, {**env, **self.env, "TEST_KIND": self.kinds}, self.at_once).items():
+            log.with_suffix(".trs").write_text(f":test-result: {RESULTS.get(code, 'FAIL')}\n")
 
 
 def summarize(job, programs, logs):

@@ -72,6 +72,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_any_name.py \
     tests/cluster/test_sync.py \
     tests/cluster/test_group.py \
+    tests/cluster/test_group_pages.py \
     tests/cluster/test_group_moments.py \
     tests/cluster/test_private.py \
     tests/cluster/test_prompt.py \
@@ -160,6 +161,12 @@ PROGRAM_TESTS = $(call cluster_tests,resync guest group joint \
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)
+REMAINING_TESTS = $(filter-out $(PROGRAM_TESTS) $(SHIPPED_TESTS),$(CLUSTER_TESTS) $(CLI_TESTS))
+# Their deadlines leave seconds to spare, and they compute little: a few may be judged at once.
+SLACK_TESTS = $(call cluster_tests,singleton kv run_faults setlk swap outcomes hrana addresses run \
+    orders sql lifecycle tutorial scrub membership disk_full connections) tests/cli/test_cli.py
+TIGHT_TESTS = $(filter-out $(SLACK_TESTS),$(CLUSTER_TESTS) $(CLI_TESTS))
+RELEASE_TESTS = $(shell cd $(srcdir) && grep -l '@suite.release' $(CLUSTER_TESTS))
 # They give work to the daemon's threads.
 THREAD_TESTS = $(call cluster_tests,resync scrub verify group first drop adopt closed archive \
     changes kv settings watchdog)

@@ -1,13 +1,9 @@
 #!/usr/bin/python3
 """Statements that commit by themselves follow each other before a majority has the
 last one (ext/group_commit.c). Nobody sees anything of it before it is committed."""
-import os
-import pathlib
 import signal
 import threading
 import time
-import unittest
-from unittest import mock
 
 import harness
 import load
@@ -272,34 +268,6 @@ class TestGroup(harness.ClusterTest):
         self.assertEqual(ledger.codes, {})
         self.cluster.wait_converged("app")
         load.assert_kept(self, self.cluster, ledger)
-
-
-@unittest.skipIf(harness.PRELOAD, "a sanitizer wants to be loaded first")
-class TestPagesOf64KiB(TestGroup):
-    """The same where daemons and clients are told that the kernel has such pages (ext/index.h)."""
-    page_bytes = 65536
-
-    @classmethod
-    def setUpClass(cls):
-        cls.enterClassContext(mock.patch.dict(os.environ, TEST_PAGE_BYTES=str(cls.page_bytes),
-                                              LD_PRELOAD=str(harness.BUILD / "tests/cluster/pagesize.so")))
-        super().setUpClass()
-
-    def test_transactions_share_log_entries(self):
-        def write(c, i):
-            for n in range(1, 51):
-                c.sql("INSERT INTO t VALUES (?)", 100 * i + n)
-
-        clients, entries = self.writers(8), "SELECT commit_index FROM flotilla_status"
-        self.assertIn("pagesize.so", pathlib.Path(f"/proc/{clients[0].process.pid}/maps").read_text())
-        before = clients[0].one(entries)
-        self.at_once(clients, write)
-        self.assertLess(clients[0].one(entries) - before, 8 * 50)
-
-
-@suite.extra
-class TestPagesOf16KiB(TestPagesOf64KiB):
-    page_bytes = 16384
 
 
 class TestUnknownOutcome(harness.ClusterTest):

@@ -15,20 +15,25 @@ JOBS = """
 from schedule import COMPUTING, SHARED
 from steps import Command, Job, Need, Tests
 
-def job(name, tier, manner):
+def job(name, tier, manner, *replaced_by):
     script = f'echo {name} $TEST_SEED >>ran; eval "${name}"'
     needs = [Need("build", 'eval "$build"'), Need("download", 'eval "$download"', optional=True)]
-    return Job(name, tier, manner, "", needs, [Command(script)])
+    return Job(name, tier, manner, "", needs, [Command(script, 2)], replaced_by)
 
 JOBS = [job("one", "quick", COMPUTING), job("two", "usual", SHARED), job("three", "ci", SHARED),
+        job("lenient", "ci", SHARED, "three", "strict"), job("strict", "all", SHARED),
         Job("programs", "all", SHARED, "", [], [Tests("src", "LIST", "shared", 1)])]
 """
 MAKEFILE = """
 list:
-\t@echo tests/unit/test_a tests/unit/test_b
-%.log:
-\techo '[ RUN      ] t' >$@; echo :test-result: PASS >$*.trs
-\t[ $(*F) = "$$broken" ] || echo '[       OK ] t' >>$@
+\t@printf '%s\\n' tests/unit/test_a tests/unit/test_b
+test-commands:
+\t@printf '%s\\n' 'sh program ' 'false '
+"""
+PROGRAM = """
+echo '[ RUN      ] t'
+[ "${1##*/}" = "$broken" ] || echo '[       OK ] t'
+exit "${code:-0}"
 """
 
 
@@ -39,7 +44,7 @@ class TestCheck(InAFolder):
             shutil.copytree(SOURCE / name, self.folder / name, copy_function=shutil.copy)
         shutil.copy(SOURCE / "check", self.folder)
         for name, text in {"tests/check/jobs.py": JOBS, "Makefile": MAKEFILE, ".gitignore": "build-check\n",
-                           "build-aux/install-packages": "#!/bin/sh\n", "tests/unit/test_b.c": ""}.items():
+                           "build-aux/install-packages": "#!/bin/sh\n", "tests/unit/test_b.c": "", "program": PROGRAM}.items():
             self.write(name, text)
 
     def check(self, command, **env):
@@ -52,8 +57,27 @@ class TestCheck(InAFolder):
         return dict(line.split() for line in (self.folder / "build-check/ran").read_text().splitlines())
 
     def test_tiers_and_names_choose_the_jobs(self):
-        for arguments, jobs in ("--quick", "one"), ("", "one two"), ("--ci", "one two three"), ("three", "three"):
+        for arguments, jobs in ("--quick", "one"), ("", "one two"), ("three", "three"):
             self.assertCountEqual(self.check(f"./check {arguments}"), jobs.split())
+
+    def test_a_job_is_left_out_only_beside_all_that_replace_it(self):
+        for arguments, jobs in (("--ci", "one two three lenient"), ("--all", "one two three strict"),
+                                ("lenient strict", "lenient strict")):
+            self.assertCountEqual(self.check(f"./check {arguments}"), jobs.split())
+
+    def test_jobs_that_wait_and_jobs_that_compute_overlap(self):
+        meet = "touch {}; timeout 60 sh -c 'until [ -f a ] && [ -f b ] && [ -f c ]; do sleep 0.1; done'"
+        self.check("./check one two three", one=meet.format("a"), two=meet.format("b"), three=meet.format("c"))
+        self.assertEqual(self.last, "3 passed, 0 failed")
+
+    def test_no_more_commands_run_than_the_machine_has_room_for(self):
+        hold = "flock -n a sleep 0.3 || flock -n b sleep 0.3"
+        self.check("./check two three lenient strict", two=hold, three=hold, lenient=hold, strict=hold)
+        self.assertEqual(self.last, "4 passed, 0 failed")
+
+    def test_a_program_that_fails_after_its_tests_is_a_failure(self):
+        self.check("./check programs", code="1")
+        self.assertEqual(self.last, "2 passed, 2 failed")
 
     def test_a_name_that_means_nothing_does_not_pass(self):
         for name in "four", "programs:test_c", "one:test_b":
@@ -61,10 +85,10 @@ class TestCheck(InAFolder):
 
     def test_resume_repeats_only_the_failed_job_with_its_seed(self):
         first = self.check("./check --all", two="false")
-        self.assertEqual(self.last, "4 passed, 1 failed")
+        self.assertEqual(self.last, "5 passed, 1 failed")
         self.assertRegex(self.run_here("./check", "--list").stdout, r"one +quick +\d+ s +passed *\ntwo .* failed")
         self.assertEqual(self.check("./check --all --resume"), {"two": first["two"]})
-        self.assertEqual(self.last, "5 passed, 0 failed")
+        self.assertEqual(self.last, "6 passed, 0 failed")
 
     def test_a_pass_does_not_count_for_other_sources_or_another_seed(self):
         self.check("./check")
@@ -109,9 +133,9 @@ class TestCheck(InAFolder):
 
     def test_ci_counts_all_jobs_and_gives_none_a_second_try(self):
         self.check("bash .ci/run", two="[ -f tried ] || ! touch tried")
-        self.assertEqual(self.last, "1 passed, 1 failed")
+        self.assertEqual(self.last, "3 passed, 1 failed")
         self.check("bash .ci/run")
-        self.assertEqual(self.last, "3 passed, 0 failed")
+        self.assertEqual(self.last, "4 passed, 0 failed")
 
     def test_an_interrupted_check_fails_and_ends_its_commands(self):
         self.check("./check")
