@@ -16,6 +16,7 @@ Environment: TEST_BUILDDIR (where the binaries are; default: the source tree),
 TEST_PRELOAD (for sanitized builds), TEST_KEEP=1 (keep the directories), and those of suite.py.
 """
 import atexit
+import functools
 import json
 import os
 import pathlib
@@ -469,20 +470,27 @@ def parse(body):
         return body.decode(errors="replace")
 
 
+@functools.lru_cache(4096)
+def paths_among(_pid, cwd, argv):
+    """Remembered, because every look for a daemon meets those of all other tests, too."""
+    return {os.path.realpath(os.path.join(cwd, a.rsplit("=", 1)[-1])) for a in argv[1:]}
+
+
 def running_daemons(directory, pids=None):
     """(pid, argv, paths among its arguments) of every flotillad that works in
     the directory, or of those among the pids. Zombies have ended."""
     found = []
     for pid in pids or filter(str.isdigit, os.listdir("/proc")):
         try:
-            with open(f"/proc/{pid}/cmdline", "rb") as f:
-                argv = os.fsdecode(f.read()).split("\0")[:-1]
-            if not argv or os.path.basename(argv[0]) != "flotillad":
+            with open(f"/proc/{pid}/cmdline", "rb", buffering=0) as f:
+                line = f.read()
+            if not (b"/" + line.partition(b"\0")[0]).endswith(b"/flotillad"):
                 continue
             cwd = os.readlink(f"/proc/{pid}/cwd")
         except OSError:
             continue
-        paths = {os.path.realpath(os.path.join(cwd, a.rsplit("=", 1)[-1])) for a in argv[1:]}
+        argv = os.fsdecode(line).split("\0")[:-1]
+        paths = paths_among(pid, cwd, tuple(argv))
         if any(p.startswith(f"{directory}/") for p in paths):
             found.append((int(pid), argv, paths))
     return found
