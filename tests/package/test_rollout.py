@@ -18,7 +18,7 @@ MANIFEST = re.sub(r"minReadySeconds: \d+", f"minReadySeconds: {MIN_READY_S}",
                   (SOURCE / "doc/kubernetes.yaml").read_text())
 # Release ffbe68a left the strategy to Kubernetes.
 RELEASED = re.sub(r"(?m)^  updateStrategy:.*\n", "", MANIFEST)
-PAGES = (SOURCE / "doc/containers.md").read_text() + (SOURCE / "doc/upgrading.md").read_text()
+PAGES = "".join((SOURCE / page).read_text() for page in ("doc/containers.md", "doc/upgrading.md", "CHANGELOG.md"))
 
 
 class TestRollout(unittest.TestCase):
@@ -140,6 +140,17 @@ class TestRollout(unittest.TestCase):
 
     def test_the_released_manifest_can_be_patched(self):
         self.check_released(lambda: self.documented("patch"))
+
+    def test_an_older_release_is_replaced_in_all_pods_together(self):
+        self.install(RELEASED)
+        self.documented("scale")
+        self.documented("wait pod")
+        self.assertEqual(self.kubectl("get", "pods", "-o", "name"), "")
+        self.upgrade()
+        self.assertEqual(self.replaced(), [1, 2, 3])
+        images = self.kubectl("get", "pods", "-o", "jsonpath={.items[*].spec.initContainers[*].image}")
+        self.assertEqual(set(images.split()), {"flotilla:next"})
+        self.assertEqual(len(self.kubectl("get", "pvc", "-o", "name").split()), 3)
 
 
 if __name__ == "__main__":
