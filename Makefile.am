@@ -21,7 +21,7 @@ noinst_LIBRARIES =
 BUILT_SOURCES =
 CLEAN_FOLDERS =
 EXTRA_DIST = README.md CONTRIBUTING.md autogen.sh quickstart .ci/run .gitignore Dockerfile \
-    CHANGELOG.md SECURITY.md \
+    SECURITY.md \
     .dockerignore build-aux/commit build-aux/install-packages build-aux/source-files build-aux/test-summary
 
 include core/local.mk

@@ -1,7 +1,7 @@
 # The manual and the service.
 
 dist_man_MANS = doc/flotilla.1 doc/flotillad.8
-dist_doc_DATA = LICENSE doc/README.md doc/tutorial.md \
+dist_doc_DATA = LICENSE CHANGELOG.md doc/README.md doc/tutorial.md \
     doc/choosing.md doc/install.md doc/moving.md doc/frameworks.md doc/clients.md doc/containers.md doc/production.md \
     doc/two-machines.md doc/staging.md doc/upgrading.md doc/troubleshooting.md doc/disaster.md \
     doc/guarantees.md doc/operations.md doc/backup.md doc/changes.md doc/security.md doc/sql.md doc/http-sql.md \
@@ -14,5 +14,9 @@ imagesdir = $(docdir)/images
 dist_images_DATA = doc/images/watch.svg
 systemdunitdir = $(prefix)/lib/systemd/system
 dist_systemdunit_DATA = doc/flotillad.service
+
+# Installed, the changelog lies beside the pages that it links to.
+install-data-hook:
+	sed -i 's,](doc/,](,g' '$(DESTDIR)$(docdir)/CHANGELOG.md'
 
 EXTRA_DIST += doc

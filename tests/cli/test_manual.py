@@ -68,14 +68,15 @@ class Manual(unittest.TestCase):
                           if not (SOURCE / ("" if "/" in name else "doc") / name).exists()], [])
 
     def test_every_page_is_installed(self):
-        self.assertEqual(set(SOURCE.glob("doc/*.md")) - set(installed().values()), set())
+        self.assertEqual({SOURCE / "CHANGELOG.md", *SOURCE.glob("doc/*.md")} - set(installed().values()), set())
 
     def test_installed_pages_link_only_to_installed_files(self):
-        """A package has no ../README.md or ../tests beside its manual."""
+        """A package has no ../README.md or ../tests beside its manual. doc/local.mk takes doc/ out of the
+        changelog's links."""
         files = installed()
         self.assertEqual([f"{place}: {path}" for place, page in files.items()
                           if page.suffix == ".md" for path, _ in links(page)
-                          if path and posixpath.normpath(path) not in files], [])
+                          if path and posixpath.relpath(page.parent / path, SOURCE / "doc") not in files], [])
 
 
 if __name__ == "__main__":

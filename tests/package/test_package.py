@@ -155,7 +155,7 @@ class TestPackages(unittest.TestCase):
         self.assertIn("disabled", machine.run("systemctl", "is-enabled", "flotillad", check=False))
         self.assertEqual(machine.run("stat", "-c", "%a %U %G", DATA), "2750 flotilla flotilla\n")
         machine.run("ls", "/usr/share/man/man1/flotilla.1.gz", "/usr/share/man/man8/flotillad.8.gz",
-                    "/usr/share/bash-completion/completions/flotilla",
+                    "/usr/share/bash-completion/completions/flotilla", "/usr/share/doc/flotilla/CHANGELOG.md",
                     "/usr/share/doc/flotilla/operations.md", "/usr/share/doc/flotilla/libraft/copyright",
                     "/usr/share/doc/libsqlite3-mod-flotilla/libsodium/copyright")
         version, sources = machine.run("dpkg-query", "-W", "-f", "${Version} ${Built-Using}",
