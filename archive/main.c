@@ -29,13 +29,13 @@
 #include <string.h>
 #include <sys/eventfd.h>
 #include <sys/fsuid.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "archive/probe.h"
 #include "archive/tasks.h"
+#include "core/child.h"
 #include "core/clock.h"
 
 #define NICE 10
@@ -130,31 +130,15 @@ static void listen_to_daemon(void)
 
 /* ---- The start ----------------------------------------------------------------------------- */
 
-/* Signals for all processes of a service are ignored: the daemon needs it while it drains. */
-static void leave_parent(pid_t parent)
-{
-    static const int ignored[] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
-
-    for (size_t i = 0; i < sizeof ignored / sizeof *ignored; i++) {
-        signal(ignored[i], SIG_IGN);
-    }
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
-    if (getppid() != parent) {
-        _exit(0);
-    }
-    closefrom(STDERR_FILENO + 1);
-    setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
-}
-
 /* As the daemon does (daemon/base/owner.h). The keys may be root's alone, so they are read before. */
-static void act_as_owner(void)
+static void act_as_owner(pid_t parent)
 {
     struct stat st;
 
     if (geteuid() == 0 && stat(all.dir, &st) == 0 && st.st_uid != 0) {
         setfsgid(st.st_gid);
         setfsuid(st.st_uid);
-        prctl(PR_SET_PDEATHSIG, SIGKILL); /* that has cleared it */
+        child_die_with(parent);
     }
 }
 
@@ -170,6 +154,7 @@ static _Noreturn void probe(const char *node)
 int main(int argc, char **argv)
 {
     bool probes = strcmp(argv[0], "flotilla-probe") == 0;
+    pid_t parent = (pid_t)strtol(argv[argc - 1], NULL, 10);
     char why[MOMENT_WHY_BYTES];
 
     if (argc != (probes ? PROBE_ARGUMENTS : ARGUMENTS) || archive_url_parse(argv[URL], &all.url) != NULL) {
@@ -178,8 +163,9 @@ int main(int argc, char **argv)
               stderr);
         return 2;
     }
-    leave_parent((pid_t)strtol(argv[argc - 1], NULL, 10));
-    prctl(PR_SET_NAME, argv[0]);
+    child_leave_parent(argv[0], parent);
+    closefrom(STDERR_FILENO + 1);
+    setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE);
     all.dir = argv[DIRECTORY];
     all.writer.cluster = strtoull(argv[CLUSTER_ID], NULL, 10);
     all.started_at = uptime_us();
@@ -192,7 +178,7 @@ int main(int argc, char **argv)
     if (all.url.is_s3 && archive_keys_read(&all.keys, argv[KEYS_FILE], why) != FLO_OK) {
         die(why);
     }
-    act_as_owner();
+    act_as_owner(parent);
     if (probes) {
         probe(argv[PROBE_NODE]);
     }

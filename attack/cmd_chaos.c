@@ -5,11 +5,8 @@
 
 #include "attack/load_args.h"
 
-#define CLIENTS 50
 #define RATE 500
-#define BUSY_MS 10000
 #define INTERVAL_S 3
-#define SETTLE_S 60
 #define DOWN_MS 3000
 #define SCHEDULES "kill-one, kill-leader, rolling, resync or lose-leader"
 
@@ -101,8 +98,8 @@ static int plan(const struct load_args *a, const char *schedule,
         return CLI_USAGE;
     }
     load_args_plan(a, command, p);
-    p->faults.interval_ms = a->number[OPT_KILL_INTERVAL] * 1000;
-    load_plan_storm(p, a->number[OPT_READ_PCT]);
+    p->faults.interval_ms = a->interval_s * 1000;
+    load_plan_storm(p, a->read_pct);
     if (!plan_schedule(schedule, t, &p->faults, room)) {
         complain("chaos: unknown scenario %s: choose " SCHEDULES "; see "
                  "'%s chaos --help'",
@@ -127,21 +124,17 @@ static int plan(const struct load_args *a, const char *schedule,
 /* argv: "chaos", the schedule, and what belongs to it. */
 static int run(int argc, char **argv, const char *command)
 {
-    struct load_args a = {.number = {[OPT_CONCURRENCY] = CLIENTS,
-                                     [OPT_RATE] = RATE,
-                                     [OPT_BUSY_TIMEOUT] = BUSY_MS,
-                                     [OPT_READ_PCT] = 50,
-                                     [OPT_KILL_INTERVAL] = INTERVAL_S,
-                                     [OPT_TIMEOUT] = SETTLE_S}};
+    struct load_args a;
     struct fault_step room[MEMBERS_MAX];
     struct load_plan p;
     struct targets t;
     struct layout l;
-    int rc = load_args_parse(&a, argc - 1, argv + 1,
-                             OPT_COMMON | 1u << OPT_READ_PCT |
-                                 1u << OPT_KILL_INTERVAL,
-                             "chaos", usage);
+    int rc;
 
+    load_args_init(&a);
+    a.rate = RATE;
+    a.interval_s = INTERVAL_S;
+    rc = load_args_parse(&a, argc - 1, argv + 1, ARG_FAULTS, "chaos", usage);
     if (rc != -1) {
         return rc;
     }

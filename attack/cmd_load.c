@@ -5,11 +5,7 @@
 
 #include "attack/load_args.h"
 
-#define CLIENTS 50
-#define BUSY_MS 10000
 #define CHAOS_RATE 500 /* per second: the faults are the point */
-#define INTERVAL_S 10
-#define SETTLE_S 60
 
 static const char flood_usage[] =
     "usage: flotilla flood [--count N] [--concurrency C] [OPTION]…\n"
@@ -60,20 +56,6 @@ static const char storm_usage[] =
     "                   acts as if it were full). Default: all possible ones\n"
     LOAD_USAGE_COMMON LOAD_USAGE_EXIT;
 
-static void defaults(struct load_args *a)
-{
-    *a = (struct load_args){0};
-    a->number[OPT_CONCURRENCY] = CLIENTS;
-    a->number[OPT_BUSY_TIMEOUT] = BUSY_MS;
-    a->number[OPT_COUNT] = 10000;
-    a->number[OPT_SIZE] = 500;
-    a->number[OPT_BURSTS] = 10;
-    a->number[OPT_PAUSE] = 500;
-    a->number[OPT_READ_PCT] = 50;
-    a->number[OPT_KILL_INTERVAL] = INTERVAL_S;
-    a->number[OPT_TIMEOUT] = SETTLE_S;
-}
-
 /* The cluster. */
 struct where
 {
@@ -93,13 +75,13 @@ static int run(const struct load_plan *p, struct where *w)
 }
 
 /* Parse, find the cluster, and begin the plan. -1 to go on. */
-static int begin(int argc, char **argv, unsigned allowed, const char *usage,
+static int begin(int argc, char **argv, uint64_t allowed, const char *usage,
                  struct load_args *a, struct where *w, struct load_plan *p)
 {
     int rc;
 
-    defaults(a);
-    rc = load_args_parse(a, argc, argv, allowed | OPT_COMMON, argv[0], usage);
+    load_args_init(a);
+    rc = load_args_parse(a, argc, argv, allowed, argv[0], usage);
     if (rc == -1) {
         rc = load_args_layout(a, argv[0], &w->l, &w->t);
         rc = rc == CLI_OK ? -1 : rc;
@@ -113,7 +95,7 @@ int cmd_flood(int argc, char **argv)
     struct load_args a;
     struct load_plan p;
     struct where w = {.l = {.nodes = 0}};
-    int rc = begin(argc, argv, 1u << OPT_COUNT, flood_usage, &a, &w, &p);
+    int rc = begin(argc, argv, ARG_OPERATIONS, flood_usage, &a, &w, &p);
 
     if (rc != -1) {
         return end(&w, rc);
@@ -128,16 +110,14 @@ int cmd_burst(int argc, char **argv)
     struct load_args a;
     struct load_plan p;
     struct where w = {.l = {.nodes = 0}};
-    int rc = begin(argc, argv,
-                   1u << OPT_SIZE | 1u << OPT_BURSTS | 1u << OPT_PAUSE,
-                   burst_usage, &a, &w, &p);
+    int rc = begin(argc, argv, ARG_BURST, burst_usage, &a, &w, &p);
 
     if (rc != -1) {
         return end(&w, rc);
     }
-    p.burst = a.number[OPT_SIZE];
-    p.pause_ms = a.number[OPT_PAUSE];
-    p.count = (uint64_t)p.burst * a.number[OPT_BURSTS];
+    p.burst = a.size;
+    p.pause_ms = a.pause_ms;
+    p.count = (uint64_t)p.burst * a.bursts;
     if (p.count > LOAD_OPS_MAX) {
         complain("burst: --size times --bursts must be at most %u", LOAD_OPS_MAX);
         return end(&w, CLI_USAGE);
@@ -154,7 +134,7 @@ int cmd_mixed(int argc, char **argv)
     struct load_args a;
     struct load_plan p;
     struct where w = {.l = {.nodes = 0}};
-    int rc = begin(argc, argv, 1u << OPT_COUNT, mixed_usage, &a, &w, &p);
+    int rc = begin(argc, argv, ARG_OPERATIONS, mixed_usage, &a, &w, &p);
 
     if (rc != -1) {
         return end(&w, rc);
@@ -186,7 +166,7 @@ static int plan_faults(const struct load_args *a, const struct layout *l,
                        struct load_plan *p)
 {
     if (!a->chaos) {
-        if (a->faults == NULL && (a->given & 1u << OPT_KILL_INTERVAL) == 0) {
+        if (a->faults == NULL && !a->has_interval) {
             return CLI_OK;
         }
         complain("storm: --faults and --kill-interval are for --chaos");
@@ -199,7 +179,7 @@ static int plan_faults(const struct load_args *a, const struct layout *l,
                  "disk, with commas");
         return CLI_USAGE;
     }
-    p->faults.interval_ms = a->number[OPT_KILL_INTERVAL] * 1000;
+    p->faults.interval_ms = a->interval_s * 1000;
     p->rate = p->rate > 0 ? p->rate : CHAOS_RATE;
     if (a->faults == NULL && !l->proxied) {
         fprintf(stderr, "storm: skipping partition faults: the cluster was not "
@@ -213,19 +193,16 @@ int cmd_storm(int argc, char **argv)
     struct load_args a;
     struct load_plan p;
     struct where w = {.l = {.nodes = 0}};
-    int rc = begin(argc, argv,
-                   1u << OPT_COUNT | 1u << OPT_SECONDS | 1u << OPT_READ_PCT |
-                       1u << OPT_KILL_INTERVAL | OPT_CHAOS,
-                   storm_usage, &a, &w, &p);
+    int rc = begin(argc, argv, ARG_OPERATIONS | ARG_FAULTS | ARG_STORM, storm_usage, &a, &w, &p);
 
     if (rc != -1) {
         return end(&w, rc);
     }
-    if (p.seconds > 0 && (a.given & 1u << OPT_COUNT) != 0) {
+    if (p.seconds > 0 && a.has_count) {
         complain("storm: give --count or --seconds, not both");
         return end(&w, CLI_USAGE);
     }
-    load_plan_storm(&p, a.number[OPT_READ_PCT]);
+    load_plan_storm(&p, a.read_pct);
     rc = plan_faults(&a, &w.l, &p);
     return rc == CLI_OK ? run(&p, &w) : end(&w, rc);
 }

@@ -26,6 +26,7 @@
 #include <unistd.h>
 
 #include "cli/fetch.h"
+#include "cli/process.h"
 #include "cli/progress.h"
 
 #define READY_MS 60000  /* clients opening their databases */
@@ -165,8 +166,7 @@ static void end_clients(struct load *d)
         if (d->pids[i] != 0) {
             complain("client %u did not exit; its operation's outcome is unknown",
                      i + 1);
-            kill(d->pids[i], SIGKILL);
-            waitpid(d->pids[i], NULL, 0);
+            (void)process_wait(d->pids[i], deadline, NULL);
             note_end(d, i, SIGKILL);
         }
     }
@@ -310,8 +310,7 @@ static void end_faults(struct load *d, pid_t pid, unsigned *n_told)
     while (waitpid(pid, NULL, WNOHANG) == 0) {
         tell_faults(d, n_told);
         if (now_ms() > deadline) {
-            kill(pid, SIGKILL);
-            waitpid(pid, NULL, 0);
+            (void)process_wait(pid, deadline, NULL);
             snprintf(s->error, sizeof s->error, "a fault did not end");
             break;
         }

@@ -4,40 +4,21 @@
 
 #include "attack/load.h"
 
-/* Numbers, each with its limits in load_args.c. */
-enum load_number {
-    OPT_CONCURRENCY,
-    OPT_COUNT,
-    OPT_SECONDS,
-    OPT_RATE,
-    OPT_BUSY_TIMEOUT,
-    OPT_SIZE,
-    OPT_BURSTS,
-    OPT_PAUSE,
-    OPT_READ_PCT,
-    OPT_KILL_INTERVAL,
-    OPT_TIMEOUT,
-    OPT_NUMBERS
-};
-
-/* What else a command takes; numbers are 1 << OPT_…. */
-#define OPT_CHAOS (1u << 16)  /* --chaos, --kill-interval, --faults */
-#define OPT_COMMON (1u << OPT_CONCURRENCY | 1u << OPT_RATE | \
-                    1u << OPT_BUSY_TIMEOUT | 1u << OPT_TIMEOUT)
-
 struct load_args
 {
-    const char *dir, *nodes, *db, *history, *faults;
-    unsigned number[OPT_NUMBERS]; /* the defaults, before parsing */
-    unsigned given;               /* bits of those that the user gave */
+    struct args common;
+    const char *faults;
+    unsigned concurrency, count, seconds, rate, busy_ms, size, bursts, pause_ms, read_pct, interval_s, settle_s;
     uint64_t seed;
-    bool json, chaos, http;
+    bool has_count, has_interval, chaos, http;
 };
 
-/* Returns -1 to go on, else the exit code; as args_parse() in cli.h. The
- * caller has set number[]. */
+/* The defaults that all commands have. */
+void load_args_init(struct load_args *a);
+
+/* As args_parse() in cli.h. allowed: what the command takes besides LOAD_USAGE_COMMON. */
 int load_args_parse(struct load_args *a, int argc, char **argv,
-                    unsigned allowed, const char *command, const char *usage);
+                    uint64_t allowed, const char *command, const char *usage);
 
 /* The cluster that they mean; the caller closes the targets, whatever comes of
  * it. CLI_OK or CLI_USAGE after a complaint. */

@@ -20,7 +20,6 @@ attack_history_libhistory_a_SOURCES = \
     attack/history/list_append_cycles.c \
     attack/history/list_append_depend.c \
     attack/history/list_append_versions.c \
-    attack/history/mem.c attack/history/mem.h \
     attack/history/register.c \
     attack/history/replay.c \
     attack/history/set.c

@@ -9,66 +9,7 @@
 
 #include "cli/targets.h"
 
-static const struct
-{
-    const char *name;
-    int has_arg;
-    uint64_t bit;
-} all_options[] = {
-    {"dir", required_argument, ARG_DIR},
-    {"nodes", required_argument, ARG_NODES},
-    {"output", required_argument, ARG_OUTPUT},
-    {"target", required_argument, ARG_TARGET},
-    {"leader", required_argument, ARG_LEADER},
-    {"base-port", required_argument, ARG_BASE_PORT},
-    {"force", no_argument, ARG_FORCE},
-    {"timeout", required_argument, ARG_TIMEOUT},
-    {"history", required_argument, ARG_HISTORY},
-    {"checker", required_argument, ARG_CHECKER},
-    {"db", required_argument, ARG_DB},
-    {"standby", no_argument, ARG_STANDBY},
-    {"node", required_argument, ARG_NODE},
-    {"no-check", no_argument, ARG_NO_CHECK},
-    {"socket", required_argument, ARG_SOCKET},
-    {"database", required_argument, ARG_DATABASE},
-    {"database", required_argument, ARG_SCOPE},
-    {"pages", no_argument, ARG_PAGES},
-    {"integrity", no_argument, ARG_INTEGRITY},
-    {"match", no_argument, ARG_MATCH},
-    {"interval", required_argument, ARG_INTERVAL},
-    {"count", required_argument, ARG_COUNT},
-    {"proxied", no_argument, ARG_PROXIED},
-    {"off", no_argument, ARG_OFF},
-    {"yes", no_argument, ARG_YES},
-    {"from", required_argument, ARG_FROM},
-    {"authority", required_argument, ARG_AUTHORITY},
-    {"cluster", required_argument, ARG_CLUSTER},
-    {"days", required_argument, ARG_DAYS},
-    {"databases", no_argument, ARG_DATABASES},
-    {"all", no_argument, ARG_ALL},
-    {"at", required_argument, ARG_AT},
-    {"as", required_argument, ARG_AS},
-    {"from", required_argument, ARG_ARCHIVE},
-    {"archive-keys", required_argument, ARG_ARCHIVE_KEYS},
-    {"verify", no_argument, ARG_VERIFY},
-    {"folder", required_argument, ARG_FOLDER},
-    {"to", required_argument, ARG_TO},
-    {"address", required_argument, ARG_ADDRESS},
-    {"listen", required_argument, ARG_LISTEN},
-    {"replace", required_argument, ARG_REPLACE},
-    {"minutes", required_argument, ARG_MINUTES},
-    {"revoke", required_argument, ARG_REVOKE},
-    {"table", required_argument, ARG_TABLE},
-    {"from", required_argument, ARG_AFTER},
-    {"allow-orphans", no_argument, ARG_ORPHANS},
-    {"merge", no_argument, ARG_MERGE},
-    {"skip-conflicts", no_argument, ARG_SKIP},
-    {"follow", no_argument, ARG_FOLLOW},
-    {"snapshot", no_argument, ARG_SNAPSHOT},
-    {"step", no_argument, ARG_STEP},
-    {"sql", no_argument, ARG_SQL},
-};
-#define N_OPTIONS (sizeof all_options / sizeof all_options[0])
+#define OPTIONS_MAX 32 /* of one command */
 #define FIRST_OPTION 256 /* what getopt returns for the first; above all letters */
 
 bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v)
@@ -89,183 +30,85 @@ bool parse_number(const char *s, unsigned min, unsigned max, unsigned *v)
 }
 
 /* Only what the command takes is known to getopt, abbreviations included. */
-static void select_options(struct option *out, uint64_t allowed)
+struct taken
 {
-    for (size_t i = 0; i < N_OPTIONS; i++) {
-        if ((all_options[i].bit & allowed) != 0) {
-            *out++ = (struct option){all_options[i].name, all_options[i].has_arg, NULL,
-                                     FIRST_OPTION + (int)i};
+    struct arg_option rows[OPTIONS_MAX];
+    struct option options[OPTIONS_MAX + 1];
+    int n;
+};
+
+static void take_rows(struct taken *t, const struct arg_option *rows, uint64_t allowed)
+{
+    for (const struct arg_option *o = rows; o != NULL && o->name != NULL; o++) {
+        if ((o->bit & allowed) != 0) {
+            int has_arg = o->text != NULL || o->number != NULL ? required_argument : no_argument;
+
+            assert(t->n + 1 < OPTIONS_MAX);
+            t->rows[t->n] = *o;
+            t->options[t->n] = (struct option){o->name, has_arg, NULL, o->bit == ARG_OUTPUT ? 'o' : FIRST_OPTION + t->n};
+            t->n++;
         }
     }
-    *out++ = (struct option){"help", no_argument, NULL, 'h'};
-    *out = (struct option){NULL, 0, NULL, 0};
 }
 
-static bool set_output(struct args *a, const char *value, bool any_form)
+static void take_common_rows(struct taken *t, struct args *a, uint64_t allowed)
 {
-    a->json = strcmp(value, "json") == 0;
-    a->form = value;
-    return a->json || any_form || strcmp(value, "table") == 0;
-}
+    const struct arg_option rows[] = {
+        {"dir", ARG_DIR, .text = &a->dir},
+        {"nodes", ARG_NODES, .text = &a->nodes},
+        {"output", ARG_OUTPUT, .text = &a->form}, /* see set_output */
+        {"target", ARG_TARGET, .text = &a->target},
+        {"leader", ARG_LEADER, .text = &a->leader},
+        {"base-port", ARG_BASE_PORT, .text = &a->base_port},
+        {"force", ARG_FORCE, .flag = &a->force},
+        {"timeout", ARG_TIMEOUT, .text = &a->timeout},
+        {"history", ARG_HISTORY, .text = &a->history},
+        {"checker", ARG_CHECKER, .text = &a->checker},
+        {"db", ARG_DB, .text = &a->db},
+        {"standby", ARG_STANDBY, .flag = &a->standby},
+        {"node", ARG_NODE, .number = &a->node, .min = 1, .max = UINT32_MAX},
+        {"no-check", ARG_NO_CHECK, .flag = &a->no_check},
+        {"socket", ARG_SOCKET, .text = &a->socket},
+        {"database", ARG_DATABASE, .text = &a->database},
+        {"database", ARG_SCOPE, .text = a->scope, .n = &a->n_scope, .max = ARG_SCOPE_MAX},
+        {"pages", ARG_PAGES, .flag = &a->pages},
+        {"integrity", ARG_INTEGRITY, .flag = &a->integrity},
+        {"match", ARG_MATCH, .flag = &a->match},
+        {"interval", ARG_INTERVAL, .text = &a->interval},
+        {"count", ARG_COUNT, .text = &a->count},
+        {"proxied", ARG_PROXIED, .flag = &a->proxied},
+        {"off", ARG_OFF, .flag = &a->off},
+        {"yes", ARG_YES, .flag = &a->yes},
+        {"from", ARG_FROM, .number = &a->from, .min = 1, .max = UINT32_MAX},
+        {"authority", ARG_AUTHORITY, .text = &a->authority},
+        {"cluster", ARG_CLUSTER, .text = &a->cluster},
+        {"days", ARG_DAYS, .number = &a->days, .min = 1, .max = 36500},
+        {"databases", ARG_DATABASES, .flag = &a->databases},
+        {"all", ARG_ALL, .flag = &a->all},
+        {"at", ARG_AT, .text = &a->at},
+        {"as", ARG_AS, .text = &a->as},
+        {"from", ARG_ARCHIVE, .text = &a->archive},
+        {"archive-keys", ARG_ARCHIVE_KEYS, .text = &a->archive_keys},
+        {"verify", ARG_VERIFY, .flag = &a->verify},
+        {"folder", ARG_FOLDER, .text = &a->folder},
+        {"to", ARG_TO, .text = &a->to},
+        {"address", ARG_ADDRESS, .text = &a->address},
+        {"listen", ARG_LISTEN, .text = &a->listen},
+        {"replace", ARG_REPLACE, .number = &a->replace, .min = 1, .max = 65535},
+        {"minutes", ARG_MINUTES, .text = &a->minutes},
+        {"revoke", ARG_REVOKE, .text = &a->revoke},
+        {"table", ARG_TABLE, .text = a->tables, .n = &a->n_tables, .max = ARG_TABLES_MAX},
+        {"from", ARG_AFTER, .text = &a->after},
+        {"allow-orphans", ARG_ORPHANS, .flag = &a->allow_orphans},
+        {"merge", ARG_MERGE, .flag = &a->merge},
+        {"skip-conflicts", ARG_SKIP, .flag = &a->skip_conflicts},
+        {"follow", ARG_FOLLOW, .flag = &a->follow},
+        {"snapshot", ARG_SNAPSHOT, .flag = &a->snapshot},
+        {"step", ARG_STEP, .flag = &a->step},
+        {"sql", ARG_SQL, .flag = &a->sql},
+        {NULL}};
 
-static bool set_value(struct args *a, uint64_t option, const char *value)
-{
-    switch (option) {
-    case ARG_DIR:
-        a->dir = value;
-        return value[0] != '\0';
-    case ARG_NODES:
-        a->nodes = value;
-        return value[0] != '\0';
-    case ARG_TARGET:
-        a->target = value;
-        return value[0] != '\0';
-    case ARG_LEADER:
-        a->leader = value;
-        return value[0] != '\0';
-    case ARG_BASE_PORT:
-        a->base_port = value;
-        return true;
-    case ARG_TIMEOUT:
-        a->timeout = value;
-        return true;
-    case ARG_HISTORY:
-        a->history = value;
-        return value[0] != '\0';
-    case ARG_CHECKER:
-        a->checker = value;
-        return value[0] != '\0';
-    case ARG_DB:
-        a->db = value;
-        return value[0] != '\0';
-    case ARG_STANDBY:
-        a->standby = true;
-        return true;
-    case ARG_SOCKET:
-        a->socket = value;
-        return value[0] != '\0';
-    case ARG_NODE:
-        return parse_number(value, 1, UINT32_MAX, &a->node);
-    case ARG_FROM:
-        return parse_number(value, 1, UINT32_MAX, &a->from);
-    case ARG_AUTHORITY:
-        a->authority = value;
-        return value[0] != '\0';
-    case ARG_CLUSTER:
-        a->cluster = value;
-        return value[0] != '\0';
-    case ARG_ADDRESS:
-        a->address = value;
-        return value[0] != '\0';
-    case ARG_LISTEN:
-        a->listen = value;
-        return value[0] != '\0';
-    case ARG_MINUTES:
-        a->minutes = value;
-        return value[0] != '\0';
-    case ARG_REVOKE:
-        a->revoke = value;
-        return value[0] != '\0';
-    case ARG_REPLACE:
-        return parse_number(value, 1, 65535, &a->replace);
-    case ARG_DAYS:
-        return parse_number(value, 1, 36500, &a->days);
-    case ARG_FORCE:
-        a->force = true;
-        return true;
-    case ARG_NO_CHECK:
-        a->no_check = true;
-        return true;
-    case ARG_DATABASE:
-        a->database = value;
-        return value[0] != '\0';
-    case ARG_SCOPE:
-        if (a->n_scope < ARG_SCOPE_MAX) {
-            a->scope[a->n_scope] = value;
-        }
-        a->n_scope++;
-        return true;
-    case ARG_TABLE:
-        a->tables[a->n_tables++] = value;
-        return value[0] != '\0';
-    case ARG_AFTER:
-        a->after = value;
-        return value[0] != '\0';
-    case ARG_ORPHANS:
-        a->allow_orphans = true;
-        return true;
-    case ARG_MERGE:
-        a->merge = true;
-        return true;
-    case ARG_SKIP:
-        a->skip_conflicts = true;
-        return true;
-    case ARG_FOLLOW:
-        a->follow = true;
-        return true;
-    case ARG_SNAPSHOT:
-        a->snapshot = true;
-        return true;
-    case ARG_STEP:
-        a->step = true;
-        return true;
-    case ARG_SQL:
-        a->sql = true;
-        return true;
-    case ARG_INTEGRITY:
-        a->integrity = true;
-        return true;
-    case ARG_MATCH:
-        a->match = true;
-        return true;
-    case ARG_PAGES:
-        a->pages = true;
-        return true;
-    case ARG_INTERVAL:
-        a->interval = value;
-        return true;
-    case ARG_COUNT:
-        a->count = value;
-        return true;
-    case ARG_PROXIED:
-        a->proxied = true;
-        return true;
-    case ARG_OFF:
-        a->off = true;
-        return true;
-    case ARG_YES:
-        a->yes = true;
-        return true;
-    case ARG_ALL:
-        a->all = true;
-        return true;
-    case ARG_FOLDER:
-        a->folder = value;
-        return value[0] != '\0';
-    case ARG_TO:
-        a->to = value;
-        return value[0] != '\0';
-    case ARG_AT:
-            a->at = value;
-            return value[0] != '\0';
-        case ARG_AS:
-            a->as = value;
-            return value[0] != '\0';
-        case ARG_ARCHIVE:
-            a->archive = value;
-            return value[0] != '\0';
-        case ARG_ARCHIVE_KEYS:
-            a->archive_keys = value;
-            return value[0] != '\0';
-        case ARG_VERIFY:
-            a->verify = true;
-            return true;
-        case ARG_DATABASES:
-        a->databases = true;
-        return true;
-    }
-    assert(!"an option that is not in the table");
-    return false;
+    take_rows(t, rows, allowed);
 }
 
 /* What getopt has just stumbled over; a letter may be one of several. */
@@ -281,11 +124,44 @@ static const char *culprit(char **argv)
     return given;
 }
 
-static int wrong(const char *command, const char *what, const char *which)
+int args_wrong(const char *command, const char *what, const char *which)
 {
     complain("%s: %s%s; see '%s %s --help'", command, what, which, cli_program,
              command);
     return CLI_USAGE;
+}
+
+/* -1 to go on. */
+static int set_value(const struct arg_option *o, const char *command, const char *value)
+{
+    if (o->flag != NULL) {
+        *o->flag = true;
+    }
+    if (o->number != NULL && !parse_number(value, o->min, o->max, o->number)) {
+        complain("%s: --%s takes a number from %u to %u, not '%s'", command, o->name, o->min, o->max, value);
+        return CLI_USAGE;
+    }
+    if (o->text == NULL) {
+        return -1;
+    }
+    if (value[0] == '\0') {
+        complain("%s: bad value in --%s: it is empty; see '%s %s --help'", command, o->name, cli_program, command);
+        return CLI_USAGE;
+    }
+    if (o->n == NULL) {
+        *o->text = value;
+    } else if (++*o->n <= o->max) {
+        o->text[*o->n - 1] = value;
+    }
+    return -1;
+}
+
+/* -1 to go on. */
+static int set_output(struct args *a, const char *command, const char *value, bool any_form)
+{
+    a->json = strcmp(value, "json") == 0;
+    a->form = value;
+    return a->json || any_form || strcmp(value, "table") == 0 ? -1 : args_wrong(command, "bad value in --output: ", value);
 }
 
 /* getopt has moved what is no option to the end. */
@@ -307,12 +183,12 @@ static int take_words(struct args *a, int argc, char **argv, uint64_t allowed,
     }
     for (int i = 0; i < n; i++) {
         if (optind == argc || argv[optind][0] == '\0') {
-            return wrong(command, "an argument is missing", "");
+            return args_wrong(command, "an argument is missing", "");
         }
         a->words[i] = argv[optind++];
     }
     if (optind < argc) {
-        return wrong(command, "unexpected argument ", argv[optind]);
+        return args_wrong(command, "unexpected argument ", argv[optind]);
     }
     return -1;
 }
@@ -366,42 +242,49 @@ static void show_help(const char *usage, uint64_t allowed)
     }
 }
 
-int args_parse(struct args *a, int argc, char **argv, uint64_t allowed,
-               const char *command, const char *usage)
+int args_parse_with(struct args *a, const struct arg_option *own, int argc, char **argv, uint64_t allowed,
+                    const char *command, const char *usage)
 {
-    struct option options[N_OPTIONS + 2];
     const char *shorts = (allowed & ARG_OUTPUT) != 0 ? ":ho:" : ":h";
-    int c;
+    struct taken t = {.n = 0};
+    int c, rc = -1;
 
     *a = (struct args){0};
-    select_options(options, allowed);
+    take_common_rows(&t, a, allowed);
+    take_rows(&t, own, allowed);
+    t.options[t.n] = (struct option){"help", no_argument, NULL, 'h'};
     opterr = 0;
     optind = 0;
-    while ((c = getopt_long(argc, argv, shorts, options, NULL)) != -1) {
-        uint64_t option = c >= FIRST_OPTION ? all_options[c - FIRST_OPTION].bit : ARG_OUTPUT;
-
+    while (rc == -1 && (c = getopt_long(argc, argv, shorts, t.options, NULL)) != -1) {
         if (c == 'h') {
             show_help(usage, allowed);
             return CLI_OK;
         }
         if (c == '?') {
-            return wrong(command, "unknown option ", culprit(argv));
+            return args_wrong(command, "unknown option ", culprit(argv));
         }
         if (c == ':') {
-            return wrong(command, "a value is missing after ", culprit(argv));
+            return args_wrong(command, "a value is missing after ", culprit(argv));
         }
-        if (option == ARG_TABLE && a->n_tables == ARG_TABLES_MAX) {
-            return wrong(command, "too many tables", "");
+        if (c == 'o') {
+            rc = set_output(a, command, optarg, (allowed & ARG_FORM) != 0);
+            continue;
         }
-        if (option == ARG_OUTPUT ? !set_output(a, optarg, (allowed & ARG_FORM) != 0)
-                                 : !set_value(a, option, optarg)) {
-            return wrong(command, "bad value in ", argv[optind - 1]);
-        }
-        if (option == ARG_NODES) {
+        rc = set_value(&t.rows[c - FIRST_OPTION], command, optarg);
+        if (rc == -1 && t.rows[c - FIRST_OPTION].bit == ARG_NODES) {
             take_list(a, argc, argv);
         }
     }
-    return take_words(a, argc, argv, allowed, command);
+    if (rc == -1 && a->n_tables > ARG_TABLES_MAX) {
+        return args_wrong(command, "too many tables", "");
+    }
+    return rc == -1 ? take_words(a, argc, argv, allowed, command) : rc;
+}
+
+int args_parse(struct args *a, int argc, char **argv, uint64_t allowed,
+               const char *command, const char *usage)
+{
+    return args_parse_with(a, NULL, argc, argv, allowed, command, usage);
 }
 
 int args_timeout(const struct args *a, const char *command, unsigned *s)

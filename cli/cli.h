@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #include "core/clock.h"
+#include "core/mem.h"
 
 /* Documented in flotilla(1). */
 enum cli_exit {
@@ -126,6 +127,11 @@ enum {
     ARG_MERGE = 1ull << 55,
     ARG_SKIP = 1ull << 56,
     ARG_STEP = 1ull << 57,
+    ARG_LOAD = 1ull << 58, /* these five are in attack/load_args.c */
+    ARG_OPERATIONS = 1ull << 59,
+    ARG_BURST = 1ull << 60,
+    ARG_FAULTS = 1ull << 61,
+    ARG_STORM = 1ull << 62,
 
     /* Which cluster: targets_find knows all of them, and --help tells. */
     ARG_WHERE = ARG_DIR | ARG_NODES | ARG_SOCKET
@@ -178,6 +184,25 @@ struct args
 int args_parse(struct args *a, int argc, char **argv, uint64_t allowed,
                const char *command, const char *usage);
 
+/* An option, and where its value goes. It has none if there is only a flag. */
+struct arg_option
+{
+    const char *name; /* NULL ends a table */
+    uint64_t bit;
+    bool *flag;        /* set if it is given */
+    const char **text; /* never empty */
+    unsigned *number;  /* from min to max */
+    unsigned *n;       /* how often it is given; text has room for the first max values */
+    unsigned min, max;
+};
+
+/* As args_parse, with options that go elsewhere than to struct args. */
+int args_parse_with(struct args *a, const struct arg_option *own, int argc, char **argv, uint64_t allowed,
+                    const char *command, const char *usage);
+
+/* Says what is wrong, and where help is. Returns CLI_USAGE. */
+int args_wrong(const char *command, const char *what, const char *which);
+
 /* --timeout, in seconds, if it was given: *s stays as it is if not. CLI_OK, or
  * CLI_USAGE after a complaint. */
 int args_timeout(const struct args *a, const char *command, unsigned *s);
@@ -211,16 +236,11 @@ extern _Thread_local bool cli_quiet;
 extern _Atomic bool cli_shows_progress;
 void erase_progress(void);
 
-/* A malloc'd string. */
-char *format(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
-
 /* As one word for a shell; malloc'd. */
 char *shell_word(const char *text);
 
 /* "a" of "a/b", "." of "b"; malloc'd. */
 char *directory_of(const char *path);
-
-void *must(void *p); /* ends the program when p is NULL */
 
 /* As fprintf, for text that others wrote: names, paths, messages. Like complaints and tables, it
  * shows what a terminal would obey as '?' (core/plain_text.h). Lines stay lines. */

@@ -333,14 +333,7 @@ static void stop_ours(struct start *s)
         if (!node->ours || node->pid == 0) {
             continue;
         }
-        while (waitpid(node->pid, NULL, WNOHANG) == 0) {
-            if (now_ms() >= deadline) {
-                kill(node->pid, SIGKILL); /* always safe for a node */
-                waitpid(node->pid, NULL, 0);
-                break;
-            }
-            sleep_ms(20);
-        }
+        (void)process_wait(node->pid, deadline, NULL); /* SIGKILL is always safe for a node */
         node->pid = 0;
         node_forget(&s->l, i);
     }

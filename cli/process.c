@@ -5,6 +5,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
+#include <spawn.h>
 #include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,12 +14,11 @@
 #include <unistd.h>
 
 #include "cli/files.h"
+#include "core/sibling.h"
 
 #define TAIL_LINES 5
-
-#ifndef FLOTILLA_EXTDIR
-#define FLOTILLA_EXTDIR "/usr/lib/sqlite3"
-#endif
+#define POLL_MS 20
+#define KILLED_MS 5000
 
 /* ---- Finding files ------------------------------------------------------- */
 
@@ -28,22 +28,6 @@ static bool is_program(const char *path)
 
     return stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
            access(path, X_OK) == 0;
-}
-
-/* The directory this program is in, malloc'd. */
-static char *own_dir(void)
-{
-    char path[PATH_MAX];
-    ssize_t n = readlink("/proc/self/exe", path, sizeof path - 1);
-    char *slash;
-
-    if (n <= 0) {
-        return must(strdup("."));
-    }
-    path[n] = '\0';
-    slash = strrchr(path, '/');
-    *slash = '\0';
-    return must(strdup(path));
 }
 
 char *find_in_path(const char *name)
@@ -72,34 +56,11 @@ static char *absolute(char *path)
     return real;
 }
 
-/* The first of these under our own directory that passes the test. */
-static char *find_beside(const char *const *names, bool (*test)(const char *))
-{
-    char *dir = own_dir();
-    char *file = NULL;
-
-    for (; *names != NULL && file == NULL; names++) {
-        file = format("%s/%s", dir, *names);
-        if (!test(file)) {
-            free(file);
-            file = NULL;
-        }
-    }
-    free(dir);
-    return file;
-}
-
-char *find_program(const char *const *names)
-{
-    return absolute(find_beside(names, is_program));
-}
-
 char *find_flotillad(void)
 {
-    static const char *const names[] = {"../daemon/flotillad", "flotillad",
-                                        "../sbin/flotillad", NULL};
+    static const char *const folders[] = {"../daemon", ".", "../sbin", NULL};
     const char *given = getenv("FLOTILLAD");
-    char *path;
+    char beside[PATH_MAX], *path;
 
     if (given != NULL && given[0] != '\0') {
         if (!is_program(given)) {
@@ -108,11 +69,8 @@ char *find_flotillad(void)
         }
         return absolute(must(strdup(given)));
     }
-    path = find_beside(names, is_program);
-    if (path == NULL) {
-        path = find_in_path("flotillad");
-    }
-    path = absolute(path);
+    path = absolute(sibling_find("flotillad", folders, X_OK, beside) ? must(strdup(beside))
+                                                                     : find_in_path("flotillad"));
     if (path == NULL) {
         complain("flotillad not found beside this program or in $PATH; say "
                  "where it is with FLOTILLAD=PATH");
@@ -120,31 +78,13 @@ char *find_flotillad(void)
     return path;
 }
 
-static bool is_readable(const char *path)
-{
-    return access(path, R_OK) == 0;
-}
-
-char *find_file(const char *const *names)
-{
-    return absolute(find_beside(names, is_readable));
-}
-
 char *find_extension(void)
 {
-    static const char *const names[] = {
-        "../ext/flotilla.so", "../lib/sqlite3/flotilla.so",
-        "../lib64/sqlite3/flotilla.so", NULL};
-    char *path = find_file(names);
+    static const char *const folders[] = {"../ext", "../lib/sqlite3", "../lib64/sqlite3", FLOTILLA_EXTDIR, NULL};
+    char path[PATH_MAX] = "flotilla.so";
 
-    if (path == NULL) {
-        bool installed = is_readable(FLOTILLA_EXTDIR "/flotilla.so");
-
-        return must(strdup(installed ? FLOTILLA_EXTDIR "/flotilla"
-                                     : "flotilla"));
-    }
-    path[strlen(path) - strlen(".so")] = '\0';
-    return path;
+    (void)sibling_find("flotilla.so", folders, R_OK, path); /* else the dynamic linker looks for it */
+    return format("%.*s", (int)(strlen(path) - strlen(".so")), path);
 }
 
 bool load_extension(char *error, size_t n)
@@ -345,7 +285,7 @@ pid_t node_process(const struct layout *l, unsigned i, const char *flotillad)
 
 /* ---- Starting one -------------------------------------------------------- */
 
-int pid_file_write(const char *path, pid_t pid)
+static int pid_file_write(const char *path, pid_t pid)
 {
     char *text = format("%d\n", (int)pid);
     int rc = file_replace(path, text, 0644, NULL);
@@ -362,47 +302,98 @@ void node_forget(const struct layout *l, unsigned i)
     free(path);
 }
 
-/* In the child: never returns. An error number goes to report, which exec
- * closes when all is well. */
-static void become(const char *program, char *const *args, int log,
-                   int report)
+/* A child has no use for the token, and `ps e` would show it for months. Only the list is malloc'd. */
+static char **environment_without_token(void)
 {
-    int null = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    int error;
+    static const char token[] = "FLOTILLA_TOKEN=";
+    size_t n = 0;
+    char **list;
 
-    unsetenv("FLOTILLA_TOKEN"); /* it has no use for it, and `ps e` would show it for months */
-    if (setsid() >= 0 && null >= 0 && dup2(null, 0) >= 0 &&
-        dup2(log, 1) >= 0 && dup2(log, 2) >= 0) {
-        execv(program, args);
+    while (environ[n] != NULL) {
+        n++;
     }
-    error = errno;
-    if (write(report, &error, sizeof error) < 0) {
-        _exit(126);
+    list = mem_zero(n + 1, sizeof *list);
+    for (char **from = environ, **to = list; *from != NULL; from++) {
+        if (strncmp(*from, token, strlen(token)) != 0) {
+            *to++ = *from;
+        }
     }
-    _exit(127);
+    return list;
 }
 
-pid_t process_start(const char *program, char *const *args, int log)
+/* With a log it runs in the background. Without (-1), it writes to our stderr. -1 after a complaint. */
+static pid_t spawn(char *const *args, int log)
 {
-    int report[2], error = 0;
-    ssize_t n;
+    char **environment = environment_without_token();
+    posix_spawn_file_actions_t files;
+    posix_spawnattr_t how;
+    int error = 0;
     pid_t pid;
 
-    if (pipe2(report, O_CLOEXEC) != 0) {
+    posix_spawn_file_actions_init(&files);
+    posix_spawnattr_init(&how);
+    if (log >= 0) {
+        error |= posix_spawnattr_setflags(&how, POSIX_SPAWN_SETSID);
+        error |= posix_spawn_file_actions_adddup2(&files, log, STDERR_FILENO);
+        error |= posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
+    }
+    error |= posix_spawn_file_actions_adddup2(&files, STDERR_FILENO, STDOUT_FILENO);
+    must(error == 0 ? &files : NULL); /* those fail only for lack of memory */
+    error = posix_spawnp(&pid, args[0], &files, &how, args, environment);
+    posix_spawn_file_actions_destroy(&files);
+    posix_spawnattr_destroy(&how);
+    free(environment);
+    if (error != 0) {
+        complain("cannot run %s: %s", args[0], strerror(error));
         return -1;
     }
-    fflush(NULL);
-    pid = fork();
-    if (pid == 0) {
-        become(program, args, log, report[1]);
+    return pid;
+}
+
+static bool reap(pid_t pid, uint64_t deadline, int *status)
+{
+    while (waitpid(pid, status, WNOHANG) == 0) {
+        if (now_ms() > deadline) {
+            return false;
+        }
+        sleep_ms(POLL_MS);
     }
-    close(report[1]);
-    n = pid > 0 ? read(report[0], &error, sizeof error) : 0;
-    close(report[0]);
-    if (n == (ssize_t)sizeof error) {
-        waitpid(pid, NULL, 0);
-        errno = error;
-        return -1;
+    return true;
+}
+
+bool process_wait(pid_t pid, uint64_t deadline, int *status)
+{
+    if (reap(pid, deadline, status)) {
+        return true;
+    }
+    kill(pid, SIGKILL);
+    (void)reap(pid, now_ms() + KILLED_MS, NULL); /* even that does not end one that waits for a dead mount */
+    return false;
+}
+
+bool process_run(const char *const *args, uint64_t deadline)
+{
+    uint64_t begun = now_ms();
+    pid_t pid = spawn((char *const *)args, -1);
+    int status = -1;
+
+    if (pid > 0 && !process_wait(pid, deadline, &status)) {
+        complain("%s has not ended within %d s", args[0], (int)((now_ms() - begun) / 1000));
+    }
+    return status == 0;
+}
+
+pid_t process_start(char *const *args, int log, const char *pid_file)
+{
+    pid_t pid = log >= 0 ? spawn(args, log) : -1;
+
+    if (pid > 0 && pid_file_write(pid_file, pid) != 0) {
+        kill(pid, SIGTERM);
+        (void)process_wait(pid, now_ms() + KILLED_MS, NULL);
+        pid = -1;
+    }
+    if (log >= 0) {
+        close(log);
     }
     return pid;
 }
@@ -424,23 +415,9 @@ static int open_log(const char *dir)
 
 pid_t daemon_spawn(const char *dir, char *const *args)
 {
-    int log = open_log(dir);
-    char *pid_file;
-    pid_t pid;
+    char *pid_file = format("%s/flotillad.pid", dir);
+    pid_t pid = process_start(args, open_log(dir), pid_file);
 
-    if (log < 0) {
-        return -1;
-    }
-    pid_file = format("%s/flotillad.pid", dir);
-    pid = process_start(args[0], args, log);
-    if (pid < 0) {
-        complain("%s: %s", args[0], strerror(errno));
-    } else if (pid_file_write(pid_file, pid) != 0) {
-        kill(pid, SIGTERM);
-        waitpid(pid, NULL, 0);
-        pid = -1;
-    }
-    close(log);
     free(pid_file);
     return pid;
 }

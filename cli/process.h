@@ -4,9 +4,7 @@
  * believed when that process runs flotillad (its executable, or a script that
  * $FLOTILLAD names) with --dir of that very node. Of another user's process, only
  * the name can be seen, and the pid file may be in a closed directory: then it is
- * looked for among all processes.
- *
- * FLOTILLA_EXTDIR may be defined as where the extension gets installed. */
+ * looked for among all processes. */
 #ifndef FLOTILLA_CLI_PROCESS_H
 #define FLOTILLA_CLI_PROCESS_H
 
@@ -47,22 +45,20 @@ void daemon_show_log(const char *dir, off_t from);
 
 /* ---- For other processes than nodes (proxy.c) ------------------------------ */
 
-/* The first of these (relative to this program's directory) that is a program;
- * a malloc'd absolute path, or NULL. */
-char *find_program(const char *const *names);
-
-/* The same for any file that can be read. */
-char *find_file(const char *const *names);
-
 /* A program in $PATH; malloc'd, or NULL. */
 char *find_in_path(const char *name);
 
-/* As node_spawn() does it: its pid, or -1 with errno. */
-pid_t process_start(const char *program, char *const *args, int log);
+/* As node_spawn() does it. Closes log; if that is -1, somebody has complained already. */
+pid_t process_start(char *const *args, int log, const char *pid_file);
 
-/* The pid in a file, or 0. Of writing: 0, or -1 after a complaint. */
+/* Wait for a child. False: it had not ended by the deadline, and was killed. status may be NULL. */
+bool process_wait(pid_t pid, uint64_t deadline, int *status);
+
+/* Run a program to its end, with its output on stderr. True if its exit code is 0. */
+bool process_run(const char *const *args, uint64_t deadline);
+
+/* The pid in a file, or 0. */
 pid_t pid_file_read(const char *path);
-int pid_file_write(const char *path, pid_t pid);
 
 /* Is it this program (its executable has that name) in this directory? */
 bool process_is(pid_t pid, const char *name, const char *cwd);

@@ -15,6 +15,7 @@
 
 #include "cli/files.h"
 #include "cli/process.h"
+#include "core/sibling.h"
 
 #define NAME "flotilla-faultproxy"
 #define READY_MS 5000
@@ -149,21 +150,10 @@ static char **arguments(const struct layout *l, const char *program)
 
 static pid_t spawn(const struct layout *l, const char *program)
 {
-    char *log_file = file_of(l, "proxy.log"), *pid_file;
+    char *log_file = file_of(l, "proxy.log"), *pid_file = file_of(l, "proxy.pid");
     char **args = arguments(l, program);
-    int log = file_open(log_file, O_WRONLY | O_TRUNC, 0640);
-    pid_t pid = log >= 0 ? process_start(program, args, log) : -1;
+    pid_t pid = process_start(args, file_open(log_file, O_WRONLY | O_TRUNC, 0640), pid_file);
 
-    pid_file = file_of(l, "proxy.pid");
-    if (log >= 0 && pid < 0) {
-        complain("%s: %s", program, strerror(errno));
-    } else if (pid > 0 && pid_file_write(pid_file, pid) != 0) {
-        kill(pid, SIGTERM);
-        pid = -1;
-    }
-    if (log >= 0) {
-        close(log);
-    }
     for (char **p = args; *p != NULL; p++) {
         free(*p);
     }
@@ -192,24 +182,21 @@ static void say_why_not(const struct layout *l)
 
 int proxy_start(const struct layout *l)
 {
-    static const char *const names[] = {"../attack/proxy/" NAME, NAME,
-                                        "../libexec/flotilla/" NAME, NULL};
+    static const char *const folders[] = {"../attack/proxy", ".", "../libexec/flotilla", NULL};
     uint64_t deadline = now_ms() + READY_MS;
-    char *program;
+    char program[PATH_MAX];
     long long ignored;
 
     if (running(l) != 0) {
         return CLI_OK;
     }
-    program = find_program(names);
-    if (program == NULL || spawn(l, program) < 0) {
-        if (program == NULL) {
-            complain(NAME " was not found beside this program");
-        }
-        free(program);
+    if (!sibling_find(NAME, folders, X_OK, program)) {
+        complain(NAME " was not found beside this program");
         return CLI_USAGE;
     }
-    free(program);
+    if (spawn(l, program) < 0) {
+        return CLI_USAGE;
+    }
     while (!proxy_held(l, &ignored)) {
         if (now_ms() > deadline) {
             say_why_not(l);

@@ -9,15 +9,6 @@
 #include "cli/cli.h"
 #include "core/plain_text.h"
 
-void *must(void *p)
-{
-    if (p == NULL) {
-        fputs("flotilla: out of memory\n", stderr);
-        exit(CLI_REFUSED);
-    }
-    return p;
-}
-
 const char *cli_program = "flotilla";
 
 _Thread_local bool cli_quiet;
@@ -35,17 +26,15 @@ void erase_progress(void)
 
 void complain(const char *fmt, ...)
 {
-    char *text = NULL;
+    char *text;
     va_list ap;
-    int n;
 
     if (cli_quiet) {
         return;
     }
     va_start(ap, fmt);
-    n = vasprintf(&text, fmt, ap);
+    text = format_list(fmt, ap);
     va_end(ap);
-    must(n < 0 ? NULL : text);
     plain_text(text, '?');
     erase_progress();
     fprintf(stderr, "flotilla: %s\n", text);
@@ -54,14 +43,13 @@ void complain(const char *fmt, ...)
 
 void say(FILE *f, const char *fmt, ...)
 {
-    char *text = NULL, *rest, *line;
+    char *text, *rest, *line;
     va_list ap;
-    int n;
 
     va_start(ap, fmt);
-    n = vasprintf(&text, fmt, ap);
+    text = format_list(fmt, ap);
     va_end(ap);
-    rest = must(n < 0 ? NULL : text);
+    rest = text;
     erase_progress();
     while ((line = strsep(&rest, "\n")) != NULL) {
         plain_text(line, '?');
@@ -105,18 +93,6 @@ bool confirm_loss(const char *what, const char *name, const char *nothing)
         return false;
     }
     return true;
-}
-
-char *format(const char *fmt, ...)
-{
-    char *s = NULL;
-    va_list ap;
-    int n;
-
-    va_start(ap, fmt);
-    n = vasprintf(&s, fmt, ap);
-    va_end(ap);
-    return must(n < 0 ? NULL : s);
 }
 
 char *shell_word(const char *text)
@@ -183,13 +159,11 @@ void table_cell(struct table *t, enum colour colour, const char *fmt, ...)
 {
     struct table_cell *cell = new_cell(t);
     va_list ap;
-    int n;
 
     va_start(ap, fmt);
-    n = vasprintf(&cell->text, fmt, ap);
+    cell->text = format_list(fmt, ap);
     va_end(ap);
-    must(n < 0 ? NULL : cell->text);
-    if (n == 0) {
+    if (cell->text[0] == '\0') {
         free(cell->text);
         cell->text = must(strdup("-"));
     }

@@ -1,7 +1,10 @@
 # What extension, daemon and command share.
 
 noinst_LIBRARIES += core/libcore.a
-core_libcore_a_SOURCES = \
+core_libcore_a_SOURCES = $(core_sources) $(core_program_sources)
+# Not for the extension, which lives in other people's processes.
+core_program_sources = core/child.c core/child.h core/mem.c core/mem.h core/sibling.c core/sibling.h
+core_sources = \
     core/address.c core/address.h \
     core/buf.c core/buf.h \
     core/changes_ask.c core/changes_ask.h core/changes_frame.c core/changes_frame.h \

@@ -12,7 +12,6 @@ daemon_libdaemon_a_SOURCES = \
     daemon/status/sickness.c daemon/status/sickness.h \
     daemon/status/status.c daemon/status/status.h \
     daemon/status/writes.c daemon/status/writes.h \
-    daemon/base/child.c daemon/base/child.h \
     daemon/changes/backlog.c daemon/changes/backlog.h \
     daemon/changes/consumers.c daemon/changes/consumers.h \
     daemon/changes/event.c daemon/changes/event.h \
@@ -46,6 +45,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/settings_cluster.c daemon/base/settings_print.c daemon/base/settings_reload.c \
     daemon/base/settings_values.c \
     daemon/base/shortage.c daemon/base/shortage.h \
+    daemon/base/subprocess.c daemon/base/subprocess.h \
     daemon/base/usable.c daemon/base/usable.h \
     daemon/base/user.c daemon/base/user.h \
     daemon/base/watchdog.c daemon/base/watchdog.h \

@@ -10,6 +10,7 @@
 #include "cli/import.h"
 #include "cli/own_node.h"
 #include "cli/process.h"
+#include "core/sibling.h"
 #include "ext/run.h"
 #include "runner/run.h"
 
@@ -161,10 +162,9 @@ static int parse(int argc, char **argv, struct run *run, struct args *a, const c
 
 static bool set_environment(bool by_extension)
 {
-    static const char *const names[] = {"../runner/flotilla-run.so",
-                                        "../libexec/flotilla/flotilla-run.so", NULL};
-    char *preload = find_file(names), *extension = find_extension(), *list = getenv("LD_PRELOAD");
-    bool is_good = preload != NULL && strpbrk(preload, " :") == NULL;
+    static const char *const folders[] = {"../runner", "../libexec/flotilla", NULL};
+    char preload[PATH_MAX], *extension = find_extension(), *list = getenv("LD_PRELOAD");
+    bool is_good = sibling_find("flotilla-run.so", folders, R_OK, preload) && strpbrk(preload, " :") == NULL;
 
     if (is_good) {
         list = list != NULL ? format("%s:%s", list, preload) : format("%s", preload);
@@ -177,7 +177,6 @@ static bool set_environment(bool by_extension)
         complain("libexec/flotilla/flotilla-run.so is missing, or has a blank or a colon in its "
                  "path: install Flotilla again");
     }
-    free(preload);
     free(extension);
     return is_good;
 }

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "core/error.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 const struct checker checkers[] = {
     {"replay", "sql", check_replay},
@@ -56,7 +56,7 @@ static char *vformat(const char *fmt, va_list ap)
 {
     char *s = NULL;
 
-    return mem_need(vasprintf(&s, fmt, ap) < 0 ? NULL : s);
+    return must(vasprintf(&s, fmt, ap) < 0 ? NULL : s);
 }
 
 void verdict_op(struct verdict *v, const struct history *h,
@@ -70,7 +70,7 @@ void verdict_op(struct verdict *v, const struct history *h,
     what = vformat(fmt, ap);
     va_end(ap);
     who = history_describe(h, op);
-    verdict_add(v, anomaly, mem_text("%s\n  %s", what, who));
+    verdict_add(v, anomaly, format("%s\n  %s", what, who));
     free(what);
     free(who);
 }
@@ -99,7 +99,7 @@ int verdict_malformed(struct verdict *v, const struct history *h,
     what = vformat(fmt, ap);
     va_end(ap);
     free(v->note);
-    v->note = mem_text("%s:%u: %s", h->files[op->file], op->line, what);
+    v->note = format("%s:%u: %s", h->files[op->file], op->line, what);
     v->judgement = JUDGED_UNDECIDED;
     free(what);
     return FLO_INVALID;

@@ -21,7 +21,7 @@
 
 #include "core/error.h"
 #include "attack/history/check.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 #include "dialect/dialect.h"
 #include "dialect/library.h"
 
@@ -46,7 +46,7 @@ static bool query(sqlite3 *db, const char *sql, char **text)
     if (ok) {
         const char *s = (const char *)sqlite3_column_text(st, 0);
 
-        *text = mem_need(strdup(s != NULL ? s : ""));
+        *text = must(strdup(s != NULL ? s : ""));
     }
     sqlite3_finalize(st);
     return ok;
@@ -81,7 +81,7 @@ static bool check_integrity(sqlite3 *db, const char *path, struct verdict *v)
     if (dialect_explains(db, text)) {
         verdict_undecided(v, "%s: %s, unless the application's SQLite computes it differently", path, text);
     } else if (strcmp(text, "ok") != 0) {
-        verdict_add(v, "corrupt", mem_text("%s: %s", path, text));
+        verdict_add(v, "corrupt", format("%s: %s", path, text));
     }
     free(text);
     return true;
@@ -129,7 +129,7 @@ static void open_image(const char *path, struct image *image,
         rc = sqlite3_errcode(db);
         if (rc == SQLITE_CORRUPT || rc == SQLITE_NOTADB) {
             verdict_add(v, "corrupt",
-                        mem_text("%s: %s", path, sqlite3_errmsg(db)));
+                        format("%s: %s", path, sqlite3_errmsg(db)));
         } else {
             verdict_undecided(v, "%s cannot be read: %s", path,
                               sqlite3_errmsg(db));
@@ -171,7 +171,7 @@ static void compare(const char *first, const struct image *a, const char *path,
         (a->n == 0 || memcmp(a->bytes, b->bytes, (size_t)a->n) == 0)) {
         return;
     }
-    f = mem_need(open_memstream(&text, &size));
+    f = must(open_memstream(&text, &size));
     fprintf(f, "%s has %lld bytes in pages of %u, %s %lld in pages of %u",
             first, (long long)a->n, a->page_size, path, (long long)b->n,
             b->page_size);
@@ -179,7 +179,7 @@ static void compare(const char *first, const struct image *a, const char *path,
         name_pages(f, a, b);
     }
     fclose(f);
-    verdict_add(v, "different pages", mem_need(text));
+    verdict_add(v, "different pages", must(text));
 }
 
 int check_databases(const char *const *paths, size_t n, struct verdict *v)
@@ -220,7 +220,7 @@ int check_positions(const char *const *names, const char *const *positions,
     for (size_t i = 1; i < n; i++) {
         if (strcmp(positions[i], positions[0]) != 0) {
             verdict_add(v, "different positions",
-                        mem_text("%s is at %s, %s at %s", names[0],
+                        format("%s is at %s, %s at %s", names[0],
                                  positions[0], names[i], positions[i]));
         }
     }

@@ -26,7 +26,7 @@
 
 #include "core/error.h"
 #include "attack/history/check.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 static const char *const functions[] = {"add", "read", NULL};
 enum { ADD, READ };

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 #define NONE UINT32_MAX
 

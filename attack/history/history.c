@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "core/error.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 #define DESCRIBE_MAX 400 /* bytes of an operation's own fields */
 
@@ -165,7 +165,7 @@ int history_read(struct history *h, FILE *f, const char *name)
 
     h->files = mem_grow(h->files, h->n_files, &h->cap_files,
                         sizeof *h->files);
-    h->files[h->n_files++] = mem_need(strdup(name));
+    h->files[h->n_files++] = must(strdup(name));
     while (rc == FLO_OK && fgets(text, HISTORY_LINE_MAX + 2, f) != NULL) {
         line++;
         rc = read_line(h, text, line);
@@ -255,13 +255,13 @@ static char *own_fields(const struct operation *op)
     static const char *const envelope[] = {"process", "op",   "kind",
                                            "start_ns", "end_ns", "outcome",
                                            "node",    "txid", "local"};
-    json_t *copy = mem_need(json_copy(op->fields));
+    json_t *copy = must(json_copy(op->fields));
     char *s;
 
     for (size_t i = 0; i < sizeof envelope / sizeof envelope[0]; i++) {
         json_object_del(copy, envelope[i]);
     }
-    s = mem_need(json_dumps(copy, 0));
+    s = must(json_dumps(copy, 0));
     json_decref(copy);
     if (strlen(s) > DESCRIBE_MAX) {
         size_t n = DESCRIBE_MAX;
@@ -281,7 +281,7 @@ char *history_describe(const struct history *h, const struct operation *op)
     double end = (double)(op->end_ns - h->ops[0].start_ns) / 1e6;
     char *fields = own_fields(op), *text = NULL;
     size_t n;
-    FILE *f = mem_need(open_memstream(&text, &n));
+    FILE *f = must(open_memstream(&text, &n));
 
     fprintf(f, "process %" PRIu64 " op %" PRIu64, op->process, op->number);
     if (op->node != 0) {
@@ -299,5 +299,5 @@ char *history_describe(const struct history *h, const struct operation *op)
     fprintf(f, ": %s (%s:%u)", fields, h->files[op->file], op->line);
     fclose(f);
     free(fields);
-    return mem_need(text);
+    return must(text);
 }

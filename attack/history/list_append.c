@@ -52,7 +52,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "attack/history/mem.h"
+#include "core/mem.h"
 #include "core/error.h"
 
 #define MOPS_MAX 1000u
@@ -61,7 +61,7 @@
 
 uint32_t la_key_of(struct la *a, json_t *j)
 {
-    char *name = mem_need(json_dumps(j, JSON_ENCODE_ANY | JSON_COMPACT));
+    char *name = must(json_dumps(j, JSON_ENCODE_ANY | JSON_COMPACT));
     json_t *known = json_object_get(a->key_map, name);
     uint32_t i = (uint32_t)a->n_keys;
 
@@ -69,7 +69,7 @@ uint32_t la_key_of(struct la *a, json_t *j)
         free(name);
         return (uint32_t)json_integer_value(known);
     }
-    json_object_set_new(a->key_map, name, mem_need(json_integer(i)));
+    json_object_set_new(a->key_map, name, must(json_integer(i)));
     a->keys = mem_grow(a->keys, a->n_keys, &a->cap_keys, sizeof *a->keys);
     a->keys[a->n_keys++] = (struct key){.name = name, .longest = NONE};
     return i;
@@ -247,7 +247,7 @@ int check_list_append(const struct history *h, struct verdict *v)
     int rc;
 
     verdict_init(v, "list-append");
-    a.key_map = mem_need(json_object());
+    a.key_map = must(json_object());
     rc = read_txns(&a);
     if (rc == FLO_OK && a.n_reads == 0) {
         verdict_undecided(v, "no list-append transaction has read anything");

@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 #define SEARCH_MAX 50000000u /* edges looked at for short cycles */
 #define STARTS_MAX 400u      /* vertices of a component tried as a start */
@@ -70,7 +70,7 @@ static void explain_cycle(struct la *a, const struct path *p)
 {
     char *text = NULL;
     size_t n, txn = 0, start = 0, n_txns = 0;
-    FILE *f = mem_need(open_memstream(&text, &n));
+    FILE *f = must(open_memstream(&text, &n));
 
     while (p->edges[start].from >= a->n_txns) {
         start++;
@@ -97,7 +97,7 @@ static void explain_cycle(struct la *a, const struct path *p)
         }
     }
     fclose(f);
-    verdict_add(a->v, name_of(a, p), mem_need(text));
+    verdict_add(a->v, name_of(a, p), must(text));
 }
 
 /* The types that a cycle may use, weakest anomaly first. */

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 static int64_t element(const struct list_read *r, size_t i)
 {

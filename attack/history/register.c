@@ -37,7 +37,7 @@
 
 #include "core/error.h"
 #include "attack/history/check.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 #define STEPS_MAX 20000000u        /* per key */
 #define CACHE_MAX (256u << 20)     /* bytes of configurations, per key */
@@ -65,13 +65,13 @@ struct intern
 
 static uint32_t intern(struct intern *in, const json_t *j)
 {
-    char *text = mem_need(json_dumps(j, JSON_ENCODE_ANY | JSON_COMPACT));
+    char *text = must(json_dumps(j, JSON_ENCODE_ANY | JSON_COMPACT));
     json_t *known = json_object_get(in->map, text);
     uint32_t i = known != NULL ? (uint32_t)json_integer_value(known)
                                : (uint32_t)json_object_size(in->map) + 1;
 
     if (known == NULL) {
-        json_object_set_new(in->map, text, mem_need(json_integer(i)));
+        json_object_set_new(in->map, text, must(json_integer(i)));
     }
     free(text);
     return i;
@@ -412,7 +412,7 @@ static void explain(const struct history *h, struct verdict *v,
 {
     char *text = NULL;
     size_t size;
-    FILE *f = mem_need(open_memstream(&text, &size));
+    FILE *f = must(open_memstream(&text, &size));
 
     fprintf(f, "no order of these %u operations explains what they returned "
                "(the register is null at first):",
@@ -427,7 +427,7 @@ static void explain(const struct history *h, struct verdict *v,
         fprintf(f, "\n  and %u more", n - 50);
     }
     fclose(f);
-    verdict_add(v, "not linearizable", mem_need(text));
+    verdict_add(v, "not linearizable", must(text));
 }
 
 static void check_local_read(const struct history *h, struct verdict *v,
@@ -527,7 +527,7 @@ static int by_key(const void *x, const void *y)
 static int parse_all(const struct history *h, struct verdict *v,
                      struct reg_op *ops, size_t *n)
 {
-    struct intern in = {.map = mem_need(json_object())};
+    struct intern in = {.map = must(json_object())};
     int rc = FLO_OK;
 
     for (size_t i = 0; i < h->n && rc == FLO_OK; i++) {

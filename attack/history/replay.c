@@ -51,7 +51,7 @@
 
 #include "core/error.h"
 #include "attack/history/check.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 #define RUNS_MAX 5000000u
 #define PROGRESS_STEPS 1000000
@@ -97,7 +97,7 @@ static json_t *hex_value(const char *type, const unsigned char *bytes, int n)
     for (int i = 0; i < n; i++) {
         snprintf(hex + 2 * (size_t)i, 3, "%02x", bytes[i]);
     }
-    j = mem_need(json_pack("{s:s}", type, hex));
+    j = must(json_pack("{s:s}", type, hex));
     free(hex);
     return j;
 }
@@ -110,11 +110,11 @@ static json_t *column_value(sqlite3_stmt *st, int i)
 
     switch (sqlite3_column_type(st, i)) {
     case SQLITE_INTEGER:
-        return mem_need(json_integer(sqlite3_column_int64(st, i)));
+        return must(json_integer(sqlite3_column_int64(st, i)));
     case SQLITE_FLOAT:
         j = json_real(real); /* NULL if infinite */
         return j != NULL ? j
-                         : mem_need(json_pack("{s:s}", "real",
+                         : must(json_pack("{s:s}", "real",
                                               real > 0 ? "Inf" : "-Inf"));
     case SQLITE_TEXT:
         j = json_stringn((const char *)sqlite3_column_text(st, i), (size_t)n);
@@ -123,7 +123,7 @@ static json_t *column_value(sqlite3_stmt *st, int i)
     case SQLITE_BLOB:
         return hex_value("blob", sqlite3_column_blob(st, i), n);
     default:
-        return mem_need(json_null());
+        return must(json_null());
     }
 }
 
@@ -180,8 +180,8 @@ static void fail(struct replay *r, char *why)
 
 static char *shown(const json_t *j)
 {
-    char *s = j == NULL ? mem_text("nothing")
-                        : mem_need(json_dumps(j, JSON_ENCODE_ANY));
+    char *s = j == NULL ? format("nothing")
+                        : must(json_dumps(j, JSON_ENCODE_ANY));
 
     if (strlen(s) > SHOWN_MAX) {
         memcpy(s + SHOWN_MAX - 3, "...", 4);
@@ -191,7 +191,7 @@ static char *shown(const json_t *j)
 
 static json_t *row_of(sqlite3_stmt *st)
 {
-    json_t *row = mem_need(json_array());
+    json_t *row = must(json_array());
 
     for (int i = 0; i < sqlite3_column_count(st); i++) {
         json_array_append_new(row, column_value(st, i));
@@ -249,14 +249,14 @@ static bool compare(struct replay *r, const struct operation *op, size_t index,
     char *a, *b;
 
     if (rc != error) {
-        fail(r, mem_text("statement %zu: SQLite alone says \"%s\" (%d), the "
+        fail(r, format("statement %zu: SQLite alone says \"%s\" (%d), the "
                          "client was told %d",
                          index + 1, sqlite3_errstr(rc), rc, error));
         return false;
     }
     if (changes != NULL && rc == SQLITE_OK &&
         json_integer_value(changes) != changed) {
-        fail(r, mem_text("statement %zu: SQLite alone changes %d rows, the "
+        fail(r, format("statement %zu: SQLite alone changes %d rows, the "
                          "client was told %" JSON_INTEGER_FORMAT,
                          index + 1, changed, json_integer_value(changes)));
         return false;
@@ -266,7 +266,7 @@ static bool compare(struct replay *r, const struct operation *op, size_t index,
     }
     a = shown(rows);
     b = shown(told);
-    fail(r, mem_text("statement %zu: SQLite alone returns %s, the client was "
+    fail(r, format("statement %zu: SQLite alone returns %s, the client was "
                      "told %s",
                      index + 1, a, b));
     free(a);
@@ -286,7 +286,7 @@ static bool run_statement(struct replay *r, const struct operation *op,
     if (sqlite3_strnicmp(sql, "vacuum", 6) == 0) {
         return true;
     }
-    rows = mem_need(json_array());
+    rows = must(json_array());
     rc = run_sql(r, sql, json_object_get(s, "params"), rows);
     if (rc == SQLITE_INTERRUPT) {
         r->exhausted = true;
@@ -327,7 +327,7 @@ static bool run(struct replay *r, const struct operation *op, bool keep)
         control(r, "ROLLBACK TO", level);
     }
     if (!control(r, "RELEASE", level)) {
-        fail(r, mem_text("a statement rolled the transaction back (%s)",
+        fail(r, format("a statement rolled the transaction back (%s)",
                          sqlite3_errmsg(r->db)));
         r->exhausted = r->n_choices > 0; /* the choices are gone, too */
         return false;
@@ -345,9 +345,9 @@ static void note(struct replay *r, uint64_t txid, const char *anomaly,
         return;
     }
     free(r->finding);
-    who = op != NULL ? history_describe(r->h, op) : mem_text("%s", "");
-    r->finding = op != NULL ? mem_text("%s\n  %s", what, who)
-                            : mem_text("%s", what);
+    who = op != NULL ? history_describe(r->h, op) : format("%s", "");
+    r->finding = op != NULL ? format("%s\n  %s", what, who)
+                            : format("%s", what);
     free(who);
     r->furthest = txid;
     r->anomaly = anomaly;
@@ -439,7 +439,7 @@ static bool choose(struct replay *r)
         control(r, "ROLLBACK TO", r->n_choices); /* a read may not have fit */
     }
     if (!any) {
-        char *what = mem_text("no recorded transaction can be txid %" PRIu64,
+        char *what = format("no recorded transaction can be txid %" PRIu64,
                               c->txid);
 
         note(r, c->txid, "missing transaction", NULL, what);
@@ -753,7 +753,7 @@ static void judge(struct replay *r)
         return; /* there is no chain to run */
     }
     if (r->max_txid > r->n_writes + r->n_unknown) {
-        char *what = mem_text("txid %" PRIu64 " is in the history, but only "
+        char *what = format("txid %" PRIu64 " is in the history, but only "
                               "%zu transactions that can have been committed",
                               r->max_txid, r->n_writes + r->n_unknown);
 

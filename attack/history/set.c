@@ -22,7 +22,7 @@
 
 #include "core/error.h"
 #include "attack/history/check.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 
 static const char *const functions[] = {"add", "read", NULL};
 enum { ADD, READ };
@@ -123,7 +123,7 @@ struct group
 static void group_add(struct group *g, int64_t value)
 {
     if (g->f == NULL) {
-        g->f = mem_need(open_memstream(&g->text, &g->size));
+        g->f = must(open_memstream(&g->text, &g->size));
     }
     if (g->n++ < SHOWN_MAX) {
         fprintf(g->f, " %" PRId64, value);

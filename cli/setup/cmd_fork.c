@@ -12,6 +12,7 @@
 
 #include "cli/copied.h"
 #include "cli/own_node.h"
+#include "cli/process.h"
 #include "cli/setup/setup.h"
 #include "core/db_name.h"
 #include "core/db_place.h"
@@ -152,7 +153,7 @@ static int run(struct setup *s)
     int rc = check_copy(s);
 
     rc = rc != CLI_OK ? rc : plan(s);
-    if (rc == CLI_OK && !service_run(fork_data, s->deadline)) {
+    if (rc == CLI_OK && !process_run(fork_data, s->deadline)) {
         rc = CLI_REFUSED;
     }
     rc = rc != CLI_OK ? rc : setup_remove(s, ties);

@@ -14,6 +14,7 @@
 #include "cli/import.h"
 #include "cli/leader.h"
 #include "cli/own_node.h"
+#include "cli/process.h"
 #include "cli/setup/setup.h"
 #include "cli/targets.h"
 #include "cli/trusted.h"
@@ -198,7 +199,7 @@ static int run(struct setup *s, const struct args *a)
     if (rc != CLI_OK) {
         return rc;
     }
-    rc = service_run(leave_data, now_ms() + patience_ms) ? dismantle(s) : CLI_REFUSED;
+    rc = process_run(leave_data, now_ms() + patience_ms) ? dismantle(s) : CLI_REFUSED;
     if (rc != CLI_OK) {
         complain("this node has not finished leaving: remove the cause, and repeat this command");
         return rc;

@@ -3,7 +3,6 @@
 #include <grp.h>
 #include <pwd.h>
 #include <signal.h>
-#include <spawn.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/wait.h>
@@ -27,33 +26,7 @@
 
 /* ---- systemd ----------------------------------------------------------------------------- */
 
-#define RUN(...) service_run((const char *const[]){__VA_ARGS__, NULL}, now_ms() + TOOL_MS)
-
-bool service_run(const char *const *argv, uint64_t deadline)
-{
-    uint64_t begun = now_ms();
-    posix_spawn_file_actions_t actions;
-    int error, status = -1;
-    pid_t pid;
-
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, STDERR_FILENO, STDOUT_FILENO);
-    error = posix_spawnp(&pid, argv[0], &actions, NULL, (char *const *)argv, environ);
-    posix_spawn_file_actions_destroy(&actions);
-    if (error != 0) {
-        complain("cannot run %s: %s", argv[0], strerror(error));
-        return false;
-    }
-    while (waitpid(pid, &status, WNOHANG) == 0) {
-        if (now_ms() > deadline) {
-            complain("%s has not ended within %d s", argv[0], (int)((now_ms() - begun) / 1000));
-            kill(pid, SIGKILL);
-            return false;
-        }
-        sleep_ms(WAIT_MS);
-    }
-    return status == 0;
-}
+#define RUN(...) process_run((const char *const[]){__VA_ARGS__, NULL}, now_ms() + TOOL_MS)
 
 static bool has_unit(void)
 {

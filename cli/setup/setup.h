@@ -133,9 +133,6 @@ char *address_http_list(const char *members);
 /* Without --dir: check for root and systemd, and create the user and the directories. */
 int service_prepare(const struct setup *s);
 
-/* True if the program succeeds by the deadline, a now_ms(). All its output goes to stderr. */
-bool service_run(const char *const *argv, uint64_t deadline);
-
 /* Start the daemon unless it runs, and wait until it answers. */
 int service_start(struct setup *s);
 int service_stop(struct setup *s);

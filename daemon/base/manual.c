@@ -1,22 +1,16 @@
 #include "daemon/base/manual.h"
 
-#include <libgen.h>
-#include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
 
-/* First beside this program: the tarball may be unpacked anywhere. */
+#include "core/sibling.h"
+
 const char *manual_page(const char *page)
 {
+    static const char *const folders[] = {"../share/doc/flotilla", FLOTILLA_DOCDIR, NULL};
     static char path[PATH_MAX];
-    char self[PATH_MAX / 2] = "";
-    const char *prefix = readlink("/proc/self/exe", self, sizeof self - 1) > 0 ? dirname(dirname(self)) : "";
 
-    snprintf(path, sizeof path, "%s/share/doc/flotilla/%s", prefix, page);
-    if (access(path, R_OK) != 0) {
-        snprintf(path, sizeof path, "%s/%s", FLOTILLA_DOCDIR, page);
-    }
-    if (access(path, R_OK) != 0) {
+    if (!sibling_find(page, folders, R_OK, path)) {
         snprintf(path, sizeof path, "doc/%s", page);
     }
     return path;

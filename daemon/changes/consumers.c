@@ -6,6 +6,7 @@
 
 #include "core/error.h"
 #include "daemon/base/node.h"
+#include "daemon/base/subprocess.h"
 #include "daemon/changes/source.h"
 #include "daemon/db/catch_up.h"
 #include "daemon/history/history.h"
@@ -417,6 +418,6 @@ void consumers_close(struct node *n)
     }
     if (all->alarm.loop != NULL) { /* there has been a consumer */
         uv_close((uv_handle_t *)&all->alarm, NULL);
-        changes_process_abandon_all(n->loop);
+        subprocess_close_released(n->loop);
     }
 }

@@ -29,7 +29,8 @@ struct changes_source
 
     uint64_t newest_txid;      /* in this node's log; CHANGES_ENDLESS: the database was dropped */
     uint64_t round;            /* of the recorder, which takes the track there */
-    struct changes_process *process; /* NULL: none runs */
+    struct subprocess *process; /* NULL: none runs */
+    uint64_t told_round;        /* the last one that it has heard of */
 
     struct peer_request request; /* under way while it has a number */
     unsigned peer;               /* the index of the member that is asked */
@@ -64,9 +65,5 @@ void source_give_up(struct changes_source *s, int rc, const char *why);
 /* Start the worker if need be, tell it the news, and read while the backlog wants more. */
 void changes_process_step(struct changes_source *s);
 void changes_process_stop(struct changes_source *s);
-
-/* Do not wait for the workers that were killed, because even SIGKILL does not end a process that waits for a
- * dead mount. Nothing reaps them, so this is only for a daemon that is about to exit and has no source left. */
-void changes_process_abandon_all(uv_loop_t *loop);
 
 #endif

@@ -9,9 +9,10 @@
 #include <sys/resource.h>
 #include <sys/socket.h>
 
+#include "core/child.h"
 #include "core/clock.h"
 #include "core/error.h"
-#include "daemon/base/child.h"
+#include "daemon/base/owner.h"
 #include "daemon/changes/event.h"
 #include "dialect/library.h"
 
@@ -157,14 +158,18 @@ int changes_worker_main(int argc, char **argv)
 {
     static struct reader r;
     static char folder[TRACK_PATH_BYTES], why[LIBRARY_WHY_BYTES];
+    pid_t parent;
 
     if (argc != 4 || recv(CHANGES_WORKER_FD, &r.order, sizeof r.order, MSG_WAITALL) != sizeof r.order) {
         fputs("flotillad: " CHANGES_WORKER_FLAG " is for internal use only\n", stderr);
         return 2;
     }
-    child_leave_parent(CHANGES_WORKER_NAME, (pid_t)strtol(argv[3], NULL, 10), CHANGES_WORKER_FD);
+    parent = (pid_t)strtol(argv[3], NULL, 10);
+    child_leave_parent(CHANGES_WORKER_NAME, parent);
+    closefrom(CHANGES_WORKER_FD + 1);
     limit_resources(&r.order);
-    child_follow_owner(argv[2]);
+    owner_follow(argv[2]);
+    child_die_with(parent);
     snprintf(folder, sizeof folder, "%s/" MOMENTS_DIRECTORY, argv[2]);
     output_init(&r.out, CHANGES_WORKER_FD);
     if (!library_check(why)) {

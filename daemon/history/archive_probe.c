@@ -4,7 +4,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "core/plain_text.h"
 
@@ -14,31 +13,12 @@
 #define PAUSE_MAX_MS 3600000
 #define RETRY_MS 5000
 
-static void on_closed(uv_handle_t *handle)
-{
-    struct archive_probe *p = handle->data;
-
-    p->n_handles--;
-}
-
-static void on_end(uv_process_t *process, int64_t code, int sig)
-{
-    struct archive_probe *p = process->data;
-
-    (void)code, (void)sig;
-    p->has_exited = true;
-    uv_close((uv_handle_t *)process, on_closed);
-}
-
 static void stop(struct archive_probe *p)
 {
-    if (!p->is_running) {
-        return;
-    }
-    p->is_running = false;
-    uv_close((uv_handle_t *)&p->pipe, on_closed);
-    if (!p->has_exited) {
-        uv_process_kill(&p->process, SIGKILL);
+    if (p->is_running) {
+        p->is_running = false;
+        subprocess_hang_up(p->child);
+        subprocess_kill(p->child);
     }
 }
 
@@ -59,60 +39,38 @@ static void conclude(struct archive_probe *p, const char *error)
     stop(p);
 }
 
-static void on_alloc(uv_handle_t *handle, size_t hint, uv_buf_t *out)
-{
-    struct archive_probe *p = handle->data;
-
-    (void)hint;
-    *out = uv_buf_init(p->answer + p->n_answer, (unsigned)(sizeof p->answer - 1 - p->n_answer));
-}
-
-static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *bytes)
+static void on_answered(void *data, int status)
 {
     static const char word[] = "error ";
-    struct archive_probe *p = stream->data;
+    struct archive_probe *p = data;
+    char answer[STATUS_ERROR_BYTES] = "";
 
-    (void)bytes;
-    if (n >= 0) {
-        p->n_answer += (size_t)n;
-        return;
+    (void)status;
+    if (p->child->in.len > 0) {
+        memcpy(answer, p->child->in.data, p->child->in.len);
     }
-    p->answer[p->n_answer] = '\0';
-    p->answer[strcspn(p->answer, "\n")] = '\0';
-    conclude(p, strncmp(p->answer, word, strlen(word)) == 0 ? p->answer + strlen(word)
-                                                            : "flotilla-archiver has ended without an answer");
+    answer[strcspn(answer, "\n")] = '\0';
+    conclude(p, strncmp(answer, word, strlen(word)) == 0 ? answer + strlen(word)
+                                                         : "flotilla-archiver has ended without an answer");
 }
 
 static void start(struct archive_probe *p, char *program)
 {
-    struct node *n = p->node;
-    char name[] = "flotilla-probe", cluster[24], node[24], parent[24], why[STATUS_ERROR_BYTES];
-    char *args[] = {name, n->settings.dir, n->settings.archive, n->settings.archive_keys, node, cluster, parent, NULL};
-    uv_stdio_container_t stdio[] = {
-        {.flags = UV_CREATE_PIPE | UV_READABLE_PIPE | UV_WRITABLE_PIPE, .data.stream = (uv_stream_t *)&p->pipe},
-        {.flags = UV_IGNORE},
-        {.flags = UV_INHERIT_FD, .data.fd = STDERR_FILENO}};
-    uv_process_options_t options = {.file = program, .args = args, .stdio = stdio, .stdio_count = 3, .exit_cb = on_end};
+    static const struct subprocess_kind kind = {.input_max = STATUS_ERROR_BYTES - 1, .on_broken = on_answered};
+    const struct settings *s = &p->node->settings;
+    char cluster[24], node[24], why[STATUS_ERROR_BYTES];
+    const char *args[] = {"flotilla-probe", s->dir, s->archive, s->archive_keys, node, cluster, NULL};
     int rv;
 
-    snprintf(node, sizeof node, "%" PRIu32, n->settings.id);
+    snprintf(node, sizeof node, "%" PRIu32, s->id);
     snprintf(cluster, sizeof cluster, "%" PRIu64, p->cluster);
-    snprintf(parent, sizeof parent, "%d", (int)getpid());
-    uv_pipe_init(n->loop, &p->pipe, 0);
-    rv = uv_spawn(n->loop, &p->process, &options);
-    p->process.data = p->pipe.data = p;
-    p->n_handles = 2;
-    p->n_answer = 0;
-    p->is_running = true;
-    p->has_exited = false;
-    p->due_at = uv_now(n->loop) + ANSWER_MS;
-    if (rv == 0) {
-        uv_read_start((uv_stream_t *)&p->pipe, on_alloc, on_read);
-        return;
+    rv = subprocess_start(&p->child, p->node->loop, &kind, program, args, p);
+    p->is_running = rv == 0;
+    p->due_at = uv_now(p->node->loop) + ANSWER_MS;
+    if (rv != 0) {
+        snprintf(why, sizeof why, "%.200s cannot be started: %s", program, uv_strerror(rv));
+        conclude(p, why);
     }
-    on_end(&p->process, 0, 0);
-    snprintf(why, sizeof why, "%.200s cannot be started: %s", program, uv_strerror(rv));
-    conclude(p, why);
 }
 
 void archive_probe_tick(struct archive_probe *p, struct node *n, char *program, uint64_t cluster)
@@ -128,7 +86,8 @@ void archive_probe_tick(struct archive_probe *p, struct node *n, char *program, 
     }
     if (p->is_running) {
         conclude(p, "it does not answer");
-    } else if (p->n_handles == 0) {
+    } else if (p->child == NULL || p->child->has_ended) { /* or they would pile up on a dead mount */
+        archive_probe_close(p);
         start(p, program);
     }
 }
@@ -144,7 +103,8 @@ void archive_probe_reset(struct archive_probe *p)
 void archive_probe_close(struct archive_probe *p)
 {
     stop(p);
-    if (p->n_handles > 0 && !p->has_exited) {
-        on_end(&p->process, 0, 0);
+    if (p->child != NULL) {
+        subprocess_close(p->child);
+        p->child = NULL;
     }
 }

@@ -4,18 +4,15 @@
 #define FLOTILLA_ARCHIVE_PROBE_H
 
 #include "daemon/base/node.h"
+#include "daemon/base/subprocess.h"
 
 struct archive_probe
 {
     struct node *node;
-    uv_process_t process;
-    uv_pipe_t pipe;
-    unsigned n_handles;
-    bool is_running, has_exited, has_result;
+    struct subprocess *child; /* the last one, or NULL */
+    bool is_running, has_result;
     uint64_t cluster;
     uint64_t due_at; /* uv_now(): of the next probe, or of this one's answer */
-    char answer[STATUS_ERROR_BYTES];
-    size_t n_answer;
     char error[STATUS_ERROR_BYTES]; /* of the last probe; "": none */
 };
 

@@ -2,8 +2,6 @@
 #include "daemon/history/archiver.h"
 
 #include <inttypes.h>
-#include <libgen.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +11,7 @@
 #include "core/clock.h"
 #include "core/error.h"
 #include "core/plain_text.h"
+#include "core/sibling.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/history/history.h"
@@ -27,6 +26,7 @@
 #define RESTART_MORE_MS 60000
 #define LAST_WORDS_MS 2000
 #define KILLED_MS 1000
+#define LINE_BYTES 2048
 #define UNREAD_MAX (256u << 20) /* then it hangs; a line for each of CATALOG_MAX databases fits */
 #define VERSION_ARCHIVE 6         /* of the protocol, since which it has that message */
 #define GREETING_US (2 * SECOND_US) /* for the leader to send it */
@@ -52,8 +52,8 @@ static void set_error(struct archiver *a, const char *text)
 
 static void end(struct archiver *a)
 {
-    if (a->n_handles > 0 && !a->has_ended) {
-        uv_process_kill(&a->process, SIGKILL);
+    if (a->child != NULL) {
+        subprocess_kill(a->child);
     }
 }
 
@@ -209,77 +209,43 @@ static void take_line(struct archiver *a, char *line)
     }
 }
 
-static void on_alloc(uv_handle_t *handle, size_t hint, uv_buf_t *out)
+static void on_input(void *data)
 {
-    struct archiver *a = handle->data;
+    struct archiver *a = data;
+    struct buf *in = &a->child->in;
+    uint8_t *newline;
 
-    (void)hint;
-    *out = uv_buf_init(a->in + a->n_in, (unsigned)(sizeof a->in - a->n_in));
+    while (!a->is_killed && (newline = memchr(in->data, '\n', in->len)) != NULL) {
+        *newline = '\0';
+        take_line(a, (char *)in->data);
+        buf_consume(in, (size_t)(newline + 1 - in->data));
+    }
 }
 
-static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *bytes)
+/* No line is missed: the next one looks at all tracks. */
+static void on_broken(void *data, int status)
 {
-    struct archiver *a = stream->data;
-    char *newline;
-
-    (void)bytes;
-    if (n < 0) {
-        uv_read_stop(stream);
-        end(a);
-        return;
-    }
-    a->n_in += (size_t)n;
-    while (!a->is_killed && (newline = memchr(a->in, '\n', a->n_in)) != NULL) {
-        *newline = '\0';
-        take_line(a, a->in);
-        a->n_in -= (size_t)(newline + 1 - a->in);
-        memmove(a->in, newline + 1, a->n_in);
-    }
+    (void)status;
+    end(data);
 }
 
 /* ---- What it is told ----------------------------------------------------------------------- */
 
-struct output
-{
-    uv_write_t req;
-    struct buf lines;
-};
-
-/* If it cannot be written, the process has ended, and the next one looks at all tracks. */
-static void on_written(uv_write_t *req, int status)
-{
-    struct output *o = (struct output *)req;
-
-    (void)status;
-    buf_close(&o->lines);
-    free(o);
-}
-
 static bool listens(const struct archiver *a)
 {
-    return a->n_handles > 0 && !a->has_ended && !a->is_killed;
+    return a->child != NULL && !a->is_killed;
 }
 
 /* Takes the lines. */
 static void send_lines(struct archiver *a, struct buf *lines, const char *last)
 {
-    struct output *o = malloc(sizeof *o);
-    uv_buf_t bytes;
-
-    if (o == NULL || buf_append(lines, last, strlen(last)) != FLO_OK ||
-        uv_stream_get_write_queue_size((uv_stream_t *)&a->pipe) > UNREAD_MAX) {
-        free(o);
+    if (buf_append(lines, last, strlen(last)) != FLO_OK ||
+        uv_stream_get_write_queue_size((uv_stream_t *)&a->child->pipe) > UNREAD_MAX) {
         buf_close(lines);
         end(a);
         return;
     }
-    o->lines = *lines;
-    buf_init(lines, lines->max);
-    bytes = uv_buf_init((char *)o->lines.data, (unsigned)o->lines.len);
-    if (uv_write(&o->req, (uv_stream_t *)&a->pipe, &bytes, 1, on_written) != 0) {
-        on_written(&o->req, 0);
-        end(a);
-    }
+    subprocess_send(a->child, lines);
 }
 
 /* A round that began before the archiver may know less than the last leader has sent. */
@@ -309,21 +275,18 @@ bool archiver_is_behind(const struct archiver *a)
 
 /* ---- Its life ------------------------------------------------------------------------------ */
 
-static void on_closed(uv_handle_t *handle)
+static void on_timer_closed(uv_handle_t *timer)
 {
-    struct archiver *a = handle->data;
-
-    if (--a->n_handles == 0) {
-        node_of(a)->n_workers--;
-    }
+    node_of(timer->data)->n_workers--;
 }
 
-static void close_handles(struct archiver *a)
+static void forget(struct archiver *a)
 {
-    a->has_ended = true;
-    uv_close((uv_handle_t *)&a->process, on_closed);
-    uv_close((uv_handle_t *)&a->pipe, on_closed);
-    uv_close((uv_handle_t *)&a->timer, on_closed);
+    subprocess_close(a->child);
+    a->child = NULL;
+    if (a->timer.loop != NULL) { /* the node stops, and has waited for it */
+        uv_close((uv_handle_t *)&a->timer, on_timer_closed);
+    }
 }
 
 /* Each start lists the archive, so starts get rarer while a failure lasts. */
@@ -334,63 +297,49 @@ static uint64_t restart_pause_ms(const struct archiver *a)
     return RESTART_MS + (more_ms < RESTART_MORE_MS ? more_ms : RESTART_MORE_MS);
 }
 
-static void on_end(uv_process_t *process, int64_t code, int sig)
+static void on_end(void *data, int code, int sig)
 {
-    struct archiver *a = process->data;
+    struct archiver *a = data;
     char text[80];
 
     if (!a->is_killed && !a->history->is_closing && (a->error[0] == '\0' || sig != 0)) {
         snprintf(text, sizeof text, NAME " has ended with %s %d", sig != 0 ? "signal" : "exit code",
-                 sig != 0 ? sig : (int)code);
+                 sig != 0 ? sig : code);
         set_error(a, text);
     }
     a->start_at = a->is_killed ? 0 : uv_now(node_of(a)->loop) + restart_pause_ms(a);
-    close_handles(a);
+    forget(a);
 }
 
 static void start(struct archiver *a)
 {
+    static const struct subprocess_kind kind = {STDIN_FILENO, LINE_BYTES, on_input, on_broken, on_end};
     struct node *n = node_of(a);
     struct settings *s = &n->settings;
     const struct memo *memo = &a->history->memo;
     const uint64_t numbers[] = {memo->cluster,     memo->used_url == url_hash(a),
                                 s->archive_keep_s, s->archive_interval_ms,
-                                s->min_free_bytes, raft_last_applied(&n->raft),
-                                (uint64_t)getpid()};
-    char name[] = NAME, digits[7][24], text[STATUS_ERROR_BYTES];
-    char *args[13] = {name, s->dir, s->archive, s->archive_keys, s->cluster};
-    uv_stdio_container_t stdio[] = {{.flags = UV_CREATE_PIPE | UV_READABLE_PIPE | UV_WRITABLE_PIPE,
-                                     .data.stream = (uv_stream_t *)&a->pipe},
-                                    {.flags = UV_IGNORE},
-                                    {.flags = UV_INHERIT_FD, .data.fd = STDERR_FILENO}};
-    uv_process_options_t options = {
-        .file = a->program, .args = args, .stdio = stdio, .stdio_count = 3, .exit_cb = on_end};
+                                s->min_free_bytes, raft_last_applied(&n->raft)};
+    char digits[6][24], text[STATUS_ERROR_BYTES];
+    const char *args[12] = {NAME, s->dir, s->archive, s->archive_keys, s->cluster};
     int rv;
 
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
         snprintf(digits[i], sizeof *digits, "%" PRIu64, numbers[i]);
         args[5 + i] = digits[i];
     }
-    uv_pipe_init(n->loop, &a->pipe, 0);
-    uv_timer_init(n->loop, &a->timer);
-    rv = uv_spawn(n->loop, &a->process, &options);
-    a->process.data = a->pipe.data = a->timer.data = a;
+    rv = subprocess_start(&a->child, n->loop, &kind, a->program, args, a);
     a->term = n->raft.current_term;
-    a->n_handles = 3;
-    a->n_in = 0;
-    a->has_ended = a->is_killed = false;
+    a->is_killed = false;
     a->first_round = a->history->n_begun;
     a->changed_us = uptime_us();
     a->behind_us = a->behind_us != 0 ? a->behind_us : a->changed_us;
-    n->n_workers++;
     if (rv != 0) {
         snprintf(text, sizeof text, "%.200s cannot be started: %s", a->program, uv_strerror(rv));
         set_error(a, text);
         a->start_at = uv_now(n->loop) + RESTART_MS;
-        close_handles(a);
         return;
     }
-    uv_read_start((uv_stream_t *)&a->pipe, on_alloc, on_read);
     history_roll_call(a->history);
 }
 
@@ -416,7 +365,7 @@ void archiver_tick(struct archiver *a)
     if (is_in_charge(a) && n->refusals.is_copy) { /* the archive is the original's */
         end(a);
         set_error(a, STANDING_OF_COPY);
-    } else if (is_in_charge(a) && n->view.ready && !members_are_relocated(n->members) && a->n_handles == 0 &&
+    } else if (is_in_charge(a) && n->view.ready && !members_are_relocated(n->members) && a->child == NULL &&
                uv_now(n->loop) >= a->start_at &&
                a->history->n_done > 0) { /* the first round makes the folder for its temporary files */
         if (a->history->memo.cluster == 0) {
@@ -428,7 +377,7 @@ void archiver_tick(struct archiver *a)
     /* Without any leader it goes on: what it has is committed, and may be all that is left. In a
      * later term, another node may have sent something meanwhile. */
     if (n->view.id != 0 && !a->is_killed &&
-        (!is_in_charge(a) || (a->n_handles > 0 && a->term != n->raft.current_term))) {
+        (!is_in_charge(a) || (a->child != NULL && a->term != n->raft.current_term))) {
         dismiss(a);
     }
     if (n->settings.archive[0] != '\0' && !is_in_charge(a) && n->view.ready && a->history->n_done > 0 &&
@@ -473,7 +422,7 @@ void archiver_follow_settings(struct archiver *a)
 /* Stop waiting for it, because even SIGKILL does not end a process that waits for a dead mount. */
 static void abandon(uv_timer_t *timer)
 {
-    close_handles(timer->data);
+    forget(timer->data);
 }
 
 static void on_time_up(uv_timer_t *timer)
@@ -487,32 +436,26 @@ void archiver_close(struct archiver *a)
     struct buf lines;
 
     archive_probe_close(&a->probe);
+    if (a->child == NULL) {
+        return;
+    }
+    node_of(a)->n_workers++;
+    uv_timer_init(node_of(a)->loop, &a->timer);
+    a->timer.data = a;
+    uv_timer_start(&a->timer, on_time_up, listens(a) && a->error[0] == '\0' ? LAST_WORDS_MS : 0, 0);
     if (listens(a)) {
         buf_init(&lines, 16);
-        uv_timer_start(&a->timer, on_time_up, a->error[0] == '\0' ? LAST_WORDS_MS : 0, 0);
         send_lines(a, &lines, "/end\n");
-    } else if (a->n_handles > 0 && !a->has_ended) {
-        on_time_up(&a->timer);
     }
 }
 
-/* Beside this program as it was built or moved; else where it was installed. */
 void archiver_init(struct archiver *a, struct history *h)
 {
-    static const char *const places[] = {"../archive", "../libexec/flotilla"};
-    char self[PATH_MAX / 2] = "";
-    const char *folder;
+    static const char *const folders[] = {"../archive", "../libexec/flotilla", NULL};
 
-    *a = (struct archiver){.history = h};
+    *a = (struct archiver){.history = h, .program = FLOTILLA_LIBEXECDIR "/" NAME};
     a->settings_hash = settings_hash(a);
-    folder = readlink("/proc/self/exe", self, sizeof self - 1) > 0 ? dirname(self) : NULL;
-    for (size_t i = 0; folder != NULL && i < sizeof places / sizeof *places; i++) {
-        snprintf(a->program, sizeof a->program, "%s/%s/" NAME, folder, places[i]);
-        if (access(a->program, X_OK) == 0) {
-            return;
-        }
-    }
-    snprintf(a->program, sizeof a->program, "%s/" NAME, FLOTILLA_LIBEXECDIR);
+    (void)sibling_find(NAME, folders, X_OK, a->program); /* else it is where `make install` puts it */
 }
 
 /* ---- Its status ---------------------------------------------------------------------------- */

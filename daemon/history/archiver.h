@@ -21,16 +21,12 @@ struct archiver
     char program[PATH_MAX];
     uint64_t settings_hash;
     struct archive_probe probe;
-    uv_process_t process;
-    uv_pipe_t pipe;
+    struct subprocess *child; /* NULL: none runs */
     uv_timer_t timer;   /* for its last words, when the node stops */
-    unsigned n_handles; /* 0: none runs */
     uint64_t term;      /* in which it was started */
     uint64_t first_round; /* it is told of those after this one */
-    bool has_ended, is_killed;
+    bool is_killed;
     uint64_t start_at; /* uv_now(): not before */
-    char in[2048];
-    size_t n_in;
 
     /* Uptimes. */
     int64_t failing_us; /* since when there is an error, if there is one */

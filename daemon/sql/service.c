@@ -162,7 +162,7 @@ static void send_slot(struct sql_service *service, unsigned i)
     }
     s->sent = true;
     s->deadline = s->job->deadline;
-    sql_process_send(*sql_worker_of(service, i), &frame);
+    subprocess_send((*sql_worker_of(service, i))->child, &frame);
 }
 
 static void fill_slots(struct sql_service *service, enum sql_class c)
@@ -342,7 +342,7 @@ static void expire_slots(struct sql_service *service, uint64_t now)
             *s = (struct sql_seat){0};
             finish_lost(job);
         } else if (s->sent && now >= s->deadline + sql_hang_ms && !p->dying) {
-            log_error("kv_worker_hung", "pid=%d slot=%u hint=%s", p->process.pid, i,
+            log_error("kv_worker_hung", "pid=%d slot=%u hint=%s", p->child->process.pid, i,
                       log_quote("killing and restarting the worker"));
             sql_process_kill(p);
         }
@@ -462,7 +462,7 @@ static void cancel(struct sql_service *service, uint8_t slot)
 
     buf_init(&frame, SQL_FRAME_MAX);
     if (!p->dying && sql_encode_cancel(&frame, slot) == FLO_OK) {
-        sql_process_send(p, &frame);
+        subprocess_send(p->child, &frame);
     }
     buf_close(&frame);
 }
@@ -629,7 +629,7 @@ static void tell_stop(struct sql_process *p)
 
     buf_init(&frame, SQL_FRAME_MAX);
     if (!p->dying && p->stream.began_at == 0 && sql_encode_stop(&frame) == FLO_OK) {
-        sql_process_send(p, &frame);
+        subprocess_send(p->child, &frame);
     }
     buf_close(&frame);
 }
@@ -676,10 +676,10 @@ void kv_status_get(const struct sql_service *service, struct kv_status *s)
 
     *s = (struct kv_status){.enabled = true};
     snprintf(s->database, sizeof s->database, "%s", service->name);
-    s->ready = p != NULL && p->ready && !p->ended;
+    s->ready = p != NULL && p->ready;
     snprintf(s->why, sizeof s->why, "%s",
              s->ready ? "" : p == NULL ? "the worker is not running" : service->why);
-    s->pid = p != NULL ? (uint32_t)p->process.pid : 0;
+    s->pid = p != NULL ? (uint32_t)p->child->process.pid : 0;
     s->restarts = service->restarts;
     s->served = service->served;
     s->refused = service->refused;

@@ -3,6 +3,7 @@
 #ifndef FLOTILLA_SQL_SERVICE_IMPL_H
 #define FLOTILLA_SQL_SERVICE_IMPL_H
 
+#include "daemon/base/subprocess.h"
 #include "daemon/sql/service.h"
 
 #define SQL_BATON_BYTES 48
@@ -25,18 +26,14 @@ struct sql_kept
     uint64_t expires_at; /* 0: a request of it is under way */
 };
 
-/* One process; freed when it has ended and its handles are closed. */
+/* One process; freed when it has ended. */
 struct sql_process
 {
     struct sql_service *service;
     struct sql_process **place; /* in kv->workers */
-    uv_process_t process;
-    uv_pipe_t pipe;
-    struct buf in;
-    unsigned n_handles; /* not closed yet */
+    struct subprocess *child;
     bool ready;         /* it has said so */
     bool dying;         /* it was told to go, or to be killed, or has ended */
-    bool ended;         /* its number may be another's now */
     bool left;          /* it ends because it was told to */
     uint64_t started_at;
     uint64_t worked_at; /* its slot had something to do then */
@@ -162,15 +159,11 @@ void sql_process_start(struct sql_service *service, unsigned slot);
 /* Does it take requests? p may be NULL. */
 bool sql_process_ready(const struct sql_process *p);
 
-/* Send frames; takes the buffer. */
-void sql_process_send(struct sql_process *p, struct buf *frames);
-
 /* Close its stream, at which it ends by itself; or kill it. */
 void sql_process_leave(struct sql_process *p);
 void sql_process_kill(struct sql_process *p);
 
-/* Kill it and do not wait, because even SIGKILL does not end a process that waits for a dead mount.
- * Nothing reaps it, so this is only for a daemon that is about to exit. */
+/* Kill it and do not wait: see subprocess_close. */
 void sql_process_abandon(struct sql_process *p);
 
 /* Has the service any, ready or not? Do something to each. */

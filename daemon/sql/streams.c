@@ -130,7 +130,7 @@ void sql_streams_expire(struct sql_service *service, uint64_t now)
 
         if (sql_process_ready(p) && p->stream.expires_at != 0 &&
             (now >= p->stream.expires_at || (service->draining && now >= service->drain_until))) {
-            log_debug("sql_stream_expired", "db=%s pid=%d", log_db(p->stream.db), p->process.pid);
+            log_debug("sql_stream_expired", "db=%s pid=%d", log_db(p->stream.db), p->child->process.pid);
             sql_process_leave(p);
         }
     }

@@ -6,7 +6,7 @@
  *
  * How it ends: at the end of the stream, which is how the daemon stops it and
  * how the daemon's own death looks; and by SIGKILL when the thread that started
- * it is gone (daemon/base/child.h). */
+ * it is gone (core/child.h). */
 #include "daemon/sql/worker.h"
 
 #include <libgen.h>
@@ -16,9 +16,10 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "core/child.h"
 #include "core/dirfile.h"
-#include "daemon/base/child.h"
 #include "daemon/base/log.h"
+#include "daemon/base/owner.h"
 #include "daemon/sql/limits.h"
 #include "daemon/sql/worker_slots.h"
 #include "dialect/library.h"
@@ -72,7 +73,8 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
               stderr);
         return 2;
     }
-    child_leave_parent(SQL_WORKER_NAME, atoi(argv[5]), SQL_WORKER_FD);
+    child_leave_parent(SQL_WORKER_NAME, atoi(argv[5]));
+    closefrom(SQL_WORKER_FD + 1);
     log_init((unsigned)atoi(argv[3]), (enum log_level)atoi(argv[4]));
     snprintf(dir, sizeof dir, "%s", argv[2]);
     snprintf(name, sizeof name, "%s", argv[2]);
@@ -94,7 +96,8 @@ int sql_worker_main(int argc, char **argv, sql_extension extension,
         }
         return 1;
     }
-    child_follow_owner(dirname(dir));
+    owner_follow(dirname(dir));
+    child_die_with(atoi(argv[5]));
     if (!load_extension(extension)) {
         log_error("kv_extension_failed", "by=%s", SQL_WORKER_NAME);
         return 1;

@@ -178,6 +178,12 @@ class TestStart(CliTest):
             for fd in pathlib.Path(f"/proc/{pid}/fd").iterdir():
                 self.assertNotEqual(os.path.realpath(fd), str(self.run_dir))
 
+    def test_nodes_get_the_environment_without_the_token(self):
+        self.start("--nodes", "1", FLOTILLA_TOKEN="secret", FLOTILLA_TOKENS="other")
+        environment = pathlib.Path(f"/proc/{self.pids()[1]}/environ").read_bytes().split(b"\0")
+        self.assertIn(b"FLOTILLA_TOKENS=other", environment)
+        self.assertNotIn(b"FLOTILLA_TOKEN=secret", environment)
+
     def test_again_it_starts_only_what_does_not_run_with_what_it_remembers(self):
         self.start()
         before = self.pids()

@@ -141,26 +141,6 @@ void complain(const char *fmt, ...)
     note("runner %d says: %s", sim.cur->node + 1, fmt);
 }
 
-void *must(void *p)
-{
-    if (p == NULL) {
-        broken("out of memory");
-    }
-    return p;
-}
-
-char *format(const char *fmt, ...)
-{
-    char *text;
-    va_list ap;
-    int n;
-
-    va_start(ap, fmt);
-    n = vasprintf(&text, fmt, ap);
-    va_end(ap);
-    return must(n >= 0 ? text : NULL);
-}
-
 /* ---- The runner -------------------------------------------------------------------------- */
 
 static void runner_main(void *arg)

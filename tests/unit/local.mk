@@ -84,6 +84,7 @@ UNIT_TESTS = \
     tests/unit/test_streams \
     tests/unit/test_streams_in \
     tests/unit/test_store \
+    tests/unit/test_subprocess \
     tests/unit/test_touched \
     tests/unit/test_transport \
     tests/unit/test_tree \

@@ -13,7 +13,7 @@
 #include <sqlite3.h>
 
 #include "attack/history/check.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 #include "core/error.h"
 
 /* ---- Fixture ------------------------------------------------------------ */
@@ -50,7 +50,7 @@ static void load(struct history *h, const char *kind, const struct line *lines,
 {
     char *text = NULL;
     size_t size;
-    FILE *f = mem_need(open_memstream(&text, &size));
+    FILE *f = must(open_memstream(&text, &size));
 
     for (size_t i = 0; i < n; i++) {
         const struct line *l = &lines[i];
@@ -338,7 +338,7 @@ static void test_list_append_process(void **state)
 
     (void)state;
     for (int node = 2; node <= 3; node++) {
-        char *s = mem_text(text, node);
+        char *s = format(text, node);
 
         assert_int_equal(read_text(&h, s), FLO_OK);
         assert_int_equal(check_list_append(&h, &v), FLO_OK);
@@ -694,7 +694,7 @@ static void test_databases(void **state)
     (void)state;
     assert_non_null(mkdtemp(dir));
     for (int i = 0; i < 2; i++) {
-        list[i] = paths[i] = mem_text("%s/%d.db", dir, i);
+        list[i] = paths[i] = format("%s/%d.db", dir, i);
         run_sql(paths[i], SCHEMA);
     }
     expect_databases(list, "valid", NULL);
@@ -726,8 +726,8 @@ static void test_databases(void **state)
     unlink(paths[1]);
     expect_databases(list, "undecided", "cannot be read");
     for (int i = 0; i < 2; i++) {
-        wal = mem_text("%s-wal", paths[i]);
-        shm = mem_text("%s-shm", paths[i]);
+        wal = format("%s-wal", paths[i]);
+        shm = format("%s-shm", paths[i]);
         unlink(wal);
         unlink(shm);
         unlink(paths[i]);

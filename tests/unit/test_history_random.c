@@ -24,7 +24,7 @@
 #include <cmocka.h>
 
 #include "attack/history/check.h"
-#include "attack/history/mem.h"
+#include "core/mem.h"
 #include "core/error.h"
 #include "tests/unit/effort.h"
 #include "tests/unit/seed.h"
@@ -244,9 +244,9 @@ static enum judgement judge(bool lists, char **why)
                      FLO_OK);
     j = v.judgement;
     if (why != NULL) {
-        *why = v.n_found > 0 ? mem_text("%s: %s", v.findings[0].anomaly,
+        *why = v.n_found > 0 ? format("%s: %s", v.findings[0].anomaly,
                                         v.findings[0].text)
-                             : mem_text("%s", v.note != NULL ? v.note : "");
+                             : format("%s", v.note != NULL ? v.note : "");
     }
     verdict_close(&v);
     history_close(&h);
@@ -526,9 +526,9 @@ static enum judgement judge_replay(unsigned n, unsigned broken,
     fclose(f);
     assert_int_equal(check_replay(&h, &v), FLO_OK);
     j = v.judgement;
-    *why = v.n_found > 0 ? mem_text("%s: %s", v.findings[0].anomaly,
+    *why = v.n_found > 0 ? format("%s: %s", v.findings[0].anomaly,
                                     v.findings[0].text)
-                         : mem_text("%s", v.note != NULL ? v.note : "");
+                         : format("%s", v.note != NULL ? v.note : "");
     verdict_close(&v);
     history_close(&h);
     return j;

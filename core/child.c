@@ -1,5 +1,5 @@
 /* See child.h. */
-#include "daemon/base/child.h"
+#include "core/child.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -7,9 +7,7 @@
 #include <sys/prctl.h>
 #include <unistd.h>
 
-#include "daemon/base/owner.h"
-
-static void die_with(pid_t parent)
+void child_die_with(pid_t parent)
 {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent) {
@@ -17,7 +15,7 @@ static void die_with(pid_t parent)
     }
 }
 
-void child_leave_parent(const char *name, pid_t parent, int last_fd)
+void child_leave_parent(const char *name, pid_t parent)
 {
     static const int ignored[] = {SIGINT, SIGTERM, SIGHUP, SIGPIPE};
 
@@ -25,16 +23,7 @@ void child_leave_parent(const char *name, pid_t parent, int last_fd)
         signal(ignored[i], SIG_IGN);
     }
     prctl(PR_SET_NAME, name);
-    die_with(parent);
-    closefrom(last_fd + 1);
-}
-
-void child_follow_owner(const char *dir)
-{
-    pid_t parent = getppid();
-
-    owner_follow(dir);
-    die_with(parent); /* the kernel forgets that request when the user changes */
+    child_die_with(parent);
 }
 
 void child_die_first(void)
