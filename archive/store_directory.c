@@ -273,19 +273,16 @@ static int peek(struct store *s, const struct store_key *key, void *bytes, size_
 {
     char path[STORE_PATH_BYTES];
     int fd = -1, rc = get(s, key, &fd);
-    size_t done = 0;
-    ssize_t got = 0;
+    ssize_t got;
 
     if (rc != FLO_OK) {
         return rc;
     }
-    while (done < *n && (got = read(fd, (char *)bytes + done, *n - done)) > 0) {
-        done += (size_t)got;
-    }
+    got = read_all(fd, bytes, *n);
     if (got < 0) {
         rc = fail_at(s->why, describe(s, key, path));
     }
-    *n = done;
+    *n = got > 0 ? (size_t)got : 0;
     close(fd);
     return rc;
 }
@@ -295,18 +292,16 @@ static int peek(struct store *s, const struct store_key *key, void *bytes, size_
 /* Those below the archive's own, each on the disk before the next. False with errno. */
 static bool make_folders(const struct store *s, char *path, const struct stat *top)
 {
-    char above[STORE_PATH_BYTES];
     size_t n = strlen(s->url.path);
     bool ok = true;
 
     while (ok && path[n] != '\0') {
         char next;
 
-        snprintf(above, sizeof above, "%.*s", (int)n, path);
         n += 1 + strcspn(path + n + 1, "/");
         next = path[n];
         path[n] = '\0';
-        ok = make_folder(path, top) ? sync_path(above) == FLO_OK : errno == EEXIST;
+        ok = make_folder(path, top) ? sync_name(path) == FLO_OK : errno == EEXIST;
         path[n] = next;
     }
     return ok;

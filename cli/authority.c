@@ -12,6 +12,7 @@
 #include "cli/files.h"
 #include "cli/trusted.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "trust/bundle.h"
 #include "trust/issue.h"
 
@@ -20,7 +21,7 @@
 int read_opened(int fd, const char *path, char **text)
 {
     char *bytes = must(malloc(BUNDLE_BYTES_MAX));
-    ssize_t n = fd >= 0 ? read(fd, bytes, BUNDLE_BYTES_MAX - 1) : -1;
+    ssize_t n = fd >= 0 ? read_all(fd, bytes, BUNDLE_BYTES_MAX - 1) : -1;
 
     if (n < 0) {
         complain("%s: %s", path, strerror(errno));

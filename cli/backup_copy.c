@@ -13,6 +13,8 @@
 #include "cli/backup_mode.h"
 #include "cli/check.h"
 #include "cli/databases.h"
+#include "core/error.h"
+#include "core/fileio.h"
 #include "core/moment.h"
 
 /* ---- The files ----------------------------------------------------------- */
@@ -92,22 +94,6 @@ static int open_partial(struct copy *c)
     return CLI_OK;
 }
 
-static int sync_directory(const char *path)
-{
-    char *dir = directory_of(path);
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc = fd >= 0 && fsync(fd) == 0 ? CLI_OK : CLI_REFUSED;
-
-    if (rc != CLI_OK) {
-        complain("%s: %s", dir, strerror(errno));
-    }
-    if (fd >= 0) {
-        close(fd);
-    }
-    free(dir);
-    return rc;
-}
-
 /* Without --force nothing is written over that came meanwhile; where the file
  * system cannot promise it, the check at the beginning has to do. */
 static int move_into_place(const struct copy *c, bool force)
@@ -123,7 +109,11 @@ static int move_into_place(const struct copy *c, bool force)
         complain("%s: %s", c->path, strerror(errno));
         return CLI_REFUSED;
     }
-    return sync_directory(c->path);
+    if (sync_name(c->path) != FLO_OK) {
+        complain("cannot sync the folder of %s: %s", c->path, strerror(errno));
+        return CLI_REFUSED;
+    }
+    return CLI_OK;
 }
 
 /* ---- The transfer -------------------------------------------------------- */
@@ -167,25 +157,6 @@ static void keep_refusal(struct copy *c, const char *data, size_t n)
     c->refusal_n += n;
 }
 
-static bool write_all(struct copy *c, const char *data, size_t n)
-{
-    while (n > 0) {
-        ssize_t put = write(c->fd, data, n);
-
-        if (put < 0 && errno == EINTR) {
-            continue;
-        }
-        if (put < 0) {
-            c->write_errno = errno;
-            return false;
-        }
-        data += put;
-        n -= (size_t)put;
-        c->n += (size_t)put;
-    }
-    return true;
-}
-
 /* Older releases ignore ?at= and send the present state. */
 static bool ignores_moment(const struct copy *c)
 {
@@ -204,9 +175,14 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
         keep_refusal(c, data, n);
         return n;
     }
-    if (ignores_moment(c) || !write_all(c, data, n)) {
+    if (ignores_moment(c)) {
         return 0; /* curl ends the transfer with an error */
     }
+    if (write_all(c->fd, data, n) != FLO_OK) {
+        c->write_errno = errno;
+        return 0;
+    }
+    c->n += n;
     progress_tell(&c->progress, c->n, c->total);
     return n;
 }

@@ -10,6 +10,8 @@
 #include "cli/cli.h"
 #include "cli/trusted.h"
 #include "core/dirfile.h"
+#include "core/error.h"
+#include "core/fileio.h"
 
 /* ---- New files ---------------------------------------------------------------------------- */
 
@@ -18,24 +20,15 @@ static bool give_to_node(int fd, mode_t mode, const struct stat *dir)
     return (geteuid() != 0 || fchown(fd, dir->st_uid, dir->st_gid) == 0) && fchmod(fd, mode) == 0;
 }
 
-/* A directory that the user may write but not read cannot be synced. */
-static bool sync_directory_of(const char *path)
+/* A directory that the user may write but not read cannot be synced, nor can any on some file systems. */
+static bool sync_if_possible(const char *path)
 {
-    char *dir = directory_of(path);
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    bool ok = fd < 0 ? errno == EACCES : fsync(fd) == 0 || errno == EINVAL;
-
-    if (fd >= 0) {
-        close(fd);
-    }
-    free(dir);
-    return ok;
+    return sync_name(path) == FLO_OK || errno == EACCES || errno == EINVAL;
 }
 
 int file_replace(const char *path, const char *text, mode_t mode, const struct stat *node_dir)
 {
     char *beside = format("%s.new", path);
-    size_t n = strlen(text);
     int fd, rc = CLI_USAGE;
 
     unlink(beside);
@@ -43,8 +36,8 @@ int file_replace(const char *path, const char *text, mode_t mode, const struct s
     if (fd < 0 && errno == EEXIST) {
         complain("%s is in the way, and you may not remove it: use a directory of your own", beside);
     } else if (fd < 0 || (node_dir != NULL && !give_to_node(fd, mode, node_dir)) ||
-               write(fd, text, n) != (ssize_t)n || fsync(fd) != 0 || rename(beside, path) != 0 ||
-               !sync_directory_of(path)) {
+               write_all(fd, text, strlen(text)) != FLO_OK || fsync(fd) != 0 || rename(beside, path) != 0 ||
+               !sync_if_possible(path)) {
         complain("%s: %s%s", path, strerror(errno), errno == EACCES ? "; run this with sudo" : "");
         unlink(beside);
     } else {
@@ -57,36 +50,39 @@ int file_replace(const char *path, const char *text, mode_t mode, const struct s
     return rc;
 }
 
-static int make_dir(const char *path, bool of_node, bool *made)
+bool file_make_folders(const char *path, size_t from, mode_t mode, bool checks_owners, const char *advice)
 {
-    int rv = of_node ? dirfile_make_directory(path) : mkdir(path, 0755);
+    bool ok = true;
 
-    if (rv == 0) {
-        *made = true;
-        return CLI_OK;
+    for (const char *end = strchr(path + from, '/'); ok && end != NULL; end = strchr(end + 1, '/')) {
+        char *folder = format("%.*s", (int)(end - path), path);
+        bool is_above = end > path && end[strspn(end, "/")] != '\0';
+
+        /* NFS may refuse to make a folder before it looks whether that exists. */
+        if (is_above && access(folder, F_OK) != 0 && mkdir(folder, mode) != 0 && errno != EEXIST) {
+            complain("%s: %s%s", folder, strerror(errno), advice);
+            ok = false;
+        }
+        ok = ok && (!checks_owners || file_check_owner(folder));
+        free(folder);
     }
-    if (errno == EEXIST) {
-        return CLI_OK;
-    }
-    complain("%s: %s; choose another with --dir", path, strerror(errno));
-    return CLI_USAGE;
+    return ok;
 }
 
 int file_make_directories(const char *dir, bool of_node, bool *made)
 {
-    char *path = must(strdup(dir));
-    bool ignored;
-    int rc = CLI_OK;
+    static const char advice[] = "; choose another with --dir";
 
-    for (char *p = path + 1; rc == CLI_OK && *p != '\0'; p++) {
-        if (*p == '/' && p[strspn(p, "/")] != '\0') {
-            *p = '\0';
-            rc = make_dir(path, false, &ignored);
-            *p = '/';
-        }
+    if (!file_make_folders(dir, 0, 0755, false, advice)) {
+        return CLI_USAGE;
     }
-    free(path);
-    return rc == CLI_OK ? make_dir(dir, of_node, made) : rc;
+    if ((of_node ? dirfile_make_directory(dir) : mkdir(dir, 0755)) == 0) {
+        *made = true;
+    } else if (errno != EEXIST) {
+        complain("%s: %s%s", dir, strerror(errno), advice);
+        return CLI_USAGE;
+    }
+    return CLI_OK;
 }
 
 /* ---- Files that are there ----------------------------------------------------------------- */

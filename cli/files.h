@@ -4,6 +4,7 @@
 #define FLOTILLA_CLI_FILES_H
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <sys/stat.h>
 
 /* Replace the file, whole or not at all, by a new one with that mode less the umask. With
@@ -14,6 +15,9 @@ int file_replace(const char *path, const char *text, mode_t mode, const struct s
 /* As `mkdir -p`, for the value of --dir. of_node: the last directory is a node's own. Sets *made if that
  * one is new. CLI_OK, or CLI_USAGE after a complaint. */
 int file_make_directories(const char *dir, bool of_node, bool *made);
+
+/* Makes the folders above path whose names have at least `from` bytes. A complaint ends with advice. */
+bool file_make_folders(const char *path, size_t from, mode_t mode, bool checks_owners, const char *advice);
 
 /* Open a file that may be there already, such as a log, or create it. flags: of open(2). A
  * descriptor, or -1 after a complaint. */

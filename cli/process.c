@@ -13,6 +13,8 @@
 #include <unistd.h>
 
 #include "cli/files.h"
+#include "core/fileio.h"
+#include "core/process_state.h"
 
 #define TAIL_LINES 5
 
@@ -168,28 +170,6 @@ bool load_extension(char *error, size_t n)
 
 /* ---- Recognising a process ----------------------------------------------- */
 
-/* Read a small file of /proc whole; the number of bytes, 0 when it is gone. */
-static size_t read_proc(pid_t pid, const char *name, char *data, size_t n)
-{
-    char path[64];
-    size_t got = 0;
-    ssize_t k = 1;
-    int fd;
-
-    snprintf(path, sizeof path, "/proc/%d/%s", (int)pid, name);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return 0;
-    }
-    while (k > 0 && got < n - 1) {
-        k = read(fd, data + got, n - 1 - got);
-        got += k > 0 ? (size_t)k : 0;
-    }
-    close(fd);
-    data[got] = '\0';
-    return got;
-}
-
 /* A link of /proc/PID. */
 static bool read_link(pid_t pid, const char *name, char path[PATH_MAX])
 {
@@ -208,7 +188,7 @@ static bool read_link(pid_t pid, const char *name, char path[PATH_MAX])
 static bool is_called(pid_t pid, const char *name)
 {
     char comm[32];
-    size_t n = read_proc(pid, "comm", comm, sizeof comm);
+    size_t n = process_read(pid, "comm", comm, sizeof comm);
 
     return n > 0 && strcspn(comm, "\n") == strlen(name) &&
            strncmp(comm, name, strlen(name)) == 0;
@@ -278,7 +258,7 @@ static bool sees_same_directory(pid_t pid, const char *dir)
 static bool is_node(pid_t pid, const char *dir, const char *flotillad)
 {
     char args[8192];
-    size_t n = read_proc(pid, "cmdline", args, sizeof args);
+    size_t n = process_read(pid, "cmdline", args, sizeof args);
     bool is_script, has_dir;
 
     scan_arguments(args, n, flotillad, dir, &is_script, &has_dir);
@@ -289,23 +269,16 @@ bool process_is_exiting(pid_t pid)
 {
     char text[4096];
 
-    return read_proc(pid, "cmdline", text, 2) == 0 && read_proc(pid, "status", text, sizeof text) > 0 &&
+    return process_read(pid, "cmdline", text, 2) == 0 && process_read(pid, "status", text, sizeof text) > 0 &&
            (strstr(text, "\nState:\tZ") == NULL || strstr(text, "\nThreads:\t1\n") == NULL);
 }
 
 pid_t pid_file_read(const char *path)
 {
-    FILE *f = fopen(path, "re");
-    long pid = 0;
+    char text[32];
+    long pid = read_string(path, text, sizeof text) > 0 ? strtol(text, NULL, 10) : 0;
 
-    if (f == NULL) {
-        return 0;
-    }
-    if (fscanf(f, "%ld", &pid) != 1 || pid <= 1 || pid > INT_MAX) {
-        pid = 0;
-    }
-    fclose(f);
-    return (pid_t)pid;
+    return pid > 1 && pid <= INT_MAX ? (pid_t)pid : 0;
 }
 
 pid_t daemon_process(const char *dir, const char *flotillad)

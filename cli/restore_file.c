@@ -52,35 +52,17 @@ static bool is_free(const char *path, const struct draft *d, bool replaces)
     return false;
 }
 
-/* From the one whose name has so many bytes. */
-static bool make_folders(char *path, size_t n)
-{
-    bool ok = true;
-
-    for (char *slash = path + n; ok && slash != NULL; slash = strchr(slash + 1, '/')) {
-        *slash = '\0';
-        if (mkdir(path, 0700) != 0 && errno != EEXIST) {
-            complain("%s: %s", path, strerror(errno));
-            ok = false;
-        }
-        ok = ok && file_check_owner(path);
-        *slash = '/';
-    }
-    return ok;
-}
-
 static bool write_file(const char *path, struct draft *d)
 {
-    char *partial = format("%s.partial-%d-new", path, (int)getpid()), *folder = directory_of(path);
+    char *partial = format("%s.partial-%d-new", path, (int)getpid());
     bool ok = name_temporary(d->fd, partial) == FLO_OK && sync_path(partial) == FLO_OK &&
-              rename(partial, path) == 0 && sync_path(folder) == FLO_OK;
+              rename(partial, path) == 0 && sync_name(path) == FLO_OK;
 
     if (!ok) {
         complain("%s: %s", path, strerror(errno));
         (void)unlink(partial);
     }
     free(partial);
-    free(folder);
     return ok;
 }
 
@@ -90,8 +72,8 @@ int restore_to_file(struct restore_to *to, const char *db, struct draft *d)
     bool is_one = a->words[0] != NULL;
     char *path = is_one ? format("%s", a->to) : format("%s/%s%s", a->to, db_label(db), db_ending(db));
     char *what = restore_describe(db_label(db), &d->at);
-    bool ok = (is_one || make_folders(path, strlen(a->to))) && is_free(path, d, a->yes) &&
-              write_file(path, d);
+    bool ok = (is_one || file_make_folders(path, strlen(a->to), 0700, true, "")) &&
+              is_free(path, d, a->yes) && write_file(path, d);
 
     if (ok) {
         json_array_append_new(

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 
 #define SOCKET_NAME "flotilla.sock"
 #define BACKOFF_FIRST_MS 5
@@ -111,14 +112,8 @@ static int connect_once(struct client *c)
 
 void client_program_name(char *name, size_t n)
 {
-    int fd = open("/proc/self/comm", O_RDONLY | O_CLOEXEC);
-    ssize_t got = fd >= 0 ? read(fd, name, n - 1) : -1;
-
-    name[got > 0 ? (size_t)got : 0] = '\0';
+    read_string("/proc/self/comm", name, n);
     name[strcspn(name, "\n")] = '\0';
-    if (fd >= 0) {
-        close(fd);
-    }
 }
 
 static int say_hello(struct client *c)

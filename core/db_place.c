@@ -12,6 +12,8 @@
 
 #include "core/db_name.h"
 #include "core/dirfile.h"
+#include "core/error.h"
+#include "core/fileio.h"
 #include "core/nodefile.h"
 #include "core/statx.h"
 
@@ -75,16 +77,9 @@ static enum maker maker_of(const char *path, const char *suffix)
 {
     static const char zeros[6];
     char name[DB_PATH_BYTES + 8], head[sizeof zeros] = {0};
-    ssize_t n = 0;
-    int fd;
 
     snprintf(name, sizeof name, "%s%s", path, suffix);
-    fd = open(name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
-    if (fd >= 0) {
-        n = read(fd, head, sizeof head);
-        close(fd);
-    }
-    if (n <= 0 || memcmp(head, zeros, sizeof head) == 0) {
+    if (read_start(name, O_NONBLOCK, head, sizeof head) <= 0 || memcmp(head, zeros, sizeof head) == 0) {
         return BY_NOBODY;
     }
     return memcmp(head, "FLOPOS", sizeof head) == 0 || memcmp(head, "FLOFEN", sizeof head) == 0
@@ -166,21 +161,6 @@ bool db_place_is_writable(const char *dir, const char *name)
     return !is_denied(path);
 }
 
-static bool sync_parent(const char *path)
-{
-    char parent[DB_PATH_BYTES + 4];
-    int fd;
-    bool ok;
-
-    snprintf(parent, sizeof parent, "%s/..", path);
-    fd = open(parent, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    ok = fd >= 0 && fsync(fd) == 0;
-    if (fd >= 0) {
-        close(fd);
-    }
-    return ok;
-}
-
 bool db_make_folders(const char *dir, const char *name)
 {
     char path[DB_PATH_BYTES];
@@ -189,7 +169,7 @@ bool db_make_folders(const char *dir, const char *name)
     db_path(path, dir, name, "");
     for (char *at = next_folder(path + strlen(dir)); at != NULL; at = next_folder(at)) {
         if (lstat(path, &st) != 0) {
-            if (dirfile_make_directory(path) == 0 ? !sync_parent(path) : errno != EEXIST) {
+            if (dirfile_make_directory(path) == 0 ? sync_name(path) != FLO_OK : errno != EEXIST) {
                 return false;
             }
         } else if (!S_ISDIR(st.st_mode)) {

@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 
 void dirfile_path(const char *dir, const char *file, char *out)
 {
@@ -55,19 +56,6 @@ bool dirfile_give_to_owner(int dir, const char *name, const struct stat *node_di
     return error == 0;
 }
 
-static int sync_directory(const char *dir)
-{
-    int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc;
-
-    if (fd < 0) {
-        return FLO_IO;
-    }
-    rc = fsync(fd) == 0 ? FLO_OK : FLO_IO;
-    close(fd);
-    return rc;
-}
-
 int dirfile_write(const char *dir, const char *file, const char *text)
 {
     return dirfile_write_mode(dir, file, text, 0640);
@@ -76,7 +64,6 @@ int dirfile_write(const char *dir, const char *file, const char *text)
 int dirfile_write_mode(const char *dir, const char *file, const char *text, mode_t mode)
 {
     char path[DIRFILE_PATH_BYTES], tmp[DIRFILE_PATH_BYTES + 8];
-    size_t len = strlen(text);
     int fd, ok;
 
     dirfile_path(dir, file, path);
@@ -86,26 +73,20 @@ int dirfile_write_mode(const char *dir, const char *file, const char *text, mode
     if (fd < 0) {
         return FLO_IO;
     }
-    ok = write(fd, text, len) == (ssize_t)len && fsync(fd) == 0;
+    ok = write_all(fd, text, strlen(text)) == FLO_OK && fsync(fd) == 0;
     ok = close(fd) == 0 && ok && rename(tmp, path) == 0;
-    return ok ? sync_directory(dir) : FLO_IO;
+    return ok && sync_name(path) == FLO_OK ? FLO_OK : FLO_IO;
 }
 
 int dirfile_read(const char *dir, const char *file, char *out, size_t max)
 {
     char path[DIRFILE_PATH_BYTES];
     ssize_t got;
-    int fd;
 
     dirfile_path(dir, file, path);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return errno == ENOENT ? FLO_NOTFOUND : FLO_IO;
-    }
-    got = read(fd, out, max);
-    close(fd);
+    got = read_start(path, 0, out, max);
     if (got < 0) {
-        return FLO_IO;
+        return errno == ENOENT ? FLO_NOTFOUND : FLO_IO;
     }
     if ((size_t)got >= max) {
         return FLO_TOOBIG;

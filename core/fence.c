@@ -14,6 +14,7 @@
 
 #include "core/buf.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "core/forecast.h"
 
 #define FENCE_BYTES 16
@@ -46,11 +47,9 @@ static int set_lock(int fd, off_t byte, short type)
 static int fill(int fd)
 {
     uint8_t raw[FENCE_BYTES] = {0};
-    ssize_t n;
 
     memcpy(raw, magic, sizeof magic);
-    n = pwrite(fd, raw, sizeof raw, 0);
-    return n == (ssize_t)sizeof raw ? FLO_OK : flo_file_error(errno);
+    return write_at(fd, raw, sizeof raw, 0);
 }
 
 /* What it held is worth nothing once nobody holds the lock. */
@@ -240,11 +239,9 @@ bool fence_client_writes(const struct fence *f)
 int fence_set(struct fence *f, uint64_t grant)
 {
     uint8_t raw[8];
-    ssize_t n;
 
     store_u64(raw, grant);
-    n = pwrite(f->fd, raw, sizeof raw, sizeof magic);
-    return n == (ssize_t)sizeof raw ? FLO_OK : flo_file_error(errno);
+    return write_at(f->fd, raw, sizeof raw, sizeof magic);
 }
 
 int fence_clear(struct fence *f)

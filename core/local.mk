@@ -12,6 +12,7 @@ core_libcore_a_SOURCES = \
     core/entry.c core/entry.h core/entry_impl.h \
     core/error.c core/error.h \
     core/fence.c core/fence.h \
+    core/fileio.c core/fileio.h \
     core/forecast.c core/forecast.h \
     core/frames.c core/frames.h \
     core/handshake.c core/handshake.h \

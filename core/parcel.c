@@ -11,6 +11,7 @@
 
 #include "core/entry_impl.h"
 #include "core/error.h"
+#include "core/fileio.h"
 
 #define ID_DIGITS 16
 #define SLASH '\x1f' /* no database's name has it */
@@ -101,50 +102,31 @@ int parcel_create(struct parcel *p, const char *dir, const char *db, uint64_t co
 
 int parcel_write(struct parcel *p, const void *data, size_t n)
 {
-    const uint8_t *next = data;
+    int rc = atomic_load(&p->unwanted) ? FLO_BUSY : write_at(p->fd, data, n, p->written);
 
-    while (n > 0) {
-        ssize_t done;
-
-        if (atomic_load(&p->unwanted)) {
-            return FLO_BUSY;
-        }
-        done = pwrite(p->fd, next, n, (off_t)p->written);
-        if (done < 0 && errno != EINTR) {
-            return flo_file_error(errno);
-        }
-        if (done > 0) {
-            int rc = throttle_wrote(&p->throttle, p->written, (uint64_t)done);
-
-            if (rc != FLO_OK) {
-                return rc;
-            }
-            next += done;
-            n -= (size_t)done;
-            p->written += (uint64_t)done;
-        }
+    if (rc == FLO_OK) {
+        rc = throttle_wrote(&p->throttle, p->written, n);
     }
-    atomic_store(&p->bytes, p->written);
-    return FLO_OK;
+    if (rc == FLO_OK) {
+        p->written += n;
+        atomic_store(&p->bytes, p->written);
+    }
+    return rc;
 }
 
 int parcel_sync(struct parcel *p, const char *dir)
 {
     char path[PARCEL_PATH_BYTES];
-    int fd, rc = p->throttle.lost;
+    int rc = p->throttle.lost;
 
     if (rc == FLO_OK && fdatasync(p->fd) != 0) {
         rc = flo_file_error(errno);
     }
     snprintf(path, sizeof path, "%s/" PARCEL_DIRECTORY, dir);
-    for (int i = 0; i < 2 && rc == FLO_OK; i++) { /* the folder may be new, too */
-        fd = open(i == 0 ? path : dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        rc = fd >= 0 && fsync(fd) == 0 ? FLO_OK : flo_file_error(errno);
-        if (fd >= 0) {
-            close(fd);
-        }
+    if (rc == FLO_OK) {
+        rc = sync_path(path);
     }
-    return rc;
+    return rc == FLO_OK ? sync_name(path) : rc; /* the folder may be new, too */
 }
 
 void parcel_close(struct parcel *p)
@@ -186,28 +168,16 @@ int parcel_open_file(struct parcel_reader *p, const char *path, const struct rec
 }
 
 /* FLO_NOTFOUND: the file ends before it. */
-static int read_all(struct parcel_reader *p, uint8_t *out, size_t n)
+static int read_part(struct parcel_reader *p, uint8_t *out, size_t n)
 {
-    while (n > 0) {
-        ssize_t got = read(p->fd, out, n);
+    ssize_t got = read_all(p->fd, out, n);
 
-        if (got == 0) {
-            return FLO_NOTFOUND;
-        }
-        if (got < 0 && errno != EINTR) {
-            return FLO_IO;
-        }
-        if (got > 0) {
-            out += got;
-            n -= (size_t)got;
-        }
-    }
-    return FLO_OK;
+    return got < 0 ? FLO_IO : (size_t)got < n ? FLO_NOTFOUND : FLO_OK;
 }
 
 static int read_entry(struct parcel_reader *p, size_t *n)
 {
-    int rc = read_all(p, p->buf, ENTRY_HEADER);
+    int rc = read_part(p, p->buf, ENTRY_HEADER);
 
     if (rc != FLO_OK) {
         return rc;
@@ -216,7 +186,7 @@ static int read_entry(struct parcel_reader *p, size_t *n)
     if (*n < ENTRY_HEADER || *n > ENTRY_BYTES_MAX || load_u32(p->buf + 12) != 1) { /* its format */
         return FLO_CORRUPT;
     }
-    rc = read_all(p, p->buf + ENTRY_HEADER, *n - ENTRY_HEADER);
+    rc = read_part(p, p->buf + ENTRY_HEADER, *n - ENTRY_HEADER);
     return rc == FLO_NOTFOUND ? FLO_CORRUPT : rc;
 }
 

@@ -14,6 +14,7 @@
 #include <xxhash.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "core/statx.h"
 
 #define HEAD_BYTES 4096
@@ -61,18 +62,12 @@ enum use { USE_UNKNOWN, USE_OPEN, USE_CLOSED };
 /* The boot id as it is written: 36 characters; only its hash matters here. */
 static void read_boot_id(uint8_t out[16])
 {
-    char text[64] = {0};
-    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-    XXH128_hash_t hash;
-    ssize_t n = 0;
+    char text[64];
+    size_t n = read_string("/proc/sys/kernel/random/boot_id", text, sizeof text);
+    XXH128_hash_t hash = XXH3_128bits(text, n);
 
-    if (fd >= 0) {
-        n = read(fd, text, sizeof text - 1);
-        close(fd);
-    }
-    hash = XXH3_128bits(text, n > 0 ? (size_t)n : 0);
     memcpy(out, &hash, 16);
-    if (n <= 0) {
+    if (n == 0) {
         /* Unknown is never the same boot as unknown. */
         memset(out, 0, 16);
     }

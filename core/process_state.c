@@ -1,25 +1,27 @@
 /* The state of a process; see process_state.h. */
 #include "core/process_state.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "core/fileio.h"
+
 #define LINE_BYTES 512
+
+size_t process_read(int pid, const char *file, char *out, size_t size)
+{
+    char path[64];
+
+    snprintf(path, sizeof path, "/proc/%d/%s", pid, file);
+    return read_string(path, out, size);
+}
 
 /* What follows its name, which may hold anything: state, parent … */
 static const char *read_stat(int pid, char line[LINE_BYTES])
 {
-    const char *end = NULL;
-    FILE *file;
+    const char *end = process_read(pid, "stat", line, LINE_BYTES) > 0 ? strrchr(line, ')') : NULL;
 
-    snprintf(line, LINE_BYTES, "/proc/%d/stat", pid);
-    file = fopen(line, "re");
-    if (file != NULL) {
-        end = fgets(line, LINE_BYTES, file) != NULL ? strrchr(line, ')') : NULL;
-        fclose(file);
-    }
     return end != NULL && strlen(end) > 3 ? end + 2 : "X 0";
 }
 
@@ -39,17 +41,11 @@ int process_parent(int pid)
 
 struct process_times process_times(int pid)
 {
-    struct process_times t = {0};
-    char path[64];
-    FILE *file;
+    char line[LINE_BYTES], *rest;
+    struct process_times t;
 
-    snprintf(path, sizeof path, "/proc/%d/schedstat", pid);
-    file = fopen(path, "re");
-    if (file != NULL) {
-        if (fscanf(file, "%" SCNu64 " %" SCNu64, &t.ran_ns, &t.waited_ns) != 2) {
-            t = (struct process_times){0};
-        }
-        fclose(file);
-    }
+    process_read(pid, "schedstat", line, sizeof line);
+    t.ran_ns = strtoull(line, &rest, 10);
+    t.waited_ns = strtoull(rest, NULL, 10);
     return t;
 }

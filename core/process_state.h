@@ -2,7 +2,11 @@
 #ifndef FLOTILLA_PROCESS_STATE_H
 #define FLOTILLA_PROCESS_STATE_H
 
+#include <stddef.h>
 #include <stdint.h>
+
+/* A file of /proc/PID, as read_string gives it: empty if the process is gone. */
+size_t process_read(int pid, const char *file, char *out, size_t size);
 
 /* The state of its first thread: R runs, S sleeps, D waits for a disk, T is
  * stopped, Z has ended; X: there is none, or nobody can tell. */

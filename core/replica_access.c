@@ -11,6 +11,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "core/replica_xattr.h"
 #include "core/replica_impl.h"
 
@@ -119,17 +120,9 @@ static bool find_denied(const struct replica *r, char path[PATH_BYTES + 8])
 static bool has_hot_journal(const struct replica_impl *im)
 {
     char path[PATH_BYTES + 8], first = 0;
-    bool is_hot;
-    int fd;
 
     replica_path(im, "-journal", path);
-    fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    if (fd < 0) {
-        return errno == EACCES;
-    }
-    is_hot = read(fd, &first, 1) == 1 && first != 0;
-    close(fd);
-    return is_hot;
+    return read_start(path, O_NOFOLLOW | O_NONBLOCK, &first, 1) < 0 ? errno == EACCES : first != 0;
 }
 
 bool replica_has_stray_journal(const struct replica_impl *im)

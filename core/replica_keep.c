@@ -20,6 +20,7 @@
 
 #include "core/db_place.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "core/replica_impl.h"
 
 #define KEEP_WAIT_MS 1000 /* for a program that is writing */
@@ -56,19 +57,6 @@ static bool has_room(const struct keep *k)
     bytes += stat(k->source, &st) == 0 ? (uint64_t)st.st_size : 0;
     bytes += stat(wal, &st) == 0 ? (uint64_t)st.st_size : 0;
     return replica_has_room(k->dir, bytes);
-}
-
-static int sync_folder(const char *path)
-{
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc;
-
-    if (fd < 0) {
-        return FLO_IO;
-    }
-    rc = fsync(fd) == 0 ? FLO_OK : flo_file_error(errno);
-    close(fd);
-    return rc;
 }
 
 /* ---- As a database --------------------------------------------------------------- */
@@ -115,21 +103,6 @@ static int copy_database(const struct keep *k)
 }
 
 /* ---- As bytes -------------------------------------------------------------------- */
-
-static int write_all(int fd, const uint8_t *p, size_t n)
-{
-    while (n > 0) {
-        ssize_t done = write(fd, p, n);
-        if (done < 0 && errno != EINTR) {
-            return flo_file_error(errno);
-        }
-        if (done > 0) {
-            p += done;
-            n -= (size_t)done;
-        }
-    }
-    return FLO_OK;
-}
 
 /* The database through SQLite's handle: closing one of our own would drop the locks
  * that this process has on it. */
@@ -247,7 +220,7 @@ static int name_it(const struct keep *k, const char *path)
     } else if (rename(k->part, path) != 0) { /* a file system without links */
         return FLO_IO;
     }
-    rc = sync_folder(k->dir);
+    rc = sync_path(k->dir);
     if (rc != FLO_OK) { /* the next attempt makes another copy */
         (void)unlink(path);
         (void)unlink(wal);
@@ -447,7 +420,7 @@ static int move_impostor(const struct replica_impl *im, const char *journal, cha
     (void)rename(journal, to);
     snprintf(to, sizeof to, "%s/%s", dir, name);
     (void)fchmodat(AT_FDCWD, to, KEPT_MODE, AT_SYMLINK_NOFOLLOW); /* another user's keeps its mode */
-    return sync_folder(folder);
+    return sync_path(folder);
 }
 
 /* With a WAL, one rename cannot move it. With other names, it is not ours to change. */
@@ -561,7 +534,7 @@ int replica_keep_side_file(struct replica *r, const char *suffix)
     }
     (void)fchmodat(AT_FDCWD, to, KEPT_MODE, AT_SYMLINK_NOFOLLOW);
     *strrchr(to, '/') = '\0';
-    return sync_folder(to);
+    return sync_path(to);
 }
 
 int replica_keep_strays(struct replica *r, bool suspects_wal)

@@ -26,6 +26,7 @@
 #include "core/db_place.h"
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "core/replica_xattr.h"
 #include "core/replica_impl.h"
 
@@ -49,8 +50,7 @@ static int write_error(struct replica *r, int err)
 
 static int write_page(struct replica *r, int fd, uint32_t pgno, uint8_t *image)
 {
-    off_t at = (off_t)(pgno - 1) * r->page_size;
-    ssize_t n;
+    uint64_t at = (uint64_t)(pgno - 1) * r->page_size;
     bool in_wal;
     int rc = FLO_OK;
 
@@ -66,9 +66,7 @@ static int write_page(struct replica *r, int fd, uint32_t pgno, uint8_t *image)
     if (rc != FLO_OK) {
         return replica_error(r, rc, "%s: page %u cannot be read", r->impl->path, pgno);
     }
-    n = pwrite(fd, image, r->page_size, at);
-    return n == (ssize_t)r->page_size ? FLO_OK
-                                      : write_error(r, n < 0 ? errno : ENOSPC);
+    return write_at(fd, image, r->page_size, at) == FLO_OK ? FLO_OK : write_error(r, errno);
 }
 
 static int write_pages(struct replica *r, int fd)

@@ -63,33 +63,7 @@ void input_skip(struct input *in, size_t n)
     in->offset += n;
 }
 
-int read_at(int fd, void *out, size_t n, uint64_t offset)
-{
-    for (size_t done = 0; done < n;) {
-        ssize_t got = pread(fd, (uint8_t *)out + done, n - done, (off_t)(offset + done));
-
-        if (got == 0 || (got < 0 && errno != EINTR)) {
-            return got == 0 ? FLO_CORRUPT : FLO_IO;
-        }
-        done += got > 0 ? (size_t)got : 0;
-    }
-    return FLO_OK;
-}
-
 /* ---- Writing ------------------------------------------------------------------------------- */
-
-int write_at(int fd, const void *data, size_t n, uint64_t offset)
-{
-    for (size_t done = 0; done < n;) {
-        ssize_t put = pwrite(fd, (const uint8_t *)data + done, n - done, (off_t)(offset + done));
-
-        if (put < 0 && errno != EINTR) {
-            return flo_file_error(errno);
-        }
-        done += put > 0 ? (size_t)put : 0;
-    }
-    return FLO_OK;
-}
 
 int write_unsynced(const char *path, const void *data, size_t n)
 {
@@ -102,17 +76,6 @@ int write_unsynced(const char *path, const void *data, size_t n)
     close(fd);
     if (rc != FLO_OK) {
         unlink(path);
-    }
-    return rc;
-}
-
-int sync_path(const char *path)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    int rc = fd >= 0 && fsync(fd) == 0 ? FLO_OK : flo_file_error(errno);
-
-    if (fd >= 0) {
-        close(fd);
     }
     return rc;
 }

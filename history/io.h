@@ -1,5 +1,5 @@
-/* What the readers and writers of history files have in common: reading through a buffer, writing
- * all of something, temporary files, and saying why something has failed. */
+/* What the readers and writers of history files have in common: reading through a buffer,
+ * temporary files, and saying why something has failed. */
 #ifndef FLOTILLA_HISTORY_IO_H
 #define FLOTILLA_HISTORY_IO_H
 
@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "core/buf.h"
+#include "core/fileio.h"
 #include "core/moment.h"
 
 #define INPUT_LOOK_MAX (8u << 20) /* that can be looked at at once */
@@ -29,15 +30,8 @@ int input_look(struct input *in, size_t n, const uint8_t **bytes);
 /* Pass over n of the bytes that were looked at. */
 void input_skip(struct input *in, size_t n);
 
-/* FLO_CORRUPT: the file ends before. FLO_FULL, FLO_IO: errno tells more. */
-int read_at(int fd, void *out, size_t n, uint64_t offset);
-int write_at(int fd, const void *data, size_t n, uint64_t offset);
-
 /* Make a file with these bytes, or none. FLO_FULL, FLO_IO, with errno. */
 int write_unsynced(const char *path, const void *data, size_t n);
-
-/* Of a file or a folder. FLO_FULL, FLO_IO. */
-int sync_path(const char *path);
 
 /* A file in that folder that has no name, and is gone once it is closed. -1 with errno. */
 int open_temporary(const char *folder);

@@ -22,6 +22,8 @@
 #include "cli/files.h"
 #include "cli/import.h"
 #include "core/db_place.h"
+#include "core/error.h"
+#include "core/fileio.h"
 #include "core/newfile.h"
 #include "core/replica.h"
 #include "dialect/dialect.h"
@@ -114,15 +116,6 @@ static int copy(sqlite3 *source, const char *path, bool is_new)
     return rc;
 }
 
-static int sync_folder(const char *folder)
-{
-    int fd = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int rc = fd >= 0 && fsync(fd) == 0 ? 0 : errno;
-
-    close(fd);
-    return rc;
-}
-
 /* Syncs the copy, because the cluster drops the database next. source: NULL for an empty file. */
 static int copy_out(sqlite3 *source, const char *to, mode_t mode)
 {
@@ -136,7 +129,7 @@ static int copy_out(sqlite3 *source, const char *to, mode_t mode)
         rc = errno;
     }
     if (rc == 0) {
-        rc = sync_folder(folder);
+        rc = sync_path(folder) == FLO_OK ? 0 : errno;
     } else if (fd >= 0) {
         unlink(part);
     }

@@ -18,6 +18,7 @@
 
 #include "cli/cli.h"
 #include "core/newfile.h"
+#include "core/process_state.h"
 
 #define SET_FLAGS SECCOMP_IOW(4, __u64) /* Linux 6.6: */
 #define SYNC_WAKE_UP 1                  /* caller and supervisor stay on one processor */
@@ -151,23 +152,11 @@ bool call_read_name(const struct call *c, uint64_t from, char to[PATH_MAX])
     return false;
 }
 
-void read_proc(unsigned pid, const char *file, char *text, size_t size)
-{
-    ssize_t n;
-    int fd;
-
-    snprintf(text, size, "/proc/%u/%s", pid, file);
-    fd = open(text, O_RDONLY | O_CLOEXEC);
-    n = read(fd, text, size - 1);
-    close(fd);
-    text[n > 0 ? n : 0] = '\0';
-}
-
 long long call_number(const struct call *c, const char *file, const char *key)
 {
     char text[1024], *found;
 
-    read_proc(c->n.pid, file, text, sizeof text);
+    process_read((int)c->n.pid, file, text, sizeof text);
     found = strstr(text, key);
     return found != NULL ? strtoll(found + strlen(key), NULL, 0) : -1;
 }
@@ -178,8 +167,8 @@ int call_umask_if_like_us(const struct call *c)
     char ours[8192], theirs[8192];
     const char *mask;
 
-    read_proc((unsigned)getpid(), "status", ours, sizeof ours);
-    read_proc(c->n.pid, "status", theirs, sizeof theirs);
+    process_read(getpid(), "status", ours, sizeof ours);
+    process_read((int)c->n.pid, "status", theirs, sizeof theirs);
     for (size_t i = 0; i < sizeof keys / sizeof *keys; i++) {
         const char *a = strstr(ours, keys[i]), *b = strstr(theirs, keys[i]);
 

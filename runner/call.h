@@ -38,9 +38,6 @@ void call_forbid_repeat(const struct call *c);
 bool call_read(const struct call *c, uint64_t from, void *to, size_t n);
 bool call_read_name(const struct call *c, uint64_t from, char to[PATH_MAX]);
 
-/* The beginning of a process's file in /proc, with a NUL after it; "" if it cannot be read. */
-void read_proc(unsigned pid, const char *file, char *text, size_t size);
-
 /* The number behind `key` in a file of the caller's in /proc; -1: there is none. */
 long long call_number(const struct call *c, const char *file, const char *key);
 

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "core/process_state.h"
 #include "runner/session.h"
 
 #define AGAIN_MS 100 /* a program can install a handler at any time */
@@ -44,7 +45,7 @@ static bool is_static(unsigned pid)
 {
     Elf64_auxv_t vector[64] = {0};
 
-    read_proc(pid, "auxv", (char *)vector, sizeof vector);
+    process_read((int)pid, "auxv", (char *)vector, sizeof vector);
     for (size_t i = 0; i < sizeof vector / sizeof *vector && vector[i].a_type != AT_NULL; i++) {
         if (vector[i].a_type == AT_BASE) { /* the dynamic linker's address */
             return vector[i].a_un.a_val == 0;
@@ -66,7 +67,7 @@ static bool is_go(unsigned pid)
     static const char note[] = "\4\0\0\0Go\0";
     char head[4096] = "";
 
-    read_proc(pid, "exe", head, sizeof head);
+    process_read((int)pid, "exe", head, sizeof head);
     return memmem(head, sizeof head, note, sizeof note) != NULL;
 }
 
@@ -85,7 +86,7 @@ bool handlers_guard(struct call *c)
     if (!is_needed) {
         return true;
     }
-    read_proc(c->n.pid, "status", status, sizeof status);
+    process_read((int)c->n.pid, "status", status, sizeof status);
     pid = (pid_t)field(status, "\nTgid:", 10);
     if ((field(status, "\nSigCgt:", 16) & ~HARMLESS) == 0 || !call_is_waiting(c)) {
         return false;

@@ -28,5 +28,5 @@ runner_flotilla_run_so_LDADD = runner/libpreload.a
 # What it does not export.
 noinst_LIBRARIES += runner/libpreload.a
 runner_libpreload_a_SOURCES = $(file_op_sources) core/db_name.c core/db_place.c core/plain_text.c \
-    core/posfile.c core/wal.c
+    core/clock.c core/fileio.c core/posfile.c core/wal.c
 runner_libpreload_a_CFLAGS = $(WARN_CFLAGS) $(XXHASH_CFLAGS) -fPIC -ffunction-sections -Wp,-U_FORTIFY_SOURCE

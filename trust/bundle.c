@@ -17,6 +17,7 @@
 #include <sodium.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "trust/pem.h"
 
 /* ---- What the certificate says ------------------------------------------------------- */
@@ -260,7 +261,7 @@ static int read_private(const char *path, char *text, size_t max)
         close(fd);
         return FLO_IDENTITY;
     }
-    n = read(fd, text, max - 1);
+    n = read_all(fd, text, max - 1);
     close(fd);
     text[n > 0 ? n : 0] = '\0';
     return n < 0 ? FLO_IO : FLO_OK;

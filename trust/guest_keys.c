@@ -16,6 +16,7 @@
 #include "core/db_place.h"
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "core/nodefile.h"
 #include "core/posfile.h"
 #include "core/secure.h"
@@ -175,7 +176,7 @@ static int replace(const char *dir, const char *path, const char *text, mode_t m
         return FLO_IO;
     }
     ok = set_owner(fd, dir, group) && fchmod(fd, mode) == 0 &&
-         write(fd, text, TEXT_BYTES) == TEXT_BYTES && fsync(fd) == 0 && move_in(beside, path);
+         write_all(fd, text, TEXT_BYTES) == FLO_OK && fsync(fd) == 0 && move_in(beside, path);
     saved = errno;
     close(fd);
     if (!ok) {

@@ -13,6 +13,8 @@
 
 #include "cli/files.h"
 #include "cli/sql/sql.h"
+#include "core/error.h"
+#include "core/fileio.h"
 
 #define LINE_BYTES_MAX (64u << 10) /* longer entries are not saved */
 
@@ -38,14 +40,8 @@ static char *find_path(void)
 /* A descriptor, or -1 after giving up. */
 static int open_file(int flags)
 {
-    int fd;
+    int fd = file_make_folders(path, 0, 0700, false, "") ? file_open(path, flags | O_CREAT, 0600) : -1;
 
-    for (char *slash = path; (slash = strchr(slash + 1, '/')) != NULL;) {
-        *slash = '\0';
-        mkdir(path, 0700); /* if it fails and matters, so does the next step */
-        *slash = '/';
-    }
-    fd = file_open(path, flags | O_CREAT, 0600);
     if (fd < 0) {
         give_up(NULL);
     } else if (fchmod(fd, 0600) != 0) {
@@ -129,8 +125,7 @@ void sql_history_add(const char *entry)
     int fd = path != NULL && n > 0 && n <= LINE_BYTES_MAX ? open_file(O_WRONLY | O_APPEND) : -1;
 
     if (fd >= 0) {
-        errno = ENOSPC; /* a short write sets none */
-        if (write(fd, line, n) != (ssize_t)n) {
+        if (write_all(fd, line, n) != FLO_OK) {
             give_up(strerror(errno));
         }
         close(fd);

@@ -10,6 +10,7 @@
 #include "core/buf.h"
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "daemon/base/log.h"
 #include "daemon/base/shortage.h"
 #include "daemon/status/sickness.h"
@@ -94,7 +95,7 @@ static bool write_note(const char *dir, struct log_place committed)
     if (fd < 0) {
         return false;
     }
-    is_written = pwrite(fd, note, sizeof note, 0) == (ssize_t)sizeof note;
+    is_written = write_at(fd, note, sizeof note, 0) == FLO_OK;
     close(fd);
     return is_written;
 }
@@ -104,16 +105,10 @@ struct log_place disk_probe_noted(const char *dir)
     char path[DIRFILE_PATH_BYTES];
     uint8_t note[NOTE_BYTES];
     bool is_valid;
-    int fd;
 
     dirfile_path(dir, NOTE_FILE, path);
-    fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return (struct log_place){0};
-    }
-    is_valid = pread(fd, note, sizeof note, 0) == (ssize_t)sizeof note &&
+    is_valid = read_start(path, 0, note, sizeof note) == (ssize_t)sizeof note &&
                load_u64(note + NOTE_CHECK_AT) == XXH3_64bits(note, NOTE_CHECK_AT);
-    close(fd);
     return is_valid ? (struct log_place){load_u64(note), load_u64(note + 8)} : (struct log_place){0};
 }
 

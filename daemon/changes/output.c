@@ -1,12 +1,11 @@
 /* See output.h. */
 #include "daemon/changes/output.h"
 
-#include <errno.h>
 #include <sodium.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "daemon/sql/value.h"
 
 #define WRITE_BYTES (32u << 10)
@@ -36,15 +35,10 @@ static void keep_error(struct output *o, int rc)
 
 int output_flush(struct output *o)
 {
-    while (o->rc == FLO_OK && o->frames.len > 0) {
-        ssize_t n = write(o->fd, o->frames.data, o->frames.len);
-
-        if (n >= 0) {
-            buf_consume(&o->frames, (size_t)n);
-        } else if (errno != EINTR) {
-            o->rc = FLO_SHUTDOWN;
-        }
+    if (o->rc == FLO_OK && write_all(o->fd, o->frames.data, o->frames.len) != FLO_OK) {
+        o->rc = FLO_SHUTDOWN;
     }
+    o->frames.len = 0;
     return o->rc;
 }
 

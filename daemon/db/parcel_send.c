@@ -5,12 +5,11 @@
  *  - a link is lost, or the member starts anew: from where it is again */
 #include "daemon/db/parcel_replicate_impl.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "daemon/base/node.h"
 #include "daemon/db/parcels.h"
 #include "daemon/members/voters.h"
@@ -151,19 +150,8 @@ static void answered(struct peer_request *ask, const struct wire_msg *m, int rc)
 static void read_run(struct job *job)
 {
     struct piece *p = (struct piece *)job;
-    size_t done = 0;
 
-    p->rc = FLO_OK;
-    while (done < p->n && p->rc == FLO_OK) {
-        ssize_t got = pread(p->to->spread->fd, p->bytes + done, p->n - done,
-                            (off_t)(p->at + done));
-
-        if (got > 0) {
-            done += (size_t)got;
-        } else if (got == 0 || errno != EINTR) {
-            p->rc = FLO_IO;
-        }
-    }
+    p->rc = read_at(p->to->spread->fd, p->bytes, p->n, p->at) == FLO_OK ? FLO_OK : FLO_IO;
 }
 
 static void read_done(struct job *job)

@@ -15,6 +15,7 @@
 
 #include "core/dirfile.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "daemon/journal/configuration.h"
 
 static int fail(struct journal *j, int rc, const char *why)
@@ -58,21 +59,6 @@ static int make(struct journal *j, const char *dir, const struct raft_configurat
 
 #define DISOWNED "disowned"
 #define NAMES 100 /* tried for what is set aside */
-
-/* dir's own name is on the disk before anybody relies on what is in it. */
-static int sync_name(const char *dir)
-{
-    char path[DIRFILE_PATH_BYTES];
-    int fd, rc;
-
-    dirfile_path(dir, "..", path);
-    fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    rc = fd >= 0 && fsync(fd) == 0 ? FLO_OK : FLO_IO;
-    if (fd >= 0) {
-        close(fd);
-    }
-    return rc;
-}
 
 /* As DIR.KIND-TIME, or a little later if that is taken. */
 static int set_aside(const char *what, const char *dir, const char *kind, char *kept,
@@ -131,6 +117,7 @@ int journal_replace(struct journal *j, const char *dir, const struct journal_con
     }
     rc = format1_close_door(begun, c, true);
     rc = rc != FLO_OK ? rc : swap_in(begun, dir, kind, kept, kept_size);
+    /* dir's own name is on the disk before anybody relies on what is in it. */
     if (rc == FLO_OK && sync_name(dir) != FLO_OK) {
         /* The disk may never get the names, whatever the next sync says: all of it once more. */
         (void)renameat2(AT_FDCWD, kept, AT_FDCWD, dir, RENAME_EXCHANGE);

@@ -27,6 +27,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "daemon/journal/format1_impl.h"
 
 #define FILE_MAX (1u << 30)
@@ -141,8 +142,7 @@ static int slurp(const struct read *r, const char *name, uint8_t **out, size_t *
 {
     int fd = openat(r->dir, name, O_RDONLY | O_CLOEXEC);
     struct stat st;
-    size_t done = 0;
-    ssize_t n = 1;
+    ssize_t n;
 
     if (fd < 0 || fstat(fd, &st) != 0 || st.st_size > FILE_MAX) {
         int rc = fd < 0 && errno == ENOENT ? FLO_NOTFOUND : FLO_IO;
@@ -154,17 +154,14 @@ static int slurp(const struct read *r, const char *name, uint8_t **out, size_t *
         return rc;
     }
     *out = raft_malloc((size_t)st.st_size + 8);
-    while (*out != NULL && n > 0 && done < (size_t)st.st_size) {
-        n = pread(fd, *out + done, (size_t)st.st_size - done, (off_t)done);
-        done += n > 0 ? (size_t)n : 0;
-    }
+    n = *out != NULL ? read_all(fd, *out, (size_t)st.st_size) : -1;
     close(fd);
-    if (*out == NULL || n < 0) {
+    if (n < 0) {
         snprintf(r->why, r->why_size, "%s: %s", name, strerror(errno));
         raft_free(*out);
         return *out == NULL ? FLO_NOMEM : FLO_IO;
     }
-    *size = done;
+    *size = (size_t)n;
     return FLO_OK;
 }
 
@@ -497,7 +494,7 @@ static int write_door(int dir, const uint8_t *bytes, size_t n)
     if (fd < 0) {
         return flo_file_error(errno);
     }
-    if (pwrite(fd, bytes, n, 0) != (ssize_t)n || fsync(fd) != 0 ||
+    if (write_at(fd, bytes, n, 0) != FLO_OK || fsync(fd) != 0 ||
         renameat(dir, "metadata.new", dir, "metadata1") != 0 || fsync(dir) != 0) {
         rc = flo_file_error(errno);
     }

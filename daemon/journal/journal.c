@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "daemon/journal/journal_impl.h"
 
 #define KEEP_BYTES (1u << 20)   /* of the buffer, between two writes */
@@ -47,23 +48,6 @@ int journal_fail(struct journal *j, uint64_t file, const char *what)
 
 /* ---- Frames --------------------------------------------------------------------------- */
 
-int journal_write(int fd, const uint8_t *data, size_t n, uint64_t at)
-{
-    while (n > 0) {
-        ssize_t put = pwrite(fd, data, n, (off_t)at);
-
-        if (put < 0 && errno != EINTR) {
-            return -1;
-        }
-        if (put > 0) {
-            data += put;
-            n -= (size_t)put;
-            at += (uint64_t)put;
-        }
-    }
-    return 0;
-}
-
 /* The n bytes behind the last ones are written. */
 static void move_on(struct journal *j, struct journal_end *e, const uint8_t *data, size_t n)
 {
@@ -84,7 +68,7 @@ static int write_frame(struct journal *j, struct journal_end *e, size_t begin,
 {
     int rc = frame_end(&j->out, begin, kind, j->number, e->salt + e->at + begin);
 
-    if (rc == FLO_OK && journal_write(e->fd, j->out.data, j->out.len, e->at) != 0) {
+    if (rc == FLO_OK && write_at(e->fd, j->out.data, j->out.len, e->at) != FLO_OK) {
         rc = journal_fail(j, e->file, "write");
         e->litter = true;
     }
@@ -204,7 +188,7 @@ static int clean_up(struct journal *j, struct journal_end *e)
 {
     static const uint8_t none[FRAME_HEAD];
 
-    if (e->litter && journal_write(e->fd, none, sizeof none, e->at) != 0) {
+    if (e->litter && write_at(e->fd, none, sizeof none, e->at) != FLO_OK) {
         return journal_fail(j, e->file, "write");
     }
     e->litter = false;
@@ -254,7 +238,7 @@ int journal_prepare(int dir, uint64_t bytes)
     /* Written, not only allocated: else each frame would change the file system's own
      * records, too. */
     for (uint64_t at = 0; at < bytes && rc == 0; at += sizeof zeros) {
-        rc = journal_write(fd, zeros, sizeof zeros, at);
+        rc = write_at(fd, zeros, sizeof zeros, at);
     }
     if (rc != 0 || fsync(fd) != 0 || renameat(dir, JOURNAL_ZEROS, dir, JOURNAL_ROOM) != 0) {
         error = errno;

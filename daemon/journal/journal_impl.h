@@ -19,9 +19,6 @@ int journal_fail(struct journal *j, uint64_t file, const char *what);
 /* Names that were given or taken are on the disk. FLO_IO: the node has to end. file: for errmsg. */
 int journal_sync_names(struct journal *j, uint64_t file);
 
-/* All of it, or -1 with errno. */
-int journal_write(int fd, const uint8_t *data, size_t n, uint64_t at);
-
 /* -1: the file system does not have that. */
 int journal_open_direct(const struct journal *j, const char *name);
 

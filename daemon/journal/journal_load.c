@@ -11,7 +11,6 @@
  * FLO_CORRUPT. errmsg names file, place, and the last entry before it; raft is given what
  * was whole until then. */
 #include <dirent.h>
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,6 +21,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
+#include "core/fileio.h"
 #include "daemon/journal/configuration.h"
 #include "daemon/journal/journal_impl.h"
 
@@ -160,6 +160,7 @@ static void populate(uint8_t *data, size_t n)
 static int read_file(struct load *l, struct block *b, int fd)
 {
     struct stat st;
+    ssize_t n;
 
     if (fstat(fd, &st) != 0) {
         return journal_fail(l->j, b->file, "size");
@@ -169,17 +170,11 @@ static int read_file(struct load *l, struct block *b, int fd)
         return FLO_NOMEM;
     }
     populate(b->data, (size_t)st.st_size);
-    while (b->size < (size_t)st.st_size) {
-        ssize_t n = pread(fd, b->data + b->size, (size_t)st.st_size - b->size,
-                          (off_t)b->size);
-        if (n < 0 && errno != EINTR) {
-            return journal_fail(l->j, b->file, "read");
-        }
-        if (n == 0) {
-            break;
-        }
-        b->size += n > 0 ? (size_t)n : 0;
+    n = read_all(fd, b->data, (size_t)st.st_size);
+    if (n < 0) {
+        return journal_fail(l->j, b->file, "read");
     }
+    b->size = (size_t)n;
     return FLO_OK;
 }
 
@@ -487,7 +482,7 @@ static int write_again(struct load *l)
     (void)unlinkat(l->j->dir, JOURNAL_BEGUN, 0);
     rc = journal_sync_names(l->j, b->file);
     rc = rc != FLO_OK ? rc : open_end(l->j);
-    if (rc == FLO_OK && journal_write(e->fd, b->data + at, e->at - at, at) != 0) {
+    if (rc == FLO_OK && write_at(e->fd, b->data + at, e->at - at, at) != FLO_OK) {
         rc = journal_fail(l->j, b->file, "write");
     }
     return rc;
