@@ -1,7 +1,9 @@
 # What extension, daemon and command share.
 
 noinst_LIBRARIES += core/libcore.a
-core_libcore_a_SOURCES = \
+# The extension is built from core_sources, so that it does not need iconv.
+core_libcore_a_SOURCES = $(core_sources) core/textfile.c core/textfile.h
+core_sources = \
     core/address.c core/address.h \
     core/buf.c core/buf.h \
     core/changes_ask.c core/changes_ask.h core/changes_frame.c core/changes_frame.h \
@@ -50,7 +52,6 @@ core_libcore_a_SOURCES = \
     core/secure.c core/secure.h \
     core/setting_lines.c core/setting_lines.h \
     core/sigbus.c core/sigbus.h core/statx.h \
-    core/textfile.c core/textfile.h \
     core/tripwire.c core/tripwire.h \
     core/txn_builder.c core/txn_builder.h \
     core/wal.c core/wal.h \

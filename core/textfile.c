@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <iconv.h>
 #include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,105 +11,54 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define FILE_BYTES_MAX (1u << 20)
+#include "core/fileio.h"
 
-static void *fail(char *error, const char *path, const char *why)
-{
-    snprintf(error, TEXTFILE_ERROR_BYTES, "%s: cannot read it: %s", path, why);
-    return NULL;
-}
+#define FILE_BYTES_MAX (1 << 20)
+#define TEXT_BYTES_MAX (FILE_BYTES_MAX / 2 * 3) /* two bytes of UTF-16 become at most three */
 
-static int open_file(const char *path, bool at_once)
+/* Returns NULL, or why it cannot be read. bytes has room for one more than FILE_BYTES_MAX. */
+static const char *read_bytes(const char *path, bool at_once, char *bytes, size_t *n)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | (at_once ? O_NONBLOCK : 0));
+    const char *why = NULL;
     struct stat st;
+    ssize_t got = 0;
 
-    if (fd >= 0 && at_once && (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode))) {
-        close(fd);
-        errno = EINVAL;
-        return -1;
+    if (fd < 0) {
+        return strerror(errno);
     }
-    return fd;
+    if (at_once && (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode))) {
+        why = "it is not a file";
+    } else if ((got = read_all(fd, bytes, FILE_BYTES_MAX + 1)) < 0) {
+        why = strerror(errno);
+    } else if (got > FILE_BYTES_MAX) {
+        why = "it is larger than 1 MiB: is it the right file?";
+    }
+    close(fd);
+    *n = (size_t)got;
+    return why;
 }
 
-/* All of fd, with NULs behind it: the end of a text in either encoding, and room for a line end. */
-static uint8_t *read_all(int fd, const char *path, size_t *n, char *error)
+/* Returns NULL, or why the n bytes cannot be converted. n becomes the length of text. */
+static const char *decode(char *bytes, size_t *n, char *text)
 {
-    uint8_t *bytes = calloc(1, FILE_BYTES_MAX + 4);
-    ssize_t got = 1;
+    size_t mark = strncmp(bytes, "\xef\xbb\xbf", 3) == 0 ? 3 : 0, room = TEXT_BYTES_MAX;
+    iconv_t converter;
+    bool is_valid;
 
-    for (*n = 0; bytes != NULL && got != 0 && *n <= FILE_BYTES_MAX; *n += (size_t)got) {
-        got = read(fd, bytes + *n, FILE_BYTES_MAX + 1 - *n);
-        if (got < 0) {
-            int reason = errno;
-
-            free(bytes);
-            return fail(error, path, strerror(reason));
-        }
+    if (strncmp(bytes, "\xff\xfe", 2) != 0 && strncmp(bytes, "\xfe\xff", 2) != 0) {
+        *n -= mark;
+        memcpy(text, bytes + mark, *n);
+        return NULL;
     }
-    if (bytes != NULL && *n > FILE_BYTES_MAX) {
-        free(bytes);
-        return fail(error, path, "it is larger than 1 MiB: is it the right file?");
+    converter = iconv_open("UTF-8", "UTF-16");
+    if ((intptr_t)converter == -1) {
+        return "this machine's iconv cannot convert UTF-16: save the file as UTF-8 text";
     }
-    return bytes != NULL ? bytes : fail(error, path, "out of memory");
-}
-
-/* ---- Encodings --------------------------------------------------------------------- */
-
-static size_t put_utf8(char *out, uint32_t c)
-{
-    static const uint8_t first[] = {0, 0, 0xc0, 0xe0, 0xf0};
-    size_t n = c < 0x80 ? 1 : c < 0x800 ? 2 : c < 0x10000 ? 3 : 4;
-
-    for (size_t i = n; i-- > 1; c >>= 6) {
-        out[i] = (char)(0x80 | (c & 0x3f));
-    }
-    out[0] = (char)(first[n] | c);
-    return n;
-}
-
-static uint32_t unit_at(const uint8_t *bytes, size_t n, size_t i, bool big)
-{
-    return i + 1 < n ? (uint32_t)bytes[i + big] | (uint32_t)bytes[i + !big] << 8 : 0;
-}
-
-/* Half of a pair stays a character that no name has. */
-static char *from_utf16(const uint8_t *bytes, size_t n, bool big, size_t *n_text)
-{
-    char *text = malloc(n / 2 * 3 + 2); /* a pair, 4 bytes, becomes 4; and a last line end */
-
-    *n_text = 0;
-    for (size_t i = 0; text != NULL && i + 1 < n; i += 2) {
-        uint32_t c = unit_at(bytes, n, i, big);
-        uint32_t low = unit_at(bytes, n, i + 2, big);
-
-        if (c >> 10 == 0xd800 >> 10 && low >> 10 == 0xdc00 >> 10) {
-            c = 0x10000 + ((c & 0x3ff) << 10) + (low & 0x3ff);
-            i += 2;
-        }
-        *n_text += put_utf8(text + *n_text, c);
-    }
-    if (text != NULL) {
-        text[*n_text] = '\0';
-    }
-    return text;
-}
-
-/* Takes over bytes. NULL without memory. */
-static char *decode(uint8_t *bytes, size_t *n)
-{
-    bool little = *n >= 2 && bytes[0] == 0xff && bytes[1] == 0xfe;
-    bool big = *n >= 2 && bytes[0] == 0xfe && bytes[1] == 0xff;
-    char *text = (char *)bytes;
-
-    if (little || big) {
-        text = from_utf16(bytes + 2, *n - 2, big, n);
-        free(bytes);
-    } else if (*n >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0) {
-        *n -= 3;
-        memmove(text, text + 3, *n + 1);
-    }
-    return text;
+    is_valid = iconv(converter, &bytes, n, &text, &room) != (size_t)-1;
+    iconv_close(converter);
+    *n = TEXT_BYTES_MAX - room;
+    return is_valid ? NULL : "it is not valid UTF-16: save the file as UTF-8 text";
 }
 
 static unsigned line_of(const char *text, const char *at)
@@ -123,19 +73,18 @@ static unsigned line_of(const char *text, const char *at)
 
 char *textfile_read(const char *path, bool at_once, char error[TEXTFILE_ERROR_BYTES])
 {
-    int fd = open_file(path, at_once);
-    uint8_t *bytes;
-    char *text;
-    size_t n;
+    char *bytes = calloc(1, FILE_BYTES_MAX + 1), *text = calloc(1, TEXT_BYTES_MAX + sizeof "\n");
+    size_t n = 0;
+    const char *why = bytes != NULL && text != NULL ? read_bytes(path, at_once, bytes, &n) : "out of memory";
 
-    if (fd < 0) {
-        return fail(error, path, errno == EINVAL ? "it is not a file" : strerror(errno));
+    if (why == NULL) {
+        why = decode(bytes, &n, text);
     }
-    bytes = read_all(fd, path, &n, error);
-    close(fd);
-    text = bytes != NULL ? decode(bytes, &n) : NULL;
-    if (text == NULL) {
-        return bytes != NULL ? fail(error, path, "out of memory") : NULL;
+    free(bytes);
+    if (why != NULL) {
+        snprintf(error, TEXTFILE_ERROR_BYTES, "%s: cannot read it: %s", path, why);
+        free(text);
+        return NULL;
     }
     for (char *cr = text; (cr = memchr(cr, '\r', n - (size_t)(cr - text))) != NULL; cr++) {
         *cr = cr[1] == '\n' ? ' ' : '\n';
@@ -149,7 +98,6 @@ char *textfile_read(const char *path, bool at_once, char error[TEXTFILE_ERROR_BY
     }
     if (n > 0 && text[n - 1] != '\n') {
         text[n] = '\n';
-        text[n + 1] = '\0';
     }
     return text;
 }

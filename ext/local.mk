@@ -32,7 +32,7 @@ extension_sources = \
 # npm/install.js compiles core/ and ext/ in the same way. package.json leaves out some files of core/ that
 # only the programs use.
 ext_flotilla_so_SOURCES = $(extension_sources) \
-    $(core_libcore_a_SOURCES)
+    $(core_sources)
 ext_flotilla_so_CPPFLAGS = $(AM_CPPFLAGS) \
     -include $(srcdir)/ext/host_sqlite.h
 ext_flotilla_so_CFLAGS = $(AM_CFLAGS) -fPIC -fvisibility=hidden $(EXT_TLS)

@@ -44,39 +44,19 @@ static bool begins_with(const struct buf *b, const char *bytes)
     return b->len >= strlen(bytes) && memcmp(b->data, bytes, strlen(bytes)) == 0;
 }
 
-/* Returns NULL if the file needs no conversion. Without a byte order mark, UTF-16 and UTF-32 are
- * recognized by the zero bytes in ASCII characters. */
-static const char *guess_encoding(const struct buf *b)
+static bool is_kept(const struct sql_file *f)
 {
-    uint8_t p[LOOK_BYTES] = {1, 1, 1, 1};
-
-    memcpy(p, b->data, b->len < sizeof p ? b->len : sizeof p);
-    if (begins_with(b, "\xff\xfe") || (p[0] != 0 && p[1] == 0 && p[3] == 0)) {
-        return p[2] == 0 && p[3] == 0 ? "UTF-32LE" : "UTF-16LE";
-    }
-    return begins_with(b, "\xfe\xff") || (p[0] == 0 && p[1] != 0 && p[2] == 0) ? "UTF-16BE" : NULL;
+    return f->encoding != NULL && strcmp(f->encoding, SQL_AS_IT_IS) == 0;
 }
 
 static int look_at_start(struct sql_file *f)
 {
-    static const char *const others[][2] = {
-        {"PK\3\4", "a workbook or a ZIP file; save the sheet as CSV"},
-        {"\xd0\xcf\x11\xe0", "an Excel workbook; save the sheet as CSV"},
-        {"\x1f\x8b", "compressed with gzip; unpack it first"},
-        {"SQLite format 3", "a database, not a text file; use 'flotilla import'"}};
-
-    for (size_t i = 0; i < COUNT(others); i++) {
-        if (begins_with(&f->raw, others[i][0])) {
-            complain("%s is %s", f->name, others[i][1]);
-            return CLI_REFUSED;
-        }
-    }
-    if (f->encoding == NULL) {
-        f->encoding = guess_encoding(&f->raw);
-    } else if (strcmp(f->encoding, SQL_AS_IT_IS) != 0 && begins_with(&f->raw, SQL_BOM)) {
+    if (f->encoding == NULL && (begins_with(&f->raw, "\xff\xfe") || begins_with(&f->raw, "\xfe\xff"))) {
+        f->encoding = "UTF-16";
+    } else if (!is_kept(f) && begins_with(&f->raw, SQL_BOM)) {
         f->encoding = NULL; /* the file says that it is UTF-8 */
     }
-    if (f->encoding == NULL || strcmp(f->encoding, SQL_AS_IT_IS) == 0) {
+    if (f->encoding == NULL || is_kept(f)) {
         return CLI_OK;
     }
     f->converter = iconv_open("UTF-8", f->encoding);
@@ -112,6 +92,15 @@ static int convert(struct sql_file *f)
     return CLI_OK;
 }
 
+/* UTF-16 without its mark can pass for UTF-8, but has a NUL byte by the end of its first line. So
+ * have UTF-32, workbooks and databases. */
+static bool begins_as_text(const struct buf *b)
+{
+    const char *text = (const char *)b->data;
+
+    return b->len == 0 || strlen(text) == b->len || strlen(text) > strcspn(text, "\r\n") + 1;
+}
+
 static int decode(struct sql_file *f)
 {
     int rc = f->has_begun ? CLI_OK : look_at_start(f);
@@ -121,6 +110,11 @@ static int decode(struct sql_file *f)
     } else {
         sql_append(&f->bytes, (char *)f->raw.data, f->raw.len);
         f->raw.len = 0;
+    }
+    if (rc == CLI_OK && !f->has_begun && !is_kept(f) && !begins_as_text(&f->bytes)) {
+        complain("%s has a NUL byte at its start, so it is neither UTF-8 text nor UTF-16 with a byte-order "
+                 "mark; save it as UTF-8 text, or a workbook as CSV", f->name);
+        rc = CLI_REFUSED;
     }
     if (!f->has_begun && begins_with(&f->bytes, SQL_BOM)) {
         f->at = strlen(SQL_BOM);

@@ -196,7 +196,7 @@ struct sql_file
     bool ended;      /* no more will come */
 };
 
-/* path NULL: standard input. encoding NULL: UTF-16 if it looks so. A byte order mark is dropped.
+/* path NULL: standard input. encoding NULL: UTF-8, or UTF-16 with its byte order mark. A mark is dropped.
  * It needs closing only after CLI_OK. */
 int sql_file_open(struct sql_file *f, const char *path, const char *encoding);
 void sql_file_close(struct sql_file *f);

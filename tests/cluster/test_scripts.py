@@ -177,12 +177,13 @@ class TestScripts(ScriptTest):
 
     def test_a_script_as_editors_save_it(self):
         script = ".mode list\n-- it's\nSELECT hex('é\n');\n"
-        for saved in (script.encode("utf-8-sig"), script.encode("utf-16"), script.encode("utf-16-be"),
+        for saved in (script.encode("utf-8-sig"), script.encode("utf-16"), ("\ufeff" + script).encode("utf-16-be"),
                       script.replace("\n", "\r\n"), script.replace("\n", "\r"),
                       ".mode list\rSELECT hex('é\n'\r-- a\r);\r"):
             self.assertEqual(self.feed(saved).stdout, b"C3A90A\n")
         self.assertRegex(self.feed(script.encode("cp1252"), code=USAGE).stderr, b"line 3: .*Windows-1252")
-        self.assertIn(b"NUL", self.feed("DELETE FROM t \0WHERE 0\n;", code=REFUSED).stderr)
+        for broken in "DELETE FROM t \0WHERE 0\n;", "DELETE\nFROM t \0WHERE 0\n;", script.encode("utf-16-be"):
+            self.assertIn(b"NUL", self.feed(broken, code=REFUSED).stderr)
 
     def test_every_role_may_ask_every_pragma_that_only_reads(self):
         names = {name.decode() for name, in self.rows("PRAGMA pragma_list")}

@@ -32,9 +32,10 @@ class TestImport(ScriptTest):
         return list(csv.reader(io.StringIO(done.stdout.decode(), newline=""))), done.stderr.decode()
 
     def test_separators_line_ends_and_encodings(self):
-        encodings = itertools.cycle(["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-8"])
+        encodings = itertools.cycle([("", "utf-8"), *(("\ufeff", e) for e in ("utf-8", "utf-16-le", "utf-16-be")), ("", "utf-8")])
         for separator, end in itertools.product(",;\t|", ["\n", "\r\n", "\r", "\r\r\n"]):
-            data = saved([[], *SHEET[:2], [], [" "], *SHEET[2:], []], separator, end).encode(next(encodings))
+            mark, encoding = next(encodings)
+            data = (mark + saved([[], *SHEET[:2], [], [" "], *SHEET[2:], []], separator, end)).encode(encoding)
             self.assertEqual(self.imported(data), (SHEET, ""), data)
         self.assertEqual(self.imported("sep=:\n" + saved(SHEET, ":")), (SHEET, ""))
         self.assertEqual(self.imported(saved(SHEET).encode("utf-8-sig"), "--encoding cp1252"), (SHEET, ""))
@@ -48,8 +49,15 @@ class TestImport(ScriptTest):
                 (saved([["Prices", "", ""], *SHEET]), ":1: .*title", "--skip 1")):
             self.assertRegex(self.run_sql(f".import {self.file('a.csv', data)} n", code=REFUSED), f"{cause}.*{cure}")
             self.assertEqual(self.imported(data, cure), (SHEET, ""))
-        for data, cause in ((b"PK\3\4abc", "workbook"), (b"\xff\xfea\0b", "UTF-16"), ("May, 2026\n" + saved(SHEET), "title")):
+        for data, cause in ((b"PK\3\4\x14\0", "workbook"), (b"\xff\xfea\0b", "UTF-16"), ("May, 2026\n" + saved(SHEET), "title")):
             self.assertIn(cause, self.run_sql(f".import {self.file('a.csv', data)} n", code=REFUSED))
+
+    def test_an_encoding_without_its_mark_is_refused_until_it_is_named(self):
+        for rows, encoding in itertools.product((SHEET, [["имя"], ["да"]]), ("utf-16le", "utf-16be", "utf-32")):
+            data = saved(rows).encode(encoding)
+            self.assertRegex(self.run_sql(f".import {self.file('a.csv', data)} n", code=REFUSED),
+                             "neither UTF-8 text nor UTF-16 with a byte-order mark; save it as")
+            self.assertEqual(self.imported(data, f"--encoding {encoding}"), (rows, ""))
 
     def test_a_separator_is_not_chosen_to_fit_the_table(self):
         path = self.file("a.csv", "name;price;n\na;1,5;3\nb;2,5;4\n")

@@ -458,6 +458,8 @@ static void encodings(void **state)
     assert_string_equal(got.cluster, "\xc3\xa9");
     assert_int_equal(parse_bytes(wide, widen("id = 1;", false, wide)), 2);
     assert_non_null(strstr(err, "/conf:1: there is a NUL byte: save the file as UTF-8 text"));
+    assert_int_equal(PARSE_BYTES("\xff\xfe" "#\0\x3d\xd8\n\0"), 2);
+    assert_non_null(strstr(err, "it is not valid UTF-16: save the file as UTF-8 text"));
     assert_int_equal(PARSE_BYTES("id = 1;\n\0"), 2);
     assert_non_null(strstr(err, "/conf:2: there is a NUL byte"));
 }
