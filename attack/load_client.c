@@ -14,6 +14,7 @@
 
 #include "attack/load.h"
 #include "cli/process.h"
+#include "core/clock.h"
 
 #define NAP_MS 1
 #define READY_MS 60000
@@ -32,10 +33,7 @@ struct client
 
 int64_t load_now_ns(void)
 {
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000000000 + t.tv_nsec;
+    return clock_ns(CLOCK_MONOTONIC);
 }
 
 static bool told_to_stop(const struct client *c)

@@ -25,10 +25,10 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "attack/load.h"
 #include "cli/fetch.h"
+#include "core/clock.h"
 
 #define AGAIN_MS 50
 #define ANSWER_MS 15000L /* longer than a node's own limit */
@@ -295,16 +295,12 @@ static bool check_node(const struct load *d, unsigned i, char *db)
 
 int64_t load_http_prepare(struct load *d)
 {
-    struct timespec t;
-
     for (unsigned i = 0; i < d->t.n; i++) {
         if (!check_node(d, i, d->db)) {
             return 0;
         }
     }
-    clock_gettime(CLOCK_REALTIME, &t);
-    d->shared->run = ((int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000) &
-                     0xffffffffffff;
+    d->shared->run = wall_ms() & 0xffffffffffff;
     return d->shared->run;
 }
 

@@ -19,13 +19,13 @@
 #include <sys/ioctl.h>
 #include <sys/signalfd.h>
 #include <termios.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "cli/login.h"
 #include "cli/roster.h"
 #include "cli/targets.h"
 #include "cli/watch_text.h"
+#include "core/clock.h"
 
 #define INTERVAL_MS 1000
 #define ASK_MS_MAX 1000
@@ -230,7 +230,6 @@ static bool ask(struct watch *w, struct snapshot *s)
 {
     struct fetch f[MEMBERS_MAX];
     long share = (long)w->interval_ms * 8 / 10, limit = share < ASK_MS_MAX ? share : ASK_MS_MAX;
-    struct timespec t;
     bool done;
 
     *s = (struct snapshot){0};
@@ -238,9 +237,8 @@ static bool ask(struct watch *w, struct snapshot *s)
         fetch_init(&f[i], w->t.http[i], "/status");
     }
     done = fetch_all_unless(f, w->t.n, limit, w->input);
-    clock_gettime(CLOCK_REALTIME, &t);
     s->at_ms = now_ms();
-    s->wall_ms = (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+    s->wall_ms = wall_ms();
     roster_complete(&w->t, f, limit);
     s->n = w->t.n;
     for (unsigned i = 0; i < w->t.n; i++) {

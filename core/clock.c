@@ -1,32 +1,50 @@
 #include "core/clock.h"
 
-#include <time.h>
+static struct timespec from_us(uint64_t us)
+{
+    return (struct timespec){.tv_sec = (time_t)(us / 1000000), .tv_nsec = (long)(us % 1000000) * 1000};
+}
+
+int64_t clock_ns(clockid_t clock)
+{
+    struct timespec t;
+
+    return clock_gettime(clock, &t) == 0 ? (int64_t)t.tv_sec * 1000000000 + t.tv_nsec : 0;
+}
 
 int64_t uptime_us(void)
 {
-    struct timespec ts;
+    return clock_ns(CLOCK_MONOTONIC) / 1000;
+}
 
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (int64_t)ts.tv_sec * 1000000 + ts.tv_nsec / 1000;
+int64_t uptime_ms(void)
+{
+    return uptime_us() / 1000;
 }
 
 uint64_t now_ms(void)
 {
-    return (uint64_t)uptime_us() / 1000;
+    return (uint64_t)uptime_ms();
+}
+
+struct timespec uptime_after(uint64_t ms)
+{
+    return from_us((uint64_t)uptime_us() + ms * 1000);
 }
 
 int64_t wall_us(void)
 {
-    struct timespec ts;
+    return clock_ns(CLOCK_REALTIME) / 1000;
+}
 
-    clock_gettime(CLOCK_REALTIME, &ts);
-    return (int64_t)ts.tv_sec * 1000000 + ts.tv_nsec / 1000;
+int64_t wall_ms(void)
+{
+    return wall_us() / 1000;
 }
 
 void sleep_ms(unsigned ms)
 {
-    struct timespec ts = {.tv_sec = ms / 1000,
-                          .tv_nsec = (long)(ms % 1000) * 1000000};
+    struct timespec t = from_us((uint64_t)ms * 1000);
 
-    nanosleep(&ts, NULL);
+    nanosleep(&t, NULL);
 }

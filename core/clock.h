@@ -3,10 +3,20 @@
 #define FLOTILLA_CLOCK_H
 
 #include <stdint.h>
+#include <time.h>
 
-uint64_t now_ms(void);
-int64_t uptime_us(void); /* the same, finer; one clock for all processes of a machine */
-int64_t wall_us(void); /* since 1970 */
+int64_t clock_ns(clockid_t clock); /* 0: it is the clock of a process or thread that has ended */
+
+/* One monotonic clock for all processes of a machine. */
+int64_t uptime_us(void);
+int64_t uptime_ms(void);
+uint64_t now_ms(void); /* uptime_ms, for unsigned deadlines */
+struct timespec uptime_after(uint64_t ms); /* for pthread_cond_clockwait with CLOCK_MONOTONIC */
+
+/* Since 1970. */
+int64_t wall_us(void);
+int64_t wall_ms(void);
+
 void sleep_ms(unsigned ms);
 
 #endif

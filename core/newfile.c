@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "core/buf.h"
+#include "core/clock.h"
 #include "core/db_name.h"
 #include "core/db_place.h"
 #include "core/error.h"
@@ -41,11 +41,8 @@ static void other(const struct look *l, const char *suffix, char out[PATH_BYTES 
 
 static int64_t ms_since(int64_t s, int64_t ns)
 {
-    struct timespec now;
-    int64_t ms;
+    int64_t ms = wall_ms() - (s * 1000 + ns / 1000000);
 
-    clock_gettime(CLOCK_REALTIME, &now);
-    ms = (now.tv_sec - s) * 1000 + (now.tv_nsec - ns) / 1000000;
     return ms >= 0 ? ms : INT64_MAX; /* the clock was set back */
 }
 

@@ -13,6 +13,7 @@
 #include <unistd.h>
 #include <xxhash.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "core/fileio.h"
 #include "core/statx.h"
@@ -521,7 +522,7 @@ bool posfile_view_position(struct posfile_view *v, struct pos_slot *out)
             *out = later[1];
             return true;
         }
-        usleep(1000);
+        sleep_ms(1);
     }
     return false;
 }

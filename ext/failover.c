@@ -10,9 +10,9 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "core/home_record.h"
 #include "core/this_process.h"
@@ -236,20 +236,12 @@ static uint64_t position_to_name(const struct failover *s)
 
 /* ---- What flotilla_client shows ---------------------------------------------------- */
 
-static int64_t now_us(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000000 + t.tv_nsec / 1000;
-}
-
 /* The first lock through another node is the swap; a later one is a write. */
 static void count_swap(struct replicated *r, struct failover *s, int rc,
                        int64_t begun)
 {
     struct counters *c = &r->counters;
-    uint64_t us = (uint64_t)(now_us() - begun);
+    uint64_t us = (uint64_t)(uptime_us() - begun);
 
     if (rc != FLO_OK) {
         atomic_fetch_add(&c->swaps_failed, rc != FLO_BUSY && rc != FLO_STALE);
@@ -442,7 +434,7 @@ int failover_open_free(struct replicated *r, struct failover *s, int64_t deadlin
     int rc = lock_fence_ready(r);
 
     if (rc == FLO_OK) {
-        s->came_us = s->came_us != 0 ? s->came_us : now_us();
+        s->came_us = s->came_us != 0 ? s->came_us : uptime_us();
         rc = wait_for_files(r, s->came_us, deadline) ? failover_open(r, s, false, deadline) : FLO_BUSY;
         fence_leave_line(&r->fence, s->came_us);
         s->came_us = rc == FLO_BUSY ? s->came_us : 0;
@@ -546,7 +538,7 @@ int failover_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
                   uint64_t *txid, bool *interrupted)
 {
     struct failover *s = failover_of(r);
-    int64_t begun = now_us();
+    int64_t begun = uptime_us();
     int rc;
 
     if (s == NULL) {
@@ -578,7 +570,7 @@ static int commit_page_1(struct replicated *r, struct failover *s, uint32_t page
     if (rc != FLO_OK || s->grant.txid > 0) {
         return rc;
     }
-    rc = replica_make_first(&s->replica, page_size, 0, (uint64_t)now_us(), s->link.self.node,
+    rc = replica_make_first(&s->replica, page_size, 0, (uint64_t)uptime_us(), s->link.self.node,
                             &s->txn);
     rc = rc == FLO_OK ? failover_propose_once(s, deadline) : rc;
     if (rc == FLO_OK) {

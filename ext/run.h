@@ -19,9 +19,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/program.h"
 
 #define RUN_VARIABLE "FLOTILLA_RUN"
@@ -51,17 +51,14 @@ static inline bool run_lease_covers(const struct run_permit *permit, const char 
 /* Milliseconds that go on while the machine is suspended. */
 static inline int64_t run_now(void)
 {
-    struct timespec t;
-
-    clock_gettime(CLOCK_BOOTTIME, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
+    return clock_ns(CLOCK_BOOTTIME) / 1000000;
 }
 
 /* Returns only when the process can get no answer any more. Process 1 ignores its own SIGKILL. */
 static inline void run_kill(pid_t pid)
 {
     while (kill(pid, SIGKILL) != 0 && errno == EPERM) {
-        sleep(1);
+        sleep_ms(1000);
     }
     if (pid == getpid()) {
         _exit(128 + SIGKILL);

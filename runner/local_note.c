@@ -3,9 +3,9 @@
 
 #include <inttypes.h>
 #include <pthread.h>
-#include <time.h>
 
 #include "cli/cli.h"
+#include "core/clock.h"
 #include "core/plain_text.h"
 #include "runner/written.h"
 
@@ -18,7 +18,7 @@
 enum phase { PHASE_OFF, PHASE_WATCHING, PHASE_FINISHING, PHASE_DONE };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
-static pthread_cond_t changed;
+static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
 static _Atomic enum phase phase;
 static unsigned finish_ms;
 static const char *node_dir; /* of a program with a lease; or NULL */
@@ -40,14 +40,10 @@ static void enter(enum phase next)
 
 static bool await(enum phase wanted, uint64_t ms)
 {
-    struct timespec until;
+    struct timespec until = uptime_after(ms);
 
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    ms += (uint64_t)until.tv_nsec / 1000000;
-    until.tv_sec += (time_t)(ms / 1000);
-    until.tv_nsec = (long)(ms % 1000) * 1000000;
     pthread_mutex_lock(&mutex);
-    while (phase != wanted && pthread_cond_timedwait(&changed, &mutex, &until) == 0) {
+    while (phase != wanted && pthread_cond_clockwait(&changed, &mutex, CLOCK_MONOTONIC, &until) == 0) {
     }
     pthread_mutex_unlock(&mutex);
     return phase == wanted;
@@ -126,7 +122,6 @@ static void *watch_files(void *unused)
 
 void local_note_start(const struct run *run)
 {
-    pthread_condattr_t monotonic;
     pthread_t thread;
 
     if (run->is_quiet || !written_create(!run->by_seccomp)) {
@@ -134,10 +129,6 @@ void local_note_start(const struct run *run)
     }
     node_dir = run->node_dir;
     finish_ms = run->name != NULL ? FINISH_LEASED_MS : FINISH_MS;
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
-    pthread_cond_init(&changed, &monotonic);
-    pthread_condattr_destroy(&monotonic);
     if (pthread_create(&thread, NULL, watch_files, NULL) == 0) {
         pthread_detach(thread);
         enter(PHASE_WATCHING);

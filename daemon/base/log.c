@@ -24,6 +24,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/plain_text.h"
 #include "daemon/base/log_file.h"
 
@@ -54,14 +55,14 @@ static bool is_writable(void)
 /* "2026-01-31T12:00:00.123Z"; out holds 32 bytes. */
 static void format_time(char *out, size_t n)
 {
-    struct timespec now;
+    int64_t ms = wall_ms();
+    time_t seconds = ms / 1000;
     struct tm tm;
     size_t used;
 
-    clock_gettime(CLOCK_REALTIME, &now);
-    gmtime_r(&now.tv_sec, &tm);
+    gmtime_r(&seconds, &tm);
     used = strftime(out, n, "%Y-%m-%dT%H:%M:%S", &tm);
-    snprintf(out + used, n - used, ".%03dZ", (int)(now.tv_nsec / 1000000));
+    snprintf(out + used, n - used, ".%03dZ", (int)(ms % 1000));
 }
 
 static size_t format_head(char *line, size_t n, enum log_level level,

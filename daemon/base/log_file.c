@@ -5,11 +5,11 @@
 #include <pthread.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
-#define WAIT_NS 200000000 /* less than node_look_for_stall takes for a stall */
-#define SECOND_NS 1000000000
+#include "core/clock.h"
+
+#define WAIT_MS 200 /* less than node_look_for_stall takes for a stall */
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static pthread_cond_t changed = PTHREAD_COND_INITIALIZER;
@@ -63,9 +63,7 @@ bool log_file_write(const char *line, size_t n)
         write_out(line, n);
         return true;
     }
-    clock_gettime(CLOCK_MONOTONIC, &end);
-    end.tv_sec += (end.tv_nsec + WAIT_NS) / SECOND_NS;
-    end.tv_nsec = (end.tv_nsec + WAIT_NS) % SECOND_NS;
+    end = uptime_after(WAIT_MS);
     pthread_mutex_lock(&mutex);
     fits = n <= sizeof lines - n_bytes;
     if (fits) {

@@ -1,6 +1,8 @@
 /* See node.h. */
 #include "daemon/base/node.h"
 
+#include "core/clock.h"
+
 void node_changed(struct node *n)
 {
     n->hooks->changed(n);
@@ -20,10 +22,7 @@ void node_look_for_stall(struct node *n)
 
 uint64_t node_cpu_ns(void)
 {
-    struct timespec ts;
-
-    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &ts);
-    return (uint64_t)ts.tv_sec * 1000000000u + (uint64_t)ts.tv_nsec;
+    return (uint64_t)clock_ns(CLOCK_THREAD_CPUTIME_ID);
 }
 
 void node_is_alive(struct node *n)

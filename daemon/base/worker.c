@@ -22,6 +22,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 
 #define POOL_THREADS 64 /* a job may wait for a lock, or hash a large database */
@@ -324,7 +325,6 @@ bool worker_idle(struct worker *w)
 
 uint64_t worker_progress(struct worker *w)
 {
-    struct timespec ran = {0};
     uint64_t n_jobs;
     clockid_t clock;
 
@@ -332,10 +332,7 @@ uint64_t worker_progress(struct worker *w)
     n_jobs = w->n_jobs;
     clock = w->cpu_clock;
     uv_mutex_unlock(&w->pool->mutex);
-    if (clock != 0) {
-        (void)clock_gettime(clock, &ran); /* fails if the thread has just ended */
-    }
-    return n_jobs + (uint64_t)ran.tv_sec * 1000000000u + (uint64_t)ran.tv_nsec;
+    return n_jobs + (clock != 0 ? (uint64_t)clock_ns(clock) : 0);
 }
 
 void worker_post(struct worker *w, struct job *job)

@@ -29,6 +29,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "core/replica.h"
 #include "daemon/base/log.h"
@@ -37,7 +38,7 @@
 
 #define FOLD_MS 1000
 #define RESTART_TRIES 15
-#define RESTART_PAUSE_US 2000
+#define RESTART_PAUSE_MS 2
 
 /* Do not try again before the WAL is longer, or later. By name: databases come
  * and go, a note only delays. */
@@ -174,7 +175,7 @@ static void restart_run(struct job *job)
         try_restart(j);
     }
     for (int i = 0; j->insist && j->rc == FLO_BUSY && !j->unread && i < RESTART_TRIES; i++) {
-        usleep(RESTART_PAUSE_US);
+        sleep_ms(RESTART_PAUSE_MS);
         try_restart(j);
     }
     j->wal_frames = r->wal_frames;

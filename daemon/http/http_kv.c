@@ -17,8 +17,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/random.h>
-#include <time.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "daemon/base/node.h"
 #include "daemon/clients/node_status.h"
@@ -164,15 +164,12 @@ static bool parse_uuid(const char *text, size_t n, char *out)
 
 static bool make_uuid(char *out)
 {
-    struct timespec now;
+    uint64_t ms = (uint64_t)wall_ms();
     uint8_t r[10];
-    uint64_t ms;
 
     if (getrandom(r, sizeof r, 0) != sizeof r) {
         return false;
     }
-    clock_gettime(CLOCK_REALTIME, &now);
-    ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
     snprintf(out, UUID_LEN + 1,
              "%08" PRIx32 "-%04" PRIx32 "-7%03x-%02x%02x-%02x%02x%02x%02x%02x"
              "%02x", (uint32_t)(ms >> 16), (uint32_t)(ms & 0xffff),

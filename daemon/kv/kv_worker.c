@@ -7,9 +7,9 @@
  * table, and STATE tells how that went. */
 #include "daemon/sql/worker_slots.h"
 
-#include <time.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "daemon/kv/kv_table.h"
 
@@ -18,13 +18,9 @@
 
 static void wait_for_news(struct slot *s, int ms)
 {
-    struct timespec until;
+    struct timespec until = uptime_after((uint64_t)ms);
 
-    clock_gettime(CLOCK_MONOTONIC, &until);
-    until.tv_nsec += (long)ms * 1000000;
-    until.tv_sec += until.tv_nsec / 1000000000;
-    until.tv_nsec %= 1000000000;
-    pthread_cond_timedwait(&s->news, &s->w->lock, &until);
+    pthread_cond_clockwait(&s->news, &s->w->lock, CLOCK_MONOTONIC, &until);
 }
 
 /* Those that write know whether the table can be used. */

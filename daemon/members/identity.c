@@ -12,6 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/dirfile.h"
 #include "core/error.h"
 #include "core/home_record.h"
@@ -46,7 +47,7 @@ static bool lock_within(int fd, unsigned ms)
         if (waited >= ms) {
             return false;
         }
-        usleep(10000);
+        sleep_ms(10);
     }
     return true;
 }

@@ -26,6 +26,8 @@
 #include <assert.h>
 #include <time.h>
 
+#include "core/clock.h"
+
 #define ANY_TERM (UINT64_C(1) << 62) /* and above */
 
 void guard_open_pre_vote(const struct raft_guard *g, struct raft_message *message)
@@ -50,14 +52,6 @@ static bool wins(const struct raft *r, const struct raft_message *m)
     return votes > voters / 2;
 }
 
-static raft_term wall_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_REALTIME, &t);
-    return (raft_term)t.tv_sec * 1000 + (raft_term)t.tv_nsec / 1000000;
-}
-
 /* The voter answers with the term that it was asked for: raft asked for the next one, which is
  * its own when the answer is late, and no more than that. */
 void guard_date_term(struct raft_guard *g, struct raft_message *message)
@@ -65,7 +59,7 @@ void guard_date_term(struct raft_guard *g, struct raft_message *message)
     struct raft *r = g->raft;
     struct raft_request_vote_result *vote = &message->request_vote_result;
     bool asking = r->state == RAFT_CANDIDATE && r->candidate_state.in_pre_vote;
-    raft_term now = wall_ms();
+    raft_term now = (raft_term)wall_ms();
 
     if (message->type != RAFT_REQUEST_VOTE_RESULT || !vote->pre_vote || vote->term < ANY_TERM) {
         return;
@@ -82,7 +76,7 @@ void guard_date_term(struct raft_guard *g, struct raft_message *message)
 void raft_guard_started(struct raft_guard *g)
 {
     struct raft *r = g->raft;
-    raft_term now = wall_ms();
+    raft_term now = (raft_term)wall_ms();
     int rv;
 
     if (r->state != RAFT_LEADER) {

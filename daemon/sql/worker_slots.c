@@ -11,7 +11,6 @@
 #include <poll.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "core/error.h"
@@ -226,20 +225,15 @@ bool sql_slots_receive(struct worker_process *w, int ms)
 
 void sql_slots_init(struct worker_process *w, const char *path, uint32_t node)
 {
-    pthread_condattr_t monotonic;
-
     buf_init(&w->unread, SQL_FRAME_MAX + SQL_FRAME_HEADER + READ_SIZE);
-    pthread_condattr_init(&monotonic);
-    pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     for (unsigned i = 0; i < w->n_slots; i++) {
         struct slot *s = &w->slots[i];
 
         s->w = w;
         buf_init(&s->frame, SQL_FRAME_MAX + SQL_FRAME_HEADER);
         sql_slot_init(&s->sql, path, node, (uint8_t)i, &w->stopping);
-        pthread_cond_init(&s->news, &monotonic);
+        pthread_cond_init(&s->news, NULL);
     }
-    pthread_condattr_destroy(&monotonic);
 }
 
 void sql_slots_start(struct worker_process *w, void *(*thread)(void *slot))

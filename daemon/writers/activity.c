@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "core/clock.h"
 #include "core/process_state.h"
 
 #define SHARE 20      /* one in so many is work */
@@ -23,14 +24,9 @@ static uint64_t us_of(struct timespec t)
 
 static uint64_t cpu_us(uint32_t pid)
 {
-    struct timespec t;
     clockid_t clock;
 
-    if (pid == 0 || clock_getcpuclockid((pid_t)pid, &clock) != 0 ||
-        clock_gettime(clock, &t) != 0) {
-        return 0;
-    }
-    return us_of(t);
+    return pid != 0 && clock_getcpuclockid((pid_t)pid, &clock) == 0 ? (uint64_t)clock_ns(clock) / 1000 : 0;
 }
 
 static uint64_t change_of(const char *path)

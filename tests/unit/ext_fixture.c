@@ -92,13 +92,6 @@ int teardown(void **state)
 
 /* ---- SQL ------------------------------------------------------------------------------- */
 
-int64_t now_ms(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
 sqlite3 *open_flags(const char *name, int flags)
 {
     char path[512];
@@ -222,10 +215,10 @@ void assert_usable(sqlite3 *db, int rows)
 int ok_in_grace(sqlite3 *db, const char *sql, int grace_ms)
 {
     for (int tries = 1;; tries++) {
-        int64_t t = now_ms();
+        int64_t t = uptime_ms();
         int rc = run(db, sql);
 
-        if (rc != SQLITE_BUSY || now_ms() - t < grace_ms) {
+        if (rc != SQLITE_BUSY || uptime_ms() - t < grace_ms) {
             assert_int_equal(rc, SQLITE_OK);
             return tries;
         }
@@ -236,11 +229,11 @@ int ok_in_grace(sqlite3 *db, const char *sql, int grace_ms)
 void waits_once(sqlite3 *db, const char *begin, int timeout_ms)
 {
     int locks = fake->count[MSG_LOCK];
-    int64_t t = now_ms();
+    int64_t t = uptime_ms();
 
     fake->lock_timeout_ms = -1;
     assert_int_equal(run(db, begin), SQLITE_BUSY);
-    t = now_ms() - t;
+    t = uptime_ms() - t;
     print_message("timeout %d ms: waited %d ms\n", timeout_ms, (int)t);
     if (timeout_ms > 0) {
         assert_in_range(t, timeout_ms, 2 * timeout_ms - 1);

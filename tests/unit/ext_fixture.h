@@ -11,6 +11,7 @@
 
 #include <sqlite3.h>
 
+#include "core/clock.h"
 #include "tests/unit/fake_daemon.h"
 
 extern struct fake *fake;
@@ -33,7 +34,6 @@ int teardown(void **state);
 /* ---- helpers ---------------------------------------------------------------------------- */
 
 void stop_daemon(void);
-int64_t now_ms(void);
 
 /* A database of the node. */
 sqlite3 *open_flags(const char *name, int flags);

@@ -23,6 +23,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "core/fence.h"
 #include "core/wire.h"
@@ -111,13 +112,6 @@ static int64_t linger_until;
 static uint64_t committed_id;
 static bool returning; /* released: take the fence back */
 static int announced; /* LAME_DUCK: on */
-
-static int64_t now_ms(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
 
 static void path_of(char *out, size_t n, const char *db, const char *end)
 {
@@ -234,7 +228,7 @@ static void give(struct waiting *w)
 
 static void serve_queue(void)
 {
-    int64_t now = now_ms();
+    int64_t now = uptime_ms();
     int i;
 
     if (returning && fence_try_lock(&fence) == FLO_OK) {
@@ -265,11 +259,11 @@ static struct conn *lingering;
 static void on_lock(struct conn *c, const struct wire_msg *m)
 {
     struct waiting w = {.conn = c, .request = m->request,
-                        .until = now_ms() + m->lock.timeout_ms};
+                        .until = uptime_ms() + m->lock.timeout_ms};
 
     fake->lock_timeout_ms = (int)m->lock.timeout_ms;
     snprintf(w.db, sizeof w.db, "%.63s", m->lock.db);
-    if (linger_until > now_ms() && lingering == c) {
+    if (linger_until > uptime_ms() && lingering == c) {
         struct wire_msg g = {.type = MSG_GRANT, .request = m->request};
         while (returning && fence_try_lock(&fence) != FLO_OK) {
             usleep(100);
@@ -319,7 +313,7 @@ static void on_release(struct conn *c, const struct wire_msg *m)
     returning = true;
     if (m->release.linger_ms > 0 && !fake->always_stale) {
         lingering = c;
-        linger_until = now_ms() + m->release.linger_ms;
+        linger_until = uptime_ms() + m->release.linger_ms;
     }
 }
 

@@ -17,6 +17,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "daemon/writers/activity.h"
 
 #define WATCHED_MS 200
@@ -52,14 +53,6 @@ static void write_frame(void)
 }
 
 /* ======== helpers ============================================================ */
-
-static uint64_t now_ms(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (uint64_t)t.tv_sec * 1000 + (uint64_t)t.tv_nsec / 1000000;
-}
 
 /* What is told of the process after it was watched once. */
 static bool works(pid_t pid, void (*meanwhile)(void))

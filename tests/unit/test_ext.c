@@ -223,10 +223,10 @@ static void test_lame_duck(void **state)
     (void)state;
     assert_int_equal(number(db, "SELECT lame_duck FROM flotilla_client"), 0);
     for (i = 1; i >= 0; i--) {
-        int64_t until = now_ms() + 2000;
+        int64_t until = uptime_ms() + 2000;
         fake->lame_duck = i;
         while (number(db, "SELECT lame_duck FROM flotilla_client") != i &&
-               now_ms() < until) {
+               uptime_ms() < until) {
             usleep(1000);
         }
         assert_int_equal(number(db, "SELECT lame_duck FROM flotilla_client"),
@@ -327,9 +327,9 @@ static void test_killed_with_a_child(void **state)
     }
     waitpid(victim, NULL, 0);
     assert_int_equal(read(ends[0], &child, sizeof child), sizeof child);
-    t = now_ms();
+    t = uptime_ms();
     run(db, "INSERT INTO t(b) VALUES(2)");
-    t = now_ms() - t;
+    t = uptime_ms() - t;
     kill(child, SIGKILL);
     close(ends[0]);
     close(ends[1]);

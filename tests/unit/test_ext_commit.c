@@ -281,9 +281,9 @@ static void test_read_among_commits_in_time(void **state)
     others.sleep = v->xSleep;
     v->xSleep = sleep_among_commits;
     v->xSetSystemCall(v, "fcntl", (sqlite3_syscall_ptr)fcntl_among_commits);
-    began = now_ms();
+    began = uptime_ms();
     assert_int_equal(run(db, "SELECT a FROM t"), SQLITE_OK);
-    assert_true(now_ms() - began < 5000); /* it was 10 s, and an error */
+    assert_true(uptime_ms() - began < 5000); /* it was 10 s, and an error */
     assert_int_equal(others.commits, 0);
     v->xSetSystemCall(v, "fcntl", NULL);
     v->xSleep = others.sleep;

@@ -33,9 +33,9 @@ static void test_daemon_down_in_time(void **state)
     assert_int_equal(number(fresh, "SELECT count(*) FROM t"), 3);
     assert_int_equal(number(db, "SELECT count(*) FROM t"), 3);
     ok(db, "PRAGMA busy_timeout=1000");
-    t = now_ms();
+    t = uptime_ms();
     assert_int_equal(run(db, "INSERT INTO t(b) VALUES(1)"), SQLITE_BUSY);
-    assert_in_range(now_ms() - t, 1000, 1999);
+    assert_in_range(uptime_ms() - t, 1000, 1999);
     assert_non_null(strstr(text_of(db, "SELECT * FROM flotilla_status"),
                            "flotillad is not running in"));
     assert_non_null(strstr(text_of(db, "SELECT flotilla_position()"),
@@ -251,10 +251,10 @@ static void test_full_backlog(void **state)
     while (n > 0) {
         close(fds[--n]); /* they count until they are accepted */
     }
-    t = now_ms();
+    t = uptime_ms();
     pthread_create(&thread, NULL, wake_daemon, NULL);
     assert_string_equal(text_of(db, "SELECT count(*) FROM t"), "1");
-    assert_true(now_ms() - t >= 290);
+    assert_true(uptime_ms() - t >= 290);
     pthread_join(thread, NULL);
     assert_usable(db, 1);
     sqlite3_close(db);

@@ -38,11 +38,11 @@ static void test_lock_codes(void **state)
         ok(db, codes[i][1] == SQLITE_BUSY ? "PRAGMA busy_timeout=60"
                                           : "PRAGMA busy_timeout=10000");
         int locks = fake->count[MSG_LOCK];
-        int64_t t = now_ms();
+        int64_t t = uptime_ms();
         fake->code[MSG_LOCK] = codes[i][0];
         assert_int_equal(run(db, "INSERT INTO t(b) VALUES(9)"), codes[i][1]);
         if (codes[i][1] == SQLITE_BUSY) {
-            assert_true(now_ms() - t >= 59);
+            assert_true(uptime_ms() - t >= 59);
         } else {
             assert_int_equal(fake->count[MSG_LOCK], locks + 1);
         }
@@ -79,13 +79,13 @@ static void test_buffer_size_in_time(void **state)
         ok(waiter[i], "PRAGMA busy_timeout=20000");
         pthread_create(&thread[i], NULL, wait_for_lock, waiter[i]);
     }
-    t = now_ms();
+    t = uptime_ms();
     while (number(db, "SELECT waiting FROM flotilla_client") != 2 ||
            fake->count[MSG_LOCK] != locks + 2) {
-        assert_in_range(now_ms() - t, 0, 19999); /* then they give up */
+        assert_in_range(uptime_ms() - t, 0, 19999); /* then they give up */
         usleep(1000);
     }
-    t = now_ms();
+    t = uptime_ms();
     pid = fork(); /* nobody waits in the child */
     if (pid == 0) {
         _exit(number(db, "SELECT max(waiting) FROM flotilla_client") == 0
@@ -102,7 +102,7 @@ static void test_buffer_size_in_time(void **state)
                                        "flotilla_client"),
                            "write buffer full"));
     usleep(500000);
-    waited = now_ms() - t;
+    waited = uptime_ms() - t;
     fake->hold_lock = 0;
     for (i = 0; i < 2; i++) {
         pthread_join(thread[i], NULL);
@@ -129,9 +129,9 @@ static void test_buffer_timeout_in_time(void **state)
     assert_int_equal(run(db, "PRAGMA flotilla_buffer_timeout=0"),
                      SQLITE_ERROR);
     fake->hold_lock = 1;
-    t = now_ms();
+    t = uptime_ms();
     assert_int_equal(run(db, "INSERT INTO t(b) VALUES(9)"), SQLITE_BUSY);
-    assert_in_range(now_ms() - t, 200, 4999);
+    assert_in_range(uptime_ms() - t, 200, 4999);
     assert_usable(db, 1);
     sqlite3_close(db);
 }
@@ -276,13 +276,13 @@ static void test_upgrade_waits_for_a_lock_that_is_lent_in_time(void **state)
 {
     sqlite3 *db = app_with_rows(1);
     pthread_t thread;
-    int64_t t = now_ms();
+    int64_t t = uptime_ms();
 
     (void)state;
     ok(db, "PRAGMA busy_timeout=300; BEGIN; SELECT * FROM t");
     fake->hold_lock = 1;
     assert_int_equal(run(db, "INSERT INTO t(b) VALUES(1)"), SQLITE_BUSY);
-    assert_in_range(now_ms() - t, 300, 29000);
+    assert_in_range(uptime_ms() - t, 300, 29000);
     ok(db, "PRAGMA busy_timeout=20000");
     start_when_waiting(&thread, let_go_at_once, NULL);
     ok(db, "INSERT INTO t(b) VALUES(1)");
@@ -302,9 +302,9 @@ static void test_sleep_after_a_refusal(void **state)
     ok(db, "PRAGMA busy_timeout=100");
     fake->hold_lock = 1;
     assert_int_equal(run(db, "INSERT INTO t(b) VALUES(1)"), SQLITE_BUSY);
-    t = now_ms();
+    t = uptime_ms();
     sqlite3_sleep(50);
-    assert_true(now_ms() - t >= 50);
+    assert_true(uptime_ms() - t >= 50);
     assert_usable(db, 1);
     sqlite3_close(db);
 }
@@ -320,12 +320,12 @@ static void test_custom_busy_handler(void **state)
     (void)state;
     sqlite3_busy_handler(db, custom_handler, &limit);
     fake->hold_lock = 1;
-    t = now_ms();
+    t = uptime_ms();
     handler_calls = 0;
     assert_int_equal(run(db, "INSERT INTO t(b) VALUES(9)"), SQLITE_BUSY);
     assert_int_equal(handler_calls, 6);
     assert_int_equal(handler_last, 5);
-    assert_true(now_ms() - t >= 120);
+    assert_true(uptime_ms() - t >= 120);
     ok(db, "BEGIN; SELECT * FROM t"); /* SQLite would not ask it now */
     assert_int_equal(run(db, "INSERT INTO t(b) VALUES(9)"), SQLITE_BUSY);
     assert_int_equal(handler_calls, 6);
@@ -432,9 +432,9 @@ static void test_foreign_vfs_in_time(void **state)
     ok(db, sql);
     ok(db, "INSERT INTO a.t(b) VALUES(1); PRAGMA busy_timeout=1000");
     fake->hold_lock = 1;
-    t = now_ms();
+    t = uptime_ms();
     assert_int_equal(run(db, "INSERT INTO a.t(b) VALUES(9)"), SQLITE_BUSY);
-    assert_in_range(now_ms() - t, 1000, 2999);
+    assert_in_range(uptime_ms() - t, 1000, 2999);
     fake->hold_lock = 0;
     ok(db, "PRAGMA busy_timeout=10000; INSERT INTO a.t(b) VALUES(1)");
     assert_int_equal(number(db, "SELECT count(*) FROM a.t"), 3);

@@ -28,6 +28,7 @@
 
 #include <cmocka.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "daemon/base/descriptors.h"
 #include "daemon/base/node.h"
@@ -647,11 +648,6 @@ static long long int_at(json_t *v, const char *path)
 {
     assert_true(json_is_integer(at(v, path)));
     return json_integer_value(at(v, path));
-}
-
-static uint64_t now_ms(void)
-{
-    return uv_hrtime() / 1000000;
 }
 
 static int raw_connect(struct fixture *f)

@@ -13,6 +13,7 @@
 #include <cmocka.h>
 #include <sqlite3.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "core/newfile.h"
 #include "core/replica.h"
@@ -64,22 +65,14 @@ static void make(const char *dir, const char *name)
     sqlite3_close(db);
 }
 
-static int64_t now_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_MONOTONIC, &ts);
-    return (int64_t)ts.tv_sec * 1000 + ts.tv_nsec / 1000000;
-}
-
 /* Ask until it is no more "being written", or the limit. */
 static int settled(const char *dir, const char *name, const char **why)
 {
-    int64_t start = now_ms();
+    int64_t start = uptime_ms();
     int rc = newfile_look(dir, name, false, why);
 
     while (rc == FLO_BUSY && strcmp(*why, "being written") == 0 &&
-           now_ms() - start < LIMIT_MS) {
+           uptime_ms() - start < LIMIT_MS) {
         usleep(10000);
         rc = newfile_look(dir, name, false, why);
     }
@@ -94,10 +87,10 @@ static void test_when_it_was_left_alone_for_a_while(void **state)
     int64_t start;
 
     make(*state, "app");
-    start = now_ms();
+    start = uptime_ms();
     assert_int_equal(newfile_look(*state, "app", false, &why), FLO_BUSY);
     assert_int_equal(settled(*state, "app", &why), FLO_OK);
-    assert_true(now_ms() - start >= NEWFILE_QUIET_MS / 2);
+    assert_true(uptime_ms() - start >= NEWFILE_QUIET_MS / 2);
 }
 
 /* Nodes that adopt the same template must agree, and older releases let SQLite change its mode. */
