@@ -33,7 +33,7 @@ bool import_node_answers(const char *dir)
     bool yes;
 
     client_init(&c, dir);
-    yes = client_connect(&c, client_now() + CONNECT_MS) == FLO_OK;
+    yes = client_connect(&c, uptime_ms() + CONNECT_MS) == FLO_OK;
     if (!yes && !copied_refuse(dir)) {
         complain("%s%s", c.error, strstr(c.error, strerror(EACCES)) != NULL ? "; run this with sudo" : "");
     }
@@ -286,7 +286,7 @@ bool import_make(const char *dir, const char *name, unsigned timeout_s)
     m.open.create = 1;
     m.open.timeout_ms = timeout_s * 1000;
     client_init(&c, dir);
-    rc = client_call(&c, &m, &answer, client_now() + m.open.timeout_ms + CONNECT_MS);
+    rc = client_call(&c, &m, &answer, uptime_ms() + m.open.timeout_ms + CONNECT_MS);
     if (rc != FLO_OK) {
         complain("%s", c.error);
     } else if (answer.type == MSG_RESULT && answer.result.code != FLO_OK) {

@@ -17,7 +17,7 @@
 
 static int call(struct client *c, struct wire_msg *m, struct wire_msg *answer, unsigned timeout_s)
 {
-    int rc = client_call(c, m, answer, client_now() + (int64_t)timeout_s * 1000 + SLACK_MS);
+    int rc = client_call(c, m, answer, uptime_ms() + (int64_t)timeout_s * 1000 + SLACK_MS);
 
     if (rc != FLO_OK) {
         return rc;
@@ -75,15 +75,15 @@ bool import_clear_lost(const struct import_order *o, const char *path)
 static int check(struct client *c, const char *name, unsigned timeout_s)
 {
     struct wire_msg m = {.type = MSG_ADMIN, .admin.verb = WIRE_VERB_CHECK}, answer;
-    int64_t progress_at = client_now();
+    int64_t progress_at = uptime_ms();
 
     snprintf(m.admin.arg, sizeof m.admin.arg, "%s", name);
     for (;;) {
         int rc = call(c, &m, &answer, timeout_s);
 
         if (rc == FLO_STALE) {
-            progress_at = client_now();
-        } else if (rc == FLO_BUSY && client_now() - progress_at < (int64_t)timeout_s * 1000) {
+            progress_at = uptime_ms();
+        } else if (rc == FLO_BUSY && uptime_ms() - progress_at < (int64_t)timeout_s * 1000) {
             sleep_ms(AGAIN_MS);
         } else {
             return rc;

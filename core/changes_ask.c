@@ -55,10 +55,10 @@ static int take_answer(struct changes_ask *a, const struct wire_msg *m)
 
 static int fetch(struct changes_ask *a, bool (*is_cancelled)(void *data), void *data)
 {
-    int64_t deadline = client_now() + ANSWER_MS;
+    int64_t deadline = uptime_ms() + ANSWER_MS;
     struct wire_msg m = a->request, answer;
     uint8_t place[CHANGES_PLACE_BYTES];
-    int rc = client_connect(&a->client, client_now() + CONNECT_MS);
+    int rc = client_connect(&a->client, uptime_ms() + CONNECT_MS);
 
     changes_place_store(place, &a->place);
     m.changes.place = (struct wire_blob){place, sizeof place};
@@ -70,11 +70,11 @@ static int fetch(struct changes_ask *a, bool (*is_cancelled)(void *data), void *
         return rc;
     }
     do {
-        rc = client_receive(&a->client, m.request, &answer, client_now() + LOOK_MS);
+        rc = client_receive(&a->client, m.request, &answer, uptime_ms() + LOOK_MS);
         if (is_cancelled(data)) {
             return fail(a, FLO_TIMEOUT, "interrupted");
         }
-    } while (rc == FLO_TIMEOUT && client_now() < deadline);
+    } while (rc == FLO_TIMEOUT && uptime_ms() < deadline);
     if (rc == FLO_TIMEOUT) {
         return fail(a, rc, "flotillad does not answer: see 'flotilla status'");
     }

@@ -136,7 +136,7 @@ static int say_hello(struct client *c)
 
 int client_await_welcome(struct client *c, int64_t deadline)
 {
-    int64_t least = client_now() + CLIENT_GRACE_MS;
+    int64_t least = uptime_ms() + CLIENT_GRACE_MS;
     struct wire_msg answer;
     int rc = client_receive(c, c->hello_request, &answer, deadline > least ? deadline : least);
 
@@ -186,12 +186,12 @@ int client_connect(struct client *c, int64_t deadline)
             rc = connect_once(c);
             rc = rc != FLO_OK ? rc : handshake(c, deadline);
         }
-        left = deadline - client_now();
+        left = deadline - uptime_ms();
         if (rc == FLO_OK || rc == FLO_PROTOCOL || rc == FLO_VERSION || rc == FLO_FILES ||
             left <= 0 || (c->once && rc != FLO_TIMEOUT)) {
             return rc;
         }
-        client_sleep(pause < left ? pause : (int)left);
+        sleep_ms(pause < left ? pause : (int)left);
         pause = pause * 2 > BACKOFF_MAX_MS ? BACKOFF_MAX_MS : pause * 2;
     }
 }
@@ -237,7 +237,7 @@ int client_receive(struct client *c, uint64_t request, struct wire_msg *answer,
     int rc;
 
     while ((rc = frames_next(&c->frames, answer, deadline)) == FLO_OK) {
-        c->heard_at = client_now();
+        c->heard_at = uptime_ms();
         if (answer->request == request) {
             return FLO_OK;
         }
@@ -276,7 +276,7 @@ int client_call(struct client *c, struct wire_msg *m, struct wire_msg *answer,
         if (rc != FLO_OK) {
             return rc;
         }
-        least = client_now() + CLIENT_GRACE_MS;
+        least = uptime_ms() + CLIENT_GRACE_MS;
         rc = client_send(c, m);
         if (rc == FLO_OK) {
             rc = client_receive(c, m->request, answer,

@@ -40,20 +40,9 @@ struct client
     bool pipelines; /* its setting `pipeline`, as last heard */
     bool lame_duck; /* the node said so: it is about to end this connection, or
                        has done so; as last heard */
-    int64_t heard_at; /* client_now(): when it last said anything */
+    int64_t heard_at; /* uptime_ms(): when it last said anything */
     char error[256];                /* why the last call failed, or "" */
 };
-
-/* Milliseconds of the monotonic clock; deadlines are points on it. */
-static inline int64_t client_now(void)
-{
-    return frames_now();
-}
-
-static inline void client_sleep(int ms)
-{
-    frames_sleep(ms);
-}
 
 /* The name of this program; "" if it is not known. */
 void client_program_name(char *name, size_t n);

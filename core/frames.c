@@ -8,7 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "core/error.h"
@@ -17,21 +16,7 @@
 
 #define SEND_MS 2000 /* a daemon that does not read for so long is gone */
 
-/* ---- Time ---------------------------------------------------------------- */
-
-int64_t frames_now(void)
-{
-    struct timespec t;
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
-void frames_sleep(int ms)
-{
-    struct timespec t = {.tv_sec = ms / 1000,
-                         .tv_nsec = (long)(ms % 1000) * 1000000};
-    nanosleep(&t, NULL);
-}
+/* ---- Waiting ------------------------------------------------------------- */
 
 double frames_round_trip_ms(int fd)
 {
@@ -45,7 +30,7 @@ int frames_wait(int fd, short events, int64_t deadline)
 {
     for (;;) {
         struct pollfd p = {.fd = fd, .events = events};
-        int64_t left = deadline - frames_now();
+        int64_t left = deadline - uptime_ms();
         int n;
 
         if (left < 0) {
@@ -136,7 +121,7 @@ bool frames_usable(const struct frames *f)
 
 static int write_all(struct frames *f, const void *bytes, size_t n)
 {
-    int64_t deadline = frames_now() + SEND_MS;
+    int64_t deadline = uptime_ms() + SEND_MS;
     const uint8_t *p = bytes;
 
     while (n > 0) {

@@ -19,6 +19,7 @@
 #include <sys/types.h>
 
 #include "core/buf.h"
+#include "core/clock.h"
 #include "core/wire.h"
 
 struct secure;
@@ -39,10 +40,6 @@ struct frames
     const char *what; /* why the last call failed: a literal */
     int err;          /* and its errno, or 0 */
 };
-
-/* Milliseconds of the monotonic clock; deadlines are points on it. */
-int64_t frames_now(void);
-void frames_sleep(int ms);
 
 /* Wait for events on a descriptor: 1 ready, 0 the deadline passed. */
 int frames_wait(int fd, short events, int64_t deadline);

@@ -37,14 +37,14 @@ int moment_ask(const char *dir, const char *db, const char *at, bool (*is_cancel
                void *data, struct moment_file *out)
 {
     struct wire_msg m = {.type = MSG_MOMENT}, answer;
-    int64_t deadline = client_now() + MOMENT_ASK_MS;
+    int64_t deadline = uptime_ms() + MOMENT_ASK_MS;
     struct client c;
     int rc;
 
     snprintf(m.moment.db, sizeof m.moment.db, "%s", db);
     snprintf(m.moment.at, sizeof m.moment.at, "%s", at);
     client_init(&c, dir);
-    rc = client_connect(&c, client_now() + CONNECT_MS);
+    rc = client_connect(&c, uptime_ms() + CONNECT_MS);
     rc = rc == FLO_OK ? client_send(&c, &m) : rc;
     if (rc != FLO_OK) {
         snprintf(out->why, sizeof out->why, "%s; only the daemon can read the history", c.error);
@@ -52,8 +52,8 @@ int moment_ask(const char *dir, const char *db, const char *at, bool (*is_cancel
         return rc;
     }
     do {
-        rc = client_receive(&c, m.request, &answer, client_now() + LOOK_MS);
-    } while (rc == FLO_TIMEOUT && client_now() < deadline &&
+        rc = client_receive(&c, m.request, &answer, uptime_ms() + LOOK_MS);
+    } while (rc == FLO_TIMEOUT && uptime_ms() < deadline &&
              (is_cancelled == NULL || !is_cancelled(data)));
     if (rc == FLO_OK) {
         rc = take_answer(dir, &answer, out);

@@ -86,7 +86,7 @@ static void changed(struct node *n)
         log_info("leader", "leader=%u term=%llu", v.id,
                  (unsigned long long)v.term);
     }
-    events_see_leader(&n->events, node_wall_ms(), v.id, n->settings.id);
+    events_see_leader(&n->events, wall_ms(), v.id, n->settings.id);
     if (v.ready) {
         n->refusals.of_directory = false;
     }

@@ -747,7 +747,7 @@ static int start_all(struct node *n, uv_loop_t *loop, const struct settings *s)
 
     n->settings = *s;
     n->loop = loop;
-    n->started_ms = node_wall_ms();
+    n->started_ms = wall_ms();
     n->started_at = uv_now(loop);
     if (getrandom(&n->run, sizeof n->run, 0) != sizeof n->run) {
         return fail(n, FLO_IO, "random numbers", "not available");

@@ -53,7 +53,7 @@ static int copy_all(struct replicated *r)
     int rc = fold_now(r, WIRE_CHECKPOINT_FULL);
 
     for (int i = 0; i < INSIST_TRIES && rc == FLO_BUSY; i++) {
-        client_sleep(INSIST_PAUSE_MS);
+        sleep_ms(INSIST_PAUSE_MS);
         rc = fold_now(r, WIRE_CHECKPOINT_FULL);
     }
     return sqlite_code(r, rc);
@@ -197,7 +197,7 @@ static int lock_writers_out(struct replicated *r)
             lock_give_back(r, 0);
         }
     }
-    if (rc != SQLITE_OK && client_now() >= r->deadline) {
+    if (rc != SQLITE_OK && uptime_ms() >= r->deadline) {
         lock_attempt_failed(r, rc);
     }
     index_refresh(&r->index);

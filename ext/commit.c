@@ -43,7 +43,7 @@ static uint64_t random_id(void)
 
     if (atomic_load(&owner) != this_process()) {
         if (getrandom(&id, sizeof id, 0) != (ssize_t)sizeof id) {
-            id = (uint64_t)client_now() << 32 ^ (uint64_t)this_process();
+            id = (uint64_t)uptime_ms() << 32 ^ (uint64_t)this_process();
         }
         atomic_store(&next, id);
         atomic_store(&owner, this_process());
@@ -173,7 +173,7 @@ static void turn_to(const struct replicated *r, struct search *s, enum way way)
     int least = r->timeout_ms > OUTCOME_MS ? r->timeout_ms : OUTCOME_MS;
 
     s->way = way;
-    s->until = client_now() + (transaction_shares(&r->txn) ? r->commit_timeout_ms : least) + r->txn.part.wait_ms;
+    s->until = uptime_ms() + (transaction_shares(&r->txn) ? r->commit_timeout_ms : least) + r->txn.part.wait_ms;
 }
 
 static void say_held(const struct replicated *r, struct search *s)
@@ -193,7 +193,7 @@ static int ask_daemon(struct replicated *r, struct search *s)
     snprintf(m.outcome.db, sizeof m.outcome.db, "%s", r->db);
     m.outcome.txid = r->txn.commit.batch.txid;
     m.outcome.commit_id = r->txn.commit.batch.ids[0];
-    rc = client_call(&r->client, &m, &answer, client_now());
+    rc = client_call(&r->client, &m, &answer, uptime_ms());
     if (rc != FLO_OK || answer.type != MSG_RESULT) {
         return FLO_UNKNOWN;
     }
@@ -210,12 +210,12 @@ static int bear_delay(struct replicated *r, struct search *s)
     int64_t heard_at = r->client.heard_at;
 
     if (run_is_on()) { /* its daemon does not give up, either */
-        s->until = client_now() + r->commit_timeout_ms;
-        if (client_now() - (heard_at > s->begun ? heard_at : s->begun) > HELD_MS) {
+        s->until = uptime_ms() + r->commit_timeout_ms;
+        if (uptime_ms() - (heard_at > s->begun ? heard_at : s->begun) > HELD_MS) {
             say_held(r, s);
         }
     }
-    if (client_now() >= s->until) { /* it is alive, and does not know */
+    if (uptime_ms() >= s->until) { /* it is alive, and does not know */
         client_disconnect(&r->client);
         commit_answered(&r->txn.commit, FLO_UNKNOWN);
         s->way = OUT_OF_TIME;
@@ -224,7 +224,7 @@ static int bear_delay(struct replicated *r, struct search *s)
     if (lock_busy_timeout(r) < 0) {
         (void)client_send(&r->client, &cancel); /* lost: so is the answer */
     }
-    if (transaction_shares(&r->txn) || is_part(r) || client_now() - heard_at < SILENT_MS) {
+    if (transaction_shares(&r->txn) || is_part(r) || uptime_ms() - heard_at < SILENT_MS) {
         return FLO_UNKNOWN;
     }
     s->slice_ms = SILENT_AGAIN_MS;
@@ -237,7 +237,7 @@ static int await_answer(struct replicated *r, struct search *s)
 {
     struct commit *c = &r->txn.commit;
     struct wire_msg answer;
-    int64_t soon = client_now() + s->slice_ms;
+    int64_t soon = uptime_ms() + s->slice_ms;
     int rc = client_receive(&r->client, r->txn.request, &answer, soon < s->until ? soon : s->until);
 
     if (rc == FLO_TIMEOUT) {
@@ -274,10 +274,10 @@ static int inquire(struct replicated *r, struct search *s)
     if (rc == FLO_UNKNOWN) {
         rc = ask_daemon(r, s);
     }
-    if (client_now() >= s->until && !failover_is_committing(r)) {
+    if (uptime_ms() >= s->until && !failover_is_committing(r)) {
         s->way = OUT_OF_TIME;
     } else if (rc == FLO_UNKNOWN && !is_part(r)) { /* under a shared lock, others wait for the fence in turn */
-        client_sleep(transaction_shares(&r->txn) ? 1 : SILENT_AGAIN_MS);
+        sleep_ms(transaction_shares(&r->txn) ? 1 : SILENT_AGAIN_MS);
     }
     return rc;
 }
@@ -317,7 +317,7 @@ static void explain(struct replicated *r, const struct search *s, int outcome)
 static void begin_search(struct replicated *r, struct search *s, enum way first)
 {
     *s = (struct search){
-        .way = first, .begun = client_now(), .until = r->txn.until, .slice_ms = is_part(r) ? PART_SLICE_MS : SILENT_MS};
+        .way = first, .begun = uptime_ms(), .until = r->txn.until, .slice_ms = is_part(r) ? PART_SLICE_MS : SILENT_MS};
     if (first == AWAIT_ANSWER && r->txn.commit.state != COMMIT_PROPOSED) {
         turn_to(r, s, TAKE_OVER);
     }
@@ -410,7 +410,7 @@ static int find_joint_outcome(struct replicated *const *parts, struct search *s,
     for (unsigned round = 0; is_open && outcome == FLO_UNKNOWN; round++) {
         avoid_deadlock(parts, n);
         if (round > 1) {
-            client_sleep(PART_SLICE_MS);
+            sleep_ms(PART_SLICE_MS);
         }
         is_open = false;
         for (unsigned i = 0; i < n && outcome == FLO_UNKNOWN; i++) {
@@ -450,7 +450,7 @@ static void prepare(struct replicated *r, uint32_t last_frame)
     batch.txid = last_frame != 0 ? r->commit_txid : t->txid;
     batch.ids[0] = last_frame != 0 ? r->commit_id : t->behind;
     commit_collected(&t->commit, &batch, FLO_OK);
-    t->until = client_now() + r->commit_timeout_ms + (int64_t)(bytes / BYTES_PER_MS);
+    t->until = uptime_ms() + r->commit_timeout_ms + (int64_t)(bytes / BYTES_PER_MS);
 }
 
 /* What was not sent whole was not understood. But whoever finds a pending transaction commits it,

@@ -128,7 +128,7 @@ static bool is_known(struct replicated *r)
     m.open.timeout_ms = FILE_MS;
     r->client.once = true;
     sqlite3_mutex_enter(r->mutex);
-    rc = client_call(&r->client, &m, &answer, client_now() + FILE_MS);
+    rc = client_call(&r->client, &m, &answer, uptime_ms() + FILE_MS);
     sqlite3_mutex_leave(r->mutex);
     return rc == FLO_OK && answer.type == MSG_RESULT &&
            answer.result.code != FLO_NOTFOUND;
@@ -175,19 +175,19 @@ static bool has_folder(struct replicated *r)
 /* A file that the cluster has, and that is missing here, is on its way. */
 int create_find_file(struct replicated *r)
 {
-    int64_t deadline = client_now() + FILE_MS;
+    int64_t deadline = uptime_ms() + FILE_MS;
 
     if (!exists(r->path) && !is_known(r)) {
         make_file(r);
         return has_folder(r) ? SQLITE_OK : SQLITE_CANTOPEN;
     }
     while (!exists(r->path)) {
-        if (client_now() >= deadline) {
+        if (uptime_ms() >= deadline) {
             replicated_error(r, SQLITE_CANTOPEN, "its file is missing on this node and is being "
                              "restored from the others: try again");
             return SQLITE_CANTOPEN;
         }
-        client_sleep(AGAIN_MS);
+        sleep_ms(AGAIN_MS);
     }
     return create_has_content(r->path) ? create_take_file(r) : SQLITE_OK;
 }

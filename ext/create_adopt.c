@@ -32,14 +32,14 @@ int create_await_file(struct replicated *r)
     }
     deadline = create_deadline(r);
     snprintf(m.open.db, sizeof m.open.db, "%s", r->db);
-    m.open.timeout_ms = deadline > client_now() ? (uint32_t)(deadline - client_now()) : 0;
+    m.open.timeout_ms = deadline > uptime_ms() ? (uint32_t)(deadline - uptime_ms()) : 0;
     sqlite3_mutex_enter(r->mutex);
     r->client.once = true; /* reads work without a daemon */
     rc = client_call(&r->client, &m, &answer, deadline + ANSWER_SLACK_MS);
     sqlite3_mutex_leave(r->mutex);
 
     /* If the statement goes on to write, it does not wait for its busy timeout a second time. */
-    r->retry_since = client_now() + ANSWER_SLACK_MS >= deadline ? client_now() : 0;
+    r->retry_since = uptime_ms() + ANSWER_SLACK_MS >= deadline ? uptime_ms() : 0;
     if (rc != FLO_OK) {
         return rc;
     }
@@ -59,11 +59,11 @@ bool create_adopt_to_read(struct replicated *r)
  * hears SQLITE_BUSY, and begins anew. */
 static void share_again(struct replicated *r)
 {
-    int64_t deadline = client_now() + SHARE_MS;
+    int64_t deadline = uptime_ms() + SHARE_MS;
 
     while (r->under->xLock(r->file, SQLITE_LOCK_SHARED) != SQLITE_OK &&
-           client_now() < deadline) {
-        client_sleep(1);
+           uptime_ms() < deadline) {
+        sleep_ms(1);
     }
 }
 

@@ -57,16 +57,16 @@ static int ask(struct replicated *r, struct wire_msg *m, uint32_t *timeout_ms, b
                int64_t deadline)
 {
     for (;;) {
-        int64_t left = deadline - client_now();
+        int64_t left = deadline - uptime_ms();
         int rc;
 
         *timeout_ms = left > 0 ? (uint32_t)left : 0;
         rc = ask_once(r, m, stands_in, deadline);
-        left = deadline - client_now();
+        left = deadline - uptime_ms();
         if (!(lock_transient(rc) || rc == FLO_UNKNOWN) || left <= 0) {
             return rc;
         }
-        client_sleep(AGAIN_MS < left ? AGAIN_MS : (int)left);
+        sleep_ms(AGAIN_MS < left ? AGAIN_MS : (int)left);
     }
 }
 
@@ -243,7 +243,7 @@ int create_lock_to_commit(struct replicated *r, uint32_t page_size)
         return rc;
     }
     /* This is part of COMMIT, which outlasts an election whatever the busy timeout is. */
-    r->deadline = client_now() + r->commit_timeout_ms;
+    r->deadline = uptime_ms() + r->commit_timeout_ms;
     lock_leave_fence(r);
     rc = make_page_1(r, page_size, true);
     rc = rc == SQLITE_OK ? lock_with_pages(r, page_size, false) : rc;

@@ -149,7 +149,7 @@ static int opened(struct replicated *r, struct failover *s, int rc)
 
 int failover_open(struct replicated *r, struct failover *s, bool has_fence, int64_t deadline)
 {
-    int64_t left = deadline - client_now();
+    int64_t left = deadline - uptime_ms();
     unsigned ms = left < 0 ? 0 : left < FAILOVER_FILES_MS ? (unsigned)left : FAILOVER_FILES_MS;
 
     failover_close(s);
@@ -276,7 +276,7 @@ void failover_not_needed(struct replicated *r)
 
 static uint32_t ms_left(int64_t deadline)
 {
-    int64_t left = deadline - client_now();
+    int64_t left = deadline - uptime_ms();
 
     return left > 0 ? (uint32_t)left : 0;
 }
@@ -376,12 +376,12 @@ static int keep_wal_short(struct replicated *r, struct failover *s)
 
     s->wal_bounced = false;
     if (s->replica.wal_frames <= WAL_FRAMES_MAX || !lock_can_retry(r) ||
-        client_now() - s->wal_at < WAL_AGAIN_MS) {
+        uptime_ms() - s->wal_at < WAL_AGAIN_MS) {
         return FLO_OK;
     }
     if (replica_checkpoint(&s->replica, &done) != FLO_OK || !done ||
         replica_restart_wal_now(&s->replica) != FLO_BUSY || bounced) {
-        s->wal_at = client_now();
+        s->wal_at = uptime_ms();
         return FLO_OK; /* or another time */
     }
     s->wal_bounced = true;
@@ -411,10 +411,10 @@ static bool files_are_free(struct replicated *r)
  * transactions would always get the files first. */
 static bool wait_for_files(struct replicated *r, int64_t came_us, int64_t deadline)
 {
-    int64_t begun = client_now(), used_at = begun;
+    int64_t begun = uptime_ms(), used_at = begun;
 
     for (;;) {
-        int64_t now = client_now();
+        int64_t now = uptime_ms();
         bool is_next = fence_try_next(&r->fence, came_us) == FLO_OK;
 
         if (!files_are_free(r)) {
@@ -425,7 +425,7 @@ static bool wait_for_files(struct replicated *r, int64_t came_us, int64_t deadli
         if (now >= begun + FAILOVER_FILES_MS || now >= deadline) {
             return false;
         }
-        client_sleep(1);
+        sleep_ms(1);
     }
 }
 
@@ -446,7 +446,7 @@ int failover_open_free(struct replicated *r, struct failover *s, int64_t deadlin
  * that comes back while there is none. */
 static int find_leader(struct failover *s, int64_t deadline)
 {
-    int64_t soon = client_now() + LEADER_MS;
+    int64_t soon = uptime_ms() + LEADER_MS;
 
     return leader_link_connect(&s->link, soon < deadline ? soon : deadline);
 }
@@ -507,7 +507,7 @@ static int lock_after_guesses(struct replicated *r, struct failover *s, int64_t 
         s->link.error[0] = '\0';
         s->link.is_excused = false;
         rc = lock_here(r, s, deadline);
-        deadline = client_now();
+        deadline = uptime_ms();
     } while (rc == FLO_BUSY && s->link.is_excused && !s->interrupted && deadline < end);
     return rc;
 }
@@ -517,7 +517,7 @@ static int lock_after_guesses(struct replicated *r, struct failover *s, int64_t 
 static bool daemon_is_back(struct replicated *r)
 {
     if (r->client.frames.fd < 0) {
-        (void)client_connect(&r->client, client_now());
+        (void)client_connect(&r->client, uptime_ms());
         return false;
     }
     client_listen(&r->client);
@@ -635,7 +635,7 @@ static int read_and_level(struct replicated *r, struct failover *s,
     uint64_t reached = 0;
     int rc = level_unknown(s, deadline);
 
-    while (rc == FLO_OK && client_now() < deadline) {
+    while (rc == FLO_OK && uptime_ms() < deadline) {
         rc = leader_link_connect(&s->link, deadline);
         if (rc == FLO_OK) {
             rc = leader_link_read(&s->link, r->db, position_to_name(s), deadline,
@@ -651,7 +651,7 @@ static int read_and_level(struct replicated *r, struct failover *s,
             rc = level_by_pages(s, 0, deadline);
         }
         if (rc == FLO_OK) {
-            client_sleep(FAILOVER_AGAIN_MS); /* it is not committed yet */
+            sleep_ms(FAILOVER_AGAIN_MS); /* it is not committed yet */
             rc = daemon_is_back(r) ? FLO_BUSY : FLO_OK;
         }
     }
@@ -698,13 +698,13 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
             lacks_pages = lacks_pages || rc == FLO_DESYNCED;
         }
         failover_close(s);
-        if (!lock_transient(rc) || client_now() >= deadline) {
+        if (!lock_transient(rc) || uptime_ms() >= deadline) {
             return rc;
         }
         if (daemon_is_back(r)) {
             return FLO_BUSY;
         }
-        client_sleep(FAILOVER_AGAIN_MS);
+        sleep_ms(FAILOVER_AGAIN_MS);
     }
 }
 

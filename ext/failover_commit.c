@@ -20,7 +20,7 @@
 
 static int64_t within(int ms, int64_t deadline)
 {
-    return client_now() + ms < deadline ? client_now() + ms : deadline;
+    return uptime_ms() + ms < deadline ? uptime_ms() + ms : deadline;
 }
 
 /* Asking again would change nothing. */
@@ -117,7 +117,7 @@ static bool lock(struct replicated *r, struct failover *s, int64_t deadline)
     int rc = s->granted ? FLO_OK : failover_claim(r, s, at, deadline);
 
     if (rc != FLO_OK) {
-        rc = failover_ask_lock(s, r->db, at, r->txn.part.n_parts != 0 ? client_now() : deadline, see_entry);
+        rc = failover_ask_lock(s, r->db, at, r->txn.part.n_parts != 0 ? uptime_ms() : deadline, see_entry);
     }
     s->is_locked_out = rc == FLO_BUSY;
     if (rc == FLO_OK) {
@@ -182,7 +182,7 @@ static void attempt(struct replicated *r, struct failover *s, int64_t deadline)
     if (c->state == COMMIT_READY && lock(r, s, deadline)) {
         rc = propose(s, r->txn.part, deadline);
     }
-    if (is_given_up(r) || client_now() >= deadline) {
+    if (is_given_up(r) || uptime_ms() >= deadline) {
         commit_give_up(c, FLO_BUSY);
     }
     if (c->state != COMMIT_DECIDED &&
@@ -196,7 +196,7 @@ static void attempt(struct replicated *r, struct failover *s, int64_t deadline)
 static int decide(struct replicated *r, struct failover *s, int64_t deadline)
 {
     for (attempt(r, s, deadline); s->commit.state != COMMIT_DECIDED; attempt(r, s, deadline)) {
-        client_sleep(FAILOVER_AGAIN_MS);
+        sleep_ms(FAILOVER_AGAIN_MS);
     }
     return s->commit.outcome;
 }
@@ -234,9 +234,9 @@ static int take_over(struct replicated *r, struct failover *s, int64_t deadline)
 
     r->in_failover = true;
     (void)failover_claim(r, s, r->txn.txid, deadline); /* else decide() finds out why */
-    while ((rc = failover_open(r, s, true, deadline)) == FLO_BUSY && client_now() < deadline &&
+    while ((rc = failover_open(r, s, true, deadline)) == FLO_BUSY && uptime_ms() < deadline &&
            !is_given_up(r)) {
-        client_sleep(FAILOVER_AGAIN_MS);
+        sleep_ms(FAILOVER_AGAIN_MS);
     }
     if (rc == FLO_OK &&
         (s->replica.state != REPLICA_GOOD || s->replica.position.txid != r->txn.txid)) {
@@ -291,7 +291,7 @@ static int finish_held(struct replicated *r, struct failover *s, int64_t deadlin
         attempt(r, s, deadline);
     }
     if (s->commit.state != COMMIT_DECIDED) {
-        rc = s->is_locked_out ? ask_outcome(r, s, client_now() + PART_OUTCOME_MS) : FLO_UNKNOWN;
+        rc = s->is_locked_out ? ask_outcome(r, s, uptime_ms() + PART_OUTCOME_MS) : FLO_UNKNOWN;
         if (rc == FLO_UNKNOWN) {
             return rc;
         }
@@ -451,11 +451,11 @@ static int claim_elsewhere(struct replicated *r, struct failover *s)
     int rc;
 
     s->link.elsewhere = true;
-    rc = leader_link_connect(&s->link, client_now());
+    rc = leader_link_connect(&s->link, uptime_ms());
     s->link.elsewhere = false;
     if (rc == FLO_OK) {
         rc = leader_link_claim(&s->link, r->db, r->txn.claim, r->txn.txid, 0,
-                               client_now() + GUEST_GLANCE_MS, &s->grant);
+                               uptime_ms() + GUEST_GLANCE_MS, &s->grant);
     }
     s->granted = rc == FLO_OK;
     r->txn.claim = s->granted ? s->grant.grant : r->txn.claim;
@@ -471,7 +471,7 @@ int failover_commit_beside(struct replicated *r, int64_t deadline)
     int rc = s != NULL && r->txn.claim != 0 ? claim_elsewhere(r, s) : FLO_UNKNOWN;
 
     if (rc != FLO_OK) { /* lost: the database has moved, maybe by this very transaction */
-        return rc == FLO_LOST ? ask_outcome(r, s, client_now() + GUEST_GLANCE_MS) : FLO_UNKNOWN;
+        return rc == FLO_LOST ? ask_outcome(r, s, uptime_ms() + GUEST_GLANCE_MS) : FLO_UNKNOWN;
     }
     if (r->fence.baton != NULL) {
         r->fence.baton->is_claimed = 1;

@@ -46,14 +46,14 @@ static int check_daemon(struct replicated *r, int64_t deadline)
 static int await_answer(struct replicated *r, uint64_t request, uint64_t bytes,
                         struct wire_msg *answer)
 {
-    int64_t until = client_now() + SILENCE_MS;
-    int64_t end = client_now() + WORK_MS + (int64_t)(bytes / BYTES_PER_MS);
+    int64_t until = uptime_ms() + SILENCE_MS;
+    int64_t end = uptime_ms() + WORK_MS + (int64_t)(bytes / BYTES_PER_MS);
     int rc;
 
     do {
         rc = client_receive(&r->client, request, answer, until);
         until = r->client.heard_at + SILENCE_MS;
-    } while (rc == FLO_TIMEOUT && client_now() < until && client_now() < end);
+    } while (rc == FLO_TIMEOUT && uptime_ms() < until && uptime_ms() < end);
     if (rc == FLO_TIMEOUT) {
         client_disconnect(&r->client);
     }
@@ -63,7 +63,7 @@ static int await_answer(struct replicated *r, uint64_t request, uint64_t bytes,
 static int ask_daemon(struct replicated *r, enum wire_checkpoint kind, uint64_t bytes, wire_str why)
 {
     struct wire_msg m = {.type = MSG_CHECKPOINT}, answer;
-    int64_t deadline = client_now() + SILENCE_MS;
+    int64_t deadline = uptime_ms() + SILENCE_MS;
     int rc;
 
     snprintf(m.checkpoint.db, sizeof m.checkpoint.db, "%s", r->db);
@@ -108,7 +108,7 @@ static int copy_here(struct replica *replica, wire_str why)
 static int stand_in(struct replicated *r, wire_str why)
 {
     struct failover *s = failover_of(r);
-    int rc = s != NULL ? failover_open_free(r, s, client_now()) : FLO_NOMEM;
+    int rc = s != NULL ? failover_open_free(r, s, uptime_ms()) : FLO_NOMEM;
 
     if (rc != FLO_OK) {
         return rc == FLO_BUSY ? FLO_TIMEOUT : rc;
@@ -123,7 +123,7 @@ static int stand_in(struct replicated *r, wire_str why)
 static int fold_anywhere(struct replicated *r, enum wire_checkpoint kind, uint64_t bytes,
                          wire_str why)
 {
-    int64_t deadline = client_now() + SILENCE_MS;
+    int64_t deadline = uptime_ms() + SILENCE_MS;
 
     for (;;) {
         bool was_connected = r->client.frames.fd >= 0;
@@ -139,10 +139,10 @@ static int fold_anywhere(struct replicated *r, enum wire_checkpoint kind, uint64
             return FLO_NOTFOUND;
         }
         rc = stand_in(r, why);
-        if (rc != FLO_TIMEOUT || client_now() >= deadline) {
+        if (rc != FLO_TIMEOUT || uptime_ms() >= deadline) {
             return rc;
         }
-        client_sleep(AGAIN_MS);
+        sleep_ms(AGAIN_MS);
     }
 }
 

@@ -144,12 +144,12 @@ static int call_once(struct replicated *r, struct wire_msg *m, int64_t deadline,
 static int call(struct replicated *r, struct wire_msg *m, int ms, int *code,
                 wire_str text)
 {
-    int64_t deadline = client_now() + ms;
+    int64_t deadline = uptime_ms() + ms;
     bool stood_in;
 
     for (;;) {
         int rc = call_once(r, m, deadline, code, text, &stood_in);
-        int64_t left = deadline - client_now();
+        int64_t left = deadline - uptime_ms();
 
         if (!stood_in || *code != FLO_BUSY || left <= 0) {
             return rc;
@@ -295,7 +295,7 @@ static bool is_here_without_daemon(sqlite3_context *ctx, struct replicated *r, u
 
     sqlite3_mutex_enter(r->mutex);
     client_listen(&r->client);
-    is_down = client_connect(&r->client, client_now()) == FLO_IO;
+    is_down = client_connect(&r->client, uptime_ms()) == FLO_IO;
     sqlite3_mutex_leave(r->mutex);
     if (is_down) {
         map_index(ctx, r);
@@ -311,7 +311,7 @@ static bool result_leader_of_members(sqlite3_context *ctx, const struct replicat
 
     leader_link_init(&g, r->dir);
     g.database = r->db;
-    rc = leader_link_connect(&g, client_now());
+    rc = leader_link_connect(&g, uptime_ms());
     for (unsigned i = 0; rc == FLO_OK && i < g.n_members; i++) {
         if (g.members[i].id == g.leader) {
             sqlite3_result_text(ctx, g.members[i].address, -1, SQLITE_TRANSIENT);
@@ -339,7 +339,7 @@ static int find_position(struct replicated *r, struct position *out)
     if (rc == FLO_OK) {
         *out = (struct position){strtoull(cells[TXID], NULL, 10), strtoull(cells[CHECKSUM], NULL, 16)};
     } else if (rc == FLO_IO && r->client.once && r->write < WRITE_CLUSTER &&
-               failover_read(r, 0, client_now() + CALL_MS) == FLO_OK) {
+               failover_read(r, 0, uptime_ms() + CALL_MS) == FLO_OK) {
         if (read_position(r, out) || create_is_empty(r)) {
             return FLO_OK;
         }
@@ -399,7 +399,7 @@ static int wait_for_txid(sqlite3_context *ctx, struct replicated *r, uint64_t tx
                          wire_str text)
 {
     struct wire_msg m = {.type = MSG_WAIT, .wait.txid = txid};
-    int64_t deadline = client_now() + ms;
+    int64_t deadline = uptime_ms() + ms;
 
     if (is_here_without_daemon(ctx, r, txid)) {
         return FLO_OK;
@@ -416,8 +416,8 @@ static int wait_for_txid(sqlite3_context *ctx, struct replicated *r, uint64_t tx
         if (txid == 0) {
             return FLO_OK;
         }
-        client_sleep(ms < AGAIN_MS ? (int)ms : AGAIN_MS);
-        ms = deadline - client_now();
+        sleep_ms(ms < AGAIN_MS ? (int)ms : AGAIN_MS);
+        ms = deadline - uptime_ms();
         if (ms <= 0) {
             return FLO_TIMEOUT;
         }

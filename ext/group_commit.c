@@ -178,7 +178,7 @@ static int wait_and_take(struct replicated *r, uint64_t grant, int64_t deadline)
         uint32_t turn = b->turn;
 
         rc = try_to_take(r, grant);
-        if (rc != FLO_BUSY || client_now() >= deadline || lock_busy_timeout(r) < 0) {
+        if (rc != FLO_BUSY || uptime_ms() >= deadline || lock_busy_timeout(r) < 0) {
             break;
         }
         if (invited) { /* it takes longer: to be invited once more */
@@ -221,7 +221,7 @@ void group_came(struct replicated *r)
  * dead or stopped, with the baton left open. A time far ahead is that of another time namespace. */
 static bool is_fresh(const struct replicated *r)
 {
-    int64_t left_ms = (int64_t)r->fence.baton->fresh_until - client_now();
+    int64_t left_ms = (int64_t)r->fence.baton->fresh_until - uptime_ms();
 
     return r->is_awaited || (left_ms > 0 && left_ms < FRESH_MAX_MS);
 }
@@ -348,8 +348,8 @@ static int code_for_sqlite(struct replicated *r, int rc)
     bool is_lost = (rc & 0xff) == SQLITE_BUSY, is_pipelined = r->txn.writer == WRITER_PIPELINED;
 
     r->runs = is_lost && !is_pipelined && r->runs < RUNS_MAX ? r->runs + 1 : 0;
-    if (r->runs > 0 && client_now() < r->deadline && rerun_begin(r)) {
-        r->retry_since = client_now();
+    if (r->runs > 0 && uptime_ms() < r->deadline && rerun_begin(r)) {
+        r->retry_since = uptime_ms();
         return SQLITE_SCHEMA;
     }
     lock_explain(r, rc);

@@ -111,7 +111,7 @@ struct reservation
 /* What the process's other connections see of one that has the lock. */
 struct held
 {
-    _Atomic int64_t until; /* client_now() */
+    _Atomic int64_t until; /* uptime_ms() */
     _Atomic pid_t process;
     _Atomic(const void *) thread;
 };

@@ -98,9 +98,9 @@ static bool is_silent(const struct leader_link *g, struct call *c)
 {
     if (c->heard_at == 0 || c->n_received != g->frames.n_received) {
         c->n_received = g->frames.n_received;
-        c->heard_at = frames_now();
+        c->heard_at = uptime_ms();
     }
-    return g->frames.version >= WIRE_ALIVE_VERSION && frames_now() - c->heard_at >= GUEST_SILENCE_MS;
+    return g->frames.version >= WIRE_ALIVE_VERSION && uptime_ms() - c->heard_at >= GUEST_SILENCE_MS;
 }
 
 /* Waits for the answer to the last request, and ignores other messages. FLO_TIMEOUT leaves the
@@ -108,7 +108,7 @@ static bool is_silent(const struct leader_link *g, struct call *c)
 static int receive(struct leader_link *g, struct call *c, int64_t deadline)
 {
     struct wire_msg *m = &c->answer;
-    int64_t look_at = frames_now() + SLICE_MS;
+    int64_t look_at = uptime_ms() + SLICE_MS;
 
     for (;;) {
         bool looks = look_at < deadline;
@@ -123,7 +123,7 @@ static int receive(struct leader_link *g, struct call *c, int64_t deadline)
                 leader_link_disconnect(g);
                 return leader_link_fail(g, FLO_IO, "the leader stopped answering", "");
             }
-            look_at = frames_now() + SLICE_MS;
+            look_at = uptime_ms() + SLICE_MS;
         } else if (rc != FLO_OK) {
             return leader_link_fail_frames(g, rc);
         } else if (m->type == MSG_ENTRY && c->on_entry != NULL && c->entry_rc == FLO_OK) {
@@ -169,7 +169,7 @@ static bool is_result(const struct call *c, int code)
 /* An answer that needs no waiting has time to come, also after the deadline. */
 static int64_t with_grace(int64_t deadline)
 {
-    return deadline > frames_now() + GUEST_GRACE_MS ? deadline : frames_now() + GUEST_GRACE_MS;
+    return deadline > uptime_ms() + GUEST_GRACE_MS ? deadline : uptime_ms() + GUEST_GRACE_MS;
 }
 
 /* Send and wait; no answer in time ends the link. */
@@ -226,7 +226,7 @@ static int lock(struct leader_link *g, struct wire_msg *m, int64_t deadline,
     if (rc == FLO_OK) {
         rc = receive(g, &c, with_grace(deadline + ANSWER_SLACK_MS));
     }
-    rc = rc == FLO_TIMEOUT ? cancel(g, &c, frames_now() + g->grace_ms) : rc;
+    rc = rc == FLO_TIMEOUT ? cancel(g, &c, uptime_ms() + g->grace_ms) : rc;
     if (rc != FLO_OK || c.answer.type != MSG_PEER_GRANT) {
         return rc != FLO_OK ? rc : refused(g, &c.answer);
     }
@@ -278,10 +278,10 @@ int leader_link_claim(struct leader_link *g, const char *db, uint64_t held, uint
         m.peer_lock.txid = txid;
         m.peer_lock.held = held;
         rc = lock(g, &m, deadline, refuse_entry, NULL, grant);
-        if (rc != FLO_BUSY || frames_now() >= again_until) {
+        if (rc != FLO_BUSY || uptime_ms() >= again_until) {
             return rc == FLO_STALE ? FLO_LOST : rc;
         }
-        frames_sleep(CLAIM_PAUSE_MS);
+        sleep_ms(CLAIM_PAUSE_MS);
     }
 }
 
@@ -300,7 +300,7 @@ static int send_piece(struct leader_link *g, struct wire_msg *m, int64_t deadlin
         return rc != FLO_OK ? rc : refused(g, &c.answer);
     }
     *at = c.answer.result.txid; /* it may have some of it, or have lost it */
-    return frames_now() < deadline ? FLO_OK : FLO_TIMEOUT;
+    return uptime_ms() < deadline ? FLO_OK : FLO_TIMEOUT;
 }
 
 int leader_link_send_parcel(struct leader_link *g, const struct record *name, int fd,
@@ -434,11 +434,11 @@ int leader_link_outcome(struct leader_link *g, const char *db, uint64_t txid, ui
                 return rc;
             }
         }
-        left = deadline - frames_now();
+        left = deadline - uptime_ms();
         if (left <= 0) {
             return FLO_UNKNOWN;
         }
-        frames_sleep(left < OUTCOME_MS ? (int)left : OUTCOME_MS);
+        sleep_ms(left < OUTCOME_MS ? (int)left : OUTCOME_MS);
     }
 }
 
@@ -449,7 +449,7 @@ int leader_link_read(struct leader_link *g, const char *db, uint64_t txid, int64
 {
     struct wire_msg m = {.type = MSG_GUEST_READ};
     struct call c = {.on_entry = on_entry, .arg = arg};
-    int64_t left = deadline - frames_now();
+    int64_t left = deadline - uptime_ms();
     int rc;
 
     snprintf(m.guest_read.db, sizeof m.guest_read.db, "%s", db);

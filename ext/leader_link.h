@@ -14,7 +14,7 @@
  *   leader_link_close
  *
  * No thread, no signal handler, no SQLite; every wait has a deadline, a point
- * on frames_now(). One request at a time. What comes from the other side is
+ * on uptime_ms(). One request at a time. What comes from the other side is
  * checked before it is used, and what does not fit closes the link
  * (FLO_PROTOCOL).
  *

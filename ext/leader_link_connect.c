@@ -239,15 +239,15 @@ static struct addrinfo *resolve(const char *host, const char *port, int flags)
 /* By default, a silent name server costs 10 s. The resolver's settings are this thread's own. */
 static struct addrinfo *look_up(struct leader_link *g, const char *host, const char *port)
 {
-    int64_t began = frames_now();
+    int64_t began = uptime_ms();
     struct addrinfo *at;
 
     (void)res_init();
     _res.retrans = _res.retry = 1;
     at = resolve(host, port, 0);
     (void)res_init();
-    if (at == NULL && frames_now() - began >= LOOKUP_TIMEOUT_MS) {
-        g->lookups_paused_until = frames_now() + GUEST_LOOKUP_PAUSE_MS;
+    if (at == NULL && uptime_ms() - began >= LOOKUP_TIMEOUT_MS) {
+        g->lookups_paused_until = uptime_ms() + GUEST_LOOKUP_PAUSE_MS;
     }
     return at;
 }
@@ -255,7 +255,7 @@ static struct addrinfo *look_up(struct leader_link *g, const char *host, const c
 static void locate(struct leader_link *g, struct link_member *m)
 {
     char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];
-    int64_t now = frames_now();
+    int64_t now = uptime_ms();
     /* The daemon notes no IP address for itself, and is seldom there when a guest searches. */
     bool is_needed = (m->ip[0] == '\0' && (m->id != g->self.node || g->n_members == 1)) ||
                      now - g->searching_since >= GUEST_LOOKUP_AFTER_MS;
@@ -304,7 +304,7 @@ static int dial(const struct addrinfo *a, int64_t deadline)
 /* An address that never answers must leave time for the name's others. */
 static int64_t share_of(int64_t deadline, const struct addrinfo *a)
 {
-    int64_t now = frames_now(), n = 1;
+    int64_t now = uptime_ms(), n = 1;
 
     for (a = a->ai_next; a != NULL; a = a->ai_next) {
         n++;
@@ -465,7 +465,7 @@ static int try_member(struct leader_link *g, struct link_member *m)
                                 "cannot read guest.key, which encryption needs", g->dir);
     }
     locate(g, m); /* first, or a slow name server would leave no time to connect */
-    deadline = frames_now() + (g->elsewhere ? GUEST_GLANCE_MS : g->connect_ms);
+    deadline = uptime_ms() + (g->elsewhere ? GUEST_GLANCE_MS : g->connect_ms);
     if (g->has_key) {
         rc = reach(g, m, true, &deadline);
     }
@@ -651,8 +651,8 @@ int leader_link_connect(struct leader_link *g, int64_t deadline)
         return leader_link_fail(g, FLO_NOLEADER, "no leader is asked",
                                 home_explain(g->dir, "this directory is a copy: " HOME_COPY_ADVICE));
     }
-    if (g->searching_since == 0 || frames_now() - g->searching_since > GUEST_LOOKUP_PAUSE_MS) {
-        g->searching_since = frames_now(); /* an old search may have ended with the daemon's return */
+    if (g->searching_since == 0 || uptime_ms() - g->searching_since > GUEST_LOOKUP_PAUSE_MS) {
+        g->searching_since = uptime_ms(); /* an old search may have ended with the daemon's return */
     }
     for (;;) {
         struct round r = {FLO_OK, 0, false};
@@ -662,11 +662,11 @@ int leader_link_connect(struct leader_link *g, int64_t deadline)
         if (rc == FLO_OK || g->self.node != 0) {
             rc = one_round(g, &r);
         }
-        left = deadline - frames_now();
+        left = deadline - uptime_ms();
         if (rc != FLO_NOLEADER || left <= 0 || leader_link_is_interrupted(g)) {
             return rc;
         }
-        frames_sleep(pause < left ? pause : (int)left);
+        sleep_ms(pause < left ? pause : (int)left);
         pause = pause * 2 > PAUSE_MAX_MS ? PAUSE_MAX_MS : pause * 2;
     }
 }

@@ -70,12 +70,12 @@ static int fence_take(struct replicated *r, uint64_t grant)
     int attempt, rc = FLO_OK;
 
     for (attempt = 0; attempt < 2; attempt++) {
-        int64_t deadline = client_now() + FENCE_WAIT_MS;
+        int64_t deadline = uptime_ms() + FENCE_WAIT_MS;
 
         rc = lock_fence_ready(r);
         while (rc == FLO_OK && (rc = fence_try_lock(&r->fence)) == FLO_BUSY &&
-               client_now() < deadline) {
-            client_sleep(1);
+               uptime_ms() < deadline) {
+            sleep_ms(1);
             rc = FLO_OK;
         }
         if (rc == FLO_OK) {
@@ -177,7 +177,7 @@ static int grant_with_fence(struct replicated *r, struct wire_msg *answer, bool 
             lock_send_release(r, answer->grant.grant, 0);
         }
     } while (rc != FLO_OK && rc != FLO_FILES && !*interrupted &&
-             (r->asked_to_share || client_now() < r->deadline));
+             (r->asked_to_share || uptime_ms() < r->deadline));
     return rc;
 }
 
@@ -226,7 +226,7 @@ static int lock_cluster(struct replicated *r)
     r->bounced = rc == FLO_STALE;
     if (rc == FLO_OK) {
         r->write = WRITE_CLUSTER;
-        r->kept_at = r->kept_at != 0 ? r->kept_at : client_now(); /* LOCK has just told it */
+        r->kept_at = r->kept_at != 0 ? r->kept_at : uptime_ms(); /* LOCK has just told it */
         r->txn.grant = answer.grant.grant;
         r->txn.claim = answer.grant.held;
         r->txn.txid = answer.grant.txid;
@@ -274,7 +274,7 @@ int lock_refuse_at_once(struct replicated *r, bool has_read)
 /* Have the lock until r->deadline. An SQLite code; r->bounced: ask again. */
 static int lock_wait(struct replicated *r)
 {
-    int64_t entered = client_now();
+    int64_t entered = uptime_ms();
     int rc;
 
     (void)commit_await(r);
@@ -293,14 +293,14 @@ static int lock_wait(struct replicated *r)
 /* For a transaction that has read: until another one is seen writing. */
 static int lock_wait_if_free(struct replicated *r)
 {
-    int64_t end = r->deadline, now = client_now();
+    int64_t end = r->deadline, now = uptime_ms();
     int rc;
 
     r->queuing = QUEUE_IF_FREE;
     do {
         r->deadline = end < now + SLICE_MS ? end : now + SLICE_MS;
         rc = lock_wait(r);
-        now = client_now();
+        now = uptime_ms();
         if (rc != SQLITE_BUSY || r->queuing == QUEUE_IN_USE || now < r->deadline || now >= end) {
             break;
         }
@@ -328,7 +328,7 @@ static int lock_or_refuse(struct replicated *r, bool has_read)
 void lock_keep(struct replicated *r)
 {
     struct wire_msg m = {.type = MSG_CANCEL};
-    int64_t now = client_now();
+    int64_t now = uptime_ms();
 
     if (now - r->kept_at < KEEP_MS || r->in_failover) {
         return;
@@ -357,7 +357,7 @@ int lock_create(struct replicated *r, bool has_read)
 
 void lock_count_wait(struct replicated *r, int64_t since)
 {
-    atomic_fetch_add(&r->counters.wait_ms, (unsigned long long)(client_now() - since));
+    atomic_fetch_add(&r->counters.wait_ms, (unsigned long long)(uptime_ms() - since));
 }
 
 int lock_for_program(struct replicated *r, int ms)
@@ -367,7 +367,7 @@ int lock_for_program(struct replicated *r, int ms)
     r->others_wrote = lock_snapshot_is_stale(r);
     index_copy(&r->index, r->read_index);
     r->timeout_ms = ms;
-    r->deadline = client_now() + ms;
+    r->deadline = uptime_ms() + ms;
     r->program_reads = true;
     rc = lock_or_refuse(r, true);
     lock_name_holder(r, rc, true);
@@ -384,19 +384,19 @@ int lock_wait_unread(struct replicated *r)
 
         r->bounced = false;
         rc = lock_wait(r);
-        if (!r->bounced || client_now() >= r->deadline + (r->is_guessing ? GUESS_DETOUR_MS : r->buffer_timeout_ms)) {
+        if (!r->bounced || uptime_ms() >= r->deadline + (r->is_guessing ? GUESS_DETOUR_MS : r->buffer_timeout_ms)) {
             return rc;
         }
         if (lock_busy_timeout(r) < 0) {
             return SQLITE_INTERRUPT;
         }
-        client_sleep(BOUNCE_MS);
+        sleep_ms(BOUNCE_MS);
     }
 }
 
 int lock_write(struct replicated *r)
 {
-    int64_t started = client_now();
+    int64_t started = uptime_ms();
     bool has_read, is_stale;
     uint32_t kind;
     int rc;
@@ -426,7 +426,7 @@ int lock_write(struct replicated *r)
     if (rc == SQLITE_OK) {
         rc = lock_or_refuse(r, has_read);
         if (r->bounced) {
-            r->retry_since = lock_retry(r, BOUNCE_MS) ? client_now() : 0;
+            r->retry_since = lock_retry(r, BOUNCE_MS) ? uptime_ms() : 0;
         } else {
             lock_attempt_failed(r, rc);
         }
@@ -475,7 +475,7 @@ int lock_write_release(struct replicated *r)
     }
     transaction_drop_header(&r->txn);
     r->may_defer_keys = r->may_defer_keys && r->txn.state == TXN_BEGUN;
-    r->retry_since = linger ? client_now() : 0;
+    r->retry_since = linger ? uptime_ms() : 0;
     if (transaction_shares(&r->txn)) {
         group_end(r);
     } else {

@@ -20,7 +20,7 @@
 
 static int wait_for_lock(struct replicated *r)
 {
-    int64_t started = client_now();
+    int64_t started = uptime_ms();
     int rc = lock_attempt_begin(r);
 
     wait_limit_apply(r);

@@ -138,7 +138,7 @@ int lock_attempt_begin(struct replicated *r)
 {
     int ms;
 
-    if (r->retry_since != 0 && client_now() - r->retry_since < RETRY_WITHIN_MS) {
+    if (r->retry_since != 0 && uptime_ms() - r->retry_since < RETRY_WITHIN_MS) {
         r->retry_since = 0;
         return SQLITE_OK;
     }
@@ -148,7 +148,7 @@ int lock_attempt_begin(struct replicated *r)
         return SQLITE_INTERRUPT;
     }
     r->timeout_ms = ms;
-    r->deadline = client_now() + ms + (ms > 0); /* parts of a millisecond do not count */
+    r->deadline = uptime_ms() + ms + (ms > 0); /* parts of a millisecond do not count */
     r->explained = false;
     return SQLITE_OK;
 }
@@ -172,10 +172,10 @@ void lock_name_holder(struct replicated *r, int rc, bool polls)
     }
     snprintf(m.refused.db, sizeof m.refused.db, "%s", r->db);
     sqlite3_mutex_enter(r->mutex);
-    rc = client_connect(&r->client, client_now());
+    rc = client_connect(&r->client, uptime_ms());
     client_listen(&r->client);
     if (rc == FLO_OK && r->client.holders && client_send(&r->client, &m) == FLO_OK &&
-        client_receive(&r->client, m.request, &answer, client_now() + HOLDER_MS) == FLO_OK &&
+        client_receive(&r->client, m.request, &answer, uptime_ms() + HOLDER_MS) == FLO_OK &&
         answer.type == MSG_RESULT && answer.result.code == FLO_BUSY) {
         replicated_error(r, 0, "busy: %s", answer.result.text);
     } else if (r->client.frames.fd < 0 && fence_client_writes(&r->fence)) {

@@ -46,7 +46,7 @@ bool lock_snapshot_is_stale(const struct replicated *r)
 /* A read transaction begins, in files that were there a moment ago. */
 static int check_files_at_times(struct replicated *r)
 {
-    int64_t now = client_now();
+    int64_t now = uptime_ms();
     int rc;
 
     if (now < r->files_until) {
@@ -61,7 +61,7 @@ static int check_files_at_times(struct replicated *r)
 static int confirm(struct replicated *r, int64_t deadline)
 {
     struct wire_msg m = {.type = MSG_READ}, answer;
-    int64_t left = deadline - client_now();
+    int64_t left = deadline - uptime_ms();
     int rc;
 
     snprintf(m.read.db, sizeof m.read.db, "%s", r->db);
@@ -80,7 +80,7 @@ static int confirm(struct replicated *r, int64_t deadline)
             return FLO_OK;
         }
         rc = failover_read(r, 0, deadline);
-        left = deadline - client_now();
+        left = deadline - uptime_ms();
     } while (rc == FLO_BUSY && left > 0);
     return rc;
 }
@@ -100,7 +100,7 @@ static int confirm_within(struct replicated *r, int ms)
     int rc;
 
     sqlite3_mutex_enter(r->mutex);
-    rc = confirm(r, client_now() + ms);
+    rc = confirm(r, uptime_ms() + ms);
     sqlite3_mutex_leave(r->mutex);
     return rc == FLO_NOTFOUND && (create_is_empty(r) || !is_replica(r)) ? FLO_OK : rc;
 }
@@ -222,7 +222,7 @@ static int confirm_before_lock(struct replicated *r)
     uint8_t before[INDEX_HEADER], after[INDEX_HEADER];
     int rc;
 
-    if (r->skip_confirm && client_now() <= r->skip_until) {
+    if (r->skip_confirm && uptime_ms() <= r->skip_until) {
         r->skip_confirm = false;
         return SQLITE_OK;
     }
@@ -314,7 +314,7 @@ int lock_read(struct replicated *r, int offset, int flags)
     if (rc == SQLITE_BUSY && asks) {
         r->skip_confirm = true;
     }
-    r->skip_until = client_now() + 50;
+    r->skip_until = uptime_ms() + 50;
     if (rc == SQLITE_OK) {
         index_refresh_marks(&r->index);
         if (begins) {

@@ -44,7 +44,7 @@ static int await_grant(struct replicated *r, const struct wire_msg *m, struct wi
     int rc;
 
     do {
-        until = deadline - client_now() > SLICE_MS ? client_now() + SLICE_MS : deadline;
+        until = deadline - uptime_ms() > SLICE_MS ? uptime_ms() + SLICE_MS : deadline;
         rc = client_receive(&r->client, request, answer, until);
         if (rc == FLO_TIMEOUT && r->client.heard_at > heard_at) {
             deadline = prolong(r, m->lock.timeout_ms);
@@ -55,7 +55,7 @@ static int await_grant(struct replicated *r, const struct wire_msg *m, struct wi
     }
     cancel.cancel.cancelled = request;
     rc = client_send(&r->client, &cancel);
-    rc = rc == FLO_OK ? client_receive(&r->client, request, answer, client_now() + CLIENT_GRACE_MS)
+    rc = rc == FLO_OK ? client_receive(&r->client, request, answer, uptime_ms() + CLIENT_GRACE_MS)
                       : rc;
     if (rc == FLO_TIMEOUT) {
         client_disconnect(&r->client);
@@ -94,7 +94,7 @@ static int ask_once(struct replicated *r, struct wire_msg *answer, bool *interru
 
     if (!is_ahead) {
         r->client.once = r->is_guessing || may_fail_over(r);
-        rc = client_connect(&r->client, silent_until(r, client_now()));
+        rc = client_connect(&r->client, silent_until(r, uptime_ms()));
     }
     if (rc != FLO_OK) {
         return rc;
@@ -102,7 +102,7 @@ static int ask_once(struct replicated *r, struct wire_msg *answer, bool *interru
     if (is_distant && !r->client.shares) {
         client_listen(&r->client); /* it comes right behind WELCOME */
     }
-    now = client_now();
+    now = uptime_ms();
     r->asked_to_share = (is_distant || !is_first) && r->deadline > now && group_possible(r);
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
@@ -120,7 +120,7 @@ static int ask_once(struct replicated *r, struct wire_msg *answer, bool *interru
         m.type = MSG_LOCK;
         m.lock.timeout_ms = 0;
         rc = client_send(&r->client, &m);
-        rc = rc == FLO_OK ? await_grant(r, &m, answer, client_now() + FREE_MS, interrupted) : rc;
+        rc = rc == FLO_OK ? await_grant(r, &m, answer, uptime_ms() + FREE_MS, interrupted) : rc;
     }
     if (rc == FLO_OK && answer->type == MSG_GRANT) {
         return FLO_OK;
@@ -166,8 +166,8 @@ static int lock_anywhere(struct replicated *r, struct wire_msg *answer, bool *in
         return rc;
     }
     r->asked_to_share = false;
-    if (r->is_guessing && r->deadline > client_now() + GUESS_DETOUR_MS) { /* it only brings the replica up to date */
-        r->deadline = client_now() + GUESS_DETOUR_MS;
+    if (r->is_guessing && r->deadline > uptime_ms() + GUESS_DETOUR_MS) { /* it only brings the replica up to date */
+        r->deadline = uptime_ms() + GUESS_DETOUR_MS;
     }
     rc = failover_lock(r, r->deadline, &answer->grant.grant, &answer->grant.txid,
                        interrupted);
@@ -189,9 +189,9 @@ int lock_request(struct replicated *r, struct wire_msg *answer, bool *interrupte
     int pause = RETRY_FIRST_MS;
 
     for (;;) {
-        int64_t begun = client_now();
+        int64_t begun = uptime_ms();
         int rc = lock_anywhere(r, answer, interrupted);
-        int64_t left = r->deadline - client_now();
+        int64_t left = r->deadline - uptime_ms();
 
         if (rc == FLO_NOTFOUND && is_unknown_file(r)) {
             rc = create_make_known(r, r->deadline);
@@ -202,8 +202,8 @@ int lock_request(struct replicated *r, struct wire_msg *answer, bool *interrupte
             return rc;
         }
         /* A guest that has just waited in line would miss its turn if it slept now. */
-        if (client_now() - begun < FAILOVER_FILES_MS) {
-            client_sleep(pause < left ? pause : (int)left);
+        if (uptime_ms() - begun < FAILOVER_FILES_MS) {
+            sleep_ms(pause < left ? pause : (int)left);
         }
         pause = pause * 2 > RETRY_MAX_MS ? RETRY_MAX_MS : pause * 2;
     }

@@ -45,7 +45,7 @@ void lock_note_held(struct replicated *r, int64_t until)
 static bool has_neighbour(const struct replicated *r, enum neighbour where)
 {
     bool found = false;
-    int64_t now = client_now();
+    int64_t now = uptime_ms();
 
     registry_enter();
     for (struct replicated *o = registry_first(); o != NULL && !found; o = o->next) {
@@ -81,7 +81,7 @@ bool lock_guess(struct replicated *r, int patience_ms, int linger_ms)
 
     r->retry_since = 0;
     r->timeout_ms = patience_ms;
-    r->deadline = client_now() + patience_ms;
+    r->deadline = uptime_ms() + patience_ms;
     r->is_guessing = true;
     rc = lock_wait_unread(r);
     r->is_guessing = false;
@@ -110,17 +110,17 @@ static int patience_ms(struct replicated *r, struct forecast f)
 static bool guess(struct replicated *r, int ms, struct forecast f)
 {
     int linger_ms = at_most(at_least(2 * (int)f.think_ms, LINGER_LEAST_MS), WIRE_LINGER_MAX_MS);
-    int64_t end = client_now() + ms;
+    int64_t end = uptime_ms() + ms;
 
     while (lock_must_yield(r)) {
-        if (client_now() >= end || !lock_call_busy_handler(r)) {
+        if (uptime_ms() >= end || !lock_call_busy_handler(r)) {
             return false;
         }
     }
     if (!lock_guess(r, lock_has_own_handler(r) ? at_most(ms, PATIENCE_MS) : ms, linger_ms)) {
         return false;
     }
-    lock_note_held(r, client_now() + linger_ms);
+    lock_note_held(r, uptime_ms() + linger_ms);
     return true;
 }
 
@@ -140,13 +140,13 @@ bool lock_reserve(struct replicated *r)
     if (all == NULL) {
         return false;
     }
-    *v = (struct reservation){RESERVATION_WATCHED, forecast_recall_kind(&r->memos, sqlite3_sql(s)), client_now(), false};
+    *v = (struct reservation){RESERVATION_WATCHED, forecast_recall_kind(&r->memos, sqlite3_sql(s)), uptime_ms(), false};
     f = forecast_of(all, v->kind);
     ms = f.writes != WRITES_NEVER ? patience_ms(r, f) : 0;
     if (ms > 0) {
         r->refused_kind = 0;
         v->state = guess(r, ms, f) ? RESERVATION_KEPT : RESERVATION_MISSED;
-        guessed_at = client_now();
+        guessed_at = uptime_ms();
         atomic_fetch_add(&r->counters.wait_ms, (unsigned long long)(guessed_at - v->since));
         v->since = guessed_at;
     }
@@ -165,7 +165,7 @@ uint32_t lock_learn(struct replicated *r)
     struct forecasts *all = v.kind != 0 && !lock_retried_by_sqlite(r) ? forecasts_of(r) : NULL;
 
     if (all != NULL) {
-        int64_t now = client_now(), think_ms = now - (v.since > guessed_at ? v.since : guessed_at);
+        int64_t now = uptime_ms(), think_ms = now - (v.since > guessed_at ? v.since : guessed_at);
 
         forecast_wrote(all, v.kind, think_ms < WIRE_LINGER_MAX_MS ? (unsigned)think_ms : 0, (unsigned)now);
     }

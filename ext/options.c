@@ -84,7 +84,7 @@ static void learn_node_pipeline(struct replicated *r)
 
     if (r->write == WRITE_NONE && r->txn.state != TXN_PENDING) {
         sqlite3_mutex_enter(r->mutex);
-        (void)client_call(&r->client, &m, &answer, client_now());
+        (void)client_call(&r->client, &m, &answer, uptime_ms());
         sqlite3_mutex_leave(r->mutex);
     }
 }
@@ -120,7 +120,7 @@ static int option_pipeline(struct replicated *r, const char *value, char **text)
 /* A copy of a node's directory gets no lock, and must stay readable. */
 enum reserve_mode options_reserve(struct replicated *r)
 {
-    int64_t now = client_now();
+    int64_t now = uptime_ms();
 
     if (now >= r->reserve_until) {
         enum reserve_mode mode = reserve_mode_load(r->dir);

@@ -185,15 +185,15 @@ static bool is_corrupt(struct replicated *r, const struct page *p)
 static void tell_daemon(const struct replicated *r, uint32_t pgno)
 {
     struct wire_msg m = {.type = MSG_ADMIN, .admin.verb = WIRE_VERB_PAGE}, answer;
-    int64_t deadline = client_now() + CLIENT_GRACE_MS;
+    int64_t deadline = uptime_ms() + CLIENT_GRACE_MS;
     struct client c;
 
     snprintf(m.admin.arg, sizeof m.admin.arg, "%u %s", pgno, r->db);
     client_init(&c, r->dir);
     c.once = true;
     while (client_call(&c, &m, &answer, deadline) == FLO_OK && answer.type == MSG_RESULT &&
-           answer.result.code == FLO_BUSY && client_now() < deadline) {
-        client_sleep(2);
+           answer.result.code == FLO_BUSY && uptime_ms() < deadline) {
+        sleep_ms(2);
     }
     client_close(&c);
 }

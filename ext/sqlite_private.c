@@ -285,7 +285,7 @@ static int ask_again(void *arg, int count)
     *h = a->replaced;
     h->count--; /* SQLite counts this call */
     if (a->pause_ms > 0) {
-        client_sleep(a->pause_ms);
+        sleep_ms(a->pause_ms);
     }
     free(a);
     return 1;

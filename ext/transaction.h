@@ -88,7 +88,7 @@ struct transaction
     uint32_t last_frame;  /* 0: it has written nothing */
     struct commit commit; /* of this transaction; with last_frame 0, of the one before it */
     uint64_t request;     /* 0: the daemon was not asked, or is gone */
-    int64_t until;        /* client_now(): the answer is awaited */
+    int64_t until;        /* uptime_ms(): the answer is awaited */
     int outcome;          /* an SQLite code, once a pending transaction is decided */
 };
 

@@ -90,7 +90,7 @@ int table_fetch(struct replicated *r, int table, struct wire_msg *rows,
     int rc;
 
     m.table.table = (uint8_t)table;
-    rc = client_call(&r->client, &m, rows, client_now() + TABLE_MS);
+    rc = client_call(&r->client, &m, rows, uptime_ms() + TABLE_MS);
     if (rc == FLO_OK && rows->type == MSG_RESULT && rows->result.code != 0) {
         return (int)rows->result.code;
     }

@@ -62,7 +62,7 @@ int wait_limit_enter(struct replicated *r)
 
 void wait_limit_leave(int64_t entered_ms)
 {
-    unsigned long long ms = (unsigned long long)(client_now() - entered_ms);
+    unsigned long long ms = (unsigned long long)(uptime_ms() - entered_ms);
     unsigned long long seen = atomic_load(&longest_ms);
     unsigned long long c = atomic_load(&count);
 

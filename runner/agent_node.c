@@ -62,7 +62,7 @@ static bool is_deleted(const struct place *p)
 static int ask(struct place *p, struct wire_msg *m, int ms)
 {
     struct wire_msg answer;
-    int rc = client_call(&p->client, m, &answer, client_now() + ms);
+    int rc = client_call(&p->client, m, &answer, uptime_ms() + ms);
 
     if (rc != FLO_OK) {
         snprintf(p->text, sizeof p->text, "that needs this node's flotillad, which %s (%.150s)",
@@ -149,9 +149,9 @@ static int insist(struct place *p, int (*request)(struct place *), int64_t deadl
 {
     int rc;
 
-    while (will_pass(rc = request(p)) && client_now() < deadline) {
+    while (will_pass(rc = request(p)) && uptime_ms() < deadline) {
         place_unlock(p); /* a draining daemon waits for its clients */
-        client_sleep(AGAIN_MS);
+        sleep_ms(AGAIN_MS);
     }
     return rc;
 }
@@ -161,13 +161,13 @@ static int insist(struct place *p, int (*request)(struct place *), int64_t deadl
  * attempt may have taken effect. Even FLO_LOST leaves that open, as client_call() may have sent two. */
 static int order_locked(struct place *p, const char *verb, int ms, bool *in_doubt)
 {
-    int64_t deadline = client_now() + PATIENCE_MS;
+    int64_t deadline = uptime_ms() + PATIENCE_MS;
     uint64_t txid = p->txid;
     int rc;
 
-    while (will_pass(rc = ask_order(p, verb, p->name, ms)) && client_now() < deadline) {
+    while (will_pass(rc = ask_order(p, verb, p->name, ms)) && uptime_ms() < deadline) {
         *in_doubt = true;
-        client_sleep(AGAIN_MS);
+        sleep_ms(AGAIN_MS);
         rc = insist(p, try_lock, deadline);
         if (rc != FLO_OK) {
             return rc;
@@ -206,7 +206,7 @@ static int failed(const struct place *p, int rc)
 
 int place_catch_up(struct place *p)
 {
-    int rc = p->name[0] != '\0' ? insist(p, ask_read, client_now() + PATIENCE_MS) : FLO_OK;
+    int rc = p->name[0] != '\0' ? insist(p, ask_read, uptime_ms() + PATIENCE_MS) : FLO_OK;
 
     return rc == FLO_OK || rc == FLO_NOTFOUND ? 0 : failed(p, rc);
 }
@@ -234,7 +234,7 @@ int place_catch_up_folder(const char *path, bool *is_known)
     p.path = path;
     *is_known = true;
     if (p.name[0] != '\0' && db_below_node(path) != NULL) {
-        *is_known = insist(&p, ask_first_in_folder, client_now() + AGENT_CATCH_UP_MS) == FLO_OK;
+        *is_known = insist(&p, ask_first_in_folder, uptime_ms() + AGENT_CATCH_UP_MS) == FLO_OK;
         snprintf(p.name, sizeof p.name, "%.*s", DB_NAME_MAX, *is_known ? p.text : "");
         rc = place_catch_up(&p);
     }
@@ -286,7 +286,7 @@ static bool has_read_only_folder(const struct place *p)
 
 int place_lock(struct place *p)
 {
-    int64_t deadline = client_now() + PATIENCE_MS;
+    int64_t deadline = uptime_ms() + PATIENCE_MS;
     int rc;
 
     place_await_adoption(p);
@@ -300,11 +300,11 @@ int place_lock(struct place *p)
     if (has_read_only_folder(p)) {
         return agent_refuse(EACCES, p->path, "its folder is read-only; see chmod u+w");
     }
-    while ((rc = insist(p, try_lock, deadline)) == FLO_NOTFOUND && client_now() < deadline) {
+    while ((rc = insist(p, try_lock, deadline)) == FLO_NOTFOUND && uptime_ms() < deadline) {
         if (!was_replicated(p)) {
             return 0;
         }
-        client_sleep(AGAIN_MS); /* somebody else has dropped it, and its file is about to go */
+        sleep_ms(AGAIN_MS); /* somebody else has dropped it, and its file is about to go */
     }
     open_position_file(p);
     return rc == FLO_OK ? agent_check_caller() : failed(p, rc);
@@ -346,13 +346,13 @@ static void mark_folders(const struct place *p)
 
 static bool await_deletion(const struct place *p)
 {
-    int64_t deadline = client_now() + PATIENCE_MS;
+    int64_t deadline = uptime_ms() + PATIENCE_MS;
 
     while (!is_deleted(p)) {
-        if (client_now() >= deadline) {
+        if (uptime_ms() >= deadline) {
             return false;
         }
-        client_sleep(AGAIN_MS);
+        sleep_ms(AGAIN_MS);
     }
     return true;
 }

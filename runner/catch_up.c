@@ -19,7 +19,7 @@ bool catch_up_barrier(struct client *c, const char *db)
     struct wire_msg m = {.type = MSG_READ, .read.timeout_ms = BARRIER_MS - 20}, answer;
 
     snprintf(m.read.db, sizeof m.read.db, "%s", db);
-    return client_call(c, &m, &answer, client_now() + BARRIER_MS) == FLO_OK && answer.type == MSG_RESULT &&
+    return client_call(c, &m, &answer, uptime_ms() + BARRIER_MS) == FLO_OK && answer.type == MSG_RESULT &&
            (answer.result.code == FLO_OK || answer.result.code == FLO_NOTFOUND);
 }
 
@@ -53,7 +53,7 @@ static bool list_behind(struct catch_up *u, struct client *c)
     }
     catch_up_close(u);
     do {
-        if (client_call(c, &m, &answer, client_now() + BARRIER_MS) != FLO_OK || answer.type != MSG_ROWS) {
+        if (client_call(c, &m, &answer, uptime_ms() + BARRIER_MS) != FLO_OK || answer.type != MSG_ROWS) {
             return false;
         }
         note_rows(u, &answer);
@@ -76,10 +76,10 @@ static bool has_caught_up(struct client *c, const char *label)
 
 bool catch_up_step(struct catch_up *u, struct client *c)
 {
-    int64_t until = client_now() + STEP_MS;
+    int64_t until = uptime_ms() + STEP_MS;
 
     u->is_listed = u->is_listed || list_behind(u, c);
-    while (u->is_listed && u->n_behind > 0 && client_now() < until) {
+    while (u->is_listed && u->n_behind > 0 && uptime_ms() < until) {
         if (has_caught_up(c, catch_up_awaited(u))) {
             free(u->behind[--u->n_behind]);
         } else {

@@ -16,7 +16,7 @@ static uint64_t term_as_leader(struct client *c)
     wire_str row[TERM_COLUMN + 1];
     struct cursor cells;
 
-    if (client_call(c, &m, &answer, client_now()) != FLO_OK || answer.type != MSG_ROWS) {
+    if (client_call(c, &m, &answer, uptime_ms()) != FLO_OK || answer.type != MSG_ROWS) {
         return 0;
     }
     cells = cursor_of(answer.rows.cells.data, answer.rows.cells.len);

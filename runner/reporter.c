@@ -39,12 +39,12 @@ static int ask_daemon(struct reporter *r, struct wire_msg *m, struct wire_msg *a
     int rc;
 
     client_listen(&r->client); /* notices a daemon that has gone */
-    rc = client_connect(&r->client, client_now());
+    rc = client_connect(&r->client, uptime_ms());
     if (rc != FLO_OK) {
         return FLO_IO;
     }
     client_listen(&r->client); /* the features follow WELCOME */
-    return r->client.leases ? client_call(&r->client, m, answer, client_now() + ANSWER_MS) : FLO_VERSION;
+    return r->client.leases ? client_call(&r->client, m, answer, uptime_ms() + ANSWER_MS) : FLO_VERSION;
 }
 
 static int ask_as_guest(struct reporter *r, struct wire_msg *m, struct wire_msg *answer)
@@ -56,8 +56,8 @@ static int ask_as_guest(struct reporter *r, struct wire_msg *m, struct wire_msg 
         r->guest.database = r->guest_database;
     }
     m->runner.host = HOST_WITHOUT_DAEMON;
-    rc = leader_link_connect(&r->guest, frames_now());
-    return rc == FLO_OK ? leader_link_report(&r->guest, m, answer, frames_now() + ANSWER_MS) : rc;
+    rc = leader_link_connect(&r->guest, uptime_ms());
+    return rc == FLO_OK ? leader_link_report(&r->guest, m, answer, uptime_ms() + ANSWER_MS) : rc;
 }
 
 static int ask_older(struct reporter *r, struct wire_msg *m, struct wire_msg *answer)
@@ -158,7 +158,7 @@ void reporter_leave(struct reporter *r)
     int64_t deadline = run_now() + LEAVE_MS;
 
     while (reporter_report(r, RUNNER_LEAVES) != FLO_OK && r->is_holder && run_now() < deadline) {
-        client_sleep(LEAVE_AGAIN_MS);
+        sleep_ms(LEAVE_AGAIN_MS);
     }
     client_close(&r->client);
     leader_link_close(&r->guest);

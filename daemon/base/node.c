@@ -30,11 +30,3 @@ void node_is_alive(struct node *n)
     n->alive_at = uv_hrtime();
     n->alive_cpu_ns = node_cpu_ns();
 }
-
-int64_t node_wall_ms(void)
-{
-    struct timespec ts;
-
-    clock_gettime(CLOCK_REALTIME, &ts);
-    return (int64_t)ts.tv_sec * 1000 + ts.tv_nsec / 1000000;
-}

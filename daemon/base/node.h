@@ -34,6 +34,7 @@
 #include <time.h>
 #include <uv.h>
 
+#include "core/clock.h"
 #include "core/entry.h"
 #include "core/wire.h"
 #include "daemon/base/contention.h"
@@ -255,8 +256,6 @@ uint64_t node_cpu_ns(void);
 
 /* A stall is counted from now on. */
 void node_is_alive(struct node *n);
-
-int64_t node_wall_ms(void);
 
 /* Monotonic. Unlike uv_now(), it is never older than the message that is being handled. */
 static inline uint64_t node_now_ms(void)

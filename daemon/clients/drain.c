@@ -359,7 +359,7 @@ static void begin(struct node *n, uint32_t grace_ms, uint32_t duration_ms)
                         .grace_ms = grace_ms,
                         .duration_ms = duration_ms,
                         .transaction_ms = n->settings.max_transaction_ms,
-                        .since_ms = node_wall_ms()};
+                        .since_ms = wall_ms()};
     enter(n, DRAIN_GRACE);
 }
 

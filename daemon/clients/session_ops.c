@@ -31,7 +31,7 @@ static void op_end(struct session *s, int rc, uint64_t txid, const char *text)
      * After FLO_LOST and FLO_EXISTS the client goes on by itself. */
     if ((s->op == OP_CREATE || s->op == OP_INIT) && rc != FLO_OK && rc != FLO_LOST &&
         rc != FLO_EXISTS) {
-        events_add_write(&s->owner->node->events, node_wall_ms(), NULL, rc, text);
+        events_add_write(&s->owner->node->events, wall_ms(), NULL, rc, text);
     }
     uv_timer_stop(&s->timer);
     s->op = OP_NONE;

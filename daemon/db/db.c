@@ -193,7 +193,7 @@ const char *db_why_busy(const struct db *db, wire_str text)
 /* Is somebody writing over the files of one that was asleep? */
 static bool is_being_overwritten(const struct db *db)
 {
-    int64_t ago_ms = node_wall_ms() - db->modified_ms;
+    int64_t ago_ms = wall_ms() - db->modified_ms;
 
     return db->guard.stamp != 0 && ago_ms >= 0 && ago_ms < NEWFILE_QUIET_MS &&
            db->guard.stamp != replica_files_stamp(db->node->settings.dir, db->name);

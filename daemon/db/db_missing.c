@@ -38,7 +38,7 @@ void db_report_removed(struct db *db)
     char text[TEXT_BYTES];
 
     db_log_removed(db);
-    events_add(&db->node->events, node_wall_ms(), EVENT_FILES_REMOVED, db->name, "%s",
+    events_add(&db->node->events, wall_ms(), EVENT_FILES_REMOVED, db->name, "%s",
                removed_text(db, text));
 }
 
@@ -99,7 +99,7 @@ static void report_lost(struct db *db)
              "backup, or from the history: flotilla restore %s --at %llu",
              db_argument(db->name, argument), (unsigned long long)db->fsm.txid);
     log_error("database_lost", "db=%s hint=%s", log_db(db->name), log_quote(text));
-    events_add(&db->node->events, node_wall_ms(), EVENT_DATABASE_LOST, db->name, "%s", text);
+    events_add(&db->node->events, wall_ms(), EVENT_DATABASE_LOST, db->name, "%s", text);
 }
 
 /* Until the log is replayed, the database may be one that was dropped. */

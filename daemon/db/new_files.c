@@ -615,7 +615,7 @@ static bool is_hopeless(const struct new_files *a, const char *name, const struc
         int64_t changed_ms = (int64_t)st->st_ctim.tv_sec * 1000 + st->st_ctim.tv_nsec / 1000000;
 
         *state = unfinished != NULL ? unfinished : "its pages go to the other nodes";
-        return unfinished == newfile_cut_short && node_wall_ms() - changed_ms >= NEWFILE_QUIET_MS;
+        return unfinished == newfile_cut_short && wall_ms() - changed_ms >= NEWFILE_QUIET_MS;
     }
     *state = f != NULL && f->state != NULL ? f->state : "found just now";
     return f != NULL && (f->tried == f->stamp || (f->is_refused && now(a) < f->wanted_at));

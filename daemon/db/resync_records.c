@@ -37,7 +37,7 @@ static void make_room(struct resync_stats *st, const struct resync_record *rec)
 
 void resync_record_start(struct node *n, struct resync_record *rec)
 {
-    rec->started_ms = node_wall_ms();
+    rec->started_ms = wall_ms();
     rec->finished_ms = 0;
     rec->rc = FLO_OK;
     make_room(&n->resync_stats, rec);
@@ -59,7 +59,7 @@ void resync_record_update(struct node *n, const struct resync_record *rec)
 
 void resync_record_finish(struct node *n, struct resync_record *rec, int rc)
 {
-    rec->finished_ms = node_wall_ms();
+    rec->finished_ms = wall_ms();
     rec->rc = rc;
     resync_record_update(n, rec);
     if (rc == FLO_OK) {

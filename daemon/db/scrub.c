@@ -129,7 +129,7 @@ static void round_over(struct scrub *s, struct scrub_db *d)
     log_debug("scrub_finished", "db=%s pages=%llu", log_db(s->db->name),
               (unsigned long long)d->round_pages);
     d->found.is_inherited = false; /* this round has found any damage that is left */
-    d->last_ms = node_wall_ms();
+    d->last_ms = wall_ms();
     d->due_at = now(s) + s->node->settings.scrub_interval_ms;
     d->done = 0;
     d->round_pages = 0;

@@ -54,7 +54,7 @@ static enum MHD_Result hand_over(struct http_request *req, const struct invitati
     (void)uv_ip_name(from->client_addr, address, sizeof address);
     log_info("invitation_used", "name=%s from=%s", i->name, log_quote(address));
     return http_reply_json(req->c, MHD_HTTP_OK,
-                           json_pack("{s:s, s:I}", "authority", authority, "time_ms", (json_int_t)node_wall_ms()),
+                           json_pack("{s:s, s:I}", "authority", authority, "time_ms", (json_int_t)wall_ms()),
                            NULL);
 }
 

@@ -71,10 +71,10 @@ int kv_table_open(struct sql_slot *k, int64_t deadline)
         if (!sql_passes(rc) && rc != SQLITE_CANTOPEN && rc != FLOTILLA_SQLITE_UNKNOWN) {
             return FLO_IO;
         }
-        if (sql_now() >= deadline) {
+        if (uptime_ms() >= deadline) {
             return FLO_BUSY;
         }
-        sql_pause_ms(SQL_RETRY_MS);
+        sleep_ms(SQL_RETRY_MS);
     }
     return k->db != NULL ? FLO_OK : FLO_BUSY;
 }

@@ -42,7 +42,7 @@ static void idle(struct slot *s)
         return;
     }
     pthread_mutex_unlock(&w->lock);
-    rc = kv_table_open(&s->sql, sql_now() + OPEN_MS);
+    rc = kv_table_open(&s->sql, uptime_ms() + OPEN_MS);
     report(s);
     pthread_mutex_lock(&w->lock);
     if (rc != FLO_OK && s->frame.len == 0 && !w->leaving) {

@@ -192,7 +192,7 @@ static void note_refused_write(const struct guest_link *l, const struct wire_msg
 
     if (rc != FLO_OK && rc != FLO_STALE && rc != FLO_NOTLEADER && m->request != 0 &&
         (m->request == l->due[DUE_LOCK] || m->request == l->due[DUE_PROPOSAL] || m->request == l->due[DUE_PARCEL])) {
-        events_add_write(&n->events, node_wall_ms(), catalog_find(n->catalog, l->locked) != NULL ? l->locked : NULL, rc,
+        events_add_write(&n->events, wall_ms(), catalog_find(n->catalog, l->locked) != NULL ? l->locked : NULL, rc,
                          m->result.text);
     }
 }

@@ -138,7 +138,7 @@ void encryption_status(const struct node *n, struct encryption_status *s)
         s->expires_ms = c->pass->bundle.expires * 1000;
         s->authority_expires_ms = c->pass->bundle.authority_expires * 1000;
         s->is_rotating = c->pass->bundle.secrets.n > 1;
-        s->has_expired = node_wall_ms() > s->expires_ms;
+        s->has_expired = wall_ms() > s->expires_ms;
     }
 }
 

@@ -14,7 +14,7 @@ static void note_membership(struct node *n, struct peer *p)
     bool is_member = !p->gone && voters_role(n, p->id) >= 0;
 
     if (n->peers->knows_members && is_member != p->was_member) {
-        events_add(&n->events, node_wall_ms(), is_member ? EVENT_NODE_JOINED : EVENT_NODE_REMOVED, NULL,
+        events_add(&n->events, wall_ms(), is_member ? EVENT_NODE_JOINED : EVENT_NODE_REMOVED, NULL,
                    is_member ? "node %u joined the cluster" : "node %u was removed from the cluster", p->id);
     }
     p->was_member = is_member;
@@ -29,13 +29,13 @@ static void note_link(struct node *n, struct peer *p)
         return;
     }
     if (p->was_member && !is_present) {
-        events_add(&n->events, node_wall_ms(), EVENT_NODE_LOST, NULL, "node %u stopped answering", p->id);
+        events_add(&n->events, wall_ms(), EVENT_NODE_LOST, NULL, "node %u stopped answering", p->id);
     } else if (p->was_member && (p->last_seen_ms != 0 || p->linked_at - n->started_at > PEER_SILENCE_MS)) {
-        events_add(&n->events, node_wall_ms(), EVENT_NODE_CONNECTED, NULL,
+        events_add(&n->events, wall_ms(), EVENT_NODE_CONNECTED, NULL,
                    p->last_seen_ms != 0 ? "node %u answers again" : "node %u answers", p->id);
     }
     p->is_present = is_present;
-    p->last_seen_ms = is_present ? 0 : node_wall_ms() - (int64_t)(uv_now(n->loop) - p->reported_at);
+    p->last_seen_ms = is_present ? 0 : wall_ms() - (int64_t)(uv_now(n->loop) - p->reported_at);
 }
 
 void presence_update(struct node *n)

@@ -35,7 +35,7 @@ void rollback_greet(struct node *n, uint32_t id)
 static void name_it(struct node *n, struct peer *p)
 {
     p->extent.rollback = ROLLBACK_BEHIND;
-    events_add(&n->events, node_wall_ms(), EVENT_NODE_ROLLED_BACK, NULL,
+    events_add(&n->events, wall_ms(), EVENT_NODE_ROLLED_BACK, NULL,
                "node %" PRIu32 " has lost writes that it had acknowledged: its disk was rolled back", p->id);
     log_warn("member_rolled_back", "peer=%" PRIu32 " hint=%s", p->id,
              log_quote("it catches up by itself; keep the other nodes running until then. Unless somebody has "

@@ -35,10 +35,10 @@ static void tell_of_record(struct node *n, const struct program_lease *r)
         event = r->is_stopped ? "program_stop_ordered" : "program_start_ordered";
     } else if (r->runner != 0) {
         event = "program_lease_granted";
-        events_add(&n->events, node_wall_ms(), EVENT_PROGRAM_STARTED, NULL, "program %s starts on node %u", r->name, r->node);
+        events_add(&n->events, wall_ms(), EVENT_PROGRAM_STARTED, NULL, "program %s starts on node %u", r->name, r->node);
     }
     if (r->is_stopped && r->runner == 0 && r->node != 0) {
-        events_add(&n->events, node_wall_ms(), EVENT_PROGRAM_STOPPED, NULL, "program %s was stopped by an administrator",
+        events_add(&n->events, wall_ms(), EVENT_PROGRAM_STOPPED, NULL, "program %s was stopped by an administrator",
                    r->name);
     }
     log_info(event, "program=%s lease=%u holder=%u", r->name, r->number, r->node);

@@ -164,7 +164,7 @@ void programs_hear_runners(struct node *n, const struct wire_msg *m)
 
 void programs_note_failure(struct node *n, const char *name, uint32_t node)
 {
-    events_add(&n->events, node_wall_ms(), EVENT_PROGRAM_FAILED, NULL, "program %s ended or hung on node %u", name, node);
+    events_add(&n->events, wall_ms(), EVENT_PROGRAM_FAILED, NULL, "program %s ended or hung on node %u", name, node);
 }
 
 /* The first list that a daemon gets is about the past, and makes no events. */

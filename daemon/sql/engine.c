@@ -4,7 +4,6 @@
 #include <assert.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "core/client.h"
@@ -19,31 +18,16 @@
 
 /* ---- Time ------------------------------------------------------------------------------------ */
 
-int64_t sql_now(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000 + t.tv_nsec / 1000000;
-}
-
-void sql_pause_ms(int ms)
-{
-    struct timespec t = {.tv_nsec = (long)ms * 1000000};
-
-    nanosleep(&t, NULL);
-}
-
 int sql_left_ms(int64_t deadline)
 {
-    int64_t left = deadline - sql_now();
+    int64_t left = deadline - uptime_ms();
 
     return left < 1 ? 1 : left > INT32_MAX ? INT32_MAX : (int)left;
 }
 
 static bool is_over(const struct sql_slot *k)
 {
-    return sql_now() >= k->run.end || atomic_load(&k->cancelled) || atomic_load(k->stopping);
+    return uptime_ms() >= k->run.end || atomic_load(&k->cancelled) || atomic_load(k->stopping);
 }
 
 static int on_progress(void *data)
@@ -75,7 +59,7 @@ static void time_lock(struct sql_slot *k, bool holds)
     if (!holds) {
         s->lock_end = 0;
     } else if (s->lock_end == 0 && lock_ms != 0) {
-        s->lock_end = sql_now() + lock_ms;
+        s->lock_end = uptime_ms() + lock_ms;
     }
     k->run.end = s->lock_end != 0 && s->lock_end < k->run.deadline ? s->lock_end : k->run.deadline;
     if (k->db != NULL) {
@@ -123,14 +107,14 @@ int sql_begin(struct sql_slot *k)
 /* After an unknown outcome: SQLITE_OK if that transaction is committed, if_lost if it certainly is not. */
 static int resolve(struct sql_slot *k, const char *token, int if_lost)
 {
-    int64_t until = sql_now() + RESOLVE_MS, committed = 0;
+    int64_t until = uptime_ms() + RESOLVE_MS, committed = 0;
     bool known = false;
 
-    while (sql_now() < until) {
+    while (uptime_ms() < until) {
         if (sql_ask_int(k, "SELECT flotilla_committed(?1)", token, &committed, &known) == SQLITE_OK && known) {
             return committed ? SQLITE_OK : if_lost;
         }
-        sql_pause_ms(SQL_RETRY_MS);
+        sleep_ms(SQL_RETRY_MS);
     }
     return FLOTILLA_SQLITE_UNKNOWN;
 }
@@ -525,7 +509,7 @@ int sql_attempts(struct sql_slot *k, int (*attempt)(struct sql_slot *k, void *da
         }
         sql_end_stream(k);
         if (!k->run.shares) {
-            sql_pause_ms(SQL_RETRY_MS);
+            sleep_ms(SQL_RETRY_MS);
         }
         k->run.may_share = false;
     }

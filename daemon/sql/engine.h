@@ -126,8 +126,6 @@ int sql_execute(struct sql_slot *k, const struct sql_statement *s, sql_printer *
 void sql_put(struct sql_slot *k, const char *text);
 void sql_printed(struct sql_slot *k, int flo_rc);
 
-void sql_pause_ms(int ms);
-
 /* What is left until then, at least 1. */
 int sql_left_ms(int64_t deadline);
 

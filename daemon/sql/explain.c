@@ -99,7 +99,7 @@ static void over_limit(struct sql_slot *k, uint32_t mib, const char *what, const
 static void explain_interrupt(const struct sql_slot *k, struct sql_error *e)
 {
     *e = (struct sql_error){.status = 400, .code = "timeout", .field = ""};
-    if (sql_now() < k->run.end || k->run.r->op < SQL_QUERY) {
+    if (uptime_ms() < k->run.end || k->run.r->op < SQL_QUERY) {
         *e = (struct sql_error){.status = 503, .code = "shutting_down", .field = ""};
         snprintf(e->text, sizeof e->text,
                  "this node is stopping; %s: ask another node", written(k));
@@ -119,7 +119,7 @@ static void explain_busy(struct sql_slot *k)
 {
     if (atomic_load(k->stopping) && !k->run.has_committed) {
         sql_refuse(k, 503, "shutting_down", "", "%s", text_stops);
-    } else if (sql_now() >= k->run.end) {
+    } else if (uptime_ms() >= k->run.end) {
         sql_refuse(k, 503, "busy", "",
                    "timed out waiting for a majority or for other writers; %s",
                    written(k));
@@ -215,7 +215,7 @@ bool sql_slot_abandon(struct sql_slot *k, int64_t given_up_at, struct sql_answer
     int64_t due = given_up_at != 0 && given_up_at < end ? given_up_at : end;
     struct sql_error e;
 
-    if (end <= 0 || sql_now() < due + SQL_STUCK_MS ||
+    if (end <= 0 || uptime_ms() < due + SQL_STUCK_MS ||
         !atomic_compare_exchange_strong(&k->statements_until, &end, SQL_ABANDONED)) {
         return false;
     }

@@ -42,7 +42,7 @@ void sql_slot_run(struct sql_slot *k, const struct sql_request *r, struct sql_an
     assert(r->continues == k->stream.is_kept);
     memset(a, 0, sizeof *a);
     a->slot = k->slot;
-    k->run = (struct sql_run){.r = r, .deadline = sql_now() + r->timeout_ms, .closes = true};
+    k->run = (struct sql_run){.r = r, .deadline = uptime_ms() + r->timeout_ms, .closes = true};
     k->body.len = 0;
     if (r->op < SQL_QUERY) {
         k->run_table(k, a);

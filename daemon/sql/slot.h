@@ -16,6 +16,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "core/clock.h"
 #include "daemon/sql/guard.h"
 #include "daemon/sql/frames.h"
 
@@ -130,8 +131,5 @@ void sql_slot_interrupt(struct sql_slot *k);
  * them up), this takes the request away and returns true. Then a is its answer, and sql_slot_run
  * neither commits nor returns: the process must be killed. */
 bool sql_slot_abandon(struct sql_slot *k, int64_t given_up_at, struct sql_answer *a);
-
-/* Milliseconds of the monotonic clock; deadlines are points on it. */
-int64_t sql_now(void);
 
 #endif

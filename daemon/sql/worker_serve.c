@@ -26,13 +26,13 @@ static void *slot_main(void *arg)
     struct worker_process *w = s->w;
 
     for (;;) {
-        int64_t rest_at = sql_now() + REST_MS;
+        int64_t rest_at = uptime_ms() + REST_MS;
 
         pthread_mutex_lock(&w->in);
         while (!sql_slot_is_busy(s)) {
             bool may_rest = s->sql.db != NULL && !s->sql.stream.is_kept;
 
-            if (may_rest && sql_now() >= rest_at) {
+            if (may_rest && uptime_ms() >= rest_at) {
                 sql_disconnect(&s->sql);
             } else {
                 receive_or_exit(w, may_rest ? sql_left_ms(rest_at) : -1);
@@ -50,7 +50,7 @@ void sql_worker_serve(struct worker_process *w)
     sql_slots_start(w, slot_main);
     sql_slots_tell_state(w, true, "");
     for (;;) {
-        sql_pause_ms(SQL_INTERRUPT_MS);
+        sleep_ms(SQL_INTERRUPT_MS);
         pthread_mutex_lock(&w->in);
         receive_or_exit(w, 0);
         sql_slots_interrupt(w);

@@ -177,7 +177,7 @@ static bool is_to_end(struct slot *s)
 {
     long long until = atomic_load(&s->sql.until);
 
-    return atomic_load(&s->sql.cancelled) || (until != 0 && sql_now() >= until);
+    return atomic_load(&s->sql.cancelled) || (until != 0 && uptime_ms() >= until);
 }
 
 int sql_slots_interrupt(struct worker_process *w)
@@ -191,7 +191,7 @@ int sql_slots_interrupt(struct worker_process *w)
 
         if (atomic_load(&w->stopping) || (busy && is_to_end(s))) {
             sql_slot_interrupt(&s->sql);
-            s->given_up_at = s->given_up_at != 0 ? s->given_up_at : sql_now();
+            s->given_up_at = s->given_up_at != 0 ? s->given_up_at : uptime_ms();
             wait_ms = SQL_INTERRUPT_MS;
         }
         if (sql_slot_abandon(&s->sql, s->given_up_at, &a)) {

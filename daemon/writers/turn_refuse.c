@@ -29,7 +29,7 @@ static bool fails_the_write(const struct turn *t, int rc, uint64_t txid)
 
 void turn_note_failure(struct turn *t, const struct db *db, int rc, const char *text)
 {
-    events_add_write(&t->node->events, node_wall_ms(), db != NULL ? db->name : NULL, rc, text);
+    events_add_write(&t->node->events, wall_ms(), db != NULL ? db->name : NULL, rc, text);
 }
 
 /* If this node's client has the lock, nobody has told the turn yet. */

@@ -166,7 +166,7 @@ static char more[256]; /* of the answer, ", …" */
 
 static int64_t in(int ms)
 {
-    return frames_now() + ms;
+    return uptime_ms() + ms;
 }
 
 static int lock(const char *db, uint32_t timeout_ms, int deadline_ms)
@@ -399,7 +399,7 @@ static int be_greedy(const char *db, int times)
     for (int i = 0; i < times && rc == FLO_OK; i++) {
         m.request = ++g.last_request;
         rc = frames_send(&g.frames, &m);
-        frames_sleep(250); /* the last one was answered by then */
+        sleep_ms(250); /* the last one was answered by then */
     }
     if (fgets(line, sizeof line, stdin) == NULL) {
         return FLO_INVALID;
@@ -525,7 +525,7 @@ int main(int argc, char **argv)
     while (fgets(line, sizeof line, stdin) != NULL) {
         char *w[WORDS], *save = NULL;
         int n = 0, rc;
-        int64_t started = frames_now();
+        int64_t started = uptime_ms();
 
         for (char *t = strtok_r(line, " \n", &save); t != NULL && n < WORDS;
              t = strtok_r(NULL, " \n", &save)) {
@@ -539,7 +539,7 @@ int main(int argc, char **argv)
                ", \"checksum\": \"%016" PRIx64 "\", \"term\": %" PRIu64
                ", \"grant\": %" PRIu64
                ", \"entries\": %u, \"pages\": %u, \"n_pages\": %u%s}\n",
-               rc, frames_now() - started, g.error, g.leader, model.at.txid,
+               rc, uptime_ms() - started, g.error, g.leader, model.at.txid,
                model.at.checksum, grant.term, grant.grant, entries, pages, model.n_pages,
                more);
         fflush(stdout);

@@ -684,13 +684,13 @@ static void test_readers(void **state)
 /* What never ends is ended at its time; a file that is not there is not made. */
 static void test_limits_of_sql_in_time(void **state)
 {
-    int64_t begun = sql_now();
+    int64_t begun = uptime_ms();
 
     (void)state;
     ask_ms = 300;
     assert_int_equal(query(SQL_LOCAL, "{\"sql\":\"" FOR_EVER "\"}"), 400);
     assert_string_equal(got.code, "timeout");
-    assert_in_range(sql_now() - begun, 300, 5000);
+    assert_in_range(uptime_ms() - begun, 300, 5000);
     unlink(path);
     assert_int_equal(query(SQL_WRITE, "{\"sql\":\"CREATE TABLE t(a)\"}"), 500);
     assert_int_equal(access(path, F_OK), -1);
@@ -865,9 +865,9 @@ static void await_worker(void)
 /* Run the loop until the job is answered, or for 20 seconds. */
 static unsigned await(struct sql_job *j)
 {
-    int64_t until = sql_now() + 20000;
+    int64_t until = uptime_ms() + 20000;
 
-    while (!j->answered && sql_now() < until) {
+    while (!j->answered && uptime_ms() < until) {
         uv_run(&loop, UV_RUN_ONCE);
     }
     assert_true(j->answered);
@@ -1215,7 +1215,7 @@ static void test_sql_comes_back(void **state)
         sql_job_free(j);
     }
     uv_run(&loop, UV_RUN_DEFAULT);
-    for (int64_t until = sql_now() + 20000; !waits && sql_now() < until; usleep(10000)) {
+    for (int64_t until = uptime_ms() + 20000; !waits && uptime_ms() < until; usleep(10000)) {
         uv_update_time(&loop);
         j = job(SQL_LOCAL, SQL_QUERY, "");
         waits = sql_submit(j);

@@ -303,7 +303,7 @@ static int teardown(void **state)
 
 static int connect_now(void)
 {
-    return leader_link_connect(&g, frames_now());
+    return leader_link_connect(&g, uptime_ms());
 }
 
 static int ignore_entry(void *arg, struct wire_blob record)
@@ -325,7 +325,7 @@ static int lock(uint32_t timeout_ms, link_entry_cb *cb,
 {
     int n = 0;
 
-    return leader_link_lock(&g, "app", timeout_ms, 1, frames_now() + timeout_ms, cb,
+    return leader_link_lock(&g, "app", timeout_ms, 1, uptime_ms() + timeout_ms, cb,
                             &n, grant);
 }
 
@@ -346,7 +346,7 @@ static int asked_in_vain(void)
 static int connections_after(int n)
 {
     for (int i = 0; i < 500 && fake->connections < n; i++) {
-        frames_sleep(10);
+        sleep_ms(10);
     }
     return fake->connections;
 }
@@ -355,7 +355,7 @@ static int connections_after(int n)
 static bool comes(enum wire_type type, int n)
 {
     for (int i = 0; i < 500 && fake->count[type] < n; i++) {
-        frames_sleep(10);
+        sleep_ms(10);
     }
     return fake->count[type] == n;
 }
@@ -375,7 +375,7 @@ static int propose(size_t n, int patience_ms)
     struct buf records[3] = {record_of("one"), record_of("two"),
                              record_of("three")};
     uint64_t txid = 0;
-    int rc = leader_link_propose(&g, &grant, records, n, frames_now() + patience_ms,
+    int rc = leader_link_propose(&g, &grant, records, n, uptime_ms() + patience_ms,
                                  &txid);
 
     for (int i = 0; i < 3; i++) {
@@ -415,11 +415,11 @@ static void notices_a_closed_link(void **state)
     assert_int_equal(connect_now(), FLO_OK);
     assert_int_equal(connect_now(), FLO_OK);
     assert_int_equal(fake->connections, before + 1);
-    assert_int_equal(leader_link_read(&g, "app", 1, frames_now() + PATIENCE_MS,
+    assert_int_equal(leader_link_read(&g, "app", 1, uptime_ms() + PATIENCE_MS,
                                       ignore_entry, &reached, &txid),
                      FLO_OK);
     assert_int_equal(txid, 7);
-    frames_wait(g.frames.fd, POLLIN, frames_now() + PATIENCE_MS);
+    frames_wait(g.frames.fd, POLLIN, uptime_ms() + PATIENCE_MS);
     assert_int_equal(connect_now(), FLO_OK);
     assert_int_equal(fake->connections, before + 2);
 }
@@ -545,9 +545,9 @@ static void lies_at_the_door(void **state)
         setup(state);
         lies[i].tell();
         before = fake->connections;
-        started = frames_now();
+        started = uptime_ms();
         rc = connect_now();
-        took = frames_now() - started;
+        took = uptime_ms() - started;
         asked = connections_after(before + 1) - before;
         if (rc != lies[i].rc || took >= PATIENCE_MS || asked != 1 ||
             g.frames.fd >= 0) {
@@ -562,12 +562,12 @@ static void lies_at_the_door(void **state)
 /* Until the deadline it goes on asking. */
 static void waits_for_a_leader_in_time(void **state)
 {
-    int64_t started = frames_now();
+    int64_t started = uptime_ms();
 
     (void)state;
     tell_busy();
     assert_int_equal(leader_link_connect(&g, started + 300), FLO_NOLEADER);
-    assert_in_range(frames_now() - started, 300, PATIENCE_MS - 1);
+    assert_in_range(uptime_ms() - started, 300, PATIENCE_MS - 1);
 }
 
 /* Who does not lead but knows the leader is believed: it is asked next, and a
@@ -630,9 +630,9 @@ static void a_hanging_node_in_time(void **state)
     say_welcome(LEADER, "test");
     g.leader = SILENT;
     g.connect_ms = 1000;
-    started = frames_now();
+    started = uptime_ms();
     assert_int_equal(connect_now(), FLO_OK);
-    assert_in_range(frames_now() - started, 1000, 1999);
+    assert_in_range(uptime_ms() - started, 1000, 1999);
     assert_int_equal(asked_in_vain(), 1);
     assert_int_equal(g.leader, LEADER); /* on 127.0.0.2 */
     assert_int_equal(fake->connections, before + 1);
@@ -685,7 +685,7 @@ static void lock_and_entries(void **state)
     say_grant(1, 1);
     assert_int_equal(connect_now(), FLO_OK);
     assert_int_equal(leader_link_lock(&g, "app", PATIENCE_MS, 1,
-                                      frames_now() + PATIENCE_MS, ignore_entry, &n,
+                                      uptime_ms() + PATIENCE_MS, ignore_entry, &n,
                                       &grant),
                      FLO_OK);
     assert_int_equal(n, 2);
@@ -736,9 +736,9 @@ static void no_answer_to_the_cancel(void **state)
     (void)state;
     assert_int_equal(connect_now(), FLO_OK);
     g.grace_ms = GUEST_GRACE_MS;
-    started = frames_now();
+    started = uptime_ms();
     assert_int_equal(lock(50, ignore_entry, &grant), FLO_TIMEOUT);
-    assert_true(frames_now() - started >= 50 + GUEST_GRACE_MS);
+    assert_true(uptime_ms() - started >= 50 + GUEST_GRACE_MS);
     assert_int_equal(g.frames.fd, -1);
 }
 
@@ -856,7 +856,7 @@ static int resync(struct link_resync_end *end)
 {
     assert_int_equal(connect_now(), FLO_OK);
     n_pages_seen = 0;
-    return leader_link_resync(&g, "app", 512, 0, NULL, frames_now() + PATIENCE_MS,
+    return leader_link_resync(&g, "app", 512, 0, NULL, uptime_ms() + PATIENCE_MS,
                               count_page, NULL, end);
 }
 
@@ -922,7 +922,7 @@ static void damaged_in_time(void **state)
     for (int i = 0; i < 300; i++) {
         struct wire_msg entry = {.type = MSG_ENTRY};
         struct leader_grant grant;
-        int64_t started = frames_now();
+        int64_t started = uptime_ms();
         unsigned piece, at;
         int rc;
 
@@ -937,7 +937,7 @@ static void damaged_in_time(void **state)
         fake->piece[piece][at] ^= (uint8_t)(1 << rand() % 8);
         rc = connect_now();
         rc = rc != FLO_OK ? rc : lock(20, ignore_entry, &grant);
-        assert_true(frames_now() - started < 2000);
+        assert_true(uptime_ms() - started < 2000);
         assert_string_not_equal(flo_strerror(rc), flo_strerror(-1));
         ok += rc == FLO_OK;
         bad += rc != FLO_OK;

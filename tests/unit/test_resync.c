@@ -93,11 +93,6 @@ uint64_t uv_now(const uv_loop_t *loop)
     return w->now;
 }
 
-int64_t node_wall_ms(void)
-{
-    return (int64_t)w->now;
-}
-
 void node_changed(struct node *n)
 {
     (void)n;

@@ -452,9 +452,9 @@ static void test_openly_behind_the_handshake(void **state)
     assert_int_equal(write(fds[1], bytes.data, bytes.len), (ssize_t)bytes.len);
     frames_init(&f);
     frames_attach(&f, fds[0]);
-    assert_int_equal(frames_read(&f, 10, &handshake, frames_now()), FLO_OK);
+    assert_int_equal(frames_read(&f, 10, &handshake, uptime_ms()), FLO_OK);
     frames_encrypt(&f, calloc(1, sizeof(struct secure)));
-    assert_int_equal(frames_next(&f, &got, frames_now()), FLO_TIMEOUT);
+    assert_int_equal(frames_next(&f, &got, uptime_ms()), FLO_TIMEOUT);
     frames_close(&f);
     buf_close(&bytes);
     close(fds[1]);
