@@ -3,7 +3,8 @@
 noinst_LIBRARIES += core/libcore.a
 core_libcore_a_SOURCES = $(core_sources) $(core_program_sources)
 # Not for the extension, which lives in other people's processes.
-core_program_sources = core/child.c core/child.h core/mem.c core/mem.h core/sibling.c core/sibling.h
+core_program_sources = core/child.c core/child.h core/mem.c core/mem.h core/sibling.c core/sibling.h \
+    core/textfile.c core/textfile.h
 core_sources = \
     core/address.c core/address.h \
     core/buf.c core/buf.h \
@@ -15,6 +16,7 @@ core_sources = \
     core/entry.c core/entry.h core/entry_impl.h \
     core/error.c core/error.h \
     core/fence.c core/fence.h \
+    core/fileio.c core/fileio.h \
     core/forecast.c core/forecast.h \
     core/frames.c core/frames.h \
     core/handshake.c core/handshake.h \
@@ -52,7 +54,6 @@ core_sources = \
     core/secure.c core/secure.h \
     core/setting_lines.c core/setting_lines.h \
     core/sigbus.c core/sigbus.h core/statx.h \
-    core/textfile.c core/textfile.h \
     core/tripwire.c core/tripwire.h \
     core/txn_builder.c core/txn_builder.h \
     core/wal.c core/wal.h \

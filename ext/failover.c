@@ -10,9 +10,9 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 #include <unistd.h>
 
+#include "core/clock.h"
 #include "core/error.h"
 #include "core/home_record.h"
 #include "core/this_process.h"
@@ -149,7 +149,7 @@ static int opened(struct replicated *r, struct failover *s, int rc)
 
 int failover_open(struct replicated *r, struct failover *s, bool has_fence, int64_t deadline)
 {
-    int64_t left = deadline - client_now();
+    int64_t left = deadline - uptime_ms();
     unsigned ms = left < 0 ? 0 : left < FAILOVER_FILES_MS ? (unsigned)left : FAILOVER_FILES_MS;
 
     failover_close(s);
@@ -236,20 +236,12 @@ static uint64_t position_to_name(const struct failover *s)
 
 /* ---- What flotilla_client shows ---------------------------------------------------- */
 
-static int64_t now_us(void)
-{
-    struct timespec t;
-
-    clock_gettime(CLOCK_MONOTONIC, &t);
-    return (int64_t)t.tv_sec * 1000000 + t.tv_nsec / 1000;
-}
-
 /* The first lock through another node is the swap; a later one is a write. */
 static void count_swap(struct replicated *r, struct failover *s, int rc,
                        int64_t begun)
 {
     struct counters *c = &r->counters;
-    uint64_t us = (uint64_t)(now_us() - begun);
+    uint64_t us = (uint64_t)(uptime_us() - begun);
 
     if (rc != FLO_OK) {
         atomic_fetch_add(&c->swaps_failed, rc != FLO_BUSY && rc != FLO_STALE);
@@ -284,7 +276,7 @@ void failover_not_needed(struct replicated *r)
 
 static uint32_t ms_left(int64_t deadline)
 {
-    int64_t left = deadline - client_now();
+    int64_t left = deadline - uptime_ms();
 
     return left > 0 ? (uint32_t)left : 0;
 }
@@ -384,12 +376,12 @@ static int keep_wal_short(struct replicated *r, struct failover *s)
 
     s->wal_bounced = false;
     if (s->replica.wal_frames <= WAL_FRAMES_MAX || !lock_can_retry(r) ||
-        client_now() - s->wal_at < WAL_AGAIN_MS) {
+        uptime_ms() - s->wal_at < WAL_AGAIN_MS) {
         return FLO_OK;
     }
     if (replica_checkpoint(&s->replica, &done) != FLO_OK || !done ||
         replica_restart_wal_now(&s->replica) != FLO_BUSY || bounced) {
-        s->wal_at = client_now();
+        s->wal_at = uptime_ms();
         return FLO_OK; /* or another time */
     }
     s->wal_bounced = true;
@@ -419,10 +411,10 @@ static bool files_are_free(struct replicated *r)
  * transactions would always get the files first. */
 static bool wait_for_files(struct replicated *r, int64_t came_us, int64_t deadline)
 {
-    int64_t begun = client_now(), used_at = begun;
+    int64_t begun = uptime_ms(), used_at = begun;
 
     for (;;) {
-        int64_t now = client_now();
+        int64_t now = uptime_ms();
         bool is_next = fence_try_next(&r->fence, came_us) == FLO_OK;
 
         if (!files_are_free(r)) {
@@ -433,7 +425,7 @@ static bool wait_for_files(struct replicated *r, int64_t came_us, int64_t deadli
         if (now >= begun + FAILOVER_FILES_MS || now >= deadline) {
             return false;
         }
-        client_sleep(1);
+        sleep_ms(1);
     }
 }
 
@@ -442,7 +434,7 @@ int failover_open_free(struct replicated *r, struct failover *s, int64_t deadlin
     int rc = lock_fence_ready(r);
 
     if (rc == FLO_OK) {
-        s->came_us = s->came_us != 0 ? s->came_us : now_us();
+        s->came_us = s->came_us != 0 ? s->came_us : uptime_us();
         rc = wait_for_files(r, s->came_us, deadline) ? failover_open(r, s, false, deadline) : FLO_BUSY;
         fence_leave_line(&r->fence, s->came_us);
         s->came_us = rc == FLO_BUSY ? s->came_us : 0;
@@ -454,7 +446,7 @@ int failover_open_free(struct replicated *r, struct failover *s, int64_t deadlin
  * that comes back while there is none. */
 static int find_leader(struct failover *s, int64_t deadline)
 {
-    int64_t soon = client_now() + LEADER_MS;
+    int64_t soon = uptime_ms() + LEADER_MS;
 
     return leader_link_connect(&s->link, soon < deadline ? soon : deadline);
 }
@@ -515,7 +507,7 @@ static int lock_after_guesses(struct replicated *r, struct failover *s, int64_t 
         s->link.error[0] = '\0';
         s->link.is_excused = false;
         rc = lock_here(r, s, deadline);
-        deadline = client_now();
+        deadline = uptime_ms();
     } while (rc == FLO_BUSY && s->link.is_excused && !s->interrupted && deadline < end);
     return rc;
 }
@@ -525,7 +517,7 @@ static int lock_after_guesses(struct replicated *r, struct failover *s, int64_t 
 static bool daemon_is_back(struct replicated *r)
 {
     if (r->client.frames.fd < 0) {
-        (void)client_connect(&r->client, client_now());
+        (void)client_connect(&r->client, uptime_ms());
         return false;
     }
     client_listen(&r->client);
@@ -546,7 +538,7 @@ int failover_lock(struct replicated *r, int64_t deadline, uint64_t *grant,
                   uint64_t *txid, bool *interrupted)
 {
     struct failover *s = failover_of(r);
-    int64_t begun = now_us();
+    int64_t begun = uptime_us();
     int rc;
 
     if (s == NULL) {
@@ -578,7 +570,7 @@ static int commit_page_1(struct replicated *r, struct failover *s, uint32_t page
     if (rc != FLO_OK || s->grant.txid > 0) {
         return rc;
     }
-    rc = replica_make_first(&s->replica, page_size, 0, (uint64_t)now_us(), s->link.self.node,
+    rc = replica_make_first(&s->replica, page_size, 0, (uint64_t)uptime_us(), s->link.self.node,
                             &s->txn);
     rc = rc == FLO_OK ? failover_propose_once(s, deadline) : rc;
     if (rc == FLO_OK) {
@@ -643,7 +635,7 @@ static int read_and_level(struct replicated *r, struct failover *s,
     uint64_t reached = 0;
     int rc = level_unknown(s, deadline);
 
-    while (rc == FLO_OK && client_now() < deadline) {
+    while (rc == FLO_OK && uptime_ms() < deadline) {
         rc = leader_link_connect(&s->link, deadline);
         if (rc == FLO_OK) {
             rc = leader_link_read(&s->link, r->db, position_to_name(s), deadline,
@@ -659,7 +651,7 @@ static int read_and_level(struct replicated *r, struct failover *s,
             rc = level_by_pages(s, 0, deadline);
         }
         if (rc == FLO_OK) {
-            client_sleep(FAILOVER_AGAIN_MS); /* it is not committed yet */
+            sleep_ms(FAILOVER_AGAIN_MS); /* it is not committed yet */
             rc = daemon_is_back(r) ? FLO_BUSY : FLO_OK;
         }
     }
@@ -706,13 +698,13 @@ int failover_read(struct replicated *r, uint64_t txid, int64_t deadline)
             lacks_pages = lacks_pages || rc == FLO_DESYNCED;
         }
         failover_close(s);
-        if (!lock_transient(rc) || client_now() >= deadline) {
+        if (!lock_transient(rc) || uptime_ms() >= deadline) {
             return rc;
         }
         if (daemon_is_back(r)) {
             return FLO_BUSY;
         }
-        client_sleep(FAILOVER_AGAIN_MS);
+        sleep_ms(FAILOVER_AGAIN_MS);
     }
 }
 
