@@ -96,11 +96,9 @@ def ask_at(node, database, at):
 class Site(harness.Cluster):
     """A running cluster. Its writes go through the leader, and are harmless when ask() repeats them."""
 
-    def __init__(self, nodes, env, daemon=harness.DAEMON):
+    def __init__(self, nodes, env):
         assert CLOCKSHIFT.exists(), f"{CLOCKSHIFT} is missing; run make cluster-programs first"
         super().__init__(nodes, {**harness.PATIENT, **env}, by_hand=True)
-        for node in self:
-            node.argv[0] = str(daemon)
         self.start(*self)
 
     def clock_of(self, node):
@@ -202,11 +200,11 @@ class BackupTest(unittest.TestCase):
                 print(f"=== logs after {self.id()}\n{site.logs()}", file=sys.stderr)
         return result
 
-    def site(self, nodes=1, archives=True, daemon=harness.DAEMON, **settings):
+    def site(self, nodes=1, archives=True, **settings):
         if archives:
             settings = {"archive": self.place.url, "archive_interval": "200ms", **settings}
         env = {f"FLOTILLA_{name.upper()}": value for name, value in settings.items() if value is not None}
-        site = Site(nodes, {**self.place.env, **env}, daemon)
+        site = Site(nodes, {**self.place.env, **env})
         self.sites.append(site)
         self.addCleanup(lambda: self.assertEqual(site.crash_reports(), []))
         self.addCleanup(site.stop)

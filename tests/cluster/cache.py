@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Builds of old releases and of SQLite, which all checkouts of a user share. They are in $TEST_CACHE,
+"""Builds of releases and of SQLite, which all checkouts of a user share. They are in $TEST_CACHE,
 by default ~/.cache/flotilla-tests, which may be deleted whenever no test runs.
 
     cache.py NAME RECIPE COMMAND...     runs the command in a new folder unless it is cached; prints the folder

@@ -3,7 +3,8 @@
  * can be replaced and read in one step each, so no thread sees half a number.
  *
  * The monotonic clocks go on as before, as they do when a real clock is set. So does time(): it is
- * compared with the times of files and with an S3 server's clock, which a test cannot move. */
+ * compared with the times of files and with an S3 server's clock, which a test cannot move. With
+ * CLOCKSHIFT_TIME set, time() jumps too, and with it the age of certificates. */
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
@@ -32,4 +33,18 @@ int clock_gettime(clockid_t clock_id, struct timespec *tp)
         tp->tv_sec += shift_s();
     }
     return rc;
+}
+
+time_t time(time_t *timer)
+{
+    struct timespec now = {0};
+
+    (void)syscall(SYS_clock_gettime, CLOCK_REALTIME_COARSE, &now);
+    if (getenv("CLOCKSHIFT_TIME") != NULL) {
+        now.tv_sec += shift_s();
+    }
+    if (timer != NULL) {
+        *timer = now.tv_sec;
+    }
+    return now.tv_sec;
 }

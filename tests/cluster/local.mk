@@ -5,6 +5,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_backup.py \
     tests/cluster/test_parcels.py \
     tests/cluster/test_release.py \
+    tests/cluster/test_stored.py \
     tests/cluster/test_backup_archive.py \
     tests/cluster/test_backup_history.py \
     tests/cluster/test_backup_model.py \
@@ -35,7 +36,6 @@ CLUSTER_TESTS = \
     tests/cluster/test_round_trips.py \
     tests/cluster/test_forward.py \
     tests/cluster/test_prefer.py \
-    tests/cluster/test_replaced_released.py \
     tests/cluster/test_resync.py \
     tests/cluster/test_overwritten.py \
     tests/cluster/test_names.py \

@@ -1,13 +1,16 @@
 #!/usr/bin/python3
-"""The programs of the releases, built from git. Run as a program, it builds all of them."""
+"""The programs of the releases, built from git. Tests use only the last one, which this file builds when it
+is run as a program. The others are for freeze.py."""
 import subprocess
 import unittest
+from unittest import mock
 
 import cache
 import harness
 import suite
 
-FIRST, SECOND, THIRD, FOURTH = "b32abfb", "29291c4", "ffbe68a", "4b5889e5"
+ALL = "b32abfb", "29291c4", "ffbe68a", "4b5889e5", "acb853cb"
+LAST = ALL[-1]
 
 BUILD = """set -e
 commit=$1 folder=$2
@@ -26,7 +29,7 @@ def has_history(commit):
                           cwd=harness.SOURCE, capture_output=True).returncode == 0
 
 
-def released(commit):
+def released(commit=LAST):
     """The release's build tree."""
     assert "release" in suite.WANTED, "a test that needs a release needs @suite.release"
 
@@ -39,6 +42,12 @@ def released(commit):
     return cache.built_once(f"released-{commit}", BUILD, build)
 
 
+def programs_of(build):
+    """Within it, the harness starts the programs of that build tree."""
+    return mock.patch.multiple(harness, DAEMON=build / "daemon" / "flotillad",
+                               CLI=build / "cli" / "flotilla", EXTENSION=build / "ext" / "flotilla.so")
+
+
 def upgrade(*nodes):
     """A mixed cluster has to begin old: one that was ever all new has a format that no release reads."""
     for node in nodes:
@@ -48,5 +57,5 @@ def upgrade(*nodes):
 
 
 if __name__ == "__main__":
-    for commit in filter(has_history, (FIRST, SECOND, THIRD, FOURTH)):
-        print(released(commit))
+    if has_history(LAST):
+        print(released())

@@ -5,7 +5,16 @@ writer that never pauses. Busy timeout 10 s. Every write is a row of its own, so
 that at the end each is there once, or was never told to be there.
 """
 import collections
+import http.client
+import itertools
+import json
 import signal
+import threading
+import time
+
+import last_write
+from consumer import request
+from harness import SqlError, wait_for
 
 PAUSE_MS = (50, 200)
 BUSY_S = 10.0
@@ -17,9 +26,9 @@ class Rollout:
         """without: nodes on which nobody writes or reads."""
         self.test, self.cluster, self.database = test, cluster, database
         self.nodes = [n for n in cluster if n not in without]
-        test.client(self.nodes[0]).sql("CREATE TABLE t(w, n, PRIMARY KEY (w, n))")
+        test.client(self.nodes[0], database).sql("CREATE TABLE t(w, n, PRIMARY KEY (w, n))")
         cluster.wait_converged(database)
-        self.writers, self.readers = {}, []
+        self.writers, self.readers, self.threads = {}, [], []
         self.done, self.reads = [], []
 
     def start(self):
@@ -38,10 +47,18 @@ class Rollout:
                least_ms, most_ms)
         self.writers[name] = w
 
+    def wait_served(self):
+        """Until each ThreadWriter has begun and ended another write."""
+        now = time.monotonic()
+        wait_for("all writers to be served", lambda: all(t.done and t.done[-1][3] > now for t in self.threads), 60)
+
     def stop(self):
+        for thread in self.threads:
+            thread.stop()
         for c in (*self.writers.values(), *self.readers):
             c.kill(signal.SIGUSR1)
         self.done = [(name, *w) for name, c in self.writers.items() for w in c.receive(60)]
+        self.done += [write for thread in self.threads for write in thread.done]
         self.reads = [r.receive(60) for r in self.readers]
 
     # -- what they met
@@ -78,3 +95,79 @@ class Rollout:
             self.test.assertEqual(told - found, collections.Counter(), f"lost on node {node.id}")
             self.test.assertEqual(found - told, collections.Counter(), f"doubled on {node.id}")
         self.cluster.assert_same_bytes(self.test, self.database)
+
+
+class ThreadWriter(threading.Thread):
+    """One more writer of a Rollout. write(sql) returns "ok", or what has failed."""
+
+    def __init__(self, load, name):
+        super().__init__(name=name, daemon=True)
+        self.done, self.stopping = [], threading.Event()
+        load.threads.append(self)
+        load.test.addCleanup(self.stop)
+        self.start()
+
+    def run(self):
+        for n in itertools.count(1):
+            begun = time.monotonic()
+            outcome = self.write(f"INSERT INTO t VALUES ('{self.name}', {n})")
+            self.done.append((self.name, n, outcome, begun, time.monotonic()))
+            if self.stopping.wait(PAUSE_MS[0] / 1000):
+                return
+
+    def stop(self):
+        self.stopping.set()
+        self.join(120)
+        assert not self.is_alive(), f"writer {self.name} does not end"
+
+
+class RunWriter(ThreadWriter):
+    """A Program of running.py."""
+
+    def __init__(self, load, node, name, program):
+        self.program = program.open(node.db(load.database), int(BUSY_S * 1000))
+        program.connection = last_write.Connection([], "")  # it reads nothing, so it need not wait for others
+        super().__init__(load, name)
+
+    def write(self, sql):
+        try:
+            self.program.do(sql)
+        except SqlError as e:
+            return str(e)
+        return "ok"
+
+
+class HttpWriter(ThreadWriter):
+    """As behind a load balancer, it uses the next node while its own is restarted. It repeats a request
+    only if its node was killed."""
+
+    def __init__(self, load, node):
+        self.database, self.own, self.next = load.database, node, load.cluster[node.id % load.cluster.size + 1]
+        self.node, self.may_die, self.asking = node, False, threading.Lock()
+        super().__init__(load, f"{node.id}.http")
+
+    def avoid_node(self):
+        with self.asking:
+            self.node = self.next
+
+    def expect_kill(self):
+        self.may_die = True
+
+    def use_node(self):
+        with self.asking:
+            self.node, self.may_die = self.own, False
+
+    def post(self, node, sql):
+        with request(node, f"/_db/{self.database}/sql", json.dumps({"sql": sql})) as answer:
+            text = answer.read().decode()
+        return "ok" if answer.status == 200 else text
+
+    def write(self, sql):
+        with self.asking:
+            try:
+                return self.post(self.node, sql)
+            except (OSError, http.client.HTTPException) as e:
+                if not self.may_die:
+                    return repr(e)
+                self.node, self.may_die = self.next, False
+                return self.post(self.node, sql.replace("INSERT", "INSERT OR IGNORE"))

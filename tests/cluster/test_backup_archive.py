@@ -9,10 +9,8 @@ import subprocess
 import time
 
 import harness
-import suite
 from backups import PATIENCE_S, BackupTest, ask, metric, true_time, words_in
 from harness import wait_for
-from releases import THIRD, released
 from test_archive import archive_of, txids_of
 
 
@@ -539,35 +537,6 @@ class TestInterval(FilledTest):
             txids.add(site.add("app", word))
         site.stop()
         self.assertTrue(txids - set(self.ends("app.db", 0)))
-
-
-@suite.release
-class TestReleased(FilledTest):
-
-    def test_lives_that_the_third_release_wrote_are_continued_in_their_folders(self):
-        site = self.filled("old", "kept", "dropped", "again", archive_interval=None,
-                           daemon=released(THIRD) / "daemon" / "flotillad")
-        when = true_time()
-        for name in "dropped", "again":
-            site.drop(name)
-            wait_for("the mark of the drop", (self.place.root / f"{name}.db" / "dropped").exists, PATIENCE_S)
-        txid = site.make("again", "new")
-        site.wait_sent()
-
-        site[1].kill(signal.SIGTERM)
-        site[1].argv[0] = str(harness.DAEMON)
-        site.start(site[1])
-        for name in "kept", "again":
-            site.add(name, "upgraded")
-        site.wait_sent()
-        self.assertEqual({row["folder"]: bool(row["dropped_at"]) for row in self.listing("--verify")},
-                         {"kept.db": False, "dropped.db": True, "again.db": True, "again.db~2": False})
-        self.assertEqual(contents(self.recovered()), {"kept": ["old", "upgraded"], "again": ["new", "upgraded"]})
-        for name, at, words in [("kept", when, ["old"]), ("dropped", when, ["old"]), ("dropped", txid, ["old"]),
-                                ("again", when, ["old"]), ("again", txid, ["new"])]:
-            self.assertEqual(site.words_at(name, at), words)
-            self.assertEqual(self.archived(name, "--at", at), words)
-        self.assertEqual(site.archive()["notes"], [])
 
 
 if __name__ == "__main__":

@@ -9,9 +9,7 @@ import time
 
 import harness
 import lab
-import releases
 import s3mock
-import suite
 from directories import OwnCluster
 from harness import wait_for
 from leases import hold_at_exit, stop_with_unkillable_child, wait_until_held
@@ -122,15 +120,6 @@ class TestSettings(ConfigTest):
         node.kill(signal.SIGHUP)
         self.wait_well()
         self.assertEqual([setting(node, name)["value"] for name in ("history", "pipeline")], ["2d", "yes"])
-
-    @suite.release
-    def test_an_older_member_prevents_it(self):
-        def prepare(node):
-            if node.id == 3:
-                node.argv[0] = str(releases.released(releases.FOURTH) / "daemon/flotillad")
-        a, _, _ = self.begin(prepare=prepare)
-        self.assertIn("older release", self.cli("config", "set", "history", "2d", code=1))
-        self.assertEqual(a.http("/_raft/config?name=history&value=2d", "POST")[1]["error"]["code"], "older_release")
 
 
 class TestArchive(ConfigTest):

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Each transaction of a group is a moment of its own, unless an older release committed the group."""
+"""Each transaction of a group is a moment of its own."""
 import itertools
 import signal
 from unittest import mock
@@ -7,9 +7,8 @@ from unittest import mock
 import harness
 import suite
 from harness import wait_for
-from releases import THIRD, released
+from releases import LAST, released
 from test_changes import ChangesTest
-from test_rewind import sql_at
 from test_upgrade import UpgradeTest
 
 # The nth of these transactions writes row n.
@@ -104,12 +103,12 @@ class TestGroups(GroupsTest):
     @suite.release
     def test_old_guests_finish_what_a_new_daemon_began(self):
         node, other = self.cluster.followers()
-        self.lose_daemon(node, self.writers(node, 8, THIRD))
-        self.ranges(other)
+        self.lose_daemon(node, self.writers(node, 8, LAST))
+        self.assertEqual(self.ranges(other), [])
 
 
 @suite.release
-class TestBesideTheThird(GroupsTest):
+class TestBesideTheRelease(GroupsTest):
     """Only node 1 is upgraded."""
 
     def setUp(self):
@@ -119,17 +118,8 @@ class TestBesideTheThird(GroupsTest):
 
     @classmethod
     def setUpClass(cls):
-        cls.env = {**cls.env, "FLOTILLAD": str(released(THIRD) / "daemon" / "flotillad")}
+        cls.env = {**cls.env, "FLOTILLAD": str(released() / "daemon" / "flotillad")}
         super().setUpClass()
-
-    def test_an_old_group_is_a_range(self):
-        self.write_in_groups(self.writers(2))
-        ranges = self.ranges(self.cluster[1])
-        self.assertNotEqual(ranges, [])
-        first, last = ranges[0]
-        self.assertIn(f"transactions {first} to {last} were committed together",
-                      str(sql_at(self.cluster[1], self.database, first, "SELECT 1")))
-        self.assertEqual(self.count_at(self.cluster[1], last), last - self.created)
 
     def test_an_old_history_reads_new_groups(self):
         self.write_in_groups(self.writers(1))
@@ -139,7 +129,7 @@ class TestBesideTheThird(GroupsTest):
     def test_new_guests_finish_what_an_old_daemon_began(self):
         node = next(n for n in self.cluster.followers() if n.id != 1)
         self.lose_daemon(node, self.writers(node, 8))
-        self.ranges(self.cluster[1])
+        self.assertEqual(self.ranges(self.cluster[1]), [])
 
 
 if __name__ == "__main__":

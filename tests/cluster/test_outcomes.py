@@ -9,7 +9,6 @@ import urllib.request
 
 import faultproxy
 import harness
-import releases
 import suite
 from harness import SqlError, wait_for
 
@@ -381,22 +380,6 @@ class TestFunctionsOfGuests(OutcomeTest):
         writer.sql("COMMIT")
         self.cluster[1].kill()
         self.assertEqual(writer.one(self.POSITION), self.position_at(2))
-
-
-@suite.release
-class TestReleasedLeader(OutcomeTest):
-
-    @classmethod
-    def setUpClass(cls):
-        cls.env = {**cls.env, "FLOTILLAD": str(releases.released(releases.FOURTH) / "daemon" / "flotillad")}
-        super().setUpClass()
-        releases.upgrade(cls.cluster[2], cls.cluster[3])
-
-    def test_it_is_not_believed_about_another_databases_token(self):
-        self.make("other", rows=5)
-        token = self.sharing(2).one("SELECT flotilla_last_commit()")
-        self.assertIsNone(self.client(1, "other").one("SELECT flotilla_committed(?)", token))
-        self.assertEqual(self.client(1).one("SELECT flotilla_committed(?)", token), 1)
 
 
 if __name__ == "__main__":

@@ -210,19 +210,17 @@ class TestOlderRelease(RoundTripTest):
 
     @classmethod
     def setUpClass(cls):
-        with mock.patch("harness.DAEMON", releases.released("ffbe68a") / "daemon" / "flotillad"):
+        with mock.patch("harness.DAEMON", releases.released() / "daemon" / "flotillad"):
             super().setUpClass()
         releases.upgrade(cls.cluster[1], cls.cluster[2])
 
     def test_it_follows_and_leads(self):
         old = self.cluster[3]
-        renewals = counter(self.cluster[2], "lease_renewals")
         for leader in 1, 3:
             self.cluster.make_lead(self.cluster[leader])
             self.write_together([1, 2, 3], 10)
             self.write_together([2], 10)
         self.wait_rows(old, 80)
-        self.assertEqual(counter(self.cluster[2], "lease_renewals"), renewals)
         self.assertNotIn("peer_protocol", self.cluster.logs())
 
 

@@ -6,12 +6,10 @@ import contextlib
 import http.client
 import json
 import re
-import signal
 import subprocess
 import urllib.parse
 
 import harness
-import releases
 import suite
 from harness import SLOWNESS, wait_for
 
@@ -280,55 +278,6 @@ class TestRevoked(TokenTest):
     def test_the_commands_own_name_and_nonsense_are_refused(self):
         for name in "flotilla", "", "a.b", "a" * 33:
             self.assert_error(self.cluster[1].http(f"/_raft/revoke?name={name}", "POST"), "bad_name")
-
-
-@suite.release
-class TestOlderRelease(TokenTest):
-    """Node 3 runs that release. The first release has no tokens."""
-    release = releases.SECOND
-
-    @classmethod
-    def setUpClass(cls):
-        cls.tree = releases.released(cls.release)
-        cls.cluster = harness.Cluster(3, cls.env, by_hand=True)
-
-    def test_it_refuses_limited_tokens_and_learns_revoked_names_with_its_upgrade(self):
-        old, tree = self.cluster[3], self.tree
-        old.argv[0] = str(tree / "daemon/flotillad")
-        self.cli("cert", "node", "1=127.0.0.1", "--authority", "run/authority.pem")
-        for node in self.cluster:
-            node.certify()
-        self.cluster.start_all(60)
-        issued = subprocess.check_output([tree / "cli/flotilla", "token", "read", "early"],
-                                         cwd=self.cluster.base, text=True).strip()
-        for node in self.cluster:
-            self.ok(self.ask(issued, "/status", node=node.id))
-        for pattern in "*", "app", "a" * 30, "a" * 150:  # the third is as long as a proof
-            self.assert_error(self.ask(self.token("read", pattern), "/status", node=3), "token_unknown")
-        self.check_streams(issued)
-        self.assertIn("node 3 runs an older release", self.revoke("early", code=UNCONFIRMED, token=self.token("admin")))
-        self.assertTrue(self.refuses(issued, 1))
-        old.kill(signal.SIGTERM)
-        old.argv[0] = str(harness.DAEMON)
-        old.start()
-        wait_for("the node to refuse it", lambda: self.refuses(issued, 3), 30)
-
-    def check_streams(self, token):
-        """This release has none."""
-
-
-class TestOlderReleaseWithStreams(TestOlderRelease):
-    release = releases.THIRD
-
-    def check_streams(self, token):
-        def run(token, node, baton, sql):
-            return self.ask(token, "/_db/app/v2/pipeline", "POST",
-                            {"baton": baton, "requests": [{"type": "execute", "stmt": {"sql": sql}}]}, node)
-        self.client(3, "app", timeout=60.0).sql("CREATE TABLE t(x)")
-        limited = self.token("read", "app")
-        baton = self.ok(run(token, 3, None, "BEGIN"))["baton"]
-        self.assertEqual(run(limited, 1, baton, "SELECT * FROM flotilla_databases")[0], 400)
-        self.ok(run(token, 1, baton, "COMMIT"))
 
 
 if __name__ == "__main__":

@@ -16,9 +16,7 @@ from harness import SOURCE, figure, main, wait_for
 MIN_READY_S = 3
 MANIFEST = re.sub(r"minReadySeconds: \d+", f"minReadySeconds: {MIN_READY_S}",
                   (SOURCE / "doc/kubernetes.yaml").read_text())
-# Release ffbe68a left the strategy to Kubernetes.
-RELEASED = re.sub(r"(?m)^  updateStrategy:.*\n", "", MANIFEST)
-PAGES = (SOURCE / "doc/containers.md").read_text() + (SOURCE / "doc/upgrading.md").read_text()
+PAGES = (SOURCE / "doc/containers.md").read_text()
 
 
 class TestRollout(unittest.TestCase):
@@ -126,20 +124,6 @@ class TestRollout(unittest.TestCase):
         self.kubectl("rollout", "restart", "statefulset/flotilla")
         self.assertTrue(any("disruption budget" in line for line in self.roll_out().stdout))
         self.assertEqual(self.replaced(), [])
-
-    def check_released(self, change):
-        self.install(RELEASED)
-        self.set_ready(1, False)
-        self.set_ready(2, False)
-        change()
-        self.kubectl("rollout", "restart", "statefulset/flotilla")
-        self.assert_waits("flotilla-2 flotilla-1")
-
-    def test_the_manifest_applies_over_the_released_one(self):
-        self.check_released(self.upgrade)
-
-    def test_the_released_manifest_can_be_patched(self):
-        self.check_released(lambda: self.documented("patch"))
 
 
 if __name__ == "__main__":
