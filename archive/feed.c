@@ -458,11 +458,6 @@ static int look(struct feed *f, struct feed_turn *turn)
     struct position was = f->sent.position;
     int rc = feed_look(f, turn);
 
-    /* A leader of ffbe68a writes no roster, and shows only in this way. */
-    if (rc == FLO_OK && f->has_agreed && feed_is_live(f, turn) &&
-        (f->label.txid > turn->goal.position.txid || f->label.state != LINE_OPEN)) {
-        return fail_with(turn->store->why, FLO_NOTLEADER, ROSTER_SUPERSEDED);
-    }
     if (!feed_has_line(f) || !position_equal(was, f->sent.position)) {
         close_draft(f->work);
     }
@@ -532,7 +527,6 @@ int feed_send(struct feed *f, struct feed_turn *turn)
         turn->labelled(turn->data, &f->label);
     }
     if (rc == FEED_DONE && feed_has_line(f)) {
-        f->has_agreed = true;
         offer_copy(f, turn);
     }
     rc = rc == FEED_DONE ? FLO_OK : rc;

@@ -69,7 +69,6 @@ struct feed
 
     /* What the line has. */
     bool is_known;
-    bool has_agreed;    /* with the log, in some turn */
     struct moment sent; /* it can be restored up to here */
     struct position copy; /* its newest one */
     uint64_t merged_txid;

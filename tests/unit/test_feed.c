@@ -207,26 +207,6 @@ static void a_node_that_knows_less_than_the_archive_sends_nothing(void **state)
     end();
 }
 
-/* As under a leader of ffbe68a, which writes no roster. */
-static void a_former_leader_that_finds_the_line_ahead_of_it_stops(void **state)
-{
-    struct feed_turn turn;
-    struct feed former;
-
-    (void)state;
-    begin(2, 60);
-    run(&nodes[0], 0, 30, DAY_US);
-    feed_rest(&feed);
-    former = feed;
-    node_play(&nodes[1], 0, 30, false);
-    run(&nodes[1], 30, 60, DAY_US);
-    turn = node_turn(&nodes[0], &store, PAST_BEGIN_US + DAY_US);
-    turn.check = CHECK_ALL;
-    assert_int_equal(feed_send(&former, &turn), FLO_NOTLEADER);
-    assert_int_equal(node_feed(&nodes[1], &store).n_lines, 1);
-    end();
-}
-
 static void lost_files_are_noticed_and_sent_again(void **state)
 {
     (void)state;
@@ -601,7 +581,6 @@ int main(void)
         cmocka_unit_test(nodes_take_over_from_each_other_without_gap_or_double),
         cmocka_unit_test(two_nodes_make_the_same_files),
         cmocka_unit_test(a_node_that_knows_less_than_the_archive_sends_nothing),
-        cmocka_unit_test(a_former_leader_that_finds_the_line_ahead_of_it_stops),
         cmocka_unit_test(lost_files_are_noticed_and_sent_again),
         cmocka_unit_test(a_history_that_does_not_reach_back_goes_on_with_a_copy),
         cmocka_unit_test(another_cluster_never_writes_into_the_line),
