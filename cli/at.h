@@ -5,8 +5,8 @@
 #include "cli/cli.h"
 
 /* Read a->at, if it was given, and say on stderr which time it means. a->at becomes a txid, "now" or
- * an exact time: those mean the same whenever they are read, also to nodes of older releases. Call
- * it once. Returns NULL, or what is wrong with the text. */
+ * an exact time: those mean the same whenever they are read. Call it once.
+ * Returns NULL, or what is wrong with the text. */
 const char *at_resolve(struct args *a);
 
 #endif

@@ -186,12 +186,6 @@ static bool write_all(struct copy *c, const char *data, size_t n)
     return true;
 }
 
-/* Older releases ignore ?at= and send the present state. */
-static bool ignores_moment(const struct copy *c)
-{
-    return c->at != NULL && c->code == 200 && c->time_us < 0;
-}
-
 static size_t on_data(char *data, size_t size, size_t n, void *arg)
 {
     struct copy *c = arg;
@@ -204,7 +198,7 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
         keep_refusal(c, data, n);
         return n;
     }
-    if (ignores_moment(c) || !write_all(c, data, n)) {
+    if (!write_all(c, data, n)) {
         return 0; /* curl ends the transfer with an error */
     }
     progress_tell(&c->progress, c->n, c->total);
@@ -235,11 +229,6 @@ static int judge(struct copy *c, CURLcode rc)
     if (rc == CURLE_OK) {
         curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &c->code);
     }
-    if (ignores_moment(c)) {
-        complain("%s runs a release that cannot send past moments: upgrade it, or restore through "
-                 "that node, on its machine", c->http);
-        return CLI_REFUSED;
-    }
     if (rc != CURLE_OK) {
         fetch_explain(c->curl, rc, c->error);
         complain("%s: %s, after %llu of %llu bytes; run it again", c->http, c->error,
@@ -262,6 +251,10 @@ static int judge(struct copy *c, CURLcode rc)
         complain("%s: not a backup, or an incomplete one: %llu of %llu bytes",
                  c->http, (unsigned long long)c->n,
                  (unsigned long long)c->total);
+        return CLI_REFUSED;
+    }
+    if (c->at != NULL && c->time_us < 0) {
+        complain("%s has sent the present instead of that moment: upgrade that node", c->http);
         return CLI_REFUSED;
     }
     return CLI_OK;

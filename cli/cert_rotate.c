@@ -76,9 +76,7 @@ static int check_node(const struct rotation *r, unsigned i)
     const struct fetch *f = &r->f[i];
     unsigned id = r->t.id[i];
 
-    if (f->code == 404) {
-        complain("node %u runs an older release: upgrade it first", id);
-    } else if (f->code != 200) {
+    if (f->code != 200) {
         complain("node %u: %s. A rotation needs all members: bring it back or remove it, and " REPEAT, id,
                  json_text(f->json, "error.message", f->error));
     } else if (!json_flag(f->json, "has_key")) {

@@ -26,7 +26,7 @@ static const char usage[] =
     "  unset  remove it again. For archive, this turns the backups off\n"
     "\n"
     "flotillad(8) explains the settings. Change them on a node, as root or the owner\n"
-    "of its directory. After the first change, no node can go back to release 0.4.0.\n"
+    "of its directory.\n"
     "\n"
     "  --timeout S     seconds to wait until a change is stored (default 30)\n"
     "  -o, --output F  table (default) or json\n"
@@ -52,7 +52,7 @@ static void ask_again(struct nodes *all, const char *path, bool post)
 
 static const char *why_not(const struct fetch *f)
 {
-    return f->code == 404 ? "it runs an older release" : json_text(f->json, "error.message", f->error);
+    return json_text(f->json, "error.message", f->error);
 }
 
 /* ---- Showing ------------------------------------------------------------------------------- */
@@ -216,7 +216,7 @@ static int check_everywhere(struct nodes *all, const char *order)
 
 struct storing
 {
-    bool is_sent, raises_format;
+    bool is_sent;
     long long index; /* the log index that includes the change */
 };
 
@@ -231,10 +231,6 @@ static int tell_leader(const char *http, const char *order, struct storing *s)
     fetch_all(&f, 1);
     s->is_sent |= f.code == 202 || leader_is_in_doubt(&f);
     s->index = json_number(f.json, "index", 0);
-    if (json_flag(f.json, "raises_format") && !s->raises_format) {
-        s->raises_format = true;
-        complain("this is the cluster's first stored setting: no node can downgrade to release 0.4.0 or older any more");
-    }
     if (f.code != 0 && f.code != 202 && strcmp(json_text(f.json, "error.code", ""), "not_leader") != 0) {
         rc = leader_judge(&f);
     }

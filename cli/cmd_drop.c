@@ -74,11 +74,11 @@ static char *describe(json_t *d)
  * names that it knew. */
 static bool confirmed(json_t *d, const char *what)
 {
-    const char *name = json_text(d, "name", ""), *file = json_text(d, "file", NULL);
-    char exact[DB_NAME_MAX + 1] = "";
+    const char *name = json_text(d, "name", "");
+    char exact[DB_NAME_MAX + 1];
 
     if (!isatty(STDIN_FILENO)) {
-        if (file == NULL || (db_name_of_file(file, exact) == NULL && db_name_is_plain(exact))) {
+        if (database_key(d, exact) && db_name_is_plain(exact)) {
             complain("warning: no terminal, so %s is removed without confirmation; "
                      "scripts should give --yes", name);
             return true;

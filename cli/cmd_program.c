@@ -13,7 +13,6 @@
 #include "cli/login.h"
 #include "cli/status_programs.h"
 #include "cli/targets.h"
-#include "core/entry.h"
 #include "core/program.h"
 
 #define ELECTION_MS 5000
@@ -38,7 +37,7 @@ static const char usage[] =
     "  move      stop a program and start it on a node that stands by. Waits until\n"
     "            it has run there for a second, after passing its --check\n"
     "  stop      stop a program, and keep it stopped on all nodes. Waits until it\n"
-    "            has ended. Afterwards no node can go back to release 0.4.0\n"
+    "            has ended\n"
     "  start     let a stopped program start again. Waits as move does\n"
     "  forget    remove a program from the list, once its runners have been stopped\n"
     "\n"
@@ -78,12 +77,6 @@ struct order
     uint64_t had_runner_ms; /* when the program last had one */
 };
 
-static int complain_of_release(const char *http)
-{
-    complain("%s runs an older release, which does not keep track of programs: upgrade all nodes", http);
-    return CLI_REFUSED;
-}
-
 /* ---- Listing --------------------------------------------------------------------------------- */
 
 static int show_list(const struct targets *t, const struct fetch *f, bool json)
@@ -91,11 +84,6 @@ static int show_list(const struct targets *t, const struct fetch *f, bool json)
     json_t *programs = programs_among(f, t->n);
 
     if (programs == NULL) {
-        for (unsigned i = 0; i < t->n; i++) {
-            if (f[i].code == 200) {
-                return complain_of_release(f[i].base);
-            }
-        }
         return targets_complain(t, f) == 0 ? CLI_UNREACHABLE : CLI_REFUSED;
     }
     if (json) {
@@ -198,9 +186,6 @@ static int judge_refusal(struct order *o, const struct fetch *f)
 
 static void warn_of_side_effects(const struct order *o)
 {
-    if (strcmp(o->verb, "stop") == 0 && json_number(o->status, "format", 0) < ENTRY_FORMAT_SETTINGS) {
-        complain("this is the cluster's first stopped program: no node can downgrade to release 0.4.0 or older any more");
-    }
     if (strcmp(o->verb, "forget") == 0 && json_flag(o->program, "stop_ordered")) {
         complain("the stop of %s is forgotten too: a runner that starts or returns will run it", o->name);
     }
@@ -249,13 +234,12 @@ static bool is_in_state(json_t *program, const char *state)
 }
 
 /* True once the program has run for another SETTLE_MS under one lease, on whichever node. The time is that of
- * its runner's reports: the state outlasts a dead runner, and a restart can fall between two looks. Leaders of
- * release 0.4.0 do not tell that time. */
+ * its runner's reports: the state outlasts a dead runner, and a restart can fall between two looks. */
 static bool has_settled(struct order *o)
 {
     bool runs = is_in_state(o->program, "running");
     long long lease = runs ? json_number(o->program, "lease", 0) : 0;
-    long long served_ms = json_number(o->program, "served_ms", (long long)now_ms());
+    long long served_ms = json_number(o->program, "served_ms", 0);
 
     if (lease != o->running_lease || served_ms < o->served_ms_at_first) {
         o->running_lease = lease;
@@ -366,13 +350,6 @@ static int judge_forget(struct order *o)
     return CLI_OK;
 }
 
-static bool leader_knows_verb(const struct order *o)
-{
-    json_t *first = json_array_get(json_at(o->status, "programs"), 0);
-
-    return (o->judge != judge_stop && o->judge != judge_start) || first == NULL || json_at(first, "stop_ordered") != NULL;
-}
-
 static int carry_out(struct order *o, unsigned timeout_s)
 {
     int rc = await_leader(o, now_ms() + 1000ULL * timeout_s);
@@ -389,13 +366,6 @@ static int carry_out(struct order *o, unsigned timeout_s)
         uint64_t began = now_ms(), took_ms;
 
         if (json_flag(o->status, "is_leader")) {
-            if (json_at(o->status, "programs") == NULL) {
-                return complain_of_release(o->http);
-            }
-            if (!leader_knows_verb(o)) {
-                complain("%s runs an older release, which cannot %s programs: upgrade all nodes", o->http, o->verb);
-                return CLI_REFUSED;
-            }
             rc = o->term == 0 ? give(o) : o->judge(o);
             if (rc != GO_ON) {
                 return rc;

@@ -313,17 +313,6 @@ static void show_json(const struct fetch *f, const struct targets *t,
     json_decref(doc);
 }
 
-/* The node's own verdict. An older release gives none, and is judged by its errors. */
-static bool well(const struct fetch *f)
-{
-    char *errors = errors_text(f);
-    json_t *verdict = json_at(f->json, "well");
-    bool yes = verdict != NULL ? json_is_true(verdict) : errors[0] == '\0' && json_flag(f->json, "ready");
-
-    free(errors);
-    return yes;
-}
-
 /* All of the nodes' documents, judged together. */
 static int judge(const struct fetch *f, unsigned n, long long *committed)
 {
@@ -334,7 +323,7 @@ static int judge(const struct fetch *f, unsigned n, long long *committed)
         long long index = json_number(f[i].json, "commit_index", 0);
 
         n_reached += f[i].code != 0;
-        n_well += well(&f[i]);
+        n_well += json_flag(f[i].json, "well");
         *committed = index > *committed ? index : *committed;
     }
     return n_reached == 0 ? CLI_UNREACHABLE

@@ -188,13 +188,7 @@ static void refresh(const struct fetch *f, const char *typed)
 
 bool database_key(json_t *database, char key[DB_NAME_MAX + 1])
 {
-    const char *file = json_text(database, "file", NULL);
-
-    if (file != NULL) {
-        return db_name_of_file(file, key) == NULL;
-    }
-    snprintf(key, DB_NAME_MAX + 1, "%s", name_of(database));
-    return db_name_is_plain(key);
+    return db_name_of_file(json_text(database, "file", ""), key) == NULL;
 }
 
 /* A node calls it by its label, unless that is taken. */
@@ -246,12 +240,9 @@ void databases_complain_of_two(const char *typed, const char *one, const char *o
              typed, db_argument(one, a), db_argument(other, b));
 }
 
-/* Releases that do not tell the file have only plain names. */
 char *database_exact(json_t *database)
 {
-    const char *file = json_text(database, "file", NULL);
-
-    return file != NULL ? format("./%s", file) : format("%s", name_of(database));
+    return format("./%s", json_text(database, "file", ""));
 }
 
 char *args_where(const struct args *a)

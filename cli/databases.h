@@ -1,7 +1,7 @@
 /* The databases in what a node says: /status, or the leader's /_raft/sync-status.
  *
  * A node that has many names only the sick ones and the busiest. What else a command needs is fetched
- * from /_db and put into the same list. Releases that lack /_db name all. */
+ * from /_db and put into the same list. */
 #ifndef FLOTILLA_CLI_DATABASES_H
 #define FLOTILLA_CLI_DATABASES_H
 

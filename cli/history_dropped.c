@@ -74,7 +74,7 @@ json_t *history_dropped(const struct fetch *status, unsigned n, const struct arg
     for (unsigned i = 0; i < n_asked; i++) {
         json_t *entries = json_at(f[i].json, "dropped");
 
-        /* Other roles get 403, and older releases answer 404: neither is trouble. */
+        /* Other roles get 403, which is no trouble. */
         if (f[i].code == 0 || f[i].code >= 500) {
             complain("%s did not list its dropped databases: %s", f[i].base,
                      json_text(f[i].json, "error.message", f[i].error));

@@ -65,7 +65,7 @@ cli_flotilla_SOURCES = $(attack_sources) $(runner_sources) \
     cli/sql/ask.c cli/sql/batch.c cli/sql/cmd_sql.c cli/sql/command.c cli/sql/complete.c \
     cli/sql/connection.c cli/sql/csv.c cli/sql/csv.h cli/sql/dump.c cli/sql/file.c \
     cli/sql/history.c cli/sql/import.c cli/sql/input.c cli/sql/line.c cli/sql/load.c \
-    cli/sql/older.c cli/sql/output.c cli/sql/prompt.c cli/sql/schema.c cli/sql/sheet.c \
+    cli/sql/output.c cli/sql/prompt.c cli/sql/schema.c cli/sql/sheet.c \
     cli/sql/sheet.h cli/sql/split.c cli/sql/split.h cli/sql/sql.h cli/sql/table.c cli/sql/text.c \
     cli/status_databases.c cli/status_databases.h \
     cli/start_directories.c cli/start_report.c cli/start.h \

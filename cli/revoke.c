@@ -14,12 +14,11 @@
 
 #define TIMEOUT_S 10
 #define POLL_MS 50
-#define RENEW "make and install new certificates: 'flotilla cert node', and 'flotilla cert install'"
 
 /* ---- The authority --------------------------------------------------------------------------- */
 
-/* Certificates carry the authority's names to nodes of older releases, and `flotilla token` refuses
- * to use them again. Those releases read only REVOKED_MAX names, so further ones are not noted. */
+/* Certificates carry the authority's names, and `flotilla token` refuses to use them again. Only REVOKED_MAX
+ * names are read, so further ones are not noted. */
 static int note_in_authority(const char *file, const char *option, const char *name, bool *is_noted)
 {
     struct secrets s;
@@ -78,19 +77,15 @@ static json_t *ask_all(const struct targets *t, const char *name, struct fetch *
     return best;
 }
 
-static const char *explain(const char *state, bool is_noted)
+static const char *explain(const char *state)
 {
-    if (strcmp(state, "older_release") == 0) {
-        return is_noted ? "runs an older release, and still accepts the tokens: upgrade it, or " RENEW
-                        : "runs an older release, and still accepts the tokens: upgrade it";
-    }
     if (strcmp(state, "unreachable") == 0) {
         return "cannot be reached: it may accept the tokens until it connects to another node";
     }
     return "has not confirmed that it saved the revocation: see its log";
 }
 
-static int report(json_t *answer, const struct args *a, const char *name, bool is_noted)
+static int report(json_t *answer, const struct args *a, const char *name)
 {
     json_t *nodes = json_at(answer, "nodes");
 
@@ -109,14 +104,14 @@ static int report(json_t *answer, const struct args *a, const char *name, bool i
         const char *state = json_text(node, "state", "");
 
         if (strcmp(state, "revoked") != 0) {
-            complain("node %lld %s", json_number(node, "node_id", 0), explain(state, is_noted));
+            complain("node %lld %s", json_number(node, "node_id", 0), explain(state));
         }
     }
     complain("not confirmed for the whole cluster: run this again to check");
     return CLI_TIMEOUT;
 }
 
-static int report_failure(const struct targets *t, const struct fetch *f, bool is_noted)
+static int report_failure(const struct targets *t, const struct fetch *f)
 {
     int rc = CLI_UNREACHABLE;
 
@@ -126,15 +121,13 @@ static int report_failure(const struct targets *t, const struct fetch *f, bool i
             continue;
         }
         rc = CLI_REFUSED;
-        complain("%s: %s", t->http[i], f[i].code == 404 ? explain("older_release", is_noted)
-                                                        : json_text(f[i].json, "error.message", "refused"));
+        complain("%s: %s", t->http[i], json_text(f[i].json, "error.message", "refused"));
     }
     complain("no node has confirmed it, so the tokens may still be valid");
     return rc;
 }
 
-static int tell_nodes(const struct targets *t, const struct args *a, const char *name, unsigned timeout_s,
-                      bool is_noted)
+static int tell_nodes(const struct targets *t, const struct args *a, const char *name, unsigned timeout_s)
 {
     uint64_t deadline = now_ms() + 1000ull * timeout_s;
     struct fetch f[MEMBERS_MAX];
@@ -146,7 +139,7 @@ static int tell_nodes(const struct targets *t, const struct args *a, const char 
         sleep_ms(POLL_MS);
         answer = ask_all(t, name, f);
     }
-    rc = answer != NULL ? report(answer, a, name, is_noted) : report_failure(t, f, is_noted);
+    rc = answer != NULL ? report(answer, a, name) : report_failure(t, f);
     targets_forget(t, f);
     return rc;
 }
@@ -170,12 +163,13 @@ int revoke_tokens(const struct args *a, const char *name, const char *authority,
     is_enough = is_noted && a->nodes == NULL && a->timeout == NULL;
     if (is_enough && a->dir == NULL && !targets_have_default()) {
         complain("noted in %s, but THE NODES STILL ACCEPT THE TOKENS: run this again with --nodes "
-                 "HOST:PORT, or " RENEW, authority);
+                 "HOST:PORT, or make and install new certificates: 'flotilla cert node', and 'flotilla cert install'",
+                 authority);
         return CLI_OK;
     }
     rc = targets_find(&t, a);
     if (rc == CLI_OK) {
-        rc = tell_nodes(&t, a, name, timeout_s, is_noted);
+        rc = tell_nodes(&t, a, name, timeout_s);
     }
     targets_close(&t);
     return is_enough ? CLI_OK : rc;

@@ -1,8 +1,8 @@
 /* flotilla verify --integrity; see verify_integrity.h.
  *
  * Each replica in turn is fetched as a backup into a temporary file, and checked here. So the check
- * has no time limit, holds no node's WAL while it runs, and works with nodes of every release. The
- * file is deleted before it is filled: an interrupted run leaves no data behind. */
+ * has no time limit, and holds no node's WAL while it runs. The file is deleted before it is
+ * filled: an interrupted run leaves no data behind. */
 #include "cli/verify_integrity.h"
 
 #include <errno.h>
@@ -177,16 +177,13 @@ static json_t *list_databases(struct survey *s, const char *typed)
 
 static int check_all(struct survey *s, const char *typed, json_t *replicas)
 {
-    json_t *all = list_databases(s, typed), *any;
+    json_t *all = list_databases(s, typed), *database;
     const char *name;
 
-    json_object_foreach(all, name, any)
+    json_object_foreach(all, name, database)
     {
         for (unsigned i = 0; i < s->t.n; i++) {
-            /* Nodes of different releases are asked for it in different ways. */
-            json_t *own = json_database(s->status[i].json, name);
-
-            json_array_append_new(replicas, check_replica(s, i, own != NULL ? own : any));
+            json_array_append_new(replicas, check_replica(s, i, database));
         }
     }
     json_decref(all);

@@ -131,9 +131,7 @@ static void show_culprits(const char *name, json_t *d)
         if (all) {
             printf("no node compared is intact: see '%s restore --help'\n", cli_program);
         } else {
-            printf("the node now repairs it: verify again, and check its disk. An older release needs "
-                   "'%s resync --target %lld'%s\n", cli_program, id,
-                   json_flag(n, "leads") ? ", after a transfer because it is the leader" : "");
+            printf("the node now repairs it: verify again, and check its disk\n");
         }
     }
 }

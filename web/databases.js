@@ -28,7 +28,7 @@ function cells(d, members) {
 export function showDatabases(answer, status) {
   if (answer.path !== databasesPath()) return; // the reader has gone on meanwhile
   const all = status.database_summary, list = answer.databases;
-  const nothing = answer.error ?? (answer.matches ? "no more" : all.total ? "no name contains that" : "none yet");
+  const nothing = answer.matches ? "no more" : all.total ? "no name contains that" : "none yet";
   put($("databases-title"), all.total > 1 ? `${count(all.total)} databases, ${bytes(all.size_bytes)}` : "Databases",
     all.sick ? `, ${count(all.sick)} sick` : "");
   table($("database-rows"), list.length ? list.map(d => cells(d, status.members.length))

@@ -60,15 +60,9 @@ function remember(news) {
   past.newest = news.newest;
 }
 
-/* Behind a balancer, a node of an older release may answer, which lacks the route. */
 async function askDatabases() {
   const path = databasesPath();
-  try {
-    return {path, ...await ask(path)};
-  } catch (error) {
-    if (error.code === "not_found") return {path, databases: [], error: "not available from this node’s version"};
-    throw error;
-  }
+  return {path, ...await ask(path)};
 }
 
 async function round() {
@@ -115,7 +109,7 @@ function headline(text, detail, tone = "", margin = "") {
 function showVerdict() {
   const w = status.writes;
   const isSafe = w.may_fail > 0 || w.voters === 1; // a cluster of one is as good as it can be
-  const isSick = !status.well || status.programs?.some(p => p.problem);
+  const isSick = !status.well || status.programs.some(p => p.problem);
   const tone = w.state.startsWith("fail") ? "failing" : w.state === "work" && isSafe && !isSick ? "well" : "shaky";
   headline(w.headline, w.why, tone, w.margin ?? "");
 }
@@ -190,8 +184,7 @@ function programState(p) {
   return p.state === "running" ? ["span", `✓ ${text}`, {class: "good"}] : ["span", `! ${text}`, {class: "warn"}];
 }
 
-/* Behind a balancer, a node of an older release may answer, which has no such list. */
-function showPrograms(programs = []) {
+function showPrograms(programs) {
   $("programs").hidden = !programs.length;
   table($("program-rows"), programs.map(p => [
     [p.name],
@@ -294,8 +287,7 @@ function showCurves() {
 
 /* ---- Files that are not replicated ---------------------------------------------------------- */
 
-/* Behind a load balancer the status may come from an older node, which has no such list. */
-function showLocalFiles({entries = [], omitted_files: omitted} = {}) {
+function showLocalFiles({entries, omitted_files: omitted}) {
   const rows = entries.map(e => e.files
     ? [[e.name], [count(e.files) + (e.partial ? "+" : "")], [bytes(e.size_bytes)]]
     : [[e.name], ["unreadable"], []]);

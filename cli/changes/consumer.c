@@ -172,8 +172,7 @@ static char *route_of(const struct consumer *c)
     return route;
 }
 
-/* A proxy can end the body of a stream that was cut, so only the cursor tells. With a filter, release 4b5889e5
- * need not send the last cursor; it lacks the header X-Flotilla-To. */
+/* A proxy can end the body of a stream that was cut, so only the cursor tells. */
 static bool has_reached_end(const struct request *r)
 {
     const struct consumer *c = r->consumer;
@@ -185,10 +184,8 @@ static bool has_reached_end(const struct request *r)
     if (r->line.len > 0 || c->to[0] == '\0' || c->from[0] == '\0' || awaits_snapshot || is_inside) {
         return false;
     }
-    if (curl_easy_header(r->curl, "X-Flotilla-To", 0, CURLH_HEADER, -1, &header) == CURLHE_OK) {
-        return txid_parse(header->value, &to) && strtoull(c->from, NULL, 10) >= to;
-    }
-    return c->n_tables > 0 || !txid_parse(c->to, &to) || strtoull(c->from, NULL, 10) >= to;
+    return curl_easy_header(r->curl, "X-Flotilla-To", 0, CURLH_HEADER, -1, &header) == CURLHE_OK &&
+           txid_parse(header->value, &to) && strtoull(c->from, NULL, 10) >= to;
 }
 
 static void ask_node(struct consumer *c, struct request *r)

@@ -91,23 +91,6 @@ static unsigned first_ready(const struct targets *t)
     return 0;
 }
 
-/* For nodes of older releases, which do not take NAME.db for NAME by themselves. */
-static void find_database(struct sql *s, char name[DB_NAME_MAX + 3])
-{
-    size_t n = strlen(name);
-    struct fetch f[MEMBERS_MAX];
-    const char *known;
-
-    if (n > 3 && strcmp(name + n - 3, ".db") == 0 && db_name_is_plain(name)) {
-        targets_ask(&s->t, "/status", f);
-        known = databases_find(f, s->t.n, name);
-        if (known != NULL) {
-            snprintf(name, DB_NAME_MAX + 3, "%s", known);
-        }
-        targets_forget(&s->t, f);
-    }
-}
-
 static int show_answer(struct sql *s, const char *text, json_t *results)
 {
     long long changed = -1;
@@ -156,7 +139,7 @@ static int run_in_pages(struct sql *s, const char *text)
     return sql_batch_send(s, &b);
 }
 
-/* As one request, which shares its commit with others and which any release takes. */
+/* As one request, which shares its commit with others. */
 static int run_statements(struct sql *s, const char *text)
 {
     struct sql_request r = {.body = json_pack("{s:s}", "sql", text), .harmless = sql_only_reads(text)};
@@ -216,16 +199,13 @@ static int run_input(struct sql *s, const char *argument)
 
 static int run(struct sql *s, const struct args *a)
 {
-    char name[DB_NAME_MAX + 3];
     int rc = targets_find(&s->t, a);
 
     if (rc == CLI_OK && a->node != 0) {
         rc = choose_node(&s->t, a->node);
     }
     if (rc == CLI_OK) {
-        snprintf(name, sizeof name, "%s", a->words[0]);
-        find_database(s, name);
-        s->database = name;
+        s->database = a->words[0];
         s->at = first_ready(&s->t);
         rc = run_input(s, a->words[1]);
     }

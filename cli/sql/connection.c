@@ -33,7 +33,6 @@ static void lose(struct sql *s)
         c->state = SQL_ROLLED_BACK;
     }
     set_text(&c->baton, NULL);
-    c->is_older = false;
 }
 
 static void follow(struct sql *s, const struct sql_request *r, int rc)
@@ -61,17 +60,8 @@ static void follow(struct sql *s, const struct sql_request *r, int rc)
 
 static int ask(struct sql *s, struct sql_request *r)
 {
-    const char *field;
-    int rc;
+    int rc = sql_ask(s, r);
 
-    if (s->connection.is_older) {
-        return sql_ask_older(s, r);
-    }
-    rc = sql_ask(s, r);
-    field = json_text(r->answer, "error.field", "");
-    if (strcmp(field, "sql") == 0 || strcmp(field, "stream") == 0) {
-        return sql_ask_older(s, r);
-    }
     if (rc == CLI_OK && json_object_get(r->answer, "error") != NULL) {
         r->why = format("%s", json_text(r->answer, "error.message", "no reason given"));
         return sql_failed_with(r, "unknown_outcome") ? CLI_TIMEOUT : CLI_REFUSED;
@@ -88,11 +78,6 @@ int sql_exchange(struct sql *s, json_t *steps, const char *pending, struct sql_r
     r->body = must(json_pack("{s:s?, s:o, s:s*}", "baton", c->baton != NULL ? c->baton : c->counters,
                              "script", steps, "pending", pending));
     if (c->state == SQL_GONE) {
-        return CLI_REFUSED;
-    }
-    if (sql_needs_lost_counters(c, steps)) {
-        r->why = format("a node of an older release has forgotten last_insert_rowid() and changes(); "
-                        "put these statements into one transaction, or upgrade it");
         return CLI_REFUSED;
     }
     rc = ask(s, r);

@@ -7,7 +7,7 @@
  *   command.c     .tables and the like, with schema.c, dump.c and import.c (sheet.c, csv.c)
  *   batch.c       statements on their way to the node, and their results on the way back
  *   connection.c  the node's connection: its baton, its state, and its loss
- *   ask.c         one request and its outcome; older.c rewrites it for older releases
+ *   ask.c         one request and its outcome
  *   output.c      results in each mode, with table.c and text.c
  *
  * A function that returns int returns CLI_OK, or an exit code after a complaint. */
@@ -56,9 +56,7 @@ struct sql_connection
     char *counters;    /* else the baton that any node takes; NULL at first */
     bool has_settings; /* the stream has temporary tables or options */
     bool is_printing;  /* more rows may be waiting on the node */
-    bool is_older;     /* the stream's node is of an older release */
-    bool lost_counters; /* such a node has forgotten last_insert_rowid() and changes() */
-    bool is_in_doubt;   /* the last request may have committed, even if the state is SQL_ROLLED_BACK */
+    bool is_in_doubt;  /* the last request may have committed, even if the state is SQL_ROLLED_BACK */
     uint64_t answered_ms;
 };
 
@@ -110,14 +108,6 @@ bool sql_is_kept(const char *baton);
 
 /* The rows of an answer's first result; borrowed. */
 json_t *sql_rows(json_t *answer);
-
-/* ---- older.c ---- */
-
-/* As sql_ask, for a script and a node that knows no scripts. */
-int sql_ask_older(struct sql *s, struct sql_request *r);
-
-/* Do these steps, which are about to be sent, ask for a counter that such a node has forgotten? */
-bool sql_needs_lost_counters(struct sql_connection *c, json_t *steps);
 
 /* ---- connection.c ---- */
 

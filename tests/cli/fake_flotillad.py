@@ -84,7 +84,7 @@ def txid():
 
 
 def databases():
-    return [{"name": "app", "txid": str(txid()),
+    return [{"name": "app", "file": "app.db", "txid": str(txid()),
              "checksum": "00000000000000ee" if is_me("FAKE_CHECKSUM") else checksum(),
              "health": "healthy", "state": "good", "page_size": 4096, "pages": N_PAGES,
              "size_bytes": 4096 * N_PAGES, "wal_frames": 7, "stuck_pid": 0, "corrupt_pages": 0}]
@@ -119,7 +119,7 @@ def status():
     return {"node_id": me, "raft_state": "leader" if me == leader else "follower",
             "is_leader": me == leader, "leader": leader_document(), "term": 7,
             "commit_index": 42, "last_applied": 42 if me == leader else 40, "live": True,
-            "ready": ready,
+            "ready": ready, "well": ready and not is_me("FAKE_DISK_LOW"),
             "ready_reason": "" if ready else os.environ.get("FAKE_REASON", "no leader"),
             "disk_low": is_me("FAKE_DISK_LOW"), "databases": databases(), "status": "healthy",
             "started_at": rfc3339(running), "clients": 1, "free_bytes": 1 << 30,

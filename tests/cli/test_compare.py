@@ -65,7 +65,7 @@ class TestDifferent(CompareTest):
         self.assertIn("app page 5: nodes 1, 3: ", out)
         self.assertIn("; node 2: 00000000000000ff", out)
         self.assertIn("node 2 does not hold what was written", out)
-        self.assertIn("resync --target 2'", out)
+        self.assertIn("the node now repairs it", out)
 
     def test_two_checksums_of_one_transaction_lead_to_the_page(self):
         self.start(FAKE_CHECKSUM="2", FAKE_PAGES="2:5")

@@ -2,6 +2,7 @@
 """`flotilla changes` and `flotilla history --table`."""
 import http.server
 import json
+import re
 import subprocess
 import threading
 import urllib.parse
@@ -29,8 +30,10 @@ class StandIn(http.server.BaseHTTPRequestHandler):
         else:
             status, body = 200, json.dumps(self.server.documents[route])
         self.send_response(status)
-        for header in self.server.headers.items():
-            self.send_header(*header)
+        if route == "changes":
+            to = self.server.asked[-1].get("to", "")
+            for txid in [to] if to.isdigit() else re.findall(r'"txid": "(\d+)"', body or "")[-1:]:
+                self.send_header("X-Flotilla-To", txid)
         self.end_headers()
         self.wfile.write(self.rfile.read() if body is None else body.encode())
 
@@ -40,7 +43,7 @@ class StandIn(http.server.BaseHTTPRequestHandler):
 
 def stand_in(test, streams, **documents):
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), StandIn)
-    server.streams, server.documents, server.asked, server.headers = streams, documents, [], {}
+    server.streams, server.documents, server.asked = streams, documents, []
     server.url = f"http://127.0.0.1:{server.server_port}"
     threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
     test.addCleanup(server.server_close)
@@ -120,7 +123,6 @@ class TestCommands(RewindTest):
 
     def test_with_a_filter_the_node_has_to_confirm_the_end(self):
         node = stand_in(self, [(200, line(2)), (200, line(3))])
-        node.headers["X-Flotilla-To"] = "3"
         self.assertEqual(self.changes("--nodes", node.url, "--follow", "--from", 1, "--to", 3, "--table", "t",
                                       "-o", "json"), line(2))
         self.assertEqual([query["from"] for query in node.asked], ["1", "2-c"])
@@ -161,8 +163,8 @@ class TestCommands(RewindTest):
                 {"from": {"txid": str(a)}, "to": {"txid": str(b)}, "dropped_at": dropped}
                 for a, b, dropped in stretches]})
         one, two = node((0, 5, "then"), (10, 20, None), (100, 200, None)), node((50, 120, None))
-        one.streams = [(200, line(203)), *[(200, "")] * 2, (410, error("gone")), (200, "")]
-        two.streams = [(200, ""), (410, error("gone"))]
+        one.streams = [(200, line(203)), (200, line(203)), (200, line(200)), (410, error("gone")), (200, line(20))]
+        two.streams = [(200, line(100)), (410, error("gone"))]
         self.assertIn("21 to 50 are missing",
                       self.run_cli("history", "app", "--table", "t", "--nodes", f"{one.url},{two.url}"))
         self.assertEqual([[(int(q["from"]), int(q["to"])) for q in n.asked if "from" in q] for n in (one, two)],

@@ -115,7 +115,7 @@ class TestOtherNodes(MomentsTest):
         old_headers = {name: value for name, value in headers.items() if name != "X-Flotilla-Time"}
         status = {**self.cluster[2].http("/status")[1], "node_id": 9, "last_applied": 10 ** 9}
         for complaint, its_status, answer in [
-                ("cannot send past moments", status, (200, old_headers, data)),
+                ("the present instead of that moment", status, (200, old_headers, data)),
                 ("wrong checksum", status, (200, headers, data[:-1] + b"?")),
                 ("not in the same cluster", {**status, "members": [{"identity": "0" * 16}]}, (200, headers, data))]:
             other = self.stand_in(status=its_status, backup=answer)

@@ -173,13 +173,13 @@ class TestDifferent(VerifyTest):
         self.assertIn(f"{self.database} page {page}: node {node.id}: " if node.id == 1 else
                       f"{self.database} page {page}: node", out)
         self.assertIn(f"node {node.id} does not hold what was written", out)
-        self.assertIn(f"resync --target {node.id}'", out)
+        self.assertIn("the node now repairs it", out)
 
     def test_a_flipped_byte_in_the_wal_of_the_leader(self):
         c = self.fill()
         with self.kept_in_the_wal(c, self.cluster.leader()) as wal:
             self.flip_mark(wal)
-            self.assertRegex(self.text("--pages", code=DIFFER), "(?s)differing pages: 1\n.*it is the leader")
+            self.assertRegex(self.text("--pages", code=DIFFER), "(?s)differing pages: 1\n.*the node now repairs it")
 
     def test_it_is_found_while_writers_go_on(self):
         self.fill()
