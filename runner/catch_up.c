@@ -14,7 +14,8 @@
 
 enum { LABEL_COLUMN = 0, STATE_COLUMN = 6, HEALTH_COLUMN = 7, N_COLUMNS }; /* of TABLE_DATABASES */
 
-bool catch_up_barrier(struct client *c, const char *db)
+/* One attempt for one database, which need not exist. A majority confirms the leader. */
+static bool catch_up_barrier(struct client *c, const char *db)
 {
     struct wire_msg m = {.type = MSG_READ, .read.timeout_ms = BARRIER_MS - 20}, answer;
 

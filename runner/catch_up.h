@@ -22,7 +22,4 @@ const char *catch_up_awaited(const struct catch_up *u);
 
 void catch_up_close(struct catch_up *u);
 
-/* One attempt for one database, which need not exist. A majority confirms the leader. */
-bool catch_up_barrier(struct client *c, const char *db);
-
 #endif

@@ -13,7 +13,7 @@ runner_sources = $(file_op_sources) runner/paths.c \
     runner/keeper.c runner/keeper.h runner/names.c runner/origin.c runner/origin.h runner/run.h \
     runner/session.c runner/session.h runner/supervisor.c runner/tether.c runner/tether.h \
     runner/catch_up.c runner/catch_up.h runner/descendants.c runner/descendants.h \
-    runner/older_leader.c runner/older_leader.h runner/reporter.c runner/reporter.h runner/singleton.c \
+    runner/reporter.c runner/reporter.h runner/singleton.c \
     ext/leader_link.c ext/leader_link_connect.c
 
 # Is loaded into programs that have no sanitizer.

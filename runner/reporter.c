@@ -30,7 +30,7 @@ bool reporter_init(struct reporter *r, const struct run *run)
     return true;
 }
 
-/* ---- Three ways to ask --------------------------------------------------------------------- */
+/* ---- Two ways to ask ----------------------------------------------------------------------- */
 
 typedef int way_to_ask(struct reporter *r, struct wire_msg *m, struct wire_msg *answer);
 
@@ -41,10 +41,9 @@ static int ask_daemon(struct reporter *r, struct wire_msg *m, struct wire_msg *a
     client_listen(&r->client); /* notices a daemon that has gone */
     rc = client_connect(&r->client, client_now());
     if (rc != FLO_OK) {
-        return FLO_IO;
+        return rc == FLO_VERSION ? rc : FLO_IO;
     }
-    client_listen(&r->client); /* the features follow WELCOME */
-    return r->client.leases ? client_call(&r->client, m, answer, client_now() + ANSWER_MS) : FLO_VERSION;
+    return client_call(&r->client, m, answer, client_now() + ANSWER_MS);
 }
 
 static int ask_as_guest(struct reporter *r, struct wire_msg *m, struct wire_msg *answer)
@@ -60,18 +59,8 @@ static int ask_as_guest(struct reporter *r, struct wire_msg *m, struct wire_msg 
     return rc == FLO_OK ? leader_link_report(&r->guest, m, answer, frames_now() + ANSWER_MS) : rc;
 }
 
-static int ask_older(struct reporter *r, struct wire_msg *m, struct wire_msg *answer)
-{
-    bool has_turn = runner_has_lease(m->runner.state);
-    uint32_t wait_ms = has_turn ? 0 : program_lease_ms(r->run->name, r->run->grace_ms);
-    bool leads = older_leader_has_led(&r->older, &r->client, wait_ms);
-
-    *answer = (struct wire_msg){.type = MSG_ORDER, .order.order = leads ? ORDER_RUN : ORDER_WAIT};
-    return leads || !has_turn ? FLO_OK : FLO_NOTLEADER;
-}
-
 /* The lease counts from before the question, however long the answer takes. */
-static int ask_once(struct reporter *r, enum runner_state state, way_to_ask *way)
+static int ask(struct reporter *r, enum runner_state state, way_to_ask *way)
 {
     int64_t asked_at = run_now();
     struct wire_msg answer, m = {
@@ -102,26 +91,13 @@ static int ask_once(struct reporter *r, enum runner_state state, way_to_ask *way
     return FLO_OK;
 }
 
-/* This node's daemon or the leader may be of a release that refuses the state. */
-static int ask(struct reporter *r, enum runner_state state, way_to_ask *way)
-{
-    enum runner_state older = runner_state_for_older(state);
-    int rc = ask_once(r, state, way);
-
-    return rc == FLO_INVALID && older != state ? ask_once(r, older, way) : rc;
-}
-
 int reporter_report(struct reporter *r, enum runner_state state)
 {
     int64_t renewed_at = r->good_until - program_patience_ms(r->run->name);
-    int rc;
+    int rc = ask(r, state, ask_daemon);
 
-    if (runner_has_lease(state) && r->lease == 0) {
-        return ask(r, state, ask_older); /* a turn ends in the way that it began */
-    }
-    rc = ask(r, state, ask_daemon);
     if (program_follows_leader(r->run->name)) {
-        return rc == FLO_VERSION && !runner_has_lease(state) ? ask(r, state, ask_older) : rc;
+        return rc;
     }
     if (rc == FLO_OK || !r->is_holder) {
         leader_link_disconnect(&r->guest);

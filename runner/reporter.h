@@ -6,7 +6,6 @@
 #include "core/client.h"
 #include "core/program.h"
 #include "ext/leader_link.h"
-#include "runner/older_leader.h"
 #include "runner/run.h"
 
 struct reporter
@@ -15,7 +14,6 @@ struct reporter
     struct client client;
     struct leader_link guest;
     char guest_database[DB_NAME_MAX + 1]; /* whose key is used, if guest.key is closed to this user */
-    struct older_leader older;
     uint64_t id, serial;
     uint8_t failures; /* set by the caller */
 

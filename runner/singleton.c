@@ -300,9 +300,6 @@ static bool take_turn(struct singleton *s)
         enum ending ending;
         bool was_stopped;
 
-        if (s->reporter.lease == 1 && k->page->permit.lease != 1) {
-            complain("this is the cluster's first lease: its nodes can no longer go back to a release before 0.4.0");
-        }
         complain("this node %s: starting %s", s->follows_leader ? "leads" : "has the lease", s->label);
         k->page->permit.lease = s->reporter.lease;
         keeper_set_deadlines(k, s->reporter.good_until, s->reporter.good_until + k->run->grace_ms);

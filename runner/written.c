@@ -2,7 +2,6 @@
 #include "runner/written.h"
 
 #include <stdatomic.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -33,7 +32,6 @@ static struct set
     struct slot outside; /* a database that is below no node's directory */
     _Atomic bool has_replica;
 } *set;
-static bool is_short; /* the supervisor is of an older release, whose set ends before `outside` */
 
 static bool map(int fd)
 {
@@ -67,11 +65,7 @@ void written_attach(void)
     struct stat st;
     int fd;
 
-    if (path == NULL || db_stat(path, &st) != 0) {
-        return;
-    }
-    is_short = st.st_size == offsetof(struct set, outside);
-    if (!is_short && st.st_size != sizeof *set) {
+    if (path == NULL || db_stat(path, &st) != 0 || st.st_size != sizeof *set) {
         return;
     }
     fd = (int)syscall(SYS_openat, AT_FDCWD, path, O_RDWR | O_CLOEXEC);
@@ -195,7 +189,7 @@ static void note_database(const char *path, bool is_below_node)
 {
     size_t n = db_side_file(path);
 
-    if (is_short || n == 0 || (strcmp(path + n, "-wal") != 0 && strcmp(path + n, "-journal") != 0)) {
+    if (n == 0 || (strcmp(path + n, "-wal") != 0 && strcmp(path + n, "-journal") != 0)) {
         return;
     }
     if (is_below_node) {

@@ -46,8 +46,7 @@ uint32_t leases_ended(void)
 
 /* ---- Processes --------------------------------------------------------------------------- */
 
-/* A program starts only under its own lease, and only when its predecessors are gone. --where-leads may
- * run without a lease (runner/older_leader.h), and then relies on a grace as long as its predecessor's. */
+/* A program starts only under its own lease, and only when its predecessors are gone. */
 void leases_check_start(const struct runner *r)
 {
     uint32_t lease = r->page.permit.lease;
@@ -55,14 +54,11 @@ void leases_check_start(const struct runner *r)
 
     note("runner %d %s starts under lease %u", node, r->run.name, lease);
     sim.counters[program_follows_leader(r->run.name) ? COUNT_started_on_leader : COUNT_started_singleton]++;
-    if (lease != 0 ? has_ended(lease) || leases[lease].granted.node != (uint32_t)node
-                   : !program_follows_leader(r->run.name)) {
+    if (lease == 0 || has_ended(lease) || leases[lease].granted.node != (uint32_t)node) {
         broken("node %d starts %s without holding lease %u", node, r->run.name, lease);
     }
     for (struct runner *other = newest_runner; other != NULL; other = other->older) {
-        bool is_promised = (lease != 0 && other->page.permit.lease != 0) || other->run.grace_ms <= r->run.grace_ms;
-
-        if (strcmp(other->run.name, r->run.name) == 0 && runner_supervise(other) && is_promised) {
+        if (strcmp(other->run.name, r->run.name) == 0 && runner_supervise(other)) {
             broken("node %d starts %s, which still runs on node %d", node, r->run.name, other->proc->node + 1);
         }
     }

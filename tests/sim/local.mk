@@ -12,7 +12,7 @@ tests_sim_sim_SOURCES = \
     tests/sim/doom.c tests/sim/handover.c tests/sim/parcels.c tests/sim/rebuild.c \
     tests/sim/side.c tests/sim/swarm.c tests/sim/swarm.h tests/sim/tokens.c \
     tests/sim/schedules.c tests/sim/script.c tests/sim/script.h \
-    runner/catch_up.c runner/older_leader.c runner/reporter.c runner/singleton.c \
+    runner/catch_up.c runner/reporter.c runner/singleton.c \
     $(extension_sources)
 # These calls go to files in this folder.
 SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
