@@ -105,7 +105,7 @@ static int connect_once(struct client *c)
         return fail(c, FLO_IO, "flotillad does not answer", err);
     }
     frames_attach(&c->frames, fd);
-    c->frames.version = 1; /* an older daemon takes no other */
+    c->frames.version = 1; /* a daemon that is too old would hang up at any other, as if it had died */
     return FLO_OK;
 }
 
@@ -135,8 +135,31 @@ static int say_hello(struct client *c)
     }
     rc = client_send(c, &m);
     c->hello_request = m.request;
-    c->shares = c->locks_new = c->checkpoints = c->leases = c->holders = c->pipelines = false; /* until it says otherwise */
     return rc;
+}
+
+static void note_features(struct client *c, const char *text)
+{
+    c->joins = c->joins || strstr(text, WIRE_JOINS) != NULL;
+    c->pipelines = strstr(text, WIRE_PIPELINES) != NULL;
+}
+
+/* They are written together with WELCOME. Every supported daemon has WIRE_HOLDERS among them. */
+static int await_features(struct client *c)
+{
+    struct wire_msg m;
+    int rc = client_receive(c, 0, &m, client_now() + CLIENT_GRACE_MS);
+
+    if (rc != FLO_OK && rc != FLO_TIMEOUT) {
+        return rc;
+    }
+    if (rc == FLO_TIMEOUT || m.type != MSG_RESULT || strstr(m.result.text, WIRE_HOLDERS) == NULL) {
+        client_disconnect(c);
+        return fail(c, FLO_VERSION, "flotillad is too old: stop all nodes, and upgrade them together", 0);
+    }
+    note_features(c, m.result.text);
+    c->frames.version = WIRE_CLIENT_VERSION;
+    return FLO_OK;
 }
 
 int client_await_welcome(struct client *c, int64_t deadline)
@@ -150,7 +173,7 @@ int client_await_welcome(struct client *c, int64_t deadline)
         c->max_transaction_bytes = answer.welcome.max_transaction_bytes;
         c->lame_duck = false; /* else it follows */
         c->error[0] = '\0';
-        return FLO_OK;
+        return await_features(c);
     }
     if (rc == FLO_OK && answer.type == MSG_RESULT) {
         rc = (int)answer.result.code;
@@ -221,13 +244,7 @@ static int drop_answer(struct client *c, const struct wire_msg *m)
         c->lame_duck = m->lame_duck.on != 0;
     }
     if (m->type == MSG_RESULT && m->request == 0 && m->result.txid >= WIRE_SHARES) {
-        c->shares = true;
-        c->locks_new = m->result.txid >= WIRE_LOCKS_NEW;
-        c->checkpoints = strstr(m->result.text, WIRE_CHECKPOINTS) != NULL;
-        c->leases = strstr(m->result.text, WIRE_LEASES) != NULL;
-        c->holders = strstr(m->result.text, WIRE_HOLDERS) != NULL;
-        c->joins = c->joins || strstr(m->result.text, WIRE_JOINS) != NULL;
-        c->pipelines = strstr(m->result.text, WIRE_PIPELINES) != NULL;
+        note_features(c, m->result.text);
     }
     if (m->type != MSG_GRANT) {
         return FLO_OK;

@@ -31,11 +31,6 @@ struct client
     uint64_t last_request, hello_request;
     uint32_t node_id;
     uint64_t max_transaction_bytes; /* 0: no limit known */
-    bool shares; /* the node understands SHARE */
-    bool locks_new; /* it grants the lock of a database without pages */
-    bool checkpoints; /* it understands CHECKPOINT */
-    bool leases;      /* it understands RUNNER */
-    bool holders;     /* it understands REFUSED */
     bool joins;       /* it has said that all members read joint entries, which stays so */
     bool pipelines; /* its setting `pipeline`, as last heard */
     bool lame_duck; /* the node said so: it is about to end this connection, or
@@ -68,7 +63,7 @@ void client_close(struct client *c);
 /* Be connected, trying again with growing pauses until the deadline, unless
  * `once`; at least one attempt is made. FLO_IO: nobody listens. FLO_TIMEOUT: too
  * many connect at once; for that the deadline is waited for in any case.
- * FLO_PROTOCOL, FLO_VERSION, FLO_FILES. */
+ * FLO_VERSION: the daemon is too old. FLO_PROTOCOL, FLO_FILES. */
 int client_connect(struct client *c, int64_t deadline);
 
 /* The same in two steps, so that a request can be sent in between, which saves a round trip. False:

@@ -95,7 +95,7 @@ void fence_unlock(struct fence *f);
 
 /* While the daemon is away, guests wait in line for the replica's files. Each guest locks one byte
  * past the end of the fence file, with its arrival time as the offset. The earliest guest also locks
- * byte 1, the only byte that older releases check. FLO_OK: the caller is next; FLO_BUSY, FLO_IO. */
+ * byte 1, which decides a tie. FLO_OK: the caller is next; FLO_BUSY, FLO_IO. */
 int fence_try_next(struct fence *f, int64_t came_us);
 void fence_leave_line(struct fence *f, int64_t came_us);
 
@@ -111,8 +111,7 @@ void fence_promise_fold(struct fence *f);
 void fence_withdraw_fold(struct fence *f);
 bool fence_fold_is_promised(const struct fence *f);
 
-/* Is a client of this node in a write transaction? False when in doubt, as when it is one of an
- * older release, which does not say so in the baton. */
+/* Is a client of this node in a write transaction? False when in doubt. */
 bool fence_client_writes(const struct fence *f);
 
 /* The grant number. Only the holder of the lock calls fence_set. */

@@ -8,7 +8,7 @@
  * Readers do not care, they go through the wal-index; but a recovery stops at
  * such a frame, and drops this transaction and all later ones in the WAL.
  * The extension fills them in at the commit (ext/walfile.c); not if the disk
- * fails then, and those of older releases do not.
+ * fails then.
  *
  * So when the daemon takes over what a client published, it looks at the salts;
  * if one is missing it writes all the transaction's frame headers anew, and

@@ -63,6 +63,7 @@ struct wire_blob
  * up a commit that is in doubt. */
 #define WIRE_HELLO(F) F(u32, pid) F(str, program)
 #define WIRE_RUN "under flotilla run: " /* longer than a process's name can be */
+#define WIRE_CLIENT_VERSION 15 /* in the header of a client's messages once it is welcome; until then 1 */
 #define WIRE_WELCOME(F) \
     F(u32, node_id) F(u64, max_transaction_bytes) F(str, cluster)
 

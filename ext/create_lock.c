@@ -8,8 +8,6 @@
  *   it commits   INIT   an empty page 1 is transaction 1; the daemon keeps the lock meanwhile
  *                LOCK   granted at once, at txid 1
  *
- * A daemon that cannot keep the lock (see WIRE_LOCKS_NEW) gets INIT when the transaction begins.
- *
  * Failure modes: somebody else has written first: SQLITE_BUSY_SNAPSHOT. The daemon dies: the
  * client commits page 1 in its place, or waits for the next one; in both cases it queues for the
  * lock again. */
@@ -106,8 +104,8 @@ static int make_name(struct replicated *r)
     return make_code(r, rc);
 }
 
-/* Or find that somebody has made it. holds: we have the lock, and are to keep it. */
-static int make_page_1(struct replicated *r, uint32_t page_size, bool holds)
+/* Or find that somebody has made it. We have the lock, and are to keep it. */
+static int make_page_1(struct replicated *r, uint32_t page_size)
 {
     struct wire_msg m = {.type = MSG_INIT};
     int rc;
@@ -116,8 +114,7 @@ static int make_page_1(struct replicated *r, uint32_t page_size, bool holds)
     m.init.page_size = page_size;
     m.init.encoding = SQLITE_UTF8;
     sqlite3_mutex_enter(r->mutex);
-    rc = ask(r, &m, &m.init.timeout_ms,
-             holds && create_owns_directory(r) && failover_possible(r), create_deadline(r));
+    rc = ask(r, &m, &m.init.timeout_ms, create_owns_directory(r) && failover_possible(r), create_deadline(r));
     sqlite3_mutex_leave(r->mutex);
     if (rc == FLO_OK) {
         r->create->txid = 1;
@@ -186,20 +183,18 @@ static int lock_without_pages(struct replicated *r, uint32_t page_size, bool has
 {
     int rc = make_name(r);
 
-    if (rc == SQLITE_OK && r->client.locks_new) {
+    if (rc == SQLITE_OK) {
         rc = lock_create(r, has_read);
-        if (rc != SQLITE_OK || r->txn.txid == 0) {
-            return rc;
-        }
-        if (!may_follow_blank(r)) {
-            return overtaken(r);
-        }
-        lock_give_back(r, KEEP_MS); /* it may have an empty page 1 only */
-        r->create->txid = 1;
-        return lock_with_pages(r, page_size, has_read);
     }
-    rc = rc == SQLITE_OK ? make_page_1(r, page_size, false) : rc;
-    return rc == SQLITE_OK ? lock_with_pages(r, page_size, has_read) : rc;
+    if (rc != SQLITE_OK || r->txn.txid == 0) {
+        return rc;
+    }
+    if (!may_follow_blank(r)) {
+        return overtaken(r);
+    }
+    lock_give_back(r, KEEP_MS); /* it may have an empty page 1 only */
+    r->create->txid = 1;
+    return lock_with_pages(r, page_size, has_read);
 }
 
 bool create_only_sets_wal(const struct replicated *r)
@@ -245,7 +240,7 @@ int create_lock_to_commit(struct replicated *r, uint32_t page_size)
     /* This is part of COMMIT, which outlasts an election whatever the busy timeout is. */
     r->deadline = client_now() + r->commit_timeout_ms;
     lock_leave_fence(r);
-    rc = make_page_1(r, page_size, true);
+    rc = make_page_1(r, page_size);
     rc = rc == SQLITE_OK ? lock_with_pages(r, page_size, false) : rc;
     if (rc != SQLITE_OK && r->write == WRITE_NONE) {
         sqlite3_mutex_enter(r->mutex);

@@ -16,7 +16,6 @@
 #define CLAIM_MS 200  /* for the leader to see that the daemon is gone */
 #define BESIDE_MS 500 /* for a commit beside a daemon that may answer, too */
 #define PART_OUTCOME_MS 20 /* between two attempts of a part that is locked out */
-#define MAX_TRANSACTION (64u << 20) /* if no daemon has told its limit */
 
 static int64_t within(int ms, int64_t deadline)
 {
@@ -51,14 +50,12 @@ void failover_drop_records(struct failover *s)
 static int collect(struct replicated *r, struct failover *s, unsigned n, struct commit_batch *batch)
 {
     const struct transaction *t = &r->txn;
-    bool takes_parcels = s->link.frames.version >= 3; /* this leader, and most likely the next */
-    uint64_t most = r->client.max_transaction_bytes;
+    uint64_t most = r->client.max_transaction_bytes != 0 ? r->client.max_transaction_bytes : UINT64_MAX;
     uint32_t last_frame;
 
-    most = most != 0 ? most : takes_parcels ? UINT64_MAX : MAX_TRANSACTION;
     failover_drop_records(s);
     s->parcel.is_eager = t->part.n_parts != 0; /* a part is one record */
-    replica_use_parcel(&s->replica, takes_parcels ? &s->parcel : NULL, NULL);
+    replica_use_parcel(&s->replica, &s->parcel, NULL);
     *batch = t->commit.batch;
     if (!transaction_shares(t)) {
         return replica_collect(&s->replica, t->last_frame, load_u32_be(t->header + 4), t->header,
@@ -358,8 +355,7 @@ static void resume_pending(struct replicated *r, struct failover *s)
     commit_resume(&s->commit, found->n > 0 ? found : own);
 }
 
-/* The batch may have been found in the log, or cut by it since it was collected. All of it is
- * published at once: inside an older release's group, the log has other checksums than the WAL. */
+/* The batch may have been found in the log, or cut by it since it was collected. */
 static int publish_batch(struct failover *s)
 {
     unsigned n = s->commit.batch.n;

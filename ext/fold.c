@@ -10,8 +10,7 @@
  * way folds when it closes itself.
  *
  * Failure modes: SQLite cannot fail a close. If the daemon hangs, or cannot write, the file stays
- * incomplete beside its WAL, and SQLite's log says why; under `flotilla run`, stderr does too. A
- * daemon of an older release cannot be asked, and folds a second after the last write. */
+ * incomplete beside its WAL, and SQLite's log says why; under `flotilla run`, stderr does too. */
 #include <stdio.h>
 #include <unistd.h>
 
@@ -26,22 +25,6 @@
 #define AGAIN_MS 2
 
 /* ---- By the daemon ------------------------------------------------------------------------- */
-
-/* The daemon says so behind its WELCOME, and the first release says nothing there. The answer to
- * any request comes after that. FLO_VERSION: it does not know CHECKPOINT. */
-static int check_daemon(struct replicated *r, int64_t deadline)
-{
-    struct wire_msg m = {.type = MSG_WAIT}, answer;
-    int rc = FLO_OK;
-
-    if (!r->client.shares) {
-        client_listen(&r->client);
-    }
-    if (!r->client.checkpoints) {
-        rc = client_call(&r->client, &m, &answer, deadline);
-    }
-    return rc == FLO_OK && !r->client.checkpoints ? FLO_VERSION : rc;
-}
 
 static int await_answer(struct replicated *r, uint64_t request, uint64_t bytes,
                         struct wire_msg *answer)
@@ -72,17 +55,13 @@ static int ask_daemon(struct replicated *r, enum wire_checkpoint kind, uint64_t 
     r->client.once = true;
     rc = client_connect(&r->client, deadline);
     if (rc == FLO_OK) {
-        rc = check_daemon(r, deadline);
-    }
-    if (rc == FLO_OK) {
         rc = client_send(&r->client, &m);
     }
     if (rc == FLO_OK) {
         rc = await_answer(r, m.request, bytes, &answer);
     }
     if (rc != FLO_OK || answer.type != MSG_RESULT) {
-        snprintf(why, sizeof(wire_str), "flotillad %s",
-                 rc == FLO_VERSION ? "is from an older release" : "does not answer");
+        snprintf(why, sizeof(wire_str), "%s", rc == FLO_VERSION ? r->client.error : "flotillad does not answer");
         return rc != FLO_OK ? rc : FLO_PROTOCOL;
     }
     snprintf(why, sizeof(wire_str), "%s", answer.result.text);
@@ -224,7 +203,7 @@ void fold_at_close(struct replicated *r)
         return;
     }
     rc = fold(r, WIRE_CHECKPOINT_COPY, bytes);
-    if (run_is_on() && rc != FLO_OK && rc != FLO_BUSY && rc != FLO_NOTFOUND && rc != FLO_VERSION) {
+    if (run_is_on() && rc != FLO_OK && rc != FLO_BUSY && rc != FLO_NOTFOUND) {
         dprintf(STDERR_FILENO, "flotilla: %s%s: %s\n", db_label(r->db), db_ending(r->db), r->error);
     }
 }

@@ -62,7 +62,7 @@ char *daemon_missing(const struct replicated *r, int rc)
                                "flags or \"flotilla cluster start\" (%s)", r->dir,
                                r->client.error);
     default:
-        return sqlite3_mprintf("flotilla: %s", flo_strerror(rc));
+        return sqlite3_mprintf("flotilla: %s", rc == FLO_VERSION ? r->client.error : flo_strerror(rc));
     }
 }
 

@@ -102,8 +102,7 @@ static enum writer writer_of(struct replicated *r)
 
 static bool can_share(const struct replicated *r)
 {
-    return r->client.shares && r->fence.baton != NULL && index_is_own(&r->index) &&
-           r->timeout_ms > 0 && r->create == NULL;
+    return r->fence.baton != NULL && index_is_own(&r->index) && r->timeout_ms > 0 && r->create == NULL;
 }
 
 bool group_possible(struct replicated *r)

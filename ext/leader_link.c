@@ -32,7 +32,7 @@ static int tell_life(struct leader_link *g)
 {
     struct wire_msg m = {.type = MSG_LIFE, .life.index = g->life};
 
-    if (g->life == 0 || g->has_told_life || g->frames.version < WIRE_LIFE_VERSION) {
+    if (g->life == 0 || g->has_told_life) {
         return FLO_OK;
     }
     g->has_told_life = true;
@@ -54,7 +54,7 @@ static int send_request(struct leader_link *g, struct wire_msg *m)
 {
     int rc = tell_life(g);
 
-    if (rc == FLO_OK && m->type == MSG_PEER_LOCK && !g->is_introduced && g->frames.version >= WIRE_HOLDER_VERSION) {
+    if (rc == FLO_OK && m->type == MSG_PEER_LOCK && !g->is_introduced) {
         rc = introduce(g);
     }
     m->request = ++g->last_request;
@@ -93,14 +93,13 @@ bool leader_link_is_interrupted(const struct leader_link *g)
     return g->interrupted != NULL && g->interrupted(g->interrupted_arg);
 }
 
-/* Older leaders send no ALIVE, so their silence means nothing. */
 static bool is_silent(const struct leader_link *g, struct call *c)
 {
     if (c->heard_at == 0 || c->n_received != g->frames.n_received) {
         c->n_received = g->frames.n_received;
         c->heard_at = frames_now();
     }
-    return g->frames.version >= WIRE_ALIVE_VERSION && frames_now() - c->heard_at >= GUEST_SILENCE_MS;
+    return frames_now() - c->heard_at >= GUEST_SILENCE_MS;
 }
 
 /* Waits for the answer to the last request, and ignores other messages. FLO_TIMEOUT leaves the
@@ -308,7 +307,7 @@ int leader_link_send_parcel(struct leader_link *g, const struct record *name, in
 {
     struct wire_msg m = {.type = MSG_PARCEL};
     uint8_t *piece = malloc(PIECE_BYTES);
-    int rc = piece == NULL ? FLO_NOMEM : g->frames.version < 3 ? FLO_TOOBIG : FLO_OK;
+    int rc = piece == NULL ? FLO_NOMEM : FLO_OK;
     uint64_t at = 0;
 
     snprintf(m.parcel.db, sizeof m.parcel.db, "%s", name->db);
@@ -351,7 +350,7 @@ static int send_batch(struct leader_link *g, const struct leader_grant *grant,
 {
     struct wire_msg m = {.type = MSG_PROPOSE_ALL};
     struct buf all;
-    int rc = g->frames.version >= 2 ? FLO_OK : FLO_VERSION;
+    int rc = FLO_OK;
 
     buf_init(&all, WIRE_BODY_MAX);
     for (size_t i = 0; i < n && rc == FLO_OK; i++) {

@@ -174,7 +174,7 @@ void lock_name_holder(struct replicated *r, int rc, bool polls)
     sqlite3_mutex_enter(r->mutex);
     rc = client_connect(&r->client, client_now());
     client_listen(&r->client);
-    if (rc == FLO_OK && r->client.holders && client_send(&r->client, &m) == FLO_OK &&
+    if (rc == FLO_OK && client_send(&r->client, &m) == FLO_OK &&
         client_receive(&r->client, m.request, &answer, client_now() + HOLDER_MS) == FLO_OK &&
         answer.type == MSG_RESULT && answer.result.code == FLO_BUSY) {
         replicated_error(r, 0, "busy: %s", answer.result.text);

@@ -99,11 +99,8 @@ static int ask_once(struct replicated *r, struct wire_msg *answer, bool *interru
     if (rc != FLO_OK) {
         return rc;
     }
-    if (is_distant && !r->client.shares) {
-        client_listen(&r->client); /* it comes right behind WELCOME */
-    }
     now = client_now();
-    r->asked_to_share = (is_distant || !is_first) && r->deadline > now && group_possible(r);
+    r->asked_to_share = !is_ahead && (is_distant || !is_first) && r->deadline > now && group_possible(r);
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);
     m.lock.timeout_ms = r->deadline > now && r->queuing == QUEUE_ALWAYS

@@ -26,7 +26,7 @@
 
 #define RUN_VARIABLE "FLOTILLA_RUN"
 
-/* After an upgrade, the file may be that of an older `flotilla run`, which ends before `lease`. */
+/* The layout is fixed: after an upgrade, the runner may be of another release than the extension. */
 struct run_permit
 {
     _Atomic int64_t until; /* run_now() */

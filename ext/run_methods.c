@@ -7,7 +7,7 @@
 
 #include "core/buf.h"
 
-#define PAGE_SIZE_UNKNOWN 4096 /* only a daemon of the first release needs it before COMMIT */
+#define PAGE_SIZE_LIKELY 4096 /* SQLite's default; the program's own shows only at COMMIT */
 #define COPY_BYTES 65536
 #define LINGER_MS 20 /* short, because the end of a read is not seen */
 #define DOUBLINGS_MAX 5
@@ -45,7 +45,7 @@ static int lock_first(struct replicated *r, int ms)
     }
     sqlite3_busy_timeout(*r->pdb, ms);
     rc = create_begin_first(r);
-    return rc == SQLITE_OK ? create_lock(r, PAGE_SIZE_UNKNOWN) : rc;
+    return rc == SQLITE_OK ? create_lock(r, PAGE_SIZE_LIKELY) : rc;
 }
 
 static int lock(struct replicated *r, int ms, bool is_first)

@@ -99,7 +99,7 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
     if (m->connected && p->reported_at != 0) {
         m->no_room = p->no_room;
         m->lack = p->lack;
-        m->reports_lack = p->version >= WIRE_NEED_VERSION;
+        m->reports_lack = true;
         m->troubles = p->troubles;
         m->rollback = p->extent.rollback;
         m->disk_low = p->troubles.is_known ? p->troubles.disk_is_low : p->free_bytes < n->settings.min_free_bytes;

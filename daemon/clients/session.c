@@ -27,7 +27,6 @@
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/db/new_files.h"
-#include "daemon/db/parcel_replicate.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
 #include "daemon/history/moments.h"
@@ -139,12 +138,7 @@ static void on_commit(struct turn *t, int rc, uint64_t txid)
     wire_str text = "";
 
     if (rc == FLO_TOOBIG) {
-        snprintf(text, sizeof text,
-                 "%s", replication_possible(t->node) || t->node->settings.max_transaction_bytes != 0
-                     ? "the transaction is larger than max-transaction: write less at a time, "
-                       "or raise it"
-                     : "the transaction is larger than 64 MiB, and a member runs an older release "
-                       "or has not been heard from: upgrade it, or write less at a time");
+        snprintf(text, sizeof text, "the transaction is larger than max-transaction: write less at a time, or raise it");
     } else if (rc == FLO_IO) {
         snprintf(text, sizeof text, "a disk failed on this node or on too many others: see the "
                                     "nodes' logs, check the disk, and write again");
@@ -205,7 +199,7 @@ static void handle_commit(struct session *s, const struct wire_msg *m)
     } else if (db == NULL && s->owner->node->replayed) {
         session_result(s, m->request, FLO_UNKNOWN, 0, "the database was dropped, before or after this commit");
     } else if (db == NULL || !turn_pending(&s->turn, db, m)) {
-        link_close(&s->link, FLO_OK); /* a client of any release then takes the commit over */
+        link_close(&s->link, FLO_OK); /* the client then takes the commit over */
     }
 }
 
@@ -231,7 +225,7 @@ static void note_program(struct turn *t, const char *program)
     }
 }
 
-/* An older client ignores what it does not know. */
+/* A client ignores what it does not know. The last release uses only what it is told of. */
 static void tell_features(struct session *s)
 {
     struct node *n = s->owner->node;
@@ -241,7 +235,7 @@ static void tell_features(struct session *s)
     s->told_joins = voters_read_joint(n);
     snprintf(text, sizeof text, FEATURES "%s%s", s->told_pipeline ? " " WIRE_PIPELINES : "",
              s->told_joins ? " " WIRE_JOINS : "");
-    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES, text);
+    session_result(s, 0, FLO_OK, WIRE_LOCKS_NEW, text);
 }
 
 static void handle_hello(struct session *s, const struct wire_msg *q)
@@ -539,7 +533,7 @@ void sessions_kick(struct node *n)
 }
 
 /* A large transaction takes a while, and a client would look for another node if its own did
- * not answer. One of an older release drops it. */
+ * not answer. */
 static void say_alive(struct session *s)
 {
     if (session_now(s) - s->alive_at >= ALIVE_MS) {

@@ -143,12 +143,10 @@ static void check_ask(struct session *s)
     struct wire_msg m = {.type = MSG_READ_INDEX};
 
     if (n->view.ready) {
-        bool reads = strcmp(s->op_db, WIRE_READ_NOTHING) != 0 || catalog_find(n->catalog, s->op_db) != NULL;
         const struct peer *leader = peers_find(n->peers, n->view.id);
 
         s->op_term = raft_current_term(&n->raft);
-        m.read_index.timeout_ms = reads ? 0 : WIRE_TERM_ONLY;
-        if (reads && leader != NULL && leader->version >= WIRE_READ_IN_TERM_VERSION) {
+        if (leader != NULL) {
             m = (struct wire_msg){.type = MSG_READ_IN_TERM, .read_in_term.term = s->op_term};
         }
         s->op = OP_INDEX;
@@ -522,9 +520,6 @@ void session_wait(struct session *s, const struct wire_msg *m)
 
 void session_read(struct session *s, const struct wire_msg *m)
 {
-    if (strcmp(m->read.db, WIRE_READ_NOTHING) == 0) {
-        programs_note_unleased(s->owner->node);
-    }
     if (op_start(s, m, m->read.db, m->read.timeout_ms) == FLO_OK) {
         s->op = OP_ASK;
         session_op_check(s);

@@ -31,7 +31,6 @@ static enum runner_host host_of(const struct node *n)
 void session_runner(struct session *s, const struct wire_msg *m)
 {
     struct node *n = s->owner->node;
-    const struct peer *leader = peers_find(n->peers, n->view.id);
     struct wire_msg passed_on = *m;
     struct runner_report report;
 
@@ -42,8 +41,6 @@ void session_runner(struct session *s, const struct wire_msg *m)
     programs_note_local(n, &report, m->runner.left_ms);
     if (!n->view.ready) {
         session_result(s, m->request, n->refusals.of_directory ? FLO_IDENTITY : FLO_NOLEADER, 0, "");
-    } else if (leader != NULL && leader->version < WIRE_RUNNER_VERSION) {
-        session_result(s, m->request, FLO_VERSION, 0, "");
     } else {
         peers_forget(n->peers, &s->report);
         s->report_request = m->request;

@@ -18,6 +18,7 @@
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -380,6 +381,9 @@ static void on_init(struct conn *c, const struct wire_msg *m)
         sql(m->init.db, text);
         use_fence(m->init.db);
         txid = 1;
+        if (holder == c) { /* the lock is kept for its next LOCK */
+            on_release(c, &(struct wire_msg){.release = {grant, WIRE_LINGER_MAX_MS}});
+        }
     }
     result(c, m->request, code, txid);
 }
@@ -391,7 +395,12 @@ static void on_open(struct conn *c, const struct wire_msg *m)
 
     path_of(path, sizeof path, m->open.db, "");
     if (code == FLO_OK && m->open.create) {
+        struct stat st;
+
         close(open(path, O_RDWR | O_CREAT, 0644));
+        if (stat(path, &st) == 0 && st.st_size == 0) {
+            txid = 0; /* it was another database's */
+        }
         use_fence(m->open.db);
     } else if (code == FLO_OK && access(path, F_OK) != 0) {
         code = FLO_NOTFOUND;
@@ -439,6 +448,17 @@ static void on_outcome(struct conn *c, const struct wire_msg *m)
     result(c, m->request, code, m->outcome.txid);
 }
 
+static void tell_features(struct conn *c)
+{
+    struct wire_msg m = {.type = MSG_RESULT, .result.txid = WIRE_LOCKS_NEW};
+
+    snprintf(m.result.text, sizeof m.result.text, WIRE_CHECKPOINTS " " WIRE_LEASES "%s",
+             fake->age == FAKE_CURRENT ? " " WIRE_HOLDERS : "");
+    if (fake->age != FAKE_WITHOUT_FEATURES) {
+        send_msg(c, &m);
+    }
+}
+
 static void answer(struct conn *c, const struct wire_msg *m)
 {
     struct wire_msg a = {.type = MSG_WELCOME, .request = m->request};
@@ -449,6 +469,7 @@ static void answer(struct conn *c, const struct wire_msg *m)
         a.welcome.max_transaction_bytes = fake->max_transaction_bytes;
         snprintf(a.welcome.cluster, sizeof a.welcome.cluster, "test");
         send_msg(c, &a);
+        tell_features(c);
         break;
     case MSG_OPEN:
         on_open(c, m);
@@ -531,6 +552,8 @@ static void readable(struct conn *c)
         struct wire_msg m;
         assert(wire_decode(c->in.data, c->in.len, &m, &used) == FLO_OK);
         if (used > 0) {
+            m.type = m.type == MSG_SHARE ? MSG_LOCK : m.type; /* the baton is never open */
+            fake->version = wire_get_version(c->in.data);
             message(c, &m);
             if (c->fd >= 0) {
                 buf_consume(&c->in, used);

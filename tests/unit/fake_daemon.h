@@ -27,6 +27,9 @@ enum fake_action {
     FAKE_COMMIT_AND_CLOSE /* COMMIT: it counts as committed, then close */
 };
 
+/* What it says behind WELCOME. */
+enum fake_age { FAKE_CURRENT, FAKE_WITHOUT_HOLDERS, FAKE_WITHOUT_FEATURES };
+
 /* Indexed by message type. */
 #define FAKE_TYPES 32
 
@@ -44,10 +47,12 @@ struct fake
     atomic_int lame_duck;     /* changed: all are told, unasked */
     atomic_int wrong_fence;   /* grant another number than the fence has */
     atomic_int many_databases; /* "app" is not in the first answer that lists them */
+    atomic_int age;
     atomic_ullong max_transaction_bytes;
     /* what happened */
     atomic_int count[FAKE_TYPES];
     atomic_int grants;
+    atomic_int version; /* of the last message */
     atomic_int header_too_early; /* commit header was in the file at COMMIT */
     atomic_int frames_missing;
     atomic_int last_linger_ms;

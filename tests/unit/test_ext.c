@@ -30,7 +30,8 @@ static void test_refusals(void **state)
     assert_string_equal(text_of(db, "PRAGMA journal_mode=DELETE"), "wal");
     assert_string_equal(text_of(db, "PRAGMA locking_mode=EXCLUSIVE"), "normal");
     assert_string_equal(text_of(db, "PRAGMA locking_mode"), "normal");
-    assert_string_equal(text_of(db, "PRAGMA wal_checkpoint"), "1");
+    fake->code[MSG_CHECKPOINT] = FLO_BUSY;
+    assert_string_equal(text_of(db, "PRAGMA wal_checkpoint"), "0"); /* a passive one is never busy */
     assert_string_equal(text_of(db, "PRAGMA wal_checkpoint(TRUNCATE)"), "1");
     ok(db, "PRAGMA wal_autocheckpoint=1; INSERT INTO t(b) VALUES(1); "
            "PRAGMA journal_size_limit=1; INSERT INTO t(b) VALUES(1)");
@@ -202,7 +203,7 @@ static void test_tables(void **state)
     assert_string_equal(text_of(db, "SELECT name||n_pages||typeof(wal_frames) "
                                     "FROM flotilla_databases"), "app2integer");
     assert_string_equal(text_of(db, "SELECT db||commits||connected||grants FROM"
-                                    " flotilla_client"), "app313");
+                                    " flotilla_client"), "app314");
     assert_int_equal(number(db, "SELECT last_txid FROM flotilla_client"), 4);
     assert_int_equal(run(db, "DELETE FROM flotilla_client"), SQLITE_ERROR);
     fake->action[MSG_TABLE] = FAKE_CLOSE;

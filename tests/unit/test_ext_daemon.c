@@ -60,6 +60,29 @@ static void test_daemon_silent(void **state)
     sqlite3_close(db);
 }
 
+static void test_a_daemon_that_is_too_old_is_refused(void **state)
+{
+    sqlite3 *db = app_with_rows(1);
+    int commits = fake->count[MSG_COMMIT];
+
+    (void)state;
+    assert_int_equal(fake->version, WIRE_CLIENT_VERSION);
+    for (int age = FAKE_WITHOUT_HOLDERS; age <= FAKE_WITHOUT_FEATURES; age++) {
+        sqlite3 *fresh;
+
+        fake->age = age;
+        fresh = open_app();
+        ok(fresh, "PRAGMA busy_timeout=5000");
+        assert_int_equal(run(fresh, "INSERT INTO t(b) VALUES(1)"), SQLITE_IOERR_LOCK);
+        assert_non_null(strstr(text_of(fresh, "SELECT last_error FROM flotilla_client"), "stop all nodes, and upgrade"));
+        assert_non_null(strstr(text_of(fresh, "SELECT flotilla_position()"), "stop all nodes, and upgrade"));
+        assert_int_equal(number(fresh, "SELECT count(*) FROM t"), 1);
+        sqlite3_close(fresh);
+    }
+    assert_int_equal(fake->count[MSG_COMMIT], commits);
+    sqlite3_close(db);
+}
+
 /* A daemon that restarted while the connection was idle is no reason to fail,
  * not even for those who do not wait. */
 static void test_restarted_while_idle(void **state)
@@ -307,6 +330,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         EXT_TEST(test_daemon_down_in_time), EXT_TEST(test_daemon_silent), EXT_TEST(test_read_only),
+        EXT_TEST(test_a_daemon_that_is_too_old_is_refused),
         EXT_TEST(test_dies_at_lock), EXT_TEST(test_dies_before_commit),
         EXT_TEST(test_dies_at_commit), EXT_TEST(test_commit_outcomes),
         EXT_TEST(test_full_backlog), EXT_TEST(test_a_large_commit_is_given_more_time),

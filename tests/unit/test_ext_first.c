@@ -231,6 +231,7 @@ static void test_first_without_daemon_in_time(void **state)
     no_journal();
     daemon_pid = fake_start(fake, node);
     fake->code[MSG_INIT] = FLO_NOLEADER;
+    ok(db, "PRAGMA flotilla_commit_timeout=1000"); /* INIT is part of COMMIT */
     t = now_ms();
     assert_int_equal(run(db, "CREATE TABLE t(a)"), SQLITE_BUSY);
     assert_in_range(now_ms() - t, 1000, 1999);
