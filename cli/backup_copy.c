@@ -157,12 +157,6 @@ static void keep_refusal(struct copy *c, const char *data, size_t n)
     c->refusal_n += n;
 }
 
-/* Older releases ignore ?at= and send the present state. */
-static bool ignores_moment(const struct copy *c)
-{
-    return c->at != NULL && c->code == 200 && c->time_us < 0;
-}
-
 static size_t on_data(char *data, size_t size, size_t n, void *arg)
 {
     struct copy *c = arg;
@@ -175,12 +169,9 @@ static size_t on_data(char *data, size_t size, size_t n, void *arg)
         keep_refusal(c, data, n);
         return n;
     }
-    if (ignores_moment(c)) {
-        return 0; /* curl ends the transfer with an error */
-    }
     if (write_all(c->fd, data, n) != FLO_OK) {
         c->write_errno = errno;
-        return 0;
+        return 0; /* curl ends the transfer with an error */
     }
     c->n += n;
     progress_tell(&c->progress, c->n, c->total);
@@ -211,11 +202,6 @@ static int judge(struct copy *c, CURLcode rc)
     if (rc == CURLE_OK) {
         curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &c->code);
     }
-    if (ignores_moment(c)) {
-        complain("%s runs a release that cannot send past moments: upgrade it, or restore through "
-                 "that node, on its machine", c->http);
-        return CLI_REFUSED;
-    }
     if (rc != CURLE_OK) {
         fetch_explain(c->curl, rc, c->error);
         complain("%s: %s, after %llu of %llu bytes; run it again", c->http, c->error,
@@ -238,6 +224,10 @@ static int judge(struct copy *c, CURLcode rc)
         complain("%s: not a backup, or an incomplete one: %llu of %llu bytes",
                  c->http, (unsigned long long)c->n,
                  (unsigned long long)c->total);
+        return CLI_REFUSED;
+    }
+    if (c->at != NULL && c->time_us < 0) {
+        complain("%s has sent the present instead of that moment: upgrade that node", c->http);
         return CLI_REFUSED;
     }
     return CLI_OK;
