@@ -5,8 +5,8 @@
  *   storage/production.sqlite3   storage/production.sqlite3
  *   db.sqlite3                   ./db.sqlite3       "db.sqlite3" is the name of db.sqlite3.db
  *
- * So each file has exactly one name. People see it without the "./": its label. Releases before
- * ENTRY_FORMAT_PATHS know plain names only.
+ * So each file has exactly one name. People see it without the "./": its label. Entries before
+ * format 3 have plain names only.
  *
  * Names are in raft's log, so what is valid once has to stay valid. Nothing here allocates or
  * looks at a file. */

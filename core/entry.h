@@ -96,11 +96,9 @@
  * WIRE_BODY_MAX with one more page of 64 KiB and the headers. */
 #define RECORD_BYTES_TARGET (1u << 20)
 
-#define ENTRY_FORMAT_PARCEL 2
-#define ENTRY_FORMAT_PATHS 3
 #define ENTRY_FORMAT_TIME 4
-#define ENTRY_FORMAT_PROGRAMS 5
 #define ENTRY_FORMAT_SETTINGS 6
+#define ENTRY_FORMAT_FLOOR 6 /* every release that the handshake lets in reads it */
 #define ENTRY_FORMAT_JOINT 7
 
 enum record_kind {

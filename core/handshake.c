@@ -78,17 +78,19 @@ bool handshake_decode_answer(const uint8_t p[ANSWER_BYTES], struct answer *a)
     return true;
 }
 
+const char *handshake_mismatch(uint16_t version)
+{
+    return version < HANDSHAKE_OLDEST ? "it is too old: no protocol version in common"
+                                      : "it is too new: no protocol version in common";
+}
+
 int handshake_judge_hello(const struct hello *h, uint32_t id, uint64_t cluster,
                           const char **reason)
 {
     bool asks = h->kind == HANDSHAKE_PROBE; /* to tell people what is wrong */
 
     if (handshake_version(h) == 0) {
-        *reason = h->version < HANDSHAKE_OLDEST
-                      ? "it is too old: no protocol version in common; upgrade it "
-                        "one release at a time"
-                      : "it is too new: no protocol version in common; "
-                        "upgrade this node first";
+        *reason = handshake_mismatch(h->version);
         return FLO_VERSION;
     }
     if (h->kind < HANDSHAKE_RAFT || h->kind > HANDSHAKE_CALLBACK ||

@@ -20,8 +20,8 @@
  * calls a guest: its address is empty, or tells the one database that its key opens
  * (trust/guest_keys.h, secure_database_tag).
  *
- * Since version 14, kinds 1, 2 and 6 use the address's padding, which older releases ignore: byte 118
- * has flags, and bytes 119 to 126 a run. An address that leaves no room for them is omitted.
+ * Kinds 1, 2 and 6 use the address's padding: byte 118 has flags,
+ * and bytes 119 to 126 a run. An address that leaves no room for them is omitted.
  *
  * ANSWER, 16 bytes:
  *
@@ -42,7 +42,10 @@
 
 /* The protocol is core/wire.h's, and libraft's own in raft streams. */
 #define HANDSHAKE_VERSION WIRE_VERSION
-#define HANDSHAKE_OLDEST WIRE_OLDEST
+#ifndef HANDSHAKE_OLDEST
+#define HANDSHAKE_OLDEST 15 /* the previous release's */
+#endif
+#define HANDSHAKE_UPGRADE "stop all nodes, and upgrade them together" /* without a version in common */
 
 #define HELLO_BYTES 128
 #define ANSWER_BYTES 16
@@ -104,6 +107,9 @@ bool handshake_decode_answer(const uint8_t p[ANSWER_BYTES],
  * identity is the right one is for the caller to know. */
 int handshake_judge_hello(const struct hello *h, uint32_t id, uint64_t cluster,
                           const char **reason);
+
+/* The reason for FLO_VERSION, about a node whose newest version is this one. A literal. */
+const char *handshake_mismatch(uint16_t version);
 
 /* Does a client speak there, and not a node? */
 bool handshake_of_guest(const struct hello *h);

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #define PATIENCE_MS 2000 /* a stall of a second, and the election that it may cause */
-#define PATIENCE_OF_LEADER_MS 700 /* a successor of an older release relies on this */
+#define PATIENCE_OF_LEADER_MS 700
 
 bool program_name_valid(const char *name)
 {

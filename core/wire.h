@@ -17,7 +17,7 @@
  * WIRE_STR_MAX, no NUL inside) and blob (u32 length, bytes). Decoded blobs are
  * borrowed from the buffer that was decoded; strings are copied.
  *
- * "Since" names the protocol version that introduced a message between nodes; without it, that is version 1.
+ * "Since" names the protocol version that introduced a message between nodes, if the previous release lacks it.
  * doc/protocol.md has the connections, their timeouts and their errors.
  *
  * The list of messages is the X-macro table below; the structs, the encoder
@@ -31,15 +31,13 @@
 #include "core/buf.h"
 #include "core/db_name.h"
 
-/* The newest and the oldest version spoken here. Each link uses the newest one
- * that both ends speak. A message that changes gets a new number in the version
- * that changes it; the old one stays until no supported release sends it. */
+/* The newest version spoken here. Each link uses the newest one that both ends speak (core/handshake.h).
+ * A message that changes gets a new number in the version that changes it; the old one stays until no
+ * supported release sends it. */
 #ifndef WIRE_VERSION
 #define WIRE_VERSION 16
 #endif
-#ifndef WIRE_OLDEST
-#define WIRE_OLDEST 1
-#endif
+#define WIRE_OLDEST 1 /* the previous release's extension stamps this on all that it sends to its daemon */
 #define WIRE_HEADER 16
 #define WIRE_BODY_MAX (2u << 20)
 #define WIRE_STR_MAX 255
@@ -118,7 +116,7 @@ struct wire_blob
  * the LOCK is answered with FLO_BUSY, or with the GRANT that was under way,
  * which the client then releases. Number 0 cancels nothing, and shows that the client is alive.
  * Also to the leader, for a PEER_LOCK, or for a guest's PROPOSE whose parcel has no majority yet; and
- * to the source of a resync, for RESYNC_BEGIN. Sources of 0.4.0 and earlier ignore it. */
+ * to the source of a resync, for RESYNC_BEGIN. */
 #define WIRE_CANCEL(F) F(u64, cancelled)
 
 /* Commit WAL frames (mxFrame, last_frame]; the last one's header is not in the
@@ -221,10 +219,9 @@ struct wire_blob
  * each other, too, and name the database's life; clients send 0. tables: names, each with a NUL.
  * Answer: CHANGES_ARE, with the frames if code is FLO_OK, else with the reason; its
  * `to` is at most the newest transaction. The answer comes when there are more frames, up to about 256 KiB,
- * or after 15 s. A daemon of an older release ends the connection. Since version 11. */
+ * or after 15 s. */
 #define WIRE_CHANGES(F) F(str, db) F(u64, life) F(u8, form) F(blob, tables) F(blob, place) F(u64, to)
 #define WIRE_CHANGES_ARE(F) F(u32, code) F(u64, to) F(blob, bytes)
-#define WIRE_CHANGES_VERSION 11
 
 /* Copy the WAL into the database file. Answer: RESULT; FLO_BUSY: a reader is in the way of some
  * of it. timeout_ms is for a replica that is not open. A daemon that understands this has
@@ -260,8 +257,8 @@ enum wire_checkpoint {
  * lame_duck: it is draining, and must not be given leadership.
  * no_room: it takes no more of raft's log: its disk is full, or the log cannot be
  * compacted.
- * databases: n times (str name, u64 txid, u64 checksum, u8 enum db_health). A node that reads
- * ENTRY_FORMAT_PATHS may leave out those that are closed. Then it adds two u32: how many of these it
+ * databases: n times (str name, u64 txid, u64 checksum, u8 enum db_health). A node with
+ * many may leave out those that are closed. Then it adds two u32: how many of these it
  * does not know to be at the log's position, and how many of those it knows to be behind. */
 #define WIRE_PROGRESS(F) \
     F(u64, term) F(u64, index) F(u64, ready_term) F(u64, ready_index) \
@@ -274,7 +271,7 @@ enum wire_checkpoint {
  * that is gone, to have it confirmed before all who wait; 0: none.
  * Answer: any ENTRYs that it lacks, then PEER_GRANT; or RESULT. A guest has no
  * other way to learn what it lacks: FLO_STALE when the leader has not all of it
- * any more. A lease asks with WIRE_LEASE_MS. Since WIRE_EARLY_VERSION, it may then be granted a
+ * any more. A lease asks with WIRE_LEASE_MS. It may then be granted a
  * position that is proposed and not yet committed. */
 #define WIRE_LEASE_MS (24u * 3600 * 1000)
 #define WIRE_PEER_LOCK(F) F(str, db) F(u32, timeout_ms) F(u64, txid) F(u64, held)
@@ -290,11 +287,11 @@ enum wire_checkpoint {
 #define WIRE_PROPOSE(F) F(u64, term) F(u64, grant) F(u8, last) F(blob, record)
 /* As the last PROPOSE; or, if these are the records of several transactions, one after the
  * other, all of them are committed together, or none. keep: enum wire_keep.
- * Answer: RESULT with the last one's txid. Since version 2. */
+ * Answer: RESULT with the last one's txid. */
 enum wire_keep {
     WIRE_KEEP_NOT, /* the lock ends with this commit */
     WIRE_KEEP,
-    WIRE_KEEP_RENEWED /* and is not taken away for WIRE_CLAIM_MS. Since WIRE_EARLY_VERSION */
+    WIRE_KEEP_RENEWED /* and is not taken away for WIRE_CLAIM_MS */
 };
 
 /* How long the lock waits for its holder after that one's leader or link has gone. A client notices
@@ -322,27 +319,26 @@ enum wire_keep {
  * to the leader, which answers FLO_LOST if someone else has the lock or has written. */
 #define WIRE_REVOKED(F) F(u64, term) F(u64, grant)
 
-/* Somebody else waits for the lock that this grant has. Since version 2. With a request number,
- * the answer is RESULT: FLO_BUSY if a client is writing under the grant, else FLO_OK. Older
- * releases do not answer. A renewed lease also gets it when the leader drains, or a disk is full. */
+/* Somebody else waits for the lock that this grant has. With a request number,
+ * the answer is RESULT: FLO_BUSY if a client is writing under the grant, else FLO_OK.
+ * A renewed lease also gets it when the leader drains, or a disk is full. */
 #define WIRE_WANTED(F) F(u64, term) F(u64, grant)
 
 /* Who has the lock (daemon/base/holder.h). To the leader before that answer, or before a guest's PEER_LOCK; from
- * the leader to members that wait. No answer. Since version 15. */
+ * the leader to members that wait. No answer. */
 #define WIRE_HOLDER(F) \
     F(str, db) F(u32, node) F(u32, pid) F(u32, uid) F(u64, ms) F(u8, is_guess) F(str, program) F(str, user)
 #define WIRE_HOLDER_VERSION 15
 
 /* Read index. Answer: READ_INDEX_IS or RESULT. Before it answers the leader has a
  * majority CONFIRM_TERM: RESULT, FLO_OK when the voter knows of no later one. Its txid is
- * what confirmation_give() returns (daemon/members/confirmation.h), since version 10. */
+ * what confirmation_give() returns (daemon/members/confirmation.h). */
 #define WIRE_READ_INDEX(F) F(u32, timeout_ms)
 #define WIRE_TERM_ONLY UINT32_MAX /* as timeout_ms: wait for no commit, and so for no disk */
 #define WIRE_READ_INDEX_IS(F) F(u64, index)
 #define WIRE_CONFIRM_TERM(F) F(u64, term)
 
-/* As READ_INDEX, with the sender's term after its read began. The answer's index may not be committed yet.
- * Since version 15. */
+/* As READ_INDEX, with the sender's term after its read began. The answer's index may not be committed yet. */
 #define WIRE_READ_IN_TERM(F) F(u64, term)
 #define WIRE_READ_IN_TERM_VERSION 15
 
@@ -365,7 +361,7 @@ enum wire_keep {
  * the last piece will say. Answer: RESULT, txid: how much
  * of it is there, also if another piece is next; all of it: on the disk. Also from a guest to
  * the leader, who brings it to the others. FLO_STALE: resume from txid. PARCEL_OFF: its transaction will
- * never be committed. Since version 3. */
+ * never be committed. */
 #define WIRE_PARCEL(F) \
     F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes) F(u64, at) F(blob, piece)
 #define WIRE_PARCEL_OFF(F) F(str, db) F(u64, commit_id)
@@ -374,16 +370,16 @@ enum wire_keep {
  * sender's number for it. route: 0 is /sql, 1 a pipeline, 2 a cursor. role: the caller's. Each
  * step but WIRE_RELAY_CANCEL is answered with RELAYED: with status 0 while more of the body is to
  * come, then with a piece of the `bytes` that are the answer. These are str code, str field,
- * str commit, str message, and the body. Since version 4.
+ * str commit, str message, and the body.
  *
- * Since WIRE_EARLY_VERSION, one without a baton is a forwarded write. Its answer begins with a u64:
+ * One without a baton is a forwarded write. Its answer begins with a u64:
  * a txid that includes all that it has read and written. */
 #define WIRE_RELAY_CALLER_SHIFT 32 /* the bits of `relay` from here on tell callers apart, unless they are 0 */
 #define WIRE_RELAY(F) \
     F(u64, relay) F(u8, step) F(u8, route) F(u8, role) F(u8, linearizable) F(u32, timeout_ms) \
     F(str, db) F(str, baton) F(blob, piece)
 #define WIRE_RELAYED(F) F(u32, status) F(u32, bytes) F(blob, piece)
-#define WIRE_RELAY_CONFINED 0x80u /* in role: the token is limited. Since WIRE_TOKENS_VERSION */
+#define WIRE_RELAY_CONFINED 0x80u /* in role: the token is limited */
 enum wire_relay_step {
     WIRE_RELAY_PIECE, /* of the body */
     WIRE_RELAY_RUN,   /* its last piece */
@@ -392,51 +388,46 @@ enum wire_relay_step {
 };
 
 /* Remove this folder if it is empty once raft's log is applied up to index (daemon/db/folders.h).
- * No answer. Since version 5. */
+ * No answer. */
 #define WIRE_FOLDER_GONE(F) F(str, folder) F(u64, index)
 
 /* What the sender knows of the archive (daemon/history/memo.h), on a new link and when that changes.
- * A node that has never heard of one sends none. No answer. Since version 6. */
+ * A node that has never heard of one sends none. No answer. */
 #define WIRE_ARCHIVE(F) F(u64, cluster) F(u64, used_url) F(u8, has_setting)
 
 /* What only the sender can see (daemon/members/health.h), on a new link and when that changes.
  * has_expired: its certificate. pid, is_stuck, db: a client that holds others up; pid 0: none.
  * linked: the members that it has a link to, a u32 each. behind: if it leads, those that do not
  * store what it sends. slow_links: how many (daemon/leader/reach.h). wants_to_lead: see
- * daemon/leader/prefer.h. No answer. Since version 7. */
+ * daemon/leader/prefer.h. No answer. */
 #define WIRE_HEALTH(F) \
     F(u8, disk_is_slow) F(u8, disk_hangs) F(u8, has_expired) F(u8, slow_links) F(u8, wants_to_lead) \
     F(u32, pid) F(u8, is_stuck) F(str, db) F(blob, linked) F(blob, behind)
 
-/* To a guest that waits or holds a lock, so that both ends notice a dead link. No answer. Since version 7. */
+/* To a guest that waits or holds a lock, so that both ends notice a dead link. No answer. */
 #define WIRE_ALIVE(F) F(u8, unused)
 #define WIRE_ALIVE_VERSION 7
 
 /* The sender has raft's log on disk up to this entry (daemon/members/early_commit.h). From a leader
- * it also says that the two are a majority. No answer. Since version 7. */
+ * it also says that the two are a majority. No answer. */
 #define WIRE_STORED(F) F(u64, term) F(u64, index)
-#define WIRE_EARLY_VERSION 7
 
 /* The names of revoked tokens (daemon/members/revocation.h). text: the sender's list, or nothing if
- * that has not changed. stored: the digest of the list on its disk. No answer. Since version 8. */
+ * that has not changed. stored: the digest of the list on its disk. No answer. */
 #define WIRE_DENYLIST(F) F(u64, stored) F(blob, text)
-#define WIRE_TOKENS_VERSION 8
 
-/* The version of the sender's program, on a new link. No answer. Since version 9. */
+/* The version of the sender's program, on a new link. No answer. */
 #define WIRE_PROGRAM(F) F(str, version)
-#define WIRE_PROGRAM_VERSION 9
 
-/* The committed MEMBER record of the sender's leader, and its index (daemon/members/vouch.h). No answer.
- * Since version 9. */
+/* The committed MEMBER record of the sender's leader, and its index (daemon/members/vouch.h). No answer. */
 #define WIRE_VOUCH(F) F(u64, index) F(blob, record)
-#define WIRE_VOUCH_VERSION 9
 
 /* A runner's report (core/program.h): to its daemon, which fills in host and passes it on to the leader; or
- * as a guest. left_ms: until it would stop the program. Answer: ORDER, or RESULT; FLO_VERSION: not all
- * members are known to have leases. A daemon that understands this has WIRE_LEASES in the text of the
+ * as a guest. left_ms: until it would stop the program. Answer: ORDER, or RESULT; FLO_VERSION: the
+ * leader runs the previous release, and has not heard from every member. A daemon that understands this has WIRE_LEASES in the text of the
  * RESULT behind its WELCOME (see SHARE). An ORDER_WAIT that names a lease, or an ORDER_STOP that names no
  * node, says that an administrator has stopped the program. A holder gets its ORDER only once a majority has
- * confirmed the term. Since version 10. */
+ * confirmed the term. */
 #define WIRE_RUNNER(F) \
     F(str, name) F(u64, runner) F(u64, serial) F(u32, grace_ms) F(u32, lease) F(u32, left_ms) \
     F(u8, state) F(u8, host) F(u8, failures)
@@ -445,50 +436,45 @@ enum wire_relay_step {
 #define WIRE_RUNNER_VERSION 10
 
 /* The runners that the leader of this term knows, on a new link and when that changes. Each is a str name,
- * u64 runner, u32 node, u8 state and u8 failures. No answer. Since version 10. */
+ * u64 runner, u32 node, u8 state and u8 failures. No answer. */
 #define WIRE_RUNNERS(F) F(u64, term) F(blob, list)
 
 /* Sent before each RUNNERS: how often programs have ended (daemon/programs/endings.h). Each is a str name,
- * u32 node and u32 times. No answer. Since version 15. */
+ * u32 node and u32 times. No answer. */
 #define WIRE_ENDINGS(F) F(u64, term) F(blob, list)
-#define WIRE_CHECKS_VERSION 15 /* has ENDINGS, and the runners' states behind RUNNER_STOPS */
 
 /* The pages that the sender lacks (struct lack in daemon/status/status.h), on a new link and when that
- * changes. No answer. Since version 12. */
+ * changes. No answer. */
 #define WIRE_LACK(F) F(u32, n_databases) F(u8, step) F(u8, percent) F(u64, bytes) F(str, db)
 
 /* To the leader of this term: the entry at index waits for this parcel or, if bytes is 0, for the
  * database's pages (daemon/db/gate.h). Answer: RESULT. FLO_NOTFOUND: nobody has them, and the entries
- * up to the index in txid may be stored without. Since version 12. */
+ * up to the index in txid may be stored without. */
 #define WIRE_NEED(F) F(u64, term) F(u64, index) F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes)
 #define WIRE_NEED_VERSION 12
 
 /* The leader asks a voter to hold back all later leaders for ms (daemon/leader/mandate.h). A voter in that
- * term sends PLEDGE, with the same sent_at. bound_ms: what is left of its pledges to earlier leaders.
- * Since version 13. */
+ * term sends PLEDGE, with the same sent_at. bound_ms: what is left of its pledges to earlier leaders. */
 #define WIRE_CANVASS(F) F(u64, term) F(u64, sent_at) F(u32, ms)
 #define WIRE_PLEDGE(F) F(u64, term) F(u64, sent_at) F(u32, ms) F(u32, bound_ms)
 
 /* To a member, just before the PEER_GRANT for its request `asked`: nobody else commits within ms of when
- * it sent that request, unless it gives the lock back or learns of a later term. No answer. Since version 13. */
+ * it sent that request, unless it gives the lock back or learns of a later term. No answer. */
 #define WIRE_FRESH(F) F(u64, asked) F(u64, ms)
-#define WIRE_MANDATE_VERSION 13
 
-/* The sender's struct troubles (daemon/status/status.h), on a new link and when that changes. No answer.
- * Since version 14. */
+/* The sender's struct troubles (daemon/status/status.h), on a new link and when that changes. No answer. */
 #define WIRE_TROUBLES(F) \
     F(u64, min_free_bytes) F(u8, disk_is_low) F(u8, shortage) F(u64, authority) F(u64, other_authority) \
     F(u32, n_stuck) F(str, stuck) F(u32, n_set_aside) F(str, set_aside)
 
 /* How far the sender's log reached when its process `run` started, and up to which committed index it is on
- * the disk now (daemon/members/rollback.h). No answer. Since version 14. */
+ * the disk now (daemon/members/rollback.h). No answer. */
 #define WIRE_EXTENT(F) F(u64, run) F(u64, start_index) F(u64, durable_index)
 
 /* From the leader: a guest with the receiver's identity asks for this database's lock. Answer: RESULT;
- * FLO_EXISTS: the receiver has the files, so that guest uses a copy of them. Since version 14. */
+ * FLO_EXISTS: the receiver has the files, so that guest uses a copy of them. */
 #define WIRE_GUEST_CHECK(F) F(str, db)
 #define WIRE_OF_COPY (UINT64_MAX - 2) /* as the txid of the FLO_BUSY that the guest then gets */
-#define WIRE_COPIES_VERSION 14
 
 /* ---- Guest -> leader ------------------------------------------------------ */
 /* A guest link (daemon/leader/client_links.h) begins with WELCOME or RESULT FLO_NOTLEADER,
@@ -501,7 +487,7 @@ enum wire_relay_step {
 #define WIRE_GUEST_READ(F) F(str, db) F(u64, txid) F(u32, timeout_ms)
 
 /* The guest's files are of the database that had this name at that index of the log. If it has been made
- * anew since, the link's requests get FLO_NOTFOUND, or an unknown outcome. No answer. Since version 13. */
+ * anew since, the link's requests get FLO_NOTFOUND, or an unknown outcome. No answer. */
 #define WIRE_LIFE(F) F(str, db) F(u64, index)
 #define WIRE_LIFE_VERSION 13
 

@@ -30,7 +30,6 @@ static int keep_settings(struct node *n)
     if (rc == FLO_OK) {
         (void)setting_lines_change(lines, "archive");
         (void)setting_lines_change(lines, "prefer_leader");
-        n->log_format = ENTRY_FORMAT_SETTINGS;
         rc = dirfile_write(n->settings.dir, SETTING_LINES_FILE, lines);
     }
     return rc == FLO_OK ? 0 : settings_fail("%s/" SETTING_LINES_FILE ": %s", n->settings.dir, flo_strerror(rc));

@@ -371,7 +371,7 @@ static int put_database(struct buf *b, const char *name, struct position p, enum
     return rc != FLO_OK ? rc : buf_put_u8(b, (uint8_t)health);
 }
 
-/* A few are all named, as older releases need it. Of many, those that are open. */
+/* A few are all named. Of many, those that are open. */
 static int put_databases(struct node *n, struct buf *b, uint32_t *count)
 {
     const struct catalog *c = n->catalog;

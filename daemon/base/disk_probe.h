@@ -2,7 +2,7 @@
  * idle node would not know that its disk hangs or fails. The file has no name.
  *
  * If more of raft's log has been committed, the write goes to raft/committed instead, and so notes that at
- * no cost (daemon/members/log_divergence.h). Older releases ignore the file:
+ * no cost (daemon/members/log_divergence.h). The file:
  *
  *   0  u64 index    8  u64 term    16  u64 XXH3-64 of these, by which it is valid; little-endian
  *

@@ -185,7 +185,7 @@ static void conclude(struct changes_source *s)
         return;
     }
     if (s->rc == FLO_NOTFOUND && s->n_absent > s->n_answered) {
-        s->rc = add_reason(s->why, FLO_LOST, "; the other nodes are down or of an older release: try again later");
+        s->rc = add_reason(s->why, FLO_LOST, "; the other nodes are down: try again later");
     } else if (s->rc == FLO_NOTFOUND) {
         add_reason(s->why, s->rc, ", nor has any other node that is up: it has expired or lies in a gap, and "
                                   "'flotilla history DB' shows which transactions are kept");
@@ -198,7 +198,7 @@ static void ask_next_member(struct changes_source *s)
     for (const struct peers *all = s->node->peers; s->peer < all->n; s->peer++) {
         const struct peer *p = &all->list[s->peer];
 
-        if (!p->gone && p->link != NULL && p->version >= WIRE_CHANGES_VERSION) {
+        if (!p->gone && p->link != NULL) {
             ask(s, p->id);
             return;
         }

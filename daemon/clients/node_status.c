@@ -79,6 +79,7 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
     raft_index match;
 
     m->connected = p->link != NULL;
+    m->is_too_old = peer_is_too_old(p, uv_now(n->loop));
     m->last_seen_ms = m->connected ? 0 : p->last_seen_ms;
     memcpy(m->version, p->program, sizeof m->version);
     m->encrypted = encryption_with(n, p->id);
@@ -102,7 +103,7 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
         m->reports_lack = p->version >= WIRE_NEED_VERSION;
         m->troubles = p->troubles;
         m->rollback = p->extent.rollback;
-        m->disk_low = p->troubles.is_known ? p->troubles.disk_is_low : p->free_bytes < n->settings.min_free_bytes;
+        m->disk_low = p->troubles.disk_is_low;
         m->disk_roomy = disk_is_roomy(p->free_bytes, peer_min_free_bytes(p, &n->settings));
         m->leader_term = p->leader_term;
     }

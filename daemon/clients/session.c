@@ -27,7 +27,6 @@
 #include "daemon/clients/session_impl.h"
 #include "daemon/db/db_sleep.h"
 #include "daemon/db/new_files.h"
-#include "daemon/db/parcel_replicate.h"
 #include "daemon/db/db.h"
 #include "daemon/db/drop.h"
 #include "daemon/history/moments.h"
@@ -139,12 +138,7 @@ static void on_commit(struct turn *t, int rc, uint64_t txid)
     wire_str text = "";
 
     if (rc == FLO_TOOBIG) {
-        snprintf(text, sizeof text,
-                 "%s", replication_possible(t->node) || t->node->settings.max_transaction_bytes != 0
-                     ? "the transaction is larger than max-transaction: write less at a time, "
-                       "or raise it"
-                     : "the transaction is larger than 64 MiB, and a member runs an older release "
-                       "or has not been heard from: upgrade it, or write less at a time");
+        snprintf(text, sizeof text, "the transaction is larger than max-transaction: write less at a time, or raise it");
     } else if (rc == FLO_IO) {
         snprintf(text, sizeof text, "a disk failed on this node or on too many others: see the "
                                     "nodes' logs, check the disk, and write again");
@@ -241,7 +235,7 @@ static void tell_features(struct session *s)
     s->told_joins = voters_read_joint(n);
     snprintf(text, sizeof text, FEATURES "%s%s", s->told_pipeline ? " " WIRE_PIPELINES : "",
              s->told_joins ? " " WIRE_JOINS : "");
-    session_result(s, 0, FLO_OK, leases_lock_new(n) ? WIRE_LOCKS_NEW : WIRE_SHARES, text);
+    session_result(s, 0, FLO_OK, WIRE_LOCKS_NEW, text);
 }
 
 static void handle_hello(struct session *s, const struct wire_msg *q)

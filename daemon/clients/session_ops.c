@@ -522,9 +522,6 @@ void session_wait(struct session *s, const struct wire_msg *m)
 
 void session_read(struct session *s, const struct wire_msg *m)
 {
-    if (strcmp(m->read.db, WIRE_READ_NOTHING) == 0) {
-        programs_note_unleased(s->owner->node);
-    }
     if (op_start(s, m, m->read.db, m->read.timeout_ms) == FLO_OK) {
         s->op = OP_ASK;
         session_op_check(s);

@@ -44,7 +44,7 @@ static void propose(struct node *n, const char *change)
     buf_init(&record, WIRE_BODY_MAX);
     c->apply.data = n;
     c->is_applying = record_encode_setting(&record, change) == FLO_OK &&
-                     entry_wrap(record.data, record.len, 1, ENTRY_FORMAT_SETTINGS, &entry, &entry_n) == FLO_OK &&
+                     entry_wrap(record.data, record.len, 1, voters_format(n), &entry, &entry_n) == FLO_OK &&
                      raft_guard_apply(n->guard, &c->apply, entry, entry_n, proposed) == FLO_OK;
     buf_close(&record);
 }
@@ -133,11 +133,6 @@ int config_order(struct node *n, const char *key, const char *value, char why[SE
     }
     if (strcmp(d.lines, n->config->lines) == 0) {
         return n->config->is_applying ? FLO_BUSY : FLO_OK;
-    }
-    if (voters_readable_format(n) < ENTRY_FORMAT_SETTINGS) {
-        snprintf(why, SETTINGS_WHY_BYTES, "a member runs an older release, or has not told the leader which: upgrade "
-                                          "and start all members, or use each node's flotillad.conf");
-        return FLO_VERSION;
     }
     propose(n, d.change);
     return FLO_BUSY;

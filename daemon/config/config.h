@@ -40,7 +40,7 @@ int config_encode(const struct node *n, struct buf *out);
  * FLO_OK or FLO_INVALID. */
 int config_check(const struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES]);
 
-/* FLO_OK: the log has it. FLO_BUSY: it is on its way, so ask again. FLO_NOTLEADER, FLO_INVALID, FLO_VERSION. */
+/* FLO_OK: the log has it. FLO_BUSY: it is on its way, so ask again. FLO_NOTLEADER, FLO_INVALID. */
 int config_order(struct node *n, const char *key, const char *value, char why[SETTINGS_WHY_BYTES]);
 
 #endif

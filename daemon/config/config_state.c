@@ -11,7 +11,7 @@ bool config_apply(struct node *n, struct cursor body)
 
 int config_encode(const struct node *n, struct buf *out)
 {
-    return n->log_format >= ENTRY_FORMAT_SETTINGS ? setting_text_encode(out, n->config->lines) : FLO_OK;
+    return setting_text_encode(out, n->config->lines);
 }
 
 bool config_decode(struct node *n, struct cursor *c)
@@ -19,9 +19,6 @@ bool config_decode(struct node *n, struct cursor *c)
     n->config->lines[0] = '\0';
     if (c->n < 8) {
         return true;
-    }
-    if (n->log_format < ENTRY_FORMAT_SETTINGS) {
-        n->log_format = ENTRY_FORMAT_SETTINGS;
     }
     return setting_text_decode(c, n->config->lines, sizeof n->config->lines) == FLO_OK;
 }

@@ -21,8 +21,7 @@
 /* Up to so many are all opened at the start, before the node is ready. */
 #define CATALOG_FEW 64
 
-/* Up to so many are all named in status and in reports; releases before ENTRY_FORMAT_PATHS take no
- * more. */
+/* Up to so many are all named in status and in reports. */
 #define CATALOG_LISTED 256
 
 /* A manifest has to fit into one of raft's messages. */

@@ -276,12 +276,12 @@ static inline bool db_on_peer(const struct peer *p, const char *name, struct pos
 /* Copy what the row says from its database, if that is awake. */
 void db_update_row(struct db_row *row);
 
-/* Can the cluster take one more of this name, beside `more` that are on their way? FLO_VERSION,
+/* Can the cluster take one more of this name, beside `more` that are on their way?
  * FLO_TOOBIG, FLO_INVALID: *why says why not. */
 int db_cluster_takes(const struct node *n, const char *name, unsigned more, const char **why);
 
-/* Before a CREATE is proposed: does this node know of a reason against it? FLO_NOLEADER: it cannot
- * tell yet. FLO_FULL: it could not make the files. */
+/* Before a CREATE is proposed: does this node know of a reason against it? FLO_INVALID; or
+ * FLO_FULL: it could not make the files. */
 int db_may_create(const struct node *n, const char *name, const char **why);
 
 /* What the leader means by refusing a CREATE with this; or "". */

@@ -8,7 +8,6 @@
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
 #include "daemon/db/db_impl.h"
-#include "daemon/members/voters.h"
 
 static void attach(struct db *db, struct db_row *row)
 {
@@ -154,13 +153,7 @@ int db_create(struct node *n, const char *name, struct db **out)
 int db_cluster_takes(const struct node *n, const char *name, unsigned more, const char **why)
 {
     size_t count = n->catalog->rows.n + more, most = n->settings.max_databases;
-    bool all_know = voters_format(n) >= ENTRY_FORMAT_PATHS;
 
-    if (!all_know && (!db_name_is_plain(name) || count >= CATALOG_LISTED)) {
-        *why = "a member runs an older release, or has not been heard from: until all are upgraded "
-               "the limit is 256 databases, each named NAME.db";
-        return FLO_VERSION;
-    }
     if (count >= CATALOG_MAX || (most != 0 && count >= most)) {
         *why = count >= CATALOG_MAX ? "a cluster can have at most 400,000 databases"
                                     : "max-databases is reached";
@@ -173,11 +166,8 @@ int db_cluster_takes(const struct node *n, const char *name, unsigned more, cons
 
 int db_may_create(const struct node *n, const char *name, const char **why)
 {
-    int rc = db_cluster_takes(n, name, 0, why);
-
-    /* The leader's max-databases counts, and a node that has just started has heard of nobody. */
-    if (rc == FLO_INVALID || (rc == FLO_VERSION && (n->replayed || !db_name_is_plain(name)))) {
-        return rc == FLO_VERSION && !n->replayed ? FLO_NOLEADER : rc;
+    if (db_cluster_takes(n, name, 0, why) == FLO_INVALID) { /* only the leader's max-databases counts */
+        return FLO_INVALID;
     }
     if (n->shortage == SHORTAGE_INODES || n->shortage == SHORTAGE_ACCESS) {
         *why = n->shortage == SHORTAGE_INODES ? "this node's disk is out of inodes: see 'flotilla status'"
@@ -191,7 +181,7 @@ int db_may_create(const struct node *n, const char *name, const char **why)
 const char *db_why_not_created(int rc)
 {
     return rc == FLO_TOOBIG    ? "max-databases is reached"
-           : rc == FLO_VERSION ? "a member runs an older release, or has not been heard from"
+           : rc == FLO_VERSION ? "the leader runs the previous release, and has not heard from every member"
            : rc == FLO_INVALID ? "another database's file or folder is in the way"
                                : "";
 }

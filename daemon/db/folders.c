@@ -10,7 +10,6 @@
 #include "daemon/db/db.h"
 #include "daemon/members/peers.h"
 
-#define SINCE_VERSION 5
 #define WAITING_MAX 1024
 #define WAIT_MS 10000 /* later, a program here may have a new use for the folder */
 
@@ -36,9 +35,7 @@ void folders_announce(struct node *n, const char *folder)
 
     snprintf(m.folder_gone.folder, sizeof m.folder_gone.folder, "%s", folder);
     for (unsigned i = 0; i < n->peers->n; i++) {
-        if (n->peers->list[i].version >= SINCE_VERSION) {
-            peers_send(n->peers, n->peers->list[i].id, &m);
-        }
+        peers_send(n->peers, n->peers->list[i].id, &m);
     }
 }
 

@@ -20,13 +20,6 @@ static bool needs_pages(const struct record *rec)
     return rec->kind == RECORD_TRANSACTION && (rec->commit_id != 0 || rec->n_images != 0 || rec->parcel_bytes != 0);
 }
 
-static bool is_of_older_release(const struct node *n, uint32_t id)
-{
-    const struct peer *p = peers_find(n->peers, id);
-
-    return p != NULL && p->link != NULL && p->version < WIRE_NEED_VERSION;
-}
-
 /* ---- A follower ---------------------------------------------------------------------------- */
 
 /* The name of a database that keeps the entry out, "" if that is closed, or NULL. own: the entry's
@@ -83,12 +76,8 @@ static bool is_waived(const struct gate *g, const struct record *rec)
 
 static bool may_count(struct gate *g, const struct raft_arrival *a, const struct record *rec)
 {
-    const char *db;
+    const char *db = obstacle(g->node, a, rec->db[0] != '\0' ? rec->db : NULL);
 
-    if (is_of_older_release(g->node, a->leader)) {
-        return true;
-    }
-    db = obstacle(g->node, a, rec->db[0] != '\0' ? rec->db : NULL);
     if (db != NULL) {
         wait_for(g, a, db, NULL);
         return false;
@@ -205,10 +194,9 @@ static void answered(struct peer_request *r, const struct wire_msg *m, int rc)
 static void ask_leader(struct gate *g)
 {
     struct node *n = g->node;
-    const struct peer *leader = peers_find(n->peers, n->view.id);
 
-    if (g->ask.number != 0 || uv_now(n->loop) < g->ask_at || leader == NULL ||
-        leader->version < WIRE_NEED_VERSION || parcels_wanted_is_arriving(n->parcels, g->need.need.db)) {
+    if (g->ask.number != 0 || uv_now(n->loop) < g->ask_at || peers_find(n->peers, n->view.id) == NULL ||
+        parcels_wanted_is_arriving(n->parcels, g->need.need.db)) {
         return;
     }
     g->ask_at = uv_now(n->loop) + ASK_MS;
@@ -219,14 +207,12 @@ static void ask_leader(struct gate *g)
 
 /* ---- The leader ---------------------------------------------------------------------------- */
 
-/* An older release may send the leader its parcel last, and would give up before it has arrived. */
-bool gate_admits_own(const struct node *n, uint32_t from, const struct record *rec)
+bool gate_admits_own(const struct node *n, const struct record *rec)
 {
     const struct db_row *row = n->catalog->n_pages[PAGES_LOST] > 0 ? catalog_find(n->catalog, rec->db) : NULL;
     bool is_lost = row != NULL && row->pages == PAGES_LOST && !db_lacks_content(row->db);
 
-    return !needs_pages(rec) || (n->catalog->n_pages[PAGES_LACKING] == 0 && !is_lost &&
-                                 (parcels_has(n->parcels, rec) || is_of_older_release(n, from)));
+    return !needs_pages(rec) || (n->catalog->n_pages[PAGES_LACKING] == 0 && !is_lost && parcels_has(n->parcels, rec));
 }
 
 bool gate_admits_change(const struct node *n)

@@ -11,8 +11,7 @@
  * still need its answer. It votes and may be elected like any other.
  *
  * While an entry waits, the follower tells the leader what it needs (daemon/leader/leader_need.c). The
- * leader sends the parcel, or waives pages that nobody has. A leader of an older release does neither,
- * so its entries do not wait. */
+ * leader sends the parcel, or waives pages that nobody has. */
 #ifndef FLOTILLA_GATE_H
 #define FLOTILLA_GATE_H
 
@@ -45,7 +44,7 @@ bool gate_admits_entry(struct gate *g, const struct raft_arrival *a);
 bool gate_admits_manifest(struct gate *g, uint64_t index, uint64_t shared);
 
 /* On the leader: may it append this transaction's record, or a change of members? */
-bool gate_admits_own(const struct node *n, uint32_t from, const struct record *rec);
+bool gate_admits_own(const struct node *n, const struct record *rec);
 bool gate_admits_change(const struct node *n);
 
 /* The leader has just appended that record. */

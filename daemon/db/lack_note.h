@@ -4,7 +4,7 @@
  *   lacks NAME                        for each database that lacks pages, or else one line:
  *   lacks                             any database may lack pages
  *
- * It is valid if and only if lack_note_print() gives the same text. Older releases ignore it. */
+ * It is valid if and only if lack_note_print() gives the same text. */
 #ifndef FLOTILLA_LACK_NOTE_H
 #define FLOTILLA_LACK_NOTE_H
 

@@ -23,11 +23,6 @@ static uint64_t now(const struct replication *s)
     return uv_now(s->node->loop);
 }
 
-bool replication_possible(const struct node *n)
-{
-    return voters_format(n) >= ENTRY_FORMAT_PARCEL;
-}
-
 /* ---- The end --------------------------------------------------------------------- */
 
 static bool is_busy(const struct replication *s)

@@ -19,9 +19,6 @@
 struct node;
 struct replication;
 
-/* Do all members know parcels, so that one may be made? */
-bool replication_possible(const struct node *n);
-
 /* Begin with the parcel that this record names, which is in this node's directory: done is
  * called once, later. NULL: it is not there, or out of memory. */
 struct replication *replication_begin(struct node *n, const struct record *name, void *data,

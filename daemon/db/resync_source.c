@@ -424,7 +424,7 @@ static struct source *find(const struct node *n, uint32_t from,
     return s;
 }
 
-/* A target that begins anew has given its last attempt up. Older releases send no CANCEL. */
+/* A target that begins anew has given its last attempt up, even if its CANCEL was lost. */
 static void end_older(const struct node *n, const struct db *db, uint32_t from)
 {
     struct source *next;

@@ -28,7 +28,6 @@
 #define LAST_WORDS_MS 2000
 #define KILLED_MS 1000
 #define UNREAD_MAX (256u << 20) /* then it hangs; a line for each of CATALOG_MAX databases fits */
-#define VERSION_ARCHIVE 6         /* of the protocol, since which it has that message */
 #define GREETING_US (2 * SECOND_US) /* for the leader to send it */
 #define LOSS_SHOWN_US (86400 * SECOND_US)
 
@@ -73,9 +72,7 @@ static void tell_member(const struct archiver *a, const struct peer *p)
     m.archive.cluster = a->history->memo.cluster;
     m.archive.used_url = a->history->memo.used_url;
     m.archive.has_setting = node_of(a)->settings.archive[0] != '\0';
-    if (p->version >= VERSION_ARCHIVE) {
-        (void)peers_send(node_of(a)->peers, p->id, &m); /* else on its next link */
-    }
+    (void)peers_send(node_of(a)->peers, p->id, &m); /* else on its next link */
 }
 
 static void tell_all(const struct archiver *a)
@@ -156,7 +153,7 @@ static void watch_leader(struct archiver *a)
     struct node *n = node_of(a);
     const struct peer *p = peers_find(n->peers, n->view.id);
 
-    if (p == NULL || p->version < VERSION_ARCHIVE || p->has_archive) {
+    if (p == NULL || p->version == 0 || p->has_archive) {
         a->unserved_us = 0;
     } else if (a->unserved_us == 0) {
         a->unserved_us = uptime_us();

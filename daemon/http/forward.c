@@ -36,8 +36,7 @@ static bool is_portable(const struct sql_job *job)
 
 static bool takes_requests(const struct peer *leader)
 {
-    return peer_is_far(leader) && leader->least_far_ms >= DISTANT_MS && peer_is_fit(leader) &&
-           leader->version >= WIRE_EARLY_VERSION && !leader->lame_duck;
+    return peer_is_far(leader) && leader->least_far_ms >= DISTANT_MS && peer_is_fit(leader) && !leader->lame_duck;
 }
 
 /* The answer waits until this replica has the write. */

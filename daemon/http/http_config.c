@@ -14,7 +14,6 @@
 
 static const struct http_refusal refusals[] = {
     {FLO_NOTLEADER, MHD_HTTP_CONFLICT, "not_leader"},
-    {FLO_VERSION, MHD_HTTP_CONFLICT, "older_release"},
     {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_setting"},
     {-1, MHD_HTTP_INTERNAL_SERVER_ERROR, "internal"},
 };
@@ -84,9 +83,7 @@ static enum MHD_Result change(const struct http_request *req)
         return http_reply_refusal(req->c, refusals, rc, why, NULL);
     }
     return http_reply_json(req->c, rc == FLO_OK ? MHD_HTTP_OK : MHD_HTTP_ACCEPTED,
-                           json_pack("{s:I, s:b}", "index", (json_int_t)n->raft.last_applied, "raises_format",
-                                     rc == FLO_BUSY && n->log_format < ENTRY_FORMAT_SETTINGS),
-                           NULL);
+                           json_pack("{s:I}", "index", (json_int_t)n->raft.last_applied), NULL);
 }
 
 enum MHD_Result http_config(struct http_request *req, const char *path, const char *name, const char *method)

@@ -120,7 +120,7 @@ static enum MHD_Result reply(struct http_request *req, const struct http_drop *d
                            NULL);
 }
 
-/* The command names the file exactly, and passes on what its user typed in a header, which older nodes ignore. */
+/* The command names the file exactly, and passes on what its user typed in a header. */
 static bool is_repeated(struct http_drop *d, const char *name)
 {
     const char *header = MHD_lookup_connection_value(d->req->c, MHD_HEADER_KIND, "X-Flotilla-Typed");

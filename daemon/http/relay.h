@@ -25,7 +25,6 @@
 #include "core/wire.h"
 
 #define RELAY_PIECE (128u << 10)
-#define RELAY_VERSION 4 /* of the protocol between nodes */
 
 struct http_request;
 struct node;

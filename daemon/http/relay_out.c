@@ -80,9 +80,8 @@ static void refuse_as_starting(struct relay_out *r)
 static bool has_link(const struct relay_out *r)
 {
     const struct peer *peer = peers_find(r->req->node->peers, r->to);
-    uint16_t version = r->req->kv->request.is_confined ? WIRE_TOKENS_VERSION : RELAY_VERSION;
 
-    return peer != NULL && peer->link != NULL && !peer->link->closing && peer->version >= version;
+    return peer != NULL && peer->link != NULL && !peer->link->closing;
 }
 
 /* True if this node started so recently that a missing link says nothing about the other node. */

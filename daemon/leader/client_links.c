@@ -612,7 +612,7 @@ void client_links_tick(struct client_links *g)
             link_close(&l->link, FLO_OPENLY);
         } else if (is_idle(l)) {
             link_close(&l->link, FLO_OK);
-        } else if (!l->link.closing && l->greet_by == 0 && l->link.version >= WIRE_ALIVE_VERSION) {
+        } else if (!l->link.closing && l->greet_by == 0) {
             keep_alive(l);
         }
     }

@@ -31,8 +31,7 @@ void guest_check_begin(struct guest_check *c, struct node *n, uint32_t guest, ui
                        const struct wire_msg *lock)
 {
     const struct peer *p = peers_find(n->peers, member);
-    bool may_object = p != NULL ? p->link != NULL && !p->lame_duck && p->version >= WIRE_COPIES_VERSION
-                                : member == n->settings.id;
+    bool may_object = p != NULL ? p->link != NULL && !p->lame_duck : member == n->settings.id;
     struct wire_msg m = {.type = MSG_GUEST_CHECK};
 
     peers_forget(n->peers, &c->question);

@@ -1,7 +1,4 @@
-/* Who is at an address; see inquiry.h.
- *
- * Nodes of this release tell a probe exactly why they refuse it (core/handshake.h);
- * older ones say FLO_IDENTITY for everything. */
+/* Who is at an address; see inquiry.h. A probe is told exactly why it is refused (core/handshake.h). */
 #include "daemon/leader/inquiry.h"
 
 #include <inttypes.h>
@@ -42,7 +39,7 @@ static const char *explain(int status)
             return "the node there requires encryption, and this one has no certificate: see "
                    "'flotilla cert node'";
         case FLO_VERSION:
-            return "the node there runs an incompatible release";
+            return "the node there runs an incompatible release: " HANDSHAKE_UPGRADE;
         default:
             return "that is not a Flotilla node's port for members; is it the HTTP port?";
     }

@@ -45,10 +45,7 @@ static void tell_waiters(struct db *db)
     struct wire_msg m = holder_message(&h, db->name);
 
     for (const struct lock_waiter *w = db->lockq.head; w != NULL; w = w->next) {
-        const struct peer *p = peers_find(n->peers, w->node);
-
-        if (w->node != db->lockq.holder_node &&
-            (w->node == n->settings.id || (p != NULL && p->version >= WIRE_HOLDER_VERSION))) {
+        if (w->node != db->lockq.holder_node && !is_guest(w->node)) {
             peers_send(n->peers, w->node, &m);
         }
     }
@@ -58,14 +55,12 @@ void leader_say_wanted(struct db *db, bool probes)
 {
     const struct lockq *q = &db->lockq;
     const struct node *n = db->node;
-    const struct peer *peer = peers_find(n->peers, q->holder_node);
-    unsigned version = q->holder_node == n->settings.id ? WIRE_HOLDER_VERSION : peer != NULL ? peer->version : 0;
     struct wire_msg m = {.type = MSG_WANTED, .wanted = {n->leader->ready_term, q->holder}};
 
-    if (probes && version < WIRE_HOLDER_VERSION) { /* a guest, or an older release */
-        tell_waiters(db);
-    }
-    if (version < 2) {
+    if (is_guest(q->holder_node)) { /* it is asked nothing */
+        if (probes) {
+            tell_waiters(db);
+        }
         return;
     }
     if (probes) {

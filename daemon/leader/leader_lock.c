@@ -106,7 +106,7 @@ static void send_fresh(struct db *db, const struct lock_waiter *w)
     uint64_t until = leads_until(db, w->node);
 
     until = kept_until < until ? kept_until : until;
-    if (to != NULL && to->version >= WIRE_MANDATE_VERSION && until > w->since) {
+    if (to != NULL && until > w->since) {
         struct wire_msg m = {.type = MSG_FRESH, .fresh = {w->request, (until - w->since) * 999 / 1000}};
 
         peers_send(n->peers, w->node, &m);
@@ -156,7 +156,6 @@ static void granted(struct lockq *q, const struct lock_waiter *w)
     uint64_t txid = w->txid;
     size_t room = SIZE_MAX;
 
-    leader_void_parcels(db->node->leader, db->name);
     if (q->undecided) {
         db->successor_txid = txid;
         db->node->counters.early_grants++;

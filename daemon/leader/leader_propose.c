@@ -271,8 +271,7 @@ static int submit(struct leader *l, struct proposed *p, const struct offer *o)
 
 /* May this transaction start now? A member whose grant ended with an earlier
  * leader may, if nobody else holds the lock: it sends what is not decided
- * yet. A guest is granted anew instead. One of an older release then relies on nothing of before
- * being committed any more. */
+ * yet. A guest is granted anew instead. */
 static bool may_begin(const struct db *db, const struct offer *o)
 {
     return (db->proposed == NULL || db->proposed->request == 0) &&
@@ -384,7 +383,7 @@ static int check_leases(const struct node *n, const struct offer *o)
 
 bool leader_takes_part(const struct db *db, const struct offer *o)
 {
-    return may_begin(db, o) && check_leases(db->node, o) == FLO_OK && gate_admits_own(db->node, o->from, &o->first);
+    return may_begin(db, o) && check_leases(db->node, o) == FLO_OK && gate_admits_own(db->node, &o->first);
 }
 
 int leader_submit_joint(struct leader *l, struct db *const *dbs, const struct offer *const *o, unsigned n)
@@ -435,7 +434,7 @@ static int propose_records(struct leader *l, struct db *db, const struct offer *
         return FLO_BUSY; /* its client or its daemon is sending it */
     }
     rc = check_leases(l->node, o);
-    if (rc == FLO_OK && o->first.txid > db->fsm.txid && !gate_admits_own(l->node, o->from, &o->first)) {
+    if (rc == FLO_OK && o->first.txid > db->fsm.txid && !gate_admits_own(l->node, &o->first)) {
         rc = FLO_BUSY;
     }
     if (rc != FLO_OK) {
@@ -488,9 +487,6 @@ static int propose_transaction(struct leader *l, const struct offer *o)
 
     if (db == NULL) {
         return FLO_NOTFOUND;
-    }
-    if (o->first.parcel_bytes != 0 && voters_format(l->node) < ENTRY_FORMAT_PARCEL) {
-        return FLO_BUSY; /* it has not heard of all members yet */
     }
     rc = db_outcome(db, o->last.txid, o->last.commit_id);
     if (rc == FLO_OK) {
@@ -611,7 +607,7 @@ int leader_propose_behind(struct db *db, uint64_t grant, uint64_t commit_id, con
 
     if (!leader_is_ready(l) || last == NULL || !last->keep || last->commit_id != commit_id ||
         db->lockq.holder != grant || decode_batch(&o) != FLO_OK || check_leases(l->node, &o) != FLO_OK ||
-        !gate_admits_own(l->node, o.from, &o.first)) {
+        !gate_admits_own(l->node, &o.first)) {
         return FLO_BUSY;
     }
     assert(o.first.txid == last->txid + 1 && o.first.before == last->checksum);

@@ -67,8 +67,7 @@ static bool is_bound_until(const struct leader *l, const struct peer *p, uint64_
 
 static bool is_free_at(const struct leader *l, const struct peer *p, uint64_t time)
 {
-    return (p->link != NULL && p->version < WIRE_MANDATE_VERSION) ||
-           (p->pledge.term == l->ready_term && p->pledge.free_at <= time);
+    return p->pledge.term == l->ready_term && p->pledge.free_at <= time;
 }
 
 /* Do the voters that pass the test make a majority with this node? */
@@ -123,18 +122,16 @@ void mandate_tick(struct leader *l)
 {
     struct node *n = l->node;
     struct wire_msg m = {.type = MSG_CANVASS, .canvass = {.term = l->ready_term, .sent_at = leader_clock(l)}};
-    bool all_honour_pledges = peers_speak(n->peers, WIRE_MANDATE_VERSION);
 
     if (l->mandate.pledged_term == l->ready_term && leader_clock(l) - l->mandate.canvassed_at < CANVASS_MS) {
         return;
     }
     l->mandate.canvassed_at = leader_clock(l);
-    m.canvass.ms = pledge(l, l->ready_term,
-                          all_honour_pledges ? PLEDGE_MS + PLEDGE_TRIPS * leader_trip_ms(l) : WIRE_CLAIM_MS);
+    m.canvass.ms = pledge(l, l->ready_term, PLEDGE_MS + PLEDGE_TRIPS * leader_trip_ms(l));
     for (unsigned i = 0; i < n->peers->n; i++) {
         const struct peer *p = &n->peers->list[i];
 
-        if (p->version >= WIRE_MANDATE_VERSION && voters_role(n, p->id) == RAFT_VOTER) {
+        if (voters_role(n, p->id) == RAFT_VOTER) {
             peers_send(n->peers, p->id, &m);
         }
     }

@@ -11,8 +11,7 @@
  * canvasses all the time, so that a write need not wait for it.
  *
  * A new leader also waits for WIRE_CLAIM_MS (leader_takeover.c). So anything else that a
- * majority has answered, a commit or a read, gives a mandate of WIRE_FRESH_MS. That is all that a leader
- * gets from voters of older releases. As its successor, such a node holds back grants but not proposals.
+ * majority has answered, a commit or a read, gives a mandate of WIRE_FRESH_MS.
  *
  * Times are uv_now(). Loop thread only. */
 #ifndef FLOTILLA_MANDATE_H

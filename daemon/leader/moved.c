@@ -66,7 +66,7 @@ static void self_answered(struct transport_connect *req, struct channel *channel
     (void)channel; /* a probe has none */
     m->probed = 0;
     m->has_moved = status != FLO_OK;
-    if ((status == FLO_DUPLICATE || status == FLO_PROTOCOL) && req->identity == n->identity) { /* the latter: an older release */
+    if (status == FLO_DUPLICATE && req->identity == n->identity) {
         standing_refused(n, n->settings.id, FLO_DUPLICATE);
     } else if (status == FLO_OK || !has_new_address(n)) {
         m->self_at = uv_now(n->loop) + RIGHT_MS;

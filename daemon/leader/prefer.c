@@ -47,9 +47,6 @@ static const char *obstacle(struct node *n, uint32_t id)
     if (p->link == NULL) {
         return "it is not connected";
     }
-    if (p->version < WIRE_EARLY_VERSION) {
-        return "it runs an older release";
-    }
     if (p->lame_duck) {
         return "it is draining";
     }

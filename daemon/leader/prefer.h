@@ -2,9 +2,7 @@
  *
  * Each node looks only for its own number there, and tells the others (members/health.h). A preferred
  * leader never hands over for this reason, so settings that disagree cannot make leadership go round.
- * Nor is a node chosen that would give it back, for its disk or its links (reach.h).
- *
- * Limits: a node of an older release neither hands over nor is chosen. */
+ * Nor is a node chosen that would give it back, for its disk or its links (reach.h). */
 #ifndef FLOTILLA_PREFER_H
 #define FLOTILLA_PREFER_H
 

@@ -5,8 +5,7 @@
  * the write lock meanwhile. So the leader compares its links with those that the others report
  * (members/health.h). It hands over only to a strictly better node, so handovers come to an end.
  *
- * Limits: requests are not relayed, so if no voter reaches all nodes, some node cannot write. A node
- * of an older release neither hands over nor is chosen. */
+ * Limits: requests are not relayed, so if no voter reaches all nodes, some node cannot write. */
 #ifndef FLOTILLA_REACH_H
 #define FLOTILLA_REACH_H
 

@@ -13,8 +13,7 @@ bool early_commit_possible(const struct node *n, uint32_t id)
 {
     const struct peer *p = peers_find(n->peers, id);
 
-    return p != NULL && p->link != NULL && p->version >= WIRE_EARLY_VERSION &&
-           early_is_majority(&n->raft, id);
+    return p != NULL && p->link != NULL && early_is_majority(&n->raft, id);
 }
 
 void early_commit_await(struct node *n, uint32_t id)

@@ -13,7 +13,6 @@
 #include "daemon/raft/backend.h"
 #include "daemon/raft/raft_guard.h"
 
-#define VERSION_HEALTH 7
 #define SELF PEERS_MAX
 #define TICK_MS_MAX 250 /* in a longer gap this process did not run, which is nobody else's fault */
 #define CUT_MS 1500     /* when a node starts or ends, the others notice at different moments */
@@ -143,9 +142,7 @@ static void tell(const struct health *h, const struct peer *p)
 {
     struct wire_msg m = message_of(&h->own);
 
-    if (p->version >= VERSION_HEALTH) {
-        (void)peers_send(h->node->peers, p->id, &m); /* else on its next link */
-    }
+    (void)peers_send(h->node->peers, p->id, &m); /* else on its next link */
 }
 
 static bool same_ids(const struct id_list *a, const struct id_list *b)

@@ -6,9 +6,7 @@
  * adds the followers that do not store what it sends. So all nodes come to the same verdict.
  *
  * A leader whose disk hangs hands over, but only if a majority's disks have lately been fast. So
- * slow disks, or a stall of all disks, cause no election.
- *
- * Limits: a node of an older release reports nothing, and as the leader it judges nobody. */
+ * slow disks, or a stall of all disks, cause no election. */
 #ifndef FLOTILLA_HEALTH_H
 #define FLOTILLA_HEALTH_H
 

@@ -14,9 +14,7 @@ static void tell(struct node *n, const struct peer *p)
         .lack = {.n_databases = l->n_databases, .step = (uint8_t)l->step, .percent = l->percent, .bytes = l->bytes}};
 
     snprintf(m.lack.db, sizeof m.lack.db, "%s", l->database);
-    if (p->version >= WIRE_NEED_VERSION) {
-        (void)peers_send(n->peers, p->id, &m); /* else on its next link */
-    }
+    (void)peers_send(n->peers, p->id, &m); /* else on its next link */
 }
 
 void lacks_set(struct node *n, const struct lack *lack)
@@ -36,15 +34,10 @@ void lacks_set(struct node *n, const struct lack *lack)
     }
 }
 
-/* The member's last report stands until it sends a new one, unless its release sends none. */
+/* The member's last report stands until it sends a new one. */
 void lacks_greet(struct node *n, uint32_t id)
 {
-    struct peer *p = peers_find(n->peers, id);
-
-    if (p->version < WIRE_NEED_VERSION) {
-        p->lack = (struct lack){0};
-    }
-    tell(n, p);
+    tell(n, peers_find(n->peers, id));
 }
 
 void lacks_hear(struct node *n, uint32_t from, const struct wire_msg *m)

@@ -8,7 +8,7 @@
  *
  * A leader that has forgotten the terms of this node's time cannot tell it from one that was merely away.
  * Then the log is not set aside, because a node without one cannot vote. But raft/unproven has the index up to
- * which no entry counts as the cluster's: a decimal number and a newline. Older releases ignore that file. */
+ * which no entry counts as the cluster's: a decimal number and a newline. */
 #ifndef FLOTILLA_LOG_DIVERGENCE_H
 #define FLOTILLA_LOG_DIVERGENCE_H
 

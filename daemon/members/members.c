@@ -402,7 +402,7 @@ static bool has_moved_along(const struct known_member *k, const struct hello *h)
 }
 
 /* A copy under another DNS name calls the addresses in its log too, but it greets only those of its own name.
- * A hello without a run is a greeting, or comes from an older release. */
+ * A hello without a run is a greeting. */
 void members_heard_of(struct members *m, const struct hello *h)
 {
     char host[ADDRESS_MAX + 1], port[ADDRESS_MAX + 1];

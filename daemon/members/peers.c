@@ -112,16 +112,6 @@ void peers_ask_leader(struct peers *p, struct peer_request *r,
     request(p, r, p->node->view.id, p->node->view.term, m);
 }
 
-bool peers_speak(const struct peers *p, uint16_t version)
-{
-    for (unsigned i = 0; i < p->n; i++) {
-        if (!p->list[i].gone && p->list[i].version < version) {
-            return false;
-        }
-    }
-    return true;
-}
-
 bool peers_are_far(const struct peers *p)
 {
     unsigned linked = 0, far = 0;
@@ -192,7 +182,7 @@ static void send_owed(struct peer *peer)
 {
     struct log_place owed = peer->early.owed;
 
-    if (owed.index != 0 && peer->version >= WIRE_EARLY_VERSION) {
+    if (owed.index != 0) {
         struct wire_msg m = {.type = MSG_STORED, .stored = {owed.term, owed.index}};
 
         peer->early.owed.index = 0;
@@ -465,7 +455,8 @@ static void connected(struct transport_connect *req, struct channel *channel, in
     }
     peer->retry_at = now(p) + pause_ms(peer, rc);
     /* A refusal is told by the transport, with its reason. */
-    if (peer->failures++ == 0 && !p->closing && rc != FLO_IDENTITY && rc != FLO_DUPLICATE) {
+    if (peer->failures++ == 0 && !p->closing && rc != FLO_IDENTITY && rc != FLO_DUPLICATE &&
+        rc != FLO_VERSION) {
         log_warn("peer_unreachable", "peer=%u addr=%s reason=%s hint=%s",
                  peer->id, peer->address, log_quote(reason_of(req, rc)),
                  log_quote("is flotillad running there? retrying"));

@@ -105,6 +105,7 @@ struct peer
     uint64_t linked_at; /* uv_now() */
     uint64_t congested_until; /* uv_now() */
     uint16_t version; /* of the protocol, on its last link; 0: there was none */
+    uint64_t too_old_until; /* uv_now(); it was refused for its release: standing.h */
     char program[STATUS_VERSION_BYTES]; /* its version, on its last link; "": not known */
     bool is_present, was_member; /* as the events last said: presence.h */
     int64_t last_seen_ms;        /* UTC, if it was present and is not; else 0 */
@@ -148,6 +149,11 @@ static inline bool peer_is_far(const struct peer *p)
     return p != NULL && p->n_far >= PEER_FAR_TRIPS;
 }
 
+static inline bool peer_is_too_old(const struct peer *p, uint64_t now)
+{
+    return p->link == NULL && now < p->too_old_until;
+}
+
 /* True if the peer is connected and stores what it is sent. */
 static inline bool peer_takes_part(const struct peer *p)
 {
@@ -166,7 +172,7 @@ static inline bool peer_is_fit(const struct peer *p)
     return peer_counts(p) && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
 }
 
-/* An older release does not say, and is taken to have this node's. */
+/* Until the peer has told it, it is taken to be this node's. */
 static inline uint64_t peer_min_free_bytes(const struct peer *p, const struct settings *own)
 {
     return p->troubles.is_known ? p->troubles.min_free_bytes : own->min_free_bytes;
@@ -238,9 +244,6 @@ void peers_request(struct peers *p, struct peer_request *r, uint32_t to,
  * when another leads: a leader of the past may have fallen silent. */
 void peers_ask_leader(struct peers *p, struct peer_request *r,
                       struct wire_msg *m);
-
-/* Have all members spoken this version of the protocol, or a later one? */
-bool peers_speak(const struct peers *p, uint16_t version);
 
 /* Are all connected members far, and is there one? */
 bool peers_are_far(const struct peers *p);

@@ -6,8 +6,6 @@
 #include "daemon/members/peers.h"
 #include "daemon/members/voters.h"
 
-#define VERSION_WITHOUT_PROGRAM "0.1.0" /* what all releases that send no PROGRAM call themselves */
-
 /* Changes that a starting node replays from the log are not news. */
 static void note_membership(struct node *n, struct peer *p)
 {
@@ -59,12 +57,9 @@ void presence_hear(struct node *n, uint32_t from, const char *version)
 
 void presence_greet(struct node *n, uint32_t id, const char *own_version)
 {
-    bool tells = peers_find(n->peers, id)->version >= WIRE_PROGRAM_VERSION;
     struct wire_msg m = {.type = MSG_PROGRAM};
 
-    presence_hear(n, id, tells ? "" : VERSION_WITHOUT_PROGRAM);
-    if (tells) {
-        snprintf(m.program.version, sizeof m.program.version, "%s", own_version);
-        (void)peers_send(n->peers, id, &m); /* else on its next link */
-    }
+    presence_hear(n, id, "");
+    snprintf(m.program.version, sizeof m.program.version, "%s", own_version);
+    (void)peers_send(n->peers, id, &m); /* else on its next link */
 }

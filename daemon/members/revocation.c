@@ -33,7 +33,7 @@ static void tell(struct node *n, const struct peer *peer, bool with_list)
     if (with_list) {
         m.denylist.text = (struct wire_blob){(const uint8_t *)r->list.text, (uint32_t)r->list.bytes};
     }
-    if (peer->version >= WIRE_TOKENS_VERSION && r->list.bytes > 0 && !n->closing) {
+    if (r->list.bytes > 0 && !n->closing) {
         peers_send(n->peers, peer->id, &m); /* without a link, the next greeting has it */
     }
 }
@@ -81,9 +81,6 @@ const char *revocation_state(struct node *n, uint32_t id)
     }
     if (peer == NULL || peer->link == NULL) {
         return "unreachable";
-    }
-    if (peer->version < WIRE_TOKENS_VERSION) {
-        return "older_release";
     }
     return peer->stored_denylist == r->list.digest ? "revoked" : "pending";
 }

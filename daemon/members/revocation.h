@@ -5,8 +5,8 @@
  * - A thread writes the list to DENYLIST_FILE, again and again if that fails. Then the node tells all
  *   members the digest of what it has stored.
  *
- * Raft's log is not used: a token must be revocable without a majority, with a full disk, and while a
- * member runs an older release. Loop thread only. */
+ * Raft's log is not used: a token must be revocable without a majority, and with a full disk.
+ * Loop thread only. */
 #ifndef FLOTILLA_REVOCATION_H
 #define FLOTILLA_REVOCATION_H
 
@@ -24,8 +24,7 @@ int revocation_open(struct node *n);
 /* FLO_NOTFOUND: the node has no certificate; else as denylist_add. */
 int revocation_add(struct node *n, const char *name);
 
-/* Has that member stored this node's list? "revoked" if so; else "pending", "unreachable" or
- * "older_release". */
+/* Has that member stored this node's list? "revoked" if so; else "pending" or "unreachable". */
 const char *revocation_state(struct node *n, uint32_t id);
 
 void revocation_greet(struct node *n, uint32_t id);

@@ -22,9 +22,7 @@ static void tell(struct node *n, struct peer *p)
 
     p->extent.told_index = m.extent.durable_index;
     p->extent.told_at = uv_now(n->loop);
-    if (p->version >= WIRE_COPIES_VERSION) {
-        (void)peers_send(n->peers, p->id, &m); /* else on its next link */
-    }
+    (void)peers_send(n->peers, p->id, &m); /* else on its next link */
 }
 
 void rollback_greet(struct node *n, uint32_t id)

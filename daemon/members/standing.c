@@ -8,9 +8,11 @@
 #include "daemon/base/manual.h"
 #include "daemon/members/bootstrap.h"
 #include "daemon/members/members.h"
+#include "daemon/members/peers.h"
 #include "daemon/raft/transport.h"
 
 #define MISPLACED_MS 10000    /* a member that still thinks so says it again sooner */
+#define TOO_OLD_MS 10000      /* a member that still runs is refused again sooner */
 #define OUT_OF_TOUCH_MS 10000 /* longer than an election */
 
 static void explain_misplaced(const struct node *n, char *text, size_t size)
@@ -51,6 +53,12 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
                  n->settings.id, manual_page("troubleshooting.md"));
         return STANDING_REFUSED;
     }
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n && n->view.id == 0; p++) {
+        if (peer_is_too_old(p, uv_now(n->loop))) {
+            snprintf(text, size, "node %u runs a release that is too old: " HANDSHAKE_UPGRADE, p->id);
+            return STANDING_TOO_NEW;
+        }
+    }
     if (n->view.id == 0 && n->settings.join && !members_formed(n->members)) {
         snprintf(text, size, "waiting to be added: flotilla member add %u=%.100s", n->settings.id, node_address(n));
         return STANDING_NOT_ADDED;
@@ -67,7 +75,7 @@ const char *standing_why_no_leader(const struct node *n, wire_str text, const ch
 {
     enum standing s = standing_of(n, text, sizeof(wire_str));
 
-    return s == STANDING_SECOND_CLUSTER || s == STANDING_MISPLACED ? text : otherwise;
+    return s == STANDING_SECOND_CLUSTER || s == STANDING_MISPLACED || s == STANDING_TOO_NEW ? text : otherwise;
 }
 
 void standing_accepted(struct node *n, uint32_t by)
@@ -82,8 +90,15 @@ void standing_refused(struct node *n, uint32_t by, int rc)
 {
     struct refusals *r = &n->refusals;
     bool is_news = uv_now(n->loop) >= r->misplaced_until || (rc == FLO_DUPLICATE && !r->is_copy);
+    struct peer *p = peers_find(n->peers, by);
     wire_str text;
 
+    if (rc == FLO_VERSION) {
+        if (p != NULL) {
+            p->too_old_until = uv_now(n->loop) + TOO_OLD_MS;
+        }
+        return;
+    }
     if (rc == FLO_IDENTITY) {
         r->of_directory = true;
         return;

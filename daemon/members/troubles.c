@@ -19,7 +19,7 @@ static void tell(struct node *n, const struct peer *p)
 
     memcpy(m.troubles.stuck, t->stuck, sizeof t->stuck);
     memcpy(m.troubles.set_aside, t->set_aside, sizeof t->set_aside);
-    if (t->is_known && p->version >= WIRE_COPIES_VERSION) {
+    if (t->is_known) {
         (void)peers_send(n->peers, p->id, &m); /* else on its next link */
     }
 }

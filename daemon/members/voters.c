@@ -17,10 +17,10 @@ int voters_role(const struct node *n, uint32_t id)
     return -1;
 }
 
-uint32_t voters_readable_format(const struct node *n)
+uint32_t voters_format(const struct node *n)
 {
     const struct raft_configuration *c = &n->raft.configuration;
-    uint32_t known = n->log_format > 1 ? n->log_format : 1;
+    uint32_t known = n->log_format > ENTRY_FORMAT_FLOOR ? n->log_format : ENTRY_FORMAT_FLOOR;
     uint32_t least = ENTRY_FORMAT;
 
     for (unsigned i = 0; n->raft_started && i < c->n; i++) {
@@ -37,20 +37,9 @@ uint32_t voters_readable_format(const struct node *n)
     return least > known ? least : known;
 }
 
-/* Formats 5 and 6 add only PROGRAMs and SETTINGs. Until there is one, the nodes can go back to an older release. */
-uint32_t voters_format(const struct node *n)
-{
-    uint32_t format = voters_readable_format(n);
-
-    if (format == ENTRY_FORMAT_PROGRAMS || format == ENTRY_FORMAT_SETTINGS) {
-        return n->log_format > ENTRY_FORMAT_TIME ? n->log_format : ENTRY_FORMAT_TIME;
-    }
-    return format;
-}
-
 bool voters_read_joint(const struct node *n)
 {
-    return voters_readable_format(n) >= ENTRY_FORMAT_JOINT;
+    return voters_format(n) >= ENTRY_FORMAT_JOINT;
 }
 
 bool voters_connected(const struct node *n, uint32_t id)

@@ -11,11 +11,10 @@
 void vouch_to(struct node *n, uint32_t id)
 {
     const struct known_member *leader = members_live(n->members, n->view.id);
-    const struct peer *p = peers_find(n->peers, id);
     struct wire_msg m = {.type = MSG_VOUCH};
     struct buf record;
 
-    if (!n->view.ready || leader == NULL || id == n->view.id || p == NULL || p->version < WIRE_VOUCH_VERSION) {
+    if (!n->view.ready || leader == NULL || id == n->view.id || peers_find(n->peers, id) == NULL) {
         return;
     }
     buf_init(&record, RECORD_BYTES);

@@ -55,12 +55,8 @@ bool programs_apply(struct node *n, const struct program_lease *record)
 int programs_encode(const struct node *n, struct buf *out)
 {
     const struct ledger *l = &n->programs->ledger;
-    int rc;
+    int rc = buf_put_u32(out, l->last_number);
 
-    if (l->last_number == 0 && n->log_format < ENTRY_FORMAT_SETTINGS) {
-        return FLO_OK; /* older releases can read this manifest */
-    }
-    rc = buf_put_u32(out, l->last_number);
     if (rc == FLO_OK) {
         rc = buf_put_u32(out, l->n_leases);
     }
@@ -85,9 +81,6 @@ bool programs_decode(struct node *n, struct cursor *c)
             return false;
         }
     }
-    if (n->log_format < ENTRY_FORMAT_PROGRAMS) {
-        n->log_format = ENTRY_FORMAT_PROGRAMS;
-    }
     return l->last_number != 0 || c->n >= 8; /* an empty list stands only before the settings */
 }
 
@@ -104,7 +97,6 @@ static void change_done(struct raft_guard_apply *apply, int rc)
 static void submit_change(struct node *n)
 {
     struct programs *p = n->programs;
-    uint32_t format = p->ledger.change.is_stopped ? ENTRY_FORMAT_SETTINGS : ENTRY_FORMAT_PROGRAMS;
     struct buf record;
     void *entry;
     size_t entry_n;
@@ -115,7 +107,7 @@ static void submit_change(struct node *n)
     buf_init(&record, WIRE_BODY_MAX);
     p->apply.data = n;
     p->is_applying = record_encode_program(&record, &p->ledger.change) == FLO_OK &&
-                     entry_wrap(record.data, record.len, 1, format, &entry, &entry_n) == FLO_OK &&
+                     entry_wrap(record.data, record.len, 1, voters_format(n), &entry, &entry_n) == FLO_OK &&
                      raft_guard_apply(n->guard, &p->apply, entry, entry_n, change_done) == FLO_OK;
     p->ledger.is_changing = p->is_applying;
     buf_close(&record);
@@ -261,8 +253,6 @@ void programs_hear(struct node *n, uint32_t from, uint32_t member, const struct 
         rc = FLO_INVALID;
     } else if (!take_lead(n)) {
         rc = FLO_NOTLEADER;
-    } else if (voters_readable_format(n) < ENTRY_FORMAT_PROGRAMS) {
-        rc = FLO_VERSION;
     } else {
         struct ledger *l = &n->programs->ledger;
         uint32_t times = endings_get(&l->endings, report.name, member);
@@ -327,11 +317,6 @@ int programs_set_stopped(struct node *n, const char *name, bool is_stopped, wire
 
     if (rc != FLO_OK) {
         return rc;
-    }
-    if (is_stopped && voters_readable_format(n) < ENTRY_FORMAT_SETTINGS) {
-        snprintf(why, sizeof(wire_str), "a member runs an older release, or has not told the leader which: upgrade "
-                                        "and start all members, or stop the program's runners instead");
-        return FLO_INVALID;
     }
     rc = ledger_set_stopped(&n->programs->ledger, name, is_stopped);
     submit_change(n);

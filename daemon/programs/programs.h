@@ -34,9 +34,7 @@ struct programs
     unsigned n_unconfirmed; /* answers */
     uint64_t late_logged_at;
     uint64_t listed_term; /* of the leader that the list of runners is from */
-    uint64_t endings_term; /* the same for the endings */
     uint64_t announced;   /* a digest of the list that all members have; 0: send it again */
-    uint64_t unleased_until;
     struct local_holder local[LEDGER_LEASES];
 };
 
@@ -65,9 +63,6 @@ void programs_hear(struct node *n, uint32_t from, uint32_t member, const struct 
 
 /* A runner on this node has reported. */
 void programs_note_local(struct node *n, const struct runner_report *r, uint32_t left_ms);
-
-/* A --where-leads on this node has asked whether it leads, as it does without a lease. */
-void programs_note_unleased(struct node *n);
 
 /* RUNNERS and ENDINGS: the leader sends them if a list has changed, or after programs_greet for a new link. */
 void programs_announce(struct node *n);

@@ -45,27 +45,12 @@ bool programs_runs_here(const struct node *n, const char *name)
     return false;
 }
 
-void programs_note_unleased(struct node *n)
-{
-    n->programs->unleased_until = node_now_ms() + RUNNER_GONE_MS;
-}
-
 /* ---- The leader's list of runners ---------------------------------------------------------- */
 
-/* A runner without a lease on the leader does not say which program it runs. Those that stand by for
- * --where-leads are then left out, or their program would seem to run nowhere. */
-static bool is_listed(const struct programs *p, const struct runner_report *r)
+static bool put_runner(struct buf *b, const struct runner_report *r)
 {
-    return r->state != RUNNER_LEAVES &&
-           (runner_has_lease(r->state) || !program_follows_leader(r->name) || node_now_ms() >= p->unleased_until);
-}
-
-static bool put_runner(struct buf *b, const struct runner_report *r, bool knows_checks)
-{
-    enum runner_state state = knows_checks ? r->state : runner_state_for_older(r->state);
-
     return wire_put_str(b, r->name) == FLO_OK && buf_put_u64(b, r->runner) == FLO_OK &&
-           buf_put_u32(b, r->node) == FLO_OK && buf_put_u8(b, (uint8_t)state) == FLO_OK &&
+           buf_put_u32(b, r->node) == FLO_OK && buf_put_u8(b, (uint8_t)r->state) == FLO_OK &&
            buf_put_u8(b, r->failures) == FLO_OK;
 }
 
@@ -82,26 +67,24 @@ static bool get_runner(struct cursor *c, struct runner_report *r)
     return !c->bad && programs_read_report(&m, node, r);
 }
 
-static bool put_runners(struct buf *b, const struct programs *p, bool knows_checks)
+static bool put_runners(struct buf *b, const struct programs *p)
 {
     for (const struct ledger_runner *r = p->ledger.runners; r < p->ledger.runners + p->ledger.n_runners; r++) {
-        if (is_listed(p, &r->said) && !put_runner(b, &r->said, knows_checks)) {
+        if (r->said.state != RUNNER_LEAVES && !put_runner(b, &r->said)) {
             return false;
         }
     }
     return true;
 }
 
-static void send_lists(struct node *n, const struct peer *to, const struct buf *endings, const struct buf *runners)
+static void send_lists(struct node *n, const struct buf *endings, const struct buf *runners)
 {
     uint64_t term = n->programs->term;
     struct wire_msg first = {.type = MSG_ENDINGS, .endings = {term, {endings->data, (uint32_t)endings->len}}};
     struct wire_msg second = {.type = MSG_RUNNERS, .runners = {term, {runners->data, (uint32_t)runners->len}}};
 
-    if (to->version >= WIRE_CHECKS_VERSION) {
+    for (const struct peer *to = n->peers->list; to < n->peers->list + n->peers->n; to++) {
         peers_send(n->peers, to->id, &first);
-    }
-    if (to->version >= WIRE_RUNNER_VERSION) {
         peers_send(n->peers, to->id, &second);
     }
 }
@@ -109,7 +92,7 @@ static void send_lists(struct node *n, const struct peer *to, const struct buf *
 void programs_announce(struct node *n)
 {
     struct programs *p = n->programs;
-    struct buf endings, runners, for_older;
+    struct buf endings, runners;
     bool is_whole;
     uint64_t digest;
 
@@ -119,18 +102,14 @@ void programs_announce(struct node *n)
     p->listed_term = p->term;
     buf_init(&endings, WIRE_BODY_MAX);
     buf_init(&runners, WIRE_BODY_MAX);
-    buf_init(&for_older, WIRE_BODY_MAX);
-    is_whole = endings_encode(&p->ledger.endings, &endings) && put_runners(&runners, p, true);
+    is_whole = endings_encode(&p->ledger.endings, &endings) && put_runners(&runners, p);
     digest = XXH3_64bits_withSeed(runners.data, runners.len, XXH3_64bits(endings.data, endings.len)) ^ p->term;
-    if (is_whole && digest != p->announced && put_runners(&for_older, p, false)) {
+    if (is_whole && digest != p->announced) {
         p->announced = digest;
-        for (const struct peer *to = n->peers->list; to < n->peers->list + n->peers->n; to++) {
-            send_lists(n, to, &endings, to->version >= WIRE_CHECKS_VERSION ? &runners : &for_older);
-        }
+        send_lists(n, &endings, &runners);
     }
     buf_close(&endings);
     buf_close(&runners);
-    buf_close(&for_older);
 }
 
 void programs_greet(struct node *n)
@@ -152,9 +131,6 @@ void programs_hear_runners(struct node *n, const struct wire_msg *m)
 
     if (is_outdated(p, m->runners.term)) {
         return;
-    }
-    if (p->endings_term != m->runners.term) {
-        l->endings.n = 0; /* a leader of an older release would never clear them */
     }
     p->listed_term = m->runners.term;
     for (l->n_runners = 0; l->n_runners < LEDGER_RUNNERS && get_runner(&c, &r);) {
@@ -183,7 +159,6 @@ void programs_hear_endings(struct node *n, const struct wire_msg *m)
             programs_note_failure(n, c.name, c.node);
         }
     }
-    p->endings_term = m->endings.term;
     for (e->n = 0; e->n < ENDINGS_MAX && endings_decode_next(&all, &c);) {
         e->of[e->n++] = c;
     }
@@ -291,7 +266,7 @@ int programs_status(const struct node *n, struct node_status *s)
     }
     for (unsigned i = 0; i < l->n_runners && is_known; i++) {
         const struct runner_report *r = &l->runners[i].said;
-        struct program_status *row = is_listed(p, r) && !runner_has_lease(r->state) ? row_of(s, r->name) : NULL;
+        struct program_status *row = r->state != RUNNER_LEAVES && !runner_has_lease(r->state) ? row_of(s, r->name) : NULL;
 
         if (row != NULL && r->node != row->node) {
             add_node(&row->standby, r->node);

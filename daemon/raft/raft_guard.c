@@ -92,15 +92,6 @@ static void ensure_rejection(const struct raft_guard *g, struct raft_message *me
     }
 }
 
-/* G21: such an answer from a node of an older release. */
-static bool acknowledges_too_much(const struct raft_guard *g, const struct raft_message *message)
-{
-    const struct raft_append_entries_result *r = &message->append_entries_result;
-
-    return message->type == RAFT_APPEND_ENTRIES_RESULT && r->term == raft_current_term(g->raft) &&
-           r->rejected == 0 && r->last_log_index > raft_last_index(g->raft);
-}
-
 /* G26: a rejection that comes late makes raft probe below what the follower has acknowledged, and from
  * there it sends no entries. So an acknowledgement repeats the highest one, which brings raft back. The
  * rejection cannot be dropped: a follower that was restored from a copy gets its snapshot that way.
@@ -261,7 +252,7 @@ static void on_recv(struct raft_io *io, struct raft_message *message)
 {
     struct raft_guard *g = guard_of(io);
 
-    if (!admit(g, message) || acknowledges_too_much(g, message)) {
+    if (!admit(g, message)) {
         guard_drop(message);
         return;
     }

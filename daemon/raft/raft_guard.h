@@ -48,7 +48,6 @@ struct raft_guard;
 /* An entry that a leader has sent, and that is next in the log. */
 struct raft_arrival
 {
-    uint32_t leader;
     raft_term term; /* the leader's */
     raft_index index;
     bool is_committed;

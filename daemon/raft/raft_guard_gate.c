@@ -33,8 +33,7 @@ static bool may_store(const struct raft_guard *g, const struct raft_message *m, 
                       const struct raft_entry *entry)
 {
     const struct raft_append_entries *a = &m->append_entries;
-    struct raft_arrival arrival = {.leader = (uint32_t)m->server_id,
-                                   .term = a->term,
+    struct raft_arrival arrival = {.term = a->term,
                                    .index = a->prev_log_index + 1 + i,
                                    .is_committed = a->prev_log_index + i < a->leader_commit,
                                    .entry = entry};

@@ -84,7 +84,8 @@ struct transport_hooks
     /* A call back has found the caller there. May be NULL. */
     void (*found)(void *data, uint32_t id, const char *address);
     /* That node does not accept this directory (FLO_IDENTITY). Or it has called back, and reached another
-     * daemon with this identity (FLO_DUPLICATE), or none (FLO_NOTFOUND). May be NULL. */
+     * daemon with this identity (FLO_DUPLICATE), or none (FLO_NOTFOUND). Or its release is too old
+     * (FLO_VERSION), whichever side called. May be NULL. */
     void (*refused)(void *data, uint32_t id, int rc);
 };
 

@@ -101,6 +101,19 @@ static int judge_other_user(const struct conn *conn, const char **reason)
     return FLO_OPENLY;
 }
 
+/* Status names such a member, so the caller has to prove as much as one that is let in. */
+static void note_if_too_old(const struct conn *conn)
+{
+    const struct transport *t = conn->impl->t;
+    const struct hello *h = &conn->hello;
+    const char *reason;
+
+    if (h->version < HANDSHAKE_OLDEST && !handshake_of_guest(h) && h->cluster == t->cluster &&
+        judge_proof(conn, &reason) == FLO_OK && !is_of_other_user(conn) && t->hooks.refused != NULL) {
+        t->hooks.refused(t->hooks.data, h->sender, FLO_VERSION);
+    }
+}
+
 /* The one place where a connection becomes trusted. The hooks remember and log what they are
  * told, so they hear of it only after its certificate or key was checked. */
 static int judge(struct conn *conn, struct verdict *v)
@@ -114,6 +127,7 @@ static int judge(struct conn *conn, struct verdict *v)
     if (to_anybody && h->identity == t->identity) {
         return FLO_BUSY; /* this node, at another of its addresses */
     }
+    note_if_too_old(conn);
     rc = handshake_judge_hello(h, to_anybody ? h->to : t->id, t->cluster, &v->reason);
     if (rc == FLO_OK) {
         rc = judge_proof(conn, &v->reason);
@@ -214,8 +228,9 @@ static void log_refused(const struct conn *conn, int rc, const char *reason)
         log_warn("peer_refused", "peer=%u addr=%s error=%s reason=%s from=%s hint=\"%s\"",
                  h->sender, log_quote(claimed), log_quote(flo_strerror(rc)), log_quote(reason),
                  conn->address,
-                 rc == FLO_OPENLY ? "see 'flotilla cert node'"
-                                  : "compare --members, --cluster and --id of both nodes");
+                 rc == FLO_OPENLY    ? "see 'flotilla cert node'"
+                 : rc == FLO_VERSION ? HANDSHAKE_UPGRADE
+                                     : "compare --members, --cluster and --id of both nodes");
     }
 }
 

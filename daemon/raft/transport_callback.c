@@ -3,9 +3,7 @@
  * asks for that process. Raft needs that direction anyway, so it works wherever a cluster does.
  *
  * The log's address decides. Any other counts only if no second daemon of the member answers. The one in the hello
- * is the caller's own claim: it is tried only if the caller's log has it, and this node may have missed that entry.
- *
- * Older releases name no process, and are let in as they are. */
+ * is the caller's own claim: it is tried only if the caller's log has it, and this node may have missed that entry. */
 #include "daemon/raft/transport_impl.h"
 
 #include <stdio.h>
@@ -59,7 +57,7 @@ static void answered(struct transport_connect *req, struct channel *channel, int
     (void)channel; /* a call back has none */
     if (status == FLO_OK) {
         found(conn, (unsigned)(req - c->calls));
-    } else if (status == FLO_DUPLICATE || status == FLO_PROTOCOL) { /* the latter from an older release */
+    } else if (status == FLO_DUPLICATE) {
         c->has_met_another |= req->identity == conn->hello.identity;
     }
     if (--c->n_pending == 0 && !conn->impl->closing) {

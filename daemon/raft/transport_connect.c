@@ -59,8 +59,13 @@ static int judge_answer(struct conn *conn)
     if (is_question(conn)) {
         return rc;
     }
-    if ((rc == FLO_IDENTITY || rc == FLO_DUPLICATE || rc == FLO_NOTFOUND) && t->hooks.refused != NULL) {
+    if ((rc == FLO_IDENTITY || rc == FLO_DUPLICATE || rc == FLO_NOTFOUND || a.version < HANDSHAKE_OLDEST) &&
+        t->hooks.refused != NULL) {
         t->hooks.refused(t->hooks.data, conn->peer, rc);
+    }
+    if (rc == FLO_VERSION) {
+        log_refused_outgoing(conn, rc, handshake_mismatch(a.version), HANDSHAKE_UPGRADE);
+        return rc;
     }
     if (rc == FLO_DUPLICATE || rc == FLO_NOTFOUND) { /* the hook logs it */
         snprintf(conn->req->why, sizeof conn->req->why, "it does not find this daemon at this node's address");

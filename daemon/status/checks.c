@@ -8,6 +8,7 @@
 #include <time.h>
 
 #include "core/error.h"
+#include "core/handshake.h"
 #include "daemon/status/notices.h"
 #include "daemon/status/sickness.h"
 
@@ -190,10 +191,12 @@ static void check_member(struct checks *c, const struct member_status *m)
     char name[24], text[64 + DB_NAME_MAX];
 
     snprintf(name, sizeof name, "node %" PRIu32, m->id);
-    if (!m->connected && (m->cut_from != 0 || m->ailment != AILMENT_NONE)) {
+    if (!m->connected && !m->is_too_old && (m->cut_from != 0 || m->ailment != AILMENT_NONE)) {
         return; /* it runs, and a sickness says why it does not answer */
     }
-    if (!m->connected) {
+    if (m->is_too_old) {
+        check(c, name, false, '!', "runs a release that is too old", REMEDY(HANDSHAKE_UPGRADE, FIX_LOG, .member = m));
+    } else if (!m->connected) {
         check(c, name, false, '!', "does not answer",
               REMEDY("start it, or check its log", FIX_START, .member = m));
     } else if (m->lame_duck) {
@@ -222,9 +225,7 @@ static void check_room(struct checks *c, const struct member_status *m)
               REMEDY("free some space outside its directory, or end a client that is stuck there",
                      FIX_ROOM, .member = m));
     } else if (m->disk_low && !m->self) {
-        check(c, name, false, '!',
-              m->troubles.is_known ? "has less free space than its min-free"
-                                   : "has less free space than this node's min-free",
+        check(c, name, false, '!', "has less free space than its min-free",
               REMEDY("free some space outside its directory", FIX_ROOM, .member = m));
     }
 }

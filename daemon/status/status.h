@@ -152,7 +152,7 @@ enum shortage {
 /* What a node knows of itself that the others need for their verdict (daemon/members/troubles.h). */
 struct troubles
 {
-    bool is_known; /* false for an older release; the rest is 0 then */
+    bool is_known; /* false until the node has told them; the rest is 0 then */
     uint64_t min_free_bytes;
     bool disk_is_low;
     enum shortage shortage;
@@ -183,10 +183,11 @@ struct member_status
     char version[STATUS_VERSION_BYTES]; /* when it was last connected; "": not known */
     int64_t last_seen_ms; /* UTC; 0: it is connected, or was not seen since this node started */
     bool self, leader, connected; /* connected: the peer link is up */
+    bool is_too_old; /* its release: it runs, and is refused */
     bool lame_duck;
     bool votes;
     bool no_room;         /* it takes no more of raft's log */
-    bool disk_low;        /* of an older release: judged by this node's min-free */
+    bool disk_low;
     bool disk_roomy;      /* enough to be handed leadership */
     uint64_t leader_term; /* of the ready leader that it follows, or is; 0: none */
     enum ailment ailment;
@@ -385,6 +386,7 @@ enum standing {
     STANDING_SECOND_CLUSTER, /* it has founded a cluster, although another one has it as a member */
     STANDING_MISPLACED,      /* the members do not find it at its address: it is a copy, or has moved */
     STANDING_REFUSED,
+    STANDING_TOO_NEW, /* for a member's release, and it has no leader */
     STANDING_NOT_ADDED,
     STANDING_FOUNDING
 };

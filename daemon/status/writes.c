@@ -148,8 +148,7 @@ static void judge_this_node(const struct node_status *s, struct writes_verdict *
 static void judge_with_leader(const struct node_status *s, const struct census *c, struct writes_verdict *v)
 {
     bool is_leader = c->leader->self;
-    bool is_low = c->leader->troubles.is_known ? c->leader->disk_low : !c->leader->disk_roomy;
-    bool is_short = is_leader ? s->disk_low || s->log_is_over : is_low || c->leader->no_room;
+    bool is_short = is_leader ? s->disk_low || s->log_is_over : c->leader->disk_low || c->leader->no_room;
 
     if (c->there >= v->needed && c->with_room < v->needed) {
         say(v, WRITES_FAIL, "Only %u of %u voters answer and have free space, and writes need %u.",

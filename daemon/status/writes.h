@@ -2,8 +2,7 @@
  * page. A pure function of the node's status.
  *
  * A node says only what it can know. Without a majority in reach it cannot tell whether the others
- * are down or it is cut off, so it speaks for itself. Older releases do not report their
- * min-free: it is taken to be this node's, and such an estimate never makes the verdict WRITES_FAIL. */
+ * are down or it is cut off, so it speaks for itself. */
 #ifndef FLOTILLA_WRITES_H
 #define FLOTILLA_WRITES_H
 

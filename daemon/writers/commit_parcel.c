@@ -12,16 +12,12 @@ void lease_parcel_begin(struct lease *l)
     atomic_store(&l->commit.parcel.unwanted, false);
     atomic_store(&l->commit.parcel.bytes, 0);
     l->commit.parcel.is_eager = l->commit.proposal.part.n_parts != 0; /* a part is one record */
-    l->commit.may_be_large = replication_possible(l->node);
 }
 
 uint64_t lease_parcel_offer(struct lease *l)
 {
     const struct settings *s = &l->node->settings;
 
-    if (!l->commit.may_be_large) {
-        return settings_logged_max(s);
-    }
     replica_use_parcel(&l->db->replica, &l->commit.parcel, s->dir);
     return s->max_transaction_bytes != 0 ? s->max_transaction_bytes : UINT64_MAX;
 }

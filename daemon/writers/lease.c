@@ -44,13 +44,12 @@ static bool is_renewed(const struct lease *l)
     return lease_now(l) < l->lock.renewed_until;
 }
 
-/* A leader of the first release ends the lock with each commit. */
 bool lease_is_young(const struct lease *l)
 {
     const struct node *n = l->node;
 
     return (lease_now(l) - l->lock.since < LEASE_MS || is_renewed(l)) && n->view.ready &&
-           !n->refuses && n->view.term == l->lock.term && peers_speak(n->peers, 2);
+           !n->refuses && n->view.term == l->lock.term;
 }
 
 struct turn *lease_next(const struct lease *l)
@@ -94,8 +93,7 @@ enum wire_keep lease_keep(const struct lease *l, bool more_follow)
         return WIRE_KEEP_NOT;
     }
     if (peer_is_far(leader) && trip_ms * 1.1 < WIRE_CLAIM_MS &&
-        l->lock.is_sole && lease_is_sound(l) && !lease_is_wanted(l) && !n->lame_duck &&
-        peers_speak(n->peers, WIRE_EARLY_VERSION)) {
+        l->lock.is_sole && lease_is_sound(l) && !lease_is_wanted(l) && !n->lame_duck) {
         return WIRE_KEEP_RENEWED;
     }
     return more_follow || (lease_goes_on(l) && (trip_ms < LEASE_MS || l->reserved != NULL))
@@ -184,8 +182,7 @@ static void asked(struct peer_request *r, const struct wire_msg *m, int rc)
 }
 
 /* The lock is confirmed, or lost: somebody else has it, or had it since. The leader that granted
- * it says REVOKED then; its FLO_BUSY only means that it gives nobody more time, as it is of an
- * older release. */
+ * it says REVOKED then, so its FLO_BUSY only means that it gives no more time. */
 static void claimed(struct peer_request *r, const struct wire_msg *m, int rc)
 {
     struct lease *l = r->data;
@@ -591,16 +588,6 @@ void lease_db_closed(struct db *db)
 }
 
 /* ---- Questions --------------------------------------------------------------------------- */
-
-bool leases_lock_new(const struct node *n)
-{
-    for (unsigned i = 0; i < n->peers->n; i++) {
-        if (!n->peers->list[i].gone && n->peers->list[i].version == 1) {
-            return false;
-        }
-    }
-    return true;
-}
 
 bool leases_in_use(const struct node *n)
 {

@@ -32,9 +32,6 @@ struct db;
 struct holder;
 struct node;
 
-/* Can a lease outlast the commit of page 1? Not under a leader of the first release. */
-bool leases_lock_new(const struct node *n);
-
 /* ---- Events ---------------------------------------------------------------------------- */
 
 /* A leader is ready, maybe another one; and at each tick. */

@@ -24,13 +24,9 @@ uint64_t lease_fresh_until(const struct lease *l)
     return mandate > l->lock.fresh_until ? mandate : l->lock.fresh_until;
 }
 
-/* A leader of an older release sends no FRESH. A client that must ask twice would never get its lock. */
 bool lease_covers(const struct lease *l, const struct turn *t)
 {
-    const struct peer *leader = l->reserved == t ? peers_find(l->node->peers, l->lock.leader) : NULL;
-
-    return t->since <= lease_fresh_until(l) || t->resumes ||
-           (leader != NULL && leader->version < WIRE_MANDATE_VERSION);
+    return t->since <= lease_fresh_until(l) || t->resumes;
 }
 
 void lease_show_fresh(const struct lease *l)

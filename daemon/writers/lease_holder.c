@@ -57,13 +57,12 @@ void lease_note_holder(struct lease *l, struct holder h)
 /* Until the fence is lent, the lock counts as that of the turn that is next. */
 void lease_tell_holder(struct lease *l)
 {
-    const struct peer *leader = peers_find(l->node->peers, l->lock.leader);
     struct holder h = lease_own_holder(l);
 
     if (h.node == 0 && l->queue != NULL) {
         h = describe(l, l->queue, lease_now(l));
     }
-    if (h.node != 0 && (leader == NULL || leader->version >= WIRE_HOLDER_VERSION)) {
+    if (h.node != 0) {
         struct wire_msg m = holder_message(&h, l->db->name);
 
         peers_send(l->node->peers, l->lock.leader, &m);

@@ -106,7 +106,6 @@ struct lease_commit
     struct txn_builder builder;
     size_t n_in_log;       /* of its records, while raft has committed some and not all */
     struct buf joined;     /* the records of a batch, as one entry of raft's log */
-    bool may_be_large;     /* all members know parcels */
     struct parcel parcel;  /* the worker's, while it collects */
     struct replication *replication;
     uint64_t waits_since;  /* a pending transaction does, for others to join it */

@@ -5,9 +5,7 @@
  *  - it worked: the leader is asked for the lock once more, and counts anew; after the
  *    next part, too, as nobody knows when in this one it stopped, unless it is stuck on its disk
  *  - it did not: nothing is said, and the leader takes the lock back when other nodes want it.
- *    For clients of this node that want it, the lease gives it back itself
- *
- * Failure modes: a leader of an older release gives nobody more time. */
+ *    For clients of this node that want it, the lease gives it back itself */
 #include <stdio.h>
 
 #include "daemon/base/log.h"

@@ -78,8 +78,7 @@ static void lend_run(struct lease *l)
  * before a database's first transaction. */
 static bool may_share(const struct lease *l, const struct turn *t)
 {
-    return t->shares && lease_baton(l) != NULL && l->lock.base.txid > 0 &&
-           peers_speak(l->node->peers, 2);
+    return t->shares && lease_baton(l) != NULL && l->lock.base.txid > 0;
 }
 
 static bool may_join(const struct lease *l, const struct turn *t)

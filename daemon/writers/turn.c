@@ -206,11 +206,7 @@ void turn_keep_for_init(struct turn *t, const struct db *db)
         return;
     }
     l->lock.spent = true; /* page 1 moves the database away from the grant's position */
-    if (leases_lock_new(t->node)) {
-        reserve(t, FOR_INIT);
-    } else {
-        turn_end(t);
-    }
+    reserve(t, FOR_INIT);
 }
 
 uint64_t turn_kept_for_init(const struct turn *t)

@@ -127,6 +127,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_singleton_setup.py \
     tests/cluster/test_s3.py \
     tests/cluster/test_strangers.py \
+    tests/cluster/test_too_old.py \
     tests/cluster/test_hosts.py \
     tests/cluster/test_compatible.py \
     tests/cluster/test_setlk.py \
@@ -200,7 +201,7 @@ tests_cluster_next_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
 tests_cluster_next_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 tests_cluster_later_flotillad_SOURCES = $(upgrade_sources)
 tests_cluster_later_flotillad_CPPFLAGS = $(BASE_CPPFLAGS) \
-    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=17 -DWIRE_OLDEST=17 \
+    -DFLOTILLA_VERSION=\"later\" -DWIRE_VERSION=17 -DHANDSHAKE_OLDEST=17 \
     -DENTRY_FORMAT=8
 tests_cluster_later_flotillad_LDADD = ext/libextension.a $(DAEMON_LIBS)
 

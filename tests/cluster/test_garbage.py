@@ -122,7 +122,7 @@ class TestGarbage(harness.ClusterTest):
     def test_a_handshake_with_the_wrong_cluster_or_identity_is_refused(self):
         node = self.cluster[1]
         for kind in (1, 2, 9):
-            hello = struct.pack("<4sHBBIIQQ", b"FLOH", 1, kind, 0, 2, 1, 12345, 6789)
+            hello = struct.pack("<4sHBBIIQQ", b"FLOH", 15, kind, 0, 2, 1, 12345, 6789)
             said = self.send_until_closed(self.tcp_socket(node.port, "127.0.0.2"),
                                           hello.ljust(128, b"\0"))
             if said:

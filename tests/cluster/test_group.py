@@ -140,6 +140,22 @@ class TestGroup(harness.ClusterTest):
         for n in self.cluster:
             self.assertEqual(self.plain(n).one("SELECT max(n) FROM t"), 400 * len(clients))
 
+    def test_a_member_that_was_never_met_turns_nothing_off(self):
+        """A node restarts while another is away. Its commits still share entries of the log."""
+        node, away = self.cluster.followers()
+        away.kill()
+        node.kill()
+        node.start()
+        self.cluster.make_lead(node)
+        clients = self.writers(6, node)
+        before = node.http("/status")[1]["last_index"]
+        for c in clients:
+            c.send("repeat", "main", "INSERT INTO t SELECT max(n) + 1 FROM t", 50)
+        for c in clients:
+            c.receive(60)
+        self.assertEqual(clients[0].one("SELECT max(n) FROM t"), 300)
+        self.assertLess(node.http("/status")[1]["last_index"] - before, 300)
+
     def writes(self, node, sql):
         try:
             self.client(node, timeout=1.0).sql(sql)

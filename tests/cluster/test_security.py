@@ -767,7 +767,7 @@ class TestUsers(SecureTest):
         """(code, identity) with which node 1 answers a user who claims to be node 2."""
         hash64 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
         hash64.restype = ctypes.c_uint64
-        hello = struct.pack("<4sHBBIIQQ", b"FLOH", 3, kind, 1, 2, 1,
+        hello = struct.pack("<4sHBBIIQQ", b"FLOH", 15, kind, 1, 2, 1,
                             hash64(b"flotilla", ctypes.c_size_t(8)), identity).ljust(192, b"\0")
         done = self.run_as(who, harness.PYTHON, "-c", "import socket, sys; s = socket.create_connection("
                            "('127.0.0.1', int(sys.argv[1]))); s.sendall(sys.stdin.buffer.read()); "

@@ -23,7 +23,7 @@
 static bool hello_is_right(const uint8_t *p)
 {
     uint8_t right[32] = {'F', 'L', 'O', 'H', p[4], p[5], p[6], p[7]};
-    bool speaks_ours = (p[4] != 0 || p[5] != 0) && p[7] <= HANDSHAKE_VERSION;
+    bool speaks_ours = (p[4] >= HANDSHAKE_OLDEST || p[5] != 0) && p[7] <= HANDSHAKE_VERSION;
     bool other = p[8] != OWN || p[9] != 0 || p[10] != 0 || p[11] != 0;
     bool somebody = p[8] != 0 || p[9] != 0 || p[10] != 0 || p[11] != 0;
 
@@ -67,7 +67,7 @@ static void check_answer(const uint8_t *p)
         handshake_encode_answer(&a, out);
         REQUIRE(memcmp(out, p, sizeof out) == 0);
     }
-    REQUIRE((rc == FLO_OK) == (memcmp(p, right, sizeof right) == 0 && p[4] >= 1 &&
+    REQUIRE((rc == FLO_OK) == (memcmp(p, right, sizeof right) == 0 && p[4] >= HANDSHAKE_OLDEST &&
                                p[4] <= HANDSHAKE_VERSION));
     REQUIRE(strcmp(flo_strerror(rc), flo_strerror(-1)) != 0);
 }

@@ -132,12 +132,6 @@ void turn_lock(struct turn *t, struct db *db, const struct wire_msg *m)
     }
 }
 
-bool leases_lock_new(const struct node *n)
-{
-    (void)n;
-    return true;
-}
-
 void turn_cancel_lock(struct turn *t)
 {
     REQUIRE(t->node != NULL);
@@ -164,12 +158,6 @@ bool turn_is_prolonged(const struct turn *t)
 bool turn_is_collecting(const struct turn *t)
 {
     return t->txid != 0;
-}
-
-bool replication_possible(const struct node *n)
-{
-    (void)n;
-    return true;
 }
 
 void turn_commit(struct turn *t, const struct wire_msg *m)

@@ -26,7 +26,7 @@ SIM_WRAP = open close socket connect send recv poll nanosleep usleep \
     fdatasync journal_append journal_snapshot replica_collect replica_replace_commit \
     parcel_sync replica_rehash txn_builder_finish txn_builder_page \
     commit_collected connection_set_changes gate_admits_own record_decode fence_try_lock fence_unlock \
-    raft_guard_apply replica_collect_pending replica_forget_pending replica_settle replication_possible \
+    raft_guard_apply replica_collect_pending replica_forget_pending replica_settle lease_parcel_offer guest_check_begin \
     lstat db_stat openat pwrite journal_begin store_append store_put_snapshot store_truncate
 tests_sim_sim_LDFLAGS = $(AM_LDFLAGS) $(SIM_WRAP:%=-Wl,--wrap=%)
 tests_sim_sim_LDADD = $(DAEMON_LIBS)

@@ -162,8 +162,6 @@ const struct script scripts[] = {
       {RESUME, A}, {EXPECT, A, ANY_RESULT}}},
     {"takeover-at-full-leader",
      {BEGIN(A), {KILL, 2}, {FILL_DISK, 3}, {PASS, 0, 3000}, COMMIT(A, SQLITE_FULL)}},
-    {"guest-parcel-too-big",
-     {{PARCELS}, {KILL, 2}, BEGIN(A), {FAIL, 1, FLO_VERSION, "replication_possible"}, COMMIT(A, SQLITE_TOOBIG)}},
     {"guest-cannot-settle", {{KILL, 2}, {FAIL, A, FLO_IO, "replica_settle"}, WRITE(A), WRITE(B)}},
     {"beside-cannot-collect",
      {BEGIN(A), {PAUSE, 2}, {FAIL, A, FLO_IO, "replica_collect"}, GO(A, write_commit), UNTIL("replica_collect fails"),
@@ -181,7 +179,7 @@ const struct script scripts[] = {
      {SHARE(A), SHARE(B), IN_STATEMENT_A, {PAUSE, A}, GO(B, write_statement), {PASS, 0, 5},
       {FAIL, 1, FLO_CORRUPT, "record_decode"}, {RESUME, A}, {EXPECT, A, SQLITE_OK}, {EXPECT, B, SQLITE_OK}}},
     {"leader-refuses-second-fragment",
-     {{PARCELS}, BEGIN(A), {FAIL, 2, FLO_VERSION, "replication_possible"},
+     {{PARCELS}, BEGIN(A), {FAIL, 2, FLO_IO, "lease_parcel_offer"},
       {FAIL, 1, FLO_BUSY, "gate_admits_own", .skip = 1}, COMMIT(A, SQLITE_OK)}},
     {"leader-cannot-append-drop",
      {DO(A, side_write, SQLITE_OK), {FAIL, 1, FLO_NOMEM, "raft_guard_apply"}, DO(C, side_drop, SQLITE_ERROR),
@@ -239,7 +237,7 @@ const struct script scripts[] = {
       {RESUME, A}, UNTIL("client 2.0 unlocks the fence"), {PAUSE, A}, {PASS, 0, 15}, {RESUME, A},
       {EXPECT, A, ANY_RESULT}, {EXPECT, B, ANY_RESULT}}},
     {"proposal-outlasts-daemon",
-     {{PARCELS}, {UNASKED, 2, 1}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
+     {{PARCELS}, {UNASKED, 2}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
       UNTIL("client 2.0 sends as a guest PARCEL"), {INTERRUPT, A}, {EXPECT, A, ANY_RESULT}, {PASS, 0, 3000}}},
 
     /* ---- Reads and tokens of a dropped database ---- */

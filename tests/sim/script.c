@@ -8,9 +8,9 @@
 #include "core/error.h"
 #include "core/replica.h"
 #include "daemon/db/gate.h"
-#include "daemon/db/parcel_replicate.h"
-#include "daemon/members/peers.h"
+#include "daemon/leader/guest_check.h"
 #include "daemon/raft/raft_guard.h"
+#include "daemon/writers/lease_impl.h"
 
 #define PATIENCE_US 60000000 /* for one step */
 #define PAUSE_US 1000        /* a paused process's events are put off by so much at a time */
@@ -112,15 +112,22 @@ WRAP(bool, connection_set_changes, sqlite3 *db, sqlite3_int64 changes, sqlite3_i
     return script_failure("connection_set_changes") == 0 && __real_connection_set_changes(db, changes, total);
 }
 
-WRAP(bool, gate_admits_own, const struct node *n, uint32_t from, const struct record *rec)
+WRAP(bool, gate_admits_own, const struct node *n, const struct record *rec)
 {
-    return script_failure("gate_admits_own") == 0 && __real_gate_admits_own(n, from, rec);
+    return script_failure("gate_admits_own") == 0 && __real_gate_admits_own(n, rec);
 }
 
-/* It is false while a member runs a release without parcels. */
-WRAP(bool, replication_possible, const struct node *n)
+/* A transaction that is offered no parcel goes into the log in fragments. */
+WRAP(uint64_t, lease_parcel_offer, struct lease *l)
 {
-    return script_failure("replication_possible") == 0 && __real_replication_possible(n);
+    return script_failure("lease_parcel_offer") == 0 ? __real_lease_parcel_offer(l) : UINT64_MAX;
+}
+
+/* As for a guest whose daemon drains, or has lost its link: the leader does not ask that daemon. */
+WRAP(void, guest_check_begin, struct guest_check *c, struct node *n, uint32_t guest, uint32_t member,
+     const struct wire_msg *lock)
+{
+    __real_guest_check_begin(c, n, guest, member == sim.unasked ? 0 : member, lock);
 }
 
 /* ---- Steps --------------------------------------------------------------------------------- */
@@ -226,7 +233,7 @@ static void take(const struct step *s)
         case FILL_DISK: nodes[node].full_disk = true; break;
         case EMPTY: empty_file(node, s->text); break;
         case LIMIT: nodes[node].node->settings.max_transaction_bytes = (uint64_t)s->value; break;
-        case UNASKED: peers_find(nodes[s->value - 1].node->peers, (uint32_t)s->who)->version = WIRE_COPIES_VERSION - 1; break;
+        case UNASKED: sim.unasked = (uint32_t)s->who; break;
         case DISTANCE: sim.distance_us = 1000 * (uint64_t)s->value; break;
         case PARCELS: sim.cut_early = 1000; break;
         case END: break;

@@ -33,7 +33,7 @@ enum verb {
     FILL_DISK, /* it reports no free space */
     EMPTY,     /* its file `text` loses all content */
     LIMIT,     /* max-transaction is `value` bytes */
-    UNASKED,   /* node `value` does not ask it about its guests, as if it were an older release */
+    UNASKED,   /* the leader does not ask it about its guests */
     DISTANCE,  /* `value` ms between any two nodes */
     PARCELS    /* each transaction that has the lock alone becomes a parcel */
 };

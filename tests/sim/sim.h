@@ -166,6 +166,7 @@ struct sim
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
     uint64_t distance_us; /* between any two nodes, one way */
+    uint32_t unasked;     /* the node that a script's UNASKED names */
     unsigned cut_early;   /* transactions per thousand that get small records: parcels.c */
     /* the daemons' settings */
     uint32_t commit_timeout_ms, snapshot_bytes, close_after_ms;

@@ -66,7 +66,7 @@ static struct past_step *add_step(struct past *p, const struct buf *records, uin
     s->is_moment = s->is_drop = false;
     buf_init(&s->entry, SIZE_MAX);
     buf_init(&s->parcel, SIZE_MAX);
-    entry_head(records->data, records->len, n_records, ENTRY_FORMAT_PATHS, head);
+    entry_head(records->data, records->len, n_records, ENTRY_FORMAT_TIME - 1, head);
     OK(buf_append(&s->entry, head, sizeof head));
     OK(buf_append(&s->entry, records->data, records->len));
     p->n++;

@@ -124,7 +124,7 @@ static void test_members_without_room(void **state)
 {
     (void)state;
     s.members[1].disk_low = true;
-    expect("node 2 has less free space than this node's min-free; free some space outside its "
+    expect("node 2 has less free space than its min-free; free some space outside its "
            "directory\n");
     s.members[1].no_room = true;
     expect("node 2 has no room for more writes, and falls behind; free some space outside its "

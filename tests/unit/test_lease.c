@@ -748,22 +748,6 @@ static void a_lock_that_lingers_past_its_time_is_confirmed_first(void **state)
     }
 }
 
-static void an_older_leader_cannot_confirm_it_and_is_not_asked(void **state)
-{
-    struct peers *p = w.f->n->peers;
-
-    (void)state;
-    p->n = 1;
-    p->list[0] = (struct peer){.id = w.f->n->settings.id, .version = WIRE_MANDATE_VERSION - 1};
-    w.fresh_ms = 0;
-    ask(0, PATIENT_MS);
-    grant();
-    release(0, 50);
-    pass(10);
-    ask(0, PATIENT_MS);
-    assert_int_equal(w.answers[0], FLO_OK);
-}
-
 static void on_commit(struct turn *t, int rc, uint64_t txid)
 {
     (void)txid;
@@ -834,14 +818,11 @@ static void a_renewal_ends_with_its_term(void **state)
     assert_false(has_lock());
 }
 
-static void nothing_is_renewed_beside_an_older_release_or_a_waiting_node(void **state)
+static void nothing_is_renewed_beside_a_waiting_node(void **state)
 {
     struct lease *l = write_alone_from_afar();
 
     (void)state;
-    w.f->n->peers->list[0].version = WIRE_EARLY_VERSION - 1;
-    assert_int_equal(lease_keep(l, false), WIRE_KEEP_NOT);
-    w.f->n->peers->list[0].version = WIRE_VERSION;
     leases_wanted(w.f->n, TERM, w.number, false);
     pass(1000);
     assert_int_equal(lease_keep(l, false), WIRE_KEEP_NOT);
@@ -898,9 +879,8 @@ int main(void)
         T(a_renewal_ends_with_its_term),
         T(a_delayed_grant_is_only_for_those_who_came_in_its_time),
         T(a_lock_that_lingers_past_its_time_is_confirmed_first),
-        T(an_older_leader_cannot_confirm_it_and_is_not_asked),
         T(a_late_transaction_is_lost_only_under_the_leases_own_grant),
-        T(nothing_is_renewed_beside_an_older_release_or_a_waiting_node),
+        T(nothing_is_renewed_beside_a_waiting_node),
         T(no_more_is_in_flight_than_fits_into_one_batch),
         T(what_the_leader_refuses_is_not_applied),
         T(the_beginning_of_what_is_given_up_is_applied),

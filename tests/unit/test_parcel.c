@@ -440,7 +440,7 @@ static void test_record(void **state)
 
     (void)state;
     parcel_path(a, "app", COMMIT_ID, path);
-    assert_int_equal(entry_wrap(t.records[0].data, n, 1, ENTRY_FORMAT_PARCEL, &entry, &entry_n),
+    assert_int_equal(entry_wrap(t.records[0].data, n, 1, ENTRY_FORMAT_FLOOR, &entry, &entry_n),
                      FLO_OK);
     assert_int_equal(entry_open(entry, entry_n, &c), FLO_OK);
     assert_int_equal(entry_next(&c, &bytes, &record_n), FLO_OK);

@@ -543,21 +543,11 @@ static void installing_peer_is_spared_announcements(void **state)
 /* G21: raft rejects a stale message by its previous index, and 0 would mean success. */
 static void stale_messages_acknowledge_nothing(void **state)
 {
-    struct raft_message answer = {.type = RAFT_APPEND_ENTRIES_RESULT, .server_id = 2};
-
     (void)state;
     fake.raft.current_term = 9;
     receive_install(100);
     assert_int_equal(fake.received, RAFT_APPEND_ENTRIES);
     assert_int_not_equal(fake.received_prev, 0);
-
-    answer.server_address = "b:1";
-    answer.append_entries_result = (struct raft_append_entries_result){.term = 9, .last_log_index = 1};
-    fake.recv(&fake.io, &answer);
-    assert_int_equal(fake.n_received, 1);
-    answer.append_entries_result.term = 10;
-    fake.recv(&fake.io, &answer);
-    assert_int_equal(fake.n_received, 2);
 }
 
 /* In place of libraft's, whose record of the followers is private. */

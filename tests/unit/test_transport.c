@@ -719,7 +719,9 @@ static void strange_answers(void **state)
     answer_with("HTTP/1.1 400 Bad", 16, FLO_PROTOCOL);
     answer[4] = HANDSHAKE_VERSION + 1;
     answer_with(answer, ANSWER, FLO_VERSION);
-    answer[4] = 1;
+    answer[4] = HANDSHAKE_OLDEST - 1;
+    answer_with(answer, ANSWER, FLO_VERSION);
+    answer[4] = HANDSHAKE_OLDEST;
     answer[6] = 99;
     answer_with(answer, ANSWER, FLO_PROTOCOL);
     answer[6] = FLO_VERSION;

@@ -452,7 +452,7 @@ static void record_large_parcel(void)
         }
     }
     OK(txn_builder_finish(&b, 1));
-    entry_head(b.records->data, b.records->len, 1, ENTRY_FORMAT_PATHS, entry);
+    entry_head(b.records->data, b.records->len, 1, ENTRY_FORMAT_TIME - 1, entry);
     memcpy(entry + ENTRY_HEADER, b.records->data, b.records->len);
     recorder_entry(&node.recorder, &(struct log_entry){3, past->steps[0].life, PAST_BEGIN_US, 0, false},
                    entry, ENTRY_HEADER + b.records->len);
