@@ -14,7 +14,7 @@
 #include "daemon/config/config.h"
 #include "daemon/db/catalog.h"
 #include "daemon/fsm.h"
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "daemon/members/identity.h"
 #include "daemon/survivor.h"
 

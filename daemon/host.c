@@ -41,7 +41,7 @@
 #include "daemon/members/encryption.h"
 #include "daemon/members/identity.h"
 #include "daemon/members/revocation.h"
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "daemon/recover_db.h"
 
 #define TICK_MS 20

@@ -50,10 +50,10 @@ daemon_libdaemon_a_SOURCES = \
     daemon/base/user.c daemon/base/user.h \
     daemon/base/watchdog.c daemon/base/watchdog.h \
     daemon/base/worker.c daemon/base/worker.h \
-    daemon/journal/begin.c daemon/journal/begin.h \
+    daemon/raft/begin.c daemon/raft/begin.h \
     daemon/journal/configuration.c daemon/journal/configuration.h \
-    daemon/journal/format1.c daemon/journal/format1.h \
-    daemon/journal/format1_bytes.c daemon/journal/format1_impl.h \
+    daemon/migrate/format1.c daemon/migrate/format1.h \
+    daemon/migrate/format1_bytes.c daemon/migrate/format1_impl.h \
     daemon/journal/journal.c daemon/journal/journal.h \
     daemon/journal/journal_bytes.c daemon/journal/journal_bytes.h \
     daemon/journal/journal_impl.h daemon/journal/journal_load.c \

@@ -31,7 +31,7 @@
 #include "core/plain_text.h"
 #include "daemon/base/node.h"
 #include "daemon/fsm.h"
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "daemon/journal/configuration.h"
 #include "daemon/survivor.h"
 

@@ -11,7 +11,7 @@
 #include "daemon/db/tree.h"
 #include "daemon/fsm.h"
 #include "daemon/host.h"
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "daemon/members/identity.h"
 
 #define LISTED_MAX 20 /* with more databases, the complete ones are only counted */

@@ -5,6 +5,7 @@
  *   status/   what is healthy: pure rules over plain data
  *   base/     links, settings, certificates, local users, budgets, log, workers, watchdog; this file
  *   journal/  raft's log, term, vote and snapshots on the disk
+ *   migrate/  raft's files of the first release, read once
  *   raft/     libraft, its guards, and the connections between nodes
  *   members/  who they are, their health, and requests to them and to the leader
  *   db/       the catalog, replicas, large transactions, resync, who counts for a commit, checkpoints, adoption

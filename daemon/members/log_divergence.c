@@ -14,7 +14,7 @@
 #include "daemon/base/disk_probe.h"
 #include "daemon/base/log.h"
 #include "daemon/base/node.h"
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "daemon/members/read_index.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/raft_guard.h"

@@ -7,7 +7,7 @@
 
 #include <raft.h>
 
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "daemon/raft/store.h"
 #include "daemon/raft/streams.h"
 

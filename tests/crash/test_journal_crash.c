@@ -40,7 +40,7 @@
 #include <cmocka.h>
 
 #include "core/error.h"
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "tests/unit/journal_model.h"
 
 #define SECTOR 512

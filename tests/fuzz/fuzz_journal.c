@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
-#include "daemon/journal/format1_impl.h"
+#include "daemon/migrate/format1_impl.h"
 #include "tests/fuzz/fuzz.h"
 
 #define SALT 77

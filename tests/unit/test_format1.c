@@ -23,8 +23,8 @@
 
 #include "core/buf.h"
 #include "core/error.h"
-#include "daemon/journal/begin.h"
-#include "daemon/journal/format1_impl.h"
+#include "daemon/raft/begin.h"
+#include "daemon/migrate/format1_impl.h"
 #include "tests/unit/seed.h"
 
 #define LOG_MAX 2000

@@ -15,7 +15,7 @@
 #include <cmocka.h>
 
 #include "core/error.h"
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 #include "tests/unit/journal_model.h"
 #include "tests/unit/seed.h"
 

@@ -3,7 +3,7 @@
 #ifndef FLOTILLA_BEGIN_H
 #define FLOTILLA_BEGIN_H
 
-#include "daemon/journal/format1.h"
+#include "daemon/migrate/format1.h"
 #include "daemon/journal/journal.h"
 
 /* dir: raft/ in the node's directory. first: of a new cluster; NULL: the log comes from a

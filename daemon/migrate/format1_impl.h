@@ -2,7 +2,7 @@
 #ifndef FLOTILLA_FORMAT1_IMPL_H
 #define FLOTILLA_FORMAT1_IMPL_H
 
-#include "daemon/journal/format1.h"
+#include "daemon/migrate/format1.h"
 
 /* The version in metadata1 when the journal has taken its place. */
 #define FORMAT1_GONE UINT64_MAX

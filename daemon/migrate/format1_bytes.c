@@ -3,7 +3,7 @@
 
 #include "core/error.h"
 #include "daemon/journal/configuration.h"
-#include "daemon/journal/format1_impl.h"
+#include "daemon/migrate/format1_impl.h"
 
 #define SEGMENT_HEAD 8
 #define BATCH_HEAD 16 /* two checksums and the count */

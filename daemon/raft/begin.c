@@ -3,7 +3,7 @@
  * The old files are closed to older releases before the journal is there, and deleted after
  * that: a node that is killed at any point starts from one of the two, which are the same
  * until then. */
-#include "daemon/journal/begin.h"
+#include "daemon/raft/begin.h"
 
 #include <errno.h>
 #include <fcntl.h>

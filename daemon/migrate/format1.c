@@ -14,7 +14,7 @@
  *   a batch that is not whole, and nothing behind it        cut off
  *
  * Everything else is damage, and named. */
-#include "daemon/journal/format1.h"
+#include "daemon/migrate/format1.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -27,7 +27,7 @@
 #include <unistd.h>
 
 #include "core/error.h"
-#include "daemon/journal/format1_impl.h"
+#include "daemon/migrate/format1_impl.h"
 
 #define FILE_MAX (1u << 30)
 
