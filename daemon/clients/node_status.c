@@ -79,7 +79,6 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
     raft_index match;
 
     m->connected = p->link != NULL;
-    m->is_too_old = peer_is_too_old(p, uv_now(n->loop));
     m->last_seen_ms = m->connected ? 0 : p->last_seen_ms;
     memcpy(m->version, p->program, sizeof m->version);
     m->encrypted = encryption_with(n, p->id);
@@ -253,6 +252,9 @@ int node_status_get(struct node *n, struct node_status *s)
     s->no_room = !upkeep_takes_entries(n->upkeep);
     s->lack = n->lack;
     s->standing = standing_of(n, s->standing_text, sizeof s->standing_text);
+    if (s->standing != STANDING_TOO_NEW && standing_too_old(n) != 0) {
+        snprintf(s->notices[NOTICE_MEMBER_TOO_OLD], STATUS_ERROR_BYTES, "node %u", standing_too_old(n));
+    }
     s->resync = n->resync_stats;
     s->counters = n->counters;
     if (n->kv != NULL) {

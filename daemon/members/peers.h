@@ -149,11 +149,6 @@ static inline bool peer_is_far(const struct peer *p)
     return p != NULL && p->n_far >= PEER_FAR_TRIPS;
 }
 
-static inline bool peer_is_too_old(const struct peer *p, uint64_t now)
-{
-    return p->link == NULL && now < p->too_old_until;
-}
-
 /* True if the peer is connected and stores what it is sent. */
 static inline bool peer_takes_part(const struct peer *p)
 {

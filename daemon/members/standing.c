@@ -31,6 +31,16 @@ bool standing_may_write(const struct node *n)
     return n->refusals.former_peer == 0 && !(n->refusals.is_copy && members_are_relocated(n->members));
 }
 
+uint32_t standing_too_old(const struct node *n)
+{
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
+        if (p->link == NULL && uv_now(n->loop) < p->too_old_until) {
+            return p->id;
+        }
+    }
+    return 0;
+}
+
 enum standing standing_of(const struct node *n, char *text, size_t size)
 {
     char missing[300];
@@ -53,11 +63,9 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
                  n->settings.id, manual_page("troubleshooting.md"));
         return STANDING_REFUSED;
     }
-    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n && n->view.id == 0; p++) {
-        if (peer_is_too_old(p, uv_now(n->loop))) {
-            snprintf(text, size, "node %u runs a release that is too old: " HANDSHAKE_UPGRADE, p->id);
-            return STANDING_TOO_NEW;
-        }
+    if (n->view.id == 0 && standing_too_old(n) != 0) {
+        snprintf(text, size, "node %u runs a release that is too old: " HANDSHAKE_UPGRADE, standing_too_old(n));
+        return STANDING_TOO_NEW;
     }
     if (n->view.id == 0 && n->settings.join && !members_formed(n->members)) {
         snprintf(text, size, "waiting to be added: flotilla member add %u=%.100s", n->settings.id, node_address(n));

@@ -12,6 +12,9 @@
 /* False if this daemon must take no writes even as a leader, because the true cluster is another one. */
 bool standing_may_write(const struct node *n);
 
+/* A member that was lately refused because its release is too old; 0: none. */
+uint32_t standing_too_old(const struct node *n);
+
 /* Writes the cause and the remedy into text, or "" for STANDING_MEMBER. */
 enum standing standing_of(const struct node *n, char *text, size_t size);
 

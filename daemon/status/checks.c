@@ -8,7 +8,6 @@
 #include <time.h>
 
 #include "core/error.h"
-#include "core/handshake.h"
 #include "daemon/status/notices.h"
 #include "daemon/status/sickness.h"
 
@@ -191,12 +190,10 @@ static void check_member(struct checks *c, const struct member_status *m)
     char name[24], text[64 + DB_NAME_MAX];
 
     snprintf(name, sizeof name, "node %" PRIu32, m->id);
-    if (!m->connected && !m->is_too_old && (m->cut_from != 0 || m->ailment != AILMENT_NONE)) {
+    if (!m->connected && (m->cut_from != 0 || m->ailment != AILMENT_NONE)) {
         return; /* it runs, and a sickness says why it does not answer */
     }
-    if (m->is_too_old) {
-        check(c, name, false, '!', "runs a release that is too old", REMEDY(HANDSHAKE_UPGRADE, FIX_LOG, .member = m));
-    } else if (!m->connected) {
+    if (!m->connected) {
         check(c, name, false, '!', "does not answer",
               REMEDY("start it, or check its log", FIX_START, .member = m));
     } else if (m->lame_duck) {

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "core/handshake.h"
+
 static const struct
 {
     const char *cause, *why, *remedy;
@@ -19,7 +21,8 @@ static const struct
     [NOTICE_ARCHIVE_UNWRITABLE] = {"archive_unwritable", "could not write the archive as leader",
                                    "check its keys, mounts and network before it is elected"},
     [NOTICE_DNS] = {"dns", "has trouble with DNS",
-                    "check that name, and the name servers in this machine's /etc/resolv.conf"}};
+                    "check that name, and the name servers in this machine's /etc/resolv.conf"},
+    [NOTICE_MEMBER_TOO_OLD] = {"member_too_old", "refuses a member whose release is too old", HANDSHAKE_UPGRADE}};
 
 void notice_set(struct node_status *s, enum notice kind, const char *detail)
 {

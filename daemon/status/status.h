@@ -183,7 +183,6 @@ struct member_status
     char version[STATUS_VERSION_BYTES]; /* when it was last connected; "": not known */
     int64_t last_seen_ms; /* UTC; 0: it is connected, or was not seen since this node started */
     bool self, leader, connected; /* connected: the peer link is up */
-    bool is_too_old; /* its release: it runs, and is refused */
     bool lame_duck;
     bool votes;
     bool no_room;         /* it takes no more of raft's log */
@@ -412,6 +411,7 @@ enum notice {
     NOTICE_ARCHIVE_ABSENT,
     NOTICE_ARCHIVE_UNWRITABLE,
     NOTICE_DNS,
+    NOTICE_MEMBER_TOO_OLD,
     NOTICES
 };
 
