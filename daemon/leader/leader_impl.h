@@ -145,6 +145,10 @@ void takeover_forget(struct leader *l, uint32_t id);
  * that. */
 void leader_bring_parcel(struct leader *l, const struct offer *o);
 
+/* The lock is being granted, which ends the proposals whose parcels are still on their way.
+ * A claim keeps the grant's number, so that number alone would not stop them. */
+void leader_void_parcels(struct leader *l, const char *db);
+
 /* That PROPOSE is refused as busy, if no majority has its parcel yet. */
 void leader_cancel_parcel(struct leader *l, uint32_t from, uint64_t request);
 void leader_parcels_tick(struct leader *l);

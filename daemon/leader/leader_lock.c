@@ -156,6 +156,7 @@ static void granted(struct lockq *q, const struct lock_waiter *w)
     uint64_t txid = w->txid;
     size_t room = SIZE_MAX;
 
+    leader_void_parcels(db->node->leader, db->name);
     if (q->undecided) {
         db->successor_txid = txid;
         db->node->counters.early_grants++;

@@ -2,7 +2,8 @@
  * parcel, brings it to the others, and only then looks at the proposal that names it.
  *
  * Failure modes: leadership is lost, or the guest's lock: the proposal is refused when its turn
- * comes. No majority takes the parcel: it is refused, and the parcel thrown away. */
+ * comes. The guest loses its link and claims the lock again: the proposal is void unless it is sent
+ * again. No majority takes the parcel: it is refused, and the parcel thrown away. */
 #include "daemon/leader/leader_impl.h"
 
 #include <stdlib.h>
@@ -20,6 +21,7 @@ struct relay
     struct leader *leader;
     struct offer offer; /* its record has no images */
     struct replication *replication;
+    bool is_void;
     uint8_t bytes[]; /* the record */
 };
 
@@ -63,13 +65,22 @@ static void brought(void *data, int rc)
         link = &(*link)->next;
     }
     *link = r->next;
-    if (rc == FLO_OK) {
+    if (rc == FLO_OK && r->is_void) {
+        leader_reply(r->leader, o->from, o->request, FLO_LOST, 0, "");
+    } else if (rc == FLO_OK) {
         leader_take_offer(r->leader, o);
     } else {
         parcels_drop(r->leader->node->parcels, o->first.db, o->first.commit_id);
         leader_reply(r->leader, o->from, o->request, rc, 0, "");
     }
     free(r);
+}
+
+void leader_void_parcels(struct leader *l, const char *db)
+{
+    for (struct relay *r = l->relays; r != NULL; r = r->next) {
+        r->is_void = r->is_void || strcmp(r->offer.first.db, db) == 0;
+    }
 }
 
 void leader_cancel_parcel(struct leader *l, uint32_t from, uint64_t request)
@@ -97,6 +108,7 @@ void leader_bring_parcel(struct leader *l, const struct offer *o)
         r->offer.request = o->request;
         r->offer.term = o->term;
         r->offer.grant = o->grant;
+        r->is_void = false;
         return;
     }
     r = malloc(sizeof *r + o->records.len);
