@@ -102,7 +102,7 @@ static int fill_peer(struct node *n, const struct peer *p, const struct node_sta
         m->reports_lack = true;
         m->troubles = p->troubles;
         m->rollback = p->extent.rollback;
-        m->disk_low = p->troubles.is_known ? p->troubles.disk_is_low : p->free_bytes < n->settings.min_free_bytes;
+        m->disk_low = p->troubles.disk_is_low;
         m->disk_roomy = disk_is_roomy(p->free_bytes, peer_min_free_bytes(p, &n->settings));
         m->leader_term = p->leader_term;
     }
@@ -252,6 +252,9 @@ int node_status_get(struct node *n, struct node_status *s)
     s->no_room = !upkeep_takes_entries(n->upkeep);
     s->lack = n->lack;
     s->standing = standing_of(n, s->standing_text, sizeof s->standing_text);
+    if (s->standing != STANDING_TOO_NEW && standing_too_old(n) != 0) {
+        snprintf(s->notices[NOTICE_MEMBER_TOO_OLD], STATUS_ERROR_BYTES, "node %u", standing_too_old(n));
+    }
     s->resync = n->resync_stats;
     s->counters = n->counters;
     if (n->kv != NULL) {

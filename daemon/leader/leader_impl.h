@@ -145,8 +145,8 @@ void takeover_forget(struct leader *l, uint32_t id);
  * that. */
 void leader_bring_parcel(struct leader *l, const struct offer *o);
 
-/* The lock is being granted, which tells an older release's guest that its earlier proposals will never
- * commit. A claim keeps the grant's number, so that number alone would not stop them. */
+/* The lock is being granted, which ends the proposals whose parcels are still on their way.
+ * A claim keeps the grant's number, so that number alone would not stop them. */
 void leader_void_parcels(struct leader *l, const char *db);
 
 /* That PROPOSE is refused as busy, if no majority has its parcel yet. */

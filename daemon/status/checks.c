@@ -222,9 +222,7 @@ static void check_room(struct checks *c, const struct member_status *m)
               REMEDY("free some space outside its directory, or end a client that is stuck there",
                      FIX_ROOM, .member = m));
     } else if (m->disk_low && !m->self) {
-        check(c, name, false, '!',
-              m->troubles.is_known ? "has less free space than its min-free"
-                                   : "has less free space than this node's min-free",
+        check(c, name, false, '!', "has less free space than its min-free",
               REMEDY("free some space outside its directory", FIX_ROOM, .member = m));
     }
 }
