@@ -143,7 +143,7 @@ static void note_features(struct client *c, const char *text)
 static int await_features(struct client *c)
 {
     struct wire_msg m;
-    int rc = client_receive(c, 0, &m, client_now() + CLIENT_GRACE_MS);
+    int rc = client_receive(c, 0, &m, uptime_ms() + CLIENT_GRACE_MS);
 
     if (rc != FLO_OK && rc != FLO_TIMEOUT) {
         return rc;
@@ -238,7 +238,7 @@ static int drop_answer(struct client *c, const struct wire_msg *m)
     if (m->type == MSG_LAME_DUCK) {
         c->lame_duck = m->lame_duck.on != 0;
     }
-    if (m->type == MSG_RESULT && m->request == 0 && m->result.txid >= WIRE_SHARES) {
+    if (m->type == MSG_RESULT && m->request == 0 && m->result.txid == WIRE_FEATURES_TXID) {
         note_features(c, m->result.text);
     }
     if (m->type != MSG_GRANT) {

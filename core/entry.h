@@ -97,7 +97,6 @@
 #define RECORD_BYTES_TARGET (1u << 20)
 
 #define ENTRY_FORMAT_TIME 4
-#define ENTRY_FORMAT_SETTINGS 6
 #define ENTRY_FORMAT_FLOOR 6 /* every release that the handshake lets in reads it */
 #define ENTRY_FORMAT_JOINT 7
 

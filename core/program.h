@@ -77,13 +77,6 @@ static inline bool runner_has_lease(enum runner_state state)
     return state >= RUNNER_STARTS;
 }
 
-/* Release 0.4.0 knows no checks. RUNNER_STOPS is its only state in which a holder neither gets traffic
- * nor is replaced. */
-static inline enum runner_state runner_state_for_older(enum runner_state state)
-{
-    return state > RUNNER_STOPS ? RUNNER_STOPS : state;
-}
-
 /* With or without PROGRAM_OF_LEADER. */
 bool program_name_valid(const char *name);
 bool program_follows_leader(const char *name);

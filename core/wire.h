@@ -76,7 +76,7 @@ struct wire_blob
  * page_size 512..65536; auto_vacuum 0..2; encoding 1..3 as in SQLite's header.
  * Answer: RESULT; FLO_EXISTS when it has pages already, FLO_LOST when another has the write lock.
  *
- * A daemon that says WIRE_LOCKS_NEW (see SHARE) grants the lock before that, at txid 0. The holder
+ * A daemon grants the lock before that, at txid 0. The holder
  * unlocks the fence and sends INIT in place of RELEASE: the lock is kept for its next LOCK, even while
  * the daemon drains. */
 #define WIRE_INIT(F) \
@@ -101,10 +101,8 @@ struct wire_blob
 #define WIRE_UPKEEP (UINT64_MAX - 1)
 
 /* The client has given up because others held the lock; or, if it polls, it is going to ask again. Answer:
- * RESULT, whose text names the holder. A daemon that understands this has WIRE_HOLDERS in the text of the RESULT
- * behind its WELCOME (see SHARE). */
+ * RESULT, whose text names the holder. */
 #define WIRE_REFUSED(F) F(str, db) F(u8, polls)
-#define WIRE_HOLDERS "holders"
 #define WIRE_LOCK_IS_HELD "another transaction holds the write lock" /* begins such a text */
 
 /* grant names this grant on this node; the holder takes the write fence and
@@ -133,7 +131,7 @@ struct wire_blob
 
 /* As COMMIT, for one part of a joint commit (ext/joint.h). joint: random, and the same in all n_parts.
  * wait_ms: how much longer than usual the other parts may take. Once all members read joint entries, a daemon has
- * WIRE_JOINS in the text of the RESULT behind its WELCOME (see SHARE). RELEASE ends the wait for the other parts. */
+ * WIRE_JOINS among its features. RELEASE ends the wait for the other parts. */
 #define WIRE_PART(F) F(u64, joint) F(u32, n_parts) F(u32, wait_ms)
 #define WIRE_COMMIT_PART(F) WIRE_COMMIT(F) WIRE_PART(F)
 #define WIRE_JOINS "joins"
@@ -147,11 +145,14 @@ struct wire_blob
 /* As LOCK, from a client that may write behind transactions which are not committed yet. If
  * the baton is open then (core/fence.h), the grant is good for all who know it, as often as
  * they like, until it is closed, gets another number or its time is up; there is no RELEASE. Otherwise the
- * GRANT works as for LOCK. A daemon that understands this says so behind its WELCOME:
- * RESULT, request 0, txid WIRE_SHARES or more. */
+ * GRANT works as for LOCK. */
 #define WIRE_SHARE(F) F(str, db) F(u32, timeout_ms) F(u8, fresh)
-#define WIRE_SHARES 1
-#define WIRE_LOCKS_NEW 2
+
+/* Behind its WELCOME a daemon names its features, in a RESULT with request 0 and this txid. The previous
+ * release's extension does without those that are not named. */
+#define WIRE_FEATURES_TXID 2
+#define WIRE_HOLDERS "holders" /* no daemon before the previous release has it */
+#define WIRE_FEATURES "checkpoint leases " WIRE_HOLDERS
 
 /* In the text of that RESULT: the node's setting `pipeline` is on. When that has changed, the RESULT
  * is sent again, before the client's next request is handled. */
@@ -171,7 +172,6 @@ struct wire_blob
  * applied all that was committed when the question was asked (raft
  * dissertation, section 6.4). Answer: RESULT. */
 #define WIRE_READ(F) F(str, db) F(u32, timeout_ms)
-#define WIRE_READ_NOTHING "flotilla-run" /* unless this database exists: only confirm leadership */
 
 /* Was this commit committed? Answer: RESULT: FLO_OK yes, FLO_NOTFOUND
  * certainly not, FLO_UNKNOWN cannot tell yet; or, with txid 0, any more. The text is
@@ -225,14 +225,12 @@ struct wire_blob
 #define WIRE_CHANGES_ARE(F) F(u32, code) F(u64, to) F(blob, bytes)
 
 /* Copy the WAL into the database file. Answer: RESULT; FLO_BUSY: a reader is in the way of some
- * of it. timeout_ms is for a replica that is not open. A daemon that understands this has
- * WIRE_CHECKPOINTS in the text of the RESULT behind its WELCOME (see SHARE). */
+ * of it. timeout_ms is for a replica that is not open. */
 #define WIRE_CHECKPOINT(F) F(str, db) F(u8, kind) F(u32, timeout_ms)
-#define WIRE_CHECKPOINTS "checkpoint"
 enum wire_checkpoint {
     WIRE_CHECKPOINT_COPY,
     WIRE_CHECKPOINT_FULL, /* also sync the file, and send back writers that wait for this client */
-    WIRE_CHECKPOINT_TO_READ /* COPY, and send back all waiting writers. Older releases answer FLO_INVALID */
+    WIRE_CHECKPOINT_TO_READ /* COPY, and send back all waiting writers. */
 };
 
 /* What `flotilla import` of earlier releases sends. Answer: RESULT FLO_VERSION. */
@@ -329,7 +327,6 @@ enum wire_keep {
  * the leader to members that wait. No answer. */
 #define WIRE_HOLDER(F) \
     F(str, db) F(u32, node) F(u32, pid) F(u32, uid) F(u64, ms) F(u8, is_guess) F(str, program) F(str, user)
-#define WIRE_HOLDER_VERSION 15
 
 /* Read index. Answer: READ_INDEX_IS or RESULT. Before it answers the leader has a
  * majority CONFIRM_TERM: RESULT, FLO_OK when the voter knows of no later one. Its txid is
@@ -341,7 +338,6 @@ enum wire_keep {
 
 /* As READ_INDEX, with the sender's term after its read began. The answer's index may not be committed yet. */
 #define WIRE_READ_IN_TERM(F) F(u64, term)
-#define WIRE_READ_IN_TERM_VERSION 15
 
 /* Page-difference resync, asked by the one that needs it. hashes: u64 each, of
  * pages first .. ; n_pages 0 when it has none. Answer: PAGES …, then
@@ -407,7 +403,6 @@ enum wire_relay_step {
 
 /* To a guest that waits or holds a lock, so that both ends notice a dead link. No answer. */
 #define WIRE_ALIVE(F) F(u8, unused)
-#define WIRE_ALIVE_VERSION 7
 
 /* The sender has raft's log on disk up to this entry (daemon/members/early_commit.h). From a leader
  * it also says that the two are a majority. No answer. */
@@ -425,16 +420,13 @@ enum wire_relay_step {
 
 /* A runner's report (core/program.h): to its daemon, which fills in host and passes it on to the leader; or
  * as a guest. left_ms: until it would stop the program. Answer: ORDER, or RESULT; FLO_VERSION: the
- * leader runs the previous release, and has not heard from every member. A daemon that understands this has WIRE_LEASES in the text of the
- * RESULT behind its WELCOME (see SHARE). An ORDER_WAIT that names a lease, or an ORDER_STOP that names no
- * node, says that an administrator has stopped the program. A holder gets its ORDER only once a majority has
- * confirmed the term. */
+ * leader runs the previous release, and has not heard from every member. An ORDER_WAIT that names a lease, or an
+ * ORDER_STOP that names no node, says that an administrator has stopped the program. A holder gets its ORDER only
+ * once a majority has confirmed the term. */
 #define WIRE_RUNNER(F) \
     F(str, name) F(u64, runner) F(u64, serial) F(u32, grace_ms) F(u32, lease) F(u32, left_ms) \
     F(u8, state) F(u8, host) F(u8, failures)
 #define WIRE_ORDER(F) F(u8, order) F(u32, lease) F(u32, node)
-#define WIRE_LEASES "leases"
-#define WIRE_RUNNER_VERSION 10
 
 /* The runners that the leader of this term knows, on a new link and when that changes. Each is a str name,
  * u64 runner, u32 node, u8 state and u8 failures. No answer. */
@@ -452,7 +444,6 @@ enum wire_relay_step {
  * database's pages (daemon/db/gate.h). Answer: RESULT. FLO_NOTFOUND: nobody has them, and the entries
  * up to the index in txid may be stored without. */
 #define WIRE_NEED(F) F(u64, term) F(u64, index) F(str, db) F(u64, txid) F(u64, commit_id) F(u64, bytes)
-#define WIRE_NEED_VERSION 12
 
 /* The leader asks a voter to hold back all later leaders for ms (daemon/leader/mandate.h). A voter in that
  * term sends PLEDGE, with the same sent_at. bound_ms: what is left of its pledges to earlier leaders. */
@@ -490,7 +481,6 @@ enum wire_relay_step {
 /* The guest's files are of the database that had this name at that index of the log. If it has been made
  * anew since, the link's requests get FLO_NOTFOUND, or an unknown outcome. No answer. */
 #define WIRE_LIFE(F) F(str, db) F(u64, index)
-#define WIRE_LIFE_VERSION 13
 
 #define WIRE_MESSAGES(M)                      \
     M(RESULT, result, 1)                      \

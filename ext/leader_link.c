@@ -99,7 +99,7 @@ static bool is_silent(const struct leader_link *g, struct call *c)
         c->n_received = g->frames.n_received;
         c->heard_at = uptime_ms();
     }
-    return frames_now() - c->heard_at >= GUEST_SILENCE_MS;
+    return uptime_ms() - c->heard_at >= GUEST_SILENCE_MS;
 }
 
 /* Waits for the answer to the last request, and ignores other messages. FLO_TIMEOUT leaves the

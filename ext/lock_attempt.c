@@ -175,7 +175,7 @@ void lock_name_holder(struct replicated *r, int rc, bool polls)
     rc = client_connect(&r->client, uptime_ms());
     client_listen(&r->client);
     if (rc == FLO_OK && client_send(&r->client, &m) == FLO_OK &&
-        client_receive(&r->client, m.request, &answer, client_now() + HOLDER_MS) == FLO_OK &&
+        client_receive(&r->client, m.request, &answer, uptime_ms() + HOLDER_MS) == FLO_OK &&
         answer.type == MSG_RESULT && answer.result.code == FLO_BUSY) {
         replicated_error(r, 0, "busy: %s", answer.result.text);
     } else if (r->client.frames.fd < 0 && fence_client_writes(&r->fence)) {

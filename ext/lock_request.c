@@ -99,7 +99,7 @@ static int ask_once(struct replicated *r, struct wire_msg *answer, bool *interru
     if (rc != FLO_OK) {
         return rc;
     }
-    now = client_now();
+    now = uptime_ms();
     r->asked_to_share = !is_ahead && (is_distant || !is_first) && r->deadline > now && group_possible(r);
     m.type = r->asked_to_share ? MSG_SHARE : MSG_LOCK; /* they have the same fields */
     snprintf(m.lock.db, sizeof m.lock.db, "%s", r->db);

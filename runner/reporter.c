@@ -43,7 +43,7 @@ static int ask_daemon(struct reporter *r, struct wire_msg *m, struct wire_msg *a
     if (rc != FLO_OK) {
         return rc == FLO_VERSION ? rc : FLO_IO;
     }
-    return client_call(&r->client, m, answer, client_now() + ANSWER_MS);
+    return client_call(&r->client, m, answer, uptime_ms() + ANSWER_MS);
 }
 
 static int ask_as_guest(struct reporter *r, struct wire_msg *m, struct wire_msg *answer)

@@ -40,7 +40,6 @@
 #define HELLO_MS 10000 /* within which a client says who it is */
 #define ALIVE_MS 50
 #define ROOM_MS 500
-#define FEATURES WIRE_CHECKPOINTS " " WIRE_LEASES " " WIRE_HOLDERS
 
 uint64_t session_now(const struct session *s)
 {
@@ -225,7 +224,7 @@ static void note_program(struct turn *t, const char *program)
     }
 }
 
-/* A client ignores what it does not know. The last release uses only what it is told of. */
+/* A client ignores what it does not know. */
 static void tell_features(struct session *s)
 {
     struct node *n = s->owner->node;
@@ -233,9 +232,9 @@ static void tell_features(struct session *s)
 
     s->told_pipeline = n->settings.pipeline;
     s->told_joins = voters_read_joint(n);
-    snprintf(text, sizeof text, FEATURES "%s%s", s->told_pipeline ? " " WIRE_PIPELINES : "",
+    snprintf(text, sizeof text, WIRE_FEATURES "%s%s", s->told_pipeline ? " " WIRE_PIPELINES : "",
              s->told_joins ? " " WIRE_JOINS : "");
-    session_result(s, 0, FLO_OK, WIRE_LOCKS_NEW, text);
+    session_result(s, 0, FLO_OK, WIRE_FEATURES_TXID, text);
 }
 
 static void handle_hello(struct session *s, const struct wire_msg *q)

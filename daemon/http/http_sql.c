@@ -55,7 +55,7 @@ static const char *take_timeout(struct sql_job *job, const char *v)
     return NULL;
 }
 
-/* http_arguments.c has checked the names. "stream" does nothing but make older releases refuse. */
+/* http_arguments.c has checked the names. "stream" does nothing, but the last release's manual has it. */
 static enum MHD_Result on_argument(void *cls, enum MHD_ValueKind kind, const char *name,
                                    const char *v)
 {

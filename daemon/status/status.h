@@ -193,7 +193,7 @@ struct member_status
     struct troubles troubles;
     enum rollback rollback;
     struct lack lack;
-    bool reports_lack; /* the member is connected, and its release sends LACK */
+    bool reports_lack; /* it is this node, or connected */
     struct blocker blocker; /* one of them */
     unsigned cut_from;      /* bit i: it has no link to members[i], although both run */
     bool encrypted; /* the link to it */

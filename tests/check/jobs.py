@@ -77,7 +77,7 @@ TARBALLS = Need("tarballs", """rm -f gcc/flotilla-*-linux-*.tar.gz
 
 # ---- Jobs ---------------------------------------------------------------------
 
-CLUSTERS = "CLUSTER_TESTS CLI_TESTS"
+CLUSTERS = "CLI_TESTS CLUSTER_TESTS"
 AT_ONCE = 7 * CORES  # these tests wait most of the time
 IN_MEMORY = {"TMPDIR": "/dev/shm"}
 

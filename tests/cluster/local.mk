@@ -2,148 +2,148 @@
 
 # The longest first, so that no core is idle at the end.
 CLUSTER_TESTS = \
-    tests/cluster/test_backup.py \
-    tests/cluster/test_parcels.py \
-    tests/cluster/test_release.py \
-    tests/cluster/test_stored.py \
-    tests/cluster/test_backup_archive.py \
-    tests/cluster/test_backup_history.py \
-    tests/cluster/test_backup_model.py \
-    tests/cluster/test_newer_sqlite.py \
-    tests/cluster/test_durable.py \
-    tests/cluster/test_swap.py \
-    tests/cluster/test_restored.py \
-    tests/cluster/test_import.py \
-    tests/cluster/test_run.py \
-    tests/cluster/test_run_faults.py \
-    tests/cluster/test_singleton.py \
-    tests/cluster/test_file_ops.py \
-    tests/cluster/test_membership.py \
-    tests/cluster/test_promises.py \
-    tests/cluster/test_changes_random.py \
-    tests/cluster/test_operators.py \
-    tests/cluster/test_copies.py \
-    tests/cluster/test_old_disks.py \
-    tests/cluster/test_fork.py \
-    tests/cluster/test_guest.py \
-    tests/cluster/test_joint.py \
-    tests/cluster/test_scrub.py \
-    tests/cluster/test_page_checks.py \
-    tests/cluster/test_damaged.py \
-    tests/cluster/test_many.py \
     tests/cluster/test_security.py \
-    tests/cluster/test_partition.py \
-    tests/cluster/test_round_trips.py \
-    tests/cluster/test_forward.py \
-    tests/cluster/test_prefer.py \
-    tests/cluster/test_resync.py \
-    tests/cluster/test_overwritten.py \
-    tests/cluster/test_names.py \
-    tests/cluster/test_zero_downtime.py \
-    tests/cluster/test_singleton_traffic.py \
-    tests/cluster/test_limits.py \
-    tests/cluster/test_stopped.py \
-    tests/cluster/test_roles.py \
-    tests/cluster/test_tokens.py \
+    tests/cluster/test_restored.py \
+    tests/cluster/test_durable.py \
+    tests/cluster/test_parcels.py \
+    tests/cluster/test_many.py \
+    tests/cluster/test_file_ops.py \
+    tests/cluster/test_run.py \
+    tests/cluster/test_release.py \
+    tests/cluster/test_backup.py \
+    tests/cluster/test_run_faults.py \
+    tests/cluster/test_backup_archive.py \
+    tests/cluster/test_swap.py \
+    tests/cluster/test_joint.py \
+    tests/cluster/test_damaged.py \
+    tests/cluster/test_stored.py \
+    tests/cluster/test_undo.py \
+    tests/cluster/test_membership.py \
+    tests/cluster/test_import.py \
+    tests/cluster/test_newer_sqlite.py \
+    tests/cluster/test_backup_history.py \
     tests/cluster/test_join.py \
-    tests/cluster/test_config.py \
+    tests/cluster/test_scrub.py \
+    tests/cluster/test_overwritten.py \
+    tests/cluster/test_promises.py \
+    tests/cluster/test_names.py \
+    tests/cluster/test_neighbours.py \
+    tests/cluster/test_guest.py \
+    tests/cluster/test_program_serving.py \
+    tests/cluster/test_partition.py \
+    tests/cluster/test_hrana.py \
     tests/cluster/test_addresses.py \
-    tests/cluster/test_rotate.py \
-    tests/cluster/test_leave.py \
-    tests/cluster/test_alerts.py \
-    tests/cluster/test_archive.py \
-    tests/cluster/test_disk_full.py \
-    tests/cluster/test_start.py \
-    tests/cluster/test_run_calls.py \
-    tests/cluster/test_changes.py \
-    tests/cluster/test_checkpoint.py \
+    tests/cluster/test_copies.py \
+    tests/cluster/test_side_files.py \
+    tests/cluster/test_backup_model.py \
+    tests/cluster/test_resync.py \
+    tests/cluster/test_zero_downtime.py \
+    tests/cluster/test_undo_late.py \
+    tests/cluster/test_run_local_files.py \
+    tests/cluster/test_roles.py \
+    tests/cluster/test_tenants.py \
+    tests/cluster/test_sql.py \
     tests/cluster/test_commands.py \
     tests/cluster/test_verify.py \
-    tests/cluster/test_adopt.py \
-    tests/cluster/test_side_files.py \
-    tests/cluster/test_neighbours.py \
-    tests/cluster/test_tenants.py \
-    tests/cluster/test_orders.py \
-    tests/cluster/test_outcomes.py \
-    tests/cluster/test_quiet.py \
-    tests/cluster/test_drain.py \
-    tests/cluster/test_replaced.py \
-    tests/cluster/test_first.py \
-    tests/cluster/test_any_name.py \
-    tests/cluster/test_sync.py \
+    tests/cluster/test_connections.py \
     tests/cluster/test_group.py \
     tests/cluster/test_group_pages.py \
-    tests/cluster/test_group_moments.py \
     tests/cluster/test_private.py \
-    tests/cluster/test_prompt.py \
-    tests/cluster/test_scripts.py \
-    tests/cluster/test_sheets.py \
-    tests/cluster/test_replaced_closed.py \
-    tests/cluster/test_file_ops_random.py \
-    tests/cluster/test_golden.py \
-    tests/cluster/test_changes_command.py \
-    tests/cluster/test_recover.py \
-    tests/cluster/test_undo.py \
-    tests/cluster/test_undo_late.py \
-    tests/cluster/test_moments.py \
     tests/cluster/test_rewind.py \
-    tests/cluster/test_program_serving.py \
+    tests/cluster/test_file_ops_random.py \
+    tests/cluster/test_singleton.py \
+    tests/cluster/test_page_checks.py \
+    tests/cluster/test_disk_full.py \
+    tests/cluster/test_prompt.py \
+    tests/cluster/test_run_calls.py \
+    tests/cluster/test_limits.py \
+    tests/cluster/test_start.py \
+    tests/cluster/test_changes.py \
+    tests/cluster/test_config.py \
+    tests/cluster/test_operators.py \
+    tests/cluster/test_archive.py \
+    tests/cluster/test_drain.py \
+    tests/cluster/test_scripts.py \
+    tests/cluster/test_sync.py \
+    tests/cluster/test_old_disks.py \
+    tests/cluster/test_first.py \
     tests/cluster/test_program_status.py \
-    tests/cluster/test_verdict.py \
-    tests/cluster/test_hrana.py \
-    tests/cluster/test_integrity.py \
-    tests/cluster/test_connections.py \
-    tests/cluster/test_lifecycle.py \
-    tests/cluster/test_powerloss.py \
-    tests/cluster/test_replaced_run.py \
-    tests/cluster/test_corruption.py \
-    tests/cluster/test_killloop.py \
-    tests/cluster/test_refusals.py \
-    tests/cluster/test_changes_sql.py \
-    tests/cluster/test_changes_filter.py \
-    tests/cluster/test_kv.py \
-    tests/cluster/test_sql.py \
-    tests/cluster/test_replication.py \
-    tests/cluster/test_similar_names.py \
-    tests/cluster/test_changed_offline.py \
     tests/cluster/test_pipeline.py \
-    tests/cluster/test_reserve.py \
-    tests/cluster/test_holders.py \
-    tests/cluster/test_fresh_reads.py \
-    tests/cluster/test_command_trust.py \
-    tests/cluster/test_terminal.py \
-    tests/cluster/test_watchdog.py \
-    tests/cluster/test_users.py \
-    tests/cluster/test_builds.py \
-    tests/cluster/test_clients.py \
-    tests/cluster/test_failover.py \
-    tests/cluster/test_deleted.py \
-    tests/cluster/test_closed.py \
-    tests/cluster/test_drop.py \
-    tests/cluster/test_home.py \
-    tests/cluster/test_long_transactions.py \
-    tests/cluster/test_run_copy.py \
-    tests/cluster/test_run_local_files.py \
-    tests/cluster/test_run_others.py \
-    tests/cluster/test_singleton_setup.py \
+    tests/cluster/test_corruption.py \
+    tests/cluster/test_refusals.py \
+    tests/cluster/test_replaced.py \
+    tests/cluster/test_orders.py \
+    tests/cluster/test_tokens.py \
+    tests/cluster/test_replaced_closed.py \
+    tests/cluster/test_kv.py \
+    tests/cluster/test_changes_random.py \
+    tests/cluster/test_quiet.py \
+    tests/cluster/test_checkpoint.py \
+    tests/cluster/test_outcomes.py \
+    tests/cluster/test_replication.py \
+    tests/cluster/test_rotate.py \
+    tests/cluster/test_adopt.py \
+    tests/cluster/test_lifecycle.py \
+    tests/cluster/test_golden.py \
+    tests/cluster/test_sheets.py \
+    tests/cluster/test_powerloss.py \
+    tests/cluster/test_singleton_traffic.py \
+    tests/cluster/test_verdict.py \
+    tests/cluster/test_recover.py \
+    tests/cluster/test_integrity.py \
+    tests/cluster/test_replaced_run.py \
+    tests/cluster/test_leave.py \
     tests/cluster/test_s3.py \
-    tests/cluster/test_strangers.py \
+    tests/cluster/test_any_name.py \
+    tests/cluster/test_similar_names.py \
+    tests/cluster/test_command_trust.py \
+    tests/cluster/test_changes_sql.py \
+    tests/cluster/test_singleton_setup.py \
     tests/cluster/test_too_old.py \
+    tests/cluster/test_deleted.py \
+    tests/cluster/test_drop.py \
+    tests/cluster/test_changed_offline.py \
+    tests/cluster/test_reserve.py \
+    tests/cluster/test_users.py \
+    tests/cluster/test_moments.py \
+    tests/cluster/test_run_others.py \
+    tests/cluster/test_alerts.py \
+    tests/cluster/test_terminal.py \
+    tests/cluster/test_clients.py \
+    tests/cluster/test_strangers.py \
+    tests/cluster/test_fork.py \
+    tests/cluster/test_watchdog.py \
+    tests/cluster/test_run_copy.py \
+    tests/cluster/test_prefer.py \
+    tests/cluster/test_group_moments.py \
+    tests/cluster/test_changes_command.py \
+    tests/cluster/test_failover.py \
+    tests/cluster/test_closed.py \
     tests/cluster/test_hosts.py \
-    tests/cluster/test_compatible.py \
+    tests/cluster/test_round_trips.py \
+    tests/cluster/test_home.py \
+    tests/cluster/test_fresh_reads.py \
     tests/cluster/test_setlk.py \
-    tests/cluster/test_late.py \
+    tests/cluster/test_compatible.py \
     tests/cluster/test_upgrade.py \
-    tests/cluster/test_startup.py \
-    tests/cluster/test_garbage.py \
+    tests/cluster/test_late.py \
+    tests/cluster/test_urls.py \
+    tests/cluster/test_changes_filter.py \
     tests/cluster/test_events.py \
+    tests/cluster/test_startup.py \
+    tests/cluster/test_builds.py \
+    tests/cluster/test_garbage.py \
     tests/cluster/test_settings.py \
     tests/cluster/test_first_steps.py \
+    tests/cluster/test_page.py \
+    tests/cluster/test_forward.py \
+    tests/cluster/test_stopped.py \
+    tests/cluster/test_killloop.py \
+    tests/cluster/test_holders.py \
+    tests/cluster/test_long_transactions.py \
     tests/cluster/test_tutorial.py \
-    tests/cluster/test_urls.py \
     tests/cluster/test_proxies.py \
-    tests/cluster/test_libsql.py \
-    tests/cluster/test_page.py
+    tests/cluster/test_libsql.py
 # Those of lab.py.
 LAB_TESTS = \
     tests/cluster/test_sick_disk.py \
@@ -162,12 +162,13 @@ PROGRAM_TESTS = $(call cluster_tests,resync guest group joint \
 OTHER_CLUSTER_TESTS = $(filter-out $(PROGRAM_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # They restart daemons or keep them busy, and suspend none for long.
 SHIPPED_TESTS = $(call cluster_tests,zero_downtime replication limits lifecycle kv)
-REMAINING_TESTS = $(filter-out $(PROGRAM_TESTS) $(SHIPPED_TESTS),$(CLUSTER_TESTS) $(CLI_TESTS))
+REMAINING_TESTS = $(filter-out $(PROGRAM_TESTS) $(SHIPPED_TESTS),$(CLI_TESTS) $(CLUSTER_TESTS))
 # Their deadlines leave seconds to spare, and they compute little: a few may be judged at once.
 SLACK_TESTS = $(call cluster_tests,singleton kv run_faults setlk swap outcomes hrana addresses run \
     orders sql lifecycle tutorial scrub membership disk_full connections) tests/cli/test_cli.py
 TIGHT_TESTS = $(filter-out $(SLACK_TESTS),$(CLUSTER_TESTS) $(CLI_TESTS))
-RELEASE_TESTS = $(shell cd $(srcdir) && grep -l '@suite.release' $(CLUSTER_TESTS))
+# A test may inherit its mark, but then its file names a module with this word.
+RELEASE_TESTS = $(shell cd $(srcdir) && grep -l release $(CLI_TESTS) $(CLUSTER_TESTS))
 # They give work to the daemon's threads.
 THREAD_TESTS = $(call cluster_tests,resync scrub verify group first drop adopt closed archive \
     changes kv settings watchdog)

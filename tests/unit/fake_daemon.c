@@ -444,9 +444,9 @@ static void on_outcome(struct conn *c, const struct wire_msg *m)
 
 static void tell_features(struct conn *c)
 {
-    struct wire_msg m = {.type = MSG_RESULT, .result.txid = WIRE_LOCKS_NEW};
+    struct wire_msg m = {.type = MSG_RESULT, .result.txid = WIRE_FEATURES_TXID};
 
-    snprintf(m.result.text, sizeof m.result.text, WIRE_CHECKPOINTS " " WIRE_LEASES "%s",
+    snprintf(m.result.text, sizeof m.result.text, "checkpoint leases%s",
              fake->age == FAKE_CURRENT ? " " WIRE_HOLDERS : "");
     if (fake->age != FAKE_WITHOUT_FEATURES) {
         send_msg(c, &m);
