@@ -366,6 +366,11 @@ int lock_for_program(struct replicated *r, int ms)
 
     r->others_wrote = lock_snapshot_is_stale(r);
     index_copy(&r->index, r->read_index);
+    if (r->write == WRITE_PARKED) {
+        r->write = WRITE_CLUSTER;
+        say_writing(r, true);
+        return SQLITE_OK;
+    }
     r->timeout_ms = ms;
     r->deadline = uptime_ms() + ms;
     r->program_reads = true;

@@ -85,7 +85,9 @@ bool lock_guess(struct replicated *r, int patience_ms, int linger_ms)
     r->is_guessing = true;
     rc = lock_wait_unread(r);
     r->is_guessing = false;
-    if (rc == SQLITE_OK) {
+    if (rc == SQLITE_OK && r->in_failover && r->client.program != 0) {
+        r->write = WRITE_PARKED; /* the supervisor gives it back in time, as the daemon would */
+    } else if (rc == SQLITE_OK) {
         lock_give_back(r, (uint32_t)linger_ms);
     }
     return rc == SQLITE_OK;

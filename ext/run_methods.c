@@ -9,7 +9,6 @@
 
 #define PAGE_SIZE_LIKELY 4096 /* SQLite's default; the program's own shows only at COMMIT */
 #define COPY_BYTES 65536
-#define LINGER_MS 20 /* short, because the end of a read is not seen */
 #define DOUBLINGS_MAX 5
 #define COUNTER_AT 24 /* in SQLite's database header: the file change counter, */
 #define VALID_AT 92   /* and its value when the header's size was written */
@@ -95,21 +94,36 @@ static bool unlock(struct replicated *r)
 
 /* The program's busy timeout is not known, and its readers wait meanwhile. So the wait is short,
  * and grows only while others keep committing: then the queue moves, but is long. */
-static void reserve(struct replicated *r)
+static bool reserve(struct replicated *r)
 {
     uint8_t before[INDEX_HEADER];
 
     if (r->wal == NULL || r->write != WRITE_NONE) {
-        return;
+        return false;
     }
     index_copy(&r->index, before);
-    if (lock_guess(r, GUESS_LEAST_MS << r->long_queues, LINGER_MS)) {
+    if (lock_guess(r, GUESS_LEAST_MS << r->long_queues, RUN_LINGER_MS)) {
         r->long_queues = 0;
     } else if (!index_is_published(&r->index, before)) {
         r->long_queues += r->long_queues < DOUBLINGS_MAX;
     } else {
         r->long_queues -= r->long_queues > 0;
     }
+    return r->write == WRITE_PARKED;
+}
+
+static void lapse(struct replicated *r)
+{
+    if (r->write == WRITE_PARKED) {
+        lock_give_back(r, 0);
+    }
+}
+
+/* Without the daemon, a checkpoint needs the files that a kept lock has. */
+static int checkpoint(struct replicated *r, enum run_checkpoint step)
+{
+    lapse(r);
+    return checkpoint_step(r, step);
 }
 
 /* The length of the header or page that begins at this offset of the WAL; 0 if none does. */
@@ -210,8 +224,8 @@ static uint32_t frames(struct replicated *r)
 int run_control(struct replicated *r, struct run_control *c)
 {
     static const struct run_methods methods = {
-        open_file, lock, unlock, reserve, write_wal, commit_first, fence, error,
-        checkpoint_step, frames, has_committed};
+        open_file, lock, unlock, reserve, lapse, write_wal, commit_first, fence, error,
+        checkpoint, frames, has_committed};
 
     client_disconnect(&r->client); /* HELLO names the program */
     r->client.program = c->pid;

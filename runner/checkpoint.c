@@ -51,8 +51,7 @@ static int64_t lock_writers_out(struct session *s, struct call *c, const struct 
     int64_t answer;
 
     s->checkpoint.streak = 0;
-    call_may_wait(c);
-    s->ext.methods->reserve(s->ext.r);
+    session_reserve(s, c);
     answer = others(s, c, q);
     if (answer != 0 || step(s, c, RUN_COPY_ALL) == 0) {
         return answer;

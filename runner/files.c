@@ -109,8 +109,7 @@ static int64_t lock_shm(struct session *s, struct call *c, const struct request 
 
     if (is_read_mark(q)) {
         session_want_lock(s, false);
-        call_may_wait(c);
-        s->ext.methods->reserve(s->ext.r);
+        session_reserve(s, c);
         return GO_ON;
     }
     if (l->l_type == F_WRLCK) {

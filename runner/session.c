@@ -88,6 +88,14 @@ void session_want_lock(struct session *s, bool wants)
     sessions_wanting_lock += wants - atomic_exchange(&s->wants_lock, wants);
 }
 
+void session_reserve(struct session *s, struct call *c)
+{
+    call_may_wait(c);
+    if (s->ext.methods->reserve(s->ext.r)) {
+        s->lapses_at = run_now() + RUN_LINGER_MS;
+    }
+}
+
 bool session_lock(struct session *s, struct call *c)
 {
     int ms = s->has_waited ? AGAIN_MS : PATIENCE_MS, rc;
@@ -98,6 +106,9 @@ bool session_lock(struct session *s, struct call *c)
         return false;
     }
     call_may_wait(c);
+    if (begun >= s->lapses_at) { /* after a stall, the leader may have given it to another */
+        s->ext.methods->lapse(s->ext.r);
+    }
     rc = s->ext.methods->lock(s->ext.r, ms, s->first.file != NULL);
     is_in_vain = rc != SQLITE_OK && ((rc & 0xff) != SQLITE_BUSY || run_now() - begun >= ms);
     if (is_in_vain && !s->has_waited) {
@@ -355,11 +366,31 @@ static bool is_over(struct session *s)
     return s->lock_at >= 0 || s->first_at >= 0 ? has_let_go(s) : run_now() - s->used_at > UNUSED_MS;
 }
 
+/* Only the thread that destroys sessions may hold one without being its user. */
+static void let_lock_lapse(void)
+{
+    struct session *s;
+
+    pthread_mutex_lock(&mutex);
+    for (s = sessions; s != NULL; s = s->next) {
+        if (s->lapses_at != 0 && run_now() >= s->lapses_at && pthread_mutex_trylock(&s->mutex) == 0) {
+            break;
+        }
+    }
+    pthread_mutex_unlock(&mutex);
+    if (s != NULL) {
+        s->lapses_at = 0;
+        s->ext.methods->lapse(s->ext.r);
+        pthread_mutex_unlock(&s->mutex);
+    }
+}
+
 static void *tidy(void *arg)
 {
     for (;;) {
         struct session **link = &sessions, *over;
 
+        let_lock_lapse();
         pthread_mutex_lock(&mutex);
         while (sessions == NULL) {
             pthread_cond_wait(&there_is_one, &mutex);

@@ -25,6 +25,7 @@ struct session
     _Atomic bool is_retired; /* no call finds it any more */
     unsigned n_users;
     int64_t used_at;
+    _Atomic int64_t lapses_at; /* of a lock that is kept without the daemon; 0: none */
 
     int file;    /* O_PATH: keeps its inode number from being given to a new database */
     sqlite3 *db; /* NULL: the process has the extension itself */
@@ -68,6 +69,9 @@ void session_put(struct session *s);
 
 void session_enter(struct session *s, struct call *c);
 void session_want_lock(struct session *s, bool wants);
+
+/* Have the write lock kept for the transaction that is about to read. */
+void session_reserve(struct session *s, struct call *c);
 
 /* Take the cluster's write lock. False: the program is to hear "busy". */
 bool session_lock(struct session *s, struct call *c);

@@ -52,7 +52,7 @@ class LoadedTest(Runners, ReleasedTest):
 
     def start_load(self):
         self.load = load = Rollout(self, self.cluster, self.database)
-        # Under seccomp and without its daemon, a program gets no turn beside a writer that never pauses.
+        # Under the release's seccomp and without its daemon, a program gets no turn beside a writer that never pauses.
         self.calm = Rollout(self, self.cluster, "calm")
         load.start()
         harness.EXTENSION = self.current_extension
@@ -60,7 +60,7 @@ class LoadedTest(Runners, ReleasedTest):
         for node, (kind, part) in zip(self.cluster, ((STATIC, self.calm), (STATIC, self.calm), (SHARED, load))):
             load.add_writer(node, f"{node.id}.new", 50, 200)
             RunWriter(part, node, f"{node.id}.old run", self.start(kind, before=old_run()))
-            RunWriter(part, node, f"{node.id}.new run", self.start(kind))
+            RunWriter(load, node, f"{node.id}.new run", self.start(kind))
         self.wait_served()
 
     def wait_served(self):

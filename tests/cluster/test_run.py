@@ -498,6 +498,25 @@ class TestRestarts(RunTest):
                 self.cluster.wait_healthy()
         self.assert_rows(rows)
 
+    def test_without_its_daemon_it_gets_its_turns_and_a_read_keeps_no_lock(self):
+        self.make_table()
+        node, other = self.cluster.followers()[0], self.client(self.cluster.leader(), timeout=5.0)
+        p = self.program(node, timeout_ms=10000)
+        p.do(INSERT)
+        other.send("write_loop", "main", "INSERT INTO t VALUES (?)", 1 << 20)
+        node.kill(signal.SIGTERM)
+        for _ in range(20):
+            p.do(INSERT)
+        other.kill()
+        p.do("BEGIN")
+        p.do("SELECT count(*) FROM t")
+        other = self.client(self.cluster.leader(), timeout=5.0)
+        other.sql(INSERT)
+        self.assert_sql_fails((BUSY, harness.BUSY_SNAPSHOT), lambda: p.do(INSERT))
+        p.do("ROLLBACK")
+        p.do("SELECT count(*) FROM t")  # a retry is expected, so the lock is kept for it
+        other.sql(INSERT)  # long before the leader would take it back
+
     def test_an_election_is_waited_for_without_a_busy_timeout(self):
         self.make_table()
         leader = self.cluster.leader()
