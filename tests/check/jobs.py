@@ -78,7 +78,7 @@ TARBALLS = Need("tarballs", """rm -f gcc/flotilla-*-linux-*.tar.gz
 # ---- Jobs ---------------------------------------------------------------------
 
 CLUSTERS = "CLI_TESTS CLUSTER_TESTS"
-AT_ONCE = 7 * CORES  # these tests wait most of the time
+AT_ONCE = 5 * CORES  # these tests wait most of the time
 IN_MEMORY = {"TMPDIR": "/dev/shm"}
 
 JOBS = [

@@ -86,7 +86,7 @@ def says(document):
 
 
 LEADER = {"node_id": 1, "is_leader": True, "term": 1, "results": [],
-          "databases": [{"name": "app", "state": "good", "txid": "1"}]}
+          "databases": [{"name": "app", "file": "app.db", "state": "good", "txid": "1"}]}
 
 
 class TrustTest(harness.ClusterTest):

@@ -113,7 +113,7 @@ class TestLeave(JoinTest):
 
     def test_a_singleton_moves_first(self):
         a, b = self.cluster(2)
-        self.assertIn("can no longer go back", self.stand_by(b))
+        self.assertIn("starting job", self.stand_by(b))
         self.assertIn("job has not moved", b.cli("leave", "--yes", code=1))
         self.assertIn("standing by", self.stand_by(a))
         self.assertIn("job runs on node 1", b.cli("leave", "--yes"))

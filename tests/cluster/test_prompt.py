@@ -329,6 +329,9 @@ class TestInput(PromptTest):
                              shell("-readonly", self.cluster[1].db(self.database), command))
 
     def test_a_command_that_fails_says_what_to_type_and_ends_the_input(self):
+        endless = self.files / "endless.sql"
+        endless.write_text("SELECT 'a line without an end" + "." * 100000)
+        os.truncate(endless, 100 << 20)
         for command, told in {
                 ".nonsense": ".help", "\\z": ".help", "\\timing": ".timer on",
                 "\\i f": ".read FILE",
@@ -336,7 +339,8 @@ class TestInput(PromptTest):
                 ".read 'a": "quote", f".read {self.files}/none": "No such file",
                 "\\d none": ".tables",
                 f".read {self.files}": "directory", ".import --skip x a t": "usage",
-                ".read /dev/zero": "96 MiB", ".tables" + " a" * 20: "too many arguments"}.items():
+                ".read /dev/zero": "NUL byte", f".read {endless}": "96 MiB",
+                ".tables" + " a" * 20: "too many arguments"}.items():
             self.assertIn(told, self.run_sql(command, code=REFUSED))
         self.run_sql(text=f".nonsense\n{inserts(1, 1, 1)}", code=REFUSED)
         for command in ("exit", "QUIT;", "\\q", ".quit", ".exit"):
