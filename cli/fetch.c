@@ -1,12 +1,14 @@
 /* HTTP requests to nodes through libcurl's multi interface; see fetch.h. */
 #include "cli/fetch.h"
 
+#include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
 #include "cli/login.h"
+#include "core/handshake.h"
 #include "core/plain_text.h"
 
 void fetch_prepare(CURL *c, const char *base, const char *path, char *error)
@@ -164,6 +166,17 @@ static void add_advice(json_t *error)
     }
 }
 
+/* Such a node lacks routes and fields, so whatever goes wrong next would not name the cause. */
+static void warn_if_too_old(const struct fetch *f)
+{
+    static atomic_bool has_warned;
+
+    if (strcmp(f->path, "/status") == 0 && json_at(f->json, "format") != NULL && json_at(f->json, "well") == NULL &&
+        !atomic_exchange(&has_warned, true)) {
+        complain("%s runs a release that is too old for this command: use that release's, or " HANDSHAKE_UPGRADE, f->base);
+    }
+}
+
 static void finish(CURL *c, CURLcode rc)
 {
     struct fetch *f = NULL;
@@ -186,6 +199,7 @@ static void finish(CURL *c, CURLcode rc)
     f->lacks_rights = f->code == 401 || f->code == 403;
     f->json = json_loadb(f->body, f->n, JSON_REJECT_DUPLICATES, NULL);
     add_advice(json_at(f->json, "error"));
+    warn_if_too_old(f);
     if (!f->verbatim) {
         f->json = made_plain(f->json);
     }

@@ -51,7 +51,9 @@ static bool is_kept(const struct sql_file *f)
 
 static int look_at_start(struct sql_file *f)
 {
-    if (f->encoding == NULL && (begins_with(&f->raw, "\xff\xfe") || begins_with(&f->raw, "\xfe\xff"))) {
+    bool may_be_utf16 = f->encoding == NULL || strncasecmp(f->encoding, "UTF-16", 6) == 0;
+
+    if (may_be_utf16 && (begins_with(&f->raw, "\xff\xfe") || begins_with(&f->raw, "\xfe\xff"))) {
         f->encoding = "UTF-16";
     } else if (!is_kept(f) && begins_with(&f->raw, SQL_BOM)) {
         f->encoding = NULL; /* the file says that it is UTF-8 */
@@ -113,7 +115,7 @@ static int decode(struct sql_file *f)
     }
     if (rc == CLI_OK && !f->has_begun && !is_kept(f) && !begins_as_text(&f->bytes)) {
         complain("%s has a NUL byte at its start, so it is neither UTF-8 text nor UTF-16 with a byte-order "
-                 "mark; save it as UTF-8 text, or a workbook as CSV", f->name);
+                 "mark; save it as UTF-8 text, or a workbook as CSV. '.import --encoding' reads other encodings", f->name);
         rc = CLI_REFUSED;
     }
     if (!f->has_begun && begins_with(&f->bytes, SQL_BOM)) {

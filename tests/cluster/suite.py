@@ -45,7 +45,7 @@ def mark(name):
     return decorate
 
 
-# It asserts a deadline or needs all cores, so ./check runs no other test beside it.
+# It asserts a deadline or needs all cores, so ./check runs no other test beside it; but see SLACK_TESTS in local.mk.
 alone = mark("alone")
 # It calls speed(), so bench/waits runs it, too.
 benchmark = mark("benchmark")

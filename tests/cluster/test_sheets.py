@@ -41,6 +41,7 @@ class TestImport(ScriptTest):
         self.assertEqual(self.imported(saved(SHEET).encode("utf-8-sig"), "--encoding cp1252"), (SHEET, ""))
         long = [["a", "b"], *[["😀" * 999, "é"]] * 40]  # a read ends inside a character
         self.assertEqual(self.imported(saved(long).encode("utf-16")), (long, ""))
+        self.assertEqual(self.imported(saved(SHEET).encode("utf-16"), "--encoding utf-16be"), (SHEET, ""))  # the mark wins
 
     def test_a_refusal_names_the_cause_and_the_cure(self):
         for data, cause, cure in (

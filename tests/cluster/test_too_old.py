@@ -1,8 +1,11 @@
 #!/usr/bin/python3
 """A member whose release is too old is refused, whichever side calls, and the operator is told what to do.
 The test plays that member."""
+import http.server
+import json
 import socket
 import struct
+import threading
 
 import harness
 from harness import wait_for
@@ -56,6 +59,24 @@ class TestTooOld(harness.ClusterTest):
         node.wait_ready()
         self.call(node, old.id, CLUSTER + 1)
         self.assertNotIn("too old", self.status(node))
+
+    def test_the_command_says_once_that_a_node_is_too_old_for_it(self):
+        node = self.cluster[1]
+        document = node.http("/status")[1]
+        del document["well"]
+
+        class Old(http.server.BaseHTTPRequestHandler):
+            def do_GET(self):
+                self.send_response(200)
+                self.end_headers()
+                self.wfile.write(json.dumps(document).encode())
+
+        with http.server.HTTPServer((node.host, 0), Old) as server:
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            told = self.cluster.cli("status", "--nodes", f"{node.host}:{server.server_port}").stderr
+            server.shutdown()
+        self.assertEqual(told.count(ADVICE), 1, told)
+        self.assertNotIn(ADVICE, self.cluster.cli("status", "--nodes", f"{node.host}:{node.http_port}").stderr)
 
     def test_it_is_called_by_the_first_node_that_was_upgraded(self):
         node, old = self.cluster[1], self.cluster[3]
