@@ -111,9 +111,13 @@ static void let_go_done(struct job *job)
     db->overwritten = db->restore_failing = false;
     if (db->replica.impl != NULL) {
         db_moved(db);
-    } else {
-        db_open(db);
+        return;
     }
+    /* A reader may have met the other program's bytes first. That page is gone with the WAL. */
+    if (db->scrub.found.page != 0 && !db->scrub.found.is_in_file) {
+        scrub_forget(&db->scrub);
+    }
+    db_open(db);
 }
 
 /* Does anybody still write? */

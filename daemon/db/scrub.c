@@ -95,6 +95,7 @@ void scrub_page_corrupt(struct db *db, uint32_t pgno, bool in_wal)
         return;
     }
     db->scrub.found.page = pgno;
+    db->scrub.found.is_in_file |= !in_wal;
     db->scrub.corrupt++;
     db->node->counters.corrupt_pages++;
     db_mark_damage(db);

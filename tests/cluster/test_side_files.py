@@ -211,6 +211,24 @@ class TestOpen(Open, SideFiles):
 class TestOpenAlone(Open, SideFiles):
     nodes = 1
 
+    def test_a_reader_finds_the_overwritten_wal_before_the_daemon_does(self):
+        """It blames the disk. That page goes with the WAL, and so must the blame."""
+        self.with_wal()
+        self.adopt()
+        reader = self.plain(self.node)
+        reader.sql("BEGIN")
+        reader.sql("SELECT * FROM t")
+        self.commit()
+        wal = pathlib.Path(f"{self.file}-wal")
+        rot.flip(wal, 32 + rot.wal_frames(self.file) * (24 + reader.one("PRAGMA page_size")) - 1)
+        self.assert_sql_fails((harness.CORRUPT,), lambda: self.client(self.node).sql("SELECT * FROM later"))
+        wait_for("the blame", lambda: f"page_corrupt db={self.database} " in self.node.log())
+        self.put("cp", "-wal")
+        wait_for("it to be noticed", lambda: f"files_overwritten db={self.database} " in self.node.log())
+        reader.close()
+        self.assert_kept()
+        self.assert_goes_on(1)
+
     def test_a_journal_while_it_is_down(self):
         self.with_journal()
         self.adopt(ROWS)
