@@ -168,10 +168,13 @@ class Worker:
         self.connections[name].executemany(sql, rows)
 
     def repeat(self, name, sql, times):
-        """Each time a transaction of its own; how many there were."""
-        for _ in range(times):
+        """Each time a transaction of its own, or until SIGUSR1; how many there were."""
+        done = 0
+        while done < times and not self.stopping:
             self.connections[name].execute(sql)
-        return times
+            done += 1
+        self.stopping = False
+        return done
 
     def transactions(self, name, statements, times, pause_ms=0):
         """So many of these, or until SIGUSR1, with a pause after each statement. One that is

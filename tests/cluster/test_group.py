@@ -119,8 +119,9 @@ class TestGroup(harness.ClusterTest):
         """It is killed while they wait for a majority: the first of them has all committed."""
         node, other = self.cluster.followers()
         clients = self.writers(4, node)
+        insert = "INSERT INTO t SELECT max(n) + 1 FROM t"
         for c in clients:
-            c.send("repeat", "main", "INSERT INTO t SELECT max(n) + 1 FROM t", 400)
+            c.send("repeat", "main", insert, 1 << 30)
         time.sleep(0.1)
         for n in (self.leader, other):
             n.kill(signal.SIGSTOP)
@@ -130,11 +131,15 @@ class TestGroup(harness.ClusterTest):
         for n in (self.leader, other):
             n.kill(signal.SIGCONT)
         for c in clients:
-            c.receive(60)
+            c.kill(signal.SIGUSR1)  # a count that outlasts the kill on a fast machine takes guests minutes on a busy one
+        done = sum(c.receive(60) for c in clients)
+        for c in clients:
+            c.send("repeat", "main", insert, 20)
+        done += sum(c.receive(60) for c in clients)
         node.start()
         self.cluster.wait_converged(self.database)
         for n in self.cluster:
-            self.assertEqual(self.plain(n).one("SELECT max(n) FROM t"), 400 * len(clients))
+            self.assertEqual(self.plain(n).one("SELECT max(n) FROM t"), done)
 
     def test_a_member_that_was_never_met_turns_nothing_off(self):
         """A node restarts while another is away. Its commits still share entries of the log."""
