@@ -768,8 +768,14 @@ def end_everything():
             shutil.rmtree(directory, ignore_errors=True)
 
 
-# `timeout` ends a hung test with TERM: leave through atexit, not at once.
-signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated: the test took too long"))
+def terminate(*_):
+    """Leave through atexit, which a second signal must not cut short. After any other exception, unittest
+    would go on to the next test."""
+    signal.signal(signal.SIGTERM, lambda *_: None)
+    raise KeyboardInterrupt("terminated: the test took too long, or ./check was ended")
+
+
+signal.signal(signal.SIGTERM, terminate)
 
 
 class Timed:
