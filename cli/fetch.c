@@ -166,7 +166,7 @@ static void add_advice(json_t *error)
     }
 }
 
-/* Such a node lacks routes and fields, so whatever goes wrong next would not name the cause. */
+/* A node from before 0.5.0 lacks routes and fields, and the errors that follow would not name that cause. */
 static void warn_if_too_old(const struct fetch *f)
 {
     static atomic_bool has_warned;

@@ -311,7 +311,7 @@ static pid_t spawn(char *const *args, int log)
         error |= posix_spawn_file_actions_addopen(&files, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
     }
     error |= posix_spawn_file_actions_adddup2(&files, STDERR_FILENO, STDOUT_FILENO);
-    must(error == 0 ? &files : NULL); /* those fail only for lack of memory */
+    must(error == 0 ? &files : NULL); /* the calls above fail only for lack of memory */
     error = posix_spawnp(&pid, args[0], &files, &how, args, environment);
     posix_spawn_file_actions_destroy(&files);
     posix_spawnattr_destroy(&how);
@@ -340,7 +340,7 @@ bool process_wait(pid_t pid, uint64_t deadline, int *status)
         return true;
     }
     kill(pid, SIGKILL);
-    (void)reap(pid, now_ms() + KILLED_MS, NULL); /* even that does not end one that waits for a dead mount */
+    (void)reap(pid, now_ms() + KILLED_MS, NULL); /* SIGKILL does not end a process that waits for a dead mount */
     return false;
 }
 

@@ -139,7 +139,7 @@ static void note_features(struct client *c, const char *text)
     c->pipelines = strstr(text, WIRE_PIPELINES) != NULL;
 }
 
-/* They are written together with WELCOME. Every supported daemon has WIRE_HOLDERS among them. */
+/* A supported daemon sends its features in the same write as WELCOME, and WIRE_HOLDERS is among them. */
 static int await_features(struct client *c)
 {
     struct wire_msg m;

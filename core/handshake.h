@@ -108,7 +108,7 @@ bool handshake_decode_answer(const uint8_t p[ANSWER_BYTES],
 int handshake_judge_hello(const struct hello *h, uint32_t id, uint64_t cluster,
                           const char **reason);
 
-/* The reason for FLO_VERSION, about a node whose newest version is this one. A literal. */
+/* Why a node whose newest protocol version is `version` is refused. The string is static. */
 const char *handshake_mismatch(uint16_t version);
 
 /* Does a client speak there, and not a node? */

@@ -6,7 +6,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 
-void *must(void *p); /* p, or the end of the program if it is NULL */
+void *must(void *p); /* returns p; ends the program if p is NULL */
 
 /* n elements of size bytes, all zero. n may be 0. */
 void *mem_zero(size_t n, size_t size);

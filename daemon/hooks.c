@@ -371,7 +371,7 @@ static int put_database(struct buf *b, const char *name, struct position p, enum
     return rc != FLO_OK ? rc : buf_put_u8(b, (uint8_t)health);
 }
 
-/* A few are all named. Of many, those that are open. */
+/* With few databases, all are listed. With many, only the open ones. */
 static int put_databases(struct node *n, struct buf *b, uint32_t *count)
 {
     const struct catalog *c = n->catalog;

@@ -150,7 +150,7 @@ bool create_owns_directory(const struct replicated *r)
     return stat(r->dir, &dir) == 0 && dir.st_uid == geteuid();
 }
 
-/* The daemon would have made it, but is away. */
+/* The daemon is away, so the client makes the database's file itself. */
 static void make_file(const struct replicated *r)
 {
     if (create_owns_directory(r) && !create_was_known(r)) {

@@ -49,16 +49,6 @@ void verdict_add(struct verdict *v, const char *anomaly, char *text)
     }
 }
 
-static char *vformat(const char *fmt, va_list ap)
-    __attribute__((format(printf, 1, 0)));
-
-static char *vformat(const char *fmt, va_list ap)
-{
-    char *s = NULL;
-
-    return must(vasprintf(&s, fmt, ap) < 0 ? NULL : s);
-}
-
 void verdict_op(struct verdict *v, const struct history *h,
                 const struct operation *op, const char *anomaly,
                 const char *fmt, ...)
@@ -67,7 +57,7 @@ void verdict_op(struct verdict *v, const struct history *h,
     va_list ap;
 
     va_start(ap, fmt);
-    what = vformat(fmt, ap);
+    what = format_list(fmt, ap);
     va_end(ap);
     who = history_describe(h, op);
     verdict_add(v, anomaly, format("%s\n  %s", what, who));
@@ -84,7 +74,7 @@ void verdict_undecided(struct verdict *v, const char *fmt, ...)
     }
     if (v->note == NULL) {
         va_start(ap, fmt);
-        v->note = vformat(fmt, ap);
+        v->note = format_list(fmt, ap);
         va_end(ap);
     }
 }
@@ -96,7 +86,7 @@ int verdict_malformed(struct verdict *v, const struct history *h,
     va_list ap;
 
     va_start(ap, fmt);
-    what = vformat(fmt, ap);
+    what = format_list(fmt, ap);
     va_end(ap);
     free(v->note);
     v->note = format("%s:%u: %s", h->files[op->file], op->line, what);

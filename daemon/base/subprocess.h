@@ -33,13 +33,13 @@ struct subprocess
 int subprocess_start(struct subprocess **out, uv_loop_t *loop, const struct subprocess_kind *kind,
                      const char *program, const char *const *args, void *data);
 
-/* It is read from the start. A socket that is not read fills up, and makes it wait. */
+/* Pause or resume reading, which is on at first. While it is paused, the socket fills up and the process waits. */
 void subprocess_read(struct subprocess *p, bool is_wanted);
 
 /* Takes the buffer. May call on_broken before it returns. */
 void subprocess_send(struct subprocess *p, struct buf *bytes);
 
-/* Close the socket, or send SIGKILL. on_end is still to come. */
+/* hang_up closes the socket, and kill sends SIGKILL. After either, on_end is called when the process has ended. */
 void subprocess_hang_up(struct subprocess *p);
 void subprocess_kill(struct subprocess *p);
 

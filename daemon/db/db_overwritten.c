@@ -113,7 +113,7 @@ static void let_go_done(struct job *job)
         db_moved(db);
         return;
     }
-    /* A reader may have met the other program's bytes first. That page is gone with the WAL. */
+    /* A reader may have reported the other program's bytes as a corrupt page of the WAL, which is now discarded. */
     if (db->scrub.found.page != 0 && !db->scrub.found.is_in_file) {
         scrub_forget(&db->scrub);
     }

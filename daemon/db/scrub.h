@@ -24,7 +24,7 @@ struct db;
 struct corruption
 {
     uint32_t page;             /* the latest that was found corrupt */
-    bool is_in_file;           /* one of them is in the database file, not in the WAL */
+    bool is_in_file;           /* a corrupt page is in the database file, not in the WAL */
     uint32_t bad_source;       /* the last node that could not read a page for this one's resync */
     bool has_failed_as_source; /* this node could not read one for another's */
     bool is_unreadable;        /* SQLite could not open the files */

@@ -86,7 +86,7 @@ void archive_probe_tick(struct archive_probe *p, struct node *n, char *program, 
     }
     if (p->is_running) {
         conclude(p, "it does not answer");
-    } else if (p->child == NULL || p->child->has_ended) { /* or they would pile up on a dead mount */
+    } else if (p->child == NULL || p->child->has_ended) { /* one at a time, or probes would pile up on a dead mount */
         archive_probe_close(p);
         start(p, program);
     }

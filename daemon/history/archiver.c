@@ -219,7 +219,7 @@ static void on_input(void *data)
     }
 }
 
-/* No line is missed: the next one looks at all tracks. */
+/* Lines that were not delivered do no harm: the next archiver looks at all tracks. */
 static void on_broken(void *data, int status)
 {
     (void)status;
@@ -281,7 +281,7 @@ static void forget(struct archiver *a)
 {
     subprocess_close(a->child);
     a->child = NULL;
-    if (a->timer.loop != NULL) { /* the node stops, and has waited for it */
+    if (a->timer.loop != NULL) { /* the node is stopping, and waits for this timer to close */
         uv_close((uv_handle_t *)&a->timer, on_timer_closed);
     }
 }
@@ -452,7 +452,7 @@ void archiver_init(struct archiver *a, struct history *h)
 
     *a = (struct archiver){.history = h, .program = FLOTILLA_LIBEXECDIR "/" NAME};
     a->settings_hash = settings_hash(a);
-    (void)sibling_find(NAME, folders, X_OK, a->program); /* else it is where `make install` puts it */
+    (void)sibling_find(NAME, folders, X_OK, a->program); /* if not found, the installed path stays */
 }
 
 /* ---- Its status ---------------------------------------------------------------------------- */

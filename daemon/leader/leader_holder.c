@@ -57,7 +57,7 @@ void leader_say_wanted(struct db *db, bool probes)
     const struct node *n = db->node;
     struct wire_msg m = {.type = MSG_WANTED, .wanted = {n->leader->ready_term, q->holder}};
 
-    if (is_guest(q->holder_node)) { /* it is asked nothing */
+    if (is_guest(q->holder_node)) { /* a guest is sent no WANTED */
         if (probes) {
             tell_waiters(db);
         }

@@ -167,7 +167,7 @@ static inline bool peer_is_fit(const struct peer *p)
     return peer_counts(p) && p->ailment == AILMENT_NONE && !p->health.disk_is_slow && !p->no_room;
 }
 
-/* Until the peer has told it, it is taken to be this node's. */
+/* The peer's min-free, or this node's until the peer has told its own. */
 static inline uint64_t peer_min_free_bytes(const struct peer *p, const struct settings *own)
 {
     return p->troubles.is_known ? p->troubles.min_free_bytes : own->min_free_bytes;

@@ -101,7 +101,7 @@ static int judge_other_user(const struct conn *conn, const char **reason)
     return FLO_OPENLY;
 }
 
-/* Status names such a member, so the caller has to prove as much as one that is let in. */
+/* Status reports a member that is too old, so a caller must prove its identity before it is taken for one. */
 static void note_if_too_old(const struct conn *conn)
 {
     const struct transport *t = conn->impl->t;
