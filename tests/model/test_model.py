@@ -13,12 +13,13 @@ LOST, NOT_REBUILT, STUCK = "set&members", ".counted", ".last"
 
 
 class ModelTest(unittest.TestCase):
-    def search(self, **bounds):
-        """Returns the assertion that fails, or None after a complete search."""
+    def search(self, is_long=False, **bounds):
+        """Returns the assertion that fails, or None after a complete search.
+        Only a long search saves more time than the optimizer takes."""
         bounds = {"WRITES": 1, "CHANGES": 0, "CRASHES": 0, **bounds}
         with tempfile.TemporaryDirectory() as folder:
             for command in (["spin", *(f"-D{name}={value}" for name, value in bounds.items()), "-a", str(MODEL)],
-                            ["gcc", "-O1", "-w", "-DSAFETY", "-DNOREDUCE", "-o", "pan", "pan.c"],
+                            ["gcc", "-O1" if is_long else "-O0", "-w", "-DSAFETY", "-DNOREDUCE", "-o", "pan", "pan.c"],
                             ["./pan", "-n", "-w22"]):
                 done = subprocess.run(command, cwd=folder, capture_output=True, text=True)
                 self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
@@ -38,10 +39,10 @@ class TestTheRules(ModelTest):
         self.assertIsNone(self.search(WRITES=2, MANIFESTS=2))
 
     def test_a_removal_and_a_crash(self):
-        self.assertIsNone(self.search(CHANGES=1, CRASHES=1))
+        self.assertIsNone(self.search(is_long=True, CHANGES=1, CRASHES=1))
 
     def test_one_voter_grows_to_three(self):
-        self.assertIsNone(self.search(CHANGES=2, VOTERS=1))
+        self.assertIsNone(self.search(is_long=True, CHANGES=2, VOTERS=1))
 
 
 class TestRelease4b5889e5(ModelTest):
