@@ -78,7 +78,6 @@ TARBALLS = Need("tarballs", """rm -f gcc/flotilla-*-linux-*.tar.gz
 # ---- Jobs ---------------------------------------------------------------------
 
 CLUSTERS = "CLI_TESTS CLUSTER_TESTS"
-AT_ONCE = 5 * CORES  # these tests wait most of the time
 IN_MEMORY = {"TMPDIR": "/dev/shm"}
 
 JOBS = [
@@ -110,10 +109,10 @@ JOBS = [
     Job("asan-programs", "ci", SHARED, "ASan, UBSan: cluster tests of each program and worker",
         [SANITIZED, *FOR_CLUSTERS], [Tests("sanitize", "PROGRAM_TESTS", "shared", 3 * CORES)]),
     Job("clusters", "usual", SHARED, "real daemons and clients, the flotilla command",
-        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", CLUSTERS, "shared", AT_ONCE)],
+        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", CLUSTERS, "shared", 4 * CORES)],
         replaced_by=("asan-programs", "shipped", "clusters-rest")),
     Job("clusters-rest", "ci", SHARED, "the cluster tests that are not in asan-programs or shipped",
-        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", "REMAINING_TESTS", "shared", AT_ONCE)]),
+        [PLAIN, *FOR_CLUSTERS], [Tests("gcc", "REMAINING_TESTS", "shared", 5 * CORES)]),
     Job("sqlite", "usual", SHARED, "a sample of SQLite's own tests",
         [PLAIN, Need("SQLite's tests, from apt", "src/tests/sqlite/build gcc/sqlite-build",
                      after=(PLAIN,), optional=True)],
