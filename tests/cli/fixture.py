@@ -4,6 +4,7 @@ is ended by its pid when the test ends.
 
 Environment: TEST_BUILDDIR (where cli/flotilla is; default: the source tree).
 """
+import atexit
 import os
 import pathlib
 import signal
@@ -15,6 +16,7 @@ import time
 import unittest
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "cluster"))
+import suite
 from ports import free_base_port
 
 SOURCE = pathlib.Path(os.environ.get("TEST_SRCDIR") or pathlib.Path(__file__).parents[2])
@@ -23,6 +25,8 @@ CLI = BUILD / "cli" / "flotilla"
 FAKE = (SOURCE / "tests" / "cli" / "fake_flotillad.py").resolve()
 
 OK, REFUSED, USAGE, UNREACHABLE, TIMEOUT = range(5)
+
+signal.signal(signal.SIGTERM, suite.terminate)
 
 
 def command_line(pid):
@@ -55,6 +59,7 @@ class CliTest(unittest.TestCase):
         self.port = free_base_port(3)
         self.pids_seen = set()
         self.addCleanup(self.end_processes)
+        atexit.register(self.end_processes)  # unittest runs no cleanups when it is interrupted
 
     # ---- Helpers ----
 

@@ -742,5 +742,14 @@ class TestVerify(CliTest):
         self.assertIn("pages 2 differ", out)
 
 
+class TestFixture(CliTest):
+    def test_a_terminated_test_leaves_no_daemons(self):
+        program = "import fixture, signal; t = fixture.CliTest(); t.setUp(); t.start(); " \
+                  "print(*t.pids().values(), flush=True); signal.raise_signal(signal.SIGTERM)"
+        done = subprocess.run([sys.executable, "-Bc", program], cwd=pathlib.Path(__file__).parent, timeout=100,
+                              capture_output=True, text=True, env={**os.environ, "TEST_BUILDDIR": CLI.parents[1].resolve()})
+        self.assertEqual([command_line(pid) for pid in done.stdout.split()], [[]] * 3, done.stderr)
+
+
 if __name__ == "__main__":
     suite.main()

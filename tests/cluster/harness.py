@@ -768,14 +768,7 @@ def end_everything():
             shutil.rmtree(directory, ignore_errors=True)
 
 
-def terminate(*_):
-    """Leave through atexit, which a second signal must not cut short. After any other exception, unittest
-    would go on to the next test."""
-    signal.signal(signal.SIGTERM, lambda *_: None)
-    raise KeyboardInterrupt("terminated: the test took too long, or ./check was ended")
-
-
-signal.signal(signal.SIGTERM, terminate)
+signal.signal(signal.SIGTERM, suite.terminate)
 
 
 class Timed:

@@ -143,6 +143,13 @@ def interrupt(*_):
     raise KeyboardInterrupt
 
 
+def terminate(*_):
+    """Leave through atexit, which a second signal must not cut short. After any other exception, unittest
+    would go on to the next test."""
+    signal.signal(signal.SIGTERM, lambda *_: None)
+    raise KeyboardInterrupt("terminated: the test took too long, or ./check was ended")
+
+
 def main():
     # A shell's & makes programs ignore SIGINT, and so would all that a test starts and interrupts.
     signal.signal(signal.SIGINT, interrupt)
