@@ -44,7 +44,7 @@ core_sources = \
     core/replica_append.c core/replica_apply.c core/replica_attach.c \
     core/replica_seed.c \
     core/replica_checkpoint.c core/replica_make.c \
-    core/commit_id.h core/commit_rules.c core/commit_rules.h core/wal_chain.c core/wal_chain.h \
+    core/commit_id.h core/life.h core/commit_rules.c core/commit_rules.h core/wal_chain.c core/wal_chain.h \
     core/replica_client.c core/replica_collect.c core/replica_files.c \
     core/replica_group.c core/replica_guard.c core/replica_keep.c core/replica_merge.c \
     core/replica_pending.c core/this_process.c core/this_process.h \

@@ -47,6 +47,16 @@ static uint64_t this_index(struct node *n)
     return raft_last_applied(&n->raft) + 1;
 }
 
+static void create(struct node *n, const char *name)
+{
+    struct db *db;
+
+    if (db_create_at(n, name, this_index(n), true, &db) != FLO_OK) {
+        die("create", FLO_NOMEM);
+    }
+    db->row->created_term = lineage_term(&n->guard->lineage, &n->raft, this_index(n));
+}
+
 /* The database that it was a transaction of, if any. */
 static struct db *apply_record(struct node *n, const void *bytes, size_t len,
                                struct entry_facts *facts)
@@ -65,9 +75,8 @@ static struct db *apply_record(struct node *n, const void *bytes, size_t len,
     }
     switch (rec.kind) {
         case RECORD_CREATE:
-            if (row == NULL &&
-                db_create_at(n, rec.db, this_index(n), true, &db) != FLO_OK) {
-                die("create", FLO_NOMEM);
+            if (row == NULL) {
+                create(n, rec.db);
             }
             break;
         case RECORD_DROP:
@@ -488,6 +497,9 @@ static bool restore_database(struct node *n, struct cursor *c, uint64_t index, b
         return false;
     }
     restore_row(n, row, &is, index);
+    if (row->created_term == 0 && row->created_exact) {
+        row->created_term = lineage_listed_term(&n->guard->lineage, row->created);
+    }
     row->shadows |= is.shadows;
     row->in_manifest = true;
     return true;

@@ -63,6 +63,8 @@ struct db_row
     uint32_t n_pages, page_size;
     bool created_exact;
 
+    uint64_t created_term; /* with created, its life (core/life.h) */
+
     /* While it is asleep. */
     struct outcomes outcomes;
     struct replica_guard guard;
