@@ -6,6 +6,7 @@ history_libtrack_a_SOURCES = \
     history/digest.c history/digest.h \
     history/draft.c history/draft.h \
     history/era.c history/era.h \
+    history/excerpt.c history/excerpt.h \
     history/images.c history/images.h \
     history/io.c history/io.h \
     history/listing.c history/listing.h \

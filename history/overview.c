@@ -89,7 +89,7 @@ static int list_stretches(const struct track *t, struct overview *o, char *why)
         int rc;
 
         o->bytes += f->bytes;
-        if (f->kind == TRACK_START) {
+        if (track_begins_run(f)) {
             next_txid = 0;
         }
         if (!track_is_base(f) || f->number < next_txid ||
@@ -143,10 +143,8 @@ int rewind_overview(const struct track *t, const struct spot *around, unsigned n
     rc = list_stretches(t, out, why);
     /* A segment may have only a few. Then the reading begins with the one before. */
     while (rc == FLO_OK && f != NULL && out->n_changes < n_changes) {
-        const struct track_file *before = track_segment_from(t, f->serial - 1);
-
         rc = read_changes(t, f->serial, txid, n_changes, out, why);
-        f = f->kind == TRACK_LOG && before != f ? before : NULL;
+        f = track_begins_run(f) ? NULL : track_segment_before(t, f->serial);
     }
     return rc;
 }

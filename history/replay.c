@@ -87,7 +87,7 @@ static int next_segment(struct replay *r)
     struct segment next;
     int rc;
 
-    if (f == NULL || f->kind == TRACK_START) {
+    if (f == NULL || track_begins_run(f)) {
         return f == NULL ? FLO_NOTFOUND : FLO_STALE;
     }
     rc = open_segment(r, f, &next);

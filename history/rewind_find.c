@@ -65,7 +65,8 @@ static int find_txid(const struct track *all, uint64_t txid, uint64_t newest_txi
     for (size_t i = t.n; i-- > 0;) {
         const struct track_file *f = &t.files[i];
 
-        if (!track_is_segment(f) || f->number > txid) {
+        /* A joined start does not have the true time of the transaction before it. */
+        if (!track_is_segment(f) || f->number > txid || (f->is_joined && f->number == txid && i > 0)) {
             continue;
         }
         rc = find_txid_from(&t, f, txid, newest_txid, out, why);
@@ -117,13 +118,13 @@ static void list_eras(struct search *s)
         if (!track_is_segment(f)) {
             continue;
         }
-        if (e != NULL && f->kind == TRACK_START) {
+        if (e != NULL && track_begins_run(f)) {
             read_to_end(t, serial, e);
         } else if (e != NULL && f->number > e->to_txid) {
             e->to_txid = f->number;
             e->to_us = f->time_us;
         }
-        if (e == NULL || f->kind == TRACK_START || jump != NULL) {
+        if (e == NULL || track_begins_run(f) || jump != NULL) {
             e = &s->eras[s->n++];
             e->from_txid = e->to_txid = f->number;
             e->from_us = e->to_us = jump != NULL ? jump->time_us : f->time_us;

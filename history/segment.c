@@ -128,3 +128,19 @@ int segment_next(struct segment *s, struct segment_frame *f)
     input_skip(&s->in, SEGMENT_FRAME_HEADER + n);
     return FLO_OK;
 }
+
+int segment_follow(struct segment *s, struct position *at, struct segment_frame *f)
+{
+    int rc;
+
+    while ((rc = segment_next(s, f)) == FLO_OK && f->first.kind == RECORD_TRANSACTION) {
+        if (f->first.txid != at->txid + 1 || f->first.before != at->checksum) {
+            return FLO_CORRUPT;
+        }
+        if (record_is_last(&f->last)) {
+            *at = (struct position){f->last.txid, f->last.after};
+            return FLO_OK;
+        }
+    }
+    return rc == FLO_OK ? FLO_NOTFOUND : rc;
+}

@@ -46,4 +46,8 @@ void segment_close(struct segment *s);
  * FLO_CORRUPT: something else than a frame follows. FLO_IO. */
 int segment_next(struct segment *s, struct segment_frame *f);
 
+/* Read on to the last frame of the entry that follows *at, and move *at behind it. FLO_NOTFOUND also at a drop;
+ * FLO_CORRUPT also if the frames are of another position. */
+int segment_follow(struct segment *s, struct position *at, struct segment_frame *f);
+
 #endif

@@ -23,7 +23,7 @@
 _Static_assert(1 + DB_NAME_MAX <= NAME_MAX, "every database has a folder");
 
 static const char *const endings[] = {"start", "log", "ltx", "hashes",
-                                      "digest", "parcel", "life", "jump", "wait", "gap"};
+                                      "digest", "parcel", "life", "jump", "wait", "gap", "join"};
 
 /* ---- Names --------------------------------------------------------------------------------- */
 
@@ -109,7 +109,7 @@ static bool parse_file(const char *name, struct track_file *f)
     f->serial = (uint32_t)strtoul(name, &end, 16);
     f->time_us = (int64_t)(strtoull(end + (*end != '\0'), &end, 16) & INT64_MAX);
     f->number = strtoull(end + (*end != '\0'), &end, 16);
-    for (f->kind = TRACK_START; f->kind <= TRACK_GAP; f->kind++) {
+    for (f->kind = TRACK_START; f->kind <= TRACK_JOIN; f->kind++) {
         name_file(f, same);
         if (strcmp(same, name) == 0) {
             return f->serial != 0 && f->serial != UINT32_MAX;
@@ -171,7 +171,7 @@ static int read_folder(DIR *d, struct buf *files)
     int rc = FLO_OK;
 
     while (rc == FLO_OK && (errno = 0, e = readdir(d)) != NULL) {
-        struct track_file f;
+        struct track_file f = {0};
         struct stat st;
 
         if (!parse_file(e->d_name, &f)) {
@@ -187,7 +187,7 @@ static int read_folder(DIR *d, struct buf *files)
     return rc == FLO_OK && errno != 0 ? FLO_IO : rc;
 }
 
-static void spread_lives(struct track *t)
+static void read_notes(struct track *t)
 {
     uint64_t life = LIFE_UNKNOWN;
 
@@ -200,6 +200,7 @@ static void spread_lives(struct track *t)
             life = LIFE_UNKNOWN;
         }
         f->life = life;
+        f->is_joined = track_is_segment(f) && track_note_of(t, f, TRACK_JOIN) != NULL;
     }
 }
 
@@ -230,7 +231,7 @@ int track_list(struct track *t)
         t->n = files.len / sizeof *t->files;
         t->files = (struct track_file *)(void *)buf_detach(&files);
         qsort(t->files, t->n, sizeof *t->files, compare_files);
-        spread_lives(t);
+        read_notes(t);
     }
     buf_close(&files);
     return rc;
@@ -255,20 +256,25 @@ const struct track_file *track_segment_from(const struct track *t, uint32_t seri
     return NULL;
 }
 
-const struct track_file *track_last_segment(const struct track *t)
+const struct track_file *track_segment_before(const struct track *t, uint32_t serial)
 {
     for (size_t i = t->n; i-- > 0;) {
-        if (track_is_segment(&t->files[i])) {
+        if (t->files[i].serial < serial && track_is_segment(&t->files[i])) {
             return &t->files[i];
         }
     }
     return NULL;
 }
 
+const struct track_file *track_last_segment(const struct track *t)
+{
+    return track_segment_before(t, UINT32_MAX);
+}
+
 uint32_t track_run_of(const struct track *t, uint32_t serial)
 {
     for (size_t i = t->n; i-- > 0;) {
-        if (t->files[i].serial <= serial && t->files[i].kind == TRACK_START) {
+        if (t->files[i].serial <= serial && track_begins_run(&t->files[i])) {
             return t->files[i].serial;
         }
     }

@@ -11,23 +11,26 @@
  *   digest   of the segment with the same name (digest.h); ffbe68a ignores it
  *   parcel   a link to the parcel (core/parcel.h) with the commit id NUMBER, which that segment names
  *
- * and four kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
+ * and five kinds of *notes*, empty files about segment SERIAL that ffbe68a ignores:
  *
  *   life     the run is of the database that entry NUMBER of raft's log created. A name has a new
  *            *life* each time that it is created
  *   jump     an era (era.h) begins, at TIME; NUMBER is the clock's step
  *   wait     a parcel was still awaited when it ended; 4b5889e5 ignores this note, too
  *   gap      it cannot be replayed to its end: a parcel never came, or a file is damaged
+ *   join     it goes on from the segment before it after all, because the gap was filled; acb853cb ignores this note
  *
  * If that name is longer than NAME_MAX, the folder is a tilde and the file, with the byte 0x1f for a
  * slash. Releases up to 4b5889e5 ignore such a folder.
  *
- * A *run* is a start and the logs that follow it. A *base* is what a database can be built on: a
+ * A start that follows a gap leaves serials free, for the segments that other nodes may supply.
+ *
+ * A *run* is a start and the logs and joined starts that follow it. A *base* is what a database can be built on: a
  * whole copy, or a start at txid 0. A run gives every moment from its first base on. Files with a
  * lower serial than a base are not needed for the moments after it.
  *
- * The daemon's recorder is the only writer. It never changes what it has written, so others read
- * without a lock; but a file that they have listed may be gone. */
+ * The daemon's recorder is the only writer. It never changes a frame that can be read, so others
+ * read without a lock; but a file that they have listed may be gone. */
 #ifndef FLOTILLA_TRACK_H
 #define FLOTILLA_TRACK_H
 
@@ -52,7 +55,8 @@ enum track_kind {
     TRACK_LIFE,
     TRACK_JUMP,
     TRACK_WAIT,
-    TRACK_GAP
+    TRACK_GAP,
+    TRACK_JOIN
 };
 
 struct track_file
@@ -63,6 +67,7 @@ struct track_file
     uint64_t number;
     uint64_t bytes;
     uint64_t life; /* of its run */
+    bool is_joined; /* a segment with that note */
 };
 
 struct track
@@ -75,6 +80,11 @@ struct track
 static inline bool track_is_segment(const struct track_file *f)
 {
     return f->kind == TRACK_START || f->kind == TRACK_LOG;
+}
+
+static inline bool track_begins_run(const struct track_file *f)
+{
+    return f->kind == TRACK_START && !f->is_joined;
 }
 
 static inline bool track_is_birth(const struct track_file *f)
@@ -119,8 +129,9 @@ void track_close(struct track *t);
 /* Does the node in dir have any history of this database? False if it cannot be read. */
 bool track_exists(const char *dir, const char *db);
 
-/* The first segment with this serial or a higher one, and the last segment of all; or NULL. */
+/* The first segment with this serial or a higher one, the last with a lower one, and the last of all; or NULL. */
 const struct track_file *track_segment_from(const struct track *t, uint32_t serial);
+const struct track_file *track_segment_before(const struct track *t, uint32_t serial);
 const struct track_file *track_last_segment(const struct track *t);
 
 /* The serial of the start that the run of this segment begins with; 0: that was removed. */

@@ -28,7 +28,7 @@ QUICK_TESTS = $(UNIT_TESTS) $(FUZZ_TARGETS) $(META_TESTS) \
     tests/cli/test_manual.py tests/mutants/test_patches.py tests/package/test_completion.py
 # They start no daemon and wait for no clock. With their files in memory, they only compute.
 PROPERTY_TESTS = tests/unit/test_replica tests/unit/test_faults tests/unit/test_history_random \
-    tests/unit/test_rewind tests/unit/test_versions
+    tests/unit/test_mend tests/unit/test_rewind tests/unit/test_versions
 OTHER_QUICK_TESTS = $(filter-out $(PROPERTY_TESTS),$(QUICK_TESTS))
 TESTS = $(CRASH_TESTS) $(CLI_TESTS) $(QUICK_TESTS)
 ALL_TESTS = $(MODEL_TESTS) $(PACKAGE_TESTS) $(LAB_TESTS) $(CLUSTER_TESTS) $(TESTS)

@@ -22,6 +22,7 @@
 #define HOUR_US (3600 * SECOND_US)
 #define DAY_US (24 * HOUR_US)
 #define SAVE_US (30 * SECOND_US) /* of the memo */
+#define ASK_AGAIN_MS 60000
 #define NICE 10
 
 enum item_kind { ITEM_ENTRY, ITEM_CLOCK, ITEM_CALL, ITEM_SHOW, ITEM_CALLED, ITEM_DISTRUST };
@@ -188,6 +189,7 @@ static void round_run(struct job *job)
     r->now_us = wall_us();
     r->uptime_us = uptime_us();
     r->doubt_us = r->now_us - round->memo.history.now_us;
+    r->is_returning = round->is_returning;
     set_policy(r, round);
     round->lost_tracks = recorder_look(r);
     if (round->saves_memo || round->lost_tracks) {
@@ -195,6 +197,9 @@ static void round_run(struct job *job)
     }
     take_items(r, &round->items);
     round->lost_tracks |= !recorder_flush(r, round->lists_changes ? &round->changed : NULL);
+    if (round->asks_again) {
+        recorder_ask_again(r);
+    }
     set_policy(r, round); /* it may have come to know more tracks */
     recorder_tidy(r, &round->plan, &round->status);
 }
@@ -216,6 +221,9 @@ static void log_changes(const struct history_status *was, const struct history_s
                  log_quote("the history is shorter than configured: free some disk space, or raise "
                            "history-bytes"));
     }
+    if (is->n_missing > 0 && was->n_missing == 0) {
+        log_warn("history_missing", "db=%s hint=%s", log_quote(is->missing), log_quote(HISTORY_MISSING_REMEDY));
+    }
     if (is->n_without == 0 && (was->n_too_large > 0 || was->error[0] != '\0')) {
         log_info("history_ok", "bytes=%llu", (unsigned long long)is->bytes);
     }
@@ -236,6 +244,8 @@ static void round_done(struct job *job)
         log_changes(&h->status, &round->status);
     }
     h->status = round->status;
+    h->written_index = round->index;
+    h->is_returning &= !round->knows_gaps || round->status.n_filling > 0;
     if (round->lost_tracks) {
         history_roll_call(h);
     }
@@ -249,8 +259,21 @@ static void round_done(struct job *job)
     if (round->plan.copy[0] != '\0' && !h->is_closing) {
         copier_begin(&h->copier, round->plan.copy);
     }
+    if (round->plan.mend[0] != '\0' && !h->is_closing) {
+        mender_begin(&h->mender, round->plan.mend);
+    }
     moments_tick(&h->moments);
     step(h);
+}
+
+static bool knows_gaps(const struct history *h)
+{
+    return h->node->replayed && !(h->has_skipped && (h->needs_roll_call || h->is_calling));
+}
+
+static bool asks_again(const struct history *h)
+{
+    return h->status.n_missing > 0 && h->mender.state == MENDER_IDLE && uv_now(h->node->loop) >= h->ask_at;
 }
 
 static void begin_round(struct history *h)
@@ -268,6 +291,11 @@ static void begin_round(struct history *h)
     h->saved_us = round->saves_memo ? h->aged_us : h->saved_us;
     h->queued_us = 0;
     round->lists_changes = h->node->settings.archive[0] != '\0';
+    round->index = h->node->replayed ? raft_last_applied(&h->node->raft) : 0;
+    round->is_returning = h->is_returning;
+    round->knows_gaps = knows_gaps(h);
+    round->asks_again = asks_again(h);
+    h->ask_at = round->asks_again ? uv_now(h->node->loop) + ASK_AGAIN_MS : h->ask_at;
     buf_init(&round->changed, SIZE_MAX);
     buf_init(&h->queue, QUEUE_MAX);
     h->has_parcel = h->is_urgent = h->wants_flush = false;
@@ -357,6 +385,7 @@ static void call_some(struct history *h)
 void history_roll_call(struct history *h)
 {
     h->needs_roll_call = h->is_running;
+    h->has_skipped |= h->node != NULL && h->node->raft_started;
     h->log_us = wall_us();
 }
 
@@ -388,7 +417,8 @@ static bool is_due(const struct history *h)
     bool has_waited = waited_ms >= ROUND_MS ||
                       (s->archive[0] != '\0' && waited_ms >= s->archive_interval_ms / 2);
 
-    return h->is_urgent || bytes >= ROUND_BYTES ||
+    return h->is_urgent || bytes >= ROUND_BYTES || asks_again(h) ||
+           (h->is_returning && knows_gaps(h) && !h->round.knows_gaps) ||
            (has_waited && (bytes > 0 || archiver_is_behind(&h->archiver) ||
                            uptime_us() >= h->due_us || has_other_limits(h)));
 }
@@ -441,6 +471,12 @@ void history_entry(struct history *h, const struct entry_facts *facts, const voi
     }
 }
 
+void history_ask_again(struct history *h)
+{
+    h->ask_at = 0;
+    memset(h->mender.silent_until, 0, sizeof h->mender.silent_until);
+}
+
 void history_distrust(struct history *h, const char *db, uint32_t serial)
 {
     if (h->is_running) {
@@ -450,7 +486,8 @@ void history_distrust(struct history *h, const char *db, uint32_t serial)
 
 bool history_is_busy(const struct history *h)
 {
-    return h->is_calling || h->copier.state != COPIER_IDLE || h->moments.requests != NULL;
+    return h->is_calling || h->copier.state != COPIER_IDLE || h->moments.requests != NULL ||
+           h->mender.state != MENDER_IDLE;
 }
 
 /* ---- Its life ------------------------------------------------------------------------------ */
@@ -475,6 +512,8 @@ int history_start(struct history *h, struct node *n)
 
     *h = (struct history){.node = n,
                           .is_on = is_wanted(&n->settings),
+                          .is_returning = is_wanted(&n->settings),
+                          .mender.history = h,
                           .recorder.dir = n->settings.dir};
     buf_init(&h->queue, QUEUE_MAX);
     memo_read(&h->memo, n->settings.dir, n->identity);
@@ -503,6 +542,7 @@ void history_tick(struct history *h)
         call_some(h);
     }
     copier_tick(&h->copier);
+    mender_tick(&h->mender);
     moments_tick(&h->moments);
     archiver_tick(&h->archiver);
     step(h);
@@ -514,8 +554,14 @@ void history_stop(struct history *h)
     h->is_closing = true;
     h->node->holds_parcels = false;
     copier_stop(&h->copier);
+    mender_stop(&h->mender);
     moments_close(&h->moments);
     step(h);
+}
+
+static void name_databases(char notice[STATUS_ERROR_BYTES], const char *first, uint64_t n)
+{
+    snprintf(notice, STATUS_ERROR_BYTES, n > 1 ? "%s and %llu more" : "%s", first, (unsigned long long)n - 1);
 }
 
 void history_status(const struct history *h, struct node_status *s)
@@ -523,7 +569,10 @@ void history_status(const struct history *h, struct node_status *s)
     if (h->is_on) {
         s->history = h->status;
         s->history.is_on = true;
+        s->history.is_returning = h->is_returning;
         s->history.window_us = wish_of(h).window_us;
+        name_databases(s->notices[NOTICE_HISTORY_FILLING], h->status.filling, h->status.n_filling);
+        name_databases(s->notices[NOTICE_HISTORY_MISSING], h->status.missing, h->status.n_missing);
     }
     if (h->node != NULL) {
         archiver_status(&h->archiver, s);

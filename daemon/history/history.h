@@ -2,6 +2,7 @@
  *
  *   raft --history_entry--> queue --a round, each second--> recorder (its own thread) --> tracks
  *   replica --backup--> copier.c --------------------------^                               |
+ *   other nodes' tracks --mender.c ------------------------^                               |
  *   tracks --moments.c (another thread)--> a file for a client                             |
  *   the leader's archiver.c --where each database is-----> flotilla-archiver <-------------+
  *
@@ -15,6 +16,7 @@
 #include "daemon/history/archiver.h"
 #include "daemon/history/copier.h"
 #include "daemon/history/memo.h"
+#include "daemon/history/mender.h"
 #include "daemon/history/moments.h"
 #include "daemon/history/recorder.h"
 
@@ -38,6 +40,9 @@ struct round
     struct memo memo;
     bool saves_memo; /* and afterwards: that has failed */
     bool lists_changes, lost_tracks;
+    uint64_t index;    /* of raft's log; all entries up to it are in this round or an earlier one */
+    bool is_returning, asks_again;
+    bool knows_gaps; /* it finds all that this node has missed before it started */
     struct recorder_plan plan;
     struct history_status status;
 };
@@ -70,8 +75,14 @@ struct history
     bool needs_roll_call, is_calling;
     struct catalog_walk called;
 
+    uint64_t written_index; /* of the last round */
+    bool is_returning;      /* it has not yet asked for all that it missed before it started */
+    bool has_skipped;       /* a manifest has moved the databases since then */
+    uint64_t ask_at;        /* uv_now() at which missing transactions are asked for again */
+
     struct history_status status;
     struct copier copier;
+    struct mender mender;
     struct moments moments;
     struct archiver archiver;
 };
@@ -115,6 +126,9 @@ void history_roll_call(struct history *h);
 /* Have the queue written, without a round's other work. It is in the tracks once n_done reaches the
  * result. */
 uint64_t history_flush(struct history *h);
+
+/* A member has connected, and may have what no other had. */
+void history_ask_again(struct history *h);
 
 /* As recorder_distrust. */
 void history_distrust(struct history *h, const char *db, uint32_t serial);

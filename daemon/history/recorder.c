@@ -15,7 +15,7 @@
 #include "history/digest.h"
 #include "history/segment.h"
 
-#define SEGMENT_BYTES (16u << 20) /* finding a moment reads one segment */
+#define GAP_SERIALS (1u << 16) /* are left free in a gap */
 #define PENDING_BYTES (1u << 20)
 #define SEND_OFF_BYTES (64u << 10)
 #define PARCEL_WAIT_US (10 * SECOND_US)
@@ -33,7 +33,7 @@ void book_touch(struct recorder *r, struct book *b)
 
 void book_break(struct recorder *r, struct book *b)
 {
-    b->has_base = false;
+    b->has_run = b->has_base = false;
     if (r->copying == b) {
         recorder_drop_copy(r);
     }
@@ -77,6 +77,7 @@ int book_note_life(struct recorder *r, struct book *b, uint32_t serial, uint64_t
 static void note_gap(struct recorder *r, struct book *b, uint32_t serial)
 {
     if (b->bytes > 0) {
+        b->asked_serial = 0;
         book_note(r, b, &(struct track_file){.serial = serial, .kind = TRACK_GAP});
         (void)book_survey(r, b); /* if it fails, the gap shows from the next one on */
     }
@@ -98,7 +99,7 @@ static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
         book_touch(r, b);
         return false;
     }
-    if (is_there ? st.st_nlink > 1 : r->uptime_us - p->since_us < PARCEL_WAIT_US) {
+    if (is_there ? st.st_nlink > 1 : !r->is_returning && r->uptime_us - p->since_us < PARCEL_WAIT_US) {
         return true;
     }
     if (is_there) {
@@ -173,10 +174,18 @@ static int create_segment(struct recorder *r, struct book *b, const char *path)
     return rc == FLO_OK && rename(part, path) != 0 ? failed(r, b, path) : rc;
 }
 
+static uint32_t next_serial(const struct book *b, enum track_kind kind)
+{
+    bool follows_gap = kind == TRACK_START && b->tip.position.txid > 0 && !b->is_reset;
+
+    return b->segment.serial + (follows_gap && b->segment.serial < UINT32_MAX / 2 ? GAP_SERIALS : 1);
+}
+
 /* A log goes on from what is on the disk, so only the end of a run can be lost. */
 int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
 {
     char path[TRACK_PATH_BYTES], folder[TRACK_PATH_BYTES];
+    uint32_t serial = b->segment.serial;
     int rc = write_pending(r, b);
 
     track_path(r->dir, b->name, NULL, folder);
@@ -193,13 +202,16 @@ int book_next_segment(struct recorder *r, struct book *b, enum track_kind kind)
                           : mkdir(folder, 0700) != 0 && errno != EEXIST) {
         return failed(r, b, folder);
     }
-    b->segment = (struct track_file){.serial = b->segment.serial + 1,
+    b->segment = (struct track_file){.serial = next_serial(b, kind),
                                      .kind = kind,
                                      .time_us = b->tip.time_us,
                                      .number = b->tip.position.txid};
-    b->is_torn = false;
+    b->is_torn = b->is_reset = false;
+    b->has_run = true;
     rc = create_segment(r, b, track_path(r->dir, b->name, &b->segment, path));
-    if (rc == FLO_OK && kind == TRACK_START) {
+    if (rc != FLO_OK && kind == TRACK_START) { /* or a failing disk would use the serials up */
+        b->segment.serial = serial;
+    } else if (kind == TRACK_START) {
         return book_note_life(r, b, b->segment.serial, b->life);
     }
     return rc == FLO_OK && sync_path(path) != FLO_OK ? failed(r, b, path) : rc;
@@ -255,7 +267,7 @@ static void advance(struct book *b, const struct segment_frame *f)
         b->tip = (struct moment){{f->last.txid, f->last.after}, f->time_us};
     }
     if (f->first.kind == RECORD_DROP) {
-        b->has_base = false;
+        b->has_run = b->has_base = false;
     }
 }
 
@@ -272,6 +284,7 @@ static void read_last_segment(struct recorder *r, struct book *b, const struct t
     if (segment_open(&s, track_path(r->dir, b->name, &b->segment, path)) != FLO_OK) {
         return;
     }
+    b->has_run = true;
     b->has_base = track_base_for(t, b->segment.serial, UINT64_MAX) != NULL;
     b->tip = s.start;
     b->index = whole_index = s.index;
@@ -357,7 +370,7 @@ static void load(struct recorder *r, struct book *b)
     }
     if (t.n > 0 && t.files[t.n - 1].serial > b->segment.serial) { /* its segment is lost */
         b->segment.serial = t.files[t.n - 1].serial;
-        b->has_base = false;
+        book_break(r, b);
     }
     b->has_base = b->has_base && is_surveyed;
     track_close(&t);
@@ -446,6 +459,18 @@ static void begin_life(struct recorder *r, struct book *b, int64_t time_us, uint
     }
 }
 
+/* A run begins without waiting for its copy. Otherwise this node would count for commits that it does not record. */
+static void begin_run(struct recorder *r, struct book *b)
+{
+    bool has_failed = b->is_torn && r->uptime_us < b->retry_us;
+
+    if (!b->has_run && b->tip.position.txid > 0 && r->policy.most_bytes > 0 && !b->lacks_room && !has_failed &&
+        book_next_segment(r, b, TRACK_START) == FLO_OK) {
+        b->written_us = b->tip.time_us;
+        (void)book_survey(r, b); /* if it fails, the gap shows from the next one on */
+    }
+}
+
 /* Bring the book to the position before this transaction. */
 static void line_up(struct recorder *r, struct book *b, const struct segment_frame *f)
 {
@@ -456,7 +481,10 @@ static void line_up(struct recorder *r, struct book *b, const struct segment_fra
     }
     if (rec->txid == 1 && rec->fragment == 0 && !b->has_base && follows(b, rec)) {
         begin_life(r, b, f->time_us - 1, f->index - 1);
+    } else if (rec->fragment == 0 && follows(b, rec)) {
+        begin_run(r, b);
     }
+    b->is_reset |= is_reset(rec);
 }
 
 void recorder_entry(struct recorder *r, const struct log_entry *e, const void *bytes, size_t n)
@@ -486,7 +514,7 @@ void recorder_entry(struct recorder *r, const struct log_entry *e, const void *b
     if (f.first.fragment == 0) {
         book_check_time(r, b, e);
     }
-    if (book_is_recorded(r, b)) {
+    if (b->has_run) {
         append(r, b, &f);
     }
     advance(b, &f);
@@ -508,6 +536,9 @@ void recorder_show(struct recorder *r, const char *db, uint64_t life, struct pos
 
     if (b != NULL && (!meet(r, b, life) || !position_equal(b->tip.position, p))) {
         skip_to(r, b, (struct moment){p, r->now_us}, index);
+    }
+    if (b != NULL && b->next_fragment == 0) {
+        begin_run(r, b);
     }
 }
 
@@ -601,12 +632,12 @@ void recorder_close(struct recorder *r)
         buf_close(&((struct book *)r->books.items[i])->pending);
     }
     name_list_free(&r->books);
-    r->dirty = NULL;
+    r->dirty = r->mend.book = NULL;
     r->bytes = 0;
     r->n_parcels = 0;
 }
 
-/* What the last process has left: half a copy or segment, and the files of moments. */
+/* What the last process has left: half a copy, segment or excerpt, and the files of moments. */
 static void remove_strays(const struct recorder *r)
 {
     char path[TRACK_PATH_BYTES];
@@ -616,6 +647,8 @@ static void remove_strays(const struct recorder *r)
     snprintf(path, sizeof path, "%s/" RECORDER_COPY_FILE, r->dir);
     (void)unlink(path);
     snprintf(path, sizeof path, "%s/" RECORDER_SEGMENT_FILE, r->dir);
+    (void)unlink(path);
+    snprintf(path, sizeof path, "%s/" RECORDER_MEND_FILE, r->dir);
     (void)unlink(path);
     snprintf(path, sizeof path, "%s/" MOMENTS_DIRECTORY, r->dir);
     d = opendir(path);

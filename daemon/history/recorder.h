@@ -6,8 +6,9 @@
  * oldest base of a track, with the log up to the next one.
  *
  * The history never holds anything up. Whatever goes wrong (a full disk, a crash, entries that this
- * node never got) leaves a gap in a track, which then goes on from a new copy. A log is not synced:
- * after a crash raft's own log mostly has the rest. A copy is on the disk before it has its name.
+ * node never got) leaves a gap in a track, which then goes on at once and gets a new copy. The gap
+ * is filled from other nodes' tracks. A log is not synced: after a crash raft's own log mostly has
+ * the rest. A copy is on the disk before it has its name.
  *
  * No event loop and no clock; one thread at a time. Calls block on the disk. */
 #ifndef FLOTILLA_RECORDER_H
@@ -15,14 +16,16 @@
 
 #include <sys/types.h>
 
+#include "core/entry.h"
 #include "core/name_list.h"
 #include "daemon/status/status.h"
+#include "history/excerpt.h"
 #include "history/ltx.h"
-#include "history/track.h"
 
 #define RECORDER_PARCELS_MAX 32
 #define RECORDER_COPY_FILE HISTORY_DIRECTORY "/copy.part"
 #define RECORDER_SEGMENT_FILE HISTORY_DIRECTORY "/segment.part"
+#define RECORDER_MEND_FILE HISTORY_DIRECTORY "/mend.part"
 
 struct recorder_policy
 {
@@ -50,14 +53,44 @@ struct log_entry
     bool is_replayed; /* it may have been given before this process began */
 };
 
+/* A place where a track lacks frames or parcels of one life. */
+struct gap
+{
+    uint32_t serial; /* it is before this one; 0: there is no gap */
+    uint32_t floor;  /* of the last segment before it, whatever its life */
+    uint64_t life;
+    struct track_file before, after; /* the segments of this life around it; serial 0: none */
+    bool is_break;    /* `after` does not go on from `before` until it is joined */
+    bool is_promised; /* the cluster has recorded what it lacks, so some node should have that */
+};
+
+/* The gap that is being filled. */
+struct mend
+{
+    struct book *book; /* NULL: none is, or it is of no use any more */
+    struct gap gap;
+    struct moment goal; /* the beginning of gap.after */
+    uint64_t goal_index;
+    struct excerpt_query query;
+
+    struct track_file segment; /* that is being completed */
+    uint64_t offset, put_at;   /* behind its frames that were checked; for the next piece */
+    struct moment at;          /* behind those frames */
+    bool has_time;             /* at has a transaction's time, not the time at which a run began */
+    struct record parcel;      /* the last of them, without its images */
+    uint64_t parcel_index;
+    bool has_fetched, lacks_parcel;
+};
+
 struct recorder
 {
     const char *dir; /* the node's; borrowed */
 
-    /* The caller keeps these four up to date. */
+    /* The caller keeps these five up to date. */
     int64_t now_us, uptime_us;
     int64_t doubt_us; /* files may be so much younger than the clock says (aging.h) */
     struct recorder_policy policy;
+    bool is_returning; /* nobody is going to send the parcels that this node has missed */
 
     int64_t boot_us;        /* see recorder_set_clock */
     struct name_list books; /* owned; one for each track */
@@ -76,6 +109,8 @@ struct recorder
     int64_t copy_us; /* when its pages were read */
     uint32_t copy_pgno;
     uint64_t copy_room, copy_checksum;
+
+    struct mend mend;
 };
 
 /* Zeroed but for dir, it knows no track yet. */
@@ -113,6 +148,7 @@ void recorder_write(struct recorder *r);
 struct recorder_plan
 {
     char copy[DB_NAME_MAX + 1]; /* the database that needs a copy most; "": none */
+    char mend[DB_NAME_MAX + 1]; /* one with a gap that the other nodes were not asked for */
     int64_t due_us;             /* the uptime at which there is work without a new entry */
 };
 
@@ -137,5 +173,25 @@ int recorder_copy_pages(struct recorder *r, const uint8_t *pages, size_t n);
 
 /* The database cannot be read now, whether or not its copy has begun. */
 void recorder_put_off_copy(struct recorder *r, const char *db);
+
+/* ---- Filling gaps, one at a time (recorder_mend.c) ---- */
+
+enum mend_step {
+    MEND_OVER,
+    MEND_ASK,    /* for mend.query */
+    MEND_MORE,   /* of the same excerpt */
+    MEND_REFUSED /* the excerpt is damaged: ask another node */
+};
+
+enum mend_step recorder_begin_mend(struct recorder *r, const char *db);
+
+/* The piece is at x->at. */
+enum mend_step recorder_mend_with(struct recorder *r, const struct excerpt *x, bool is_first, struct wire_blob piece);
+
+/* No node has given the excerpt. may_come: not all have answered. */
+enum mend_step recorder_mend_without(struct recorder *r, bool may_come);
+
+/* The plan is to name the gaps that could not be filled once more. */
+void recorder_ask_again(struct recorder *r);
 
 #endif

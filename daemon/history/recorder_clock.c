@@ -12,7 +12,7 @@
 static void note_jump(struct recorder *r, struct book *b, int64_t time_us, int64_t step_us)
 {
     b->latest_us = time_us;
-    if (book_is_recorded(r, b) && book_next_segment(r, b, TRACK_LOG) == FLO_OK) {
+    if (b->has_run && book_next_segment(r, b, TRACK_LOG) == FLO_OK) {
         book_note(r, b,
                   &(struct track_file){.serial = b->segment.serial,
                                        .kind = TRACK_JUMP,

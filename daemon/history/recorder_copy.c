@@ -36,18 +36,16 @@ void recorder_drop_copy(struct recorder *r)
     r->copying = NULL;
 }
 
-/* A run that has got no base is of no use. */
+/* A run that cannot get a base is of no use. */
 static int give_up(struct recorder *r, int rc, int64_t retry_us)
 {
     struct book *b = r->copying;
 
     recorder_drop_copy(r);
     b->retry_us = r->uptime_us + retry_us;
-    if (!b->has_base && b->base_us == 0) {
+    if (rc == FLO_TOOBIG && !b->has_base && b->base_us == 0) {
+        book_break(r, b);
         book_cut(r, b, UINT32_MAX);
-        if (b->segment.serial == 1 && b->bytes == 0) { /* nothing is lost: see is_cut */
-            b->segment.serial = 0;
-        }
     }
     return rc;
 }
@@ -68,6 +66,11 @@ void recorder_put_off_copy(struct recorder *r, const char *db)
     }
 }
 
+static bool is_fresh_start(const struct book *b)
+{
+    return b->has_run && !b->has_base && b->segment.kind == TRACK_START && b->segment.number == b->tip.position.txid;
+}
+
 int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid)
 {
     struct book *b = name_list_find(&r->books, db);
@@ -83,8 +86,7 @@ int recorder_begin_copy(struct recorder *r, const char *db, uint64_t *txid)
         return FLO_BUSY;
     }
     b->next_fragment = 0;
-    rc = book_next_segment(r, b, b->has_base ? TRACK_LOG : TRACK_START);
-    if (rc != FLO_OK) {
+    if (!is_fresh_start(b) && (rc = book_next_segment(r, b, b->has_run ? TRACK_LOG : TRACK_START)) != FLO_OK) {
         return rc;
     }
     for (size_t i = 0; i < r->books.n; i++) {

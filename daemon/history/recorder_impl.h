@@ -6,6 +6,10 @@
 
 #define RETRY_US (2 * SECOND_US)
 #define NEVER INT64_MAX
+#define SEGMENT_BYTES (16u << 20) /* finding a moment reads one segment */
+
+/* A gap is settled when it is filled, or if nothing is to be expected in it. */
+enum gap_fate { GAP_SETTLED, GAP_MISSING };
 
 /* What the recorder knows of one track. */
 struct book
@@ -34,10 +38,18 @@ struct book
     int64_t written_us; /* the time of its last entry */
     bool is_torn;       /* it ends with something else than a frame: the next one needs another */
 
-    bool has_base; /* the last run has one, and reaches the tip */
+    bool has_run;  /* the last run reaches the tip, so entries are written */
+    bool has_base; /* and it has one */
+    bool is_reset; /* no track has the transaction that led to the tip */
+    bool lacks_room; /* for a copy, as of the last round */
     bool is_distrusted;
     uint64_t needs_bytes; /* for a copy, as far as known; 0: not known */
     int64_t retry_us;     /* no copy before this uptime */
+
+    bool was_cut;          /* by this process, so earlier moments are not wanted */
+    uint32_t asked_serial; /* the other nodes were asked for the gaps up to this one */
+    uint32_t missing_serial; /* the last of them that they could not fill */
+    int64_t missing_us;      /* where that one ends; 0: there is none */
 
     /* As book_survey has found; the sizes are kept up to date. */
     uint64_t bytes;
@@ -47,15 +59,11 @@ struct book
     uint64_t base_txid;
     bool has_gap;                      /* in its last life, before since_us */
     bool is_cut;                       /* the beginning of its history has been removed */
+    struct gap gap;                    /* the first one after asked_serial */
     uint32_t cut_serial;               /* the files before this one are the next to go; 0: none */
     int64_t cut_us;                    /* they are needed for moments before this time */
     char letters[];
 };
-
-static inline bool book_is_recorded(const struct recorder *r, const struct book *b)
-{
-    return b->has_base || r->copying == b;
-}
 
 /* FLO_IO and the like, with r->why. */
 int book_survey(struct recorder *r, struct book *b);

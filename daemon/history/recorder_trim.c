@@ -26,6 +26,60 @@ static int64_t earlier(int64_t a, int64_t b)
 
 /* ---- The files of one track ---------------------------------------------------------------- */
 
+/* Moments before this time need not be kept. */
+static int64_t horizon_us(const struct recorder *r)
+{
+    return r->now_us - r->doubt_us - r->policy.window_us;
+}
+
+/* Is f a segment that does not go on from the one before it, which has that serial? */
+static bool is_break(const struct track_file *f, uint32_t serial)
+{
+    return track_is_segment(f) && !f->is_joined && (f->kind == TRACK_START || f->serial != serial + 1);
+}
+
+/* The gap between two segments, either of which may be NULL. One that an earlier release has left, or a reset of
+ * the log, has no free serials and promises nothing. */
+static struct gap gap_between(const struct book *b, const struct track *t, const struct track_file *s,
+                              const struct track_file *next)
+{
+    bool is_same = s != NULL && next != NULL && s->life == next->life && !track_is_birth(next);
+    bool is_noted = s != NULL && track_note_of(t, s, TRACK_GAP) != NULL;
+
+    if (is_same && (is_noted || is_break(next, s->serial))) {
+        return (struct gap){next->serial, s->serial, s->life, *s, *next, is_break(next, s->serial),
+                            is_noted || next->serial > s->serial + 1};
+    }
+    if (is_noted) {
+        return (struct gap){.serial = s->serial + 1, .life = s->life, .before = *s, .is_promised = true};
+    }
+    if (!is_same && next != NULL && track_begins_run(next) && !track_is_birth(next) && !b->was_cut) {
+        return (struct gap){.serial = next->serial, .floor = s != NULL ? s->serial : 0, .life = next->life,
+                            .after = *next, .is_break = true};
+    }
+    return (struct gap){0};
+}
+
+static struct gap find_gap(const struct recorder *r, const struct book *b, const struct track *t, uint32_t after)
+{
+    const struct track_file *s = NULL;
+
+    for (size_t i = 0; i <= t->n; i++) {
+        const struct track_file *next = i < t->n ? &t->files[i] : NULL;
+        struct gap g;
+
+        if (next != NULL && !track_is_segment(next)) {
+            continue;
+        }
+        g = gap_between(b, t, s, next);
+        if (g.serial > after && g.life != LIFE_UNKNOWN && (g.after.serial == 0 || g.after.time_us > horizon_us(r))) {
+            return g;
+        }
+        s = next;
+    }
+    return (struct gap){0};
+}
+
 /* From when on the last life has every moment. */
 static void find_since(struct book *b, const struct track *all)
 {
@@ -35,7 +89,7 @@ static void find_since(struct book *b, const struct track *all)
     for (size_t i = 0; i < t.n; i++) {
         const struct track_file *f = &t.files[i];
 
-        if (f->kind == TRACK_START || (f->kind == TRACK_LOG && f->serial != serial + 1)) {
+        if (is_break(f, serial)) {
             whole = f->serial;
         } else if (f->kind == TRACK_GAP) {
             whole = f->serial + 1;
@@ -44,7 +98,7 @@ static void find_since(struct book *b, const struct track *all)
     }
     b->since_us = 0;
     b->has_gap = false;
-    b->is_cut = t.n > 0 && t.n == all->n && t.files[0].serial > 1;
+    b->is_cut = t.n > 0 && t.n == all->n && (b->was_cut || !track_begins_run(t.files));
     for (size_t i = 0; i < t.n && b->since_us == 0; i++) {
         const struct track_file *f = &t.files[i];
 
@@ -73,7 +127,8 @@ static void take_stock(struct book *b, const struct track *t)
         }
         if (b->cut_serial == 0 && f->serial > t->files[0].serial) {
             b->cut_serial = f->serial;
-            b->cut_us = newest != 0 ? f->time_us : 0; /* without a base, they are of no use */
+            /* Without a base they are of no use, unless another node supplies one. */
+            b->cut_us = newest != 0 || track_begins_run(t->files) ? f->time_us : 0;
         }
         b->cut_us = earlier(b->cut_us, f->time_us); /* a clock may have been ahead */
         b->base_txid = f->number;
@@ -101,6 +156,11 @@ int book_survey(struct recorder *r, struct book *b)
     r->bytes -= b->bytes;
     take_stock(b, &t);
     r->bytes += b->bytes;
+    b->has_base |= b->has_run && track_base_for(&t, b->segment.serial, UINT64_MAX) != NULL;
+    b->gap = find_gap(r, b, &t, b->asked_serial);
+    if (b->missing_us != 0 && find_gap(r, b, &t, b->missing_serial - 1).serial != b->missing_serial) {
+        b->missing_us = 0;
+    }
     track_close(&t);
     return FLO_OK;
 }
@@ -113,6 +173,10 @@ void book_cut(struct recorder *r, struct book *b, uint32_t serial)
     bool is_stuck = track_list(&t) != FLO_OK;
     const struct track_file *first = track_segment_from(&t, serial);
 
+    b->was_cut |= b->base_us != 0;
+    if (r->mend.book == b && serial > r->mend.segment.serial) {
+        r->mend.book = NULL;
+    }
     if (first != NULL && first->life != LIFE_UNKNOWN) {
         book_note_life(r, b, first->serial, first->life);
     }
@@ -137,12 +201,12 @@ void book_cut(struct recorder *r, struct book *b, uint32_t serial)
 /* ---- What goes ----------------------------------------------------------------------------- */
 
 /* The time of the last moment that is lost with the files that are next to go. */
-static int64_t next_loss_us(const struct recorder *r, const struct book *b)
+static int64_t next_loss_us(const struct book *b)
 {
     if (b->cut_serial != 0) {
         return b->cut_us;
     }
-    return !book_is_recorded(r, b) && b->bytes > 0 ? b->written_us : NEVER;
+    return !b->has_run && b->bytes > 0 ? b->written_us : NEVER;
 }
 
 /* False: nothing could be removed. */
@@ -160,19 +224,17 @@ uint64_t recorder_bytes(const struct recorder *r)
     return r->bytes + r->copy.bytes + r->copy_hashes.len;
 }
 
-static int oldest_first(const void *a, const void *b, void *r)
+static int oldest_first(const void *a, const void *b)
 {
-    int64_t x = next_loss_us(r, *(struct book *const *)a),
-            y = next_loss_us(r, *(struct book *const *)b);
+    int64_t x = next_loss_us(*(struct book *const *)a), y = next_loss_us(*(struct book *const *)b);
 
     return (x > y) - (x < y);
 }
 
-static int largest_first(const void *a, const void *b, void *r)
+static int largest_first(const void *a, const void *b)
 {
     uint64_t x = (*(struct book *const *)a)->bytes, y = (*(struct book *const *)b)->bytes;
 
-    (void)r;
     return (x < y) - (x > y);
 }
 
@@ -181,7 +243,7 @@ static int largest_first(const void *a, const void *b, void *r)
 static bool is_precious(const struct recorder *r, const struct book *b)
 {
     return (b->cut_serial == 0 || b->cut_us == b->base_us) &&
-           next_loss_us(r, b) > r->now_us - r->doubt_us - RECENT_US;
+           next_loss_us(b) > r->now_us - r->doubt_us - RECENT_US;
 }
 
 /* True if something went. A pass ends where a track that it has cut has the oldest files again. */
@@ -191,12 +253,12 @@ static bool shed_oldest(struct recorder *r, struct book **sorted, bool spares)
     int64_t until = NEVER - 1;
     bool went = false;
 
-    qsort_r(sorted, r->books.n, sizeof *sorted, oldest_first, r);
+    qsort(sorted, r->books.n, sizeof *sorted, oldest_first);
     for (size_t i = 0;
-         i < r->books.n && recorder_bytes(r) > bytes && next_loss_us(r, sorted[i]) <= until; i++) {
+         i < r->books.n && recorder_bytes(r) > bytes && next_loss_us(sorted[i]) <= until; i++) {
         if (!(spares && is_precious(r, sorted[i])) && cut_oldest(r, sorted[i])) {
             went = true;
-            until = earlier(until, next_loss_us(r, sorted[i]));
+            until = earlier(until, next_loss_us(sorted[i]));
         }
     }
     return went;
@@ -204,7 +266,7 @@ static bool shed_oldest(struct recorder *r, struct book **sorted, bool spares)
 
 static void shed_tracks(struct recorder *r, struct book **sorted)
 {
-    qsort_r(sorted, r->books.n, sizeof *sorted, largest_first, r);
+    qsort(sorted, r->books.n, sizeof *sorted, largest_first);
     for (size_t i = 0; i < r->books.n && recorder_bytes(r) > r->policy.most_bytes; i++) {
         struct book *b = sorted[i];
 
@@ -247,18 +309,12 @@ bool book_is_awaited(const struct recorder *r, const struct book *b)
     return false;
 }
 
-/* Moments before this time need not be kept. */
-static int64_t horizon_us(const struct recorder *r)
-{
-    return r->now_us - r->doubt_us - r->policy.window_us;
-}
-
 static void expire(struct recorder *r)
 {
     for (size_t i = r->books.n; i-- > 0;) {
         struct book *b = book_at(r, i);
 
-        while (next_loss_us(r, b) <= horizon_us(r) && cut_oldest(r, b)) {
+        while (next_loss_us(b) <= horizon_us(r) && cut_oldest(r, b)) {
         }
         if (b->bytes == 0 && !b->is_live && !b->is_dirty && !book_is_awaited(r, b)) {
             name_list_remove(&r->books, b);
@@ -333,11 +389,15 @@ static void count_as(uint64_t *n, char example[DB_NAME_MAX + 1], const struct bo
     }
 }
 
-static void count_book(const struct recorder *r, const struct book *b, bool has_room,
-                       struct history_status *s, int64_t *oldest_us)
+static void count_book(const struct recorder *r, const struct book *b, struct history_status *s, int64_t *oldest_us)
 {
     bool is_short = !b->is_from_birth && b->since_us > r->now_us - r->policy.window_us;
 
+    if (b->missing_us != 0 && b->missing_us > horizon_us(r)) {
+        count_as(&s->n_missing, s->missing, b);
+    } else if (b->gap.serial != 0) {
+        count_as(&s->n_filling, s->filling, b);
+    }
     if (is_whole(b)) {
         *oldest_us = earlier(*oldest_us, b->since_us);
         s->since_us = !b->is_from_birth && b->since_us > s->since_us ? b->since_us : s->since_us;
@@ -348,9 +408,29 @@ static void count_book(const struct recorder *r, const struct book *b, bool has_
         }
     } else if (b->tip.position.txid > 0) {
         s->n_without++;
-        if (!has_room) {
+        if (b->lacks_room) {
             count_as(&s->n_too_large, s->too_large, b);
         }
+    }
+}
+
+void recorder_ask_again(struct recorder *r)
+{
+    for (size_t i = 0; i < r->books.n; i++) {
+        struct book *b = book_at(r, i);
+
+        if (b->missing_us != 0) {
+            b->asked_serial = 0;
+            (void)book_survey(r, b); /* if it fails, next time */
+        }
+    }
+}
+
+static void check_room(struct recorder *r, struct book *b, uint64_t newest_bytes)
+{
+    b->lacks_room = !fits(r, b, newest_bytes);
+    if (b->lacks_room && !b->has_base && r->copying != b) {
+        book_break(r, b);
     }
 }
 
@@ -364,16 +444,21 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
     shed(r);
     *status = (struct history_status){.bytes = recorder_bytes(r),
                                       .share_bytes = r->policy.share_bytes};
+    plan->mend[0] = '\0';
     plan->due_us = r->uptime_us + (r->n_parcels > 0 ? SECOND_US : LOOK_US);
     for (size_t i = 0; i < r->books.n; i++) {
         newest_bytes += book_at(r, i)->newest_bytes;
     }
     for (size_t i = 0; i < r->books.n; i++) {
-        const struct book *b = book_at(r, i);
-        bool has_room = fits(r, b, newest_bytes);
-        int64_t due_us = has_room ? copy_due_us(r, b, newest_bytes) : NEVER;
-        int64_t loss_us = next_loss_us(r, b);
+        struct book *b = book_at(r, i);
+        int64_t due_us, loss_us;
 
+        check_room(r, b, newest_bytes);
+        due_us = b->lacks_room ? NEVER : copy_due_us(r, b, newest_bytes);
+        loss_us = next_loss_us(b);
+        if (b->gap.serial != 0 && plan->mend[0] == '\0') {
+            snprintf(plan->mend, sizeof plan->mend, "%s", b->name);
+        }
         due_us = due_us > b->retry_us ? due_us : b->retry_us;
         /* Of those that are due at once, the one that was written to last. */
         if (due_us < next_us ||
@@ -384,7 +469,7 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
         if (loss_us != NEVER) {
             plan->due_us = earlier(plan->due_us, r->uptime_us + (loss_us - horizon_us(r)));
         }
-        count_book(r, b, has_room, status, &oldest_us);
+        count_book(r, b, status, &oldest_us);
     }
     status->since_us = status->since_us == 0 && oldest_us != NEVER ? oldest_us : status->since_us;
     if (status->n_without == status->n_too_large) {

@@ -72,7 +72,7 @@ static struct peer_request *find_request(struct peers *p, uint32_t from,
 static bool is_answer(enum wire_type type)
 {
     return type == MSG_RESULT || type == MSG_PEER_GRANT || type == MSG_ORDER || type == MSG_CHANGES_ARE ||
-           type == MSG_READ_INDEX_IS || type == MSG_RESYNC_END || type == MSG_RELAYED;
+           type == MSG_READ_INDEX_IS || type == MSG_RESYNC_END || type == MSG_RELAYED || type == MSG_EXCERPT_IS;
 }
 
 static uint64_t next_number(struct peers *p, uint32_t to)

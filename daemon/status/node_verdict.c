@@ -31,7 +31,8 @@ static enum obstacle obstacle_of(const struct node_status *s)
                                      [OBSTACLE_OPENING] = s->summary.opening > 0,
                                      [OBSTACLE_OUTDATED] = s->summary.behind > 0,
                                      [OBSTACLE_REPLICA] = s->summary.unready > 0,
-                                     [OBSTACLE_LACKS_PAGES] = s->lack.n_databases > 0};
+                                     [OBSTACLE_LACKS_PAGES] = s->lack.n_databases > 0,
+                                     [OBSTACLE_HISTORY] = s->history.is_returning};
 
     for (enum obstacle o = OBSTACLE_NONE; o < OBSTACLES; o++) {
         if (applies[o]) {
@@ -83,6 +84,9 @@ static void explain(const struct node_status *s, enum obstacle o, char why[READY
         case OBSTACLE_LACKS_PAGES:
             lack_text(&s->lack, why);
             break;
+        case OBSTACLE_HISTORY:
+            snprintf(why, max, "catching up: its history is being completed");
+            break;
     }
 }
 
@@ -105,9 +109,9 @@ void judge_node(const struct node_status *s, struct node_verdict *v)
     explain(s, v->obstacle, v->reason);
     v->is_ready = v->obstacle == OBSTACLE_NONE;
     serves_all = v->is_ready && s->live && !s->disk_low && !s->no_room && s->summary.sick == 0 &&
-                 sickness_each(s, NULL, NULL) == 0;
+                 s->history.n_filling == 0 && sickness_each(s, NULL, NULL) == 0;
     v->is_well = serves_all && status_archive_problem(&s->archive, archive)[0] == '\0' &&
-                 notices_each(s, NULL, NULL) == 0;
+                 s->history.error[0] == '\0' && notices_each(s, NULL, NULL) == 0;
     if (s->leader_id == 0) {
         v->word = "no_leader";
     } else {

@@ -22,7 +22,11 @@ static const struct
                                    "check its keys, mounts and network before it is elected"},
     [NOTICE_DNS] = {"dns", "has trouble with DNS",
                     "check that name, and the name servers in this machine's /etc/resolv.conf"},
-    [NOTICE_MEMBER_TOO_OLD] = {"member_too_old", "refuses a member whose release is too old", HANDSHAKE_UPGRADE}};
+    [NOTICE_MEMBER_TOO_OLD] = {"member_too_old", "refuses a member whose release is too old", HANDSHAKE_UPGRADE},
+    [NOTICE_HISTORY_FILLING] = {"history_filling", "is fetching history that it has missed",
+                                "keep the other nodes running until it has finished"},
+    [NOTICE_HISTORY_MISSING] = {"history_missing", "could not fill a gap in its history",
+                                HISTORY_MISSING_REMEDY}};
 
 void notice_set(struct node_status *s, enum notice kind, const char *detail)
 {

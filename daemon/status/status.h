@@ -271,8 +271,15 @@ struct history_status
     char too_large[DB_NAME_MAX + 1]; /* one of them */
     uint64_t n_with_gap, n_shortened; /* databases that have less than the window, and one of each */
     char with_gap[DB_NAME_MAX + 1], shortened[DB_NAME_MAX + 1];
+    uint64_t n_filling, n_missing; /* databases with a gap that is being asked for; that no member has filled */
+    char filling[DB_NAME_MAX + 1], missing[DB_NAME_MAX + 1];
+    bool is_returning; /* it has not yet asked for all that it missed before it started */
     char error[STATUS_ERROR_BYTES];
 };
+
+#define HISTORY_MISSING_REMEDY \
+    "start any node that is down, and check this one's disk. If no node has those transactions, this passes when " \
+    "they are older than the setting 'history'"
 
 struct archive_status
 {
@@ -412,6 +419,8 @@ enum notice {
     NOTICE_ARCHIVE_UNWRITABLE,
     NOTICE_DNS,
     NOTICE_MEMBER_TOO_OLD,
+    NOTICE_HISTORY_FILLING,
+    NOTICE_HISTORY_MISSING,
     NOTICES
 };
 

@@ -7,6 +7,7 @@ UNIT_TESTS = \
     tests/unit/test_resync \
     tests/unit/test_history_random \
     tests/unit/test_ext_daemon \
+    tests/unit/test_mend \
     tests/unit/test_rewind \
     tests/unit/test_versions \
     tests/unit/test_watchdog \
@@ -125,6 +126,7 @@ tests_unit_test_journal_SOURCES = tests/unit/test_journal.c \
     tests/unit/journal_model.c tests/unit/journal_model.h
 past_model = tests/unit/past_model.c tests/unit/past_model.h
 tests_unit_test_feed_SOURCES = tests/unit/test_feed.c $(past_model)
+tests_unit_test_mend_SOURCES = tests/unit/test_mend.c $(past_model)
 tests_unit_test_rewind_SOURCES = tests/unit/test_rewind.c $(past_model)
 tests_unit_test_versions_SOURCES = tests/unit/test_versions.c $(past_model)
 node_fixture = tests/unit/node_fixture.c tests/unit/node_fixture.h \

@@ -1,0 +1,43 @@
+/* Fetches from the other members what the recorder misses in a track, and answers their requests for the same. One
+ * gap and one request at a time, so that commits keep most of the link. Loop thread only.
+ *
+ *   a round names a track --> the recorder says what it wants --> each member is asked in turn
+ *                                      ^---- the pieces of an excerpt, or that nobody has it ----+ */
+#ifndef FLOTILLA_MENDER_H
+#define FLOTILLA_MENDER_H
+
+#include "daemon/base/worker.h"
+#include "daemon/history/recorder.h"
+#include "daemon/members/peers.h"
+
+struct history;
+
+struct mender
+{
+    struct history *history;
+    enum { MENDER_IDLE, MENDER_WORKING, MENDER_ASKING, MENDER_PAUSED } state;
+    struct excerpt_query query;
+    struct excerpt excerpt; /* of the member that is asked */
+    struct peer_request request;
+    unsigned peer, n_asked; /* that member's place among the peers; how many were asked before it */
+    bool may_come;          /* one of those could not answer */
+    uint64_t since, sent_at; /* uv_now(): the first and the last attempt at this piece */
+    uint32_t piece_bytes;
+    uint64_t silent_until[PEERS_MAX]; /* uv_now(); a member that has not answered is not waited for again at once */
+
+    /* The job's, while it is WORKING. */
+    struct job job;
+    enum { JOB_BEGIN, JOB_FIRST_PIECE, JOB_PIECE, JOB_NOTHING } task;
+    struct buf piece;
+    enum mend_step step;
+};
+
+/* Does nothing while another gap is being filled. */
+void mender_begin(struct mender *m, const char *db);
+void mender_tick(struct mender *m);
+void mender_stop(struct mender *m);
+
+/* A member has sent EXCERPT. */
+void mender_serve(struct history *h, uint32_t from, const struct wire_msg *request);
+
+#endif
