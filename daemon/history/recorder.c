@@ -94,6 +94,7 @@ static bool still_awaited(struct recorder *r, struct awaited_parcel *p)
     parcel_path(r->dir, b->name, p->file.number, from);
     track_path(r->dir, b->name, &p->file, to);
     is_there = stat(to, &st) == 0 || (link(from, to) == 0 && stat(to, &st) == 0);
+    p->is_absent = !is_there;
     if (is_there && (uint64_t)st.st_size == p->file.bytes) {
         (void)book_survey(r, b); /* if it fails, the parcel counts from the next one on */
         book_touch(r, b);
@@ -115,7 +116,7 @@ static void await_parcel(struct recorder *r, struct book *b, uint32_t serial, co
                               .kind = TRACK_PARCEL,
                               .number = name->commit_id,
                               .bytes = name->parcel_bytes};
-    struct awaited_parcel p = {b, file, r->uptime_us};
+    struct awaited_parcel p = {.book = b, .file = file, .since_us = r->uptime_us};
 
     if (!still_awaited(r, &p)) {
         return;

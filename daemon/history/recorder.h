@@ -41,6 +41,7 @@ struct awaited_parcel
     struct book *book;
     struct track_file file;
     int64_t since_us; /* uptime */
+    bool is_absent;   /* not even its beginning has come */
 };
 
 /* An entry that raft has committed. */

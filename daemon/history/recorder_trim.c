@@ -471,6 +471,11 @@ void recorder_tidy(struct recorder *r, struct recorder_plan *plan, struct histor
         }
         count_book(r, b, status, &oldest_us);
     }
+    for (unsigned i = 0; i < r->n_parcels && status->n_filling == 0; i++) {
+        if (r->parcels[i].is_absent) { /* it is asked for unless it comes soon */
+            count_as(&status->n_filling, status->filling, r->parcels[i].book);
+        }
+    }
     status->since_us = status->since_us == 0 && oldest_us != NEVER ? oldest_us : status->since_us;
     if (status->n_without == status->n_too_large) {
         r->why[0] = '\0';

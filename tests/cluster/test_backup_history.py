@@ -39,26 +39,63 @@ class TestRestarts(BackupTest):
 class TestGaps(BackupTest):
 
     def leave_gap(self, site):
-        """Returns a node, and a txid of app that it lacks because raft's log had moved on."""
+        """Returns a node, and a txid of app that it has missed and that the others have lost."""
         node = site.followers()[0]
+        others = [other for other in site if other is not node]
         site.wait_converged("app", PATIENCE_S)
         site.words_at("app", "now", node)
         node.kill(signal.SIGTERM)
         missed = site.add("app", "missed")
-        for i in range(12):
-            site.add("app", f"filler{i}", 400_000)
+        for other in others:
+            site.words_at("app", missed, other)
+        for other in others:
+            shutil.move(track(other, "app").parent, self.base / f"lost-{other.id}")
+        self.outrun_log(site)
         site.start(node)
-        wait_for("the history to go on after a gap", lambda: int(
-            ask(node, "app", "/history")[1]["stretches"][-1]["from"]["txid"]) > missed, PATIENCE_S)
+        wait_for("the gap to be given up", lambda: all(
+            "could not fill a gap" in str(n.http("/readyz?verbose")[1]) and history(n)["databases_with_gaps"] == 1
+            for n in site), PATIENCE_S)
         return node, missed
 
-    def test_status_shows_a_gap(self):
+    def outrun_log(self, site):
+        for i in range(12):
+            site.add("app", f"filler{i}", 400_000)
+
+    def test_a_node_has_what_it_missed_when_it_is_ready(self):
+        site = self.site(3, archives=False, snapshot_bytes="1M")
+        site.make("app", "one")
+        moments = []
+        for node in site.followers():
+            node.kill(signal.SIGTERM)
+            site.make(f"new{node.id}", "born")
+            moments += [(f"new{node.id}", site.add(f"new{node.id}", "missed")), ("app", site.add("app", "missed")),
+                        ("app", site.add("app", "large", LARGE))]
+            self.outrun_log(site)
+            site.start(node)
+            for database in "app", f"new{node.id}":
+                self.assertTrue(list(track(node, database).glob("*.join")), database)
+        expected = [site.words_at(*moment, site.leader()) for moment in moments]
+        survivors = site.followers()
+        site.leader().kill()
+        for node in survivors:
+            self.assertEqual([site.words_at(*moment, node) for moment in moments], expected)
+
+    def test_a_large_transaction_that_a_node_missed_is_fetched(self):
+        site = self.site(3, archives=False)
+        site.make("app", "one")
+        node = site.followers()[0]
+        node.kill(signal.SIGTERM)
+        large = site.add("app", "large", LARGE)
+        site.add("app", "two")
+        site.start(node)
+        self.assertEqual(site.words_at("app", large, node), ["one", "large"])
+
+    def test_status_fails_for_a_gap_that_no_node_can_fill(self):
         site = self.site(3, archives=False, snapshot_bytes="1M")
         site.make("app", "one")
         self.assertNotIn("gap", site.run("status", code=None).said)
-        node, _ = self.leave_gap(site)
-        wait_for("the gap to be counted", lambda: history(node)["databases_with_gaps"] == 1, PATIENCE_S)
-        wait_for("status to show it", lambda: "gap" in site.run("status", code=None).said, PATIENCE_S)
+        self.leave_gap(site)
+        self.assertIn("could not fill a gap in its history: app", site.run("status", code=1).said)
         self.assertIn("gap", site.run("history", "app").said)
 
     def test_a_leaders_gap_in_the_archive_is_shown_and_is_no_damage(self):

@@ -72,6 +72,7 @@ class ChangesTest(test_rewind.RewindTest):
         self.events(node, "from=now")
         self.doCleanups()
         self.wait_workers(node, 0)
+        (folder.parent.parent / "mend.part").mkdir()  # so that it cannot fetch what it loses
         shutil.move(folder.parent, self.cluster.base / f"lost-{node}-{self.database}")
         wait_for("a new copy", lambda: self.cluster[node].http(f"/_db/{self.database}/history", limit=60) and
                  list(folder.glob("*.ltx")), 60)

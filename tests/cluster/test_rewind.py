@@ -264,7 +264,7 @@ class TestInterruptions(RewindTest):
         self.assertEqual([self.count_at(node, when) for when in times], [6, 7, 8, 9, 10])
         self.assertEqual(len(self.stretches(node)), 1)
 
-    def test_a_node_that_is_resynced_says_that_it_has_a_gap_and_goes_on(self):
+    def test_a_node_that_is_resynced_fetches_the_moments_that_it_missed(self):
         c, txids = self.fill(self.cluster.leader())
         node = self.cluster.followers()[0]
         self.assertEqual(self.count_at(node, "now"), 5)
@@ -274,15 +274,12 @@ class TestInterruptions(RewindTest):
         for _ in range(12):
             c.sql("INSERT INTO t VALUES (randomblob(400000))")
         node.start()
-        wait_for("a second stretch", lambda: len(self.stretches(node)) == 2, 20)
-        status, answer = sql_at(node, self.database, missed, "SELECT 1")
-        self.assertEqual((status, answer["error"]["code"]), (404, "no_history"))
+        wait_for("the gap to be filled", lambda: list(track(node, self.database).glob("*.join")), 20)
+        self.assertEqual(self.count_at(node, missed), 6)
         self.assertEqual(self.count_at(node, txids[2]), 3)
         before = self.write(c, "INSERT INTO t VALUES (6)") - 1
         self.assertEqual(self.count_at(node, before), 18)
-        addresses = ",".join(f"127.0.0.1:{n.http_port}" for n in [node, self.cluster.leader()])
-        self.assertIn("6", self.run_cli("sql", self.database, "--nodes", addresses, "--at", missed,
-                                        "SELECT count(*) FROM t"))
+        self.assertEqual(len(self.stretches(node)), 1)
 
 
 class TestSettings(RewindTest):

@@ -69,6 +69,7 @@ static void settings_for(int i, struct settings *s)
     s->scrub_rate_bytes = 0; /* no disk rots here */
     s->scrub_interval_ms = 86400000;
     s->close_after_ms = sim.close_after_ms;
+    s->history_s = sim.has_history ? 86400 : 0;
     s->max_clients = 512;
     s->buffer_size = 1000;
     s->drain_grace_ms = (uint32_t)rnd_below(500);

@@ -97,6 +97,7 @@ static void run_seed(void)
 {
     sim.now = 1000000000;
     setenv("SQLITE_TMPDIR", sim.dir, 1); /* for the parcels of guests */
+    sim.has_history = want.script == NULL && want.table == NULL && !want.liveness && sim.seed % 2 == 0;
     vfs_init();
     cluster_start();
     if (want.script != NULL) {
@@ -114,6 +115,9 @@ static void run_seed(void)
         heal();
     }
     check_final();
+    if (sim.has_history) {
+        histories_check();
+    }
 }
 
 static int remove_one(const char *path, const struct stat *st, int flag,

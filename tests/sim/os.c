@@ -28,6 +28,7 @@
 
 #include "core/fence.h"
 #include "core/error.h"
+#include "core/moment.h"
 #include "core/parcel.h"
 #include "core/replica.h"
 #include "daemon/writers/activity.h"
@@ -175,6 +176,12 @@ static bool is_parcel(const char *path)
     return strstr(path, "/" PARCEL_DIRECTORY "/") != NULL;
 }
 
+/* A power loss leaves the history's own files as they are: ../crash tests those. */
+static bool is_history(const char *path)
+{
+    return strstr(path, "/" HISTORY_DIRECTORY) != NULL;
+}
+
 int __wrap_open(const char *path, int flags, ...)
 {
     mode_t mode = 0;
@@ -246,6 +253,9 @@ ssize_t __wrap_pwrite(int fd, const void *data, size_t n, off_t offset)
 
 int __wrap_unlink(const char *path)
 {
+    if (is_history(path)) {
+        return __real_unlink(path);
+    }
     disk_forget(path);
     if (is_parcel(path)) {
         note("node %d deletes parcel %s", sim.cur->node + 1, strrchr(path, '/') + 1);
@@ -308,7 +318,9 @@ int __wrap_lstat(const char *path, struct stat *st)
 
 int __wrap_stat(const char *path, struct stat *st)
 {
-    (void)disk_find(path);
+    if (!is_history(path)) {
+        (void)disk_find(path);
+    }
     return __wrap_db_stat(path, st);
 }
 
@@ -415,7 +427,7 @@ int __wrap_fsync(int fd)
     n = readlink(link, path, sizeof path - 1);
     if (n > 0) {
         path[n] = '\0';
-        if (strstr(path, ".db") != NULL || is_parcel(path)) {
+        if ((strstr(path, ".db") != NULL && !is_history(path)) || is_parcel(path)) {
             disk_synced(path);
         }
     }

@@ -53,7 +53,7 @@
     X(daemon_stopped) X(daemon_left) X(daemon_drained) X(members_changed) X(disk_slow)          \
     X(log_write_torn) X(page_write_lost)                                     \
     X(resync_ordered) X(write_ok) X(write_not) X(write_unknown)              \
-    X(write_fragmented)                                                      \
+    X(write_fragmented) X(history_gap_filled)                                \
     X(parcel_of_daemon) X(parcel_of_guest) X(parcel_committed)               \
     X(parcel_torn) X(parcel_deleted) X(fragments_committed)                  \
     X(resync_finished) X(rebuild_checked)                                    \
@@ -163,6 +163,7 @@ struct sim
     bool healing;     /* no more random faults */
     bool steady;      /* the liveness phase: applications make short writes only */
     bool scripted;    /* applications do only what script.c orders */
+    bool has_history; /* the nodes keep one */
     /* the network's rates, per thousand */
     unsigned drop, duplicate, delay;
     uint64_t distance_us; /* between any two nodes, one way */
@@ -430,6 +431,7 @@ void check_node(int i);
 void check_restarted(int i, bool power_loss);
 bool check_is_quorum(node_set some); /* in every configuration that holds, or may yet be committed */
 void check_final(void);
+void histories_check(void);
 bool check_converged(char *why, size_t n);
 void check_acknowledged(uint64_t txid);
 void check_seen(int node, uint64_t n, uint64_t h, bool plain);

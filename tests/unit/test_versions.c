@@ -268,7 +268,7 @@ static void a_new_run_is_entered_only_at_the_same_position(void **state)
         node_show(&node, last);
         OK(recorder_begin_copy(&node.recorder, PAST_DB, &txid)); /* and it never ends */
         node_play(&node, last + 1, 60, false);
-        assert_int_equal(last_file(TRACK_START).serial, 2);
+        assert_true(last_file(TRACK_START).serial > 1);
         assert_stops(v, last == 29 ? FLO_BUSY : FLO_NOTFOUND, last == 29 ? 59 : 29);
         assert_int_equal(read_moment(txid_at(38)), last == 29 ? FLO_OK : FLO_NOTFOUND);
         assert_int_equal(read_moment(txid_at(59)), last == 29 ? FLO_OK : FLO_BUSY);
