@@ -50,16 +50,16 @@ class TestGaps(BackupTest):
             site.words_at("app", missed, other)
         for other in others:
             shutil.move(track(other, "app").parent, self.base / f"lost-{other.id}")
-        self.outrun_log(site)
+        self.outrun_log(site, node)
         site.start(node)
         wait_for("the gap to be given up", lambda: all(
             "could not fill a gap" in str(n.http("/readyz?verbose")[1]) and history(n)["databases_with_gaps"] == 1
             for n in site), PATIENCE_S)
         return node, missed
 
-    def outrun_log(self, site):
+    def outrun_log(self, site, node):
         for i in range(12):
-            site.add("app", f"filler{i}", 400_000)
+            site.add("app", f"filler{node.id}.{i}", 1_100_000)
 
     def test_a_node_has_what_it_missed_when_it_is_ready(self):
         site = self.site(3, archives=False, snapshot_bytes="1M")
@@ -67,16 +67,18 @@ class TestGaps(BackupTest):
         moments = []
         for node in site.followers():
             node.kill(signal.SIGTERM)
-            site.make(f"new{node.id}", "born")
-            moments += [(f"new{node.id}", site.add(f"new{node.id}", "missed")), ("app", site.add("app", "missed")),
-                        ("app", site.add("app", "large", LARGE))]
-            self.outrun_log(site)
+            new = f"new{node.id}"
+            site.make(new, "born")
+            moments += [(new, site.add(new, "missed")), ("app", site.add("app", f"missed{node.id}")),
+                        ("app", site.add("app", f"large{node.id}", LARGE))]
+            self.outrun_log(site, node)
             site.start(node)
-            for database in "app", f"new{node.id}":
+            for database in "app", new:
                 self.assertTrue(list(track(node, database).glob("*.join")), database)
         expected = [site.words_at(*moment, site.leader()) for moment in moments]
         survivors = site.followers()
         site.leader().kill()
+        site.leader()
         for node in survivors:
             self.assertEqual([site.words_at(*moment, node) for moment in moments], expected)
 
