@@ -203,11 +203,8 @@ static uint64_t last_txid(const struct feed *f, const struct feed_turn *turn)
 static int give_up(struct feed *f, struct feed_turn *turn, int rc)
 {
     if (!feed_is_live(f, turn)) {
-        /* A cluster that has come back from older copies never created it, and so did not drop it. */
-        bool is_undone = turn->goal.life != LIFE_UNKNOWN ? turn->goal.life < f->label.life
-                                                         : turn->first_index <= f->label.life;
-
-        return feed_end_line(f, turn, is_undone ? LINE_DIVERGED : LINE_CUT_OFF, turn->mark_us);
+        /* Only a drop removes what the log has created. After --recover, the log may not have created it. */
+        return feed_end_line(f, turn, feed_was_created(f, turn) ? LINE_CUT_OFF : LINE_DIVERGED, turn->mark_us);
     }
     turn->is_damaged = rc != FLO_BUSY && turn->goal.is_recorded;
     if (rc == FLO_CORRUPT || rc == FLO_BUSY) {
@@ -471,6 +468,7 @@ static int step(struct feed *f, struct feed_turn *turn)
 {
     struct feed_work *w = f->work;
     struct label label = f->label;
+    struct life logged = {label.life, feed_term_at(turn, label.life)};
     int rc = FLO_OK;
 
     w->life = track_of_life(&w->track, label.life);
@@ -482,6 +480,14 @@ static int step(struct feed *f, struct feed_turn *turn)
     }
     if (turn->check == CHECK_COPY) {
         return feed_glance(f, turn);
+    }
+    if (!life_matches(logged, (struct life){label.life, label.term})) {
+        close_draft(w);
+        return feed_end_line(f, turn, LINE_DIVERGED, 0);
+    }
+    if (feed_is_live(f, turn)) { /* no reason to write the label: the roster will have these */
+        f->label.term = label.term = label.term != 0 ? label.term : logged.term;
+        f->label.seen_term = label.seen_term = feed_term_at(turn, UINT64_MAX);
     }
     label.is_written |= label.txid > 0 || (feed_is_live(f, turn) && turn->goal.position.txid > 0);
     if (label.is_written != f->label.is_written || feed_last_jump(w, UINT32_MAX) > f->jump_serial) {

@@ -26,6 +26,12 @@ struct feed_goal
     struct position position;
 };
 
+/* A term of the leader's log, and its last index; term 0: not known. */
+struct feed_term
+{
+    uint64_t last, term;
+};
+
 enum feed_check {
     CHECK_NOTHING,
     CHECK_COPY, /* the newest one: of the files that are needed, it expires first */
@@ -38,6 +44,7 @@ struct feed_turn
     struct store *store; /* its why explains an error */
     const char *dir;     /* the node's */
     struct roster_name writer;
+    const struct feed_term *terms; /* in order; the leader's own comes last, and ends at UINT64_MAX */
     struct feed_goal goal;
     enum feed_check check;
     int64_t mark_us;    /* the goal has all that was committed before */
@@ -45,7 +52,6 @@ struct feed_turn
     int64_t interval_us, copy_every_us;
     uint64_t min_free_bytes; /* of the node's disk */
     uint64_t expired_life;   /* as in the roster */
-    uint64_t first_index;    /* of raft's log, when this archiver began */
     bool is_last;            /* it does not wait for the end of an interval */
     void (*labelled)(void *data, const struct label *label); /* a label was read or has changed */
     void *data;

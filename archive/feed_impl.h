@@ -38,6 +38,12 @@ static inline bool feed_is_live(const struct feed *f, const struct feed_turn *tu
 
 /* ---- feed_line.c ---- */
 
+/* The term of this entry of the leader's log; 0: not known. */
+uint64_t feed_term_at(const struct feed_turn *turn, uint64_t index);
+
+/* Does that log have the entry that created the line's database? False if that is not certain. */
+bool feed_was_created(const struct feed *f, const struct feed_turn *turn);
+
 int feed_next_line(struct feed *f, struct feed_turn *turn);
 int feed_end_line(struct feed *f, struct feed_turn *turn, enum line_state state, int64_t time_us);
 

@@ -30,6 +30,33 @@ static int check_writer(const struct feed_turn *turn)
     return rc;
 }
 
+/* ---- Lives --------------------------------------------------------------------------------- */
+
+uint64_t feed_term_at(const struct feed_turn *turn, uint64_t index)
+{
+    const struct feed_term *t = turn->terms;
+
+    while (t->last < index) {
+        t++;
+    }
+    return index != LIFE_ANCIENT ? t->term : 0;
+}
+
+/* Two logs are the same up to an entry that both have. A term's last entry does not count, because
+ * --recover adds one of its own there. */
+bool feed_was_created(const struct feed *f, const struct feed_turn *turn)
+{
+    const struct label *l = &f->label;
+    const struct feed_term *t = turn->terms;
+
+    do {
+        if (t->term != 0 && (t->term == l->term || t->term == l->seen_term) && l->life < t->last) {
+            return true;
+        }
+    } while (t++->last != UINT64_MAX);
+    return false;
+}
+
 /* ---- Labels -------------------------------------------------------------------------------- */
 
 uint32_t feed_last_jump(const struct feed_work *w, uint32_t serial)
@@ -64,7 +91,7 @@ int feed_relabel(struct feed *f, struct feed_turn *turn, struct label label)
     if (rc != FLO_OK && rc != FLO_NOTFOUND && rc != FLO_CORRUPT) {
         return rc;
     }
-    if (was.cluster != 0 && (was.cluster != label.cluster || was.state != LINE_OPEN)) {
+    if (was.cluster != 0 && (!label_matches(&was, &label) || was.state != LINE_OPEN)) {
         return fail_with(l.store->why, FLO_STALE, "another node has changed %s/" LINE_LABEL, l.name);
     }
     add_jumps(&f->work->life, &jumps);
@@ -99,7 +126,7 @@ int feed_end_line(struct feed *f, struct feed_turn *turn, enum line_state state,
     if (state != LINE_DROPPED) {
         fail_with(turn->note, FLO_OK, "%s ends with transaction %" PRIu64 ": %s", l.name, label.txid,
                   state == LINE_DIVERGED
-                      ? "the cluster has continued from a different state, so that "
+                      ? "the cluster does not have that state, and no drop is known, so that "
                         "folder stays as it is"
                       : "the database is gone, and this node's history lacks its end");
     }
@@ -206,6 +233,7 @@ int feed_next_line(struct feed *f, struct feed_turn *turn)
     } else if ((rc = check_writer(turn)) != FLO_OK) {
         return rc;
     }
+    label.term = feed_term_at(turn, label.life);
     label.is_written = label.life == turn->goal.life && turn->goal.position.txid > 0;
     line_init(&l, turn->store, f->db, label.id);
     rc = label_claim(&l, &label);

@@ -9,9 +9,11 @@ struct listing
     struct line_files copies, merged, slices;
 };
 
-/* A stored label is not rewritten for each file, so its txids may be old. */
+/* A stored label is not rewritten for each file, so its txids and terms may be old. */
 static struct label with_known_txids(const struct feed *f, struct label stored)
 {
+    stored.term = stored.term == 0 && stored.life == f->label.life ? f->label.term : stored.term;
+    stored.seen_term = stored.seen_term > f->label.seen_term ? stored.seen_term : f->label.seen_term;
     stored.txid = stored.txid > f->label.txid ? stored.txid : f->label.txid;
     stored.first_txid = f->label.first_txid;
     return stored;
@@ -32,7 +34,7 @@ static int check_label(struct feed *f, struct feed_turn *turn)
         rc = feed_relabel(f, turn, found);
     }
     /* The file `dropped` ends all work on the line, so the jumps must be in its label before. */
-    if (rc == FLO_OK && found.cluster == f->label.cluster && found.state == LINE_OPEN &&
+    if (rc == FLO_OK && label_matches(&found, &f->label) && found.state == LINE_OPEN &&
         feed_last_jump(f->work, UINT32_MAX) > f->jump_serial) {
         rc = feed_relabel(f, turn, with_known_txids(f, found));
     }
@@ -45,6 +47,8 @@ static int check_label(struct feed *f, struct feed_turn *turn)
     if (found.cluster != f->label.cluster) { /* the folder was emptied, and then taken */
         f->label = (struct label){.life = f->label.life};
         turn->has_lost = true;
+    } else if (!label_matches(&found, &f->label)) { /* the same, by a later database of this cluster */
+        f->label = found;
     } else {
         f->label = found = with_known_txids(f, found);
     }
@@ -217,6 +221,7 @@ int feed_look(struct feed *f, struct feed_turn *turn)
     if (rc == FLO_OK && (f->label.life == LIFE_ANCIENT) != (turn->goal.life == LIFE_ANCIENT) &&
         feed_recognise(f, turn, f->sent, &life)) {
         f->label.life = life;
+        f->label.term = 0;
     }
     return rc;
 }
@@ -231,6 +236,6 @@ int feed_glance(struct feed *f, struct feed_turn *turn)
 
     turn->check = CHECK_NOTHING;
     f->is_known = rc == FLO_OK && (f->copy.txid > 0 ? position_equal(head.last.position, f->copy)
-                                                    : label.cluster == f->label.cluster);
+                                                    : label_matches(&label, &f->label));
     return line_is_fault(rc) ? FLO_OK : rc;
 }

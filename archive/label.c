@@ -12,8 +12,7 @@
 
 #define HASH_BYTES 18 /* with its blank and its newline */
 #define LABEL_FIELDS \
-    "{s:s, s:i, s:b, s:s, s:I, s:s, s:I, s:I, s:[I, I, I, I, I], s:b, s:b, s:[I, I], s:I, s:o, s:o}"
-#define TIME_MAX_US (INT64_MAX / 4)
+    "{s:s, s:i, s:b, s:s, s:I, s:s, s:I, s:I, s:[I, I, I, I, I], s:b, s:b, s:[I, I], s:I, s:o, s:o"
 
 static const char *const states[LINE_STATES] = {"open", "dropped", "cut off", "diverged"};
 
@@ -105,7 +104,7 @@ bool label_print(FILE *f, const char *db, const struct label *l, const struct ju
 
     snprintf(cluster, sizeof cluster, "%016" PRIx64, l->cluster);
     return record_print(
-        f, json_pack(LABEL_FIELDS,
+        f, json_pack(LABEL_FIELDS ", s:[I, I]}",
                      "file", line_escape(db, file), "number", (int)l->id.number, "escaped",
                      l->id.is_escaped, "cluster", cluster, "life",
                      (json_int_t)l->life, "state", states[l->state], "born_us",
@@ -115,12 +114,7 @@ bool label_print(FILE *f, const char *db, const struct label *l, const struct ju
                      (json_int_t)l->origin_pages, "written", l->is_written, "inherited",
                      l->is_inherited, "txids", (json_int_t)l->first_txid, (json_int_t)l->txid,
                      "gap_us", (json_int_t)l->gap_us, "skips", skips_json(l), "jumps",
-                     jumps_json(jumps)));
-}
-
-static bool is_time(json_int_t time_us)
-{
-    return time_us >= 0 && time_us < TIME_MAX_US;
+                     jumps_json(jumps), "terms", (json_int_t)l->term, (json_int_t)l->seen_term));
 }
 
 static bool parse_jumps(json_t *list, struct jumps *jumps)
@@ -155,17 +149,17 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
                  struct jumps *jumps)
 {
     json_t *v = record_parse(record), *list, *skips;
-    json_int_t life, born, dropped, gap, origin[5], txids[2];
+    json_int_t life, born, dropped, gap, origin[5], txids[2], terms[2] = {0};
     const char *file, *cluster, *state;
     int number, is_escaped, is_written, is_inherited;
     enum line_state k = LINE_OPEN;
     bool ok = json_unpack(
-                  v, LABEL_FIELDS,
+                  v, LABEL_FIELDS ", s?[I, I]}",
                   "file", &file, "number", &number, "escaped", &is_escaped, "cluster", &cluster,
                   "life", &life, "state", &state, "born_us", &born, "dropped_us", &dropped, "origin",
                   &origin[0], &origin[1], &origin[2], &origin[3], &origin[4],
                   "written", &is_written, "inherited", &is_inherited, "txids", &txids[0], &txids[1],
-                  "gap_us", &gap, "skips", &skips, "jumps", &list) == 0;
+                  "gap_us", &gap, "skips", &skips, "jumps", &list, "terms", &terms[0], &terms[1]) == 0;
 
     while (ok && strcmp(state, states[k]) != 0) {
         ok = ++k < LINE_STATES;
@@ -176,6 +170,8 @@ bool label_parse(const char *record, char db[DB_NAME_MAX + 1], struct label *out
         *out = (struct label){.id = {(unsigned)number, is_escaped},
                               .cluster = strtoull(cluster, NULL, 16),
                               .life = (uint64_t)life,
+                              .term = (uint64_t)terms[0],
+                              .seen_term = (uint64_t)terms[1],
                               .state = k,
                               .born_us = born,
                               .dropped_us = dropped,

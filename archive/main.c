@@ -1,6 +1,6 @@
 /* flotilla-archiver: sends a node's history to the archive. The leader's flotillad starts it:
  *
- *   flotilla-archiver DIRECTORY URL KEYS-FILE CLUSTER-NAME NUMBER…       see enum argument
+ *   flotilla-archiver DIRECTORY URL KEYS-FILE CLUSTER-NAME NUMBER… TERMS    see enum argument
  *
  * Its standard input is a socket, on which both say lines. UPTIME is that of core/clock.h.
  *
@@ -9,11 +9,13 @@
  *                                   time by which files expire. ALL: each database has been named
  *               /end                send what is left, and end
  *   archiver    reached             the archive has this cluster's roster
+ *               generation NUMBER   the newest one that it has of that roster
  *               sent UPTIME         it has all that was committed before
  *               error TEXT          something cannot be sent; without a text: that is over
  *               others IDS          it has these clusters' rosters, too
  *               lost NAME           it has lost files of this database
  *               gap NAME            it has a gap in this database; without a name: in none
+ *               orphan NAME         likewise: the cluster lacks this database, and no drop is known
  *               damaged NAME        this track needs a new base
  *               note TEXT           for the log
  *
@@ -50,7 +52,8 @@ enum argument {
     KEEP_S,
     INTERVAL_MS,
     MIN_FREE_BYTES,
-    FIRST_INDEX,
+    GENERATION,
+    TERMS, /* the numbers of each struct feed_term, with blanks */
     PARENT_PID,
     ARGUMENTS,
     PROBE_NODE = CLUSTER_NAME,
@@ -89,8 +92,9 @@ static void take_line(char *line)
         all.is_ending = true;
         all.mark_at++;
     } else if (line[0] == '/') {
-        all.mark_at = strtoll(line + 1, &line, 10);
-        all.aging_us = strtoll(line, &line, 10);
+        int64_t mark_at = strtoll(line + 1, &line, 10);
+
+        tasks_mark(mark_at, strtoll(line, &line, 10));
         all.is_called = strtoll(line, NULL, 10) != 0;
     } else {
         take_goal(line);
@@ -142,6 +146,18 @@ static void act_as_owner(pid_t parent)
     }
 }
 
+static void take_terms(char *text)
+{
+    for (struct feed_term *t = all.terms; t < all.terms + TERMS_MAX; t++) {
+        t->last = strtoull(text, &text, 10);
+        t->term = strtoull(text, &text, 10);
+        if (t->last == UINT64_MAX) {
+            return;
+        }
+    }
+    die("flotilla-archiver does not understand flotillad: restart the daemon");
+}
+
 static _Noreturn void probe(const char *node)
 {
     struct store store;
@@ -185,7 +201,8 @@ int main(int argc, char **argv)
     all.keep_us = strtoll(argv[KEEP_S], NULL, 10) * SECOND_US;
     all.interval_us = strtoll(argv[INTERVAL_MS], NULL, 10) * 1000;
     all.min_free_bytes = strtoull(argv[MIN_FREE_BYTES], NULL, 10);
-    all.first_index = strtoull(argv[FIRST_INDEX], NULL, 10);
+    all.writer.generation = strtoull(argv[GENERATION], NULL, 10);
+    take_terms(argv[TERMS]);
     tasks_open_archive(argv[CLUSTER_NAME], argv[WAS_REACHED][0] == '0');
     tasks_start();
     listen_to_daemon();

@@ -58,7 +58,9 @@ static int take_label(struct inventory *inv)
     if (found.cluster != 0 && inv->label.cluster != 0 && found.cluster != inv->label.cluster) {
         return FLO_STALE;
     }
-    if (found.cluster != 0 && (found.state != LINE_OPEN || inv->label.state == LINE_OPEN)) {
+    if (found.cluster != 0 && !label_matches(&found, &inv->label)) {
+        inv->label = found;
+    } else if (found.cluster != 0 && (found.state != LINE_OPEN || inv->label.state == LINE_OPEN)) {
         found.txid = found.txid > inv->label.txid ? found.txid : inv->label.txid;
         inv->label = found;
     }

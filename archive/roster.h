@@ -2,13 +2,14 @@
  *
  *   flotilla~clusters/CLUSTER-GENERATION      both in hexadecimal
  *
- * It is a record (label.h) for struct roster, and one for each line. Each archiver writes the next
- * generation, and the highest counts. So a former leader cannot replace a newer list, and can tell
- * that it is out of date. Errors are those of line.h. */
+ * It is a record (label.h) for struct roster, and one for each line. The highest generation
+ * counts, and each archiver has one of its own, from its leader's term (daemon/history/archiver.c). So a
+ * former leader cannot replace a newer list, and can tell that it is out of date. Errors are those of line.h. */
 #ifndef FLOTILLA_ARCHIVE_ROSTER_H
 #define FLOTILLA_ARCHIVE_ROSTER_H
 
 #include "archive/label.h"
+#include "history/aging.h"
 
 #define ROSTER_FOLDER "flotilla~clusters"
 #define CLUSTERS_MAX 256
@@ -34,6 +35,7 @@ struct roster
     bool is_complete; /* each database of the cluster has a line */
     uint64_t n_lines;
     int64_t keep_us;
+    struct aging aging; /* by which files expire. A new leader may have missed the entries that set it back */
 
     /* Of the dropped databases that have expired: the newest life, and the latest drop. */
     uint64_t expired_life;

@@ -71,7 +71,7 @@ void open_store(struct store *s)
 /* Moments before this time have expired. */
 static int64_t horizon_us(int64_t now_at)
 {
-    return all.aging_us + (now_at - all.mark_at) - all.keep_us;
+    return all.roster.aging.now_us + (now_at - all.mark_at) - all.keep_us;
 }
 
 /* ---- Tasks and their lines ----------------------------------------------------------------- */
@@ -111,7 +111,7 @@ void task_put_line(struct task *t, const struct label *label)
          l->is_written != label->is_written || l->gap_us != label->gap_us)) {
         all.unlisted_at = earlier(all.unlisted_at, t->complete_at);
     }
-    all.has_new_txids |= l->txid != label->txid;
+    all.has_new_txids |= l->txid != label->txid || l->seen_term != label->seen_term;
     *l = *label;
 }
 
@@ -173,15 +173,15 @@ static struct feed_turn begin_turn(struct task *t, struct store *s)
     struct feed_turn turn = {.store = s,
                              .dir = all.dir,
                              .writer = all.writer,
+                             .terms = all.terms,
                              .goal = t->goal,
                              .check = check_due(t, now_at),
                              .mark_us = wall_us() - (now_at - all.mark_at),
-                             .horizon_us = horizon_us(now_at),
+                             .horizon_us = all.aging_us + (now_at - all.mark_at) - all.keep_us,
                              .interval_us = all.interval_us,
                              .copy_every_us = earlier(all.keep_us, DAY_US),
                              .min_free_bytes = all.min_free_bytes,
                              .expired_life = all.roster.expired_life,
-                             .first_index = all.first_index,
                              .is_last = all.is_ending,
                              .labelled = labelled,
                              .data = t};
@@ -282,7 +282,7 @@ static int prune_line(struct task *t, struct store *s, unsigned i, bool *is_gone
     line_init(&l, s, t->name, label.id);
     pthread_mutex_unlock(&all.lock);
     rc = label_read(&l, &found, NULL);
-    if ((rc == FLO_OK && (found.cluster == 0 || found.cluster == label.cluster)) ||
+    if ((rc == FLO_OK && (found.cluster == 0 || label_matches(&found, &label))) ||
         line_is_fault(rc)) {
         rc = has_expired ? line_remove(&l, i > 0) : line_prune(&l, before_us, &next_us);
     }
@@ -430,7 +430,7 @@ void tasks_start(void)
 
 static bool is_due(const struct task *t, enum work kind, int64_t now_at)
 {
-    if (t->is_at[kind] || !(kind == SENDING ? t->is_told || all.is_called : t->is_met)) {
+    if (t->is_at[kind] || !(kind == SENDING ? t->is_told || all.is_called : t->is_met) || is_set_back()) {
         return false;
     }
     if (now_at >= t->due_at[kind] || t->error[kind] != NULL) {
@@ -525,17 +525,36 @@ static void review_lines(void)
     }
 }
 
-/* Tell the daemon which database has the newest gap that has not expired. */
-static void tell_gap(int64_t now_at)
+/* *said stays valid, because tasks are never freed. */
+static void tell_name(const char *word, const struct task *t, const char **said)
 {
-    static const struct task *said; /* stays valid: tasks are never freed */
-    static bool has_said;
-    const struct task *newest = NULL;
+    const char *name = t != NULL ? t->name : "";
+
+    if (*said == NULL || strcmp(name, *said) != 0) {
+        *said = name;
+        say(word, t != NULL ? db_label(name) : "");
+    }
+}
+
+static bool is_orphan(const struct task *t)
+{
+    const struct label *last = t->n_lines > 0 && t->is_met ? &t->lines[t->n_lines - 1] : NULL;
+
+    return all.is_called && !t->goal.is_live && last != NULL && last->cluster == all.writer.cluster &&
+           last->state == LINE_DIVERGED && last->is_written;
+}
+
+/* Tell the daemon which database has the newest gap that has not expired, and one that only the archive has. */
+static void tell_names(int64_t now_at)
+{
+    static const char *said_gap, *said_orphan;
+    const struct task *newest = NULL, *orphan = NULL;
     int64_t newest_us = horizon_us(now_at);
 
     for (size_t i = 0; i < all.tasks.n; i++) {
         const struct task *t = all.tasks.items[i];
 
+        orphan = is_orphan(t) ? t : orphan;
         for (unsigned k = 0; k < t->n_lines; k++) {
             const struct label *l = &t->lines[k];
 
@@ -545,11 +564,8 @@ static void tell_gap(int64_t now_at)
             }
         }
     }
-    if (!has_said || newest != said) {
-        has_said = true;
-        said = newest;
-        say("gap", newest != NULL ? db_label(newest->name) : "");
-    }
+    tell_name("gap", newest, &said_gap);
+    tell_name("orphan", orphan, &said_orphan);
 }
 
 /* The first report also ends the error with which the last process has ended. */
@@ -577,7 +593,7 @@ void tasks_plan(void)
 
     queue_tasks(now_at);
     review_lines();
-    tell_gap(now_at);
+    tell_names(now_at);
     pending_at = all.is_called ? earlier(all.unlisted_at, all.listing_at) : 0;
     if (all.asked_at < now_at - PATIENCE_US) {
         error = "it does not answer: check its disk and its network";

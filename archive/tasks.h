@@ -15,6 +15,7 @@
 #include "core/name_list.h"
 
 #define NEVER INT64_MAX
+#define TERMS_MAX 256
 #define CLUSTER_UNREAD UINT64_MAX /* in a task's line that no roster has */
 
 enum work { SENDING, KEEPING, WORKS };
@@ -57,7 +58,8 @@ extern struct tasks
     struct archive_keys keys;
     struct roster_name writer;
     int64_t keep_us, interval_us;
-    uint64_t min_free_bytes, first_index;
+    uint64_t min_free_bytes;
+    struct feed_term terms[TERMS_MAX];
     int64_t started_at;
     int wake_fd; /* makes the main thread plan */
 
@@ -76,6 +78,7 @@ extern struct tasks
     int64_t unlisted_at; /* the stored roster lacks no line or drop from before; NEVER: none at all */
     int64_t listing_at;  /* the same, for what is being written */
     int64_t asked_at;    /* since when its thread waits for the archive; NEVER: it does not */
+    int64_t stored_reach_us; /* of the aging in the stored roster, at most */
     bool has_new_txids, doubts_keys;
     char roster_error[MOMENT_WHY_BYTES];
 } all;
@@ -84,6 +87,13 @@ extern struct tasks
 static inline int64_t check_every_us(void)
 {
     return all.interval_us < 12 * SECOND_US ? 5 * all.interval_us : 60 * SECOND_US;
+}
+
+/* A file may now get a time that the next archiver would take for expired. So nothing is sent until
+ * the roster is written. */
+static inline bool is_set_back(void)
+{
+    return aging_reach(&all.roster.aging) < all.stored_reach_us;
 }
 
 static inline int64_t earlier(int64_t a, int64_t b)
@@ -105,7 +115,10 @@ void tasks_plan(void);
 
 /* ---- tasks_roster.c ---- */
 
-/* Learn the archive's lines, write the next generation of the roster, and start its thread. */
+/* The daemon has sent a mark. With the lock. */
+void tasks_mark(int64_t mark_at, int64_t aging_us);
+
+/* Learn the archive's lines, write this generation of the roster, and start its thread. */
 void tasks_open_archive(const char *cluster_name, bool may_make);
 
 #endif

@@ -13,6 +13,7 @@
 #define RETRY_US SECOND_US
 #define US_PER_BYTE 1        /* between two writes, so that a long roster takes 1 MB/s at most */
 #define TXID_US_PER_BYTE 100 /* the same, if only txids have changed */
+#define SAVE_AGING_US (3600 * SECOND_US)
 
 static struct store store;
 static int64_t written_at, written_bytes;
@@ -58,7 +59,9 @@ static int write_roster(void)
     struct store_key key = roster_key(all.writer);
     int fd = open_temporary(all.temporary), rc;
     FILE *f = fd >= 0 ? fdopen(fd, "w") : NULL;
+    int64_t reach_us = aging_reach(&all.roster.aging);
 
+    all.stored_reach_us = reach_us > all.stored_reach_us ? reach_us : all.stored_reach_us;
     all.listing_at = earlier(all.unlisted_at, all.mark_at);
     all.unlisted_at = NEVER;
     all.has_new_txids = all.doubts_keys = false;
@@ -80,6 +83,7 @@ static int write_roster(void)
         all.unlisted_at = earlier(all.unlisted_at, all.listing_at);
     } else {
         written_serial = all.roster.serial;
+        all.stored_reach_us = reach_us;
     }
     all.listing_at = NEVER;
     written_at = uptime_us();
@@ -91,7 +95,7 @@ static bool is_write_due(int64_t now_at)
 {
     int64_t age_us = now_at - written_at;
 
-    if (all.unlisted_at != NEVER || (all.is_ending && all.has_new_txids)) {
+    if (all.unlisted_at != NEVER || is_set_back() || (all.is_ending && all.has_new_txids)) {
         return age_us >= written_bytes * US_PER_BYTE;
     }
     if (all.doubts_keys && age_us >= check_every_us() / 2 + written_bytes * US_PER_BYTE) {
@@ -99,6 +103,15 @@ static bool is_write_due(int64_t now_at)
     }
     return all.has_new_txids && age_us >= CHECKS_TO_A_LISTING * check_every_us() &&
            age_us >= written_bytes * TXID_US_PER_BYTE;
+}
+
+/* The next archiver loses the time since the last write, and keeps files so much longer. */
+void tasks_mark(int64_t mark_at, int64_t aging_us)
+{
+    aging_advance(&all.roster.aging, all.mark_at != 0 ? mark_at - all.mark_at : 0, aging_us, all.keep_us);
+    all.mark_at = mark_at;
+    all.aging_us = aging_us;
+    all.has_new_txids |= aging_reach(&all.roster.aging) - all.stored_reach_us >= earlier(all.keep_us / 8, SAVE_AGING_US);
 }
 
 /* ---- Checking ------------------------------------------------------------------------------ */
@@ -233,10 +246,19 @@ static void read_roster(struct roster_name name, struct roster *out)
     out->is_complete = out->is_complete && rc == FLO_OK;
 }
 
+static void tell_generation(struct roster_name name)
+{
+    char digits[24];
+
+    snprintf(digits, sizeof digits, "%" PRIu64, name.generation);
+    say("generation", digits);
+}
+
 void tasks_open_archive(const char *cluster_name, bool may_make)
 {
     struct roster_names names;
     struct roster other = {.n_seen = 0};
+    struct roster_name last;
 
     open_store(&store);
     pthread_mutex_lock(&all.lock);
@@ -244,14 +266,18 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
         rosters_list(&store, &names) != FLO_OK || lines_list(&store, found_folder, NULL) != FLO_OK) {
         die(store.why);
     }
+    last = rosters_find(&names, all.writer.cluster);
+    if (last.generation >= all.writer.generation) {
+        tell_generation(last);
+        die(ROSTER_SUPERSEDED);
+    }
     for (unsigned i = 0; i < names.n; i++) {
         if (names.of[i].cluster != all.writer.cluster) {
             read_roster(names.of[i], &other);
         }
     }
-    all.writer = rosters_find(&names, all.writer.cluster);
-    read_roster(all.writer, &all.roster);
-    if (all.writer.generation++ == 0 && !may_make) {
+    read_roster(last, &all.roster);
+    if (last.generation == 0 && !may_make) {
         say("lost", "this cluster");
     }
     all.roster.keep_us = all.keep_us;
@@ -265,6 +291,7 @@ void tasks_open_archive(const char *cluster_name, bool may_make)
     if (write_roster() != FLO_OK) {
         die(store.why);
     }
+    tell_generation(all.writer);
     say("reached", "");
     if (rosters_prune(&store, all.writer) != FLO_OK) { /* no reason to send nothing */
         say("note", store.why);

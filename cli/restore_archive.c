@@ -141,6 +141,8 @@ static bool is_left_out(struct run *run, const char *db, const struct choice *c)
                  run->is_all ? ", and is left out"
                  : is_exact  ? ""
                              : ", and the archive may lack its last transactions");
+    } else if (c->kind == CHOICE_LIVE && run->is_all && c->line->inv.label.state == LINE_DIVERGED) {
+        complain("note: the cluster went on without this state of %s, and no drop is known", db_label(db));
     }
     return c->kind == CHOICE_UNBORN || (c->kind == CHOICE_DROPPED && run->is_all);
 }

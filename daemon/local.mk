@@ -130,7 +130,6 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
     daemon/db/checkpoint.c \
     daemon/db/schema_check.c daemon/db/schema_check.h \
-    daemon/history/aging.c daemon/history/aging.h \
     daemon/history/archive_probe.c daemon/history/archive_probe.h \
     daemon/history/archiver.c daemon/history/archiver.h \
     daemon/history/copier.c daemon/history/copier.h \

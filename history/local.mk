@@ -2,6 +2,7 @@
 
 noinst_LIBRARIES += history/libtrack.a
 history_libtrack_a_SOURCES = \
+    history/aging.c history/aging.h \
     history/copy.c history/copy.h \
     history/digest.c history/digest.h \
     history/draft.c history/draft.h \

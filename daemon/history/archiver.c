@@ -17,8 +17,10 @@
 #include "daemon/history/history.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
+#include "daemon/members/read_index.h"
 #include "daemon/members/standing.h"
 #include "daemon/members/voters.h"
+#include "daemon/raft/raft_guard.h"
 #include "daemon/status/notices.h"
 
 #define NAME "flotilla-archiver"
@@ -30,6 +32,8 @@
 #define UNREAD_MAX (256u << 20) /* then it hangs; a line for each of CATALOG_MAX databases fits */
 #define GREETING_US (2 * SECOND_US) /* for the leader to send it */
 #define LOSS_SHOWN_US (86400 * SECOND_US)
+#define GENERATION_BITS 16 /* below the term, for the archivers of one leader */
+#define TERMS_BYTES (LINEAGE_MAX * 42 + 1)
 
 static struct node *node_of(const struct archiver *a)
 {
@@ -195,6 +199,11 @@ static void take_line(struct archiver *a, char *line)
         history_distrust(a->history, rest, 0);
     } else if (strcmp(line, "reached") == 0) {
         remember(a, &a->history->memo.used_url, url_hash(a));
+    } else if (strcmp(line, "generation") == 0) {
+        a->generation = strtoull(rest, NULL, 10);
+        a->generation_at = uv_now(node_of(a)->loop);
+    } else if (strcmp(line, "orphan") == 0) {
+        snprintf(a->orphan, sizeof a->orphan, "%s", rest);
     } else if (strcmp(line, "others") == 0) {
         snprintf(a->others, sizeof a->others, "%s", rest);
     } else if (strcmp(line, "gap") == 0) {
@@ -308,25 +317,57 @@ static void on_end(void *data, int code, int sig)
     forget(a);
 }
 
+/* A roster's generation begins with its leader's term, so a deposed leader's archiver finds a higher one, and
+ * ends. To go beyond one that it has heard of, a node must be confirmed as leader afterwards: the term of a
+ * cluster that came back from older copies may be the lower one. 0: not confirmed yet. */
+static uint64_t next_generation(const struct archiver *a)
+{
+    const struct node *n = node_of(a);
+    uint64_t first = n->view.term << GENERATION_BITS, index;
+
+    if (a->generation < first) {
+        return first;
+    }
+    return read_index_after(n->read_index, a->generation_at, &index) && n->read_index->term == n->view.term
+               ? a->generation + 1
+               : 0;
+}
+
+static void print_terms(struct node *n, char out[TERMS_BYTES])
+{
+    struct lineage l = n->guard->lineage;
+
+    lineage_follow(&l, &n->raft, raft_last_applied(&n->raft));
+    (void)lineage_add(&l, UINT64_MAX, n->view.term); /* no index is higher */
+    for (unsigned i = 0; i < l.n; i++) {
+        out += sprintf(out, "%" PRIu64 " %" PRIu64 " ", l.of[i].last, l.of[i].term);
+    }
+}
+
 static void start(struct archiver *a)
 {
     static const struct subprocess_kind kind = {STDIN_FILENO, LINE_BYTES, on_input, on_broken, on_end};
     struct node *n = node_of(a);
     struct settings *s = &n->settings;
     const struct memo *memo = &a->history->memo;
+    const uint64_t generation = next_generation(a);
     const uint64_t numbers[] = {memo->cluster,     memo->used_url == url_hash(a),
                                 s->archive_keep_s, s->archive_interval_ms,
-                                s->min_free_bytes, raft_last_applied(&n->raft)};
-    char digits[6][24], text[STATUS_ERROR_BYTES];
-    const char *args[12] = {NAME, s->dir, s->archive, s->archive_keys, s->cluster};
+                                s->min_free_bytes, generation};
+    char digits[6][24], terms[TERMS_BYTES], text[STATUS_ERROR_BYTES];
+    const char *args[13] = {NAME, s->dir, s->archive, s->archive_keys, s->cluster, [11] = terms};
     int rv;
 
+    if (generation == 0) {
+        return;
+    }
+    print_terms(n, terms);
     for (size_t i = 0; i < sizeof numbers / sizeof *numbers; i++) {
         snprintf(digits[i], sizeof *digits, "%" PRIu64, numbers[i]);
         args[5 + i] = digits[i];
     }
     rv = subprocess_start(&a->child, n->loop, &kind, a->program, args, a);
-    a->term = n->raft.current_term;
+    a->term = n->view.term;
     a->is_killed = false;
     a->first_round = a->history->n_begun;
     a->changed_us = uptime_us();
@@ -409,7 +450,7 @@ void archiver_follow_settings(struct archiver *a)
     dismiss(a);
     a->start_at = 0;
     a->unserved_us = 0;
-    a->others[0] = a->gap[0] = '\0';
+    a->others[0] = a->gap[0] = a->orphan[0] = '\0';
     for (unsigned i = 0; i < peers->n; i++) {
         learn_use(a, &peers->list[i]);
     }
@@ -482,6 +523,12 @@ static void add_notes(const struct archiver *a, struct archive_status *s)
                  "it has a gap in %s, where a leader's history had one; 'flotilla history --from URL' "
                  "lists all gaps",
                  a->gap);
+    }
+    if (a->orphan[0] != '\0') {
+        snprintf(s->notes[s->n_notes++], sizeof *s->notes,
+                 "it keeps %s, which the cluster lacks although no drop is known; 'flotilla history --from URL' "
+                 "lists all such databases, and 'flotilla restore' brings them back",
+                 a->orphan);
     }
     if (a->n_losses > 0 && uptime_us() - a->lost_us < LOSS_SHOWN_US) {
         snprintf(s->notes[s->n_notes++], sizeof *s->notes,

@@ -24,6 +24,7 @@ struct archiver
     struct subprocess *child; /* NULL: none runs */
     uv_timer_t timer;   /* for its last words, when the node stops */
     uint64_t term;      /* in which it was started */
+    uint64_t generation, generation_at; /* the newest roster that an archiver has told of, and uv_now() then */
     uint64_t first_round; /* it is told of those after this one */
     bool is_killed;
     uint64_t start_at; /* uv_now(): not before */
@@ -40,6 +41,7 @@ struct archiver
     char others[80];            /* the ids of other clusters in the archive */
     char lost[DB_NAME_MAX + 1]; /* whose files were last found missing */
     char gap[DB_NAME_MAX + 1];  /* the database with the archive's newest gap, or empty */
+    char orphan[DB_NAME_MAX + 1]; /* a database that only the archive has, or empty */
     uint64_t n_losses;
 };
 

@@ -263,8 +263,9 @@ static void begin_round(struct history *h)
     round->wish = wish_of(h);
     round->began_us = h->aged_us;
     round->queued_us = h->queued_us;
+    round->saves_memo = h->saved_us == 0 || h->aged_us - h->saved_us >= SAVE_US ||
+                        memo_is_set_back(&h->memo, &round->memo);
     round->memo = h->memo;
-    round->saves_memo = h->saved_us == 0 || h->aged_us - h->saved_us >= SAVE_US;
     h->saved_us = round->saves_memo ? h->aged_us : h->saved_us;
     h->queued_us = 0;
     round->lists_changes = h->node->settings.archive[0] != '\0';

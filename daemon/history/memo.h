@@ -4,7 +4,8 @@
 #ifndef FLOTILLA_MEMO_H
 #define FLOTILLA_MEMO_H
 
-#include "daemon/history/aging.h"
+#include "history/aging.h"
+#include "history/era.h"
 
 struct memo
 {
@@ -14,6 +15,13 @@ struct memo
     uint64_t index;    /* of the last entry whose time the next two have seen */
     struct aging history, archive;
 };
+
+/* Then it must be saved at once: the entry that did this may soon be gone from raft's log. */
+static inline bool memo_is_set_back(const struct memo *is, const struct memo *was)
+{
+    return aging_reach(&is->history) < aging_reach(&was->history) - STEP_MIN_US ||
+           aging_reach(&is->archive) < aging_reach(&was->archive) - STEP_MIN_US;
+}
 
 /* Both block on the disk. FLO_IO, FLO_FULL. */
 void memo_read(struct memo *m, const char *dir, uint64_t identity);

@@ -56,7 +56,7 @@ struct recorder
 
     /* The caller keeps these four up to date. */
     int64_t now_us, uptime_us;
-    int64_t doubt_us; /* files may be so much younger than the clock says (aging.h) */
+    int64_t doubt_us; /* files may be so much younger than the clock says (history/aging.h) */
     struct recorder_policy policy;
 
     int64_t boot_us;        /* see recorder_set_clock */

@@ -285,7 +285,7 @@ struct archive_status
     int64_t behind_us; /* the age of the oldest transaction that it may lack */
     int64_t sent_us;   /* it has all from before; 0: not known yet */
     char error[STATUS_ERROR_BYTES];
-    char notes[3][STATUS_ERROR_BYTES];
+    char notes[4][STATUS_ERROR_BYTES];
     unsigned n_notes;
 };
 

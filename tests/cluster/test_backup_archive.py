@@ -3,8 +3,11 @@
 all that was asked for. The archive is a directory."""
 import json
 import os
+import pathlib
+import re
 import shutil
 import signal
+import socket
 import subprocess
 import time
 
@@ -12,6 +15,7 @@ import harness
 from backups import PATIENCE_S, BackupTest, ask, metric, true_time, words_in
 from harness import wait_for
 from test_archive import archive_of, txids_of
+from test_config import child_of
 
 
 # ---- Helpers ------------------------------------------------------------------
@@ -183,6 +187,57 @@ class TestClusters(FilledTest):
         self.assertIn("--folder app.db", self.fetch("app").said)
         self.assertEqual(self.archived("app", "--folder", "app.db"), ["one", "two"])
         self.assertEqual(self.archived("later"), ["precious"])
+
+    def test_a_database_that_the_survivor_never_had_is_kept_and_named(self):
+        site = self.filled("one", "app", nodes=3)
+        survivor = site.followers()[0]
+        site.wait_converged("app", PATIENCE_S)
+        survivor.kill(signal.SIGTERM)
+        site.make("later", "precious")
+        site.wait_sent()
+        site.stop()
+
+        def recover(what):
+            return subprocess.run([*survivor.argv, "--recover", what], env=harness.child_environment(), text=True,
+                                  capture_output=True, check=True).stdout
+        recover(re.search(r"--recover (\S+)", recover("show"))[1])
+        site.start(survivor)
+        site.wait_sent()
+        self.assertEqual([row["folder"] for row in self.listing() if row["dropped_at"]], [])
+        wait_note(site, "it keeps later")
+        self.assertIn("without this state of later", self.read_archive("restore", "--to", self.base / "all").said)
+        self.restore(site, "later")
+        self.assertEqual(site.words("later"), ["precious"])
+        wait_for("the note to go", lambda: site.archive()["notes"] == [], PATIENCE_S)
+
+
+class TestLeaders(FilledTest):
+
+    def roster(self):
+        return max((self.place.root / "flotilla~clusters").glob("?" * 16 + "-*[0-9a-f]"))
+
+    def test_an_archiver_that_begins_after_its_leader_was_deposed_is_refused(self):
+        site = self.filled("one", "app", nodes=3)
+        deposed = site.leader()
+        process = pathlib.Path("/proc", str(child_of(deposed, b"flotilla-archiver")))
+        program, argv = (process / "exe").readlink(), (process / "cmdline").read_text().split("\0")[:-2]
+        site.make_follow(deposed)
+        site.add("app", "two")
+        site.wait_sent()
+        ours, its = map(self.enterContext, socket.socketpair())
+        ours.shutdown(socket.SHUT_WR)
+        subprocess.run([*argv, str(os.getpid())], executable=program, stdin=its, env=harness.child_environment(),
+                       timeout=PATIENCE_S, check=False)
+        self.assertIn(b"error another node sends", ours.recv(4096))
+
+    def test_a_leader_takes_over_from_a_higher_term_that_its_cluster_has_forgotten(self):
+        site = self.filled("one", "app")
+        site.stop()
+        planted = self.roster().rename(self.roster().with_name(f"{self.roster().name[:16]}-{1 << 62:x}"))
+        site.start(site[1])
+        site.add("app", "two")
+        site.wait_sent()
+        self.assertEqual((self.archived("app"), planted.exists()), (["one", "two"], False))
 
 
 class TestLives(FilledTest):

@@ -323,6 +323,44 @@ class TestClocks(BackupTest):
     def test_nothing_expires_because_a_node_starts_with_its_clock_ahead(self):
         self.check_nothing_expires(restarts=True)
 
+    def drop_with_the_clock_behind(self, site):
+        """Afterwards raft's log no longer has the drop."""
+        leader = site.leader()
+        site.shift_clock(leader, -8 * DAY)
+        site.drop("dropped")
+        site.add("app", "behind")
+        site.shift_clock(leader, 0)
+        for i in range(12):
+            site.add("app", f"filler{i}", 400_000)
+
+    def test_the_archive_keeps_a_drop_whose_wrong_time_its_leader_has_not_seen(self):
+        site = self.site(snapshot_bytes="1M")
+        for name in "app", "dropped":
+            site.make(name, "precious")
+        site.wait_sent()
+        memo = site[1].dir / "flotilla.history" / "memo"
+        unaware = memo.read_bytes()
+        self.drop_with_the_clock_behind(site)
+        site.wait_sent()
+        site[1].kill(signal.SIGKILL)
+        memo.write_bytes(unaware)  # like that of a node that has caught up by a manifest
+        site.start(site[1])
+        for i in range(3):  # each round gives the archiver a turn to tidy up
+            site.add("app", f"round{i}")
+            site.wait_sent()
+        self.assertEqual(self.archived("dropped"), ["precious"])
+
+    def test_a_follower_keeps_a_drop_with_a_wrong_time_across_a_crash(self):
+        site = self.site(3, archives=False, snapshot_bytes="1M")
+        txid = site.make("dropped", "precious")
+        site.make("app", "one")
+        node = site.followers()[0]
+        self.drop_with_the_clock_behind(site)
+        site.words_at("app", "now", node)
+        site.restart(node, signal.SIGKILL)
+        wait_for("the history to be tidied", lambda: history(node)["size_bytes"] > 0, PATIENCE_S)
+        self.assertEqual(site.words_at("dropped", txid, node), ["precious"])
+
 
 class TestShortHistory(BackupTest):
 

@@ -274,7 +274,7 @@ void node_make(struct past_node *n, const struct past *p)
 {
     char parcels[128];
 
-    *n = (struct past_node){.past = p, .writer = {PAST_CLUSTER, 1}};
+    *n = (struct past_node){.past = p, .writer = {PAST_CLUSTER, 1}, .terms = {{UINT64_MAX, 1}}};
     snprintf(n->dir, sizeof n->dir, "%s/flotilla-past-XXXXXX",
              access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
     assert_non_null(mkdtemp(n->dir));
@@ -440,7 +440,7 @@ struct feed_turn node_turn(const struct past_node *n, struct store *s, int64_t m
         .writer = n->writer,
         .goal = {!step->is_drop, n->status.n_without == 0, step->life, step->at.position},
         .mark_us = mark_us,
-        .first_index = UINT64_MAX,
+        .terms = n->terms,
         .interval_us = SLICE_US,
         .copy_every_us = INT64_MAX,
         .labelled = check_label};

@@ -62,6 +62,7 @@ struct past_node
     unsigned n_copies;
     unsigned step; /* the last one that it was told of */
     struct roster_name writer;
+    struct feed_term terms[3];
 };
 
 /* In a new directory. It keeps everything for a day, unless recorder.policy is changed. */

@@ -6,7 +6,7 @@
 #include <cmocka.h>
 
 #include "core/error.h"
-#include "daemon/history/aging.h"
+#include "history/aging.h"
 #include "history/era.h"
 
 #define BEGIN_US (1800000000 * SECOND_US)
@@ -141,12 +141,26 @@ static void nothing_expires_early_and_everything_in_the_end(void **state)
     }
 }
 
+/* The backups bear the leader's times, which are right. */
+static void nothing_expires_on_a_follower_whose_clock_stays_ahead(void **state)
+{
+    struct aging a = {0};
+
+    (void)state;
+    for (int64_t now_us = BEGIN_US; now_us < BEGIN_US + 100 * HOUR_US; now_us += HOUR_US) {
+        aging_advance(&a, HOUR_US, now_us + 720 * HOUR_US, 24 * HOUR_US);
+        assert_true(now_us == BEGIN_US || a.now_us <= now_us);
+        aging_hold(&a, now_us);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_time_selects_the_right_transaction_or_none),
         cmocka_unit_test(a_last_change_under_a_clock_that_was_set_back_is_not_taken_too_early),
         cmocka_unit_test(nothing_expires_early_and_everything_in_the_end),
+        cmocka_unit_test(nothing_expires_on_a_follower_whose_clock_stays_ahead),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -314,6 +314,82 @@ static void a_drop_ends_a_line_and_the_next_database_has_its_own(void **state)
     }
 }
 
+/* The database is entry 2 of term 5, and the leader of term 7 has had it. The next leader lacks it. */
+static void a_missing_database_is_dropped_only_if_the_log_has_created_it(void **state)
+{
+    static const struct
+    {
+        uint64_t first_term; /* as the first leader knows it */
+        struct feed_term terms[3];
+        enum line_state state;
+    } cases[] = {
+        {5, {{30, 5}, {UINT64_MAX, 9}}, LINE_CUT_OFF},
+        {5, {{30, 0}, {50, 7}, {UINT64_MAX, 9}}, LINE_CUT_OFF},
+        {0, {{30, 5}, {50, 7}, {UINT64_MAX, 9}}, LINE_CUT_OFF},
+        {5, {{1, 4}, {UINT64_MAX, 9}}, LINE_DIVERGED},
+        {5, {{2, 5}, {UINT64_MAX, 9}}, LINE_DIVERGED}, /* entry 2 is that of --recover */
+        {5, {{30, 0}, {UINT64_MAX, 9}}, LINE_DIVERGED},
+        {0, {{30, 0}, {UINT64_MAX, 9}}, LINE_DIVERGED},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        struct feed_turn turn;
+        struct inventory inv;
+
+        begin(12, 10);
+        nodes[0].terms[0] = (struct feed_term){30, cases[i].first_term};
+        nodes[0].terms[1] = (struct feed_term){UINT64_MAX, 7};
+        run(&nodes[0], 0, past->n, DAY_US);
+        take_over();
+        turn = node_turn(&nodes[1], &store, PAST_BEGIN_US + DAY_US);
+        turn.goal = (struct feed_goal){0};
+        turn.terms = cases[i].terms;
+        assert_int_equal(feed_send(&feed, &turn), FLO_OK);
+        inv = inventory_of(1);
+        assert_int_equal(inv.label.state, cases[i].state);
+        inventory_close(&inv);
+        assert_ends_with(past, 1, past->n - 1);
+        end();
+    }
+}
+
+/* Its history begins with a copy, so no checksum shows that it is another database. */
+static void a_namesake_with_the_same_index_gets_its_own_line(void **state)
+{
+    struct past *other;
+
+    (void)state;
+    begin(13, 10);
+    run(&nodes[0], 0, past->n, DAY_US);
+    other = past_new(99);
+    past_live(other, 60, SECOND_US);
+    nodes[1].past = other;
+    nodes[1].terms[0].term++;
+    take_over();
+    run(&nodes[1], 40, other->n, DAY_US);
+    assert_int_equal(feed.label.id.number, 2);
+    assert_ends_with(past, 1, past->n - 1);
+    assert_ends_with(other, 2, other->n - 1);
+    past_free(other);
+    end();
+}
+
+static void a_label_without_a_term_matches_by_its_index(void **state)
+{
+    (void)state;
+    begin(14, 40);
+    nodes[0].terms[0].term = 0;
+    run(&nodes[0], 0, 20, DAY_US);
+    nodes[0].terms[0].term = 5;
+    take_over();
+    assert_int_equal(feed.label.term, 0);
+    run(&nodes[0], 20, 40, DAY_US);
+    assert_int_equal(feed.label.term, 5);
+    assert_ends_with(past, 1, 39);
+    end();
+}
+
 static void pruning_keeps_every_moment_since_and_always_the_last(void **state)
 {
     int64_t keep_us = 40 * SECOND_US, before_us, next_us;
@@ -585,6 +661,9 @@ int main(void)
         cmocka_unit_test(a_history_that_does_not_reach_back_goes_on_with_a_copy),
         cmocka_unit_test(another_cluster_never_writes_into_the_line),
         cmocka_unit_test(a_drop_ends_a_line_and_the_next_database_has_its_own),
+        cmocka_unit_test(a_missing_database_is_dropped_only_if_the_log_has_created_it),
+        cmocka_unit_test(a_namesake_with_the_same_index_gets_its_own_line),
+        cmocka_unit_test(a_label_without_a_term_matches_by_its_index),
         cmocka_unit_test(pruning_keeps_every_moment_since_and_always_the_last),
         cmocka_unit_test(a_damaged_or_missing_file_is_named_and_never_believed),
         cmocka_unit_test(a_damaged_track_is_told_of_and_the_line_goes_on_from_a_copy),
