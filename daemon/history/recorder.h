@@ -89,7 +89,7 @@ struct recorder
 
     /* The caller keeps these five up to date. */
     int64_t now_us, uptime_us;
-    int64_t doubt_us; /* files may be so much younger than the clock says (aging.h) */
+    int64_t doubt_us; /* files may be so much younger than the clock says (history/aging.h) */
     struct recorder_policy policy;
     bool is_returning; /* nobody is going to send the parcels that this node has missed */
 
