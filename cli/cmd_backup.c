@@ -37,7 +37,8 @@ static const char usage[] =
     "  -o, --output F   table (default) or json\n"
     "\n"
     "Exit code 0 if FILE is complete, 1 if refused or failed, 3 if no node\n"
-    "answers, 4 if the transfer stalled.\n";
+    "answers, 4 if the transfer stalled, or if FILE was made but may lack the\n"
+    "latest commits.\n";
 
 /* The nodes, and what they have said. */
 struct nodes
@@ -204,6 +205,7 @@ static int copy_one(const struct nodes *n, const struct args *a, unsigned stall_
     } else if (rc == CLI_OK && c.partial != NULL) {
         show_table(&c);
     }
+    rc = rc == CLI_OK && c.may_be_old ? CLI_TIMEOUT : rc;
     backup_copy_close(&c);
     return rc;
 }
@@ -246,6 +248,7 @@ static int copy_member(const struct nodes *n, const struct args *a, unsigned sta
     if (rc == CLI_OK) {
         json_array_append_new(all->copies, a->json ? copy_json(&c) : json_null());
         all->bytes += c.n;
+        all->rc = all->rc == CLI_OK && c.may_be_old ? CLI_TIMEOUT : all->rc;
     }
     rc = c.code == 404 ? CLI_OK : rc;
     backup_copy_close(&c);

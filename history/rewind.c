@@ -20,7 +20,7 @@ static int build_on(const struct track *t, const struct track_file *base, const 
     rc = replay_from_base(&r, t, base, d, false, why);
     if (rc == FLO_OK) {
         rc = replay_until(&r, d, s->moment.position);
-        *reached = (struct spot){d->at, r.file.serial};
+        *reached = (struct spot){.moment = d->at, .serial = r.file.serial};
     }
     replay_close(&r);
     return rc == FLO_BUSY ? FLO_CORRUPT : rc;

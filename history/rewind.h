@@ -16,6 +16,7 @@ struct spot
 {
     struct moment moment;
     uint32_t serial; /* 0: there is none */
+    bool is_past_end; /* the wanted time is after all that the track knows */
 };
 
 /* The track has all of the database up to this txid, unless something is lost; UINT64_MAX: the

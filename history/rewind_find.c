@@ -14,7 +14,7 @@ int rewind_not_kept(const struct track *t, char *why)
 
 static struct spot spot_of(const struct replay *r)
 {
-    return (struct spot){r->at, r->file.serial};
+    return (struct spot){.moment = r->at, .serial = r->file.serial};
 }
 
 /* Has the last segment lost the end of a frame? Beyond newest_txid it may be being written. */
@@ -32,7 +32,7 @@ static int find_txid_from(const struct track *t, const struct track_file *from, 
     struct replay r;
     int rc = replay_open(&r, t, from->serial, why);
 
-    *out = (struct spot){{{from->number, 0}, from->time_us}, from->serial};
+    *out = (struct spot){.moment = {{from->number, 0}, from->time_us}, .serial = from->serial};
     while (rc == FLO_OK && r.at.position.txid <= txid) {
         *out = spot_of(&r);
         if (r.at.position.txid == txid) {
@@ -186,7 +186,7 @@ static int find_in_era(struct search *s, const struct era *e, int64_t time_us,
             from = f;
         }
     }
-    *out = (struct spot){{{from->number, 0}, from->time_us}, from->serial};
+    *out = (struct spot){.moment = {{from->number, 0}, from->time_us}, .serial = from->serial};
     rc = replay_open(&r, t, from->serial, why);
     while (rc == FLO_OK && r.file.serial < end &&
            (r.at.time_us <= time_us || r.at.position.txid == e->from_txid)) {
@@ -197,6 +197,7 @@ static int find_in_era(struct search *s, const struct era *e, int64_t time_us,
     if (r.file.serial >= end || r.at.time_us == time_us) {
         rc = FLO_OK; /* whatever follows does not matter */
     } else {
+        out->is_past_end = rc != FLO_OK && time_us >= r.dropped_us && track_segment_from(t, r.file.serial + 1) == NULL;
         rc = judge_end(&r, rc, time_us, s->newest_txid);
     }
     replay_close(&r);

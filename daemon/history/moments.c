@@ -177,11 +177,28 @@ static bool is_quick_to_index(const struct track *t, const struct spot *s)
     return log_bytes <= INDEXED_LOG_MAX;
 }
 
+/* The node may have missed transactions, or a drop and a new database whose txids count from 1 again. */
+static int refuse_unconfirmed(struct moment_request *r, const struct spot *last_known)
+{
+    char text[MOMENT_TIME_BYTES];
+
+    fail_with(r->why, FLO_OK, "this node is behind or cut off from a majority, so it cannot tell what %s was at that "
+              "moment: ask another node", db_label(r->db));
+    return last_known == NULL ? FLO_NOLEADER
+                              : add_reason(r->why, FLO_NOLEADER, ", or name the time %s for its transaction %" PRIu64,
+                                           moment_exact_time(last_known->moment.time_us, text),
+                                           last_known->moment.position.txid);
+}
+
 static int answer(struct moment_request *r, const struct track *t, struct spot *s)
 {
     uint64_t newest_txid = track_last_life(t) == r->life ? r->newest_txid : UINT64_MAX;
+    bool is_unsure = r->has_moment && !r->is_current;
     int rc;
 
+    if (t->n == 0 && is_unsure) {
+        return refuse_unconfirmed(r, NULL);
+    }
     if (t->n == 0 && (r->overview == NULL || r->has_moment || r->newest_txid == UINT64_MAX)) {
         return fail_with(r->why, FLO_NOTFOUND,
                          r->newest_txid == UINT64_MAX
@@ -192,6 +209,9 @@ static int answer(struct moment_request *r, const struct track *t, struct spot *
                          db_label(r->db));
     }
     rc = r->has_moment ? rewind_find(t, r->wanted, newest_txid, s, r->why) : FLO_OK;
+    if (is_unsure && rc != FLO_CORRUPT && (r->wanted.by_txid || s->is_past_end)) {
+        return refuse_unconfirmed(r, rc == FLO_OK ? s : NULL);
+    }
     if (rc == FLO_MISMATCH) { /* another node may know more of the clock */
         return FLO_NOTFOUND;
     }
@@ -313,7 +333,8 @@ static void request_done(struct job *job)
     moments_tick(m);
 }
 
-static bool has_caught_up(struct moment_request *r)
+/* Sets is_current. True: the request waits no longer. */
+static bool ends_catching_up(struct moment_request *r)
 {
     struct node *n = node_of(r->of);
     const struct db_row *row = catalog_find(n->catalog, r->db);
@@ -322,14 +343,12 @@ static bool has_caught_up(struct moment_request *r)
 
     r->newest_txid = row != NULL ? txid : UINT64_MAX;
     r->life = row != NULL ? history_life(row) : LIFE_UNKNOWN;
-    if (waited >= CATCH_UP_CONFIRM_MS) {
-        return true;
-    }
     if (waited < HURRY_MS) {
         node_tick_soon(n);
     }
-    return (r->index != 0 || read_index_after(n->read_index, r->since, &r->index)) &&
-           raft_last_applied(&n->raft) >= r->index;
+    r->is_current = (r->index != 0 || read_index_after(n->read_index, r->since, &r->index)) &&
+                    raft_last_applied(&n->raft) >= r->index;
+    return r->is_current || waited >= (r->index != 0 && r->has_moment ? CATCH_UP_MS : CATCH_UP_CONFIRM_MS);
 }
 
 /* Callers take turns at the thread: each has only its oldest request there. */
@@ -348,7 +367,7 @@ static void go_on(struct moment_request *r)
     struct moments *m = r->of;
     struct history *h = m->history;
 
-    if (r->state == MOMENT_CATCHING_UP && has_caught_up(r)) {
+    if (r->state == MOMENT_CATCHING_UP && ends_catching_up(r)) {
         r->state = MOMENT_FLUSHING;
         r->round = h->n_begun + 1;
         history_hurry(h);

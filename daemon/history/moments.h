@@ -2,7 +2,7 @@
  * what its track has.
  *
  *   - catch up: the history is to have all that was committed before the request. Without a majority
- *     it goes on after CATCH_UP_CONFIRM_MS, and the answer says which transaction it is
+ *     it goes on after CATCH_UP_CONFIRM_MS, but only for a time that the track itself covers
  *   - the recorder writes its queue
  *   - a thread finds the moment and builds the file (history/rewind.h), one request at a time. SQL
  *     mostly needs no file
@@ -52,13 +52,14 @@ struct moment_request
 
     enum { MOMENT_CATCHING_UP, MOMENT_FLUSHING, MOMENT_WORKING, MOMENT_DONE } state;
     uint64_t since, index, round;
+    bool is_current; /* the node has all that was committed before the request */
     uint64_t newest_txid, room_bytes;
     uint64_t life;      /* of the database that has the name; LIFE_UNKNOWN: none has */
     uint32_t damaged;   /* the segment of a moment that cannot be built; 0: none */
     atomic_bool cancelled;
     struct job job;
 
-    int rc; /* as in rewind.h, or FLO_INVALID: there never was such a moment */
+    int rc; /* as in rewind.h, or FLO_INVALID: there never was such a moment; FLO_NOLEADER: the node cannot tell */
     char why[MOMENT_WHY_BYTES];
     struct moment moment;
     uint32_t serial;              /* of the moment's segment */

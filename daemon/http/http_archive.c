@@ -1,8 +1,8 @@
 /* GET /_backup: all databases, or those that ?match= names, as one tar archive.
  *
  * One backup (backup.h) follows the other, each as of its own moment, under the path of its file.
- * A database that is dropped meanwhile is left out. If any other cannot be read, the connection is
- * closed before the last chunk, so the client knows.
+ * A database that is dropped meanwhile is left out. If any other cannot be read, or may lack commits, the
+ * connection is closed before the last chunk, so the client knows.
  *
  * Of tar's formats it is GNU's, which has room for any name and size:
  * https://www.gnu.org/software/tar/manual/html_node/Standard.html */
@@ -113,6 +113,9 @@ static int go_on(struct archive *a)
         rc = backup_begin(req->node, a->walk.after, want, on_wake, req, &req->backup);
     }
     rc = rc == FLO_OK ? backup_info(req->backup, &info) : rc;
+    if (rc == FLO_OK && !info.current) { /* the client could not tell from the archive */
+        return FLO_NOLEADER;
+    }
     if (rc == FLO_OK) {
         put_member(a, &info);
     } else if (rc != FLO_STALE && catalog_find(c, a->walk.after) == NULL) {
@@ -150,7 +153,9 @@ static ssize_t on_read(void *cls, uint64_t pos, char *buf, size_t n)
     if (got < 0 || (rc != FLO_OK && rc != FLO_STALE)) {
         log_warn("archive_ended_early", "db=%s reason=%s hint=\"check this database's status, then "
                  "try again or ask another node\"", log_db(a->walk.after),
-                 log_quote(got < 0 ? "it could not be read to its end" : flo_strerror(rc)));
+                 log_quote(got < 0              ? "it could not be read to its end"
+                           : rc == FLO_NOLEADER ? "this node is behind or cut off from a majority"
+                                                : flo_strerror(rc)));
         return reset_cut_body(a->req);
     }
     http_progress(a->req);

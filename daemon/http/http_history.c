@@ -20,6 +20,7 @@ static const struct http_refusal refusals[] = {
     {FLO_INVALID, MHD_HTTP_BAD_REQUEST, "bad_moment"},
     {FLO_NOTFOUND, MHD_HTTP_NOT_FOUND, "no_history"},
     {FLO_CORRUPT, MHD_HTTP_INTERNAL_SERVER_ERROR, "history_damaged"},
+    {FLO_NOLEADER, MHD_HTTP_SERVICE_UNAVAILABLE, "no_leader"},
     {FLO_BUSY, MHD_HTTP_SERVICE_UNAVAILABLE, "overloaded"},
     {FLO_FULL, MHD_HTTP_SERVICE_UNAVAILABLE, "disk_full"},
     {FLO_SHUTDOWN, MHD_HTTP_SERVICE_UNAVAILABLE, "shutting_down"},

@@ -384,10 +384,10 @@ class TestCurrent(BackupTest):
         self.writer.sql("INSERT INTO t VALUES (1)")
         return c
 
-    def ask(self, node):
+    def ask(self, node, path=None):
         c = http.client.HTTPConnection("127.0.0.1", node.http_port, timeout=60)
         self.addCleanup(c.close)
-        c.request("GET", f"/_db/{self.database}/backup")
+        c.request("GET", path or f"/_db/{self.database}/backup")
         return c
 
     def assert_answer(self, c, rows, current):
@@ -399,9 +399,10 @@ class TestCurrent(BackupTest):
     def command_warns(self):
         done = self.cluster.cli("backup", self.database, str(self.path), "--force",
                                 "--dir", str(self.cluster.dir))
-        self.assertEqual(done.returncode, 0, done.stderr)
+        warns = "later ones may be committed" in done.stderr
+        self.assertEqual(done.returncode, 4 if warns else 0, done.stderr)
         self.assertEqual(query(self.path, "SELECT n FROM t"), [(1,)])
-        return "later ones may be committed" in done.stderr
+        return warns
 
     def test_a_node_that_is_behind_catches_up_first(self):
         node = self.cluster.followers()[0]
@@ -424,7 +425,10 @@ class TestCurrent(BackupTest):
         for gone in self.cluster.leader(), other:
             gone.kill()
         self.assertTrue(self.command_warns())
+        tar = self.ask(node, f"/_backup?match={self.database}")
         self.assert_answer(self.ask(node), [(1,)], "unknown")
+        with self.assertRaises((http.client.IncompleteRead, ConnectionError)):  # it has no other way to say so
+            tar.getresponse().read()
 
 
 class TestCommandBackup(BackupTest):

@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Back to any moment, from the nodes' own history: reading it, restoring it, and what is kept."""
+import concurrent.futures
 import datetime
 import json
 import os
@@ -283,6 +284,25 @@ class TestInterruptions(RewindTest):
         addresses = ",".join(f"127.0.0.1:{n.http_port}" for n in [node, self.cluster.leader()])
         self.assertIn("6", self.run_cli("sql", self.database, "--nodes", addresses, "--at", missed,
                                         "SELECT count(*) FROM t"))
+
+
+class TestCutOff(RewindTest):
+
+    def test_a_node_without_a_majority_gives_only_the_times_that_it_is_sure_of(self):
+        c, txids = self.fill()
+        covered = now()
+        last = self.write(c, "DELETE FROM t")
+        node = self.cluster.followers()[0]
+        time_of_last = sql_at(node, self.database, last, "SELECT 1")[1]["at"]["time"]
+        for other in self.cluster:
+            if other is not node:
+                other.kill()
+        asked = [(self.database, at) for at in (covered, time_of_last, now(), "now", last, last + 1)] + [("new", covered)]
+        with concurrent.futures.ThreadPoolExecutor(len(asked)) as pool:
+            answers = list(pool.map(lambda a: sql_at(node, *a, "SELECT count(*) FROM t"), asked))
+        self.assertEqual([answer["results"][0]["rows"] if status == 200 else (status, answer["error"]["code"])
+                          for status, answer in answers], [[[len(txids)]], [[0]]] + [(503, "no_leader")] * 5)
+        self.assertIn(time_of_last, answers[4][1]["error"]["message"])
 
 
 class TestSettings(RewindTest):
