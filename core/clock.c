@@ -32,6 +32,11 @@ struct timespec uptime_after(uint64_t ms)
     return from_us((uint64_t)uptime_us() + ms * 1000);
 }
 
+int64_t boot_ms(void)
+{
+    return clock_ns(CLOCK_BOOTTIME) / 1000000;
+}
+
 int64_t wall_us(void)
 {
     return clock_ns(CLOCK_REALTIME) / 1000;

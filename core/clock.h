@@ -13,6 +13,9 @@ int64_t uptime_ms(void);
 uint64_t now_ms(void); /* uptime_ms, for unsigned deadlines */
 struct timespec uptime_after(uint64_t ms); /* for pthread_cond_clockwait with CLOCK_MONOTONIC */
 
+/* For leases: unlike the above, it goes on while the machine is suspended. */
+int64_t boot_ms(void);
+
 /* Since 1970. */
 int64_t wall_us(void);
 int64_t wall_ms(void);

@@ -58,7 +58,10 @@ struct baton
     _Atomic uint32_t is_distant; /* the other nodes are, so that even a first transaction should share */
     _Atomic uint32_t is_claimed; /* the client has taken the lock over at the leader, beside its daemon */
     uint32_t id_prefix;           /* for commit ids (core/commit_id.h); 0 from older releases */
-    _Atomic uint64_t fresh_until; /* monotonic ms: a later transaction must ask the daemon again */
+
+    /* A transaction must ask the daemon again once boot_ms() has reached the sum of these two. An extension
+     * of 0.5.0 compares the first with uptime_ms(); a daemon of 0.5.0 leaves the second 0. */
+    _Atomic uint64_t fresh_until, suspended_ms;
 };
 
 /* Sleep until somebody calls baton_wake: true. False: after ms, or at once if this is not

@@ -114,7 +114,7 @@ static void changed(struct node *n)
 /* No other member stands for election sooner after it last heard of this one. */
 static void look_for_stall(struct node *n)
 {
-    uint64_t still_ms = (uv_hrtime() - n->alive_at) / 1000000;
+    uint64_t still_ms = node_now_ms() - n->alive_at;
     uint64_t ran_ms;
 
     if (still_ms > n->settings.election_ms / 2) {

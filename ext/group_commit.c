@@ -220,7 +220,8 @@ void group_came(struct replicated *r)
  * dead or stopped, with the baton left open. A time far ahead is that of another time namespace. */
 static bool is_fresh(const struct replicated *r)
 {
-    int64_t left_ms = (int64_t)r->fence.baton->fresh_until - uptime_ms();
+    uint64_t suspended_ms = r->fence.baton->suspended_ms; /* first: see lease_show_fresh */
+    int64_t left_ms = (int64_t)(r->fence.baton->fresh_until + suspended_ms) - boot_ms();
 
     return r->is_awaited || (left_ms > 0 && left_ms < FRESH_MAX_MS);
 }

@@ -186,7 +186,7 @@ struct replicated
     bool snapshot_is_lost;   /* it has pending transactions that were not committed */
     bool is_unconfirmed;     /* reads are linearizable, but this snapshot is not: see lock_read.c */
     bool skip_confirm;       /* SQLite is retrying: see lock_read.c */
-    int64_t skip_until;
+    int64_t skip_until; /* boot_ms() */
     int64_t files_until;     /* so long they are taken to be still there */
 
     enum write_state write;

@@ -57,6 +57,16 @@ static bool must_wait_unread(struct replicated *r)
            connection_busy_timeout(db) > 0;
 }
 
+/* The lock is fresh only as far as clocks are right, so a linearizable read does not rely on it. A statement that
+ * commits by itself and returns no rows is no read. */
+static int confirm_ahead(struct replicated *r)
+{
+    sqlite3_stmt *s = r->linearizable && sqlite3_get_autocommit(*r->pdb) ? group_running(*r->pdb) : NULL;
+    bool only_writes = sqlite3_sql(s) != NULL && sql_changes_rows(sqlite3_sql(s)) && sqlite3_column_count(s) == 0;
+
+    return r->linearizable && !only_writes ? lock_confirm_read(r) : SQLITE_OK;
+}
+
 bool lock_ahead(struct replicated *r)
 {
     if (r->ahead_rc != SQLITE_OK) {
@@ -67,7 +77,8 @@ bool lock_ahead(struct replicated *r)
     } else if (!group_expected(r) && !must_wait_unread(r)) {
         return false;
     }
-    r->ahead_rc = wait_for_lock(r);
+    r->ahead_rc = confirm_ahead(r);
+    r->ahead_rc = r->ahead_rc == SQLITE_OK ? wait_for_lock(r) : r->ahead_rc;
     if (r->ahead_rc == SQLITE_OK) {
         r->write = WRITE_PARKED;
     }

@@ -222,7 +222,7 @@ static int confirm_before_lock(struct replicated *r)
     uint8_t before[INDEX_HEADER], after[INDEX_HEADER];
     int rc;
 
-    if (r->skip_confirm && uptime_ms() <= r->skip_until) {
+    if (r->skip_confirm && boot_ms() <= r->skip_until) {
         r->skip_confirm = false;
         return SQLITE_OK;
     }
@@ -301,7 +301,7 @@ int lock_read(struct replicated *r, int offset, int flags)
     asks = begins && r->reservation.state != RESERVATION_IMMEDIATE &&
            (r->linearizable || skipped_ddl(r) != SKIPS_NOTHING);
     if (asks) {
-        rc = confirm_before_lock(r);
+        rc = r->ahead_rc == SQLITE_LOCKED ? r->ahead_rc : confirm_before_lock(r); /* lock_ahead has tried */
         rc = rc == SQLITE_OK ? lock_check_files(r) : rc;
     } else if (r->read_locks == 0) {
         r->skip_confirm = r->is_unconfirmed = false;
@@ -314,7 +314,7 @@ int lock_read(struct replicated *r, int offset, int flags)
     if (rc == SQLITE_BUSY && asks) {
         r->skip_confirm = true;
     }
-    r->skip_until = uptime_ms() + 50;
+    r->skip_until = boot_ms() + 50;
     if (rc == SQLITE_OK) {
         index_refresh_marks(&r->index);
         if (begins) {
@@ -327,6 +327,7 @@ int lock_read(struct replicated *r, int offset, int flags)
         }
     } else if (rc != SQLITE_BUSY && begins) {
         r->ahead_rc = SQLITE_OK;
+        r->skip_confirm = false;
         lock_reserve_end(r);
     }
     return rc;

@@ -51,7 +51,7 @@ static inline bool run_lease_covers(const struct run_permit *permit, const char 
 /* Milliseconds that go on while the machine is suspended. */
 static inline int64_t run_now(void)
 {
-    return clock_ns(CLOCK_BOOTTIME) / 1000000;
+    return boot_ms();
 }
 
 /* Returns only when the process can get no answer any more. Process 1 ignores its own SIGKILL. */

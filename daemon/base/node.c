@@ -15,8 +15,21 @@ void node_tick_soon(struct node *n)
     }
 }
 
+/* A pause between the two readings makes the difference too small, which the loop's new time makes up for. */
+void node_set_clock(struct node *n)
+{
+    int64_t boot_ns = clock_ns(CLOCK_BOOTTIME);
+    int64_t suspended_ms = (boot_ns - clock_ns(CLOCK_MONOTONIC)) / 1000000;
+
+    if (suspended_ms > (int64_t)n->suspended_ms) {
+        n->suspended_ms = (uint64_t)suspended_ms;
+        uv_update_time(n->loop);
+    }
+}
+
 void node_look_for_stall(struct node *n)
 {
+    node_set_clock(n);
     n->hooks->look_for_stall(n);
 }
 
@@ -27,6 +40,6 @@ uint64_t node_cpu_ns(void)
 
 void node_is_alive(struct node *n)
 {
-    n->alive_at = uv_hrtime();
+    n->alive_at = node_now_ms();
     n->alive_cpu_ns = node_cpu_ns();
 }

@@ -128,7 +128,8 @@ struct node
     bool must_join; /* identity_joined() is due once it is a member */
     int64_t started_ms;
     uint64_t started_at; /* uv_now() */
-    uint64_t alive_at;     /* uv_hrtime(), the last tick */
+    uint64_t alive_at;     /* node_now_ms(), the last tick */
+    uint64_t suspended_ms; /* of the machine, since it has booted; see node_clock */
     uint64_t alive_cpu_ns; /* node_cpu_ns() then */
     bool disk_is_busy; /* so the loop leaves even short jobs to workers; members/health.h */
     bool disk_hangs;
@@ -191,7 +192,7 @@ struct node
     struct lack_file *lack_file;
     struct log_tail *log_tail;
     struct lack lack;     /* as the members were last told */
-    uint64_t lacks_since; /* uv_now() */
+    uint64_t lacks_since; /* node_clock() */
     struct parcels *parcels;
     bool holds_parcels; /* none is deleted: the history is about to link one */
     struct history *history;
@@ -258,10 +259,19 @@ uint64_t node_cpu_ns(void);
 /* A stall is counted from now on. */
 void node_is_alive(struct node *n);
 
-/* Monotonic. Unlike uv_now(), it is never older than the message that is being handled. */
+/* The clock of mandates and write leases. It is as cheap as uv_now(), and as steady during a callback, but it also
+ * counts the machine's suspensions, up to the last node_set_clock. node_look_for_stall calls that. */
+static inline uint64_t node_clock(const struct node *n)
+{
+    return uv_now(n->loop) + n->suspended_ms;
+}
+
+void node_set_clock(struct node *n);
+
+/* The same clock, but never older than the message that is being handled. */
 static inline uint64_t node_now_ms(void)
 {
-    return uv_hrtime() / 1000000;
+    return (uint64_t)boot_ms();
 }
 
 #endif

@@ -60,7 +60,7 @@ static void fill_awake(const struct db *db, struct db_status *d)
     d->lock_waiters = db->lockq.n_waiters + lease_waiters(db);
     if (db->lockq.holder != 0) {
         d->lock_holder = client_links_member(db->node->client_links, db->lockq.holder_node);
-        d->lock_held_ms = uv_now(db->node->loop) - db->lockq.holder_since;
+        d->lock_held_ms = node_clock(db->node) - db->lockq.holder_since;
     }
     d->lock_pid = lease_writer_pid(db);
     (void)replication_progress(db->node, db->name, &d->large);

@@ -108,7 +108,7 @@ static void pause_locks(struct node *n, bool paused)
 {
     n->leader->paused = paused;
     for (struct db *db = n->dbs; db != NULL; db = db->next) {
-        lockq_pause(&db->lockq, paused, uv_now(n->loop));
+        lockq_pause(&db->lockq, paused, node_clock(n));
     }
 }
 

@@ -268,7 +268,7 @@ int node_status_get(struct node *n, struct node_status *s)
     s->preferred = n->leader->prefer.unmet;
     s->why_not_preferred = n->leader->prefer.why;
     s->pipeline = n->settings.pipeline;
-    s->is_contended = contention_is_high(&n->contention, uv_now(n->loop));
+    s->is_contended = contention_is_high(&n->contention, node_clock(n));
     encryption_status(n, &s->encryption);
     s->raft_state = "unavailable";
     if (n->raft_started) {

@@ -26,7 +26,7 @@
 
 uint64_t leader_clock(const struct leader *l)
 {
-    return uv_now(l->node->loop);
+    return node_clock(l->node);
 }
 
 uint64_t leader_trip_ms(const struct leader *l)

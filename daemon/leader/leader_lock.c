@@ -243,7 +243,7 @@ void leader_db_init(struct leader *l, struct db *db)
                                .follows_early = follows_early,
                                .next_grant = next_grant};
     reserve(l, db);
-    lockq_pause(&db->lockq, l->paused, uv_now(db->node->loop));
+    lockq_pause(&db->lockq, l->paused, node_clock(db->node));
 }
 
 /* A grant that outlives its leader or its holder's node, or that goes on; whoever else

@@ -47,7 +47,7 @@ struct read_round
     struct read_round *next;
     struct leader *leader;
     struct read_req *asked; /* owned */
-    uint64_t began_at;      /* uv_now() */
+    uint64_t began_at;      /* leader_clock() */
     uint64_t earlier_at;    /* the last time that one of the n_yes confirmed an earlier term */
     unsigned n_voters, n_yes, n_open, n_asks;
     bool beginning;

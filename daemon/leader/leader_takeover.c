@@ -52,6 +52,7 @@ bool takeover_concerns(const struct leader *l, const struct db *db)
 
 void takeover_begin(struct leader *l)
 {
+    node_set_clock(l->node); /* or a suspension before the election would shorten the wait */
     l->takeover_until = leader_clock(l) + WIRE_CLAIM_MS;
     leader_reserve_locks(l);
 }

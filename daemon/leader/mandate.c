@@ -26,6 +26,7 @@ static uint32_t longest_pledge_ms(const struct node *n)
 /* The process before this one may have pledged until it ended. */
 void mandate_init(struct leader *l)
 {
+    node_set_clock(l->node);
     l->mandate = (struct mandate){.pledged_until = leader_clock(l) + longest_pledge_ms(l->node)};
 }
 

@@ -13,7 +13,7 @@
  * A new leader also waits for WIRE_CLAIM_MS (leader_takeover.c). So anything else that a
  * majority has answered, a commit or a read, gives a mandate of WIRE_FRESH_MS.
  *
- * Times are uv_now(). Loop thread only. */
+ * Times are node_clock(). Loop thread only. */
 #ifndef FLOTILLA_MANDATE_H
 #define FLOTILLA_MANDATE_H
 

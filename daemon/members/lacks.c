@@ -26,7 +26,7 @@ void lacks_set(struct node *n, const struct lack *lack)
         return;
     }
     if (old->n_databases == 0) {
-        n->lacks_since = uv_now(n->loop);
+        n->lacks_since = node_clock(n);
     }
     n->lack = *lack;
     for (unsigned i = 0; i < n->peers->n; i++) {

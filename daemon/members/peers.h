@@ -78,7 +78,7 @@ struct peer_early
     struct log_place owed; /* to be sent before the next message */
 };
 
-/* A voter's last PLEDGE to this node (daemon/leader/mandate.h). Times are uv_now(). */
+/* A voter's last PLEDGE to this node (daemon/leader/mandate.h). Times are node_clock(). */
 struct peer_pledge
 {
     uint64_t term, until;

@@ -29,10 +29,14 @@ bool lease_covers(const struct lease *l, const struct turn *t)
     return t->since <= lease_fresh_until(l) || t->resumes;
 }
 
+/* Clients read the two numbers in the opposite order, so that a mix of old and new gives too early a time. */
 void lease_show_fresh(const struct lease *l)
 {
     if (l->loan.open) {
-        lease_baton(l)->fresh_until = lease_fresh_until(l);
+        uint64_t until = lease_fresh_until(l), suspended_ms = l->node->suspended_ms;
+
+        lease_baton(l)->fresh_until = until > suspended_ms ? until - suspended_ms : 0;
+        lease_baton(l)->suspended_ms = suspended_ms;
     }
 }
 

@@ -49,7 +49,7 @@ struct lease_lock
     uint64_t term;
     uint32_t leader;
     struct position base; /* where the database is */
-    uint64_t since;       /* uv_now(), as all times here */
+    uint64_t since;       /* node_clock(), as all times here */
     uint64_t fresh_until;   /* see lease_fresh.c */
     uint64_t renewed_until; /* 0: it was not renewed */
     bool is_sole;         /* no other node has written since this one's last lease */
@@ -184,7 +184,7 @@ struct lease
 
 static inline uint64_t lease_now(const struct lease *l)
 {
-    return uv_now(l->node->loop);
+    return node_clock(l->node);
 }
 
 static inline struct commit *lease_rules(struct lease *l)

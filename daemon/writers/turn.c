@@ -9,7 +9,7 @@ static void unlink_turn(struct turn *t)
 {
     struct node *n = t->node;
     struct turn **link = t->list;
-    uint64_t waited_ms = uv_now(n->loop) - t->since;
+    uint64_t waited_ms = node_clock(n) - t->since;
 
     while (link != NULL && *link != t) {
         link = &(*link)->next;

@@ -35,9 +35,9 @@ struct turn
 
     /* LOCK or SHARE */
     uint64_t ticket;          /* its place in the order of arrival */
-    uint64_t since, deadline; /* uv_now() */
+    uint64_t since, deadline; /* node_clock() */
     uint64_t newest_txid;     /* that was known to be committed when it came */
-    uint64_t excused_until;   /* uv_now(): a refusal before then is due to the node's upkeep */
+    uint64_t excused_until;   /* node_clock(): a refusal before then is due to the node's upkeep */
     uint64_t wasted_ms;       /* the lease's, when it asked */
     uint32_t timeout_ms;
     bool if_free;             /* its timeout is 0 */

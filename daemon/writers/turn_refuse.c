@@ -43,7 +43,7 @@ static const char *name_holder(struct turn *t, const struct db *db, wire_str tex
 
 static bool log_holder(const struct turn *t, struct db *db)
 {
-    return holder_log(&t->waited_for, db->name, &db->holder_line, uv_now(t->node->loop));
+    return holder_log(&t->waited_for, db->name, &db->holder_line, node_clock(t->node));
 }
 
 /* A client that polls may succeed in the end, so only a long transaction counts, and once. */

@@ -105,9 +105,11 @@ bool __wrap_baton_wait(struct baton *b, uint32_t turn, unsigned ms)
 
 int __wrap_clock_gettime(clockid_t id, struct timespec *t)
 {
-    t->tv_sec = (time_t)(sim.now / 1000000);
+    uint64_t us = id == CLOCK_MONOTONIC || id == CLOCK_BOOTTIME ? machine_clock_us(sim.cur, id) : sim.now;
+
+    t->tv_sec = (time_t)(us / 1000000);
     t->tv_sec += id == CLOCK_REALTIME ? WALL_EPOCH : 0;
-    t->tv_nsec = (long)(sim.now % 1000000) * 1000;
+    t->tv_nsec = (long)(us % 1000000) * 1000;
     return 0;
 }
 

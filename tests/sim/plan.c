@@ -181,6 +181,18 @@ static void stop_daemon(void)
     plan_stop_daemon(i, rnd_between(50000, 4000000));
 }
 
+/* Often it wakes before its network does. */
+static void suspend(void)
+{
+    int i = victim();
+    uint64_t us = rnd_between(10000, chance(300) ? 250000 : 4000000);
+
+    machine_suspend(i, us, false);
+    if (chance(700)) {
+        plan_partition(i, i, us + rnd_below(1000000));
+    }
+}
+
 /* SIGTERM: hands over, closes, and comes back when it is gone. */
 static void leaving(void *arg, uint64_t number)
 {
@@ -333,7 +345,7 @@ static void strike(void *arg, uint64_t number)
         [FAULT_POWER] = lose_power,        [FAULT_STOP] = stop_daemon,    [FAULT_KILL_CLIENT] = kill_client,
         [FAULT_STOP_CLIENT] = stop_client, [FAULT_SLOW_DISK] = slow_disk, [FAULT_LEAVE] = leave,
         [FAULT_DRAIN] = drain,             [FAULT_RESET] = reset_streams, [FAULT_MEMBERS] = change_members,
-        [FAULT_TRANSFER] = transfer};
+        [FAULT_SUSPEND] = suspend,         [FAULT_TRANSFER] = transfer};
     enum trait fault = swarm_pick(FAULT_PARTITION, FAULT_TRANSFER);
 
     (void)arg;

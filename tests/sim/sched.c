@@ -23,6 +23,7 @@ struct sim sim;
 struct event
 {
     uint64_t at, seq, number;
+    uint64_t suspended_us; /* of its machine, as far as `at` allows for that */
     struct proc *proc;
     void (*fn)(void *, uint64_t);
     void *arg;
@@ -108,6 +109,39 @@ void broken(const char *fmt, ...)
     abort();
 }
 
+/* ---- Suspension ------------------------------------------------------------------ */
+
+/* The simulation's own processes run on one that is never suspended. */
+static const struct sim_node *machine_of(const struct proc *p)
+{
+    static const struct sim_node outside;
+
+    return p != NULL && p->node >= 0 ? &nodes[p->node] : &outside;
+}
+
+void machine_suspend(int node, uint64_t us, bool is_frozen)
+{
+    struct sim_node *n = &nodes[node];
+
+    if (n->wakes_at <= sim.now) {
+        note("node %d is suspended for %llu ms", node + 1, (unsigned long long)us / 1000);
+        count(machine_suspended);
+        n->wakes_at = sim.now + us;
+        n->suspended_us += us;
+        n->frozen_us += is_frozen ? us : 0;
+    }
+}
+
+uint64_t machine_clock_us(const struct proc *p, clockid_t clock)
+{
+    const struct sim_node *n = machine_of(p);
+
+    if (clock == CLOCK_BOOTTIME && n->frozen_us == 0) {
+        return sim.now;
+    }
+    return (sim.now > n->wakes_at ? sim.now : n->wakes_at) - (clock == CLOCK_BOOTTIME ? n->frozen_us : n->suspended_us);
+}
+
 /* ---- Events ------------------------------------------------------------------------ */
 
 static bool before(const struct event *a, const struct event *b)
@@ -165,6 +199,7 @@ void at(struct proc *p, uint64_t delay_us, void (*fn)(void *, uint64_t),
     struct event e = {.at = sim.now + delay_us,
                       .seq = ++next_seq,
                       .number = number,
+                      .suspended_us = machine_of(p)->suspended_us,
                       .proc = p,
                       .fn = fn,
                       .arg = arg};
@@ -186,8 +221,16 @@ struct proc *proc_new(int node, bool daemon)
 static void dispatch(struct event *e)
 {
     struct proc *p = e->proc;
+    const struct sim_node *machine = machine_of(p);
 
     if (!p->alive) {
+        return;
+    }
+    if (e->suspended_us < machine->suspended_us || machine->wakes_at > sim.now) { /* timers do not count that time */
+        e->at += machine->suspended_us - e->suspended_us;
+        e->at = e->at >= machine->wakes_at ? e->at : machine->wakes_at + rnd_below(300);
+        e->suspended_us = machine->suspended_us;
+        push(e);
         return;
     }
     if (p->stopped_until > sim.now) {

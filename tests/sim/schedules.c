@@ -30,6 +30,8 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
 #define OVERLAP                                                                                         \
     {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement), \
         UNTIL("client 1.0 sends PENDING"), {PASS, 0, 15}, GO(M, write_statement)
+/* Too short to pass for a stall. */
+#define NAP(node) {SUSPEND, node, 100}, {PASS, 0, 125}
 
 /* The final checks fail if one of these is committed. */
 #define ONE_PAGE "UPDATE bank SET amount=-1000 WHERE id=0"
@@ -239,6 +241,22 @@ const struct script scripts[] = {
     {"proposal-outlasts-daemon",
      {{PARCELS}, {UNASKED, 2}, BEGIN(A), COMMIT_SENT_A, UNTIL("node 2 parcel_spread"), {DELAY, 2, 2500}, {KILL, 2},
       UNTIL("client 2.0 sends as a guest PARCEL"), {INTERRUPT, A}, {EXPECT, A, ANY_RESULT}, {PASS, 0, 3000}}},
+
+    /* ---- A machine that wakes before its network ---- */
+    {"leader-wakes",
+     {{SUSPEND, 1, 5000}, {CUT, 1}, WRITE(C), DO(L, write_nothing, SQLITE_BUSY)}},
+    {"leader-naps",
+     {{PAUSE, 3}, {TRANSFER, 1, 3}, {PASS, 0, 300}, {CUT, 1}, {RESUME, 3}, GO(C, write_statement), NAP(1), NAP(1),
+      NAP(1), NAP(1), NAP(1), DO(L, write_nothing, SQLITE_BUSY)}},
+    {"client-wakes-before-daemon",
+     {SHARE(A), DO(A, write_statement, SQLITE_OK), {SUSPEND, 2, 5000}, {PAUSE, 2}, WRITE(C),
+      DO(A, write_nothing, SQLITE_BUSY)}},
+    {"frozen-leader-reads-reserved",
+     {SQL(L, "PRAGMA flotilla_read=linearizable; PRAGMA flotilla_reserve=always", SQLITE_OK), {FREEZE, 1, 5000},
+      {CUT, 1}, WRITE(C), SQL(L, "BEGIN; SELECT n FROM meta", SQLITE_LOCKED), SQL(L, "ROLLBACK", SQLITE_OK)}},
+    {"frozen-leader-reads-pipelined",
+     {PIPELINE(L), SQL(L, "PRAGMA flotilla_read=linearizable", SQLITE_OK), {FREEZE, 1, 5000}, {CUT, 1}, WRITE(C),
+      SQL(L, "BEGIN IMMEDIATE; SELECT n FROM meta; COMMIT", SQLITE_LOCKED)}},
 
     /* ---- Reads and tokens of a dropped database ---- */
     {"token-after-lost-fence",

@@ -220,6 +220,8 @@ static void take(const struct step *s)
         case INTERRUPT: client_interrupt(proc_of(s->who)); break;
         case PAUSE: p->is_paused = true; break;
         case RESUME: p->is_paused = false; break;
+        case SUSPEND: machine_suspend(node, 1000 * (uint64_t)s->value, false); break;
+        case FREEZE: machine_suspend(node, 1000 * (uint64_t)s->value, true); break;
         case KILL: kill_party(s->who); break;
         case LEAVE: plan_leave(node); break;
         case RESTART: node_up(node); break;

@@ -20,6 +20,8 @@ enum verb {
     INTERRUPT, /* sqlite3_interrupt() */
     PAUSE,     /* SIGSTOP */
     RESUME,
+    SUSPEND, /* its machine, for `value` ms, while the next steps go on */
+    FREEZE,  /* the same, but none of its clocks counts that time */
     KILL,
     LEAVE, /* SIGTERM */
     RESTART,

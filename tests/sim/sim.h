@@ -50,7 +50,7 @@
     X(message_cut) X(stream_cut) X(stream_fragmented)                        \
     X(stream_reset) X(partition) X(partition_one_way) X(daemon_killed) X(power_lost)         \
     X(client_killed) X(client_killed_writing) X(client_stopped)              \
-    X(daemon_stopped) X(daemon_left) X(daemon_drained) X(members_changed) X(disk_slow)          \
+    X(machine_suspended) X(daemon_stopped) X(daemon_left) X(daemon_drained) X(members_changed) X(disk_slow)          \
     X(log_write_torn) X(page_write_lost)                                     \
     X(resync_ordered) X(write_ok) X(write_not) X(write_unknown)              \
     X(write_fragmented)                                                      \
@@ -185,6 +185,8 @@ struct sim_node
     bool unpowered;    /* since a power loss, until something starts there */
     bool destroyed;    /* nothing starts there again */
     bool slow_disk, full_disk;
+    uint64_t wakes_at, suspended_us; /* the end of the machine's last suspension, and the sum of all until then */
+    uint64_t frozen_us;              /* the part of that sum which no clock has counted */
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
 };
@@ -232,6 +234,11 @@ struct coro *coro_current(void);
 /* Sleep; true when woken before the time was over. */
 bool coro_sleep(uint64_t us);
 void coro_wake(struct coro *c);
+
+/* All processes of the node pause, and its monotonic clock stands still. is_frozen: CLOCK_BOOTTIME does too,
+ * as in some virtual machines. Nothing happens if the node is suspended already. */
+void machine_suspend(int node, uint64_t us, bool is_frozen);
+uint64_t machine_clock_us(const struct proc *p, clockid_t clock); /* CLOCK_MONOTONIC or CLOCK_BOOTTIME */
 
 /* Run until there is nothing left to do, or `until`. */
 void run_until(uint64_t until);

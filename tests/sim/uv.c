@@ -76,13 +76,12 @@ void uv_update_time(uv_loop_t *loop)
 
 uint64_t uv_now(const uv_loop_t *loop)
 {
-    (void)loop;
-    return sim.now / 1000;
+    return machine_clock_us(proc_of(loop), CLOCK_MONOTONIC) / 1000;
 }
 
 uint64_t uv_hrtime(void)
 {
-    return sim.now * 1000;
+    return machine_clock_us(sim.cur, CLOCK_MONOTONIC) * 1000;
 }
 
 int uv_timer_init(uv_loop_t *loop, uv_timer_t *t)
