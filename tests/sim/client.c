@@ -14,6 +14,7 @@
 
 static struct app apps[SIM_NODES_MAX][SIM_CLIENTS];
 static unsigned rush[SIM_NODES_MAX]; /* so many writes are still to begin */
+static bool probes[SIM_NODES_MAX];
 static int soloist, usual_soloist;
 static uint64_t solo_until;
 static bool setup_done;
@@ -290,6 +291,10 @@ static void client_main(void *arg)
         if (sim.scripted) {
             script_obey(a);
             rest(a, 100000);
+        } else if (probes[a->node]) {
+            probes[a->node] = false;
+            app_open(a);
+            write_nothing(a);
         } else if (rush[a->node] > 0) {
             rush[a->node]--;
             app_open(a);
@@ -319,6 +324,12 @@ void clients_rush(int i)
 {
     note("rush on node %d", i + 1);
     rush[i] = (unsigned)rnd_between(12, 30);
+    clients_wake(i);
+}
+
+void clients_probe(int i)
+{
+    probes[i] = true;
     clients_wake(i);
 }
 

@@ -182,15 +182,32 @@ static void stop_daemon(void)
 }
 
 /* Often it wakes before its network does. */
-static void suspend(void)
+static void fall_asleep(void *arg, uint64_t node)
 {
-    int i = victim();
+    int i = (int)node;
     uint64_t us = rnd_between(10000, chance(300) ? 250000 : 4000000);
 
+    (void)arg;
+    if (sim.healing) {
+        return;
+    }
     machine_suspend(i, us, false);
+    clients_probe(i);
     if (chance(700)) {
         plan_partition(i, i, us + rnd_below(1000000));
     }
+}
+
+/* A write that is under way would keep the lock from those that begin on waking, so the node often rests first. */
+static void suspend(void)
+{
+    int i = victim();
+    bool rests = chance(600);
+
+    if (rests) {
+        clients_solo(other_than(i), 300000);
+    }
+    at(fate, rests ? 250000 : 0, fall_asleep, NULL, (uint64_t)i);
 }
 
 /* SIGTERM: hands over, closes, and comes back when it is gone. */

@@ -255,8 +255,8 @@ const struct script scripts[] = {
      {SQL(L, "PRAGMA flotilla_read=linearizable; PRAGMA flotilla_reserve=always", SQLITE_OK), {FREEZE, 1, 5000},
       {CUT, 1}, WRITE(C), SQL(L, "BEGIN; SELECT n FROM meta", SQLITE_LOCKED), SQL(L, "ROLLBACK", SQLITE_OK)}},
     {"frozen-leader-reads-pipelined",
-     {PIPELINE(L), SQL(L, "PRAGMA flotilla_read=linearizable", SQLITE_OK), {FREEZE, 1, 5000}, {CUT, 1}, WRITE(C),
-      SQL(L, "BEGIN IMMEDIATE; SELECT n FROM meta; COMMIT", SQLITE_LOCKED)}},
+     {SHARE(L), PIPELINE(L), SQL(L, "PRAGMA flotilla_read=linearizable", SQLITE_OK), {FREEZE, 1, 5000}, {CUT, 1},
+      WRITE(C), SQL(L, "BEGIN IMMEDIATE; SELECT n FROM meta; COMMIT", SQLITE_LOCKED)}},
 
     /* ---- Reads and tokens of a dropped database ---- */
     {"token-after-lost-fence",

@@ -350,6 +350,7 @@ void client_up(int i, int k);
 void client_kill(int i, int k, bool silently);
 void clients_wake(int i);
 void clients_rush(int i); /* all of the node write at once, for a moment */
+void clients_probe(int i); /* the next operation there is a write that changes nothing */
 void clients_solo(int i, uint64_t us); /* the other nodes change nothing for so long */
 int clients_writing_node(void);        /* any node whose applications change the database */
 void client_interrupt(const struct proc *p); /* sqlite3_interrupt(), if it writes */
