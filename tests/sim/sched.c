@@ -228,7 +228,7 @@ static void dispatch(struct event *e)
     }
     if (e->suspended_us < machine->suspended_us || machine->wakes_at > sim.now) { /* timers do not count that time */
         e->at += machine->suspended_us - e->suspended_us;
-        e->at = e->at >= machine->wakes_at ? e->at : machine->wakes_at + rnd_below(300);
+        e->at = e->at >= machine->wakes_at ? e->at : machine->wakes_at;
         e->suspended_us = machine->suspended_us;
         push(e);
         return;
