@@ -297,7 +297,8 @@ class TestCutOff(RewindTest):
         for other in self.cluster:
             if other is not node:
                 other.kill()
-        asked = [(self.database, at) for at in (covered, time_of_last, now(), "now", last, last + 1)] + [("new", covered)]
+        asked = [(self.database, at) for at in (covered, time_of_last, now(), "now", last, last + 1)]
+        asked.append(("new", covered))
         with concurrent.futures.ThreadPoolExecutor(len(asked)) as pool:
             answers = list(pool.map(lambda a: sql_at(node, *a, "SELECT count(*) FROM t"), asked))
         self.assertEqual([answer["results"][0]["rows"] if status == 200 else (status, answer["error"]["code"])
