@@ -181,6 +181,35 @@ static void stop_daemon(void)
     plan_stop_daemon(i, rnd_between(50000, 4000000));
 }
 
+/* Often it wakes before its network does. */
+static void fall_asleep(void *arg, uint64_t node)
+{
+    int i = (int)node;
+    uint64_t us = rnd_between(10000, chance(300) ? 250000 : 4000000);
+
+    (void)arg;
+    if (sim.healing) {
+        return;
+    }
+    machine_suspend(i, us, false);
+    clients_probe(i);
+    if (chance(700)) {
+        plan_partition(i, i, us + rnd_below(1000000));
+    }
+}
+
+/* A write that is under way would keep the lock from those that begin on waking, so the node often rests first. */
+static void suspend(void)
+{
+    int i = victim();
+    bool rests = chance(600);
+
+    if (rests) {
+        clients_solo(other_than(i), 300000);
+    }
+    at(fate, rests ? 250000 : 0, fall_asleep, NULL, (uint64_t)i);
+}
+
 /* SIGTERM: hands over, closes, and comes back when it is gone. */
 static void leaving(void *arg, uint64_t number)
 {
@@ -333,7 +362,7 @@ static void strike(void *arg, uint64_t number)
         [FAULT_POWER] = lose_power,        [FAULT_STOP] = stop_daemon,    [FAULT_KILL_CLIENT] = kill_client,
         [FAULT_STOP_CLIENT] = stop_client, [FAULT_SLOW_DISK] = slow_disk, [FAULT_LEAVE] = leave,
         [FAULT_DRAIN] = drain,             [FAULT_RESET] = reset_streams, [FAULT_MEMBERS] = change_members,
-        [FAULT_TRANSFER] = transfer};
+        [FAULT_SUSPEND] = suspend,         [FAULT_TRANSFER] = transfer};
     enum trait fault = swarm_pick(FAULT_PARTITION, FAULT_TRANSFER);
 
     (void)arg;
