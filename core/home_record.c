@@ -59,7 +59,7 @@ enum home_state home_record_judge(const char *dir, const char *text)
     noted.inode = strtoull(text, &end, 16);
     noted.birth = strtoull(end, &end, 16);
     if (*end != '\n') {
-        return HOME_UNKNOWN;
+        return text[0] == '\0' ? HOME_COPY : HOME_UNKNOWN;
     }
     found = origin_of(dir);
     return differ(noted.inode, found.inode) || differ(noted.birth, found.birth) ? HOME_COPY : HOME_OWN;

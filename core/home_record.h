@@ -3,6 +3,7 @@
  * "flotilla.id.home" has the directory's inode and time of creation, as two hexadecimal numbers. Mounts, pods,
  * renames and moved disks keep both; copies of files do not. The daemon writes it again once its cluster has
  * accepted it, which is how a restored backup becomes the node. The file may also say "copy", "forking" or "left".
+ * An operator empties it to let a twin become the node: it then counts as any other copy.
  *
  * Thread-safe. All functions block on the disk. */
 #ifndef FLOTILLA_HOME_RECORD_H

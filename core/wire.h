@@ -463,6 +463,11 @@ enum wire_relay_step {
  * the disk now (daemon/members/rollback.h). No answer. */
 #define WIRE_EXTENT(F) F(u64, run) F(u64, start_index) F(u64, durable_index)
 
+/* The last entry of the sender's log, whether the sender is a copy that has not caught up, and its voters as
+ * u32s (daemon/members/copied.h). No answer. Since version 16. */
+#define WIRE_WITNESS(F) F(u64, index) F(u64, term) F(u8, is_copy) F(blob, voters)
+#define WIRE_WITNESS_VERSION 16
+
 /* From the leader: a guest with the receiver's identity asks for this database's lock. Answer: RESULT;
  * FLO_EXISTS: the receiver has the files, so that guest uses a copy of them. */
 #define WIRE_GUEST_CHECK(F) F(str, db)
@@ -552,6 +557,7 @@ enum wire_relay_step {
     M(LIFE, life, 71)                         \
     M(TROUBLES, troubles, 72)                 \
     M(EXTENT, extent, 73)                     \
+    M(WITNESS, witness, 88)                   \
     M(GUEST_CHECK, guest_check, 74)           \
     M(HOLDER, holder, 75)                     \
     M(READ_IN_TERM, read_in_term, 76)         \

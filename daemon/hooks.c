@@ -10,6 +10,7 @@
 #include "daemon/history/history.h"
 #include "daemon/http/relay.h"
 #include "daemon/leader/guest_check.h"
+#include "daemon/members/copied.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/members/lacks.h"
 #include "daemon/members/presence.h"
@@ -74,7 +75,7 @@ static void changed(struct node *n)
     if (v.ready && !n->replayed) {
         /* Until then it does not know what there is. The goal sinks if the cluster has lost commits. */
         n->replay_to = n->replay_to != 0 && n->replay_to < applied ? n->replay_to : applied;
-        if (raft_last_applied(&n->raft) >= n->replay_to &&
+        if (raft_last_applied(&n->raft) >= n->replay_to && copied_has_log_of(n, v.id) &&
             raft_last_applied(&n->raft) <= applied) { /* else see log_divergence.h */
             replayed(n);
         } else {
@@ -162,7 +163,8 @@ static void return_grant(struct node *n, uint32_t from,
 static void confirm(struct node *n, uint32_t from, const struct wire_msg *m)
 {
     struct wire_msg answer = {.type = MSG_RESULT, .request = m->request};
-    bool led = n->raft_started && raft_current_term(&n->raft) <= m->confirm_term.term;
+    bool led = n->raft_started && raft_current_term(&n->raft) <= m->confirm_term.term &&
+               copied_trusts_term(n, m->confirm_term.term);
 
     answer.result.code = (uint32_t)(led ? FLO_OK : FLO_NOTLEADER);
     if (led) {
@@ -277,6 +279,9 @@ static void peer_message(struct node *n, uint32_t from, const struct wire_msg *m
             break;
         case MSG_EXTENT:
             rollback_hear(n, from, m);
+            break;
+        case MSG_WITNESS:
+            copied_hear(n, from, m);
             break;
         case MSG_GUEST_CHECK:
             guest_check_answer(n, from, m);

@@ -24,6 +24,7 @@
 #include "daemon/db/db_sleep.h"
 #include "daemon/db/schema_check.h"
 #include "daemon/http/relay.h"
+#include "daemon/members/copied.h"
 #include "daemon/members/early_commit.h"
 #include "daemon/members/proposal.h"
 #include "daemon/members/rollback.h"
@@ -262,6 +263,7 @@ static void tick(uv_timer_t *timer)
     bootstrap_tick(n->bootstrap);
     log_divergence_tick(n->log_divergence);
     rollback_tick(n);
+    copied_tick(n);
     membership_tick(n->membership);
     moved_tick(n->moved);
     proposals_tick(n);
@@ -607,6 +609,7 @@ static int start_raft(struct node *n)
     const struct settings *s = &n->settings;
     struct raft_guard_hooks hooks = {.data = n,
                                      .admit = admit,
+                                     .heeds = copied_heeds,
                                      .has_room = has_room,
                                      .may_store = may_store,
                                      .may_install = may_install,

@@ -81,7 +81,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/transport_user.c \
     daemon/raft/transport_names.c \
     daemon/raft/transport_notes.c daemon/raft/transport_notes.h \
-    daemon/members/confirmation.h \
+    daemon/members/confirmation.h daemon/members/copied.c daemon/members/copied.h \
     daemon/members/read_index.c daemon/members/read_index.h \
     daemon/members/early_commit.c daemon/members/early_commit.h daemon/members/early_rules.h \
     daemon/members/encryption.c daemon/members/encryption.h \

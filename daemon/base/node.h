@@ -124,6 +124,7 @@ struct node
     uint64_t run; /* a random number of this process; never 0 */
     char found_address[ADDRESS_MAX + 1]; /* see node_address */
     bool fresh; /* the identity was made by this start */
+    bool was_copied; /* it has started in a copy of its directory: members/copied.h */
     bool joined;    /* it had a log once */
     bool must_join; /* identity_joined() is due once it is a member */
     int64_t started_ms;

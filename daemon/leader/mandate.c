@@ -2,6 +2,7 @@
 #include "daemon/leader/mandate.h"
 
 #include "daemon/leader/leader_impl.h"
+#include "daemon/members/copied.h"
 #include "daemon/members/voters.h"
 
 #define CANVASS_MS 80 /* less than an idle node's tick, so that it costs no wakeup of its own */
@@ -49,7 +50,8 @@ static void answer_canvass(struct leader *l, uint32_t from, const struct wire_ms
     struct wire_msg m = {.type = MSG_PLEDGE, .pledge = {.term = asked->canvass.term, .sent_at = asked->canvass.sent_at}};
     uint64_t now = leader_clock(l);
 
-    if (l->node->raft_started && raft_current_term(&l->node->raft) == asked->canvass.term) {
+    if (l->node->raft_started && raft_current_term(&l->node->raft) == asked->canvass.term &&
+        copied_trusts_term(l->node, asked->canvass.term)) {
         m.pledge.ms = pledge(l, asked->canvass.term, asked->canvass.ms);
         m.pledge.bound_ms = (uint32_t)(later(l->mandate.free_at, now) - now);
         peers_send(l->node->peers, from, &m);

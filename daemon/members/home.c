@@ -111,6 +111,7 @@ int home_open(struct node *n)
         return FLO_INVALID;
     }
     n->refusals.is_copy = state == HOME_TWIN && !n->fresh;
+    n->was_copied = (state == HOME_COPY || state == HOME_TWIN) && !n->fresh;
     if (state == HOME_UNKNOWN || n->fresh) {
         (void)home_record_write(n->settings.dir, HOME_OWN); /* home_tick tries again, and reports it */
     }

@@ -398,7 +398,8 @@ static void link_up(struct peers *p, struct peer *peer, struct channel *channel,
     peer->link = l;
     peer->linked_at = uv_now(p->node->loop);
     peer->failures = 0;
-    peer->echo_us = 0;
+    peer->echo_us = peer->testify_at = 0;
+    peer->witness = (struct witness){0};
     link_start(l, channel);
     /* One that connects, does not like us, and hangs up, each few seconds, is told
      * of when it has said something. */

@@ -94,6 +94,14 @@ struct peer_extent
     uint64_t told_index, told_at; /* this node's own, as the member last heard it */
 };
 
+/* A member's last WITNESS on its present link (copied.h). */
+struct witness
+{
+    bool is_known, is_copy;
+    struct log_place end;
+    struct id_list voters;
+};
+
 /* One other member. Everything below progress is as it last reported. */
 struct peer
 {
@@ -131,6 +139,9 @@ struct peer
     struct lack lack;
     struct troubles troubles;
     struct peer_extent extent;
+    struct witness witness;
+    uint64_t testify_at; /* uv_now(); 0: this link has had no WITNESS from here */
+    bool knows_copy;     /* it was last told that this node is a copy */
     bool is_mute;         /* its daemon fell silent while its machine still answered */
     enum ailment ailment; /* as health.c judges it */
     bool has_archive; /* the setting */

@@ -7,6 +7,7 @@
 #include "daemon/base/log.h"
 #include "daemon/base/manual.h"
 #include "daemon/members/bootstrap.h"
+#include "daemon/members/copied.h"
 #include "daemon/members/members.h"
 #include "daemon/members/peers.h"
 #include "daemon/raft/transport.h"
@@ -43,6 +44,7 @@ uint32_t standing_too_old(const struct node *n)
 
 enum standing standing_of(const struct node *n, char *text, size_t size)
 {
+    struct testimony t = n->raft_started && n->view.id == 0 ? copied_testimony(n) : (struct testimony){0};
     char missing[300];
 
     if (n->refusals.former_peer != 0) {
@@ -75,6 +77,12 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
         snprintf(text, size, "a new cluster needs all its members to start; missing: %s", missing);
         return STANDING_FOUNDING;
     }
+    if (t.copy != 0 && !t.has_quorum) {
+        snprintf(text, size, "no leader: node %u runs on a copy of its directory, which may lack commits, so it does not "
+                 "vote without node %u. Start or reconnect node %u. If it is lost for good, use --recover: see "
+                 "'No majority' in troubleshooting.md", t.copy, t.missing, t.missing);
+        return STANDING_COPY_WAITS;
+    }
     text[0] = '\0';
     return STANDING_MEMBER;
 }
@@ -83,7 +91,8 @@ const char *standing_why_no_leader(const struct node *n, wire_str text, const ch
 {
     enum standing s = standing_of(n, text, sizeof(wire_str));
 
-    return s == STANDING_SECOND_CLUSTER || s == STANDING_MISPLACED || s == STANDING_TOO_NEW ? text : otherwise;
+    return s == STANDING_SECOND_CLUSTER || s == STANDING_MISPLACED || s == STANDING_TOO_NEW || s == STANDING_COPY_WAITS
+               ? text : otherwise;
 }
 
 void standing_accepted(struct node *n, uint32_t by)
@@ -112,6 +121,7 @@ void standing_refused(struct node *n, uint32_t by, int rc)
         return;
     }
     r->is_copy |= rc == FLO_DUPLICATE;
+    n->was_copied |= r->is_copy;
     r->misplaced_by = by;
     r->misplaced_until = uv_now(n->loop) + MISPLACED_MS;
     if (is_news) {

@@ -7,7 +7,7 @@
 
 #define STANDING_OF_COPY                                                                                      \
     "this directory is a copy of a node that runs elsewhere: stop this daemon. 'flotilla fork' makes the copy " \
-    "a cluster of its own. To make it the node instead, stop both, delete flotilla.id.home here, and start it"
+    "a cluster of its own. To make it the node instead, stop both, empty flotilla.id.home here, and start it"
 
 /* False if this daemon must take no writes even as a leader, because the true cluster is another one. */
 bool standing_may_write(const struct node *n);

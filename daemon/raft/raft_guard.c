@@ -252,7 +252,7 @@ static void on_recv(struct raft_io *io, struct raft_message *message)
 {
     struct raft_guard *g = guard_of(io);
 
-    if (!admit(g, message)) {
+    if (!admit(g, message) || (g->hooks.heeds != NULL && !g->hooks.heeds(g->hooks.data, message))) {
         guard_drop(message);
         return;
     }

@@ -64,6 +64,8 @@ struct raft_guard_hooks
      */
     bool (*admit)(void *data, raft_id id, const char *accepted,
                   const char **label);
+    /* False: drop this message, which was admitted. NULL: none is. */
+    bool (*heeds)(void *data, const struct raft_message *message);
     /* May entries come into the log? False: a message is taken without those
      * that it brings. The leader sends them again. NULL: always. */
     bool (*has_room)(void *data);

@@ -386,6 +386,7 @@ enum standing {
     STANDING_MISPLACED,      /* the members do not find it at its address: it is a copy, or has moved */
     STANDING_REFUSED,
     STANDING_TOO_NEW, /* this node has no leader, and a member's release is too old for it */
+    STANDING_COPY_WAITS, /* no leader, because a voter is a copy and another is missing */
     STANDING_NOT_ADDED,
     STANDING_FOUNDING
 };

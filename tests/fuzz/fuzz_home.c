@@ -29,7 +29,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t n)
 
     memcpy(text, data, n < sizeof text ? n : sizeof text - 1);
     state = home_record_judge("/", text);
-    REQUIRE(state == HOME_UNKNOWN || strchr(text, '\n') != NULL);
+    REQUIRE(strchr(text, '\n') != NULL || state == (text[0] == '\0' ? HOME_COPY : HOME_UNKNOWN));
     REQUIRE((state == HOME_FORKING) == (strcmp(text, "forking\n") == 0));
     check_peers(data, n);
     return 0;
