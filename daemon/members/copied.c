@@ -48,7 +48,7 @@ struct testimony copied_testimony(const struct node *n)
     struct witness own = own_witness(n);
     const struct witness *latest = &own;
     struct testimony t = {.has_all_logs = true};
-    unsigned sound = 0;
+    unsigned heard = 0, sound = 0;
 
     for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
         latest = p->link != NULL && is_later(p->witness.end, latest->end) ? &p->witness : latest;
@@ -64,12 +64,14 @@ struct testimony copied_testimony(const struct node *n)
             continue;
         }
         t.term = p != NULL && p->term > t.term ? p->term : t.term;
-        t.copy = w->is_copy ? id : t.copy;
+        t.waiting = w->is_copy ? id : t.waiting;
         t.has_all_logs &= w->is_known;
         sound += !w->is_copy;
+        heard++;
     }
     t.has_quorum = t.missing == 0 || sound > latest->voters.n / 2;
     t.has_all_logs &= t.missing == 0;
+    t.waiting = !t.has_quorum && heard > latest->voters.n / 2 ? t.waiting : 0;
     t.newest = latest->end;
     return t;
 }

@@ -12,10 +12,10 @@
 
 struct testimony
 {
-    uint32_t copy, missing;  /* a voter of each kind; 0: there is none */
+    uint32_t missing, waiting; /* a voter that is not heard; a copy whose vote the others lack. 0: none */
     bool has_quorum, has_all_logs;
-    uint64_t term;           /* the latest */
-    struct log_place newest; /* of the logs' ends */
+    uint64_t term;             /* the latest */
+    struct log_place newest;   /* of the logs' ends */
 };
 struct testimony copied_testimony(const struct node *n);
 

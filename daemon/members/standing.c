@@ -77,10 +77,10 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
         snprintf(text, size, "a new cluster needs all its members to start; missing: %s", missing);
         return STANDING_FOUNDING;
     }
-    if (t.copy != 0 && !t.has_quorum) {
-        snprintf(text, size, "no leader: node %u runs on a copy of its directory, which may lack commits, so it does not "
-                 "vote without node %u. Start or reconnect node %u. If it is lost for good, use --recover: see "
-                 "'No majority' in troubleshooting.md", t.copy, t.missing, t.missing);
+    if (t.waiting != 0) {
+        snprintf(text, size, "no leader here: node %u runs on a copy of its directory, which may lack commits, so it does "
+                 "not vote without node %u. Start or reconnect the missing nodes. If they are lost for good, use "
+                 "--recover: see 'No majority' in troubleshooting.md", t.waiting, t.missing);
         return STANDING_COPY_WAITS;
     }
     text[0] = '\0';

@@ -106,7 +106,7 @@ class TestWithDaemon(OwnCluster):
         one, two, three = self.begin()
         stop(one, two)
         ports = new_ports(3)
-        staging = [self.node_in(copy(n), n, ports[n.id], ports) for n in (one, two)]
+        staging = [self.node_in(clone(n), n, ports[n.id], ports) for n in (one, two)]
         for value in "first start", "second start":
             start(*staging)
             insert(staging[0], value)
@@ -133,7 +133,7 @@ class TestWithDaemon(OwnCluster):
                 stop(twin)
                 self.assertIn("is a copy", self.cli("drop", "app", "--yes", "--dir", twin.dir, code=2))
             stop(*original)
-        (twins[0].dir / "flotilla.id.home").unlink()
+        (twins[0].dir / "flotilla.id.home").write_text("")
         start(twins[0])
         insert(twins[0], 2)
 
@@ -193,7 +193,7 @@ class TestWithDaemon(OwnCluster):
         """The copies have their originals' addresses, so node 3 follows them until the originals return."""
         one, two, three = self.begin()
         stop(one, two)
-        originals = [copy(one), copy(two)]
+        originals = [clone(one), clone(two)]
         start(one, two)
         self.cluster.make_lead(one)
         insert(three, *range(2, 30))

@@ -1,9 +1,11 @@
 #!/usr/bin/python3
 """Nodes that start with older files than they had, or with none."""
+import re
 import shutil
+import subprocess
 
 import harness
-from directories import OwnCluster, causes, compact, copy, insert, replace, rows, run, start, status, stop
+from directories import OwnCluster, causes, clone, compact, copy, insert, replace, rows, run, start, status, stop
 from harness import wait_for
 
 
@@ -49,9 +51,9 @@ class TestOldDisks(OwnCluster):
         self.assertRegex(shown, r"\n2 .* standby ")
         self.assertIn("Writes work. No more nodes may fail.", shown)
 
-    def roll_back_both_followers(self):
+    def roll_back_both_followers(self, take):
         one, two, three = self.begin(FLOTILLA_ELECTION="4000")
-        snapshots = {n: copy(n) for n in (two, three)}
+        snapshots = {n: take(n) for n in (two, three)}
         insert(one, *range(2, 20))
         self.cluster.wait_converged()
         for node, snapshot in snapshots.items():
@@ -61,23 +63,63 @@ class TestOldDisks(OwnCluster):
             wait_for("it to follow", lambda: status(node)["leader"])
 
     def test_a_leader_saves_what_both_followers_forgot(self):
-        self.roll_back_both_followers()
+        self.roll_back_both_followers(copy)
         self.wait_rows([*range(1, 20)])
         self.wait_well()
 
-    def test_if_that_leader_dies_they_do_not_wait_for_its_commits(self):
-        self.roll_back_both_followers()
+    def test_if_that_leader_dies_clones_do_not_wait_for_its_commits(self):
+        self.roll_back_both_followers(clone)
         self.cluster[1].kill()
         for number in 2, 3:
             self.cluster[number].wait_ready(60)
 
-    def test_lost_commits_are_a_problem_until_their_copy_is_moved_away(self):
+    def only_the_first_remembers(self, take):
+        """All nodes are down then."""
         one, two, three = self.begin()
-        snapshot = copy(two)
+        snapshot = take(two)
         stop(three)
         insert(one, *range(2, 20))
         stop(two, one)
         replace(two, snapshot)
+        return one, two, three
+
+    def wait_for_the_first(self, *nodes):
+        for node in nodes:
+            node.start(wait=False)
+        for node in nodes:
+            wait_for("the reason", lambda: re.search("node 2 runs on a copy.* without node 1. Start .* --recover",
+                                                     node.http("/readyz")[1]))
+
+    def test_a_copy_waits_for_the_node_that_has_its_commits(self):
+        one, two, three = self.only_the_first_remembers(copy)
+        self.wait_for_the_first(two, three)
+        two.kill()
+        (two.dir / "flotilla.id.home").write_text("")  # as is advised for a copy that has met its original
+        self.wait_for_the_first(two)
+        self.assertIn("does not vote without node 1", self.cli("status", *self.addresses(), code=1))
+        wait_for("node 3 to hear of it", lambda: "without node 1" in status(three)["ready_reason"])
+        with three.client(timeout=0.2) as c:
+            self.assertRaises(harness.SqlError, c.sql, "DELETE FROM t")
+            self.assertIn("without node 1", c.one("SELECT last_error FROM flotilla_client"))
+        start(one)
+        self.wait_rows([*range(1, 20)])
+
+    def test_the_latest_of_three_copies_wins(self):
+        one, two, three = self.only_the_first_remembers(copy)
+        for node in one, three:
+            replace(node, copy(node))
+        start(two, three, one)
+        self.wait_rows([*range(1, 20)])
+
+    def test_a_copy_can_be_the_survivor(self):
+        _, two, _ = self.only_the_first_remembers(copy)
+        shown = subprocess.run([*two.argv, "--recover", "show"], capture_output=True, text=True, check=True).stdout
+        run(*two.argv, "--recover", re.search(r"--recover (\S+)", shown)[1])
+        start(two)
+        insert(two, 2)
+
+    def test_lost_commits_are_a_problem_until_their_copy_is_moved_away(self):
+        one, two, three = self.only_the_first_remembers(clone)
         start(two, three)
         for _ in range(2):
             start(one)

@@ -69,6 +69,7 @@ class TestRestored(harness.ClusterTest):
         for node in self.cluster:
             shutil.rmtree(node.dir)
             os.rename(copy_of(node), node.dir)
+            (node.dir / "flotilla.id.home").unlink()  # a snapshot of a disk is not known as a copy
 
     def check(self, rows, size):
         self.copies_of_different_moments(rows, size)

@@ -107,7 +107,8 @@ static void check_durable(int i, uint64_t index, uint64_t term)
     for (int k = 0; k < (int)sim.n; k++) {
         struct log_view v;
 
-        copies += raft_log_stored(k, index) && (!raft_log_entry(k, index, &v) || v.term == term) &&
+        copies += (copy_has_forgotten(k, index) ||
+                   (raft_log_stored(k, index) && (!raft_log_entry(k, index, &v) || v.term == term))) &&
                   (is_changing || voters_role(n, (uint32_t)k + 1) == RAFT_VOTER);
     }
     if (term > 1 && copies <= sim.n / 2) {

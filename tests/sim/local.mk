@@ -9,7 +9,7 @@ tests_sim_sim_SOURCES = \
     tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
     tests/sim/liveness.c tests/sim/shortcuts.c tests/sim/sick.c tests/sim/truth.c \
     tests/sim/keeper.c tests/sim/leases.c tests/sim/programs.h tests/sim/runners.c \
-    tests/sim/doom.c tests/sim/handover.c tests/sim/parcels.c tests/sim/rebuild.c \
+    tests/sim/copies.c tests/sim/doom.c tests/sim/handover.c tests/sim/parcels.c tests/sim/rebuild.c \
     tests/sim/side.c tests/sim/swarm.c tests/sim/swarm.h tests/sim/tokens.c \
     tests/sim/schedules.c tests/sim/script.c tests/sim/script.h \
     runner/catch_up.c runner/reporter.c runner/singleton.c \

@@ -89,6 +89,8 @@ static void run_chaos(void)
     /* A third of the seeds of each size. The liveness phase needs its minority for itself. */
     if (!want.liveness && sim.seed / 3 % 3 == 0) {
         doom_start(want.chaos_s * 1000000);
+    } else if (!want.liveness && sim.seed / 3 % 3 == 1) { /* a copy may wait for every voter */
+        copies_start(want.chaos_s * 1000000);
     }
     run_until(sim.now + want.chaos_s * 1000000);
 }

@@ -405,6 +405,24 @@ void disk_forget(const char *path)
     }
 }
 
+bool disk_can_lose(const char *path)
+{
+    return strstr(path, ".db") != NULL || is_parcel(path);
+}
+
+void disk_forget_all(const char *dir)
+{
+    size_t n = strlen(dir);
+
+    for (struct disk_file *f = disk, *next; f != NULL; f = next) {
+        next = f->next;
+        if (strncmp(f->path, dir, n) == 0 && f->path[n] == '/') {
+            f->version = 0;
+            disk_forget(f->path);
+        }
+    }
+}
+
 int __wrap_fsync(int fd)
 {
     char link[64], path[256];
@@ -415,7 +433,7 @@ int __wrap_fsync(int fd)
     n = readlink(link, path, sizeof path - 1);
     if (n > 0) {
         path[n] = '\0';
-        if (strstr(path, ".db") != NULL || is_parcel(path)) {
+        if (disk_can_lose(path)) {
             disk_synced(path);
         }
     }

@@ -150,6 +150,12 @@ void plan_down(int i, bool power, uint64_t us)
     at(fate, us, up, NULL, (uint64_t)i);
 }
 
+void plan_up(int i, uint64_t us)
+{
+    at(fate, rnd_below(2 * us), clients_up, NULL, (uint64_t)i);
+    at(fate, us, up, NULL, (uint64_t)i);
+}
+
 static void daemon_burnt(int i)
 {
     const struct node *n = nodes[i].node;

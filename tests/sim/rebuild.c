@@ -271,6 +271,9 @@ static const char *obstacle(int i, uint64_t *txid)
     for (*txid = replica_txid(i) + 1; *txid <= acknowledged_txid; ++*txid) {
         const struct link_in_chain *t = &chain[*txid];
 
+        if (copy_has_forgotten(i, t->last_index)) {
+            continue;
+        }
         if (t->first_index <= d->manifest) {
             return "has only a manifest for";
         }

@@ -26,6 +26,7 @@ enum { L = CLIENT(1, 0), M = CLIENT(1, 1), A = CLIENT(2, 0), B = CLIENT(2, 1), C
     DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), BEGIN(A), \
         SQL(A, "CREATE TABLE side.t(v)", SQLITE_OK)
 #define JOINT_IS_WHOLE {PASS, 0, 1000}, DO(C, attach_side, SQLITE_OK), SQL(C, "INSERT INTO side.t VALUES (1)", SQLITE_OK)
+#define ONLY_1_REMEMBERS {COPY, 2}, {KILL, 3}, WRITE(L), {KILL, 1}, {RESTORE, 2}, {RESTART, 3}
 /* M's batch is about to follow L's into the log. */
 #define OVERLAP                                                                                         \
     {DISTANCE, 0, 20}, {PASS, 0, 6000}, SHARE(L), SHARE(M), SHARE(L), SHARE(M), GO(L, write_statement), \
@@ -253,6 +254,13 @@ const struct script scripts[] = {
      {DO(A, side_write, SQLITE_OK), DO(A, side_write, SQLITE_OK), {KILL, 2}, DO(C, side_drop, SQLITE_OK),
       DO(C, side_write, SQLITE_OK), DO(A, side_look, ANY_RESULT), DO(C, side_write, SQLITE_OK),
       DO(A, side_look, ANY_RESULT), DO(A, side_write, ANY_RESULT)}},
+
+    /* ---- A node that starts from a copy ---- */
+    {"copy-meets-a-node-that-is-behind", {ONLY_1_REMEMBERS, {PASS, 0, 3000}, {KILL, 2}, {RESTART, 2}, {PASS, 0, 3000}}},
+    {"copy-hears-all-and-the-latest-cannot-win", {ONLY_1_REMEMBERS, {DEAFEN, 1, 4000}, {RESTART, 1}, {PASS, 0, 4000}}},
+    {"copy-votes-once-it-has-caught-up",
+     {{COPY, 2}, WRITE(L), {RESTORE, 2}, UNTIL("node 2 replayed"), {PASS, 0, 100}, {KILL, 1}, {KILL, 2}, {RESTART, 2},
+      {PASS, 0, 3000}, WRITE(C)}},
 
     /* ---- A COMMIT of two databases ---- */
     {"second-database-too-big",

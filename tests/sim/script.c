@@ -223,6 +223,8 @@ static void take(const struct step *s)
         case KILL: kill_party(s->who); break;
         case LEAVE: plan_leave(node); break;
         case RESTART: node_up(node); break;
+        case COPY: copy_take(node); break;
+        case RESTORE: copy_restore(node); node_up(node); break;
         case TRANSFER: node_transfer(node, s->value - 1); break;
         case CUT: cut(node, s->value - 1); break;
         case DELAY: net_delay(proc_of(s->who), 1000 * (uint64_t)s->value); break;

@@ -23,6 +23,8 @@ enum verb {
     KILL,
     LEAVE, /* SIGTERM */
     RESTART,
+    COPY,      /* its directory */
+    RESTORE,   /* it loses power, gets the copy for its directory, and starts */
     TRANSFER,  /* of leadership, to node `value` */
     CUT,       /* the direction to node `value`; 0: all its links */
     DELAY,     /* what it has sent to other nodes on streams arrives after `value` ms, even if it dies */

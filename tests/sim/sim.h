@@ -78,7 +78,8 @@
     X(write_attached) X(side_dropped) X(side_made_anew)                      \
     X(side_read_without_daemon)                                              \
     X(guest_unanswered) X(guest_link_cut) X(guest_link_reset)
-#define SIM_DOOM_COUNTERS(X) X(minority_destroyed) X(survivor_lacked_pages) X(survivor_crashed)
+#define SIM_DOOM_COUNTERS(X) X(minority_destroyed) X(survivor_lacked_pages) X(survivor_crashed) \
+    X(copy_restored) X(copy_restarted)
 #define SIM_PROGRAM_COUNTERS(X)                                              \
     X(started_singleton) X(started_on_leader) X(reported_as_guest)           \
     X(program_crashed) X(program_killed) X(runner_left) X(runner_stopped)    \
@@ -325,6 +326,8 @@ bool disk_has_unsynced_parcel(const char *dir);
 void disk_synced(const char *path);
 void disk_written(const char *path);
 void disk_forget(const char *path);
+bool disk_can_lose(const char *path); /* what was written to it since its last sync */
+void disk_forget_all(const char *dir);
 void disk_power_loss(const char *dir);
 void os_proc_died(struct proc *p);
 void vfs_init(void);
@@ -366,6 +369,7 @@ void truth_check(int i);
 
 /* Faults that end by themselves after so many microseconds. */
 void plan_down(int i, bool power, uint64_t us);
+void plan_up(int i, uint64_t us); /* its daemon and applications */
 void plan_stop_daemon(int i, uint64_t us);
 void plan_stop_client(struct proc *p, uint64_t us);
 void plan_drain(int i, uint64_t us);
@@ -391,6 +395,11 @@ void ambush_at(enum ambush_moment moment); /* the current application is there *
 void doom_start(uint64_t chaos_us);
 void doom_acknowledged(void);
 bool doom_is_near(void); /* or has come */
+
+void copies_start(uint64_t chaos_us);
+void copy_take(int i);
+void copy_restore(int i); /* the node is down then */
+bool copy_has_forgotten(int i, uint64_t index);
 
 void rebuild_entry_applied(uint64_t index, const struct raft_buffer *entry);
 void rebuild_voters_committed(node_set voters);

@@ -62,6 +62,7 @@ UNIT_TESTS = \
     tests/unit/test_log_file \
     tests/unit/test_reach_rules \
     tests/unit/test_mandate \
+    tests/unit/test_copied \
     tests/unit/test_members \
     tests/unit/test_messages \
     tests/unit/test_moment \
@@ -137,6 +138,7 @@ tests_unit_test_db_parts_SOURCES = tests/unit/test_db_parts.c $(db_fixture)
 tests_unit_test_db_ring_SOURCES = tests/unit/test_db_ring.c $(db_fixture)
 tests_unit_test_leader_SOURCES = tests/unit/test_leader.c $(node_fixture)
 tests_unit_test_mandate_SOURCES = tests/unit/test_mandate.c $(node_fixture)
+tests_unit_test_copied_SOURCES = tests/unit/test_copied.c $(node_fixture)
 tests_unit_test_lease_SOURCES = tests/unit/test_lease.c $(db_fixture)
 tests_unit_test_resync_SOURCES = tests/unit/test_resync.c \
     tests/unit/fake_worker.c tests/unit/fake_worker.h
