@@ -39,7 +39,8 @@ static struct witness own_witness(const struct node *n)
     struct id_list now = voters_in(&n->raft.configuration), before = voters_in(&n->raft.configuration_committed);
     bool is_changing = n->raft.configuration_uncommitted_index > n->guard->committed.index;
 
-    return (struct witness){.is_known = true, .is_copy = is_copy(n), .voters = is_changing && before.n > now.n ? before : now,
+    return (struct witness){.is_known = true, .is_copy = is_copy(n),
+                            .voters = is_changing && before.n > now.n ? before : now,
                             .end = place(n, voters_role(n, n->settings.id) == RAFT_VOTER ? lineage_end(&n->raft) : 0)};
 }
 
@@ -129,7 +130,7 @@ void copied_hear(struct node *n, uint32_t from, const struct wire_msg *m)
     struct witness *w = &peers_find(n->peers, from)->witness;
     struct wire_blob ids = m->witness.voters;
 
-    *w = (struct witness){.is_known = true, .is_copy = m->witness.is_copy != 0, .end = {m->witness.index, m->witness.term}};
+    *w = (struct witness){.is_known = true, .is_copy = m->witness.is_copy, .end = {m->witness.index, m->witness.term}};
     for (size_t at = 0; at + 4 <= ids.len && w->voters.n < PEERS_MAX; at += 4) {
         memcpy(w->voters.ids[w->voters.n++], ids.data + at, 4);
     }
@@ -142,8 +143,8 @@ void copied_tick(struct node *n)
         if (p->link != NULL && p->version >= WIRE_WITNESS_VERSION && uv_now(n->loop) >= p->testify_at &&
             (p->testify_at == 0 || p->knows_copy || p->witness.is_copy)) {
             struct witness w = own_witness(n);
-            struct wire_msg m = {.type = MSG_WITNESS,
-                                 .witness = {w.end.index, w.end.term, w.is_copy, {(uint8_t *)w.voters.ids, 4 * w.voters.n}}};
+            struct wire_blob voters = {(const uint8_t *)w.voters.ids, 4 * w.voters.n};
+            struct wire_msg m = {.type = MSG_WITNESS, .witness = {w.end.index, w.end.term, w.is_copy, voters}};
 
             p->knows_copy = w.is_copy;
             p->testify_at = uv_now(n->loop) + TELL_MS;

@@ -4,7 +4,7 @@
  *  - It helps to elect a node, itself included, only if it hears all voters and none has a later log.
  *  - It answers a leader only if it hears all voters, or a majority without copies, and none is in a later term.
  *
- * The voters are those of the latest log. The directory stays a copy until the node is ready (home.c). Loop thread only. */
+ * The voters are those of the latest log. The directory stays a copy until the node is ready (home.c). */
 #ifndef FLOTILLA_COPIED_H
 #define FLOTILLA_COPIED_H
 

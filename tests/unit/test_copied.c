@@ -89,16 +89,18 @@ static bool stands(void)
     bool counts_votes = copied_heeds(
         n, &(struct raft_message){.type = RAFT_REQUEST_VOTE_RESULT, .request_vote_result.term = TERM + 1});
 
-    assert_int_equal(counts_votes, copied_heeds(n, &(struct raft_message){.type = RAFT_TIMEOUT_NOW, .timeout_now.term = TERM}));
+    assert_int_equal(counts_votes,
+                     copied_heeds(n, &(struct raft_message){.type = RAFT_TIMEOUT_NOW, .timeout_now.term = TERM}));
     return counts_votes;
 }
 
-/* It takes entries and snapshots, confirms reads and pledges, or does none of it. The answers go to a node without a link. */
+/* It takes entries and snapshots, confirms reads and pledges, or does none of it. */
 static bool follows(uint64_t term)
 {
     bool appends = copied_heeds(n, &(struct raft_message){.type = RAFT_APPEND_ENTRIES, .append_entries.term = term});
 
-    assert_int_equal(appends, copied_heeds(n, &(struct raft_message){.type = RAFT_INSTALL_SNAPSHOT, .install_snapshot.term = term}));
+    assert_int_equal(appends, copied_heeds(n, &(struct raft_message){.type = RAFT_INSTALL_SNAPSHOT,
+                                                                     .install_snapshot.term = term}));
     n->raft.current_term = term;
     n->confirmation->term = n->leader->mandate.pledged_term = 0;
     n->hooks->peer_message(n, 6, &(struct wire_msg){.type = MSG_CONFIRM_TERM, .confirm_term.term = term});
