@@ -78,7 +78,7 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
         return STANDING_FOUNDING;
     }
     if (t.waiting != 0) {
-        snprintf(text, size, "no leader here: node %u runs on a copy of its directory, which may lack commits, so "
+        snprintf(text, size, "node %u runs on a copy of its directory, which may lack commits, so "
                  "it does not vote without node %u. Start or reconnect the missing nodes. If they are lost for good, "
                  "use --recover: see 'No majority' in troubleshooting.md", t.waiting, t.missing);
         return STANDING_COPY_WAITS;
