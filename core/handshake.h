@@ -22,6 +22,7 @@
  *
  * Kinds 1, 2 and 6 use the address's padding: byte 118 has flags,
  * and bytes 119 to 126 a run. An address that leaves no room for them is omitted.
+ * With HELLO_PRESENTS, 128 more bytes follow: u64 index, the body of the sender's MEMBER record, zeros.
  *
  * ANSWER, 16 bytes:
  *
@@ -48,6 +49,8 @@
 #define HANDSHAKE_UPGRADE "stop all nodes, and upgrade them together" /* without a version in common */
 
 #define HELLO_BYTES 128
+#define PRESENTED_BYTES 128
+#define PRESENTED_VERSION 16 /* the first that reads them */
 #define ANSWER_BYTES 16
 #define ADDRESS_BYTES 96
 
@@ -63,7 +66,8 @@ enum handshake_kind {
 enum hello_flag {
     HELLO_HAS_MET = 1,       /* the sender remembers an identity for the node that it calls */
     HELLO_LOGGED_ADDRESS = 2, /* the address is the sender's according to its log */
-    HELLO_RELOCATED = 4      /* the sender's settings give both ends other addresses than its log */
+    HELLO_RELOCATED = 4,     /* the sender's settings give both ends other addresses than its log */
+    HELLO_PRESENTS = 8       /* the sender was refused, and shows its record (daemon/members/vouch.h) */
 };
 
 struct hello

@@ -28,6 +28,7 @@
 #include "daemon/members/proposal.h"
 #include "daemon/members/rollback.h"
 #include "daemon/members/standing.h"
+#include "daemon/members/vouch.h"
 #include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/backup.h"
@@ -436,6 +437,13 @@ static void found(void *data, uint32_t id, const char *address)
     members_found(n->members, id, address);
 }
 
+static void moved(void *data, uint32_t id, const char *address)
+{
+    const struct node *n = data;
+
+    members_reached(n->members, id, address);
+}
+
 static void refused(void *data, uint32_t id, int rc)
 {
     standing_refused(data, id, rc);
@@ -507,6 +515,8 @@ static int start_transport(struct node *n)
                                     .check_identity = check_identity,
                                     .knows_identity = knows_identity,
                                     .heard_of = heard_of,
+                                    .present = vouch_present,
+                                    .presented = vouch_presented,
                                     .has_met = has_met,
                                     .are_relocated = are_relocated,
                                     .peer_accepted = peer_accepted,
@@ -517,6 +527,7 @@ static int start_transport(struct node *n)
                                     .reached = reached,
                                     .resolved = resolved,
                                     .found = found,
+                                    .moved = moved,
                                     .refused = refused};
     int rc = transport_init(n->transport, n->loop, s->id, s->cluster, n->identity, node_address(n),
                             s->listen[0] != '\0' ? s->listen : node_address(n), &hooks);

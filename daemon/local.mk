@@ -66,7 +66,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/raft/messages.c daemon/raft/messages.h \
     daemon/raft/raft_guard.c daemon/raft/raft_guard.h \
     daemon/raft/raft_guard_append.c daemon/raft/raft_guard_early.c daemon/raft/raft_guard_found.c \
-    daemon/raft/raft_guard_forgotten.c \
+    daemon/raft/raft_guard_forgotten.c daemon/raft/raft_guard_votes.c \
     daemon/raft/raft_guard_gate.c daemon/raft/raft_guard_history.c daemon/raft/raft_guard_impl.h \
     daemon/raft/raft_guard_requests.c daemon/raft/raft_guard_send.c \
     daemon/raft/raft_guard_snapshot.c daemon/raft/raft_guard_terms.c \

@@ -361,7 +361,8 @@ static int refuse(struct known_member *k, uint64_t identity, uint64_t now)
         log_error("member_wiped", "peer=%" PRIu32 " hint=%s", k->rec.id,
                   log_quote("that node came back with a different directory, so it "
                             "has lost data that it acknowledged and does not "
-                            "count; readmit it with: flotilla member replace"));
+                            "count. Unless it was replaced while this node was away, "
+                            "readmit it with: flotilla member replace"));
     }
     return FLO_IDENTITY;
 }

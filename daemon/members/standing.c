@@ -55,6 +55,11 @@ enum standing standing_of(const struct node *n, char *text, size_t size)
         explain_misplaced(n, text, size);
         return STANDING_MISPLACED;
     }
+    if (n->refusals.of_directory && !n->view.ready && members_formed(n->members)) {
+        snprintf(text, size, "the members refuse this directory: the node was removed or replaced, or they have "
+                 "missed that it joined. Keep the directory, which may have the latest commits");
+        return STANDING_DISOWNED;
+    }
     if (n->refusals.of_directory && !n->view.ready) {
         snprintf(text, size,
                  "the members refuse this directory: the node was removed, or the directory is new "

@@ -47,3 +47,46 @@ void vouch_hear(struct node *n, const struct wire_msg *m)
         members_applied(n->members, &rec, m->vouch.index);
     }
 }
+
+bool vouch_present(void *data, uint8_t record[PRESENTED_BYTES])
+{
+    const struct node *n = data;
+    const struct known_member *self = members_live(n->members, n->settings.id);
+    struct buf out;
+    bool is_written;
+
+    if (self == NULL || self->index == 0 || self->rec.identity != n->identity || n->refusals.is_copy) {
+        return false;
+    }
+    buf_init(&out, PRESENTED_BYTES);
+    is_written = buf_put_u64(&out, self->index) == FLO_OK && member_encode(&out, &self->rec) == FLO_OK;
+    if (is_written) {
+        memset(record, 0, PRESENTED_BYTES);
+        memcpy(record, out.data, out.len);
+    }
+    buf_close(&out);
+    return is_written;
+}
+
+/* A node that leads or has a leader learns of members from the log, and so is safe from a copy of its cluster. */
+int vouch_presented(void *data, const struct hello *h, const uint8_t record[PRESENTED_BYTES])
+{
+    struct node *n = data;
+    const struct known_member *k = members_known(n->members, h->sender);
+    struct cursor c = cursor_of(record, PRESENTED_BYTES);
+    uint64_t index = cursor_u64(&c);
+    struct member_record rec;
+
+    if (member_decode(&c, &rec) != FLO_OK || rec.removed || rec.id != h->sender || rec.identity != h->identity) {
+        return FLO_PROTOCOL;
+    }
+    if (members_know(n->members, rec.id, rec.identity) == FLO_OK || index <= (k != NULL ? k->index : 0) ||
+        index <= raft_last_applied(&n->raft)) {
+        return FLO_OK;
+    }
+    if (!n->transport->is_out_of_touch || raft_state(&n->raft) == RAFT_LEADER) {
+        return FLO_BUSY;
+    }
+    members_applied(n->members, &rec, index);
+    return FLO_OK;
+}

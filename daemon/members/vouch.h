@@ -1,13 +1,22 @@
-/* Members vouch for their leader.
+/* Members vouch for their leader, and for themselves.
  *
  * A node learns who the members are from the log, and accepts the log only from a member. If it is
  * behind the entry that added or replaced today's leader, it would refuse the log until another node
  * leads. So each node that has a ready leader sends that leader's record: on each new link, and to all
- * when the leader changes. Loop thread only. */
+ * when the leader changes.
+ *
+ * That needs a leader, and a sender that the node knows. So a member that is refused presents its own record in the
+ * handshake. A node that is out of touch believes it, unless it knows the log up to there or has a later record of
+ * that number. A new directory has no record to present, and a removed node only an outdated one.
+ *
+ * Nobody vouches for a third node, which may not have the log yet: it could give the vote of its number's last
+ * directory to a candidate that is behind. Loop thread only. */
 #ifndef FLOTILLA_VOUCH_H
 #define FLOTILLA_VOUCH_H
 
 #include <stdint.h>
+
+#include "core/handshake.h"
 
 struct node;
 struct wire_msg;
@@ -15,5 +24,9 @@ struct wire_msg;
 void vouch_to(struct node *n, uint32_t id);
 void vouch_to_all(struct node *n);
 void vouch_hear(struct node *n, const struct wire_msg *m);
+
+/* The transport's hooks `present` and `presented`; data is the node. */
+bool vouch_present(void *data, uint8_t record[PRESENTED_BYTES]);
+int vouch_presented(void *data, const struct hello *h, const uint8_t record[PRESENTED_BYTES]);
 
 #endif

@@ -112,7 +112,7 @@ void guard_deliver(struct raft_guard *g, struct raft_message *message)
     ensure_rejection(g, message);
     repeat_acknowledgement(g, message);
     g->depth++;
-    g->recv(g->io, message);
+    guard_recv(g, message);
     g->depth--;
     guard_notify(g);
 }
@@ -316,6 +316,7 @@ static void on_tick(struct raft_io *io)
                g->hooks.is_voting != NULL && g->hooks.is_voting(g->hooks.data)) {
         g->raft->election_timer_start = io->time(io); /* G19 */
     }
+    guard_forget_silent_leader(g);
     heartbeat(g);
     guard_notify(g);
 }

@@ -39,7 +39,8 @@ static bool may_store(const struct raft_guard *g, const struct raft_message *m, 
                                    .entry = entry};
 
     return !g->raft->snapshot.installing &&
-           (is_in_log(g, arrival.index, entry->term) || g->hooks.may_store(g->hooks.data, &arrival));
+           (is_in_log(g, arrival.index, entry->term) ||
+            (!guard_is_early_demotion(g, &arrival) && g->hooks.may_store(g->hooks.data, &arrival)));
 }
 
 static struct raft_entry take_first(struct entry_queue *q)

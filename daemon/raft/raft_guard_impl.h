@@ -11,6 +11,7 @@
  *   raft_guard_requests.c  the end of proposals
  *   raft_guard_send.c      what goes out (G5)
  *   raft_guard_snapshot.c  snapshots: held, gated (G1)
+ *   raft_guard_votes.c     promotions and demotions that not all have heard of (G30, G31)
  *
  * Functions named as those of struct raft_io (guard_send) stand in for them;
  * all of it runs on the loop's thread. */
@@ -122,6 +123,13 @@ void guard_clear_queue(struct entry_queue *q);
 /* Before a message is sent, and before raft is given one. */
 void guard_open_pre_vote(const struct raft_guard *g, struct raft_message *message);
 void guard_date_term(struct raft_guard *g, struct raft_message *message);
+
+/* ---- raft_guard_votes.c ---- */
+
+/* g->recv, but a member without a vote answers a candidate as a voter would. */
+void guard_recv(struct raft_guard *g, struct raft_message *message);
+void guard_forget_silent_leader(struct raft_guard *g);
+bool guard_is_early_demotion(const struct raft_guard *g, const struct raft_arrival *a);
 
 /* ---- raft_guard_history.c ---- */
 

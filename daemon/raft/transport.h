@@ -59,6 +59,10 @@ struct transport_hooks
     int (*knows_identity)(void *data, uint32_t id, uint64_t identity);
     /* Who comes in says this of itself; nothing is proven yet. May be NULL. */
     void (*heard_of)(void *data, const struct hello *hello);
+    /* Writes what this node presents to a member that has refused it. False, or NULL: it has nothing. */
+    bool (*present)(void *data, uint8_t record[PRESENTED_BYTES]);
+    /* A caller presents that. FLO_OK: check_identity decides; FLO_BUSY: not yet. May be NULL. */
+    int (*presented)(void *data, const struct hello *hello, const uint8_t record[PRESENTED_BYTES]);
     /* Is an identity remembered for that node? May be NULL. */
     bool (*has_met)(void *data, uint32_t id);
     /* Are both this node and that one at different addresses than the log says? May be NULL. */
@@ -83,6 +87,8 @@ struct transport_hooks
     void (*resolved)(void *data, uint32_t id, const char *ip);
     /* A call back has found the caller there. May be NULL. */
     void (*found)(void *data, uint32_t id, const char *address);
+    /* It was let in at the address of its own log, which this node's log lacks. May be NULL. */
+    void (*moved)(void *data, uint32_t id, const char *address);
     /* That node does not accept this directory (FLO_IDENTITY). Or it has called back, and reached another
      * daemon with this identity (FLO_DUPLICATE), or none (FLO_NOTFOUND). Or its release is too old
      * (FLO_VERSION), whichever side called. May be NULL. */

@@ -27,8 +27,12 @@ static void let_in(struct conn *conn)
 
 static void conclude(struct conn *conn)
 {
+    const struct transport_hooks *hooks = &conn->impl->t->hooks;
     const struct callback *c = &conn->callback;
 
+    if (c->has_moved && !c->has_met_another && hooks->moved != NULL) { /* raft's answers must find it too */
+        hooks->moved(hooks->data, conn->hello.sender, c->addresses[KNOWN_ADDRESSES]);
+    }
     if (!conn_needs_callback(conn) || (c->is_found && !c->has_met_another)) {
         let_in(conn);
     } else {
@@ -41,6 +45,7 @@ static void found(struct conn *conn, unsigned call)
     const struct transport_hooks *hooks = &conn->impl->t->hooks;
 
     conn->callback.is_found = true;
+    conn->callback.has_moved |= call == KNOWN_ADDRESSES;
     if (hooks->found != NULL) {
         hooks->found(hooks->data, conn->hello.sender, conn->callback.addresses[call]);
     }

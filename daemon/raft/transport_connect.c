@@ -4,6 +4,7 @@
  *   in turn until one connects. Each gets a second, except the last of a fresh answer.
  * - Send 128 bytes, in TLS if both have certificates, read exactly 16, check the
  *   other side's identity, and hand the channel over.
+ * - If a member does not know this node, call once more and present this node's record.
  *
  * Failure modes: no such host, no address that connects, an answer that is late
  * or none: the request gets its error. The other side refuses us: a line in the
@@ -42,11 +43,32 @@ static bool is_question(const struct conn *conn)
     return conn->kind == HANDSHAKE_PROBE || conn->kind == HANDSHAKE_CALLBACK;
 }
 
+/* What this node knows of the directory that has answered: as hooks.knows_identity. */
+static int know_answerer(const struct conn *conn, const struct answer *a)
+{
+    const struct transport_hooks *hooks = &conn->impl->t->hooks;
+
+    return hooks->knows_identity != NULL ? hooks->knows_identity(hooks->data, conn->peer, a->identity) : FLO_BUSY;
+}
+
+/* Only to the directory that the log names, since another cluster's log has other indexes. */
+static bool should_present(struct conn *conn)
+{
+    const struct transport_hooks *hooks = &conn->impl->t->hooks;
+    struct answer a;
+
+    return !conn->presents && !is_question(conn) && handshake_decode_answer(conn->bytes, &a) &&
+           (a.code == FLO_IDENTITY || a.code == FLO_BUSY) && a.version >= PRESENTED_VERSION &&
+           know_answerer(conn, &a) == FLO_OK && hooks->present != NULL &&
+           hooks->present(hooks->data, conn->bytes + HELLO_BYTES);
+}
+
 /* FLO_OK when the other side took us and is who it should be. */
 static int judge_answer(struct conn *conn)
 {
     const struct transport *t = conn->impl->t;
     struct answer a;
+    bool is_disowned;
     int rc;
 
     if (!handshake_decode_answer(conn->bytes, &a)) {
@@ -59,7 +81,8 @@ static int judge_answer(struct conn *conn)
     if (is_question(conn)) {
         return rc;
     }
-    if ((rc == FLO_IDENTITY || rc == FLO_DUPLICATE || rc == FLO_NOTFOUND || a.version < HANDSHAKE_OLDEST) &&
+    is_disowned = rc == FLO_IDENTITY && know_answerer(conn, &a) != FLO_IDENTITY; /* a stranger cannot tell */
+    if ((is_disowned || rc == FLO_DUPLICATE || rc == FLO_NOTFOUND || a.version < HANDSHAKE_OLDEST) &&
         t->hooks.refused != NULL) {
         t->hooks.refused(t->hooks.data, conn->peer, rc);
     }
@@ -100,11 +123,19 @@ static void tell_resolved(const struct conn *conn)
     }
 }
 
+static void dial_again(struct conn *conn);
+
 static void answer_is_there(struct conn *conn)
 {
-    int rc = judge_answer(conn);
     struct channel *channel;
+    int rc;
 
+    if (should_present(conn)) {
+        conn->presents = true;
+        dial_again(conn);
+        return;
+    }
+    rc = judge_answer(conn);
     if (rc == FLO_OK && conn->kind != HANDSHAKE_PROBE) {
         tell_resolved(conn);
     }
@@ -138,14 +169,13 @@ static int send_hello(struct conn *conn)
                         t->hooks.are_relocated(t->hooks.data, conn->peer);
     bool is_logged = !is_question(conn) && t->logged_address[0] != '\0';
     bool has_met = t->hooks.has_met != NULL && t->hooks.has_met(t->hooks.data, conn->peer);
-    uint8_t hello[HELLO_BYTES];
 
     h.run = is_question(conn) ? conn->req->run : t->run;
     h.flags = (uint8_t)((has_met ? HELLO_HAS_MET : 0) | (is_logged ? HELLO_LOGGED_ADDRESS : 0) |
-                        (is_relocated ? HELLO_RELOCATED : 0));
+                        (is_relocated ? HELLO_RELOCATED : 0) | (conn->presents ? HELLO_PRESENTS : 0));
     snprintf(h.address, sizeof h.address, "%s", is_logged ? t->logged_address : t->address);
-    handshake_encode_hello(&h, hello);
-    return channel_send(conn->channel, hello, sizeof hello);
+    handshake_encode_hello(&h, conn->bytes);
+    return channel_send(conn->channel, conn->bytes, HELLO_BYTES + (conn->presents ? PRESENTED_BYTES : 0));
 }
 
 static bool speaks_tls(const struct conn *conn)
@@ -262,6 +292,17 @@ static int conn_dial(struct conn *conn)
     return conn_look_up(conn, host, port);
 }
 
+static void dial_again(struct conn *conn)
+{
+    int rc;
+
+    conn_close_channel(conn);
+    rc = conn_dial(conn);
+    if (rc != FLO_OK) {
+        conn_finish(conn, rc);
+    }
+}
+
 /* One that ends the connection without a word of TLS has no certificate: it is a node that is
  * yet to get one, while the cluster moves. */
 static bool may_go_on_openly(const struct conn *conn)
@@ -288,12 +329,8 @@ void conn_outgoing_ended(struct conn *conn)
     int rc;
 
     if (may_go_on_openly(conn)) {
-        conn_close_channel(conn);
         conn->openly = true;
-        rc = conn_dial(conn);
-        if (rc != FLO_OK) {
-            conn_finish(conn, rc);
-        }
+        dial_again(conn);
     } else if (why != NULL) {
         if (!tls_answered(conn->tls)) {
             why = "it does not speak TLS, or no longer does: check that it has a certificate";

@@ -84,7 +84,7 @@ struct callback
     struct transport_connect calls[KNOWN_ADDRESSES + 1]; /* first to the log's address, last to the hello's */
     char addresses[KNOWN_ADDRESSES + 1][ADDRESS_BYTES];  /* "": no such call */
     unsigned n_pending;
-    bool has_met_another, is_found;
+    bool has_met_another, is_found, has_moved;
 };
 
 struct conn
@@ -101,7 +101,7 @@ struct conn
     uv_timer_t deadline;
     size_t n_read, n_wanted;
     void (*complete)(struct conn *conn); /* called when so much has come */
-    uint8_t bytes[HELLO_BYTES + SECURE_PROOF_BYTES + 1];
+    uint8_t bytes[HELLO_BYTES + PRESENTED_BYTES]; /* or a guest's proof, and one byte */
     char address[ADDRESS_MAX + 1]; /* of the other side; incoming: without a port */
     /* incoming only */
     struct fair_seat seat;
@@ -115,6 +115,7 @@ struct conn
     unsigned n_ignored; /* HTTP: reads since the answer */
     /* outgoing only */
     bool openly; /* the other side does not speak TLS */
+    bool presents; /* this is the second attempt, with the record that is behind the hello in `bytes` */
     int status; /* enum flo_error, for the request */
     const struct name *name; /* whose lookup it waits for; or NULL */
     struct address_list addresses;

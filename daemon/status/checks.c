@@ -284,6 +284,8 @@ static struct remedy remedy_of_reason(const struct node_status *s)
     switch (s->standing) {
         case STANDING_NOT_ADDED:
             return (struct remedy){NULL, {.kind = FIX_ADD}};
+        case STANDING_DISOWNED:
+            return (struct remedy){NULL, {.kind = FIX_MEMBERS}};
         case STANDING_REFUSED:
             return (struct remedy){"if its old directory still exists, put that back instead",
                                    {.kind = FIX_MEMBERS}};

@@ -385,6 +385,7 @@ enum standing {
     STANDING_SECOND_CLUSTER, /* it has founded a cluster, although another one has it as a member */
     STANDING_MISPLACED,      /* the members do not find it at its address: it is a copy, or has moved */
     STANDING_REFUSED,
+    STANDING_DISOWNED, /* refused, although this directory has been a member's */
     STANDING_TOO_NEW, /* this node has no leader, and a member's release is too old for it */
     STANDING_NOT_ADDED,
     STANDING_FOUNDING
