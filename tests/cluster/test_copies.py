@@ -189,6 +189,21 @@ class TestWithDaemon(OwnCluster):
         insert(three, 2)
         self.wait_rows([1, 2])
 
+    def test_a_node_that_was_away_votes_for_a_member_that_has_moved(self):
+        one, two, three = self.begin()
+        stop(three, two)
+        ports = {**addresses_known_to(one), 2: new_ports(2)[2]}
+        moved = self.node_in(two.dir, two, ports[2], ports)
+        stop(one)
+        one = self.node_in(one.dir, one, one.port, ports)
+        start(one, moved)
+        wait_for("the log to have the address", lambda: addresses_known_to(moved) == addresses_known_to(one) == ports, 30)
+        insert(moved, 2)
+        one.kill()
+        start(three)
+        insert(three, 3)
+        self.wait_rows([1, 2, 3], [moved, three])
+
     def test_commits_of_a_cluster_that_could_not_be_told_apart_are_set_aside(self):
         """The copies have their originals' addresses, so node 3 follows them until the originals return."""
         one, two, three = self.begin()

@@ -19,7 +19,6 @@
 #include "daemon/db/db.h"
 #include "daemon/db/db_facts.h"
 #include "daemon/leader/leader.h"
-#include "daemon/members/voters.h"
 #include "daemon/writers/lease_impl.h"
 #include "tests/sim/programs.h"
 
@@ -96,23 +95,23 @@ static void check_leader(int i, struct raft *r)
     }
 }
 
-/* When the first node takes an entry for committed, a majority of the voters has it on disk. At most
- * one member is without a vote here, so a majority is always of the same size. */
+/* When the first node takes an entry for committed, a majority of the voters has it on disk. During
+ * a change, those may be the old voters or the new ones. */
 static void check_durable(int i, uint64_t index, uint64_t term)
 {
     const struct node *n = nodes[i].node;
     bool is_changing = n->raft.configuration_uncommitted_index != 0;
-    unsigned copies = 0;
+    node_set copies = 0;
 
     for (int k = 0; k < (int)sim.n; k++) {
         struct log_view v;
 
-        copies += raft_log_stored(k, index) && (!raft_log_entry(k, index, &v) || v.term == term) &&
-                  (is_changing || voters_role(n, (uint32_t)k + 1) == RAFT_VOTER);
+        copies |= (node_set)(raft_log_stored(k, index) && (!raft_log_entry(k, index, &v) || v.term == term)) << k;
     }
-    if (term > 1 && copies <= sim.n / 2) {
-        broken("node %d commits entry %llu, which %u voters have on disk", i + 1,
-               (unsigned long long)index, copies);
+    if (term > 1 && !is_majority(copies, raft_voters(&n->raft.configuration)) &&
+        !(is_changing && is_majority(copies, committed_voters))) {
+        broken("node %d commits entry %llu, which no majority of the voters has on disk", i + 1,
+               (unsigned long long)index);
     }
 }
 
@@ -535,7 +534,7 @@ bool check_converged(char *why, size_t size)
         struct db *db = nodes[i].daemon == NULL
                             ? NULL
                             : db_seen(nodes[i].node);
-        if (nodes[i].destroyed) {
+        if (node_is_gone(i)) {
             continue;
         }
         if (db == NULL || db->state != DB_IS_GOOD) {
@@ -632,7 +631,7 @@ void check_final(void)
     for (unsigned i = 0; i < sim.n; i++) {
         bool done = false;
 
-        if (nodes[i].destroyed) {
+        if (node_is_gone(i)) {
             continue;
         }
         coro_start(proc_new((int)i, false), 0, check_file, &done);

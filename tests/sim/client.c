@@ -351,7 +351,7 @@ void client_up(int i, int k)
 {
     struct app *a = &apps[i][k];
 
-    if (nodes[i].clients[k] != NULL || nodes[i].destroyed) {
+    if (nodes[i].clients[k] != NULL || node_is_gone((unsigned)i)) {
         return;
     }
     *a = (struct app){.node = i, .k = k, .proc = proc_new(i, false)};
@@ -394,7 +394,7 @@ bool clients_done(void)
 {
     for (unsigned i = 0; i < sim.n; i++) {
         for (int k = 0; k < SIM_CLIENTS; k++) {
-            if (!apps[i][k].done && !nodes[i].destroyed) {
+            if (!apps[i][k].done && !node_is_gone(i)) {
                 return false;
             }
         }

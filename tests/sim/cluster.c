@@ -45,6 +45,12 @@ const char *log_quote(const char *s)
 
 /* ---- Daemons ------------------------------------------------------------------------ */
 
+/* os.c takes the last byte for the node. */
+void node_address_of(int i, char *address, size_t size)
+{
+    snprintf(address, size, "192.0.2.%d:7000", i + 1);
+}
+
 /* Small limits, so that what they bound happens within a minute. */
 static void settings_for(int i, struct settings *s)
 {
@@ -52,12 +58,12 @@ static void settings_for(int i, struct settings *s)
     snprintf(s->dir, sizeof s->dir, "%s", nodes[i].dir);
     snprintf(s->cluster, sizeof s->cluster, "sim");
     s->id = (uint32_t)i + 1;
-    for (unsigned k = 0; k < sim.n; k++) {
+    s->join = nodes[i].joins;
+    s->n_members = s->join ? sim.n : sim.n - sim.n_late;
+    for (unsigned k = 0; k < s->n_members; k++) {
         s->members[k].id = k + 1;
-        snprintf(s->members[k].address, sizeof s->members[k].address,
-                 "192.0.2.%u:7000", k + 1); /* os.c takes the last byte for the node */
+        node_address_of((int)k, s->members[k].address, sizeof s->members[k].address);
     }
-    s->n_members = sim.n;
     s->heartbeat_ms = 50;
     s->election_ms = 500;
     s->max_transaction_bytes = 64u << 20;
@@ -259,6 +265,7 @@ void cluster_start(void)
         if (mkdir(nodes[i].dir, 0700) != 0) {
             broken("cannot make %s", nodes[i].dir);
         }
+        nodes[i].joins = nodes[i].is_outside = i >= sim.n - sim.n_late;
         node_up((int)i);
     }
 }

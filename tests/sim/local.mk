@@ -3,7 +3,7 @@
 EXTRA_PROGRAMS += tests/sim/sim
 tests_sim_sim_SOURCES = \
     tests/sim/ambush.c tests/sim/app.h tests/sim/check.c tests/sim/client.c \
-    tests/sim/cluster.c tests/sim/figure8.c tests/sim/guest.c tests/sim/main.c \
+    tests/sim/cluster.c tests/sim/figure8.c tests/sim/guest.c tests/sim/main.c tests/sim/members.c \
     tests/sim/net.c tests/sim/os.c tests/sim/plan.c tests/sim/raft.c \
     tests/sim/sched.c tests/sim/sim.h tests/sim/trail.c tests/sim/uv.c \
     tests/sim/vfs.c tests/sim/worker.c tests/sim/write.c \
@@ -40,6 +40,7 @@ check-sim: tests/sim/sim$(EXEEXT)
 	tests/sim/sim --scripts
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM)
 	tests/sim/sim --seeds $(SEEDS) --from $(FROM) --liveness --chaos 0
+	tests/sim/sim --seeds $$(($(SEEDS) / 5 + 1)) --from $(FROM) --members
 	tests/sim/sim --seeds $$(($(SEEDS) / 5 + 1)) --from $(FROM) --programs
 	tests/sim/sim --seeds $$(($(SEEDS) / 20 + 1)) --from $(FROM) --programs --liveness --chaos 0
 .PHONY: check-sim

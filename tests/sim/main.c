@@ -7,6 +7,7 @@
  *
  * --liveness adds the phase of liveness.c; --chaos SECONDS shortens the random faults before it.
  * --programs adds runners, and writes under their leases (programs.h).
+ * --members runs members.c in place of the random faults.
  *
  * A run of at least 40 seeds goes on until every kind of fault and of operation has happened,
  * and fails if 100 more seeds are not enough.
@@ -53,7 +54,7 @@ struct result
 static struct
 {
     uint64_t seeds, from, seed, nodes, jobs, chaos_s;
-    bool one, trace, liveness, programs, all_scripts;
+    bool one, trace, liveness, programs, members, all_scripts;
     const struct script *table;
     void (*script)(void);
 } want = {.seeds = 40, .from = 1, .jobs = PARALLEL, .chaos_s = CHAOS_S};
@@ -105,6 +106,8 @@ static void run_seed(void)
     }
     if (want.table != NULL) {
         script_run(want.table);
+    } else if (want.members) {
+        members_run();
     } else {
         run_chaos();
     }
@@ -137,7 +140,11 @@ static void run_child(uint64_t seed, int out)
     if (want.script != NULL) {
         sim.n = 5;
     } else if (want.table != NULL) {
-        sim.n = 3;
+        sim.n_late = want.table->n_late;
+        sim.n = 3 + sim.n_late;
+    } else if (want.members) {
+        sim.n_late = 2;
+        sim.n = 5;
     }
     prctl(PR_SET_NAME, "sim"); /* HELLO names the program, and its length decides how it is fragmented */
     signal(SIGINT, SIG_DFL);
@@ -225,6 +232,9 @@ static void print_replay(uint64_t seed)
     } else if (want.table != NULL) {
         printf("sim: FAILED; again: %s --script %s --seed %llu --trace\n", self, want.table->name,
                (unsigned long long)seed);
+    } else if (want.members) {
+        printf("sim: seed %llu FAILED; again: %s --members --seed %llu --trace\n", (unsigned long long)seed, self,
+               (unsigned long long)seed);
     } else {
         printf("sim: seed %llu FAILED; again: %s --seed %llu%s%s%s%s --trace\n",
                (unsigned long long)seed, self, (unsigned long long)seed,
@@ -307,6 +317,9 @@ static unsigned run_all(uint64_t from, uint64_t n, uint64_t again)
 
 static bool is_expected(int counter)
 {
+    if (want.members || counter < COUNT_CHAOS_FIRST) {
+        return want.members && counter < COUNT_CHAOS_FIRST;
+    }
     if (counter >= COUNT_LIVENESS_FIRST) {
         return want.liveness;
     }
@@ -380,7 +393,7 @@ static void parse(int argc, char **argv)
         {"jobs", 1, NULL, 'j'},  {"chaos", 1, NULL, 'c'},
         {"liveness", 0, NULL, 'l'}, {"programs", 0, NULL, 'p'},
         {"handover", 0, NULL, 'h'}, {"scripts", 0, NULL, 'A'},
-        {"script", 1, NULL, 'S'}, {0}};
+        {"script", 1, NULL, 'S'}, {"members", 0, NULL, 'm'}, {0}};
     int c;
 
     while ((c = getopt_long(argc, argv, "", options, NULL)) != -1) {
@@ -396,6 +409,7 @@ static void parse(int argc, char **argv)
             case 'c': want.chaos_s = strtoull(optarg, NULL, 10); break;
             case 'l': want.liveness = true; break;
             case 'p': want.programs = true; break;
+            case 'm': want.members = true; break;
             case 't': want.trace = true; break;
             case '8': want.script = figure8_run; break;
             case 'h': want.script = handover_run; break;

@@ -8,7 +8,8 @@
  * only later.
  *
  * transport.h's part that peers.c needs is here too: a peer link is a pair of
- * ends, once both sides have looked at the other's identity. */
+ * ends, once both sides have looked at the other's identity. A caller that is
+ * refused presents its record within the same attempt. */
 #include "daemon/raft/transport.h"
 
 #include <stdio.h>
@@ -394,7 +395,7 @@ struct handshake
     struct transport *t; /* of who connects */
     uint64_t identity;   /* of who connects, then of who answers */
     int to;
-    bool done;
+    bool is_probe, done;
     struct end *end; /* of who connects */
 };
 
@@ -432,13 +433,51 @@ static void connect_done(void *arg, uint64_t number)
     }
 }
 
+/* What `t` answers to the caller, as transport_connect.c and transport_accept.c arrive at it. */
+static int judge(const struct transport *t, const struct transport *caller)
+{
+    const struct hello hello = {.sender = caller->id, .identity = caller->identity};
+    uint8_t record[PRESENTED_BYTES];
+    int rc = t->hooks.check_identity(t->hooks.data, caller->id, caller->identity);
+
+    if (rc == FLO_OK || caller->hooks.knows_identity(caller->hooks.data, t->id, t->identity) != FLO_OK ||
+        !caller->hooks.present(caller->hooks.data, record)) {
+        return rc;
+    }
+    rc = t->hooks.presented(t->hooks.data, &hello, record);
+    rc = rc != FLO_OK ? rc : t->hooks.check_identity(t->hooks.data, caller->id, caller->identity);
+    sim.counters[COUNT_record_presented] += rc == FLO_OK;
+    return rc;
+}
+
+/* The message of a daemon that has ended came over an older stream, so only the guard judges it. */
+bool net_admits(int from, int to, uint64_t identity)
+{
+    const struct transport *t = nodes[to].node->transport;
+    const struct transport *caller = nodes[from].listens ? nodes[from].node->transport : NULL;
+
+    return caller == NULL || caller->identity != identity ||
+           (judge(t, caller) == FLO_OK &&
+            caller->hooks.knows_identity(caller->hooks.data, t->id, t->identity) != FLO_IDENTITY);
+}
+
+static void probe_done(void *arg, uint64_t identity)
+{
+    struct handshake *h = arg;
+
+    if (!h->done) {
+        h->req->identity = identity;
+        connect_failed(h, FLO_OK); /* without a channel */
+    }
+}
+
 /* At the node that listens. */
 static void connect_accept(void *arg, uint64_t number)
 {
     struct handshake *h = arg;
     struct transport *t = nodes[h->to].node->transport;
     struct end *theirs;
-    int rc = t->hooks.check_identity(t->hooks.data, h->t->id, h->identity);
+    int rc = judge(t, h->t);
 
     (void)number;
     if (!h->from->alive) {
@@ -446,6 +485,10 @@ static void connect_accept(void *arg, uint64_t number)
     }
     if (rc != FLO_OK) {
         at(h->from, 200, connect_failed, h, (uint64_t)rc);
+        return;
+    }
+    if (h->is_probe) {
+        at(h->from, 200, probe_done, h, t->identity);
         return;
     }
     net_pair(h->from, nodes[h->to].daemon, &h->end, &theirs);
@@ -483,6 +526,7 @@ int transport_connect(struct transport *t, struct transport_connect *req,
     h->from = t->loop->data;
     h->identity = t->identity;
     h->to = (int)id - 1;
+    h->is_probe = req->kind == HANDSHAKE_PROBE;
     at(h->from, rnd_between(100, 800), connect_try, h, 0);
     at(h->from, HANDSHAKE_US, connect_failed, h, FLO_TIMEOUT);
     return FLO_OK;

@@ -277,7 +277,8 @@ static void arrive(void *arg, uint64_t number)
     char label[40]; /* as transport.h has it */
 
     (void)number;
-    if (s->recv == NULL || s->closing || !nodes[f->to].node->raft_started) {
+    if (s->recv == NULL || s->closing || !nodes[f->to].node->raft_started ||
+        !net_admits(f->from, f->to, f->identity)) {
         return;
     }
     m.server_id = (raft_id)f->from + 1;

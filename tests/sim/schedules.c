@@ -254,6 +254,27 @@ const struct script scripts[] = {
       DO(C, side_write, SQLITE_OK), DO(A, side_look, ANY_RESULT), DO(C, side_write, SQLITE_OK),
       DO(A, side_look, ANY_RESULT), DO(A, side_write, ANY_RESULT)}},
 
+    /* ---- Changes of members that a node has missed ---- */
+    {"unknown-new-member",
+     {{KILL, 3}, {CHANGE, 4, MEMBER_ADD}, {CHANGE, 2, MEMBER_REMOVE}, WRITE(L), {KILL, 1}, {RESTART, 3}, {PASS, 0, 5000},
+      WRITE(C)},
+     .n_late = 1},
+    {"all-others-replaced",
+     {{KILL, 3}, {CHANGE, 4, MEMBER_ADD}, {CHANGE, 2, MEMBER_REMOVE}, {WIPE, 2}, {CHANGE, 2, MEMBER_ADD},
+      {CHANGE, 4, MEMBER_REMOVE}, {CHANGE, 5, MEMBER_ADD}, {CHANGE, 1, MEMBER_REMOVE}, {KILL, 1}, {KILL, 5}, {RESTART, 3},
+      {PASS, 0, 5000}, WRITE(C)},
+     .n_late = 2},
+    {"unheard-promotion",
+     {{STANDBY, 4}, {PASS, 0, 500}, {DEAFEN, 4, 400}, {CHANGE, 4, MEMBER_PROMOTE}, {KILL, 1}, {PASS, 0, 5000}, WRITE(A)},
+     .n_late = 1},
+    {"unheard-promotion-silent-leader",
+     {{STANDBY, 4}, {PASS, 0, 500}, {DEAFEN, 4, 400}, {CHANGE, 4, MEMBER_PROMOTE}, {CUT, 1}, {PASS, 0, 5000}, WRITE(A)},
+     .n_late = 1},
+    {"demotion-known-to-one",
+     {{CHANGE, 4, MEMBER_ADD}, {PASS, 0, 500}, {DEAFEN, 2, 300}, {DEAFEN, 3, 300}, {ORDER, 4, MEMBER_DEMOTE},
+      {PASS, 0, 200}, {KILL, 1}, {PASS, 0, 5000}, WRITE(A)},
+     .n_late = 1},
+
     /* ---- A COMMIT of two databases ---- */
     {"second-database-too-big",
      {DO(A, side_write, SQLITE_OK), DO(A, attach_side, SQLITE_OK), {LIMIT, 2, 100000}, BEGIN(A),

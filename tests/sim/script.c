@@ -14,7 +14,7 @@
 
 #define PATIENCE_US 60000000 /* for one step */
 #define PAUSE_US 1000        /* a paused process's events are put off by so much at a time */
-#define PARTIES CLIENT(4, 0)
+#define PARTIES CLIENT(SIM_NODES_MAX + 1, 0)
 
 static struct party
 {
@@ -234,6 +234,10 @@ static void take(const struct step *s)
         case EMPTY: empty_file(node, s->text); break;
         case LIMIT: nodes[node].node->settings.max_transaction_bytes = (uint64_t)s->value; break;
         case UNASKED: sim.unasked = (uint32_t)s->who; break;
+        case CHANGE: members_change((enum member_verb)s->value, node, false); break;
+        case STANDBY: members_change(MEMBER_ADD, node, true); break;
+        case ORDER: members_order((enum member_verb)s->value, node, false); break;
+        case WIPE: members_wipe(node); break;
         case DISTANCE: sim.distance_us = 1000 * (uint64_t)s->value; break;
         case PARCELS: sim.cut_early = 1000; break;
         case END: break;

@@ -34,6 +34,10 @@ enum verb {
     EMPTY,     /* its file `text` loses all content */
     LIMIT,     /* max-transaction is `value` bytes */
     UNASKED,   /* the leader does not ask it about its guests */
+    CHANGE,    /* run until the member_verb `value` is carried out on it */
+    STANDBY,   /* the same for adding it without a vote */
+    ORDER,     /* only give the order of a CHANGE */
+    WIPE,      /* it starts with an empty directory */
     DISTANCE,  /* `value` ms between any two nodes */
     PARCELS    /* each transaction that has the lock alone becomes a parcel */
 };
@@ -51,6 +55,7 @@ struct script
 {
     const char *name;
     struct step steps[40];
+    unsigned n_late; /* further nodes, which wait to be added */
 };
 extern const struct script scripts[];
 extern const unsigned n_scripts;

@@ -15,6 +15,7 @@
  *   rebuild.c  what each disk can rebuild    doom.c     a minority never returns
  *   swarm.h    what a seed has at all        side.c     a database that is dropped
  *   tokens.c   flotilla_committed()          script.h   schedules as tables
+ *   members.c  members change while one is away
  *
  * A "proc" is what would be a process: a daemon, or one application. All of
  * its events, coroutines, descriptors and files end with it, at any event, as
@@ -44,7 +45,11 @@
 
 /* What is counted; each must happen in a run over many seeds. */
 #define SIM_COUNTERS(X) \
-    SIM_CHAOS_COUNTERS(X) SIM_DOOM_COUNTERS(X) SIM_PROGRAM_COUNTERS(X) SIM_LIVENESS_COUNTERS(X)
+    SIM_MEMBER_COUNTERS(X) SIM_CHAOS_COUNTERS(X) SIM_DOOM_COUNTERS(X) SIM_PROGRAM_COUNTERS(X) SIM_LIVENESS_COUNTERS(X)
+#define SIM_MEMBER_COUNTERS(X)                                               \
+    X(member_added) X(member_promoted) X(member_demoted) X(member_removed)   \
+    X(member_wiped) X(change_unfinished) X(record_presented)                 \
+    X(elected_after_change)
 #define SIM_CHAOS_COUNTERS(X)                                                \
     X(message_dropped) X(message_duplicated) X(message_delayed)              \
     X(message_cut) X(stream_cut) X(stream_fragmented)                        \
@@ -94,6 +99,7 @@
     X(hung_beside_loop) X(slowed_write) X(slowed_message) X(sick_link_cut)   \
     X(sick_one_way) X(sick_link_spared) X(verdict_checked) X(named_disk)     \
     X(named_link)
+#define COUNT_CHAOS_FIRST COUNT_message_dropped
 #define COUNT_DOOM_FIRST COUNT_minority_destroyed
 #define COUNT_PROGRAM_FIRST COUNT_started_singleton
 #define COUNT_LIVENESS_FIRST COUNT_sick_leader
@@ -153,6 +159,7 @@ struct sim
 {
     uint64_t seed, now; /* now: microseconds */
     unsigned n;         /* nodes */
+    unsigned n_late;    /* the last of them, which do not found the cluster */
     bool trace;
     bool programs;      /* there are runners */
     uint64_t hash;      /* of all that happened */
@@ -184,11 +191,18 @@ struct sim_node
     bool listens;      /* the daemon has bound its port */
     bool unpowered;    /* since a power loss, until something starts there */
     bool destroyed;    /* nothing starts there again */
+    bool joins;        /* its directory was empty when the cluster existed already */
+    bool is_outside;   /* no member: its daemon runs, but it has no applications */
     bool slow_disk, full_disk;
     bool torn; /* a part of what its journal writes is there */
     struct proc *clients[SIM_CLIENTS];
 };
 extern struct sim_node nodes[SIM_NODES_MAX];
+
+static inline bool node_is_gone(unsigned i)
+{
+    return nodes[i].destroyed || nodes[i].is_outside;
+}
 
 #define count(what) (sim.counters[COUNT_##what]++)
 
@@ -289,6 +303,7 @@ void net_pair(struct proc *a, struct proc *b, struct end **ea,
 bool net_cut(int from, int to);
 void net_set_cut(int from, int to, bool cut);
 void net_mend(void);
+bool net_admits(int from, int to, uint64_t identity); /* a raft stream's handshake, at `to` */
 void net_delay(const struct proc *from, uint64_t us); /* its streams to other nodes */
 void net_reset(int a, int b); /* the streams between two nodes */
 void net_proc_died(struct proc *p, bool silently);
@@ -331,6 +346,7 @@ void vfs_init(void);
 void vfs_proc_died(struct proc *p);
 
 void cluster_start(void);
+void node_address_of(int i, char *address, size_t size);
 void node_up(int i);
 void node_kill(int i);       /* kill -9 of the daemon */
 void node_leave(int i);      /* SIGTERM */
@@ -357,6 +373,11 @@ void figure8_run(void);
 void handover_run(void);
 void script_hear(const char *line);   /* of the trace */
 int script_failure(const char *call); /* the error that the current proc's call shall return, or 0 */
+
+void members_run(void);
+void members_order(enum member_verb verb, int i, bool standby);  /* to the leader, once */
+void members_change(enum member_verb verb, int i, bool standby); /* runs until it is carried out */
+void members_wipe(int i);                                        /* it starts with an empty directory */
 
 void liveness_run(void);
 void clients_write_steadily(void);          /* starts them again, and sets sim.steady */

@@ -38,6 +38,11 @@ void swarm_draw(void)
     }
 }
 
+void swarm_forgo(enum trait trait)
+{
+    weights[trait] = 0;
+}
+
 bool swarm_has(enum trait trait)
 {
     return weights[trait] > 0 && !sim.healing;

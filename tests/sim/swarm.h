@@ -34,6 +34,7 @@ enum trait {
 };
 
 void swarm_draw(void); /* before that, and once healing has begun, a seed has no trait */
+void swarm_forgo(enum trait trait);
 bool swarm_has(enum trait trait);
 enum trait swarm_pick(enum trait first, enum trait last); /* NO_TRAIT: the seed has none of them */
 

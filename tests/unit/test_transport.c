@@ -483,6 +483,59 @@ static void acceptor_refuses_identity(void **state)
     assert_int_equal(connect_peer(1, a.address), FLO_OK);
 }
 
+static struct
+{
+    int knows_rc;
+    unsigned n_presented, n_refused;
+} meeting;
+
+static int knows_identity(void *data, uint32_t id, uint64_t identity)
+{
+    (void)data, (void)id, (void)identity;
+    return meeting.knows_rc;
+}
+
+static bool present(void *data, uint8_t record[PRESENTED_BYTES])
+{
+    (void)data;
+    memset(record, 'r', PRESENTED_BYTES);
+    return true;
+}
+
+static int presented(void *data, const struct hello *h, const uint8_t record[PRESENTED_BYTES])
+{
+    (void)data;
+    assert_int_equal(h->sender, 2);
+    assert_true(record[0] == 'r' && record[PRESENTED_BYTES - 1] == 'r');
+    meeting.n_presented++;
+    return FLO_OK;
+}
+
+static void refused(void *data, uint32_t id, int rc)
+{
+    (void)data, (void)id, (void)rc;
+    meeting.n_refused++;
+}
+
+/* A stranger at a member's address is shown no record, and its refusal says nothing about the caller. */
+static void only_a_member_is_shown_the_record_and_believed(void **state)
+{
+    (void)state;
+    a.identity_rc = FLO_IDENTITY;
+    a.t.hooks.presented = presented;
+    b.t.run = 1;
+    b.t.hooks.knows_identity = knows_identity;
+    b.t.hooks.present = present;
+    b.t.hooks.refused = refused;
+    meeting.knows_rc = FLO_IDENTITY;
+    assert_int_equal(connect_peer(1, a.address), FLO_IDENTITY);
+    assert_int_equal(meeting.n_presented + meeting.n_refused, 0);
+    meeting.knows_rc = FLO_OK;
+    assert_int_equal(connect_peer(1, a.address), FLO_IDENTITY);
+    assert_int_equal(meeting.n_presented, 1);
+    assert_int_equal(meeting.n_refused, 1);
+}
+
 /* The connector checks who answers, too; the acceptor sees it go away. */
 static void connector_refuses_identity(void **state)
 {
@@ -868,6 +921,7 @@ int main(void)
         TEST(wrong_node_number),
         TEST(wrong_cluster),
         TEST(acceptor_refuses_identity),
+        TEST(only_a_member_is_shown_the_record_and_believed),
         TEST(connector_refuses_identity),
         TEST(wrong_versions),
         TEST(next_version),
