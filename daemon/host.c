@@ -430,18 +430,14 @@ static void resolved(void *data, uint32_t id, const char *ip)
     members_resolved(n->members, id, ip);
 }
 
-static void found(void *data, uint32_t id, const char *address)
+static void found(void *data, uint32_t id, const char *address, bool has_moved)
 {
     const struct node *n = data;
 
+    if (has_moved) {
+        members_reached(n->members, id, address); /* raft's answers must find it too */
+    }
     members_found(n->members, id, address);
-}
-
-static void moved(void *data, uint32_t id, const char *address)
-{
-    const struct node *n = data;
-
-    members_reached(n->members, id, address);
 }
 
 static void refused(void *data, uint32_t id, int rc)
@@ -527,7 +523,6 @@ static int start_transport(struct node *n)
                                     .reached = reached,
                                     .resolved = resolved,
                                     .found = found,
-                                    .moved = moved,
                                     .refused = refused};
     int rc = transport_init(n->transport, n->loop, s->id, s->cluster, n->identity, node_address(n),
                             s->listen[0] != '\0' ? s->listen : node_address(n), &hooks);

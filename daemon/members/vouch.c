@@ -52,20 +52,17 @@ bool vouch_present(void *data, uint8_t record[PRESENTED_BYTES])
 {
     const struct node *n = data;
     const struct known_member *self = members_live(n->members, n->settings.id);
+    bool has_record = self != NULL && self->index > 0 && self->rec.identity == n->identity && !n->refusals.is_copy;
     struct buf out;
-    bool is_written;
 
-    if (self == NULL || self->index == 0 || self->rec.identity != n->identity || n->refusals.is_copy) {
-        return false;
-    }
     buf_init(&out, PRESENTED_BYTES);
-    is_written = buf_put_u64(&out, self->index) == FLO_OK && member_encode(&out, &self->rec) == FLO_OK;
-    if (is_written) {
+    has_record = has_record && buf_put_u64(&out, self->index) == FLO_OK && member_encode(&out, &self->rec) == FLO_OK;
+    if (has_record) {
         memset(record, 0, PRESENTED_BYTES);
         memcpy(record, out.data, out.len);
     }
     buf_close(&out);
-    return is_written;
+    return has_record;
 }
 
 /* A node that leads or has a leader learns of members from the log, and so is safe from a copy of its cluster. */

@@ -5,12 +5,9 @@
  * leads. So each node that has a ready leader sends that leader's record: on each new link, and to all
  * when the leader changes.
  *
- * That needs a leader, and a sender that the node knows. So a member that is refused presents its own record in the
- * handshake. A node that is out of touch believes it, unless it knows the log up to there or has a later record of
- * that number. A new directory has no record to present, and a removed node only an outdated one.
- *
- * Nobody vouches for a third node, which may not have the log yet: it could give the vote of its number's last
- * directory to a candidate that is behind. Loop thread only. */
+ * That needs a leader, and a sender that the node knows. So a member that is refused presents its own record, which
+ * a node that is out of touch believes if it is news. A new directory has no record, and a removed node only an old
+ * one. Nobody vouches for a node that may lack the log: it could elect a candidate that is behind. Loop thread only. */
 #ifndef FLOTILLA_VOUCH_H
 #define FLOTILLA_VOUCH_H
 

@@ -126,8 +126,7 @@ void guard_date_term(struct raft_guard *g, struct raft_message *message);
 
 /* ---- raft_guard_votes.c ---- */
 
-/* g->recv, but a member without a vote answers a candidate as a voter would. */
-void guard_recv(struct raft_guard *g, struct raft_message *message);
+void guard_recv(struct raft_guard *g, struct raft_message *message); /* in place of g->recv */
 void guard_forget_silent_leader(struct raft_guard *g);
 bool guard_is_early_demotion(const struct raft_guard *g, const struct raft_arrival *a);
 

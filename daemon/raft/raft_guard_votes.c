@@ -1,6 +1,4 @@
-/* Members that have not heard of the last change of the voters.
- *
- * G30: raft lets a node vote only if its own configuration says so, and a node without a vote never forgets
+/* G30: raft lets a node vote only if its own configuration says so, and a node without a vote never forgets
  * its leader. If the leader dies before a node has heard of its promotion, the others need that vote and never get
  * it. But only the candidate's configuration decides whose votes count (raft dissertation, section 4.1). So every node
  * in its own configuration votes. One that is not may be an empty directory under an old number.
@@ -26,25 +24,23 @@ static struct raft_server *find(const struct raft_configuration *c, raft_id id)
 
 static bool has_vote(const struct raft_configuration *c, raft_id id)
 {
-    const struct raft_server *server = find(c, id);
-
-    return server != NULL && server->role == RAFT_VOTER;
+    return find(c, id) != NULL && find(c, id)->role == RAFT_VOTER;
 }
 
 /* A request for a vote changes no configuration, so `self` stays valid. */
 void guard_recv(struct raft_guard *g, struct raft_message *message)
 {
     struct raft_server *self = message->type == RAFT_REQUEST_VOTE ? find(&g->raft->configuration, g->raft->id) : NULL;
-    int role;
 
-    if (self == NULL) {
+    if (self != NULL) {
+        int role = self->role;
+
+        self->role = RAFT_VOTER;
         g->recv(g->io, message);
-        return;
+        self->role = role;
+    } else {
+        g->recv(g->io, message);
     }
-    role = self->role;
-    self->role = RAFT_VOTER;
-    g->recv(g->io, message);
-    self->role = role;
 }
 
 void guard_forget_silent_leader(struct raft_guard *g)

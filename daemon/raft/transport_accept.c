@@ -28,8 +28,6 @@
 #define GUESTS_PER_S 2000 /* all clients of a node may come at once, and cost less */
 #define HTTP_READS_MAX 128 /* of the rest of a request, so that the answer gets through */
 
-_Static_assert(SECURE_PROOF_BYTES < PRESENTED_BYTES, "conn->bytes holds either");
-
 struct verdict
 {
     const char *reason; /* of a refusal; a literal, or NULL */
@@ -116,11 +114,6 @@ static void note_if_too_old(const struct conn *conn)
     }
 }
 
-static bool presents(const struct hello *h)
-{
-    return (h->kind == HANDSHAKE_RAFT || h->kind == HANDSHAKE_PEER) && (h->flags & HELLO_PRESENTS) != 0;
-}
-
 /* The one place where a connection becomes trusted. The hooks remember and log what they are
  * told, so they hear of it only after its certificate or key was checked. */
 static int judge(struct conn *conn, struct verdict *v)
@@ -158,7 +151,7 @@ static int judge(struct conn *conn, struct verdict *v)
     if (t->hooks.heard_of != NULL && !handshake_of_guest(h)) {
         t->hooks.heard_of(t->hooks.data, h);
     }
-    if (presents(h) && t->hooks.presented != NULL) {
+    if (conn->n_read == HELLO_BYTES + PRESENTED_BYTES && t->hooks.presented != NULL) {
         rc = t->hooks.presented(t->hooks.data, h, conn->bytes + HELLO_BYTES);
     }
     rc = rc != FLO_OK ? rc : t->hooks.check_identity(t->hooks.data, h->sender, h->identity);
@@ -388,7 +381,8 @@ static void hello_is_there(struct conn *conn)
     if (!handshake_decode_hello(conn->bytes, &conn->hello)) {
         log_garbage(conn);
         conn_finish(conn, FLO_PROTOCOL);
-    } else if (presents(&conn->hello) && conn->n_read == HELLO_BYTES) {
+    } else if (!handshake_of_guest(&conn->hello) && (conn->hello.flags & HELLO_PRESENTS) != 0 &&
+               conn->n_read == HELLO_BYTES) {
         conn_read(conn, HELLO_BYTES + PRESENTED_BYTES, hello_is_there);
     } else if (conn->hello.kind != HANDSHAKE_SECURE_GUEST && is_of_other_user(conn) &&
                (c == NULL || !c->tls_only)) {

@@ -30,8 +30,8 @@ static void conclude(struct conn *conn)
     const struct transport_hooks *hooks = &conn->impl->t->hooks;
     const struct callback *c = &conn->callback;
 
-    if (c->has_moved && !c->has_met_another && hooks->moved != NULL) { /* raft's answers must find it too */
-        hooks->moved(hooks->data, conn->hello.sender, c->addresses[KNOWN_ADDRESSES]);
+    if (c->has_moved && !c->has_met_another && hooks->found != NULL) {
+        hooks->found(hooks->data, conn->hello.sender, c->addresses[KNOWN_ADDRESSES], true);
     }
     if (!conn_needs_callback(conn) || (c->is_found && !c->has_met_another)) {
         let_in(conn);
@@ -47,7 +47,7 @@ static void found(struct conn *conn, unsigned call)
     conn->callback.is_found = true;
     conn->callback.has_moved |= call == KNOWN_ADDRESSES;
     if (hooks->found != NULL) {
-        hooks->found(hooks->data, conn->hello.sender, conn->callback.addresses[call]);
+        hooks->found(hooks->data, conn->hello.sender, conn->callback.addresses[call], false);
     }
     if (call == 0) {
         let_in(conn);

@@ -68,7 +68,6 @@ static int judge_answer(struct conn *conn)
 {
     const struct transport *t = conn->impl->t;
     struct answer a;
-    bool is_disowned;
     int rc;
 
     if (!handshake_decode_answer(conn->bytes, &a)) {
@@ -81,9 +80,8 @@ static int judge_answer(struct conn *conn)
     if (is_question(conn)) {
         return rc;
     }
-    is_disowned = rc == FLO_IDENTITY && know_answerer(conn, &a) != FLO_IDENTITY; /* a stranger cannot tell */
-    if ((is_disowned || rc == FLO_DUPLICATE || rc == FLO_NOTFOUND || a.version < HANDSHAKE_OLDEST) &&
-        t->hooks.refused != NULL) {
+    if (((rc == FLO_IDENTITY && know_answerer(conn, &a) != FLO_IDENTITY) /* a stranger cannot tell */ ||
+         rc == FLO_DUPLICATE || rc == FLO_NOTFOUND || a.version < HANDSHAKE_OLDEST) && t->hooks.refused != NULL) {
         t->hooks.refused(t->hooks.data, conn->peer, rc);
     }
     if (rc == FLO_VERSION) {
@@ -123,7 +121,18 @@ static void tell_resolved(const struct conn *conn)
     }
 }
 
-static void dial_again(struct conn *conn);
+static int conn_dial(struct conn *conn);
+
+static void dial_again(struct conn *conn)
+{
+    int rc;
+
+    conn_close_channel(conn);
+    rc = conn_dial(conn);
+    if (rc != FLO_OK) {
+        conn_finish(conn, rc);
+    }
+}
 
 static void answer_is_there(struct conn *conn)
 {
@@ -290,17 +299,6 @@ static int conn_dial(struct conn *conn)
                    : FLO_IO;
     }
     return conn_look_up(conn, host, port);
-}
-
-static void dial_again(struct conn *conn)
-{
-    int rc;
-
-    conn_close_channel(conn);
-    rc = conn_dial(conn);
-    if (rc != FLO_OK) {
-        conn_finish(conn, rc);
-    }
 }
 
 /* One that ends the connection without a word of TLS has no certificate: it is a node that is

@@ -101,7 +101,7 @@ struct conn
     uv_timer_t deadline;
     size_t n_read, n_wanted;
     void (*complete)(struct conn *conn); /* called when so much has come */
-    uint8_t bytes[HELLO_BYTES + PRESENTED_BYTES]; /* or a guest's proof, and one byte */
+    uint8_t bytes[HELLO_BYTES + SECURE_PROOF_BYTES + PRESENTED_BYTES]; /* a hello, and either of these */
     char address[ADDRESS_MAX + 1]; /* of the other side; incoming: without a port */
     /* incoming only */
     struct fair_seat seat;
