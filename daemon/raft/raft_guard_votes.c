@@ -7,7 +7,7 @@
  * refuses them because its log is longer, and does not stand itself. So a voter stores the entry that takes its vote
  * only once that is committed, for which it is not needed.
  *
- * Tests: the simulation's scripts unheard-promotion and demotion-known-to-one. */
+ * Tests: the simulation's scripts unheard-promotion* and demotion-known-to-one. */
 #include "core/error.h"
 #include "daemon/journal/configuration.h"
 #include "daemon/raft/raft_guard_impl.h"

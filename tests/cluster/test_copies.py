@@ -200,7 +200,8 @@ class TestWithDaemon(OwnCluster):
         wait_for("the log to have the address", lambda: addresses_known_to(moved) == addresses_known_to(one) == ports, 30)
         insert(moved, 2)
         one.kill()
-        start(three)
+        moved.kill()  # as the leader, it would send its address
+        start(moved, three)
         insert(three, 3)
         self.wait_rows([1, 2, 3], [moved, three])
 

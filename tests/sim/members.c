@@ -192,9 +192,35 @@ static bool draw_change(int away, struct drawn_change *c)
         c->verb = MEMBER_PROMOTE;
         return c->node != away;
     }
-    c->verb = role == RAFT_VOTER && chance(400) ? MEMBER_DEMOTE : MEMBER_REMOVE;
+    c->verb = role == RAFT_VOTER && chance(600) ? MEMBER_DEMOTE : MEMBER_REMOVE;
     voters &= ~bit(c->node);
     return c->node != leader && __builtin_popcount(voters) >= 2 && is_majority(~bit(away), voters);
+}
+
+static void wipe_if_used(int i)
+{
+    if (raft_last_index(&nodes[i].node->raft) > 0) {
+        count(member_wiped);
+        members_wipe(i);
+    }
+}
+
+/* So that the absent node knows none of the voters that will be left. */
+static void replace_followers(int away)
+{
+    int leader = some_leader();
+    node_set old = raft_voters(&nodes[leader].node->raft.configuration) & ~bit(leader) & ~bit(away);
+
+    for (int i = 0; i < (int)sim.n; i++) {
+        for (int k = 0; k < (int)sim.n && (old & bit(i)) != 0; k++) {
+            if (k != away && voters_role(nodes[some_leader()].node, (uint32_t)k + 1) < 0) {
+                wipe_if_used(k);
+                members_change(MEMBER_ADD, k, false);
+                members_change(MEMBER_REMOVE, i, false);
+                break;
+            }
+        }
+    }
 }
 
 static struct drawn_change next_change(int away)
@@ -206,9 +232,8 @@ static struct drawn_change next_change(int away)
             broken("no change of members is possible");
         }
     }
-    if (c.verb == MEMBER_ADD && raft_last_index(&nodes[c.node].node->raft) > 0) {
-        count(member_wiped);
-        members_wipe(c.node);
+    if (c.verb == MEMBER_ADD) {
+        wipe_if_used(c.node);
     }
     sim.counters[COUNT_member_added] += c.verb == MEMBER_ADD;
     sim.counters[COUNT_member_promoted] += c.verb == MEMBER_PROMOTE;
@@ -270,9 +295,13 @@ static int send_away(int leader)
 static void run_round(void)
 {
     int away = send_away(await_leader());
+    bool replaces = chance(350);
     int leader;
 
-    for (uint64_t left = rnd_below(4); left > 0; left--) {
+    if (replaces) {
+        replace_followers(away);
+    }
+    for (uint64_t left = replaces ? 0 : rnd_below(4); left > 0; left--) {
         struct drawn_change c = next_change(away);
 
         members_change(c.verb, c.node, c.standby);
@@ -281,7 +310,7 @@ static void run_round(void)
             run_until(sim.now + 1000000);
         }
     }
-    leader = chance(700) ? leave_unfinished(next_change(away)) : some_leader();
+    leader = chance(replaces ? 200 : 800) ? leave_unfinished(next_change(away)) : some_leader();
     node_kill(leader);
     deaf = 0;
     net_mend();
