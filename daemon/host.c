@@ -29,6 +29,7 @@
 #include "daemon/members/proposal.h"
 #include "daemon/members/rollback.h"
 #include "daemon/members/standing.h"
+#include "daemon/members/vouch.h"
 #include "daemon/writers/lease.h"
 #include "daemon/clients/session.h"
 #include "daemon/db/backup.h"
@@ -431,10 +432,13 @@ static void resolved(void *data, uint32_t id, const char *ip)
     members_resolved(n->members, id, ip);
 }
 
-static void found(void *data, uint32_t id, const char *address)
+static void found(void *data, uint32_t id, const char *address, bool has_moved)
 {
     const struct node *n = data;
 
+    if (has_moved) {
+        members_reached(n->members, id, address); /* raft's answers must find it too */
+    }
     members_found(n->members, id, address);
 }
 
@@ -509,6 +513,8 @@ static int start_transport(struct node *n)
                                     .check_identity = check_identity,
                                     .knows_identity = knows_identity,
                                     .heard_of = heard_of,
+                                    .present = vouch_present,
+                                    .presented = vouch_presented,
                                     .has_met = has_met,
                                     .are_relocated = are_relocated,
                                     .peer_accepted = peer_accepted,

@@ -151,7 +151,10 @@ static int judge(struct conn *conn, struct verdict *v)
     if (t->hooks.heard_of != NULL && !handshake_of_guest(h)) {
         t->hooks.heard_of(t->hooks.data, h);
     }
-    rc = t->hooks.check_identity(t->hooks.data, h->sender, h->identity);
+    if (conn->n_read == HELLO_BYTES + PRESENTED_BYTES && t->hooks.presented != NULL) {
+        rc = t->hooks.presented(t->hooks.data, h, conn->bytes + HELLO_BYTES);
+    }
+    rc = rc != FLO_OK ? rc : t->hooks.check_identity(t->hooks.data, h->sender, h->identity);
     if (rc == FLO_OK && handshake_of_guest(h)) {
         rc = t->hooks.check_guest(t->hooks.data, h->sender);
     }
@@ -378,6 +381,9 @@ static void hello_is_there(struct conn *conn)
     if (!handshake_decode_hello(conn->bytes, &conn->hello)) {
         log_garbage(conn);
         conn_finish(conn, FLO_PROTOCOL);
+    } else if (!handshake_of_guest(&conn->hello) && (conn->hello.flags & HELLO_PRESENTS) != 0 &&
+               conn->n_read == HELLO_BYTES) {
+        conn_read(conn, HELLO_BYTES + PRESENTED_BYTES, hello_is_there);
     } else if (conn->hello.kind != HANDSHAKE_SECURE_GUEST && is_of_other_user(conn) &&
                (c == NULL || !c->tls_only)) {
         conn_find_user(conn, judge_and_answer);
