@@ -506,6 +506,9 @@ void replica_view_close(struct replica_view *v);
  * written, it fails until replica_write_again: also if the replica is opened anew meanwhile. */
 int replica_sync(struct replica *r);
 
+/* The same for files that another process has open. Returns the position that is on the disk now; txid 0: none. */
+struct position replica_sync_held(const char *dir, const char *name);
+
 /* Owner: does it? FLO_OK, or why. */
 int replica_lost(const struct replica *r);
 

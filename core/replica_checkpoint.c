@@ -22,6 +22,7 @@
 
 #include "core/buf.h"
 #include "core/error.h"
+#include "core/fileio.h"
 #include "core/replica_impl.h"
 #include "core/tripwire.h"
 #include "core/wal.h"
@@ -64,6 +65,29 @@ int replica_sync(struct replica *r)
         rc = sync_file(im, im->ckpt_walf);
     }
     return rc == FLO_OK ? replica_sync_position(im) : rc;
+}
+
+/* The position is read first, so whatever the holder does meanwhile only adds to it. */
+struct position replica_sync_held(const char *dir, const char *name)
+{
+    char path[DB_PATH_BYTES], wal[DB_PATH_BYTES], pos[DB_PATH_BYTES];
+    struct posfile_view v = {0};
+    struct position synced = {0};
+    struct pos_slot s;
+
+    db_path(path, dir, name, "");
+    db_path(wal, dir, name, "-wal");
+    db_path(pos, dir, name, "-pos");
+    posfile_view_update(&v, path);
+    if (posfile_view_position(&v, &s) && posfile_stamp(&v.file) == replica_stamp_of(path) && sync_name(wal) == FLO_OK) {
+        if (sync_path(wal) != FLO_OK || sync_path(pos) != FLO_OK) {
+            posfile_note_lost(pos, FLO_IO);
+        } else if (posfile_lost(&v.file) == FLO_OK) {
+            synced = (struct position){s.txid, s.checksum};
+        }
+    }
+    posfile_view_close(&v);
+    return synced;
 }
 
 /* A checkpoint by somebody else may have left out the sync. */

@@ -272,7 +272,7 @@ static void sync_look(struct upkeep_sync *s)
     }
     row = catalog_find(n->catalog, s->name);
     db = row != NULL ? row->db : NULL;
-    if (gone(s, db) || s->txid == 0 || db_is_durable_part(db) || has_no_use_for_log(db)) {
+    if (gone(s, db) || s->txid <= db->held_txid || db_is_durable_part(db) || has_no_use_for_log(db)) {
         s->state = SYNC_DONE;
         return;
     }

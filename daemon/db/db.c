@@ -203,6 +203,7 @@ static bool is_being_overwritten(const struct db *db)
 static void open_run(struct job *job)
 {
     struct db_job *j = (struct db_job *)job;
+    const struct node *n = j->db->node;
 
     j->is_gone = j->had_files && db_file_is_gone(j->db);
     j->db->modified_ms = db_files_modified_ms(j->db);
@@ -211,6 +212,10 @@ static void open_run(struct job *job)
         j->rc = FLO_BUSY;
     } else {
         j->rc = db_open_finished(j->db, j);
+    }
+    if (j->rc == FLO_BUSY && j->unfinished == NULL && j->awaits_sync &&
+        replica_created(n->settings.dir, j->db->name, n->identity) == j->db->created) {
+        j->identity = replica_sync_held(n->settings.dir, j->db->name);
     }
 }
 
@@ -293,6 +298,7 @@ static void open_done(struct job *job)
     snprintf(db->open_error, sizeof db->open_error, "%s",
              rc == FLO_OK || rc == FLO_BUSY || rc == FLO_EXISTS ? "" : db->replica.errmsg);
     db_done(db, db->owner == DB_FOR_REOPEN ? DB_FOR_REOPEN : DB_FOR_OPEN);
+    db_held_synced(db, j->identity);
     free(j);
     if (db->dropped || db->node->closing) {
         return;
@@ -354,6 +360,7 @@ static struct db_job *open_job(struct db *db, void (*run)(struct job *))
     j->is_unwritten = j->replayed && db->fsm.txid == 0;
     j->has_source = !db_lacks_content(db) && !db_is_only_copy(db);
     j->strayed = db_has_strayed(db);
+    j->awaits_sync = db->node->upkeep->snapshot_waiting || (db->row != NULL && db->row->pages != PAGES_HERE);
     return j;
 }
 

@@ -174,6 +174,7 @@ struct db
     struct log_place waived; /* the leader of that term needs no pages of it up to that index */
     struct log_place drop;   /* the DROP that this node has proposed as leader */
     uint64_t sync_at, lost_since, needed_until, unopened_since; /* uv_now() */
+    uint64_t held_txid;    /* OPENING: a client has the files, and they are on the disk up to there */
     uint64_t blocks_since; /* see db_blocks_commits; 0: it does not */
     bool is_unopenable; /* db_cannot_open has lasted */
 

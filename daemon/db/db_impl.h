@@ -34,6 +34,7 @@ struct db_job
     bool repeats;  /* open, remove: db_repeats_log */
     bool is_wanted;  /* open: as in struct db */
     bool is_unwritten; /* open: the cluster has no transaction of it */
+    bool awaits_sync; /* open: a manifest or the gate waits for these files to be on the disk */
     bool has_source; /* open: other nodes have its content */
     bool had_files, is_gone; /* open: db_had_files, and db_file_is_gone */
     bool begins_wal; /* apply: upkeep_begins_wal */

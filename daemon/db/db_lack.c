@@ -6,6 +6,7 @@
 #include "daemon/db/log_tail.h"
 #include "daemon/db/parcels.h"
 #include "daemon/db/resync.h"
+#include "daemon/db/upkeep.h"
 #include "daemon/members/voters.h"
 #include "daemon/raft/raft_guard.h"
 
@@ -40,6 +41,16 @@ void db_synced(struct db *db, uint64_t txid)
     if (!parcels_are_awaited(db, txid)) {
         db->keeps_log = false;
         catalog_set_pages(db->node->catalog, row, PAGES_HERE);
+    }
+}
+
+void db_held_synced(struct db *db, struct position at)
+{
+    bool fits = at.txid != 0 && (at.txid != db->fsm.txid || at.checksum == db->fsm.checksum) && !db_has_strayed(db);
+
+    db->held_txid = fits ? at.txid : 0;
+    if (fits) {
+        db_synced(db, at.txid);
     }
 }
 
@@ -203,7 +214,11 @@ static bool is_only_source(const struct db *db)
 
 static void look_whether_it_blocks(struct db *db)
 {
-    if (db->state != DB_IS_OPENING || !voters_await_pages(db->node) || !is_only_source(db)) {
+    const struct node *n = db->node;
+    bool is_needed_here = db->row != NULL && (db->row->pages == PAGES_LACKING ||
+                          (n->lack.n_databases > 0 && n->upkeep->snapshot_waiting && db->held_txid < db->fsm.txid));
+
+    if (db->state != DB_IS_OPENING || !voters_await_pages(n) || !(is_needed_here || is_only_source(db))) {
         db->blocks_since = 0;
     } else if (db->blocks_since == 0) {
         db->blocks_since = now(db);

@@ -19,6 +19,10 @@ void db_lack(struct db *db);
 /* The replica is on the disk up to txid. */
 void db_synced(struct db *db, uint64_t txid);
 
+/* An attempt to open the files has ended. If a client has them, they were synced at this position; else txid is 0.
+ * That client may be waiting for a commit, and so for this node: the node must count without getting the files. */
+void db_held_synced(struct db *db, struct position at);
+
 /* At each tick: sync what has caught up, and open what other nodes need. */
 void dbs_lack_tick(struct node *n);
 
@@ -26,7 +30,7 @@ void dbs_lack_tick(struct node *n);
 bool db_must_be_open(const struct db *db);
 
 /* True if for some time nothing can be committed until this node has opened the database: the only majority
- * includes a node that needs its pages. */
+ * includes a node that needs its pages, which may be this one. */
 bool db_blocks_commits(const struct db *db);
 
 /* On the leader: true if a follower would wait in vain for the database's pages. */

@@ -209,6 +209,18 @@ class TestSources(DurableTest):
         self.destroy(self.one)
         self.assert_go_on(self.two, self.three)
 
+    def test_a_paused_guest_whose_files_are_current_does_not_keep_its_node_from_counting(self):
+        self.leave_behind(self.three)
+        app = self.client(self.three, timeout=30.0)
+        app.sql("BEGIN IMMEDIATE")
+        app.kill(signal.SIGSTOP)
+        self.two.kill()
+        self.three.start(wait=False)
+        self.write(self.one, SMALL, database="other")
+        self.assertIn("manifest_restored", self.three.log())
+        app.kill()
+        self.assert_go_on(self.one, self.three)
+
     def test_a_node_whose_adoption_was_interrupted(self):
         made = sqlite3.connect(self.cluster.base / "big.db")
         made.execute("CREATE TABLE t AS SELECT randomblob(20000000)")

@@ -110,6 +110,32 @@ class TestHeld(FaultTest):
         self.revive()
         self.cluster.assert_same_bytes(self, self.database)
 
+    def test_its_node_comes_to_count_while_it_has_the_files(self):
+        """The daemon returns to a manifest, which has moved this database too."""
+        self.make_table()
+        leader = self.cluster.leader()
+        node, lost = self.others(leader)
+        self.cluster.wait_converged(self.database)
+        node.kill()
+        self.client(leader).sql(INSERT)
+        other = self.client(leader, "other", timeout=30)
+        other.sql("CREATE TABLE large AS SELECT 0 AS v")
+        other.call("transactions", "main", ["UPDATE large SET v = randomblob(200000)"], 70)
+        p = self.program(node, STATIC)
+        p.do(f"BEGIN; {INSERT}")
+        lost.kill()
+        p.send("COMMIT")
+        self.assertFalse(p.has_answer(0.3))
+        restored = node.log().count("manifest_restored")
+        node.start(wait=False)
+        p.receive()
+        other.sql("UPDATE large SET v = 0")
+        self.assertIn("event=resync_finished db=other", node.log())
+        self.assertGreater(node.log().count("manifest_restored"), restored)
+        self.revive()
+        self.wait_rows(node, 2)
+        self.cluster.assert_same_bytes(self, self.database)
+
     def test_it_is_held_when_the_daemon_dies_or_restarts_meanwhile(self):
         self.make_table()
         rows = 0
