@@ -580,6 +580,7 @@ static int open_log(struct node *n)
                           bootstrap_at_once(s) ? &conf : NULL, fsm_covers);
         n->recent_from = recent_from(&n->backend->content);
         n->log_format = newest_format(&n->backend->content);
+        upkeep_log_found(n->upkeep, &n->backend->content);
     }
     raft_configuration_close(&conf);
     if (rc == FLO_OK) {

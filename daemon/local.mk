@@ -128,7 +128,7 @@ daemon_libdaemon_a_SOURCES = \
     daemon/db/db_damage.c daemon/db/db_damage.h \
     daemon/db/scrub.c daemon/db/scrub.h daemon/db/upkeep.c daemon/db/upkeep.h \
     daemon/db/disk_space.c daemon/db/upkeep_impl.h daemon/db/compaction.c \
-    daemon/db/checkpoint.c \
+    daemon/db/checkpoint.c daemon/db/log_reach.c daemon/db/log_reach.h \
     daemon/db/schema_check.c daemon/db/schema_check.h \
     daemon/history/aging.c daemon/history/aging.h \
     daemon/history/archive_probe.c daemon/history/archive_probe.h \

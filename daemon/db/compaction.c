@@ -1,7 +1,7 @@
 /* raft's log: when it is compacted, and what must be durable before.
  *
  *  - when its entries since the last snapshot are many bytes, raft's threshold
- *    is set to 1, so that it takes a snapshot with the next one
+ *    is set to 1, so that it takes a snapshot with the next one. log_reach.h says which entries stay
  *  - raft's snapshot is a manifest (fsm.c): each replica applies up to what it
  *    says, is fsync'd in the background, and only then raft may write it and
  *    drop entries (raft_guard_snapshot_go)
@@ -34,6 +34,7 @@
 #include "daemon/raft/raft_guard.h"
 
 #define MANIFEST_ROW_BYTES 128 /* about */
+#define TRIM_MS 1000
 
 /* ---- Log compaction ---------------------------------------------------------- */
 
@@ -43,25 +44,30 @@ static uint64_t snapshot_bytes(const struct upkeep *u)
     return u->node->settings.snapshot_bytes / (u->disk_low ? 8 : 1);
 }
 
-/* How many of the newest entries stay in the log: half of snapshot_bytes, so
- * that a follower that is a little behind needs no resync. One that was sent the last
- * manifest gets twice that: its resync delays the entries behind it, and if
- * they were gone by then, each resync would cause the next. */
-static unsigned trailing(const struct upkeep *u)
+/* Each node judges by the members' own reports, because any may be the next leader. One that has not reported
+ * yet may lack everything. One that is away and needs a manifest already has no use for the log. */
+static uint64_t shared_index(const struct node *n)
 {
-    uint64_t room = snapshot_bytes(u) / (raft_guard_has_sent_snapshot(u->node->guard) ? 1 : 2);
-    uint64_t known = u->n_entries < ENTRY_SIZES ? u->n_entries : ENTRY_SIZES;
-    unsigned n = 0;
+    uint64_t least = UINT64_MAX;
 
-    while (n < known) {
-        uint64_t size = u->sizes[(u->n_entries - 1 - n) % ENTRY_SIZES];
-        if (n >= TRAILING_MIN && size > room) {
-            break;
+    for (const struct peer *p = n->peers->list; p < n->peers->list + n->peers->n; p++) {
+        bool is_too_late = p->link == NULL && p->index != 0 && p->index < n->raft.trail.offset;
+        int role = voters_role(n, p->id);
+
+        if ((role == RAFT_VOTER || role == RAFT_STANDBY) && !is_too_late && p->index < least) {
+            least = p->index;
         }
-        room -= size < room ? size : room;
-        n++;
     }
-    return n > TRAILING_MIN ? n : TRAILING_MIN;
+    return least;
+}
+
+/* The journal has the same entries, and must not use up the disk for a member's sake. */
+static struct log_wish wish(const struct upkeep *u)
+{
+    uint64_t extra = log_reach_extra(snapshot_bytes(u)), disk = upkeep_spare_bytes(u) / 2;
+
+    return (struct log_wish){u->node->raft.trail.offset + 1, shared_index(u->node), snapshot_bytes(u) / 2,
+                             extra < disk ? extra : disk};
 }
 
 static void set_threshold(struct upkeep *u, unsigned threshold)
@@ -141,15 +147,18 @@ void upkeep_log_tick(struct upkeep *u)
 {
     struct node *n = u->node;
     size_t n_dbs = n->catalog->rows.n > CATALOG_LISTED ? n->catalog->rows.n : 0;
+    uint64_t step = snapshot_bytes(u) + n_dbs * MANIFEST_ROW_BYTES, spare; /* a manifest names every database */
+    unsigned trailing = log_reach_trailing(&u->reach, wish(u), &spare);
+    bool gives_back = spare >= 2 * step && u->bytes_since_snapshot > 0; /* what it kept for a member */
+    bool due = u->bytes_since_snapshot >= step || gives_back;
 
-    /* A manifest names every database. So with more of them it is written less often. */
-    bool due = u->bytes_since_snapshot >= snapshot_bytes(u) + n_dbs * MANIFEST_ROW_BYTES ||
-               u->entries_since_snapshot >= ENTRY_SIZES + n_dbs;
-
+    if (gives_back) {
+        n->catalog->trim_at = now(n) + TRIM_MS;
+    }
     /* raft reads the trailing count when a snapshot begins and once more when
      * it is written: it must not change in between. */
-    if (due && u->threshold != 1 && !raft_guard_taking_snapshot(n->guard)) {
-        u->trailing = trailing(u);
+    if (due && !raft_guard_taking_snapshot(n->guard)) {
+        u->trailing = trailing > TRAILING_MIN ? trailing : TRAILING_MIN;
         raft_set_snapshot_trailing(&n->raft, u->trailing);
         set_threshold(u, 1);
     } else if (!due) {
@@ -157,14 +166,18 @@ void upkeep_log_tick(struct upkeep *u)
     }
 }
 
+void upkeep_log_found(struct upkeep *u, const struct journal_content *log)
+{
+    for (size_t i = 0; i < log->n && log->snapshot != NULL && log->first + i <= log->snapshot->index; i++) {
+        log_reach_note(&u->reach, snapshot_bytes(u), log->first + i, log->entries[i].buf.len);
+    }
+}
+
 void upkeep_entry(struct upkeep *u, size_t bytes)
 {
-    u->sizes[u->n_entries % ENTRY_SIZES] =
-        bytes < UINT32_MAX ? (uint32_t)bytes : UINT32_MAX;
-    u->n_entries++;
-    u->bytes_since_snapshot += bytes;
+    log_reach_note(&u->reach, snapshot_bytes(u), u->node->raft.last_applied + 1, bytes);
+    u->bytes_since_snapshot += bytes + LOG_ENTRY_OVERHEAD;
     upkeep_wrote(u, bytes);
-    u->entries_since_snapshot++;
     judge_log(u);
     upkeep_log_tick(u);
 }
@@ -172,7 +185,6 @@ void upkeep_entry(struct upkeep *u, size_t bytes)
 void upkeep_snapshot_taken(struct upkeep *u)
 {
     u->bytes_since_snapshot = 0;
-    u->entries_since_snapshot = 0;
     judge_log(u);
     set_threshold(u, UINT_MAX);
 }

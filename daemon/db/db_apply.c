@@ -544,12 +544,15 @@ static void append_pending(struct db *db, const struct record *rec, const void *
     }
 }
 
-/* The next majority may depend on what this node was counted for. That is no more than its log holds. */
+/* The next majority may depend on what this node was counted for. That is no more than its log holds. And a node
+ * that was away gets another's whole log faster than it can apply it, so only a client's delay has the lower bound. */
 static bool has_room_for(const struct db *db, size_t bytes)
 {
     struct node *n = db->node;
+    const struct settings *s = &n->settings;
+    uint64_t log_bytes = db->owner != DB_FOR_WRITER ? 2 * s->snapshot_bytes + log_reach_extra(s->snapshot_bytes) : 0;
 
-    return db->pending_bytes + bytes <= n->settings.replica_queue_bytes + settings_logged_max(&n->settings) ||
+    return db->pending_bytes + bytes <= s->replica_queue_bytes + settings_logged_max(s) + log_bytes ||
            raft_last_applied(&n->raft) < n->gate->counted_index;
 }
 

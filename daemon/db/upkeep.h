@@ -9,7 +9,9 @@
 #include <uv.h>
 
 #include "daemon/base/worker.h"
+#include "daemon/db/log_reach.h"
 
+struct journal_content;
 struct node;
 struct db;
 struct upkeep_sync;
@@ -21,8 +23,7 @@ struct upkeep_wal_note;
 #define CHECKPOINT_RETRY_MS 1000
 #define DISK_CHECK_MS 1000
 #define DISK_CHECK_NEAR_MS 100 /* below four times min_free */
-#define ENTRY_SIZES 8192 /* also: entries between snapshots at most */
-#define TRAILING_MIN 4   /* entries that stay in the log, however large */
+#define TRAILING_MIN 4 /* entries that stay in the log, however large */
 #define LOG_FULL_SNAPSHOTS 16 /* times snapshot_bytes; see compaction.c */
 
 struct upkeep
@@ -40,10 +41,8 @@ struct upkeep
     uint64_t bytes_at_look;    /* as it was when the job was posted */
     bool disk_low;
     bool disk_tight; /* less than half of min_free, or so it must be assumed */
-    /* log compaction follows bytes: sizes of the newest entries */
-    uint32_t sizes[ENTRY_SIZES];
-    uint64_t n_entries; /* since start */
-    uint64_t bytes_since_snapshot, entries_since_snapshot;
+    struct log_reach reach;
+    uint64_t bytes_since_snapshot; /* with LOG_ENTRY_OVERHEAD for each entry */
     bool log_full;
     unsigned threshold; /* as raft was told; 0: not yet */
     unsigned trailing;  /* the same */
@@ -91,6 +90,9 @@ void upkeep_wrote(struct upkeep *u, size_t bytes);
 
 /* Free what it owns; after the background worker was closed. */
 void upkeep_close(struct upkeep *u);
+
+/* Before raft_start: the entries up to the manifest are not applied again, but they take memory. */
+void upkeep_log_found(struct upkeep *u, const struct journal_content *log);
 
 /* fsm.c applied an entry of this many bytes. */
 void upkeep_entry(struct upkeep *u, size_t bytes);

@@ -27,7 +27,7 @@ static void bound_bytes(struct raft_append_entries *p)
     size_t bytes = 0;
     unsigned n = 0;
 
-    while (n < p->n_entries && bytes < INFLIGHT_MESSAGE_BYTES) {
+    while (n < p->n_entries && bytes < (n < INFLIGHT_ENTRIES ? INFLIGHT_MESSAGE_BYTES : 2 * INFLIGHT_CATCH_UP_BYTES)) {
         bytes += p->entries[n++].buf.len;
     }
     p->n_entries = n;

@@ -21,6 +21,8 @@
 #define INFLIGHT_PAUSE_MS 250
 
 #define INFLIGHT_MESSAGE_BYTES (48u << 20) /* and one entry more */
+#define INFLIGHT_ENTRIES 32
+#define INFLIGHT_CATCH_UP_BYTES (4u << 20) /* more entries than those, if they are expected to fit in this */
 
 struct inflight
 {

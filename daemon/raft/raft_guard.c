@@ -40,7 +40,7 @@
 #include "daemon/raft/fatal.h"
 #include "daemon/raft/messages.h"
 
-#define INFLIGHT_ENTRIES 32 /* to a follower that is catching up */
+#define CATCH_UP_ENTRIES 2048 /* a follower applies a whole message in one turn of its loop */
 #define INSTALL_TIMEOUT_MS 1000
 
 /* --- finding things ------------------------------------------------------- */
@@ -107,13 +107,28 @@ static void repeat_acknowledgement(const struct raft_guard *g, struct raft_messa
     }
 }
 
+/* Raft's window counts entries, and is the same for all followers. Commits to many databases must not wait for
+ * each other's round trips, so it grows with those. Nor may a long log take a round trip for every 32 small
+ * entries. So it is wider while raft answers an acknowledgement, which it does to that follower alone. */
+static void set_window(const struct raft_guard *g, const struct follower *answered)
+{
+    size_t n = answered != NULL && answered->entry_bytes != 0 ? INFLIGHT_CATCH_UP_BYTES / answered->entry_bytes : 0;
+
+    n = n < INFLIGHT_ENTRIES ? INFLIGHT_ENTRIES : n < CATCH_UP_ENTRIES ? n : CATCH_UP_ENTRIES;
+    raft_set_max_inflight_entries(g->raft, (unsigned)n + g->apply_count);
+}
+
 void guard_deliver(struct raft_guard *g, struct raft_message *message)
 {
+    bool acknowledges = message->type == RAFT_APPEND_ENTRIES_RESULT && message->append_entries_result.rejected == 0;
+
     ensure_rejection(g, message);
     repeat_acknowledgement(g, message);
+    set_window(g, acknowledges ? guard_find_peer(g, message->server_id) : NULL);
     g->depth++;
     g->recv(g->io, message);
     g->depth--;
+    set_window(g, NULL);
     guard_notify(g);
 }
 
@@ -445,12 +460,6 @@ static int map_status(int status)
     }
 }
 
-/* Commits to many databases must not wait for each other's round trips. */
-static void set_window(const struct raft_guard *g)
-{
-    raft_set_max_inflight_entries(g->raft, INFLIGHT_ENTRIES + g->apply_count);
-}
-
 static void on_applied(struct raft_apply *raft_req, int status, void *result)
 {
     struct raft_guard_apply *req = raft_req->data;
@@ -459,7 +468,7 @@ static void on_applied(struct raft_apply *raft_req, int status, void *result)
     (void)result;
     g->apply_count--;
     g->apply_bytes -= req->bytes;
-    set_window(g);
+    set_window(g, NULL);
     req->cb(req, map_status(status));
 }
 
@@ -523,7 +532,7 @@ int raft_guard_apply(struct raft_guard *g, struct raft_guard_apply *req,
     if (rv == 0) {
         g->apply_count++;
         g->apply_bytes += n;
-        set_window(g);
+        set_window(g, NULL);
         return FLO_OK;
     }
     if (rv != RAFT_NOTLEADER && rv != RAFT_NOSPACE) {
@@ -603,7 +612,7 @@ void raft_guard_configure(struct raft_guard *g, unsigned election_ms)
     }
     raft_set_pre_vote(r, true);
     raft_set_capacity_threshold(r, 0);
-    set_window(g);
+    set_window(g, NULL);
     /* Our snapshots are manifests: a lost one should not cost 30 s. */
     raft_set_install_snapshot_timeout(r, INSTALL_TIMEOUT_MS);
 }

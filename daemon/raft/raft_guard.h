@@ -135,9 +135,6 @@ int raft_guard_found(struct raft_guard *g, const struct raft_configuration *firs
 void raft_guard_snapshot_go(struct raft_guard *g);
 bool raft_guard_taking_snapshot(const struct raft_guard *g);
 
-/* Was the newest snapshot sent to a follower? */
-bool raft_guard_has_sent_snapshot(const struct raft_guard *g);
-
 /* G8: on the leader, tell followers the commit index at once: before the loop
  * waits for events again, and only those that were not told yet. The guard
  * does so by itself whenever the commit index moved; safe from anywhere. */

@@ -37,6 +37,7 @@ struct follower
     raft_index told_commit; /* the highest it was sent */
     bool installing;        /* was sent a snapshot and has not accepted since */
     unsigned waiting;       /* messages with a body, not in the stream yet */
+    size_t entry_bytes;     /* the average in the last message with entries; 0: there was none */
     struct inflight inflight;
     struct raft_append_entries_result answer; /* its last one */
     struct rejections rejections;
@@ -83,7 +84,6 @@ struct raft_guard_impl
     raft_time handover_until;     /* when that message expires; 0: none is held */
     raft_index announced;
     bool announcing;
-    raft_index snapshot_sent; /* the last one, to any follower */
     bool mutes_answer; /* G22 */
     uv_timer_t entry_follows; /* runs while the commit index waits for an entry */
     bool closing;

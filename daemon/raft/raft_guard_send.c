@@ -2,8 +2,8 @@
  *
  *  - An error from the send hook abandons the rest of raft's event, including commits. So the hook returns 0
  *    for a message that it drops.
- *  - The queue to a hung peer is unbounded. A peer is allowed GUARD_PEER_BYTES and one message, 32 entries
- *    more than are uncommitted, and INFLIGHT_MESSAGE_BYTES in a message. Test of both: slow_peer_is_bounded.
+ *  - The queue to a hung peer is unbounded. A peer is allowed GUARD_PEER_BYTES and one message, a window of
+ *    entries (raft_guard.c), and INFLIGHT_MESSAGE_BYTES in a message. Test of both: slow_peer_is_bounded.
  *  - On a slow link, repeated entries and snapshots pile up until nothing commits. inflight.h sends each of
  *    them once. Tests: test_inflight.c, test_sick_links.py.
  *  - Heartbeats wait behind a large message, so a slow link causes elections. streams_in.c counts its bytes
@@ -162,7 +162,8 @@ static int forward(struct raft_guard *g, struct follower *peer,
         peer->waiting += send->has_body;
         if (message->type == RAFT_INSTALL_SNAPSHOT) {
             peer->installing = true;
-            g->impl->snapshot_sent = message->install_snapshot.last_index;
+        } else if (send->has_body) {
+            peer->entry_bytes = send->bytes / message->append_entries.n_entries;
         }
         note_told(peer, message);
     }

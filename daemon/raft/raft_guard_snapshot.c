@@ -77,11 +77,6 @@ void raft_guard_snapshot_go(struct raft_guard *g)
     }
 }
 
-bool raft_guard_has_sent_snapshot(const struct raft_guard *g)
-{
-    return g->impl->snapshot_sent != 0 && g->impl->snapshot_sent == g->raft->trail.snapshot.index;
-}
-
 bool raft_guard_taking_snapshot(const struct raft_guard *g)
 {
     return g->impl->put.state != PUT_NONE && g->impl->put.local;

@@ -51,7 +51,7 @@ SETTINGS = {  # small: everything that happens at a limit happens often
     "FLOTILLA_ELECTION": "300",
     "FLOTILLA_MAX_TRANSACTION_MS": "1500",
     "FLOTILLA_COMMIT_TIMEOUT": "4000",
-    "FLOTILLA_SNAPSHOT_BYTES": "4M",
+    "FLOTILLA_SNAPSHOT_BYTES": "1M",
     "FLOTILLA_REPLICA_QUEUE": "4M",
     "FLOTILLA_MIN_FREE": "8M",
     "FLOTILLA_WATCHDOG": f"{3000 * harness.SLOWNESS}",

@@ -71,11 +71,11 @@ def rows(node, database="app"):
 
 
 def compact(node, database="pad"):
-    """Writes until the log has lost all that it has now."""
+    """Writes until the log has lost all that it has now, even if it is kept for a node that is away."""
     with node.client(database) as c:
         c.sql("CREATE TABLE IF NOT EXISTS pad(id INTEGER PRIMARY KEY, x)")
         for _ in range(150):
-            c.sql("REPLACE INTO pad VALUES (1, randomblob(50000))")
+            c.sql("REPLACE INTO pad VALUES (1, randomblob(80000))")
 
 
 class OwnCluster(unittest.TestCase):

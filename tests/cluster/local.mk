@@ -37,6 +37,7 @@ CLUSTER_TESTS = \
     tests/cluster/test_side_files.py \
     tests/cluster/test_backup_model.py \
     tests/cluster/test_resync.py \
+    tests/cluster/test_returning.py \
     tests/cluster/test_zero_downtime.py \
     tests/cluster/test_undo_late.py \
     tests/cluster/test_run_local_files.py \

@@ -87,7 +87,7 @@ class TestAnyName(Files, harness.ClusterTest):
         shutil.rmtree(away.dir / "tenants")
         for name in NAMES:
             with harness.Client(self.cluster.leader().dir / name, timeout=20) as c:
-                c.sql("CREATE TABLE large AS SELECT randomblob(400000)")
+                c.sql("CREATE TABLE large AS SELECT randomblob(1200000)")
                 c.sql("INSERT INTO t VALUES (4)")
         away.start()
         for name in NAMES:

@@ -46,7 +46,7 @@ class TestGaps(BackupTest):
         node.kill(signal.SIGTERM)
         missed = site.add("app", "missed")
         for i in range(12):
-            site.add("app", f"filler{i}", 400_000)
+            site.add("app", f"filler{i}", 1_100_000)
         site.start(node)
         wait_for("the history to go on after a gap", lambda: int(
             ask(node, "app", "/history")[1]["stretches"][-1]["from"]["txid"]) > missed, PATIENCE_S)

@@ -96,7 +96,7 @@ class TestSettings(ConfigTest):
         self.assertNotIn("setting_changed", b.log()[before:])
         with a.client("large") as client:
             client.sql("CREATE TABLE t(x)")
-            while a.http("/status")[1]["counters"]["snapshots"] < 4:
+            while a.http("/status")[1]["counters"]["snapshots"] < 12:
                 client.sql("INSERT INTO t VALUES (randomblob(200000))")
         c.start()
         self.assertIn("manifest_restored", c.log())

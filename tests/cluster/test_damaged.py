@@ -224,7 +224,7 @@ class TestKilled(DamagedTest):
         with self.cluster.leader().client("filler") as c:
             c.sql("CREATE TABLE t(x)")
             for _ in range(80):
-                c.sql("INSERT INTO t VALUES (randomblob(60000))")
+                c.sql("INSERT INTO t VALUES (randomblob(160000))")
         self.cluster.start(node)
         self.assert_well(["one"])
         self.assertEqual(words_in(*kept(node)), ["one", "two"])

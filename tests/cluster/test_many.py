@@ -118,7 +118,7 @@ class TestMany(Files, harness.ClusterTest):
         self.cli("drop", "gone/*", "--yes")
         self.make(leader, "made/1.db", 1)
         self.add_to_all(leader, range(0, MANY, 10))
-        for _ in range(12):
+        for _ in range(26):
             self.open(leader, "made/1.db").sql("UPDATE t SET x = randomblob(500000)")
         node.start(wait=False)
         wait_repaired(node)

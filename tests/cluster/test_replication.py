@@ -108,29 +108,5 @@ class TestWhatWasMissed(harness.ClusterTest):
         self.assertLess(sent, 1.5)
 
 
-class TestAfterAManifest(harness.ClusterTest):
-    env = {**harness.PATIENT, "FLOTILLA_SNAPSHOT_BYTES": "1M"}
-
-    def test_the_next_compaction_keeps_what_that_follower_needs(self):
-        leader, follower = self.cluster.leader(), self.cluster.followers()[0]
-        c = self.client(leader, timeout=30)
-        c.sql("CREATE TABLE t(v)")
-
-        def write():
-            """A twentieth of snapshot-bytes. Returns the number of compactions."""
-            for _ in range(12):  # small entries, because a few wait in the leader's stream
-                c.sql("INSERT INTO t VALUES (randomblob(4000))")
-            return leader.http("/status")[1]["counters"]["snapshots"]
-
-        for compactions in 1, 2:
-            follower.kill()
-            wait_for("a compaction", lambda: write() == compactions, 60)
-            for _ in range(2):
-                write()
-            follower.start()
-            self.cluster.wait_converged(self.database)
-            self.assertEqual(follower.log().count("event=resync_finished"), 1)
-
-
 if __name__ == "__main__":
     harness.main()

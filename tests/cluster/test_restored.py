@@ -112,16 +112,17 @@ def put_back(node):
 
 
 ORDERS = {
-    # rows that only the late copy has, and their size (20 of 60000 bytes are a log);
+    # rows that only the late copy has, and their size (20 of 60000 bytes are a log, which is
+    # ten times as long for a node that is away);
     # rows that the others write before it is there; whether it was the leader's
     "others_are_behind": (5, 100, 2, 100, False),
     "others_are_level": (5, 100, 5, 100, True),
     "others_are_beyond": (5, 100, 20, 100, False),
-    "others_have_compacted_beyond_it": (5, 100, 40, 60000, True),
+    "others_have_compacted_beyond_it": (5, 100, 40, 320000, True),
     "it_has_compacted": (40, 60000, 2, 100, True),
     "it_has_compacted_others_are_beyond": (40, 60000, 150, 100, False),
-    "all_have_compacted": (80, 60000, 40, 60000, False),
-    "all_have_compacted_others_are_beyond": (40, 60000, 80, 60000, True),
+    "all_have_compacted": (80, 60000, 40, 320000, False),
+    "all_have_compacted_others_are_beyond": (40, 60000, 80, 160000, True),
 }
 
 
@@ -272,7 +273,7 @@ class TestOrders(harness.ClusterTest):
         self.check_unsynced(2, 100)
 
     def test_its_last_commits_are_only_in_its_log_and_the_others_have_compacted(self):
-        self.check_unsynced(80, 60000)
+        self.check_unsynced(80, 160000)
 
     def elect_often(self, *nodes):
         """More often than a manifest lists terms."""
@@ -292,7 +293,7 @@ class TestOrders(harness.ClusterTest):
         def write_on():
             self.write("app", 20)
             self.elect_often(one, two)
-            self.write("app", 80, 60000)
+            self.write("app", 80, 160000)
         self.come_back(write_on)
         self.assert_follows(late)
         del latest["quiet"]
@@ -305,7 +306,7 @@ class TestOrders(harness.ClusterTest):
         self.cluster.wait_converged("app")
         late.kill()
         self.elect_often(one, two)
-        self.write("app", 80, 60000)
+        self.write("app", 80, 160000)
         wait_for("them to agree", lambda: harness.converged([one, two], "app"))
         two.kill()
         late.start(wait=False)
@@ -354,7 +355,7 @@ class TestOrders(harness.ClusterTest):
         def write_on():
             self.write("quiet")
             self.drop("dropped")
-            self.write("app", 80, 60000)
+            self.write("app", 80, 160000)
         self.come_back(write_on)
         self.assert_follows(late)
         wait_for("the dropped one to go", lambda: not late.db("dropped").exists())
@@ -369,7 +370,7 @@ class TestOrders(harness.ClusterTest):
         self.copy_now(*self.cluster)
 
         def write_on():
-            self.write("app", 80, 60000)
+            self.write("app", 80, 160000)
             self.write("quiet")
             self.drop("dropped")
         said = self.come_back(write_on)

@@ -278,7 +278,7 @@ class TestCompaction(ResyncTest):
         c = self.fill()
         node = next(n for n in self.cluster.followers() if n.id != 1)
         node.kill()
-        self.write_until_compacted(c, self.cluster.running(), "id <= 400", 4)
+        self.write_until_compacted(c, self.cluster.running(), "id <= 400", 12)
         with harness.Timed() as t:
             node.start(wait=False)
             node.wait_ready()

@@ -272,7 +272,7 @@ class TestInterruptions(RewindTest):
         c.sql("INSERT INTO t VALUES (5)")
         missed = now()
         for _ in range(12):
-            c.sql("INSERT INTO t VALUES (randomblob(400000))")
+            c.sql("INSERT INTO t VALUES (randomblob(1100000))")
         node.start()
         wait_for("a second stretch", lambda: len(self.stretches(node)) == 2, 20)
         status, answer = sql_at(node, self.database, missed, "SELECT 1")

@@ -43,7 +43,7 @@ class TestThinLinks(lab.LabTest):
         self.catch_up_after_a_cut("updates", "UPDATE t SET v = randomblob({})")
 
     def test_a_follower_catches_up_on_inserts(self):
-        """The log is compacted meanwhile, so it takes a snapshot and a resync."""
+        """The log is compacted meanwhile."""
         for _ in range(8):
             self.client(1).sql("INSERT INTO t VALUES (randomblob(900000))")
         self.catch_up_after_a_cut("inserts", "INSERT INTO t VALUES (randomblob({}))")

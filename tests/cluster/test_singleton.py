@@ -102,7 +102,7 @@ class TestStays(SingletonTest):
         writer = self.client(node, "filler", timeout=30.0)
         writer.sql("CREATE TABLE t(b)")
         for _ in range(200):
-            writer.sql("INSERT INTO t VALUES (randomblob(30000))")
+            writer.sql("INSERT INTO t VALUES (randomblob(65000))")
         late.start()
         self.cluster.wait_healthy()
         self.assertGreater(late.log().count("manifest_restored"), restored)

@@ -49,6 +49,7 @@ UNIT_TESTS = \
     tests/unit/test_keep \
     tests/unit/test_leader \
     tests/unit/test_inflight \
+    tests/unit/test_log_reach \
     tests/unit/test_leader_link \
     tests/unit/test_early_rules \
     tests/unit/test_gather \
@@ -135,6 +136,7 @@ tests_unit_test_db_closed_SOURCES = tests/unit/test_db_closed.c $(db_fixture)
 tests_unit_test_db_files_SOURCES = tests/unit/test_db_files.c $(db_fixture)
 tests_unit_test_db_parts_SOURCES = tests/unit/test_db_parts.c $(db_fixture)
 tests_unit_test_db_ring_SOURCES = tests/unit/test_db_ring.c $(db_fixture)
+tests_unit_test_log_reach_SOURCES = tests/unit/test_log_reach.c $(node_fixture)
 tests_unit_test_leader_SOURCES = tests/unit/test_leader.c $(node_fixture)
 tests_unit_test_mandate_SOURCES = tests/unit/test_mandate.c $(node_fixture)
 tests_unit_test_lease_SOURCES = tests/unit/test_lease.c $(db_fixture)

@@ -142,6 +142,53 @@ static void test_counted_records_stay(void **state)
     assert_int_equal(f->db->row->pages, PAGES_LACKING);
 }
 
+/* A node that returns gets the log faster than it applies it. */
+static void test_a_whole_log_may_wait(void **state)
+{
+    struct fixture *f = *state;
+
+    f->n->settings.replica_queue_bytes = f->n->settings.max_transaction_bytes = 1;
+    f->n->settings.snapshot_bytes = 1 << 20;
+    commit_first(f->db);
+    while (f->db->pending_bytes < 7 << 20) {
+        struct txn_builder b;
+
+        make_long(f->db, f->db->fsm, &b);
+        for (size_t i = 0; i < b.n_records; i++) {
+            commit_part(f->db, &b, i);
+        }
+        txn_builder_close(&b);
+        assert_int_equal(f->db->state, DB_IS_GOOD);
+    }
+}
+
+/* Writes wait for this node, and a client has the files. Only the right position, on the disk, ends the lack.
+ * Otherwise a program that waits for its commit must give way. */
+static void test_held_files_count_or_give_way(void **state)
+{
+    struct fixture *f = *state;
+    struct db *db = f->db;
+
+    commit_first(db);
+    run_all(db);
+    assert_true(position_equal(replica_sync_held(f->dir, "app"), db->fsm));
+    db_lack(db);
+    db->state = DB_IS_OPENING;
+    f->n->view.id = f->n->lack.n_databases = 1;
+    db_held_synced(db, (struct position){0});
+    db_held_synced(db, (struct position){db->fsm.txid, db->fsm.checksum + 1});
+    dbs_lack_tick(f->n);
+    assert_false(db_blocks_commits(db));
+    f->loop.time += 10000;
+    dbs_lack_tick(f->n);
+    assert_true(db_blocks_commits(db));
+    db_held_synced(db, db->fsm);
+    dbs_lack_tick(f->n);
+    assert_int_equal(db->row->pages, PAGES_HERE);
+    assert_false(db_blocks_commits(db));
+    db->state = DB_IS_GOOD;
+}
+
 /* A snapshot of the position that the replica has, with another checksum: one of the
  * two is wrong, and it is not the cluster. */
 static void test_snapshot_of_another_content(void **state)
@@ -420,6 +467,8 @@ int main(void)
         T(test_snapshot_of_the_same_content),
         T(test_forced_resync_without_a_source),
         T(test_counted_records_stay),
+        T(test_a_whole_log_may_wait),
+        T(test_held_files_count_or_give_way),
         T(test_snapshot_of_another_content),
         T(test_contradicted_by_the_log),
         T(test_page_that_cannot_be_unpacked),

@@ -144,6 +144,16 @@ static void a_message_is_bounded_in_bytes(void **state)
     sends(20, 90, 20, 30);
 }
 
+/* Raft's window was wide because the entries before these were small. */
+static void a_wide_window_brings_no_huge_message(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i <= LAST; i++) {
+        entries[i].buf.len = INFLIGHT_CATCH_UP_BYTES / 20 + 1;
+    }
+    sends(20, 90, 20, 60);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -152,6 +162,7 @@ int main(void)
         cmocka_unit_test_setup(entries_that_are_discarded_are_repeated_after_a_pause, setup),
         cmocka_unit_test_setup(a_mismatch_a_new_term_and_a_broken_stream_start_over, setup),
         cmocka_unit_test_setup(a_message_is_bounded_in_bytes, setup),
+        cmocka_unit_test_setup(a_wide_window_brings_no_huge_message, setup),
         cmocka_unit_test_setup(a_snapshot_is_sent_again_only_if_it_was_lost, setup),
     };
 

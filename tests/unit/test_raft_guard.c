@@ -58,6 +58,7 @@ static struct fake
     unsigned n_ticks, n_received, n_changed, n_before, n_contradicted;
     unsigned n_received_entries;
     raft_index received_prev, received_last;
+    unsigned window; /* while raft had the last message */
     raft_index match; /* what raft says that any follower has acknowledged */
     unsigned heartbeat_in_tick;
     raft_time mark_in_tick;
@@ -147,6 +148,7 @@ static void raft_recv(struct raft_io *io, struct raft_message *message)
 {
     (void)io;
     fake.n_received++;
+    fake.window = fake.raft.max_inflight_entries;
     fake.received = message->type;
     fake.disrupts = message->type == RAFT_REQUEST_VOTE &&
                     message->request_vote.disrupt_leader;
@@ -725,6 +727,26 @@ static void entries_under_way_are_not_repeated(void **state)
     assert_int_equal(entries_sent(&m, 0), 1);
     m.server_id = 3;
     assert_int_equal(entries_sent(&m, 0), 1);
+}
+
+/* A follower that acknowledges small entries gets many at once. One that is silent does not. */
+static void window_follows_the_size_of_entries(void **state)
+{
+    static const struct { size_t bytes; unsigned least, most; } cases[] = {
+        {200, 2048, 2048}, {40000, 90, 110}, {1 << 20, 32, 32}};
+    struct raft_message answer = {.type = RAFT_APPEND_ENTRIES_RESULT, .server_id = 2, .server_address = "b:1"};
+
+    (void)state;
+    for (unsigned i = 0; i < 3; i++) {
+        struct raft_entry entry;
+        struct raft_message m = append_message(1, cases[i].bytes, &entry);
+
+        m.append_entries.prev_log_index = i;
+        assert_int_equal(entries_sent(&m, 0), 1);
+        fake.recv(&fake.io, &answer);
+        assert_in_range(fake.window, cases[i].least, cases[i].most);
+        assert_int_equal(fake.raft.max_inflight_entries, 32);
+    }
 }
 
 /* ---------------------------- tests: G8 ---------------------------- */
@@ -1570,6 +1592,7 @@ int main(void)
         FAKE(snapshot_finished_while_closing),
         FAKE(slow_peer_is_bounded),
         FAKE(entries_under_way_are_not_repeated),
+        FAKE(window_follows_the_size_of_entries),
         FAKE(leader_tick_is_a_heartbeat),
         FAKE(who_lost_its_leader_stands_at_once),
         FAKE(commit_is_announced_once),
