@@ -253,7 +253,7 @@ void cluster_start(void)
     sim.commit_timeout_ms = (uint32_t)rnd_between(1000, 6000);
     sim.close_after_ms = chance(500) ? (uint32_t)rnd_between(1, 200) : 30000;
     sim.snapshot_bytes = (uint32_t)rnd_between(8, chance(300) ? 2000 : 60)
-                         << (chance(600) ? 7 : 10); /* the log is 9 times as long for a node that is away */
+                         << (chance(700) ? 6 : 10); /* the log is 9 times as long for a node that is away */
     for (unsigned i = 0; i < sim.n; i++) {
         snprintf(nodes[i].dir, sizeof nodes[i].dir, "%s/%u", sim.dir, i + 1);
         if (mkdir(nodes[i].dir, 0700) != 0) {

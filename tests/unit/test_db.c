@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "core/error.h"
+#include "core/posfile.h"
 #include "core/replica.h"
 #include "daemon/db/backup.h"
 #include "daemon/db/resync.h"
@@ -168,6 +169,7 @@ static void test_held_files_count_or_give_way(void **state)
 {
     struct fixture *f = *state;
     struct db *db = f->db;
+    char pos[DB_PATH_BYTES];
 
     commit_first(db);
     run_all(db);
@@ -187,6 +189,10 @@ static void test_held_files_count_or_give_way(void **state)
     assert_int_equal(db->row->pages, PAGES_HERE);
     assert_false(db_blocks_commits(db));
     db->state = DB_IS_GOOD;
+
+    db_path(pos, f->dir, "app", "-pos");
+    posfile_note_lost(pos, FLO_IO);
+    assert_int_equal(replica_sync_held(f->dir, "app").txid, 0);
 }
 
 /* A snapshot of the position that the replica has, with another checksum: one of the
