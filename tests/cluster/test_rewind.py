@@ -273,7 +273,7 @@ class TestInterruptions(RewindTest):
         c.sql("INSERT INTO t VALUES (5)")
         missed = now()
         for _ in range(12):
-            c.sql("INSERT INTO t VALUES (randomblob(400000))")
+            c.sql("INSERT INTO t VALUES (randomblob(1100000))")
         node.start()
         wait_for("the gap to be filled", lambda: list(track(node, self.database).glob("*.join")), 20)
         self.assertEqual(self.count_at(node, missed), 6)
